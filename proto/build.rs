@@ -9,7 +9,7 @@ use prost::Message;
 use protox::prost_reflect::{DescriptorPool, Kind, ReflectMessage as _, Value};
 
 /// The schemas that define the `call` option, which only this build script reads.
-const OPTION_SCHEMAS: [&str; 2] = ["call.proto", "google/protobuf/descriptor.proto"];
+const CALL_OPTION_PROTO_FILES: [&str; 2] = ["call.proto", "google/protobuf/descriptor.proto"];
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed=schema");
@@ -24,10 +24,10 @@ fn main() -> Result<(), Box<dyn Error>> {
     let mut compiler = protox::Compiler::new(["schema"])?;
     compiler.include_source_info(true).open_files(&schemas)?;
     let out = PathBuf::from(std::env::var("OUT_DIR")?);
-    write_call_tables(&compiler.descriptor_pool(), &out)?;
+    generate_api_call_tables(&compiler.descriptor_pool(), &out)?;
 
     let mut operator = compiler.include_imports(true).file_descriptor_set();
-    let is_needed = |name: &str| !OPTION_SCHEMAS.contains(&name);
+    let is_needed = |name: &str| !CALL_OPTION_PROTO_FILES.contains(&name);
     operator.file.retain(|file| is_needed(file.name()));
     for file in &mut operator.file {
         file.dependency.retain(|name| is_needed(name));
@@ -49,7 +49,7 @@ fn main() -> Result<(), Box<dyn Error>> {
 }
 
 /// Generates the tables of API calls and reply types that `src/call.rs` and `src/stamp.rs` include.
-fn write_call_tables(pool: &DescriptorPool, out: &Path) -> Result<(), Box<dyn Error>> {
+fn generate_api_call_tables(pool: &DescriptorPool, out: &Path) -> Result<(), Box<dyn Error>> {
     let extension = pool.get_extension_by_name("tandem.ops.call");
     let extension = extension.ok_or("call.proto does not define the call option")?;
     let (mut code, mut requests, mut replies) = (String::new(), String::new(), BTreeSet::new());
@@ -101,7 +101,6 @@ fn write_call_tables(pool: &DescriptorPool, out: &Path) -> Result<(), Box<dyn Er
     Ok(())
 }
 
-/// Formats the value of a protobuf option's field as a Rust expression.
 fn rust_literal(value: &Value, kind: &Kind) -> String {
     if let Some(items) = value.as_list() {
         let items: Vec<_> = items.iter().map(|item| rust_literal(item, kind)).collect();

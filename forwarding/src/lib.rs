@@ -54,15 +54,15 @@ mod worker;
 
 pub use control::capture::{Capture, CaptureError, CaptureStatus};
 pub use control::fabric::FabricHandle;
-pub use control::flows::FlowsHandle;
+pub use control::flows::FlowDiagnosticsHandle;
 pub use control::handle::Handle;
 pub use control::interfaces::InterfacesHandle;
 pub use control::nat_ports::NatPortsHandle;
 pub use control::neighbors::NeighborsHandle;
-pub use control::ping::{EchoOrigin, EchoOutcome, EchoPath, PingError, PingHandle};
+pub use control::ping::{EchoInjectionPoint, EchoOutcome, EchoPath, PingError, PingHandle};
 pub use control::punt::{PuntHandle, PuntPort};
 pub use control::reconfigure::ConfigHandle;
-pub use control::replication::{PendingTableReport, ReplicationHandle};
+pub use control::replication::{PendingSessionTableReport, ReplicationHandle};
 pub use control::reports::{
     DataPlaneCounters, DropCount, InterfaceRole, InterfaceStatus, MAX_NEIGHBORS,
     NAT_PORTS_PER_ADDRESS, ProcessorStatus, Traffic, WorkerTotals,
@@ -71,13 +71,13 @@ pub use control::routes::RoutesHandle;
 pub use control::sessions::SessionsHandle;
 pub use control::start::{start, start_on_devices};
 pub use control::status::StatusHandle;
-pub use diagnostics::capture_file::CaptureEnd;
+pub use diagnostics::capture_file::CaptureEndReason;
 pub use diagnostics::echo::EchoResponse;
 pub use diagnostics::tap::CaptureOptions;
 pub use fabric::{FabricLink, FabricPlan};
 pub use fast_path::{FastPathState, FlowEntry};
 pub use io::device::{
-    Device, DeviceError, Driver, LinkState, byte_counts_by_address, check_device, driver,
+    Device, DeviceError, Driver, LinkState, check_device, device_rx_tx_bytes_by_address, driver,
     ip_disabling_sysctls, is_used_by_host, link_speed_mbps, link_state, save_device_settings_in,
 };
 pub use io::port::PortKind;
@@ -85,16 +85,18 @@ pub use io::punt_socket::PuntSocket;
 pub use model::error::{ReconfigureError, StartError, Stopped};
 pub use model::event::Event;
 pub use model::plan::{FastPathPreference, InterfacePlan, Plan};
-pub use model::routing::{NextHops, ProbeResult, ProbeTarget, Routing, RoutingPuntFilter};
+pub use model::routing::{FrrPacketFilter, NextHopLiveness, ProbeResult, ProbeTarget, Routing};
 pub use neighbors::advertiser::{Advertiser, AdvertiserPlan};
 pub use neighbors::conflicts::AddressConflict;
 pub use neighbors::table::{NeighborKey, NeighborMap};
-pub use peers::{PathCounter, PathCounters, PathSnapshot, Peers, RECOVERY_TIME_BUCKETS};
+pub use peers::{
+    PathCounter, PathCounters, PathSnapshot, SESSION_RECOVERY_TIME_BUCKETS, SvrPeersSnapshot,
+};
 pub use pipeline::{Outcome, flow_of};
 pub use shard::flows::SessionDeletion;
-pub use shard::replicate::{RepairCounts, TableReport};
-pub use shard::table_reader::{SessionRow, SessionTraffic, TableReader};
+pub use shard::replicate::{RepairCounts, SessionTableReport};
+pub use shard::table_reader::{SessionRow, SessionTableReader, SessionTraffic};
 pub use state::punt::{
-    PuntCandidate, PuntPath, PuntService, PuntVerdict, PuntedFrame, Subscription,
+    PuntCandidate, PuntDispatcher, PuntService, PuntVerdict, PuntedFrame, Subscription,
 };
-pub use state::router_sessions::Outbound;
+pub use state::router_sessions::LocalFlowOrigin;

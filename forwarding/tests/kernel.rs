@@ -28,11 +28,13 @@ use proptest::test_runner::{Config, TestRunner};
 use support::frames::FrameBuilder;
 use support::{
     CLIENT_MAC, CLIENT_V6, DMZ, DMZ_DEVICE_MAC, DMZ_HOST_V6, DMZ_MAC, EPOCH, LAN, LAN_VIRTUAL_MAC,
-    LAN_VIRTUAL_MAC_V6, SERVER, SERVER_MAC, TestBench, WAN, WAN_VIRTUAL_MAC, from_client,
-    from_server, source_port,
+    LAN_VIRTUAL_MAC_V6, SERVER, SERVER_MAC, TestBench, WAN, WAN_VIRTUAL_MAC, frame_from_client,
+    frame_from_server, source_port,
 };
 use types::{EpochGate, GroupId, Instant};
-use xdp::{AttachMode, Flow, Flows, InterfaceSlot, NextHop, NextHopSlot, NextHops, Program};
+use xdp::{
+    AttachMode, Flow, FlowMapWriter, InterfaceSlot, NextHop, NextHopSlot, NextHopTable, Program,
+};
 
 /// The ifindex of the loopback device in a new network namespace, which stands in for all three test interfaces.
 const LOOPBACK_IFINDEX: u32 = 1;
@@ -46,8 +48,8 @@ const PSH: u8 = 0x08;
 
 struct KernelFastPath {
     program: Program,
-    flows: Flows,
-    next_hops: NextHops,
+    flows: FlowMapWriter,
+    next_hops: NextHopTable,
     tap: tap::Tap,
     /// The device slots for XDP and for TC.
     devices: [InterfaceSlot; 2],
@@ -57,7 +59,7 @@ impl KernelFastPath {
     fn new() -> Self {
         unshare(CloneFlags::CLONE_NEWNET).expect("root may have a network namespace of its own");
         let (mut program, control, next_hops) = Program::load(64).expect("root may load programs");
-        let gate = EpochGate::closed();
+        let gate = EpochGate::new_closed();
         gate.mirror_to_kernel(control.epoch_fence(GroupId::First, Instant::START).unwrap());
         gate.open(EPOCH);
         control.set_generation(1);
@@ -76,7 +78,7 @@ impl KernelFastPath {
     }
 
     /// Runs `frame` through TC and XDP, asserts that both agree, and returns the forwarded frame, if any.
-    fn run_frame(&self, frame: &[u8]) -> Option<Vec<u8>> {
+    fn forward_via_tc_and_xdp(&self, frame: &[u8]) -> Option<Vec<u8>> {
         let by_tc = self.tap.forward_frame(frame);
         // XDP leaves frames with an offloaded checksum to TC.
         if !partial::has_partial_checksum(frame) {
@@ -95,7 +97,7 @@ impl KernelFastPath {
             .flat_map(|it| self.devices.map(|device| (device, it)));
         for (place, (device, entry)) in NextHopSlot::all().zip(entries) {
             let NeighborKey { interface, ip } = entry.neighbor;
-            let (dst, src, mtu) = match (interface.0, ip.is_ipv6()) {
+            let (dst_mac, src_mac, mtu) = match (interface.0, ip.is_ipv6()) {
                 (1, false) => (CLIENT_MAC, LAN_VIRTUAL_MAC, 1500),
                 (1, true) => (CLIENT_MAC, LAN_VIRTUAL_MAC_V6, 1500),
                 (2, _) => (SERVER_MAC, WAN_VIRTUAL_MAC, 1500),
@@ -104,22 +106,22 @@ impl KernelFastPath {
             };
             let next_hop = NextHop {
                 egress: device,
-                xdp_cpus: 0,
-                to_peer: false,
-                dst,
-                src,
-                device_mac: src,
+                xdp_redirect_cpu_limit: 0,
+                is_to_svr_peer: false,
+                dst_mac,
+                src_mac,
+                device_mac: src_mac,
                 mtu,
             };
             self.next_hops.set(place, Some(next_hop));
             self.flows.put(&Flow {
                 ingress: device,
-                ingress_dst_mac: entry.mac,
+                ingress_dst_mac: entry.ingress_destination_mac,
                 ingress_key: entry.ingress_key,
                 egress_key: entry.egress_key,
                 next_hop: place,
-                generation: 1,
-                redundancy_groups: entry.groups,
+                config_generation: 1,
+                redundancy_groups: entry.required_active_groups,
             });
         }
         self.flows.flush().unwrap();
@@ -179,7 +181,7 @@ impl Packet {
             build.dont_fragment = self.dont_fragment;
             build
         };
-        let (client, server) = (build(from_client(SERVER)), build(from_server()));
+        let (client, server) = (build(frame_from_client(SERVER)), build(frame_from_server()));
         let inside = FrameBuilder::new(CLIENT_MAC, LAN_VIRTUAL_MAC_V6, CLIENT_V6, DMZ_HOST_V6);
         let outside = FrameBuilder::new(DMZ_MAC, DMZ_DEVICE_MAC, DMZ_HOST_V6, CLIENT_V6);
         let (inside, outside) = (build(inside), build(outside));
@@ -240,9 +242,9 @@ fn any_packet() -> impl Strategy<Value = Packet> {
 #[test]
 fn truncated_packet_is_forwarded_by_neither_fast_nor_slow_path() {
     let mut bench = TestBench::active();
-    let ports = open_sessions(&mut bench);
+    let ports = nat_ports_of_new_sessions(&mut bench);
     let mut kernel = KernelFastPath::new();
-    kernel.install_flows(&bench.take_offloaded());
+    kernel.install_flows(&bench.take_offloaded_flows());
     for flow_index in 0..FLOW_COUNT {
         let packet = Packet {
             data: vec![7; 100],
@@ -252,7 +254,7 @@ fn truncated_packet_is_forwarded_by_neither_fast_nor_slow_path() {
         // The kernel rejects test frames shorter than an Ethernet header.
         for length in 14..=frame.len() {
             let cut = &frame[..length];
-            let by_kernel = kernel.run_frame(cut).is_some();
+            let by_kernel = kernel.forward_via_tc_and_xdp(cut).is_some();
             let by_processor = bench.receive(packet.ingress(), cut.to_vec()).is_ok();
             let is_whole = length == frame.len();
             assert_eq!(
@@ -266,13 +268,13 @@ fn truncated_packet_is_forwarded_by_neither_fast_nor_slow_path() {
 
 /// Opens a UDP, a TCP and an ICMP echo session in each address family, with packets in both directions. Returns the
 /// translated ports of the IPv4 sessions.
-fn open_sessions(bench: &mut TestBench) -> [u16; 3] {
+fn nat_ports_of_new_sessions(bench: &mut TestBench) -> [u16; 3] {
     let mut ports = [0; 3];
     let mut pass = |ports: [u16; 3], flow_index, flags| {
         let packet = Packet::new(flow_index, flags);
         let outcome = bench.receive(packet.ingress(), packet.build_frame(ports));
         assert_eq!(outcome, Ok(Outcome::Sent), "{packet:?}");
-        bench.only_sent().1
+        bench.take_single_sent_frame().1
     };
     ports[0] = source_port(&pass(ports, 0, 0));
     ports[1] = source_port(&pass(ports, 2, SYN));
@@ -293,9 +295,9 @@ fn open_sessions(bench: &mut TestBench) -> [u16; 3] {
 #[test]
 fn fast_path_and_session_processor_send_identical_frames() {
     let mut bench = TestBench::active();
-    let ports = open_sessions(&mut bench);
+    let ports = nat_ports_of_new_sessions(&mut bench);
     let mut kernel = KernelFastPath::new();
-    let offloaded = bench.take_offloaded();
+    let offloaded = bench.take_offloaded_flows();
     assert_eq!(
         offloaded.len(),
         FLOW_COUNT,
@@ -306,12 +308,12 @@ fn fast_path_and_session_processor_send_identical_frames() {
     let (bench, fast) = (RefCell::new(bench), Cell::new(0_u32));
     let case = |packet: Packet| {
         let frame = packet.build_frame(ports);
-        let by_kernel = kernel.run_frame(&frame);
+        let by_kernel = kernel.forward_via_tc_and_xdp(&frame);
         let is_plain =
             packet.is_fast_path_eligible() && !partial::resembles_partial_checksum(&frame);
         let mut bench = bench.borrow_mut();
         let outcome = bench.receive(packet.ingress(), frame);
-        let by_processor = bench.take_sent();
+        let by_processor = bench.take_sent_frames();
         match by_kernel {
             Some(sent) => {
                 fast.set(fast.get() + 1);

@@ -16,15 +16,17 @@ use crate::wait;
 /// The HTTPS port of the API on both nodes.
 pub const API_PORT: u16 = 8443;
 
-/// Starts a pair that serves the HTTPS API, with extra `lines` below `config authority`. The API client's host has one
-/// trusted address and the untrusted 198.18.0.64 to .127.
-pub fn start_api_pair(sandbox: &Sandbox, program: &str, lines: &[String]) -> Result<Pair> {
-    start_api_pair_with(sandbox, program, QuorumMode::Witness, lines)
+/// Starts a pair that serves the HTTPS API, with extra `lines` below `config authority`.
+///
+/// API clients run on the witness's host. The API trusts the witness's own address, but not the host's additional
+/// addresses 198.18.0.64 to 198.18.0.127.
+pub fn start_pair_serving_api(sandbox: &Sandbox, program: &str, lines: &[String]) -> Result<Pair> {
+    start_api_pair_in_quorum_mode(sandbox, program, QuorumMode::Witness, lines)
 }
 
 /// Starts a pair that serves the HTTPS API, with the cluster members of `quorum_mode` and extra `lines` below `config
 /// authority`.
-pub fn start_api_pair_with(
+pub fn start_api_pair_in_quorum_mode(
     sandbox: &Sandbox,
     program: &str,
     quorum_mode: QuorumMode,
@@ -40,12 +42,13 @@ pub fn start_api_pair_with(
         "prometheus true".to_owned(),
     ];
     let all = settings.map(|it| format!("system api {it}")).into_iter();
-    let all = all.chain(
-        quorum_mode
-            .sides()
-            .iter()
-            .map(|side| format!("node {} api-address {}", side.name(), side.ha0_address())),
-    );
+    let all = all.chain(quorum_mode.deployed_nodes().iter().map(|side| {
+        format!(
+            "node {} api-address {}",
+            side.name(),
+            side.switched_ha_address()
+        )
+    }));
     let all = all
         .map(|it| format!("router pair {it}"))
         .chain(lines.iter().cloned());
@@ -59,7 +62,7 @@ pub fn start_api_pair_with(
         program,
         PairOptions {
             quorum_mode,
-            edit_file: &edit,
+            rewrite_generated_file: &edit,
             ..PairOptions::default()
         },
     )?;
@@ -69,7 +72,7 @@ pub fn start_api_pair_with(
     pair.network.witness.apply(&others)?;
     wait::until_true("the nodes' certificates", || {
         Ok(quorum_mode
-            .sides()
+            .deployed_nodes()
             .iter()
             .all(|side| certificate_path(&pair, *side).exists()))
     })?;
@@ -79,5 +82,5 @@ pub fn start_api_pair_with(
 /// The path of a node's self-signed API certificate.
 pub fn certificate_path(pair: &Pair, side: Side) -> PathBuf {
     pair.member_dir(Member::Node(side))
-        .join(format!("data/api-{}.crt", side.ha0_address()))
+        .join(format!("data/api-{}.crt", side.switched_ha_address()))
 }

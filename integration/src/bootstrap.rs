@@ -13,21 +13,22 @@ use crate::{Pair, PairOptions, wait};
 impl Pair {
     /// Bootstraps a cluster on node A alone, and waits until that node is active.
     pub fn bootstrap_first_node(sandbox: &Sandbox, program: &str) -> Result<Self> {
-        Self::bootstrap_first_node_with(sandbox, program, &|_, text| text.to_owned())
+        Self::bootstrap_with_edited_files(sandbox, program, &|_, text| text.to_owned())
     }
 
-    /// Bootstraps a cluster on node A with configuration files changed by `edit`, and waits until that node is active.
-    pub fn bootstrap_first_node_with(
+    /// Bootstraps a cluster on node A with configuration files changed by `edit_file`, and waits until that node is
+    /// active.
+    pub fn bootstrap_with_edited_files(
         sandbox: &Sandbox,
         program: &str,
-        edit_file: &dyn Fn(&str, &str) -> String,
+        rewrite_generated_file: &dyn Fn(&str, &str) -> String,
     ) -> Result<Self> {
         let files = PairOptions {
             quorum_mode: QuorumMode::Freeze,
-            edit_file,
+            rewrite_generated_file,
             ..PairOptions::default()
         };
-        let mut pair = Self::prepare(sandbox, program, files)?;
+        let mut pair = Self::build_without_starting(sandbox, program, files)?;
         let site = pair.member_dir(Member::Node(Side::A)).join("site.conf");
         let site = site.to_str().context("a path in Unicode")?;
         let init = ["init", "--cluster", "lab", "--router", "pair"];
@@ -37,13 +38,14 @@ impl Pair {
         Ok(pair)
     }
 
-    /// Joins node B and waits until the pair is protected. Checks that node A does not restart.
+    /// Joins node B and waits until `show ha` on both nodes reports "protected" (full redundancy). Checks that node A
+    /// does not restart.
     pub fn join_second_node(&mut self) -> Result<()> {
         let process = self.process_id(Member::Node(Side::A))?;
         self.start_second_node()?;
         self.wait_until_ready()?;
         for side in Side::BOTH {
-            self.wait_for_verdict(side, "protected")?;
+            self.wait_for_ha_verdict(side, "protected")?;
         }
         ensure!(self.process_id(Member::Node(Side::A))? == process);
         Ok(())
@@ -95,7 +97,10 @@ impl Pair {
     fn run_cluster_setup(&self, side: Side, args: &[&str]) -> Result<()> {
         let home = self.member_dir(Member::Node(side));
         std::fs::remove_file(home.join("node.toml"))?;
-        let (own, peer) = (side.ha0_address(), side.other().ha0_address());
+        let (own, peer) = (
+            side.switched_ha_address(),
+            side.other().switched_ha_address(),
+        );
         let link = format!("ha0={own}:7401,{peer}:7401,ha0");
         let address = format!("{own}:7400");
         let mut command = self.cli_command(&["cluster"]);

@@ -39,7 +39,7 @@ impl Capture {
     pub fn wait_for(&self, filters: &[(&str, &str)]) -> Result<()> {
         for (what, filter) in filters {
             wait::until_true(&format!("{what} in the capture"), || {
-                Ok(!self.matching_summaries(filter)?.is_empty())
+                Ok(!self.matching_frame_summaries(filter)?.is_empty())
             })?;
         }
         Ok(())
@@ -71,7 +71,7 @@ impl Capture {
     }
 
     /// tshark's one-line summaries of the frames that match a display filter.
-    pub fn matching_summaries(&self, filter: &str) -> Result<String> {
+    pub fn matching_frame_summaries(&self, filter: &str) -> Result<String> {
         let output = Command::new(find_program("tshark")?)
             .args(["-n", "-o", "ip.check_checksum:TRUE", "-Y", filter, "-r"])
             .arg(&self.file)

@@ -15,11 +15,11 @@ use crate::{Pair, wait};
 pub struct ClusterStatus {
     /// The number of the cluster generation (a new one starts with each forced quorum) and the name of the node that
     /// started it.
-    pub generation: (u64, String),
+    pub generation_and_founding_node: (u64, String),
     /// The quorum state as printed: "settled", "waiting", "frozen", "surviving" or "yielding".
     pub quorum_state: String,
     /// The reasons why the quorum state is not "settled".
-    pub unsettled_reasons: Vec<String>,
+    pub quorum_state_reasons: Vec<String>,
     /// The recorded forced quorums.
     pub forced_quorums: Vec<ForcedQuorumRecord>,
     /// The names of the configurations that were saved as candidates when a forced quorum superseded their commits.
@@ -38,7 +38,7 @@ pub struct ForcedQuorumRecord {
     /// The user or component that requested the forced quorum.
     pub requested_by: String,
     /// Whether this node stepped down because its peer also forced a quorum and won.
-    pub stepped_down: bool,
+    pub was_overruled_by_peer: bool,
 }
 
 impl ForcedQuorumRecord {
@@ -50,14 +50,14 @@ impl ForcedQuorumRecord {
             node,
             reason,
             requested_by,
-            stepped_down: one.get("gave_way").and_then(Value::as_bool) == Some(true),
+            was_overruled_by_peer: one.get("gave_way").and_then(Value::as_bool) == Some(true),
         }
     }
 
     /// Whether the forced quorum has the given generation, node and reason, and its node did not step down.
     pub fn matches(&self, generation: u64, bootstrap_node: &str, reason: &str) -> bool {
         let it = (self.generation, self.node.as_str(), self.reason.as_str());
-        it == (generation, bootstrap_node, reason) && !self.stepped_down
+        it == (generation, bootstrap_node, reason) && !self.was_overruled_by_peer
     }
 }
 
@@ -67,12 +67,12 @@ impl ClusterStatus {
         let quorum = object.get("quorum").context("the quorum field")?;
         let text = |one: &Value| one.as_str().unwrap_or_default().to_owned();
         Ok(Self {
-            generation: (
+            generation_and_founding_node: (
                 u64_field(control, "generation"),
                 string_field(control, "founder"),
             ),
             quorum_state: string_field(quorum, "state"),
-            unsettled_reasons: array_field(quorum, "reasons").iter().map(text).collect(),
+            quorum_state_reasons: array_field(quorum, "reasons").iter().map(text).collect(),
             forced_quorums: array_field(object, "survivals")
                 .iter()
                 .map(ForcedQuorumRecord::from_json)
@@ -85,8 +85,8 @@ impl ClusterStatus {
     }
 
     /// Whether one of the reasons for the quorum state contains `text`.
-    pub fn has_reason(&self, text: &str) -> bool {
-        self.unsettled_reasons
+    pub fn quorum_reason_contains(&self, text: &str) -> bool {
+        self.quorum_state_reasons
             .iter()
             .any(|reason| reason.contains(text))
     }
@@ -145,11 +145,16 @@ impl Pair {
 
     /// Commits `text` with `configure commit`, based on that node's newest revision.
     pub fn commit(&self, side: Side, text: &str) -> Result<CliOutput> {
-        self.commit_with(side, text, &[])
+        self.commit_with_cli_options(side, text, &[])
     }
 
     /// Commits the configuration `text` with `configure commit` and extra command-line `options`.
-    pub fn commit_with(&self, side: Side, text: &str, options: &[&str]) -> Result<CliOutput> {
+    pub fn commit_with_cli_options(
+        &self,
+        side: Side,
+        text: &str,
+        options: &[&str],
+    ) -> Result<CliOutput> {
         let file = self.directory().join("next.conf");
         std::fs::write(&file, text)?;
         let file = file.to_str().context("a path in Unicode")?;
@@ -195,7 +200,7 @@ impl Pair {
     }
 
     /// Waits until both nodes report the same cluster status with the quorum state "settled".
-    pub fn wait_for_settled_quorum(&self) -> Result<ClusterStatus> {
+    pub fn wait_for_normal_quorum_on_both(&self) -> Result<ClusterStatus> {
         wait::until("both nodes to be settled", || {
             let [a, b] = Side::BOTH.map(|side| self.cluster_status(side));
             let (a, b) = (a?, b?);
@@ -216,7 +221,7 @@ impl Pair {
     }
 
     /// Waits until `show ha` on a node reports the verdict `expected`, and returns the reply.
-    pub fn wait_for_verdict(&self, side: Side, expected: &str) -> Result<Value> {
+    pub fn wait_for_ha_verdict(&self, side: Side, expected: &str) -> Result<Value> {
         wait::until(&format!("{} to say {expected}", side.name()), || {
             let reply = self.show(side, "ha")?;
             let verdict = string_field(&reply, "verdict");

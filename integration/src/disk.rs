@@ -27,7 +27,7 @@ impl TestFileSystem {
     /// Covers the directory `path` with a read-only view of itself, until the result is dropped.
     ///
     /// Unlike a remount, this works while files are open for writing. Those stay writable.
-    pub fn read_only(path: &Path) -> Result<Self> {
+    pub fn bind_mount_read_only(path: &Path) -> Result<Self> {
         let none = None::<&str>;
         mount(Some(path), path, none, MsFlags::MS_BIND, none)?;
         let view = Self {
@@ -55,7 +55,7 @@ impl TestFileSystem {
     }
 
     /// Removes the ballast file, which frees the space again.
-    pub fn free_space(&self) -> Result<()> {
+    pub fn remove_filler_file(&self) -> Result<()> {
         Ok(std::fs::remove_file(self.path.join("ballast"))?)
     }
 }

@@ -15,16 +15,16 @@ struct TraceCommandLine {
 }
 
 /// Settings with which every session takes its NAT port from the node's port blocks.
-pub const RANDOM_PORTS: &str = "\
+pub const RANDOM_NAT_PORTS_CONFIG: &str = "\
 router pair nat-rule 1 action source-nat
 router pair nat-rule 1 egress-interface wan
 router pair nat-rule 1 port-mode random
 ";
 
-/// Returns the `text` of the member file `name`, with [`RANDOM_PORTS`] if the file is the configuration.
-pub fn with_random_ports(name: &str, text: &str) -> String {
+/// Returns the `text` of the member file `name`, with [`RANDOM_NAT_PORTS_CONFIG`] if the file is the configuration.
+pub fn with_random_nat_ports(name: &str, text: &str) -> String {
     if name == "site.conf" {
-        return [text, &authority_config(RANDOM_PORTS)].concat();
+        return [text, &authority_config(RANDOM_NAT_PORTS_CONFIG)].concat();
     }
     text.to_owned()
 }
@@ -59,15 +59,20 @@ impl Pair {
             sandbox,
             program,
             PairOptions {
-                advertisement_ms: 250,
-                edit_file: &edit,
+                vrrp_interval_ms: 250,
+                rewrite_generated_file: &edit,
                 ..PairOptions::default()
             },
         )
     }
 
     /// Runs `tandem trace … --json` against a node inside the test process, and returns the reply.
-    pub fn trace(&self, side: Side, arguments: &str, candidate: Option<&str>) -> Result<Value> {
+    pub fn run_trace_command(
+        &self,
+        side: Side,
+        arguments: &str,
+        candidate: Option<&str>,
+    ) -> Result<Value> {
         let mut args = TraceCommandLine::try_parse_from(
             ["trace", "--json"].into_iter().chain(arguments.split(' ')),
         )?

@@ -26,7 +26,7 @@ impl Frr {
     pub fn start(host: &Host, directory: &Path, name: &str, configuration: &str) -> Result<Self> {
         let home = directory.join("frr");
         std::fs::create_dir_all(&home)?;
-        join_vty_group(&home)?;
+        add_root_to_frrvty_group(&home)?;
         let start = |name: &str, configuration: &str| -> Result<Process> {
             let file = |kind| home.join(format!("{name}.{kind}"));
             std::fs::write(file("conf"), configuration)?;
@@ -69,7 +69,7 @@ impl Frr {
 }
 
 /// Adds root, the sandbox's only user, to the group `frrvty`, which Debian's FRR daemons require.
-fn join_vty_group(home: &Path) -> Result<()> {
+fn add_root_to_frrvty_group(home: &Path) -> Result<()> {
     let groups = std::fs::read_to_string("/etc/group")?;
     let line = |line: &str| match line.strip_prefix("frrvty:") {
         Some(_) => format!("{line},root\n"),

@@ -23,4 +23,4 @@ pub mod wait;
 pub mod wall_clock;
 
 pub use disk::TestFileSystem;
-pub use pair::{Pair, PairOptions, VRRP_ONLY_ADVERTISEMENT_MS};
+pub use pair::{Pair, PairOptions, VRRP_INTERVAL_WITHOUT_HA_LINK_MS};

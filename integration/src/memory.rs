@@ -6,7 +6,7 @@ use std::os::unix::fs::FileExt as _;
 use anyhow::{Context as _, Result};
 
 /// Maximum number of bytes searched per memory region. Larger regions do not hold a test's sessions.
-const MAX_REGION_BYTES: usize = 512 << 20;
+const MAX_SEARCH_BYTES_PER_REGION: usize = 512 << 20;
 
 /// Replaces every occurrence of `original` with `replacement`, of equal length, in the writable memory of `process`.
 /// Returns the count.
@@ -19,7 +19,7 @@ pub fn replace_in_memory(process: u32, original: &[u8], replacement: &[u8]) -> R
     let mut count = 0;
     for region in regions.lines().filter(|region| region.contains(" rw-p ")) {
         let (begin, end) = region_bounds(region).with_context(|| region.to_owned())?;
-        let mut bytes = vec![0; usize::try_from(end - begin)?.min(MAX_REGION_BYTES)];
+        let mut bytes = vec![0; usize::try_from(end - begin)?.min(MAX_SEARCH_BYTES_PER_REGION)];
         // Some regions belong to the kernel and cannot be read.
         if memory.read_exact_at(&mut bytes, begin).is_err() {
             continue;

@@ -8,11 +8,11 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use lab::cluster::{Member, MemberFile};
 use lab::host::Host;
-use lab::observe::{HaView, Observer, parse_ha_view};
+use lab::observe::{HaView, ShowClient, parse_ha_view};
 use lab::process::Process;
 use lab::sandbox::Sandbox;
 use lab::topology::files::{self, SiteOptions};
-use lab::topology::{GroupLayout, PairNetwork, QuorumMode, Side};
+use lab::topology::{PairNetwork, QuorumMode, RedundancyGroupLayout, Side};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
@@ -26,29 +26,29 @@ pub struct PairOptions<'a> {
     ///
     /// The minimum is 10 ms, but a debug build sharing two cores can stall for longer than the resulting 30 ms failover
     /// timeout. These tests do not measure speed, so the default is 100 ms.
-    pub advertisement_ms: u16,
+    pub vrrp_interval_ms: u16,
     /// Whether the cluster has a witness, and what the nodes do when they lose their quorum.
     pub quorum_mode: QuorumMode,
     /// How interfaces are assigned to redundancy groups.
-    pub group_layout: GroupLayout,
+    pub group_layout: RedundancyGroupLayout,
     /// A hook that receives the name and text of each generated file, and returns the text to write.
-    pub edit_file: &'a dyn Fn(&str, &str) -> String,
+    pub rewrite_generated_file: &'a dyn Fn(&str, &str) -> String,
 }
 
 impl Default for PairOptions<'_> {
     fn default() -> Self {
         Self {
-            advertisement_ms: 100,
+            vrrp_interval_ms: 100,
             quorum_mode: QuorumMode::Witness,
-            group_layout: GroupLayout::SingleGroup,
-            edit_file: &|_, text| text.to_owned(),
+            group_layout: RedundancyGroupLayout::SingleGroup,
+            rewrite_generated_file: &|_, text| text.to_owned(),
         }
     }
 }
 
 /// The VRRP advertisement interval for routers without HA links. It is long because, without heartbeats, a stall of
 /// three intervals causes a failover.
-pub const VRRP_ONLY_ADVERTISEMENT_MS: u16 = 250;
+pub const VRRP_INTERVAL_WITHOUT_HA_LINK_MS: u16 = 250;
 
 /// A test cluster: the lab network and its member processes, all removed on drop.
 #[derive(Debug)]
@@ -63,7 +63,11 @@ pub struct Pair {
 
 impl Pair {
     /// Builds the network and writes all files; starts nothing.
-    pub fn prepare(sandbox: &Sandbox, program: &str, options: PairOptions<'_>) -> Result<Self> {
+    pub fn build_without_starting(
+        sandbox: &Sandbox,
+        program: &str,
+        options: PairOptions<'_>,
+    ) -> Result<Self> {
         // Cases of one run share the sandbox's directory, and must not share their data.
         static NEXT_PAIR_NUMBER: AtomicU32 = AtomicU32::new(0);
         let number = NEXT_PAIR_NUMBER.fetch_add(1, Ordering::Relaxed);
@@ -75,7 +79,7 @@ impl Pair {
             directory: sandbox.directory().join(number.to_string()),
         };
         let site = SiteOptions {
-            advertisement_ms: options.advertisement_ms,
+            vrrp_interval_ms: options.vrrp_interval_ms,
             quorum_mode: options.quorum_mode,
             group_layout: options.group_layout,
             ..SiteOptions::default()
@@ -84,7 +88,7 @@ impl Pair {
             let home = pair.member_dir(*member);
             std::fs::create_dir_all(&home)?;
             for file in files::member_files(*member, &home, site) {
-                let text = (options.edit_file)(file.name, &file.text);
+                let text = (options.rewrite_generated_file)(file.name, &file.text);
                 std::fs::write(home.join(file.name), text)?;
             }
         }
@@ -97,7 +101,7 @@ impl Pair {
         program: &str,
         options: PairOptions<'_>,
     ) -> Result<(Self, Side)> {
-        let mut pair = Self::prepare(sandbox, program, options)?;
+        let mut pair = Self::build_without_starting(sandbox, program, options)?;
         for member in options.quorum_mode.members() {
             pair.start(*member)?;
         }
@@ -111,14 +115,16 @@ impl Pair {
         program: &str,
         files: impl Fn(Side, &Path) -> Vec<MemberFile>,
     ) -> Result<(Self, Side)> {
-        let mut pair = Self::prepare(sandbox, program, PairOptions::default())?;
+        let mut pair = Self::build_without_starting(sandbox, program, PairOptions::default())?;
         for side in Side::BOTH {
             let home = pair.member_dir(Member::Node(side));
             for file in files(side, &home) {
                 std::fs::write(home.join(file.name), file.text)?;
             }
             pair.start(Member::Node(side))?;
-            wait::until_true("the router to be ready", || Ok(pair.ha_status(side)?.ready))?;
+            wait::until_true("the router to be ready", || {
+                Ok(pair.ha_status(side)?.ready_to_be_active)
+            })?;
             // Let the first router become active before the second one starts.
             pair.wait_until_active(Side::A)?;
         }
@@ -174,7 +180,7 @@ impl Pair {
     pub fn power_off(&mut self, side: Side) -> Result<()> {
         let mut process = self.take_process(Member::Node(side))?;
         process.send_sigkill()?;
-        self.network.unplug(side)?;
+        self.network.cut_all_node_links(side)?;
         Ok(process.kill()?)
     }
 
@@ -301,7 +307,8 @@ impl Pair {
 
     /// The value of one of a node's session metrics.
     pub fn session_metric(&self, side: Side, metric: &str) -> Result<f64> {
-        let figure = Observer::new(&self.program, &self.api_socket(side)).session_metric(metric)?;
+        let figure =
+            ShowClient::new(&self.program, &self.api_socket(side)).session_metric(metric)?;
         figure.with_context(|| format!("node {} tells no {metric}", side.name()))
     }
 
@@ -327,7 +334,7 @@ impl Pair {
 
     /// Checks for the duration `span` that all members keep running and only `side` is active.
     pub fn expect_no_failover(&mut self, side: Side, span: Duration) -> Result<()> {
-        wait::throughout(span, || {
+        wait::check_repeatedly_for(span, || {
             self.check_running()?;
             let (active, other) = (self.ha_status(side)?, self.ha_status(side.other())?);
             ensure!(

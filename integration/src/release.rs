@@ -17,19 +17,19 @@ use crate::{Pair, wait};
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Release {
     /// The abbreviated Git commit hash of the release.
-    pub commit: &'static str,
+    pub git_commit: &'static str,
     /// The newest cluster version that the release supports.
     pub cluster_version: ClusterVersion,
 }
 
 /// The first release.
 pub const FIRST_RELEASE: Release = Release {
-    commit: "3e872bf7",
+    git_commit: "3e872bf7",
     cluster_version: ClusterVersion::V13,
 };
 /// The second release, which added backups and DHCP.
 pub const SECOND_RELEASE: Release = Release {
-    commit: "dae33d6f",
+    git_commit: "dae33d6f",
     cluster_version: ClusterVersion::V16,
 };
 /// All releases, oldest first. `.ci/run` has the same list.
@@ -38,7 +38,7 @@ pub const ALL_RELEASES: [Release; 2] = [FIRST_RELEASE, SECOND_RELEASE];
 impl Release {
     /// The path of the released binary.
     pub fn binary_path(self) -> Result<String> {
-        let variable = format!("TANDEM_RELEASE_{}", self.commit.to_uppercase());
+        let variable = format!("TANDEM_RELEASE_{}", self.git_commit.to_uppercase());
         std::env::var(&variable).with_context(|| {
             format!("{variable} must name the binary of that release; '.ci/run upgrade' builds it")
         })
@@ -47,7 +47,7 @@ impl Release {
     /// The path of this release's golden file `name` in `tests/released`. A `*` in `name` stands for the commit hash.
     pub fn golden_path(self, name: &str) -> PathBuf {
         let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released");
-        directory.join(name.replace('*', self.commit))
+        directory.join(name.replace('*', self.git_commit))
     }
 
     /// The path at which to write the new golden file `name`: in the directory `TANDEM_GOLDEN_OUTPUT`, or else in
@@ -55,7 +55,7 @@ impl Release {
     pub fn golden_output_path(self, name: &str, scratch: &Path) -> PathBuf {
         let directory = std::env::var_os("TANDEM_GOLDEN_OUTPUT")
             .map_or_else(|| scratch.to_owned(), PathBuf::from);
-        directory.join(name.replace('*', self.commit))
+        directory.join(name.replace('*', self.git_commit))
     }
 }
 
@@ -144,7 +144,7 @@ impl Pair {
     }
 
     /// The array field `name` in a node's reply to `show VIEW`. Fails if it is missing or empty.
-    pub fn show_list(&self, side: Side, view: &str, name: &str) -> Result<Vec<Value>> {
+    pub fn show_nonempty_array(&self, side: Side, view: &str, name: &str) -> Result<Vec<Value>> {
         let reply = self.show(side, view)?;
         let list = reply
             .get(name)
@@ -161,14 +161,14 @@ impl Pair {
                 .join("data/running.conf"),
         )?;
         let mut records = vec![json!({ "file": text, "shown": self.running_config(side)? })];
-        records.extend(self.show_list(side, "config history", "commits")?);
-        records.extend(self.show_list(side, "events --rows all", "events")?);
+        records.extend(self.show_nonempty_array(side, "config history", "commits")?);
+        records.extend(self.show_nonempty_array(side, "events --rows all", "events")?);
         Ok(records)
     }
 
-    /// Waits until `config_history_and_events` of both nodes includes all of `records`. A record may have additional keys, and an
-    /// event a revision that was null.
-    pub fn wait_for_stored_records(&self, records: &[Value]) -> Result<()> {
+    /// Waits until `config_history_and_events` of both nodes includes all of `records`. A node's record may have more
+    /// keys than the expected one, and an expected `revision` of null matches any revision.
+    pub fn wait_for_config_and_events(&self, records: &[Value]) -> Result<()> {
         wait::until_true("the stored records", || {
             for side in Side::BOTH {
                 let found = self.config_history_and_events(side)?;
@@ -190,7 +190,7 @@ impl Pair {
     }
 
     /// Fails if any member has quarantined its control store as damaged or outdated.
-    pub fn expect_no_quarantine(&self) -> Result<()> {
+    pub fn expect_no_damaged_or_old_store(&self) -> Result<()> {
         for member in Member::ALL {
             for name in ["data/control.damaged", "data/control.older"] {
                 ensure!(
@@ -204,7 +204,7 @@ impl Pair {
     }
 
     /// Waits until both nodes report this cluster version.
-    pub fn wait_for_version(&self, version: ClusterVersion) -> Result<()> {
+    pub fn wait_for_cluster_version(&self, version: ClusterVersion) -> Result<()> {
         wait::until_true("the cluster version", || {
             for side in Side::BOTH {
                 self.run_cli(side, &["cluster", "upgrade", "status"])?

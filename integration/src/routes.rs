@@ -58,18 +58,18 @@ impl RouteProbe {
     pub fn wait_for_reply(&self) -> Result<u64> {
         let since = unix_nanos();
         wait::until("an answer to the probe", || {
-            Ok(self.probe.timeline().first_reply_after(since))
+            Ok(self.probe.timeline().first_reply_time_after(since))
         })
     }
 
     /// Waits for a new reply, and returns the number of probes lost between `since` and that reply.
-    pub fn lost_since(&self, since: u64) -> Result<u64> {
+    pub fn probes_lost_until_next_reply(&self, since: u64) -> Result<u64> {
         let until = self.wait_for_reply()?;
         wait::until_true("the last answers", || {
             Ok(self
                 .probe
                 .timeline()
-                .first_reply_after(until + 300_000_000)
+                .first_reply_time_after(until + 300_000_000)
                 .is_some())
         })?;
         Ok(self.probe.timeline().report_between(since, until).lost)
@@ -140,7 +140,7 @@ impl Pair {
 
     /// Waits until all routing protocols on a node have converged and it has swept stale routes `sweeps` times. Returns
     /// `show routing convergence`.
-    pub fn wait_for_convergence(&self, side: Side, sweeps: usize) -> Result<Value> {
+    pub fn wait_for_routing_convergence(&self, side: Side, sweeps: usize) -> Result<Value> {
         wait::until(&format!("node {} to converge", side.name()), || {
             let reply = self.show(side, "routing convergence")?;
             let mut protocols = array_field(&reply, "protocols").iter();

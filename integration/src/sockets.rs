@@ -62,7 +62,7 @@ pub fn expect_no_datagram(socket: &UdpSocket, span: Duration) -> Result<()> {
 }
 
 /// Whether all TCP data that `host` has sent over IPv4 is acknowledged, according to `tx_queue` in `/proc/net/tcp`.
-pub fn is_all_acknowledged(host: &Host) -> Result<bool> {
+pub fn is_all_tcp_data_acked(host: &Host) -> Result<bool> {
     let table = host.run(|| std::fs::read_to_string("/proc/thread-self/net/tcp"))??;
     let sockets = table.lines().skip(1);
     let mut queues = sockets.filter_map(|line| line.split_whitespace().nth(4));
@@ -82,7 +82,7 @@ pub fn seeded_bytes(seed: u8, length: usize) -> Vec<u8> {
 
 /// Opens a TCP connection from the client to the server. Returns both ends and the client's address as the server sees
 /// it.
-pub fn tcp_pair(
+pub fn connect_client_to_server(
     network: &PairNetwork,
     server: IpAddr,
 ) -> Result<(TcpStream, TcpStream, SocketAddr)> {
@@ -95,7 +95,7 @@ pub fn tcp_pair(
 }
 
 /// Transfers 512 KiB in each direction at once, and verifies the data at both ends.
-pub fn transfer_bulk(client: &mut TcpStream, server: &mut TcpStream) -> Result<()> {
+pub fn check_two_way_bulk_transfer(client: &mut TcpStream, server: &mut TcpStream) -> Result<()> {
     const TRANSFER_BYTES: usize = 512 * 1024;
     let (forth, back) = (
         seeded_bytes(7, TRANSFER_BYTES),

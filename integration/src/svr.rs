@@ -22,12 +22,12 @@ pub struct SvrSites {
     /// The branch, which is the HA pair under test.
     pub branch: Pair,
     /// The active node of the branch.
-    pub active: Side,
+    pub active_branch_node: Side,
 }
 
 /// TCP connections on which only the server sends, each as client end and server end.
 #[derive(Debug)]
-pub struct Downloads(Vec<(TcpStream, TcpStream)>);
+pub struct DownloadConnections(Vec<(TcpStream, TcpStream)>);
 
 impl SvrSites {
     /// Starts a branch pair and its hub, and waits until all paths are up. `prepare_provider` configures the provider's
@@ -45,7 +45,7 @@ impl SvrSites {
             _ => text.to_owned(),
         };
         let files = PairOptions {
-            edit_file: &edit,
+            rewrite_generated_file: &edit,
             ..PairOptions::default()
         };
         let (branch, active) = Pair::start_all(sandbox, program, files)?;
@@ -60,7 +60,7 @@ impl SvrSites {
         options: SvrOptions,
     ) -> Result<Self> {
         let site = SiteOptions {
-            advertisement_ms: crate::VRRP_ONLY_ADVERTISEMENT_MS,
+            vrrp_interval_ms: crate::VRRP_INTERVAL_WITHOUT_HA_LINK_MS,
             ..SiteOptions::default()
         };
         let files = |side, home: &_| svr_peers::dual_router_branch_files(side, home, site, options);
@@ -70,7 +70,7 @@ impl SvrSites {
 
     fn start_hub_for(
         branch: Pair,
-        active: Side,
+        active_branch_node: Side,
         program: &str,
         options: SvrOptions,
     ) -> Result<Self> {
@@ -80,7 +80,7 @@ impl SvrSites {
         let peers = Self {
             hub,
             branch,
-            active,
+            active_branch_node,
         };
         peers.wait_for_path_states(["up"; 3])?;
         Ok(peers)
@@ -90,7 +90,7 @@ impl SvrSites {
     /// and IPv6, and link 2.
     pub fn wait_for_path_states(&self, expected: [&str; 3]) -> Result<()> {
         wait::until_true("the paths", || {
-            let peers = self.branch.show(self.active, "peers")?;
+            let peers = self.branch.show(self.active_branch_node, "peers")?;
             let statuses = array_field(&peers, "paths")
                 .iter()
                 .map(|path| string_field(path, "status"));
@@ -101,15 +101,19 @@ impl SvrSites {
 
     /// Cuts the power of the branch's active node, and waits for the takeover.
     pub fn fail_over(&mut self) -> Result<()> {
-        self.branch.power_off(self.active)?;
-        self.active = self.active.other();
-        self.branch.wait_until_active(self.active).map(drop)
+        self.branch.power_off(self.active_branch_node)?;
+        self.active_branch_node = self.active_branch_node.other();
+        self.branch
+            .wait_until_active(self.active_branch_node)
+            .map(drop)
     }
 
     /// A metric from `show stats` on the branch's active node.
     pub fn branch_metric(&self, family: &str, metric: &str) -> Result<f64> {
         metric_value(
-            &self.branch.show(self.active, &format!("stats {family}"))?,
+            &self
+                .branch
+                .show(self.active_branch_node, &format!("stats {family}"))?,
             metric,
         )
     }
@@ -134,16 +138,16 @@ impl SvrSites {
     }
 
     /// Opens `count` TCP connections to the hub's file server, and downloads a first block on each.
-    pub fn start_downloads(&self, count: usize) -> Result<Downloads> {
+    pub fn start_downloads(&self, count: usize) -> Result<DownloadConnections> {
         let all = (0..count).map(|_| self.connect(FILE_SERVER.into()));
-        let mut downloads = Downloads(all.collect::<Result<_>>()?);
+        let mut downloads = DownloadConnections(all.collect::<Result<_>>()?);
         downloads.send_blocks()?;
         downloads.verify_blocks()?;
         Ok(downloads)
     }
 }
 
-impl Downloads {
+impl DownloadConnections {
     /// The size of a download block, which spans several TCP segments.
     const BLOCK_BYTES: usize = 4_000;
 

@@ -37,7 +37,7 @@ pub fn until_true(what: &str, mut condition: impl FnMut() -> Result<bool>) -> Re
 
 /// Calls `holds` repeatedly for the duration `span`, and fails at its first error. Used to check that something does
 /// not happen.
-pub fn throughout(span: Duration, mut holds: impl FnMut() -> Result<()>) -> Result<()> {
+pub fn check_repeatedly_for(span: Duration, mut holds: impl FnMut() -> Result<()>) -> Result<()> {
     let started = monotonic_now();
     while monotonic_now().saturating_sub(started) < span {
         holds()?;

@@ -118,7 +118,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
 const BINARY_CRATE: &str = "node";
 
 /// Crates that must perform no I/O.
-const PURE_CRATES: &[&str] = &[
+const IO_FREE_CRATES: &[&str] = &[
     "types",
     "wire",
     "config",
@@ -214,7 +214,7 @@ fn pure_crates_use_no_io_threads_or_clocks() {
         workspace_root(),
     );
     let mut wrong = Vec::new();
-    for name in PURE_CRATES {
+    for name in IO_FREE_CRATES {
         for dependency in &manifests[*name] {
             let is_io_dependency = |known: &&str| {
                 let family = format!("{known}-");

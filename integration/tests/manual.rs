@@ -30,8 +30,11 @@ fn every_drop_reason_has_its_line_in_the_manual() {
 #[test]
 fn alarm_table_in_the_manual_matches_the_catalog() {
     let row = |it: &alarms::AlarmDefinition| {
-        let (severity, category, (raised, cleared)) =
-            (it.severity.as_str(), it.category.as_str(), it.hold_times_s);
+        let (severity, category, (raised, cleared)) = (
+            it.severity.as_str(),
+            it.category.as_str(),
+            it.raise_and_clear_delays_s,
+        );
         let (kind, cause, impact, next_step) = (it.kind, it.cause, it.impact, it.next_step);
         format!(
             "| `{kind}` | {severity} | {category} | {raised} / {cleared} | {cause} | {impact} | {next_step} |\n"
@@ -46,7 +49,7 @@ fn alarm_table_in_the_manual_matches_the_catalog() {
 #[test]
 fn metric_table_in_the_manual_matches_the_registry() {
     let row = |it: Metric| {
-        let labels = it.family.info().labels.join(", ");
+        let labels = it.family.info().label_names.join(", ");
         format!(
             "| `{}` | {labels} | {} | {} | {} |\n",
             it.id(),

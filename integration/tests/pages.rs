@@ -5,7 +5,7 @@
 use std::fs::read_to_string;
 use std::path::PathBuf;
 
-use config::secrets::{fill_placeholders, mask_secrets};
+use config::secrets::{mask_secrets, replace_masks_with_dummy_secrets};
 
 use crate::architecture::workspace_root;
 
@@ -34,13 +34,14 @@ fn check_configuration(block: &str) -> Result<(), String> {
         read_example_config("dual-router.conf"),
         read_example_config("peers.conf"),
     ];
-    let errors =
-        bases.map(
-            |base| match config::parse(&fill_placeholders(&mask_secrets(&(base + block)))) {
-                Ok(candidate) => candidate.validate().err().map(|it| format!("{it:?}")),
-                Err(error) => Some(format!("{error:?}")),
-            },
-        );
+    let errors = bases.map(|base| {
+        match config::parse(&replace_masks_with_dummy_secrets(&mask_secrets(
+            &(base + block),
+        ))) {
+            Ok(candidate) => candidate.validate().err().map(|it| format!("{it:?}")),
+            Err(error) => Some(format!("{error:?}")),
+        }
+    });
     errors
         .into_iter()
         .collect::<Option<Vec<_>>>()

@@ -41,7 +41,6 @@ use crate::roles::GroupRoles;
 
 /// The minimum time between two address-set updates, each of which makes the data plane revalidate all sessions.
 const MIN_SET_UPDATE_INTERVAL: Duration = Duration::from_millis(500);
-/// The pause before a failed fetcher thread starts again.
 const FETCHER_RESTART_DELAY: Duration = Duration::from_secs(2);
 /// The capacity of the address-set actor's mailbox. Senders wait while it is full.
 const MAILBOX_CAPACITY: usize = 64;
@@ -54,7 +53,6 @@ pub(crate) struct AddressSetStatus {
     /// When the set's list was last downloaded or, if it has only host names, when their addresses last changed. `None`
     /// if nothing has been fetched.
     pub(crate) fetched_unix_ms: Option<u64>,
-    /// The error of the last fetch, if it failed.
     pub(crate) error: Option<String>,
     /// A checksum of the addresses, which is equal on nodes with the same ones.
     pub(crate) checksum: u64,
@@ -115,7 +113,7 @@ impl AddressSets {
         let writer = files::AddressFileWriter::new(self, sender.clone());
         subsystem.spawn_actor("address-set files", clock, writer);
         let actor = AddressSetActor {
-            role_changes: ctx.roles.changes(),
+            role_changes: ctx.roles.subscribe_to_changes(),
             ctx,
             state: AddressSetState::clone(&self.state.get()),
             published: self.clone(),
@@ -137,7 +135,7 @@ pub(crate) struct AddressSetContext {
     pub(crate) peer: PeerClient,
     pub(crate) running_config: watch::Receiver<RunningConfig>,
     /// The DNS servers of the last DHCP lease, even if it has expired; used if the router has no others.
-    pub(crate) last_resolvers: watch::Receiver<Vec<IpAddr>>,
+    pub(crate) dhcp_learned_resolvers: watch::Receiver<Vec<IpAddr>>,
 }
 
 enum AddressSetMessage {
@@ -186,7 +184,7 @@ impl Actor for AddressSetActor {
             message = self.mailbox.next() => message,
             Some(result) = ended => Some(AddressSetMessage::FetcherEnded(result)),
             Ok(()) = self.ctx.running_config.changed() => Some(AddressSetMessage::Reconfigure),
-            Ok(()) = self.ctx.last_resolvers.changed(), if has_sources => Some(AddressSetMessage::Reconfigure),
+            Ok(()) = self.ctx.dhcp_learned_resolvers.changed(), if has_sources => Some(AddressSetMessage::Reconfigure),
             Ok(()) = self.role_changes.changed(), if has_sources => Some(AddressSetMessage::Reconfigure),
         }
     }
@@ -259,8 +257,10 @@ impl AddressSetActor {
         let valid = Arc::clone(&self.ctx.running_config.get().valid);
         self.state.configure(&valid);
         let router = valid.router(&self.ctx.peer.site.router);
-        let resolvers = router.map(|it| &it.resolvers).filter(|it| !it.is_empty());
-        let fallback = self.ctx.last_resolvers.get();
+        let resolvers = router
+            .map(|it| &it.upstream_dns_servers)
+            .filter(|it| !it.is_empty());
+        let fallback = self.ctx.dhcp_learned_resolvers.get();
         self.state.resolvers = resolvers.unwrap_or(&fallback).clone();
     }
 

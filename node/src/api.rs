@@ -25,7 +25,7 @@ use runtime::MailboxSender;
 use crate::peer::rpc::PeerClient;
 use crate::records::MonitoringStores;
 use crate::status::{NodeView, Query};
-use crate::telemetry::Telemetry;
+use crate::telemetry::TelemetryContext;
 
 pub(crate) use diagnostics::capture::CurrentCapture;
 
@@ -33,9 +33,9 @@ pub(crate) use diagnostics::capture::CurrentCapture;
 #[derive(Clone)]
 pub(crate) struct Api {
     pub(crate) view: NodeView,
-    pub(crate) records: MonitoringStores,
+    pub(crate) monitoring_stores: MonitoringStores,
     pub(crate) peer: PeerClient,
-    pub(crate) telemetry: Telemetry,
+    pub(crate) telemetry: TelemetryContext,
     pub(crate) drill_requests: MailboxSender<crate::redundancy::drill::DrillJob>,
     pub(crate) routing_requests: MailboxSender<crate::routing::RoutingCommand>,
     /// A lock that allows only one switchover or drill at a time.
@@ -43,9 +43,9 @@ pub(crate) struct Api {
     /// The password checkers of the Unix socket and of the network, separate so that a remote client cannot lock an
     /// operator out of the shell. Each runs one check at a time, because a check is memory-intensive and a failure must
     /// be counted before the next.
-    pub(crate) authenticators: [Arc<tokio::sync::Mutex<access::Authenticator>>; 2],
-    pub(crate) pair_key: wire::SharedHmacKey,
-    pub(crate) capture: CurrentCapture,
+    pub(crate) local_and_remote_authenticators: [Arc<tokio::sync::Mutex<access::Authenticator>>; 2],
+    pub(crate) shared_hmac_key: wire::SharedHmacKey,
+    pub(crate) packet_capture: CurrentCapture,
 }
 
 impl<C: Query> Handler<C> for Api {

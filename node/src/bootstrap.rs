@@ -20,7 +20,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Context, bail};
-use cli::{ClusterCommand, MachineArgs, MembersAction};
+use cli::{ClusterCommand, MemberAddressAndDirArgs, MembersAction};
 use identity::MemberKey;
 use runtime::files;
 use serde_json::{Value, json};
@@ -43,7 +43,6 @@ const EXIT_FAILED: u8 = 1;
 /// The free disk space required before a join, which exceeds the total size of a member's files.
 const REQUIRED_FREE_BYTES: usize = 64 << 10;
 
-/// Runs `tandem cluster …`.
 pub(crate) fn run_cluster_command(command: ClusterCommand) -> ExitCode {
     let asked = match command {
         ClusterCommand::Init(args) => {
@@ -63,7 +62,6 @@ pub(crate) fn run_cluster_command(command: ClusterCommand) -> ExitCode {
     run_client_command(cli::run_members(asked))
 }
 
-/// A command's result, as text and as JSON.
 struct CommandOutput {
     text: String,
     json: Value,
@@ -86,7 +84,6 @@ fn print_command_result(made: anyhow::Result<CommandOutput>, json: bool) -> Exit
     ExitCode::SUCCESS
 }
 
-/// The locations of a member's files.
 struct MemberPaths {
     directory: PathBuf,
     node_toml: PathBuf,
@@ -99,7 +96,7 @@ struct MemberPaths {
 impl MemberPaths {
     /// Builds the member's paths for `cluster init`. Unlike `new`, it also fails on identity files left by an
     /// interrupted join.
-    fn for_init(machine: &MachineArgs) -> anyhow::Result<Self> {
+    fn for_init(machine: &MemberAddressAndDirArgs) -> anyhow::Result<Self> {
         let directory = machine.directory.join(IDENTITY_DIR);
         let mut files = IDENTITY_FILES.iter().map(|name| directory.join(name));
         match files.find(|file| file.exists()) {
@@ -110,7 +107,7 @@ impl MemberPaths {
 
     /// Builds the paths from `machine` and creates the identity directory. Fails if member files already exist, because
     /// they may belong to another cluster.
-    fn new(machine: &MachineArgs) -> anyhow::Result<Self> {
+    fn new(machine: &MemberAddressAndDirArgs) -> anyhow::Result<Self> {
         let given = &machine.data_directory;
         let directory = machine.directory.clone();
         let paths = Self {
@@ -153,7 +150,7 @@ impl MemberPaths {
             });
         }
         let key = MemberKey::generate()?;
-        self.write_secret(JOIN_KEY_FILE, &key.to_pem())?;
+        self.write_owner_only_file(JOIN_KEY_FILE, &key.to_pem())?;
         Ok(key)
     }
 
@@ -177,11 +174,11 @@ impl MemberPaths {
         self.identity_dir.join(name)
     }
 
-    fn write_secret(&self, name: &str, content: &str) -> anyhow::Result<()> {
+    fn write_owner_only_file(&self, name: &str, content: &str) -> anyhow::Result<()> {
         self.write_file(name, content, files::ReadAccess::Owner)
     }
 
-    fn write_public(&self, name: &str, content: &str) -> anyhow::Result<()> {
+    fn write_world_readable_file(&self, name: &str, content: &str) -> anyhow::Result<()> {
         self.write_file(name, content, files::ReadAccess::Everybody)
     }
 
@@ -200,7 +197,7 @@ fn already_member_message(path: &Path) -> String {
 }
 
 /// Validates `--address` and `--ha-link` locally, before any member is contacted.
-fn check_addresses(machine: &MachineArgs) -> anyhow::Result<()> {
+fn check_addresses(machine: &MemberAddressAndDirArgs) -> anyhow::Result<()> {
     for address in &machine.addresses {
         if let Err(why) = raft::check_address(*address) {
             bail!("--address {address} {why}: give the address that the other members connect to");
@@ -220,19 +217,17 @@ fn check_addresses(machine: &MachineArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Whether `address` is not currently assigned to this machine.
 fn is_address_unassigned(address: &SocketAddr) -> bool {
     let bound = UdpSocket::bind((address.ip(), 0));
     bound.is_err_and(|error| error.kind() == ErrorKind::AddrNotAvailable)
 }
 
-/// Warnings to print after `cluster init` or `cluster join`.
-fn setup_warnings(machine: &MachineArgs) -> String {
-    unassigned_address_warning(machine) + &heartbeat_only_links_warning(machine)
+fn setup_warnings(machine: &MemberAddressAndDirArgs) -> String {
+    unassigned_address_warning(machine) + &links_without_raft_warning(machine)
 }
 
 /// A warning about local addresses that are not assigned to this machine, or an empty string.
-fn unassigned_address_warning(machine: &MachineArgs) -> String {
+fn unassigned_address_warning(machine: &MemberAddressAndDirArgs) -> String {
     let links = machine.ha_links.iter().map(|link| link.local);
     let own = machine.addresses.iter().copied().chain(links);
     let absent = own.filter(is_address_unassigned);
@@ -248,7 +243,7 @@ fn unassigned_address_warning(machine: &MachineArgs) -> String {
 
 /// A warning if there are more HA links than `--address` options, or an empty string. Raft uses only those addresses,
 /// so the extra links carry only heartbeats.
-fn heartbeat_only_links_warning(machine: &MachineArgs) -> String {
+fn links_without_raft_warning(machine: &MemberAddressAndDirArgs) -> String {
     let (links, addresses) = (machine.ha_links.len(), machine.addresses.len());
     if links <= addresses {
         return String::new();
@@ -263,8 +258,8 @@ fn heartbeat_only_links_warning(machine: &MachineArgs) -> String {
 mod tests {
     use super::*;
 
-    fn machine_args(directory: &std::path::Path) -> MachineArgs {
-        MachineArgs {
+    fn machine_args(directory: &std::path::Path) -> MemberAddressAndDirArgs {
+        MemberAddressAndDirArgs {
             addresses: Vec::new(),
             ha_links: Vec::new(),
             directory: directory.to_owned(),
@@ -277,12 +272,14 @@ mod tests {
     fn interrupted_join_resumes_with_the_same_key() {
         let directory = std::env::temp_dir().join(format!("tandem-places-{}", std::process::id()));
         let machine = machine_args(&directory);
-        let refused = |machine: &MachineArgs| MemberPaths::new(machine).err().unwrap().to_string();
+        let refused = |machine: &MemberAddressAndDirArgs| {
+            MemberPaths::new(machine).err().unwrap().to_string()
+        };
         let paths = MemberPaths::new(&machine).unwrap();
         let key = paths.load_or_create_join_key().unwrap().to_pem();
         paths.check_free_space().unwrap();
         paths
-            .write_secret("member.pem", "as far as it came")
+            .write_owner_only_file("member.pem", "as far as it came")
             .unwrap();
         let again = MemberPaths::new(&machine).unwrap();
         assert_eq!(again.load_or_create_join_key().unwrap().to_pem(), key);
@@ -300,7 +297,7 @@ mod tests {
     #[test]
     fn relative_data_directory_is_made_absolute() {
         let directory = std::env::temp_dir().join(format!("tandem-root-{}", std::process::id()));
-        let machine = MachineArgs {
+        let machine = MemberAddressAndDirArgs {
             data_directory: "a/var".into(),
             ..machine_args(&directory)
         };
@@ -317,7 +314,7 @@ mod tests {
         let machine = machine_args(&directory);
         let paths = MemberPaths::new(&machine).unwrap();
         paths
-            .write_secret("ca-key.pem", "of the whole cluster")
+            .write_owner_only_file("ca-key.pem", "of the whole cluster")
             .unwrap();
         for refused in [MemberPaths::new(&machine), MemberPaths::for_init(&machine)] {
             let refused = refused.err().unwrap().to_string();
@@ -350,9 +347,9 @@ mod tests {
         machine.ha_links = vec![link("ha0").unwrap(), link("ha1").unwrap()];
         machine.addresses = vec!["198.18.0.1:7400".parse().unwrap()];
         assert!(
-            heartbeat_only_links_warning(&machine).starts_with("Note: 2 HA links and 1 --address")
+            links_without_raft_warning(&machine).starts_with("Note: 2 HA links and 1 --address")
         );
         machine.addresses.push("198.18.1.1:7400".parse().unwrap());
-        assert_eq!(heartbeat_only_links_warning(&machine), "");
+        assert_eq!(links_without_raft_warning(&machine), "");
     }
 }

@@ -9,7 +9,7 @@ use ::dhcp::Settings;
 use forwarding::PuntService;
 use runtime::{Clock, Subsystem, watch};
 
-pub(crate) use self::client::ClientInputs;
+pub(crate) use self::client::DhcpClientDependencies;
 use self::dns::DnsDataPlane;
 use self::network::DhcpDataPlane;
 use crate::configuration::running::RunningConfig;
@@ -22,35 +22,35 @@ pub(crate) type DhcpHandle = ::dhcp::Handle;
 
 pub(crate) fn start(
     settings: Settings,
-    (handle, site): (forwarding::Handle, NodeIdentity),
+    (data_plane, site): (forwarding::Handle, NodeIdentity),
     (running, role_changes): (watch::Receiver<RunningConfig>, watch::Receiver<()>),
-    clients: ClientInputs,
+    dhcp_client_dependencies: DhcpClientDependencies,
     clock: Clock,
     subsystem: &mut Subsystem,
 ) -> DhcpHandle {
-    let punt = handle.punt();
+    let punt = data_plane.punt();
     let network = DhcpDataPlane {
-        handle,
+        data_plane,
         site,
         running,
         role_changes,
-        clients,
-        server_frames: punt.subscribe(PuntService::DhcpServer),
-        client_frames: punt.subscribe(PuntService::DhcpClient),
+        dhcp_client_dependencies,
+        server_frames: punt.subscribe_to_local_packets(PuntService::DhcpServer),
+        client_frames: punt.subscribe_to_local_packets(PuntService::DhcpClient),
         arp_socket: None,
     };
     ::dhcp::start(settings, network, DnsDataPlane(punt), clock, subsystem)
 }
 
-/// Describes the default route for `show ha`, if a DHCP client lacks a lease and nothing else can
-/// provide an IPv4 gateway.
-pub(crate) fn missing_default_route(
+/// Returns the text with which `show ha` reports a missing default route, if a DHCP client has no lease and nothing
+/// else can provide an IPv4 gateway.
+pub(crate) fn missing_default_route_message(
     running: &RunningConfig,
     site: &NodeIdentity,
 ) -> Option<String> {
     let (router, node) = site.find_router_and_node(&running.valid).ok()?;
     let unbound = network_interfaces(node).find(|it| {
-        it.dhcp == config::valid::Dhcp::Client && !running.leases.contains_key(&it.giid)
+        it.dhcp == config::valid::DhcpRole::Client && !running.leases.contains_key(&it.giid)
     })?;
     let has_uplink = network_interfaces(node).any(|interface| {
         let mut addresses = interface.addresses.iter();

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config::Valid;
-use ha::readiness::{GroupFacts, MAX_LAG, TableSummary};
+use ha::readiness::{MAX_READY_REPLICATION_LAG, RaftGroupFacts, TableSummary};
 use ha::report::MAX_REPORT_AGE;
 use ha::verdict::{Maintenance, NodeFacts, PairFacts, Verdict, VerdictReport};
 use ha::{NodeRole, ReadinessAssessment, ReadinessFacts};
@@ -33,22 +33,22 @@ use crate::process::inputs::{InputChanged, WatchedInputs};
 use crate::process::site::{NodeIdentity, is_voter};
 use crate::replication::drift::DriftStatus;
 use crate::roles::GroupRoles;
-use conditions::ConditionStatus;
+use conditions::TrackedConditionStatus;
 use storage::DiskAlarm;
 use traffic::accepted_packet_counts;
 
 /// How often the status report is sent to the peer when nothing changes.
-const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+const PEER_STATUS_REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval between health evaluations while a check's grace period or timeout is running.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The minimum time between two health evaluations, which limits the load during a burst of changes.
 const MIN_EVALUATION_INTERVAL: Duration = Duration::from_millis(20);
 /// How long the health monitor keeps polling after a change of role, peer, revision or verdict. It exceeds all checks'
 /// grace periods.
-const POLL_PERIOD_AFTER_CHANGE: Duration = Duration::from_secs(5);
+const POLLING_DURATION_AFTER_CHANGE: Duration = Duration::from_secs(5);
 /// How long the committed and installed session tables count as equal after they last matched. Under load they usually
 /// differ by the changes in flight.
-const TABLE_MATCH_VALIDITY: Duration = Duration::from_secs(3);
+const SESSION_MISMATCH_GRACE_PERIOD: Duration = Duration::from_secs(3);
 
 /// The latest readiness assessment and HA verdict, with their inputs.
 #[derive(Clone, Debug)]
@@ -90,25 +90,25 @@ pub(crate) struct HealthMonitor {
     pub(crate) data_plane: forwarding::Handle,
     pub(crate) roles: GroupRoles,
     pub(crate) running: watch::Receiver<RunningConfig>,
-    pub(crate) drift: watch::Receiver<DriftStatus>,
+    pub(crate) session_table_drift: watch::Receiver<DriftStatus>,
     pub(crate) routing: watch::Receiver<crate::routing::RoutingSnapshot>,
-    pub(crate) conditions: watch::Receiver<Vec<ConditionStatus>>,
-    pub(crate) verdict: watch::Sender<HealthSnapshot>,
+    pub(crate) tracked_conditions: watch::Receiver<Vec<TrackedConditionStatus>>,
+    pub(crate) snapshot_sender: watch::Sender<HealthSnapshot>,
     pub(crate) data_directory: PathBuf,
     pub(crate) startup_config: Arc<Valid>,
     /// Virtual addresses that are also configured in the kernel.
-    pub(crate) kernel_addresses: watch::Receiver<Vec<String>>,
-    pub(crate) services: watch::Receiver<measured::ServiceReport>,
-    pub(crate) inputs: WatchedInputs,
-    pub(crate) state: HealthState,
+    pub(crate) virtual_ips_in_kernel: watch::Receiver<Vec<String>>,
+    pub(crate) service_report: watch::Receiver<measured::ServiceHealthReport>,
+    pub(crate) evaluation_triggers: WatchedInputs,
+    pub(crate) state: HealthMonitorState,
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct HealthState {
+pub(crate) struct HealthMonitorState {
     evaluated_at: Instant,
     evaluate_at: Instant,
     next_report_at: Instant,
-    /// The time until which the health monitor polls after a change; see [`POLL_PERIOD_AFTER_CHANGE`].
+    /// The time until which the health monitor polls after a change; see [`POLLING_DURATION_AFTER_CHANGE`].
     poll_until: Instant,
     recent_drops: traffic::RecentDrops,
     /// When the committed and installed session tables last matched.
@@ -135,7 +135,6 @@ pub(crate) struct HealthState {
     disk_alarm: DiskAlarm,
     /// The names of the configuration candidates, which are superseded commits, at the last evaluation.
     candidates: Vec<Name>,
-    /// Since when the peer has been running a different configuration.
     peer_config_differs_since: Option<Instant>,
     /// The number of invalid datagrams received on the HA links, and when it last increased.
     invalid_datagrams: (u64, Option<Instant>),
@@ -147,7 +146,7 @@ impl Actor for HealthMonitor {
     type Message = InputChanged;
 
     async fn receive(&mut self) -> Option<InputChanged> {
-        Some(self.inputs.changed().await)
+        Some(self.evaluation_triggers.changed().await)
     }
 
     fn deadline(&self) -> Option<Instant> {
@@ -163,38 +162,38 @@ impl Actor for HealthMonitor {
         let mut state = std::mem::take(&mut self.state);
         let is_report_due = now >= state.next_report_at;
         if is_report_due {
-            state.next_report_at = self.clock.next_tick(REPORT_INTERVAL);
-            state.damaged_stores = raft::damaged_stores(&self.data_directory);
+            state.next_report_at = self.clock.next_tick(PEER_STATUS_REPORT_INTERVAL);
+            state.damaged_stores = raft::quarantined_damaged_store_paths(&self.data_directory);
         }
         let (snapshot, facts) = self.evaluate(&mut state, now);
         // Send changes at once: the active node bases placement decisions on them.
         if state.needs_immediate_report(&facts) || is_report_due || self.is_active_for_drill() {
             let counts = accepted_packet_counts(&self.data_plane, self.clock);
-            let report = pair::status_report(facts, &self.drift.get(), counts);
+            let report = pair::status_report(facts, &self.session_table_drift.get(), counts);
             status_message::send(&self.cluster.state, report);
         }
-        self.update_fabric_link_health();
+        self.send_link_health_to_data_plane();
         self.log_readiness_change(&snapshot);
         state.log_verdict_change(&snapshot.verdict_report, now);
-        if self.verdict.get().grace_period_inputs() != snapshot.grace_period_inputs() {
-            state.poll_until = now + POLL_PERIOD_AFTER_CHANGE;
+        if self.snapshot_sender.get().change_detection_key() != snapshot.change_detection_key() {
+            state.poll_until = now + POLLING_DURATION_AFTER_CHANGE;
         }
         state.evaluated_at = now;
         state.evaluate_at = self.next_evaluation(&state, &snapshot, now);
         self.state = state;
-        self.verdict.send(snapshot);
+        self.snapshot_sender.send(snapshot);
     }
 }
 
 impl HealthSnapshot {
     /// The role, verdict, revisions and peer state of this snapshot, for detecting changes that start a check's grace
     /// period.
-    fn grace_period_inputs(&self) -> impl PartialEq + use<> {
+    fn change_detection_key(&self) -> impl PartialEq + use<> {
         let pair = self.pair.as_deref();
         let here = pair.map(|it| (it.local.active, it.local.revision, it.local.running));
         let peer = pair.and_then(|it| it.peer.as_ref()).map(|peer| {
             let running = peer.report.as_ref().map(|it| it.running);
-            (peer.has_heartbeats, peer.active, running)
+            (peer.has_heartbeats, peer.active_epoch, running)
         });
         let verdict = self.verdict_report.verdict;
         (self.assessment.role, verdict, here, peer)
@@ -206,7 +205,7 @@ impl HealthMonitor {
     /// change.
     fn next_evaluation(
         &self,
-        state: &HealthState,
+        state: &HealthMonitorState,
         latest: &HealthSnapshot,
         now: Instant,
     ) -> Instant {
@@ -218,10 +217,10 @@ impl HealthMonitor {
             || self.is_active_for_drill()
             || latest.pair.as_deref().is_some_and(needs_polling);
         let poll_at = is_polling.then(|| self.clock.next_tick(POLL_INTERVAL));
-        let drift = self.drift.get();
+        let drift = self.session_table_drift.get();
         let report_expiry = drift.peer().map(|it| it.received_at + MAX_REPORT_AGE);
-        let worked_at = self.data_plane.fabric().last_working_at();
-        let fabric_timeout = self.roles.fabric_deadline(worked_at);
+        let worked_at = self.data_plane.fabric().last_bidirectional_contact_at();
+        let fabric_timeout = self.roles.fabric_timeout_at(worked_at);
         let start_holds = statuses.iter().map(|it| it.ready_at);
         let adverts = statuses.iter().flat_map(|it| &it.members);
         // The audit at each tick usually triggers the periodic evaluation, so that the report includes its result.
@@ -235,20 +234,25 @@ impl HealthMonitor {
             .fold(periodic, Instant::min)
     }
 
-    fn evaluate(&self, history: &mut HealthState, now: Instant) -> (HealthSnapshot, NodeFacts) {
+    fn evaluate(
+        &self,
+        history: &mut HealthMonitorState,
+        now: Instant,
+    ) -> (HealthSnapshot, NodeFacts) {
         let (control, state) = (self.cluster.control.status(), self.cluster.state.status());
-        let drift = self.drift.get();
+        let drift = self.session_table_drift.get();
         let [committed_session_table, installed_session_table] = self.session_table_summaries();
         let are_equal = committed_session_table == installed_session_table;
         let is_verified = history.are_session_tables_verified(are_equal, &drift, now);
-        let replication_lag = history.replication_lag(state.applied, state.last_log_index, now);
+        let replication_lag =
+            history.replication_lag(state.applied_index, state.last_log_index, now);
         let storage = self.cluster.control.storage_health();
         history.check_disk_space(&storage);
         let statuses = self.roles.statuses();
         let peer = self.site.peer();
         let committed_revision = self.cluster.control.state().revision();
         let running = self.running.get().revision;
-        let running_revision = history.effective_running_revision(committed_revision, running, now);
+        let running_revision = history.running_revision_to_report(committed_revision, running, now);
         let interfaces_down = self.interfaces_down(&statuses);
         let is_active_peer_unresponsive =
             pair::is_active_peer_unresponsive(&statuses, peer.as_ref(), &state);
@@ -256,22 +260,22 @@ impl HealthMonitor {
             committed_revision,
             running_revision,
             active_epoch: self.roles.highest_active_epoch(),
-            standby_groups: self.roles.standby_group_count(),
+            standby_redundancy_group_count: self.roles.standby_group_count(),
             is_peer_reachable: peer.is_none() || self.roles.is_peer_reachable(),
-            control_group: self.group_facts(&control, Duration::ZERO),
-            state_group: self.group_facts(&state, replication_lag),
-            is_peer_republishing: drift.is_peer_republishing_sessions(
+            control_raft_group: self.raft_group_facts(&control, Duration::ZERO),
+            session_raft_group: self.raft_group_facts(&state, replication_lag),
+            is_peer_resending_sessions: drift.is_peer_republishing_sessions(
                 peer.as_ref(),
-                state.generation,
+                state.log_generation,
                 now,
             ),
             is_active_peer_unresponsive,
-            remaining_startup_hold: remaining_startup_hold_time(&statuses, now),
+            remaining_vrrp_startup_delay: remaining_vrrp_startup_delay(&statuses, now),
             local_faults: self.unavailable_services(&interfaces_down),
             interfaces_down,
             storage_error: storage.fault(now),
-            committed_table: committed_session_table,
-            installed_table: if is_verified {
+            committed_sessions: committed_session_table,
+            data_plane_sessions: if is_verified {
                 committed_session_table
             } else {
                 installed_session_table
@@ -284,42 +288,42 @@ impl HealthMonitor {
         let storage = history.storage_facts(&storage, &facts);
         let here = self.node_facts(own, groups, storage, beside, history, now);
         let pair = self.pair_facts(here.clone(), (peer, history), groups, beside, now);
-        history.log_superseded_config_changes(&pair.candidates);
+        history.log_superseded_config_changes(&pair.superseded_config_names);
         let verdict = HealthSnapshot {
             assessment,
             committed_session_table,
             installed_session_table,
             replication_lag,
-            verdict_report: ha::verdict::evaluate_verdict(&pair),
+            verdict_report: ha::verdict::evaluate_ha_health(&pair),
             pair: Some(Arc::new(pair)),
         };
         (verdict, here)
     }
 
     fn session_table_summaries(&self) -> [TableSummary; 2] {
-        let committed = self.cluster.state.total_digest();
+        let committed = self.cluster.state.committed_sessions_digest();
         let installed = self.data_plane.status().counters();
         [
             (committed.sessions, committed.sum),
-            (installed.sessions, installed.digest),
+            (installed.sessions, installed.session_table_digest),
         ]
         .map(|(sessions, checksum)| TableSummary { sessions, checksum })
     }
 
-    fn group_facts(&self, status: &GroupStatus, lag: Duration) -> GroupFacts {
-        GroupFacts {
-            stopped: match &status.health {
+    fn raft_group_facts(&self, status: &GroupStatus, apply_lag: Duration) -> RaftGroupFacts {
+        RaftGroupFacts {
+            stop_reason: match &status.health {
                 Health::Stopped(why) => Some(why.clone()),
                 Health::Starting | Health::Ok | Health::NoQuorum => None,
             },
             has_leader: status.health == Health::Ok,
             is_voter: is_voter(status, self.site.id),
-            lag,
+            apply_lag,
         }
     }
 
     fn log_readiness_change(&self, next: &HealthSnapshot) {
-        let before = self.verdict.get().assessment.clone();
+        let before = self.snapshot_sender.get().assessment.clone();
         let now = &next.assessment;
         if before.role == now.role && before.ready == now.ready {
             return;
@@ -336,7 +340,7 @@ impl HealthMonitor {
     }
 }
 
-impl HealthState {
+impl HealthMonitorState {
     /// Whether the session tables are equal now (`is_equal`), or were equal or audited recently.
     fn are_session_tables_verified(
         &mut self,
@@ -349,7 +353,7 @@ impl HealthState {
             .or(pair::session_tables_verified_at(drift));
         self.tables_matched_at = self.tables_matched_at.max(latest);
         self.tables_matched_at
-            .is_some_and(|at| now.saturating_since(at) <= TABLE_MATCH_VALIDITY)
+            .is_some_and(|at| now.saturating_since(at) <= SESSION_MISMATCH_GRACE_PERIOD)
     }
 
     /// Returns how long the tracked log entry has been waiting to be applied. A backlog alone is not lag, because there
@@ -362,9 +366,9 @@ impl HealthState {
             .map_or(Duration::ZERO, |(_, since)| now - since)
     }
 
-    /// The running revision to report. A new commit counts as running for up to `MAX_LAG`, so that a normal commit does
+    /// The running revision to report. A new commit counts as running for up to `MAX_READY_REPLICATION_LAG`, so that a normal commit does
     /// not make the standby unready.
-    fn effective_running_revision(
+    fn running_revision_to_report(
         &mut self,
         committed: Revision,
         running: Revision,
@@ -375,7 +379,8 @@ impl HealthState {
             return running;
         }
         let outdated_for = now - *self.config_outdated_since.get_or_insert(now);
-        let is_applying = outdated_for < MAX_LAG && running != Revision::default();
+        let is_applying =
+            outdated_for < MAX_READY_REPLICATION_LAG && running != Revision::default();
         if is_applying { committed } else { running }
     }
 
@@ -447,17 +452,18 @@ impl HealthState {
 /// Whether the health monitor must poll, because `pair` shows a fault whose end has no notification, or a period that
 /// is about to end.
 fn needs_polling(pair: &PairFacts) -> bool {
-    let ends_soon = |it: &Maintenance| matches!(it, Maintenance::Node { remaining, .. } if *remaining <= REPORT_INTERVAL * 2);
+    let ends_soon = |it: &Maintenance| matches!(it, Maintenance::Node { remaining, .. } if *remaining <= PEER_STATUS_REPORT_INTERVAL * 2);
     let witness_silence = pair.witness.as_ref().and_then(|it| it.last_seen_ago);
     !pair.local.address_conflicts.is_empty()
         || !pair.local.missing_adverts_on.is_empty()
-        || pair.is_fabric_down
+        || pair.is_ha_link_forwarding_down
         || pair.maintenance.iter().any(ends_soon)
-        || witness_silence
-            .is_some_and(|it| (REPORT_INTERVAL * 2..POLL_PERIOD_AFTER_CHANGE).contains(&it))
+        || witness_silence.is_some_and(|it| {
+            (PEER_STATUS_REPORT_INTERVAL * 2..POLLING_DURATION_AFTER_CHANGE).contains(&it)
+        })
 }
 
-fn remaining_startup_hold_time(statuses: &[Arc<vrrp::GroupStatus>], now: Instant) -> Duration {
+fn remaining_vrrp_startup_delay(statuses: &[Arc<vrrp::GroupStatus>], now: Instant) -> Duration {
     let left = statuses.iter().map(|it| it.ready_at.saturating_since(now));
     left.max().unwrap_or_default()
 }
@@ -468,7 +474,7 @@ mod tests {
 
     #[test]
     fn verdict_is_logged_only_after_it_has_lasted_for_a_poll_interval() {
-        let mut state = HealthState::default();
+        let mut state = HealthMonitorState::default();
         let (good, bad) = (Verdict::Protected, Verdict::Degraded);
         let logged = [
             (good, 0),
@@ -494,7 +500,7 @@ mod tests {
 
     #[test]
     fn replication_lag_is_the_age_of_the_oldest_unapplied_entry() {
-        let mut history = HealthState::default();
+        let mut history = HealthMonitorState::default();
         let at = |millis| Instant::START + Duration::from_millis(millis);
         for entry in 1..=20 {
             assert_eq!(
@@ -515,36 +521,36 @@ mod tests {
 
     #[test]
     fn running_revision_is_reported_as_outdated_only_after_a_grace_period() {
-        let mut history = HealthState::default();
+        let mut history = HealthMonitorState::default();
         let at = |millis| Instant::START + Duration::from_millis(millis);
         let (first, second) = (Revision(1), Revision(2));
         assert_eq!(
-            history.effective_running_revision(first, Revision(0), at(0)),
+            history.running_revision_to_report(first, Revision(0), at(0)),
             Revision(0),
             "none runs yet"
         );
         assert_eq!(
-            history.effective_running_revision(first, first, at(100)),
+            history.running_revision_to_report(first, first, at(100)),
             first
         );
         assert_eq!(
-            history.effective_running_revision(second, first, at(200)),
+            history.running_revision_to_report(second, first, at(200)),
             second
         );
         assert_eq!(
-            history.effective_running_revision(second, first, at(1_199)),
+            history.running_revision_to_report(second, first, at(1_199)),
             second
         );
         assert_eq!(
-            history.effective_running_revision(second, first, at(1_200)),
+            history.running_revision_to_report(second, first, at(1_200)),
             first
         );
         assert_eq!(
-            history.effective_running_revision(second, second, at(1_300)),
+            history.running_revision_to_report(second, second, at(1_300)),
             second
         );
         assert_eq!(
-            history.effective_running_revision(Revision(3), second, at(9_000)),
+            history.running_revision_to_report(Revision(3), second, at(9_000)),
             Revision(3)
         );
     }

@@ -17,9 +17,9 @@ use anyhow::Context as _;
 use config::bootstrap::Hook;
 use runtime::{Subsystem, watch};
 
-pub(crate) use client_link::ClientLink;
+pub(crate) use client_link::DataPlaneConnector;
 pub(crate) use context::{LocalServicesContext, LocalServicesStatus};
-pub(crate) use host::prepare_host_links;
+pub(crate) use host::recreate_links_to_linux;
 
 pub(crate) fn start(
     context: LocalServicesContext,
@@ -34,7 +34,7 @@ pub(crate) fn start(
     let run = move |shutdown: runtime::Shutdown| {
         // The devices exist until the last hook has run.
         let devices = Subsystem::default();
-        let host = host::HostLinks::new(context.clone(), !hooks.is_empty(), status.clone());
+        let host = host::LinuxLinkActor::new(context.clone(), !hooks.is_empty(), status.clone());
         let host = actors.run("host links", clock, host, devices.shutdown());
         let advertisers = advertise::RouterAdvertActor::new(context.clone());
         let stop = shutdown.clone();

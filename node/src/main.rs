@@ -127,7 +127,9 @@ fn run_process(file: &Path, kind: ProcessKind) -> ExitCode {
     match run_member(file, kind) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            if let Some(diverged) = error.downcast_ref::<replication::divergence::Diverged>() {
+            if let Some(diverged) =
+                error.downcast_ref::<replication::divergence::StateDivergedError>()
+            {
                 let refused = diverged.exec_self();
                 eprintln!("error: automatic restart failed: {refused}; start the node manually");
             }

@@ -24,15 +24,13 @@ use crate::peer::rpc::PeerClient;
 use crate::records::{MonitoringStoreChannels, MonitoringStores};
 use crate::status::NodeView;
 
-/// The handles that the monitoring actors share.
 #[derive(Clone)]
 pub(crate) struct MonitoringContext {
     pub(crate) view: NodeView,
-    pub(crate) records: MonitoringStores,
+    pub(crate) stores: MonitoringStores,
     pub(crate) peer: PeerClient,
 }
 
-/// Starts the monitoring actors, which keep their files in `directory`.
 pub(crate) fn start(
     ctx: &MonitoringContext,
     ends: MonitoringStoreChannels,

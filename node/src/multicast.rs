@@ -29,20 +29,20 @@ const MIN_POLL_INTERVAL: Duration = Duration::from_millis(20);
 const PIMD_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The interval at which multicast state is sent to the peer. Each snapshot also renews the standby's membership
 /// timers.
-const SNAPSHOT_INTERVAL: Duration = Duration::from_secs(1);
+const SNAPSHOT_TO_PEER_INTERVAL: Duration = Duration::from_secs(1);
 const PEER_RPC_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Default)]
 pub(crate) struct MulticastHandle {
-    router: watch::Sender<Router>,
+    router_state: watch::Sender<Router>,
     peer_snapshot: watch::Sender<Snapshot>,
     pub(crate) mdns_counters: Arc<mdns::MdnsCounters>,
 }
 
 impl MulticastHandle {
     /// The multicast router's state after its last poll.
-    pub(crate) fn router(&self) -> Arc<Router> {
-        self.router.get()
+    pub(crate) fn router_state(&self) -> Arc<Router> {
+        self.router_state.get()
     }
 
     /// Passes the peer's multicast snapshot to the multicast actor, replacing an earlier one that is still waiting.
@@ -67,12 +67,15 @@ impl MulticastHandle {
         replicator.spawn_stream(stream, subsystem);
         let actor = MulticastActor {
             router: Router::default(),
-            published_router: self.router.clone(),
+            published_router: self.router_state.clone(),
             table_changes,
             peer_snapshot: self.peer_snapshot.subscribe(),
-            frames: ctx.data_plane.punt().subscribe(PuntService::Membership),
+            frames: ctx
+                .data_plane
+                .punt()
+                .subscribe_to_local_packets(PuntService::Membership),
             topology_changes: ctx.data_plane.topology_changes(),
-            role_changes: ctx.roles.changes(),
+            role_changes: ctx.roles.subscribe_to_changes(),
             topology: None,
             pimd_query: None,
             next_pimd_query: None,
@@ -158,11 +161,13 @@ impl Actor for MulticastActor {
                 }
             }
             Event::Message(MulticastInput::PeerSnapshot) => {
-                let snapshot = self.peer_snapshot.get_and_update();
+                let snapshot = self.peer_snapshot.get_and_mark_seen();
                 self.router
                     .install_snapshot(Snapshot::clone(&snapshot), now);
             }
-            Event::Message(MulticastInput::PimdReplied(reply)) => self.receive_pimd(reply, now),
+            Event::Message(MulticastInput::PimdReplied(reply)) => {
+                self.handle_pimd_reply(reply, now);
+            }
             Event::Message(MulticastInput::ConfigChanged | MulticastInput::EnvironmentChanged)
             | Event::Started
             | Event::Deadline => {}
@@ -202,7 +207,7 @@ impl MulticastActor {
         let message = Message::parse(&punted.frame, &ip)?;
         let result = self.router.receive(punted.interface, ip.src, &message, now);
         if result == Err(DropReason::MulticastLimit) {
-            let hits = self.ctx.data_plane.status().limit_hits();
+            let hits = self.ctx.data_plane.status().hosts_at_resource_limits();
             hits.record(types::Resource::Memberships, ip.src, now);
         }
         result
@@ -232,9 +237,9 @@ impl MulticastActor {
 
     /// Starts a query of pimd's state if pimd runs and one is due. It is polled because it sends no notifications.
     fn query_pimd(&mut self, now: Instant) {
-        let Some((process_id, home)) = self.running_pimd() else {
+        let Some((process_id, home)) = self.pimd_pid_and_socket_directory() else {
             self.next_pimd_query = None;
-            return self.router.observe_pimd(None, now);
+            return self.router.on_pimd_poll_result(None, now);
         };
         if self.pimd_query.is_none() && self.next_pimd_query.is_none_or(|it| now >= it) {
             let query = async move {
@@ -248,11 +253,12 @@ impl MulticastActor {
         }
     }
 
-    fn receive_pimd(&mut self, reply: PimdReply, now: Instant) {
+    fn handle_pimd_reply(&mut self, reply: PimdReply, now: Instant) {
         // The empty table of a pimd that has restarted meanwhile is not a withdrawal of routes.
-        let process = self.running_pimd().map(|it| it.0);
+        let process = self.pimd_pid_and_socket_directory().map(|it| it.0);
         let process = process.filter(|it| *it == reply.process_id);
-        self.router.observe_pimd(process.zip(reply.state), now);
+        self.router
+            .on_pimd_poll_result(process.zip(reply.state), now);
         // A large table is read less often.
         let pause =
             ((now - reply.queried_at) * 4).clamp(PIMD_POLL_INTERVAL, PIMD_POLL_INTERVAL * 8);
@@ -260,9 +266,9 @@ impl MulticastActor {
     }
 
     /// The process ID and directory of the running pimd.
-    fn running_pimd(&self) -> Option<(u32, std::path::PathBuf)> {
+    fn pimd_pid_and_socket_directory(&self) -> Option<(u32, std::path::PathBuf)> {
         let routing = self.ctx.routing.get();
-        let stack = routing.stack.as_ref()?;
+        let stack = routing.frr_stack.as_ref()?;
         let (process, _) = stack.status.daemons.get(&frr::Daemon::Pim)?.running?;
         Some((process, stack.socket_directory.clone()))
     }
@@ -281,7 +287,7 @@ impl ReplicationStream for MulticastReplication {
     const METRIC_LABEL: &'static str = "multicast";
 
     fn refresh_interval(&self) -> Option<Duration> {
-        (!self.handle.router().plan().is_empty()).then_some(SNAPSHOT_INTERVAL)
+        (!self.handle.router_state().plan().is_empty()).then_some(SNAPSHOT_TO_PEER_INTERVAL)
     }
 
     async fn changed(&mut self) -> Result<(), watch::Closed> {
@@ -289,7 +295,7 @@ impl ReplicationStream for MulticastReplication {
     }
 
     async fn exchange(&mut self) -> ExchangeOutcome {
-        let snapshot = self.handle.router().snapshot(self.clock.now());
+        let snapshot = self.handle.router_state().snapshot(self.clock.now());
         // A standby has nothing to send.
         if snapshot == Snapshot::default() {
             return ExchangeOutcome::Complete;

@@ -44,7 +44,6 @@ pub(crate) enum NotConfigured {
     Node { router: String, node: String },
 }
 
-/// Looks up a router and one of its nodes in the configuration, by name.
 pub(crate) fn find_router_and_node<'a>(
     valid: &'a Valid,
     router: &str,
@@ -75,15 +74,15 @@ pub(crate) const fn is_link_local(ip: IpAddr) -> bool {
 }
 
 /// Identifies the link of a shared device on both nodes: the lowest global interface ID (`Giid`) on it.
-pub(crate) fn shared_link_id(device: &DeviceInterface) -> Option<Giid> {
+pub(crate) fn cluster_wide_link_id(device: &DeviceInterface) -> Option<Giid> {
     let ids = device.network_interfaces.iter().map(|it| it.giid);
     ids.min().filter(|_| device.is_shared())
 }
 
-/// The `shared_link_id` of the device-interface of `node` whose Linux device is named `device`.
+/// The `cluster_wide_link_id` of the device-interface of `node` whose Linux device is named `device`.
 pub(crate) fn link_id_by_device_name(node: &Node, device: &str) -> Option<Giid> {
     let mut devices = node.device_interfaces.iter();
-    shared_link_id(devices.find(|it| it.interface_name == device)?)
+    cluster_wide_link_id(devices.find(|it| it.linux_device_name == device)?)
 }
 
 #[cfg(test)]

@@ -19,17 +19,16 @@ use wire::presence;
 
 const PROBE_TIMEOUT: Duration = Duration::from_millis(400);
 /// Socket read timeout, which determines how often the probe's deadline is checked.
-const READ_TIMEOUT: Duration = Duration::from_millis(20);
+const SOCKET_READ_TIMEOUT: Duration = Duration::from_millis(20);
 
-/// An address to probe, and the path by which it is reached.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) struct ProbeDestination {
     pub(crate) address: IpAddr,
-    path: ProbePath,
+    path: ProbeMethod,
 }
 
 #[derive(Clone, Debug, Eq, PartialEq)]
-enum ProbePath {
+enum ProbeMethod {
     /// Probed by ARP or Neighbor Discovery on a data-plane interface.
     OnLink(OnLinkSource),
     /// Probed by ICMP echo through the kernel's routing table.
@@ -49,27 +48,26 @@ pub(crate) struct OnLinkSource {
 }
 
 impl ProbeDestination {
-    /// Chooses the probe path from `node` of `router` to the tie-breaker `address`.
-    pub(crate) fn tie_breaker(address: IpAddr, router: &Router, node: &Node) -> Self {
+    pub(crate) fn for_tie_breaker(address: IpAddr, router: &Router, node: &Node) -> Self {
         let path = if is_own_address(address, router) {
-            ProbePath::OwnAddress
+            ProbeMethod::OwnAddress
         } else {
-            find_on_link_source(address, node).map_or(ProbePath::Kernel, ProbePath::OnLink)
+            find_on_link_source(address, node).map_or(ProbeMethod::Kernel, ProbeMethod::OnLink)
         };
         Self { address, path }
     }
 
     /// The peer's own (utility) addresses on the shared interfaces, each with the local device on which to probe it.
     /// Only the peer's process replies there, in any role.
-    pub(crate) fn of_peer(node: &Node, peer: &Node) -> Vec<(Name, Self)> {
+    pub(crate) fn peer_addresses_by_device(node: &Node, peer: &Node) -> Vec<(Name, Self)> {
         let devices = peer.device_interfaces.iter();
-        let interfaces = devices.filter_map(DeviceInterface::advertising_interface);
+        let interfaces = devices.filter_map(DeviceInterface::vrrp_advertising_interface);
         let addresses = interfaces.flat_map(|interface| &interface.addresses);
         let own = addresses.filter_map(|address| address.interface.utility);
         own.filter_map(|address| {
             let link = find_on_link_source(address, node)?;
             let device = Name::from(link.device.as_str());
-            let path = ProbePath::OnLink(link);
+            let path = ProbeMethod::OnLink(link);
             Some((device, Self { address, path }))
         })
         .collect()
@@ -77,11 +75,11 @@ impl ProbeDestination {
 
     /// Sends a probe and returns whether a reply arrived. Blocks for up to `PROBE_TIMEOUT`, so call it on a blocking
     /// thread.
-    pub(crate) fn probe(&self, clock: Clock) -> bool {
+    pub(crate) fn probe_and_await_reply(&self, clock: Clock) -> bool {
         let answered = match &self.path {
-            ProbePath::OnLink(link) => solicit_neighbor(link, self.address, clock),
-            ProbePath::OwnAddress => Ok(false),
-            ProbePath::Kernel => ping_via_kernel(self.address, clock),
+            ProbeMethod::OnLink(link) => solicit_neighbor(link, self.address, clock),
+            ProbeMethod::OwnAddress => Ok(false),
+            ProbeMethod::Kernel => ping_via_kernel(self.address, clock),
         };
         answered.unwrap_or_else(|error| {
             tracing::debug!(neighbour = %self.address, %error, "cannot probe the neighbour");
@@ -108,7 +106,7 @@ pub(crate) fn find_on_link_source(address: IpAddr, node: &Node) -> Option<OnLink
             {
                 let source = own.utility.or((!device.is_shared()).then_some(own.ip));
                 return Some(OnLinkSource {
-                    device: device.interface_name.clone(),
+                    device: device.linux_device_name.clone(),
                     vlan: interface.vlan,
                     source: source.unwrap_or_else(|| unspecified_address_for(address)),
                 });
@@ -133,7 +131,7 @@ fn solicit_neighbor(link: &OnLinkSource, target: IpAddr, clock: Clock) -> io::Re
     let mac = device.mac.map(|mac| MacAddr(mac.octets()));
     let mac = mac.ok_or_else(|| io::Error::other("the device has no MAC address"))?;
     let config = pnet_datalink::Config {
-        read_timeout: Some(READ_TIMEOUT),
+        read_timeout: Some(SOCKET_READ_TIMEOUT),
         promiscuous: false,
         ..pnet_datalink::Config::default()
     };
@@ -142,13 +140,13 @@ fn solicit_neighbor(link: &OnLinkSource, target: IpAddr, clock: Clock) -> io::Re
         return Err(io::Error::other("the device is not an Ethernet device"));
     };
     let (mut frame, mut tagged) = (Vec::new(), Vec::new());
-    presence::neighbor_request(&mut frame, (mac, link.source), (None, target))
+    presence::write_arp_or_ndp_request(&mut frame, (mac, link.source), (None, target))
         .map_err(io::Error::other)?;
     wire::vlan::push(&mut tagged, &frame, link.vlan);
     let sent = sender.send_to(&tagged, None);
     sent.ok_or_else(|| io::Error::other("the send buffer is full"))??;
     wait_for_reply(clock, || {
-        Ok(presence::neighbor_reply(receiver.next()?, target).is_some())
+        Ok(presence::mac_from_neighbor_reply(receiver.next()?, target).is_some())
     })
 }
 
@@ -158,7 +156,7 @@ fn ping_via_kernel(target: IpAddr, clock: Clock) -> io::Result<bool> {
         IpAddr::V6(_) => (Domain::IPV6, Protocol::ICMPV6),
     };
     let socket = Socket::new(domain, Type::RAW, Some(protocol))?;
-    socket.set_read_timeout(Some(READ_TIMEOUT))?;
+    socket.set_read_timeout(Some(SOCKET_READ_TIMEOUT))?;
     let remote = SocketAddr::new(target, 0);
     socket.connect(&remote.into())?;
     // The identifier only has to distinguish these echo requests from those of other programs.
@@ -203,23 +201,23 @@ mod tests {
         let subnet = own.subnet().unwrap();
         let neighbour = subnet.hosts().last().unwrap();
 
-        let tie_breaker = ProbeDestination::tie_breaker(neighbour, router, node);
+        let tie_breaker = ProbeDestination::for_tie_breaker(neighbour, router, node);
         assert_eq!(
             tie_breaker.path,
-            ProbePath::OnLink(OnLinkSource {
-                device: device.interface_name.clone(),
+            ProbeMethod::OnLink(OnLinkSource {
+                device: device.linux_device_name.clone(),
                 vlan: VlanId::UNTAGGED,
                 source: own.utility.unwrap_or(own.ip),
             })
         );
         assert_eq!(
-            ProbeDestination::tie_breaker(own.ip, router, node).path,
-            ProbePath::OwnAddress
+            ProbeDestination::for_tie_breaker(own.ip, router, node).path,
+            ProbeMethod::OwnAddress
         );
         let far = "198.18.77.1".parse().unwrap();
         assert_eq!(
-            ProbeDestination::tie_breaker(far, router, node).path,
-            ProbePath::Kernel
+            ProbeDestination::for_tie_breaker(far, router, node).path,
+            ProbeMethod::Kernel
         );
     }
 
@@ -239,12 +237,12 @@ mod tests {
                 let interfaces = device.network_interfaces.iter();
                 let addresses = interfaces.flat_map(|interface| &interface.addresses);
                 let own = addresses.filter_map(|address| address.interface.utility);
-                own.map(|own| (device.interface_name.clone(), own))
+                own.map(|own| (device.linux_device_name.clone(), own))
             });
             own.collect()
         };
 
-        let asked = ProbeDestination::of_peer(node, peer);
+        let asked = ProbeDestination::peer_addresses_by_device(node, peer);
 
         let seen: Vec<_> = asked.iter().map(|(_, asked)| asked.address).collect();
         let expected: Vec<_> = shared(peer).into_iter().map(|(_, own)| own).collect();
@@ -255,7 +253,7 @@ mod tests {
             let source = own;
             assert_eq!(
                 asked.path,
-                ProbePath::OnLink(OnLinkSource {
+                ProbeMethod::OnLink(OnLinkSource {
                     device,
                     vlan: VlanId::UNTAGGED,
                     source

@@ -24,12 +24,12 @@ use crate::roles::GroupRoles;
 use probes::{ProbeRunner, ProbeTarget};
 
 /// The quorum monitor's sampling interval while there is a quorum and the peer is reachable.
-const IDLE_INTERVAL: Duration = Duration::from_secs(1);
+const HEALTHY_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The quorum monitor's sampling interval while the quorum or the peer is lost. The quorum-loss policy treats a longer
 /// gap as a stall of this node.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const DEGRADED_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a message from the peer counts as evidence that it is alive.
-const PEER_EVIDENCE_TTL: Duration = Duration::from_secs(2);
+const PEER_LIVENESS_TIMEOUT: Duration = Duration::from_secs(2);
 /// The name under which the Raft connection is listed among the paths on which the peer was seen.
 pub(crate) const RAFT_CONNECTION_LABEL: &str = "the Raft connection";
 
@@ -51,12 +51,12 @@ pub(crate) struct QuorumMonitor {
     pub(crate) site: NodeIdentity,
     /// The configured quorum-loss policy, which applies while the cluster has no witness.
     pub(crate) policy: QuorumLossPolicy,
-    pub(crate) tie_breakers: Vec<IpAddr>,
+    pub(crate) tie_breaker_addresses: Vec<IpAddr>,
     /// Publishes the quorum status; `None` while this node has no peer.
     pub(crate) status_sender: watch::Sender<Option<QuorumStatus>>,
     pub(crate) inputs: WatchedInputs,
     /// The observations about the peer; `None` while this node has no peer.
-    pub(crate) evidence: Option<PeerLivenessObservations>,
+    pub(crate) peer_liveness: Option<PeerLivenessObservations>,
 }
 
 /// This node's observations of whether the peer is alive, as input to the quorum-loss policy.
@@ -67,7 +67,6 @@ pub(crate) struct PeerLivenessObservations {
     sample_at: Instant,
     /// The number of advertisements received on each shared device, as of the last sample.
     advert_counts: BTreeMap<String, u64>,
-    /// When the peer was last seen on each link or device.
     last_seen: BTreeMap<Name, Instant>,
     probes: ProbeRunner,
 }
@@ -96,11 +95,11 @@ impl Actor for QuorumMonitor {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        self.evidence.as_ref().map(|it| it.sample_at)
+        self.peer_liveness.as_ref().map(|it| it.sample_at)
     }
 
     async fn handle(&mut self, _: actor::Event<InputChanged>, now: Instant) {
-        let (known, policy) = (self.evidence.take(), self.effective_policy());
+        let (known, policy) = (self.peer_liveness.take(), self.effective_policy());
         let Some(peer) = self.site.peer() else {
             self.status_sender.send_if_changed(None);
             return;
@@ -116,14 +115,14 @@ impl Actor for QuorumMonitor {
             last_seen: BTreeMap::new(),
             probes: ProbeRunner::default(),
         });
-        let facts = self.collect_facts(&mut evidence, now);
+        let facts = self.collect_quorum_facts(&mut evidence, now);
         let is_idle = facts.quorum
             && !facts.links_up.is_empty()
             && (self.roles.is_peer_reachable() || self.roles.first().is_none());
         evidence.sample_at = self.clock.next_tick(if is_idle {
-            IDLE_INTERVAL
+            HEALTHY_POLL_INTERVAL
         } else {
-            POLL_INTERVAL
+            DEGRADED_POLL_INTERVAL
         });
         let sample = Event::Sample(facts);
         let actions = evidence.machine.handle(sample, self.clock.now());
@@ -132,7 +131,7 @@ impl Actor for QuorumMonitor {
             verdict: evidence.machine.decision().clone(),
             links_with_peer_contact: evidence.last_seen.keys().cloned().collect(),
         }));
-        self.evidence = Some(evidence);
+        self.peer_liveness = Some(evidence);
         for action in actions {
             match action {
                 Action::Report(verdict) => log_quorum_decision(&verdict),
@@ -143,7 +142,11 @@ impl Actor for QuorumMonitor {
 }
 
 impl QuorumMonitor {
-    fn collect_facts(&self, evidence: &mut PeerLivenessObservations, now: Instant) -> QuorumFacts {
+    fn collect_quorum_facts(
+        &self,
+        evidence: &mut PeerLivenessObservations,
+        now: Instant,
+    ) -> QuorumFacts {
         let peer = &evidence.peer;
         let quorum = self.has_quorum();
         let redundancy = self.roles.statuses();
@@ -151,7 +154,7 @@ impl QuorumMonitor {
         let mut links_up: Vec<Name> = links.filter(|it| it.up).map(|it| it.name.clone()).collect();
         let control = self.control.status();
         let last_seen_ago = control.member(peer.id).and_then(|it| it.last_seen_ago);
-        let raft_message_age = last_seen_ago.filter(|ago| *ago < PEER_EVIDENCE_TTL);
+        let raft_message_age = last_seen_ago.filter(|ago| *ago < PEER_LIVENESS_TIMEOUT);
         if raft_message_age.is_some() {
             links_up.push(Name::from(RAFT_CONNECTION_LABEL));
         }
@@ -173,7 +176,7 @@ impl QuorumMonitor {
             evidence.probes.start_round(targets, self.clock, now);
         }
         // Only an active node advertises, so a live standby is detected by its probe replies.
-        for device in evidence.probes.peer_reply_devices() {
+        for device in evidence.probes.devices_with_peer_reply() {
             if !adverts_on.contains(device) {
                 adverts_on.push(device.clone());
             }
@@ -191,13 +194,13 @@ impl QuorumMonitor {
                 .insert(Name::from(RAFT_CONNECTION_LABEL), at);
         }
         let last_seen = &mut evidence.last_seen;
-        last_seen.retain(|_, at| now - *at < PEER_EVIDENCE_TTL);
+        last_seen.retain(|_, at| now - *at < PEER_LIVENESS_TIMEOUT);
         let with_reply = |it: &IpAddr| (*it, evidence.probes.has_tie_breaker_replied(*it));
         QuorumFacts {
             quorum,
             links_up,
             adverts_on,
-            tie_breakers: self.tie_breakers.iter().map(with_reply).collect(),
+            tie_breakers: self.tie_breaker_addresses.iter().map(with_reply).collect(),
         }
     }
 
@@ -214,12 +217,12 @@ impl QuorumMonitor {
         let Ok((router, node)) = self.site.find_router_and_node(&running.valid) else {
             return Vec::new();
         };
-        let tie_breakers = self.tie_breakers.iter().map(|address| {
-            let tie_breaker = ProbeDestination::tie_breaker(*address, router, node);
+        let tie_breakers = self.tie_breaker_addresses.iter().map(|address| {
+            let tie_breaker = ProbeDestination::for_tie_breaker(*address, router, node);
             (ProbeTarget::TieBreaker(*address), tie_breaker)
         });
         let peer = router.node(peer.name.as_str());
-        let peer = peer.map(|peer| ProbeDestination::of_peer(node, peer));
+        let peer = peer.map(|peer| ProbeDestination::peer_addresses_by_device(node, peer));
         let peer = peer.into_iter().flatten();
         let peer = peer.map(|(device, neighbour)| (ProbeTarget::Peer(device), neighbour));
         tie_breakers.chain(peer).collect()
@@ -268,8 +271,7 @@ fn log_quorum_decision(verdict: &QuorumDecision) {
 }
 
 impl QuorumStatus {
-    /// The reasons why this node has not forced a quorum yet.
-    pub(crate) fn wait_reasons(&self) -> Vec<String> {
+    pub(crate) fn reasons_not_to_force_quorum(&self) -> Vec<String> {
         match &self.verdict {
             QuorumDecision::Waiting(reasons) => reasons.iter().map(ToString::to_string).collect(),
             QuorumDecision::HasQuorum | QuorumDecision::Frozen | QuorumDecision::Forcing => {

@@ -33,12 +33,10 @@ const ARCHIVE_QUEUE_CAPACITY: usize = 16;
 /// filling the journal takes days.
 const EVENT_RATE_LIMIT: Rate = Rate::new(Duration::from_secs(30), 1_000);
 
-/// The message prefix of the audit entries for logins.
-pub(crate) const AUDIT_LOGIN: &str = "Login";
+pub(crate) const LOGIN_AUDIT_PREFIX: &str = "Login";
 
-pub(crate) const AUDIT_RECOVER_SESSION: &str = "RecoverSession";
+pub(crate) const RECOVER_SESSION_AUDIT_PREFIX: &str = "RecoverSession";
 
-/// The message prefix of events about an SVR peer path.
 pub(crate) const PEER_PATH_EVENT_PREFIX: &str = "the path to peer";
 
 pub(crate) enum JournalInput {
@@ -49,7 +47,7 @@ pub(crate) enum JournalInput {
 
 /// A class of journal events with its own rate limit, so that failed logins, for example, cannot hide successful ones.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
-pub(crate) enum RateClass {
+pub(crate) enum RateLimitClass {
     Authenticated,
     Unauthenticated,
     /// Brief link losses, as from a loose cable.
@@ -69,7 +67,7 @@ pub(crate) struct MonitoringStores {
     pub(crate) peer_version_vector: watch::Sender<VersionVector>,
     archive_jobs: MailboxSender<ArchiveJob>,
     /// The rate limiter of each class, and the number of events skipped since the last recorded one.
-    rate_limits: Arc<Mutex<BTreeMap<RateClass, (TokenBucket, u64)>>>,
+    rate_limits: Arc<Mutex<BTreeMap<RateLimitClass, (TokenBucket, u64)>>>,
 }
 
 /// The journal, and the alarms and events derived from it.
@@ -78,7 +76,7 @@ pub(crate) struct JournalSnapshot {
     pub(crate) journal: Arc<Journal>,
     pub(crate) view: Arc<JournalView>,
     /// The alarm conditions that currently hold on this node, including those not yet raised as alarms.
-    pub(crate) conditions: Arc<[FaultCondition]>,
+    pub(crate) fault_conditions: Arc<[FaultCondition]>,
     /// The number of audit entries that this node has written since it started.
     pub(crate) audit_entry_count: u64,
 }
@@ -87,15 +85,13 @@ pub(crate) struct JournalSnapshot {
 pub(crate) struct MetricStoreStats {
     pub(crate) bytes: u64,
     pub(crate) series: u64,
-    pub(crate) last_write_time: std::time::Duration,
-    /// The distribution of the times taken to store each sample.
-    pub(crate) write_times: types::DurationHistogram,
+    pub(crate) last_write_duration: std::time::Duration,
+    pub(crate) write_durations: types::DurationHistogram,
     /// The number of samples taken one second or more after they were due.
-    pub(crate) late_samples: u64,
+    pub(crate) late_sample_count: u64,
     /// The number of metric values dropped since the process started.
     pub(crate) dropped_values: u64,
-    /// Whether any values of the last metric sample were dropped.
-    pub(crate) is_dropping: bool,
+    pub(crate) is_dropping_values: bool,
 }
 
 /// The channel ends of [`MonitoringStores`] that the monitoring tasks own.
@@ -104,13 +100,13 @@ pub(crate) struct MonitoringStoreChannels {
     pub(crate) store_stats: watch::Sender<MetricStoreStats>,
     pub(crate) traffic: watch::Sender<TrafficSummary>,
     pub(crate) journal_inputs: Mailbox<JournalInput>,
-    pub(crate) jobs: Mailbox<ArchiveJob>,
+    pub(crate) archive_jobs: Mailbox<ArchiveJob>,
 }
 
 impl MonitoringStores {
     /// Returns a read-only handle to the journal, the metric store's statistics and the traffic totals.
-    pub(crate) fn reader(&self) -> RecordsReader {
-        RecordsReader {
+    pub(crate) fn reader(&self) -> MonitoringReader {
+        MonitoringReader {
             snapshot: self.snapshot.clone(),
             store_stats: self.store_stats.clone(),
             traffic: self.traffic.clone(),
@@ -126,7 +122,7 @@ impl MonitoringStores {
             store_stats: watch::Sender::default(),
             traffic: watch::Sender::default(),
             journal_inputs: queued_inputs,
-            jobs: queued_jobs,
+            archive_jobs: queued_jobs,
         };
         let records = Self {
             snapshot: ends.snapshot.subscribe(),
@@ -142,7 +138,7 @@ impl MonitoringStores {
 
     /// Returns the next journal entries that the peer lacks according to its version vector `known`, and starts a fetch
     /// if the peer has new ones.
-    pub(crate) fn entries_for_peer(&self, known: VersionVector) -> Vec<Entry> {
+    pub(crate) fn journal_entries_for_peer(&self, known: VersionVector) -> Vec<Entry> {
         let journal = Arc::clone(&self.snapshot.get().journal);
         let entries = journal.entries_missing_from(&known, MAX_JOURNAL_BATCH);
         self.peer_version_vector.send_if_changed(known);
@@ -150,17 +146,17 @@ impl MonitoringStores {
     }
 
     /// Queues `note` for the journal without waiting. If the queue is full, it is dropped and counted.
-    pub(crate) fn enqueue(&self, note: impl Into<EntryPayload>) {
+    pub(crate) fn enqueue_journal_entry(&self, note: impl Into<EntryPayload>) {
         let input = JournalInput::Local(note.into(), None);
-        let _counted = self.journal_inputs.offer(input);
+        let _counted = self.journal_inputs.try_send(input);
     }
 
     /// Applies the rate limit of class `kind`. Returns `None` if the event must be skipped, or else the number skipped
     /// before it.
-    pub(crate) fn check_rate_limit(&self, kind: RateClass, now: Instant) -> Option<u64> {
+    pub(crate) fn check_rate_limit(&self, kind: RateLimitClass, now: Instant) -> Option<u64> {
         let mut rate_limits = self.rate_limits.lock();
         let (tokens, skipped) = rate_limits.entry(kind).or_default();
-        if !tokens.take(EVENT_RATE_LIMIT, now) {
+        if !tokens.try_take(EVENT_RATE_LIMIT, now) {
             *skipped += 1;
             return None;
         }
@@ -168,7 +164,7 @@ impl MonitoringStores {
     }
 
     /// Writes `fact` to the journal, and waits until it appears in the published snapshot.
-    pub(crate) async fn write(&self, fact: EntryPayload) -> Result<(), ApiError> {
+    pub(crate) async fn write_journal_entry(&self, fact: EntryPayload) -> Result<(), ApiError> {
         let (done, written) = oneshot::channel();
         let input = JournalInput::Local(fact, Some(done));
         let _or_dropped = self.journal_inputs.send(input).await;
@@ -205,8 +201,8 @@ pub(crate) fn events_after<'a>(
     let mut news = Vec::new();
     for event in &view.events {
         let epoch = epochs
-            .entry((&event.node, event.incarnation))
-            .or_insert_with(|| format!("{}-{:x}", event.node, event.incarnation));
+            .entry((&event.node, event.process_start_unix_ns))
+            .or_insert_with(|| format!("{}-{:x}", event.node, event.process_start_unix_ns));
         if cursor.is_unread(epoch, event.sequence) {
             let (epoch, offset) = (epoch.clone(), event.sequence);
             let (_, position) = news.push_mut((&**event, Position { epoch, offset }));
@@ -218,16 +214,16 @@ pub(crate) fn events_after<'a>(
 
 /// Read access to the journal, the metric store's statistics and the traffic totals.
 #[derive(Clone)]
-pub(crate) struct RecordsReader {
+pub(crate) struct MonitoringReader {
     pub(crate) snapshot: watch::Receiver<JournalSnapshot>,
     pub(crate) store_stats: watch::Receiver<MetricStoreStats>,
     pub(crate) traffic: watch::Receiver<TrafficSummary>,
     journal_inputs: MailboxSender<JournalInput>,
 }
 
-impl RecordsReader {
+impl MonitoringReader {
     /// The number of journal entries dropped because the input queue was full.
-    pub(crate) fn dropped_entries(&self) -> u64 {
-        self.journal_inputs.dropped_count()
+    pub(crate) fn dropped_journal_entries(&self) -> u64 {
+        self.journal_inputs.dropped_message_count()
     }
 }

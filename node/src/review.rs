@@ -6,11 +6,11 @@
 mod messages;
 mod sites;
 
-use config::valid::{Addresses, Assertion, AssertionExpectation, Node, Router};
+use config::valid::{AddressMatch, AssertionExpectation, Node, ReachabilityAssertion, Router};
 use config::{Problem, Valid};
 use forwarding::analysis::{
-    AccessChange, Analysis, AnalysisInput, AssertionResult, ChangeKind, DeliveryTarget,
-    Expectation, FlowFormatter, PolicyFinding, Reachability,
+    AccessChange, AnalysisInput, AssertionResult, ChangeKind, DeliveryTarget, ExpectedDelivery,
+    FlowFormatter, PolicyAnalyzer, PolicyFinding, Reachability,
 };
 use session::policy::transport_key;
 use types::Protocol;
@@ -49,7 +49,7 @@ pub(crate) fn review_config(
         let prefix = is_ambiguous.then(|| format!("router {name}: "));
         let prefix = prefix.unwrap_or_default();
         for node in sites::nodes_to_analyze(located) {
-            let reviewer = NodeReviewer {
+            let reviewer = NodeConfigReviewer {
                 placeholders: &placeholders,
                 valid: &new,
                 router: located,
@@ -72,7 +72,6 @@ pub(crate) fn review_config(
     review
 }
 
-/// Formats configuration problems as text, one per line.
 pub(crate) fn problem_lines(problems: &[Problem]) -> String {
     let lines: Vec<_> = problems.iter().map(ToString::to_string).collect();
     lines.join("\n")
@@ -84,15 +83,14 @@ fn push_if_absent<T: PartialEq>(list: &mut Vec<T>, item: T) {
     }
 }
 
-/// Reviews one node of the new configuration.
-struct NodeReviewer<'a> {
+struct NodeConfigReviewer<'a> {
     placeholders: &'a AddressPlaceholders,
     valid: &'a Valid,
     router: &'a Router,
     node: &'a Node,
 }
 
-impl NodeReviewer<'_> {
+impl NodeConfigReviewer<'_> {
     fn run(&self, old: Option<&Valid>) -> ConfigReview {
         let placeholders = self.placeholders;
         let site = placeholders.analysis_input(self.valid, self.router, self.node);
@@ -103,8 +101,8 @@ impl NodeReviewer<'_> {
             Some(placeholders.analysis_input(old, router, node))
         });
         let sites: Vec<_> = old_site.iter().chain([&site]).collect();
-        let formatter = FlowFormatter::new(&sites, placeholders.display_names());
-        let (mut analysis, mut review) = (Analysis::default(), ConfigReview::default());
+        let formatter = FlowFormatter::new(&sites, placeholders.placeholder_descriptions());
+        let (mut analysis, mut review) = (PolicyAnalyzer::default(), ConfigReview::default());
         let reach = analysis.analyze(&site);
         review.problems = self.check_assertions(&mut analysis, &reach, &formatter);
         // Access matters more than the warnings, so it gets the remaining work first.
@@ -114,17 +112,17 @@ impl NodeReviewer<'_> {
             if !analysis.is_work_limit_reached() {
                 review.access_changes = formatter.describe_changes(&changes);
                 review.access_changes.truncate(MAX_LISTED_ITEMS + 1);
-                let lockouts = self.lockout_warnings(old_site, &changes, &formatter);
+                let lockouts = self.admin_lockout_warnings(old_site, &changes, &formatter);
                 review.problems.extend(lockouts);
             }
         }
         let findings = analysis.findings(&reach);
         if analysis.is_work_limit_reached() {
-            review.problems.push(messages::policy_too_large());
+            review.problems.push(messages::policy_too_large_problem());
         } else {
             let certain = findings
                 .iter()
-                .filter(|it| self.is_finding_unconditional(it, &site));
+                .filter(|it| self.holds_for_all_nodes_and_sets(it, &site));
             let warnings = certain.map(messages::finding_warning);
             review.problems.extend(warnings.take(MAX_LISTED_ITEMS));
         }
@@ -133,7 +131,7 @@ impl NodeReviewer<'_> {
 
     fn check_assertions(
         &self,
-        analysis: &mut Analysis,
+        analysis: &mut PolicyAnalyzer,
         reach: &Reachability<'_>,
         formatter: &FlowFormatter,
     ) -> Vec<Problem> {
@@ -141,26 +139,26 @@ impl NodeReviewer<'_> {
         if firewall.assertions.is_empty() {
             return Vec::new();
         }
-        let fetched = self.placeholders.fetched_placeholders(self.valid);
+        let fetched = self.placeholders.for_fetched_address_sets(self.valid);
         let compiler = FirewallCompiler::new(firewall, self.router, &fetched);
-        let check = |assertion: &Assertion| {
+        let check = |assertion: &ReachabilityAssertion| {
             let expectation = match assertion.expectation {
-                AssertionExpectation::Never => Expectation::Never,
-                AssertionExpectation::Always => Expectation::Always,
+                AssertionExpectation::Never => ExpectedDelivery::Never,
+                AssertionExpectation::Always => ExpectedDelivery::Always,
             };
             let mut destinations = assertion.conditions.destinations.iter();
             let includes_router =
-                destinations.any(|it| it.value == Addresses::Router && !it.is_negated);
+                destinations.any(|it| it.value == AddressMatch::Router && !it.is_negated);
             let conditions = compiler.flow_match(&assertion.conditions);
             match analysis.check_assertion(reach, &conditions, expectation, includes_router) {
                 _ if analysis.is_work_limit_reached() => {
-                    Some(messages::unchecked_assertion(assertion))
+                    Some(messages::unchecked_assertion_problem(assertion))
                 }
-                AssertionResult::Violated(example) => {
-                    Some(messages::broken_assertion(assertion, &example, formatter))
-                }
+                AssertionResult::Violated(example) => Some(messages::violated_assertion_problem(
+                    assertion, &example, formatter,
+                )),
                 AssertionResult::Vacuous if self.has_all_configured_interfaces() => {
-                    Some(messages::vacuous_assertion(assertion))
+                    Some(messages::vacuous_assertion_problem(assertion))
                 }
                 AssertionResult::Vacuous | AssertionResult::Holds => None,
             }
@@ -176,13 +174,15 @@ impl NodeReviewer<'_> {
 
     /// Whether the policy warning `finding` holds regardless of other nodes' interfaces and of the contents of fetched
     /// address-sets.
-    fn is_finding_unconditional(&self, finding: &PolicyFinding, site: &AnalysisInput) -> bool {
+    fn holds_for_all_nodes_and_sets(&self, finding: &PolicyFinding, site: &AnalysisInput) -> bool {
         match finding {
             PolicyFinding::UnmatchedRule(number) | PolicyFinding::UndeliverableRule(number) => {
                 let mut rules = site.topology.plan.policy.firewall().rules().iter();
                 let rule = rules.find(|it| it.number == *number);
                 self.has_all_configured_interfaces()
-                    && rule.is_some_and(|it| !self.placeholders.is_referenced_by(&it.conditions))
+                    && rule.is_some_and(|it| {
+                        !self.placeholders.uses_fetched_address_set(&it.conditions)
+                    })
             }
             // The validator already warns of a service without a service-route.
             PolicyFinding::NoRoute(service) => {
@@ -200,7 +200,7 @@ impl NodeReviewer<'_> {
     }
 
     /// Returns a warning each for ssh and for the web page, if `changes` take that access away from any sender.
-    fn lockout_warnings(
+    fn admin_lockout_warnings(
         &self,
         old: &AnalysisInput,
         changes: &[AccessChange],
@@ -217,7 +217,7 @@ impl NodeReviewer<'_> {
                 }
             }
             let mut offered = old.local_services.iter();
-            let was_offered = offered.any(|it| it.transports.contains(key));
+            let was_offered = offered.any(|it| it.protocols_and_ports.contains(key));
             (was_offered && !who.is_empty()).then(|| messages::lockout_warning(name, &who))
         };
         let services = [

@@ -7,7 +7,7 @@ pub(crate) mod switchover;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ha::placement::FABRIC_TIMEOUT;
+use ha::placement::MAX_HA_LINK_FORWARDING_OUTAGE;
 use raft_state::ControlState;
 use runtime::watch;
 use types::{Epoch, GroupEpochGates, GroupId, Instant, Name, PeerState, SwitchoverReason};
@@ -18,38 +18,38 @@ use switchover::{GroupRole, failover_target};
 
 /// How long the fabric (forwarding between the nodes) may be unresponsive, while heartbeats still arrive, before it
 /// counts as down. Its thread has normal priority and may be delayed.
-const FABRIC_TIMEOUT_WITH_HEARTBEATS: Duration = Duration::from_secs(2);
+const FABRIC_TIMEOUT_WHILE_PEER_ALIVE: Duration = Duration::from_secs(2);
 /// Advertisements that arrive this soon after the fabric last worked may be the final ones of a failed node, and are
 /// ignored.
-const LATE_ADVERTISEMENT_GRACE: Duration = Duration::from_millis(100);
+const IGNORE_ADVERTS_AFTER_FABRIC_LOSS: Duration = Duration::from_millis(100);
 
 /// All redundancy groups of this node, in the order of the startup configuration. Clones share their state.
 #[derive(Clone, Debug)]
 pub(crate) struct GroupRoles {
     groups: Arc<[GroupRole]>,
     gates: GroupEpochGates,
-    changes: watch::Sender<()>,
+    subscribe_to_changes: watch::Sender<()>,
 }
 
 impl GroupRoles {
-    /// Creates the set of redundancy groups. If `groups` is empty, the first epoch fence controls the whole node.
+    /// Creates the set of redundancy groups. If `groups` is empty, the first of `gates` enables and disables forwarding
+    /// for the whole node.
     pub(crate) fn new(groups: Vec<GroupRole>, gates: GroupEpochGates) -> Self {
         Self {
             groups: groups.into(),
             gates,
-            changes: watch::Sender::default(),
+            subscribe_to_changes: watch::Sender::default(),
         }
     }
 
     /// Subscribes to changes of any group's role, epoch fence, peer, links, penalties or tracked neighbours. Counters
     /// and periodic heartbeats cause no notification.
-    pub(crate) fn changes(&self) -> watch::Receiver<()> {
-        self.changes.subscribe()
+    pub(crate) fn subscribe_to_changes(&self) -> watch::Receiver<()> {
+        self.subscribe_to_changes.subscribe()
     }
 
-    /// Wakes all subscribers to changes of the redundancy groups' state.
     pub(crate) fn notify_change(&self) {
-        self.changes.send(());
+        self.subscribe_to_changes.send(());
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &GroupRole> + Clone {
@@ -62,7 +62,6 @@ impl GroupRoles {
         self.groups.first()
     }
 
-    /// All redundancy groups if there is more than one; otherwise an empty slice.
     pub(crate) fn groups_if_several(&self) -> &[GroupRole] {
         if self.gates.has_multiple_groups() {
             &self.groups
@@ -72,7 +71,7 @@ impl GroupRoles {
     }
 
     /// The name of the redundancy group `role` for display; `None` if it is the only group.
-    pub(crate) fn display_label(&self, role: &GroupRole) -> Option<String> {
+    pub(crate) fn group_name_if_several(&self, role: &GroupRole) -> Option<String> {
         let has_several = self.gates.has_multiple_groups();
         has_several.then(|| role.name.to_string())
     }
@@ -81,7 +80,6 @@ impl GroupRoles {
         &self.gates
     }
 
-    /// The highest epoch among the groups for which this node is active.
     pub(crate) fn highest_active_epoch(&self) -> Option<Epoch> {
         let gates = self.gates.iter();
         gates.filter_map(|(_, gate)| gate.active_epoch()).max()
@@ -105,65 +103,71 @@ impl GroupRoles {
     }
 
     pub(crate) fn statuses(&self) -> Vec<Arc<GroupStatus>> {
-        self.iter().map(|role| role.redundancy.status()).collect()
+        self.iter().map(|role| role.vrrp_handle.status()).collect()
     }
 
-    pub(crate) fn first_status(&self) -> Option<Arc<GroupStatus>> {
-        self.first().map(|role| role.redundancy.status())
+    pub(crate) fn first_group_status(&self) -> Option<Arc<GroupStatus>> {
+        self.first().map(|role| role.vrrp_handle.status())
     }
 
     /// Whether the peer's heartbeats arrive on any HA link.
     pub(crate) fn is_peer_reachable(&self) -> bool {
-        let status = self.first_status();
+        let status = self.first_group_status();
         status.is_some_and(|status| status.links.iter().any(|link| link.up))
     }
 
-    /// Notifies each group that the data plane is about to run `valid`; see [`vrrp::Handle::set_pending_interface_devices`].
-    pub(crate) fn notify_of_pending_interfaces(&self, valid: &config::Valid, site: &NodeIdentity) {
+    /// Notifies each group that the data plane is about to run `valid`; see [`vrrp::VrrpGroupHandle::set_pending_interface_devices`].
+    pub(crate) fn notify_before_interface_change(
+        &self,
+        valid: &config::Valid,
+        site: &NodeIdentity,
+    ) {
         let Ok((_, node)) = site.find_router_and_node(valid) else {
             return;
         };
         let interfaces = node.device_interfaces.iter().flat_map(|device| {
             let networks = device.network_interfaces.iter();
-            networks.map(|it| (it.giid, device.interface_name.clone()))
+            networks.map(|it| (it.giid, device.linux_device_name.clone()))
         });
         for role in self.iter() {
-            role.redundancy
+            role.vrrp_handle
                 .set_pending_interface_devices(interfaces.clone().collect());
         }
     }
 
     /// Passes the epochs recorded in the control group to each group's heartbeat thread.
-    pub(crate) fn apply_recorded_epochs(&self, state: &ControlState) {
+    pub(crate) fn send_epochs_to_heartbeat_threads(&self, state: &ControlState) {
         let names = self.iter().map(|role| &role.name);
         for role in self.iter() {
-            role.redundancy
+            role.vrrp_handle
                 .report_other_groups_epoch(state.highest_epoch());
             let seen = recorded_epoch_for(state, &role.name, &names.clone());
-            role.redundancy.report_recorded_epoch(seen);
+            role.vrrp_handle.report_epoch_recorded_in_raft(seen);
         }
     }
 
     /// Whether this node has several groups and the fabric (forwarding between the nodes), which last worked at
     /// `worked_at`, has timed out.
     pub(crate) fn is_fabric_down(&self, worked_at: Instant, now: Instant) -> bool {
-        self.fabric_deadline(worked_at).is_some_and(|at| now >= at)
+        self.fabric_timeout_at(worked_at)
+            .is_some_and(|at| now >= at)
     }
 
     /// When forwarding between the nodes, which last worked at `worked_at`, times out; `None` with only one group.
-    pub(crate) fn fabric_deadline(&self, worked_at: Instant) -> Option<Instant> {
+    pub(crate) fn fabric_timeout_at(&self, worked_at: Instant) -> Option<Instant> {
         let timeout = if self.is_peer_reachable() {
-            FABRIC_TIMEOUT_WITH_HEARTBEATS
+            FABRIC_TIMEOUT_WHILE_PEER_ALIVE
         } else {
-            FABRIC_TIMEOUT
+            MAX_HA_LINK_FORWARDING_OUTAGE
         };
         let has_several = self.gates.has_multiple_groups();
         has_several.then(|| worked_at + timeout)
     }
 
-    /// Whether the redundancy group `role` is cut off from the first group, because that is active on the peer and the
-    /// fabric is down. The peer must have been seen active since the fabric failed, unless this node has no link on
-    /// which to see it.
+    /// Whether the redundancy group `role` cannot reach the first group, because the first group is active on the peer
+    /// and the fabric (forwarding between the nodes) is down. The fabric last worked at `worked_at`.
+    ///
+    /// The peer must have been seen active since then, unless all of the first group's links are down on this node.
     pub(crate) fn is_first_group_unreachable(
         &self,
         role: &GroupRole,
@@ -171,10 +175,10 @@ impl GroupRoles {
         now: Instant,
     ) -> bool {
         let is_there = |first: &GroupRole| {
-            let status = first.redundancy.status();
+            let status = first.vrrp_handle.status();
             let mut received = status.members.iter().filter_map(|it| it.last_advert_at);
             let is_seen = status.peer.is_some_and(|it| it.state == PeerState::Active)
-                || received.any(|at| at > worked_at + LATE_ADVERTISEMENT_GRACE);
+                || received.any(|at| at > worked_at + IGNORE_ADVERTS_AFTER_FABRIC_LOSS);
             let has_link = status.members.iter().any(|member| member.link_up);
             !first.is_active() && (is_seen || !has_link)
         };
@@ -191,7 +195,7 @@ impl GroupRoles {
         let ours = self.iter().filter(|role| role.is_active());
         let leaving: Vec<_> = ours.map(|role| (role, role.clock.now())).collect();
         for (role, _) in &leaving {
-            role.redundancy.release(SwitchoverReason::Stop);
+            role.vrrp_handle.release_active_role(SwitchoverReason::Stop);
         }
         for (role, started_at) in leaving {
             let outcome = role.wait_for_outcome(started_at, timeout, |_| true).await;
@@ -200,8 +204,10 @@ impl GroupRoles {
     }
 }
 
-/// The highest epoch in the control state that applies to `group`, one of this node's `groups`. Epochs of groups
-/// unknown to this node apply to all, because it has their interfaces under another name.
+/// The highest epoch in the control state that applies to `group`, which is one of this node's `groups`.
+///
+/// The epoch of a recorded group that is not in `groups` applies to every group, because this node has that group's
+/// interfaces in a group with another name.
 pub(crate) fn recorded_epoch_for<'a>(
     state: &ControlState,
     group: &Name,

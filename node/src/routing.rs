@@ -27,11 +27,11 @@ use std::collections::{BTreeSet, VecDeque};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use ::routing::{DependentRoute, Event};
+use ::routing::{Event, TrackedOrRecursiveRoute};
 use config::valid::RoutingPlacement;
 use fib::{Fib, Origin};
 use forwarding::Routing;
-use raft::{Cluster, StateGroup};
+use raft::{Cluster, StateGroupHandle};
 use runtime::actor::{self, Actor};
 use runtime::mailbox::mailbox;
 use runtime::{Clock, Mailbox, MailboxSender, watch};
@@ -41,27 +41,25 @@ use types::Instant;
 use vrrp::NeighborReachability;
 
 use crate::configuration::running::RunningConfig;
-use crate::plan::routes::RoutingIntent;
+use crate::plan::routes::ConfiguredRouting;
 use crate::process::inputs::WatchedInputs;
 use crate::process::site::NodeIdentity;
 use crate::roles::GroupRoles;
-use local::{LocalStack, StackInputs};
+use local::{FrrStackInputs, LocalRoutingStack};
 use updates::RouteUpdateStats;
 
-pub(crate) use view::{RoutingSnapshot, StackView, SweepRecord};
+pub(crate) use view::{FrrStackSnapshot, RoutingSnapshot, StaleRouteSweepRecord};
 
-/// Number of recent stale-route sweeps kept for display.
 const STALE_ROUTE_SWEEP_HISTORY_LEN: usize = 20;
 
 pub(crate) struct RoutingContext {
     pub(crate) site: NodeIdentity,
     pub(crate) clock: Clock,
-    pub(crate) state_group: StateGroup,
+    pub(crate) state_group: StateGroupHandle,
     pub(crate) data_plane: forwarding::Handle,
     pub(crate) roles: GroupRoles,
     /// The directory of the FRR daemons' executables.
     pub(crate) frr_directory: PathBuf,
-    /// The default directory for the FRR daemons' sockets.
     pub(crate) default_socket_directory: PathBuf,
     pub(crate) snapshot: watch::Sender<RoutingSnapshot>,
 }
@@ -78,8 +76,8 @@ pub(crate) enum RoutingMessage {
     Command(RoutingCommand),
     /// A role, a link, a tracked neighbour or the peer's status has changed.
     ReachabilityChanged,
-    /// The routes have changed: by an event of the local FRR stack or, with `None`, only in FRR's status or the
-    /// replicated routes.
+    /// The routes have changed. Holds the event of the local FRR stack, or `None` if only FRR's status or the
+    /// replicated routes have changed.
     RoutesChanged(Option<Event>),
 }
 
@@ -100,16 +98,16 @@ pub(crate) struct RoutingActor {
     proposal_tasks: JoinSet<()>,
     /// Whether the routing neighbours have been notified of the shutdown. The actor then only waits to be stopped.
     has_notified_shutdown: bool,
-    intent: Arc<RoutingIntent>,
-    dependent_routes: Vec<DependentRoute>,
+    intent: Arc<ConfiguredRouting>,
+    dependent_routes: Vec<TrackedOrRecursiveRoute>,
     next_hops: next_hops::NextHopMonitor,
     /// The FRR stack and its RIB; `None` while routing is not placed on this node.
-    local_stack: Option<LocalStack>,
+    local_stack: Option<LocalRoutingStack>,
     /// The replica of the routes that the peer has learned.
     peer_routes: Fib,
-    /// The routing protocols taken over from the peer whose first hold of stale routes has not ended yet.
+    /// The routing protocols whose routes this node inherited from the peer as stale routes, and has not swept since.
     taken_over_protocols: BTreeSet<Origin>,
-    sweeps: VecDeque<SweepRecord>,
+    sweeps: VecDeque<StaleRouteSweepRecord>,
     /// Old FIB versions that session processors may still be reading.
     retired_versions: Vec<Arc<Routing>>,
     polled_at: Instant,
@@ -124,7 +122,7 @@ impl Actor for RoutingActor {
         if self.has_notified_shutdown {
             return std::future::pending().await;
         }
-        let replica = self.local_stack.as_ref().map(|here| &here.replica);
+        let replica = self.local_stack.as_ref().map(|here| &here.route_replica);
         let follows_status = self.next_hops.has_standby_interface()
             || self.runs_on_active_only()
                 && replica.is_some_and(|it| !it.has_loaded_replicated_routes);
@@ -134,10 +132,10 @@ impl Actor for RoutingActor {
             Ok(()) = self.running.changed() => Some(RoutingMessage::ConfigChanged),
             Some(command) = self.commands.next() => Some(RoutingMessage::Command(command)),
             Ok(()) = self.role_changes.changed() => Some(RoutingMessage::ReachabilityChanged),
-            _ = self.link_changes.changed(), if !self.next_hops.is_idle() => Some(RoutingMessage::ReachabilityChanged),
+            _ = self.link_changes.changed(), if !self.next_hops.has_nothing_to_monitor() => Some(RoutingMessage::ReachabilityChanged),
             Ok(()) = self.status_changes.changed(), if follows_status => Some(RoutingMessage::ReachabilityChanged),
             Ok(()) = self.route_changes.changed() => Some(RoutingMessage::RoutesChanged(None)),
-            event = next_stack_event(self.local_stack.as_mut()) => Some(RoutingMessage::RoutesChanged(event)),
+            event = next_frr_event(self.local_stack.as_mut()) => Some(RoutingMessage::RoutesChanged(event)),
             _ended = self.proposal_tasks.join_next() => None,
         }
     }
@@ -173,7 +171,7 @@ impl Actor for RoutingActor {
             RoutingMessage::RoutesChanged(None) => {}
         }
         // A burst of messages shares one poll.
-        self.poll_at = Some(self.polled_at + self.updates.publish_delay());
+        self.poll_at = Some(self.polled_at + self.updates.fib_publish_delay());
         if self.poll_at <= Some(self.ctx.clock.now()) {
             self.poll().await;
         }
@@ -201,7 +199,7 @@ impl RoutingActor {
             frr_installation: frr::Installation::new(ctx.frr_directory.clone()),
             running,
             commands,
-            role_changes: ctx.roles.changes(),
+            role_changes: ctx.roles.subscribe_to_changes(),
             link_changes: WatchedInputs::default()
                 .with(links)
                 .with(ctx.data_plane.topology_changes()),
@@ -227,9 +225,9 @@ impl RoutingActor {
     }
 
     fn configure(&mut self) {
-        let (site, running) = (&self.ctx.site, self.running.get_and_update());
+        let (site, running) = (&self.ctx.site, self.running.get_and_mark_seen());
         if let Ok((router, node)) = site.find_router_and_node(&running.valid) {
-            self.intent = Arc::new(RoutingIntent::of(router, node));
+            self.intent = Arc::new(ConfiguredRouting::of(router, node));
             self.next_hops
                 .configure(&self.intent, running.valid.authority(), router, node);
         }
@@ -237,28 +235,28 @@ impl RoutingActor {
 
     /// Whether routing runs only on the active node, which learns routes for both.
     fn runs_on_active_only(&self) -> bool {
-        let placement = self.intent.protocols.as_ref().map(|it| it.placement);
+        let placement = self.intent.protocols.as_ref().map(|it| it.daemon_placement);
         placement == Some(RoutingPlacement::Active) && self.ctx.roles.first().is_some()
     }
 
     /// Whether a peer would continue this node's routing sessions after a failure.
-    fn has_failover_target(&self) -> bool {
+    fn would_peer_continue_routing(&self) -> bool {
         self.runs_on_active_only() && self.ctx.site.peer().is_some()
     }
 
-    fn should_run_here(&self) -> bool {
+    fn should_run_frr_here(&self) -> bool {
         let is_active = self.ctx.roles.is_active_for_first_group();
         self.intent.protocols.is_some() && (is_active || !self.runs_on_active_only())
     }
 
     fn update_rib(&mut self, event: Event) {
         // Ignore events from a stack that should no longer run here: it is cut off from its neighbours.
-        let (is_placed, is_shared) = (self.should_run_here(), self.runs_on_active_only());
+        let (is_placed, is_shared) = (self.should_run_frr_here(), self.runs_on_active_only());
         let Some(here) = self.local_stack.as_mut().filter(|_| is_placed) else {
             return;
         };
         self.updates.record_event(&event, self.ctx.clock.now());
-        self.updates.mark_restarting(here.rib.stale());
+        self.updates.mark_graceful_restarts(here.rib.stale());
         for swept in here.handle(event, &self.intent, self.ctx.clock) {
             let ends_takeover = self.taken_over_protocols.remove(&swept.sweep.origin);
             let role = self.ctx.roles.first();
@@ -266,9 +264,9 @@ impl RoutingActor {
             if let Some(record) =
                 role.and_then(|role| convergence::convergence_record_from_sweep(&swept, role))
             {
-                let _logged_anyway = self.convergence_records.offer(record);
+                let _logged_anyway = self.convergence_records.try_send(record);
             }
-            self.updates.record_sweep(&swept.sweep);
+            self.updates.record_stale_route_sweep(&swept.sweep);
             self.sweeps.push_back(swept);
         }
         let surplus = self
@@ -278,15 +276,14 @@ impl RoutingActor {
         self.sweeps.drain(..surplus);
     }
 
-    /// The directory of the running FRR daemons' sockets.
     fn socket_directory(&self) -> &Path {
         let stack = self.local_stack.as_ref();
-        let home = stack.and_then(LocalStack::socket_directory);
+        let home = stack.and_then(LocalRoutingStack::socket_directory);
         home.unwrap_or(&self.ctx.default_socket_directory)
     }
 
     async fn notify_neighbors_of_shutdown(&mut self) {
-        let status = self.local_stack.as_ref().map(LocalStack::status);
+        let status = self.local_stack.as_ref().map(LocalRoutingStack::status);
         let daemons: Vec<_> = status.unwrap_or_default().daemons.into_keys().collect();
         frr::shut_down_protocols(self.socket_directory(), &daemons, self.ctx.clock).await;
     }
@@ -294,17 +291,20 @@ impl RoutingActor {
     /// Updates tracked routes, next hops, placement and FRR from the current inputs, publishes the result, and
     /// schedules the next poll.
     async fn poll(&mut self) {
-        if !self.should_run_here() && !self.has_failover_target() {
+        if !self.should_run_frr_here() && !self.would_peer_continue_routing() {
             self.notify_neighbors_of_shutdown().await;
         }
         self.update_tracked_routes();
         self.next_hops.poll(&self.ctx);
-        self.apply_placement();
-        self.publish();
-        self.reconcile_stack().await;
+        self.start_or_stop_local_stack();
+        self.publish_routes();
+        self.reconcile_frr_stack().await;
         // Nothing signals that a session processor has released an old FIB version.
-        let tick = (!self.retired_versions.is_empty())
-            .then(|| self.ctx.clock.next_tick(next_hops::IDLE_POLL_INTERVAL));
+        let tick = (!self.retired_versions.is_empty()).then(|| {
+            self.ctx
+                .clock
+                .next_tick(next_hops::POLL_INTERVAL_WHILE_HEALTHY)
+        });
         let stack = self.local_stack.as_ref();
         let sweep = stack.and_then(|it| it.rib.next_deadline());
         let deadlines = [self.next_hops.poll_at, sweep, tick];
@@ -312,23 +312,23 @@ impl RoutingActor {
         self.polled_at = self.ctx.clock.now();
     }
 
-    async fn reconcile_stack(&mut self) {
+    async fn reconcile_frr_stack(&mut self) {
         let is_standby = !self.ctx.roles.is_active_for_first_group();
         let now = self.ctx.clock.now();
         let Some(here) = &mut self.local_stack else {
             return;
         };
-        let inputs = StackInputs {
+        let inputs = FrrStackInputs {
             intent: Arc::clone(&self.intent),
-            dependent_routes: self.dependent_routes.clone(),
+            tracked_and_recursive_routes: self.dependent_routes.clone(),
             is_standby,
         };
         let version = self.frr_installation.version(now).ok();
         let down = self.next_hops.links_down_for_frr(now);
-        let before = (here.punt_filter(), here.start_failure.clone());
+        let before = (here.punt_filter(), here.start_error_and_retry_at.clone());
         here.reconcile(&self.ctx, inputs, version, down).await;
-        if before != (here.punt_filter(), here.start_failure.clone()) {
-            self.publish();
+        if before != (here.punt_filter(), here.start_error_and_retry_at.clone()) {
+            self.publish_routes();
         }
     }
 
@@ -339,16 +339,20 @@ impl RoutingActor {
             neighbors.filter(|neighbor| neighbor.reachability != NeighborReachability::Reached);
         let lost: BTreeSet<_> = lost.map(|neighbor| neighbor.address).collect();
         let routes = self.intent.recursive_and_tracked_routes.iter();
-        let routes = routes.map(|&(route, is_tracked)| DependentRoute {
+        let routes = routes.map(|&(route, is_tracked)| TrackedOrRecursiveRoute {
             is_gateway_down: is_tracked && lost.contains(&route.gateway),
             ..route
         });
         self.dependent_routes = routes.collect();
     }
 
-    fn apply_placement(&mut self) {
+    fn start_or_stop_local_stack(&mut self) {
         let intent = Arc::clone(&self.intent);
-        let Some(protocols) = intent.protocols.as_ref().filter(|_| self.should_run_here()) else {
+        let Some(protocols) = intent
+            .protocols
+            .as_ref()
+            .filter(|_| self.should_run_frr_here())
+        else {
             if let Some(here) = self.local_stack.take() {
                 tracing::info!("stopping the routing stack on this node");
                 self.peer_routes = here.rib.learnt().clone();
@@ -373,18 +377,20 @@ impl RoutingActor {
         if is_new {
             let copy = std::mem::take(&mut self.peer_routes);
             tracing::info!(held = copy.len(), "starting the routing stack on this node");
-            self.inherit_routes(&copy);
+            self.load_peer_routes_as_stale(&copy);
         }
         // A node that has just started may become active before it has received the peer's routes.
         let (is_shared, ctx) = (self.runs_on_active_only(), &self.ctx);
         let here = self.local_stack.as_mut().filter(|_| is_shared);
-        if let Some(committed) = here.and_then(|here| here.replica.take_committed_routes(ctx)) {
-            self.inherit_routes(&committed);
+        if let Some(committed) =
+            here.and_then(|here| here.route_replica.load_replicated_routes_once(ctx))
+        {
+            self.load_peer_routes_as_stale(&committed);
         }
     }
 
     /// Loads the peer's `routes` into the RIB as stale, except those that use only the peer's own interfaces.
-    fn inherit_routes(&mut self, routes: &Fib) {
+    fn load_peer_routes_as_stale(&mut self, routes: &Fib) {
         let (foreign, mut usable) = (&self.intent.peer_only_interfaces, routes.clone());
         if !foreign.is_empty() {
             for route in routes.iter() {
@@ -397,14 +403,14 @@ impl RoutingActor {
         self.update_rib(Event::InheritedRoutes(usable));
     }
 
-    fn publish(&mut self) {
+    fn publish_routes(&mut self) {
         let began = self.ctx.clock.now();
         let is_shared = self.runs_on_active_only();
         let has_role = self.ctx.roles.is_active_for_first_group();
         let local = self.local_stack.as_ref().map(|here| here.rib.learnt());
         let learnt = local.unwrap_or(&self.peer_routes).clone();
         let shared = match &mut self.local_stack {
-            Some(here) if is_shared => here.replica.routes_to_replicate(&learnt, &self.ctx),
+            Some(here) if is_shared => here.route_replica.routes_to_replicate(&learnt, &self.ctx),
             // Clear the replicated routes, or they would be held as stale whenever the protocols are enabled again.
             Some(_) | None if !is_shared && has_role => {
                 (!self.ctx.state_group.routes().fib.is_empty()).then(Fib::default)
@@ -418,13 +424,13 @@ impl RoutingActor {
         }
         let mut view = RoutingSnapshot::of(self, learnt);
         let dependent = &self.dependent_routes;
-        view.unreachable_names = self
+        view.unreachable_services_and_routes = self
             .next_hops
             .unreachable_service_and_route_names(&view.routing, dependent);
         let before = self.ctx.snapshot.get().routing.clone();
         let is_new = before.fib.checksum() != view.routing.fib.checksum();
         if !is_new
-            && before.punt_filter == view.routing.punt_filter
+            && before.frr_packet_filter == view.routing.frr_packet_filter
             && before.next_hops == view.routing.next_hops
         {
             view.routing = before;
@@ -435,11 +441,11 @@ impl RoutingActor {
         if is_new {
             // The FIB provides the next hop of a service-route that has only a target.
             self.next_hops
-                .poll_no_later_than(began + next_hops::FAST_POLL_INTERVAL);
+                .poll_no_later_than(began + next_hops::POLL_INTERVAL_WHILE_FAILING);
         }
         self.updates
-            .finish_poll(began, is_new.then(|| self.ctx.clock.now()));
-        view.updates = self.updates;
+            .record_fib_publish_latency(began, is_new.then(|| self.ctx.clock.now()));
+        view.update_stats = self.updates;
         self.retired_versions
             .retain(|version| Arc::strong_count(version) > 1);
         if view.may_differ_from(&self.ctx.snapshot.get()) {
@@ -449,7 +455,7 @@ impl RoutingActor {
 }
 
 /// Waits for the next event of the local FRR stack, or forever if none runs. Cancel safe.
-async fn next_stack_event(here: Option<&mut LocalStack>) -> Option<Event> {
+async fn next_frr_event(here: Option<&mut LocalRoutingStack>) -> Option<Event> {
     match here {
         Some(here) => here.next_event().await,
         None => std::future::pending().await,

@@ -60,7 +60,7 @@ fn write_rule_log(data_plane: &forwarding::Handle, log: &RuleLog) {
             Some(_) => "drop",
         };
         tracing::info!(
-            rule = event.rule,
+            rule = event.rule_number,
             %action,
             interface = %format::interface_display_name(data_plane, event.ingress),
             tenant = %event.tenant.as_ref().map_or("<global>", Name::as_str),

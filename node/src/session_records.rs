@@ -10,7 +10,7 @@ mod text;
 
 use std::time::Duration;
 
-use forwarding::stats::flow_records::{FlowRecord, RecordSelection};
+use forwarding::stats::flow_records::{EnabledFlowRecords, FlowRecord};
 use proto::ops::RecordCollector;
 use runtime::Subsystem;
 use runtime::actor::{Actor, Event};
@@ -19,12 +19,12 @@ use types::Instant;
 use crate::plan::network_interfaces;
 use crate::status::NodeView;
 use collector::Collector;
-use text::RecordOrigin;
+use text::ExportingNode;
 
 /// Session records are batched for this long while they keep arriving.
 const EXPORT_INTERVAL: Duration = Duration::from_millis(10);
 /// The interval at which idle collector connections are checked for errors.
-const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const IDLE_CONNECTION_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum number of session records per batch that are exported by OTLP, which is slow to encode. The rest are
 /// skipped for OTLP only, so that the other formats keep up.
 const MAX_OTLP_BATCH: usize = 8_192;
@@ -32,7 +32,7 @@ const MAX_OTLP_BATCH: usize = 8_192;
 pub(crate) fn start(view: &NodeView, subsystem: &mut Subsystem) -> std::io::Result<()> {
     let mut export = SessionRecordExporter {
         view: view.clone(),
-        origin: RecordOrigin {
+        origin: ExportingNode {
             host: format!("{}.{}", view.identity.node, view.identity.router),
             observation_domain: view.identity.id.0.into(),
             interface_names: std::collections::BTreeMap::new(),
@@ -55,7 +55,7 @@ pub(crate) fn start(view: &NodeView, subsystem: &mut Subsystem) -> std::io::Resu
 
 struct SessionRecordExporter {
     view: NodeView,
-    origin: RecordOrigin,
+    origin: ExportingNode,
     collectors: Vec<Collector>,
     has_otlp: bool,
     otlp_record_count: u64,
@@ -82,7 +82,7 @@ impl Actor for SessionRecordExporter {
         // Cancel safe: both branches only wait.
         tokio::select! {
             changed = self.view.running_config.changed() => changed.ok().map(|()| ExporterMessage::ConfigChanged),
-            () = self.view.data_plane.flows().wait_for_records(), if is_waiting => Some(ExporterMessage::RecordsAvailable),
+            () = self.view.data_plane.flows().wait_for_flow_records(), if is_waiting => Some(ExporterMessage::RecordsAvailable),
         }
     }
 
@@ -96,8 +96,8 @@ impl Actor for SessionRecordExporter {
         }
         self.export();
         let soon = self.view.clock.now() + EXPORT_INTERVAL;
-        let backlogs = self.collectors.iter().filter_map(Collector::resume_at);
-        let tick = || self.view.clock.next_tick(IDLE_CHECK_INTERVAL);
+        let backlogs = self.collectors.iter().filter_map(Collector::next_send_at);
+        let tick = || self.view.clock.next_tick(IDLE_CONNECTION_CHECK_INTERVAL);
         self.deadline = backlogs
             .map(|at| at.max(soon))
             .chain(self.is_batching.then_some(soon))
@@ -117,7 +117,7 @@ impl SessionRecordExporter {
         let mut spare = std::mem::take(&mut self.spare_buffer);
         self.is_batching = false;
         let flows = data_plane.flows();
-        flows.drain_records(&mut spare, |records| self.enqueue(records));
+        flows.drain_flow_records(&mut spare, |records| self.enqueue(records));
         self.spare_buffer = spare;
         let clock = self.view.clock;
         for collector in &mut self.collectors {
@@ -125,7 +125,7 @@ impl SessionRecordExporter {
         }
         let collectors = self.collectors.iter().map(Collector::status);
         let status = collectors.chain(self.otlp_status()).collect();
-        self.view.record_collectors.send_if_changed(status);
+        self.view.session_record_collectors.send_if_changed(status);
     }
 
     const fn is_enabled(&self) -> bool {
@@ -135,7 +135,7 @@ impl SessionRecordExporter {
     /// Applies the configured collectors and record selection. An unchanged collector keeps its connection, queue and
     /// counters.
     fn configure(&mut self) {
-        let valid = self.view.running_config.get_and_update().valid.clone();
+        let valid = self.view.running_config.get_and_mark_seen().valid.clone();
         let settings = &valid.authority().session_records;
         self.collectors
             .retain(|it| settings.collectors.contains(&it.settings));
@@ -144,18 +144,18 @@ impl SessionRecordExporter {
                 self.collectors.push(Collector::new(wanted.clone()));
             }
         }
-        self.has_otlp = settings.otlp;
+        self.has_otlp = settings.export_as_otlp_logs;
         // Removed interfaces keep their names, for the end records of their sessions.
         if let Ok((_, node)) = self.view.identity.find_router_and_node(&valid) {
             let names = network_interfaces(node).map(|it| (it.giid, it.name.clone()));
             self.origin.interface_names.extend(names);
         }
-        let ends = self.is_enabled();
+        let session_ends = self.is_enabled();
         let flows = self.view.data_plane.flows();
-        flows.set_record_selection(RecordSelection {
-            starts: ends && settings.include_starts,
-            ends,
-            denials: ends && settings.include_denials,
+        flows.set_flow_export_filter(EnabledFlowRecords {
+            session_starts: session_ends && settings.include_session_starts,
+            session_ends,
+            denied_flows: session_ends && settings.include_denied_flows,
         });
     }
 
@@ -186,8 +186,8 @@ impl SessionRecordExporter {
         let exporter = self.has_otlp.then_some(&self.view.exporter)?;
         let lost = self.otlp_skipped + exporter.lost_session_records();
         let kept = self.otlp_record_count.saturating_sub(lost);
-        let logs = exporter.counts(telemetry::Signal::Logs);
-        let queued = kept.min(logs.queued + logs.in_flight);
+        let logs = exporter.export_counters(telemetry::Signal::Logs);
+        let queued = kept.min(logs.queued_items + logs.in_flight_items);
         Some(RecordCollector {
             name: "opentelemetry".to_owned(),
             format: "otlp".to_owned(),
@@ -196,7 +196,7 @@ impl SessionRecordExporter {
             queued,
             lost,
             error: if exporter.has_collector_for(telemetry::Signal::Logs) {
-                exporter.export_error()
+                exporter.current_export_error()
             } else {
                 Some("no endpoint is configured".to_owned())
             },

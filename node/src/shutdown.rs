@@ -9,26 +9,25 @@ use tokio::sync::oneshot;
 use types::SwitchoverReason;
 
 use crate::bootstrap::removed::{MemberRemovedError, RemovalWatch};
-use crate::replication::divergence::{Diverged, DivergenceMonitor};
+use crate::replication::divergence::{DivergenceMonitor, StateDivergedError};
 use crate::roles::GroupRoles;
 use crate::routing;
 
 /// Time allowed for the tasks to stop. A redundancy group resigns within one advertisement interval, and the stores
 /// have no unwritten data.
-const STOP_TIMEOUT: Duration = Duration::from_secs(3);
+const TASK_STOP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long shutdown waits for the peer to become active. That takes one message, and this node forwards meanwhile.
 const HANDOVER_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The longest that a single-node router waits at shutdown for another VRRP router to take over.
-const MAX_TAKEOVER_WAIT: Duration = Duration::from_secs(1);
+const MAX_WAIT_FOR_VRRP_TAKEOVER: Duration = Duration::from_secs(1);
 /// Time allowed for FRR to notify its neighbours at shutdown.
 const ROUTING_STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Releases the roles and notifies routing neighbours before the node stops.
 pub(crate) struct ShutdownSteps {
     pub(crate) roles: GroupRoles,
-    /// Whether this is a single-node router.
     pub(crate) is_single_node: bool,
     pub(crate) routing: (
         watch::Receiver<routing::RoutingSnapshot>,
@@ -45,10 +44,14 @@ impl ShutdownSteps {
         let role = self.roles.first();
         if let Some(role) = role.filter(|role| self.is_single_node && role.is_active()) {
             // Another router, if there is one, takes over after its skew time (RFC 9568 §6.4.2).
-            let skew = role.redundancy.status().interval.min(MAX_TAKEOVER_WAIT);
+            let skew = role
+                .vrrp_handle
+                .status()
+                .advert_interval
+                .min(MAX_WAIT_FOR_VRRP_TAKEOVER);
             role.hand_over(SwitchoverReason::Stop, skew).await;
         }
-        if !view.get().must_notify_neighbors {
+        if !view.get().must_tell_neighbors_on_stop {
             return;
         }
         let (done, is_done) = oneshot::channel();
@@ -62,16 +65,17 @@ impl ShutdownSteps {
 }
 
 enum StopReason {
-    /// SIGTERM or SIGINT was received.
     Signal,
     RemovedFromCluster(MemberRemovedError),
     /// The replicated state has diverged, and the process must restart.
-    Diverged(Diverged),
+    Diverged(StateDivergedError),
     TaskExited(Option<TaskExit>),
 }
 
 /// Runs until SIGTERM, SIGINT, removal from the cluster, diverged state or the exit of any task, then stops the
-/// subsystem. A task's exit is an error, so that the peer replaces an incomplete process.
+/// subsystem.
+///
+/// The exit of a task is returned as an error, so that the peer takes over from a process in which a task is missing.
 pub(crate) async fn run_until_stopped(
     mut subsystem: Subsystem,
     mut removal: RemovalWatch,
@@ -87,13 +91,13 @@ pub(crate) async fn run_until_stopped(
         _ = interrupt.recv() => StopReason::Signal,
         removed = removal.wait_for_removal() => StopReason::RemovedFromCluster(removed),
         diverged = wait_for_optional_divergence(divergence) => StopReason::Diverged(diverged),
-        end = subsystem.next_exit() => StopReason::TaskExited(end),
+        end = subsystem.next_task_exit() => StopReason::TaskExited(end),
     };
     tracing::info!("stopping");
     if let Some(departure) = departure.filter(|_| !matches!(end, StopReason::TaskExited(_))) {
         departure.run().await;
     }
-    let late = subsystem.stop(STOP_TIMEOUT).await;
+    let late = subsystem.stop(TASK_STOP_TIMEOUT).await;
     if !late.is_empty() {
         tracing::warn!(?late, "tasks did not stop in time");
     }
@@ -114,7 +118,7 @@ pub(crate) async fn run_until_stopped(
 }
 
 /// Waits for a divergence, or forever if there is no monitor. Cancel safe.
-async fn wait_for_optional_divergence(divergence: Option<DivergenceMonitor>) -> Diverged {
+async fn wait_for_optional_divergence(divergence: Option<DivergenceMonitor>) -> StateDivergedError {
     match divergence {
         Some(mut divergence) => divergence.wait_for_divergence().await,
         None => std::future::pending().await,

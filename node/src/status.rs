@@ -36,7 +36,7 @@ pub(crate) mod vrrp;
 
 use std::sync::Arc;
 
-use ::ha::Timeline;
+use ::ha::FailoverHistory;
 use config::Valid;
 use ops::ApiError;
 use ops::web::WebSettings;
@@ -47,14 +47,14 @@ use types::Giid;
 
 use crate::configuration::running::RunningConfig;
 use crate::health::HealthSnapshot;
-use crate::health::conditions::ConditionStatus;
+use crate::health::conditions::TrackedConditionStatus;
 use crate::peer::rpc::is_reachable;
 use crate::plan;
 use crate::process::format;
 use crate::process::site::NodeIdentity;
 use crate::process::threads::ThreadStats;
 
-use crate::records::RecordsReader;
+use crate::records::MonitoringReader;
 use crate::redundancy::placement;
 use crate::replication::drift::DriftStatus;
 use crate::roles::GroupRoles;
@@ -71,7 +71,7 @@ pub(crate) trait Query: Call {
 pub(crate) struct NodeView {
     pub(crate) identity: NodeIdentity,
     pub(crate) clock: Clock,
-    pub(crate) actors: runtime::Actors,
+    pub(crate) actors: runtime::ActorHealthRegistry,
     pub(crate) cluster: Cluster,
     pub(crate) data_plane: forwarding::Handle,
     pub(crate) roles: GroupRoles,
@@ -80,27 +80,26 @@ pub(crate) struct NodeView {
     /// The configuration at process start. It still applies to the settings whose change needs a restart.
     pub(crate) startup_config: Arc<Valid>,
     pub(crate) health: watch::Receiver<HealthSnapshot>,
-    pub(crate) drift: watch::Receiver<DriftStatus>,
+    pub(crate) session_drift: watch::Receiver<DriftStatus>,
     /// The failover timeline of each redundancy group, in group order.
-    pub(crate) timelines: Vec<watch::Receiver<Timeline>>,
+    pub(crate) timelines: Vec<watch::Receiver<FailoverHistory>>,
     pub(crate) thread_stats: watch::Receiver<ThreadStats>,
     /// The quorum monitor's status; `None` on a single-node router.
     pub(crate) quorum: watch::Receiver<Option<crate::quorum::QuorumStatus>>,
     /// The placement status of each redundancy group, in group order.
-    pub(crate) placements: Vec<watch::Receiver<placement::PlacementStatus>>,
+    pub(crate) role_placements: Vec<watch::Receiver<placement::PlacementStatus>>,
     pub(crate) routing: watch::Receiver<crate::routing::RoutingSnapshot>,
-    pub(crate) tracked_conditions: watch::Receiver<Vec<ConditionStatus>>,
+    pub(crate) tracked_conditions: watch::Receiver<Vec<TrackedConditionStatus>>,
     pub(crate) address_sets: crate::address_sets::AddressSets,
     pub(crate) dhcp: crate::dhcp::DhcpHandle,
     pub(crate) multicast: crate::multicast::MulticastHandle,
-    pub(crate) replicator: crate::peer::replicator::Replicator,
+    pub(crate) peer_replicator: crate::peer::replicator::Replicator,
     pub(crate) web: ops::web::WebServerHandle,
     pub(crate) local_services: watch::Receiver<crate::local_services::LocalServicesStatus>,
-    pub(crate) records: RecordsReader,
+    pub(crate) monitoring: MonitoringReader,
     /// The status of each session record collector, written by the export thread.
-    pub(crate) record_collectors: watch::Sender<Vec<proto::ops::RecordCollector>>,
-    /// The current faults of all services, written by the task that collects them.
-    pub(crate) service_report: watch::Sender<crate::health::measured::ServiceReport>,
+    pub(crate) session_record_collectors: watch::Sender<Vec<proto::ops::RecordCollector>>,
+    pub(crate) service_fault_report: watch::Sender<crate::health::measured::ServiceHealthReport>,
     pub(crate) exporter: telemetry::Exporter,
 }
 
@@ -113,7 +112,7 @@ impl NodeView {
     pub(crate) fn retention_tiers(&self) -> Vec<types::retention::Retention> {
         let valid = self.valid_config();
         let router = valid.router(&self.identity.router);
-        router.map_or_else(Vec::new, |it| it.monitoring.retention.clone())
+        router.map_or_else(Vec::new, |it| it.monitoring.retention_tiers.clone())
     }
 
     /// The configured name of an interface, or its global ID if the running plan lacks it.
@@ -130,11 +129,10 @@ impl NodeView {
     }
 
     /// Whether the cluster member `name` has replied recently.
-    pub(crate) fn is_reachable(&self, name: &str) -> bool {
+    pub(crate) fn is_member_reachable(&self, name: &str) -> bool {
         is_reachable(&self.cluster, name)
     }
 
-    /// The settings of the HTTPS API, if it is enabled.
     pub(crate) fn api_settings(&self) -> Option<WebSettings> {
         let peer = self.identity.peer().map(|peer| peer.name.to_string());
         let valid = self.valid_config();

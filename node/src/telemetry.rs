@@ -26,48 +26,45 @@ use types::{Instant, Revision};
 use crate::process::format::count_to_f64;
 use crate::records::events_after;
 use crate::status::NodeView;
-use crate::status::readings::all_readings;
+use crate::status::readings::all_metric_readings;
 use collect::all_measures;
-use moved_sessions::MovedSessions;
+use moved_sessions::WebSocketMigrationTimes;
 use spans::{trace_config_apply, trace_session_setups};
 
-/// How often new events, failovers and metric samples are checked for export.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const EXPORT_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Time allowed for exporting queued data when the node stops.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Accumulates the counters and host metrics that exist only for export. Clones share their state.
 #[derive(Clone)]
-pub(crate) struct Telemetry {
+pub(crate) struct TelemetryContext {
     view: NodeView,
     accumulator: telemetry::MetricAccumulator,
-    moved_sessions: MovedSessions,
-    /// The latest host metrics.
+    moved_sessions: WebSocketMigrationTimes,
     host_metrics: watch::Sender<Vec<telemetry::Measurement>>,
 }
 
-impl Telemetry {
+impl TelemetryContext {
     pub(crate) fn new(view: NodeView) -> Self {
         Self {
             view,
             accumulator: telemetry::MetricAccumulator::default(),
-            moved_sessions: MovedSessions::default(),
+            moved_sessions: WebSocketMigrationTimes::default(),
             host_metrics: watch::Sender::default(),
         }
     }
 }
 
-/// Spawns the telemetry actor, which exports whenever the configuration or the environment names an OTLP collector.
-pub(crate) fn start_exporter(ctx: &Telemetry, subsystem: &mut Subsystem) {
+pub(crate) fn start_exporter(ctx: &TelemetryContext, subsystem: &mut Subsystem) {
     let (exporter, clock) = (ctx.view.exporter.clone(), ctx.view.clock);
     collect::register_zero_series(ctx);
     let export = ExportActor {
         ctx: ctx.clone(),
         send_loop: Box::pin(async move { exporter.run(clock).await }),
         revision: None,
-        logs: logs::ExportState::default(),
+        logs: logs::EventLogExporter::default(),
         alarms: collect::AlarmCounter::new(ctx),
-        failovers: failover::ExportState::default(),
+        failovers: failover::FailoverSpanExporter::default(),
         failover_counter: failover_counts::FailoverCounter::new(ctx),
         host_sampler: collect::HostSampler::default(),
         has_prometheus: false,
@@ -83,15 +80,17 @@ struct JournalReader(Cursor, Arc<alarms::JournalView>);
 
 impl JournalReader {
     /// Calls `take` for each unread event that this node has recorded since the process started.
-    fn for_each_new(&mut self, ctx: &Telemetry, take: impl FnMut(&alarms::Event)) {
-        let view = Arc::clone(&ctx.view.records.snapshot.get().view);
+    fn for_each_new(&mut self, ctx: &TelemetryContext, take: impl FnMut(&alarms::Event)) {
+        let view = Arc::clone(&ctx.view.monitoring.snapshot.get().view);
         if Arc::ptr_eq(&std::mem::replace(&mut self.1, Arc::clone(&view)), &view) {
             return;
         }
         let started = ctx.view.clock.unix_nanos(Instant::START);
         let news = events_after(&view, &mut self.0).into_iter();
         news.map(|(event, _)| event)
-            .filter(|event| event.node == ctx.view.identity.node && event.incarnation >= started)
+            .filter(|event| {
+                event.node == ctx.view.identity.node && event.process_start_unix_ns >= started
+            })
             .for_each(take);
     }
 }
@@ -102,13 +101,13 @@ enum ExportMessage {
 }
 
 struct ExportActor {
-    ctx: Telemetry,
+    ctx: TelemetryContext,
     /// The future that sends the exporter's queued data to the OTLP collectors.
     send_loop: BoxFuture<'static, ()>,
     revision: Option<Revision>,
-    logs: logs::ExportState,
+    logs: logs::EventLogExporter,
     alarms: collect::AlarmCounter,
-    failovers: failover::ExportState,
+    failovers: failover::FailoverSpanExporter,
     failover_counter: failover_counts::FailoverCounter,
     host_sampler: collect::HostSampler,
     has_prometheus: bool,
@@ -142,7 +141,7 @@ impl Actor for ExportActor {
             }
             Event::Deadline => {
                 self.poll_at = None;
-                self.export_pending(false);
+                self.export_new_spans_and_logs(false);
                 self.export_metrics();
             }
         }
@@ -152,14 +151,14 @@ impl Actor for ExportActor {
         }
         if self.has_prometheus || view.exporter.is_enabled() {
             self.poll_at
-                .get_or_insert(view.clock.next_tick(POLL_INTERVAL));
+                .get_or_insert(view.clock.next_tick(EXPORT_POLL_INTERVAL));
         }
     }
 
     async fn stop(mut self) {
         // A cancelled export returns its data to the queue.
         self.send_loop = Box::pin(std::future::pending());
-        self.export_pending(true);
+        self.export_new_spans_and_logs(true);
         let view = self.ctx.view;
         let _or_lost = tokio::time::timeout(FLUSH_TIMEOUT, view.exporter.flush(view.clock)).await;
     }
@@ -169,9 +168,11 @@ impl ExportActor {
     /// Applies the running configuration to the exporter, and emits a span if its revision has changed.
     fn configure(&mut self) {
         let view = &self.ctx.view;
-        let record = Arc::clone(&view.running_config.get().record);
-        view.exporter
-            .configure(settings::collectors(view), otel_resource(view));
+        let record = Arc::clone(&view.running_config.get().commit_record);
+        view.exporter.configure(
+            settings::otlp_collectors_by_signal(view),
+            otel_resource(view),
+        );
         self.has_prometheus = view.api_settings().is_some_and(|it| it.prometheus_enabled);
         let last = self.revision.replace(record.revision);
         if last.is_some_and(|last| last != record.revision) {
@@ -192,7 +193,7 @@ impl ExportActor {
     }
 
     /// Exports the failovers, log records and spans that are new since the last call. `is_last` is set at shutdown.
-    fn export_pending(&mut self, is_last: bool) {
+    fn export_new_spans_and_logs(&mut self, is_last: bool) {
         let ctx = &self.ctx;
         // Update these counters even without an OTLP collector, because Prometheus reads them too.
         self.failover_counter.update(ctx);
@@ -216,7 +217,6 @@ fn read_trimmed(path: &str) -> String {
     text.trim().to_owned()
 }
 
-/// The CPU architecture, named according to the OpenTelemetry semantic conventions.
 fn cpu_architecture() -> &'static str {
     match std::env::consts::ARCH {
         "x86_64" => "amd64",
@@ -225,7 +225,6 @@ fn cpu_architecture() -> &'static str {
     }
 }
 
-/// The OpenTelemetry resource attributes that identify this node.
 pub(crate) fn otel_resource(ctx: &NodeView) -> Resource {
     let (cluster, router, node) = (ctx.cluster.id(), &ctx.identity.router, &ctx.identity.node);
     let host = read_trimmed("/etc/machine-id");
@@ -259,7 +258,7 @@ pub(crate) fn otel_resource(ctx: &NodeView) -> Resource {
 }
 
 pub(crate) fn metric_values(ctx: &NodeView) -> Vec<MetricValue> {
-    let readings = all_readings(ctx).into_iter();
+    let readings = all_metric_readings(ctx).into_iter();
     let values = readings.map(|(metric, it)| MetricValue {
         metric,
         labels: it.series.labels,

@@ -28,7 +28,7 @@ use crate::configuration::running::RunningConfig;
 use crate::configuration::{boot_sysctls, reconcile, running};
 use crate::monitoring::{self, MonitoringContext};
 use crate::plan;
-use crate::plan::forwarding::ProcessParams;
+use crate::plan::forwarding::DataPlaneProcessSettings;
 use crate::plan::redundancy::GroupAssignment;
 use crate::process::site::NodeIdentity;
 use crate::quorum;
@@ -55,25 +55,25 @@ pub(crate) async fn run(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<()
     let site = NodeIdentity::of(bootstrap, cluster.control.watch_members());
     let seeds = MemberListWriter::new(file, bootstrap.local_id, &cluster.control);
     subsystem.spawn_actor("node.toml", clock, seeds);
-    tracing::info!(cluster = %bootstrap.cluster, node = site.node, "waiting for a configuration");
+    tracing::info!(cluster = %bootstrap.cluster_name, node = site.node, "waiting for a configuration");
     let startup_message = startup::startup_status_provider(site.clone(), cluster.control.clone());
     let operators = BackendSlot::empty(startup_message);
     ops::serve(&bootstrap.api_socket, operators.clone(), &mut subsystem)
         .await
         .context("cannot serve the API socket")?;
-    let first = bootstrap.configuration.as_deref();
+    let first = bootstrap.initial_config_file.as_deref();
     let mut removal = RemovalWatch::new(bootstrap, &cluster.control);
     // Cancel safe: the initial configuration can be proposed again.
     let running = tokio::select! {
         running = running::obtain_startup_config(&cluster.control, first, &site, clock) => running?,
         removed = removal.wait_for_removal() => return Err(removed.into()),
-        end = subsystem.next_exit() => return shutdown::task_exit_error(end),
+        end = subsystem.next_task_exit() => return shutdown::task_exit_error(end),
     };
-    for problem in bootstrap.check_against(&running.valid) {
+    for problem in bootstrap.mismatches_with_config(&running.valid) {
         tracing::warn!(%problem, "node.toml and configuration");
     }
     tracing::info!(revision = %running.revision, "configuration");
-    crate::local_services::prepare_host_links(&running.valid, &site).await;
+    crate::local_services::recreate_links_to_linux(&running.valid, &site).await;
     let (records, ends) = MonitoringStores::new();
     let parts = start_subsystems(
         bootstrap,
@@ -93,7 +93,7 @@ pub(crate) async fn run(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<()
     let sysctls = boot_sysctls::sysctl_file_writer(sysctl_file, site, running);
     subsystem.spawn_actor("node.sysctl", parts.view.clock, sysctls);
     let directory = bootstrap.data_directory.clone();
-    start_management(&parts, ends, &operators, directory, &mut subsystem)?;
+    start_monitoring_and_web_api(&parts, ends, &operators, directory, &mut subsystem)?;
     let (divergence, departure) = (divergence_monitor(&parts), shutdown_steps(&parts));
     operators.install(parts);
     // Tasks stop when their command channels close, so no clone of the API backend may remain here.
@@ -102,8 +102,7 @@ pub(crate) async fn run(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<()
     shutdown::run_until_stopped(subsystem, removal, Some(divergence), Some(departure)).await
 }
 
-/// Starts monitoring, telemetry, the firewall log, session record export and the HTTPS API.
-fn start_management(
+fn start_monitoring_and_web_api(
     api: &Api,
     ends: MonitoringStoreChannels,
     operators: &BackendSlot,
@@ -112,7 +111,7 @@ fn start_management(
 ) -> anyhow::Result<()> {
     let monitor = MonitoringContext {
         view: api.view.clone(),
-        records: api.records.clone(),
+        stores: api.monitoring_stores.clone(),
         peer: api.peer.clone(),
     };
     peer_rpc::start_peer_server(api, operators, subsystem);
@@ -144,7 +143,7 @@ struct SharedHandles {
     dnsmasq_program: PathBuf,
     cluster_name: String,
     unchecked_devices: Vec<String>,
-    process_params: ProcessParams,
+    data_plane_process_params: DataPlaneProcessSettings,
     identity: NodeIdentity,
     clock: Clock,
     cluster: Cluster,
@@ -168,18 +167,18 @@ fn start_subsystems(
     subsystem: &mut Subsystem,
 ) -> anyhow::Result<Api> {
     let (packets, packet_events) = mailbox(publish::EVENT_QUEUE_CAPACITY);
-    let process = process_params(bootstrap, &cluster);
+    let process = data_plane_process_params(bootstrap, &cluster);
     let address_sets = AddressSets::load(&bootstrap.data_directory, &running.valid);
     running.fetched_addresses = address_sets.fetched_addresses();
     let (router, node) = identity.find_router_and_node(&running.valid)?;
-    let gates = GroupEpochGates::closed(router.redundancy_groups.len());
+    let gates = GroupEpochGates::new_closed(router.redundancy_groups.len());
     let group_assignment = GroupAssignment::of(router, node);
     let policy = (running.valid.authority(), &*running.fetched_addresses);
     let planned = plan::forwarding::compile((process, &group_assignment), policy, router, node);
     let data_plane = local::start_data_plane(planned, &gates, clock, packets, subsystem)?;
     let members = identity.node_ids();
     reconcile::apply_preassigned_nat_port_blocks(&data_plane, &members, &identity, &running);
-    local::warn_about_cores(node, process.cores);
+    local::warn_if_no_spare_core(node, process.cores);
     let state = cluster.control.state();
     let peer_and_key = (identity.peer().map(|peer| peer.id), heartbeat_key);
     let found = data_plane.interfaces().devices();
@@ -189,13 +188,14 @@ fn start_subsystems(
             let seen = recorded_epoch_for(&state, &configured.name, &names);
             plan::redundancy::compile(bootstrap, (router, node), group, &found, seen, peer_and_key)
         });
-    let alone = state.highest_epoch().next_for(process.node);
+    let alone = state.highest_epoch().next_claimable_by(process.node);
     let (roles, role_events) =
         local::start_redundancy(planned, alone, gates, &data_plane, clock, subsystem)?;
     if let Some(first) = roles.first() {
         let incarnation = cluster.state.incarnation().0;
+        let group = &first.name;
         let fabric =
-            plan::redundancy::fabric_plan(bootstrap, &first.name, heartbeat_key, incarnation);
+            plan::redundancy::ha_link_forwarding_plan(bootstrap, group, heartbeat_key, incarnation);
         if let Err(error) = data_plane.fabric().start(&fabric, subsystem) {
             tracing::warn!(%error, "cannot start the fabric; neither node can use the other's links");
         }
@@ -204,36 +204,37 @@ fn start_subsystems(
         data_directory: bootstrap.data_directory.clone(),
         frr_directory: bootstrap.frr_directory.clone(),
         dnsmasq_program: bootstrap.dnsmasq_program.clone(),
-        cluster_name: bootstrap.cluster.to_string(),
-        unchecked_devices: bootstrap.devices_without_link_checks.clone(),
-        process_params: process,
+        cluster_name: bootstrap.cluster_name.to_string(),
+        unchecked_devices: bootstrap.devices_without_link_probes.clone(),
+        data_plane_process_params: process,
         identity,
         clock,
         cluster,
         data_plane,
         roles,
         group_assignment,
-        hooks: bootstrap.hooks.clone(),
+        hooks: bootstrap.role_change_hooks.clone(),
         config_cache: ConfigCache::default(),
         pair_key: heartbeat_key.clone(),
         records,
         address_sets,
     };
-    let (traces, followed) = mailbox(latency::MAX_TRACES);
+    let (traces, followed) = mailbox(latency::MAX_TRACED_CHANGES);
     let timelines = publishers::start(&parts, (packet_events, traces), role_events, subsystem);
-    let without_quorum = quorum::quorum_loss_policy(&bootstrap.without_quorum);
+    let without_quorum = quorum::quorum_loss_policy(&bootstrap.without_quorum_policy);
     let receivers = (timelines, followed);
     control_tasks::start(&parts, running, receivers, without_quorum, subsystem)
 }
 
-fn process_params(bootstrap: &Bootstrap, cluster: &Cluster) -> ProcessParams {
-    ProcessParams {
+fn data_plane_process_params(bootstrap: &Bootstrap, cluster: &Cluster) -> DataPlaneProcessSettings {
+    DataPlaneProcessSettings {
         node: bootstrap.local_id,
         // The seed only has to differ between nodes and between restarts. Hash seeds also mix in system randomness.
-        seed: u64::from(bootstrap.local_id.0) << 32 | u64::from(cluster.state.incarnation().0),
+        random_seed: u64::from(bootstrap.local_id.0) << 32
+            | u64::from(cluster.state.incarnation().0),
         cores: plan::forwarding::available_cores(),
-        port: bootstrap.socket_kind,
-        fast_path: bootstrap.fast_path,
+        socket_kind: bootstrap.packet_socket_kind,
+        fast_path: bootstrap.bpf_fast_path,
     }
 }
 
@@ -242,7 +243,7 @@ fn divergence_monitor(api: &Api) -> DivergenceMonitor {
         clock: api.view.clock,
         role: api.view.roles.first().cloned(),
         state: api.view.cluster.state.clone(),
-        drift: api.view.drift.clone(),
+        session_drift: api.view.session_drift.clone(),
     }
 }
 

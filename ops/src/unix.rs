@@ -22,7 +22,7 @@ const MAX_CALLS_PER_CONNECTION: usize = 8;
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(1);
 
 /// The pause between attempts to create the socket on an unwritable disk.
-const REBIND_INTERVAL: Duration = Duration::from_secs(1);
+const BIND_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Serves the operator API on the Unix socket `path` until `subsystem` stops.
 ///
@@ -45,7 +45,9 @@ pub async fn serve(
     };
     subsystem.spawn("ops", async move {
         let usual = async {
-            if let Some(listener) = wait_for_listener(listener, &path, shutdown.clone()).await {
+            if let Some(listener) =
+                retry_bind_until_listening(listener, &path, shutdown.clone()).await
+            {
                 run_grpc_server(listener, &path, slot.clone(), shutdown.clone()).await;
             }
         };
@@ -76,13 +78,13 @@ async fn bind_fallback_socket(path: &Path) -> Option<(UnixListener, PathBuf)> {
 
 /// Returns `listener` if there is one. Otherwise retries binding `path` until it succeeds, or returns `None` at
 /// shutdown.
-async fn wait_for_listener(
+async fn retry_bind_until_listening(
     mut listener: Option<UnixListener>,
     path: &Path,
     mut shutdown: Shutdown,
 ) -> Option<UnixListener> {
     while listener.is_none()
-        && tokio::time::timeout(REBIND_INTERVAL, shutdown.requested())
+        && tokio::time::timeout(BIND_RETRY_INTERVAL, shutdown.requested())
             .await
             .is_err()
     {
@@ -102,7 +104,7 @@ async fn run_grpc_server(
     let service = tower::service_fn(move |request| {
         dispatch::handle_socket_call(slot.clone(), request).map(Ok::<_, Infallible>)
     });
-    let incoming = limits::accept_with_limit(listener, limits::MAX_CONNECTIONS);
+    let incoming = limits::accept_up_to_connection_limit(listener, limits::MAX_CONNECTIONS);
     let mut late = shutdown.clone();
     let late = async move {
         late.requested().await;

@@ -33,12 +33,11 @@ use runtime::{Clock, Shutdown, Subsystem, watch};
 use tokio::sync::oneshot;
 
 use crate::backend::slot::BackendSlot;
-use context::{CallCounter, DriverMessage, ServerContext, ServerStatus};
-pub use port::{CompletedCall, WebBackend, WebSettings};
+use context::{HubDriverMessage, InProgressCallCounter, ServerContext, ServerStatus};
+pub use port::{CompletedRestCall, WebBackend, WebSettings};
 pub use rest::openapi::openapi_document;
 use ws::{driver, feeder};
 
-/// Interval for retrying a failed listen.
 const LISTEN_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The node's handle to the HTTPS server. Clones share state.
@@ -47,8 +46,8 @@ pub struct WebServerHandle(watch::Sender<ServerStatus>);
 
 impl WebServerHandle {
     /// Recent statistics of the WebSocket sessions.
-    pub fn hub_stats(&self) -> HubStats {
-        self.0.get().hub_stats
+    pub fn websocket_stats(&self) -> HubStats {
+        self.0.get().websocket_stats
     }
 
     /// The number of REST calls in progress.
@@ -58,14 +57,17 @@ impl WebServerHandle {
 
     /// The reason why the server is not listening although it is configured to.
     pub fn listen_error(&self) -> Option<String> {
-        self.0.get().error.clone()
+        self.0.get().listen_error.clone()
     }
 
     /// Passes a `message` from the peer's hub to the local hub and returns the reply. Returns `None` if the message is
     /// invalid or the server is not running.
     pub async fn handle_peer_message(&self, message: Vec<u8>) -> Option<Vec<u8>> {
-        let (driver, (answer, answered)) = (self.0.get().hub_mailbox.clone()?, oneshot::channel());
-        let request = DriverMessage::PeerRequest(message, answer);
+        let (driver, (answer, answered)) = (
+            self.0.get().websocket_hub_mailbox.clone()?,
+            oneshot::channel(),
+        );
+        let request = HubDriverMessage::PeerRequest(message, answer);
         driver.send(request).await.ok()?;
         answered.await.ok()
     }
@@ -111,28 +113,32 @@ struct ServerSupervisor {
 impl ServerSupervisor {
     async fn run(mut self, mut shutdown: Shutdown) {
         while !shutdown.is_requested() {
-            let (settings, mut error) = (self.port.settings(), None);
+            let (settings, mut listen_error) = (self.port.settings(), None);
             let was_enabled = settings.is_some();
             if let Some(settings) = settings {
                 // A panic caused by a client ends only the API sessions, never the node.
                 let serving = Box::pin(self.serve(settings, shutdown.clone()));
                 let served = std::panic::AssertUnwindSafe(serving).catch_unwind().await;
                 let panicked = |_| Err("the server panicked and is restarting".to_owned());
-                error = served.unwrap_or_else(panicked).err();
+                listen_error = served.unwrap_or_else(panicked).err();
             }
-            if let Some(why) = error.as_ref().filter(|_| error != self.web.listen_error()) {
+            if let Some(why) = listen_error
+                .as_ref()
+                .filter(|_| listen_error != self.web.listen_error())
+            {
                 tracing::warn!(why, "HTTPS API unavailable");
             }
             self.web.0.send(ServerStatus {
-                error,
+                listen_error,
                 ..ServerStatus::default()
             });
-            self.wait_for_change(was_enabled, &mut shutdown).await;
+            self.wait_for_settings_change(was_enabled, &mut shutdown)
+                .await;
         }
     }
 
     /// Waits for new settings or the shutdown, but only for [`LISTEN_RETRY_INTERVAL`] if `must_retry` is set.
-    async fn wait_for_change(&mut self, must_retry: bool, shutdown: &mut Shutdown) {
+    async fn wait_for_settings_change(&mut self, must_retry: bool, shutdown: &mut Shutdown) {
         // Cancel safe: all branches only wait.
         tokio::select! {
             Some(()) = self.settings_changes.next() => {}
@@ -150,27 +156,27 @@ impl ServerSupervisor {
                 .map_err(|error| format!("cannot listen on {listen}: {error}"))?;
         let certificate = tls::ServerCertificate::load(&self.directory, &settings, self.clock)?;
         tracing::info!(%listen, sha256 = certificate.fingerprint(), "HTTPS API listening");
-        let ((configured, settings), (hub_mailbox, messages)) =
+        let ((configured, settings), (websocket_hub_mailbox, messages)) =
             (watch::channel(settings), driver::driver_mailbox());
         let context = Arc::new(ServerContext {
             node_services: Arc::clone(&self.port),
             backend_slot: self.slot.clone(),
             clock: self.clock,
             settings,
-            hub_mailbox,
-            open_sockets: watch::Sender::new(()),
-            calls_in_progress: CallCounter::default(),
+            websocket_hub_mailbox,
+            open_websocket_tracker: watch::Sender::new(()),
+            calls_in_progress: InProgressCallCounter::default(),
         });
-        let (hub_mailbox, wanted) = driver::HubDriver::new(&context, self.web.0.clone())?;
+        let (websocket_hub_mailbox, wanted) = driver::HubDriver::new(&context, self.web.0.clone())?;
         self.web.0.send(ServerStatus {
-            hub_mailbox: Some(context.hub_mailbox.clone()),
+            websocket_hub_mailbox: Some(context.websocket_hub_mailbox.clone()),
             calls_in_progress: context.calls_in_progress.clone(),
-            error: listener::missing_address_error(listen),
+            listen_error: listener::unassigned_address_error(listen),
             ..ServerStatus::default()
         });
         let following = async {
             loop {
-                self.wait_for_change(self.web.listen_error().is_some(), &mut shutdown)
+                self.wait_for_settings_change(self.web.listen_error().is_some(), &mut shutdown)
                     .await;
                 let now = self.port.settings().filter(|now| now.listen == listen);
                 let Some(now) = now.filter(|_| !shutdown.is_requested()) else {
@@ -179,7 +185,7 @@ impl ServerSupervisor {
                 configured.send_if_changed(now);
                 if self.web.listen_error().is_some() {
                     self.web.0.send_modify(|status| {
-                        status.error = listener::missing_address_error(listen);
+                        status.listen_error = listener::unassigned_address_error(listen);
                     });
                 }
             }
@@ -197,9 +203,10 @@ impl ServerSupervisor {
                 () = working => {}
                 () = following => {}
             }
-            let _driver_stopped = context.hub_mailbox.send(DriverMessage::Shutdown).await;
+            let mailbox = &context.websocket_hub_mailbox;
+            let _driver_stopped = mailbox.send(HubDriverMessage::Shutdown).await;
         };
-        tokio::join!(hub_mailbox.run(messages), serving);
+        tokio::join!(websocket_hub_mailbox.run(messages), serving);
         Ok(())
     }
 }

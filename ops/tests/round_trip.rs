@@ -22,7 +22,7 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[tokio::test]
 async fn reply_has_node_name_router_name_and_time() {
-    let site = TestNode::open(SampleNode::default()).await;
+    let site = TestNode::start(SampleNode::default()).await;
 
     let reply = site
         .client()
@@ -37,12 +37,12 @@ async fn reply_has_node_name_router_name_and_time() {
         ("b", "branch")
     );
     assert_eq!((reply.unix_ms, reply.sessions), (NOW_MS, 200));
-    site.close().await;
+    site.stop().await;
 }
 
 #[tokio::test]
 async fn session_filter_is_applied_and_an_invalid_one_rejected() {
-    let site = TestNode::open(SampleNode::default()).await;
+    let site = TestNode::start(SampleNode::default()).await;
     let mut client = site.client().await;
 
     let asked = ShowSessionsRequest {
@@ -61,7 +61,7 @@ async fn session_filter_is_applied_and_an_invalid_one_rejected() {
     };
     let refused = client.show_sessions(nonsense).await.unwrap_err();
     assert_eq!(refused.code(), Code::InvalidArgument);
-    site.close().await;
+    site.stop().await;
 }
 
 #[tokio::test]
@@ -69,8 +69,8 @@ async fn stopped_subsystem_is_named_in_an_unavailable_status() {
     let broken = ApiError::NotRunning {
         subsystem: "control group",
     };
-    let site = TestNode::open(SampleNode {
-        cluster_error: Some(broken),
+    let site = TestNode::start(SampleNode {
+        cluster_query_error: Some(broken),
         ..SampleNode::default()
     })
     .await;
@@ -84,12 +84,12 @@ async fn stopped_subsystem_is_named_in_an_unavailable_status() {
 
     assert_eq!(refused.code(), Code::Unavailable);
     assert_eq!(refused.message(), "the control group is not running");
-    site.close().await;
+    site.stop().await;
 }
 
 #[tokio::test]
 async fn commit_passes_its_base_revision_and_returns_the_outcome() {
-    let site = TestNode::open(SampleNode::default()).await;
+    let site = TestNode::start(SampleNode::default()).await;
     let mut client = site.client().await;
     let commit = |base| CommitConfigRequest {
         text: "config\nexit\n".to_owned(),
@@ -111,12 +111,12 @@ async fn commit_passes_its_base_revision_and_returns_the_outcome() {
         let refused = client.commit_config(commit(Some(base))).await;
         assert_eq!(refused.unwrap_err().code(), code);
     }
-    site.close().await;
+    site.stop().await;
 }
 
 #[tokio::test]
 async fn oversized_configuration_is_rejected_by_the_server() {
-    let site = TestNode::open(SampleNode::default()).await;
+    let site = TestNode::start(SampleNode::default()).await;
     let mut client = site.client().await;
     let commit = |bytes| CommitConfigRequest {
         text: "#".repeat(bytes),
@@ -127,12 +127,12 @@ async fn oversized_configuration_is_rejected_by_the_server() {
     client.commit_config(commit(largest)).await.unwrap();
     let refused = client.commit_config(commit(2 * largest)).await;
     assert_eq!(refused.unwrap_err().code(), Code::OutOfRange);
-    site.close().await;
+    site.stop().await;
 }
 
 #[tokio::test]
 async fn second_server_on_a_socket_is_rejected_and_shutdown_removes_the_socket() {
-    let site = TestNode::open(SampleNode::default()).await;
+    let site = TestNode::start(SampleNode::default()).await;
     let mut second = Subsystem::default();
 
     let refused = ops::serve(&site.socket_path(), SampleNode::default(), &mut second)
@@ -177,12 +177,12 @@ async fn call_during_startup_fails_with_the_reason_for_the_wait() {
     slot.install(SampleNode::default());
 
     client.show_ha(ShowHaRequest {}).await.unwrap();
-    site.close().await;
+    site.stop().await;
 }
 
 #[tokio::test]
 async fn idle_connection_does_not_delay_shutdown() {
-    let site = TestNode::open(SampleNode::default()).await;
+    let site = TestNode::start(SampleNode::default()).await;
     let path = site.socket_path();
     let _silent = UnixStream::connect(&path).await.unwrap();
     site.client().await.show_ha(ShowHaRequest {}).await.unwrap();
@@ -203,7 +203,7 @@ struct TestNode {
 }
 
 impl TestNode {
-    async fn open(node: SampleNode) -> Self {
+    async fn start(node: SampleNode) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let mut subsystem = Subsystem::default();
         let path = directory.path().join("tandem.sock");
@@ -231,7 +231,7 @@ impl TestNode {
         OperatorClient::new(channel)
     }
 
-    async fn close(self) {
+    async fn stop(self) {
         self.subsystem.stop(SHUTDOWN_TIMEOUT).await;
     }
 }

@@ -44,8 +44,8 @@ pub struct CallSpec {
     pub audited: bool,
     /// The call's timeout in seconds, instead of the server's default of five.
     pub timeout_s: Option<u32>,
-    /// The timeout in seconds of a call that may still take effect afterwards; its error says that the outcome is
-    /// unknown.
+    /// The timeout in seconds for a call that may still take effect after it has timed out. The timeout error then says
+    /// that the outcome is unknown.
     pub outcome_timeout_s: Option<u32>,
     /// The files of the support bundle that store a reply to this call, each as `NAME` or `NAME?FIELD=VALUE`.
     pub bundle: &'static [&'static str],

@@ -5,7 +5,7 @@ use tonic::service::Interceptor;
 use tonic::{Request, Status};
 use types::access::Credentials;
 
-const NODE_HEADER: &str = "tandem-node";
+const TARGET_NODE_HEADER: &str = "tandem-node";
 const USER_HEADER: &str = "tandem-user-bin";
 const PASSWORD_HEADER: &str = "tandem-password-bin";
 const API_KEY_HEADER: &str = "tandem-key-bin";
@@ -16,7 +16,7 @@ pub struct CallMetadata {
     /// The credentials that the caller presents.
     pub credentials: Credentials,
     /// The target node; `None` means the node that received the call.
-    pub node: Option<String>,
+    pub target_node: Option<String>,
 }
 
 impl CallMetadata {
@@ -34,10 +34,13 @@ impl CallMetadata {
             }
             (None, None) => Credentials::None,
         };
-        let node = metadata
-            .get(NODE_HEADER)
-            .map(|node| node.to_str().unwrap_or_default().to_owned());
-        Self { credentials, node }
+        let target_node = metadata
+            .get(TARGET_NODE_HEADER)
+            .map(|target_node| target_node.to_str().unwrap_or_default().to_owned());
+        Self {
+            credentials,
+            target_node,
+        }
     }
 }
 
@@ -55,11 +58,11 @@ impl Interceptor for CallMetadata {
                 .metadata_mut()
                 .insert_bin(name, MetadataValue::from_bytes(value.as_bytes()));
         }
-        if let Some(node) = &self.node {
+        if let Some(node) = &self.target_node {
             let node = node
                 .parse()
                 .map_err(|_| Status::invalid_argument("invalid node name"))?;
-            request.metadata_mut().insert(NODE_HEADER, node);
+            request.metadata_mut().insert(TARGET_NODE_HEADER, node);
         }
         Ok(request)
     }

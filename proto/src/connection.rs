@@ -14,15 +14,15 @@ use tokio::time::Sleep;
 use tonic::transport::server::Connected;
 
 /// The time limit for a new connection's first bytes. Tandem's clients send them immediately.
-const PREFACE_TIMEOUT: Duration = Duration::from_secs(3);
+const FIRST_BYTES_TIMEOUT: Duration = Duration::from_secs(3);
 /// The number of bytes that a client must send within the preface timeout: the length of the HTTP/2 preface, and less
 /// than any TLS `ClientHello`.
-const PREFACE_LEN: usize = 24;
+const HTTP2_PREFACE_LEN: usize = 24;
 
 /// An accepted connection `S` that holds its admission permit `P`, and times out unless its first bytes arrive in time.
 pub struct AdmittedConnection<S, P> {
     stream: S,
-    /// The number of bytes received, counted until it reaches [`PREFACE_LEN`].
+    /// The number of bytes received, counted until it reaches [`HTTP2_PREFACE_LEN`].
     received_bytes: usize,
     /// The deadline for the first bytes; `None` once they have arrived.
     deadline: Option<Pin<Box<Sleep>>>,
@@ -36,7 +36,7 @@ impl<S, P> AdmittedConnection<S, P> {
         Self {
             stream,
             received_bytes: 0,
-            deadline: Some(Box::pin(tokio::time::sleep(PREFACE_TIMEOUT))),
+            deadline: Some(Box::pin(tokio::time::sleep(FIRST_BYTES_TIMEOUT))),
             permit,
         }
     }
@@ -69,7 +69,7 @@ impl<S: AsyncRead + Unpin, P: Unpin> AsyncRead for AdmittedConnection<S, P> {
             return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
         }
         self.received_bytes += buffer.filled().len() - before;
-        if self.received_bytes >= PREFACE_LEN {
+        if self.received_bytes >= HTTP2_PREFACE_LEN {
             self.deadline = None;
         }
         read
@@ -127,7 +127,7 @@ mod tests {
         let permit = Arc::new(());
         let (_silent, stream) = tokio::io::duplex(64);
         let mut connection = AdmittedConnection::new(stream, Arc::clone(&permit));
-        let early = tokio::time::timeout(PREFACE_TIMEOUT / 2, connection.read_u8()).await;
+        let early = tokio::time::timeout(FIRST_BYTES_TIMEOUT / 2, connection.read_u8()).await;
         assert!(early.is_err(), "the deadline has not passed yet");
         let end = connection.read_u8().await.unwrap_err();
         assert_eq!(end.kind(), io::ErrorKind::TimedOut);
@@ -140,9 +140,12 @@ mod tests {
     async fn connection_may_idle_after_sending_its_preface() {
         let (mut speaker, stream) = tokio::io::duplex(64);
         let mut connection = AdmittedConnection::new(stream, ());
-        speaker.write_all(&[b'x'; PREFACE_LEN]).await.unwrap();
-        connection.read_exact(&mut [0; PREFACE_LEN]).await.unwrap();
-        let more = tokio::time::timeout(2 * PREFACE_TIMEOUT, connection.read_u8()).await;
+        speaker.write_all(&[b'x'; HTTP2_PREFACE_LEN]).await.unwrap();
+        connection
+            .read_exact(&mut [0; HTTP2_PREFACE_LEN])
+            .await
+            .unwrap();
+        let more = tokio::time::timeout(2 * FIRST_BYTES_TIMEOUT, connection.read_u8()).await;
         assert!(more.is_err());
     }
 }

@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 
 use tokio::net::UnixStream;
 
-/// The path in `/run/tandem` that replaces `path`. Its name includes a hash of the directory, because one machine may run several nodes.
+/// The fallback path in `/run/tandem` for the API socket that is configured at `path`. Its name includes a hash of
+/// the configured directory, because one machine may run several nodes.
 pub fn fallback_socket_path(path: &Path) -> PathBuf {
     let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     let directory = path.parent().unwrap_or(&path);

@@ -5,12 +5,12 @@ use std::time::Duration;
 use raft_state::Checksum;
 
 use crate::consensus::status::GroupStatus;
-use crate::handle::{ControlGroupHandle, StateGroup};
-use crate::membership::admin::Membership;
+use crate::handle::{ControlGroupHandle, StateGroupHandle};
+use crate::membership::admin::MembershipAdminHandle;
 use crate::network::peer_rpc::PeerRpc;
 
 /// How often the Raft groups are polled for status changes, except while they are idle.
-const STATUS_INTERVAL: Duration = Duration::from_millis(50);
+const STATUS_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// This member's handles to both Raft groups. Cheap to clone.
 #[derive(Clone)]
@@ -18,9 +18,9 @@ pub struct Cluster {
     /// The durable Raft group: configuration, members, roles and port blocks.
     pub control: ControlGroupHandle,
     /// The in-memory Raft group: sessions, neighbours and learned routes.
-    pub state: StateGroup,
+    pub state: StateGroupHandle,
     /// Membership administration; `None` if the cluster does not use TLS certificates.
-    pub membership: Option<Membership>,
+    pub membership: Option<MembershipAdminHandle>,
     /// Node-to-node RPCs outside Raft; `None` with a simulated transport.
     pub peer_rpc: Option<PeerRpc>,
 }
@@ -37,7 +37,7 @@ impl Cluster {
     }
 
     /// Wakes the subscribers of [`ControlGroupHandle::status_changes`]. Runs until it is dropped.
-    pub(crate) async fn report_status_changes(self) {
+    pub(crate) async fn notify_status_subscribers(self) {
         let local = &self.control.local;
         let mut reported = None;
         loop {
@@ -46,20 +46,27 @@ impl Cluster {
             let current = Some((groups, others.collect::<Vec<_>>()));
             if current != reported {
                 reported = current;
-                local.status_changes.send(());
+                local.status_change_notifier.send(());
             }
-            local.quiet_mode.sleep_between_polls(STATUS_INTERVAL).await;
+            local
+                .idle_mode
+                .sleep_between_polls(STATUS_POLL_INTERVAL)
+                .await;
         }
     }
 }
 
 /// Clears the fields of `status` that change with time or with each entry.
 fn without_volatile_fields(mut status: GroupStatus) -> GroupStatus {
-    (status.last_log_index, status.committed, status.applied) = (0, 0, 0);
-    status.checksum = Checksum::default();
+    (
+        status.last_log_index,
+        status.commit_index,
+        status.applied_index,
+    ) = (0, 0, 0);
+    status.state_checksum = Checksum::default();
     for member in &mut status.members {
-        (member.last_seen_ago, member.acknowledged_ago) = (None, None);
-        (member.match_index, member.excessive_rtt) = (None, None);
+        (member.last_seen_ago, member.last_append_ack_ago) = (None, None);
+        (member.match_index, member.rtt_too_long_for_elections) = (None, None);
         member.clock_skew = Duration::ZERO;
     }
     status

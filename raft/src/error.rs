@@ -229,7 +229,6 @@ pub enum StoreError {
     },
 }
 
-/// The innermost source of `error`, which is the most specific one.
 pub(crate) fn root_cause(error: &dyn std::error::Error) -> &dyn std::error::Error {
     let mut innermost = error;
     while let Some(source) = innermost.source() {

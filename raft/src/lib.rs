@@ -51,23 +51,26 @@ pub use consensus::health::Health;
 pub use consensus::status::{GroupStatus, MemberRole, MemberStatus};
 pub use error::{ChangeQueueFull, ProposeError, StartError, StoreError, UnsupportedFormat};
 pub use group::GroupName;
-pub use handle::upgrade::{Build, FinalizeError, MemberBuild, UpgradeStatus};
-pub use handle::{ControlGroupHandle, StateGroup};
-pub use membership::admin::{IssuedJoinToken, MembersError, Membership, UnusedJoinToken};
+pub use handle::upgrade::{FinalizeError, MemberBuild, SoftwareBuild, UpgradeStatus};
+pub use handle::{ControlGroupHandle, StateGroupHandle};
+pub use membership::admin::{
+    IssuedJoinToken, MembersError, MembershipAdminHandle, UnusedJoinToken,
+};
 pub use membership::join::client::{JoinError, JoinResult, join};
 pub use membership::join::validate::check_address;
 pub use membership::maintenance::RenewError;
 pub use network::peer_rpc::PeerRpc;
-pub use peers::quiet::MAX_DETECTION_TIME;
+pub use peers::quiet::MAX_PEER_FAILURE_DETECTION_TIME;
 pub use peers::removal::RemovalNotice;
-pub use peers::roster::RosterView;
+pub use peers::roster::MemberListSnapshot;
 pub use peers::rpc_handler::PeerRequest;
 pub use peers::stats::RaftStats;
 pub use plan::{
-    ClusterPlan, GroupTiming, IssuerConfig, JoinApplicant, JoinRequestCheck, Limits, ListenSockets,
-    Member, MemberKind, StoreKind, TimerSettings, Timing, TlsFiles,
+    ClusterStartupConfig, GroupTiming, IssuerConfig, JoinApplicant, JoinRequestCheck,
+    ListenSockets, Member, MemberKind, RaftTiming, ReplicationLimits, StoreKind, TimerSettings,
+    TlsFiles,
 };
 pub use recovery::cluster_generation::{ClusterGenerationStatus, ForceQuorumError};
 pub use replication::changes::{ChangeStream, CommittedUpdate};
-pub use startup::start::{check_tls_identity, damaged_stores, start_raft_groups};
+pub use startup::start::{check_tls_identity, quarantined_damaged_store_paths, start_raft_groups};
 pub use store::{BlockedWrite, DiskSpace, StorageHealth};

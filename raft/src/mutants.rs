@@ -53,7 +53,6 @@ pub fn enable_mutant(mutant: Option<Mutant>) {
     ENABLED_MUTANT.set(mutant);
 }
 
-/// Whether `mutant` is enabled on this thread.
 pub(crate) fn is_enabled(mutant: Mutant) -> bool {
     ENABLED_MUTANT.get() == Some(mutant)
 }

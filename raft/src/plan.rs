@@ -12,7 +12,7 @@ use crate::group::GroupName;
 
 /// The members, addresses, storage and timers with which the Raft groups start.
 #[derive(Debug)]
-pub struct ClusterPlan {
+pub struct ClusterStartupConfig {
     /// The cluster ID. Requests with another ID are rejected, so that clusters can share a network.
     pub cluster_id: String,
     /// The node ID of the local member.
@@ -30,9 +30,9 @@ pub struct ClusterPlan {
     /// The TLS files. Without them the transport is unencrypted, which is only for labs.
     pub tls: Option<TlsFiles>,
     /// The Raft timers and timeouts.
-    pub timing: Timing,
+    pub timing: RaftTiming,
     /// The size limits of queues, batches and logs.
-    pub limits: Limits,
+    pub limits: ReplicationLimits,
 }
 
 /// One member of the cluster.
@@ -82,16 +82,16 @@ pub struct IssuerConfig {
     /// single-node cluster.
     pub heartbeat_key_file: Option<PathBuf>,
     /// The timer settings that are sent to joining members.
-    pub timers: TimerSettings,
+    pub raft_timers: TimerSettings,
     /// Checks that the configuration allows a joining member, before anything is committed.
-    pub check_applicant: JoinRequestCheck,
+    pub check_joining_member: JoinRequestCheck,
 }
 
 /// The timer settings from node.toml, equal on all members; 0 means unset.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct TimerSettings {
     /// The round-trip time to the most distant member.
-    pub rtt_ms: u32,
+    pub max_member_rtt_ms: u32,
     /// The election timeout of the control group.
     pub election_timeout_ms: u32,
 }
@@ -109,7 +109,7 @@ pub struct JoinApplicant<'a> {
     /// The name of the router that the cluster implements.
     pub router: &'a str,
     /// The text of the running configuration; `None` before the first commit.
-    pub configuration: Option<&'a str>,
+    pub running_config_text: Option<&'a str>,
 }
 
 /// Timers of one group.
@@ -128,38 +128,38 @@ pub struct GroupTiming {
 
 /// The timers of both Raft groups, and of proposals and batching.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Timing {
+pub struct RaftTiming {
     /// The timers of the control group. They are longer, to tolerate slow disk syncs.
     pub control: GroupTiming,
     /// The timers of the in-memory state group.
     pub state: GroupTiming,
     /// How long session changes are collected before they are proposed as a batch.
-    pub batch_delay: Duration,
+    pub session_batch_delay: Duration,
     /// How long a proposal is retried before it fails or its outcome is reported as unknown.
     pub propose_timeout: Duration,
     /// How long the in-memory state group may lack a quorum before it is restarted with a new log.
-    pub new_generation_delay: Duration,
-    /// The round-trip time to the most distant member; [`Timing::with_rtt`] sets it.
-    pub rtt: Duration,
+    pub state_group_restart_delay: Duration,
+    /// The round-trip time to the most distant member; [`RaftTiming::with_rtt`] sets it.
+    pub max_member_rtt: Duration,
 }
 
-impl Timing {
+impl RaftTiming {
     /// Extends these timers for a member at the round-trip time `rtt`. A heartbeat times out when the next is due, so
     /// its interval grows by one round trip; an election needs two (pre-vote and vote). All members must use the same
     /// value.
     #[must_use]
-    pub fn with_rtt(self, rtt: Duration) -> Self {
+    pub fn with_rtt(self, max_member_rtt: Duration) -> Self {
         let group = |timing: GroupTiming| GroupTiming {
-            heartbeat_interval: timing.heartbeat_interval + rtt,
-            election_min: timing.election_min + 2 * rtt,
-            election_max: timing.election_max + 2 * rtt,
+            heartbeat_interval: timing.heartbeat_interval + max_member_rtt,
+            election_min: timing.election_min + 2 * max_member_rtt,
+            election_max: timing.election_max + 2 * max_member_rtt,
         };
         Self {
             control: group(self.control),
             state: group(self.state),
             // Longer than the slowest election: the leader lease, the election timeout and two round trips.
-            new_generation_delay: self.new_generation_delay + 8 * rtt,
-            rtt,
+            state_group_restart_delay: self.state_group_restart_delay + 8 * max_member_rtt,
+            max_member_rtt,
             ..self
         }
     }
@@ -172,7 +172,7 @@ impl Timing {
     }
 }
 
-impl Default for Timing {
+impl Default for RaftTiming {
     fn default() -> Self {
         const fn group_timing_ms(heartbeat: u64, min: u64, max: u64) -> GroupTiming {
             GroupTiming {
@@ -184,52 +184,52 @@ impl Default for Timing {
         Self {
             control: group_timing_ms(100, 400, 800),
             state: group_timing_ms(50, 150, 300),
-            batch_delay: Duration::from_millis(5),
+            session_batch_delay: Duration::from_millis(5),
             propose_timeout: Duration::from_secs(5),
             // Well above the slowest election of the state group, 540 ms measured.
-            new_generation_delay: Duration::from_millis(1_500),
+            state_group_restart_delay: Duration::from_millis(1_500),
             // The members are on one site, or close to each other.
-            rtt: Duration::ZERO,
+            max_member_rtt: Duration::ZERO,
         }
     }
 }
 
 /// The size limits of the replication queues, batches and logs.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Limits {
+pub struct ReplicationLimits {
     /// The maximum number of queued session and neighbour changes. Beyond it, changes to further sessions are rejected
     /// and counted.
     pub max_pending_changes: usize,
     /// The maximum number of changes per batch while the other node is reachable.
-    pub max_batch_changes: usize,
+    pub max_changes_per_batch: usize,
     /// The number of log entries between two snapshots. Logs are in memory and snapshots are cheap clones, so the value
     /// is small.
-    pub snapshot_interval: u64,
+    pub log_entries_between_snapshots: u64,
     /// The maximum number of log entries between two snapshots of the control group, whose entries hold whole
-    /// configurations. `snapshot_interval` also applies.
-    pub control_snapshot_interval: u64,
+    /// configurations. `log_entries_between_snapshots` also applies.
+    pub control_entries_between_snapshots: u64,
     /// The maximum size of the configurations that no other node is known to have, each counted as at least 16 KiB.
     /// Beyond it, commits are rejected until the other node has them or is removed.
     pub max_unreplicated_config_bytes: usize,
     /// The maximum number of committed batches queued for a local consumer. A slower consumer gets the whole state
     /// instead.
-    pub max_unread_batches: usize,
+    pub max_queued_batches_per_consumer: usize,
 }
 
-impl Default for Limits {
+impl Default for ReplicationLimits {
     fn default() -> Self {
         Self {
             // Two seconds at 100 000 changes a second: an election and a half.
             max_pending_changes: 200_000,
             // About half a megabyte per round trip, at sixty bytes per change.
-            max_batch_changes: 8_000,
+            max_changes_per_batch: 8_000,
             // At least two seconds of batches.
-            snapshot_interval: 512,
+            log_entries_between_snapshots: 512,
             // The log then holds about as many configurations as the history.
-            control_snapshot_interval: 64,
+            control_entries_between_snapshots: 64,
             // Four thousand configurations of typical size: weeks of work, or a runaway script.
             max_unreplicated_config_bytes: 64 << 20,
-            max_unread_batches: 1_024,
+            max_queued_batches_per_consumer: 1_024,
         }
     }
 }

@@ -8,7 +8,7 @@
 pub use crate::group::async_runtime::set_thread_seed;
 pub use crate::group::probe::{AppliedContent, ApplyObserver, LogLocation, StateView};
 pub use crate::membership::join::issuer::CertificateIssuer;
-pub use crate::membership::leaving::{release_removed_port_blocks, remove_leaving_members};
+pub use crate::membership::leaving::{release_removed_nodes_nat_ports, remove_leaving_members};
 pub use crate::protocol::describe::{describe_append_reply, describe_entries};
 pub use crate::protocol::transport::{
     ReplyStream, RpcFailure, StreamingTransport, TrafficClass, Transport,
@@ -23,5 +23,5 @@ pub use crate::mutants::{Mutant, enable_mutant};
 
 /// Whether both Raft groups of the member `cluster` are in quiet (idle) mode.
 pub fn are_groups_idle(cluster: &crate::cluster::Cluster) -> bool {
-    cluster.control.local.quiet_mode.is_idle()
+    cluster.control.local.idle_mode.are_both_groups_idle()
 }

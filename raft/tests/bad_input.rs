@@ -44,7 +44,7 @@ fn random_bytes_do_not_change_raft_state() {
             Ok(())
         })
         .unwrap();
-    fixture.assert_still_works();
+    fixture.assert_cluster_still_commits();
 }
 
 #[test]
@@ -55,7 +55,7 @@ fn corrupted_messages_from_real_members_are_refused() {
     deterministic_runner(400)
         .run(&any_corruption(recorded.len()), |damage| {
             let (to, original) = &recorded[damage.message_index];
-            let other = &recorded[damage.splice_source_index % recorded.len()].1;
+            let other = &recorded[damage.spliced_message_index % recorded.len()].1;
             let bytes = damage.apply(&original.encode_to_vec(), &other.encode_to_vec());
             if let Ok(request) = Request::decode(&*bytes)
                 && request != *original
@@ -66,7 +66,7 @@ fn corrupted_messages_from_real_members_are_refused() {
             Ok(())
         })
         .unwrap();
-    fixture.assert_still_works();
+    fixture.assert_cluster_still_commits();
 }
 
 #[test]
@@ -90,7 +90,7 @@ fn protocol_violations_with_valid_checksums_are_refused_with_the_reason() {
             Ok(())
         })
         .unwrap();
-    fixture.assert_still_works();
+    fixture.assert_cluster_still_commits();
 }
 
 /// A member accepts a vote request with a plausibly higher term, and keeps its data and membership.
@@ -118,7 +118,7 @@ fn vote_request_with_a_higher_term_changes_only_the_term() {
     assert_eq!(after.control, before.control);
     assert_eq!(after.state.checksum, before.state.checksum);
     assert_eq!(after.state.members, before.state.members);
-    fixture.assert_still_works();
+    fixture.assert_cluster_still_commits();
 }
 
 #[test]
@@ -179,8 +179,8 @@ fn requests_from_non_members_or_with_wrong_headers_are_refused() {
     let refused = server.handle_hello(&too_old).unwrap_err().to_string();
     assert!(refused.contains("upgrade that member first"), "{refused}");
     let observed = fixture.observe_member(FOLLOWER);
-    assert_eq!(observed, fixture.baseline[&FOLLOWER]);
-    fixture.assert_still_works();
+    assert_eq!(observed, fixture.states_after_setup[&FOLLOWER]);
+    fixture.assert_cluster_still_commits();
 }
 
 /// Builds a step-down request from `from`, which claims to be in `cluster_generation`.
@@ -211,7 +211,7 @@ fn step_down_request_from_a_witness_or_with_an_implausible_generation_is_refused
     let own = ClusterGeneration::from_wire(own).unwrap();
     let next = own.next(FOLLOWER, Incarnation(7));
     let far = ClusterGeneration {
-        generation: next.generation + 2 * ClusterGeneration::MAX_GENERATION_JUMP,
+        generation: next.generation + 2 * ClusterGeneration::MAX_GENERATIONS_PEER_IS_AHEAD,
         ..next
     };
     for (from, cluster_generation, reason) in [
@@ -225,7 +225,7 @@ fn step_down_request_from_a_witness_or_with_an_implausible_generation_is_refused
         );
         assert!(refusal.to_string().contains(reason), "{refusal}");
     }
-    fixture.assert_still_works();
+    fixture.assert_cluster_still_commits();
 }
 
 #[test]
@@ -250,9 +250,9 @@ fn append_stream_refuses_a_change_of_sender() {
     );
     assert_eq!(
         fixture.observe_member(FOLLOWER),
-        fixture.baseline[&FOLLOWER]
+        fixture.states_after_setup[&FOLLOWER]
     );
-    fixture.assert_still_works();
+    fixture.assert_cluster_still_commits();
 }
 
 #[test]
@@ -268,19 +268,19 @@ fn snapshots_with_invalid_metadata_are_refused_without_effect() {
                 assert!(message.contains(reason), "{message}, not {reason}");
                 assert_eq!(
                     fixture.observe_member(target),
-                    fixture.baseline[&target],
+                    fixture.states_after_setup[&target],
                     "{reason}"
                 );
             }
         }
     }
-    fixture.assert_still_works();
+    fixture.assert_cluster_still_commits();
 }
 
 #[test]
 fn missing_misplaced_or_corrupt_snapshot_chunks_are_refused() {
     let fixture = RpcFixture::new();
-    let (first, data) = fixture.old_snapshot(FOLLOWER, 2);
+    let (first, data) = fixture.snapshot_at_last_log_entry(FOLLOWER, 2);
     let half = data.len() / 2;
     let at = u64::try_from(half).unwrap();
     let (front, back) = (
@@ -316,7 +316,7 @@ fn missing_misplaced_or_corrupt_snapshot_chunks_are_refused() {
         );
         assert_eq!(
             fixture.observe_member(FOLLOWER),
-            fixture.baseline[&FOLLOWER],
+            fixture.states_after_setup[&FOLLOWER],
             "{chunks:?}"
         );
     }
@@ -326,16 +326,16 @@ fn missing_misplaced_or_corrupt_snapshot_chunks_are_refused() {
         .unwrap();
     assert_eq!(
         fixture.observe_member(FOLLOWER),
-        fixture.baseline[&FOLLOWER]
+        fixture.states_after_setup[&FOLLOWER]
     );
-    fixture.assert_still_works();
+    fixture.assert_cluster_still_commits();
 }
 
 /// Builds an append request from the leader in the next term. It adds one entry per element of `terms` after the
 /// target's last entry, and marks all as committed.
-fn append_from_next_term(fixture: &RpcFixture, target: NodeId, terms: &[u64]) -> Request {
+fn append_request_with_next_term(fixture: &RpcFixture, target: NodeId, terms: &[u64]) -> Request {
     let header = fixture.header_between(LEADER, target, 2);
-    let observed = &fixture.baseline[&target].state;
+    let observed = &fixture.states_after_setup[&target].state;
     let mut vote = observed.vote;
     vote.leader.term += 1;
     let previous = observed.last_log_id.unwrap();
@@ -367,9 +367,9 @@ fn append_from_next_term(fixture: &RpcFixture, target: NodeId, terms: &[u64]) ->
 #[test]
 fn second_of_two_conflicting_concurrent_appends_is_refused() {
     let fixture = RpcFixture::new();
-    let term = fixture.baseline[&FOLLOWER].state.vote.leader.term;
+    let term = fixture.states_after_setup[&FOLLOWER].state.vote.leader.term;
     let [new, old] =
-        [term + 1, term].map(|term| append_from_next_term(&fixture, FOLLOWER, &[term]));
+        [term + 1, term].map(|term| append_request_with_next_term(&fixture, FOLLOWER, &[term]));
     let [first, second] = fixture.send_concurrently(FOLLOWER, &new, &old);
     first.unwrap();
     let refusal = second.unwrap_err().to_string();
@@ -389,7 +389,7 @@ fn second_of_two_conflicting_concurrent_appends_is_refused() {
 #[test]
 fn snapshot_conflicting_with_entries_committed_during_its_transfer_is_refused() {
     let fixture = RpcFixture::new();
-    let observed = fixture.baseline[&FOLLOWER].state.clone();
+    let observed = fixture.states_after_setup[&FOLLOWER].state.clone();
     let term = observed.vote.leader.term;
     let (first, data) = fixture.modified_snapshot(FOLLOWER, 2, |description| {
         description.vote.leader.term += 1;
@@ -397,9 +397,10 @@ fn snapshot_conflicting_with_entries_committed_during_its_transfer_is_refused() 
         last.leader.term += 1;
         last.index += 1;
     });
-    let three = append_from_next_term(&fixture, FOLLOWER, &[term; 3]);
+    let three = append_request_with_next_term(&fixture, FOLLOWER, &[term; 3]);
     let chunks = [mirror::snapshot_chunk(0, &data)];
-    let [sent, asked] = fixture.send_snapshot_with_rpc(FOLLOWER, (&first, &chunks), &three);
+    let [sent, asked] =
+        fixture.interleave_snapshot_and_request(FOLLOWER, (&first, &chunks), &three);
     asked.unwrap();
     let refusal = sent.unwrap_err().to_string();
     assert!(
@@ -408,12 +409,12 @@ fn snapshot_conflicting_with_entries_committed_during_its_transfer_is_refused() 
     );
     let after = fixture.observe_member(FOLLOWER).state;
     assert_eq!(after.health, raft::Health::Ok);
-    assert_eq!(after.applied, observed.applied + 3);
+    assert_eq!(after.applied_index, observed.applied_index + 3);
 }
 
 /// The tests' message encoder produces the same bytes as the production code.
 #[test]
-fn test_built_messages_match_the_production_encoding() {
+fn messages_encoded_by_the_test_helpers_match_the_production_encoding() {
     let fixture = RpcFixture::new();
     for (_, message) in fixture.recorded_requests() {
         let header = message.header.clone().unwrap();
@@ -426,7 +427,10 @@ fn test_built_messages_match_the_production_encoding() {
         for group in [1, 2] {
             let (request, _) = fixture.defective_request(target, group, &honest).unwrap();
             fixture.send_request(target, &request).unwrap();
-            assert_eq!(fixture.observe_member(target), fixture.baseline[&target]);
+            assert_eq!(
+                fixture.observe_member(target),
+                fixture.states_after_setup[&target]
+            );
         }
     }
 }

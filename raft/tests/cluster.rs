@@ -7,20 +7,30 @@ use raft::{CommittedUpdate, Health, MemberKind, MemberRole};
 use raft_state::{ControlCommand, ControlOutcome};
 use types::{Revision, SessionId};
 
-use crate::support::{A, B, LoopbackCluster, STORE_KINDS, W, eventually, put_session, set_config};
+use crate::support::{
+    A, B, LoopbackCluster, STORE_KINDS, W, eventually, put_session, set_config_command,
+};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_nodes_and_a_witness_form_a_cluster_commit_and_replicate() {
     let lab = LoopbackCluster::started_pair_with_witness().await;
 
-    let outcome = lab.cluster(B).control.propose(set_config(0, "one")).await;
+    let outcome = lab
+        .cluster(B)
+        .control
+        .propose(set_config_command(0, "one"))
+        .await;
     assert_eq!(
         outcome,
         Ok(ControlOutcome::ConfigSet {
             revision: Revision(1)
         })
     );
-    let stale = lab.cluster(A).control.propose(set_config(0, "two")).await;
+    let stale = lab
+        .cluster(A)
+        .control
+        .propose(set_config_command(0, "two"))
+        .await;
     assert_eq!(
         stale,
         Ok(ControlOutcome::ConfigStale {
@@ -49,7 +59,7 @@ async fn two_nodes_and_a_witness_form_a_cluster_commit_and_replicate() {
         }
     }
     eventually("equal checksums", || {
-        lab.cluster(A).state.status().checksum == lab.cluster(B).state.status().checksum
+        lab.cluster(A).state.status().state_checksum == lab.cluster(B).state.status().state_checksum
     })
     .await;
 }
@@ -58,7 +68,7 @@ async fn two_nodes_and_a_witness_form_a_cluster_commit_and_replicate() {
 async fn committed_data_survives_leader_failure() {
     let mut lab = LoopbackCluster::started_pair_with_witness().await;
     for number in 0..20 {
-        let command = set_config(number, &format!("configuration {number}"));
+        let command = set_config_command(number, &format!("configuration {number}"));
         lab.cluster(A).control.propose(command).await.unwrap();
     }
     let sessions: Vec<_> = (0..500).map(|id| put_session(id, 1)).collect();
@@ -75,7 +85,7 @@ async fn committed_data_survives_leader_failure() {
     let outcome = lab
         .cluster(other)
         .control
-        .propose(set_config(20, "after"))
+        .propose(set_config_command(20, "after"))
         .await;
     assert_eq!(
         outcome,
@@ -86,7 +96,7 @@ async fn committed_data_survives_leader_failure() {
     let survivor = lab.cluster(other).clone();
     survivor
         .state
-        .publish(vec![put_session(1000, 1)], vec![])
+        .queue_for_replication(vec![put_session(1000, 1)], vec![])
         .unwrap();
     eventually("the survivor's new session", || {
         survivor.state.state().session_count() == 501
@@ -109,7 +119,8 @@ async fn restarted_node_receives_all_sessions_under_a_new_incarnation() {
     assert!(returned.state.incarnation() > first_incarnation);
     eventually("all sessions are back", || {
         returned.state.state().session_count() == 3_000
-            && returned.state.status().checksum == lab.cluster(B).state.status().checksum
+            && returned.state.status().state_checksum
+                == lab.cluster(B).state.status().state_checksum
     })
     .await;
     eventually("the configuration is back", || {
@@ -127,7 +138,7 @@ async fn restarted_node_receives_all_sessions_under_a_new_incarnation() {
     lab.stop(B).await;
     returned
         .state
-        .publish(vec![put_session(9_999, 1)], vec![])
+        .queue_for_replication(vec![put_session(9_999, 1)], vec![])
         .unwrap();
     eventually("A goes on alone with the witness", || {
         returned.state.state().session_count() == 3_001
@@ -140,7 +151,7 @@ async fn witness_votes_but_stores_no_configuration_or_sessions() {
     let mut lab = LoopbackCluster::started_pair_with_witness().await;
     lab.commit(A, 0, "secret-of-the-nodes").await;
     lab.publish_sessions(A, vec![put_session(1, 1)]);
-    let applied = |group: raft::GroupStatus| (group.applied, group.last_log_index);
+    let applied = |group: raft::GroupStatus| (group.applied_index, group.last_log_index);
     eventually("the witness has caught up", || {
         let (node, witness) = (lab.cluster(A), lab.cluster(W));
         node.state.state().session_count() == 1
@@ -155,8 +166,8 @@ async fn witness_votes_but_stores_no_configuration_or_sessions() {
     lab.stop_all().await;
     let secret = b"secret-of-the-nodes";
     let holds = |bytes: Vec<u8>| bytes.windows(secret.len()).any(|window| window == secret);
-    assert!(!holds(lab.bytes_on_disk(W)));
-    assert!(holds(lab.bytes_on_disk(B)));
+    assert!(!holds(lab.data_dir_content(W)));
+    assert!(holds(lab.data_dir_content(B)));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -176,7 +187,7 @@ async fn sessions_survive_when_the_state_group_loses_its_majority() {
     let survivor = lab.cluster(B).clone();
     survivor
         .state
-        .publish(vec![put_session(3, 1)], vec![])
+        .queue_for_replication(vec![put_session(3, 1)], vec![])
         .unwrap();
     eventually("a new generation with all sessions", || {
         survivor.state.state().session_count() == 3 && survivor.state.status().health == Health::Ok
@@ -204,7 +215,11 @@ async fn single_node_cluster_commits_and_keeps_its_config_across_restart() {
         .await;
         lab.stop(A).await;
         lab.start(A).await;
-        let outcome = lab.cluster(A).control.propose(set_config(1, "two")).await;
+        let outcome = lab
+            .cluster(A)
+            .control
+            .propose(set_config_command(1, "two"))
+            .await;
         assert_eq!(
             outcome,
             Ok(ControlOutcome::ConfigSet {
@@ -234,7 +249,7 @@ async fn garbage_bytes_and_foreign_cluster_members_do_not_disturb_the_cluster() 
     let refused = foreign
         .cluster(B)
         .control
-        .propose(set_config(0, "other cluster"))
+        .propose(set_config_command(0, "other cluster"))
         .await;
     assert!(refused.unwrap_err().is_retryable());
     assert_eq!(
@@ -254,11 +269,11 @@ async fn lagging_node_catches_up_from_a_snapshot() {
     lab.start(W).await;
     let survivor = lab.cluster(B).clone();
     for number in 0..40 {
-        let command = set_config(number, &format!("configuration {number}"));
+        let command = set_config_command(number, &format!("configuration {number}"));
         survivor.control.propose(command).await.unwrap();
         survivor
             .state
-            .publish(vec![put_session(number.into(), 1)], vec![])
+            .queue_for_replication(vec![put_session(number.into(), 1)], vec![])
             .unwrap();
         let count = usize::try_from(number).unwrap() + 1;
         eventually("the session", || {
@@ -273,7 +288,7 @@ async fn lagging_node_catches_up_from_a_snapshot() {
     eventually("everything is back", || {
         returned.control.state().revision() == Revision(40)
             && returned.state.state().session_count() == 40
-            && returned.state.status().checksum == survivor.state.status().checksum
+            && returned.state.status().state_checksum == survivor.state.status().state_checksum
     })
     .await;
     // Restart all members, which recover from the stored snapshot and the entries after it.
@@ -302,9 +317,11 @@ async fn pair_without_a_witness_refuses_commits_until_the_peer_returns() {
 
     lab.stop(A).await;
     let left = lab.cluster(B).clone();
-    let frozen = left.control.propose(set_config(0, "alone")).await;
+    let frozen = left.control.propose(set_config_command(0, "alone")).await;
     assert!(frozen.unwrap_err().is_retryable());
-    left.state.publish(vec![put_session(2, 1)], vec![]).unwrap();
+    left.state
+        .queue_for_replication(vec![put_session(2, 1)], vec![])
+        .unwrap();
     lab.start(A).await;
 
     eventually("both sessions on both", || {
@@ -313,13 +330,17 @@ async fn pair_without_a_witness_refuses_commits_until_the_peer_returns() {
     .await;
     eventually("agreement", || left.control.status().health == Health::Ok).await;
     // The proposal made without quorum may have been committed since, so any outcome is valid.
-    let together = lab.cluster(A).control.propose(set_config(0, "both")).await;
+    let together = lab
+        .cluster(A)
+        .control
+        .propose(set_config_command(0, "both"))
+        .await;
     assert!(together.is_ok(), "{together:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cluster_works_with_three_of_four_ha_links_down() {
-    let mut lab = LoopbackCluster::pair_with_witness().with_dead_links(3);
+    let mut lab = LoopbackCluster::pair_with_witness().with_unreachable_addresses(3);
     lab.start_all().await;
     lab.wait_for_voters(&[A, B, W]).await;
     lab.commit(A, 0, "over the link that is left").await;
@@ -328,17 +349,17 @@ async fn cluster_works_with_three_of_four_ha_links_down() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pending_session_changes_coalesce_and_are_bounded_without_quorum() {
     let mut lab = LoopbackCluster::pair_with_witness();
-    lab.limit_pending_changes(10);
+    lab.limit_pending_session_changes(10);
     lab.start(A).await;
     let alone = lab.cluster(A).clone();
     for version in 1..=100 {
         alone
             .state
-            .publish(vec![put_session(1, version)], vec![])
+            .queue_for_replication(vec![put_session(1, version)], vec![])
             .unwrap();
     }
     let many: Vec<_> = (0..20).map(|id| put_session(id, 1)).collect();
-    let refused = alone.state.publish(many, vec![]).unwrap_err();
+    let refused = alone.state.queue_for_replication(many, vec![]).unwrap_err();
     assert!(refused.refused_count >= 9, "{refused}");
     assert_eq!(
         alone.state.refused_change_count(),

@@ -18,7 +18,7 @@ async fn configuration_survives_a_restart_of_all_members() {
         lab.start_all().await;
         lab.wait_for_voters(&[A, B, W]).await;
         lab.commit(A, 0, "durable").await;
-        let generation = lab.cluster(A).state.status().generation;
+        let generation = lab.cluster(A).state.status().log_generation;
 
         lab.stop_all().await;
         lab.start_all().await;
@@ -34,7 +34,7 @@ async fn configuration_survives_a_restart_of_all_members() {
             })
             .await;
         }
-        assert!(lab.cluster(A).state.status().generation > generation);
+        assert!(lab.cluster(A).state.status().log_generation > generation);
         lab.publish_sessions(B, vec![put_session(1, 1)]);
         eventually("sessions again", || {
             lab.cluster(A).state.state().session_count() == 1
@@ -256,7 +256,7 @@ async fn assert_rejoin_needs_forced_quorum(
 ) -> ClusterGeneration {
     let (a, b) = (lab.cluster(A).clone(), lab.cluster(B).clone());
     eventually("A to report why it waits", || {
-        let why = a.control.join_wait_reason();
+        let why = a.control.reason_not_yet_joined();
         why.is_some_and(|why| why.contains("lacks commits made here"))
     })
     .await;

@@ -6,10 +6,13 @@ use raft::{Cluster, ForceQuorumError, Health, ProposeError};
 use raft_state::{ClusterGeneration, ControlCommand, ControlOutcome, ForcedQuorumReason};
 use types::{Name, Revision};
 
-use crate::support::{A, B, LoopbackCluster, W, eventually, put_session, set_config};
+use crate::support::{A, B, LoopbackCluster, W, eventually, put_session, set_config_command};
 
 pub(crate) async fn commit_config(cluster: &Cluster, base: u64, text: &str) {
-    let outcome = cluster.control.propose(set_config(base, text)).await;
+    let outcome = cluster
+        .control
+        .propose(set_config_command(base, text))
+        .await;
     assert_eq!(
         outcome,
         Ok(ControlOutcome::ConfigSet {
@@ -46,14 +49,14 @@ pub(crate) fn config_text(cluster: &Cluster) -> String {
 }
 
 /// Waits until both nodes are voters in the `expected` cluster generation and have equal state.
-async fn wait_until_reunited(lab: &LoopbackCluster, expected: ClusterGeneration) {
+async fn wait_until_both_nodes_agree(lab: &LoopbackCluster, expected: ClusterGeneration) {
     lab.wait_for_voters(&[A, B]).await;
     eventually("one cluster generation", || {
         [A, B].iter().all(|node| {
             let view = lab.cluster(*node).control.cluster_generation();
             view.cluster_generation == Some(expected)
                 && !view.is_frozen
-                && view.quarantined_generations == 0
+                && view.discarded_log_count == 0
         })
     })
     .await;
@@ -79,7 +82,7 @@ async fn node_forces_quorum_after_peer_loss_and_the_returning_peer_joins_it() {
 
     let left = lab.cluster(A).clone();
     // Without the peer there is no quorum, so commits are frozen.
-    let frozen = left.control.propose(set_config(1, "frozen")).await;
+    let frozen = left.control.propose(set_config_command(1, "frozen")).await;
     assert!(frozen.unwrap_err().is_retryable());
     let new_generation = force_quorum_with_retry(&left).await;
     assert_eq!(
@@ -92,14 +95,14 @@ async fn node_forces_quorum_after_peer_loss_and_the_returning_peer_joins_it() {
     assert_eq!(left.control.status().health, Health::Ok);
     assert_eq!(
         (
-            left.control.status().generation,
+            left.control.status().log_generation,
             left.control.status().bootstrap_node
         ),
         (2, Some(A))
     );
 
     lab.start(B).await;
-    wait_until_reunited(&lab, new_generation).await;
+    wait_until_both_nodes_agree(&lab, new_generation).await;
     let state = lab.cluster(B).control.state();
     assert_eq!(config_text(lab.cluster(B)), "alone");
     assert!(state.candidates().is_empty(), "{:?}", state.candidates());
@@ -126,10 +129,10 @@ async fn node_forces_quorum_after_peer_loss_and_the_returning_peer_joins_it() {
     .await;
 }
 
-/// After a forced quorum, commits are refused once the history is full, because each must be retained as a candidate in
-/// case the node steps down.
+/// After a forced quorum, commits are refused once those that the peer lacks reach their size limit. Each must be
+/// retained for an operator's review, in case this node later gives up its Raft log.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn commits_after_forced_quorum_are_limited_to_what_can_be_retained_for_the_peer() {
+async fn unreplicated_commits_after_a_forced_quorum_are_limited_in_size() {
     let mut lab = LoopbackCluster::pair();
     lab.use_frequent_snapshots();
     lab.limit_unreplicated_bytes(1 << 20);
@@ -141,7 +144,11 @@ async fn commits_after_forced_quorum_are_limited_to_what_can_be_retained_for_the
     let new_generation = force_quorum_with_retry(&left).await;
     let mut base = 1;
     let count = loop {
-        match left.control.propose(set_config(base, "alone")).await {
+        match left
+            .control
+            .propose(set_config_command(base, "alone"))
+            .await
+        {
             Ok(ControlOutcome::ConfigSet { .. }) => base += 1,
             Ok(ControlOutcome::HistoryFull { count }) => break count,
             other => panic!("{other:?}"),
@@ -151,12 +158,12 @@ async fn commits_after_forced_quorum_are_limited_to_what_can_be_retained_for_the
     assert!(base > count);
 
     lab.start(B).await;
-    wait_until_reunited(&lab, new_generation).await;
+    wait_until_both_nodes_agree(&lab, new_generation).await;
     let other_has_all = async || {
         let outcome = lab
             .cluster(B)
             .control
-            .propose(set_config(base, "together again"));
+            .propose(set_config_command(base, "together again"));
         matches!(outcome.await, Ok(ControlOutcome::ConfigSet { .. }))
     };
     while !other_has_all().await {}
@@ -165,8 +172,8 @@ async fn commits_after_forced_quorum_are_limited_to_what_can_be_retained_for_the
 /// If an isolated node forces quorum while its peer and the witness keep committing, each of their commits later
 /// becomes a configuration candidate.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_commit_of_a_superseded_majority_becomes_a_candidate_exactly_once() {
-    const COMMITS: u64 = 200;
+async fn each_commit_discarded_by_a_forced_quorum_is_saved_once_as_a_candidate_config() {
+    const COMMIT_COUNT: u64 = 200;
     let mut lab = LoopbackCluster::pair_with_witness();
     lab.use_frequent_snapshots();
     lab.start_all().await;
@@ -180,14 +187,14 @@ async fn every_commit_of_a_superseded_majority_becomes_a_candidate_exactly_once(
     lab.start(B).await;
     lab.start(W).await;
     let majority = lab.cluster(B).clone();
-    for base in 1..=COMMITS {
+    for base in 1..=COMMIT_COUNT {
         commit_config(&majority, base, &format!("majority {base}")).await;
     }
 
     lab.start(A).await;
     let winner = lab.cluster(A).clone();
     let mut kept = BTreeSet::new();
-    while kept.len() < usize::try_from(COMMITS).unwrap() {
+    while kept.len() < usize::try_from(COMMIT_COUNT).unwrap() {
         let has_candidates = || !winner.control.state().candidates().is_empty();
         eventually("candidates", has_candidates).await;
         let state = winner.control.state();
@@ -200,7 +207,7 @@ async fn every_commit_of_a_superseded_majority_becomes_a_candidate_exactly_once(
     }
     eventually("nothing left", || {
         let view = lab.cluster(B).control.cluster_generation();
-        view.cluster_generation == Some(new_generation) && view.quarantined_generations == 0
+        view.cluster_generation == Some(new_generation) && view.discarded_log_count == 0
     })
     .await;
     assert!(winner.control.state().candidates().is_empty());
@@ -231,7 +238,7 @@ async fn forced_quorum_persists_across_a_restart() {
     .await;
     commit_config(cluster, 2, "alone again").await;
     lab.start(A).await;
-    wait_until_reunited(&lab, new_generation).await;
+    wait_until_both_nodes_agree(&lab, new_generation).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -251,7 +258,7 @@ async fn after_both_nodes_force_quorum_one_wins_and_keeps_the_losers_commits_as_
 
     lab.heal_partition();
 
-    wait_until_reunited(&lab, of_b).await;
+    wait_until_both_nodes_agree(&lab, of_b).await;
     for node in [A, B] {
         let state = lab.cluster(node).control.state();
         assert_eq!(config_text(lab.cluster(node)), "B 8");
@@ -309,7 +316,7 @@ async fn node_killed_while_stepping_down_completes_it_after_restart() {
         "A runs its own or the last common configuration"
     );
     lab.heal_partition();
-    wait_until_reunited(&lab, of_b).await;
+    wait_until_both_nodes_agree(&lab, of_b).await;
     let state = lab.cluster(B).control.state();
     assert_eq!(
         state.candidates().get("node-1-r2").unwrap().record.text,
@@ -331,14 +338,14 @@ async fn higher_cluster_generation_wins_regardless_of_commit_index() {
     let waiting = lab
         .cluster(B)
         .control
-        .propose(set_config(0, "B waits"))
+        .propose(set_config_command(0, "B waits"))
         .await;
     assert!(matches!(
         waiting,
         Err(ProposeError::NoLeader { .. } | ProposeError::Unknown { .. })
     ));
     lab.heal_partition();
-    wait_until_reunited(&lab, new_generation).await;
+    wait_until_both_nodes_agree(&lab, new_generation).await;
     assert_eq!(config_text(lab.cluster(B)), "A");
 }
 
@@ -374,7 +381,7 @@ async fn witness_cannot_force_quorum_and_follows_the_node_that_does() {
     eventually("one cluster generation", || {
         [A, B, W].iter().all(|node| {
             let view = lab.cluster(*node).control.cluster_generation();
-            view.cluster_generation == Some(new_generation) && view.quarantined_generations == 0
+            view.cluster_generation == Some(new_generation) && view.discarded_log_count == 0
         })
     })
     .await;
@@ -396,7 +403,11 @@ async fn sessions_of_both_nodes_are_merged_after_a_split_brain_heals() {
     force_quorum_with_retry(lab.cluster(B)).await;
     let publish = |node, id| {
         let state = &lab.cluster(node).state;
-        assert!(state.publish(vec![put_session(id, 1)], vec![]).is_ok());
+        assert!(
+            state
+                .queue_for_replication(vec![put_session(id, 1)], vec![])
+                .is_ok()
+        );
     };
     publish(A, 1);
     publish(B, 2);

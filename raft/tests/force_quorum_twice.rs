@@ -20,7 +20,7 @@ async fn force_quorum_twice_from_one_backup(
 
     lab.start(A).await;
     let first = lab.force_quorum(A).await;
-    start_all_except_a(&mut lab).await;
+    start_all_except_node_a(&mut lab).await;
     lab.wait_for_voters(&everybody).await;
     lab.commit(A, 1, "acknowledged by everybody").await;
     lab.stop_all().await;
@@ -34,7 +34,7 @@ async fn force_quorum_twice_from_one_backup(
     (lab, [first, second])
 }
 
-async fn start_all_except_a(lab: &mut LoopbackCluster) {
+async fn start_all_except_node_a(lab: &mut LoopbackCluster) {
     for member in lab.member_ids().into_iter().filter(|member| *member != A) {
         lab.start(member).await;
     }
@@ -52,10 +52,10 @@ async fn assert_generation_wins(
         everybody.iter().all(|member| {
             let control = &lab.cluster(*member).control;
             // A member that steps down rejoins on its own, and must not request a forced quorum.
-            let awaits = control.join_wait_reason().unwrap_or_default();
+            let awaits = control.reason_not_yet_joined().unwrap_or_default();
             assert!(!awaits.contains("force-quorum"), "{member}: {awaits}");
             let view = control.cluster_generation();
-            view.cluster_generation == Some(cluster_generation) && view.quarantined_generations == 0
+            view.cluster_generation == Some(cluster_generation) && view.discarded_log_count == 0
         })
     })
     .await;
@@ -83,7 +83,7 @@ async fn of_two_forced_quorums_from_one_backup_the_higher_commit_index_wins() {
         (second.generation, second.bootstrap_node)
     );
 
-    start_all_except_a(&mut lab).await;
+    start_all_except_node_a(&mut lab).await;
 
     assert_generation_wins(
         &lab,
@@ -99,7 +99,7 @@ async fn of_two_forced_quorums_from_one_backup_the_higher_commit_index_wins() {
 async fn without_a_witness_the_later_of_two_forced_quorums_from_one_backup_wins() {
     let (mut lab, [_, second]) = force_quorum_twice_from_one_backup(LoopbackCluster::pair()).await;
 
-    start_all_except_a(&mut lab).await;
+    start_all_except_node_a(&mut lab).await;
 
     assert_generation_wins(
         &lab,

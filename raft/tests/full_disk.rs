@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use raft::test_support::StoreKey;
-use raft::{ForceQuorumError, Health, Limits, ProposeError};
+use raft::{ForceQuorumError, Health, ProposeError, ReplicationLimits};
 use raft_state::{ControlCommand, ControlOutcome, ForcedQuorumReason};
 use runtime::Clock;
 use types::{NodeId, Revision};
@@ -17,7 +17,7 @@ const COMMIT_TIMEOUT: Duration = Duration::from_millis(500);
 /// Upper bound for a change of leader: the longest election timeout plus the longest election.
 const MAX_ELECTION_TIME: Duration = Duration::from_millis(2_500);
 /// A delay long enough for every Raft timeout in the test cluster to expire.
-const SETTLE_TIME: Duration = Duration::from_secs(20);
+const TIME_FOR_ALL_TIMEOUTS_TO_EXPIRE: Duration = Duration::from_secs(20);
 
 /// Commits a configuration through `node`, based on its current revision. Returns the new revision.
 async fn commit_config(fixture: &DiskFixture, node: NodeId) -> Result<Revision, ProposeError> {
@@ -61,7 +61,7 @@ async fn follower_with_a_full_disk_does_not_block_commits_and_catches_up() {
     assert_commits_succeed(&fixture, full, 1).await;
     assert_commits_succeed(&fixture, leader, 30).await;
 
-    tokio::time::sleep(SETTLE_TIME).await;
+    tokio::time::sleep(TIME_FOR_ALL_TIMEOUTS_TO_EXPIRE).await;
     let of_leader = fixture.cluster(leader).control.status();
     assert_eq!(
         (of_leader.health, of_leader.leader),
@@ -81,13 +81,13 @@ async fn follower_with_a_full_disk_does_not_block_commits_and_catches_up() {
     let of_full = fixture.cluster(full).control.status();
     assert_eq!((of_full.health, of_full.leader), (Health::Ok, Some(leader)));
     assert_eq!(
-        of_full.last_log_index, of_leader.applied,
+        of_full.last_log_index, of_leader.applied_index,
         "the follower reports the leader's last index"
     );
     assert!(
-        of_full.applied < of_full.last_log_index,
+        of_full.applied_index < of_full.last_log_index,
         "{}",
-        of_full.applied
+        of_full.applied_index
     );
 
     fixture.restore_free_space(full);
@@ -176,7 +176,7 @@ async fn no_vote_is_granted_before_it_is_written_to_disk() {
         })
         .await;
     for _ in 0..20 {
-        tokio::time::sleep(SETTLE_TIME / 20).await;
+        tokio::time::sleep(TIME_FOR_ALL_TIMEOUTS_TO_EXPIRE / 20).await;
         let status = fixture.cluster(full).control.status();
         assert_eq!(status.leader, None);
         let witness = fixture.cluster(DiskFixture::WITNESS).control.status();
@@ -208,7 +208,7 @@ async fn witness_with_a_full_disk_matters_only_when_its_vote_is_needed() {
     assert_commits_succeed(&fixture, leader, 5).await;
     assert_commits_succeed(&fixture, other, 5).await;
     fixture.crash(leader);
-    tokio::time::sleep(SETTLE_TIME).await;
+    tokio::time::sleep(TIME_FOR_ALL_TIMEOUTS_TO_EXPIRE).await;
     assert_eq!(fixture.cluster(other).control.status().leader, None);
     fixture.restore_free_space(DiskFixture::WITNESS);
     fixture
@@ -236,7 +236,7 @@ async fn pair_without_a_witness_stalls_on_one_full_disk_and_resumes_when_space_i
             ));
             assert_eq!(fixture.revision(node), Revision(3));
         }
-        tokio::time::sleep(SETTLE_TIME).await;
+        tokio::time::sleep(TIME_FOR_ALL_TIMEOUTS_TO_EXPIRE).await;
         let health = |node| fixture.cluster(node).control.status().health;
         assert_eq!(
             [leader, other].map(health),
@@ -250,11 +250,11 @@ async fn pair_without_a_witness_stalls_on_one_full_disk_and_resumes_when_space_i
                 let status = fixture.cluster(other).control.status();
                 both[0] == both[1]
                     && status.health == Health::Ok
-                    && status.applied == status.last_log_index
+                    && status.applied_index == status.last_log_index
             })
             .await;
         assert!(fixture.revision(other) <= Revision(4));
-        tokio::time::sleep(SETTLE_TIME).await;
+        tokio::time::sleep(TIME_FOR_ALL_TIMEOUTS_TO_EXPIRE).await;
         assert_commits_succeed(&fixture, leader, 3).await;
         assert_commits_succeed(&fixture, other, 3).await;
     }
@@ -267,7 +267,7 @@ async fn force_quorum_is_refused_on_a_full_disk() {
     assert_commits_succeed(&fixture, leader, 3).await;
     fixture.fill_disk(full);
     fixture.crash(leader);
-    tokio::time::sleep(SETTLE_TIME).await;
+    tokio::time::sleep(TIME_FOR_ALL_TIMEOUTS_TO_EXPIRE).await;
     let control = &fixture.cluster(full).control;
     let force_quorum = || control.force_quorum(ForcedQuorumReason::Operator, "test".to_owned());
     // No write has failed yet, because none is needed before an election.
@@ -304,7 +304,7 @@ async fn force_quorum_is_refused_without_space_for_the_whole_state() {
     assert_commits_succeed(&fixture, leader, 3).await;
     fixture.crash(leader);
     fixture.set_free_bytes(full, 100);
-    tokio::time::sleep(SETTLE_TIME).await;
+    tokio::time::sleep(TIME_FOR_ALL_TIMEOUTS_TO_EXPIRE).await;
     let control = &fixture.cluster(full).control;
     let force_quorum = || control.force_quorum(ForcedQuorumReason::Operator, "test".to_owned());
     let refused = tokio::time::timeout(COMMIT_TIMEOUT, force_quorum())
@@ -317,19 +317,19 @@ async fn force_quorum_is_refused_without_space_for_the_whole_state() {
     assert_eq!(control.status().health, Health::NoQuorum, "it runs on");
 }
 
-/// Entries that commit while the leader's disk is full are missing on that node after a power loss. If it then forces
-/// quorum, they return as candidates.
+/// Entries that commit while the leader's disk is full are missing on that node after a power loss. If the node then
+/// forces quorum, those commits are saved as candidate configurations for an operator's review.
 #[tokio::test(start_paused = true)]
-async fn commits_that_a_full_leader_never_stored_become_candidates_after_it_forces_quorum() {
-    let limits = Limits {
-        snapshot_interval: 8,
-        ..Limits::default()
+async fn commits_a_leader_missed_on_a_full_disk_become_candidate_configs_if_it_forces_quorum() {
+    let limits = ReplicationLimits {
+        log_entries_between_snapshots: 8,
+        ..ReplicationLimits::default()
     };
     let mut fixture =
         DiskFixture::start_all_with_limits(Topology::PairWithWitness, limits, 8).await;
     let (full, other) = fixture.leader_and_follower().await;
     assert_commits_succeed(&fixture, full, 3).await;
-    tokio::time::sleep(SETTLE_TIME).await;
+    tokio::time::sleep(TIME_FOR_ALL_TIMEOUTS_TO_EXPIRE).await;
     fixture.fill_disk(full);
     assert_commits_succeed(&fixture, full, 4).await;
     fixture

@@ -18,7 +18,7 @@ mod support;
 use std::net::{SocketAddr, TcpListener};
 use std::time::Duration;
 
-use child::{MemberProcess, is_healthy_with_all_voters, three_member_plan};
+use child::{MemberProcess, is_healthy_with_all_voters, three_member_startup_config};
 use proto::raft::peering_client::PeeringClient;
 use proto::raft::{Header, Kind, SnapshotChunk};
 use raft::Cluster;
@@ -31,12 +31,12 @@ use types::NodeId;
 /// The number of concurrent connections to the tested member, which is below its limit per source address.
 const CONCURRENT_CONNECTIONS: usize = 8;
 /// Minimum number of hostile messages to send, of all kinds together.
-const MIN_HOSTILE_MESSAGES: usize = 10_000;
+const MIN_HOSTILE_MESSAGES_TO_SEND: usize = 10_000;
 /// The time limit for one connection attempt, during which the server must free the slots of closed connections.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
 /// Allowed growth of virtual memory, in MiB, for thread heaps and a stack. Allocating the announced message lengths
 /// would exceed it.
-const MAX_VIRTUAL_GROWTH_MIB: u64 = 512;
+const MAX_VIRTUAL_MEMORY_GROWTH_MIB: u64 = 512;
 
 /// The hostile traffic to send to a node or witness, and the memory growth allowed for it.
 struct MemoryTestCase {
@@ -86,7 +86,7 @@ async fn assert_memory_stays_bounded(case: &MemoryTestCase) {
             process = Some(MemberProcess::start(id, addresses, directory.path()));
             continue;
         }
-        let plan = three_member_plan(id, addresses, listener, directory.path());
+        let plan = three_member_startup_config(id, addresses, listener, directory.path());
         let mut subsystem = Subsystem::default();
         let cluster = raft::start_raft_groups(plan, Clock::start(), &mut subsystem)
             .await
@@ -97,9 +97,9 @@ async fn assert_memory_stays_bounded(case: &MemoryTestCase) {
     let cluster = &running[0].1;
     eventually("everybody votes", || is_healthy_with_all_voters(cluster)).await;
     let target = addresses[usize::from(case.member_id.0) - 1];
-    let mib = |key| process.status_kib(key) / 1_024;
+    let mib = |key| process.proc_status_kib(key) / 1_024;
     let (rss, size) = (mib("VmRSS:"), mib("VmSize:"));
-    let announced = send_length_prefixes(target, case).await;
+    let announced = send_grpc_lengths_without_bodies(target, case).await;
     let sent =
         send_max_size_messages(target, case, &state_group_header(cluster, case.member_id)).await;
     let (peak, largest) = (mib("VmHWM:"), mib("VmPeak:"));
@@ -109,16 +109,16 @@ async fn assert_memory_stays_bounded(case: &MemoryTestCase) {
         case.member_id,
         case.max_message_bytes >> 10
     );
-    assert!(announced + sent >= MIN_HOSTILE_MESSAGES);
+    assert!(announced + sent >= MIN_HOSTILE_MESSAGES_TO_SEND);
     assert!(peak < rss + case.max_growth_mib, "{peak} MiB");
     assert!(
-        largest < size + MAX_VIRTUAL_GROWTH_MIB + case.max_growth_mib,
+        largest < size + MAX_VIRTUAL_MEMORY_GROWTH_MIB + case.max_growth_mib,
         "{largest} MiB"
     );
     // The member still votes and accepts valid requests.
     cluster
         .state
-        .publish(vec![put_session(1, 1)], vec![])
+        .queue_for_replication(vec![put_session(1, 1)], vec![])
         .unwrap();
     eventually("the cluster still commits", || {
         cluster.state.queued_change_count() == 0 && is_healthy_with_all_voters(cluster)
@@ -150,9 +150,9 @@ fn state_group_header(cluster: &Cluster, to: NodeId) -> Header {
 
 /// Sends gRPC length prefixes without message bodies, on as many concurrent streams as allowed. Returns how many it
 /// sent.
-async fn send_length_prefixes(target: SocketAddr, case: &MemoryTestCase) -> usize {
+async fn send_grpc_lengths_without_bodies(target: SocketAddr, case: &MemoryTestCase) -> usize {
     let mut announced = 0;
-    while announced < MIN_HOSTILE_MESSAGES {
+    while announced < MIN_HOSTILE_MESSAGES_TO_SEND {
         let mut connections = Vec::new();
         for _ in 0..CONCURRENT_CONNECTIONS {
             let connected =

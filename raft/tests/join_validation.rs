@@ -25,7 +25,7 @@ fn random_bytes_as_join_or_renewal_request_have_no_effect() {
             Ok(())
         })
         .unwrap();
-    fixture.assert_still_works();
+    fixture.assert_join_and_renewal_work();
 }
 
 /// Corrupted join and renewal requests are refused. Changes to the addresses, the software version or another validly
@@ -34,7 +34,7 @@ fn random_bytes_as_join_or_renewal_request_have_no_effect() {
 fn corrupted_join_and_renewal_requests_are_refused() {
     let mut fixture = JoinFixture::new();
     let is_valid = |request: &JoinRequest| {
-        let (honest, earlier) = (&fixture.valid_request, &fixture.redeemed_request);
+        let (honest, earlier) = (&fixture.valid_request, &fixture.request_with_used_token);
         let by = |who: &JoinRequest| {
             request.public_key == who.public_key && request.signature == who.signature
         };
@@ -46,7 +46,7 @@ fn corrupted_join_and_renewal_requests_are_refused() {
         .run(&any_corruption(1), |damage: Corruption| {
             let (honest, earlier) = (
                 fixture.valid_request.encode_to_vec(),
-                fixture.redeemed_request.encode_to_vec(),
+                fixture.request_with_used_token.encode_to_vec(),
             );
             let bytes = damage.apply(&honest, &earlier);
             if let Ok(request) = JoinRequest::decode(&*bytes)
@@ -55,20 +55,20 @@ fn corrupted_join_and_renewal_requests_are_refused() {
                 fixture.assert_join_refused(&request);
             }
             let (mine, noise) = (
-                fixture.renewal.encode_to_vec(),
+                fixture.valid_renewal_request.encode_to_vec(),
                 fixture.valid_request.encode_to_vec(),
             );
             if let Ok(request) = RenewRequest::decode(&*damage.apply(&mine, &noise))
-                && (request.public_key != fixture.renewal.public_key
-                    || request.signature != fixture.renewal.signature
-                    || request.cluster_id != fixture.renewal.cluster_id)
+                && (request.public_key != fixture.valid_renewal_request.public_key
+                    || request.signature != fixture.valid_renewal_request.signature
+                    || request.cluster_id != fixture.valid_renewal_request.cluster_id)
             {
                 fixture.assert_renewal_refused(B, &request);
             }
             Ok(())
         })
         .unwrap();
-    fixture.assert_still_works();
+    fixture.assert_join_and_renewal_work();
 }
 
 /// The single defect of an otherwise valid join request.
@@ -175,7 +175,7 @@ impl JoinDefect {
                 ""
             }
             Self::KeyOfOtherMember => {
-                request.public_key = fixture.renewal.public_key.clone();
+                request.public_key = fixture.valid_renewal_request.public_key.clone();
                 "signature does not match the key"
             }
             Self::CorruptSignature(at, bits) => {
@@ -229,7 +229,7 @@ fn each_invalid_join_request_is_refused_with_its_reason() {
             Ok(())
         })
         .unwrap();
-    fixture.assert_still_works();
+    fixture.assert_join_and_renewal_work();
 }
 
 /// A joined member may retry its request, but its addresses are validated again.
@@ -237,21 +237,23 @@ fn each_invalid_join_request_is_refused_with_its_reason() {
 fn retried_join_with_invalid_or_conflicting_addresses_is_refused() {
     let fixture = JoinFixture::new();
     let again = |addresses: Vec<String>| {
-        let mut request = fixture.redeemed_request.clone();
+        let mut request = fixture.request_with_used_token.clone();
         request.addresses = addresses;
         fixture.assert_join_refused(&request).to_string()
     };
     assert!(again(vec![]).contains("not 0"));
     assert!(again((10..30).map(test_address).collect()).contains("not 20"));
     assert!(again(vec![test_address(1)]).contains("member 1 already uses"));
-    fixture.join(fixture.redeemed_request.clone()).unwrap();
+    fixture
+        .join(fixture.request_with_used_token.clone())
+        .unwrap();
 }
 
 #[test]
 fn renewal_requires_a_request_signed_for_the_requesting_member() {
     let mut fixture = JoinFixture::new();
     let modified = |change: &dyn Fn(&mut RenewRequest)| {
-        let mut request = fixture.renewal.clone();
+        let mut request = fixture.valid_renewal_request.clone();
         change(&mut request);
         request
     };
@@ -285,5 +287,5 @@ fn renewal_requires_a_request_signed_for_the_requesting_member() {
         let message = fixture.assert_renewal_refused(id, &request).to_string();
         assert!(message.contains(reason), "{message}, not {reason}");
     }
-    fixture.assert_still_works();
+    fixture.assert_join_and_renewal_work();
 }

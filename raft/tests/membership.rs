@@ -14,18 +14,22 @@ use crate::machines::{
     A, B, HEARTBEAT_KEY, Machine, W, init_cluster, init_cluster_in_the_past, join_new_machine,
     make_leader, pair_with_witness, send_join_request,
 };
-use crate::support::{eventually, put_session, set_config};
+use crate::support::{eventually, put_session, set_config_command};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_grows_from_one_node_to_two_and_a_witness() {
     let [mut a, b, w] = pair_with_witness().await;
     assert!(!w.file_path("ca-key.pem").exists(), "a witness cannot sign");
-    let outcome = b.cluster().control.propose(set_config(0, "one")).await;
+    let outcome = b
+        .cluster()
+        .control
+        .propose(set_config_command(0, "one"))
+        .await;
     let revision = Revision(1);
     assert_eq!(outcome, Ok(ControlOutcome::ConfigSet { revision }));
     a.cluster()
         .state
-        .publish(vec![put_session(7, 1)], vec![])
+        .queue_for_replication(vec![put_session(7, 1)], vec![])
         .unwrap();
     eventually("the session on B", || {
         b.cluster().state.state().session_count() == 1
@@ -33,7 +37,9 @@ async fn a_cluster_grows_from_one_node_to_two_and_a_witness() {
     .await;
     eventually("everybody's version", || {
         let members = w.cluster().control.status().members;
-        members.iter().all(|member| member.software.is_some())
+        members
+            .iter()
+            .all(|member| member.software_version.is_some())
     })
     .await;
 
@@ -145,14 +151,18 @@ async fn a_witness_joins_under_either_leader() {
         make_leader(&mut machines, leader).await;
         let [a, b, gone] = machines;
         let inviter = if leader == A { &b } else { &a };
-        inviter.membership().remove("w", "uid 0").await.unwrap();
+        inviter
+            .membership()
+            .remove_member("w", "uid 0")
+            .await
+            .unwrap();
         let mut w = join_new_machine(&inviter.create_join_token(MemberKind::Witness).await, "w")
             .await
             .unwrap();
         assert_eq!(w.id, fourth);
         let name = if leader == A { "b" } else { "a" };
         let by = format!("uid 0 on {name}");
-        assert_eq!(gone.wait_for_removal().await.by, Some(by));
+        assert_eq!(gone.wait_for_removal().await.removed_by, Some(by));
         w.start().await;
         for machine in [&a, &b, &w] {
             machine.wait_for_voters(&[A, B, fourth]).await;
@@ -173,10 +183,10 @@ async fn certificate_renewal_does_not_interrupt_commits() {
             while !stop.load(Ordering::Relaxed) {
                 let base = committed.load(Ordering::Relaxed);
                 state
-                    .publish(vec![put_session(base.into(), 1)], vec![])
+                    .queue_for_replication(vec![put_session(base.into(), 1)], vec![])
                     .unwrap();
                 // Every proposal must succeed, so an interruption would fail the test.
-                let outcome = control.propose(set_config(base, "load")).await;
+                let outcome = control.propose(set_config_command(base, "load")).await;
                 let revision = Revision(base + 1);
                 assert_eq!(outcome, Ok(ControlOutcome::ConfigSet { revision }));
                 committed.store(base + 1, Ordering::Relaxed);
@@ -322,8 +332,8 @@ async fn node_join_is_refused_unless_the_heartbeat_key_can_be_provided() {
     a.membership().wait_for_heartbeat_key_rotation().await;
 }
 
-/// A member that cannot save a certificate requests none, because each new one displaces an older one from the member
-/// list, eventually the one in use.
+/// A member that could not save a new certificate does not request one. Each new certificate displaces an older one
+/// from the member list, so repeated requests would eventually displace the one in use.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn renewal_requests_no_certificate_if_it_could_not_be_saved() {
     let [a, b, _w] = pair_with_witness().await;

@@ -8,12 +8,12 @@ use raft::Health;
 use types::{Giid, MacAddr, NeighborRecord, NodeId};
 
 use crate::disk_fixture::{DiskFixture, Topology};
-use crate::support::{put_session, set_config};
+use crate::support::{put_session, set_config_command};
 
 /// The state generation of `node`, or `None` if its state group has no quorum.
 fn state_generation(fixture: &DiskFixture, node: NodeId) -> Option<u64> {
     let status = fixture.cluster(node).state.status();
-    (status.health == Health::Ok).then_some(status.generation)
+    (status.health == Health::Ok).then_some(status.log_generation)
 }
 
 #[tokio::test(start_paused = true)]
@@ -50,7 +50,7 @@ async fn node_lacking_committed_entries_reports_the_member_that_is_ahead() {
     fixture.crash(other);
     let control = fixture.cluster(leader).control.clone();
     let before = control.state().revision().0;
-    let committed = control.propose(set_config(before, "without the other one"));
+    let committed = control.propose(set_config_command(before, "without the other one"));
     committed.await.unwrap();
 
     fixture.crash(leader);
@@ -117,7 +117,7 @@ async fn sessions_and_neighbors_are_republished_to_a_new_state_generation() {
     let everything = (1, vec![neighbor]);
     let publishing = &fixture.cluster(a).state;
     publishing
-        .publish(vec![put_session(7, 1)], vec![neighbor])
+        .queue_for_replication(vec![put_session(7, 1)], vec![neighbor])
         .unwrap();
     fixture
         .eventually("both know", || {

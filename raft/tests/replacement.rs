@@ -11,37 +11,59 @@ use crate::machines::{
     A, B, Machine, W, init_cluster, join_new_machine, make_leader, pair_with_witness,
 };
 use crate::support::backup::Backup;
-use crate::support::{eventually, put_session, set_config};
+use crate::support::{eventually, put_session, set_config_command};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn removed_member_is_rejected_and_its_name_can_be_reused() {
     let [a, mut b, _w] = pair_with_witness().await;
-    let nobody = a.membership().remove("nobody", "uid 0").await.unwrap_err();
+    let nobody = a
+        .membership()
+        .remove_member("nobody", "uid 0")
+        .await
+        .unwrap_err();
     assert!(
         matches!(nobody, MembersError::NoSuchMember { .. }),
         "{nobody}"
     );
-    let itself = a.membership().remove("a", "uid 0").await.unwrap_err();
+    let itself = a
+        .membership()
+        .remove_member("a", "uid 0")
+        .await
+        .unwrap_err();
     assert!(matches!(itself, MembersError::LocalMember(_)), "{itself}");
 
-    assert_eq!(a.membership().remove("b", "uid 0").await.unwrap(), B);
+    assert_eq!(a.membership().remove_member("b", "uid 0").await.unwrap(), B);
 
     a.wait_for_voters(&[A, W]).await;
     let outcome = a
         .cluster()
         .control
-        .propose(set_config(0, "without B"))
+        .propose(set_config_command(0, "without B"))
         .await;
     assert!(outcome.is_ok(), "{outcome:?}");
     // The removed member is notified of the reason, also after a restart. It cannot rejoin and receives no further
     // entries.
-    let proposal = b.cluster().control.propose(set_config(0, "by B")).await;
+    let proposal = b
+        .cluster()
+        .control
+        .propose(set_config_command(0, "by B"))
+        .await;
     assert!(proposal.is_err(), "{proposal:?}");
-    assert_eq!(b.wait_for_removal().await.by.as_deref(), Some("uid 0 on a"));
+    assert_eq!(
+        b.wait_for_removal().await.removed_by.as_deref(),
+        Some("uid 0 on a")
+    );
     b.stop().await;
     b.start().await;
-    assert_eq!(b.wait_for_removal().await.by.as_deref(), Some("uid 0 on a"));
-    let proposal = b.cluster().control.propose(set_config(0, "by B")).await;
+    assert_eq!(
+        b.wait_for_removal().await.removed_by.as_deref(),
+        Some("uid 0 on a")
+    );
+    let proposal = b
+        .cluster()
+        .control
+        .propose(set_config_command(0, "by B"))
+        .await;
     assert!(proposal.is_err(), "{proposal:?}");
     assert_eq!(b.cluster().control.state().revision(), Revision(0));
     a.wait_for_voters(&[A, W]).await;
@@ -59,17 +81,20 @@ async fn removed_member_is_rejected_and_its_name_can_be_reused() {
 async fn removal_reported_only_by_a_witness_is_ignored() {
     let [mut a, mut b, _w] = pair_with_witness().await;
     b.stop().await;
-    a.membership().remove("b", "uid 0").await.unwrap();
+    a.membership().remove_member("b", "uid 0").await.unwrap();
     a.wait_for_voters(&[A, W]).await;
     a.stop().await;
 
     b.start().await;
-    let removed = b.cluster().control.watch_removal();
+    let removed = b.cluster().control.watch_own_removal();
     tokio::time::sleep(Duration::from_secs(2)).await;
     assert!(removed.get().is_none());
 
     a.start().await;
-    assert_eq!(b.wait_for_removal().await.by.as_deref(), Some("uid 0 on a"));
+    assert_eq!(
+        b.wait_for_removal().await.removed_by.as_deref(),
+        Some("uid 0 on a")
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -91,7 +116,7 @@ async fn port_blocks_of_a_removed_node_are_free_for_the_others() {
     assert_eq!(granted(&b, claim(B, 0, 110)).await, 110);
     assert_eq!(granted(&a, claim(A, 0, 4)).await, 0, "none is left");
 
-    a.membership().remove("b", "uid 0").await.unwrap();
+    a.membership().remove_member("b", "uid 0").await.unwrap();
 
     eventually("the blocks of the removed node are free", || {
         a.cluster().control.state().port_blocks().is_empty()
@@ -105,7 +130,7 @@ async fn replacement_machine_takes_over_the_member_name_and_id() {
     let [a, mut b, _w] = pair_with_witness().await;
     a.cluster()
         .control
-        .propose(set_config(0, "kept"))
+        .propose(set_config_command(0, "kept"))
         .await
         .unwrap();
     b.stop().await;
@@ -136,14 +161,14 @@ async fn replacement_machine_takes_over_the_member_name_and_id() {
     // The old machine comes back with its old certificate and its old disk.
     b.start().await;
     assert_eq!(
-        b.wait_for_removal().await.by,
+        b.wait_for_removal().await.removed_by,
         None,
         "the machine was replaced"
     );
     let proposal = b
         .cluster()
         .control
-        .propose(set_config(1, "from the grave"))
+        .propose(set_config_command(1, "from the grave"))
         .await;
     assert!(proposal.is_err(), "{proposal:?}");
     for machine in [&a, &new] {
@@ -219,7 +244,7 @@ async fn replacement_with_an_earlier_clock_still_gets_a_higher_incarnation() {
     // Batches are ordered by incarnation, so those of a lower one would be ignored.
     new.cluster()
         .state
-        .publish(vec![put_session(7, 1)], vec![])
+        .queue_for_replication(vec![put_session(7, 1)], vec![])
         .unwrap();
     eventually("its session on A", || {
         a.cluster().state.state().session_count() == 1
@@ -235,7 +260,10 @@ async fn failed_voter_can_be_removed_after_forcing_quorum() {
     let never = join_new_machine(&a.create_join_token(MemberKind::Node).await, "never").await;
     assert_eq!(never.unwrap().id, B);
     // This member never became a voter, so the quorum does not need it.
-    a.membership().remove("never", "uid 0").await.unwrap();
+    a.membership()
+        .remove_member("never", "uid 0")
+        .await
+        .unwrap();
     a.wait_for_voters(&[A]).await;
 
     let mut b = join_new_machine(&a.create_join_token(MemberKind::Node).await, "b")
@@ -244,7 +272,11 @@ async fn failed_voter_can_be_removed_after_forcing_quorum() {
     b.start().await;
     a.wait_for_voters(&[A, b.id]).await;
     b.stop().await;
-    let stuck = a.membership().remove("b", "uid 0").await.unwrap_err();
+    let stuck = a
+        .membership()
+        .remove_member("b", "uid 0")
+        .await
+        .unwrap_err();
     let stuck = stuck.to_string();
     assert!(stuck.contains("request cluster force-quorum"), "{stuck}");
     let by = "uid 0".to_owned();
@@ -254,7 +286,7 @@ async fn failed_voter_can_be_removed_after_forcing_quorum() {
         .force_quorum(ForcedQuorumReason::Operator, by)
         .await;
     assert!(alone.is_ok(), "{alone:?}");
-    a.membership().remove("b", "uid 0").await.unwrap();
+    a.membership().remove_member("b", "uid 0").await.unwrap();
     a.wait_for_voters(&[A]).await;
 }
 
@@ -262,12 +294,16 @@ async fn failed_voter_can_be_removed_after_forcing_quorum() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn former_single_node_retains_commits_that_its_new_peer_lacks() {
     let mut a = init_cluster("west", "a");
-    a.limits.snapshot_interval = 8;
+    a.limits.log_entries_between_snapshots = 8;
     a.limits.max_unreplicated_config_bytes = 1 << 20;
     a.start().await;
     a.wait_for_member_list().await;
     for base in 0..100 {
-        let committed = a.cluster().control.propose(set_config(base, "alone")).await;
+        let committed = a
+            .cluster()
+            .control
+            .propose(set_config_command(base, "alone"))
+            .await;
         let revision = Revision(base + 1);
         assert_eq!(committed, Ok(ControlOutcome::ConfigSet { revision }));
     }
@@ -289,7 +325,7 @@ async fn former_single_node_retains_commits_that_its_new_peer_lacks() {
         match a
             .cluster()
             .control
-            .propose(set_config(base, "without B"))
+            .propose(set_config_command(base, "without B"))
             .await
         {
             Ok(ControlOutcome::ConfigSet { .. }) => {}
@@ -312,7 +348,7 @@ async fn member_removal_completes_while_another_member_restarts() {
         tokio::time::sleep(std::time::Duration::from_secs(1)).await;
         b.start().await;
     };
-    let (removed, ()) = tokio::join!(a.membership().remove("w", "uid 0"), restart);
+    let (removed, ()) = tokio::join!(a.membership().remove_member("w", "uid 0"), restart);
     assert_eq!(removed.unwrap(), W);
     for machine in [&a, &b] {
         machine.wait_for_voters(&[A, B]).await;
@@ -322,7 +358,7 @@ async fn member_removal_completes_while_another_member_restarts() {
 /// Members can be removed and added after all data directories are restored from backups that are older than the member
 /// list in `node.toml`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn after_a_restore_the_list_of_members_can_be_changed_again() {
+async fn membership_can_change_after_all_members_are_restored_from_backup() {
     let mut machines = pair_with_witness().await;
     for machine in &mut machines {
         machine.stop().await;
@@ -336,10 +372,13 @@ async fn after_a_restore_the_list_of_members_can_be_changed_again() {
     let [a, b, w] = &mut machines;
     a.wait_for_voters(&[A, B, W]).await;
     for revision in 0..30 {
-        let commit = a.cluster().control.propose(set_config(revision, "later"));
+        let commit = a
+            .cluster()
+            .control
+            .propose(set_config_command(revision, "later"));
         commit.await.unwrap();
     }
-    a.membership().remove("w", "uid 0").await.unwrap();
+    a.membership().remove_member("w", "uid 0").await.unwrap();
     a.wait_for_voters(&[A, B]).await;
     eventually("both nodes know", || {
         [&*a, &*b]
@@ -363,7 +402,7 @@ async fn after_a_restore_the_list_of_members_can_be_changed_again() {
     let [a, b, _w] = &machines;
     a.wait_for_voters(&[A, B, W]).await;
     // The restore undid the removal, which can be requested again on either node.
-    b.membership().remove("w", "uid 0").await.unwrap();
+    b.membership().remove_member("w", "uid 0").await.unwrap();
     a.wait_for_voters(&[A, B]).await;
     let new_witness = join_new_machine(&a.create_join_token(MemberKind::Witness).await, "v").await;
     let mut new_witness = new_witness.unwrap();

@@ -1,7 +1,7 @@
 //! A node is restored from a backup taken while it was the sole voter.
 
 use crate::support::backup::Backup;
-use crate::support::{A, B, LoopbackCluster, W, eventually, set_config};
+use crate::support::{A, B, LoopbackCluster, W, eventually, set_config_command};
 
 /// Restores the subdirectory `part` of node A's data from a backup taken while A was the sole voter. Only node B keeps
 /// the later commit.
@@ -30,10 +30,10 @@ async fn restore_sole_voter_backup(mut lab: LoopbackCluster, part: &str) -> Loop
 
 /// Waits until node A has quarantined its outdated store. A missing quorum does not show this, because A also has none
 /// until it elects itself.
-async fn wait_for_quarantine(lab: &LoopbackCluster) {
+async fn wait_until_store_is_quarantined(lab: &LoopbackCluster) {
     let control = lab.cluster(A).control.clone();
     eventually("A's store is quarantined", || {
-        control.cluster_generation().quarantined_generations > 0
+        control.cluster_generation().discarded_log_count > 0
     })
     .await;
 }
@@ -41,12 +41,12 @@ async fn wait_for_quarantine(lab: &LoopbackCluster) {
 /// Forces quorum on node B, which has the latest committed configuration, and waits until node A has joined it.
 async fn force_quorum_on_b(lab: &LoopbackCluster, candidates: &[&str]) {
     lab.force_quorum(B).await;
-    wait_until_reunited(lab, candidates).await;
+    wait_until_both_nodes_agree(lab, candidates).await;
 }
 
 /// Waits until all members vote, and both nodes run the configuration that they committed together, with exactly the
 /// given `candidates`.
-async fn wait_until_reunited(lab: &LoopbackCluster, candidates: &[&str]) {
+async fn wait_until_both_nodes_agree(lab: &LoopbackCluster, candidates: &[&str]) {
     lab.wait_for_voters(&lab.member_ids()).await;
     for node in [A, B] {
         let control = lab.cluster(node).control.clone();
@@ -80,7 +80,7 @@ async fn operator_can_force_quorum_on_a_quarantined_store_when_the_peer_is_gone(
     let mut lab = restore_sole_voter_backup(LoopbackCluster::pair(), "").await;
     lab.start(B).await;
     lab.start(A).await;
-    wait_for_quarantine(&lab).await;
+    wait_until_store_is_quarantined(&lab).await;
     for member in [B, A] {
         lab.stop(member).await;
     }
@@ -104,7 +104,10 @@ async fn an_outdated_store_is_quarantined_although_the_first_start_was_interrupt
     // The start has written its small files, but nothing to the database.
     database.restore_except(&["incarnation"]);
     lab.start(A).await;
-    let alone = lab.cluster(A).control.propose(set_config(1, "alone"));
+    let alone = lab
+        .cluster(A)
+        .control
+        .propose(set_config_command(1, "alone"));
     assert!(alone.await.unwrap_err().is_retryable());
     lab.start(B).await;
     force_quorum_on_b(&lab, &[]).await;
@@ -114,14 +117,17 @@ async fn an_outdated_store_is_quarantined_although_the_first_start_was_interrupt
 async fn sole_voter_detects_its_restored_store_without_contacting_a_peer() {
     let mut lab = restore_sole_voter_backup(LoopbackCluster::pair(), "control").await;
     lab.start(A).await;
-    let alone = lab.cluster(A).control.propose(set_config(1, "alone"));
+    let alone = lab
+        .cluster(A)
+        .control
+        .propose(set_config_command(1, "alone"));
     assert!(alone.await.unwrap_err().is_retryable());
     lab.start(B).await;
     force_quorum_on_b(&lab, &[]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn commits_of_an_isolated_restored_sole_voter_become_candidates() {
+async fn commits_of_an_isolated_sole_voter_restored_from_backup_become_candidate_configs() {
     let mut lab = restore_sole_voter_backup(LoopbackCluster::pair(), "").await;
     lab.start(A).await;
     lab.commit(A, 1, "decided in silence").await;
@@ -138,7 +144,7 @@ async fn peer_and_witness_recover_from_a_restored_sole_voter_without_an_operator
     lab.commit(A, 1, "decided in silence").await;
     lab.start(B).await;
     lab.start(W).await;
-    wait_until_reunited(&lab, &["decided in silence"]).await;
+    wait_until_both_nodes_agree(&lab, &["decided in silence"]).await;
     lab.commit(A, 2, "by everybody").await;
 }
 
@@ -149,7 +155,7 @@ async fn store_reported_outdated_by_the_witness_is_quarantined_until_quorum_is_f
     let mut lab = restore_sole_voter_backup(LoopbackCluster::pair_with_witness(), "").await;
     lab.start(W).await;
     lab.start(A).await;
-    wait_for_quarantine(&lab).await;
+    wait_until_store_is_quarantined(&lab).await;
     lab.force_quorum(A).await;
     let revision = lab.cluster(A).control.state().revision().0;
     lab.commit(A, revision, "it goes on from there").await;

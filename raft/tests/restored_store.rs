@@ -27,7 +27,7 @@ pub(crate) async fn cluster_with_backup_of_b(
 }
 
 /// Waits until all members vote and B has `revision`, and then commits through B.
-async fn assert_recovered(lab: &LoopbackCluster, revision: u64) {
+async fn assert_b_catches_up_and_commits(lab: &LoopbackCluster, revision: u64) {
     lab.wait_for_voters(&[A, B, W]).await;
     let control = lab.cluster(B).control.clone();
     eventually("the newest configuration", || {
@@ -49,7 +49,7 @@ async fn outdated_store_is_quarantined_and_resynced_from_the_peer() {
         old.restore();
         lab.start(B).await;
 
-        assert_recovered(&lab, 1).await;
+        assert_b_catches_up_and_commits(&lab, 1).await;
         assert!(lab.data_dir(B).join("control.older").exists());
     }
 }
@@ -69,7 +69,7 @@ async fn store_copied_during_the_latest_incarnation_catches_up_without_quarantin
 
     lab.start(B).await;
 
-    assert_recovered(&lab, 5).await;
+    assert_b_catches_up_and_commits(&lab, 5).await;
     assert!(!lab.data_dir(B).join("control.older").exists());
 }
 
@@ -86,7 +86,7 @@ async fn store_from_before_a_disk_replacement_is_quarantined() {
     old.restore();
     lab.start(B).await;
 
-    assert_recovered(&lab, 0).await;
+    assert_b_catches_up_and_commits(&lab, 0).await;
     assert!(lab.data_dir(B).join("control.older").exists());
 }
 
@@ -99,7 +99,7 @@ async fn machine_rollback_is_detected_from_the_peers_reply() {
     old.restore();
     lab.start(B).await;
 
-    assert_recovered(&lab, 1).await;
+    assert_b_catches_up_and_commits(&lab, 1).await;
     assert!(lab.data_dir(B).join("control.older").exists());
 }
 
@@ -108,12 +108,12 @@ async fn machine_rollback_is_detected_from_the_peers_reply() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn machine_rollback_is_detected_when_only_the_peer_has_seen_the_last_incarnation() {
     let (lab, before) = roll_back_node_b((0, 1), async |lab| {
-        let started = lab.cluster(A).state.status().generation;
+        let started = lab.cluster(A).state.status().log_generation;
         lab.stop(W).await;
         lab.start(W).await;
         eventually("a new state generation", || {
             let state = lab.cluster(A).state.status();
-            state.health == Health::Ok && state.generation > started
+            state.health == Health::Ok && state.log_generation > started
         })
         .await;
     })
@@ -184,7 +184,7 @@ async fn assert_rejoined_as_new_member(lab: &LoopbackCluster, before: Option<Inc
         status.member(B).unwrap().incarnation > before
     })
     .await;
-    assert_recovered(lab, 1).await;
+    assert_b_catches_up_and_commits(lab, 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -206,7 +206,7 @@ async fn rolled_back_node_with_an_outdated_incarnation_stops_and_recovers_on_res
     );
     lab.stop(B).await;
     lab.start(B).await;
-    assert_recovered(&lab, 1).await;
+    assert_b_catches_up_and_commits(&lab, 1).await;
     assert!(lab.data_dir(B).join("control.older").exists());
 }
 

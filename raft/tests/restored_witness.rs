@@ -22,8 +22,10 @@ fn recorded_vote_request(trio: &MemoryCluster) -> Option<Request> {
 #[test]
 fn restored_witness_votes_only_after_a_node_confirms_its_store_is_current() {
     virtual_time_runtime().block_on(async {
-        let mut trio = MemoryCluster::new().start_until_all_vote().await;
-        let older = trio.backup(W);
+        let mut trio = MemoryCluster::new()
+            .start_and_wait_until_all_are_voters()
+            .await;
+        let older = trio.copy_store_and_incarnation(W);
         trio.network.start_recording();
         trio.kill(A).await;
         trio.kill(W).await;

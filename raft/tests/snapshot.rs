@@ -5,9 +5,10 @@ use raft::test_support::KvStore;
 use raft::{Health, MemberRole};
 
 use crate::memory::{
-    A, B, MemoryCluster, RecordedMessage, StreamBreak, W, eventually, virtual_time_runtime,
+    A, B, MemoryCluster, RecordedMessage, SnapshotStreamBreakPoint, W, eventually,
+    virtual_time_runtime,
 };
-use crate::support::{put_session, set_config};
+use crate::support::{put_session, set_config_command};
 
 /// The number of test sessions, which is enough for a snapshot of several chunks.
 const SESSION_COUNT: u128 = 24_000;
@@ -15,8 +16,8 @@ const SESSION_COUNT: u128 = 24_000;
 /// Builds a cluster with many sessions and node A stopped. The logs are purged, so A needs a snapshot when it returns.
 async fn cluster_with_sessions() -> MemoryCluster {
     let mut trio = MemoryCluster::new();
-    trio.limits.snapshot_interval = 8;
-    let mut trio = trio.start_until_all_vote().await;
+    trio.limits.log_entries_between_snapshots = 8;
+    let mut trio = trio.start_and_wait_until_all_are_voters().await;
     trio.kill(A).await;
     eventually("the other node leads", || {
         let status = trio.cluster(B).state.status();
@@ -39,7 +40,7 @@ async fn open_sessions(trio: &MemoryCluster, ids: std::ops::Range<u128>) {
     let state = &trio.cluster(B).state;
     let all = usize::try_from(ids.end).unwrap();
     state
-        .publish(ids.map(|id| put_session(id, 1)).collect(), vec![])
+        .queue_for_replication(ids.map(|id| put_session(id, 1)).collect(), vec![])
         .unwrap();
     let are_agreed = || state.state().session_count() == all;
     eventually("the sessions are agreed on", are_agreed).await;
@@ -47,10 +48,10 @@ async fn open_sessions(trio: &MemoryCluster, ids: std::ops::Range<u128>) {
     tokio::time::sleep(std::time::Duration::from_millis(50)).await;
 }
 
-async fn wait_until_a_caught_up(trio: &MemoryCluster) {
+async fn wait_until_node_a_caught_up(trio: &MemoryCluster) {
     eventually("the node that was away holds everything", || {
         let [a, b] = [A, B].map(|id| trio.cluster(id).state.status());
-        a.checksum == b.checksum
+        a.state_checksum == b.state_checksum
             && b.member(A)
                 .is_some_and(|member| member.role == MemberRole::Voter)
     })
@@ -81,8 +82,8 @@ fn snapshot_streams(trio: &MemoryCluster) -> Vec<(SnapshotChunk, Vec<SnapshotChu
 fn leader_without_its_peer_uses_large_batches_and_purges_its_log() {
     virtual_time_runtime().block_on(async {
         let mut trio = MemoryCluster::new();
-        trio.limits.max_batch_changes = 10;
-        let mut trio = trio.start_until_all_vote().await;
+        trio.limits.max_changes_per_batch = 10;
+        let mut trio = trio.start_and_wait_until_all_are_voters().await;
         trio.kill(A).await;
         // Advance virtual time until A counts as unreachable.
         tokio::time::sleep(std::time::Duration::from_secs(3)).await;
@@ -93,7 +94,7 @@ fn leader_without_its_peer_uses_large_batches_and_purges_its_log() {
 
         trio.network.start_recording();
         trio.start(A).await;
-        wait_until_a_caught_up(&trio).await;
+        wait_until_node_a_caught_up(&trio).await;
         assert_eq!(trio.cluster(A).state.state().session_count(), 1_600);
         assert!(
             !snapshot_streams(&trio).is_empty(),
@@ -113,7 +114,7 @@ fn no_snapshot_is_sent_to_an_unreachable_node() {
         assert_eq!(trio.network.snapshots_started(), before);
 
         trio.start(A).await;
-        wait_until_a_caught_up(&trio).await;
+        wait_until_node_a_caught_up(&trio).await;
         assert!(trio.network.snapshots_started() > before);
     });
 }
@@ -124,21 +125,21 @@ fn broken_snapshot_transfer_resumes_at_the_break() {
     runtime.block_on(async {
         let mut trio = cluster_with_sessions().await;
         trio.start(A).await;
-        wait_until_a_caught_up(&trio).await;
+        wait_until_node_a_caught_up(&trio).await;
         let whole = snapshot_streams(&trio);
         assert_eq!(whole.len(), 1);
         let count = whole[0].1.len();
         assert!(count > 3, "{count} chunks");
         for number in 0..=count {
             for cut in [
-                StreamBreak::AfterChunks(number),
-                StreamBreak::WithinChunk(number),
+                SnapshotStreamBreakPoint::AfterChunks(number),
+                SnapshotStreamBreakPoint::WithinChunk(number),
             ] {
                 trio.kill(A).await;
                 trio.network.clear_recording();
                 trio.network.break_snapshot_streams([cut]);
                 trio.start(A).await;
-                wait_until_a_caught_up(&trio).await;
+                wait_until_node_a_caught_up(&trio).await;
                 let streams = snapshot_streams(&trio);
                 assert_eq!(streams.len(), 2, "{cut:?}");
                 let before = &streams[0].1;
@@ -163,15 +164,17 @@ fn snapshot_transfer_survives_repeated_breaks_while_it_makes_progress() {
         let mut trio = cluster_with_sessions().await;
         // More breaks than the retry limit allows without progress, but the transfer keeps advancing.
         trio.network.break_snapshot_streams([
-            StreamBreak::AfterChunks(0),
-            StreamBreak::AfterChunks(1),
-            StreamBreak::WithinChunk(1),
-            StreamBreak::AfterChunks(1),
+            SnapshotStreamBreakPoint::AfterChunks(0),
+            SnapshotStreamBreakPoint::AfterChunks(1),
+            SnapshotStreamBreakPoint::WithinChunk(1),
+            SnapshotStreamBreakPoint::AfterChunks(1),
         ]);
-        trio.network
-            .break_snapshot_streams([StreamBreak::WithinChunk(0), StreamBreak::AfterChunks(1)]);
+        trio.network.break_snapshot_streams([
+            SnapshotStreamBreakPoint::WithinChunk(0),
+            SnapshotStreamBreakPoint::AfterChunks(1),
+        ]);
         trio.start(A).await;
-        wait_until_a_caught_up(&trio).await;
+        wait_until_node_a_caught_up(&trio).await;
         let streams = snapshot_streams(&trio);
         assert_eq!(trio.network.pending_stream_breaks(), 0);
         assert_eq!(streams.len(), 7);
@@ -196,7 +199,7 @@ fn snapshot_transfer_restarts_when_the_snapshot_has_changed() {
     runtime.block_on(async {
         let mut trio = cluster_with_sessions().await;
         trio.network
-            .break_snapshot_streams([StreamBreak::AfterChunks(2)]);
+            .break_snapshot_streams([SnapshotStreamBreakPoint::AfterChunks(2)]);
         trio.start(A).await;
         eventually("the first stream breaks", || {
             trio.network.pending_stream_breaks() == 0
@@ -207,7 +210,7 @@ fn snapshot_transfer_restarts_when_the_snapshot_has_changed() {
         // Wait long enough for openraft to take a new snapshot.
         tokio::time::sleep(std::time::Duration::from_secs(5)).await;
         trio.network.forbid_snapshots(false);
-        wait_until_a_caught_up(&trio).await;
+        wait_until_node_a_caught_up(&trio).await;
         let streams = snapshot_streams(&trio);
         let ([(old, _)], [(new, _), ..]) = streams.split_at(1) else {
             unreachable!("{} streams", streams.len());
@@ -225,7 +228,7 @@ fn a_witness_gets_a_snapshot_without_content() {
     runtime.block_on(async {
         let mut trio = cluster_with_sessions().await;
         trio.start(A).await;
-        wait_until_a_caught_up(&trio).await;
+        wait_until_node_a_caught_up(&trio).await;
         trio.kill(W).await;
         trio.network.clear_recording();
         trio.start(W).await;
@@ -254,8 +257,8 @@ fn a_witness_gets_a_snapshot_without_content() {
 fn node_that_cannot_catch_up_becomes_a_voter_in_a_new_state_generation() {
     virtual_time_runtime().block_on(async {
         let mut trio = MemoryCluster::new();
-        trio.limits.snapshot_interval = 32;
-        let mut trio = trio.start_until_all_vote().await;
+        trio.limits.log_entries_between_snapshots = 32;
+        let mut trio = trio.start_and_wait_until_all_are_voters().await;
         trio.kill(A).await;
         for id in 0..80 {
             open_sessions(&trio, id..id + 1).await;
@@ -267,19 +270,26 @@ fn node_that_cannot_catch_up_becomes_a_voter_in_a_new_state_generation() {
             trio.cluster(A).state.state().session_count() == 80
         })
         .await;
-        wait_until_a_caught_up(&trio).await;
+        wait_until_node_a_caught_up(&trio).await;
     });
 }
 
 #[tokio::test(start_paused = true)]
 async fn control_log_does_not_grow_with_the_number_of_commits() {
-    let trio = MemoryCluster::new().start_until_all_vote().await;
+    let trio = MemoryCluster::new()
+        .start_and_wait_until_all_are_voters()
+        .await;
     for base in 0..600 {
-        let commit = set_config(base, &format!("configuration {base}"));
+        let commit = set_config_command(base, &format!("configuration {base}"));
         trio.cluster(A).control.propose(commit).await.unwrap();
         tokio::time::sleep(std::time::Duration::from_millis(50)).await;
         for id in [A, B, W] {
-            let entries = trio.backup(id).0.entries().unwrap().len();
+            let entries = trio
+                .copy_store_and_incarnation(id)
+                .0
+                .log_entries()
+                .unwrap()
+                .len();
             assert!(entries < 100, "{entries} entries on {id} at commit {base}");
         }
     }

@@ -38,7 +38,7 @@ async fn member_with_another_members_certificate_is_rejected() {
     let refused = lab.try_start(W).await.unwrap_err().to_string();
     assert!(refused.contains("not for member node-3"), "{refused}");
     // Bypass the member's check of its own certificate, so that its peers must reject it.
-    lab.override_own_name(W, "node-2");
+    lab.make_node_claim_other_name(W, "node-2");
     lab.start(W).await;
     lab.assert_member_rejected(W, &[A, B]).await;
 }

@@ -6,12 +6,14 @@ use raft::{Health, MemberRole};
 use raft_state::{ControlCommand, ForcedQuorumReason};
 
 use crate::memory::{A, B, MemoryCluster, W, eventually, virtual_time_runtime};
-use crate::support::set_config;
+use crate::support::set_config_command;
 
 #[test]
 fn witness_joins_one_of_two_cluster_generations_and_the_cluster_reunites() {
     virtual_time_runtime().block_on(async {
-        let mut trio = MemoryCluster::new().start_until_all_vote().await;
+        let mut trio = MemoryCluster::new()
+            .start_and_wait_until_all_are_voters()
+            .await;
         trio.kill(W).await;
         trio.network.partition(&[[A, B]]);
         for (node, text) in [(A, "by A alone"), (B, "by B alone")] {
@@ -22,7 +24,7 @@ fn witness_joins_one_of_two_cluster_generations_and_the_cluster_reunites() {
             .await;
             let alone = control.force_quorum(ForcedQuorumReason::Operator, "uid 0".to_owned());
             alone.await.unwrap();
-            control.propose(set_config(0, text)).await.unwrap();
+            control.propose(set_config_command(0, text)).await.unwrap();
         }
 
         // Add latency, so that the witness sees both generations before either has added it.
@@ -55,7 +57,9 @@ fn port_blocks_granted_on_both_sides_of_a_split_are_merged() {
     for count in [8, 70] {
         virtual_time_runtime().block_on(async {
             let address = [203, 0, 113, 1].into();
-            let mut trio = MemoryCluster::new().start_until_all_vote().await;
+            let mut trio = MemoryCluster::new()
+                .start_and_wait_until_all_are_voters()
+                .await;
             trio.kill(W).await;
             trio.network.partition(&[[A, B]]);
             let mut granted = Vec::new();

@@ -39,7 +39,9 @@ async fn nodes_replicate_sessions_although_the_witness_log_is_ahead() {
     eventually("both to know why the witness does not vote", || {
         [A, B].iter().all(|node| {
             let status = lab.cluster(*node).control.status();
-            let fault = status.member(W).and_then(|member| member.fault.clone());
+            let fault = status
+                .member(W)
+                .and_then(|member| member.reported_fault.clone());
             fault.is_some_and(|why| why.contains("remove it"))
         })
     })

@@ -13,17 +13,17 @@ use crate::support::put_session;
 /// Duration of the measurement, in seconds.
 const MEASURED_SECONDS: u64 = 10;
 /// The interval between published session batches, which is shorter than in any real cluster.
-const BATCH_INTERVAL: Duration = Duration::from_millis(5);
+const SESSION_BATCH_INTERVAL: Duration = Duration::from_millis(5);
 /// Overhead per TCP segment: Ethernet, IP and TCP headers with timestamps, plus one ACK for every two segments.
-const SEGMENT_OVERHEAD_BYTES: usize = (14 + 20 + 32) * 3 / 2;
+const TCP_SEGMENT_OVERHEAD_BYTES: usize = (14 + 20 + 32) * 3 / 2;
 /// Overhead per message: the HTTP/2 frame header and the gRPC length prefix.
-const FRAMING_BYTES: usize = 9 + 5;
+const GRPC_FRAMING_BYTES: usize = 9 + 5;
 /// Upper bound for the HPACK headers and trailers of a unary call, in both directions.
-const CALL_HEADER_BYTES: usize = 250;
+const GRPC_CALL_HEADER_BYTES: usize = 250;
 /// Size of the largest reply: a log ID with a checksum, or a hello reply.
 const MAX_REPLY_BYTES: usize = 120;
 /// Maximum allowed traffic to and from the witness, in kbit/s.
-const MAX_KBIT_PER_S: usize = 1_000;
+const MAX_WITNESS_TRAFFIC_KBIT_PER_S: usize = 1_000;
 
 /// Message and byte counts of the traffic with the witness.
 #[derive(Debug, Default)]
@@ -51,20 +51,22 @@ impl WitnessTraffic {
                 }
                 RecordedMessage::UnaryCall(request) => {
                     count.other_messages += 1;
-                    (request.encoded_len(), CALL_HEADER_BYTES)
+                    (request.encoded_len(), GRPC_CALL_HEADER_BYTES)
                 }
                 RecordedMessage::Hello(question) => {
                     count.other_messages += 1;
-                    (question.encoded_len(), CALL_HEADER_BYTES)
+                    (question.encoded_len(), GRPC_CALL_HEADER_BYTES)
                 }
                 RecordedMessage::SnapshotChunk(chunk) => {
                     count.other_messages += 1;
-                    (chunk.encoded_len(), CALL_HEADER_BYTES)
+                    (chunk.encoded_len(), GRPC_CALL_HEADER_BYTES)
                 }
             };
             count.largest_message_bytes = count.largest_message_bytes.max(length);
-            count.total_bytes +=
-                length + MAX_REPLY_BYTES + extra + 2 * (FRAMING_BYTES + SEGMENT_OVERHEAD_BYTES);
+            count.total_bytes += length
+                + MAX_REPLY_BYTES
+                + extra
+                + 2 * (GRPC_FRAMING_BYTES + TCP_SEGMENT_OVERHEAD_BYTES);
         }
         count
     }
@@ -78,7 +80,9 @@ fn has_entries(request: &Request) -> bool {
 #[test]
 fn witness_traffic_of_a_busy_pair_stays_below_1_mbit_per_second() {
     virtual_time_runtime().block_on(async {
-        let trio = MemoryCluster::new().start_until_all_vote().await;
+        let trio = MemoryCluster::new()
+            .start_and_wait_until_all_are_voters()
+            .await;
         trio.network.start_recording();
         let committed = || trio.cluster(A).state.status().last_log_index;
         let before = committed();
@@ -93,14 +97,19 @@ fn witness_traffic_of_a_busy_pair_stays_below_1_mbit_per_second() {
         println!("{entries} entries: {count:?}");
         assert!(count.largest_message_bytes < 200, "{count:?}");
         let kbit = count.total_bytes * 8 / 1_000 / seconds;
-        assert!(kbit < MAX_KBIT_PER_S, "{kbit} kbit/s: {count:?}");
+        assert!(
+            kbit < MAX_WITNESS_TRAFFIC_KBIT_PER_S,
+            "{kbit} kbit/s: {count:?}"
+        );
     });
 }
 
 #[test]
 fn witness_traffic_stays_below_1_mbit_per_second_when_one_node_is_down() {
     virtual_time_runtime().block_on(async {
-        let mut trio = MemoryCluster::new().start_until_all_vote().await;
+        let mut trio = MemoryCluster::new()
+            .start_and_wait_until_all_are_voters()
+            .await;
         trio.kill(B).await;
         publish_session_load(&trio, 4).await;
         trio.network.start_recording();
@@ -115,7 +124,10 @@ fn witness_traffic_stays_below_1_mbit_per_second_when_one_node_is_down() {
         assert_eq!(status().term, before.term);
         let count = witness_traffic(&trio);
         let kbit = count.total_bytes * 8 / 1_000 / usize::try_from(MEASURED_SECONDS).unwrap();
-        assert!(kbit < MAX_KBIT_PER_S, "{kbit} kbit/s: {count:?}");
+        assert!(
+            kbit < MAX_WITNESS_TRAFFIC_KBIT_PER_S,
+            "{kbit} kbit/s: {count:?}"
+        );
     });
 }
 
@@ -133,13 +145,13 @@ async fn publish_session_load(trio: &MemoryCluster, seconds: u64) {
     let mut id = 0;
     while clock.now() < end {
         state
-            .publish(
+            .queue_for_replication(
                 vec![put_session(id % 500, 1 + u32::try_from(id / 500).unwrap())],
                 vec![],
             )
             .unwrap();
         id += 1;
         // The measurement uses virtual time.
-        tokio::time::sleep(BATCH_INTERVAL).await;
+        tokio::time::sleep(SESSION_BATCH_INTERVAL).await;
     }
 }

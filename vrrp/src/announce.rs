@@ -10,7 +10,7 @@ use std::time::Duration;
 use types::{Instant, Rate, TokenBucket};
 
 /// The times of the announcement rounds, as offsets from the start of the schedule.
-pub const ANNOUNCEMENT_OFFSETS: [Duration; 6] = [
+pub const ROUND_DELAYS_FROM_START: [Duration; 6] = [
     Duration::ZERO,
     Duration::from_millis(100),
     Duration::from_millis(500),
@@ -26,22 +26,22 @@ pub const MIN_BURST_INTERVAL: Duration = Duration::from_secs(1);
 pub const ANNOUNCEMENTS_PER_SECOND: u32 = 100;
 /// The frames per second that each additional VLAN of a trunk adds to [`ANNOUNCEMENTS_PER_SECOND`]: three rounds of two
 /// addresses.
-const EXTRA_RATE_PER_VLAN: u32 = 6;
+const EXTRA_FRAMES_PER_SEC_PER_VLAN: u32 = 6;
 
 /// The counters of one member's gratuitous ARP and unsolicited NA schedule.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct AnnouncementCounts {
     /// The number of announcement bursts that started a stopped schedule.
-    pub first_bursts: u64,
+    pub initial_bursts: u64,
     /// The announcement bursts that restarted a running schedule, because another router had claimed the addresses.
     pub repeated_bursts: u64,
     /// The number of announcement frames sent as periodic refreshes, long after a burst.
-    pub refreshes: u64,
+    pub periodic_refresh_frames: u64,
     /// Frames skipped because the previous round was still waiting for the token bucket.
-    pub skipped_over_rate: u64,
-    /// First-round frames of bursts that were skipped because another burst was already waiting for
-    /// [`MIN_BURST_INTERVAL`].
-    pub skipped_too_soon: u64,
+    pub skipped_by_rate_limit: u64,
+    /// The number of frames not sent because a burst was requested while another was already waiting for
+    /// [`MIN_BURST_INTERVAL`] to pass. Each such request counts one frame per address.
+    pub skipped_by_burst_limit: u64,
 }
 
 /// The schedule of one member's gratuitous ARP and unsolicited neighbour advertisements.
@@ -49,17 +49,17 @@ pub struct AnnouncementCounts {
 pub struct Announcer {
     address_count: usize,
     max_refresh_interval: Duration,
-    run: Option<RunningSchedule>,
+    run: Option<AnnouncementSchedule>,
     rate: Rate,
     tokens: TokenBucket,
     pub(crate) counts: AnnouncementCounts,
 }
 
 #[derive(Clone, Debug)]
-struct RunningSchedule {
+struct AnnouncementSchedule {
     started_at: Instant,
     next_at: Instant,
-    /// The index of the next round in [`ANNOUNCEMENT_OFFSETS`]; higher values are refreshes.
+    /// The index of the next round in [`ROUND_DELAYS_FROM_START`]; higher values are refreshes.
     round: u32,
     /// The indexes of addresses that are due but still waiting for the token bucket.
     queue: VecDeque<usize>,
@@ -82,9 +82,9 @@ impl Announcer {
 
     /// Raises the rate limit for a device with this many VLANs, so that none of them waits at a takeover.
     #[must_use]
-    pub fn for_vlans(self, vlans: usize) -> Self {
+    pub fn with_rate_limit_for_vlans(self, vlans: usize) -> Self {
         let further = u16::try_from(vlans.saturating_sub(1)).unwrap_or(u16::MAX);
-        let frames = ANNOUNCEMENTS_PER_SECOND + EXTRA_RATE_PER_VLAN * u32::from(further);
+        let frames = ANNOUNCEMENTS_PER_SECOND + EXTRA_FRAMES_PER_SEC_PER_VLAN * u32::from(further);
         let rate = Rate::per_second(frames, frames);
         Self { rate, ..self }
     }
@@ -94,25 +94,25 @@ impl Announcer {
         match &mut self.run {
             Some(run) if now - run.started_at < MIN_BURST_INTERVAL => {
                 if std::mem::replace(&mut run.restart_pending, true) {
-                    self.counts.skipped_too_soon += self.address_count as u64;
+                    self.counts.skipped_by_burst_limit += self.address_count as u64;
                 }
             }
             Some(run) => {
-                *run = RunningSchedule::starting_at(now);
+                *run = AnnouncementSchedule::starting_at(now);
                 self.counts.repeated_bursts += 1;
             }
             None => {
-                self.run = Some(RunningSchedule::starting_at(now));
-                self.counts.first_bursts += 1;
+                self.run = Some(AnnouncementSchedule::starting_at(now));
+                self.counts.initial_bursts += 1;
             }
         }
     }
 
     /// Whether the initial announcement bursts have ended, so that only periodic refreshes remain.
-    pub fn is_refreshing(&self) -> bool {
+    pub fn has_finished_initial_bursts(&self) -> bool {
         self.run
             .as_ref()
-            .is_some_and(|run| run.round as usize > ANNOUNCEMENT_OFFSETS.len())
+            .is_some_and(|run| run.round as usize > ROUND_DELAYS_FROM_START.len())
     }
 
     /// Stops all announcements, when the node is no longer Active.
@@ -120,7 +120,7 @@ impl Announcer {
         self.run = None;
     }
 
-    /// When to call [`Announcer::next_due_address`] next; `None` while the schedule is stopped.
+    /// When to call [`Announcer::next_due_address_index`] next; `None` while the schedule is stopped.
     pub fn next_deadline(&self) -> Option<Instant> {
         let run = self.run.as_ref()?;
         if run.queue.is_empty() {
@@ -131,10 +131,10 @@ impl Announcer {
     }
 
     /// Returns the next address to announce now, as an index into the member's list.
-    pub fn next_due_address(&mut self, now: Instant) -> Option<usize> {
+    pub fn next_due_address_index(&mut self, now: Instant) -> Option<usize> {
         let run = self.run.as_mut()?;
         if run.restart_pending && now - run.started_at >= MIN_BURST_INTERVAL {
-            *run = RunningSchedule::starting_at(now);
+            *run = AnnouncementSchedule::starting_at(now);
             self.counts.repeated_bursts += 1;
         }
         // A round that comes due while the previous one is still queued is skipped.
@@ -143,17 +143,17 @@ impl Announcer {
             if run.queue.is_empty() {
                 run.queue.extend(0..self.address_count);
             } else {
-                self.counts.skipped_over_rate += self.address_count as u64;
+                self.counts.skipped_by_rate_limit += self.address_count as u64;
             }
         }
-        if run.queue.is_empty() || !self.tokens.take(self.rate, now) {
+        if run.queue.is_empty() || !self.tokens.try_take(self.rate, now) {
             return None;
         }
         run.queue.pop_front()
     }
 }
 
-impl RunningSchedule {
+impl AnnouncementSchedule {
     const fn starting_at(now: Instant) -> Self {
         Self {
             started_at: now,
@@ -176,10 +176,11 @@ impl RunningSchedule {
     fn advance(&mut self, now: Instant, max_refresh_interval: Duration) {
         self.round = self.round.saturating_add(1);
         let round = self.round as usize;
-        self.next_at = if let Some(after) = ANNOUNCEMENT_OFFSETS.get(round) {
+        self.next_at = if let Some(after) = ROUND_DELAYS_FROM_START.get(round) {
             self.started_at + *after
         } else {
-            let doublings = u32::try_from(round - ANNOUNCEMENT_OFFSETS.len()).unwrap_or(u32::MAX);
+            let doublings =
+                u32::try_from(round - ROUND_DELAYS_FROM_START.len()).unwrap_or(u32::MAX);
             let factor = 1_u32.checked_shl(doublings).unwrap_or(u32::MAX);
             now + FIRST_REFRESH_INTERVAL
                 .saturating_mul(factor)
@@ -204,7 +205,7 @@ mod tests {
         let mut sent = Vec::new();
         let mut now = at_ms(from);
         while now <= at_ms(end) {
-            while let Some(place) = announcer.next_due_address(now) {
+            while let Some(place) = announcer.next_due_address_index(now) {
                 sent.push((now.as_nanos() / 1_000_000, place));
             }
             let Some(next) = announcer.next_deadline() else {
@@ -229,16 +230,16 @@ mod tests {
         .flat_map(|millis| [(millis, 0), (millis, 1)])
         .collect();
         assert_eq!(sent, expected);
-        assert!(announcer.is_refreshing());
+        assert!(announcer.has_finished_initial_bursts());
     }
 
     #[test]
     fn stopped_announcer_sends_nothing() {
         let mut announcer = Announcer::new(1, MAX_REFRESH_INTERVAL);
         announcer.start(at_ms(0));
-        assert_eq!(announcer.next_due_address(at_ms(0)), Some(0));
+        assert_eq!(announcer.next_due_address_index(at_ms(0)), Some(0));
         announcer.stop();
-        assert_eq!(announcer.next_due_address(at_ms(100)), None);
+        assert_eq!(announcer.next_due_address_index(at_ms(100)), None);
         assert_eq!(announcer.next_deadline(), None);
     }
 
@@ -248,19 +249,19 @@ mod tests {
         let mut sent = Vec::new();
         for millis in (0..2_000).step_by(10) {
             announcer.start(at_ms(millis));
-            while announcer.next_due_address(at_ms(millis)).is_some() {
+            while announcer.next_due_address_index(at_ms(millis)).is_some() {
                 sent.push(millis);
             }
         }
         assert_eq!(sent, [0, 100, 500, 1_000, 1_100, 1_500]);
         let AnnouncementCounts {
-            first_bursts,
+            initial_bursts,
             repeated_bursts,
-            skipped_too_soon,
+            skipped_by_burst_limit,
             ..
         } = announcer.counts;
         assert_eq!(
-            (first_bursts, repeated_bursts, skipped_too_soon),
+            (initial_bursts, repeated_bursts, skipped_by_burst_limit),
             (1, 1, 196)
         );
     }
@@ -272,7 +273,7 @@ mod tests {
         let sent = run_schedule(&mut announcer, 10_000, 14_000);
         let at_once = sent.iter().filter(|(millis, _)| *millis == 10_000).count();
         assert_eq!(at_once, 100);
-        assert_eq!(announcer.counts.skipped_over_rate, 2 * 250);
+        assert_eq!(announcer.counts.skipped_by_rate_limit, 2 * 250);
         for second in 10..13 {
             let within =
                 |millis: u64| (second * 1_000 + 1..=second * 1_000 + 1_000).contains(&millis);
@@ -286,11 +287,13 @@ mod tests {
 
     #[test]
     fn all_vlans_of_a_trunk_are_announced_in_each_round() {
-        let mut announcer = Announcer::new(400, MAX_REFRESH_INTERVAL).for_vlans(200);
+        let mut announcer =
+            Announcer::new(400, MAX_REFRESH_INTERVAL).with_rate_limit_for_vlans(200);
         announcer.start(Instant::START);
-        for after in ANNOUNCEMENT_OFFSETS {
+        for after in ROUND_DELAYS_FROM_START {
             assert_eq!(
-                std::iter::from_fn(|| announcer.next_due_address(Instant::START + after)).count(),
+                std::iter::from_fn(|| announcer.next_due_address_index(Instant::START + after))
+                    .count(),
                 400
             );
         }

@@ -10,8 +10,8 @@ use std::time::Duration;
 use bfd::{Action, Event, Session, SessionConfig, Status};
 use types::bfd::{Diagnostic, State};
 use types::{Instant, MacAddr};
-use wire::bfd::{FIRST_SOURCE_PORT, HopMode, parse};
-use wire::build::{BfdEndpoints, bfd_control};
+use wire::bfd::{HopMode, MIN_SOURCE_PORT, parse};
+use wire::build::{BfdEndpoints, bfd_control_frame};
 
 use crate::filter::Filter;
 use crate::plan::BfdPlan;
@@ -20,10 +20,9 @@ use crate::socket::{Device, PacketSocketPair};
 const MAX_READS_PER_POLL: usize = 16;
 /// The minimum time allowed for the peer node, which does not receive the same BFD packets, to detect a failure by its
 /// own probes.
-const MIN_PEER_DETECTION_LAG: Duration = Duration::from_millis(150);
-const ADMIN_DOWN_COPIES: u32 = 3;
+const MIN_PEER_FAILURE_DETECTION_LAG: Duration = Duration::from_millis(150);
+const ADMIN_DOWN_PACKET_COUNT: u32 = 3;
 
-/// The neighbour's reachability according to its BFD session.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum BfdReachability {
     /// The neighbour's reachability is unknown, because the BFD session has not been Up yet.
@@ -81,7 +80,7 @@ impl BfdSession {
             is_multihop: hops == HopMode::Multihop,
             seed: discriminator.get().into(),
         };
-        let ports = u32::from(u16::MAX - FIRST_SOURCE_PORT) + 1;
+        let ports = u32::from(u16::MAX - MIN_SOURCE_PORT) + 1;
         let offset = u16::try_from(discriminator.get() % ports).unwrap_or(0);
         Ok(Self {
             session: Session::new(plan, now),
@@ -89,7 +88,7 @@ impl BfdSession {
             device,
             endpoints,
             hops,
-            src_port: FIRST_SOURCE_PORT + offset,
+            src_port: MIN_SOURCE_PORT + offset,
             reachability: BfdReachability::Unknown,
             is_send_suppressed: false,
             detection_time: Duration::ZERO,
@@ -106,7 +105,7 @@ impl BfdSession {
             };
             // Ignore everything but this session's control packets.
             if let Ok(received) = parse(buffer.get(..length).unwrap_or(&[]))
-                && (received.dst, received.src, received.hops)
+                && (received.dst, received.src, received.hop_mode)
                     == (self.endpoints.0, self.endpoints.1, self.hops)
             {
                 self.dispatch(Event::Received(received.control), mac, now);
@@ -121,7 +120,7 @@ impl BfdSession {
     /// is lost.
     pub(crate) fn shut_down(&mut self, mac: MacAddr, now: Instant) {
         self.dispatch(Event::Disable, mac, now);
-        for _ in 1..ADMIN_DOWN_COPIES {
+        for _ in 1..ADMIN_DOWN_PACKET_COUNT {
             let _unsent = self.port.send(&self.frame);
         }
     }
@@ -134,9 +133,11 @@ impl BfdSession {
                         src: (self.device.mac, self.endpoints.0),
                         dst: (mac, self.endpoints.1),
                         src_port: self.src_port,
-                        hops: self.hops,
+                        hop_mode: self.hops,
                     };
-                    if bfd_control(&mut self.frame, &ends, &control) && !self.is_send_suppressed {
+                    if bfd_control_frame(&mut self.frame, &ends, &control)
+                        && !self.is_send_suppressed
+                    {
                         // A failed send counts as packet loss, which BFD detects.
                         let _unsent = self.port.send(&self.frame);
                     }
@@ -162,16 +163,15 @@ impl BfdSession {
         self.reachability
     }
 
-    /// The detection time, if the session is down because that time expired.
-    pub(crate) fn expired_detection_time(&self) -> Option<Duration> {
+    pub(crate) fn detection_time_if_timed_out(&self) -> Option<Duration> {
         let has_expired = self.status().diagnostic == Diagnostic::DetectionTimeExpired;
         (self.reachability == BfdReachability::Down && has_expired).then_some(self.detection_time)
     }
 
     /// How much later the peer node may detect the same failure: one and a half packet intervals, or the time for one
     /// unanswered probe.
-    pub(crate) fn peer_detection_lag(&self) -> Duration {
-        (self.detection_time / 2).max(MIN_PEER_DETECTION_LAG)
+    pub(crate) fn peer_failure_detection_lag(&self) -> Duration {
+        (self.detection_time / 2).max(MIN_PEER_FAILURE_DETECTION_LAG)
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Instant> {

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use crate::filter::Filter;
 use crate::plan::{GroupSettings, MemberPlan};
 use crate::socket::PacketSocketPair;
-use crate::unicast::PeerReplySocket;
+use crate::unicast::PeerMacResolutionSocket;
 
 impl MemberPlan {
     /// The virtual address that identifies this virtual router in conflict probes.
@@ -47,13 +47,11 @@ pub(crate) struct MemberWithSockets {
     pub(crate) plan: MemberPlan,
     /// The advertisement socket; `None` while the device is missing or the socket cannot be opened.
     pub(crate) port: Option<Arc<PacketSocketPair>>,
-    pub(crate) peers: Vec<PeerReplySocket>,
+    pub(crate) unicast_peer_sockets: Vec<PeerMacResolutionSocket>,
     /// The socket that receives conflict probes for the member's virtual address.
-    pub(crate) conflict_probe_port: Option<Arc<PacketSocketPair>>,
-    /// The socket for liveness probes and link hellos.
-    pub(crate) liveness_port: Option<Arc<PacketSocketPair>>,
-    /// The socket that receives the replies of hosts to link check probes.
-    pub(crate) host_reply_port: Option<Arc<PacketSocketPair>>,
+    pub(crate) conflict_probe_socket: Option<Arc<PacketSocketPair>>,
+    pub(crate) liveness_socket: Option<Arc<PacketSocketPair>>,
+    pub(crate) link_check_reply_socket: Option<Arc<PacketSocketPair>>,
 }
 
 impl MemberWithSockets {
@@ -77,38 +75,49 @@ impl MemberWithSockets {
                 open(Filter::reject_all())
             }
         });
-        let peers = plan.unicast_peers.iter().map(|&address| {
-            let mut known = before.iter().flat_map(|known| &known.peers);
+        let unicast_peer_sockets = plan.unicast_peers.iter().map(|&address| {
+            let mut known = before.iter().flat_map(|known| &known.unicast_peer_sockets);
             let known = known.find(|known| known.address == address);
             let socket = known.and_then(|known| known.reply_socket.clone());
-            PeerReplySocket {
+            PeerMacResolutionSocket {
                 address,
                 reply_socket: socket.or_else(|| open(Filter::neighbor_replies(address))),
             }
         });
-        let peers = peers.collect();
+        let unicast_peer_sockets = unicast_peer_sockets.collect();
         let same_address = before.filter(|it| it.plan.probe_address() == plan.probe_address());
         Self {
             port,
-            peers,
-            conflict_probe_port: same_address
-                .and_then(|known| known.conflict_probe_port.clone())
+            unicast_peer_sockets,
+            conflict_probe_socket: same_address
+                .and_then(|known| known.conflict_probe_socket.clone())
                 .or_else(|| open(Filter::conflict_probes(plan.probe_address()?))),
-            liveness_port: before
-                .and_then(|known| known.liveness_port.clone())
+            liveness_socket: before
+                .and_then(|known| known.liveness_socket.clone())
                 .or_else(|| open(Filter::liveness_frames())),
-            host_reply_port: before
-                .and_then(|known| known.host_reply_port.clone())
+            link_check_reply_socket: before
+                .and_then(|known| known.link_check_reply_socket.clone())
                 .or_else(|| open(Filter::link_check_replies(family, plan.device_mac()))),
             plan,
         }
     }
 
     pub(crate) fn is_open(&self) -> bool {
-        let peers = self.peers.iter().map(|peer| &peer.reply_socket);
+        let peers = self
+            .unicast_peer_sockets
+            .iter()
+            .map(|peer| &peer.reply_socket);
         let mut ports = peers
-            .chain([&self.port, &self.liveness_port, &self.host_reply_port])
-            .chain(self.plan.probe_address().map(|_| &self.conflict_probe_port));
+            .chain([
+                &self.port,
+                &self.liveness_socket,
+                &self.link_check_reply_socket,
+            ])
+            .chain(
+                self.plan
+                    .probe_address()
+                    .map(|_| &self.conflict_probe_socket),
+            );
         self.plan.resolved_device.is_none() || ports.all(Option::is_some)
     }
 }

@@ -9,13 +9,17 @@ use std::time::Duration;
 
 use runtime::Shutdown;
 
-use crate::handle::Requests;
+use crate::handle::DriverRequests;
 use crate::socket::LinkStateQuery;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Polls the carrier of the group's devices until shutdown, and wakes the heartbeat thread on a change.
-pub(crate) fn poll_carriers(probe: &LinkStateQuery, requests: &Requests, shutdown: &Shutdown) {
+pub(crate) fn poll_carriers(
+    probe: &LinkStateQuery,
+    requests: &DriverRequests,
+    shutdown: &Shutdown,
+) {
     // A driver that has never reported a carrier may be unable to.
     let mut had_carrier = BTreeSet::new();
     while !shutdown.is_requested() {
@@ -36,7 +40,7 @@ pub(crate) fn poll_carriers(probe: &LinkStateQuery, requests: &Requests, shutdow
         if **requests.devices_without_carrier.load() != lost {
             requests.devices_without_carrier.store(Arc::new(lost));
             // This fails only if the thread has a wake-up pending.
-            let _pending = requests.wake.write(1);
+            let _pending = requests.wake_fd.write(1);
         }
         std::thread::sleep(POLL_INTERVAL);
     }

@@ -34,31 +34,31 @@ use vrrp_machine::{
 use crate::bound_member::SettingsWithSockets;
 use crate::event::{Event, Transition};
 use crate::ha_links::{self, HaLinks};
-use crate::handle::Requests;
+use crate::handle::DriverRequests;
 use crate::link_checks::LinkChecks;
 use crate::member::{self, Member};
 use crate::monitor::LinkMonitor;
 use crate::neighbors::Neighbors;
-use crate::plan::{GroupPlan, NeighborPlan, PEER_ALIVE_TIMEOUT, StartError};
-use crate::status::{GroupStatus, Handover, Scheduling};
+use crate::plan::{GroupPlan, PEER_ALIVE_TIMEOUT, StartError, TrackedNeighborPlan};
+use crate::status::{GroupStatus, Handover, ThreadScheduling};
 
 /// The heartbeat thread's `SCHED_FIFO` priority: above typical real-time programs, and below the kernel's own threads.
-const FIFO_PRIORITY: i32 = 50;
-const LATENESS_REPORT_INTERVAL: Duration = Duration::from_secs(1);
-/// For how many intervals of [`GroupPlan::liveness_interval`] the epoch fence stays valid if this thread stalls. The
-/// next renewal comes within one interval, and the peer takes over after the third (RFC 9568 §6.1).
-const FENCE_LEASE_INTERVALS: u32 = 2;
+const SCHED_FIFO_PRIORITY: i32 = 50;
+const LATE_WAKEUP_REPORT_INTERVAL: Duration = Duration::from_secs(1);
+/// How long forwarding stays enabled if this thread stalls, in units of [`GroupPlan::fastest_advert_or_bfd_interval`].
+/// The thread normally renews this lease (on the epoch fence) within one interval, and the peer takes over after three
+/// (RFC 9568 §6.1).
+const FORWARDING_LEASE_IN_INTERVALS: u32 = 2;
 const MAX_READS_PER_SOCKET: usize = 64;
 
 #[derive(Debug)]
 pub(crate) struct DriverOutputs {
-    pub(crate) gate: EpochGate,
-    pub(crate) forwards_flooded: Arc<AtomicBool>,
+    pub(crate) epoch_gate: EpochGate,
+    pub(crate) forwards_flooded_frames: Arc<AtomicBool>,
     pub(crate) clock: Clock,
     pub(crate) events: MailboxSender<Event>,
 }
 
-/// The state of one redundancy group's heartbeat thread.
 #[derive(Debug)]
 pub(crate) struct Driver {
     plan: GroupPlan,
@@ -68,7 +68,7 @@ pub(crate) struct Driver {
     link_checks: LinkChecks,
     neighbors: Neighbors,
     /// The configured tracked neighbours, from which `neighbors` was built.
-    neighbor_plans: Arc<Vec<NeighborPlan>>,
+    neighbor_plans: Arc<Vec<TrackedNeighborPlan>>,
     /// The tracking penalty that was last passed to the state machine.
     penalty: PriorityPenalty,
     in_maintenance: bool,
@@ -76,7 +76,7 @@ pub(crate) struct Driver {
     injected_fault: Option<fault_injection::InjectedFault>,
     last_settings: Arc<SettingsWithSockets>,
     monitor: LinkMonitor,
-    requests: Arc<Requests>,
+    requests: Arc<DriverRequests>,
     outputs: DriverOutputs,
     /// The peer's latest heartbeat; `None` after a heartbeat timeout.
     peer: Option<HeartbeatState>,
@@ -101,13 +101,13 @@ pub(crate) struct Driver {
     last_dual_active: Option<DualActive>,
     conflict_over_at: Option<Instant>,
     transition_count: u64,
-    scheduling: Scheduling,
-    lateness: LatenessStats,
+    scheduling: ThreadScheduling,
+    lateness: LateWakeupStats,
     buffer: Vec<u8>,
 }
 
 #[derive(Debug, Default)]
-struct LatenessStats {
+struct LateWakeupStats {
     count: u64,
     worst: Duration,
     unreported: Duration,
@@ -120,13 +120,13 @@ impl Driver {
         group: Group,
         members: Vec<Member>,
         monitor: LinkMonitor,
-        requests: Arc<Requests>,
+        requests: Arc<DriverRequests>,
         outputs: DriverOutputs,
     ) -> Result<Self, StartError> {
         let now = outputs.clock.now();
         let boot = group.state_for_heartbeat(false, now).boot;
         let links = HaLinks::open(&plan, boot)?;
-        let scheduling = Scheduling::Normal {
+        let scheduling = ThreadScheduling::Normal {
             refusal: "not asked yet".to_owned(),
         };
         let status = snapshot::initial_status(&plan, &group, scheduling.clone(), now);
@@ -164,7 +164,7 @@ impl Driver {
             conflict_over_at: None,
             transition_count: 0,
             scheduling,
-            lateness: LatenessStats::default(),
+            lateness: LateWakeupStats::default(),
             buffer: vec![0; 64 * 1024],
         })
     }
@@ -177,7 +177,7 @@ impl Driver {
     /// Runs the heartbeat thread until shutdown is requested.
     pub(crate) fn run(mut self, shutdown: &Shutdown) {
         self.scheduling = raise_thread_priority();
-        if let Scheduling::ShortSlices { refusal } | Scheduling::Normal { refusal } =
+        if let ThreadScheduling::ShortSlices { refusal } | ThreadScheduling::Normal { refusal } =
             &self.scheduling
         {
             tracing::warn!(
@@ -189,8 +189,8 @@ impl Driver {
         // The default timer slack of 50 µs accumulates. If the call fails, timers are only that much less precise.
         let _slack_stays = nix::sys::prctl::set_timerslack(1);
         let mut now = self.outputs.clock.now();
-        self.renew_fence_lease(now);
-        self.check_devices(now);
+        self.renew_forwarding_lease(now);
+        self.dispatch_link_state_changes(now);
         self.dispatch(MachineEvent::Startup, now);
         while !shutdown.is_requested() {
             let due = self.next_deadline().max(now);
@@ -201,7 +201,7 @@ impl Driver {
         let now = self.outputs.clock.now();
         self.dispatch(MachineEvent::Shutdown, now);
         self.neighbors.shut_down(now);
-        self.finish_resigning();
+        self.send_remaining_priority_zero();
         self.publish_status(self.outputs.clock.now());
     }
 
@@ -210,14 +210,14 @@ impl Driver {
         // used, because it is older than the step's time.
         let has_input = self.is_any_readable();
         // The read fails unless another thread has sent a wake-up.
-        let is_woken = has_input && self.requests.wake.read().is_ok();
+        let is_woken = has_input && self.requests.wake_fd.read().is_ok();
         self.handle_requests(now);
         if self
             .monitor
             .is_link_state_check_due(has_input, &mut self.buffer, now)
             || is_woken
         {
-            self.check_devices(now);
+            self.dispatch_link_state_changes(now);
         }
         if has_input {
             self.read_adverts(now);
@@ -230,9 +230,9 @@ impl Driver {
         self.clear_expired_fault(now);
         self.run_link_checks(now);
         self.poll_neighbors(now);
-        self.record_lateness(late, now);
+        self.record_late_wakeup(late, now);
         self.check_ha_links(now);
-        self.probe_peer(now);
+        self.send_liveness_probes_if_due(now);
         if self.group.next_deadline().is_some_and(|due| due <= now) {
             self.dispatch(MachineEvent::Tick, now);
         }
@@ -249,13 +249,13 @@ impl Driver {
         if has_timed_out || now >= self.next_status_at {
             self.publish_status(now);
         }
-        self.renew_fence_lease(now);
+        self.renew_forwarding_lease(now);
     }
 
-    fn renew_fence_lease(&mut self, now: Instant) {
-        let pace = self.plan.liveness_interval();
-        let until = now + pace * FENCE_LEASE_INTERVALS;
-        self.outputs.gate.renew_lease(until);
+    fn renew_forwarding_lease(&mut self, now: Instant) {
+        let pace = self.plan.fastest_advert_or_bfd_interval();
+        let until = now + pace * FORWARDING_LEASE_IN_INTERVALS;
+        self.outputs.epoch_gate.renew_lease(until);
         self.next_fence_renewal_at = now + pace;
     }
 
@@ -266,7 +266,7 @@ impl Driver {
             Some(self.next_status_at),
             Some(self.next_fence_renewal_at),
             Some(self.watch.next_at),
-            Some(self.link_checks.next_at),
+            Some(self.link_checks.next_tick_at),
             self.peer_overdue_at,
             self.peer_alive_until,
             self.group.next_deadline(),
@@ -292,12 +292,15 @@ impl Driver {
 
     /// The wake-up descriptor, the netlink socket and the sockets on the shared links.
     fn low_traffic_fds(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
-        let sockets = self
-            .members
-            .iter()
-            .flat_map(|it| [&it.port, &it.conflict_probe_port, &it.liveness.port]);
+        let sockets = self.members.iter().flat_map(|it| {
+            [
+                &it.port,
+                &it.conflict_probe_socket,
+                &it.liveness_prober.socket,
+            ]
+        });
         let sockets = sockets.flatten().map(|port| port.poll_fd());
-        sockets.chain([self.requests.wake.as_fd(), self.monitor.poll_fd()])
+        sockets.chain([self.requests.wake_fd.as_fd(), self.monitor.poll_fd()])
     }
 
     fn is_any_readable(&self) -> bool {
@@ -313,14 +316,14 @@ impl Driver {
                 };
                 let id = member.id;
                 match member.next_advert(&mut self.buffer, now) {
-                    member::AdvertRead::Advert(advert) => {
+                    member::AdvertReadResult::Advert(advert) => {
                         if self.peer.is_none() {
-                            self.record_peer_message(advert.interval.duration(), now);
+                            self.reset_peer_overdue_deadline(advert.interval.duration(), now);
                         }
                         self.dispatch(MachineEvent::Heard { member: id, advert }, now);
                     }
-                    member::AdvertRead::Invalid => {}
-                    member::AdvertRead::Empty => break,
+                    member::AdvertReadResult::Invalid => {}
+                    member::AdvertReadResult::Empty => break,
                 }
             }
         }
@@ -341,19 +344,19 @@ impl Driver {
             for _ in 0..MAX_READS_PER_SOCKET {
                 match self.links.read_next(index, &mut self.buffer, now) {
                     ha_links::HeartbeatReadResult::Heartbeat(fresh) => {
-                        if let Some(sources) = fresh.sources {
+                        if let Some(sources) = fresh.changed_advert_sources {
                             self.dispatch(MachineEvent::PeerSources(sources), now);
                         }
                         let summary =
                             |claim: HeartbeatState| (claim.state, claim.lost, claim.parting);
                         let until = now + PEER_ALIVE_TIMEOUT;
                         let was_alive = self.peer_alive_until.replace(until).is_some();
-                        if !was_alive || self.peer.map(summary) != Some(summary(fresh.claim)) {
+                        if !was_alive || self.peer.map(summary) != Some(summary(fresh.peer_state)) {
                             self.next_status_at = now;
                         }
-                        self.peer = Some(fresh.claim);
-                        self.record_peer_message(self.links.send_interval(), now);
-                        self.dispatch(MachineEvent::PeerHeartbeat(fresh.claim), now);
+                        self.peer = Some(fresh.peer_state);
+                        self.reset_peer_overdue_deadline(self.links.send_interval(), now);
+                        self.dispatch(MachineEvent::PeerHeartbeat(fresh.peer_state), now);
                     }
                     ha_links::HeartbeatReadResult::Consumed => {}
                     ha_links::HeartbeatReadResult::Empty => break,
@@ -364,19 +367,19 @@ impl Driver {
 
     /// Reports a late wake-up to the HA links and the state machine before their timers run, so that it is not mistaken
     /// for a peer failure.
-    fn record_lateness(&mut self, late: Duration, now: Instant) {
+    fn record_late_wakeup(&mut self, late: Duration, now: Instant) {
         self.links.compensate_for_late_wakeup(late, now);
-        if late >= self.plan.settings.interval {
+        if late >= self.plan.settings.advert_interval {
             self.dispatch(MachineEvent::Late(late), now);
         }
         let lateness = &mut self.lateness;
         lateness.worst = lateness.worst.max(late);
-        if late >= self.plan.settings.interval / 2 {
+        if late >= self.plan.settings.advert_interval / 2 {
             lateness.count += 1;
             lateness.unreported = lateness.unreported.max(late);
         }
         if lateness.unreported > Duration::ZERO
-            && now - lateness.reported_at >= LATENESS_REPORT_INTERVAL
+            && now - lateness.reported_at >= LATE_WAKEUP_REPORT_INTERVAL
         {
             let delay = std::mem::take(&mut lateness.unreported);
             lateness.reported_at = now;
@@ -422,21 +425,20 @@ fn first_bfd_discriminator(boot: u64) -> NonZeroU32 {
     number.unwrap_or(NonZeroU32::MIN)
 }
 
-/// Requests the best scheduling class that the kernel grants this thread, and returns it.
-fn raise_thread_priority() -> Scheduling {
-    let Err(error) = set_realtime_priority(FIFO_PRIORITY) else {
-        return Scheduling::Fifo(FIFO_PRIORITY);
+fn raise_thread_priority() -> ThreadScheduling {
+    let Err(error) = set_realtime_priority(SCHED_FIFO_PRIORITY) else {
+        return ThreadScheduling::Fifo(SCHED_FIFO_PRIORITY);
     };
     let refusal = error.to_string();
     match set_min_time_slice() {
-        Ok(()) => Scheduling::ShortSlices { refusal },
-        Err(_) => Scheduling::Normal { refusal },
+        Ok(()) => ThreadScheduling::ShortSlices { refusal },
+        Err(_) => ThreadScheduling::Normal { refusal },
     }
 }
 
 /// Closes the epoch fence however the thread ends, even by a panic, because no more advertisements would be sent.
 impl Drop for Driver {
     fn drop(&mut self) {
-        self.outputs.gate.close();
+        self.outputs.epoch_gate.close();
     }
 }

@@ -89,17 +89,17 @@ pub struct Transition {
     /// Whether the peer reported that it is shutting down, or its kernel reported that the process is gone.
     pub is_peer_process_gone: bool,
     /// Whether the node that loses the active role has a link down.
-    pub is_link_lost: bool,
+    pub old_active_has_link_down: bool,
     /// The dual-active incident that this transition ends, if any.
     pub dual_active: Option<DualActive>,
     /// When the last advertisement or heartbeat of the Active router was received.
-    pub last_seen_at: Option<Instant>,
+    pub active_last_seen_at: Option<Instant>,
     /// When the cause of the transition was first detected.
     pub detected_at: Instant,
     /// When the transition was decided.
     pub decided_at: Instant,
     /// When the epoch fence opened or closed; `None` if it did not change.
-    pub fence_changed_at: Option<Instant>,
+    pub forwarding_toggled_at: Option<Instant>,
     /// When the first gratuitous ARP or unsolicited NA had been sent.
-    pub announced_at: Option<Instant>,
+    pub first_announcement_sent_at: Option<Instant>,
 }

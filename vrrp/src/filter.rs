@@ -45,13 +45,13 @@ impl BpfLoad {
 /// A socket filter for one kind of frame: an Ethernet type, and conditions on the payload.
 pub(crate) struct Filter {
     ether_type: EtherType,
-    /// Whether frames pass on every VLAN of the device, or only on that of the port.
+    /// Whether frames pass on every VLAN of the device, or only on the VLAN for which the socket was opened.
     any_vlan: bool,
     conditions: Vec<Condition>,
 }
 
 impl Filter {
-    const fn on_own_vlan(ether_type: EtherType, conditions: Vec<Condition>) -> Self {
+    const fn on_device_vlan(ether_type: EtherType, conditions: Vec<Condition>) -> Self {
         Self {
             ether_type,
             any_vlan: false,
@@ -67,7 +67,7 @@ impl Filter {
         }
     }
 
-    /// A filter that passes no frame, for a port that only sends.
+    /// A filter that passes no frame, for sockets that are only used to send.
     pub(crate) const fn reject_all() -> Self {
         Self::on_any_vlan(EtherType(0), Vec::new())
     }
@@ -81,7 +81,8 @@ impl Filter {
                 Self::on_any_vlan(EtherType::ARP, vec![BpfLoad::Half.equals(6, 2), target])
             }
             Family::V6 => {
-                let conditions = ndp_message(ndp::NEIGHBOR_ADVERTISEMENT, 36, mac.link_local());
+                let conditions =
+                    ndp_message_conditions(ndp::NEIGHBOR_ADVERTISEMENT, 36, mac.link_local());
                 Self::on_any_vlan(EtherType::IPV6, conditions)
             }
         }
@@ -94,7 +95,7 @@ impl Filter {
 
     /// The protocol to bind the socket to. The kernel discards the VLAN tag before it delivers a frame by protocol, so a
     /// socket that must check the tag has to filter all frames of the device.
-    pub(crate) const fn protocol(&self, vlan: VlanId) -> u16 {
+    pub(crate) const fn bind_protocol(&self, vlan: VlanId) -> u16 {
         if vlan.is_tagged() && !self.any_vlan {
             ETH_P_ALL
         } else {
@@ -110,7 +111,7 @@ impl Filter {
             Family::V6 => (EtherType::IPV6, 6),
         };
         let is_vrrp = BpfLoad::Byte.equals(next_header_at, Protocol::VRRP.0.into());
-        Self::on_own_vlan(ether_type, vec![is_vrrp])
+        Self::on_device_vlan(ether_type, vec![is_vrrp])
     }
 
     /// Passes the ARP replies or neighbour advertisements of one neighbour.
@@ -118,7 +119,7 @@ impl Filter {
         match neighbor {
             IpAddr::V4(ip) => {
                 let sender = BpfLoad::Word.equals(14, ip.to_bits());
-                Self::on_own_vlan(EtherType::ARP, vec![BpfLoad::Half.equals(6, 2), sender])
+                Self::on_device_vlan(EtherType::ARP, vec![BpfLoad::Half.equals(6, 2), sender])
             }
             IpAddr::V6(ip) => Self::ndp_for_target(ip, ndp::NEIGHBOR_ADVERTISEMENT),
         }
@@ -129,7 +130,7 @@ impl Filter {
         match address {
             IpAddr::V4(ip) => {
                 let target = BpfLoad::Word.equals(24, ip.to_bits());
-                Self::on_own_vlan(EtherType::ARP, vec![BpfLoad::Word.equals(14, 0), target])
+                Self::on_device_vlan(EtherType::ARP, vec![BpfLoad::Word.equals(14, 0), target])
             }
             IpAddr::V6(ip) => {
                 let mut filter = Self::ndp_for_target(ip, ndp::NEIGHBOR_SOLICITATION);
@@ -140,7 +141,7 @@ impl Filter {
     }
 
     fn ndp_for_target(target: Ipv6Addr, kind: u8) -> Self {
-        Self::on_own_vlan(EtherType::IPV6, ndp_message(kind, 60, target))
+        Self::on_device_vlan(EtherType::IPV6, ndp_message_conditions(kind, 60, target))
     }
 
     /// Passes a host's replies to this node's pings (RFC 792, RFC 4443 §4.2).
@@ -182,7 +183,7 @@ impl Filter {
                     BpfLoad::Word.equals(12, ip.to_bits()),
                     BpfLoad::Half.equals(20 + at, value.into()),
                 ];
-                Self::on_own_vlan(EtherType::IPV4, conditions)
+                Self::on_device_vlan(EtherType::IPV4, conditions)
             }
             IpAddr::V6(ip) => {
                 let conditions = vec![
@@ -190,7 +191,7 @@ impl Filter {
                     ipv6_suffix_condition(20, ip),
                     BpfLoad::Half.equals(40 + at, value.into()),
                 ];
-                Self::on_own_vlan(EtherType::IPV6, conditions)
+                Self::on_device_vlan(EtherType::IPV6, conditions)
             }
         }
     }
@@ -200,9 +201,9 @@ impl Filter {
         let mut program = if self.any_vlan {
             Vec::new()
         } else if device.vlan.is_tagged() {
-            tagged_only(self.ether_type, device.vlan).into()
+            require_vlan_tag_and_ether_type(self.ether_type, device.vlan).into()
         } else {
-            own_vlan_only(device.index, device.mac).into()
+            reject_other_vlans(device.index, device.mac).into()
         };
         let conditions = self.conditions.iter();
         for (condition, left) in conditions.zip((1..=self.conditions.len()).rev()) {
@@ -226,7 +227,7 @@ fn ipv6_suffix_condition(at: u32, ip: Ipv6Addr) -> Condition {
 }
 
 /// Matches Neighbor Discovery messages of type `kind` that have the [`ipv6_suffix_condition`] of `ip` at offset `at`.
-fn ndp_message(kind: u8, at: u32, ip: Ipv6Addr) -> Vec<Condition> {
+fn ndp_message_conditions(kind: u8, at: u32, ip: Ipv6Addr) -> Vec<Condition> {
     vec![
         BpfLoad::Byte.equals(6, Protocol::ICMPV6.0.into()),
         BpfLoad::Byte.equals(40, kind.into()),
@@ -239,7 +240,7 @@ fn ndp_message(kind: u8, at: u32, ip: Ipv6Addr) -> Vec<Condition> {
 /// Frames of a VLAN device carry that device's index. Other tagged frames are marked `PACKET_OTHERHOST`, although they
 /// are addressed to a multicast group or to this device. Unicast to a virtual MAC address always has that mark, and
 /// passes.
-fn own_vlan_only(ifindex: u32, mac: types::MacAddr) -> [SockFilter; 9] {
+fn reject_other_vlans(ifindex: u32, mac: types::MacAddr) -> [SockFilter; 9] {
     const SKF_AD_PKTTYPE: u32 = 0xffff_f000 + 4;
     const SKF_AD_IFINDEX: u32 = 0xffff_f000 + 8;
     const PACKET_OTHERHOST: u32 = 3;
@@ -260,7 +261,7 @@ fn own_vlan_only(ifindex: u32, mac: types::MacAddr) -> [SockFilter; 9] {
 
 /// Builds BPF instructions that reject frames of other Ethernet types and VLANs. The kernel has moved the tag from the
 /// frame to its metadata.
-fn tagged_only(ether_type: EtherType, vlan: VlanId) -> [SockFilter; 8] {
+fn require_vlan_tag_and_ether_type(ether_type: EtherType, vlan: VlanId) -> [SockFilter; 8] {
     const SKF_AD_VLAN_TAG: u32 = 0xffff_f000 + 44;
     const SKF_AD_VLAN_TAG_PRESENT: u32 = 0xffff_f000 + 48;
     let load = |size: BpfLoad, at| SockFilter::new(size as u16, 0, 0, at);

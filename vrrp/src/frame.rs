@@ -66,9 +66,9 @@ pub struct ReceivedAdvert {
     /// The advertisement's fields that the state machine uses.
     pub advert: Advert,
     /// The form in which the sender computed the checksum.
-    pub checksum: ChecksumForm,
+    pub checksum_form: ChecksumForm,
     /// Whether the advertised address list equals the local one. A list that only overlaps is accepted too.
-    pub same_addresses: bool,
+    pub address_list_matches: bool,
     /// Whether the advertisement lists none of the local virtual addresses, which means that another virtual router
     /// uses the same VRID.
     pub is_from_other_virtual_router: bool,
@@ -188,7 +188,7 @@ impl FrameCodec {
         let comparison = match &self.addresses {
             VirtualAddresses::V6 { addresses } => (
                 is_same_address_set(addresses, &read.addresses),
-                self.is_foreign_v6(addresses, &read.addresses),
+                self.are_v6_address_lists_disjoint(addresses, &read.addresses),
             ),
             VirtualAddresses::V4 { .. } => (false, true),
         };
@@ -197,7 +197,7 @@ impl FrameCodec {
 
     /// Whether two IPv6 address lists are disjoint. The link-local address derived from the VRID counts only if one
     /// list has no other address.
-    fn is_foreign_v6(&self, ours: &[Ipv6Addr], theirs: &[Ipv6Addr]) -> bool {
+    fn are_v6_address_lists_disjoint(&self, ours: &[Ipv6Addr], theirs: &[Ipv6Addr]) -> bool {
         let counts = |ip| {
             ip != crate::plan::virtual_link_local(self.vrid) || ours.len().min(theirs.len()) == 1
         };
@@ -208,22 +208,22 @@ impl FrameCodec {
         &self,
         header: Header,
         source: IpAddr,
-        checksum: ChecksumForm,
-        (same_addresses, is_from_other_virtual_router): (bool, bool),
+        checksum_form: ChecksumForm,
+        (address_list_matches, is_from_other_virtual_router): (bool, bool),
     ) -> Result<ReceivedAdvert, Invalid> {
         if source == self.source {
             return Err(Invalid::Own);
         }
-        let interval = AdvertInterval::from_centiseconds(header.max_advertise_interval)
+        let interval = AdvertInterval::from_centiseconds(header.max_advertise_interval_cs)
             .ok_or(Invalid::NoInterval)?;
         Ok(ReceivedAdvert {
             advert: Advert {
-                priority: Priority::received(header.priority),
+                priority: Priority::from_advert(header.priority),
                 interval,
                 source,
             },
-            checksum,
-            same_addresses,
+            checksum_form,
+            address_list_matches,
             is_from_other_virtual_router,
         })
     }
@@ -240,7 +240,7 @@ impl FrameCodec {
         let header = Header {
             vrid: self.vrid,
             priority: priority.get(),
-            max_advertise_interval: interval.centiseconds(),
+            max_advertise_interval_cs: interval.centiseconds(),
         };
         let is_whole = match (&self.addresses, self.source) {
             (VirtualAddresses::V4 { addresses, .. }, IpAddr::V4(source)) => {

@@ -14,7 +14,7 @@ use vrrp_machine::{HeartbeatState, Priority};
 use wire::heartbeat::{Codec, HeartbeatFields};
 
 use crate::event::Event;
-use crate::link::{FreshnessProof, LinkTracker};
+use crate::link::{HeartbeatFreshness, LinkTracker};
 use crate::plan::{GroupPlan, StartError};
 use crate::status::LinkStatus;
 
@@ -24,9 +24,9 @@ use one_link::{HaLink, SocketRead};
 /// A received heartbeat that is newer than all earlier ones on any link.
 #[derive(Debug)]
 pub(crate) struct NewHeartbeat {
-    pub(crate) claim: HeartbeatState,
+    pub(crate) peer_state: HeartbeatState,
     /// The source addresses of the peer's advertisements, if they have changed.
-    pub(crate) sources: Option<Vec<IpAddr>>,
+    pub(crate) changed_advert_sources: Option<Vec<IpAddr>>,
 }
 
 #[derive(Debug)]
@@ -42,7 +42,6 @@ pub(crate) enum HeartbeatReadResult {
 #[derive(Debug)]
 pub(crate) struct HaLinks {
     links: Vec<HaLink>,
-    /// The node whose heartbeats are accepted; with `None`, any node's are.
     peer: Option<NodeId>,
     codec: Codec,
     /// The interval that heartbeats announce, on which the peer bases its timeout.
@@ -70,7 +69,7 @@ impl HaLinks {
         Ok(Self {
             links,
             peer: plan.peer,
-            codec: Codec::new(&plan.cluster, plan.group.as_str(), key),
+            codec: Codec::new(&plan.cluster_name, plan.group.as_str(), key),
             interval: plan.heartbeat_interval(),
             stall_interval: plan.heartbeat_interval_for_stalled_peer(),
             peer_interval: Duration::ZERO,
@@ -85,7 +84,7 @@ impl HaLinks {
     }
 
     /// Sets the expected peer. If it is a different node, all state from the previous peer's heartbeats is discarded.
-    pub(crate) fn expect_peer(&mut self, peer: Option<NodeId>) {
+    pub(crate) fn set_expected_peer(&mut self, peer: Option<NodeId>) {
         if peer.is_some() && peer != self.peer {
             self.newest_heartbeat = None;
             self.peer_sources.clear();
@@ -112,7 +111,8 @@ impl HaLinks {
     /// a failed link sooner without changing the peer's node timeout.
     pub(crate) fn send_interval(&self) -> Duration {
         if self.links.len() > 1 {
-            self.interval.min(failure_detection::MAX_SEND_INTERVAL)
+            self.interval
+                .min(failure_detection::MAX_MULTILINK_HEARTBEAT_INTERVAL)
         } else {
             self.interval
         }
@@ -149,7 +149,7 @@ impl HaLinks {
             vrrp_sources,
         };
         for link in &mut self.links {
-            datagram.echo = link.tracker.echo(now);
+            datagram.echo = link.tracker.echo_for_next_heartbeat(now);
             self.codec.encode(&datagram, &mut self.datagram);
             link.send(&self.datagram);
         }
@@ -186,10 +186,11 @@ impl HaLinks {
 
     /// Whether `datagram` is the newest heartbeat so far. Each one arrives on every link, and late on a slow one, but
     /// must count only once.
-    fn is_newest_heartbeat(&self, datagram: &HeartbeatFields, taken: FreshnessProof) -> bool {
+    fn is_newest_heartbeat(&self, datagram: &HeartbeatFields, taken: HeartbeatFreshness) -> bool {
         let this = (datagram.incarnation, datagram.sequence);
         self.newest_heartbeat.is_none_or(|newest| {
-            this > newest || (datagram.incarnation < newest.0 && taken == FreshnessProof::Proven)
+            this > newest
+                || (datagram.incarnation < newest.0 && taken == HeartbeatFreshness::Proven)
         })
     }
 
@@ -198,22 +199,22 @@ impl HaLinks {
         self.peer_interval = datagram.interval;
         let mut links = self.links.iter();
         let hears_us = links.any(|link| link.tracker.is_bidirectional());
-        let sources = (datagram.vrrp_sources != self.peer_sources).then(|| {
+        let changed_advert_sources = (datagram.vrrp_sources != self.peer_sources).then(|| {
             self.peer_sources.clone_from(&datagram.vrrp_sources);
             datagram.vrrp_sources
         });
         NewHeartbeat {
-            claim: HeartbeatState {
+            peer_state: HeartbeatState {
                 node: datagram.node,
                 state: datagram.state,
                 epoch: datagram.epoch,
-                priority: Priority::received(datagram.priority),
+                priority: Priority::from_advert(datagram.priority),
                 lost: datagram.priority_penalty,
                 parting: datagram.switchover_reason,
                 hears_us,
                 boot: datagram.incarnation,
             },
-            sources,
+            changed_advert_sources,
         }
     }
 

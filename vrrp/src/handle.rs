@@ -16,7 +16,7 @@ use crate::event::Event;
 use crate::link_checks::LinkCheckPlan;
 use crate::member::Member;
 use crate::monitor::LinkMonitor;
-use crate::plan::{GroupPlan, GroupSettings, MemberPlan, NeighborPlan, StartError};
+use crate::plan::{GroupPlan, GroupSettings, MemberPlan, StartError, TrackedNeighborPlan};
 use crate::socket::LinkStateQuery;
 use crate::status::GroupStatus;
 
@@ -39,59 +39,59 @@ const RELEASE_REASONS: [SwitchoverReason; 7] = [
 const NO_RELEASE_REQUESTED: u8 = u8::MAX;
 
 /// The value that encodes "no peer" in the atomic peer field; it is outside the range of node IDs.
-const NO_PEER: u16 = u16::MAX;
+const NO_PEER_SENTINEL: u16 = u16::MAX;
 
 /// Pending requests to the heartbeat thread. Each is a single value rather than a queue: the highest epoch wins,
 /// repeated releases merge, and the newest peer and neighbour list replace older ones.
 #[derive(Debug)]
-pub(crate) struct Requests {
-    highest_recorded_epoch: AtomicU64,
+pub(crate) struct DriverRequests {
+    highest_epoch_recorded_in_raft: AtomicU64,
     other_groups_epoch: AtomicU64,
     /// The pending release request: an index into [`RELEASE_REASONS`], or `NO_RELEASE_REQUESTED`.
     release: AtomicU8,
-    peer: AtomicU16,
-    neighbors: ArcSwap<Vec<NeighborPlan>>,
+    expected_peer: AtomicU16,
+    tracked_neighbors: ArcSwap<Vec<TrackedNeighborPlan>>,
     settings: ArcSwap<SettingsWithSockets>,
     expected_devices: ArcSwapOption<BTreeMap<Giid, String>>,
-    penalty: ArcSwap<PriorityPenalty>,
+    non_neighbor_priority_penalty: ArcSwap<PriorityPenalty>,
     in_maintenance: AtomicBool,
-    pub(crate) announce: AtomicBool,
+    pub(crate) announcement_requested: AtomicBool,
     pub(crate) simulate_node_failure: AtomicBool,
     /// The ID of the interface whose link failure is to be simulated; `u32::MAX` for none.
     injected_fault: AtomicU32,
-    pub(crate) role_back_requested: AtomicBool,
+    pub(crate) active_role_requested_back: AtomicBool,
     /// The devices that [`crate::carrier`] has found without a carrier.
     pub(crate) devices_without_carrier: ArcSwap<Vec<String>>,
-    pub(crate) link_checks: ArcSwap<LinkCheckPlan>,
-    pub(crate) wake: EventFd,
+    pub(crate) link_check_plan: ArcSwap<LinkCheckPlan>,
+    pub(crate) wake_fd: EventFd,
 }
 
-impl Requests {
+impl DriverRequests {
     fn new(plan: &GroupPlan, bound: SettingsWithSockets) -> std::io::Result<Self> {
         let flags = EfdFlags::EFD_NONBLOCK | EfdFlags::EFD_CLOEXEC;
         Ok(Self {
-            highest_recorded_epoch: AtomicU64::new(plan.initial_epoch.0),
+            highest_epoch_recorded_in_raft: AtomicU64::new(plan.initial_epoch.0),
             other_groups_epoch: AtomicU64::new(0),
             release: AtomicU8::new(NO_RELEASE_REQUESTED),
-            peer: AtomicU16::new(encode_peer(plan.peer)),
-            neighbors: ArcSwap::from_pointee(plan.neighbors.clone()),
+            expected_peer: AtomicU16::new(encode_peer(plan.peer)),
+            tracked_neighbors: ArcSwap::from_pointee(plan.neighbors.clone()),
             settings: ArcSwap::from_pointee(bound),
             expected_devices: ArcSwapOption::empty(),
-            penalty: ArcSwap::default(),
+            non_neighbor_priority_penalty: ArcSwap::default(),
             in_maintenance: AtomicBool::new(false),
-            announce: AtomicBool::new(false),
+            announcement_requested: AtomicBool::new(false),
             simulate_node_failure: AtomicBool::new(false),
             injected_fault: AtomicU32::new(u32::MAX),
-            role_back_requested: AtomicBool::new(false),
+            active_role_requested_back: AtomicBool::new(false),
             devices_without_carrier: ArcSwap::default(),
-            link_checks: ArcSwap::default(),
-            wake: EventFd::from_value_and_flags(0, flags)?,
+            link_check_plan: ArcSwap::default(),
+            wake_fd: EventFd::from_value_and_flags(0, flags)?,
         })
     }
 
     /// The highest epoch that the node has reported from the control group.
-    pub(crate) fn highest_recorded_epoch(&self) -> Epoch {
-        Epoch(self.highest_recorded_epoch.load(Ordering::Acquire))
+    pub(crate) fn highest_epoch_recorded_in_raft(&self) -> Epoch {
+        Epoch(self.highest_epoch_recorded_in_raft.load(Ordering::Acquire))
     }
 
     /// The highest epoch of other groups that was reported since the last call.
@@ -100,13 +100,13 @@ impl Requests {
         (epoch != Epoch::NONE).then_some(epoch)
     }
 
-    pub(crate) fn take_release(&self) -> Option<SwitchoverReason> {
+    pub(crate) fn take_role_release_request(&self) -> Option<SwitchoverReason> {
         let index = self.release.swap(NO_RELEASE_REQUESTED, Ordering::AcqRel);
         RELEASE_REASONS.get(usize::from(index)).copied()
     }
 
-    pub(crate) fn peer(&self) -> Option<NodeId> {
-        let number = self.peer.load(Ordering::Acquire);
+    pub(crate) fn expected_peer(&self) -> Option<NodeId> {
+        let number = self.expected_peer.load(Ordering::Acquire);
         u8::try_from(number).ok().map(NodeId)
     }
 
@@ -115,7 +115,7 @@ impl Requests {
         self.settings.load_full()
     }
 
-    /// Whether a commit is removing `member`; see [`Handle::set_pending_interface_devices`].
+    /// Whether a commit is removing `member`; see [`VrrpGroupHandle::set_pending_interface_devices`].
     pub(crate) fn is_being_removed(&self, member: &MemberPlan) -> bool {
         let devices = self.expected_devices.load();
         devices
@@ -123,9 +123,8 @@ impl Requests {
             .is_some_and(|it| it.get(&member.giid) != Some(&member.device))
     }
 
-    /// The priority penalty that the node sets for conditions other than tracked neighbours.
-    pub(crate) fn penalty(&self) -> PriorityPenalty {
-        **self.penalty.load()
+    pub(crate) fn non_neighbor_priority_penalty(&self) -> PriorityPenalty {
+        **self.non_neighbor_priority_penalty.load()
     }
 
     pub(crate) fn in_maintenance(&self) -> bool {
@@ -138,26 +137,26 @@ impl Requests {
     }
 
     /// The neighbours to track. Each change is a new `Arc`.
-    pub(crate) fn neighbors(&self) -> Arc<Vec<NeighborPlan>> {
-        self.neighbors.load_full()
+    pub(crate) fn tracked_neighbors(&self) -> Arc<Vec<TrackedNeighborPlan>> {
+        self.tracked_neighbors.load_full()
     }
 }
 
 fn encode_peer(peer: Option<NodeId>) -> u16 {
-    peer.map_or(NO_PEER, |peer| peer.0.into())
+    peer.map_or(NO_PEER_SENTINEL, |peer| peer.0.into())
 }
 
 /// A handle to the heartbeat thread; cheap to clone.
 #[derive(Clone, Debug)]
-pub struct Handle {
-    requests: Arc<Requests>,
+pub struct VrrpGroupHandle {
+    requests: Arc<DriverRequests>,
     status: Arc<ArcSwap<GroupStatus>>,
 }
 
-impl Handle {
+impl VrrpGroupHandle {
     /// Reports an epoch that the control group has recorded. An Active node with a lower epoch steps down at once.
-    pub fn report_recorded_epoch(&self, epoch: Epoch) {
-        let highest = &self.requests.highest_recorded_epoch;
+    pub fn report_epoch_recorded_in_raft(&self, epoch: Epoch) {
+        let highest = &self.requests.highest_epoch_recorded_in_raft;
         highest.fetch_max(epoch.0, Ordering::AcqRel);
         self.wake();
     }
@@ -171,33 +170,35 @@ impl Handle {
 
     /// Sets the pair's other node; heartbeats of any other node are ignored. With `None`, no heartbeats are sent, but
     /// any node's are accepted, because a removed node may still be forwarding.
-    pub fn expect_peer(&self, peer: Option<NodeId>) {
+    pub fn set_expected_peer(&self, peer: Option<NodeId>) {
         let number = encode_peer(peer);
-        if self.requests.peer.swap(number, Ordering::AcqRel) != number {
+        if self.requests.expected_peer.swap(number, Ordering::AcqRel) != number {
             self.wake();
         }
     }
 
     /// Replaces the list of tracked neighbours.
-    pub fn track_neighbors(&self, neighbors: Vec<NeighborPlan>) {
-        if *self.requests.neighbors() != neighbors {
-            self.requests.neighbors.store(Arc::new(neighbors));
+    pub fn track_neighbors(&self, neighbors: Vec<TrackedNeighborPlan>) {
+        if *self.requests.tracked_neighbors() != neighbors {
+            self.requests.tracked_neighbors.store(Arc::new(neighbors));
             self.wake();
         }
     }
 
     /// Replaces the networks and hosts that the link checks test, from their next tick on.
     pub fn set_link_checks(&self, plan: LinkCheckPlan) {
-        if **self.requests.link_checks.load() != plan {
-            self.requests.link_checks.store(Arc::new(plan));
+        if **self.requests.link_check_plan.load() != plan {
+            self.requests.link_check_plan.store(Arc::new(plan));
         }
     }
 
     /// Sets the priority penalty for tracked conditions other than neighbours. It is added to the penalty for lost
     /// neighbours.
-    pub fn set_penalty(&self, penalty: PriorityPenalty) {
-        if self.requests.penalty() != penalty {
-            self.requests.penalty.store(Arc::new(penalty));
+    pub fn set_non_neighbor_priority_penalty(&self, penalty: PriorityPenalty) {
+        if self.requests.non_neighbor_priority_penalty() != penalty {
+            self.requests
+                .non_neighbor_priority_penalty
+                .store(Arc::new(penalty));
             self.wake();
         }
     }
@@ -241,13 +242,13 @@ impl Handle {
     }
 
     /// Announces the virtual addresses to all neighbours again. Does nothing unless this node is Active.
-    pub fn announce(&self) {
-        self.set_flag_and_wake(&self.requests.announce);
+    pub fn announce_virtual_addresses(&self) {
+        self.set_flag_and_wake(&self.requests.announcement_requested);
     }
 
     /// Releases the active role; does nothing unless this node is Active. The node keeps forwarding until another one
     /// takes over, and reclaims the role if none does within a few down intervals.
-    pub fn release(&self, reason: SwitchoverReason) {
+    pub fn release_active_role(&self, reason: SwitchoverReason) {
         tracing::info!(reason = ?reason, "redundancy group is asked to hand over");
         let index = RELEASE_REASONS.iter().position(|known| *known == reason);
         let index = index.and_then(|index| u8::try_from(index).ok());
@@ -257,7 +258,7 @@ impl Handle {
     }
 
     /// Simulates a node failure: stops advertisements and heartbeats for at most
-    /// [`SIMULATED_FAILURE_INTERVALS`](crate::SIMULATED_FAILURE_INTERVALS) advertisement intervals, but forwards until
+    /// [`MAX_SIMULATED_FAILURE_ADVERT_INTERVALS`](crate::MAX_SIMULATED_FAILURE_ADVERT_INTERVALS) advertisement intervals, but forwards until
     /// the peer has taken over. Does nothing unless this node is Active and in contact with its peer.
     pub fn simulate_node_failure(&self) {
         tracing::info!("redundancy group is asked to simulate a node failure");
@@ -265,7 +266,7 @@ impl Handle {
     }
 
     /// Simulates a carrier loss on `interface` until the other node has taken over, for
-    /// [`SIMULATED_FAILURE_INTERVALS`](crate::SIMULATED_FAILURE_INTERVALS) advertisement intervals at most, and
+    /// [`MAX_SIMULATED_FAILURE_ADVERT_INTERVALS`](crate::MAX_SIMULATED_FAILURE_ADVERT_INTERVALS) advertisement intervals at most, and
     /// forwards meanwhile. A node that is not Active does nothing.
     pub fn simulate_link_failure(&self, interface: Giid) {
         tracing::info!(%interface, "redundancy group is asked to simulate a link failure");
@@ -276,8 +277,8 @@ impl Handle {
     }
 
     /// Requests the active role back from the peer after a drill (a failover test).
-    pub fn request_role_back(&self) {
-        self.set_flag_and_wake(&self.requests.role_back_requested);
+    pub fn request_active_role_back(&self) {
+        self.set_flag_and_wake(&self.requests.active_role_requested_back);
     }
 
     /// The redundancy group's newest status snapshot, at most a tenth of a second old.
@@ -292,37 +293,37 @@ impl Handle {
 
     fn wake(&self) {
         // It fails only when the counter is at its limit, and then the thread wakes anyway.
-        let _woken_already = self.requests.wake.write(1);
+        let _woken_already = self.requests.wake_fd.write(1);
     }
 }
 
 /// Opens every socket and starts the group's heartbeat thread. The epoch fence `gate` is closed until the group becomes
-/// Active, and closed again when the subsystem stops. The thread sets `forwards_flooded` while the standby may forward
+/// Active, and closed again when the subsystem stops. The thread sets `forwards_flooded_frames` while the standby may forward
 /// flooded frames.
 pub fn start(
     plan: GroupPlan,
-    gate: EpochGate,
-    forwards_flooded: Arc<AtomicBool>,
+    epoch_gate: EpochGate,
+    forwards_flooded_frames: Arc<AtomicBool>,
     clock: Clock,
     events: MailboxSender<Event>,
     subsystem: &mut Subsystem,
-) -> Result<Handle, StartError> {
-    gate.close();
+) -> Result<VrrpGroupHandle, StartError> {
+    epoch_gate.close();
     let bound = SettingsWithSockets::open(plan.settings.clone(), &[]);
     let members = (0..u8::MAX)
         .zip(&bound.members)
-        .map(|(id, it)| Member::new(MemberId(id), it.clone(), plan.checksum))
+        .map(|(id, it)| Member::new(MemberId(id), it.clone(), plan.advert_checksum_form))
         .collect();
     // The start time makes each incarnation's ID greater without a stored counter. Adding a heartbeat's timestamp to it
     // gives the peer this node's wall clock.
     let boot = clock.unix_nanos(Instant::START).max(1);
     let group =
         Group::new(plan.to_machine_plan(&plan.settings, boot)?).map_err(StartError::Group)?;
-    let requests = Arc::new(Requests::new(&plan, bound).map_err(StartError::Thread)?);
+    let requests = Arc::new(DriverRequests::new(&plan, bound).map_err(StartError::Thread)?);
     let monitor = LinkMonitor::open().map_err(StartError::Thread)?;
     let outputs = DriverOutputs {
-        gate,
-        forwards_flooded,
+        epoch_gate,
+        forwards_flooded_frames,
         clock,
         events,
     };
@@ -340,5 +341,5 @@ pub fn start(
             crate::carrier::poll_carriers(&probe, &carrier_requests, &shutdown);
         })
         .map_err(StartError::Thread)?;
-    Ok(Handle { requests, status })
+    Ok(VrrpGroupHandle { requests, status })
 }

@@ -37,21 +37,22 @@ mod unicast;
 
 pub use ::bfd::Status as BfdStatus;
 pub use event::{Event, Transition};
-pub use handle::{Handle, start};
+pub use handle::{VrrpGroupHandle, start};
 pub use link_checks::{LinkCheckPlan, LinkCheckStatus, NetworkPlan};
-pub use liveness::PathState;
+pub use liveness::LivenessPathState;
 pub use plan::{
-    BfdPlan, ForwardFlooded, GroupPlan, GroupSettings, LinkPlan, MemberPlan, NeighborPlan,
-    PEER_ALIVE_TIMEOUT, StartError, VirtualAddresses, virtual_link_local,
+    BfdPlan, FloodedFrameForwarding, GroupPlan, GroupSettings, HaLinkPlan, MemberPlan,
+    PEER_ALIVE_TIMEOUT, StartError, TrackedNeighborPlan, VirtualAddresses, virtual_link_local,
 };
 pub use socket::Device;
 pub use status::{
     GroupStatus, Handover, LinkStatus, MemberStateChange, MemberStatus, NeighborStatus, PeerStatus,
-    Scheduling, Vrrpv2Router,
+    ThreadScheduling, Vrrpv2Router,
 };
 pub use vrrp_machine::link_check::Connectivity;
 pub use vrrp_machine::{
-    CONFIG_SETTLE_TIME, DualActive, Family, GroupState, MemberId, NeighborPenaltyInput,
-    NeighborReachability, NeighborTracker, PROBE_HOLD_TIME, Priority, PriorityPenalty,
-    SIMULATED_FAILURE_INTERVALS, StateName, TransitionCause,
+    CONFIG_CHANGE_GRACE_PERIOD, DualActive, Family, GroupState,
+    MAX_SIMULATED_FAILURE_ADVERT_INTERVALS, MemberId, NeighborPenaltyInput, NeighborReachability,
+    NeighborTracker, Priority, PriorityPenalty, StateName, TAKEOVER_BLOCK_AFTER_CONFLICT_PROBE,
+    TransitionCause,
 };

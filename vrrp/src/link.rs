@@ -3,17 +3,17 @@
 use std::time::Duration;
 
 use types::{DurationHistogram, Instant};
-use wire::heartbeat::{Echo, HeartbeatFields};
+use wire::heartbeat::{HeartbeatEcho, HeartbeatFields};
 
-/// The peer times out on a link after this many of its announced heartbeat intervals without a heartbeat.
+/// A link times out if no heartbeat arrives for this many of the intervals that the peer announces.
 pub const HEARTBEAT_TIMEOUT_INTERVALS: u32 = 3;
-/// A gap of this many consecutive heartbeats is an outage, and does not count as scattered loss.
-const MIN_OUTAGE_GAP: u64 = 10;
+/// A gap of this many consecutive heartbeats is an outage, and does not count as sporadic loss.
+const MIN_LOST_HEARTBEATS_FOR_OUTAGE: u64 = 10;
 /// The link timeout in heartbeat intervals while the peer's kernel answers pings. With the skew time added, it is no
 /// shorter than the VRRP down interval.
-pub const EXTENDED_TIMEOUT_INTERVALS: u32 = 6;
+pub const STALLED_PEER_TIMEOUT_INTERVALS: u32 = 6;
 /// The peer's kernel is pinged after this many heartbeat intervals without a heartbeat.
-const PING_AFTER_INTERVALS: u32 = 2;
+const MISSED_HEARTBEATS_BEFORE_PING: u32 = 2;
 
 /// The longest round-trip time of an HA link. An older echo counts as replayed.
 const MAX_ROUND_TRIP: Duration = Duration::from_millis(250);
@@ -25,7 +25,7 @@ pub struct ReplayedHeartbeat;
 
 /// The evidence that an accepted heartbeat was sent recently.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum FreshnessProof {
+pub enum HeartbeatFreshness {
     /// The heartbeat echoes one that this node has just sent, which proves that it is recent.
     Proven,
     /// The heartbeat has a new incarnation or sequence number, but no recent echo.
@@ -36,9 +36,9 @@ pub enum FreshnessProof {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct HeartbeatProgress {
     /// The send time of the peer's newest heartbeat, on the peer's clock.
-    pub(crate) received: Option<Duration>,
+    pub(crate) newest_received_timestamp: Option<Duration>,
     /// The send time of the newest local heartbeat that the peer has echoed, on the local clock.
-    pub(crate) echoed: Option<Duration>,
+    pub(crate) newest_echoed_timestamp: Option<Duration>,
 }
 
 /// Cumulative counts of the peer's heartbeats on one link.
@@ -101,8 +101,8 @@ impl LinkTracker {
         &mut self,
         datagram: &HeartbeatFields,
         now: Instant,
-    ) -> Result<FreshnessProof, ReplayedHeartbeat> {
-        let fresh_echo = self.fresh_echo(datagram, now);
+    ) -> Result<HeartbeatFreshness, ReplayedHeartbeat> {
+        let fresh_echo = self.echo_if_recent(datagram, now);
         match self.last {
             Some(last) if last.boot == datagram.incarnation => {
                 let step = datagram.sequence.saturating_sub(last.sequence);
@@ -111,7 +111,7 @@ impl LinkTracker {
                     return Err(ReplayedHeartbeat);
                 }
                 self.counts.lost += step - 1;
-                if step <= MIN_OUTAGE_GAP {
+                if step <= MIN_LOST_HEARTBEATS_FOR_OUTAGE {
                     self.counts.lost_sporadically += step - 1;
                 }
             }
@@ -137,7 +137,9 @@ impl LinkTracker {
             interval: datagram.interval,
             echoed: fresh_echo.map(|echo| echo.sent_at_ns),
         });
-        Ok(fresh_echo.map_or(FreshnessProof::Plausible, |_| FreshnessProof::Proven))
+        Ok(fresh_echo.map_or(HeartbeatFreshness::Plausible, |_| {
+            HeartbeatFreshness::Proven
+        }))
     }
 
     /// Marks the link down after a port unreachable error, which shows that the peer's process is gone.
@@ -177,14 +179,14 @@ impl LinkTracker {
     /// When the link times out unless a heartbeat arrives; `None` while it is down.
     pub fn timeout_at(&self) -> Option<Instant> {
         let missed = if self.kernel_replied {
-            EXTENDED_TIMEOUT_INTERVALS
+            STALLED_PEER_TIMEOUT_INTERVALS
         } else {
             HEARTBEAT_TIMEOUT_INTERVALS
         };
         let last = self.last.filter(|_| self.up)?;
         let mut silent_at = (last.at + last.interval * missed).max(self.grace_until);
         if self.kernel_replied {
-            let stalled_at = last.at + self.stall_interval * EXTENDED_TIMEOUT_INTERVALS;
+            let stalled_at = last.at + self.stall_interval * STALLED_PEER_TIMEOUT_INTERVALS;
             let failed_at = self.unanswered_since.map_or(stalled_at, |since| {
                 since + last.interval * HEARTBEAT_TIMEOUT_INTERVALS
             });
@@ -201,7 +203,7 @@ impl LinkTracker {
             self.up && (!self.kernel_replied || self.stall_interval > last.interval)
         })?;
         Some(match self.ping_times {
-            None => last.at + last.interval * PING_AFTER_INTERVALS,
+            None => last.at + last.interval * MISSED_HEARTBEATS_BEFORE_PING,
             Some((_, again)) => again + last.interval,
         })
     }
@@ -220,7 +222,7 @@ impl LinkTracker {
         self.unanswered_since = None;
     }
 
-    /// Keeps the link up for [`EXTENDED_TIMEOUT_INTERVALS`] times `interval` without heartbeats, as long as the peer's kernel answers.
+    /// Keeps the link up for [`STALLED_PEER_TIMEOUT_INTERVALS`] times `interval` without heartbeats, as long as the peer's kernel answers.
     pub const fn tolerate_peer_stalls(&mut self, interval: Duration) {
         self.stall_interval = interval;
     }
@@ -235,14 +237,14 @@ impl LinkTracker {
     pub(crate) fn progress(&self, boot: u64) -> HeartbeatProgress {
         let last = self.last.filter(|last| self.up && last.boot == boot);
         HeartbeatProgress {
-            received: last.map(|last| Duration::from_nanos(last.sent_at)),
-            echoed: last.and_then(|last| last.echoed).map(Duration::from_nanos),
+            newest_received_timestamp: last.map(|last| Duration::from_nanos(last.sent_at)),
+            newest_echoed_timestamp: last.and_then(|last| last.echoed).map(Duration::from_nanos),
         }
     }
 
     /// The echo of the peer's last heartbeat, to include in the next local one.
-    pub fn echo(&self, now: Instant) -> Option<Echo> {
-        self.last.filter(|_| self.up).map(|last| Echo {
+    pub fn echo_for_next_heartbeat(&self, now: Instant) -> Option<HeartbeatEcho> {
+        self.last.filter(|_| self.up).map(|last| HeartbeatEcho {
             incarnation: last.boot,
             sent_at_ns: last.sent_at,
             echo_delay_ns: u64::try_from((now - last.at).as_nanos()).unwrap_or(u64::MAX),
@@ -276,7 +278,7 @@ impl LinkTracker {
     }
 
     /// The echo in `datagram`, if it is of a recent local heartbeat, which proves that it is not an old replay.
-    fn fresh_echo(&self, datagram: &HeartbeatFields, now: Instant) -> Option<Echo> {
+    fn echo_if_recent(&self, datagram: &HeartbeatFields, now: Instant) -> Option<HeartbeatEcho> {
         datagram.echo.filter(|echo| {
             let age = now - Instant::from_nanos(echo.sent_at_ns);
             echo.incarnation == self.own_boot
@@ -286,7 +288,7 @@ impl LinkTracker {
         })
     }
 
-    fn measure_rtt(&mut self, echo: Echo, now: Instant) {
+    fn measure_rtt(&mut self, echo: HeartbeatEcho, now: Instant) {
         let away = now - Instant::from_nanos(echo.sent_at_ns);
         let Some(round_trip) = away.checked_sub(Duration::from_nanos(echo.echo_delay_ns)) else {
             return;

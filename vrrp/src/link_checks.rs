@@ -15,12 +15,12 @@ use crate::member::Member;
 use crate::plan::GroupPlan;
 
 /// The base priority penalty for being isolated on a VLAN of a working device. It exceeds that for failed services.
-const ISOLATED_VLAN_PENALTY: u16 = 400;
+const BASE_ISOLATION_PENALTY: u16 = 400;
 /// The additional priority penalty for each isolated VLAN, up to [`MAX_PENALIZED_VLANS`] of them.
-const PER_VLAN_PENALTY: u16 = 16;
+const PENALTY_PER_ISOLATED_VLAN: u16 = 16;
 const MAX_PENALIZED_VLANS: usize = 8;
-/// The priority penalty that hands the active role to the peer, so that it can test a device; the smallest that
-/// outweighs any difference of priorities.
+/// The priority penalty that hands the active role to the peer, so that the peer can test a device. It is the smallest
+/// penalty that outweighs any difference between configured priorities.
 const TEST_SWITCHOVER_PENALTY: u16 = 254;
 
 /// The networks that the link checks test, and the peer's results from its status message.
@@ -42,14 +42,14 @@ pub struct NetworkPlan {
     /// The source address of ARP requests: this node's own (non-virtual) address, or the unspecified address.
     pub source: Ipv4Addr,
     /// The hosts to probe, best first.
-    pub hosts: Vec<IpAddr>,
+    pub hosts_to_probe: Vec<IpAddr>,
 }
 
 /// The results of a group's link checks.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct LinkCheckStatus {
     /// The state of each checked network-interface.
-    pub networks: BTreeMap<Giid, Connectivity>,
+    pub connectivity_by_interface: BTreeMap<Giid, Connectivity>,
     /// The hosts that reply to this node's probes, which it reports to its peer.
     pub reachable_hosts: Vec<(Giid, IpAddr)>,
     /// The hosts that do not reply to this node's probes, which it reports to its peer.
@@ -59,7 +59,7 @@ pub struct LinkCheckStatus {
 impl LinkCheckStatus {
     /// Whether this node is isolated on `interface`.
     pub fn is_isolated(&self, interface: Giid) -> bool {
-        self.networks.get(&interface) == Some(&Connectivity::Isolated)
+        self.connectivity_by_interface.get(&interface) == Some(&Connectivity::Isolated)
     }
 }
 
@@ -71,9 +71,9 @@ pub(crate) struct LinkChecks {
     devices: BTreeMap<String, DeviceCheck>,
     /// The hosts that reply to the peer's probes, from its last hello.
     peer_reachable_hosts: Vec<(Giid, IpAddr)>,
-    pub(crate) next_at: Instant,
+    pub(crate) next_tick_at: Instant,
     pub(crate) status: Arc<LinkCheckStatus>,
-    pub(crate) penalty: u16,
+    pub(crate) priority_penalty: u16,
 }
 
 impl LinkChecks {
@@ -81,13 +81,13 @@ impl LinkChecks {
         let key = plan.heartbeat_key.clone();
         Self {
             node: plan.node,
-            codec: Codec::new(&plan.cluster, plan.group.as_str(), key),
+            codec: Codec::new(&plan.cluster_name, plan.group.as_str(), key),
             plan: Arc::default(),
             devices: BTreeMap::new(),
             peer_reachable_hosts: Vec::new(),
-            next_at: Instant::START,
+            next_tick_at: Instant::START,
             status: Arc::default(),
-            penalty: 0,
+            priority_penalty: 0,
         }
     }
 
@@ -99,7 +99,9 @@ impl LinkChecks {
         self.devices
             .retain(|name, _| plan.devices.contains_key(name));
         for (name, networks) in &plan.devices {
-            let networks = networks.iter().map(|(id, it)| (*id, it.hosts.as_slice()));
+            let networks = networks
+                .iter()
+                .map(|(id, it)| (*id, it.hosts_to_probe.as_slice()));
             let check = self.devices.entry(name.clone()).or_default();
             check.configure(networks, is_startup);
         }
@@ -140,11 +142,11 @@ impl LinkChecks {
         buffer: &mut [u8],
         now: Instant,
     ) {
-        self.next_at = now + LINK_CHECK_INTERVAL;
+        self.next_tick_at = now + LINK_CHECK_INTERVAL;
         self.add_probe_targets_from_peer(&Arc::clone(&self.plan).peer_unanswered_hosts);
         for member in members {
             let check = self.devices.get_mut(member.device());
-            if let Some((check, port)) = check.zip(member.host_reply_port.as_ref()) {
+            if let Some((check, port)) = check.zip(member.link_check_reply_socket.as_ref()) {
                 port.for_each_frame(buffer, |frame| {
                     if let Some((host, _)) = presence::parse_neighbor_reply(frame) {
                         check.on_probe_reply(host);
@@ -174,26 +176,30 @@ impl LinkChecks {
         }
     }
 
-    pub(crate) fn is_dead(&self, device: &str) -> bool {
-        self.devices.get(device).is_some_and(DeviceCheck::is_dead)
+    pub(crate) fn counts_as_link_down(&self, device: &str) -> bool {
+        self.devices
+            .get(device)
+            .is_some_and(DeviceCheck::counts_as_link_down)
     }
 
     fn update_status(&mut self) {
         let devices = || self.devices.values();
         self.status = Arc::new(LinkCheckStatus {
-            networks: devices().flat_map(DeviceCheck::states).collect(),
+            connectivity_by_interface: devices().flat_map(DeviceCheck::states).collect(),
             reachable_hosts: devices().flat_map(DeviceCheck::reachable_hosts).collect(),
             unanswered_hosts: devices().flat_map(DeviceCheck::unanswered_hosts).collect(),
         });
         let working = devices()
-            .filter(|it| !it.is_dead())
+            .filter(|it| !it.counts_as_link_down())
             .flat_map(DeviceCheck::states);
         let isolated = working.filter(|(_, it)| *it == Connectivity::Isolated);
-        let penalties = isolated.take(MAX_PENALIZED_VLANS).map(|_| PER_VLAN_PENALTY);
-        self.penalty = match penalties.sum() {
+        let penalties = isolated
+            .take(MAX_PENALIZED_VLANS)
+            .map(|_| PENALTY_PER_ISOLATED_VLAN);
+        self.priority_penalty = match penalties.sum() {
             0 if devices().any(DeviceCheck::is_test_switchover_due) => TEST_SWITCHOVER_PENALTY,
             0 => 0,
-            sum => ISOLATED_VLAN_PENALTY + sum,
+            sum => BASE_ISOLATION_PENALTY + sum,
         };
     }
 
@@ -229,11 +235,11 @@ impl LinkChecks {
                 };
                 let mut frame = Vec::new();
                 let _same_family =
-                    presence::neighbor_request(&mut frame, (mac, source), (None, host));
+                    presence::write_arp_or_ndp_request(&mut frame, (mac, source), (None, host));
                 frame
             }
         };
         // An error counts as a lost frame.
-        let _lost = port.send_on(network.vlan, &frame);
+        let _lost = port.send_on_vlan(network.vlan, &frame);
     }
 }

@@ -16,15 +16,15 @@ use crate::socket::PacketSocketPair;
 /// The interval between two liveness probes while heartbeats arrive.
 pub(crate) const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval between two liveness probes once heartbeats have stopped.
-pub(crate) const CONFIRM_PROBE_INTERVAL: Duration = Duration::from_millis(25);
+pub(crate) const FAILURE_CONFIRM_PROBE_INTERVAL: Duration = Duration::from_millis(25);
 /// The number of unanswered liveness probes that confirm the peer's failure.
 pub(crate) const PROBES_TO_CONFIRM_FAILURE: u32 = 3;
-/// The number of consecutive unanswered probes after which a [`PathState`] is no longer verified.
+/// The number of consecutive unanswered probes after which a [`LivenessPathState`] is no longer verified.
 const MAX_MISSED_PROBES: u8 = 3;
 
 /// The state of the path from the standby to the active node on one link, according to liveness probes.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum PathState {
+pub enum LivenessPathState {
     /// No liveness probe has been delivered recently, so missing replies do not indicate a failure.
     Unknown,
     /// Liveness probes are delivered on the link.
@@ -33,7 +33,6 @@ pub enum PathState {
     VirtualMacBlocked,
 }
 
-/// The recent results of liveness probes on one link.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ProbeResults {
     /// The source MAC address of the last probe or reply received, and its age in probe intervals.
@@ -45,18 +44,18 @@ pub(crate) struct ProbeResults {
 }
 
 impl ProbeResults {
-    pub(crate) const fn state(self) -> PathState {
+    pub(crate) const fn state(self) -> LivenessPathState {
         let is_blocked =
             self.broadcast_replies >= MAX_MISSED_PROBES && self.unicast_misses >= MAX_MISSED_PROBES;
         match self.last_message {
-            None => PathState::Unknown,
-            Some(_) if is_blocked => PathState::VirtualMacBlocked,
-            Some(_) => PathState::Verified,
+            None => LivenessPathState::Unknown,
+            Some(_) if is_blocked => LivenessPathState::VirtualMacBlocked,
+            Some(_) => LivenessPathState::Verified,
         }
     }
 
     /// Ages the last received message by one probe interval, and discards it once it is too old.
-    pub(crate) fn age_last_message(&mut self) {
+    pub(crate) fn increment_last_message_age(&mut self) {
         let aged = self.last_message.map(|(mac, age)| (mac, age + 1));
         self.last_message = aged.filter(|(_, age)| *age <= MAX_MISSED_PROBES);
     }
@@ -65,27 +64,26 @@ impl ProbeResults {
 /// The socket and results of one virtual router's liveness probes.
 #[derive(Debug)]
 pub(crate) struct LivenessProber {
-    pub(crate) port: Option<Arc<PacketSocketPair>>,
-    pub(crate) path: ProbeResults,
+    pub(crate) socket: Option<Arc<PacketSocketPair>>,
+    pub(crate) results: ProbeResults,
 }
 
 impl LivenessProber {
-    /// Sends a liveness probe to the peer's process, which its start time `incarnation` identifies.
     pub(crate) fn send_probe(&mut self, plan: &MemberPlan, incarnation: u64) {
-        let unicast = plan.mac.or(self.path.last_message.map(|(mac, _)| mac));
+        let unicast = plan.mac.or(self.results.last_message.map(|(mac, _)| mac));
         let broadcast =
-            (unicast.is_none() || self.path.unicast_misses > 0).then_some(MacAddr::BROADCAST);
-        self.path.unicast_misses = self.path.unicast_misses.saturating_add(1);
+            (unicast.is_none() || self.results.unicast_misses > 0).then_some(MacAddr::BROADCAST);
+        self.results.unicast_misses = self.results.unicast_misses.saturating_add(1);
         for dst in unicast.into_iter().chain(broadcast) {
             let (vrid, is_ipv6) = vrid_and_is_ipv6(plan);
             let message = Message {
                 is_reply: false,
-                was_broadcast: dst.is_multicast_or_broadcast(),
+                request_was_broadcast: dst.is_multicast_or_broadcast(),
                 is_ipv6,
                 vrid,
                 incarnation,
             };
-            send_message(self.port.as_deref(), plan, dst, message);
+            send_message(self.socket.as_deref(), plan, dst, message);
         }
     }
 
@@ -99,10 +97,10 @@ impl LivenessProber {
         buffer: &mut [u8],
         mut on_other_frame: impl FnMut(&[u8]),
     ) -> bool {
-        let Some(port) = self.port.as_deref() else {
+        let Some(port) = self.socket.as_deref() else {
             return false;
         };
-        let (path, mut has_replied) = (&mut self.path, false);
+        let (path, mut has_replied) = (&mut self.results, false);
         port.for_each_frame(buffer, |frame| {
             let Some((src, message)) = liveness::parse(frame) else {
                 return;
@@ -125,7 +123,7 @@ impl LivenessProber {
                     ..message
                 };
                 send_message(Some(port), plan, src, reply);
-            } else if message.was_broadcast {
+            } else if message.request_was_broadcast {
                 let step = u8::from(plan.mac.is_some());
                 path.broadcast_replies = path.broadcast_replies.saturating_add(step);
             } else {

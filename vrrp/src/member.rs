@@ -23,7 +23,7 @@ use crate::unicast::UnicastPeers;
 
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 /// The maximum number of announcements that one member sends before the thread serves the other members and its timers.
-const ANNOUNCEMENT_BATCH: usize = 128;
+const MAX_ANNOUNCEMENTS_PER_BATCH: usize = 128;
 
 #[derive(Debug)]
 pub(crate) struct Member {
@@ -34,10 +34,9 @@ pub(crate) struct Member {
     /// The advertisement socket; `None` while the device is missing.
     pub(crate) port: Option<Arc<PacketSocketPair>>,
     unicast: UnicastPeers,
-    pub(crate) conflict_probe_port: Option<Arc<PacketSocketPair>>,
-    pub(crate) liveness: LivenessProber,
-    /// The socket that receives the replies of hosts to link check probes.
-    pub(crate) host_reply_port: Option<Arc<PacketSocketPair>>,
+    pub(crate) conflict_probe_socket: Option<Arc<PacketSocketPair>>,
+    pub(crate) liveness_prober: LivenessProber,
+    pub(crate) link_check_reply_socket: Option<Arc<PacketSocketPair>>,
     pub(crate) has_carrier: bool,
     /// Whether the device has a carrier, and the link check has not found it dead.
     pub(crate) link_up: bool,
@@ -72,19 +71,19 @@ struct Counters {
 impl Member {
     pub(crate) fn new(id: MemberId, bound: MemberWithSockets, checksum: ChecksumForm) -> Self {
         let mut unicast = UnicastPeers::default();
-        unicast.set_peers(bound.peers);
+        unicast.set_peers(bound.unicast_peer_sockets);
         Self {
             id,
             announcer: build_announcer(&bound.plan),
             framer: build_frame_codec(&bound.plan, checksum),
             port: bound.port,
             unicast,
-            conflict_probe_port: bound.conflict_probe_port,
-            liveness: LivenessProber {
-                port: bound.liveness_port,
-                path: ProbeResults::default(),
+            conflict_probe_socket: bound.conflict_probe_socket,
+            liveness_prober: LivenessProber {
+                socket: bound.liveness_socket,
+                results: ProbeResults::default(),
             },
-            host_reply_port: bound.host_reply_port,
+            link_check_reply_socket: bound.link_check_reply_socket,
             has_carrier: false,
             link_up: false,
             counters: Counters::default(),
@@ -108,16 +107,16 @@ impl Member {
         let (old, new) = (&self.plan, &next.plan);
         let has_moved = (new.resolved_device, new.mac) != (old.resolved_device, old.mac);
         let has_changed = has_moved
-            || new.max_refresh_interval != old.max_refresh_interval
+            || new.max_announcement_interval != old.max_announcement_interval
             || new.announced_addresses != old.announced_addresses;
         if has_moved {
-            self.liveness.path = ProbeResults::default();
+            self.liveness_prober.results = ProbeResults::default();
         }
         let next = next.clone();
-        self.liveness.port = next.liveness_port;
-        self.conflict_probe_port = next.conflict_probe_port;
-        self.host_reply_port = next.host_reply_port;
-        self.unicast.set_peers(next.peers);
+        self.liveness_prober.socket = next.liveness_socket;
+        self.conflict_probe_socket = next.conflict_probe_socket;
+        self.link_check_reply_socket = next.link_check_reply_socket;
+        self.unicast.set_peers(next.unicast_peer_sockets);
         self.plan = next.plan;
         self.port = next.port;
         self.framer = build_frame_codec(&self.plan, self.checksum);
@@ -138,7 +137,7 @@ impl Member {
 
     /// Calls `take` for each pending conflict probe for the member's virtual address.
     pub(crate) fn for_each_probe(&self, buffer: &mut [u8], mut take: impl FnMut(ConflictProbe)) {
-        let Some(port) = &self.conflict_probe_port else {
+        let Some(port) = &self.conflict_probe_socket else {
             return;
         };
         port.for_each_frame(buffer, |frame| {
@@ -150,21 +149,21 @@ impl Member {
         });
     }
 
-    pub(crate) fn send_probe(&mut self, probe: ConflictProbe) {
+    pub(crate) fn send_conflict_probe(&mut self, probe: ConflictProbe) {
         if let (Some(device), Some(address)) =
             (self.plan.resolved_device, self.plan.probe_address())
         {
             probe::write(&mut self.frame, device.mac, address, probe);
-            self.send();
+            self.send_buffered_frame();
         }
     }
 
     /// Reads and validates the next VRRP frame, and updates the counters.
-    pub(crate) fn next_advert(&mut self, buffer: &mut [u8], now: Instant) -> AdvertRead {
+    pub(crate) fn next_advert(&mut self, buffer: &mut [u8], now: Instant) -> AdvertReadResult {
         // The read consumes any socket error, such as the one that a device reports once when it goes down.
         let received = self.port.as_ref().map(|port| port.receive(buffer));
         let Some(Ok(length)) = received else {
-            return AdvertRead::Empty;
+            return AdvertReadResult::Empty;
         };
         let frame = buffer.get(..length).unwrap_or(&[]);
         match self.framer.parse(frame) {
@@ -175,23 +174,23 @@ impl Member {
                 self.counters.foreign_router = Some((advert.source, until));
                 let what = "it has our VRID but none of our addresses, and is ignored";
                 self.warn_rate_limited(now, what);
-                AdvertRead::Invalid
+                AdvertReadResult::Invalid
             }
             Ok(received) => {
                 self.counters.adverts_received += 1;
-                self.counters.address_list_mismatches += u64::from(!received.same_addresses);
-                let pseudo = received.checksum == ChecksumForm::PseudoHeader;
+                self.counters.address_list_mismatches += u64::from(!received.address_list_matches);
+                let pseudo = received.checksum_form == ChecksumForm::PseudoHeader;
                 self.counters.pseudo_header_checksums += u64::from(pseudo);
-                if received.advert.priority == Priority::RELEASE {
+                if received.advert.priority == Priority::RELEASE_ACTIVE_ROLE {
                     self.counters.resignations_received += 1;
                 } else {
                     self.counters.last_advert_source = Some(received.advert.source);
                     self.counters.last_advert_at = Some(now);
                 }
-                if !received.same_addresses {
+                if !received.address_list_matches {
                     self.warn_rate_limited(now, "its address list differs from ours");
                 }
-                AdvertRead::Advert(received.advert)
+                AdvertReadResult::Advert(received.advert)
             }
             Err(reason) => {
                 if let Some(count) = self.counters.invalid.get_mut(reason as usize) {
@@ -211,7 +210,7 @@ impl Member {
                 if ![Invalid::Vrid, Invalid::NotGroup].contains(&reason) {
                     self.warn_rate_limited(now, reason.as_str());
                 }
-                AdvertRead::Invalid
+                AdvertReadResult::Invalid
             }
         }
     }
@@ -236,16 +235,18 @@ impl Member {
         }
         let mut is_sent = false;
         if self.unicast.is_empty() {
-            is_sent = self.send();
+            is_sent = self.send_buffered_frame();
         } else {
             let for_all = self.frame.clone();
             for to in self.unicast.destinations().collect::<Vec<_>>() {
-                let written = build::vrrp_unicast(&mut self.frame, &for_all, to, self.checksum);
-                is_sent |= written.is_some() && self.send();
+                let written =
+                    build::unicast_vrrp_advertisement(&mut self.frame, &for_all, to, self.checksum);
+                is_sent |= written.is_some() && self.send_buffered_frame();
             }
         }
         self.counters.adverts_sent += u64::from(is_sent);
-        self.counters.resignations_sent += u64::from(is_sent && priority == Priority::RELEASE);
+        self.counters.resignations_sent +=
+            u64::from(is_sent && priority == Priority::RELEASE_ACTIVE_ROLE);
     }
 
     pub(crate) fn resolve_unicast_peers(&mut self, buffer: &mut [u8], now: Instant) {
@@ -258,31 +259,32 @@ impl Member {
     /// Sends the announcements that are due, and returns whether any was sent.
     pub(crate) fn send_due_announcements(&mut self, now: Instant) -> bool {
         let mut any = false;
-        for _ in 0..ANNOUNCEMENT_BATCH {
-            let due = self.announcer.next_due_address(now);
+        for _ in 0..MAX_ANNOUNCEMENTS_PER_BATCH {
+            let due = self.announcer.next_due_address_index(now);
             let Some(&(vlan, address)) =
                 due.and_then(|index| self.plan.announced_addresses.get(index))
             else {
                 break;
             };
             self.framer.write_announcement(address, &mut self.frame);
-            if self.send_on(vlan) {
+            if self.send_buffered_frame_on_vlan(vlan) {
                 self.counters.announcements_sent += 1;
-                self.announcer.counts.refreshes += u64::from(self.announcer.is_refreshing());
+                self.announcer.counts.periodic_refresh_frames +=
+                    u64::from(self.announcer.has_finished_initial_bursts());
                 any = true;
             }
         }
         any
     }
 
-    fn send(&mut self) -> bool {
+    fn send_buffered_frame(&mut self) -> bool {
         let device = self.plan.resolved_device;
-        self.send_on(device.map_or(VlanId::UNTAGGED, |it| it.vlan))
+        self.send_buffered_frame_on_vlan(device.map_or(VlanId::UNTAGGED, |it| it.vlan))
     }
 
-    fn send_on(&mut self, vlan: VlanId) -> bool {
+    fn send_buffered_frame_on_vlan(&mut self, vlan: VlanId) -> bool {
         let port = self.port.as_ref().filter(|_| self.link_up);
-        let sent = port.is_some_and(|port| port.send_on(vlan, &self.frame).is_ok());
+        let sent = port.is_some_and(|port| port.send_on_vlan(vlan, &self.frame).is_ok());
         self.counters.send_errors += u64::from(!sent);
         sent
     }
@@ -338,8 +340,8 @@ impl Member {
             state: self.state(router),
             link_up: self.link_up,
             advertises: self.plan.advertises,
-            liveness: self.liveness.path.state(),
-            interfaces: self.plan.interfaces.clone(),
+            liveness_path_state: self.liveness_prober.results.state(),
+            device_interfaces: self.plan.device_interfaces.clone(),
             addresses: self.plan.addresses.virtual_addresses(),
             source: self.source(),
             priority: router.plan().priority.get(),
@@ -347,29 +349,29 @@ impl Member {
             active_router: active_router.filter(|_| self.plan.advertises),
             became_active_count: counters.became_active,
             state_changes: counters.state_changes.clone(),
-            resignations_sent: counters.resignations_sent,
-            announcements: self.announcer.counts,
+            priority_zero_sent: counters.resignations_sent,
+            announcement_counts: self.announcer.counts,
             adverts_sent: counters.adverts_sent,
             send_errors: counters.send_errors,
             adverts_received: counters.adverts_received,
-            resignations_received: counters.resignations_received,
+            priority_zero_received: counters.resignations_received,
             invalid_frames: invalid
                 .filter(|(_, count)| *count > 0)
                 .map(|(reason, count)| (*reason, count))
                 .collect(),
             address_list_mismatches: counters.address_list_mismatches,
-            pseudo_header_checksums: counters.pseudo_header_checksums,
+            pseudo_header_checksum_adverts: counters.pseudo_header_checksums,
             announcements_sent: counters.announcements_sent,
             last_advert_at: counters.last_advert_at,
             vrrpv2_router: counters.vrrpv2_router,
-            foreign_router: counters.foreign_router,
-            last_change: counters.last_change,
+            other_router_using_same_vrid: counters.foreign_router,
+            state_changed_at: counters.last_change,
         }
     }
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum AdvertRead {
+pub(crate) enum AdvertReadResult {
     Advert(Advert),
     /// An invalid frame was read and counted. More frames may be pending.
     Invalid,
@@ -377,8 +379,11 @@ pub(crate) enum AdvertRead {
 }
 
 fn build_announcer(plan: &MemberPlan) -> Announcer {
-    Announcer::new(plan.announced_addresses.len(), plan.max_refresh_interval)
-        .for_vlans(plan.interfaces.len())
+    Announcer::new(
+        plan.announced_addresses.len(),
+        plan.max_announcement_interval,
+    )
+    .with_rate_limit_for_vlans(plan.device_interfaces.len())
 }
 
 fn build_frame_codec(plan: &MemberPlan, checksum: ChecksumForm) -> FrameCodec {

@@ -9,9 +9,8 @@ use types::Instant;
 use crate::socket::{LinkEvents, LinkStateQuery};
 
 /// The interval at which device flags are read even without a link event.
-const RECHECK_INTERVAL: Duration = Duration::from_millis(100);
+const LINK_STATE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Monitors the link state of devices, by netlink events and interface flags.
 #[derive(Debug)]
 pub(crate) struct LinkMonitor {
     events: LinkEvents,
@@ -38,7 +37,7 @@ impl LinkMonitor {
         let event = has_input && self.events.drain(buffer);
         let due = now >= self.next_check_at;
         if event || due {
-            self.next_check_at = now + RECHECK_INTERVAL;
+            self.next_check_at = now + LINK_STATE_POLL_INTERVAL;
         }
         event || due
     }

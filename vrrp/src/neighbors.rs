@@ -9,12 +9,12 @@ use std::os::fd::BorrowedFd;
 use std::time::Duration;
 
 use types::{Instant, MacAddr, Prober};
-use vrrp_machine::tracking::MIN_TRACKING_INTERVAL;
+use vrrp_machine::tracking::MIN_NEIGHBOR_PROBE_INTERVAL;
 use vrrp_machine::{NeighborPenaltyInput, NeighborReachability, NeighborTracker, PriorityPenalty};
 use wire::bfd::HopMode;
 
 use crate::bfd::{BfdReachability, BfdSession};
-use crate::plan::NeighborPlan;
+use crate::plan::TrackedNeighborPlan;
 use crate::socket::close_in_background;
 use crate::status::NeighborStatus;
 use sockets::ProbeSockets;
@@ -24,7 +24,7 @@ const MIN_HOST_PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The two nodes' BFD sessions come up within this time of each other, because packets are sent once a second until
 /// then (RFC 5880 §6.8.3).
-const PEER_BFD_STARTUP_LAG: Duration = Duration::from_secs(3);
+const MAX_PEER_BFD_STARTUP_LAG: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) struct NeighborChange {
@@ -46,12 +46,12 @@ pub(crate) struct Neighbors {
 
 #[derive(Debug)]
 struct Neighbor {
-    plan: NeighborPlan,
+    plan: TrackedNeighborPlan,
     tracker: NeighborTracker,
     /// The probe sockets; `None` while the device is missing or they cannot be opened.
     sockets: Option<ProbeSockets>,
     mac: Option<MacAddr>,
-    /// The statistics of probes and their replies, without BFD, which only `tracker` counts.
+    /// The statistics of probes and their replies. They exclude BFD results, which go only to `tracker`.
     prober: Prober,
     /// The BFD session, which starts once the neighbour's MAC address is resolved.
     bfd: Option<BfdSession>,
@@ -76,10 +76,10 @@ impl Neighbors {
     }
 
     /// Replaces the tracked neighbours with `plans`. A neighbour that is still probed the same way keeps its state.
-    pub(crate) fn reconfigure(&mut self, plans: &[NeighborPlan], now: Instant) {
+    pub(crate) fn reconfigure(&mut self, plans: &[TrackedNeighborPlan], now: Instant) {
         let mut before = std::mem::take(&mut self.tracked);
         let interval = self.interval;
-        let neighbor = |plan: &NeighborPlan| {
+        let neighbor = |plan: &TrackedNeighborPlan| {
             let known = before.iter().position(|it| it.plan.has_same_target(plan));
             match known {
                 Some(index) => before.swap_remove(index).with_plan(plan),
@@ -92,8 +92,8 @@ impl Neighbors {
             let count = u32::try_from(on_device.count()).unwrap_or(u32::MAX);
             // The neighbours on one device share the probe rate of a single one, because some switches disable a port
             // that sends too much ARP.
-            let mut interval = interval.max(MIN_TRACKING_INTERVAL * count);
-            if tracked.plan.probes_host() {
+            let mut interval = interval.max(MIN_NEIGHBOR_PROBE_INTERVAL * count);
+            if tracked.plan.probes_remote_host_or_service() {
                 interval = interval.max(MIN_HOST_PROBE_INTERVAL);
             }
             tracked.tracker.set_interval(interval);
@@ -111,11 +111,13 @@ impl Neighbors {
         let mut changes = Vec::new();
         for neighbor in &mut self.tracked {
             neighbor.read_replies(buffer, &mut self.frame, now);
-            let had_timed_out = neighbor.router_bfd_timeout().is_some();
+            let had_timed_out = neighbor.other_router_bfd_timeout().is_some();
             neighbor.poll_bfd(buffer, &mut self.discriminator, now);
             // Report the timeout separately, because a session that has just recovered may fail again without a change
             // of reachability.
-            let other_router_bfd_timeout = neighbor.router_bfd_timeout().filter(|_| !had_timed_out);
+            let other_router_bfd_timeout = neighbor
+                .other_router_bfd_timeout()
+                .filter(|_| !had_timed_out);
             if neighbor.tracker.next_probe_at() <= now {
                 neighbor.send_probe(&mut self.frame, now);
             }
@@ -159,16 +161,19 @@ impl Neighbors {
         }))
     }
 
-    /// How long after a neighbour's loss the peer would have reported the same loss. With probes this is only a
-    /// heartbeat's delay, because the standby reports a missed probe before the active node loses the neighbour; a BFD
-    /// session may fail one packet later.
+    /// How long after this node loses a tracked neighbour the peer would have reported the same loss.
+    ///
+    /// With probes this is only the delay of one heartbeat, because the standby reports a missed probe before the
+    /// active node counts the neighbour as lost. With BFD, the peer's session may fail one packet later.
     pub(crate) fn peer_detection_lag(&self) -> Duration {
         let tracked = self.tracked.iter().filter(|it| !it.plan.is_other_router);
         let lost = tracked
             .filter(|neighbor| neighbor.tracker.reachability() == NeighborReachability::Lost);
         let skews = lost.map(|lost| {
-            lost.authoritative_bfd_session()
-                .map_or(lost.tracker.interval() / 4, BfdSession::peer_detection_lag)
+            lost.bfd_session_if_up_or_failed().map_or(
+                lost.tracker.interval() / 4,
+                BfdSession::peer_failure_detection_lag,
+            )
         });
         skews.max().unwrap_or_default()
     }
@@ -195,8 +200,10 @@ impl Neighbors {
 }
 
 impl Neighbor {
-    fn new(plan: NeighborPlan, interval: Duration, now: Instant) -> Self {
-        let detection_skew = plan.bfd.map_or(Duration::ZERO, |_| PEER_BFD_STARTUP_LAG);
+    fn new(plan: TrackedNeighborPlan, interval: Duration, now: Instant) -> Self {
+        let detection_skew = plan
+            .bfd
+            .map_or(Duration::ZERO, |_| MAX_PEER_BFD_STARTUP_LAG);
         let tracker = NeighborTracker::new(interval, detection_skew, now);
         let reported = tracker.reachability();
         Self {
@@ -211,7 +218,7 @@ impl Neighbor {
     }
 
     /// Applies a plan for the same neighbour, which may have another weight or a recreated device.
-    fn with_plan(mut self, plan: &NeighborPlan) -> Self {
+    fn with_plan(mut self, plan: &TrackedNeighborPlan) -> Self {
         if self.plan.resolved_device != plan.resolved_device {
             close_in_background((self.sockets.take(), self.bfd.take()));
         }
@@ -220,7 +227,7 @@ impl Neighbor {
     }
 
     /// The BFD session if it is Up or has failed, in which case it alone determines the reachability.
-    fn authoritative_bfd_session(&self) -> Option<&BfdSession> {
+    fn bfd_session_if_up_or_failed(&self) -> Option<&BfdSession> {
         let bfd = self.bfd.as_ref();
         let decisive = [BfdReachability::Up, BfdReachability::Down];
         bfd.filter(|bfd| decisive.contains(&bfd.reachability()))
@@ -230,24 +237,24 @@ impl Neighbor {
     /// been Up yet, because its path may not forward at all.
     fn is_reachability_uncertain(&self) -> bool {
         let is_silent = self.prober.stats().consecutive_misses > 0
-            && self.authoritative_bfd_session().is_none();
-        self.tracker.is_reachability_uncertain() || is_silent || self.lacks_bfd()
+            && self.bfd_session_if_up_or_failed().is_none();
+        self.tracker.is_reachability_uncertain() || is_silent || self.is_bfd_unestablished()
     }
 
     /// The device and detection time, if this is the other VRRP router and its BFD session timed out. A router that
     /// ends the session itself is alive, and may only have missed this node's packets.
-    fn router_bfd_timeout(&self) -> Option<(String, Duration)> {
+    fn other_router_bfd_timeout(&self) -> Option<(String, Duration)> {
         let bfd = self.bfd.as_ref().filter(|_| self.plan.is_other_router)?;
-        Some((self.plan.device.clone(), bfd.expired_detection_time()?))
+        Some((self.plan.device.clone(), bfd.detection_time_if_timed_out()?))
     }
 
-    fn lacks_bfd(&self) -> bool {
+    fn is_bfd_unestablished(&self) -> bool {
         let is_up = |bfd: &BfdSession| bfd.reachability() != BfdReachability::Unknown;
         self.plan.bfd.is_some() && !self.bfd.as_ref().is_some_and(is_up)
     }
 
     fn read_replies(&mut self, buffer: &mut [u8], frame: &mut Vec<u8>, now: Instant) {
-        let is_probe_based = self.authoritative_bfd_session().is_none();
+        let is_probe_based = self.bfd_session_if_up_or_failed().is_none();
         let Some(sockets) = &mut self.sockets else {
             return;
         };
@@ -255,12 +262,12 @@ impl Neighbor {
         if let Some(mac) = received.mac {
             if self.mac != Some(mac) {
                 // Probe the tracked host now, because its earlier probe lacked this MAC address or went to the old one.
-                sockets.probe_host(&self.plan, mac, self.prober.stats().sent, frame);
+                sockets.send_ping_or_tcp_syn(&self.plan, mac, self.prober.stats().sent, frame);
             }
             self.mac = Some(mac);
         }
-        if received.is_answered {
-            self.prober.on_reply(Prober::NO_SEQUENCE, now);
+        if received.has_target_replied {
+            self.prober.on_reply(Prober::NO_SEQUENCE_NUMBER, now);
             if is_probe_based {
                 self.tracker.on_reply();
             }
@@ -301,16 +308,16 @@ impl Neighbor {
         // standby.
         let known = self.mac.filter(|_| !self.prober.has_pending_probe());
         self.tracker.on_probe_sent(now);
-        self.prober.on_sent(Prober::NO_SEQUENCE, now);
+        self.prober.on_sent(Prober::NO_SEQUENCE_NUMBER, now);
         if self.sockets.is_none() {
             self.sockets = ProbeSockets::open(&self.plan);
         }
         let Some(sockets) = &mut self.sockets else {
             return;
         };
-        sockets.probe_link_layer(&self.plan, known, frame);
+        sockets.send_arp_or_ndp_probe(&self.plan, known, frame);
         if let Some(mac) = self.mac {
-            sockets.probe_host(&self.plan, mac, self.prober.stats().sent, frame);
+            sockets.send_ping_or_tcp_syn(&self.plan, mac, self.prober.stats().sent, frame);
         }
     }
 
@@ -335,7 +342,7 @@ impl Neighbor {
             probes_sent: stats.sent,
             replies_received: stats.received,
             last_reply_at: stats.last_reply_at,
-            lacks_bfd: self.lacks_bfd(),
+            is_bfd_unestablished: self.is_bfd_unestablished(),
             bfd: self.bfd.as_ref().map(BfdSession::status),
         }
     }

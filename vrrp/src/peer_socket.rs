@@ -8,8 +8,8 @@ use std::os::fd::{AsFd, BorrowedFd};
 
 use socket2::{Domain, Protocol, SockAddr, Socket, Type};
 
-use crate::plan::LinkPlan;
-use crate::socket::{PRIORITY_CONTROL, receive_nonblocking};
+use crate::plan::HaLinkPlan;
+use crate::socket::{SO_PRIORITY_CONTROL, receive_nonblocking};
 
 /// The IP TOS byte of heartbeats: DSCP CS6, which routing protocols use.
 const TOS_CONTROL: u32 = 0xc0;
@@ -28,7 +28,7 @@ pub(crate) struct PeerSocket {
 
 impl PeerSocket {
     /// Opens the UDP socket for heartbeats, and binds it to the local address, which need not be configured yet.
-    pub(crate) fn open_heartbeat(link: &LinkPlan) -> io::Result<Self> {
+    pub(crate) fn open_heartbeat(link: &HaLinkPlan) -> io::Result<Self> {
         let peer = Self::open(link, Type::DGRAM, Protocol::UDP)?;
         if link.local.is_ipv4() {
             peer.socket.set_freebind_v4(true)?;
@@ -42,7 +42,7 @@ impl PeerSocket {
     }
 
     /// Opens the raw ICMP socket that pings the peer's kernel.
-    pub(crate) fn open_icmp(link: &LinkPlan) -> io::Result<Self> {
+    pub(crate) fn open_icmp(link: &HaLinkPlan) -> io::Result<Self> {
         let protocol = match link.local {
             SocketAddr::V4(_) => Protocol::ICMPV4,
             SocketAddr::V6(_) => Protocol::ICMPV6,
@@ -54,10 +54,10 @@ impl PeerSocket {
         })
     }
 
-    fn open(link: &LinkPlan, kind: Type, protocol: Protocol) -> io::Result<Self> {
+    fn open(link: &HaLinkPlan, kind: Type, protocol: Protocol) -> io::Result<Self> {
         let socket = Socket::new(Domain::for_address(link.local), kind, Some(protocol))?;
         socket.set_nonblocking(true)?;
-        socket.set_priority(PRIORITY_CONTROL)?;
+        socket.set_priority(SO_PRIORITY_CONTROL)?;
         // A missing device is bound before the socket connects.
         if let Some(device) = &link.device
             && let Err(error) = socket.bind_device(Some(device.as_bytes()))
@@ -75,7 +75,7 @@ impl PeerSocket {
     }
 
     pub(crate) fn send(&mut self, packet: &[u8]) -> io::Result<()> {
-        let sent = self.try_to_send(packet);
+        let sent = self.connect_if_needed_and_send(packet);
         if let (Err(error), Some(device)) = (&sent, &self.device)
             && error.kind() != io::ErrorKind::ConnectionRefused
         {
@@ -86,7 +86,7 @@ impl PeerSocket {
         sent
     }
 
-    fn try_to_send(&mut self, packet: &[u8]) -> io::Result<()> {
+    fn connect_if_needed_and_send(&mut self, packet: &[u8]) -> io::Result<()> {
         if !self.connected {
             if let Some(device) = &self.device {
                 self.socket.bind_device(Some(device.as_bytes()))?;

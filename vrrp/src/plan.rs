@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use types::{Epoch, Giid, GroupId, MacAddr, Name, NodeId, VlanId, Vrid};
 use vrrp_machine::{
-    AdvertInterval, Family, InvalidGroup, InvalidInterval, Priority, ReservedPriority,
+    AdvertInterval, Family, InvalidGroup, InvalidInterval, Priority, ReservedPriorityError,
 };
 use wire::SharedHmacKey;
 use wire::vrrp::ChecksumForm;
@@ -29,27 +29,27 @@ pub struct GroupPlan {
     pub group: Name,
     /// The group's ID among the router's redundancy groups.
     pub group_id: GroupId,
-    /// The group's initial settings, which [`crate::Handle::reconfigure`] can change later.
+    /// The group's initial settings, which [`crate::VrrpGroupHandle::reconfigure`] can change later.
     pub settings: GroupSettings,
-    /// The tracked neighbours, whose loss lowers this node's priority; see [`crate::Handle::track_neighbors`].
-    pub neighbors: Vec<NeighborPlan>,
+    /// The tracked neighbours, whose loss lowers this node's priority; see [`crate::VrrpGroupHandle::track_neighbors`].
+    pub neighbors: Vec<TrackedNeighborPlan>,
 
-    /// The peer node, if it is known at startup; see [`crate::Handle::expect_peer`].
+    /// The peer node, if it is known at startup; see [`crate::VrrpGroupHandle::set_expected_peer`].
     pub peer: Option<NodeId>,
     /// The HA links on which the group exchanges heartbeats with the peer.
-    pub links: Vec<LinkPlan>,
+    pub links: Vec<HaLinkPlan>,
     /// Time between two heartbeats; `None` chooses it by [`GroupPlan::default_heartbeat_interval`].
     pub heartbeat_interval: Option<Duration>,
     /// The key that signs heartbeats. Both nodes have the same key or none.
     pub heartbeat_key: SharedHmacKey,
     /// The cluster's name; heartbeats of another cluster or group are ignored.
-    pub cluster: String,
+    pub cluster_name: String,
     /// The highest epoch that this node has stored from earlier runs.
     pub initial_epoch: Epoch,
     /// How long after startup this node waits before it may take over.
-    pub start_hold: Duration,
+    pub startup_takeover_delay: Duration,
     /// The form of the checksum in IPv4 advertisements; keepalived's default includes the pseudo-header.
-    pub checksum: ChecksumForm,
+    pub advert_checksum_form: ChecksumForm,
 }
 
 /// The redundancy group settings that a commit can change while the group runs.
@@ -62,18 +62,18 @@ pub struct GroupSettings {
     /// Whether the node with the longer uptime wins between two Active nodes of equal priority.
     pub uptime_tiebreaker: bool,
     /// `Advertisement_Interval` of every member, 10 ms to 40.95 s in steps of 10 ms.
-    pub interval: Duration,
+    pub advert_interval: Duration,
     /// The virtual routers that fail over together.
     pub members: Vec<MemberPlan>,
     /// The configured source addresses of the peer's advertisements.
-    pub peer_sources: Vec<IpAddr>,
+    pub peer_advert_sources: Vec<IpAddr>,
     /// When the standby forwards frames for the virtual MAC address that a switch floods to it.
-    pub forward_flooded: ForwardFlooded,
+    pub flooded_frame_forwarding: FloodedFrameForwarding,
 }
 
 /// When the standby forwards frames for the virtual MAC address.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub enum ForwardFlooded {
+pub enum FloodedFrameForwarding {
     /// The standby always drops frames for the virtual MAC address (RFC 9568 §6.4.2).
     #[default]
     Never,
@@ -106,16 +106,16 @@ impl GroupPlan {
         });
         Ok(vrrp_machine::GroupPlan {
             node: self.node,
-            priority: Priority::configured(settings.priority).map_err(StartError::Priority)?,
+            priority: Priority::from_config(settings.priority).map_err(StartError::Priority)?,
             preempt_mode: settings.preempt,
             uptime_tiebreaker: settings.uptime_tiebreaker,
             boot,
-            interval: AdvertInterval::from_duration(settings.interval)
+            interval: AdvertInterval::from_duration(settings.advert_interval)
                 .map_err(StartError::Interval)?,
             members: members.collect(),
-            peer_sources: settings.peer_sources.clone(),
+            peer_sources: settings.peer_advert_sources.clone(),
             initial_epoch: self.initial_epoch,
-            start_hold: self.start_hold,
+            start_hold: self.startup_takeover_delay,
         })
     }
 
@@ -134,24 +134,25 @@ impl GroupPlan {
             .min(MAX_HEARTBEAT_INTERVAL)
     }
 
-    /// The interval that replaces the heartbeat interval in the timeout of a stalled peer whose kernel still answers
-    /// pings. It does not exceed BFD's, because heartbeats block a takeover until they time out.
+    /// The heartbeat interval on which the link timeout is based while the peer's process is stalled but its kernel
+    /// still answers pings. It does not exceed the BFD interval, because heartbeats block a takeover until they time
+    /// out.
     pub(crate) fn heartbeat_interval_for_stalled_peer(&self) -> Duration {
         let chosen = self.heartbeat_interval;
-        let chosen =
-            chosen.unwrap_or_else(|| Self::default_heartbeat_interval(self.settings.interval));
-        chosen.min(self.liveness_interval())
+        let chosen = chosen
+            .unwrap_or_else(|| Self::default_heartbeat_interval(self.settings.advert_interval));
+        chosen.min(self.fastest_advert_or_bfd_interval())
     }
 
     /// A third of the time after which another router may take over: the advertisement interval, or less if BFD with
     /// that router is faster.
-    pub(crate) fn liveness_interval(&self) -> Duration {
+    pub(crate) fn fastest_advert_or_bfd_interval(&self) -> Duration {
         let others = self.neighbors.iter().filter(|it| it.is_other_router);
         let paces = others.filter_map(|it| it.bfd).map(|bfd| {
             bfd.desired_min_tx.max(bfd.required_min_rx) * u32::from(bfd.detect_mult)
                 / HEARTBEAT_TIMEOUT_INTERVALS
         });
-        paces.fold(self.settings.interval, Duration::min)
+        paces.fold(self.settings.advert_interval, Duration::min)
     }
 }
 
@@ -161,7 +162,7 @@ pub struct MemberPlan {
     /// The global ID of the network-interface on which VRRP runs, or the device's first one if it runs on none.
     pub giid: Giid,
     /// All network-interfaces of the device.
-    pub interfaces: Vec<Giid>,
+    pub device_interfaces: Vec<Giid>,
     /// The name of the Linux device that sends the advertisements.
     pub device: String,
     /// The index and MAC address of `device`, once the data plane has opened it. While this is `None` the link counts
@@ -177,7 +178,7 @@ pub struct MemberPlan {
     /// The addresses that get gratuitous ARP or unsolicited NA, on all VLANs of the device, in the order of sending.
     pub announced_addresses: Vec<(VlanId, IpAddr)>,
     /// The longest time between two announcements of the virtual addresses.
-    pub max_refresh_interval: Duration,
+    pub max_announcement_interval: Duration,
     /// The virtual addresses on the network-interface on which VRRP runs.
     pub addresses: VirtualAddresses,
     /// This node's own addresses on the interface, in the virtual router's family, at which it accepts unicast
@@ -293,7 +294,7 @@ pub const fn virtual_link_local(vrid: Vrid) -> Ipv6Addr {
 
 /// A tracked neighbour on a shared interface, or a host behind one, which is probed to test the network's reachability.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct NeighborPlan {
+pub struct TrackedNeighborPlan {
     /// The IP address to probe.
     pub address: IpAddr,
     /// The on-link gateway through which the address is reached; `None` if the address is on-link.
@@ -330,14 +331,13 @@ pub struct BfdPlan {
     pub detect_mult: u8,
 }
 
-impl NeighborPlan {
+impl TrackedNeighborPlan {
     /// The on-link address to resolve: the gateway, or else the neighbour itself.
     pub(crate) fn on_link_address(&self) -> IpAddr {
         self.gateway.unwrap_or(self.address)
     }
 
-    /// Whether a remote host or a service is probed, in addition to ARP or Neighbor Discovery.
-    pub(crate) const fn probes_host(&self) -> bool {
+    pub(crate) const fn probes_remote_host_or_service(&self) -> bool {
         self.gateway.is_some() || self.tcp_port.is_some()
     }
 
@@ -355,7 +355,7 @@ impl NeighborPlan {
 
 /// The configuration of one HA link, on which heartbeats travel between two UDP endpoints.
 #[derive(Clone, Debug)]
-pub struct LinkPlan {
+pub struct HaLinkPlan {
     /// The link's name.
     pub name: Name,
     /// The local UDP endpoint.
@@ -371,7 +371,7 @@ pub struct LinkPlan {
 pub enum StartError {
     /// The priority is 0, which is reserved.
     #[error("the group's priority is not usable")]
-    Priority(#[source] ReservedPriority),
+    Priority(#[source] ReservedPriorityError),
     /// The interval cannot be encoded in an advertisement.
     #[error("the group's interval is not usable")]
     Interval(#[source] InvalidInterval),

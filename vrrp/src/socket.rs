@@ -18,7 +18,7 @@ use wire::vrrp;
 use crate::filter::Filter;
 
 /// The `SO_PRIORITY` value for control traffic, which selects the first band of `pfifo_fast` and similar qdiscs.
-pub(crate) const PRIORITY_CONTROL: u32 = 7;
+pub(crate) const SO_PRIORITY_CONTROL: u32 = 7;
 
 /// The requested send buffer size, large enough for the announcements of a trunk. `net.core.wmem_max` may limit it.
 const SEND_BUFFER_BYTES: usize = 1 << 20;
@@ -43,7 +43,7 @@ pub(crate) struct PacketSocketPair {
 }
 
 impl PacketSocketPair {
-    /// Opens a port for VRRP of one address family, and joins its multicast group.
+    /// Opens the sockets for VRRP of one address family, and joins its multicast group.
     pub(crate) fn open_vrrp(device: Device, family: Family) -> io::Result<Self> {
         let port = Self::open(device, &Filter::vrrp(family))?;
         let group = match family {
@@ -60,11 +60,14 @@ impl PacketSocketPair {
         let receiver = packet_socket()?;
         receiver.attach_filter(&filter.compile(device))?;
         ignore_outgoing(&receiver)?;
-        receiver.bind(&packet_sockaddr(device.index, filter.protocol(device.vlan)))?;
+        receiver.bind(&packet_sockaddr(
+            device.index,
+            filter.bind_protocol(device.vlan),
+        ))?;
         let sender = packet_socket()?;
         // Protocol 0 receives nothing, and lets the kernel read the type from the frame.
         sender.bind(&packet_sockaddr(device.index, 0))?;
-        sender.set_priority(PRIORITY_CONTROL)?;
+        sender.set_priority(SO_PRIORITY_CONTROL)?;
         sender.set_send_buffer_size(SEND_BUFFER_BYTES)?;
         Ok(Self {
             receiver,
@@ -75,7 +78,7 @@ impl PacketSocketPair {
 
     /// Whether the socket's device still exists; a recreated device of the same name does not count. The check takes no
     /// contended kernel lock, and triggers no module load by name.
-    pub(crate) fn has_device(&self) -> bool {
+    pub(crate) fn device_still_exists(&self) -> bool {
         let Ok(address) = self.receiver.local_addr() else {
             return false;
         };
@@ -101,13 +104,12 @@ impl PacketSocketPair {
         }
     }
 
-    /// Sends a frame on the port's VLAN.
+    /// Sends a frame on the VLAN for which the sockets were opened.
     pub(crate) fn send(&self, frame: &[u8]) -> io::Result<()> {
-        self.send_on(self.vlan, frame)
+        self.send_on_vlan(self.vlan, frame)
     }
 
-    /// Sends a frame on any VLAN of the device.
-    pub(crate) fn send_on(&self, vlan: VlanId, frame: &[u8]) -> io::Result<()> {
+    pub(crate) fn send_on_vlan(&self, vlan: VlanId, frame: &[u8]) -> io::Result<()> {
         let mut tagged = Vec::with_capacity(frame.len() + wire::vlan::TAG_LEN);
         wire::vlan::push(&mut tagged, frame, vlan);
         self.sender.send(&tagged).map(drop)
@@ -162,7 +164,6 @@ fn join_multicast(socket: &Socket, index: u32, group: MacAddr) -> io::Result<()>
     set_packet_option(socket, libc::PACKET_ADD_MEMBERSHIP, &request)
 }
 
-/// Keeps the socket from receiving frames that this host sends.
 fn ignore_outgoing(socket: &Socket) -> io::Result<()> {
     const PACKET_IGNORE_OUTGOING: libc::c_int = 23;
     let on: libc::c_int = 1;

@@ -18,11 +18,13 @@ use crate::announce::AnnouncementCounts;
 use crate::event::Transition;
 use crate::frame::Invalid;
 use crate::link_checks::LinkCheckStatus;
-use crate::liveness::{CONFIRM_PROBE_INTERVAL, PROBES_TO_CONFIRM_FAILURE, PathState};
+use crate::liveness::{
+    FAILURE_CONFIRM_PROBE_INTERVAL, LivenessPathState, PROBES_TO_CONFIRM_FAILURE,
+};
 
 /// How the heartbeat thread is scheduled.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub enum Scheduling {
+pub enum ThreadScheduling {
     /// Real-time scheduling (`SCHED_FIFO`) with this priority.
     Fifo(i32),
     /// Normal scheduling with the shortest time slices, because the kernel refused real-time scheduling.
@@ -37,7 +39,7 @@ pub enum Scheduling {
     },
 }
 
-impl fmt::Display for Scheduling {
+impl fmt::Display for ThreadScheduling {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         const HINT: &str = "grant CAP_SYS_NICE, or LimitRTPRIO=50 in a systemd unit";
         let (how, refusal) = match self {
@@ -60,7 +62,7 @@ pub struct GroupStatus {
     /// The group's state on this node.
     pub state: GroupState,
     /// Whether this node is simulating its failure; see
-    /// [`Handle::simulate_node_failure`](crate::Handle::simulate_node_failure).
+    /// [`VrrpGroupHandle::simulate_node_failure`](crate::VrrpGroupHandle::simulate_node_failure).
     pub is_simulating_failure: bool,
     /// Whether the nodes may run different priorities or members, because a commit has just changed them.
     pub is_config_change_recent: bool,
@@ -74,13 +76,13 @@ pub struct GroupStatus {
     /// report it.
     pub effective_priority: u8,
     /// This node's total priority penalty for unreachable tracked neighbours and links that are down.
-    pub penalty: u16,
+    pub priority_penalty: u16,
     /// How much later than this node the peer may detect and report the loss of the same tracked neighbour.
-    pub peer_detection_lag: Duration,
+    pub peer_failure_detection_lag: Duration,
     /// Whether a node with a higher priority takes the active role from a working peer.
     pub preempt: bool,
     /// Time between two advertisements.
-    pub interval: Duration,
+    pub advert_interval: Duration,
     /// Time between two heartbeats.
     pub heartbeat_interval: Duration,
     /// The redundancy group's last state change.
@@ -92,7 +94,7 @@ pub struct GroupStatus {
     /// The last dual-active incident that this node ended by stepping down.
     pub last_dual_active: Option<DualActive>,
     /// Whether this node stays standby only because of the active node's conflict probes.
-    pub is_takeover_blocked_by_probes: bool,
+    pub conflict_probes_block_takeover: bool,
     /// When the last dual-active conflict that this node won ended.
     pub dual_active_ended_at: Option<Instant>,
     /// The number of state changes of the redundancy group since startup.
@@ -111,13 +113,13 @@ pub struct GroupStatus {
     /// The connectivity of the shared networks.
     pub link_checks: Arc<LinkCheckStatus>,
     /// How the heartbeat thread is scheduled.
-    pub scheduling: Scheduling,
+    pub thread_scheduling: ThreadScheduling,
     /// How often the heartbeat thread woke at least half an advertisement interval late.
     pub late_wakeups: u64,
     /// The heartbeat thread's longest wake-up delay since startup.
-    pub worst_lateness: Duration,
+    pub max_wakeup_delay: Duration,
     /// When this snapshot was taken.
-    pub at: Instant,
+    pub captured_at: Instant,
 }
 
 /// The timing of a planned switchover from this node to another router.
@@ -141,23 +143,28 @@ pub struct PeerStatus {
     /// The peer's configured VRRP priority.
     pub priority: u8,
     /// The peer's total priority penalty for unreachable tracked neighbours and links that are down.
-    pub penalty: u16,
+    pub priority_penalty: u16,
     /// Why the peer released the active role, if it has not been Active since.
     pub switchover_reason: Option<SwitchoverReason>,
 }
 
 impl GroupStatus {
     /// Whether the two snapshots differ only in counters, measurements and the times of periodic messages.
-    pub(crate) fn has_same_states(&self, other: &Self) -> bool {
+    pub(crate) fn equals_ignoring_statistics(&self, other: &Self) -> bool {
         let group = |it: &Self| {
             (
                 (it.epoch, it.transition_count, it.peer, it.last_handover),
-                (it.priority, it.effective_priority, it.penalty, it.preempt),
-                (it.interval, it.peer_detection_lag),
+                (
+                    it.priority,
+                    it.effective_priority,
+                    it.priority_penalty,
+                    it.preempt,
+                ),
+                (it.advert_interval, it.peer_failure_detection_lag),
                 (
                     it.ready_at,
                     it.dual_active_ended_at,
-                    it.is_takeover_blocked_by_probes,
+                    it.conflict_probes_block_takeover,
                 ),
                 (
                     it.is_simulating_failure,
@@ -168,13 +175,19 @@ impl GroupStatus {
         };
         let member = |it: &MemberStatus| {
             (
-                (it.giid, it.state, it.link_up, it.advertises, it.liveness),
-                it.interfaces.len(),
+                (
+                    it.giid,
+                    it.state,
+                    it.link_up,
+                    it.advertises,
+                    it.liveness_path_state,
+                ),
+                it.device_interfaces.len(),
                 it.vrrpv2_router.map(|router| router.address),
-                it.foreign_router.map(|(address, _)| address),
+                it.other_router_using_same_vrid.map(|(address, _)| address),
             )
         };
-        let neighbor = |it: &NeighborStatus| (it.address, it.reachability, it.lacks_bfd);
+        let neighbor = |it: &NeighborStatus| (it.address, it.reachability, it.is_bfd_unestablished);
         let link = |it: &LinkStatus| (it.up, it.is_bidirectional);
         self.state == other.state
             && group(self) == group(other)
@@ -193,10 +206,11 @@ impl GroupStatus {
     /// The time in which liveness probes or BFD detect a failure of the active node, if either works on every link.
     pub fn failure_detection_time(&self) -> Option<Duration> {
         let mut members = self.members.iter().filter(|it| it.advertises);
-        let is_probed = self.peer.is_some() && members.all(|it| it.liveness != PathState::Unknown);
+        let is_probed = self.peer.is_some()
+            && members.all(|it| it.liveness_path_state != LivenessPathState::Unknown);
         let by_probes = is_probed.then(|| {
             self.heartbeat_interval * crate::link::HEARTBEAT_TIMEOUT_INTERVALS
-                + CONFIRM_PROBE_INTERVAL * PROBES_TO_CONFIRM_FAILURE
+                + FAILURE_CONFIRM_PROBE_INTERVAL * PROBES_TO_CONFIRM_FAILURE
         });
         by_probes.into_iter().chain(self.bfd_detection_time()).min()
     }
@@ -217,17 +231,17 @@ impl GroupStatus {
     pub fn interfaces(&self) -> impl Iterator<Item = Giid> {
         let chunks = self.members.chunk_by(|a, b| a.giid == b.giid);
         let devices = chunks.filter_map(<[_]>::first);
-        devices.flat_map(|it| it.interfaces.iter().copied())
+        devices.flat_map(|it| it.device_interfaces.iter().copied())
     }
 
     /// The tracked neighbours whose loss lowers the node's priority, which excludes the other VRRP router.
-    pub fn weighted_neighbors(&self) -> impl Iterator<Item = &NeighborStatus> {
+    pub fn neighbors_affecting_priority(&self) -> impl Iterator<Item = &NeighborStatus> {
         self.neighbors.iter().filter(|it| !it.is_other_router)
     }
 
     /// The number of this node's virtual routers whose link is down.
     pub const fn links_down(&self) -> u16 {
-        links_down(self.penalty)
+        links_down(self.priority_penalty)
     }
 }
 
@@ -238,7 +252,7 @@ fn is_equal_by<T, K: PartialEq>(left: &[T], right: &[T], key: impl Fn(&T) -> K) 
 impl PeerStatus {
     /// The number of the peer's virtual routers whose link is down.
     pub const fn links_down(&self) -> u16 {
-        links_down(self.penalty)
+        links_down(self.priority_penalty)
     }
 }
 
@@ -259,7 +273,8 @@ pub struct NeighborStatus {
     pub device: String,
     /// The amount subtracted from the priority while the neighbour is unreachable.
     pub weight: u8,
-    /// Whether the neighbour is the other VRRP router, whose loss shows no reachability problem of either node.
+    /// Whether the neighbour is the other VRRP router. Losing that router does not mean that either node has a
+    /// connectivity problem.
     pub is_other_router: bool,
     /// The neighbour's current reachability.
     pub reachability: NeighborReachability,
@@ -270,7 +285,7 @@ pub struct NeighborStatus {
     /// When the last reply arrived.
     pub last_reply_at: Option<Instant>,
     /// Whether BFD is configured, but no session has come up yet.
-    pub lacks_bfd: bool,
+    pub is_bfd_unestablished: bool,
     /// The status of the BFD session with the neighbour, if there is one.
     pub bfd: Option<bfd::Status>,
 }
@@ -281,7 +296,7 @@ pub struct MemberStatus {
     /// The global ID of the network-interface on which VRRP runs, or the device's first one if it runs on none.
     pub giid: Giid,
     /// All network-interfaces of the device.
-    pub interfaces: Vec<Giid>,
+    pub device_interfaces: Vec<Giid>,
     /// The name of the Linux device on which the virtual router runs.
     pub device: String,
     /// The virtual router ID.
@@ -295,7 +310,7 @@ pub struct MemberStatus {
     /// Whether the virtual router sends and receives advertisements. Otherwise it follows its group's state.
     pub advertises: bool,
     /// The result of the standby's liveness probes.
-    pub liveness: PathState,
+    pub liveness_path_state: LivenessPathState,
     /// The virtual addresses.
     pub addresses: Vec<IpAddr>,
     /// The source address of the local advertisements.
@@ -312,13 +327,13 @@ pub struct MemberStatus {
     pub vrrpv2_router: Option<Vrrpv2Router>,
     /// The address of the last router that used this VRID with none of the local virtual addresses, and the time until
     /// which it counts as present.
-    pub foreign_router: Option<(IpAddr, Instant)>,
+    pub other_router_using_same_vrid: Option<(IpAddr, Instant)>,
     /// How often the virtual router became Active.
     pub became_active_count: u64,
     /// The number of state changes of each kind.
     pub state_changes: Vec<(MemberStateChange, u64)>,
     /// The number of priority 0 advertisements sent.
-    pub resignations_sent: u64,
+    pub priority_zero_sent: u64,
     /// The number of advertisements sent.
     pub adverts_sent: u64,
     /// The number of advertisements that could not be sent.
@@ -326,19 +341,19 @@ pub struct MemberStatus {
     /// The number of valid advertisements received.
     pub adverts_received: u64,
     /// The number of priority 0 advertisements received.
-    pub resignations_received: u64,
+    pub priority_zero_received: u64,
     /// The number of discarded frames by reason; reasons that never occurred are omitted.
     pub invalid_frames: Vec<(Invalid, u64)>,
     /// The number of advertisements whose address list differs from the local one.
     pub address_list_mismatches: u64,
     /// The number of received advertisements whose IPv4 checksum covers the pseudo-header.
-    pub pseudo_header_checksums: u64,
+    pub pseudo_header_checksum_adverts: u64,
     /// Gratuitous ARPs and unsolicited NAs sent.
     pub announcements_sent: u64,
     /// The counters of the announcement schedule.
-    pub announcements: AnnouncementCounts,
+    pub announcement_counts: AnnouncementCounts,
     /// When the virtual router's state last changed.
-    pub last_change: Option<Instant>,
+    pub state_changed_at: Option<Instant>,
 }
 
 /// A virtual router's change of state.
@@ -388,13 +403,13 @@ pub struct LinkStatus {
     /// How many microseconds the peer's wall clock was ahead of the local one at its last heartbeat on this link.
     pub clock_ahead_us: Option<i64>,
     /// Heartbeats sent.
-    pub sent: u64,
+    pub heartbeats_sent: u64,
     /// Heartbeats that could not be sent.
     pub send_errors: u64,
     /// Heartbeats received and accepted.
-    pub received: u64,
+    pub heartbeats_received: u64,
     /// Heartbeats of the peer that did not arrive.
-    pub lost: u64,
+    pub heartbeats_lost: u64,
     /// The share of the peer's heartbeats lost in the last 10 to 20 seconds, from 0 to 1; 1 while the link is down.
     pub loss_ratio: f64,
     /// The percentage of recent heartbeats lost in short gaps, excluding outages; 0 while too few were lost to be

@@ -14,22 +14,22 @@ use wire::presence;
 use crate::socket::PacketSocketPair;
 
 /// The time between two address resolution requests to a peer, which is also the reply timeout.
-const RESOLVE_INTERVAL: Duration = Duration::from_secs(1);
+const MAC_RESOLUTION_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A unicast peer's address, and the socket that receives its ARP replies or neighbour advertisements.
 #[derive(Clone, Debug)]
-pub(crate) struct PeerReplySocket {
+pub(crate) struct PeerMacResolutionSocket {
     pub(crate) address: IpAddr,
     /// The socket for the peer's replies; `None` while the device is missing or the socket cannot be opened.
     pub(crate) reply_socket: Option<Arc<PacketSocketPair>>,
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct UnicastPeers(Vec<(PeerReplySocket, PeerResolution)>);
+pub(crate) struct UnicastPeers(Vec<(PeerMacResolutionSocket, PeerMacResolution)>);
 
 impl UnicastPeers {
     /// Replaces the peers with `ports`, keeping the resolved MAC addresses of those that remain.
-    pub(crate) fn set_peers(&mut self, ports: Vec<PeerReplySocket>) {
+    pub(crate) fn set_peers(&mut self, ports: Vec<PeerMacResolutionSocket>) {
         let before = std::mem::take(&mut self.0);
         self.0.extend(ports.into_iter().map(|port| {
             let known = before
@@ -57,15 +57,15 @@ impl UnicastPeers {
             };
             let address = peer.address;
             port.for_each_frame(buffer, |frame| {
-                known.record_reply(presence::neighbor_reply(frame, address), now);
+                known.record_reply(presence::mac_from_neighbor_reply(frame, address), now);
             });
             let mut frame = Vec::new();
-            if known.take_due_request(now)
+            if known.mark_request_sent_if_due(now)
                 && let Some(source) = own
                     .iter()
                     .min_by_key(|own| ip_to_bits(**own) ^ ip_to_bits(address))
                 && let target = (known.confirmed_mac(), address)
-                && presence::neighbor_request(&mut frame, (mac, *source), target).is_ok()
+                && presence::write_arp_or_ndp_request(&mut frame, (mac, *source), target).is_ok()
             {
                 // A failed send counts as an unanswered request.
                 let _unsent = port.send(&frame);
@@ -89,24 +89,24 @@ fn ip_to_bits(address: IpAddr) -> u128 {
 }
 
 #[derive(Clone, Debug, Default)]
-struct PeerResolution {
+struct PeerMacResolution {
     mac: Option<MacAddr>,
     prober: Prober,
 }
 
-impl PeerResolution {
+impl PeerMacResolution {
     fn record_reply(&mut self, answer: Option<MacAddr>, now: Instant) {
         if answer.is_some() {
             self.mac = answer;
-            self.prober.on_reply(Prober::NO_SEQUENCE, now);
+            self.prober.on_reply(Prober::NO_SEQUENCE_NUMBER, now);
         }
     }
 
     /// Returns whether a resolution request is due at `now`, and if so records it as sent.
-    fn take_due_request(&mut self, now: Instant) -> bool {
-        let is_due = self.prober.is_due(RESOLVE_INTERVAL, now);
+    fn mark_request_sent_if_due(&mut self, now: Instant) -> bool {
+        let is_due = self.prober.is_probe_due(MAC_RESOLUTION_INTERVAL, now);
         if is_due {
-            self.prober.on_sent(Prober::NO_SEQUENCE, now);
+            self.prober.on_sent(Prober::NO_SEQUENCE_NUMBER, now);
         }
         is_due
     }
@@ -130,11 +130,15 @@ mod tests {
     #[test]
     fn unresponsive_peer_gets_adverts_at_its_last_mac_and_by_broadcast() {
         const MAC: MacAddr = MacAddr([2, 0, 0, 0, 0, 1]);
-        let mut known = PeerResolution::default();
+        let mut known = PeerMacResolution::default();
         let mut after = |seconds, answer| {
-            assert!(known.take_due_request(Instant::START + RESOLVE_INTERVAL * seconds));
-            assert!(!known.take_due_request(Instant::START + RESOLVE_INTERVAL * seconds));
-            known.record_reply(answer, Instant::START + RESOLVE_INTERVAL * seconds);
+            assert!(
+                known.mark_request_sent_if_due(Instant::START + MAC_RESOLUTION_INTERVAL * seconds)
+            );
+            assert!(
+                !known.mark_request_sent_if_due(Instant::START + MAC_RESOLUTION_INTERVAL * seconds)
+            );
+            known.record_reply(answer, Instant::START + MAC_RESOLUTION_INTERVAL * seconds);
             known.destination_macs().collect::<Vec<_>>()
         };
         assert_eq!(after(0, None), [MacAddr::BROADCAST]);

@@ -24,7 +24,7 @@ use serde::{Deserialize, Serialize};
 use types::Instant;
 use types::bfd::{ControlPacket, Diagnostic, State};
 
-use crate::timers::{SLOW_TX_INTERVAL, apply_jitter};
+use crate::timers::{MIN_TX_INTERVAL_WHILE_NOT_UP, apply_jitter};
 
 /// The configuration of a BFD session.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
@@ -163,7 +163,7 @@ impl Session {
     }
 
     /// The estimated number of remote packets lost while the session was Up, since the previous call.
-    pub fn take_missed_packets(&mut self) -> u64 {
+    pub fn take_missed_packet_count(&mut self) -> u64 {
         core::mem::take(&mut self.missed_packets)
     }
 
@@ -176,7 +176,7 @@ impl Session {
     /// Processes one event, and returns the actions for the caller to perform.
     pub fn handle(&mut self, event: Event, now: Instant) -> Vec<Action> {
         match event {
-            Event::Received(control) => self.on_control(control, now),
+            Event::Received(control) => self.on_control_packet(control, now),
             Event::Tick => self.tick(now),
             Event::Disable if self.state == State::AdminDown => Vec::new(),
             Event::Disable => {
@@ -187,7 +187,7 @@ impl Session {
     }
 
     /// Processes a control packet as in RFC 5880 §6.8.6, from the step after session selection.
-    fn on_control(&mut self, control: ControlPacket, now: Instant) -> Vec<Action> {
+    fn on_control_packet(&mut self, control: ControlPacket, now: Instant) -> Vec<Action> {
         let is_for_us = match control.your_discriminator {
             Some(ours) => ours == self.config.discriminator,
             // Only a packet with the local discriminator may take down a multihop session that is Up. A remote restart
@@ -286,7 +286,8 @@ impl Session {
         self.state = to;
         self.diagnostic = diagnostic;
         // Poll only if the transmit interval changes (RFC 5880 §6.8.3).
-        self.is_polling = to == State::Up && self.config.desired_min_tx != SLOW_TX_INTERVAL;
+        self.is_polling =
+            to == State::Up && self.config.desired_min_tx != MIN_TX_INTERVAL_WHILE_NOT_UP;
         let change = StateChange {
             from,
             to,
@@ -298,7 +299,7 @@ impl Session {
     /// Builds a control packet, and schedules the next periodic one.
     fn send(&mut self, now: Instant) -> Action {
         self.last_sent_at = Some(now);
-        let interval = self.tx_interval().unwrap_or(SLOW_TX_INTERVAL);
+        let interval = self.tx_interval().unwrap_or(MIN_TX_INTERVAL_WHILE_NOT_UP);
         let jittered = apply_jitter(interval, self.config.detect_mult, &mut self.rng_state);
         self.next_send_at = now + jittered;
         Action::Send(self.control_packet())
@@ -330,7 +331,7 @@ impl Session {
         match self.state {
             State::Up => self.config.desired_min_tx,
             State::AdminDown | State::Down | State::Init => {
-                self.config.desired_min_tx.max(SLOW_TX_INTERVAL)
+                self.config.desired_min_tx.max(MIN_TX_INTERVAL_WHILE_NOT_UP)
             }
         }
     }

@@ -3,7 +3,7 @@
 use core::time::Duration;
 
 /// The minimum transmit interval of a session that is not Up (RFC 5880 §6.8.3).
-pub(crate) const SLOW_TX_INTERVAL: Duration = Duration::from_secs(1);
+pub(crate) const MIN_TX_INTERVAL_WHILE_NOT_UP: Duration = Duration::from_secs(1);
 
 /// Reduces `interval` by a random 0 to 25%, so that sessions do not synchronize. With a multiplier of 1 the reduction
 /// is at least 10%, or one late packet would cause a failure (RFC 5880 §6.8.7).

@@ -11,7 +11,7 @@ use types::bfd::{ControlPacket, Diagnostic, State};
 
 const LOCAL_DISCRIMINATOR: u32 = 7;
 const REMOTE_DISCRIMINATOR: u32 = 9;
-const FAST_INTERVAL: Duration = Duration::from_millis(50);
+const TX_RX_INTERVAL_WHEN_UP: Duration = Duration::from_millis(50);
 
 fn at_ms(millis: u64) -> Instant {
     Instant::START + Duration::from_millis(millis)
@@ -20,8 +20,8 @@ fn at_ms(millis: u64) -> Instant {
 fn session_config(discriminator: u32) -> SessionConfig {
     SessionConfig {
         discriminator: NonZeroU32::new(discriminator).unwrap(),
-        desired_min_tx: FAST_INTERVAL,
-        required_min_rx: FAST_INTERVAL,
+        desired_min_tx: TX_RX_INTERVAL_WHEN_UP,
+        required_min_rx: TX_RX_INTERVAL_WHEN_UP,
         detect_mult: 3,
         is_multihop: false,
         seed: u64::from(discriminator),
@@ -39,8 +39,8 @@ fn remote_packet(state: State) -> ControlPacket {
         detect_mult: 3,
         my_discriminator: NonZeroU32::new(REMOTE_DISCRIMINATOR).unwrap(),
         your_discriminator: NonZeroU32::new(LOCAL_DISCRIMINATOR),
-        desired_min_tx: FAST_INTERVAL,
-        required_min_rx: FAST_INTERVAL,
+        desired_min_tx: TX_RX_INTERVAL_WHEN_UP,
+        required_min_rx: TX_RX_INTERVAL_WHEN_UP,
     }
 }
 
@@ -230,7 +230,7 @@ fn section_6_5_interval_change_sets_poll_until_final_is_received() {
     let due = session.next_deadline().unwrap();
     let polled = sent_packets(&session.handle(Event::Tick, due))[0];
     assert!(polled.poll && !polled.answers_poll);
-    assert_eq!(polled.desired_min_tx, FAST_INTERVAL);
+    assert_eq!(polled.desired_min_tx, TX_RX_INTERVAL_WHEN_UP);
     let confirmed = ControlPacket {
         answers_poll: true,
         ..remote_packet(State::Up)
@@ -273,10 +273,10 @@ fn section_6_8_7_remote_min_rx_sets_the_tx_interval_and_zero_stops_sending() {
     let due = session.next_deadline().unwrap();
     assert_eq!(due, at_ms(10 + 150), "only the detection timer remains");
     assert_eq!(
-        tx_interval(&mut session, FAST_INTERVAL),
-        Some(FAST_INTERVAL)
+        tx_interval(&mut session, TX_RX_INTERVAL_WHEN_UP),
+        Some(TX_RX_INTERVAL_WHEN_UP)
     );
-    assert!(session.next_deadline().unwrap() <= at_ms(10) + FAST_INTERVAL);
+    assert!(session.next_deadline().unwrap() <= at_ms(10) + TX_RX_INTERVAL_WHEN_UP);
 }
 
 #[test]
@@ -319,11 +319,14 @@ fn missed_packets_are_estimated_from_the_gap_between_packets() {
     ] {
         now += silence;
         session.handle(Event::Received(remote_packet(State::Up)), at_ms(now));
-        assert_eq!(session.take_missed_packets(), missed, "{silence}");
+        assert_eq!(session.take_missed_packet_count(), missed, "{silence}");
     }
     session.handle(Event::Tick, at_ms(now + 150));
     assert_eq!(
-        [session.take_missed_packets(), session.take_missed_packets()],
+        [
+            session.take_missed_packet_count(),
+            session.take_missed_packet_count()
+        ],
         [3, 0]
     );
 }

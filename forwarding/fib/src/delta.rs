@@ -41,7 +41,7 @@ impl Fib {
     /// Computes the changes that turn this table into `wanted`, limited to about `limit` routes and next hops. Also
     /// returns whether that is all of them. `rotation` selects where the comparison starts, so that flapping routes
     /// cannot starve others.
-    pub fn delta_to(&self, wanted: &Self, limit: usize, rotation: u8) -> (Delta, bool) {
+    pub fn limited_delta_to(&self, wanted: &Self, limit: usize, rotation: u8) -> (Delta, bool) {
         let mut builder = DeltaBuilder {
             delta: Delta::default(),
             path_indexes: BTreeMap::new(),
@@ -78,7 +78,7 @@ impl From<Delta> for Fib {
 
 impl From<Fib> for Delta {
     fn from(fib: Fib) -> Self {
-        Fib::default().delta_to(&fib, usize::MAX, 0).0
+        Fib::default().limited_delta_to(&fib, usize::MAX, 0).0
     }
 }
 
@@ -98,7 +98,8 @@ impl<'a> DeltaBuilder<'a> {
         for slot in known.routes.union_positions(&wanted.routes) {
             let paths = [known, wanted].map(|node| node.routes.get(slot));
             let [was, is] = paths.map(|path| path.map(|path| path.fingerprint()));
-            if was != is && !self.push_route_change(node_path.prefix(slot), wanted.routes.get(slot))
+            if was != is
+                && !self.push_route_change(node_path.prefix_at_slot(slot), wanted.routes.get(slot))
             {
                 return false;
             }

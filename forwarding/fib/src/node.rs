@@ -64,7 +64,7 @@ impl Node {
         lengths.checked_ilog2()
     }
 
-    pub(crate) fn get(&self, steps: &[u8], slot: usize) -> Option<&Arc<Path>> {
+    pub(crate) fn get_route(&self, steps: &[u8], slot: usize) -> Option<&Arc<Path>> {
         let mut node = self;
         for step in steps {
             node = node.children.get(usize::from(*step))?;

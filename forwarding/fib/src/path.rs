@@ -10,7 +10,8 @@ use types::{FlowKey, Giid, Hop};
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
 #[serde(from = "SerializedPath", into = "SerializedPath")]
 pub struct Path {
-    /// A hash of all fields except `since_unix_s`. It is the first field, so that most comparisons end with it.
+    /// A hash of all fields except `since_unix_s`. It is the first field, so that a comparison of unequal paths usually
+    /// needs no other field.
     fingerprint: u64,
     origin: Origin,
     distance: u8,
@@ -150,7 +151,7 @@ impl Path {
     }
 
     /// When the path was learned, in seconds of Unix time; `None` for a configured route.
-    pub fn since_unix_s(&self) -> Option<u32> {
+    pub fn learned_at_unix_s(&self) -> Option<u32> {
         Some(self.since_unix_s).filter(|since| *since != 0)
     }
 
@@ -172,18 +173,18 @@ impl Path {
     ///
     /// Each next hop gets a pseudo-random score for the flow, and the lowest wins (rendezvous hashing, RFC 2991 §4).
     /// Both nodes therefore choose alike, and adding or removing a next hop moves no flow between the others.
-    pub fn select_hop(
+    pub fn select_hop_on_allowed_interface(
         &self,
         destination: IpAddr,
         key: &FlowKey,
         is_allowed: impl Fn(Giid) -> bool,
     ) -> Option<Hop> {
-        self.select_hop_where(destination, key, |hop| is_allowed(hop.interface))
+        self.select_hop_among_allowed(destination, key, |hop| is_allowed(hop.interface))
     }
 
     /// Selects the next hop of the flow `key` towards `destination` by rendezvous hashing, among the next hops that
     /// `is_allowed` accepts.
-    pub fn select_hop_where(
+    pub fn select_hop_among_allowed(
         &self,
         destination: IpAddr,
         key: &FlowKey,

@@ -26,7 +26,7 @@ impl NodePath {
     }
 
     /// The trie node that stores `prefix`, and the route's slot in it. Host bits are ignored.
-    pub(crate) fn locate(prefix: IpNet) -> (Self, usize) {
+    pub(crate) fn node_and_slot_of(prefix: IpNet) -> (Self, usize) {
         let mut node_path = Self::root(prefix.addr().is_ipv6());
         match prefix.network() {
             IpAddr::V4(ip) => node_path.bytes[..4].copy_from_slice(&ip.octets()),
@@ -38,7 +38,6 @@ impl NodePath {
         (node_path, route_slot(last.unwrap_or_default(), bits.into()))
     }
 
-    /// The address bytes that lead from the trie's root to this node.
     pub(crate) fn bytes_from_root(&self) -> &[u8] {
         self.bytes.get(..self.depth.into()).unwrap_or_default()
     }
@@ -51,9 +50,8 @@ impl NodePath {
         self
     }
 
-    /// The IP prefix that is stored at `slot` of this trie node.
-    pub(crate) fn prefix(self, slot: usize) -> IpNet {
-        let (byte, bits) = decode_slot(slot);
+    pub(crate) fn prefix_at_slot(self, slot: usize) -> IpNet {
+        let (byte, bits) = slot_to_byte_and_prefix_len(slot);
         let bytes @ [a, b, c, d, ..] = self.child(byte).bytes;
         let address = if self.is_v6 {
             Ipv6Addr::from(bytes).into()
@@ -71,13 +69,12 @@ pub(crate) fn route_slot(byte: u8, bits: u32) -> usize {
 }
 
 /// Decodes a trie node's route slot into the lowest byte value that it covers, and its prefix length within that byte.
-pub(crate) fn decode_slot(slot: usize) -> (usize, u8) {
+pub(crate) fn slot_to_byte_and_prefix_len(slot: usize) -> (usize, u8) {
     let bits = slot.checked_ilog2().unwrap_or_default();
     let [narrow, ..] = bits.to_le_bytes();
     (slot << (8 - bits) & 0xff, narrow)
 }
 
-/// The prefix of `length` bits that contains `address`.
 #[inline]
 pub(crate) fn containing_prefix(address: IpAddr, length: u8) -> IpNet {
     IpNet::new(address, length).map_or_else(|_| address.into(), |prefix| prefix.trunc())

@@ -95,7 +95,7 @@ impl<T, const WORDS: usize> SparseArray<T, WORDS> {
 
     /// The occupied positions in ascending order, with their items.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (usize, &T)> {
-        set_bit_positions(self.occupied).zip(&self.items)
+        positions_of_set_bits(self.occupied).zip(&self.items)
     }
 
     /// The positions occupied in this array or in `other`, in ascending order.
@@ -104,11 +104,11 @@ impl<T, const WORDS: usize> SparseArray<T, WORDS> {
         for (word, others) in occupied.iter_mut().zip(other.occupied) {
             *word |= others;
         }
-        set_bit_positions(occupied)
+        positions_of_set_bits(occupied)
     }
 }
 
-fn set_bit_positions<const WORDS: usize>(
+fn positions_of_set_bits<const WORDS: usize>(
     words: [u64; WORDS],
 ) -> impl Iterator<Item = usize> + Clone {
     words.into_iter().enumerate().flat_map(|(index, word)| {

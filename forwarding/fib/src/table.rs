@@ -20,7 +20,6 @@ use crate::walk::RouteIter;
 pub struct Fib {
     pub(crate) v4: Arc<Node>,
     pub(crate) v6: Arc<Node>,
-    /// The number of routes per origin.
     counts: [usize; Origin::ALL.len()],
 }
 
@@ -34,7 +33,7 @@ pub struct Route<'a> {
 }
 
 impl<'a> Route<'a> {
-    fn of(destination: IpAddr, (length, path): PrefixMatch<'a>) -> Self {
+    fn from_match(destination: IpAddr, (length, path): PrefixMatch<'a>) -> Self {
         let prefix = containing_prefix(destination, length);
         Self { prefix, path }
     }
@@ -43,7 +42,10 @@ impl<'a> Route<'a> {
 impl Fib {
     /// The most specific route for `destination`. Does not allocate.
     pub fn lookup(&self, destination: IpAddr) -> Option<Route<'_>> {
-        Some(Route::of(destination, self.longest_match(&destination)?))
+        Some(Route::from_match(
+            destination,
+            self.longest_match(&destination)?,
+        ))
     }
 
     /// The most specific route for `destination` in the union of this table and `other`.
@@ -53,12 +55,16 @@ impl Fib {
         destination: IpAddr,
     ) -> Option<Route<'a>> {
         let longest = self.longest_match_in_union(other, &destination)?;
-        Some(Route::of(destination, longest))
+        Some(Route::from_match(destination, longest))
     }
 
     /// The path of the most specific route for `destination` in the union of this table and `other`.
     #[inline]
-    pub fn path_in_union<'a>(&'a self, other: &'a Self, destination: IpAddr) -> Option<&'a Path> {
+    pub fn lookup_path_in_union<'a>(
+        &'a self,
+        other: &'a Self,
+        destination: IpAddr,
+    ) -> Option<&'a Path> {
         Some(self.longest_match_in_union(other, &destination)?.1)
     }
 
@@ -90,12 +96,12 @@ impl Fib {
 
     /// The path of the route for exactly `prefix`, without longest-prefix matching.
     pub fn get(&self, prefix: IpNet) -> Option<&Arc<Path>> {
-        let (node_path, slot) = NodePath::locate(prefix);
+        let (node_path, slot) = NodePath::node_and_slot_of(prefix);
         let root = match prefix {
             IpNet::V4(_) => &self.v4,
             IpNet::V6(_) => &self.v6,
         };
-        root.get(node_path.bytes_from_root(), slot)
+        root.get_route(node_path.bytes_from_root(), slot)
     }
 
     /// Sets or removes the route of `prefix`, and returns its previous path.
@@ -113,7 +119,7 @@ impl Fib {
             change = change.wrapping_add(route_fingerprint(prefix, path));
             self.adjust_route_count(path.origin(), 1);
         }
-        let (node_path, slot) = NodePath::locate(prefix);
+        let (node_path, slot) = NodePath::node_and_slot_of(prefix);
         let root = match prefix {
             IpNet::V4(_) => &mut self.v4,
             IpNet::V6(_) => &mut self.v6,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::node::Node;
 use crate::path::Path;
-use crate::position::{NodePath, decode_slot};
+use crate::position::{NodePath, slot_to_byte_and_prefix_len};
 use crate::table::Route;
 
 /// An iterator over the routes of a trie in prefix order. It holds a stack of the routes and nodes still to be visited.
@@ -22,7 +22,12 @@ impl<'a> RouteIter<'a> {
     }
 
     fn push_node_entries(&mut self, node_path: NodePath, node: &'a Node) {
-        let route = |(slot, path)| (decode_slot(slot), StackEntry::Route(node_path, slot, path));
+        let route = |(slot, path)| {
+            (
+                slot_to_byte_and_prefix_len(slot),
+                StackEntry::Route(node_path, slot, path),
+            )
+        };
         let routes = node.routes.iter().map(route);
         // A child's prefixes are longer than every route that ends in its byte, so it sorts after them.
         let below = node.children.iter();
@@ -41,7 +46,7 @@ impl<'a> Iterator for RouteIter<'a> {
         loop {
             match self.0.pop()? {
                 StackEntry::Route(node_path, slot, path) => {
-                    let prefix = node_path.prefix(slot);
+                    let prefix = node_path.prefix_at_slot(slot);
                     return Some(Route { prefix, path });
                 }
                 StackEntry::Node(node_path, node) => self.push_node_entries(node_path, node),

@@ -57,7 +57,7 @@ proptest! {
         }
         for destination in destinations {
             prop_assert_eq!(one.lookup_in_union(&other, destination).map(to_owned_route), linear_longest_match(&model, destination));
-            prop_assert_eq!(one.path_in_union(&other, destination), one.lookup_in_union(&other, destination).map(|it| &**it.path));
+            prop_assert_eq!(one.lookup_path_in_union(&other, destination), one.lookup_in_union(&other, destination).map(|it| &**it.path));
         }
         prop_assert!(one.iter_union(&other).map(to_owned_route).eq(model.clone()));
         prop_assert!(offered.iter().map(to_owned_route).eq(model));
@@ -89,7 +89,7 @@ proptest! {
         let different = prefixes.into_iter().filter(|prefix| before.get(prefix) != after.get(prefix)).count();
         let mut transferred = 0;
         for turn in (first_turn..=u8::MAX).chain(0..first_turn) {
-            let (delta, is_all) = fib.delta_to(&wanted, most, turn);
+            let (delta, is_all) = fib.limited_delta_to(&wanted, most, turn);
             let written = postcard::to_stdvec(&delta)?;
             prop_assert!(delta.len() <= most && written.len() <= delta.max_encoded_len() + 2);
             fib.apply(&postcard::from_bytes(&written)?);
@@ -132,7 +132,11 @@ fn default_route_matches_only_its_own_address_family() {
 fn next_hop_is_the_gateway_or_the_on_link_destination() {
     let (key, gateway) = (flow_key(1), IpAddr::from([192, 0, 2, 1]));
     let neighbor = |target| {
-        let hop = Path::new(Origin::Static, 1, target).select_hop(key.dst.ip, &key, |_| true);
+        let hop = Path::new(Origin::Static, 1, target).select_hop_on_allowed_interface(
+            key.dst.ip,
+            &key,
+            |_| true,
+        );
         hop.map(|hop| hop.neighbor)
     };
     assert_eq!(
@@ -156,7 +160,9 @@ fn sessions_spread_by_weight_and_only_those_of_a_lost_next_hop_move() {
     let path = Path::new(Origin::Bgp, 20, Target::Hops(hops.to_vec()));
     let egress = |port, without| {
         let key = flow_key(port);
-        let hop = path.select_hop(key.dst.ip, &key, |interface| interface != Giid(without));
+        let hop = path.select_hop_on_allowed_interface(key.dst.ip, &key, |interface| {
+            interface != Giid(without)
+        });
         hop.map(|hop| hop.interface.0)
     };
     for (interface, share) in [(1, 1_000), (2, 3_000), (3, 4_000)] {

@@ -18,14 +18,14 @@ pub enum BgpResetMode {
 /// The error when bgpd fails to clear the BGP session with a neighbour.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot clear the session with {0}: {1}")]
-pub struct ClearError(IpAddr, VtyError);
+pub struct BgpResetError(IpAddr, VtyError);
 
 /// Resets the BGP session with `neighbor`, through the bgpd whose socket is in `socket_dir`.
-pub async fn clear_bgp(
+pub async fn reset_bgp_session(
     socket_dir: &Path,
     neighbor: IpAddr,
     reset: BgpResetMode,
-) -> Result<(), ClearError> {
+) -> Result<(), BgpResetError> {
     let family = if neighbor.is_ipv4() { "ipv4" } else { "ipv6" };
     let soft = match reset {
         BgpResetMode::Hard => "",
@@ -36,5 +36,7 @@ pub async fn clear_bgp(
         let mut vty = Vty::open(socket_dir, Daemon::Bgp).await?;
         vty.execute(&command).await
     };
-    cleared.await.map_err(|error| ClearError(neighbor, error))
+    cleared
+        .await
+        .map_err(|error| BgpResetError(neighbor, error))
 }

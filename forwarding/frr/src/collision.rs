@@ -13,7 +13,7 @@ use crate::observation::BgpSession;
 
 /// How long bgpd may fail to connect to a BGP neighbour during a graceful restart before the neighbour's own
 /// connections are accepted.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+const MAX_INCOMING_REFUSAL_TIME: Duration = Duration::from_secs(10);
 
 /// Decides whose incoming BGP connections to refuse during a graceful restart, to prevent collisions.
 #[derive(Debug, Default)]
@@ -40,7 +40,7 @@ impl BgpCollisionGuard {
                 }
                 let since = before.get(neighbor).copied().unwrap_or(now);
                 self.unconnected_since.insert(*neighbor, since);
-                now < since + CONNECT_TIMEOUT
+                now < since + MAX_INCOMING_REFUSAL_TIME
             })
             .collect()
     }
@@ -62,7 +62,7 @@ mod tests {
                 .len(),
             1
         );
-        for (second, state, has_sent_end_of_rib, is_refused) in [
+        for (second, state, is_end_of_rib_received, is_refused) in [
             (20, "Connect", false, true),
             (29, "Active", false, true),
             (30, "Active", false, false),
@@ -80,8 +80,8 @@ mod tests {
                 prefixes_accepted: 0,
                 prefixes_sent: 0,
                 has_graceful_restart: true,
-                has_sent_end_of_rib,
-                last_reset: None,
+                is_end_of_rib_received,
+                last_reset_reason: None,
             };
             let refused = guard.neighbors_to_refuse(
                 [neighbor].into_iter(),

@@ -6,16 +6,16 @@ use std::os::unix::fs::{OpenOptionsExt, fchown};
 use std::path::Path;
 use std::time::Duration;
 
-use config::valid::{OspfVersion, Protocols};
+use config::valid::{OspfVersion, RoutingProtocols};
 use fib::Origin;
 use runtime::daemon::DaemonPolicy;
 use tokio::process::Command;
 
-use crate::namespace::{CONFIG_DIR, DaemonUser, PRIVATE_DIR};
+use crate::namespace::{CONFIG_DIR, DaemonUser, PRIVATE_TMPFS_DIR};
 
 pub(crate) const SUPERVISION_POLICY: DaemonPolicy = DaemonPolicy {
     max_restart_delay: Duration::from_secs(30),
-    log_filter,
+    log_filter: sanitize_log_line,
     is_warning: |_| false,
     log_failure: |message, again_in| {
         tracing::warn!(event = "routing-daemon", ?again_in, "{message}");
@@ -45,7 +45,7 @@ pub enum Daemon {
 
 impl Daemon {
     /// The daemons required to run `protocols`.
-    pub fn needed_for(protocols: &Protocols) -> impl Iterator<Item = Self> {
+    pub fn needed_for(protocols: &RoutingProtocols) -> impl Iterator<Item = Self> {
         let bgp = protocols.bgp.iter().map(|_| Self::Bgp);
         let ospf = protocols.ospf.iter().map(|it| Self::for_ospf(it.version));
         let pim = protocols.pim.iter().map(|_| Self::Pim);
@@ -60,8 +60,7 @@ impl Daemon {
         }
     }
 
-    /// The protocol whose routes this daemon provides.
-    pub(crate) const fn origin(self) -> Option<Origin> {
+    pub(crate) const fn route_origin(self) -> Option<Origin> {
         match self {
             Self::Bgp => Some(Origin::Bgp),
             Self::Ospf | Self::Ospf6 => Some(Origin::Ospf),
@@ -69,8 +68,7 @@ impl Daemon {
         }
     }
 
-    /// Whether the daemons that start later depend on this one.
-    pub(crate) const fn is_essential(self) -> bool {
+    pub(crate) const fn is_needed_by_other_daemons(self) -> bool {
         matches!(self, Self::Mgmt | Self::Zebra | Self::Static)
     }
 
@@ -99,8 +97,9 @@ impl fmt::Display for Daemon {
     }
 }
 
-/// Removes the timestamp and any password from a line of a daemon's output. `None` at the start of its usage text.
-fn log_filter(line: &str) -> Option<&str> {
+/// Removes the timestamp and any password from a line of a daemon's output. Returns `None` for the line that starts the
+/// daemon's usage text.
+fn sanitize_log_line(line: &str) -> Option<&str> {
     // A daemon that rejects an option prints the cause and then its whole usage text.
     if line.starts_with("Invalid options") || line.starts_with("Usage: ") {
         return None;
@@ -126,10 +125,10 @@ pub(crate) fn prepare_command(
     let directory = if daemon == Daemon::Mgmt {
         CONFIG_DIR
     } else {
-        PRIVATE_DIR
+        PRIVATE_TMPFS_DIR
     };
     let configuration = format!("{directory}/{daemon}.conf");
-    let pid = format!("{PRIVATE_DIR}/{daemon}.pid");
+    let pid = format!("{PRIVATE_TMPFS_DIR}/{daemon}.pid");
     // Remove the files first: another daemon may have created a symbolic link here, and the previous process may still
     // hold its lock.
     for file in [&configuration, &pid] {
@@ -169,8 +168,8 @@ mod tests {
     #[test]
     fn log_filter_keeps_an_option_error_and_rejects_the_usage_text() {
         let cause = "staticd: invalid option -- 'f'";
-        assert_eq!(log_filter(cause), Some(cause));
-        assert_eq!(log_filter("Invalid options."), None);
-        assert_eq!(log_filter("Usage: staticd [OPTION...]"), None);
+        assert_eq!(sanitize_log_line(cause), Some(cause));
+        assert_eq!(sanitize_log_line("Invalid options."), None);
+        assert_eq!(sanitize_log_line("Usage: staticd [OPTION...]"), None);
     }
 }

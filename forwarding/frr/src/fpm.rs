@@ -3,7 +3,7 @@
 
 use std::net::Ipv4Addr;
 
-use runtime::daemon::{Namespace, NamespaceError, step_error};
+use runtime::daemon::{Namespace, NamespaceError, error_mapper_for_step};
 use tokio::io::AsyncReadExt;
 use tokio::net::{TcpListener, TcpStream};
 use wire::fpm::{FpmError, Message, PORT, read};
@@ -34,13 +34,13 @@ impl FpmServer {
         };
         let listener = namespace.run(listen).await;
         Ok(Self {
-            listener: listener.map_err(step_error("listen for zebra"))?,
+            listener: listener.map_err(error_mapper_for_step("listen for zebra"))?,
             connection: None,
         })
     }
 
     /// Closes the connection, and returns whether there was one.
-    pub(crate) fn close(&mut self) -> bool {
+    pub(crate) fn close_connection(&mut self) -> bool {
         self.connection.take().is_some()
     }
 
@@ -61,7 +61,7 @@ impl FpmServer {
             }
         };
         if matches!(event, FpmEvent::Closed(_)) {
-            self.close();
+            self.close_connection();
         }
         event
     }

@@ -11,17 +11,17 @@ use socket2::{Domain, SockAddr, Socket, Type};
 use types::Protocol;
 use wire::ospf::{Authentication, GraceLsa, InterfaceId, split_trailer};
 
-use crate::plan::{GracefulRestartLink, frr_device_name, ifindex};
+use crate::plan::{GracefulRestartLink, frr_device_ifindex, frr_device_name};
 
 const ALL_SPF_ROUTERS: Ipv4Addr = Ipv4Addr::new(224, 0, 0, 5);
 const ALL_SPF_ROUTERS_V6: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 5);
 const INITIAL_LSA_SEQUENCE: u32 = 0x8000_0001;
 const RETRANSMIT_INTERVAL: Duration = Duration::from_millis(100);
 /// The number of Grace-LSA transmissions even if one is acknowledged, because the link may have further neighbours.
-const MIN_TRANSMISSIONS: u32 = 5;
-const MAX_TRANSMISSIONS: u32 = 25;
+const MIN_LSA_TRANSMISSIONS: u32 = 5;
+const MAX_LSA_TRANSMISSIONS: u32 = 25;
 /// The maximum number of packets read after each Grace-LSA transmission, in search of an acknowledgment.
-const MAX_REPLIES: usize = 256;
+const MAX_PACKETS_READ_FOR_ACK: usize = 256;
 
 /// Sends OSPF Grace-LSAs through a raw socket on one interface of FRR's namespace.
 pub(crate) struct GraceLsaSender {
@@ -45,7 +45,7 @@ impl GraceLsaSender {
                 ALL_SPF_ROUTERS.into()
             }
             IpAddr::V6(_) => {
-                socket.join_multicast_v6(&ALL_SPF_ROUTERS_V6, ifindex(giid))?;
+                socket.join_multicast_v6(&ALL_SPF_ROUTERS_V6, frr_device_ifindex(giid))?;
                 ALL_SPF_ROUTERS_V6.into()
             }
         };
@@ -58,7 +58,7 @@ impl GraceLsaSender {
 
     /// Transmits the Grace-LSA repeatedly. Returns whether a neighbour acknowledged it, which shows that the neighbour
     /// still has an adjacency with this router.
-    pub(crate) async fn run(&self, clock: Clock) -> bool {
+    pub(crate) async fn send_and_check_acknowledged(&self, clock: Clock) -> bool {
         let link = &self.link;
         let unix_s = u32::try_from(clock.unix_millis() / 1000).unwrap_or(u32::MAX);
         let lsa = GraceLsa {
@@ -66,15 +66,15 @@ impl GraceLsaSender {
             area: link.interface.area,
             interface: match link.source {
                 IpAddr::V4(address) => InterfaceId::V2(address),
-                IpAddr::V6(_) => InterfaceId::V3(ifindex(link.interface.giid)),
+                IpAddr::V6(_) => InterfaceId::V3(frr_device_ifindex(link.interface.giid)),
             },
             // Neighbours may still hold the flushed LSA of the previous restart.
             sequence: INITIAL_LSA_SEQUENCE.wrapping_add(unix_s),
-            period_s: link.grace_period_s,
+            grace_period_s: link.grace_period_s,
         };
         let group = SockAddr::from(SocketAddr::new(self.multicast_group, 0));
         let (mut is_acknowledged, mut lead_s) = (false, 0);
-        for attempt in 1..=MAX_TRANSMISSIONS {
+        for attempt in 1..=MAX_LSA_TRANSMISSIONS {
             let packet = self.build_update_packet(&lsa, unix_s.saturating_add(lead_s));
             let _retried = self.socket.send_to(&packet, &group);
             let retransmit_at = clock.now() + RETRANSMIT_INTERVAL;
@@ -83,8 +83,8 @@ impl GraceLsaSender {
             if !is_acknowledged {
                 // ospfd's MD5 sequence number is the time, but runs ahead in bursts. The new ospfd is ignored until its
                 // number reaches the one sent here, so the lead grows gradually.
-                lead_s = attempt * u32::from(link.grace_period_s / 2) / MAX_TRANSMISSIONS;
-            } else if attempt >= MIN_TRANSMISSIONS {
+                lead_s = attempt * u32::from(link.grace_period_s / 2) / MAX_LSA_TRANSMISSIONS;
+            } else if attempt >= MIN_LSA_TRANSMISSIONS {
                 break;
             }
         }
@@ -119,7 +119,7 @@ impl GraceLsaSender {
 
     fn receive_ack(&self, lsa: &GraceLsa) -> bool {
         let mut buffer = [0_u8; 9_216];
-        for _ in 0..MAX_REPLIES {
+        for _ in 0..MAX_PACKETS_READ_FOR_ACK {
             let Ok(len) = (&self.socket).read(&mut buffer) else {
                 break;
             };

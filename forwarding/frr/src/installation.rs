@@ -12,7 +12,7 @@ use types::Instant;
 use crate::daemon::Daemon;
 
 /// How long a failed query of FRR's version is cached. A successful one is cached until zebra is replaced.
-const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+const VERSION_QUERY_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The major and minor version of an FRR release.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
@@ -25,9 +25,8 @@ impl Version {
     /// The oldest supported release.
     pub const OLDEST_SUPPORTED: Self = Self { major: 8, minor: 4 };
     /// The newest supported major version.
-    pub const NEWEST_MAJOR: u16 = 10;
+    pub const NEWEST_SUPPORTED_MAJOR: u16 = 10;
 
-    /// Parses FRR's version from the output of `zebra --version`.
     fn parse(output: &str) -> Option<Self> {
         let version = output.strip_prefix("zebra version ")?;
         let mut numbers = version.split(|c: char| !c.is_ascii_digit());
@@ -38,7 +37,7 @@ impl Version {
     }
 
     fn is_supported(self) -> bool {
-        self >= Self::OLDEST_SUPPORTED && self.major <= Self::NEWEST_MAJOR
+        self >= Self::OLDEST_SUPPORTED && self.major <= Self::NEWEST_SUPPORTED_MAJOR
     }
 
     /// Whether staticd is configured through mgmtd.
@@ -53,14 +52,15 @@ impl fmt::Display for Version {
     }
 }
 
-/// A required part that an FRR installation lacks. The message completes the phrase "there is no".
+/// A required part that an FRR installation lacks. Its error message is a noun phrase, written to follow the words
+/// "there is no".
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum MissingComponent {
     /// The executable of a daemon does not exist at this path.
     #[error("{0}")]
     Program(PathBuf),
     /// The installed FRR has this version, which is not supported.
-    #[error("supported version (found {0}, need {oldest} to {newest})", oldest = Version::OLDEST_SUPPORTED, newest = Version::NEWEST_MAJOR)]
+    #[error("supported version (found {0}, need {oldest} to {newest})", oldest = Version::OLDEST_SUPPORTED, newest = Version::NEWEST_SUPPORTED_MAJOR)]
     SupportedVersion(Version),
     /// zebra did not report its version. Holds its path and the first line of its output.
     #[error("working {0} ('--version' gives: {1})")]
@@ -71,11 +71,11 @@ pub enum MissingComponent {
 #[derive(Debug)]
 pub struct Installation {
     directory: PathBuf,
-    cached_version: RefCell<Option<VersionQuery>>,
+    cached_version: RefCell<Option<CachedVersionQuery>>,
 }
 
 #[derive(Debug)]
-struct VersionQuery {
+struct CachedVersionQuery {
     /// The inode number and change time of zebra.
     zebra_file_id: (u64, i64, i64),
     queried_at: Instant,
@@ -106,9 +106,9 @@ impl Installation {
         let mut cached = self.cached_version.borrow_mut();
         cached.take_if(|it| {
             it.zebra_file_id != zebra_file_id
-                || (it.result.is_err() && now >= it.queried_at + RETRY_INTERVAL)
+                || (it.result.is_err() && now >= it.queried_at + VERSION_QUERY_RETRY_INTERVAL)
         });
-        let query = cached.get_or_insert_with(|| VersionQuery {
+        let query = cached.get_or_insert_with(|| CachedVersionQuery {
             zebra_file_id,
             queried_at: now,
             result: query_version(&zebra),
@@ -117,7 +117,7 @@ impl Installation {
     }
 
     /// Checks that FRR's version is supported and that `daemons` are installed, and returns the version.
-    pub fn check(
+    pub fn check_version_and_daemons(
         &self,
         daemons: impl Iterator<Item = Daemon>,
         now: Instant,

@@ -29,7 +29,7 @@ mod shutdown;
 mod stack;
 mod vty;
 
-pub use clear::{BgpResetMode, ClearError, clear_bgp};
+pub use clear::{BgpResetError, BgpResetMode, reset_bgp_session};
 pub use collision::BgpCollisionGuard;
 pub use daemon::Daemon;
 pub use installation::{Installation, MissingComponent, Version};

@@ -6,14 +6,14 @@ use std::path::Path;
 
 use nix::mount::{MsFlags, mount};
 use nix::unistd::{Group, User};
-use runtime::daemon::{Namespace, NamespaceError, mount_tmpfs, step_error};
+use runtime::daemon::{Namespace, NamespaceError, error_mapper_for_step, mount_tmpfs};
 
 /// The name of the thread that lives in FRR's namespaces, by which `nsenter` finds them.
 pub const NAMESPACE_THREAD_NAME: &str = "frr-namespace";
 /// The directory of the daemons' sockets inside FRR's mount namespace. A directory of the node is bind-mounted here.
 pub(crate) const SOCKET_DIR: &str = "/run/frr";
 /// A tmpfs that only FRR's namespace sees. It holds the configuration files, which contain passwords.
-pub(crate) const PRIVATE_DIR: &str = "/run";
+pub(crate) const PRIVATE_TMPFS_DIR: &str = "/run";
 pub(crate) const CONFIG_DIR: &str = "/etc/frr";
 /// Where FRR 10 keeps OSPF state and its database.
 pub(crate) const STATE_DIR: &str = "/var/lib/frr";
@@ -25,13 +25,13 @@ pub(crate) type DaemonUser = (&'static str, u32);
 pub(crate) async fn create_namespace(
     home: &Path,
 ) -> Result<(Namespace, DaemonUser), NamespaceError> {
-    std::fs::create_dir_all(home).map_err(step_error("create a directory for FRR"))?;
+    std::fs::create_dir_all(home).map_err(error_mapper_for_step("create a directory for FRR"))?;
     let namespace = Namespace::new(NAMESPACE_THREAD_NAME).await?;
     let home = home.to_owned();
     let mounted = namespace.run(move || mount_private_dirs(&home)).await;
-    mounted.map_err(step_error("mount FRR's directories"))?;
-    let user = namespace.run(choose_user).await;
-    let user = user.map_err(step_error("change the owner of FRR's directory"))?;
+    mounted.map_err(error_mapper_for_step("mount FRR's directories"))?;
+    let user = namespace.run(choose_daemon_user).await;
+    let user = user.map_err(error_mapper_for_step("change the owner of FRR's directory"))?;
     Ok((namespace, user))
 }
 
@@ -42,7 +42,7 @@ fn mount_private_dirs(home: &Path) -> io::Result<()> {
     std::env::set_current_dir(home)?;
     let optional = [CONFIG_DIR, STATE_DIR].into_iter();
     let installed = optional.filter(|it| Path::new(it).is_dir());
-    for directory in [PRIVATE_DIR, "/var/tmp"].into_iter().chain(installed) {
+    for directory in [PRIVATE_TMPFS_DIR, "/var/tmp"].into_iter().chain(installed) {
         mount_tmpfs(directory, "mode=1777")?;
     }
     std::fs::create_dir(SOCKET_DIR)?;
@@ -52,7 +52,7 @@ fn mount_private_dirs(home: &Path) -> io::Result<()> {
 
 /// Selects the package's `frr` user, so that a compromised daemon is not root. Falls back to root in a user namespace
 /// that maps no other user.
-fn choose_user() -> io::Result<DaemonUser> {
+fn choose_daemon_user() -> io::Result<DaemonUser> {
     std::fs::set_permissions(SOCKET_DIR, PermissionsExt::from_mode(0o700))?;
     if let (Ok(Some(user)), Ok(Some(group))) = (User::from_name("frr"), Group::from_name("frr")) {
         let (owner, group) = (user.uid.as_raw(), group.gid.as_raw());
@@ -63,7 +63,7 @@ fn choose_user() -> io::Result<DaemonUser> {
         }
     }
     // The daemons require their user to be in the `frrvty` group, which also owns their sockets.
-    let (groups, none) = (Path::new(PRIVATE_DIR).join("group"), None::<&str>);
+    let (groups, none) = (Path::new(PRIVATE_TMPFS_DIR).join("group"), None::<&str>);
     std::fs::write(&groups, "root:x:0:\nfrrvty:x:0:root\n")?;
     mount(Some(&groups), "/etc/group", none, MsFlags::MS_BIND, none)?;
     Ok(("root", 0))

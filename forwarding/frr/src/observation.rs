@@ -18,7 +18,7 @@ use crate::vty::{Vty, VtyError};
 /// session has been up for this long.
 const IMPLICIT_END_OF_RIB_DELAY: Duration = Duration::from_secs(5);
 /// The state shown for an administratively disabled BGP session.
-const SHUTDOWN_STATE: &str = "Shutdown";
+const BGP_SHUTDOWN_STATE_NAME: &str = "Shutdown";
 
 /// The BGP sessions and OSPF adjacencies found by one poll of all FRR daemons.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
@@ -28,7 +28,7 @@ pub struct ProtocolSnapshot {
     /// The OSPF adjacencies, for IPv4 and IPv6.
     pub adjacencies: Vec<OspfAdjacency>,
     /// A description of each expected session or adjacency that is missing, with its protocol.
-    pub missing_neighbors: Vec<(Origin, String)>,
+    pub missing_neighbor_descriptions: Vec<(Origin, String)>,
     pub(crate) responsive_daemons: Vec<Daemon>,
 }
 
@@ -51,9 +51,9 @@ pub struct BgpSession {
     /// restart.
     pub has_graceful_restart: bool,
     /// Whether the neighbour has sent End-of-RIB, which completes its initial update.
-    pub has_sent_end_of_rib: bool,
+    pub is_end_of_rib_received: bool,
     /// The reason for the last session reset.
-    pub last_reset: Option<String>,
+    pub last_reset_reason: Option<String>,
 }
 
 /// An OSPF neighbour.
@@ -74,11 +74,11 @@ impl BgpSession {
     pub fn is_converged(&self) -> bool {
         let is_unmarked = |time| !self.has_graceful_restart && time >= IMPLICIT_END_OF_RIB_DELAY;
         self.up_for
-            .is_some_and(|time| self.has_sent_end_of_rib || is_unmarked(time))
+            .is_some_and(|time| self.is_end_of_rib_received || is_unmarked(time))
     }
 
     fn describe_if_down(&self) -> Option<String> {
-        let is_missed = self.up_for.is_none() && self.state != SHUTDOWN_STATE;
+        let is_missed = self.up_for.is_none() && self.state != BGP_SHUTDOWN_STATE_NAME;
         is_missed.then(|| format!("there is no session with BGP neighbor {}", self.neighbor))
     }
 }
@@ -100,7 +100,7 @@ impl ProtocolSnapshot {
                 continue;
             }
             let pending = pending.unwrap_or_else(|_| vec![daemon.to_string()]);
-            awaited.extend(pending.into_iter().map(|it| (daemon.origin(), it)));
+            awaited.extend(pending.into_iter().map(|it| (daemon.route_origin(), it)));
         }
         let mut progress = Vec::new();
         for &origin in converging {
@@ -138,7 +138,8 @@ impl ProtocolSnapshot {
                 let (sessions, awaited): (Vec<_>, Vec<_>) =
                     json_members(&reply).filter_map(parse_bgp_session).unzip();
                 for absent in sessions.iter().filter_map(BgpSession::describe_if_down) {
-                    self.missing_neighbors.push((Origin::Bgp, absent));
+                    self.missing_neighbor_descriptions
+                        .push((Origin::Bgp, absent));
                 }
                 self.sessions = sessions;
                 return Ok(awaited.into_iter().flatten().collect());
@@ -148,7 +149,7 @@ impl ProtocolSnapshot {
             }
         };
         let found = parse_adjacencies(version, &vty.show(command).await?);
-        let expected = plan.expected_adjacencies.iter();
+        let expected = plan.ospf_adjacency_interface_names.iter();
         let expected = expected.filter(|((of, _), _)| *of == version);
         let awaited = expected.filter_map(|((_, interface), name)| {
             let there = found.iter().filter(|it| it.interface == *interface);
@@ -159,7 +160,8 @@ impl ProtocolSnapshot {
             let has_full = there.clone().any(is_full);
             if !has_full {
                 let description = format!("{daemon} has no full adjacency on {name}");
-                self.missing_neighbors.push((Origin::Ospf, description));
+                self.missing_neighbor_descriptions
+                    .push((Origin::Ospf, description));
             }
             let is_converged = has_full && there.clone().all(is_done);
             (!is_converged).then(|| format!("a full adjacency of {daemon} on {name}"))
@@ -191,15 +193,15 @@ fn parse_bgp_session((address, value): (&String, &Value)) -> Option<(BgpSession,
         remote_as: value.get("remoteAs")?.as_u64()?,
         up_for: up_for.filter(|_| state == "Established"),
         state: if is_shut_down {
-            SHUTDOWN_STATE.to_owned()
+            BGP_SHUTDOWN_STATE_NAME.to_owned()
         } else {
             state
         },
         prefixes_accepted: sum("acceptedPrefixCounter"),
         prefixes_sent: sum("sentPrefixCounter"),
         has_graceful_restart: offer.is_some_and(|offer| offer == "advertisedAndReceived"),
-        has_sent_end_of_rib: end_of_rib.is_some_and(|it| json_members(it).next().is_some()),
-        last_reset: text("lastResetDueTo"),
+        is_end_of_rib_received: end_of_rib.is_some_and(|it| json_members(it).next().is_some()),
+        last_reset_reason: text("lastResetDueTo"),
     };
     let deferral = "timers/selectionDeferralTimerRemaining";
     let defers =
@@ -294,7 +296,7 @@ mod tests {
 
     use super::*;
 
-    fn unmet_condition(more: &Value) -> Option<String> {
+    fn unmet_convergence_condition(more: &Value) -> Option<String> {
         let mut text = json!({
             "remoteAs": 64510, "bgpState": "Established", "bgpTimerUpMsec": 60_000,
             "addressFamilyInfo": { "ipv4Unicast": {} },
@@ -312,26 +314,28 @@ mod tests {
     #[test]
     fn convergence_waits_for_end_of_rib_from_a_graceful_restart_neighbour() {
         assert_eq!(
-            unmet_condition(&json!({})).unwrap(),
+            unmet_convergence_condition(&json!({})).unwrap(),
             "End-of-RIB from 203.0.113.10"
         );
         let marked = json!({ "gracefulRestartInfo": { "endOfRibRecv": { "ipv4Unicast": true } } });
-        assert_eq!(unmet_condition(&marked), None);
+        assert_eq!(unmet_convergence_condition(&marked), None);
     }
 
     #[test]
     fn convergence_waits_briefly_without_graceful_restart_and_skips_shut_down_peers() {
         assert_eq!(
-            unmet_condition(&json!({ "neighborCapabilities": {} })),
+            unmet_convergence_condition(&json!({ "neighborCapabilities": {} })),
             None
         );
         assert!(
-            unmet_condition(&json!({ "neighborCapabilities": {}, "bgpTimerUpMsec": 4_000 }))
-                .is_some()
+            unmet_convergence_condition(
+                &json!({ "neighborCapabilities": {}, "bgpTimerUpMsec": 4_000 })
+            )
+            .is_some()
         );
-        assert!(unmet_condition(&json!({ "bgpState": "Active" })).is_some());
+        assert!(unmet_convergence_condition(&json!({ "bgpState": "Active" })).is_some());
         assert_eq!(
-            unmet_condition(&json!({ "bgpState": "Idle", "adminShutDown": true })),
+            unmet_convergence_condition(&json!({ "bgpState": "Idle", "adminShutDown": true })),
             None
         );
     }

@@ -21,22 +21,23 @@ use crate::namespace::{SOCKET_DIR, STATE_DIR};
 use crate::plan::GracefulRestartLink;
 
 /// An interface, and the address that OSPF uses on it.
-type LinkAddress = (Giid, IpAddr);
+type InterfaceAndAddress = (Giid, IpAddr);
 
-/// The graceful restart preparation for one start of an OSPF daemon. The default value means a normal start.
+/// The state of the Grace-LSA announcements that precede one graceful restart of an OSPF daemon. The default value
+/// means a normal start.
 #[derive(Default)]
 pub(crate) struct GracefulRestart {
-    announcements: JoinSet<(LinkAddress, bool)>,
+    announcements: JoinSet<(InterfaceAndAddress, bool)>,
     /// The links on which a neighbour has acknowledged the Grace-LSA or still may, with the end of each grace period.
-    links: BTreeMap<LinkAddress, Instant>,
+    links: BTreeMap<InterfaceAndAddress, Instant>,
     period_s: u16,
     started_unix_s: u64,
-    is_used: bool,
+    was_daemon_started: bool,
 }
 
 impl GracefulRestart {
     /// Starts sending Grace-LSAs on `links`, in background tasks.
-    pub(crate) async fn announce(
+    pub(crate) async fn start_sending_grace_lsas(
         namespace: &Namespace,
         links: &[GracefulRestartLink],
         clock: Clock,
@@ -52,7 +53,8 @@ impl GracefulRestart {
                 Ok(announcer) => {
                     let end = clock.now() + Duration::from_secs(restart.period_s.into());
                     restart.links.insert(source, end);
-                    let announce = async move { (source, announcer.run(clock).await) };
+                    let announce =
+                        async move { (source, announcer.send_and_check_acknowledged(clock).await) };
                     restart.announcements.spawn(announce);
                 }
                 Err(error) => {
@@ -63,13 +65,15 @@ impl GracefulRestart {
         restart
     }
 
-    /// Whether an OSPF daemon has already been started with this preparation.
-    pub(crate) const fn is_used(&self) -> bool {
-        self.is_used
+    pub(crate) const fn was_daemon_started(&self) -> bool {
+        self.was_daemon_started
     }
 
     /// The links in their grace period, where OSPF must receive a neighbour's Hello before it sends its own.
-    pub(crate) fn links_in_grace_period(&self, now: Instant) -> impl Iterator<Item = LinkAddress> {
+    pub(crate) fn links_in_grace_period(
+        &self,
+        now: Instant,
+    ) -> impl Iterator<Item = InterfaceAndAddress> {
         let current = self.links.iter().filter(move |(_, until)| now < **until);
         current.map(|(source, _)| *source)
     }
@@ -99,7 +103,7 @@ impl GracefulRestart {
         if let Err(error) = namespace.run(write).await {
             tracing::warn!(%error, "cannot write the restart state of {daemon}");
         }
-        self.is_used = true;
+        self.was_daemon_started = true;
         true
     }
 }

@@ -11,9 +11,9 @@ use crate::plan::giid_of_device;
 use crate::vty::Vty;
 
 /// The maximum number of multicast routes read from pimd. It bounds the table and the snapshots for the other node.
-const MAX_ROUTES: usize = 8192;
-const MAX_NEIGHBORS: usize = 256;
-const REGISTER_DEVICE: &str = "pimreg";
+const MAX_ROUTES_READ_FROM_PIMD: usize = 8192;
+const MAX_NEIGHBORS_READ_FROM_PIMD: usize = 256;
+const PIM_REGISTER_DEVICE_NAME: &str = "pimreg";
 
 /// Reads the multicast routes and PIM neighbours from the pimd whose socket is in `home`; `None` without a reply.
 pub async fn pim_state(home: &Path) -> Option<PimState> {
@@ -31,8 +31,8 @@ fn parse_pim_state(routes: &Value, neighbors: &Value) -> PimState {
     let neighbors = nested_json_members(neighbors)
         .filter_map(|(device, address, _)| Some((giid_of_device(device)?, address.parse().ok()?)));
     PimState {
-        routes: routes.into_iter().take(MAX_ROUTES).collect(),
-        neighbors: neighbors.take(MAX_NEIGHBORS).collect(),
+        routes: routes.into_iter().take(MAX_ROUTES_READ_FROM_PIMD).collect(),
+        neighbors: neighbors.take(MAX_NEIGHBORS_READ_FROM_PIMD).collect(),
     }
 }
 
@@ -48,7 +48,7 @@ fn parse_pim_route((group, source, entry): (&str, &str, &Value)) -> Option<(Chan
         ingress: giid_of_device(entry.get("iif")?.as_str()?)?,
         egress: devices().filter_map(giid_of_device).collect(),
         // A (*,G) route lists the device only to discover sources.
-        is_registering: source.is_some() && devices().any(|it| it == REGISTER_DEVICE),
+        is_registering: source.is_some() && devices().any(|it| it == PIM_REGISTER_DEVICE_NAME),
     };
     let group = group.parse().ok()?;
     Some((Channel { group, source }, route))

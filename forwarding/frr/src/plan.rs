@@ -9,7 +9,7 @@ mod stanza;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use config::valid::{BgpNeighbor, OspfVersion, Protocols, RouteSource};
+use config::valid::{BgpNeighbor, OspfVersion, RouteSource, RoutingProtocols};
 use ipnet::IpNet;
 use routing::{StaticRoute, StaticTarget};
 use types::{Giid, Name};
@@ -17,7 +17,7 @@ use types::{Giid, Name};
 use crate::daemon::Daemon;
 use crate::installation::Version;
 pub(crate) use ospf::GracefulRestartLink;
-pub(crate) use stanza::{Stanza, minimal_update_commands, render_commands, update_commands};
+pub(crate) use stanza::{Stanza, full_update_commands, minimal_update_commands, render_commands};
 
 /// The veth that represents a network-interface in FRR's namespace.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -29,14 +29,14 @@ pub struct PuntInterface {
     /// The addresses that FRR uses on this interface, with their prefix lengths.
     pub addresses: Vec<IpNet>,
     /// The next hops that BGP advertises in these subnets: the virtual addresses, if FRR itself uses others.
-    pub next_hops: Vec<IpNet>,
+    pub advertised_next_hops: Vec<IpNet>,
 }
 
 /// The inputs from which FRR's configuration is generated.
 #[derive(Clone, Copy, Debug)]
 pub struct PlanInputs<'a> {
     /// The configured routing protocols.
-    pub protocols: &'a Protocols,
+    pub protocols: &'a RoutingProtocols,
     /// The veths that represent this node's interfaces in FRR's namespace.
     pub interfaces: &'a [PuntInterface],
     /// The configured name of each interface, for use in status messages.
@@ -53,18 +53,16 @@ pub struct PlanInputs<'a> {
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Plan {
     pub(crate) configs: BTreeMap<Daemon, Vec<Stanza>>,
-    /// The interfaces on which each version of OSPF forms adjacencies, with their names.
-    pub(crate) expected_adjacencies: BTreeMap<(OspfVersion, Giid), String>,
-    /// For each OSPF daemon, the links on which it restarts gracefully.
+    pub(crate) ospf_adjacency_interface_names: BTreeMap<(OspfVersion, Giid), String>,
     pub(crate) graceful_restart_links: BTreeMap<Daemon, Vec<GracefulRestartLink>>,
-    pub(crate) loopbacks: BTreeSet<IpAddr>,
+    pub(crate) loopback_addresses: BTreeSet<IpAddr>,
 }
 
 impl Plan {
     /// Generates the configuration of each required FRR daemon from `inputs`.
     pub fn new(inputs: PlanInputs<'_>) -> Self {
         let protocols = inputs.protocols;
-        let mut configs = core_daemon_configs(inputs);
+        let mut configs = zebra_staticd_mgmtd_configs(inputs);
         if let Some(config) = &protocols.bgp {
             configs.insert(Daemon::Bgp, bgp::bgpd_config(inputs, config));
             configs.extend(bgp::bfdd_config(inputs).map(|text| (Daemon::Bfd, text)));
@@ -81,9 +79,9 @@ impl Plan {
         let named = |(version, giid)| ((version, giid), inputs.interface_name(giid));
         Self {
             configs,
-            expected_adjacencies: inputs.active_ospf_interfaces().map(named).collect(),
+            ospf_adjacency_interface_names: inputs.active_ospf_interfaces().map(named).collect(),
             graceful_restart_links,
-            loopbacks: protocols.loopbacks.iter().copied().collect(),
+            loopback_addresses: protocols.loopbacks.iter().copied().collect(),
         }
     }
 
@@ -126,15 +124,19 @@ impl<'a> PlanInputs<'a> {
 }
 
 /// Generates the configuration of zebra, staticd and mgmtd. Which daemon takes a command depends on the FRR version.
-fn core_daemon_configs(inputs: PlanInputs<'_>) -> BTreeMap<Daemon, Vec<Stanza>> {
+fn zebra_staticd_mgmtd_configs(inputs: PlanInputs<'_>) -> BTreeMap<Daemon, Vec<Stanza>> {
     // zebra reconnects whenever this line is repeated.
     let fpm = format!("fpm address 127.0.0.1 port {}", wire::fpm::PORT);
-    let mut zebra = vec![Stanza::line(fpm).startup_only()];
+    let mut zebra = vec![Stanza::line(fpm).changed_only_by_restart()];
     let mut routes = static_route_stanzas(inputs.static_routes, inputs.interfaces);
     // A multihop neighbour may be behind the default route.
     let tracking = ["ip", "ipv6"]
-        .map(|ip| Stanza::line(format!("{ip} nht resolve-via-default")).startup_only());
-    let filters = inputs.protocols.ospf.iter().flat_map(ospf::inbound_filter);
+        .map(|ip| Stanza::line(format!("{ip} nht resolve-via-default")).changed_only_by_restart());
+    let filters = inputs
+        .protocols
+        .ospf
+        .iter()
+        .flat_map(ospf::inbound_route_map_stanzas);
     let moved = tracking.into_iter().chain(filters);
     if inputs.version.major >= 10 {
         routes.extend(moved);
@@ -161,7 +163,7 @@ pub(crate) fn giid_of_device(device: &str) -> Option<Giid> {
 }
 
 /// The index of FRR's device for an interface. It is the OSPFv3 interface ID, which must survive a takeover (RFC 5187).
-pub(crate) fn ifindex(giid: Giid) -> u32 {
+pub(crate) fn frr_device_ifindex(giid: Giid) -> u32 {
     // The kernel numbers the other devices from 1.
     0x1_0000 + u32::from(giid.0)
 }
@@ -174,14 +176,18 @@ fn static_route_stanzas(routes: &[StaticRoute], interfaces: &[PuntInterface]) ->
         let distance = lowest.entry(command).or_insert(route.distance);
         *distance = route.distance.min(*distance);
     }
-    let line = |(line, distance)| Stanza::line(line).with_value(&distance).removed_last();
+    let line = |(line, distance)| {
+        Stanza::line(line)
+            .with_trailing_value(&distance)
+            .removed_last()
+    };
     lowest.into_iter().map(line).collect()
 }
 
 fn static_route_command(route: &StaticRoute, interfaces: &[PuntInterface]) -> String {
     let is_in_subnet = |gateway: IpAddr, via: Giid| {
         let named = interfaces.iter().filter(|it| it.giid == via);
-        let mut subnets = named.flat_map(|it| it.addresses.iter().chain(&it.next_hops));
+        let mut subnets = named.flat_map(|it| it.addresses.iter().chain(&it.advertised_next_hops));
         subnets.any(|it| it.contains(&gateway))
     };
     let target = match route.target {

@@ -7,11 +7,11 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use nix::net::if_::if_nametoindex;
 use rtnetlink::{AddressMessageBuilder, Handle, LinkUnspec, LinkVeth};
-use runtime::daemon::{Namespace, NamespaceError, step_error};
+use runtime::daemon::{Namespace, NamespaceError, error_mapper_for_step};
 use tokio::task::JoinSet;
 use types::{Giid, MacAddr};
 
-use crate::plan::{PuntInterface, frr_device_name, ifindex};
+use crate::plan::{PuntInterface, frr_device_ifindex, frr_device_name};
 
 const LOOPBACK_IFINDEX: u32 = 1;
 
@@ -38,7 +38,8 @@ impl PuntInterfaces {
         interfaces: &[PuntInterface],
     ) -> Result<Self, NamespaceError> {
         let opened = namespace.run(rtnetlink::new_connection).await;
-        let (socket, netlink, _) = opened.map_err(step_error("open a netlink socket"))?;
+        let (socket, netlink, _) =
+            opened.map_err(error_mapper_for_step("open a netlink socket"))?;
         let mut connection = JoinSet::new();
         connection.spawn(socket);
         let mut all = Self {
@@ -48,11 +49,11 @@ impl PuntInterfaces {
             _connection: connection,
         };
         let loopback = all.set_link_state(LOOPBACK_IFINDEX, true).await;
-        loopback.map_err(step_error("set FRR's loopback up"))?;
+        loopback.map_err(error_mapper_for_step("set FRR's loopback up"))?;
         for interface in interfaces {
             let made = all.create_veth_pair(namespace, interface).await;
             all.pairs
-                .push(made.map_err(step_error("create a veth pair for FRR"))?);
+                .push(made.map_err(error_mapper_for_step("create a veth pair for FRR"))?);
         }
         Ok(all)
     }
@@ -64,7 +65,7 @@ impl PuntInterfaces {
     ) -> io::Result<VethPair> {
         let giid = interface.giid;
         let (frr_end, peer_end) = (frr_device_name(giid), format!("t{}", giid.0));
-        let pair = LinkVeth::new(&frr_end, &peer_end).index(ifindex(giid));
+        let pair = LinkVeth::new(&frr_end, &peer_end).index(frr_device_ifindex(giid));
         let link = || self.netlink.link();
         let added = link().add(pair.build()).execute().await;
         added.map_err(io::Error::other)?;

@@ -11,7 +11,7 @@ use crate::vty::Vty;
 /// The time limit for a daemon to accept the shutdown command.
 const COMMAND_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long the daemons are given to send their final messages to neighbours after a protocol shutdown.
-const SHUTDOWN_DELAY: Duration = Duration::from_millis(200);
+const WAIT_FOR_FINAL_MESSAGES: Duration = Duration::from_millis(200);
 
 /// Makes `daemons`, whose sockets are in `home`, end their sessions: BGP by a Cease (RFC 4486 §4), OSPF by flushing its
 /// LSAs (RFC 2328 §14.1). If a daemon does not reply, its neighbours detect the loss by timeout.
@@ -35,6 +35,8 @@ pub async fn shut_down_protocols(home: &Path, daemons: &[Daemon], clock: Clock) 
         }
     }
     if any_succeeded {
-        clock.wait_until(Some(clock.now() + SHUTDOWN_DELAY)).await;
+        clock
+            .wait_until(Some(clock.now() + WAIT_FOR_FINAL_MESSAGES))
+            .await;
     }
 }

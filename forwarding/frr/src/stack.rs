@@ -20,7 +20,7 @@ use crate::namespace::{self, DaemonUser};
 use crate::observation::ProtocolSnapshot;
 use crate::ospf_restart::GracefulRestart;
 use crate::plan::{
-    Plan, PuntInterface, Stanza, minimal_update_commands, render_commands, update_commands,
+    Plan, PuntInterface, Stanza, full_update_commands, minimal_update_commands, render_commands,
 };
 use crate::punt_interfaces::{PuntInterfaces, VethPair};
 use crate::shutdown::shut_down_protocols;
@@ -28,14 +28,13 @@ use crate::vty::{Vty, VtyError};
 
 /// The interval between retries of a daemon start or configuration change that cannot proceed yet, for example for lack
 /// of another daemon's socket.
-const RETRY_INTERVAL: Duration = Duration::from_millis(50);
-/// The interval between vty polls while a protocol is converging.
+const RECONCILE_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 const CONVERGING_POLL_INTERVAL: Duration = Duration::from_millis(250);
-const STABLE_POLL_INTERVAL: Duration = Duration::from_millis(500);
+const CONVERGED_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The time a new daemon may take to read its configuration and accept vty connections.
-const STARTUP_TIMEOUT: Duration = Duration::from_secs(5);
+const DAEMON_STARTUP_TIMEOUT: Duration = Duration::from_secs(5);
 /// A daemon that does not reply to polls for this long is restarted. watchfrr uses the same timeout.
-const HANG_TIMEOUT: Duration = Duration::from_secs(90);
+const UNRESPONSIVE_DAEMON_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The state that the node requests from the FRR supervisor.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
@@ -43,7 +42,7 @@ pub struct DesiredState {
     /// The daemons to run, and their configuration.
     pub plan: Arc<Plan>,
     /// Whether daemons may be started, which requires a supported FRR.
-    pub may_start: bool,
+    pub may_start_daemons: bool,
     /// The interfaces whose link is down.
     pub links_down: BTreeSet<Giid>,
     /// The protocols whose convergence progress should be reported.
@@ -56,7 +55,7 @@ pub struct Status {
     /// The process state of each configured FRR daemon.
     pub daemons: BTreeMap<Daemon, DaemonState>,
     /// The BGP sessions and OSPF adjacencies found by the last poll of the daemons.
-    pub observation: ProtocolSnapshot,
+    pub protocol_snapshot: ProtocolSnapshot,
     /// The interfaces and addresses on which OSPF is restarting gracefully.
     pub restarting_ospf_links: BTreeSet<(Giid, IpAddr)>,
 }
@@ -78,14 +77,14 @@ pub struct FrrStack {
     /// The running poll of the daemons, if any. A daemon's exit cancels it, as its result would be outdated.
     poll_task: JoinSet<(ProtocolSnapshot, Vec<(Origin, ConvergenceProgress)>)>,
     next_poll_at: Instant,
-    observation: ProtocolSnapshot,
+    protocol_snapshot: ProtocolSnapshot,
     events: Vec<Event>,
 }
 
 impl FrrStack {
     /// Creates FRR's namespaces and the punt `interfaces`, without starting any daemon. The first argument holds the
     /// directories of the executables and of the sockets.
-    pub async fn prepare(
+    pub async fn create_without_daemons(
         (programs, home): (&Path, &Path),
         interfaces: &[PuntInterface],
         clock: Clock,
@@ -105,7 +104,7 @@ impl FrrStack {
             links_down: BTreeSet::new(),
             poll_task: JoinSet::new(),
             next_poll_at: Instant::START,
-            observation: ProtocolSnapshot::default(),
+            protocol_snapshot: ProtocolSnapshot::default(),
             events: Vec::new(),
         })
     }
@@ -125,7 +124,8 @@ impl FrrStack {
         desired.mark_changed();
         let mut reconciled_at = Instant::START;
         loop {
-            let deadline = self.deadline(&desired.get(), reconciled_at + RETRY_INTERVAL);
+            let deadline =
+                self.next_work_deadline(&desired.get(), reconciled_at + RECONCILE_RETRY_INTERVAL);
             // Cancel safe: each branch only waits, and consumes nothing unless it wins.
             let must_reconcile = tokio::select! {
                 fpm_event = self.fpm.next_event() => {
@@ -156,12 +156,12 @@ impl FrrStack {
     }
 
     /// When the next daemon start, configuration change or poll is due. Unfinished work waits until `retry_at`.
-    fn deadline(&self, desired: &DesiredState, retry_at: Instant) -> Option<Instant> {
+    fn next_work_deadline(&self, desired: &DesiredState, retry_at: Instant) -> Option<Instant> {
         let is_outdated =
             |daemon: &Daemon| self.configs.get(daemon) != desired.plan.configs.get(daemon);
         let daemons = self.daemons.iter();
         let daemons = daemons.filter_map(|(daemon, it)| match it.next_start_at() {
-            Some(at) => desired.may_start.then_some(at.max(retry_at)),
+            Some(at) => desired.may_start_daemons.then_some(at.max(retry_at)),
             None => is_outdated(daemon).then_some(retry_at),
         });
         let links = (desired.links_down != self.links_down).then_some(retry_at);
@@ -203,14 +203,17 @@ impl FrrStack {
         for (&daemon, supervisor) in &mut self.daemons {
             let state = supervisor.state();
             if observation.responsive_daemons.contains(&daemon) {
-                supervisor.record_response();
-            } else if state.running.is_some() && now - state.last_response_at > HANG_TIMEOUT {
-                supervisor
-                    .kill_and_schedule_restart(format!("has not answered for {HANG_TIMEOUT:?}"));
+                supervisor.record_health_response();
+            } else if state.running.is_some()
+                && now - state.last_health_response_at > UNRESPONSIVE_DAEMON_TIMEOUT
+            {
+                supervisor.kill_and_schedule_restart(format!(
+                    "has not answered for {UNRESPONSIVE_DAEMON_TIMEOUT:?}"
+                ));
                 return self.kill_with_dependents(daemon);
             }
         }
-        self.observation = observation;
+        self.protocol_snapshot = observation;
         for (origin, progress) in progress {
             self.events.push(Event::ProgressReported(origin, progress));
         }
@@ -219,7 +222,7 @@ impl FrrStack {
     /// Handles the daemons that have exited, and returns whether there were any.
     fn reap_exited(&mut self) -> bool {
         let daemons = self.daemons.iter_mut();
-        let ended = daemons.filter_map(|(daemon, it)| it.reap().then_some(*daemon));
+        let ended = daemons.filter_map(|(daemon, it)| it.reap_if_exited().then_some(*daemon));
         let ended: Vec<_> = ended.collect();
         for daemon in &ended {
             self.kill_with_dependents(*daemon);
@@ -230,15 +233,16 @@ impl FrrStack {
     /// Kills a daemon, if it still runs, and the daemons that depend on it.
     fn kill_with_dependents(&mut self, gone: Daemon) {
         // A daemon sends zebra its whole table only at startup, and recursive routes depend on static ones.
-        let is_affected = |daemon| daemon == gone || gone.is_essential();
+        let is_affected = |daemon| daemon == gone || gone.is_needed_by_other_daemons();
         for (daemon, supervisor) in self.daemons.iter_mut().filter(|(it, _)| is_affected(**it)) {
             supervisor.stop();
-            self.events.extend(daemon.origin().map(Event::DaemonExited));
+            self.events
+                .extend(daemon.route_origin().map(Event::DaemonExited));
         }
-        if is_affected(Daemon::Zebra) && self.fpm.close() {
+        if is_affected(Daemon::Zebra) && self.fpm.close_connection() {
             self.events.push(Event::ZebraDisconnected);
         }
-        (self.poll_task, self.observation) = Default::default();
+        (self.poll_task, self.protocol_snapshot) = Default::default();
     }
 
     async fn reconcile(&mut self, desired: Arc<DesiredState>) {
@@ -250,10 +254,10 @@ impl FrrStack {
         self.daemons.retain(|daemon, _| is_wanted(daemon));
         self.configs.retain(|daemon, _| is_wanted(daemon));
         self.ospf_restarts.retain(|daemon, _| is_wanted(daemon));
-        let loopbacks = &desired.plan.loopbacks;
+        let loopbacks = &desired.plan.loopback_addresses;
         self.punt_interfaces.set_loopbacks(loopbacks).await;
         for &daemon in desired.plan.configs.keys() {
-            if desired.may_start {
+            if desired.may_start_daemons {
                 self.start_if_due(daemon, &desired.plan).await;
             }
             if let Err(error) = self.reconfigure(daemon, &desired.plan).await {
@@ -272,7 +276,7 @@ impl FrrStack {
         let now = self.clock.now();
         if self.poll_task.is_empty() && now >= self.next_poll_at {
             let interval = if desired.converging_protocols.is_empty() {
-                STABLE_POLL_INTERVAL
+                CONVERGED_POLL_INTERVAL
             } else {
                 CONVERGING_POLL_INTERVAL
             };
@@ -293,9 +297,10 @@ impl FrrStack {
         }
         let previous = self.ospf_restarts.get(&daemon);
         if let Some(links) = plan.graceful_restart_links.get(&daemon)
-            && previous.is_none_or(GracefulRestart::is_used)
+            && previous.is_none_or(GracefulRestart::was_daemon_started)
         {
-            let restart = GracefulRestart::announce(&self.namespace, links, self.clock).await;
+            let restart =
+                GracefulRestart::start_sending_grace_lsas(&self.namespace, links, self.clock).await;
             self.ospf_restarts.insert(daemon, restart);
         }
         // A daemon that finds no zebra retries only after seconds, and zebra floods the log without mgmtd.
@@ -304,7 +309,9 @@ impl FrrStack {
             it.state().running.is_some() && self.socket_dir.join(daemon.socket_name()).exists()
         };
         let earlier = self.daemons.range(..daemon);
-        if earlier.filter(|(it, _)| it.is_essential()).all(is_ready)
+        if earlier
+            .filter(|(it, _)| it.is_needed_by_other_daemons())
+            .all(is_ready)
             && let Some(supervisor) = self.daemons.get_mut(&daemon)
             && let Some(config) = plan.configs.get(&daemon)
         {
@@ -331,12 +338,12 @@ impl FrrStack {
         else {
             return Ok(());
         };
-        let is_young = self.clock.now() < since + STARTUP_TIMEOUT;
+        let is_young = self.clock.now() < since + DAEMON_STARTUP_TIMEOUT;
         // mgmtd's stanzas are independent, and it validates the whole configuration after each line.
         let changes = if daemon == Daemon::Mgmt {
             minimal_update_commands(old, new)
         } else {
-            update_commands(old, new)
+            full_update_commands(old, new)
         };
         let changes = changes.ok_or(VtyError::NeedsRestart)?;
         match Vty::open(&self.socket_dir, daemon).await {
@@ -354,7 +361,7 @@ impl FrrStack {
         let restarts = self.ospf_restarts.values();
         Status {
             daemons: daemons.collect(),
-            observation: self.observation.clone(),
+            protocol_snapshot: self.protocol_snapshot.clone(),
             restarting_ospf_links: restarts
                 .flat_map(|it| it.links_in_grace_period(self.clock.now()))
                 .collect(),
@@ -364,7 +371,7 @@ impl FrrStack {
 
 /// Waits until one of `daemons` has exited. Cancel safe.
 async fn wait_for_any_exit(daemons: &mut BTreeMap<Daemon, Supervisor>) {
-    let exits = daemons.values_mut().map(|it| Box::pin(it.exited()));
+    let exits = daemons.values_mut().map(|it| Box::pin(it.wait_for_exit()));
     let mut exits: Vec<_> = exits.collect();
     std::future::poll_fn(|context| {
         let mut polls = exits.iter_mut().map(|it| it.as_mut().poll(context));

@@ -30,7 +30,6 @@ pub(crate) enum VtyError {
     InvalidReply(#[from] serde_json::Error),
 }
 
-/// A connection to the vty (command) socket of one FRR daemon.
 pub(crate) struct Vty(UnixStream);
 
 impl Vty {
@@ -74,7 +73,8 @@ impl Vty {
     }
 
     async fn send_command(&mut self, command: &str) -> Result<String, VtyError> {
-        let exchange = tokio::time::timeout(COMMAND_TIMEOUT, self.exchange(command)).await;
+        let exchange =
+            tokio::time::timeout(COMMAND_TIMEOUT, self.query_output_and_status(command)).await;
         let (answer, status) = exchange.map_err(io::Error::from)??;
         // Status 1 is only a warning, for example that the setting already exists.
         if status <= 1 {
@@ -87,7 +87,7 @@ impl Vty {
         }))
     }
 
-    async fn exchange(&mut self, command: &str) -> io::Result<(String, u8)> {
+    async fn query_output_and_status(&mut self, command: &str) -> io::Result<(String, u8)> {
         self.0.write_all(format!("{command}\0").as_bytes()).await?;
         let mut answer = Vec::new();
         loop {

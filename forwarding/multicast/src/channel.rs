@@ -31,13 +31,13 @@ impl Channel {
         }
     }
 
-    pub(crate) fn range_of_group(group: IpAddr) -> RangeInclusive<Self> {
+    pub(crate) fn all_channels_of_group(group: IpAddr) -> RangeInclusive<Self> {
         Self::any_source(group)..=Self::source_specific([u8::MAX; 16].into(), group)
     }
 }
 
 /// Whether `address` is a multicast group whose scope is wider than one link.
-pub const fn is_routable(address: IpAddr) -> bool {
+pub const fn is_routable_group(address: IpAddr) -> bool {
     match address {
         IpAddr::V4(ip) => ip.is_multicast() && !matches!(ip.octets(), [224, 0, 0, _]),
         IpAddr::V6(ip) => {

@@ -15,10 +15,10 @@ mod reporter;
 mod router;
 mod table;
 
-pub use channel::{Channel, is_routable};
+pub use channel::{Channel, is_routable_group};
 pub use mdns::{MdnsLink, MdnsRelay};
 pub use pim::{PimRoute, PimState};
-pub use plan::{Family, Link, LinkPlan, PimPlan, Plan, Service};
+pub use plan::{Family, GroupRangePolicy, Link, LinkPlan, PimPlan, Plan};
 pub use querier::{Membership, Querier};
 pub use router::{Output, Router, Snapshot};
 pub use table::{Route, Table};

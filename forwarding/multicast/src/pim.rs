@@ -32,8 +32,8 @@ pub struct PimState {
 /// The routes and neighbours of the running pimd, plus the unconfirmed ones from before its restart.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RetainedPimState {
-    pub(crate) fresh: PimState,
-    pub(crate) stale: PimState,
+    pub(crate) from_running_pimd: PimState,
+    pub(crate) from_before_restart: PimState,
     pub(crate) stale_until: Option<Instant>,
 }
 
@@ -41,36 +41,36 @@ impl RetainedPimState {
     /// Marks all PIM routes and neighbours as stale, and retains them for at most `limit`.
     pub(crate) fn mark_stale(&mut self, limit: Duration, now: Instant) {
         *self = Self {
-            stale: self.merged(),
-            fresh: PimState::default(),
+            from_before_restart: self.current_and_stale_merged(),
+            from_running_pimd: PimState::default(),
             stale_until: Some(now + limit),
         };
     }
 
     pub(crate) fn update(&mut self, fresh: PimState) {
-        self.stale.routes.retain(|channel, old| {
+        self.from_before_restart.routes.retain(|channel, old| {
             let new = fresh.routes.get(channel);
             !new.is_some_and(|new| new.egress.is_superset(&old.egress))
         });
-        self.stale.neighbors = &self.stale.neighbors - &fresh.neighbors;
-        self.fresh = fresh;
+        self.from_before_restart.neighbors = &self.from_before_restart.neighbors - &fresh.neighbors;
+        self.from_running_pimd = fresh;
     }
 
     /// Drops the stale PIM state once pimd has confirmed all of it or the deadline has passed. Returns whether the
     /// retention ended in this call.
-    pub(crate) fn sweep(&mut self, now: Instant) -> bool {
-        let is_converged = self.stale == PimState::default();
+    pub(crate) fn drop_stale_if_due(&mut self, now: Instant) -> bool {
+        let is_converged = self.from_before_restart == PimState::default();
         let ended = self.stale_until.take_if(|at| is_converged || now >= *at);
         if ended.is_some() {
-            self.stale = PimState::default();
+            self.from_before_restart = PimState::default();
         }
         ended.is_some()
     }
 
-    pub(crate) fn merged(&self) -> PimState {
-        let mut all = self.fresh.clone();
-        all.neighbors.extend(&self.stale.neighbors);
-        for (channel, old) in &self.stale.routes {
+    pub(crate) fn current_and_stale_merged(&self) -> PimState {
+        let mut all = self.from_running_pimd.clone();
+        all.neighbors.extend(&self.from_before_restart.neighbors);
+        for (channel, old) in &self.from_before_restart.routes {
             let route = all.routes.entry(*channel).or_insert_with(|| old.clone());
             route.egress.extend(&old.egress);
         }

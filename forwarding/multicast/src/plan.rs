@@ -8,7 +8,7 @@ use std::sync::Arc;
 use ipnet::IpNet;
 use prefix_trie::joint::JointPrefixMap;
 use serde::{Deserialize, Serialize};
-use session::policy::{Access, PolicyIngress, Transport};
+use session::policy::{PolicyIngress, ServiceAccessList, Transport};
 use types::{DropReason, Giid, Name};
 use wire::IpPacket;
 use wire::membership::MessageBuilder;
@@ -40,15 +40,15 @@ pub type Link = (Giid, Family);
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct LinkPlan {
     /// Whether this is the proxy's upstream interface, where the router sends reports instead of queries.
-    pub is_upstream: bool,
+    pub is_proxy_upstream: bool,
     /// Whether the router uses IGMP version 2 or MLD version 1.
-    pub uses_older_version: bool,
+    pub uses_igmpv2_or_mldv1: bool,
     /// The time between general queries.
     pub query_interval: Duration,
     /// The source MAC and IP address of the active node's IGMP or MLD messages.
-    pub active_sender: MessageBuilder,
+    pub active_node_message_builder: MessageBuilder,
     /// The source MAC and IP address of the standby node's membership reports.
-    pub standby_sender: MessageBuilder,
+    pub standby_node_message_builder: MessageBuilder,
     /// The router's addresses with their subnets, which reports and competing queries may come from.
     pub subnets: Vec<IpNet>,
 }
@@ -61,20 +61,20 @@ pub struct PimPlan {
     /// Source-specific groups besides 232.0.0.0/8.
     pub ssm_ranges: Vec<IpNet>,
     /// How long PIM routes are retained after a pimd restart unless pimd confirms them.
-    pub restart_time: Duration,
+    pub stale_route_hold_time: Duration,
 }
 
 /// A multicast service: the sender and receiver policy for a range of groups.
 #[derive(Clone, Debug)]
-pub struct Service {
+pub struct GroupRangePolicy {
     /// The service's name.
     pub name: Name,
     /// The protocols and ports that the service allows; empty for all.
-    pub transports: Vec<Transport>,
+    pub allowed_protocols_and_ports: Vec<Transport>,
     /// The access policy for senders.
-    pub senders: Access,
+    pub sender_access: ServiceAccessList,
     /// The access policy for receivers.
-    pub receivers: Access,
+    pub receiver_access: ServiceAccessList,
 }
 
 /// The multicast configuration of a node.
@@ -85,11 +85,11 @@ pub struct Plan {
     /// The PIM settings; `None` if PIM is disabled.
     pub pim: Option<PimPlan>,
     /// The services, by group prefix.
-    pub services: JointPrefixMap<IpNet, Service>,
+    pub group_range_policies: JointPrefixMap<IpNet, GroupRangePolicy>,
     /// The configured tenant (the identity that access policies match) of each interface that has one.
     pub interface_tenants: BTreeMap<Giid, Name>,
     /// The unicast policy, which determines a host's tenant on interfaces without a configured one.
-    pub policy: Arc<session::Policy>,
+    pub unicast_policy: Arc<session::Policy>,
 }
 
 impl Plan {
@@ -110,26 +110,35 @@ impl Plan {
     }
 
     /// The upstream interface of the IGMP or MLD proxy.
-    pub fn upstream(&self, family: Family) -> Option<Giid> {
+    pub fn proxy_upstream_interface(&self, family: Family) -> Option<Giid> {
         let mut links = self.links.iter();
-        links.find_map(|(link, it)| (it.is_upstream && link.1 == family).then_some(link.0))
+        links.find_map(|(link, it)| (it.is_proxy_upstream && link.1 == family).then_some(link.0))
     }
 
     /// The service with the longest prefix that contains `group`.
-    pub fn service(&self, group: IpAddr) -> Option<&Service> {
-        Some(self.services.cover(&IpNet::from(group)).last()?.1)
+    pub fn policy_for_group(&self, group: IpAddr) -> Option<&GroupRangePolicy> {
+        Some(
+            self.group_range_policies
+                .cover(&IpNet::from(group))
+                .last()?
+                .1,
+        )
     }
 
     /// Checks a data packet against its service's transports and sender policy.
     pub fn check_sender(&self, interface: Giid, packet: &IpPacket) -> Result<(), DropReason> {
-        let service = self.service(packet.dst).ok_or(DropReason::NoService)?;
+        let service = self
+            .policy_for_group(packet.dst)
+            .ok_or(DropReason::NoService)?;
         // A later fragment has no port, and is useless without the first.
         let port = packet.flow_key().map(|it| it.dst.port);
         let covers = |it: &Transport| it.covers(packet.protocol, port.unwrap_or(*it.ports.start()));
-        if !service.transports.is_empty() && !service.transports.iter().any(covers) {
+        if !service.allowed_protocols_and_ports.is_empty()
+            && !service.allowed_protocols_and_ports.iter().any(covers)
+        {
             return Err(DropReason::NoService);
         }
-        self.check_access(&service.senders, interface, packet.src)
+        self.check_access(&service.sender_access, interface, packet.src)
     }
 
     /// Checks whether `host`, a receiver or a PIM router, may receive `group` under its service's access policy.
@@ -139,8 +148,8 @@ impl Plan {
         host: IpAddr,
         group: IpAddr,
     ) -> Result<(), DropReason> {
-        let service = self.service(group).ok_or(DropReason::NoService)?;
-        self.check_access(&service.receivers, interface, host)
+        let service = self.policy_for_group(group).ok_or(DropReason::NoService)?;
+        self.check_access(&service.receiver_access, interface, host)
     }
 
     /// Whether a join of `group` must name a source (RFC 4607).
@@ -156,13 +165,13 @@ impl Plan {
 
     fn check_access(
         &self,
-        access: &Access,
+        access: &ServiceAccessList,
         interface: Giid,
         host: IpAddr,
     ) -> Result<(), DropReason> {
         let tenant = self.interface_tenants.get(&interface);
         let ingress = PolicyIngress { interface, tenant };
-        let is_admitted = access.allows_sender(self.policy.tenant(&ingress, host), host);
+        let is_admitted = access.allows_sender(self.unicast_policy.tenant(&ingress, host), host);
         is_admitted.then_some(()).ok_or(DropReason::AccessDenied)
     }
 }

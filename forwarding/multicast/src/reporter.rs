@@ -5,22 +5,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use types::Instant;
-use wire::membership::{GroupRecord, MessageBuilder, ROBUSTNESS, RecordKind};
+use wire::membership::{GroupRecord, MessageBuilder, ROBUSTNESS_VARIABLE, RecordKind};
 
 use crate::channel::Channel;
 
 const RETRANSMIT_INTERVAL: Duration = Duration::from_millis(500);
 /// The interval between unsolicited membership reports. A snooping switch drops the groups of a port that goes down,
 /// and may not query for minutes.
-const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
+const REPORT_REFRESH_INTERVAL: Duration = Duration::from_secs(10);
 /// The delay before a query is answered, so that one report covers a burst of queries.
-const RESPONSE_DELAY: Duration = Duration::from_millis(50);
+const QUERY_RESPONSE_DELAY: Duration = Duration::from_millis(50);
 /// The Older Version Querier Present Timeout, with default timers.
 const OLDER_QUERIER_TIMEOUT: Duration = Duration::from_secs(260);
 /// The maximum number of group records in one membership report. They fit into the minimum MTU of either family.
 const RECORDS_PER_REPORT: usize = 32;
-/// The maximum number of group records that one poll sends on an interface.
-const RECORDS_PER_POLL: usize = 64;
+const MAX_GROUP_RECORDS_PER_POLL: usize = 64;
 
 #[derive(Clone, Debug)]
 struct PendingRecord {
@@ -50,7 +49,7 @@ impl MembershipReporter {
             |it: &Channel| it.source.is_none() || !wanted.contains(&Channel::any_source(it.group));
         let joined = wanted.iter().copied().filter(is_needed).collect();
         for channel in self.joined.symmetric_difference(&joined) {
-            let change = PendingRecord::new(now, ROBUSTNESS);
+            let change = PendingRecord::new(now, ROBUSTNESS_VARIABLE);
             self.pending.insert(*channel, change);
         }
         // Blocking a source would exclude it from the join of all sources.
@@ -58,7 +57,7 @@ impl MembershipReporter {
         self.joined = joined;
     }
 
-    pub(crate) fn is_idle(&self) -> bool {
+    pub(crate) fn has_nothing_to_report(&self) -> bool {
         self.joined.is_empty() && self.pending.is_empty()
     }
 
@@ -72,11 +71,11 @@ impl MembershipReporter {
         if is_legacy && group.is_none() {
             self.legacy_until = now + OLDER_QUERIER_TIMEOUT;
         }
-        let due = now + RESPONSE_DELAY;
+        let due = now + QUERY_RESPONSE_DELAY;
         let Some(group) = group else {
             return self.schedule_refresh(due);
         };
-        for channel in self.joined.range(Channel::range_of_group(group)) {
+        for channel in self.joined.range(Channel::all_channels_of_group(group)) {
             let answer = PendingRecord::new(due, 0);
             self.pending.entry(*channel).or_insert(answer);
         }
@@ -94,7 +93,7 @@ impl MembershipReporter {
         now: Instant,
     ) -> Vec<Vec<u8>> {
         if now >= self.next_refresh {
-            self.next_refresh = now + REFRESH_INTERVAL;
+            self.next_refresh = now + REPORT_REFRESH_INTERVAL;
             for channel in &self.joined {
                 let refresh = PendingRecord::new(now, 0);
                 self.pending.entry(*channel).or_insert(refresh);
@@ -103,8 +102,10 @@ impl MembershipReporter {
         let records = self.take_due_records(now);
         if is_legacy || now < self.legacy_until {
             let groups: BTreeSet<_> = records.iter().map(|it| it.group).collect();
-            let channels = |group| self.joined.range(Channel::range_of_group(group));
-            let report = |group| sender.legacy_report(group, channels(group).next().is_some());
+            let channels = |group| self.joined.range(Channel::all_channels_of_group(group));
+            let report = |group| {
+                sender.igmpv2_or_mldv1_report_or_leave(group, channels(group).next().is_some())
+            };
             return groups.into_iter().map(report).collect();
         }
         let chunks = records.chunks(RECORDS_PER_REPORT);
@@ -118,7 +119,7 @@ impl MembershipReporter {
         let mut due: Vec<_> = due.collect();
         due.sort_unstable();
         let mut records = Vec::new();
-        for (_, channel, changes) in due.into_iter().take(RECORDS_PER_POLL) {
+        for (_, channel, changes) in due.into_iter().take(MAX_GROUP_RECORDS_PER_POLL) {
             let kind = match (self.joined.contains(&channel), channel.source, changes) {
                 (true, None, 0) => RecordKind::IsExclude,
                 (true, None, _) => RecordKind::ToExclude,

@@ -12,17 +12,18 @@ use serde::{Deserialize, Serialize};
 use types::{DropReason, Giid, Instant};
 use wire::membership::{GroupRecord, Message, MessageBuilder, RecordKind};
 
-use crate::channel::{Channel, is_routable};
+use crate::channel::{Channel, is_routable_group};
 use crate::pim::{PimState, RetainedPimState};
 use crate::plan::{Family, Link, LinkPlan, Plan};
 use crate::querier::{Membership, Querier};
 use crate::reporter::MembershipReporter;
 use crate::table::Table;
 
-/// The membership limits. Each leaves space for other hosts or interfaces under the next.
-const MAX_MEMBERS_PER_HOST: usize = 1024;
-const MAX_MEMBERS_PER_LINK: usize = 1536;
-const MAX_MEMBERS: usize = 4096;
+/// The maximum number of group memberships of one host. It is below the limit per link, which is below the total limit,
+/// so that no host or interface can take all memberships.
+const MAX_MEMBERSHIPS_PER_HOST: usize = 1024;
+const MAX_MEMBERSHIPS_PER_LINK: usize = 1536;
+const MAX_TOTAL_MEMBERSHIPS: usize = 4096;
 
 /// An action that the caller of the multicast [`Router::poll`] must perform.
 #[derive(Debug)]
@@ -50,8 +51,8 @@ pub struct Router {
     queriers: BTreeMap<Link, Querier>,
     /// The settings and reporter of each upstream interface. A former one stays until it has left its groups.
     upstreams: BTreeMap<Link, (LinkPlan, MembershipReporter)>,
-    /// The reporters that pass memberships to pimd. They are its only source, so it sees no denied join and needs no
-    /// host reports after a restart.
+    /// The reporters that send the permitted memberships to pimd. pimd gets memberships only from them, so it sees no
+    /// denied join and needs no reports from hosts after a restart.
     pimd_reporters: BTreeMap<Link, MembershipReporter>,
     active_links: BTreeSet<Link>,
     runs_pim: bool,
@@ -68,16 +69,16 @@ impl Router {
         self.active_links
             .retain(|link| plan.links.get(link) == self.plan.links.get(link));
         self.queriers
-            .retain(|link, _| plan.links.get(link).is_some_and(|it| !it.is_upstream));
+            .retain(|link, _| plan.links.get(link).is_some_and(|it| !it.is_proxy_upstream));
         for (link, settings) in &plan.links {
-            if settings.is_upstream {
+            if settings.is_proxy_upstream {
                 let known = self.upstreams.remove(link);
                 let reporter = known.map(|(_, it)| it).unwrap_or_default();
                 self.upstreams.insert(*link, (settings.clone(), reporter));
                 continue;
             }
-            for (channel, member) in &mut self.queriers.entry(*link).or_default().members {
-                let access = plan.check_receiver(link.0, member.reporter, channel.group);
+            for (channel, member) in &mut self.queriers.entry(*link).or_default().memberships {
+                let access = plan.check_receiver(link.0, member.last_reporter, channel.group);
                 if access.is_err() {
                     member.start_leave_queries(now);
                 }
@@ -117,7 +118,7 @@ impl Router {
         let (plan, link) = (Arc::clone(&self.plan), (interface, Family::of(host)));
         let settings = plan.links.get(&link).ok_or(DropReason::Multicast)?;
         let is_on_link = settings.subnets.iter().any(|it| it.contains(&host));
-        if !(settings.is_upstream || host.is_unspecified() || is_on_link) {
+        if !(settings.is_proxy_upstream || host.is_unspecified() || is_on_link) {
             return Err(DropReason::MartianSource);
         }
         let mut result = Ok(());
@@ -133,10 +134,10 @@ impl Router {
                     .queriers
                     .get(&link)
                     .into_iter()
-                    .flat_map(|it| it.members.values());
-                let held = members.filter(|it| it.reporter == host).count();
-                let mut host_room = MAX_MEMBERS_PER_HOST.saturating_sub(held);
-                for record in records.iter().filter(|it| is_routable(it.group)) {
+                    .flat_map(|it| it.memberships.values());
+                let held = members.filter(|it| it.last_reporter == host).count();
+                let mut host_room = MAX_MEMBERSHIPS_PER_HOST.saturating_sub(held);
+                for record in records.iter().filter(|it| is_routable_group(it.group)) {
                     result = result.and(self.apply_record(link, host, record, &mut host_room, now));
                 }
             }
@@ -152,8 +153,8 @@ impl Router {
         host_room: &mut usize,
         now: Instant,
     ) -> Result<(), DropReason> {
-        let room =
-            MAX_MEMBERS.saturating_sub(self.queriers.values().map(|it| it.members.len()).sum());
+        let room = MAX_TOTAL_MEMBERSHIPS
+            .saturating_sub(self.queriers.values().map(|it| it.memberships.len()).sum());
         let Some((querier, settings)) =
             self.queriers.get_mut(&link).zip(self.plan.links.get(&link))
         else {
@@ -168,16 +169,16 @@ impl Router {
         if sources.any(|it| it.is_unspecified() || it.is_multicast()) {
             return Err(DropReason::Malformed);
         }
-        let before = querier.members.len();
-        let limit = MAX_MEMBERS_PER_LINK.min(before + room.min(*host_room));
+        let before = querier.memberships.len();
+        let limit = MAX_MEMBERSHIPS_PER_LINK.min(before + room.min(*host_room));
         let result = querier.on_report_record(settings, host, record, limit, now);
-        self.is_changed |= querier.members.len() != before;
-        *host_room -= querier.members.len() - before;
+        self.is_changed |= querier.memberships.len() != before;
+        *host_room -= querier.memberships.len() - before;
         result
     }
 
     /// Updates the PIM routes from a poll of pimd: its process ID and state, or `None` if it did not reply.
-    pub fn observe_pimd(&mut self, observed: Option<(u32, PimState)>, now: Instant) {
+    pub fn on_pimd_poll_result(&mut self, observed: Option<(u32, PimState)>, now: Instant) {
         if !self.runs_pim || self.plan.pim.is_none() {
             return;
         }
@@ -186,12 +187,12 @@ impl Router {
             self.mark_pim_stale(now);
         }
         let Some(state) = state else { return };
-        if self.pimd_pid != process || state.neighbors != self.pim.fresh.neighbors {
+        if self.pimd_pid != process || state.neighbors != self.pim.from_running_pimd.neighbors {
             // New reporters repeat every join.
             self.pimd_reporters.clear();
             self.is_changed = true;
         }
-        self.is_changed |= state != self.pim.fresh;
+        self.is_changed |= state != self.pim.from_running_pimd;
         self.pimd_pid = process;
         self.pim.update(state);
     }
@@ -199,7 +200,7 @@ impl Router {
     fn mark_pim_stale(&mut self, now: Instant) {
         self.pimd_pid = None;
         if let Some(plan) = &self.plan.pim {
-            self.pim.mark_stale(plan.restart_time, now);
+            self.pim.mark_stale(plan.stale_route_hold_time, now);
         }
     }
 
@@ -207,14 +208,16 @@ impl Router {
     pub fn snapshot(&self, now: Instant) -> Snapshot {
         let mut members = BTreeMap::new();
         for (link, querier) in self.queriers.iter().filter(|it| self.is_active(*it.0)) {
-            let all = querier.members.iter();
-            let entries =
-                all.map(|(channel, it)| (*channel, it.reporter, it.expires.saturating_since(now)));
+            let all = querier.memberships.iter();
+            let entries = all.map(|(channel, it)| {
+                (*channel, it.last_reporter, it.expires.saturating_since(now))
+            });
             members.insert(*link, entries.collect());
         }
         Snapshot {
             members,
-            pim: (self.runs_pim && self.plan.pim.is_some()).then(|| self.pim.merged()),
+            pim: (self.runs_pim && self.plan.pim.is_some())
+                .then(|| self.pim.current_and_stale_merged()),
         }
     }
 
@@ -225,18 +228,18 @@ impl Router {
                 && !self.active_links.contains(&link)
             {
                 let channels = members.iter().map(|(channel, ..)| channel);
-                self.is_changed |= !querier.members.keys().eq(channels);
+                self.is_changed |= !querier.memberships.keys().eq(channels);
                 let restore = |(channel, host, left)| (channel, Membership::new(host, now + left));
-                querier.members = members.into_iter().map(restore).collect();
+                querier.memberships = members.into_iter().map(restore).collect();
             }
         }
-        if let Some(fresh) = snapshot.pim
+        if let Some(from_running_pimd) = snapshot.pim
             && !self.runs_pim
             && self.plan.pim.is_some()
         {
-            self.is_changed |= fresh != self.pim.merged();
+            self.is_changed |= from_running_pimd != self.pim.current_and_stale_merged();
             self.pim = RetainedPimState {
-                fresh,
+                from_running_pimd,
                 ..RetainedPimState::default()
             };
         }
@@ -266,14 +269,18 @@ impl Router {
     /// returns a bounded number of frames; the rest stay due.
     pub fn poll(&mut self, now: Instant) -> Vec<Output> {
         let mut outputs = Vec::new();
-        self.is_changed |= self.pim.sweep(now);
+        self.is_changed |= self.pim.drop_stale_if_due(now);
         for querier in self.queriers.values_mut() {
-            self.is_changed |= querier.expire(now);
+            self.is_changed |= querier.expire_members_and_querier(now);
         }
         if core::mem::take(&mut self.is_changed) {
-            self.update_reporters(now);
-            let pim = self.pim.merged();
-            self.table = Arc::new(self.table.rebuilt(&self.plan, &self.queriers, &pim));
+            self.update_reported_memberships(now);
+            let pim = self.pim.current_and_stale_merged();
+            self.table = Arc::new(self.table.rebuilt_keeping_counters(
+                &self.plan,
+                &self.queriers,
+                &pim,
+            ));
             outputs.push(Output::InstallTable(Arc::clone(&self.table)));
         }
         let links = self.plan.links.iter();
@@ -292,24 +299,25 @@ impl Router {
         // The standby reports too, so that a snooping switch already delivers the streams to it at a takeover.
         self.upstreams.retain(|link, (settings, reporter)| {
             let sender = if self.active_links.contains(link) {
-                settings.active_sender
+                settings.active_node_message_builder
             } else {
-                settings.standby_sender
+                settings.standby_node_message_builder
             };
-            let frames = reporter.take_due_reports(sender, settings.uses_older_version, now);
+            let frames = reporter.take_due_reports(sender, settings.uses_igmpv2_or_mldv1, now);
             outputs.extend(frames.into_iter().map(|it| Output::Send(link.0, it)));
-            !reporter.is_idle() || self.plan.upstream(link.1) == Some(link.0)
+            !reporter.has_nothing_to_report()
+                || self.plan.proxy_upstream_interface(link.1) == Some(link.0)
         });
         outputs
     }
 
-    fn update_reporters(&mut self, now: Instant) {
+    fn update_reported_memberships(&mut self, now: Instant) {
         let plan = &self.plan;
         for (&(interface, family), (_, reporter)) in &mut self.upstreams {
-            let is_current = plan.upstream(family) == Some(interface);
+            let is_current = plan.proxy_upstream_interface(family) == Some(interface);
             let queriers = self.queriers.iter();
             let queriers = queriers.filter(|(link, _)| is_current && link.1 == family);
-            let wanted = queriers.flat_map(|(_, it)| it.members.keys().copied());
+            let wanted = queriers.flat_map(|(_, it)| it.memberships.keys().copied());
             reporter.update(&wanted.collect(), now);
         }
         let mut before = core::mem::take(&mut self.pimd_reporters);
@@ -324,7 +332,7 @@ impl Router {
                 }
             };
             let mut reporter = before.remove(link).unwrap_or_default();
-            reporter.update(&querier.members.keys().map(widened).collect(), now);
+            reporter.update(&querier.memberships.keys().map(widened).collect(), now);
             self.pimd_reporters.insert(*link, reporter);
         }
     }
@@ -364,7 +372,7 @@ impl Router {
 
     /// The state of the running pimd, and the stale state retained from before its restart.
     pub const fn fresh_and_stale_pim_state(&self) -> (&PimState, &PimState) {
-        (&self.pim.fresh, &self.pim.stale)
+        (&self.pim.from_running_pimd, &self.pim.from_before_restart)
     }
 }
 
@@ -374,6 +382,6 @@ fn report_source_for_pimd(settings: &LinkPlan) -> Option<MessageBuilder> {
     let ip = settings.subnets.first()?.hosts().find(|it| !is_own(it))?;
     Some(MessageBuilder {
         ip,
-        ..settings.active_sender
+        ..settings.active_node_message_builder
     })
 }

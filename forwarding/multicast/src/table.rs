@@ -20,9 +20,9 @@ pub struct Route {
     /// The interfaces with permitted receivers.
     pub egress: BTreeSet<Giid>,
     /// Whether every packet is also punted to pimd, for Register messages.
-    pub is_registering: bool,
+    pub needs_pim_register: bool,
     /// The number of packets that this node has forwarded on the route. All versions of the table share the counter.
-    pub packets: Arc<AtomicU64>,
+    pub forwarded_packets: Arc<AtomicU64>,
 }
 
 /// One immutable version of the multicast FIB.
@@ -42,8 +42,7 @@ impl Table {
             .or_else(|| self.routes.get(&Channel::any_source(group)))
     }
 
-    /// Builds the next version of the table from memberships and PIM routes, keeping the packet counters.
-    pub(crate) fn rebuilt(
+    pub(crate) fn rebuilt_keeping_counters(
         &self,
         plan: &Arc<Plan>,
         queriers: &BTreeMap<Link, Querier>,
@@ -51,7 +50,7 @@ impl Table {
     ) -> Self {
         let mut members = BTreeMap::<Channel, Vec<Giid>>::new();
         for ((interface, _), querier) in queriers {
-            for channel in querier.members.keys() {
+            for channel in querier.memberships.keys() {
                 members.entry(*channel).or_default().push(*interface);
             }
         }
@@ -61,7 +60,9 @@ impl Table {
             let known = self.routes.get(channel);
             let mut route = Route {
                 egress: joined.flatten().copied().collect(),
-                packets: known.map(|it| Arc::clone(&it.packets)).unwrap_or_default(),
+                forwarded_packets: known
+                    .map(|it| Arc::clone(&it.forwarded_packets))
+                    .unwrap_or_default(),
                 ..Route::default()
             };
             let family = Family::of(channel.group);
@@ -74,7 +75,7 @@ impl Table {
                 let egress = &mut route.egress;
                 egress.extend(permitted.map(|(interface, _)| *interface));
                 egress.retain(|it| learned.egress.contains(it) && plan.is_enabled((*it, family)));
-                (route.ingress, route.is_registering) =
+                (route.ingress, route.needs_pim_register) =
                     (Some(learned.ingress), learned.is_registering);
             }
             Some((*channel, route))

@@ -4,13 +4,13 @@ use core::time::Duration;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
-use session::policy::{Access, AccessRule, Scope};
+use session::policy::{AccessRule, DefaultAccess, ServiceAccessList};
 use types::{DropReason, Giid, Instant, MacAddr};
 use wire::membership::RecordKind::{self, Allow, Block, IsExclude, ToExclude, ToInclude};
 use wire::membership::{GroupRecord, Message, MessageBuilder, Query};
 
 use crate::{
-    Channel, Family, LinkPlan, Output, PimPlan, PimRoute, PimState, Plan, Router, Service,
+    Channel, Family, GroupRangePolicy, LinkPlan, Output, PimPlan, PimRoute, PimState, Plan, Router,
 };
 
 const LAN: Giid = Giid(1);
@@ -28,12 +28,12 @@ fn proxy_plan() -> Plan {
         mac: MacAddr([2, 0, 0, 0, 0, 1]),
         ip: host_address(5),
     };
-    let link = |is_upstream| LinkPlan {
-        is_upstream,
-        uses_older_version: false,
+    let link = |is_proxy_upstream| LinkPlan {
+        is_proxy_upstream,
+        uses_igmpv2_or_mldv1: false,
         query_interval: Duration::from_secs(125),
-        active_sender: sender,
-        standby_sender: sender,
+        active_node_message_builder: sender,
+        standby_node_message_builder: sender,
         subnets: vec!["192.0.2.5/24".parse().unwrap()],
     };
     let mut plan = Plan {
@@ -44,21 +44,21 @@ fn proxy_plan() -> Plan {
         .into(),
         ..Plan::default()
     };
-    let access = Access::new(
+    let access = ServiceAccessList::new(
         vec![AccessRule {
             tenant: None,
             prefix: Some(host_address(DENIED_HOST).into()),
             allow: false,
         }],
-        Scope::Public,
+        DefaultAccess::Public,
     );
-    plan.services.insert(
+    plan.group_range_policies.insert(
         GROUP.into(),
-        Service {
+        GroupRangePolicy {
             name: "tv".into(),
-            transports: Vec::new(),
-            senders: access.clone(),
-            receivers: access,
+            allowed_protocols_and_ports: Vec::new(),
+            sender_access: access.clone(),
+            receiver_access: access,
         },
     );
     plan
@@ -70,7 +70,7 @@ fn pim_plan() -> Plan {
     plan.pim = Some(PimPlan {
         interfaces: [LAN, WAN].into(),
         ssm_ranges: vec![GROUP.into()],
-        restart_time: Duration::from_secs(30),
+        stale_route_hold_time: Duration::from_secs(30),
     });
     plan
 }
@@ -118,7 +118,7 @@ impl TestRouter {
 
     /// Runs the router for `seconds` of simulated time. Returns the number of queries and the kinds of the report
     /// records that it sent.
-    fn run_for_seconds(&mut self, seconds: u32) -> (usize, Vec<RecordKind>) {
+    fn run_and_count_queries_and_records(&mut self, seconds: u32) -> (usize, Vec<RecordKind>) {
         let (mut queries, mut kinds) = (0, Vec::new());
         let end = self.now + Duration::from_secs(seconds.into());
         while self.now < end {
@@ -139,7 +139,7 @@ impl TestRouter {
     }
 
     fn is_forwarding_after_seconds(&mut self, seconds: u32) -> bool {
-        self.run_for_seconds(seconds);
+        self.run_and_count_queries_and_records(seconds);
         self.router
             .table()
             .lookup(SOURCE, GROUP)
@@ -156,7 +156,7 @@ fn idle_active_router_has_a_query_deadline_and_a_standby_has_none() {
         (Plan::default(), true, None),
     ] {
         let mut node = TestRouter::new(plan, is_active);
-        node.run_for_seconds(1);
+        node.run_and_count_queries_and_records(1);
         assert_eq!(node.router.next_deadline(), deadline);
     }
 }
@@ -177,21 +177,33 @@ fn membership_expires_without_reports_and_ignores_a_leave_from_a_denied_host() {
 fn the_upstream_membership_is_the_union_of_all_joins() {
     let mut node = TestRouter::new(proxy_plan(), true);
     node.receive_report(10, Allow, &[SOURCE]).unwrap();
-    assert_eq!(node.run_for_seconds(1), (1, vec![Allow; 2]));
+    assert_eq!(
+        node.run_and_count_queries_and_records(1),
+        (1, vec![Allow; 2])
+    );
     assert!(node.router.table().lookup(host_address(9), GROUP).is_none());
     node.receive_report(11, ToExclude, &[]).unwrap();
-    assert_eq!(node.run_for_seconds(1), (0, vec![ToExclude; 2]));
+    assert_eq!(
+        node.run_and_count_queries_and_records(1),
+        (0, vec![ToExclude; 2])
+    );
     node.receive_report(11, ToInclude, &[SOURCE]).unwrap();
-    assert_eq!(node.run_for_seconds(3), (2, [ToInclude, Allow].repeat(2)));
+    assert_eq!(
+        node.run_and_count_queries_and_records(3),
+        (2, [ToInclude, Allow].repeat(2))
+    );
     node.receive_report(10, Block, &[SOURCE]).unwrap();
-    assert_eq!(node.run_for_seconds(3), (2, vec![Block; 2]));
+    assert_eq!(
+        node.run_and_count_queries_and_records(3),
+        (2, vec![Block; 2])
+    );
 }
 
 #[test]
 fn proxy_answers_queries_and_leaves_its_groups_when_unconfigured() {
     let mut node = TestRouter::new(proxy_plan(), true);
     node.receive_report(10, ToExclude, &[]).unwrap();
-    node.run_for_seconds(1);
+    node.run_and_count_queries_and_records(1);
     for group in [None, Some(GROUP)] {
         node.router
             .receive(
@@ -204,10 +216,10 @@ fn proxy_answers_queries_and_leaves_its_groups_when_unconfigured() {
                 node.now,
             )
             .unwrap();
-        assert_eq!(node.run_for_seconds(1).1, [IsExclude]);
+        assert_eq!(node.run_and_count_queries_and_records(1).1, [IsExclude]);
     }
     node.router.configure(Arc::default(), node.now);
-    assert_eq!(node.run_for_seconds(20).1, [ToInclude; 2]);
+    assert_eq!(node.run_and_count_queries_and_records(20).1, [ToInclude; 2]);
 }
 
 #[test]
@@ -223,8 +235,8 @@ fn only_a_lower_address_wins_the_querier_election() {
             ..Query::default()
         });
         node.router.receive(LAN, other, &query, node.now).unwrap();
-        assert_eq!(node.run_for_seconds(24).0, queries);
-        assert_eq!(node.run_for_seconds(2).0, 1 - queries);
+        assert_eq!(node.run_and_count_queries_and_records(24).0, queries);
+        assert_eq!(node.run_and_count_queries_and_records(2).0, 1 - queries);
     }
 }
 
@@ -237,11 +249,11 @@ fn membership_limits_leave_space_for_other_hosts_and_refresh_existing_membership
         .collect();
     let limited = Err(DropReason::MulticastLimit);
     assert_eq!(node.receive_report(11, Allow, &many), limited);
-    assert_eq!(node.run_for_seconds(5).1.len(), 2 * 1024);
+    assert_eq!(node.run_and_count_queries_and_records(5).1.len(), 2 * 1024);
     assert_eq!(node.receive_report(10, Allow, &[SOURCE]), Ok(()));
     assert_eq!(node.receive_report(12, Allow, &many[2048..]), limited);
     assert_eq!(
-        node.router.queriers()[&(LAN, Family::V4)].members.len(),
+        node.router.queriers()[&(LAN, Family::V4)].memberships.len(),
         1536
     );
     assert_eq!(node.receive_report(10, Allow, &[SOURCE]), Ok(()));
@@ -252,18 +264,18 @@ fn only_a_general_igmpv2_query_makes_the_proxy_fall_back() {
     for (group, kind) in [(Some(GROUP), RecordKind::IsInclude), (None, IsExclude)] {
         let mut node = TestRouter::new(proxy_plan(), true);
         node.receive_report(10, Allow, &[SOURCE]).unwrap();
-        node.run_for_seconds(1);
+        node.run_and_count_queries_and_records(1);
         let query = Message::Query(Query {
             group,
             ..Query::default()
         });
         node.router.receive(WAN, SOURCE, &query, node.now).unwrap();
-        assert_eq!(node.run_for_seconds(1).1, [kind]);
+        assert_eq!(node.run_and_count_queries_and_records(1).1, [kind]);
     }
 }
 
 /// An `IGMPv3` query with a robustness of 3, an interval of 20 s and a response time of 1 s.
-fn receive_other_query(node: &mut TestRouter, group: [u8; 4], flag: u8, sources: &[u8]) {
+fn receive_other_routers_query(node: &mut TestRouter, group: [u8; 4], flag: u8, sources: &[u8]) {
     let count = u8::try_from(sources.len() / 4).unwrap();
     let bytes = [
         &[0x11, 10, 0, 0][..],
@@ -281,10 +293,10 @@ fn receive_other_query(node: &mut TestRouter, group: [u8; 4], flag: u8, sources:
 #[test]
 fn a_non_querier_adopts_the_robustness_and_leaves_specific_queries_to_the_querier() {
     let mut node = TestRouter::new(proxy_plan(), true);
-    receive_other_query(&mut node, [0; 4], 0, &[]);
+    receive_other_routers_query(&mut node, [0; 4], 0, &[]);
     node.receive_report(10, ToExclude, &[]).unwrap();
     node.receive_report(11, ToInclude, &[]).unwrap();
-    assert_eq!(node.run_for_seconds(64).0, 0);
+    assert_eq!(node.run_and_count_queries_and_records(64).0, 0);
     assert!(node.is_forwarding_after_seconds(5));
     assert!(!node.is_forwarding_after_seconds(2));
 }
@@ -302,7 +314,7 @@ fn a_non_querier_lowers_only_the_queried_timers() {
         let mut node = TestRouter::new(proxy_plan(), true);
         let kind = if joined.is_empty() { ToExclude } else { Allow };
         node.receive_report(10, kind, joined).unwrap();
-        receive_other_query(&mut node, [233, 252, 0, 1], flag, queried);
+        receive_other_routers_query(&mut node, [233, 252, 0, 1], flag, queried);
         assert!(node.is_forwarding_after_seconds(3));
         assert_eq!(node.is_forwarding_after_seconds(1), !ends);
     }
@@ -313,7 +325,7 @@ fn pim_routes_are_held_until_they_are_confirmed_or_time_out() {
     let mut active = TestRouter::new(pim_plan(), true);
     active
         .router
-        .observe_pimd(Some((1, pim_state_with_neighbor(10))), active.now);
+        .on_pimd_poll_result(Some((1, pim_state_with_neighbor(10))), active.now);
     for is_confirmed in [true, false] {
         let mut node = TestRouter::new(pim_plan(), false);
         node.router
@@ -321,12 +333,12 @@ fn pim_routes_are_held_until_they_are_confirmed_or_time_out() {
         assert!(node.is_forwarding_after_seconds(60));
         node.router.set_roles(|_| true, true, node.now);
         node.router
-            .observe_pimd(Some((2, PimState::default())), node.now);
+            .on_pimd_poll_result(Some((2, PimState::default())), node.now);
         assert!(node.is_forwarding_after_seconds(29));
         assert_eq!(node.router.pim_status(), "converging");
         if is_confirmed {
             node.router
-                .observe_pimd(Some((2, pim_state_with_neighbor(10))), node.now);
+                .on_pimd_poll_result(Some((2, pim_state_with_neighbor(10))), node.now);
         }
         assert_eq!(node.is_forwarding_after_seconds(2), is_confirmed);
         assert_eq!(node.router.pim_status(), "converged");
@@ -337,7 +349,7 @@ fn pim_routes_are_held_until_they_are_confirmed_or_time_out() {
 fn a_pim_route_needs_a_permitted_neighbor_or_host() {
     let mut node = TestRouter::new(pim_plan(), true);
     node.router
-        .observe_pimd(Some((1, pim_state_with_neighbor(DENIED_HOST))), node.now);
+        .on_pimd_poll_result(Some((1, pim_state_with_neighbor(DENIED_HOST))), node.now);
     assert_eq!(
         node.receive_report(10, ToExclude, &[]),
         Err(DropReason::Multicast)
@@ -346,9 +358,9 @@ fn a_pim_route_needs_a_permitted_neighbor_or_host() {
     node.receive_report(10, Allow, &[SOURCE]).unwrap();
     assert!(node.is_forwarding_after_seconds(1));
     node.router
-        .observe_pimd(Some((2, PimState::default())), node.now);
+        .on_pimd_poll_result(Some((2, PimState::default())), node.now);
     assert_eq!(
-        node.run_for_seconds(1).1,
+        node.run_and_count_queries_and_records(1).1,
         [Allow; 2],
         "a new pimd gets the joins again"
     );

@@ -13,13 +13,13 @@ const INITIAL_SLOTS: usize = 64;
 /// A hash table from inside endpoint to NAT port that stores only the ports. Callers pass a function that returns the
 /// inside endpoint of each indexed port.
 #[derive(Debug)]
-pub(crate) struct InsideIndex {
+pub(crate) struct PortByInsideEndpoint {
     slots: Vec<u16>,
     len: usize,
     hasher: RandomState,
 }
 
-impl InsideIndex {
+impl PortByInsideEndpoint {
     pub(crate) const fn new(hasher: RandomState) -> Self {
         Self {
             slots: Vec::new(),
@@ -74,7 +74,7 @@ impl InsideIndex {
             if moved == EMPTY_SLOT {
                 break;
             }
-            let home = holder(moved).map_or(at, |inside| self.home_slot(inside));
+            let home = holder(moved).map_or(at, |inside| self.first_probed_slot(inside));
             if at.wrapping_sub(home) & mask >= at.wrapping_sub(gap) & mask {
                 self.write_slot(gap, moved);
                 gap = at;
@@ -83,13 +83,13 @@ impl InsideIndex {
         self.write_slot(gap, EMPTY_SLOT);
     }
 
-    fn home_slot(&self, inside: Endpoint) -> usize {
+    fn first_probed_slot(&self, inside: Endpoint) -> usize {
         let hash = self.hasher.hash_one(inside) & 0xffff_ffff;
         usize::try_from(hash).unwrap_or(0) & (self.slots.len().max(1) - 1)
     }
 
     fn find_slot(&self, inside: Endpoint, is_match: impl Fn(u16) -> bool) -> Option<(usize, u16)> {
-        let mut at = self.home_slot(inside);
+        let mut at = self.first_probed_slot(inside);
         loop {
             // At least a third of the slots are empty, so this terminates.
             match self.slots.get(at).copied() {
@@ -101,7 +101,7 @@ impl InsideIndex {
     }
 
     fn insert_in_free_slot(&mut self, inside: Endpoint, port: u16) {
-        let mut at = self.home_slot(inside);
+        let mut at = self.first_probed_slot(inside);
         while self.slots.get(at).is_some_and(|slot| *slot != EMPTY_SLOT) {
             at = (at + 1) & (self.slots.len() - 1);
         }
@@ -141,7 +141,7 @@ mod tests {
         /// Compares the index with a `HashMap` while endpoints are added, change their port and are removed.
         #[test]
         fn inside_index_matches_a_hash_map(steps in prop::collection::vec((0_u16..40, 1_u16..60, any::<bool>()), 0..400)) {
-            let mut insides = InsideIndex::new(RandomState::with_seeds(1, 2, 3, 4));
+            let mut insides = PortByInsideEndpoint::new(RandomState::with_seeds(1, 2, 3, 4));
             let mut holders = HashMap::<u16, Endpoint>::new();
             let mut model = HashMap::<Endpoint, u16>::new();
             for (number, port, is_insert) in steps {

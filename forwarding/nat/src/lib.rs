@@ -18,7 +18,7 @@ mod port_space;
 mod random;
 mod shared_ports;
 
-pub use directory::Directory;
+pub use directory::OutsideToInsideMap;
 pub use nat::{Mapping, Nat, Settings, SourcePort};
 pub use port_block::PortBlock;
 pub use port_space::ReserveOutcome;

@@ -9,16 +9,16 @@ use std::sync::Arc;
 
 use types::{DropReason, Endpoint, Instant, Protocol};
 
-use crate::directory::{AddressDirectory, Directory};
+use crate::directory::{OutsideToInsideMap, PortToInsideMap};
 use crate::port_block::PortBlock;
 use crate::port_space::{PortSpace, PortSpaceKind, ReserveOutcome};
 use crate::random::Random;
-use crate::shared_ports::SharedPorts;
+use crate::shared_ports::SharedPortByInsideEndpoint;
 
 /// The maximum number of expired ports reclaimed per call, so that no session setup pays for thousands.
-const RECLAIM_LIMIT: usize = 16;
+const MAX_PORTS_RECLAIMED_PER_CALL: usize = 16;
 /// The maximum number of expired ports reclaimed when no port is free.
-const RECLAIM_LIMIT_WHEN_EXHAUSTED: usize = 1024;
+const MAX_PORTS_RECLAIMED_IF_NONE_FREE: usize = 1024;
 
 /// The parameters of NAT port allocation.
 #[derive(Clone, Copy, Debug)]
@@ -29,9 +29,9 @@ pub struct Settings {
     /// another inside host.
     ///
     /// The session table already keeps a closed TCP connection for minutes, so a few seconds suffice here.
-    pub linger: Duration,
+    pub port_linger_time: Duration,
     /// More port blocks are requested when an address has fewer free ports than this in any protocol.
-    pub low_water_ports: u32,
+    pub free_ports_low_watermark: u32,
 }
 
 impl Settings {
@@ -39,8 +39,8 @@ impl Settings {
     pub const fn with_seed(seed: u64) -> Self {
         Self {
             seed,
-            linger: Duration::from_secs(5),
-            low_water_ports: 256,
+            port_linger_time: Duration::from_secs(5),
+            free_ports_low_watermark: 256,
         }
     }
 }
@@ -69,7 +69,7 @@ pub struct Nat {
     settings: Settings,
     addresses: Vec<ExternalAddress>,
     random: Random,
-    directory: Arc<Directory>,
+    outside_to_inside_map: Arc<OutsideToInsideMap>,
     shortage_queue: VecDeque<IpAddr>,
 }
 
@@ -77,9 +77,10 @@ pub struct Nat {
 struct ExternalAddress {
     ip: IpAddr,
     port_spaces: [PortSpace; PortSpaceKind::COUNT],
-    directory: Arc<AddressDirectory>,
-    shared_ports: SharedPorts,
-    /// Whether the address is low on free ports, and that was queued for reporting since the last granted block.
+    directory: Arc<PortToInsideMap>,
+    shared_ports: SharedPortByInsideEndpoint,
+    /// Whether the address is low on free ports and has been queued for a shortage report since it was last granted a
+    /// block.
     is_shortage_reported: bool,
 }
 
@@ -90,7 +91,7 @@ impl Nat {
             settings,
             addresses: Vec::new(),
             random: Random::new(settings.seed),
-            directory: Arc::default(),
+            outside_to_inside_map: Arc::default(),
             shortage_queue: VecDeque::new(),
         };
         nat.set_addresses(addresses);
@@ -106,12 +107,12 @@ impl Nat {
             if self.addresses.iter().all(|known| known.ip != *ip) {
                 let address = ExternalAddress::new(*ip, &mut self.random);
                 self.addresses.push(address);
-                self.update_port_shortage(*ip);
+                self.queue_address_if_low_on_ports(*ip);
             }
         }
         let all = self.addresses.iter();
         let directories = all.map(|it| (it.ip, Arc::clone(&it.directory)));
-        self.directory = Arc::new(Directory::new(directories.collect()));
+        self.outside_to_inside_map = Arc::new(OutsideToInsideMap::new(directories.collect()));
     }
 
     /// Allows this node to allocate ports from `block` of the external `address`.
@@ -120,13 +121,15 @@ impl Nat {
             found.port_spaces.iter_mut().for_each(|it| it.grant(block));
             found.is_shortage_reported = false;
             self.shortage_queue.retain(|low| *low != address);
-            self.update_port_shortage(address);
+            self.queue_address_if_low_on_ports(address);
         }
     }
 
     /// Whether this node may allocate ports from `block` of the external `address`.
     pub fn is_granted(&self, address: IpAddr, block: PortBlock) -> bool {
-        let space = self.address(address).and_then(|it| it.port_spaces.first());
+        let space = self
+            .external_address(address)
+            .and_then(|it| it.port_spaces.first());
         space.is_some_and(|space| space.is_granted(block))
     }
 
@@ -134,20 +137,20 @@ impl Nat {
     pub fn revoke_block(&mut self, address: IpAddr, block: PortBlock) {
         if let Some(found) = find_address(&mut self.addresses, address) {
             found.port_spaces.iter_mut().for_each(|it| it.revoke(block));
-            self.update_port_shortage(address);
+            self.queue_address_if_low_on_ports(address);
         }
     }
 
     /// Revokes all of `blocks` if the address's other blocks have enough free ports, or else none. True if it did.
     ///
-    /// Enough means [`Settings::low_water_ports`] in every protocol. The number of other blocks is irrelevant, because
+    /// Enough means [`Settings::free_ports_low_watermark`] in every protocol. The number of other blocks is irrelevant, because
     /// they may be full.
     pub fn try_revoke_blocks(&mut self, address: IpAddr, blocks: &[PortBlock]) -> bool {
         let Some(found) = find_address(&mut self.addresses, address) else {
             return true;
         };
         let has_enough = |space: &PortSpace| {
-            space.free_ports_outside_blocks(blocks) >= self.settings.low_water_ports
+            space.free_ports_outside_blocks(blocks) >= self.settings.free_ports_low_watermark
         };
         let can = found.port_spaces.iter().all(has_enough);
         if can {
@@ -158,7 +161,7 @@ impl Nat {
         can
     }
 
-    /// Maps `inside` to an endpoint on `external` for one more session; pair each `Ok` with a [`Nat::release`]. The
+    /// Maps `inside` to an endpoint on `external` for one more session; pair each `Ok` with a [`Nat::release_mapping`]. The
     /// mapping is the same for all destinations, and keeps the port of `inside` if that is free.
     pub fn map_endpoint(
         &mut self,
@@ -183,17 +186,17 @@ impl Nat {
         let kind = PortSpaceKind::of(protocol).ok_or(DropReason::UnsupportedProtocol)?;
         let address =
             find_address(&mut self.addresses, external).ok_or(DropReason::NatExhausted)?;
-        let linger = self.settings.linger;
-        address.reclaim_expired_ports(kind, now, linger, RECLAIM_LIMIT);
+        let linger = self.settings.port_linger_time;
+        address.reclaim_expired_ports(kind, now, linger, MAX_PORTS_RECLAIMED_PER_CALL);
         let mapping = |port, is_new| Mapping {
             outside: Endpoint::new(external, port),
             is_new,
         };
-        if let Some(port) = address.port_space(kind).join_mapping(inside) {
+        if let Some(port) = address.port_space(kind).add_session_to_mapping(inside) {
             return Ok(mapping(port, false));
         }
         let is_kept = source_port == SourcePort::Keep
-            && address.can_keep_port(protocol, inside, now, linger)
+            && address.can_preserve_source_port(protocol, inside, now, linger)
             && is_allowed(inside.port);
         let (space, random) = (address.port_space(kind), &mut self.random);
         let mut port = if is_kept {
@@ -203,7 +206,7 @@ impl Nat {
             space.allocate(inside, random, &is_allowed)
         };
         if port.is_none() {
-            address.reclaim_expired_ports(kind, now, linger, RECLAIM_LIMIT_WHEN_EXHAUSTED);
+            address.reclaim_expired_ports(kind, now, linger, MAX_PORTS_RECLAIMED_IF_NONE_FREE);
             port = address
                 .port_space(kind)
                 .allocate(inside, random, &is_allowed);
@@ -211,16 +214,16 @@ impl Nat {
         if let Some(port) = port {
             address.directory.write(kind, port, Some(inside));
         }
-        self.update_port_shortage(external);
+        self.queue_address_if_low_on_ports(external);
         Ok(mapping(port.ok_or(DropReason::NatExhausted)?, true))
     }
 
     /// Reserves the mapping of a replicated session, whichever node's block it is in. Call this once for each session
-    /// added to a table, and [`Nat::release`] once when that session is removed.
+    /// added to a table, and [`Nat::release_mapping`] once when that session is removed.
     ///
     /// A session whose reservation conflicted may be released too. That is harmless unless the same mapping was freed
     /// and reserved in between; at worst the newer session then loses its reservation.
-    pub fn reserve(
+    pub fn reserve_replicated_mapping(
         &mut self,
         protocol: Protocol,
         inside: Endpoint,
@@ -231,7 +234,12 @@ impl Nat {
         let Some((kind, address)) = kind.zip(find_address(&mut self.addresses, outside.ip)) else {
             return ReserveOutcome::Unmanaged;
         };
-        address.reclaim_expired_ports(kind, now, self.settings.linger, RECLAIM_LIMIT);
+        address.reclaim_expired_ports(
+            kind,
+            now,
+            self.settings.port_linger_time,
+            MAX_PORTS_RECLAIMED_PER_CALL,
+        );
         let reserved = address.port_space(kind).reserve(inside, outside.port);
         if reserved == ReserveOutcome::Created {
             address.directory.write(kind, outside.port, Some(inside));
@@ -240,18 +248,18 @@ impl Nat {
     }
 
     /// Releases one session's reference to a mapping. Does nothing if `inside` does not hold `outside`.
-    pub fn release(
+    pub fn release_mapping(
         &mut self,
         protocol: Protocol,
         inside: Endpoint,
         outside: Endpoint,
         now: Instant,
     ) {
-        let linger = self.settings.linger;
+        let linger = self.settings.port_linger_time;
         if let Some(kind) = PortSpaceKind::of(protocol)
             && let Some(address) = find_address(&mut self.addresses, outside.ip)
         {
-            address.reclaim_expired_ports(kind, now, linger, RECLAIM_LIMIT);
+            address.reclaim_expired_ports(kind, now, linger, MAX_PORTS_RECLAIMED_PER_CALL);
             let space = address.port_space(kind);
             space.release(inside, outside.port, now, linger);
         }
@@ -260,19 +268,19 @@ impl Nat {
     /// The inside endpoint mapped to `outside`, including while the mapping lingers after its last session.
     pub fn inside_endpoint(&self, protocol: Protocol, outside: Endpoint) -> Option<Endpoint> {
         let kind = PortSpaceKind::of(protocol)?;
-        let spaces = &self.address(outside.ip)?.port_spaces;
+        let spaces = &self.external_address(outside.ip)?.port_spaces;
         spaces.get(kind.index())?.inside_endpoint(outside.port)
     }
 
     /// The number of free ports of an address, in the protocol that has the fewest.
-    pub fn free_ports(&self, address: IpAddr) -> u32 {
-        self.address(address)
-            .map_or(0, ExternalAddress::min_free_ports)
+    pub fn free_port_count(&self, address: IpAddr) -> u32 {
+        self.external_address(address)
+            .map_or(0, ExternalAddress::min_free_ports_of_any_protocol)
     }
 
-    /// Whether `address` has fewer free ports than [`Settings::low_water_ports`]. If not, its next shortage will be reported.
+    /// Whether `address` has fewer free ports than [`Settings::free_ports_low_watermark`]. If not, its next shortage will be reported.
     pub fn is_low_on_ports(&mut self, address: IpAddr) -> bool {
-        self.update_port_shortage(address);
+        self.queue_address_if_low_on_ports(address);
         find_address(&mut self.addresses, address).is_some_and(|found| found.is_shortage_reported)
     }
 
@@ -283,7 +291,7 @@ impl Nat {
     }
 
     /// Each address with its number of ports in use, in the protocol that has the most.
-    pub fn max_usage_per_address(&self) -> impl Iterator<Item = (IpAddr, u32)> {
+    pub fn max_ports_in_use_per_address(&self) -> impl Iterator<Item = (IpAddr, u32)> {
         self.addresses.iter().map(|address| {
             let usage = address.port_spaces.iter().map(PortSpace::ports_in_use);
             (address.ip, usage.max().unwrap_or(0))
@@ -292,25 +300,27 @@ impl Nat {
 
     /// Dequeues an external address that needs more port blocks. Each shortage is reported once, and again after an
     /// insufficient grant.
-    pub fn take_port_shortage(&mut self) -> Option<IpAddr> {
+    pub fn pop_address_low_on_ports(&mut self) -> Option<IpAddr> {
         self.shortage_queue.pop_front()
     }
 
-    /// The lock-free map from outside to inside endpoints, for steering. [`Nat::set_addresses`] creates a new one,
-    /// which must be published to the readers; all other changes appear in the existing one.
-    pub fn directory(&self) -> Arc<Directory> {
-        Arc::clone(&self.directory)
+    /// The lock-free map from outside to inside endpoints, used to pass each incoming packet to the worker that has its
+    /// session. [`Nat::set_addresses`] creates a new map, which must be published to the readers; all other changes
+    /// appear in the existing one.
+    pub fn outside_to_inside_map(&self) -> Arc<OutsideToInsideMap> {
+        Arc::clone(&self.outside_to_inside_map)
     }
 
-    fn address(&self, ip: IpAddr) -> Option<&ExternalAddress> {
+    fn external_address(&self, ip: IpAddr) -> Option<&ExternalAddress> {
         self.addresses.iter().find(|it| it.ip == ip)
     }
 
-    fn update_port_shortage(&mut self, address: IpAddr) {
+    fn queue_address_if_low_on_ports(&mut self, address: IpAddr) {
         let Some(found) = find_address(&mut self.addresses, address) else {
             return;
         };
-        let is_low = found.min_free_ports() < self.settings.low_water_ports;
+        let is_low =
+            found.min_free_ports_of_any_protocol() < self.settings.free_ports_low_watermark;
         if is_low && !found.is_shortage_reported {
             self.shortage_queue.retain(|low| *low != address);
             self.shortage_queue.push_back(address);
@@ -324,8 +334,8 @@ impl ExternalAddress {
         Self {
             ip,
             port_spaces: PortSpaceKind::ALL.map(|_| PortSpace::new(random.random_hasher())),
-            directory: Arc::new(AddressDirectory::new(&random.random_hasher())),
-            shared_ports: SharedPorts::new(&random.random_hasher()),
+            directory: Arc::new(PortToInsideMap::new(&random.random_hasher())),
+            shared_ports: SharedPortByInsideEndpoint::new(&random.random_hasher()),
             is_shortage_reported: false,
         }
     }
@@ -340,7 +350,7 @@ impl ExternalAddress {
     }
 
     /// Whether the port of `inside` is free on this address: no other endpoint holds it, and no session shares it.
-    fn can_keep_port(
+    fn can_preserve_source_port(
         &mut self,
         protocol: Protocol,
         inside: Endpoint,
@@ -348,14 +358,19 @@ impl ExternalAddress {
         linger: Duration,
     ) -> bool {
         PortSpaceKind::of(protocol).is_some_and(|kind| {
-            kind.is_keepable(inside.port)
-                && self.port_space(kind).is_own_port_free(inside, now, linger)
-                && !self.directory.shared_flows.uses_port(protocol, inside.port)
+            kind.is_preservable_port(inside.port)
+                && self
+                    .port_space(kind)
+                    .can_preserve_source_port(inside, now, linger)
+                && !self
+                    .directory
+                    .shared_port_flows
+                    .uses_port(protocol, inside.port)
         })
     }
 
-    fn min_free_ports(&self) -> u32 {
-        let free = self.port_spaces.iter().map(PortSpace::free_ports);
+    fn min_free_ports_of_any_protocol(&self) -> u32 {
+        let free = self.port_spaces.iter().map(PortSpace::free_port_count);
         free.min().unwrap_or(0)
     }
 

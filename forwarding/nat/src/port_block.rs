@@ -13,7 +13,7 @@ impl PortBlock {
     pub const PORTS: u16 = 512;
     pub(crate) const FIRST_PORT: u16 = 1024;
     /// The number of blocks in tables of ports. The last two hold the well-known ports.
-    pub(crate) const TABLE_LEN: usize = 128;
+    pub(crate) const COUNT_WITH_WELL_KNOWN_PORTS: usize = 128;
 
     /// The block with `index`; `None` unless that is less than [`PortBlock::COUNT`].
     pub const fn new(index: u16) -> Option<Self> {
@@ -35,20 +35,21 @@ impl PortBlock {
     }
 
     /// The block that contains `port`, and the port's offset in it; `None` for well-known ports.
-    pub const fn containing(port: u16) -> Option<(Self, u16)> {
+    pub const fn block_and_offset_of(port: u16) -> Option<(Self, u16)> {
         match port.checked_sub(Self::FIRST_PORT) {
             Some(above) => Some((Self(above / Self::PORTS), above % Self::PORTS)),
             None => None,
         }
     }
 
-    /// The block under which tables store `port`, and the port's offset in it.
-    pub(crate) const fn storing(port: u16) -> (Self, u16) {
+    /// The block that contains `port`, and the port's offset in it. A well-known port is in one of two extra blocks,
+    /// which exist only as table indexes and are never granted.
+    pub(crate) const fn block_and_offset_of_any_port(port: u16) -> (Self, u16) {
         let above = port.wrapping_sub(Self::FIRST_PORT);
         (Self(above / Self::PORTS), above % Self::PORTS)
     }
 
-    pub(crate) const fn mask_bit(self) -> u128 {
+    pub(crate) const fn bit_in_block_mask(self) -> u128 {
         1 << self.0
     }
 }
@@ -59,9 +60,9 @@ mod tests {
 
     #[test]
     fn blocks_cover_each_port_from_1024_on_exactly_once() {
-        assert_eq!(PortBlock::containing(1023), None);
+        assert_eq!(PortBlock::block_and_offset_of(1023), None);
         for port in 1024..=u16::MAX {
-            let (block, offset) = PortBlock::containing(port).unwrap();
+            let (block, offset) = PortBlock::block_and_offset_of(port).unwrap();
             assert_eq!(block.first_port() + offset, port);
             assert_eq!(PortBlock::new(block.index()), Some(block));
         }

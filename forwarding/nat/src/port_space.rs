@@ -10,7 +10,7 @@ use std::collections::{HashMap, VecDeque};
 use types::{Endpoint, FlowKey, Instant};
 
 use crate::bitmap::Parity;
-use crate::inside_index::InsideIndex;
+use crate::inside_index::PortByInsideEndpoint;
 use crate::port_block::PortBlock;
 use crate::random::Random;
 
@@ -38,13 +38,13 @@ pub enum ReserveOutcome {
 pub(crate) struct PortSpace {
     holders: PortHolders,
     /// The port of each inside endpoint (RFC 4787 REQ-1).
-    by_inside: InsideIndex,
+    by_inside: PortByInsideEndpoint,
     /// Additional ports of an inside endpoint, which arrive only by replication after both nodes were active. One
     /// becomes the endpoint's primary port when that has no session left. Nearly always empty.
     spare_ports: HashMap<Endpoint, Vec<u16>, ahash::RandomState>,
     grants: GrantedBlocks,
     /// The number of free ports in granted blocks.
-    free_ports: u32,
+    free_port_count: u32,
     ports_in_use: u32,
     /// Ports without a session, each listed once, roughly in the order of their expiry.
     lingering: VecDeque<(Instant, u16)>,
@@ -52,16 +52,16 @@ pub(crate) struct PortSpace {
 
 const NOT_IN_LINGER_QUEUE: bool = false;
 /// The number of free ports that an allocation offers to the caller's filter before it gives up.
-const MAX_FREE_PORT_DRAWS: usize = 32;
+const MAX_PORT_ALLOCATION_ATTEMPTS: usize = 32;
 
 impl PortSpace {
     pub(crate) fn new(hasher: ahash::RandomState) -> Self {
         Self {
             holders: PortHolders::new(),
-            by_inside: InsideIndex::new(hasher.clone()),
+            by_inside: PortByInsideEndpoint::new(hasher.clone()),
             spare_ports: HashMap::with_hasher(hasher),
             grants: GrantedBlocks::default(),
-            free_ports: 0,
+            free_port_count: 0,
             ports_in_use: 0,
             lingering: VecDeque::new(),
         }
@@ -70,7 +70,7 @@ impl PortSpace {
     pub(crate) fn grant(&mut self, block: PortBlock) {
         if !self.grants.has(block) {
             self.grants.add(block);
-            self.free_ports += self.holders.bitmap(block).count_free();
+            self.free_port_count += self.holders.free_port_bitmap(block).count_free();
             self.update_free_block_masks(block);
         }
     }
@@ -82,20 +82,20 @@ impl PortSpace {
     pub(crate) fn revoke(&mut self, block: PortBlock) {
         if self.grants.has(block) {
             self.grants.remove(block);
-            self.free_ports -= self.holders.bitmap(block).count_free();
+            self.free_port_count -= self.holders.free_port_bitmap(block).count_free();
             self.update_free_block_masks(block);
         }
     }
 
-    pub(crate) const fn free_ports(&self) -> u32 {
-        self.free_ports
+    pub(crate) const fn free_port_count(&self) -> u32 {
+        self.free_port_count
     }
 
     /// The number of free ports in granted blocks other than `blocks`, which must be distinct.
     pub(crate) fn free_ports_outside_blocks(&self, blocks: &[PortBlock]) -> u32 {
         let granted = blocks.iter().filter(|block| self.grants.has(**block));
-        let excluded = granted.map(|block| self.holders.bitmap(*block).count_free());
-        self.free_ports.saturating_sub(excluded.sum())
+        let excluded = granted.map(|block| self.holders.free_port_bitmap(*block).count_free());
+        self.free_port_count.saturating_sub(excluded.sum())
     }
 
     pub(crate) const fn ports_in_use(&self) -> u32 {
@@ -103,7 +103,8 @@ impl PortSpace {
     }
 
     pub(crate) fn has_sessions_of(&self, inside: Endpoint) -> bool {
-        self.port_of(inside).is_some_and(|it| self.is_in_use(it))
+        self.primary_port_of(inside)
+            .is_some_and(|it| self.is_in_use(it))
     }
 
     /// A random port of a granted block, free or not.
@@ -112,18 +113,18 @@ impl PortSpace {
         Some(self.grants.random_block(random)?.first_port() + offset)
     }
 
-    pub(crate) fn add_destination(&mut self, port: u16, destination: Endpoint) {
+    pub(crate) fn add_to_destination_filter(&mut self, port: u16, destination: Endpoint) {
         let bit = self.destination_bloom_bit(port, destination);
         if let Some(holder) = self.holders.get_mut(port) {
-            holder.destination_filter |= bit;
+            holder.destination_bloom_filter |= bit;
         }
     }
 
     /// Whether another inside endpoint holds `port` and may have a session with the destination of `key`.
-    pub(crate) fn may_collide(&self, port: u16, key: &FlowKey) -> bool {
+    pub(crate) fn may_conflict_with_port_holder(&self, port: u16, key: &FlowKey) -> bool {
         self.holders.get(port).is_some_and(|it| {
             it.inside != key.src
-                && it.destination_filter & self.destination_bloom_bit(port, key.dst) != 0
+                && it.destination_bloom_filter & self.destination_bloom_bit(port, key.dst) != 0
         })
     }
 
@@ -133,28 +134,29 @@ impl PortSpace {
     }
 
     /// Adds a session to the existing mapping of `inside`, and returns its port.
-    pub(crate) fn join_mapping(&mut self, inside: Endpoint) -> Option<u16> {
-        let port = self.port_of(inside)?;
-        let granted = PortBlock::containing(port).is_some_and(|(block, _)| self.grants.has(block));
+    pub(crate) fn add_session_to_mapping(&mut self, inside: Endpoint) -> Option<u16> {
+        let port = self.primary_port_of(inside)?;
+        let granted =
+            PortBlock::block_and_offset_of(port).is_some_and(|(block, _)| self.grants.has(block));
         let holder = self.holders.get_mut(port)?;
         // An idle port in a block that is not granted here may be reallocated by the block's owner.
-        if holder.sessions == 0 && !granted {
+        if holder.session_count == 0 && !granted {
             return None;
         }
-        self.ports_in_use += u32::from(holder.sessions == 0);
-        holder.sessions += 1;
+        self.ports_in_use += u32::from(holder.session_count == 0);
+        holder.session_count += 1;
         Some(port)
     }
 
     /// Whether no other endpoint holds the port of `inside`, or has held it within the linger time.
-    pub(crate) fn is_own_port_free(
+    pub(crate) fn can_preserve_source_port(
         &self,
         inside: Endpoint,
         now: Instant,
         linger: Duration,
     ) -> bool {
         self.holders.get(inside.port).is_none_or(|it| {
-            it.inside == inside || it.sessions == 0 && it.idle_since + linger <= now
+            it.inside == inside || it.session_count == 0 && it.idle_since + linger <= now
         })
     }
 
@@ -166,23 +168,24 @@ impl PortSpace {
         is_allowed: impl Fn(u16) -> bool,
     ) -> Option<u16> {
         let port = core::iter::from_fn(|| self.choose_free_port(Parity::of(inside.port), random))
-            .take(MAX_FREE_PORT_DRAWS)
+            .take(MAX_PORT_ALLOCATION_ATTEMPTS)
             .find(|port| is_allowed(*port))?;
         self.occupy_port(port, inside, NOT_IN_LINGER_QUEUE);
-        self.set_port(inside, port);
+        self.set_primary_port(inside, port);
         Some(port)
     }
 
-    /// Assigns a kept or replicated port to `inside`, whether or not its block is granted to this node.
+    /// Assigns `port` to `inside`, whether or not its block is granted to this node. Used for a preserved source port,
+    /// or the port of a replicated session.
     pub(crate) fn reserve(&mut self, inside: Endpoint, port: u16) -> ReserveOutcome {
         let mut queued = NOT_IN_LINGER_QUEUE;
         let shared = match self.holders.get_mut(port) {
             Some(holder) if holder.inside == inside => {
-                self.ports_in_use += u32::from(holder.sessions == 0);
-                holder.sessions += 1;
+                self.ports_in_use += u32::from(holder.session_count == 0);
+                holder.session_count += 1;
                 true
             }
-            Some(holder) if holder.sessions > 0 => {
+            Some(holder) if holder.session_count > 0 => {
                 return ReserveOutcome::Conflict {
                     holder: holder.inside,
                 };
@@ -198,7 +201,7 @@ impl PortSpace {
         if !shared {
             self.occupy_port(port, inside, queued);
         }
-        match self.port_of(inside) {
+        match self.primary_port_of(inside) {
             Some(first) if first == port => {}
             Some(first) if self.is_in_use(first) => {
                 let spare = self.spare_ports.entry(inside).or_default();
@@ -207,7 +210,7 @@ impl PortSpace {
                 }
             }
             // New sessions join the port that is in use.
-            Some(_) | None => self.set_port(inside, port),
+            Some(_) | None => self.set_primary_port(inside, port),
         }
         if shared {
             ReserveOutcome::Shared
@@ -219,36 +222,36 @@ impl PortSpace {
     /// Releases one session's reference to `port`, if `inside` holds it.
     pub(crate) fn release(&mut self, inside: Endpoint, port: u16, now: Instant, linger: Duration) {
         let holder = self.holders.get_mut(port);
-        let Some(holder) = holder.filter(|it| it.inside == inside && it.sessions > 0) else {
+        let Some(holder) = holder.filter(|it| it.inside == inside && it.session_count > 0) else {
             return;
         };
-        holder.sessions -= 1;
-        if holder.sessions > 0 {
+        holder.session_count -= 1;
+        if holder.session_count > 0 {
             return;
         }
         self.ports_in_use -= 1;
         holder.idle_since = now;
-        holder.destination_filter = 0;
+        holder.destination_bloom_filter = 0;
         if !holder.is_in_linger_queue {
             holder.is_in_linger_queue = true;
             self.lingering.push_back((now + linger, port));
         }
-        self.promote_spare_port(inside, port);
+        self.replace_idle_primary_port(inside, port);
     }
 
     /// Replaces the idle primary port of `inside` with a spare port that still has sessions.
-    fn promote_spare_port(&mut self, inside: Endpoint, port: u16) {
-        if self.spare_ports.is_empty() || self.port_of(inside) != Some(port) {
+    fn replace_idle_primary_port(&mut self, inside: Endpoint, port: u16) {
+        if self.spare_ports.is_empty() || self.primary_port_of(inside) != Some(port) {
             return;
         }
         let mut spares = self.spare_ports.get(&inside).into_iter().flatten().copied();
         if let Some(next) = spares.find(|spare| self.is_in_use(*spare)) {
-            self.remove_spare_port(inside, next);
-            self.set_port(inside, next);
+            self.remove_secondary_port(inside, next);
+            self.set_primary_port(inside, next);
         }
     }
 
-    fn remove_spare_port(&mut self, inside: Endpoint, port: u16) {
+    fn remove_secondary_port(&mut self, inside: Endpoint, port: u16) {
         if let Some(spares) = self.spare_ports.get_mut(&inside) {
             spares.retain(|spare| *spare != port);
             if spares.is_empty() {
@@ -258,7 +261,9 @@ impl PortSpace {
     }
 
     fn is_in_use(&self, port: u16) -> bool {
-        self.holders.get(port).is_some_and(|it| it.sessions > 0)
+        self.holders
+            .get(port)
+            .is_some_and(|it| it.session_count > 0)
     }
 
     /// Frees up to `limit` ports whose linger time has expired, and calls `freed` for each.
@@ -278,7 +283,7 @@ impl PortSpace {
                 continue;
             };
             holder.is_in_linger_queue = false;
-            if holder.sessions > 0 {
+            if holder.session_count > 0 {
                 continue;
             }
             let due = holder.idle_since + linger;
@@ -293,11 +298,11 @@ impl PortSpace {
         }
     }
 
-    fn port_of(&self, inside: Endpoint) -> Option<u16> {
+    fn primary_port_of(&self, inside: Endpoint) -> Option<u16> {
         self.by_inside.find(inside, |it| self.inside_endpoint(it))
     }
 
-    fn set_port(&mut self, inside: Endpoint, port: u16) {
+    fn set_primary_port(&mut self, inside: Endpoint, port: u16) {
         let holders = &self.holders;
         self.by_inside
             .set(inside, port, |it| holders.inside_endpoint(it));
@@ -310,7 +315,7 @@ impl PortSpace {
     fn choose_free_port(&self, parity: Parity, random: &mut Random) -> Option<u16> {
         [parity, parity.opposite()].into_iter().find_map(|parity| {
             let block = self.grants.choose_free_block(parity, random)?;
-            let free = self.holders.bitmap(block);
+            let free = self.holders.free_port_bitmap(block);
             Some(block.first_port() + free.pick_free_offset(parity, random)?)
         })
     }
@@ -318,14 +323,14 @@ impl PortSpace {
     fn occupy_port(&mut self, port: u16, inside: Endpoint, is_in_linger_queue: bool) {
         let holder = PortHolder {
             inside,
-            sessions: 1,
-            destination_filter: 0,
+            session_count: 1,
+            destination_bloom_filter: 0,
             idle_since: Instant::START,
             is_in_linger_queue,
         };
         if let Some(block) = self.holders.put(port, holder) {
             self.ports_in_use += 1;
-            self.free_ports -= u32::from(self.grants.has(block));
+            self.free_port_count -= u32::from(self.grants.has(block));
             self.update_free_block_masks(block);
         }
     }
@@ -334,17 +339,17 @@ impl PortSpace {
         let Some((block, holder)) = self.holders.take(port) else {
             return;
         };
-        self.free_ports += u32::from(self.grants.has(block));
+        self.free_port_count += u32::from(self.grants.has(block));
         let inside_of = |it| self.holders.inside_endpoint(it);
         self.by_inside.remove(holder.inside, port, inside_of);
         if !self.spare_ports.is_empty() {
-            self.remove_spare_port(holder.inside, port);
+            self.remove_secondary_port(holder.inside, port);
         }
         self.update_free_block_masks(block);
     }
 
     fn update_free_block_masks(&mut self, block: PortBlock) {
         self.grants
-            .update_free_block_masks(block, self.holders.bitmap(block));
+            .update_free_block_masks(block, self.holders.free_port_bitmap(block));
     }
 }

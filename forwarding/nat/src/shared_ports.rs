@@ -14,18 +14,18 @@ use types::{Endpoint, FlowKey, Protocol};
 
 /// The number of partitions of the shared-port maps. Each grows separately, and in `SharedPortFlows` has its own lock, so
 /// that a rehash delays packets only briefly.
-const STRIPE_COUNT: usize = 64;
+const SHARD_COUNT: usize = 64;
 
 /// The flows of one external address that share a NAT port, indexed by the key of their replies. Readers take no lock
 /// while it is empty.
 #[derive(Debug)]
 pub(crate) struct SharedPortFlows {
     len: AtomicUsize,
-    stripes: Box<[RwLock<FlowStripe>]>,
+    stripes: Box<[RwLock<SharedPortFlowShard>]>,
 }
 
 #[derive(Debug)]
-struct FlowStripe {
+struct SharedPortFlowShard {
     /// The inside endpoint of each reply key, with a reference count: a session that replaces another is mapped before
     /// the old one is released.
     flows: HashMap<FlowKey, (Endpoint, u32), RandomState>,
@@ -35,14 +35,14 @@ struct FlowStripe {
 impl SharedPortFlows {
     pub(crate) fn new(hasher: &RandomState) -> Self {
         let stripe = |_| {
-            RwLock::new(FlowStripe {
+            RwLock::new(SharedPortFlowShard {
                 flows: HashMap::with_hasher(hasher.clone()),
                 flows_per_port: HashMap::with_hasher(hasher.clone()),
             })
         };
         Self {
             len: AtomicUsize::new(0),
-            stripes: (0..STRIPE_COUNT).map(stripe).collect(),
+            stripes: (0..SHARD_COUNT).map(stripe).collect(),
         }
     }
 
@@ -92,38 +92,39 @@ impl SharedPortFlows {
         Some(())
     }
 
-    fn stripe(&self, port: u16) -> Option<&RwLock<FlowStripe>> {
-        self.stripes.get(usize::from(port) % STRIPE_COUNT)
+    fn stripe(&self, port: u16) -> Option<&RwLock<SharedPortFlowShard>> {
+        self.stripes.get(usize::from(port) % SHARD_COUNT)
     }
 }
 
 /// The shared port of each inside endpoint, so that its next session gets the same one (RFC 4787 REQ-1).
 #[derive(Debug)]
-pub(crate) struct SharedPorts(Box<[PortStripe]>);
+pub(crate) struct SharedPortByInsideEndpoint(Box<[SharedPortMapShard]>);
 
 /// One partition of the map from inside endpoint to its shared NAT port and that port's number of sessions.
-type PortStripe = HashMap<(Protocol, Endpoint), (u16, u32), RandomState>;
+type SharedPortMapShard = HashMap<(Protocol, Endpoint), (u16, u32), RandomState>;
 
-impl SharedPorts {
+impl SharedPortByInsideEndpoint {
     pub(crate) fn new(hasher: &RandomState) -> Self {
-        Self(vec![HashMap::with_hasher(hasher.clone()); STRIPE_COUNT].into())
+        Self(vec![HashMap::with_hasher(hasher.clone()); SHARD_COUNT].into())
     }
 
     pub(crate) fn get(&self, key: &FlowKey) -> Option<u16> {
-        let stripe = self.0.get(usize::from(key.src.port) % STRIPE_COUNT)?;
+        let stripe = self.0.get(usize::from(key.src.port) % SHARD_COUNT)?;
         stripe.get(&(key.protocol, key.src)).map(|(port, _)| *port)
     }
 
-    /// Counts a session of the source of `key` on the shared `port`. An endpoint with another port keeps that one.
+    /// Records that the source endpoint of `key` has one more session on the shared `port`. Does nothing if another
+    /// port is already recorded for that endpoint.
     pub(crate) fn insert(&mut self, key: &FlowKey, port: u16) {
-        if let Some(stripe) = self.0.get_mut(usize::from(key.src.port) % STRIPE_COUNT) {
+        if let Some(stripe) = self.0.get_mut(usize::from(key.src.port) % SHARD_COUNT) {
             let (known, sessions) = stripe.entry((key.protocol, key.src)).or_insert((port, 0));
             *sessions += u32::from(*known == port);
         }
     }
 
     pub(crate) fn remove(&mut self, key: &FlowKey, port: u16) {
-        if let Some(stripe) = self.0.get_mut(usize::from(key.src.port) % STRIPE_COUNT)
+        if let Some(stripe) = self.0.get_mut(usize::from(key.src.port) % SHARD_COUNT)
             && let Some((known, sessions)) = stripe.get_mut(&(key.protocol, key.src))
         {
             *sessions -= u32::from(*known == port);

@@ -74,7 +74,7 @@ struct ReferenceNat {
 }
 
 impl ReferenceNat {
-    fn holder(&self, protocol: Protocol, outside: Endpoint) -> Option<Endpoint> {
+    fn inside_endpoint_mapped_to(&self, protocol: Protocol, outside: Endpoint) -> Option<Endpoint> {
         self.sessions
             .iter()
             .find(|session| (session.protocol, session.outside) == (protocol, outside))
@@ -90,7 +90,8 @@ impl ReferenceNat {
     }
 
     fn is_granted(&self, port: u16) -> bool {
-        PortBlock::containing(port).is_some_and(|(block, _)| self.granted.contains(&block.index()))
+        PortBlock::block_and_offset_of(port)
+            .is_some_and(|(block, _)| self.granted.contains(&block.index()))
     }
 }
 
@@ -98,9 +99,9 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 400, failure_persistence: None, ..ProptestConfig::default() })]
     #[test]
     fn nat_matches_the_model_for_random_operation_sequences(seed: u64, steps in prop::collection::vec(arbitrary_operation(), 1..120)) {
-        let settings = Settings { linger: LINGER_TIME, ..Settings::with_seed(seed) };
+        let settings = Settings { port_linger_time: LINGER_TIME, ..Settings::with_seed(seed) };
         let mut nat = Nat::new(settings, &[EXTERNAL_ADDRESS]);
-        let directory = nat.directory();
+        let directory = nat.outside_to_inside_map();
         let mut model = ReferenceNat::default();
         let mut now = Instant::START;
         for step in steps {
@@ -114,8 +115,8 @@ proptest! {
                     if !model.sessions.is_empty() {
                         let session = model.sessions.swap_remove(at % model.sessions.len());
                         let Session { protocol, inside, outside } = session;
-                        nat.release(protocol, inside, outside, now);
-                        if model.holder(protocol, outside).is_none() {
+                        nat.release_mapping(protocol, inside, outside, now);
+                        if model.inside_endpoint_mapped_to(protocol, outside).is_none() {
                             model.ended.insert((protocol, outside), (inside, now));
                         }
                     }
@@ -138,7 +139,7 @@ proptest! {
             let held: BTreeSet<_> = held.collect();
             prop_assert_eq!(nat.ports_in_use() as usize, held.len());
         }
-        check_free_ports(nat, &model, now)?;
+        check_no_port_leaks(nat, &model, now)?;
     }
 }
 
@@ -164,7 +165,7 @@ fn map_and_check(
     if before.is_empty() {
         let own = Endpoint::new(EXTERNAL_ADDRESS, inside.port);
         let ended = model.ended.get(&(protocol, own));
-        let is_free = model.holder(protocol, own).is_none()
+        let is_free = model.inside_endpoint_mapped_to(protocol, own).is_none()
             && ended.is_none_or(|(_, at)| *at + LINGER_TIME <= now)
             && (protocol != Protocol::ICMP || own.port >= 1024);
         prop_assert!(
@@ -178,7 +179,7 @@ fn map_and_check(
             outside
         );
         prop_assert_eq!(
-            model.holder(protocol, outside),
+            model.inside_endpoint_mapped_to(protocol, outside),
             None,
             "{} is in use",
             outside
@@ -214,12 +215,12 @@ fn reserve_and_check(
         inside,
         outside,
     } = session;
-    let reserved = nat.reserve(protocol, inside, outside, now);
-    match model.holder(protocol, outside) {
+    let reserved = nat.reserve_replicated_mapping(protocol, inside, outside, now);
+    match model.inside_endpoint_mapped_to(protocol, outside) {
         Some(holder) if holder != inside => {
             prop_assert_eq!(reserved, ReserveOutcome::Conflict { holder });
             // Releasing a refused reservation does not affect the holder.
-            nat.release(protocol, inside, outside, now);
+            nat.release_mapping(protocol, inside, outside, now);
         }
         Some(_) => prop_assert_eq!(reserved, ReserveOutcome::Shared),
         None => prop_assert!(matches!(
@@ -234,13 +235,17 @@ fn reserve_and_check(
 }
 
 /// Checks that no port leaks: after the linger time, exactly the granted ports without a session are free.
-fn check_free_ports(mut nat: Nat, model: &ReferenceNat, now: Instant) -> Result<(), TestCaseError> {
+fn check_no_port_leaks(
+    mut nat: Nat,
+    model: &ReferenceNat,
+    now: Instant,
+) -> Result<(), TestCaseError> {
     let later = now + LINGER_TIME * 3;
     let unmapped = Endpoint::new([192, 0, 2, 99].into(), 9);
     for protocol in [Protocol::TCP, Protocol::UDP, Protocol::ICMP] {
         // Each call reclaims only a few ports.
         for _ in 0..200 {
-            nat.release(
+            nat.release_mapping(
                 protocol,
                 unmapped,
                 Endpoint::new(EXTERNAL_ADDRESS, 2000),
@@ -264,7 +269,7 @@ fn check_free_ports(mut nat: Nat, model: &ReferenceNat, now: Instant) -> Result<
         .map(held)
         .max();
     prop_assert_eq!(
-        nat.free_ports(EXTERNAL_ADDRESS),
+        nat.free_port_count(EXTERNAL_ADDRESS),
         granted - most_held.unwrap()
     );
     Ok(())

@@ -69,26 +69,35 @@ fn source_port_is_preserved_unless_another_host_holds_it() {
 fn free_source_port_is_kept_in_any_block_and_a_taken_one_is_replaced_from_the_granted_blocks() {
     let mut nat = nat_with_blocks(&[3]);
     for port in [1, 500, 1_023, 1_024, 5_060, 65_535] {
-        assert_eq!(outside_port(&mut nat, 1, port, SourcePort::Keep, NOW), port);
+        assert_eq!(
+            map_udp_to_outside_port(&mut nat, 1, port, SourcePort::Keep, NOW),
+            port
+        );
         let outside = Endpoint::new(external_address(), port);
-        let holder = nat.directory().inside_endpoint(Protocol::UDP, outside);
+        let holder = nat
+            .outside_to_inside_map()
+            .inside_endpoint(Protocol::UDP, outside);
         assert_eq!(holder, Some(inside_endpoint(1, port)));
-        let replaced = outside_port(&mut nat, 2, port, SourcePort::Keep, NOW);
-        assert_eq!(PortBlock::containing(replaced).unwrap().0, port_block(3));
+        let replaced = map_udp_to_outside_port(&mut nat, 2, port, SourcePort::Keep, NOW);
+        assert_eq!(
+            PortBlock::block_and_offset_of(replaced).unwrap().0,
+            port_block(3)
+        );
     }
 }
 
-/// Many ports expire at once here, so that the wanted one is still in the queue when it is asked for.
+/// Checks who may reuse a released source port during and after its linger time. Many ports expire at once, so that the
+/// requested port has not been reclaimed yet.
 #[test]
-fn kept_port_returns_to_its_host_at_once_and_to_others_after_the_linger_time() {
+fn released_source_port_is_reusable_by_its_host_at_once_and_by_others_after_lingering() {
     let mut nat = nat_with_blocks(&[0]);
     for port in 20_000..21_000 {
-        outside_port(&mut nat, 1, port, SourcePort::Keep, NOW);
+        map_udp_to_outside_port(&mut nat, 1, port, SourcePort::Keep, NOW);
         let outside = Endpoint::new(external_address(), port);
-        nat.release(Protocol::UDP, inside_endpoint(1, port), outside, NOW);
+        nat.release_mapping(Protocol::UDP, inside_endpoint(1, port), outside, NOW);
     }
     let mut is_kept = |host, port, second| {
-        outside_port(&mut nat, host, port, SourcePort::Keep, at_second(second)) == port
+        map_udp_to_outside_port(&mut nat, host, port, SourcePort::Keep, at_second(second)) == port
     };
     assert!(is_kept(1, 20_997, 1));
     assert!(!is_kept(2, 20_998, 4));
@@ -100,14 +109,14 @@ fn kept_port_returns_to_its_host_at_once_and_to_others_after_the_linger_time() {
 fn port_parity_is_preserved_while_such_ports_are_free() {
     let mut nat = nat_with_blocks(&[0]);
     for port in 20_000..20_512 {
-        let outside = outside_port(&mut nat, 1, port, SourcePort::Replace, NOW);
+        let outside = map_udp_to_outside_port(&mut nat, 1, port, SourcePort::Replace, NOW);
         assert_eq!(outside % 2, port % 2);
     }
-    assert_eq!(nat.free_ports(external_address()), 0);
+    assert_eq!(nat.free_port_count(external_address()), 0);
 
     let mut nat = nat_with_blocks(&[0]);
-    let even =
-        (0..512).map(|at| outside_port(&mut nat, 1, 20_000 + 2 * at, SourcePort::Replace, NOW));
+    let even = (0..512)
+        .map(|at| map_udp_to_outside_port(&mut nat, 1, 20_000 + 2 * at, SourcePort::Replace, NOW));
     assert_eq!(
         even.collect::<HashSet<_>>().len(),
         512,
@@ -139,7 +148,7 @@ fn icmp_and_icmpv6_query_identifiers_are_mapped_like_ports() {
     nat.grant_block(v6, port_block(5));
     let mapping = nat.map_endpoint(Protocol::ICMPV6, host, v6, NOW).unwrap();
     assert_eq!(
-        nat.directory()
+        nat.outside_to_inside_map()
             .inside_endpoint(Protocol::ICMPV6, mapping.outside),
         Some(host)
     );
@@ -164,10 +173,14 @@ fn gre_and_unconfigured_external_addresses_get_no_port_mapping() {
     );
     let foreign = Endpoint::new(other, 1024);
     assert_eq!(
-        nat.reserve(Protocol::TCP, inside_endpoint(1, 1), foreign, NOW),
+        nat.reserve_replicated_mapping(Protocol::TCP, inside_endpoint(1, 1), foreign, NOW),
         ReserveOutcome::Unmanaged
     );
-    assert!(nat.directory().is_external(external_address()) && !nat.directory().is_external(other));
+    assert!(
+        nat.outside_to_inside_map()
+            .is_external_address(external_address())
+            && !nat.outside_to_inside_map().is_external_address(other)
+    );
 }
 
 /// RFC 6056: one observed port does not predict the next.
@@ -178,14 +191,15 @@ fn allocated_ports_are_spread_over_blocks_and_depend_on_the_seed() {
         for index in 0..PortBlock::COUNT {
             nat.grant_block(external_address(), port_block(index));
         }
-        let mut outside = |port| outside_port(&mut nat, 1, port, SourcePort::Replace, NOW);
+        let mut outside =
+            |port| map_udp_to_outside_port(&mut nat, 1, port, SourcePort::Replace, NOW);
         (0..100).map(&mut outside).collect::<Vec<_>>()
     };
     let first = ports(1);
     assert_ne!(first, ports(2));
     let blocks: HashSet<_> = first
         .iter()
-        .map(|port| PortBlock::containing(*port).unwrap().0)
+        .map(|port| PortBlock::block_and_offset_of(*port).unwrap().0)
         .collect();
     assert!(
         blocks.len() > 30,
@@ -213,7 +227,7 @@ fn lingering_port_is_reusable_only_by_its_previous_inside_endpoint() {
     assert_eq!(refused, Err(DropReason::NatExhausted));
 
     let (host, outside) = all[100];
-    nat.release(Protocol::TCP, host, outside, at_second(10));
+    nat.release_mapping(Protocol::TCP, host, outside, at_second(10));
     assert_eq!(
         nat.map_endpoint(Protocol::TCP, other, external_address(), at_second(14)),
         Err(DropReason::NatExhausted),
@@ -228,7 +242,7 @@ fn lingering_port_is_reusable_only_by_its_previous_inside_endpoint() {
         "the previous inside endpoint may reuse it"
     );
 
-    nat.release(Protocol::TCP, host, outside, at_second(15));
+    nat.release_mapping(Protocol::TCP, host, outside, at_second(15));
     assert_eq!(
         nat.map_endpoint(Protocol::TCP, other, external_address(), at_second(19)),
         Err(DropReason::NatExhausted),
@@ -239,7 +253,8 @@ fn lingering_port_is_reusable_only_by_its_previous_inside_endpoint() {
         .unwrap();
     assert_eq!((next.outside, next.is_new), (outside, true));
     assert_eq!(
-        nat.directory().inside_endpoint(Protocol::TCP, outside),
+        nat.outside_to_inside_map()
+            .inside_endpoint(Protocol::TCP, outside),
         Some(other)
     );
 }
@@ -255,7 +270,7 @@ fn a_mapping_lives_as_long_as_its_last_session() {
         .outside;
     nat.map_endpoint(Protocol::TCP, host, external_address(), NOW)
         .unwrap();
-    nat.release(Protocol::TCP, host, outside, at_second(1));
+    nat.release_mapping(Protocol::TCP, host, outside, at_second(1));
     let other_host = nat
         .map_endpoint(
             Protocol::TCP,
@@ -265,7 +280,7 @@ fn a_mapping_lives_as_long_as_its_last_session() {
         )
         .unwrap();
     assert_ne!(other_host.outside, outside);
-    nat.release(Protocol::TCP, host, outside, at_second(100));
+    nat.release_mapping(Protocol::TCP, host, outside, at_second(100));
     let late = nat
         .map_endpoint(
             Protocol::TCP,
@@ -283,18 +298,18 @@ fn reserved_port_in_the_peers_block_serves_only_its_inside_endpoint() {
     let mut nat = nat_with_blocks(&[0]);
     let peers = Endpoint::new(external_address(), 40_000);
     assert_eq!(
-        nat.reserve(Protocol::UDP, inside_endpoint(1, 9), peers, NOW),
+        nat.reserve_replicated_mapping(Protocol::UDP, inside_endpoint(1, 9), peers, NOW),
         ReserveOutcome::Created
     );
     assert_eq!(
-        nat.reserve(Protocol::UDP, inside_endpoint(1, 9), peers, NOW),
+        nat.reserve_replicated_mapping(Protocol::UDP, inside_endpoint(1, 9), peers, NOW),
         ReserveOutcome::Shared
     );
     let conflict = ReserveOutcome::Conflict {
         holder: inside_endpoint(1, 9),
     };
     assert_eq!(
-        nat.reserve(Protocol::UDP, inside_endpoint(2, 9), peers, NOW),
+        nat.reserve_replicated_mapping(Protocol::UDP, inside_endpoint(2, 9), peers, NOW),
         conflict
     );
     let joined = nat
@@ -308,7 +323,7 @@ fn reserved_port_in_the_peers_block_serves_only_its_inside_endpoint() {
     assert_eq!((joined.outside, joined.is_new), (peers, false));
 
     for _ in 0..3 {
-        nat.release(Protocol::UDP, inside_endpoint(1, 9), peers, NOW);
+        nat.release_mapping(Protocol::UDP, inside_endpoint(1, 9), peers, NOW);
     }
     let own = nat
         .map_endpoint(
@@ -322,7 +337,8 @@ fn reserved_port_in_the_peers_block_serves_only_its_inside_endpoint() {
         own.is_new && own.outside.port < 1536,
         "the peer may reallocate an idle port"
     );
-    let next = nat.reserve(Protocol::UDP, inside_endpoint(2, 9), peers, at_second(1));
+    let next =
+        nat.reserve_replicated_mapping(Protocol::UDP, inside_endpoint(2, 9), peers, at_second(1));
     assert_eq!(next, ReserveOutcome::Created, "the peer has reallocated it");
 }
 
@@ -332,7 +348,7 @@ fn allocation_skips_reserved_ports_in_a_newly_granted_block() {
     let mut nat = Nat::new(Settings::with_seed(1), &[external_address()]);
     for port in 1024..1535 {
         let outside = Endpoint::new(external_address(), port);
-        nat.reserve(Protocol::TCP, inside_endpoint(1, port), outside, NOW);
+        nat.reserve_replicated_mapping(Protocol::TCP, inside_endpoint(1, port), outside, NOW);
     }
     nat.grant_block(external_address(), port_block(0));
     let last = nat
@@ -344,20 +360,24 @@ fn allocation_skips_reserved_ports_in_a_newly_granted_block() {
         )
         .unwrap();
     assert_eq!(last.outside.port, 1535);
-    assert_eq!(nat.free_ports(external_address()), 0);
+    assert_eq!(nat.free_port_count(external_address()), 0);
 }
 
 #[test]
 fn port_shortage_is_reported_once_and_again_after_an_insufficient_grant() {
     let mut nat = Nat::new(Settings::with_seed(1), &[external_address()]);
     assert_eq!(
-        nat.take_port_shortage(),
+        nat.pop_address_low_on_ports(),
         Some(external_address()),
         "nothing is granted yet"
     );
-    assert_eq!(nat.take_port_shortage(), None);
+    assert_eq!(nat.pop_address_low_on_ports(), None);
     nat.grant_block(external_address(), port_block(0));
-    assert_eq!(nat.take_port_shortage(), None, "512 free ports are enough");
+    assert_eq!(
+        nat.pop_address_low_on_ports(),
+        None,
+        "512 free ports are enough"
+    );
     let ports: Vec<_> = (0..257)
         .map(|at| {
             nat.map_endpoint(
@@ -369,19 +389,19 @@ fn port_shortage_is_reported_once_and_again_after_an_insufficient_grant() {
             .unwrap()
         })
         .collect();
-    assert_eq!(nat.take_port_shortage(), Some(external_address()));
-    assert_eq!(nat.take_port_shortage(), None);
+    assert_eq!(nat.pop_address_low_on_ports(), Some(external_address()));
+    assert_eq!(nat.pop_address_low_on_ports(), None);
     nat.revoke_block(external_address(), port_block(0));
     nat.grant_block(external_address(), port_block(0));
     assert_eq!(
-        nat.take_port_shortage(),
+        nat.pop_address_low_on_ports(),
         Some(external_address()),
         "the grant added no free ports"
     );
     nat.grant_block(external_address(), port_block(1));
-    assert_eq!(nat.take_port_shortage(), None);
+    assert_eq!(nat.pop_address_low_on_ports(), None);
     assert_eq!(
-        (ports.len(), nat.free_ports(external_address())),
+        (ports.len(), nat.free_port_count(external_address())),
         (257, 2 * 512 - 257)
     );
 }
@@ -417,9 +437,9 @@ fn port_shortage_is_reported_again_after_it_cleared_without_a_grant() {
         };
         let outsides: Vec<_> = all().map(|inside| map(inside).outside).collect();
         assert!(nat.is_low_on_ports(external_address()));
-        assert_eq!(nat.take_port_shortage(), Some(external_address()));
+        assert_eq!(nat.pop_address_low_on_ports(), Some(external_address()));
         for (inside, outside) in all().zip(outsides) {
-            nat.release(Protocol::UDP, inside, outside, now);
+            nat.release_mapping(Protocol::UDP, inside, outside, now);
         }
     }
 }
@@ -439,19 +459,27 @@ fn set_addresses_keeps_the_mappings_of_remaining_addresses() {
     let second: IpAddr = [203, 0, 113, 2].into();
     nat.set_addresses(&[second, external_address()]);
     assert_eq!(
-        nat.directory().inside_endpoint(Protocol::TCP, outside),
+        nat.outside_to_inside_map()
+            .inside_endpoint(Protocol::TCP, outside),
         Some(inside_endpoint(1, 1))
     );
-    assert_eq!(nat.take_port_shortage(), Some(second));
+    assert_eq!(nat.pop_address_low_on_ports(), Some(second));
     nat.set_addresses(&[second]);
     assert_eq!(
-        nat.directory().inside_endpoint(Protocol::TCP, outside),
+        nat.outside_to_inside_map()
+            .inside_endpoint(Protocol::TCP, outside),
         None
     );
-    assert_eq!(nat.free_ports(external_address()), 0);
+    assert_eq!(nat.free_port_count(external_address()), 0);
 }
 
-fn outside_port(nat: &mut Nat, host: u8, port: u16, choice: SourcePort, now: Instant) -> u16 {
+fn map_udp_to_outside_port(
+    nat: &mut Nat,
+    host: u8,
+    port: u16,
+    choice: SourcePort,
+    now: Instant,
+) -> u16 {
     let (inside, external) = (inside_endpoint(host, port), external_address());
     let mapping = nat.map_endpoint_where(Protocol::UDP, inside, external, now, choice, |_| true);
     mapping.unwrap().outside.port
@@ -462,7 +490,7 @@ fn nat_with_blocks(blocks: &[u16]) -> Nat {
     for index in blocks {
         nat.grant_block(external_address(), port_block(*index));
     }
-    assert_eq!(nat.take_port_shortage(), None);
+    assert_eq!(nat.pop_address_low_on_ports(), None);
     nat
 }
 

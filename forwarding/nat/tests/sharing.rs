@@ -31,7 +31,7 @@ fn replies_on_shared_ports_reach_their_inside_endpoint_and_no_port_leaks() {
                     ..key.reversed()
                 };
                 assert_eq!(
-                    nat.directory().inside_endpoint_of_reply(&reply),
+                    nat.outside_to_inside_map().inside_endpoint_of_reply(&reply),
                     Some(key.src),
                     "step {step}"
                 );
@@ -39,7 +39,7 @@ fn replies_on_shared_ports_reach_their_inside_endpoint_and_no_port_leaks() {
             }
         } else if let Ok(outside) = nodes[0].map_flow(&key, external, now) {
             assert!(matches!(
-                nodes[1].reserve_flow(&key, outside, now),
+                nodes[1].record_flow_mapping(&key, outside, now),
                 ReserveOutcome::Created | ReserveOutcome::Shared
             ));
             live.insert(key, outside);
@@ -60,7 +60,11 @@ fn replies_on_shared_ports_reach_their_inside_endpoint_and_no_port_leaks() {
         assert_eq!(nat.ports_in_use(), 0);
         for outside in live.values() {
             let lingers = nat.inside_endpoint(Protocol::UDP, *outside).is_some();
-            assert_eq!(nat.directory().is_mapped(Protocol::UDP, *outside), lingers);
+            assert_eq!(
+                nat.outside_to_inside_map()
+                    .is_mapped(Protocol::UDP, *outside),
+                lingers
+            );
         }
     }
 }

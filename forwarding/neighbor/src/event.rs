@@ -20,7 +20,8 @@ impl Settings {
     /// The default capacity: enough for a full /20 subnet.
     pub const MAX_ENTRIES: usize = 4096;
     /// The number of neighbours that a cache of the default capacity resolves at once.
-    pub const MAX_INCOMPLETE: usize = Self::MAX_ENTRIES / crate::machine::INCOMPLETE_LIMIT_DIVISOR;
+    pub const MAX_INCOMPLETE_ENTRIES: usize =
+        Self::MAX_ENTRIES / crate::machine::INCOMPLETE_ENTRY_LIMIT_DIVISOR;
 }
 
 /// The default timers of RFC 4861 §10.

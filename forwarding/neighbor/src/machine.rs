@@ -17,9 +17,10 @@ const MAX_MULTICAST_SOLICIT: u8 = 3;
 /// the neighbour has moved.
 const MAX_UNICAST_SOLICIT: u8 = 3;
 /// At most one in this many entries may be incomplete, so that a subnet scan cannot evict real neighbours.
-pub(crate) const INCOMPLETE_LIMIT_DIVISOR: usize = 4;
-/// In a full table, a MAC address with more than one in this many entries loses its own first.
-const MAC_SHARE_DIVISOR: usize = 4;
+pub(crate) const INCOMPLETE_ENTRY_LIMIT_DIVISOR: usize = 4;
+/// Divides the table's capacity to give the quota of entries per MAC address. When the table is full, a MAC address
+/// over its quota has its entries evicted first.
+const PER_MAC_ENTRY_QUOTA_DIVISOR: usize = 4;
 
 /// The neighbour cache of all interfaces, as a state machine without I/O.
 #[derive(Debug)]
@@ -43,18 +44,18 @@ impl NeighborCache {
 
     /// Makes the cache report the hosts that fill it to `limit_hits`.
     #[must_use]
-    pub fn reporting_to(self, limit_hits: LimitHits) -> Self {
+    pub fn with_limit_hit_reporting(self, limit_hits: LimitHits) -> Self {
         Self { limit_hits, ..self }
     }
 
     /// Whether the cache is full, and `mac` has more than its share of the entries.
-    pub fn is_crowded_by(&self, mac: MacAddr) -> bool {
+    pub fn is_full_and_mac_over_quota(&self, mac: MacAddr) -> bool {
         self.len() >= self.settings.max_entries
-            && self.entries.count_with_mac(mac) > self.mac_share()
+            && self.entries.count_with_mac(mac) > self.per_mac_entry_quota()
     }
 
-    const fn mac_share(&self) -> usize {
-        self.settings.max_entries / MAC_SHARE_DIVISOR
+    const fn per_mac_entry_quota(&self) -> usize {
+        self.settings.max_entries / PER_MAC_ENTRY_QUOTA_DIVISOR
     }
 
     /// Sets the subnets of an interface. A sender outside them is not learned from its requests.
@@ -66,7 +67,7 @@ impl NeighborCache {
     pub fn handle(&mut self, event: Event, now: Instant) -> Vec<Action> {
         match event {
             Event::Needed { interface, ip } => self.on_resolution_request((interface, ip), now),
-            Event::Used { interface, ip } => self.on_used((interface, ip), now),
+            Event::Used { interface, ip } => self.on_neighbor_used((interface, ip), now),
             Event::Received {
                 interface,
                 ip,
@@ -74,19 +75,19 @@ impl NeighborCache {
                 kind,
             } => {
                 if can_be_neighbor(ip) && mac != MacAddr::ZERO && !mac.is_multicast_or_broadcast() {
-                    self.on_received((interface, ip), mac, kind, now)
+                    self.on_arp_or_ndp_received((interface, ip), mac, kind, now)
                 } else {
                     Vec::new()
                 }
             }
-            Event::Installed(record) => self.on_replicated(record, now),
+            Event::Installed(record) => self.on_replicated_neighbor(record, now),
             Event::Tick => self.tick(now),
             Event::LinkDown(interface) => self.on_link_down(interface),
         }
     }
 
     /// Removes the resolved entries that match `interface` and `ip`, where `None` matches all. Returns their number.
-    pub fn clear(&mut self, interface: Option<Giid>, ip: Option<IpAddr>) -> usize {
+    pub fn clear_resolved_entries(&mut self, interface: Option<Giid>, ip: Option<IpAddr>) -> usize {
         let matches = |it: &NeighborRecord| {
             interface.is_none_or(|giid| giid == it.interface) && ip.is_none_or(|ip| ip == it.ip)
         };
@@ -145,7 +146,7 @@ impl NeighborCache {
 
     fn start_resolution(&mut self, key: Key, now: Instant) -> Vec<Action> {
         let (interface, ip) = key;
-        let limit = (self.settings.max_entries / INCOMPLETE_LIMIT_DIVISOR).max(1);
+        let limit = (self.settings.max_entries / INCOMPLETE_ENTRY_LIMIT_DIVISOR).max(1);
         if !can_be_neighbor(ip) || self.entries.incomplete_count() >= limit {
             return vec![Action::Unreachable { interface, ip }];
         }
@@ -161,7 +162,7 @@ impl NeighborCache {
         actions
     }
 
-    fn on_used(&mut self, key: Key, now: Instant) -> Vec<Action> {
+    fn on_neighbor_used(&mut self, key: Key, now: Instant) -> Vec<Action> {
         let Some(entry) = self.entries.get(key) else {
             return Vec::new();
         };
@@ -193,7 +194,7 @@ impl NeighborCache {
     }
 
     /// Handles a received neighbour solicitation (RFC 4861 §7.2.3) or advertisement (§7.2.5). ARP is treated alike.
-    fn on_received(
+    fn on_arp_or_ndp_received(
         &mut self,
         key: Key,
         mac: MacAddr,
@@ -245,7 +246,7 @@ impl NeighborCache {
         }
     }
 
-    fn on_replicated(&mut self, installed: NeighborRecord, now: Instant) -> Vec<Action> {
+    fn on_replicated_neighbor(&mut self, installed: NeighborRecord, now: Instant) -> Vec<Action> {
         let NeighborRecord { interface, ip, mac } = installed;
         let key = (interface, ip);
         match self.entries.get(key) {
@@ -325,10 +326,12 @@ impl NeighborCache {
         if self.entries.len() < self.settings.max_entries {
             return Some(Vec::new());
         }
-        let key = self.entries.eviction_candidate(needed, self.mac_share())?;
+        let key = self
+            .entries
+            .eviction_candidate(needed, self.per_mac_entry_quota())?;
         if let Some(mac) = self
             .lookup(key.0, key.1)
-            .filter(|it| self.is_crowded_by(*it))
+            .filter(|it| self.is_full_and_mac_over_quota(*it))
         {
             self.limit_hits.record(Resource::NeighborTable, mac, now);
         }
@@ -364,7 +367,7 @@ const fn neighbor_record((interface, ip): Key, mac: MacAddr) -> NeighborRecord {
 
 impl Settings {
     /// The time from the first solicitation to [`Action::Unreachable`]: a packet's longest wait for a neighbour.
-    pub fn resolution_time(&self) -> Duration {
+    pub fn resolution_timeout(&self) -> Duration {
         self.retransmit_interval / 5
             + self.retransmit_interval * (u32::from(MAX_MULTICAST_SOLICIT) - 1)
     }

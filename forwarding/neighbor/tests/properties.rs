@@ -34,9 +34,9 @@ fn arbitrary_event() -> impl Strategy<Value = Event> {
 
 /// A copy of the cache that is maintained only from the returned actions.
 #[derive(Default)]
-struct MirroredCache(BTreeMap<IpAddr, MacAddr>);
+struct CacheRebuiltFromActions(BTreeMap<IpAddr, MacAddr>);
 
-impl MirroredCache {
+impl CacheRebuiltFromActions {
     fn apply(&mut self, actions: &[Action]) {
         for action in actions {
             match *action {
@@ -60,7 +60,7 @@ proptest! {
         let settings = Settings { max_entries: MAX_ENTRIES, ..Settings::default() };
         let mut neighbors = NeighborCache::new(settings);
         neighbors.set_subnets(LAN, vec!["192.0.2.0/24".parse().unwrap()]);
-        let mut reader = MirroredCache::default();
+        let mut reader = CacheRebuiltFromActions::default();
         let mut now = Instant::START;
         for (event, ms) in steps {
             now += Duration::from_millis(ms);

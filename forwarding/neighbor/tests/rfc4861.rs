@@ -22,11 +22,11 @@ const MAC_B: MacAddr = MacAddr([2, 0, 0, 0, 0, 0xb]);
 fn absent_neighbor_is_unreachable_after_three_solicitations() {
     let mut lab = CacheFixture::new();
     assert_eq!(
-        lab.handle_at_ms(0, needed_event(1)),
+        lab.handle_at_ms(0, resolution_needed_event(1)),
         [solicit_action(1, None)]
     );
     assert_eq!(
-        lab.handle_at_ms(100, needed_event(1)),
+        lab.handle_at_ms(100, resolution_needed_event(1)),
         [],
         "resolution is already in progress"
     );
@@ -42,12 +42,12 @@ fn absent_neighbor_is_unreachable_after_three_solicitations() {
     assert_eq!(lab.next_deadline_ms(), Some(2200));
     assert_eq!(lab.handle_at_ms(2200, Event::Tick), [unreachable_action(1)]);
     assert_eq!(
-        Settings::default().resolution_time(),
+        Settings::default().resolution_timeout(),
         Duration::from_millis(2200)
     );
     assert_eq!((lab.neighbors.len(), lab.next_deadline_ms()), (0, None));
     assert_eq!(
-        lab.handle_at_ms(2300, needed_event(1)),
+        lab.handle_at_ms(2300, resolution_needed_event(1)),
         [solicit_action(1, None)],
         "a later packet restarts resolution"
     );
@@ -63,7 +63,7 @@ fn incomplete_entry_is_resolved_by_any_message_from_the_neighbor() {
         (MessageKind::Gratuitous, false),
     ] {
         let mut lab = CacheFixture::new();
-        lab.handle_at_ms(0, needed_event(1));
+        lab.handle_at_ms(0, resolution_needed_event(1));
         assert_eq!(
             lab.handle_at_ms(5, received_event(1, MAC_A, kind)),
             [learned_action(1, MAC_A)],
@@ -83,18 +83,18 @@ fn incomplete_entry_is_resolved_by_any_message_from_the_neighbor() {
 #[test]
 fn reachable_neighbor_becomes_stale_and_is_probed_only_when_used() {
     let mut lab = CacheFixture::with_resolved_host(1, MAC_A);
-    assert_eq!(lab.handle_at_ms(29_999, used_event(1)), []);
+    assert_eq!(lab.handle_at_ms(29_999, neighbor_used_event(1)), []);
     assert_eq!(lab.handle_at_ms(30_000, Event::Tick), []);
     assert_eq!(
         (lab.mac_of_host(1), lab.next_deadline_ms()),
         (Some(MAC_A), None)
     );
     assert_eq!(
-        lab.handle_at_ms(90_000, used_event(1)),
+        lab.handle_at_ms(90_000, neighbor_used_event(1)),
         [solicit_action(1, Some(MAC_A))]
     );
     assert_eq!(
-        lab.handle_at_ms(90_001, used_event(1)),
+        lab.handle_at_ms(90_001, neighbor_used_event(1)),
         [],
         "only one probe is outstanding"
     );
@@ -112,7 +112,7 @@ fn reachable_neighbor_becomes_stale_and_is_probed_only_when_used() {
 fn unresponsive_neighbor_gets_unicast_then_multicast_probes_before_failing() {
     let mut lab = CacheFixture::with_resolved_host(1, MAC_A);
     lab.handle_at_ms(30_000, Event::Tick);
-    let mut asked = lab.handle_at_ms(40_000, used_event(1));
+    let mut asked = lab.handle_at_ms(40_000, neighbor_used_event(1));
     for second in 41..46 {
         asked.extend(lab.handle_at_ms(second * 1000, Event::Tick));
         assert_eq!(lab.mac_of_host(1), Some(MAC_A), "in use until the end");
@@ -181,7 +181,7 @@ fn gratuitous_announcement_updates_a_known_neighbor_but_creates_none() {
         [learned_action(1, MAC_B)]
     );
     assert_eq!(
-        lab.handle_at_ms(11, used_event(1)),
+        lab.handle_at_ms(11, neighbor_used_event(1)),
         [solicit_action(1, Some(MAC_B))]
     );
     assert_eq!(
@@ -245,7 +245,7 @@ fn sender_of_a_request_is_learned_only_if_on_link() {
 #[test]
 fn non_unicast_addresses_are_neither_learned_nor_solicited() {
     let mut lab = CacheFixture::new();
-    lab.handle_at_ms(0, needed_event(1));
+    lab.handle_at_ms(0, resolution_needed_event(1));
     for mac in [
         MacAddr::ZERO,
         MacAddr::BROADCAST,
@@ -264,16 +264,17 @@ fn non_unicast_addresses_are_neither_learned_nor_solicited() {
     }
 }
 
-/// Invariant 4: after a takeover, a node forwards without resolving neighbours first.
+/// Checks that after a takeover, a node forwards to replicated neighbours without resolving them first (invariant 4 of
+/// the design).
 #[test]
 fn a_replicated_neighbor_is_usable_at_once_and_verified_in_use() {
     let mut lab = CacheFixture::new();
     assert_eq!(
-        lab.handle_at_ms(0, installed_event(1, MAC_A)),
+        lab.handle_at_ms(0, replicated_neighbor_event(1, MAC_A)),
         [learned_action(1, MAC_A)]
     );
     assert_eq!(
-        lab.handle_at_ms(1, installed_event(1, MAC_A)),
+        lab.handle_at_ms(1, replicated_neighbor_event(1, MAC_A)),
         [],
         "applying twice changes nothing"
     );
@@ -283,7 +284,7 @@ fn a_replicated_neighbor_is_usable_at_once_and_verified_in_use() {
         "a standby sends no solicitations"
     );
     assert_eq!(
-        lab.handle_at_ms(60_000, used_event(1)),
+        lab.handle_at_ms(60_000, neighbor_used_event(1)),
         [solicit_action(1, Some(MAC_A))]
     );
     assert_eq!(
@@ -291,7 +292,7 @@ fn a_replicated_neighbor_is_usable_at_once_and_verified_in_use() {
         []
     );
     assert_eq!(
-        lab.handle_at_ms(60_002, installed_event(1, MAC_B)),
+        lab.handle_at_ms(60_002, replicated_neighbor_event(1, MAC_B)),
         [],
         "a local confirmation takes precedence"
     );
@@ -301,32 +302,32 @@ fn a_replicated_neighbor_is_usable_at_once_and_verified_in_use() {
 #[test]
 fn replicated_record_resolves_an_incomplete_entry_and_replaces_a_stale_one() {
     let mut lab = CacheFixture::new();
-    lab.handle_at_ms(0, needed_event(1));
+    lab.handle_at_ms(0, resolution_needed_event(1));
     assert_eq!(
-        lab.handle_at_ms(1, installed_event(1, MAC_A)),
+        lab.handle_at_ms(1, replicated_neighbor_event(1, MAC_A)),
         [learned_action(1, MAC_A)]
     );
     assert_eq!(lab.next_deadline_ms(), None);
     assert_eq!(
-        lab.handle_at_ms(2, installed_event(1, MAC_B)),
+        lab.handle_at_ms(2, replicated_neighbor_event(1, MAC_B)),
         [learned_action(1, MAC_B)]
     );
 }
 
 #[test]
-fn needed_event_for_a_resolved_neighbor_repeats_the_learned_action() {
+fn resolution_request_for_a_resolved_neighbor_reports_its_mac_again() {
     let mut lab = CacheFixture::with_resolved_host(1, MAC_A);
     assert_eq!(
-        lab.handle_at_ms(1, needed_event(1)),
+        lab.handle_at_ms(1, resolution_needed_event(1)),
         [learned_action(1, MAC_A)]
     );
     lab.handle_at_ms(30_000, Event::Tick);
     assert_eq!(
-        lab.handle_at_ms(30_001, needed_event(1)),
+        lab.handle_at_ms(30_001, resolution_needed_event(1)),
         [learned_action(1, MAC_A), solicit_action(1, Some(MAC_A))]
     );
     assert_eq!(
-        lab.handle_at_ms(30_002, needed_event(1)),
+        lab.handle_at_ms(30_002, resolution_needed_event(1)),
         [learned_action(1, MAC_A)]
     );
 }
@@ -334,7 +335,7 @@ fn needed_event_for_a_resolved_neighbor_repeats_the_learned_action() {
 #[test]
 fn link_down_removes_only_the_neighbors_of_that_interface() {
     let mut lab = CacheFixture::with_resolved_host(1, MAC_A);
-    lab.handle_at_ms(1, needed_event(2));
+    lab.handle_at_ms(1, resolution_needed_event(2));
     lab.handle_at_ms(
         2,
         Event::Installed(NeighborRecord {
@@ -361,7 +362,7 @@ fn link_down_removes_only_the_neighbors_of_that_interface() {
 fn request_flood_does_not_evict_neighbors_in_use() {
     let mut lab = CacheFixture::with_capacity(8);
     for host in 1..=6 {
-        lab.handle_at_ms(0, installed_event(host, MAC_A));
+        lab.handle_at_ms(0, replicated_neighbor_event(host, MAC_A));
     }
     for host in 100..200 {
         lab.handle_at_ms(1, received_event(host, MAC_B, MessageKind::Request));
@@ -375,14 +376,14 @@ fn request_flood_does_not_evict_neighbors_in_use() {
     );
 
     for host in 7..=8 {
-        lab.handle_at_ms(2, installed_event(host, MAC_A));
+        lab.handle_at_ms(2, replicated_neighbor_event(host, MAC_A));
     }
     assert_eq!(
         lab.handle_at_ms(3, received_event(201, MAC_B, MessageKind::Request)),
         [],
         "no entry can be evicted for a requester"
     );
-    let answer = lab.handle_at_ms(4, needed_event(9));
+    let answer = lab.handle_at_ms(4, resolution_needed_event(9));
     assert_eq!(
         answer,
         [
@@ -399,11 +400,12 @@ fn request_flood_does_not_evict_neighbors_in_use() {
 #[test]
 fn subnet_scan_cannot_fill_the_table_with_incomplete_entries() {
     let mut lab = CacheFixture::with_capacity(8);
-    lab.handle_at_ms(0, installed_event(200, MAC_A));
+    lab.handle_at_ms(0, replicated_neighbor_event(200, MAC_A));
     let mut refused = 0;
     for host in 1..=100 {
-        refused +=
-            usize::from(lab.handle_at_ms(0, needed_event(host)) == [unreachable_action(host)]);
+        refused += usize::from(
+            lab.handle_at_ms(0, resolution_needed_event(host)) == [unreachable_action(host)],
+        );
     }
     assert_eq!((refused, lab.neighbors.len()), (98, 3));
     assert_eq!(lab.mac_of_host(200), Some(MAC_A));
@@ -412,16 +414,19 @@ fn subnet_scan_cannot_fill_the_table_with_incomplete_entries() {
 #[test]
 fn a_host_with_many_addresses_evicts_only_its_own_entries() {
     let (mut lab, hits) = (CacheFixture::with_capacity(8), types::LimitHits::default());
-    lab.neighbors = lab.neighbors.reporting_to(hits.clone());
-    lab.handle_at_ms(0, installed_event(200, MAC_A));
+    lab.neighbors = lab.neighbors.with_limit_hit_reporting(hits.clone());
+    lab.handle_at_ms(0, replicated_neighbor_event(200, MAC_A));
     for host in 1..=100 {
-        lab.handle_at_ms(host.into(), needed_event(host));
+        lab.handle_at_ms(host.into(), resolution_needed_event(host));
         lab.handle_at_ms(host.into(), received_event(host, MAC_B, MessageKind::Reply));
     }
     assert_eq!(lab.mac_of_host(200), Some(MAC_A));
-    assert!(lab.neighbors.is_crowded_by(MAC_B) && !lab.neighbors.is_crowded_by(MAC_A));
+    assert!(
+        lab.neighbors.is_full_and_mac_over_quota(MAC_B)
+            && !lab.neighbors.is_full_and_mac_over_quota(MAC_A)
+    );
     let named: Vec<_> = hits
-        .recent(Instant::START)
+        .recent_hits(Instant::START)
         .iter()
         .map(|it| it.host)
         .collect();
@@ -450,7 +455,7 @@ impl CacheFixture {
     /// A cache in which `host` was resolved at time 0.
     fn with_resolved_host(host: u8, mac: MacAddr) -> Self {
         let mut lab = Self::new();
-        lab.handle_at_ms(0, needed_event(host));
+        lab.handle_at_ms(0, resolution_needed_event(host));
         lab.handle_at_ms(0, received_event(host, mac, MessageKind::Reply));
         lab
     }
@@ -474,14 +479,14 @@ fn host_ip(host: u8) -> IpAddr {
     [192, 0, 2, host].into()
 }
 
-fn needed_event(host: u8) -> Event {
+fn resolution_needed_event(host: u8) -> Event {
     Event::Needed {
         interface: LAN,
         ip: host_ip(host),
     }
 }
 
-fn used_event(host: u8) -> Event {
+fn neighbor_used_event(host: u8) -> Event {
     Event::Used {
         interface: LAN,
         ip: host_ip(host),
@@ -497,7 +502,7 @@ fn received_event(host: u8, mac: MacAddr, kind: MessageKind) -> Event {
     }
 }
 
-fn installed_event(host: u8, mac: MacAddr) -> Event {
+fn replicated_neighbor_event(host: u8, mac: MacAddr) -> Event {
     Event::Installed(NeighborRecord {
         interface: LAN,
         ip: host_ip(host),

@@ -101,7 +101,9 @@ fn resolve_static_route(
                 return Err(UnresolvedReason::OtherFamily(gateway));
             }
             let interface = match via {
-                Some(giid) => interface_if_addressed(find_interface(interfaces, giid)?, gateway),
+                Some(giid) => {
+                    giid_if_has_gateway_family(find_interface(interfaces, giid)?, gateway)
+                }
                 None if is_link_local(gateway) => {
                     return Err(UnresolvedReason::AmbiguousLinkLocal(gateway));
                 }
@@ -123,7 +125,7 @@ fn find_interface(
 }
 
 /// The ID of `interface`, if it has an address from which to resolve `gateway`. The subnet need not contain the gateway.
-fn interface_if_addressed(interface: &ConnectedInterface, gateway: IpAddr) -> Option<Giid> {
+fn giid_if_has_gateway_family(interface: &ConnectedInterface, gateway: IpAddr) -> Option<Giid> {
     let mut subnets = interface.subnets.iter();
     let has_family = subnets.any(|net| net.addr().is_ipv4() == gateway.is_ipv4());
     has_family.then_some(interface.interface)

@@ -77,7 +77,7 @@ pub enum SweepCause {
 
 impl Convergence {
     /// When the current retention of a protocol's stale routes started; `None` if there is none.
-    pub const fn hold_started_at(&self) -> Option<Instant> {
+    pub const fn stale_routes_held_since(&self) -> Option<Instant> {
         match self {
             Self::Waiting { since, .. } | Self::Settling { since, .. } => Some(*since),
             Self::Converged { .. } => None,
@@ -103,7 +103,7 @@ impl Convergence {
     /// Returns to the initial waiting state. A running hold of stale routes keeps its start time, so that a daemon that
     /// keeps crashing cannot retain routes forever.
     pub(crate) fn restart(&mut self, now: Instant) {
-        *self = Self::initial(self.hold_started_at().unwrap_or(now));
+        *self = Self::initial(self.stale_routes_held_since().unwrap_or(now));
     }
 
     /// Records that zebra has advertised a stale route again, which restarts the quiet period required for convergence.
@@ -121,14 +121,14 @@ impl Convergence {
         arrived: usize,
         now: Instant,
     ) -> bool {
-        let Some(since) = self.hold_started_at() else {
+        let Some(since) = self.stale_routes_held_since() else {
             return false;
         };
         match (progress, &*self) {
             (ConvergenceProgress::Waiting(awaited), _) => *self = Self::Waiting { since, awaited },
             (ConvergenceProgress::Complete { routes }, &Self::Settling { quiet_since, .. }) => {
                 let quiet_for = now.saturating_since(quiet_since);
-                return arrived >= routes && quiet_for >= settling_time(origin);
+                return arrived >= routes && quiet_for >= convergence_settling_time(origin);
             }
             (ConvergenceProgress::Complete { .. }, _) => {
                 let quiet_since = now;
@@ -139,7 +139,7 @@ impl Convergence {
     }
 }
 
-const fn settling_time(origin: Origin) -> Duration {
+const fn convergence_settling_time(origin: Origin) -> Duration {
     match origin {
         // A neighbour advertises the new adjacency up to `MinLSInterval` later (RFC 2328 appendix B), and only then are
         // paths computed.

@@ -43,7 +43,7 @@ pub enum StaticTarget {
 
 /// A tracked or recursive static route, which is valid only while its gateway replies or is reachable by another route.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct DependentRoute {
+pub struct TrackedOrRecursiveRoute {
     /// The destination prefix.
     pub prefix: IpNet,
     /// Administrative distance, 1 to 255.
@@ -56,8 +56,8 @@ pub struct DependentRoute {
     pub is_gateway_down: bool,
 }
 
-impl From<DependentRoute> for StaticRoute {
-    fn from(route: DependentRoute) -> Self {
+impl From<TrackedOrRecursiveRoute> for StaticRoute {
+    fn from(route: TrackedOrRecursiveRoute) -> Self {
         Self {
             prefix: route.prefix,
             distance: route.distance,

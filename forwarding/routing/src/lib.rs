@@ -18,6 +18,6 @@ mod selected;
 
 pub use compute::{ComputedRoutes, UnresolvedReason, UnresolvedRoute, compute};
 pub use convergence::{Convergence, ConvergenceProgress, StaleRouteSweep, SweepCause};
-pub use input::{ConnectedInterface, DependentRoute, StaticRoute, StaticTarget};
-pub use overlay::add_dependent_routes;
+pub use input::{ConnectedInterface, StaticRoute, StaticTarget, TrackedOrRecursiveRoute};
+pub use overlay::add_tracked_and_recursive_routes;
 pub use rib::{Event, Rib};

@@ -3,17 +3,17 @@
 use fib::{Fib, NextHop, Target};
 
 use crate::compute::{ComputedRoutes, UnresolvedReason};
-use crate::input::DependentRoute;
+use crate::input::TrackedOrRecursiveRoute;
 
 /// Returns a copy of the FIB `learnt` with each of the tracked and recursive `routes` that can currently be resolved.
 ///
 /// A gateway is looked up among all other routes except the default route, which would match any address. A route is
 /// resolved after those that may cover its gateway. In a dependency cycle, the first route is resolved without the
 /// others.
-pub fn add_dependent_routes(
+pub fn add_tracked_and_recursive_routes(
     configured: &Fib,
     learnt: &Fib,
-    routes: &[DependentRoute],
+    routes: &[TrackedOrRecursiveRoute],
 ) -> ComputedRoutes {
     let mut computed = ComputedRoutes {
         fib: learnt.clone(),
@@ -21,7 +21,7 @@ pub fn add_dependent_routes(
     };
     let mut left = routes.to_vec();
     while !left.is_empty() {
-        let needs = |route: &DependentRoute, other: &DependentRoute| {
+        let needs = |route: &TrackedOrRecursiveRoute, other: &TrackedOrRecursiveRoute| {
             route.via.is_none()
                 && other.prefix != route.prefix
                 && other.prefix.prefix_len() > 0
@@ -29,14 +29,14 @@ pub fn add_dependent_routes(
         };
         let is_next = |route| !left.iter().any(|other| needs(route, other));
         let route = left.remove(left.iter().position(is_next).unwrap_or_default());
-        let target = resolve_dependent_route(&route, configured, &computed.fib);
+        let target = resolve_route_gateway(&route, configured, &computed.fib);
         computed.add_static_route(&route.into(), target);
     }
     computed
 }
 
-fn resolve_dependent_route(
-    route: &DependentRoute,
+fn resolve_route_gateway(
+    route: &TrackedOrRecursiveRoute,
     configured: &Fib,
     learnt: &Fib,
 ) -> Result<Target, UnresolvedReason> {

@@ -13,7 +13,7 @@ use types::{Giid, Instant};
 use wire::fpm::Message;
 
 use crate::convergence::{Convergence, ConvergenceProgress, StaleRouteSweep, SweepCause};
-use crate::selected::{RouteAttributes, SelectedRoutes, origin_of_protocol};
+use crate::selected::{RouteAttributes, ZebraSelectedRoutes, origin_of_protocol};
 
 /// An input to the RIB.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -40,7 +40,7 @@ pub enum Event {
 #[derive(Debug, Default)]
 pub struct Rib {
     /// The routes received on the current zebra connection; `None` while disconnected.
-    selected: Option<SelectedRoutes>,
+    selected: Option<ZebraSelectedRoutes>,
     learnt: Fib,
     /// The learnt routes that are stale: their source was lost, and they have not been advertised again.
     stale: Fib,
@@ -80,7 +80,7 @@ impl Rib {
     /// When the hold time of some protocol's stale routes next expires.
     pub fn next_deadline(&self) -> Option<Instant> {
         let protocols = self.protocols.values();
-        let holds = protocols.filter_map(Convergence::hold_started_at);
+        let holds = protocols.filter_map(Convergence::stale_routes_held_since);
         holds.min().map(|since| since + self.hold_time)
     }
 
@@ -102,7 +102,7 @@ impl Rib {
             }
             Event::InheritedRoutes(routes) => self.add_inherited_routes(&routes),
             Event::ZebraConnected(devices) => {
-                self.mark_all_stale(Some(SelectedRoutes::new(devices)), now);
+                self.mark_all_stale(Some(ZebraSelectedRoutes::new(devices)), now);
             }
             Event::ZebraDisconnected => self.mark_all_stale(None, now),
             Event::FpmMessages(messages, unix_s) => self.apply_messages(messages, unix_s, now),
@@ -117,15 +117,15 @@ impl Rib {
                 if let Some((protocol, arrived)) = self.protocols.get_mut(&origin).zip(arrived)
                     && protocol.on_progress((origin, progress), arrived, now)
                 {
-                    return vec![self.sweep(origin, SweepCause::Converged, now)];
+                    return vec![self.sweep_stale_routes(origin, SweepCause::Converged, now)];
                 }
             }
             Event::Tick => {}
         }
-        self.sweep_overdue(now)
+        self.sweep_overdue_stale_routes(now)
     }
 
-    fn mark_all_stale(&mut self, selected: Option<SelectedRoutes>, now: Instant) {
+    fn mark_all_stale(&mut self, selected: Option<ZebraSelectedRoutes>, now: Instant) {
         self.selected = selected;
         self.stale = self.learnt.clone();
         for protocol in self.protocols.values_mut() {
@@ -133,9 +133,9 @@ impl Rib {
         }
     }
 
-    fn is_retaining_routes(&self, origin: Origin) -> bool {
+    fn is_retaining_stale_routes(&self, origin: Origin) -> bool {
         let protocol = self.protocols.get(&origin);
-        protocol.is_some_and(|protocol| protocol.hold_started_at().is_some())
+        protocol.is_some_and(|protocol| protocol.stale_routes_held_since().is_some())
     }
 
     fn add_inherited_routes(&mut self, routes: &Fib) {
@@ -143,14 +143,14 @@ impl Rib {
             return;
         }
         let is_held =
-            |origin| routes.count_by_origin(origin) == 0 || self.is_retaining_routes(origin);
+            |origin| routes.count_by_origin(origin) == 0 || self.is_retaining_stale_routes(origin);
         if self.learnt.is_empty() && Origin::ALL.into_iter().all(is_held) {
             // On a takeover the RIB is empty, so the tables are shared instead of copied.
             (self.learnt, self.stale) = (routes.clone(), routes.clone());
             return;
         }
         for route in routes.iter() {
-            if self.is_retaining_routes(route.path.origin())
+            if self.is_retaining_stale_routes(route.path.origin())
                 && self.learnt.get(route.prefix).is_none()
             {
                 self.learnt.set(route.prefix, Some(Arc::clone(route.path)));
@@ -173,7 +173,7 @@ impl Rib {
         let Some(mut selected) = self.selected.take() else {
             return;
         };
-        selected.set_time(unix_s);
+        selected.set_timestamp_for_new_routes(unix_s);
         for message in messages {
             match message {
                 Message::NextHopUpdate(id, object) => selected.set_next_hop_object(id, object),
@@ -187,7 +187,7 @@ impl Rib {
                     Some(origin) => {
                         let attributes = RouteAttributes {
                             origin,
-                            daemon_exit_count: self.daemon_exit_count(origin),
+                            daemon_exit_count_when_learnt: self.daemon_exit_count(origin),
                             is_v6: prefix.addr().is_ipv6(),
                             via,
                         };
@@ -215,8 +215,8 @@ impl Rib {
 
     /// Whether a route came from a daemon that has since exited, while the restarted daemon has not converged.
     fn is_from_exited_daemon(&self, attributes: &RouteAttributes) -> bool {
-        attributes.daemon_exit_count < self.daemon_exit_count(attributes.origin)
-            && self.is_retaining_routes(attributes.origin)
+        attributes.daemon_exit_count_when_learnt < self.daemon_exit_count(attributes.origin)
+            && self.is_retaining_stale_routes(attributes.origin)
     }
 
     fn install(&mut self, prefix: IpNet, path: Option<Arc<Path>>, now: Instant) {
@@ -244,7 +244,7 @@ impl Rib {
         }
     }
 
-    fn withdraw(&mut self, selected: &mut SelectedRoutes, prefix: IpNet) {
+    fn withdraw(&mut self, selected: &mut ZebraSelectedRoutes, prefix: IpNet) {
         let Some(attributes) = selected.remove(prefix) else {
             return;
         };
@@ -256,7 +256,7 @@ impl Rib {
         }
     }
 
-    fn sweep_overdue(&mut self, now: Instant) -> Vec<StaleRouteSweep> {
+    fn sweep_overdue_stale_routes(&mut self, now: Instant) -> Vec<StaleRouteSweep> {
         let mut sweeps = Vec::new();
         for origin in Origin::ALL {
             let cause = match self.protocols.get(&origin) {
@@ -264,16 +264,21 @@ impl Rib {
                     (self.stale.count_by_origin(origin) > 0).then_some(SweepCause::NotConfigured)
                 }
                 Some(protocol) => protocol
-                    .hold_started_at()
+                    .stale_routes_held_since()
                     .filter(|since| now >= *since + self.hold_time)
                     .map(|_| SweepCause::HoldTimeExpired(protocol.unmet_conditions())),
             };
-            sweeps.extend(cause.map(|cause| self.sweep(origin, cause, now)));
+            sweeps.extend(cause.map(|cause| self.sweep_stale_routes(origin, cause, now)));
         }
         sweeps
     }
 
-    fn sweep(&mut self, origin: Origin, cause: SweepCause, now: Instant) -> StaleRouteSweep {
+    fn sweep_stale_routes(
+        &mut self,
+        origin: Origin,
+        cause: SweepCause,
+        now: Instant,
+    ) -> StaleRouteSweep {
         let stale = self.stale.clone();
         for route in stale.iter().filter(|route| route.path.origin() == origin) {
             let selected = self.selected.as_mut();
@@ -285,7 +290,7 @@ impl Rib {
         let protocol = self.protocols.get_mut(&origin);
         let before =
             protocol.map(|it| core::mem::replace(it, Convergence::Converged { since: now }));
-        let since = before.and_then(|before| before.hold_started_at());
+        let since = before.and_then(|before| before.stale_routes_held_since());
         StaleRouteSweep {
             origin,
             cause,

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use fib::{NextHop, Origin, Path, Target};
 use ipnet::IpNet;
 use types::Giid;
-use wire::fpm::{Hop, NextHopObject, Protocol, RouteTarget};
+use wire::fpm::{Hop, NextHopObject, RouteNextHops, RouteProtocol};
 
 /// The maximum number of next hops used per route, which is FRR's own build limit.
 const MAX_NEXT_HOPS: usize = 256;
@@ -16,14 +16,13 @@ const MAX_NEXT_HOPS: usize = 256;
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub(crate) struct RouteAttributes {
     pub(crate) origin: Origin,
-    /// The number of times that the protocol's daemon had exited before it provided the route.
-    pub(crate) daemon_exit_count: u32,
+    pub(crate) daemon_exit_count_when_learnt: u32,
     pub(crate) is_v6: bool,
-    pub(crate) via: RouteTarget,
+    pub(crate) via: RouteNextHops,
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct SelectedRoutes {
+pub(crate) struct ZebraSelectedRoutes {
     devices: BTreeMap<u32, Giid>,
     routes: BTreeMap<IpNet, Arc<RouteAttributes>>,
     routes_per_origin: BTreeMap<Origin, usize>,
@@ -35,7 +34,7 @@ pub(crate) struct SelectedRoutes {
     unix_s: u32,
 }
 
-impl SelectedRoutes {
+impl ZebraSelectedRoutes {
     /// Creates an empty table for a zebra connection. `devices` maps its interface indexes to interfaces.
     pub(crate) fn new(devices: BTreeMap<u32, Giid>) -> Self {
         Self {
@@ -49,8 +48,9 @@ impl SelectedRoutes {
         self.routes_per_origin.get(&origin).copied().unwrap_or(0)
     }
 
-    /// Sets the timestamp for the routes inserted next. A new second clears cached paths and unused attributes.
-    pub(crate) fn set_time(&mut self, unix_s: u32) {
+    /// Sets the timestamp for the routes inserted next. If it has changed, clears the cached paths and removes unused
+    /// attribute sets.
+    pub(crate) fn set_timestamp_for_new_routes(&mut self, unix_s: u32) {
         if core::mem::replace(&mut self.unix_s, unix_s) != unix_s {
             self.interned.retain(|attributes, path| {
                 *path = None;
@@ -117,7 +117,7 @@ impl SelectedRoutes {
         };
         let mut paths = BTreeMap::new();
         for attributes in self.interned.keys().filter(|_| !changed.is_empty()) {
-            if matches!(&attributes.via, RouteTarget::Object(id) if is_changed(id)) {
+            if matches!(&attributes.via, RouteNextHops::Object(id) if is_changed(id)) {
                 let is_used = Arc::strong_count(attributes) > 1;
                 paths.insert(Arc::clone(attributes), (self.resolve(attributes), is_used));
             }
@@ -146,9 +146,9 @@ impl SelectedRoutes {
 
     fn resolve(&self, attributes: &RouteAttributes) -> Option<Arc<Path>> {
         let hops = match &attributes.via {
-            RouteTarget::Blackhole => None,
-            RouteTarget::Hops(hops) => Some(hops.clone()),
-            RouteTarget::Object(id) => match self.next_hop_objects.get(id)? {
+            RouteNextHops::Blackhole => None,
+            RouteNextHops::Hops(hops) => Some(hops.clone()),
+            RouteNextHops::Object(id) => match self.next_hop_objects.get(id)? {
                 NextHopObject::Blackhole => None,
                 NextHopObject::Hop(hop) => Some(vec![*hop]),
                 NextHopObject::Group(members) => Some(self.group_next_hops(members)),
@@ -157,7 +157,9 @@ impl SelectedRoutes {
         let target = match hops {
             None => Target::Blackhole,
             Some(hops) => {
-                let usable = hops.iter().filter_map(|hop| self.fib_hop(hop, attributes));
+                let usable = hops
+                    .iter()
+                    .filter_map(|hop| self.convert_to_fib_next_hop(hop, attributes));
                 let usable: Vec<_> = usable.take(MAX_NEXT_HOPS).collect();
                 (!usable.is_empty()).then_some(Target::Hops(usable))?
             }
@@ -178,7 +180,7 @@ impl SelectedRoutes {
 
     /// Converts a next hop from zebra into a FIB next hop; `None` if its interface is unknown or its gateway is of
     /// another address family than the route.
-    fn fib_hop(&self, hop: &Hop, attributes: &RouteAttributes) -> Option<NextHop> {
+    fn convert_to_fib_next_hop(&self, hop: &Hop, attributes: &RouteAttributes) -> Option<NextHop> {
         let gateway = hop.gateway;
         let suits = gateway.is_none_or(|it| it.is_ipv6() == attributes.is_v6);
         suits.then_some(NextHop {
@@ -190,14 +192,14 @@ impl SelectedRoutes {
 }
 
 /// The origin of a zebra route; `None` for kernel and static routes, which the node computes itself.
-pub(crate) const fn origin_of_protocol(protocol: Protocol) -> Option<Origin> {
+pub(crate) const fn origin_of_protocol(protocol: RouteProtocol) -> Option<Origin> {
     match protocol {
-        Protocol::KERNEL | Protocol::STATIC => None,
-        Protocol::BGP => Some(Origin::Bgp),
-        Protocol::OSPF => Some(Origin::Ospf),
-        Protocol::ISIS => Some(Origin::Isis),
-        Protocol::RIP | Protocol::RIPNG => Some(Origin::Rip),
-        Protocol(_) => Some(Origin::Other),
+        RouteProtocol::KERNEL | RouteProtocol::STATIC => None,
+        RouteProtocol::BGP => Some(Origin::Bgp),
+        RouteProtocol::OSPF => Some(Origin::Ospf),
+        RouteProtocol::ISIS => Some(Origin::Isis),
+        RouteProtocol::RIP | RouteProtocol::RIPNG => Some(Origin::Rip),
+        RouteProtocol(_) => Some(Origin::Other),
     }
 }
 

@@ -10,17 +10,20 @@ use ipnet::IpNet;
 use proptest::prelude::*;
 use routing::{ConvergenceProgress, Event, Rib, StaleRouteSweep, SweepCause};
 use types::{Giid, Instant};
-use wire::fpm::{Hop, Message, NextHopObject, Protocol, RouteTarget};
+use wire::fpm::{Hop, Message, NextHopObject, RouteNextHops, RouteProtocol};
 
-const HOLD_TIME: Duration = Duration::from_mins(2);
+const STALE_ROUTE_HOLD_TIME: Duration = Duration::from_mins(2);
 const DEVICE_IFINDEX: u32 = 7;
 
 #[test]
 fn takeover_applies_updates_at_once_and_sweeps_stale_routes_after_end_of_rib() {
     let mut node = RibFixture::with_inherited_routes(&[(1, 10), (2, 10), (3, 10)]);
-    node.receive([bgp_route(1, 10), bgp_route(2, 11), bgp_route(4, 10)]);
-    assert_eq!(node.next_hops(), [(1, 10), (2, 11), (3, 10), (4, 10)]);
-    assert_eq!(node.stale_prefixes(), [3]);
+    node.receive_fpm_messages([bgp_route(1, 10), bgp_route(2, 11), bgp_route(4, 10)]);
+    assert_eq!(
+        node.prefix_and_gateway_last_octets(),
+        [(1, 10), (2, 11), (3, 10), (4, 10)]
+    );
+    assert_eq!(node.stale_prefix_last_octets(), [3]);
     node.advance_seconds(100);
     let awaits = ConvergenceProgress::Waiting(vec!["End-of-RIB".to_owned()]);
     assert_eq!(
@@ -28,7 +31,7 @@ fn takeover_applies_updates_at_once_and_sweeps_stale_routes_after_end_of_rib() {
         []
     );
     assert_eq!(
-        node.report_complete(Origin::Bgp, 3),
+        node.report_convergence_complete(Origin::Bgp, 3),
         [],
         "more routes may still arrive"
     );
@@ -40,14 +43,17 @@ fn takeover_applies_updates_at_once_and_sweeps_stale_routes_after_end_of_rib() {
         routes_removed: 1,
         routes_kept: 3,
     };
-    assert_eq!(node.report_complete(Origin::Bgp, 3), [sweep]);
-    assert_eq!(node.next_hops(), [(1, 10), (2, 11), (4, 10)]);
+    assert_eq!(node.report_convergence_complete(Origin::Bgp, 3), [sweep]);
+    assert_eq!(
+        node.prefix_and_gateway_last_octets(),
+        [(1, 10), (2, 11), (4, 10)]
+    );
     let age = |number| {
         node.rib
             .learnt()
             .get(host_prefix(number))
             .unwrap()
-            .since_unix_s()
+            .learned_at_unix_s()
     };
     assert_eq!([age(1), age(2)], [Some(1), Some(2)]);
 }
@@ -55,16 +61,16 @@ fn takeover_applies_updates_at_once_and_sweeps_stale_routes_after_end_of_rib() {
 #[test]
 fn stale_route_sweep_waits_while_routes_are_refreshed_or_still_due_from_zebra() {
     let mut node = RibFixture::with_inherited_routes(&[(1, 10), (2, 10), (3, 10)]);
-    node.report_complete(Origin::Bgp, 0);
+    node.report_convergence_complete(Origin::Bgp, 0);
     node.advance_seconds(5);
-    assert_eq!(node.report_complete(Origin::Bgp, 2), []);
-    node.receive([bgp_route(1, 10), bgp_route(2, 10)]);
+    assert_eq!(node.report_convergence_complete(Origin::Bgp, 2), []);
+    node.receive_fpm_messages([bgp_route(1, 10), bgp_route(2, 10)]);
     node.advance_seconds(1);
-    assert_eq!(node.report_complete(Origin::Bgp, 2), []);
-    node.receive([bgp_route(9, 10)]);
+    assert_eq!(node.report_convergence_complete(Origin::Bgp, 2), []);
+    node.receive_fpm_messages([bgp_route(9, 10)]);
     node.advance_seconds(1);
     assert_eq!(
-        node.report_complete(Origin::Bgp, 3).len(),
+        node.report_convergence_complete(Origin::Bgp, 3).len(),
         1,
         "new routes do not delay the sweep"
     );
@@ -75,16 +81,19 @@ fn frr_restarts_do_not_extend_the_hold_time_of_stale_routes() {
     let mut node = RibFixture::with_inherited_routes(&[(1, 10)]);
     for _ in 0..7 {
         node.handle(Event::ZebraDisconnected);
-        node.report_complete(Origin::Bgp, 0);
+        node.report_convergence_complete(Origin::Bgp, 0);
         assert_eq!(node.advance_seconds(17), []);
         assert_eq!(
-            node.report_complete(Origin::Bgp, 0),
+            node.report_convergence_complete(Origin::Bgp, 0),
             [],
             "without zebra nothing has arrived"
         );
         node.connect_zebra();
     }
-    assert_eq!(node.rib.next_deadline(), Some(Instant::START + HOLD_TIME));
+    assert_eq!(
+        node.rib.next_deadline(),
+        Some(Instant::START + STALE_ROUTE_HOLD_TIME)
+    );
     let causes: Vec<_> = node
         .advance_seconds(1)
         .into_iter()
@@ -92,13 +101,19 @@ fn frr_restarts_do_not_extend_the_hold_time_of_stale_routes() {
         .collect();
     let late = SweepCause::HoldTimeExpired(vec!["the routing stack".to_owned()]);
     assert_eq!(causes, [(late.clone(), 1), (late, 0)]);
-    assert_eq!((node.next_hops(), node.rib.next_deadline()), (vec![], None));
+    assert_eq!(
+        (
+            node.prefix_and_gateway_last_octets(),
+            node.rib.next_deadline()
+        ),
+        (vec![], None)
+    );
 }
 
 #[test]
 fn routes_of_an_exited_daemon_are_retained_but_neighbour_withdrawals_apply() {
     let mut node = RibFixture::with_inherited_routes(&[]);
-    node.receive([
+    node.receive_fpm_messages([
         bgp_route(1, 10),
         bgp_route(2, 10),
         bgp_route(3, 10),
@@ -106,32 +121,41 @@ fn routes_of_an_exited_daemon_are_retained_but_neighbour_withdrawals_apply() {
     ]);
     node.converge(Origin::Bgp);
     node.handle(Event::DaemonExited(Origin::Bgp));
-    node.receive([
+    node.receive_fpm_messages([
         withdrawal_message(1),
         withdrawal_message(2),
-        route_message(3, Protocol::OSPF, via_host(12)),
+        route_message(3, RouteProtocol::OSPF, route_target_via_host(12)),
     ]);
-    assert_eq!(node.next_hops(), [(1, 10), (2, 10), (3, 10), (4, 10)]);
-    assert_eq!(node.stale_prefixes(), [1, 2, 3]);
-    node.receive([bgp_route(2, 10), withdrawal_message(2)]);
-    assert_eq!(node.next_hops(), [(1, 10), (3, 10), (4, 10)]);
+    assert_eq!(
+        node.prefix_and_gateway_last_octets(),
+        [(1, 10), (2, 10), (3, 10), (4, 10)]
+    );
+    assert_eq!(node.stale_prefix_last_octets(), [1, 2, 3]);
+    node.receive_fpm_messages([bgp_route(2, 10), withdrawal_message(2)]);
+    assert_eq!(
+        node.prefix_and_gateway_last_octets(),
+        [(1, 10), (3, 10), (4, 10)]
+    );
     node.converge(Origin::Bgp);
-    assert_eq!(node.next_hops(), [(3, 12), (4, 10)]);
+    assert_eq!(node.prefix_and_gateway_last_octets(), [(3, 12), (4, 10)]);
 }
 
 #[test]
 fn sweep_is_per_protocol_and_removes_all_routes_of_an_unconfigured_one() {
     let mut node = RibFixture::with_inherited_routes(&[]);
-    node.receive([
+    node.receive_fpm_messages([
         bgp_route(1, 10),
-        route_message(2, Protocol::OSPF, via_host(12)),
+        route_message(2, RouteProtocol::OSPF, route_target_via_host(12)),
         bgp_route(3, 10),
     ]);
     node.connect_zebra();
-    node.receive([bgp_route(3, 10)]);
+    node.receive_fpm_messages([bgp_route(3, 10)]);
     node.converge(Origin::Ospf);
-    assert_eq!(node.next_hops(), [(1, 10), (3, 10)]);
-    let sweeps = node.handle(Event::Configured([Origin::Ospf].into(), HOLD_TIME));
+    assert_eq!(node.prefix_and_gateway_last_octets(), [(1, 10), (3, 10)]);
+    let sweeps = node.handle(Event::Configured(
+        [Origin::Ospf].into(),
+        STALE_ROUTE_HOLD_TIME,
+    ));
     assert!(matches!(
         sweeps[..],
         [StaleRouteSweep {
@@ -140,24 +164,34 @@ fn sweep_is_per_protocol_and_removes_all_routes_of_an_unconfigured_one() {
             ..
         }]
     ));
-    assert_eq!(node.next_hops(), []);
+    assert_eq!(node.prefix_and_gateway_last_octets(), []);
 }
 
 #[test]
 fn stale_route_is_used_until_the_next_hops_of_its_replacement_arrive() {
     let mut node = RibFixture::with_inherited_routes(&[(1, 10)]);
-    node.receive([route_message(1, Protocol::BGP, RouteTarget::Object(12))]);
-    node.receive([Message::NextHopUpdate(
+    node.receive_fpm_messages([route_message(
+        1,
+        RouteProtocol::BGP,
+        RouteNextHops::Object(12),
+    )]);
+    node.receive_fpm_messages([Message::NextHopUpdate(
         12,
         Some(NextHopObject::Group(vec![(11, 1), (13, 3)])),
     )]);
     assert_eq!(
-        (node.next_hops(), node.stale_prefixes()),
+        (
+            node.prefix_and_gateway_last_octets(),
+            node.stale_prefix_last_octets()
+        ),
         (vec![(1, 10)], vec![1])
     );
-    node.receive([next_hop_object(13, 23), next_hop_object(11, 21)]);
+    node.receive_fpm_messages([next_hop_object(13, 23), next_hop_object(11, 21)]);
     assert_eq!(
-        (node.next_hops(), node.stale_prefixes()),
+        (
+            node.prefix_and_gateway_last_octets(),
+            node.stale_prefix_last_octets()
+        ),
         (vec![(1, 21), (1, 23)], vec![])
     );
     let path = node.rib.learnt().get(host_prefix(1)).unwrap();
@@ -167,15 +201,18 @@ fn stale_route_is_used_until_the_next_hops_of_its_replacement_arrive() {
 #[test]
 fn inherited_routes_add_missing_prefixes_only_before_convergence() {
     let mut node = RibFixture::with_inherited_routes(&[]);
-    node.receive([bgp_route(1, 11)]);
+    node.receive_fpm_messages([bgp_route(1, 11)]);
     node.handle(Event::InheritedRoutes(bgp_fib(&[(1, 10), (2, 10)])));
     assert_eq!(
-        (node.next_hops(), node.stale_prefixes()),
+        (
+            node.prefix_and_gateway_last_octets(),
+            node.stale_prefix_last_octets()
+        ),
         (vec![(1, 11), (2, 10)], vec![2])
     );
     node.converge(Origin::Bgp);
     node.handle(Event::InheritedRoutes(bgp_fib(&[(2, 10)])));
-    assert_eq!(node.next_hops(), [(1, 11)]);
+    assert_eq!(node.prefix_and_gateway_last_octets(), [(1, 11)]);
 }
 
 proptest! {
@@ -194,7 +231,7 @@ proptest! {
             if let Event::FpmMessages(messages, _) = &event {
                 for message in messages.clone() {
                     match message {
-                        Message::Route { prefix, protocol: Protocol::STATIC, .. }
+                        Message::Route { prefix, protocol: RouteProtocol::STATIC, .. }
                         | Message::Withdrawal(prefix) => drop(routes.remove(&prefix)),
                         Message::Route { prefix, via, .. } => drop(routes.insert(prefix, via)),
                         Message::NextHopUpdate(id, object) => drop(objects.insert(id, object)),
@@ -214,19 +251,19 @@ proptest! {
         }
         expected.sort_unstable();
         expected.dedup();
-        prop_assert_eq!((node.next_hops(), node.stale_prefixes()), (expected, vec![]));
+        prop_assert_eq!((node.prefix_and_gateway_last_octets(), node.stale_prefix_last_octets()), (expected, vec![]));
     }
 }
 
-fn expected_hops(via: &RouteTarget, objects: &BTreeMap<u32, Option<NextHopObject>>) -> Vec<Hop> {
+fn expected_hops(via: &RouteNextHops, objects: &BTreeMap<u32, Option<NextHopObject>>) -> Vec<Hop> {
     let single = |id: &u32| match objects.get(id) {
         Some(Some(NextHopObject::Hop(hop))) => Some(*hop),
         _ => None,
     };
     match via {
-        RouteTarget::Hops(hops) => hops.clone(),
-        RouteTarget::Blackhole => Vec::new(),
-        RouteTarget::Object(id) => match objects.get(id) {
+        RouteNextHops::Hops(hops) => hops.clone(),
+        RouteNextHops::Blackhole => Vec::new(),
+        RouteNextHops::Object(id) => match objects.get(id) {
             Some(Some(NextHopObject::Group(members))) => {
                 members.iter().filter_map(|(id, _)| single(id)).collect()
             }
@@ -236,14 +273,20 @@ fn expected_hops(via: &RouteTarget, objects: &BTreeMap<u32, Option<NextHopObject
 }
 
 fn arbitrary_event() -> impl Strategy<Value = Event> {
-    let protocol = prop::sample::select(&[Protocol::BGP, Protocol::OSPF, Protocol::STATIC][..]);
-    let elsewhere = RouteTarget::Hops(vec![Hop {
+    let protocol = prop::sample::select(
+        &[
+            RouteProtocol::BGP,
+            RouteProtocol::OSPF,
+            RouteProtocol::STATIC,
+        ][..],
+    );
+    let elsewhere = RouteNextHops::Hops(vec![Hop {
         ifindex: 9,
         ..hop_via_host(1)
     }]);
     let via = prop_oneof![
-        (0..4_u8).prop_map(via_host),
-        (0..4_u32).prop_map(RouteTarget::Object),
+        (0..4_u8).prop_map(route_target_via_host),
+        (0..4_u32).prop_map(RouteNextHops::Object),
         Just(elsewhere)
     ];
     let group = prop::collection::vec((0..4_u32, Just(1)), 0..3).prop_map(NextHopObject::Group);
@@ -276,7 +319,7 @@ impl RibFixture {
         };
         node.handle(Event::Configured(
             [Origin::Bgp, Origin::Ospf].into(),
-            HOLD_TIME,
+            STALE_ROUTE_HOLD_TIME,
         ));
         node.handle(Event::InheritedRoutes(bgp_fib(routes)));
         node.connect_zebra();
@@ -291,7 +334,7 @@ impl RibFixture {
         self.handle(Event::ZebraConnected([(DEVICE_IFINDEX, Giid(2))].into()));
     }
 
-    fn receive<const N: usize>(&mut self, messages: [Message; N]) {
+    fn receive_fpm_messages<const N: usize>(&mut self, messages: [Message; N]) {
         assert_eq!(self.handle(Event::FpmMessages(messages.into(), 2)), []);
     }
 
@@ -300,7 +343,11 @@ impl RibFixture {
         self.handle(Event::Tick)
     }
 
-    fn report_complete(&mut self, origin: Origin, routes: usize) -> Vec<StaleRouteSweep> {
+    fn report_convergence_complete(
+        &mut self,
+        origin: Origin,
+        routes: usize,
+    ) -> Vec<StaleRouteSweep> {
         self.handle(Event::ProgressReported(
             origin,
             ConvergenceProgress::Complete { routes },
@@ -308,12 +355,12 @@ impl RibFixture {
     }
 
     fn converge(&mut self, origin: Origin) {
-        self.report_complete(origin, 0);
+        self.report_convergence_complete(origin, 0);
         self.advance_seconds(10);
-        assert_eq!(self.report_complete(origin, 0).len(), 1);
+        assert_eq!(self.report_convergence_complete(origin, 0).len(), 1);
     }
 
-    fn next_hops(&self) -> Vec<(u8, u8)> {
+    fn prefix_and_gateway_last_octets(&self) -> Vec<(u8, u8)> {
         let routes = self.rib.learnt().iter();
         let ways = routes.flat_map(|route| {
             let hops = route.path.target().hops().iter();
@@ -327,7 +374,7 @@ impl RibFixture {
         ways.collect()
     }
 
-    fn stale_prefixes(&self) -> Vec<u8> {
+    fn stale_prefix_last_octets(&self) -> Vec<u8> {
         let stale = self.rib.stale().iter();
         stale.map(|route| last_octet(route.prefix.addr())).collect()
     }
@@ -362,15 +409,15 @@ fn hop_via_host(host: u8) -> Hop {
     }
 }
 
-fn via_host(host: u8) -> RouteTarget {
-    RouteTarget::Hops(vec![hop_via_host(host)])
+fn route_target_via_host(host: u8) -> RouteNextHops {
+    RouteNextHops::Hops(vec![hop_via_host(host)])
 }
 
 fn next_hop_object(id: u32, host: u8) -> Message {
     Message::NextHopUpdate(id, Some(NextHopObject::Hop(hop_via_host(host))))
 }
 
-fn route_message(number: u8, protocol: Protocol, via: RouteTarget) -> Message {
+fn route_message(number: u8, protocol: RouteProtocol, via: RouteNextHops) -> Message {
     let prefix = host_prefix(number);
     Message::Route {
         prefix,
@@ -380,7 +427,7 @@ fn route_message(number: u8, protocol: Protocol, via: RouteTarget) -> Message {
 }
 
 fn bgp_route(number: u8, host: u8) -> Message {
-    route_message(number, Protocol::BGP, via_host(host))
+    route_message(number, RouteProtocol::BGP, route_target_via_host(host))
 }
 
 fn withdrawal_message(number: u8) -> Message {

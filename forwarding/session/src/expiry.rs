@@ -11,17 +11,17 @@ use types::Instant;
 use crate::slab::ChunkedVec;
 
 /// The resolution of idle timeouts.
-const TICK: Duration = Duration::from_millis(100);
+const TIMER_WHEEL_TICK: Duration = Duration::from_millis(100);
 const TICK_NANOS: u64 = 100_000_000;
 /// The number of buckets. One revolution takes 409.6 s; longer timeouts are checked once per revolution.
 const BUCKET_COUNT: u32 = 4096;
-const NO_INDEX: u32 = u32::MAX;
+const NULL_LIST_INDEX: u32 = u32::MAX;
 
 /// A timing wheel with one doubly linked list per bucket. Timers are identified by their session's slot in the slab.
 #[derive(Debug)]
 pub(crate) struct TimerWheel {
     bucket_heads: Vec<u32>,
-    links: ChunkedVec<TimerLink>,
+    links: ChunkedVec<TimerListNode>,
     /// The next bucket to fire, as a count of ticks since `origin`.
     cursor: u64,
     /// The time of the timing wheel's tick 0, shifted by the time that the wheel was paused on standby.
@@ -30,10 +30,10 @@ pub(crate) struct TimerWheel {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct TimerLink {
+struct TimerListNode {
     next: u32,
     prev: u32,
-    /// The timer's bucket; `NO_INDEX` while it is not armed.
+    /// The timer's bucket; `NULL_LIST_INDEX` while it is not armed.
     bucket: u32,
 }
 
@@ -41,7 +41,7 @@ impl TimerWheel {
     /// Creates a wheel that is paused until [`TimerWheel::resume`].
     pub(crate) fn new() -> Self {
         Self {
-            bucket_heads: vec![NO_INDEX; BUCKET_COUNT as usize],
+            bucket_heads: vec![NULL_LIST_INDEX; BUCKET_COUNT as usize],
             links: ChunkedVec::new(),
             cursor: 0,
             origin: Instant::START,
@@ -82,15 +82,15 @@ impl TimerWheel {
         let Some(link) = self.links.get_mut(slot) else {
             return;
         };
-        let TimerLink { next, prev, bucket } = *link;
-        if bucket == NO_INDEX {
+        let TimerListNode { next, prev, bucket } = *link;
+        if bucket == NULL_LIST_INDEX {
             return;
         }
-        link.bucket = NO_INDEX;
+        link.bucket = NULL_LIST_INDEX;
         if let Some(after) = self.links.get_mut(next) {
             after.prev = prev;
         }
-        if prev != NO_INDEX {
+        if prev != NULL_LIST_INDEX {
             if let Some(before) = self.links.get_mut(prev) {
                 before.next = next;
             }
@@ -100,14 +100,14 @@ impl TimerWheel {
     }
 
     /// Disarms and returns the next slot whose timer is due; `None` once the wheel has caught up with `now`.
-    pub(crate) fn next_due(&mut self, now: Instant) -> Option<u32> {
+    pub(crate) fn pop_expired_slot(&mut self, now: Instant) -> Option<u32> {
         if !self.running {
             return None;
         }
         let current = self.tick_of(now);
         while self.cursor <= current {
             let head = self.bucket_heads.get(bucket_of(self.cursor) as usize);
-            if let Some(&head) = head.filter(|it| **it != NO_INDEX) {
+            if let Some(&head) = head.filter(|it| **it != NULL_LIST_INDEX) {
                 self.disarm(head);
                 return Some(head);
             }
@@ -116,11 +116,11 @@ impl TimerWheel {
         None
     }
 
-    /// When the next timer is due; `None` if there is none within `horizon` of the last [`TimerWheel::next_due`].
+    /// When the next timer is due; `None` if there is none within `horizon` of the last [`TimerWheel::pop_expired_slot`].
     pub(crate) fn next_timer(&self, horizon: Duration) -> Option<Instant> {
         let mut ticks = self.cursor..=self.cursor + ticks_rounded_up(horizon);
         let is_used =
-            |tick: &u64| self.bucket_heads.get(bucket_of(*tick) as usize) != Some(&NO_INDEX);
+            |tick: &u64| self.bucket_heads.get(bucket_of(*tick) as usize) != Some(&NULL_LIST_INDEX);
         let tick = self.running.then(|| ticks.find(is_used))??;
         Some(self.origin + Duration::from_nanos(tick.saturating_mul(TICK_NANOS)))
     }
@@ -132,10 +132,10 @@ impl TimerWheel {
 
     fn push_to_bucket(&mut self, slot: u32, bucket: u32) {
         while self.links.len() <= slot {
-            self.links.push(TimerLink {
-                next: NO_INDEX,
-                prev: NO_INDEX,
-                bucket: NO_INDEX,
+            self.links.push(TimerListNode {
+                next: NULL_LIST_INDEX,
+                prev: NULL_LIST_INDEX,
+                bucket: NULL_LIST_INDEX,
             });
         }
         let Some(head) = self.bucket_heads.get_mut(bucket as usize) else {
@@ -143,7 +143,7 @@ impl TimerWheel {
         };
         let next = core::mem::replace(head, slot);
         if let Some(link) = self.links.get_mut(slot) {
-            (link.next, link.prev, link.bucket) = (next, NO_INDEX, bucket);
+            (link.next, link.prev, link.bucket) = (next, NULL_LIST_INDEX, bucket);
         }
         if let Some(after) = self.links.get_mut(next) {
             after.prev = slot;
@@ -152,7 +152,7 @@ impl TimerWheel {
 }
 
 fn ticks_rounded_up(wait: Duration) -> u64 {
-    u64::try_from(wait.as_nanos().div_ceil(TICK.as_nanos())).unwrap_or(u64::MAX)
+    u64::try_from(wait.as_nanos().div_ceil(TIMER_WHEEL_TICK.as_nanos())).unwrap_or(u64::MAX)
 }
 
 #[expect(clippy::cast_possible_truncation, reason = "a small remainder")]

@@ -32,7 +32,7 @@ pub struct FragmentLimits {
     /// The maximum number of tracked datagrams.
     pub max_datagrams: usize,
     /// How long a datagram is tracked after the earliest of its fragments arrived.
-    pub lifetime: Duration,
+    pub datagram_timeout: Duration,
 }
 
 /// The default limits: 4096 datagrams for 30 s, roughly the reassembly timeout of hosts. RFC 1122 §3.3.2 recommends 60
@@ -41,7 +41,7 @@ impl Default for FragmentLimits {
     fn default() -> Self {
         Self {
             max_datagrams: 4096,
-            lifetime: Duration::from_secs(30),
+            datagram_timeout: Duration::from_secs(30),
         }
     }
 }
@@ -78,7 +78,7 @@ pub struct FragmentTracker {
     /// the back only when it reaches the front.
     deadlines: VecDeque<(Instant, FragmentKey)>,
     limits: FragmentLimits,
-    header_overlaps: u64,
+    header_overlap_count: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -95,7 +95,7 @@ impl FragmentTracker {
             datagrams: HashMap::with_capacity_and_hasher(limits.max_datagrams, hasher),
             deadlines: VecDeque::with_capacity(limits.max_datagrams),
             limits,
-            header_overlaps: 0,
+            header_overlap_count: 0,
         }
     }
 
@@ -109,12 +109,12 @@ impl FragmentTracker {
         flow: FlowKey,
         now: Instant,
     ) -> FirstFragmentResult {
-        let deadline = now + self.limits.lifetime;
+        let deadline = now + self.limits.datagram_timeout;
         let known = TrackedDatagram {
             flow: Some(flow),
             deadline,
         };
-        let full = !self.ensure_capacity(&key, now);
+        let full = !self.try_make_room_for_datagram(&key, now);
         match self.datagrams.entry(key) {
             Entry::Occupied(mut datagram) => match datagram.insert(known).flow {
                 None => FirstFragmentResult::TrackedWithHeld,
@@ -137,10 +137,10 @@ impl FragmentTracker {
         now: Instant,
     ) -> LaterFragmentAction {
         if overlaps_header(key.protocol, offset) {
-            self.header_overlaps += 1;
+            self.header_overlap_count += 1;
             return LaterFragmentAction::DropOverlap;
         }
-        let full = !self.ensure_capacity(&key, now);
+        let full = !self.try_make_room_for_datagram(&key, now);
         match self.datagrams.entry(key) {
             Entry::Occupied(datagram) => datagram
                 .get()
@@ -148,7 +148,7 @@ impl FragmentTracker {
                 .map_or(LaterFragmentAction::Wait, LaterFragmentAction::Forward),
             Entry::Vacant(_) if full => LaterFragmentAction::DropTrackerFull,
             Entry::Vacant(vacant) => {
-                let deadline = now + self.limits.lifetime;
+                let deadline = now + self.limits.datagram_timeout;
                 vacant.insert(TrackedDatagram {
                     flow: None,
                     deadline,
@@ -161,24 +161,26 @@ impl FragmentTracker {
 
     /// Whether the tracker has space for the datagram `key`. If it is full, it evicts the oldest datagram whose first
     /// fragment passed at least [`FRAGMENT_ARRIVAL_WINDOW`] ago.
-    fn ensure_capacity(&mut self, key: &FragmentKey, now: Instant) -> bool {
-        const MAX_EVICTION_SCAN: usize = 64;
+    fn try_make_room_for_datagram(&mut self, key: &FragmentKey, now: Instant) -> bool {
+        const MAX_DATAGRAMS_CHECKED_TO_EVICT: usize = 64;
         if self.datagrams.len() < self.limits.max_datagrams || self.datagrams.contains_key(key) {
             return true;
         }
-        self.requeue_unfinished(now);
+        self.requeue_non_evictable_datagrams(now);
         let is_done = |it: &TrackedDatagram| {
-            it.flow.is_some() && it.deadline + FRAGMENT_ARRIVAL_WINDOW <= now + self.limits.lifetime
+            it.flow.is_some()
+                && it.deadline + FRAGMENT_ARRIVAL_WINDOW <= now + self.limits.datagram_timeout
         };
-        let mut searched = self.deadlines.iter().take(MAX_EVICTION_SCAN);
+        let mut searched = self.deadlines.iter().take(MAX_DATAGRAMS_CHECKED_TO_EVICT);
         let oldest = searched.position(|(_, key)| self.datagrams.get(key).is_some_and(is_done));
         let removed = oldest.and_then(|index| self.deadlines.remove(index));
         removed.is_some_and(|(_, key)| self.datagrams.remove(&key).is_some())
     }
 
-    /// Moves waiting and reused datagrams from the front of the queue to its back, so that one sender's cannot hide all
-    /// evictable ones. A waiting datagram may then expire up to one lifetime late.
-    fn requeue_unfinished(&mut self, now: Instant) {
+    /// Moves datagrams that cannot be evicted from the front of the expiry queue to its back: those that wait for their
+    /// first fragment, and those whose IP identification was reused. One sender's datagrams thus cannot block the
+    /// eviction of all others. A waiting datagram may then expire up to one lifetime late.
+    fn requeue_non_evictable_datagrams(&mut self, now: Instant) {
         for _ in 0..self.deadlines.len() {
             let front = self.deadlines.front().and_then(|&(queued, key)| {
                 let it = self.datagrams.get(&key)?;
@@ -222,8 +224,8 @@ impl FragmentTracker {
     }
 
     /// How many later fragments tried to overwrite a transport header.
-    pub const fn header_overlaps(&self) -> u64 {
-        self.header_overlaps
+    pub const fn header_overlap_count(&self) -> u64 {
+        self.header_overlap_count
     }
 
     /// The number of tracked datagrams.
@@ -383,7 +385,7 @@ mod tests {
             LaterFragmentAction::Wait,
             "UDP's header is 8 bytes"
         );
-        assert_eq!(fragments.header_overlaps(), 3);
+        assert_eq!(fragments.header_overlap_count(), 3);
     }
 
     #[test]
@@ -405,7 +407,7 @@ mod tests {
     fn tracker_with_capacity(max_datagrams: usize) -> FragmentTracker {
         let limits = FragmentLimits {
             max_datagrams,
-            lifetime: LIFETIME,
+            datagram_timeout: LIFETIME,
         };
         FragmentTracker::new(limits, ahash::RandomState::with_seeds(1, 2, 3, 4))
     }

@@ -18,11 +18,12 @@ pub struct SessionIdGenerator {
 
 impl SessionIdGenerator {
     const COUNTER_BITS: u32 = SessionId::GROUP_MOVE_COUNT_SHIFT;
-    const PROCESSOR_SHIFT: u32 = 40;
+    const PROCESSOR_INDEX_SHIFT: u32 = 40;
 
     /// Creates the generator for one session processor in one run of `node`.
     pub fn new(node: NodeId, processor: u16, boot: u64) -> Self {
-        let origin = (u64::from(node.0) << 16 | u64::from(processor)) << Self::PROCESSOR_SHIFT;
+        let origin =
+            (u64::from(node.0) << 16 | u64::from(processor)) << Self::PROCESSOR_INDEX_SHIFT;
         Self {
             id_prefix: u128::from(boot) << 64 | u128::from(origin),
             next_counter: 0,

@@ -5,16 +5,16 @@
 //! its entries, and an insertion rehashes at most one stripe: about 5,000 entries at a million sessions.
 
 /// The number of separately growing partitions of the hash index. The lowest byte of a hash selects one.
-const STRIPE_COUNT: usize = 256;
-const MIN_STRIPE_LEN: usize = 16;
+const PARTITION_COUNT: usize = 256;
+const MIN_PARTITION_ENTRIES: usize = 16;
 
 /// A hash index from key hash to session table slot. It grows with its content and never shrinks. The caller stores the
 /// keys and compares them.
 #[derive(Debug)]
-pub(crate) struct HashIndex(Box<[Stripe; STRIPE_COUNT]>);
+pub(crate) struct HashIndex(Box<[IndexPartition; PARTITION_COUNT]>);
 
 #[derive(Debug)]
-struct Stripe {
+struct IndexPartition {
     /// Each entry has the hash's upper 32 bits in its upper half and `slot + 1` in the lower, or is zero if empty.
     entries: Box<[u64]>,
     mask: u32,
@@ -24,7 +24,7 @@ struct Stripe {
 #[expect(clippy::indexing_slicing, reason = "one stripe per byte value")]
 impl HashIndex {
     pub(crate) fn new() -> Self {
-        let stripes = core::array::from_fn(|_| Stripe::new(MIN_STRIPE_LEN));
+        let stripes = core::array::from_fn(|_| IndexPartition::new(MIN_PARTITION_ENTRIES));
         Self(Box::new(stripes))
     }
 
@@ -32,35 +32,35 @@ impl HashIndex {
     /// consecutive calls overlap their memory latency.
     #[inline]
     pub(crate) fn prefetch(&self, hash: u64) {
-        let stripe = &self.0[stripe_of(hash)];
-        core::hint::black_box(stripe.entry_at(hash_tag(hash) & stripe.mask));
+        let stripe = &self.0[partition_of(hash)];
+        core::hint::black_box(stripe.entry_at(upper_hash_bits(hash) & stripe.mask));
     }
 
     /// The slot stored under `hash` for which `matches` is true.
     #[inline]
     pub(crate) fn find(&self, hash: u64, matches: impl Fn(u32) -> bool) -> Option<u32> {
-        let found = self.0[stripe_of(hash)].find_entry(hash, matches);
+        let found = self.0[partition_of(hash)].find_entry(hash, matches);
         found.map(|(_, slot)| slot)
     }
 
     /// Adds an entry. The caller must ensure that the key is absent.
     pub(crate) fn insert(&mut self, hash: u64, slot: u32) {
-        let stripe = &mut self.0[stripe_of(hash)];
+        let stripe = &mut self.0[partition_of(hash)];
         // The load factor stays below 5/8.
         if stripe.used_count >= (stripe.mask + 1) / 8 * 5 {
-            let old = core::mem::replace(stripe, Stripe::new(2 * stripe.entries.len()));
+            let old = core::mem::replace(stripe, IndexPartition::new(2 * stripe.entries.len()));
             let entries = old.entries.into_iter().filter(|it| *it != 0);
             entries.for_each(|it| stripe.insert(it));
         }
-        stripe.insert(pack_entry(hash_tag(hash), slot));
+        stripe.insert(pack_entry(upper_hash_bits(hash), slot));
     }
 
     pub(crate) fn remove(&mut self, hash: u64, slot: u32) {
-        self.0[stripe_of(hash)].remove(hash, slot);
+        self.0[partition_of(hash)].remove(hash, slot);
     }
 }
 
-impl Stripe {
+impl IndexPartition {
     fn new(len: usize) -> Self {
         Self {
             entries: vec![0; len].into(),
@@ -70,7 +70,7 @@ impl Stripe {
     }
 
     fn insert(&mut self, entry: u64) {
-        let mut at = hash_tag(entry) & self.mask;
+        let mut at = upper_hash_bits(entry) & self.mask;
         // The load factor leaves empty entries, so this terminates.
         while self.entry_at(at) != 0 {
             at = (at + 1) & self.mask;
@@ -92,7 +92,7 @@ impl Stripe {
             if moved == 0 {
                 break;
             }
-            let displaced_by = at.wrapping_sub(hash_tag(moved)) & self.mask;
+            let displaced_by = at.wrapping_sub(upper_hash_bits(moved)) & self.mask;
             if displaced_by >= at.wrapping_sub(hole) & self.mask {
                 self.set_entry(hole, moved);
                 hole = at;
@@ -104,14 +104,14 @@ impl Stripe {
 
     #[inline]
     fn find_entry(&self, hash: u64, matches: impl Fn(u32) -> bool) -> Option<(u32, u32)> {
-        let tag = hash_tag(hash);
+        let tag = upper_hash_bits(hash);
         let mut at = tag & self.mask;
         loop {
             let entry = self.entry_at(at);
             if entry == 0 {
                 return None;
             }
-            if hash_tag(entry) == tag
+            if upper_hash_bits(entry) == tag
                 && let Some(slot) = slot_of_entry(entry)
                 && matches(slot)
             {
@@ -133,12 +133,12 @@ impl Stripe {
     }
 }
 
-const fn stripe_of(hash: u64) -> usize {
+const fn partition_of(hash: u64) -> usize {
     (hash & 0xff) as usize
 }
 
 /// The upper 32 bits of a key's hash, or of an index entry, which stores them there.
-const fn hash_tag(word: u64) -> u32 {
+const fn upper_hash_bits(word: u64) -> u32 {
     (word >> 32) as u32
 }
 
@@ -193,7 +193,7 @@ mod tests {
         let hasher = ahash::RandomState::with_seeds(1, 2, 3, 4);
         let size = |index: &HashIndex| index.0.iter().map(|it| it.entries.len()).sum::<usize>();
         let mut index = HashIndex::new();
-        assert_eq!(size(&index), STRIPE_COUNT * MIN_STRIPE_LEN);
+        assert_eq!(size(&index), PARTITION_COUNT * MIN_PARTITION_ENTRIES);
         (0..100_000).for_each(|place| index.insert(hasher.hash_one(place), place));
         let find = |place: u32| index.find(hasher.hash_one(place), |found| found == place);
         assert!((0..100_000).all(|place| find(place) == Some(place)));

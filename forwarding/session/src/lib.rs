@@ -16,10 +16,10 @@ mod slab;
 
 pub use fragment::{FragmentKey, FragmentLimits, FragmentTracker};
 pub use id::SessionIdGenerator;
-pub use policy::{Policy, PolicyIngress, PolicyInput, Route, Verdict};
+pub use policy::{AllowVerdict, Policy, PolicyIngress, PolicyInput, ServiceRouting};
 pub use table::{
-    AuditEntry, InstallOutcome, NewSession, OwnerStamp, Repair, RepairOutcome, Session,
-    SessionBreakdown, SessionMatch, SessionTable, SessionTransitions, Shortage, Slot, Traffic,
-    Translation,
+    AuditEntry, InstallOutcome, NewSession, OwnerAndEpoch, PerServiceSessionStats, RepairOutcome,
+    Session, SessionMatch, SessionMismatch, SessionTable, SessionTransitions, Shortage, Slot,
+    Traffic, Translation,
 };
 pub use tcp_state::SegmentKind;

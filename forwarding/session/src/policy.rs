@@ -27,23 +27,23 @@ use std::sync::LazyLock;
 use ipnet::IpNet;
 use types::{DropReason, FlowKey, Giid, Name, Protocol};
 
-pub use access::Access;
+pub use access::ServiceAccessList;
 pub use firewall::{Action, Firewall, FirewallRule};
-pub use flow_match::{Condition, Flow, FlowMatch, interface_key};
+pub use flow_match::{FieldCondition, Flow, FlowMatch, interface_key};
 pub use input::{
-    AccessRule, DefaultTimeouts, MemberInput, PolicyInput, Route, Scope, ServiceInput,
-    SessionTypeInput, TenantInput, Timeouts, Transport, TransportEnforcement,
+    AccessRule, DefaultAccess, DefaultTimeouts, MidFlowTcpHandling, PolicyInput, ServiceInput,
+    ServiceRouting, SessionTypeTimeoutsInput, TenantInput, TenantPrefixInput, Timeouts, Transport,
 };
-pub use nat_rules::{InterfaceRules, NatPool, NatRules, PoolEntry, StaticMapping, addresses_of};
+pub use nat_rules::{InterfaceNatRules, NatPool, NatRules, PoolEntry, StaticMapping, addresses_of};
 pub use ordered_nat::{
-    NatRule, NatRuleList, PortMode, RedirectAction, SourceAction, SourceAddress,
+    NatRule, NatRuleList, PortMode, RedirectAction, SourceNatAction, SourceNatAddress,
 };
 pub use ranges::{
-    IPV4_KEY_RANGE, Range, RangeSet, address_from_key, address_key, address_ranges, prefix_ranges,
-    protocol_key_range, transport_key,
+    IPV4_MAPPED_ADDRESS_RANGE, Range, RangeSet, address_from_key, address_key, address_ranges,
+    match_values_of_protocol, prefix_ranges, transport_key,
 };
 pub use rate_limit::RateLimit;
-pub use routes::{Egress, NextHop, PathId, RouteSet, ServiceRoute};
+pub use routes::{Egress, NextHop, ServiceRoute, ServiceRoutePathId, ServiceRouteSet};
 pub use rule::RuleLabel;
 
 use services::Services;
@@ -51,16 +51,16 @@ pub use services::{Service, ServiceMatch};
 use tenants::Tenants;
 
 /// The idle timeouts of protocols without ports: ten minutes as in Linux, but shorter until a reply has been seen.
-const PORTLESS_TIMEOUTS: Timeouts = Timeouts {
-    initial_ms: 30_000,
+const PORTLESS_PROTOCOL_TIMEOUTS: Timeouts = Timeouts {
+    until_established_ms: 30_000,
     established_ms: 600_000,
 };
 
 /// The service name of sessions that a firewall rule allows but that use no configured service. It cannot collide with
 /// a configured name, which has no brackets.
-static FIREWALL_SERVICE: LazyLock<Name> = LazyLock::new(|| "<firewall>".into());
+static FIREWALL_PSEUDO_SERVICE_NAME: LazyLock<Name> = LazyLock::new(|| "<firewall>".into());
 /// The service name of sessions that a NAT rule redirects to the router.
-static REDIRECT_SERVICE: LazyLock<Name> = LazyLock::new(|| "<redirect>".into());
+static REDIRECT_PSEUDO_SERVICE_NAME: LazyLock<Name> = LazyLock::new(|| "<redirect>".into());
 
 /// The tenant and the service of a flow.
 #[derive(Clone, Copy, Debug)]
@@ -103,23 +103,23 @@ pub struct PolicyIngress<'a> {
 
 /// The policy result for a flow that is allowed: its service, rule, route and timeouts.
 #[derive(Clone, Copy, Debug)]
-pub struct Verdict<'a> {
+pub struct AllowVerdict<'a> {
     /// The matching service.
     pub service: &'a Name,
     /// The sender's tenant; `None` is the global tenant.
     pub tenant: Option<&'a Name>,
     /// The firewall rule or access rule that allows the flow.
-    pub rule: &'a RuleLabel,
+    pub allowing_rule: &'a RuleLabel,
     /// The firewall rule that allows the flow; `None` if an access rule does.
     pub firewall_rule: Option<&'a FirewallRule>,
     /// Whether the service allows source NAT. The egress interface determines whether it is applied.
-    pub source_nat: bool,
+    pub allows_source_nat: bool,
     /// How the session is routed.
-    pub route: &'a Route,
+    pub service_routing: &'a ServiceRouting,
     /// The session's idle timeouts.
     pub timeouts: Timeouts,
     /// How a mid-flow TCP packet without a session is handled.
-    pub enforcement: TransportEnforcement,
+    pub mid_flow_tcp_handling: MidFlowTcpHandling,
 }
 
 /// The compiled services, tenants, timeouts, NAT rules and firewall rules by which first packets are evaluated.
@@ -127,11 +127,11 @@ pub struct Verdict<'a> {
 pub struct Policy {
     services: Services,
     tenants: Tenants,
-    session_types: Vec<SessionTypeInput>,
+    session_types: Vec<SessionTypeTimeoutsInput>,
     defaults: DefaultTimeouts,
     nat: NatRules,
-    source_rules: NatRuleList<SourceAction>,
-    redirects: NatRuleList<RedirectAction>,
+    source_nat_rules: NatRuleList<SourceNatAction>,
+    redirect_rules: NatRuleList<RedirectAction>,
     firewall: Firewall,
 }
 
@@ -144,8 +144,8 @@ impl Policy {
             session_types: input.session_types,
             defaults: input.default_timeouts,
             nat: NatRules::default(),
-            source_rules: NatRuleList::default(),
-            redirects: NatRuleList::default(),
+            source_nat_rules: NatRuleList::default(),
+            redirect_rules: NatRuleList::default(),
             firewall: Firewall::default(),
         }
     }
@@ -158,26 +158,26 @@ impl Policy {
 
     /// Adds the ordered NAT rules, each list in order of evaluation.
     #[must_use]
-    pub fn with_ordered_nat(
+    pub fn with_source_nat_and_redirects(
         self,
-        source_rules: Vec<NatRule<SourceAction>>,
+        source_rules: Vec<NatRule<SourceNatAction>>,
         redirects: Vec<NatRule<RedirectAction>>,
     ) -> Self {
         Self {
-            source_rules: NatRuleList::new(source_rules),
-            redirects: NatRuleList::new(redirects),
+            source_nat_rules: NatRuleList::new(source_rules),
+            redirect_rules: NatRuleList::new(redirects),
             ..self
         }
     }
 
     /// The `no-nat` and `source-nat` rules.
-    pub const fn source_rules(&self) -> &NatRuleList<SourceAction> {
-        &self.source_rules
+    pub const fn source_nat_rules(&self) -> &NatRuleList<SourceNatAction> {
+        &self.source_nat_rules
     }
 
     /// The `redirect` rules.
-    pub const fn redirects(&self) -> &NatRuleList<RedirectAction> {
-        &self.redirects
+    pub const fn redirect_rules(&self) -> &NatRuleList<RedirectAction> {
+        &self.redirect_rules
     }
 
     /// Adds the ordered firewall rules.
@@ -197,11 +197,11 @@ impl Policy {
     }
 
     /// The routes of the service that matches the destination of `key`, whatever its access policy.
-    pub fn service_routes_for(&self, key: &FlowKey) -> Option<&RouteSet> {
+    pub fn service_routes_for(&self, key: &FlowKey) -> Option<&ServiceRouteSet> {
         let found = self.services.find(key.dst.ip, key.protocol, key.dst.port)?;
         match &found.service.route {
-            Route::ServiceRoutes(routes) => Some(routes),
-            Route::Fib | Route::SvrPeers(_) => None,
+            ServiceRouting::ServiceRoutes(routes) => Some(routes),
+            ServiceRouting::Fib | ServiceRouting::SvrPeers(_) => None,
         }
     }
 
@@ -215,20 +215,21 @@ impl Policy {
 
     /// Whether the port of `public` belongs to a port forward, so that source NAT must not allocate it. A forward of
     /// all ports reserves none.
-    pub fn is_port_reserved(&self, protocol: Protocol, public: types::Endpoint) -> bool {
+    pub fn is_reserved_by_port_forward(&self, protocol: Protocol, public: types::Endpoint) -> bool {
         let width = self.services.port_forward_range_width(protocol, public);
         width.is_some_and(|width| width < u16::MAX - 1)
     }
 
-    /// The port of the address `public` that is forwarded to `target`, and from which `target` therefore sends. Of
-    /// several, the target's own port comes first, and then the lowest.
-    pub fn forwarded_port(
+    /// The port on the address `public` that a port forward maps to `target`. Source NAT uses this port for flows from
+    /// `target`. If there are several, the target's own port number is preferred, and then the lowest.
+    pub fn public_port_forwarded_to(
         &self,
         protocol: Protocol,
         target: types::Endpoint,
         public: IpAddr,
     ) -> Option<u16> {
-        self.services.forwarded_port(protocol, target, public)
+        self.services
+            .public_port_forwarded_to(protocol, target, public)
     }
 
     /// The verdict for `flow`, which `rule` has redirected to the router. Only a firewall rule refuses it here; the
@@ -237,21 +238,21 @@ impl Policy {
         &'a self,
         rule: &'a NatRule<RedirectAction>,
         flow: &Flow<'a>,
-    ) -> Result<Verdict<'a>, Refusal<'a>> {
+    ) -> Result<AllowVerdict<'a>, Refusal<'a>> {
         let firewall_rule = self.firewall.first_match(flow);
         if let Some(reason) = firewall_rule.and_then(|it| it.action.drop_reason()) {
             let rule = firewall_rule;
             return Err(Refusal { reason, rule });
         }
-        Ok(Verdict {
-            service: &REDIRECT_SERVICE,
+        Ok(AllowVerdict {
+            service: &REDIRECT_PSEUDO_SERVICE_NAME,
             tenant: flow.tenant,
-            rule: &rule.label,
+            allowing_rule: &rule.label,
             firewall_rule: None,
-            source_nat: false,
-            route: &Route::Fib,
+            allows_source_nat: false,
+            service_routing: &ServiceRouting::Fib,
             timeouts: self.timeouts(flow.key.protocol, flow.key.dst.port),
-            enforcement: TransportEnforcement::default(),
+            mid_flow_tcp_handling: MidFlowTcpHandling::default(),
         })
     }
 
@@ -267,42 +268,47 @@ impl Policy {
         }
     }
 
-    /// Decides `flow` by the first matching firewall rule, or else by the access policy of its service.
+    /// Allows or refuses `flow` by the first matching firewall rule, or else by the access policy of its service.
     ///
-    /// With a `bypass` reason, the service does not deliver the flow: only a rule can allow it, and it then follows the FIB.
-    /// `port` is the destination port before translation.
+    /// `bypass` is the reason, if any, why the service cannot route the flow. Only a firewall rule can then allow the
+    /// flow, which is routed by the FIB. `port` is the destination port before translation.
     pub fn authorize<'a>(
         &'a self,
         Classification { tenant, service }: Classification<'a>,
         (flow, port): (&Flow<'_>, u16),
         bypass: Option<DropReason>,
-    ) -> Result<Verdict<'a>, Refusal<'a>> {
+    ) -> Result<AllowVerdict<'a>, Refusal<'a>> {
         let service = service.map(|it| it.service);
         let firewall_rule = self.firewall.first_match(flow);
-        let rule = if let Some(rule) = firewall_rule {
-            if let Some(reason) = rule.action.drop_reason() {
-                let rule = firewall_rule;
-                return Err(Refusal { reason, rule });
+        let allowing_rule = if let Some(allowing_rule) = firewall_rule {
+            if let Some(reason) = allowing_rule.action.drop_reason() {
+                let allowing_rule = firewall_rule;
+                return Err(Refusal {
+                    reason,
+                    rule: allowing_rule,
+                });
             }
-            &rule.label
+            &allowing_rule.label
         } else {
-            let rule = service
+            let allowing_rule = service
                 .ok_or(DropReason::NoService)?
                 .matching_rule(tenant, flow.key.src.ip)
                 .filter(|it| it.allows)
                 .ok_or(DropReason::AccessDenied)?;
-            bypass.map_or(Ok(rule), Err)?
+            bypass.map_or(Ok(allowing_rule), Err)?
         };
         let service = service.filter(|_| bypass.is_none());
-        Ok(Verdict {
-            service: service.map_or_else(|| &*FIREWALL_SERVICE, |it| &it.name),
+        Ok(AllowVerdict {
+            service: service.map_or_else(|| &*FIREWALL_PSEUDO_SERVICE_NAME, |it| &it.name),
             tenant,
-            rule,
+            allowing_rule,
             firewall_rule,
-            source_nat: service.is_none_or(|it| it.source_nat),
-            route: service.map_or(&Route::Fib, |it| &it.route),
+            allows_source_nat: service.is_none_or(|it| it.allows_source_nat),
+            service_routing: service.map_or(&ServiceRouting::Fib, |it| &it.route),
             timeouts: self.timeouts(flow.key.protocol, port),
-            enforcement: service.map(|it| it.enforcement).unwrap_or_default(),
+            mid_flow_tcp_handling: service
+                .map(|it| it.mid_flow_tcp_handling)
+                .unwrap_or_default(),
         })
     }
 
@@ -345,8 +351,8 @@ impl Policy {
     /// The limits on latency, jitter and loss that services require of paths to SVR peers.
     pub fn svr_path_slas(&self) -> impl Iterator<Item = svr::Sla> {
         self.services().filter_map(|service| match &service.route {
-            Route::SvrPeers(preference) => preference.sla,
-            Route::ServiceRoutes(_) | Route::Fib => None,
+            ServiceRouting::SvrPeers(preference) => preference.sla,
+            ServiceRouting::ServiceRoutes(_) | ServiceRouting::Fib => None,
         })
     }
 
@@ -363,7 +369,7 @@ impl Policy {
             Protocol::TCP => self.defaults.tcp,
             Protocol::UDP => self.defaults.udp,
             Protocol::ICMP | Protocol::ICMPV6 => self.defaults.icmp,
-            Protocol(_) => PORTLESS_TIMEOUTS,
+            Protocol(_) => PORTLESS_PROTOCOL_TIMEOUTS,
         })
     }
 }

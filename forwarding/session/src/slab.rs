@@ -72,7 +72,6 @@ impl<T> Slab<T> {
         self.cells.len() as usize - self.free.len()
     }
 
-    /// The number of slots, used and free.
     pub(crate) const fn slot_count(&self) -> u32 {
         self.cells.len()
     }

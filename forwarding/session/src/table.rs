@@ -1,8 +1,8 @@
 //! The session table of one session processor: lookup by either direction's key, state tracking, expiry and
 //! replication.
 //!
-//! One thread owns a table. On standby it only installs replicated changes ([`SessionTable::install`]).
-//! [`SessionTable::activate`] makes it active without touching any session. Nothing here allocates for a packet of a
+//! One thread owns a table. On standby it only installs replicated changes ([`SessionTable::apply_replicated_change`]).
+//! [`SessionTable::take_group_ownership`] makes it active without touching any session. Nothing here allocates for a packet of a
 //! known session, and no session moves while the table grows.
 //!
 //! ```text
@@ -40,9 +40,9 @@ use crate::index::HashIndex;
 use crate::slab::Slab;
 use crate::tcp_state::{self, SegmentKind};
 
-pub use accounting::SessionBreakdown;
-pub use audit::{AuditEntry, Repair, RepairOutcome};
-pub use eviction::{InitiatorSide, Shortage};
+pub use accounting::PerServiceSessionStats;
+pub use audit::{AuditEntry, RepairOutcome, SessionMismatch};
+pub use eviction::{InitiatorNetwork, Shortage};
 pub use install::InstallOutcome;
 pub use migration::MigratingSession;
 pub use offload::{EvictedFlow, OffloadUsage};
@@ -53,7 +53,7 @@ pub use translation::Translation;
 
 use accounting::Accounting;
 use changes::ChangeQueue;
-use ownership::Ownership;
+use ownership::RedundancyGroupOwnership;
 use tombstones::Tombstones;
 use traffic_scan::TrafficScan;
 
@@ -84,14 +84,14 @@ pub struct SessionMatch {
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct SessionTransitions {
     /// Whether the session became established with this packet.
-    pub established: bool,
+    pub became_established: bool,
     /// Whether this packet closed the connection. The session stays until its idle timeout.
     pub closed: bool,
 }
 
 /// The node and epoch (its period in the active role) that are written into replicated session records.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct OwnerStamp {
+pub struct OwnerAndEpoch {
     /// The ID of the local node, which owns the published sessions.
     pub owner: NodeId,
     /// The epoch in which this node is active.
@@ -111,7 +111,7 @@ pub struct SessionTable {
     limits: SessionLimits,
     hosts: hosts::HostSessionCounts,
     cursors: eviction::EvictionCursors,
-    ownerships: PerGroup<Ownership>,
+    ownerships: PerGroup<RedundancyGroupOwnership>,
     digest: SessionTableDigest,
     accounting: Accounting,
     traffic_scan: TrafficScan,
@@ -169,7 +169,7 @@ impl SessionTable {
     }
 
     /// The slot with `index`, if it holds a session. Valid indexes are below [`SessionTable::slot_count`].
-    pub fn slot_at(&self, index: u32) -> Option<Slot> {
+    pub fn occupied_slot_at(&self, index: u32) -> Option<Slot> {
         self.sessions.get(index).map(|_| Slot(index))
     }
 
@@ -193,9 +193,9 @@ impl SessionTable {
         }
         let session = Session::open(new, now);
         self.accounting
-            .breakdown_entry_for(&session)
-            .breakdown
-            .opened += 1;
+            .stats_entry_for(&session)
+            .stats
+            .opened_since_last_take += 1;
         let slot = self.insert(session, now);
         self.changes.mark_changed(slot.0);
         Ok(slot)
@@ -226,14 +226,14 @@ impl SessionTable {
             return SessionTransitions::default();
         };
         session.add_traffic(hit.direction, volume, now);
-        let before = session.connection_state();
-        session.track_state(hit.direction, segment);
-        let after = session.connection_state();
+        let before = session.tcp_state_and_established();
+        session.update_connection_state(hit.direction, segment);
+        let after = session.tcp_state_and_established();
         if before == after {
             return SessionTransitions::default();
         }
         if !session.is_offloadable() {
-            offload::evict_offloaded(session, &mut self.evicted_flows);
+            offload::queue_fast_path_session_removal(session, &mut self.evicted_flows);
         }
         let deadline = now + session.effective_idle_timeout(&self.limits);
         self.changes.mark_changed(hit.slot.0);
@@ -241,7 +241,7 @@ impl SessionTable {
         self.timer_wheel.arm(hit.slot.0, deadline, now);
         let over = |tcp: Option<_>| tcp.is_some_and(tcp_state::is_terminated);
         SessionTransitions {
-            established: after.1 && !before.1,
+            became_established: after.1 && !before.1,
             closed: over(after.0) && !over(before.0),
         }
     }
@@ -254,8 +254,9 @@ impl SessionTable {
         let moves = session.hops() != hops;
         if moves {
             // The offloaded flows have the old next hops and ingress interfaces.
-            offload::evict_offloaded(session, &mut self.evicted_flows);
-            self.accounting.update(session, |it| it.set_hops(hops, now));
+            offload::queue_fast_path_session_removal(session, &mut self.evicted_flows);
+            self.accounting
+                .change_and_recount_session(session, |it| it.set_hops(hops, now));
             self.changes.mark_changed(slot.0);
         }
         moves
@@ -285,7 +286,7 @@ impl SessionTable {
     /// Applies new limits without ending any session.
     pub fn set_limits(&mut self, limits: SessionLimits) {
         let max_sessions = limits.max_sessions.min(MAX_SESSIONS);
-        self.changes.raise_limit(max_sessions);
+        self.changes.raise_queue_length_limit(max_sessions);
         self.limits = SessionLimits {
             max_sessions,
             ..limits

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 use session::policy::Timeouts;
-use session::{NewSession, OwnerStamp, SegmentKind, SessionIdGenerator, SessionTable};
+use session::{NewSession, OwnerAndEpoch, SegmentKind, SessionIdGenerator, SessionTable};
 use types::{
     Direction, Endpoint, Epoch, FlowKey, Giid, GroupId, Hop, Instant, Name, NodeId, PerGroup,
     Protocol, SessionChange, SessionId, SessionRecord,
@@ -85,17 +85,19 @@ impl SimulatedNode {
         if self.epoch == Epoch::NONE {
             return 0;
         }
-        let stamp = OwnerStamp {
+        let stamp = OwnerAndEpoch {
             owner: self.id,
             epoch: self.epoch,
         };
-        self.table.take_changes(&PerGroup::all(stamp), max, log)
+        self.table
+            .take_changes(&PerGroup::filled_with(stamp), max, log)
     }
 
     fn apply_log(&mut self, log: &[SessionChange], max: usize, now: Instant) {
         for change in log.iter().skip(self.applied_entries).take(max) {
             let mut gone = Vec::new();
-            if let session::InstallOutcome::Added(slot) = self.table.install(change, now, &mut gone)
+            if let session::InstallOutcome::Added(slot) =
+                self.table.apply_replicated_change(change, now, &mut gone)
             {
                 self.release_mappings(&gone);
                 self.reserve_mapping(slot);
@@ -107,7 +109,7 @@ impl SimulatedNode {
     }
 
     fn reserve_mapping(&mut self, slot: session::Slot) {
-        let record = self.table.get(slot).unwrap().record();
+        let record = self.table.get(slot).unwrap().to_record();
         assert!(self.mappings.insert((record.reverse.dst, record.id)));
     }
 
@@ -120,7 +122,7 @@ impl SimulatedNode {
     fn records(&self) -> BTreeMap<SessionId, SessionRecord> {
         self.table
             .iter()
-            .map(|(_, session)| (session.id(), session.record()))
+            .map(|(_, session)| (session.id(), session.to_record()))
             .collect()
     }
 
@@ -158,8 +160,8 @@ proptest! {
         let mut now = Instant::START;
         let mut log = Vec::new();
         let (mut active, mut standby) = (SimulatedNode::new(1), SimulatedNode::new(2));
-        active.table.activate(GroupId::First, now);
-        active.epoch = Epoch::NONE.next_for(active.id);
+        active.table.take_group_ownership(GroupId::First, now);
+        active.epoch = Epoch::NONE.next_claimable_by(active.id);
         let mut settled = true;
         for step in steps {
             match step {
@@ -175,7 +177,7 @@ proptest! {
                 ClusterStep::AdvanceMs(ms) => {
                     now += Duration::from_millis(ms);
                     let mut gone = Vec::new();
-                    while active.table.expire(now, 8, &mut gone, |_| None) {}
+                    while active.table.expire_idle_sessions(now, 8, &mut gone, |_| None) {}
                     active.release_mappings(&gone);
                 }
                 ClusterStep::Publish { active: true, max } => drop(active.publish_changes(&mut log, max)),
@@ -186,15 +188,15 @@ proptest! {
                     if !core::mem::replace(&mut settled, false) {
                         replicate_all(&mut active, &mut standby, &mut log, now);
                     }
-                    active.table.deactivate(GroupId::First);
-                    standby.epoch = active.epoch.next_for(standby.id);
-                    standby.table.activate(GroupId::First, now);
+                    active.table.give_up_group_ownership(GroupId::First);
+                    standby.epoch = active.epoch.next_claimable_by(standby.id);
+                    standby.table.take_group_ownership(GroupId::First, now);
                     core::mem::swap(&mut active, &mut standby);
                 }
             }
         }
         replicate_all(&mut active, &mut standby, &mut log, now);
-        prop_assert_eq!(active.table.pending_changes(), 0);
+        prop_assert_eq!(active.table.unpublished_change_count(), 0);
         prop_assert_eq!(active.records(), standby.records());
         prop_assert_eq!(active.table.digest(), standby.table.digest());
         prop_assert_eq!(&active.mappings, &standby.mappings);
@@ -253,12 +255,12 @@ fn new_session(id: SessionId, host: u8, node: u8) -> NewSession {
         reverse,
         service: Name::from("internet"),
         tenant: None,
-        segment: Some(SegmentKind::Syn),
+        first_tcp_segment: Some(SegmentKind::Syn),
         timeouts: Timeouts {
-            initial_ms: 10_000,
+            until_established_ms: 10_000,
             established_ms: 180_000,
         },
         opened_unix_ms: 0,
-        peering: None,
+        svr_info: None,
     }
 }

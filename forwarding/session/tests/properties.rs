@@ -11,7 +11,7 @@ use std::time::Duration;
 use proptest::prelude::*;
 use session::policy::Timeouts;
 use session::{
-    InstallOutcome, NewSession, OwnerStamp, SegmentKind, SessionIdGenerator, SessionMatch,
+    InstallOutcome, NewSession, OwnerAndEpoch, SegmentKind, SessionIdGenerator, SessionMatch,
     SessionTable,
 };
 use types::{
@@ -96,10 +96,10 @@ impl SimulatedNode {
 
     fn install(&mut self, change: &SessionChange, now: Instant) {
         let mut gone = Vec::new();
-        let installed = self.table.install(change, now, &mut gone);
+        let installed = self.table.apply_replicated_change(change, now, &mut gone);
         self.release_mappings(&gone);
         if let InstallOutcome::Added(slot) = installed {
-            let record = self.table.get(slot).unwrap().record();
+            let record = self.table.get(slot).unwrap().to_record();
             self.reserve_mapping(&record);
         }
         assert_ne!(installed, InstallOutcome::TableFull);
@@ -108,7 +108,7 @@ impl SimulatedNode {
     fn records(&self) -> BTreeMap<SessionId, SessionRecord> {
         self.table
             .iter()
-            .map(|(_, session)| (session.id(), session.record()))
+            .map(|(_, session)| (session.id(), session.to_record()))
             .collect()
     }
 }
@@ -143,11 +143,13 @@ proptest! {
 impl Simulation {
     fn new() -> Self {
         let mut active = SimulatedNode::new(1);
-        active.table.activate(GroupId::First, Instant::START);
+        active
+            .table
+            .take_group_ownership(GroupId::First, Instant::START);
         Self {
             active,
             standby: SimulatedNode::new(2),
-            epoch: Epoch::NONE.next_for(NodeId(1)),
+            epoch: Epoch::NONE.next_claimable_by(NodeId(1)),
             now: Instant::START,
             ids: SessionIdGenerator::new(NodeId(1), 0, 7),
             model: BTreeMap::new(),
@@ -187,10 +189,12 @@ impl Simulation {
             TableStep::TakeOver => {
                 // A planned switchover: pending changes are published, then the active role moves.
                 self.replicate(false)?;
-                self.active.table.deactivate(GroupId::First);
+                self.active.table.give_up_group_ownership(GroupId::First);
                 core::mem::swap(&mut self.active, &mut self.standby);
-                self.active.table.activate(GroupId::First, self.now);
-                self.epoch = self.epoch.next_for(self.active.id);
+                self.active
+                    .table
+                    .take_group_ownership(GroupId::First, self.now);
+                self.epoch = self.epoch.next_claimable_by(self.active.id);
                 for (_, idle_since) in self.model.values_mut() {
                     *idle_since = self.now;
                 }
@@ -212,7 +216,7 @@ impl Simulation {
                 .table
                 .get(opened.unwrap())
                 .unwrap()
-                .record()
+                .to_record()
                 .clone();
             self.active.reserve_mapping(&record);
             self.model.insert((host, tcp), (id, self.now));
@@ -229,7 +233,11 @@ impl Simulation {
             .map(|(_, session)| (session.id(), session.idle_timeout()))
             .collect();
         let mut gone = Vec::new();
-        while self.active.table.expire(self.now, 2, &mut gone, |_| None) {}
+        while self
+            .active
+            .table
+            .expire_idle_sessions(self.now, 2, &mut gone, |_| None)
+        {}
         self.active.release_mappings(&gone);
         for (id, idle_since) in self.model.values() {
             let idle = self.now - *idle_since;
@@ -249,7 +257,7 @@ impl Simulation {
     }
 
     fn replicate(&mut self, twice: bool) -> Result<(), TestCaseError> {
-        let stamp = OwnerStamp {
+        let stamp = OwnerAndEpoch {
             owner: self.active.id,
             epoch: self.epoch,
         };
@@ -258,7 +266,7 @@ impl Simulation {
         while self
             .active
             .table
-            .take_changes(&PerGroup::all(stamp), 3, &mut changes)
+            .take_changes(&PerGroup::filled_with(stamp), 3, &mut changes)
             > 0
         {}
         for change in &changes {
@@ -266,7 +274,7 @@ impl Simulation {
                 self.standby.install(change, self.now);
             }
         }
-        prop_assert_eq!(self.active.table.pending_changes(), 0);
+        prop_assert_eq!(self.active.table.unpublished_change_count(), 0);
         prop_assert_eq!(self.active.records(), self.standby.records());
         prop_assert_eq!(self.active.table.digest(), self.standby.table.digest());
         prop_assert_eq!(&self.active.mappings, &self.standby.mappings);
@@ -278,8 +286,10 @@ impl Simulation {
         let table = &self.active.table;
         prop_assert_eq!(table.len(), self.model.len());
         for table in [table, &self.standby.table] {
-            let from_scratch: SessionTableDigest =
-                table.iter().map(|(_, session)| session.record()).collect();
+            let from_scratch: SessionTableDigest = table
+                .iter()
+                .map(|(_, session)| session.to_record())
+                .collect();
             prop_assert_eq!(table.digest(), &from_scratch);
             prop_assert_eq!(table.digest().total(), from_scratch.total());
         }
@@ -337,12 +347,12 @@ fn new_session(id: SessionId, host: u8, tcp: bool) -> NewSession {
         reverse,
         service: Name::from("internet"),
         tenant: None,
-        segment: tcp.then_some(SegmentKind::Syn),
+        first_tcp_segment: tcp.then_some(SegmentKind::Syn),
         timeouts: Timeouts {
-            initial_ms: 10_000,
+            until_established_ms: 10_000,
             established_ms: 180_000,
         },
         opened_unix_ms: 0,
-        peering: None,
+        svr_info: None,
     }
 }

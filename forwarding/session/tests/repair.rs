@@ -8,14 +8,14 @@ use std::collections::BTreeMap;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use session::table::AuditEntry;
-use session::{OwnerStamp, Repair, SessionTable};
+use session::{OwnerAndEpoch, SessionMismatch, SessionTable};
 use types::{
-    DIGEST_SHARDS, Endpoint, Epoch, FlowKey, Giid, GroupId, Hop, Instant, Name, NodeId, PerGroup,
-    Protocol, SessionChange, SessionId, SessionRecord, SessionTableDigest, ShardSet,
+    DIGEST_SHARD_COUNT, Endpoint, Epoch, FlowKey, Giid, GroupId, Hop, Instant, Name, NodeId,
+    PerGroup, Protocol, SessionChange, SessionId, SessionRecord, SessionTableDigest, ShardSet,
 };
 
 /// The active node's owner ID and epoch. Records may also have the previous epoch.
-const ACTIVE_STAMP: OwnerStamp = OwnerStamp {
+const ACTIVE_NODE_AND_EPOCH: OwnerAndEpoch = OwnerAndEpoch {
     owner: NodeId(2),
     epoch: Epoch(0x202),
 };
@@ -24,25 +24,26 @@ const PREVIOUS_EPOCH: Epoch = Epoch(0x101);
 /// and publish again.
 const REPAIR_ROUNDS: usize = 4;
 
-/// Generates one table's copy of a session: absent, or whether it has the current epoch and its version.
-fn stored_version() -> impl Strategy<Value = Option<(bool, u32)>> {
+/// Generates the state of a session in one table: `None` if it is absent, or else the pair (whether it has the current
+/// epoch, its version).
+fn arbitrary_session_version() -> impl Strategy<Value = Option<(bool, u32)>> {
     prop::option::of((any::<bool>(), 1..4_u32))
 }
 
 proptest! {
     #[test]
-    fn repair_makes_active_standby_and_committed_tables_equal(sessions in vec((stored_version(), stored_version(), stored_version()), 1..40)) {
+    fn repair_makes_active_standby_and_committed_tables_equal(sessions in vec((arbitrary_session_version(), arbitrary_session_version(), arbitrary_session_version()), 1..40)) {
         let (mut active, mut standby) = (empty_table(), empty_table());
-        active.activate(GroupId::First, Instant::START);
+        active.take_group_ownership(GroupId::First, Instant::START);
         let mut committed = BTreeMap::new();
         let mut gone = Vec::new();
         for (number, (here, there, in_log)) in (0_u16..).zip(&sessions) {
             let record = |of: &Option<(bool, u32)>| {
-                of.map(|(now, version)| udp_session_record(number, if now { ACTIVE_STAMP.epoch } else { PREVIOUS_EPOCH }, version))
+                of.map(|(now, version)| udp_session_record(number, if now { ACTIVE_NODE_AND_EPOCH.epoch } else { PREVIOUS_EPOCH }, version))
             };
             for (table, of) in [(&mut active, here), (&mut standby, there)] {
                 if let Some(record) = record(of) {
-                    table.install(&SessionChange::Put(record), Instant::START, &mut gone);
+                    table.apply_replicated_change(&SessionChange::Put(record), Instant::START, &mut gone);
                 }
             }
             if let Some(record) = record(in_log) {
@@ -59,7 +60,7 @@ proptest! {
             }
             for change in take_changes(&mut active) {
                 commit_change(&mut committed, &change);
-                standby.install(&change, Instant::START, &mut gone);
+                standby.apply_replicated_change(&change, Instant::START, &mut gone);
             }
         }
         let expected: SessionTableDigest = committed.values().collect();
@@ -73,7 +74,7 @@ proptest! {
 
 /// Compares the whole table with the committed records and repairs every difference.
 fn apply_repair(table: &mut SessionTable, committed: &BTreeMap<SessionId, SessionRecord>) {
-    let all: ShardSet = (0..DIGEST_SHARDS).collect();
+    let all: ShardSet = (0..DIGEST_SHARD_COUNT).collect();
     let mut local_version: Vec<AuditEntry> = Vec::new();
     table.list_for_audit(&all, 0, u32::MAX, &mut local_version);
     let mut ranks: BTreeMap<_, _> = committed.keys().map(|id| (*id, None)).collect();
@@ -83,10 +84,10 @@ fn apply_repair(table: &mut SessionTable, committed: &BTreeMap<SessionId, Sessio
             .map(|local_version| (local_version.id, Some(local_version.epoch_and_version))),
     );
     for (id, local_version) in ranks {
-        let repair = Repair {
+        let repair = SessionMismatch {
             id,
             local_version,
-            committed: committed.get(&id).cloned(),
+            committed_record: committed.get(&id).cloned(),
         };
         table.repair(&repair, Instant::START, &mut Vec::new());
     }
@@ -105,7 +106,11 @@ fn commit_change(committed: &mut BTreeMap<SessionId, SessionRecord>, change: &Se
 
 fn take_changes(table: &mut SessionTable) -> Vec<SessionChange> {
     let mut changes = Vec::new();
-    table.take_changes(&PerGroup::all(ACTIVE_STAMP), usize::MAX, &mut changes);
+    table.take_changes(
+        &PerGroup::filled_with(ACTIVE_NODE_AND_EPOCH),
+        usize::MAX,
+        &mut changes,
+    );
     changes
 }
 

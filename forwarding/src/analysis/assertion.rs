@@ -3,15 +3,15 @@
 use session::policy::{FlowMatch, RangeSet, address_from_key, transport_key};
 use types::{FlowKey, Name, Protocol};
 
-use super::Analysis;
-use super::classes::{SenderClass, flow_key, lowest_value};
+use super::PolicyAnalyzer;
+use super::classes::{EquivalentSenders, flow_key, lowest_value};
 use super::diagram::{DecisionDiagrams, FLOW_FIELD_COUNT, Node};
-use super::reach::{FlowRegion, Reachability};
+use super::reach::{FlowsWithSameOutcome, Reachability};
 use super::target::DeliveryTarget;
 
 /// Whether a firewall assertion requires that its flows are never or always delivered.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Expectation {
+pub enum ExpectedDelivery {
     /// No path delivers a flow whose original or translated destination matches.
     Never,
     /// Every path delivers each flow whose original destination matches, and none is redirected to the router.
@@ -41,21 +41,21 @@ pub struct Counterexample {
     /// Whether the flow goes to the router or to a host, and its destination NAT.
     pub target: DeliveryTarget,
     /// The number of the first firewall rule that matches the flow, if any.
-    pub rule: Option<u32>,
+    pub firewall_rule_number: Option<u32>,
     /// The service that matches the flow; `None` if there is none or the flow is for the router itself.
     pub service: Option<Name>,
     /// Whether the flow would reach its destination if policy allowed it.
-    pub is_deliverable: bool,
+    pub is_deliverable_if_allowed: bool,
 }
 
-impl Analysis {
+impl PolicyAnalyzer {
     /// Checks that the flows matching `conditions` are never or always delivered, as `expectation` requires. Flows to
     /// the router itself count only with `includes_router`.
     pub fn check_assertion(
         &mut self,
         reach: &Reachability<'_>,
         conditions: &FlowMatch,
-        expectation: Expectation,
+        expectation: ExpectedDelivery,
         includes_router: bool,
     ) -> AssertionResult {
         let (diagrams, mut result) = (&mut self.diagrams, AssertionResult::Vacuous);
@@ -78,29 +78,35 @@ impl Analysis {
             );
             // A redirected flow reaches the router, and never the destination that it names.
             let is_redirected = matches!(target, DeliveryTarget::Redirected(..));
-            if is_redirected && matching != Node::NONE {
+            if is_redirected && matching != Node::NO_FLOWS {
                 result = AssertionResult::Holds;
             }
-            if expectation == Expectation::Never && is_redirected {
+            if expectation == ExpectedDelivery::Never && is_redirected {
                 if !includes_router {
                     continue;
                 }
                 matching = region.matching_flows_diagram(diagrams, sender, (conditions, target));
-            } else if expectation == Expectation::Never && target != DeliveryTarget::UNTRANSLATED {
+            } else if expectation == ExpectedDelivery::Never
+                && target != DeliveryTarget::UNTRANSLATED
+            {
                 let translated =
                     region.matching_flows_diagram(diagrams, sender, (conditions, target));
-                matching = diagrams.first_match(&[matching, translated]);
+                matching = diagrams.combine_by_first_match(&[matching, translated]);
             }
-            if matching != Node::NONE {
+            if matching != Node::NO_FLOWS {
                 result = AssertionResult::Holds;
             }
             let violating = match expectation {
-                Expectation::Never => diagrams.restrict(matching, region.allowed),
-                Expectation::Always if is_redirected => matching,
-                Expectation::Always => diagrams.restrict_to_complement(matching, region.allowed),
+                ExpectedDelivery::Never => diagrams.restrict(matching, region.allowed_flows),
+                ExpectedDelivery::Always if is_redirected => matching,
+                ExpectedDelivery::Always => {
+                    diagrams.restrict_to_complement(matching, region.allowed_flows)
+                }
             };
             if let Some(flow) = example_flow(diagrams, violating) {
-                let rule = diagrams.evaluate(region.rules, flow).rule_position();
+                let rule = diagrams
+                    .evaluate(region.rules, flow)
+                    .firewall_rule_position();
                 let found = build_counterexample(reach, (sender, region), flow, rule);
                 return AssertionResult::Violated(Box::new(found));
             }
@@ -111,7 +117,7 @@ impl Analysis {
 
 fn build_counterexample(
     reach: &Reachability<'_>,
-    (sender, region): (&SenderClass<'_>, &FlowRegion),
+    (sender, region): (&EquivalentSenders<'_>, &FlowsWithSameOutcome),
     [destination, transport, source, port]: [u128; FLOW_FIELD_COUNT],
     rule: Option<usize>,
 ) -> Counterexample {
@@ -131,9 +137,9 @@ fn build_counterexample(
         tenant: sender.tenant.cloned(),
         key,
         target,
-        rule: rule.map(|it| it.number),
+        firewall_rule_number: rule.map(|it| it.number),
         service: service.map(|it| it.service.name.clone()),
-        is_deliverable: region.outcome.is_deliverable,
+        is_deliverable_if_allowed: region.outcome.is_deliverable,
     }
 }
 
@@ -142,7 +148,7 @@ pub(super) fn example_flow(
     diagrams: &DecisionDiagrams,
     set: Node,
 ) -> Option<[u128; FLOW_FIELD_COUNT]> {
-    let first = diagrams.split_into_boxes(set, 1).pop()?;
+    let first = diagrams.split_into_flow_ranges(set, 1).pop()?;
     let prefer = |set: &RangeSet, values: &[u128]| {
         let found = values.iter().copied().find(|it| set.contains(*it));
         found.or(lowest_value(set))

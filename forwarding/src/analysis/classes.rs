@@ -5,10 +5,10 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use session::policy::{
-    Classification, IPV4_KEY_RANGE, RangeSet, Service, ServiceMatch, ServiceRoute,
-    address_from_key, address_key, protocol_key_range, transport_key,
+    Classification, IPV4_MAPPED_ADDRESS_RANGE, RangeSet, Service, ServiceMatch, ServiceRoute,
+    address_from_key, address_key, match_values_of_protocol, transport_key,
 };
-use session::{PolicyIngress, Route};
+use session::{PolicyIngress, ServiceRouting};
 use types::{Endpoint, FlowKey, Giid, Hop, Name, Protocol};
 
 use super::AnalysisInput;
@@ -17,24 +17,24 @@ use crate::pipeline::policy_ingress;
 
 /// The source addresses on one interface that share a family, a tenant and the kind of their return path.
 #[derive(Debug)]
-pub(super) struct SenderClass<'a> {
+pub(super) struct EquivalentSenders<'a> {
     pub(super) interface: &'a Interface,
     pub(super) tenant: Option<&'a Name>,
     pub(super) sources: RangeSet,
     pub(super) sample_address: IpAddr,
     /// Whether only a dynamically learned route could lead back to these source addresses.
-    pub(super) needs_learned_route: bool,
+    pub(super) replies_need_learned_route: bool,
 }
 
 /// The destination addresses that have the same services and the same route.
 #[derive(Debug)]
-pub(super) struct DestinationClass<'a> {
+pub(super) struct EquivalentDestinations<'a> {
     pub(super) addresses: RangeSet,
     pub(super) sample_address: IpAddr,
     /// The services that cover these addresses, in order of precedence.
     pub(super) services: Vec<ServiceMatch<'a>>,
     /// The protocols and ports, as sets of transport keys, each with the service that it selects, if any.
-    pub(super) transport_groups: Vec<(RangeSet, Option<ServiceMatch<'a>>)>,
+    pub(super) services_by_transport_range: Vec<(RangeSet, Option<ServiceMatch<'a>>)>,
 }
 
 /// The addresses that the pipeline refuses as martian or multicast.
@@ -47,31 +47,30 @@ pub(super) fn unroutable_addresses() -> RangeSet {
     RangeSet::of_prefixes(v4.map(IpNet::V4).into_iter().chain(v6.map(IpNet::V6)))
 }
 
-/// The set of all IPv4 addresses if `is_ipv4`, or else of all IPv6 addresses.
 pub(super) fn all_addresses_of_family(is_ipv4: bool) -> RangeSet {
-    let ipv4 = RangeSet::from(IPV4_KEY_RANGE);
+    let ipv4 = RangeSet::from(IPV4_MAPPED_ADDRESS_RANGE);
     if is_ipv4 { ipv4 } else { ipv4.complement() }
 }
 
 /// All protocols and ports, as transport keys, that can open an IPv4 or IPv6 session.
-pub(super) fn valid_transports(is_ipv4: bool) -> RangeSet {
+pub(super) fn valid_protocols_and_ports(is_ipv4: bool) -> RangeSet {
     let other_icmp = if is_ipv4 {
         Protocol::ICMPV6
     } else {
         Protocol::ICMP
     };
     let port_zero = [Protocol::TCP, Protocol::UDP].map(|it| transport_key(it, 0));
-    let unused = [Protocol::VRRP, other_icmp].map(protocol_key_range);
+    let unused = [Protocol::VRRP, other_icmp].map(match_values_of_protocol);
     let excluded = unused.into_iter().chain(port_zero.map(|it| (it, it)));
     let all = RangeSet::from((
-        protocol_key_range(Protocol(1)).0,
-        protocol_key_range(Protocol(254)).1,
+        match_values_of_protocol(Protocol(1)).0,
+        match_values_of_protocol(Protocol(254)).1,
     ));
     all.difference(&excluded.collect())
 }
 
 /// Splits a transport key into its IP protocol and port. The port is 0 unless the protocol is TCP or UDP.
-pub(super) fn split_transport_key(key: u128) -> (Protocol, u16) {
+pub(super) fn protocol_and_port_of_value(key: u128) -> (Protocol, u16) {
     let [.., number, high, low] = key.to_be_bytes();
     let has_port = matches!(Protocol(number), Protocol::TCP | Protocol::UDP);
     let port = u16::from_be_bytes([high, low]);
@@ -79,7 +78,7 @@ pub(super) fn split_transport_key(key: u128) -> (Protocol, u16) {
 }
 
 pub(super) fn flow_key(source: IpAddr, destination: IpAddr, transport: u128) -> FlowKey {
-    let (protocol, port) = split_transport_key(transport);
+    let (protocol, port) = protocol_and_port_of_value(transport);
     FlowKey {
         src: Endpoint::new(source, 0),
         dst: Endpoint::new(destination, port),
@@ -92,15 +91,14 @@ pub(super) fn lowest_value(set: &RangeSet) -> Option<u128> {
 }
 
 impl AnalysisInput {
-    /// The addresses that belong to this node.
     pub(super) fn own_addresses(&self) -> RangeSet {
         RangeSet::of_prefixes(self.topology.own_addresses().map(IpNet::from))
     }
 
     /// The addresses that the analysis skips as destinations: broadcast, unroutable and the peer node's addresses.
-    pub(super) fn ignored_addresses(&self) -> RangeSet {
+    pub(super) fn unanalyzed_destinations(&self) -> RangeSet {
         let broadcasts = self.topology.broadcast_addresses().map(IpNet::from);
-        let peer = self.peer_addresses.difference(&self.own_addresses());
+        let peer = self.peer_node_addresses.difference(&self.own_addresses());
         RangeSet::of_prefixes(broadcasts)
             .union(&unroutable_addresses())
             .union(&peer)
@@ -108,11 +106,11 @@ impl AnalysisInput {
 
     /// The addresses that cannot belong to a host: the router's own, broadcast and unroutable addresses.
     pub(super) fn non_host_addresses(&self) -> RangeSet {
-        self.own_addresses().union(&self.ignored_addresses())
+        self.own_addresses().union(&self.unanalyzed_destinations())
     }
 
     /// Whether at most a default route is configured for `address`.
-    pub(super) fn is_unrouted(&self, address: IpAddr) -> bool {
+    pub(super) fn has_no_specific_route(&self, address: IpAddr) -> bool {
         let route = self.decider().lookup_route(address);
         route.is_none_or(|it| it.prefix.prefix_len() == 0)
     }
@@ -123,7 +121,7 @@ impl AnalysisInput {
         let is_inner = |address| {
             let route = decider.lookup_route(address);
             route.is_some_and(|it| !it.path.target().hops().is_empty())
-                && !decider.is_external(address)
+                && !decider.is_outside_internal_networks(address)
         };
         let classes = partition_by_prefix(self.routed_prefixes(), &unroutable_addresses());
         let inner = classes
@@ -139,9 +137,9 @@ impl AnalysisInput {
 
     /// Divides source addresses into classes with the same route, tenant and NAT. Returns for each a sample address,
     /// the index of its 1:1 NAT mapping, and its addresses.
-    fn source_classes(&self) -> Vec<(IpAddr, Option<usize>, RangeSet)> {
+    fn source_address_classes(&self) -> Vec<(IpAddr, Option<usize>, RangeSet)> {
         let policy = self.decider().policy();
-        let mapped = || policy.nat().mappings().map(|it| it.inside_prefix);
+        let mapped = || policy.nat().static_mappings().map(|it| it.inside_prefix);
         // A gateway is its own return hop, like a host on the link.
         let routes = self.topology.plan.fib.iter_union(&self.routing.fib);
         let gateways = routes
@@ -159,38 +157,38 @@ impl AnalysisInput {
         sampled.collect()
     }
 
-    pub(super) fn sender_classes(&self) -> Vec<SenderClass<'_>> {
+    pub(super) fn sender_classes(&self) -> Vec<EquivalentSenders<'_>> {
         let (decider, policy) = (self.decider(), self.decider().policy());
-        let (sampled, mut senders) = (self.source_classes(), BTreeMap::new());
+        let (sampled, mut senders) = (self.source_address_classes(), BTreeMap::new());
         for interface in &self.topology.interfaces {
             let is_learning = self.dynamic_route_interfaces.contains(&interface.plan.giid);
             for (sample, mapping, sources) in &sampled {
                 let key = flow_key(*sample, *sample, 0);
                 let kind = |hop: Hop| (hop.interface, hop.neighbor == *sample);
                 let reply = decider.reply_hop(interface, &key).ok().map(kind);
-                let is_learnable = is_learning && self.is_unrouted(*sample);
+                let is_learnable = is_learning && self.has_no_specific_route(*sample);
                 if reply.is_none() && !is_learnable {
                     continue;
                 }
                 let back = decider.relaxed_rpf_hop(interface, &key).ok().map(kind);
                 let tenant = policy.tenant(&policy_ingress(interface), *sample);
-                let needs_learned_route = is_learnable && back.is_none();
-                let routing = (reply, back, *mapping, needs_learned_route);
+                let replies_need_learned_route = is_learnable && back.is_none();
+                let routing = (reply, back, *mapping, replies_need_learned_route);
                 let identity = (interface.port.0, tenant, sample.is_ipv6(), routing);
                 let (_, ranges) = senders.entry(identity).or_insert_with(|| {
-                    let sender = SenderClass {
+                    let sender = EquivalentSenders {
                         interface,
                         tenant,
                         sources: RangeSet::default(),
                         sample_address: *sample,
-                        needs_learned_route,
+                        replies_need_learned_route,
                     };
                     (sender, Vec::new())
                 });
                 ranges.extend_from_slice(sources.ranges());
             }
         }
-        let complete = |(sender, ranges)| SenderClass {
+        let complete = |(sender, ranges)| EquivalentSenders {
             sources: RangeSet::from_iter(ranges),
             ..sender
         };
@@ -209,13 +207,13 @@ impl AnalysisInput {
         let interfaces = self.topology.interfaces.iter();
         let proxied = interfaces
             .filter_map(|it| nat.interface(it.plan.giid))
-            .flat_map(|it| &it.proxied_prefixes);
+            .flat_map(|it| &it.proxy_arp_and_ndp_prefixes);
         let mut prefixes: BTreeSet<_> = self.routed_prefixes().collect();
         prefixes.extend(policy.service_prefixes());
         prefixes.extend(hosts.map(IpNet::from).chain(proxied.copied()));
         // Prefixes that subdivide the local side of a 1:1 NAT mapping subdivide its public side too.
         let mut public = Vec::new();
-        for mapping in nat.mappings() {
+        for mapping in nat.static_mappings() {
             let [local, remote] =
                 [mapping.inside_prefix, mapping.public_prefix].map(|it| address_key(it.network()));
             public.push(mapping.public_prefix);
@@ -228,7 +226,7 @@ impl AnalysisInput {
             }));
         }
         let prefixes = prefixes.into_iter().chain(public);
-        let classes = partition_by_prefix(prefixes, &self.ignored_addresses()).into_iter();
+        let classes = partition_by_prefix(prefixes, &self.unanalyzed_destinations()).into_iter();
         classes.filter_map(|it| lowest_value(&it).map(|first| (it, address_from_key(first))))
     }
 
@@ -236,16 +234,17 @@ impl AnalysisInput {
     pub(super) fn destination_class(
         &self,
         (addresses, sample_address): (RangeSet, IpAddr),
-    ) -> DestinationClass<'_> {
+    ) -> EquivalentDestinations<'_> {
         let (decider, policy) = (self.decider(), self.decider().policy());
         let sample = flow_key(sample_address, sample_address, 0);
         let inside_address = decider.key_for_service_match(&sample).dst.ip;
         let services = policy.services_covering(inside_address);
-        let all = valid_transports(sample_address.is_ipv4());
+        let all = valid_protocols_and_ports(sample_address.is_ipv4());
         // The router's own address takes a flow unless a forward matches it before a 1:1 mapping is applied.
         let unmapped =
             (inside_address != sample_address).then(|| policy.services_covering(sample_address));
-        let starts = transport_boundaries(&all, services.iter().chain(unmapped.iter().flatten()));
+        let starts =
+            protocol_and_port_boundaries(&all, services.iter().chain(unmapped.iter().flatten()));
         let anywhere = PolicyIngress {
             interface: Giid(0),
             tenant: None,
@@ -259,7 +258,7 @@ impl AnalysisInput {
             let part = match service.map(|it| it.service) {
                 Some(it) if it.is_port_forward() => first,
                 _ if unmapped.is_some() => first,
-                Some(it) if matches!(it.route, Route::SvrPeers(_)) => {
+                Some(it) if matches!(it.route, ServiceRouting::SvrPeers(_)) => {
                     key.protocol.is_portless().into()
                 }
                 Some(_) | None => 0,
@@ -271,31 +270,31 @@ impl AnalysisInput {
         let groups = groups
             .into_values()
             .map(|(keys, service)| (RangeSet::from_iter(keys), service));
-        DestinationClass {
+        EquivalentDestinations {
             addresses,
             sample_address,
             services,
-            transport_groups: groups.collect(),
+            services_by_transport_range: groups.collect(),
         }
     }
 }
 
 /// The protocol and port values, as transport keys, at which the analysis result may change: the bounds of `all`, of
 /// TCP, UDP and ICMP, and of the ports of `services`.
-fn transport_boundaries<'a>(
+fn protocol_and_port_boundaries<'a>(
     all: &RangeSet,
     services: impl Iterator<Item = &'a ServiceMatch<'a>>,
 ) -> BTreeSet<u128> {
     let ported = [Protocol::TCP, Protocol::UDP];
     let mut ranges = all.ranges().to_vec();
-    ranges.extend(ported.map(protocol_key_range));
-    ranges.extend([Protocol::ICMP, Protocol::ICMPV6].map(protocol_key_range));
+    ranges.extend(ported.map(match_values_of_protocol));
+    ranges.extend([Protocol::ICMP, Protocol::ICMPV6].map(match_values_of_protocol));
     for matched in services {
         if let Some(transport) = matched.transport {
             ranges.extend(transport.to_range_set().ranges());
         }
         let routes = service_routes(matched.service).iter();
-        let ports = routes.filter_map(|it| it.target_port);
+        let ports = routes.filter_map(|it| it.nat_target_port);
         let keys = ports.flat_map(|port| ported.map(|it| transport_key(it, port)));
         ranges.extend(keys.map(|it| (it, it)));
     }
@@ -305,8 +304,8 @@ fn transport_boundaries<'a>(
 
 pub(super) fn service_routes(service: &Service) -> &[ServiceRoute] {
     match &service.route {
-        Route::ServiceRoutes(set) => &set.routes,
-        Route::Fib | Route::SvrPeers(_) => &[],
+        ServiceRouting::ServiceRoutes(set) => &set.routes,
+        ServiceRouting::Fib | ServiceRouting::SvrPeers(_) => &[],
     }
 }
 

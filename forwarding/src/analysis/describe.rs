@@ -5,20 +5,20 @@ use std::net::{IpAddr, SocketAddr};
 
 use ipnet::{IpNet, IpSubnets, Ipv4Subnets, Ipv6Subnets};
 use session::policy::{
-    IPV4_KEY_RANGE, Range, RangeSet, address_from_key, address_key, protocol_key_range,
+    IPV4_MAPPED_ADDRESS_RANGE, Range, RangeSet, address_from_key, address_key,
+    match_values_of_protocol,
 };
 use types::{Endpoint, Protocol};
 
 use super::AnalysisInput;
 use super::assertion::Counterexample;
-use super::classes::{all_addresses_of_family, valid_transports};
+use super::classes::{all_addresses_of_family, valid_protocols_and_ports};
 use super::difference::{AccessChange, ChangeKind};
-use super::target::{DeliveryTarget, Translation};
+use super::target::{DeliveryTarget, DestinationNat};
 
 /// The maximum number of items that a sentence lists before "and N more".
 const MAX_LISTED_ITEMS: usize = 4;
 
-/// The maximum number of ranges of an address set that are converted to text.
 const MAX_DESCRIBED_RANGES: usize = 1_000;
 
 /// Formats access changes and flows as sentences, using names for known address sets.
@@ -78,7 +78,7 @@ impl FlowFormatter {
             None => format!("anyone on {}", change.ingress),
         };
         let sources = &change.flows.sources;
-        let family = all_addresses_of_family(sources.intersects_range(IPV4_KEY_RANGE));
+        let family = all_addresses_of_family(sources.intersects_range(IPV4_MAPPED_ADDRESS_RANGE));
         let others = change
             .tenant_sources
             .intersection(&family)
@@ -87,7 +87,7 @@ impl FlowFormatter {
         if others.is_empty() {
             return name;
         }
-        let [included, excluded] = [sources, &others].map(|it| self.host_labels(it));
+        let [included, excluded] = [sources, &others].map(|it| self.describe_host_addresses(it));
         if excluded.len() < included.len() {
             format!("{name} (except {})", join_abbreviated(&excluded))
         } else {
@@ -98,10 +98,12 @@ impl FlowFormatter {
     /// Formats the traffic that `change` affects, such as `TCP 22 to 192.0.2.0/24`.
     fn describe_traffic(&self, change: &AccessChange) -> String {
         let AccessChange { flows, target, .. } = change;
-        let is_ipv4 = flows.destinations.intersects_range(IPV4_KEY_RANGE);
-        let included = transport_labels(&flows.transports);
-        let others = valid_transports(is_ipv4).difference(&flows.transports);
-        let mut what = match transport_labels(&others) {
+        let is_ipv4 = flows
+            .destinations
+            .intersects_range(IPV4_MAPPED_ADDRESS_RANGE);
+        let included = describe_protocols_and_ports(&flows.transports);
+        let others = valid_protocols_and_ports(is_ipv4).difference(&flows.transports);
+        let mut what = match describe_protocols_and_ports(&others) {
             excluded if excluded.is_empty() => "all traffic".to_owned(),
             excluded if excluded.len() < included.len() => {
                 format!("all traffic except {}", join_abbreviated(&excluded))
@@ -114,8 +116,9 @@ impl FlowFormatter {
             let ports: Vec<_> = ranges.map(|it| range_text(*it)).collect();
             what = format!("{what} from port {}", join_abbreviated(&ports));
         }
-        let exact =
-            || join_abbreviated(&self.address_labels(&flows.destinations, &RangeSet::default()));
+        let exact = || {
+            join_abbreviated(&self.describe_addresses(&flows.destinations, &RangeSet::default()))
+        };
         let hosts = flows.destinations.difference(&self.non_host_addresses);
         let to = match *target {
             DeliveryTarget::Router => format!("the router at {}", exact()),
@@ -124,7 +127,11 @@ impl FlowFormatter {
                 self.describe_destinations(&flows.destinations, is_ipv4)
             }
         };
-        let names: Vec<_> = change.egress.iter().map(ToString::to_string).collect();
+        let names: Vec<_> = change
+            .changed_egress_interfaces
+            .iter()
+            .map(ToString::to_string)
+            .collect();
         let through = if names.is_empty() {
             "some paths".to_owned()
         } else {
@@ -137,14 +144,17 @@ impl FlowFormatter {
                 format!(" through {through}, but another path stays open")
             }
         };
-        format!("{what} to {to}{}{paths}", nat_suffix(*target))
+        format!("{what} to {to}{}{paths}", describe_destination_nat(*target))
     }
 
     fn describe_destinations(&self, set: &RangeSet, is_ipv4: bool) -> String {
         let others = all_addresses_of_family(is_ipv4)
             .difference(set)
             .difference(&self.non_host_addresses);
-        let (included, excluded) = (self.host_labels(set), self.host_labels(&others));
+        let (included, excluded) = (
+            self.describe_host_addresses(set),
+            self.describe_host_addresses(&others),
+        );
         let any = format!("any IPv{} address", if is_ipv4 { 4 } else { 6 });
         if excluded.is_empty() {
             any
@@ -155,14 +165,14 @@ impl FlowFormatter {
         }
     }
 
-    fn host_labels(&self, set: &RangeSet) -> Vec<String> {
+    fn describe_host_addresses(&self, set: &RangeSet) -> Vec<String> {
         let gaps = &self.non_host_addresses;
-        self.address_labels(&set.difference(gaps), gaps)
+        self.describe_addresses(&set.difference(gaps), gaps)
     }
 
     /// Formats the addresses of `set` as names, prefixes and ranges. These may also cover addresses in `gaps`, but no
     /// others.
-    fn address_labels(&self, set: &RangeSet, gaps: &RangeSet) -> Vec<String> {
+    fn describe_addresses(&self, set: &RangeSet, gaps: &RangeSet) -> Vec<String> {
         let (mut items, mut rest) = (Vec::new(), set.clone());
         for (addresses, name) in self.named_sets.iter().filter(|(it, _)| it.intersects(set)) {
             // A name inside a wider range needs no mention.
@@ -219,25 +229,25 @@ impl FlowFormatter {
             end(key.src),
             example.ingress,
             end(key.dst),
-            nat_suffix(example.target)
+            describe_destination_nat(example.target)
         )
     }
 }
 
-fn nat_suffix(target: DeliveryTarget) -> String {
+fn describe_destination_nat(target: DeliveryTarget) -> String {
     match target {
         DeliveryTarget::UNTRANSLATED | DeliveryTarget::Router => String::new(),
         DeliveryTarget::Redirected(_, None) => ", redirected to the router".to_owned(),
         DeliveryTarget::Redirected(_, Some(port)) => {
             format!(", redirected to port {port} of the router")
         }
-        DeliveryTarget::Host(Translation::Fixed(address), None) => {
+        DeliveryTarget::Host(DestinationNat::Fixed(address), None) => {
             format!(", forwarded to {address}")
         }
-        DeliveryTarget::Host(Translation::Fixed(address), Some(port)) => {
+        DeliveryTarget::Host(DestinationNat::Fixed(address), Some(port)) => {
             format!(", forwarded to {}", SocketAddr::new(address, port))
         }
-        DeliveryTarget::Host(Translation::Mapped { local, .. }, None) => {
+        DeliveryTarget::Host(DestinationNat::Mapped { local, .. }, None) => {
             format!(", mapped to {local}")
         }
         DeliveryTarget::Host(_, Some(port)) => format!(", forwarded to port {port}"),
@@ -272,13 +282,13 @@ fn subnets_in_range(first: IpAddr, last: IpAddr) -> impl Iterator<Item = IpNet> 
 
 /// Formats the transport keys `keys` as one label per protocol or port range, such as `ping`, `UDP`, `TCP 80-90` or
 /// `TCP (not 25)`.
-fn transport_labels(keys: &RangeSet) -> Vec<String> {
+fn describe_protocols_and_ports(keys: &RangeSet) -> Vec<String> {
     let mut items = Vec::new();
     let all = (1..=254).map(Protocol);
-    for protocol in all.filter(|it| keys.intersects_range(protocol_key_range(*it))) {
+    for protocol in all.filter(|it| keys.intersects_range(match_values_of_protocol(*it))) {
         let name = protocol_name(protocol);
-        let own = keys.intersection(&protocol_key_range(protocol).into());
-        let (first, last) = protocol_key_range(protocol);
+        let own = keys.intersection(&match_values_of_protocol(protocol).into());
+        let (first, last) = match_values_of_protocol(protocol);
         let others = RangeSet::from((first + 1, last)).difference(&own);
         let spans = |set: &RangeSet| -> Vec<_> {
             let text = |it: &Range| range_text((it.0 - first, it.1 - first));

@@ -15,12 +15,12 @@ pub(super) const FLOW_FIELD_COUNT: usize = 4;
 
 /// The maximum number of work steps of an analysis. One step is one interval or cache entry, so this also bounds
 /// memory, to about 500 MiB.
-const MAX_STEPS: usize = 16_000_000;
+const MAX_ANALYSIS_WORK_STEPS: usize = 16_000_000;
 
 const LEAF_BIT: u32 = 1 << 31;
 
-/// A node of a decision diagram, which maps each flow to a leaf. As a set, it holds the flows whose leaf is not
-/// [`Node::NONE`].
+/// A node of a decision diagram, which maps each flow to a leaf. A node also represents a set of flows: those that it
+/// does not map to [`Node::NO_FLOWS`].
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub(super) struct Node(u32);
 
@@ -63,7 +63,7 @@ pub(super) struct DecisionDiagrams {
 }
 
 impl Node {
-    pub(super) const NONE: Self = Self(LEAF_BIT);
+    pub(super) const NO_FLOWS: Self = Self(LEAF_BIT);
     pub(super) const ALL: Self = Self(LEAF_BIT | 1);
 
     /// The leaf node that stands for the firewall rule at `position`, and for whether it allows flows.
@@ -72,7 +72,7 @@ impl Node {
     }
 
     /// The position of the firewall rule that this leaf stands for; `None` for any other node.
-    pub(super) fn rule_position(self) -> Option<usize> {
+    pub(super) fn firewall_rule_position(self) -> Option<usize> {
         let position = ((self.0 & !LEAF_BIT) >> 1).checked_sub(1);
         position.filter(|_| self.is_leaf()).map(|it| it as usize)
     }
@@ -84,14 +84,16 @@ impl Node {
 
 impl DiagramOp {
     /// The result of this operation on `left` and `right` if it needs no recursion, as is always so for two leaves.
-    fn terminal_case(self, left: Node, right: Node) -> Option<Node> {
+    fn result_without_recursion(self, left: Node, right: Node) -> Option<Node> {
         match self {
-            Self::Or | Self::Permitted if left == Node::NONE => Some(right),
-            Self::Or if left.is_leaf() || right == Node::NONE || left == right => Some(left),
-            Self::Restrict if left == Node::NONE || right == Node::NONE => Some(Node::NONE),
+            Self::Or | Self::Permitted if left == Node::NO_FLOWS => Some(right),
+            Self::Or if left.is_leaf() || right == Node::NO_FLOWS || left == right => Some(left),
+            Self::Restrict if left == Node::NO_FLOWS || right == Node::NO_FLOWS => {
+                Some(Node::NO_FLOWS)
+            }
             Self::Restrict if right.is_leaf() || left == right => Some(left),
-            Self::Without if left == Node::NONE || right == Node::NONE => Some(left),
-            Self::Without if right.is_leaf() || left == right => Some(Node::NONE),
+            Self::Without if left == Node::NO_FLOWS || right == Node::NO_FLOWS => Some(left),
+            Self::Without if right.is_leaf() || left == right => Some(Node::NO_FLOWS),
             Self::Permitted if left.is_leaf() => Some(Node(LEAF_BIT | left.0 & 1)),
             Self::Or | Self::Restrict | Self::Without | Self::Permitted => None,
         }
@@ -100,19 +102,19 @@ impl DiagramOp {
 
 impl DecisionDiagrams {
     pub(super) const fn is_work_limit_reached(&self) -> bool {
-        self.steps_used > MAX_STEPS
+        self.steps_used > MAX_ANALYSIS_WORK_STEPS
     }
 
     /// Counts `steps` of work done outside the diagrams against the work limit. Returns whether the analysis may
     /// continue.
-    pub(super) const fn charge_work_limit(&mut self, steps: usize) -> bool {
+    pub(super) const fn try_spend_work_steps(&mut self, steps: usize) -> bool {
         self.steps_used += steps;
         !self.is_work_limit_reached()
     }
 
     /// Builds a diagram that maps the flows whose fields are all in `sets` to `leaf`. A set of `None` matches any value
     /// of its field.
-    pub(super) fn match_field_sets(
+    pub(super) fn diagram_for_field_sets(
         &mut self,
         sets: [Option<&RangeSet>; FLOW_FIELD_COUNT],
         leaf: Node,
@@ -124,47 +126,45 @@ impl DecisionDiagrams {
             };
             let mut edges = Vec::with_capacity(2 * set.ranges().len() + 1);
             for &(first, last) in set.ranges() {
-                edges.extend(first.checked_sub(1).map(|it| (it, Node::NONE)));
+                edges.extend(first.checked_sub(1).map(|it| (it, Node::NO_FLOWS)));
                 edges.push((last, node));
             }
             if edges.last().is_none_or(|(last, _)| *last < u128::MAX) {
-                edges.push((u128::MAX, Node::NONE));
+                edges.push((u128::MAX, Node::NO_FLOWS));
             }
             node = self.intern_branch(field, edges);
         }
         node
     }
 
-    /// Builds the set of all flows whose source address is in `sources`.
     pub(super) fn flows_from(&mut self, sources: &RangeSet) -> Node {
-        self.match_field_sets([None, None, Some(sources), None], Node::ALL)
+        self.diagram_for_field_sets([None, None, Some(sources), None], Node::ALL)
     }
 
-    /// Builds the set of all flows whose destination address is in `destinations`.
     pub(super) fn flows_to(&mut self, destinations: &RangeSet) -> Node {
-        self.match_field_sets([Some(destinations), None, None, None], Node::ALL)
+        self.diagram_for_field_sets([Some(destinations), None, None, None], Node::ALL)
     }
 
-    /// Combines `nodes` into a diagram that maps each flow to its first leaf other than [`Node::NONE`]. For sets, this
+    /// Combines `nodes` into a diagram that maps each flow to its first leaf other than [`Node::NO_FLOWS`]. For sets, this
     /// is their union.
-    pub(super) fn first_match(&mut self, nodes: &[Node]) -> Node {
+    pub(super) fn combine_by_first_match(&mut self, nodes: &[Node]) -> Node {
         match nodes {
-            [] => Node::NONE,
+            [] => Node::NO_FLOWS,
             [only] => *only,
             _ => {
                 let halves: [_; 2] = nodes.split_at(nodes.len() / 2).into();
-                let [left, right] = halves.map(|it| self.first_match(it));
+                let [left, right] = halves.map(|it| self.combine_by_first_match(it));
                 self.apply(DiagramOp::Or, left, right)
             }
         }
     }
 
-    /// Restricts the diagram `function` to the flows in `set`; all others map to [`Node::NONE`].
+    /// Restricts the diagram `function` to the flows in `set`; all others map to [`Node::NO_FLOWS`].
     pub(super) fn restrict(&mut self, function: Node, set: Node) -> Node {
         self.apply(DiagramOp::Restrict, function, set)
     }
 
-    /// Restricts the diagram `function` to the flows outside `set`; all others map to [`Node::NONE`].
+    /// Restricts the diagram `function` to the flows outside `set`; all others map to [`Node::NO_FLOWS`].
     pub(super) fn restrict_to_complement(&mut self, function: Node, set: Node) -> Node {
         self.apply(DiagramOp::Without, function, set)
     }
@@ -180,16 +180,15 @@ impl DecisionDiagrams {
         while let Some(Branch { field, edges }) = self.branch_of(node) {
             let value = flow.get(*field).copied().unwrap_or_default();
             let edge = edges.get(edges.partition_point(|(last, _)| *last < value));
-            node = edge.map_or(Node::NONE, |(_, child)| *child);
+            node = edge.map_or(Node::NO_FLOWS, |(_, child)| *child);
         }
         node
     }
 
-    /// The positions of the rules that are leaves of any of `nodes`.
-    pub(super) fn rule_positions(&self, mut nodes: Vec<Node>) -> BTreeSet<usize> {
+    pub(super) fn rule_positions_in_leaves(&self, mut nodes: Vec<Node>) -> BTreeSet<usize> {
         let (mut seen, mut positions) = (HashSet::default(), BTreeSet::new());
         while let Some(node) = nodes.pop() {
-            positions.extend(node.rule_position());
+            positions.extend(node.firewall_rule_position());
             let branch = self.branch_of(node).into_iter();
             let edges = branch.flat_map(|it| it.edges.iter());
             nodes.extend(edges.map(|(_, child)| *child).filter(|it| seen.insert(*it)));
@@ -198,12 +197,12 @@ impl DecisionDiagrams {
     }
 
     /// Splits the flow set `set` into disjoint Cartesian products, and returns the first `limit` of them.
-    pub(super) fn split_into_boxes(&self, set: Node, limit: usize) -> Vec<FlowRanges> {
+    pub(super) fn split_into_flow_ranges(&self, set: Node, limit: usize) -> Vec<FlowRanges> {
         let mut all = Vec::new();
-        for (destinations, node) in self.values_by_child(set, 0) {
-            for (transports, node) in self.values_by_child(node, 1) {
-                for (sources, node) in self.values_by_child(node, 2) {
-                    for (source_ports, _) in self.values_by_child(node, 3) {
+        for (destinations, node) in self.field_values_by_child_node(set, 0) {
+            for (transports, node) in self.field_values_by_child_node(node, 1) {
+                for (sources, node) in self.field_values_by_child_node(node, 2) {
+                    for (source_ports, _) in self.field_values_by_child_node(node, 3) {
                         if all.len() == limit {
                             return all;
                         }
@@ -221,11 +220,11 @@ impl DecisionDiagrams {
     }
 
     /// Groups the values of `field` by the child of `node` to which they lead, in ascending order and without
-    /// [`Node::NONE`].
-    fn values_by_child(&self, node: Node, field: usize) -> Vec<(RangeSet, Node)> {
+    /// [`Node::NO_FLOWS`].
+    fn field_values_by_child_node(&self, node: Node, field: usize) -> Vec<(RangeSet, Node)> {
         let (mut by_child, mut first) = (BTreeMap::<_, Vec<_>>::new(), 0);
         for &(last, child) in self.edges(node, field).iter() {
-            if child != Node::NONE {
+            if child != Node::NO_FLOWS {
                 by_child.entry(child).or_default().push((first, last));
             }
             first = last.saturating_add(1);
@@ -237,15 +236,15 @@ impl DecisionDiagrams {
     }
 
     fn apply(&mut self, operation: DiagramOp, left: Node, right: Node) -> Node {
-        if let Some(result) = operation.terminal_case(left, right) {
+        if let Some(result) = operation.result_without_recursion(left, right) {
             return result;
         }
         let key = (operation, left, right);
         if let Some(result) = self.operation_cache.get(&key) {
             return *result;
         }
-        if !self.charge_work_limit(2) {
-            return Node::NONE;
+        if !self.try_spend_work_steps(2) {
+            return Node::NO_FLOWS;
         }
         let field_of = |node| self.branch_of(node).map_or(FLOW_FIELD_COUNT, |it| it.field);
         let field = field_of(left).min(field_of(right));

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use session::policy::RangeSet;
 use types::Name;
 
-use super::Analysis;
+use super::PolicyAnalyzer;
 use super::classes::lowest_value;
 use super::diagram::{DecisionDiagrams, FlowRanges, Node};
 use super::reach::Reachability;
@@ -40,31 +40,30 @@ pub struct AccessChange {
     /// Whether the flows go to the router or to a host, and their destination NAT.
     pub target: DeliveryTarget,
     /// The egress interfaces of the paths that open or close; empty unless only some paths change.
-    pub egress: BTreeSet<Name>,
+    pub changed_egress_interfaces: BTreeSet<Name>,
     /// The addresses and ports of the affected flows on arrival, before NAT.
     pub flows: FlowRanges,
 }
 
-/// The allowed and the denied flows of one ingress interface and delivery target.
 #[derive(Clone, Copy)]
-struct FlowAccess {
+struct AllowedAndDeniedFlows {
     /// The flows that at least one path delivers.
     allowed: Node,
     /// The flows that at least one path does not deliver.
     denied: Node,
 }
 
-impl FlowAccess {
+impl AllowedAndDeniedFlows {
     const NONE: Self = Self {
-        allowed: Node::NONE,
-        denied: Node::NONE,
+        allowed: Node::NO_FLOWS,
+        denied: Node::NO_FLOWS,
     };
 }
 
 /// The source addresses of each tenant, by ingress interface.
 type TenantSources<'a> = BTreeMap<&'a Name, BTreeMap<Option<&'a Name>, RangeSet>>;
 
-impl Analysis {
+impl PolicyAnalyzer {
     /// Lists the access changes from `old` to `new`: at most `limit` for each kind, interface, tenant and target.
     pub fn access_changes(
         &mut self,
@@ -73,8 +72,8 @@ impl Analysis {
         limit: usize,
     ) -> Vec<AccessChange> {
         let diagrams = &mut self.diagrams;
-        let before = comparable_access(diagrams, old, new);
-        let after = comparable_access(diagrams, new, old);
+        let before = flows_to_comparable_destinations(diagrams, old, new);
+        let after = flows_to_comparable_destinations(diagrams, new, old);
         let (old_tenants, new_tenants) = (tenant_sources_of(old), tenant_sources_of(new));
         // On an uplink, a source that moves into or out of the site changes only what counts as spoofed.
         let left = old.internal_addresses.difference(&new.internal_addresses);
@@ -82,16 +81,16 @@ impl Analysis {
             .flows_from(&left.union(&new.internal_addresses.difference(&old.internal_addresses)));
         let non_hosts = old.input.non_host_addresses();
         let hostless = diagrams.flows_from(&non_hosts.union(&new.input.non_host_addresses()));
-        let moved = diagrams.first_match(&[moved, hostless]);
+        let moved = diagrams.combine_by_first_match(&[moved, hostless]);
         let mut changes = Vec::new();
         for key @ (ingress, target) in before.keys().chain(after.keys()).collect::<BTreeSet<_>>() {
-            let [was, is] =
-                [&before, &after].map(|it| it.get(key).copied().unwrap_or(FlowAccess::NONE));
+            let [was, is] = [&before, &after]
+                .map(|it| it.get(key).copied().unwrap_or(AllowedAndDeniedFlows::NONE));
             let is_uplink = is_uplink(old, ingress) && is_uplink(new, ingress);
             for (kind, flows) in flows_by_change_kind(diagrams, was, is) {
                 let flows = diagrams
                     .restrict_to_complement(flows, if is_uplink { moved } else { hostless });
-                if flows == Node::NONE {
+                if flows == Node::NO_FLOWS {
                     continue;
                 }
                 let (all, denying) = match kind {
@@ -105,7 +104,7 @@ impl Analysis {
                     let flows = diagrams.restrict(flows, senders);
                     let is_tenant_on_other_interfaces =
                         all.values().filter(|it| it.contains_key(tenant)).count() > 1;
-                    for flows in diagrams.split_into_boxes(flows, limit) {
+                    for flows in diagrams.split_into_flow_ranges(flows, limit) {
                         let egress =
                             denying.map(|it| egresses_that_deny(diagrams, it, *key, &flows));
                         changes.push(AccessChange {
@@ -115,7 +114,7 @@ impl Analysis {
                             tenant_sources: sources.clone(),
                             is_tenant_on_other_interfaces,
                             target: *target,
-                            egress: egress.unwrap_or_default(),
+                            changed_egress_interfaces: egress.unwrap_or_default(),
                             flows,
                         });
                     }
@@ -142,8 +141,8 @@ fn egresses_that_deny(
     let flow = sets.map(|it| lowest_value(it).unwrap_or_default());
     let closed = reach.regions().filter(|(sender, region)| {
         (&sender.interface.plan.name, region.outcome.target) == (ingress, target)
-            && diagrams.evaluate(region.flows, flow) != Node::NONE
-            && diagrams.evaluate(region.allowed, flow) == Node::NONE
+            && diagrams.evaluate(region.flows, flow) != Node::NO_FLOWS
+            && diagrams.evaluate(region.allowed_flows, flow) == Node::NO_FLOWS
     });
     let interfaces = closed.filter_map(|(_, it)| reach.input.topology.by_giid(it.outcome.egress?));
     interfaces.map(|it| it.plan.name.clone()).collect()
@@ -151,8 +150,8 @@ fn egresses_that_deny(
 
 fn flows_by_change_kind(
     diagrams: &mut DecisionDiagrams,
-    was: FlowAccess,
-    is: FlowAccess,
+    was: AllowedAndDeniedFlows,
+    is: AllowedAndDeniedFlows,
 ) -> [(ChangeKind, Node); 4] {
     let kept = diagrams.restrict(was.allowed, is.allowed);
     let [was_partial, is_partial] = [was, is].map(|it| diagrams.restrict(kept, it.denied));
@@ -169,11 +168,11 @@ fn flows_by_change_kind(
 ///
 /// A destination is left out if it is a host in `reach` but the router's own in `other`, or external in `reach` but
 /// internal in `other`: it then names another machine.
-fn comparable_access<'a>(
+fn flows_to_comparable_destinations<'a>(
     diagrams: &mut DecisionDiagrams,
     reach: &Reachability<'a>,
     other: &Reachability<'_>,
-) -> BTreeMap<(&'a Name, DeliveryTarget), FlowAccess> {
+) -> BTreeMap<(&'a Name, DeliveryTarget), AllowedAndDeniedFlows> {
     let hostless = other.input.non_host_addresses();
     let internal = other
         .internal_addresses
@@ -183,20 +182,20 @@ fn comparable_access<'a>(
     for (sender, region) in reach.regions().filter(|(_, it)| it.outcome.is_deliverable) {
         let key = (&sender.interface.plan.name, region.outcome.target);
         let (allowed, denied) = parts.entry(key).or_default();
-        allowed.push(region.allowed);
-        denied.push(diagrams.restrict_to_complement(region.flows, region.allowed));
+        allowed.push(region.allowed_flows);
+        denied.push(diagrams.restrict_to_complement(region.flows, region.allowed_flows));
     }
     let union = |(key, (allowed, denied)): ((_, DeliveryTarget), (Vec<_>, Vec<_>))| {
         let left_out = if key.1 == DeliveryTarget::UNTRANSLATED {
             left_out
         } else {
-            Node::NONE
+            Node::NO_FLOWS
         };
         let [allowed, denied] = [allowed, denied].map(|parts| {
-            let flows = diagrams.first_match(&parts);
+            let flows = diagrams.combine_by_first_match(&parts);
             diagrams.restrict_to_complement(flows, left_out)
         });
-        (key, FlowAccess { allowed, denied })
+        (key, AllowedAndDeniedFlows { allowed, denied })
     };
     parts.into_iter().map(union).collect()
 }
@@ -216,7 +215,7 @@ fn is_uplink(reach: &Reachability<'_>, interface: &Name) -> bool {
     let senders = reach.senders.iter();
     let mut senders = senders.filter(|it| it.interface.plan.name == *interface);
     senders.any(|it| {
-        reach.input.is_unrouted(it.sample_address)
+        reach.input.has_no_specific_route(it.sample_address)
             || reach.input.decider().is_uplink(it.interface.plan.giid)
     })
 }

@@ -3,26 +3,25 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use session::Route;
+use session::ServiceRouting;
 use session::policy::{
-    Action, FirewallRule, RangeSet, Service, Transport, address_key, protocol_key_range,
+    Action, FirewallRule, RangeSet, Service, Transport, address_key, match_values_of_protocol,
     transport_key,
 };
 use types::{DropReason, Endpoint, FlowKey, Name};
 
 use super::assertion::example_flow;
 use super::classes::{
-    DestinationClass, SenderClass, all_addresses_of_family, lowest_value, service_routes,
-    split_transport_key,
+    EquivalentDestinations, EquivalentSenders, all_addresses_of_family, lowest_value,
+    protocol_and_port_of_value, service_routes,
 };
 use super::diagram::FlowRanges;
 use super::reach::Reachability;
-use super::target::{DeliveryTarget, Translation};
-use super::{Analysis, AnalysisInput};
-use crate::pipeline::Delivery;
+use super::target::{DeliveryTarget, DestinationNat};
+use super::{AnalysisInput, PolicyAnalyzer};
+use crate::pipeline::ServiceAndEgress;
 
-/// Maximum number of unused rules for which the cause is determined.
-const MAX_EXPLAINED_RULES: usize = 100;
+const MAX_UNUSED_RULES_DIAGNOSED: usize = 100;
 
 /// A likely mistake in a policy.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
@@ -68,7 +67,8 @@ pub enum PolicyFinding {
     NoRoute(Name),
     /// All destinations of this service are internal networks, but its route leads to an uplink.
     RoutedToUplink(Name),
-    /// A service for all destinations follows the FIB into the network of another tenant.
+    /// A service that covers all destinations is routed by the FIB, and so lets one tenant reach the network of
+    /// another.
     JoinsTenants {
         /// The name of the service.
         service: Name,
@@ -79,16 +79,16 @@ pub enum PolicyFinding {
     },
 }
 
-/// Facts about a site's services, collected while its flow classes are evaluated.
+/// Facts about the services of the analysed node, collected while each class of equivalent flows is evaluated.
 #[derive(Debug, Default)]
-pub(super) struct ServiceObservations<'a> {
-    services: BTreeMap<&'a Name, ServiceUse<'a>>,
+pub(super) struct ServiceFactsAndOverlaps<'a> {
+    services: BTreeMap<&'a Name, ServiceReachabilityFacts<'a>>,
     /// Overlapping services, as (narrower, wider, whether only the wider one is limited to specific ports).
     overlaps: BTreeSet<(&'a Name, &'a Name, bool)>,
 }
 
 #[derive(Debug)]
-struct ServiceUse<'a> {
+struct ServiceReachabilityFacts<'a> {
     service: &'a Service,
     /// Whether the service has IPv4 destinations, and whether it has IPv6 destinations.
     families: (bool, bool),
@@ -98,19 +98,19 @@ struct ServiceUse<'a> {
     joined_tenants: Option<(&'a Name, &'a Name)>,
 }
 
-impl<'a> ServiceObservations<'a> {
+impl<'a> ServiceFactsAndOverlaps<'a> {
     pub(super) fn record_destination(
         &mut self,
         site: &AnalysisInput,
-        destination: &DestinationClass<'a>,
+        destination: &EquivalentDestinations<'a>,
     ) {
         let mut denying: Vec<_> = destination.services.iter().collect();
         denying.retain(|it| deny_entry_positions(it.service).next().is_some());
-        for (transports, matched) in &destination.transport_groups {
+        for (transports, matched) in &destination.services_by_transport_range {
             let Some(matched) = matched else {
                 continue;
             };
-            let families = &mut self.usage_of(matched.service).families;
+            let families = &mut self.facts_of_service(matched.service).families;
             families.0 |= destination.sample_address.is_ipv4();
             families.1 |= destination.sample_address.is_ipv6();
             let name = &matched.service.name;
@@ -123,10 +123,12 @@ impl<'a> ServiceObservations<'a> {
                     && wider.transport.is_none()
                     && !service_routes(wider.service).is_empty();
                 let is_inner = matched.service.is_port_forward()
-                    || !site.decider().is_external(destination.sample_address);
+                    || !site
+                        .decider()
+                        .is_outside_internal_networks(destination.sample_address);
                 if keys.intersects(transports) && !(is_internet && is_inner) {
                     let is_about_ports = !transports.difference(&keys).is_empty();
-                    self.usage_of(wider.service);
+                    self.facts_of_service(wider.service);
                     let overlap = (name, &wider.service.name, is_about_ports);
                     self.overlaps.insert(overlap);
                 }
@@ -139,23 +141,23 @@ impl<'a> ServiceObservations<'a> {
     pub(super) fn record_delivery(
         &mut self,
         site: &'a AnalysisInput,
-        sender: &SenderClass<'a>,
-        (key, delivery): (&FlowKey, &Delivery<'a>),
+        sender: &EquivalentSenders<'a>,
+        (key, delivery): (&FlowKey, &ServiceAndEgress<'a>),
         is_open: bool,
     ) {
         let Some(matched) = delivery.classification.service else {
             return;
         };
-        let used = self.usage_of(matched.service);
+        let used = self.facts_of_service(matched.service);
         used.has_inner_destination |=
             delivery.no_service_reason == Some(DropReason::InnerDestination);
         used.has_route |= delivery.no_service_reason.is_none()
-            && (delivery.egress.is_some() || delivery.is_to_peer());
+            && (delivery.egress.is_some() || delivery.goes_to_svr_peer());
         if is_open
             && matched.prefix_len == 0
-            && matched.service.route == Route::Fib
+            && matched.service.route == ServiceRouting::Fib
             && let Some(hop) = delivery.egress.map(|it| it.hop)
-            && !site.is_unrouted(key.dst.ip)
+            && !site.has_no_specific_route(key.dst.ip)
             && !site.decider().is_uplink(hop.interface)
             && let Some(egress) = site.topology.by_giid(hop.interface)
         {
@@ -165,14 +167,16 @@ impl<'a> ServiceObservations<'a> {
         }
     }
 
-    fn usage_of(&mut self, service: &'a Service) -> &mut ServiceUse<'a> {
-        self.services.entry(&service.name).or_insert(ServiceUse {
-            service,
-            families: (false, false),
-            has_route: false,
-            has_inner_destination: false,
-            joined_tenants: None,
-        })
+    fn facts_of_service(&mut self, service: &'a Service) -> &mut ServiceReachabilityFacts<'a> {
+        self.services
+            .entry(&service.name)
+            .or_insert(ServiceReachabilityFacts {
+                service,
+                families: (false, false),
+                has_route: false,
+                has_inner_destination: false,
+                joined_tenants: None,
+            })
     }
 }
 
@@ -184,7 +188,7 @@ fn deny_entry_positions(service: &Service) -> impl Iterator<Item = usize> {
     (0..entries + usize::from(is_closed)).filter(|it| !service.access.is_allow_rule(*it))
 }
 
-impl Analysis {
+impl PolicyAnalyzer {
     /// Finds likely mistakes in the firewall rules and services of the analysed node.
     pub fn findings(&mut self, reach: &Reachability<'_>) -> BTreeSet<PolicyFinding> {
         let mut all = self.unused_rules(reach);
@@ -194,11 +198,11 @@ impl Analysis {
             let sources = tenants.entry(sender.tenant).or_default();
             *sources = sources.union(&sender.sources);
         }
-        let ServiceObservations { services, overlaps } = &reach.observations;
-        let is_reachable = |it: &ServiceUse<'_>| it.families != (false, false);
+        let ServiceFactsAndOverlaps { services, overlaps } = &reach.service_facts;
+        let is_reachable = |it: &ServiceReachabilityFacts<'_>| it.families != (false, false);
         for (name, used) in services.iter().filter(|(_, it)| is_reachable(it)) {
             let service = (*name).clone();
-            all.extend(used.shadowed_entries(&tenants));
+            all.extend(used.find_shadowed_access_rules(&tenants));
             if let Some((from, to)) = used.joined_tenants {
                 all.insert(PolicyFinding::JoinsTenants {
                     service,
@@ -216,7 +220,7 @@ impl Analysis {
         }
         for (narrow, wide, is_about_ports) in overlaps {
             if let (Some(narrow), Some(wide)) = (services.get(narrow), services.get(wide))
-                && self.diagrams.charge_work_limit(
+                && self.diagrams.try_spend_work_steps(
                     tenants.len() * (narrow.service.rules.len() + wide.service.rules.len()),
                 )
             {
@@ -233,11 +237,11 @@ impl Analysis {
             let regions = regions.filter(|it| it.outcome.is_deliverable || !needs_path);
             let nodes = regions.map(|it| self.diagrams.restrict(it.rules, it.flows));
             let nodes = nodes.collect();
-            self.diagrams.rule_positions(nodes)
+            self.diagrams.rule_positions_in_leaves(nodes)
         });
         let mut findings = BTreeSet::new();
         for (position, rule) in rules.iter().enumerate() {
-            if findings.len() == MAX_EXPLAINED_RULES {
+            if findings.len() == MAX_UNUSED_RULES_DIAGNOSED {
                 break;
             } else if !deciding.contains(&position) {
                 let shadow = self.find_shadowing_rule(reach, rule);
@@ -265,20 +269,22 @@ impl Analysis {
             .map(|it| (it, it.conditions.transport.to_set()))
             .collect();
         for (sender, region) in reach.regions() {
-            let (ingress, DeliveryTarget::Host(Translation::Fixed(address), port)) =
+            let (ingress, DeliveryTarget::Host(DestinationNat::Fixed(address), port)) =
                 (sender.interface.plan.giid, region.outcome.target)
             else {
                 continue;
             };
-            if !decider.is_uplink(ingress) || !self.diagrams.charge_work_limit(rules.len() / 8) {
+            if !decider.is_uplink(ingress) || !self.diagrams.try_spend_work_steps(rules.len() / 8) {
                 continue;
             }
             let applies = |it: &FirewallRule| it.conditions.matches_sender(ingress, sender.tenant);
             let diagrams = &self.diagrams;
-            for flows in diagrams.split_into_boxes(region.allowed, MAX_EXPLAINED_RULES) {
+            for flows in
+                diagrams.split_into_flow_ranges(region.allowed_flows, MAX_UNUSED_RULES_DIAGNOSED)
+            {
                 for (rule, transports) in rules.iter().filter(|(it, _)| applies(it)) {
                     let target =
-                        unmatched_forward_target((rule, transports), &flows, (address, port));
+                        forward_target_if_rule_misses((rule, transports), &flows, (address, port));
                     findings.extend(target.map(|target| PolicyFinding::RuleMissesPortForward {
                         rule: rule.number,
                         target,
@@ -299,23 +305,25 @@ impl Analysis {
             let conditions = (&rule.conditions, region.outcome.target);
             let flows = region.matching_flows_diagram(&mut self.diagrams, sender, conditions);
             let flow = example_flow(&self.diagrams, flows)?;
-            self.diagrams.evaluate(region.rules, flow).rule_position()
+            self.diagrams
+                .evaluate(region.rules, flow)
+                .firewall_rule_position()
         })
     }
 }
 
 /// Checks whether `rule` names the port-forwarded `flows` by their public port and their public or translated address,
 /// yet does not match them. If so, returns their translated destination.
-fn unmatched_forward_target(
+fn forward_target_if_rule_misses(
     (rule, transports): (&FirewallRule, &RangeSet),
     flows: &FlowRanges,
     (address, port): (IpAddr, Option<u16>),
 ) -> Option<Endpoint> {
     let (protocol, public_port) =
-        split_transport_key(lowest_value(&transports.intersection(&flows.transports))?);
+        protocol_and_port_of_value(lowest_value(&transports.intersection(&flows.transports))?);
     let target = Endpoint::new(address, port.unwrap_or(public_port));
     let destination = &rule.conditions.destination;
-    let all_ports = RangeSet::from(protocol_key_range(protocol));
+    let all_ports = RangeSet::from(match_values_of_protocol(protocol));
     let names_ports = !all_ports.difference(transports).is_empty();
     let is_missed = if destination.matches(address_key(address)) {
         !transports.contains(transport_key(protocol, target.port))
@@ -326,16 +334,18 @@ fn unmatched_forward_target(
     (names_ports && is_missed).then_some(target)
 }
 
-impl ServiceUse<'_> {
-    /// The addresses among `sources` that are in an address family for which the service has destinations.
-    fn sources_in_families(&self, sources: &RangeSet) -> RangeSet {
+impl ServiceReachabilityFacts<'_> {
+    fn sources_in_service_ip_families(&self, sources: &RangeSet) -> RangeSet {
         match self.families {
             (true, true) => sources.clone(),
             (is_ipv4, _) => sources.intersection(&all_addresses_of_family(is_ipv4)),
         }
     }
 
-    fn shadowed_entries(&self, tenants: &BTreeMap<Option<&Name>, RangeSet>) -> Vec<PolicyFinding> {
+    fn find_shadowed_access_rules(
+        &self,
+        tenants: &BTreeMap<Option<&Name>, RangeSet>,
+    ) -> Vec<PolicyFinding> {
         let (access, rules) = (&self.service.access, &self.service.rules);
         let entries = access.rules();
         if entries.iter().all(|it| it.allow) || entries.iter().all(|it| !it.allow) {
@@ -343,8 +353,8 @@ impl ServiceUse<'_> {
         }
         let (mut deciding, mut outranked) = (BTreeSet::new(), BTreeMap::new());
         for (tenant, sources) in tenants {
-            let sources = self.sources_in_families(sources);
-            let parts = access.sources_per_rule(*tenant);
+            let sources = self.sources_in_service_ip_families(sources);
+            let parts = access.first_match_sources_per_rule(*tenant);
             for ((position, entry), part) in entries.iter().enumerate().zip(&parts) {
                 if part.intersects(&sources) {
                     deciding.insert(position);
@@ -370,8 +380,9 @@ impl ServiceUse<'_> {
         outranked.into_iter().filter_map(finding).collect()
     }
 
-    /// Finds a denial in the less specific service `wider` that this service overrides. An entry that names the same
-    /// source is an intended exception, unless the denial is limited to specific ports.
+    /// Finds a deny entry of the less specific service `wider` whose senders this service allows. An allow entry that
+    /// names the source at least as specifically is an intended exception and is not reported, unless the denial is
+    /// limited to specific ports.
     fn overridden_denial(
         &self,
         wider: &Service,
@@ -384,9 +395,9 @@ impl ServiceUse<'_> {
             (entry.prefix.map(|it| it.prefix_len()), tenant_len)
         };
         tenants.iter().find_map(|(tenant, sources)| {
-            let sources = self.sources_in_families(sources);
-            let parts = access.sources_per_rule(*tenant);
-            let denied = wider.access.sources_per_rule(*tenant);
+            let sources = self.sources_in_service_ip_families(sources);
+            let parts = access.first_match_sources_per_rule(*tenant);
+            let denied = wider.access.first_match_sources_per_rule(*tenant);
             let position = deny_entry_positions(wider).find(|position| {
                 let Some(denied) = denied.get(*position).map(|it| it.intersection(&sources)) else {
                     return false;

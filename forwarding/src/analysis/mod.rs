@@ -17,21 +17,21 @@ mod target;
 
 use std::net::IpAddr;
 
-use session::policy::{Access, RangeSet};
+use session::policy::{RangeSet, ServiceAccessList};
 use types::Giid;
 
 use crate::model::plan::Topology;
 use crate::model::routing::Routing;
-use crate::pipeline::Decider;
+use crate::pipeline::ForwardingDecider;
 
-pub use assertion::{AssertionResult, Counterexample, Expectation};
+pub use assertion::{AssertionResult, Counterexample, ExpectedDelivery};
 pub use describe::FlowFormatter;
 pub use diagram::FlowRanges;
 pub use difference::{AccessChange, ChangeKind};
 pub use findings::PolicyFinding;
 pub use reach::Reachability;
-pub use sessions::{SessionEffect, session_effect};
-pub use target::{DeliveryTarget, Translation};
+pub use sessions::{SessionDisruption, predict_session_disruption};
+pub use target::{DeliveryTarget, DestinationNat};
 
 /// The input of the access analysis: one node's interfaces, policy and routes, with the context needed to evaluate them
 /// offline.
@@ -42,50 +42,50 @@ pub struct AnalysisInput {
     /// The routes that are resolved through other routes.
     pub routing: Routing,
     /// The peer node's addresses. The analysis skips traffic to them, because the peer filters it.
-    pub peer_addresses: RangeSet,
+    pub peer_node_addresses: RangeSet,
     /// The services on the router's own addresses. For each address and port, the first matching entry applies.
-    pub local_services: Vec<LocalService>,
+    pub local_services: Vec<RouterHostedService>,
     /// The interfaces on which a routing protocol may learn any prefix that has no configured route.
     pub dynamic_route_interfaces: Vec<Giid>,
     /// Whether an assertion names an egress interface. If neither an assertion nor a rule does, the analysis need not
     /// distinguish paths.
-    pub has_egress_assertion: bool,
+    pub has_egress_interface_assertion: bool,
 }
 
 /// A service on one of the router's addresses.
 #[derive(Clone, Debug)]
-pub struct LocalService {
+pub struct RouterHostedService {
     /// The router address on which the service listens.
     pub address: IpAddr,
     /// The service's protocols and ports, as transport keys.
-    pub transports: RangeSet,
+    pub protocols_and_ports: RangeSet,
     /// The ingress interfaces on which the service is offered.
     pub interfaces: RangeSet,
     /// Whether later services may use this service's ports on the interfaces on which it is not offered. If not, the
     /// ports are closed there.
     pub allows_port_reuse_on_other_interfaces: bool,
     /// The senders that may use the service if no firewall rule matches.
-    pub access: Access,
+    pub access: ServiceAccessList,
 }
 
 /// The decision diagrams shared by all configurations that are analysed or compared together.
 #[derive(Debug, Default)]
-pub struct Analysis {
+pub struct PolicyAnalyzer {
     diagrams: diagram::DecisionDiagrams,
 }
 
 impl AnalysisInput {
-    const fn decider(&self) -> Decider<'_> {
-        Decider {
+    const fn decider(&self) -> ForwardingDecider<'_> {
+        ForwardingDecider {
             topology: &self.topology,
             routing: &self.routing,
         }
     }
 }
 
-impl Analysis {
-    /// Whether the analysis has reached its limit on time and memory. If so, the results since this last returned false
-    /// are incomplete.
+impl PolicyAnalyzer {
+    /// Whether the analysis has reached its limit on time and memory. If so, all results computed since this method
+    /// last returned `false` are incomplete.
     pub const fn is_work_limit_reached(&self) -> bool {
         self.diagrams.is_work_limit_reached()
     }

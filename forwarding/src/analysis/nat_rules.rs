@@ -1,25 +1,29 @@
 //! The effect of the ordered NAT rules on which flows are delivered, and where.
 
-use session::policy::{RangeSet, SourceAddress, interface_key, protocol_key_range, transport_key};
+use session::policy::{
+    RangeSet, SourceNatAddress, interface_key, match_values_of_protocol, transport_key,
+};
 use types::{FlowKey, Giid, Name, Protocol};
 
-use super::classes::{SenderClass, all_addresses_of_family, valid_transports};
+use super::classes::{EquivalentSenders, all_addresses_of_family, valid_protocols_and_ports};
 use super::diagram::Node;
-use super::reach::{RegionBuilder, RoutingOutcome};
+use super::reach::{ReachabilityBuilder, RoutingOutcome};
 use super::target::{DeliveryTarget, transports_before_nat};
-use crate::pipeline::Delivery;
+use crate::pipeline::ServiceAndEgress;
 
-/// What the flows that get a source address depend on: the sender's interface and tenant, the target, the egress
-/// interface, and whether there is an address without a rule and with a rule that names none.
-pub(super) type TranslationKey<'a> = (Giid, Option<&'a Name>, DeliveryTarget, Giid, [bool; 2]);
+/// The cache key for the set of flows that are not dropped for lack of a source NAT address.
+///
+/// It holds the sender's interface and tenant, the delivery target, the egress interface, and two flags: whether source
+/// address selection succeeds without a NAT rule, and whether it succeeds with a rule that names no address.
+pub(super) type SourceNatCacheKey<'a> = (Giid, Option<&'a Name>, DeliveryTarget, Giid, [bool; 2]);
 
-impl<'a> RegionBuilder<'a, '_> {
-    /// The flows of `sender` on the path `delivery` that are not dropped for lack of a source NAT address. `key` is one
-    /// flow of their class, within which only the matching NAT rule differs.
-    pub(super) fn translatable_flows(
+impl<'a> ReachabilityBuilder<'a, '_> {
+    /// The flows of `sender` on the path `delivery` that are not dropped for lack of a source NAT address. `key` is a
+    /// sample of these flows, which are all treated alike except that they may match different NAT rules.
+    pub(super) fn flows_not_dropped_by_source_nat(
         &mut self,
-        sender: &SenderClass<'a>,
-        (key, delivery): (&FlowKey, &Delivery<'a>),
+        sender: &EquivalentSenders<'a>,
+        (key, delivery): (&FlowKey, &ServiceAndEgress<'a>),
         target: DeliveryTarget,
     ) -> Node {
         let (decider, ingress) = (self.input.decider(), sender.interface.plan.giid);
@@ -30,12 +34,16 @@ impl<'a> RegionBuilder<'a, '_> {
             let source = decider.translated_source((ingress, key), (delivery, egress), chosen);
             source.is_ok()
         };
-        let (rules, by_default) = (decider.policy().source_rules().rules(), works(None));
-        let default = if by_default { Node::ALL } else { Node::NONE };
+        let (rules, by_default) = (decider.policy().source_nat_rules().rules(), works(None));
+        let default = if by_default {
+            Node::ALL
+        } else {
+            Node::NO_FLOWS
+        };
         if rules.is_empty() {
             return default;
         }
-        let (exit, by_egress) = (egress.hop.interface, works(Some(SourceAddress::Egress)));
+        let (exit, by_egress) = (egress.hop.interface, works(Some(SourceNatAddress::Egress)));
         if by_default && by_egress {
             return Node::ALL;
         }
@@ -46,18 +54,20 @@ impl<'a> RegionBuilder<'a, '_> {
             exit,
             [by_default, by_egress],
         );
-        *self.translation_cache.entry(cached).or_insert_with(|| {
+        *self.source_nat_flow_cache.entry(cached).or_insert_with(|| {
             let applicable = rules.iter().filter(|it| {
                 it.conditions.matches_sender(ingress, sender.tenant)
                     && it.conditions.egress.matches(interface_key(Some(exit)))
             });
             let nodes = applicable.map(|rule| {
-                let leaf =
-                    Node::rule_leaf(0, by_egress || rule.action.address != SourceAddress::Egress);
+                let leaf = Node::rule_leaf(
+                    0,
+                    by_egress || rule.action.address != SourceNatAddress::Egress,
+                );
                 target.matching_flows_diagram(self.diagrams, &rule.conditions, leaf)
             });
             let nodes: Vec<_> = nodes.collect();
-            let first = self.diagrams.first_match(&nodes);
+            let first = self.diagrams.combine_by_first_match(&nodes);
             self.diagrams.allowed_flows(first, default)
         })
     }
@@ -65,17 +75,24 @@ impl<'a> RegionBuilder<'a, '_> {
     /// The flows of `sender` that NAT rules redirect to the router, in disjoint sets with their outcomes.
     pub(super) fn redirected_flows(
         &mut self,
-        sender: &SenderClass<'a>,
+        sender: &EquivalentSenders<'a>,
     ) -> Vec<(RoutingOutcome, Node)> {
-        let rules = self.input.decider().policy().redirects().rules();
+        let rules = self.input.decider().policy().redirect_rules().rules();
         if rules.is_empty() {
             return Vec::new();
         }
         let is_ipv4 = sender.sample_address.is_ipv4();
         let hosts = all_addresses_of_family(is_ipv4).difference(&self.input.non_host_addresses());
         let ports = RangeSet::from((1, u16::MAX.into()));
-        let sets = [&hosts, &valid_transports(is_ipv4), &sender.sources, &ports];
-        let mut rest = self.diagrams.match_field_sets(sets.map(Some), Node::ALL);
+        let sets = [
+            &hosts,
+            &valid_protocols_and_ports(is_ipv4),
+            &sender.sources,
+            &ports,
+        ];
+        let mut rest = self
+            .diagrams
+            .diagram_for_field_sets(sets.map(Some), Node::ALL);
         let (ingress, mut all) = (sender.interface.plan.giid, Vec::new());
         for rule in rules {
             if !rule.conditions.matches_sender(ingress, sender.tenant) {
@@ -88,21 +105,23 @@ impl<'a> RegionBuilder<'a, '_> {
             rest = self.diagrams.restrict_to_complement(rest, matching);
             for (outcome, transports) in self.redirect_outcomes(sender, rule.action.port) {
                 let sets = [None, Some(&transports), None, None];
-                let part = self.diagrams.match_field_sets(sets, Node::ALL);
+                let part = self.diagrams.diagram_for_field_sets(sets, Node::ALL);
                 all.push((outcome, self.diagrams.restrict(flows, part)));
             }
         }
-        all.retain(|(_, flows)| *flows != Node::NONE);
+        all.retain(|(_, flows)| *flows != Node::NO_FLOWS);
         all
     }
 
     /// The outcomes of the flows of `sender` that are redirected to `port`, each with its transports on arrival.
     fn redirect_outcomes(
         &mut self,
-        sender: &SenderClass<'a>,
+        sender: &EquivalentSenders<'a>,
         port: Option<u16>,
     ) -> Vec<(RoutingOutcome, RangeSet)> {
-        let address = sender.interface.redirect_address(sender.sample_address);
+        let address = sender
+            .interface
+            .redirect_target_address(sender.sample_address);
         let own = address.and_then(|it| self.input.topology.own_address(it));
         let Some((address, own)) = address.zip(own) else {
             let dropped = RoutingOutcome::undeliverable(DeliveryTarget::UNTRANSLATED);
@@ -110,7 +129,7 @@ impl<'a> RegionBuilder<'a, '_> {
         };
         let keys = |protocol| match port {
             Some(port) => (transport_key(protocol, port), transport_key(protocol, port)),
-            None => protocol_key_range(protocol),
+            None => match_values_of_protocol(protocol),
         };
         let translated = [Protocol::TCP, Protocol::UDP]
             .map(keys)

@@ -4,40 +4,40 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use ahash::HashMap;
-use session::Route;
+use session::ServiceRouting;
 use session::policy::{
-    Access, Action, Classification, Egress, Range, RangeSet, SourceAddress, interface_key,
-    protocol_key_range,
+    Action, Classification, Egress, Range, RangeSet, ServiceAccessList, SourceNatAddress,
+    interface_key, match_values_of_protocol,
 };
 use types::{DropReason, FlowKey, Giid, Hop, Name, Protocol};
 
-use super::classes::{DestinationClass, SenderClass, flow_key, lowest_value, service_routes};
+use super::classes::{
+    EquivalentDestinations, EquivalentSenders, flow_key, lowest_value, service_routes,
+};
 use super::diagram::{DecisionDiagrams, Node};
-use super::findings::ServiceObservations;
-use super::nat_rules::TranslationKey;
-use super::target::{DeliveryTarget, Translation};
-use super::{Analysis, AnalysisInput, LocalService};
+use super::findings::ServiceFactsAndOverlaps;
+use super::nat_rules::SourceNatCacheKey;
+use super::target::{DeliveryTarget, DestinationNat};
+use super::{AnalysisInput, PolicyAnalyzer, RouterHostedService};
 use crate::model::plan::{AddressKind, OwnAddress};
-use crate::pipeline::Delivery;
+use crate::pipeline::ServiceAndEgress;
 
-/// The number of work steps charged for routing one class of flows.
-const STEPS_PER_CLASS: usize = 4;
+const WORK_STEPS_PER_FLOW_CLASS: usize = 4;
 
 /// The analysis result for one node: the outcome of every possible flow, and whether policy allows it.
 #[derive(Debug)]
 pub struct Reachability<'a> {
     pub(super) input: &'a AnalysisInput,
-    pub(super) senders: Vec<SenderClass<'a>>,
+    pub(super) senders: Vec<EquivalentSenders<'a>>,
     /// The addresses that are routed to internal networks.
     pub(super) internal_addresses: RangeSet,
     /// All flows, grouped by sender class and outcome. A flow with several paths is in several regions.
-    pub(super) regions: Vec<FlowRegion>,
-    pub(super) observations: ServiceObservations<'a>,
+    pub(super) regions: Vec<FlowsWithSameOutcome>,
+    pub(super) service_facts: ServiceFactsAndOverlaps<'a>,
 }
 
-/// The flows of one class of senders that have the same routing outcome.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct FlowRegion {
+pub(super) struct FlowsWithSameOutcome {
     /// The index of the region's sender class in [`Reachability::senders`].
     pub(super) sender_index: usize,
     pub(super) outcome: RoutingOutcome,
@@ -45,7 +45,7 @@ pub(super) struct FlowRegion {
     /// A diagram that maps each flow to its first matching firewall rule.
     pub(super) rules: Node,
     /// The part of `flows` that is delivered.
-    pub(super) allowed: Node,
+    pub(super) allowed_flows: Node,
 }
 
 /// The result of service selection and routing for a flow, before firewall rules apply.
@@ -58,7 +58,8 @@ pub(super) struct RoutingOutcome {
     pub(super) is_deliverable: bool,
     /// The flows that are allowed if no firewall rule matches.
     allowed_by_default: Node,
-    /// The flows of a class that have this outcome. NAT rules can give the others another.
+    /// The flows, within a class of equivalent flows, to which this outcome applies. NAT rules can give the rest of the
+    /// class a different outcome.
     scope: Node,
 }
 
@@ -69,84 +70,88 @@ impl RoutingOutcome {
             target,
             egress: None,
             is_deliverable: false,
-            allowed_by_default: Node::NONE,
+            allowed_by_default: Node::NO_FLOWS,
             scope: Node::ALL,
         }
     }
 }
 
 /// Destination address ranges, grouped by routing outcome and then by set of protocols and ports.
-type RangesByOutcome = BTreeMap<RoutingOutcome, BTreeMap<RangeSet, Vec<Range>>>;
+type DestinationRangesByOutcome = BTreeMap<RoutingOutcome, BTreeMap<RangeSet, Vec<Range>>>;
 
-pub(super) struct RegionBuilder<'a, 'd> {
+pub(super) struct ReachabilityBuilder<'a, 'd> {
     pub(super) input: &'a AnalysisInput,
     pub(super) diagrams: &'d mut DecisionDiagrams,
-    /// A cache of the flows that get a source NAT address.
-    pub(super) translation_cache: HashMap<TranslationKey<'a>, Node>,
+    pub(super) source_nat_flow_cache: HashMap<SourceNatCacheKey<'a>, Node>,
     has_egress_conditions: bool,
-    local_services: BTreeMap<IpAddr, Vec<&'a LocalService>>,
+    local_services: BTreeMap<IpAddr, Vec<&'a RouterHostedService>>,
     /// A cache of the flows that an access policy allows, keyed by a pointer to the policy and by tenant.
-    access_cache: HashMap<(*const Access, Option<&'a Name>), Node>,
+    access_cache: HashMap<(*const ServiceAccessList, Option<&'a Name>), Node>,
     /// A cache of first-match rule diagrams, keyed by delivery target and the positions of the applicable rules.
     rule_cache: HashMap<(DeliveryTarget, Vec<usize>), Node>,
-    observations: ServiceObservations<'a>,
+    service_facts: ServiceFactsAndOverlaps<'a>,
 }
 
-impl Analysis {
+impl PolicyAnalyzer {
     /// Computes the outcome of every possible flow through the node `input`, and which flows are allowed.
     pub fn analyze<'a>(&mut self, input: &'a AnalysisInput) -> Reachability<'a> {
         let mut rules = input.decider().policy().firewall().rules().iter();
-        let mut builder = RegionBuilder {
+        let mut builder = ReachabilityBuilder {
             input,
             diagrams: &mut self.diagrams,
-            has_egress_conditions: input.has_egress_assertion
+            has_egress_conditions: input.has_egress_interface_assertion
                 || rules.any(|it| !it.conditions.egress.is_unrestricted()),
             local_services: BTreeMap::new(),
             access_cache: HashMap::default(),
             rule_cache: HashMap::default(),
-            translation_cache: HashMap::default(),
-            observations: ServiceObservations::default(),
+            source_nat_flow_cache: HashMap::default(),
+            service_facts: ServiceFactsAndOverlaps::default(),
         };
         for service in &input.local_services {
             let entry = builder.local_services.entry(service.address);
             entry.or_default().push(service);
         }
         let senders = input.sender_classes();
-        let mut cells = vec![RangesByOutcome::new(); senders.len()];
+        let mut cells = vec![DestinationRangesByOutcome::new(); senders.len()];
         for class in input.destination_classes() {
             let destination = input.destination_class(class);
-            let steps =
-                destination.services.len() + senders.len() * destination.transport_groups.len();
-            if !builder.diagrams.charge_work_limit(STEPS_PER_CLASS * steps) {
+            let steps = destination.services.len()
+                + senders.len() * destination.services_by_transport_range.len();
+            if !builder
+                .diagrams
+                .try_spend_work_steps(WORK_STEPS_PER_FLOW_CLASS * steps)
+            {
                 break;
             }
-            builder.observations.record_destination(input, &destination);
+            builder
+                .service_facts
+                .record_destination(input, &destination);
             for (sender, cells) in senders.iter().zip(&mut cells) {
                 if sender.sample_address.is_ipv4() == destination.sample_address.is_ipv4() {
-                    builder.add_destination(sender, &destination, cells);
+                    builder.group_destination_by_outcome(sender, &destination, cells);
                 }
             }
         }
         let mut regions = Vec::new();
         for ((position, sender), cells) in senders.iter().enumerate().zip(cells) {
-            builder.add_regions((position, sender), cells, &mut regions);
+            builder.add_flows_by_outcome((position, sender), cells, &mut regions);
         }
         Reachability {
             input,
             internal_addresses: input.internal_addresses(),
             senders,
             regions,
-            observations: builder.observations,
+            service_facts: builder.service_facts,
         }
     }
 }
 
-impl<'a> RegionBuilder<'a, '_> {
-    fn add_destination(
+impl<'a> ReachabilityBuilder<'a, '_> {
+    fn group_destination_by_outcome(
         &mut self,
-        sender: &SenderClass<'a>,
-        destination: &DestinationClass<'a>,
-        cells: &mut RangesByOutcome,
+        sender: &EquivalentSenders<'a>,
+        destination: &EquivalentDestinations<'a>,
+        cells: &mut DestinationRangesByOutcome,
     ) {
         let mut add = |outcome, transports: &RangeSet| {
             let by_transport = cells.entry(outcome).or_default();
@@ -159,7 +164,7 @@ impl<'a> RegionBuilder<'a, '_> {
         };
         let own = self.input.topology.own_address(destination.sample_address);
         let mut local = Vec::new();
-        for (transports, service) in &destination.transport_groups {
+        for (transports, service) in &destination.services_by_transport_range {
             let transport = lowest_value(transports).unwrap_or_default();
             let key = flow_key(sender.sample_address, destination.sample_address, transport);
             if own.is_some() && !self.input.decider().policy().matches_port_forward(&key) {
@@ -171,7 +176,7 @@ impl<'a> RegionBuilder<'a, '_> {
                 service: *service,
             };
             if let Some(own) = own
-                && let Some(scope) = self.flows_left_to_router(sender, selection, &key)
+                && let Some(scope) = self.flows_exempt_from_port_forward(sender, selection, &key)
             {
                 let router = (destination.sample_address, own);
                 self.add_router_address(sender, router, transports.clone(), |outcome, keys| {
@@ -184,7 +189,7 @@ impl<'a> RegionBuilder<'a, '_> {
                     continue;
                 }
             }
-            for delivery in self.deliveries(selection, &key) {
+            for delivery in self.possible_delivery_paths(selection, &key) {
                 let outcomes = self.routing_outcomes(sender, &key, &delivery);
                 for outcome in outcomes.into_iter().flatten() {
                     add(outcome, transports);
@@ -198,16 +203,17 @@ impl<'a> RegionBuilder<'a, '_> {
     }
 
     /// Whether some route of the service of `key` translates the destination for the tenant of `sender`.
-    fn has_nat_target(&self, sender: &SenderClass<'a>, key: &FlowKey) -> bool {
+    fn has_nat_target(&self, sender: &EquivalentSenders<'a>, key: &FlowKey) -> bool {
         let routes = self.input.decider().policy().service_routes_for(key);
         routes.is_some_and(|set| set.for_tenant(sender.tenant).any(|it| it.target.is_some()))
     }
 
-    /// The flows like `key`, to a forwarded port of a router address, that `Decider::is_port_forwarded` can leave to the
-    /// router: those that the service or a firewall rule allows. `None` if every route of the sender has a NAT target.
-    fn flows_left_to_router(
+    /// For flows like `key`, which go to a forwarded port of a router address: those that the router may receive itself
+    /// instead (see `ForwardingDecider::is_port_forwarded`). They are the flows that the service or a firewall rule
+    /// allows. `None` if every route of the sender has a NAT target.
+    fn flows_exempt_from_port_forward(
         &mut self,
-        sender: &SenderClass<'a>,
+        sender: &EquivalentSenders<'a>,
         selection: Classification<'a>,
         key: &FlowKey,
     ) -> Option<Node> {
@@ -220,39 +226,44 @@ impl<'a> RegionBuilder<'a, '_> {
             return None;
         }
         let mut parts = vec![self.allowed_flows(&selection.service?.service.access, sender.tenant)];
-        for delivery in self.deliveries(selection, key) {
+        for delivery in self.possible_delivery_paths(selection, key) {
             let egress = delivery.egress.map(|it| it.hop.interface);
-            let rules = self.rule_diagram(sender, (DeliveryTarget::UNTRANSLATED, egress));
-            parts.push(self.diagrams.allowed_flows(rules, Node::NONE));
+            let rules =
+                self.first_firewall_match_diagram(sender, (DeliveryTarget::UNTRANSLATED, egress));
+            parts.push(self.diagrams.allowed_flows(rules, Node::NO_FLOWS));
         }
-        Some(self.diagrams.first_match(&parts))
+        Some(self.diagrams.combine_by_first_match(&parts))
     }
 
     /// Every path that the flow `key` can take.
-    fn deliveries(&self, selection: Classification<'a>, key: &FlowKey) -> Vec<Delivery<'a>> {
+    fn possible_delivery_paths(
+        &self,
+        selection: Classification<'a>,
+        key: &FlowKey,
+    ) -> Vec<ServiceAndEgress<'a>> {
         let decider = self.input.decider();
         let inside = decider.key_for_service_match(key);
-        let configured = decider.all_egresses(selection, &inside);
+        let configured = decider.all_possible_egresses(selection, &inside);
         let mut egresses: Vec<_> = configured.into_iter().map(Some).collect();
         let follows_fib = selection.service.is_none_or(|it| {
             let mut routes = service_routes(it.service).iter();
-            it.service.route == Route::Fib
+            it.service.route == ServiceRouting::Fib
                 || routes.any(|it| it.next_hops.is_none() && it.target.is_none())
         });
         let may_learn = follows_fib
             && !self.input.dynamic_route_interfaces.is_empty()
-            && self.input.is_unrouted(inside.dst.ip);
+            && self.input.has_no_specific_route(inside.dst.ip);
         let learning = self.input.dynamic_route_interfaces.iter();
         let learning = learning.filter(|_| may_learn);
         let learned = learning.map(|&interface| Egress {
-            route: None,
+            service_route_name: None,
             hop: Hop {
                 interface,
                 neighbor: inside.dst.ip,
             },
             destination: inside.dst,
             pool: None,
-            is_live: true,
+            has_no_known_failure: true,
         });
         if selection.service.is_some() {
             egresses.extend(learned.clone().map(Some));
@@ -262,11 +273,11 @@ impl<'a> RegionBuilder<'a, '_> {
         }
         let mut all = Vec::new();
         for egress in egresses {
-            let delivery = decider.delivery_via(selection, key, egress);
+            let delivery = decider.service_with_checked_egress(selection, key, egress);
             let before = all.len();
             if delivery.no_service_reason.is_some() {
-                let routed = decider.fib_egresses(inside.dst).chain(learned.clone());
-                all.extend(routed.map(|it| Delivery {
+                let routed = decider.all_fib_egresses(inside.dst).chain(learned.clone());
+                all.extend(routed.map(|it| ServiceAndEgress {
                     egress: Some(it),
                     ..delivery
                 }));
@@ -282,14 +293,14 @@ impl<'a> RegionBuilder<'a, '_> {
     /// for the others. There is none if `sender` fails the reverse path check.
     fn routing_outcomes(
         &mut self,
-        sender: &SenderClass<'a>,
+        sender: &EquivalentSenders<'a>,
         key: &FlowKey,
-        delivery: &Delivery<'a>,
+        delivery: &ServiceAndEgress<'a>,
     ) -> [Option<RoutingOutcome>; 2] {
         let (decider, mut is_routed) = (self.input.decider(), false);
-        let path = if delivery.is_to_peer() {
+        let path = if delivery.goes_to_svr_peer() {
             let back = decider.strict_rpf_hop(sender.interface, key).map(drop);
-            if back.is_err() && !sender.needs_learned_route {
+            if back.is_err() && !sender.replies_need_learned_route {
                 back
             } else if key.protocol.is_portless() {
                 Err(DropReason::UnsupportedProtocol)
@@ -298,11 +309,12 @@ impl<'a> RegionBuilder<'a, '_> {
             }
         } else {
             // Source NAT can differ within the class, and is evaluated below.
-            let untranslated = Some(SourceAddress::Original);
-            let path = decider.session_path_from(sender.interface, key, delivery, untranslated);
+            let untranslated = Some(SourceNatAddress::Original);
+            let path =
+                decider.session_path_with_nat_source(sender.interface, key, delivery, untranslated);
             is_routed = path.is_ok();
             match path {
-                Err(DropReason::MartianSource) if sender.needs_learned_route => Ok(()),
+                Err(DropReason::MartianSource) if sender.replies_need_learned_route => Ok(()),
                 result => result.map(drop),
             }
         };
@@ -312,18 +324,18 @@ impl<'a> RegionBuilder<'a, '_> {
         let inside = decider.key_for_service_match(key).dst;
         let translated = delivery.egress.map_or(inside, |it| it.destination);
         let address = if translated.ip != inside.ip {
-            Translation::Fixed(translated.ip)
+            DestinationNat::Fixed(translated.ip)
         } else if let Some(it) = decider
             .policy()
             .nat()
             .mapping_for_public_address(key.dst.ip)
         {
-            Translation::Mapped {
+            DestinationNat::Mapped {
                 remote: it.public_prefix,
                 local: it.inside_prefix,
             }
         } else {
-            Translation::None
+            DestinationNat::None
         };
         let service = delivery.service();
         let admitted = service.map(|it| self.allowed_flows(&it.access, sender.tenant));
@@ -331,30 +343,33 @@ impl<'a> RegionBuilder<'a, '_> {
         let port = Some(translated.port).filter(|it| *it != inside.port);
         let target = DeliveryTarget::Host(address, port);
         let delivered = match path.is_ok() && delivery.drop_reason.is_none() {
-            true if is_routed => self.translatable_flows(sender, (key, delivery), target),
+            true if is_routed => {
+                self.flows_not_dropped_by_source_nat(sender, (key, delivery), target)
+            }
             true => Node::ALL,
-            false => Node::NONE,
+            false => Node::NO_FLOWS,
         };
         let outcome = RoutingOutcome {
             egress: egress.filter(|_| self.has_egress_conditions),
-            allowed_by_default: admitted.unwrap_or(Node::NONE),
+            allowed_by_default: admitted.unwrap_or(Node::NO_FLOWS),
             ..RoutingOutcome::undeliverable(target)
         };
-        let is_open = delivered != Node::NONE && outcome.allowed_by_default != Node::NONE;
-        self.observations
+        let is_open = delivered != Node::NO_FLOWS && outcome.allowed_by_default != Node::NO_FLOWS;
+        self.service_facts
             .record_delivery(self.input, sender, (key, delivery), is_open);
-        self.split_outcome(outcome, delivered)
+        self.split_by_deliverability(outcome, delivered)
     }
 
-    /// The outcomes of the flows in `delivered` and of the others, unless there are no such flows.
-    fn split_outcome(
+    /// Splits `outcome` into a deliverable one for the flows in `delivered` and an undeliverable one for all others. A
+    /// part without flows is `None`.
+    fn split_by_deliverability(
         &mut self,
         outcome: RoutingOutcome,
         delivered: Node,
     ) -> [Option<RoutingOutcome>; 2] {
         let others = self.diagrams.restrict_to_complement(Node::ALL, delivered);
         [(true, delivered), (false, others)].map(|(is_deliverable, scope)| {
-            (scope != Node::NONE).then_some(RoutingOutcome {
+            (scope != Node::NO_FLOWS).then_some(RoutingOutcome {
                 is_deliverable,
                 scope,
                 ..outcome
@@ -365,14 +380,14 @@ impl<'a> RegionBuilder<'a, '_> {
     /// Divides the `transports` to one of the router's addresses among its services, ping, and closed ports.
     pub(super) fn add_router_address(
         &mut self,
-        sender: &SenderClass<'a>,
+        sender: &EquivalentSenders<'a>,
         (address, own): (IpAddr, OwnAddress),
         mut transports: RangeSet,
         mut add: impl FnMut(RoutingOutcome, &RangeSet),
     ) {
         let outcome = |default: Option<Node>| RoutingOutcome {
             is_deliverable: default.is_some(),
-            allowed_by_default: default.unwrap_or(Node::NONE),
+            allowed_by_default: default.unwrap_or(Node::NO_FLOWS),
             ..RoutingOutcome::undeliverable(DeliveryTarget::Router)
         };
         let ingress = interface_key(Some(sender.interface.plan.giid));
@@ -382,31 +397,30 @@ impl<'a> RegionBuilder<'a, '_> {
             if is_offered || !service.allows_port_reuse_on_other_interfaces {
                 let default =
                     is_offered.then(|| self.allowed_flows(&service.access, sender.tenant));
-                let taken = transports.intersection(&service.transports);
+                let taken = transports.intersection(&service.protocols_and_ports);
                 add(outcome(default), &taken);
-                transports = transports.difference(&service.transports);
+                transports = transports.difference(&service.protocols_and_ports);
             }
         }
         let home = self.input.topology.interface(own.port);
-        if own.kind == AddressKind::Local || home.is_some_and(|it| it.plan.accept_mode) {
-            let icmp = [Protocol::ICMP, Protocol::ICMPV6].map(protocol_key_range);
+        if own.kind == AddressKind::Local || home.is_some_and(|it| it.plan.vrrp_accept_mode) {
+            let icmp = [Protocol::ICMP, Protocol::ICMPV6].map(match_values_of_protocol);
             let ping = icmp.into_iter().collect();
             let exposure = self
                 .input
                 .decider()
                 .check_default_local_access(sender.interface, own);
-            let default = exposure.map_or(Node::NONE, |()| Node::ALL);
+            let default = exposure.map_or(Node::NO_FLOWS, |()| Node::ALL);
             add(outcome(Some(default)), &transports.intersection(&ping));
             transports = transports.difference(&ping);
         }
         add(outcome(None), &transports);
     }
 
-    /// The flows of `tenant` that `access` admits.
-    fn allowed_flows(&mut self, access: &'a Access, tenant: Option<&'a Name>) -> Node {
+    fn allowed_flows(&mut self, access: &'a ServiceAccessList, tenant: Option<&'a Name>) -> Node {
         let entry = self.access_cache.entry((access, tenant));
         *entry.or_insert_with(|| {
-            let parts = access.sources_per_rule(tenant);
+            let parts = access.first_match_sources_per_rule(tenant);
             let numbered = parts.iter().enumerate();
             let allowed = numbered.filter(|(position, _)| access.is_allow_rule(*position));
             self.diagrams
@@ -414,24 +428,25 @@ impl<'a> RegionBuilder<'a, '_> {
         })
     }
 
-    fn add_regions(
+    fn add_flows_by_outcome(
         &mut self,
-        (position, sender): (usize, &SenderClass<'a>),
-        cells: RangesByOutcome,
-        regions: &mut Vec<FlowRegion>,
+        (position, sender): (usize, &EquivalentSenders<'a>),
+        cells: DestinationRangesByOutcome,
+        regions: &mut Vec<FlowsWithSameOutcome>,
     ) {
         let ports = RangeSet::from((1, u16::MAX.into()));
         let mut by_outcome = self.redirected_flows(sender);
         let redirected: Vec<_> = by_outcome.iter().map(|(_, flows)| *flows).collect();
-        let redirected = self.diagrams.first_match(&redirected);
+        let redirected = self.diagrams.combine_by_first_match(&redirected);
         for (outcome, by_transport) in cells {
             let boxes = by_transport.into_iter().map(|(transports, destinations)| {
                 let destinations: RangeSet = destinations.into_iter().collect();
                 let sets = [&destinations, &transports, &sender.sources, &ports];
-                self.diagrams.match_field_sets(sets.map(Some), Node::ALL)
+                self.diagrams
+                    .diagram_for_field_sets(sets.map(Some), Node::ALL)
             });
             let boxes: Vec<_> = boxes.collect();
-            let flows = self.diagrams.first_match(&boxes);
+            let flows = self.diagrams.combine_by_first_match(&boxes);
             let flows = self.diagrams.restrict(flows, outcome.scope);
             by_outcome.push((
                 outcome,
@@ -444,38 +459,38 @@ impl<'a> RegionBuilder<'a, '_> {
             .collect();
         let rules: BTreeMap<_, _> = paths
             .into_iter()
-            .map(|it| (it, self.rule_diagram(sender, it)))
+            .map(|it| (it, self.first_firewall_match_diagram(sender, it)))
             .collect();
         for (outcome, flows) in by_outcome {
             let rules = rules.get(&(outcome.target, outcome.egress));
-            let rules = rules.copied().unwrap_or(Node::NONE);
-            let allowed = if outcome.is_deliverable {
+            let rules = rules.copied().unwrap_or(Node::NO_FLOWS);
+            let allowed_flows = if outcome.is_deliverable {
                 let matched = self.diagrams.restrict(rules, flows);
                 let default = self.diagrams.restrict(flows, outcome.allowed_by_default);
                 self.diagrams.allowed_flows(matched, default)
             } else {
-                Node::NONE
+                Node::NO_FLOWS
             };
-            regions.push(FlowRegion {
+            regions.push(FlowsWithSameOutcome {
                 sender_index: position,
                 outcome,
                 flows,
                 rules,
-                allowed,
+                allowed_flows,
             });
         }
     }
 
     /// Builds the diagram that maps each flow of `sender` to its first matching firewall rule, for one delivery target
     /// and egress interface.
-    fn rule_diagram(
+    fn first_firewall_match_diagram(
         &mut self,
-        sender: &SenderClass<'a>,
+        sender: &EquivalentSenders<'a>,
         (target, egress): (DeliveryTarget, Option<Giid>),
     ) -> Node {
         let all = self.input.decider().policy().firewall().rules();
-        if !self.diagrams.charge_work_limit(all.len() / 16) {
-            return Node::NONE;
+        if !self.diagrams.try_spend_work_steps(all.len() / 16) {
+            return Node::NO_FLOWS;
         }
         let applicable = all.iter().enumerate().filter(|(_, rule)| {
             rule.conditions
@@ -490,32 +505,33 @@ impl<'a> RegionBuilder<'a, '_> {
                 target.matching_flows_diagram(self.diagrams, &rule.conditions, leaf)
             });
             let nodes: Vec<_> = nodes.collect();
-            self.diagrams.first_match(&nodes)
+            self.diagrams.combine_by_first_match(&nodes)
         })
     }
 }
 
 impl<'a> Reachability<'a> {
-    /// Iterates over all flow regions, each with the class of senders that it belongs to.
-    pub(super) fn regions(&self) -> impl Iterator<Item = (&SenderClass<'a>, &FlowRegion)> {
+    pub(super) fn regions(
+        &self,
+    ) -> impl Iterator<Item = (&EquivalentSenders<'a>, &FlowsWithSameOutcome)> {
         let regions = self.regions.iter();
         regions.filter_map(|it| Some((self.senders.get(it.sender_index)?, it)))
     }
 }
 
-impl FlowRegion {
+impl FlowsWithSameOutcome {
     /// The flows of this region that meet `conditions`, with their destination translated as for the target `view`.
     pub(super) fn matching_flows_diagram(
         &self,
         diagrams: &mut DecisionDiagrams,
-        sender: &SenderClass<'_>,
+        sender: &EquivalentSenders<'_>,
         (conditions, view): (&session::policy::FlowMatch, DeliveryTarget),
     ) -> Node {
         let egress = interface_key(self.outcome.egress);
         let applies = conditions.matches_sender(sender.interface.plan.giid, sender.tenant)
             && conditions.egress.matches(egress);
-        if !applies || !diagrams.charge_work_limit(STEPS_PER_CLASS) {
-            return Node::NONE;
+        if !applies || !diagrams.try_spend_work_steps(WORK_STEPS_PER_FLOW_CLASS) {
+            return Node::NO_FLOWS;
         }
         let matching = view.matching_flows_diagram(diagrams, conditions, Node::ALL);
         diagrams.restrict(self.flows, matching)

@@ -4,11 +4,11 @@ use types::SessionRecord;
 
 use crate::model::plan::Topology;
 use crate::model::routing::Routing;
-use crate::pipeline::{Decider, RevalidationResult};
+use crate::pipeline::{ForwardingDecider, RevalidationResult};
 
 /// How a new configuration disrupts an existing session.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
-pub enum SessionEffect {
+pub enum SessionDisruption {
     /// The session ends, because the new policy denies it.
     Denied,
     /// The session ends, because its NAT address, NAT target or egress interface is no longer used.
@@ -19,16 +19,16 @@ pub enum SessionEffect {
 
 /// Predicts how `topology` and `routing` would disrupt `session`; `None` if it continues. It must not be a session with
 /// an SVR peer.
-pub fn session_effect(
+pub fn predict_session_disruption(
     topology: &Topology,
     routing: &Routing,
     session: &SessionRecord,
-) -> Option<SessionEffect> {
-    match (Decider { topology, routing }).revalidate(&session.into()) {
-        RevalidationResult::Ended => Some(SessionEffect::Denied),
-        RevalidationResult::Aborted => Some(SessionEffect::NatChanged),
-        RevalidationResult::Rerouted(hops) if hops.forward.is_unrouted() => {
-            Some(SessionEffect::Stalled)
+) -> Option<SessionDisruption> {
+    match (ForwardingDecider { topology, routing }).revalidate(&session.into()) {
+        RevalidationResult::Ended => Some(SessionDisruption::Denied),
+        RevalidationResult::Aborted => Some(SessionDisruption::NatChanged),
+        RevalidationResult::Rerouted(hops) if hops.forward.is_awaiting_route() => {
+            Some(SessionDisruption::Stalled)
         }
         RevalidationResult::Unchanged
         | RevalidationResult::Rerouted(_)

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use ipnet::IpNet;
-use session::policy::{FlowMatch, RangeSet, address_key, protocol_key_range, transport_key};
+use session::policy::{FlowMatch, RangeSet, address_key, match_values_of_protocol, transport_key};
 use types::Protocol;
 
 use super::diagram::{DecisionDiagrams, Node};
@@ -12,7 +12,7 @@ use super::diagram::{DecisionDiagrams, Node};
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub enum DeliveryTarget {
     /// The flow goes to a host, with this translation of the destination address and, if it changes, the new port.
-    Host(Translation, Option<u16>),
+    Host(DestinationNat, Option<u16>),
     /// The flow goes to the router itself.
     Router,
     /// A NAT rule redirects the flow to this address of the router and, if it changes, to this port.
@@ -21,7 +21,7 @@ pub enum DeliveryTarget {
 
 /// The translation of a destination address.
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
-pub enum Translation {
+pub enum DestinationNat {
     /// The destination address is not translated.
     None,
     /// A port forward replaces the destination address with this one.
@@ -37,7 +37,7 @@ pub enum Translation {
 
 impl DeliveryTarget {
     /// The target of a transit flow without destination NAT.
-    pub const UNTRANSLATED: Self = Self::Host(Translation::None, None);
+    pub const UNTRANSLATED: Self = Self::Host(DestinationNat::None, None);
 
     /// Whether the router itself receives the flow.
     pub const fn is_router(self) -> bool {
@@ -56,7 +56,7 @@ impl DeliveryTarget {
         let mut transports = conditions.transport.to_set();
         let translation = match self {
             Self::Host(address, port) => Some((address, port)),
-            Self::Redirected(address, port) => Some((Translation::Fixed(address), port)),
+            Self::Redirected(address, port) => Some((DestinationNat::Fixed(address), port)),
             Self::Router => None,
         };
         if let Some((address, port)) = translation {
@@ -67,11 +67,11 @@ impl DeliveryTarget {
         }
         let (sources, ports) = (conditions.source.to_set(), conditions.source_port.to_set());
         let sets = [&destinations, &transports, &sources, &ports];
-        diagrams.match_field_sets(sets.map(Some), leaf)
+        diagrams.diagram_for_field_sets(sets.map(Some), leaf)
     }
 }
 
-impl Translation {
+impl DestinationNat {
     /// The destination addresses before NAT that this translation maps into the set `translated`.
     fn addresses_before_nat(self, translated: RangeSet) -> RangeSet {
         match self {
@@ -95,6 +95,6 @@ pub(super) fn transports_before_nat(translated: &RangeSet, port: u16) -> RangeSe
     let matching = ported
         .into_iter()
         .filter(|it| translated.contains(transport_key(*it, port)));
-    let others = translated.difference(&ported.map(protocol_key_range).into_iter().collect());
-    others.union(&matching.map(protocol_key_range).collect())
+    let others = translated.difference(&ported.map(match_values_of_protocol).into_iter().collect());
+    others.union(&matching.map(match_values_of_protocol).collect())
 }

@@ -16,18 +16,19 @@ use types::{Giid, Instant};
 use wire::capture::pcapng::Direction;
 use xdp::{InterfaceSlot, LoadError};
 
-use crate::control::context::Context;
+use crate::control::context::DataPlaneContext;
 use crate::control::handle::Handle;
-use crate::diagnostics::capture_file::{CaptureEnd, CaptureFile};
-use crate::diagnostics::tap::{CaptureOptions, CapturedFrame, FrameAnnotation, Tap, now_ns};
+use crate::diagnostics::capture_file::{CaptureEndReason, CaptureFile};
+use crate::diagnostics::tap::{
+    CaptureOptions, CaptureTap, CapturedFrame, FrameAnnotation, monotonic_now_ns,
+};
 use crate::fast_path::FastPath;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// How long a captured packet is held before it is written, so that earlier packets from other CPUs and its drop reason
 /// can arrive.
-const REORDER_DELAY_NS: u64 = 200_000_000;
-/// A capture that is not read for this long stops.
-const UNREAD_TIMEOUT: Duration = Duration::from_secs(70);
+const PACKET_SORTING_DELAY_NS: u64 = 200_000_000;
+const UNREAD_CAPTURE_TIMEOUT: Duration = Duration::from_secs(70);
 
 /// Why a capture did not start.
 #[derive(Debug, thiserror::Error)]
@@ -49,9 +50,9 @@ pub struct CaptureStatus {
     /// Packets in the file so far.
     pub packets: u64,
     /// The number of matching packets that were not captured because a buffer was full.
-    pub lost: u64,
+    pub lost_packets: u64,
     /// Why the capture ended; `None` while it runs.
-    pub end: Option<CaptureEnd>,
+    pub end_reason: Option<CaptureEndReason>,
 }
 
 #[derive(Default)]
@@ -73,9 +74,12 @@ impl Capture {
     /// Starts a capture, which includes every packet that arrives after this call.
     pub fn start(data_plane: &Handle, options: CaptureOptions) -> Result<Self, CaptureError> {
         let (context, clock) = (Arc::clone(&data_plane.0), data_plane.0.factory.clock);
-        let tap = Arc::new(Tap::new(options.clone()));
+        let tap = Arc::new(CaptureTap::new(options.clone()));
         let (slot, new) = (&context.shared.capture_tap, Some(Arc::clone(&tap)));
-        if slot.compare_and_swap(&None::<Arc<Tap>>, new).is_some() {
+        if slot
+            .compare_and_swap(&None::<Arc<CaptureTap>>, new)
+            .is_some()
+        {
             return Err(CaptureError::Busy);
         }
         let output = Arc::new(Mutex::new(CaptureOutput {
@@ -86,7 +90,7 @@ impl Capture {
         let first = topology.interfaces.first().map(|it| it.plan.giid);
         let first = options.interface.or(first).unwrap_or(Giid(0));
         let unix_ns = clock.unix_millis().saturating_mul(1_000_000);
-        let unix_offset_ns = unix_ns.wrapping_sub(now_ns());
+        let unix_offset_ns = unix_ns.wrapping_sub(monotonic_now_ns());
         let name = interface_name(&context, first);
         let mut collector = CaptureCollector {
             deadline: clock.now() + options.duration,
@@ -97,7 +101,7 @@ impl Capture {
             tap,
             context,
         };
-        collector.start_fast_path()?;
+        collector.start_fast_path_capture()?;
         let builder = thread::Builder::new().name("capture".to_owned());
         let thread = builder.spawn(|| collector.run())?;
         Ok(Self {
@@ -118,7 +122,7 @@ impl Capture {
     }
 
     /// The time since the capture's output was last read.
-    pub fn idle_time(&self) -> Duration {
+    pub fn time_since_last_read(&self) -> Duration {
         let now = self.clock.now();
         now.saturating_since(self.output.lock().read_at)
     }
@@ -139,8 +143,8 @@ impl Drop for Capture {
 }
 
 struct CaptureCollector {
-    context: Arc<Context>,
-    tap: Arc<Tap>,
+    context: Arc<DataPlaneContext>,
+    tap: Arc<CaptureTap>,
     xdp_capture: Option<xdp::Capture>,
     /// The fast path's device slot of the interface being captured, if one is selected.
     device_slot: Option<InterfaceSlot>,
@@ -150,7 +154,7 @@ struct CaptureCollector {
 }
 
 impl CaptureCollector {
-    fn start_fast_path(&mut self) -> Result<(), LoadError> {
+    fn start_fast_path_capture(&mut self) -> Result<(), LoadError> {
         let options = &self.tap.options;
         // The fast path drops nothing.
         let fast_path = self.context.shared.fast_path();
@@ -160,12 +164,11 @@ impl CaptureCollector {
             Some(kernel) if options.interface.is_none() => {
                 kernel.start(&options.filter.encode(), None, options.snap_length)
             }
-            Some(_) | None => self.restart_if_interface_moved(),
+            Some(_) | None => self.restart_if_device_slot_changed(),
         }
     }
 
-    /// Restarts the fast-path capture if a commit has moved the captured interface to another device slot.
-    fn restart_if_interface_moved(&mut self) -> Result<(), LoadError> {
+    fn restart_if_device_slot_changed(&mut self) -> Result<(), LoadError> {
         let (options, shared) = (&self.tap.options, &self.context.shared);
         let device_slot = |it| shared.fast_path()?.device_slot(it);
         let slot = options.interface.and_then(device_slot);
@@ -181,43 +184,48 @@ impl CaptureCollector {
     }
 
     fn run(mut self) {
-        while self.file.end.is_none() {
+        while self.file.end_reason.is_none() {
             thread::sleep(POLL_INTERVAL);
-            if let Err(error) = self.restart_if_interface_moved() {
+            if let Err(error) = self.restart_if_device_slot_changed() {
                 tracing::warn!(%error, "cannot capture in the fast path");
             }
             let (end, unread) = self.end_reason_and_unread_bytes();
-            let until_ns = end.map_or(now_ns().saturating_sub(REORDER_DELAY_NS), |_| u64::MAX);
-            self.read_fast_path();
+            let until_ns = end.map_or(
+                monotonic_now_ns().saturating_sub(PACKET_SORTING_DELAY_NS),
+                |_| u64::MAX,
+            );
+            self.collect_fast_path_packets();
             self.tap.drain().for_each(|it| self.file.buffer_frame(it));
             let name = |giid| interface_name(&self.context, giid);
             let data = self.file.flush(until_ns, unread, name);
-            self.file.end = self.file.end.or(end);
+            self.file.end_reason = self.file.end_reason.or(end);
             let kernel = self.xdp_capture.as_ref();
             let kernel_lost = kernel.map_or(0, xdp::Capture::lost_frames);
-            let lost = self.file.lost + self.tap.lost_frames() + kernel_lost;
+            let lost_packets = self.file.lost_packets + self.tap.lost_frames() + kernel_lost;
             let mut output = self.output.lock();
             output.unread.extend(data);
             output.status = CaptureStatus {
                 packets: self.file.packets,
-                lost,
-                end: self.file.end,
+                lost_packets,
+                end_reason: self.file.end_reason,
             };
         }
     }
 
     /// Why the capture must end now, if it must, and the number of unread output bytes.
-    fn end_reason_and_unread_bytes(&self) -> (Option<CaptureEnd>, usize) {
+    fn end_reason_and_unread_bytes(&self) -> (Option<CaptureEndReason>, usize) {
         let (now, output) = (self.context.factory.clock.now(), self.output.lock());
-        let end = if output.is_stopping || now.saturating_since(output.read_at) > UNREAD_TIMEOUT {
-            Some(CaptureEnd::Stopped)
+        let end = if output.is_stopping
+            || now.saturating_since(output.read_at) > UNREAD_CAPTURE_TIMEOUT
+        {
+            Some(CaptureEndReason::Stopped)
         } else {
-            (now >= self.deadline).then_some(CaptureEnd::TimeLimit)
+            (now >= self.deadline).then_some(CaptureEndReason::TimeLimit)
         };
         (end, output.unread.len())
     }
 
-    fn read_fast_path(&mut self) {
+    fn collect_fast_path_packets(&mut self) {
         let (Some(kernel), Some(fast_path)) =
             (&mut self.xdp_capture, self.context.shared.fast_path())
         else {
@@ -225,13 +233,13 @@ impl CaptureCollector {
         };
         let mut interfaces = BTreeMap::new();
         kernel.read(|sample| {
-            if sample.is_unfiltered && !self.tap.options.filter.matches(sample.frame) {
+            if sample.needs_userspace_filtering && !self.tap.options.filter.matches(sample.frame) {
                 return;
             }
             let find = || fast_path.interface_in_slot(sample.interface_slot);
             let Some(interface) = *interfaces.entry(sample.interface_slot).or_insert_with(find)
             else {
-                self.file.lost += 1;
+                self.file.lost_packets += 1;
                 return;
             };
             self.file.buffer_frame(CapturedFrame {
@@ -242,7 +250,11 @@ impl CaptureCollector {
                 } else {
                     Direction::Inbound
                 },
-                annotation: FrameAnnotation::FastPath(if sample.is_tc { "tc" } else { "xdp" }),
+                annotation: FrameAnnotation::FastPath(if sample.is_from_tc_program {
+                    "tc"
+                } else {
+                    "xdp"
+                }),
                 original_length: sample.original_length,
                 frame: self.tap.truncate(sample.frame).to_vec(),
             });
@@ -258,7 +270,7 @@ impl Drop for CaptureCollector {
     }
 }
 
-fn interface_name(context: &Context, giid: Giid) -> String {
+fn interface_name(context: &DataPlaneContext, giid: Giid) -> String {
     let live = context.running_plan.load();
     let interface = live.topology.by_giid(giid);
     interface.map_or_else(|| giid.0.to_string(), |it| it.plan.name.to_string())

@@ -30,7 +30,7 @@ impl PreparedDevices {
     pub(crate) fn prepare(
         devices: &dyn Devices,
         plan: &Plan,
-        before: Option<&RunningPlan>,
+        before: Option<&RunningDataPlaneConfig>,
     ) -> Self {
         let mut found = Self::default();
         let mut prepared = HashMap::default();
@@ -64,10 +64,10 @@ impl PreparedDevices {
     }
 
     /// The first interface that is in service in `before` and would not be in `plan`, with the reason.
-    pub(crate) fn first_interface_losing_service(
+    pub(crate) fn first_interface_made_unusable(
         &self,
         plan: &Plan,
-        before: &RunningPlan,
+        before: &RunningDataPlaneConfig,
     ) -> Option<(Name, String)> {
         plan.interfaces.iter().find_map(|interface| {
             let why = self.errors.get(&interface.giid)?;
@@ -79,7 +79,7 @@ impl PreparedDevices {
 
     /// Logs the interfaces whose service state has changed since `before`, and the devices whose MTU is below the
     /// configured one.
-    pub(crate) fn log_changes(&self, plan: &Plan, before: Option<&RunningPlan>) {
+    pub(crate) fn log_changes(&self, plan: &Plan, before: Option<&RunningDataPlaneConfig>) {
         for (interface, device) in plan.interfaces.iter().zip(&self.devices) {
             let is_known = before.is_some_and(|before| before.has_same_mtus(interface, *device));
             if device.mtu < interface.mtu && !is_known {
@@ -123,15 +123,14 @@ impl PreparedDevices {
     }
 }
 
-/// The data plane's running configuration, with its devices and interface counters.
-pub(crate) struct RunningPlan {
+pub(crate) struct RunningDataPlaneConfig {
     pub(crate) topology: Arc<Topology>,
     pub(crate) prepared: PreparedDevices,
     /// The traffic counters, indexed by interface and then by worker.
     pub(crate) counters: Vec<Vec<Arc<InterfaceCounters>>>,
 }
 
-impl RunningPlan {
+impl RunningDataPlaneConfig {
     /// Whether this plan already has the same configured MTU for `interface`, and the same device MTU as `device`.
     pub(crate) fn has_same_mtus(&self, interface: &InterfacePlan, device: Device) -> bool {
         let plans = self.topology.plan.interfaces.iter();

@@ -9,37 +9,38 @@ use std::sync::Arc;
 use runtime::Subsystem;
 use types::{Giid, Instant};
 
-use crate::control::context::Context;
-use crate::control::fabric_agent::FabricAgent;
+use crate::control::context::DataPlaneContext;
+use crate::control::fabric_agent::FabricThread;
 use crate::fabric::FabricPlan;
 
-/// Starts the fabric and notifies it of link and role changes.
+/// Starts the fabric, which relays frames between the two nodes over the HA links, and notifies it of link and role
+/// changes.
 #[derive(Clone, Copy)]
-pub struct FabricHandle<'a>(pub(super) &'a Arc<Context>);
+pub struct FabricHandle<'a>(pub(super) &'a Arc<DataPlaneContext>);
 
 impl FabricHandle<'_> {
     /// Connects the fabric and starts its thread, so that the nodes can use each other's links. Call it once.
     pub fn start(self, plan: &FabricPlan, subsystem: &mut Subsystem) -> io::Result<()> {
         let now = self.0.factory.clock.now();
         self.0.shared.fabric.connect(plan, now)?;
-        let agent = FabricAgent::new(Arc::clone(self.0), plan.links.len());
+        let agent = FabricThread::new(Arc::clone(self.0), plan.links.len());
         subsystem.spawn_thread("fabric", move |shutdown| agent.run(&shutdown))
     }
 
     /// When the fabric was last known to work in both directions, or else when it was started. Meaningless with a
     /// single redundancy group, where the fabric is idle unless one node uses the other's link.
-    pub fn last_working_at(self) -> Instant {
-        let channel = self.0.shared.fabric.channel.get();
+    pub fn last_bidirectional_contact_at(self) -> Instant {
+        let channel = self.0.shared.fabric.peer_channel.get();
         let nanos = channel.map_or(0, |channel| {
-            channel.last_bidirectional_at_ns.load(Ordering::Relaxed)
+            channel.last_two_way_contact_at_ns.load(Ordering::Relaxed)
         });
         Instant::from_nanos(nanos)
     }
 
     /// Marks the HA links to the peer addresses `ends` as dead, so that the fabric avoids them without first losing
     /// frames.
-    pub fn set_dead_links(self, ends: &BTreeSet<IpAddr>) {
-        let channel = self.0.shared.fabric.channel.get();
+    pub fn set_dead_ha_links(self, ends: &BTreeSet<IpAddr>) {
+        let channel = self.0.shared.fabric.peer_channel.get();
         for link in channel.iter().flat_map(|channel| &channel.links) {
             let is_dead = ends.contains(&link.remote.ip());
             link.is_dead.store(is_dead, Ordering::Relaxed);
@@ -49,25 +50,27 @@ impl FabricHandle<'_> {
 
     /// Sets the interfaces on which the active peer's advertisements do not arrive. From the next poll on, this node
     /// sends on them through the peer's link.
-    pub fn set_missing_advertisements(self, interfaces: Vec<Giid>) {
-        *self.0.shared.fabric.peer_unreachable.lock() = interfaces;
+    pub fn set_interfaces_missing_peer_vrrp(self, interfaces: Vec<Giid>) {
+        *self.0.shared.fabric.interfaces_missing_peer_vrrp.lock() = interfaces;
     }
 
     /// Sets the interfaces that pass no traffic although they have a carrier. The fabric treats their links as down.
-    pub fn set_isolated_interfaces(self, interfaces: Vec<Giid>) {
-        *self.0.shared.fabric.isolated_interfaces.lock() = interfaces;
+    pub fn set_interfaces_up_without_traffic(self, interfaces: Vec<Giid>) {
+        *self.0.shared.fabric.interfaces_up_without_traffic.lock() = interfaces;
     }
 
     /// Sets the interfaces on which the standby peer's link is known to work. Sessions that leave by them may be
     /// offered to the peer.
-    pub fn set_peer_verified_interfaces(self, interfaces: Vec<Giid>) {
-        *self.0.shared.peer_verified_interfaces.lock() = interfaces;
+    pub fn set_interfaces_working_on_peer(self, interfaces: Vec<Giid>) {
+        *self.0.shared.interfaces_verified_on_standby.lock() = interfaces;
     }
 
     /// Announces the virtual addresses again on the interfaces that use the peer's link.
     pub fn reannounce_addresses(self) {
-        if let Some(channel) = self.0.shared.fabric.channel.get() {
-            channel.needs_announcement.store(true, Ordering::Release);
+        if let Some(channel) = self.0.shared.fabric.peer_channel.get() {
+            channel
+                .must_reannounce_addresses
+                .store(true, Ordering::Release);
         }
         self.recheck_links();
     }
@@ -75,9 +78,9 @@ impl FabricHandle<'_> {
     /// Wakes the fabric thread and the session processors after a link or role change.
     pub fn recheck_links(self) {
         self.0.wake_workers();
-        if let Some(channel) = self.0.shared.fabric.channel.get() {
+        if let Some(channel) = self.0.shared.fabric.peer_channel.get() {
             channel.needs_recheck.store(true, Ordering::Release);
-            channel.agent_waker.wake();
+            channel.fabric_thread_waker.wake();
         }
     }
 }

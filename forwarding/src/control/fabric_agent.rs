@@ -13,10 +13,12 @@ use types::{DropReason, ForwardingState, Giid, Instant, PerGroup, VlanId};
 use wire::fabric::{InterfaceSharing, Message, OFFLOAD_HEADER_LEN, RelayReason, ReplayWindow};
 use wire::{arp, build, ndp};
 
-use crate::control::context::Context;
-use crate::control::devices::RunningPlan;
+use crate::control::context::DataPlaneContext;
+use crate::control::devices::RunningDataPlaneConfig;
 use crate::fabric::link_selection::LinkSelector;
-use crate::fabric::negotiation::{GroupActivity, HOLD_TIME, LocalLinkState, NegotiationInputs};
+use crate::fabric::negotiation::{
+    GroupActivity, LinkSharingInputs, LocalLinkState, PEER_KEEPALIVE_TIMEOUT,
+};
 use crate::fabric::{LinkUsage, PeerChannel};
 use crate::io::device::Device;
 use crate::io::port::{Offload, Port, VlanTagger, VnetHeader};
@@ -24,18 +26,21 @@ use crate::model::plan::Interface;
 use crate::state::outbox::PipelineStage;
 
 /// How often links and roles are polled while either node uses the other's link. Otherwise changes wake the thread.
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const SHARED_LINK_POLL_INTERVAL: Duration = Duration::from_millis(50);
 const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// The polling interval while this node drains after releasing the role, since it needs its own links right afterwards.
-const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// The polling interval while this node drains traffic after giving up the active role. It is short because the node
+/// needs its own links as soon as the drain ends.
+const POLL_INTERVAL_AFTER_ROLE_RELEASE: Duration = Duration::from_millis(5);
 /// Maximum number of messages read from one HA link before the next link is served.
 const RECEIVE_BATCH: usize = 64;
-/// The polls, counted from the first use of the peer's link, at which the virtual addresses are announced on it.
-const ANNOUNCE_AT_POLLS: [u32; 4] = [0, 2, 10, 100];
+/// When the virtual addresses are announced on the peer's link, as numbers of polls since this node started to use that
+/// link.
+const ANNOUNCE_ADDRESSES_AT_POLLS: [u32; 4] = [0, 2, 10, 100];
 
-/// The state of the fabric thread.
-pub(super) struct FabricAgent {
-    context: Arc<Context>,
+/// The state of the thread that receives frames from the peer node over the HA links, and negotiates which node's link
+/// each shared interface uses.
+pub(super) struct FabricThread {
+    context: Arc<DataPlaneContext>,
     /// Tracks the sequence numbers of the peer's messages, to reject duplicates.
     replay_window: ReplayWindow,
     /// The links that the peer last requested and offered, and when that message arrived.
@@ -52,19 +57,19 @@ pub(super) struct FabricAgent {
     /// The device index and VLAN of each interface that carries frames for the peer.
     serving_peer: HashMap<Giid, (u32, VlanId)>,
     /// The send ports of the devices that carry frames for the peer, by device index.
-    send_ports: HashMap<u32, SendPort>,
+    send_ports: HashMap<u32, PortForRelayedFrames>,
     tagger: VlanTagger,
     datagram: Vec<u8>,
 }
 
-struct SendPort {
+struct PortForRelayedFrames {
     /// The interface that last queued a frame on this port. The next flush is added to its counters.
     last_interface: Giid,
     port: io::Result<Box<dyn Port>>,
 }
 
-impl FabricAgent {
-    pub(super) fn new(context: Arc<Context>, links: usize) -> Self {
+impl FabricThread {
+    pub(super) fn new(context: Arc<DataPlaneContext>, links: usize) -> Self {
         Self {
             context,
             replay_window: ReplayWindow::default(),
@@ -84,11 +89,13 @@ impl FabricAgent {
     /// Receives fabric messages and polls the links until the subsystem stops.
     pub(super) fn run(mut self, shutdown: &Shutdown) {
         let shared = Arc::clone(&self.context.shared);
-        let Some(channel) = shared.fabric.channel.get() else {
+        let Some(channel) = shared.fabric.peer_channel.get() else {
             return;
         };
         let serve = || self.serve(channel, shutdown);
-        channel.agent_waker.wake_on_shutdown(shutdown, serve);
+        channel
+            .fabric_thread_waker
+            .wake_on_shutdown(shutdown, serve);
     }
 
     fn serve(&mut self, channel: &PeerChannel, shutdown: &Shutdown) {
@@ -96,7 +103,7 @@ impl FabricAgent {
         while !shutdown.is_requested() {
             let now = self.now();
             if channel.needs_recheck.swap(false, Ordering::AcqRel) || now >= self.next_poll_at {
-                self.poll_links(channel, now);
+                self.negotiate_link_sharing(channel, now);
             }
             self.wait_for_input(channel);
             if channel.needs_recheck.load(Ordering::Acquire) {
@@ -129,15 +136,15 @@ impl FabricAgent {
         let rest = self.next_poll_at.saturating_since(self.now());
         let sockets = channel.links.iter().map(|link| link.socket.as_fd());
         let has_work = || channel.needs_recheck.load(Ordering::Acquire);
-        channel.agent_waker.sleep(sockets, rest, has_work);
+        channel.fabric_thread_waker.sleep(sockets, rest, has_work);
     }
 
     /// Counts frames dropped by the fabric thread in the first session processor's drop counters.
     fn count_drops(&self, reason: DropReason, frames: u64) {
-        let pool = self.context.pool.load();
+        let pool = self.context.worker_pool.load();
         if let Some(worker) = pool.workers.first() {
             for _ in 0..frames {
-                worker.counters.drops.count(reason);
+                worker.counters.drops.increment(reason);
             }
         }
     }
@@ -153,7 +160,7 @@ impl FabricAgent {
                     .on_keepalive(channel, index, receives_peer, now);
                 let before = self.peer_sharing.replace((links.clone(), now));
                 if before.is_none_or(|(before, _)| before != links) {
-                    self.poll_links(channel, now);
+                    self.negotiate_link_sharing(channel, now);
                 }
             }
             Message::Frame {
@@ -195,7 +202,7 @@ impl FabricAgent {
             (RelayReason::SharedLink, _) => return self.count_drops(DropReason::EgressDown, 1),
         };
         self.context
-            .inject((interface, stage), (frame, offload), now);
+            .inject_frame((interface, stage), (frame, offload), now);
     }
 
     fn flush_send_ports(&mut self) {
@@ -206,9 +213,12 @@ impl FabricAgent {
                 let usage = fabric.interface_usage(sender.last_interface);
                 usage.counters.tx_packets.add(flushed.packets);
                 usage.counters.tx_bytes.add(flushed.bytes);
-                usage.counters.tx_drops.add(flushed.refused + flushed.down);
-                refused += flushed.refused;
-                down += flushed.down;
+                usage
+                    .counters
+                    .tx_drops
+                    .add(flushed.tx_queue_drops + flushed.device_down_drops);
+                refused += flushed.tx_queue_drops;
+                down += flushed.device_down_drops;
             }
         }
         self.count_drops(DropReason::EgressFull, refused);
@@ -217,24 +227,27 @@ impl FabricAgent {
 
     /// Decides which node's link each shared interface uses, and sends the resulting link requests and offers to the
     /// peer.
-    fn poll_links(&mut self, channel: &PeerChannel, now: Instant) {
+    fn negotiate_link_sharing(&mut self, channel: &PeerChannel, now: Instant) {
         let live = self.context.running_plan.load_full();
-        let roles = self.context.epoch_fences.forwarding_states();
-        if channel.needs_announcement.swap(false, Ordering::AcqRel) {
+        let roles = self.context.epoch_gates.forwarding_states();
+        if channel
+            .must_reannounce_addresses
+            .swap(false, Ordering::AcqRel)
+        {
             self.polls_via_peer.values_mut().for_each(|it| *it = 0);
         }
-        let sharing = self.decide_link_sharing(&live, &roles, now);
+        let sharing = self.decide_link_requests_and_offers(&live, &roles, now);
         self.send_ports
             .retain(|device, _| self.serving_peer.values().any(|(it, _)| it == device));
         let shared = &self.context.shared;
         if std::mem::take(&mut self.has_usage_changed)
             && let Some(fast_path) = shared.fast_path()
         {
-            fast_path.refresh(&shared.neighbors.load(), &shared.fabric);
+            fast_path.refresh_redirect_targets(&shared.neighbors.load(), &shared.fabric);
         }
         // With several groups, keep sending, so that both nodes always know whether the fabric works.
         let is_silent = sharing == InterfaceSharing::default()
-            && !self.context.epoch_fences.has_multiple_groups();
+            && !self.context.epoch_gates.has_multiple_groups();
         if !is_silent || self.has_advertised_links {
             self.link_selector
                 .send_keepalives(channel, &sharing, &mut self.datagram, now);
@@ -246,20 +259,21 @@ impl FabricAgent {
         let is_draining = roles.any(|role| matches!(role, ForwardingState::Draining(_)));
         self.next_poll_at = now
             + match (is_draining, is_busy) {
-                (true, _) => DRAIN_POLL_INTERVAL,
-                (false, true) => POLL_INTERVAL,
+                (true, _) => POLL_INTERVAL_AFTER_ROLE_RELEASE,
+                (false, true) => SHARED_LINK_POLL_INTERVAL,
                 (false, false) => IDLE_POLL_INTERVAL,
             };
     }
 
-    fn decide_link_sharing(
+    fn decide_link_requests_and_offers(
         &mut self,
-        live: &RunningPlan,
+        live: &RunningDataPlaneConfig,
         roles: &PerGroup<ForwardingState>,
         now: Instant,
     ) -> InterfaceSharing {
         let peer_links = self.peer_sharing.as_ref();
-        let peer_links = peer_links.filter(|(_, at)| now.saturating_since(*at) < HOLD_TIME);
+        let peer_links =
+            peer_links.filter(|(_, at)| now.saturating_since(*at) < PEER_KEEPALIVE_TIMEOUT);
         let peer_links = peer_links.map(|it| it.0.clone()).unwrap_or_default();
         let is_shared = |id: &Giid| {
             let found = live.topology.by_giid(*id);
@@ -272,8 +286,8 @@ impl FabricAgent {
             .shared
             .fabric
             .reset_unshared_interfaces(is_shared);
-        let has_multiple_groups = self.context.epoch_fences.has_multiple_groups();
-        let groups = match (has_multiple_groups, roles.is_any_active()) {
+        let has_multiple_groups = self.context.epoch_gates.has_multiple_groups();
+        let role_across_groups = match (has_multiple_groups, roles.is_any_active()) {
             (false, _) => GroupActivity::SingleGroup,
             (true, false) => GroupActivity::ActiveForNone,
             (true, true) => GroupActivity::ActiveForSome,
@@ -284,39 +298,34 @@ impl FabricAgent {
             if !interface.plan.shared {
                 continue;
             }
-            let peer_requests = peer_links.requested.contains(&id);
-            let is_of_interest = roles.is_any_active() || peer_requests;
-            let context = &self.context;
+            let peer_requests_our_link = peer_links.requested_from_peer.contains(&id);
+            let is_of_interest = roles.is_any_active() || peer_requests_our_link;
+            let (context, fabric) = (&self.context, &self.context.shared.fabric);
             let has_link = is_of_interest
                 && *device != Device::NONE
-                && !context
-                    .shared
-                    .fabric
-                    .isolated_interfaces
-                    .lock()
-                    .contains(&id)
+                && !fabric.interfaces_up_without_traffic.lock().contains(&id)
                 && *carriers
                     .entry(device.ifindex)
                     .or_insert_with(|| context.devices.link_state(&interface.plan).oper_up);
-            let is_unreachable = context.shared.fabric.peer_unreachable.lock().contains(&id);
-            let inputs = NegotiationInputs {
+            let is_unreachable = fabric.interfaces_missing_peer_vrrp.lock().contains(&id);
+            let inputs = LinkSharingInputs {
                 forwarding_state: roles[interface.plan.group],
-                groups,
+                role_across_groups,
                 link: match (has_link, is_unreachable) {
                     (true, false) => LocalLinkState::Up,
                     (true, true) => LocalLinkState::PeerUnreachable,
                     (false, _) => LocalLinkState::Down,
                 },
-                peer_requests,
-                peer_offers: peer_links.offered.contains(&id),
+                peer_requests_our_link,
+                peer_offers_its_link: peer_links.offered_to_peer.contains(&id),
             };
             // Switches can follow an interface to the peer's link only if it has a virtual MAC address.
             if inputs.needs_peer_link() && has_virtual_mac(interface) {
-                sharing.requested.push(id);
+                sharing.requested_from_peer.push(id);
             }
-            let usage = self.apply_link_usage(interface, *device, inputs);
+            let usage = self.choose_local_or_peer_link(interface, *device, inputs);
             if usage.is_offered_to_peer() {
-                sharing.offered.push(id);
+                sharing.offered_to_peer.push(id);
             }
         }
         sharing
@@ -324,28 +333,28 @@ impl FabricAgent {
 
     /// Chooses from `inputs` whether `interface` uses the local link, uses the peer's or serves the peer, and applies
     /// that if possible. Returns the usage in effect.
-    fn apply_link_usage(
+    fn choose_local_or_peer_link(
         &mut self,
         interface: &Interface,
         device: Device,
-        inputs: NegotiationInputs,
+        inputs: LinkSharingInputs,
     ) -> LinkUsage {
-        let (id, wanted) = (interface.plan.giid, inputs.decide());
+        let (id, wanted) = (interface.plan.giid, inputs.decide_link_usage());
         let is_refused =
-            wanted.is_offered_to_peer() && !self.open_device_for_peer(interface, device);
+            wanted.is_offered_to_peer() && !self.try_open_device_for_peer_frames(interface, device);
         let usage = if is_refused { LinkUsage::Local } else { wanted };
         if !wanted.is_offered_to_peer() {
             self.serving_peer.remove(&id);
         }
         let shared = &self.context.shared;
         if shared.fabric.interface_usage(id).set(usage) {
-            log_usage_change(interface, usage);
+            log_link_usage_change(interface, usage);
             self.has_usage_changed = true;
         }
         if usage == LinkUsage::ViaPeer {
             let polls = self.polls_via_peer.entry(id).or_default();
             let has_role = inputs.forwarding_state.is_active();
-            let is_due = has_role && ANNOUNCE_AT_POLLS.contains(polls);
+            let is_due = has_role && ANNOUNCE_ADDRESSES_AT_POLLS.contains(polls);
             *polls = if has_role { polls.saturating_add(1) } else { 0 };
             if is_due {
                 self.announce_addresses(interface);
@@ -357,7 +366,7 @@ impl FabricAgent {
     }
 
     /// Opens the interface's device for the peer's frames, and returns whether that succeeded.
-    fn open_device_for_peer(&mut self, interface: &Interface, device: Device) -> bool {
+    fn try_open_device_for_peer_frames(&mut self, interface: &Interface, device: Device) -> bool {
         let id = interface.plan.giid;
         self.serving_peer
             .insert(id, (device.ifindex, interface.plan.vlan));
@@ -367,7 +376,7 @@ impl FabricAgent {
                 let name = &interface.plan.name;
                 tracing::warn!(interface = %name, %error, "cannot open this link for the peer node's fabric traffic");
             }
-            SendPort { last_interface: id, port } });
+            PortForRelayedFrames { last_interface: id, port } });
         sender.port.is_ok()
     }
 
@@ -391,7 +400,7 @@ impl FabricAgent {
     }
 }
 
-fn log_usage_change(interface: &Interface, usage: LinkUsage) {
+fn log_link_usage_change(interface: &Interface, usage: LinkUsage) {
     let interface = &interface.plan.name;
     match usage {
         LinkUsage::Local => tracing::info!(%interface, "interface no longer uses the fabric"),

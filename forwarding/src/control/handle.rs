@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use runtime::watch;
 
-use crate::control::context::Context;
+use crate::control::context::DataPlaneContext;
 use crate::control::fabric::FabricHandle;
-use crate::control::flows::FlowsHandle;
+use crate::control::flows::FlowDiagnosticsHandle;
 use crate::control::interfaces::InterfacesHandle;
 use crate::control::nat_ports::NatPortsHandle;
 use crate::control::neighbors::NeighborsHandle;
@@ -18,9 +18,10 @@ use crate::control::routes::RoutesHandle;
 use crate::control::sessions::SessionsHandle;
 use crate::control::status::StatusHandle;
 
-/// The control interface of a running data plane. It is cheap to clone, and hands out one view per responsibility.
+/// The control interface of a running data plane. It is cheap to clone. Its methods return a narrower handle for each
+/// area, such as sessions or routes.
 #[derive(Clone)]
-pub struct Handle(pub(crate) Arc<Context>);
+pub struct Handle(pub(crate) Arc<DataPlaneContext>);
 
 impl Handle {
     /// Returns the handle that queries the session tables.
@@ -29,8 +30,8 @@ impl Handle {
     }
 
     /// Returns the handle that traces flows, deletes sessions, and reads hit counts, drops and session records.
-    pub fn flows(&self) -> FlowsHandle<'_> {
-        FlowsHandle(&self.0)
+    pub fn flows(&self) -> FlowDiagnosticsHandle<'_> {
+        FlowDiagnosticsHandle(&self.0)
     }
 
     /// Returns the handle that installs replicated state, and audits and repairs the session tables.

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use types::Giid;
 
-use crate::control::context::Context;
-use crate::control::devices::RunningPlan;
+use crate::control::context::DataPlaneContext;
+use crate::control::devices::RunningDataPlaneConfig;
 use crate::control::reports::{InterfaceRole, InterfaceStatus, Traffic};
 use crate::fabric::LinkUsage;
 use crate::io::device::{Device, DeviceError};
@@ -15,7 +15,7 @@ use crate::stats::counters::{Counter, InterfaceCounters};
 
 /// Reads the state of interfaces and their devices.
 #[derive(Clone, Copy)]
-pub struct InterfacesHandle<'a>(pub(super) &'a Context);
+pub struct InterfacesHandle<'a>(pub(super) &'a DataPlaneContext);
 
 impl InterfacesHandle<'_> {
     /// The link state of one interface.
@@ -35,10 +35,11 @@ impl InterfacesHandle<'_> {
         interfaces
             .map(|(interface, counters)| {
                 let plan = &interface.plan;
-                let (receive_backend, backend_reason) = match live.prepared.errors.get(&plan.giid) {
-                    Some(why) => ("none", why.clone()),
-                    None => self.receive_backend(&live, plan.giid),
-                };
+                let (receive_backend, af_xdp_fallback_reason) =
+                    match live.prepared.errors.get(&plan.giid) {
+                        Some(why) => ("none", why.clone()),
+                        None => self.receive_backend_and_reason(&live, plan.giid),
+                    };
                 let link_state = || self.0.devices.link_state(plan);
                 InterfaceStatus {
                     name: plan.name.clone(),
@@ -47,9 +48,9 @@ impl InterfacesHandle<'_> {
                     mac: interface.mac,
                     virtual_mac: plan.virtual_mac_v4.or(plan.virtual_mac_v6),
                     link: *links.entry(&plan.device).or_insert_with(link_state),
-                    role: self.role(plan),
+                    role: self.redundancy_role(plan),
                     receive_backend,
-                    backend_reason,
+                    af_xdp_fallback_reason,
                     fast_path: self.0.shared.fast_path_state(interface.plan.giid),
                     tc_fallback_reason: fast_path
                         .map(|it| it.tc_fallback_reason(plan.giid))
@@ -90,13 +91,9 @@ impl InterfacesHandle<'_> {
         out.collect()
     }
 
-    fn role(self, interface: &InterfacePlan) -> InterfaceRole {
-        let usage = self.0.shared.fabric.usage(interface.giid);
-        let role = self
-            .0
-            .epoch_fences
-            .for_group(interface.group)
-            .active_epoch();
+    fn redundancy_role(self, interface: &InterfacePlan) -> InterfaceRole {
+        let usage = self.0.shared.fabric.current_link_usage(interface.giid);
+        let role = self.0.epoch_gates.for_group(interface.group).active_epoch();
         match (interface.shared, role, usage) {
             (false, _, _) => InterfaceRole::Unshared,
             (true, Some(_), LinkUsage::ViaPeer) => InterfaceRole::ViaPeer,
@@ -111,7 +108,11 @@ impl InterfacesHandle<'_> {
     }
 
     /// The name of the receive backend of `interface`, and the reason if it is not `AF_XDP`.
-    fn receive_backend(self, live: &RunningPlan, interface: Giid) -> (&'static str, String) {
+    fn receive_backend_and_reason(
+        self,
+        live: &RunningDataPlaneConfig,
+        interface: Giid,
+    ) -> (&'static str, String) {
         let fast_path = self.0.shared.fast_path();
         match fast_path.map(|it| it.af_xdp_status(interface)) {
             Some(Ok(())) => ("af-xdp", String::new()),

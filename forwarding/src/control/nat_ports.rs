@@ -4,16 +4,16 @@ use std::net::IpAddr;
 
 use nat::PortBlock;
 
-use crate::control::context::Context;
+use crate::control::context::DataPlaneContext;
 
 /// Grants and revokes NAT port blocks, and reports port usage.
 #[derive(Clone, Copy)]
-pub struct NatPortsHandle<'a>(pub(super) &'a Context);
+pub struct NatPortsHandle<'a>(pub(super) &'a DataPlaneContext);
 
 impl NatPortsHandle<'_> {
     /// Allows this node to allocate ports of `address` from `blocks`. Invalid block numbers are ignored, since no grant
     /// can contain them.
-    pub fn grant(self, address: IpAddr, blocks: &[u16]) {
+    pub fn grant_port_blocks(self, address: IpAddr, blocks: &[u16]) {
         let mut nat = self.0.shared.nat.lock();
         for block in blocks.iter().filter_map(|index| PortBlock::new(*index)) {
             nat.grant_block(address, block);
@@ -30,7 +30,7 @@ impl NatPortsHandle<'_> {
     }
 
     /// Stops the allocation of ports of `address` from `blocks`. Existing sessions keep their ports.
-    pub fn revoke(self, address: IpAddr, blocks: &[u16]) {
+    pub fn revoke_port_blocks(self, address: IpAddr, blocks: &[u16]) {
         let mut nat = self.0.shared.nat.lock();
         for block in blocks.iter().filter_map(|index| PortBlock::new(*index)) {
             nat.revoke_block(address, block);
@@ -38,7 +38,7 @@ impl NatPortsHandle<'_> {
     }
 
     /// Revokes `blocks` unless that would leave too few free ports. Returns whether they were revoked.
-    pub fn try_revoke(self, address: IpAddr, blocks: &[u16]) -> bool {
+    pub fn try_revoke_port_blocks(self, address: IpAddr, blocks: &[u16]) -> bool {
         let blocks: Vec<_> = blocks.iter().copied().filter_map(PortBlock::new).collect();
         self.0.shared.nat.lock().try_revoke_blocks(address, &blocks)
     }
@@ -50,6 +50,11 @@ impl NatPortsHandle<'_> {
 
     /// The number of ports in use for each source NAT address, in the protocol that uses the most.
     pub fn ports_in_use(self) -> Vec<(IpAddr, u32)> {
-        self.0.shared.nat.lock().max_usage_per_address().collect()
+        self.0
+            .shared
+            .nat
+            .lock()
+            .max_ports_in_use_per_address()
+            .collect()
     }
 }

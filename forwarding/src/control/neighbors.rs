@@ -5,13 +5,13 @@ use std::net::IpAddr;
 use tokio::sync::oneshot;
 use types::Giid;
 
-use crate::control::context::Context;
+use crate::control::context::DataPlaneContext;
 use crate::model::error::Stopped;
 use crate::worker::neighbor_actor::NeighborMessage;
 
 /// Changes the neighbour cache.
 #[derive(Clone, Copy)]
-pub struct NeighborsHandle<'a>(pub(super) &'a Context);
+pub struct NeighborsHandle<'a>(pub(super) &'a DataPlaneContext);
 
 impl NeighborsHandle<'_> {
     /// Removes the neighbour entries that match `interface` and `ip`, and returns their number. The next packet

@@ -8,7 +8,7 @@ use types::{Giid, Hop, MacAddr, Name, Protocol};
 use wire::Frame;
 use wire::build::{self, PingOptions};
 
-use crate::control::context::Context;
+use crate::control::context::DataPlaneContext;
 use crate::diagnostics::echo::{EchoResponse, PING_ID};
 use crate::io::port::Offload;
 use crate::model::plan::{AddressKind, Interface};
@@ -51,7 +51,7 @@ pub enum PingError {
 
 /// Where echo requests enter the data plane.
 #[derive(Clone, Copy, Debug)]
-pub enum EchoOrigin {
+pub enum EchoInjectionPoint {
     /// The router sends the requests directly to this next hop.
     Router(Hop),
     /// The requests enter the pipeline as if a host had sent them on this interface.
@@ -66,7 +66,7 @@ pub struct EchoPath {
     /// The unicast destination address.
     pub destination: IpAddr,
     /// Where the requests enter the data plane.
-    pub origin: EchoOrigin,
+    pub origin: EchoInjectionPoint,
 }
 
 /// The result of one echo request.
@@ -82,7 +82,7 @@ pub enum EchoOutcome {
 
 /// Sends echo requests.
 #[derive(Clone, Copy)]
-pub struct PingHandle<'a>(pub(super) &'a Context);
+pub struct PingHandle<'a>(pub(super) &'a DataPlaneContext);
 
 impl PingHandle<'_> {
     /// The ICMP identifier of all echo requests that the router sends for ping and traceroute.
@@ -114,7 +114,7 @@ impl PingHandle<'_> {
                 neighbor: target,
             }
         } else {
-            let hop = next_hop(&env, target, egress).filter(|it| !it.is_unrouted());
+            let hop = next_hop(&env, target, egress).filter(|it| !it.is_awaiting_route());
             let hop = hop.filter(|hop| gateway.is_none_or(|it| it == hop.neighbor));
             hop.ok_or(PingError::NoRoute(target))?
         };
@@ -133,7 +133,7 @@ impl PingHandle<'_> {
 
     /// Sends one ICMP echo request and waits for its result. `timeout` includes the resolution of the next hop. Cancel
     /// safe.
-    pub async fn echo(
+    pub async fn send_echo_and_wait(
         self,
         path: EchoPath,
         options: PingOptions,
@@ -142,15 +142,16 @@ impl PingHandle<'_> {
         let clock = self.0.factory.clock;
         let topology = Arc::clone(&self.0.running_plan.load().topology);
         let deadline = clock.now() + timeout;
-        let (EchoOrigin::Router(Hop { interface, .. }) | EchoOrigin::Host(interface)) = path.origin;
+        let (EchoInjectionPoint::Router(Hop { interface, .. })
+        | EchoInjectionPoint::Host(interface)) = path.origin;
         let interface = topology.by_giid(interface);
         let interface = interface.ok_or(PingError::NoRoute(path.destination))?;
         let (stage, from, to) = match path.origin {
-            EchoOrigin::Host(_) => {
-                let mac = interface.forwarding_mac(path.destination);
+            EchoInjectionPoint::Host(_) => {
+                let mac = interface.source_mac_for_forwarding(path.destination);
                 (PipelineStage::Arrived, interface.mac, mac)
             }
-            EchoOrigin::Router(hop) => {
+            EchoInjectionPoint::Router(hop) => {
                 let Ok(mac) = tokio::time::timeout(timeout, self.resolve_mac(hop)).await else {
                     return Ok(EchoOutcome::NeighborUnreachable);
                 };
@@ -161,7 +162,7 @@ impl PingHandle<'_> {
                 (PipelineStage::LocalFrame, from, mac)
             }
         };
-        let echoes = &self.0.shared.pending_echoes;
+        let echoes = &self.0.shared.unanswered_pings;
         let pending = echoes.lock().register(path.source, path.destination);
         let (sequence, response) = pending.ok_or(PingError::Busy)?;
         let mut frame = Vec::new();
@@ -192,7 +193,7 @@ impl PingHandle<'_> {
         };
         let inject = |piece: &[u8]| {
             let (target, now) = ((interface.plan.giid, stage), self.0.factory.clock.now());
-            self.0.inject(target, (piece, Offload::None), now);
+            self.0.inject_frame(target, (piece, Offload::None), now);
         };
         build::fragment_ipv4(&mut Vec::new(), frame, &ip, interface.plan.mtu, inject).ok()
     }
@@ -206,7 +207,7 @@ impl PingHandle<'_> {
             }
             if !is_requested {
                 let message = NeighborMessage::Event(neighbor::Event::Needed { interface, ip });
-                is_requested = self.0.neighbors.offer(message).is_ok();
+                is_requested = self.0.neighbors.try_send(message).is_ok();
             }
             tokio::time::sleep(NEIGHBOR_POLL_INTERVAL).await;
         }
@@ -221,10 +222,10 @@ impl PingHandle<'_> {
             topology: Arc::clone(&self.0.running_plan.load().topology),
             neighbors: shared.neighbors.load_full(),
             routing: shared.routing.load_full(),
-            peers: shared.peers.load_full(),
+            svr_peers: shared.svr_peers.load_full(),
             counters: Arc::default(),
-            record_selection: **shared.record_selection.load(),
-            roles: self.0.epoch_fences.forwarding_states(),
+            enabled_flow_records: **shared.enabled_flow_records.load(),
+            roles: self.0.epoch_gates.forwarding_states(),
             fast_path_generation: None,
             now: clock.now(),
             unix_ms: clock.unix_millis(),

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use crate::control::devices::RunningPlan;
-use crate::fabric::{Fabric, LinkRelay};
+use crate::control::devices::RunningDataPlaneConfig;
+use crate::fabric::{Fabric, FrameRelayToPeerNode};
 use crate::io::backend::{Devices, accepted_macs};
 use crate::io::device::Device;
-use crate::io::port::{AfXdpPort, Fanout, NoPort};
+use crate::io::port::{AfXdpPort, DiscardingPort, Fanout};
 use crate::model::error::StartError;
 use crate::model::plan::{Interface, InterfacePlan, PortKind};
 use crate::state::shared::SharedState;
@@ -45,7 +45,7 @@ impl DeviceInterfaces<'_> {
 }
 
 /// Groups the interfaces of `live` by network device, in the order in which each thread holds its ports.
-pub(crate) fn interfaces_by_device(live: &RunningPlan) -> Vec<DeviceInterfaces<'_>> {
+pub(crate) fn interfaces_by_device(live: &RunningDataPlaneConfig) -> Vec<DeviceInterfaces<'_>> {
     let mut links: Vec<DeviceInterfaces<'_>> = Vec::new();
     for (interface, &device) in live.topology.interfaces.iter().zip(&live.prepared.devices) {
         let first_interface = &interface.plan;
@@ -81,9 +81,9 @@ fn interface_ports(links: &[DeviceInterfaces<'_>], fabric: &Arc<Fabric>) -> Vec<
             device_index,
             vlan: plan.vlan,
             counters: Arc::default(),
-            fabric_relay: plan
+            peer_node_link_relay: plan
                 .shared
-                .then(|| LinkRelay::new(plan.giid, accepted_macs(plan), fabric)),
+                .then(|| FrameRelayToPeerNode::new(plan.giid, accepted_macs(plan), fabric)),
         })
         .collect()
 }
@@ -92,23 +92,21 @@ fn interface_ports(links: &[DeviceInterfaces<'_>], fabric: &Arc<Fabric>) -> Vec<
 pub(crate) struct PortOpener<'a> {
     pub(crate) devices: &'a dyn Devices,
     pub(crate) shared: &'a SharedState,
-    pub(crate) worker: usize,
-    /// Whether other workers read from the same devices.
-    pub(crate) has_other_readers: bool,
+    pub(crate) worker_index: usize,
+    pub(crate) shares_devices_with_other_workers: bool,
     /// The number of workers that share the `AF_XDP` queues; `None` if these are assigned later.
-    pub(crate) xsk_workers: Option<usize>,
+    pub(crate) af_xdp_worker_count: Option<usize>,
 }
 
 impl PortOpener<'_> {
-    /// Opens this worker's port on every device of `live`.
-    pub(crate) fn open_all(&self, live: &RunningPlan) -> Result<Ports, StartError> {
+    pub(crate) fn open_all(&self, live: &RunningDataPlaneConfig) -> Result<Ports, StartError> {
         self.build_layout(live, &[]).map(Ports::new)
     }
 
     /// Builds this worker's port layout for `live`: keeps the ports of the `old` devices, and opens the others.
     pub(crate) fn build_layout(
         &self,
-        live: &RunningPlan,
+        live: &RunningDataPlaneConfig,
         old: &[DeviceInterfaces<'_>],
     ) -> Result<PortLayout, StartError> {
         let links = interfaces_by_device(live);
@@ -126,7 +124,7 @@ impl PortOpener<'_> {
         });
         let mut interfaces = interface_ports(&links, &self.shared.fabric);
         for (interface, counters) in interfaces.iter_mut().zip(&live.counters) {
-            interface.counters = counters.get(self.worker).cloned().unwrap_or_default();
+            interface.counters = counters.get(self.worker_index).cloned().unwrap_or_default();
         }
         Ok(PortLayout {
             devices: devices.collect::<Result<_, _>>()?,
@@ -137,14 +135,16 @@ impl PortOpener<'_> {
     fn open(&self, link: &DeviceInterfaces<'_>) -> std::io::Result<DevicePort> {
         let (interface, device) = (link.first_interface, link.device);
         if device == Device::NONE {
-            return Ok(DevicePort::new(Box::new(NoPort::default())));
+            return Ok(DevicePort::new(Box::new(DiscardingPort::default())));
         }
-        let fanout = self.has_other_readers.then(|| fanout_group(device));
+        let fanout = self
+            .shares_devices_with_other_workers
+            .then(|| fanout_group(device));
         let mut port = self.devices.open(interface, device, link.kind, fanout)?;
         if let Some(fast_path) = self.shared.fast_path() {
             fast_path.attach_socket_filter(port.as_ref(), device);
-            let receivers = self.xsk_workers.map(|workers| {
-                fast_path.open_xsk_receivers(interface, device, (self.worker, workers))
+            let receivers = self.af_xdp_worker_count.map(|workers| {
+                fast_path.open_xsk_receivers(interface, device, (self.worker_index, workers))
             });
             port = Box::new(AfXdpPort::new(port, receivers.unwrap_or_default()));
         }
@@ -155,15 +155,15 @@ impl PortOpener<'_> {
 }
 
 /// Opens the neighbour task's ports, which only send.
-pub(crate) fn open_senders(
+pub(crate) fn open_send_only_ports(
     devices: &dyn Devices,
     fabric: &Arc<Fabric>,
-    live: &RunningPlan,
+    live: &RunningDataPlaneConfig,
 ) -> Result<Ports, StartError> {
     let links = interfaces_by_device(live);
     let opened = links.iter().map(|link| {
         let port = if link.device == Device::NONE {
-            Box::new(NoPort::default())
+            Box::new(DiscardingPort::default())
         } else {
             let sender = devices.open_sender(link.first_interface, link.device);
             sender.map_err(|cause| link.port_error(cause))?

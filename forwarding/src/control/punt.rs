@@ -16,13 +16,13 @@ use types::{DropReason, Giid};
 use wire::Frame;
 use wire::packet::parse;
 
-use crate::control::context::Context;
+use crate::control::context::DataPlaneContext;
 use crate::io::port::{BATCH_SIZE, Offload};
 use crate::io::punt_socket::PuntSocket;
 use crate::model::plan::Topology;
 use crate::state::outbox::PipelineStage;
 use crate::state::punt::{PuntService, Subscription};
-use crate::state::router_sessions::Outbound;
+use crate::state::router_sessions::LocalFlowOrigin;
 
 /// Capacity of a punt interface's frame queue. It exceeds the TCP window used to transfer a full BGP table.
 const PUNT_QUEUE_CAPACITY: usize = 1024;
@@ -45,12 +45,12 @@ impl PuntPort {
 
 /// Receives and sends the packets of local services. It is owned, so that it can move into a task.
 #[derive(Clone)]
-pub struct PuntHandle(pub(super) Arc<Context>);
+pub struct PuntHandle(pub(super) Arc<DataPlaneContext>);
 
 impl PuntHandle {
-    /// Subscribes to the packets addressed to the local `service`. Routing protocols use [`Self::serve`] instead.
-    pub fn subscribe(&self, service: PuntService) -> Subscription {
-        self.0.shared.punt.subscribe(service)
+    /// Subscribes to the packets addressed to the local `service`. Routing protocols use [`Self::relay_routing_protocol_packets`] instead.
+    pub fn subscribe_to_local_packets(&self, service: PuntService) -> Subscription {
+        self.0.shared.punt_dispatcher.subscribe(service)
     }
 
     /// The running interfaces and policy, with the devices' MAC addresses and MTUs.
@@ -66,13 +66,7 @@ impl PuntHandle {
     /// Whether `interface` is unshared, or this node is active on it.
     pub fn is_active(&self, interface: Giid) -> bool {
         let live = self.0.running_plan.load();
-        let is_active = |group| {
-            self.0
-                .epoch_fences
-                .for_group(group)
-                .active_epoch()
-                .is_some()
-        };
+        let is_active = |group| self.0.epoch_gates.for_group(group).active_epoch().is_some();
         let interface = live.topology.by_giid(interface);
         interface.is_some_and(|it| !it.plan.shared || is_active(it.plan.group))
     }
@@ -80,24 +74,24 @@ impl PuntHandle {
     /// Sends an untagged frame on `interface`, whether this node is active or standby.
     pub fn send_frame(&self, interface: Giid, frame: &[u8]) {
         let target = (interface, PipelineStage::LocalFrame);
-        self.send(target, (frame, Offload::None));
+        self.inject_unless_queue_half_full(target, (frame, Offload::None));
     }
 
     /// Routes the IP packet in `frame`, whose source is a router address, and sets its MAC addresses. The standby drops
     /// packets from virtual addresses.
-    pub fn send_routed(&self, frame: &[u8], offload: Offload) {
-        self.send_packet(PipelineStage::LocalPacket, frame, offload);
+    pub fn route_and_send(&self, frame: &[u8], offload: Offload) {
+        self.inject_ip_packet_at_stage(PipelineStage::LocalPacket, frame, offload);
     }
 
-    /// Sends the IP packet in `frame` like [`Self::send_routed`] if its source is a router address. Otherwise it belongs
+    /// Sends the IP packet in `frame` like [`Self::route_and_send`] if its source is a router address. Otherwise it belongs
     /// to a flow that `sender` opens, which gets a session and a NAT port on the egress interface's address.
     ///
     /// Replies reach the filter of the sender's service, addressed to that address and the original port.
-    pub fn send_outbound(&self, sender: Outbound, frame: &[u8], offload: Offload) {
-        self.send_packet(PipelineStage::Outbound(sender), frame, offload);
+    pub fn send_with_nat_session(&self, sender: LocalFlowOrigin, frame: &[u8], offload: Offload) {
+        self.inject_ip_packet_at_stage(PipelineStage::Outbound(sender), frame, offload);
     }
 
-    fn send_packet(&self, stage: PipelineStage, frame: &[u8], offload: Offload) {
+    fn inject_ip_packet_at_stage(&self, stage: PipelineStage, frame: &[u8], offload: Offload) {
         let topology = self.topology();
         let home = match parse(frame) {
             Ok(Frame::Ip(ip)) => topology.interface_with_address(ip.src),
@@ -105,16 +99,16 @@ impl PuntHandle {
         };
         if let Some(interface) = home.or(topology.interfaces.first()) {
             let target = (interface.plan.giid, stage);
-            self.send(target, (frame, offload));
+            self.inject_unless_queue_half_full(target, (frame, offload));
         }
     }
 
     /// Passes a frame to FRR, if it runs, as if it had arrived on `interface`.
     pub fn send_to_frr(&self, interface: Giid, frame: Vec<u8>) {
-        let queues = self.0.shared.punt_queues.load();
+        let queues = self.0.shared.frr_punt_queues.load();
         if let Some(queue) = queues.get(&interface)
             && !queue.is_closed()
-            && queue.offer((frame, Offload::None)).is_err()
+            && queue.try_send((frame, Offload::None)).is_err()
         {
             self.count_drop(DropReason::QueueFull);
         }
@@ -122,28 +116,33 @@ impl PuntHandle {
 
     /// Counts a packet that a local service has dropped.
     pub fn count_drop(&self, reason: DropReason) {
-        if let Some(worker) = self.0.pool.load().workers.first() {
-            worker.counters.drops.count(reason);
+        if let Some(worker) = self.0.worker_pool.load().workers.first() {
+            worker.counters.drops.increment(reason);
         }
     }
 
     /// Injects a frame from a local service, or drops it if the hand-over queue is half full. The rest is reserved for
     /// routing protocols and forwarded packets.
-    fn send(&self, target: (Giid, PipelineStage), frame: (&[u8], Offload)) {
-        let pool = self.0.pool.load();
+    fn inject_unless_queue_half_full(
+        &self,
+        target: (Giid, PipelineStage),
+        frame: (&[u8], Offload),
+    ) {
+        let pool = self.0.worker_pool.load();
         let queue = pool.workers.first().map(|worker| &worker.inbox.queue);
         if queue.is_some_and(|queue| queue.len() < queue.capacity() / 2) {
-            self.0.inject(target, frame, self.0.factory.clock.now());
+            self.0
+                .inject_frame(target, frame, self.0.factory.clock.now());
         } else {
             self.count_drop(DropReason::QueueFull);
         }
     }
 
     /// Carries routing protocol packets to and from `punt_port`, until the future is dropped or the interface gets another port.
-    pub async fn serve(self, punt_port: PuntPort) -> io::Result<()> {
+    pub async fn relay_routing_protocol_packets(self, punt_port: PuntPort) -> io::Result<()> {
         let (interface, mut socket) = (punt_port.interface, punt_port.socket);
         let (sender, mut frames) = mailbox(PUNT_QUEUE_CAPACITY);
-        self.0.shared.punt_queues.rcu(|punt_queues| {
+        self.0.shared.frr_punt_queues.rcu(|punt_queues| {
             let mut punt_queues = Arc::unwrap_or_clone(Arc::clone(punt_queues));
             punt_queues.insert(interface, sender.clone());
             punt_queues
@@ -152,7 +151,7 @@ impl PuntHandle {
         let clock = self.0.factory.clock;
         let inject = |frame: &mut [u8], offload| {
             let (target, now) = ((interface, PipelineStage::FromFrr), clock.now());
-            self.0.inject(target, (frame, offload), now);
+            self.0.inject_frame(target, (frame, offload), now);
         };
         loop {
             // Cancel safe: both branches only wait, and a frame is consumed only when its branch completes.

@@ -5,10 +5,10 @@
 
 use std::sync::Arc;
 
-use crate::control::context::Context;
-use crate::control::devices::{PreparedDevices, RunningPlan};
-use crate::control::ports::{PortOpener, interfaces_by_device, open_senders};
-use crate::control::reshard::Resharder;
+use crate::control::context::DataPlaneContext;
+use crate::control::devices::{PreparedDevices, RunningDataPlaneConfig};
+use crate::control::ports::{PortOpener, interfaces_by_device, open_send_only_ports};
+use crate::control::reshard::WorkerPoolResizer;
 
 use crate::io::device::Device;
 use crate::model::error::{ReconfigureError, StartError, Stopped};
@@ -19,75 +19,81 @@ use crate::worker::neighbor_actor::NeighborMessage;
 
 /// Applies configuration and device changes.
 #[derive(Clone, Copy)]
-pub struct ConfigHandle<'a>(pub(super) &'a Context);
+pub struct ConfigHandle<'a>(pub(super) &'a DataPlaneContext);
 
 impl ConfigHandle<'_> {
     /// Applies a new plan: policy, FIB, addresses, interfaces and the number of session processors. Sessions are kept.
     /// Ports of devices in both plans stay open, so they lose no frames.
     pub async fn apply(self, plan: Plan) -> Result<(), ReconfigureError> {
         let context = self.0;
-        let _one_at_a_time = context.reconfiguring.lock().await;
+        let _one_at_a_time = context.reconfigure_lock.lock().await;
         let live = context.running_plan.load_full();
         let found = PreparedDevices::prepare(context.devices.as_ref(), &plan, Some(&live));
-        if let Some((interface, why)) = found.first_interface_losing_service(&plan, &live) {
+        if let Some((interface, why)) = found.first_interface_made_unusable(&plan, &live) {
             return Err(ReconfigureError::OutOfService { interface, why });
         }
-        self.activate(plan, found).await
+        self.switch_to_plan(plan, found).await
     }
 
     /// Reopens devices that have appeared or been recreated, and takes interfaces without a device out of service.
     /// Returns whether anything changed.
     pub async fn refresh_devices(self) -> Result<bool, ReconfigureError> {
         let context = self.0;
-        let _one_at_a_time = context.reconfiguring.lock().await;
+        let _one_at_a_time = context.reconfigure_lock.lock().await;
         let live = context.running_plan.load_full();
         let plan = &live.topology.plan;
-        context.devices.maintain(plan);
+        context.devices.reconcile_device_settings(plan);
         if live.prepared.is_up_to_date(context.devices.as_ref(), plan) {
             return Ok(false);
         }
         let found = PreparedDevices::prepare(context.devices.as_ref(), plan, Some(&live));
-        self.activate(plan.clone(), found).await.map(|()| true)
+        self.switch_to_plan(plan.clone(), found)
+            .await
+            .map(|()| true)
     }
 
-    async fn activate(self, plan: Plan, prepared: PreparedDevices) -> Result<(), ReconfigureError> {
+    async fn switch_to_plan(
+        self,
+        plan: Plan,
+        prepared: PreparedDevices,
+    ) -> Result<(), ReconfigureError> {
         let context = self.0;
         if plan.workers == 0 {
             return Err(StartError::NoWorkers.into());
         }
         let wanted = plan.workers;
         let old = context.running_plan.load_full();
-        let pool = context.pool.load_full();
+        let pool = context.worker_pool.load_full();
         let running = pool.workers.len();
         let topology = Arc::new(Topology::new(plan, &prepared.macs()).clamp_mtus(prepared.mtus()));
         let counters = carry_over_counters(&old, &topology, &prepared.devices, running.max(wanted));
-        let next = RunningPlan {
+        let next = RunningDataPlaneConfig {
             topology: Arc::clone(&topology),
             prepared,
             counters,
         };
         let (devices, prepared) = (context.devices.as_ref(), &next.prepared);
         let mut changes = Vec::new();
-        for worker in 0..running {
+        for worker_index in 0..running {
             let opener = PortOpener {
                 devices,
                 shared: &context.shared,
-                worker,
-                has_other_readers: running > 1,
-                xsk_workers: Some(running),
+                worker_index,
+                shares_devices_with_other_workers: running > 1,
+                af_xdp_worker_count: Some(running),
             };
             changes.push(opener.build_layout(&next, &interfaces_by_device(&old))?);
         }
         // Reopen the send ports only if needed: closing a packet socket blocks for a kernel grace period.
         let same = old.topology.interfaces == topology.interfaces
             && old.prepared.devices == prepared.devices;
-        let senders = (!same).then(|| open_senders(devices, &context.shared.fabric, &next));
+        let senders = (!same).then(|| open_send_only_ports(devices, &context.shared.fabric, &next));
         let senders = senders.transpose()?;
         self.set_nat_addresses(&topology);
         self.update_fast_path(&topology, &prepared.devices).await?;
-        for (worker, ports) in pool.workers.iter().zip(changes) {
+        for (worker_index, ports) in pool.workers.iter().zip(changes) {
             let command = Command::Reconfigure(Arc::clone(&topology), ports);
-            worker.send(command).await?;
+            worker_index.send(command).await?;
         }
         let message = NeighborMessage::Reconfigure {
             topology: Arc::clone(&topology),
@@ -98,7 +104,9 @@ impl ConfigHandle<'_> {
         context.running_plan.store(Arc::new(next));
         context.topology_changes.send(());
         if wanted != running {
-            Resharder(context).reshard(wanted).await?;
+            WorkerPoolResizer(context)
+                .change_worker_count(wanted)
+                .await?;
         }
         Ok(())
     }
@@ -124,14 +132,17 @@ impl ConfigHandle<'_> {
         let addresses: Vec<_> = topology.source_nat_addresses().collect();
         let mut nat = self.0.shared.nat.lock();
         nat.set_addresses(&addresses);
-        self.0.shared.steering.set_directory(nat.directory());
+        self.0
+            .shared
+            .steering
+            .set_nat_directory(nat.outside_to_inside_map());
     }
 }
 
 /// Builds the per-worker counters of each interface of `topology`. An interface that keeps its device keeps its
 /// counters from `old`.
 fn carry_over_counters(
-    old: &RunningPlan,
+    old: &RunningDataPlaneConfig,
     topology: &Topology,
     found: &[Device],
     workers: usize,

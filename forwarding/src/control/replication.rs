@@ -5,42 +5,41 @@
 
 use std::sync::{Arc, atomic::AtomicBool};
 
-use session::table::{AuditEntry, Repair};
+use session::table::{AuditEntry, SessionMismatch};
 use tokio::sync::oneshot;
 use types::{
     GroupId, Instant, NeighborRecord, SessionChange, SessionRecord, SessionSyncState, ShardSet,
 };
 
-use crate::control::context::Context;
+use crate::control::context::DataPlaneContext;
 use crate::model::error::Stopped;
-use crate::shard::replicate::{RepairCounts, TableReport};
+use crate::shard::replicate::{RepairCounts, SessionTableReport};
 use crate::state::steering::SteeringMode;
 use crate::worker::command::Command;
 use crate::worker::neighbor_actor::NeighborMessage;
 
-/// Maximum number of repairs in one worker command.
-const REPAIRS_PER_COMMAND: usize = 512;
+const MAX_SESSION_REPAIRS_PER_COMMAND: usize = 512;
 
 /// Maximum number of session changes in one worker command, which takes about half a millisecond.
-const CHANGES_PER_COMMAND: usize = 512;
+const MAX_SESSION_CHANGES_PER_COMMAND: usize = 512;
 
 /// Installs replicated state, and audits and repairs the session tables.
 #[derive(Clone, Copy)]
-pub struct ReplicationHandle<'a>(pub(super) &'a Context);
+pub struct ReplicationHandle<'a>(pub(super) &'a DataPlaneContext);
 
 impl ReplicationHandle<'_> {
     /// Installs committed session changes in the workers. Waits while their queues are full, since a skipped session
     /// would be lost at takeover. Installation lag is measured from `committed_at`.
-    pub async fn install(
+    pub async fn install_session_changes(
         self,
         changes: Vec<SessionChange>,
         committed_at: Instant,
     ) -> Result<(), Stopped> {
         let install = |changes| Command::InstallSessions(changes, committed_at);
         let _reshard_guard = self.0.reshard_lock.read().await;
-        let pool = self.0.pool.load_full();
+        let pool = self.0.worker_pool.load_full();
         // Records are large: each is moved once, into the command that carries it.
-        let room = changes.len().min(CHANGES_PER_COMMAND);
+        let room = changes.len().min(MAX_SESSION_CHANGES_PER_COMMAND);
         let batches = pool.workers.iter().map(|it| (it, Vec::with_capacity(room)));
         let mut batches: Vec<_> = batches.collect();
         for change in changes {
@@ -58,7 +57,7 @@ impl ReplicationHandle<'_> {
                 }
             }
             for (worker, batch) in &mut batches {
-                if batch.len() == CHANGES_PER_COMMAND {
+                if batch.len() == MAX_SESSION_CHANGES_PER_COMMAND {
                     let full = std::mem::replace(batch, Vec::with_capacity(room));
                     worker.send(install(full)).await?;
                 }
@@ -72,9 +71,8 @@ impl ReplicationHandle<'_> {
         Ok(())
     }
 
-    /// The index of the worker that owns the session of `record`.
     fn owning_worker_index(self, record: &SessionRecord) -> usize {
-        let key = session::Translation::of(record).inside;
+        let key = session::Translation::of(record).real_endpoints_key;
         let steering = &self.0.shared.steering;
         steering.owner_shard(&key, SteeringMode::Inside).0
     }
@@ -93,26 +91,26 @@ impl ReplicationHandle<'_> {
 
     /// The shared flag that lets this node, as standby of `group`, forward frames of replicated sessions that a switch
     /// has flooded to it.
-    pub fn flood_forwarding_flag(self, group: GroupId) -> Arc<AtomicBool> {
-        self.0.shared.standby_forwards_flooded[group].clone()
+    pub fn standby_forwards_flooded_flag(self, group: GroupId) -> Arc<AtomicBool> {
+        self.0.shared.standby_forwards_flooded_frames[group].clone()
     }
 
     /// Requests a digest of the session table from every worker. It covers all commands sent to that worker before.
-    pub async fn request_digest(self) -> Result<PendingTableReport, Stopped> {
+    pub async fn request_session_table_digest(self) -> Result<PendingSessionTableReport, Stopped> {
         let _reshard_guard = self.0.reshard_lock.read().await;
-        let pool = self.0.pool.load_full();
+        let pool = self.0.worker_pool.load_full();
         let mut replies = Vec::new();
         for worker in &pool.workers {
-            replies.push(worker.submit(Command::Digest).await?);
+            replies.push(worker.send_with_reply_channel(Command::Digest).await?);
         }
-        Ok(PendingTableReport(replies))
+        Ok(PendingSessionTableReport(replies))
     }
 
     /// Lists the published sessions in `shards` that have no unpublished changes. Workers keep forwarding meanwhile, so
     /// the list is not an atomic snapshot.
     pub async fn list_sessions(self, shards: &ShardSet) -> Result<Vec<AuditEntry>, Stopped> {
         let _reshard_guard = self.0.reshard_lock.read().await;
-        let pool = self.0.pool.load_full();
+        let pool = self.0.worker_pool.load_full();
         let mut held = Vec::new();
         for worker in &pool.workers {
             let mut cursor = Some(0);
@@ -127,15 +125,15 @@ impl ReplicationHandle<'_> {
     }
 
     /// Applies `repairs`, skipping sessions that have changed since the audit, and waits for the result.
-    pub async fn repair(self, repairs: Vec<Repair>) -> Result<RepairCounts, Stopped> {
+    pub async fn repair(self, repairs: Vec<SessionMismatch>) -> Result<RepairCounts, Stopped> {
         let _reshard_guard = self.0.reshard_lock.read().await;
-        let pool = self.0.pool.load_full();
+        let pool = self.0.worker_pool.load_full();
         let mut by_shard = vec![Vec::new(); pool.workers.len()];
         for repair in repairs {
             match &repair {
-                Repair {
+                SessionMismatch {
                     local_version: None,
-                    committed: Some(record),
+                    committed_record: Some(record),
                     ..
                 } => {
                     if let Some(batch) = by_shard.get_mut(self.owning_worker_index(record)) {
@@ -143,7 +141,7 @@ impl ReplicationHandle<'_> {
                     }
                 }
                 // The owner is unknown here, so the repair goes to every worker.
-                Repair { .. } => {
+                SessionMismatch { .. } => {
                     for batch in &mut by_shard {
                         batch.push(repair.clone());
                     }
@@ -152,9 +150,9 @@ impl ReplicationHandle<'_> {
         }
         let mut replies = Vec::new();
         for (worker, batch) in pool.workers.iter().zip(by_shard) {
-            for chunk in batch.chunks(REPAIRS_PER_COMMAND) {
+            for chunk in batch.chunks(MAX_SESSION_REPAIRS_PER_COMMAND) {
                 let command = |reply| Command::Repair(chunk.to_vec(), reply);
-                replies.push(worker.submit(command).await?);
+                replies.push(worker.send_with_reply_channel(command).await?);
             }
         }
         let mut counts = RepairCounts::default();
@@ -165,22 +163,24 @@ impl ReplicationHandle<'_> {
     }
 }
 
-/// A [`TableReport`] that has been requested from the workers.
+/// A [`SessionTableReport`] that has been requested from the workers.
 #[derive(Debug)]
-pub struct PendingTableReport(Vec<oneshot::Receiver<TableReport>>);
+pub struct PendingSessionTableReport(Vec<oneshot::Receiver<SessionTableReport>>);
 
-impl PendingTableReport {
+impl PendingSessionTableReport {
     /// Waits for every worker's reply, and merges them into one report.
-    pub async fn wait(self) -> Result<TableReport, Stopped> {
-        let mut whole = TableReport::default();
+    pub async fn wait(self) -> Result<SessionTableReport, Stopped> {
+        let mut whole = SessionTableReport::default();
         for answer in self.0 {
             // No timeout is needed: a worker's loop never blocks, and an exiting thread drops the reply channel.
             let part = answer.await.map_err(|_| Stopped)?;
             whole.digest.merge(&part.digest);
-            whole.unpublished += part.unpublished;
-            whole.lost_removals += part.lost_removals;
-            whole.collisions += part.collisions;
-            whole.install_lags.extend(part.install_lags);
+            whole.unpublished_changes += part.unpublished_changes;
+            whole.discarded_session_removals += part.discarded_session_removals;
+            whole.nat_port_collisions += part.nat_port_collisions;
+            whole
+                .commit_to_install_delays
+                .extend(part.commit_to_install_delays);
         }
         Ok(whole)
     }

@@ -47,7 +47,7 @@ pub struct InterfaceStatus {
     /// How session processors receive frames: `af-xdp`, or the name of the [`PortKind`](crate::PortKind).
     pub receive_backend: &'static str,
     /// Why the interface does not use `AF_XDP` although the fast path is loaded; empty otherwise.
-    pub backend_reason: String,
+    pub af_xdp_fallback_reason: String,
     /// The mode in which the kernel fast path forwards the interface's flows, or why it does not.
     pub fast_path: FastPathState,
     /// Why flows use TC instead of XDP, if they do.
@@ -88,21 +88,21 @@ pub struct DropCount {
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct ProcessorStatus {
     /// The thread's name.
-    pub thread: &'static str,
+    pub thread_name: &'static str,
     /// The number of sessions in this processor's part of the table.
     pub sessions: u64,
     /// Frames processed.
-    pub packets: u64,
+    pub frames_processed: u64,
     /// Session packets forwarded.
     pub forwarded: u64,
     /// Frames handed over to other processors.
-    pub handed_over: u64,
+    pub passed_to_other_workers: u64,
     /// The number of frames in this processor's handover and first-packet queues.
     pub queue_depth: usize,
     /// Frames queued for neighbour resolution.
-    pub awaiting_neighbor: u64,
+    pub frames_awaiting_neighbor: u64,
     /// Cumulative counters since the thread started.
-    pub totals: WorkerTotals,
+    pub cumulative_counters: WorkerTotals,
     /// The distribution of the time that frames were queued before the processor read them.
     pub queue_times: types::DurationHistogram,
     /// The distribution of the processing time per frame. The time of one loop iteration is split evenly among its
@@ -116,23 +116,23 @@ pub struct WorkerTotals {
     /// Frames accepted into the worker's queues.
     pub queued: u64,
     /// Frames that were passed on to another processor, and so queued a second time.
-    pub handed_over: u64,
+    pub passed_to_other_workers: u64,
     /// The total queueing time of the sampled frames.
-    pub total_wait: Duration,
+    pub sampled_queue_time: Duration,
     /// The number of frames whose queueing time was sampled.
-    pub wait_samples: u64,
+    pub queue_time_sample_count: u64,
     /// Time spent working rather than idle.
-    pub busy: Duration,
+    pub busy_time: Duration,
     /// Valid frames dropped for lack of capacity or time.
-    pub errors: u64,
+    pub overload_drops: u64,
     /// Frames dropped because a queue was full.
     pub queue_full_drops: u64,
     /// Frames dropped because they were queued for too long.
-    pub timeouts: u64,
+    pub queue_timeout_drops: u64,
     /// Frames processed again after their neighbour was resolved.
-    pub resumed_after_resolution: u64,
+    pub resumed_after_neighbor_lookup: u64,
     /// The number of plans (configurations) applied.
-    pub plans_applied: u64,
+    pub configs_applied: u64,
 }
 
 /// Session and packet counters, summed over all session processors.
@@ -141,33 +141,33 @@ pub struct DataPlaneCounters {
     /// Sessions in the table.
     pub sessions: u64,
     /// Sessions created by packets on this node.
-    pub opened: u64,
+    pub sessions_opened: u64,
     /// Sessions rerouted or ended by a configuration change.
-    pub sessions_modified: u64,
+    pub sessions_changed_by_reconfig: u64,
     /// An upper bound on the sessions still to be revalidated against the running configuration.
-    pub pending_revalidation: u64,
+    pub sessions_to_revalidate: u64,
     /// Replicated session changes received for installation.
-    pub changes_installed: u64,
+    pub replicated_changes_received: u64,
     /// Replicated sessions that were not installed because the table was full.
-    pub install_failures: u64,
+    pub replicated_sessions_refused: u64,
     /// Sessions ended because the peer had allocated their NAT ports to other sessions.
-    pub nat_collisions: u64,
+    pub nat_port_collisions: u64,
     /// Mid-stream TCP connections that had no session although the replicated session table was complete.
-    pub tcp_without_session: u64,
+    pub mid_flow_tcp_without_session: u64,
     /// Frames processed.
-    pub packets: u64,
+    pub frames_processed: u64,
     /// Session packets forwarded.
     pub forwarded: u64,
     /// Packets sent over the fabric to the peer, which owns their sessions.
-    pub sent_to_peer: u64,
+    pub packets_relayed_to_peer_node: u64,
     /// Sessions that the peer transferred to this node, because most of their packets crossed the fabric.
-    pub sessions_transferred_in: u64,
+    pub sessions_transferred_from_peer: u64,
     /// Packets dropped.
     pub dropped: u64,
     /// How often a replication batch was refused and had to be retried.
-    pub replication_refused: u64,
+    pub replication_batch_retries: u64,
     /// A digest of the session table. It is equal on nodes that hold the same versions of the same sessions.
-    pub digest: u64,
+    pub session_table_digest: u64,
     /// NAT ports in use, over all external addresses.
-    pub nat_ports: u32,
+    pub nat_ports_in_use: u32,
 }

@@ -15,28 +15,26 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use xdp::Receiver;
 
-use crate::control::context::Context;
-use crate::control::devices::RunningPlan;
+use crate::control::context::DataPlaneContext;
+use crate::control::devices::RunningDataPlaneConfig;
 use crate::control::ports::{DeviceInterfaces, PortOpener, fanout_group, interfaces_by_device};
 use crate::control::workers::{SpawnRequest, WorkerHandle, WorkerPool};
 
 use crate::model::error::{ReconfigureError, StartError, Stopped};
 
-use crate::shard::MAX_HAND_OVER_DELAY;
+use crate::shard::MAX_HAND_OVER_QUEUE_WAIT;
 use crate::worker::command::Command;
 use crate::worker::inbox::WorkerInbox;
 use crate::worker::neighbor_actor::NeighborMessage;
 use crate::worker::reshard::ReshardStep;
 
-/// The interval between checks for session migrations still in flight.
-const POLL_INTERVAL: Duration = Duration::from_millis(1);
+const MIGRATION_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
-/// Changes the number of workers.
-pub(super) struct Resharder<'a>(pub(super) &'a Context);
+pub(super) struct WorkerPoolResizer<'a>(pub(super) &'a DataPlaneContext);
 
-impl Resharder<'_> {
-    /// Starts workers until the pool `all` has `wanted` of them. New workers hand over all frames until the flows are
-    /// redistributed.
+impl WorkerPoolResizer<'_> {
+    /// Starts workers until the pool `all` has `wanted` of them. Until the flows are redistributed, the new workers
+    /// pass every frame on to the existing ones.
     async fn spawn_workers(
         &self,
         all: &mut WorkerPool,
@@ -64,29 +62,29 @@ impl Resharder<'_> {
         &self,
         index: usize,
         inboxes: &[WorkerInbox],
-        live: &RunningPlan,
+        live: &RunningDataPlaneConfig,
     ) -> Result<WorkerHandle, ReconfigureError> {
         let context = self.0;
         let opener = PortOpener {
             devices: context.devices.as_ref(),
             shared: &context.shared,
-            worker: index,
-            has_other_readers: true,
-            xsk_workers: None,
+            worker_index: index,
+            shares_devices_with_other_workers: true,
+            af_xdp_worker_count: None,
         };
         let (factory, ports) = (&context.factory, opener.open_all(live)?);
         let built = factory.build_worker(index, inboxes, &live.topology, ports);
         let (worker, handle) = built.map_err(StartError::Thread)?;
-        let (started, reply_rx) = oneshot::channel();
+        let (start_result_sender, reply_rx) = oneshot::channel();
         let spawn = SpawnRequest {
             thread_name: handle.thread_name,
             worker,
-            started,
+            start_result_sender,
         };
-        let sent = context.spawn_requests.send(spawn).await;
+        let sent = context.worker_spawn_requests.send(spawn).await;
         sent.map_err(|_| Stopped)?;
-        let started = reply_rx.await.map_err(|_| Stopped)?;
-        started.map_err(StartError::Thread)?;
+        let start_result_sender = reply_rx.await.map_err(|_| Stopped)?;
+        start_result_sender.map_err(StartError::Thread)?;
         Ok(handle)
     }
 
@@ -94,7 +92,7 @@ impl Resharder<'_> {
     async fn join_fanout_groups(
         &self,
         pool: &WorkerPool,
-        live: &RunningPlan,
+        live: &RunningDataPlaneConfig,
     ) -> Result<(), ReconfigureError> {
         let links = interfaces_by_device(live);
         let groups: Vec<_> = links.iter().map(|it| fanout_group(it.device)).collect();
@@ -106,9 +104,9 @@ impl Resharder<'_> {
     }
 
     /// Redistributes the flows over `wanted` workers, without losing sessions or frames in transit between workers.
-    pub(crate) async fn reshard(&self, wanted: usize) -> Result<(), ReconfigureError> {
+    pub(crate) async fn change_worker_count(&self, wanted: usize) -> Result<(), ReconfigureError> {
         let context = self.0;
-        let mut all = WorkerPool::clone(&context.pool.load());
+        let mut all = WorkerPool::clone(&context.worker_pool.load());
         let running = all.workers.len();
         if let Err(error) = self.spawn_workers(&mut all, wanted).await {
             retire_workers(all.workers.get(running..).unwrap_or_default()).await?;
@@ -131,14 +129,15 @@ impl Resharder<'_> {
         self.migrate_sessions(&all, wanted).await?;
         let leaving = all.workers.split_off(wanted.min(all.workers.len()));
         let counters = leaving.iter().map(|worker| Arc::clone(&worker.counters));
-        all.retired_counters.extend(counters);
+        all.counters_of_stopped_workers.extend(counters);
         let staying = Arc::new(all);
-        context.pool.store(Arc::clone(&staying));
+        context.worker_pool.store(Arc::clone(&staying));
         drop(exclusive);
-        self.reassign_queues(&staying.workers, &leaving).await?;
+        self.reassign_af_xdp_queues(&staying.workers, &leaving)
+            .await?;
         // A frame steered by the old worker count may still need two handovers. Wait for both before the count can
         // change again.
-        tokio::time::sleep(MAX_HAND_OVER_DELAY * 2).await;
+        tokio::time::sleep(MAX_HAND_OVER_QUEUE_WAIT * 2).await;
         context.shared.set_resharding(false);
         retire_workers(&leaving).await?;
         tracing::info!(
@@ -161,7 +160,7 @@ impl Resharder<'_> {
         let mut drained = Vec::new();
         for worker in &all.workers {
             let drain = |reply| Command::ReshardStep(ReshardStep::DrainTable(reply));
-            drained.push(worker.submit(drain).await?);
+            drained.push(worker.send_with_reply_channel(drain).await?);
         }
         for reply_rx in drained {
             let table = reply_rx.await.map_err(|_| Stopped)?;
@@ -171,14 +170,14 @@ impl Resharder<'_> {
             if all.workers.iter().any(|worker| worker.commands.is_closed()) {
                 return Err(Stopped);
             }
-            tokio::time::sleep(POLL_INTERVAL).await;
+            tokio::time::sleep(MIGRATION_POLL_INTERVAL).await;
         }
         shared.steering.finish_resharding();
         Ok(())
     }
 
     /// Reassigns the devices' `AF_XDP` receive queues to the remaining workers.
-    async fn reassign_queues(
+    async fn reassign_af_xdp_queues(
         &self,
         staying: &[WorkerHandle],
         leaving: &[WorkerHandle],

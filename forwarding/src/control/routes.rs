@@ -6,12 +6,12 @@ use std::sync::Arc;
 use fib::Fib;
 use types::Hop;
 
-use crate::control::context::Context;
+use crate::control::context::DataPlaneContext;
 use crate::model::routing::{ProbeResult, ProbeTarget, Routing};
 
 /// Publishes and reads the dynamic routing state.
 #[derive(Clone, Copy)]
-pub struct RoutesHandle<'a>(pub(super) &'a Context);
+pub struct RoutesHandle<'a>(pub(super) &'a DataPlaneContext);
 
 impl RoutesHandle<'_> {
     /// Replaces the routing state; existing sessions follow it. Returns the previous state. The caller should hold that
@@ -27,7 +27,7 @@ impl RoutesHandle<'_> {
         self.0.shared.multicast.table.store(table);
     }
 
-    /// The gateways in [`NextHops::probed_gateways`](crate::NextHops::probed_gateways) that no longer reply to ARP requests or neighbour
+    /// The gateways in [`crate::NextHopLiveness::probed_gateways`] that no longer reply to ARP requests or neighbour
     /// solicitations.
     #[must_use]
     pub fn unresponsive_gateways(self) -> BTreeSet<Hop> {
@@ -45,7 +45,7 @@ impl RoutesHandle<'_> {
     }
 
     /// The current FIBs: first the configured routes, then the dynamic ones.
-    pub fn fib(self) -> [Fib; 2] {
+    pub fn configured_and_dynamic_fibs(self) -> [Fib; 2] {
         let configured = Fib::clone(&self.0.running_plan.load().topology.plan.fib);
         [configured, self.0.shared.routing.load().fib.clone()]
     }

@@ -1,31 +1,31 @@
 //! Lists sessions and their traffic, in pieces small enough not to delay packets.
 
-use session::SessionBreakdown;
+use session::PerServiceSessionStats;
 use types::SessionId;
 
-use crate::control::context::Context;
+use crate::control::context::DataPlaneContext;
 use crate::model::error::Stopped;
 use crate::shard::table_reader::{SessionRow, SessionTraffic};
 use crate::worker::command::Command;
 
 /// The number of sessions per worker in one request for traffic counters. Each session costs two kernel lookups.
-const TRAFFIC_QUERY_BATCH: usize = 64;
+const SESSIONS_PER_TRAFFIC_QUERY: usize = 64;
 
 /// Queries the session tables.
 #[derive(Clone, Copy)]
-pub struct SessionsHandle<'a>(pub(super) &'a Context);
+pub struct SessionsHandle<'a>(pub(super) &'a DataPlaneContext);
 
 impl SessionsHandle<'_> {
     /// Calls `each` for every session. Workers keep forwarding between chunks, so the result is not an atomic snapshot.
     pub async fn list(self, mut each: impl FnMut(SessionRow) + Send) -> Result<(), Stopped> {
         let _reshard_guard = self.0.reshard_lock.read().await;
-        let pool = self.0.pool.load_full();
+        let pool = self.0.worker_pool.load_full();
         let mut cursors: Vec<_> = pool.workers.iter().map(|worker| (worker, 0)).collect();
         while !cursors.is_empty() {
             let mut answers = Vec::new();
             for (worker, from) in cursors {
                 let command = |reply| Command::ListSessions(from, reply);
-                answers.push((worker, worker.submit(command).await?));
+                answers.push((worker, worker.send_with_reply_channel(command).await?));
             }
             cursors = Vec::new();
             for (worker, answer) in answers {
@@ -39,10 +39,10 @@ impl SessionsHandle<'_> {
 
     /// Collects each worker's session and traffic counts by service, tenant and interface. The call resets the counts
     /// of opened and ended sessions, so there must be only one caller.
-    pub async fn take_breakdown(self) -> Result<Vec<SessionBreakdown>, Stopped> {
+    pub async fn take_per_service_stats(self) -> Result<Vec<PerServiceSessionStats>, Stopped> {
         let _reshard_guard = self.0.reshard_lock.read().await;
         let mut shares = Vec::new();
-        for worker in &self.0.pool.load_full().workers {
+        for worker in &self.0.worker_pool.load_full().workers {
             shares.extend(worker.request(Command::SessionBreakdown).await?);
         }
         Ok(shares)
@@ -54,14 +54,14 @@ impl SessionsHandle<'_> {
         sessions: &[SessionId],
     ) -> Result<Vec<(SessionId, SessionTraffic)>, Stopped> {
         let _reshard_guard = self.0.reshard_lock.read().await;
-        let pool = self.0.pool.load_full();
+        let pool = self.0.worker_pool.load_full();
         let mut volumes = Vec::with_capacity(sessions.len());
         // The owning worker of a session ID is unknown, so every worker is queried.
-        for chunk in sessions.chunks(TRAFFIC_QUERY_BATCH * pool.workers.len().max(1)) {
+        for chunk in sessions.chunks(SESSIONS_PER_TRAFFIC_QUERY * pool.workers.len().max(1)) {
             let mut answers = Vec::new();
             for worker in &pool.workers {
                 let command = |reply| Command::ReadTraffic(chunk.to_vec(), reply);
-                answers.push(worker.submit(command).await?);
+                answers.push(worker.send_with_reply_channel(command).await?);
             }
             for answer in answers {
                 volumes.extend(answer.await.map_err(|_| Stopped)?);

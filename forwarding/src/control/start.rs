@@ -10,10 +10,10 @@ use runtime::{Clock, MailboxSender, Subsystem};
 use tokio::sync::{Mutex, RwLock};
 use types::GroupEpochGates;
 
-use crate::control::context::Context;
-use crate::control::devices::{PreparedDevices, RunningPlan};
+use crate::control::context::DataPlaneContext;
+use crate::control::devices::{PreparedDevices, RunningDataPlaneConfig};
 use crate::control::handle::Handle;
-use crate::control::ports::{PortOpener, open_senders};
+use crate::control::ports::{PortOpener, open_send_only_ports};
 use crate::control::workers::{
     SPAWN_QUEUE_CAPACITY, WorkerFactory, WorkerHandle, WorkerPool, WorkerThreads,
 };
@@ -31,7 +31,7 @@ use crate::worker::neighbor_actor::{self, ActorState, NeighborActor};
 
 /// More NAT port blocks are requested when an address has fewer free ports than this. The reserve must outlast a leader
 /// election and a busy cluster's reply time.
-const NAT_PORTS_LOW_WATER: u32 = 2_048;
+const FREE_NAT_PORTS_LOW_WATERMARK: u32 = 2_048;
 
 /// Starts the data plane on this host's devices, on standby until one of `gates` opens.
 pub fn start(
@@ -49,7 +49,7 @@ pub fn start(
 pub fn start_on_devices(
     devices: Box<dyn Devices>,
     plan: Plan,
-    epoch_fences: GroupEpochGates,
+    epoch_gates: GroupEpochGates,
     clock: Clock,
     events: MailboxSender<Event>,
     subsystem: &mut Subsystem,
@@ -63,33 +63,33 @@ pub fn start_on_devices(
     let live = initial_running_plan(&topology, found);
     let found = &live.prepared.devices;
     let shared = Arc::new(new_shared_state(&topology));
-    let fast_path = start_fast_path(&topology, found, (&epoch_fences, &shared.fabric), clock);
+    let fast_path = start_fast_path(&topology, found, (&epoch_gates, &shared.fabric), clock);
     shared.set_fast_path(fast_path);
     let (neighbors, messages) = runtime::mailbox::mailbox(neighbor_actor::MESSAGE_QUEUE_CAPACITY);
     let factory = WorkerFactory {
         shared: Arc::clone(&shared),
-        gates: epoch_fences.clone(),
+        gates: epoch_gates.clone(),
         clock,
         events: events.clone(),
         neighbors: neighbors.clone(),
     };
-    let tx_ports = open_senders(devices.as_ref(), &shared.fabric, &live)?;
+    let tx_ports = open_send_only_ports(devices.as_ref(), &shared.fabric, &live)?;
     let mut threads = WorkerThreads::default();
     let pool = start_workers(devices.as_ref(), &live, &factory, &mut threads)?;
     let actor = NeighborActor {
         neighbor_cache: NeighborCache::new(Settings::default())
-            .reporting_to(shared.limit_hits.clone()),
+            .with_limit_hit_reporting(shared.hosts_at_limits.clone()),
         messages,
         topology,
         tx_ports,
         shared: Arc::clone(&shared),
-        epoch_fences: epoch_fences.clone(),
+        epoch_fences: epoch_gates.clone(),
         clock,
         events,
         workers: pool.workers.iter().map(WorkerHandle::notifier).collect(),
         state: ActorState::default(),
     };
-    let (spawn_requests, wanted) = runtime::mailbox::mailbox(SPAWN_QUEUE_CAPACITY);
+    let (worker_spawn_requests, wanted) = runtime::mailbox::mailbox(SPAWN_QUEUE_CAPACITY);
     let supervisor = threads.run(wanted, subsystem.shutdown());
     subsystem.spawn("session-processors", supervisor);
     if let Some(monitor) = XdpMonitor::new(&shared, clock) {
@@ -99,26 +99,29 @@ pub fn start_on_devices(
     }
     let shutdown = subsystem.shutdown();
     subsystem.spawn("neighbor", actor.run(shutdown));
-    Ok(Handle(Arc::new(Context {
+    Ok(Handle(Arc::new(DataPlaneContext {
         shared,
-        pool: ArcSwap::from_pointee(pool),
+        worker_pool: ArcSwap::from_pointee(pool),
         factory,
-        spawn_requests,
+        worker_spawn_requests,
         neighbors,
-        epoch_fences,
+        epoch_gates,
         devices,
         running_plan: ArcSwap::from_pointee(live),
         topology_changes: runtime::watch::Sender::new(()),
-        reconfiguring: Mutex::new(()),
+        reconfigure_lock: Mutex::new(()),
         reshard_lock: RwLock::new(()),
     })))
 }
 
 /// Builds the initial running plan, with zeroed counters.
-fn initial_running_plan(topology: &Arc<Topology>, prepared: PreparedDevices) -> RunningPlan {
+fn initial_running_plan(
+    topology: &Arc<Topology>,
+    prepared: PreparedDevices,
+) -> RunningDataPlaneConfig {
     let per_worker = || (0..topology.plan.workers).map(|_| Arc::default()).collect();
     let counters = topology.interfaces.iter().map(|_| per_worker());
-    RunningPlan {
+    RunningDataPlaneConfig {
         topology: Arc::clone(topology),
         prepared,
         counters: counters.collect(),
@@ -128,7 +131,7 @@ fn initial_running_plan(topology: &Arc<Topology>, prepared: PreparedDevices) -> 
 /// Opens the ports of the initial plan and starts its session processors.
 fn start_workers(
     devices: &dyn Devices,
-    live: &RunningPlan,
+    live: &RunningDataPlaneConfig,
     factory: &WorkerFactory,
     threads: &mut WorkerThreads,
 ) -> Result<WorkerPool, StartError> {
@@ -141,9 +144,9 @@ fn start_workers(
         let opener = PortOpener {
             devices,
             shared: &factory.shared,
-            worker: index,
-            has_other_readers: workers > 1,
-            xsk_workers: Some(workers),
+            worker_index: index,
+            shares_devices_with_other_workers: workers > 1,
+            af_xdp_worker_count: Some(workers),
         };
         let ports = opener.open_all(live)?;
         let built = factory.build_worker(index, &inboxes, &live.topology, ports);
@@ -165,7 +168,7 @@ fn start_fast_path(
     (gates, fabric): (&GroupEpochGates, &Fabric),
     clock: Clock,
 ) -> Result<FastPath, String> {
-    if topology.plan.fast_path.is_none() {
+    if topology.plan.fast_path_preference.is_none() {
         return Err("switched off".to_owned());
     }
     FastPath::start(topology, found, (gates, fabric), clock).map_err(|error| {
@@ -179,7 +182,7 @@ fn new_shared_state(topology: &Topology) -> SharedState {
     let plan = &topology.plan;
     let addresses: Vec<_> = topology.source_nat_addresses().collect();
     let settings = ::nat::Settings {
-        low_water_ports: NAT_PORTS_LOW_WATER,
+        free_ports_low_watermark: FREE_NAT_PORTS_LOW_WATERMARK,
         ..::nat::Settings::with_seed(plan.seed)
     };
     SharedState::new(Nat::new(settings, &addresses), plan.seed, plan.workers)

@@ -5,54 +5,57 @@ use std::time::Duration;
 
 use types::{DropReason, NeighborRecord};
 
-use crate::control::context::Context;
+use crate::control::context::DataPlaneContext;
 use crate::control::reports::{DataPlaneCounters, DropCount, ProcessorStatus, WorkerTotals};
 use crate::control::workers::WorkerHandle;
 use crate::neighbors::conflicts::AddressConflict;
-use crate::peers::Peers;
+use crate::peers::SvrPeersSnapshot;
 use crate::stats::counters::{Counter, WorkerCounters};
 use crate::stats::sessions::SessionStats;
 
 /// Reads counters and the state of workers, neighbours and peers.
 #[derive(Clone, Copy)]
-pub struct StatusHandle<'a>(pub(super) &'a Context);
+pub struct StatusHandle<'a>(pub(super) &'a DataPlaneContext);
 
 impl StatusHandle<'_> {
     /// Session and packet counters, summed over all session processors.
     pub fn counters(self) -> DataPlaneCounters {
-        let pool = self.0.pool.load();
+        let pool = self.0.worker_pool.load();
         let sum = |counter: fn(&WorkerCounters) -> &Counter| {
             let values = pool.counters().map(|counters| counter(counters).get());
             values.fold(0, u64::wrapping_add)
         };
         DataPlaneCounters {
             sessions: sum(|counters| &counters.sessions),
-            opened: sum(|counters| &counters.sessions_opened),
-            sessions_modified: sum(|counters| &counters.sessions_modified),
-            pending_revalidation: sum(|counters| &counters.pending_revalidation),
-            changes_installed: sum(|counters| &counters.changes_installed),
-            install_failures: sum(|counters| &counters.install_failures),
-            nat_collisions: sum(|counters| &counters.nat_collisions),
-            tcp_without_session: sum(|counters| &counters.tcp_without_session),
-            packets: sum(|counters| &counters.frames_processed),
-            forwarded: sum(|counters| &counters.forwarded),
-            sent_to_peer: sum(|counters| &counters.sent_to_peer),
-            sessions_transferred_in: sum(|counters| &counters.sessions_transferred_in),
+            sessions_opened: sum(|counters| &counters.sessions_opened),
+            sessions_changed_by_reconfig: sum(|counters| &counters.sessions_rerouted_or_ended),
+            sessions_to_revalidate: sum(|counters| &counters.sessions_pending_revalidation),
+            replicated_changes_received: sum(|counters| &counters.replicated_changes_received),
+            replicated_sessions_refused: sum(|counters| &counters.replicated_sessions_rejected),
+            nat_port_collisions: sum(|counters| &counters.nat_collisions),
+            mid_flow_tcp_without_session: sum(|counters| &counters.sessionless_tcp_connections),
+            frames_processed: sum(|counters| &counters.frames_processed),
+            forwarded: sum(|counters| &counters.packets_forwarded),
+            packets_relayed_to_peer_node: sum(|counters| &counters.packets_sent_to_peer_node),
+            sessions_transferred_from_peer: sum(|counters| {
+                &counters.sessions_transferred_from_peer
+            }),
             dropped: self.drops().iter().map(|drop| drop.count).sum(),
-            replication_refused: sum(|counters| &counters.replication_retries),
-            digest: sum(|counters| &counters.session_digest),
-            nat_ports: self.0.shared.nat.lock().ports_in_use(),
+            replication_batch_retries: sum(|counters| &counters.replication_retries),
+            session_table_digest: sum(|counters| &counters.session_digest),
+            nat_ports_in_use: self.0.shared.nat.lock().ports_in_use(),
         }
     }
 
-    /// The report of hosts that have reached a limit of the data plane, or of a service that adds to it.
-    pub fn limit_hits(self) -> types::LimitHits {
-        self.0.shared.limit_hits.clone()
+    /// The shared record of hosts that have reached a resource limit. Local services add hits of their own limits to
+    /// those of the data plane.
+    pub fn hosts_at_resource_limits(self) -> types::LimitHits {
+        self.0.shared.hosts_at_limits.clone()
     }
 
     /// The number of dropped packets for every drop reason, including zeros.
     pub fn drops(self) -> Vec<DropCount> {
-        let pool = self.0.pool.load();
+        let pool = self.0.worker_pool.load();
         let row = |&reason: &DropReason| DropCount {
             reason,
             count: pool.counters().map(|it| it.drops.get(reason)).sum(),
@@ -61,14 +64,14 @@ impl StatusHandle<'_> {
     }
 
     /// The status of each session processor.
-    pub fn processors(self) -> Vec<ProcessorStatus> {
-        let pool = self.0.pool.load();
+    pub fn worker_statuses(self) -> Vec<ProcessorStatus> {
+        let pool = self.0.worker_pool.load();
         pool.workers.iter().map(processor_status).collect()
     }
 
     /// Applies `read` to the session statistics of each worker, including stopped workers.
     pub fn session_stats<T>(self, read: impl Fn(&SessionStats) -> T) -> Vec<T> {
-        let pool = self.0.pool.load();
+        let pool = self.0.worker_pool.load();
         pool.counters().map(|it| read(&it.session_stats)).collect()
     }
 
@@ -90,8 +93,8 @@ impl StatusHandle<'_> {
     }
 
     /// A snapshot of the SVR peer paths.
-    pub fn peers(self) -> Arc<Peers> {
-        self.0.shared.peers.load_full()
+    pub fn svr_peers(self) -> Arc<SvrPeersSnapshot> {
+        self.0.shared.svr_peers.load_full()
     }
 }
 
@@ -99,14 +102,14 @@ fn processor_status(worker: &WorkerHandle) -> ProcessorStatus {
     let counters = &worker.counters;
     let first_packets = usize::try_from(counters.queued_first_packets.get()).unwrap_or(usize::MAX);
     ProcessorStatus {
-        thread: worker.thread_name,
+        thread_name: worker.thread_name,
         sessions: counters.sessions.get(),
-        packets: counters.frames_processed.get(),
-        forwarded: counters.forwarded.get(),
-        handed_over: counters.handed_over.get(),
+        frames_processed: counters.frames_processed.get(),
+        forwarded: counters.packets_forwarded.get(),
+        passed_to_other_workers: counters.frames_handed_to_other_workers.get(),
         queue_depth: worker.inbox.queue.len() + first_packets,
-        awaiting_neighbor: counters.awaiting_neighbor.get(),
-        totals: worker_totals(counters),
+        frames_awaiting_neighbor: counters.frames_awaiting_neighbor.get(),
+        cumulative_counters: worker_totals(counters),
         queue_times: counters.queue_times.get(),
         processing_times: counters.processing_times.get(),
     }
@@ -118,14 +121,14 @@ fn worker_totals(counters: &WorkerCounters) -> WorkerTotals {
     let refused = drops.get(DropReason::QueueFull);
     WorkerTotals {
         queued: counters.frames_processed.get().saturating_sub(refused),
-        handed_over: counters.handed_over.get(),
-        total_wait: Duration::from_nanos(counters.total_wait_ns.get()),
-        wait_samples: counters.wait_samples.get(),
-        busy: Duration::from_nanos(counters.busy_ns.get()),
-        errors: shortages.map(|reason| drops.get(*reason)).sum(),
+        passed_to_other_workers: counters.frames_handed_to_other_workers.get(),
+        sampled_queue_time: Duration::from_nanos(counters.total_queue_wait_ns.get()),
+        queue_time_sample_count: counters.queue_wait_samples.get(),
+        busy_time: Duration::from_nanos(counters.busy_ns.get()),
+        overload_drops: shortages.map(|reason| drops.get(*reason)).sum(),
         queue_full_drops: counters.kernel_drops.get() + refused,
-        timeouts: drops.get(DropReason::QueueTimeout),
-        resumed_after_resolution: counters.frames_resumed.get(),
-        plans_applied: counters.plans_applied.get(),
+        queue_timeout_drops: drops.get(DropReason::QueueTimeout),
+        resumed_after_neighbor_lookup: counters.frames_resumed_after_resolution.get(),
+        configs_applied: counters.configs_applied.get(),
     }
 }

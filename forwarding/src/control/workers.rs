@@ -19,7 +19,7 @@ use crate::state::steering::ShardIndex;
 use crate::stats::counters::WorkerCounters;
 use crate::worker::Worker;
 use crate::worker::command::{COMMAND_QUEUE_CAPACITY, Command};
-use crate::worker::first_forwarded::FirstPacketTracker;
+use crate::worker::first_forwarded::EpochFirstPacketTracker;
 use crate::worker::flow_installer::FlowInstaller;
 use crate::worker::inbox::WorkerInbox;
 use crate::worker::io::WorkerIo;
@@ -30,7 +30,7 @@ use crate::worker::timers::Timers;
 /// The capacity of the queue of thread spawn requests. Senders wait when it is full.
 pub(crate) const SPAWN_QUEUE_CAPACITY: usize = 4;
 /// How long stopping workers may take to send their queued frames.
-const STOP_TIMEOUT: Duration = Duration::from_secs(2);
+const WORKER_STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Clone)]
 pub(crate) struct WorkerHandle {
@@ -44,10 +44,9 @@ pub(crate) struct WorkerHandle {
 #[derive(Clone, Default)]
 pub(crate) struct WorkerPool {
     pub(crate) workers: Vec<WorkerHandle>,
-    pub(crate) retired_counters: Vec<Arc<WorkerCounters>>,
+    pub(crate) counters_of_stopped_workers: Vec<Arc<WorkerCounters>>,
 }
 
-/// Builds workers from the resources that they share.
 pub(crate) struct WorkerFactory {
     pub(crate) shared: Arc<SharedState>,
     pub(crate) gates: GroupEpochGates,
@@ -59,7 +58,7 @@ pub(crate) struct WorkerFactory {
 pub(crate) struct SpawnRequest {
     pub(crate) thread_name: &'static str,
     pub(crate) worker: Worker,
-    pub(crate) started: oneshot::Sender<io::Result<()>>,
+    pub(crate) start_result_sender: oneshot::Sender<io::Result<()>>,
 }
 
 #[derive(Default)]
@@ -74,7 +73,7 @@ impl WorkerHandle {
     }
 
     /// Sends a command with a reply channel, and returns the receiver without waiting for the reply.
-    pub(crate) async fn submit<T: Send>(
+    pub(crate) async fn send_with_reply_channel<T: Send>(
         &self,
         command: impl FnOnce(oneshot::Sender<T>) -> Command + Send,
     ) -> Result<oneshot::Receiver<T>, Stopped> {
@@ -82,12 +81,14 @@ impl WorkerHandle {
         self.send(command(reply)).await.map(|()| receiver)
     }
 
-    /// Sends a command with a reply channel, and waits for the reply.
     pub(crate) async fn request<T: Send>(
         &self,
         command: impl FnOnce(oneshot::Sender<T>) -> Command + Send,
     ) -> Result<T, Stopped> {
-        self.submit(command).await?.await.map_err(|_| Stopped)
+        self.send_with_reply_channel(command)
+            .await?
+            .await
+            .map_err(|_| Stopped)
     }
 
     pub(crate) fn notifier(&self) -> WorkerNotifier {
@@ -102,7 +103,9 @@ impl WorkerPool {
     /// The counters of all workers, running and stopped.
     pub(crate) fn counters(&self) -> impl Iterator<Item = &WorkerCounters> {
         let workers = self.workers.iter().map(|worker| &worker.counters);
-        workers.chain(&self.retired_counters).map(Arc::as_ref)
+        workers
+            .chain(&self.counters_of_stopped_workers)
+            .map(Arc::as_ref)
     }
 
     /// The inboxes of all workers, by worker index.
@@ -142,11 +145,11 @@ impl WorkerFactory {
                 shared: Arc::clone(&self.shared),
                 counters: Arc::clone(&counters),
                 now: self.clock.now(),
-                first_packet_tracker: FirstPacketTracker::default(),
+                epoch_first_packet_tracker: EpochFirstPacketTracker::default(),
                 fabric_buffer: Vec::new(),
                 flow_installer: FlowInstaller::new(&self.shared),
             },
-            batch: RxBatch::default(),
+            rx_batch: RxBatch::default(),
             commands: mailbox,
             hand_over_queue: Arc::clone(&inbox.queue),
             waker: inbox.waker.clone(),
@@ -154,7 +157,7 @@ impl WorkerFactory {
             clock: self.clock,
             events: self.events.clone(),
             timers: Timers::default(),
-            drained_table_sender: None,
+            old_session_table_sender: None,
             replication_lags: Vec::new(),
             stops_when_idle: false,
         };
@@ -193,13 +196,13 @@ impl WorkerThreads {
             tokio::select! {
                 () = shutdown.requested() => break,
                 spawn = spawn_requests.next(), if accepts_requests => match spawn {
-                    Some(SpawnRequest { thread_name, worker, started }) => {
+                    Some(SpawnRequest { thread_name, worker, start_result_sender }) => {
                         // The requester may have been cancelled. The worker then runs like the others.
-                        let _requester_gone = started.send(self.start(thread_name, worker));
+                        let _requester_gone = start_result_sender.send(self.start(thread_name, worker));
                     }
                     None => accepts_requests = false,
                 },
-                end = self.0.next_exit() => match end {
+                end = self.0.next_task_exit() => match end {
                     Some(end) => if let Err(why) = end.outcome {
                         tracing::error!(thread = end.name, why, "a session processor failed");
                         return;
@@ -208,7 +211,7 @@ impl WorkerThreads {
                 },
             }
         }
-        self.0.stop(STOP_TIMEOUT).await;
+        self.0.stop(WORKER_STOP_TIMEOUT).await;
     }
 }
 

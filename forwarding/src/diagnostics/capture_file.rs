@@ -12,11 +12,11 @@ use super::tap::{
 /// The maximum amount of capture output that waits for the reader. Further frames count as lost.
 const MAX_UNREAD_BYTES: usize = 16 << 20;
 /// How many of the latest records are searched for the arrival of a dropped frame, to attach the drop reason to it.
-const DROP_SEARCH_DEPTH: usize = 1024;
+const RECORDS_SEARCHED_FOR_DROPPED_FRAME: usize = 1024;
 
 /// Why a capture ended.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum CaptureEnd {
+pub enum CaptureEndReason {
     /// The capture reached its packet limit.
     PacketLimit,
     /// The capture reached its time limit.
@@ -27,7 +27,7 @@ pub enum CaptureEnd {
     Stopped,
 }
 
-impl CaptureEnd {
+impl CaptureEndReason {
     /// The name of this reason in the API.
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -49,8 +49,8 @@ pub(crate) struct CaptureFile {
     flushed_bytes: usize,
     output: Vec<u8>,
     pub(crate) packets: u64,
-    pub(crate) lost: u64,
-    pub(crate) end: Option<CaptureEnd>,
+    pub(crate) lost_packets: u64,
+    pub(crate) end_reason: Option<CaptureEndReason>,
 }
 
 impl CaptureFile {
@@ -72,8 +72,8 @@ impl CaptureFile {
             flushed_bytes: 0,
             output,
             packets: 0,
-            lost: 0,
-            end: None,
+            lost_packets: 0,
+            end_reason: None,
         }
     }
 
@@ -85,7 +85,11 @@ impl CaptureFile {
                 == (Direction::Inbound, FrameAnnotation::None, record.interface)
                 && it.frame == record.frame
         };
-        let mut recent = self.staged.iter_mut().rev().take(DROP_SEARCH_DEPTH);
+        let mut recent = self
+            .staged
+            .iter_mut()
+            .rev()
+            .take(RECORDS_SEARCHED_FOR_DROPPED_FRAME);
         if matches!(record.annotation, FrameAnnotation::Dropped(_))
             && let Some(arrival) = recent.find(is_arrival)
         {
@@ -106,7 +110,7 @@ impl CaptureFile {
         unread: usize,
         name: impl Fn(Giid) -> String,
     ) -> Vec<u8> {
-        while self.end.is_none() {
+        while self.end_reason.is_none() {
             let is_full =
                 self.staged.len() > MAX_QUEUED_FRAMES || self.staged_bytes > MAX_QUEUED_BYTES;
             let is_due = |it: &mut CapturedFrame| is_full || it.time_ns <= until_ns;
@@ -115,7 +119,7 @@ impl CaptureFile {
             };
             self.staged_bytes -= record.frame.len();
             if unread + self.output.len() > MAX_UNREAD_BYTES {
-                self.lost += 1;
+                self.lost_packets += 1;
             } else {
                 self.write(&record, &name);
             }
@@ -140,7 +144,7 @@ impl CaptureFile {
             FrameAnnotation::Dropped(reason) => format!("dropped: {}", reason.as_str()),
         };
         let packet = pcapng::Packet {
-            interface: interface.try_into().unwrap_or_default(),
+            interface_index: interface.try_into().unwrap_or_default(),
             unix_ns: record.time_ns.wrapping_add(self.unix_offset_ns),
             direction: record.direction,
             frame: &record.frame,
@@ -150,11 +154,11 @@ impl CaptureFile {
         pcapng::write_packet(&mut self.output, &packet);
         if self.flushed_bytes + self.output.len() > self.options.max_bytes {
             self.output.truncate(start);
-            self.end = Some(CaptureEnd::SizeLimit);
+            self.end_reason = Some(CaptureEndReason::SizeLimit);
         } else {
             self.packets += 1;
-            self.end =
-                (self.packets >= self.options.max_packets).then_some(CaptureEnd::PacketLimit);
+            self.end_reason =
+                (self.packets >= self.options.max_packets).then_some(CaptureEndReason::PacketLimit);
         }
     }
 }
@@ -166,12 +170,12 @@ mod tests {
     use types::DropReason;
     use wire::capture::Filter;
 
-    use super::super::tap::Tap;
+    use super::super::tap::CaptureTap;
     use super::*;
 
     const LAN: Giid = Giid(1);
 
-    fn start_capture() -> (Tap, CaptureFile) {
+    fn start_capture() -> (CaptureTap, CaptureFile) {
         let options = CaptureOptions {
             filter: Filter::default(),
             interface: None,
@@ -182,12 +186,12 @@ mod tests {
             duration: Duration::MAX,
         };
         (
-            Tap::new(options.clone()),
+            CaptureTap::new(options.clone()),
             CaptureFile::new(options, 0, (LAN, "lan")),
         )
     }
 
-    fn flush_to_text(tap: &Tap, file: &mut CaptureFile, unread: usize) -> String {
+    fn flush_to_text(tap: &CaptureTap, file: &mut CaptureFile, unread: usize) -> String {
         tap.drain().for_each(|it| file.buffer_frame(it));
         String::from_utf8_lossy(&file.flush(u64::MAX, unread, |_| String::new())).into_owned()
     }
@@ -211,7 +215,7 @@ mod tests {
             tap.record_sent(LAN, &[0; 1500]);
         }
         flush_to_text(&tap, &mut file, MAX_UNREAD_BYTES - 10_000);
-        let counts = [tap.lost_frames(), file.lost, file.packets];
+        let counts = [tap.lost_frames(), file.lost_packets, file.packets];
         assert!(!counts.contains(&0), "{counts:?}");
         assert_eq!(counts.iter().sum::<u64>(), 5000);
     }

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 
 use tokio::sync::oneshot;
 use types::{FlowKey, Instant};
-use wire::icmp::ErrorKind;
+use wire::icmp::ReceivedErrorKind;
 
 /// The ICMP identifier of all echo requests that the router sends. Source NAT allocates none below 1024, so it cannot
 /// collide.
@@ -21,7 +21,7 @@ pub struct EchoResponse {
     /// The TTL or hop limit with which the response arrived.
     pub ttl: u8,
     /// The kind of ICMP error; `None` for an echo reply.
-    pub error: Option<ErrorKind>,
+    pub error: Option<ReceivedErrorKind>,
     pub(crate) received_at: Instant,
 }
 

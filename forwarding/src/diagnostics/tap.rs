@@ -50,14 +50,14 @@ pub(crate) struct CapturedFrame {
     pub(crate) frame: Vec<u8>,
 }
 
-pub(crate) struct Tap {
+pub(crate) struct CaptureTap {
     pub(crate) options: CaptureOptions,
     queue: ArrayQueue<CapturedFrame>,
     queued_bytes: AtomicUsize,
     lost: AtomicU64,
 }
 
-impl Tap {
+impl CaptureTap {
     pub(crate) fn new(options: CaptureOptions) -> Self {
         Self {
             options,
@@ -99,7 +99,7 @@ impl Tap {
         }
         let kept = self.truncate(frame);
         let record = || CapturedFrame {
-            time_ns: now_ns(),
+            time_ns: monotonic_now_ns(),
             interface,
             direction,
             annotation,
@@ -119,7 +119,6 @@ impl Tap {
         kept.unwrap_or(frame)
     }
 
-    /// Removes and returns the captured frames that are currently queued.
     pub(crate) fn drain(&self) -> impl Iterator<Item = CapturedFrame> {
         (0..self.queue.len()).map_while(|_| {
             let record = self.queue.pop()?;
@@ -135,6 +134,6 @@ impl Tap {
 
 /// The current time on the fast path's monotonic clock, so that frames captured in the kernel and in user space sort
 /// together.
-pub(crate) fn now_ns() -> u64 {
+pub(crate) fn monotonic_now_ns() -> u64 {
     xdp::monotonic_ns().unwrap_or_default()
 }

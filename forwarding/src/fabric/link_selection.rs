@@ -7,9 +7,8 @@ use types::Instant;
 use wire::fabric::InterfaceSharing;
 
 use super::PeerChannel;
-use super::negotiation::HOLD_TIME;
+use super::negotiation::PEER_KEEPALIVE_TIMEOUT;
 
-/// Selects the HA link for fabric frames from the state of each link.
 pub(crate) struct LinkSelector(Vec<LinkActivity>);
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -25,7 +24,6 @@ impl LinkSelector {
         Self(vec![LinkActivity::default(); links])
     }
 
-    /// Records a keepalive received on the link with `index`.
     pub(crate) fn on_keepalive(
         &mut self,
         channel: &PeerChannel,
@@ -39,7 +37,7 @@ impl LinkSelector {
         link.last_received_at = Some(now);
         if peer_receives {
             link.last_two_way_at = Some(now);
-            let last_two_way = &channel.last_bidirectional_at_ns;
+            let last_two_way = &channel.last_two_way_contact_at_ns;
             last_two_way.store(now.as_nanos(), Ordering::Relaxed);
         }
     }
@@ -55,8 +53,8 @@ impl LinkSelector {
     ) {
         let codec = &channel.codec;
         for (link, activity) in channel.links.iter().zip(&self.0) {
-            let is_receiving = is_recent(activity.last_received_at, now);
-            codec.encode_link_sharing(sharing, is_receiving, datagram);
+            let is_receiving = is_within_keepalive_timeout(activity.last_received_at, now);
+            codec.encode_interface_sharing(sharing, is_receiving, datagram);
             // A failed send is repeated at the next poll.
             let _sent = link.send(datagram);
         }
@@ -66,7 +64,8 @@ impl LinkSelector {
     pub(crate) fn select_link(&self, channel: &PeerChannel, now: Instant) {
         let links = channel.links.iter().zip(&self.0);
         let mut works = links.map(|(link, activity)| {
-            is_recent(activity.last_two_way_at, now) && !link.is_dead.load(Ordering::Relaxed)
+            is_within_keepalive_timeout(activity.last_two_way_at, now)
+                && !link.is_dead.load(Ordering::Relaxed)
         });
         let chosen = channel.selected_link.load(Ordering::Relaxed);
         if works.clone().nth(chosen) != Some(true)
@@ -77,6 +76,6 @@ impl LinkSelector {
     }
 }
 
-fn is_recent(at: Option<Instant>, now: Instant) -> bool {
-    at.is_some_and(|at| now.saturating_since(at) < HOLD_TIME)
+fn is_within_keepalive_timeout(at: Option<Instant>, now: Instant) -> bool {
+    at.is_some_and(|at| now.saturating_since(at) < PEER_KEEPALIVE_TIMEOUT)
 }

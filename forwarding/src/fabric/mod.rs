@@ -2,8 +2,8 @@
 //! has.
 //!
 //! ```text
-//!  out: worker ─► LinkRelay ─── HA link ──► FabricAgent ─► device of the other node
-//!  in:  worker ◄─ FabricAgent ◄── HA link ─── LinkRelay ◄─ device of the other node
+//!  out: worker ─► FrameRelayToPeerNode ── HA link ─► FabricThread ─► device of the other node
+//!  in:  worker ◄─ FabricThread ◄─ HA link ── FrameRelayToPeerNode ◄─ device of the other node
 //! ```
 //!
 //! Sessions, NAT and ARP replies stay on the active node, and VRRP is unaffected. The kernel
@@ -29,14 +29,14 @@ use parking_lot::Mutex;
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use types::{Giid, Instant, NodeId};
 use wire::SharedHmacKey;
-use wire::fabric::{Codec, MAX_FRAME_LEN, RelayReason};
+use wire::fabric::{Codec, MAX_RELAYED_FRAME_LEN, RelayReason};
 
 use crate::io::port::{Offload, VnetHeader};
 use crate::io::waker::Waker;
 use crate::stats::counters::InterfaceCounters;
 
 pub(crate) use negotiation::LinkUsage;
-pub(crate) use relay::LinkRelay;
+pub(crate) use relay::FrameRelayToPeerNode;
 
 /// The socket buffer size. It is large because frames arrive in bursts and the receiving thread shares its CPU.
 const SOCKET_BUFFER_BYTES: usize = 4 << 20;
@@ -47,19 +47,19 @@ pub struct FabricPlan {
     /// The HA links: the direct connections between the two nodes.
     pub links: Vec<FabricLink>,
     /// The cluster's name.
-    pub cluster: String,
+    pub cluster_name: String,
     /// The redundancy group's name.
-    pub group: String,
+    pub redundancy_group_name: String,
     /// The key that authenticates messages.
     pub key: SharedHmacKey,
     /// This node's ID and incarnation (a number that increases with each start of the node).
-    pub node: (NodeId, u32),
+    pub node_id_and_incarnation: (NodeId, u32),
 }
 
 /// One HA link.
 #[derive(Clone, Debug)]
 pub struct FabricLink {
-    /// This node's heartbeat address on the link. The fabric uses the next port.
+    /// This node's heartbeat address on the link. The fabric's socket uses this port number plus one.
     pub local: SocketAddr,
     /// The peer's address.
     pub remote: SocketAddr,
@@ -71,18 +71,16 @@ pub struct FabricLink {
 #[derive(Default)]
 pub(crate) struct Fabric {
     interfaces: Mutex<HashMap<Giid, Arc<InterfaceLinkUsage>>>,
-    /// The interfaces on which the active peer's advertisements do not arrive.
-    pub(crate) peer_unreachable: Mutex<Vec<Giid>>,
-    /// The interfaces that pass no traffic although they have a carrier.
-    pub(crate) isolated_interfaces: Mutex<Vec<Giid>>,
+    pub(crate) interfaces_missing_peer_vrrp: Mutex<Vec<Giid>>,
+    pub(crate) interfaces_up_without_traffic: Mutex<Vec<Giid>>,
     /// The connection to the peer. Set once, and only on a node that has a peer.
-    pub(crate) channel: OnceLock<PeerChannel>,
+    pub(crate) peer_channel: OnceLock<PeerChannel>,
 }
 
 /// Which node's link one shared interface currently uses. Ports read it for every frame.
 #[derive(Debug, Default)]
 pub(crate) struct InterfaceLinkUsage {
-    usage: AtomicU8,
+    current_link_usage: AtomicU8,
     /// Counts the frames that the peer has sent through this interface.
     pub(crate) counters: InterfaceCounters,
 }
@@ -94,12 +92,12 @@ pub(crate) struct PeerChannel {
     /// The index of the HA link that carries frames.
     selected_link: AtomicUsize,
     /// When any link last worked in both directions, in nanoseconds of the node's clock.
-    pub(crate) last_bidirectional_at_ns: AtomicU64,
+    pub(crate) last_two_way_contact_at_ns: AtomicU64,
     /// Whether a link or the role has changed, so that the fabric thread should poll at once.
     pub(crate) needs_recheck: AtomicBool,
     /// Whether the virtual addresses must be announced again, because another node has claimed them.
-    pub(crate) needs_announcement: AtomicBool,
-    pub(crate) agent_waker: Waker,
+    pub(crate) must_reannounce_addresses: AtomicBool,
+    pub(crate) fabric_thread_waker: Waker,
 }
 
 pub(crate) struct HaLinkSocket {
@@ -115,7 +113,7 @@ pub(crate) struct HaLinkSocket {
 
 impl InterfaceLinkUsage {
     fn get(&self) -> LinkUsage {
-        match self.usage.load(Ordering::Relaxed) {
+        match self.current_link_usage.load(Ordering::Relaxed) {
             code if code == LinkUsage::ViaPeer as u8 => LinkUsage::ViaPeer,
             code if code == LinkUsage::ServingPeer as u8 => LinkUsage::ServingPeer,
             code if code == LinkUsage::Shared as u8 => LinkUsage::Shared,
@@ -125,7 +123,7 @@ impl InterfaceLinkUsage {
 
     /// Stores `usage`, and returns whether it changed.
     pub(crate) fn set(&self, usage: LinkUsage) -> bool {
-        self.usage.swap(usage as u8, Ordering::Relaxed) != usage as u8
+        self.current_link_usage.swap(usage as u8, Ordering::Relaxed) != usage as u8
     }
 }
 
@@ -135,14 +133,19 @@ impl Fabric {
         let links: io::Result<Vec<_>> = plan.links.iter().map(HaLinkSocket::open).collect();
         let channel = PeerChannel {
             links: links?,
-            codec: Codec::new(&plan.cluster, &plan.group, plan.key.clone(), plan.node),
+            codec: Codec::new(
+                &plan.cluster_name,
+                &plan.redundancy_group_name,
+                plan.key.clone(),
+                plan.node_id_and_incarnation,
+            ),
             selected_link: AtomicUsize::new(0),
-            last_bidirectional_at_ns: AtomicU64::new(now.as_nanos()),
+            last_two_way_contact_at_ns: AtomicU64::new(now.as_nanos()),
             needs_recheck: AtomicBool::new(false),
-            needs_announcement: AtomicBool::new(false),
-            agent_waker: Waker::new()?,
+            must_reannounce_addresses: AtomicBool::new(false),
+            fabric_thread_waker: Waker::new()?,
         };
-        let _once = self.channel.set(channel);
+        let _once = self.peer_channel.set(channel);
         Ok(())
     }
 
@@ -159,8 +162,7 @@ impl Fabric {
         }
     }
 
-    /// Which node's link `interface` currently uses.
-    pub(crate) fn usage(&self, interface: Giid) -> LinkUsage {
+    pub(crate) fn current_link_usage(&self, interface: Giid) -> LinkUsage {
         self.interface_usage(interface).get()
     }
 
@@ -172,7 +174,11 @@ impl Fabric {
         (frame, offload): (&[u8], Offload),
         datagram: &mut Vec<u8>,
     ) -> bool {
-        let Some(channel) = self.channel.get().filter(|_| frame.len() <= MAX_FRAME_LEN) else {
+        let Some(channel) = self
+            .peer_channel
+            .get()
+            .filter(|_| frame.len() <= MAX_RELAYED_FRAME_LEN)
+        else {
             return false;
         };
         let selected = channel.selected_link.load(Ordering::Relaxed);

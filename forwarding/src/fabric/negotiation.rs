@@ -6,9 +6,8 @@ use std::time::Duration;
 use types::ForwardingState;
 
 /// How long a keepalive from the peer stays valid: a few poll intervals.
-pub(crate) const HOLD_TIME: Duration = Duration::from_millis(300);
+pub(crate) const PEER_KEEPALIVE_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// How a node uses the link of a shared interface.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[repr(u8)]
 pub(crate) enum LinkUsage {
@@ -33,7 +32,6 @@ impl LinkUsage {
 /// This node's role in the router's redundancy groups as a whole.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum GroupActivity {
-    /// The router has only one redundancy group.
     SingleGroup,
     /// There are several groups, and this node is active for none.
     ActiveForNone,
@@ -41,7 +39,6 @@ pub(crate) enum GroupActivity {
     ActiveForSome,
 }
 
-/// The state of this node's own link on a shared interface.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum LocalLinkState {
     Up,
@@ -50,23 +47,20 @@ pub(crate) enum LocalLinkState {
     Down,
 }
 
-/// The inputs that decide how this node uses one shared interface.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct NegotiationInputs {
+pub(crate) struct LinkSharingInputs {
     pub(crate) forwarding_state: ForwardingState,
-    pub(crate) groups: GroupActivity,
+    pub(crate) role_across_groups: GroupActivity,
     pub(crate) link: LocalLinkState,
     /// Whether the peer is forwarding and requests this node's link, because it has none on this interface.
-    pub(crate) peer_requests: bool,
-    /// Whether the peer offers its link on this interface to this node.
-    pub(crate) peer_offers: bool,
+    pub(crate) peer_requests_our_link: bool,
+    pub(crate) peer_offers_its_link: bool,
 }
 
-impl NegotiationInputs {
-    /// Whether this node needs the peer's link.
+impl LinkSharingInputs {
     pub(crate) fn needs_peer_link(self) -> bool {
-        let active_for_other_group =
-            !self.forwarding_state.is_active() && self.groups == GroupActivity::ActiveForSome;
+        let active_for_other_group = !self.forwarding_state.is_active()
+            && self.role_across_groups == GroupActivity::ActiveForSome;
         match self.link {
             LocalLinkState::Up => false,
             // The hosts that reach the virtual router are on the peer's side of the partition.
@@ -75,16 +69,16 @@ impl NegotiationInputs {
         }
     }
 
-    pub(crate) fn decide(self) -> LinkUsage {
-        let can_serve_peer = self.link != LocalLinkState::Down && self.peer_requests;
+    pub(crate) fn decide_link_usage(self) -> LinkUsage {
+        let can_serve_peer = self.link != LocalLinkState::Down && self.peer_requests_our_link;
         match self.forwarding_state {
             ForwardingState::Standby if can_serve_peer => LinkUsage::ServingPeer,
             ForwardingState::Active(_)
-                if can_serve_peer && self.groups != GroupActivity::SingleGroup =>
+                if can_serve_peer && self.role_across_groups != GroupActivity::SingleGroup =>
             {
                 LinkUsage::Shared
             }
-            _ if self.needs_peer_link() && self.peer_offers => LinkUsage::ViaPeer,
+            _ if self.needs_peer_link() && self.peer_offers_its_link => LinkUsage::ViaPeer,
             ForwardingState::Active(_)
             | ForwardingState::Draining(_)
             | ForwardingState::Standby => LinkUsage::Local,
@@ -103,37 +97,37 @@ mod tests {
 
     /// Both nodes' decisions for one interface, after they have exchanged keepalives.
     fn negotiate(
-        groups: GroupActivity,
+        role_across_groups: GroupActivity,
         here: (ForwardingState, bool),
         there: (ForwardingState, bool),
     ) -> (LinkUsage, LinkUsage) {
-        let facts = |(forwarding_state, has_link)| NegotiationInputs {
+        let facts = |(forwarding_state, has_link)| LinkSharingInputs {
             forwarding_state,
-            groups,
+            role_across_groups,
             link: if has_link {
                 LocalLinkState::Up
             } else {
                 LocalLinkState::Down
             },
-            peer_requests: false,
-            peer_offers: false,
+            peer_requests_our_link: false,
+            peer_offers_its_link: false,
         };
         let (here, there) = (facts(here), facts(there));
         let with_peer_request =
-            |facts: NegotiationInputs, other: NegotiationInputs| NegotiationInputs {
-                peer_requests: other.needs_peer_link(),
+            |facts: LinkSharingInputs, other: LinkSharingInputs| LinkSharingInputs {
+                peer_requests_our_link: other.needs_peer_link(),
                 ..facts
             };
         let (here, there) = (
             with_peer_request(here, there),
             with_peer_request(there, here),
         );
-        let decides = |facts: NegotiationInputs, other: NegotiationInputs| {
-            NegotiationInputs {
-                peer_offers: other.decide().is_offered_to_peer(),
+        let decides = |facts: LinkSharingInputs, other: LinkSharingInputs| {
+            LinkSharingInputs {
+                peer_offers_its_link: other.decide_link_usage().is_offered_to_peer(),
                 ..facts
             }
-            .decide()
+            .decide_link_usage()
         };
         (decides(here, there), decides(there, here))
     }
@@ -183,16 +177,19 @@ mod tests {
 
     #[test]
     fn link_that_cannot_reach_the_peer_is_avoided_but_still_offered() {
-        let unreachable_peer = |peer_requests| NegotiationInputs {
+        let unreachable_peer = |peer_requests_our_link| LinkSharingInputs {
             forwarding_state: ForwardingState::Standby,
-            groups: GroupActivity::ActiveForSome,
+            role_across_groups: GroupActivity::ActiveForSome,
             link: LocalLinkState::PeerUnreachable,
-            peer_requests,
-            peer_offers: true,
+            peer_requests_our_link,
+            peer_offers_its_link: true,
         };
-        assert_eq!(unreachable_peer(false).decide(), LinkUsage::ViaPeer);
         assert_eq!(
-            unreachable_peer(true).decide(),
+            unreachable_peer(false).decide_link_usage(),
+            LinkUsage::ViaPeer
+        );
+        assert_eq!(
+            unreachable_peer(true).decide_link_usage(),
             LinkUsage::ServingPeer,
             "the active node has no link there"
         );

@@ -12,7 +12,7 @@ use crate::io::port::Offload;
 const ETHERTYPE_ARP: [u8; 2] = [0x08, 0x06];
 
 /// One thread's access to the fabric for one shared interface.
-pub(crate) struct LinkRelay {
+pub(crate) struct FrameRelayToPeerNode {
     interface: Giid,
     usage: Arc<InterfaceLinkUsage>,
     fabric: Arc<Fabric>,
@@ -21,7 +21,7 @@ pub(crate) struct LinkRelay {
     datagram: Vec<u8>,
 }
 
-impl LinkRelay {
+impl FrameRelayToPeerNode {
     pub(crate) fn new(interface: Giid, accepted_macs: Vec<MacAddr>, fabric: &Arc<Fabric>) -> Self {
         Self {
             interface,
@@ -32,12 +32,10 @@ impl LinkRelay {
         }
     }
 
-    /// Whether outgoing frames must use the other node's link.
     pub(crate) fn uses_peer_link(&self) -> bool {
         self.usage.get() == LinkUsage::ViaPeer
     }
 
-    /// Whether the other node needs a copy of a received frame.
     pub(crate) fn should_relay_to_peer(&self, frame: &[u8]) -> bool {
         match self.usage.get() {
             LinkUsage::ServingPeer => is_for_router(frame, &self.accepted_macs),
@@ -66,7 +64,7 @@ fn is_for_router(frame: &[u8], accepted: &[MacAddr]) -> bool {
     let (destination, source) = (MacAddr(*destination), rest.first_chunk::<6>());
     let is_wanted = accepted.contains(&destination)
         || (matches!(destination.0, [0x01, 0x00, 0x5e, ..] | [0x33, 0x33, ..])
-            && accepted.contains(&MacAddr::ALL_MULTICAST))
+            && accepted.contains(&MacAddr::MULTICAST_WILDCARD))
         || (destination == MacAddr::BROADCAST
             && (frame.get(12..14) == Some(&ETHERTYPE_ARP) || is_dhcp(frame)));
     is_wanted && source.is_some_and(|source| !accepted.contains(&MacAddr(*source)))

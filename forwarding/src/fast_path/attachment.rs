@@ -6,8 +6,8 @@ use ahash::{HashMap, HashSet};
 use types::{Giid, VlanId};
 use xdp::{AttachMode, InterfaceSlot, Program, has_shaper, xdp_features};
 
-use super::level::{DeviceProperties, HIDDEN_TAGS_REASON};
-use crate::io::device::{self, Device, NO_GRO, XDP_SETTINGS, driver, strips_tags};
+use super::level::{DeviceProperties, NO_XDP_REASON_HIDDEN_VLAN_TAGS};
+use crate::io::device::{self, Device, NO_GRO, XDP_SETTINGS, driver, strips_vlan_tags};
 use crate::model::error::error_chain;
 use crate::model::plan::{FastPathPreference as Preference, InterfacePlan, Topology};
 
@@ -20,19 +20,18 @@ pub(super) struct Attachment {
     pub(super) slot: InterfaceSlot,
     pub(super) device: String,
     /// The XDP mode in which the interface's frames are processed, or why XDP is not used.
-    pub(super) xdp: Result<AttachMode, String>,
-    pub(super) tc: Result<AttachMode, String>,
+    pub(super) xdp_attach_result: Result<AttachMode, String>,
+    pub(super) tc_attach_result: Result<AttachMode, String>,
     /// Whether the device runs the XDP program in its driver (native mode), which it may need to be a redirect target.
     is_native: bool,
-    /// The number of CPUs from which the device accepts native XDP redirects; see [`xdp::NextHop::xdp_cpus`].
-    pub(super) xdp_cpus: u16,
+    /// The number of CPUs from which the device accepts native XDP redirects; see [`xdp::NextHop::xdp_redirect_cpu_limit`].
+    pub(super) xdp_redirect_cpu_count: u16,
     /// Whether the interface's frames go through the peer's link, which only session processors can do.
     pub(super) uses_peer_link: bool,
 }
 
 impl Attachment {
-    /// Queries the number of CPUs from which the device currently accepts native XDP redirects.
-    pub(super) fn query_xdp_cpus(&self) -> u16 {
+    pub(super) fn query_xdp_redirect_cpu_count(&self) -> u16 {
         let ifindex = self.slot.ifindex();
         let is_target =
             self.is_native && xdp_features(ifindex).is_ok_and(|it| it.is_redirect_target);
@@ -52,27 +51,28 @@ impl Attachment {
 /// The XDP and TC attachments of one device. XDP stays attached until the device is no longer configured, because
 /// detaching it loses frames.
 struct DeviceHooks {
-    xdp: Result<AttachMode, String>,
-    tc: Result<AttachMode, String>,
+    xdp_attach_result: Result<AttachMode, String>,
+    tc_attach_result: Result<AttachMode, String>,
     /// Whether the device is a veth, whose peer can pass the outer VLAN tag as metadata that XDP cannot see.
     is_veth: bool,
     strips_tags: bool,
 }
 
 /// The loaded XDP and TC programs, and the devices that they are attached to.
-pub(super) struct Attacher {
+pub(super) struct BpfProgramAttacher {
     pub(super) program: Program,
     preference: Preference,
     devices: HashMap<u32, DeviceHooks>,
     trunks: HashSet<u32>,
     slots: HashMap<(Giid, u32, VlanId), InterfaceSlot>,
-    /// The devices on whose packet socket the TC level's filter could not be attached, each with the reason.
+    /// The devices on whose packet socket the filter that TC forwarding needs could not be attached, each with the
+    /// reason.
     filter_errors: HashMap<u32, String>,
     /// Whether `filter_errors` has an entry that no [`Attachment`] reflects yet.
     needs_update: bool,
 }
 
-impl Attacher {
+impl BpfProgramAttacher {
     pub(super) fn new(program: Program, preference: Preference) -> Self {
         Self {
             program,
@@ -123,7 +123,7 @@ impl Attacher {
                 ifindex,
                 "the TC program was removed or bypassed; attaching it again"
             );
-            hooks.tc = attach_hook(&mut self.program, ifindex, AttachMode::Tc);
+            hooks.tc_attach_result = attach_hook(&mut self.program, ifindex, AttachMode::Tc);
         }
         std::mem::take(&mut self.needs_update) || !stalled.is_empty()
     }
@@ -138,7 +138,7 @@ impl Attacher {
     /// Whether a device has native XDP or, if it is new, will probably get it.
     pub(super) fn expects_native_xdp(&self, plan: &InterfacePlan, ifindex: u32) -> bool {
         if let Some(hooks) = self.devices.get(&ifindex) {
-            return hooks.xdp == Ok(AttachMode::Driver);
+            return hooks.xdp_attach_result == Ok(AttachMode::Driver);
         }
         let facts = DeviceProperties::query(&plan.device, ifindex, plan.vlan.is_tagged());
         facts.reason_to_avoid_xdp(self.preference).is_none()
@@ -168,20 +168,23 @@ impl Attacher {
 
         let trusts_tags = preference == Preference::Untagged && plan.vlan.is_tagged();
         let hides_tags = hooks.strips_tags || (hooks.is_veth && !trusts_tags);
-        let xdp = match &hooks.xdp {
-            Ok(_) if is_trunk && hides_tags => Err(HIDDEN_TAGS_REASON.to_owned()),
+        let xdp_attach_result = match &hooks.xdp_attach_result {
+            Ok(_) if is_trunk && hides_tags => Err(NO_XDP_REASON_HIDDEN_VLAN_TAGS.to_owned()),
             other => other.clone(),
         };
         let filter_error = self.filter_errors.get(&ifindex).cloned();
-        let tc = filter_error.map_or_else(|| hooks.tc.clone(), Err);
-        interfaces.enable_hooks(slot, xdp.iter().chain(&tc).copied());
+        let tc_attach_result = filter_error.map_or_else(|| hooks.tc_attach_result.clone(), Err);
+        interfaces.enable_hooks(
+            slot,
+            xdp_attach_result.iter().chain(&tc_attach_result).copied(),
+        );
         Ok(Attachment {
             slot,
             device: plan.device.clone(),
-            xdp,
-            tc,
-            is_native: hooks.xdp == Ok(AttachMode::Driver),
-            xdp_cpus: 0,
+            xdp_attach_result,
+            tc_attach_result,
+            is_native: hooks.xdp_attach_result == Ok(AttachMode::Driver),
+            xdp_redirect_cpu_count: 0,
             uses_peer_link: false,
         })
     }
@@ -193,23 +196,23 @@ fn attach_device(
     facts: &DeviceProperties,
     preference: Preference,
 ) -> DeviceHooks {
-    let xdp = match facts.reason_to_avoid_xdp(preference) {
+    let xdp_attach_result = match facts.reason_to_avoid_xdp(preference) {
         Some(reason) => Err(reason.to_owned()),
         None => attach_xdp(program, (name, ifindex), preference),
     };
-    if let Err(reason) = &xdp {
+    if let Err(reason) = &xdp_attach_result {
         tracing::info!(device = name, reason, "not using XDP");
         device::restore(name, XDP_SETTINGS.into_iter().chain(NO_GRO));
     }
-    let tc = attach_hook(program, ifindex, AttachMode::Tc);
-    if let Err(reason) = &tc {
+    let tc_attach_result = attach_hook(program, ifindex, AttachMode::Tc);
+    if let Err(reason) = &tc_attach_result {
         tracing::warn!(device = name, reason, "the TC fast path is unavailable");
     }
     DeviceHooks {
         is_veth: facts.is_veth(),
-        strips_tags: strips_tags(name),
-        xdp,
-        tc,
+        strips_tags: strips_vlan_tags(name),
+        xdp_attach_result,
+        tc_attach_result,
     }
 }
 
@@ -220,8 +223,8 @@ fn attach_xdp(
 ) -> Result<AttachMode, String> {
     let is_untagged = preference == Preference::Untagged;
     device::apply_settings(name, &XDP_SETTINGS);
-    if strips_tags(name) && !is_untagged {
-        return Err(HIDDEN_TAGS_REASON.to_owned());
+    if strips_vlan_tags(name) && !is_untagged {
+        return Err(NO_XDP_REASON_HIDDEN_VLAN_TAGS.to_owned());
     }
     let native = attach_hook(program, ifindex, AttachMode::Driver);
     if native.is_ok() || !is_untagged {

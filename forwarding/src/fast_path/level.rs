@@ -5,8 +5,9 @@ use xdp::{XdpFeatures, xdp_features};
 use crate::io::device::{Driver, driver, has_vlans};
 use crate::model::plan::FastPathPreference as Preference;
 
-pub(super) const HIDDEN_TAGS_REASON: &str = "XDP cannot see VLAN tags on this device";
-const OFFLOADS_REASON: &str = "TC keeps the segmentation and checksum offloads of a virtual device";
+pub(super) const NO_XDP_REASON_HIDDEN_VLAN_TAGS: &str = "XDP cannot see VLAN tags on this device";
+const NO_XDP_REASON_KEEP_OFFLOADS: &str =
+    "TC keeps the segmentation and checksum offloads of a virtual device";
 
 /// The properties of a network device that decide between XDP and TC.
 pub(super) struct DeviceProperties {
@@ -41,7 +42,9 @@ impl DeviceProperties {
         match (preference, self.features) {
             (Preference::Tc, _) => Some("node.toml selects TC"),
             _ if is_stacked => Some("the device receives through another device"),
-            (Preference::Auto | Preference::Xdp, _) if may_hide_tags => Some(HIDDEN_TAGS_REASON),
+            (Preference::Auto | Preference::Xdp, _) if may_hide_tags => {
+                Some(NO_XDP_REASON_HIDDEN_VLAN_TAGS)
+            }
             (Preference::Xdp | Preference::Untagged, _) => None,
             (Preference::Auto, None) => {
                 Some("Linux before 6.3 does not report which devices accept XDP redirects")
@@ -49,8 +52,8 @@ impl DeviceProperties {
             (Preference::Auto, Some(features)) => match name {
                 _ if !features.can_redirect => Some("the driver has no native XDP"),
                 _ if self.has_vlan_devices => Some("the device has kernel VLAN devices"),
-                "virtio_net" | "vmxnet3" | "vif" | "tun" => Some(OFFLOADS_REASON),
-                "veth" if !features.is_redirect_target => Some(OFFLOADS_REASON),
+                "virtio_net" | "vmxnet3" | "vif" | "tun" => Some(NO_XDP_REASON_KEEP_OFFLOADS),
+                "veth" if !features.is_redirect_target => Some(NO_XDP_REASON_KEEP_OFFLOADS),
                 "igb" | "igc" => {
                     Some("the driver resets the port whenever XDP is attached or detached")
                 }

@@ -27,8 +27,8 @@ use parking_lot::Mutex;
 use runtime::Clock;
 use types::{Epoch, FlowKey, Giid, GroupEpochGates, GroupId, MacAddr};
 use xdp::{
-    AttachMode, Flow, FlowGroups, Flows, InterfaceSlot, InterfaceTraffic, LoadError, Program,
-    SharedControlBlock,
+    AttachMode, Flow, FlowMapWriter, FlowRedundancyGroups, InterfaceSlot, InterfaceTraffic,
+    LoadError, Program, SharedControlBlock,
 };
 
 use crate::fabric::{Fabric, LinkUsage};
@@ -38,17 +38,17 @@ use crate::io::waker::Waker;
 use crate::model::error::error_chain;
 use crate::model::plan::{Interface, Topology};
 use crate::neighbors::table::{NeighborKey, NeighborMap};
-use attachment::{Attacher, Attachment, Attachments};
+use attachment::{Attachment, Attachments, BpfProgramAttacher};
 use next_hops::NextHopSlots;
-use receive_mode::ReceiveModes;
+use receive_mode::AfXdpStatusByIfindex;
 
 /// The number of offloaded flows per session: one for each direction.
 const FLOWS_PER_SESSION: usize = 2;
 /// The flow maps start with capacity for at most this many sessions, and grow to `max-sessions` when half of them exist.
-const INITIAL_SESSIONS: usize = 1 << 15;
+const INITIAL_FLOW_MAP_SESSION_CAPACITY: usize = 1 << 15;
 /// The minimum number of sessions for which the flow maps have capacity, because outdated flows stay until they are
 /// swept.
-const MIN_SESSIONS: usize = 1 << 11;
+const MIN_FLOW_MAP_SESSION_CAPACITY: usize = 1 << 11;
 
 /// The forwarding decision for one direction of a session, to be offloaded to the kernel.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -56,7 +56,7 @@ pub struct FlowEntry {
     /// The ingress interface.
     pub ingress: Giid,
     /// The destination MAC address of the flow's incoming frames.
-    pub mac: MacAddr,
+    pub ingress_destination_mac: MacAddr,
     /// The flow key of incoming packets.
     pub ingress_key: FlowKey,
     /// The flow key after rewriting.
@@ -64,9 +64,9 @@ pub struct FlowEntry {
     /// The next hop.
     pub neighbor: NeighborKey,
     /// The SVR peer's waypoint (its address on the path), if the flow is sent to a peer.
-    pub waypoint: Option<IpAddr>,
+    pub svr_peer_address: Option<IpAddr>,
     /// The redundancy groups for which this node must be forwarding, or the kernel does not use the entry.
-    pub groups: FlowGroups,
+    pub required_active_groups: FlowRedundancyGroups,
 }
 
 /// Whether an interface uses the kernel fast path.
@@ -80,17 +80,17 @@ pub enum FastPathState {
 
 /// The loaded BPF programs, their attachments, and the maps that all flows share.
 pub(crate) struct FastPath {
-    attacher: Mutex<Attacher>,
+    attacher: Mutex<BpfProgramAttacher>,
     /// The interfaces and devices that the programs were last attached for.
     attached_for: Mutex<(Arc<Topology>, Vec<Device>)>,
     control: SharedControlBlock,
     gates: GroupEpochGates,
     next_hop_slots: Mutex<NextHopSlots>,
     attachments: ArcSwap<Attachments>,
-    receive_modes: ReceiveModes,
+    receive_modes: AfXdpStatusByIfindex,
     /// Whether `attachments` has changed since the next-hop map was last written.
     next_hops_outdated: AtomicBool,
-    /// Whether the number of sessions has reached half of [`INITIAL_SESSIONS`], so that the flow maps must grow.
+    /// Whether the number of sessions has reached half of [`INITIAL_FLOW_MAP_SESSION_CAPACITY`], so that the flow maps must grow.
     needs_full_capacity: AtomicBool,
     /// Wakes the `fast-path` thread.
     pub(crate) monitor_waker: Waker,
@@ -110,21 +110,21 @@ impl FastPath {
                 tracing::debug!(log, "BPF verifier output");
             }
         })?;
-        let preference = topology.plan.fast_path.unwrap_or_default();
+        let preference = topology.plan.fast_path_preference.unwrap_or_default();
         let fast_path = Self {
-            attacher: Mutex::new(Attacher::new(program, preference)),
+            attacher: Mutex::new(BpfProgramAttacher::new(program, preference)),
             attached_for: Mutex::new((Arc::clone(topology), found.to_vec())),
             control,
             gates: gates.clone(),
             next_hop_slots: Mutex::new(NextHopSlots::new(next_hops, Arc::clone(topology))),
             attachments: ArcSwap::default(),
-            receive_modes: ReceiveModes::default(),
+            receive_modes: AfXdpStatusByIfindex::default(),
             next_hops_outdated: AtomicBool::new(false),
             needs_full_capacity: AtomicBool::new(false),
             monitor_waker: Waker::new().map_err(LoadError::Mmap)?,
         };
         fast_path.attach(topology, found, fabric);
-        fast_path.start_generation(topology);
+        fast_path.invalidate_offloaded_flows(topology);
         fast_path.enable_af_xdp(topology);
         for (group, fence) in gates.iter() {
             fence.mirror_to_kernel(
@@ -146,13 +146,16 @@ impl FastPath {
             now.is_some_and(|now| now.ifindex == device.ifindex)
         };
         let keeps_flows = old.interfaces.iter().zip(old_found).all(keeps_device)
-            && self.next_hop_slots.lock().adopt_if_compatible(topology);
+            && self
+                .next_hop_slots
+                .lock()
+                .adopt_topology_if_flows_stay_valid(topology);
         if !keeps_flows {
             // No flow has this generation, so none uses a slot while it changes its owner.
             self.control
                 .set_generation(self.control.generation().wrapping_add(1));
             self.attach(topology, found, fabric);
-            self.start_generation(topology);
+            self.invalidate_offloaded_flows(topology);
         } else if old.interfaces.len() != topology.interfaces.len() {
             self.attach(topology, found, fabric);
         }
@@ -167,10 +170,10 @@ impl FastPath {
         self.next_hops_outdated.store(true, Ordering::Release);
     }
 
-    fn start_generation(&self, topology: &Arc<Topology>) {
+    fn invalidate_offloaded_flows(&self, topology: &Arc<Topology>) {
         let mut slots = self.next_hop_slots.lock();
-        slots.start_generation(Arc::clone(topology));
-        self.control.set_generation(slots.generation());
+        slots.invalidate_flows_and_free_slots(Arc::clone(topology));
+        self.control.set_generation(slots.valid_flow_generation());
     }
 
     /// Attaches the socket filter that TC forwarding needs to the packet socket of a new `port`.
@@ -187,15 +190,14 @@ impl FastPath {
 
     /// Requests larger flow maps if the node's number of `sessions` nears their initial capacity. A standby does so
     /// too, so that the maps are ready at a takeover.
-    pub(crate) fn reserve_for_sessions(&self, sessions: usize) {
-        if sessions >= INITIAL_SESSIONS / 2
+    pub(crate) fn request_flow_map_growth_if_needed(&self, sessions: usize) {
+        if sessions >= INITIAL_FLOW_MAP_SESSION_CAPACITY / 2
             && !self.needs_full_capacity.swap(true, Ordering::Relaxed)
         {
             self.monitor_waker.wake();
         }
     }
 
-    /// The capacity that the flow maps should have.
     pub(crate) fn wanted_flow_capacity(&self) -> u32 {
         let is_full = self.needs_full_capacity.load(Ordering::Relaxed);
         flow_capacity(&self.attached_for.lock().0, is_full)
@@ -211,7 +213,7 @@ impl FastPath {
     }
 
     /// Checks whether devices still accept XDP redirects (the peer of a veth may have changed).
-    pub(crate) fn refresh(&self, neighbors: &NeighborMap, fabric: &Fabric) {
+    pub(crate) fn refresh_redirect_targets(&self, neighbors: &NeighborMap, fabric: &Fabric) {
         let old = self.attachments.load_full();
         let mut attachments = HashMap::clone(&old);
         update_egress_state(&mut attachments, fabric);
@@ -225,11 +227,17 @@ impl FastPath {
         }
     }
 
-    /// Frees the next-hop slots that earlier calls have retired and that no flow refers to, and retires those of former
-    /// neighbours. Between two calls, workers must have had time to write the flows that they were offloading.
-    pub(crate) fn recycle_next_hops(&self, flows: &Flows, neighbors: &ArcSwap<NeighborMap>) {
+    /// Frees unused next-hop slots in two steps. Each call retires the slots of removed neighbours, which means that no
+    /// new flow gets them. It also frees the slots that earlier calls have retired, if no flow refers to them.
+    ///
+    /// Between two calls, workers must have had time to write the flows that they were offloading.
+    pub(crate) fn reclaim_unused_next_hop_slots(
+        &self,
+        flows: &FlowMapWriter,
+        neighbors: &ArcSwap<NeighborMap>,
+    ) {
         // The lock is not held during the scan, which can take a second.
-        let is_ready_to_stop = self.next_hop_slots.lock().pool.is_ready_to_stop();
+        let is_ready_to_stop = self.next_hop_slots.lock().pool.has_slots_awaiting_reclaim();
         let referenced = is_ready_to_stop.then(|| flows.referenced_next_hops());
         let mut slots = self.next_hop_slots.lock();
         match referenced {
@@ -237,12 +245,15 @@ impl FastPath {
             Some(Err(error)) => tracing::debug!(%error, "the fast path's flows cannot be listed"),
             None => {}
         }
-        slots.retire_absent(&neighbors.load());
+        slots.retire_slots_of_removed_neighbors(&neighbors.load());
     }
 
     /// The host that was last refused a next-hop slot, and the number of refusals since the last call.
-    pub(crate) fn take_slot_refusals(&self) -> Option<(types::Host, u64)> {
-        self.next_hop_slots.lock().refusals.take()
+    pub(crate) fn take_next_hop_allocation_failures(&self) -> Option<(types::Host, u64)> {
+        self.next_hop_slots
+            .lock()
+            .last_refused_host_and_count
+            .take()
     }
 
     /// Rewrites all next-hop slots from the current neighbour table.
@@ -252,14 +263,14 @@ impl FastPath {
     }
 
     /// Sets the SVR `paths` whose offloaded flows go to the session processors instead; see
-    /// [`Outbox::set_diverted_paths`](crate::state::outbox::Outbox::set_diverted_paths).
-    pub(crate) fn set_diverted_paths(
+    /// [`Outbox::set_paths_bypassing_fast_path`](crate::state::outbox::Outbox::set_paths_bypassing_fast_path).
+    pub(crate) fn set_svr_paths_kept_in_user_space(
         &self,
         paths: &[(Giid, IpAddr)],
         neighbors: &ArcSwap<NeighborMap>,
     ) {
         let mut slots = self.next_hop_slots.lock();
-        slots.diverted_paths = paths.iter().copied().collect();
+        slots.svr_paths_kept_in_user_space = paths.iter().copied().collect();
         // Read under the lock, or a newer map might be overwritten.
         slots.rewrite_all(&neighbors.load(), &self.attachments.load());
     }
@@ -270,23 +281,26 @@ impl FastPath {
     }
 
     /// The counter with which new flows are stamped. The kernel ignores flows with another value.
-    pub(crate) fn generation(&self) -> u16 {
+    pub(crate) fn valid_flow_generation(&self) -> u16 {
         self.control.generation()
     }
 
     /// How long ago the first packet was forwarded for `group` under `epoch`.
-    pub(crate) fn first_packet_age(&self, group: GroupId, epoch: Epoch) -> Option<Duration> {
-        self.control.time_since_first_packet(group, epoch)
+    pub(crate) fn time_since_first_packet_of_epoch(
+        &self,
+        group: GroupId,
+        epoch: Epoch,
+    ) -> Option<Duration> {
+        self.control.time_since_epoch_first_packet(group, epoch)
     }
 
-    /// The interface indexes of the devices that the fast path is attached to.
-    pub(crate) fn devices(&self) -> Vec<u32> {
+    pub(crate) fn attached_ifindexes(&self) -> Vec<u32> {
         let attachments = self.attachments.load();
         let attached = attachments.values().flatten();
         attached.map(|it| it.slot.ifindex()).collect()
     }
 
-    pub(crate) fn flows(&self) -> Flows {
+    pub(crate) fn flow_map_writer(&self) -> FlowMapWriter {
         self.attacher.lock().program.flow_writer()
     }
 
@@ -294,7 +308,6 @@ impl FastPath {
         self.attacher.lock().program.capture()
     }
 
-    /// The interface that occupies `slot` in the BPF interface map.
     pub(crate) fn interface_in_slot(&self, slot: u16) -> Option<Giid> {
         let attachments = self.attachments.load();
         attachments.iter().find_map(|(giid, attachment)| {
@@ -305,26 +318,31 @@ impl FastPath {
     /// The mode, XDP or TC, in which the fast path forwards frames from `interface`, or why it does not.
     pub(crate) fn interface_state(&self, interface: Giid) -> FastPathState {
         let attachment = self.attachment(interface);
-        let mode = attachment.and_then(|attachment| match attachment.xdp {
+        let mode = attachment.and_then(|attachment| match attachment.xdp_attach_result {
             _ if attachment.uses_peer_link => {
                 Err("the interface uses the other node's link".to_owned())
             }
-            Ok(AttachMode::Driver) if !self.has_redirect_target() => attachment.tc,
-            xdp => xdp.or(attachment.tc),
+            Ok(AttachMode::Driver) if !self.any_device_accepts_xdp_redirect() => {
+                attachment.tc_attach_result
+            }
+            xdp => xdp.or(attachment.tc_attach_result),
         });
         mode.map_or_else(FastPathState::Slow, FastPathState::Fast)
     }
 
-    fn has_redirect_target(&self) -> bool {
+    fn any_device_accepts_xdp_redirect(&self) -> bool {
         let attachments = self.attachments.load();
-        attachments.values().flatten().any(|it| it.xdp_cpus > 0)
+        attachments
+            .values()
+            .flatten()
+            .any(|it| it.xdp_redirect_cpu_count > 0)
     }
 
     /// Why flows from or to an interface use TC; empty if XDP carries them.
     pub(crate) fn tc_fallback_reason(&self, interface: Giid) -> String {
         match self.attachment(interface) {
-            Ok(Attachment { xdp: Err(reason), .. }) => reason,
-            Ok(Attachment { xdp: Ok(AttachMode::Driver), xdp_cpus: 0, .. }) => {
+            Ok(Attachment { xdp_attach_result: Err(reason), .. }) => reason,
+            Ok(Attachment { xdp_attach_result: Ok(AttachMode::Driver), xdp_redirect_cpu_count: 0, .. }) => {
                 "flows to this device use TC, because it has a shaper or is not known to accept redirects".to_owned()
             }
             Ok(_) | Err(_) => String::new(),
@@ -351,19 +369,25 @@ impl FastPath {
         // A slot is valid for one generation, so both are read under one lock.
         let mut slots = self.next_hop_slots.lock();
         let (neighbors, attachments) = (neighbors.load(), self.attachments.load());
-        let slot = slots.slot_for((entry.neighbor, entry.waypoint), &neighbors, &attachments);
-        let generation = slots.generation();
+        let slot = slots.slot_for(
+            (entry.neighbor, entry.svr_peer_address),
+            &neighbors,
+            &attachments,
+        );
+        let config_generation = slots.valid_flow_generation();
         drop(slots);
         Some(Flow {
             ingress,
-            ingress_dst_mac: entry.mac,
+            ingress_dst_mac: entry.ingress_destination_mac,
             ingress_key: entry.ingress_key,
             egress_key: entry.egress_key,
             next_hop: slot?,
-            generation,
-            redundancy_groups: FlowGroups {
-                session_owner: self.gates.effective_group(entry.groups.session_owner),
-                ..entry.groups
+            config_generation,
+            redundancy_groups: FlowRedundancyGroups {
+                session_owner: self
+                    .gates
+                    .configured_or_first_group(entry.required_active_groups.session_owner),
+                ..entry.required_active_groups
             },
         })
     }
@@ -383,8 +407,16 @@ impl FastPath {
 /// The capacity of the flow map of each address family: the full one if `is_full`, or else the initial one. It is a
 /// power of two, to which the kernel rounds its buckets anyway.
 fn flow_capacity(topology: &Topology, is_full: bool) -> u32 {
-    let most = if is_full { 1 << 26 } else { INITIAL_SESSIONS };
-    let sessions = topology.plan.limits.max_sessions.clamp(MIN_SESSIONS, most);
+    let most = if is_full {
+        1 << 26
+    } else {
+        INITIAL_FLOW_MAP_SESSION_CAPACITY
+    };
+    let sessions = topology
+        .plan
+        .limits
+        .max_sessions
+        .clamp(MIN_FLOW_MAP_SESSION_CAPACITY, most);
     u32::try_from((sessions * FLOWS_PER_SESSION).next_power_of_two()).unwrap_or(u32::MAX)
 }
 
@@ -394,8 +426,9 @@ fn update_egress_state(attachments: &mut Attachments, fabric: &Fabric) {
     for (interface, attachment) in attachments {
         if let Ok(attachment) = attachment {
             let cpus = devices.entry(attachment.slot.ifindex());
-            attachment.xdp_cpus = *cpus.or_insert_with(|| attachment.query_xdp_cpus());
-            attachment.uses_peer_link = fabric.usage(*interface) == LinkUsage::ViaPeer;
+            attachment.xdp_redirect_cpu_count =
+                *cpus.or_insert_with(|| attachment.query_xdp_redirect_cpu_count());
+            attachment.uses_peer_link = fabric.current_link_usage(*interface) == LinkUsage::ViaPeer;
         }
     }
 }

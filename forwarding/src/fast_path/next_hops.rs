@@ -4,11 +4,11 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use ahash::{HashMap, HashSet};
-use types::{Giid, Host, MacAddr, Sender};
-use xdp::{NextHop, NextHopSlot, NextHops};
+use types::{Giid, Host, MacAddr, PacketSender};
+use xdp::{NextHop, NextHopSlot, NextHopTable};
 
 use super::attachment::Attachments;
-use super::slot_pool::SlotPool;
+use super::slot_pool::NextHopSlotPool;
 use crate::model::plan::{Interface, Topology};
 use crate::neighbors::table::{Neighbor, NeighborKey, NeighborMap};
 
@@ -16,33 +16,33 @@ use crate::neighbors::table::{Neighbor, NeighborKey, NeighborMap};
 /// finds another neighbour in it. A neighbour has an extra slot for each SVR waypoint behind it, so that one write
 /// diverts all flows of a path.
 pub(super) struct NextHopSlots {
-    next_hops: NextHops,
+    next_hops: NextHopTable,
     topology: Arc<Topology>,
     /// The slots of each neighbour by waypoint, with the host that each is charged to.
-    slots: HashMap<NeighborKey, HashMap<Option<IpAddr>, (NextHopSlot, Sender)>>,
+    slots: HashMap<NeighborKey, HashMap<Option<IpAddr>, (NextHopSlot, PacketSender)>>,
     /// The SVR paths whose slots are kept empty, so that their flows go to the session processors.
-    pub(super) diverted_paths: HashSet<(Giid, IpAddr)>,
-    pub(super) pool: SlotPool,
-    generation: u16,
+    pub(super) svr_paths_kept_in_user_space: HashSet<(Giid, IpAddr)>,
+    pub(super) pool: NextHopSlotPool,
+    valid_flow_generation: u16,
     /// The host that was last refused a slot, and the number of refusals that are not reported yet.
-    pub(super) refusals: Option<(Host, u64)>,
+    pub(super) last_refused_host_and_count: Option<(Host, u64)>,
 }
 
 impl NextHopSlots {
-    pub(super) fn new(next_hops: NextHops, topology: Arc<Topology>) -> Self {
+    pub(super) fn new(next_hops: NextHopTable, topology: Arc<Topology>) -> Self {
         Self {
             next_hops,
             topology,
             slots: HashMap::default(),
-            diverted_paths: HashSet::default(),
-            pool: SlotPool::new(),
-            generation: 0,
-            refusals: None,
+            svr_paths_kept_in_user_space: HashSet::default(),
+            pool: NextHopSlotPool::new(),
+            valid_flow_generation: 0,
+            last_refused_host_and_count: None,
         }
     }
 
     /// Adopts `topology` if it only adds interfaces or addresses, so that offloaded flows stay valid.
-    pub(super) fn adopt_if_compatible(&mut self, topology: &Arc<Topology>) -> bool {
+    pub(super) fn adopt_topology_if_flows_stay_valid(&mut self, topology: &Arc<Topology>) -> bool {
         let is_kept = |old: &Interface| {
             let new = topology.by_giid(old.plan.giid);
             new.is_some_and(|new| are_offloaded_flows_still_valid(old, new))
@@ -55,28 +55,28 @@ impl NextHopSlots {
     }
 
     /// Starts a new generation, which invalidates all offloaded flows and frees all slots.
-    pub(super) fn start_generation(&mut self, topology: Arc<Topology>) {
+    pub(super) fn invalidate_flows_and_free_slots(&mut self, topology: Arc<Topology>) {
         self.topology = topology;
         // Skips one number, which `FastPath` uses to suspend all flows during a change.
-        self.generation = self.generation.wrapping_add(2);
+        self.valid_flow_generation = self.valid_flow_generation.wrapping_add(2);
         self.slots.clear();
-        self.pool = SlotPool::new();
+        self.pool = NextHopSlotPool::new();
     }
 
     /// Empties and retires the slots of former neighbours, once more slots are in use than the neighbour table has entries.
-    pub(super) fn retire_absent(&mut self, neighbors: &NeighborMap) {
-        if self.pool.used() <= neighbor::Settings::MAX_ENTRIES {
+    pub(super) fn retire_slots_of_removed_neighbors(&mut self, neighbors: &NeighborMap) {
+        if self.pool.unavailable_slot_count() <= neighbor::Settings::MAX_ENTRIES {
             return;
         }
         let absent = self.slots.extract_if(|key, _| neighbors.get(key).is_none());
         for (slot, holder) in absent.flat_map(|(_, it)| it.into_values()) {
             self.next_hops.set(slot, None);
-            self.pool.retire(slot, holder);
+            self.pool.queue_for_reclaim(slot, holder);
         }
     }
 
-    pub(super) const fn generation(&self) -> u16 {
-        self.generation
+    pub(super) const fn valid_flow_generation(&self) -> u16 {
+        self.valid_flow_generation
     }
 
     /// The slot of a neighbour, allocated if necessary; `None` if the neighbour has used its share.
@@ -89,7 +89,7 @@ impl NextHopSlots {
         if let Some((slot, _)) = self.slots.get(&neighbor).and_then(|it| it.get(&waypoint)) {
             return Some(*slot);
         }
-        let holder = Sender {
+        let holder = PacketSender {
             interface: neighbor.interface,
             mac: neighbors
                 .get(&neighbor)
@@ -99,7 +99,10 @@ impl NextHopSlots {
         let slot = match self.pool.allocate(holder) {
             Ok(slot) => slot,
             Err(host) => {
-                self.refusals = Some((host, self.refusals.map_or(1, |it| it.1 + 1)));
+                self.last_refused_host_and_count = Some((
+                    host,
+                    self.last_refused_host_and_count.map_or(1, |it| it.1 + 1),
+                ));
                 return None;
             }
         };
@@ -110,7 +113,6 @@ impl NextHopSlots {
         Some(slot)
     }
 
-    /// Rewrites the next hop in every allocated slot.
     pub(super) fn rewrite_all(&mut self, neighbors: &NeighborMap, attachments: &Attachments) {
         let all = std::mem::take(&mut self.slots);
         for (neighbor, slots) in &all {
@@ -125,7 +127,10 @@ impl NextHopSlots {
     pub(super) fn take_neighbor_used_flag(&self, neighbor: &NeighborKey) -> bool {
         let slots = self.slots.get(neighbor).into_iter();
         let slots = slots.flat_map(|it| it.values());
-        slots.filter(|it| self.next_hops.take_used(it.0)).count() > 0
+        slots
+            .filter(|it| self.next_hops.take_used_flag(it.0))
+            .count()
+            > 0
     }
 
     fn next_hop(
@@ -134,7 +139,10 @@ impl NextHopSlots {
         neighbors: &NeighborMap,
         attachments: &Attachments,
     ) -> Option<NextHop> {
-        if waypoint.is_some_and(|it| self.diverted_paths.contains(&(neighbor.interface, it))) {
+        if waypoint.is_some_and(|it| {
+            self.svr_paths_kept_in_user_space
+                .contains(&(neighbor.interface, it))
+        }) {
             return None;
         }
         let interface = self.topology.by_giid(neighbor.interface)?;
@@ -142,21 +150,20 @@ impl NextHopSlots {
         let known = neighbors.get(neighbor)?;
         (!attachment.uses_peer_link).then(|| NextHop {
             egress: attachment.slot,
-            xdp_cpus: attachment.xdp_cpus,
-            to_peer: waypoint.is_some(),
-            dst: known.mac(),
-            src: interface.forwarding_mac(neighbor.ip),
+            xdp_redirect_cpu_limit: attachment.xdp_redirect_cpu_count,
+            is_to_svr_peer: waypoint.is_some(),
+            dst_mac: known.mac(),
+            src_mac: interface.source_mac_for_forwarding(neighbor.ip),
             device_mac: interface.mac,
             mtu: interface.plan.mtu,
         })
     }
 }
 
-/// Whether the offloaded flows and next hops of the interface `old` remain valid for its new configuration `new`.
 fn are_offloaded_flows_still_valid(old: &Interface, new: &Interface) -> bool {
     let facts = |Interface { plan, mac, .. }: &Interface| {
         let macs = (*mac, plan.virtual_mac_v4, plan.virtual_mac_v6);
-        let role = (plan.shared, plan.group, plan.source_nat);
+        let role = (plan.shared, plan.group, plan.is_source_nat_enabled);
         (plan.vlan, plan.mtu, macs, role, plan.tenant.clone())
     };
     let mut addresses = old.plan.addresses.iter();

@@ -14,15 +14,14 @@ use crate::model::error::error_chain;
 use crate::model::plan::{Interface, InterfacePlan, Topology};
 
 /// The `AF_XDP` receive buffers of a device, over all its queues: 16 MiB, or 100 ms at 150 kpps.
-const FRAMES_PER_DEVICE: u32 = 8_192;
-/// The minimum number of receive buffers per queue.
-const MIN_FRAMES_PER_QUEUE: u32 = 1_024;
+const AF_XDP_RX_BUFFERS_PER_DEVICE: u32 = 8_192;
+const MIN_AF_XDP_RX_BUFFERS_PER_QUEUE: u32 = 1_024;
 /// How often binding to a busy receive queue is retried.
-const BIND_RETRIES: usize = 40;
-const BIND_RETRY_INTERVAL: Duration = Duration::from_millis(5);
+const AF_XDP_BIND_RETRIES: usize = 40;
+const AF_XDP_BIND_RETRY_INTERVAL: Duration = Duration::from_millis(5);
 
 /// By interface index: whether the device has `AF_XDP` sockets, or why not.
-pub(super) type ReceiveModes = Mutex<HashMap<u32, Result<(), String>>>;
+pub(super) type AfXdpStatusByIfindex = Mutex<HashMap<u32, Result<(), String>>>;
 
 impl FastPath {
     /// Opens an `AF_XDP` socket for each receive queue of `device` that is assigned to `worker` out of `workers`. If
@@ -72,7 +71,8 @@ impl FastPath {
                 "{queues} receive queues are too few for {workers} session processors"
             ));
         }
-        let frames = (FRAMES_PER_DEVICE / queues.next_power_of_two()).max(MIN_FRAMES_PER_QUEUE);
+        let frames = (AF_XDP_RX_BUFFERS_PER_DEVICE / queues.next_power_of_two())
+            .max(MIN_AF_XDP_RX_BUFFERS_PER_QUEUE);
         let own = (0..queues).skip(worker).step_by(workers);
         let opened = own.map(|queue| self.open_receiver(device, queue, frames));
         let opened: Result<Vec<_>, _> = opened.collect();
@@ -88,22 +88,22 @@ impl FastPath {
         queue: u32,
         frames: u32,
     ) -> Result<Option<Receiver>, LoadError> {
-        let mut tries = 0..BIND_RETRIES;
+        let mut tries = 0..AF_XDP_BIND_RETRIES;
         loop {
             let mut attacher = self.attacher.lock();
             let program = &mut attacher.program;
-            let opened = program.open_receiver(device.ifindex, queue, frames);
+            let opened = program.open_af_xdp_socket(device.ifindex, queue, frames);
             drop(attacher);
             let is_busy = matches!(&opened, Err(LoadError::XskSetup(error))
                 if error.raw_os_error() == Some(libc::EBUSY));
             if !is_busy || tries.next().is_none() {
                 return opened;
             }
-            std::thread::sleep(BIND_RETRY_INTERVAL);
+            std::thread::sleep(AF_XDP_BIND_RETRY_INTERVAL);
         }
     }
 
-    /// Sends the unmatched frames of interfaces with native XDP to the `AF_XDP` sockets.
+    /// On interfaces with native XDP, sends the frames that match no offloaded flow to the `AF_XDP` sockets.
     pub(crate) fn enable_af_xdp(&self, topology: &Topology) {
         let program = &mut self.attacher.lock().program;
         let attachments = self.attachments.load();
@@ -111,7 +111,7 @@ impl FastPath {
             let Some(Ok(attached)) = attachments.get(&interface.plan.giid) else {
                 continue;
             };
-            if attached.xdp != Ok(AttachMode::Driver) {
+            if attached.xdp_attach_result != Ok(AttachMode::Driver) {
                 program.stop_xsk_redirect(attached.slot);
             } else if let Err(error) =
                 program.redirect_to_xsk(attached.slot, unicast_macs(interface))
@@ -121,7 +121,7 @@ impl FastPath {
         }
     }
 
-    /// Sends all unmatched frames to the packet sockets, until the next [`Self::enable_af_xdp`].
+    /// Sends all frames that match no offloaded flow to the packet sockets, until the next [`Self::enable_af_xdp`].
     pub(crate) fn disable_af_xdp(&self) {
         let program = &mut self.attacher.lock().program;
         for attached in self.attachments.load().values().flatten() {
@@ -129,10 +129,9 @@ impl FastPath {
         }
     }
 
-    /// Whether an interface receives through `AF_XDP`, or why not.
     pub(crate) fn af_xdp_status(&self, interface: Giid) -> Result<(), String> {
         let attached = self.attachment(interface)?;
-        if attached.xdp? != AttachMode::Driver {
+        if attached.xdp_attach_result? != AttachMode::Driver {
             return Err("the driver rejected native XDP; using generic XDP".to_owned());
         }
         let ifindex = attached.slot.ifindex();

@@ -4,45 +4,46 @@
 //! free ── allocate ──► assigned ── retire ──► retired ── reclaim, once no flow refers to it ──► free
 //! ```
 
-use types::{FairShares, Host, Sender};
+use types::{Host, PacketSender, SenderSlotQuotas};
 use xdp::NextHopSlot;
 
-/// The free and retired slots of one generation. Each other slot is charged to its neighbour, so that a host with many
-/// addresses cannot take them all.
-pub(super) struct SlotPool {
+/// The next-hop slots that are free, and those that are retired: no longer assigned, but possibly still referred to by
+/// offloaded flows. Every slot that is not free counts against its neighbour's quota, so that a host with many
+/// addresses cannot take them all. The pool is replaced whenever all flows are invalidated.
+pub(super) struct NextHopSlotPool {
     free: Vec<NextHopSlot>,
-    retired: Vec<(NextHopSlot, Sender)>,
-    shares: FairShares,
+    retired: Vec<(NextHopSlot, PacketSender)>,
+    shares: SenderSlotQuotas,
 }
 
-impl SlotPool {
+impl NextHopSlotPool {
     pub(super) fn new() -> Self {
         let mut free: Vec<_> = NextHopSlot::all().collect();
         free.reverse();
         Self {
-            shares: FairShares::new(free.len()),
+            shares: SenderSlotQuotas::new(free.len()),
             retired: Vec::new(),
             free,
         }
     }
 
     /// The number of assigned and retired slots.
-    pub(super) const fn used(&self) -> usize {
-        self.shares.used()
+    pub(super) const fn unavailable_slot_count(&self) -> usize {
+        self.shares.used_slots()
     }
 
-    pub(super) const fn is_ready_to_stop(&self) -> bool {
+    pub(super) const fn has_slots_awaiting_reclaim(&self) -> bool {
         !self.retired.is_empty()
     }
 
     /// Assigns a slot to `holder`. The error names the host that holds too many.
-    pub(super) fn allocate(&mut self, holder: Sender) -> Result<NextHopSlot, Host> {
+    pub(super) fn allocate(&mut self, holder: PacketSender) -> Result<NextHopSlot, Host> {
         self.shares.acquire(holder)?;
         self.free.pop().ok_or(Host::Mac(holder.mac))
     }
 
     /// Takes back a slot that offloaded flows may still refer to. It stays charged to `holder` until it is reclaimed.
-    pub(super) fn retire(&mut self, slot: NextHopSlot, holder: Sender) {
+    pub(super) fn queue_for_reclaim(&mut self, slot: NextHopSlot, holder: PacketSender) {
         self.retired.push((slot, holder));
     }
 
@@ -63,8 +64,8 @@ mod tests {
 
     use super::*;
 
-    fn neighbor(mac: u8, number: u32) -> Sender {
-        Sender {
+    fn neighbor(mac: u8, number: u32) -> PacketSender {
+        PacketSender {
             interface: Giid(1),
             mac: MacAddr([2, 0, 0, 0, 0, mac]),
             ip: Ipv4Addr::from_bits(Ipv4Addr::new(198, 18, 0, 0).to_bits() + number).into(),
@@ -73,7 +74,7 @@ mod tests {
 
     #[test]
     fn a_host_with_many_addresses_gets_half_of_the_slots() {
-        let mut pool = SlotPool::new();
+        let mut pool = NextHopSlotPool::new();
         let assigned = (0..20_000).flat_map(|it| pool.allocate(neighbor(1, it)));
         assert_eq!(assigned.count(), 8_192);
         let greedy = neighbor(1, 20_000);
@@ -83,17 +84,17 @@ mod tests {
 
     #[test]
     fn slots_are_reused_without_end_but_never_while_a_flow_refers_to_them() {
-        let mut pool = SlotPool::new();
+        let mut pool = NextHopSlotPool::new();
         let referenced = pool.allocate(neighbor(1, 0)).unwrap();
-        pool.retire(referenced, neighbor(1, 0));
+        pool.queue_for_reclaim(referenced, neighbor(1, 0));
         for number in 1..40_000 {
             let slot = pool.allocate(neighbor(1, number)).unwrap();
             assert_ne!(slot, referenced);
-            pool.retire(slot, neighbor(1, number));
+            pool.queue_for_reclaim(slot, neighbor(1, number));
             pool.reclaim(|it| it == referenced);
         }
-        assert_eq!(pool.used(), 1);
+        assert_eq!(pool.unavailable_slot_count(), 1);
         pool.reclaim(|_| false);
-        assert!(pool.used() == 0 && !pool.is_ready_to_stop());
+        assert!(pool.unavailable_slot_count() == 0 && !pool.has_slots_awaiting_reclaim());
     }
 }

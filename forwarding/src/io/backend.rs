@@ -23,7 +23,7 @@ pub trait Devices: Send + Sync {
 
     /// Restores the original settings of devices that `plan` no longer uses, and corrects the settings of the devices
     /// that it does use.
-    fn maintain(&self, _plan: &Plan) {}
+    fn reconcile_device_settings(&self, _plan: &Plan) {}
 
     /// Returns an error if one of the interface's addresses is also configured in the kernel, which could then reply
     /// for it or reset its sessions.
@@ -62,7 +62,7 @@ impl Devices for HostDevices {
         device::current_device(plan)
     }
 
-    fn maintain(&self, plan: &Plan) {
+    fn reconcile_device_settings(&self, plan: &Plan) {
         self.upkeep.lock().run(plan);
     }
 
@@ -96,7 +96,7 @@ impl Devices for HostDevices {
 /// multicast groups of its IPv6 addresses (RFC 4291 §2.8), which the kernel does not join on these devices.
 pub fn accepted_macs(plan: &InterfacePlan) -> Vec<MacAddr> {
     let all_nodes = MacAddr([0x33, 0x33, 0, 0, 0, 1]);
-    let mut macs = plan.group_macs.clone();
+    let mut macs = plan.extra_multicast_macs.clone();
     macs.extend(plan.virtual_mac_v4.into_iter().chain(plan.virtual_mac_v6));
     // IGMP queries go to 224.0.0.1.
     macs.push(MacAddr([0x01, 0x00, 0x5e, 0, 0, 1]));

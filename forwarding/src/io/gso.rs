@@ -7,7 +7,7 @@ use types::DropReason;
 use wire::IpPacket;
 use wire::checksum::Sum;
 
-use crate::io::port::Segments;
+use crate::io::port::GsoParameters;
 
 /// Overwrites the transport checksum field with the pseudo-header sum for the outgoing `addresses` (source,
 /// destination).
@@ -15,9 +15,9 @@ pub(crate) fn write_pseudo_header_checksum(
     frame: &mut [u8],
     packet: &IpPacket,
     addresses: (IpAddr, IpAddr),
-    segments: Segments,
+    segments: GsoParameters,
 ) -> Result<(), DropReason> {
-    let length = packet.layout.end.saturating_sub(packet.layout.l4);
+    let length = packet.layout.ip_end.saturating_sub(packet.layout.l4_offset);
     let length = u32::try_from(length).map_err(|_| DropReason::Malformed)?;
     let sum = match addresses {
         (IpAddr::V4(src), IpAddr::V4(dst)) => {

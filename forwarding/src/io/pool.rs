@@ -21,7 +21,7 @@ impl Default for BufferPool {
 
 impl BufferPool {
     /// Copies `frame` into a buffer from the pool, or into a new one if the pool is empty.
-    pub fn copy(&self, frame: &[u8]) -> Vec<u8> {
+    pub fn copy_into_pooled_buffer(&self, frame: &[u8]) -> Vec<u8> {
         let mut buffer = self.0.pop().unwrap_or_default();
         buffer.extend_from_slice(frame);
         buffer
@@ -43,10 +43,10 @@ mod tests {
     #[test]
     fn recycled_buffer_is_reused_without_its_old_content() {
         let pool = BufferPool::default();
-        let first = pool.copy(&[1, 2, 3]);
+        let first = pool.copy_into_pooled_buffer(&[1, 2, 3]);
         let address = first.as_ptr();
         pool.recycle(first);
-        let second = pool.copy(&[4]);
+        let second = pool.copy_into_pooled_buffer(&[4]);
         assert_eq!((second.as_ptr(), second.as_slice()), (address, &[4][..]));
     }
 }

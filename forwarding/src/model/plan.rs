@@ -18,7 +18,7 @@ pub struct Plan {
     /// The frame I/O implementation.
     pub port_kind: PortKind,
     /// How XDP or TC is chosen for each device; `None` disables the fast path.
-    pub fast_path: Option<FastPathPreference>,
+    pub fast_path_preference: Option<FastPathPreference>,
     /// The network-interfaces, in any order.
     pub interfaces: Vec<InterfacePlan>,
     /// The Linux devices of disabled ports. They carry no traffic, and the host's IP stack stays disabled on them.
@@ -28,7 +28,7 @@ pub struct Plan {
     /// The FIB of configured routes.
     pub fib: Arc<fib::Fib>,
     /// The SVR peers and the paths to them.
-    pub peers: Arc<svr::Plan>,
+    pub svr_peers: Arc<svr::Plan>,
     /// Limits of the session table, over all processors.
     pub limits: types::SessionLimits,
 }
@@ -65,28 +65,29 @@ pub struct InterfacePlan {
     /// The redundancy group with which the interface fails over.
     pub group: GroupId,
     /// Whether packets addressed to the virtual addresses are accepted (`Accept_Mode` of RFC 9568).
-    pub accept_mode: bool,
+    pub vrrp_accept_mode: bool,
     /// The virtual MAC address for IPv4; `None` uses the device's own.
     pub virtual_mac_v4: Option<MacAddr>,
     /// The virtual MAC address for IPv6; `None` uses the device's own.
     pub virtual_mac_v6: Option<MacAddr>,
     /// The interface's addresses and prefix lengths.
     pub addresses: Vec<InterfaceAddress>,
-    /// The gateways that are link-local or outside the subnet of their address, each with that address.
+    /// Pairs of a gateway and the interface address for which it is configured. Only gateways that are link-local or
+    /// outside that address's subnet are listed.
     pub gateway_sources: Vec<(IpAddr, IpAddr)>,
     /// The egress IP MTU.
     pub mtu: u16,
     /// The tenant of incoming traffic; `None` is the global tenant.
     pub tenant: Option<Name>,
     /// Whether outgoing sessions are source-translated to an address of this interface.
-    pub source_nat: bool,
+    pub is_source_nat_enabled: bool,
     /// The NAT addresses on the interface's link that are not in `addresses`. They are announced, and their
     /// solicited-node groups joined.
-    pub nat_addresses: Vec<IpAddr>,
+    pub extra_nat_addresses: Vec<IpAddr>,
     /// Additional multicast MAC addresses to receive, besides those of the router's own protocols.
-    pub group_macs: Vec<MacAddr>,
+    pub extra_multicast_macs: Vec<MacAddr>,
     /// The DNS resolvers from the interface's DHCP lease, which the router asks through this interface.
-    pub leased_resolvers: Vec<IpAddr>,
+    pub dhcp_dns_resolvers: Vec<IpAddr>,
 }
 
 impl Default for InterfacePlan {
@@ -99,17 +100,17 @@ impl Default for InterfacePlan {
             enforced_mss: EnforcedMss::Disabled,
             shared: false,
             group: GroupId::First,
-            accept_mode: true,
+            vrrp_accept_mode: true,
             virtual_mac_v4: None,
             virtual_mac_v6: None,
             addresses: Vec::new(),
             gateway_sources: Vec::new(),
             mtu: 1500,
             tenant: None,
-            source_nat: false,
-            nat_addresses: Vec::new(),
-            group_macs: Vec::new(),
-            leased_resolvers: Vec::new(),
+            is_source_nat_enabled: false,
+            extra_nat_addresses: Vec::new(),
+            extra_multicast_macs: Vec::new(),
+            dhcp_dns_resolvers: Vec::new(),
         }
     }
 }
@@ -127,7 +128,8 @@ impl InterfacePlan {
     pub(crate) fn all_addresses(&self) -> impl Iterator<Item = IpAddr> {
         let addresses = self.addresses.iter();
         let own = addresses.flat_map(|it| [Some(it.ip), it.utility]);
-        own.flatten().chain(self.nat_addresses.iter().copied())
+        own.flatten()
+            .chain(self.extra_nat_addresses.iter().copied())
     }
 
     /// The virtual MAC address for the IP version of the address `family`, if the interface has one.
@@ -230,7 +232,7 @@ impl Topology {
     }
 
     /// Maps `port` of the `old` topology to this one. Returns an out-of-range index if the interface is gone.
-    pub fn remap_port(&self, old: &Self, port: PortIndex) -> PortIndex {
+    pub fn port_index_after_reconfig(&self, old: &Self, port: PortIndex) -> PortIndex {
         let then = old.interface(port);
         let now = then.and_then(|interface| self.by_giid(interface.plan.giid));
         now.map_or(PortIndex(usize::MAX), |interface| interface.port)
@@ -246,12 +248,11 @@ impl Topology {
         self.addresses.get(&address).copied()
     }
 
-    /// The interface that has the router address `address`.
     pub(crate) fn interface_with_address(&self, address: IpAddr) -> Option<&Interface> {
         self.interface(self.own_address(address)?.port)
     }
 
-    pub(crate) fn is_own(&self, address: IpAddr) -> bool {
+    pub(crate) fn is_router_address(&self, address: IpAddr) -> bool {
         self.addresses.contains_key(&address)
     }
 
@@ -262,7 +263,7 @@ impl Topology {
 
     /// Whether sessions that leave through `interface` are source-translated, to its address or to a pool.
     pub fn has_source_nat(&self, interface: &Interface) -> bool {
-        interface.plan.source_nat || self.plan.policy.nat().has_pool(interface.plan.giid)
+        interface.plan.is_source_nat_enabled || self.plan.policy.nat().has_pool(interface.plan.giid)
     }
 
     pub(crate) fn own_addresses(&self) -> impl Iterator<Item = IpAddr> {
@@ -297,7 +298,7 @@ fn insert_pool_addresses(
     port: PortIndex,
 ) {
     let entries = plan.policy.nat().pool_entries(interface.giid);
-    let dynamic = entries.filter(|it| it.is_dynamic);
+    let dynamic = entries.filter(|it| it.is_endpoint_independent);
     for address in dynamic.flat_map(|it| session::policy::addresses_of(it.prefix)) {
         let virtual_address = OwnAddress {
             port,
@@ -319,7 +320,7 @@ fn insert_interface_address(
         kind,
         is_nat_address,
     };
-    let is_nat_address = interface.source_nat && !is_link_local(address.ip);
+    let is_nat_address = interface.is_source_nat_enabled && !is_link_local(address.ip);
     own.insert(address.ip, entry(interface.address_kind(), is_nat_address));
     if let Some(utility) = address.utility {
         own.insert(utility, entry(AddressKind::Local, false));
@@ -344,12 +345,12 @@ impl Interface {
     }
 
     /// The source MAC address of packets forwarded out of this interface.
-    pub fn forwarding_mac(&self, family: IpAddr) -> MacAddr {
+    pub fn source_mac_for_forwarding(&self, family: IpAddr) -> MacAddr {
         self.mac_for(self.plan.address_kind(), family)
     }
 
-    /// The source address for packets to `destination` through the next hop `neighbor`. Behind a link-local gateway,
-    /// it is still routable.
+    /// The source address for packets to `destination` through the next hop `neighbor`. A link-local gateway does not
+    /// cause a link-local source address to be chosen.
     pub fn source_via(&self, neighbor: IpAddr, destination: IpAddr) -> Option<InterfaceAddress> {
         if super::scope::is_link_local_v6(neighbor) && neighbor != destination {
             self.address_with_gateway(neighbor)
@@ -368,8 +369,9 @@ impl Interface {
         self.plan.addresses.iter().find(|it| it.ip == *ip).copied()
     }
 
-    /// The source address for locally originated packets to `peer`: one in its subnet, else the one whose gateway it
-    /// is, else one that has such a gateway, else any of its IP version.
+    /// The source address for locally originated packets to `peer`. In order of preference: an address whose subnet
+    /// contains `peer`, the address whose gateway is `peer`, an address with another link-local or off-subnet gateway,
+    /// or any address of the same IP version.
     pub fn source_for(&self, peer: IpAddr) -> Option<InterfaceAddress> {
         let addresses = self.plan.addresses.iter();
         let mut of_family = addresses.filter(|it| it.ip.is_ipv4() == peer.is_ipv4());

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use fib::Fib;
-use session::policy::{PathId, ServiceRoute};
+use session::policy::{ServiceRoute, ServiceRoutePathId};
 use types::{FlowKey, Giid, Hop, Protocol};
 use wire::{IpPacket, Payload};
 
@@ -19,9 +19,9 @@ pub struct Routing {
     /// The dynamic routes. They compete with the configured routes by longest prefix, then by lowest distance.
     pub fib: Fib,
     /// The filter for packets punted to FRR; `None` while FRR does not run on this node.
-    pub punt_filter: Option<Arc<RoutingPuntFilter>>,
+    pub frr_packet_filter: Option<Arc<FrrPacketFilter>>,
     /// Which next hops are usable.
-    pub next_hops: Arc<NextHops>,
+    pub next_hops: Arc<NextHopLiveness>,
 }
 
 impl Routing {
@@ -36,7 +36,7 @@ impl Routing {
         key: &FlowKey,
         is_allowed: impl Fn(Giid) -> bool,
     ) -> Option<Hop> {
-        let path = configured.path_in_union(&self.fib, destination)?;
+        let path = configured.lookup_path_in_union(&self.fib, destination)?;
         let is_usable = |hop: Hop| is_allowed(hop.interface) && self.next_hops.is_live(hop);
         let backup = || {
             let live_routes = &self.next_hops.live_routes;
@@ -44,19 +44,23 @@ impl Routing {
             let primary = configured.lookup_in_union(&self.fib, destination)?;
             let is_live = |hop| self.next_hops.is_live(hop);
             let is_down = !path.target().hops().is_empty()
-                && path.select_hop_where(destination, key, is_live).is_none();
-            let hop = backup.path.select_hop_where(destination, key, is_usable);
+                && path
+                    .select_hop_among_allowed(destination, key, is_live)
+                    .is_none();
+            let hop = backup
+                .path
+                .select_hop_among_allowed(destination, key, is_usable);
             hop.filter(|_| is_down && backup.prefix == primary.prefix)
         };
-        path.select_hop_where(destination, key, is_usable)
+        path.select_hop_among_allowed(destination, key, is_usable)
             .or_else(backup)
-            .or_else(|| path.select_hop(destination, key, &is_allowed))
+            .or_else(|| path.select_hop_on_allowed_interface(destination, key, &is_allowed))
     }
 }
 
 /// The state of next hops, from links, neighbour probes and tracked addresses.
 #[derive(Clone, Debug, Default)]
-pub struct NextHops {
+pub struct NextHopLiveness {
     /// The gateways that the neighbour actor probes; see [`crate::RoutesHandle::unresponsive_gateways`].
     pub probed_gateways: BTreeSet<Hop>,
     /// Gateways that do not reply, or through which a tracked address is unreachable.
@@ -66,11 +70,11 @@ pub struct NextHops {
     /// The configured routes whose next hops are live.
     pub live_routes: Fib,
     /// The addresses to ping, with the seconds between two probes; see [`crate::RoutesHandle::probe_results`].
-    pub probe_targets: BTreeMap<ProbeTarget, u16>,
+    pub probe_interval_s_by_target: BTreeMap<ProbeTarget, u16>,
     /// Service paths that fail their reachability probes.
-    pub failed_paths: BTreeSet<PathId>,
+    pub failed_paths: BTreeSet<ServiceRoutePathId>,
     /// Service paths that translated sessions must leave, because a preferred path is up again.
-    pub failback_paths: BTreeSet<PathId>,
+    pub paths_to_leave_for_failback: BTreeSet<ServiceRoutePathId>,
 }
 
 /// An address that is pinged through one next hop.
@@ -91,7 +95,7 @@ pub struct ProbeResult {
     pub round_trip: Option<core::time::Duration>,
 }
 
-impl NextHops {
+impl NextHopLiveness {
     /// Whether no failure of `hop` is known.
     #[must_use]
     pub fn is_live(&self, hop: Hop) -> bool {
@@ -106,29 +110,30 @@ impl NextHops {
     }
 }
 
-impl PartialEq for NextHops {
+impl PartialEq for NextHopLiveness {
     fn eq(&self, other: &Self) -> bool {
         self.probed_gateways == other.probed_gateways
             && self.dead_gateways == other.dead_gateways
             && self.links_down == other.links_down
-            && self.probe_targets == other.probe_targets
+            && self.probe_interval_s_by_target == other.probe_interval_s_by_target
             && self.failed_paths == other.failed_paths
-            && self.failback_paths == other.failback_paths
+            && self.paths_to_leave_for_failback == other.paths_to_leave_for_failback
             && self.live_routes.checksum() == other.live_routes.checksum()
     }
 }
 
 /// The filter for routing protocol packets that are punted to FRR. No other packet reaches FRR.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
-pub struct RoutingPuntFilter {
+pub struct FrrPacketFilter {
     /// The BGP neighbours whose packets are punted.
     pub bgp_neighbors: BTreeSet<IpAddr>,
     /// The BGP neighbours whose incoming connections are refused, to avoid a collision with FRR's outgoing one.
     pub outgoing_only_bgp_neighbors: BTreeSet<IpAddr>,
     /// FRR's loopback addresses, which belong to no interface.
     pub loopbacks: BTreeSet<IpAddr>,
-    /// The interfaces and source addresses on which OSPF is restarting, and must send no Hello without neighbours.
-    pub restarting_ospf: BTreeSet<(Giid, IpAddr)>,
+    /// The interfaces and source addresses on which OSPF is restarting gracefully. Outgoing Hellos that list no
+    /// neighbour are dropped there.
+    pub restarting_ospf_links: BTreeSet<(Giid, IpAddr)>,
     /// The BFD peers whose control packets are punted.
     pub bfd_peers: BTreeSet<IpAddr>,
     /// The interfaces on which OSPF packets are punted.
@@ -137,7 +142,7 @@ pub struct RoutingPuntFilter {
     pub pim_interfaces: BTreeSet<Giid>,
 }
 
-impl RoutingPuntFilter {
+impl FrrPacketFilter {
     /// Whether a packet for this router, received on `interface`, is punted to FRR.
     pub(crate) fn accepts(&self, interface: Giid, ip: &IpPacket) -> bool {
         match ip.payload {

@@ -16,7 +16,7 @@ pub struct TraceQuery {
     /// The name of the ingress interface; `None` selects the interface of the route to the source address.
     pub ingress: Option<Name>,
     /// A candidate (uncommitted) configuration and its routes, to evaluate instead of the running ones.
-    pub candidate: Option<(Arc<Topology>, Arc<Routing>)>,
+    pub uncommitted_config: Option<(Arc<Topology>, Arc<Routing>)>,
 }
 
 /// The address resolution and probe state of a traced packet's next hop.
@@ -58,7 +58,7 @@ pub struct Trace {
     /// Why the packet is dropped; `None` if it is forwarded or delivered.
     pub drop_reason: Option<DropReason>,
     /// Whether the destination is the router itself.
-    pub is_local: bool,
+    pub is_for_router: bool,
     /// Whether this node is standby for the flow, so that the peer handles it.
     pub is_standby: bool,
     /// The ingress interface; `None` if the query names an unknown interface, or no route leads to the source.
@@ -66,13 +66,13 @@ pub struct Trace {
     /// The tenant of the packet's source; `None` for the global tenant.
     pub tenant: Option<Name>,
     /// Whether the tenant comes from the ingress interface, rather than from a member prefix.
-    pub is_interface_tenant: bool,
+    pub is_tenant_from_interface: bool,
     /// The service that matches the packet's destination, if any.
     pub service: Option<Name>,
     /// The firewall rule or access-policy entry that allows or denies the packet.
-    pub rule: Option<Name>,
+    pub deciding_rule: Option<Name>,
     /// The first access-policy entries of the matched service that allow some source.
-    pub allowing_rules: Vec<Name>,
+    pub service_allow_rules: Vec<Name>,
     /// The route that determined the next hop, if one was found.
     pub route: Option<TraceRoute>,
     /// The egress interface.
@@ -80,11 +80,11 @@ pub struct Trace {
     /// The address of the next hop, and whether it is resolved and reachable.
     pub next_hop: Option<(IpAddr, NextHopState)>,
     /// The number of the NAT rule that decides the translation.
-    pub nat_rule: Option<u32>,
+    pub nat_rule_number: Option<u32>,
     /// The source address after NAT.
-    pub nat_source: Option<IpAddr>,
+    pub source_after_nat: Option<IpAddr>,
     /// The destination after NAT.
-    pub nat_destination: Option<Endpoint>,
+    pub destination_after_nat: Option<Endpoint>,
     /// The flow's existing session, if it has one.
     pub session: Option<SessionId>,
 }

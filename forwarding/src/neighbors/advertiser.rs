@@ -14,11 +14,11 @@ const MAX_INITIAL_RTR_ADVERTISEMENTS: u8 = 3;
 const MIN_DELAY_BETWEEN_RAS: Duration = Duration::from_secs(3);
 const MAX_RA_DELAY_TIME: Duration = Duration::from_millis(500);
 /// The maximum number of pending unicast replies to router solicitations. Further hosts share a multicast reply.
-const MAX_PENDING_REPLIES: usize = 64;
+const MAX_PENDING_UNICAST_RAS: usize = 64;
 /// How long removed options are advertised with a lifetime of 0. Hosts keep an address this long (RFC 4862 §5.5.3).
-const WITHDRAWAL_TIME: Duration = Duration::from_hours(2);
+const REMOVED_OPTION_ADVERTISE_TIME: Duration = Duration::from_hours(2);
 /// How long a router lifetime of 0 is advertised: enough for three advertisements.
-const FINAL_ADVERT_TIME: Duration = Duration::from_secs(12);
+const FINAL_ADVERTISEMENTS_DURATION: Duration = Duration::from_secs(12);
 
 /// The IPv6 router advertisement settings of an interface.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -55,8 +55,8 @@ impl AdvertiserPlan {
     /// An advertisement that removes the default route and offers nothing.
     fn final_advertisement(&self) -> RouterAdvertisement {
         RouterAdvertisement {
-            lifetime_s: 0,
-            preference: std::cmp::Ordering::Equal,
+            router_lifetime_s: 0,
+            router_preference: std::cmp::Ordering::Equal,
             prefixes: Vec::new(),
             dns_servers: Vec::new(),
             search_domains: Vec::new(),
@@ -104,9 +104,9 @@ impl Advertiser {
         self.withdrawn.extend(old.into_iter().map(|item| {
             // Another router may take the old VRID, and with it the link-local address.
             let time = if matches!(item, AdvertisedItem::Router(_)) {
-                FINAL_ADVERT_TIME
+                FINAL_ADVERTISEMENTS_DURATION
             } else {
-                WITHDRAWAL_TIME
+                REMOVED_OPTION_ADVERTISE_TIME
             };
             (item, now + time)
         }));
@@ -123,7 +123,7 @@ impl Advertiser {
                 ..self.plan
             };
             self.update(last, now);
-            self.stops_at = Some(now + FINAL_ADVERT_TIME);
+            self.stops_at = Some(now + FINAL_ADVERTISEMENTS_DURATION);
         }
     }
 
@@ -138,7 +138,7 @@ impl Advertiser {
         let is_unicast = !(host.ip.is_unspecified()
             || host.ip.is_multicast()
             || host.mac.is_multicast_or_broadcast());
-        if !is_unicast || self.replies.len() >= MAX_PENDING_REPLIES {
+        if !is_unicast || self.replies.len() >= MAX_PENDING_UNICAST_RAS {
             let due = now.max(self.earliest_multicast) + delay;
             self.next_multicast = self.next_multicast.min(due);
         } else if self.replies.iter().all(|(pending, _)| *pending != host) {
@@ -196,8 +196,8 @@ impl Advertiser {
                     contents.prefixes.push(PrefixInformation {
                         network,
                         length,
-                        valid_s: 0,
-                        preferred_s: 0,
+                        valid_lifetime_s: 0,
+                        preferred_lifetime_s: 0,
                     });
                 }
                 AdvertisedItem::DnsServer(server) => contents.dns_servers.push((server, 0)),
@@ -216,8 +216,8 @@ mod tests {
     use super::*;
 
     /// The byte offset of the router lifetime in a router advertisement frame.
-    const LIFETIME_OFFSET: usize = 60;
-    const PREFIX_OFFSET: usize = 86;
+    const ROUTER_LIFETIME_FRAME_OFFSET: usize = 60;
+    const PREFIX_FRAME_OFFSET: usize = 86;
 
     fn numbered_host(number: u8) -> HostAddresses {
         let mac = MacAddr([2, 0, 0, 0, 0, number]);
@@ -233,16 +233,16 @@ mod tests {
             source: numbered_host(1),
             max_interval: Duration::from_mins(10),
             advertisement: RouterAdvertisement {
-                lifetime_s: 1_800,
-                preference: std::cmp::Ordering::Equal,
-                managed: false,
-                other_config: false,
+                router_lifetime_s: 1_800,
+                router_preference: std::cmp::Ordering::Equal,
+                managed_address_flag: false,
+                other_config_flag: false,
                 mtu: 1_500,
                 prefixes: vec![PrefixInformation {
                     network,
                     length: 64,
-                    valid_s: 9,
-                    preferred_s: 8,
+                    valid_lifetime_s: 9,
+                    preferred_lifetime_s: 8,
                 }],
                 dns_servers: Vec::new(),
                 search_domains: Vec::new(),
@@ -308,9 +308,9 @@ mod tests {
             advertiser.on_solicitation(numbered_host(host), at_second(10));
         }
         let (_, frames) = poll_each_second(&mut advertiser, true, 11..100);
-        assert_eq!(frames.len(), MAX_PENDING_REPLIES + 1);
+        assert_eq!(frames.len(), MAX_PENDING_UNICAST_RAS + 1);
         assert_eq!(frames[0][..6], numbered_host(2).mac.0);
-        assert_eq!(frames[MAX_PENDING_REPLIES][..2], [0x33; 2]);
+        assert_eq!(frames[MAX_PENDING_UNICAST_RAS][..2], [0x33; 2]);
     }
 
     #[test]
@@ -319,15 +319,15 @@ mod tests {
         advertiser.update(plan_with_prefix(2), at_second(0));
         poll_each_second(&mut advertiser, false, 0..10);
         let (_, frames) = poll_each_second(&mut advertiser, true, 10..8_000);
-        let old = &frames[0][PREFIX_OFFSET + 32..];
+        let old = &frames[0][PREFIX_FRAME_OFFSET + 32..];
         assert_eq!((&old[4..12], old[21]), (&[0; 8][..], 1));
-        assert_eq!(frames.last().unwrap().len(), PREFIX_OFFSET + 32);
+        assert_eq!(frames.last().unwrap().len(), PREFIX_FRAME_OFFSET + 32);
     }
 
     #[test]
     fn a_replaced_source_and_a_disabled_interface_withdraw_the_default_route() {
         let mut advertiser = Advertiser::new(plan_with_prefix(1));
-        let is_final = |frame: &Vec<u8>| frame[LIFETIME_OFFSET..][..2] == [0, 0];
+        let is_final = |frame: &Vec<u8>| frame[ROUTER_LIFETIME_FRAME_OFFSET..][..2] == [0, 0];
         advertiser.update(
             AdvertiserPlan {
                 source: numbered_host(9),

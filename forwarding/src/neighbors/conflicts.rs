@@ -10,7 +10,7 @@ use types::{Giid, Instant, MacAddr};
 const MAX_CONFLICTS: usize = 16;
 /// The minimum pause since the last conflicting packet for a new one to notify subscribers, so that a flood does not
 /// keep waking them.
-const MIN_QUIET_TIME_TO_NOTIFY: Duration = Duration::from_secs(1);
+const CONFLICT_NOTIFICATION_DEBOUNCE: Duration = Duration::from_secs(1);
 
 /// A report that another host uses an address of this node.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -38,7 +38,7 @@ impl AddressConflicts {
 
     pub(crate) fn record(&mut self, conflict: AddressConflict) {
         let last_at = self.0.last().map(|last| last.last_seen_at);
-        if last_at.is_none_or(|at| conflict.last_seen_at >= at + MIN_QUIET_TIME_TO_NOTIFY) {
+        if last_at.is_none_or(|at| conflict.last_seen_at >= at + CONFLICT_NOTIFICATION_DEBOUNCE) {
             self.1.send(());
         }
         let key = |conflict: &AddressConflict| (conflict.interface, conflict.ip, conflict.mac);

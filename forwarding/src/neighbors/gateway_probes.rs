@@ -9,14 +9,13 @@ use types::{Hop, Instant, Prober};
 /// The number of unanswered probes after which a gateway counts as unresponsive.
 const MAX_MISSED_PROBES: u8 = 5;
 
-/// The state of each probed gateway.
 #[derive(Default)]
 pub(crate) struct GatewayProbes(BTreeMap<Hop, Prober>);
 
 impl GatewayProbes {
     pub(crate) fn record_reply(&mut self, gateway: Hop, now: Instant) {
         if let Some(prober) = self.0.get_mut(&gateway) {
-            prober.on_reply(Prober::NO_SEQUENCE, now);
+            prober.on_reply(Prober::NO_SEQUENCE_NUMBER, now);
         }
     }
 
@@ -37,7 +36,7 @@ impl GatewayProbes {
         let mut known = std::mem::take(&mut self.0);
         for hop in probed {
             let mut state = known.remove(hop).unwrap_or_default();
-            state.on_sent(Prober::NO_SEQUENCE, now);
+            state.on_sent(Prober::NO_SEQUENCE_NUMBER, now);
             self.0.entry(*hop).or_insert(state);
         }
         let probers = self.0.iter();

@@ -19,7 +19,7 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 /// The minimum time between two IGMP or MLD reports in response to queries.
 const MIN_REPORT_INTERVAL: Duration = Duration::from_millis(250);
 /// The last byte of the groups of OSPF and VRRP, in 224.0.0.0/24 and `ff02::/16`.
-const ROUTER_GROUPS: [u8; 3] = [5, 6, 18];
+const OSPF_AND_VRRP_GROUP_LAST_BYTES: [u8; 3] = [5, 6, 18];
 
 /// When each interface last sent its IGMP and MLD reports, and the delay until its next ones.
 #[derive(Default)]
@@ -36,7 +36,6 @@ impl ReportSchedule {
         self.0.values().map(|(sent, wait)| *sent + *wait).min()
     }
 
-    /// Passes the IGMP and MLD reports of `interface` to `transmit` if they are due.
     pub(crate) fn send_due(
         &mut self,
         interface: &Interface,
@@ -70,21 +69,22 @@ impl ReportSchedule {
 fn groups_to_report(interface: &Interface) -> BTreeSet<IpAddr> {
     let mut groups = BTreeSet::new();
     for address in interface.plan.all_addresses() {
-        let (mdns_mac, mdns_group) = wire::mdns::group(address);
+        let (mdns_mac, mdns_group) = wire::mdns::multicast_group_addresses(address);
         groups.extend(
             interface
                 .plan
-                .group_macs
+                .extra_multicast_macs
                 .contains(&mdns_mac)
                 .then_some(mdns_group),
         );
         match address {
-            IpAddr::V4(_) => groups.extend(ROUTER_GROUPS.map(|it| IpAddr::from([224, 0, 0, it]))),
+            IpAddr::V4(_) => groups
+                .extend(OSPF_AND_VRRP_GROUP_LAST_BYTES.map(|it| IpAddr::from([224, 0, 0, it]))),
             IpAddr::V6(ip) => {
                 groups.insert(solicited_node(ip).into());
                 groups.insert(ALL_ROUTERS.into());
                 let group = |id: u8| IpAddr::V6(Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, id.into()));
-                groups.extend(ROUTER_GROUPS.map(group));
+                groups.extend(OSPF_AND_VRRP_GROUP_LAST_BYTES.map(group));
             }
         }
     }

@@ -11,7 +11,7 @@ use wire::{arp, build, ndp};
 use crate::model::plan::Interface;
 
 /// How many times, one second apart, NAT addresses are announced after a change.
-const ANNOUNCEMENT_COUNT: u8 = 2;
+const ANNOUNCEMENTS_PER_NAT_CHANGE: u8 = 2;
 
 /// For each interface, the epoch and the NAT addresses that were last announced, and how often.
 #[derive(Default)]
@@ -27,17 +27,17 @@ impl NatAnnouncements {
         mut send: impl FnMut(&[u8]),
     ) {
         let (known_epoch, addresses, rounds) = self.0.entry(interface.plan.giid).or_default();
-        if *known_epoch != epoch || *addresses != interface.plan.nat_addresses {
-            addresses.clone_from(&interface.plan.nat_addresses);
+        if *known_epoch != epoch || *addresses != interface.plan.extra_nat_addresses {
+            addresses.clone_from(&interface.plan.extra_nat_addresses);
             (*known_epoch, *rounds) = (epoch, 0);
         }
-        if epoch.is_none() || *rounds == ANNOUNCEMENT_COUNT {
+        if epoch.is_none() || *rounds == ANNOUNCEMENTS_PER_NAT_CHANGE {
             return;
         }
         *rounds += 1;
         let mut frame = Vec::new();
         for &address in &*addresses {
-            let mac = interface.forwarding_mac(address);
+            let mac = interface.source_mac_for_forwarding(address);
             match address {
                 IpAddr::V4(ip) => {
                     build::arp_request(&mut frame, arp::HostAddresses { mac, ip }, ip);

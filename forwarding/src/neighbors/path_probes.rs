@@ -12,9 +12,8 @@ use crate::model::routing::{ProbeResult, ProbeTarget};
 pub(crate) const PROBE_ECHO_ID: u16 = 0x0274;
 
 /// How early a probe may be sent: half the one-second polling interval, so that a slightly early poll does not skip it.
-const EARLY_SEND_TOLERANCE: Duration = Duration::from_millis(500);
+const MAX_TIME_TO_SEND_PROBE_EARLY: Duration = Duration::from_millis(500);
 
-/// The state of each target that this node probes.
 #[derive(Default)]
 pub(crate) struct PathProbes {
     targets: BTreeMap<ProbeTarget, Prober>,
@@ -44,7 +43,9 @@ impl PathProbes {
                 continue;
             };
             let interval = Duration::from_secs(interval_s.into());
-            if prober.has_pending_probe() || prober.is_due(interval, now + EARLY_SEND_TOLERANCE) {
+            if prober.has_pending_probe()
+                || prober.is_probe_due(interval, now + MAX_TIME_TO_SEND_PROBE_EARLY)
+            {
                 *sequence = sequence.wrapping_add(1);
                 prober.on_sent(*sequence, now);
                 due.push((target, *sequence));

@@ -9,7 +9,7 @@ use svr::session_handshake::HealthEvent;
 use crate::stats::counters::Histogram;
 
 /// The upper bounds of the histogram buckets for session recovery time. A final bucket is unbounded.
-pub const RECOVERY_TIME_BUCKETS: [Duration; 4] = [
+pub const SESSION_RECOVERY_TIME_BUCKETS: [Duration; 4] = [
     Duration::from_millis(1),
     Duration::from_millis(10),
     Duration::from_millis(100),
@@ -49,7 +49,7 @@ pub enum PathCounter {
     MissedHello,
     /// Failures of the path.
     Flap,
-    /// Restarts of the peer without its sessions.
+    /// Restarts of the peer in which it lost its sessions.
     PeerRestart,
     /// Sessions that received nothing for the inactivity timeout.
     SessionSuspect,
@@ -67,9 +67,9 @@ pub enum PathCounter {
 #[derive(Debug, Default)]
 pub struct PathCounters {
     counts: [AtomicU64; PathCounter::SessionLost as usize + 1],
-    recovery_times: [AtomicU64; RECOVERY_TIME_BUCKETS.len() + 1],
+    session_recovery_time_histogram: [AtomicU64; SESSION_RECOVERY_TIME_BUCKETS.len() + 1],
     /// One-way latencies, as half the round-trip time of probes. Only the first shard writes them.
-    pub latencies: Histogram,
+    pub one_way_latency_histogram: Histogram,
 }
 
 impl PathCounters {
@@ -79,9 +79,11 @@ impl PathCounters {
         count.map_or(0, |count| count.load(Ordering::Relaxed))
     }
 
-    /// The number of session recoveries in each bucket of [`RECOVERY_TIME_BUCKETS`].
-    pub fn recovery_times(&self) -> [u64; RECOVERY_TIME_BUCKETS.len() + 1] {
-        let buckets = self.recovery_times.each_ref();
+    /// The number of session recoveries in each bucket of [`SESSION_RECOVERY_TIME_BUCKETS`].
+    pub fn session_recovery_time_histogram(
+        &self,
+    ) -> [u64; SESSION_RECOVERY_TIME_BUCKETS.len() + 1] {
+        let buckets = self.session_recovery_time_histogram.each_ref();
         buckets.map(|it| it.load(Ordering::Relaxed))
     }
 
@@ -89,14 +91,14 @@ impl PathCounters {
         add_to_counter(self.counts.get(kind as usize), amount);
     }
 
-    pub(crate) fn count_recovery_event(&self, event: HealthEvent) {
+    pub(crate) fn count_session_health_event(&self, event: HealthEvent) {
         let kind = match event {
             HealthEvent::Suspect => PathCounter::SessionSuspect,
             HealthEvent::Probing => PathCounter::SessionProbed,
             HealthEvent::Lost => PathCounter::SessionLost,
             HealthEvent::Recovered(took) => {
-                let bucket = RECOVERY_TIME_BUCKETS.partition_point(|bound| *bound < took);
-                add_to_counter(self.recovery_times.get(bucket), 1);
+                let bucket = SESSION_RECOVERY_TIME_BUCKETS.partition_point(|bound| *bound < took);
+                add_to_counter(self.session_recovery_time_histogram.get(bucket), 1);
                 PathCounter::SessionRecovered
             }
         };

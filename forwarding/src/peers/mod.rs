@@ -22,18 +22,18 @@ use types::peering::PathId;
 use types::{Endpoint, Giid, Instant};
 use wire::svr::PORT;
 
-pub use counters::{PathCounter, PathCounters, RECOVERY_TIME_BUCKETS};
+pub use counters::{PathCounter, PathCounters, SESSION_RECOVERY_TIME_BUCKETS};
 pub(crate) use restart::PeersWithReplicatedSessions;
 
 /// A snapshot of all peer paths.
 #[derive(Debug, Default)]
-pub struct Peers {
+pub struct SvrPeersSnapshot {
     /// The SVR plan from which the snapshot was built.
     pub plan: Arc<svr::Plan>,
     /// The paths, in the plan's order.
     pub paths: Vec<PathSnapshot>,
     /// When this node became active; `None` on standby.
-    pub active_since: Option<Instant>,
+    pub node_active_since: Option<Instant>,
 }
 
 /// The configuration, state and counters of one peer path.
@@ -47,17 +47,17 @@ pub struct PathSnapshot {
     pub counters: Arc<PathCounters>,
     pub(crate) mtu: Arc<path_mtu::PathMtu>,
     /// Replay protection, shared by all paths to the peer.
-    pub(crate) replay: Arc<replay::ReplayGuard>,
+    pub(crate) replay_guard: Arc<replay::ReplayGuard>,
 }
 
-impl Peers {
-    pub(crate) fn is_recovery_enabled(&self) -> bool {
-        self.plan.recovery != LostSessionDetection::Disabled
+impl SvrPeersSnapshot {
+    pub(crate) fn is_lost_session_recovery_enabled(&self) -> bool {
+        self.plan.lost_session_detection != LostSessionDetection::Disabled
     }
 
-    /// The times at which each peer, or a NAT on the path to it, last lost session state. A loss that is detected later
-    /// may have an earlier time.
-    pub(crate) fn state_loss_times(&self) -> impl Iterator<Item = Instant> {
+    /// The times at which each peer, or a NAT on the path to it, last lost session state. The times are not monotonic:
+    /// a newly detected loss may be dated before one that is already known.
+    pub(crate) fn peer_session_loss_times(&self) -> impl Iterator<Item = Instant> {
         let paths = self.paths.iter();
         let times = |it: &PathState| {
             [
@@ -70,22 +70,21 @@ impl Peers {
     }
 
     /// The shortest keepalive interval that any session may have.
-    pub(crate) fn min_keepalive(&self) -> Option<core::time::Duration> {
-        let is_encrypted = !self.plan.encrypted_services.is_empty();
+    pub(crate) fn min_keepalive_interval(&self) -> Option<core::time::Duration> {
+        let is_encrypted = !self.plan.encryption_secrets_by_service.is_empty();
         let paths = self.paths.iter();
         paths
             .filter_map(|it| it.keepalive_interval(is_encrypted))
             .min()
     }
 
-    /// The paths that end at the address `local` of `interface`.
     pub(crate) fn paths_with_local_address(
         &self,
         interface: Giid,
         local: IpAddr,
     ) -> impl Iterator<Item = &PathSnapshot> + Clone {
         let paths = self.paths.iter();
-        paths.filter(move |it| (it.plan.interface, it.plan.local) == (interface, local))
+        paths.filter(move |it| (it.plan.interface, it.plan.local_ip) == (interface, local))
     }
 
     /// The path to `peer` between `local` and `remote`. If the peer has only one path at `local`, that path matches any
@@ -109,21 +108,21 @@ impl Peers {
 }
 
 impl PathSnapshot {
-    pub(crate) fn count(&self, kind: PathCounter) {
+    pub(crate) fn increment_counter(&self, kind: PathCounter) {
         self.counters.count_many(kind, 1);
     }
 
     /// The path's ID, which both routers compute identically.
     pub(crate) fn id(&self) -> PathId {
         let observed = self.state.local_seen_by_peer;
-        let own = observed.map_or(self.plan.local, |it| it.ip);
-        svr::waypoint::path_id([own, self.state.remote.ip])
+        let own = observed.map_or(self.plan.local_ip, |it| it.ip);
+        svr::waypoint::path_id([own, self.state.peer_endpoint.ip])
     }
 
     /// Whether the peer receives this router's BFD packets with their original source address and port, so that there
     /// is no NAT.
     pub(crate) fn is_without_nat(&self) -> bool {
-        self.state.local_seen_by_peer == Some(Endpoint::new(self.plan.local, PORT))
+        self.state.local_seen_by_peer == Some(Endpoint::new(self.plan.local_ip, PORT))
     }
 
     /// The keepalive interval of a session carried in UDP on this path; `None` if it needs none. An encrypted session
@@ -138,6 +137,6 @@ impl PathSnapshot {
 
     /// Whether `remote` is the peer's observed or configured address.
     pub(crate) fn has_remote_address(&self, remote: IpAddr) -> bool {
-        self.state.remote.ip == remote || self.plan.remote == remote
+        self.state.peer_endpoint.ip == remote || self.plan.remote_ip == remote
     }
 }

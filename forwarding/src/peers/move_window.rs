@@ -7,23 +7,23 @@ use types::Instant;
 
 /// The maximum number of unacknowledged moves of sessions to another SVR path, over all shards. It is half a port's
 /// receive buffer, and allows 100,000 moves per second at a round-trip time of 40 ms.
-const MAX_UNACKED_MOVES: usize = 4_096;
+const MAX_UNACKED_SESSION_PATH_MOVES: usize = 4_096;
 /// Unacknowledged session moves are considered lost if no move has been sent for this long.
-const ACK_TIMEOUT: Duration = Duration::from_millis(200);
+const PATH_MOVE_ACK_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Flow control for one shard's moves of sessions to another SVR path: counts those that the peer has not acknowledged.
 #[derive(Debug, Default)]
-pub(crate) struct PathMoveWindow {
+pub(crate) struct SessionPathMoveFlowControl {
     unacked: usize,
     expires_at: Instant,
 }
 
-impl PathMoveWindow {
+impl SessionPathMoveFlowControl {
     pub(crate) fn on_sent(&mut self, now: Instant) {
         if now >= self.expires_at {
             self.unacked = 0;
         }
-        (self.unacked, self.expires_at) = (self.unacked + 1, now + ACK_TIMEOUT);
+        (self.unacked, self.expires_at) = (self.unacked + 1, now + PATH_MOVE_ACK_TIMEOUT);
     }
 
     pub(crate) const fn on_ack(&mut self) {
@@ -32,7 +32,7 @@ impl PathMoveWindow {
 
     /// If this shard's share of the window is full, the time until which it must pause moves unless acknowledgements
     /// arrive.
-    pub(crate) fn full_until(&self, shards: usize) -> Option<Instant> {
-        (self.unacked * shards >= MAX_UNACKED_MOVES).then_some(self.expires_at)
+    pub(crate) fn moves_paused_until(&self, shards: usize) -> Option<Instant> {
+        (self.unacked * shards >= MAX_UNACKED_SESSION_PATH_MOVES).then_some(self.expires_at)
     }
 }

@@ -15,7 +15,7 @@ pub(crate) struct PeersWithReplicatedSessions(Mutex<BTreeSet<Name>>);
 
 impl PeersWithReplicatedSessions {
     /// Records the peers named in session changes replicated from the active node.
-    pub(crate) fn record_changes(&self, changes: &[SessionChange]) {
+    pub(crate) fn add_peers_from_session_changes(&self, changes: &[SessionChange]) {
         self.add(changes.iter().filter_map(|change| match change {
             SessionChange::Put(record) => record.peering.as_ref().map(|it| &it.peer),
             SessionChange::Remove { .. } => None,
@@ -32,7 +32,7 @@ impl PeersWithReplicatedSessions {
         }
     }
 
-    pub(crate) fn is_missing(&self, peer: &Name) -> bool {
+    pub(crate) fn has_no_replicated_sessions(&self, peer: &Name) -> bool {
         !self.0.lock().contains(peer)
     }
 }

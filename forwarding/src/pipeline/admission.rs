@@ -1,7 +1,7 @@
 //! Makes room for a new session when a limit is reached. [`session::SessionTable::find_victim`] chooses what to evict.
 
 use session::Shortage;
-use session::table::InitiatorSide;
+use session::table::InitiatorNetwork;
 use types::{DropReason, FlowKey, SessionRecord};
 
 use super::Pipeline;
@@ -18,22 +18,22 @@ pub(super) const fn drop_reason_of(shortage: Shortage) -> DropReason {
 impl<O: Outbox> Pipeline<'_, O> {
     /// Checks that the session table and the per-host limit of the source of `key` allow another session, evicting one
     /// if necessary.
-    pub(super) fn check_limits(&mut self, key: &FlowKey) -> Result<(), DropReason> {
+    pub(super) fn check_session_limits(&mut self, key: &FlowKey) -> Result<(), DropReason> {
         let Some(shortage) = self.state.table.exceeded_limit(key.src.ip) else {
             return Ok(());
         };
         let evicted = self.evict(key, shortage).ok_or(drop_reason_of(shortage))?;
         self.state.ended_sessions.push(evicted);
-        self.state.release_ended_translations(self.env);
+        self.state.release_nat_of_ended_sessions(self.env);
         Ok(())
     }
 
     /// Evicts one session to make space for the flow `key`, and returns its record. The caller releases its NAT
     /// mapping.
     pub(super) fn evict(&mut self, key: &FlowKey, shortage: Shortage) -> Option<SessionRecord> {
-        let (side, now) = (self.initiator_side(key), self.env.now);
+        let (side, now) = (self.initiator_network(key), self.env.now);
         let Some(slot) = self.state.table.find_victim(key, side, shortage, now) else {
-            self.record_shortage(key, shortage);
+            self.report_host_causing_shortage(key, shortage);
             return None;
         };
         let session = self.state.table.get(slot)?;
@@ -50,19 +50,18 @@ impl<O: Outbox> Pipeline<'_, O> {
         Some(record)
     }
 
-    /// Whether [`Pipeline::evict`] would find a session.
-    pub(super) fn can_evict(&mut self, key: &FlowKey, shortage: Shortage) -> bool {
-        let (side, now) = (self.initiator_side(key), self.env.now);
+    pub(super) fn can_evict_session_for(&mut self, key: &FlowKey, shortage: Shortage) -> bool {
+        let (side, now) = (self.initiator_network(key), self.env.now);
         self.state.table.has_victim(key, side, shortage, now)
     }
 
-    /// Classifies the source of `key` as internal or external by its route. The reverse path check has refused an
-    /// internal source on an uplink.
-    fn initiator_side(&self, key: &FlowKey) -> InitiatorSide {
-        if self.env.decider().is_external(key.src.ip) {
-            InitiatorSide::External
+    /// Classifies the source of `key` as internal or external by its route. An internal source cannot be spoofed from
+    /// an uplink, because the reverse path check has already dropped such packets.
+    fn initiator_network(&self, key: &FlowKey) -> InitiatorNetwork {
+        if self.env.decider().is_outside_internal_networks(key.src.ip) {
+            InitiatorNetwork::External
         } else {
-            InitiatorSide::Internal
+            InitiatorNetwork::Internal
         }
     }
 }

@@ -7,7 +7,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use neighbor::{Event, MessageKind};
-use types::{MacAddr, Sender};
+use types::{MacAddr, PacketSender};
 use wire::ndp::{AdvertisementFlags, Message};
 use wire::{IpPacket, arp, build, ndp};
 
@@ -23,7 +23,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         self.check_address_conflict(interface, sender_ip, sender.mac);
         // An ARP probe has no sender address (RFC 5227), and a host that claims a router address is not learned.
         let is_probe = sender.ip.is_unspecified();
-        let learnable = !is_probe && !self.env.topology.is_own(sender_ip);
+        let learnable = !is_probe && !self.env.topology.is_router_address(sender_ip);
         let is_gratuitous = sender.ip == packet.target.ip;
         match packet.operation {
             arp::Operation::Reply | arp::Operation::Request if is_gratuitous => {
@@ -38,16 +38,16 @@ impl<O: Outbox> Pipeline<'_, O> {
             }
             arp::Operation::Request => {
                 let ip = packet.target.ip;
-                let Some(mac) = self.answering_mac(interface, IpAddr::V4(ip)) else {
+                let Some(mac) = self.mac_for_arp_or_nd_reply(interface, IpAddr::V4(ip)) else {
                     return Outcome::Consumed;
                 };
                 if learnable {
                     self.learn_neighbor(interface, sender_ip, sender.mac, MessageKind::Request);
                 }
                 let ours = arp::HostAddresses { mac, ip };
-                if is_unicast_mac(sender.mac) && !self.env.topology.is_own(sender_ip) {
+                if is_unicast_mac(sender.mac) && !self.env.topology.is_router_address(sender_ip) {
                     build::arp_reply(&mut self.state.frame_buffer, ours, sender);
-                    self.send_generated(interface);
+                    self.send_generated_frame(interface);
                     return Outcome::Sent;
                 }
             }
@@ -93,7 +93,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     ) -> Outcome {
         let requester_mac = source_mac.unwrap_or(ip.src_mac);
         self.check_address_conflict(interface, ip.src, requester_mac);
-        let Some(mac) = self.answering_mac(interface, IpAddr::V6(target)) else {
+        let Some(mac) = self.mac_for_arp_or_nd_reply(interface, IpAddr::V6(target)) else {
             return Outcome::Consumed;
         };
         let ours = ndp::HostAddresses { mac, ip: target };
@@ -103,7 +103,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         if requester.is_unspecified() {
             // Duplicate address detection for a router address: defend it with an advertisement to all nodes.
             build::unsolicited_na(&mut self.state.frame_buffer, ours);
-            self.send_generated(interface);
+            self.send_generated_frame(interface);
             return Outcome::Sent;
         }
         if !is_unicast_mac(requester_mac) || self.env.topology.is_own_on(interface, ip.src) {
@@ -115,17 +115,17 @@ impl<O: Outbox> Pipeline<'_, O> {
             ip: requester,
         };
         build::neighbor_advertisement(&mut self.state.frame_buffer, ours, requester);
-        self.send_generated(interface);
+        self.send_generated_frame(interface);
         Outcome::Sent
     }
 
     /// The MAC address with which this node currently replies for `address` on `interface`, if it does.
-    fn answering_mac(&self, interface: &Interface, address: IpAddr) -> Option<MacAddr> {
+    fn mac_for_arp_or_nd_reply(&self, interface: &Interface, address: IpAddr) -> Option<MacAddr> {
         match self.env.topology.own_address_on(interface, address) {
-            Some(own) if self.advertises_address(interface, own) => {
+            Some(own) if self.answers_arp_and_nd_for(interface, own) => {
                 Some(interface.mac_for(own.kind, address))
             }
-            Some(_) | None => self.env.proxy_mac(interface, address),
+            Some(_) | None => self.env.proxy_arp_mac(interface, address),
         }
     }
 
@@ -133,7 +133,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     fn check_address_conflict(&mut self, interface: &Interface, address: IpAddr, mac: MacAddr) {
         let own = self.env.topology.own_address_on(interface, address);
         let is_served_here = own.is_some_and(|own| {
-            own.kind == AddressKind::Virtual && self.advertises_address(interface, own)
+            own.kind == AddressKind::Virtual && self.answers_arp_and_nd_for(interface, own)
         });
         if is_served_here && is_unicast_mac(mac) {
             self.out.report_address_conflict(AddressConflict {
@@ -153,13 +153,13 @@ impl<O: Outbox> Pipeline<'_, O> {
         mac: MacAddr,
         kind: MessageKind,
     ) {
-        let sender = Sender {
+        let sender = PacketSender {
             interface: interface.plan.giid,
             mac,
             ip,
         };
-        if is_unicast_mac(mac) && is_unicast(ip) && self.may_notify_neighbors(sender) {
-            self.out.notify_neighbors(Event::Received {
+        if is_unicast_mac(mac) && is_unicast(ip) && self.may_send_to_neighbor_actor(sender) {
+            self.out.notify_neighbor_actor(Event::Received {
                 interface: interface.plan.giid,
                 ip,
                 mac,

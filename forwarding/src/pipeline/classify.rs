@@ -6,8 +6,8 @@
 use std::net::IpAddr;
 
 use session::SegmentKind;
-use session::policy::TransportEnforcement::{Allow, Block, Reset};
-use session::policy::{Route, Verdict};
+use session::policy::MidFlowTcpHandling::{Allow, Block, Reset};
+use session::policy::{AllowVerdict, ServiceRouting};
 use session::table::{Hops, NewSession, SessionMatch, Slot};
 use types::{
     Direction, DropReason, Endpoint, FlowKey, GroupId, Name, Protocol, SessionSyncState, SvrRole,
@@ -30,7 +30,7 @@ pub(super) struct SessionSetup {
     pub(super) forward: FlowKey,
     pub(super) reverse: FlowKey,
     pub(super) hops: Hops,
-    pub(super) peering: Option<Box<SvrSessionInfo>>,
+    pub(super) svr_info: Option<Box<SvrSessionInfo>>,
 }
 
 impl<O: Outbox> Pipeline<'_, O> {
@@ -45,12 +45,12 @@ impl<O: Outbox> Pipeline<'_, O> {
     ) -> Result<Option<SessionMatch>, DropReason> {
         let env = self.env;
         check_martian(&packet.ip)?;
-        if env.topology.is_own(key.src.ip) {
+        if env.topology.is_router_address(key.src.ip) {
             return Err(DropReason::MartianSource);
         }
         let decision = env.decider().decide(interface, key);
         if let Ok(SessionDecision { path: Ok(path), .. }) = &decision
-            && self.hand_to_owner_shard(packet, key, path.destination)?
+            && self.try_pass_to_shard_after_dnat(packet, key, path.destination)?
         {
             return Ok(None);
         }
@@ -67,21 +67,21 @@ impl<O: Outbox> Pipeline<'_, O> {
             ..
         } = decision.map_err(|it| env.record_refusal(&ingress_of(interface), key, it))?;
         // The SVR peer may still have the session, and applies the mid-flow check itself if it does not.
-        let peer_decides =
-            matches!(verdict.route, Route::SvrPeers(_)) && env.peers.is_recovery_enabled();
+        let peer_decides = matches!(verdict.service_routing, ServiceRouting::SvrPeers(_))
+            && env.svr_peers.is_lost_session_recovery_enabled();
         if !peer_decides && !is_one_armed {
-            self.check_mid_flow(interface, (packet, key), segment, (&verdict, group))?;
+            self.check_tcp_without_session(interface, (packet, key), segment, (&verdict, group))?;
         }
         if must_wait {
-            self.queue_first_packet(packet, key, verdict.tenant)?;
+            self.queue_first_packet_under_overload(packet, key, verdict.tenant)?;
             return Ok(None);
         }
         env.check_rate_limit(interface.plan.giid, key, &verdict)?;
-        let setup = if let Route::SvrPeers(preference) = verdict.route {
+        let setup = if let ServiceRouting::SvrPeers(preference) = verdict.service_routing {
             if key.protocol.is_portless() {
                 return Err(DropReason::UnsupportedProtocol);
             }
-            self.check_limits(key)?;
+            self.check_session_limits(key)?;
             let is_encrypted = self.is_encrypted_service(verdict.service);
             self.setup_peer_session(interface, key, preference, is_encrypted)?
         } else {
@@ -95,9 +95,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         Ok(Some(SessionMatch { slot, direction }))
     }
 
-    /// Hands the packet over if destination NAT puts its flow on another shard, which is known only after the decision.
-    /// Returns whether it did.
-    fn hand_to_owner_shard(
+    /// Hands the packet to another shard if that shard owns the flow once destination NAT has changed its destination
+    /// to `dst`. This is known only after the forwarding decision. Returns whether the packet was handed over.
+    fn try_pass_to_shard_after_dnat(
         &mut self,
         packet: &mut Packet<'_>,
         key: &FlowKey,
@@ -112,17 +112,16 @@ impl<O: Outbox> Pipeline<'_, O> {
         Ok(outcome.is_some())
     }
 
-    /// Allocates the NAT translation and builds the setup of a session that involves no SVR peer.
     fn setup_non_svr_session(
         &mut self,
         interface: &Interface,
         key: &FlowKey,
         path: SessionPath,
     ) -> Result<SessionSetup, DropReason> {
-        self.check_limits(key)?;
+        self.check_session_limits(key)?;
         let target = path.destination;
-        let reverse = if target != key.dst && self.env.topology.is_own(target.ip) {
-            self.allocate_redirect(key, target)?
+        let reverse = if target != key.dst && self.env.topology.is_router_address(target.ip) {
+            self.allocate_redirect_reply_key(key, target)?
         } else {
             self.allocate_translation(key, path)?
         };
@@ -131,7 +130,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             forward: *key,
             reverse,
             hops: path.hops,
-            peering: None,
+            svr_info: None,
         })
     }
 
@@ -139,18 +138,18 @@ impl<O: Outbox> Pipeline<'_, O> {
     pub(super) fn insert_session(
         &mut self,
         setup: SessionSetup,
-        verdict: &Verdict<'_>,
-        segment: Option<SegmentKind>,
+        verdict: &AllowVerdict<'_>,
+        first_tcp_segment: Option<SegmentKind>,
     ) -> Result<Slot, DropReason> {
-        let original = match setup.peering.as_deref() {
+        let original = match setup.svr_info.as_deref() {
             None => Some(setup.forward),
             Some(peering) => (peering.end == SvrRole::Responder).then_some(peering.context),
         };
-        let context = setup.peering.as_deref().map(|it| it.context);
+        let context = setup.svr_info.as_deref().map(|it| it.context);
         let protocol = context.unwrap_or(setup.forward).protocol;
         let group = self.env.decider().group_of(setup.hops.forward);
         let new = NewSession {
-            id: self.state.session_ids.generate(group),
+            id: self.state.session_id_generator.generate(group),
             forward: setup.forward,
             reverse: setup.reverse,
             ingress: setup.ingress,
@@ -158,10 +157,10 @@ impl<O: Outbox> Pipeline<'_, O> {
             reverse_hop: setup.hops.reverse,
             service: verdict.service.clone(),
             tenant: verdict.tenant.cloned(),
-            segment,
+            first_tcp_segment,
             timeouts: verdict.timeouts,
             opened_unix_ms: self.env.unix_ms,
-            peering: setup.peering,
+            svr_info: setup.svr_info,
         };
         let opened = self.state.table.open(new, self.env.now);
         match (opened, original) {
@@ -169,7 +168,7 @@ impl<O: Outbox> Pipeline<'_, O> {
                 let session = self.state.table.get(slot);
                 self.env.log_session_start(session, verdict);
                 self.env.counters.sessions_opened.add(1);
-                self.record_setup(protocol, true);
+                self.record_session_setup_outcome(protocol, true);
             }
             (Err(_), Some(key)) => self.release_translation(key, setup.reverse),
             (Err(_), None) => {}
@@ -178,8 +177,8 @@ impl<O: Outbox> Pipeline<'_, O> {
     }
 
     /// Records the outcome of a session setup. The worker measures its duration at the end of the loop iteration.
-    pub(super) fn record_setup(&mut self, protocol: Protocol, is_opened: bool) {
-        self.state.untimed_setups.push(PendingSetupTiming {
+    pub(super) fn record_session_setup_outcome(&mut self, protocol: Protocol, is_opened: bool) {
+        self.state.pending_setup_timings.push(PendingSetupTiming {
             transport: Transport::of(protocol),
             is_opened,
             started_at: self.env.now,
@@ -187,18 +186,18 @@ impl<O: Outbox> Pipeline<'_, O> {
     }
 
     /// Queues a first packet in its tenant's queue, under overload.
-    pub(super) fn queue_first_packet(
+    pub(super) fn queue_first_packet_under_overload(
         &mut self,
         packet: &Packet<'_>,
         key: &FlowKey,
         tenant: Option<&Name>,
     ) -> Result<(), DropReason> {
-        let is_heavy = self.state.table.is_heavy_host(key.src.ip);
-        if !self.state.first_packets.has_capacity(tenant, is_heavy) {
+        let is_heavy = self.state.table.is_host_with_many_sessions(key.src.ip);
+        if !self.state.first_packet_queue.has_capacity(tenant, is_heavy) {
             return Err(DropReason::QueueFull);
         }
         let input = self.copy_for_queue(packet, key);
-        self.state.first_packets.push(tenant, is_heavy, input);
+        self.state.first_packet_queue.push(tenant, is_heavy, input);
         Ok(())
     }
 
@@ -206,7 +205,11 @@ impl<O: Outbox> Pipeline<'_, O> {
     pub(super) fn copy_for_queue(&self, packet: &Packet<'_>, key: &FlowKey) -> QueuedFrame {
         QueuedFrame {
             ingress: packet.ingress,
-            frame: self.env.shared.buffer_pool.copy(packet.frame),
+            frame: self
+                .env
+                .shared
+                .buffer_pool
+                .copy_into_pooled_buffer(packet.frame),
             offload: packet.offload,
             stage: PipelineStage::AtOwner(*key),
             queued_at: self.env.now,
@@ -214,12 +217,12 @@ impl<O: Outbox> Pipeline<'_, O> {
     }
 
     /// Applies `transport-state-enforcement` to a TCP packet that has no session and is not a SYN.
-    pub(super) fn check_mid_flow(
+    pub(super) fn check_tcp_without_session(
         &mut self,
         interface: &Interface,
         (packet, key): (&Packet<'_>, &FlowKey),
         segment: Option<SegmentKind>,
-        (verdict, group): (&Verdict<'_>, Option<GroupId>),
+        (verdict, group): (&AllowVerdict<'_>, Option<GroupId>),
     ) -> Result<(), DropReason> {
         if matches!(segment, None | Some(SegmentKind::Syn)) {
             return Ok(());
@@ -229,16 +232,17 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
         // A node that has released the active role does not have the new active node's sessions.
         let group = group.unwrap_or(interface.plan.group);
-        let sync_state = if self.env.roles[group].is_active() && !self.is_awaiting_peer_recovery() {
+        let sync_state = if self.env.roles[group].is_active() && !self.may_peers_resend_sessions() {
             self.env.shared.sync_state(group)
         } else {
             SessionSyncState::CatchingUp
         };
-        if sync_state != SessionSyncState::CatchingUp && self.state.tcp_without_session.insert(key)
+        if sync_state != SessionSyncState::CatchingUp
+            && self.state.sessionless_tcp_connections.insert(key)
         {
-            self.env.counters.tcp_without_session.add(1);
+            self.env.counters.sessionless_tcp_connections.add(1);
         }
-        match (verdict.enforcement, sync_state) {
+        match (verdict.mid_flow_tcp_handling, sync_state) {
             // The session may still arrive by replication. A new one would get another NAT port, and a reset would end
             // the connection.
             (Allow | Reset, SessionSyncState::CatchingUp) | (Reset, SessionSyncState::Severed) => {
@@ -258,21 +262,21 @@ impl<O: Outbox> Pipeline<'_, O> {
         packet: &Packet<'_>,
     ) -> Result<(), DropReason> {
         if build::tcp_reset(&mut self.state.frame_buffer, &packet.ip) {
-            self.send_generated(interface);
+            self.send_generated_frame(interface);
         }
         Err(DropReason::MidFlowTcp)
     }
 
     /// Forwards an ICMP error about a flow that bypassed the router, between two hosts behind one interface.
-    pub(super) fn forward_one_armed_icmp(
+    pub(super) fn forward_same_interface_icmp_error(
         &mut self,
         interface: &Interface,
         packet: &mut Packet<'_>,
     ) -> Result<super::Outcome, DropReason> {
         let (env, ip) = (self.env, packet.ip);
         let key = portless_key(ip.src, ip.dst, ip.protocol);
-        let is_transit = !env.topology.is_own(ip.src)
-            && !env.topology.is_own(ip.dst)
+        let is_transit = !env.topology.is_router_address(ip.src)
+            && !env.topology.is_router_address(ip.dst)
             && check_martian(&ip).is_ok();
         let decision = env.decider().decide(interface, &key).ok();
         let decision = decision.filter(|it| is_transit && it.is_one_armed());

@@ -15,7 +15,7 @@ use types::{DropReason, FlowKey, GroupId};
 
 use super::{Outcome, Packet, Pipeline};
 use crate::model::plan::Interface;
-use crate::state::offload::fast_path_usage;
+use crate::state::offload::fast_path_traffic;
 use crate::state::outbox::Outbox;
 
 impl<O: Outbox> Pipeline<'_, O> {
@@ -34,7 +34,11 @@ impl<O: Outbox> Pipeline<'_, O> {
     }
 
     /// Whether the packet was received by the other node and relayed over the fabric.
-    pub(super) fn came_via_fabric(&self, interface: &Interface, packet: &Packet<'_>) -> bool {
+    pub(super) fn was_relayed_by_peer_node(
+        &self,
+        interface: &Interface,
+        packet: &Packet<'_>,
+    ) -> bool {
         !self.env.role_on(interface).is_forwarding() && packet.ip.dst_mac != interface.mac
     }
 
@@ -45,11 +49,18 @@ impl<O: Outbox> Pipeline<'_, O> {
         hit: SessionMatch,
         packets: u64,
     ) {
-        let (out, verified) = (&*self.out, &self.env.shared.peer_verified_interfaces);
-        let volume = |session: &Session, direction| fast_path_usage(out, session, direction).volume;
+        let (out, verified) = (&*self.out, &self.env.shared.interfaces_verified_on_standby);
+        let volume =
+            |session: &Session, direction| fast_path_traffic(out, session, direction).volume;
         let is_reachable = |egress| verified.lock().contains(&egress);
         let table = &mut self.state.table;
-        table.offer_transfer_if_cheaper(hit, packets, interface.plan.group, is_reachable, volume);
+        table.offer_transfer_to_unload_ha_links(
+            hit,
+            packets,
+            interface.plan.group,
+            is_reachable,
+            volume,
+        );
     }
 
     /// Sends a packet unchanged to the other node. A packet that came over the fabric is dropped instead, because
@@ -59,15 +70,15 @@ impl<O: Outbox> Pipeline<'_, O> {
         interface: &Interface,
         packet: &Packet<'_>,
     ) -> Result<Outcome, DropReason> {
-        if self.came_via_fabric(interface, packet) {
+        if self.was_relayed_by_peer_node(interface, packet) {
             return Err(DropReason::Standby);
         }
         let giid = interface.plan.giid;
         if !self.out.relay_to_peer(giid, packet.frame, packet.offload) {
             return Err(DropReason::FabricDown);
         }
-        self.env.counters.sent_to_peer.add(1);
-        self.report_first_packet(interface.port);
+        self.env.counters.packets_sent_to_peer_node.add(1);
+        self.report_first_packet_of_epoch(interface.port);
         Ok(Outcome::SentToPeer)
     }
 }

@@ -7,24 +7,25 @@ use std::net::IpAddr;
 
 use fib::{Origin, Target};
 use session::policy::{
-    Classification, Egress, FirewallRule, Flow, NatPool, Policy, PortMode, Refusal, SourceAddress,
+    Classification, Egress, FirewallRule, Flow, NatPool, Policy, PortMode, Refusal,
+    SourceNatAddress,
 };
 use session::table::Hops;
-use session::{PolicyIngress, Route, Verdict};
+use session::{AllowVerdict, PolicyIngress, ServiceRouting};
 use types::{DropReason, Endpoint, FlowKey, Giid, GroupId, Hop};
 
 use crate::model::plan::{Interface, OwnAddress, Topology};
 use crate::model::routing::Routing;
 use crate::state::env::BatchEnv;
 
-/// Makes forwarding decisions for flows from a topology and a routing snapshot.
 #[derive(Clone, Copy)]
-pub(crate) struct Decider<'a> {
+pub(crate) struct ForwardingDecider<'a> {
     pub(crate) topology: &'a Topology,
     pub(crate) routing: &'a Routing,
 }
 
-/// The forward path of an existing session, which load sharing prefers.
+/// The forward path that an existing session uses now. When the session is routed again, load sharing prefers this
+/// path.
 #[derive(Clone, Copy)]
 pub(super) struct CurrentPath {
     pub(super) hop: Hop,
@@ -34,7 +35,7 @@ pub(super) struct CurrentPath {
 
 /// The service and egress path of a flow, before firewall rules and the access policy apply.
 #[derive(Clone, Copy)]
-pub(crate) struct Delivery<'a> {
+pub(crate) struct ServiceAndEgress<'a> {
     pub(crate) classification: Classification<'a>,
     /// The chosen egress path; `None` without a route, and for a service that an SVR peer delivers.
     pub(crate) egress: Option<Egress<'a>>,
@@ -44,9 +45,8 @@ pub(crate) struct Delivery<'a> {
     pub(crate) drop_reason: Option<DropReason>,
 }
 
-/// The policy verdict and path of a permitted flow.
 pub(super) struct SessionDecision<'a> {
-    pub(super) verdict: Verdict<'a>,
+    pub(super) verdict: AllowVerdict<'a>,
     /// The name of the service-route that chose the path, if any.
     pub(super) service_route: Option<&'a types::Name>,
     /// The redundancy group of the egress interface, which owns the session; `None` without a route.
@@ -62,14 +62,14 @@ pub(super) struct SessionDecision<'a> {
 #[derive(Clone, Copy)]
 pub(crate) struct SessionPath {
     pub(super) hops: Hops,
-    pub(super) source_nat: Option<IpAddr>,
+    pub(super) source_nat_address: Option<IpAddr>,
     pub(super) port_mode: PortMode,
     /// The number of the NAT rule that chose the translation.
-    pub(super) nat_rule: Option<u32>,
+    pub(super) nat_rule_number: Option<u32>,
     /// The destination after translation.
     pub(super) destination: Endpoint,
     /// Whether the forward path has no known failure.
-    pub(super) is_live: bool,
+    pub(super) has_no_known_failure: bool,
 }
 
 impl SessionDecision<'_> {
@@ -77,7 +77,8 @@ impl SessionDecision<'_> {
     pub(super) fn is_one_armed(&self) -> bool {
         !self.is_for_router
             && self.path.is_ok_and(|it| {
-                it.hops.forward.interface == it.hops.reverse.interface && it.source_nat.is_none()
+                it.hops.forward.interface == it.hops.reverse.interface
+                    && it.source_nat_address.is_none()
             })
     }
 }
@@ -92,15 +93,15 @@ impl CurrentPath {
 }
 
 impl BatchEnv {
-    pub(crate) fn decider(&self) -> Decider<'_> {
-        Decider {
+    pub(crate) fn decider(&self) -> ForwardingDecider<'_> {
+        ForwardingDecider {
             topology: &self.topology,
             routing: &self.routing,
         }
     }
 }
 
-impl<'a> Decider<'a> {
+impl<'a> ForwardingDecider<'a> {
     pub(crate) fn policy(self) -> &'a Policy {
         &self.topology.plan.policy
     }
@@ -117,24 +118,24 @@ impl<'a> Decider<'a> {
         interface: &'a Interface,
         key: &FlowKey,
     ) -> Result<SessionDecision<'a>, Refusal<'a>> {
-        self.decide_with_path(interface, key, None)
+        self.decide_preferring_current_path(interface, key, None)
     }
 
     /// Decides policy, route and NAT for the flow `key`, preferring the `current` path of its session if it has one.
-    pub(super) fn decide_with_path(
+    pub(super) fn decide_preferring_current_path(
         self,
         interface: &'a Interface,
         key: &FlowKey,
         current: Option<CurrentPath>,
     ) -> Result<SessionDecision<'a>, Refusal<'a>> {
-        if let Some(redirect) = self.redirect(interface, key) {
-            return self.decide_redirected(interface, key, redirect);
+        if let Some(redirect) = self.find_redirect(interface, key) {
+            return self.decide_redirected_flow(interface, key, redirect);
         }
-        let delivery = self.select_delivery(&ingress_of(interface), key, current);
+        let delivery = self.select_service_and_egress(&ingress_of(interface), key, current);
         let verdict = self.authorize(interface.plan.giid, key, &delivery, current)?;
         Ok(SessionDecision {
             verdict,
-            service_route: delivery.egress.and_then(|it| it.route),
+            service_route: delivery.egress.and_then(|it| it.service_route_name),
             group: delivery.egress.map(|it| self.group_of(it.hop)),
             is_for_router: false,
             path: self.session_path(interface, key, &delivery),
@@ -147,8 +148,8 @@ impl<'a> Decider<'a> {
         from: &PolicyIngress<'a>,
         key: &FlowKey,
         current: Option<CurrentPath>,
-    ) -> Result<(Verdict<'a>, Delivery<'a>), Refusal<'a>> {
-        let delivery = self.select_delivery(from, key, current);
+    ) -> Result<(AllowVerdict<'a>, ServiceAndEgress<'a>), Refusal<'a>> {
+        let delivery = self.select_service_and_egress(from, key, current);
         let verdict = self.authorize(from.interface, key, &delivery, current)?;
         // Peers agree on a session by its service, so a rule alone cannot open one.
         let matched = delivery
@@ -156,18 +157,18 @@ impl<'a> Decider<'a> {
             .service
             .ok_or(DropReason::NoService)?;
         let service = &matched.service.name;
-        Ok((Verdict { service, ..verdict }, delivery))
+        Ok((AllowVerdict { service, ..verdict }, delivery))
     }
 
     /// Applies the firewall rules to a packet for the router itself, and returns the rule that allows it. Without a
     /// matching rule, the result is `default`.
-    pub(super) fn decide_local(
+    pub(super) fn authorize_flow_to_router(
         self,
         interface: &'a Interface,
         key: &FlowKey,
         default: Result<(), DropReason>,
     ) -> Result<Option<&'a FirewallRule>, Refusal<'a>> {
-        let flow = self.local_flow(interface, key);
+        let flow = self.flow_to_router(interface, key);
         let rule = self.policy().firewall().first_match(&flow);
         match rule.map_or(default.err(), |it| it.action.drop_reason()) {
             None => Ok(rule),
@@ -175,7 +176,7 @@ impl<'a> Decider<'a> {
         }
     }
 
-    pub(super) fn local_flow(self, interface: &'a Interface, key: &FlowKey) -> Flow<'a> {
+    pub(super) fn flow_to_router(self, interface: &'a Interface, key: &FlowKey) -> Flow<'a> {
         Flow {
             ingress: interface.plan.giid,
             egress: None,
@@ -200,29 +201,29 @@ impl<'a> Decider<'a> {
     }
 
     /// Selects the service of the flow `key` and its best egress path.
-    pub(super) fn select_delivery(
+    pub(super) fn select_service_and_egress(
         self,
         from: &PolicyIngress<'a>,
         key: &FlowKey,
         current: Option<CurrentPath>,
-    ) -> Delivery<'a> {
+    ) -> ServiceAndEgress<'a> {
         let classified = self.key_for_service_match(key);
         let selection = self.policy().classify_flow(from, &classified);
         let egress = self.choose_egress(selection, &classified, current);
-        self.delivery_via(selection, key, egress)
+        self.service_with_checked_egress(selection, key, egress)
     }
 
     /// Builds the delivery of the flow `key` over `egress`, after checking that path against the FIB and the 1:1 NAT
     /// mappings.
-    pub(crate) fn delivery_via(
+    pub(crate) fn service_with_checked_egress(
         self,
         classification: Classification<'a>,
         key: &FlowKey,
         egress: Option<Egress<'a>>,
-    ) -> Delivery<'a> {
+    ) -> ServiceAndEgress<'a> {
         let mapped = self.policy().nat().to_inside_address(key.dst.ip);
         let classified = mapped.map_or(*key, |_| self.key_for_service_match(key));
-        let mut delivery = Delivery {
+        let mut delivery = ServiceAndEgress {
             classification,
             egress,
             no_service_reason: classification
@@ -233,11 +234,12 @@ impl<'a> Decider<'a> {
         };
         self.apply_fib(&mut delivery, classified.dst);
         if delivery.no_service_reason.is_some() {
-            delivery.egress = self.fib_egress(&classified);
+            delivery.egress = self.best_fib_egress(&classified);
         }
         if let Some((inner, _)) = mapped {
             delivery.no_service_reason = delivery.no_service_reason.map(|_| DropReason::NoService);
-            if delivery.is_to_peer() || delivery.egress.is_some_and(|it| it.hop.interface != inner)
+            if delivery.goes_to_svr_peer()
+                || delivery.egress.is_some_and(|it| it.hop.interface != inner)
             {
                 delivery.drop_reason = Some(DropReason::NoService);
             }
@@ -245,13 +247,18 @@ impl<'a> Decider<'a> {
         delivery
     }
 
-    /// Applies blackhole routes and inside networks from the FIB to a service with fixed next hops or peers, which
-    /// otherwise ignores the FIB.
-    fn apply_fib(self, delivery: &mut Delivery<'a>, destination: Endpoint) {
+    /// Checks the path of a service with fixed next hops or SVR peers against the FIB, which such a service otherwise
+    /// ignores.
+    ///
+    /// A more specific blackhole route removes the egress path. If the FIB places `destination` in an inside network
+    /// while the service would send the flow to an uplink, the service does not deliver the flow.
+    fn apply_fib(self, delivery: &mut ServiceAndEgress<'a>, destination: Endpoint) {
         let egress = delivery.egress;
         let is_unchecked = |service: &session::policy::Service| {
-            matches!(service.route, Route::ServiceRoutes(_) | Route::SvrPeers(_))
-                && egress.is_none_or(|it| it.destination == destination)
+            matches!(
+                service.route,
+                ServiceRouting::ServiceRoutes(_) | ServiceRouting::SvrPeers(_)
+            ) && egress.is_none_or(|it| it.destination == destination)
         };
         let matched = delivery.classification.service;
         let Some(matched) = matched.filter(|it| is_unchecked(it.service)) else {
@@ -265,7 +272,7 @@ impl<'a> Decider<'a> {
         match route.path.target() {
             Target::Blackhole if is_narrower => {
                 delivery.egress = None;
-                delivery.drop_reason = delivery.is_to_peer().then_some(DropReason::NoRoute);
+                delivery.drop_reason = delivery.goes_to_svr_peer().then_some(DropReason::NoRoute);
             }
             Target::Hops(hops) if is_narrower || is_connected => {
                 let exit = delivery.egress.map(|it| it.hop.interface);
@@ -287,9 +294,9 @@ impl<'a> Decider<'a> {
         self,
         ingress: Giid,
         key: &FlowKey,
-        delivery: &Delivery<'a>,
+        delivery: &ServiceAndEgress<'a>,
         current: Option<CurrentPath>,
-    ) -> Result<Verdict<'a>, Refusal<'a>> {
+    ) -> Result<AllowVerdict<'a>, Refusal<'a>> {
         let routed = delivery.egress.map(|it| (it.hop, it.destination));
         let path = routed.or(current.map(|it| (it.hop, it.destination)));
         let flow = Flow {
@@ -308,8 +315,9 @@ impl<'a> Decider<'a> {
         refusal.map_or(Ok(verdict), Err)
     }
 
-    /// `key` as used for service matching: a 1:1 NAT destination is replaced by its inside address. Otherwise access to
-    /// the Internet would include the mapped hosts.
+    /// Returns `key` as used for service matching: a 1:1 NAT destination is replaced by its inside address. Otherwise a
+    /// service that allows access to the Internet would also allow access to inside hosts through their public
+    /// addresses.
     pub(crate) fn key_for_service_match(self, key: &FlowKey) -> FlowKey {
         let mapped = self.policy().nat().to_inside_address(key.dst.ip);
         let dst = mapped.map_or(key.dst, |(_, local)| Endpoint::new(local, key.dst.port));
@@ -321,24 +329,25 @@ impl<'a> Decider<'a> {
         self,
         interface: &Interface,
         key: &FlowKey,
-        delivery: &Delivery<'_>,
+        delivery: &ServiceAndEgress<'_>,
     ) -> Result<SessionPath, DropReason> {
-        let rule = self.source_rule(interface.plan.giid, key, delivery);
+        let rule = self.matching_source_nat_rule(interface.plan.giid, key, delivery);
         let chosen = rule.map(|it| it.action.address);
         Ok(SessionPath {
             port_mode: rule.map(|it| it.action.port_mode).unwrap_or_default(),
-            nat_rule: rule.map(|it| it.number),
-            ..self.session_path_from(interface, key, delivery, chosen)?
+            nat_rule_number: rule.map(|it| it.number),
+            ..self.session_path_with_nat_source(interface, key, delivery, chosen)?
         })
     }
 
-    /// The path of the flow `key` if a NAT rule has `chosen` its source address, or if none matches.
-    pub(crate) fn session_path_from(
+    /// Builds the next hops and NAT of a session for the flow `key`. `chosen` is the source address that a matching NAT
+    /// rule selects; `None` if no rule matches.
+    pub(crate) fn session_path_with_nat_source(
         self,
         interface: &Interface,
         key: &FlowKey,
-        delivery: &Delivery<'_>,
-        chosen: Option<SourceAddress>,
+        delivery: &ServiceAndEgress<'_>,
+        chosen: Option<SourceNatAddress>,
     ) -> Result<SessionPath, DropReason> {
         let egress = delivery.egress.ok_or(DropReason::NoRoute)?;
         let (forward, destination) = (egress.hop, egress.destination);
@@ -364,7 +373,7 @@ impl<'a> Decider<'a> {
         };
         let hops = Hops { forward, reverse };
         if !is_redirected
-            && self.is_uplink_relay(interface, key, delivery.classification.tenant, hops)
+            && self.is_uplink_to_uplink_flow(interface, key, delivery.classification.tenant, hops)
         {
             return Err(DropReason::RelayDenied);
         }
@@ -373,15 +382,14 @@ impl<'a> Decider<'a> {
         let reflected = (is_redirected && forward.interface == ingress).then_some(key.dst.ip);
         Ok(SessionPath {
             hops,
-            source_nat: external.or(reflected),
+            source_nat_address: external.or(reflected),
             port_mode: PortMode::Keep,
-            nat_rule: None,
+            nat_rule_number: None,
             destination,
-            is_live: egress.is_live,
+            has_no_known_failure: egress.has_no_known_failure,
         })
     }
 
-    /// The redundancy group of sessions whose forward next hop is `forward`.
     pub(super) fn group_of(self, forward: Hop) -> GroupId {
         let egress = self.topology.by_giid(forward.interface);
         egress.map_or(GroupId::First, |egress| egress.plan.group)
@@ -390,13 +398,13 @@ impl<'a> Decider<'a> {
     /// The source NAT address: from the next hop's pool, the interface's pool, or the interface.
     pub(super) fn source_nat_address(
         self,
-        delivery: &Delivery<'_>,
+        delivery: &ServiceAndEgress<'_>,
         (hop, pool): (Hop, Option<&NatPool>),
         key: &FlowKey,
     ) -> Result<Option<IpAddr>, DropReason> {
         let egress = self.topology.by_giid(hop.interface);
         let egress = egress.ok_or(DropReason::NoRoute)?;
-        if delivery.service().is_some_and(|it| !it.source_nat) {
+        if delivery.service().is_some_and(|it| !it.allows_source_nat) {
             return Ok(None);
         }
         let rules = self.policy().nat().interface(hop.interface);
@@ -404,7 +412,7 @@ impl<'a> Decider<'a> {
             Some(pool) => pool
                 .address_for(delivery.classification.tenant, key.src.ip)
                 .ok_or(DropReason::NatNoPool)?,
-            None if egress.plan.source_nat => {
+            None if egress.plan.is_source_nat_enabled => {
                 let source = egress.source_via(hop.neighbor, key.dst.ip);
                 source.ok_or(DropReason::NatNoAddress)?.ip
             }
@@ -414,30 +422,31 @@ impl<'a> Decider<'a> {
     }
 }
 
-impl<'a> Delivery<'a> {
+impl<'a> ServiceAndEgress<'a> {
     pub(crate) fn service(&self) -> Option<&'a session::policy::Service> {
         let matched = self.classification.service?;
         self.no_service_reason.is_none().then_some(matched.service)
     }
 
-    pub(crate) fn is_to_peer(&self) -> bool {
+    pub(crate) fn goes_to_svr_peer(&self) -> bool {
         self.service()
-            .is_some_and(|it| matches!(it.route, Route::SvrPeers(_)))
+            .is_some_and(|it| matches!(it.route, ServiceRouting::SvrPeers(_)))
     }
 }
 
 impl BatchEnv {
-    /// The next hop and source NAT address of a session from an SVR peer, which allows only NAT from port blocks.
-    pub(super) fn peer_egress(
+    /// The next hop and source NAT address of a session from an SVR peer. Fails if the NAT address has no port blocks,
+    /// because such sessions support no other kind of source NAT.
+    pub(super) fn egress_for_flow_from_svr_peer(
         &self,
-        delivery: &Delivery<'_>,
+        delivery: &ServiceAndEgress<'_>,
         key: &FlowKey,
     ) -> Result<(Hop, Option<IpAddr>), DropReason> {
         let egress = delivery.egress.filter(|it| it.destination == key.dst);
         let egress = egress.ok_or(DropReason::NoRoute)?;
         let decider = self.decider();
         let external = decider.source_nat_address(delivery, (egress.hop, egress.pool), key)?;
-        if external.is_some_and(|it| !self.shared.steering.has_port_blocks(it)) {
+        if external.is_some_and(|it| !self.shared.steering.has_nat_port_blocks(it)) {
             return Err(DropReason::NatNoAddress);
         }
         Ok((egress.hop, external))

@@ -17,15 +17,13 @@ use crate::model::plan::PortIndex;
 use crate::neighbors::table::NeighborKey;
 use crate::state::outbox::{Outbox, PipelineStage};
 
-/// How the egress stage forwards a packet.
 #[derive(Clone, Copy)]
-pub(super) enum EgressMode {
-    /// Transmit the packet to a resolved neighbour.
+pub(super) enum EgressAction {
     Transmit {
         egress: PortIndex,
         dst: MacAddr,
         src: MacAddr,
-        size: MtuFit,
+        size: MtuCheckResult,
     },
     /// The destination is one of the router's NAT addresses, so the packet re-enters the pipeline to reach an inside
     /// host. Holds the interface through which the packet would have left.
@@ -34,7 +32,7 @@ pub(super) enum EgressMode {
     AwaitingNeighbor,
 }
 
-impl EgressMode {
+impl EgressAction {
     const fn egress(self) -> Option<PortIndex> {
         match self {
             Self::Transmit { egress, .. } => Some(egress),
@@ -43,9 +41,8 @@ impl EgressMode {
     }
 }
 
-/// Whether a packet fits through its egress interface.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(super) enum MtuFit {
+pub(super) enum MtuCheckResult {
     /// The packet, or each of its GSO segments, fits the MTU.
     Fits,
     NeedsFragmentation,
@@ -54,10 +51,11 @@ pub(super) enum MtuFit {
 }
 
 impl Packet<'_> {
-    /// The packets that this one is on the wire, and their bytes from the IP header on.
+    /// The packet and byte counts of this packet on the wire. A GSO frame counts as all its segments, and bytes are
+    /// counted from the IP header on.
     #[inline]
     pub(super) fn volume(&self) -> TrafficCounts {
-        let frame = self.unpadded().unwrap_or_default();
+        let frame = self.frame_without_padding().unwrap_or_default();
         let TrafficCounts { packets, bytes } = self.offload.wire_counts(frame);
         TrafficCounts {
             packets,
@@ -76,7 +74,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     ) -> Result<Outcome, DropReason> {
         let session = self.state.table.get(hit.slot).ok_or(DropReason::NoRoute)?;
         let arrived = session.key(hit.direction);
-        let leaving = session.outgoing_key(hit.direction);
+        let leaving = session.translated_key(hit.direction);
         let hop = session.hop(hit.direction);
         let is_peered = session.svr_state().is_some();
         if session.is_encrypted() {
@@ -87,14 +85,14 @@ impl<O: Outbox> Pipeline<'_, O> {
             return Err(DropReason::EncryptionMismatch);
         }
         let is_ping = super::ping::is_ping_reply(&leaving);
-        if is_ping && self.env.take_ping_response(packet, &leaving, 0) {
+        if is_ping && self.env.consume_ping_response(packet, &leaving, 0) {
             return Ok(Outcome::Consumed);
         }
         if is_peered && self.try_send_duplicate_only(packet, hit, hop)? {
             return Ok(self.finish_rebuilt_send(packet, hit, segment, None));
         }
         let mode = self.resolve_egress(packet, hop, leaving.dst.ip)?;
-        if matches!(mode, EgressMode::AwaitingNeighbor) {
+        if matches!(mode, EgressAction::AwaitingNeighbor) {
             return Ok(Outcome::Waiting);
         }
         super::mss::enforce_mss(&self.env.topology, packet, hop.interface);
@@ -114,7 +112,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
         self.record_packet(packet, hit, segment);
         // The fast path would deliver later replies of a service-ping to the host.
-        if matches!(mode, EgressMode::Transmit { .. }) && !is_ping {
+        if matches!(mode, EgressAction::Transmit { .. }) && !is_ping {
             self.offload_flow(packet, hit);
         }
         self.send(packet, mode)
@@ -137,14 +135,14 @@ impl<O: Outbox> Pipeline<'_, O> {
         packet: &Packet<'_>,
         hop: Hop,
         dst: IpAddr,
-    ) -> Result<EgressMode, DropReason> {
+    ) -> Result<EgressAction, DropReason> {
         let env = self.env;
-        let egress = env.egress_of(hop)?;
+        let egress = env.egress_interface_of(hop)?;
         if packet.ip.ttl <= 1 {
             self.send_icmp_error(packet, ErrorCause::TtlExceeded);
             return Err(DropReason::TtlExceeded);
         }
-        if hop.is_unrouted() {
+        if hop.is_awaiting_route() {
             self.send_icmp_error(packet, ErrorCause::NoRoute);
             return Err(DropReason::NoRoute);
         }
@@ -152,25 +150,25 @@ impl<O: Outbox> Pipeline<'_, O> {
             && let Some(own) = env.topology.own_address(dst)
             && own.is_nat_address
         {
-            return Ok(EgressMode::Hairpin(egress.port));
+            return Ok(EgressAction::Hairpin(egress.port));
         }
-        let size = mtu_fit(packet, egress.plan.mtu);
-        if size == MtuFit::TooBig {
+        let size = check_mtu(packet, egress.plan.mtu);
+        if size == MtuCheckResult::TooBig {
             let mtu = egress.plan.mtu;
             self.send_icmp_error(packet, ErrorCause::TooBig { mtu });
             return Err(DropReason::TooBig);
         }
         let neighbor = NeighborKey::from(hop);
         match env.neighbors.get(&neighbor) {
-            Some(known) => Ok(EgressMode::Transmit {
+            Some(known) => Ok(EgressAction::Transmit {
                 egress: egress.port,
                 dst: known.mac_and_mark_used(),
-                src: env.source_mac(egress, egress.forwarding_mac(dst)),
+                src: env.source_mac(egress, egress.source_mac_for_forwarding(dst)),
                 size,
             }),
             None => self
                 .queue_for_neighbor(neighbor, packet)
-                .map(|_| EgressMode::AwaitingNeighbor),
+                .map(|_| EgressAction::AwaitingNeighbor),
         }
     }
 
@@ -181,39 +179,42 @@ impl<O: Outbox> Pipeline<'_, O> {
         packet: &Packet<'_>,
     ) -> Result<Outcome, DropReason> {
         let held = packet.to_owned_frame(packet.stage);
-        let queue = &mut self.state.awaiting_neighbor;
+        let queue = &mut self.state.frames_awaiting_neighbor;
         let is_first = queue.hold(neighbor, held, self.env.sender_of(packet), self.env.now);
         self.env.record_limit_hit(
             types::Resource::NeighborResolution,
             is_first.err().flatten(),
         );
         if is_first.map_err(|_| DropReason::NeighborPending)? {
-            self.request_neighbor(neighbor);
+            self.request_neighbor_resolution(neighbor);
         }
         Ok(Outcome::Waiting)
     }
 
-    pub(super) fn request_neighbor(&mut self, NeighborKey { interface, ip }: NeighborKey) {
+    pub(super) fn request_neighbor_resolution(
+        &mut self,
+        NeighborKey { interface, ip }: NeighborKey,
+    ) {
         let event = neighbor::Event::Needed { interface, ip };
-        self.out.notify_neighbors(event);
+        self.out.notify_neighbor_actor(event);
     }
 
     /// Decrements the TTL of an already translated packet, and sends it.
     pub(super) fn send(
         &mut self,
         packet: &mut Packet<'_>,
-        mode: EgressMode,
+        mode: EgressAction,
     ) -> Result<Outcome, DropReason> {
         rewrite::decrement_ttl(packet.frame, &packet.ip)?;
         match mode {
-            EgressMode::AwaitingNeighbor => Ok(Outcome::Waiting),
-            EgressMode::Hairpin(egress) => {
+            EgressAction::AwaitingNeighbor => Ok(Outcome::Waiting),
+            EgressAction::Hairpin(egress) => {
                 let mut held = packet.to_owned_frame(PipelineStage::Hairpin);
                 held.ingress = egress;
-                self.state.queue_follow_up(held, self.env.now);
+                self.state.requeue_frame(held, self.env.now);
                 Ok(Outcome::HandedOver)
             }
-            EgressMode::Transmit {
+            EgressAction::Transmit {
                 egress,
                 dst,
                 src,
@@ -221,9 +222,12 @@ impl<O: Outbox> Pipeline<'_, O> {
             } => {
                 rewrite::set_macs(packet.frame, dst, src);
                 self.transmit(packet, egress, size)?;
-                self.env.counters.forwarded.add(packet.volume().packets);
-                self.report_first_packet(packet.ingress);
-                self.report_first_packet(egress);
+                self.env
+                    .counters
+                    .packets_forwarded
+                    .add(packet.volume().packets);
+                self.report_first_packet_of_epoch(packet.ingress);
+                self.report_first_packet_of_epoch(egress);
                 Ok(Outcome::Sent)
             }
         }
@@ -233,11 +237,11 @@ impl<O: Outbox> Pipeline<'_, O> {
         &mut self,
         packet: &Packet<'_>,
         egress: PortIndex,
-        size: MtuFit,
+        size: MtuCheckResult,
     ) -> Result<(), DropReason> {
-        let whole = packet.unpadded()?;
+        let whole = packet.frame_without_padding()?;
         match size {
-            MtuFit::Fits => {
+            MtuCheckResult::Fits => {
                 let offload = match packet.offload {
                     Offload::None | Offload::ChecksumMissing => Offload::None,
                     Offload::Segments(segments) => Offload::Segments(segments),
@@ -245,7 +249,7 @@ impl<O: Outbox> Pipeline<'_, O> {
                 self.out.transmit(egress, whole, offload);
                 Ok(())
             }
-            MtuFit::NeedsFragmentation => {
+            MtuCheckResult::NeedsFragmentation => {
                 let interface = self.env.topology.interface(egress);
                 let mtu = interface.map_or(u16::MAX, |it| it.plan.mtu);
                 let Self { state, out, .. } = self;
@@ -254,43 +258,47 @@ impl<O: Outbox> Pipeline<'_, O> {
                     build::fragment_ipv4(&mut state.frame_buffer, whole, &packet.ip, mtu, send);
                 cut.map(|_| ()).map_err(|_| DropReason::TooBig)
             }
-            MtuFit::TooBig => Err(DropReason::TooBig),
+            MtuCheckResult::TooBig => Err(DropReason::TooBig),
         }
     }
 
     /// Reports the first packet that passes an interface in each epoch of its redundancy group.
-    pub(super) fn report_first_packet(&mut self, port: PortIndex) {
+    pub(super) fn report_first_packet_of_epoch(&mut self, port: PortIndex) {
         let Some(interface) = self.env.topology.interface(port) else {
             return;
         };
         let group = interface.plan.group;
         if let Some(epoch) = self.env.roles[group].epoch()
-            && self.state.last_sent_epoch[group] != Some(epoch)
+            && self.state.epoch_of_last_sent_packet[group] != Some(epoch)
         {
-            self.state.last_sent_epoch[group] = Some(epoch);
-            if self.env.shared.claim_first_packet_report(group, epoch) {
-                self.out.report_first_packet(group, epoch);
+            self.state.epoch_of_last_sent_packet[group] = Some(epoch);
+            if self
+                .env
+                .shared
+                .should_report_epoch_first_packet(group, epoch)
+            {
+                self.out.report_first_packet_of_epoch(group, epoch);
             }
         }
     }
 }
 
-/// Adds [`identification_offset`] to the IPv4 identification of a source-translated packet that leaves in fragments.
+/// Adds [`snat_ip_id_offset`] to the IPv4 identification of a source-translated packet that leaves in fragments.
 fn adjust_fragment_id(
     packet: &mut Packet<'_>,
-    mode: EgressMode,
+    mode: EgressAction,
     inside: IpAddr,
     outside: IpAddr,
 ) -> Result<(), DropReason> {
     let will_fragment = match mode {
-        EgressMode::Transmit { size, .. } => size == MtuFit::NeedsFragmentation,
-        EgressMode::Hairpin(_) | EgressMode::AwaitingNeighbor => false,
+        EgressAction::Transmit { size, .. } => size == MtuCheckResult::NeedsFragmentation,
+        EgressAction::Hairpin(_) | EgressAction::AwaitingNeighbor => false,
     };
     if let IpAddr::V4(inside) = inside
         && (packet.ip.fragment.is_some() || will_fragment)
         && outside != inside
     {
-        rewrite::add_to_ipv4_id(packet.frame, &packet.ip, identification_offset(inside))?;
+        rewrite::add_to_ipv4_id(packet.frame, &packet.ip, snat_ip_id_offset(inside))?;
     }
     Ok(())
 }
@@ -298,26 +306,28 @@ fn adjust_fragment_id(
 /// The value that source NAT adds to the IPv4 identification of packets from `inside`, so that the fragments of
 /// different hosts stay apart (RFC 6864 §5.3.1). It is unique within a /16, and the same for all fragments and on both
 /// nodes.
-pub(super) const fn identification_offset(inside: std::net::Ipv4Addr) -> u16 {
+pub(super) const fn snat_ip_id_offset(inside: std::net::Ipv4Addr) -> u16 {
     let [a, b, c, d] = inside.octets();
     u16::from_be_bytes([a ^ c, b ^ d]).wrapping_mul(0x9e37)
 }
 
-/// Compares a packet with the MTU. For a merged frame, the segment size counts instead of the total length. Such a frame
-/// is always TCP that may not be fragmented, because the shard splits the others.
-pub(super) fn mtu_fit(packet: &Packet<'_>, mtu: u16) -> MtuFit {
+/// Compares a packet with the MTU. For a GSO frame, the size of one segment counts instead of the total length. The
+/// only GSO frames that get here are TCP that may not be fragmented, because the shard splits all others beforehand.
+pub(super) fn check_mtu(packet: &Packet<'_>, mtu: u16) -> MtuCheckResult {
     let whole = packet.ip.ip_len();
     let carried = match (packet.offload, packet.ip.payload) {
-        (Offload::Segments(segments), Payload::Tcp { payload_len, .. }) => {
-            whole.saturating_sub(payload_len.saturating_sub(segments.size()).into())
-        }
+        (Offload::Segments(segments), Payload::Tcp { payload_len, .. }) => whole.saturating_sub(
+            payload_len
+                .saturating_sub(segments.segment_payload_bytes())
+                .into(),
+        ),
         (Offload::Segments(_) | Offload::None | Offload::ChecksumMissing, _) => whole,
     };
     if carried <= usize::from(mtu) {
-        MtuFit::Fits
+        MtuCheckResult::Fits
     } else if packet.ip.dont_fragment {
-        MtuFit::TooBig
+        MtuCheckResult::TooBig
     } else {
-        MtuFit::NeedsFragmentation
+        MtuCheckResult::NeedsFragmentation
     }
 }

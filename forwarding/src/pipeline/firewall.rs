@@ -1,7 +1,7 @@
 //! Carries out what a firewall rule adds to a decision: its rate limit, its log entry and the reply of `reject`.
 
 use session::policy::{FirewallRule, Refusal};
-use session::{PolicyIngress, Verdict};
+use session::{AllowVerdict, PolicyIngress};
 use types::{DropReason, FlowKey, Giid, Name, SessionSyncState};
 use wire::icmp::ErrorCause;
 use wire::{Payload, build};
@@ -14,8 +14,7 @@ use crate::state::env::BatchEnv;
 use crate::state::outbox::Outbox;
 use crate::stats::rule_log::RuleEvent;
 
-/// The ingress interface and the tenant of a flow.
-type FlowOrigin<'a> = (Giid, Option<&'a Name>);
+type IngressAndTenant<'a> = (Giid, Option<&'a Name>);
 
 impl BatchEnv {
     /// Counts and logs `refusal` if a firewall rule caused it, and returns its drop reason.
@@ -37,19 +36,22 @@ impl BatchEnv {
         &self,
         ingress: Giid,
         key: &FlowKey,
-        verdict: &Verdict<'_>,
+        verdict: &AllowVerdict<'_>,
     ) -> Result<(), DropReason> {
-        let charge = |rule| self.charge_rate_limit((ingress, verdict.tenant), key, rule);
+        let charge = |rule| self.take_rate_limit_token((ingress, verdict.tenant), key, rule);
         verdict.firewall_rule.map_or(Ok(()), charge)
     }
 
-    fn charge_rate_limit(
+    fn take_rate_limit_token(
         &self,
-        sender: FlowOrigin<'_>,
+        sender: IngressAndTenant<'_>,
         key: &FlowKey,
         rule: &FirewallRule,
     ) -> Result<(), DropReason> {
-        let (limit, seed) = (rule.limit.as_ref(), self.topology.plan.seed);
+        let (limit, seed) = (
+            rule.new_session_rate_limit.as_ref(),
+            self.topology.plan.seed,
+        );
         if limit.is_none_or(|it| it.try_admit(key.src.ip, seed, self.now)) {
             return Ok(());
         }
@@ -60,7 +62,7 @@ impl BatchEnv {
     /// Applies the firewall rules to a request for the router itself. Without a matching rule, the result is `default`.
     ///
     /// Such traffic has no sessions, so each TCP SYN and each other datagram counts as a new flow.
-    pub(super) fn check_local_rules(
+    pub(super) fn check_firewall_for_local_input(
         &self,
         interface: &Interface,
         packet: &Packet<'_>,
@@ -69,11 +71,11 @@ impl BatchEnv {
         let (decider, key, from) = (self.decider(), flow_of(&packet.ip), ingress_of(interface));
         if packet.ip.is_later_fragment() {
             // A later fragment has no ports. Linux discards it unless the first fragment was admitted.
-            let flow = decider.local_flow(interface, &key);
+            let flow = decider.flow_to_router(interface, &key);
             let firewall = decider.policy().firewall();
             return default.or_else(|it| firewall.allows_some_ports(&flow).then_some(()).ok_or(it));
         }
-        let rule = decider.decide_local(interface, &key, default);
+        let rule = decider.authorize_flow_to_router(interface, &key, default);
         let rule = rule.map_err(|it| self.record_refusal(&from, &key, it))?;
         let is_first = if let Payload::Tcp { flags, .. } = packet.ip.payload {
             flags.syn()
@@ -82,7 +84,7 @@ impl BatchEnv {
         };
         if let Some(rule) = rule.filter(|_| is_first) {
             let sender = (from.interface, decider.policy().tenant(&from, key.src.ip));
-            self.charge_rate_limit(sender, &key, rule)?;
+            self.take_rate_limit_token(sender, &key, rule)?;
             self.record_rule_hit(sender, &key, rule, None);
         }
         Ok(())
@@ -91,21 +93,21 @@ impl BatchEnv {
     /// Counts one decision of `rule`, and logs it if the rule says so.
     pub(super) fn record_rule_hit(
         &self,
-        (ingress, tenant): FlowOrigin<'_>,
+        (ingress, tenant): IngressAndTenant<'_>,
         key: &FlowKey,
         rule: &FirewallRule,
         drop_reason: Option<DropReason>,
     ) {
         let mut log = self.counters.flow_log.lock();
         if drop_reason == Some(DropReason::FirewallRateLimited) {
-            log.hits.count_rate_limit_drop(tenant, &rule.label);
+            log.policy_hits.count_rate_limit_drop(tenant, &rule.label);
         } else {
-            log.hits.count_decision(tenant, Some(&rule.label));
+            log.policy_hits.count_decision(tenant, Some(&rule.label));
         }
-        if rule.log {
-            log.rules.push(rule.number, || RuleEvent {
+        if rule.logs_matches {
+            log.firewall_rule_log.push(rule.number, || RuleEvent {
                 unix_ms: self.unix_ms,
-                rule: rule.number,
+                rule_number: rule.number,
                 drop_reason,
                 ingress,
                 tenant: tenant.cloned(),
@@ -140,7 +142,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         if self.may_send_icmp_error(packet)
             && build::tcp_reset(&mut self.state.frame_buffer, &packet.ip)
         {
-            self.send_generated(interface);
+            self.send_generated_frame(interface);
         }
     }
 }

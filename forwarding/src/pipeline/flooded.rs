@@ -9,7 +9,7 @@ use session::SegmentKind;
 use types::{DropReason, FlowKey};
 use wire::Payload;
 
-use super::session_lookup::tcp_segment;
+use super::session_lookup::classify_tcp_segment;
 use super::{Outcome, Packet, Pipeline};
 use crate::model::plan::Interface;
 use crate::state::outbox::Outbox;
@@ -17,19 +17,19 @@ use crate::state::outbox::Outbox;
 impl<O: Outbox> Pipeline<'_, O> {
     /// Passes a frame that a switch has flooded to this standby to the shard of its flow, if `forward-flooded` allows
     /// that.
-    pub(super) fn steer_flooded(
+    pub(super) fn pass_flooded_frame_to_shard(
         &mut self,
         interface: &Interface,
         packet: &mut Packet<'_>,
     ) -> Result<Outcome, DropReason> {
         let key = packet.ip.flow_key();
-        let key = key.filter(|_| self.accepts_flooded(interface, packet));
+        let key = key.filter(|_| self.may_forward_flooded_on_standby(interface, packet));
         self.steer_flow(interface, packet, &key.ok_or(DropReason::Standby)?)
     }
 
     /// Forwards a frame that a switch has flooded to this standby, if it belongs to an established session of this
     /// shard.
-    pub(super) fn forward_flooded(
+    pub(super) fn forward_flooded_frame_on_standby(
         &mut self,
         interface: &Interface,
         packet: &mut Packet<'_>,
@@ -37,12 +37,12 @@ impl<O: Outbox> Pipeline<'_, O> {
     ) -> Result<Outcome, DropReason> {
         let hit = self.state.table.lookup(key).ok_or(DropReason::Standby)?;
         let session = self.state.table.get(hit.slot).ok_or(DropReason::Standby)?;
-        let passes = self.accepts_flooded(interface, packet)
+        let passes = self.may_forward_flooded_on_standby(interface, packet)
             && session.is_established_and_offloadable()
             && session.svr_state().is_none()
-            && !self.has_local_end(hit)
+            && !self.is_local_service_session(hit)
             && session.ingress_interface(hit.direction) == interface.plan.giid;
-        match tcp_segment(&packet.ip) {
+        match classify_tcp_segment(&packet.ip) {
             Ok(segment @ (None | Some(SegmentKind::Ack))) if passes => {
                 self.forward(packet, hit, segment)
             }
@@ -50,8 +50,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
     }
 
-    fn accepts_flooded(&self, interface: &Interface, packet: &Packet<'_>) -> bool {
-        self.env.shared.standby_forwards_flooded[interface.plan.group].load(Ordering::Relaxed)
+    fn may_forward_flooded_on_standby(&self, interface: &Interface, packet: &Packet<'_>) -> bool {
+        self.env.shared.standby_forwards_flooded_frames[interface.plan.group]
+            .load(Ordering::Relaxed)
             && !self.env.roles.is_any_forwarding()
             && packet.ip.fragment.is_none()
             && !matches!(packet.ip.payload, Payload::IcmpError(_))

@@ -1,7 +1,7 @@
 //! Records the pipeline's decisions: hit counts, recent drops and session records.
 
 use session::policy::RuleLabel;
-use session::{PolicyIngress, Session, Verdict};
+use session::{AllowVerdict, PolicyIngress, Session};
 use types::{Direction, DropReason, FlowKey, Protocol};
 use wire::packet::{Frame, parse};
 
@@ -9,28 +9,28 @@ use super::decision::ingress_of;
 use super::punt::flow_of;
 use crate::model::plan::PortIndex;
 use crate::state::env::BatchEnv;
-use crate::state::offload::fast_path_usage;
+use crate::state::offload::fast_path_traffic;
 use crate::state::outbox::Outbox;
-use crate::stats::flow_records::{FlowEvent, FlowRecord, echo_request_of};
+use crate::stats::flow_records::{FlowEvent, FlowRecord, echo_request_type_and_code};
 use crate::stats::recent_drops::RecentDrop;
 use crate::stats::sessions::Ending;
 
 /// The drop reasons that are left out of the list of recent drops: frames for other stations are of no interest, and an
 /// overloaded worker must not do more work.
-const UNLISTED_DROPS: [DropReason; 3] = [
+const REASONS_OMITTED_FROM_RECENT_DROPS: [DropReason; 3] = [
     DropReason::Standby,
     DropReason::NotForUs,
     DropReason::QueueFull,
 ];
 
-const FIREWALL_DROPS: [DropReason; 3] = [
+const FIREWALL_DROP_REASONS: [DropReason; 3] = [
     DropReason::FirewallDropped,
     DropReason::FirewallRejected,
     DropReason::FirewallRateLimited,
 ];
 
-/// Besides `FIREWALL_DROPS`, the drop reasons that refuse a new flow, for which a session record is exported.
-const DENIAL_REASONS: [DropReason; 11] = [
+/// Besides `FIREWALL_DROP_REASONS`, the drop reasons that refuse a new flow, for which a session record is exported.
+const NON_FIREWALL_DENIAL_REASONS: [DropReason; 11] = [
     DropReason::InnerDestination,
     DropReason::AccessDenied,
     DropReason::NoService,
@@ -45,18 +45,20 @@ const DENIAL_REASONS: [DropReason; 11] = [
 ];
 
 impl BatchEnv {
-    pub(super) fn log_session_start(&self, session: Option<&Session>, verdict: &Verdict<'_>) {
+    pub(super) fn log_session_start(&self, session: Option<&Session>, verdict: &AllowVerdict<'_>) {
         if let Some((rule, session)) = verdict.firewall_rule.zip(session) {
             let giid = session.ingress_interface(Direction::Forward);
             self.record_rule_hit((giid, verdict.tenant), &session.original_key(), rule, None);
         }
         let mut log = self.counters.flow_log.lock();
         if verdict.firewall_rule.is_none() {
-            log.hits.count_decision(verdict.tenant, Some(verdict.rule));
+            log.policy_hits
+                .count_decision(verdict.tenant, Some(verdict.allowing_rule));
         }
-        if let Some(session) = session.filter(|_| self.record_selection.starts) {
-            let record = FlowRecord::of_session(FlowEvent::Start, session.record(), self.unix_ms);
-            log.queue.push(record);
+        if let Some(session) = session.filter(|_| self.enabled_flow_records.session_starts) {
+            let record =
+                FlowRecord::of_session(FlowEvent::Start, session.to_record(), self.unix_ms);
+            log.record_queue.push(record);
         }
     }
 
@@ -68,20 +70,20 @@ impl BatchEnv {
         why: Option<Ending>,
         out: &impl Outbox,
     ) {
-        if !self.record_selection.ends {
+        if !self.enabled_flow_records.session_ends {
             return;
         }
         let mut last_packet_at = session.last_seen();
         let volumes = [Direction::Forward, Direction::Reverse].map(|direction| {
             let mut volume = session.traffic_counts(direction);
             if session.is_offloaded(direction) {
-                let usage = fast_path_usage(out, session, direction);
+                let usage = fast_path_traffic(out, session, direction);
                 volume.add(usage.volume);
                 last_packet_at = last_packet_at.max(usage.last_packet_at.unwrap_or_default());
             }
             volume
         });
-        let record = session.record();
+        let record = session.to_record();
         let event = FlowEvent::End(why.unwrap_or(Ending::of_expired_session(&record)), volumes);
         let mut record = FlowRecord::of_session(event, record, self.unix_ms);
         let idle = self.now.saturating_since(last_packet_at).as_millis();
@@ -91,12 +93,12 @@ impl BatchEnv {
             .unix_ms
             .saturating_sub(idle_ms)
             .max(record.opened_unix_ms);
-        self.counters.flow_log.lock().queue.push(record);
+        self.counters.flow_log.lock().record_queue.push(record);
     }
 
     pub(crate) fn log_dropped_frame(&self, port: PortIndex, frame: &[u8], reason: DropReason) {
         self.capture_drop(port, frame, reason);
-        if !UNLISTED_DROPS.contains(&reason)
+        if !REASONS_OMITTED_FROM_RECENT_DROPS.contains(&reason)
             && let Some(interface) = self.topology.interface(port)
             && let Ok(Frame::Ip(ip)) = parse(frame)
         {
@@ -109,22 +111,27 @@ impl BatchEnv {
                 }
                 _ => [0, 0],
             };
-            self.log_dropped_flow(&ingress_of(interface), (&key, icmp), reason);
+            self.log_drop_with_icmp_type(&ingress_of(interface), (&key, icmp), reason);
         }
     }
 
     pub(super) fn log_drop(&self, from: &PolicyIngress<'_>, key: &FlowKey, reason: DropReason) {
-        self.log_dropped_flow(from, (key, echo_request_of(key.protocol)), reason);
+        self.log_drop_with_icmp_type(
+            from,
+            (key, echo_request_type_and_code(key.protocol)),
+            reason,
+        );
     }
 
-    fn log_dropped_flow(
+    fn log_drop_with_icmp_type(
         &self,
         from: &PolicyIngress<'_>,
         (key, icmp_type_code): (&FlowKey, [u8; 2]),
         reason: DropReason,
     ) {
         let policy = &self.topology.plan.policy;
-        let is_transit = !self.topology.is_own(key.dst.ip) || policy.matches_port_forward(key);
+        let is_transit =
+            !self.topology.is_router_address(key.dst.ip) || policy.matches_port_forward(key);
         let selection = policy.classify_flow(from, &self.decider().key_for_service_match(key));
         let tenant = selection.tenant;
         let service = selection.service.map(|it| it.service);
@@ -134,9 +141,9 @@ impl BatchEnv {
             is_transit && !matches!(reason, DropReason::NoService | DropReason::Multicast);
         let access_rule = service.and_then(|it| it.matching_rule(tenant, key.src.ip));
         let access_rule = access_rule.filter(|it| is_consulted && it.allows != is_denied);
-        let is_firewall_drop = FIREWALL_DROPS.contains(&reason);
+        let is_firewall_drop = FIREWALL_DROP_REASONS.contains(&reason);
         let rule = if is_firewall_drop {
-            self.firewall_rule(from, key, is_transit)
+            self.matching_firewall_rule(from, key, is_transit)
         } else {
             access_rule
         };
@@ -152,20 +159,22 @@ impl BatchEnv {
         };
         let mut log = self.counters.flow_log.lock();
         if is_transit && is_denied {
-            log.hits.count_decision(tenant, access_rule);
+            log.policy_hits.count_decision(tenant, access_rule);
         } else if is_transit
             && matches!(reason, DropReason::NoService | DropReason::InnerDestination)
         {
-            log.hits.count_decision(tenant, None);
+            log.policy_hits.count_decision(tenant, None);
         }
-        if self.record_selection.denials && (is_firewall_drop || DENIAL_REASONS.contains(&reason)) {
-            log.queue.push_denial(&drop, icmp_type_code);
+        if self.enabled_flow_records.denied_flows
+            && (is_firewall_drop || NON_FIREWALL_DENIAL_REASONS.contains(&reason))
+        {
+            log.record_queue.push_denial(&drop, icmp_type_code);
         }
         log.drops.add(drop);
     }
 
     /// The firewall rule that allows or denies the flow `key`, if one matches.
-    fn firewall_rule<'a>(
+    fn matching_firewall_rule<'a>(
         &'a self,
         from: &PolicyIngress<'a>,
         key: &FlowKey,
@@ -173,15 +182,18 @@ impl BatchEnv {
     ) -> Option<&'a RuleLabel> {
         let decider = self.decider();
         let interface = self.topology.by_giid(from.interface);
-        let redirect = interface.and_then(|it| decider.redirect(it, key)?.to);
+        let redirect = interface.and_then(|it| decider.find_redirect(it, key)?.to);
         let key = &redirect.map_or(*key, |dst| FlowKey { dst, ..*key });
         let rule = if is_transit && redirect.is_none() {
-            let delivery = decider.select_delivery(from, key, None);
+            let delivery = decider.select_service_and_egress(from, key, None);
             let decision = decider.authorize(from.interface, key, &delivery, None);
             decision.map_or_else(|it| it.rule, |it| it.firewall_rule)
         } else {
-            let decision =
-                decider.decide_local(self.topology.by_giid(from.interface)?, key, Ok(()));
+            let decision = decider.authorize_flow_to_router(
+                self.topology.by_giid(from.interface)?,
+                key,
+                Ok(()),
+            );
             decision.unwrap_or_else(|it| it.rule)
         };
         rule.map(|it| &it.label)

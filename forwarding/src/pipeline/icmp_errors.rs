@@ -17,13 +17,13 @@ impl<O: Outbox> Pipeline<'_, O> {
             return;
         };
         // A hairpinned packet has a router address as its source, so there is no host to notify.
-        let is_suppressed = env.topology.is_own(packet.ip.src)
+        let is_suppressed = env.topology.is_router_address(packet.ip.src)
             || packet.stage.is_from_local_service()
-            || build::icmp_error_allowed(packet.frame, &packet.ip).is_err();
+            || build::check_icmp_error_allowed(packet.frame, &packet.ip).is_err();
         if is_suppressed {
             return;
         }
-        let source = if env.topology.is_own(packet.ip.dst) {
+        let source = if env.topology.is_router_address(packet.ip.dst) {
             Some(packet.ip.dst)
         } else {
             interface.source_for(packet.ip.src).map(|it| it.ip)
@@ -34,9 +34,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
         let scratch = &mut self.state.frame_buffer;
         if build::icmp_error(scratch, packet.frame, &packet.ip, cause, source).is_ok()
-            && !env.take_generated_ping_error(scratch)
+            && !env.consume_generated_ping_error(scratch)
         {
-            self.send_generated(interface);
+            self.send_generated_frame(interface);
         }
     }
 }

@@ -36,16 +36,14 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
     }
 
-    /// Whether this node currently handles packets addressed to the router address `own`.
-    pub(super) fn serves_address(&self, own: OwnAddress) -> bool {
+    pub(super) fn is_active_for_router_address(&self, own: OwnAddress) -> bool {
         match own.kind {
             AddressKind::Local => true,
             AddressKind::Virtual => self.env.roles.is_any_forwarding(),
         }
     }
 
-    /// Whether this node replies to ARP and Neighbor Discovery for the router address `own` on `interface`.
-    pub(super) fn advertises_address(&self, interface: &Interface, own: OwnAddress) -> bool {
+    pub(super) fn answers_arp_and_nd_for(&self, interface: &Interface, own: OwnAddress) -> bool {
         let is_ours = own.kind == AddressKind::Local || self.env.role_on(interface).is_forwarding();
         own.port == interface.port && is_ours
     }
@@ -67,7 +65,7 @@ pub(super) fn check_martian(ip: &IpPacket) -> Result<(), DropReason> {
 
 /// Refuses martian addresses, given directly, such as those in an SVR peer's metadata.
 pub(super) fn check_addresses(src: IpAddr, dst: IpAddr) -> Result<(), DropReason> {
-    check_source(src)?;
+    check_source_not_martian(src)?;
     if is_multicast(dst) {
         return Err(DropReason::Multicast);
     }
@@ -77,7 +75,7 @@ pub(super) fn check_addresses(src: IpAddr, dst: IpAddr) -> Result<(), DropReason
     Ok(())
 }
 
-pub(super) fn check_source(src: IpAddr) -> Result<(), DropReason> {
+pub(super) fn check_source_not_martian(src: IpAddr) -> Result<(), DropReason> {
     if is_martian(src) || is_multicast(src) {
         return Err(DropReason::MartianSource);
     }

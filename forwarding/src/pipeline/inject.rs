@@ -8,10 +8,10 @@ use types::{DropReason, FlowKey, Hop, MacAddr, Protocol};
 use wire::{IpPacket, rewrite};
 
 use super::classify::portless_key;
-use super::egress::mtu_fit;
+use super::egress::check_mtu;
 use super::ingress::check_addresses;
 use super::local_sessions::translate_packet;
-use super::punt::{finalize_frame, flow_of};
+use super::punt::{complete_checksum_and_unpad, flow_of};
 use super::{Outcome, Packet, Pipeline};
 use crate::io::gso::write_pseudo_header_checksum;
 use crate::io::port::Offload;
@@ -28,8 +28,11 @@ impl<O: Outbox> Pipeline<'_, O> {
         Outcome::Sent
     }
 
-    /// Routes and sends a local service's packet from a router address, for [`crate::PuntHandle::send_routed`].
-    pub(super) fn send_routed(&mut self, packet: &mut Packet<'_>) -> Result<Outcome, DropReason> {
+    /// Routes and sends a local service's packet from a router address, for [`crate::PuntHandle::route_and_send`].
+    pub(super) fn route_and_send_local_packet(
+        &mut self,
+        packet: &mut Packet<'_>,
+    ) -> Result<Outcome, DropReason> {
         let (env, ip) = (self.env, packet.ip);
         // The service's kernel also sends multicast listener reports.
         if ip.dst.is_multicast() {
@@ -37,19 +40,19 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
         check_addresses(ip.src, ip.dst)?;
         let own = env.topology.own_address(ip.src);
-        if !self.serves_address(own.ok_or(DropReason::MartianSource)?) {
+        if !self.is_active_for_router_address(own.ok_or(DropReason::MartianSource)?) {
             return Err(DropReason::Standby);
         }
-        if !env.shared.steering.aliases.is_empty()
+        if !env.shared.steering.flow_key_aliases.is_empty()
             && let Some(key) = self.flow_of_local_packet(&ip)
         {
-            return self.send_reply(packet, &key);
+            return self.send_local_service_reply(packet, &key);
         }
         self.send_without_session(packet)
     }
 
     /// Sends a local service's packet of the flow `key`, which may have been redirected to it.
-    pub(super) fn send_reply(
+    pub(super) fn send_local_service_reply(
         &mut self,
         packet: &mut Packet<'_>,
         key: &FlowKey,
@@ -64,11 +67,11 @@ impl<O: Outbox> Pipeline<'_, O> {
     fn send_without_session(&mut self, packet: &mut Packet<'_>) -> Result<Outcome, DropReason> {
         let flow = flow_of(&packet.ip);
         let hop = self.env.next_hop_for_local_packet(&flow);
-        self.transmit_local(packet, hop.ok_or(DropReason::NoRoute)?, &flow)
+        self.transmit_local_service_packet(packet, hop.ok_or(DropReason::NoRoute)?, &flow)
     }
 
-    /// The flow of a local service's packet; `None` for a fragment whose first one is unknown. All such packets enter
-    /// the same shard, in order.
+    /// The flow key of a packet that a local service sends; `None` for a non-first fragment whose first fragment was
+    /// not seen. Fragments need not be held, because all packets of local services enter the same shard, in order.
     pub(super) fn flow_of_local_packet(&mut self, ip: &IpPacket) -> Option<FlowKey> {
         let Some(fragment) = ip.fragment else {
             return Some(flow_of(ip));
@@ -79,7 +82,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             id: fragment.id,
             protocol: ip.protocol,
         };
-        let (fragments, now) = (&mut self.state.fragments, self.env.now);
+        let (fragments, now) = (&mut self.state.fragment_tracker, self.env.now);
         if !ip.is_later_fragment() {
             let _else_the_rest_is_unknown = fragments.on_first_fragment(datagram, flow_of(ip), now);
             return Some(flow_of(ip));
@@ -92,22 +95,22 @@ impl<O: Outbox> Pipeline<'_, O> {
     }
 
     /// Sends a local service's packet to `hop`, translated to the flow `leaving`. Its TTL is unchanged.
-    pub(super) fn transmit_local(
+    pub(super) fn transmit_local_service_packet(
         &mut self,
         packet: &mut Packet<'_>,
         hop: Hop,
         leaving: &FlowKey,
     ) -> Result<Outcome, DropReason> {
         let env = self.env;
-        let egress = env.egress_of(hop)?;
-        if hop.is_unrouted() {
+        let egress = env.egress_interface_of(hop)?;
+        if hop.is_awaiting_route() {
             return Err(DropReason::NoRoute);
         }
         let neighbor = NeighborKey::from(hop);
         let Some(known) = env.neighbors.get(&neighbor) else {
             return self.queue_for_neighbor(neighbor, packet);
         };
-        finalize_frame(packet)?;
+        complete_checksum_and_unpad(packet)?;
         if flow_of(&packet.ip) != *leaving {
             translate_packet(packet, leaving)?;
         }
@@ -117,14 +120,14 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
         let mac = match env.topology.own_address(ip.src) {
             Some(own) => egress.mac_for(own.kind, ip.dst),
-            None => egress.forwarding_mac(ip.dst),
+            None => egress.source_mac_for_forwarding(ip.dst),
         };
         rewrite::set_macs(
             packet.frame,
             known.mac_and_mark_used(),
             env.source_mac(egress, mac),
         );
-        self.transmit(packet, egress.port, mtu_fit(packet, egress.plan.mtu))?;
+        self.transmit(packet, egress.port, check_mtu(packet, egress.plan.mtu))?;
         Ok(Outcome::Sent)
     }
 
@@ -135,7 +138,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         interface: &Interface,
         packet: &mut Packet<'_>,
     ) -> Result<Outcome, DropReason> {
-        let (filter, src) = (self.env.routing.punt_filter.as_deref(), packet.ip.src);
+        let (filter, src) = (self.env.routing.frr_packet_filter.as_deref(), packet.ip.src);
         let is_loopback = filter.is_some_and(|it| it.loopbacks.contains(&src));
         let kind = match self.env.topology.own_address_on(interface, src) {
             Some(own) => own.kind,
@@ -145,17 +148,20 @@ impl<O: Outbox> Pipeline<'_, O> {
             None => return Ok(Outcome::Consumed),
         };
         // Such a Hello names no designated router, so a helper would elect another one when the restart ends.
-        let message = || packet.frame.get(packet.ip.layout.l4..);
+        let message = || packet.frame.get(packet.ip.layout.l4_offset..);
         if packet.ip.protocol == Protocol::OSPF
-            && filter.is_some_and(|it| it.restarting_ospf.contains(&(interface.plan.giid, src)))
-            && message().is_some_and(wire::ospf::is_one_way_hello)
+            && filter.is_some_and(|it| {
+                it.restarting_ospf_links
+                    .contains(&(interface.plan.giid, src))
+            })
+            && message().is_some_and(wire::ospf::is_hello_without_neighbors)
         {
             return Ok(Outcome::Consumed);
         }
         if kind == AddressKind::Virtual && !self.env.role_on(interface).is_active() {
             return Err(DropReason::Standby);
         }
-        if !self.frr_may_send(interface, packet)? {
+        if !self.is_frr_packet_allowed(interface, packet)? {
             return Ok(Outcome::Consumed);
         }
         let dst = match packet.ip.dst {
@@ -171,7 +177,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             }
         };
         rewrite::set_macs(packet.frame, dst, interface.mac_for(kind, packet.ip.dst));
-        let (frame, offload) = finalize_frame(packet)?;
+        let (frame, offload) = complete_checksum_and_unpad(packet)?;
         self.out.transmit(interface.port, frame, offload);
         Ok(Outcome::Sent)
     }
@@ -206,10 +212,16 @@ impl BatchEnv {
         let through = |interface| decider.reply_hop(interface, &flow.reversed()).ok();
         let home = topology.interface_with_address(flow.src.ip);
         home.and_then(through).or_else(|| {
-            let routed = decider.fib_hop(flow);
+            let routed = decider.next_hop_from_fib(flow);
             let is_live = |hop: &Hop| self.routing.next_hops.is_live(*hop);
-            let uplinks = topology.interfaces.iter().filter(|it| it.plan.source_nat);
-            let preferred = decider.uplink_hop(flow).into_iter().chain(routed);
+            let uplinks = topology
+                .interfaces
+                .iter()
+                .filter(|it| it.plan.is_source_nat_enabled);
+            let preferred = decider
+                .uplink_hop_for_router_flow(flow)
+                .into_iter()
+                .chain(routed);
             let mut hops = preferred.chain(uplinks.filter_map(through));
             hops.clone().find(is_live).or_else(|| hops.next())
         })

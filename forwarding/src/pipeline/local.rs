@@ -9,17 +9,19 @@ use types::{DropReason, FlowKey};
 use wire::icmp::ErrorCause;
 use wire::{IpPacket, Payload, build, rewrite};
 
-use super::decision::{Decider, ingress_of};
+use super::decision::{ForwardingDecider, ingress_of};
 use super::{Outcome, Packet, Pipeline};
 use crate::io::port::Offload;
 use crate::model::plan::{AddressKind, Interface, OwnAddress};
 use crate::model::scope::is_link_local_v6;
 use crate::state::outbox::Outbox;
 
-impl<'a> Decider<'a> {
-    /// Whether a port forward takes the flow `key`, which is addressed to the router, from the router's own services.
+impl<'a> ForwardingDecider<'a> {
+    /// Whether the flow `key`, which is addressed to the router, is handled by a port forward instead of the router's
+    /// own services.
     ///
-    /// It does not if the sender's routes leave the destination unchanged, unless its access policy denies the sender.
+    /// If the service-routes for the sender leave the destination unchanged, the flow stays with the router's services.
+    /// The exception is a sender that the port forward's access policy denies: the port forward handles its flow.
     pub(crate) fn is_port_forwarded(self, interface: &'a Interface, key: &FlowKey) -> bool {
         let policy = self.policy();
         if !policy.matches_port_forward(key) {
@@ -45,20 +47,20 @@ impl<'a> Decider<'a> {
 
 impl<O: Outbox> Pipeline<'_, O> {
     /// Handles a packet that is addressed to the router address `own` and has no session.
-    pub(super) fn handle_local(
+    pub(super) fn handle_packet_for_router(
         &mut self,
         interface: &Interface,
         packet: &mut Packet<'_>,
         own: OwnAddress,
     ) -> Result<Outcome, DropReason> {
-        let outcome = self.serve_local(interface, packet, own);
+        let outcome = self.punt_or_answer_local_packet(interface, packet, own);
         if outcome == Err(DropReason::FirewallRejected) {
             self.send_rejection(interface, packet);
         }
         outcome
     }
 
-    fn serve_local(
+    fn punt_or_answer_local_packet(
         &mut self,
         interface: &Interface,
         packet: &mut Packet<'_>,
@@ -70,26 +72,28 @@ impl<O: Outbox> Pipeline<'_, O> {
         } else {
             own
         };
-        if !self.serves_address(own) {
+        if !self.is_active_for_router_address(own) {
             return Err(DropReason::Standby);
         }
-        if self.punt_local(interface, packet)? {
+        if self.punt_packet_for_router(interface, packet)? {
             return Ok(Outcome::Consumed);
         }
         let home = self.env.topology.interface(own.port);
-        if own.kind == AddressKind::Virtual && home.is_some_and(|home| !home.plan.accept_mode) {
+        if own.kind == AddressKind::Virtual && home.is_some_and(|home| !home.plan.vrrp_accept_mode)
+        {
             // RFC 9568 §6.4.3.
             return Err(DropReason::NotAccepted);
         }
         if is_for_heartbeat_thread(&packet.ip, own) {
             return Ok(Outcome::Consumed);
         }
-        if is_request(&packet.ip, own) {
+        if is_subject_to_input_firewall(&packet.ip, own) {
             let exposure = self
                 .env
                 .decider()
                 .check_default_local_access(interface, own);
-            self.env.check_local_rules(interface, packet, exposure)?;
+            self.env
+                .check_firewall_for_local_input(interface, packet, exposure)?;
         }
         match packet.ip.payload {
             Payload::Echo { request: true, .. } => self.reply_to_echo(interface, packet, own),
@@ -105,7 +109,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             }
             Payload::Tcp { .. } => {
                 if build::tcp_reset(&mut self.state.frame_buffer, &packet.ip) {
-                    self.send_generated(interface);
+                    self.send_generated_frame(interface);
                 }
                 Err(DropReason::NoService)
             }
@@ -138,7 +142,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         let mac = interface.mac_for(own.kind, packet.ip.dst);
         let mac = self.env.source_mac(interface, mac);
         rewrite::set_macs(packet.frame, packet.ip.src_mac, mac);
-        let whole = packet.unpadded()?;
+        let whole = packet.frame_without_padding()?;
         self.out.transmit(interface.port, whole, Offload::None);
         Ok(Outcome::Sent)
     }
@@ -151,12 +155,12 @@ fn is_for_heartbeat_thread(ip: &IpPacket, own: OwnAddress) -> bool {
             || matches!(
                 ip.payload,
                 Payload::Echo { request: false, .. } | Payload::Tcp { .. }
-            ) && wire::presence::is_probe_reply(ip))
+            ) && wire::presence::is_ping_or_tcp_probe_reply(ip))
 }
 
 /// Whether a packet to the router address `own` is a request, to which the firewall rules apply. Mid-flow TCP to a NAT
 /// address is a late reply, and must get no reset.
-fn is_request(ip: &IpPacket, own: OwnAddress) -> bool {
+fn is_subject_to_input_firewall(ip: &IpPacket, own: OwnAddress) -> bool {
     match ip.payload {
         Payload::Tcp { flags, .. } => !own.is_nat_address || flags.syn() && !flags.ack(),
         Payload::Echo { request, .. } => request,

@@ -12,33 +12,35 @@ use wire::packet::{Frame, parse};
 use wire::{Payload, rewrite};
 
 use super::classify::reply_key;
-use super::punt::finalize_frame;
-use super::session_lookup::tcp_segment;
+use super::punt::complete_checksum_and_unpad;
+use super::session_lookup::classify_tcp_segment;
 use super::{Outcome, Packet, Pipeline};
 use crate::model::plan::Interface;
 use crate::state::outbox::{Outbox, PipelineStage};
-use crate::state::router_sessions::{is_outbound, is_redirected, outbound_service};
+use crate::state::router_sessions::{
+    is_opened_by_router, is_redirected, originating_local_service,
+};
 use crate::state::steering::SteeringMode;
 
-/// The source ports of redirected flows, as the local service sees them. They are below the ephemeral ports of common
-/// hosts, whose direct requests to the service have no session.
-const REDIRECT_PORTS: Range<u16> = 1_024..32_768;
-/// The number of source ports tried for a redirected flow, `REDIRECT_PORT_STEP` apart.
+/// The source ports that redirected flows are translated to before a local service sees them. The range is below the
+/// ephemeral ports of common hosts, which avoids collisions with requests sent directly to the service: those have no
+/// session.
+const REDIRECT_SOURCE_PORTS: Range<u16> = 1_024..32_768;
+/// The number of source ports tried for a redirected flow, `REDIRECT_PORT_SEARCH_STRIDE` apart.
 const REDIRECT_PORT_TRIES: u16 = 128;
-const REDIRECT_PORT_STEP: u16 = 241;
+const REDIRECT_PORT_SEARCH_STRIDE: u16 = 241;
 
 impl<O: Outbox> Pipeline<'_, O> {
-    /// Whether one end of the session is a service of the router.
-    pub(super) fn has_local_end(&self, hit: SessionMatch) -> bool {
+    pub(super) fn is_local_service_session(&self, hit: SessionMatch) -> bool {
         let session = self.state.table.get(hit.slot);
-        session.is_some_and(|it| is_outbound(it) || is_redirected(&self.env.topology, it))
+        session.is_some_and(|it| is_opened_by_router(it) || is_redirected(&self.env.topology, it))
     }
 
     /// Passes a packet from a link to the local service at the other end of its session.
     ///
-    /// The packet is addressed to a router address, as all punted packets are. An outbound session therefore restores
-    /// only the service's port.
-    pub(super) fn deliver_in_session(
+    /// Every punted packet must be addressed to a router address. For a session that the router opened, translation
+    /// therefore restores only the service's port, and leaves the destination address unchanged.
+    pub(super) fn deliver_to_local_service(
         &mut self,
         interface: &Interface,
         packet: &mut Packet<'_>,
@@ -46,13 +48,13 @@ impl<O: Outbox> Pipeline<'_, O> {
         segment: Option<SegmentKind>,
     ) -> Result<Outcome, DropReason> {
         let session = self.state.table.get(hit.slot).ok_or(DropReason::NoRoute)?;
-        let mut leaving = session.outgoing_key(hit.direction);
-        let service = match (is_outbound(session), hit.direction) {
+        let mut leaving = session.translated_key(hit.direction);
+        let service = match (is_opened_by_router(session), hit.direction) {
             (true, Direction::Reverse) => {
                 leaving.dst.ip = session.key(hit.direction).dst.ip;
-                Some(outbound_service(session).ok_or(DropReason::NoService)?)
+                Some(originating_local_service(session).ok_or(DropReason::NoService)?)
             }
-            (false, Direction::Forward) if session.hop(hit.direction).is_unrouted() => {
+            (false, Direction::Forward) if session.hop(hit.direction).is_awaiting_route() => {
                 return Err(DropReason::NoRoute);
             }
             (false, Direction::Forward) => None,
@@ -63,17 +65,17 @@ impl<O: Outbox> Pipeline<'_, O> {
         translate_packet(packet, &leaving)?;
         let is_taken = match service {
             Some(service) => self.punt_to_service(service, interface, packet)?,
-            None => self.punt_local(interface, packet)?,
+            None => self.punt_packet_for_router(interface, packet)?,
         };
         if !is_taken {
             return Err(DropReason::NoService);
         }
-        self.record_unless_error(packet, hit, segment);
+        self.update_session_unless_icmp_error(packet, hit, segment);
         Ok(Outcome::Consumed)
     }
 
     /// Translates a local service's packet as its session says, and sends it.
-    pub(super) fn send_in_session(
+    pub(super) fn send_from_local_service(
         &mut self,
         packet: &mut Packet<'_>,
         hit: SessionMatch,
@@ -82,11 +84,11 @@ impl<O: Outbox> Pipeline<'_, O> {
         let session = self.state.table.get(hit.slot).ok_or(DropReason::NoRoute)?;
         let (hop, leaving) = (
             session.hop(hit.direction),
-            session.outgoing_key(hit.direction),
+            session.translated_key(hit.direction),
         );
-        let outcome = self.transmit_local(packet, hop, &leaving)?;
+        let outcome = self.transmit_local_service_packet(packet, hop, &leaving)?;
         if outcome == Outcome::Sent {
-            self.record_unless_error(packet, hit, segment);
+            self.update_session_unless_icmp_error(packet, hit, segment);
         }
         Ok(outcome)
     }
@@ -99,7 +101,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         key: &FlowKey,
     ) -> Result<Option<Outcome>, DropReason> {
         let (env, stage) = (self.env, PipelineStage::RedirectedReply(*key));
-        let Some(inside) = env.shared.steering.aliases.get(key) else {
+        let Some(inside) = env.shared.steering.flow_key_aliases.get(key) else {
             return Ok(None);
         };
         let owner = env
@@ -109,8 +111,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         if let Some(elsewhere) = self.hand_to_shard(owner, packet, stage)? {
             return Ok(Some(elsewhere));
         }
-        let hit = self.lookup_current_session(key);
-        let hit = hit.filter(|it| it.direction == Direction::Reverse && self.has_local_end(*it));
+        let hit = self.lookup_revalidated_session(key);
+        let hit = hit
+            .filter(|it| it.direction == Direction::Reverse && self.is_local_service_session(*it));
         let Some(hit) = hit else {
             // The session may still be on its previous shard.
             if env.shared.steering.is_migrating() {
@@ -122,16 +125,17 @@ impl<O: Outbox> Pipeline<'_, O> {
             return Err(DropReason::Standby);
         }
         packet.stage = stage;
-        let segment = tcp_segment(&packet.ip)?;
-        self.send_in_session(packet, hit, segment).map(Some)
+        let segment = classify_tcp_segment(&packet.ip)?;
+        self.send_from_local_service(packet, hit, segment).map(Some)
     }
 
-    /// Claims the steering aliases of the new flow `key`, which is redirected to the router's endpoint `target`, and
-    /// returns the flow key of the service's replies.
+    /// Allocates a source port for the new flow `key`, which is redirected to the router's endpoint `target`, and adds
+    /// its keys to the alias table that steers translated flows to their shard. Returns the flow key of the service's
+    /// replies.
     ///
-    /// The source port always changes. The replies then have an alias, by which they are told apart from the service's
-    /// other replies without a lookup on another shard.
-    pub(super) fn allocate_redirect(
+    /// The source port always changes. The replies then have an entry in the alias table, which tells them apart from
+    /// the service's other replies without a lookup on another shard.
+    pub(super) fn allocate_redirect_reply_key(
         &self,
         key: &FlowKey,
         target: Endpoint,
@@ -139,15 +143,20 @@ impl<O: Outbox> Pipeline<'_, O> {
         if !matches!(key.protocol, Protocol::TCP | Protocol::UDP) {
             return Err(DropReason::UnsupportedProtocol);
         }
-        let aliases = &self.env.shared.steering.aliases;
+        let aliases = &self.env.shared.steering.flow_key_aliases;
         let inside = FlowKey {
             dst: target,
             ..*key
         };
-        let count = REDIRECT_PORTS.end - REDIRECT_PORTS.start;
-        let offset = |attempt| key.src.port.wrapping_add(attempt * REDIRECT_PORT_STEP) % count;
+        let count = REDIRECT_SOURCE_PORTS.end - REDIRECT_SOURCE_PORTS.start;
+        let offset = |attempt| {
+            key.src
+                .port
+                .wrapping_add(attempt * REDIRECT_PORT_SEARCH_STRIDE)
+                % count
+        };
         let reply = (0..REDIRECT_PORT_TRIES)
-            .map(|attempt| Endpoint::new(key.src.ip, REDIRECT_PORTS.start + offset(attempt)))
+            .map(|attempt| Endpoint::new(key.src.ip, REDIRECT_SOURCE_PORTS.start + offset(attempt)))
             .filter(|source| *source != key.src)
             .map(|source| reply_key(&inside, source))
             .find(|reply| aliases.insert_if_absent(*reply, inside))
@@ -156,8 +165,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         Ok(reply)
     }
 
-    /// Counts a packet in its session. An ICMP error does not refresh the session.
-    fn record_unless_error(
+    fn update_session_unless_icmp_error(
         &mut self,
         packet: &Packet<'_>,
         hit: SessionMatch,
@@ -174,7 +182,7 @@ pub(super) fn translate_packet(
     packet: &mut Packet<'_>,
     leaving: &FlowKey,
 ) -> Result<(), DropReason> {
-    finalize_frame(packet)?;
+    complete_checksum_and_unpad(packet)?;
     let ip = packet.ip;
     if let Payload::IcmpError(error) = ip.payload {
         // An error from a router on the path keeps its source.

@@ -10,13 +10,13 @@ use crate::state::outbox::{Outbox, PipelineStage};
 impl<O: Outbox> Pipeline<'_, O> {
     /// Sends a packet of this shard's flow `key` to the flow's previous shard, which may still have the session.
     /// Returns `None` if the packet stays here.
-    pub(super) fn fetch_from_previous_shard(
+    pub(super) fn fetch_session_from_old_shard(
         &mut self,
         interface: &Interface,
         packet: &mut Packet<'_>,
         key: &FlowKey,
     ) -> Result<Option<Outcome>, DropReason> {
-        let mode = self.classify_arrival(interface, key);
+        let mode = self.steering_mode_for(interface, key);
         let Some(former) = self.env.shared.steering.previous_shard(key, mode) else {
             return Ok(None);
         };
@@ -24,7 +24,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             return Ok(None);
         }
         if former == self.env.shard_index {
-            if let Some(session) = self.state.migration.take_session(key) {
+            if let Some(session) = self.state.resharding_migration.take_session(key) {
                 self.state
                     .accept_migrated(vec![session], self.env, self.out);
             }
@@ -41,8 +41,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         key: &FlowKey,
     ) -> Result<Outcome, DropReason> {
         let steering = &self.env.shared.steering;
-        let owner = steering.owner_shard(key, self.classify_arrival(interface, key));
-        if let Some(session) = self.state.migration.take_session(key)
+        let owner = steering.owner_shard(key, self.steering_mode_for(interface, key));
+        if let Some(session) = self.state.resharding_migration.take_session(key)
             && !self
                 .state
                 .send_sessions(owner, vec![session], self.env, self.out)

@@ -61,10 +61,10 @@ use crate::model::plan::{Interface, PortIndex};
 use crate::state::env::BatchEnv;
 use crate::state::local::ShardState;
 use crate::state::outbox::{InputFrame, Outbox, PipelineStage};
-use crate::state::unresolved::UnresolvedFrame;
+use crate::state::unresolved::DeferredFrame;
 
 pub(crate) use classify::portless_key;
-pub(crate) use decision::{Decider, Delivery, ingress_of as policy_ingress};
+pub(crate) use decision::{ForwardingDecider, ServiceAndEgress, ingress_of as policy_ingress};
 pub use punt::flow_of;
 pub(crate) use revalidation_rules::RevalidationResult;
 
@@ -83,7 +83,6 @@ pub enum Outcome {
     SentToPeer,
 }
 
-/// A parsed packet that passes through the pipeline stages.
 pub(crate) struct Packet<'f> {
     pub(crate) frame: &'f mut [u8],
     pub(crate) ip: IpPacket,
@@ -94,14 +93,13 @@ pub(crate) struct Packet<'f> {
 }
 
 impl Packet<'_> {
-    /// The frame without Ethernet padding.
-    fn unpadded(&self) -> Result<&[u8], DropReason> {
-        let frame = self.frame.get(..self.ip.layout.end);
+    fn frame_without_padding(&self) -> Result<&[u8], DropReason> {
+        let frame = self.frame.get(..self.ip.layout.ip_end);
         frame.ok_or(DropReason::Malformed)
     }
 
-    fn to_owned_frame(&self, stage: PipelineStage) -> UnresolvedFrame {
-        UnresolvedFrame {
+    fn to_owned_frame(&self, stage: PipelineStage) -> DeferredFrame {
+        DeferredFrame {
             ingress: self.ingress,
             frame: self.frame.to_vec(),
             offload: self.offload,
@@ -155,12 +153,14 @@ impl<O: Outbox> Pipeline<'_, O> {
         match stage {
             PipelineStage::FromFrr => self.send_from_frr(interface, &mut packet),
             PipelineStage::LocalFrame => Ok(self.send_verbatim(interface, packet.frame)),
-            PipelineStage::LocalPacket => self.send_routed(&mut packet),
-            PipelineStage::Outbound(sender) => self.send_outbound(&mut packet, sender),
-            PipelineStage::OutboundFlow(sender, key) => {
-                self.send_outbound_flow(&mut packet, sender, &key)
+            PipelineStage::LocalPacket => self.route_and_send_local_packet(&mut packet),
+            PipelineStage::Outbound(sender) => {
+                self.send_router_originated_packet(&mut packet, sender)
             }
-            PipelineStage::RedirectedReply(key) => self.send_reply(&mut packet, &key),
+            PipelineStage::OutboundFlow(sender, key) => {
+                self.send_router_flow_on_owner_shard(&mut packet, sender, &key)
+            }
+            PipelineStage::RedirectedReply(key) => self.send_local_service_reply(&mut packet, &key),
             PipelineStage::Arrived => self.handle_received(interface, &mut packet),
             PipelineStage::Fragment => self.steer_fragment(interface, &mut packet),
             PipelineStage::Flow(key) => self.steer_flow(interface, &mut packet, &key),
@@ -179,13 +179,12 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
     }
 
-    /// Processes a packet that was just received from a link.
     fn handle_received(
         &mut self,
         interface: &Interface,
         packet: &mut Packet<'_>,
     ) -> Result<Outcome, DropReason> {
-        if self.punt_on_arrival(interface, packet)? {
+        if self.punt_before_session_lookup(interface, packet)? {
             return Ok(Outcome::Consumed);
         }
         let is_group = packet.ip.dst_mac.is_multicast_or_broadcast();
@@ -193,14 +192,14 @@ impl<O: Outbox> Pipeline<'_, O> {
             return Ok(outcome);
         }
         match self.check_ingress(interface, &packet.ip) {
-            Err(DropReason::Standby) => return self.steer_flooded(interface, packet),
+            Err(DropReason::Standby) => return self.pass_flooded_frame_to_shard(interface, packet),
             checked => checked?,
         }
         if let Payload::Ndp(message) = packet.ip.payload {
             return Ok(self.handle_ndp(interface, &packet.ip, message));
         }
         if matches!(packet.ip.payload, Payload::Vrrp)
-            && (is_group || self.env.topology.is_own(packet.ip.dst))
+            && (is_group || self.env.topology.is_router_address(packet.ip.dst))
         {
             return Ok(Outcome::Consumed);
         }
@@ -214,7 +213,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         interface: &Interface,
         packet: &mut Packet<'_>,
     ) -> Result<Outcome, DropReason> {
-        if self.env.take_probe_reply(packet) || self.env.take_local_ping_response(packet) {
+        if self.env.consume_probe_reply(packet) || self.env.consume_reply_to_routers_ping(packet) {
             return Ok(Outcome::Consumed);
         }
         if !self.env.roles.is_any_forwarding() {
@@ -234,7 +233,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     }
 
     /// Sends the locally generated frame in the scratch buffer.
-    fn send_generated(&mut self, interface: &Interface) {
+    fn send_generated_frame(&mut self, interface: &Interface) {
         let frame = &mut self.state.frame_buffer;
         if !self.env.role_on(interface).is_active() {
             rewrite::set_source_mac(frame, interface.mac);
@@ -249,7 +248,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         packet: &mut Packet<'_>,
     ) -> Result<Outcome, DropReason> {
         match self.env.topology.own_address(packet.ip.dst) {
-            Some(own) if self.serves_address(own) => self.handle_local(interface, packet, own),
+            Some(own) if self.is_active_for_router_address(own) => {
+                self.handle_packet_for_router(interface, packet, own)
+            }
             Some(_) | None => Err(DropReason::Standby),
         }
     }
@@ -261,7 +262,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         packet: &mut Packet<'_>,
     ) -> Result<Outcome, DropReason> {
         match self.env.topology.own_address(packet.ip.dst) {
-            Some(own) => self.handle_local(interface, packet, own),
+            Some(own) => self.handle_packet_for_router(interface, packet, own),
             None if matches!(packet.ip.payload, Payload::OtherIcmp | Payload::Ndp(_)) => {
                 Err(DropReason::UnsolicitedIcmp)
             }

@@ -9,9 +9,9 @@ use multicast::{Family, Route};
 use types::{DropReason, Giid, MacAddr, Protocol};
 use wire::{IpPacket, rewrite};
 
-use super::egress::mtu_fit;
-use super::ingress::check_source;
-use super::punt::{finalize_frame, flow_of};
+use super::egress::check_mtu;
+use super::ingress::check_source_not_martian;
+use super::punt::{complete_checksum_and_unpad, flow_of};
 use super::{Outcome, Packet, Pipeline};
 use crate::io::gso::write_pseudo_header_checksum;
 use crate::io::port::Offload;
@@ -28,7 +28,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     ) -> Result<Option<Outcome>, DropReason> {
         if wire::membership::is_igmp_or_mld(packet.frame, &packet.ip) {
             let is_query = wire::membership::is_query(packet.frame, &packet.ip);
-            if is_query && self.may_notify_neighbors(self.env.sender_of(packet)) {
+            if is_query && self.may_send_to_neighbor_actor(self.env.sender_of(packet)) {
                 self.out.report_multicast_query(interface.plan.giid);
             }
             let is_taken = self.punt_to_service(PuntService::Membership, interface, packet)?;
@@ -38,7 +38,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             let is_taken = self.punt_to_service(PuntService::Mdns, interface, packet)?;
             return Ok(is_taken.then_some(Outcome::Consumed));
         }
-        if !multicast::is_routable(packet.ip.dst) {
+        if !multicast::is_routable_group(packet.ip.dst) {
             return Ok(None);
         }
         self.route_multicast(interface, packet)
@@ -47,7 +47,7 @@ impl<O: Outbox> Pipeline<'_, O> {
 
     /// Whether a packet from FRR may be sent. IGMP may not, because the node sends its own, nor may PIM on a passive
     /// interface. A PIM Register carries data, so the rendezvous point must be a permitted receiver.
-    pub(super) fn frr_may_send(
+    pub(super) fn is_frr_packet_allowed(
         &self,
         interface: &Interface,
         packet: &Packet<'_>,
@@ -56,11 +56,11 @@ impl<O: Outbox> Pipeline<'_, O> {
         if packet.ip.protocol != Protocol::PIM {
             return Ok(packet.ip.protocol != Protocol::IGMP);
         }
-        if let Some(group) = wire::pim::registered_group(packet.frame, &packet.ip) {
+        if let Some(group) = wire::pim::group_of_register_message(packet.frame, &packet.ip) {
             let table = env.shared.multicast.table.load();
             table.plan.check_receiver(giid, packet.ip.dst, group)?;
         }
-        let filter = env.routing.punt_filter.as_ref();
+        let filter = env.routing.frr_packet_filter.as_ref();
         Ok(filter.is_some_and(|it| it.pim_interfaces.contains(&giid)))
     }
 
@@ -79,24 +79,27 @@ impl<O: Outbox> Pipeline<'_, O> {
             return Err(DropReason::Standby);
         }
         table.plan.check_sender(ingress, &ip)?;
-        check_source(ip.src)?;
-        if env.topology.is_own(ip.src) || env.topology.is_broadcast(ip.src) {
+        check_source_not_martian(ip.src)?;
+        if env.topology.is_router_address(ip.src) || env.topology.is_broadcast(ip.src) {
             return Err(DropReason::MartianSource);
         }
         if ip.ttl <= 1 {
             return Err(DropReason::TtlExceeded);
         }
-        finalize_frame(packet)?;
+        complete_checksum_and_unpad(packet)?;
         if let Offload::Segments(segments) = packet.offload {
             write_pseudo_header_checksum(packet.frame, &ip, (ip.src, ip.dst), segments)?;
         }
-        let (route, upstream) = (table.lookup(ip.src, ip.dst), table.plan.upstream(family));
+        let (route, upstream) = (
+            table.lookup(ip.src, ip.dst),
+            table.plan.proxy_upstream_interface(family),
+        );
         if table.plan.uses_pim(family) {
             self.copy_to_pimd(interface, packet, route);
             if route.is_some_and(|it| it.ingress != Some(ingress)) {
                 return Err(DropReason::MartianSource);
             }
-        } else if !(upstream == Some(ingress) && self.is_external_source(&ip)) {
+        } else if !(upstream == Some(ingress) && self.source_lacks_specific_route(&ip)) {
             env.decider().strict_rpf_hop(interface, &flow_of(&ip))?;
         }
         // Local streams also go upstream (RFC 4605 §4.2), unless that would bypass source NAT.
@@ -106,15 +109,15 @@ impl<O: Outbox> Pipeline<'_, O> {
         });
         let receivers = route.into_iter().flat_map(|it| it.egress.iter().copied());
         let egress = receivers.chain(upstream);
-        self.send_copies(packet, egress.filter(|it| *it != ingress))?;
+        self.send_copy_on_each_interface(packet, egress.filter(|it| *it != ingress))?;
         if let Some(route) = route {
-            route.packets.fetch_add(1, Ordering::Relaxed);
+            route.forwarded_packets.fetch_add(1, Ordering::Relaxed);
         }
         Ok(())
     }
 
     /// Whether at most a default route leads to the source. A provider's multicast sources often have no unicast route.
-    fn is_external_source(&self, ip: &IpPacket) -> bool {
+    fn source_lacks_specific_route(&self, ip: &IpPacket) -> bool {
         let route = self.env.decider().lookup_route(ip.src);
         route.is_none_or(|it| it.prefix.prefix_len() == 0)
     }
@@ -124,17 +127,17 @@ impl<O: Outbox> Pipeline<'_, O> {
     fn copy_to_pimd(&mut self, interface: &Interface, packet: &Packet<'_>, route: Option<&Route>) {
         let (env, giid) = (self.env, interface.plan.giid);
         let sampler = &env.shared.multicast;
-        let is_sample = sampler.should_sample(giid, &packet.ip, env.now);
+        let is_sample = sampler.should_copy_to_pimd(giid, &packet.ip, env.now);
         // Separate limits keep Registers from displacing samples.
         let class = (PuntService::PimData, is_sample.into());
         let admit = || self.check_punt_rate(class, interface, packet);
-        if (is_sample || route.is_some_and(|it| it.is_registering)) && admit().is_ok() {
+        if (is_sample || route.is_some_and(|it| it.needs_pim_register)) && admit().is_ok() {
             let _forwarded_anyway = self.out.punt(giid, packet.frame, packet.offload);
         }
     }
 
     /// Sends a copy of a multicast packet on each of `interfaces`. Succeeds if at least one copy was sent.
-    fn send_copies(
+    fn send_copy_on_each_interface(
         &mut self,
         packet: &mut Packet<'_>,
         interfaces: impl Iterator<Item = Giid>,
@@ -152,11 +155,11 @@ impl<O: Outbox> Pipeline<'_, O> {
                 unsent = DropReason::Standby;
                 continue;
             }
-            rewrite::set_macs(packet.frame, mac, egress.forwarding_mac(group));
-            match self.transmit(packet, egress.port, mtu_fit(packet, egress.plan.mtu)) {
+            rewrite::set_macs(packet.frame, mac, egress.source_mac_for_forwarding(group));
+            match self.transmit(packet, egress.port, check_mtu(packet, egress.plan.mtu)) {
                 Ok(()) => {
                     is_sent = true;
-                    self.report_first_packet(egress.port);
+                    self.report_first_packet_of_epoch(egress.port);
                 }
                 Err(reason) => failure = Some(reason),
             }
@@ -165,9 +168,9 @@ impl<O: Outbox> Pipeline<'_, O> {
             return Err(failure.unwrap_or(unsent));
         }
         if let Some(reason) = failure {
-            env.counters.drops.count(reason);
+            env.counters.drops.increment(reason);
         }
-        env.counters.forwarded.add(1);
+        env.counters.packets_forwarded.add(1);
         Ok(())
     }
 }

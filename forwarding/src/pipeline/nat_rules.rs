@@ -3,16 +3,15 @@
 use std::net::IpAddr;
 
 use session::policy::{
-    Egress, Flow, NatRule, PortMode, RedirectAction, Refusal, SourceAction, SourceAddress,
+    Egress, Flow, NatRule, PortMode, RedirectAction, Refusal, SourceNatAction, SourceNatAddress,
 };
 use session::table::Hops;
 use types::{DropReason, Endpoint, FlowKey, Giid, Hop};
 
-use super::decision::{Decider, Delivery, SessionDecision, SessionPath};
+use super::decision::{ForwardingDecider, ServiceAndEgress, SessionDecision, SessionPath};
 use crate::model::plan::Interface;
 use crate::model::scope::is_link_local_v6;
 
-/// A `redirect` rule that matches a flow.
 #[derive(Clone, Copy)]
 pub(super) struct Redirect<'a> {
     pub(super) rule: &'a NatRule<RedirectAction>,
@@ -22,31 +21,34 @@ pub(super) struct Redirect<'a> {
 
 impl Interface {
     /// The address to which flows in the family of `sender` are redirected: the first that is not link-local.
-    pub(crate) fn redirect_address(&self, sender: IpAddr) -> Option<IpAddr> {
+    pub(crate) fn redirect_target_address(&self, sender: IpAddr) -> Option<IpAddr> {
         let mut addresses = self.plan.addresses.iter().map(|it| it.ip);
         addresses.find(|ip| ip.is_ipv4() == sender.is_ipv4() && !is_link_local_v6(*ip))
     }
 }
 
-impl<'a> Decider<'a> {
+impl<'a> ForwardingDecider<'a> {
     /// The redirect of the flow `key`, which arrives on `interface`. Flows to the router's addresses have none.
-    pub(super) fn redirect(self, interface: &'a Interface, key: &FlowKey) -> Option<Redirect<'a>> {
-        let (redirects, dst) = (self.policy().redirects(), key.dst);
+    pub(super) fn find_redirect(
+        self,
+        interface: &'a Interface,
+        key: &FlowKey,
+    ) -> Option<Redirect<'a>> {
+        let (redirects, dst) = (self.policy().redirect_rules(), key.dst);
         if redirects.rules().is_empty()
-            || self.topology.is_own(dst.ip)
+            || self.topology.is_router_address(dst.ip)
             || self.topology.is_broadcast(dst.ip)
         {
             return None;
         }
-        let rule = redirects.first_match(&self.local_flow(interface, key))?;
+        let rule = redirects.first_match(&self.flow_to_router(interface, key))?;
         let port = rule.action.port.unwrap_or(dst.port);
-        let address = interface.redirect_address(key.src.ip);
+        let address = interface.redirect_target_address(key.src.ip);
         let to = address.map(|ip| Endpoint::new(ip, port));
         Some(Redirect { rule, to })
     }
 
-    /// Decides the flow `key`, which `redirect` delivers to the router.
-    pub(super) fn decide_redirected(
+    pub(super) fn decide_redirected_flow(
         self,
         interface: &'a Interface,
         key: &FlowKey,
@@ -57,7 +59,7 @@ impl<'a> Decider<'a> {
             dst: destination,
             ..*key
         };
-        let flow = self.local_flow(interface, &redirected);
+        let flow = self.flow_to_router(interface, &redirected);
         let forward = Hop {
             interface: interface.plan.giid,
             neighbor: destination.ip,
@@ -69,24 +71,24 @@ impl<'a> Decider<'a> {
             is_for_router: true,
             path: self.reply_hop(interface, key).map(|reverse| SessionPath {
                 hops: Hops { forward, reverse },
-                source_nat: None,
+                source_nat_address: None,
                 port_mode: PortMode::Keep,
-                nat_rule: Some(rule.number),
+                nat_rule_number: Some(rule.number),
                 destination,
-                is_live: true,
+                has_no_known_failure: true,
             }),
         })
     }
 
     /// The first `no-nat` or `source-nat` rule that matches the flow `key` on its path `delivery`.
-    pub(super) fn source_rule(
+    pub(super) fn matching_source_nat_rule(
         self,
         ingress: Giid,
         key: &FlowKey,
-        delivery: &Delivery<'_>,
-    ) -> Option<&'a NatRule<SourceAction>> {
+        delivery: &ServiceAndEgress<'_>,
+    ) -> Option<&'a NatRule<SourceNatAction>> {
         let egress = delivery.egress?;
-        self.policy().source_rules().first_match(&Flow {
+        self.policy().source_nat_rules().first_match(&Flow {
             ingress,
             egress: Some(egress.hop.interface),
             tenant: delivery.classification.tenant,
@@ -97,12 +99,13 @@ impl<'a> Decider<'a> {
         })
     }
 
-    /// The source address after translation of the flow `key`, which leaves by `egress`. `chosen` is from its NAT rule.
+    /// The source NAT address of the flow `key`, which leaves by `egress`; `None` if its source is not translated.
+    /// `chosen` is the address that a matching NAT rule selects, if there is such a rule.
     pub(crate) fn translated_source(
         self,
         (ingress, key): (Giid, &FlowKey),
-        (delivery, egress): (&Delivery<'_>, Egress<'_>),
-        chosen: Option<SourceAddress>,
+        (delivery, egress): (&ServiceAndEgress<'_>, Egress<'_>),
+        chosen: Option<SourceNatAddress>,
     ) -> Result<Option<IpAddr>, DropReason> {
         let (nat, hop) = (self.policy().nat(), egress.hop);
         let by_default = || match nat.to_public_address(ingress, hop.interface, key.src.ip) {
@@ -111,27 +114,27 @@ impl<'a> Decider<'a> {
         };
         match chosen {
             None => by_default(),
-            Some(SourceAddress::Original) => Ok(None),
-            Some(SourceAddress::Fixed(address)) => Ok(Some(address)),
-            Some(SourceAddress::Egress) => {
-                let address = by_default()?.or_else(|| self.egress_address(egress));
+            Some(SourceNatAddress::Original) => Ok(None),
+            Some(SourceNatAddress::Fixed(address)) => Ok(Some(address)),
+            Some(SourceNatAddress::Egress) => {
+                let address = by_default()?.or_else(|| self.egress_interface_address(egress));
                 address.map(Some).ok_or(DropReason::NatNoAddress)
             }
         }
     }
 
     /// The routable address of the interface of `egress`.
-    fn egress_address(self, egress: Egress<'_>) -> Option<IpAddr> {
+    fn egress_interface_address(self, egress: Egress<'_>) -> Option<IpAddr> {
         let (hop, destination) = (egress.hop, egress.destination.ip);
         let interface = self.topology.by_giid(hop.interface)?;
         let nearest = interface.source_via(hop.neighbor, destination);
         let routable = nearest.map(|it| it.ip).filter(|ip| !is_link_local_v6(*ip));
-        routable.or_else(|| interface.redirect_address(destination))
+        routable.or_else(|| interface.redirect_target_address(destination))
     }
 
     /// Whether some NAT rule matches an existing session and can give it the source `address`. `inside` is the session's
     /// key after destination NAT.
-    pub(super) fn has_rule_for_address(
+    pub(super) fn can_rule_assign_source_ip(
         self,
         (ingress, egress): (Giid, Giid),
         inside: FlowKey,
@@ -142,13 +145,13 @@ impl<'a> Decider<'a> {
         };
         let flow = Flow {
             egress: Some(egress),
-            ..self.local_flow(from, &inside)
+            ..self.flow_to_router(from, &inside)
         };
-        self.policy().source_rules().rules().iter().any(|rule| {
+        self.policy().source_nat_rules().rules().iter().any(|rule| {
             let has_address = match rule.action.address {
-                SourceAddress::Original => false,
-                SourceAddress::Egress => to.plan.addresses.iter().any(|it| it.ip == address),
-                SourceAddress::Fixed(fixed) => fixed == address,
+                SourceNatAddress::Original => false,
+                SourceNatAddress::Egress => to.plan.addresses.iter().any(|it| it.ip == address),
+                SourceNatAddress::Fixed(fixed) => fixed == address,
             };
             has_address && rule.conditions.matches(&flow)
         })

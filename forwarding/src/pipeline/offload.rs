@@ -22,11 +22,13 @@ impl<O: Outbox> Pipeline<'_, O> {
             let expected = expected.filter(|it| it.port != packet.ingress);
             FlowEntry {
                 ingress,
-                mac: expected.map_or(packet.ip.dst_mac, |it| it.forwarding_mac(packet.ip.dst)),
+                ingress_destination_mac: expected.map_or(packet.ip.dst_mac, |it| {
+                    it.source_mac_for_forwarding(packet.ip.dst)
+                }),
                 ingress_key: session.key(hit.direction),
-                egress_key: session.outgoing_key(hit.direction),
-                waypoint: peer_waypoint_address(session, hit.direction),
-                groups: required_redundancy_groups(env, session, hit.direction),
+                egress_key: session.translated_key(hit.direction),
+                svr_peer_address: peer_waypoint_address(session, hit.direction),
+                required_active_groups: required_redundancy_groups(env, session, hit.direction),
                 neighbor: session.hop(hit.direction).into(),
             }
         };
@@ -37,7 +39,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         {
             return;
         }
-        self.state.evict_offloaded(self.out);
+        self.state.evict_pending_fast_path_flows(self.out);
         if let Some(session) = self.state.table.get(hit.slot) {
             self.out.offload_flow(&entry(session));
         }

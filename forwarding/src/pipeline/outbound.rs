@@ -8,7 +8,7 @@
 //! forwards nothing.
 
 use session::policy::PortMode;
-use session::table::{Hops, InitiatorSide, NewSession, SessionMatch, Slot};
+use session::table::{Hops, InitiatorNetwork, NewSession, SessionMatch, Slot};
 use session::{SegmentKind, Shortage};
 use types::{Direction, DropReason, Endpoint, FlowKey, Giid, GroupId, Hop};
 use wire::packet::{Frame, parse};
@@ -16,27 +16,27 @@ use wire::{IpPacket, Payload, build};
 
 use super::decision::SessionPath;
 use super::ingress::check_addresses;
-use super::outbound_path::OutboundPath;
-use super::session_lookup::tcp_segment;
+use super::outbound_path::RouterOriginatedPath;
+use super::session_lookup::classify_tcp_segment;
 use super::{Outcome, Packet, Pipeline};
 use crate::io::port::Offload;
 use crate::state::outbox::{Outbox, PipelineStage};
-use crate::state::router_sessions::{Outbound, is_outbound};
+use crate::state::router_sessions::{LocalFlowOrigin, is_opened_by_router};
 use crate::state::steering::SteeringMode;
 use crate::stats::flow_records::{FlowEvent, FlowRecord};
 use crate::stats::sessions::Ending;
 
 impl<O: Outbox> Pipeline<'_, O> {
-    /// Sends a packet for [`crate::PuntHandle::send_outbound`].
-    pub(super) fn send_outbound(
+    /// Sends a packet for [`crate::PuntHandle::send_with_nat_session`].
+    pub(super) fn send_router_originated_packet(
         &mut self,
         packet: &mut Packet<'_>,
-        sender: Outbound,
+        sender: LocalFlowOrigin,
     ) -> Result<Outcome, DropReason> {
         let ip = packet.ip;
-        if self.env.topology.is_own(ip.src) {
+        if self.env.topology.is_router_address(ip.src) {
             packet.stage = PipelineStage::LocalPacket;
-            return self.send_routed(packet);
+            return self.route_and_send_local_packet(packet);
         }
         // The service's kernel also sends multicast listener reports, and errors about late replies.
         let is_control = matches!(
@@ -48,14 +48,13 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
         let key = self.flow_of_local_packet(&ip);
         let key = key.ok_or(DropReason::FragmentWithoutFirst)?;
-        self.send_outbound_flow(packet, sender, &key)
+        self.send_router_flow_on_owner_shard(packet, sender, &key)
     }
 
-    /// Sends a packet of the router's own flow `key`, on the shard that owns the flow.
-    pub(super) fn send_outbound_flow(
+    pub(super) fn send_router_flow_on_owner_shard(
         &mut self,
         packet: &mut Packet<'_>,
-        sender: Outbound,
+        sender: LocalFlowOrigin,
         key: &FlowKey,
     ) -> Result<Outcome, DropReason> {
         let (env, stage) = (self.env, PipelineStage::OutboundFlow(sender, *key));
@@ -64,90 +63,100 @@ impl<O: Outbox> Pipeline<'_, O> {
             return Ok(elsewhere);
         }
         packet.stage = stage;
-        let segment = tcp_segment(&packet.ip)?;
-        if let Some(slot) = self.find_outbound_session(sender, key)? {
-            return self.send_in_session(packet, forward_match(slot), segment);
+        let segment = classify_tcp_segment(&packet.ip)?;
+        if let Some(slot) = self.find_router_originated_session(sender, key)? {
+            return self.send_from_local_service(packet, forward_direction_match(slot), segment);
         }
         // The session of an open connection may still be on its previous shard. TCP repeats the segment.
         if segment.is_some_and(|it| it != SegmentKind::Syn) && env.shared.steering.is_migrating() {
             return Err(DropReason::SessionAwaited);
         }
-        let path = env.outbound_path(key, sender.uplink);
-        let path = path.inspect_err(|_| self.refuse_connection(sender, &packet.ip, key))?;
-        check_addresses(path.source, key.dst.ip)?;
+        let path = env.path_for_router_flow(key, sender.uplink);
+        let path =
+            path.inspect_err(|_| self.reset_connection_to_resolver(sender, &packet.ip, key))?;
+        check_addresses(path.source_ip, key.dst.ip)?;
         let Some(group) = path.group else {
-            let src = Endpoint::new(path.source, key.src.port);
-            return self.transmit_local(packet, path.hop, &FlowKey { src, ..*key });
+            let src = Endpoint::new(path.source_ip, key.src.port);
+            return self.transmit_local_service_packet(
+                packet,
+                path.next_hop,
+                &FlowKey { src, ..*key },
+            );
         };
-        let opened = self.open_outbound_session((sender, group), key, path, segment);
-        self.record_setup(key.protocol, opened.is_ok());
-        self.send_in_session(packet, forward_match(opened?), segment)
+        let opened = self.open_router_originated_session((sender, group), key, path, segment);
+        self.record_session_setup_outcome(key.protocol, opened.is_ok());
+        self.send_from_local_service(packet, forward_direction_match(opened?), segment)
     }
 
-    /// The session that the router's flow `key` can use. Ends one of this node that it cannot: the other node may have
-    /// opened it from an address of its own, or the sender may have chosen another uplink.
-    fn find_outbound_session(
+    /// Finds this node's session for the flow `key`, which the router itself originates.
+    ///
+    /// A session that is no longer usable is ended, and the result is `None`. That happens if the other node opened it
+    /// from an address that this node lacks, or if `sender` has since chosen another uplink.
+    fn find_router_originated_session(
         &mut self,
-        sender: Outbound,
+        sender: LocalFlowOrigin,
         key: &FlowKey,
     ) -> Result<Option<Slot>, DropReason> {
-        let hit = self.lookup_current_session(key);
+        let hit = self.lookup_revalidated_session(key);
         let Some(hit) = hit.filter(|it| !self.is_owned_by_peer(*it)) else {
             return Ok(None);
         };
         let session = self.state.table.get(hit.slot);
-        let session = session.filter(|it| is_outbound(it) && hit.direction == Direction::Forward);
+        let session =
+            session.filter(|it| is_opened_by_router(it) && hit.direction == Direction::Forward);
         // A host uses the service's internal address.
         let session = session.ok_or(DropReason::NatConflict)?;
         let egress = session.hop(Direction::Forward).interface;
-        if self.env.has_outbound_source(session) && sender.uplink.is_none_or(|it| it == egress) {
+        if self.env.egress_still_has_source_ip(session)
+            && sender.uplink.is_none_or(|it| it == egress)
+        {
             return Ok(Some(hit.slot));
         }
         self.end_session(hit.slot, Ending::Policy);
         Ok(None)
     }
 
-    fn open_outbound_session(
+    fn open_router_originated_session(
         &mut self,
-        (sender, group): (Outbound, GroupId),
+        (sender, group): (LocalFlowOrigin, GroupId),
         key: &FlowKey,
-        path: OutboundPath,
-        segment: Option<SegmentKind>,
+        path: RouterOriginatedPath,
+        first_tcp_segment: Option<SegmentKind>,
     ) -> Result<Slot, DropReason> {
         let env = self.env;
-        let service = sender.session_name().ok_or(DropReason::NoService)?;
-        self.make_room_for_router(key)?;
+        let service = sender.session_service_name().ok_or(DropReason::NoService)?;
+        self.evict_session_if_table_full(key)?;
         let to_router = Hop {
-            interface: Giid::ROUTER,
+            interface: Giid::LOCALLY_ORIGINATED,
             neighbor: key.src.ip,
         };
         let hops = Hops {
-            forward: path.hop,
-            reverse: to_router.unrouted(),
+            forward: path.next_hop,
+            reverse: to_router.without_neighbor(),
         };
         let translation = SessionPath {
             hops,
-            source_nat: Some(path.source),
+            source_nat_address: Some(path.source_ip),
             destination: key.dst,
-            is_live: true,
+            has_no_known_failure: true,
             port_mode: PortMode::Keep,
-            nat_rule: None,
+            nat_rule_number: None,
         };
         let reverse = self.allocate_translation(key, translation)?;
         let policy = &env.topology.plan.policy;
         let new = NewSession {
-            id: self.state.session_ids.generate(group),
+            id: self.state.session_id_generator.generate(group),
             forward: *key,
             reverse,
-            ingress: Giid::ROUTER,
+            ingress: Giid::LOCALLY_ORIGINATED,
             forward_hop: hops.forward,
             reverse_hop: hops.reverse,
             service,
             tenant: None,
-            segment,
+            first_tcp_segment,
             timeouts: policy.timeouts(key.protocol, key.dst.port),
             opened_unix_ms: env.unix_ms,
-            peering: None,
+            svr_info: None,
         };
         let opened = self.state.table.open(new, env.now);
         let slot = opened.inspect_err(|_| self.release_translation(*key, reverse))?;
@@ -156,20 +165,20 @@ impl<O: Outbox> Pipeline<'_, O> {
             .state
             .table
             .get(slot)
-            .filter(|_| env.record_selection.starts)
+            .filter(|_| env.enabled_flow_records.session_starts)
         {
-            let record = FlowRecord::of_session(FlowEvent::Start, session.record(), env.unix_ms);
-            env.counters.flow_log.lock().queue.push(record);
+            let record = FlowRecord::of_session(FlowEvent::Start, session.to_record(), env.unix_ms);
+            env.counters.flow_log.lock().record_queue.push(record);
         }
         Ok(slot)
     }
 
     /// Evicts a session if the table is full. The limit per host does not apply, because the router serves all hosts.
-    fn make_room_for_router(&mut self, key: &FlowKey) -> Result<(), DropReason> {
+    fn evict_session_if_table_full(&mut self, key: &FlowKey) -> Result<(), DropReason> {
         let (table, now) = (&mut self.state.table, self.env.now);
         // Above a lowered limit, one eviction would not free a slot.
         if table.len() == table.max_sessions() {
-            let victim = table.find_victim(key, InitiatorSide::Router, Shortage::TableFull, now);
+            let victim = table.find_victim(key, InitiatorNetwork::Router, Shortage::TableFull, now);
             self.end_session(victim.ok_or(DropReason::SessionTableFull)?, Ending::Evicted);
         }
         Ok(())
@@ -177,7 +186,12 @@ impl<O: Outbox> Pipeline<'_, O> {
 
     /// Resets a TCP connection to a leased resolver that cannot be reached, so that the sender tries the next one at
     /// once.
-    fn refuse_connection(&mut self, sender: Outbound, ip: &IpPacket, key: &FlowKey) {
+    fn reset_connection_to_resolver(
+        &mut self,
+        sender: LocalFlowOrigin,
+        ip: &IpPacket,
+        key: &FlowKey,
+    ) {
         let env = self.env;
         let Some(uplink) = env.uplinks_of_resolver(key).next() else {
             return;
@@ -205,7 +219,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     }
 }
 
-const fn forward_match(slot: Slot) -> SessionMatch {
+const fn forward_direction_match(slot: Slot) -> SessionMatch {
     let direction = Direction::Forward;
     SessionMatch { slot, direction }
 }

@@ -5,30 +5,30 @@
 
 use std::net::IpAddr;
 
-use session::policy::RouteSet;
+use session::policy::ServiceRouteSet;
 use session::table::{Hops, Session};
 use types::{Direction, DropReason, Endpoint, FlowKey, Giid, GroupId, Hop};
 
 use super::RevalidationResult;
-use super::decision::Decider;
+use super::decision::ForwardingDecider;
 use super::punt::DNS_PORT;
 use crate::model::plan::Interface;
 use crate::state::env::BatchEnv;
 
-/// How a flow of the router leaves this node.
 #[derive(Clone, Copy)]
-pub(super) struct OutboundPath {
-    pub(super) hop: Hop,
-    pub(super) source: IpAddr,
+pub(super) struct RouterOriginatedPath {
+    pub(super) next_hop: Hop,
+    pub(super) source_ip: IpAddr,
     /// The redundancy group of the flow's session; `None` on a standby, which opens no sessions.
     pub(super) group: Option<GroupId>,
 }
 
-impl<'a> Decider<'a> {
-    /// The service-routes for the router's own flow `key`. A redirect does not apply to the router, so the service that
-    /// covers all ports of the destination takes its place.
-    pub(super) fn outbound_routes(self, key: &FlowKey) -> Option<&'a RouteSet> {
-        let is_plain = |routes: &&RouteSet| {
+impl<'a> ForwardingDecider<'a> {
+    /// The service-routes for the router's own flow `key`. A service that translates the destination, such as a DNS
+    /// redirect, does not apply to the router. The service that covers all ports of the destination address is then
+    /// used instead.
+    pub(super) fn routes_for_router_flow(self, key: &FlowKey) -> Option<&'a ServiceRouteSet> {
+        let is_plain = |routes: &&ServiceRouteSet| {
             let mut own = routes.for_tenant(None).peekable();
             !routes.has_nat_target() || own.peek().is_some() && own.all(|it| it.target.is_none())
         };
@@ -41,104 +41,113 @@ impl<'a> Decider<'a> {
 
 impl BatchEnv {
     /// The path of the new flow `key`, which is bound to `uplink` if there is one.
-    pub(super) fn outbound_path(
+    pub(super) fn path_for_router_flow(
         &self,
         key: &FlowKey,
         uplink: Option<Giid>,
-    ) -> Result<OutboundPath, DropReason> {
-        let hop = match uplink {
-            Some(giid) => self.hop_through(giid, key),
-            None => self.outbound_hop(key),
+    ) -> Result<RouterOriginatedPath, DropReason> {
+        let next_hop = match uplink {
+            Some(giid) => self.next_hop_via_interface(giid, key),
+            None => self.next_hop_for_router_flow(key),
         };
-        let hop = hop.ok_or(DropReason::NoRoute)?;
-        let egress = self.egress_of(hop)?;
-        let address = egress.source_via(hop.neighbor, key.dst.ip);
+        let next_hop = next_hop.ok_or(DropReason::NoRoute)?;
+        let egress = self.egress_interface_of(next_hop)?;
+        let address = egress.source_via(next_hop.neighbor, key.dst.ip);
         let address = address.ok_or(DropReason::NatNoAddress)?;
         let is_forwarding = |group: &GroupId| self.roles[*group].is_forwarding();
-        let source = if egress.plan.shared && !is_forwarding(&egress.plan.group) {
+        let source_ip = if egress.plan.shared && !is_forwarding(&egress.plan.group) {
             address.utility.ok_or(DropReason::Standby)?
         } else {
             address.ip
         };
         let mut groups = core::iter::once(egress.plan.group).chain(GroupId::ALL);
         let group = groups.find(is_forwarding);
-        Ok(OutboundPath { hop, source, group })
+        Ok(RouterOriginatedPath {
+            next_hop,
+            source_ip,
+            group,
+        })
     }
 
     /// The interfaces whose DHCP lease names the destination of `key` as a DNS resolver.
     pub(super) fn uplinks_of_resolver(&self, key: &FlowKey) -> impl Iterator<Item = &Interface> {
         let (server, interfaces) = (key.dst, self.topology.interfaces.iter());
         interfaces.filter(move |it| {
-            server.port == DNS_PORT && it.plan.leased_resolvers.contains(&server.ip)
+            server.port == DNS_PORT && it.plan.dhcp_dns_resolvers.contains(&server.ip)
         })
     }
 
-    /// The next hop of a flow that its sender has not bound to an uplink.
+    /// The next hop of the router's own flow `key`, if the local service has not bound the flow to an uplink.
     ///
-    /// A leased resolver whose uplink has failed is reached through another one only as a last resort, when no uplink
-    /// with leased resolvers works. It may be a public resolver.
-    fn outbound_hop(&self, key: &FlowKey) -> Option<Hop> {
+    /// A DNS resolver learned by DHCP is reached through the uplink of its lease. If that uplink has failed, another
+    /// one is used only as a last resort, when no uplink can reach a resolver from its own lease. That can work if the
+    /// resolver is a public one.
+    fn next_hop_for_router_flow(&self, key: &FlowKey) -> Option<Hop> {
         let preferred = self.next_hop_for_local_packet(key);
         if self.uplinks_of_resolver(key).next().is_none() {
             return preferred;
         }
         let working_hop = |interface: &Interface| {
-            let hop = self.hop_through(interface.plan.giid, key);
-            hop.filter(|it| self.is_working(*it, key))
+            let hop = self.next_hop_via_interface(interface.plan.giid, key);
+            hop.filter(|it| self.is_hop_live_and_passing_probes(*it, key))
         };
         let is_other = |hop: &Hop| preferred.is_none_or(|it| it.interface != hop.interface);
         let own = self.uplinks_of_resolver(key).filter_map(working_hop);
         own.min_by_key(is_other).or_else(|| {
             let all = self.topology.interfaces.iter();
-            let mut leasing = all.filter(|it| !it.plan.leased_resolvers.is_empty());
-            let has_alternative = leasing.any(|it| self.reaches_own_resolver(it, key));
+            let mut leasing = all.filter(|it| !it.plan.dhcp_dns_resolvers.is_empty());
+            let has_alternative = leasing.any(|it| self.can_reach_dhcp_dns_server(it, key));
             preferred.filter(|_| !has_alternative)
         })
     }
 
     /// Whether a query like `key` can reach a resolver that `interface` has leased.
-    fn reaches_own_resolver(&self, interface: &Interface, key: &FlowKey) -> bool {
-        interface.plan.leased_resolvers.iter().any(|resolver| {
+    fn can_reach_dhcp_dns_server(&self, interface: &Interface, key: &FlowKey) -> bool {
+        interface.plan.dhcp_dns_resolvers.iter().any(|resolver| {
             let dst = Endpoint::new(*resolver, DNS_PORT);
             let key = FlowKey { dst, ..*key };
-            let hop = self.hop_through(interface.plan.giid, &key);
-            hop.is_some_and(|it| self.is_working(it, &key))
+            let hop = self.next_hop_via_interface(interface.plan.giid, &key);
+            hop.is_some_and(|it| self.is_hop_live_and_passing_probes(it, &key))
         })
     }
 
     /// The next hop of `key` on the interface `giid`: by a route through it, or else its gateway.
-    fn hop_through(&self, giid: Giid, key: &FlowKey) -> Option<Hop> {
+    fn next_hop_via_interface(&self, giid: Giid, key: &FlowKey) -> Option<Hop> {
         let interface = self.topology.by_giid(giid)?;
         let hop = self.decider().reply_hop(interface, &key.reversed());
         hop.ok().filter(|it| it.interface == giid)
     }
 
     /// Whether `hop` is live, and passes the probes of the service-routes of `key`.
-    fn is_working(&self, hop: Hop, key: &FlowKey) -> bool {
-        let (state, routes) = (&self.routing.next_hops, self.decider().outbound_routes(key));
+    fn is_hop_live_and_passing_probes(&self, hop: Hop, key: &FlowKey) -> bool {
+        let (state, routes) = (
+            &self.routing.next_hops,
+            self.decider().routes_for_router_flow(key),
+        );
         let mut routes = routes.into_iter().flat_map(|it| it.for_tenant(None));
         state.is_live(hop) && routes.all(|it| state.is_path_live(it, hop))
     }
 
-    /// Whether the egress interface of the router's own `session` still has the session's source address.
-    pub(super) fn has_outbound_source(&self, session: &Session) -> bool {
+    pub(super) fn egress_still_has_source_ip(&self, session: &Session) -> bool {
         let source = session.key(Direction::Reverse).dst.ip;
         let home = self.topology.interface_with_address(source);
         home.is_some_and(|it| it.plan.giid == session.hop(Direction::Forward).interface)
     }
 
-    /// Revalidates a session that the router opened. It keeps its uplink until that loses the address, or fails while
-    /// there is another choice. The sender's next packet then opens a new session.
-    pub(super) fn revalidate_outbound(&self, session: &Session) -> RevalidationResult {
+    /// Revalidates a session that the router opened. The session ends if its uplink loses the session's source address,
+    /// or fails while there is another choice; otherwise it keeps its uplink. After it ends, the local service's next
+    /// packet opens a new session.
+    pub(super) fn revalidate_router_session(&self, session: &Session) -> RevalidationResult {
         let (key, current) = (session.key(Direction::Forward), session.hops());
         let giid = current.forward.interface;
-        let best = self.outbound_hop(&key);
+        let best = self.next_hop_for_router_flow(&key);
         let kept = best.filter(|it| it.interface == giid);
-        let kept = kept.or_else(|| self.hop_through(giid, &key));
+        let kept = kept.or_else(|| self.next_hop_via_interface(giid, &key));
         let may_stay = |hop: &Hop| {
-            self.is_working(*hop, &key) || best.is_some_and(|it| !self.is_working(it, &key))
+            self.is_hop_live_and_passing_probes(*hop, &key)
+                || best.is_some_and(|it| !self.is_hop_live_and_passing_probes(it, &key))
         };
-        match kept.filter(|it| self.has_outbound_source(session) && may_stay(it)) {
+        match kept.filter(|it| self.egress_still_has_source_ip(session) && may_stay(it)) {
             Some(forward) => {
                 RevalidationResult::reroute_if_changed(current, Hops { forward, ..current })
             }

@@ -16,20 +16,20 @@ pub(super) fn is_ping_reply(key: &FlowKey) -> bool {
 impl BatchEnv {
     /// Consumes `packet` if it is a response to a ping from the router's own address. Returns whether it did.
     #[inline]
-    pub(super) fn take_local_ping_response(&self, packet: &Packet<'_>) -> bool {
+    pub(super) fn consume_reply_to_routers_ping(&self, packet: &Packet<'_>) -> bool {
         matches!(
             packet.ip.payload,
             Payload::Echo {
                 request: false,
                 id: PING_ID
             } | Payload::IcmpError(_)
-        ) && self.topology.is_own(packet.ip.dst)
-            && self.take_ping_response(packet, &flow_of(&packet.ip), 0)
+        ) && self.topology.is_router_address(packet.ip.dst)
+            && self.consume_ping_response(packet, &flow_of(&packet.ip), 0)
     }
 
     /// Consumes `packet` if it is the response to a pending ping, with `reply` as its flow. In an SVR packet, the ICMP
     /// message follows `offset` bytes of metadata.
-    pub(super) fn take_ping_response(
+    pub(super) fn consume_ping_response(
         &self,
         packet: &Packet<'_>,
         reply: &FlowKey,
@@ -39,7 +39,7 @@ impl BatchEnv {
     }
 
     /// Consumes an ICMP error that the router itself has built, if it refers to a service-ping.
-    pub(super) fn take_generated_ping_error(&self, frame: &[u8]) -> bool {
+    pub(super) fn consume_generated_ping_error(&self, frame: &[u8]) -> bool {
         matches!(parse(frame), Ok(Frame::Ip(ip)) if self.deliver_ping_response(frame, &ip, &flow_of(&ip), 0))
     }
 
@@ -54,7 +54,7 @@ impl BatchEnv {
             return false;
         }
         let (from, error, message) = if let Payload::IcmpError(error) = ip.payload {
-            let quoted = frame.get(error.quoted.layout.l4..);
+            let quoted = frame.get(error.quoted.layout.l4_offset..);
             (ip.src, Some(error.kind), quoted)
         } else {
             (reply.src.ip, None, ip.split_l4(frame).1.get(offset..))
@@ -69,7 +69,7 @@ impl BatchEnv {
             received_at: self.now,
         };
         let sequence = u16::from_be_bytes([high, low]);
-        let mut pending = self.shared.pending_echoes.lock();
+        let mut pending = self.shared.unanswered_pings.lock();
         pending.deliver(reply, sequence, response)
     }
 }

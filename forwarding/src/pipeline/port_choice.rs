@@ -11,7 +11,7 @@ use super::punt::DNS_PORT;
 use crate::state::env::BatchEnv;
 
 /// The ports of DHCP, BGP and BFD, whose packets reach the router before any session is looked up.
-const PUNTED_PORTS: [(Protocol, u16); 5] = [
+const CONTROL_PROTOCOL_PORTS: [(Protocol, u16); 5] = [
     (Protocol::UDP, 67),
     (Protocol::UDP, 68),
     (Protocol::TCP, 179),
@@ -46,74 +46,82 @@ impl<'a> SourcePortChoice<'a> {
         }
     }
 
-    /// Whether the session asks for its own source port.
-    pub(super) const fn source_port(self) -> SourcePort {
+    pub(super) const fn source_port_policy(self) -> SourcePort {
         match self.mode {
             PortMode::Keep | PortMode::Static => SourcePort::Keep,
             PortMode::Random => SourcePort::Replace,
         }
     }
 
-    /// The port that is forwarded to the session's source, if any.
-    pub(super) fn forwarded_port(self) -> Option<u16> {
+    pub(super) fn port_forwarded_to_source(self) -> Option<u16> {
         let (policy, FlowKey { src, protocol, .. }) = (&self.env.topology.plan.policy, *self.key);
-        let port = policy.forwarded_port(protocol, src, self.external)?;
-        (self.mode != PortMode::Random && !PUNTED_PORTS.contains(&(protocol, port))).then_some(port)
+        let port = policy.public_port_forwarded_to(protocol, src, self.external)?;
+        (self.mode != PortMode::Random && !CONTROL_PROTOCOL_PORTS.contains(&(protocol, port)))
+            .then_some(port)
     }
 
     /// The endpoint that the session takes even if other hosts use it for other destinations: its forwarded port, or a
     /// static one.
-    pub(super) fn pinned(self) -> Option<Endpoint> {
+    pub(super) fn forwarded_or_static_endpoint(self) -> Option<Endpoint> {
         let own = self.key.src.port;
-        let is_static = || self.mode == PortMode::Static && !self.is_reserved(own);
+        let is_static = || self.mode == PortMode::Static && !self.is_reserved_port(own);
         let port = self
-            .forwarded_port()
+            .port_forwarded_to_source()
             .or_else(|| is_static().then_some(own))?;
-        self.is_unused(port).then(|| self.public(port))
+        self.is_unused_port(port)
+            .then(|| self.public_endpoint(port))
     }
 
     /// Whether `port` belongs to a port forward or to the router.
-    pub(super) fn is_reserved(self, port: u16) -> bool {
+    pub(super) fn is_reserved_port(self, port: u16) -> bool {
         let policy = &self.env.topology.plan.policy;
-        policy.is_port_reserved(self.key.protocol, self.public(port)) || self.is_router_port(port)
+        policy.is_reserved_by_port_forward(self.key.protocol, self.public_endpoint(port))
+            || self.is_local_service_port(port)
     }
 
     /// Whether a service of the router can listen on `port` of the NAT address.
-    pub(super) fn is_router_port(self, port: u16) -> bool {
+    pub(super) fn is_local_service_port(self, port: u16) -> bool {
         let (topology, protocol) = (&self.env.topology, self.key.protocol);
         let own = topology.own_address(self.external);
         let Some(home) = own.and_then(|it| topology.interface(it.port)) else {
             return false;
         };
         let rules = topology.plan.policy.nat().interface(home.plan.giid);
-        PUNTED_PORTS.contains(&(protocol, port))
+        CONTROL_PROTOCOL_PORTS.contains(&(protocol, port))
             || port == DNS_PORT
-            || rules.is_some_and(|it| it.service_ports.contains(transport_key(protocol, port)))
+            || rules.is_some_and(|it| {
+                it.host_service_ports
+                    .contains(transport_key(protocol, port))
+            })
     }
 
-    /// Whether no session with a steering alias has the key that replies to `port` would have.
-    pub(super) fn is_unused(self, port: u16) -> bool {
-        let aliases = &self.env.shared.steering.aliases;
+    /// Whether `port` is free for this session: the flow key that its replies would have is not yet in the alias table
+    /// of translated sessions.
+    pub(super) fn is_unused_port(self, port: u16) -> bool {
+        let aliases = &self.env.shared.steering.flow_key_aliases;
         aliases
-            .get(&reply_key(self.key, self.public(port)))
+            .get(&reply_key(self.key, self.public_endpoint(port)))
             .is_none()
     }
 
     /// Checks that the session would get a port without an eviction. The address must have port blocks.
-    pub(super) fn check_available(self) -> Result<(), DropReason> {
+    pub(super) fn check_port_available(self) -> Result<(), DropReason> {
         let (key, now, own) = (self.key, self.env.now, self.key.src.port);
-        let wants_own =
-            self.source_port() == SourcePort::Keep && !self.is_reserved(own) && self.is_unused(own);
+        let wants_own = self.source_port_policy() == SourcePort::Keep
+            && !self.is_reserved_port(own)
+            && self.is_unused_port(own);
         let mut nat = self.env.shared.nat.lock();
-        if self.pinned().is_some_and(|it| nat.can_pin_flow(key, it))
-            || wants_own && nat.can_keep_port(key, self.external, now)
+        if self
+            .forwarded_or_static_endpoint()
+            .is_some_and(|it| nat.can_map_flow_to_shared_port(key, it))
+            || wants_own && nat.can_preserve_source_port(key, self.external, now)
         {
             return Ok(());
         }
-        nat.check_flow(key, self.external, now)
+        nat.check_port_available(key, self.external, now)
     }
 
-    const fn public(self, port: u16) -> Endpoint {
+    const fn public_endpoint(self, port: u16) -> Endpoint {
         Endpoint::new(self.external, port)
     }
 }

@@ -20,7 +20,7 @@ pub(super) const DNS_PORT: u16 = 53;
 
 impl<O: Outbox> Pipeline<'_, O> {
     /// Punts routing protocols, DHCP and router solicitations before the session lookup. Returns whether a service took the packet.
-    pub(super) fn punt_on_arrival(
+    pub(super) fn punt_before_session_lookup(
         &mut self,
         interface: &Interface,
         packet: &mut Packet<'_>,
@@ -47,7 +47,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     }
 
     /// Punts a packet to a router address that matches no session. Returns whether a service took it.
-    pub(super) fn punt_local(
+    pub(super) fn punt_packet_for_router(
         &self,
         interface: &Interface,
         packet: &mut Packet<'_>,
@@ -71,15 +71,17 @@ impl<O: Outbox> Pipeline<'_, O> {
 
     /// Handles an ICMP error that matches no session. An error about a local service's packet is passed to that
     /// service, for path MTU discovery.
-    pub(super) fn unmatched_icmp_error(
+    pub(super) fn handle_unmatched_icmp_error(
         &mut self,
         interface: &Interface,
         packet: &mut Packet<'_>,
     ) -> Result<Outcome, DropReason> {
-        if self.is_for_this_node(interface, &packet.ip) && self.punt_local(interface, packet)? {
+        if self.is_for_this_node(interface, &packet.ip)
+            && self.punt_packet_for_router(interface, packet)?
+        {
             return Ok(Outcome::Consumed);
         }
-        self.forward_one_armed_icmp(interface, packet)
+        self.forward_same_interface_icmp_error(interface, packet)
     }
 
     pub(super) fn punt_to_service(
@@ -88,7 +90,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         interface: &Interface,
         packet: &mut Packet<'_>,
     ) -> Result<bool, DropReason> {
-        let (env, plan, punt) = (self.env, &interface.plan, &self.env.shared.punt);
+        let (env, plan, punt) = (self.env, &interface.plan, &self.env.shared.punt_dispatcher);
         let subscribers = punt.subscribers.load();
         let Some(subscriber) = subscribers.get(&service).filter(|it| !it.queue.is_closed()) else {
             return Ok(false);
@@ -100,7 +102,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             ip: &packet.ip,
             ports: (!packet.ip.is_later_fragment()).then_some((flow.src.port, flow.dst.port)),
             is_local: self.is_for_this_node(interface, &packet.ip),
-            is_active: !plan.shared || env.role_on(interface).is_active(),
+            is_node_active_on_ingress: !plan.shared || env.role_on(interface).is_active(),
             tenant: env.topology.plan.policy.tenant(&from, flow.src.ip),
         };
         let denied = Err(DropReason::HostServiceDenied);
@@ -108,7 +110,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             PuntVerdict::Ignore => return Ok(false),
             // A rule cannot open a service on an interface that does not offer it, but its action and counter apply.
             PuntVerdict::Deny => {
-                env.check_local_rules(interface, packet, denied)?;
+                env.check_firewall_for_local_input(interface, packet, denied)?;
                 return Err(DropReason::HostServiceDenied);
             }
             PuntVerdict::Accept => (0, Ok(())),
@@ -116,28 +118,29 @@ impl<O: Outbox> Pipeline<'_, O> {
             PuntVerdict::AcceptIfRuleAllows(class) => (class, denied),
         };
         if is_subject_to_firewall(service, &flow) {
-            env.check_local_rules(interface, packet, default)?;
+            env.check_firewall_for_local_input(interface, packet, default)?;
         }
         if matches!(
             service,
             PuntService::Dns | PuntService::Host | PuntService::OutboundClient
         ) {
             check_addresses(flow.src.ip, flow.dst.ip)?;
-            if env.topology.is_own(flow.src.ip) || env.topology.is_broadcast(flow.src.ip) {
+            if env.topology.is_router_address(flow.src.ip) || env.topology.is_broadcast(flow.src.ip)
+            {
                 return Err(DropReason::MartianSource);
             }
             env.decider().reply_hop(interface, &flow)?;
         }
         self.check_punt_rate((service, class), interface, packet)?;
         let sender = env.sender_of(packet);
-        let (frame, offload) = finalize_frame(packet)?;
+        let (frame, offload) = complete_checksum_and_unpad(packet)?;
         let punted = PuntedFrame {
             interface: plan.giid,
             frame: frame.to_vec(),
             offload,
         };
-        let queued = subscriber.offer(sender, punted);
-        env.record_limit_hit(service.resource(), queued.err().flatten());
+        let queued = subscriber.try_enqueue(sender, punted);
+        env.record_limit_hit(service.rate_limit_resource_label(), queued.err().flatten());
         queued.map(|()| true).map_err(|_| DropReason::QueueFull)
     }
 
@@ -149,11 +152,11 @@ impl<O: Outbox> Pipeline<'_, O> {
         packet: &Packet<'_>,
     ) -> Result<(), DropReason> {
         let (env, sender) = (self.env, self.env.sender_of(packet));
-        let taken = env
-            .shared
-            .punt
-            .check_rate_limit(class, &interface.plan, sender, env.now);
-        env.record_limit_hit(class.0.resource(), taken.err());
+        let taken =
+            env.shared
+                .punt_dispatcher
+                .check_rate_limit(class, &interface.plan, sender, env.now);
+        env.record_limit_hit(class.0.rate_limit_resource_label(), taken.err());
         taken.map_err(|_| DropReason::PuntRateLimited)
     }
 
@@ -168,7 +171,7 @@ impl<O: Outbox> Pipeline<'_, O> {
 
     /// Whether FRR runs on this node, and the packet is from one of its neighbours.
     fn is_routing_protocol(&self, interface: &Interface, ip: &IpPacket) -> bool {
-        let filter = self.env.routing.punt_filter.as_ref();
+        let filter = self.env.routing.frr_packet_filter.as_ref();
         filter.is_some_and(|filter| {
             filter.accepts(interface.plan.giid, ip)
                 && (ip.dst.is_multicast()
@@ -198,7 +201,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             Protocol(_) => PuntService::Ospf,
         };
         self.check_punt_rate((service, 0), interface, packet)?;
-        let (frame, offload) = finalize_frame(packet)?;
+        let (frame, offload) = complete_checksum_and_unpad(packet)?;
         let queued = self.out.punt(interface.plan.giid, frame, offload);
         queued.map_err(|_| DropReason::QueueFull)
     }
@@ -219,13 +222,12 @@ pub fn flow_of(ip: &IpPacket) -> FlowKey {
         .unwrap_or(portless_key(ip.src, ip.dst, ip.protocol))
 }
 
-/// Completes the checksum, and returns the frame without Ethernet padding.
-pub(super) fn finalize_frame<'f>(
+pub(super) fn complete_checksum_and_unpad<'f>(
     packet: &'f mut Packet<'_>,
 ) -> Result<(&'f [u8], Offload), DropReason> {
     if packet.offload == Offload::ChecksumMissing {
         rewrite::complete_l4_checksum(packet.frame, &packet.ip)?;
         packet.offload = Offload::None;
     }
-    Ok((packet.unpadded()?, packet.offload))
+    Ok((packet.frame_without_padding()?, packet.offload))
 }

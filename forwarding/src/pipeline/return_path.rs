@@ -5,10 +5,10 @@ use std::net::IpAddr;
 use session::table::Hops;
 use types::{DropReason, FlowKey, Hop};
 
-use super::decision::{Decider, ingress_of};
+use super::decision::{ForwardingDecider, ingress_of};
 use crate::model::plan::Interface;
 
-impl Decider<'_> {
+impl ForwardingDecider<'_> {
     /// The next hop of the flow `key` to `destination`, through an interface for which `is_allowed` is true.
     pub(super) fn route(
         self,
@@ -23,24 +23,27 @@ impl Decider<'_> {
     /// The next hop of replies that should leave by `interface`: its route to the source, its gateway, or an equivalent interface.
     pub(crate) fn reply_hop(self, interface: &Interface, key: &FlowKey) -> Result<Hop, DropReason> {
         self.strict_rpf_hop(interface, key)
-            .or_else(|reason| self.reply_gateway(interface, key).ok_or(reason))
+            .or_else(|reason| {
+                self.ingress_gateway_for_replies(interface, key)
+                    .ok_or(reason)
+            })
             .or_else(|_| self.relaxed_rpf_hop(interface, key))
     }
 
     /// The gateway of `interface`, unless the source belongs to an internal or a blackholed network.
-    fn reply_gateway(self, interface: &Interface, key: &FlowKey) -> Option<Hop> {
+    fn ingress_gateway_for_replies(self, interface: &Interface, key: &FlowKey) -> Option<Hop> {
         let (plan, source) = (&self.topology.plan, key.src.ip);
         let gateways = &plan.policy.nat().interface(interface.plan.giid)?.gateways;
         let is_of_family = |it: &&IpAddr| it.is_ipv4() == source.is_ipv4();
         let neighbor = *gateways.iter().find(is_of_family)?;
-        self.is_external(source).then_some(Hop {
+        self.is_outside_internal_networks(source).then_some(Hop {
             interface: interface.plan.giid,
             neighbor,
         })
     }
 
     /// Whether `address` has no route, only a default route, or a route through an uplink.
-    pub(crate) fn is_external(self, address: IpAddr) -> bool {
+    pub(crate) fn is_outside_internal_networks(self, address: IpAddr) -> bool {
         self.lookup_route(address).is_none_or(|route| {
             let mut hops = route.path.target().hops().iter();
             route.prefix.prefix_len() == 0 || hops.any(|hop| self.is_uplink(hop.interface))
@@ -102,7 +105,7 @@ impl Decider<'_> {
 
     /// Whether the flow would enter on an uplink and leave on an uplink, using the router as a relay. A public service
     /// alone must not allow that.
-    pub(super) fn is_uplink_relay(
+    pub(super) fn is_uplink_to_uplink_flow(
         self,
         interface: &Interface,
         key: &FlowKey,
@@ -125,7 +128,7 @@ impl Decider<'_> {
         // Only a default route leads to the unspecified address.
         let mut to_source = forward;
         to_source.neighbor = key.src.ip;
-        let unspecified = to_source.unrouted().neighbor;
+        let unspecified = to_source.without_neighbor().neighbor;
         let has_default = self.route(unspecified, key, |it| it == ingress).is_some();
         let is_local_tenant = tenant.is_some() && reverse.neighbor == key.src.ip;
         self.topology.has_source_nat(interface) || has_default && !is_local_tenant

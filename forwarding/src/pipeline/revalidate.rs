@@ -8,7 +8,7 @@ use types::{Direction, Hop, TcpState};
 use super::{Packet, Pipeline, RevalidationResult};
 use crate::neighbors::table::NeighborKey;
 use crate::state::outbox::Outbox;
-use crate::state::router_sessions::is_outbound;
+use crate::state::router_sessions::is_opened_by_router;
 use crate::stats::sessions::{Ending, Modification};
 
 impl<O: Outbox> Pipeline<'_, O> {
@@ -23,7 +23,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
         let result = match session.svr_state() {
             Some(_) => self.revalidate_peer_session(slot),
-            None if is_outbound(session) => self.env.revalidate_outbound(session),
+            None if is_opened_by_router(session) => self.env.revalidate_router_session(session),
             None => self.env.decider().revalidate(&session.into()),
         };
         let modification = match result {
@@ -34,7 +34,7 @@ impl<O: Outbox> Pipeline<'_, O> {
                 Modification::Route
             }
             RevalidationResult::Aborted => {
-                self.abort_session(slot);
+                self.end_session_and_reset_tcp(slot);
                 Modification::Policy
             }
             RevalidationResult::Ended => {
@@ -54,7 +54,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             return false;
         };
         let is_dead = |hop: Hop| NeighborKey::from(hop) == dead;
-        let known = self.lookup_current_session(&key);
+        let known = self.lookup_revalidated_session(&key);
         let hop = known.and_then(|hit| Some(self.state.table.get(hit.slot)?.hop(hit.direction)));
         if hop.is_some_and(|hop| !is_dead(hop)) {
             return true;
@@ -75,7 +75,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         if let Some(hit) = known.filter(|_| leaves) {
             self.end_session(hit.slot, Ending::Policy);
             self.env.counters.count_modification(Modification::Policy);
-            self.state.evict_offloaded(self.out);
+            self.state.evict_pending_fast_path_flows(self.out);
         }
         leaves
     }
@@ -84,15 +84,15 @@ impl<O: Outbox> Pipeline<'_, O> {
     ///
     /// A valid RST needs a sequence number, which sessions do not track. So the initiator gets a SYN, replies with a challenge
     /// ACK (RFC 5961 §4), and that ACK is answered with the RST.
-    fn abort_session(&mut self, slot: Slot) {
+    fn end_session_and_reset_tcp(&mut self, slot: Slot) {
         let env = self.env;
         // Evict the flow from the fast path now: the removal of an ended session is batched, and the ACK could arrive
         // first.
         if let Some(hops) = self.state.table.get(slot).map(Session::hops) {
-            let forward = hops.forward.unrouted();
+            let forward = hops.forward.without_neighbor();
             let closed = Hops { forward, ..hops };
             self.state.table.reroute(slot, closed, env.now);
-            self.state.evict_offloaded(self.out);
+            self.state.evict_pending_fast_path_flows(self.out);
         }
         if let Some(session) = self.state.table.get(slot)
             && let Some(TcpState::Established | TcpState::FinWait(_)) = session.tcp_state()
@@ -103,11 +103,11 @@ impl<O: Outbox> Pipeline<'_, O> {
             let neighbor = env.neighbors.get(&back.into());
             if let Some((neighbor, interface)) = neighbor.zip(env.topology.by_giid(back.interface))
             {
-                let from = (interface.forwarding_mac(key.dst.ip), key.dst.ip);
+                let from = (interface.source_mac_for_forwarding(key.dst.ip), key.dst.ip);
                 let (to, ports) = ((neighbor.mac(), key.src.ip), (key.dst.port, key.src.port));
                 if wire::build::tcp_syn(&mut self.state.frame_buffer, from, to, ports, 0).is_some()
                 {
-                    self.send_generated(interface);
+                    self.send_generated_frame(interface);
                 }
             }
         }
@@ -122,7 +122,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             self.env.count_session_end(&record, reason);
             self.state.ended_sessions.push(record);
         }
-        self.state.release_ended_translations(self.env);
+        self.state.release_nat_of_ended_sessions(self.env);
     }
 }
 

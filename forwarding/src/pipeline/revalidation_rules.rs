@@ -10,15 +10,14 @@
 
 use std::net::IpAddr;
 
-use session::Route;
+use session::ServiceRouting;
 use session::policy::Egress;
 use session::table::{Hops, Session};
 use types::{Direction, FlowKey, Giid, SessionRecord};
 
-use super::decision::{CurrentPath, Decider, ingress_of};
+use super::decision::{CurrentPath, ForwardingDecider, ingress_of};
 use crate::model::plan::Interface;
 
-/// The result of revalidating a session.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum RevalidationResult {
     Unchanged,
@@ -88,17 +87,18 @@ impl ExistingSession {
     }
 }
 
-impl<'a> Decider<'a> {
+impl<'a> ForwardingDecider<'a> {
     pub(crate) fn revalidate(self, session: &ExistingSession) -> RevalidationResult {
         // No policy applies to the router's own sessions.
-        if session.ingress == Giid::ROUTER {
+        if session.ingress == Giid::LOCALLY_ORIGINATED {
             return RevalidationResult::Unchanged;
         }
         let Some(interface) = self.topology.by_giid(session.ingress) else {
             return RevalidationResult::Ended;
         };
         let (key, current, destination) = (session.forward, session.hops, session.reverse.src);
-        let Ok(decision) = self.decide_with_path(interface, &key, Some(session.current_path()))
+        let Ok(decision) =
+            self.decide_preferring_current_path(interface, &key, Some(session.current_path()))
         else {
             return RevalidationResult::Ended;
         };
@@ -107,26 +107,26 @@ impl<'a> Decider<'a> {
             Some(path)
                 if path.destination != destination
                     && destination == key.dst
-                    && self.topology.is_own(destination.ip) =>
+                    && self.topology.is_router_address(destination.ip) =>
             {
                 current
             }
             Some(path) if path.destination != destination => return RevalidationResult::Aborted,
-            Some(path) if path.source_nat == session.source_nat_address() => path.hops,
+            Some(path) if path.source_nat_address == session.source_nat_address() => path.hops,
             None if destination != key.dst && decision.group.is_some()
                 || !self.is_nat_address_valid(session) =>
             {
                 return RevalidationResult::Ended;
             }
             Some(_)
-                if current.forward.is_unrouted()
+                if current.forward.is_awaiting_route()
                     || !self.is_nat_address_valid(session)
-                    || !self.may_keep_hop(interface, session) =>
+                    || !self.may_keep_egress_interface(interface, session) =>
             {
                 return RevalidationResult::Aborted;
             }
             Some(path)
-                if path.is_live
+                if path.has_no_known_failure
                     && (self.has_hop_failed(&decision.verdict, current.forward)
                         || path.hops.forward != current.forward
                             && self.must_fail_back(&decision.verdict, session.current_path())) =>
@@ -138,28 +138,32 @@ impl<'a> Decider<'a> {
                 ..path.hops
             },
             None => Hops {
-                forward: current.forward.unrouted(),
-                reverse: current.reverse.unrouted(),
+                forward: current.forward.without_neighbor(),
+                reverse: current.reverse.without_neighbor(),
             },
         };
         RevalidationResult::reroute_if_changed(current, hops)
     }
 
     /// Whether the service that now matches could use the session's egress interface, and policy allows that.
-    fn may_keep_hop(self, interface: &'a Interface, session: &ExistingSession) -> bool {
+    fn may_keep_egress_interface(
+        self,
+        interface: &'a Interface,
+        session: &ExistingSession,
+    ) -> bool {
         let (key, CurrentPath { hop, destination }) = (&session.forward, session.current_path());
-        let best = self.select_delivery(&ingress_of(interface), key, None);
+        let best = self.select_service_and_egress(&ingress_of(interface), key, None);
         let Some(egress) = best.egress else {
             return false;
         };
         let is_offered = egress.hop.interface == hop.interface
             || match best.service().map(|it| &it.route) {
-                Some(Route::ServiceRoutes(_)) => self
-                    .all_egresses(best.classification, &self.key_for_service_match(key))
+                Some(ServiceRouting::ServiceRoutes(_)) => self
+                    .all_possible_egresses(best.classification, &self.key_for_service_match(key))
                     .iter()
                     .any(|it| it.hop.interface == hop.interface),
                 // The FIB holds only the best route, so any uplink counts as a path of an Internet service.
-                Some(Route::Fib | Route::SvrPeers(_)) | None => {
+                Some(ServiceRouting::Fib | ServiceRouting::SvrPeers(_)) | None => {
                     let is_remote = egress.hop.neighbor != destination.ip;
                     is_remote
                         && self.is_uplink(hop.interface)
@@ -171,7 +175,7 @@ impl<'a> Decider<'a> {
             destination,
             ..egress
         };
-        let delivery = self.delivery_via(best.classification, key, Some(kept));
+        let delivery = self.service_with_checked_egress(best.classification, key, Some(kept));
         let authorize = || self.authorize(session.ingress, key, &delivery, None);
         is_offered && authorize().is_ok()
     }
@@ -187,11 +191,11 @@ impl<'a> Decider<'a> {
             ..session.forward
         };
         session.source_nat_address().is_none_or(|ip| {
-            egress.plan.source_nat && egress.plan.addresses.iter().any(|it| it.ip == ip)
+            egress.plan.is_source_nat_enabled && egress.plan.addresses.iter().any(|it| it.ip == ip)
                 || rules.pool_entries(giid).any(|it| it.prefix.contains(&ip))
                 || rules.to_public_address(session.ingress, giid, session.forward.src.ip)
                     == Some(ip)
-                || self.has_rule_for_address((session.ingress, giid), inside, ip)
+                || self.can_rule_assign_source_ip((session.ingress, giid), inside, ip)
         })
     }
 }

@@ -1,16 +1,16 @@
 //! Resolves the service-routes of a flow to next hops, and receives the replies to their probes.
 
 use session::policy::{Classification, Egress, NatPool, NextHop, ServiceRoute};
-use session::{Route, Verdict};
+use session::{AllowVerdict, ServiceRouting};
 use types::{Endpoint, FlowKey, Hop};
 use wire::Payload;
 
 use super::Packet;
-use super::decision::{CurrentPath, Decider};
+use super::decision::{CurrentPath, ForwardingDecider};
 use crate::neighbors::path_probes::PROBE_ECHO_ID;
 use crate::state::env::BatchEnv;
 
-impl<'a> Decider<'a> {
+impl<'a> ForwardingDecider<'a> {
     /// Chooses the best live egress path of the flow `key`. If all are dead, chooses the best dead one, in case a probe
     /// is wrong.
     pub(super) fn choose_egress(
@@ -20,7 +20,7 @@ impl<'a> Decider<'a> {
         current: Option<CurrentPath>,
     ) -> Option<Egress<'a>> {
         match &selection.service?.service.route {
-            Route::ServiceRoutes(routes) => {
+            ServiceRouting::ServiceRoutes(routes) => {
                 let is_current = |path: &Egress<'_>| {
                     current.is_some_and(|it| {
                         it.destination == path.destination
@@ -30,19 +30,19 @@ impl<'a> Decider<'a> {
                 let resolve = |route| self.resolve_service_route(route, key);
                 routes.choose_egress((selection.tenant, key), resolve, is_current)
             }
-            Route::Fib => self.fib_egress(key),
-            Route::SvrPeers(_) => None,
+            ServiceRouting::Fib => self.best_fib_egress(key),
+            ServiceRouting::SvrPeers(_) => None,
         }
     }
 
-    /// Every path that [`Decider::choose_egress`] can choose, depending on load sharing and on failures.
-    pub(crate) fn all_egresses(
+    /// Every path that [`ForwardingDecider::choose_egress`] can choose, depending on load sharing and on failures.
+    pub(crate) fn all_possible_egresses(
         self,
         selection: Classification<'a>,
         key: &FlowKey,
     ) -> Vec<Egress<'a>> {
         match selection.service.map(|it| &it.service.route) {
-            Some(Route::ServiceRoutes(routes)) => {
+            Some(ServiceRouting::ServiceRoutes(routes)) => {
                 let mut all = Vec::new();
                 for route in routes.for_tenant(selection.tenant) {
                     let Some(dst) = route.translate_destination(key.dst) else {
@@ -51,24 +51,26 @@ impl<'a> Decider<'a> {
                     let via = |next| self.egress_via_next_hop(route, next, dst);
                     match &route.next_hops {
                         Some(hops) => all.extend(hops.iter().filter_map(via)),
-                        None => all.extend(self.fib_egresses(dst)),
+                        None => all.extend(self.all_fib_egresses(dst)),
                     }
                 }
                 all
             }
-            Some(Route::Fib) => self.fib_egresses(key.dst).collect(),
-            Some(Route::SvrPeers(_)) | None => Vec::new(),
+            Some(ServiceRouting::Fib) => self.all_fib_egresses(key.dst).collect(),
+            Some(ServiceRouting::SvrPeers(_)) | None => Vec::new(),
         }
     }
 
-    /// The egress path that the FIB selects for the flow `key`.
-    pub(super) fn fib_egress(self, key: &FlowKey) -> Option<Egress<'a>> {
-        self.fib_hop(key)
-            .map(|hop| self.egress_via_fib(hop, key.dst))
+    pub(super) fn best_fib_egress(self, key: &FlowKey) -> Option<Egress<'a>> {
+        self.next_hop_from_fib(key)
+            .map(|hop| self.egress_from_fib_hop(hop, key.dst))
     }
 
     /// All of the FIB's paths to `destination`, with those of floating static routes.
-    pub(crate) fn fib_egresses(self, destination: Endpoint) -> impl Iterator<Item = Egress<'a>> {
+    pub(crate) fn all_fib_egresses(
+        self,
+        destination: Endpoint,
+    ) -> impl Iterator<Item = Egress<'a>> {
         let route = self.lookup_route(destination.ip);
         let backup = self.routing.next_hops.live_routes.lookup(destination.ip);
         let backup =
@@ -81,26 +83,26 @@ impl<'a> Decider<'a> {
                     interface: it.interface,
                     neighbor: it.gateway.unwrap_or(destination.ip),
                 };
-                self.egress_via_fib(hop, destination)
+                self.egress_from_fib_hop(hop, destination)
             })
     }
 
-    fn egress_via_fib(self, hop: Hop, destination: Endpoint) -> Egress<'a> {
+    fn egress_from_fib_hop(self, hop: Hop, destination: Endpoint) -> Egress<'a> {
         Egress {
-            route: None,
+            service_route_name: None,
             hop,
             destination,
             pool: None,
-            is_live: self.routing.next_hops.is_live(hop),
+            has_no_known_failure: self.routing.next_hops.is_live(hop),
         }
     }
 
     /// The uplink next hop for the router's own flow `key`, from the service-routes of its matching service; `None` if
     /// the FIB has a route more specific than the default.
-    pub(super) fn uplink_hop(self, key: &FlowKey) -> Option<Hop> {
+    pub(super) fn uplink_hop_for_router_flow(self, key: &FlowKey) -> Option<Hop> {
         let best = self.lookup_route(key.dst.ip);
         let is_routed = best.is_some_and(|it| it.prefix.prefix_len() > 0);
-        let routes = self.outbound_routes(key).filter(|_| !is_routed)?;
+        let routes = self.routes_for_router_flow(key).filter(|_| !is_routed)?;
         // Later fragments have no port, and must take the same uplink.
         let portless = FlowKey {
             src: Endpoint::new(key.src.ip, 0),
@@ -112,24 +114,24 @@ impl<'a> Decider<'a> {
     }
 
     /// Whether `hop` is dead, or fails the probes of one of the flow's service-routes.
-    pub(super) fn has_hop_failed(self, verdict: &Verdict<'_>, hop: Hop) -> bool {
+    pub(super) fn has_hop_failed(self, verdict: &AllowVerdict<'_>, hop: Hop) -> bool {
         let state = &self.routing.next_hops;
         let fails = |route| !state.is_path_live(route, hop);
         !state.is_live(hop)
-            || matches!(verdict.route, Route::ServiceRoutes(routes) if routes.for_tenant(verdict.tenant).any(fails))
+            || matches!(verdict.service_routing, ServiceRouting::ServiceRoutes(routes) if routes.for_tenant(verdict.tenant).any(fails))
     }
 
     /// Whether `current` is on a service-route of the flow that its sessions must now leave for a preferred path.
-    pub(super) fn must_fail_back(self, verdict: &Verdict<'_>, current: CurrentPath) -> bool {
+    pub(super) fn must_fail_back(self, verdict: &AllowVerdict<'_>, current: CurrentPath) -> bool {
         let (hop, destination) = (current.hop, current.destination.ip);
-        let paths = &self.routing.next_hops.failback_paths;
+        let paths = &self.routing.next_hops.paths_to_leave_for_failback;
         let is_left = |route: &ServiceRoute| {
             let mut next_hops = route.next_hops.iter().flatten();
             paths.contains(&route.path_id(hop))
-                && next_hops.any(|it| it.neighbor(destination) == hop.neighbor)
+                && next_hops.any(|it| it.gateway_or_destination(destination) == hop.neighbor)
         };
         !paths.is_empty()
-            && matches!(verdict.route, Route::ServiceRoutes(routes) if routes.for_tenant(verdict.tenant).any(is_left))
+            && matches!(verdict.service_routing, ServiceRouting::ServiceRoutes(routes) if routes.for_tenant(verdict.tenant).any(is_left))
     }
 
     /// The egress path through the first live next hop of the service-route `route`, or through its first one if all
@@ -137,14 +139,14 @@ impl<'a> Decider<'a> {
     fn resolve_service_route(self, route: &'a ServiceRoute, key: &FlowKey) -> Option<Egress<'a>> {
         let dst = route.translate_destination(key.dst)?;
         let Some(next_hops) = &route.next_hops else {
-            let hop = self.fib_hop(&FlowKey { dst, ..*key })?;
+            let hop = self.next_hop_from_fib(&FlowKey { dst, ..*key })?;
             return Some(self.egress_via_route(route, (hop, None), dst));
         };
         let via = |next| self.egress_via_next_hop(route, next, dst);
         next_hops
             .iter()
             .filter_map(via)
-            .min_by_key(|it| !it.is_live)
+            .min_by_key(|it| !it.has_no_known_failure)
     }
 
     /// The egress path through the next hop `next` of `route`; `None` if its interface has no address of the
@@ -159,7 +161,7 @@ impl<'a> Decider<'a> {
         interface.source_for(destination.ip)?;
         let hop = Hop {
             interface: next.interface,
-            neighbor: next.neighbor(destination.ip),
+            neighbor: next.gateway_or_destination(destination.ip),
         };
         Some(self.egress_via_route(route, (hop, next.pool.as_deref()), destination))
     }
@@ -171,27 +173,27 @@ impl<'a> Decider<'a> {
         destination: Endpoint,
     ) -> Egress<'a> {
         Egress {
-            route: Some(&route.name),
+            service_route_name: Some(&route.name),
             hop,
             destination,
             pool,
-            is_live: self.routing.next_hops.is_path_live(route, hop),
+            has_no_known_failure: self.routing.next_hops.is_path_live(route, hop),
         }
     }
 
-    pub(super) fn fib_hop(self, key: &FlowKey) -> Option<Hop> {
+    pub(super) fn next_hop_from_fib(self, key: &FlowKey) -> Option<Hop> {
         self.route(key.dst.ip, key, |it| self.topology.by_giid(it).is_some())
     }
 }
 
 impl BatchEnv {
     /// Consumes `packet` if it is the reply to a service path's reachability probe. Returns whether it did.
-    pub(super) fn take_probe_reply(&self, packet: &Packet<'_>) -> bool {
+    pub(super) fn consume_probe_reply(&self, packet: &Packet<'_>) -> bool {
         let ip = &packet.ip;
         let Payload::Echo { request, id } = ip.payload else {
             return false;
         };
-        if request || id != PROBE_ECHO_ID || !self.topology.is_own(ip.dst) {
+        if request || id != PROBE_ECHO_ID || !self.topology.is_router_address(ip.dst) {
             return false;
         }
         let Some(&[.., high, low]) = ip.l4(packet.frame).first_chunk::<8>() else {

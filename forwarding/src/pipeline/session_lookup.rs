@@ -18,17 +18,17 @@ impl<O: Outbox> Pipeline<'_, O> {
         key: &FlowKey,
     ) -> Result<Outcome, DropReason> {
         if !self.env.roles.is_any_forwarding() {
-            return self.forward_flooded(interface, packet, key);
+            return self.forward_flooded_frame_on_standby(interface, packet, key);
         }
         if let Payload::IcmpError(error) = packet.ip.payload {
             let known = self.state.table.lookup(key);
-            if let Some(hit) = known.filter(|it| self.has_local_end(*it)) {
+            if let Some(hit) = known.filter(|it| self.is_local_service_session(*it)) {
                 return self.handle_session_packet(interface, packet, hit, None);
             }
             return self.forward_icmp_error(interface, packet, &error, key);
         }
-        let segment = tcp_segment(&packet.ip)?;
-        let known = self.lookup_current_session(key);
+        let segment = classify_tcp_segment(&packet.ip)?;
+        let known = self.lookup_revalidated_session(key);
         if let Some(done) = self.handle_peer_packet(interface, packet, key, known) {
             return done;
         }
@@ -39,16 +39,16 @@ impl<O: Outbox> Pipeline<'_, O> {
             && !self.is_hairpin_target(interface, key)
             && !self.env.decider().is_port_forwarded(interface, key)
         {
-            return self.handle_local(interface, packet, own);
+            return self.handle_packet_for_router(interface, packet, own);
         }
         if self.would_be_owned_by_peer(interface, key) {
             return self.relay_to_owner_node(interface, packet);
         }
         match self.open_session(interface, packet, key, segment) {
-            Ok(Some(hit)) => self.pass_through_session(interface, packet, hit, segment),
+            Ok(Some(hit)) => self.forward_or_deliver_packet(interface, packet, hit, segment),
             Ok(None) => Ok(Outcome::Waiting),
             Err(reason) => {
-                self.record_setup(key.protocol, false);
+                self.record_session_setup_outcome(key.protocol, false);
                 if reason == DropReason::FirewallRejected {
                     self.send_rejection(interface, packet);
                 }
@@ -69,21 +69,21 @@ impl<O: Outbox> Pipeline<'_, O> {
         if self.is_owned_by_peer(hit) {
             return self.relay_to_owner_node(interface, packet);
         }
-        self.pass_through_session(interface, packet, hit, segment)
+        self.forward_or_deliver_packet(interface, packet, hit, segment)
     }
 
     /// Forwards a packet to the other end of its session, which may be a local service.
-    fn pass_through_session(
+    fn forward_or_deliver_packet(
         &mut self,
         interface: &Interface,
         packet: &mut Packet<'_>,
         hit: SessionMatch,
         segment: Option<SegmentKind>,
     ) -> Result<Outcome, DropReason> {
-        if self.has_local_end(hit) {
-            return self.deliver_in_session(interface, packet, hit, segment);
+        if self.is_local_service_session(hit) {
+            return self.deliver_to_local_service(interface, packet, hit, segment);
         }
-        let came_via_fabric = self.came_via_fabric(interface, packet);
+        let came_via_fabric = self.was_relayed_by_peer_node(interface, packet);
         let outcome = self.forward(packet, hit, segment)?;
         if came_via_fabric && outcome == Outcome::Sent {
             self.offer_session_to_peer(interface, hit, packet.volume().packets);
@@ -92,9 +92,9 @@ impl<O: Outbox> Pipeline<'_, O> {
     }
 
     /// Looks up the session of `key`, after revalidating it if the plan has changed.
-    pub(super) fn lookup_current_session(&mut self, key: &FlowKey) -> Option<SessionMatch> {
+    pub(super) fn lookup_revalidated_session(&mut self, key: &FlowKey) -> Option<SessionMatch> {
         let hit = self.state.table.lookup(key)?;
-        if !self.state.revalidation.is_pending(hit.slot)
+        if !self.state.revalidation.needs_revalidation(hit.slot)
             || self.revalidate_session(hit.slot) == RevalidationResult::Unchanged
         {
             return Some(hit);
@@ -108,7 +108,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     pub(super) fn is_hairpin_target(&self, interface: &Interface, key: &FlowKey) -> bool {
         !self.env.topology.has_source_nat(interface)
             && matches!(key.protocol, Protocol::TCP | Protocol::UDP)
-            && self.env.shared.steering.is_mapped(key)
+            && self.env.shared.steering.is_destination_nat_mapped(key)
     }
 
     /// Refuses a session's packet that arrives on an unexpected interface, unless it passes the reverse path check
@@ -135,7 +135,7 @@ impl<O: Outbox> Pipeline<'_, O> {
 }
 
 /// Classifies a TCP packet by its flags; `None` for other protocols and non-first fragments.
-pub(super) fn tcp_segment(ip: &IpPacket) -> Result<Option<SegmentKind>, DropReason> {
+pub(super) fn classify_tcp_segment(ip: &IpPacket) -> Result<Option<SegmentKind>, DropReason> {
     let Payload::Tcp { flags, .. } = ip.payload else {
         return Ok(None);
     };

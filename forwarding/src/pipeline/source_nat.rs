@@ -15,26 +15,26 @@ use wire::rewrite;
 
 use super::classify::reply_key;
 use super::decision::SessionPath;
-use super::egress::EgressMode;
+use super::egress::EgressAction;
 use super::port_choice::SourcePortChoice;
 use super::{Outcome, Packet, Pipeline};
 use crate::model::plan::Interface;
 use crate::state::env::BatchEnv;
-use crate::state::nat_batch::NatBatch;
+use crate::state::nat_batch::NatUpdateBatch;
 use crate::state::outbox::Outbox;
 
-/// The number of source ports tried, `STATIC_PORT_STEP` apart, on a NAT address without port blocks.
-const STATIC_PORT_TRIES: usize = 128;
-const STATIC_PORT_STEP: u16 = 4_994;
+/// The number of source ports tried, `SOURCE_PORT_SEARCH_STRIDE` apart, on a NAT address without port blocks.
+const SOURCE_PORT_SEARCH_TRIES: usize = 128;
+const SOURCE_PORT_SEARCH_STRIDE: u16 = 4_994;
 const FIRST_UNPRIVILEGED_PORT: u16 = 1_024;
 
 impl BatchEnv {
     /// The MAC address for proxy ARP and ND replies about a NAT address that no interface has; `None` on standby.
-    pub(super) fn proxy_mac(&self, interface: &Interface, address: IpAddr) -> Option<MacAddr> {
+    pub(super) fn proxy_arp_mac(&self, interface: &Interface, address: IpAddr) -> Option<MacAddr> {
         let rules = self.topology.plan.policy.nat();
         (self.role_on(interface).is_forwarding()
             && rules.has_proxy_arp_for(interface.plan.giid, address))
-        .then(|| interface.forwarding_mac(address))
+        .then(|| interface.source_mac_for_forwarding(address))
     }
 }
 
@@ -50,22 +50,24 @@ impl<O: Outbox> Pipeline<'_, O> {
         let dst = path.destination;
         let inside = FlowKey { dst, ..*key };
         let is_redirected = inside != *key;
-        let source = match path.source_nat {
-            Some(external) if steering.has_port_blocks(external) => {
-                self.allocate_nat_port_by(&inside, external, path.port_mode)?
+        let source = match path.source_nat_address {
+            Some(external) if steering.has_nat_port_blocks(external) => {
+                self.allocate_nat_port_with_mode(&inside, external, path.port_mode)?
             }
-            Some(external) => self.claim_source_port((key, &inside), external, path.port_mode)?,
+            Some(external) => {
+                self.claim_port_without_port_blocks((key, &inside), external, path.port_mode)?
+            }
             // The two hosts have another session between these ports. Like Linux, give this one another source port.
             None if is_redirected && self.state.table.lookup(&inside.reversed()).is_some() => {
-                self.claim_source_port((key, &inside), key.src.ip, PortMode::Keep)?
+                self.claim_port_without_port_blocks((key, &inside), key.src.ip, PortMode::Keep)?
             }
             None => key.src,
         };
         let reply = reply_key(&inside, source);
         if is_redirected {
-            steering.aliases.insert(*key, inside);
+            steering.flow_key_aliases.insert(*key, inside);
             if source != key.src {
-                steering.aliases.insert(reply, inside);
+                steering.flow_key_aliases.insert(reply, inside);
             }
         }
         Ok(reply)
@@ -73,27 +75,31 @@ impl<O: Outbox> Pipeline<'_, O> {
 
     /// Releases the translation of a session that was not opened.
     pub(super) fn release_translation(&self, forward: FlowKey, reverse: FlowKey) {
-        NatBatch::new(&self.env.shared, self.env.now)
+        NatUpdateBatch::new(&self.env.shared, self.env.now)
             .release(&Translation::from_keys(forward, reverse));
     }
 
     /// Claims a source endpoint on an address without port blocks. Keeps the original or forwarded port unless another
     /// session has the resulting key.
-    fn claim_source_port(
+    fn claim_port_without_port_blocks(
         &self,
         (key, inside): (&FlowKey, &FlowKey),
         address: IpAddr,
         mode: PortMode,
     ) -> Result<Endpoint, DropReason> {
         let choice = SourcePortChoice::new(self.env, inside, address, mode);
-        let (is_portless, forwarded) = (key.protocol.is_portless(), choice.forwarded_port());
-        let first = if choice.source_port() == SourcePort::Replace && !is_portless {
+        let (is_portless, forwarded) = (
+            key.protocol.is_portless(),
+            choice.port_forwarded_to_source(),
+        );
+        let first = if choice.source_port_policy() == SourcePort::Replace && !is_portless {
             rand::random::<u16>().max(FIRST_UNPRIVILEGED_PORT)
         } else {
             forwarded.unwrap_or(key.src.port)
         };
-        let next = |port: &u16| (!is_portless).then(|| port.wrapping_add(STATIC_PORT_STEP));
-        let aliases = &self.env.shared.steering.aliases;
+        let next =
+            |port: &u16| (!is_portless).then(|| port.wrapping_add(SOURCE_PORT_SEARCH_STRIDE));
+        let aliases = &self.env.shared.steering.flow_key_aliases;
         let is_claimed = |source: &Endpoint| {
             let reply = reply_key(inside, *source);
             reply != *key
@@ -101,9 +107,9 @@ impl<O: Outbox> Pipeline<'_, O> {
                 && aliases.insert_if_absent(reply, *inside)
         };
         core::iter::successors(Some(first), next)
-            .take(STATIC_PORT_TRIES)
+            .take(SOURCE_PORT_SEARCH_TRIES)
             .filter(|port| *port >= FIRST_UNPRIVILEGED_PORT || *port == first)
-            .filter(|port| Some(*port) == forwarded || !choice.is_router_port(*port))
+            .filter(|port| Some(*port) == forwarded || !choice.is_local_service_port(*port))
             .map(|port| Endpoint::new(address, port))
             .find(is_claimed)
             .ok_or(DropReason::NatConflict)
@@ -115,12 +121,12 @@ impl<O: Outbox> Pipeline<'_, O> {
         key: &FlowKey,
         external: IpAddr,
     ) -> Result<Endpoint, DropReason> {
-        self.allocate_nat_port_by(key, external, PortMode::Keep)
+        self.allocate_nat_port_with_mode(key, external, PortMode::Keep)
     }
 
     /// Allocates a port of `external` for `key.src`. The ports of the router's services, and those that are forwarded to
     /// other hosts, are used only if no other is left.
-    pub(super) fn allocate_nat_port_by(
+    pub(super) fn allocate_nat_port_with_mode(
         &mut self,
         key: &FlowKey,
         external: IpAddr,
@@ -128,25 +134,30 @@ impl<O: Outbox> Pipeline<'_, O> {
     ) -> Result<Endpoint, DropReason> {
         let env = self.env;
         let choice = SourcePortChoice::new(env, key, external, mode);
-        let (pinned, has_skipped) = (choice.pinned(), Cell::new(false));
-        let is_unused = |port| choice.is_unused(port);
+        let (pinned, has_skipped) = (choice.forwarded_or_static_endpoint(), Cell::new(false));
+        let is_unused = |port| choice.is_unused_port(port);
         let is_preferred = |port| {
-            let is_reserved = choice.is_reserved(port);
+            let is_reserved = choice.is_reserved_port(port);
             has_skipped.set(has_skipped.get() || is_reserved);
             !is_reserved && is_unused(port)
         };
         let mut nat = env.shared.nat.lock();
         if let Some(outside) = pinned
-            && nat.pin_flow(key, outside)
+            && nat.try_map_flow_to_shared_port(key, outside)
         {
             return Ok(outside);
         }
-        let mut mapping =
-            nat.map_flow_where(key, external, env.now, choice.source_port(), is_preferred);
+        let mut mapping = nat.map_flow_where(
+            key,
+            external,
+            env.now,
+            choice.source_port_policy(),
+            is_preferred,
+        );
         if mapping.is_err() && has_skipped.get() {
             mapping = nat.map_flow_where(key, external, env.now, SourcePort::Replace, is_unused);
         }
-        let wants_blocks = nat.take_port_shortage();
+        let wants_blocks = nat.pop_address_low_on_ports();
         drop(nat);
         self.state.addresses_low_on_ports.extend(wants_blocks);
         if mapping != Err(DropReason::NatExhausted) {
@@ -155,9 +166,15 @@ impl<O: Outbox> Pipeline<'_, O> {
         let evicted = self.evict(key, session::Shortage::NatPorts(external));
         let evicted = evicted.ok_or(DropReason::NatExhausted)?;
         // Under one lock, so that no other shard takes the port in between.
-        let (mut batch, outside) = (NatBatch::new(&env.shared, env.now), evicted.reverse.dst);
+        let (mut batch, outside) = (
+            NatUpdateBatch::new(&env.shared, env.now),
+            evicted.reverse.dst,
+        );
         batch.release(&Translation::of(&evicted));
-        match batch.lock_nat().reserve_flow(key, outside, self.env.now) {
+        match batch
+            .lock_nat()
+            .record_flow_mapping(key, outside, self.env.now)
+        {
             nat::ReserveOutcome::Created | nat::ReserveOutcome::Shared => Ok(outside),
             nat::ReserveOutcome::Conflict { .. } | nat::ReserveOutcome::Unmanaged => {
                 Err(DropReason::NatExhausted)
@@ -180,7 +197,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         key: &FlowKey,
     ) -> Result<Outcome, DropReason> {
         let Some(hit) = self.state.table.lookup(key) else {
-            return self.unmatched_icmp_error(interface, packet);
+            return self.handle_unmatched_icmp_error(interface, packet);
         };
         self.check_arrival_interface(hit, interface)?;
         if self.is_owned_by_peer(hit) {
@@ -191,7 +208,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         if session.is_encrypted() {
             return self.encrypted_icmp_error(packet, hit, error.kind);
         }
-        let leaving = session.outgoing_key(hit.direction);
+        let leaving = session.translated_key(hit.direction);
         let FlowKey { src, dst, protocol } = leaving;
         // An echo is carried to an SVR peer in UDP, and an error about that UDP packet does not apply to the echo.
         if protocol != key.protocol {
@@ -199,8 +216,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
         let hop = session.hop(hit.direction);
         let translated = match hit.direction {
-            Direction::Forward => session.translation().source,
-            Direction::Reverse => session.translation().destination,
+            Direction::Forward => session.translation().translated_source,
+            Direction::Reverse => session.translation().destination_before_dnat,
         };
         // Routers on a translated side appear under the translated address (RFC 5508 REQ-5). Others keep their own.
         let hidden = translated.is_some() || session.goes_to_peer(hit.direction);
@@ -209,11 +226,11 @@ impl<O: Outbox> Pipeline<'_, O> {
         } else {
             packet.ip.src
         };
-        if self.env.take_ping_response(packet, &leaving, 0) {
+        if self.env.consume_ping_response(packet, &leaving, 0) {
             return Ok(Outcome::Consumed);
         }
         let mode = self.resolve_egress(packet, hop, dst.ip)?;
-        if matches!(mode, EgressMode::AwaitingNeighbor) {
+        if matches!(mode, EgressAction::AwaitingNeighbor) {
             return Ok(Outcome::Waiting);
         }
         let quoted = error.quoted.key;

@@ -22,12 +22,12 @@ impl<O: Outbox> Pipeline<'_, O> {
         packet: &mut Packet<'_>,
         key: &FlowKey,
     ) -> Result<Outcome, DropReason> {
-        let arrival = self.classify_arrival(interface, key);
+        let arrival = self.steering_mode_for(interface, key);
         let owner = self.env.shared.steering.owner_shard(key, arrival);
         if let Some(elsewhere) = self.hand_to_shard(owner, packet, PipelineStage::Flow(*key))? {
             return Ok(elsewhere);
         }
-        if let Some(elsewhere) = self.fetch_from_previous_shard(interface, packet, key)? {
+        if let Some(elsewhere) = self.fetch_session_from_old_shard(interface, packet, key)? {
             return Ok(elsewhere);
         }
         self.process_flow(interface, packet, key)
@@ -50,8 +50,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         if let Some(elsewhere) = self.hand_to_shard(home, packet, PipelineStage::Fragment)? {
             return Ok(elsewhere);
         }
-        self.check_fragment_share(&datagram, packet)?;
-        let (fragments, now) = (&mut self.state.fragments, self.env.now);
+        self.check_fragment_can_be_queued(&datagram, packet)?;
+        let (fragments, now) = (&mut self.state.fragment_tracker, self.env.now);
         let key = if packet.ip.is_later_fragment() {
             match fragments.on_later_fragment(datagram, fragment.offset, now) {
                 LaterFragmentAction::Forward(key) => key,
@@ -65,7 +65,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             };
             match fragments.on_first_fragment(datagram, key, now) {
                 FirstFragmentResult::Tracked => {}
-                FirstFragmentResult::TrackedWithHeld => self.release_fragments(datagram),
+                FirstFragmentResult::TrackedWithHeld => self.requeue_held_fragments(datagram),
                 FirstFragmentResult::Full => return Err(DropReason::FragmentTableFull),
             }
             key
@@ -112,19 +112,19 @@ impl<O: Outbox> Pipeline<'_, O> {
     }
 
     /// Resumes the fragments that arrived before the first fragment of `datagram`.
-    fn release_fragments(&mut self, datagram: FragmentKey) {
+    fn requeue_held_fragments(&mut self, datagram: FragmentKey) {
         for held in self.state.held_fragments.take(&datagram) {
-            self.state.queue_follow_up(held, self.env.now);
+            self.state.requeue_frame(held, self.env.now);
         }
     }
 
     /// Classifies a packet on `interface` as inside, outside, waypoint or aliased, which determines how its shard is
     /// derived from `key`.
-    pub(super) fn classify_arrival(&self, interface: &Interface, key: &FlowKey) -> SteeringMode {
-        if let Some(bucket) = self.env.shared.steering.aliased_bucket(key) {
+    pub(super) fn steering_mode_for(&self, interface: &Interface, key: &FlowKey) -> SteeringMode {
+        if let Some(bucket) = self.env.shared.steering.bucket_of_translated_flow(key) {
             return SteeringMode::Aliased(bucket);
         }
-        match self.waypoint_bucket(interface, key) {
+        match self.hash_bucket_of_waypoint_port(interface, key) {
             Some(bucket) => SteeringMode::Waypoint(bucket),
             None if self.env.topology.has_source_nat(interface) => SteeringMode::Outside,
             None => SteeringMode::Inside,

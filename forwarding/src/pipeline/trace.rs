@@ -1,6 +1,6 @@
 //! Evaluates a first packet with the pipeline's own checks, without opening a session.
 
-use session::{Route, SessionMatch, Shortage};
+use session::{ServiceRouting, SessionMatch, Shortage};
 use types::{DropReason, Endpoint, FlowKey, Hop, Protocol};
 use wire::packet::{Frame, parse};
 use wire::{IpPacket, Payload};
@@ -19,8 +19,7 @@ use crate::state::outbox::Outbox;
 use crate::state::punt::{PuntCandidate, PuntService, PuntVerdict};
 use crate::state::steering::SteeringMode;
 
-/// The maximum number of rules listed in [`Trace::allowing_rules`].
-const MAX_LISTED_RULES: usize = 5;
+const MAX_ALLOWING_RULES_IN_TRACE: usize = 5;
 
 impl<O: Outbox> Pipeline<'_, O> {
     /// Evaluates how the first packet of the queried flow would be handled; `None` if another shard owns the flow. If
@@ -31,52 +30,58 @@ impl<O: Outbox> Pipeline<'_, O> {
             return Some(Trace::default());
         };
         let known = self.state.table.lookup(key);
-        if known.is_none() && !self.owns_new_flow(interface, key) {
+        if known.is_none() && !self.is_owner_shard_of_new_flow(interface, key) {
             return None;
         }
         let policy = &env.topology.plan.policy;
         let mut trace = Trace {
             ingress: Some(interface.plan.name.clone()),
             tenant: policy.tenant(&ingress_of(interface), key.src.ip).cloned(),
-            is_interface_tenant: interface.plan.tenant.is_some(),
+            is_tenant_from_interface: interface.plan.tenant.is_some(),
             is_standby: !env.roles.is_any_forwarding()
                 || self.would_be_owned_by_peer(interface, key),
             session: known.and_then(|hit| Some(self.state.table.get(hit.slot)?.id())),
             ..Trace::default()
         };
         let is_reply = known.is_some_and(|hit| hit.direction == types::Direction::Reverse);
-        if let Some(redirect) = env.decider().redirect(interface, key).filter(|_| !is_reply) {
-            trace.is_local = true;
+        if let Some(redirect) = env
+            .decider()
+            .find_redirect(interface, key)
+            .filter(|_| !is_reply)
+        {
+            trace.is_for_router = true;
             let result = self.trace_redirect(interface, key, redirect, &mut trace);
             trace.drop_reason = result.err();
             return Some(trace);
         }
         let own = env.topology.own_address(key.dst.ip);
-        let hop = match (known.filter(|_| query.candidate.is_none()), own) {
-            (Some(hit), _) if self.has_local_end(hit) => {
+        let hop = match (known.filter(|_| query.uncommitted_config.is_none()), own) {
+            (Some(hit), _) if self.is_local_service_session(hit) => {
                 let session = self.state.table.get(hit.slot);
                 trace.service = session.map(|it| it.service().clone());
                 trace.drop_reason = self.check_arrival_interface(hit, interface).err();
-                trace.is_local = true;
+                trace.is_for_router = true;
                 return Some(trace);
             }
-            (Some(hit), _) => self.trace_session(interface, hit, &mut trace),
+            (Some(hit), _) => self.trace_existing_session(interface, hit, &mut trace),
             (None, Some(own))
                 if !self.is_hairpin_target(interface, key)
                     && !env.decider().is_port_forwarded(interface, key) =>
             {
-                trace.drop_reason = env.trace_local(interface, key, own, &mut trace).err();
-                trace.is_local = true;
+                trace.drop_reason = env
+                    .trace_flow_to_router(interface, key, own, &mut trace)
+                    .err();
+                trace.is_for_router = true;
                 return Some(trace);
             }
-            (None, _) => self.trace_transit(interface, key, &mut trace),
+            (None, _) => self.trace_new_transit_flow(interface, key, &mut trace),
         };
         let result = hop.and_then(|hop| self.trace_next_hop(hop, running, &mut trace));
         trace.drop_reason = result.err();
         Some(trace)
     }
 
-    fn owns_new_flow(&self, interface: &Interface, key: &FlowKey) -> bool {
+    fn is_owner_shard_of_new_flow(&self, interface: &Interface, key: &FlowKey) -> bool {
         let steering = &self.env.shared.steering;
         let decision = self.env.decider().decide(interface, key).ok();
         let path = decision.and_then(|it| it.path.ok());
@@ -84,13 +89,13 @@ impl<O: Outbox> Pipeline<'_, O> {
             Some(dst) if dst != key.dst => {
                 steering.owner_shard(&FlowKey { dst, ..*key }, SteeringMode::Inside)
             }
-            Some(_) | None => steering.owner_shard(key, self.classify_arrival(interface, key)),
+            Some(_) | None => steering.owner_shard(key, self.steering_mode_for(interface, key)),
         };
         owner == self.env.shard_index
     }
 
     /// Fills `trace` from an existing session. Returns the session's next hop, and whether that is live.
-    fn trace_session(
+    fn trace_existing_session(
         &self,
         interface: &Interface,
         hit: SessionMatch,
@@ -99,18 +104,22 @@ impl<O: Outbox> Pipeline<'_, O> {
         self.check_arrival_interface(hit, interface)?;
         let session = self.state.table.get(hit.slot).ok_or(DropReason::NoRoute)?;
         let key = session.key(hit.direction);
-        let leaving = session.outgoing_key(hit.direction);
+        let leaving = session.translated_key(hit.direction);
         trace.service = Some(session.service().clone());
         let (decider, current) = (self.env.decider(), CurrentPath::of_session(session));
         if hit.direction == types::Direction::Forward
-            && let Ok(decision) = decider.decide_with_path(interface, &key, Some(current))
+            && let Ok(decision) =
+                decider.decide_preferring_current_path(interface, &key, Some(current))
         {
-            trace.rule = Some(decision.verdict.rule.text.clone());
-            trace.route = self.env.trace_route(&decision, &key);
+            trace.deciding_rule = Some(decision.verdict.allowing_rule.text.clone());
+            trace.route = self.env.route_for_trace(&decision, &key);
             // A session keeps its translation when a later rule would give it another.
             let address = session.source_nat_mapping().map(|(_, outside)| outside.ip);
-            let path = decision.path.ok().filter(|it| it.source_nat == address);
-            trace.nat_rule = path.and_then(|it| it.nat_rule);
+            let path = decision
+                .path
+                .ok()
+                .filter(|it| it.source_nat_address == address);
+            trace.nat_rule_number = path.and_then(|it| it.nat_rule_number);
         }
         if let Some(peered) = session.svr_state() {
             trace.route = Some(TraceRoute::Peer {
@@ -118,14 +127,13 @@ impl<O: Outbox> Pipeline<'_, O> {
                 is_encrypted: peered.peering.encrypted,
             });
         } else {
-            trace.nat_source = (leaving.src != key.src).then_some(leaving.src.ip);
-            trace.nat_destination = (leaving.dst != key.dst).then_some(leaving.dst);
+            trace.source_after_nat = (leaving.src != key.src).then_some(leaving.src.ip);
+            trace.destination_after_nat = (leaving.dst != key.dst).then_some(leaving.dst);
         }
         let hop = session.hop(hit.direction);
         Ok((hop, self.env.routing.next_hops.is_live(hop)))
     }
 
-    /// Fills `trace` for a flow that a NAT rule redirects to the router.
     fn trace_redirect(
         &mut self,
         interface: &Interface,
@@ -134,27 +142,27 @@ impl<O: Outbox> Pipeline<'_, O> {
         trace: &mut Trace,
     ) -> Result<(), DropReason> {
         let env = self.env;
-        trace.nat_rule = Some(redirect.rule.number);
-        trace.nat_destination = redirect.to;
+        trace.nat_rule_number = Some(redirect.rule.number);
+        trace.destination_after_nat = redirect.to;
         check_addresses(key.src.ip, key.dst.ip)?;
-        if env.topology.is_own(key.src.ip) {
+        if env.topology.is_router_address(key.src.ip) {
             return Err(DropReason::MartianSource);
         }
         let decision = env.decider().decide(interface, key);
-        let decision =
-            decision.inspect_err(|it| trace.rule = it.rule.map(|it| it.label.text.clone()))?;
+        let decision = decision
+            .inspect_err(|it| trace.deciding_rule = it.rule.map(|it| it.label.text.clone()))?;
         let dst = decision.path?.destination;
         if trace.session.is_none() {
-            self.check_session_limits(key)?;
+            self.predict_session_limit_drop(key)?;
         }
         let own = env.topology.own_address(dst.ip);
         let own = own.ok_or(DropReason::NatNoAddress)?;
-        env.trace_local(interface, &FlowKey { dst, ..*key }, own, trace)
+        env.trace_flow_to_router(interface, &FlowKey { dst, ..*key }, own, trace)
     }
 
     /// Fills `trace` for a new transit flow, with the checks of [`Pipeline::open_session`] in the same order. Returns
     /// the next hop, and whether it is live.
-    fn trace_transit(
+    fn trace_new_transit_flow(
         &mut self,
         interface: &Interface,
         key: &FlowKey,
@@ -165,7 +173,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             return Err(DropReason::UnsupportedProtocol);
         }
         check_addresses(key.src.ip, key.dst.ip)?;
-        if env.topology.is_own(key.src.ip) {
+        if env.topology.is_router_address(key.src.ip) {
             return Err(DropReason::MartianSource);
         }
         let selection = policy.classify_flow(
@@ -175,64 +183,66 @@ impl<O: Outbox> Pipeline<'_, O> {
         let service = selection.service.map(|it| it.service);
         trace.service = service.map(|it| it.name.clone());
         let rules = service.into_iter().flat_map(|it| &it.rules);
-        let allowing = rules.filter(|it| it.allows).take(MAX_LISTED_RULES);
-        trace.allowing_rules = allowing.map(|it| it.text.clone()).collect();
+        let allowing = rules
+            .filter(|it| it.allows)
+            .take(MAX_ALLOWING_RULES_IN_TRACE);
+        trace.service_allow_rules = allowing.map(|it| it.text.clone()).collect();
         let decision = env.decider().decide(interface, key);
         let access_rule = service.and_then(|it| it.matching_rule(selection.tenant, key.src.ip));
         let rule = match &decision {
-            Ok(decision) => Some(decision.verdict.rule),
+            Ok(decision) => Some(decision.verdict.allowing_rule),
             Err(refusal) => refusal.rule.map(|it| &it.label).or(access_rule),
         };
-        trace.rule = rule.map(|it| it.text.clone());
+        trace.deciding_rule = rule.map(|it| it.text.clone());
         let decision = decision?;
         trace.service = Some(decision.verdict.service.clone());
-        if let Route::SvrPeers(preference) = decision.verdict.route {
+        if let ServiceRouting::SvrPeers(preference) = decision.verdict.service_routing {
             if key.protocol.is_portless() {
                 return Err(DropReason::UnsupportedProtocol);
             }
-            self.check_session_limits(key)?;
+            self.predict_session_limit_drop(key)?;
             let is_encrypted = self.is_encrypted_service(decision.verdict.service);
             let setup = self.setup_peer_session(interface, key, preference, is_encrypted)?;
-            trace.route = setup.peering.map(|it| TraceRoute::Peer {
+            trace.route = setup.svr_info.map(|it| TraceRoute::Peer {
                 name: it.peer.clone(),
                 is_encrypted,
             });
             return Ok((setup.hops.forward, true));
         }
-        trace.route = env.trace_route(&decision, key);
+        trace.route = env.route_for_trace(&decision, key);
         let path = decision.path?;
-        trace.nat_rule = path.nat_rule;
-        trace.nat_source = path.source_nat;
-        trace.nat_destination = Some(path.destination).filter(|it| *it != key.dst);
+        trace.nat_rule_number = path.nat_rule_number;
+        trace.source_after_nat = path.source_nat_address;
+        trace.destination_after_nat = Some(path.destination).filter(|it| *it != key.dst);
         if trace.session.is_none() {
-            self.check_session_limits(key)?;
+            self.predict_session_limit_drop(key)?;
             self.check_nat_available(key, path)?;
         }
-        Ok((path.hops.forward, path.is_live))
+        Ok((path.hops.forward, path.has_no_known_failure))
     }
 
-    fn check_session_limits(&mut self, key: &FlowKey) -> Result<(), DropReason> {
+    fn predict_session_limit_drop(&mut self, key: &FlowKey) -> Result<(), DropReason> {
         let shortage = self.state.table.exceeded_limit(key.src.ip);
-        let shortage = shortage.filter(|it| !self.can_evict(key, *it));
+        let shortage = shortage.filter(|it| !self.can_evict_session_for(key, *it));
         shortage.map(drop_reason_of).map_or(Ok(()), Err)
     }
 
     fn check_nat_available(&mut self, key: &FlowKey, path: SessionPath) -> Result<(), DropReason> {
-        let Some(external) = path.source_nat else {
+        let Some(external) = path.source_nat_address else {
             return Ok(());
         };
         let (shared, dst) = (&self.env.shared, path.destination);
         let inside = FlowKey { dst, ..*key };
-        if !shared.steering.has_port_blocks(external) {
+        if !shared.steering.has_nat_port_blocks(external) {
             let reply = reply_key(&inside, Endpoint::new(external, 0));
-            let is_taken =
-                key.protocol.is_portless() && shared.steering.aliases.get(&reply).is_some();
+            let is_taken = key.protocol.is_portless()
+                && shared.steering.flow_key_aliases.get(&reply).is_some();
             return (!is_taken).then_some(()).ok_or(DropReason::NatConflict);
         }
-        let checked =
-            SourcePortChoice::new(self.env, &inside, external, path.port_mode).check_available();
+        let checked = SourcePortChoice::new(self.env, &inside, external, path.port_mode)
+            .check_port_available();
         if checked == Err(DropReason::NatExhausted)
-            && self.can_evict(&inside, Shortage::NatPorts(external))
+            && self.can_evict_session_for(&inside, Shortage::NatPorts(external))
         {
             return Ok(());
         }
@@ -248,13 +258,13 @@ impl<O: Outbox> Pipeline<'_, O> {
         trace: &mut Trace,
     ) -> Result<(), DropReason> {
         let (env, interface, ip) = (self.env, hop.interface, hop.neighbor);
-        if hop.is_unrouted() {
+        if hop.is_awaiting_route() {
             return Err(DropReason::NoRoute);
         }
-        let egress = env.egress_of(hop)?;
+        let egress = env.egress_interface_of(hop)?;
         trace.egress = Some(egress.plan.name.clone());
         // A hairpinned packet does not leave.
-        if env.topology.is_own(ip) {
+        if env.topology.is_router_address(ip) {
             return Ok(());
         }
         trace.next_hop = Some((ip, NextHopState::Unreachable));
@@ -272,7 +282,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             (true, true) => NextHopState::Resolved,
             (true, false) => NextHopState::Failing,
             (false, _) if can_ask => {
-                self.request_neighbor(hop.into());
+                self.request_neighbor_resolution(hop.into());
                 NextHopState::Resolving
             }
             (false, _) => NextHopState::Unresolved,
@@ -294,24 +304,24 @@ impl BatchEnv {
             .or_else(|| all.find(|it| self.decider().is_uplink(it.plan.giid)))
     }
 
-    fn trace_route(&self, decision: &SessionDecision<'_>, key: &FlowKey) -> Option<TraceRoute> {
+    fn route_for_trace(&self, decision: &SessionDecision<'_>, key: &FlowKey) -> Option<TraceRoute> {
         let key = self.decider().key_for_service_match(key);
-        match decision.verdict.route {
-            Route::ServiceRoutes(_) => {
+        match decision.verdict.service_routing {
+            ServiceRouting::ServiceRoutes(_) => {
                 let name = decision.service_route.cloned();
                 Some(name.map_or(TraceRoute::NoServiceRoute, TraceRoute::Service))
             }
-            Route::Fib => {
+            ServiceRouting::Fib => {
                 let entry = self.decider().lookup_route(key.dst.ip)?;
                 Some(TraceRoute::Fib(entry.prefix, entry.path.origin()))
             }
-            Route::SvrPeers(_) => None,
+            ServiceRouting::SvrPeers(_) => None,
         }
     }
 
-    /// Predicts the result of [`Pipeline::handle_local`] on the active node for a flow to one of the router's own
+    /// Predicts the result of [`Pipeline::handle_packet_for_router`] on the active node for a flow to one of the router's own
     /// addresses.
-    fn trace_local(
+    fn trace_flow_to_router(
         &self,
         interface: &Interface,
         key: &FlowKey,
@@ -320,9 +330,9 @@ impl BatchEnv {
     ) -> Result<(), DropReason> {
         let decider = self.decider();
         let mut rules = |default| {
-            let decision = decider.decide_local(interface, key, default);
+            let decision = decider.authorize_flow_to_router(interface, key, default);
             let rule = decision.unwrap_or_else(|it| it.rule);
-            trace.rule = rule.map(|it| it.label.text.clone());
+            trace.deciding_rule = rule.map(|it| it.label.text.clone());
             decision.map(drop).map_err(DropReason::from)
         };
         let punted = synthesize_packet(interface, key)
@@ -331,7 +341,7 @@ impl BatchEnv {
             return result;
         }
         let home = self.topology.interface(own.port);
-        if own.kind == AddressKind::Virtual && home.is_some_and(|it| !it.plan.accept_mode) {
+        if own.kind == AddressKind::Virtual && home.is_some_and(|it| !it.plan.vrrp_accept_mode) {
             return Err(DropReason::NotAccepted);
         }
         if key.protocol != Protocol::VRRP {
@@ -353,7 +363,7 @@ impl BatchEnv {
         ip: &IpPacket,
         rules: &mut impl FnMut(Result<(), DropReason>) -> Result<(), DropReason>,
     ) -> Option<Result<(), DropReason>> {
-        let filter = self.routing.punt_filter.as_ref();
+        let filter = self.routing.frr_packet_filter.as_ref();
         let policy = &self.topology.plan.policy;
         if filter.is_some_and(|it| it.accepts(interface.plan.giid, ip)) {
             return Some(Ok(()));
@@ -363,7 +373,7 @@ impl BatchEnv {
             ip,
             ports: Some((key.src.port, key.dst.port)),
             is_local: true,
-            is_active: true,
+            is_node_active_on_ingress: true,
             tenant: policy.tenant(&ingress_of(interface), key.src.ip),
         };
         let services: &[_] = match (key.protocol, key.dst.port) {
@@ -373,7 +383,7 @@ impl BatchEnv {
             (Protocol::TCP | Protocol::UDP, _) => &[PuntService::Dns, PuntService::Host],
             _ => &[],
         };
-        let subscribers = self.shared.punt.subscribers.load();
+        let subscribers = self.shared.punt_dispatcher.subscribers.load();
         services.iter().find_map(|service| {
             let subscriber = subscribers.get(service);
             let subscriber = subscriber.filter(|it| !it.queue.is_closed())?;

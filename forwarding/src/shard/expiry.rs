@@ -7,22 +7,22 @@ use types::{Direction, DropReason, ForwardingState, Instant};
 
 use crate::neighbors::table::NeighborKey;
 use crate::shard::Shard;
-use crate::state::offload::fast_path_usage;
+use crate::state::offload::fast_path_traffic;
 use crate::state::outbox::Outbox;
 use crate::stats::sessions::Ending;
 
 /// The maximum number of session timers checked between two packet batches.
-const TIMERS_PER_ITERATION: usize = 512;
+const SESSION_TIMERS_PER_ITERATION: usize = 512;
 /// The interval at which a shard repeats its resolution requests to the neighbour actor, which has its own timers for
 /// solicitations.
-const RESOLUTION_RETRY_INTERVAL: Duration = Duration::from_millis(500);
+const NEIGHBOR_REQUEST_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a shard keeps polling on its periodic tick after a change of role or configuration, to detect the first
 /// packet that the fast path forwards and new SVR paths from shard 0.
-pub(super) const POLL_TIME_AFTER_CHANGE: Duration = Duration::from_secs(10);
+pub(super) const POLL_AFTER_ROLE_OR_CONFIG_CHANGE: Duration = Duration::from_secs(10);
 
 impl Shard {
     /// Expires idle sessions, queued frames and fragments. Returns whether more sessions are already due.
-    pub fn expire(&mut self, out: &mut impl Outbox) -> bool {
+    pub fn expire_sessions_and_frames(&mut self, out: &mut impl Outbox) -> bool {
         let now = self.env.now;
         let reset_at = self.state.offload_counters_reset_at;
         let (table, ended) = (&mut self.state.table, &mut self.state.ended_sessions);
@@ -31,24 +31,30 @@ impl Shard {
         let is_draining = roles.any(|it| matches!(it, ForwardingState::Draining(_)));
         let last_packet_at = |session: &Session| {
             let directions = [Direction::Forward, Direction::Reverse];
-            let seen = directions.map(|it| fast_path_usage(&*out, session, it).last_packet_at);
+            let seen = directions.map(|it| fast_path_traffic(&*out, session, it).last_packet_at);
             // A generation change may have erased the fast path's timestamp of either direction.
             seen.into_iter().flatten().chain([reset_at]).max()
         };
         let log_end = |session: &Session| self.env.log_session_end(session, None, &*out);
         let more = !is_draining
-            && table.expire_with(now, TIMERS_PER_ITERATION, ended, last_packet_at, log_end);
-        self.state.evict_offloaded(out);
+            && table.expire_with_removal_callback(
+                now,
+                SESSION_TIMERS_PER_ITERATION,
+                ended,
+                last_packet_at,
+                log_end,
+            );
+        self.state.evict_pending_fast_path_flows(out);
         for record in &self.state.ended_sessions {
             self.env
                 .count_session_end(record, Ending::of_expired_session(record));
         }
-        self.state.release_ended_translations(&self.env);
-        for (neighbor, held) in self.state.awaiting_neighbor.expire(now) {
-            self.fail_held_frame(neighbor, held, out);
+        self.state.release_nat_of_ended_sessions(&self.env);
+        for (neighbor, held) in self.state.frames_awaiting_neighbor.expire(now) {
+            self.reroute_or_drop_unresolved_frame(neighbor, held, out);
         }
-        self.drain_follow_ups(out);
-        self.retry_resolution(out);
+        self.process_requeued_frames(out);
+        self.retry_neighbor_resolution(out);
         self.expire_fragments();
         self.log_taken_over_flows();
         self.run_svr_timers(out);
@@ -57,23 +63,25 @@ impl Shard {
     }
 
     /// Repeats the resolution requests for queued frames, because the neighbour actor's queue may have been full.
-    fn retry_resolution(&mut self, out: &mut impl Outbox) {
+    fn retry_neighbor_resolution(&mut self, out: &mut impl Outbox) {
         let now = self.env.now;
-        if self.state.awaiting_neighbor.is_empty() || now < self.state.resolution_retry_at {
+        if self.state.frames_awaiting_neighbor.is_empty()
+            || now < self.state.neighbor_request_retry_at
+        {
             return;
         }
-        self.state.resolution_retry_at = now + RESOLUTION_RETRY_INTERVAL;
-        for NeighborKey { interface, ip } in self.state.awaiting_neighbor.neighbors() {
-            out.notify_neighbors(neighbor::Event::Needed { interface, ip });
+        self.state.neighbor_request_retry_at = now + NEIGHBOR_REQUEST_RETRY_INTERVAL;
+        for NeighborKey { interface, ip } in self.state.frames_awaiting_neighbor.neighbors() {
+            out.notify_neighbor_actor(neighbor::Event::Needed { interface, ip });
         }
     }
 
     fn expire_fragments(&mut self) {
         let (counters, held) = (&self.env.counters, &mut self.state.held_fragments);
-        let fragments = &mut self.state.fragments;
+        let fragments = &mut self.state.fragment_tracker;
         fragments.expire(self.env.now, |datagram: FragmentKey| {
             for _ in held.take(&datagram) {
-                counters.drops.count(DropReason::FragmentWithoutFirst);
+                counters.drops.increment(DropReason::FragmentWithoutFirst);
             }
         });
     }
@@ -84,30 +92,30 @@ impl Shard {
         self.state.addresses_low_on_ports.retain(|it| !offer(*it));
     }
 
-    /// The next time at which [`Shard::expire`] must run, apart from the regular tick.
+    /// The next time at which [`Shard::expire_sessions_and_frames`] must run, apart from the regular tick.
     pub fn next_deadline(&self) -> Option<Instant> {
-        let pending = self.state.awaiting_neighbor.next_deadline();
-        let fragments = self.state.fragments.next_deadline();
-        let peers = self.svr_deadline();
+        let pending = self.state.frames_awaiting_neighbor.next_deadline();
+        let fragments = self.state.fragment_tracker.next_deadline();
+        let peers = self.next_svr_timer_deadline();
         [pending, fragments, peers].into_iter().flatten().min()
     }
 
     /// Whether the shard has work in progress that has no deadline of its own, and so needs the regular tick.
-    pub(crate) fn needs_tick(&self) -> bool {
+    pub(crate) fn needs_periodic_wakeup(&self) -> bool {
         let Self { env, state } = self;
-        env.now < state.poll_until
-            || !state.awaiting_neighbor.is_empty()
+        env.now < state.periodic_wakeups_until
+            || !state.frames_awaiting_neighbor.is_empty()
             || !state.addresses_low_on_ports.is_empty()
-            || state.takeover_scans.0.iter().any(Option::is_some)
+            || state.takeover_flow_log_scans.0.iter().any(Option::is_some)
             || env.shared.steering.is_migrating()
-            || (env.roles.is_any_forwarding() && !env.peers.paths.is_empty())
+            || (env.roles.is_any_forwarding() && !env.svr_peers.paths.is_empty())
     }
 
     /// Samples the traffic counters of the next few sessions. Returns when the next call is due.
-    pub(crate) fn sample_traffic(&mut self, out: &impl Outbox) -> Instant {
+    pub(crate) fn sample_session_traffic(&mut self, out: &impl Outbox) -> Instant {
         let table = &mut self.state.table;
         table.scan_traffic(self.env.now, |session, direction| {
-            fast_path_usage(out, session, direction).volume
+            fast_path_traffic(out, session, direction).volume
         })
     }
 }

@@ -7,22 +7,22 @@ use types::{GroupId, SessionId};
 use super::Shard;
 use crate::model::trace::{Trace, TraceQuery};
 use crate::pipeline::Pipeline;
-use crate::state::local::TakeoverScan;
+use crate::state::local::TakeoverFlowLogScan;
 use crate::state::outbox::Outbox;
 use crate::stats::flow_records::{FlowEvent, FlowRecord};
 use crate::stats::sessions::Ending;
 
 /// The delay between a takeover and the scan that writes a flow record for each inherited session, so that traffic can
 /// settle. The scan covers 20,000 slots per second.
-const TAKEOVER_SCAN_DELAY: Duration = Duration::from_secs(1);
-const TAKEOVER_SCAN_INTERVAL: Duration = Duration::from_millis(50);
-const TAKEOVER_SCAN_SLOTS: u32 = 1_024;
+const TAKEOVER_FLOW_LOG_DELAY: Duration = Duration::from_secs(1);
+const TAKEOVER_FLOW_LOG_STEP_INTERVAL: Duration = Duration::from_millis(50);
+const TAKEOVER_FLOW_LOG_SLOTS_PER_STEP: u32 = 1_024;
 
 /// The result of deleting sessions on one node.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct SessionDeletion {
     /// The number of sessions that this node owned and has ended.
-    pub deleted: u64,
+    pub deleted_count: u64,
     /// Sessions that the peer node owns. They stay until the peer's deletion is replicated.
     pub owned_by_peer: Vec<SessionId>,
 }
@@ -32,7 +32,7 @@ impl Shard {
     /// owns the flow.
     pub fn trace(&mut self, query: &TraceQuery, out: &mut impl Outbox) -> Option<Trace> {
         let mut env = self.env.clone();
-        if let Some(candidate) = query.candidate.clone() {
+        if let Some(candidate) = query.uncommitted_config.clone() {
             (env.topology, env.routing) = candidate;
         }
         Pipeline {
@@ -54,21 +54,21 @@ impl Shard {
             match self.state.table.find(*id) {
                 Some(slot) if self.env.roles[id.group()].is_active() => {
                     self.pipeline(out).end_session(slot, Ending::Deleted);
-                    result.deleted += 1;
+                    result.deleted_count += 1;
                 }
                 Some(_) => result.owned_by_peer.push(*id),
                 None => {}
             }
         }
-        self.state.evict_offloaded(out);
+        self.state.evict_pending_fast_path_flows(out);
         self.update_session_gauges();
         result
     }
 
-    pub(super) fn schedule_takeover_records(&mut self, group: GroupId) {
-        self.state.takeover_scans[group] = Some(TakeoverScan {
+    pub(super) fn schedule_taken_over_flow_log(&mut self, group: GroupId) {
+        self.state.takeover_flow_log_scans[group] = Some(TakeoverFlowLogScan {
             takeover_unix_ms: self.env.unix_ms,
-            next_step_at: self.env.now + TAKEOVER_SCAN_DELAY,
+            next_step_at: self.env.now + TAKEOVER_FLOW_LOG_DELAY,
             next_slot: 0,
         });
     }
@@ -77,24 +77,27 @@ impl Shard {
     pub(super) fn log_taken_over_flows(&mut self) {
         let (env, table) = (&self.env, &self.state.table);
         for group in GroupId::ALL {
-            let pending = &mut self.state.takeover_scans[group];
-            let is_wanted = env.record_selection.starts && env.roles[group].is_active();
+            let pending = &mut self.state.takeover_flow_log_scans[group];
+            let is_wanted = env.enabled_flow_records.session_starts && env.roles[group].is_active();
             pending.take_if(|it| !is_wanted || it.next_slot >= table.slot_count());
             let Some(scan) = pending.as_mut().filter(|it| it.next_step_at <= env.now) else {
                 continue;
             };
             let mut log = env.counters.flow_log.lock();
-            if log.queue.is_quarter_full() {
+            if log.record_queue.is_quarter_full() {
                 continue;
             }
-            let slots =
-                scan.next_slot..(scan.next_slot + TAKEOVER_SCAN_SLOTS).min(table.slot_count());
-            (scan.next_slot, scan.next_step_at) = (slots.end, env.now + TAKEOVER_SCAN_INTERVAL);
-            for session in slots.filter_map(|it| Some(table.get(table.slot_at(it)?)?.record())) {
+            let slots = scan.next_slot
+                ..(scan.next_slot + TAKEOVER_FLOW_LOG_SLOTS_PER_STEP).min(table.slot_count());
+            (scan.next_slot, scan.next_step_at) =
+                (slots.end, env.now + TAKEOVER_FLOW_LOG_STEP_INTERVAL);
+            for session in
+                slots.filter_map(|it| Some(table.get(table.occupied_slot_at(it)?)?.to_record()))
+            {
                 if session.id.group() == group && session.opened_unix_ms < scan.takeover_unix_ms {
                     let record =
                         FlowRecord::of_session(FlowEvent::Takeover, session, scan.takeover_unix_ms);
-                    log.queue.push(record);
+                    log.record_queue.push(record);
                 }
             }
         }

@@ -33,12 +33,12 @@ impl Shard {
         let epochs = PerGroup(self.env.roles.0.map(ForwardingState::epoch));
         let now = self.env.now;
         let table = self.state.table.replace_with_empty(limit, epochs, now);
-        self.state.migration.start(table);
-        self.apply_limits();
+        self.state.resharding_migration.start(table);
+        self.apply_per_shard_limits();
         // Incoming sessions may not have been revalidated by their previous shard.
         self.revalidate_all();
         // Queued first packets may now belong to other shards, so they must be steered again.
-        for input in self.state.first_packets.iter_mut() {
+        for input in self.state.first_packet_queue.iter_mut() {
             if let PipelineStage::AtOwner(key) = input.stage {
                 input.stage = PipelineStage::Flow(key);
             }
@@ -48,7 +48,7 @@ impl Shard {
     /// Sends a batch of sessions from the old table to their new shards. Returns whether there may be more.
     pub fn migrate_next_batch(&mut self, out: &mut impl Outbox) -> bool {
         let Self { env, state } = self;
-        if state.migration.unmigrated_sessions().is_none() {
+        if state.resharding_migration.unmigrated_sessions().is_none() {
             return false;
         }
         // Limits the batches in flight, so that the receiving shards still have time for packets.
@@ -56,19 +56,21 @@ impl Shard {
             return true;
         }
         let steering = &env.shared.steering;
-        let by_owner = state.migration.take_batch(steering, state.shard_count);
+        let by_owner = state
+            .resharding_migration
+            .take_batch(steering, state.shard_count);
         for (owner, sessions) in by_owner.into_iter().enumerate() {
             if !sessions.is_empty() {
                 state.send_sessions(ShardIndex(owner), sessions, env, out);
             }
         }
         self.update_session_gauges();
-        self.state.migration.has_unscanned_slots()
+        self.state.resharding_migration.has_unscanned_slots()
     }
 
     /// Takes the session table from before a change of the shard count, once all its sessions have migrated.
-    pub fn take_drained_table(&mut self) -> Option<SessionTable> {
-        self.state.migration.finish()
+    pub fn take_old_table_if_migrated(&mut self) -> Option<SessionTable> {
+        self.state.resharding_migration.finish()
     }
 
     /// Inserts sessions that have migrated from another shard.
@@ -80,16 +82,17 @@ impl Shard {
     /// Steers the frames queued for neighbour resolution again, so that they move to their new shards.
     pub fn hand_over_pending_frames(&mut self, out: &mut impl Outbox) {
         let Self { env, state } = self;
-        for held in state.awaiting_neighbor.take_resolved(|_| true) {
-            state.queue_follow_up(held, env.now);
+        for held in state.frames_awaiting_neighbor.take_resolved(|_| true) {
+            state.requeue_frame(held, env.now);
         }
-        self.drain_follow_ups(out);
+        self.process_requeued_frames(out);
     }
 
     /// Whether the shard has no queued frames, unreported NAT port shortages or unreplicated changes.
     pub(crate) fn is_idle(&self) -> bool {
         let state = &self.state;
-        let waits = !state.awaiting_neighbor.is_empty() || !state.first_packets.is_empty();
+        let waits =
+            !state.frames_awaiting_neighbor.is_empty() || !state.first_packet_queue.is_empty();
         !waits && state.addresses_low_on_ports.is_empty() && !self.has_unpublished_changes()
     }
 }

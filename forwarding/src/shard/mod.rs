@@ -26,23 +26,22 @@ use crate::io::port::Offload;
 use crate::model::plan::{PortIndex, Topology};
 use crate::neighbors::table::NeighborKey;
 use crate::pipeline::{Outcome, Packet, Pipeline};
-use crate::shard::table_reader::TableReader;
+use crate::shard::table_reader::SessionTableReader;
 use crate::state::env::BatchEnv;
 use crate::state::first_packets::QUEUE_TIMEOUT;
 use crate::state::local::{ShardState, per_shard_limit};
 use crate::state::outbox::{InputFrame, Outbox, PipelineStage, QueuedFrame};
 use crate::state::shared::SharedState;
 use crate::state::steering::ShardIndex;
-use crate::state::unresolved::UnresolvedFrame;
+use crate::state::unresolved::DeferredFrame;
 use crate::stats::counters::WorkerCounters;
 
 pub use crate::state::env::BatchContext;
 
-/// How long a frame may wait in the hand-over queue of an overloaded worker.
-pub(crate) const MAX_HAND_OVER_DELAY: Duration = Duration::from_millis(100);
+pub(crate) const MAX_HAND_OVER_QUEUE_WAIT: Duration = Duration::from_millis(100);
 /// The length of the hand-over queue at which a worker counts as overloaded. In a shorter queue, an old frame only
 /// means that the thread was not scheduled.
-const OVERLOAD_BACKLOG: usize = 1_024;
+const OVERLOAD_THRESHOLD_QUEUED_FRAMES: usize = 1_024;
 
 /// The packet processing logic and state of one worker, without I/O.
 pub struct Shard {
@@ -63,8 +62,8 @@ impl Shard {
             shard_index,
             neighbors: shared.neighbors.load_full(),
             routing: shared.routing.load_full(),
-            peers: Arc::default(),
-            record_selection: **shared.record_selection.load(),
+            svr_peers: Arc::default(),
+            enabled_flow_records: **shared.enabled_flow_records.load(),
             shared,
             topology,
             counters,
@@ -74,18 +73,18 @@ impl Shard {
             unix_ms: 0,
         };
         let mut new = Self { env, state };
-        new.apply_limits();
+        new.apply_per_shard_limits();
         new
     }
 
     /// Sets the limits of the session table and of neighbour resolution to this shard's share of the node-wide limits.
-    pub(crate) fn apply_limits(&mut self) {
+    pub(crate) fn apply_per_shard_limits(&mut self) {
         let (limits, shards) = (self.env.topology.plan.limits, self.state.shard_count);
-        self.state.awaiting_neighbor.set_shard_count(shards);
+        self.state.frames_awaiting_neighbor.set_shard_count(shards);
         self.state.table.set_limits(types::SessionLimits {
             max_sessions: per_shard_limit(limits.max_sessions, shards),
-            max_per_host: limits
-                .max_per_host
+            max_sessions_per_host: limits
+                .max_sessions_per_host
                 .map(|limit| per_shard_limit(limit, shards)),
             ..limits
         });
@@ -96,7 +95,7 @@ impl Shard {
     pub fn start_batch(&mut self, context: BatchContext, out: &mut impl Outbox) {
         self.env.now = context.now;
         self.env.unix_ms = context.unix_ms;
-        self.env.record_selection = **self.env.shared.record_selection.load();
+        self.env.enabled_flow_records = **self.env.shared.enabled_flow_records.load();
         if context.fast_path_generation != self.env.fast_path_generation {
             self.env.fast_path_generation = context.fast_path_generation;
             self.state.offload_counters_reset_at = context.now;
@@ -123,12 +122,12 @@ impl Shard {
         out: &mut impl Outbox,
     ) -> Result<Outcome, DropReason> {
         if let Offload::Segments(segments) = input.offload
-            && let Some(result) = self.process_split(&input, segments, out)
+            && let Some(result) = self.split_and_process_segments(&input, segments, out)
         {
             return result;
         }
-        let result = self.count_and_process(input, out);
-        self.drain_follow_ups(out);
+        let result = self.count_and_process_frame(input, out);
+        self.process_requeued_frames(out);
         result
     }
 
@@ -144,7 +143,7 @@ impl Shard {
 
     /// Processes a frame that another shard has handed over. `backlog` is the number of frames still in the hand-over
     /// queue.
-    pub fn process_handed_over(
+    pub fn process_frame_from_other_shard(
         &mut self,
         input: &mut QueuedFrame,
         backlog: usize,
@@ -158,27 +157,29 @@ impl Shard {
                 PipelineStage::FetchingSession(_) | PipelineStage::AtOwner(_)
             ) && self.env.shared.is_resharding()
         };
-        if waited > MAX_HAND_OVER_DELAY
-            && (waited > QUEUE_TIMEOUT || backlog >= OVERLOAD_BACKLOG || is_resharding())
+        if waited > MAX_HAND_OVER_QUEUE_WAIT
+            && (waited > QUEUE_TIMEOUT
+                || backlog >= OVERLOAD_THRESHOLD_QUEUED_FRAMES
+                || is_resharding())
         {
             self.env.counters.frames_processed.add(1);
-            self.env.drop_queued(input, DropReason::QueueTimeout);
+            self.env
+                .count_timed_out_frame(input, DropReason::QueueTimeout);
             return Err(DropReason::QueueTimeout);
         }
         self.process(input.as_input(), out)
     }
 
-    /// The port index of `interface` in the running configuration.
-    pub(crate) fn port_of(&self, interface: Giid) -> Option<PortIndex> {
+    pub(crate) fn port_index_of(&self, interface: Giid) -> Option<PortIndex> {
         self.env.topology.by_giid(interface).map(|it| it.port)
     }
 
     /// Handles a failed neighbour resolution: queued frames are rerouted, or dropped with an ICMP error.
-    pub fn neighbor_failed(&mut self, neighbor: NeighborKey, out: &mut impl Outbox) {
-        for held in self.state.awaiting_neighbor.take_failed(neighbor) {
-            self.fail_held_frame(neighbor, held, out);
+    pub fn on_neighbor_resolution_failed(&mut self, neighbor: NeighborKey, out: &mut impl Outbox) {
+        for held in self.state.frames_awaiting_neighbor.take_failed(neighbor) {
+            self.reroute_or_drop_unresolved_frame(neighbor, held, out);
         }
-        self.drain_follow_ups(out);
+        self.process_requeued_frames(out);
     }
 
     /// Applies a new plan, and starts revalidating the sessions. Queued frames keep their ingress interface, even if
@@ -187,19 +188,19 @@ impl Shard {
         let old = std::mem::replace(&mut self.env.topology, topology);
         let now = &self.env.topology;
         if old.interfaces != now.interfaces {
-            let first = self.state.first_packets.iter_mut();
+            let first = self.state.first_packet_queue.iter_mut();
             let first = first.chain(self.state.svr.reorder_queue.iter_mut());
-            let pending = self.state.awaiting_neighbor.iter_mut();
+            let pending = self.state.frames_awaiting_neighbor.iter_mut();
             let fragments = self.state.held_fragments.iter_mut();
             let ports = first.map(|it| &mut it.ingress);
             let ports = ports.chain(pending.map(|it| &mut it.ingress));
             for port in ports.chain(fragments.map(|it| &mut it.ingress)) {
-                *port = now.remap_port(&old, *port);
+                *port = now.port_index_after_reconfig(&old, *port);
             }
         }
-        self.apply_limits();
-        self.state.poll_until = self.env.now + expiry::POLL_TIME_AFTER_CHANGE;
-        self.state.revalidation.mark_new_plan();
+        self.apply_per_shard_limits();
+        self.state.periodic_wakeups_until = self.env.now + expiry::POLL_AFTER_ROLE_OR_CONFIG_CHANGE;
+        self.state.revalidation.mark_config_changed();
         self.revalidate_all();
     }
 
@@ -208,7 +209,7 @@ impl Shard {
         &self.state.table
     }
 
-    fn count_and_process(
+    fn count_and_process_frame(
         &mut self,
         input: InputFrame<'_>,
         out: &mut impl Outbox,
@@ -226,7 +227,7 @@ impl Shard {
     ) -> Result<Outcome, DropReason> {
         let (ingress, frame) = (input.ingress, input.frame);
         let result = self.pipeline(out).run(InputFrame { frame, ..input });
-        self.state.evict_offloaded(out);
+        self.state.evict_pending_fast_path_flows(out);
         if let Err(reason) = result {
             let packets = input.offload.wire_counts(frame).packets;
             self.env.counters.drops.add(reason, packets);
@@ -237,10 +238,10 @@ impl Shard {
 
     /// Processes the frames that earlier frames have hairpinned or released. The loop ends because each hairpin
     /// decrements the TTL and a held frame is released only once.
-    pub(crate) fn drain_follow_ups(&mut self, out: &mut impl Outbox) {
-        while let Some(mut input) = self.state.follow_up_frames.pop_front() {
+    pub(crate) fn process_requeued_frames(&mut self, out: &mut impl Outbox) {
+        while let Some(mut input) = self.state.requeued_frames.pop_front() {
             // Drops are counted in `run_pipeline`.
-            let _counted = self.count_and_process(input.as_input(), out);
+            let _counted = self.count_and_process_frame(input.as_input(), out);
             self.env.shared.buffer_pool.recycle(input.frame);
         }
     }
@@ -248,19 +249,19 @@ impl Shard {
     fn resume_resolved_frames(&mut self, out: &mut impl Outbox) {
         let Self { env, state } = self;
         let is_known = |neighbor: &NeighborKey| env.neighbors.get(neighbor).is_some();
-        for held in state.awaiting_neighbor.take_resolved(is_known) {
-            env.counters.frames_resumed.add(1);
-            state.queue_follow_up(held, env.now);
+        for held in state.frames_awaiting_neighbor.take_resolved(is_known) {
+            env.counters.frames_resumed_after_resolution.add(1);
+            state.requeue_frame(held, env.now);
         }
-        self.drain_follow_ups(out);
+        self.process_requeued_frames(out);
     }
 
     /// Handles a frame whose neighbour did not reply: processes it again if it has another next hop, and otherwise
     /// drops it with an ICMP error.
-    pub(crate) fn fail_held_frame(
+    pub(crate) fn reroute_or_drop_unresolved_frame(
         &mut self,
         neighbor: NeighborKey,
-        mut held: UnresolvedFrame,
+        mut held: DeferredFrame,
         out: &mut impl Outbox,
     ) {
         if let Ok(Frame::Ip(ip)) = parse(&held.frame) {
@@ -273,21 +274,21 @@ impl Shard {
             };
             let mut pipeline = self.pipeline(out);
             if pipeline.has_other_next_hop(&packet, neighbor) {
-                self.env.counters.frames_resumed.add(1);
-                self.state.queue_follow_up(held, self.env.now);
+                self.env.counters.frames_resumed_after_resolution.add(1);
+                self.state.requeue_frame(held, self.env.now);
                 return;
             }
             pipeline.send_icmp_error(&packet, ErrorCause::AddressUnreachable);
         }
         let (env, reason) = (&self.env, DropReason::NeighborUnreachable);
-        env.counters.drops.count(reason);
+        env.counters.drops.increment(reason);
         env.log_dropped_frame(held.ingress, &held.frame, reason);
     }
 
     /// Applies this node's new role in each redundancy group, without touching any session.
     fn change_roles(&mut self, roles: PerGroup<ForwardingState>) {
         let before = std::mem::replace(&mut self.env.roles, roles);
-        self.state.poll_until = self.env.now + expiry::POLL_TIME_AFTER_CHANGE;
+        self.state.periodic_wakeups_until = self.env.now + expiry::POLL_AFTER_ROLE_OR_CONFIG_CHANGE;
         let mut has_gained = false;
         for group in GroupId::ALL {
             match (before[group].epoch(), roles[group].epoch()) {
@@ -295,20 +296,20 @@ impl Shard {
                 (then, Some(epoch)) => {
                     if then.is_none() {
                         has_gained = true;
-                        self.schedule_takeover_records(group);
+                        self.schedule_taken_over_flow_log(group);
                     }
-                    self.state.replication.activate(group, epoch);
-                    self.state.table.activate(group, self.env.now);
+                    self.state.replication.set_active_epoch(group, epoch);
+                    self.state.table.take_group_ownership(group, self.env.now);
                 }
-                (_, None) => self.state.table.deactivate(group),
+                (_, None) => self.state.table.give_up_group_ownership(group),
             }
         }
         if has_gained && before.is_any_forwarding() {
             self.state.revalidation.repeat_last_pass(self.env.now);
         }
         if has_gained || !roles.is_any_forwarding() {
-            self.state.revalidation.discard_if_old(self.env.now);
-            self.count_revalidation_backlog();
+            self.state.revalidation.discard_pass_if_old(self.env.now);
+            self.update_revalidation_gauge();
         }
     }
 
@@ -322,18 +323,18 @@ impl Shard {
 
     pub(crate) fn update_session_gauges(&self) {
         let counters = &self.env.counters;
-        let unmoved = self.state.migration.unmigrated_sessions();
+        let unmoved = self.state.resharding_migration.unmigrated_sessions();
         let sessions = self.state.table.len() + unmoved.map_or(0, SessionTable::len);
         counters.sessions.set(sessions as u64);
-        let waiting = self.state.awaiting_neighbor.len();
-        counters.awaiting_neighbor.set(waiting as u64);
+        let waiting = self.state.frames_awaiting_neighbor.len();
+        counters.frames_awaiting_neighbor.set(waiting as u64);
         let digest = |table: &SessionTable| table.digest().total().sum;
         let sum = digest(&self.state.table).wrapping_add(unmoved.map_or(0, digest));
         counters.session_digest.set(sum);
     }
 
     /// Returns a view of the session table for listings and audits.
-    pub const fn table_reader(&self) -> TableReader<'_> {
-        TableReader(&self.state)
+    pub const fn table_reader(&self) -> SessionTableReader<'_> {
+        SessionTableReader(&self.state)
     }
 }

@@ -2,46 +2,46 @@
 
 use std::time::Duration;
 
-use session::table::{InstallOutcome, Repair, RepairOutcome, Slot};
+use session::table::{InstallOutcome, RepairOutcome, SessionMismatch, Slot};
 use types::{DropReason, GroupId, SessionChange, SessionTableDigest};
 
 use crate::shard::Shard;
-use crate::state::nat_batch::NatBatch;
+use crate::state::nat_batch::NatUpdateBatch;
 use crate::state::outbox::Outbox;
 use crate::stats::sessions::Ending;
 
 /// The number of changes whose table entries are prefetched together. With many more, the CPU would evict the first
 /// ones before use.
-const PREFETCH_BATCH: usize = 16;
+const SESSION_PREFETCH_BATCH_SIZE: usize = 16;
 
 /// The digest and replication counters of the session tables.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
-pub struct TableReport {
+pub struct SessionTableReport {
     /// The digest of the sessions that have been published to the cluster.
     pub digest: SessionTableDigest,
     /// The number of local session changes that are not yet published to the cluster.
-    pub unpublished: u64,
+    pub unpublished_changes: u64,
     /// Session removals that were discarded because they stayed unpublished for too long.
-    pub lost_removals: u64,
+    pub discarded_session_removals: u64,
     /// The number of sessions ended because both nodes had allocated the same NAT port to different sessions.
-    pub collisions: u64,
+    pub nat_port_collisions: u64,
     /// The delay from commit to installation, for each batch since the previous report.
-    pub install_lags: Vec<Duration>,
+    pub commit_to_install_delays: Vec<Duration>,
 }
 
 /// Counts of the outcomes of repairs that align a session table with the state committed in Raft.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct RepairCounts {
     /// The number of sessions that were installed from the committed Raft state.
-    pub installed: u64,
+    pub sessions_installed: u64,
     /// The number of sessions removed because only this node had them.
-    pub removed: u64,
+    pub local_only_sessions_removed: u64,
     /// The number of local sessions that will be published to the cluster again.
-    pub republished: u64,
+    pub sessions_to_republish: u64,
     /// The number of session removals that will be published to the cluster again.
-    pub removals_republished: u64,
+    pub removals_to_republish: u64,
     /// The number of committed sessions that were not installed because the table was full.
-    pub table_full: u64,
+    pub skipped_for_full_table: u64,
 }
 
 impl RepairCounts {
@@ -49,39 +49,43 @@ impl RepairCounts {
     pub const fn count(&mut self, repaired: RepairOutcome) {
         match repaired {
             RepairOutcome::Outdated => {}
-            RepairOutcome::Added(_) | RepairOutcome::Replaced(_) => self.installed += 1,
-            RepairOutcome::Removed => self.removed += 1,
-            RepairOutcome::Republished => self.republished += 1,
-            RepairOutcome::RemovalRepublished => self.removals_republished += 1,
-            RepairOutcome::TableFull => self.table_full += 1,
+            RepairOutcome::Added(_) | RepairOutcome::Replaced(_) => self.sessions_installed += 1,
+            RepairOutcome::Removed => self.local_only_sessions_removed += 1,
+            RepairOutcome::Republished => self.sessions_to_republish += 1,
+            RepairOutcome::RemovalRepublished => self.removals_to_republish += 1,
+            RepairOutcome::TableFull => self.skipped_for_full_table += 1,
         }
     }
 
     /// Adds the counts of `other`.
     pub const fn merge(&mut self, other: Self) {
-        self.installed += other.installed;
-        self.removed += other.removed;
-        self.republished += other.republished;
-        self.removals_republished += other.removals_republished;
-        self.table_full += other.table_full;
+        self.sessions_installed += other.sessions_installed;
+        self.local_only_sessions_removed += other.local_only_sessions_removed;
+        self.sessions_to_republish += other.sessions_to_republish;
+        self.removals_to_republish += other.removals_to_republish;
+        self.skipped_for_full_table += other.skipped_for_full_table;
     }
 }
 
 impl Shard {
     /// Applies repairs to the session table, and updates the NAT mappings to match.
-    pub fn repair(&mut self, repairs: &[Repair], out: &mut impl Outbox) -> RepairCounts {
+    pub fn apply_session_repairs(
+        &mut self,
+        repairs: &[SessionMismatch],
+        out: &mut impl Outbox,
+    ) -> RepairCounts {
         let now = self.env.now;
         let mut counts = RepairCounts::default();
         for repair in repairs {
             let ended = &mut self.state.ended_sessions;
             let repaired = self.state.table.repair(repair, now, ended);
             counts.count(repaired);
-            self.state.evict_offloaded(out);
-            self.state.release_ended_translations(&self.env);
+            self.state.evict_pending_fast_path_flows(out);
+            self.state.release_nat_of_ended_sessions(&self.env);
             if let RepairOutcome::Added(slot) = repaired
                 && let Some(session) = self.state.table.get(slot)
             {
-                NatBatch::new(&self.env.shared, now).reserve(&session.translation());
+                NatUpdateBatch::new(&self.env.shared, now).reserve(&session.translation());
             }
             if let RepairOutcome::Added(slot) | RepairOutcome::Replaced(slot) = repaired {
                 self.revalidate_and_offload(slot, out);
@@ -93,24 +97,28 @@ impl Shard {
 
     /// Installs replicated session changes with their NAT mappings, in either role. A change that is not newer than the
     /// local session is ignored.
-    pub fn install(&mut self, changes: &[SessionChange], out: &mut impl Outbox) {
+    pub fn install_replicated_changes(&mut self, changes: &[SessionChange], out: &mut impl Outbox) {
         if !self.env.roles[GroupId::First].is_active() {
-            self.env.shared.inherited_peers.record_changes(changes);
+            self.env
+                .shared
+                .svr_peers_with_replicated_state
+                .add_peers_from_session_changes(changes);
         }
         let now = self.env.now;
-        let collisions = self.state.table.nat_collisions();
-        let moves_in = self.state.table.transfers_in();
-        let mut nat = NatBatch::new(&self.env.shared, now);
+        let collisions = self.state.table.nat_port_collision_count();
+        let moves_in = self.state.table.sessions_transferred_from_peer();
+        let mut nat = NatUpdateBatch::new(&self.env.shared, now);
         let (forwards, mut unchecked) = (self.env.roles.is_any_forwarding(), Vec::new());
-        let mut ahead = changes.chunks(PREFETCH_BATCH);
+        let mut ahead = changes.chunks(SESSION_PREFETCH_BATCH_SIZE);
         for (number, change) in changes.iter().enumerate() {
             let table = &mut self.state.table;
-            if number % PREFETCH_BATCH == 0 {
+            if number % SESSION_PREFETCH_BATCH_SIZE == 0 {
                 table.prefetch_changes(ahead.next().unwrap_or_default());
             }
-            let installed = table.install(change, now, &mut self.state.ended_sessions);
+            let installed =
+                table.apply_replicated_change(change, now, &mut self.state.ended_sessions);
             // Evict before offloading, because a new session may have the keys of one that has ended.
-            self.state.evict_offloaded(out);
+            self.state.evict_pending_fast_path_flows(out);
             if let InstallOutcome::Added(slot) | InstallOutcome::Updated(slot) = installed {
                 if forwards {
                     unchecked.push(slot);
@@ -124,8 +132,11 @@ impl Shard {
                     None
                 }
                 InstallOutcome::TableFull => {
-                    self.env.counters.install_failures.add(1);
-                    self.env.counters.drops.count(DropReason::SessionTableFull);
+                    self.env.counters.replicated_sessions_rejected.add(1);
+                    self.env
+                        .counters
+                        .drops
+                        .increment(DropReason::SessionTableFull);
                     None
                 }
             };
@@ -138,13 +149,15 @@ impl Shard {
         for slot in unchecked {
             self.revalidate_and_offload(slot, out);
         }
-        let collisions = self.state.table.nat_collisions() - collisions;
-        let moves_in = self.state.table.transfers_in() - moves_in;
+        let collisions = self.state.table.nat_port_collision_count() - collisions;
+        let moves_in = self.state.table.sessions_transferred_from_peer() - moves_in;
         let (counters, session_stats) = (&self.env.counters, &self.env.counters.session_stats);
         counters.nat_collisions.add(collisions);
         session_stats.add_ended_sessions(Ending::Failover, collisions);
-        counters.sessions_transferred_in.add(moves_in);
-        counters.changes_installed.add(changes.len() as u64);
+        counters.sessions_transferred_from_peer.add(moves_in);
+        counters
+            .replicated_changes_received
+            .add(changes.len() as u64);
         self.update_session_gauges();
     }
 
@@ -152,13 +165,13 @@ impl Shard {
     /// may predate that policy, and no scan would check it.
     fn revalidate_and_offload(&mut self, slot: Slot, out: &mut impl Outbox) {
         self.pipeline(out).revalidate_session(slot);
-        self.state.evict_offloaded(out);
+        self.state.evict_pending_fast_path_flows(out);
         self.state.offload_replicated(&self.env, slot, out);
     }
 
     /// Passes up to 1024 local session changes to `offer` for replication. A batch that `offer` refuses is passed again
     /// unchanged; later changes coalesce in the table until it is accepted.
-    pub fn replicate(
+    pub fn publish_session_changes(
         &mut self,
         offer: impl FnMut(Vec<SessionChange>) -> Result<(), Vec<SessionChange>>,
     ) {

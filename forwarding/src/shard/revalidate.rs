@@ -16,18 +16,17 @@ use crate::pipeline::RevalidationResult;
 use crate::shard::Shard;
 use crate::state::outbox::Outbox;
 
-/// How long revalidation pauses for each session that it modifies. A rate of 50,000 per second leaves replication
-/// capacity for new sessions.
-const PAUSE_PER_MODIFICATION: Duration = Duration::from_micros(20);
+/// How long revalidation pauses for each session that it modifies. This limits it to 50,000 modifications per second,
+/// which leaves replication capacity for new sessions.
+const PACING_DELAY_PER_MODIFIED_SESSION: Duration = Duration::from_micros(20);
 /// How long revalidation pauses for each session that it moves to another SVR path. The pause is short because such a
 /// session has no working path until then, but its peer must process the move too.
-const PAUSE_PER_PATH_MOVE: Duration = Duration::from_micros(8);
+const PACING_DELAY_PER_SVR_PATH_MOVE: Duration = Duration::from_micros(8);
 
 impl Shard {
-    /// Starts a revalidation pass over all sessions.
     pub(crate) fn revalidate_all(&mut self) {
         self.state.revalidation.start(self.env.now);
-        self.count_revalidation_backlog();
+        self.update_revalidation_gauge();
     }
 
     /// Loads the current routes and, if they have changed, schedules revalidation of the sessions. A running pass is
@@ -42,12 +41,16 @@ impl Shard {
         {
             return;
         }
-        if !self.state.revalidation.mark_outdated(self.env.now) {
+        if !self
+            .state
+            .revalidation
+            .record_route_change_in_pass(self.env.now)
+        {
             self.revalidate_all();
         }
     }
 
-    pub(super) fn count_revalidation_backlog(&self) {
+    pub(super) fn update_revalidation_gauge(&self) {
         let table = &self.state.table;
         let left = if self.env.roles.is_any_forwarding() {
             self.state.revalidation.unchecked_slots(table.slot_count())
@@ -55,23 +58,26 @@ impl Shard {
             0
         };
         let sessions = u64::from(left).min(table.len() as u64);
-        self.env.counters.pending_revalidation.set(sessions);
+        self.env
+            .counters
+            .sessions_pending_revalidation
+            .set(sessions);
     }
 
     /// When [`Shard::revalidate_next_batch`] should next be called.
-    pub fn revalidation_due(&self) -> Option<Instant> {
+    pub fn next_revalidation_at(&self) -> Option<Instant> {
         // Migrating sessions are revalidated by their new shard.
         let waits = !self.env.roles.is_any_forwarding() || self.env.shared.steering.is_migrating();
         let due = self.state.revalidation.resume_at().filter(|_| !waits)?;
         let window = &self.state.svr.move_window;
-        let closed = window.full_until(self.state.shard_count);
+        let closed = window.moves_paused_until(self.state.shard_count);
         closed.max(Some(due))
     }
 
     /// Revalidates the next batch of sessions. Returns whether more are due at once.
     pub fn revalidate_next_batch(&mut self, out: &mut impl Outbox) -> bool {
         let now = self.env.now;
-        if self.revalidation_due().is_none_or(|due| due > now) {
+        if self.next_revalidation_at().is_none_or(|due| due > now) {
             return false;
         }
         let slot_count = self.state.table.slot_count();
@@ -79,21 +85,21 @@ impl Shard {
         let until = slots.end;
         let mut pipeline = self.pipeline(out);
         let results = slots.filter_map(|index| {
-            let slot = pipeline.state.table.slot_at(index)?;
+            let slot = pipeline.state.table.occupied_slot_at(index)?;
             Some(pipeline.revalidate_session(slot))
         });
         let pause = |result| match result {
             RevalidationResult::Unchanged => Duration::ZERO,
             RevalidationResult::Rerouted(_)
             | RevalidationResult::Ended
-            | RevalidationResult::Aborted => PAUSE_PER_MODIFICATION,
-            RevalidationResult::WaypointsChanged => PAUSE_PER_PATH_MOVE,
+            | RevalidationResult::Aborted => PACING_DELAY_PER_MODIFIED_SESSION,
+            RevalidationResult::WaypointsChanged => PACING_DELAY_PER_SVR_PATH_MOVE,
         };
         let pause: Duration = results.map(pause).sum();
-        self.state.evict_offloaded(out);
+        self.state.evict_pending_fast_path_flows(out);
         let revalidation = &mut self.state.revalidation;
         revalidation.advance(until, slot_count, now, pause);
-        self.count_revalidation_backlog();
+        self.update_revalidation_gauge();
         self.update_session_gauges();
         until < slot_count && pause.is_zero()
     }

@@ -4,16 +4,16 @@
 use session::table::AuditEntry;
 use types::{Direction, Instant, SessionId, SessionRecord, ShardSet, TrafficCounts};
 
-use crate::shard::replicate::TableReport;
+use crate::shard::replicate::SessionTableReport;
 use crate::state::local::ShardState;
-use crate::state::offload::fast_path_usage;
+use crate::state::offload::fast_path_traffic;
 use crate::state::outbox::Outbox;
 
 /// The number of table slots scanned per chunk of a session list. One chunk takes a worker a few hundred microseconds.
-const LIST_CHUNK_SLOTS: u32 = 512;
+const TABLE_SLOTS_PER_LIST_CHUNK: u32 = 512;
 
 /// The number of table slots scanned per chunk of an audit listing. One chunk takes a worker about 50 microseconds.
-const AUDIT_CHUNK_SLOTS: u32 = 1024;
+const TABLE_SLOTS_PER_AUDIT_CHUNK: u32 = 1024;
 
 /// One row of the session list.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -32,24 +32,26 @@ pub struct SessionTraffic {
     /// Packets and bytes sent to the session's initiator.
     pub reverse: TrafficCounts,
     /// When the session expires unless a packet arrives; `None` on a standby.
-    pub expiry: Option<Instant>,
+    pub expires_at: Option<Instant>,
     /// The state of the SVR handshake, if the session has a peer.
-    pub handshake: Option<svr::session_handshake::State>,
+    pub svr_handshake_state: Option<svr::session_handshake::State>,
 }
 
 /// Read-only queries of one shard's session table.
-pub struct TableReader<'a>(pub(super) &'a ShardState);
+pub struct SessionTableReader<'a>(pub(super) &'a ShardState);
 
-impl TableReader<'_> {
+impl SessionTableReader<'_> {
     /// Returns one chunk of the session list, starting at slot `from`, and the start of the next chunk.
     pub fn list_chunk(&self, from: u32) -> (Vec<SessionRow>, Option<u32>) {
         let table = &self.0.table;
         let slot_count = table.slot_count();
-        let until = from.saturating_add(LIST_CHUNK_SLOTS).min(slot_count);
-        let slots = (from..until).filter_map(|index| table.slot_at(index));
+        let until = from
+            .saturating_add(TABLE_SLOTS_PER_LIST_CHUNK)
+            .min(slot_count);
+        let slots = (from..until).filter_map(|index| table.occupied_slot_at(index));
         let listed = |slot| {
             let session = table.get(slot)?;
-            let mut record = session.record();
+            let mut record = session.to_record();
             let timeout = session.effective_idle_timeout(table.limits());
             if timeout < record.idle_timeout() {
                 record.timeout_ms = u32::try_from(timeout.as_millis()).ok()?;
@@ -77,7 +79,7 @@ impl TableReader<'_> {
             let mut volume = |direction| {
                 let mut volume = session.traffic_counts(direction);
                 if session.is_offloaded(direction) {
-                    let usage = fast_path_usage(out, session, direction);
+                    let usage = fast_path_traffic(out, session, direction);
                     volume.add(usage.volume);
                     last = last.max(usage.last_packet_at);
                 }
@@ -86,8 +88,8 @@ impl TableReader<'_> {
             let volumes = SessionTraffic {
                 forward: volume(Direction::Forward),
                 reverse: volume(Direction::Reverse),
-                expiry: table.expiry_time(session, last),
-                handshake: session.svr_state().map(|it| it.handshake.state()),
+                expires_at: table.expiry_time(session, last),
+                svr_handshake_state: session.svr_state().map(|it| it.handshake.state()),
             };
             Some((*id, volumes))
         };
@@ -95,14 +97,16 @@ impl TableReader<'_> {
     }
 
     /// The digest and replication counters of this shard's table.
-    pub fn report(&self) -> TableReport {
+    pub fn report(&self) -> SessionTableReport {
         let table = &self.0.table;
-        TableReport {
+        SessionTableReport {
             digest: table.digest().clone(),
-            unpublished: (table.pending_changes() + self.0.replication.unsent_count()) as u64,
-            lost_removals: table.lost_removals(),
-            install_lags: Vec::new(),
-            collisions: table.nat_collisions(),
+            unpublished_changes: (table.unpublished_change_count()
+                + self.0.replication.changes_awaiting_retry_count())
+                as u64,
+            discarded_session_removals: table.discarded_removal_count(),
+            commit_to_install_delays: Vec::new(),
+            nat_port_collisions: table.nat_port_collision_count(),
         }
     }
 
@@ -110,7 +114,7 @@ impl TableReader<'_> {
     /// start of the next chunk.
     pub fn audit_chunk(&self, shards: &ShardSet, from: u32) -> (Vec<AuditEntry>, Option<u32>) {
         let (table, mut held) = (&self.0.table, Vec::new());
-        let next = table.list_for_audit(shards, from, AUDIT_CHUNK_SLOTS, &mut held);
+        let next = table.list_for_audit(shards, from, TABLE_SLOTS_PER_AUDIT_CHUNK, &mut held);
         (held, next)
     }
 }

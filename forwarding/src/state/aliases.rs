@@ -17,15 +17,15 @@ use types::FlowKey;
 const LOCK_STRIPE_COUNT: usize = 256;
 const HASH_BUCKET_COUNT: usize = 1 << 14;
 
-type Stripe = RwLock<HashMap<FlowKey, FlowKey, RandomState>>;
+type LockedAliasMap = RwLock<HashMap<FlowKey, FlowKey, RandomState>>;
 
-/// A concurrent map from the on-the-wire flow keys of translated sessions to their [`Translation::inside`] keys.
+/// A concurrent map from the on-the-wire flow keys of translated sessions to their [`Translation::real_endpoints_key`] keys.
 pub(crate) struct FlowKeyAliases {
     hasher: RandomState,
     len: AtomicUsize,
     /// The number of aliases in each hash bucket. A packet whose bucket is empty takes no lock.
     bucket_counts: Box<[AtomicU32]>,
-    stripes: Box<[Stripe]>,
+    stripes: Box<[LockedAliasMap]>,
 }
 
 impl FlowKeyAliases {
@@ -47,7 +47,11 @@ impl FlowKeyAliases {
 
     /// The inside key of the session that has `key` on the wire.
     pub(crate) fn get(&self, key: &FlowKey) -> Option<FlowKey> {
-        self.locate_if_nonempty(key)?.1.read().get(key).copied()
+        self.nonempty_bucket_and_stripe(key)?
+            .1
+            .read()
+            .get(key)
+            .copied()
     }
 
     /// Maps `key` to `inside` unless `key` is already mapped. Returns whether the mapping was added.
@@ -62,10 +66,14 @@ impl FlowKeyAliases {
 
     /// Removes the aliases of a session that has ended.
     pub(crate) fn remove(&self, session: &Translation) {
-        for key in session.request_key().into_iter().chain(session.reply_key()) {
-            if let Some((bucket, stripe)) = self.locate_if_nonempty(&key)
+        for key in session
+            .request_key_before_dnat()
+            .into_iter()
+            .chain(session.reply_key_to_snat_endpoint())
+        {
+            if let Some((bucket, stripe)) = self.nonempty_bucket_and_stripe(&key)
                 && let Entry::Occupied(entry) = stripe.write().entry(key)
-                && *entry.get() == session.inside
+                && *entry.get() == session.real_endpoints_key
             {
                 entry.remove();
                 bucket.fetch_sub(1, Ordering::Release);
@@ -90,7 +98,7 @@ impl FlowKeyAliases {
         is_new
     }
 
-    fn locate_if_nonempty(&self, key: &FlowKey) -> Option<(&AtomicU32, &Stripe)> {
+    fn nonempty_bucket_and_stripe(&self, key: &FlowKey) -> Option<(&AtomicU32, &LockedAliasMap)> {
         if self.is_empty() {
             return None;
         }
@@ -98,7 +106,7 @@ impl FlowKeyAliases {
             .filter(|(bucket, _)| bucket.load(Ordering::Acquire) > 0)
     }
 
-    fn bucket_and_stripe(&self, key: &FlowKey) -> Option<(&AtomicU32, &Stripe)> {
+    fn bucket_and_stripe(&self, key: &FlowKey) -> Option<(&AtomicU32, &LockedAliasMap)> {
         let hash = usize::try_from(self.hasher.hash_one(key) >> 32).ok()?;
         let bucket = self.bucket_counts.get(hash % HASH_BUCKET_COUNT);
         bucket.zip(self.stripes.get(hash % LOCK_STRIPE_COUNT))
@@ -129,11 +137,11 @@ mod tests {
             )
         });
         let aliases = FlowKeyAliases::new(7);
-        assert!(aliases.insert_if_absent(wire, old.inside));
-        assert!(!aliases.insert_if_absent(wire, new.inside));
-        aliases.insert(wire, new.inside);
+        assert!(aliases.insert_if_absent(wire, old.real_endpoints_key));
+        assert!(!aliases.insert_if_absent(wire, new.real_endpoints_key));
+        aliases.insert(wire, new.real_endpoints_key);
         aliases.remove(&old);
-        assert_eq!(aliases.get(&wire), Some(new.inside));
+        assert_eq!(aliases.get(&wire), Some(new.real_endpoints_key));
         aliases.remove(&new);
         assert!(aliases.is_empty());
     }

@@ -7,12 +7,12 @@ use types::{DropReason, ForwardingState, Hop, Instant, MacAddr, PerGroup, Sessio
 use crate::model::plan::{Interface, PortIndex, Topology};
 use crate::model::routing::Routing;
 use crate::neighbors::table::NeighborMap;
-use crate::peers::Peers;
+use crate::peers::SvrPeersSnapshot;
 use crate::state::outbox::QueuedFrame;
 use crate::state::shared::SharedState;
 use crate::state::steering::ShardIndex;
 use crate::stats::counters::WorkerCounters;
-use crate::stats::flow_records::RecordSelection;
+use crate::stats::flow_records::EnabledFlowRecords;
 use crate::stats::sessions::Ending;
 
 /// The time and the redundancy roles for one batch.
@@ -36,9 +36,9 @@ pub(crate) struct BatchEnv {
     pub(crate) topology: Arc<Topology>,
     pub(crate) neighbors: Arc<NeighborMap>,
     pub(crate) routing: Arc<Routing>,
-    pub(crate) peers: Arc<Peers>,
+    pub(crate) svr_peers: Arc<SvrPeersSnapshot>,
     pub(crate) counters: Arc<WorkerCounters>,
-    pub(crate) record_selection: RecordSelection,
+    pub(crate) enabled_flow_records: EnabledFlowRecords,
     pub(crate) roles: PerGroup<ForwardingState>,
     /// See [`BatchContext::fast_path_generation`].
     pub(crate) fast_path_generation: Option<u16>,
@@ -47,7 +47,7 @@ pub(crate) struct BatchEnv {
 }
 
 impl BatchEnv {
-    pub(crate) fn egress_of(&self, hop: Hop) -> Result<&Interface, DropReason> {
+    pub(crate) fn egress_interface_of(&self, hop: Hop) -> Result<&Interface, DropReason> {
         let egress = self.topology.by_giid(hop.interface);
         egress.ok_or(DropReason::NoRoute)
     }
@@ -58,12 +58,11 @@ impl BatchEnv {
     }
 
     /// Counts and captures the drop of a frame that has waited too long.
-    pub(crate) fn drop_queued(&self, input: &QueuedFrame, reason: DropReason) {
-        self.counters.drops.count(reason);
+    pub(crate) fn count_timed_out_frame(&self, input: &QueuedFrame, reason: DropReason) {
+        self.counters.drops.increment(reason);
         self.capture_drop(input.ingress, &input.frame, reason);
     }
 
-    /// Passes a dropped frame to the running capture, if any.
     pub(crate) fn capture_drop(&self, ingress: PortIndex, frame: &[u8], reason: DropReason) {
         if let Some(tap) = &*self.shared.capture_tap.load()
             && let Some(interface) = self.topology.interface(ingress)
@@ -72,7 +71,6 @@ impl BatchEnv {
         }
     }
 
-    /// This node's role in the redundancy group of `interface`.
     pub(crate) fn role_on(&self, interface: &Interface) -> ForwardingState {
         self.roles[interface.plan.group]
     }

@@ -15,13 +15,13 @@ use crate::state::outbox::QueuedFrame;
 
 /// The number of queued first packets per worker above which tenants are limited to equal shares: a few hundred
 /// milliseconds of work.
-const SOFT_CAPACITY: usize = 16_384;
+const FAIR_SHARE_ABOVE_QUEUE_LEN: usize = 16_384;
 /// A queued first packet is dropped after this long, when its sender will have retransmitted it (RFC 6298 §2.1).
 pub(crate) const QUEUE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The key of a first-packet queue: the tenant (`None` is the global one), and whether the sender is a
-/// [heavy](session::SessionTable::is_heavy_host) host. Heavy hosts have a separate queue, so that a flood does not delay the other
-/// hosts of its tenant.
+/// [heavy](session::SessionTable::is_host_with_many_sessions) host. Heavy hosts have a separate queue, so that a flood
+/// does not delay the other hosts of its tenant.
 type QueueKey = (Option<Name>, bool);
 
 /// Queues the packets that would open new sessions, per tenant, and serves the tenants round robin.
@@ -34,17 +34,17 @@ pub(crate) struct FirstPacketQueue {
 }
 
 impl FirstPacketQueue {
-    /// Whether another packet of `tenant` may be queued: always below `SOFT_CAPACITY`, and above it only if the tenant
-    /// has less than an equal share. The total stays below twice `SOFT_CAPACITY`.
+    /// Whether another packet of `tenant` may be queued: always below `FAIR_SHARE_ABOVE_QUEUE_LEN`, and above it only if the tenant
+    /// has less than an equal share. The total stays below twice `FAIR_SHARE_ABOVE_QUEUE_LEN`.
     pub(crate) fn has_capacity(&self, tenant: Option<&Name>, is_heavy: bool) -> bool {
-        if self.packet_count < SOFT_CAPACITY {
+        if self.packet_count < FAIR_SHARE_ABOVE_QUEUE_LEN {
             return true;
         }
         let Some(tenants) = NonZero::new(self.round_robin_order.len()) else {
             return true;
         };
         let of_tenant = self.tenant_queues.get(&(tenant.cloned(), is_heavy));
-        of_tenant.map_or(0, VecDeque::len) < SOFT_CAPACITY / tenants
+        of_tenant.map_or(0, VecDeque::len) < FAIR_SHARE_ABOVE_QUEUE_LEN / tenants
     }
 
     pub(crate) fn push(&mut self, tenant: Option<&Name>, is_heavy: bool, input: QueuedFrame) {
@@ -134,13 +134,13 @@ mod tests {
             }
             taken
         };
-        assert_eq!(fill(&mut queue, &flood), SOFT_CAPACITY);
+        assert_eq!(fill(&mut queue, &flood), FAIR_SHARE_ABOVE_QUEUE_LEN);
         assert!(
             queue.has_capacity(Some(&staff), false),
             "a tenant with an empty queue is admitted"
         );
-        assert_eq!(fill(&mut queue, &staff), SOFT_CAPACITY / 2);
+        assert_eq!(fill(&mut queue, &staff), FAIR_SHARE_ABOVE_QUEUE_LEN / 2);
         assert!(queue.has_capacity(None, false));
-        assert!(queue.len() < 2 * SOFT_CAPACITY);
+        assert!(queue.len() < 2 * FAIR_SHARE_ABOVE_QUEUE_LEN);
     }
 }

@@ -2,9 +2,9 @@
 
 use ahash::HashMap;
 use session::FragmentKey;
-use types::{FairShares, Host, Sender};
+use types::{Host, PacketSender, SenderSlotQuotas};
 
-use crate::state::unresolved::UnresolvedFrame;
+use crate::state::unresolved::DeferredFrame;
 
 /// The maximum number of held fragments per datagram. A 64 KiB datagram has 45 fragments at an MTU of 1500.
 const MAX_HELD_PER_DATAGRAM: usize = 48;
@@ -12,23 +12,23 @@ const MAX_HELD_PER_SHARD: usize = 1024;
 
 #[derive(Debug)]
 pub(crate) struct HeldFragments {
-    datagrams: HashMap<FragmentKey, Vec<(Sender, UnresolvedFrame)>>,
-    shares: FairShares,
+    datagrams: HashMap<FragmentKey, Vec<(PacketSender, DeferredFrame)>>,
+    shares: SenderSlotQuotas,
 }
 
 impl Default for HeldFragments {
     fn default() -> Self {
         Self {
             datagrams: HashMap::default(),
-            shares: FairShares::new(MAX_HELD_PER_SHARD),
+            shares: SenderSlotQuotas::new(MAX_HELD_PER_SHARD),
         }
     }
 }
 
 impl HeldFragments {
     /// Checks whether `sender` has space for another fragment. The error names the host that holds too many.
-    pub(crate) fn check(&self, sender: Sender) -> Result<(), Host> {
-        self.shares.check(sender)
+    pub(crate) fn check_sender_quota(&self, sender: PacketSender) -> Result<(), Host> {
+        self.shares.check_quota(sender)
     }
 
     /// Stores a fragment until its datagram's first fragment arrives. The error names the host that holds too many, or
@@ -36,8 +36,8 @@ impl HeldFragments {
     pub(crate) fn hold(
         &mut self,
         datagram: FragmentKey,
-        fragment: UnresolvedFrame,
-        sender: Sender,
+        fragment: DeferredFrame,
+        sender: PacketSender,
     ) -> Result<(), Option<Host>> {
         if self.datagrams.get(&datagram).map_or(0, Vec::len) >= MAX_HELD_PER_DATAGRAM {
             return Err(None);
@@ -50,12 +50,12 @@ impl HeldFragments {
         Ok(())
     }
 
-    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut UnresolvedFrame> {
+    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut DeferredFrame> {
         self.datagrams.values_mut().flatten().map(|it| &mut it.1)
     }
 
     /// Removes and returns the fragments of a datagram, in arrival order.
-    pub(crate) fn take(&mut self, datagram: &FragmentKey) -> Vec<UnresolvedFrame> {
+    pub(crate) fn take(&mut self, datagram: &FragmentKey) -> Vec<DeferredFrame> {
         let taken = self.datagrams.remove(datagram).unwrap_or_default();
         let release = |(sender, fragment)| {
             self.shares.release(sender);
@@ -82,13 +82,13 @@ mod tests {
             id,
             protocol: Protocol::UDP,
         };
-        let fragment = |mark| UnresolvedFrame {
+        let fragment = |mark| DeferredFrame {
             ingress: PortIndex(0),
             frame: vec![mark],
             offload: Offload::None,
             stage: PipelineStage::Fragment,
         };
-        let sender = Sender {
+        let sender = PacketSender {
             interface: types::Giid(1),
             mac: types::MacAddr([2, 0, 0, 0, 0, 9]),
             ip: datagram(1).src,
@@ -101,6 +101,6 @@ mod tests {
         let marks: Vec<_> = held.take(&datagram(1)).iter().map(|f| f.frame[0]).collect();
         assert_eq!(marks, (0..48).collect::<Vec<_>>());
         assert!(held.take(&datagram(1)).is_empty());
-        assert_eq!(held.shares.used(), 1);
+        assert_eq!(held.shares.used_slots(), 1);
     }
 }

@@ -20,18 +20,18 @@ use crate::state::revalidation::Revalidation;
 use crate::state::shared::SharedState;
 use crate::state::steering::ShardIndex;
 use crate::state::svr::SvrState;
-use crate::state::unresolved::{ResolutionQueue, UnresolvedFrame};
+use crate::state::unresolved::{DeferredFrame, ResolutionQueue};
 use crate::stats::orphans::RecentConnections;
 use crate::stats::sessions::PendingSetupTiming;
 
 /// How many fragmented datagrams a shard tracks, and for how long (RFC 4963: longer than any real reassembly takes).
 const FRAGMENT_LIMITS: FragmentLimits = FragmentLimits {
     max_datagrams: 4096,
-    lifetime: Duration::from_secs(2),
+    datagram_timeout: Duration::from_secs(2),
 };
 
 /// The progress of the table scan that exports a session record for each session after a takeover.
-pub(crate) struct TakeoverScan {
+pub(crate) struct TakeoverFlowLogScan {
     pub(crate) takeover_unix_ms: u64,
     pub(crate) next_step_at: Instant,
     pub(crate) next_slot: u32,
@@ -43,45 +43,43 @@ pub(crate) struct ShardState {
     /// The number of shards at the time that the session table was created.
     pub(crate) shard_count: usize,
     pub(crate) revalidation: Revalidation,
-    pub(crate) takeover_scans: PerGroup<Option<TakeoverScan>>,
+    pub(crate) takeover_flow_log_scans: PerGroup<Option<TakeoverFlowLogScan>>,
     /// When all offloaded flows were last invalidated, which erased their last-packet times.
     pub(crate) offload_counters_reset_at: Instant,
-    pub(crate) migration: Migration,
-    pub(crate) fragments: FragmentTracker,
+    pub(crate) resharding_migration: Migration,
+    pub(crate) fragment_tracker: FragmentTracker,
     pub(crate) held_fragments: HeldFragments,
-    pub(crate) awaiting_neighbor: ResolutionQueue,
-    pub(crate) first_packets: FirstPacketQueue,
+    pub(crate) frames_awaiting_neighbor: ResolutionQueue,
+    pub(crate) first_packet_queue: FirstPacketQueue,
     /// The session setups of this loop iteration whose durations are not recorded yet.
-    pub(crate) untimed_setups: Vec<PendingSetupTiming>,
+    pub(crate) pending_setup_timings: Vec<PendingSetupTiming>,
     /// Whether the shard is overloaded, so that first packets are queued.
     pub(crate) is_overloaded: bool,
-    pub(crate) session_ids: SessionIdGenerator,
-    pub(crate) tcp_without_session: RecentConnections,
+    pub(crate) session_id_generator: SessionIdGenerator,
+    pub(crate) sessionless_tcp_connections: RecentConnections,
     /// TCP connections that this shard ended because their uplink failed.
     pub(crate) aborted_connections: RecentConnections,
     pub(crate) icmp_limiter: SenderLimiter,
     pub(crate) neighbor_message_limiter: SenderLimiter,
     pub(crate) svr: SvrState,
-    /// The buffer in which locally generated frames are built.
     pub(crate) frame_buffer: Vec<u8>,
     /// Frames to be run through the pipeline after the current one.
-    pub(crate) follow_up_frames: VecDeque<QueuedFrame>,
-    /// For each redundancy group, the latest epoch in which this shard has sent a packet.
-    pub(crate) last_sent_epoch: PerGroup<Option<Epoch>>,
+    pub(crate) requeued_frames: VecDeque<QueuedFrame>,
+    pub(crate) epoch_of_last_sent_packet: PerGroup<Option<Epoch>>,
     pub(crate) replication: Replication,
     /// NAT addresses that need more port blocks and have not been reported yet.
     pub(crate) addresses_low_on_ports: Vec<IpAddr>,
     /// When neighbour resolution may next be requested again for queued frames.
-    pub(crate) resolution_retry_at: Instant,
+    pub(crate) neighbor_request_retry_at: Instant,
     /// When the shard stops the periodic polling that follows a change of role or configuration.
-    pub(crate) poll_until: Instant,
+    pub(crate) periodic_wakeups_until: Instant,
     /// A reusable buffer of ended sessions whose NAT mappings are still to be released.
     pub(crate) ended_sessions: Vec<SessionRecord>,
 }
 
 impl ShardState {
     /// Releases the NAT ports and steering aliases of `ended_sessions`, and empties that list.
-    pub(crate) fn release_ended_translations(&mut self, env: &BatchEnv) {
+    pub(crate) fn release_nat_of_ended_sessions(&mut self, env: &BatchEnv) {
         let ended = &mut self.ended_sessions;
         env.shared.release_nat_state(ended, env.now);
     }
@@ -95,28 +93,32 @@ impl ShardState {
             table: SessionTable::new(max_sessions, hasher(1)),
             shard_count,
             revalidation: Revalidation::default(),
-            takeover_scans: PerGroup::default(),
+            takeover_flow_log_scans: PerGroup::default(),
             offload_counters_reset_at: Instant::START,
-            migration: Migration::default(),
-            fragments: FragmentTracker::new(FRAGMENT_LIMITS, hasher(2)),
+            resharding_migration: Migration::default(),
+            fragment_tracker: FragmentTracker::new(FRAGMENT_LIMITS, hasher(2)),
             held_fragments: HeldFragments::default(),
-            awaiting_neighbor: ResolutionQueue::default(),
-            first_packets: FirstPacketQueue::default(),
-            untimed_setups: Vec::new(),
+            frames_awaiting_neighbor: ResolutionQueue::default(),
+            first_packet_queue: FirstPacketQueue::default(),
+            pending_setup_timings: Vec::new(),
             is_overloaded: false,
-            session_ids: SessionIdGenerator::new(plan.node, shared.next_shard_number(), plan.seed),
-            tcp_without_session: RecentConnections::new(hasher(3)),
+            session_id_generator: SessionIdGenerator::new(
+                plan.node,
+                shared.allocate_unique_shard_id(),
+                plan.seed,
+            ),
+            sessionless_tcp_connections: RecentConnections::new(hasher(3)),
             aborted_connections: RecentConnections::new(hasher(4)),
             icmp_limiter: SenderLimiter::default(),
             neighbor_message_limiter: SenderLimiter::default(),
             svr: SvrState::new(plan.node, salt),
             frame_buffer: Vec::with_capacity(2048),
-            follow_up_frames: VecDeque::new(),
-            last_sent_epoch: PerGroup::default(),
+            requeued_frames: VecDeque::new(),
+            epoch_of_last_sent_packet: PerGroup::default(),
             replication: Replication::default(),
             addresses_low_on_ports: Vec::new(),
-            resolution_retry_at: Instant::START,
-            poll_until: Instant::START,
+            neighbor_request_retry_at: Instant::START,
+            periodic_wakeups_until: Instant::START,
             ended_sessions: Vec::new(),
         }
     }
@@ -137,7 +139,7 @@ impl ShardState {
         let Err(refused) = out.hand_over_sessions(owner, sessions) else {
             return true;
         };
-        self.migration
+        self.resharding_migration
             .requeue_sessions(refused, env.now, &mut self.ended_sessions);
         false
     }
@@ -152,13 +154,13 @@ impl ShardState {
             self.table
                 .insert_migrated(session, env.now, &mut self.ended_sessions);
         }
-        self.evict_offloaded(out);
-        self.release_ended_translations(env);
+        self.evict_pending_fast_path_flows(out);
+        self.release_nat_of_ended_sessions(env);
     }
 
     /// Queues a frame to be run through the pipeline after the current one.
-    pub(crate) fn queue_follow_up(&mut self, held: UnresolvedFrame, now: Instant) {
-        self.follow_up_frames.push_back(QueuedFrame {
+    pub(crate) fn requeue_frame(&mut self, held: DeferredFrame, now: Instant) {
+        self.requeued_frames.push_back(QueuedFrame {
             ingress: held.ingress,
             frame: held.frame,
             offload: held.offload,

@@ -7,11 +7,11 @@ use crate::state::steering::{ShardIndex, Steering, SteeringMode};
 
 /// The number of old table slots that a migration scans between two packet batches, which takes a few hundred
 /// microseconds.
-const SLOTS_PER_ITERATION: u32 = 256;
+const TABLE_SLOTS_PER_ITERATION: u32 = 256;
 
 /// The session table that a shard had before the shard count changed, with the position of the scan that drains it.
 #[derive(Debug)]
-struct OldTable {
+struct PreReshardingTable {
     table: SessionTable,
     /// The next slot to scan. All earlier slots are empty.
     next_slot: u32,
@@ -20,12 +20,12 @@ struct OldTable {
 /// The sessions that a shard still has to hand over after the number of shards changed.
 #[derive(Debug, Default)]
 pub(crate) struct Migration {
-    old_table: Option<OldTable>,
+    old_table: Option<PreReshardingTable>,
 }
 
 impl Migration {
     pub(crate) fn start(&mut self, table: SessionTable) {
-        self.old_table = Some(OldTable {
+        self.old_table = Some(PreReshardingTable {
             table,
             next_slot: 0,
         });
@@ -36,7 +36,6 @@ impl Migration {
         self.old_table.as_ref().map(|old_table| &old_table.table)
     }
 
-    /// Whether the migration has slots of the old session table left to scan.
     pub(crate) fn has_unscanned_slots(&self) -> bool {
         let old_table = self.old_table.as_ref();
         old_table.is_some_and(|old_table| old_table.next_slot < old_table.table.slot_count())
@@ -52,13 +51,13 @@ impl Migration {
             return Vec::new();
         };
         let slot_count = old_table.table.slot_count();
-        let until = slot_count.min(old_table.next_slot + SLOTS_PER_ITERATION);
+        let until = slot_count.min(old_table.next_slot + TABLE_SLOTS_PER_ITERATION);
         let mut by_owner: Vec<Vec<MigratingSession>> = Vec::new();
         by_owner.resize_with(shards, Vec::new);
         for index in old_table.next_slot..until {
-            if let Some(session) = old_table.table.extract_at(index) {
+            if let Some(session) = old_table.table.remove_slot_for_migration(index) {
                 let ShardIndex(owner) =
-                    steering.owner_shard(&session.steering_key(), SteeringMode::Inside);
+                    steering.owner_shard(&session.shard_selection_key(), SteeringMode::Inside);
                 if let Some(sessions) = by_owner.get_mut(owner) {
                     sessions.push(session);
                 }
@@ -70,7 +69,7 @@ impl Migration {
 
     /// Removes and returns the session of `key` from the old table, before the migration scan reaches it.
     pub(crate) fn take_session(&mut self, key: &FlowKey) -> Option<MigratingSession> {
-        self.old_table.as_mut()?.table.extract(key)
+        self.old_table.as_mut()?.table.remove_for_migration(key)
     }
 
     /// Puts back sessions that did not fit their new shard's queue. Sessions that end as a result are added to `gone`.

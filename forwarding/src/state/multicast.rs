@@ -7,8 +7,8 @@ use arc_swap::ArcSwap;
 use types::{Giid, Instant};
 use wire::IpPacket;
 
-const SAMPLE_INTERVAL_NS: u64 = 500_000_000;
-const SAMPLE_SLOTS: u64 = 8192;
+const COPY_TO_PIMD_INTERVAL_NS: u64 = 500_000_000;
+const PIMD_COPY_DEDUP_TABLE_SIZE: u64 = 8192;
 
 /// The multicast FIB, and the state that samples each stream's packets for FRR's pimd.
 pub struct MulticastState {
@@ -22,7 +22,9 @@ impl Default for MulticastState {
     fn default() -> Self {
         Self {
             table: ArcSwap::default(),
-            sampled_stream_tags: (0..SAMPLE_SLOTS).map(|_| AtomicU64::new(0)).collect(),
+            sampled_stream_tags: (0..PIMD_COPY_DEDUP_TABLE_SIZE)
+                .map(|_| AtomicU64::new(0))
+                .collect(),
             hasher: RandomState::new(),
         }
     }
@@ -31,11 +33,16 @@ impl Default for MulticastState {
 impl MulticastState {
     /// Whether to copy `packet` to pimd: true for a multicast stream's first packet in each sampling interval. A hash
     /// collision only adds samples.
-    pub(crate) fn should_sample(&self, interface: Giid, packet: &IpPacket, now: Instant) -> bool {
-        let period = now.as_nanos() / SAMPLE_INTERVAL_NS;
+    pub(crate) fn should_copy_to_pimd(
+        &self,
+        interface: Giid,
+        packet: &IpPacket,
+        now: Instant,
+    ) -> bool {
+        let period = now.as_nanos() / COPY_TO_PIMD_INTERVAL_NS;
         let stream = (interface, packet.src, packet.dst, period);
         let tag = self.hasher.hash_one(stream);
-        let index = usize::try_from(tag % SAMPLE_SLOTS).ok();
+        let index = usize::try_from(tag % PIMD_COPY_DEDUP_TABLE_SIZE).ok();
         let slot = index.and_then(|it| self.sampled_stream_tags.get(it));
         slot.is_some_and(|it| it.swap(tag, Ordering::Relaxed) != tag)
     }

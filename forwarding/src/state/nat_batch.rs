@@ -9,13 +9,13 @@ use super::shared::SharedState;
 
 /// A batch of updates to NAT mappings and steering aliases. It takes the NAT lock on first use, and holds it until
 /// dropped.
-pub(crate) struct NatBatch<'a> {
+pub(crate) struct NatUpdateBatch<'a> {
     shared: &'a SharedState,
     nat: Option<MutexGuard<'a, Nat>>,
     now: Instant,
 }
 
-impl<'a> NatBatch<'a> {
+impl<'a> NatUpdateBatch<'a> {
     pub(crate) const fn new(shared: &'a SharedState, now: Instant) -> Self {
         Self {
             shared,
@@ -26,18 +26,22 @@ impl<'a> NatBatch<'a> {
 
     /// Reserves the NAT port and adds the steering aliases of a replicated session.
     pub(crate) fn reserve(&mut self, session: &Translation) {
-        let (aliases, inside, now) = (&self.shared.steering.aliases, session.inside, self.now);
-        if let Some(request) = session.request_key() {
+        let (aliases, inside, now) = (
+            &self.shared.steering.flow_key_aliases,
+            session.real_endpoints_key,
+            self.now,
+        );
+        if let Some(request) = session.request_key_before_dnat() {
             aliases.insert(request, inside);
         }
-        let Some(reply) = session.reply_key() else {
+        let Some(reply) = session.reply_key_to_snat_endpoint() else {
             return;
         };
-        let reserved = self.lock_nat().reserve_flow(&inside, reply.dst, now);
+        let reserved = self.lock_nat().record_flow_mapping(&inside, reply.dst, now);
         if let ReserveOutcome::Conflict { holder } = reserved {
             tracing::warn!(inside = %inside.src, outside = %reply.dst, %holder, "NAT port conflict: two inside endpoints map to one port");
         }
-        if reserved == ReserveOutcome::Unmanaged || session.destination.is_some() {
+        if reserved == ReserveOutcome::Unmanaged || session.destination_before_dnat.is_some() {
             aliases.insert(reply, inside);
         }
     }
@@ -45,9 +49,10 @@ impl<'a> NatBatch<'a> {
     /// Releases the translation of a session that has ended or was not opened.
     pub(crate) fn release(&mut self, session: &Translation) {
         let now = self.now;
-        self.shared.steering.aliases.remove(session);
-        if let Some(outside) = session.source {
-            self.lock_nat().release_flow(&session.inside, outside, now);
+        self.shared.steering.flow_key_aliases.remove(session);
+        if let Some(outside) = session.translated_source {
+            self.lock_nat()
+                .release_flow(&session.real_endpoints_key, outside, now);
         }
     }
 

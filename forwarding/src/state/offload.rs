@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use session::table::{OffloadUsage, Session, Slot};
 use types::{Direction, Giid, GroupId};
-use xdp::FlowGroups;
+use xdp::FlowRedundancyGroups;
 
 use crate::fast_path::FlowEntry;
 use crate::state::env::BatchEnv;
@@ -25,26 +25,30 @@ impl ShardState {
             };
             let (ingress, hop) = (session.ingress_interface(direction), session.hop(direction));
             let (ingress_key, egress_key) =
-                (session.key(direction), session.outgoing_key(direction));
-            let groups = required_redundancy_groups(env, session, direction);
-            let waypoint = peer_waypoint_address(session, direction);
+                (session.key(direction), session.translated_key(direction));
+            let required_active_groups = required_redundancy_groups(env, session, direction);
+            let svr_peer_address = peer_waypoint_address(session, direction);
             let Some(interface) = env.topology.by_giid(ingress) else {
                 continue;
             };
             // A router address as the destination means hairpinning, which only a session processor can do.
-            let is_hairpin = env.topology.is_own(egress_key.dst.ip);
-            if is_hairpin || hop.is_unrouted() || is_redirected(&env.topology, session) {
+            let is_hairpin = env.topology.is_router_address(egress_key.dst.ip);
+            if is_hairpin || hop.is_awaiting_route() || is_redirected(&env.topology, session) {
                 continue;
             }
-            if self.table.offload_replicated(slot, direction, generation) {
-                self.evict_offloaded(out);
+            if self
+                .table
+                .try_mark_replicated_offloaded(slot, direction, generation)
+            {
+                self.evict_pending_fast_path_flows(out);
                 out.offload_flow(&FlowEntry {
                     ingress,
-                    mac: interface.forwarding_mac(ingress_key.dst.ip),
+                    ingress_destination_mac: interface
+                        .source_mac_for_forwarding(ingress_key.dst.ip),
                     ingress_key,
                     egress_key,
-                    waypoint,
-                    groups,
+                    svr_peer_address,
+                    required_active_groups,
                     neighbor: hop.into(),
                 });
             }
@@ -53,19 +57,19 @@ impl ShardState {
 
     /// Removes flows from the fast path whose sessions have ended or need their packets in user space again. Adds the
     /// flows' traffic counters to the sessions that remain.
-    pub(crate) fn evict_offloaded(&mut self, out: &mut impl Outbox) {
+    pub(crate) fn evict_pending_fast_path_flows(&mut self, out: &mut impl Outbox) {
         let mut wanted = Vec::new();
-        while let Some(flow) = self.table.next_evicted_flow() {
-            match self.table.session_of_evicted(&flow) {
+        while let Some(flow) = self.table.pop_fast_path_removal() {
+            match self.table.session_of_fast_path_flow(&flow) {
                 Some(_) => wanted.push(flow),
-                None => out.evict_offloaded(flow.ingress, &flow.key),
+                None => out.evict_flow_discarding_counters(flow.ingress, &flow.key),
             }
         }
         if wanted.is_empty() {
             return;
         }
-        out.evict_flows(&wanted, |flow, usage| {
-            if let Some(hit) = self.table.session_of_evicted(flow) {
+        out.evict_flows_keeping_counters(&wanted, |flow, usage| {
+            if let Some(hit) = self.table.session_of_fast_path_flow(flow) {
                 self.table.add_offloaded_traffic(hit, usage);
             }
         });
@@ -73,18 +77,18 @@ impl ShardState {
 }
 
 /// The traffic counters and last packet time that the fast path holds for one direction of a session.
-pub(crate) fn fast_path_usage(
+pub(crate) fn fast_path_traffic(
     out: &impl Outbox,
     session: &Session,
     direction: Direction,
 ) -> OffloadUsage {
     let ingress = session.ingress_interface(direction);
-    out.offload_usage(ingress, &session.key(direction))
+    out.fast_path_traffic(ingress, &session.key(direction))
 }
 
 pub(crate) fn peer_waypoint_address(session: &Session, direction: Direction) -> Option<IpAddr> {
     let goes_to_peer = session.goes_to_peer(direction);
-    goes_to_peer.then(|| session.outgoing_key(direction).dst.ip)
+    goes_to_peer.then(|| session.translated_key(direction).dst.ip)
 }
 
 /// The redundancy groups for which this node must be forwarding, for the fast path to carry one direction of a session.
@@ -92,12 +96,12 @@ pub(crate) fn required_redundancy_groups(
     env: &BatchEnv,
     session: &Session,
     direction: Direction,
-) -> FlowGroups {
+) -> FlowRedundancyGroups {
     let of = |interface: Giid| {
         let found = env.topology.by_giid(interface);
         found.map_or(GroupId::First, |found| found.plan.group)
     };
-    FlowGroups {
+    FlowRedundancyGroups {
         ingress: of(session.ingress_interface(direction)),
         session_owner: session.id().group(),
         egress: of(session.hop(direction).interface),

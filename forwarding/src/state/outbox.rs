@@ -10,7 +10,7 @@ use crate::fast_path::FlowEntry;
 use crate::io::port::Offload;
 use crate::model::plan::PortIndex;
 use crate::neighbors::conflicts::AddressConflict;
-use crate::state::router_sessions::Outbound;
+use crate::state::router_sessions::LocalFlowOrigin;
 use crate::state::steering::ShardIndex;
 
 /// The point at which a frame enters or resumes a shard's pipeline.
@@ -41,9 +41,9 @@ pub enum PipelineStage {
     /// A complete frame from a local service, to be sent on its interface.
     LocalFrame,
     /// An IP packet from a local service that opens flows of its own.
-    Outbound(Outbound),
-    /// A packet of such a flow, which was handed to the shard that owns it.
-    OutboundFlow(Outbound, FlowKey),
+    Outbound(LocalFlowOrigin),
+    /// An IP packet of a flow that a local service has opened, handed to the shard that owns the flow.
+    OutboundFlow(LocalFlowOrigin, FlowKey),
     /// A local service's reply in a flow that was redirected to it, handed to the shard that owns the session.
     RedirectedReply(FlowKey),
 }
@@ -129,7 +129,7 @@ pub trait Outbox {
 
     /// Sends an event to the neighbour actor. If its queue is full, the event is dropped and the next packet repeats
     /// it.
-    fn notify_neighbors(&mut self, event: neighbor::Event);
+    fn notify_neighbor_actor(&mut self, event: neighbor::Event);
 
     /// Reports that an IGMP or MLD query has arrived on `interface`.
     fn report_multicast_query(&mut self, interface: Giid);
@@ -141,7 +141,7 @@ pub trait Outbox {
     fn report_address_conflict(&mut self, claim: AddressConflict);
 
     /// Reports that the first packet of `group` in `epoch` has been queued for transmission.
-    fn report_first_packet(&mut self, group: GroupId, epoch: Epoch);
+    fn report_first_packet_of_epoch(&mut self, group: GroupId, epoch: Epoch);
 
     /// Offloads a flow to the fast path. Called only if there is a fast path.
     fn offload_flow(&mut self, entry: &FlowEntry);
@@ -150,10 +150,10 @@ pub trait Outbox {
     fn is_offloaded(&self, entry: &FlowEntry) -> bool;
 
     /// Removes a flow from the fast path, and discards its traffic counters.
-    fn evict_offloaded(&mut self, ingress: Giid, key: &FlowKey);
+    fn evict_flow_discarding_counters(&mut self, ingress: Giid, key: &FlowKey);
 
     /// Removes flows from the fast path, and passes the traffic counters of each to `credit`.
-    fn evict_flows(
+    fn evict_flows_keeping_counters(
         &mut self,
         flows: &[EvictedFlow],
         credit: impl FnMut(&EvictedFlow, OffloadUsage),
@@ -161,8 +161,8 @@ pub trait Outbox {
 
     /// Sets the SVR paths, as egress interface and waypoint, whose flows bypass the fast path and go to their shards.
     /// Replaces the previous set.
-    fn set_diverted_paths(&mut self, paths: &[(Giid, IpAddr)]);
+    fn set_paths_bypassing_fast_path(&mut self, paths: &[(Giid, IpAddr)]);
 
     /// The traffic that the fast path has forwarded for this flow so far.
-    fn offload_usage(&self, ingress: Giid, key: &FlowKey) -> OffloadUsage;
+    fn fast_path_traffic(&self, ingress: Giid, key: &FlowKey) -> OffloadUsage;
 }

@@ -8,7 +8,7 @@ use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use runtime::mailbox::mailbox;
 use runtime::{Mailbox, MailboxSender};
-use types::{FairShares, Giid, Host, Instant, Name, Resource, Sender, SenderLimiter};
+use types::{Giid, Host, Instant, Name, PacketSender, Resource, SenderLimiter, SenderSlotQuotas};
 use wire::IpPacket;
 
 use crate::io::port::Offload;
@@ -17,8 +17,7 @@ use crate::model::plan::InterfacePlan;
 /// The maximum number of punted frames queued for one local service. Frames beyond their sender's share are dropped as
 /// `queue-full`.
 const QUEUE_LEN: usize = 4_096;
-/// The minimum interval between warnings about the same exceeded punt rate limit.
-const LOG_INTERVAL: Duration = Duration::from_mins(1);
+const RATE_LIMIT_WARNING_INTERVAL: Duration = Duration::from_mins(1);
 
 /// A local service to which the data plane punts packets. Each has its own rate limit for each sender.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
@@ -54,7 +53,7 @@ pub enum PuntService {
 
 impl PuntService {
     /// The resource under which a host that exceeds the service's limits is reported.
-    pub(crate) const fn resource(self) -> Resource {
+    pub(crate) const fn rate_limit_resource_label(self) -> Resource {
         match self {
             Self::DhcpServer => Resource::DhcpMessages,
             Self::Dns => Resource::DnsQueries,
@@ -103,7 +102,7 @@ pub struct PuntCandidate<'a> {
     /// Whether the destination is a broadcast address, or a router address that this node currently serves.
     pub is_local: bool,
     /// Whether this node is active on the ingress interface, or that interface belongs to this node alone.
-    pub is_active: bool,
+    pub is_node_active_on_ingress: bool,
     /// The sender's tenant.
     pub tenant: Option<&'a Name>,
 }
@@ -146,16 +145,20 @@ type PuntFilter = dyn Fn(&PuntCandidate<'_>) -> PuntVerdict + Send + Sync;
 #[derive(Clone)]
 pub(crate) struct Subscriber {
     pub(crate) filter: Arc<PuntFilter>,
-    pub(crate) queue: MailboxSender<(Sender, PuntedFrame)>,
-    shares: Arc<Mutex<FairShares>>,
+    pub(crate) queue: MailboxSender<(PacketSender, PuntedFrame)>,
+    shares: Arc<Mutex<SenderSlotQuotas>>,
 }
 
 impl Subscriber {
     /// Queues a frame for the service. The error names the host that has used its share of the queue, or none if the
     /// service has ended.
-    pub(crate) fn offer(&self, sender: Sender, frame: PuntedFrame) -> Result<(), Option<Host>> {
+    pub(crate) fn try_enqueue(
+        &self,
+        sender: PacketSender,
+        frame: PuntedFrame,
+    ) -> Result<(), Option<Host>> {
         self.shares.lock().acquire(sender)?;
-        self.queue.offer((sender, frame)).map_err(|_| {
+        self.queue.try_send((sender, frame)).map_err(|_| {
             self.shares.lock().release(sender);
             None
         })
@@ -170,12 +173,12 @@ struct PuntRateLimiter {
 
 /// The state of the punt path, which all session processors share.
 #[derive(Default)]
-pub struct PuntPath {
+pub struct PuntDispatcher {
     pub(crate) subscribers: ArcSwap<BTreeMap<PuntService, Subscriber>>,
     buckets: Mutex<BTreeMap<(PuntService, u8, Giid), PuntRateLimiter>>,
 }
 
-impl PuntPath {
+impl PuntDispatcher {
     /// Subscribes to the punted packets of `service`. The subscription receives nothing until it has a filter.
     pub fn subscribe(self: &Arc<Self>, service: PuntService) -> Subscription {
         let (queue, frames) = mailbox(QUEUE_LEN);
@@ -184,7 +187,7 @@ impl PuntPath {
             service,
             queue,
             frames,
-            shares: Arc::new(Mutex::new(FairShares::new(QUEUE_LEN))),
+            shares: Arc::new(Mutex::new(SenderSlotQuotas::new(QUEUE_LEN))),
         }
     }
 
@@ -194,7 +197,7 @@ impl PuntPath {
         &self,
         (service, class): (PuntService, u8),
         interface: &InterfacePlan,
-        sender: Sender,
+        sender: PacketSender,
         now: Instant,
     ) -> Result<(), Host> {
         let limit @ (per_second, _) = service.rate_and_burst();
@@ -204,7 +207,7 @@ impl PuntPath {
             return Ok(());
         };
         if now >= bucket.next_warning_at {
-            bucket.next_warning_at = now + LOG_INTERVAL;
+            bucket.next_warning_at = now + RATE_LIMIT_WARNING_INTERVAL;
             drop(buckets);
             tracing::warn!(?service, interface = %interface.name, %host, per_second, "packets for a local service exceed its rate limit");
         }
@@ -214,11 +217,11 @@ impl PuntPath {
 
 /// A subscription to the punted packets of one local service. Dropping it unsubscribes.
 pub struct Subscription {
-    path: Arc<PuntPath>,
+    path: Arc<PuntDispatcher>,
     service: PuntService,
-    queue: MailboxSender<(Sender, PuntedFrame)>,
-    frames: Mailbox<(Sender, PuntedFrame)>,
-    shares: Arc<Mutex<FairShares>>,
+    queue: MailboxSender<(PacketSender, PuntedFrame)>,
+    frames: Mailbox<(PacketSender, PuntedFrame)>,
+    shares: Arc<Mutex<SenderSlotQuotas>>,
 }
 
 impl Subscription {
@@ -242,7 +245,7 @@ impl Subscription {
     /// Waits for a frame. Cancel safe.
     pub async fn next(&mut self) -> PuntedFrame {
         match self.frames.next().await {
-            Some(queued) => self.release(queued),
+            Some(queued) => self.release_sender_quota(queued),
             // `self.queue` keeps the queue open.
             None => std::future::pending().await,
         }
@@ -250,10 +253,12 @@ impl Subscription {
 
     /// Returns a frame if one is queued.
     pub fn try_next(&mut self) -> Option<PuntedFrame> {
-        self.frames.try_next().map(|it| self.release(it))
+        self.frames
+            .try_next()
+            .map(|it| self.release_sender_quota(it))
     }
 
-    fn release(&self, (sender, frame): (Sender, PuntedFrame)) -> PuntedFrame {
+    fn release_sender_quota(&self, (sender, frame): (PacketSender, PuntedFrame)) -> PuntedFrame {
         self.shares.lock().release(sender);
         frame
     }

@@ -1,6 +1,6 @@
 //! Batches a shard's session changes for replication and retries refused batches.
 
-use session::table::{OwnerStamp, SessionTable};
+use session::table::{OwnerAndEpoch, SessionTable};
 use types::{Epoch, GroupId, NodeId, PerGroup, SessionChange};
 
 pub(crate) const MAX_BATCH_CHANGES: usize = 1024;
@@ -15,7 +15,7 @@ pub(crate) struct Replication {
 }
 
 impl Replication {
-    pub(crate) fn activate(&mut self, group: GroupId, epoch: Epoch) {
+    pub(crate) fn set_active_epoch(&mut self, group: GroupId, epoch: Epoch) {
         self.last_epochs[group] = Some(epoch);
     }
 
@@ -27,12 +27,13 @@ impl Replication {
         owner: NodeId,
         offer: impl FnOnce(Vec<SessionChange>) -> Result<(), Vec<SessionChange>>,
     ) -> bool {
-        if self.unsent.is_empty() && self.was_active() {
-            let stamps = PerGroup::from_fn(|group| OwnerStamp {
+        if self.unsent.is_empty() && self.has_ever_been_active() {
+            let stamps = PerGroup::from_fn(|group| OwnerAndEpoch {
                 owner,
                 epoch: self.last_epochs[group].unwrap_or(Epoch::NONE),
             });
-            self.unsent = Vec::with_capacity(table.pending_changes().min(MAX_BATCH_CHANGES));
+            self.unsent =
+                Vec::with_capacity(table.unpublished_change_count().min(MAX_BATCH_CHANGES));
             table.take_changes(&stamps, MAX_BATCH_CHANGES, &mut self.unsent);
         }
         if !self.unsent.is_empty()
@@ -44,17 +45,16 @@ impl Replication {
         true
     }
 
-    /// Whether there are session changes for [`Self::publish`] to send.
     pub(crate) fn has_unpublished_changes(&self, table: &SessionTable) -> bool {
-        !self.unsent.is_empty() || (self.was_active() && table.pending_changes() > 0)
+        !self.unsent.is_empty()
+            || (self.has_ever_been_active() && table.unpublished_change_count() > 0)
     }
 
-    /// The number of session changes in the batch that awaits a retry.
-    pub(crate) const fn unsent_count(&self) -> usize {
+    pub(crate) const fn changes_awaiting_retry_count(&self) -> usize {
         self.unsent.len()
     }
 
-    fn was_active(&self) -> bool {
+    fn has_ever_been_active(&self) -> bool {
         self.last_epochs.any(Option::is_some)
     }
 }

@@ -7,15 +7,15 @@ use session::table::Slot;
 use types::Instant;
 
 /// The number of table slots revalidated between two packet batches, which takes a few hundred microseconds.
-const SLOTS_PER_ITERATION: u32 = 256;
+const TABLE_SLOTS_PER_ITERATION: u32 = 256;
 
 /// The pause, per table slot, between two revalidation passes caused by route changes. It limits revalidation to a
 /// quarter of a CPU when a full routing table changes constantly.
-const PASS_PAUSE_PER_SLOT: Duration = Duration::from_micros(1);
+const RESCAN_DELAY_PER_TABLE_SLOT: Duration = Duration::from_micros(1);
 
 /// The age at which a standby that takes over discards a pending revalidation pass, assuming that the active node
 /// completed it.
-const MAX_INHERITED_PASS_AGE: Duration = Duration::from_mins(1);
+const MAX_PENDING_PASS_AGE_AT_TAKEOVER: Duration = Duration::from_mins(1);
 
 /// Tracks which sessions have not been checked against the current configuration and routes.
 #[derive(Debug, Default)]
@@ -58,12 +58,12 @@ impl Revalidation {
     }
 
     /// Marks the running pass as caused by a configuration change, so that a takeover never discards it as old.
-    pub(crate) const fn mark_new_plan(&mut self) {
+    pub(crate) const fn mark_config_changed(&mut self) {
         self.has_new_plan = true;
     }
 
     /// Records a route change in the running pass. Returns `false` if no pass is running.
-    pub(crate) const fn mark_outdated(&mut self, now: Instant) -> bool {
+    pub(crate) const fn record_route_change_in_pass(&mut self, now: Instant) -> bool {
         let Some(pass) = &mut self.current_pass else {
             return false;
         };
@@ -81,15 +81,15 @@ impl Revalidation {
 
     /// On a role change, discards a revalidation pass caused by route changes if the previously active node has had
     /// time to complete it.
-    pub(crate) fn discard_if_old(&mut self, now: Instant) {
+    pub(crate) fn discard_pass_if_old(&mut self, now: Instant) {
         self.current_pass = self.current_pass.filter(|pass| {
-            self.has_new_plan || now.saturating_since(pass.started_at) < MAX_INHERITED_PASS_AGE
+            self.has_new_plan
+                || now.saturating_since(pass.started_at) < MAX_PENDING_PASS_AGE_AT_TAKEOVER
         });
     }
 
-    /// Whether the session in `slot` still has to be checked.
     #[inline]
-    pub(crate) fn is_pending(&self, slot: Slot) -> bool {
+    pub(crate) fn needs_revalidation(&self, slot: Slot) -> bool {
         self.current_pass
             .is_some_and(|pass| slot.index() >= pass.next_slot)
     }
@@ -107,7 +107,7 @@ impl Revalidation {
     /// The range of session table slots to revalidate in this loop iteration.
     pub(crate) fn next_slots(&self, slot_count: u32) -> Range<u32> {
         self.current_pass.map_or(0..0, |pass| {
-            pass.next_slot..slot_count.min(pass.next_slot + SLOTS_PER_ITERATION)
+            pass.next_slot..slot_count.min(pass.next_slot + TABLE_SLOTS_PER_ITERATION)
         })
     }
 
@@ -125,7 +125,10 @@ impl Revalidation {
         } else {
             self.has_new_plan = false;
             pass.is_outdated.then(|| {
-                RevalidationPass::new(pass.started_at, now + PASS_PAUSE_PER_SLOT * slot_count)
+                RevalidationPass::new(
+                    pass.started_at,
+                    now + RESCAN_DELAY_PER_TABLE_SLOT * slot_count,
+                )
             })
         };
     }

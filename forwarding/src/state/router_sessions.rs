@@ -6,7 +6,8 @@ use types::{Direction, Giid, Name};
 use crate::model::plan::Topology;
 use crate::state::punt::PuntService;
 
-/// The local services that open flows, and the service name of their sessions. A configured name has no brackets.
+/// The local services that open flows, each with the service name that its sessions get. The angle brackets keep these
+/// names distinct from those of configured services.
 const SESSION_NAMES: [(PuntService, &str); 2] = [
     (PuntService::Dns, "<router-dns>"),
     (PuntService::OutboundClient, "<router>"),
@@ -14,28 +15,26 @@ const SESSION_NAMES: [(PuntService, &str); 2] = [
 
 /// The sender of a flow that the router itself opens.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Outbound {
+pub struct LocalFlowOrigin {
     /// The local service that receives the replies.
     pub service: PuntService,
     /// The only interface by which the flow may leave; `None` lets the routes decide.
     pub uplink: Option<Giid>,
 }
 
-impl Outbound {
+impl LocalFlowOrigin {
     /// The service name of the sender's sessions; `None` if its service opens no flows.
-    pub(crate) fn session_name(self) -> Option<Name> {
+    pub(crate) fn session_service_name(self) -> Option<Name> {
         let found = SESSION_NAMES.iter().find(|it| it.0 == self.service);
         found.map(|it| Name::from(it.1))
     }
 }
 
-/// Whether the router itself opened `session`.
-pub(crate) fn is_outbound(session: &Session) -> bool {
-    session.ingress_interface(Direction::Forward) == Giid::ROUTER
+pub(crate) fn is_opened_by_router(session: &Session) -> bool {
+    session.ingress_interface(Direction::Forward) == Giid::LOCALLY_ORIGINATED
 }
 
-/// The local service that opened `session`, if one did.
-pub(crate) fn outbound_service(session: &Session) -> Option<PuntService> {
+pub(crate) fn originating_local_service(session: &Session) -> Option<PuntService> {
     let name = session.service().as_str();
     SESSION_NAMES.iter().find(|it| it.1 == name).map(|it| it.0)
 }
@@ -45,5 +44,5 @@ pub(crate) fn is_redirected(topology: &Topology, session: &Session) -> bool {
     let target = session.key(Direction::Reverse).src;
     target != session.key(Direction::Forward).dst
         && session.svr_state().is_none()
-        && topology.is_own(target.ip)
+        && topology.is_router_address(target.ip)
 }

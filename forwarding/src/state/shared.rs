@@ -15,7 +15,7 @@ use runtime::MailboxSender;
 use types::{Epoch, Giid, GroupId, Instant, PerGroup, SessionRecord, SessionSyncState};
 
 use crate::diagnostics::echo::PendingEchoes;
-use crate::diagnostics::tap::Tap;
+use crate::diagnostics::tap::CaptureTap;
 use crate::fabric::Fabric;
 use crate::fast_path::{FastPath, FastPathState};
 use crate::io::pool::BufferPool;
@@ -23,11 +23,11 @@ use crate::io::port::{Offload, Port};
 use crate::model::routing::Routing;
 use crate::neighbors::conflicts::AddressConflicts;
 use crate::neighbors::table::NeighborMap;
-use crate::peers::{Peers, PeersWithReplicatedSessions};
+use crate::peers::{PeersWithReplicatedSessions, SvrPeersSnapshot};
 use crate::state::multicast::MulticastState;
-use crate::state::punt::PuntPath;
+use crate::state::punt::PuntDispatcher;
 use crate::state::steering::Steering;
-use crate::stats::flow_records::RecordSelection;
+use crate::stats::flow_records::EnabledFlowRecords;
 
 /// The data plane state that the workers, the control handle and the neighbour actor share.
 pub struct SharedState {
@@ -41,31 +41,30 @@ pub struct SharedState {
     pub routing: ArcSwap<Routing>,
     /// The multicast FIB.
     pub multicast: MulticastState,
-    pub(crate) record_selection: ArcSwap<RecordSelection>,
+    pub(crate) enabled_flow_records: ArcSwap<EnabledFlowRecords>,
     /// The SVR peer paths, as last published by shard 0.
-    pub peers: ArcSwap<Peers>,
+    pub svr_peers: ArcSwap<SvrPeersSnapshot>,
     /// A random ID of this process run, by which SVR peers detect a restart.
     pub(crate) boot_id: u64,
     /// The largest offset so far of the wall clock ahead of the monotonic clock. It keeps SVR timestamps from following
     /// a backward clock step.
     pub(crate) max_wall_clock_offset_ms: AtomicU64,
     /// The SVR peers whose sessions this node held before it became active.
-    pub(crate) inherited_peers: PeersWithReplicatedSessions,
+    pub(crate) svr_peers_with_replicated_state: PeersWithReplicatedSessions,
     /// Subscribers and rate limits of local services.
-    pub punt: Arc<PuntPath>,
+    pub punt_dispatcher: Arc<PuntDispatcher>,
     /// The hosts that have reached a limit of the data plane.
-    pub limit_hits: types::LimitHits,
-    pub(crate) punt_queues: ArcSwap<BTreeMap<Giid, PuntQueue>>,
+    pub hosts_at_limits: types::LimitHits,
+    pub(crate) frr_punt_queues: ArcSwap<BTreeMap<Giid, PuntQueue>>,
     /// The interfaces on which the standby peer has a verified link, as set by
-    /// [`crate::FabricHandle::set_peer_verified_interfaces`].
-    pub peer_verified_interfaces: Mutex<Vec<Giid>>,
+    /// [`crate::FabricHandle::set_interfaces_working_on_peer`].
+    pub interfaces_verified_on_standby: Mutex<Vec<Giid>>,
     pub(crate) unresponsive_gateways: Mutex<std::collections::BTreeSet<types::Hop>>,
     /// Probed gateways that answered their last probe.
     pub(crate) responsive_gateways: Mutex<std::collections::BTreeSet<types::Hop>>,
     pub(crate) path_probes: Mutex<crate::neighbors::path_probes::PathProbes>,
-    /// The unanswered requests of ping and traceroute.
-    pub(crate) pending_echoes: Mutex<PendingEchoes>,
-    pub(crate) capture_tap: ArcSwapOption<Tap>,
+    pub(crate) unanswered_pings: Mutex<PendingEchoes>,
+    pub(crate) capture_tap: ArcSwapOption<CaptureTap>,
     /// Reusable buffers for frames that are handed between workers.
     pub buffer_pool: BufferPool,
     pub(crate) address_conflicts: Mutex<AddressConflicts>,
@@ -78,12 +77,12 @@ pub struct SharedState {
     /// The state for forwarding packets to the other node over the HA links.
     pub(crate) fabric: Arc<Fabric>,
     /// Packet sockets and `AF_XDP` ports that are no longer used, and wait to be closed.
-    pub(crate) retired_ports: Mutex<Vec<Box<dyn Port>>>,
+    pub(crate) ports_awaiting_close: Mutex<Vec<Box<dyn Port>>>,
     shards_created: AtomicU16,
     /// Set while the number of workers changes. Replicated sessions are not installed meanwhile.
     is_resharding: AtomicBool,
     /// For each redundancy group, whether the standby node forwards frames that a switch has flooded to it.
-    pub(crate) standby_forwards_flooded: PerGroup<Arc<AtomicBool>>,
+    pub(crate) standby_forwards_flooded_frames: PerGroup<Arc<AtomicBool>>,
     /// The number of session batches in transit between shards.
     pub(crate) migrations_in_flight: AtomicUsize,
 }
@@ -91,28 +90,28 @@ pub struct SharedState {
 impl SharedState {
     /// Creates the shared state, without routes, neighbours or peers.
     pub fn new(nat: Nat, seed: u64, shards: usize) -> Self {
-        let steering = Steering::new(seed, shards, nat.directory());
+        let steering = Steering::new(seed, shards, nat.outside_to_inside_map());
         Self {
             nat: Mutex::new(nat),
             steering,
             neighbors: ArcSwap::default(),
             routing: ArcSwap::default(),
             multicast: MulticastState::default(),
-            record_selection: ArcSwap::default(),
-            peers: ArcSwap::default(),
+            enabled_flow_records: ArcSwap::default(),
+            svr_peers: ArcSwap::default(),
             boot_id: rand::random(),
             max_wall_clock_offset_ms: AtomicU64::new(0),
-            inherited_peers: PeersWithReplicatedSessions::default(),
-            punt: Arc::default(),
-            limit_hits: types::LimitHits::default(),
-            punt_queues: ArcSwap::default(),
-            peer_verified_interfaces: Mutex::default(),
+            svr_peers_with_replicated_state: PeersWithReplicatedSessions::default(),
+            punt_dispatcher: Arc::default(),
+            hosts_at_limits: types::LimitHits::default(),
+            frr_punt_queues: ArcSwap::default(),
+            interfaces_verified_on_standby: Mutex::default(),
             buffer_pool: BufferPool::default(),
             address_conflicts: Mutex::default(),
             unresponsive_gateways: Mutex::default(),
             responsive_gateways: Mutex::default(),
             path_probes: Mutex::default(),
-            pending_echoes: Mutex::default(),
+            unanswered_pings: Mutex::default(),
             capture_tap: ArcSwapOption::empty(),
             first_packet_epoch: PerGroup::default(),
             sync_state: PerGroup::from_fn(|_| {
@@ -120,16 +119,15 @@ impl SharedState {
             }),
             fast_path: OnceLock::new(),
             fabric: Arc::default(),
-            retired_ports: Mutex::default(),
+            ports_awaiting_close: Mutex::default(),
             shards_created: AtomicU16::new(0),
             is_resharding: AtomicBool::new(false),
-            standby_forwards_flooded: PerGroup::default(),
+            standby_forwards_flooded_frames: PerGroup::default(),
             migrations_in_flight: AtomicUsize::new(0),
         }
     }
 
-    /// Returns a number that is unique among all shards created since startup.
-    pub(crate) fn next_shard_number(&self) -> u16 {
+    pub(crate) fn allocate_unique_shard_id(&self) -> u16 {
         self.shards_created.fetch_add(1, Ordering::Relaxed)
     }
 
@@ -147,12 +145,11 @@ impl SharedState {
     pub(crate) fn close_ports_later(&self, ports: impl Iterator<Item = Box<dyn Port>>) {
         // Without a fast path there is no thread to close them and no `AF_XDP` socket, so they are dropped here.
         if let Some(fast_path) = self.fast_path() {
-            self.retired_ports.lock().extend(ports);
+            self.ports_awaiting_close.lock().extend(ports);
             fast_path.monitor_waker.wake();
         }
     }
 
-    /// Whether an interface uses the fast path, or why not.
     pub(crate) fn fast_path_state(&self, interface: Giid) -> FastPathState {
         match self.fast_path.get() {
             Some(Ok(fast_path)) => fast_path.interface_state(interface),
@@ -163,7 +160,7 @@ impl SharedState {
 
     /// Returns `true` only for the first caller with this `group` and `epoch`, which must then report the epoch's first
     /// forwarded packet.
-    pub fn claim_first_packet_report(&self, group: GroupId, epoch: Epoch) -> bool {
+    pub fn should_report_epoch_first_packet(&self, group: GroupId, epoch: Epoch) -> bool {
         self.first_packet_epoch[group].fetch_max(epoch.0, Ordering::Relaxed) < epoch.0
     }
 
@@ -192,7 +189,7 @@ impl SharedState {
 
     /// Releases the NAT ports and steering aliases of the ended sessions in `gone`, and empties that list.
     pub fn release_nat_state(&self, gone: &mut Vec<SessionRecord>, now: Instant) {
-        super::nat_batch::NatBatch::new(self, now).release_all(gone);
+        super::nat_batch::NatUpdateBatch::new(self, now).release_all(gone);
     }
 }
 

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use ahash::RandomState;
 use arc_swap::ArcSwap;
-use nat::{Directory, PortBlock};
+use nat::{OutsideToInsideMap, PortBlock};
 use svr::waypoint::HashBucket;
 use types::{Endpoint, FlowKey};
 
@@ -42,67 +42,68 @@ pub struct Steering {
     bucket_salt: u8,
     /// The shard count in the low 32 bits. The high 32 bits hold the previous count during a migration, and are
     /// otherwise zero.
-    shard_counts: AtomicU64,
-    nat_directory: ArcSwap<Directory>,
-    pub(crate) aliases: FlowKeyAliases,
+    current_and_old_shard_counts: AtomicU64,
+    nat_directory: ArcSwap<OutsideToInsideMap>,
+    pub(crate) flow_key_aliases: FlowKeyAliases,
 }
 
 impl Steering {
     /// Creates a flow-to-shard mapping for `shards` shards.
-    pub fn new(seed: u64, shards: usize, directory: Arc<Directory>) -> Self {
+    pub fn new(seed: u64, shards: usize, directory: Arc<OutsideToInsideMap>) -> Self {
         let [bucket_salt, ..] = types::digest::splitmix64(seed).to_be_bytes();
         Self {
             bucket_salt,
             hasher: RandomState::with_seeds(seed, 0x7461_6e64, 0x656d_2073, 0x6861_7264),
-            shard_counts: AtomicU64::new(shards.max(1) as u64),
+            current_and_old_shard_counts: AtomicU64::new(shards.max(1) as u64),
             nat_directory: ArcSwap::new(directory),
-            aliases: FlowKeyAliases::new(seed),
+            flow_key_aliases: FlowKeyAliases::new(seed),
         }
     }
 
     /// Replaces the NAT directory, which maps outside endpoints to inside ones.
-    pub fn set_directory(&self, directory: Arc<Directory>) {
+    pub fn set_nat_directory(&self, directory: Arc<OutsideToInsideMap>) {
         self.nat_directory.store(directory);
     }
 
     /// Sets the shard count to `shards`, and marks sessions as migrating.
     pub fn start_resharding(&self, shards: usize) {
-        let (now, _) = self.shard_counts();
+        let (now, _) = self.current_and_old_shard_counts();
         let shards = (shards.max(1) as u64).min(u64::from(u32::MAX));
-        self.shard_counts
+        self.current_and_old_shard_counts
             .store(now << 32 | shards, Ordering::Release);
     }
 
     /// Marks the migration of sessions between shards as complete.
     pub fn finish_resharding(&self) {
-        let (now, _) = self.shard_counts();
-        self.shard_counts.store(now, Ordering::Release);
+        let (now, _) = self.current_and_old_shard_counts();
+        self.current_and_old_shard_counts
+            .store(now, Ordering::Release);
     }
 
     /// Whether sessions are migrating between shards.
     pub fn is_migrating(&self) -> bool {
-        self.shard_counts().1 > 0
+        self.current_and_old_shard_counts().1 > 0
     }
 
     /// The number of shards.
     pub fn shard_count(&self) -> usize {
-        usize::try_from(self.shard_counts().0).unwrap_or(1)
+        usize::try_from(self.current_and_old_shard_counts().0).unwrap_or(1)
     }
 
     /// The current shard count, and the previous one during a migration (otherwise zero).
-    fn shard_counts(&self) -> (u64, u64) {
-        let shard_counts = self.shard_counts.load(Ordering::Acquire);
+    fn current_and_old_shard_counts(&self) -> (u64, u64) {
+        let shard_counts = self.current_and_old_shard_counts.load(Ordering::Acquire);
         (shard_counts & u64::from(u32::MAX), shard_counts >> 32)
     }
 
     /// The shard that owns the flow `key`.
     pub fn owner_shard(&self, key: &FlowKey, mode: SteeringMode) -> ShardIndex {
-        self.select_shard(self.shard_counts().0, key, mode)
+        self.select_shard(self.current_and_old_shard_counts().0, key, mode)
     }
 
     /// During a migration, the flow's previous shard, which may still have its session.
     pub fn previous_shard(&self, key: &FlowKey, mode: SteeringMode) -> Option<ShardIndex> {
-        let (_, former) = self.shard_counts();
+        let (_, former) = self.current_and_old_shard_counts();
         (former > 0).then(|| self.select_shard(former, key, mode))
     }
 
@@ -111,9 +112,9 @@ impl Steering {
             return ShardIndex(0);
         }
         let bucket = match mode {
-            SteeringMode::Inside => HashBucket::of(key),
+            SteeringMode::Inside => HashBucket::for_flow(key),
             SteeringMode::Outside => {
-                HashBucket::between(key.src, self.inside_endpoint_of(key).unwrap_or(key.dst))
+                HashBucket::for_endpoints(key.src, self.inside_endpoint_of(key).unwrap_or(key.dst))
             }
             SteeringMode::Waypoint(bucket) | SteeringMode::Aliased(bucket) => bucket,
         };
@@ -122,15 +123,14 @@ impl Steering {
 
     /// The hash bucket of the translated session whose on-the-wire key is `key`. `None` if there is none, or only one
     /// shard.
-    pub(crate) fn aliased_bucket(&self, key: &FlowKey) -> Option<HashBucket> {
-        (self.shard_counts() != (1, 0))
-            .then(|| self.aliases.get(key))?
-            .map(|inside| HashBucket::of(&inside))
+    pub(crate) fn bucket_of_translated_flow(&self, key: &FlowKey) -> Option<HashBucket> {
+        (self.current_and_old_shard_counts() != (1, 0))
+            .then(|| self.flow_key_aliases.get(key))?
+            .map(|inside| HashBucket::for_flow(&inside))
     }
 
-    /// Whether `address` is a source NAT address whose ports are allocated from port blocks.
-    pub(crate) fn has_port_blocks(&self, address: std::net::IpAddr) -> bool {
-        self.nat_directory.load().is_external(address)
+    pub(crate) fn has_nat_port_blocks(&self, address: std::net::IpAddr) -> bool {
+        self.nat_directory.load().is_external_address(address)
     }
 
     /// The inside endpoint that NAT maps to the destination of the reply `key`.
@@ -140,14 +140,14 @@ impl Steering {
 
     /// Whether any inside endpoint is mapped to the destination of `key`, for hairpinning. A well-known port always
     /// addresses the router itself.
-    pub fn is_mapped(&self, key: &FlowKey) -> bool {
-        PortBlock::containing(key.dst.port).is_some()
+    pub fn is_destination_nat_mapped(&self, key: &FlowKey) -> bool {
+        PortBlock::block_and_offset_of(key.dst.port).is_some()
             && self.nat_directory.load().is_mapped(key.protocol, key.dst)
     }
 
     /// The shard that tracks a fragmented datagram. It is chosen without ports, which only the first fragment has.
     pub fn fragment_shard(&self, fragment: &session::FragmentKey) -> ShardIndex {
-        let (shards, _) = self.shard_counts();
+        let (shards, _) = self.current_and_old_shard_counts();
         if shards == 1 {
             return ShardIndex(0);
         }

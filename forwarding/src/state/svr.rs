@@ -12,36 +12,34 @@ use types::{FlowKey, Giid, Instant, Name, NodeId, Rate, TokenBucket};
 
 use super::env::BatchEnv;
 use super::svr_reorder::ReorderQueue;
-use crate::peers::inventory::SessionInventory;
-use crate::peers::move_window::PathMoveWindow;
+use crate::peers::inventory::PeerSessionListExchange;
+use crate::peers::move_window::SessionPathMoveFlowControl;
 
 /// The minimum interval between two requests that an SVR peer send the metadata of one flow.
 const MIN_METADATA_REQUEST_INTERVAL: Duration = Duration::from_secs(1);
 /// The rate limit for requests that an SVR peer send session metadata, per peer.
 const METADATA_REQUEST_RATE: Rate = Rate::per_second(1_000, 1_000);
 /// The pause between two scans of the SVR sessions for due retransmissions, health checks and keepalives.
-pub(crate) const MONITOR_INTERVAL: Duration = Duration::from_millis(200);
+pub(crate) const SESSION_SCAN_INTERVAL: Duration = Duration::from_millis(200);
 /// How long the periodic scan of SVR sessions continues after it last sent metadata. This exceeds the longest retry
 /// interval.
-const MONITOR_HOLD_TIME: Duration = Duration::from_secs(10);
+const SESSION_SCAN_IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The secure vector routing state of one shard.
 pub(crate) struct SvrState {
     /// Each SVR path's state machine, with any hello that awaits neighbour resolution. Empty except on shard 0 of the
     /// active node.
     pub(crate) path_state_machines: Vec<(PeerPath, Option<ControlPacket>)>,
     /// The failed SVR paths, as egress interface and waypoint, whose flows bypass the fast path.
-    pub(crate) diverted_paths: Vec<(Giid, IpAddr)>,
+    pub(crate) paths_bypassing_fast_path: Vec<(Giid, IpAddr)>,
     pub(crate) initiator_ports: InitiatorPortAllocator,
     pub(crate) reorder_queue: ReorderQueue,
-    pub(crate) move_window: PathMoveWindow,
+    pub(crate) move_window: SessionPathMoveFlowControl,
     pub(crate) payload_buffer: Vec<u8>,
-    /// The buffer for decrypted metadata attributes.
-    pub(crate) plaintext: Vec<u8>,
+    pub(crate) decrypted_attributes_buffer: Vec<u8>,
     /// The buffer for a frame before encryption or after decryption.
-    pub(crate) plain_frame_buffer: Vec<u8>,
+    pub(crate) unencrypted_frame_buffer: Vec<u8>,
     pub(crate) ciphertext_buffer: Vec<u8>,
-    pub(crate) inventory: SessionInventory,
+    pub(crate) inventory: PeerSessionListExchange,
     last_timestamp_us: u64,
     /// The flow hash and time of recent metadata requests, in a direct-mapped table.
     recent_requests: Vec<(u64, Instant)>,
@@ -49,33 +47,33 @@ pub(crate) struct SvrState {
     request_limiters: HashMap<Name, TokenBucket>,
     /// The table slot and time at which the periodic scan of SVR sessions continues.
     pub(crate) monitor_cursor: Option<(u32, Instant)>,
-    pub(crate) monitor_until: Instant,
+    pub(crate) scan_sessions_until: Instant,
 }
 
 impl SvrState {
     pub(crate) fn new(node: NodeId, seed: u64) -> Self {
         Self {
             path_state_machines: Vec::new(),
-            diverted_paths: Vec::new(),
+            paths_bypassing_fast_path: Vec::new(),
             initiator_ports: InitiatorPortAllocator::new(node, seed),
             reorder_queue: ReorderQueue::default(),
-            move_window: PathMoveWindow::default(),
+            move_window: SessionPathMoveFlowControl::default(),
             payload_buffer: Vec::new(),
-            plaintext: Vec::new(),
-            plain_frame_buffer: Vec::new(),
+            decrypted_attributes_buffer: Vec::new(),
+            unencrypted_frame_buffer: Vec::new(),
             ciphertext_buffer: Vec::new(),
-            inventory: SessionInventory::default(),
+            inventory: PeerSessionListExchange::default(),
             last_timestamp_us: 0,
             recent_requests: Vec::new(),
             hasher: RandomState::with_seeds(seed, 1, 2, 3),
             request_limiters: HashMap::default(),
             monitor_cursor: None,
-            monitor_until: Instant::START,
+            scan_sessions_until: Instant::START,
         }
     }
 
     /// The timestamp for the next signed message, in microseconds: the wall clock, but strictly increasing.
-    pub(crate) fn next_timestamp(&mut self, env: &BatchEnv) -> u64 {
+    pub(crate) fn next_timestamp_us(&mut self, env: &BatchEnv) -> u64 {
         // The peer compares all shards' timestamps with those of the hellos, so they follow a backward clock step by at
         // most a second.
         let now_ms = env.now.as_nanos() / 1_000_000;
@@ -96,11 +94,12 @@ impl SvrState {
         key: &FlowKey,
         now: Instant,
     ) -> bool {
-        const RECENT_REQUEST_SLOTS: u16 = 4_096;
+        const METADATA_REQUEST_DEDUP_SLOTS: u16 = 4_096;
         self.recent_requests
-            .resize(RECENT_REQUEST_SLOTS.into(), (0, Instant::START));
+            .resize(METADATA_REQUEST_DEDUP_SLOTS.into(), (0, Instant::START));
         let hash = self.hasher.hash_one(key);
-        let index = usize::try_from(hash % u64::from(RECENT_REQUEST_SLOTS)).unwrap_or_default();
+        let index =
+            usize::try_from(hash % u64::from(METADATA_REQUEST_DEDUP_SLOTS)).unwrap_or_default();
         let is_due = |(last, at): &&mut (u64, Instant)| {
             *last != hash || *at + MIN_METADATA_REQUEST_INTERVAL <= now
         };
@@ -108,17 +107,17 @@ impl SvrState {
             return false;
         };
         let limiter = self.request_limiters.entry(peer.clone());
-        let is_allowed = limiter.or_default().take(METADATA_REQUEST_RATE, now);
+        let is_allowed = limiter.or_default().try_take(METADATA_REQUEST_RATE, now);
         if is_allowed {
             *last = (hash, now);
         }
         is_allowed
     }
 
-    /// Keeps the periodic scan of SVR sessions running for `MONITOR_HOLD_TIME`, because a session awaits a reply.
+    /// Keeps the periodic scan of SVR sessions running for `SESSION_SCAN_IDLE_TIMEOUT`, because a session awaits a reply.
     pub(crate) fn extend_session_monitoring(&mut self, now: Instant) {
-        self.monitor_until = now + MONITOR_HOLD_TIME;
-        let latest = now + MONITOR_INTERVAL;
+        self.scan_sessions_until = now + SESSION_SCAN_IDLE_TIMEOUT;
+        let latest = now + SESSION_SCAN_INTERVAL;
         let (_, due) = self.monitor_cursor.get_or_insert((0, latest));
         *due = (*due).min(latest);
     }

@@ -38,7 +38,6 @@ impl ReorderQueue {
         }
     }
 
-    /// Dequeues the oldest frame if it has timed out.
     pub(crate) fn pop_expired(&mut self, now: Instant) -> Option<QueuedFrame> {
         self.0
             .pop_front_if(|it| it.queued_at + QUEUE_TIMEOUT <= now)

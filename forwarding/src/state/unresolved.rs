@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use ahash::HashMap;
-use types::{FairShares, Host, Instant, Sender};
+use types::{Host, Instant, PacketSender, SenderSlotQuotas};
 
 use crate::io::port::Offload;
 use crate::model::plan::PortIndex;
@@ -18,15 +18,16 @@ use crate::state::outbox::PipelineStage;
 const MAX_FRAMES_PER_NEIGHBOR: usize = 64;
 /// The maximum number of queued frames per shard.
 const MAX_QUEUED_FRAMES: usize = 2048;
-/// The number of neighbours that a shard may resolve at once, however many shards divide the cache's limit.
-const MIN_NEIGHBORS_PER_SHARD: usize = 48;
+/// The minimum for a shard's limit on concurrent neighbour resolutions. That limit is otherwise the neighbour cache's
+/// limit divided by the number of shards.
+const MIN_CONCURRENT_RESOLUTIONS: usize = 48;
 /// A neighbour is considered unreachable this long after its first frame was queued, in case no failure is reported.
 /// Resolution takes three solicitations, one second apart (RFC 4861 §7.2.2).
 const RESOLUTION_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// A frame that passes the pipeline again later, such as after neighbour resolution.
 #[derive(Debug)]
-pub(crate) struct UnresolvedFrame {
+pub(crate) struct DeferredFrame {
     pub ingress: PortIndex,
     pub frame: Vec<u8>,
     pub offload: Offload,
@@ -38,16 +39,17 @@ pub(crate) struct UnresolvedFrame {
 #[derive(Debug)]
 pub(crate) struct ResolutionQueue {
     neighbors: HashMap<NeighborKey, NeighborQueue>,
-    frame_shares: FairShares,
-    /// This shard's part of the neighbour cache's incomplete entries, which no sender can therefore use up.
-    neighbor_shares: FairShares,
+    frame_shares: SenderSlotQuotas,
+    /// Limits the pending resolutions of each sender to a share of this shard's part of the neighbour cache's
+    /// incomplete entries, so that no sender can use them all up.
+    neighbor_shares: SenderSlotQuotas,
 }
 
 #[derive(Debug)]
 struct NeighborQueue {
     /// The sender of the first frame, to which the resolution is charged.
-    requester: Sender,
-    frames: VecDeque<(Sender, UnresolvedFrame)>,
+    requester: PacketSender,
+    frames: VecDeque<(PacketSender, DeferredFrame)>,
     expires_at: Instant,
 }
 
@@ -55,17 +57,17 @@ impl Default for ResolutionQueue {
     fn default() -> Self {
         Self {
             neighbors: HashMap::default(),
-            frame_shares: FairShares::new(MAX_QUEUED_FRAMES),
-            neighbor_shares: FairShares::new(neighbor::Settings::MAX_INCOMPLETE),
+            frame_shares: SenderSlotQuotas::new(MAX_QUEUED_FRAMES),
+            neighbor_shares: SenderSlotQuotas::new(neighbor::Settings::MAX_INCOMPLETE_ENTRIES),
         }
     }
 }
 
 impl ResolutionQueue {
     pub(crate) fn set_shard_count(&mut self, shards: usize) {
-        let part = neighbor::Settings::MAX_INCOMPLETE / shards.max(1);
+        let part = neighbor::Settings::MAX_INCOMPLETE_ENTRIES / shards.max(1);
         self.neighbor_shares
-            .set_capacity(part.max(MIN_NEIGHBORS_PER_SHARD));
+            .set_capacity(part.max(MIN_CONCURRENT_RESOLUTIONS));
     }
 
     /// Queues a frame. Returns whether it is the neighbour's first, so that resolution must be requested. The error names
@@ -73,11 +75,11 @@ impl ResolutionQueue {
     pub(crate) fn hold(
         &mut self,
         neighbor: NeighborKey,
-        held: UnresolvedFrame,
-        sender: Sender,
+        held: DeferredFrame,
+        sender: PacketSender,
         now: Instant,
     ) -> Result<bool, Option<Host>> {
-        self.frame_shares.check(sender)?;
+        self.frame_shares.check_quota(sender)?;
         match self.neighbors.get(&neighbor) {
             Some(queue) if queue.frames.len() >= MAX_FRAMES_PER_NEIGHBOR => return Err(None),
             Some(_) => {}
@@ -100,18 +102,17 @@ impl ResolutionQueue {
     pub(crate) fn take_resolved(
         &mut self,
         is_known: impl Fn(&NeighborKey) -> bool,
-    ) -> Vec<UnresolvedFrame> {
+    ) -> Vec<DeferredFrame> {
         let taken = self.take_matching(|neighbor, _| is_known(neighbor));
         taken.into_iter().map(|(_, held)| held).collect()
     }
 
-    /// Removes and returns the frames of `neighbor`, whose resolution has failed.
-    pub(crate) fn take_failed(&mut self, neighbor: NeighborKey) -> Vec<UnresolvedFrame> {
+    pub(crate) fn take_failed(&mut self, neighbor: NeighborKey) -> Vec<DeferredFrame> {
         self.take_resolved(|waiting| *waiting == neighbor)
     }
 
     /// Removes and returns the frames that have timed out, with their neighbours.
-    pub(crate) fn expire(&mut self, now: Instant) -> Vec<(NeighborKey, UnresolvedFrame)> {
+    pub(crate) fn expire(&mut self, now: Instant) -> Vec<(NeighborKey, DeferredFrame)> {
         self.take_matching(|_, queue| queue.expires_at <= now)
     }
 
@@ -119,19 +120,18 @@ impl ResolutionQueue {
         self.neighbors.keys().copied()
     }
 
-    /// When the next neighbour's queue times out.
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
         let deadlines = self.neighbors.values().map(|queue| queue.expires_at);
         deadlines.min()
     }
 
-    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut UnresolvedFrame> {
+    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut DeferredFrame> {
         let frames = self.neighbors.values_mut().flat_map(|it| &mut it.frames);
         frames.map(|it| &mut it.1)
     }
 
     pub(crate) const fn len(&self) -> usize {
-        self.frame_shares.used()
+        self.frame_shares.used_slots()
     }
 
     pub(crate) const fn is_empty(&self) -> bool {
@@ -141,7 +141,7 @@ impl ResolutionQueue {
     fn take_matching(
         &mut self,
         wanted: impl Fn(&NeighborKey, &NeighborQueue) -> bool,
-    ) -> Vec<(NeighborKey, UnresolvedFrame)> {
+    ) -> Vec<(NeighborKey, DeferredFrame)> {
         let mut taken = Vec::new();
         for (neighbor, queue) in self.neighbors.extract_if(|key, queue| wanted(key, queue)) {
             self.neighbor_shares.release(queue.requester);
@@ -160,7 +160,7 @@ mod tests {
 
     use super::*;
 
-    const SENDER: Sender = Sender {
+    const SENDER: PacketSender = PacketSender {
         interface: Giid(2),
         mac: types::MacAddr([2, 0, 0, 0, 0, 9]),
         ip: std::net::IpAddr::V4(std::net::Ipv4Addr::new(198, 51, 100, 9)),
@@ -173,8 +173,8 @@ mod tests {
         }
     }
 
-    fn frame_with_id(mark: u8) -> UnresolvedFrame {
-        UnresolvedFrame {
+    fn frame_with_id(mark: u8) -> DeferredFrame {
+        DeferredFrame {
             ingress: PortIndex(0),
             frame: vec![mark],
             offload: Offload::None,
@@ -182,7 +182,7 @@ mod tests {
         }
     }
 
-    fn frame_ids(held: &[UnresolvedFrame]) -> Vec<u8> {
+    fn frame_ids(held: &[DeferredFrame]) -> Vec<u8> {
         held.iter().map(|held| held.frame[0]).collect()
     }
 

@@ -13,8 +13,7 @@ use crate::stats::hits::PolicyHits;
 use crate::stats::recent_drops::RecentDrops;
 use crate::stats::sessions::SessionStats;
 
-/// When a histogram's nanosecond sum reaches this value, it is carried into the seconds.
-const CARRY_THRESHOLD_NANOS: u64 = 10_u64.pow(19);
+const NANOS_TO_SECONDS_CARRY_THRESHOLD: u64 = 10_u64.pow(19);
 
 /// A counter or gauge with one writer thread and any number of readers.
 #[derive(Debug, Default)]
@@ -41,7 +40,7 @@ impl Counter {
 /// A histogram of durations with one writer thread and any number of readers.
 #[derive(Debug, Default)]
 pub struct Histogram {
-    buckets: [Counter; DurationHistogram::BUCKETS],
+    buckets: [Counter; DurationHistogram::BUCKET_COUNT],
     /// The sum of all samples is `seconds` plus `nanos`. In nanoseconds alone, the lifetimes of a million sessions
     /// would overflow a `u64` within hours.
     seconds: Counter,
@@ -59,9 +58,11 @@ impl Histogram {
         self.seconds.add(each.as_secs().saturating_mul(times));
         self.nanos.add(u64::from(each.subsec_nanos()) * times);
         // The carry is not atomic, but rare enough that a reader hardly ever sees it half done.
-        if self.nanos.get() >= CARRY_THRESHOLD_NANOS {
-            self.nanos.set(self.nanos.get() - CARRY_THRESHOLD_NANOS);
-            self.seconds.add(CARRY_THRESHOLD_NANOS / 1_000_000_000);
+        if self.nanos.get() >= NANOS_TO_SECONDS_CARRY_THRESHOLD {
+            self.nanos
+                .set(self.nanos.get() - NANOS_TO_SECONDS_CARRY_THRESHOLD);
+            self.seconds
+                .add(NANOS_TO_SECONDS_CARRY_THRESHOLD / 1_000_000_000);
         }
     }
 
@@ -96,10 +97,10 @@ pub struct InterfaceCounters {
 /// One worker's policy hit counts, recent drops, session records and rule log.
 #[derive(Debug, Default)]
 pub(crate) struct FlowLog {
-    pub(crate) hits: PolicyHits,
+    pub(crate) policy_hits: PolicyHits,
     pub(crate) drops: RecentDrops,
-    pub(crate) queue: RecordQueue,
-    pub(crate) rules: super::rule_log::RuleLog,
+    pub(crate) record_queue: RecordQueue,
+    pub(crate) firewall_rule_log: super::rule_log::RuleLog,
 }
 
 /// The counters of one worker, aligned to avoid false sharing.
@@ -108,18 +109,19 @@ pub(crate) struct FlowLog {
 pub struct WorkerCounters {
     /// Dropped packets, by reason.
     pub drops: DropCounters,
-    /// Readers hold the lock only for a copy or a swap.
+    /// The worker's policy hit counts, recent drops, session records and rule log. Readers hold the lock only for a
+    /// copy or a swap.
     pub(crate) flow_log: parking_lot::Mutex<FlowLog>,
     /// The number of frames processed, including those handed over by other workers.
     pub frames_processed: Counter,
     /// The number of packets forwarded for a session.
-    pub forwarded: Counter,
+    pub packets_forwarded: Counter,
     /// Frames handed over to other workers.
-    pub handed_over: Counter,
+    pub frames_handed_to_other_workers: Counter,
     /// Packets sent over the fabric to the other node, which owns their sessions.
-    pub sent_to_peer: Counter,
+    pub packets_sent_to_peer_node: Counter,
     /// Sessions that the other node transferred to this one, because most of their packets crossed the fabric.
-    pub sessions_transferred_in: Counter,
+    pub sessions_transferred_from_peer: Counter,
     /// Sessions in the worker's shard.
     pub sessions: Counter,
     /// The checksum of the shard's sessions. Its sum over all shards is equal on two nodes that hold the same sessions.
@@ -127,29 +129,29 @@ pub struct WorkerCounters {
     /// The number of sessions that this worker has opened.
     pub sessions_opened: Counter,
     /// The number of sessions that revalidation has rerouted or ended.
-    pub sessions_modified: Counter,
+    pub sessions_rerouted_or_ended: Counter,
     /// Statistics of session setup, modification and removal.
     pub session_stats: SessionStats,
     /// An upper bound on the sessions still to be revalidated against the running configuration.
-    pub pending_revalidation: Counter,
+    pub sessions_pending_revalidation: Counter,
     /// Replicated session changes received for installation.
-    pub changes_installed: Counter,
+    pub replicated_changes_received: Counter,
     /// Replicated sessions that were not installed because the table was full.
-    pub install_failures: Counter,
+    pub replicated_sessions_rejected: Counter,
     /// Sessions ended because the other node had allocated their NAT ports to other sessions.
     pub nat_collisions: Counter,
     /// The number of mid-stream TCP connections that had no session although replication was complete.
-    pub tcp_without_session: Counter,
+    pub sessionless_tcp_connections: Counter,
     /// Frames waiting for a neighbour's MAC address.
-    pub awaiting_neighbor: Counter,
+    pub frames_awaiting_neighbor: Counter,
     /// First packets waiting for their session to be opened.
     pub queued_first_packets: Counter,
     /// How often a batch of session changes was refused and had to be retried.
     pub replication_retries: Counter,
     /// The total queueing time of the sampled frames, in nanoseconds.
-    pub total_wait_ns: Counter,
+    pub total_queue_wait_ns: Counter,
     /// The number of frames whose queueing time was sampled.
-    pub wait_samples: Counter,
+    pub queue_wait_samples: Counter,
     /// The distribution of the time that frames were queued before the worker read them.
     pub queue_times: Histogram,
     /// The distribution of the processing time per frame. The time of one loop iteration is split evenly among its
@@ -160,9 +162,9 @@ pub struct WorkerCounters {
     /// Frames that the kernel dropped because the worker's receive buffer was full.
     pub kernel_drops: Counter,
     /// Frames processed again after their neighbour was resolved.
-    pub frames_resumed: Counter,
+    pub frames_resumed_after_resolution: Counter,
     /// The number of compiled configurations that the worker has applied.
-    pub plans_applied: Counter,
+    pub configs_applied: Counter,
 }
 
 pub(crate) fn saturating_nanos(time: Duration) -> u64 {
@@ -171,14 +173,13 @@ pub(crate) fn saturating_nanos(time: Duration) -> u64 {
 
 impl WorkerCounters {
     /// Records that `frames` frames were each queued for the duration `each`.
-    pub(crate) fn record_wait(&self, frames: usize, each: Duration) {
-        self.total_wait_ns
+    pub(crate) fn record_queue_wait(&self, frames: usize, each: Duration) {
+        self.total_queue_wait_ns
             .add(saturating_nanos(each).saturating_mul(frames as u64));
-        self.wait_samples.add(frames as u64);
+        self.queue_wait_samples.add(frames as u64);
         self.queue_times.add(frames, each);
     }
 
-    /// Records a loop iteration that processed `frames` frames in the time `spent`.
     pub(crate) fn record_iteration(&self, frames: usize, spent: Duration) {
         self.busy_ns.add(saturating_nanos(spent));
         let count = u32::try_from(frames).ok();
@@ -187,9 +188,9 @@ impl WorkerCounters {
         }
     }
 
-    /// Adds further queueing time for a frame that `wait_samples` already counts.
-    pub(crate) fn add_wait(&self, time: Duration) {
-        self.total_wait_ns.add(saturating_nanos(time));
+    /// Adds further queueing time for a frame that `queue_wait_samples` already counts.
+    pub(crate) fn add_extra_queue_wait(&self, time: Duration) {
+        self.total_queue_wait_ns.add(saturating_nanos(time));
     }
 }
 

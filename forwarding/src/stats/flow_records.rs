@@ -10,17 +10,17 @@ use super::sessions::Ending;
 const MAX_QUEUED_RECORDS: usize = 32_768;
 /// The rate limit for denial records, per worker. Any sender can cause denials, which must not displace session
 /// records.
-const DENIALS_PER_SECOND: u32 = 1_000;
+const MAX_DENIAL_RECORDS_PER_SECOND: u32 = 1_000;
 
 /// Selects which kinds of session records the workers produce.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub struct RecordSelection {
+pub struct EnabledFlowRecords {
     /// Whether session starts and takeovers are recorded.
-    pub starts: bool,
+    pub session_starts: bool,
     /// Whether session ends are recorded.
-    pub ends: bool,
+    pub session_ends: bool,
     /// Whether the first packets of denied flows are recorded.
-    pub denials: bool,
+    pub denied_flows: bool,
 }
 
 /// The event that a session record reports.
@@ -53,7 +53,7 @@ pub struct FlowRecord {
     /// The flow as its initiator sends it.
     pub key: FlowKey,
     /// The flow key after NAT.
-    pub translated: FlowKey,
+    pub key_after_nat: FlowKey,
     /// The ICMP type and code of the flow's first packet; zero for other protocols.
     pub icmp_type_code: [u8; 2],
     /// The ingress interface.
@@ -68,18 +68,22 @@ pub struct FlowRecord {
 
 impl FlowRecord {
     pub(crate) fn of_session(event: FlowEvent, session: SessionRecord, unix_ms: u64) -> Self {
-        let Translation { inside, source, .. } = Translation::of(&session);
+        let Translation {
+            real_endpoints_key,
+            translated_source,
+            ..
+        } = Translation::of(&session);
         Self {
             event,
             unix_ms,
             opened_unix_ms: session.opened_unix_ms,
             last_packet_unix_ms: unix_ms,
-            icmp_type_code: echo_request_of(inside.protocol),
+            icmp_type_code: echo_request_type_and_code(real_endpoints_key.protocol),
             session: Some(session.id),
-            key: session.original_key(),
-            translated: FlowKey {
-                src: source.unwrap_or(inside.src),
-                ..inside
+            key: session.original_flow_key(),
+            key_after_nat: FlowKey {
+                src: translated_source.unwrap_or(real_endpoints_key.src),
+                ..real_endpoints_key
             },
             ingress: session.ingress,
             egress: Some(session.forward_hop.interface),
@@ -90,7 +94,7 @@ impl FlowRecord {
 }
 
 /// The ICMP type and code of the echo request that opens a session of `protocol`; zero for other protocols.
-pub(crate) const fn echo_request_of(protocol: Protocol) -> [u8; 2] {
+pub(crate) const fn echo_request_type_and_code(protocol: Protocol) -> [u8; 2] {
     match protocol {
         Protocol::ICMP => [8, 0],
         Protocol::ICMPV6 => [128, 0],
@@ -102,15 +106,15 @@ pub(crate) const fn echo_request_of(protocol: Protocol) -> [u8; 2] {
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct RecordLosses {
     /// Records dropped because a worker's queue was full.
-    pub overflowed: u64,
+    pub dropped_queue_full: u64,
     /// Denial records discarded by the rate limit.
-    pub suppressed: u64,
+    pub rate_limited_denials: u64,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct RecordQueue {
     pub(crate) records: Vec<FlowRecord>,
-    pub(crate) losses: RecordLosses,
+    pub(crate) discard_counts: RecordLosses,
     /// Wakes the exporter task that waits for the next record.
     pub(crate) waker: Option<std::task::Waker>,
     /// The current second of Unix time, and the number of denials recorded in it.
@@ -125,7 +129,7 @@ impl RecordQueue {
                 waker.wake();
             }
         } else {
-            self.losses.overflowed += 1;
+            self.discard_counts.dropped_queue_full += 1;
         }
     }
 
@@ -133,8 +137,8 @@ impl RecordQueue {
         if self.denials_this_second.0 != drop.unix_ms / 1_000 {
             self.denials_this_second = (drop.unix_ms / 1_000, 0);
         }
-        if self.denials_this_second.1 >= DENIALS_PER_SECOND {
-            self.losses.suppressed += 1;
+        if self.denials_this_second.1 >= MAX_DENIAL_RECORDS_PER_SECOND {
+            self.discard_counts.rate_limited_denials += 1;
             return;
         }
         self.denials_this_second.1 += 1;
@@ -146,7 +150,7 @@ impl RecordQueue {
             icmp_type_code,
             session: None,
             key: drop.key,
-            translated: drop.key,
+            key_after_nat: drop.key,
             ingress: drop.ingress,
             egress: None,
             tenant: drop.tenant.clone(),

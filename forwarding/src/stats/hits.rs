@@ -12,9 +12,9 @@ const MAX_HIT_COUNTERS: usize = 1 << 18;
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct TenantHits {
     /// The number of sessions opened.
-    pub allowed: u64,
+    pub allowed_sessions: u64,
     /// The number of packets that policy denied.
-    pub denied: u64,
+    pub denied_packets: u64,
 }
 
 /// Hit counts per rule and per tenant since the node started.
@@ -27,8 +27,8 @@ pub struct PolicyHits {
 
 impl TenantHits {
     const fn add(&mut self, other: Self) {
-        self.allowed += other.allowed;
-        self.denied += other.denied;
+        self.allowed_sessions += other.allowed_sessions;
+        self.denied_packets += other.denied_packets;
     }
 }
 
@@ -44,7 +44,7 @@ impl PolicyHits {
     }
 
     pub(crate) fn count_rate_limit_drop(&mut self, tenant: Option<&Name>, rule: &RuleLabel) {
-        self.add_rule(!rule.id, 1);
+        self.add_rule_hits(!rule.id, 1);
         self.count_decision(tenant, None);
     }
 
@@ -60,35 +60,35 @@ impl PolicyHits {
     pub(crate) fn count_decision(&mut self, tenant: Option<&Name>, rule: Option<&RuleLabel>) {
         let is_allowed = rule.is_some_and(|it| it.allows);
         if let Some(rule) = rule {
-            self.add_rule(rule.id, 1);
+            self.add_rule_hits(rule.id, 1);
         }
         let hit = TenantHits {
-            allowed: is_allowed.into(),
-            denied: (!is_allowed).into(),
+            allowed_sessions: is_allowed.into(),
+            denied_packets: (!is_allowed).into(),
         };
         match tenant {
-            Some(name) => self.add_tenant(name, hit),
+            Some(name) => self.add_tenant_hits(name, hit),
             None => self.global_tenant.add(hit),
         }
     }
 
     pub(crate) fn merge(&mut self, other: &Self) {
         for (id, hits) in &other.rules {
-            self.add_rule(*id, *hits);
+            self.add_rule_hits(*id, *hits);
         }
         for (name, hits) in &other.tenants {
-            self.add_tenant(name, *hits);
+            self.add_tenant_hits(name, *hits);
         }
         self.global_tenant.add(other.global_tenant);
     }
 
-    fn add_rule(&mut self, id: u64, hits: u64) {
+    fn add_rule_hits(&mut self, id: u64, hits: u64) {
         if self.rules.len() < MAX_HIT_COUNTERS || self.rules.contains_key(&id) {
             *self.rules.entry(id).or_default() += hits;
         }
     }
 
-    fn add_tenant(&mut self, name: &Name, hits: TenantHits) {
+    fn add_tenant_hits(&mut self, name: &Name, hits: TenantHits) {
         if let Some(known) = self.tenants.get_mut(name) {
             known.add(hits);
         } else if self.tenants.len() < MAX_HIT_COUNTERS {

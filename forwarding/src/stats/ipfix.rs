@@ -14,9 +14,9 @@ const MAX_NAME_LEN: u8 = 63;
 /// An upper bound on the bytes of one IPFIX data record with its set header.
 const MAX_RECORD_LEN: usize = 320;
 /// The bit of an element ID that announces an enterprise number.
-const ENTERPRISE: u16 = 0x8000;
+const ENTERPRISE_BIT: u16 = 0x8000;
 /// The enterprise number of reverse elements (RFC 5103 §6.1), as two 16-bit words.
-const REVERSE: [u16; 2] = [0, 29_305];
+const BIFLOW_REVERSE_ENTERPRISE_NUMBER: [u16; 2] = [0, 29_305];
 
 /// The IDs and lengths of the IPFIX information elements in every record, in the order of [`write_record`].
 const COMMON_FIELDS: &[[u16; 2]] = &[
@@ -47,10 +47,10 @@ const FLOW_END_FIELDS: &[[u16; 2]] = &[
     [299, 8], // responderPackets
     [232, 8], // responderOctets
     // The same counts again, in the elements that most collectors read.
-    [2, 8],              // packetDeltaCount
-    [1, 8],              // octetDeltaCount
-    [ENTERPRISE | 2, 8], // reversePacketDeltaCount
-    [ENTERPRISE | 1, 8], // reverseOctetDeltaCount
+    [2, 8],                  // packetDeltaCount
+    [1, 8],                  // octetDeltaCount
+    [ENTERPRISE_BIT | 2, 8], // reversePacketDeltaCount
+    [ENTERPRISE_BIT | 1, 8], // reverseOctetDeltaCount
 ];
 const NAME_FIELDS: &[[u16; 2]] = &[
     [96, VARIABLE_LENGTH],  // applicationName
@@ -81,7 +81,7 @@ pub fn encode_templates(header: Header) -> Vec<u8> {
             let specifiers = fields.into_iter().flat_map(|field @ [id, _]| {
                 [field]
                     .into_iter()
-                    .chain((id & ENTERPRISE != 0).then_some(REVERSE))
+                    .chain((id & ENTERPRISE_BIT != 0).then_some(BIFLOW_REVERSE_ENTERPRISE_NUMBER))
             });
             let pairs = [head].into_iter().chain(specifiers);
             out.extend(pairs.flatten().flat_map(u16::to_be_bytes));
@@ -154,8 +154,8 @@ fn patch_length(out: &mut [u8], start: usize) {
 }
 
 fn write_record(out: &mut Vec<u8>, record: &FlowRecord) {
-    let (key, nat) = (&record.key, &record.translated);
-    let flow_id = record.session.map_or(0, SessionId::flow_id);
+    let (key, nat) = (&record.key, &record.key_after_nat);
+    let flow_id = record.session.map_or(0, SessionId::group_independent_hash);
     out.extend_from_slice(&record.icmp_type_code);
     let times = [
         record.unix_ms,

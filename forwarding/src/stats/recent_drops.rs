@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use ahash::HashMap;
 use types::{DropReason, Endpoint, FlowKey, Giid, Name};
 
-/// The number of dropped flows in each of the two generations kept per drop reason. Reasons are kept apart so that a
-/// port scan does not displace other drops.
+/// The capacity of each of the two tables of dropped flows, a newer and an older one, that are kept per drop reason.
+/// Each reason has its own tables, so that a port scan does not displace other drops.
 const RECENT_FLOWS_PER_REASON: usize = 128;
 
 /// A summary of dropped packets that differ only in their source port.

@@ -14,7 +14,7 @@ pub struct RuleEvent {
     /// When the rule matched, in Unix milliseconds.
     pub unix_ms: u64,
     /// The number of the firewall rule that matched.
-    pub rule: u32,
+    pub rule_number: u32,
     /// Why the packet was dropped; `None` if the flow was allowed.
     pub drop_reason: Option<DropReason>,
     /// The flow's ingress interface.
@@ -48,7 +48,6 @@ impl RuleLog {
         }
     }
 
-    /// Moves all events and the suppressed count from `other` into this log.
     pub(crate) fn move_events_from(&mut self, other: &mut Self) {
         self.events.append(&mut other.events);
         self.suppressed_events += std::mem::take(&mut other.suppressed_events);

@@ -101,18 +101,18 @@ pub(crate) struct PendingSetupTiming {
     pub(crate) started_at: Instant,
 }
 
-/// One in this many opened sessions is kept as a [`SetupSample`].
-const SESSION_SETUPS_PER_SAMPLE: u64 = 10_000;
+/// One in this many opened sessions is kept as a [`SessionSetupSample`].
+const SAMPLE_EVERY_NTH_SESSION_SETUP: u64 = 10_000;
 
 /// A session setup that was sampled for tracing.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct SetupSample {
+pub struct SessionSetupSample {
     /// The transport protocol of the first packet.
     pub transport: Transport,
     /// Whether the session was opened rather than refused.
     pub is_opened: bool,
     /// The time span from the arrival of the session's first packet until that packet was sent or refused.
-    pub time: Range<Instant>,
+    pub arrival_to_completion: Range<Instant>,
 }
 
 /// One worker's statistics of session setup, modification and removal.
@@ -122,7 +122,7 @@ pub struct SessionStats {
     setup_times: [[Histogram; 2]; Transport::ALL.len()],
     /// The latest uncollected sample of a refused (index 0) and of an opened (index 1) session. The locks are only
     /// taken with `try_lock`.
-    samples: [Mutex<Option<SetupSample>>; 2],
+    samples: [Mutex<Option<SessionSetupSample>>; 2],
     opened: Counter,
     modified: [Counter; Modification::ALL.len()],
     ended: [Counter; Ending::ALL.len()],
@@ -138,12 +138,12 @@ impl SessionStats {
     }
 
     /// The number of sessions modified in the given way.
-    pub fn modified_count(&self, how: Modification) -> u64 {
+    pub fn modified_session_count(&self, how: Modification) -> u64 {
         self.modified.get(how as usize).map_or(0, Counter::get)
     }
 
     /// The number of sessions that ended for the given reason.
-    pub fn ended_count(&self, why: Ending) -> u64 {
+    pub fn ended_session_count(&self, why: Ending) -> u64 {
         self.ended.get(why as usize).map_or(0, Counter::get)
     }
 
@@ -154,7 +154,7 @@ impl SessionStats {
 
     /// Takes the latest setup samples of a refused and of an opened session, if there are new ones since the previous
     /// call.
-    pub fn take_samples(&self) -> Vec<SetupSample> {
+    pub fn take_setup_time_samples(&self) -> Vec<SessionSetupSample> {
         let samples = self.samples.iter();
         samples.filter_map(|it| it.try_lock()?.take()).collect()
     }
@@ -164,14 +164,18 @@ impl SessionStats {
         if let Some(histogram) = self.setup_histogram(transport, is_opened) {
             histogram.add(1, now.saturating_since(since));
         }
-        let is_sampled = !is_opened || self.opened.get().is_multiple_of(SESSION_SETUPS_PER_SAMPLE);
+        let is_sampled = !is_opened
+            || self
+                .opened
+                .get()
+                .is_multiple_of(SAMPLE_EVERY_NTH_SESSION_SETUP);
         self.opened.add(is_opened.into());
         let slot = self.samples.get(usize::from(is_opened));
         if is_sampled && let Some(mut slot) = slot.and_then(Mutex::try_lock) {
-            *slot = Some(SetupSample {
+            *slot = Some(SessionSetupSample {
                 transport,
                 is_opened,
-                time: since..now,
+                arrival_to_completion: since..now,
             });
         }
     }
@@ -187,7 +191,6 @@ impl SessionStats {
         }
     }
 
-    /// Records that this node ended the session of `record` at `unix_ms`.
     pub(crate) fn record_end(&self, record: &SessionRecord, why: Ending, unix_ms: u64) {
         self.add_ended_sessions(why, 1);
         let lived = unix_ms.saturating_sub(record.opened_unix_ms);
@@ -197,7 +200,7 @@ impl SessionStats {
 
 impl WorkerCounters {
     pub(crate) fn count_modification(&self, how: Modification) {
-        self.sessions_modified.add(1);
+        self.sessions_rerouted_or_ended.add(1);
         if let Some(counter) = self.session_stats.modified.get(how as usize) {
             counter.add(1);
         }
@@ -222,13 +225,13 @@ mod tests {
             );
         };
         let mut taken = Vec::new();
-        for _ in 0..2 * SESSION_SETUPS_PER_SAMPLE {
+        for _ in 0..2 * SAMPLE_EVERY_NTH_SESSION_SETUP {
             set_up(Transport::Tcp, true);
-            taken.extend(session_stats.take_samples());
+            taken.extend(session_stats.take_setup_time_samples());
         }
         set_up(Transport::Tcp, false);
         set_up(Transport::Udp, false);
-        taken.extend(session_stats.take_samples());
+        taken.extend(session_stats.take_setup_time_samples());
         let taken: Vec<_> = taken
             .iter()
             .map(|it| (it.transport, it.is_opened))

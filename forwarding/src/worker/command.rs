@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use session::table::{AuditEntry, Repair, SessionBreakdown};
+use session::table::{AuditEntry, PerServiceSessionStats, SessionMismatch};
 use tokio::sync::oneshot;
 use types::{Instant, SessionChange, SessionId, ShardSet};
 
@@ -10,7 +10,7 @@ use crate::model::plan::Topology;
 use crate::model::trace::{Trace, TraceQuery};
 use crate::neighbors::table::NeighborKey;
 use crate::shard::flows::SessionDeletion;
-use crate::shard::replicate::{RepairCounts, TableReport};
+use crate::shard::replicate::{RepairCounts, SessionTableReport};
 use crate::shard::table_reader::{SessionRow, SessionTraffic};
 use crate::worker::ports::PortLayout;
 use crate::worker::reshard::ReshardStep;
@@ -18,16 +18,16 @@ use crate::worker::reshard::ReshardStep;
 /// The capacity of a worker's command queue. Senders wait when it is full.
 pub(crate) const COMMAND_QUEUE_CAPACITY: usize = 256;
 
-/// Receives one chunk of a listing, and the table slot at which the next chunk starts.
+/// The channel on which a worker returns one chunk of a listing, and the table slot at which the next chunk starts.
 type ListingChunkSender<T> = oneshot::Sender<(Vec<T>, Option<u32>)>;
 
 /// A command from the data plane's control handle, or the neighbour actor, to a worker thread.
 pub(crate) enum Command {
-    /// Installs replicated session changes, in Raft log order. Also holds when this node learned of their commit.
+    /// Installs replicated session changes, in Raft log order. The second field is the time at which this node learned
+    /// that they were committed.
     InstallSessions(Vec<SessionChange>, Instant),
     /// Applies a new compiled configuration and its layout of ports.
     Reconfigure(Arc<Topology>, PortLayout),
-    /// Reports that the resolution of a neighbour has failed.
     NeighborFailed(NeighborKey),
     /// Requests the chunk of the session list that starts at this table slot.
     ListSessions(u32, ListingChunkSender<SessionRow>),
@@ -36,10 +36,9 @@ pub(crate) enum Command {
         Vec<SessionId>,
         oneshot::Sender<Vec<(SessionId, SessionTraffic)>>,
     ),
-    /// Requests the worker's session counts, broken down by category.
-    SessionBreakdown(oneshot::Sender<Vec<SessionBreakdown>>),
+    SessionBreakdown(oneshot::Sender<Vec<PerServiceSessionStats>>),
     /// Requests the session table's digest and replication counters.
-    Digest(oneshot::Sender<TableReport>),
+    Digest(oneshot::Sender<SessionTableReport>),
     /// Requests one chunk of the sessions in these digest shards, starting at this table slot, for a consistency audit.
     AuditList(ShardSet, u32, ListingChunkSender<AuditEntry>),
     /// Evaluates how a flow's first packet would be handled, if this worker owns the flow.
@@ -47,7 +46,6 @@ pub(crate) enum Command {
     /// Ends the listed sessions, if this worker has them and this node owns them.
     DeleteSessions(Vec<SessionId>, oneshot::Sender<SessionDeletion>),
     /// Repairs differences between the worker's session table and the sessions committed in Raft.
-    Repair(Vec<Repair>, oneshot::Sender<RepairCounts>),
-    /// One step of changing the number of workers.
+    Repair(Vec<SessionMismatch>, oneshot::Sender<RepairCounts>),
     ReshardStep(ReshardStep),
 }

@@ -9,7 +9,7 @@ use crate::stats::counters::saturating_nanos;
 
 /// Tracks, for one worker, the first packet forwarded in each epoch until it is reported to the node.
 #[derive(Debug, Default)]
-pub(crate) struct FirstPacketTracker {
+pub(crate) struct EpochFirstPacketTracker {
     /// For each redundancy group, the epoch whose first packet is still to be reported, with the transmit time once
     /// known.
     unreported: PerGroup<Option<(Epoch, Option<Instant>)>>,
@@ -17,8 +17,7 @@ pub(crate) struct FirstPacketTracker {
     seen_in_fast_path: PerGroup<Option<Epoch>>,
 }
 
-impl FirstPacketTracker {
-    /// Records that this worker has queued the first packet of `group` in `epoch`.
+impl EpochFirstPacketTracker {
     pub(crate) fn on_first_packet_queued(&mut self, group: GroupId, epoch: Epoch) {
         self.unreported[group] = Some((epoch, None));
     }
@@ -36,10 +35,10 @@ impl FirstPacketTracker {
         for (group, gate) in gates.iter() {
             let epoch = gate.epoch();
             if let Some(epoch) = epoch.filter(|_| epoch != self.seen_in_fast_path[group])
-                && let Some(ago) = fast_path.first_packet_age(group, epoch)
+                && let Some(ago) = fast_path.time_since_first_packet_of_epoch(group, epoch)
             {
                 self.seen_in_fast_path[group] = Some(epoch);
-                if shared.claim_first_packet_report(group, epoch) {
+                if shared.should_report_epoch_first_packet(group, epoch) {
                     // Read the clock after the age. An earlier reading would date the packet before the takeover.
                     let now = clock.now();
                     let at =
@@ -57,7 +56,11 @@ impl FirstPacketTracker {
 
     /// Passes an event for each unreported first packet to `offer`, and keeps those that it refuses. Call this after
     /// the frames are transmitted.
-    pub(crate) fn report(&mut self, now: impl Fn() -> Instant, offer: impl Fn(Event) -> bool) {
+    pub(crate) fn report_first_packets(
+        &mut self,
+        now: impl Fn() -> Instant,
+        offer: impl Fn(Event) -> bool,
+    ) {
         for group in GroupId::ALL {
             if let Some((epoch, at)) = self.unreported[group] {
                 let at = at.unwrap_or_else(&now);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use session::table::{EvictedFlow, OffloadUsage};
 use types::{FlowKey, Giid, Instant, TrafficCounts};
-use xdp::{FlowUsage, Flows, InterfaceSlot};
+use xdp::{FlowMapWriter, FlowUsage, InterfaceSlot};
 
 use crate::fast_path::FlowEntry;
 use crate::model::error::error_chain;
@@ -13,7 +13,7 @@ use crate::stats::counters::saturating_nanos;
 
 /// Writes one worker's flows to the BPF maps.
 pub(crate) struct FlowInstaller {
-    flows: Flows,
+    flows: FlowMapWriter,
     shared: Arc<SharedState>,
     /// Whether the last flush failed, so that the error is logged only once.
     last_flush_failed: bool,
@@ -23,7 +23,7 @@ impl FlowInstaller {
     /// Creates the installer; `None` if there is no fast path.
     pub(crate) fn new(shared: &Arc<SharedState>) -> Option<Self> {
         Some(Self {
-            flows: shared.fast_path()?.flows(),
+            flows: shared.fast_path()?.flow_map_writer(),
             shared: Arc::clone(shared),
             last_flush_failed: false,
         })
@@ -74,7 +74,7 @@ impl FlowInstaller {
         let Some(slot) = self.device_slot(ingress) else {
             return OffloadUsage::default();
         };
-        let usage = self.flows.usage(slot, key);
+        let usage = self.flows.flow_counters(slot, key);
         to_offload_usage(usage.ok().flatten().unwrap_or_default(), now)
     }
 

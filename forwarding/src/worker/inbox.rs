@@ -16,17 +16,17 @@ use crate::state::outbox::QueuedFrame;
 /// The capacity of a worker's hand-over queue for frames. Further frames are dropped as `queue-full`.
 const MAX_QUEUED_FRAMES: usize = 4096;
 /// Extra capacity of a worker's hand-over queue, for SVR hellos (BFD packets), so that overload takes no path down.
-const SVR_HELLO_EXTRA_CAPACITY: u16 = 256;
+const EXTRA_SLOTS_FOR_SVR_HELLOS: u16 = 256;
 /// The minimum average interval between SVR hellos admitted to a full hand-over queue. Otherwise forged hellos could
 /// crowd out all other frames.
 const SVR_HELLO_MIN_INTERVAL: Duration = Duration::from_micros(500);
 const SVR_HELLO_RATE_LIMIT: Rate =
-    Rate::new(SVR_HELLO_MIN_INTERVAL, SVR_HELLO_EXTRA_CAPACITY as u32);
+    Rate::new(SVR_HELLO_MIN_INTERVAL, EXTRA_SLOTS_FOR_SVR_HELLOS as u32);
 /// Extra capacity of a worker's hand-over queue, reserved for batches of migrating sessions, which are never dropped.
-const MIGRATION_EXTRA_CAPACITY: usize = 256;
+const EXTRA_SLOTS_FOR_MIGRATING_SESSIONS: usize = 256;
 
 /// An item in a worker's hand-over queue. Items are processed in order.
-pub(crate) enum HandOver {
+pub(crate) enum InboxItem {
     /// A frame for the receiving worker's shard. Its ingress is given by ID, because port indexes can differ between
     /// workers during a commit.
     Frame(Giid, QueuedFrame),
@@ -39,7 +39,7 @@ pub(crate) enum HandOver {
 /// The hand-over queue and waker of a worker.
 #[derive(Clone)]
 pub(crate) struct WorkerInbox {
-    pub(crate) queue: Arc<ArrayQueue<HandOver>>,
+    pub(crate) queue: Arc<ArrayQueue<InboxItem>>,
     pub(crate) waker: Waker,
     /// Limits the rate of hellos that are admitted to a full queue.
     hello_limiter: Arc<Mutex<TokenBucket>>,
@@ -47,8 +47,9 @@ pub(crate) struct WorkerInbox {
 
 impl WorkerInbox {
     pub(crate) fn new() -> io::Result<Self> {
-        let capacity =
-            MAX_QUEUED_FRAMES + usize::from(SVR_HELLO_EXTRA_CAPACITY) + MIGRATION_EXTRA_CAPACITY;
+        let capacity = MAX_QUEUED_FRAMES
+            + usize::from(EXTRA_SLOTS_FOR_SVR_HELLOS)
+            + EXTRA_SLOTS_FOR_MIGRATING_SESSIONS;
         Ok(Self {
             queue: Arc::new(ArrayQueue::new(capacity)),
             hello_limiter: Arc::default(),
@@ -61,9 +62,12 @@ impl WorkerInbox {
     pub(crate) fn has_capacity(&self, frame: &[u8], now: Instant) -> bool {
         let waiting = self.queue.len();
         waiting < MAX_QUEUED_FRAMES
-            || waiting < MAX_QUEUED_FRAMES + usize::from(SVR_HELLO_EXTRA_CAPACITY)
+            || waiting < MAX_QUEUED_FRAMES + usize::from(EXTRA_SLOTS_FOR_SVR_HELLOS)
                 && is_peer_bfd_hello(frame)
-                && self.hello_limiter.lock().take(SVR_HELLO_RATE_LIMIT, now)
+                && self
+                    .hello_limiter
+                    .lock()
+                    .try_take(SVR_HELLO_RATE_LIMIT, now)
     }
 }
 
@@ -71,7 +75,7 @@ impl WorkerInbox {
 mod tests {
     use types::{Endpoint, FlowKey, MacAddr, Protocol};
     use wire::build::{FrameParts, TcpHeaderSource, rebuild_frame};
-    use wire::svr::{COOKIE, PORT, TcpSeqAck};
+    use wire::svr::{METADATA_MAGIC_COOKIE, PORT, TcpSeqAck};
 
     use super::*;
 
@@ -89,7 +93,7 @@ mod tests {
             tos: 0,
             ttl: 255,
             tcp_header: TcpHeaderSource::Generated(TcpSeqAck::default()),
-            data: &[vec![0; front].as_slice(), &COOKIE].concat(),
+            data: &[vec![0; front].as_slice(), &METADATA_MAGIC_COOKIE].concat(),
         };
         let mut frame = Vec::new();
         rebuild_frame(&mut frame, &remade).unwrap();
@@ -104,17 +108,17 @@ mod tests {
         );
         let fill = |frame: &[u8], intervals: u32| {
             let now = Instant::START + SVR_HELLO_MIN_INTERVAL * intervals;
-            let push = || peer.queue.push(HandOver::Sessions(Vec::new())).ok();
+            let push = || peer.queue.push(InboxItem::Sessions(Vec::new())).ok();
             std::iter::from_fn(|| peer.has_capacity(frame, now).then(push)?).count()
         };
         assert_eq!(fill(&svr_control_frame(0), 0), MAX_QUEUED_FRAMES);
-        assert_eq!(fill(&hello, 0), SVR_HELLO_EXTRA_CAPACITY.into());
+        assert_eq!(fill(&hello, 0), EXTRA_SLOTS_FOR_SVR_HELLOS.into());
         (0..100).for_each(|_| drop(peer.queue.pop()));
         assert_eq!(fill(&hello, 3), 3);
         assert_eq!(fill(&hello, 1_000), 97);
         assert_eq!(
             peer.queue.capacity() - peer.queue.len(),
-            MIGRATION_EXTRA_CAPACITY
+            EXTRA_SLOTS_FOR_MIGRATING_SESSIONS
         );
     }
 }

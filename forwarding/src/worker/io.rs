@@ -19,9 +19,9 @@ use crate::state::outbox::{InputFrame, Outbox, QueueFull, QueuedFrame};
 use crate::state::shared::SharedState;
 use crate::state::steering::ShardIndex;
 use crate::stats::counters::WorkerCounters;
-use crate::worker::first_forwarded::FirstPacketTracker;
+use crate::worker::first_forwarded::EpochFirstPacketTracker;
 use crate::worker::flow_installer::FlowInstaller;
-use crate::worker::inbox::{HandOver, WorkerInbox};
+use crate::worker::inbox::{InboxItem, WorkerInbox};
 use crate::worker::neighbor_actor::NeighborMessage;
 use crate::worker::ports::Ports;
 
@@ -33,7 +33,7 @@ pub(crate) struct WorkerIo {
     pub(crate) shared: Arc<SharedState>,
     pub(crate) counters: Arc<WorkerCounters>,
     pub(crate) now: Instant,
-    pub(crate) first_packet_tracker: FirstPacketTracker,
+    pub(crate) epoch_first_packet_tracker: EpochFirstPacketTracker,
     pub(crate) fabric_buffer: Vec<u8>,
     pub(crate) flow_installer: Option<FlowInstaller>,
     /// For each worker, whether it was handed frames since the last flush and must be woken.
@@ -48,10 +48,9 @@ impl WorkerIo {
     }
 
     pub(crate) fn fast_path_generation(&self) -> Option<u16> {
-        self.shared.fast_path().map(FastPath::generation)
+        self.shared.fast_path().map(FastPath::valid_flow_generation)
     }
 
-    /// Reads the pending frames of one device into `batch`.
     pub(crate) fn receive(&mut self, device: usize, batch: &mut RxBatch) {
         batch.clear();
         if let Some(entry) = self.ports.devices.get_mut(device)
@@ -134,18 +133,18 @@ impl Outbox for WorkerIo {
         let ingress = self.ports.interface(input.ingress).ok_or(QueueFull)?.giid;
         let owned = QueuedFrame {
             ingress: input.ingress,
-            frame: self.shared.buffer_pool.copy(input.frame),
+            frame: self.shared.buffer_pool.copy_into_pooled_buffer(input.frame),
             offload: input.offload,
             stage: input.stage,
             queued_at: self.now,
         };
-        if let Err(refused) = inbox.queue.push(HandOver::Frame(ingress, owned)) {
-            if let HandOver::Frame(_, refused) = refused {
+        if let Err(refused) = inbox.queue.push(InboxItem::Frame(ingress, owned)) {
+            if let InboxItem::Frame(_, refused) = refused {
                 self.shared.buffer_pool.recycle(refused.frame);
             }
             return Err(QueueFull);
         }
-        self.counters.handed_over.add(1);
+        self.counters.frames_handed_to_other_workers.add(1);
         self.schedule_wakeup(to);
         Ok(())
     }
@@ -157,9 +156,9 @@ impl Outbox for WorkerIo {
     }
 
     fn punt(&mut self, ingress: Giid, frame: &[u8], offload: Offload) -> Result<(), QueueFull> {
-        let punt_queues = self.shared.punt_queues.load();
+        let punt_queues = self.shared.frr_punt_queues.load();
         let queue = punt_queues.get(&ingress).ok_or(QueueFull)?;
-        let queued = queue.offer((frame.to_vec(), offload));
+        let queued = queue.try_send((frame.to_vec(), offload));
         queued.map_err(|_| QueueFull)
     }
 
@@ -177,7 +176,7 @@ impl Outbox for WorkerIo {
         };
         let in_flight = &self.shared.migrations_in_flight;
         in_flight.fetch_add(1, Ordering::SeqCst);
-        match inbox.queue.push(HandOver::Sessions(sessions)) {
+        match inbox.queue.push(InboxItem::Sessions(sessions)) {
             Ok(()) => {
                 self.schedule_wakeup(to);
                 Ok(())
@@ -185,21 +184,21 @@ impl Outbox for WorkerIo {
             Err(refused) => {
                 in_flight.fetch_sub(1, Ordering::SeqCst);
                 match refused {
-                    HandOver::Sessions(sessions) => Err(sessions),
-                    HandOver::Frame(..) | HandOver::Injected(..) => Ok(()),
+                    InboxItem::Sessions(sessions) => Err(sessions),
+                    InboxItem::Frame(..) | InboxItem::Injected(..) => Ok(()),
                 }
             }
         }
     }
 
-    fn notify_neighbors(&mut self, event: neighbor::Event) {
+    fn notify_neighbor_actor(&mut self, event: neighbor::Event) {
         // A full queue refuses and counts the event. The next packet repeats it.
-        let _repeated_later = self.neighbor_actor.offer(NeighborMessage::Event(event));
+        let _repeated_later = self.neighbor_actor.try_send(NeighborMessage::Event(event));
     }
 
     fn report_multicast_query(&mut self, interface: Giid) {
         let message = NeighborMessage::MembershipQuery(interface);
-        let _reported_periodically = self.neighbor_actor.offer(message);
+        let _reported_periodically = self.neighbor_actor.try_send(message);
     }
 
     fn wake_all_workers(&mut self) {
@@ -212,8 +211,8 @@ impl Outbox for WorkerIo {
         self.shared.address_conflicts.lock().record(conflict);
     }
 
-    fn report_first_packet(&mut self, group: GroupId, epoch: Epoch) {
-        self.first_packet_tracker
+    fn report_first_packet_of_epoch(&mut self, group: GroupId, epoch: Epoch) {
+        self.epoch_first_packet_tracker
             .on_first_packet_queued(group, epoch);
     }
 
@@ -228,19 +227,19 @@ impl Outbox for WorkerIo {
         installer.is_some_and(|it| it.is_offloaded(entry))
     }
 
-    fn evict_offloaded(&mut self, ingress: Giid, key: &FlowKey) {
+    fn evict_flow_discarding_counters(&mut self, ingress: Giid, key: &FlowKey) {
         if let Some(installer) = &mut self.flow_installer {
             installer.evict_flow(ingress, key);
         }
     }
 
-    fn set_diverted_paths(&mut self, paths: &[(Giid, std::net::IpAddr)]) {
+    fn set_paths_bypassing_fast_path(&mut self, paths: &[(Giid, std::net::IpAddr)]) {
         if let Some(fast_path) = self.shared.fast_path() {
-            fast_path.set_diverted_paths(paths, &self.shared.neighbors);
+            fast_path.set_svr_paths_kept_in_user_space(paths, &self.shared.neighbors);
         }
     }
 
-    fn evict_flows(
+    fn evict_flows_keeping_counters(
         &mut self,
         flows: &[EvictedFlow],
         credit: impl FnMut(&EvictedFlow, OffloadUsage),
@@ -250,7 +249,7 @@ impl Outbox for WorkerIo {
         }
     }
 
-    fn offload_usage(&self, ingress: Giid, key: &FlowKey) -> OffloadUsage {
+    fn fast_path_traffic(&self, ingress: Giid, key: &FlowKey) -> OffloadUsage {
         let installer = self.flow_installer.as_ref();
         installer.map_or_else(OffloadUsage::default, |it| {
             it.offload_usage(ingress, key, self.now)

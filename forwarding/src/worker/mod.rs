@@ -44,20 +44,20 @@ use crate::model::event::Event;
 use crate::shard::{BatchContext, Shard};
 use crate::state::outbox::{InputFrame, PipelineStage, QueuedFrame};
 use crate::worker::command::Command;
-use crate::worker::inbox::HandOver;
+use crate::worker::inbox::InboxItem;
 use crate::worker::io::WorkerIo;
-use crate::worker::timers::{KERNEL_DROPS_INTERVAL, Timers};
+use crate::worker::timers::{KERNEL_DROP_POLL_INTERVAL, Timers};
 
 /// The maximum number of hand-over queue items processed per loop iteration, so that other workers cannot starve this
 /// worker's ports.
-const HAND_OVERS_PER_ITERATION: usize = 4 * BATCH_SIZE;
+const INBOX_ITEMS_PER_ITERATION: usize = 4 * BATCH_SIZE;
 /// The minimum number of queued first packets processed per loop iteration, whatever the load from existing sessions.
 /// More are processed if the receive batch was not full, which spreads the system calls over more session setups.
 const MIN_NEW_SESSIONS_PER_ITERATION: usize = 16;
 /// The number of queued first packets processed per loop iteration while receive batches are full and the kernel has
-/// dropped frames within [`RX_OVERRUN_HOLD_TIME`].
-const NEW_SESSIONS_PER_RX_OVERRUN_ITERATION: usize = 4;
-const RX_OVERRUN_HOLD_TIME: Duration = Duration::from_secs(2);
+/// dropped frames within [`RX_PRIORITY_TIME_AFTER_DROPS`].
+const NEW_SESSION_BUDGET_AFTER_RX_DROPS: usize = 4;
+const RX_PRIORITY_TIME_AFTER_DROPS: Duration = Duration::from_secs(2);
 /// The maximum number of commands per iteration. Installing 512 sessions takes about half a millisecond.
 const COMMANDS_PER_ITERATION: usize = 4;
 /// The maximum number of samples of the delay from Raft commit to session installation that a worker keeps between two
@@ -73,16 +73,16 @@ const MAX_SLEEP: Duration = Duration::from_secs(1);
 pub(crate) struct Worker {
     pub(crate) shard: Shard,
     pub(crate) io: WorkerIo,
-    pub(crate) batch: RxBatch,
+    pub(crate) rx_batch: RxBatch,
     pub(crate) commands: Mailbox<Command>,
-    pub(crate) hand_over_queue: Arc<ArrayQueue<HandOver>>,
+    pub(crate) hand_over_queue: Arc<ArrayQueue<InboxItem>>,
     pub(crate) waker: Waker,
     pub(crate) epoch_fences: GroupEpochGates,
     pub(crate) clock: Clock,
     pub(crate) events: MailboxSender<Event>,
     pub(crate) timers: Timers,
     /// During resharding, the channel on which the old session table is returned once it is empty.
-    pub(crate) drained_table_sender: Option<oneshot::Sender<SessionTable>>,
+    pub(crate) old_session_table_sender: Option<oneshot::Sender<SessionTable>>,
     /// The delay from commit to installation, for each batch since the last report.
     pub(crate) replication_lags: Vec<Duration>,
     /// Whether the worker is surplus after resharding, and stops once it is idle.
@@ -106,23 +106,23 @@ impl Worker {
     /// Runs one iteration of the event loop, which polls commands, hand-overs, devices and timers once. Returns whether
     /// there was any work.
     pub(crate) fn run_iteration(&mut self) -> bool {
-        let now = self.refresh_context();
-        let tracker = &mut self.io.first_packet_tracker;
+        let now = self.refresh_batch_context();
+        let tracker = &mut self.io.epoch_first_packet_tracker;
         tracker.poll_fast_path(&self.epoch_fences, &self.io.shared, &self.clock);
         let mut busy = self.process_commands();
         let before = self.shard.queued_first_packets();
-        let mut frames = self.process_hand_overs();
+        let mut frames = self.process_inbox_items();
         for device in 0..self.io.ports.devices.len() {
-            frames += self.process_device(device);
+            frames += self.process_rx_batch(device);
         }
         let newly_queued = self.shard.queued_first_packets().saturating_sub(before);
         let left = BATCH_SIZE.saturating_sub(frames.saturating_sub(newly_queued));
         busy |= frames > 0;
         // Receiving has priority: kernel drops hit every host, while the first-packet queues drop only the flooding
         // host's packets.
-        let is_overrun = frames >= BATCH_SIZE && now < self.timers.rx_priority_until;
-        busy |= self.open_sessions(if is_overrun {
-            NEW_SESSIONS_PER_RX_OVERRUN_ITERATION
+        let is_overrun = frames >= BATCH_SIZE && now < self.timers.throttle_new_sessions_until;
+        busy |= self.process_queued_first_packets(if is_overrun {
+            NEW_SESSION_BUDGET_AFTER_RX_DROPS
         } else {
             left.max(MIN_NEW_SESSIONS_PER_ITERATION)
         });
@@ -131,7 +131,7 @@ impl Worker {
         busy |= self.run_timers(now, busy);
         self.io.flush();
         self.report_events();
-        if busy || self.shard.has_unrecorded_setups() {
+        if busy || self.shard.has_setup_times_to_record() {
             let end = self.clock.now();
             let spent = end.saturating_since(now);
             self.io.counters.record_iteration(frames, spent);
@@ -142,7 +142,7 @@ impl Worker {
 
     /// Loads the current time, roles and neighbours. This runs after every read, so that no frame is processed with
     /// state from before its arrival.
-    pub(crate) fn refresh_context(&mut self) -> Instant {
+    pub(crate) fn refresh_batch_context(&mut self) -> Instant {
         let now = self.clock.now();
         let context = BatchContext {
             now,
@@ -169,7 +169,8 @@ impl Worker {
     fn handle_command(&mut self, command: Command) {
         match command {
             Command::InstallSessions(changes, committed_at) => {
-                self.shard.install(&changes, &mut self.io);
+                self.shard
+                    .install_replicated_changes(&changes, &mut self.io);
                 if self.replication_lags.len() < MAX_REPLICATION_LAG_SAMPLES {
                     self.replication_lags
                         .push(self.clock.now().saturating_since(committed_at));
@@ -179,11 +180,12 @@ impl Worker {
                 self.io.flush();
                 let unused = self.io.ports.apply_layout(ports);
                 self.io.shared.close_ports_later(unused.into_iter());
-                self.io.counters.plans_applied.add(1);
+                self.io.counters.configs_applied.add(1);
                 self.shard.reconfigure(topology);
             }
             Command::NeighborFailed(neighbor) => {
-                self.shard.neighbor_failed(neighbor, &mut self.io);
+                self.shard
+                    .on_neighbor_resolution_failed(neighbor, &mut self.io);
             }
             Command::ListSessions(from, reply) => {
                 // The requester may have been cancelled, so a failed reply is ignored.
@@ -197,11 +199,11 @@ impl Worker {
                 );
             }
             Command::SessionBreakdown(reply) => {
-                let _unwanted = reply.send(self.shard.state.table.take_breakdown());
+                let _unwanted = reply.send(self.shard.state.table.take_per_service_stats());
             }
             Command::Digest(reply) => {
                 let mut report = self.shard.table_reader().report();
-                report.install_lags = std::mem::take(&mut self.replication_lags);
+                report.commit_to_install_delays = std::mem::take(&mut self.replication_lags);
                 let _unwanted = reply.send(report);
             }
             Command::AuditList(shards, from, reply) => {
@@ -216,31 +218,32 @@ impl Worker {
                 let _unwanted = reply.send(result);
             }
             Command::Repair(repairs, reply) => {
-                let _unwanted = reply.send(self.shard.repair(&repairs, &mut self.io));
+                let _unwanted =
+                    reply.send(self.shard.apply_session_repairs(&repairs, &mut self.io));
             }
             Command::ReshardStep(step) => self.run_reshard_step(step),
         }
     }
 
-    fn process_hand_overs(&mut self) -> usize {
+    fn process_inbox_items(&mut self) -> usize {
         let waiting = self.hand_over_queue.len();
         if waiting == 0 {
             return 0;
         }
-        self.refresh_context();
+        self.refresh_batch_context();
         self.shard.set_overloaded(waiting >= BATCH_SIZE);
         let mut taken = 0;
-        while taken < waiting.min(HAND_OVERS_PER_ITERATION)
+        while taken < waiting.min(INBOX_ITEMS_PER_ITERATION)
             && let Some(handed_over) = self.hand_over_queue.pop()
         {
             // The sender may already use a new plan, which is then pending in this worker's command queue.
             self.process_commands();
             match handed_over {
-                HandOver::Frame(interface, input) => self.process_queued_frame(interface, input),
-                HandOver::Injected(interface, input) => {
+                InboxItem::Frame(interface, input) => self.process_queued_frame(interface, input),
+                InboxItem::Injected(interface, input) => {
                     self.process_injected_frame(interface, input);
                 }
-                HandOver::Sessions(sessions) => {
+                InboxItem::Sessions(sessions) => {
                     self.shard.accept_migrated(sessions, &mut self.io);
                     let in_flight = &self.io.shared.migrations_in_flight;
                     in_flight.fetch_sub(1, Ordering::SeqCst);
@@ -260,7 +263,7 @@ impl Worker {
         }
         // A frame that was relayed to its session's owner was counted by the other node.
         if input.stage == PipelineStage::Arrived
-            && let Some(port) = self.shard.port_of(interface)
+            && let Some(port) = self.shard.port_index_of(interface)
         {
             let counts = input.offload.wire_counts(&input.frame);
             self.io.count_received(port, counts.packets, counts.bytes);
@@ -269,15 +272,17 @@ impl Worker {
     }
 
     fn process_queued_frame(&mut self, interface: Giid, mut input: QueuedFrame) {
-        let Some(ingress) = self.shard.port_of(interface) else {
-            self.io.counters.drops.count(DropReason::NotForUs);
+        let Some(ingress) = self.shard.port_index_of(interface) else {
+            self.io.counters.drops.increment(DropReason::NotForUs);
             return self.io.recycle_buffer(input.frame);
         };
         input.ingress = ingress;
         let waited = self.io.now.saturating_since(input.queued_at);
-        self.io.counters.record_wait(1, waited);
+        self.io.counters.record_queue_wait(1, waited);
         let (backlog, io) = (self.hand_over_queue.len(), &mut self.io);
-        let result = self.shard.process_handed_over(&mut input, backlog, io);
+        let result = self
+            .shard
+            .process_frame_from_other_shard(&mut input, backlog, io);
         if result.is_err() {
             self.io.count_rx_drop(ingress, &input.frame, input.offload);
         }
@@ -285,28 +290,28 @@ impl Worker {
     }
 
     /// Receives and processes one batch of frames from a device. Returns the number of frames.
-    pub(crate) fn process_device(&mut self, device: usize) -> usize {
-        self.io.receive(device, &mut self.batch);
-        let count = self.batch.len();
+    pub(crate) fn process_rx_batch(&mut self, device: usize) -> usize {
+        self.io.receive(device, &mut self.rx_batch);
+        let count = self.rx_batch.len();
         if count == 0 {
             return 0;
         }
-        self.refresh_context();
+        self.refresh_batch_context();
         self.shard.set_overloaded(count >= BATCH_SIZE);
         // Only the first frame's delay is known. The others arrived shortly after it.
-        if let Some(waited) = self.batch.queue_delay() {
-            self.io.counters.record_wait(count, waited);
+        if let Some(waited) = self.rx_batch.queue_delay() {
+            self.io.counters.record_queue_wait(count, waited);
         }
-        self.shard.prefetch(self.batch.frames());
+        self.shard.prefetch(self.rx_batch.frames());
         for index in 0..count {
-            let vlan = self.batch.vlan(index);
-            let Some((frame, offload)) = self.batch.frame(index) else {
+            let vlan = self.rx_batch.vlan(index);
+            let Some((frame, offload)) = self.rx_batch.frame(index) else {
                 break;
             };
             let ports = &mut self.io.ports;
             let Some(port) = ports.on_frame_received((device, vlan), frame, offload) else {
                 self.io.counters.frames_processed.add(1);
-                self.io.counters.drops.count(DropReason::UnknownVlan);
+                self.io.counters.drops.increment(DropReason::UnknownVlan);
                 continue;
             };
             let input = InputFrame {
@@ -325,7 +330,7 @@ impl Worker {
 
     /// Processes up to `limit` queued first packets, and returns whether there were any. Expired ones do not count
     /// towards the limit, or a flood would keep the queue so long that every packet expires.
-    fn open_sessions(&mut self, limit: usize) -> bool {
+    fn process_queued_first_packets(&mut self, limit: usize) -> bool {
         let (mut opened, mut expired) = (0, 0);
         while opened < limit
             && expired < 2 * BATCH_SIZE
@@ -350,32 +355,33 @@ impl Worker {
         let mut more = false;
         let is_tick = self.timers.session_expiry.is_due(now, was_busy);
         if is_tick || self.shard.next_deadline().is_some_and(|at| at <= now) {
-            more = self.shard.expire(&mut self.io);
+            more = self.shard.expire_sessions_and_frames(&mut self.io);
             self.timers.schedule_expiry(now, more);
             if let Some(fast_path) = self.io.shared.fast_path() {
-                fast_path
-                    .reserve_for_sessions(self.shard.table().len() * self.io.worker_inboxes.len());
+                fast_path.request_flow_map_growth_if_needed(
+                    self.shard.table().len() * self.io.worker_inboxes.len(),
+                );
             }
         }
         if self.shard.has_unpublished_changes() && now >= self.timers.next_replication {
-            let offer = |changes| match self.events.offer(Event::Sessions(changes)) {
+            let offer = |changes| match self.events.try_send(Event::Sessions(changes)) {
                 Ok(()) => Ok(()),
                 Err(Event::Sessions(refused)) => Err(refused),
                 Err(_) => Err(Vec::new()),
             };
-            self.shard.replicate(offer);
+            self.shard.publish_session_changes(offer);
             self.timers.next_replication = now + REPLICATION_INTERVAL;
         }
         if now >= self.timers.next_traffic_sample {
-            self.timers.next_traffic_sample = self.shard.sample_traffic(&self.io);
+            self.timers.next_traffic_sample = self.shard.sample_session_traffic(&self.io);
         }
         if self.timers.kernel_drop_poll.is_due(now, was_busy) {
             let before = self.io.counters.kernel_drops.get();
             self.io.count_kernel_drops();
             if self.io.counters.kernel_drops.get() > before {
-                self.timers.rx_priority_until = now + RX_OVERRUN_HOLD_TIME;
+                self.timers.throttle_new_sessions_until = now + RX_PRIORITY_TIME_AFTER_DROPS;
             }
-            let next = now + KERNEL_DROPS_INTERVAL;
+            let next = now + KERNEL_DROP_POLL_INTERVAL;
             self.timers.kernel_drop_poll.schedule(next);
         }
         more
@@ -384,12 +390,13 @@ impl Worker {
     /// Sends pending port block requests and first-packet events to the node, after the frames have been transmitted.
     fn report_events(&mut self) {
         let events = &self.events;
-        self.shard
-            .report_low_nat_ports(|address| events.offer(Event::NatBlocksLow { address }).is_ok());
-        let offer = |event| events.offer(event).is_ok();
+        self.shard.report_low_nat_ports(|address| {
+            events.try_send(Event::NatBlocksLow { address }).is_ok()
+        });
+        let offer = |event| events.try_send(event).is_ok();
         self.io
-            .first_packet_tracker
-            .report(|| self.clock.now(), offer);
+            .epoch_first_packet_tracker
+            .report_first_packets(|| self.clock.now(), offer);
     }
 
     /// Blocks until a frame or message arrives, or a timer is due.
@@ -408,10 +415,10 @@ impl Worker {
     fn sleep_time(&self) -> Duration {
         let (shard, timers) = (&self.shard, &self.timers);
         let needs_tick = self.stops_when_idle
-            || self.io.first_packet_tracker.has_unreported_event()
-            || shard.needs_tick();
+            || self.io.epoch_first_packet_tracker.has_unreported_event()
+            || shard.needs_periodic_wakeup();
         let expiry = needs_tick.then_some(Instant::START);
-        let expiry = expiry.or_else(|| shard.table().next_timer(MAX_SLEEP));
+        let expiry = expiry.or_else(|| shard.table().next_idle_timer_deadline(MAX_SLEEP));
         let deadlines = [
             timers.session_expiry.deadline(expiry),
             timers.kernel_drop_poll.deadline(None),
@@ -420,7 +427,7 @@ impl Worker {
                 .has_unpublished_changes()
                 .then_some(timers.next_replication),
             shard.next_deadline(),
-            shard.revalidation_due(),
+            shard.next_revalidation_at(),
         ];
         let first = deadlines.into_iter().flatten().min();
         first.map_or(MAX_SLEEP, |at| self.clock.time_until(at).min(MAX_SLEEP))

@@ -39,28 +39,23 @@ use crate::worker::ports::Ports;
 pub(crate) const MESSAGE_QUEUE_CAPACITY: usize = 4096;
 /// The maximum number of messages handled before the neighbour table is published.
 const MESSAGES_PER_ITERATION: usize = 256;
-/// The interval between scans for neighbours that packets were sent to.
-const USAGE_SCAN_INTERVAL: Duration = Duration::from_secs(1);
+const NEIGHBOR_USAGE_SCAN_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) enum NeighborMessage {
     Event(neighbor::Event),
     /// An IGMP or MLD query has arrived on this interface.
     MembershipQuery(Giid),
-    /// Installs neighbours replicated from the other node.
     InstallReplicated(Vec<NeighborRecord>),
     /// Removes the neighbour entries that match the interface and the address, and replies with their count.
     Clear(Option<Giid>, Option<IpAddr>, oneshot::Sender<usize>),
-    /// Applies a new compiled configuration.
     Reconfigure {
         topology: Arc<Topology>,
         /// The new transmit ports, in the order of the configured interfaces; `None` if they are unchanged.
         senders: Option<Ports>,
     },
-    /// Replaces the list of workers to notify.
     SetWorkers(Vec<WorkerNotifier>),
 }
 
-/// The handle through which the neighbour actor notifies a worker.
 pub(crate) struct WorkerNotifier {
     pub(crate) commands: MailboxSender<Command>,
     pub(crate) waker: Waker,
@@ -80,7 +75,6 @@ pub(crate) struct NeighborActor {
     pub(crate) state: ActorState,
 }
 
-/// The neighbour actor's timers and pending work.
 #[derive(Default)]
 pub(crate) struct ActorState {
     is_table_changed: bool,
@@ -172,7 +166,7 @@ impl NeighborActor {
                     let interface = self.topology.by_giid(record.interface);
                     // Another interface may have the link-local address of this one's gateway.
                     !interface.map_or_else(
-                        || self.topology.is_own(record.ip),
+                        || self.topology.is_router_address(record.ip),
                         |it| self.topology.is_own_on(it, record.ip),
                     )
                 };
@@ -191,7 +185,7 @@ impl NeighborActor {
                 self.update_subnets();
             }
             NeighborMessage::Clear(interface, ip, reply) => {
-                let cleared = self.neighbor_cache.clear(interface, ip);
+                let cleared = self.neighbor_cache.clear_resolved_entries(interface, ip);
                 self.state.is_table_changed = true;
                 self.publish_table();
                 let _unwanted = reply.send(cleared);
@@ -212,7 +206,7 @@ impl NeighborActor {
                     self.state.is_table_changed = true;
                     if source == EventOrigin::Local
                         && self.epoch_fences.forwarding_states().is_any_active()
-                        && !self.neighbor_cache.is_crowded_by(record.mac)
+                        && !self.neighbor_cache.is_full_and_mac_over_quota(record.mac)
                     {
                         let key = NeighborKey::of(&record);
                         self.state.unreplicated.insert(key, record);
@@ -233,7 +227,7 @@ impl NeighborActor {
         if now < self.state.next_scan_at {
             return;
         }
-        self.state.next_scan_at = now + USAGE_SCAN_INTERVAL;
+        self.state.next_scan_at = now + NEIGHBOR_USAGE_SCAN_INTERVAL;
         self.probe_gateways(now);
         self.probe_paths(now);
         self.announce_nat_addresses();
@@ -256,7 +250,7 @@ impl NeighborActor {
         let can_probe = |hop: &Hop| {
             let interface = self.topology.by_giid(hop.interface);
             let identity = interface.and_then(|it| self.solicitation_source(it, hop.neighbor));
-            identity.is_some_and(|(ip, _)| self.topology.is_own(ip))
+            identity.is_some_and(|(ip, _)| self.topology.is_router_address(ip))
         };
         let gateways = routing.next_hops.probed_gateways.iter().copied();
         let probed: Vec<_> = gateways.filter(can_probe).collect();
@@ -295,7 +289,7 @@ impl NeighborActor {
             return;
         }
         let records = self.state.unreplicated.values().copied().collect();
-        if self.events.offer(Event::Neighbors(records)).is_ok() {
+        if self.events.try_send(Event::Neighbors(records)).is_ok() {
             self.state.unreplicated.clear();
         }
     }
@@ -303,7 +297,7 @@ impl NeighborActor {
     fn notify_resolution_failure(&self, neighbor: NeighborKey) {
         for worker in &self.workers {
             // If a worker's queue is full, its own timeout drops the frames.
-            let _times_out_anyway = worker.commands.offer(Command::NeighborFailed(neighbor));
+            let _times_out_anyway = worker.commands.try_send(Command::NeighborFailed(neighbor));
             worker.waker.wake();
         }
     }
@@ -345,7 +339,7 @@ impl NeighborActor {
                     None => build::neighbor_solicitation(scratch, sender, target),
                     Some(mac) => {
                         let known = ndp::HostAddresses { mac, ip: target };
-                        build::neighbor_solicitation_to(scratch, sender, known);
+                        build::unicast_neighbor_solicitation(scratch, sender, known);
                     }
                 }
             }
@@ -362,7 +356,8 @@ impl NeighborActor {
     ) -> Option<(IpAddr, MacAddr)> {
         let address = interface.source_for(peer)?;
         // A request sent through the other node's link must have its reply addressed to the virtual router.
-        let uses_peer_link = self.shared.fabric.usage(interface.plan.giid) == LinkUsage::ViaPeer;
+        let uses_peer_link =
+            self.shared.fabric.current_link_usage(interface.plan.giid) == LinkUsage::ViaPeer;
         if let Some(utility) = address.utility.filter(|_| !uses_peer_link) {
             return Some((utility, interface.mac));
         }

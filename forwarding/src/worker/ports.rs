@@ -10,8 +10,8 @@ use std::sync::Arc;
 use ahash::HashSet;
 use types::{DropReason, Giid, MacAddr, TrafficCounts, VlanId};
 
-use crate::diagnostics::tap::Tap;
-use crate::fabric::LinkRelay;
+use crate::diagnostics::tap::CaptureTap;
+use crate::fabric::FrameRelayToPeerNode;
 use crate::io::port::{FlushReport, Offload, Port, VlanTagger};
 use crate::model::plan::PortIndex;
 use crate::stats::counters::InterfaceCounters;
@@ -44,7 +44,7 @@ impl DevicePort {
     /// Adds the MAC addresses and trunk mode of `filter` to the device's receive filter.
     pub(crate) fn extend_receive_filter(&mut self, filter: &ReceiveFilter) -> io::Result<()> {
         if filter.is_trunk {
-            self.port.accept_tagged()?;
+            self.port.accept_vlan_tagged_frames()?;
         }
         for mac in &filter.macs {
             if !self.accepted_macs.contains(mac) {
@@ -72,7 +72,7 @@ pub(crate) struct InterfacePort {
     pub(crate) counters: Arc<InterfaceCounters>,
     /// Relays frames over the fabric when one node uses the other's link. Present only on an interface that both nodes
     /// share.
-    pub(crate) fabric_relay: Option<LinkRelay>,
+    pub(crate) peer_node_link_relay: Option<FrameRelayToPeerNode>,
 }
 
 /// The device ports and interfaces that a thread must use for a configuration.
@@ -89,7 +89,7 @@ pub(crate) struct Ports {
     interfaces: Vec<InterfacePort>,
     tagger: VlanTagger,
     /// The tap of the running packet capture, as loaded at the start of the batch.
-    pub(crate) capture_tap: Option<Arc<Tap>>,
+    pub(crate) capture_tap: Option<Arc<CaptureTap>>,
     /// Counts of the frames since the last flush that could not be queued on any port.
     unsent_counts: FlushReport,
 }
@@ -151,12 +151,12 @@ impl Ports {
         if let Some(tap) = &self.capture_tap {
             tap.record_received(interface.giid, frame);
         }
-        if let Some(relay) = &mut interface.fabric_relay
+        if let Some(relay) = &mut interface.peer_node_link_relay
             && relay.should_relay_to_peer(frame)
             && !relay.send_to_peer(frame, offload)
         {
             interface.counters.tx_drops.add(counts.packets);
-            self.unsent_counts.refused += counts.packets;
+            self.unsent_counts.tx_queue_drops += counts.packets;
         }
         Some(index)
     }
@@ -167,19 +167,19 @@ impl Ports {
         let interface = self.interfaces.get_mut(egress.0);
         let found = interface.and_then(|it| Some((self.devices.get_mut(it.device_index)?, it)));
         let Some((device, interface)) = found else {
-            self.unsent_counts.down += counts.packets;
+            self.unsent_counts.device_down_drops += counts.packets;
             return;
         };
         if let Some(tap) = &self.capture_tap {
             tap.record_sent(interface.giid, frame);
         }
         if let Some(relay) = interface
-            .fabric_relay
+            .peer_node_link_relay
             .as_mut()
             .filter(|it| it.uses_peer_link())
         {
             let is_sent = relay.send_to_peer(frame, offload);
-            self.unsent_counts.refused += u64::from(!is_sent) * counts.packets;
+            self.unsent_counts.tx_queue_drops += u64::from(!is_sent) * counts.packets;
             return count_tx_frame(&interface.counters, counts, is_sent);
         }
         if device.interfaces.len() > 1 {
@@ -195,15 +195,17 @@ impl Ports {
         let counters = |index: PortIndex| self.interfaces.get(index.0).map(|it| &it.counters);
         for device in &mut self.devices {
             let flushed = device.port.flush();
-            lost.refused += flushed.refused;
-            lost.down += flushed.down;
+            lost.tx_queue_drops += flushed.tx_queue_drops;
+            lost.device_down_drops += flushed.device_down_drops;
             if let [(_, only)] = *device.interfaces
                 && flushed != FlushReport::default()
                 && let Some(counters) = counters(only)
             {
                 counters.tx_packets.add(flushed.packets);
                 counters.tx_bytes.add(flushed.bytes);
-                counters.tx_drops.add(flushed.refused + flushed.down);
+                counters
+                    .tx_drops
+                    .add(flushed.tx_queue_drops + flushed.device_down_drops);
             }
             // A port reports only totals. A full queue refuses the last frames, so their interfaces get the drops.
             let mut packets = 0;
@@ -215,8 +217,8 @@ impl Ports {
             }
         }
         [
-            (DropReason::EgressFull, lost.refused),
-            (DropReason::EgressDown, lost.down),
+            (DropReason::EgressFull, lost.tx_queue_drops),
+            (DropReason::EgressDown, lost.device_down_drops),
         ]
     }
 

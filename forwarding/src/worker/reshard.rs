@@ -11,9 +11,8 @@ use crate::worker::Worker;
 use crate::worker::inbox::WorkerInbox;
 
 /// The maximum number of batches read from a port before it is closed. This is more than its buffer holds.
-const MAX_DRAIN_BATCHES: usize = 512;
+const MAX_RX_BATCHES_BEFORE_CLOSE: usize = 512;
 
-/// A command to a worker during resharding.
 pub(crate) enum ReshardStep {
     /// Joins each port to its fanout group, so that other workers can share the devices.
     JoinFanout(Vec<Fanout>, oneshot::Sender<io::Result<()>>),
@@ -43,8 +42,8 @@ impl Worker {
             }
             ReshardStep::DrainTable(reply) => {
                 // The sender has already changed the shard count, so load it first.
-                self.refresh_context();
-                self.drained_table_sender = Some(reply);
+                self.refresh_batch_context();
+                self.old_session_table_sender = Some(reply);
             }
             ReshardStep::DetachAfXdp(reply) => {
                 for port in 0..self.io.ports.devices.len() {
@@ -77,8 +76,8 @@ impl Worker {
     }
 
     fn drain_port(&mut self, port: usize) {
-        let mut batches = 0..MAX_DRAIN_BATCHES;
-        while batches.next().is_some() && self.process_device(port) > 0 {
+        let mut batches = 0..MAX_RX_BATCHES_BEFORE_CLOSE;
+        while batches.next().is_some() && self.process_rx_batch(port) > 0 {
             self.io.flush();
         }
     }
@@ -87,9 +86,9 @@ impl Worker {
     pub(crate) fn migrate_sessions(&mut self) -> bool {
         let more = self.shard.migrate_next_batch(&mut self.io);
         if !more
-            && self.drained_table_sender.is_some()
-            && let Some(table) = self.shard.take_drained_table()
-            && let Some(reply) = self.drained_table_sender.take()
+            && self.old_session_table_sender.is_some()
+            && let Some(table) = self.shard.take_old_table_if_migrated()
+            && let Some(reply) = self.old_session_table_sender.take()
         {
             // The requester frees the table, because that would delay packets for too long here.
             let _requester_gone = reply.send(table);

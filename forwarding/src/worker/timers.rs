@@ -7,7 +7,7 @@ use types::Instant;
 /// The minimum interval between checks for expired sessions.
 const EXPIRY_INTERVAL: Duration = Duration::from_millis(50);
 /// The minimum interval between reads of the kernel's drop counters.
-pub(super) const KERNEL_DROPS_INTERVAL: Duration = Duration::from_millis(100);
+pub(super) const KERNEL_DROP_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A task that runs periodically while the worker is busy, and once more after its last work.
 #[derive(Debug, Default)]
@@ -40,14 +40,13 @@ impl PeriodicTask {
     }
 }
 
-/// The next deadline of each periodic task.
 #[derive(Debug, Default)]
 pub(crate) struct Timers {
     pub(crate) next_replication: Instant,
     pub(crate) session_expiry: PeriodicTask,
     pub(crate) kernel_drop_poll: PeriodicTask,
     /// Until this time, receiving has priority over opening sessions.
-    pub(crate) rx_priority_until: Instant,
+    pub(crate) throttle_new_sessions_until: Instant,
     pub(crate) next_traffic_sample: Instant,
 }
 

@@ -6,7 +6,7 @@
 use types::{DropReason, Instant, SvrRole};
 use wire::svr::payload::{Header, Salt, Secret, TrafficKey};
 
-use crate::sequence::DuplicateSequenceNumbers;
+use crate::sequence::DuplicationSequenceState;
 use crate::session_handshake::MessageTimestamp;
 
 /// The number of packets after which a payload key is replaced. It is below the limit for AES-GCM in RFC 8446 §5.5,
@@ -38,7 +38,7 @@ struct SendKey {
 #[derive(Debug)]
 struct ReceiveKey {
     key: TrafficKey,
-    replay_window: DuplicateSequenceNumbers,
+    replay_window: DuplicationSequenceState,
     latest_stamp: MessageTimestamp,
 }
 
@@ -95,10 +95,10 @@ impl Cipher {
         sealed: &[u8],
         out: &mut Vec<u8>,
     ) -> Result<(), DropReason> {
-        const FORGED: DropReason = DropReason::PayloadForged;
-        let header = Header::read(sealed).ok_or(FORGED)?;
+        const FORGED_DROP_REASON: DropReason = DropReason::PayloadForged;
+        let header = Header::read(sealed).ok_or(FORGED_DROP_REASON)?;
         let stamp = MessageTimestamp {
-            sent_us: header.sent_us,
+            sent_us: header.sent_at_unix_us,
             ..horizon
         };
         let is_recent = stamp >= horizon && Some(stamp) > self.replay_floor;
@@ -106,11 +106,11 @@ impl Cipher {
         let mut receiving = self.receive_keys.iter_mut();
         if let Some(known) = receiving.find(|it| it.key.salt() == header.salt) {
             if !secrets.iter().any(|it| known.key.is_derived_from(it)) {
-                return Err(FORGED);
+                return Err(FORGED_DROP_REASON);
             }
-            known.key.open(sealed, out).ok_or(FORGED)?;
+            known.key.open(sealed, out).ok_or(FORGED_DROP_REASON)?;
             check_age?;
-            return known.check_replay(header.counter, stamp);
+            return known.check_replay(header.packet_sequence, stamp);
         }
         let sender = match self.role {
             SvrRole::Initiator => SvrRole::Responder,
@@ -120,14 +120,14 @@ impl Cipher {
             .iter()
             .filter_map(|it| it.derive_key(self.uuid, sender, header.salt))
             .find(|it| it.open(sealed, out).is_some())
-            .ok_or(FORGED)?;
+            .ok_or(FORGED_DROP_REASON)?;
         check_age?;
         let mut new = ReceiveKey {
             key,
-            replay_window: DuplicateSequenceNumbers::default(),
+            replay_window: DuplicationSequenceState::default(),
             latest_stamp: stamp,
         };
-        new.check_replay(header.counter, stamp)?;
+        new.check_replay(header.packet_sequence, stamp)?;
         self.add_receive_key(new);
         Ok(())
     }
@@ -207,7 +207,7 @@ mod tests {
                 .map(|(at, salt)| encrypt_packet(&mut sender, at, salt, b"")),
         );
         let headers = all.iter().filter_map(|it| Header::read(it));
-        assert!(headers.map(|it| (it.salt[0], it.counter)).eq([
+        assert!(headers.map(|it| (it.salt[0], it.packet_sequence)).eq([
             (1, 1),
             (1, REKEY_AFTER_PACKETS),
             (3, 1),

@@ -6,10 +6,11 @@ use core::time::Duration;
 use types::Instant;
 use types::bfd::ControlPacket;
 
-/// The time between two hole-punching hellos. On average, a NAT delays a recovery by half of this.
-const PUNCH_INTERVAL: Duration = Duration::from_millis(20);
+/// The time between two hole-punching hellos. On average, a router behind NAT reaches its restarted peer after half of
+/// this time.
+const HOLE_PUNCH_HELLO_INTERVAL: Duration = Duration::from_millis(20);
 /// How much later than its interval a hello may arrive before it counts as missed.
-const HELLO_DELAY_TOLERANCE: Duration = Duration::from_millis(10);
+const LATE_HELLO_GRACE_PERIOD: Duration = Duration::from_millis(10);
 /// Hole punching stops after this long. By then TCP's retransmission backoff exceeds BFD's interval, and half a
 /// megabyte has been sent on a possibly metered link.
 const MAX_PUNCH_DURATION: Duration = Duration::from_mins(1);
@@ -26,7 +27,7 @@ impl HolePunch {
     /// is not behind NAT.
     pub(crate) fn on_hello_received(&mut self, interval: Option<Duration>, now: Instant) {
         let due = interval.map(|it| now + it);
-        self.schedule = due.map(|due| (due + HELLO_DELAY_TOLERANCE, due + MAX_PUNCH_DURATION));
+        self.schedule = due.map(|due| (due + LATE_HELLO_GRACE_PERIOD, due + MAX_PUNCH_DURATION));
     }
 
     pub(crate) const fn on_hello_sent(&mut self, control: ControlPacket) {
@@ -41,7 +42,7 @@ impl HolePunch {
     /// once and ends the hole punching.
     pub(crate) fn tick(&mut self, now: Instant) -> Option<ControlPacket> {
         let (_, last) = self.schedule.filter(|(next, _)| *next <= now)?;
-        self.schedule = (now < last).then_some((now + PUNCH_INTERVAL, last));
+        self.schedule = (now < last).then_some((now + HOLE_PUNCH_HELLO_INTERVAL, last));
         self.last_hello_sent.map(|control| ControlPacket {
             poll: true,
             answers_poll: false,

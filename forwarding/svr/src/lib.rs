@@ -6,7 +6,7 @@
 //!
 //! [`PeerPath`] tracks the liveness and quality of a path, [`PathPreference`] selects a path, and [`waypoint`]
 //! allocates ports. [`MetadataHandshake`] decides which packets carry metadata, [`SecurityPolicy`] authenticates it,
-//! and [`DuplicateSequenceNumbers`] numbers duplicated packets. The protocol is specified in docs/protocol/svr-metadata.md.
+//! and [`DuplicationSequenceState`] numbers duplicated packets. The protocol is specified in docs/protocol/svr-metadata.md.
 
 mod cipher;
 mod hole_punch;
@@ -22,8 +22,8 @@ pub mod waypoint;
 pub use cipher::Cipher;
 pub use link_test::MeasuredQuality;
 pub use path::{PathState, PeerPath, Status};
-pub use path_selection::{PathPreference, Resiliency, Sla};
+pub use path_selection::{PathFailoverMode, PathPreference, Sla};
 pub use plan::{LostSessionDetection, PathPlan, PathTimers, Plan};
 pub use security::SecurityPolicy;
-pub use sequence::DuplicateSequenceNumbers;
+pub use sequence::DuplicationSequenceState;
 pub use session_handshake::MetadataHandshake;

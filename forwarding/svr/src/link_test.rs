@@ -4,13 +4,12 @@ use core::time::Duration;
 use std::collections::VecDeque;
 
 use types::Instant;
-use wire::svr::LinkTestProbe;
+use wire::svr::PathQualityProbe;
 
 const PROBE_INTERVAL: Duration = Duration::from_millis(10);
 /// A probe without a reply after this long counts as lost.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
-/// The number of recent link tests over which loss is computed.
-const TESTS_PER_LOSS_WINDOW: usize = 10;
+const LINK_TESTS_IN_LOSS_AVERAGE: usize = 10;
 
 /// The latency, jitter and loss of an SVR path, as measured by periodic probes.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
@@ -20,7 +19,7 @@ pub struct MeasuredQuality {
     /// The mean difference between consecutive round-trip times of the last test that received a reply.
     pub jitter: Duration,
     /// The share of probes without a reply in the last ten tests, in hundredths of a percent.
-    pub loss: u16,
+    pub loss_basis_points: u16,
 }
 
 impl MeasuredQuality {
@@ -29,7 +28,7 @@ impl MeasuredQuality {
     pub fn mean_opinion_score(self) -> f64 {
         let delay_ms = (self.latency + self.jitter * 2).as_secs_f64() * 1e3;
         let by_delay = 0.024 * delay_ms + 0.11 * (delay_ms - 177.3).max(0.0);
-        let by_loss = 30.0 * (15.0 * f64::from(self.loss) / 1e4).ln_1p();
+        let by_loss = 30.0 * (15.0 * f64::from(self.loss_basis_points) / 1e4).ln_1p();
         let r = (93.2 - by_delay - by_loss).max(0.0);
         (1.0 + 0.035 * r + 7e-6 * r * (r - 60.0) * (100.0 - r)).max(1.0)
     }
@@ -82,7 +81,7 @@ impl LinkTest {
     }
 
     /// Returns the next probe if one is due, and finishes a test that has timed out.
-    pub(crate) fn tick(&mut self, now: Instant) -> Option<LinkTestProbe> {
+    pub(crate) fn tick(&mut self, now: Instant) -> Option<PathQualityProbe> {
         self.next_deadline().filter(|due| *due <= now)?;
         if self.all_probes_sent() {
             self.finish_test(now);
@@ -92,14 +91,14 @@ impl LinkTest {
         // Shift the schedule after a late tick, so that the delay does not count as loss.
         self.started_at += now.saturating_since(self.started_at + PROBE_INTERVAL * index);
         self.round_trips.push(None);
-        Some(LinkTestProbe {
+        Some(PathQualityProbe {
             sequence: self.first_number.wrapping_add(index),
             sent_us: now.as_nanos() / 1_000,
         })
     }
 
     /// Records the reply to `probe`. Returns the round-trip time, or `None` if the probe is not outstanding.
-    pub(crate) fn on_reply(&mut self, probe: LinkTestProbe, now: Instant) -> Option<Duration> {
+    pub(crate) fn on_reply(&mut self, probe: PathQualityProbe, now: Instant) -> Option<Duration> {
         let index = probe.sequence.wrapping_sub(self.first_number) as usize;
         let took = (now.as_nanos() / 1_000).checked_sub(probe.sent_us);
         let round_trip = self.round_trips.get_mut(index).filter(|it| it.is_none())?;
@@ -118,12 +117,12 @@ impl LinkTest {
         let answers: Vec<_> = self.round_trips.drain(..).flatten().collect();
         let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
         let (probes, answered) = (u32::from(self.probes_per_test), count(answers.len()));
-        self.lost_per_test.truncate(TESTS_PER_LOSS_WINDOW - 1);
+        self.lost_per_test.truncate(LINK_TESTS_IN_LOSS_AVERAGE - 1);
         self.lost_per_test.push_front(probes - answered);
         let sent = probes * count(self.lost_per_test.len());
         let loss = self.lost_per_test.iter().sum::<u32>() * 10_000 / sent;
         let mut quality = self.quality.unwrap_or_default();
-        quality.loss = u16::try_from(loss).unwrap_or(u16::MAX);
+        quality.loss_basis_points = u16::try_from(loss).unwrap_or(u16::MAX);
         if answered > 0 {
             let steps = answers.iter().zip(answers.iter().skip(1));
             let steps = steps.map(|(one, next)| one.abs_diff(*next));

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use types::bfd::{ControlPacket, State};
 use types::digest::splitmix64;
 use types::{Endpoint, Instant};
-use wire::svr::{Capabilities, LinkTestProbe, PORT, SenderId};
+use wire::svr::{Capabilities, PORT, PathQualityProbe, SenderId};
 
 use crate::hole_punch::HolePunch;
 use crate::link_test::{LinkTest, MeasuredQuality};
@@ -24,7 +24,7 @@ use crate::plan::PathPlan;
 /// The interval between BFD packets while the session is not up (RFC 5880 §6.8.3).
 const BFD_SLOW_INTERVAL: Duration = Duration::from_secs(1);
 /// The number of peer processes whose last hello timestamp is kept for replay detection.
-const MAX_TRACKED_PEER_PROCESSES: usize = 8;
+const MAX_SENDERS_IN_REPLAY_CHECK: usize = 8;
 /// The size of the replay window for the peer's probes. A probe is answered unless this many have overtaken it.
 const PROBE_REPLAY_WINDOW: usize = 32;
 
@@ -61,7 +61,7 @@ pub struct PathState {
     /// When the path's status last changed.
     pub status_since: Instant,
     /// The peer's address and port as seen here, after any NAT on the path.
-    pub remote: Endpoint,
+    pub peer_endpoint: Endpoint,
     /// The local address and port as seen by the peer.
     pub local_seen_by_peer: Option<Endpoint>,
     /// The capabilities that the peer has announced; empty before its first hello.
@@ -88,7 +88,7 @@ pub struct Hello {
     /// The peer process that sent the hello.
     pub sender: SenderId,
     /// How long the sender has been the active node, if it inherited none of this router's sessions; otherwise `None`.
-    pub active_without_sessions_for: Option<Duration>,
+    pub time_since_start_without_sessions: Option<Duration>,
     /// The send time in Unix microseconds, on the sender's clock.
     pub sent_us: u64,
     /// This router's address and port as seen by the sender of the hello.
@@ -103,7 +103,7 @@ pub enum Event {
     /// A hello was received that passed [`PeerPath::accepts_hello`].
     Hello(Hello),
     /// The reply to one of this router's link test probes was received.
-    ProbeReply(LinkTestProbe),
+    ProbeReply(PathQualityProbe),
     /// A timer event. All packets that arrived earlier must have been delivered first.
     Tick,
 }
@@ -114,7 +114,7 @@ pub enum Action {
     /// Send this BFD control packet to the peer, in a signed hello.
     SendHello(ControlPacket),
     /// Send this link test probe.
-    SendProbe(LinkTestProbe),
+    SendProbe(PathQualityProbe),
     /// Record a latency sample: half the round-trip time of a probe.
     LatencySample(Duration),
     /// Record that this many of the peer's hellos were missed.
@@ -189,7 +189,9 @@ impl PeerPath {
         let is_ours = match hello.bfd_packet.your_discriminator {
             Some(named) if named == self.discriminator => true,
             // A hello without the local discriminator must not change the remote endpoint of a path that is up.
-            Some(_) | None => self.state.status != Status::Up || hello.from == self.state.remote,
+            Some(_) | None => {
+                self.state.status != Status::Up || hello.from == self.state.peer_endpoint
+            }
         };
         is_ours && !self.is_replay(hello)
     }
@@ -201,7 +203,7 @@ impl PeerPath {
     }
 
     /// Records the peer's probe with timestamp `sent_us`, and returns whether to reply: at most once per probe.
-    pub fn accept_probe(&mut self, sent_us: u64) -> bool {
+    pub fn record_probe_if_new(&mut self, sent_us: u64) -> bool {
         let is_new = self.recent_probe_times.insert(sent_us);
         let oldest = (self.recent_probe_times.len() > PROBE_REPLAY_WINDOW)
             .then(|| self.recent_probe_times.pop_first());
@@ -247,7 +249,7 @@ impl PeerPath {
         if let Some(test) = &self.link_test {
             self.state.quality = test.quality().or(self.state.quality);
         }
-        let missed = self.bfd.take_missed_packets();
+        let missed = self.bfd.take_missed_packet_count();
         let others = [
             self.hole_punch.tick(now).map(Action::SendHello),
             probe.map(Action::SendProbe),
@@ -267,10 +269,10 @@ impl PeerPath {
             self.state.peer_process_first_seen_at = now;
             self.recent_probe_times.clear();
             let is_takeover =
-                former.cluster == hello.sender.cluster && former.node != hello.sender.node;
-            if hello.active_without_sessions_for.is_some() || !is_takeover {
+                former.cluster_id == hello.sender.cluster_id && former.node != hello.sender.node;
+            if hello.time_since_start_without_sessions.is_some() || !is_takeover {
                 self.state.peer_lost_sessions_at = Some(now);
-            } else if hello.capabilities.has(Capabilities::SESSION_LIST) {
+            } else if hello.capabilities.has(Capabilities::SESSION_INVENTORY) {
                 self.state.peer_takeover_at = Some(now);
             }
             self.bfd = new_bfd_session(&self.plan, self.discriminator, now);
@@ -284,29 +286,30 @@ impl PeerPath {
             *age <= now.saturating_since(self.started_at) + startup_grace_period(&self.plan)
         };
         if present.is_none()
-            && let Some(age) = hello.active_without_sessions_for.filter(is_unseen)
+            && let Some(age) = hello.time_since_start_without_sessions.filter(is_unseen)
         {
             self.state.peer_lost_sessions_at =
                 Some(Instant::START + now.saturating_since(Instant::START + age));
         }
-        let remote = self.state.remote;
+        let remote = self.state.peer_endpoint;
         if present.is_some() && hello.from.ip == remote.ip && hello.from.port != remote.port {
             self.state.nat_remapped_at = Some(now);
         }
         // Earlier hellos went to another endpoint. Restart BFD, so that the next hello does not wait for the one-second
         // slow interval.
-        if hello.from != self.state.remote && self.bfd.state() == State::Down {
+        if hello.from != self.state.peer_endpoint && self.bfd.state() == State::Down {
             self.bfd = new_bfd_session(&self.plan, self.discriminator, now);
         }
         self.recent_senders.retain(|(it, _)| *it != hello.sender);
-        self.recent_senders.truncate(MAX_TRACKED_PEER_PROCESSES - 1);
+        self.recent_senders
+            .truncate(MAX_SENDERS_IN_REPLAY_CHECK - 1);
         self.recent_senders.insert(0, (hello.sender, hello.sent_us));
-        self.state.remote = hello.from;
+        self.state.peer_endpoint = hello.from;
         self.state.local_seen_by_peer = hello.local_seen_by_peer.or(self.state.local_seen_by_peer);
         self.state.capabilities = hello.capabilities;
         let required_min_rx = self.plan.timers.required_min_rx;
         let interval = required_min_rx.max(hello.bfd_packet.desired_min_tx);
-        let local = Endpoint::new(self.plan.local, PORT);
+        let local = Endpoint::new(self.plan.local_ip, PORT);
         let is_behind_nat = self.state.local_seen_by_peer.is_some_and(|it| it != local);
         self.hole_punch
             .on_hello_received(is_behind_nat.then_some(interval), now);
@@ -346,11 +349,11 @@ impl PeerPath {
 impl PathState {
     /// Whether the peer has announced support for health checks.
     pub fn supports_health_checks(&self) -> bool {
-        self.capabilities.has(Capabilities::HEALTH_CHECK)
+        self.capabilities.has(Capabilities::TLV_HEALTH_CHECK)
     }
 
     /// Whether the peer supports encrypted sessions, or has sent no hello yet.
-    pub fn may_encrypt(&self) -> bool {
+    pub fn peer_may_support_encryption(&self) -> bool {
         self.capabilities == Capabilities::default()
             || self.capabilities.has(Capabilities::ENCRYPTION)
     }
@@ -360,7 +363,7 @@ impl PathState {
         Self {
             status: Status::Unknown,
             status_since: now,
-            remote: Endpoint::new(plan.remote, PORT),
+            peer_endpoint: Endpoint::new(plan.remote_ip, PORT),
             local_seen_by_peer: None,
             capabilities: Capabilities::default(),
             peer_process_first_seen_at: now,

@@ -19,7 +19,7 @@ pub struct PathPreference {
     /// The quality limits that a path must meet; `None` if quality is ignored.
     pub sla: Option<Sla>,
     /// The conditions under which an existing session moves to another path.
-    pub resiliency: Resiliency,
+    pub resiliency: PathFailoverMode,
 }
 
 /// The service-level limits on a path's latency, jitter and loss.
@@ -30,14 +30,14 @@ pub struct Sla {
     /// The maximum jitter; see [`MeasuredQuality::jitter`].
     pub max_jitter: Duration,
     /// The maximum loss, in hundredths of a percent.
-    pub max_loss: u16,
+    pub max_loss_basis_points: u16,
     /// Whether a path that exceeds the limits is still used when there is no better one.
-    pub is_best_effort: bool,
+    pub allows_noncompliant_fallback: bool,
 }
 
 /// The `session-resiliency` setting: when a session moves to another path.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub enum Resiliency {
+pub enum PathFailoverMode {
     /// A session stays on its initial path.
     #[default]
     None,
@@ -58,7 +58,8 @@ enum PathUsability {
     HoldDown,
 }
 
-/// The sort key of a path, lowest first: class, vector cost, position of the peer in the list, and adjacency cost.
+/// The sort key of a path, lowest first: usability, path label cost, position of the peer in the list, and adjacency
+/// cost.
 type PathRank = (PathUsability, u32, usize, u32);
 
 impl PathPreference {
@@ -76,23 +77,29 @@ impl PathPreference {
     }
 
     /// Whether a session should move from its current path `from` to the best available path `to`.
-    pub fn should_move(&self, from: (&PathPlan, &PathState), to: (&PathPlan, &PathState)) -> bool {
+    pub fn should_switch_path(
+        &self,
+        from: (&PathPlan, &PathState),
+        to: (&PathPlan, &PathState),
+    ) -> bool {
         let Some(to) = self.rank(to.0, to.1) else {
             return false;
         };
-        if !self.allows(from.0) {
+        if !self.allows_path(from.0) {
             return true;
         }
         match (self.resiliency, self.rank(from.0, from.1)) {
-            (Resiliency::None, _) | (_, Some((PathUsability::Untried, ..))) => false,
+            (PathFailoverMode::None, _) | (_, Some((PathUsability::Untried, ..))) => false,
             (_, None) => true,
-            (Resiliency::Failover | Resiliency::PacketDuplication, Some(from)) => to.0 < from.0,
-            (Resiliency::RevertibleFailover, Some(from)) => to < from,
+            (PathFailoverMode::Failover | PathFailoverMode::PacketDuplication, Some(from)) => {
+                to.0 < from.0
+            }
+            (PathFailoverMode::RevertibleFailover, Some(from)) => to < from,
         }
     }
 
     /// Whether the configuration allows the service's sessions on this path, whatever its status and quality.
-    pub fn allows(&self, plan: &PathPlan) -> bool {
+    pub fn allows_path(&self, plan: &PathPlan) -> bool {
         self.peers.contains(&plan.peer) && self.path_label_cost(plan).is_some()
     }
 
@@ -103,7 +110,7 @@ impl PathPreference {
         let missed = limits.filter(|(sla, quality)| !sla.is_met_by(*quality));
         let class = match (state.status, missed) {
             (Status::Down, _) => return None,
-            (_, Some((sla, _))) if !sla.is_best_effort => return None,
+            (_, Some((sla, _))) if !sla.allows_noncompliant_fallback => return None,
             (Status::HoldDown, _) => PathUsability::HoldDown,
             (Status::Up | Status::Unknown, Some(_)) => PathUsability::ViolatesSla,
             (Status::Unknown, None) => PathUsability::Untried,
@@ -124,6 +131,6 @@ impl Sla {
     pub fn is_met_by(self, quality: MeasuredQuality) -> bool {
         quality.latency <= self.max_latency
             && quality.jitter <= self.max_jitter
-            && quality.loss <= self.max_loss
+            && quality.loss_basis_points <= self.max_loss_basis_points
     }
 }

@@ -16,14 +16,15 @@ use crate::security::SecurityPolicy;
 pub struct Plan {
     /// The peering name by which peers identify this router.
     pub peering_name: Name,
-    /// The router's configured name. Two routers with the same peering name ([`Plan::peering_name`]) share no sessions.
+    /// The router's configured name. It tells apart two different routers that use the same [`Plan::peering_name`],
+    /// which share no sessions.
     pub router_name: Name,
     /// How sessions that a peer has lost are detected.
-    pub recovery: LostSessionDetection,
+    pub lost_session_detection: LostSessionDetection,
     /// The configured paths to SVR peers, one per adjacency.
     pub paths: Vec<Arc<PathPlan>>,
     /// The services whose payload is encrypted, with their secrets. The first secret encrypts.
-    pub encrypted_services: BTreeMap<Name, Arc<[Secret]>>,
+    pub encryption_secrets_by_service: BTreeMap<Name, Arc<[Secret]>>,
 }
 
 impl Default for Plan {
@@ -31,9 +32,9 @@ impl Default for Plan {
         Self {
             peering_name: Name::from("unnamed"),
             router_name: Name::from("unnamed"),
-            recovery: LostSessionDetection::PacketBased,
+            lost_session_detection: LostSessionDetection::PacketBased,
             paths: Vec::new(),
-            encrypted_services: BTreeMap::new(),
+            encryption_secrets_by_service: BTreeMap::new(),
         }
     }
 }
@@ -70,9 +71,9 @@ pub struct PathPlan {
     /// The name of the egress interface.
     pub interface_name: Name,
     /// The local waypoint address: this router's IP address in packets on the path.
-    pub local: IpAddr,
+    pub local_ip: IpAddr,
     /// The peer's waypoint address, used until its hellos arrive from another address.
-    pub remote: IpAddr,
+    pub remote_ip: IpAddr,
     /// The next hop towards the peer; `None` if the peer is on-link or the FIB provides the route.
     pub gateway: Option<IpAddr>,
     /// The path's label (vector), to which service-policies assign a cost.
@@ -94,8 +95,13 @@ pub struct PathPlan {
 impl PathPlan {
     /// Whether both plans describe the same path: equal peer, interface and addresses. Other settings are ignored.
     pub fn is_same_path(&self, other: &Self) -> bool {
-        (&self.peer, self.interface, self.local, self.remote)
-            == (&other.peer, other.interface, other.local, other.remote)
+        (&self.peer, self.interface, self.local_ip, self.remote_ip)
+            == (
+                &other.peer,
+                other.interface,
+                other.local_ip,
+                other.remote_ip,
+            )
     }
 }
 

@@ -2,7 +2,8 @@
 
 use types::{DropReason, Name};
 use wire::svr::{
-    Attributes, Header, IV_LEN, MetadataBlock, MetadataError, MetadataKey, TAG_LEN, TimeWindow,
+    Attributes, HMAC_TAG_LEN, Header, IV_LEN, MetadataBlock, MetadataError, MetadataKey,
+    SignatureTimeWindow,
 };
 
 /// The security policy that two SVR peers share. Each peer accepts all keys and signs with one, so keys can be rotated
@@ -12,7 +13,7 @@ pub struct SecurityPolicy {
     /// The policy's name.
     pub name: Name,
     /// The authentication keys with their IDs. The first key signs; all are accepted.
-    pub keys: Vec<(u32, MetadataKey)>,
+    pub authentication_keys: Vec<(u32, MetadataKey)>,
     /// Whether signatures expire after a few seconds, which requires synchronized clocks on both routers.
     pub signatures_expire: bool,
     /// Whether the metadata attributes are encrypted.
@@ -29,9 +30,12 @@ impl SecurityPolicy {
         unix_ms: u64,
         iv: [u8; IV_LEN],
     ) -> Result<(), MetadataError> {
-        let (id, key) = self.keys.first().ok_or(MetadataError::Decryption)?;
+        let (id, key) = self
+            .authentication_keys
+            .first()
+            .ok_or(MetadataError::Decryption)?;
         let header = Header {
-            security_id: Some(*id),
+            signing_key_id: Some(*id),
             ..*header
         };
         let encryption = self.encrypts_attributes.then_some((key, iv));
@@ -53,10 +57,10 @@ impl SecurityPolicy {
         unix_ms: u64,
         buffer: &'b mut Vec<u8>,
     ) -> Result<(Attributes<'b>, &'a [u8]), DropReason> {
-        let mut keys = self.keys.iter();
-        let key = keys.find(|(id, _)| Some(*id) == block.header.security_id);
+        let mut keys = self.authentication_keys.iter();
+        let key = keys.find(|(id, _)| Some(*id) == block.header.signing_key_id);
         let key = key.filter(|(_, key)| key.verify(payload, self.signature_time_window(unix_ms)));
-        let signed = key.zip(block.following_bytes.split_last_chunk::<TAG_LEN>());
+        let signed = key.zip(block.following_bytes.split_last_chunk::<HMAC_TAG_LEN>());
         let ((_, key), (data, _)) = signed.ok_or(DropReason::MetadataForged)?;
         let section = if self.encrypts_attributes {
             key.decrypt(block.attributes, buffer)
@@ -77,8 +81,8 @@ impl SecurityPolicy {
         }
     }
 
-    fn signature_time_window(&self, unix_ms: u64) -> Option<TimeWindow> {
+    fn signature_time_window(&self, unix_ms: u64) -> Option<SignatureTimeWindow> {
         self.signatures_expire
-            .then(|| TimeWindow::from_unix_ms(unix_ms))
+            .then(|| SignatureTimeWindow::from_unix_ms(unix_ms))
     }
 }

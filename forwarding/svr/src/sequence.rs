@@ -3,11 +3,11 @@
 use crate::session_handshake::MessageTimestamp;
 
 /// The size of the duplicate detection window. A copy that this many packets have overtaken is discarded.
-const WINDOW_SIZE: u64 = 1_024;
+const DUPLICATE_WINDOW_PACKETS: u64 = 1_024;
 
 /// The sequence numbers of one session's duplicated packets, in both directions. They are not replicated.
 #[derive(Clone, Debug, Default)]
-pub struct DuplicateSequenceNumbers {
+pub struct DuplicationSequenceState {
     last_sent_number: Option<u64>,
     /// The highest sequence number delivered, and the latest message stamp.
     newest: Option<(u64, MessageTimestamp)>,
@@ -15,7 +15,7 @@ pub struct DuplicateSequenceNumbers {
     delivered: [u64; 16],
 }
 
-impl DuplicateSequenceNumbers {
+impl DuplicationSequenceState {
     /// Returns the sequence number of the next packet to the peer. The first number is the time in microseconds, so a
     /// node that takes over starts far from its predecessor's numbers.
     pub fn next_number(&mut self, unix_ms: u64) -> u64 {
@@ -31,24 +31,26 @@ impl DuplicateSequenceNumbers {
         let Some((newest, latest)) = self.newest else {
             return true;
         };
-        if newest.abs_diff(number) >= WINDOW_SIZE {
+        if newest.abs_diff(number) >= DUPLICATE_WINDOW_PACKETS {
             return stamp > latest;
         }
-        let (word, bit) = bit_position(number);
+        let (word, bit) = word_index_and_bit_mask(number);
         number > newest || self.delivered.get(word).is_some_and(|it| it & bit == 0)
     }
 
     /// Records the delivery of a packet that passed [`Self::is_new`].
     pub fn mark_delivered(&mut self, number: u64, stamp: MessageTimestamp) {
-        let near = self.newest.filter(|it| it.0.abs_diff(number) < WINDOW_SIZE);
+        let near = self
+            .newest
+            .filter(|it| it.0.abs_diff(number) < DUPLICATE_WINDOW_PACKETS);
         if near.is_none() {
             self.delivered.fill(0);
         }
         let (newest, latest) = near.unwrap_or((number, stamp));
-        for (word, bit) in (newest..number).skip(1).map(bit_position) {
+        for (word, bit) in (newest..number).skip(1).map(word_index_and_bit_mask) {
             self.update_window_word(word, |it| it & !bit);
         }
-        let (word, bit) = bit_position(number);
+        let (word, bit) = word_index_and_bit_mask(number);
         self.update_window_word(word, |it| it | bit);
         self.newest = Some((newest.max(number), latest.max(stamp)));
     }
@@ -60,8 +62,11 @@ impl DuplicateSequenceNumbers {
     }
 }
 
-const fn bit_position(number: u64) -> (usize, u64) {
-    ((number % WINDOW_SIZE / 64) as usize, 1 << (number % 64))
+const fn word_index_and_bit_mask(number: u64) -> (usize, u64) {
+    (
+        (number % DUPLICATE_WINDOW_PACKETS / 64) as usize,
+        1 << (number % 64),
+    )
 }
 
 #[cfg(test)]
@@ -76,7 +81,7 @@ mod tests {
     fn sequence_numbers_within_the_window_are_accepted_once_in_any_order() {
         for (base, spread) in [(0, 10), (0, 3_000), (u64::MAX - 21_000, 1_000)] {
             let (mut sequence, mut model) =
-                (DuplicateSequenceNumbers::default(), BTreeSet::<u64>::new());
+                (DuplicationSequenceState::default(), BTreeSet::<u64>::new());
             for number in (0..20_000).map(|step| base + step + splitmix64(step) % spread) {
                 let is_near = model
                     .last()
@@ -97,7 +102,7 @@ mod tests {
     #[test]
     fn window_jumps_to_the_new_senders_numbers_after_a_takeover() {
         for first in [5, 50_000] {
-            let mut sequence = DuplicateSequenceNumbers::default();
+            let mut sequence = DuplicationSequenceState::default();
             sequence.mark_delivered(9_000, stamp_at(1));
             assert!(sequence.is_new(first, stamp_at(2)));
             sequence.mark_delivered(first, stamp_at(2));

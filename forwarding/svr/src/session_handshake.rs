@@ -22,16 +22,15 @@ use wire::svr::HealthCheck;
 
 pub use state::{RetryState, State};
 
-/// The time between two health checks of a session.
 const HEALTH_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The delay before the context is first retransmitted in a packet of its own. The delay doubles with each retry.
 const INITIAL_RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// The maximum number of times that the retry interval of a session's context doubles. A restarted router may need a
 /// minute to learn its routes.
 const MAX_BACKOFF_DOUBLINGS: u8 = 5;
-/// The number of consecutive session contexts, or the time for which they arrive, after which a flow counts as one-way
-/// and the acknowledgement is sent in a packet of its own.
-const ONE_WAY_FLOW_THRESHOLD: (u8, Duration) = (8, Duration::from_millis(500));
+/// The thresholds at which a flow counts as one-way: this many consecutive packets with the session's context metadata,
+/// or such packets arriving for this long. The acknowledgement is then sent in a packet of its own.
+const SEPARATE_ACK_AFTER_COUNT_OR_TIME: (u8, Duration) = (8, Duration::from_millis(500));
 /// The minimum time between two packets that the router generates for one session, so that packets in flight do not
 /// each trigger a reply.
 const MIN_CONTROL_PACKET_INTERVAL: Duration = Duration::from_millis(50);
@@ -98,7 +97,7 @@ pub enum MetadataMessage {
     SessionExists,
     /// *Enable metadata*, sent out of band to report that the session's waypoints no longer work.
     EnableMetadata,
-    /// The [sequence number](crate::DuplicateSequenceNumbers) of a packet that is duplicated over two paths.
+    /// The [sequence number](crate::DuplicationSequenceState) of a packet that is duplicated over two paths.
     SequenceNumber(u64),
 }
 
@@ -174,7 +173,7 @@ impl MetadataHandshake {
     }
 
     /// Whether the state is `Active`, in which the session's packets need no metadata.
-    pub const fn is_active(&self) -> bool {
+    pub const fn is_handshake_complete(&self) -> bool {
         matches!(self.state, State::Active)
     }
 
@@ -212,24 +211,26 @@ impl MetadataHandshake {
     /// Processes `event`, and returns the metadata to send to the peer and any change in the session's health.
     pub fn handle(&mut self, event: Event, now: Instant) -> HandshakeOutput {
         match event {
-            Event::Sending => self.on_sending(now),
+            Event::Sending => self.on_packet_to_peer(now),
             Event::PlainPacket | Event::SessionExists => self.on_peer_alive(now, None),
             Event::HealthCheckReceived => {
                 self.on_peer_alive(now, Some(MetadataMessage::SessionExists))
             }
-            Event::Acknowledged => self.on_confirmed(State::Active, now),
-            Event::ContextReceived => self.on_session_context(now),
+            Event::Acknowledged => self.on_peer_confirmed_session(State::Active, now),
+            Event::ContextReceived => self.on_session_context_received(now),
             Event::ContextNeedsAck => HandshakeOutput {
-                message: self.pass_rate_limit(MetadataMessage::Acknowledgement, now),
-                ..self.on_confirmed(State::Active, now)
+                message: self.message_unless_rate_limited(MetadataMessage::Acknowledgement, now),
+                ..self.on_peer_confirmed_session(State::Active, now)
             },
-            Event::EnableMetadata => self.resync(now),
+            Event::EnableMetadata => self.start_resync(now),
             Event::PeerRestarted(at) if at > self.confirmed_at => {
                 self.confirmed_at = now;
                 self.state = State::Active;
-                self.resync(now)
+                self.start_resync(now)
             }
-            Event::NatRemapped(at) if at > self.last_received_at && self.can_start_probing() => {
+            Event::NatRemapped(at)
+                if at > self.last_received_at && self.can_start_health_check() =>
+            {
                 let due = RetryState::first_attempt(now, Duration::ZERO);
                 self.enter_state(State::Probing(due), Some(HealthEvent::Probing))
             }
@@ -245,7 +246,7 @@ impl MetadataHandshake {
             Event::PathUp if self.state == State::ResponderPathDown => {
                 self.enter_state(State::Active, None)
             }
-            Event::InactivityTimeout if self.is_active() => {
+            Event::InactivityTimeout if self.is_handshake_complete() => {
                 self.enter_state(State::Suspect, Some(HealthEvent::Suspect))
             }
             Event::Tick => self.tick(now),
@@ -257,25 +258,27 @@ impl MetadataHandshake {
         }
     }
 
-    /// The message to send out of band when `message` is attached to a packet of the session. A NAT or firewall that
-    /// has lost the session blocks the responder's health checks, and only the initiator can reopen it.
-    pub fn out_of_band_message(&self, message: MetadataMessage) -> Option<MetadataMessage> {
+    /// The additional message, if any, to send out of band when `message` is attached to a packet of the session.
+    ///
+    /// A responder that retries a health check also sends *enable metadata*. A NAT or firewall that has lost its state
+    /// for the session blocks the health checks, and only a packet from the initiator can restore that state.
+    pub fn extra_out_of_band_message(&self, message: MetadataMessage) -> Option<MetadataMessage> {
         (message == MetadataMessage::Check(HealthCheck::Retry) && self.role == SvrRole::Responder)
             .then_some(MetadataMessage::EnableMetadata)
     }
 
-    const fn can_start_probing(&self) -> bool {
+    const fn can_start_health_check(&self) -> bool {
         matches!(self.state, State::Active | State::Suspect)
     }
 
-    fn on_sending(&mut self, now: Instant) -> HandshakeOutput {
+    fn on_packet_to_peer(&mut self, now: Instant) -> HandshakeOutput {
         let check = |kind| Some(MetadataMessage::Check(kind));
         let (message, health_event) = match &mut self.state {
             State::Opening | State::Moving(_) | State::Answering | State::Resync(_) => {
                 (Some(MetadataMessage::Context), None)
             }
             State::ResponderPathDown | State::AwaitingMove => (
-                self.pass_rate_limit(MetadataMessage::EnableMetadata, now),
+                self.message_unless_rate_limited(MetadataMessage::EnableMetadata, now),
                 None,
             ),
             State::Suspect => {
@@ -307,24 +310,24 @@ impl MetadataHandshake {
         HandshakeOutput::new(message, None)
     }
 
-    fn on_session_context(&mut self, now: Instant) -> HandshakeOutput {
+    fn on_session_context_received(&mut self, now: Instant) -> HandshakeOutput {
         let (count, since) = self.consecutive_contexts.unwrap_or((0, now));
-        let (many, long) = ONE_WAY_FLOW_THRESHOLD;
+        let (many, long) = SEPARATE_ACK_AFTER_COUNT_OR_TIME;
         let is_one_way = count + 1 >= many || now.saturating_since(since) >= long;
         self.consecutive_contexts = (!is_one_way).then_some((count + 1, since));
         let next = match self.role {
             SvrRole::Responder if !is_one_way => State::Answering,
             SvrRole::Responder | SvrRole::Initiator => State::Active,
         };
-        let message =
-            is_one_way.then(|| self.pass_rate_limit(MetadataMessage::Acknowledgement, now));
+        let message = is_one_way
+            .then(|| self.message_unless_rate_limited(MetadataMessage::Acknowledgement, now));
         HandshakeOutput {
             message: message.flatten(),
-            ..self.on_confirmed(next, now)
+            ..self.on_peer_confirmed_session(next, now)
         }
     }
 
-    fn on_confirmed(&mut self, next: State, now: Instant) -> HandshakeOutput {
+    fn on_peer_confirmed_session(&mut self, next: State, now: Instant) -> HandshakeOutput {
         (self.last_received_at, self.confirmed_at) = (now, now);
         let State::Resync(tries) = self.state else {
             return self.enter_state(next, None);
@@ -333,7 +336,7 @@ impl MetadataHandshake {
         self.enter_state(next, Some(HealthEvent::Recovered(outage)))
     }
 
-    fn resync(&mut self, now: Instant) -> HandshakeOutput {
+    fn start_resync(&mut self, now: Instant) -> HandshakeOutput {
         self.state = match self.state {
             State::Opening | State::Moving(_) | State::Resync(_) => self.state,
             State::Answering
@@ -360,7 +363,7 @@ impl MetadataHandshake {
         HandshakeOutput::new(Some(MetadataMessage::Context), health_event)
     }
 
-    fn pass_rate_limit(
+    fn message_unless_rate_limited(
         &mut self,
         message: MetadataMessage,
         now: Instant,

@@ -9,17 +9,15 @@ use core::ops::RangeInclusive;
 use std::net::IpAddr;
 
 use types::digest::splitmix64;
-use types::peering::{MIN_WAYPOINT_PORTS, PathId};
+use types::peering::{MIN_WAYPOINT_PORT_COUNT, PathId};
 use types::{Endpoint, FlowKey, NodeId};
 
 const FIRST_INITIATOR_PORT: u16 = 16_384;
 const FIRST_RESPONDER_PORT: u16 = 16_385;
 const LAST_RESPONDER_PORT: u16 = 65_533;
 const RESPONDER_PORT_COUNT: u16 = (LAST_RESPONDER_PORT - FIRST_RESPONDER_PORT) / 2 + 1;
-/// The lowest port that a `port-range` may contain.
-const MIN_CONFIGURABLE_PORT: u16 = 1_025;
-/// The number of initiator waypoint ports available to each of a router's two nodes.
-const PORTS_PER_NODE: u16 = RESPONDER_PORT_COUNT / 2;
+const MIN_PORT_RANGE_START: u16 = 1_025;
+const INITIATOR_PORTS_PER_NODE: u16 = RESPONDER_PORT_COUNT / 2;
 const MAX_ALLOCATION_ATTEMPTS: u16 = 64;
 
 /// One of the 256 hash buckets by which sessions are assigned to shards. Any 512 consecutive ports contain an odd port
@@ -30,20 +28,20 @@ pub struct HashBucket(u16);
 impl HashBucket {
     /// The bucket of the session between two endpoints, in either order. Every router computes the same value.
     #[inline]
-    pub fn between(one: Endpoint, other: Endpoint) -> Self {
-        WaypointPort::between(one, other).hash_bucket()
+    pub fn for_endpoints(one: Endpoint, other: Endpoint) -> Self {
+        WaypointPort::for_endpoints(one, other).hash_bucket()
     }
 
     /// The bucket of the session whose forward flow key is `context`.
     #[inline]
-    pub fn of(context: &FlowKey) -> Self {
-        WaypointPort::of(context).hash_bucket()
+    pub fn for_flow(context: &FlowKey) -> Self {
+        WaypointPort::for_flow(context).hash_bucket()
     }
 
     /// The index of the shard that owns this bucket, out of `shards`. `secret` hides the mapping from attackers.
     #[inline]
     pub fn shard_index(self, shards: usize, secret: u8) -> usize {
-        usize::from(self.0 ^ u16::from(secret)) * shards / usize::from(MIN_WAYPOINT_PORTS / 2)
+        usize::from(self.0 ^ u16::from(secret)) * shards / usize::from(MIN_WAYPOINT_PORT_COUNT / 2)
     }
 }
 
@@ -55,13 +53,13 @@ impl WaypointPort {
     /// Wraps `port`; `None` if it is not a valid responder port.
     #[inline]
     pub fn new(port: u16) -> Option<Self> {
-        (port >= MIN_CONFIGURABLE_PORT && !port.is_multiple_of(2)).then_some(Self(port))
+        (port >= MIN_PORT_RANGE_START && !port.is_multiple_of(2)).then_some(Self(port))
     }
 
     /// The responder port of the session whose forward flow key is `context`, before any `port-range` is applied.
     #[inline]
-    pub fn of(context: &FlowKey) -> Self {
-        Self::between(context.src, context.dst)
+    pub fn for_flow(context: &FlowKey) -> Self {
+        Self::for_endpoints(context.src, context.dst)
     }
 
     /// The responder port of an arriving packet with `key`, if the packet could be one between waypoints. Only the
@@ -79,16 +77,16 @@ impl WaypointPort {
         if ports.contains(&self.0) {
             return Some(self);
         }
-        let ahead = self.0.wrapping_sub(*ports.start()) % MIN_WAYPOINT_PORTS;
+        let ahead = self.0.wrapping_sub(*ports.start()) % MIN_WAYPOINT_PORT_COUNT;
         let first = ports.start().checked_add(ahead)?;
-        let count = ports.end().checked_sub(first)? / MIN_WAYPOINT_PORTS + 1;
-        Self::new(first + self.0 / MIN_WAYPOINT_PORTS % count * MIN_WAYPOINT_PORTS)
+        let count = ports.end().checked_sub(first)? / MIN_WAYPOINT_PORT_COUNT + 1;
+        Self::new(first + self.0 / MIN_WAYPOINT_PORT_COUNT % count * MIN_WAYPOINT_PORT_COUNT)
     }
 
     /// The hash bucket of the sessions that use this port.
     #[inline]
     pub const fn hash_bucket(self) -> HashBucket {
-        HashBucket(self.0 % MIN_WAYPOINT_PORTS / 2)
+        HashBucket(self.0 % MIN_WAYPOINT_PORT_COUNT / 2)
     }
 
     /// The waypoint port as a number.
@@ -97,7 +95,7 @@ impl WaypointPort {
     }
 
     #[inline]
-    fn between(one: Endpoint, other: Endpoint) -> Self {
+    fn for_endpoints(one: Endpoint, other: Endpoint) -> Self {
         let sum = hash_endpoint(one).wrapping_add(hash_endpoint(other));
         let scaled = (u128::from(sum) * u128::from(RESPONDER_PORT_COUNT)) >> 64;
         Self(FIRST_RESPONDER_PORT + 2 * u16::try_from(scaled).unwrap_or_default())
@@ -124,7 +122,7 @@ impl InitiatorPortAllocator {
     pub fn new(node: NodeId, seed: u64) -> Self {
         Self {
             first: FIRST_INITIATOR_PORT + 2 * u16::from(node.0 % 2),
-            cursor: u16::try_from(seed % u64::from(PORTS_PER_NODE)).unwrap_or_default(),
+            cursor: u16::try_from(seed % u64::from(INITIATOR_PORTS_PER_NODE)).unwrap_or_default(),
         }
     }
 
@@ -132,7 +130,7 @@ impl InitiatorPortAllocator {
     /// bucket does not make allocation expensive.
     pub fn allocate(&mut self, mut is_free: impl FnMut(u16) -> bool) -> Option<u16> {
         (0..MAX_ALLOCATION_ATTEMPTS).find_map(|_| {
-            self.cursor = (self.cursor + 1) % PORTS_PER_NODE;
+            self.cursor = (self.cursor + 1) % INITIATOR_PORTS_PER_NODE;
             Some(self.first + 4 * self.cursor).filter(|port| is_free(*port))
         })
     }
@@ -172,9 +170,9 @@ mod tests {
     fn all_four_flow_keys_map_to_one_waypoint_port_even_behind_nat() {
         let mut ports = BTreeSet::new();
         for port in 0..=u16::MAX {
-            let waypoint_port = WaypointPort::of(&flow_from_port(port));
+            let waypoint_port = WaypointPort::for_flow(&flow_from_port(port));
             assert_eq!(
-                WaypointPort::of(&flow_from_port(port).reversed()),
+                WaypointPort::for_flow(&flow_from_port(port).reversed()),
                 waypoint_port
             );
             let between = |own| FlowKey {
@@ -205,12 +203,12 @@ mod tests {
             65_024..=65_535,
         ] {
             let within = |port| {
-                let waypoint_port = WaypointPort::of(&flow_from_port(port))
+                let waypoint_port = WaypointPort::for_flow(&flow_from_port(port))
                     .fit_into_range(&range)
                     .unwrap();
                 assert_eq!(
                     waypoint_port.hash_bucket(),
-                    HashBucket::of(&flow_from_port(port))
+                    HashBucket::for_flow(&flow_from_port(port))
                 );
                 waypoint_port.get()
             };
@@ -223,7 +221,7 @@ mod tests {
     fn nodes_allocate_disjoint_ports_and_use_all_before_reusing_one() {
         let all = |node| {
             let mut ports = InitiatorPortAllocator::new(NodeId(node), 77);
-            let taken = (0..PORTS_PER_NODE).filter_map(|_| ports.allocate(|_| true));
+            let taken = (0..INITIATOR_PORTS_PER_NODE).filter_map(|_| ports.allocate(|_| true));
             taken.collect::<BTreeSet<_>>()
         };
         let (one, other) = (all(1), all(2));

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use svr::path::{Action, Event, Hello};
 use svr::{
-    MeasuredQuality, PathPlan, PathPreference, PathState, PathTimers, PeerPath, Resiliency,
+    MeasuredQuality, PathFailoverMode, PathPlan, PathPreference, PathState, PathTimers, PeerPath,
     SecurityPolicy, Sla, Status,
 };
 use types::{Endpoint, Giid, Instant};
@@ -23,29 +23,33 @@ fn link_test_measures_latency_jitter_and_loss() {
     // Round trips alternate between 40 and 46 ms; every tenth probe is lost.
     let quality = measure_quality(|probe| (probe % 10 != 9).then_some(40 + probe % 2 * 6));
     assert_eq!(
-        (quality.latency.as_micros(), quality.jitter, quality.loss),
+        (
+            quality.latency.as_micros(),
+            quality.jitter,
+            quality.loss_basis_points
+        ),
         (21_333, ms(6), 1_000)
     );
     let never = measure_quality(|_| Some(1_500));
-    assert_eq!(never.loss, 10_000);
+    assert_eq!(never.loss_basis_points, 10_000);
 }
 
 #[test]
 fn each_probe_is_answered_once_even_if_reordered() {
     let mut path = PeerPath::new(Arc::new(path_plan("any")), 1, Instant::START);
-    let answered = [20, 10, 20, 10].map(|sent_us| path.accept_probe(sent_us));
+    let answered = [20, 10, 20, 10].map(|sent_us| path.record_probe_if_new(sent_us));
     assert_eq!(answered, [true, true, false, false]);
-    assert!((100..1_000).all(|sent_us| path.accept_probe(sent_us)));
-    assert!((0..1_000).all(|sent_us| !path.accept_probe(sent_us)));
+    assert!((100..1_000).all(|sent_us| path.record_probe_if_new(sent_us)));
+    assert!((0..1_000).all(|sent_us| !path.record_probe_if_new(sent_us)));
 }
 
 #[test]
 fn mean_opinion_score_falls_with_delay_and_loss() {
-    let mos = |latency, loss| {
+    let mos = |latency, loss_basis_points| {
         MeasuredQuality {
             latency: ms(latency),
             jitter: ms(0),
-            loss,
+            loss_basis_points,
         }
         .mean_opinion_score()
     };
@@ -72,7 +76,7 @@ fn new_session_takes_the_cheapest_healthy_path_and_ties_are_spread() {
         [0, 1].map(|spread| preference.choose_path(paths.clone(), spread))
     };
     let (up, down, poor) = ((Up, 0), (Down, 0), (Up, 900));
-    let best_effort = path_preference(Resiliency::None, true);
+    let best_effort = path_preference(PathFailoverMode::None, true);
     for (statuses, expected) in [
         ([up, up, up, up, up], [0, 1]),
         ([down, poor, up, up, up], [2, 2]),
@@ -89,7 +93,7 @@ fn new_session_takes_the_cheapest_healthy_path_and_ties_are_spread() {
     }
     assert_eq!(
         chosen(
-            &path_preference(Resiliency::None, false),
+            &path_preference(PathFailoverMode::None, false),
             [down, poor, down, up, down]
         ),
         [None; 2]
@@ -100,9 +104,9 @@ fn new_session_takes_the_cheapest_healthy_path_and_ties_are_spread() {
 fn resiliency_mode_decides_when_a_session_changes_path() {
     let (up, poor) = ((Status::Up, 0), (Status::Up, 900));
     let all = [
-        Resiliency::None,
-        Resiliency::Failover,
-        Resiliency::RevertibleFailover,
+        PathFailoverMode::None,
+        PathFailoverMode::Failover,
+        PathFailoverMode::RevertibleFailover,
     ];
     for (from, to, expected) in [
         (
@@ -117,7 +121,7 @@ fn resiliency_mode_decides_when_a_session_changes_path() {
         (("banned", up), ("dear", poor), [true; 3]),
     ] {
         let moves = |it| {
-            path_preference(it, true).should_move(
+            path_preference(it, true).should_switch_path(
                 (&path_plan(from.0), &path_state(from.1)),
                 (&path_plan(to.0), &path_state(to.1)),
             )
@@ -146,13 +150,13 @@ fn measure_quality(round_trip: impl Fn(u64) -> Option<u64>) -> MeasuredQuality {
                         1 - end,
                         Event::Hello(Hello {
                             bfd_packet,
-                            from: Endpoint::new(path_plan("any").remote, PORT),
+                            from: Endpoint::new(path_plan("any").remote_ip, PORT),
                             sender: SenderId {
-                                cluster: 1,
+                                cluster_id: 1,
                                 node: 1,
                                 incarnation: 1,
                             },
-                            active_without_sessions_for: None,
+                            time_since_start_without_sessions: None,
                             sent_us,
                             local_seen_by_peer: None,
                             capabilities: Capabilities::SUPPORTED,
@@ -171,7 +175,10 @@ fn measure_quality(round_trip: impl Fn(u64) -> Option<u64>) -> MeasuredQuality {
     first.state().quality.unwrap()
 }
 
-fn path_preference(resiliency: Resiliency, is_best_effort: bool) -> PathPreference {
+fn path_preference(
+    resiliency: PathFailoverMode,
+    allows_noncompliant_fallback: bool,
+) -> PathPreference {
     let vectors = [("cheap", Some(1)), ("dear", Some(10)), ("banned", None)];
     PathPreference {
         peers: vec!["hub".into()],
@@ -179,18 +186,18 @@ fn path_preference(resiliency: Resiliency, is_best_effort: bool) -> PathPreferen
         sla: Some(Sla {
             max_latency: ms(250),
             max_jitter: ms(100),
-            max_loss: 50,
-            is_best_effort,
+            max_loss_basis_points: 50,
+            allows_noncompliant_fallback,
         }),
         resiliency,
     }
 }
 
-fn path_state((status, loss): (Status, u16)) -> PathState {
+fn path_state((status, loss_basis_points): (Status, u16)) -> PathState {
     PathState {
         status,
         quality: Some(MeasuredQuality {
-            loss,
+            loss_basis_points,
             ..MeasuredQuality::default()
         }),
         ..PathState::initial(&path_plan("any"), Instant::START)
@@ -202,8 +209,8 @@ fn path_plan(vector: &str) -> PathPlan {
         peer: "hub".into(),
         interface: Giid(1),
         interface_name: "wan".into(),
-        local: [203, 0, 113, 1].into(),
-        remote: [203, 0, 113, 2].into(),
+        local_ip: [203, 0, 113, 1].into(),
+        remote_ip: [203, 0, 113, 2].into(),
         gateway: None,
         path_label: Some(vector.into()),
         responder_ports: 16_384..=65_535,
@@ -220,7 +227,7 @@ fn path_plan(vector: &str) -> PathPlan {
         nat_keepalive_interval: None,
         security: Arc::new(SecurityPolicy {
             name: "any".into(),
-            keys: Vec::new(),
+            authentication_keys: Vec::new(),
             signatures_expire: true,
             encrypts_attributes: true,
         }),

@@ -9,8 +9,8 @@ use types::{DropReason, Epoch, ForwardingState, Giid, GroupId, NodeId, SessionCh
 
 use crate::support::frames::FrameBuilder;
 use crate::support::{
-    CLIENT, CLIENT_MAC, EXTERNAL_IP, LAN, LAN_DEVICE_MAC, LAN_VIRTUAL_MAC, SERVER, SERVER_MAC,
-    TestBench, WAN, WAN_VIRTUAL_MAC, from_client, from_server, plan, source_port,
+    CLIENT, CLIENT_MAC, LAN, LAN_DEVICE_MAC, LAN_VIRTUAL_MAC, SERVER, SERVER_MAC, SOURCE_NAT_IP,
+    TestBench, WAN, WAN_VIRTUAL_MAC, frame_from_client, frame_from_server, plan, source_port,
 };
 
 const LAN_GROUP: GroupId = GroupId::First;
@@ -21,7 +21,7 @@ fn node_active_for(number: u8, group: GroupId) -> TestBench {
     let mut plan = plan(NodeId(number), 1);
     plan.interfaces[WAN.0].group = WAN_GROUP;
     let mut bench = TestBench::with_plan(plan);
-    bench.roles[group] = ForwardingState::Active(Epoch::NONE.next_for(NodeId(number)));
+    bench.roles[group] = ForwardingState::Active(Epoch::NONE.next_claimable_by(NodeId(number)));
     bench.start_batch();
     bench
 }
@@ -29,41 +29,41 @@ fn node_active_for(number: u8, group: GroupId) -> TestBench {
 /// Creates two nodes: the first is active for the LAN, the second for the WAN.
 fn active_active_pair() -> (TestBench, TestBench) {
     let outside = node_active_for(2, WAN_GROUP);
-    *outside.shared.peer_verified_interfaces.lock() = vec![Giid(2)];
+    *outside.shared.interfaces_verified_on_standby.lock() = vec![Giid(2)];
     (node_active_for(1, LAN_GROUP), outside)
 }
 
 /// Delivers the single frame that `from` sent over the fabric to `to`, and returns the result.
 fn deliver_over_fabric(from: &mut TestBench, to: &mut TestBench) -> Result<Outcome, DropReason> {
-    assert_eq!(from.out.fabric_frames.len(), 1);
-    let (interface, mut frame) = from.out.fabric_frames.remove(0);
+    assert_eq!(from.outbox.fabric_frames.len(), 1);
+    let (interface, mut frame) = from.outbox.fabric_frames.remove(0);
     let input = InputFrame {
         ingress: to.topology.by_giid(interface).unwrap().port,
         frame: &mut frame,
         offload: Offload::None,
         stage: PipelineStage::FromPeer,
     };
-    to.shards[0].process(input, &mut to.out)
+    to.shards[0].process(input, &mut to.outbox)
 }
 
 fn replicate_changes(from: &mut TestBench, to: &mut TestBench) -> Vec<SessionChange> {
-    let changes = from.take_changes();
-    to.shards[0].install(&changes, &mut to.out);
+    let changes = from.take_session_changes();
+    to.shards[0].install_replicated_changes(&changes, &mut to.outbox);
     changes
 }
 
 fn request_frame() -> Vec<u8> {
-    from_client(SERVER).udp(40_000, 53, b"question")
+    frame_from_client(SERVER).udp(40_000, 53, b"question")
 }
 
 /// Sends a request through both nodes, which opens a session. Returns the translated source port.
-fn send_request(inside: &mut TestBench, outside: &mut TestBench) -> u16 {
+fn send_request_returning_nat_port(inside: &mut TestBench, outside: &mut TestBench) -> u16 {
     assert_eq!(
         inside.receive(LAN, request_frame()),
         Ok(Outcome::SentToPeer)
     );
     assert_eq!(deliver_over_fabric(inside, outside), Ok(Outcome::Sent));
-    source_port(&outside.only_sent().1)
+    source_port(&outside.take_single_sent_frame().1)
 }
 
 #[test]
@@ -74,7 +74,7 @@ fn first_reply_matches_its_session_before_replication() {
         Ok(Outcome::SentToPeer)
     );
     assert_eq!(
-        inside.out.fabric_frames[0].1,
+        inside.outbox.fabric_frames[0].1,
         request_frame(),
         "it crosses the fabric unmodified"
     );
@@ -82,34 +82,37 @@ fn first_reply_matches_its_session_before_replication() {
         deliver_over_fabric(&mut inside, &mut outside),
         Ok(Outcome::Sent)
     );
-    let (egress, frame) = outside.only_sent();
+    let (egress, frame) = outside.take_single_sent_frame();
     let port = source_port(&frame);
-    let sent = FrameBuilder::new(WAN_VIRTUAL_MAC, SERVER_MAC, EXTERNAL_IP, SERVER).ttl(63);
+    let sent = FrameBuilder::new(WAN_VIRTUAL_MAC, SERVER_MAC, SOURCE_NAT_IP, SERVER).ttl(63);
     assert_eq!((egress, frame), (WAN, sent.udp(port, 53, b"question")));
     assert_eq!((inside.session_count(), outside.session_count()), (0, 1));
 
     outside
-        .receive(WAN, from_server().udp(53, port, b"answer"))
+        .receive(WAN, frame_from_server().udp(53, port, b"answer"))
         .unwrap();
     // Sending from the LAN's virtual MAC address would make the switches send LAN traffic to this node.
     let sent = FrameBuilder::new(LAN_DEVICE_MAC, CLIENT_MAC, SERVER, CLIENT).ttl(63);
-    assert_eq!(outside.only_sent(), (LAN, sent.udp(53, 40_000, b"answer")));
+    assert_eq!(
+        outside.take_single_sent_frame(),
+        (LAN, sent.udp(53, 40_000, b"answer"))
+    );
 }
 
 #[test]
 fn only_the_owning_node_updates_and_expires_a_session() {
     let (mut inside, mut outside) = active_active_pair();
-    send_request(&mut inside, &mut outside);
+    send_request_returning_nat_port(&mut inside, &mut outside);
     replicate_changes(&mut outside, &mut inside);
-    send_request(&mut inside, &mut outside);
+    send_request_returning_nat_port(&mut inside, &mut outside);
     assert_eq!(
-        (inside.take_sent(), inside.take_changes()),
+        (inside.take_sent_frames(), inside.take_session_changes()),
         (Vec::new(), Vec::new())
     );
 
     for bench in [&mut inside, &mut outside] {
         bench.advance(Duration::from_hours(1));
-        while bench.shards[0].expire(&mut bench.out) {}
+        while bench.shards[0].expire_sessions_and_frames(&mut bench.outbox) {}
     }
     assert_eq!((inside.session_count(), outside.session_count()), (1, 0));
     replicate_changes(&mut outside, &mut inside);
@@ -119,20 +122,20 @@ fn only_the_owning_node_updates_and_expires_a_session() {
 #[test]
 fn session_stops_using_the_fabric_once_one_node_is_active_for_both_groups() {
     let (mut inside, mut outside) = active_active_pair();
-    let port = send_request(&mut inside, &mut outside);
+    let port = send_request_returning_nat_port(&mut inside, &mut outside);
     replicate_changes(&mut outside, &mut inside);
     let epoch = Epoch(0x201);
     inside.roles[WAN_GROUP] = ForwardingState::Active(epoch);
     inside.start_batch();
 
     assert_eq!(inside.receive(LAN, request_frame()), Ok(Outcome::Sent));
-    assert_eq!(source_port(&inside.only_sent().1), port);
+    assert_eq!(source_port(&inside.take_single_sent_frame().1), port);
     inside
-        .receive(WAN, from_server().udp(53, port, b"answer"))
+        .receive(WAN, frame_from_server().udp(53, port, b"answer"))
         .unwrap();
-    assert_eq!(inside.only_sent().1[6..12], LAN_VIRTUAL_MAC.0);
+    assert_eq!(inside.take_single_sent_frame().1[6..12], LAN_VIRTUAL_MAC.0);
     let ranks: Vec<_> = inside
-        .take_changes()
+        .take_session_changes()
         .iter()
         .map(SessionChange::epoch_and_version)
         .collect();
@@ -154,9 +157,9 @@ fn packet_crosses_the_fabric_at_most_once_or_is_dropped_with_a_reason() {
         deliver_over_fabric(&mut inside, &mut elsewhere),
         Err(DropReason::Standby)
     );
-    assert_eq!(elsewhere.out.fabric_frames, []);
+    assert_eq!(elsewhere.outbox.fabric_frames, []);
 
-    inside.out.queues_are_full = true;
+    inside.outbox.queues_are_full = true;
     assert_eq!(
         inside.receive(LAN, request_frame()),
         Err(DropReason::FabricDown)
@@ -174,21 +177,21 @@ fn frames_are_dropped_on_an_interface_for_which_the_peer_is_active() {
 }
 
 /// Sends `requests` requests over the fabric, with replies of `answer` bytes. Returns the session's translated port.
-fn exchange_datagrams(
+fn exchange_udp_returning_nat_port(
     inside: &mut TestBench,
     outside: &mut TestBench,
     requests: usize,
     answer: usize,
 ) -> u16 {
-    let port = send_request(inside, outside);
+    let port = send_request_returning_nat_port(inside, outside);
     replicate_changes(outside, inside);
     for _ in 1..requests {
-        let large = from_client(SERVER).udp(40_000, 53, &[0; 1_000]);
+        let large = frame_from_client(SERVER).udp(40_000, 53, &[0; 1_000]);
         assert_eq!(inside.receive(LAN, large), Ok(Outcome::SentToPeer));
         assert_eq!(deliver_over_fabric(inside, outside), Ok(Outcome::Sent));
-        let answer = from_server().udp(53, port, &vec![0; answer]);
+        let answer = frame_from_server().udp(53, port, &vec![0; answer]);
         assert_eq!(outside.receive(WAN, answer), Ok(Outcome::Sent));
-        outside.take_sent();
+        outside.take_sent_frames();
     }
     port
 }
@@ -196,12 +199,12 @@ fn exchange_datagrams(
 #[test]
 fn upload_session_moves_to_its_ingress_node_without_packet_loss() {
     let (mut inside, mut outside) = active_active_pair();
-    let port = exchange_datagrams(&mut inside, &mut outside, 1_024, 10);
-    let answer = || from_server().udp(53, port, b"answer");
+    let port = exchange_udp_returning_nat_port(&mut inside, &mut outside, 1_024, 10);
+    let answer = || frame_from_server().udp(53, port, b"answer");
     let offer = replicate_changes(&mut outside, &mut inside);
-    outside.shards[0].install(&offer, &mut outside.out);
+    outside.shards[0].install_replicated_changes(&offer, &mut outside.outbox);
     assert_eq!(inside.receive(LAN, request_frame()), Ok(Outcome::Sent));
-    assert_eq!(source_port(&inside.only_sent().1), port);
+    assert_eq!(source_port(&inside.take_single_sent_frame().1), port);
     assert_eq!(outside.receive(WAN, answer()), Ok(Outcome::Sent));
 
     let taken = replicate_changes(&mut inside, &mut outside);
@@ -210,23 +213,24 @@ fn upload_session_moves_to_its_ingress_node_without_packet_loss() {
         deliver_over_fabric(&mut outside, &mut inside),
         Ok(Outcome::Sent)
     );
-    assert_eq!(inside.only_sent().0, LAN);
+    assert_eq!(inside.take_single_sent_frame().0, LAN);
     let ended = replicate_changes(&mut outside, &mut inside);
     assert!(matches!(ended[..], [SessionChange::Remove { id, .. }] if id.group() == WAN_GROUP));
     // Installing the same changes again has no effect.
     for bench in [&mut inside, &mut outside] {
-        bench.shards[0].install(&[&offer[..], &taken].concat(), &mut bench.out);
+        bench.shards[0]
+            .install_replicated_changes(&[&offer[..], &taken].concat(), &mut bench.outbox);
         assert_eq!(bench.session_count(), 1);
     }
     assert_eq!(inside.receive(LAN, request_frame()), Ok(Outcome::Sent));
-    assert_eq!(inside.counters[0].sessions_transferred_in.get(), 1);
+    assert_eq!(inside.counters[0].sessions_transferred_from_peer.get(), 1);
 }
 
 #[test]
 fn short_or_symmetric_session_does_not_move_between_nodes() {
     for (requests, answer) in [(1_023, 10), (2_048, 1_000)] {
         let (mut inside, mut outside) = active_active_pair();
-        exchange_datagrams(&mut inside, &mut outside, requests, answer);
+        exchange_udp_returning_nat_port(&mut inside, &mut outside, requests, answer);
         replicate_changes(&mut outside, &mut inside);
         assert_eq!(
             inside.receive(LAN, request_frame()),
@@ -236,26 +240,26 @@ fn short_or_symmetric_session_does_not_move_between_nodes() {
 }
 
 #[test]
-fn transfer_offer_does_not_recreate_an_expired_session() {
+fn ownership_transfer_to_the_peer_does_not_recreate_an_expired_session() {
     let (mut inside, mut outside) = active_active_pair();
-    exchange_datagrams(&mut inside, &mut outside, 1_024, 10);
-    let offer = outside.take_changes();
+    exchange_udp_returning_nat_port(&mut inside, &mut outside, 1_024, 10);
+    let offer = outside.take_session_changes();
     outside.advance(Duration::from_hours(1));
-    while outside.shards[0].expire(&mut outside.out) {}
+    while outside.shards[0].expire_sessions_and_frames(&mut outside.outbox) {}
     replicate_changes(&mut outside, &mut inside);
-    inside.shards[0].install(&offer[offer.len() - 1..], &mut inside.out);
+    inside.shards[0].install_replicated_changes(&offer[offer.len() - 1..], &mut inside.outbox);
     assert_eq!(inside.session_count(), 0);
     assert!(matches!(
-        inside.take_changes()[..],
+        inside.take_session_changes()[..],
         [SessionChange::Remove { .. }]
     ));
 }
 
 #[test]
-fn session_is_not_offered_to_a_node_that_cannot_reach_its_egress() {
+fn session_ownership_is_not_transferred_to_a_node_that_cannot_reach_its_egress() {
     let (mut inside, mut outside) = active_active_pair();
-    outside.shared.peer_verified_interfaces.lock().clear();
-    exchange_datagrams(&mut inside, &mut outside, 1_024, 10);
+    outside.shared.interfaces_verified_on_standby.lock().clear();
+    exchange_udp_returning_nat_port(&mut inside, &mut outside, 1_024, 10);
     replicate_changes(&mut outside, &mut inside);
     assert_eq!(
         inside.receive(LAN, request_frame()),
@@ -270,21 +274,21 @@ fn tcp_reset_during_a_session_transfer_reaches_the_new_owner() {
     const ACK: u8 = 16;
     let (mut inside, mut outside) = active_active_pair();
     let send = |inside: &mut TestBench, outside: &mut TestBench, flags| {
-        let segment = from_client(SERVER).tcp((40_000, 443), flags, 1, 1, b"");
+        let segment = frame_from_client(SERVER).tcp((40_000, 443), flags, 1, 1, b"");
         assert_eq!(inside.receive(LAN, segment), Ok(Outcome::SentToPeer));
         assert_eq!(deliver_over_fabric(inside, outside), Ok(Outcome::Sent));
-        source_port(&outside.take_sent().pop().unwrap().1)
+        source_port(&outside.take_sent_frames().pop().unwrap().1)
     };
     let port = send(&mut inside, &mut outside, SYN);
-    let answer = from_server().tcp((443, port), SYN | ACK, 1, 1, b"");
+    let answer = frame_from_server().tcp((443, port), SYN | ACK, 1, 1, b"");
     outside.receive(WAN, answer).unwrap();
     replicate_changes(&mut outside, &mut inside);
     for _ in 1..1_024 {
         send(&mut inside, &mut outside, ACK);
     }
-    let offer = outside.take_changes();
+    let offer = outside.take_session_changes();
     send(&mut inside, &mut outside, RST);
-    inside.shards[0].install(&offer, &mut inside.out);
+    inside.shards[0].install_replicated_changes(&offer, &mut inside.outbox);
     replicate_changes(&mut inside, &mut outside);
     replicate_changes(&mut outside, &mut inside);
     let last = replicate_changes(&mut inside, &mut outside);

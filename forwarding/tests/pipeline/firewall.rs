@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use forwarding::{Outcome, Plan, PuntService, PuntVerdict};
 use session::policy::{
-    Action, Condition, FirewallRule, FlowMatch, NatRules, RangeSet, RateLimit, Scope, ServiceInput,
-    interface_key, transport_key,
+    Action, DefaultAccess, FieldCondition, FirewallRule, FlowMatch, NatRules, RangeSet, RateLimit,
+    ServiceInput, interface_key, transport_key,
 };
 use types::{DropReason, Giid, GroupId, Protocol, SessionSyncState};
 
@@ -15,9 +15,9 @@ use crate::support::rules::{
     UNROUTED_HOST, multi_wan_rules, port_forward_service, public_service, uplink_route,
 };
 use crate::support::{
-    CLIENT, CLIENT_MAC, CLIENT_V6, DMZ, DMZ_HOST, DMZ_HOST_V6, EXTERNAL_IP, GATEWAY, LAN,
-    LAN_VIRTUAL_MAC_V6, SERVER, SERVER_MAC, TestBench, UTILITY_IP, WAN, WAN_VIRTUAL_MAC,
-    from_client, from_server,
+    CLIENT, CLIENT_MAC, CLIENT_V6, DMZ, DMZ_HOST, DMZ_HOST_V6, LAN, LAN_GATEWAY_IP,
+    LAN_VIRTUAL_MAC_V6, PER_NODE_LAN_IP, SERVER, SERVER_MAC, SOURCE_NAT_IP, TestBench, WAN,
+    WAN_VIRTUAL_MAC, frame_from_client, frame_from_server,
 };
 
 const SYN: u8 = 0x02;
@@ -41,7 +41,9 @@ fn catch_all_rule(action: Action) -> FirewallRule {
 
 fn destination_rule(prefix: &str, action: Action) -> FirewallRule {
     let conditions = FlowMatch {
-        destination: Condition::within(RangeSet::of_prefixes([prefix.parse().unwrap()])),
+        destination: FieldCondition::matching_values_in(RangeSet::of_prefixes([prefix
+            .parse()
+            .unwrap()])),
         ..FlowMatch::default()
     };
     FirewallRule::new(10, action, conditions, prefix)
@@ -52,11 +54,11 @@ fn send_udp_from_lan(
     destination: &str,
     port: u16,
 ) -> Result<Outcome, DropReason> {
-    bench.receive(LAN, from_client(destination).udp(port, 53, b""))
+    bench.receive(LAN, frame_from_client(destination).udp(port, 53, b""))
 }
 
 #[test]
-fn a_default_service_never_sends_an_inner_subnet_to_the_uplink() {
+fn catch_all_service_never_routes_traffic_for_an_internal_subnet_to_the_uplink() {
     for services in [
         vec![internet_service()],
         vec![public_service(
@@ -69,7 +71,7 @@ fn a_default_service_never_sends_an_inner_subnet_to_the_uplink() {
             send_udp_from_lan(&mut bench, DMZ_HOST, 1),
             Err(DropReason::InnerDestination)
         );
-        assert_eq!(bench.take_sent(), []);
+        assert_eq!(bench.take_sent_frames(), []);
     }
 }
 
@@ -84,7 +86,7 @@ fn one_allow_rule_connects_two_networks_with_or_without_a_service() {
             send_udp_from_lan(&mut bench, DMZ_HOST, 1),
             Ok(Outcome::Sent)
         );
-        assert_eq!(bench.only_sent().0, DMZ);
+        assert_eq!(bench.take_single_sent_frame().0, DMZ);
         bench.commit_firewall(Vec::new());
         bench.revalidate();
         assert_eq!(bench.session_count(), 0);
@@ -94,7 +96,7 @@ fn one_allow_rule_connects_two_networks_with_or_without_a_service() {
 #[test]
 fn the_first_matching_rule_decides_before_the_access_policy() {
     let closed = ServiceInput {
-        scope: Scope::Private,
+        default_access: DefaultAccess::Private,
         ..internet_service()
     };
     let rules = vec![
@@ -106,7 +108,7 @@ fn the_first_matching_rule_decides_before_the_access_policy() {
         send_udp_from_lan(&mut bench, UNROUTED_HOST, 1),
         Err(DropReason::FirewallDropped)
     );
-    assert_eq!(bench.take_sent(), []);
+    assert_eq!(bench.take_sent_frames(), []);
     assert_eq!(
         send_udp_from_lan(&mut bench, "198.19.0.8", 1),
         Ok(Outcome::Sent)
@@ -122,7 +124,7 @@ fn firewall_rules_match_the_translated_destination() {
     let port = |port| {
         let key = transport_key(Protocol::UDP, port);
         let mut rule = destination_rule("192.0.2.9/32", Action::Drop);
-        rule.conditions.transport = Condition::within((key, key).into());
+        rule.conditions.transport = FieldCondition::matching_values_in((key, key).into());
         rule
     };
     for (rule, expected) in [
@@ -130,11 +132,11 @@ fn firewall_rules_match_the_translated_destination() {
         (port(8080), Ok(Outcome::Sent)),
     ] {
         let mut bench = bench_with_firewall(
-            vec![port_forward_service(EXTERNAL_IP, 8080, &[CLIENT])],
+            vec![port_forward_service(SOURCE_NAT_IP, 8080, &[CLIENT])],
             vec![rule],
         );
         assert_eq!(
-            bench.receive(WAN, from_server().udp(9, 8080, b"")),
+            bench.receive(WAN, frame_from_server().udp(9, 8080, b"")),
             expected
         );
     }
@@ -147,18 +149,21 @@ fn reject_rule_sends_tcp_reset_or_icmp_administratively_prohibited() {
         vec![catch_all_rule(Action::Reject)],
     );
     let rejected = Err(DropReason::FirewallRejected);
-    for destination in [UNROUTED_HOST, GATEWAY] {
+    for destination in [UNROUTED_HOST, LAN_GATEWAY_IP] {
         assert_eq!(
-            bench.receive(LAN, from_client(destination).tcp((1, 25), SYN, 7, 0, b"")),
+            bench.receive(
+                LAN,
+                frame_from_client(destination).tcp((1, 25), SYN, 7, 0, b"")
+            ),
             rejected
         );
-        assert_eq!(bench.only_sent().1[47], RST | ACK);
+        assert_eq!(bench.take_single_sent_frame().1[47], RST | ACK);
         assert_eq!(send_udp_from_lan(&mut bench, destination, 1), rejected);
-        assert_eq!(bench.only_sent().1[34..36], [3, 13]);
+        assert_eq!(bench.take_single_sent_frame().1[34..36], [3, 13]);
     }
     let v6 = FrameBuilder::new(CLIENT_MAC, LAN_VIRTUAL_MAC_V6, CLIENT_V6, DMZ_HOST_V6);
     assert_eq!(bench.receive(LAN, v6.udp(1, 53, b"")), rejected);
-    assert_eq!(bench.only_sent().1[54..56], [1, 1]);
+    assert_eq!(bench.take_single_sent_frame().1[54..56], [1, 1]);
 }
 
 #[test]
@@ -173,7 +178,7 @@ fn reject_rule_sends_no_reply_to_resets_spoofed_sources_or_during_session_sync()
         DMZ_HOST,
         UNROUTED_HOST,
     );
-    let segment = |flags| from_client(UNROUTED_HOST).tcp((1, 25), flags, 7, 1, b"");
+    let segment = |flags| frame_from_client(UNROUTED_HOST).tcp((1, 25), flags, 7, 1, b"");
     for frame in [segment(RST), spoofed.udp(1, 53, b"")] {
         assert!(bench.receive(LAN, frame).is_err());
     }
@@ -181,19 +186,19 @@ fn reject_rule_sends_no_reply_to_resets_spoofed_sources_or_during_session_sync()
         .shared
         .set_sync_state(GroupId::First, SessionSyncState::CatchingUp);
     assert!(bench.receive(LAN, segment(ACK)).is_err());
-    assert_eq!(bench.take_sent(), []);
+    assert_eq!(bench.take_sent_frames(), []);
     bench
         .shared
         .set_sync_state(GroupId::First, SessionSyncState::Complete);
     assert!(bench.receive(LAN, segment(ACK)).is_err());
-    assert_eq!(bench.only_sent().1[47] & RST, RST);
+    assert_eq!(bench.take_single_sent_frame().1[47] & RST, RST);
 }
 
 #[test]
-fn a_rate_limit_counts_only_new_sessions() {
-    let limit = Some(Arc::new(RateLimit::shared(5)));
+fn firewall_rate_limit_counts_only_new_sessions() {
+    let new_session_rate_limit = Some(Arc::new(RateLimit::for_all_sources(5)));
     let rules = vec![FirewallRule {
-        limit,
+        new_session_rate_limit,
         ..catch_all_rule(Action::Allow)
     }];
     let mut bench = bench_with_firewall(vec![internet_service()], rules.clone());
@@ -279,7 +284,7 @@ fn a_session_keeps_a_backup_uplink_only_while_policy_permits_that_uplink() {
     };
     let mut by_backup = catch_all_rule(Action::Drop);
     let key = interface_key(Some(Giid(3)));
-    by_backup.conditions.egress = Condition::within((key, key).into());
+    by_backup.conditions.egress = FieldCondition::matching_values_in((key, key).into());
     for (services, rules, left) in [
         (routes(3), Vec::new(), 1),
         (routes(3), vec![by_backup], 0),
@@ -301,7 +306,7 @@ fn a_session_keeps_a_backup_uplink_only_while_policy_permits_that_uplink() {
 fn wan_host_cannot_reach_the_routers_lan_addresses_unless_a_rule_allows_it() {
     let mut bench = bench_with_firewall(vec![internet_service()], Vec::new());
     let ping = |to| FrameBuilder::new(SERVER_MAC, WAN_VIRTUAL_MAC, SERVER, to).echo(true, 1, b"");
-    for inner in [GATEWAY, UTILITY_IP] {
+    for inner in [LAN_GATEWAY_IP, PER_NODE_LAN_IP] {
         assert_eq!(
             bench.receive(WAN, ping(inner)),
             Err(DropReason::UnsolicitedInbound)
@@ -315,15 +320,15 @@ fn wan_host_cannot_reach_the_routers_lan_addresses_unless_a_rule_allows_it() {
         );
         assert_eq!(bench.receive(WAN, syn), Err(DropReason::UnsolicitedInbound));
     }
-    assert_eq!(bench.take_sent(), []);
-    assert_eq!(bench.receive(WAN, ping(EXTERNAL_IP)), Ok(Outcome::Sent));
+    assert_eq!(bench.take_sent_frames(), []);
+    assert_eq!(bench.receive(WAN, ping(SOURCE_NAT_IP)), Ok(Outcome::Sent));
     bench.commit_firewall(vec![
         destination_rule("192.0.2.1/32", Action::Allow),
         catch_all_rule(Action::Drop),
     ]);
-    assert_eq!(bench.receive(WAN, ping(GATEWAY)), Ok(Outcome::Sent));
+    assert_eq!(bench.receive(WAN, ping(LAN_GATEWAY_IP)), Ok(Outcome::Sent));
     assert_eq!(
-        bench.receive(WAN, ping(EXTERNAL_IP)),
+        bench.receive(WAN, ping(SOURCE_NAT_IP)),
         Err(DropReason::FirewallDropped)
     );
 }
@@ -350,23 +355,23 @@ fn firewall_rules_filter_requests_to_local_services_but_not_replies_to_the_route
         ),
     ] {
         let mut bench = bench_with_firewall(Vec::new(), rules);
-        let host = bench.shared.punt.subscribe(PuntService::Host);
+        let host = bench.shared.punt_dispatcher.subscribe(PuntService::Host);
         host.set_filter(move |_| verdict);
         assert_eq!(
-            send_udp_from_lan(&mut bench, GATEWAY, 1),
+            send_udp_from_lan(&mut bench, LAN_GATEWAY_IP, 1),
             expected,
             "{verdict:?}"
         );
     }
     let mut bench = bench_with_firewall(Vec::new(), vec![catch_all_rule(Action::Drop)]);
-    let forwarder = bench.shared.punt.subscribe(PuntService::Dns);
+    let forwarder = bench.shared.punt_dispatcher.subscribe(PuntService::Dns);
     forwarder.set_filter(|_| PuntVerdict::Accept);
     assert_eq!(
-        send_udp_from_lan(&mut bench, GATEWAY, 1),
+        send_udp_from_lan(&mut bench, LAN_GATEWAY_IP, 1),
         Err(DropReason::FirewallDropped)
     );
     assert_eq!(
-        bench.receive(WAN, from_server().udp(53, 40_000, b"")),
+        bench.receive(WAN, frame_from_server().udp(53, 40_000, b"")),
         Ok(Outcome::Consumed)
     );
 }

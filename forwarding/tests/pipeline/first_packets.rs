@@ -10,19 +10,19 @@ use types::{DropReason, Name, NodeId};
 use crate::support::frames::FrameBuilder;
 use crate::support::{
     DMZ, DMZ_DEVICE_MAC, DMZ_HOST, DMZ_MAC, LAN, LAN_DEVICE_MAC, SERVER, TestBench, WAN_DEVICE_MAC,
-    from_client, plan,
+    frame_from_client, plan,
 };
 
 /// A UDP datagram that opens a new session for each distinct `port`.
 fn first_packet(port: u16) -> Vec<u8> {
-    from_client(SERVER).udp(port, 53, b"x")
+    frame_from_client(SERVER).udp(port, 53, b"x")
 }
 
 /// Processes all queued first packets of shard 0, and returns their results.
 pub(crate) fn process_queued_packets(bench: &mut TestBench) -> Vec<Result<Outcome, DropReason>> {
     let mut results = Vec::new();
     while let Some(mut input) = bench.shards[0].pop_first_packet() {
-        results.push(bench.shards[0].process_first_packet(&mut input, &mut bench.out));
+        results.push(bench.shards[0].process_first_packet(&mut input, &mut bench.outbox));
     }
     results
 }
@@ -41,7 +41,10 @@ fn overload_forwards_existing_sessions_and_queues_new_ones_without_loss() {
         Ok(Outcome::Waiting)
     );
     assert_eq!(bench.receive(LAN, first_packet(40_000)), Ok(Outcome::Sent));
-    assert_eq!((bench.take_sent().len(), bench.session_count()), (2, 1));
+    assert_eq!(
+        (bench.take_sent_frames().len(), bench.session_count()),
+        (2, 1)
+    );
 
     // A first packet that arrives after the overload has ended does not overtake the queued ones.
     bench.shards[0].set_overloaded(false);
@@ -50,7 +53,10 @@ fn overload_forwards_existing_sessions_and_queues_new_ones_without_loss() {
         Ok(Outcome::Waiting)
     );
     assert_eq!(process_queued_packets(&mut bench), [Ok(Outcome::Sent); 3]);
-    assert_eq!((bench.take_sent().len(), bench.session_count()), (3, 4));
+    assert_eq!(
+        (bench.take_sent_frames().len(), bench.session_count()),
+        (3, 4)
+    );
     assert_eq!(
         bench.counters[0].frames_processed.get(),
         5,
@@ -72,14 +78,17 @@ fn two_queued_packets_of_one_flow_open_one_session() {
         );
     }
     assert_eq!(process_queued_packets(&mut bench), [Ok(Outcome::Sent); 2]);
-    assert_eq!((bench.take_sent().len(), bench.session_count()), (2, 1));
+    assert_eq!(
+        (bench.take_sent_frames().len(), bench.session_count()),
+        (2, 1)
+    );
 }
 
 #[test]
 fn packet_denied_by_policy_is_not_queued() {
     let mut bench = TestBench::active();
     bench.shards[0].set_overloaded(true);
-    let secret = from_client("198.51.100.66").udp(40_000, 53, b"x");
+    let secret = frame_from_client("198.51.100.66").udp(40_000, 53, b"x");
     assert!(bench.receive(LAN, secret).is_err());
     assert!(process_queued_packets(&mut bench).is_empty());
 }
@@ -157,6 +166,6 @@ fn queued_packet_keeps_its_ingress_interface_across_reconfiguration() {
     bench.shards[0].reconfigure(Arc::new(next));
     let results = process_queued_packets(&mut bench);
     assert_eq!(results, [Ok(Outcome::Sent), Err(DropReason::NotForUs)]);
-    let (port, _) = bench.only_sent();
+    let (port, _) = bench.take_single_sent_frame();
     assert_eq!(port, PortIndex(0), "the WAN is the first one now");
 }

@@ -8,12 +8,13 @@ use types::DropReason;
 use crate::first_packets::process_queued_packets;
 use crate::support::frames::FrameBuilder;
 use crate::support::{
-    EXTERNAL_IP, LAN, SERVER, SERVER_MAC, TestBench, WAN, WAN_VIRTUAL_MAC, from_client, source_port,
+    LAN, SERVER, SERVER_MAC, SOURCE_NAT_IP, TestBench, WAN, WAN_VIRTUAL_MAC, frame_from_client,
+    source_port,
 };
 
 /// Three fragments of one datagram from the client to the server.
 fn client_fragments() -> [Vec<u8>; 3] {
-    let build = from_client(SERVER);
+    let build = frame_from_client(SERVER);
     let datagram = build.udp_datagram(40_000, 53, &[9; 100]);
     [
         build
@@ -33,7 +34,7 @@ fn translated_fragments(external: u16) -> [Vec<u8>; 3] {
     // The client's identification plus its offset.
     let build = FrameBuilder {
         id: 0x5023,
-        ..FrameBuilder::new(WAN_VIRTUAL_MAC, SERVER_MAC, EXTERNAL_IP, SERVER).ttl(63)
+        ..FrameBuilder::new(WAN_VIRTUAL_MAC, SERVER_MAC, SOURCE_NAT_IP, SERVER).ttl(63)
     };
     let datagram = build.udp_datagram(external, 53, &[9; 100]);
     [
@@ -55,7 +56,7 @@ fn later_fragments_are_translated_like_the_first() {
     for fragment in client_fragments() {
         assert_eq!(bench.receive(LAN, fragment), Ok(Outcome::Sent));
     }
-    let sent = bench.take_sent();
+    let sent = bench.take_sent_frames();
     let external = source_port(&sent[0].1);
     assert_eq!(
         sent,
@@ -69,10 +70,10 @@ fn later_fragments_are_held_until_the_first_fragment_arrives() {
     let [first, second, third] = client_fragments();
     assert_eq!(bench.receive(LAN, third), Ok(Outcome::Waiting));
     assert_eq!(bench.receive(LAN, second), Ok(Outcome::Waiting));
-    assert!(bench.take_sent().is_empty());
+    assert!(bench.take_sent_frames().is_empty());
     assert_eq!(bench.receive(LAN, first), Ok(Outcome::Sent));
 
-    let sent = bench.take_sent();
+    let sent = bench.take_sent_frames();
     let [first, second, third] = translated_fragments(source_port(&sent[0].1));
     assert_eq!(sent, [(WAN, first), (WAN, third), (WAN, second)]);
 }
@@ -85,15 +86,15 @@ fn fragments_without_a_first_fragment_are_counted_as_drops() {
         assert_eq!(bench.receive(LAN, fragment), Ok(Outcome::Waiting));
     }
     bench.advance(Duration::from_mins(1));
-    bench.shards[0].expire(&mut bench.out);
+    bench.shards[0].expire_sessions_and_frames(&mut bench.outbox);
     assert_eq!(bench.drop_count(DropReason::FragmentWithoutFirst), 2);
-    assert!(bench.out.sent.is_empty());
+    assert!(bench.outbox.sent_frames.is_empty());
 }
 
 #[test]
-fn fragments_of_a_refused_datagram_are_refused() {
+fn later_fragments_are_dropped_if_policy_denies_the_first() {
     let mut bench = TestBench::active();
-    let build = from_client("198.51.100.66");
+    let build = frame_from_client("198.51.100.66");
     let datagram = build.udp_datagram(1, 2, &[0; 64]);
     let first = build
         .clone()
@@ -116,7 +117,7 @@ fn later_fragments_queue_behind_a_queued_first_fragment() {
         assert_eq!(bench.receive(LAN, fragment), Ok(Outcome::Waiting));
     }
     assert_eq!(process_queued_packets(&mut bench), [Ok(Outcome::Sent); 3]);
-    let sent = bench.take_sent();
+    let sent = bench.take_sent_frames();
     let external = source_port(&sent[0].1);
     assert_eq!(
         sent,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use forwarding::{NextHops, Routing};
+use forwarding::{NextHopLiveness, Routing};
 use session::policy::{NatRules, NextHop, ServiceRoute};
 use types::{Giid, Hop, InterfaceAddress};
 
@@ -10,11 +10,11 @@ use crate::support::frames::FrameBuilder;
 use crate::support::rules::{UNROUTED_HOST, multi_wan_rules, public_service, uplink_route};
 use crate::support::{
     CLIENT_MAC, CLIENT_V6, DMZ_HOST, DMZ_MAC, LAN, LAN_VIRTUAL_MAC_V6, SERVER, SERVER_MAC,
-    TestBench, from_client,
+    TestBench, frame_from_client,
 };
 
-/// A node whose WAN has the further `addresses`, and whose service for `prefix` leaves through `gateway`, which belongs
-/// to the address `owner`.
+/// Creates a node with the additional WAN `addresses`, and a service that routes `prefix` through `gateway`. `owner`,
+/// if given, is the WAN address that is configured as the source address for that gateway.
 fn bench_with_gateway(
     prefix: &str,
     gateway: &str,
@@ -38,7 +38,7 @@ fn bench_with_gateway(
             interface: Giid(2),
             gateway_v4: gateway.parse().ok(),
             gateway_v6: gateway.parse().ok(),
-            leased_routes: std::collections::BTreeMap::new(),
+            dhcp_lease_routes: std::collections::BTreeMap::new(),
             pool: None,
         }]),
         ..ServiceRoute::new("out".into())
@@ -53,10 +53,10 @@ fn bench_with_gateway(
 }
 
 #[test]
-fn source_nat_uses_the_address_that_names_a_gateway_outside_the_subnet() {
+fn source_nat_via_an_off_subnet_gateway_uses_the_address_configured_with_it() {
     let addresses = [("198.18.9.7", 32)];
     let mut bench = bench_with_gateway("0.0.0.0/0", "198.18.8.1", Some("198.18.9.7"), &addresses);
-    let sent = bench.assert_forwarded(LAN, from_client(UNROUTED_HOST).udp(40_000, 53, b""));
+    let sent = bench.assert_forwarded(LAN, frame_from_client(UNROUTED_HOST).udp(40_000, 53, b""));
     assert_eq!(sent[..6], SERVER_MAC.0);
     assert_eq!(sent[26..30], [198, 18, 9, 7]);
 }
@@ -99,12 +99,12 @@ fn set_path_states(bench: &mut TestBench, is_preferred_up: bool, is_failback_due
             neighbor: gateway.parse().unwrap(),
         })
     };
-    let mut next_hops = NextHops::default();
+    let mut next_hops = NextHopLiveness::default();
     next_hops
         .failed_paths
         .extend((!is_preferred_up).then(|| id(3, DMZ_HOST)));
     next_hops
-        .failback_paths
+        .paths_to_leave_for_failback
         .extend(is_failback_due.then(|| id(2, SERVER)));
     bench.shared.routing.store(Arc::new(Routing {
         next_hops: Arc::new(next_hops),
@@ -114,9 +114,9 @@ fn set_path_states(bench: &mut TestBench, is_preferred_up: bool, is_failback_due
 }
 
 #[test]
-fn open_flow_leaves_the_backup_only_for_a_live_path_and_when_failback_is_due() {
+fn flow_fails_back_from_the_backup_uplink_only_when_due_and_the_primary_is_up() {
     let mut bench = bench_on_backup_uplink();
-    let frame = from_client(UNROUTED_HOST).udp(40_000, 5060, b"");
+    let frame = frame_from_client(UNROUTED_HOST).udp(40_000, 5060, b"");
     for (is_preferred_up, is_failback_due, expected) in [
         (false, false, SERVER_MAC),
         (true, false, SERVER_MAC),
@@ -134,5 +134,8 @@ fn failback_resets_an_idle_connection() {
     bench.open_tcp_connection(50_000);
     set_path_states(&mut bench, true, true);
     bench.revalidate();
-    assert_eq!((bench.session_count(), bench.only_sent().0), (0, LAN));
+    assert_eq!(
+        (bench.session_count(), bench.take_single_sent_frame().0),
+        (0, LAN)
+    );
 }

@@ -6,9 +6,9 @@ use types::{DropReason, Giid, MacAddr};
 
 use crate::support::frames::{FrameBuilder, arp_frame, icmp_error_body, neighbor_solicitation};
 use crate::support::{
-    CLIENT, CLIENT_MAC, CLIENT_V6, DMZ, DMZ_DEVICE_MAC, DMZ_HOST, DMZ_MAC, EXTERNAL_IP, GATEWAY,
-    GATEWAY_V6, LAN, LAN_DEVICE_MAC, LAN_VIRTUAL_MAC, LAN_VIRTUAL_MAC_V6, SERVER, TestBench,
-    UTILITY_IP, WAN, from_client, from_server,
+    CLIENT, CLIENT_MAC, CLIENT_V6, DMZ, DMZ_DEVICE_MAC, DMZ_HOST, DMZ_MAC, LAN, LAN_DEVICE_MAC,
+    LAN_GATEWAY_IP, LAN_GATEWAY_IPV6, LAN_VIRTUAL_MAC, LAN_VIRTUAL_MAC_V6, PER_NODE_LAN_IP, SERVER,
+    SOURCE_NAT_IP, TestBench, WAN, frame_from_client, frame_from_server,
 };
 
 fn arp_request(target: &str) -> Vec<u8> {
@@ -23,14 +23,17 @@ fn arp_request(target: &str) -> Vec<u8> {
 #[test]
 fn the_active_node_answers_arp_for_the_virtual_address_with_the_virtual_mac() {
     let mut bench = TestBench::active();
-    assert_eq!(bench.receive(LAN, arp_request(GATEWAY)), Ok(Outcome::Sent));
+    assert_eq!(
+        bench.receive(LAN, arp_request(LAN_GATEWAY_IP)),
+        Ok(Outcome::Sent)
+    );
     let expected = arp_frame(
         2,
         CLIENT_MAC,
-        (LAN_VIRTUAL_MAC, GATEWAY),
+        (LAN_VIRTUAL_MAC, LAN_GATEWAY_IP),
         (CLIENT_MAC, CLIENT),
     );
-    assert_eq!(bench.only_sent(), (LAN, expected));
+    assert_eq!(bench.take_single_sent_frame(), (LAN, expected));
     // The requester is about to receive traffic, so its address is reported to the neighbour task.
     let received = Event::Received {
         interface: Giid(1),
@@ -38,29 +41,29 @@ fn the_active_node_answers_arp_for_the_virtual_address_with_the_virtual_mac() {
         mac: CLIENT_MAC,
         kind: MessageKind::Request,
     };
-    assert_eq!(bench.out.neighbor_events, [received]);
+    assert_eq!(bench.outbox.neighbor_events, [received]);
 }
 
 #[test]
 fn on_standby_only_the_nodes_own_addresses_answer_arp() {
     let mut bench = TestBench::standby();
     assert_eq!(
-        bench.receive(LAN, arp_request(GATEWAY)),
+        bench.receive(LAN, arp_request(LAN_GATEWAY_IP)),
         Ok(Outcome::Consumed)
     );
-    assert!(bench.take_sent().is_empty() && bench.out.neighbor_events.is_empty());
+    assert!(bench.take_sent_frames().is_empty() && bench.outbox.neighbor_events.is_empty());
 
     assert_eq!(
-        bench.receive(LAN, arp_request(UTILITY_IP)),
+        bench.receive(LAN, arp_request(PER_NODE_LAN_IP)),
         Ok(Outcome::Sent)
     );
     let expected = arp_frame(
         2,
         CLIENT_MAC,
-        (LAN_DEVICE_MAC, UTILITY_IP),
+        (LAN_DEVICE_MAC, PER_NODE_LAN_IP),
         (CLIENT_MAC, CLIENT),
     );
-    assert_eq!(bench.only_sent(), (LAN, expected));
+    assert_eq!(bench.take_single_sent_frame(), (LAN, expected));
 
     let of_dmz = arp_frame(
         1,
@@ -75,19 +78,19 @@ fn on_standby_only_the_nodes_own_addresses_answer_arp() {
         (DMZ_DEVICE_MAC, "198.51.100.1"),
         (DMZ_MAC, DMZ_HOST),
     );
-    assert_eq!(bench.only_sent(), (DMZ, expected));
+    assert_eq!(bench.take_single_sent_frame(), (DMZ, expected));
 }
 
 #[test]
 fn arp_for_an_address_of_another_interface_or_host_is_not_answered() {
     let mut bench = TestBench::active();
-    for target in [EXTERNAL_IP, "192.0.2.77"] {
+    for target in [SOURCE_NAT_IP, "192.0.2.77"] {
         assert_eq!(
             bench.receive(LAN, arp_request(target)),
             Ok(Outcome::Consumed)
         );
     }
-    assert!(bench.take_sent().is_empty());
+    assert!(bench.take_sent_frames().is_empty());
 }
 
 #[test]
@@ -103,19 +106,19 @@ fn arp_replies_and_gratuitous_arp_update_neighbors_but_address_conflicts_do_not(
         2,
         LAN_VIRTUAL_MAC,
         (CLIENT_MAC, CLIENT),
-        (LAN_VIRTUAL_MAC, GATEWAY),
+        (LAN_VIRTUAL_MAC, LAN_GATEWAY_IP),
     );
     let claim = arp_frame(
         2,
         MacAddr::BROADCAST,
-        (CLIENT_MAC, GATEWAY),
-        (MacAddr::ZERO, GATEWAY),
+        (CLIENT_MAC, LAN_GATEWAY_IP),
+        (MacAddr::ZERO, LAN_GATEWAY_IP),
     );
     for frame in [gratuitous, reply, claim] {
         assert_eq!(bench.receive(LAN, frame), Ok(Outcome::Consumed));
     }
     let kinds: Vec<_> = bench
-        .out
+        .outbox
         .neighbor_events
         .iter()
         .map(|event| match event {
@@ -137,13 +140,13 @@ fn conflict_on_a_virtual_address_is_reported() {
             (MacAddr::ZERO, ip),
         )
     };
-    let solicits = neighbor_solicitation(CLIENT_MAC, GATEWAY_V6, CLIENT_V6);
+    let solicits = neighbor_solicitation(CLIENT_MAC, LAN_GATEWAY_IPV6, CLIENT_V6);
     let frames = [
-        claim(CLIENT_MAC, GATEWAY, 1),
-        claim(LAN_VIRTUAL_MAC, GATEWAY, 2),
+        claim(CLIENT_MAC, LAN_GATEWAY_IP, 1),
+        claim(LAN_VIRTUAL_MAC, LAN_GATEWAY_IP, 2),
         claim(CLIENT_MAC, CLIENT, 1),
         // The utility address belongs to one node, and is not a virtual address.
-        claim(CLIENT_MAC, UTILITY_IP, 1),
+        claim(CLIENT_MAC, PER_NODE_LAN_IP, 1),
         solicits,
     ];
     let mut standby = TestBench::standby();
@@ -152,14 +155,14 @@ fn conflict_on_a_virtual_address_is_reported() {
         let _dropped = standby.receive(LAN, frame.clone());
         let _dropped = active.receive(LAN, frame);
     }
-    assert!(standby.out.address_conflicts.is_empty());
+    assert!(standby.outbox.address_conflicts.is_empty());
     let contested = [
-        (CLIENT_MAC, GATEWAY, false),
-        (LAN_VIRTUAL_MAC, GATEWAY, true),
-        (CLIENT_MAC, GATEWAY_V6, false),
+        (CLIENT_MAC, LAN_GATEWAY_IP, false),
+        (LAN_VIRTUAL_MAC, LAN_GATEWAY_IP, true),
+        (CLIENT_MAC, LAN_GATEWAY_IPV6, false),
     ];
     let contested = contested.map(|(mac, ip, is_our_mac)| (mac, ip.parse().unwrap(), is_our_mac));
-    let claims = active.out.address_conflicts.iter();
+    let claims = active.outbox.address_conflicts.iter();
     let claims: Vec<_> = claims
         .map(|claim| (claim.mac, claim.ip, claim.is_our_mac))
         .collect();
@@ -171,14 +174,14 @@ fn conflict_on_a_virtual_address_is_reported() {
 #[test]
 fn the_active_node_answers_solicitations_for_the_virtual_address() {
     let mut bench = TestBench::active();
-    let asked = neighbor_solicitation(CLIENT_MAC, CLIENT_V6, GATEWAY_V6);
+    let asked = neighbor_solicitation(CLIENT_MAC, CLIENT_V6, LAN_GATEWAY_IPV6);
     assert_eq!(bench.receive(LAN, asked), Ok(Outcome::Sent));
-    let (port, sent) = bench.only_sent();
+    let (port, sent) = bench.take_single_sent_frame();
 
-    let mut build = FrameBuilder::new(LAN_VIRTUAL_MAC_V6, CLIENT_MAC, GATEWAY_V6, CLIENT_V6);
+    let mut build = FrameBuilder::new(LAN_VIRTUAL_MAC_V6, CLIENT_MAC, LAN_GATEWAY_IPV6, CLIENT_V6);
     build.ttl = 255;
     build.tos = 0xc0;
-    let target: std::net::Ipv6Addr = GATEWAY_V6.parse().unwrap();
+    let target: std::net::Ipv6Addr = LAN_GATEWAY_IPV6.parse().unwrap();
     let mut body = vec![0xe0, 0, 0, 0];
     body.extend(target.octets());
     body.extend([2, 1]);
@@ -189,39 +192,48 @@ fn the_active_node_answers_solicitations_for_the_virtual_address() {
 #[test]
 fn on_standby_solicitations_for_the_virtual_address_are_not_answered() {
     let mut bench = TestBench::standby();
-    let asked = neighbor_solicitation(CLIENT_MAC, CLIENT_V6, GATEWAY_V6);
+    let asked = neighbor_solicitation(CLIENT_MAC, CLIENT_V6, LAN_GATEWAY_IPV6);
     assert_eq!(bench.receive(LAN, asked), Ok(Outcome::Consumed));
-    assert!(bench.take_sent().is_empty());
+    assert!(bench.take_sent_frames().is_empty());
 }
 
 #[test]
 fn active_node_answers_pings_to_its_virtual_addresses() {
     let mut bench = TestBench::active();
-    let ping = from_client(GATEWAY).echo(true, 5, b"abcd");
+    let ping = frame_from_client(LAN_GATEWAY_IP).echo(true, 5, b"abcd");
     assert_eq!(bench.receive(LAN, ping), Ok(Outcome::Sent));
-    let expected = FrameBuilder::new(LAN_VIRTUAL_MAC, CLIENT_MAC, GATEWAY, CLIENT);
-    assert_eq!(bench.only_sent(), (LAN, expected.echo(false, 5, b"abcd")));
+    let expected = FrameBuilder::new(LAN_VIRTUAL_MAC, CLIENT_MAC, LAN_GATEWAY_IP, CLIENT);
+    assert_eq!(
+        bench.take_single_sent_frame(),
+        (LAN, expected.echo(false, 5, b"abcd"))
+    );
 
-    let mut v6 = FrameBuilder::new(CLIENT_MAC, LAN_VIRTUAL_MAC_V6, CLIENT_V6, GATEWAY_V6);
+    let mut v6 = FrameBuilder::new(CLIENT_MAC, LAN_VIRTUAL_MAC_V6, CLIENT_V6, LAN_GATEWAY_IPV6);
     v6.ttl = 9;
     let ping = v6.echo(true, 6, b"abcd");
     assert_eq!(bench.receive(LAN, ping), Ok(Outcome::Sent));
-    let expected = FrameBuilder::new(LAN_VIRTUAL_MAC_V6, CLIENT_MAC, GATEWAY_V6, CLIENT_V6);
-    assert_eq!(bench.only_sent(), (LAN, expected.echo(false, 6, b"abcd")));
+    let expected = FrameBuilder::new(LAN_VIRTUAL_MAC_V6, CLIENT_MAC, LAN_GATEWAY_IPV6, CLIENT_V6);
+    assert_eq!(
+        bench.take_single_sent_frame(),
+        (LAN, expected.echo(false, 6, b"abcd"))
+    );
 }
 
 #[test]
 fn on_standby_only_the_utility_address_answers_pings() {
     let mut bench = TestBench::standby();
-    let mut build = FrameBuilder::new(CLIENT_MAC, LAN_DEVICE_MAC, CLIENT, UTILITY_IP);
+    let mut build = FrameBuilder::new(CLIENT_MAC, LAN_DEVICE_MAC, CLIENT, PER_NODE_LAN_IP);
     assert_eq!(
         bench.receive(LAN, build.echo(true, 5, b"abcd")),
         Ok(Outcome::Sent)
     );
-    let expected = FrameBuilder::new(LAN_DEVICE_MAC, CLIENT_MAC, UTILITY_IP, CLIENT);
-    assert_eq!(bench.only_sent(), (LAN, expected.echo(false, 5, b"abcd")));
+    let expected = FrameBuilder::new(LAN_DEVICE_MAC, CLIENT_MAC, PER_NODE_LAN_IP, CLIENT);
+    assert_eq!(
+        bench.take_single_sent_frame(),
+        (LAN, expected.echo(false, 5, b"abcd"))
+    );
 
-    build.dst = GATEWAY.parse().unwrap();
+    build.dst = LAN_GATEWAY_IP.parse().unwrap();
     assert_eq!(
         bench.receive(LAN, build.echo(true, 5, b"abcd")),
         Err(DropReason::Standby)
@@ -231,19 +243,19 @@ fn on_standby_only_the_utility_address_answers_pings() {
 #[test]
 fn closed_gateway_port_returns_port_unreachable_or_tcp_reset() {
     let mut bench = TestBench::active();
-    let frame = from_client(GATEWAY).udp(40_000, 33_434, b"x");
+    let frame = frame_from_client(LAN_GATEWAY_IP).udp(40_000, 33_434, b"x");
     assert_eq!(
         bench.receive(LAN, frame.clone()),
         Err(DropReason::NoService)
     );
-    let (_, sent) = bench.only_sent();
+    let (_, sent) = bench.take_single_sent_frame();
     assert_eq!((sent[34], sent[35]), (3, 3), "port unreachable");
     assert_eq!(sent[42..], icmp_error_body(&frame)[4..]);
 
-    let syn = from_client(GATEWAY).tcp((40_000, 22), 0x02, 100, 0, b"");
+    let syn = frame_from_client(LAN_GATEWAY_IP).tcp((40_000, 22), 0x02, 100, 0, b"");
     assert_eq!(bench.receive(LAN, syn), Err(DropReason::NoService));
-    let (_, sent) = bench.only_sent();
-    let mut reset = FrameBuilder::new(LAN_VIRTUAL_MAC, CLIENT_MAC, GATEWAY, CLIENT);
+    let (_, sent) = bench.take_single_sent_frame();
+    let mut reset = FrameBuilder::new(LAN_VIRTUAL_MAC, CLIENT_MAC, LAN_GATEWAY_IP, CLIENT);
     reset.dont_fragment = true;
     let expected = reset.tcp((22, 40_000), 0x14, 0, 101, b"");
     assert_eq!(sent[34..48], expected[34..48]);
@@ -252,9 +264,9 @@ fn closed_gateway_port_returns_port_unreachable_or_tcp_reset() {
 #[test]
 fn port_scans_of_the_nat_address_get_no_reply() {
     let mut bench = TestBench::active();
-    let syn = from_server().tcp((40_000, 22), 0x02, 100, 0, b"");
-    let udp = from_server().udp(40_000, 53, b"x");
-    let reply = from_server().echo(false, 9, b"x");
+    let syn = frame_from_server().tcp((40_000, 22), 0x02, 100, 0, b"");
+    let udp = frame_from_server().udp(40_000, 53, b"x");
+    let reply = frame_from_server().echo(false, 9, b"x");
     for frame in [syn, udp] {
         assert_eq!(
             bench.receive(WAN, frame),
@@ -262,42 +274,47 @@ fn port_scans_of_the_nat_address_get_no_reply() {
         );
     }
     assert_eq!(bench.receive(WAN, reply), Err(DropReason::UnsolicitedIcmp));
-    assert!(bench.take_sent().is_empty());
-    let ping = from_server().echo(true, 9, b"x");
+    assert!(bench.take_sent_frames().is_empty());
+    let ping = frame_from_server().echo(true, 9, b"x");
     assert_eq!(bench.receive(WAN, ping), Ok(Outcome::Sent));
 }
 
 #[test]
 fn bfd_packets_are_left_to_the_bfd_socket() {
     let mut bench = TestBench::active();
-    let to_us = || FrameBuilder::new(CLIENT_MAC, LAN_DEVICE_MAC, CLIENT, UTILITY_IP).ttl(255);
+    let to_us = || FrameBuilder::new(CLIENT_MAC, LAN_DEVICE_MAC, CLIENT, PER_NODE_LAN_IP).ttl(255);
     for port in [3784, 4784] {
         let control = to_us().udp(50_000, port, &[0x20, 0xc0, 3, 24]);
         assert_eq!(bench.receive(LAN, control), Ok(Outcome::Consumed));
     }
-    assert!(bench.take_sent().is_empty());
+    assert!(bench.take_sent_frames().is_empty());
     let other = to_us().udp(50_000, 3785, b"x");
     assert_eq!(bench.receive(LAN, other), Err(DropReason::NoService));
-    assert_eq!(bench.take_sent().len(), 1, "the sender gets an ICMP error");
+    assert_eq!(
+        bench.take_sent_frames().len(),
+        1,
+        "the sender gets an ICMP error"
+    );
 }
 
 #[test]
 fn replies_to_liveness_pings_are_consumed_without_counting_a_drop() {
     let mut bench = TestBench::active();
-    let answer =
-        |id| FrameBuilder::new(CLIENT_MAC, LAN_DEVICE_MAC, CLIENT, UTILITY_IP).echo(false, id, b"");
+    let answer = |id| {
+        FrameBuilder::new(CLIENT_MAC, LAN_DEVICE_MAC, CLIENT, PER_NODE_LAN_IP).echo(false, id, b"")
+    };
     let ours = answer(wire::presence::PING_IDENTIFIER);
     assert_eq!(bench.receive(LAN, ours), Ok(Outcome::Consumed));
     let other = answer(7);
     assert_eq!(bench.receive(LAN, other), Err(DropReason::UnsolicitedIcmp));
-    assert!(bench.take_sent().is_empty());
+    assert!(bench.take_sent_frames().is_empty());
 }
 
 #[test]
 fn vrrp_advertisements_are_left_to_the_vrrp_socket() {
     let mut bench = TestBench::active();
     let group = MacAddr([1, 0, 0x5e, 0, 0, 18]);
-    let advertisement = FrameBuilder::new(CLIENT_MAC, group, UTILITY_IP, "224.0.0.18");
+    let advertisement = FrameBuilder::new(CLIENT_MAC, group, PER_NODE_LAN_IP, "224.0.0.18");
     let frame = advertisement
         .ttl(255)
         .ip_frame(112, &[0x31, 10, 100, 0, 0, 1, 0, 0]);
@@ -310,14 +327,14 @@ fn vrrp_advertisements_are_left_to_the_vrrp_socket() {
 fn dual_active_probes_from_the_peer_get_no_arp_or_nd_reply() {
     let mut bench = TestBench::active();
     let probe = types::ConflictProbe {
-        epoch: types::Epoch::NONE.next_for(types::NodeId(2)),
+        epoch: types::Epoch::NONE.next_claimable_by(types::NodeId(2)),
         links_down: 0,
         hears_us: false,
     };
-    for address in [GATEWAY, GATEWAY_V6] {
+    for address in [LAN_GATEWAY_IP, LAN_GATEWAY_IPV6] {
         let mut frame = Vec::new();
         wire::probe::write(&mut frame, CLIENT_MAC, address.parse().unwrap(), probe);
         assert_eq!(bench.receive(LAN, frame), Ok(Outcome::Consumed));
-        assert!(bench.take_sent().is_empty());
+        assert!(bench.take_sent_frames().is_empty());
     }
 }

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use forwarding::{NextHops, Routing};
-use session::policy::{Route, ServiceRoute};
+use forwarding::{NextHopLiveness, Routing};
+use session::policy::{ServiceRoute, ServiceRouting};
 use types::{DropReason, Giid, Hop};
 
 use crate::support::frames::FrameBuilder;
@@ -11,7 +11,8 @@ use crate::support::rules::{
     UNROUTED_HOST, multi_wan_rules, port_forward_service, public_service, uplink_route,
 };
 use crate::support::{
-    CLIENT, DMZ, DMZ_DEVICE_MAC, DMZ_HOST, DMZ_MAC, LAN, SERVER, SERVER_MAC, TestBench, from_client,
+    CLIENT, DMZ, DMZ_DEVICE_MAC, DMZ_HOST, DMZ_MAC, LAN, SERVER, SERVER_MAC, TestBench,
+    frame_from_client,
 };
 
 fn multi_wan_bench(routes: [ServiceRoute; 2]) -> TestBench {
@@ -31,7 +32,7 @@ fn bench_with_backup_uplink() -> TestBench {
 fn count_flows_on_wan(bench: &mut TestBench) -> usize {
     (20_000..20_400)
         .filter(|port| {
-            bench.assert_forwarded(LAN, from_client(UNROUTED_HOST).udp(*port, 53, b""))[..6]
+            bench.assert_forwarded(LAN, frame_from_client(UNROUTED_HOST).udp(*port, 53, b""))[..6]
                 == SERVER_MAC.0
         })
         .count()
@@ -44,9 +45,9 @@ fn mark_paths_failed(bench: &mut TestBench, paths: &[(u16, &str)]) {
             neighbor: gateway.parse().unwrap(),
         })
     };
-    let next_hops = Arc::new(NextHops {
+    let next_hops = Arc::new(NextHopLiveness {
         failed_paths: paths.iter().map(id).collect(),
-        ..NextHops::default()
+        ..NextHopLiveness::default()
     });
     bench.shared.routing.store(Arc::new(Routing {
         next_hops,
@@ -56,7 +57,7 @@ fn mark_paths_failed(bench: &mut TestBench, paths: &[(u16, &str)]) {
 }
 
 #[test]
-fn equal_routes_share_by_weight_and_new_weights_move_no_session() {
+fn equal_priority_uplinks_share_flows_by_weight_and_reweighting_moves_no_session() {
     let mut bench = multi_wan_bench([uplink_route(SERVER, 1, 3), uplink_route(DMZ_HOST, 1, 1)]);
     let share = count_flows_on_wan(&mut bench);
     assert!((270..330).contains(&share), "{share}");
@@ -71,13 +72,13 @@ fn equal_routes_share_by_weight_and_new_weights_move_no_session() {
 }
 
 #[test]
-fn source_affinity_keeps_a_host_on_one_route() {
+fn source_affinity_keeps_all_flows_of_a_host_on_one_uplink() {
     let mut internet = public_service(
         "0.0.0.0/0",
         vec![uplink_route(SERVER, 1, 1), uplink_route(DMZ_HOST, 1, 1)],
     );
-    if let Route::ServiceRoutes(set) = &mut internet.route {
-        set.source_affinity = true;
+    if let ServiceRouting::ServiceRoutes(set) = &mut internet.routing {
+        set.keeps_host_on_one_path = true;
     }
     assert!(matches!(
         count_flows_on_wan(&mut TestBench::with_rules(
@@ -104,13 +105,16 @@ fn an_idle_connection_on_a_failed_path_is_reset() {
     bench.open_tcp_connection(50_000);
     mark_paths_failed(&mut bench, &[(2, SERVER)]);
     bench.revalidate();
-    assert_eq!((bench.session_count(), bench.only_sent().0), (0, LAN));
-    let challenge_ack = from_client(SERVER).tcp((50_000, 443), 0x10, 2, 10, b"");
+    assert_eq!(
+        (bench.session_count(), bench.take_single_sent_frame().0),
+        (0, LAN)
+    );
+    let challenge_ack = frame_from_client(SERVER).tcp((50_000, 443), 0x10, 2, 10, b"");
     assert_eq!(
         bench.receive(LAN, challenge_ack),
         Err(DropReason::MidFlowTcp)
     );
-    assert_ne!(bench.only_sent().1[47] & 0x04, 0);
+    assert_ne!(bench.take_single_sent_frame().1[47] & 0x04, 0);
 }
 
 #[test]
@@ -152,14 +156,14 @@ fn replies_leave_by_the_uplink_of_the_request() {
         );
         let expected = FrameBuilder::new(DMZ_DEVICE_MAC, DMZ_MAC, public, UNROUTED_HOST).ttl(63);
         assert_eq!(
-            bench.assert_forwarded(LAN, from_client(UNROUTED_HOST).udp(80, 9, b"")),
+            bench.assert_forwarded(LAN, frame_from_client(UNROUTED_HOST).udp(80, 9, b"")),
             expected.udp(port, 9, b"")
         );
     }
 }
 
 #[test]
-fn a_public_service_does_not_relay_between_uplinks() {
+fn public_service_does_not_forward_from_one_uplink_to_another() {
     for (source, reason) in [
         (UNROUTED_HOST, DropReason::MartianSource),
         (DMZ_HOST, DropReason::RelayDenied),

@@ -3,15 +3,16 @@
 use crate::support::frames::{FrameBuilder, icmp_error_body};
 use crate::support::ordered_nat::use_random_ports;
 use crate::support::{
-    CLIENT, CLIENT_MAC, DMZ, DMZ_DEVICE_MAC, DMZ_HOST, DMZ_MAC, EXTERNAL_IP, LAN, LAN_VIRTUAL_MAC,
-    SERVER, SERVER_MAC, TestBench, WAN, WAN_VIRTUAL_MAC, from_client, from_server, source_port,
+    CLIENT, CLIENT_MAC, DMZ, DMZ_DEVICE_MAC, DMZ_HOST, DMZ_MAC, LAN, LAN_VIRTUAL_MAC, SERVER,
+    SERVER_MAC, SOURCE_NAT_IP, TestBench, WAN, WAN_VIRTUAL_MAC, frame_from_client,
+    frame_from_server, source_port,
 };
 use forwarding::Outcome;
 use types::DropReason;
 
 /// A builder for the client's packets as the server receives them: translated, with the TTL decremented.
 fn as_received_by_server() -> FrameBuilder {
-    FrameBuilder::new(WAN_VIRTUAL_MAC, SERVER_MAC, EXTERNAL_IP, SERVER).ttl(63)
+    FrameBuilder::new(WAN_VIRTUAL_MAC, SERVER_MAC, SOURCE_NAT_IP, SERVER).ttl(63)
 }
 
 /// A builder for the server's packets as the client receives them.
@@ -20,25 +21,25 @@ fn as_received_by_client() -> FrameBuilder {
 }
 
 /// Opens a UDP session to the server's port 53, and returns its external port.
-fn open_udp(bench: &mut TestBench, client_port: u16) -> u16 {
-    let frame = from_client(SERVER).udp(client_port, 53, b"question");
+fn open_udp_returning_nat_port(bench: &mut TestBench, client_port: u16) -> u16 {
+    let frame = frame_from_client(SERVER).udp(client_port, 53, b"question");
     assert_eq!(bench.receive(LAN, frame), Ok(Outcome::Sent));
-    source_port(&bench.only_sent().1)
+    source_port(&bench.take_single_sent_frame().1)
 }
 
 #[test]
 fn udp_leaves_from_the_external_address_and_its_answer_comes_back() {
     let mut bench = TestBench::active();
-    let frame = from_client(SERVER).udp(40_000, 53, b"question");
+    let frame = frame_from_client(SERVER).udp(40_000, 53, b"question");
     assert_eq!(bench.receive(LAN, frame), Ok(Outcome::Sent));
-    let (port, sent) = bench.only_sent();
+    let (port, sent) = bench.take_single_sent_frame();
     let external = source_port(&sent);
     assert_eq!(port, WAN);
     assert_eq!(sent, as_received_by_server().udp(external, 53, b"question"));
 
-    let answer = from_server().udp(53, external, b"answer");
+    let answer = frame_from_server().udp(53, external, b"answer");
     assert_eq!(bench.receive(WAN, answer), Ok(Outcome::Sent));
-    let (port, sent) = bench.only_sent();
+    let (port, sent) = bench.take_single_sent_frame();
     assert_eq!(port, LAN);
     assert_eq!(sent, as_received_by_client().udp(53, 40_000, b"answer"));
     assert_eq!(bench.session_count(), 1);
@@ -47,18 +48,18 @@ fn udp_leaves_from_the_external_address_and_its_answer_comes_back() {
 #[test]
 fn tcp_checksums_survive_translation_both_ways() {
     let mut bench = TestBench::active();
-    let syn = from_client(SERVER).tcp((40_000, 443), 0x02, 1000, 0, b"");
+    let syn = frame_from_client(SERVER).tcp((40_000, 443), 0x02, 1000, 0, b"");
     assert_eq!(bench.receive(LAN, syn), Ok(Outcome::Sent));
-    let (_, sent) = bench.only_sent();
+    let (_, sent) = bench.take_single_sent_frame();
     let external = source_port(&sent);
     assert_eq!(
         sent,
         as_received_by_server().tcp((external, 443), 0x02, 1000, 0, b"")
     );
 
-    let syn_ack = from_server().tcp((443, external), 0x12, 7, 1001, b"");
+    let syn_ack = frame_from_server().tcp((443, external), 0x12, 7, 1001, b"");
     assert_eq!(bench.receive(WAN, syn_ack), Ok(Outcome::Sent));
-    let (_, sent) = bench.only_sent();
+    let (_, sent) = bench.take_single_sent_frame();
     assert_eq!(
         sent,
         as_received_by_client().tcp((443, 40_000), 0x12, 7, 1001, b"")
@@ -69,15 +70,15 @@ fn tcp_checksums_survive_translation_both_ways() {
 #[test]
 fn icmp_echo_request_and_reply_are_translated_by_identifier() {
     let mut bench = TestBench::active();
-    let request = from_client(SERVER).echo(true, 77, b"abcdefgh");
+    let request = frame_from_client(SERVER).echo(true, 77, b"abcdefgh");
     assert_eq!(bench.receive(LAN, request), Ok(Outcome::Sent));
-    let (_, sent) = bench.only_sent();
+    let (_, sent) = bench.take_single_sent_frame();
     let id = u16::from_be_bytes([sent[38], sent[39]]);
     assert_eq!(sent, as_received_by_server().echo(true, id, b"abcdefgh"));
 
-    let reply = from_server().echo(false, id, b"abcdefgh");
+    let reply = frame_from_server().echo(false, id, b"abcdefgh");
     assert_eq!(bench.receive(WAN, reply), Ok(Outcome::Sent));
-    let (_, sent) = bench.only_sent();
+    let (_, sent) = bench.take_single_sent_frame();
     assert_eq!(sent, as_received_by_client().echo(false, 77, b"abcdefgh"));
 }
 
@@ -85,15 +86,19 @@ fn icmp_echo_request_and_reply_are_translated_by_identifier() {
 #[test]
 fn inbound_icmp_error_is_translated_to_quote_the_clients_original_packet() {
     let mut bench = TestBench::active();
-    let external = open_udp(&mut bench, 40_000);
+    let external = open_udp_returning_nat_port(&mut bench, 40_000);
     let quotation = icmp_error_body(&as_received_by_server().udp(external, 53, b"question"));
-    let router = FrameBuilder::new(SERVER_MAC, WAN_VIRTUAL_MAC, "203.0.113.200", EXTERNAL_IP);
+    let router = FrameBuilder::new(SERVER_MAC, WAN_VIRTUAL_MAC, "203.0.113.200", SOURCE_NAT_IP);
 
     let error = router.icmp(3, 1, &quotation);
     assert_eq!(bench.receive(WAN, error), Ok(Outcome::Sent));
 
-    let (port, sent) = bench.only_sent();
-    let original = icmp_error_body(&from_client(SERVER).ttl(63).udp(40_000, 53, b"question"));
+    let (port, sent) = bench.take_single_sent_frame();
+    let original = icmp_error_body(
+        &frame_from_client(SERVER)
+            .ttl(63)
+            .udp(40_000, 53, b"question"),
+    );
     let expected = FrameBuilder::new(LAN_VIRTUAL_MAC, CLIENT_MAC, "203.0.113.200", CLIENT).ttl(63);
     assert_eq!((port, sent), (LAN, expected.icmp(3, 1, &original)));
 }
@@ -103,16 +108,16 @@ fn inbound_icmp_error_is_translated_to_quote_the_clients_original_packet() {
 #[test]
 fn outbound_icmp_error_quotes_the_servers_packet_and_hides_inside_addresses() {
     let mut bench = TestBench::active();
-    let external = open_udp(&mut bench, 40_000);
-    let answer = from_server().udp(53, external, b"answer");
+    let external = open_udp_returning_nat_port(&mut bench, 40_000);
+    let answer = frame_from_server().udp(53, external, b"answer");
     assert_eq!(bench.receive(WAN, answer), Ok(Outcome::Sent));
-    let (_, delivered) = bench.only_sent();
+    let (_, delivered) = bench.take_single_sent_frame();
 
-    let error = from_client(SERVER).icmp(3, 3, &icmp_error_body(&delivered));
+    let error = frame_from_client(SERVER).icmp(3, 3, &icmp_error_body(&delivered));
     assert_eq!(bench.receive(LAN, error), Ok(Outcome::Sent));
 
-    let (port, sent) = bench.only_sent();
-    let original = icmp_error_body(&from_server().ttl(63).udp(53, external, b"answer"));
+    let (port, sent) = bench.take_single_sent_frame();
+    let original = icmp_error_body(&frame_from_server().ttl(63).udp(53, external, b"answer"));
     assert_eq!(
         (port, sent),
         (WAN, as_received_by_server().icmp(3, 3, &original))
@@ -123,19 +128,19 @@ fn outbound_icmp_error_quotes_the_servers_packet_and_hides_inside_addresses() {
 #[test]
 fn unsolicited_packets_to_a_mapped_port_are_dropped() {
     let mut bench = TestBench::active();
-    let external = open_udp(&mut bench, 40_000);
-    let other_host = FrameBuilder::new(SERVER_MAC, WAN_VIRTUAL_MAC, "203.0.113.66", EXTERNAL_IP);
+    let external = open_udp_returning_nat_port(&mut bench, 40_000);
+    let other_host = FrameBuilder::new(SERVER_MAC, WAN_VIRTUAL_MAC, "203.0.113.66", SOURCE_NAT_IP);
     assert_eq!(
         bench.receive(WAN, other_host.udp(53, external, b"hello")),
         Err(DropReason::UnsolicitedInbound)
     );
-    let other_port = from_server().udp(54, external, b"hello");
+    let other_port = frame_from_server().udp(54, external, b"hello");
     assert_eq!(
         bench.receive(WAN, other_port),
         Err(DropReason::UnsolicitedInbound)
     );
     assert_eq!(bench.drop_count(DropReason::UnsolicitedInbound), 2);
-    assert!(bench.take_sent().is_empty());
+    assert!(bench.take_sent_frames().is_empty());
 }
 
 /// RFC 4787 REQ-1: an inside endpoint maps to the same outside endpoint for every destination.
@@ -148,10 +153,10 @@ fn nat_mapping_is_endpoint_independent() {
         (2, "203.0.113.10", SERVER_MAC),
     ]);
     bench.start_batch();
-    let first = open_udp(&mut bench, 40_000);
-    let frame = from_client("203.0.113.10").udp(40_000, 53, b"question");
+    let first = open_udp_returning_nat_port(&mut bench, 40_000);
+    let frame = frame_from_client("203.0.113.10").udp(40_000, 53, b"question");
     assert_eq!(bench.receive(LAN, frame), Ok(Outcome::Sent));
-    assert_eq!(source_port(&bench.only_sent().1), first);
+    assert_eq!(source_port(&bench.take_single_sent_frame().1), first);
     assert_eq!(bench.session_count(), 2);
 }
 
@@ -167,30 +172,30 @@ fn hairpinning_connects_two_inside_hosts_by_their_outside_endpoints() {
         (2, SERVER, SERVER_MAC),
     ]);
     bench.start_batch();
-    let from_other = FrameBuilder::new(other_mac, LAN_VIRTUAL_MAC, other, EXTERNAL_IP);
+    let from_other = FrameBuilder::new(other_mac, LAN_VIRTUAL_MAC, other, SOURCE_NAT_IP);
     // Both hosts have contacted a server, from which each could learn the other's outside endpoint.
-    let client_outside_port = open_udp(&mut bench, 40_000);
+    let client_outside_port = open_udp_returning_nat_port(&mut bench, 40_000);
     let hello =
         FrameBuilder::new(other_mac, LAN_VIRTUAL_MAC, other, SERVER).udp(50_000, 53, b"hello");
     assert_eq!(bench.receive(LAN, hello), Ok(Outcome::Sent));
-    let other_outside_port = source_port(&bench.only_sent().1);
+    let other_outside_port = source_port(&bench.take_single_sent_frame().1);
 
     // As in hole punching, the client's packet opens its own session but is dropped by the other host's filter.
-    let frame = from_client(EXTERNAL_IP).udp(40_000, other_outside_port, b"punch");
+    let frame = frame_from_client(SOURCE_NAT_IP).udp(40_000, other_outside_port, b"punch");
     assert_eq!(bench.receive(LAN, frame), Ok(Outcome::HandedOver));
-    assert!(bench.take_sent().is_empty());
+    assert!(bench.take_sent_frames().is_empty());
     // The other host's packet now passes, and so does the client's next one.
     let frame = from_other.udp(50_000, client_outside_port, b"hi");
     assert_eq!(bench.receive(LAN, frame), Ok(Outcome::HandedOver));
-    let (port, sent) = bench.only_sent();
-    let expected = FrameBuilder::new(LAN_VIRTUAL_MAC, CLIENT_MAC, EXTERNAL_IP, CLIENT).ttl(62);
+    let (port, sent) = bench.take_single_sent_frame();
+    let expected = FrameBuilder::new(LAN_VIRTUAL_MAC, CLIENT_MAC, SOURCE_NAT_IP, CLIENT).ttl(62);
     assert_eq!(port, LAN);
     assert_eq!(sent, expected.udp(other_outside_port, 40_000, b"hi"));
 
-    let frame = from_client(EXTERNAL_IP).udp(40_000, other_outside_port, b"hi yourself");
+    let frame = frame_from_client(SOURCE_NAT_IP).udp(40_000, other_outside_port, b"hi yourself");
     assert_eq!(bench.receive(LAN, frame), Ok(Outcome::HandedOver));
-    let (_, sent) = bench.only_sent();
-    let expected = FrameBuilder::new(LAN_VIRTUAL_MAC, other_mac, EXTERNAL_IP, other).ttl(62);
+    let (_, sent) = bench.take_single_sent_frame();
+    let expected = FrameBuilder::new(LAN_VIRTUAL_MAC, other_mac, SOURCE_NAT_IP, other).ttl(62);
     assert_eq!(
         sent,
         expected.udp(client_outside_port, 50_000, b"hi yourself")
@@ -202,7 +207,7 @@ fn nat_port_exhaustion_drops_the_packet_and_requests_more_blocks() {
     let mut bench = TestBench::with_edited_plan(1, use_random_ports);
     let mut exhausted = 0;
     for client_port in 10_000..10_600 {
-        let frame = from_client(SERVER).udp(client_port, 53, b"x");
+        let frame = frame_from_client(SERVER).udp(client_port, 53, b"x");
         match bench.receive(LAN, frame) {
             Ok(Outcome::Sent) => {}
             Err(DropReason::NatExhausted) => exhausted += 1,
@@ -215,15 +220,15 @@ fn nat_port_exhaustion_drops_the_packet_and_requests_more_blocks() {
         wanted.push(address.to_string());
         true
     });
-    assert_eq!(wanted, [EXTERNAL_IP]);
+    assert_eq!(wanted, [SOURCE_NAT_IP]);
 }
 
 #[test]
 fn addresses_are_unchanged_on_an_interface_without_nat() {
     let mut bench = TestBench::active();
-    let frame = from_client(DMZ_HOST).udp(40_000, 53, b"question");
+    let frame = frame_from_client(DMZ_HOST).udp(40_000, 53, b"question");
     assert_eq!(bench.receive(LAN, frame), Ok(Outcome::Sent));
-    let (port, sent) = bench.only_sent();
+    let (port, sent) = bench.take_single_sent_frame();
     let expected = FrameBuilder::new(DMZ_DEVICE_MAC, DMZ_MAC, CLIENT, DMZ_HOST).ttl(63);
     assert_eq!((port, sent), (DMZ, expected.udp(40_000, 53, b"question")));
 }
@@ -231,8 +236,8 @@ fn addresses_are_unchanged_on_an_interface_without_nat() {
 #[test]
 fn reply_on_the_wrong_interface_is_dropped_as_spoofed() {
     let mut bench = TestBench::active();
-    let external = open_udp(&mut bench, 40_000);
-    let forged = FrameBuilder::new(CLIENT_MAC, LAN_VIRTUAL_MAC, SERVER, EXTERNAL_IP);
+    let external = open_udp_returning_nat_port(&mut bench, 40_000);
+    let forged = FrameBuilder::new(CLIENT_MAC, LAN_VIRTUAL_MAC, SERVER, SOURCE_NAT_IP);
     assert_eq!(
         bench.receive(LAN, forged.udp(53, external, b"answer")),
         Err(DropReason::MartianSource)

@@ -3,14 +3,15 @@
 use std::sync::Arc;
 
 use forwarding::Outcome;
-use session::policy::{InterfaceRules, NatPool, NatRules, PoolEntry, StaticMapping};
+use session::policy::{InterfaceNatRules, NatPool, NatRules, PoolEntry, StaticMapping};
 use types::{DropReason, Giid, MacAddr};
 
 use crate::support::frames::{FrameBuilder, arp_frame};
 use crate::support::rules::{public_service, uplink_route};
 use crate::support::{
     CLIENT, CLIENT_MAC, DMZ_DEVICE_MAC, DMZ_HOST, DMZ_MAC, LAN, LAN_VIRTUAL_MAC, SERVER,
-    SERVER_MAC, TestBench, WAN, WAN_VIRTUAL_MAC, from_client, from_other_client, source_port,
+    SERVER_MAC, TestBench, WAN, WAN_VIRTUAL_MAC, frame_from_client, frame_from_other_client,
+    source_port,
 };
 
 const PUBLIC_PREFIX: &str = "203.0.113.64/28";
@@ -19,9 +20,9 @@ const CLIENT_PUBLIC_IP: &str = "203.0.113.73";
 
 fn one_to_one_nat_rules() -> NatRules {
     let public_prefix = PUBLIC_PREFIX.parse().unwrap();
-    let wan = InterfaceRules {
-        proxied_prefixes: vec![public_prefix],
-        ..InterfaceRules::default()
+    let wan = InterfaceNatRules {
+        proxy_arp_and_ndp_prefixes: vec![public_prefix],
+        ..InterfaceNatRules::default()
     };
     NatRules::new(
         [(Giid(2), wan)].into(),
@@ -34,18 +35,18 @@ fn one_to_one_nat_rules() -> NatRules {
     )
 }
 
-fn nat_pool_rules(prefix: &str, is_dynamic: bool, tenants: &[&str]) -> NatRules {
+fn nat_pool_rules(prefix: &str, is_endpoint_independent: bool, tenants: &[&str]) -> NatRules {
     let prefix = prefix.parse().unwrap();
     let pool = Arc::new(NatPool(vec![PoolEntry {
         prefix,
-        is_dynamic,
+        is_endpoint_independent,
         tenants: tenants.iter().map(|it| (*it).into()).collect(),
     }]));
-    let wan = InterfaceRules {
-        proxied_prefixes: vec![prefix],
+    let wan = InterfaceNatRules {
+        proxy_arp_and_ndp_prefixes: vec![prefix],
         pools: vec![Arc::clone(&pool)],
         default_pool: Some(pool),
-        ..InterfaceRules::default()
+        ..InterfaceNatRules::default()
     };
     NatRules::new([(Giid(2), wan)].into(), &[])
 }
@@ -54,11 +55,11 @@ fn bench_with_nat_rules(rules: NatRules) -> TestBench {
     TestBench::with_rules(vec![public_service("0.0.0.0/0", Vec::new())], rules)
 }
 
-fn to_public_address() -> FrameBuilder {
+fn frame_to_clients_public_ip() -> FrameBuilder {
     FrameBuilder::new(SERVER_MAC, WAN_VIRTUAL_MAC, SERVER, CLIENT_PUBLIC_IP)
 }
 
-fn from_public_address() -> FrameBuilder {
+fn frame_from_clients_public_ip() -> FrameBuilder {
     FrameBuilder::new(WAN_VIRTUAL_MAC, SERVER_MAC, CLIENT_PUBLIC_IP, SERVER).ttl(63)
 }
 
@@ -78,26 +79,29 @@ fn replies_to_one_to_one_and_pool_addresses_are_translated_on_both_nodes() {
             .map(|port| {
                 (
                     port,
-                    bench.assert_forwarded(LAN, from_client(SERVER).udp(port, 53, b"q")),
+                    bench.assert_forwarded(LAN, frame_from_client(SERVER).udp(port, 53, b"q")),
                 )
             })
             .collect();
         assert_eq!(
-            bench.assert_forwarded(LAN, from_client(SERVER).ip_frame(47, &[0; 8])),
-            from_public_address().ip_frame(47, &[0; 8])
+            bench.assert_forwarded(LAN, frame_from_client(SERVER).ip_frame(47, &[0; 8])),
+            frame_from_clients_public_ip().ip_frame(47, &[0; 8])
         );
-        for mut node in [bench.fail_over(), bench] {
+        for mut node in [bench.peer_after_takeover(), bench] {
             for (port, frame) in &sent {
                 let outside = source_port(frame);
                 assert_eq!(outside, *port);
-                assert_eq!(*frame, from_public_address().udp(outside, 53, b"q"));
                 assert_eq!(
-                    node.assert_forwarded(WAN, to_public_address().udp(53, outside, b"a")),
+                    *frame,
+                    frame_from_clients_public_ip().udp(outside, 53, b"q")
+                );
+                assert_eq!(
+                    node.assert_forwarded(WAN, frame_to_clients_public_ip().udp(53, outside, b"a")),
                     as_received_by_client().udp(53, *port, b"a")
                 );
             }
             assert_eq!(
-                node.assert_forwarded(WAN, to_public_address().ip_frame(47, &[0; 8])),
+                node.assert_forwarded(WAN, frame_to_clients_public_ip().ip_frame(47, &[0; 8])),
                 as_received_by_client().ip_frame(47, &[0; 8])
             );
             assert_eq!(node.session_count(), 17);
@@ -106,15 +110,15 @@ fn replies_to_one_to_one_and_pool_addresses_are_translated_on_both_nodes() {
 }
 
 #[test]
-fn a_mapped_host_is_reachable_only_through_a_service_for_its_local_address() {
+fn one_to_one_nat_host_is_reachable_only_if_a_service_covers_its_inside_address() {
     let mut bench = bench_with_nat_rules(one_to_one_nat_rules());
     assert_eq!(
-        bench.assert_forwarded(WAN, to_public_address().echo(true, 7, b"")),
+        bench.assert_forwarded(WAN, frame_to_clients_public_ip().echo(true, 7, b"")),
         as_received_by_client().echo(true, 7, b"")
     );
     assert_eq!(
-        bench.assert_forwarded(LAN, from_client(SERVER).echo(false, 7, b"")),
-        from_public_address().echo(false, 7, b"")
+        bench.assert_forwarded(LAN, frame_from_client(SERVER).echo(false, 7, b"")),
+        frame_from_clients_public_ip().echo(false, 7, b"")
     );
     bench.commit_policy(
         vec![
@@ -124,7 +128,7 @@ fn a_mapped_host_is_reachable_only_through_a_service_for_its_local_address() {
         one_to_one_nat_rules(),
     );
     assert_eq!(
-        bench.receive(WAN, to_public_address().echo(true, 7, b"")),
+        bench.receive(WAN, frame_to_clients_public_ip().echo(true, 7, b"")),
         Err(DropReason::NoService)
     );
 }
@@ -132,7 +136,7 @@ fn a_mapped_host_is_reachable_only_through_a_service_for_its_local_address() {
 #[test]
 fn one_to_one_nat_translates_sources_only_on_its_outside_interface() {
     let sent = bench_with_nat_rules(one_to_one_nat_rules())
-        .assert_forwarded(LAN, from_client(DMZ_HOST).udp(1, 2, b""));
+        .assert_forwarded(LAN, frame_from_client(DMZ_HOST).udp(1, 2, b""));
     assert_eq!(
         sent,
         FrameBuilder::new(DMZ_DEVICE_MAC, DMZ_MAC, CLIENT, DMZ_HOST)
@@ -142,29 +146,29 @@ fn one_to_one_nat_translates_sources_only_on_its_outside_interface() {
 }
 
 #[test]
-fn hosts_that_share_a_static_address_get_different_ports_until_one_is_free() {
+fn shared_static_nat_address_keeps_a_source_port_only_while_no_other_host_uses_it() {
     let mut bench = bench_with_nat_rules(nat_pool_rules("203.0.113.73/32", false, &[]));
     let port = |bench: &mut TestBench, host: FrameBuilder| {
         source_port(&bench.assert_forwarded(LAN, host.udp(5060, 5060, b"")))
     };
-    assert_eq!(port(&mut bench, from_other_client()), 5060);
-    let second = port(&mut bench, from_client(SERVER));
+    assert_eq!(port(&mut bench, frame_from_other_client()), 5060);
+    let second = port(&mut bench, frame_from_client(SERVER));
     assert_eq!(
-        bench.assert_forwarded(WAN, to_public_address().udp(5060, second, b"")),
+        bench.assert_forwarded(WAN, frame_to_clients_public_ip().udp(5060, second, b"")),
         as_received_by_client().udp(5060, 5060, b"")
     );
-    assert_eq!(bench.sessions_after_seconds(1_000), 0);
+    assert_eq!(bench.session_count_after_seconds(1_000), 0);
     assert_eq!(
-        bench.receive(WAN, to_public_address().udp(5060, second, b"")),
+        bench.receive(WAN, frame_to_clients_public_ip().udp(5060, second, b"")),
         Err(DropReason::UnsolicitedInbound)
     );
-    assert_eq!(port(&mut bench, from_client(SERVER)), 5060);
+    assert_eq!(port(&mut bench, frame_from_client(SERVER)), 5060);
 }
 
 #[test]
 fn packet_of_a_tenant_without_a_nat_pool_entry_is_dropped() {
     let result = bench_with_nat_rules(nat_pool_rules(PUBLIC_PREFIX, true, &["guest"]))
-        .receive(LAN, from_client(SERVER).udp(1, 2, b""));
+        .receive(LAN, frame_from_client(SERVER).udp(1, 2, b""));
     assert_eq!(result, Err(DropReason::NatNoPool));
 }
 

@@ -6,9 +6,9 @@ use types::{DropReason, MacAddr};
 
 use crate::support::frames::{FrameBuilder, icmp_error_body};
 use crate::support::{
-    CLIENT, CLIENT_MAC, CLIENT_V6, DMZ, DMZ_DEVICE_MAC, DMZ_HOST, DMZ_HOST_V6, DMZ_MAC, GATEWAY,
-    GATEWAY_V6, LAN, LAN_DEVICE_MAC, LAN_VIRTUAL_MAC, LAN_VIRTUAL_MAC_V6, SERVER, TestBench,
-    from_client,
+    CLIENT, CLIENT_MAC, CLIENT_V6, DMZ, DMZ_DEVICE_MAC, DMZ_HOST, DMZ_HOST_V6, DMZ_MAC, LAN,
+    LAN_DEVICE_MAC, LAN_GATEWAY_IP, LAN_GATEWAY_IPV6, LAN_VIRTUAL_MAC, LAN_VIRTUAL_MAC_V6, SERVER,
+    TestBench, frame_from_client,
 };
 
 fn from_client_v6() -> FrameBuilder {
@@ -64,7 +64,7 @@ fn ipv6_is_forwarded_with_the_hop_limit_decremented() {
     assert_eq!(bench.receive(LAN, frame), Ok(Outcome::Sent));
     let expected = FrameBuilder::new(DMZ_DEVICE_MAC, DMZ_MAC, CLIENT_V6, DMZ_HOST_V6).ttl(63);
     assert_eq!(
-        bench.only_sent(),
+        bench.take_single_sent_frame(),
         (DMZ, expected.udp(40_000, 53, b"question"))
     );
 
@@ -74,7 +74,7 @@ fn ipv6_is_forwarded_with_the_hop_limit_decremented() {
     let expected =
         FrameBuilder::new(LAN_VIRTUAL_MAC_V6, CLIENT_MAC, DMZ_HOST_V6, CLIENT_V6).ttl(63);
     assert_eq!(
-        bench.only_sent(),
+        bench.take_single_sent_frame(),
         (LAN, expected.udp(53, 40_000, b"answer"))
     );
 }
@@ -82,36 +82,41 @@ fn ipv6_is_forwarded_with_the_hop_limit_decremented() {
 #[test]
 fn ethernet_padding_is_not_forwarded() {
     let mut bench = TestBench::active();
-    let mut frame = from_client(DMZ_HOST).udp(1, 2, b"");
+    let mut frame = frame_from_client(DMZ_HOST).udp(1, 2, b"");
     frame.resize(60, 0xee);
     assert_eq!(bench.receive(LAN, frame), Ok(Outcome::Sent));
-    assert_eq!(bench.only_sent().1.len(), 42);
+    assert_eq!(bench.take_single_sent_frame().1.len(), 42);
 }
 
 #[test]
 fn partial_checksum_from_checksum_offload_is_completed() {
     let mut bench = TestBench::active();
-    let complete = from_client(DMZ_HOST).udp(40_000, 53, b"question");
+    let complete = frame_from_client(DMZ_HOST).udp(40_000, 53, b"question");
     let mut partial = complete.clone();
     partial[40..42].copy_from_slice(&[0x12, 0x34]);
     let result = bench.receive_on_shard(0, LAN, partial, Offload::ChecksumMissing);
     assert_eq!(result, Ok(Outcome::Sent));
     let expected = FrameBuilder::new(DMZ_DEVICE_MAC, DMZ_MAC, CLIENT, DMZ_HOST).ttl(63);
-    assert_eq!(bench.only_sent().1, expected.udp(40_000, 53, b"question"));
+    assert_eq!(
+        bench.take_single_sent_frame().1,
+        expected.udp(40_000, 53, b"question")
+    );
 }
 
 #[test]
 fn expired_ttl_returns_icmp_time_exceeded() {
     for ttl in [0, 1] {
         let mut bench = TestBench::active();
-        let frame = from_client(DMZ_HOST).ttl(ttl).udp(40_000, 53, b"question");
+        let frame = frame_from_client(DMZ_HOST)
+            .ttl(ttl)
+            .udp(40_000, 53, b"question");
         assert_eq!(
             bench.receive(LAN, frame.clone()),
             Err(DropReason::TtlExceeded)
         );
-        let (port, sent) = bench.only_sent();
+        let (port, sent) = bench.take_single_sent_frame();
         assert_eq!(port, LAN);
-        assert_icmp_error(&sent, GATEWAY, 11, 0, [0; 4], &frame);
+        assert_icmp_error(&sent, LAN_GATEWAY_IP, 11, 0, [0; 4], &frame);
     }
 }
 
@@ -123,26 +128,33 @@ fn expired_hop_limit_returns_icmpv6_time_exceeded() {
         bench.receive(LAN, frame.clone()),
         Err(DropReason::TtlExceeded)
     );
-    assert_icmp_error(&bench.only_sent().1, GATEWAY_V6, 3, 0, [0; 4], &frame);
+    assert_icmp_error(
+        &bench.take_single_sent_frame().1,
+        LAN_GATEWAY_IPV6,
+        3,
+        0,
+        [0; 4],
+        &frame,
+    );
 }
 
 /// Checks that the ICMP error for an oversized packet carries the MTU of the next link (RFC 1191 §4).
 #[test]
 fn oversized_packet_with_df_returns_fragmentation_needed_with_the_mtu() {
     let mut bench = TestBench::active();
-    let fits = from_client(DMZ_HOST)
+    let fits = frame_from_client(DMZ_HOST)
         .dont_fragment()
         .udp(1, 2, &[7; 1000 - 28]);
     assert_eq!(bench.receive(LAN, fits), Ok(Outcome::Sent));
-    bench.take_sent();
+    bench.take_sent_frames();
 
-    let frame = from_client(DMZ_HOST)
+    let frame = frame_from_client(DMZ_HOST)
         .dont_fragment()
         .udp(1, 2, &[7; 1000 - 27]);
     assert_eq!(bench.receive(LAN, frame.clone()), Err(DropReason::TooBig));
     assert_icmp_error(
-        &bench.only_sent().1,
-        GATEWAY,
+        &bench.take_single_sent_frame().1,
+        LAN_GATEWAY_IP,
         3,
         4,
         [0, 0, 0x03, 0xe8],
@@ -157,8 +169,8 @@ fn oversized_ipv6_packet_returns_packet_too_big() {
     let frame = from_client_v6().udp(1, 2, &[7; 1400]);
     assert_eq!(bench.receive(LAN, frame.clone()), Err(DropReason::TooBig));
     assert_icmp_error(
-        &bench.only_sent().1,
-        GATEWAY_V6,
+        &bench.take_single_sent_frame().1,
+        LAN_GATEWAY_IPV6,
         2,
         0,
         [0, 0, 0x03, 0xe8],
@@ -170,10 +182,10 @@ fn oversized_ipv6_packet_returns_packet_too_big() {
 fn oversized_packet_without_df_is_fragmented() {
     let mut bench = TestBench::active();
     let data: Vec<u8> = (0..1400).map(|n: u16| n.to_be_bytes()[1]).collect();
-    let frame = from_client(DMZ_HOST).udp(1, 2, &data);
+    let frame = frame_from_client(DMZ_HOST).udp(1, 2, &data);
     assert_eq!(bench.receive(LAN, frame), Ok(Outcome::Sent));
 
-    let sent = bench.take_sent();
+    let sent = bench.take_sent_frames();
     let build = FrameBuilder::new(DMZ_DEVICE_MAC, DMZ_MAC, CLIENT, DMZ_HOST).ttl(63);
     let datagram = build.udp_datagram(1, 2, &data);
     let first = build
@@ -187,9 +199,16 @@ fn oversized_packet_without_df_is_fragmented() {
 #[test]
 fn destinations_without_a_route_are_unreachable() {
     let mut bench = TestBench::active();
-    let frame = from_client("198.18.0.9").udp(1, 2, b"x");
+    let frame = frame_from_client("198.18.0.9").udp(1, 2, b"x");
     assert_eq!(bench.receive(LAN, frame.clone()), Err(DropReason::NoRoute));
-    assert_icmp_error(&bench.only_sent().1, GATEWAY, 3, 0, [0; 4], &frame);
+    assert_icmp_error(
+        &bench.take_single_sent_frame().1,
+        LAN_GATEWAY_IP,
+        3,
+        0,
+        [0; 4],
+        &frame,
+    );
 }
 
 #[test]
@@ -200,11 +219,11 @@ fn policy_drops_send_no_icmp_error() {
         ("198.19.0.9", DropReason::NoService),
         ("198.51.100.66", DropReason::AccessDenied),
     ] {
-        let frame = from_client(dst).udp(1, 2, b"x");
+        let frame = frame_from_client(dst).udp(1, 2, b"x");
         assert_eq!(bench.receive(LAN, frame), Err(reason), "{dst}");
     }
     assert_eq!(
-        bench.take_sent().len(),
+        bench.take_sent_frames().len(),
         1,
         "only the missing route causes an ICMP error"
     );
@@ -214,7 +233,7 @@ fn policy_drops_send_no_icmp_error() {
 #[test]
 fn frames_for_other_mac_addresses_are_dropped() {
     let mut bench = TestBench::active();
-    let mut build = from_client(SERVER);
+    let mut build = frame_from_client(SERVER);
     build.dst_mac = MacAddr([2, 9, 9, 9, 9, 9]);
     assert_eq!(
         bench.receive(LAN, build.udp(1, 2, b"x")),
@@ -236,7 +255,7 @@ fn martian_and_multicast_addresses_are_dropped() {
     for (src, dst, reason) in [
         ("127.0.0.1", DMZ_HOST, DropReason::MartianSource),
         ("224.0.0.1", DMZ_HOST, DropReason::MartianSource),
-        (GATEWAY, DMZ_HOST, DropReason::MartianSource),
+        (LAN_GATEWAY_IP, DMZ_HOST, DropReason::MartianSource),
         // Fails the reverse path check: the route to this source uses another interface.
         ("198.51.100.77", SERVER, DropReason::MartianSource),
         (CLIENT, "127.0.0.1", DropReason::MartianDestination),
@@ -247,18 +266,18 @@ fn martian_and_multicast_addresses_are_dropped() {
         let frame = FrameBuilder::new(CLIENT_MAC, LAN_VIRTUAL_MAC, src, dst).udp(1, 2, b"x");
         assert_eq!(bench.receive(LAN, frame), Err(reason), "{src} -> {dst}");
     }
-    assert!(bench.take_sent().is_empty());
+    assert!(bench.take_sent_frames().is_empty());
 }
 
 #[test]
 fn transit_vrrp_and_unsolicited_echo_replies_are_dropped() {
     let mut bench = TestBench::active();
-    let frame = from_client(DMZ_HOST).ip_frame(112, &[0; 16]);
+    let frame = frame_from_client(DMZ_HOST).ip_frame(112, &[0; 16]);
     assert_eq!(
         bench.receive(LAN, frame),
         Err(DropReason::UnsupportedProtocol)
     );
-    let reply = from_client(DMZ_HOST).echo(false, 5, b"x");
+    let reply = frame_from_client(DMZ_HOST).echo(false, 5, b"x");
     assert_eq!(bench.receive(LAN, reply), Err(DropReason::UnsolicitedIcmp));
 }
 
@@ -267,10 +286,10 @@ fn transit_vrrp_and_unsolicited_echo_replies_are_dropped() {
 fn icmp_errors_are_rate_limited() {
     let mut bench = TestBench::active();
     for _ in 0..250 {
-        let frame = from_client(DMZ_HOST).ttl(1).udp(1, 2, b"x");
+        let frame = frame_from_client(DMZ_HOST).ttl(1).udp(1, 2, b"x");
         assert_eq!(bench.receive(LAN, frame), Err(DropReason::TtlExceeded));
     }
-    assert_eq!(bench.take_sent().len(), 100);
+    assert_eq!(bench.take_sent_frames().len(), 100);
     assert_eq!(bench.drop_count(DropReason::IcmpRateLimited), 150);
     assert_eq!(bench.drop_count(DropReason::TtlExceeded), 250);
 }
@@ -287,17 +306,17 @@ fn gso_with_segment_size(size: u16) -> Offload {
 #[test]
 fn gso_frame_is_forwarded_unsegmented_if_its_segments_fit_the_mtu() {
     let mut bench = TestBench::active();
-    let client = from_client(DMZ_HOST).dont_fragment();
+    let client = frame_from_client(DMZ_HOST).dont_fragment();
     let syn = client.tcp((40_000, 443), 0x02, 1, 0, b"");
     assert_eq!(bench.receive(LAN, syn), Ok(Outcome::Sent));
-    bench.take_sent();
+    bench.take_sent_frames();
     let large = client.tcp((40_000, 443), 0x10, 2, 1, &[5; 4000]);
 
     let fits = gso_with_segment_size(960);
     let result = bench.receive_on_shard(0, LAN, large.clone(), fits);
     assert_eq!(result, Ok(Outcome::Sent));
-    assert_eq!(bench.only_sent().1.len(), large.len());
-    assert_eq!(bench.out.sent_frame_offloads.last(), Some(&fits));
+    assert_eq!(bench.take_single_sent_frame().1.len(), large.len());
+    assert_eq!(bench.outbox.sent_frame_offloads.last(), Some(&fits));
 
     let result = bench.receive_on_shard(0, LAN, large, gso_with_segment_size(961));
     assert_eq!(result, Err(DropReason::TooBig));

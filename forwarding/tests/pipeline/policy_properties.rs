@@ -5,16 +5,17 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use forwarding::analysis::{
-    AccessChange, Analysis, AnalysisInput, AssertionResult, ChangeKind, DeliveryTarget,
-    Expectation, Translation,
+    AccessChange, AnalysisInput, AssertionResult, ChangeKind, DeliveryTarget, DestinationNat,
+    ExpectedDelivery, PolicyAnalyzer,
 };
 use forwarding::model::plan::{PortIndex, Topology};
-use forwarding::{NextHops, Outcome, Plan, Routing};
+use forwarding::{NextHopLiveness, Outcome, Plan, Routing};
 use session::policy::{
-    AccessRule, Action, Condition, Firewall, FirewallRule, FlowMatch, InterfaceRules, MemberInput,
-    NatPool, NatRule, NatRules, Policy, PolicyInput, PoolEntry, PortMode, RangeSet, RedirectAction,
-    Scope, ServiceInput, SourceAction, SourceAddress, StaticMapping, TenantInput, Transport,
-    address_key, interface_key, protocol_key_range, transport_key,
+    AccessRule, Action, DefaultAccess, FieldCondition, Firewall, FirewallRule, FlowMatch,
+    InterfaceNatRules, NatPool, NatRule, NatRules, Policy, PolicyInput, PoolEntry, PortMode,
+    RangeSet, RedirectAction, ServiceInput, SourceNatAction, SourceNatAddress, StaticMapping,
+    TenantInput, TenantPrefixInput, Transport, address_key, interface_key,
+    match_values_of_protocol, transport_key,
 };
 use types::digest::splitmix64;
 use types::{Direction, Endpoint, FlowKey, Giid, Hop, NodeId, Protocol};
@@ -25,16 +26,16 @@ use crate::support::rules::{
     UNROUTED_HOST, multi_wan_rules, port_forward_service, public_service, uplink_route,
 };
 use crate::support::{
-    CLIENT, CLIENT_MAC, CLIENT_V6, DMZ_DEVICE_MAC, DMZ_HOST, DMZ_HOST_V6, EXTERNAL_IP, GATEWAY,
-    GATEWAY_V6, LAN_DEVICE_MAC, SERVER, TestBench, WAN_DEVICE_MAC,
+    CLIENT, CLIENT_MAC, CLIENT_V6, DMZ_DEVICE_MAC, DMZ_HOST, DMZ_HOST_V6, LAN_DEVICE_MAC,
+    LAN_GATEWAY_IP, LAN_GATEWAY_IPV6, SERVER, SOURCE_NAT_IP, TestBench, WAN_DEVICE_MAC,
 };
 
 const SEED_COUNT: u64 = 48;
-const PROBES_PER_SEED: usize = 250;
+const TEST_FLOWS_PER_SEED: usize = 250;
 const DEVICE_MACS: [types::MacAddr; 3] = [LAN_DEVICE_MAC, WAN_DEVICE_MAC, DMZ_DEVICE_MAC];
 
 /// The test senders, as ingress port index and source address, including a spoofed one.
-const SOURCES: [(usize, &str); 10] = [
+const INGRESS_PORTS_AND_SOURCE_IPS: [(usize, &str); 10] = [
     (0, CLIENT),
     (0, "192.0.2.200"),
     (0, "198.18.5.5"),
@@ -55,11 +56,11 @@ const DESTINATIONS: [&str; 13] = [
     "203.0.113.70",
     "198.19.0.8",
     "198.19.7.7",
-    EXTERNAL_IP,
-    GATEWAY,
+    SOURCE_NAT_IP,
+    LAN_GATEWAY_IP,
     "2001:db8:1::a",
     "2001:db8:3::a",
-    GATEWAY_V6,
+    LAN_GATEWAY_IPV6,
 ];
 const PREFIXES: [&str; 10] = [
     "0.0.0.0/0",
@@ -78,17 +79,18 @@ const SOURCE_PORTS: [u16; 2] = [1_000, 2_000];
 const TENANTS: [&str; 3] = ["staff", "admin.staff", "guest"];
 
 /// A placeholder destination for packets that the router itself answers.
-const ROUTER_DESTINATION: Endpoint = Endpoint::new(IpAddr::V4(std::net::Ipv4Addr::UNSPECIFIED), 0);
+const ANSWERED_BY_ROUTER_MARKER: Endpoint =
+    Endpoint::new(IpAddr::V4(std::net::Ipv4Addr::UNSPECIFIED), 0);
 
 struct RandomGenerator(u64);
 
 /// A test flow's first packet: the index of its ingress port, and its flow key.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
-struct Probe(usize, FlowKey);
+struct TestFlow(usize, FlowKey);
 
 /// Where a packet was delivered: the egress interface and the translated destination, or `None` if the router itself
 /// replied.
-type Delivery = Option<(Giid, Endpoint)>;
+type EgressAndDestination = Option<(Giid, Endpoint)>;
 
 impl RandomGenerator {
     fn next_below(&mut self, limit: usize) -> usize {
@@ -104,9 +106,13 @@ impl RandomGenerator {
         self.next_below(count) == 0
     }
 
-    fn condition(&mut self, rarity: usize, set: impl Fn(&mut Self) -> RangeSet) -> Condition {
+    fn random_match_condition(
+        &mut self,
+        rarity: usize,
+        set: impl Fn(&mut Self) -> RangeSet,
+    ) -> FieldCondition {
         let mut sets = |rarity| Vec::from_iter(self.one_in(rarity).then(|| Arc::new(set(self))));
-        Condition {
+        FieldCondition {
             include: sets(rarity),
             exclude: sets(3 * rarity),
         }
@@ -119,16 +125,18 @@ impl RandomGenerator {
         let mut conditions = FlowMatch {
             tenants: Vec::from_iter(self.one_in(4).then(|| self.pick(&TENANTS).into())),
             excluded_tenants: Vec::from_iter(self.one_in(8).then(|| self.pick(&TENANTS).into())),
-            ingress: self.condition(4, interface),
-            egress: self.condition(4, interface),
-            source: self.condition(3, prefix),
-            destination: self.condition(2, prefix),
-            transport: self.condition(2, |it| it.transport().to_range_set()),
-            source_port: Condition::default(),
+            ingress: self.random_match_condition(4, interface),
+            egress: self.random_match_condition(4, interface),
+            source: self.random_match_condition(3, prefix),
+            destination: self.random_match_condition(2, prefix),
+            transport: self.random_match_condition(2, |it| it.transport().to_range_set()),
+            source_port: FieldCondition::default(),
         };
         if self.one_in(6) {
-            conditions.transport = Condition::within(protocol_key_range(Protocol::UDP).into());
-            conditions.source_port = Condition::within(singleton_set(SOURCE_PORTS[0].into()));
+            conditions.transport =
+                FieldCondition::matching_values_in(match_values_of_protocol(Protocol::UDP).into());
+            conditions.source_port =
+                FieldCondition::matching_values_in(singleton_set(SOURCE_PORTS[0].into()));
         }
         conditions
     }
@@ -155,7 +163,7 @@ impl RandomGenerator {
         };
         let mut service = match self.next_below(6) {
             0 | 1 => public_service(prefix, Vec::new()),
-            2 if name > 0 => port_forward_service(EXTERNAL_IP, 8080, &["192.0.2.99"]),
+            2 if name > 0 => port_forward_service(SOURCE_NAT_IP, 8080, &["192.0.2.99"]),
             3 | 4 if has_two_uplinks => public_service(
                 prefix,
                 vec![uplink_route(SERVER, 1, 1), uplink_route(DMZ_HOST, 1, 1)],
@@ -163,7 +171,11 @@ impl RandomGenerator {
             _ => public_service(prefix, vec![uplink_route(SERVER, 1, 1)]),
         };
         service.name = format!("s{name}").into();
-        service.scope = self.pick(&[Scope::Public, Scope::Public, Scope::Private]);
+        service.default_access = self.pick(&[
+            DefaultAccess::Public,
+            DefaultAccess::Public,
+            DefaultAccess::Private,
+        ]);
         if service.transports.is_empty() && self.one_in(4) {
             service.transports.push(self.transport());
         }
@@ -180,7 +192,7 @@ impl RandomGenerator {
     }
 
     /// Generates two random plans with the same interfaces, and with some services and rules in common.
-    fn plan_pair(&mut self) -> [Plan; 2] {
+    fn random_overlapping_plans(&mut self) -> [Plan; 2] {
         let (mut base, has_two_uplinks) = (plan(NodeId(1), 1), self.one_in(3));
         base.interfaces[2].tenant = (!has_two_uplinks).then(|| "guest".into());
         let more = [("198.18.5.0/24", 1, CLIENT), ("0.0.0.0/0", 2, SERVER)];
@@ -229,7 +241,7 @@ impl RandomGenerator {
     fn with_nat_rules(&mut self, mut plan: Plan) -> Plan {
         let pool = NatPool(vec![PoolEntry {
             prefix: "203.0.113.96/28".parse().unwrap(),
-            is_dynamic: false,
+            is_endpoint_independent: false,
             tenants: vec!["admin.staff".into()],
         }]);
         let nat = plan.policy.nat();
@@ -242,14 +254,17 @@ impl RandomGenerator {
             })
             .into();
         interfaces.get_mut(&Giid(2)).unwrap().default_pool = Some(Arc::new(pool));
-        let nat = NatRules::new(interfaces, &nat.mappings().copied().collect::<Vec<_>>());
+        let nat = NatRules::new(
+            interfaces,
+            &nat.static_mappings().copied().collect::<Vec<_>>(),
+        );
         let source_rules = (0..4).map(|number| {
-            let address = self.pick(&[SourceAddress::Original, SourceAddress::Egress]);
+            let address = self.pick(&[SourceNatAddress::Original, SourceNatAddress::Egress]);
             let port_mode = PortMode::Keep;
             NatRule::new(
                 number,
                 self.flow_match(),
-                SourceAction { address, port_mode },
+                SourceNatAction { address, port_mode },
             )
         });
         let source_rules = source_rules.collect();
@@ -258,21 +273,24 @@ impl RandomGenerator {
             ports: 53..=80,
         };
         let conditions = FlowMatch {
-            egress: Condition::default(),
-            transport: Condition::within(redirected.to_range_set()),
+            egress: FieldCondition::default(),
+            transport: FieldCondition::matching_values_in(redirected.to_range_set()),
             ..self.flow_match()
         };
         let port = self.pick(&[None, Some(22)]);
         let redirects = vec![NatRule::new(9, conditions, RedirectAction { port })];
         let policy = Policy::clone(&plan.policy).with_nat(nat);
-        plan.policy = Arc::new(policy.with_ordered_nat(source_rules, redirects));
+        plan.policy = Arc::new(policy.with_source_nat_and_redirects(source_rules, redirects));
         plan
     }
 
-    fn probes(&mut self) -> BTreeSet<Probe> {
+    fn random_test_flows(&mut self) -> BTreeSet<TestFlow> {
         let mut probes = BTreeSet::new();
-        while probes.len() < PROBES_PER_SEED {
-            let ((port, source), destination) = (self.pick(&SOURCES), self.pick(&DESTINATIONS));
+        while probes.len() < TEST_FLOWS_PER_SEED {
+            let ((port, source), destination) = (
+                self.pick(&INGRESS_PORTS_AND_SOURCE_IPS),
+                self.pick(&DESTINATIONS),
+            );
             let [source, destination] =
                 [source, destination].map(|it| it.parse::<IpAddr>().unwrap());
             let icmp = if source.is_ipv4() {
@@ -300,11 +318,11 @@ impl RandomGenerator {
             };
             // The router answers a ping without a reverse path check, and the analysis has no spoofed senders.
             let is_spoofed_ping = protocol.is_icmp()
-                && [EXTERNAL_IP, GATEWAY].contains(&destination.to_string().as_str())
+                && [SOURCE_NAT_IP, LAN_GATEWAY_IP].contains(&destination.to_string().as_str())
                 && ![(0, CLIENT), (1, SERVER), (2, DMZ_HOST)]
                     .contains(&(port, &source.to_string()));
             if source.is_ipv4() == destination.is_ipv4() && !is_spoofed_ping {
-                probes.insert(Probe(port, key));
+                probes.insert(TestFlow(port, key));
             }
         }
         probes
@@ -323,7 +341,7 @@ fn lan_tenants() -> Vec<TenantInput> {
     ];
     let tenant = |(name, prefix): (&str, &str)| TenantInput {
         name: name.into(),
-        members: vec![MemberInput {
+        source_prefixes: vec![TenantPrefixInput {
             interface: Some(Giid(1)),
             prefix: prefix.parse().unwrap(),
         }],
@@ -333,10 +351,10 @@ fn lan_tenants() -> Vec<TenantInput> {
 
 fn one_to_one_nat_rules() -> NatRules {
     let public_prefix = "203.0.113.64/28".parse().unwrap();
-    let wan = InterfaceRules {
-        proxied_prefixes: vec![public_prefix],
+    let wan = InterfaceNatRules {
+        proxy_arp_and_ndp_prefixes: vec![public_prefix],
         gateways: vec![SERVER.parse().unwrap()],
-        ..InterfaceRules::default()
+        ..InterfaceNatRules::default()
     };
     let mapping = StaticMapping {
         inside_interface: Giid(1),
@@ -347,7 +365,7 @@ fn one_to_one_nat_rules() -> NatRules {
     NatRules::new([(Giid(2), wan)].into(), &[mapping])
 }
 
-impl Probe {
+impl TestFlow {
     fn frame(self) -> Vec<u8> {
         let FlowKey { src, dst, protocol } = self.1;
         let build = FrameBuilder::new(
@@ -366,7 +384,7 @@ impl Probe {
 
     /// The probe's destination, transport, source and source port as `RangeSet` values, in the order that the flow
     /// analysis uses.
-    fn range_keys(self) -> [u128; 4] {
+    fn flow_fields_as_u128(self) -> [u128; 4] {
         let FlowKey { src, dst, protocol } = self.1;
         [
             address_key(dst.ip),
@@ -378,9 +396,9 @@ impl Probe {
 
     fn flow_match(self) -> FlowMatch {
         let [destination, transport, source, source_port] = self
-            .range_keys()
-            .map(|it| Condition::within(singleton_set(it)));
-        let ingress = Condition::within(singleton_set(self.0 as u128 + 1));
+            .flow_fields_as_u128()
+            .map(|it| FieldCondition::matching_values_in(singleton_set(it)));
+        let ingress = FieldCondition::matching_values_in(singleton_set(self.0 as u128 + 1));
         FlowMatch {
             ingress,
             source,
@@ -392,7 +410,7 @@ impl Probe {
     }
 
     /// The probe's translated destination, if the probe is among the flows of `change`.
-    fn destination_in(self, change: &AccessChange) -> Option<Endpoint> {
+    fn translated_dst_if_in_access_change(self, change: &AccessChange) -> Option<Endpoint> {
         let (flows, dst) = (&change.flows, self.1.dst);
         let sets = [
             &flows.destinations,
@@ -403,15 +421,15 @@ impl Probe {
         let is_in = change.ingress.as_str() == ["lan", "wan", "dmz"][self.0]
             && sets
                 .iter()
-                .zip(self.range_keys())
+                .zip(self.flow_fields_as_u128())
                 .all(|(set, key)| set.contains(key));
         is_in.then(|| match change.target {
-            DeliveryTarget::Router | DeliveryTarget::Redirected(..) => ROUTER_DESTINATION,
+            DeliveryTarget::Router | DeliveryTarget::Redirected(..) => ANSWERED_BY_ROUTER_MARKER,
             DeliveryTarget::Host(address, port) => {
                 let ip = match address {
-                    Translation::None => dst.ip,
-                    Translation::Fixed(ip) => ip,
-                    Translation::Mapped { .. } => {
+                    DestinationNat::None => dst.ip,
+                    DestinationNat::Fixed(ip) => ip,
+                    DestinationNat::Mapped { .. } => {
                         one_to_one_nat_rules().to_inside_address(dst.ip).unwrap().1
                     }
                 };
@@ -429,9 +447,9 @@ fn bench_with_dead_gateway(plan: &Plan, (giid, gateway): (u16, &str)) -> TestBen
         neighbor: gateway.parse().unwrap(),
     }]
     .into();
-    let next_hops = Arc::new(NextHops {
+    let next_hops = Arc::new(NextHopLiveness {
         dead_gateways,
-        ..NextHops::default()
+        ..NextHopLiveness::default()
     });
     bench.shared.routing.store(Arc::new(Routing {
         next_hops,
@@ -449,7 +467,10 @@ impl DeliveryObserver {
         Self([(3, DMZ_HOST), (2, SERVER)].map(|dead| bench_with_dead_gateway(plan, dead)))
     }
 
-    fn observe(&mut self, probe: Probe) -> [Option<Delivery>; 2] {
+    fn send_and_observe_deliveries(
+        &mut self,
+        probe: TestFlow,
+    ) -> [Option<EgressAndDestination>; 2] {
         self.0.each_mut().map(|bench| {
             let outcome = bench.receive(PortIndex(probe.0), probe.frame());
             let table = bench.shards[0].table();
@@ -475,11 +496,11 @@ impl DeliveryObserver {
         })
     }
 
-    fn destinations(&mut self, probe: Probe) -> BTreeSet<Endpoint> {
-        self.observe(probe)
+    fn destinations(&mut self, probe: TestFlow) -> BTreeSet<Endpoint> {
+        self.send_and_observe_deliveries(probe)
             .into_iter()
             .flatten()
-            .map(|it| it.map_or(ROUTER_DESTINATION, |(_, to)| to))
+            .map(|it| it.map_or(ANSWERED_BY_ROUTER_MARKER, |(_, to)| to))
             .collect()
     }
 }
@@ -491,25 +512,29 @@ fn egress_and_destination(session: &session::Session) -> (Giid, Endpoint) {
     )
 }
 
-fn analysis_site(plan: &Plan) -> AnalysisInput {
+fn analysis_input(plan: &Plan) -> AnalysisInput {
     AnalysisInput {
         topology: Topology::new(plan.clone(), &DEVICE_MACS),
         routing: Routing::default(),
-        peer_addresses: RangeSet::default(),
+        peer_node_addresses: RangeSet::default(),
         local_services: Vec::new(),
         dynamic_route_interfaces: Vec::new(),
-        has_egress_assertion: true,
+        has_egress_interface_assertion: true,
     }
 }
 
 #[test]
 fn computed_access_changes_between_two_policies_match_real_forwarding() {
-    check_access_changes(RandomGenerator::plan_pair);
+    check_access_changes(RandomGenerator::random_overlapping_plans);
 }
 
 #[test]
 fn computed_access_changes_with_nat_rules_match_real_forwarding() {
-    check_access_changes(|random| random.plan_pair().map(|it| random.with_nat_rules(it)));
+    check_access_changes(|random| {
+        random
+            .random_overlapping_plans()
+            .map(|it| random.with_nat_rules(it))
+    });
 }
 
 fn check_access_changes(plan_pair: impl Fn(&mut RandomGenerator) -> [Plan; 2]) {
@@ -517,18 +542,21 @@ fn check_access_changes(plan_pair: impl Fn(&mut RandomGenerator) -> [Plan; 2]) {
     for seed in 0..SEED_COUNT {
         let mut random = RandomGenerator(seed << 32);
         let plans = plan_pair(&mut random);
-        let (sites, mut analysis) = (plans.each_ref().map(analysis_site), Analysis::default());
+        let (sites, mut analysis) = (
+            plans.each_ref().map(analysis_input),
+            PolicyAnalyzer::default(),
+        );
         let [old, new] = sites.each_ref().map(|it| analysis.analyze(it));
         let changes = analysis.access_changes(&old, &new, usize::MAX);
         assert_eq!(analysis.access_changes(&new, &new, usize::MAX), []);
         let mut observers = plans.each_ref().map(DeliveryObserver::new);
-        for probe in random.probes() {
+        for probe in random.random_test_flows() {
             let [before, after] = observers.each_mut().map(|it| it.destinations(probe));
             let listed = |kind| -> BTreeSet<_> {
                 changes
                     .iter()
                     .filter(|it| it.kind == kind)
-                    .filter_map(|it| probe.destination_in(it))
+                    .filter_map(|it| probe.translated_dst_if_in_access_change(it))
                     .collect()
             };
             assert_eq!(
@@ -552,17 +580,19 @@ fn policy_assertion_results_match_real_forwarding() {
     let (mut holding, mut broken) = (0, 0);
     for seed in 0..SEED_COUNT {
         let mut random = RandomGenerator((SEED_COUNT + seed) << 32);
-        let [plan, _] = random.plan_pair();
+        let [plan, _] = random.random_overlapping_plans();
         let (site, mut analysis, mut observer) = (
-            analysis_site(&plan),
-            Analysis::default(),
+            analysis_input(&plan),
+            PolicyAnalyzer::default(),
             DeliveryObserver::new(&plan),
         );
         let reach = analysis.analyze(&site);
         let is_broken = |it: &AssertionResult| matches!(it, AssertionResult::Violated(_));
-        for probe in random.probes().into_iter().step_by(5) {
-            let paths = observer.observe(probe).map(|it| it.is_some());
-            let [never, always] = [Expectation::Never, Expectation::Always]
+        for probe in random.random_test_flows().into_iter().step_by(5) {
+            let paths = observer
+                .send_and_observe_deliveries(probe)
+                .map(|it| it.is_some());
+            let [never, always] = [ExpectedDelivery::Never, ExpectedDelivery::Always]
                 .map(|it| analysis.check_assertion(&reach, &probe.flow_match(), it, true));
             // `never` also names the flows that are translated to the destination.
             let is_translated =
@@ -576,7 +606,7 @@ fn policy_assertion_results_match_real_forwarding() {
             assert!(holds || paths.contains(&false), "seed {seed}: {probe:?}");
             holding += usize::from(holds);
         }
-        for expectation in [Expectation::Never, Expectation::Always].repeat(10) {
+        for expectation in [ExpectedDelivery::Never, ExpectedDelivery::Always].repeat(10) {
             if let AssertionResult::Violated(example) =
                 analysis.check_assertion(&reach, &random.flow_match(), expectation, true)
             {
@@ -586,10 +616,10 @@ fn policy_assertion_results_match_real_forwarding() {
                     .position(|it| it.name == example.ingress)
                     .unwrap();
                 let paths = observer
-                    .observe(Probe(port, example.key))
+                    .send_and_observe_deliveries(TestFlow(port, example.key))
                     .map(|it| it.is_some());
                 assert!(
-                    paths.contains(&(expectation == Expectation::Never)),
+                    paths.contains(&(expectation == ExpectedDelivery::Never)),
                     "seed {seed}: {example:?}"
                 );
                 broken += 1;
@@ -607,9 +637,9 @@ fn no_session_outlives_the_policy_that_allowed_it() {
     let (mut ended, mut kept) = (0, 0);
     for seed in 0..SEED_COUNT {
         let mut random = RandomGenerator((2 * SEED_COUNT + seed) << 32);
-        let [old, new] = random.plan_pair();
+        let [old, new] = random.random_overlapping_plans();
         let mut running = bench_with_dead_gateway(&old, random.pick(&[(2, SERVER), (3, DMZ_HOST)]));
-        for probe in random.probes() {
+        for probe in random.random_test_flows() {
             let _any_outcome = running.receive(PortIndex(probe.0), probe.frame());
         }
         let opened = running.session_count();
@@ -621,10 +651,10 @@ fn no_session_outlives_the_policy_that_allowed_it() {
         let mut observer = DeliveryObserver::new(&new);
         for (_, session) in running.shards[0].table().iter() {
             // A session without a route carries nothing.
-            if !session.hop(Direction::Forward).is_unrouted() {
+            if !session.hop(Direction::Forward).is_awaiting_route() {
                 let port = usize::from(session.ingress_interface(Direction::Forward).0 - 1);
-                let probe = Probe(port, session.key(Direction::Forward));
-                let allowed = observer.observe(probe);
+                let probe = TestFlow(port, session.key(Direction::Forward));
+                let allowed = observer.send_and_observe_deliveries(probe);
                 // With a route through one uplink, a session may stay on the other.
                 let is_uplink = |giid| {
                     new.policy

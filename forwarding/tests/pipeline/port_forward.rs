@@ -1,15 +1,15 @@
 //! Port forwarding on four shards. The LAN host `CLIENT` is the server.
 
 use forwarding::Outcome;
-use session::policy::{NatRules, Scope, ServiceInput};
+use session::policy::{DefaultAccess, NatRules, ServiceInput};
 use types::DropReason;
 
 use crate::support::frames::{FrameBuilder, UDP, icmp_error_body};
 use crate::support::rules::{UNROUTED_HOST, multi_wan_rules, port_forward_service, public_service};
 use crate::support::{
-    CLIENT, CLIENT_MAC, CLIENT_V6, DMZ, DMZ_DEVICE_MAC, DMZ_HOST_V6, DMZ_MAC, EXTERNAL_IP, LAN,
-    LAN_VIRTUAL_MAC, LAN_VIRTUAL_MAC_V6, SERVER, SERVER_MAC, TestBench, WAN, WAN_VIRTUAL_MAC,
-    from_client, from_server, source_port,
+    CLIENT, CLIENT_MAC, CLIENT_V6, DMZ, DMZ_DEVICE_MAC, DMZ_HOST_V6, DMZ_MAC, LAN, LAN_VIRTUAL_MAC,
+    LAN_VIRTUAL_MAC_V6, SERVER, SERVER_MAC, SOURCE_NAT_IP, TestBench, WAN, WAN_VIRTUAL_MAC,
+    frame_from_client, frame_from_server, source_port,
 };
 
 /// The source ports of the test flows: enough to spread them over every shard.
@@ -18,7 +18,7 @@ const OTHER_LAN_HOST: &str = "192.0.2.10";
 
 fn port_forward_services(port: u16, targets: &[&str]) -> Vec<ServiceInput> {
     vec![
-        port_forward_service(EXTERNAL_IP, port, targets),
+        port_forward_service(SOURCE_NAT_IP, port, targets),
         public_service("203.0.113.0/24", Vec::new()),
     ]
 }
@@ -36,7 +36,7 @@ fn port_forward_bench() -> TestBench {
 }
 
 fn from_remote_host() -> FrameBuilder {
-    FrameBuilder::new(SERVER_MAC, WAN_VIRTUAL_MAC, UNROUTED_HOST, EXTERNAL_IP)
+    FrameBuilder::new(SERVER_MAC, WAN_VIRTUAL_MAC, UNROUTED_HOST, SOURCE_NAT_IP)
 }
 
 fn as_received_by_target(source: &str) -> FrameBuilder {
@@ -44,7 +44,7 @@ fn as_received_by_target(source: &str) -> FrameBuilder {
 }
 
 fn as_received_by_remote() -> FrameBuilder {
-    FrameBuilder::new(WAN_VIRTUAL_MAC, SERVER_MAC, EXTERNAL_IP, UNROUTED_HOST).ttl(63)
+    FrameBuilder::new(WAN_VIRTUAL_MAC, SERVER_MAC, SOURCE_NAT_IP, UNROUTED_HOST).ttl(63)
 }
 
 #[track_caller]
@@ -55,7 +55,7 @@ fn assert_udp_round_trips(bench: &mut TestBench, public: u16) {
             as_received_by_target(UNROUTED_HOST).udp(port, 80, b"q")
         );
         assert_eq!(
-            bench.assert_forwarded(LAN, from_client(UNROUTED_HOST).udp(80, port, b"a")),
+            bench.assert_forwarded(LAN, frame_from_client(UNROUTED_HOST).udp(80, port, b"a")),
             as_received_by_remote().udp(public, port, b"a")
         );
     }
@@ -65,8 +65,8 @@ fn assert_udp_round_trips(bench: &mut TestBench, public: u16) {
 fn port_forwarded_sessions_survive_a_takeover_and_resharding() {
     let mut bench = port_forward_bench();
     assert_udp_round_trips(&mut bench, 8080);
-    let mut next = bench.fail_over();
-    assert_eq!(next.take_offloaded().len(), 2 * SOURCE_PORTS.len());
+    let mut next = bench.peer_after_takeover();
+    assert_eq!(next.take_offloaded_flows().len(), 2 * SOURCE_PORTS.len());
     assert_udp_round_trips(&mut next, 8080);
     next.begin_resharding(3);
     assert_udp_round_trips(&mut next, 8080);
@@ -81,15 +81,15 @@ fn port_forward_drops_other_ports_denied_senders_and_spoofed_lan_sources() {
         bench.receive(WAN, from_remote_host().udp(1, 8081, b"")),
         Err(DropReason::UnsolicitedInbound)
     );
-    let spoofed = FrameBuilder::new(SERVER_MAC, WAN_VIRTUAL_MAC, OTHER_LAN_HOST, EXTERNAL_IP);
+    let spoofed = FrameBuilder::new(SERVER_MAC, WAN_VIRTUAL_MAC, OTHER_LAN_HOST, SOURCE_NAT_IP);
     assert_eq!(
         bench.receive(WAN, spoofed.udp(1, 8080, b"")),
         Err(DropReason::MartianSource)
     );
     bench.commit_policy(
         vec![ServiceInput {
-            scope: Scope::Private,
-            ..port_forward_service(EXTERNAL_IP, 8080, &[CLIENT])
+            default_access: DefaultAccess::Private,
+            ..port_forward_service(SOURCE_NAT_IP, 8080, &[CLIENT])
         }],
         multi_wan_rules(),
     );
@@ -101,7 +101,7 @@ fn port_forward_drops_other_ports_denied_senders_and_spoofed_lan_sources() {
 
 #[test]
 fn nat_reflection_translates_the_lan_source_to_the_public_address() {
-    for public in [EXTERNAL_IP, "203.0.113.80"] {
+    for public in [SOURCE_NAT_IP, "203.0.113.80"] {
         let mut bench = port_forward_bench();
         bench.commit_policy(
             vec![port_forward_service(public, 8080, &[CLIENT])],
@@ -111,18 +111,18 @@ fn nat_reflection_translates_the_lan_source_to_the_public_address() {
         let seen: Vec<_> = SOURCE_PORTS
             .map(|port| bench.assert_forwarded(LAN, request.udp(port, 8080, b"q")))
             .collect();
-        for mut node in [bench.fail_over(), bench] {
+        for mut node in [bench.peer_after_takeover(), bench] {
             for (port, frame) in SOURCE_PORTS.zip(&seen) {
                 let outside = source_port(frame);
                 assert_eq!(*frame, as_received_by_target(public).udp(outside, 80, b"q"));
                 let expected =
                     FrameBuilder::new(LAN_VIRTUAL_MAC, DMZ_MAC, public, OTHER_LAN_HOST).ttl(63);
                 assert_eq!(
-                    node.assert_forwarded(LAN, from_client(public).udp(80, outside, b"a")),
+                    node.assert_forwarded(LAN, frame_from_client(public).udp(80, outside, b"a")),
                     expected.udp(8080, port, b"a")
                 );
             }
-            assert_eq!(node.sessions_after_seconds(1_000), 0);
+            assert_eq!(node.session_count_after_seconds(1_000), 0);
             assert_eq!(node.shared.nat.lock().ports_in_use(), 0);
         }
     }
@@ -143,17 +143,21 @@ fn icmp_errors_are_translated_and_hide_inner_routers() {
                 &icmp_error_body(&from_remote_host().ttl(63).udp(port, 8080, b"q"))
             )
         );
-        let reply = bench.assert_forwarded(LAN, from_client(UNROUTED_HOST).udp(80, port, b"a"));
-        let original = from_client(UNROUTED_HOST).ttl(63).udp(80, port, b"a");
+        let reply =
+            bench.assert_forwarded(LAN, frame_from_client(UNROUTED_HOST).udp(80, port, b"a"));
+        let original = frame_from_client(UNROUTED_HOST).ttl(63).udp(80, port, b"a");
         assert_eq!(
-            bench.assert_forwarded(WAN, from_server().icmp(3, 4, &icmp_error_body(&reply))),
+            bench.assert_forwarded(
+                WAN,
+                frame_from_server().icmp(3, 4, &icmp_error_body(&reply))
+            ),
             as_received_by_target(SERVER).icmp(3, 4, &icmp_error_body(&original))
         );
     }
 }
 
 #[test]
-fn fragments_in_reverse_order_open_a_session() {
+fn fragments_in_reverse_order_open_a_port_forwarded_session() {
     let mut bench = port_forward_bench();
     for port in SOURCE_PORTS {
         let pieces = |build: FrameBuilder, to| {
@@ -171,7 +175,7 @@ fn fragments_in_reverse_order_open_a_session() {
         assert_eq!(bench.receive(WAN, last), Ok(Outcome::Waiting));
         bench.receive(WAN, first).unwrap();
         assert_eq!(
-            bench.take_sent(),
+            bench.take_sent_frames(),
             pieces(as_received_by_target(UNROUTED_HOST), 80).map(|it| (LAN, it))
         );
     }
@@ -183,16 +187,17 @@ fn new_port_forward_coexists_with_a_source_nat_session_on_the_same_port() {
     let port = bench.open_tcp_connection(50_000);
     bench.commit_policy(port_forward_services(port, &[CLIENT]), multi_wan_rules());
     assert_udp_round_trips(&mut bench, port);
-    for mut node in [bench.fail_over(), bench] {
+    for mut node in [bench.peer_after_takeover(), bench] {
         assert_udp_round_trips(&mut node, port);
         for source in SOURCE_PORTS {
             node.assert_forwarded(WAN, from_remote_host().tcp((source, port), 0x02, 1, 0, b""));
             node.assert_forwarded(
                 LAN,
-                from_client(UNROUTED_HOST).tcp((80, source), 0x12, 1, 2, b""),
+                frame_from_client(UNROUTED_HOST).tcp((80, source), 0x12, 1, 2, b""),
             );
         }
-        let data = node.assert_forwarded(WAN, from_server().tcp((443, port), 0x10, 10, 2, b"x"));
+        let data =
+            node.assert_forwarded(WAN, frame_from_server().tcp((443, port), 0x10, 10, 2, b"x"));
         assert_eq!(
             data,
             as_received_by_target(SERVER).tcp((443, 50_000), 0x10, 10, 2, b"x")
@@ -208,7 +213,7 @@ fn source_nat_takes_a_forwarded_port_only_if_no_other_is_left() {
         multi_wan_rules(),
     );
     let outside = |bench: &mut TestBench, port| {
-        source_port(&bench.assert_forwarded(LAN, from_client(SERVER).udp(port, 53, b"")))
+        source_port(&bench.assert_forwarded(LAN, frame_from_client(SERVER).udp(port, 53, b"")))
     };
     assert_eq!(outside(&mut bench, 1601), 1601);
     assert_ne!(outside(&mut bench, 1600), 1600);
@@ -230,14 +235,15 @@ fn inbound_and_outbound_sessions_between_the_same_endpoints_keep_separate_transl
     bench.commit_policy(services.concat(), multi_wan_rules());
     for port in SOURCE_PORTS {
         let outside =
-            source_port(&bench.assert_forwarded(LAN, from_client(SERVER).udp(80, port, b"")));
-        let seen = source_port(&bench.assert_forwarded(WAN, from_server().udp(port, 8080, b"")));
+            source_port(&bench.assert_forwarded(LAN, frame_from_client(SERVER).udp(80, port, b"")));
+        let seen =
+            source_port(&bench.assert_forwarded(WAN, frame_from_server().udp(port, 8080, b"")));
         assert!(outside == 8000 && seen != port);
         for (to, from) in [(seen, 8080), (port, outside)] {
             let expected =
-                FrameBuilder::new(WAN_VIRTUAL_MAC, SERVER_MAC, EXTERNAL_IP, SERVER).ttl(63);
+                FrameBuilder::new(WAN_VIRTUAL_MAC, SERVER_MAC, SOURCE_NAT_IP, SERVER).ttl(63);
             assert_eq!(
-                bench.assert_forwarded(LAN, from_client(SERVER).udp(80, to, b"")),
+                bench.assert_forwarded(LAN, frame_from_client(SERVER).udp(80, to, b"")),
                 expected.udp(from, port, b"")
             );
         }

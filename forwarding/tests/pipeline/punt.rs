@@ -9,13 +9,13 @@ use types::{DropReason, InterfaceAddress, MacAddr};
 
 use crate::support::frames::{FrameBuilder, icmp_error_body, neighbor_solicitation};
 use crate::support::{
-    CLIENT, CLIENT_MAC, EXTERNAL_IP, GATEWAY, LAN, LAN_VIRTUAL_MAC, LAN_VIRTUAL_MAC_V6, SERVER,
-    SERVER_MAC, TestBench, UTILITY_IP, WAN, WAN_VIRTUAL_MAC, WAN_VIRTUAL_MAC_V6, from_client,
-    from_server,
+    CLIENT, CLIENT_MAC, LAN, LAN_GATEWAY_IP, LAN_VIRTUAL_MAC, LAN_VIRTUAL_MAC_V6, PER_NODE_LAN_IP,
+    SERVER, SERVER_MAC, SOURCE_NAT_IP, TestBench, WAN, WAN_VIRTUAL_MAC, WAN_VIRTUAL_MAC_V6,
+    frame_from_client, frame_from_server,
 };
 
 fn subscribe_local_service(bench: &TestBench, service: PuntService) -> Subscription {
-    let subscription = bench.shared.punt.subscribe(service);
+    let subscription = bench.shared.punt_dispatcher.subscribe(service);
     subscription.set_filter(|candidate| candidate.is_local.into());
     subscription
 }
@@ -31,22 +31,25 @@ fn send_from_local_service(
         ingress: LAN,
         frame: &mut frame,
         offload: Offload::None,
-        stage: PipelineStage::Outbound(forwarding::Outbound {
+        stage: PipelineStage::Outbound(forwarding::LocalFlowOrigin {
             service: PuntService::Dns,
             uplink: None,
         }),
     };
-    bench.shards[0].process(input, &mut bench.out)
+    bench.shards[0].process(input, &mut bench.outbox)
 }
 
 #[test]
 fn punt_rate_limit_applies_separately_per_service_and_interface() {
     let mut bench = crate::routing::bench_with_bgp_and_ospf();
     let _host = subscribe_local_service(&bench, PuntService::Host);
-    let ntp = from_server().udp(123, 123, b"time");
+    let ntp = frame_from_server().udp(123, 123, b"time");
     for (service, frame) in [
         (PuntService::Host, ntp.clone()),
-        (PuntService::Ospf, from_server().ip_frame(89, &[2; 44])),
+        (
+            PuntService::Ospf,
+            frame_from_server().ip_frame(89, &[2; 44]),
+        ),
     ] {
         let results = (0..2_000).map(|_| bench.receive(WAN, frame.clone()));
         assert_eq!(
@@ -56,11 +59,14 @@ fn punt_rate_limit_applies_separately_per_service_and_interface() {
     }
     assert_eq!(bench.drop_count(DropReason::PuntRateLimited), 3_000);
     assert_eq!(
-        bench.receive(WAN, from_server().tcp((50_000, 179), 2, 1, 0, b"")),
+        bench.receive(WAN, frame_from_server().tcp((50_000, 179), 2, 1, 0, b"")),
         Ok(Outcome::Consumed)
     );
     assert_eq!(
-        bench.receive(LAN, from_client(GATEWAY).udp(123, 123, b"time")),
+        bench.receive(
+            LAN,
+            frame_from_client(LAN_GATEWAY_IP).udp(123, 123, b"time")
+        ),
         Ok(Outcome::Consumed)
     );
     bench.advance(Duration::from_millis(1));
@@ -76,7 +82,7 @@ fn dhcp_broadcasts_are_punted_and_transit_renewals_are_forwarded() {
     assert_eq!(bench.receive(LAN, discover.clone()), Ok(Outcome::Consumed));
     assert_eq!(server.try_next().unwrap().frame, discover);
     assert_eq!(
-        bench.receive(LAN, from_client(SERVER).udp(68, 67, &[1; 300])),
+        bench.receive(LAN, frame_from_client(SERVER).udp(68, 67, &[1; 300])),
         Ok(Outcome::Sent)
     );
     drop(server);
@@ -84,30 +90,30 @@ fn dhcp_broadcasts_are_punted_and_transit_renewals_are_forwarded() {
 }
 
 #[test]
-fn the_host_gets_fragments_and_icmp_errors_but_no_spoofed_or_denied_packets() {
+fn host_stack_receives_fragments_and_icmp_errors_but_no_spoofed_or_denied_packets() {
     let mut bench = TestBench::active();
     let mut host = subscribe_local_service(&bench, PuntService::Host);
-    let datagram = from_client(GATEWAY).udp_datagram(5_000, 53, &[0; 56]);
-    let reply =
-        FrameBuilder::new(LAN_VIRTUAL_MAC, CLIENT_MAC, GATEWAY, CLIENT).udp(53, 5_000, b"answer");
+    let datagram = frame_from_client(LAN_GATEWAY_IP).udp_datagram(5_000, 53, &[0; 56]);
+    let reply = FrameBuilder::new(LAN_VIRTUAL_MAC, CLIENT_MAC, LAN_GATEWAY_IP, CLIENT)
+        .udp(53, 5_000, b"answer");
     for frame in [
-        from_client(GATEWAY)
+        frame_from_client(LAN_GATEWAY_IP)
             .fragment(0, true)
             .ip_frame(17, &datagram[..32]),
-        from_client(GATEWAY)
+        frame_from_client(LAN_GATEWAY_IP)
             .fragment(32, false)
             .ip_frame(17, &datagram[32..]),
-        from_client(GATEWAY).icmp(3, 3, &icmp_error_body(&reply)),
+        frame_from_client(LAN_GATEWAY_IP).icmp(3, 3, &icmp_error_body(&reply)),
     ] {
         assert_eq!(bench.receive(LAN, frame.clone()), Ok(Outcome::Consumed));
         assert_eq!(host.try_next().unwrap().frame, frame);
     }
     let spoofed =
-        FrameBuilder::new(SERVER_MAC, WAN_VIRTUAL_MAC, CLIENT, EXTERNAL_IP).udp(1, 53, b"");
+        FrameBuilder::new(SERVER_MAC, WAN_VIRTUAL_MAC, CLIENT, SOURCE_NAT_IP).udp(1, 53, b"");
     assert_eq!(bench.receive(WAN, spoofed), Err(DropReason::MartianSource));
     host.set_filter(|_| PuntVerdict::Deny);
     assert_eq!(
-        bench.receive(LAN, from_client(GATEWAY).udp(1, 53, b"")),
+        bench.receive(LAN, frame_from_client(LAN_GATEWAY_IP).udp(1, 53, b"")),
         Err(DropReason::HostServiceDenied)
     );
     assert!(host.try_next().is_none());
@@ -121,23 +127,23 @@ fn local_service_packet_gets_the_egress_address_and_standby_cannot_use_the_virtu
         Ok(Outcome::Sent)
     );
     assert_eq!(
-        bench.only_sent(),
+        bench.take_single_sent_frame(),
         (
             WAN,
-            FrameBuilder::new(WAN_VIRTUAL_MAC, SERVER_MAC, EXTERNAL_IP, SERVER)
+            FrameBuilder::new(WAN_VIRTUAL_MAC, SERVER_MAC, SOURCE_NAT_IP, SERVER)
                 .udp(5_000, 53, b"query")
         )
     );
     bench.become_standby();
     assert_eq!(
-        send_from_local_service(&mut bench, GATEWAY, CLIENT),
+        send_from_local_service(&mut bench, LAN_GATEWAY_IP, CLIENT),
         Err(DropReason::Standby)
     );
     assert_eq!(
-        send_from_local_service(&mut bench, UTILITY_IP, CLIENT),
+        send_from_local_service(&mut bench, PER_NODE_LAN_IP, CLIENT),
         Ok(Outcome::Sent)
     );
-    assert_ne!(bench.only_sent().1[6..12], LAN_VIRTUAL_MAC.0);
+    assert_ne!(bench.take_single_sent_frame().1[6..12], LAN_VIRTUAL_MAC.0);
 }
 
 #[test]
@@ -159,7 +165,7 @@ fn one_link_local_address_answers_on_each_interface_that_has_it() {
             ping,
         ] {
             assert_eq!(bench.receive(port, request), Ok(Outcome::Sent));
-            let (egress, reply) = bench.only_sent();
+            let (egress, reply) = bench.take_single_sent_frame();
             assert_eq!((egress, &reply[6..12]), (port, &mac.0[..]));
         }
     }

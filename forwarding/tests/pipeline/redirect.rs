@@ -9,8 +9,8 @@ use types::{DropReason, MacAddr};
 use crate::support::frames::{FrameBuilder, UDP, icmp_error_body};
 use crate::support::ordered_nat::set_nat_rules;
 use crate::support::{
-    CLIENT, CLIENT_MAC, DMZ_HOST, GATEWAY, LAN, LAN_VIRTUAL_MAC, SERVER, TestBench, WAN,
-    from_client, source_port,
+    CLIENT, CLIENT_MAC, DMZ_HOST, LAN, LAN_GATEWAY_IP, LAN_VIRTUAL_MAC, SERVER, TestBench, WAN,
+    frame_from_client, source_port,
 };
 
 /// The source ports of the test flows: enough to spread them over every shard.
@@ -24,111 +24,124 @@ fn redirecting_router() -> TestBench {
     TestBench::with_edited_plan(4, |plan| set_nat_rules(plan, Vec::new(), vec![rule]))
 }
 
-fn subscribe(bench: &TestBench) -> Subscription {
-    let service = bench.shared.punt.subscribe(PuntService::Host);
+fn subscribe_host_stack(bench: &TestBench) -> Subscription {
+    let service = bench.shared.punt_dispatcher.subscribe(PuntService::Host);
     service.set_filter(|candidate| candidate.is_local.into());
     service
 }
 
-fn from_service() -> FrameBuilder {
+fn frame_from_local_service() -> FrameBuilder {
     let mac = MacAddr::PUNT_INTERFACE;
-    FrameBuilder::new(mac, mac, GATEWAY, CLIENT)
+    FrameBuilder::new(mac, mac, LAN_GATEWAY_IP, CLIENT)
 }
 
-fn to_client(source: &str) -> FrameBuilder {
+fn frame_to_client(source: &str) -> FrameBuilder {
     FrameBuilder::new(LAN_VIRTUAL_MAC, CLIENT_MAC, source, CLIENT)
 }
 
 /// Passes a client's frame to the router, and returns it as the service receives it.
 #[track_caller]
-fn deliver(bench: &mut TestBench, service: &mut Subscription, frame: Vec<u8>) -> Vec<u8> {
+fn deliver_to_local_service(
+    bench: &mut TestBench,
+    service: &mut Subscription,
+    frame: Vec<u8>,
+) -> Vec<u8> {
     assert_eq!(bench.receive(LAN, frame), Ok(Outcome::Consumed));
     service.try_next().unwrap().frame
 }
 
 /// Passes the service's frame to the router, and returns it as it is sent.
 #[track_caller]
-fn reply(bench: &mut TestBench, mut frame: Vec<u8>) -> Vec<u8> {
+fn send_local_service_reply(bench: &mut TestBench, mut frame: Vec<u8>) -> Vec<u8> {
     let input = InputFrame {
         ingress: LAN,
         frame: &mut frame,
         offload: Offload::None,
         stage: PipelineStage::LocalPacket,
     };
-    let result = bench.shards[0].process(input, &mut bench.out);
+    let result = bench.shards[0].process(input, &mut bench.outbox);
     let result = bench.deliver_hand_overs().unwrap_or(result);
     assert_eq!(result, Ok(Outcome::Sent));
-    bench.only_sent().1
+    bench.take_single_sent_frame().1
 }
 
 #[test]
-fn each_reply_comes_from_the_address_that_the_client_asked_on_either_node() {
+fn replies_to_redirected_flows_come_from_the_original_destination_on_either_node() {
     let mut bench = redirecting_router();
-    let mut service = subscribe(&bench);
+    let mut service = subscribe_host_stack(&bench);
     let mut flows = Vec::new();
     for port in SOURCE_PORTS {
-        for server in [SERVER, DMZ_HOST, GATEWAY] {
-            let asked = if server == GATEWAY { SERVICE_PORT } else { 53 };
-            let request = from_client(server).udp(port, asked, b"q");
-            let seen = deliver(&mut bench, &mut service, request);
+        for server in [SERVER, DMZ_HOST, LAN_GATEWAY_IP] {
+            let asked = if server == LAN_GATEWAY_IP {
+                SERVICE_PORT
+            } else {
+                53
+            };
+            let request = frame_from_client(server).udp(port, asked, b"q");
+            let seen = deliver_to_local_service(&mut bench, &mut service, request);
             let seen_port = source_port(&seen);
             assert_eq!(
                 seen,
-                from_client(GATEWAY).udp(seen_port, SERVICE_PORT, b"q")
+                frame_from_client(LAN_GATEWAY_IP).udp(seen_port, SERVICE_PORT, b"q")
             );
-            flows.push((seen_port, to_client(server).udp(asked, port, b"a")));
+            flows.push((seen_port, frame_to_client(server).udp(asked, port, b"a")));
         }
     }
-    for mut node in [bench.fail_over(), bench] {
+    for mut node in [bench.peer_after_takeover(), bench] {
         for (seen_port, expected) in &flows {
-            let answer = from_service().udp(SERVICE_PORT, *seen_port, b"a");
-            assert_eq!(reply(&mut node, answer), *expected);
+            let answer = frame_from_local_service().udp(SERVICE_PORT, *seen_port, b"a");
+            assert_eq!(send_local_service_reply(&mut node, answer), *expected);
         }
-        assert!(node.take_offloaded().is_empty());
-        assert_eq!(node.sessions_after_seconds(1_000), 0);
+        assert!(node.take_offloaded_flows().is_empty());
+        assert_eq!(node.session_count_after_seconds(1_000), 0);
     }
 }
 
 #[test]
-fn tcp_fragments_and_icmp_errors_are_translated() {
+fn redirect_translates_tcp_fragments_and_icmp_errors() {
     let mut bench = redirecting_router();
-    let mut service = subscribe(&bench);
-    let syn = from_client(SERVER).tcp((40_000, 53), 0x02, 1, 0, b"");
-    let seen_port = source_port(&deliver(&mut bench, &mut service, syn));
+    let mut service = subscribe_host_stack(&bench);
+    let syn = frame_from_client(SERVER).tcp((40_000, 53), 0x02, 1, 0, b"");
+    let seen_port = source_port(&deliver_to_local_service(&mut bench, &mut service, syn));
     let accept = |from: FrameBuilder, ports| from.tcp(ports, 0x12, 9, 2, b"");
-    let sent = reply(
+    let sent = send_local_service_reply(
         &mut bench,
-        accept(from_service(), (SERVICE_PORT, seen_port)),
+        accept(frame_from_local_service(), (SERVICE_PORT, seen_port)),
     );
-    assert_eq!(sent, accept(to_client(SERVER), (53, 40_000)));
-    let error = from_client(SERVER).icmp(3, 3, &icmp_error_body(&sent));
-    let original = accept(to_client(GATEWAY), (SERVICE_PORT, seen_port));
+    assert_eq!(sent, accept(frame_to_client(SERVER), (53, 40_000)));
+    let error = frame_from_client(SERVER).icmp(3, 3, &icmp_error_body(&sent));
+    let original = accept(frame_to_client(LAN_GATEWAY_IP), (SERVICE_PORT, seen_port));
     assert_eq!(
-        deliver(&mut bench, &mut service, error),
-        from_client(GATEWAY).icmp(3, 3, &icmp_error_body(&original))
+        deliver_to_local_service(&mut bench, &mut service, error),
+        frame_from_client(LAN_GATEWAY_IP).icmp(3, 3, &icmp_error_body(&original))
     );
 
-    let request = from_client(SERVER).udp(40_000, 53, b"q");
-    let seen_port = source_port(&deliver(&mut bench, &mut service, request));
-    let datagram = from_service().udp_datagram(SERVICE_PORT, seen_port, &[0; 56]);
-    let translated = to_client(SERVER).udp_datagram(53, 40_000, &[0; 56]);
+    let request = frame_from_client(SERVER).udp(40_000, 53, b"q");
+    let seen_port = source_port(&deliver_to_local_service(&mut bench, &mut service, request));
+    let datagram = frame_from_local_service().udp_datagram(SERVICE_PORT, seen_port, &[0; 56]);
+    let translated = frame_to_client(SERVER).udp_datagram(53, 40_000, &[0; 56]);
     for (offset, more, part) in [(0, true, 0..32), (32, false, 32..64)] {
         let fragment = |from: FrameBuilder, whole: &[u8]| {
             from.fragment(offset, more)
                 .ip_frame(UDP, &whole[part.clone()])
         };
-        let sent = reply(&mut bench, fragment(from_service(), &datagram));
-        assert_eq!(sent, fragment(to_client(SERVER), &translated));
+        let sent =
+            send_local_service_reply(&mut bench, fragment(frame_from_local_service(), &datagram));
+        assert_eq!(sent, fragment(frame_to_client(SERVER), &translated));
     }
 }
 
 #[test]
-fn a_host_cannot_forge_a_reply_and_the_session_ends_with_its_rule() {
+fn redirected_session_rejects_forged_replies_and_ends_when_its_rule_is_deleted() {
     let mut bench = redirecting_router();
-    let mut service = subscribe(&bench);
-    let request = from_client(SERVER).udp(40_000, 53, b"q");
-    let seen_port = source_port(&deliver(&mut bench, &mut service, request.clone()));
-    let forged = FrameBuilder::new(CLIENT_MAC, LAN_VIRTUAL_MAC, GATEWAY, CLIENT);
+    let mut service = subscribe_host_stack(&bench);
+    let request = frame_from_client(SERVER).udp(40_000, 53, b"q");
+    let seen_port = source_port(&deliver_to_local_service(
+        &mut bench,
+        &mut service,
+        request.clone(),
+    ));
+    let forged = FrameBuilder::new(CLIENT_MAC, LAN_VIRTUAL_MAC, LAN_GATEWAY_IP, CLIENT);
     let result = bench.receive(LAN, forged.udp(SERVICE_PORT, seen_port, b"a"));
     assert_eq!(result, Err(DropReason::MartianSource));
 
@@ -138,6 +151,6 @@ fn a_host_cannot_forge_a_reply_and_the_session_ends_with_its_rule() {
     bench.revalidate();
     assert_eq!(bench.session_count(), 0);
     assert_eq!(bench.receive(LAN, request), Ok(Outcome::Sent));
-    assert_eq!(bench.only_sent().0, WAN);
+    assert_eq!(bench.take_single_sent_frame().0, WAN);
     assert!(service.try_next().is_none());
 }

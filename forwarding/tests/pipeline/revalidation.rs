@@ -11,14 +11,14 @@ use crate::support::frames::FrameBuilder;
 use crate::support::plan::fib_with_routes;
 use crate::support::{
     CLIENT, CLIENT_MAC, DMZ, DMZ_DEVICE_MAC, DMZ_HOST, DMZ_MAC, EPOCH, LAN, SERVER, SERVER_MAC,
-    TestBench, WAN, from_client, from_server, plan, source_port,
+    TestBench, WAN, frame_from_client, frame_from_server, plan, source_port,
 };
 
 /// The address of a neighbouring router in the DMZ.
 const DMZ_ROUTER: &str = "198.51.100.7";
 const DMZ_ROUTER_MAC: MacAddr = MacAddr([2, 0, 0, 0, 3, 7]);
 /// The gateway's own address in the DMZ.
-const DMZ_GATEWAY: &str = "198.51.100.1";
+const OWN_DMZ_IP: &str = "198.51.100.1";
 
 /// The default test plan with the additional routes `more`.
 fn plan_with_routes(more: &[(&str, u16, &str)]) -> Plan {
@@ -31,7 +31,7 @@ fn plan_with_routes(more: &[(&str, u16, &str)]) -> Plan {
 /// A plan that routes the server through the DMZ's router, with source NAT on the DMZ interface.
 fn plan_via_dmz() -> Plan {
     let mut plan = plan_with_routes(&[("203.0.113.9/32", 3, DMZ_ROUTER)]);
-    plan.interfaces[2].source_nat = true;
+    plan.interfaces[2].is_source_nat_enabled = true;
     plan
 }
 
@@ -49,14 +49,14 @@ fn bench_with_dmz_router() -> TestBench {
 }
 
 fn send_request(bench: &mut TestBench, port: u16, dst: &str) -> Result<Outcome, DropReason> {
-    bench.receive(LAN, from_client(dst).udp(port, 53, b"question"))
+    bench.receive(LAN, frame_from_client(dst).udp(port, 53, b"question"))
 }
 
 /// The egress port, destination MAC address and source port of the single frame sent since the last call.
 fn sent_port_mac_and_source_port(
     bench: &mut TestBench,
 ) -> (forwarding::model::plan::PortIndex, MacAddr, u16) {
-    let (port, sent) = bench.only_sent();
+    let (port, sent) = bench.take_single_sent_frame();
     let mac = MacAddr(sent[..6].try_into().unwrap());
     (port, mac, source_port(&sent))
 }
@@ -64,9 +64,9 @@ fn sent_port_mac_and_source_port(
 /// Runs revalidation to completion. Returns the number of batches and the elapsed time.
 fn revalidate_all(bench: &mut TestBench) -> (u32, Duration) {
     let (started, mut batches) = (bench.now, 0);
-    while let Some(due) = bench.shards[0].revalidation_due() {
+    while let Some(due) = bench.shards[0].next_revalidation_at() {
         bench.advance(due.saturating_since(bench.now));
-        bench.shards[0].revalidate_next_batch(&mut bench.out);
+        bench.shards[0].revalidate_next_batch(&mut bench.outbox);
         batches += 1;
     }
     (batches, bench.now - started)
@@ -81,9 +81,9 @@ fn existing_session_follows_a_route_change() {
             Ok(Outcome::Sent)
         );
     }
-    bench.take_changes();
-    bench.take_sent();
-    bench.take_offloaded();
+    bench.take_session_changes();
+    bench.take_sent_frames();
+    bench.take_offloaded_flows();
 
     bench.reconfigure(plan_with_routes(&[("198.51.100.9/32", 3, DMZ_ROUTER)]));
     assert_eq!(
@@ -94,7 +94,7 @@ fn existing_session_follows_a_route_change() {
         sent_port_mac_and_source_port(&mut bench),
         (DMZ, DMZ_ROUTER_MAC, 40_000)
     );
-    let [SessionChange::Put(record)] = &bench.take_changes()[..] else {
+    let [SessionChange::Put(record)] = &bench.take_session_changes()[..] else {
         panic!("the change is published");
     };
     assert_eq!(
@@ -102,17 +102,20 @@ fn existing_session_follows_a_route_change() {
         DMZ_ROUTER.parse::<std::net::IpAddr>().unwrap()
     );
     // The old flow entry is evicted before the new one is offloaded.
-    assert_eq!(bench.out.evicted_flows, [record.forward]);
+    assert_eq!(bench.outbox.evicted_flows, [record.forward]);
     let neighbor = NeighborKey {
         interface: Giid(3),
         ip: DMZ_ROUTER.parse().unwrap(),
     };
-    assert_eq!(bench.take_offloaded().last().unwrap().neighbor, neighbor);
+    assert_eq!(
+        bench.take_offloaded_flows().last().unwrap().neighbor,
+        neighbor
+    );
 
     let answer = FrameBuilder::new(DMZ_ROUTER_MAC, DMZ_DEVICE_MAC, DMZ_HOST, CLIENT)
         .udp(53, 40_000, b"answer");
     assert_eq!(bench.receive(DMZ, answer), Ok(Outcome::Sent));
-    assert_eq!(bench.counters[0].sessions_modified.get(), 1);
+    assert_eq!(bench.counters[0].sessions_rerouted_or_ended.get(), 1);
 }
 
 /// Checks that revalidation is rate limited, because each modified session is replicated and new sessions need capacity
@@ -126,7 +129,7 @@ fn idle_sessions_are_revalidated_at_a_limited_rate() {
             Ok(Outcome::Sent)
         );
     }
-    bench.take_changes();
+    bench.take_session_changes();
     bench.reconfigure(plan_with_routes(&[]));
     let (batches, time) = revalidate_all(&mut bench);
     assert_eq!(
@@ -134,21 +137,21 @@ fn idle_sessions_are_revalidated_at_a_limited_rate() {
         (3, Duration::ZERO),
         "nothing has changed for them"
     );
-    assert_eq!(bench.take_changes().len(), 0);
+    assert_eq!(bench.take_session_changes().len(), 0);
 
     bench.reconfigure(plan_with_routes(&[("198.51.100.0/25", 3, DMZ_ROUTER)]));
     let (batches, time) = revalidate_all(&mut bench);
     assert_eq!((batches, time), (3, Duration::from_micros(512 * 20)));
-    assert_eq!(bench.take_changes().len(), 600);
+    assert_eq!(bench.take_session_changes().len(), 600);
     let counters = &bench.counters[0];
     assert_eq!(
         (
-            counters.sessions_modified.get(),
-            counters.pending_revalidation.get()
+            counters.sessions_rerouted_or_ended.get(),
+            counters.sessions_pending_revalidation.get()
         ),
         (600, 0)
     );
-    assert!(!bench.shards[0].revalidate_next_batch(&mut bench.out));
+    assert!(!bench.shards[0].revalidate_next_batch(&mut bench.outbox));
 }
 
 #[test]
@@ -166,7 +169,7 @@ fn session_is_removed_when_the_new_policy_denies_it() {
         Err(DropReason::NoService)
     );
     assert_eq!(bench.session_count(), 0);
-    let answer = from_server().udp(53, external, b"late");
+    let answer = frame_from_server().udp(53, external, b"late");
     assert!(bench.receive(WAN, answer).is_err());
 }
 
@@ -181,21 +184,21 @@ fn nat_session_keeps_its_egress_while_new_sessions_use_the_new_route() {
     revalidate_all(&mut bench);
     assert_eq!(send_request(&mut bench, 40_000, SERVER), Ok(Outcome::Sent));
     assert_eq!(sent_port_mac_and_source_port(&mut bench), known);
-    let answer = from_server().udp(53, known.2, b"answer");
+    let answer = frame_from_server().udp(53, known.2, b"answer");
     assert_eq!(bench.receive(WAN, answer), Ok(Outcome::Sent));
-    bench.take_sent();
+    bench.take_sent_frames();
 
     assert_eq!(send_request(&mut bench, 40_001, SERVER), Ok(Outcome::Sent));
     let (port, mac, _) = sent_port_mac_and_source_port(&mut bench);
     assert_eq!((port, mac), (DMZ, DMZ_ROUTER_MAC));
-    assert_eq!(bench.counters[0].sessions_modified.get(), 0);
+    assert_eq!(bench.counters[0].sessions_rerouted_or_ended.get(), 0);
 }
 
 #[test]
 fn nat_session_moves_to_the_new_route_when_its_old_next_hop_fails() {
     let mut bench = bench_with_dmz_router();
     assert_eq!(send_request(&mut bench, 40_000, SERVER), Ok(Outcome::Sent));
-    bench.take_sent();
+    bench.take_sent_frames();
     bench.reconfigure(plan_via_dmz());
     revalidate_all(&mut bench);
     bench.set_neighbors(&[(1, CLIENT, CLIENT_MAC), (3, DMZ_ROUTER, DMZ_ROUTER_MAC)]);
@@ -210,12 +213,12 @@ fn nat_session_moves_to_the_new_route_when_its_old_next_hop_fails() {
         interface: Giid(2),
         ip: SERVER.parse().unwrap(),
     };
-    bench.shards[0].neighbor_failed(neighbor, &mut bench.out);
-    let mut all = bench.take_sent();
+    bench.shards[0].on_neighbor_resolution_failed(neighbor, &mut bench.outbox);
+    let mut all = bench.take_sent_frames();
     assert_eq!(all.len(), 3, "all queued packets take the new route");
     let (port, sent) = all.remove(0);
     assert_eq!((port, &sent[..6]), (DMZ, &DMZ_ROUTER_MAC.0[..]));
-    let gateway: std::net::Ipv4Addr = DMZ_GATEWAY.parse().unwrap();
+    let gateway: std::net::Ipv4Addr = OWN_DMZ_IP.parse().unwrap();
     assert_eq!(sent[26..30], gateway.octets());
     assert_eq!(bench.drop_count(DropReason::NeighborUnreachable), 0);
     assert_eq!(bench.session_count(), 1);
@@ -231,7 +234,7 @@ fn nat_session_moves_to_the_new_route_when_its_old_next_hop_fails() {
         interface: Giid(3),
         ip: DMZ_ROUTER.parse().unwrap(),
     };
-    bench.shards[0].neighbor_failed(neighbor, &mut bench.out);
+    bench.shards[0].on_neighbor_resolution_failed(neighbor, &mut bench.outbox);
     assert_eq!(bench.drop_count(DropReason::NeighborUnreachable), 1);
     assert_eq!(bench.session_count(), 1);
 }
@@ -250,14 +253,17 @@ fn standby_removes_no_session_when_a_next_hop_fails() {
         send_request(&mut bench, 40_000, SERVER),
         Ok(Outcome::Waiting)
     );
-    bench.take_changes();
+    bench.take_session_changes();
     bench.become_standby();
     let neighbor = NeighborKey {
         interface: Giid(2),
         ip: SERVER.parse().unwrap(),
     };
-    bench.shards[0].neighbor_failed(neighbor, &mut bench.out);
-    assert_eq!((bench.session_count(), bench.take_changes().len()), (1, 0));
+    bench.shards[0].on_neighbor_resolution_failed(neighbor, &mut bench.outbox);
+    assert_eq!(
+        (bench.session_count(), bench.take_session_changes().len()),
+        (1, 0)
+    );
 }
 
 /// Checks that packets queued for an unreachable next hop take a route through another router that is committed
@@ -272,7 +278,7 @@ fn packets_queued_for_a_failed_next_hop_take_a_newly_committed_route() {
         );
         bench.set_neighbors(&[(1, CLIENT, CLIENT_MAC), (3, DMZ_ROUTER, DMZ_ROUTER_MAC)]);
         bench.start_batch();
-        bench.take_sent();
+        bench.take_sent_frames();
         assert_eq!(
             send_request(&mut bench, 40_000, DMZ_HOST),
             Ok(Outcome::Waiting)
@@ -286,7 +292,7 @@ fn packets_queued_for_a_failed_next_hop_take_a_newly_committed_route() {
             interface: Giid(3),
             ip: DMZ_HOST.parse().unwrap(),
         };
-        bench.shards[0].neighbor_failed(neighbor, &mut bench.out);
+        bench.shards[0].on_neighbor_resolution_failed(neighbor, &mut bench.outbox);
         assert_eq!(
             sent_port_mac_and_source_port(&mut bench),
             (DMZ, DMZ_ROUTER_MAC, 40_000)
@@ -303,7 +309,7 @@ fn packets_queued_for_a_failed_next_hop_take_a_newly_committed_route() {
 fn session_is_reopened_on_the_new_route_when_its_nat_address_is_removed() {
     let mut bench = bench_with_dmz_router();
     assert_eq!(send_request(&mut bench, 40_000, SERVER), Ok(Outcome::Sent));
-    bench.take_sent();
+    bench.take_sent_frames();
     let mut next = plan_via_dmz();
     next.interfaces[1].addresses[0].ip = "203.0.113.2".parse().unwrap();
     bench.reconfigure(next);
@@ -320,15 +326,15 @@ fn standby_revalidates_sessions_only_after_it_takes_over() {
         send_request(&mut bench, 40_000, DMZ_HOST),
         Ok(Outcome::Sent)
     );
-    bench.take_changes();
+    bench.take_session_changes();
     bench.become_standby();
     bench.reconfigure(plan_with_routes(&[("198.51.100.9/32", 3, DMZ_ROUTER)]));
-    assert_eq!(bench.shards[0].revalidation_due(), None);
-    assert!(!bench.shards[0].revalidate_next_batch(&mut bench.out));
-    assert_eq!(bench.counters[0].sessions_modified.get(), 0);
+    assert_eq!(bench.shards[0].next_revalidation_at(), None);
+    assert!(!bench.shards[0].revalidate_next_batch(&mut bench.outbox));
+    assert_eq!(bench.counters[0].sessions_rerouted_or_ended.get(), 0);
     bench.become_active(types::Epoch(EPOCH.0 + 1));
     revalidate_all(&mut bench);
-    assert_eq!(bench.counters[0].sessions_modified.get(), 1);
+    assert_eq!(bench.counters[0].sessions_rerouted_or_ended.get(), 1);
 
     // The node that was active may never have received the commit.
     bench.become_standby();
@@ -336,7 +342,7 @@ fn standby_revalidates_sessions_only_after_it_takes_over() {
     bench.advance(Duration::from_mins(2));
     bench.become_active(types::Epoch(EPOCH.0 + 2));
     revalidate_all(&mut bench);
-    assert_eq!(bench.counters[0].sessions_modified.get(), 2);
+    assert_eq!(bench.counters[0].sessions_rerouted_or_ended.get(), 2);
 }
 
 /// A replicated next-hop change evicts the old flow entry from the standby's fast path.
@@ -348,18 +354,20 @@ fn standby_installs_a_replicated_next_hop_change() {
         Ok(Outcome::Sent)
     );
     let mut standby = TestBench::standby();
-    standby.shards[0].install(&active.take_changes(), &mut standby.out);
-    let before = standby.take_offloaded();
+    standby.shards[0]
+        .install_replicated_changes(&active.take_session_changes(), &mut standby.outbox);
+    let before = standby.take_offloaded_flows();
     active.reconfigure(plan_with_routes(&[("198.51.100.9/32", 3, DMZ_ROUTER)]));
     revalidate_all(&mut active);
-    standby.shards[0].install(&active.take_changes(), &mut standby.out);
-    let after = standby.take_offloaded();
-    assert_eq!(standby.out.evicted_flows, [before[0].ingress_key]);
+    standby.shards[0]
+        .install_replicated_changes(&active.take_session_changes(), &mut standby.outbox);
+    let after = standby.take_offloaded_flows();
+    assert_eq!(standby.outbox.evicted_flows, [before[0].ingress_key]);
     assert_eq!(
         after[0].neighbor.ip,
         DMZ_ROUTER.parse::<std::net::IpAddr>().unwrap()
     );
-    let slot = standby.shards[0].table().slot_at(0).unwrap();
+    let slot = standby.shards[0].table().occupied_slot_at(0).unwrap();
     let hop = |interface, neighbor: &str| Hop {
         interface: Giid(interface),
         neighbor: neighbor.parse().unwrap(),
@@ -392,11 +400,11 @@ fn an_active_node_ends_a_replicated_session_that_its_policy_denies() {
     denying.policy = Arc::default();
     active.reconfigure(denying);
     revalidate_all(&mut active);
-    active.shards[0].install(&former.take_changes(), &mut active.out);
-    assert!(active.take_offloaded().is_empty());
+    active.shards[0].install_replicated_changes(&former.take_session_changes(), &mut active.outbox);
+    assert!(active.take_offloaded_flows().is_empty());
     assert!(send_request(&mut active, 40_000, DMZ_HOST).is_err());
     assert!(matches!(
-        active.take_changes()[..],
+        active.take_session_changes()[..],
         [SessionChange::Remove { .. }]
     ));
 }

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use fib::{Fib, Origin, Path, Target};
 use forwarding::io::port::Offload;
 use forwarding::state::outbox::{InputFrame, PipelineStage};
-use forwarding::{Outcome, Routing, RoutingPuntFilter};
+use forwarding::{FrrPacketFilter, Outcome, Routing};
 use types::{DropReason, Giid, MacAddr};
 
 use crate::support::frames::FrameBuilder;
 use crate::support::{
-    EXTERNAL_IP, LAN, LAN_VIRTUAL_MAC, SERVER, SERVER_MAC, TestBench, WAN, WAN_VIRTUAL_MAC,
-    from_client, from_server, source_port,
+    LAN, LAN_VIRTUAL_MAC, SERVER, SERVER_MAC, SOURCE_NAT_IP, TestBench, WAN, WAN_VIRTUAL_MAC,
+    frame_from_client, frame_from_server, source_port,
 };
 
 const REMOTE_HOST: &str = "198.18.0.7";
@@ -25,17 +25,17 @@ fn session_keeps_its_nat_port_across_a_route_withdrawal() {
     assert_eq!(send_request(&mut bench), Err(DropReason::NoRoute));
     set_learned_routes(&mut bench, &["198.18.0.0/15"]);
     assert_eq!(send_request(&mut bench), Ok(Outcome::Sent));
-    let port = source_port(&bench.only_sent().1);
+    let port = source_port(&bench.take_single_sent_frame().1);
     set_learned_routes(&mut bench, &[]);
     assert_eq!(send_request(&mut bench), Err(DropReason::NoRoute));
     assert_eq!(
-        (bench.only_sent().0, bench.session_count()),
+        (bench.take_single_sent_frame().0, bench.session_count()),
         (LAN, 1),
         "the client gets an ICMP error"
     );
     set_learned_routes(&mut bench, &["198.18.0.0/24"]);
     assert_eq!(send_request(&mut bench), Ok(Outcome::Sent));
-    assert_eq!(source_port(&bench.only_sent().1), port);
+    assert_eq!(source_port(&bench.take_single_sent_frame().1), port);
 }
 
 #[test]
@@ -43,18 +43,18 @@ fn continuous_route_changes_do_not_starve_session_revalidation() {
     let mut bench = TestBench::active();
     set_learned_routes(&mut bench, &["198.18.0.0/15"]);
     for service in 1..=1_000 {
-        let request = from_client(REMOTE_HOST).udp(40_000, service, b"question");
+        let request = frame_from_client(REMOTE_HOST).udp(40_000, service, b"question");
         assert_eq!(bench.receive(LAN, request), Ok(Outcome::Sent));
     }
     for prefix in ["198.19.0.0/24", "198.19.1.0/24"].repeat(2) {
         set_learned_routes(&mut bench, &[prefix]);
-        let due = bench.shards[0].revalidation_due().unwrap();
+        let due = bench.shards[0].next_revalidation_at().unwrap();
         bench.advance(due.saturating_since(bench.now));
-        bench.shards[0].revalidate_next_batch(&mut bench.out);
+        bench.shards[0].revalidate_next_batch(&mut bench.outbox);
     }
-    assert_eq!(bench.counters[0].sessions_modified.get(), 1_000);
+    assert_eq!(bench.counters[0].sessions_rerouted_or_ended.get(), 1_000);
     assert!(
-        bench.shards[0].revalidation_due().is_some(),
+        bench.shards[0].next_revalidation_at().is_some(),
         "the first sessions are revalidated again"
     );
 }
@@ -62,27 +62,31 @@ fn continuous_route_changes_do_not_starve_session_revalidation() {
 #[test]
 fn only_configured_bgp_and_ospf_traffic_is_punted_to_frr() {
     let mut bench = bench_with_bgp_and_ospf();
-    let other_host = FrameBuilder::new(SERVER_MAC, WAN_VIRTUAL_MAC, "203.0.113.66", EXTERNAL_IP);
+    let other_host = FrameBuilder::new(SERVER_MAC, WAN_VIRTUAL_MAC, "203.0.113.66", SOURCE_NAT_IP);
     let hello = |src| {
         FrameBuilder::new(SERVER_MAC, ALL_SPF_ROUTERS_MAC, src, "224.0.0.5")
             .ip_frame(OSPF_PROTOCOL, &[2; 44])
     };
     let through = FrameBuilder::new(SERVER_MAC, WAN_VIRTUAL_MAC, SERVER, "192.0.2.9");
-    let forged = FrameBuilder::new(SERVER_MAC, LAN_VIRTUAL_MAC, SERVER, EXTERNAL_IP);
+    let forged = FrameBuilder::new(SERVER_MAC, LAN_VIRTUAL_MAC, SERVER, SOURCE_NAT_IP);
     for (port, frame, is_punted) in [
         (
             WAN,
-            from_server().tcp((50_000, 179), TCP_SYN, 1, 0, b""),
+            frame_from_server().tcp((50_000, 179), TCP_SYN, 1, 0, b""),
             true,
         ),
-        (WAN, from_server().tcp((179, 50_000), 0x12, 1, 1, b""), true),
+        (
+            WAN,
+            frame_from_server().tcp((179, 50_000), 0x12, 1, 1, b""),
+            true,
+        ),
         (WAN, hello(SERVER), true),
         (
             WAN,
-            from_server().tcp((50_000, 22), TCP_SYN, 1, 0, b""),
+            frame_from_server().tcp((50_000, 22), TCP_SYN, 1, 0, b""),
             false,
         ),
-        (WAN, from_server().udp(50_000, 3784, &[0; 24]), false),
+        (WAN, frame_from_server().udp(50_000, 3784, &[0; 24]), false),
         (
             WAN,
             other_host.tcp((50_000, 179), TCP_SYN, 1, 0, b""),
@@ -93,7 +97,11 @@ fn only_configured_bgp_and_ospf_traffic_is_punted_to_frr() {
         (LAN, forged.tcp((50_000, 179), TCP_SYN, 1, 0, b""), false),
     ] {
         let _whatever = bench.receive(port, frame.clone());
-        assert_eq!(bench.out.punted.pop().is_some(), is_punted, "{frame:?}");
+        assert_eq!(
+            bench.outbox.frames_punted_to_frr.pop().is_some(),
+            is_punted,
+            "{frame:?}"
+        );
     }
 }
 
@@ -104,7 +112,7 @@ fn frr_packets_use_the_virtual_mac_and_are_dropped_after_a_switchover() {
         FrameBuilder::new(
             MacAddr::PUNT_INTERFACE,
             MacAddr::PUNT_INTERFACE,
-            EXTERNAL_IP,
+            SOURCE_NAT_IP,
             dst,
         )
         .ttl(1)
@@ -121,7 +129,7 @@ fn frr_packets_use_the_virtual_mac_and_are_dropped_after_a_switchover() {
     ] {
         assert_eq!(send_from_frr(&mut bench, frame.clone()), Ok(Outcome::Sent));
         assert_eq!(
-            bench.only_sent(),
+            bench.take_single_sent_frame(),
             (WAN, [&mac.0, &WAN_VIRTUAL_MAC.0, &frame[12..]].concat())
         );
     }
@@ -136,15 +144,15 @@ fn frr_packets_use_the_virtual_mac_and_are_dropped_after_a_switchover() {
 
 pub(crate) fn bench_with_bgp_and_ospf() -> TestBench {
     let mut bench = TestBench::active();
-    let speaker = RoutingPuntFilter {
+    let speaker = FrrPacketFilter {
         bgp_neighbors: [SERVER.parse().unwrap()].into(),
         ospf_interfaces: [Giid(2)].into(),
-        ..RoutingPuntFilter::default()
+        ..FrrPacketFilter::default()
     };
     bench.shared.routing.store(Arc::new(Routing {
         next_hops: Arc::default(),
         fib: Fib::default(),
-        punt_filter: Some(Arc::new(speaker)),
+        frr_packet_filter: Some(Arc::new(speaker)),
     }));
     bench.start_batch();
     bench
@@ -157,7 +165,7 @@ fn send_from_frr(bench: &mut TestBench, mut frame: Vec<u8>) -> Result<Outcome, D
         offload: Offload::None,
         stage: PipelineStage::FromFrr,
     };
-    bench.shards[0].process(input, &mut bench.out)
+    bench.shards[0].process(input, &mut bench.outbox)
 }
 
 /// Replaces all learned routes with `prefixes`, each with the server as next hop.
@@ -170,12 +178,15 @@ fn set_learned_routes(bench: &mut TestBench, prefixes: &[&str]) {
     bench.shared.routing.store(Arc::new(Routing {
         next_hops: Arc::default(),
         fib,
-        punt_filter: None,
+        frr_packet_filter: None,
     }));
     bench.start_batch();
-    bench.take_sent();
+    bench.take_sent_frames();
 }
 
 fn send_request(bench: &mut TestBench) -> Result<Outcome, DropReason> {
-    bench.receive(LAN, from_client(REMOTE_HOST).udp(40_000, 53, b"question"))
+    bench.receive(
+        LAN,
+        frame_from_client(REMOTE_HOST).udp(40_000, 53, b"question"),
+    )
 }

@@ -9,8 +9,8 @@ use types::{DropReason, Endpoint, FlowKey, Instant, NodeId, Protocol};
 
 use crate::support::frames::{FrameBuilder, icmp_error_body};
 use crate::support::{
-    CLIENT, CLIENT_MAC, EPOCH, EXTERNAL_IP, HandOver, LAN, LAN_VIRTUAL_MAC, SERVER, TestBench, WAN,
-    from_client, from_server, plan, source_port,
+    CLIENT, CLIENT_MAC, EPOCH, HandOver, LAN, LAN_VIRTUAL_MAC, SERVER, SOURCE_NAT_IP, TestBench,
+    WAN, frame_from_client, frame_from_server, plan, source_port,
 };
 
 fn bench_with_shards(shards: usize) -> TestBench {
@@ -34,22 +34,22 @@ proptest! {
         let receive = |bench: &mut TestBench, at, port, frame| {
             bench.receive_on_shard(at, port, frame, Offload::None)
         };
-        let client = from_client(SERVER);
+        let client = frame_from_client(SERVER);
         let forward = if tcp {
             client.tcp((client_port, 443), 0x02, 1, 0, b"")
         } else {
             client.udp(client_port, 443, b"question")
         };
         prop_assert_eq!(receive(&mut bench, at[0], LAN, forward.clone()), Ok(Outcome::Sent));
-        let (_, left) = bench.only_sent();
+        let (_, left) = bench.take_single_sent_frame();
         let external = source_port(&left);
         let answer = if tcp {
-            from_server().tcp((443, external), 0x12, 1, 2, b"")
+            frame_from_server().tcp((443, external), 0x12, 1, 2, b"")
         } else {
-            from_server().udp(443, external, b"answer")
+            frame_from_server().udp(443, external, b"answer")
         };
         prop_assert_eq!(receive(&mut bench, at[1], WAN, answer), Ok(Outcome::Sent));
-        let (_, answered) = bench.only_sent();
+        let (_, answered) = bench.take_single_sent_frame();
         let expected = FrameBuilder::new(LAN_VIRTUAL_MAC, CLIENT_MAC, SERVER, CLIENT).ttl(63);
         let expected = if tcp {
             expected.tcp((443, client_port), 0x12, 1, 2, b"")
@@ -58,9 +58,9 @@ proptest! {
         };
         prop_assert_eq!(answered, expected);
 
-        let error = from_server().icmp(3, 1, &icmp_error_body(&left));
+        let error = frame_from_server().icmp(3, 1, &icmp_error_body(&left));
         prop_assert_eq!(receive(&mut bench, at[2], WAN, error), Ok(Outcome::Sent));
-        prop_assert_eq!(&bench.only_sent().1[42..], &quoted_after_one_hop(&forward)[..]);
+        prop_assert_eq!(&bench.take_single_sent_frame().1[42..], &icmp_quote_after_one_hop(&forward)[..]);
         prop_assert_eq!(bench.session_count(), 1);
 
         if !tcp {
@@ -69,7 +69,7 @@ proptest! {
             let last = client.clone().fragment(56, false).ip_frame(17, &datagram[56..]);
             prop_assert_eq!(receive(&mut bench, at[3], LAN, last), Ok(Outcome::Waiting));
             receive(&mut bench, at[4], LAN, first).unwrap();
-            let mut sent = bench.take_sent();
+            let mut sent = bench.take_sent_frames();
             sent.sort_by_key(|(_, frame)| frame.len());
             prop_assert_eq!(sent.len(), 2);
             prop_assert_eq!(source_port(&sent[1].1), external);
@@ -86,10 +86,10 @@ proptest! {
     ) {
         let endpoint = |(ip, port): ([u8; 4], u16)| Endpoint::new(ip.into(), port);
         let (inside, peer) = (endpoint(inside), endpoint(peer));
-        let external = EXTERNAL_IP.parse().unwrap();
+        let external = SOURCE_NAT_IP.parse().unwrap();
         let mut nat = Nat::new(Settings::with_seed(seed), &[external]);
         nat.grant_block(external, PortBlock::new(0).unwrap());
-        let steering = Steering::new(seed, shards, nat.directory());
+        let steering = Steering::new(seed, shards, nat.outside_to_inside_map());
         let protocol = Protocol::UDP;
         let forward = FlowKey { src: inside, dst: peer, protocol };
         let owner = steering.owner_shard(&forward, SteeringMode::Inside);
@@ -105,7 +105,7 @@ proptest! {
 }
 
 /// The IP packet that an error about `frame` quotes after one hop.
-fn quoted_after_one_hop(frame: &[u8]) -> Vec<u8> {
+fn icmp_quote_after_one_hop(frame: &[u8]) -> Vec<u8> {
     let mut packet = frame[14..].to_vec();
     packet[8] -= 1;
     // Decrementing the TTL adds 0x0100 to the header checksum, with end-around carry.
@@ -119,7 +119,7 @@ fn quoted_after_one_hop(frame: &[u8]) -> Vec<u8> {
 fn sessions_of_one_client_spread_over_all_shards() {
     let mut bench = bench_with_shards(4);
     for client_port in 20_000..20_400 {
-        let frame = from_client(SERVER).udp(client_port, 53, b"x");
+        let frame = frame_from_client(SERVER).udp(client_port, 53, b"x");
         assert_eq!(
             bench.receive_on_shard(0, LAN, frame, Offload::None),
             Ok(Outcome::Sent)
@@ -137,10 +137,10 @@ fn sessions_of_one_client_spread_over_all_shards() {
 #[test]
 fn full_hand_over_queue_drops_the_frame_and_counts_it() {
     let mut bench = bench_with_shards(8);
-    bench.out.queues_are_full = true;
+    bench.outbox.queues_are_full = true;
     let results: Vec<_> = (20_000..20_040)
         .map(|port| {
-            let frame = from_client(SERVER).udp(port, 53, b"x");
+            let frame = frame_from_client(SERVER).udp(port, 53, b"x");
             bench.receive(LAN, frame)
         })
         .collect();
@@ -158,15 +158,15 @@ fn process_delayed_frame(age_ms: u64, backlog: usize) -> Result<Outcome, DropRea
     // Finds a port whose session belongs to another shard.
     let (to, mut input) = (20_000..20_100)
         .find_map(|port| {
-            let mut frame = from_client(SERVER).udp(port, 53, b"x");
+            let mut frame = frame_from_client(SERVER).udp(port, 53, b"x");
             let input = forwarding::state::outbox::InputFrame {
                 ingress: LAN,
                 frame: &mut frame,
                 offload: Offload::None,
                 stage: forwarding::state::outbox::PipelineStage::Arrived,
             };
-            let _sent_or_handed = bench.shards[0].process(input, &mut bench.out);
-            match bench.out.hand_overs.pop_front()? {
+            let _sent_or_handed = bench.shards[0].process(input, &mut bench.outbox);
+            match bench.outbox.hand_overs.pop_front()? {
                 (to, HandOver::Frame(input)) => Some((to, input)),
                 (_, HandOver::Sessions(_)) => None,
             }
@@ -174,7 +174,7 @@ fn process_delayed_frame(age_ms: u64, backlog: usize) -> Result<Outcome, DropRea
         .unwrap();
     bench.advance(std::time::Duration::from_millis(age_ms));
     let ShardIndex(to) = to;
-    bench.shards[to].process_handed_over(&mut input, backlog, &mut bench.out)
+    bench.shards[to].process_frame_from_other_shard(&mut input, backlog, &mut bench.outbox)
 }
 
 #[test]

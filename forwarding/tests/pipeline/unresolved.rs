@@ -8,7 +8,7 @@ use types::{DropReason, Giid};
 
 use crate::support::frames::icmp_error_body;
 use crate::support::{
-    CLIENT, CLIENT_MAC, LAN, SERVER, SERVER_MAC, TestBench, WAN, from_client, source_port,
+    CLIENT, CLIENT_MAC, LAN, SERVER, SERVER_MAC, TestBench, WAN, frame_from_client, source_port,
 };
 
 fn server_neighbor_key() -> NeighborKey {
@@ -30,7 +30,7 @@ fn bench_without_server_mac() -> TestBench {
 fn packets_are_queued_until_neighbor_resolution_and_sent_in_order() {
     let mut bench = bench_without_server_mac();
     for mark in [b"1", b"2", b"3"] {
-        let frame = from_client(SERVER).udp(40_000, 53, mark);
+        let frame = frame_from_client(SERVER).udp(40_000, 53, mark);
         assert_eq!(bench.receive(LAN, frame), Ok(Outcome::Waiting));
     }
     let needed = Event::Needed {
@@ -38,16 +38,16 @@ fn packets_are_queued_until_neighbor_resolution_and_sent_in_order() {
         ip: SERVER.parse().unwrap(),
     };
     assert_eq!(
-        bench.out.neighbor_events,
+        bench.outbox.neighbor_events,
         [needed],
         "one resolution request for all packets"
     );
-    assert!(bench.take_sent().is_empty());
+    assert!(bench.take_sent_frames().is_empty());
 
     bench.set_neighbors(&[(1, CLIENT, CLIENT_MAC), (2, SERVER, SERVER_MAC)]);
     bench.start_batch();
     let marks: Vec<_> = bench
-        .take_sent()
+        .take_sent_frames()
         .into_iter()
         .map(|(port, frame)| (port, frame[42]))
         .collect();
@@ -58,12 +58,12 @@ fn packets_are_queued_until_neighbor_resolution_and_sent_in_order() {
 #[test]
 fn failed_neighbor_resolution_returns_icmp_host_unreachable() {
     let mut bench = bench_without_server_mac();
-    let frame = from_client(SERVER).udp(40_000, 53, b"x");
+    let frame = frame_from_client(SERVER).udp(40_000, 53, b"x");
     assert_eq!(bench.receive(LAN, frame.clone()), Ok(Outcome::Waiting));
-    bench.shards[0].neighbor_failed(server_neighbor_key(), &mut bench.out);
+    bench.shards[0].on_neighbor_resolution_failed(server_neighbor_key(), &mut bench.outbox);
 
     assert_eq!(bench.drop_count(DropReason::NeighborUnreachable), 1);
-    let (port, sent) = bench.only_sent();
+    let (port, sent) = bench.take_single_sent_frame();
     assert_eq!((port, sent[34], sent[35]), (LAN, 3, 1));
     assert_eq!(
         sent[42..],
@@ -75,17 +75,17 @@ fn failed_neighbor_resolution_returns_icmp_host_unreachable() {
 #[test]
 fn queued_packets_time_out_if_neighbor_resolution_never_completes() {
     let mut bench = bench_without_server_mac();
-    let frame = from_client(SERVER).udp(40_000, 53, b"x");
+    let frame = frame_from_client(SERVER).udp(40_000, 53, b"x");
     assert_eq!(bench.receive(LAN, frame), Ok(Outcome::Waiting));
     bench.advance(Duration::from_secs(1));
-    bench.shards[0].expire(&mut bench.out);
+    bench.shards[0].expire_sessions_and_frames(&mut bench.outbox);
     assert_eq!(
-        bench.out.neighbor_events.len(),
+        bench.outbox.neighbor_events.len(),
         2,
         "resolution is requested again"
     );
     bench.advance(Duration::from_secs(10));
-    bench.shards[0].expire(&mut bench.out);
+    bench.shards[0].expire_sessions_and_frames(&mut bench.outbox);
     assert_eq!(bench.drop_count(DropReason::NeighborUnreachable), 1);
 }
 
@@ -94,7 +94,7 @@ fn packets_beyond_the_neighbor_queue_limit_are_dropped_and_counted() {
     let mut bench = bench_without_server_mac();
     let mut dropped = 0;
     for _ in 0..100 {
-        let frame = from_client(SERVER).udp(40_000, 53, b"x");
+        let frame = frame_from_client(SERVER).udp(40_000, 53, b"x");
         if bench.receive(LAN, frame) == Err(DropReason::NeighborPending) {
             dropped += 1;
         }
@@ -106,20 +106,20 @@ fn packets_beyond_the_neighbor_queue_limit_are_dropped_and_counted() {
 #[test]
 fn packets_queued_for_a_neighbor_are_dropped_after_becoming_standby() {
     let mut bench = bench_without_server_mac();
-    let frame = from_client(SERVER).udp(40_000, 53, b"x");
+    let frame = frame_from_client(SERVER).udp(40_000, 53, b"x");
     assert_eq!(bench.receive(LAN, frame), Ok(Outcome::Waiting));
     bench.become_standby();
     bench.set_neighbors(&[(1, CLIENT, CLIENT_MAC), (2, SERVER, SERVER_MAC)]);
     bench.start_batch();
-    assert!(bench.take_sent().is_empty());
+    assert!(bench.take_sent_frames().is_empty());
     assert_eq!(bench.drop_count(DropReason::Standby), 1);
 }
 
 #[test]
 fn resolved_neighbor_triggers_no_resolution_request() {
     let mut bench = TestBench::active();
-    let frame = from_client(SERVER).udp(40_000, 53, b"x");
+    let frame = frame_from_client(SERVER).udp(40_000, 53, b"x");
     assert_eq!(bench.receive(LAN, frame), Ok(Outcome::Sent));
-    assert!(bench.out.neighbor_events.is_empty());
-    assert_ne!(source_port(&bench.only_sent().1), 0);
+    assert!(bench.outbox.neighbor_events.is_empty());
+    assert_ne!(source_port(&bench.take_single_sent_frame().1), 0);
 }

@@ -4,19 +4,19 @@ mod fake_devices;
 mod node;
 
 use forwarding::{Event, InterfaceRole, SessionTraffic};
-use session::Repair;
+use session::SessionMismatch;
 use types::{
-    DIGEST_SHARDS, DropReason, Epoch, Giid, Instant, MacAddr, NodeId, SessionChange, SessionId,
-    SessionRecord, SessionTableDigest, ShardSet,
+    DIGEST_SHARD_COUNT, DropReason, Epoch, Giid, Instant, MacAddr, NodeId, SessionChange,
+    SessionId, SessionRecord, SessionTableDigest, ShardSet,
 };
 
 use crate::support::frames::{FrameBuilder, arp_frame};
 use crate::support::{
-    CLIENT, CLIENT_MAC, EPOCH, EXTERNAL_IP, GATEWAY, LAN_VIRTUAL_MAC, SERVER, SERVER_MAC,
-    WAN_VIRTUAL_MAC, from_client, from_server, plan,
+    CLIENT, CLIENT_MAC, EPOCH, LAN_GATEWAY_IP, LAN_VIRTUAL_MAC, SERVER, SERVER_MAC, SOURCE_NAT_IP,
+    WAN_VIRTUAL_MAC, frame_from_client, frame_from_server, plan,
 };
 use fake_devices::FakeDevices;
-use node::{Node, forward_udp_exchange};
+use node::{Node, exchange_udp_returning_nat_port};
 
 #[tokio::test]
 async fn sessions_are_forwarded_with_any_number_of_workers() {
@@ -25,7 +25,7 @@ async fn sessions_are_forwarded_with_any_number_of_workers() {
         node.install_test_neighbors().await;
         node.epoch_fence.open(EPOCH);
         for client_port in 20_000..20_020 {
-            forward_udp_exchange(&node, client_port).await;
+            exchange_udp_returning_nat_port(&node, client_port).await;
         }
         let sessions = node.session_ids().await;
         assert_eq!(sessions.len(), 20);
@@ -35,10 +35,10 @@ async fn sessions_are_forwarded_with_any_number_of_workers() {
             (it.forward.packets, it.reverse.packets) == (1, 1)
         };
         assert!(volumes.iter().all(once), "{volumes:?}");
-        let processors = node.handle.status().processors();
+        let processors = node.handle.status().worker_statuses();
         assert_eq!(processors.len(), workers);
-        assert_eq!(processors[0].thread, "SessionProc-00");
-        assert_eq!(node.handle.status().counters().opened, 20);
+        assert_eq!(processors[0].thread_name, "SessionProc-00");
+        assert_eq!(node.handle.status().counters().sessions_opened, 20);
         assert!(node.handle.status().counters().forwarded >= 40);
         node.stop().await;
     }
@@ -49,9 +49,9 @@ async fn replicated_session_is_forwarded_by_the_peer_after_a_takeover() {
     let mut first = Node::start(NodeId(1), 2);
     first.install_test_neighbors().await;
     first.epoch_fence.open(EPOCH);
-    let external = forward_udp_exchange(&first, 40_000).await;
+    let external = exchange_udp_returning_nat_port(&first, 40_000).await;
     let records = first.wait_for_established(1).await;
-    assert_eq!(records[0].source_nat().unwrap().port, external);
+    assert_eq!(records[0].translated_source().unwrap().port, external);
 
     let mut second = Node::start(NodeId(2), 3);
     second.install_test_neighbors().await;
@@ -59,7 +59,7 @@ async fn replicated_session_is_forwarded_by_the_peer_after_a_takeover() {
     second
         .handle
         .replication()
-        .install(changes, Instant::START)
+        .install_session_changes(changes, Instant::START)
         .await
         .unwrap();
     second
@@ -71,13 +71,13 @@ async fn replicated_session_is_forwarded_by_the_peer_after_a_takeover() {
         let report = second
             .handle
             .replication()
-            .request_digest()
+            .request_session_table_digest()
             .await
             .unwrap()
             .wait()
             .await;
         assert_eq!(
-            report.unwrap().install_lags.len(),
+            report.unwrap().commit_to_install_delays.len(),
             timed,
             "each lag is reported once"
         );
@@ -85,8 +85,8 @@ async fn replicated_session_is_forwarded_by_the_peer_after_a_takeover() {
 
     let epoch = Epoch(0x202);
     second.epoch_fence.open(epoch);
-    let answer = from_server().udp(53, external, b"late answer");
-    assert!(second.devices.wire("fake-wan").send(answer));
+    let answer = frame_from_server().udp(53, external, b"late answer");
+    assert!(second.devices.wire("fake-wan").send_to_port(answer));
     let expected = FrameBuilder::new(LAN_VIRTUAL_MAC, CLIENT_MAC, SERVER, CLIENT).ttl(63);
     assert_eq!(
         second.next_frame("fake-lan").await,
@@ -105,14 +105,14 @@ async fn replicated_session_is_forwarded_by_the_peer_after_a_takeover() {
 async fn unknown_neighbor_is_resolved_by_arp_and_the_queued_packet_is_sent() {
     let node = Node::start(NodeId(1), 1);
     node.epoch_fence.open(EPOCH);
-    let request = from_client(SERVER).udp(40_000, 53, b"question");
-    assert!(node.devices.wire("fake-lan").send(request));
+    let request = frame_from_client(SERVER).udp(40_000, 53, b"question");
+    assert!(node.devices.wire("fake-lan").send_to_port(request));
     // The interface has no utility address, so the active node sends the ARP request from the virtual address.
     let asked = node.next_frame("fake-wan").await;
     let expected = arp_frame(
         1,
         MacAddr::BROADCAST,
-        (WAN_VIRTUAL_MAC, EXTERNAL_IP),
+        (WAN_VIRTUAL_MAC, SOURCE_NAT_IP),
         (MacAddr::ZERO, SERVER),
     );
     assert_eq!(asked, expected);
@@ -121,9 +121,9 @@ async fn unknown_neighbor_is_resolved_by_arp_and_the_queued_packet_is_sent() {
         2,
         WAN_VIRTUAL_MAC,
         (SERVER_MAC, SERVER),
-        (WAN_VIRTUAL_MAC, EXTERNAL_IP),
+        (WAN_VIRTUAL_MAC, SOURCE_NAT_IP),
     );
-    assert!(node.devices.wire("fake-wan").send(reply));
+    assert!(node.devices.wire("fake-wan").send_to_port(reply));
     let left = node.next_frame("fake-wan").await;
     assert_eq!(&left[..6], &SERVER_MAC.0);
     assert_eq!(&left[42..], b"question");
@@ -135,7 +135,7 @@ async fn new_plan_is_applied_without_losing_sessions() {
     let node = Node::start(NodeId(1), 2);
     node.install_test_neighbors().await;
     node.epoch_fence.open(EPOCH);
-    forward_udp_exchange(&node, 40_000).await;
+    exchange_udp_returning_nat_port(&node, 40_000).await;
 
     let mut without_dmz = plan(NodeId(1), 2);
     without_dmz.interfaces.pop();
@@ -149,9 +149,9 @@ async fn new_plan_is_applied_without_losing_sessions() {
         .map(|status| status.name.to_string())
         .collect();
     assert_eq!(names, ["wan", "lan"]);
-    forward_udp_exchange(&node, 40_000).await;
+    exchange_udp_returning_nat_port(&node, 40_000).await;
     assert_eq!(
-        node.handle.status().counters().opened,
+        node.handle.status().counters().sessions_opened,
         1,
         "the session went on"
     );
@@ -163,7 +163,7 @@ async fn new_plan_is_applied_without_losing_sessions() {
         error.to_string(),
         "network-interface 'lan' would be out of service: there is no network device 'gone'"
     );
-    forward_udp_exchange(&node, 40_001).await;
+    exchange_udp_returning_nat_port(&node, 40_001).await;
     node.stop().await;
 }
 
@@ -195,28 +195,28 @@ async fn interface_follows_its_device_being_created_removed_and_recreated() {
         !node.handle.config().refresh_devices().await.unwrap(),
         "nothing new"
     );
-    let request = from_client(SERVER).udp(40_000, 53, b"question");
+    let request = frame_from_client(SERVER).udp(40_000, 53, b"question");
     node.expect_drop("fake-lan", request, DropReason::EgressDown)
         .await;
 
     node.devices.set_ifindex("fake-wan", 7);
     assert!(node.handle.config().refresh_devices().await.unwrap());
     assert_eq!(out_of_service_reasons(&node), [""; 0]);
-    forward_udp_exchange(&node, 40_000).await;
+    exchange_udp_returning_nat_port(&node, 40_000).await;
     // The device is recreated between two polls.
     node.devices.set_ifindex("fake-wan", 8);
     assert!(node.handle.config().refresh_devices().await.unwrap());
     assert_eq!(node.handle.interfaces().devices()[&Giid(2)].ifindex, 8);
-    forward_udp_exchange(&node, 40_000).await;
+    exchange_udp_returning_nat_port(&node, 40_000).await;
     assert_eq!(
-        node.handle.status().counters().opened,
+        node.handle.status().counters().sessions_opened,
         1,
         "the session went on"
     );
 
     node.devices.set_mtu("fake-wan", 600);
     assert!(node.handle.config().refresh_devices().await.unwrap());
-    let large = from_client(SERVER)
+    let large = frame_from_client(SERVER)
         .dont_fragment()
         .udp(40_000, 53, &[7; 700]);
     let icmp_error = node.forward("fake-lan", large, "fake-lan").await;
@@ -230,18 +230,19 @@ async fn interface_follows_its_device_being_created_removed_and_recreated() {
     assert!(node.handle.config().refresh_devices().await.unwrap());
 
     // A kernel address does not stop an interface in service, but keeps a recreated device out of service.
-    node.devices.set_kernel_address("fake-wan", true);
+    node.devices.set_kernel_has_router_address("fake-wan", true);
     let config = node.handle.config();
     config.apply(plan(NodeId(1), 2)).await.unwrap();
-    forward_udp_exchange(&node, 40_000).await;
+    exchange_udp_returning_nat_port(&node, 40_000).await;
     node.devices.set_ifindex("fake-wan", 9);
     assert!(node.handle.config().refresh_devices().await.unwrap());
     let reason = &out_of_service_reasons(&node)[0];
     assert!(reason.starts_with("wan: router address") && reason.contains("in the kernel"));
     assert!(!config.refresh_devices().await.unwrap(), "nothing new");
-    node.devices.set_kernel_address("fake-wan", false);
+    node.devices
+        .set_kernel_has_router_address("fake-wan", false);
     assert!(node.handle.config().refresh_devices().await.unwrap());
-    forward_udp_exchange(&node, 40_000).await;
+    exchange_udp_returning_nat_port(&node, 40_000).await;
 
     node.devices.set_ifindex("fake-wan", 0);
     assert!(node.handle.config().refresh_devices().await.unwrap());
@@ -254,7 +255,7 @@ fn out_of_service_reasons(node: &Node) -> Vec<String> {
     let interfaces = node.handle.interfaces().list().into_iter();
     let without = interfaces.filter(|status| status.receive_backend == "none");
     without
-        .map(|status| format!("{}: {}", status.name, status.backend_reason))
+        .map(|status| format!("{}: {}", status.name, status.af_xdp_fallback_reason))
         .collect()
 }
 
@@ -268,7 +269,7 @@ async fn changing_the_number_of_session_processors_under_traffic_loses_no_sessio
     let ports = 20_000..20_100;
     let mut external = Vec::new();
     for port in ports.clone() {
-        external.push(forward_udp_exchange(&node, port).await);
+        external.push(exchange_udp_returning_nat_port(&node, port).await);
     }
     let records = node.wait_for_established(100).await;
     let committed: SessionTableDigest = records.iter().collect();
@@ -284,7 +285,7 @@ async fn changing_the_number_of_session_processors_under_traffic_loses_no_sessio
         while rounds < 2 || !change.is_finished() {
             for (port, external) in ports.clone().zip(&external) {
                 assert_eq!(
-                    forward_udp_exchange(&node, port).await,
+                    exchange_udp_returning_nat_port(&node, port).await,
                     *external,
                     "{workers} workers"
                 );
@@ -292,16 +293,21 @@ async fn changing_the_number_of_session_processors_under_traffic_loses_no_sessio
             rounds += 1;
         }
         change.await.unwrap().unwrap();
-        let processors = node.handle.status().processors();
+        let processors = node.handle.status().worker_statuses();
         assert_eq!(processors.len(), workers);
         assert!(processors.iter().all(|processor| processor.sessions > 0));
         assert_eq!(
-            node.handle.status().counters().opened,
+            node.handle.status().counters().sessions_opened,
             100,
             "{workers} workers"
         );
         assert_eq!(node.session_ids().await.len(), 100);
-        let asked = node.handle.replication().request_digest().await.unwrap();
+        let asked = node
+            .handle
+            .replication()
+            .request_session_table_digest()
+            .await
+            .unwrap();
         assert_eq!(asked.wait().await.unwrap().digest, committed);
     }
     let refused = node.handle.config().apply(plan(NodeId(1), 0)).await;
@@ -316,9 +322,9 @@ async fn changing_the_number_of_session_processors_under_traffic_loses_no_sessio
 async fn status_reports_interfaces_drops_and_routes() {
     let node = Node::start(NodeId(1), 1);
     node.install_test_neighbors().await;
-    let dropped = from_client(SERVER).udp(40_000, 53, b"question");
+    let dropped = frame_from_client(SERVER).udp(40_000, 53, b"question");
     let length = dropped.len() as u64;
-    assert!(node.devices.wire("fake-lan").send(dropped));
+    assert!(node.devices.wire("fake-lan").send_to_port(dropped));
     node.wait_until("the drop is counted", || {
         node.handle.status().counters().dropped == 1
     })
@@ -336,7 +342,7 @@ async fn status_reports_interfaces_drops_and_routes() {
     assert!(
         node.devices
             .wire("fake-lan")
-            .send(from_client(GATEWAY).echo(true, 1, b"x"))
+            .send_to_port(frame_from_client(LAN_GATEWAY_IP).echo(true, 1, b"x"))
     );
     node.next_frame("fake-lan").await;
     node.wait_until("the answer is counted", || {
@@ -350,7 +356,13 @@ async fn status_reports_interfaces_drops_and_routes() {
     assert_eq!(lan.virtual_mac, Some(LAN_VIRTUAL_MAC));
     assert_eq!((lan.traffic.rx_packets, lan.traffic.rx_drops), (2, 1));
     assert!(lan.traffic.rx_bytes > length);
-    assert_eq!(node.handle.routes().fib().map(|fib| fib.len()), [5, 0]);
+    assert_eq!(
+        node.handle
+            .routes()
+            .configured_and_dynamic_fibs()
+            .map(|fib| fib.len()),
+        [5, 0]
+    );
     let accepted = node.devices.wire("fake-lan").accepted_macs();
     assert!(accepted.contains(&LAN_VIRTUAL_MAC), "{accepted:?}");
     node.stop().await;
@@ -363,19 +375,20 @@ async fn session_digest_listing_and_repair_cover_all_workers() {
     first.install_test_neighbors().await;
     first.epoch_fence.open(EPOCH);
     for client_port in 20_000..20_008 {
-        forward_udp_exchange(&first, client_port).await;
+        exchange_udp_returning_nat_port(&first, client_port).await;
     }
     let records = first.wait_for_established(8).await;
     let committed: SessionTableDigest = records.iter().collect();
 
     let second = Node::start(NodeId(2), 3);
+    let replication = second.handle.replication();
     let digest = async || {
-        let asked = second.handle.replication().request_digest().await.unwrap();
+        let asked = replication.request_session_table_digest().await.unwrap();
         asked.wait().await.unwrap().digest
     };
     let changes = records.iter().cloned().map(SessionChange::Put).collect();
-    let replication = second.handle.replication();
-    replication.install(changes, Instant::START).await.unwrap();
+    let install = |changes| replication.install_session_changes(changes, Instant::START);
+    install(changes).await.unwrap();
     assert_eq!(
         digest().await,
         committed,
@@ -393,20 +406,20 @@ async fn session_digest_listing_and_repair_cover_all_workers() {
         epoch: EPOCH,
         version: u32::MAX,
     };
-    let removal = vec![missing];
-    replication.install(removal, Instant::START).await.unwrap();
-    let all: ShardSet = (0..DIGEST_SHARDS).collect();
+    install(vec![missing]).await.unwrap();
+    let all: ShardSet = (0..DIGEST_SHARD_COUNT).collect();
     let listed = replication.list_sessions(&all).await.unwrap();
     assert_eq!(listed.len(), 7);
     let second_rank = rank(&records[1]);
     assert!(listed.iter().any(|it| it.epoch_and_version == second_rank));
 
-    let repair =
-        |record: &SessionRecord, local_version, committed: Option<&SessionRecord>| Repair {
+    let repair = |record: &SessionRecord, local_version, committed: Option<&SessionRecord>| {
+        SessionMismatch {
             id: record.id,
             local_version,
-            committed: committed.cloned(),
-        };
+            committed_record: committed.cloned(),
+        }
+    };
     let repairs = vec![
         repair(&records[0], Some(rank(&records[0])), None),
         repair(&records[1], Some(rank(&records[1])), Some(&newer)),
@@ -415,7 +428,8 @@ async fn session_digest_listing_and_repair_cover_all_workers() {
         repair(&records[3], None, Some(&records[3])),
     ];
     let counts = second.handle.replication().repair(repairs).await.unwrap();
-    assert_eq!((counts.removed, counts.installed), (1, 2));
+    assert_eq!(counts.local_only_sessions_removed, 1);
+    assert_eq!(counts.sessions_installed, 2);
     let expected: SessionTableDigest = records[2..].iter().chain([&newer]).collect();
     assert_eq!(digest().await, expected);
     first.stop().await;

@@ -10,9 +10,9 @@ use crate::{InterfaceSlot, LoadError};
 const RING_BYTES: usize = 4 << 20;
 const MAX_FILTER_LENGTH: usize = 512;
 const ANY_INTERFACE: u32 = u32::MAX;
-const SAMPLE_OUTBOUND: u32 = 1;
+const SAMPLE_FLAG_OUTBOUND: u32 = 1;
 const SAMPLE_FLAG_TC: u32 = 2;
-const SAMPLE_UNFILTERED: u32 = 4;
+const SAMPLE_FLAG_UNFILTERED: u32 = 4;
 
 /// The BPF `struct capture`: the snap length and interface, then the filter instructions.
 type CaptureSettings = [[u8; 8]; 1 + MAX_FILTER_LENGTH];
@@ -34,9 +34,10 @@ pub struct CapturedFrame<'a> {
     /// Whether the frame was captured on egress, after rewriting.
     pub is_outbound: bool,
     /// Whether the TC program forwarded the frame, rather than XDP.
-    pub is_tc: bool,
-    /// Whether the caller must still apply the capture filter, because it reads deeper than the BPF programs do.
-    pub is_unfiltered: bool,
+    pub is_from_tc_program: bool,
+    /// Whether the caller must still apply the capture filter, because the filter reads further into the frame than the
+    /// BPF programs do.
+    pub needs_userspace_filtering: bool,
     /// The frame's length in bytes before truncation.
     pub original_length: usize,
     /// The captured bytes, without a VLAN tag.
@@ -124,9 +125,9 @@ impl<'a> CapturedFrame<'a> {
         Some(Self {
             time_ns: u64::from_ne_bytes(*time),
             interface_slot: slot.try_into().ok()?,
-            is_outbound: flags & SAMPLE_OUTBOUND != 0,
-            is_tc: flags & SAMPLE_FLAG_TC != 0,
-            is_unfiltered: flags & SAMPLE_UNFILTERED != 0,
+            is_outbound: flags & SAMPLE_FLAG_OUTBOUND != 0,
+            is_from_tc_program: flags & SAMPLE_FLAG_TC != 0,
+            needs_userspace_filtering: flags & SAMPLE_FLAG_UNFILTERED != 0,
             original_length: length as usize,
             frame: frame.get(..captured as usize)?,
         })

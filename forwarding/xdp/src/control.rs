@@ -34,11 +34,11 @@ impl SharedControlBlock {
     /// Returns the shared-memory copy of `group`'s epoch fence, for its `EpochGate` to write. `now` is on the gate's
     /// clock. The program forwards nothing for the group until the fence is opened.
     pub fn epoch_fence(&self, group: GroupId, now: Instant) -> io::Result<KernelEpochGate> {
-        let [epoch, lease_until, draining, ..] = self.gates[group];
+        let [epoch, lease_expiry_ns, draining, ..] = self.gates[group];
         Ok(KernelEpochGate {
             epoch,
             draining,
-            lease_until,
+            lease_expiry_ns,
             clock_offset_ns: monotonic_ns()?.saturating_sub(now.as_nanos()),
         })
     }
@@ -56,7 +56,7 @@ impl SharedControlBlock {
     }
 
     /// How long ago the first packet was forwarded for `group` under `epoch`; `None` if none has been.
-    pub fn time_since_first_packet(&self, group: GroupId, epoch: Epoch) -> Option<Duration> {
+    pub fn time_since_epoch_first_packet(&self, group: GroupId, epoch: Epoch) -> Option<Duration> {
         let [.., first_epoch, first_at] = self.gates[group];
         if first_epoch.load(Ordering::Acquire) != epoch.0 {
             return None;

@@ -76,7 +76,7 @@ pub fn has_shaper(ifindex: u32) -> io::Result<bool> {
             if read_u16(message, 4) == Some(NLMSG_DONE) {
                 return Ok(false);
             }
-            if is_shaper_of(message, ifindex) {
+            if is_shaping_qdisc_on_device(message, ifindex) {
                 return Ok(true);
             }
             let next = message.len().next_multiple_of(4);
@@ -86,8 +86,7 @@ pub fn has_shaper(ifindex: u32) -> io::Result<bool> {
     }
 }
 
-/// Whether the `RTM_NEWQDISC` `message` describes a shaper on the device `ifindex`.
-fn is_shaper_of(message: &[u8], ifindex: u32) -> bool {
+fn is_shaping_qdisc_on_device(message: &[u8], ifindex: u32) -> bool {
     const SHAPING_QDISCS: [&[u8]; 5] = [b"cake\0", b"hfsc\0", b"htb\0", b"netem\0", b"tbf\0"];
     let attributes = message.get(TC_HEADERS_LEN..).unwrap_or_default();
     read_u32(message, 20) == Some(ifindex)

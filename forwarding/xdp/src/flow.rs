@@ -23,14 +23,14 @@ pub struct Flow {
     /// The flow's slot in the next-hop map.
     pub next_hop: NextHopSlot,
     /// The configuration generation in which the flow is valid; see [`crate::SharedControlBlock::set_generation`].
-    pub generation: u16,
+    pub config_generation: u16,
     /// The redundancy groups whose epoch fences apply to the flow.
-    pub redundancy_groups: FlowGroups,
+    pub redundancy_groups: FlowRedundancyGroups,
 }
 
 /// The redundancy groups of a flow's interfaces and session.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub struct FlowGroups {
+pub struct FlowRedundancyGroups {
     /// The group of the ingress interface. The flow is forwarded only while this group's epoch fence is open.
     pub ingress: GroupId,
     /// The group that owns the session. The flow is forwarded only while this group's epoch fence is open.
@@ -51,7 +51,6 @@ pub struct FlowUsage {
     pub idle_time: Option<Duration>,
 }
 
-/// The key and value of a flow, encoded for the IPv4 or the IPv6 map.
 pub(crate) enum EncodedFlow {
     V4(Key4, Flow4),
     V6(Key6, Flow6),
@@ -101,11 +100,11 @@ impl Flow {
             | groups.session_owner.ordinal() << 2
             | groups.egress.ordinal() << 4;
         let head = FlowHeader {
-            groups: groups.into(),
+            packed_redundancy_groups: groups.into(),
             next_hop: self.next_hop.0,
-            generation: self.generation,
-            mac: self.ingress_dst_mac.0,
-            interface: self.ingress.slot,
+            generation: self.config_generation,
+            ingress_dst_mac: self.ingress_dst_mac.0,
+            ingress_slot: self.ingress.slot,
             ports: encode_ports(&self.egress_key),
             ..FlowHeader::default()
         };

@@ -21,7 +21,7 @@ const PREVIOUS_MAP_INDEX: u32 = 1;
 /// The number of entries that a scan reads per system call.
 const SCAN_BATCH_SIZE: usize = 4096;
 /// The number of flows that are moved under one lock. Each takes two system calls.
-const MOVE_BATCH_SIZE: usize = 32;
+const FLOWS_MOVED_PER_RESIZE_STEP: usize = 32;
 
 /// A flow table, shared by the session processors.
 #[derive(Debug)]
@@ -133,7 +133,7 @@ impl<K: PlainData, V: PlainData> FlowTable<K, V> {
         }
         // A flow that is lost here is offloaded again by its next packet.
         let moved = Self::scan(old.as_fd(), |keys, _| {
-            for keys in keys.chunks(MOVE_BATCH_SIZE) {
+            for keys in keys.chunks(FLOWS_MOVED_PER_RESIZE_STEP) {
                 let maps = self.maps.write();
                 for key in keys {
                     if let Ok(Some(value)) = map_take::<K, V>(old.as_fd(), key) {

@@ -14,7 +14,7 @@ use crate::flow_table::FlowTable;
 use crate::layout::{
     EVICT_BATCH_SIZE, EvictRequest, Flow4, Flow6, FlowHeader, Key4, Key6, PlainData,
 };
-use crate::syscall::run_program_on_requests;
+use crate::syscall::test_run_with_in_place_data;
 
 /// Pending map changes are written without waiting for a flush once there are this many.
 const WRITE_BATCH_SIZE: usize = 64;
@@ -26,7 +26,7 @@ const MIN_FLOWS_FOR_BULK_EVICTION: usize = 16;
 /// A failure to write flows to the BPF maps.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot offload {unwritten_flows} flows to the kernel")]
-pub struct FlowsError {
+pub struct FlowWriteError {
     /// The number of flows that were not written.
     pub unwritten_flows: usize,
     /// The error that the kernel returned for the map update.
@@ -34,15 +34,15 @@ pub struct FlowsError {
     pub cause: io::Error,
 }
 
-/// A buffered writer for the flow maps. Changes take effect by the next [`Flows::flush`], in their original order.
+/// A buffered writer for the flow maps. Changes take effect by the next [`FlowMapWriter::flush`], in their original order.
 #[derive(Debug)]
-pub struct Flows {
+pub struct FlowMapWriter {
     ipv4: FlowMap<Key4, Flow4>,
     ipv6: FlowMap<Key6, Flow6>,
     evict_program: Arc<OwnedFd>,
 }
 
-impl Flows {
+impl FlowMapWriter {
     /// Creates the flow tables in the arrays `ipv4` and `ipv6`, and their first writer.
     pub(crate) fn new(
         [ipv4, ipv6]: [OwnedFd; 2],
@@ -56,7 +56,7 @@ impl Flows {
         })
     }
 
-    pub(crate) fn new_writer(&self) -> Self {
+    pub(crate) fn clone_with_empty_buffer(&self) -> Self {
         Self {
             ipv4: FlowMap::new(Arc::clone(&self.ipv4.table)),
             ipv6: FlowMap::new(Arc::clone(&self.ipv6.table)),
@@ -80,7 +80,7 @@ impl Flows {
         }
     }
 
-    /// Whether the BPF maps will contain exactly `flow` after the next [`Flows::flush`].
+    /// Whether the BPF maps will contain exactly `flow` after the next [`FlowMapWriter::flush`].
     pub fn contains(&self, flow: &Flow) -> bool {
         match flow.encode() {
             Some(EncodedFlow::V4(key, value)) => {
@@ -130,7 +130,10 @@ impl Flows {
         };
         let it = head.unwrap_or_default();
         let now = monotonic_ns()?;
-        Ok(decode_usage((it.packets, it.bytes, it.last_seen), now))
+        Ok(decode_usage(
+            (it.packets, it.bytes, it.last_packet_tick),
+            now,
+        ))
     }
 
     fn remove_many_with_usage(
@@ -147,30 +150,35 @@ impl Flows {
         self.ipv4.write_pending();
         self.ipv6.write_pending();
         // The program searches only the current maps.
-        let run = || run_program_on_requests(self.evict_program.as_fd(), &mut requests);
+        let run = || test_run_with_in_place_data(self.evict_program.as_fd(), &mut requests);
         let (ipv4, ipv6) = (&self.ipv4.table, &self.ipv6.table);
         let ran = ipv4.run_unless_resizing(|| ipv6.run_unless_resizing(run));
         ran.flatten().ok_or(io::ErrorKind::ResourceBusy)??;
         let now = monotonic_ns()?;
-        let usage = |it: &EvictRequest| decode_usage((it.packets, it.bytes, it.last_seen), now);
+        let usage =
+            |it: &EvictRequest| decode_usage((it.packets, it.bytes, it.last_packet_tick), now);
         Ok(requests.iter().map(usage).collect())
     }
 
     /// The counters of a flow; `None` if the flow is not in the map.
-    pub fn usage(&self, ingress: InterfaceSlot, key: &FlowKey) -> io::Result<Option<FlowUsage>> {
+    pub fn flow_counters(
+        &self,
+        ingress: InterfaceSlot,
+        key: &FlowKey,
+    ) -> io::Result<Option<FlowUsage>> {
         let head = match EncodedKey::new(ingress, key) {
             Some(EncodedKey::V4(key)) => self.ipv4.table.get(&key)?.map(|flow| flow.header),
             Some(EncodedKey::V6(key)) => self.ipv6.table.get(&key)?.map(|flow| flow.header),
             None => None,
         };
         let now = monotonic_ns()?;
-        Ok(head.map(|it| decode_usage((it.packets, it.bytes, it.last_seen), now)))
+        Ok(head.map(|it| decode_usage((it.packets, it.bytes, it.last_packet_tick), now)))
     }
 
     /// Removes the flows of generations other than `generation`, which the program no longer forwards. A flow that has
     /// counted packets and arrives on one of `devices` is kept, so that its session processor can evict it and read the
     /// counters. Returns the number removed.
-    pub fn sweep(&self, generation: u16, devices: &[u32]) -> io::Result<usize> {
+    pub fn remove_stale_generations(&self, generation: u16, devices: &[u32]) -> io::Result<usize> {
         let keeps = |head: &FlowHeader, ifindex: u32| {
             let is_counted = head.packets > 0 && devices.contains(&ifindex);
             head.generation == generation || is_counted
@@ -180,7 +188,7 @@ impl Flows {
         Ok(swept + ipv6.retain(|key, flow| keeps(&flow.header, key.ifindex))?)
     }
 
-    /// The next-hop slots that the flows in the maps refer to. Call it from the thread that calls [`Flows::grow`].
+    /// The next-hop slots that the flows in the maps refer to. Call it from the thread that calls [`FlowMapWriter::grow`].
     pub fn referenced_next_hops(
         &self,
     ) -> io::Result<std::collections::HashSet<crate::NextHopSlot>> {
@@ -194,14 +202,14 @@ impl Flows {
         Ok(slots.into_inner())
     }
 
-    /// Whether there are changes or errors pending for [`Flows::flush`].
+    /// Whether there are changes or errors pending for [`FlowMapWriter::flush`].
     pub const fn is_dirty(&self) -> bool {
         self.ipv4.is_dirty() || self.ipv6.is_dirty()
     }
 
     /// Writes the pending changes. Flows that the kernel rejects are discarded, and their packets keep going to the
     /// session processor.
-    pub fn flush(&mut self) -> Result<(), FlowsError> {
+    pub fn flush(&mut self) -> Result<(), FlowWriteError> {
         let (ipv4, ipv6) = (self.ipv4.flush(), self.ipv6.flush());
         ipv4.and(ipv6)
     }
@@ -230,7 +238,7 @@ struct FlowMap<K, V> {
     /// The keys and values of pending insertions. To keep their order, this or `pending_removals` is always empty.
     pending_puts: (Vec<K>, Vec<V>),
     pending_removals: Vec<K>,
-    write_error: Option<FlowsError>,
+    write_error: Option<FlowWriteError>,
 }
 
 impl<K: PlainData + PartialEq, V: PlainData> FlowMap<K, V> {
@@ -287,7 +295,7 @@ impl<K: PlainData + PartialEq, V: PlainData> FlowMap<K, V> {
         }
     }
 
-    fn flush(&mut self) -> Result<(), FlowsError> {
+    fn flush(&mut self) -> Result<(), FlowWriteError> {
         self.write_pending();
         self.write_error.take().map_or(Ok(()), Err)
     }
@@ -302,7 +310,7 @@ impl<K: PlainData + PartialEq, V: PlainData> FlowMap<K, V> {
                     .take()
                     .map_or(0, |error| error.unwritten_flows);
                 let unwritten_flows = before + keys.len().saturating_sub(done);
-                self.write_error = Some(FlowsError {
+                self.write_error = Some(FlowWriteError {
                     unwritten_flows,
                     cause,
                 });

@@ -9,7 +9,10 @@ use types::VlanId;
 
 use crate::device::{AttachMode, InterfaceSlot};
 use crate::error::LoadError;
-use crate::layout::{HOOK_GENERIC, HOOK_NATIVE, HOOK_TC, MAX_INTERFACES, MAX_TC_MISSED_FRAMES};
+use crate::layout::{
+    HOOK_FLAG_TC, HOOK_FLAG_XDP_GENERIC, HOOK_FLAG_XDP_NATIVE, MAX_INTERFACES,
+    MISSED_FRAMES_BEFORE_TC_FALLBACK,
+};
 use crate::syscall::mmap_atomic_u32;
 
 /// An interface's counters of traffic that the fast path has forwarded. A GSO frame counts as the packets on the wire.
@@ -26,7 +29,7 @@ pub struct InterfaceTraffic {
 }
 
 /// The table of interfaces that is shared with the BPF programs.
-pub struct Interfaces {
+pub struct InterfaceTable {
     /// The `struct interface` of each slot: the enabled hooks, and the count of frames that the TC program missed.
     states: &'static [[AtomicU32; 2]],
     traffic: PerCpuArray<MapData, [u64; 4]>,
@@ -34,7 +37,7 @@ pub struct Interfaces {
     free_slots: VecDeque<u16>,
 }
 
-impl Interfaces {
+impl InterfaceTable {
     pub(crate) fn new(
         states: &Array<MapData, [u32; 2]>,
         traffic: PerCpuArray<MapData, [u64; 4]>,
@@ -69,16 +72,17 @@ impl Interfaces {
         self.free_slots.push_back(interface.slot);
     }
 
-    /// Selects the hooks that forward frames from `interface`, and ends a [stall](Self::has_tc_program_stopped).
+    /// Selects the hooks that forward frames from `interface`. Also resets the count of missed frames that
+    /// [`Self::has_tc_program_stopped`] checks.
     pub fn enable_hooks(
         &self,
         interface: InterfaceSlot,
         modes: impl IntoIterator<Item = AttachMode>,
     ) {
         let bits = modes.into_iter().map(|mode| match mode {
-            AttachMode::Driver => HOOK_NATIVE,
-            AttachMode::Generic => HOOK_GENERIC,
-            AttachMode::Tc => HOOK_TC,
+            AttachMode::Driver => HOOK_FLAG_XDP_NATIVE,
+            AttachMode::Generic => HOOK_FLAG_XDP_GENERIC,
+            AttachMode::Tc => HOOK_FLAG_TC,
         });
         if let Some([hooks, missed]) = self.states.get(usize::from(interface.slot)) {
             hooks.store(bits.fold(0, |all, bit| all | bit), Ordering::Relaxed);
@@ -86,10 +90,13 @@ impl Interfaces {
         }
     }
 
-    /// Whether the socket filter has stopped leaving frames to the TC program, because that no longer runs.
+    /// Whether the TC program has stopped running on `interface`: it has missed several consecutive frames that the
+    /// socket filter left to it. The filter then passes frames to user space again.
     pub fn has_tc_program_stopped(&self, interface: InterfaceSlot) -> bool {
         let state = self.states.get(usize::from(interface.slot));
-        state.is_some_and(|[_, missed]| missed.load(Ordering::Relaxed) >= MAX_TC_MISSED_FRAMES)
+        state.is_some_and(|[_, missed]| {
+            missed.load(Ordering::Relaxed) >= MISSED_FRAMES_BEFORE_TC_FALLBACK
+        })
     }
 
     /// Sets whether the socket filter admits tagged frames of a device.

@@ -12,12 +12,13 @@ pub(crate) const NEXT_HOP_U32_COUNT: usize = 10;
 /// The size of the BPF `struct gate`, an epoch fence, in 64-bit words.
 pub(crate) const EPOCH_FENCE_U64_COUNT: usize = 5;
 /// The size of the BPF `struct control` in 64-bit words.
-pub(crate) const CONTROL_BLOCK_U64_COUNT: usize = 1 + types::MAX_GROUPS * EPOCH_FENCE_U64_COUNT;
+pub(crate) const CONTROL_BLOCK_U64_COUNT: usize =
+    1 + types::MAX_REDUNDANCY_GROUPS * EPOCH_FENCE_U64_COUNT;
 
-pub(crate) const HOOK_NATIVE: u32 = 1;
-pub(crate) const HOOK_GENERIC: u32 = 2;
-pub(crate) const HOOK_TC: u32 = 4;
-pub(crate) const MAX_TC_MISSED_FRAMES: u32 = 8;
+pub(crate) const HOOK_FLAG_XDP_NATIVE: u32 = 1;
+pub(crate) const HOOK_FLAG_XDP_GENERIC: u32 = 2;
+pub(crate) const HOOK_FLAG_TC: u32 = 4;
+pub(crate) const MISSED_FRAMES_BEFORE_TC_FALLBACK: u32 = 8;
 
 /// The BPF `struct key` of a flow map, with an address type `A`. Ports and addresses are in network order.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
@@ -50,13 +51,13 @@ pub(crate) type Flow6 = RawFlow<[u8; 16]>;
 pub(crate) struct FlowHeader {
     pub(crate) packets: u64,
     pub(crate) bytes: u64,
-    pub(crate) last_seen: u32,
+    pub(crate) last_packet_tick: u32,
     pub(crate) entry_digest: u16,
-    pub(crate) groups: u16,
+    pub(crate) packed_redundancy_groups: u16,
     pub(crate) next_hop: u16,
     pub(crate) generation: u16,
-    pub(crate) mac: [u8; 6],
-    pub(crate) interface: u16,
+    pub(crate) ingress_dst_mac: [u8; 6],
+    pub(crate) ingress_slot: u16,
     pub(crate) ports: [[u8; 2]; 2],
 }
 
@@ -65,7 +66,7 @@ where
     Self: PlainData,
     RawKey<A>: PlainData,
 {
-    /// Builds the map value for `key`, and computes its `check` digest. `head.check` must be 0.
+    /// Builds the map value for `key`, and computes its digest. `header.entry_digest` must be 0.
     pub(crate) fn new(key: &RawKey<A>, header: FlowHeader, addresses: [A; 2]) -> Self {
         let mut flow = Self { header, addresses };
         let decision = flow
@@ -81,7 +82,7 @@ where
         (
             self.header.packets,
             self.header.bytes,
-            self.header.last_seen,
+            self.header.last_packet_tick,
         ) = (0, 0, 0);
         self
     }
@@ -102,9 +103,9 @@ pub(crate) struct RawNextHop {
     pub(crate) ifindex: u32,
     pub(crate) mtu: u16,
     pub(crate) macs: [[u8; 6]; 3],
-    pub(crate) interface: u16,
+    pub(crate) egress_slot: u16,
     pub(crate) vlan: u16,
-    pub(crate) xdp_cpus: u16,
+    pub(crate) xdp_redirect_cpu_limit: u16,
     pub(crate) is_to_svr_peer: u16,
 }
 
@@ -113,7 +114,7 @@ pub(crate) struct RawNextHop {
 #[repr(C)]
 pub(crate) struct EvictRequest {
     key: [[u8; 4]; 11],
-    pub(crate) last_seen: u32,
+    pub(crate) last_packet_tick: u32,
     pub(crate) packets: u64,
     pub(crate) bytes: u64,
 }

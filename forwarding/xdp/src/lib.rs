@@ -7,7 +7,7 @@
 //!          redirect  Receiver    packet socket            redirect
 //! ```
 //!
-//! Both levels read the same maps: [`Flows`], [`NextHops`] and [`SharedControlBlock`]. [`Program`] loads and
+//! Both levels read the same maps: [`FlowMapWriter`], [`NextHopTable`] and [`SharedControlBlock`]. [`Program`] loads and
 //! attaches them. Forwarding stops when this process exits for any reason.
 //!
 //! The programs make no policy or routing decisions. They pass unmatched frames on unchanged, so
@@ -34,10 +34,10 @@ pub use control::{SharedControlBlock, monotonic_ns};
 pub use device::{AttachMode, InterfaceSlot};
 pub use error::LoadError;
 pub use features::{XdpFeatures, has_shaper, xdp_features};
-pub use flow::{Flow, FlowGroups, FlowUsage};
-pub use flows::{Flows, FlowsError};
-pub use interfaces::{InterfaceTraffic, Interfaces};
-pub use next_hops::{NextHop, NextHopSlot, NextHops};
+pub use flow::{Flow, FlowRedundancyGroups, FlowUsage};
+pub use flows::{FlowMapWriter, FlowWriteError};
+pub use interfaces::{InterfaceTable, InterfaceTraffic};
+pub use next_hops::{NextHop, NextHopSlot, NextHopTable};
 pub use program::Program;
 pub use receiver::Receiver;
 pub use tc::remove_stale_filter;

@@ -12,7 +12,7 @@ use crate::device::InterfaceSlot;
 use crate::layout::{MAX_NEXT_HOPS, NEXT_HOP_U32_COUNT as WORDS, PlainData, RawNextHop, digest};
 use crate::syscall::mmap_atomic_u32;
 
-const USED_FLAG_WORD: usize = WORDS - 1;
+const USED_FLAG_WORD_INDEX: usize = WORDS - 1;
 
 /// The index of a neighbour's entry in the next-hop map.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
@@ -31,24 +31,24 @@ pub struct NextHop {
     /// The egress interface.
     pub egress: InterfaceSlot,
     /// Native XDP redirects to this next hop only on CPUs below this number. On the others, TC forwards.
-    pub xdp_cpus: u16,
+    pub xdp_redirect_cpu_limit: u16,
     /// The neighbour's MAC address.
-    pub dst: MacAddr,
+    pub dst_mac: MacAddr,
     /// The source MAC address: the virtual one, if the interface has one.
-    pub src: MacAddr,
+    pub src_mac: MacAddr,
     /// The device's MAC address, which is the source while this node is not active for the interface.
     pub device_mac: MacAddr,
     /// The egress MTU.
     pub mtu: u16,
     /// Whether the next hop leads to an SVR waypoint, in which case no segment of a GSO frame may resemble metadata.
-    pub to_peer: bool,
+    pub is_to_svr_peer: bool,
 }
 
 /// The memory-mapped next-hop table. Its owner must ensure that there is only one writer at a time.
 #[derive(Debug)]
-pub struct NextHops(&'static [AtomicU32]);
+pub struct NextHopTable(&'static [AtomicU32]);
 
-impl NextHops {
+impl NextHopTable {
     pub(crate) fn from_map(map: BorrowedFd<'_>) -> io::Result<Self> {
         mmap_atomic_u32(map, usize::from(MAX_NEXT_HOPS) * WORDS).map(Self)
     }
@@ -66,8 +66,8 @@ impl NextHops {
     }
 
     /// Whether the fast path has forwarded packets to this next hop since the last call.
-    pub fn take_used(&self, slot: NextHopSlot) -> bool {
-        let used = self.entry(slot).and_then(|it| it.get(USED_FLAG_WORD));
+    pub fn take_used_flag(&self, slot: NextHopSlot) -> bool {
+        let used = self.entry(slot).and_then(|it| it.get(USED_FLAG_WORD_INDEX));
         used.is_some_and(|used| {
             used.load(Ordering::Relaxed) != 0 && used.swap(0, Ordering::Relaxed) != 0
         })
@@ -83,10 +83,14 @@ fn encode_next_hop(next_hop: NextHop) -> RawNextHop {
     RawNextHop {
         ifindex: next_hop.egress.ifindex,
         mtu: next_hop.mtu,
-        macs: [next_hop.dst.0, next_hop.src.0, next_hop.device_mac.0],
-        interface: next_hop.egress.slot,
+        macs: [
+            next_hop.dst_mac.0,
+            next_hop.src_mac.0,
+            next_hop.device_mac.0,
+        ],
+        egress_slot: next_hop.egress.slot,
         vlan: next_hop.egress.vlan.0,
-        xdp_cpus: next_hop.xdp_cpus,
-        is_to_svr_peer: next_hop.to_peer.into(),
+        xdp_redirect_cpu_limit: next_hop.xdp_redirect_cpu_limit,
+        is_to_svr_peer: next_hop.is_to_svr_peer.into(),
     }
 }

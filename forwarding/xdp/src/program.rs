@@ -14,12 +14,12 @@ use crate::capture::Capture;
 use crate::control::SharedControlBlock;
 use crate::device::{AttachMode, InterfaceSlot};
 use crate::error::LoadError;
-use crate::flows::Flows;
-use crate::interfaces::Interfaces;
+use crate::flows::FlowMapWriter;
+use crate::interfaces::InterfaceTable;
 use crate::layout::{
     CONTROL_BLOCK_U64_COUNT, MAX_XSK_DEVICES, MAX_XSK_QUEUES, NEXT_HOP_U32_COUNT, XskRedirect,
 };
-use crate::next_hops::NextHops;
+use crate::next_hops::NextHopTable;
 use crate::receiver::Receiver;
 use crate::syscall::test_run;
 use crate::tc;
@@ -32,9 +32,9 @@ const EVICT_PROGRAM: &str = "recall";
 /// The loaded XDP, TC and socket filter programs. Dropping this detaches them from all devices.
 pub struct Program {
     /// The interfaces that flows and next hops refer to.
-    pub interfaces: Interfaces,
+    pub interfaces: InterfaceTable,
     ebpf: Ebpf,
-    flows: Flows,
+    flows: FlowMapWriter,
     xdp_links: BTreeMap<u32, XdpLinkId>,
     tc_links: BTreeMap<u32, SchedClassifierLinkId>,
     xsk_sockets: XskMap<MapData>,
@@ -46,7 +46,7 @@ pub struct Program {
 impl Program {
     /// Loads the programs, with an initial capacity of `flows` flows per address family. They forward nothing until
     /// they are attached and a [`SharedControlBlock::epoch_fence`] opens.
-    pub fn load(flows: u32) -> Result<(Self, SharedControlBlock, NextHops), LoadError> {
+    pub fn load(flows: u32) -> Result<(Self, SharedControlBlock, NextHopTable), LoadError> {
         let mut loader = EbpfLoader::new();
         // The default level traces every instruction, which makes a rejection very slow.
         loader.verifier_log_level(VerifierLogLevel::STATS);
@@ -60,7 +60,7 @@ impl Program {
         let control =
             SharedControlBlock::from_map(control.map().fd().as_fd()).map_err(LoadError::Mmap)?;
         let next_hops =
-            NextHops::from_map(next_hops.map().fd().as_fd()).map_err(LoadError::Mmap)?;
+            NextHopTable::from_map(next_hops.map().fd().as_fd()).map_err(LoadError::Mmap)?;
         let own = |fd: BorrowedFd<'_>| fd.try_clone_to_owned().map_err(LoadError::Mmap);
         let tables = |name| match ebpf.map(name) {
             Some(Map::ArrayOfMaps(data)) => own(data.fd().as_fd()),
@@ -68,9 +68,10 @@ impl Program {
         };
         let tables = [tables("tables4")?, tables("tables6")?];
         let evict_program = own(find_program::<Xdp>(&mut ebpf, EVICT_PROGRAM)?.fd()?.as_fd())?;
-        let flows = Flows::new(tables, evict_program, flows).map_err(LoadError::FlowTable)?;
+        let flows =
+            FlowMapWriter::new(tables, evict_program, flows).map_err(LoadError::FlowTable)?;
         let program = Self {
-            interfaces: Interfaces::new(
+            interfaces: InterfaceTable::new(
                 &take_map(&mut ebpf, "interfaces")?,
                 take_map(&mut ebpf, "traffic")?,
                 take_map(&mut ebpf, "trunks")?,
@@ -92,8 +93,8 @@ impl Program {
     }
 
     /// Creates a writer for the flow maps, for use by one session processor.
-    pub fn flow_writer(&self) -> Flows {
-        self.flows.new_writer()
+    pub fn flow_writer(&self) -> FlowMapWriter {
+        self.flows.clone_with_empty_buffer()
     }
 
     /// Attaches one hook to a device, and adds an untagged interface that uses it.
@@ -130,7 +131,7 @@ impl Program {
 
     /// Opens an `AF_XDP` socket for `frames` frames, a power of two, on one receive queue. It gets the frames that
     /// [`Program::redirect_to_xsk`] selects. Returns `None` for a queue beyond the 64th.
-    pub fn open_receiver(
+    pub fn open_af_xdp_socket(
         &mut self,
         ifindex: u32,
         queue: u32,
@@ -139,7 +140,7 @@ impl Program {
         if queue >= u32::from(MAX_XSK_QUEUES) {
             return Ok(None);
         }
-        let first = self.first_socket_index(ifindex)?;
+        let first = self.xsk_map_base_index(ifindex)?;
         let receiver = Receiver::open(ifindex, queue, frames).map_err(LoadError::XskSetup)?;
         let socket = receiver.as_fd().as_raw_fd();
         self.xsk_sockets.set(first + queue, socket, 0)?;
@@ -153,7 +154,7 @@ impl Program {
         macs: [MacAddr; 3],
     ) -> Result<(), LoadError> {
         let row = XskRedirect {
-            first_socket_index: self.first_socket_index(slot.ifindex)?,
+            first_socket_index: self.xsk_map_base_index(slot.ifindex)?,
             macs: macs.map(|mac| mac.0),
             unused: 0,
         };
@@ -165,7 +166,7 @@ impl Program {
         let _absent = self.xsk_redirects.remove(&xsk_redirect_key(slot));
     }
 
-    fn first_socket_index(&mut self, ifindex: u32) -> Result<u32, LoadError> {
+    fn xsk_map_base_index(&mut self, ifindex: u32) -> Result<u32, LoadError> {
         if let Some(first) = self.first_sockets.get(&ifindex) {
             return Ok(*first);
         }

@@ -30,9 +30,9 @@ const CHUNK_SIZE: usize = 2_048;
 /// The size of the completion ring. Nothing is transmitted, but the kernel requires the ring.
 const COMPLETION_RING_SIZE: u32 = 1;
 
-/// Selects a ring's producer index in [`Ring::shared_index`]; `CONSUMER` selects the consumer index.
-const PRODUCER: usize = 0;
-const CONSUMER: usize = 1;
+/// Selects a ring's producer index in [`Ring::shared_index`]; `CONSUMER_INDEX_SELECTOR` selects the consumer index.
+const PRODUCER_INDEX_SELECTOR: usize = 0;
+const CONSUMER_INDEX_SELECTOR: usize = 1;
 
 /// A memory mapping shared with the kernel, which is unmapped on drop.
 #[derive(Debug)]
@@ -104,13 +104,15 @@ impl<T: Copy> Ring<T> {
             size,
             element: std::marker::PhantomData,
         };
-        if ring.shared_index(PRODUCER).is_none() || ring.shared_index(CONSUMER).is_none() {
+        if ring.shared_index(PRODUCER_INDEX_SELECTOR).is_none()
+            || ring.shared_index(CONSUMER_INDEX_SELECTOR).is_none()
+        {
             return Err(io::ErrorKind::InvalidData.into());
         }
         Ok(ring)
     }
 
-    /// The ring's [`PRODUCER`] or [`CONSUMER`] index, as selected by `which`.
+    /// The ring's [`PRODUCER_INDEX_SELECTOR`] or [`CONSUMER_INDEX_SELECTOR`] index, as selected by `which`.
     fn shared_index(&self, which: usize) -> Option<&AtomicU32> {
         let offset = *self.offsets.get(which)?;
         let pointer = self.mapping.pointer_at(offset, size_of::<AtomicU32>())?;
@@ -161,7 +163,7 @@ impl<T: Copy> Ring<T> {
 }
 
 /// A session processor's `AF_XDP` socket for one receive queue of a device. It receives frames once
-/// [`Program::open_receiver`](crate::Program::open_receiver) has registered it.
+/// [`Program::open_af_xdp_socket`](crate::Program::open_af_xdp_socket) has registered it.
 #[derive(Debug)]
 pub struct Receiver {
     rx_ring: Ring<libc::xdp_desc>,
@@ -208,7 +210,7 @@ impl Receiver {
         for frame in 0..frames {
             fill_ring.write(frame, u64::from(frame) * CHUNK_SIZE as u64);
         }
-        fill_ring.store_index(PRODUCER, frames);
+        fill_ring.store_index(PRODUCER_INDEX_SELECTOR, frames);
         let receiver = Self {
             rx_ring: Ring::open(socket.as_fd(), libc::XDP_PGOFF_RX_RING, &offsets.rx, frames)?,
             fill_ring,
@@ -236,9 +238,9 @@ impl Receiver {
     /// Passes the pending frames to `take` until it returns `false`; that frame and the later ones stay queued. Returns
     /// how long the first frame was queued.
     pub fn receive(&mut self, mut take: impl FnMut(&[u8]) -> bool) -> Option<Duration> {
-        let first = self.rx_ring.load_index(CONSUMER);
-        let end = self.rx_ring.load_index(PRODUCER);
-        let (mut next, mut free) = (first, self.fill_ring.load_index(PRODUCER));
+        let first = self.rx_ring.load_index(CONSUMER_INDEX_SELECTOR);
+        let end = self.rx_ring.load_index(PRODUCER_INDEX_SELECTOR);
+        let (mut next, mut free) = (first, self.fill_ring.load_index(PRODUCER_INDEX_SELECTOR));
         let mut waited = None;
         while next != end
             && let Some(arrived) = self.rx_ring.read(next)
@@ -257,8 +259,8 @@ impl Receiver {
             free = free.wrapping_add(1);
             next = next.wrapping_add(1);
         }
-        self.rx_ring.store_index(CONSUMER, next);
-        self.fill_ring.store_index(PRODUCER, free);
+        self.rx_ring.store_index(CONSUMER_INDEX_SELECTOR, next);
+        self.fill_ring.store_index(PRODUCER_INDEX_SELECTOR, free);
         waited
     }
 

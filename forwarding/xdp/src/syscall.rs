@@ -120,7 +120,6 @@ fn write_element<K: PlainData, V: PlainData>(
     unsafe { sys_bpf(command, &mut attr) }.map(drop)
 }
 
-/// Reads one entry of a BPF map; `None` if the key is absent.
 pub(crate) fn map_lookup<K: PlainData, V: PlainData>(
     map: BorrowedFd<'_>,
     key: &K,
@@ -145,7 +144,6 @@ pub(crate) fn map_take<K: PlainData, V: PlainData>(
     }
 }
 
-/// Runs a lookup `command` on one entry and returns its value; `None` if there is no such entry.
 fn run_lookup_command<K: PlainData, V: PlainData>(
     command: libc::c_long,
     map: BorrowedFd<'_>,
@@ -208,7 +206,6 @@ fn batch_command<K: PlainData, V: PlainData>(
     (attr.count as usize, result.map(drop))
 }
 
-/// The position at which a batched map lookup continues.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct BatchLookupCursor(u32);
 
@@ -313,7 +310,7 @@ pub(crate) fn test_run(
 }
 
 /// Runs a BPF program with `requests` as its packet data, which the program modifies in place.
-pub(crate) fn run_program_on_requests<T: PlainData>(
+pub(crate) fn test_run_with_in_place_data<T: PlainData>(
     program: BorrowedFd<'_>,
     requests: &mut [T],
 ) -> io::Result<()> {

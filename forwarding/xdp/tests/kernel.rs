@@ -25,12 +25,12 @@ mod vlans;
 
 use std::time::Duration;
 
-use naive::{PacketSpec, any_spec, spec_and_endpoints};
+use naive::{PacketSpec, any_packet_and_nat_endpoints, any_packet_spec};
 use proptest::prelude::*;
 use proptest::strategy::ValueTree as _;
 use rig::{
     CONFIG_GENERATION, DEVICE_MAC, FENCE_CLOCK_START, FastPathBench, TEST_EPOCH, VIRTUAL_MAC,
-    expected_output, next_hop_via, proptest_runner, simplify_packet, translated_key,
+    bias_toward_typical_packet, expected_output, next_hop_via, proptest_runner, translated_key,
 };
 use types::{Endpoint, Epoch, FlowKey, GroupId, Instant, Protocol};
 use wire::packet::{Frame, parse};
@@ -51,7 +51,7 @@ fn fast_path_output_matches_the_session_processors(bench: FastPathBench) {
     let forwarded = std::cell::Cell::new(0_u32);
     let case = |((spec, src, dst), dice): ((PacketSpec, Endpoint, Endpoint), u8)| {
         let mut bench = bench.borrow_mut();
-        let spec = simplify_packet(spec, dice);
+        let spec = bias_toward_typical_packet(spec, dice);
         let (frame, key) = (spec.frame(), spec.key());
         for egress_key in [translated_key(&key, src, dst), key] {
             let flow = bench.make_flow(&frame, key, egress_key);
@@ -68,7 +68,7 @@ fn fast_path_output_matches_the_session_processors(bench: FastPathBench) {
         }
         Ok(())
     };
-    let packets = (spec_and_endpoints(), any::<u8>());
+    let packets = (any_packet_and_nat_endpoints(), any::<u8>());
     proptest_runner(4_000).run(&packets, case).unwrap();
     assert!(forwarded.get() > 5_000, "only {} passed", forwarded.get());
 }
@@ -79,7 +79,7 @@ fn corrupted_packet_is_forwarded_only_if_the_slow_path_would_forward_it(bench: F
     let bench = std::cell::RefCell::new(bench);
     let case = |(spec, at, byte): (PacketSpec, usize, u8)| {
         let mut bench = bench.borrow_mut();
-        let spec = simplify_packet(spec, byte);
+        let spec = bias_toward_typical_packet(spec, byte);
         let (frame, key) = (spec.frame(), spec.key());
         let flow = bench.make_flow(&frame, key, key);
         bench.install_flow(&flow);
@@ -103,7 +103,7 @@ fn corrupted_packet_is_forwarded_only_if_the_slow_path_would_forward_it(bench: F
         bench.evict_flow(&key);
         Ok(())
     };
-    let damage = (any_spec(), any::<usize>(), any::<u8>());
+    let damage = (any_packet_spec(), any::<usize>(), any::<u8>());
     proptest_runner(4_000).run(&damage, case).unwrap();
 }
 
@@ -145,7 +145,7 @@ fn payload_starting_with_the_svr_cookie_takes_the_slow_path(mut bench: FastPathB
         tcp(vec![1; 12]),
     ] {
         for (skipped, passes) in [(0, false), (1, true)] {
-            let data = [vec![0; skipped], wire::svr::COOKIE.to_vec()].concat();
+            let data = [vec![0; skipped], wire::svr::METADATA_MAGIC_COOKIE.to_vec()].concat();
             let spec = PacketSpec {
                 transport: transport.clone(),
                 data,
@@ -171,26 +171,26 @@ fn flow_is_forwarded_only_while_fence_generation_and_next_hop_are_valid(mut benc
         source(bench.forward_frame(&frame)),
         Some(VIRTUAL_MAC.0.to_vec())
     );
-    bench.gate.start_drain();
+    bench.epoch_fence.start_drain();
     assert_eq!(
         source(bench.forward_frame(&frame)),
         Some(DEVICE_MAC.0.to_vec())
     );
 
-    bench.gate.close();
+    bench.epoch_fence.close();
     assert_eq!(bench.forward_frame(&frame), None, "on standby");
-    bench.gate.open(Epoch(TEST_EPOCH + 1));
+    bench.epoch_fence.open(Epoch(TEST_EPOCH + 1));
     assert!(bench.forward_frame(&frame).is_some());
     assert!(
         bench
             .control
-            .time_since_first_packet(GroupId::First, Epoch(TEST_EPOCH + 1))
+            .time_since_epoch_first_packet(GroupId::First, Epoch(TEST_EPOCH + 1))
             .is_some()
     );
     assert_eq!(
         bench
             .control
-            .time_since_first_packet(GroupId::First, Epoch(TEST_EPOCH)),
+            .time_since_epoch_first_packet(GroupId::First, Epoch(TEST_EPOCH)),
         None
     );
 
@@ -203,8 +203,8 @@ fn flow_is_forwarded_only_while_fence_generation_and_next_hop_are_valid(mut benc
     assert_eq!(bench.forward_frame(&flooded), None, "for another station");
 
     let length = u16::try_from(frame.len() - 14).unwrap();
-    let (neighbor, device) = (bench.neighbor, bench.device);
-    assert!(bench.next_hops.take_used(neighbor) && !bench.next_hops.take_used(neighbor));
+    let (neighbor, device) = (bench.next_hop_slot, bench.device);
+    assert!(bench.next_hops.take_used_flag(neighbor) && !bench.next_hops.take_used_flag(neighbor));
     bench
         .next_hops
         .set(neighbor, Some(next_hop_via(device, length - 1)));
@@ -229,15 +229,15 @@ fn forwarding_stops_when_the_epoch_fence_lease_expires(mut bench: FastPathBench)
     let flow = bench.make_flow(&frame, key, key);
     bench.install_flow(&flow);
     bench
-        .gate
+        .epoch_fence
         .renew_lease(Instant::START + FENCE_CLOCK_START + Duration::from_hours(1));
     assert!(bench.forward_frame(&frame).is_some());
     bench
-        .gate
+        .epoch_fence
         .renew_lease(Instant::START + FENCE_CLOCK_START / 2);
     assert_eq!(bench.forward_frame(&frame), None);
     bench
-        .gate
+        .epoch_fence
         .renew_lease(Instant::START + FENCE_CLOCK_START + Duration::from_hours(1));
     assert!(bench.forward_frame(&frame).is_some(), "it goes on");
 }
@@ -249,7 +249,7 @@ fn xdp_does_not_forward_a_packet_with_a_partial_checksum() {
     let forwarded = std::cell::Cell::new(0_u32);
     let case = |spec: PacketSpec| {
         let mut bench = bench.borrow_mut();
-        let spec = simplify_packet(spec, 1);
+        let spec = bias_toward_typical_packet(spec, 1);
         let (mut frame, key) = (spec.frame(), spec.key());
         let flow = bench.make_flow(&frame, key, key);
         bench.install_flow(&flow);
@@ -261,7 +261,9 @@ fn xdp_does_not_forward_a_packet_with_a_partial_checksum() {
         bench.evict_flow(&key);
         Ok(())
     };
-    proptest_runner(1_000).run(&any_spec(), case).unwrap();
+    proptest_runner(1_000)
+        .run(&any_packet_spec(), case)
+        .unwrap();
     assert!(forwarded.get() > 500, "only {} passed", forwarded.get());
 }
 
@@ -272,7 +274,10 @@ fn xdp_forwards_a_valid_checksum_that_resembles_a_partial_one() {
     let (mut bench, mut runner) = (FastPathBench::new(), proptest_runner(1));
     let mut tried = 0;
     while tried < 40 {
-        let mut spec = simplify_packet(any_spec().new_tree(&mut runner).unwrap().current(), 1);
+        let mut spec = bias_toward_typical_packet(
+            any_packet_spec().new_tree(&mut runner).unwrap().current(),
+            1,
+        );
         spec.data.resize([2, 3, 1_399, 1_400][tried % 4], 0x5a);
         let mut left = spec.frame();
         partial::set_partial_checksum(&mut left);
@@ -305,14 +310,14 @@ fn forwarded_packets_are_counted_per_flow_and_interface(mut bench: FastPathBench
     let (frame, key) = (spec.frame(), spec.key());
     let flow = bench.make_flow(&frame, key, key);
     let place = bench.device;
-    assert_eq!(bench.flows.usage(place, &key).unwrap(), None);
+    assert_eq!(bench.flows.flow_counters(place, &key).unwrap(), None);
     bench.install_flow(&flow);
-    let before = bench.flows.usage(place, &key).unwrap().unwrap();
+    let before = bench.flows.flow_counters(place, &key).unwrap().unwrap();
     assert_eq!((before.packets, before.idle_time), (0, None));
     for _ in 0..5 {
         bench.forward_frame(&frame);
     }
-    let usage = bench.flows.usage(place, &key).unwrap().unwrap();
+    let usage = bench.flows.flow_counters(place, &key).unwrap().unwrap();
     let length = u64::try_from(frame.len() - 14).unwrap();
     assert_eq!((usage.packets, usage.bytes), (5, 5 * length));
     assert!(usage.idle_time.unwrap() < Duration::from_secs(1));
@@ -321,7 +326,7 @@ fn forwarded_packets_are_counted_per_flow_and_interface(mut bench: FastPathBench
 }
 
 #[test]
-fn flows_contains_includes_pending_changes_and_ignores_counters() {
+fn flow_presence_check_sees_unflushed_changes_and_ignores_counters() {
     let mut bench = FastPathBench::new();
     let spec = sample_udp_packet();
     let (frame, key) = (spec.frame(), spec.key());
@@ -333,7 +338,7 @@ fn flows_contains_includes_pending_changes_and_ignores_counters() {
     assert!(bench.forward_frame(&frame).is_some());
     assert!(bench.flows.contains(&flow));
     assert!(!bench.flows.contains(&Flow {
-        generation: CONFIG_GENERATION + 1,
+        config_generation: CONFIG_GENERATION + 1,
         ..flow
     }));
     bench.flows.remove(bench.device, &key);
@@ -392,14 +397,26 @@ fn sweep_removes_flows_of_other_configuration_generations() {
         bench.flows.put(&Flow {
             ingress_key: key,
             egress_key: key,
-            generation: CONFIG_GENERATION - 1,
+            config_generation: CONFIG_GENERATION - 1,
             ..flow
         });
     }
     bench.install_flow(&flow);
     let devices = [place.ifindex()];
-    assert_eq!(bench.flows.sweep(CONFIG_GENERATION, &devices).unwrap(), 40);
-    assert_eq!(bench.flows.sweep(CONFIG_GENERATION, &devices).unwrap(), 0);
+    assert_eq!(
+        bench
+            .flows
+            .remove_stale_generations(CONFIG_GENERATION, &devices)
+            .unwrap(),
+        40
+    );
+    assert_eq!(
+        bench
+            .flows
+            .remove_stale_generations(CONFIG_GENERATION, &devices)
+            .unwrap(),
+        0
+    );
     assert!(
         bench.forward_frame(&frame).is_some(),
         "the current generation's flow is kept"
@@ -410,11 +427,17 @@ fn sweep_removes_flows_of_other_configuration_generations() {
         [flow.next_hop].into()
     );
     let next = CONFIG_GENERATION + 1;
-    assert_eq!(bench.flows.sweep(next, &devices).unwrap(), 0);
-    let usage = bench.flows.usage(place, &key).unwrap().unwrap();
+    assert_eq!(
+        bench
+            .flows
+            .remove_stale_generations(next, &devices)
+            .unwrap(),
+        0
+    );
+    let usage = bench.flows.flow_counters(place, &key).unwrap().unwrap();
     assert_eq!(usage.packets, 1, "the counters are kept for the session");
     assert_eq!(
-        bench.flows.sweep(next, &[]).unwrap(),
+        bench.flows.remove_stale_generations(next, &[]).unwrap(),
         1,
         "its device is gone"
     );
@@ -425,7 +448,7 @@ fn sweep_removes_flows_of_other_configuration_generations() {
 fn sample_udp_packet() -> PacketSpec {
     let mut runner = proptest_runner(1);
     loop {
-        let spec = any_spec().new_tree(&mut runner).unwrap().current();
+        let spec = any_packet_spec().new_tree(&mut runner).unwrap().current();
         let key = spec.key();
         let frame = spec.frame();
         if key.protocol == Protocol::UDP

@@ -29,15 +29,15 @@ const FRAME_BYTES: usize = 60;
 /// traffic.
 const NEW_SESSIONS_PER_SECOND: f64 = 25_000.0;
 /// Packets per second when refreshing existing sessions.
-const REFRESH_PPS: f64 = 100_000.0;
+const SESSION_KEEPALIVE_PPS: f64 = 100_000.0;
 
 /// Opens and refreshes the background sessions.
 pub(super) struct BackgroundSessions {
     session_count: u32,
     refresh_pps: f64,
     frame_source: FrameSource,
-    /// Absorbs the datagrams at the destination, whose kernel would answer each with an ICMP error at a third of the
-    /// cost of opening the session. Requires root.
+    /// Drops the datagrams at the destination. Its kernel would otherwise answer each with an ICMP error, which costs a
+    /// third as much as opening the session. Requires root.
     sink: Option<Recirculator>,
     hosts: [Host; 2],
 }
@@ -95,9 +95,9 @@ impl BackgroundSessions {
         Ok(())
     }
 
-    /// Sends the next `packets` datagrams at `rate` per second. Given enough sessions, each datagram opens a session
-    /// that has expired since its last use.
-    pub(super) fn send_next(
+    /// Sends the next `packets` datagrams at `rate` per second, cycling through the sessions. With enough sessions,
+    /// each has expired before its next turn, so that every datagram opens a new one.
+    pub(super) fn send_next_datagrams(
         &mut self,
         packets: u32,
         rate: f64,
@@ -107,18 +107,22 @@ impl BackgroundSessions {
     }
 
     /// Sends one datagram for each background session. The first call sends three, in case a busy router drops some.
-    pub(super) fn refresh(&mut self, clock: Clock, progress: &Progress) -> anyhow::Result<()> {
-        progress.step(&format!(
+    pub(super) fn send_keepalive_per_session(
+        &mut self,
+        clock: Clock,
+        progress: &Progress,
+    ) -> anyhow::Result<()> {
+        progress.print_step(&format!(
             "{} background sessions, at {:.0} per second",
             self.session_count, self.refresh_pps
         ));
-        if self.refresh_pps < REFRESH_PPS {
+        if self.refresh_pps < SESSION_KEEPALIVE_PPS {
             self.frame_source
                 .send_paced(self.session_count, NEW_SESSIONS_PER_SECOND, clock)?;
             // Second packets cost as much as first ones, because they install the XDP flows.
             self.frame_source
                 .send_paced(self.session_count, NEW_SESSIONS_PER_SECOND, clock)?;
-            self.refresh_pps = REFRESH_PPS;
+            self.refresh_pps = SESSION_KEEPALIVE_PPS;
         }
         self.frame_source
             .send_paced(self.session_count, self.refresh_pps, clock)

@@ -32,20 +32,20 @@ const UDP_IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 const ADVERT_INTERVAL_MS: u16 = 200;
 /// Seconds between two datagrams of one flow. By then its session has expired, and its NAT port was released five
 /// seconds after that.
-const FLOW_REUSE_PERIOD_S: u32 = 20;
-/// Number of TCP connections that open, exchange data and close every `FLOW_REUSE_PERIOD_S` seconds.
-const CONNECTIONS_PER_PERIOD: u32 = 200;
+const SECONDS_BETWEEN_FLOW_DATAGRAMS: u32 = 20;
+/// Number of TCP connections that open, exchange data and close every `SECONDS_BETWEEN_FLOW_DATAGRAMS` seconds.
+const TCP_CONNECTIONS_PER_TRAFFIC_CYCLE: u32 = 200;
 /// Number of datagrams in the final burst. It exceeds a device's frame pool, so the burst fails if frames have leaked.
-const FINAL_BURST_PACKETS: u32 = 20_000;
+const BUFFER_LEAK_CHECK_PACKETS: u32 = 20_000;
 /// Minimum number of sessions that the final burst must open, allowing for 1 % of unrelated loss.
-const MIN_BURST_SESSIONS: u32 = FINAL_BURST_PACKETS / 100 * 99;
+const MIN_SESSIONS_OPENED_BY_FINAL_BURST: u32 = BUFFER_LEAK_CHECK_PACKETS / 100 * 99;
 /// Time allowed for both nodes to have the sessions of the final burst.
-const BURST_SYNC_TIMEOUT: Duration = Duration::from_secs(5);
+const LEAK_CHECK_REPLICATION_TIMEOUT: Duration = Duration::from_secs(5);
 /// Packets per second of the final burst, fast enough that it ends before its first session expires.
-const FINAL_BURST_PPS: f64 = 10_000.0;
+const BUFFER_LEAK_CHECK_PPS: f64 = 10_000.0;
 /// Relative memory growth that is not counted as a leak, because allocators retain varying amounts.
-const MEMORY_GROWTH_TOLERANCE: f64 = 0.05;
-const GROWTH_TOLERANCE_BYTES: f64 = 4.0 * 1024.0 * 1024.0;
+const MEMORY_GROWTH_TOLERANCE_FRACTION: f64 = 0.05;
+const MEMORY_GROWTH_TOLERANCE_BYTES: f64 = 4.0 * 1024.0 * 1024.0;
 const MIB: f64 = 1024.0 * 1024.0;
 
 /// Options of `tandem lab bench churn`.
@@ -93,7 +93,7 @@ impl MemorySamples {
 
     fn is_stable(&self) -> bool {
         let grown = |(then, now): (f64, f64)| {
-            now - then > GROWTH_TOLERANCE_BYTES.max(then * MEMORY_GROWTH_TOLERANCE)
+            now - then > MEMORY_GROWTH_TOLERANCE_BYTES.max(then * MEMORY_GROWTH_TOLERANCE_FRACTION)
         };
         self.second_and_last_quarter_medians()
             .is_some_and(|both| !grown(both))
@@ -107,13 +107,15 @@ fn run_benchmark(args: &ChurnArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
         udp_timeout: Some(UDP_IDLE_TIMEOUT),
         // Use a longer advertisement interval. On a shared machine, a 30 ms stall would cause a spurious takeover,
         // which restarts the timeouts of all sessions.
-        advertisement_ms: ADVERT_INTERVAL_MS,
+        vrrp_interval_ms: ADVERT_INTERVAL_MS,
         ..SiteOptions::default()
     };
     let mut testbed = Testbed::build(sandbox, options, clock, &progress)?;
     let active = testbed.wait_until_ready(&progress)?;
-    let background =
-        BackgroundSessions::add_hosts(testbed.cluster.network(), args.rate * FLOW_REUSE_PERIOD_S)?;
+    let background = BackgroundSessions::add_hosts(
+        testbed.cluster.network(),
+        args.rate * SECONDS_BETWEEN_FLOW_DATAGRAMS,
+    )?;
     let mut traffic = ChurnTraffic {
         background: background.context("no background sessions to open")?,
         sessions_per_second: f64::from(args.rate),
@@ -125,12 +127,12 @@ fn run_benchmark(args: &ChurnArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
         samples: Vec::new(),
     });
     let end = clock.now() + Duration::from_secs(u64::from(args.minutes) * 60);
-    progress.step(&format!(
+    progress.print_step(&format!(
         "{} new sessions a second for {} minutes",
         args.rate, args.minutes
     ));
     while clock.now() < end {
-        traffic.run_period(&mut testbed, args.rate * FLOW_REUSE_PERIOD_S)?;
+        traffic.send_one_traffic_cycle(&mut testbed, args.rate * SECONDS_BETWEEN_FLOW_DATAGRAMS)?;
         for memory in &mut memories {
             let bytes = testbed.cluster.memory_bytes(memory.member)?;
             memory
@@ -138,20 +140,20 @@ fn run_benchmark(args: &ChurnArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
                 .push(f64::from(u32::try_from(bytes / 1024)?) * 1024.0);
         }
         let minutes = end.saturating_since(clock.now()).as_secs().div_ceil(60);
-        let sessions = testbed.ha_status(active)?.sessions;
+        let sessions = testbed.ha_status(active)?.installed_session_count;
         let [_witness, nodes @ ..] = &memories;
         let last =
             |memory: &MemorySamples| memory.samples.last().copied().unwrap_or_default() / MIB;
         let [a, b] = nodes.each_ref().map(last);
-        progress.show_detail(&format!(
+        progress.set_spinner_message(&format!(
             "{minutes} minutes to go: {sessions} sessions in {a:.0} and {b:.0} MiB"
         ));
     }
-    progress.step("waiting until the last session has ended");
+    progress.print_step("waiting until the last session has ended");
     let left = LeakCounts::wait_until_zero(&mut testbed, clock, &progress)?;
-    progress.step("sending a burst larger than the frame pool");
-    let opened = traffic.send_final_burst(&mut testbed, active, &progress)?;
-    progress.end();
+    progress.print_step("sending a burst larger than the frame pool");
+    let opened = traffic.send_buffer_leak_check_burst(&mut testbed, active, &progress)?;
+    progress.clear_spinner();
     Ok(print_report(args, &memories, &left, opened))
 }
 
@@ -165,40 +167,48 @@ struct ChurnTraffic {
 
 impl ChurnTraffic {
     /// Sends datagrams for `sessions` sessions, while TCP connections open, exchange data and close.
-    fn run_period(&mut self, testbed: &mut Testbed, sessions: u32) -> anyhow::Result<()> {
+    fn send_one_traffic_cycle(
+        &mut self,
+        testbed: &mut Testbed,
+        sessions: u32,
+    ) -> anyhow::Result<()> {
         let options = TcpOptions::new(
             SocketAddr::from((SERVER, ECHO_PORT)),
-            CONNECTIONS_PER_PERIOD,
+            TCP_CONNECTIONS_PER_TRAFFIC_CYCLE,
         );
         let client = &testbed.cluster.network().client;
         let tcp = TcpTraffic::start(client, options, self.clock)?;
         self.background
-            .send_next(sessions, self.sessions_per_second, self.clock)?;
+            .send_next_datagrams(sessions, self.sessions_per_second, self.clock)?;
         testbed.cluster.check_running()?;
         let (report, deaths) = tcp.stop()?;
         ensure!(
-            report.alive == u64::from(CONNECTIONS_PER_PERIOD) && report.corrupt == 0,
+            report.alive == u64::from(TCP_CONNECTIONS_PER_TRAFFIC_CYCLE) && report.corrupt == 0,
             "connections died: {report:?} {deaths:?}, {} at the server",
-            self.server.connections()
+            self.server.open_connection_count()
         );
         Ok(())
     }
 
     /// Sends the final burst and returns the number of sessions it opened, once both nodes have nearly all of them or
     /// the timeout expires.
-    fn send_final_burst(
+    fn send_buffer_leak_check_burst(
         &mut self,
         testbed: &mut Testbed,
         active: Side,
         progress: &Progress,
     ) -> anyhow::Result<u32> {
-        self.background
-            .send_next(FINAL_BURST_PACKETS, FINAL_BURST_PPS, self.clock)?;
-        let wanted = u64::from(MIN_BURST_SESSIONS);
-        let copied = testbed.wait_for_replication(active, wanted, BURST_SYNC_TIMEOUT, progress);
+        self.background.send_next_datagrams(
+            BUFFER_LEAK_CHECK_PACKETS,
+            BUFFER_LEAK_CHECK_PPS,
+            self.clock,
+        )?;
+        let wanted = u64::from(MIN_SESSIONS_OPENED_BY_FINAL_BURST);
+        let copied =
+            testbed.wait_for_replication(active, wanted, LEAK_CHECK_REPLICATION_TIMEOUT, progress);
         let sessions = match copied {
-            Ok([a, _]) => a.sessions,
-            Err(_) => testbed.ha_status(active)?.sessions,
+            Ok([a, _]) => a.installed_session_count,
+            Err(_) => testbed.ha_status(active)?.installed_session_count,
         };
         Ok(u32::try_from(sessions)?)
     }
@@ -241,8 +251,8 @@ fn print_report(
     cases.push(bench_case(
         "packets after it all".to_owned(),
         f64::from(opened),
-        format!("at least {MIN_BURST_SESSIONS} of {FINAL_BURST_PACKETS} open a session"),
-        opened >= MIN_BURST_SESSIONS,
+        format!("at least {MIN_SESSIONS_OPENED_BY_FINAL_BURST} of {BUFFER_LEAK_CHECK_PACKETS} open a session"),
+        opened >= MIN_SESSIONS_OPENED_BY_FINAL_BURST,
         Value::Null,
     ));
     let passed = print_verdicts(&cases);

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use lab::failure::OutputFormat;
-use lab::host::{Host, NetChange, UnknownUnicast};
+use lab::host::{Host, NetChange, UnknownUnicastPolicy};
 use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox};
 use lab::topology::pair_witness::{LAN_GATEWAY, WAN_ADDRESS, ip_prefix};
@@ -14,10 +14,10 @@ use lab::topology::{PairNetwork, Side};
 use runtime::Clock;
 
 use crate::pair::{
-    DEFAULT_ADVERT_INTERVAL_MS, RouterPair, SessionCounts, default_timers, start_tandem,
+    DEFAULT_ADVERT_INTERVAL_MS, RouterPair, SessionCounts, default_vrrp_site_options, start_tandem,
 };
 use crate::peer::{self, KeepalivedPair, run_for_stdout};
-use crate::report::{BenchCase, print_conclusion, ratio_case};
+use crate::report::{BenchCase, print_verdicts_and_json, ratio_to_baseline_case};
 use workload::{Servers, Workload};
 
 const LINUX_ROUTER_LABEL: &str = "one Linux router";
@@ -40,8 +40,8 @@ Examples:
   tandem lab bench clients --links offloads --seconds 5 --json")]
 pub struct ClientsArgs {
     /// Link setups to measure.
-    #[arg(long, value_enum, value_delimiter = ',', default_values_t = [LinkSetup::Offloads, LinkSetup::Mtu])]
-    links: Vec<LinkSetup>,
+    #[arg(long, value_enum, value_delimiter = ',', default_values_t = [LinkOffloadMode::Offloads, LinkOffloadMode::Mtu])]
+    links: Vec<LinkOffloadMode>,
     /// Duration of each run.
     #[arg(long, value_name = "N", default_value_t = 2, value_parser = clap::value_parser!(u8).range(1..=60))]
     pub seconds: u8,
@@ -54,14 +54,14 @@ pub struct ClientsArgs {
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq, clap::ValueEnum)]
-enum LinkSetup {
+enum LinkOffloadMode {
     /// Every veth has its default offloads, as between containers.
     Offloads,
     /// Hosts and switches send MTU-sized frames with complete checksums, as on a cable.
     Mtu,
 }
 
-impl LinkSetup {
+impl LinkOffloadMode {
     /// Configures the offloads of all devices in `network` for this link setup. The lab creates its hosts' devices with
     /// transmit offloads off.
     fn apply(self, network: &PairNetwork) -> Result<()> {
@@ -100,7 +100,7 @@ pub(crate) fn run(args: &ClientsArgs) -> ExitCode {
         for links in &args.links {
             cases.extend(compare_routers(args, *links, sandbox)?);
         }
-        Ok(print_conclusion(
+        Ok(print_verdicts_and_json(
             "clients",
             "Mbit/s or requests/s",
             &cases,
@@ -111,17 +111,17 @@ pub(crate) fn run(args: &ClientsArgs) -> ExitCode {
 
 fn compare_routers(
     args: &ClientsArgs,
-    links: LinkSetup,
+    links: LinkOffloadMode,
     sandbox: &Sandbox,
 ) -> Result<[BenchCase; 3]> {
     let clock = Clock::start();
     let progress = Progress::new(clock);
     let (setup, bulk_target) = match links {
-        LinkSetup::Offloads => ("default offloads", 1.0),
-        LinkSetup::Mtu => ("MTU-sized frames", 1.5),
+        LinkOffloadMode::Offloads => ("default offloads", 1.0),
+        LinkOffloadMode::Mtu => ("MTU-sized frames", 1.5),
     };
     let measure = |router: &str, network: &PairNetwork, workload: Workload| -> Result<Vec<f64>> {
-        progress.step(&format!("{setup}, {router}: {}", workload.name()));
+        progress.print_step(&format!("{setup}, {router}: {}", workload.name()));
         let _servers = Servers::start(network, sandbox.directory(), clock)?;
         (0..args.rounds)
             .map(|_| workload.run(network, args.seconds))
@@ -131,7 +131,7 @@ fn compare_routers(
     let [bulk, requests, connections] = {
         let network = PairNetwork::build()?;
         links.apply(&network)?;
-        let mut pair = start_tandem(network, sandbox, default_timers(), "", clock)?;
+        let mut pair = start_tandem(network, sandbox, default_vrrp_site_options(), "", clock)?;
         pair.wait_until_ready(&progress)?;
         let (bulk, requests) = (Workload::Bulk, Workload::KeepAlive);
         [bulk, requests, Workload::NewConnections].map(|it| measure("Tandem", pair.network(), it))
@@ -142,29 +142,29 @@ fn compare_routers(
         [Workload::Bulk, Workload::KeepAlive].map(|it| measure(LINUX_ROUTER_LABEL, &network, it))
     };
     let mut pair = start_linux_pair(links, sandbox, clock, &progress)?;
-    let baseline = peer::BASELINE_NAME;
+    let baseline = peer::KEEPALIVED_REPORT_LABEL;
     let pair_connections = measure(baseline, pair.network(), Workload::NewConnections)?;
     pair.check_running()?;
     for side in Side::BOTH {
-        pair.fail(side)?;
+        pair.kill_router(side)?;
     }
-    progress.end();
+    progress.clear_spinner();
 
     let name = |workload: Workload| format!("{setup}, {}", workload.name());
     Ok([
-        ratio_case(
+        ratio_to_baseline_case(
             &name(Workload::Bulk),
             &bulk?,
             (LINUX_ROUTER_LABEL, &linux_bulk?),
             bulk_target,
         ),
-        ratio_case(
+        ratio_to_baseline_case(
             &name(Workload::KeepAlive),
             &requests?,
             (LINUX_ROUTER_LABEL, &linux_requests?),
             1.0,
         ),
-        ratio_case(
+        ratio_to_baseline_case(
             &name(Workload::NewConnections),
             &connections?,
             (baseline, &pair_connections),
@@ -188,14 +188,14 @@ fn build_linux_router() -> Result<PairNetwork> {
 }
 
 fn start_linux_pair(
-    links: LinkSetup,
+    links: LinkOffloadMode,
     sandbox: &Sandbox,
     clock: Clock,
     progress: &Progress,
 ) -> Result<KeepalivedPair> {
     // Size conntrackd's tables for every client port.
     let mut pair = KeepalivedPair::build(
-        UnknownUnicast::Block,
+        UnknownUnicastPolicy::Block,
         sandbox,
         DEFAULT_ADVERT_INTERVAL_MS,
         u16::MAX.into(),

@@ -32,9 +32,9 @@ pub(super) fn issue_certificates<'a>(
         };
         let key = MemberKey::generate()?;
         let request = key.certificate_request(&subject)?;
-        let lifetime = CertificateAuthority::MEMBER_LIFETIME_SECS;
+        let lifetime = CertificateAuthority::MEMBER_CERT_LIFETIME_SECS;
         let certificate = authority
-            .sign((&subject.member, kind), &request, now, lifetime)
+            .issue_with_lifetime((&subject.member, kind), &request, now, lifetime)
             .with_context(|| format!("cannot issue a certificate for {name}"))?;
         let both = certificate.to_pem() + &key.to_pem();
         replace(

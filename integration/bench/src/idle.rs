@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use lab::cluster::{Cluster, Member};
 use lab::failure::OutputFormat;
-use lab::host::{Host, UnknownUnicast};
+use lab::host::{Host, UnknownUnicastPolicy};
 use lab::process::resident_bytes;
 use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox};
@@ -20,17 +20,17 @@ use runtime::Clock;
 use serde_json::json;
 
 use crate::pair::{
-    DEFAULT_ADVERT_INTERVAL_MS, RouterPair, SessionCounts, default_timers, start_tandem,
+    DEFAULT_ADVERT_INTERVAL_MS, RouterPair, SessionCounts, default_vrrp_site_options, start_tandem,
 };
 use crate::peer::{self, KeepalivedPair};
-use crate::report::{BenchCase, absolute_target_case, print_conclusion};
+use crate::report::{BenchCase, absolute_target_case, print_verdicts_and_json};
 
-const CPU_TARGET_PERCENT: f64 = 1.0;
-const MEMORY_TARGET_MIB: f64 = 100.0;
+const MAX_IDLE_CPU_PERCENT: f64 = 1.0;
+const MAX_IDLE_MEMORY_MIB: f64 = 100.0;
 /// The numbers of commits after which resident memory is read.
-const COMMIT_COUNTS: [u32; 4] = [0, 100, 300, 1_000];
+const SAMPLE_MEMORY_AFTER_COMMITS: [u32; 4] = [0, 100, 300, 1_000];
 /// Memory counts as stable if it grows by less than this between the 100th and the 1,000th commit.
-const GROWTH_TARGET_MIB: f64 = 5.0;
+const MAX_MEMORY_GROWTH_MIB: f64 = 5.0;
 /// Time before the measurement starts, which excludes the routers' startup work.
 const WARM_UP_TIME: Duration = Duration::from_secs(3);
 
@@ -62,7 +62,7 @@ pub(crate) fn run(args: &IdleArgs) -> ExitCode {
         return audience.report_error(&missing.to_string(), crate::EXIT_MISSING_PACKAGE);
     }
     sandbox::run_sandboxed(audience, |sandbox| {
-        Ok(print_conclusion(
+        Ok(print_verdicts_and_json(
             "idle",
             "% of a core or MiB",
             &measure_idle_usage(args, sandbox)?,
@@ -74,10 +74,16 @@ pub(crate) fn run(args: &IdleArgs) -> ExitCode {
 fn measure_idle_usage(args: &IdleArgs, sandbox: &Sandbox) -> Result<Vec<BenchCase>> {
     let clock = Clock::start();
     let progress = Progress::new(clock);
-    progress.step("starting both pairs");
-    let mut ours = start_tandem(PairNetwork::build()?, sandbox, default_timers(), "", clock)?;
+    progress.print_step("starting both pairs");
+    let mut ours = start_tandem(
+        PairNetwork::build()?,
+        sandbox,
+        default_vrrp_site_options(),
+        "",
+        clock,
+    )?;
     let mut theirs = KeepalivedPair::build(
-        UnknownUnicast::Block,
+        UnknownUnicastPolicy::Block,
         sandbox,
         DEFAULT_ADVERT_INTERVAL_MS,
         0,
@@ -105,26 +111,26 @@ fn measure_idle_usage(args: &IdleArgs, sandbox: &Sandbox) -> Result<Vec<BenchCas
             ],
         ))
     };
-    progress.step("measuring");
+    progress.print_step("measuring");
     std::thread::sleep(WARM_UP_TIME);
     let (start, before) = sample()?;
     std::thread::sleep(Duration::from_secs(args.seconds.into()));
     let (end, after) = sample()?;
-    let mut cases = usage_cases(before, after, end - start);
+    let mut cases = cpu_and_memory_bench_cases(before, after, end - start);
     if args.commits {
-        progress.step("committing");
+        progress.print_step("committing");
         cases.extend(memory_growth_cases(&ours.cluster, active.0)?);
     }
-    progress.end();
+    progress.clear_spinner();
     Ok(cases)
 }
 
 /// Commits settings that restart the DNS forwarder each time, and reads the resident memory of every member.
 fn memory_growth_cases(cluster: &Cluster, active: Side) -> Result<Vec<BenchCase>> {
     const ROUTER_CONFIG_PATH: &str = "config authority router pair";
-    let (operator, mut done) = (cluster.operator(active), 0);
+    let (operator, mut done) = (cluster.command_client(active), 0);
     let mut readings = Member::ALL.map(|_| Vec::new());
-    for count in COMMIT_COUNTS {
+    for count in SAMPLE_MEMORY_AFTER_COMMITS {
         for round in done..count {
             let lan = |node| {
                 format!(
@@ -164,11 +170,11 @@ fn memory_growth_cases(cluster: &Cluster, active: Side) -> Result<Vec<BenchCase>
             .zip(mib.get(1))
             .map_or(f64::NAN, |(last, second)| last - second);
         let bar =
-            format!("{mib:.1?} MiB after {COMMIT_COUNTS:?} commits (target {GROWTH_TARGET_MIB})");
+            format!("{mib:.1?} MiB after {SAMPLE_MEMORY_AFTER_COMMITS:?} commits (target {MAX_MEMORY_GROWTH_MIB})");
         let name = format!("{}, growth from 100 to 1,000 commits", member.name());
         BenchCase {
-            details: json!({ "commits": COMMIT_COUNTS, "resident_mib": mib }),
-            ..absolute_target_case(&name, growth, None, (&bar, growth < GROWTH_TARGET_MIB))
+            details: json!({ "commits": SAMPLE_MEMORY_AFTER_COMMITS, "resident_mib": mib }),
+            ..absolute_target_case(&name, growth, None, (&bar, growth < MAX_MEMORY_GROWTH_MIB))
         }
     });
     Ok(cases.collect())
@@ -176,7 +182,7 @@ fn memory_growth_cases(cluster: &Cluster, active: Side) -> Result<Vec<BenchCase>
 
 /// Builds the CPU and memory cases from the usage `before` and `after` the idle period. Both are indexed by role
 /// (active, standby), then by implementation (Tandem, keepalived).
-fn usage_cases(
+fn cpu_and_memory_bench_cases(
     before: [[ResourceUsage; 2]; 2],
     after: [[ResourceUsage; 2]; 2],
     elapsed: Duration,
@@ -192,29 +198,29 @@ fn usage_cases(
     for ((role, before), [own, other]) in ["active", "standby"].into_iter().zip(before).zip(after) {
         let (cpu, peer_cpu) = (percent(before[0], own), percent(before[1], other));
         let bar = format!(
-            "{cpu:.2} % of a core (target {CPU_TARGET_PERCENT}); {} {peer_cpu:.2} %",
-            peer::BASELINE_NAME
+            "{cpu:.2} % of a core (target {MAX_IDLE_CPU_PERCENT}); {} {peer_cpu:.2} %",
+            peer::KEEPALIVED_REPORT_LABEL
         );
         cases.push(absolute_target_case(
             &format!("{role} node, CPU"),
             cpu,
-            Some((peer::BASELINE_NAME, peer_cpu)),
-            (&bar, cpu < CPU_TARGET_PERCENT),
+            Some((peer::KEEPALIVED_REPORT_LABEL, peer_cpu)),
+            (&bar, cpu < MAX_IDLE_CPU_PERCENT),
         ));
         let (resident, maps, peer_memory) =
             (own.resident_mib, own.bpf_maps_mib, other.resident_mib);
         let memory = resident + maps;
         let bar = format!(
-            "{resident:.0} MiB resident + {maps:.0} MiB of BPF maps (target {MEMORY_TARGET_MIB}); {} {peer_memory:.0} MiB",
-            peer::BASELINE_NAME
+            "{resident:.0} MiB resident + {maps:.0} MiB of BPF maps (target {MAX_IDLE_MEMORY_MIB}); {} {peer_memory:.0} MiB",
+            peer::KEEPALIVED_REPORT_LABEL
         );
         cases.push(BenchCase {
             details: json!({ "resident_mib": resident, "bpf_maps_mib": maps }),
             ..absolute_target_case(
                 &format!("{role} node, memory"),
                 memory,
-                Some((peer::BASELINE_NAME, peer_memory)),
-                (&bar, memory < MEMORY_TARGET_MIB),
+                Some((peer::KEEPALIVED_REPORT_LABEL, peer_memory)),
+                (&bar, memory < MAX_IDLE_MEMORY_MIB),
             )
         });
     }

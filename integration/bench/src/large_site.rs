@@ -22,13 +22,13 @@ use serde_json::json;
 use socket2::{SockFilter, Socket};
 
 use crate::pair::{RouterPair, SessionCounts, start_tandem};
-use crate::report::{BenchCase, absolute_target_case, median, print_conclusion};
+use crate::report::{BenchCase, absolute_target_case, median, print_verdicts_and_json};
 
-const COMMIT_TARGET_MS: f64 = 2_000.0;
-const MAX_OUTAGE_RATIO: f64 = 1.5;
+const MAX_CONFIG_COMMIT_MS: f64 = 2_000.0;
+const MAX_OUTAGE_RATIO_TO_SMALL_SITE: f64 = 1.5;
 const TCP_CONNECTION_COUNT: u32 = 200;
 /// The pause between both nodes becoming ready and the injected node failure.
-const PAUSE_BEFORE_FAILURE: Duration = Duration::from_millis(500);
+const PAUSE_BEFORE_NODE_FAILURE: Duration = Duration::from_millis(500);
 /// The offset of the sender's IPv4 address in an ARP frame.
 const ARP_SENDER_IP_OFFSET: usize = 28;
 
@@ -63,7 +63,7 @@ pub struct LargeSiteArgs {
 /// Runs the benchmark. The process must not have started a thread.
 pub(crate) fn run(args: &LargeSiteArgs) -> ExitCode {
     sandbox::run_sandboxed(OutputFormat::from_json_flag(args.json), |sandbox| {
-        Ok(print_conclusion(
+        Ok(print_verdicts_and_json(
             "large-site",
             "ms",
             &measure_large_site(args, sandbox)?,
@@ -76,7 +76,7 @@ fn measure_large_site(args: &LargeSiteArgs, sandbox: &Sandbox) -> Result<[BenchC
     let clock = Clock::start();
     let progress = Progress::new(clock);
     let options = SiteOptions {
-        advertisement_ms: args.advertisement_interval,
+        vrrp_interval_ms: args.advertisement_interval,
         ..SiteOptions::default()
     };
     let mut pair = start_tandem(PairNetwork::build()?, sandbox, options, "", clock)?;
@@ -89,13 +89,13 @@ fn measure_large_site(args: &LargeSiteArgs, sandbox: &Sandbox) -> Result<[BenchC
     };
     let small = outages(&mut pair, 0)?;
 
-    progress.step("committing");
+    progress.print_step("committing");
     pair.wait_until_ready(&progress)?;
-    let site = pair.cluster.operator(Side::A).running_config()?.text;
+    let site = pair.cluster.command_client(Side::A).running_config()?.text;
     let all = measure_commit_ms(&pair, &large_site_config(&site, args, 80)?, sandbox)?;
     let changed = measure_commit_ms(&pair, &large_site_config(&site, args, 8080)?, sandbox)?;
     let large = outages(&mut pair, args.vlans)?;
-    progress.end();
+    progress.clear_spinner();
 
     let scale = format!(
         "{} VLANs and {} port forwards",
@@ -103,21 +103,21 @@ fn measure_large_site(args: &LargeSiteArgs, sandbox: &Sandbox) -> Result<[BenchC
     );
     let slowest = all.max(changed);
     let commits = format!(
-        "{all:.0} ms to add them, {changed:.0} ms to change every forward (target {COMMIT_TARGET_MS})"
+        "{all:.0} ms to add them, {changed:.0} ms to change every forward (target {MAX_CONFIG_COMMIT_MS})"
     );
     let (ours, baseline) = median(&large)
         .zip(median(&small))
         .context("no round was measured")?;
     let ratio = ours / baseline;
     let bar = format!(
-        "{ours:.1} ms against {baseline:.1} ms, {ratio:.2} x two interfaces (target {MAX_OUTAGE_RATIO})"
+        "{ours:.1} ms against {baseline:.1} ms, {ratio:.2} x two interfaces (target {MAX_OUTAGE_RATIO_TO_SMALL_SITE})"
     );
     Ok([
         absolute_target_case(
             &format!("commit of {scale}"),
             slowest,
             None,
-            (&commits, slowest < COMMIT_TARGET_MS),
+            (&commits, slowest < MAX_CONFIG_COMMIT_MS),
         ),
         BenchCase {
             details: json!({ "ours": large, "peer": small }),
@@ -125,7 +125,7 @@ fn measure_large_site(args: &LargeSiteArgs, sandbox: &Sandbox) -> Result<[BenchC
                 &format!("failover with {scale}"),
                 ours,
                 Some(("two interfaces", baseline)),
-                (&bar, ratio <= MAX_OUTAGE_RATIO),
+                (&bar, ratio <= MAX_OUTAGE_RATIO_TO_SMALL_SITE),
             )
         },
     ])
@@ -135,7 +135,7 @@ const fn vlan_address(vlan: u8, host: u8) -> Ipv4Addr {
     Ipv4Addr::new(198, 19, vlan, host)
 }
 
-/// Extends the configuration text `site` with the VLANs of `args`, and with port forwards to `target_port` of hosts on
+/// Extends the configuration text `site` with the VLANs of `args`, and with port forwards to `nat_target_port` of hosts on
 /// them.
 fn large_site_config(site: &str, args: &LargeSiteArgs, target_port: u16) -> Result<String> {
     let mut text = site.to_owned();
@@ -176,7 +176,7 @@ fn large_site_config(site: &str, args: &LargeSiteArgs, target_port: u16) -> Resu
 fn measure_commit_ms(pair: &Testbed, text: &str, sandbox: &Sandbox) -> Result<f64> {
     let file = sandbox.directory().join("large.conf");
     std::fs::write(&file, text)?;
-    let operator = pair.cluster.operator(Side::A);
+    let operator = pair.cluster.command_client(Side::A);
     let base = operator.running_config()?.revision;
     let start = pair.clock.now();
     let CommitOutcome::Committed { revision, .. } = operator.commit(&file, base)? else {
@@ -184,7 +184,7 @@ fn measure_commit_ms(pair: &Testbed, text: &str, sandbox: &Sandbox) -> Result<f6
         bail!("the commit failed");
     };
     for side in Side::BOTH {
-        while pair.cluster.operator(side).running_config()?.revision < revision {
+        while pair.cluster.command_client(side).running_config()?.revision < revision {
             ensure!(
                 pair.clock.now() - start < READY_TIMEOUT,
                 "node {} did not apply the commit",
@@ -212,12 +212,12 @@ fn measure_outage_ms(
         progress,
     )?;
     let capture = pair.network().client.run(capture_arp)??;
-    std::thread::sleep(PAUSE_BEFORE_FAILURE);
-    let failed_at = pair.fail(active)?;
+    std::thread::sleep(PAUSE_BEFORE_NODE_FAILURE);
+    let failed_at = pair.kill_router(active)?;
     load.tcp.start_liveness_check();
-    load.wait_until_resumed(pair.clock, progress, || pair.check_running())?;
+    load.wait_until_tcp_resumes(pair.clock, progress, || pair.check_running())?;
     ensure!(
-        load.tcp.confirmed_alive() >= TCP_CONNECTION_COUNT.into(),
+        load.tcp.confirmed_alive_count() >= TCP_CONNECTION_COUNT.into(),
         "a TCP connection did not survive"
     );
     let [(probe, _), ..] = load.probe_reports_since(failed_at);
@@ -237,7 +237,7 @@ fn measure_outage_ms(
         pending.len()
     );
     let announced_ms = Duration::from_nanos(announced_at - failed_at).as_secs_f64() * 1e3;
-    progress.step(&format!(
+    progress.print_step(&format!(
         "{vlans} VLANs: probe gap {:.1} ms, last VLAN announced after {announced_ms:.1} ms",
         probe.longest_gap_ms
     ));

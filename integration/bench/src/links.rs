@@ -13,7 +13,10 @@ use runtime::Clock;
 use serde_json::{Value, json};
 use types::Instant;
 
-use super::operators::{HistoryRecorder, LoadClients, POLL_INTERVAL, WAIT_TIMEOUT, check_history};
+use super::operators::{
+    CLUSTER_WAIT_TIMEOUT, CommitAndSessionLoad, HistoryRecorder, POLL_INTERVAL,
+    check_history_is_linearizable,
+};
 use super::report::{BenchCase, json_report, median, print_verdicts};
 use lab::demo::testbed::Testbed;
 use lab::failure::OutputFormat;
@@ -27,7 +30,7 @@ use lab::topology::{Side, SiteOptions};
 /// The shortest silence after which a Raft group may elect another leader. No commit may take this long.
 const ELECTION_TIMEOUT_MS: u16 = 150;
 /// How long a link stays cut, and how long commits are measured before the cut.
-const MEASUREMENT_WINDOW: Duration = Duration::from_millis(700);
+const COMMIT_MEASUREMENT_WINDOW: Duration = Duration::from_millis(700);
 
 /// Options of `tandem lab bench links`.
 #[derive(Clone, Debug, Args)]
@@ -68,7 +71,10 @@ struct LinkCutResults {
 /// Runs the benchmark. Must be called before the process starts any thread.
 pub fn run(args: &LinksArgs) -> ExitCode {
     sandbox::run_sandboxed(OutputFormat::from_json_flag(args.json), |sandbox| {
-        Ok(print_results(args, &measure_link_cuts(args, sandbox)?))
+        Ok(print_and_check_targets(
+            args,
+            &measure_link_cuts(args, sandbox)?,
+        ))
     })
 }
 
@@ -76,48 +82,54 @@ fn measure_link_cuts(args: &LinksArgs, sandbox: &Sandbox) -> anyhow::Result<Link
     let clock = Clock::start();
     let progress = Progress::new(clock);
     let options = SiteOptions {
-        advertisement_ms: args.interval,
+        vrrp_interval_ms: args.interval,
         election_timeout_ms: Some(ELECTION_TIMEOUT_MS),
         raft_links: RaftListenLinks::OnBothLinks,
         ..SiteOptions::default()
     };
     let mut testbed = Testbed::build(sandbox, options, clock, &progress)?;
     let active = testbed.wait_until_ready(&progress)?;
-    let first = testbed.cluster.operator(active).running_config()?;
+    let first = testbed.cluster.command_client(active).running_config()?;
     let recorder = Arc::new(HistoryRecorder::default());
-    let clients = LoadClients::start(&testbed.cluster, 2, &first.text, clock, &recorder)?;
-    let state_before = terms_and_epoch(&testbed, active)?;
+    let clients = CommitAndSessionLoad::start(&testbed.cluster, 2, &first.text, clock, &recorder)?;
+    let state_before = describe_raft_terms_and_epoch(&testbed, active)?;
     let (mut before, mut during) = (Vec::new(), Vec::new());
     for number in 0..args.cuts {
-        progress.step(&format!("cut {} of {}", number + 1, args.cuts));
-        let quiet = sleep_one_window(clock);
+        progress.print_step(&format!("cut {} of {}", number + 1, args.cuts));
+        let quiet = sleep_for_measurement_window(clock);
         // Evaluate now, so that a commit delayed by the cut does not count for the time before it.
-        before.push(recorder.slowest_commit(&quiet));
+        before.push(recorder.longest_commit_duration(&quiet));
         during.push(cut_and_restore_link(&testbed, number)?);
     }
-    clients.stop()?;
-    let state_after = terms_and_epoch(&testbed, active)?;
+    clients.stop_and_count_opened_sessions()?;
+    let state_after = describe_raft_terms_and_epoch(&testbed, active)?;
     let mut disruptions = Vec::new();
     disruptions.extend(
         (state_after != state_before).then(|| format!("{state_before} became {state_after}")),
     );
-    match check_history(&recorder, &first, &mut testbed, sandbox)? {
+    match check_history_is_linearizable(&recorder, &first, &mut testbed, sandbox)? {
         Ok(summary) => {
-            let failed = summary.unknown + recorder.failed_commits();
+            let failed = summary.unknown_outcome_commits + recorder.failed_commit_count();
             disruptions
                 .extend((failed > 0).then(|| format!("{failed} commits failed or had no answer")));
         }
         Err(violation) => disruptions.push(violation.to_string()),
     }
-    progress.end();
+    progress.clear_spinner();
     Ok(LinkCutResults {
-        slowest_before_ms: milliseconds(before)?,
-        slowest_during_ms: milliseconds(during.iter().map(|cut| recorder.slowest_commit(cut)))?,
+        slowest_before_ms: commit_times_to_ms(before)?,
+        slowest_during_ms: commit_times_to_ms(
+            during
+                .iter()
+                .map(|cut| recorder.longest_commit_duration(cut)),
+        )?,
         disruptions,
     })
 }
 
-fn milliseconds(slowest: impl IntoIterator<Item = Option<Duration>>) -> anyhow::Result<Vec<f64>> {
+fn commit_times_to_ms(
+    slowest: impl IntoIterator<Item = Option<Duration>>,
+) -> anyhow::Result<Vec<f64>> {
     let each = slowest
         .into_iter()
         .map(|took| Some(took?.as_secs_f64() * 1e3));
@@ -126,9 +138,9 @@ fn milliseconds(slowest: impl IntoIterator<Item = Option<Duration>>) -> anyhow::
 }
 
 /// Sleeps for one measurement window, and returns its time range.
-fn sleep_one_window(clock: Clock) -> Range<Instant> {
+fn sleep_for_measurement_window(clock: Clock) -> Range<Instant> {
     let started = clock.now();
-    std::thread::sleep(MEASUREMENT_WINDOW);
+    std::thread::sleep(COMMIT_MEASUREMENT_WINDOW);
     started..clock.now()
 }
 
@@ -139,22 +151,24 @@ fn cut_and_restore_link(testbed: &Testbed, number: u16) -> anyhow::Result<Range<
     let node = network.node(side);
     let started = testbed.clock.now();
     if number.is_multiple_of(2) {
-        network.cut(side, &node.ha, LinkFault::SilentDrop)?;
+        network.cut(side, &node.ha_switch_port, LinkFault::SilentDrop)?;
     } else {
         node.host.apply(&[NetChange::Down("ha1")])?;
     }
-    let ended = sleep_one_window(testbed.clock).end;
-    network.restore_ha(side)?;
-    wait_for_both_links(testbed)?;
+    let ended = sleep_for_measurement_window(testbed.clock).end;
+    network.restore_ha_links(side)?;
+    wait_for_both_ha_links(testbed)?;
     Ok(started..ended)
 }
 
-/// Waits until both nodes receive heartbeats on both links. That takes a second after a lost ARP request, and an
-/// earlier cut would leave no link.
-fn wait_for_both_links(testbed: &Testbed) -> anyhow::Result<()> {
-    let deadline = testbed.clock.now() + WAIT_TIMEOUT;
+/// Waits until both nodes receive heartbeats on both HA links.
+///
+/// A restored link needs a second to recover if an ARP request was lost. Cutting the other link during that second
+/// would leave the nodes without a working link.
+fn wait_for_both_ha_links(testbed: &Testbed) -> anyhow::Result<()> {
+    let deadline = testbed.clock.now() + CLUSTER_WAIT_TIMEOUT;
     for side in Side::BOTH {
-        let received = || field_values(testbed, side, "ha links", ("links", "heard"));
+        let received = || numbers_from_show_output(testbed, side, "ha links", ("links", "heard"));
         let before = received()?;
         while received()?
             .iter()
@@ -172,21 +186,21 @@ fn wait_for_both_links(testbed: &Testbed) -> anyhow::Result<()> {
 }
 
 /// Reads the numeric `field` of each entry of `list` in the node's `show` output for `view`.
-fn field_values(
+fn numbers_from_show_output(
     testbed: &Testbed,
     side: Side,
     view: &str,
     (list, field): (&str, &str),
 ) -> anyhow::Result<Vec<u64>> {
-    let shown = testbed.cluster.observer(side).show(view)?;
+    let shown = testbed.cluster.show_client(side).show(view)?;
     let entries = shown.get(list).and_then(Value::as_array);
     let figures = entries.and_then(|all| all.iter().map(|one| one.get(field)?.as_u64()).collect());
     figures.with_context(|| format!("'show {view}' has no {list} with '{field}'"))
 }
 
 /// Describes the Raft terms and the epoch, which change with every election or takeover.
-fn terms_and_epoch(testbed: &Testbed, side: Side) -> anyhow::Result<String> {
-    let terms = field_values(testbed, side, "cluster", ("groups", "term"))?;
+fn describe_raft_terms_and_epoch(testbed: &Testbed, side: Side) -> anyhow::Result<String> {
+    let terms = numbers_from_show_output(testbed, side, "cluster", ("groups", "term"))?;
     Ok(format!(
         "terms {terms:?} and epoch {}",
         testbed.ha_status(side)?.epoch
@@ -194,7 +208,7 @@ fn terms_and_epoch(testbed: &Testbed, side: Side) -> anyhow::Result<String> {
 }
 
 /// Prints the results, and returns whether all targets were met.
-fn print_results(args: &LinksArgs, outcome: &LinkCutResults) -> bool {
+fn print_and_check_targets(args: &LinksArgs, outcome: &LinkCutResults) -> bool {
     let worst = |figures: &[f64]| figures.iter().copied().fold(0.0, f64::max);
     let LinkCutResults {
         slowest_before_ms,

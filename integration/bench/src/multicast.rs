@@ -15,13 +15,13 @@ use lab::traffic::unix_nanos;
 use runtime::Clock;
 use serde_json::json;
 
-use crate::pair::{RouterPair, SessionCounts, default_timers, start_tandem};
+use crate::pair::{RouterPair, SessionCounts, default_vrrp_site_options, start_tandem};
 use crate::report::{self, BenchCase, median};
 
 const MULTICAST_GROUP: Ipv4Addr = Ipv4Addr::new(233, 252, 0, 1);
 const STREAM_PORT: u16 = 5004;
 const PACKET_INTERVAL: Duration = Duration::from_micros(500);
-const MAX_OUTAGE_RATIO: f64 = 1.5;
+const MAX_OUTAGE_RATIO_TO_UNICAST: f64 = 1.5;
 const MULTICAST_CONFIG: &str = "
 config authority service tv address 233.252.0.0/24
 config authority service tv access-policy lan permission allow
@@ -52,18 +52,19 @@ pub(crate) fn run(args: &MulticastArgs) -> ExitCode {
     sandbox::run_sandboxed(OutputFormat::from_json_flag(args.json), |sandbox| {
         let [multicast, unicast] = measure_outages(args.rounds, sandbox)?;
         let [ours, peer] = [&multicast, &unicast].map(|it| median(it).unwrap_or_default());
-        let target =
-            format!("{ours:.1} ms against {peer:.1} ms for unicast (target {MAX_OUTAGE_RATIO} x)");
+        let target = format!(
+            "{ours:.1} ms against {peer:.1} ms for unicast (target {MAX_OUTAGE_RATIO_TO_UNICAST} x)"
+        );
         let case = BenchCase {
             details: json!({ "multicast": multicast, "unicast": unicast }),
             ..report::absolute_target_case(
                 "median multicast outage",
                 ours,
                 Some(("unicast", peer)),
-                (&target, ours <= peer * MAX_OUTAGE_RATIO),
+                (&target, ours <= peer * MAX_OUTAGE_RATIO_TO_UNICAST),
             )
         };
-        Ok(report::print_conclusion(
+        Ok(report::print_verdicts_and_json(
             "multicast",
             "ms",
             &[case],
@@ -80,7 +81,7 @@ fn measure_outages(rounds: u8, sandbox: &Sandbox) -> Result<[Vec<f64>; 2]> {
     let mut testbed = start_tandem(
         PairNetwork::build()?,
         sandbox,
-        default_timers(),
+        default_vrrp_site_options(),
         MULTICAST_CONFIG,
         clock,
     )?;
@@ -105,22 +106,25 @@ fn measure_outages(rounds: u8, sandbox: &Sandbox) -> Result<[Vec<f64>; 2]> {
             },
             &progress,
         )?;
-        await_datagrams(&receivers, clock)?;
+        wait_until_all_receive(&receivers, clock)?;
         let before = unix_nanos();
-        pair.fail(active)?;
-        await_datagrams(&receivers, clock)?;
+        pair.kill_router(active)?;
+        wait_until_all_receive(&receivers, clock)?;
         for (outages, receiver) in outages.iter_mut().zip(&receivers) {
-            outages.push(receiver.outage_since(before).as_secs_f64() * 1e3);
+            outages.push(receiver.longest_outage_since(before).as_secs_f64() * 1e3);
         }
         pair.restart(active)?;
     }
-    progress.end();
+    progress.clear_spinner();
     Ok(outages)
 }
 
-fn await_datagrams(receivers: &[Receiver], clock: Clock) -> Result<()> {
+fn wait_until_all_receive(receivers: &[Receiver], clock: Clock) -> Result<()> {
     let (since, deadline) = (unix_nanos(), clock.now() + Duration::from_secs(20));
-    while receivers.iter().any(|it| it.count_since(since) < 2000) {
+    while receivers
+        .iter()
+        .any(|it| it.datagrams_received_since(since) < 2000)
+    {
         ensure!(
             clock.now() < deadline,
             "a stream did not arrive within 20 s"

@@ -22,11 +22,11 @@ pub(super) trait RouterPair {
         progress: &Progress,
     ) -> anyhow::Result<Side>;
     /// Kills the router `side`, and returns the time in Unix nanoseconds.
-    fn fail(&mut self, side: Side) -> anyhow::Result<u64>;
+    fn kill_router(&mut self, side: Side) -> anyhow::Result<u64>;
     /// Stops the router `side` as a failure would, but without freeing its memory, which would load the measured cores.
     /// Returns the time in Unix nanoseconds.
-    fn halt(&mut self, side: Side) -> anyhow::Result<u64> {
-        self.fail(side)
+    fn suspend_router(&mut self, side: Side) -> anyhow::Result<u64> {
+        self.kill_router(side)
     }
     /// Requests a switchover from the active router `side`. Returns once the request is delivered or completed.
     fn switch_over(&mut self, side: Side) -> anyhow::Result<()>;
@@ -54,7 +54,7 @@ impl SessionCounts {
     }
 
     /// Extends `time_limit` by the time that a restarted router may need to receive these sessions.
-    pub(super) fn add_replication_time(self, time_limit: Duration) -> Duration {
+    pub(super) fn extend_timeout_for_replication(self, time_limit: Duration) -> Duration {
         time_limit + Duration::from_micros(REPLICATION_US_PER_SESSION * u64::from(self.total()))
     }
 }
@@ -66,9 +66,9 @@ const REPLICATION_US_PER_SESSION: u64 = 50;
 pub(super) const DEFAULT_ADVERT_INTERVAL_MS: u16 = 1_000;
 
 /// The options for the lab's site with the default VRRP advertisement interval.
-pub(super) fn default_timers() -> SiteOptions {
+pub(super) fn default_vrrp_site_options() -> SiteOptions {
     SiteOptions {
-        advertisement_ms: DEFAULT_ADVERT_INTERVAL_MS,
+        vrrp_interval_ms: DEFAULT_ADVERT_INTERVAL_MS,
         ..SiteOptions::default()
     }
 }
@@ -81,9 +81,9 @@ pub(super) fn start_tandem(
     more: &str,
     clock: Clock,
 ) -> anyhow::Result<Testbed> {
-    let mut cluster = Cluster::prepare(
+    let mut cluster = Cluster::create_without_starting(
         network,
-        sandbox.program(),
+        sandbox.current_executable(),
         sandbox.directory(),
         |member, home| {
             let mut files = files::member_files(member, home, options);
@@ -104,7 +104,7 @@ pub(super) fn start_tandem(
         cluster,
         clock,
         deployment: Deployment::DualNode,
-        last_takeover_count: 0,
+        takeovers_so_far: 0,
     })
 }
 
@@ -118,8 +118,8 @@ impl RouterPair for Testbed {
         copies: SessionCounts,
         progress: &Progress,
     ) -> anyhow::Result<Side> {
-        let time_limit = copies.add_replication_time(READY_TIMEOUT);
-        let active = self.wait_until_ready_for(time_limit, progress)?;
+        let time_limit = copies.extend_timeout_for_replication(READY_TIMEOUT);
+        let active = self.wait_until_ready_within(time_limit, progress)?;
         self.wait_for_same_epoch(progress)?;
         if copies.total() > 0 {
             self.wait_for_replication(active, copies.total().into(), time_limit, progress)?;
@@ -127,16 +127,16 @@ impl RouterPair for Testbed {
         Ok(active)
     }
 
-    fn fail(&mut self, side: Side) -> anyhow::Result<u64> {
+    fn kill_router(&mut self, side: Side) -> anyhow::Result<u64> {
         Ok(self.cluster.kill_and_cut_links(side)?)
     }
 
-    fn halt(&mut self, side: Side) -> anyhow::Result<u64> {
+    fn suspend_router(&mut self, side: Side) -> anyhow::Result<u64> {
         Ok(self.cluster.suspend_and_cut_links(side)?)
     }
 
     fn switch_over(&mut self, side: Side) -> anyhow::Result<()> {
-        Ok(self.cluster.operator(side).switch_over()?)
+        Ok(self.cluster.command_client(side).switch_over()?)
     }
 
     fn return_to_standby(&mut self, _side: Side) -> anyhow::Result<()> {

@@ -67,7 +67,7 @@ pub(super) fn absolute_target_case(
 }
 
 /// Builds a case that compares two series of rates. Tandem's median must reach `target` times the baseline's.
-pub(super) fn ratio_case(
+pub(super) fn ratio_to_baseline_case(
     name: &str,
     ours: &[f64],
     (peer_name, peer): (&str, &[f64]),
@@ -88,7 +88,12 @@ pub(super) fn ratio_case(
 }
 
 /// Prints the verdict, and the JSON object if requested. Returns whether every target was met.
-pub(super) fn print_conclusion(bench: &str, unit: &str, cases: &[BenchCase], json: bool) -> bool {
+pub(super) fn print_verdicts_and_json(
+    bench: &str,
+    unit: &str,
+    cases: &[BenchCase],
+    json: bool,
+) -> bool {
     let passed = print_verdicts(cases);
     if json {
         println!("{}", json_report(bench, unit, cases, &Value::Null));

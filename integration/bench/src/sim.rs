@@ -72,7 +72,7 @@ impl TopologyChoice {
 
 /// Runs the simulations and prints the results. Fails if an invariant was violated.
 pub fn run(args: &SimArgs) -> ExitCode {
-    match try_run(args) {
+    match run_seeds_and_report(args) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
         Err(error) => {
@@ -82,7 +82,7 @@ pub fn run(args: &SimArgs) -> ExitCode {
     }
 }
 
-fn try_run(args: &SimArgs) -> anyhow::Result<bool> {
+fn run_seeds_and_report(args: &SimArgs) -> anyhow::Result<bool> {
     let clock = Clock::start();
     let seeds = SeedRange::starting_at(args.first_seed, args.seeds)?;
     let topologies = args.topology.topologies();
@@ -109,7 +109,7 @@ fn try_run(args: &SimArgs) -> anyhow::Result<bool> {
     let report = campaign.run(StopCondition::LastSeed, || {
         let done = done.fetch_add(1, Ordering::Relaxed) + 1;
         if done.is_multiple_of(100) {
-            progress.step(&format!("{done} of {total} runs"));
+            progress.print_step(&format!("{done} of {total} runs"));
         }
     });
     let seconds = clock
@@ -169,13 +169,13 @@ fn print_minimal_failure(report: &Report, topologies: &[Topology]) {
         seed,
         MinimalFailure {
             faults,
-            original_count,
+            original_fault_count,
             violation,
         },
     )) = shrunk
     {
         println!(
-            "seed {seed} needs {} of its {original_count} faults for {violation}",
+            "seed {seed} needs {} of its {original_fault_count} faults for {violation}",
             faults.len()
         );
         for (at, fault) in faults {
@@ -215,7 +215,7 @@ mod tests {
             trace: true,
             json: false,
         };
-        let refused = try_run(&args).unwrap_err().to_string();
+        let refused = run_seeds_and_report(&args).unwrap_err().to_string();
         assert!(refused.starts_with("2 seeds from"), "{refused}");
     }
 }

@@ -34,7 +34,7 @@ impl CpuTicks {
     }
 
     /// Prints a warning that steal time may explain `effects`, if it was at least 2 % since `before`.
-    pub(super) fn warn_if_stolen_since(before: Option<Self>, effects: &str) {
+    pub(super) fn warn_of_steal_time_since(before: Option<Self>, effects: &str) {
         if let Some(stolen @ 2..) = before.and_then(Self::percent_stolen_since) {
             println!(
                 "\nCPU steal time on this virtual machine was {stolen} %: {effects} may be caused by it."

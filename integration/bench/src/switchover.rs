@@ -24,27 +24,29 @@ use super::report::{BenchCase, json_report};
 use super::steal::CpuTicks;
 use lab::demo::testbed::Testbed;
 use lab::failure::OutputFormat;
-use lab::host::{Host, UnknownUnicast};
+use lab::host::{Host, UnknownUnicastPolicy};
 use lab::load::{ECHO_PORT, TrafficLoad};
 use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox};
-use lab::sys::on_one_core;
+use lab::sys::run_pinned_to_one_core;
 use lab::topology::pair_witness::{SERVER, SERVER_V6};
 use lab::topology::{PairNetwork, SiteOptions};
-use lab::traffic::tap::{Tap, TapCounts};
+use lab::traffic::tap::{CapturedDatagramCounts, RouterPortCapture};
 use lab::traffic::{TcpOptions, UdpProbe, unix_nanos};
 
 /// Pause before each switchover.
-const SETTLE_TIME: Duration = Duration::from_millis(500);
+const PAUSE_BEFORE_SWITCHOVER: Duration = Duration::from_millis(500);
 /// Interval between UDP probe datagrams: 10,000 per second.
 const PROBE_INTERVAL: Duration = Duration::from_micros(100);
 /// Minimum interval between data blocks on each TCP connection. Longer if the probe leaves too little CPU time.
 const TCP_EXCHANGE_INTERVAL: Duration = Duration::from_millis(500);
 /// A probe datagram counts as lost if its reply has not arrived this long after the measurement window.
-const REPLY_GRACE_PERIOD: Duration = Duration::from_millis(250);
-/// Time for the nodes to detect changed devices, which they poll once per second. Flows then move to the fast path and
-/// overtake queued packets, which must not be counted as reordering by a switchover.
-const DEVICE_CHANGE_DELAY: Duration = Duration::from_secs(2);
+const LATE_PROBE_REPLY_WAIT: Duration = Duration::from_millis(250);
+/// Time for the nodes to detect changed network devices, which they poll once per second.
+///
+/// Once a node detects the change, flows move to the fast path and their packets overtake those still queued. The
+/// benchmark waits first, so that it does not attribute this reordering to a switchover.
+const DEVICE_CHANGE_DETECTION_TIME: Duration = Duration::from_secs(2);
 
 /// Options of `tandem lab bench switchover`.
 #[derive(Clone, Debug, Args)]
@@ -87,7 +89,7 @@ struct SwitchoverImpact {
     lost: u64,
     /// Probe datagrams that were reordered anywhere between the probe's two sockets.
     overtaken: u64,
-    in_routers: TapCounts,
+    in_routers: CapturedDatagramCounts,
     longest_gap_ms: f64,
     tcp_before: u64,
     tcp_after: u64,
@@ -137,26 +139,32 @@ fn run_benchmark(args: &SwitchoverArgs, sandbox: &Sandbox) -> anyhow::Result<boo
     let interval = args.advertisement_interval;
     let (mut ours, mut theirs) = Default::default();
     if args.only != Some(Implementation::Peer) {
-        progress.step("Tandem");
+        progress.print_step("Tandem");
         let options = SiteOptions {
-            advertisement_ms: interval,
+            vrrp_interval_ms: interval,
             ..SiteOptions::default()
         };
-        let mut pair =
-            Testbed::build_with(UnknownUnicast::Block, sandbox, options, clock, &progress)?;
-        ours = measure_both_families(&mut pair, args, clock, &progress).context("Tandem")?;
+        let mut pair = Testbed::build_with_unknown_unicast(
+            UnknownUnicastPolicy::Block,
+            sandbox,
+            options,
+            clock,
+            &progress,
+        )?;
+        ours = measure_ipv4_and_ipv6(&mut pair, args, clock, &progress).context("Tandem")?;
     }
     if args.only != Some(Implementation::Ours) {
-        progress.step(peer::BASELINE_NAME);
-        let mut pair = KeepalivedPair::build(UnknownUnicast::Block, sandbox, interval, 0, clock)?;
-        theirs = measure_both_families(&mut pair, args, clock, &progress)
-            .context(peer::BASELINE_NAME)?;
+        progress.print_step(peer::KEEPALIVED_REPORT_LABEL);
+        let mut pair =
+            KeepalivedPair::build(UnknownUnicastPolicy::Block, sandbox, interval, 0, clock)?;
+        theirs = measure_ipv4_and_ipv6(&mut pair, args, clock, &progress)
+            .context(peer::KEEPALIVED_REPORT_LABEL)?;
     }
-    progress.end();
-    CpuTicks::warn_if_stolen_since(before, "gaps, and packets that wait in the old node,");
+    progress.clear_spinner();
+    CpuTicks::warn_of_steal_time_since(before, "gaps, and packets that wait in the old node,");
     println!(
         "\n{}",
-        results_table([("Tandem", &ours), (peer::BASELINE_NAME, &theirs)])
+        results_table([("Tandem", &ours), (peer::KEEPALIVED_REPORT_LABEL, &theirs)])
     );
     let (ours, theirs) = (ours.concat(), theirs.concat());
     let case = switchover_case(&ours, &theirs);
@@ -175,7 +183,7 @@ fn run_benchmark(args: &SwitchoverArgs, sandbox: &Sandbox) -> anyhow::Result<boo
 }
 
 /// Measures switchovers with an IPv4 probe, then with an IPv6 probe.
-fn measure_both_families(
+fn measure_ipv4_and_ipv6(
     pair: &mut impl RouterPair,
     args: &SwitchoverArgs,
     clock: Clock,
@@ -184,12 +192,14 @@ fn measure_both_families(
     pair.wait_until_ready(SessionCounts::default(), progress)?;
     // Let the links accept XDP redirects, as real NICs do, so that offloaded sessions stay in the kernel.
     pair.network().enable_xdp_redirect()?;
-    std::thread::sleep(DEVICE_CHANGE_DELAY);
+    std::thread::sleep(DEVICE_CHANGE_DETECTION_TIME);
     let options = TcpOptions {
-        interval: TCP_EXCHANGE_INTERVAL,
+        send_interval: TCP_EXCHANGE_INTERVAL,
         ..TcpOptions::new((SERVER, ECHO_PORT).into(), args.connections)
     };
-    let load = on_one_core(|| TrafficLoad::start_with(pair.network(), options, clock, progress))??;
+    let load = run_pinned_to_one_core(|| {
+        TrafficLoad::start_with_tcp_options(pair.network(), options, clock, progress)
+    })??;
     let mut by = |server| measure_switchovers(pair, (&load, server), args.rounds, clock, progress);
     Ok([by(SERVER.into())?, by(SERVER_V6.into())?])
 }
@@ -202,9 +212,10 @@ fn measure_switchovers(
     progress: &Progress,
 ) -> anyhow::Result<Vec<SwitchoverImpact>> {
     let client = &pair.network().client;
-    let probe =
-        on_one_core(|| UdpProbe::start(client, (server, ECHO_PORT).into(), PROBE_INTERVAL))??;
-    let tap = Tap::start(pair.network(), &probe)?;
+    let probe = run_pinned_to_one_core(|| {
+        UdpProbe::start(client, (server, ECHO_PORT).into(), PROBE_INTERVAL)
+    })??;
+    let tap = RouterPortCapture::start(pair.network(), &probe)?;
     let mut costs = Vec::new();
     for number in 1..=rounds {
         let before = load.tcp.report();
@@ -213,28 +224,28 @@ fn measure_switchovers(
             idle_udp_sessions: 0,
         };
         let active = pair.wait_until_ready(copies, progress)?;
-        std::thread::sleep(SETTLE_TIME);
+        std::thread::sleep(PAUSE_BEFORE_SWITCHOVER);
         let resent = retransmitted_segments(pair.network())?;
         let passage = tap.counts();
-        let (started, overtaken) = (unix_nanos(), probe.timeline().reordered());
+        let (started, overtaken) = (unix_nanos(), probe.timeline().reordered_reply_count());
         pair.switch_over(active)?;
         load.tcp.start_liveness_check();
-        let after = load.wait_until_resumed(clock, progress, || pair.check_running())?;
+        let after = load.wait_until_tcp_resumes(clock, progress, || pair.check_running())?;
         let until = unix_nanos();
-        std::thread::sleep(REPLY_GRACE_PERIOD);
+        std::thread::sleep(LATE_PROBE_REPLY_WAIT);
         let seen = probe.timeline().report_between(started, until);
         let cost = SwitchoverImpact {
             sent: seen.sent,
             lost: seen.lost,
             in_routers: tap.counts().since(passage),
-            overtaken: probe.timeline().reordered() - overtaken,
+            overtaken: probe.timeline().reordered_reply_count() - overtaken,
             longest_gap_ms: seen.longest_gap_ms,
             tcp_before: before.alive,
-            tcp_after: load.tcp.confirmed_alive().min(after.alive),
+            tcp_after: load.tcp.confirmed_alive_count().min(after.alive),
             tcp_resent: retransmitted_segments(pair.network())? - resent,
         };
         let name = active.name();
-        progress.step(&format!("round {number}, away from router {name}: {cost}"));
+        progress.print_step(&format!("round {number}, away from router {name}: {cost}"));
         costs.push(cost);
         pair.return_to_standby(active)?;
     }
@@ -269,7 +280,7 @@ fn switchover_case(ours: &[SwitchoverImpact], theirs: &[SwitchoverImpact]) -> Be
         name: "planned switchovers, 10 000 packets a second".to_owned(),
         ours: lost(ours),
         peer: lost(theirs),
-        peer_name: peer::BASELINE_NAME.to_owned(),
+        peer_name: peer::KEEPALIVED_REPORT_LABEL.to_owned(),
         // A ratio is meaningless when the expected loss is zero.
         ratio: None,
         bar: "no packet of ours is lost or reordered by a router, and no TCP connection dies"
@@ -326,7 +337,7 @@ mod tests {
         sent: 100,
         lost: 0,
         overtaken: 7,
-        in_routers: TapCounts {
+        in_routers: CapturedDatagramCounts {
             passed: 200,
             reordered: 0,
             swallowed: 0,
@@ -341,7 +352,7 @@ mod tests {
     fn one_lost_or_reordered_packet_or_dead_connection_fails_the_target() {
         assert_eq!(switchover_case(&[HITLESS_IMPACT], &[]).pass, Some(true));
         let seen = |passed, reordered| SwitchoverImpact {
-            in_routers: TapCounts {
+            in_routers: CapturedDatagramCounts {
                 passed,
                 reordered,
                 swallowed: 0,

@@ -10,15 +10,15 @@ use runtime::Clock;
 use serde_json::{Value, json};
 
 use super::failover::trial::{
-    RoundResult, Trial, all_tcp_survived, results_table, run_trial, v4_outages_ms,
+    RoundResult, TrialParameters, all_tcp_survived, results_table, run_trial, v4_outages_ms,
 };
 use super::failover::{Implementation, Scenario};
 use super::peer::{self, KeepalivedPair};
-use super::replication::max_connections;
+use super::replication::read_nf_conntrack_max;
 use super::report::{self, BenchCase, TableFormat, json_report, median};
 use lab::demo::testbed::Testbed;
 use lab::failure::OutputFormat;
-use lab::host::UnknownUnicast;
+use lab::host::UnknownUnicastPolicy;
 use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox};
 use lab::topology::SiteOptions;
@@ -26,9 +26,9 @@ use lab::topology::SiteOptions;
 /// The VRRP advertisement interval of both Tandem and keepalived.
 const ADVERT_INTERVAL_MS: u16 = 10;
 /// The number of connections in the small-table run that the other runs are compared with.
-const BASELINE_CONNECTIONS: u32 = 200;
+const BASELINE_RUN_TCP_CONNECTIONS: u32 = 200;
 /// How much longer an outage may be with a full table than with a small one.
-const MAX_EXTRA_OUTAGE_MS: f64 = 20.0;
+const MAX_FULL_TABLE_EXTRA_OUTAGE_MS: f64 = 20.0;
 
 /// Options of `tandem lab bench takeover-at-scale`.
 #[derive(Clone, Debug, Args)]
@@ -80,16 +80,16 @@ pub fn run(args: &TakeoverArgs) -> ExitCode {
 fn run_benchmark(args: &TakeoverArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
     let clock = Clock::start();
     let progress = Progress::new(clock);
-    let few = Trial {
+    let few = TrialParameters {
         scenario: Scenario::Node,
         rounds: args.rounds,
-        connections: BASELINE_CONNECTIONS,
+        connections: BASELINE_RUN_TCP_CONNECTIONS,
         background_sessions: 0,
-        has_large_tables: true,
+        has_large_session_tables: true,
         seed: 0,
         advert_interval: Duration::from_millis(ADVERT_INTERVAL_MS.into()),
     };
-    let many = |background_sessions| Trial {
+    let many = |background_sessions| TrialParameters {
         connections: args.connections,
         background_sessions,
         ..few
@@ -107,39 +107,47 @@ fn run_benchmark(args: &TakeoverArgs, sandbox: &Sandbox) -> anyhow::Result<bool>
         *ours_many = measure_tandem(many(args.sessions), sandbox, clock, &progress)?;
     }
     if args.only != Some(Implementation::Ours) {
-        progress.step(peer::BASELINE_NAME);
+        progress.print_step(peer::KEEPALIVED_REPORT_LABEL);
         let background_sessions = args.peer_sessions;
         let mut pair = KeepalivedPair::build(
-            UnknownUnicast::Block,
+            UnknownUnicastPolicy::Block,
             sandbox,
             ADVERT_INTERVAL_MS,
             background_sessions,
             clock,
         )?;
-        let once = Trial {
+        let once = TrialParameters {
             rounds: 1,
             ..many(background_sessions)
         };
-        *peers = run_trial(&mut pair, once, clock, &progress).context(peer::BASELINE_NAME)?;
+        *peers =
+            run_trial(&mut pair, once, clock, &progress).context(peer::KEEPALIVED_REPORT_LABEL)?;
     }
-    progress.end();
+    progress.clear_spinner();
     Ok(print_results(args, &costs))
 }
 
 /// Prints the results. Returns true if the targets are met or Tandem was not measured.
 fn print_results(args: &TakeoverArgs, [few, busy, many, peers]: &[Vec<RoundResult>; 4]) -> bool {
     args.table.print(results_table(&[
-        (format!("Tandem, {BASELINE_CONNECTIONS} sessions"), few),
+        (
+            format!("Tandem, {BASELINE_RUN_TCP_CONNECTIONS} sessions"),
+            few,
+        ),
         (format!("Tandem, {} sessions", args.connections), busy),
         (format!("Tandem, {} sessions", args.sessions), many),
         (
-            format!("{}, {} sessions", peer::BASELINE_NAME, args.peer_sessions),
+            format!(
+                "{}, {} sessions",
+                peer::KEEPALIVED_REPORT_LABEL,
+                args.peer_sessions
+            ),
             peers,
         ),
     ]));
     let cases = [
-        outage_case(args, few, many, peers),
-        tcp_stall_case([few, busy, many, peers]),
+        failover_outage_bench_case(args, few, many, peers),
+        tcp_stall_bench_case([few, busy, many, peers]),
     ];
     let passed = many.is_empty() || report::print_verdicts(&cases);
     if args.json {
@@ -152,17 +160,17 @@ fn print_results(args: &TakeoverArgs, [few, busy, many, peers]: &[Vec<RoundResul
 }
 
 fn measure_tandem(
-    trial: Trial,
+    trial: TrialParameters,
     sandbox: &Sandbox,
     clock: Clock,
     progress: &Progress,
 ) -> anyhow::Result<Vec<RoundResult>> {
-    progress.step(&format!(
+    progress.print_step(&format!(
         "Tandem, {} sessions",
         trial.background_sessions.max(trial.connections)
     ));
     let options = SiteOptions {
-        advertisement_ms: ADVERT_INTERVAL_MS,
+        vrrp_interval_ms: ADVERT_INTERVAL_MS,
         ..SiteOptions::default()
     };
     let mut pair = Testbed::build(sandbox, options, clock, progress)?;
@@ -170,7 +178,7 @@ fn measure_tandem(
 }
 
 fn check_conntrack_limit(args: &TakeoverArgs) -> anyhow::Result<()> {
-    let most = max_connections()?;
+    let most = read_nf_conntrack_max()?;
     let needed = u64::from(args.peer_sessions) + 2 * u64::from(args.connections);
     ensure!(
         needed <= most,
@@ -181,7 +189,7 @@ fn check_conntrack_limit(args: &TakeoverArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn outage_case(
+fn failover_outage_bench_case(
     args: &TakeoverArgs,
     few: &[RoundResult],
     many: &[RoundResult],
@@ -192,15 +200,15 @@ fn outage_case(
         name: format!("node failure with {} sessions", args.sessions),
         ours,
         peer: theirs,
-        peer_name: peer::BASELINE_NAME.to_owned(),
+        peer_name: peer::KEEPALIVED_REPORT_LABEL.to_owned(),
         ratio: ours.zip(theirs).map(|(ours, theirs)| ours / theirs),
         bar: format!(
-            "an outage at most {MAX_EXTRA_OUTAGE_MS} ms longer than with {BASELINE_CONNECTIONS}, and all {} TCP connections survive",
+            "an outage at most {MAX_FULL_TABLE_EXTRA_OUTAGE_MS} ms longer than with {BASELINE_RUN_TCP_CONNECTIONS}, and all {} TCP connections survive",
             args.connections
         ),
-        pass: base
-            .zip(ours)
-            .map(|(base, ours)| ours <= base + MAX_EXTRA_OUTAGE_MS && all_tcp_survived(many)),
+        pass: base.zip(ours).map(|(base, ours)| {
+            ours <= base + MAX_FULL_TABLE_EXTRA_OUTAGE_MS && all_tcp_survived(many)
+        }),
         details: json!({
             "statistic": "median outage",
             "few_sessions": few, "ours": many,
@@ -209,7 +217,7 @@ fn outage_case(
     }
 }
 
-fn tcp_stall_case(costs: [&[RoundResult]; 4]) -> BenchCase {
+fn tcp_stall_bench_case(costs: [&[RoundResult]; 4]) -> BenchCase {
     let stall =
         |cost: &RoundResult| f64::from(u32::try_from(cost.tcp_stall_ms).unwrap_or(u32::MAX));
     let [base, busy, ours, theirs] =
@@ -219,14 +227,14 @@ fn tcp_stall_case(costs: [&[RoundResult]; 4]) -> BenchCase {
         name: "longest TCP stall of a failure, median".to_owned(),
         ours,
         peer: theirs,
-        peer_name: peer::BASELINE_NAME.to_owned(),
+        peer_name: peer::KEEPALIVED_REPORT_LABEL.to_owned(),
         ratio: ours.zip(theirs).map(|(ours, theirs)| ours / theirs),
         bar: format!(
-            "{many:.0} ms, and {few:.0} ms with {BASELINE_CONNECTIONS} sessions (target {MAX_EXTRA_OUTAGE_MS} ms more)"
+            "{many:.0} ms, and {few:.0} ms with {BASELINE_RUN_TCP_CONNECTIONS} sessions (target {MAX_FULL_TABLE_EXTRA_OUTAGE_MS} ms more)"
         ),
         pass: base
             .zip(ours)
-            .map(|(base, ours)| ours <= base + MAX_EXTRA_OUTAGE_MS),
+            .map(|(base, ours)| ours <= base + MAX_FULL_TABLE_EXTRA_OUTAGE_MS),
         details: json!({ "few_sessions_ms": base, "connections_alone_ms": busy }),
     }
 }

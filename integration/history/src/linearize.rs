@@ -39,11 +39,11 @@ pub struct NotLinearizable<S> {
     /// The length of the longest linearizable prefix, counting only calls with a reply.
     pub linearized_count: usize,
     /// The total number of calls with a reply.
-    pub completed_count: usize,
+    pub replied_call_count: usize,
     /// The model's state after the longest linearizable prefix.
-    pub state: S,
+    pub state_after_longest_prefix: S,
     /// The index of the call that had to take effect next but could not, if there is one.
-    pub stuck_call: Option<usize>,
+    pub unlinearizable_call_index: Option<usize>,
 }
 
 /// A partial linearization: the completed calls before index `applied_prefix` and those in `applied_later` have taken
@@ -104,9 +104,9 @@ pub fn linearize<M: Model>(
     }
     Err(NotLinearizable {
         linearized_count: furthest.linearized_count(),
-        completed_count: search.completed.len(),
-        stuck_call: search.earliest_unapplied(&furthest),
-        state: furthest.state,
+        replied_call_count: search.completed.len(),
+        unlinearizable_call_index: search.earliest_unapplied_call(&furthest),
+        state_after_longest_prefix: furthest.state,
     })
 }
 
@@ -119,7 +119,7 @@ impl<S> SearchState<S> {
 impl<M: Model> LinearizationSearch<'_, M> {
     /// The search states reachable from `point` by applying one more call.
     fn successors(&self, point: &SearchState<M::State>) -> Vec<SearchState<M::State>> {
-        let (due, candidates) = self.next_candidates(point);
+        let (due, candidates) = self.next_deadline_and_ready_calls(point);
         let mut successors = Vec::new();
         for index in candidates {
             let Some((_, _, call)) = self.completed.get(index) else {
@@ -129,7 +129,7 @@ impl<M: Model> LinearizationSearch<'_, M> {
                 continue;
             };
             let unchanged = state == point.state;
-            let next = self.after_applying(point, index, state);
+            let next = self.state_after_call(point, index, state);
             if unchanged {
                 // A call that leaves the state unchanged can be applied greedily: delaying it enables no other order.
                 return vec![next];
@@ -151,7 +151,10 @@ impl<M: Model> LinearizationSearch<'_, M> {
     }
 
     /// Returns the earliest reply time of the calls not yet applied, and the indexes of those invoked before that time.
-    fn next_candidates(&self, point: &SearchState<M::State>) -> (Option<Timestamp>, Vec<usize>) {
+    fn next_deadline_and_ready_calls(
+        &self,
+        point: &SearchState<M::State>,
+    ) -> (Option<Timestamp>, Vec<usize>) {
         let mut due: Option<Timestamp> = None;
         let mut candidates = Vec::new();
         for (index, (_, answered, call)) in
@@ -171,7 +174,7 @@ impl<M: Model> LinearizationSearch<'_, M> {
     }
 
     /// The search state after the completed call at `index` has taken effect.
-    fn after_applying(
+    fn state_after_call(
         &self,
         point: &SearchState<M::State>,
         index: usize,
@@ -192,8 +195,8 @@ impl<M: Model> LinearizationSearch<'_, M> {
     }
 
     /// The original index of the unapplied call with the earliest reply.
-    fn earliest_unapplied(&self, point: &SearchState<M::State>) -> Option<usize> {
-        let (due, candidates) = self.next_candidates(point);
+    fn earliest_unapplied_call(&self, point: &SearchState<M::State>) -> Option<usize> {
+        let (due, candidates) = self.next_deadline_and_ready_calls(point);
         let of = |index: &usize| self.completed.get(*index);
         let urgent = candidates
             .iter()

@@ -30,7 +30,7 @@ fn check_proposed_before_read(history: &History) -> Result<(), Violation> {
     }
     for read in &history.reads {
         let version = read.version;
-        if version == history.initial {
+        if version == history.initial_version {
             continue;
         }
         match proposed.get(&(version.revision, version.digest)) {

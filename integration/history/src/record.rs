@@ -83,13 +83,14 @@ pub struct FinalVersion {
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct History {
     /// The running version before the first commit.
-    pub initial: Version,
+    pub initial_version: Version,
     /// All commits that may have been applied, in any order.
     pub commits: Vec<Commit>,
     /// All reads of a node's running version, in any order.
     pub reads: Vec<Read>,
-    /// Other versions that clients observed, such as the revisions listed after a stale base.
-    pub observed_versions: Vec<Version>,
+    /// Versions that clients observed outside of reads and successful commits, such as the newer revisions listed in
+    /// the refusal of a commit with an outdated base.
+    pub other_observed_versions: Vec<Version>,
     /// The final version of each node; at least one entry.
     pub final_versions: Vec<FinalVersion>,
 }
@@ -98,15 +99,15 @@ pub struct History {
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct HistorySummary {
     /// The number of commits that were acknowledged.
-    pub committed: usize,
+    pub acknowledged_commits: usize,
     /// The number of commits that were refused as stale.
-    pub stale: usize,
+    pub commits_refused_as_stale: usize,
     /// The number of commits whose outcome the client never learned.
-    pub unknown: usize,
+    pub unknown_outcome_commits: usize,
     /// The number of commits with an unknown outcome that were later observed to be applied.
-    pub unknown_but_applied: usize,
+    pub applied_unacknowledged_commits: usize,
     /// The number of reads of a node's running configuration.
-    pub reads: usize,
+    pub read_count: usize,
     /// The newest revision observed.
     pub last_revision: u64,
 }
@@ -115,32 +116,33 @@ impl History {
     /// Checks the history against a compare-and-set register: commits are linearizable, no acknowledged commit is lost,
     /// and reads return only proposed versions and are monotonic within each node incarnation.
     pub fn check(&self) -> Result<HistorySummary, Violation> {
-        let known = self.observed_digests()?;
+        let known = self.digests_by_revision()?;
         local_reads::check_local_reads(self)?;
         self.check_no_lost_commits(&known)?;
         let register = CasRegister::new(known);
         let calls: Vec<_> = self.commits.iter().copied().map(Commit::to_call).collect();
-        linearize(&register, self.initial.revision, &calls).map_err(|stuck| {
+        linearize(&register, self.initial_version.revision, &calls).map_err(|stuck| {
             Violation::NotLinearizable {
                 linearized_count: stuck.linearized_count,
-                completed_count: stuck.completed_count,
-                revision: stuck.state,
+                completed_count: stuck.replied_call_count,
+                revision: stuck.state_after_longest_prefix,
                 commit: stuck
-                    .stuck_call
+                    .unlinearizable_call_index
                     .and_then(|at| self.commits.get(at))
                     .copied(),
             }
         })?;
-        Ok(self.summary(register.observed_digests()))
+        Ok(self.summary(register.digests_by_revision()))
     }
 
     /// The digest of each observed revision. Fails if one revision was observed with two digests.
-    fn observed_digests(&self) -> Result<BTreeMap<u64, u64>, Violation> {
+    fn digests_by_revision(&self) -> Result<BTreeMap<u64, u64>, Violation> {
         let acknowledged = self.commits.iter().filter_map(Commit::created_version);
         let read = self.reads.iter().map(|read| read.version);
-        let reported = self.observed_versions.iter().copied();
+        let reported = self.other_observed_versions.iter().copied();
         let last = self.final_versions.iter().map(|end| end.version);
-        let mut known = BTreeMap::from([(self.initial.revision, self.initial.digest)]);
+        let mut known =
+            BTreeMap::from([(self.initial_version.revision, self.initial_version.digest)]);
         for version in acknowledged.chain(read).chain(reported).chain(last) {
             let digest = *known.entry(version.revision).or_insert(version.digest);
             if digest != version.digest {
@@ -172,18 +174,19 @@ impl History {
 
     fn summary(&self, known: &BTreeMap<u64, u64>) -> HistorySummary {
         let mut summary = HistorySummary {
-            reads: self.reads.len(),
+            read_count: self.reads.len(),
             last_revision: known.last_key_value().map_or(0, |(last, _)| *last),
             ..HistorySummary::default()
         };
         for commit in &self.commits {
             match commit.outcome {
-                CommitReply::Committed(_) => summary.committed += 1,
-                CommitReply::Stale(_) => summary.stale += 1,
+                CommitReply::Committed(_) => summary.acknowledged_commits += 1,
+                CommitReply::Stale(_) => summary.commits_refused_as_stale += 1,
                 CommitReply::Unknown => {
-                    summary.unknown += 1;
+                    summary.unknown_outcome_commits += 1;
                     let seen = known.get(&commit.base_revision.saturating_add(1));
-                    summary.unknown_but_applied += usize::from(seen == Some(&commit.digest));
+                    summary.applied_unacknowledged_commits +=
+                        usize::from(seen == Some(&commit.digest));
                 }
             }
         }
@@ -211,7 +214,7 @@ impl Commit {
                 CommitReply::Unknown => None,
             },
             operation: Operation {
-                base: self.base_revision,
+                base_revision: self.base_revision,
                 digest: self.digest,
                 outcome: self.outcome,
             },

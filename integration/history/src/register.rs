@@ -9,7 +9,7 @@ use crate::record::CommitReply;
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Operation {
     /// The revision that the commit is based on.
-    pub base: u64,
+    pub base_revision: u64,
     /// The digest of the committed text.
     pub digest: u64,
     /// The reply that the client received.
@@ -19,17 +19,19 @@ pub struct Operation {
 /// A compare-and-set register whose state is the newest revision. Holds the observed digest of each revision.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct CasRegister {
-    observed_digests: BTreeMap<u64, u64>,
+    digests_by_revision: BTreeMap<u64, u64>,
 }
 
 impl CasRegister {
     /// Creates a register from the observed digest of each revision.
-    pub const fn new(observed_digests: BTreeMap<u64, u64>) -> Self {
-        Self { observed_digests }
+    pub const fn new(digests_by_revision: BTreeMap<u64, u64>) -> Self {
+        Self {
+            digests_by_revision,
+        }
     }
 
-    pub(crate) const fn observed_digests(&self) -> &BTreeMap<u64, u64> {
-        &self.observed_digests
+    pub(crate) const fn digests_by_revision(&self) -> &BTreeMap<u64, u64> {
+        &self.digests_by_revision
     }
 }
 
@@ -39,7 +41,7 @@ impl Model for CasRegister {
 
     fn step(&self, newest: &u64, operation: &Operation) -> Option<u64> {
         let next = newest.checked_add(1)?;
-        let applies = operation.base == *newest;
+        let applies = operation.base_revision == *newest;
         let possible = match operation.outcome {
             CommitReply::Committed(revision) => applies && revision == next,
             CommitReply::Stale(revision) => !applies && revision == *newest,
@@ -47,7 +49,7 @@ impl Model for CasRegister {
             CommitReply::Unknown => {
                 applies
                     && self
-                        .observed_digests
+                        .digests_by_revision
                         .get(&next)
                         .is_none_or(|digest| *digest == operation.digest)
             }

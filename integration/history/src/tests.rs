@@ -20,9 +20,9 @@ fn sequential_history_is_accepted() {
     assert_eq!(
         summary,
         HistorySummary {
-            committed: 2,
-            stale: 1,
-            reads: 3,
+            acknowledged_commits: 2,
+            commits_refused_as_stale: 1,
+            read_count: 3,
             last_revision: 3,
             ..HistorySummary::default()
         }
@@ -81,7 +81,7 @@ fn lost_acknowledged_commit_is_detected() {
     replaced.commits = vec![commit_call(10, 20, 1, committed_reply(2)), other];
     replaced.final_versions = final_versions_at(2);
     replaced.check().unwrap();
-    replaced.observed_versions.push(Version {
+    replaced.other_observed_versions.push(Version {
         revision: 2,
         digest: 777,
     });
@@ -183,7 +183,13 @@ fn commit_with_unknown_outcome_may_apply_late_or_never() {
     history.reads = vec![read_call(55, 56, 0, 1), read_call(75, 76, 0, 2)];
     history.final_versions = final_versions_at(2);
     let summary = history.check().unwrap();
-    assert_eq!((summary.unknown, summary.unknown_but_applied), (1, 1));
+    assert_eq!(
+        (
+            summary.unknown_outcome_commits,
+            summary.applied_unacknowledged_commits
+        ),
+        (1, 1)
+    );
 
     // It cannot take effect before it was sent.
     history.commits = vec![
@@ -221,7 +227,7 @@ fn observed_digest_decides_which_unknown_commit_was_applied() {
         commit_call(20, 30, 0, CommitReply::Stale(2)),
     ];
     history.final_versions = final_versions_at(2);
-    assert_eq!(history.check().unwrap().unknown_but_applied, 1);
+    assert_eq!(history.check().unwrap().applied_unacknowledged_commits, 1);
     // The commit sent after revision 2 was observed cannot have created it.
     for end in &mut history.final_versions {
         end.version.digest = 777;
@@ -334,10 +340,10 @@ fn search_stays_fast_with_many_commits_of_unknown_outcome() {
 /// An empty history that starts and ends at revision 1.
 fn empty_history() -> History {
     History {
-        initial: version_at(1),
+        initial_version: version_at(1),
         commits: Vec::new(),
         reads: Vec::new(),
-        observed_versions: Vec::new(),
+        other_observed_versions: Vec::new(),
         final_versions: final_versions_at(1),
     }
 }

@@ -46,14 +46,16 @@ fn call_strategy() -> impl Strategy<Value = Call<Operation>> {
         (1..4_u64).prop_map(CommitReply::Stale),
         Just(CommitReply::Unknown),
     ];
-    (0..8_u64, 0..4_u64, 1..4_u64, outcome).prop_map(|(asked, length, base, outcome)| Call {
-        invoked_at: Timestamp(asked),
-        replied_at: (outcome != CommitReply::Unknown).then_some(Timestamp(asked + length)),
-        operation: Operation {
-            base,
-            digest: 0,
-            outcome,
-        },
+    (0..8_u64, 0..4_u64, 1..4_u64, outcome).prop_map(|(asked, length, base_revision, outcome)| {
+        Call {
+            invoked_at: Timestamp(asked),
+            replied_at: (outcome != CommitReply::Unknown).then_some(Timestamp(asked + length)),
+            operation: Operation {
+                base_revision,
+                digest: 0,
+                outcome,
+            },
+        }
     })
 }
 
@@ -90,7 +92,7 @@ fn is_linearizable_by_brute_force(
 /// A generated call: the age of its base, its time in flight before and after it takes effect, whether its reply
 /// arrives, and whether it is applied.
 #[derive(Clone, Copy, Debug)]
-struct CallSpec {
+struct GeneratedCall {
     base_age: u64,
     time_before_effect: u64,
     time_after_effect: u64,
@@ -98,26 +100,28 @@ struct CallSpec {
     applied: bool,
 }
 
-fn call_spec_strategy() -> impl Strategy<Value = CallSpec> {
+fn call_spec_strategy() -> impl Strategy<Value = GeneratedCall> {
     (0..3_u64, 0..30_u64, 0..30_u64, any::<bool>(), any::<bool>()).prop_map(
-        |(base_age, time_before_effect, time_after_effect, reply_received, applied)| CallSpec {
-            base_age,
-            time_before_effect,
-            time_after_effect,
-            reply_received,
-            applied,
+        |(base_age, time_before_effect, time_after_effect, reply_received, applied)| {
+            GeneratedCall {
+                base_age,
+                time_before_effect,
+                time_after_effect,
+                reply_received,
+                applied,
+            }
         },
     )
 }
 
 /// Runs `steps` on a correct register, one every ten time units, and returns the resulting calls.
-fn simulate_register(steps: &[CallSpec]) -> Vec<Call<Operation>> {
+fn simulate_register(steps: &[GeneratedCall]) -> Vec<Call<Operation>> {
     let mut newest = 1_u64;
     let mut calls = Vec::new();
     for (at, step) in (10..).step_by(10).zip(steps) {
-        let base = newest.saturating_sub(step.base_age);
+        let base_revision = newest.saturating_sub(step.base_age);
         let applied = step.reply_received || step.applied;
-        let answer = if base == newest {
+        let answer = if base_revision == newest {
             newest += u64::from(applied);
             CommitReply::Committed(newest)
         } else {
@@ -129,7 +133,7 @@ fn simulate_register(steps: &[CallSpec]) -> Vec<Call<Operation>> {
                 .reply_received
                 .then_some(Timestamp(at + step.time_after_effect)),
             operation: Operation {
-                base,
+                base_revision,
                 digest: at,
                 outcome: if step.reply_received {
                     answer
@@ -146,7 +150,7 @@ fn simulate_register(steps: &[CallSpec]) -> Vec<Call<Operation>> {
 fn unknown_commit_applies_only_if_its_digest_matches_the_observed_one() {
     let seen = CasRegister::new(BTreeMap::from([(2, 7)]));
     let unknown = |digest| Operation {
-        base: 1,
+        base_revision: 1,
         digest,
         outcome: CommitReply::Unknown,
     };

@@ -11,8 +11,8 @@ use std::process::Command;
 use anyhow::Context as _;
 
 use crate::host::HostError;
-use crate::observe::{HaView, ObserveError, Observer};
-use crate::operator::Operator;
+use crate::observe::{HaView, ObserveError, ShowClient};
+use crate::operator::CommandClient;
 use crate::process::{Process, ProcessError, resident_bytes};
 use crate::topology::{PairNetwork, Side};
 use crate::traffic::unix_nanos;
@@ -99,7 +99,7 @@ pub struct Cluster {
 
 impl Cluster {
     /// Writes the files of all members below `directory`; starts nothing yet.
-    pub fn prepare(
+    pub fn create_without_starting(
         network: PairNetwork,
         program: &Path,
         directory: &Path,
@@ -107,9 +107,11 @@ impl Cluster {
     ) -> Result<Self, ClusterError> {
         for member in Member::ALL {
             let home = directory.join(member.name());
-            write_with_context(&home, |home| fs::create_dir_all(home))?;
+            with_write_error_context(&home, |home| fs::create_dir_all(home))?;
             for file in files(member, &home) {
-                write_with_context(&home.join(file.name), |path| fs::write(path, &file.text))?;
+                with_write_error_context(&home.join(file.name), |path| {
+                    fs::write(path, &file.text)
+                })?;
             }
         }
         Ok(Self {
@@ -161,7 +163,7 @@ impl Cluster {
         if let Some(process) = &mut killed {
             process.send_sigkill()?;
         }
-        self.network.unplug(side)?;
+        self.network.cut_all_node_links(side)?;
         if let Some(mut process) = killed {
             process.kill()?;
         }
@@ -177,7 +179,7 @@ impl Cluster {
         if let Some(process) = &halted {
             process.suspend()?;
         }
-        self.network.unplug(side)?;
+        self.network.cut_all_node_links(side)?;
         self.halted_process = halted;
         Ok(at)
     }
@@ -196,7 +198,7 @@ impl Cluster {
         if let Some(mut process) = self.halted_process.take() {
             process.kill()?;
         }
-        self.network.plug_in(side)?;
+        self.network.restore_all_node_links(side)?;
         self.start(Member::Node(side))
     }
 
@@ -229,23 +231,23 @@ impl Cluster {
 
     /// Queries a node's HA status through its API socket.
     pub fn ha_status(&self, side: Side) -> Result<HaView, ObserveError> {
-        self.observer(side).ha_status()
+        self.show_client(side).ha_status()
     }
 
     /// A read-only client for a node's API socket.
-    pub fn observer(&self, side: Side) -> Observer {
-        Observer::new(&self.program, &self.api_socket(Member::Node(side)))
+    pub fn show_client(&self, side: Side) -> ShowClient {
+        ShowClient::new(&self.program, &self.api_socket(Member::Node(side)))
     }
 
     /// The value of one of a node's session metrics.
     pub fn session_metric(&self, side: Side, metric: &str) -> anyhow::Result<f64> {
-        let figure = self.observer(side).session_metric(metric)?;
+        let figure = self.show_client(side).session_metric(metric)?;
         figure.with_context(|| format!("node {} does not report {metric}", side.name()))
     }
 
     /// A client that runs operator commands on a node's API socket.
-    pub fn operator(&self, side: Side) -> Operator {
-        Operator::new(&self.program, &self.api_socket(Member::Node(side)))
+    pub fn command_client(&self, side: Side) -> CommandClient {
+        CommandClient::new(&self.program, &self.api_socket(Member::Node(side)))
     }
 
     fn take_process(&mut self, member: Member) -> Option<Process> {
@@ -254,7 +256,7 @@ impl Cluster {
     }
 }
 
-fn write_with_context(
+fn with_write_error_context(
     path: &Path,
     action: impl FnOnce(&Path) -> io::Result<()>,
 ) -> Result<(), ClusterError> {

@@ -24,4 +24,4 @@ pub mod traffic;
 pub mod trunk;
 pub mod zebra;
 
-pub use trunk::Trunk;
+pub use trunk::VlanTrunk;

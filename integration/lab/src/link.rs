@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use types::MacAddr;
 
-use crate::host::{Host, HostError, NetChange, UnknownUnicast, VethEnd};
+use crate::host::{Host, HostError, NetChange, UnknownUnicastPolicy, VethEnd};
 
 /// The usual MTU for jumbo frames.
 pub const JUMBO_MTU: u32 = 9_000;
@@ -35,7 +35,7 @@ pub struct SwitchPort {
     name: String,
     bridge: String,
     device: String,
-    unknown_unicast: UnknownUnicast,
+    unknown_unicast: UnknownUnicastPolicy,
 }
 
 impl SwitchPort {
@@ -55,7 +55,7 @@ pub struct PortConfig<'a> {
     /// The MAC address of the host's device, or `None` for a random one.
     pub mac: Option<MacAddr>,
     /// How the switch port handles unknown unicast frames.
-    pub unknown_unicast: UnknownUnicast,
+    pub unknown_unicast: UnknownUnicastPolicy,
 }
 
 impl<'a> PortConfig<'a> {
@@ -65,7 +65,7 @@ impl<'a> PortConfig<'a> {
             bridge,
             device,
             mac: None,
-            unknown_unicast: UnknownUnicast::Flood,
+            unknown_unicast: UnknownUnicastPolicy::Flood,
         }
     }
 }
@@ -209,19 +209,21 @@ impl Switch {
 
 /// A direct veth link between two hosts.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct Wire {
+pub struct DirectLink {
     device: String,
 }
 
-impl Wire {
+impl DirectLink {
     /// Connects two hosts by a veth pair named `device` at both ends, up and with offloads disabled.
     pub fn between(one: &Host, other: &Host, device: &str) -> Result<Self, HostError> {
-        static WIRE_COUNT: AtomicU32 = AtomicU32::new(0);
+        static CREATED_DIRECT_LINK_COUNT: AtomicU32 = AtomicU32::new(0);
         one.apply(&[NetChange::Veth {
             // See FIRST_INDEX.
             local: VethEnd {
                 device,
-                index: Some(FIRST_IFINDEX + WIRE_COUNT.fetch_add(1, Ordering::Relaxed)),
+                index: Some(
+                    FIRST_IFINDEX + CREATED_DIRECT_LINK_COUNT.fetch_add(1, Ordering::Relaxed),
+                ),
                 mac: None,
             },
             peer: VethEnd {
@@ -245,7 +247,7 @@ impl Wire {
         host.apply(&[NetChange::Down(&self.device)])
     }
 
-    /// Sets the wire up again at `host`, which undoes [`Wire::cut`] at that host.
+    /// Sets the wire up again at `host`, which undoes [`DirectLink::cut`] at that host.
     pub fn restore(&self, host: &Host) -> Result<(), HostError> {
         host.apply(&[NetChange::Up(&self.device)])
     }

@@ -9,7 +9,7 @@ use runtime::Clock;
 use crate::progress::Progress;
 use crate::topology::PairNetwork;
 use crate::topology::pair_witness::{SERVER, SERVER_V6};
-use crate::traffic::tcp::FailureCounts;
+use crate::traffic::tcp::FailureCountsByError;
 use crate::traffic::{
     EchoServer, Ping, ProbeReport, TcpOptions, TcpReport, TcpTraffic, UdpProbe, unix_nanos,
 };
@@ -17,15 +17,15 @@ use crate::traffic::{
 /// The port of the echo protocol (RFC 862).
 pub const ECHO_PORT: u16 = 7;
 /// Time limit for all TCP connections to open.
-const OPEN_TIMEOUT: Duration = Duration::from_secs(30);
+const TCP_CONNECT_ALL_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Replies that arrive this long after the end of a measurement window count as lost.
-const REPLY_GRACE_PERIOD: Duration = Duration::from_millis(250);
+const LATE_PROBE_REPLY_WAIT: Duration = Duration::from_millis(250);
 /// Minimum time for which traffic is observed after a failure.
-const MIN_OBSERVATION_TIME: Duration = Duration::from_secs(2);
+const MIN_OBSERVATION_AFTER_FAILURE: Duration = Duration::from_secs(2);
 /// Time limit for every connection to exchange data again after a failure. TCP's retransmission timeout (RFC 6298)
 /// doubles from 200 ms, and a connection is abandoned after ten seconds without an echo.
-const RESUME_TIMEOUT: Duration = Duration::from_secs(12);
+const TRAFFIC_RECOVERY_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// The running test traffic through the pair: TCP connections, UDP probes and pings.
 #[derive(Debug)]
@@ -44,7 +44,7 @@ pub struct TrafficTotals {
     /// The final counters of the TCP connections.
     pub tcp: TcpReport,
     /// The number of failed TCP connections, by cause.
-    pub tcp_failures: FailureCounts,
+    pub tcp_failures: FailureCountsByError,
     /// The final counters of the IPv4 UDP probe.
     pub udp: ProbeReport,
     pub(crate) udp_corrupt: u64,
@@ -60,35 +60,35 @@ impl TrafficLoad {
         progress: &Progress,
     ) -> anyhow::Result<Self> {
         let options = TcpOptions::new((SERVER, ECHO_PORT).into(), connections);
-        Self::start_with(network, options, clock, progress)
+        Self::start_with_tcp_options(network, options, clock, progress)
     }
 
     /// Starts all traffic with custom TCP `options`, and waits until it flows.
-    pub fn start_with(
+    pub fn start_with_tcp_options(
         network: &PairNetwork,
         options: TcpOptions,
         clock: Clock,
         progress: &Progress,
     ) -> anyhow::Result<Self> {
         let connections = options.connections;
-        progress.step(&format!(
+        progress.print_step(&format!(
             "opening {connections} TCP connections, half through the NAT and half over IPv6; 1 kHz UDP probes, pings"
         ));
         let server = EchoServer::start(&network.server, ECHO_PORT)?;
         let options = TcpOptions {
-            alternate_target: Some((SERVER_V6, ECHO_PORT).into()),
+            every_other_connection_target: Some((SERVER_V6, ECHO_PORT).into()),
             ..options
         };
         let tcp = TcpTraffic::start(&network.client, options, clock)?;
-        let deadline = clock.now() + OPEN_TIMEOUT;
+        let deadline = clock.now() + TCP_CONNECT_ALL_TIMEOUT;
         while !tcp.are_all_open_or_refused() {
-            progress.show_detail(&format!(
+            progress.set_spinner_message(&format!(
                 "{} of {connections} connections open",
                 tcp.report().opened
             ));
             ensure!(
                 clock.now() < deadline,
-                "only {} of {connections} connections opened within {OPEN_TIMEOUT:?}",
+                "only {} of {connections} connections opened within {TCP_CONNECT_ALL_TIMEOUT:?}",
                 tcp.report().opened
             );
             std::thread::sleep(POLL_INTERVAL);
@@ -115,7 +115,7 @@ impl TrafficLoad {
 
     /// Waits until every live TCP connection has exchanged data since the last liveness request, and for at least the
     /// minimum observation time. An error from `check` ends the wait.
-    pub fn wait_until_resumed(
+    pub fn wait_until_tcp_resumes(
         &self,
         clock: Clock,
         progress: &Progress,
@@ -124,27 +124,28 @@ impl TrafficLoad {
         let started = clock.now();
         loop {
             check()?;
-            let (report, proven) = (self.tcp.report(), self.tcp.confirmed_alive());
-            progress.show_detail(&format!(
+            let (report, proven) = (self.tcp.report(), self.tcp.confirmed_alive_count());
+            progress.set_spinner_message(&format!(
                 "{proven} of {} connections have resumed",
                 report.opened
             ));
             let elapsed = clock.now().saturating_since(started);
-            let settled = proven >= report.alive && elapsed >= MIN_OBSERVATION_TIME;
-            if settled || elapsed >= RESUME_TIMEOUT {
+            let settled = proven >= report.alive && elapsed >= MIN_OBSERVATION_AFTER_FAILURE;
+            if settled || elapsed >= TRAFFIC_RECOVERY_TIMEOUT {
                 return Ok(report);
             }
             std::thread::sleep(POLL_INTERVAL);
         }
     }
 
-    /// Reports the IPv4 and IPv6 UDP probes, then both pings, since the Unix time `from`, each with whether it received
-    /// a recent reply. First waits for late replies.
+    /// Waits for late replies, then returns the statistics since the Unix time `from` of the IPv4 and IPv6 UDP probes,
+    /// followed by those of both pings. Each flag says whether that probe or ping received a reply recently.
     pub fn probe_reports_since(&self, from: u64) -> [(ProbeReport, bool); 4] {
         let until = unix_nanos();
-        std::thread::sleep(REPLY_GRACE_PERIOD);
-        let late =
-            until.saturating_sub(u64::try_from(MIN_OBSERVATION_TIME.as_nanos() / 4).unwrap_or(0));
+        std::thread::sleep(LATE_PROBE_REPLY_WAIT);
+        let late = until.saturating_sub(
+            u64::try_from(MIN_OBSERVATION_AFTER_FAILURE.as_nanos() / 4).unwrap_or(0),
+        );
         let [v4, v6] = &self.pings;
         [
             self.udp.timeline(),
@@ -155,13 +156,13 @@ impl TrafficLoad {
         .map(|timeline| {
             (
                 timeline.report_between(from, until),
-                timeline.first_reply_after(late).is_some(),
+                timeline.first_reply_time_after(late).is_some(),
             )
         })
     }
 
     /// The number of sessions that this traffic needs on a router: one per live connection, probe and ping.
-    pub fn required_sessions(&self) -> u64 {
+    pub fn expected_session_count(&self) -> u64 {
         self.tcp.report().alive + 4
     }
 
@@ -176,8 +177,8 @@ impl TrafficLoad {
             tcp,
             tcp_failures,
             udp: udp.overall_report(),
-            udp_corrupt: udp.corrupt(),
-            udp_duplicates: udp.duplicates(),
+            udp_corrupt: udp.corrupt_reply_count(),
+            udp_duplicates: udp.duplicate_reply_count(),
         })
     }
 }

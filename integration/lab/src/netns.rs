@@ -51,7 +51,7 @@ impl NetNs {
 
     /// Runs `work` on a thread in the namespace and waits for it. A panic propagates to the caller.
     pub fn run<T: Send>(&self, work: impl FnOnce() -> T + Send) -> Result<T, NamespaceError> {
-        run_on_new_thread(|| self.enter_thread().map(|()| work()))?
+        run_on_new_thread(|| self.move_current_thread_in().map(|()| work()))?
     }
 
     /// Spawns a thread named `name` in the namespace, without waiting for it.
@@ -63,7 +63,7 @@ impl NetNs {
         let inside = self.try_clone()?;
         thread::Builder::new()
             .name(name.to_owned())
-            .spawn(move || inside.enter_thread().map(|()| work()))
+            .spawn(move || inside.move_current_thread_in().map(|()| work()))
             .map_err(NamespaceError::Thread)
     }
 
@@ -90,7 +90,7 @@ impl NetNs {
         self.descriptor
     }
 
-    fn enter_thread(&self) -> Result<(), NamespaceError> {
+    fn move_current_thread_in(&self) -> Result<(), NamespaceError> {
         setns(&self.descriptor, CloneFlags::CLONE_NEWNET)
             .map_err(|errno| NamespaceError::Enter(errno.into()))
     }

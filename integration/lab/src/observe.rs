@@ -11,7 +11,7 @@ use serde_json::Value;
 
 /// Runs `show` commands against one node.
 #[derive(Debug)]
-pub struct Observer {
+pub struct ShowClient {
     program: PathBuf,
     socket: PathBuf,
 }
@@ -41,13 +41,13 @@ pub struct HaView {
     /// The highest epoch that the node has seen.
     pub epoch: String,
     /// Whether the node can take over, or stay active, without losing sessions.
-    pub ready: bool,
+    pub ready_to_be_active: bool,
     /// The reasons why the node is not ready.
     pub not_ready_reasons: Vec<String>,
     /// The names of the HA checks that fail.
     pub failed_checks: Vec<String>,
     /// The number of sessions installed in the node's session processors.
-    pub sessions: u64,
+    pub installed_session_count: u64,
     /// The node's takeovers, oldest first.
     pub failovers: Vec<FailoverTimeline>,
 }
@@ -61,9 +61,9 @@ impl HaView {
     /// Whether the cluster keeps its quorum if any one member fails: both nodes and the witness, if any, are reachable
     /// voters. A node is ready to take over before that.
     pub fn is_fully_redundant(&self) -> bool {
-        const MEMBERSHIP_CHECKS: [&str; 4] = ["quorum", "peer", "standby", "witness"];
+        const REDUNDANCY_HEALTH_CHECKS: [&str; 4] = ["quorum", "peer", "standby", "witness"];
         let failed = |check: &&str| self.failed_checks.iter().any(|name| name == check);
-        self.ready && !MEMBERSHIP_CHECKS.iter().any(failed)
+        self.ready_to_be_active && !REDUNDANCY_HEALTH_CHECKS.iter().any(failed)
     }
 }
 
@@ -75,20 +75,20 @@ pub struct FailoverTimeline {
     /// The reason for the takeover.
     pub cause: String,
     /// When the loss of the peer was detected.
-    pub detected_ns: Option<u64>,
+    pub peer_loss_detected_ns: Option<u64>,
     /// When the node decided to take over.
-    pub decided_ns: Option<u64>,
+    pub takeover_decided_ns: Option<u64>,
     /// When the session processors were activated.
-    pub programmed_ns: Option<u64>,
+    pub data_plane_activated_ns: Option<u64>,
     /// When the first address announcement was sent.
-    pub announced_ns: Option<u64>,
+    pub addresses_announced_ns: Option<u64>,
     /// When the first packet was forwarded.
     pub first_packet_ns: Option<u64>,
     /// The number of sessions that were installed at the takeover.
-    pub sessions: u64,
+    pub sessions_at_takeover: u64,
 }
 
-impl Observer {
+impl ShowClient {
     /// Creates an observer that runs the CLI `program` against the API socket `socket`.
     pub fn new(program: &Path, socket: &Path) -> Self {
         Self {
@@ -148,7 +148,7 @@ pub fn parse_ha_view(object: &Value) -> HaView {
     HaView {
         role: string_field(object, "role"),
         epoch: string_field(object, "epoch"),
-        ready: object
+        ready_to_be_active: object
             .get("ready")
             .and_then(Value::as_bool)
             .unwrap_or(false),
@@ -158,7 +158,7 @@ pub fn parse_ha_view(object: &Value) -> HaView {
         failed_checks: array_field(object, "checks")
             .map(|check| string_field(check, "name"))
             .collect(),
-        sessions: u64_field(object, "sessions").unwrap_or(0),
+        installed_session_count: u64_field(object, "sessions").unwrap_or(0),
         failovers: array_field(object, "failovers")
             .map(parse_timeline)
             .collect(),
@@ -169,12 +169,12 @@ fn parse_timeline(object: &Value) -> FailoverTimeline {
     FailoverTimeline {
         epoch: string_field(object, "epoch"),
         cause: string_field(object, "cause"),
-        detected_ns: u64_field(object, "detected_unix_ns"),
-        decided_ns: u64_field(object, "decided_unix_ns"),
-        programmed_ns: u64_field(object, "programmed_unix_ns"),
-        announced_ns: u64_field(object, "announced_unix_ns"),
+        peer_loss_detected_ns: u64_field(object, "detected_unix_ns"),
+        takeover_decided_ns: u64_field(object, "decided_unix_ns"),
+        data_plane_activated_ns: u64_field(object, "programmed_unix_ns"),
+        addresses_announced_ns: u64_field(object, "announced_unix_ns"),
         first_packet_ns: u64_field(object, "first_packet_unix_ns"),
-        sessions: u64_field(object, "sessions").unwrap_or(0),
+        sessions_at_takeover: u64_field(object, "sessions").unwrap_or(0),
     }
 }
 
@@ -219,14 +219,17 @@ mod tests {
 
         assert!(view.is_active());
         assert_eq!(view.not_ready_reasons, ["the peer is not heard"]);
-        assert_eq!(view.sessions, 204);
+        assert_eq!(view.installed_session_count, 204);
         assert_eq!(view.failed_checks, ["witness"]);
         let timeline = view.failovers.first().unwrap();
-        assert_eq!(timeline.detected_ns, Some(1_763_720_000_000_000_001));
+        assert_eq!(
+            timeline.peer_loss_detected_ns,
+            Some(1_763_720_000_000_000_001)
+        );
         assert_eq!(
             (
-                timeline.decided_ns,
-                timeline.announced_ns,
+                timeline.takeover_decided_ns,
+                timeline.addresses_announced_ns,
                 timeline.first_packet_ns
             ),
             (Some(5), None, None)
@@ -236,7 +239,7 @@ mod tests {
     #[test]
     fn ready_node_is_not_fully_redundant_until_all_members_vote() {
         let view = |failed: &[&str]| HaView {
-            ready: true,
+            ready_to_be_active: true,
             failed_checks: failed.iter().map(|&name| name.into()).collect(),
             ..HaView::default()
         };
@@ -246,7 +249,7 @@ mod tests {
             assert!(!view(&["storage", check]).is_fully_redundant(), "{check}");
         }
         let unready = HaView {
-            ready: false,
+            ready_to_be_active: false,
             ..view(&[])
         };
         assert!(!unready.is_fully_redundant());

@@ -6,16 +6,16 @@ use std::process::{Command, Stdio};
 
 use serde_json::Value;
 
-use crate::observe::{ObserveError, Observer, parse_last_line};
+use crate::observe::{ObserveError, ShowClient, parse_last_line};
 
 /// Exit status of `tandem configure commit` when the commit succeeded.
 const EXIT_COMMITTED: i32 = 0;
-const EXIT_STALE: i32 = 6;
-const EXIT_UNKNOWN: i32 = 7;
+const EXIT_STALE_REVISION: i32 = 6;
+const EXIT_OUTCOME_UNKNOWN: i32 = 7;
 
 /// Runs configuration commands against one node.
 #[derive(Debug)]
-pub struct Operator {
+pub struct CommandClient {
     program: PathBuf,
     socket: PathBuf,
 }
@@ -61,7 +61,7 @@ pub struct Leadership {
     pub term: u64,
 }
 
-impl Operator {
+impl CommandClient {
     /// Creates an operator that runs the CLI `program` against the API socket `socket`.
     pub fn new(program: &Path, socket: &Path) -> Self {
         Self {
@@ -72,7 +72,7 @@ impl Operator {
 
     /// Reads the running configuration with `show config`.
     pub fn running_config(&self) -> Result<RunningConfig, ObserveError> {
-        let object = self.observer().show("config")?;
+        let object = self.show_client().show("config")?;
         let revision = object.get("revision").and_then(Value::as_u64);
         let text = object.get("text").and_then(Value::as_str);
         match (revision, text) {
@@ -88,7 +88,7 @@ impl Operator {
 
     /// Reads the control group's leader and term with `show cluster`.
     pub fn leadership(&self) -> Result<Leadership, ObserveError> {
-        Ok(parse_leadership(&self.observer().show("cluster")?))
+        Ok(parse_leadership(&self.show_client().show("cluster")?))
     }
 
     /// Commits `file` with `configure commit`, based on revision `base`.
@@ -146,8 +146,8 @@ impl Operator {
         Err(ObserveError::CommandFailed(why.trim().to_owned()))
     }
 
-    fn observer(&self) -> Observer {
-        Observer::new(&self.program, &self.socket)
+    fn show_client(&self) -> ShowClient {
+        ShowClient::new(&self.program, &self.socket)
     }
 }
 
@@ -176,12 +176,12 @@ fn parse_commit_outcome(exit: i32, object: &Value) -> Result<CommitOutcome, Obse
             revision,
             is_applied: object.get("in_force") == Some(&Value::from(true)),
         }),
-        (EXIT_STALE, Some(revision)) => Ok(CommitOutcome::Stale {
+        (EXIT_STALE_REVISION, Some(revision)) => Ok(CommitOutcome::Stale {
             revision,
-            newer_revisions: revisions_since_base(object),
+            newer_revisions: parse_revisions_since_base(object),
         }),
-        (EXIT_UNKNOWN, _) => Ok(CommitOutcome::Unknown),
-        (EXIT_COMMITTED | EXIT_STALE, None) => Err(ObserveError::NotJson {
+        (EXIT_OUTCOME_UNKNOWN, _) => Ok(CommitOutcome::Unknown),
+        (EXIT_COMMITTED | EXIT_STALE_REVISION, None) => Err(ObserveError::NotJson {
             line: object.to_string(),
         }),
         (_, _) => Ok(CommitOutcome::Failed(
@@ -194,7 +194,7 @@ fn parse_commit_outcome(exit: i32, object: &Value) -> Result<CommitOutcome, Obse
     }
 }
 
-fn revisions_since_base(object: &Value) -> Vec<(u64, u64)> {
+fn parse_revisions_since_base(object: &Value) -> Vec<(u64, u64)> {
     let commits = object.get("since").and_then(Value::as_array);
     commits
         .into_iter()

@@ -29,14 +29,14 @@ impl Progress {
     }
 
     /// Prints a line for a new step, with the time since the start.
-    pub fn step(&self, text: &str) {
+    pub fn print_step(&self, text: &str) {
         let elapsed = self.clock.now().saturating_since(types::Instant::START);
         self.print_line(&format!("{:5.1} s  {text}", elapsed.as_secs_f64()));
-        self.show_detail(text);
+        self.set_spinner_message(text);
     }
 
     /// Shows the progress of the current step in the spinner. Does nothing without a terminal.
-    pub fn show_detail(&self, text: &str) {
+    pub fn set_spinner_message(&self, text: &str) {
         if let Some(bar) = &self.bar {
             bar.set_message(text.to_owned());
         }
@@ -51,7 +51,7 @@ impl Progress {
     }
 
     /// Removes the spinner line.
-    pub fn end(&self) {
+    pub fn clear_spinner(&self) {
         if let Some(bar) = &self.bar {
             bar.finish_and_clear();
         }

@@ -70,7 +70,7 @@ pub fn set_idle_priority() -> io::Result<()> {
 
 /// Calls `start` with the caller pinned to its last allowed core, so that all threads spawned by `start` inherit that
 /// affinity.
-pub fn on_one_core<T>(start: impl FnOnce() -> T) -> io::Result<T> {
+pub fn run_pinned_to_one_core<T>(start: impl FnOnce() -> T) -> io::Result<T> {
     let this = Pid::from_raw(0);
     let (all, mut one) = (sched_getaffinity(this)?, CpuSet::new());
     let last = (0..CpuSet::count()).rfind(|core| all.is_set(*core) == Ok(true));
@@ -152,7 +152,7 @@ pub(crate) fn set_offload(
 
 /// Sets the number of receive and transmit queues of the device `name`. `socket` is any socket in the device's
 /// namespace.
-pub(crate) fn set_queues(socket: BorrowedFd<'_>, name: &str, queues: u32) -> io::Result<()> {
+pub(crate) fn set_queue_count(socket: BorrowedFd<'_>, name: &str, queues: u32) -> io::Result<()> {
     let mut channels = EthtoolChannels {
         command: 0x3d, // ETHTOOL_SCHANNELS
         max_counts: [0; 4],

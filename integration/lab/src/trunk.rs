@@ -17,13 +17,13 @@ use crate::sys;
 
 /// Emulates 802.1Q VLANs on one bridge of a lab switch with relay threads. Dropping it stops the threads.
 #[derive(Debug)]
-pub struct Trunk {
+pub struct VlanTrunk {
     bridge: String,
     relay_host: Host,
     running: Arc<()>,
 }
 
-impl Trunk {
+impl VlanTrunk {
     /// Adds `vlans` to `bridge`. Untagged hosts stay on `bridge` itself.
     pub fn new(switch: &Switch, bridge: &str, vlans: &[u16]) -> Result<Self> {
         let trunk = Self {
@@ -48,8 +48,12 @@ impl Trunk {
                 0,
             )?;
             // The kernel has already removed the tag of a received frame.
-            trunk.spawn_relay(tagged.try_clone()?, untagged.try_clone()?, VlanId::UNTAGGED);
-            trunk.spawn_relay(untagged, tagged, VlanId(vlan));
+            trunk.spawn_vlan_tagging_relay(
+                tagged.try_clone()?,
+                untagged.try_clone()?,
+                VlanId::UNTAGGED,
+            );
+            trunk.spawn_vlan_tagging_relay(untagged, tagged, VlanId(vlan));
         }
         Ok(trunk)
     }
@@ -60,7 +64,7 @@ impl Trunk {
     }
 
     /// Creates a host whose device `lan0` is in `vlan`, without addresses.
-    pub fn host(&self, switch: &Switch, name: &str, vlan: u16) -> Result<Host> {
+    pub fn create_host_in_vlan(&self, switch: &Switch, name: &str, vlan: u16) -> Result<Host> {
         let host = Host::new(name)?;
         switch.connect(
             &host,
@@ -97,7 +101,7 @@ impl Trunk {
         Ok(socket)
     }
 
-    fn spawn_relay(&self, mut from: Socket, to: Socket, vlan: VlanId) {
+    fn spawn_vlan_tagging_relay(&self, mut from: Socket, to: Socket, vlan: VlanId) {
         let running = Arc::downgrade(&self.running);
         std::thread::spawn(move || {
             sys::set_realtime_priority();

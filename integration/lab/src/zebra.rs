@@ -6,15 +6,15 @@ use std::net::{IpAddr, Ipv4Addr, TcpStream};
 use anyhow::{Context as _, Result};
 use ipnet::IpNet;
 use nix::net::if_::if_nametoindex;
-use wire::fpm::{self, Hop, Message, Protocol, RouteTarget};
+use wire::fpm::{self, Hop, Message, RouteNextHops, RouteProtocol};
 
 use crate::netns::NetNs;
 use crate::topology::pair_witness::SERVER;
 
 /// The name of the node's thread that runs in the FRR network namespace.
-const FRR_NAMESPACE_THREAD: &str = "frr-namespace";
+const FRR_NAMESPACE_THREAD_NAME: &str = "frr-namespace";
 /// The name of the lab's WAN interface in the FRR namespace.
-const WAN_PUNT_INTERFACE: &str = "g2";
+const WAN_DEVICE_IN_FRR_NAMESPACE: &str = "g2";
 
 /// Adapts the member's configuration file `name` with contents `text`, so that the node has BGP configured but cannot
 /// find FRR.
@@ -33,7 +33,7 @@ pub fn config_without_frr(name: &str, text: &str) -> String {
     text.to_owned() + &lines.concat()
 }
 
-/// An FPM message for a BGP route to `prefix` via `gateway` on `device`.
+/// An FPM message for a BGP route to `prefix` via `gateway` on the interface with the index `ifindex`.
 pub fn bgp_route_message(prefix: IpNet, ifindex: u32, gateway: IpAddr) -> Message {
     let hop = Hop {
         ifindex,
@@ -42,8 +42,8 @@ pub fn bgp_route_message(prefix: IpNet, ifindex: u32, gateway: IpAddr) -> Messag
     };
     Message::Route {
         prefix,
-        protocol: Protocol::BGP,
-        via: RouteTarget::Hops(vec![hop]),
+        protocol: RouteProtocol::BGP,
+        via: RouteNextHops::Hops(vec![hop]),
     }
 }
 
@@ -61,7 +61,7 @@ pub fn encode_fpm_frames(messages: impl IntoIterator<Item = Message>) -> Vec<u8>
 pub struct MockZebra {
     /// The FPM connection, for writing raw bytes.
     pub stream: TcpStream,
-    /// The interface index of the WAN's punt interface.
+    /// The index of the interface that represents the WAN in the node's FRR network namespace.
     pub wan_ifindex: u32,
 }
 
@@ -71,7 +71,7 @@ impl MockZebra {
         let threads = std::fs::read_dir(format!("/proc/{node}/task"))?;
         let is_frr_thread = |thread: &std::path::PathBuf| {
             std::fs::read_to_string(thread.join("comm"))
-                .is_ok_and(|name| name.trim() == FRR_NAMESPACE_THREAD)
+                .is_ok_and(|name| name.trim() == FRR_NAMESPACE_THREAD_NAME)
         };
         let thread = threads
             .flatten()
@@ -81,7 +81,7 @@ impl MockZebra {
         NetNs::open(&thread.join("ns/net"))?.run(|| {
             Ok(Self {
                 stream: TcpStream::connect((Ipv4Addr::LOCALHOST, fpm::PORT))?,
-                wan_ifindex: if_nametoindex(WAN_PUNT_INTERFACE)?,
+                wan_ifindex: if_nametoindex(WAN_DEVICE_IN_FRR_NAMESPACE)?,
             })
         })?
     }

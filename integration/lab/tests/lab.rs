@@ -10,22 +10,22 @@ use anyhow::{Context, ensure};
 use ipnet::IpNet;
 use lab::harness::{self, Case, case};
 use lab::host::{Host, NetChange};
-use lab::link::{LinkFault, PortConfig, Switch, SwitchPort, Wire};
-use lab::sandbox::{self, Sandbox, SandboxSide};
+use lab::link::{DirectLink, LinkFault, PortConfig, Switch, SwitchPort};
+use lab::sandbox::{self, EnterOutcome, Sandbox};
 use lab::topology::{PairNetwork, Side};
 use lab::traffic::{EchoServer, Ping, TcpOptions, TcpTraffic, UdpProbe, unix_nanos};
 use runtime::Clock;
 
-/// Environment variable that makes this executable run [`FIXTURE_CASES`].
-const FIXTURE_ENV_VAR: &str = "TANDEM_HARNESS_FIXTURE";
+/// Environment variable that makes this executable run [`HARNESS_SELF_TEST_CASES`].
+const HARNESS_SELF_TEST_ENV_VAR: &str = "TANDEM_HARNESS_FIXTURE";
 
 #[expect(clippy::panic, reason = "the harness must report it")]
-const FIXTURE_CASES: &[Case] = &[
+const HARNESS_SELF_TEST_CASES: &[Case] = &[
     Case::new("passes", |_| Ok(())),
     Case::new("fails", |_| anyhow::bail!("planned error")),
-    Case::new("panics", |_| panic!("planned panic")).exclusive(),
+    Case::new("panics", |_| panic!("planned panic")).run_alone(),
     Case::new("exits", |_| std::process::exit(3)),
-    Case::new("slow", |_| Ok(())).slow(),
+    Case::new("slow", |_| Ok(())).mark_as_slow(),
 ];
 
 const CASES: &[Case] = &[
@@ -36,25 +36,25 @@ const CASES: &[Case] = &[
         "udp_probe_measures_a_fifty_millisecond_link_cut",
         udp_probe_measures_a_short_link_cut,
     )
-    .exclusive(),
+    .run_alone(),
     case!(each_kind_of_link_cut_stops_traffic_until_restored),
     case!(carrier_loss_is_reported_without_delay),
     case!(direct_wire_connects_two_hosts),
     case!(process_runs_in_the_namespace_of_its_host),
     case!(pair_topology_forwards_through_the_node_with_the_virtual_addresses),
     // Any case that starts meanwhile would remove the abandoned directory.
-    case!(killed_sandbox_leaves_no_processes_or_files).exclusive(),
+    case!(killed_sandbox_leaves_no_processes_or_files).run_alone(),
 ];
 
 /// The argument that makes this executable run as the sandbox that the cleanup test kills.
-const VICTIM_ARGUMENT: &str = "--victim";
+const RUN_UNTIL_KILLED_FLAG: &str = "--victim";
 
 fn main() -> ExitCode {
-    if std::env::args().any(|argument| argument == VICTIM_ARGUMENT) {
+    if std::env::args().any(|argument| argument == RUN_UNTIL_KILLED_FLAG) {
         return run_sandbox_until_killed();
     }
-    if std::env::var_os(FIXTURE_ENV_VAR).is_some() {
-        return harness::main(&[("fixture", FIXTURE_CASES)]);
+    if std::env::var_os(HARNESS_SELF_TEST_ENV_VAR).is_some() {
+        return harness::main(&[("fixture", HARNESS_SELF_TEST_CASES)]);
     }
     harness::main(&[("lab", CASES)])
 }
@@ -117,9 +117,9 @@ fn tcp_connections_exchange_uncorrupted_data(_: &Sandbox) -> anyhow::Result<()> 
         traffic.report().exchanged > 1_000
     })?;
     ensure!(
-        server.connections() == 200,
+        server.open_connection_count() == 200,
         "the server sees {}",
-        server.connections()
+        server.open_connection_count()
     );
 
     let (report, deaths) = traffic.stop()?;
@@ -163,7 +163,9 @@ fn udp_probe_measures_a_short_link_cut(_: &Sandbox) -> anyhow::Result<()> {
     std::thread::sleep(clock.time_until(cut_until));
     net.switch.restore(&net.server, &net.server_port)?;
     wait_until("answers come again", || {
-        timeline.first_reply_after(started + 80_000_000).is_some()
+        timeline
+            .first_reply_time_after(started + 80_000_000)
+            .is_some()
     })?;
     let ended = unix_nanos();
     let timeline = probe.stop();
@@ -175,7 +177,7 @@ fn udp_probe_measures_a_short_link_cut(_: &Sandbox) -> anyhow::Result<()> {
         "{report:?}"
     );
     ensure!(
-        timeline.duplicates() == 0 && timeline.corrupt() == 0,
+        timeline.duplicate_reply_count() == 0 && timeline.corrupt_reply_count() == 0,
         "{timeline:?}"
     );
     let before = timeline.report_between(0, started);
@@ -201,7 +203,7 @@ fn each_kind_of_link_cut_stops_traffic_until_restored(_: &Sandbox) -> anyhow::Re
         for target in targets.context("there is a first target")? {
             let ping = Ping::start(&net.client, *target, interval, Clock::start())?;
             let timeline = ping.timeline();
-            let answered = |since| timeline.first_reply_after(since).is_some();
+            let answered = |since| timeline.first_reply_time_after(since).is_some();
             wait_until("pings are answered", || answered(1))?;
             net.switch.cut(&net.server, &net.server_port, cut)?;
             // Replies already in flight may still arrive.
@@ -252,20 +254,20 @@ fn carrier_loss_is_reported_without_delay(_: &Sandbox) -> anyhow::Result<()> {
 
 fn direct_wire_connects_two_hosts(_: &Sandbox) -> anyhow::Result<()> {
     let (one, other) = (Host::new("one")?, Host::new("other")?);
-    let wire = Wire::between(&one, &other, "ha1")?;
+    let wire = DirectLink::between(&one, &other, "ha1")?;
     for (host, address) in [(&one, "198.18.1.1/30"), (&other, "198.18.1.2/30")] {
         host.apply(&[NetChange::Address("ha1", address.parse()?)])?;
     }
     let target = IpAddr::from([198, 18, 1, 2]);
     let ping = Ping::start(&one, target, Duration::from_millis(10), Clock::start())?;
     wait_until("pings are answered", || {
-        ping.timeline().first_reply_after(1).is_some()
+        ping.timeline().first_reply_time_after(1).is_some()
     })?;
     wire.cut(&one)?;
     wire.restore(&one)?;
     let since = unix_nanos();
     wait_until("and again", || {
-        ping.timeline().first_reply_after(since).is_some()
+        ping.timeline().first_reply_time_after(since).is_some()
     })
 }
 
@@ -305,14 +307,14 @@ fn pair_topology_forwards_through_the_node_with_the_virtual_addresses(
 
     let interval = Duration::from_millis(10);
     let ping = Ping::start(&pair.client, SERVER.into(), interval, Clock::start())?;
-    let answered = |since| ping.timeline().first_reply_after(since).is_some();
+    let answered = |since| ping.timeline().first_reply_time_after(since).is_some();
     wait_until("the server answers through node a", || answered(1))?;
-    pair.unplug(Side::A)?;
+    pair.cut_all_node_links(Side::A)?;
     let since = unix_nanos() + 20_000_000;
     let until = unix_nanos() + 100_000_000;
     wait_until("time passes", || unix_nanos() > until)?;
     ensure!(!answered(since), "an unplugged node forwards");
-    pair.plug_in(Side::A)?;
+    pair.restore_all_node_links(Side::A)?;
     // The switch floods no unicast to a node, so a reconnected node must send first to be learned.
     let _pings =
         [CLIENT, SERVER].map(|target| Ping::start(router, target.into(), interval, Clock::start()));
@@ -321,8 +323,11 @@ fn pair_topology_forwards_through_the_node_with_the_virtual_addresses(
 }
 
 fn the_harness_reports_every_kind_of_failure(sandbox: &Sandbox) -> anyhow::Result<()> {
-    let mut command = Command::new(sandbox.program());
-    let output = command.env_clear().env(FIXTURE_ENV_VAR, "1").output()?;
+    let mut command = Command::new(sandbox.current_executable());
+    let output = command
+        .env_clear()
+        .env(HARNESS_SELF_TEST_ENV_VAR, "1")
+        .output()?;
     let report = String::from_utf8(output.stdout)?;
     ensure!(output.status.code() == Some(101), "{report}");
     for text in [
@@ -339,8 +344,8 @@ fn the_harness_reports_every_kind_of_failure(sandbox: &Sandbox) -> anyhow::Resul
 fn run_sandbox_until_killed() -> ExitCode {
     let stay = || -> anyhow::Result<ExitCode> {
         let sandbox = match sandbox::enter()? {
-            SandboxSide::Inside(sandbox) => sandbox,
-            SandboxSide::Outside(code) => return Ok(code),
+            EnterOutcome::Inside(sandbox) => sandbox,
+            EnterOutcome::Outside(code) => return Ok(code),
         };
         let host = Host::new("host")?;
         let mut command = Command::new("/bin/sleep");
@@ -366,8 +371,8 @@ struct SandboxToKill {
 
 impl SandboxToKill {
     fn start(sandbox: &Sandbox) -> anyhow::Result<Self> {
-        let mut outer_process = sandbox::nested_command(sandbox.program())
-            .arg(VICTIM_ARGUMENT)
+        let mut outer_process = sandbox::command_for_new_sandbox(sandbox.current_executable())
+            .arg(RUN_UNTIL_KILLED_FLAG)
             .stdout(Stdio::piped())
             .spawn()?;
         let mut output =

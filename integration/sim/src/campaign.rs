@@ -48,7 +48,7 @@ pub struct Failure {
     pub violation: Violation,
 }
 
-/// The results of a simulation campaign.
+/// The results of all runs of a [`SimulationBatch`].
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Report {
     /// The totals by topology name.
@@ -63,7 +63,7 @@ impl Report {
         tally.seeds += 1;
         tally.simulated_ms += run.simulated_time.0;
         tally.longest_recovery_ms = tally.longest_recovery_ms.max(run.recovery_time.0);
-        tally.answers += run.reply_count;
+        tally.answers += run.answered_request_count;
         if let Err(violation) = run.outcome {
             tally.violations += 1;
             self.failures.push(Failure {
@@ -76,8 +76,8 @@ impl Report {
 }
 
 impl SimulationBatch {
-    /// Runs the campaign, and calls `progress` after each run. `stop_at_first` selects whether the first violation ends
-    /// it.
+    /// Runs the simulations, and calls `progress` after each one. `stop_at_first` selects whether the first invariant
+    /// violation ends the batch.
     pub fn run(&self, stop_at_first: StopCondition, progress: impl Fn() + Sync) -> Report {
         let next = AtomicU64::new(0);
         let stop = AtomicBool::new(false);
@@ -118,11 +118,11 @@ impl SimulationBatch {
     }
 }
 
-/// When a campaign ends.
+/// When a batch of simulation runs ends.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum StopCondition {
-    /// The campaign ends after the last seed.
+    /// The batch ends after the last seed.
     LastSeed,
-    /// The campaign ends after the first run that violates an invariant.
+    /// The batch ends after the first run that violates an invariant.
     FirstViolation,
 }

@@ -15,21 +15,22 @@ use crate::random::Random;
 
 /// The time by which all faults are postponed in a run with a failure detector, so that the Raft groups are quiescent
 /// at the first fault.
-pub(crate) const FAULT_DELAY: Millis = Millis(6_000);
+pub(crate) const QUIET_TIME_BEFORE_FAULTS: Millis = Millis(6_000);
 /// The minimum and maximum time that a healthy failure detector takes to report a failed peer.
-const DETECTION_MS: (u64, u64) = (30, 250);
+const DETECTION_DELAY_RANGE_MS: (u64, u64) = (30, 250);
 /// The minimum and maximum time that a slow failure detector takes to report a failed peer.
-const LATE_DETECTION_MS: (u64, u64) = (250, 5_000);
-/// The probability, per thousand, that a failure detector is slow and, independently, that it misses stalls.
+const SLOW_DETECTION_DELAY_RANGE_MS: (u64, u64) = (250, 5_000);
+/// The probability, per thousand, that a run's failure detector is slow. The same probability decides, independently,
+/// whether the detector fails to report a paused peer.
 const FAULTY_DETECTOR_PERMILLE: u64 = 300;
 /// The minimum and maximum time between two false reports of a peer failure.
-const FALSE_REPORT_INTERVAL_MS: (u64, u64) = (2_000, 9_000);
+const FALSE_PEER_DOWN_GAP_RANGE_MS: (u64, u64) = (2_000, 9_000);
 /// The minimum and maximum duration of a false report of a peer failure.
-const FALSE_REPORT_MS: (u64, u64) = (1, 600);
+const FALSE_PEER_DOWN_LENGTH_RANGE_MS: (u64, u64) = (1, 600);
 /// The minimum and maximum duration of a burst of requests.
-const REQUEST_BURST_MS: (u64, u64) = (10, 800);
+const REQUEST_BURST_LENGTH_RANGE_MS: (u64, u64) = (10, 800);
 /// The minimum and maximum idle time between two bursts of requests.
-const WORKLOAD_IDLE_MS: (u64, u64) = (1_500, 7_000);
+const WORKLOAD_IDLE_RANGE_MS: (u64, u64) = (1_500, 7_000);
 
 /// The failure detectors of all nodes, and the times at which the workload is idle.
 #[derive(Debug)]
@@ -50,9 +51,9 @@ impl FailureDetectors {
     /// throughout and use the ordinary Raft timers.
     pub(crate) fn for_seed(seed: u64, mut random: Random) -> Option<Self> {
         let (least, most) = if random.chance_permille(FAULTY_DETECTOR_PERMILLE) {
-            LATE_DETECTION_MS
+            SLOW_DETECTION_DELAY_RANGE_MS
         } else {
-            DETECTION_MS
+            DETECTION_DELAY_RANGE_MS
         };
         (seed % 5 == 2).then(|| Self {
             detection_time: Millis(random.between(least, most)),
@@ -69,7 +70,7 @@ impl FailureDetectors {
         is_in_recurring_period(
             &mut self.request_burst,
             now,
-            (WORKLOAD_IDLE_MS, REQUEST_BURST_MS),
+            (WORKLOAD_IDLE_RANGE_MS, REQUEST_BURST_LENGTH_RANGE_MS),
             &mut self.random,
         )
     }
@@ -99,7 +100,10 @@ impl FailureDetectors {
             let heard_at = self.last_heartbeat_at.get(&node.id);
             let is_alive = heard_at.is_some_and(|at| now < *at + self.detection_time);
             let report = self.false_reports.entry(node.id).or_insert((now, now));
-            let ranges = (FALSE_REPORT_INTERVAL_MS, FALSE_REPORT_MS);
+            let ranges = (
+                FALSE_PEER_DOWN_GAP_RANGE_MS,
+                FALSE_PEER_DOWN_LENGTH_RANGE_MS,
+            );
             let lies = allow_false_reports
                 && is_in_recurring_period(report, now, ranges, &mut self.random);
             process.with_cluster(|cluster| cluster.set_peer_alive(is_alive && !lies));

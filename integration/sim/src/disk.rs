@@ -44,7 +44,7 @@ struct DiskBackup {
 }
 
 /// The sync latency range of a healthy disk.
-const NORMAL_LATENCY: (Millis, Millis) = (Millis(0), Millis(3));
+const HEALTHY_SYNC_LATENCY_RANGE: (Millis, Millis) = (Millis(0), Millis(3));
 
 impl Disk {
     /// An empty disk.
@@ -56,14 +56,14 @@ impl Disk {
             incarnation: None,
             backup: None,
             has_quarantined_store: false,
-            sync_latency: NORMAL_LATENCY,
+            sync_latency: HEALTHY_SYNC_LATENCY_RANGE,
             full: false,
             random,
         })))
     }
 
     /// Simulates a power failure, which loses a random number of the newest unsynced writes. Returns that number.
-    pub fn crash(&self) -> usize {
+    pub fn crash_and_count_lost_writes(&self) -> usize {
         let mut content = self.0.lock();
         let unsynced = u64::try_from(content.unsynced.len()).unwrap_or(u64::MAX);
         let kept = content.random.between(0, unsynced);
@@ -87,9 +87,9 @@ impl Disk {
     }
 
     /// Restores normal latency and free space. Lost data stays lost.
-    pub fn repair(&self) {
+    pub fn clear_slow_and_full_faults(&self) {
         let mut content = self.0.lock();
-        content.sync_latency = NORMAL_LATENCY;
+        content.sync_latency = HEALTHY_SYNC_LATENCY_RANGE;
         content.full = false;
     }
 
@@ -158,7 +158,7 @@ impl Disk {
 
     /// Opens the store for the incarnation `starting`, and returns the incarnation that last used it. A store last used
     /// before the incarnation `expected` is quarantined unless `accept_outdated` is set.
-    pub(crate) fn open(
+    pub(crate) fn open_and_get_last_incarnation(
         &self,
         starting: Incarnation,
         expected: Option<Incarnation>,
@@ -173,12 +173,12 @@ impl Disk {
     }
 
     /// Whether an outdated Raft store was quarantined (set aside unused) on this disk.
-    pub fn has_quarantined_store(&self) -> bool {
+    pub fn has_rejected_outdated_store(&self) -> bool {
         self.0.lock().has_quarantined_store
     }
 
     /// Whether any value stored on the disk contains the bytes `needle`.
-    pub fn contains(&self, needle: &[u8]) -> bool {
+    pub fn stores_byte_sequence(&self, needle: &[u8]) -> bool {
         let content = self.0.lock();
         content
             .visible
@@ -233,7 +233,7 @@ impl KvStore for Disk {
         Ok(())
     }
 
-    async fn before_sync(&mut self) {
+    async fn simulate_sync_latency(&mut self) {
         let pause = {
             let mut content = self.0.lock();
             let (least, most) = content.sync_latency;
@@ -256,7 +256,7 @@ impl KvStore for Disk {
         Ok(self.0.lock().visible.get(&key).cloned())
     }
 
-    fn entries(&self) -> Result<Vec<(u64, Vec<u8>)>, StoreError> {
+    fn log_entries(&self) -> Result<Vec<(u64, Vec<u8>)>, StoreError> {
         let content = self.0.lock();
         let entry = |(key, value): (&StoreKey, &Vec<u8>)| {
             let index = StoreKey::entry_index(&key.to_bytes())?;
@@ -286,7 +286,7 @@ mod tests {
             disk.sync().unwrap();
             disk.write(&put(2)).unwrap();
             disk.write(&put(3)).unwrap();
-            let lost = disk.crash();
+            let lost = disk.crash_and_count_lost_writes();
             let left = disk.get(StoreKey::Vote).unwrap().unwrap();
             assert_eq!(left, [3 - u8::try_from(lost).unwrap()]);
         }
@@ -297,28 +297,31 @@ mod tests {
         let put = |value| [StoreChange::Put(StoreKey::Vote, vec![value])];
         let mut disk = Disk::new(Random::new(1));
         let incarnations = [1, 2, 3].map(Incarnation);
-        assert_eq!(disk.open(incarnations[0], None, false), None);
+        assert_eq!(
+            disk.open_and_get_last_incarnation(incarnations[0], None, false),
+            None
+        );
         disk.write(&put(1)).unwrap();
         disk.sync().unwrap();
         disk.write(&put(2)).unwrap();
         disk.take_backup();
         disk.sync().unwrap();
         assert_eq!(
-            disk.open(incarnations[1], Some(incarnations[0]), false),
+            disk.open_and_get_last_incarnation(incarnations[1], Some(incarnations[0]), false),
             Some(incarnations[0])
         );
 
         disk.restore_backup();
         assert_eq!(disk.get(StoreKey::Vote).unwrap(), Some(vec![1]));
         assert_eq!(
-            disk.open(incarnations[2], Some(incarnations[1]), true),
+            disk.open_and_get_last_incarnation(incarnations[2], Some(incarnations[1]), true),
             Some(incarnations[0])
         );
         assert!(disk.get(StoreKey::Vote).unwrap().is_some());
 
         disk.restore_backup();
         assert_eq!(
-            disk.open(incarnations[2], Some(incarnations[1]), false),
+            disk.open_and_get_last_incarnation(incarnations[2], Some(incarnations[1]), false),
             None
         );
         assert!(disk.get(StoreKey::Vote).unwrap().is_none());

@@ -34,7 +34,7 @@ mod workload;
 mod world;
 
 pub use clock::Millis;
-pub use seeds::{BeyondLastSeed, SeedRange};
+pub use seeds::{SeedRange, SeedRangeOverflow};
 pub use shrink::{MinimalFailure, shrink};
 pub use topology::{Topology, UnknownTopology};
 pub use trace::Trace;

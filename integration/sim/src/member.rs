@@ -10,9 +10,12 @@ use parking_lot::Mutex;
 use proto::raft::{HelloReply, HelloRequest};
 use raft::test_support::{
     AppliedContent, ApplyObserver, LogLocation, Server, SimulatedEnvironment, StateView,
-    release_removed_port_blocks, remove_leaving_members, start_simulated,
+    release_removed_nodes_nat_ports, remove_leaving_members, start_simulated,
 };
-use raft::{Cluster, ClusterPlan, Limits, ListenSockets, MemberKind, StartError, Timing};
+use raft::{
+    Cluster, ClusterStartupConfig, ListenSockets, MemberKind, RaftTiming, ReplicationLimits,
+    StartError,
+};
 use raft_state::{ControlState, Incarnation};
 use runtime::{Clock, Subsystem};
 use types::{Instant, MembershipVersion, NodeId};
@@ -29,34 +32,34 @@ use crate::topology::Topology;
 const SHUTDOWN_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(1);
 
 /// The longest round-trip time to the witness for which the default Raft timers are used.
-pub(crate) const MAX_LOCAL_RTT: Millis = Millis(20);
+pub(crate) const MAX_RTT_FOR_DEFAULT_TIMERS: Millis = Millis(20);
 
 /// Interval at which a member completes pending member removals and frees the removed nodes' NAT port blocks.
-const HOUSEKEEPING_INTERVAL: std::time::Duration = std::time::Duration::from_millis(200);
+const REMOVED_MEMBER_CLEANUP_INTERVAL: std::time::Duration = std::time::Duration::from_millis(200);
 
 /// The cluster's name.
 pub(crate) const CLUSTER_NAME: &str = "sim";
 /// The step between a member's consecutive incarnation numbers. It is large because real ones are start times in
 /// seconds, far above any earlier Raft term.
-const INCARNATION_STEP: u32 = 1_000;
+const INCARNATION_STEP_PER_RESTART: u32 = 1_000;
 
 /// A summary of the hello replies that a starting member receives from the other nodes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct HelloReplySummary {
     /// The member's newest incarnation (process run) that the cluster has committed.
-    pub(crate) committed_incarnation: Option<Incarnation>,
+    pub(crate) last_committed_incarnation: Option<Incarnation>,
     /// Whether no other member replied.
-    pub(crate) is_unanswered: bool,
+    pub(crate) no_member_replied: bool,
 }
 
 /// The settings that all members of a run share.
 #[derive(Clone, Debug)]
 pub(crate) struct MemberSettings {
     pub(crate) topology: Topology,
-    pub(crate) timing: Timing,
-    pub(crate) limits: Limits,
+    pub(crate) timing: RaftTiming,
+    pub(crate) limits: ReplicationLimits,
     /// Whether log entries are replicated on streams, as in production.
-    pub(crate) uses_streams: bool,
+    pub(crate) replicates_over_streams: bool,
 }
 
 /// The member list and membership version, as stored in `node.toml`.
@@ -89,16 +92,12 @@ pub(crate) struct Member {
     pub(crate) disk: Disk,
     pub(crate) process: Option<Process>,
     /// The number of times that the member has started.
-    pub(crate) incarnation_count: u32,
+    pub(crate) start_count: u32,
 }
 
 impl fmt::Debug for Member {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "Member {} in incarnation {}",
-            self.id, self.incarnation_count
-        )
+        write!(f, "Member {} in incarnation {}", self.id, self.start_count)
     }
 }
 
@@ -125,14 +124,14 @@ pub(crate) struct Process {
 pub(crate) struct AppliedRecord {
     pub(crate) position: LogLocation,
     pub(crate) content: AppliedContent,
-    pub(crate) state: GroupState,
+    pub(crate) state: RaftGroupState,
 }
 
 /// The state of a Raft group after it applied an entry or snapshot.
 #[derive(Debug)]
-pub(crate) enum GroupState {
+pub(crate) enum RaftGroupState {
     Control(Box<ControlState>),
-    GroupState(SessionSummary),
+    Sessions(SessionSummary),
 }
 
 #[derive(Debug, Default)]
@@ -141,8 +140,8 @@ struct ApplyRecorder(Mutex<Vec<AppliedRecord>>);
 impl ApplyObserver for ApplyRecorder {
     fn on_applied(&self, position: LogLocation, content: AppliedContent, state: StateView<'_>) {
         let state = match state {
-            StateView::Control(state) => GroupState::Control(Box::new(state.clone())),
-            StateView::State(state) => GroupState::GroupState(state.into()),
+            StateView::Control(state) => RaftGroupState::Control(Box::new(state.clone())),
+            StateView::State(state) => RaftGroupState::Sessions(state.into()),
         };
         self.0.lock().push(AppliedRecord {
             position,
@@ -165,7 +164,7 @@ impl Member {
             stored_members,
             disk,
             process: None,
-            incarnation_count: 0,
+            start_count: 0,
         }
     }
 
@@ -177,42 +176,42 @@ impl Member {
         now: Millis,
         outbox: &Arc<Mutex<Outbox>>,
     ) -> Result<(), BootError> {
-        self.incarnation_count += 1;
+        self.start_count += 1;
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_time()
             .start_paused(true)
             .build()
             .map_err(BootError::Runtime)?;
         let recorder = Arc::<ApplyRecorder>::default();
-        let incarnation = Incarnation(self.incarnation_count * INCARNATION_STEP);
+        let incarnation = Incarnation(self.start_count * INCARNATION_STEP_PER_RESTART);
         // In a two-member cluster, the peer has every entry that an outdated store lacks, except those that one member
         // committed alone.
         let accept_outdated = self.stored_members.members.len() <= 2;
-        let store_incarnation =
-            self.disk
-                .open(incarnation, replies.committed_incarnation, accept_outdated);
+        let (disk, committed) = (&self.disk, replies.last_committed_incarnation);
+        let last_store_incarnation =
+            disk.open_and_get_last_incarnation(incarnation, committed, accept_outdated);
+        let clock = {
+            let _inside = runtime.enter();
+            Clock::start_at_fixed_unix_time(self.wall_clock_ns(now))
+        };
         let environment = SimulatedEnvironment {
             plan: self.cluster_plan(settings),
             incarnation,
-            store_incarnation,
-            store_is_behind: store_incarnation.is_some()
-                && store_incarnation < replies.committed_incarnation,
-            started_isolated: replies.is_unanswered,
-            had_committed_data: self.disk.has_quarantined_store()
+            last_store_incarnation,
+            store_may_be_outdated: last_store_incarnation.is_some()
+                && last_store_incarnation < committed,
+            started_without_peer_reply: replies.no_member_replied,
+            had_committed_data: self.disk.has_rejected_outdated_store()
                 || self.stored_members.version.is_committed(),
-            clock: {
-                let _inside = runtime.enter();
-                Clock::start_at(self.wall_clock_ns(now))
-            },
+            clock,
             store: self.disk.clone(),
             transport: Arc::new(SimTransport {
                 local_id: self.id,
                 outbox: Arc::clone(outbox),
-                uses_streams: settings.uses_streams,
+                replicates_over_streams: settings.replicates_over_streams,
             }),
             apply_observer: Some(Arc::<ApplyRecorder>::clone(&recorder) as Arc<dyn ApplyObserver>),
         };
-        let clock = environment.clock;
         let mut subsystem = Subsystem::default();
         let (cluster, server) = runtime.block_on(start_simulated(environment, &mut subsystem))?;
         self.process = Some(Process {
@@ -231,9 +230,9 @@ impl Member {
             let cluster = process.cluster.clone();
             process.spawn(async move {
                 loop {
-                    tokio::time::sleep(HOUSEKEEPING_INTERVAL).await;
+                    tokio::time::sleep(REMOVED_MEMBER_CLEANUP_INTERVAL).await;
                     remove_leaving_members(&cluster.control, &cluster.state).await;
-                    release_removed_port_blocks(&cluster.control).await;
+                    release_removed_nodes_nat_ports(&cluster.control).await;
                 }
             });
         }
@@ -244,12 +243,12 @@ impl Member {
     /// backwards across restarts.
     fn wall_clock_ns(&self, now: Millis) -> u64 {
         const TEN_MINUTES_NS: u64 = 600 * 1_000_000_000;
-        let wrong = (u64::from(self.id.0) + u64::from(self.incarnation_count) * 3) % 7;
+        let wrong = (u64::from(self.id.0) + u64::from(self.start_count) * 3) % 7;
         START_UNIX_NS + now.0 * 1_000_000 + wrong * TEN_MINUTES_NS - 3 * TEN_MINUTES_NS
     }
 
-    fn cluster_plan(&self, settings: &MemberSettings) -> ClusterPlan {
-        ClusterPlan {
+    fn cluster_plan(&self, settings: &MemberSettings) -> ClusterStartupConfig {
+        ClusterStartupConfig {
             cluster_id: CLUSTER_NAME.to_owned(),
             local_id: self.id,
             members: self.stored_members.members.clone(),
@@ -276,13 +275,13 @@ impl Member {
     }
 
     /// Drops the process without a shutdown. Returns the number of writes that the disk lost.
-    pub(crate) fn crash(&mut self) -> usize {
+    pub(crate) fn crash_and_count_lost_writes(&mut self) -> usize {
         self.process = None;
-        self.disk.crash()
+        self.disk.crash_and_count_lost_writes()
     }
 
     /// Shuts the process down cleanly. Returns the number of unsynced writes that the disk lost.
-    pub(crate) fn stop(&mut self) -> usize {
+    pub(crate) fn stop_and_count_lost_writes(&mut self) -> usize {
         if let Some(process) = self.process.take() {
             let Process {
                 runtime, subsystem, ..
@@ -290,7 +289,7 @@ impl Member {
             // The member's paused clock advances automatically until all tasks have ended.
             runtime.block_on(subsystem.stop(SHUTDOWN_TIMEOUT));
         }
-        self.disk.crash()
+        self.disk.crash_and_count_lost_writes()
     }
 
     /// The member's process, if it is running and not stalled.
@@ -387,28 +386,32 @@ pub(crate) enum BootError {
 }
 
 /// The default Raft timers, with the proposal timeout `propose`, adjusted for a witness at round-trip time `rtt`.
-pub(crate) fn raft_timing(propose: Millis, rtt: Millis) -> Timing {
-    let timing = Timing {
+pub(crate) fn raft_timing(propose: Millis, rtt: Millis) -> RaftTiming {
+    let timing = RaftTiming {
         propose_timeout: propose.duration(),
-        ..Timing::default()
+        ..RaftTiming::default()
     };
     // Beyond three quarters of the state group's heartbeat interval, openraft times heartbeats out before their replies
     // arrive, so longer round trips must be configured.
-    if rtt <= MAX_LOCAL_RTT {
+    if rtt <= MAX_RTT_FOR_DEFAULT_TIMERS {
         timing
     } else {
         timing.with_rtt(rtt.duration())
     }
 }
 
-/// Raft limits with a short log, so that restarted members need snapshots as often as entries. A small `batch` lets a
-/// few sessions fill a batch, as on a busy router.
-pub(crate) fn raft_limits(snapshot_interval: u64, batch: Option<usize>) -> Limits {
-    let usual = Limits::default();
-    Limits {
-        snapshot_interval,
-        control_snapshot_interval: snapshot_interval,
-        max_batch_changes: batch.unwrap_or(usual.max_batch_changes),
+/// Raft limits with a short log, so that a restarted member catches up from a snapshot about as often as from log
+/// entries. `batch` is the maximum number of session changes per batch; a small value makes batches fill up, as on a
+/// busy router.
+pub(crate) fn raft_limits(
+    log_entries_between_snapshots: u64,
+    batch: Option<usize>,
+) -> ReplicationLimits {
+    let usual = ReplicationLimits::default();
+    ReplicationLimits {
+        log_entries_between_snapshots,
+        control_entries_between_snapshots: log_entries_between_snapshots,
+        max_changes_per_batch: batch.unwrap_or(usual.max_changes_per_batch),
         ..usual
     }
 }

@@ -20,14 +20,14 @@ pub(crate) enum OperatorAction {
 
 /// Periodically restarts members on which a Raft group has stopped.
 #[derive(Debug, Default)]
-pub(crate) struct Operator {
+pub(crate) struct StoppedMemberRestarter {
     next_check_at: Millis,
 }
 
 /// Interval between the operator's checks.
-const CHECK_INTERVAL: Millis = Millis(500);
+const STOPPED_GROUP_CHECK_INTERVAL: Millis = Millis(500);
 
-impl Operator {
+impl StoppedMemberRestarter {
     /// Returns a restart for each member with a stopped group, if a check is due.
     pub(crate) fn due_actions(
         &mut self,
@@ -37,13 +37,13 @@ impl Operator {
         if now < self.next_check_at {
             return Vec::new();
         }
-        self.next_check_at = now + CHECK_INTERVAL;
+        self.next_check_at = now + STOPPED_GROUP_CHECK_INTERVAL;
         let mut orders = Vec::new();
         for member in members {
             let id = member.id;
             if member
                 .running_process()
-                .is_some_and(|process| stop_reason(process).is_some())
+                .is_some_and(|process| raft_group_stop_reason(process).is_some())
             {
                 orders.push(OperatorAction::Restart(id));
             }
@@ -53,7 +53,7 @@ impl Operator {
 }
 
 /// The reason why a Raft group stopped in this process, if one has.
-pub(crate) fn stop_reason(process: &Process) -> Option<String> {
+pub(crate) fn raft_group_stop_reason(process: &Process) -> Option<String> {
     process.with_cluster(|cluster| {
         [cluster.control.status(), cluster.state.status()]
             .into_iter()

@@ -21,15 +21,15 @@ use crate::operator::OperatorAction;
 use crate::random::Random;
 
 /// Interval between evaluations of the forced-quorum policy.
-const EVALUATION_INTERVAL: Millis = Millis(100);
+const FORCE_QUORUM_CHECK_INTERVAL: Millis = Millis(100);
 /// The address of the tie-breaker: the host that a node must reach to force a quorum.
-const TIE_BREAKER: IpAddr = IpAddr::V4(Ipv4Addr::new(203, 0, 113, 1));
+const TIE_BREAKER_HOST_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(203, 0, 113, 1));
 
 /// The simulated state of the LAN and the tie-breakers.
 #[derive(Debug, Default)]
-pub(crate) struct SiteState {
+pub(crate) struct LanAndTieBreakerState {
     /// Whether VRRP advertisements between the nodes are dropped.
-    pub(crate) drops_advertisements: bool,
+    pub(crate) drops_vrrp_advertisements: bool,
     /// Nodes that cannot reach any tie-breaker (a host that a node must reach to force a quorum).
     pub(crate) cut_off_from_tie_breakers: BTreeSet<NodeId>,
 }
@@ -66,18 +66,18 @@ impl QuorumLossPolicies {
         &mut self,
         now: Millis,
         members: &[Member],
-        (network, site): (&Network, &SiteState),
+        (network, site): (&Network, &LanAndTieBreakerState),
     ) -> Vec<OperatorAction> {
         if self.policy == QuorumLossPolicy::Freeze || now < self.next_evaluation_at {
             return Vec::new();
         }
-        self.next_evaluation_at = now + EVALUATION_INTERVAL;
+        self.next_evaluation_at = now + FORCE_QUORUM_CHECK_INTERVAL;
         let mut orders = Vec::new();
         for member in members.iter().filter(|member| is_running(member)) {
-            let facts = quorum_facts(member, members, (network, site));
+            let facts = quorum_loss_policy_input(member, members, (network, site));
             let machine = self
                 .machines
-                .entry((member.id, member.incarnation_count))
+                .entry((member.id, member.start_count))
                 .or_insert_with(|| ForceQuorumMachine::new(self.policy));
             let at = Instant::START + now.duration();
             for action in machine.handle(Event::Sample(facts), at) {
@@ -98,16 +98,17 @@ fn is_running(member: &Member) -> bool {
     process.is_some_and(|process| process.stalled_until.is_none())
 }
 
-fn quorum_facts(
+fn quorum_loss_policy_input(
     local: &Member,
     members: &[Member],
-    (network, site): (&Network, &SiteState),
+    (network, site): (&Network, &LanAndTieBreakerState),
 ) -> QuorumFacts {
     let mut others = members.iter().filter(|other| other.id != local.id);
     let speaking = |other: &&Member| is_running(other);
     let peer = others.find(speaking);
     let on_link = peer.filter(|peer| network.is_link_up(peer.id, local.id));
-    let on_lan = peer.filter(|peer| !site.drops_advertisements && is_active(peer));
+    let on_lan =
+        peer.filter(|peer| !site.drops_vrrp_advertisements && sends_vrrp_advertisements(peer));
     let quorum = local.process.as_ref().is_some_and(|process| {
         process.with_cluster(|cluster| cluster.control.status().health == Health::Ok)
     });
@@ -117,14 +118,15 @@ fn quorum_facts(
         links_up: on_link.map(|_| named("ha-0")).unwrap_or_default(),
         adverts_on: on_lan.map(|_| named("lan")).unwrap_or_default(),
         tie_breakers: vec![(
-            TIE_BREAKER,
+            TIE_BREAKER_HOST_ADDRESS,
             !site.cut_off_from_tie_breakers.contains(&local.id),
         )],
     }
 }
 
-/// Whether a node sends advertisements, that is, owns the highest epoch in its own state.
-fn is_active(member: &Member) -> bool {
+/// Whether a node considers itself active, and so sends VRRP advertisements. That is the case if it owns the highest
+/// epoch in its own copy of the state.
+fn sends_vrrp_advertisements(member: &Member) -> bool {
     let Some(process) = &member.process else {
         return false;
     };

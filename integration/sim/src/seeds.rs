@@ -15,16 +15,16 @@ pub struct SeedRange {
     last = u64::MAX,
     highest = u64::MAX - count.saturating_sub(1)
 )]
-pub struct BeyondLastSeed {
+pub struct SeedRangeOverflow {
     first: u64,
     count: u64,
 }
 
 impl SeedRange {
     /// Returns `count` seeds from `first` on, or an error if the range would exceed `u64::MAX`.
-    pub const fn starting_at(first: u64, count: u64) -> Result<Self, BeyondLastSeed> {
+    pub const fn starting_at(first: u64, count: u64) -> Result<Self, SeedRangeOverflow> {
         if u64::MAX - first < count.saturating_sub(1) {
-            return Err(BeyondLastSeed { first, count });
+            return Err(SeedRangeOverflow { first, count });
         }
         Ok(Self { first, count })
     }

@@ -11,7 +11,7 @@ pub struct MinimalFailure {
     /// The minimal faults with their injection times. If any one is removed, the invariant holds.
     pub faults: Vec<(Millis, Fault)>,
     /// The number of faults in the seed's full schedule.
-    pub original_count: usize,
+    pub original_fault_count: usize,
     /// The invariant violation that the minimal faults cause.
     pub violation: Violation,
 }
@@ -22,14 +22,14 @@ pub fn shrink(topology: Topology, seed: u64) -> Option<MinimalFailure> {
     let all = planned_faults(topology, seed);
     let outcome = |faults: &[_]| run_with_faults(topology, seed, faults).outcome.err();
     let broken = outcome(&all)?.invariant;
-    let original_count = all.len();
+    let original_fault_count = all.len();
     let faults = minimize(all, |faults| {
         outcome(faults).is_some_and(|it| it.invariant == broken)
     });
     let violation = outcome(&faults)?;
     Some(MinimalFailure {
         faults,
-        original_count,
+        original_fault_count,
         violation,
     })
 }
@@ -66,7 +66,7 @@ mod tests {
     #[test]
     fn explicit_fault_list_reproduces_the_seeded_run() {
         let (topology, seed) = (Topology::PairWitness, 1);
-        let figures = |run: crate::RunResult| (run.simulated_time, run.reply_count);
+        let figures = |run: crate::RunResult| (run.simulated_time, run.answered_request_count);
         let whole = figures(crate::run(topology, seed, crate::Trace::default()));
         assert_eq!(
             figures(run_with_faults(

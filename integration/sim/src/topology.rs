@@ -58,7 +58,7 @@ impl Topology {
     }
 
     /// Whether a node may become the only voter: after a forced quorum, or when its peer returns with an empty disk.
-    pub const fn can_commit_alone(self) -> bool {
+    pub const fn node_may_become_sole_voter(self) -> bool {
         match self {
             Self::PairWitness => false,
             // Between a removal and the next join, the cluster has only two members.
@@ -82,7 +82,7 @@ impl Topology {
         }
     }
 
-    /// The members for a `ClusterPlan`. They have no addresses, since the network is simulated.
+    /// The members for a `ClusterStartupConfig`. They have no addresses, since the network is simulated.
     pub fn raft_members(self) -> Vec<Member> {
         let member = |(id, kind): &(NodeId, MemberKind)| Member {
             id: *id,

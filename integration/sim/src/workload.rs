@@ -16,7 +16,7 @@ use crate::clock::Millis;
 use crate::random::Random;
 
 /// A marker in every configuration text and session record, which must never reach the witness.
-pub(crate) const PAYLOAD_MARKER: &str = "set secret";
+pub(crate) const TEXT_FORBIDDEN_ON_WITNESS: &str = "set secret";
 /// The redundancy groups whose active role the nodes claim.
 const REDUNDANCY_GROUPS: [&str; 2] = ["lan-wan", "dmz"];
 /// The external NAT addresses whose port blocks the nodes claim.
@@ -28,7 +28,7 @@ const NAT_ADDRESSES: [IpAddr; 2] = [
 /// The number of distinct neighbour addresses.
 const NEIGHBOR_COUNT: u64 = 9;
 /// The share of generated session changes, per thousand, that delete the session.
-const SESSION_END_PERMILLE: u64 = 400;
+const SESSION_DELETE_PERMILLE: u64 = 400;
 
 /// The sequence number of a request within its simulation run.
 pub type RequestId = u64;
@@ -41,7 +41,7 @@ pub struct Request {
     /// The node that proposed the command.
     pub node: NodeId,
     /// When the command was proposed.
-    pub at: Millis,
+    pub proposed_at: Millis,
     /// The proposed command.
     pub command: ControlCommand,
 }
@@ -92,7 +92,7 @@ impl OpenedSession {
         if self.ended {
             SessionChange::Remove {
                 id: self.id,
-                epoch: Epoch::NONE.next_for(self.node),
+                epoch: Epoch::NONE.next_claimable_by(self.node),
                 version: self.version,
             }
         } else {
@@ -157,9 +157,11 @@ impl Workload {
             0..=4 => self.set_config_command(node, cluster),
             5 | 6 => {
                 let group = Name::from(self.random.pick(&REDUNDANCY_GROUPS).unwrap_or("lan-wan"));
-                let current = state.role(&group).map_or(Epoch::NONE, |role| role.epoch);
+                let current = state
+                    .active_role(&group)
+                    .map_or(Epoch::NONE, |role| role.epoch);
                 ControlCommand::TakeRole {
-                    epoch: current.next_for(node),
+                    epoch: current.next_claimable_by(node),
                     group,
                     node,
                 }
@@ -180,7 +182,12 @@ impl Workload {
     }
 
     /// Generates the configuration commit that `node` must complete at the end of a run.
-    pub(crate) fn final_commit(&mut self, node: NodeId, now: Millis, cluster: &Cluster) -> Request {
+    pub(crate) fn end_of_run_commit_request(
+        &mut self,
+        node: NodeId,
+        now: Millis,
+        cluster: &Cluster,
+    ) -> Request {
         let command = self.set_config_command(node, cluster);
         self.new_request(node, now, command)
     }
@@ -189,18 +196,23 @@ impl Workload {
         let number = self.request_count + 1;
         ControlCommand::SetConfig {
             base: cluster.control.state().revision(),
-            text: format!("{PAYLOAD_MARKER} {number}"),
+            text: format!("{TEXT_FORBIDDEN_ON_WITNESS} {number}"),
             author: format!("operator at {node}"),
             at_unix_ms: number,
         }
     }
 
-    const fn new_request(&mut self, node: NodeId, at: Millis, command: ControlCommand) -> Request {
+    const fn new_request(
+        &mut self,
+        node: NodeId,
+        proposed_at: Millis,
+        command: ControlCommand,
+    ) -> Request {
         self.request_count += 1;
         Request {
             id: self.request_count,
             node,
-            at,
+            proposed_at,
             command,
         }
     }
@@ -228,11 +240,13 @@ impl Workload {
             mac: MacAddr([2, 0, 0, 0, 0, u8::try_from(mac).unwrap_or_default()]),
         };
         // A neighbour that does not fit in the queue is dropped; a real node would resolve it again.
-        let _full = cluster.state.publish(Vec::new(), vec![neighbor]);
+        let _full = cluster
+            .state
+            .queue_for_replication(Vec::new(), vec![neighbor]);
     }
 
     /// Updates or deletes some sessions that `node` opened since its last start, and returns them.
-    pub(crate) fn change_sessions(
+    pub(crate) fn update_or_delete_sessions(
         &mut self,
         node: NodeId,
         incarnation: u32,
@@ -248,7 +262,7 @@ impl Workload {
                 .collect();
             let count = u64::try_from(own.len()).unwrap_or(u64::MAX);
             let index = usize::try_from(self.random.below(count)).unwrap_or_default();
-            let ends = self.random.chance_permille(SESSION_END_PERMILLE);
+            let ends = self.random.chance_permille(SESSION_DELETE_PERMILLE);
             let Some(opened) = own.get_mut(index) else {
                 break;
             };
@@ -269,7 +283,10 @@ impl Workload {
 /// Publishes the current version of a session. Returns whether the state group accepted it.
 fn publish_session(opened: &OpenedSession, cluster: &Cluster) -> bool {
     let change = opened.to_session_change();
-    cluster.state.publish(vec![change], Vec::new()).is_ok()
+    cluster
+        .state
+        .queue_for_replication(vec![change], Vec::new())
+        .is_ok()
 }
 
 fn session_record(opened: &OpenedSession) -> SessionRecord {
@@ -288,14 +305,14 @@ fn session_record(opened: &OpenedSession) -> SessionRecord {
     SessionRecord {
         id: opened.id,
         owner,
-        epoch: Epoch::NONE.next_for(owner),
+        epoch: Epoch::NONE.next_claimable_by(owner),
         version: opened.version,
         forward,
         reverse: forward.reversed(),
         ingress: Giid(1),
         forward_hop: hop(2, outside.ip),
         reverse_hop: hop(1, inside.ip),
-        service: Name::from(PAYLOAD_MARKER),
+        service: Name::from(TEXT_FORBIDDEN_ON_WITNESS),
         tenant: None,
         tcp: None,
         established: true,

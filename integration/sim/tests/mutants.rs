@@ -17,7 +17,7 @@ const SEEDS_PER_MUTANT: u64 = 500;
 const THREADS: usize = 2;
 
 /// Asserts that some seed in some topology detects the planted bug.
-fn assert_caught(mutant: Mutant) {
+fn assert_simulator_detects(mutant: Mutant) {
     assert_some_seed_fails(mutant, &Topology::ALL, SEEDS_PER_MUTANT);
 }
 
@@ -68,7 +68,7 @@ fn assert_caught_by_seed((topology, seed): (Topology, u64), mutant: Mutant) {
 #[test]
 #[ignore = "full tier"]
 fn simulator_detects_append_acknowledged_before_sync() {
-    assert_caught(Mutant::AppendBeforeSync);
+    assert_simulator_detects(Mutant::AppendBeforeSync);
 }
 
 #[test]
@@ -89,43 +89,43 @@ fn simulator_detects_replicating_to_the_witness_first() {
 #[test]
 #[ignore = "full tier"]
 fn simulator_detects_restarted_node_reusing_its_raft_member_id() {
-    assert_caught(Mutant::OldMemberId);
+    assert_simulator_detects(Mutant::OldMemberId);
 }
 
 #[test]
 #[ignore = "full tier"]
-fn simulator_detects_two_nodes_bootstrapping_one_generation() {
-    assert_caught(Mutant::EveryNodeBootstraps);
+fn simulator_detects_two_nodes_bootstrapping_the_same_raft_state_group() {
+    assert_simulator_detects(Mutant::EveryNodeBootstraps);
 }
 
 #[test]
 #[ignore = "full tier"]
 fn simulator_detects_port_block_claim_granted_twice() {
-    assert_caught(Mutant::PortBlockGrantedTwice);
+    assert_simulator_detects(Mutant::PortBlockGrantedTwice);
 }
 
 #[test]
 #[ignore = "full tier"]
 fn simulator_detects_role_granted_with_an_older_epoch() {
-    assert_caught(Mutant::EpochUnchecked);
+    assert_simulator_detects(Mutant::EpochUnchecked);
 }
 
 #[test]
 #[ignore = "full tier"]
-fn simulator_detects_commit_accepted_on_a_stale_base() {
-    assert_caught(Mutant::BaseRevisionUnchecked);
+fn simulator_detects_config_commit_accepted_on_a_stale_base_revision() {
+    assert_simulator_detects(Mutant::BaseRevisionUnchecked);
 }
 
 #[test]
 #[ignore = "full tier"]
 fn simulator_detects_unknown_outcome_reported_as_failed() {
-    assert_caught(Mutant::UnknownAsFailed);
+    assert_simulator_detects(Mutant::UnknownAsFailed);
 }
 
 #[test]
 #[ignore = "full tier"]
 fn simulator_detects_payload_sent_to_the_witness() {
-    assert_caught(Mutant::WitnessGetsPayload);
+    assert_simulator_detects(Mutant::WitnessGetsPayload);
 }
 
 #[test]
@@ -136,7 +136,7 @@ fn simulator_detects_loss_of_an_acknowledged_session_batch() {
 
 #[test]
 #[ignore = "full tier"]
-fn simulator_detects_lost_commits_of_a_superseded_generation() {
+fn simulator_detects_config_commits_lost_in_a_forced_quorum() {
     assert_caught_by_seed(
         (Topology::WitnessForcedQuorum, 16),
         Mutant::QuarantineDropped,
@@ -192,11 +192,11 @@ fn simulator_detects_restored_disk_accepted_as_current() {
 #[test]
 #[ignore = "full tier"]
 fn simulator_detects_lost_sessions_of_a_failed_node() {
-    assert_caught(Mutant::PeerSessionsNotRepublished);
+    assert_simulator_detects(Mutant::PeerSessionsNotRepublished);
 }
 
 #[test]
 #[ignore = "full tier"]
 fn simulator_detects_resurrected_sessions() {
-    assert_caught(Mutant::RemovalsNotRepublished);
+    assert_simulator_detects(Mutant::RemovalsNotRepublished);
 }

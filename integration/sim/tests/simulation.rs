@@ -4,7 +4,7 @@ use sim::campaign::{SimulationBatch, StopCondition};
 use sim::{SeedRange, Topology, Trace};
 
 /// Environment variable with the number of seeds per topology.
-const SEEDS_VARIABLE: &str = "TANDEM_SIM_SEEDS";
+const SEED_COUNT_ENV_VAR: &str = "TANDEM_SIM_SEEDS";
 
 #[test]
 fn same_seed_produces_an_identical_trace() {
@@ -28,18 +28,22 @@ fn recording_a_trace_does_not_change_the_run() {
     let kept = sim::run(Topology::Pair, 13, Trace::recording());
     let not_kept = sim::run(Topology::Pair, 13, Trace::default());
     assert_eq!(
-        (kept.simulated_time, kept.recovery_time, kept.reply_count),
+        (
+            kept.simulated_time,
+            kept.recovery_time,
+            kept.answered_request_count
+        ),
         (
             not_kept.simulated_time,
             not_kept.recovery_time,
-            not_kept.reply_count
+            not_kept.answered_request_count
         )
     );
 }
 
 #[test]
 fn invariants_hold_for_the_first_seeds_of_every_topology() {
-    let more = std::env::var(SEEDS_VARIABLE)
+    let more = std::env::var(SEED_COUNT_ENV_VAR)
         .ok()
         .and_then(|seeds| seeds.parse().ok());
     let seeds = more.unwrap_or(2);

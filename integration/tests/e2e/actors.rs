@@ -14,7 +14,8 @@ use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] = &[case!(ha_actors_of_a_settled_pair_do_not_poll)];
 
-/// The most events that each actor may handle for each session audit, which runs once a second.
+/// The name of each HA actor, with the maximum number of events that it may handle per second. Seconds are counted by
+/// the events of the `session-audit` actor, which runs once a second.
 const MAX_ACTOR_EVENTS_PER_SECOND: [(&str, u64); 10] = [
     ("takeover", 0),
     ("role-recorder", 0),

@@ -24,13 +24,13 @@ use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] = &[
     case!(a_block_list_survives_bad_downloads_takeover_and_restart),
-    case!(half_a_million_prefixes_reach_both_nodes_over_ipv6).slow(),
+    case!(half_a_million_prefixes_reach_both_nodes_over_ipv6).mark_as_slow(),
 ];
 
-const LISTED_ADDRESS_1: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 21);
-const LISTED_ADDRESS_2: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 23);
-const BLOCKED_HOST: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 25);
-const NEW_BLOCKED_HOST: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 27);
+const FIRST_BLOCK_LIST_ADDRESS: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 21);
+const SECOND_BLOCK_LIST_ADDRESS: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 23);
+const BLOCKED_NAME_OLD_ADDRESS: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 25);
+const BLOCKED_NAME_NEW_ADDRESS: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 27);
 const FETCH_FAILED_ALARM: &str = "address-set-fetch-failed";
 const HTTP_503_RESPONSE: &str = "503 Service Unavailable\r\n\r\n";
 const REJECT_RULE: [&str; 2] = [
@@ -40,7 +40,7 @@ const REJECT_RULE: [&str; 2] = [
 
 fn a_block_list_survives_bad_downloads_takeover_and_restart(sandbox: &Sandbox) -> Result<()> {
     let ca_file = sandbox.directory().join("ca.pem");
-    let mut pair = prepare_pair_from_setup(sandbox)?;
+    let mut pair = pair_configured_by_tandem_setup(sandbox)?;
     let servers = MockServers::start(&pair.network.server, &ca_file)?;
     for member in Member::ALL {
         start_with_ca_file(&mut pair, member, &ca_file)?;
@@ -48,8 +48,8 @@ fn a_block_list_survives_bad_downloads_takeover_and_restart(sandbox: &Sandbox) -
     let active = pair.wait_until_ready()?;
     let standby = active.other();
 
-    servers.set_list_response(HTTP_503_RESPONSE);
-    servers.set_blocked_host_address(Some(BLOCKED_HOST));
+    servers.set_block_list_http_response(HTTP_503_RESPONSE);
+    servers.set_blocked_host_address(Some(BLOCKED_NAME_OLD_ADDRESS));
     let set = [
         "router pair dns server 203.0.113.10",
         "address-set bad url http://lists.example/moved",
@@ -57,29 +57,32 @@ fn a_block_list_survives_bad_downloads_takeover_and_restart(sandbox: &Sandbox) -
         "address-set bad refresh-interval 5",
     ];
     pair.commit_settings(active, &[set.as_slice(), &REJECT_RULE].concat())?;
-    wait_for_fetch_alarm(&pair, standby, "503")?;
-    let ha = pair.wait_for_verdict(standby, "degraded")?.to_string();
+    wait_for_download_failed_alarm(&pair, standby, "503")?;
+    let ha = pair.wait_for_ha_verdict(standby, "degraded")?.to_string();
     ensure!(ha.contains("has not been downloaded"), "{ha}");
 
-    servers.serve_list(&format!("{LISTED_ADDRESS_1} ; first\r\n"));
-    wait_for_set_size(&pair, 2)?;
-    pair.wait_for_verdict(active, "protected")?;
-    wait::until("the first list", || {
-        expect_blocked(&pair, &[LISTED_ADDRESS_1, BLOCKED_HOST]).map(Some)
-    })?;
-    check_new_entry_ends_session(&pair, &servers)?;
+    servers.set_block_list_body(&format!("{FIRST_BLOCK_LIST_ADDRESS} ; first\r\n"));
+    wait_for_address_set_size(&pair, 2)?;
+    pair.wait_for_ha_verdict(active, "protected")?;
+    let first = [FIRST_BLOCK_LIST_ADDRESS, BLOCKED_NAME_OLD_ADDRESS];
+    wait::until("the first list", || expect_blocked(&pair, &first).map(Some))?;
+    check_blocking_ends_open_session(&pair, &servers)?;
 
-    let rest = [LISTED_ADDRESS_2, BLOCKED_HOST, NEW_BLOCKED_HOST];
-    let all = [[LISTED_ADDRESS_1].as_slice(), &rest].concat();
-    servers.serve_list("<html>Try again later</html>\n");
-    wait_for_fetch_alarm(&pair, active, "HTML")?;
-    servers.set_list_response("200 OK\r\nContent-Length: 70000000\r\n\r\n");
-    wait_for_fetch_alarm(&pair, active, "larger than 64 MiB")?;
+    let rest = [
+        SECOND_BLOCK_LIST_ADDRESS,
+        BLOCKED_NAME_OLD_ADDRESS,
+        BLOCKED_NAME_NEW_ADDRESS,
+    ];
+    let all = [[FIRST_BLOCK_LIST_ADDRESS].as_slice(), &rest].concat();
+    servers.set_block_list_body("<html>Try again later</html>\n");
+    wait_for_download_failed_alarm(&pair, active, "HTML")?;
+    servers.set_block_list_http_response("200 OK\r\nContent-Length: 70000000\r\n\r\n");
+    wait_for_download_failed_alarm(&pair, active, "larger than 64 MiB")?;
     // The certificate does not name this address.
     pair.commit_settings(active, &["address-set bad url https://203.0.113.10/"])?;
-    wait_for_fetch_alarm(&pair, active, "certificate")?;
+    wait_for_download_failed_alarm(&pair, active, "certificate")?;
     expect_blocked(&pair, &all)?;
-    pair.wait_for_verdict(active, "protected")?;
+    pair.wait_for_ha_verdict(active, "protected")?;
     let url = "address-set bad url http://lists.example/list?key=1";
     pair.commit_settings(active, &[url])?;
     ensure!(pair.wait_until_ready()? == active, "the role has moved");
@@ -89,31 +92,34 @@ fn a_block_list_survives_bad_downloads_takeover_and_restart(sandbox: &Sandbox) -
     pair.kill(Member::Node(active))?;
     pair.wait_until_active(standby)?;
     expect_blocked(&pair, &all)?;
-    servers.serve_list(&format!("{LISTED_ADDRESS_2}\n"));
-    wait::until("the shorter list", || {
-        expect_blocked(&pair, &rest).map(Some)
-    })?;
+    servers.set_block_list_body(&format!("{SECOND_BLOCK_LIST_ADDRESS}\n"));
+    let rest_is_blocked = || expect_blocked(&pair, &rest).map(Some);
+    wait::until("the shorter list", rest_is_blocked)?;
 
     // The node restarts alone while both servers fail, and its peer returns with the older list.
-    servers.set_list_response(HTTP_503_RESPONSE);
+    servers.set_block_list_http_response(HTTP_503_RESPONSE);
     servers.set_blocked_host_address(None);
-    wait_for_fetch_alarm(&pair, standby, "(and 1 more)")?;
+    wait_for_download_failed_alarm(&pair, standby, "(and 1 more)")?;
     pair.kill(Member::Node(standby))?;
     start_with_ca_file(&mut pair, Member::Node(standby), &ca_file)?;
     pair.wait_until_active(standby)?;
     expect_blocked(&pair, &rest)?;
     start_with_ca_file(&mut pair, Member::Node(active), &ca_file)?;
-    wait_for_set_size(&pair, 3)?;
+    wait_for_address_set_size(&pair, 3)?;
     expect_blocked(&pair, &rest)
 }
 
-fn check_new_entry_ends_session(pair: &Pair, servers: &MockServers) -> Result<()> {
-    let (mut client, mut server, _) = sockets::tcp_pair(&pair.network, LISTED_ADDRESS_2.into())?;
-    let (mut other_client, mut other_server, _) = sockets::tcp_pair(&pair.network, SERVER.into())?;
-    sockets::transfer_bulk(&mut client, &mut server)?;
-    servers.serve_list(&format!("{LISTED_ADDRESS_1}\n{LISTED_ADDRESS_2}/32\n"));
-    servers.set_blocked_host_address(Some(NEW_BLOCKED_HOST));
-    wait_for_set_size(pair, 4)?;
+fn check_blocking_ends_open_session(pair: &Pair, servers: &MockServers) -> Result<()> {
+    let (mut client, mut server, _) =
+        sockets::connect_client_to_server(&pair.network, SECOND_BLOCK_LIST_ADDRESS.into())?;
+    let (mut other_client, mut other_server, _) =
+        sockets::connect_client_to_server(&pair.network, SERVER.into())?;
+    sockets::check_two_way_bulk_transfer(&mut client, &mut server)?;
+    servers.set_block_list_body(&format!(
+        "{FIRST_BLOCK_LIST_ADDRESS}\n{SECOND_BLOCK_LIST_ADDRESS}/32\n"
+    ));
+    servers.set_blocked_host_address(Some(BLOCKED_NAME_NEW_ADDRESS));
+    wait_for_address_set_size(pair, 4)?;
     server.set_read_timeout(Some(Duration::from_secs(2)))?;
     wait::until_true("the connection to end", || {
         let passed = client
@@ -121,7 +127,7 @@ fn check_new_entry_ends_session(pair: &Pair, servers: &MockServers) -> Result<()
             .and_then(|()| server.read_exact(&mut [0]));
         Ok(passed.is_err())
     })?;
-    sockets::transfer_bulk(&mut other_client, &mut other_server)
+    sockets::check_two_way_bulk_transfer(&mut other_client, &mut other_server)
 }
 
 fn half_a_million_prefixes_reach_both_nodes_over_ipv6(sandbox: &Sandbox) -> Result<()> {
@@ -132,14 +138,14 @@ fn half_a_million_prefixes_reach_both_nodes_over_ipv6(sandbox: &Sandbox) -> Resu
         let (high, low) = (0x100 + number / 1_000, number % 1_000 * 2);
         writeln!(list, "2001:db8:{high:x}:{low:x}::/64")?;
     }
-    servers.serve_list(&list);
+    servers.set_block_list_body(&list);
     let memory =
         |pair: &Pair, side| lab::process::resident_bytes(pair.process_id(Member::Node(side))?);
     let before = [memory(&pair, Side::A)?, memory(&pair, Side::B)?];
     let url = format!("address-set bad url http://[{SERVER_V6}]/list?key=1");
     pair.commit_settings(active, &[[url.as_str()].as_slice(), &REJECT_RULE].concat())?;
     // A debug build on a busy machine needs more than one timeout.
-    let attempt = || wait_for_set_size(&pair, 500_000);
+    let attempt = || wait_for_address_set_size(&pair, 500_000);
     if !(0..4).any(|_| attempt().is_ok()) {
         attempt()?;
     }
@@ -154,7 +160,7 @@ fn half_a_million_prefixes_reach_both_nodes_over_ipv6(sandbox: &Sandbox) -> Resu
 
 /// Prepares a pair with the configuration that `tandem setup` generates. The nodes' kernels have no route to the
 /// server.
-fn prepare_pair_from_setup(sandbox: &Sandbox) -> Result<Pair> {
+fn pair_configured_by_tandem_setup(sandbox: &Sandbox) -> Result<Pair> {
     let words = "setup --output - --lan lan0 --lan-address 192.0.2.1/24 --wan wan0 --wan-address 203.0.113.1/24 --gateway 203.0.113.10";
     let text = String::from_utf8(
         Command::new(TANDEM_BINARY)
@@ -164,15 +170,15 @@ fn prepare_pair_from_setup(sandbox: &Sandbox) -> Result<Pair> {
     )?;
     let edit = |name: &str, old: &str| if name == "site.conf" { &text } else { old }.to_owned();
     let files = PairOptions {
-        edit_file: &edit,
+        rewrite_generated_file: &edit,
         ..PairOptions::default()
     };
-    let pair = Pair::prepare(sandbox, TANDEM_BINARY, files)?;
+    let pair = Pair::build_without_starting(sandbox, TANDEM_BINARY, files)?;
     let addresses = [
-        LISTED_ADDRESS_1,
-        LISTED_ADDRESS_2,
-        BLOCKED_HOST,
-        NEW_BLOCKED_HOST,
+        FIRST_BLOCK_LIST_ADDRESS,
+        SECOND_BLOCK_LIST_ADDRESS,
+        BLOCKED_NAME_OLD_ADDRESS,
+        BLOCKED_NAME_NEW_ADDRESS,
     ]
     .map(|it| NetChange::Address("wan0", ip_prefix(it, 24)));
     pair.network.server.apply(&addresses)?;
@@ -189,10 +195,10 @@ fn start_with_ca_file(pair: &mut Pair, member: Member, ca_file: &Path) -> Result
 fn expect_blocked(pair: &Pair, expected: &[Ipv4Addr]) -> Result<()> {
     for address in [
         SERVER,
-        LISTED_ADDRESS_1,
-        LISTED_ADDRESS_2,
-        BLOCKED_HOST,
-        NEW_BLOCKED_HOST,
+        FIRST_BLOCK_LIST_ADDRESS,
+        SECOND_BLOCK_LIST_ADDRESS,
+        BLOCKED_NAME_OLD_ADDRESS,
+        BLOCKED_NAME_NEW_ADDRESS,
     ] {
         let listener = sockets::listen_tcp(&pair.network.server, address.into())?;
         let target = listener.local_addr()?;
@@ -207,7 +213,7 @@ fn expect_blocked(pair: &Pair, expected: &[Ipv4Addr]) -> Result<()> {
 }
 
 /// Waits until the address set has the same checksum and `ranges` fetched ranges on both nodes.
-fn wait_for_set_size(pair: &Pair, ranges: u64) -> Result<()> {
+fn wait_for_address_set_size(pair: &Pair, ranges: u64) -> Result<()> {
     wait::until(&format!("{ranges} ranges on both nodes"), || {
         let [a, b] = Side::BOTH.map(|side| -> Result<Value> {
             let shown = pair.show(side, "firewall")?;
@@ -224,7 +230,7 @@ fn wait_for_set_size(pair: &Pair, ranges: u64) -> Result<()> {
     })
 }
 
-fn wait_for_fetch_alarm(pair: &Pair, side: Side, words: &str) -> Result<()> {
+fn wait_for_download_failed_alarm(pair: &Pair, side: Side, words: &str) -> Result<()> {
     wait::until(&format!("an alarm with '{words}'"), || {
         let messages = pair.wait_for_alarm(side, FETCH_FAILED_ALARM)?;
         ensure!(messages.iter().any(|it| it.contains(words)), "{messages:?}");

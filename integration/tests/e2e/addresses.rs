@@ -36,7 +36,7 @@ fn configured_shared_mac_moves_with_the_active_role(sandbox: &Sandbox) -> Result
             })
     };
     let files = PairOptions {
-        edit_file: &edit,
+        rewrite_generated_file: &edit,
         ..PairOptions::default()
     };
     let (mut pair, first) = Pair::start_all(sandbox, TANDEM_BINARY, files)?;
@@ -92,7 +92,7 @@ fn virtual_address_conflict_is_reported_and_defended(sandbox: &Sandbox) -> Resul
     const CONFLICTING_MAC: [u8; 6] = [0x02, 0, 0, 0, 0x66, 0x66];
     /// The number of gratuitous ARPs that proves an address defense. Startup sends fewer: three rounds for six
     /// addresses, then none for a minute.
-    const MIN_DEFENSE_GARPS: u64 = 30;
+    const MIN_GARPS_AFTER_ADDRESS_CONFLICT: u64 = 30;
     let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
     let load = TrafficLoad::start(&pair, LOAD_CONNECTIONS)?;
     let announced = || -> Result<u64> {
@@ -130,7 +130,7 @@ fn virtual_address_conflict_is_reported_and_defended(sandbox: &Sandbox) -> Resul
     let before = announced()?;
     wait::until_true("repeated gratuitous ARPs", || {
         claim()?;
-        Ok(announced()? >= before + MIN_DEFENSE_GARPS)
+        Ok(announced()? >= before + MIN_GARPS_AFTER_ADDRESS_CONFLICT)
     })?;
     load.wait_until_flowing()?;
     load.stop_and_verify()

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use integration::consensus::{ClusterStatus, ForcedQuorumRecord};
-use integration::partition::DataNetwork::{Lan, Wan};
-use integration::{Pair, PairOptions, VRRP_ONLY_ADVERTISEMENT_MS, wait};
+use integration::partition::LanOrWan::{Lan, Wan};
+use integration::{Pair, PairOptions, VRRP_INTERVAL_WITHOUT_HA_LINK_MS, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::link::LinkFault;
 use lab::sandbox::Sandbox;
-use lab::topology::files::FORCE_QUORUM_HOLD_TIME;
+use lab::topology::files::PEER_SILENCE_TO_FORCE_QUORUM;
 use lab::topology::pair_witness::{CLIENT, SERVER};
 use lab::topology::{QuorumMode, Side};
 use lab::traffic::unix_nanos;
@@ -21,18 +21,18 @@ use crate::support::TrafficLoad;
 
 pub(crate) const CASES: &[Case] = &[
     case!(surviving_node_forces_quorum_and_its_peer_rejoins),
-    case!(isolated_node_does_not_force_quorum_and_rejoins_its_peer).slow(),
-    case!(when_both_nodes_force_quorum_the_losers_commit_becomes_a_candidate).slow(),
-    case!(no_quorum_is_forced_while_the_peer_is_reachable_on_the_lan).slow(),
-    case!(no_quorum_is_forced_while_the_peer_is_reachable_over_ipv6_only).slow(),
-    case!(no_quorum_is_forced_automatically_in_a_cluster_with_a_witness).slow(),
+    case!(isolated_node_does_not_force_quorum_and_rejoins_its_peer).mark_as_slow(),
+    case!(when_both_nodes_force_quorum_the_losers_config_is_saved_for_review).mark_as_slow(),
+    case!(no_quorum_is_forced_while_the_peer_is_reachable_on_the_lan).mark_as_slow(),
+    case!(no_quorum_is_forced_while_the_peer_is_reachable_over_ipv6_only).mark_as_slow(),
+    case!(no_quorum_is_forced_automatically_in_a_cluster_with_a_witness).mark_as_slow(),
 ];
 
 /// The number of TCP connections in each test.
 const LOAD_CONNECTIONS: u32 = 20;
 /// How long a test checks that no quorum is forced. Long enough for the peer's silence and the tie-breaker replies to
 /// trigger one.
-const OBSERVATION_TIME: Duration = FORCE_QUORUM_HOLD_TIME.saturating_mul(3);
+const TIME_TO_RULE_OUT_FORCED_QUORUM: Duration = PEER_SILENCE_TO_FORCE_QUORUM.saturating_mul(3);
 
 fn surviving_node_forces_quorum_and_its_peer_rejoins(sandbox: &Sandbox) -> Result<()> {
     let (mut pair, gone) = start_pair(sandbox)?;
@@ -45,7 +45,7 @@ fn surviving_node_forces_quorum_and_its_peer_rejoins(sandbox: &Sandbox) -> Resul
     let alone = wait_for_forced_quorum(&pair, left)?;
     let took = Duration::from_nanos(unix_nanos().saturating_sub(killed_at));
     ensure!(
-        took >= FORCE_QUORUM_HOLD_TIME,
+        took >= PEER_SILENCE_TO_FORCE_QUORUM,
         "it has waited for {took:?} only"
     );
     let [forced_quorum] = alone.forced_quorums.as_slice() else {
@@ -55,7 +55,7 @@ fn surviving_node_forces_quorum_and_its_peer_rejoins(sandbox: &Sandbox) -> Resul
         forced_quorum.matches(2, left.name(), "evidence") && forced_quorum.requested_by == "policy",
         "{alone:?}"
     );
-    let ha = pair.wait_for_verdict(left, "unprotected")?;
+    let ha = pair.wait_for_ha_verdict(left, "unprotected")?;
     ensure!(
         ha.pointer("/leaders/control") == Some(&left.name().into()),
         "{ha}"
@@ -68,15 +68,18 @@ fn surviving_node_forces_quorum_and_its_peer_rejoins(sandbox: &Sandbox) -> Resul
 
     pair.start(Member::Node(gone))?;
     ensure!(pair.wait_until_ready()? == left, "the role has moved");
-    let together = pair.wait_for_settled_quorum()?;
-    ensure!(together.generation == alone.generation, "{together:?}");
+    let together = pair.wait_for_normal_quorum_on_both()?;
+    ensure!(
+        together.generation_and_founding_node == alone.generation_and_founding_node,
+        "{together:?}"
+    );
     ensure!(
         together.forced_quorums == alone.forced_quorums,
         "{together:?}"
     );
     ensure!(together.saved_candidate_configs.is_empty(), "{together:?}");
     ensure!(pair.wait_for_same_config()? == text);
-    wait_until_protected(&pair)?;
+    wait_until_fully_redundant(&pair)?;
     pair.wait_for_replication(load.session_count())?;
     load.wait_until_flowing()?;
     load.stop_and_verify()
@@ -96,17 +99,17 @@ fn isolated_node_does_not_force_quorum_and_rejoins_its_peer(sandbox: &Sandbox) -
     pair.commit(left, &text)?
         .expect_success("Configuration 2 is committed")?;
     pair.wait_for_cluster_status(cut_off, "no anchor", |seen| {
-        seen.quorum_state == "waiting" && seen.has_reason("no anchor answers")
+        seen.quorum_state == "waiting" && seen.quorum_reason_contains("no anchor answers")
     })?;
     let refused = pair.commit(cut_off, &pair.config_with_tenant("lost")?)?;
     refused.expect_exit(
         1,
         &["nothing was changed", "tandem request cluster force-quorum"],
     )?;
-    wait::throughout(OBSERVATION_TIME, || {
+    wait::check_repeatedly_for(TIME_TO_RULE_OUT_FORCED_QUORUM, || {
         let seen = pair.cluster_status(cut_off)?;
         ensure!(
-            seen.generation.0 == 1 && seen.quorum_state == "waiting",
+            seen.generation_and_founding_node.0 == 1 && seen.quorum_state == "waiting",
             "{seen:?}"
         );
         Ok(())
@@ -115,18 +118,21 @@ fn isolated_node_does_not_force_quorum_and_rejoins_its_peer(sandbox: &Sandbox) -
 
     pair.heal_partition(cut_off, &[Lan, Wan])?;
     pair.wait_until_ready()?;
-    let together = pair.wait_for_settled_quorum()?;
-    ensure!(together.generation == alone.generation, "{together:?}");
+    let together = pair.wait_for_normal_quorum_on_both()?;
+    ensure!(
+        together.generation_and_founding_node == alone.generation_and_founding_node,
+        "{together:?}"
+    );
     ensure!(together.saved_candidate_configs.is_empty(), "{together:?}");
     ensure!(pair.wait_for_same_config()? == text);
-    wait_until_protected(&pair)?;
+    wait_until_fully_redundant(&pair)?;
     load.wait_until_flowing()?;
     load.stop_and_verify()
 }
 
 /// Checks that the losing node's commit is kept as a candidate when both nodes force a quorum. One keeps the LAN and
 /// the other the WAN, so each reaches a tie-breaker.
-fn when_both_nodes_force_quorum_the_losers_commit_becomes_a_candidate(
+fn when_both_nodes_force_quorum_the_losers_config_is_saved_for_review(
     sandbox: &Sandbox,
 ) -> Result<()> {
     let (mut pair, first) = start_pair(sandbox)?;
@@ -147,14 +153,14 @@ fn when_both_nodes_force_quorum_the_losers_commit_becomes_a_candidate(
     let owner = pair.wait_until_ready()?;
     let kept = |seen: &ClusterStatus| !seen.saved_candidate_configs.is_empty();
     pair.wait_for_cluster_status(first, "a candidate", kept)?;
-    let together = pair.wait_for_settled_quorum()?;
-    let (winner, won, lost) = if together.generation.1 == first.name() {
+    let together = pair.wait_for_normal_quorum_on_both()?;
+    let (winner, won, lost) = if together.generation_and_founding_node.1 == first.name() {
         (first, &of_first, &of_second)
     } else {
         (second, &of_second, &of_first)
     };
     ensure!(
-        together.generation == (2, winner.name().into()),
+        together.generation_and_founding_node == (2, winner.name().into()),
         "{together:?}"
     );
     let name = format!("{}-r2", winner.other().name());
@@ -170,15 +176,15 @@ fn when_both_nodes_force_quorum_the_losers_commit_becomes_a_candidate(
     for side in Side::BOTH {
         let shown = pair.run_cli(side, &["show", "config", "--candidate", &name])?;
         shown.expect_success(lost)?;
-        expect_candidate_reported(&pair, side, &name)?;
+        expect_candidate_config_reported(&pair, side, &name)?;
     }
     ensure!(pair.wait_until_ready()? == owner, "the role has moved");
 
     let drop = ["request", "cluster", "drop-candidate", &name];
     pair.run_cli(first, &drop)?.expect_success("is deleted")?;
-    wait_until_protected(&pair)?;
+    wait_until_fully_redundant(&pair)?;
     ensure!(
-        pair.wait_for_settled_quorum()?
+        pair.wait_for_normal_quorum_on_both()?
             .saved_candidate_configs
             .is_empty()
     );
@@ -197,7 +203,7 @@ fn wait_for_both_forced_quorum_records(pair: &Pair, winner: Side) -> Result<()> 
                 founders
                     .clone()
                     .find(bootstrap_node)
-                    .map(|it| it.stepped_down)
+                    .map(|it| it.was_overruled_by_peer)
             };
             let known = [winner, winner.other()].map(gave_way);
             founders.len() == 2 && known == [Some(false), Some(true)]
@@ -207,9 +213,9 @@ fn wait_for_both_forced_quorum_records(pair: &Pair, winner: Side) -> Result<()> 
 }
 
 /// Checks that a node reports the candidate `name` in `show ha`, and once in its log.
-fn expect_candidate_reported(pair: &Pair, side: Side, name: &str) -> Result<()> {
+fn expect_candidate_config_reported(pair: &Pair, side: Side, name: &str) -> Result<()> {
     wait::until("the check of candidates", || {
-        let ha = pair.wait_for_verdict(side, "degraded")?;
+        let ha = pair.wait_for_ha_verdict(side, "degraded")?;
         let checks = ha.get("checks").context("checks")?.to_string();
         ensure!(
             checks.contains("\"candidates\"") && checks.contains(name),
@@ -226,18 +232,18 @@ fn expect_candidate_reported(pair: &Pair, side: Side, name: &str) -> Result<()> 
 /// Checks that no quorum is forced when heartbeats and Raft are cut but the peer is reachable on the LAN. The active
 /// node must probe the silent standby.
 fn no_quorum_is_forced_while_the_peer_is_reachable_on_the_lan(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = start_pair_with_interval(sandbox, VRRP_ONLY_ADVERTISEMENT_MS)?;
+    let (mut pair, active) = start_pair_with_interval(sandbox, VRRP_INTERVAL_WITHOUT_HA_LINK_MS)?;
     let load = TrafficLoad::start(&pair, LOAD_CONNECTIONS)?;
     pair.wait_for_replication(load.session_count())?;
     let before = pair.cluster_status(active)?;
 
-    pair.network.cut_ha(active)?;
+    pair.network.cut_ha_links(active)?;
     // While an election is still possible, commits are attempted and their outcome is unknown.
     for side in Side::BOTH {
         pair.wait_for_cluster_status(side, "a sign of the other one", |seen| {
-            let settled =
-                seen.quorum_state == "waiting" && !seen.has_reason("an election may be under way");
-            settled && seen.has_reason("the peer is heard on")
+            let settled = seen.quorum_state == "waiting"
+                && !seen.quorum_reason_contains("an election may be under way");
+            settled && seen.quorum_reason_contains("the peer is heard on")
         })?;
     }
     let refused = pair.commit(active, &pair.config_with_tenant("lost")?)?;
@@ -249,21 +255,24 @@ fn no_quorum_is_forced_while_the_peer_is_reachable_on_the_lan(sandbox: &Sandbox)
     survive.expect_exit(5, &["the peer is heard on", "--force"])?;
     let thaw = pair.run_cli(active, &["request", "cluster", "thaw"])?;
     thaw.expect_exit(1, &["the peer is heard on", "it is still running"])?;
-    pair.expect_no_failover(active, OBSERVATION_TIME)?;
+    pair.expect_no_failover(active, TIME_TO_RULE_OUT_FORCED_QUORUM)?;
     for side in Side::BOTH {
         let seen = pair.cluster_status(side)?;
-        ensure!(seen.generation == before.generation, "{seen:?}");
+        ensure!(
+            seen.generation_and_founding_node == before.generation_and_founding_node,
+            "{seen:?}"
+        );
     }
     load.wait_until_flowing()?;
 
-    pair.network.restore_ha(active)?;
+    pair.network.restore_ha_links(active)?;
     ensure!(pair.wait_until_ready()? == active, "the role has moved");
-    ensure!(pair.wait_for_settled_quorum()? == before);
+    ensure!(pair.wait_for_normal_quorum_on_both()? == before);
     let text = pair.config_with_tenant("together")?;
     pair.commit(active, &text)?
         .expect_success("Configuration 2 is committed")?;
     ensure!(pair.wait_for_same_config()? == text);
-    wait_until_protected(&pair)?;
+    wait_until_fully_redundant(&pair)?;
     load.stop_and_verify()
 }
 
@@ -271,20 +280,20 @@ fn no_quorum_is_forced_while_the_peer_is_reachable_on_the_lan(sandbox: &Sandbox)
 fn no_quorum_is_forced_while_the_peer_is_reachable_over_ipv6_only(sandbox: &Sandbox) -> Result<()> {
     let files = PairOptions {
         quorum_mode: QuorumMode::ForceQuorum,
-        edit_file: &|_, text| without_ipv4(text),
+        rewrite_generated_file: &|_, text| without_ipv4(text),
         ..PairOptions::default()
     };
     let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, files)?;
-    wait_until_protected(&pair)?;
-    pair.network.cut_ha(active)?;
+    wait_until_fully_redundant(&pair)?;
+    pair.network.cut_ha_links(active)?;
     for side in Side::BOTH {
         pair.wait_for_cluster_status(side, "a sign of the other one", |seen| {
-            let received =
-                ["lan0", "wan0"].map(|on| seen.has_reason(&format!("the peer is heard on {on}")));
+            let received = ["lan0", "wan0"]
+                .map(|on| seen.quorum_reason_contains(&format!("the peer is heard on {on}")));
             seen.quorum_state == "waiting" && received == [true; 2]
         })?;
     }
-    pair.expect_no_failover(active, OBSERVATION_TIME)
+    pair.expect_no_failover(active, TIME_TO_RULE_OUT_FORCED_QUORUM)
 }
 
 /// Checks that the policy forces no quorum on an isolated node if the cluster has a witness, with which the peer still
@@ -300,7 +309,7 @@ fn no_quorum_is_forced_automatically_in_a_cluster_with_a_witness(sandbox: &Sandb
         _ => text.to_owned(),
     };
     let files = PairOptions {
-        edit_file: &policy,
+        rewrite_generated_file: &policy,
         ..PairOptions::default()
     };
     let (mut pair, first) = Pair::start_all(sandbox, TANDEM_BINARY, files)?;
@@ -315,9 +324,9 @@ fn no_quorum_is_forced_automatically_in_a_cluster_with_a_witness(sandbox: &Sandb
             .expect_success("Configuration 2 is committed")?;
         Ok(Some(()))
     })?;
-    wait::throughout(OBSERVATION_TIME, || {
+    wait::check_repeatedly_for(TIME_TO_RULE_OUT_FORCED_QUORUM, || {
         let seen = pair.cluster_status(first)?;
-        ensure!(seen.generation.0 == 1, "{seen:?}");
+        ensure!(seen.generation_and_founding_node.0 == 1, "{seen:?}");
         Ok(())
     })?;
     let survive = pair.run_cli(first, &["request", "cluster", "survive"])?;
@@ -329,7 +338,7 @@ fn no_quorum_is_forced_automatically_in_a_cluster_with_a_witness(sandbox: &Sandb
     pair.network.restore(second, lan)?;
     pair.heal_partition(first, &[Wan])?;
     pair.wait_until_ready()?;
-    let together = pair.wait_for_settled_quorum()?;
+    let together = pair.wait_for_normal_quorum_on_both()?;
     ensure!(
         together.forced_quorums.is_empty() && together.saved_candidate_configs.is_empty(),
         "{together:?}"
@@ -359,23 +368,23 @@ fn without_ipv4(text: &str) -> String {
 
 /// Starts a pair whose nodes may force a quorum automatically. Also returns the active side.
 fn start_pair(sandbox: &Sandbox) -> Result<(Pair, Side)> {
-    start_pair_with_interval(sandbox, PairOptions::default().advertisement_ms)
+    start_pair_with_interval(sandbox, PairOptions::default().vrrp_interval_ms)
 }
 
-fn start_pair_with_interval(sandbox: &Sandbox, advertisement_ms: u16) -> Result<(Pair, Side)> {
+fn start_pair_with_interval(sandbox: &Sandbox, vrrp_interval_ms: u16) -> Result<(Pair, Side)> {
     let files = PairOptions {
         quorum_mode: QuorumMode::ForceQuorum,
-        advertisement_ms,
+        vrrp_interval_ms,
         ..PairOptions::default()
     };
     let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, files)?;
-    wait_until_protected(&pair)?;
+    wait_until_fully_redundant(&pair)?;
     Ok((pair, active))
 }
 
-fn wait_until_protected(pair: &Pair) -> Result<()> {
+fn wait_until_fully_redundant(pair: &Pair) -> Result<()> {
     for side in Side::BOTH {
-        pair.wait_for_verdict(side, "protected")?;
+        pair.wait_for_ha_verdict(side, "protected")?;
     }
     Ok(())
 }
@@ -384,6 +393,6 @@ fn wait_until_protected(pair: &Pair) -> Result<()> {
 fn wait_for_forced_quorum(pair: &Pair, side: Side) -> Result<ClusterStatus> {
     let own = (2, side.name().to_owned());
     pair.wait_for_cluster_status(side, "a generation of its own", |seen| {
-        seen.generation == own && seen.quorum_state == "settled"
+        seen.generation_and_founding_node == own && seen.quorum_state == "settled"
     })
 }

@@ -25,7 +25,7 @@ fn a_cluster_is_rebuilt_from_one_backup(sandbox: &Sandbox) -> Result<()> {
     let mut pair = Pair::bootstrap_first_node(sandbox, TANDEM_BINARY)?;
     pair.join_second_node()?;
     add_witness(&mut pair)?;
-    pair.wait_for_version(ClusterVersion::NEWEST)?;
+    pair.wait_for_cluster_version(ClusterVersion::NEWEST_SUPPORTED)?;
     pair.commit_settings(Side::B, API_USER_SETTINGS)?;
     let (file, source) = (
         pair.directory().join("backup"),
@@ -60,7 +60,7 @@ fn a_cluster_is_rebuilt_from_one_backup(sandbox: &Sandbox) -> Result<()> {
     let active = pair.wait_until_ready()?;
     ensure!(pair.member_names(active)? == ["a", "b", "witness"]);
     for side in Side::BOTH {
-        pair.wait_for_verdict(side, "protected")?;
+        pair.wait_for_ha_verdict(side, "protected")?;
         ensure!(kept(&pair.member_dir(Member::Node(side))) == before);
     }
     let load = TrafficLoad::start(&pair, 5)?;

@@ -19,11 +19,11 @@ pub(crate) const CASES: &[Case] = &[
     Case::new("golden_cli_file_matches_release_3e872bf7", |it| {
         check_golden_file(it, FIRST_RELEASE)
     })
-    .slow(),
+    .mark_as_slow(),
     Case::new("golden_cli_file_matches_release_dae33d6f", |it| {
         check_golden_file(it, SECOND_RELEASE)
     })
-    .slow(),
+    .mark_as_slow(),
 ];
 
 const GOLDEN_FILE: &str = "command-line-*.txt";
@@ -65,8 +65,10 @@ const NODE_TOML_SAMPLES: &[&str] = &[
 type GoldenLines = BTreeSet<String>;
 
 fn released_exit_codes_and_node_toml_keys_are_unchanged(sandbox: &Sandbox) -> Result<()> {
-    let missing =
-        missing_golden_lines(GOLDEN_FILE, &observe_cli_interface(sandbox, TANDEM_BINARY)?)?;
+    let missing = missing_golden_lines(
+        GOLDEN_FILE,
+        &list_exit_codes_and_toml_keys(sandbox, TANDEM_BINARY)?,
+    )?;
     ensure!(missing.is_empty(), "removed or changed: {missing:#?}");
     // These exit codes cannot be provoked here: they need a second user or a commit interrupted at the right moment.
     ensure!([cli::EXIT_NOT_PERMITTED, cli::EXIT_OUTCOME_UNKNOWN] == [4, 7]);
@@ -74,7 +76,7 @@ fn released_exit_codes_and_node_toml_keys_are_unchanged(sandbox: &Sandbox) -> Re
 }
 
 fn check_golden_file(sandbox: &Sandbox, release: Release) -> Result<()> {
-    let lines = observe_cli_interface(sandbox, &release.binary_path()?)?;
+    let lines = list_exit_codes_and_toml_keys(sandbox, &release.binary_path()?)?;
     let text: String = lines.iter().flat_map(|it| [it, "\n"]).collect();
     fs::write(
         release.golden_output_path(GOLDEN_FILE, sandbox.directory()),
@@ -87,7 +89,7 @@ fn check_golden_file(sandbox: &Sandbox, release: Release) -> Result<()> {
     Ok(())
 }
 
-fn observe_cli_interface(sandbox: &Sandbox, program: &str) -> Result<GoldenLines> {
+fn list_exit_codes_and_toml_keys(sandbox: &Sandbox, program: &str) -> Result<GoldenLines> {
     let mut pair = Pair::bootstrap_first_node(sandbox, program)?;
     pair.join_second_node()?;
     let mut lines = accepted_node_toml_lines(&pair)?;
@@ -155,12 +157,13 @@ fn collect_exit_codes(pair: &mut Pair) -> Result<Vec<(&'static str, Option<i32>)
         ("commit", pair.commit(a, &first)?.exit_code),
         (
             "stale commit",
-            pair.commit_with(a, &second, &["--base", "1"])?.exit_code,
+            pair.commit_with_cli_options(a, &second, &["--base", "1"])?
+                .exit_code,
         ),
     ];
     let terminated = pair.terminate(Member::Node(b))?;
     codes.push(("node after SIGTERM", terminated.code()));
-    pair.wait_for_verdict(a, "no-quorum")?;
+    pair.wait_for_ha_verdict(a, "no-quorum")?;
     codes.extend([
         ("stopped node", ask(pair, b, "show ha")?),
         ("show without a quorum", ask(pair, a, "show ha")?),
@@ -179,7 +182,7 @@ fn collect_exit_codes(pair: &mut Pair) -> Result<Vec<(&'static str, Option<i32>)
     ]);
     pair.start(Member::Node(b))?;
     pair.wait_until_ready()?;
-    pair.wait_for_verdict(a, "protected")?;
+    pair.wait_for_ha_verdict(a, "protected")?;
     codes.push(("remove a member", ask(pair, a, "cluster remove b --force")?));
     codes.push(("removed node", pair.wait_for_exit(Member::Node(b))?.code()));
     Ok(codes)

@@ -23,7 +23,7 @@ use crate::TANDEM_BINARY;
 pub(crate) const CASES: &[Case] = &[
     case!(stopped_tracked_process_causes_a_failover),
     case!(preempting_node_waits_for_session_sync),
-    case!(tracked_uplink_loss_causes_failover_and_flapping_is_damped).slow(),
+    case!(tracked_uplink_loss_causes_failover_and_flapping_is_damped).mark_as_slow(),
 ];
 
 fn with_preemption(site: &str) -> String {
@@ -45,7 +45,7 @@ fn stopped_tracked_process_causes_a_failover(sandbox: &Sandbox) -> Result<()> {
         Clock::start().unix_millis() % 100_000_000
     );
     let options = SiteOptions {
-        advertisement_ms: integration::VRRP_ONLY_ADVERTISEMENT_MS,
+        vrrp_interval_ms: integration::VRRP_INTERVAL_WITHOUT_HA_LINK_MS,
         ..SiteOptions::default()
     };
     let files = |side, home: &_| {
@@ -102,12 +102,12 @@ fn preempting_node_waits_for_session_sync(sandbox: &Sandbox) -> Result<()> {
         _ => text.to_owned(),
     };
     let files = PairOptions {
-        edit_file: &edit,
+        rewrite_generated_file: &edit,
         ..PairOptions::default()
     };
     let (mut pair, _) = Pair::start_all(sandbox, TANDEM_BINARY, files)?;
     pair.wait_until_active(Side::A)?;
-    pair.wait_for_verdict(Side::A, "protected")?;
+    pair.wait_for_ha_verdict(Side::A, "protected")?;
     pair.kill(Member::Node(Side::A))?;
     pair.wait_until_active(Side::B)?;
     let listener = sockets::listen_tcp(&pair.network.server, SERVER.into())?;
@@ -123,7 +123,7 @@ fn preempting_node_waits_for_session_sync(sandbox: &Sandbox) -> Result<()> {
     pair.expect_no_failover(Side::B, Duration::from_secs(3))?;
     pair.heal_partition(Side::A, &[])?;
     pair.wait_until_active(Side::A)?;
-    sockets::transfer_bulk(&mut client, &mut server)
+    sockets::check_two_way_bulk_transfer(&mut client, &mut server)
 }
 
 /// Checks that losing a tracked uplink causes a failover, and that flapping is damped. Only node a has the uplink,

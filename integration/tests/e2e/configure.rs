@@ -13,10 +13,10 @@ use serde_json::Value;
 use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] = &[
-    case!(commit_applies_on_both_nodes_and_persists_across_restarts).slow(),
-    case!(stale_invalid_or_foreign_configuration_is_refused),
-    case!(maintenance_mode_sets_the_ha_verdict_on_both_nodes),
-    case!(commit_fails_without_leader_and_has_unknown_outcome_without_quorum).slow(),
+    case!(commit_applies_on_both_nodes_and_persists_across_restarts).mark_as_slow(),
+    case!(commit_of_stale_invalid_or_another_routers_config_is_refused),
+    case!(show_ha_reports_maintenance_mode_on_both_nodes),
+    case!(commit_fails_without_leader_and_has_unknown_outcome_without_quorum).mark_as_slow(),
 ];
 
 /// The number of commits made before the nodes restart.
@@ -24,7 +24,7 @@ const COMMITS_BEFORE_RESTART: u64 = 30;
 
 /// The exit code of `tandem configure commit` for a refused commit.
 const EXIT_REFUSED: i32 = 1;
-const EXIT_STALE: i32 = 6;
+const EXIT_STALE_BASE_REVISION: i32 = 6;
 const EXIT_OUTCOME_UNKNOWN: i32 = 7;
 
 fn commit_applies_on_both_nodes_and_persists_across_restarts(sandbox: &Sandbox) -> Result<()> {
@@ -95,7 +95,7 @@ fn commit_applies_on_both_nodes_and_persists_across_restarts(sandbox: &Sandbox) 
     Ok(())
 }
 
-fn stale_invalid_or_foreign_configuration_is_refused(sandbox: &Sandbox) -> Result<()> {
+fn commit_of_stale_invalid_or_another_routers_config_is_refused(sandbox: &Sandbox) -> Result<()> {
     let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
     let text = config_with_tenant(&pair, "one")?;
     ensure!(
@@ -107,7 +107,10 @@ fn stale_invalid_or_foreign_configuration_is_refused(sandbox: &Sandbox) -> Resul
     let late = config_with_tenant(&pair, "two")?;
     let output =
         commit_until_outcome_known(&pair, active.other(), &late, &["--base", "1", "--json"])?;
-    ensure!(output.status.code() == Some(EXIT_STALE), "{output:?}");
+    ensure!(
+        output.status.code() == Some(EXIT_STALE_BASE_REVISION),
+        "{output:?}"
+    );
     let object: Value = serde_json::from_slice(&output.stdout)?;
     let since = object.pointer("/since/0").context("somebody is named")?;
     ensure!(required_u64_field(since, "revision")? == 2, "{object}");
@@ -116,7 +119,10 @@ fn stale_invalid_or_foreign_configuration_is_refused(sandbox: &Sandbox) -> Resul
         "{object}"
     );
     let output = commit_until_outcome_known(&pair, active, &late, &["--base", "7"])?;
-    ensure!(output.status.code() == Some(EXIT_STALE), "{output:?}");
+    ensure!(
+        output.status.code() == Some(EXIT_STALE_BASE_REVISION),
+        "{output:?}"
+    );
 
     // A valid configuration for another router, which only the node can reject.
     let foreign = text.replace("router  pair", "router  pear").replace(
@@ -179,11 +185,14 @@ fn commit_fails_without_leader_and_has_unknown_outcome_without_quorum(
     })?;
     wait_for_revision_on_both_nodes(&pair, 2, &text)?;
     let output = commit_until_outcome_known(&pair, leader, &text, &["--base", "1"])?;
-    ensure!(output.status.code() == Some(EXIT_STALE), "{output:?}");
+    ensure!(
+        output.status.code() == Some(EXIT_STALE_BASE_REVISION),
+        "{output:?}"
+    );
     Ok(())
 }
 
-fn maintenance_mode_sets_the_ha_verdict_on_both_nodes(sandbox: &Sandbox) -> Result<()> {
+fn show_ha_reports_maintenance_mode_on_both_nodes(sandbox: &Sandbox) -> Result<()> {
     let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
     let text = config_with_tenant(&pair, "guests")?;
     let name = "            name  pair\n";

@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, ensure};
 use integration::{Pair, PairOptions, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
-use lab::host::{NetChange, UnknownUnicast};
+use lab::host::{NetChange, UnknownUnicastPolicy};
 use lab::sandbox::Sandbox;
 use lab::topology::QuorumMode;
 use lab::topology::Side;
@@ -18,9 +18,11 @@ use crate::TANDEM_BINARY;
 use crate::support::TrafficLoad;
 
 pub(crate) const CASES: &[Case] = &[
-    case!(probes_detect_a_failed_node_before_advertisements_do),
+    case!(liveness_probes_detect_a_failed_node_before_the_vrrp_timeout),
     case!(failed_ha_links_cause_no_failover),
-    case!(saturated_cores_cause_no_failover).slow().exclusive(),
+    case!(saturated_cores_cause_no_failover)
+        .mark_as_slow()
+        .run_alone(),
     case!(blocked_virtual_mac_is_reported_in_show_ha),
     case!(standby_forwards_frames_flooded_by_the_switch_if_configured),
     case!(startup_delay_raises_no_alarm_about_a_missing_active_node),
@@ -28,24 +30,25 @@ pub(crate) const CASES: &[Case] = &[
 
 /// The environment variable with the duration of the CPU load in seconds, 60 by default. Above 420, raise
 /// `TANDEM_CASE_MINUTES` too.
-const LOAD_SECONDS_VARIABLE: &str = "TANDEM_LOAD_SECONDS";
+const CPU_LOAD_SECONDS_ENV_VAR: &str = "TANDEM_LOAD_SECONDS";
 
-fn default_timers() -> PairOptions<'static> {
+fn one_second_vrrp_options() -> PairOptions<'static> {
     PairOptions {
-        advertisement_ms: 1_000,
+        vrrp_interval_ms: 1_000,
         ..PairOptions::default()
     }
 }
 
 fn start_pair_under_load(sandbox: &Sandbox) -> Result<(Pair, Side, TrafficLoad)> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, default_timers())?;
+    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, one_second_vrrp_options())?;
     let load = TrafficLoad::start(&pair, 10)?;
     pair.wait_for_replication(load.session_count())?;
     wait_for_liveness_probes(&pair, active.other())?;
     Ok((pair, active, load))
 }
 
-/// Waits until the standby predicts an outage shorter than the advertisement interval.
+/// Waits until the standby's liveness probes of the active node work. `show ha explain` then predicts an outage shorter
+/// than the advertisement interval.
 fn wait_for_liveness_probes(pair: &Pair, standby: Side) -> Result<()> {
     wait::until("liveness probes to pass", || {
         let reply = pair.show(standby, "ha explain")?;
@@ -63,7 +66,7 @@ fn expect_no_takeover(pair: &Pair, standby: Side) -> Result<()> {
     Ok(())
 }
 
-fn probes_detect_a_failed_node_before_advertisements_do(sandbox: &Sandbox) -> Result<()> {
+fn liveness_probes_detect_a_failed_node_before_the_vrrp_timeout(sandbox: &Sandbox) -> Result<()> {
     let (mut pair, active, load) = start_pair_under_load(sandbox)?;
     // A stalled process is not a failed node.
     pair.signal(Member::Node(active), Signal::SIGSTOP)?;
@@ -82,13 +85,13 @@ fn probes_detect_a_failed_node_before_advertisements_do(sandbox: &Sandbox) -> Re
     .map(|it| format!("router pair node {it} vrrp advertisement-interval 40000"));
     pair.commit_settings(active, &slow.each_ref().map(String::as_str))?;
     wait::until_true("the new interval", || {
-        let routers = pair.show_list(active.other(), "vrrp", "virtual_routers")?;
+        let routers = pair.show_nonempty_array(active.other(), "vrrp", "virtual_routers")?;
         Ok(routers
             .iter()
             .all(|it| integration::reply::u64_field(it, "interval_ms") == 40_000))
     })?;
     pair.signal(Member::Node(active), Signal::SIGSTOP)?;
-    pair.network.unplug(active)?;
+    pair.network.cut_all_node_links(active)?;
     let view = pair.wait_until_active(active.other())?;
     load.wait_until_flowing()?;
     println!("{:?}", view.failovers);
@@ -98,10 +101,10 @@ fn probes_detect_a_failed_node_before_advertisements_do(sandbox: &Sandbox) -> Re
 fn failed_ha_links_cause_no_failover(sandbox: &Sandbox) -> Result<()> {
     let (mut pair, active, load) = start_pair_under_load(sandbox)?;
     for side in Side::BOTH {
-        pair.network.cut_ha(side)?;
+        pair.network.cut_ha_links(side)?;
         // Longer than `Active_Down_Interval`.
         pair.expect_no_failover(active, Duration::from_secs(4))?;
-        pair.network.restore_ha(side)?;
+        pair.network.restore_ha_links(side)?;
         pair.wait_until_ready()?;
         wait_for_liveness_probes(&pair, active.other())?;
     }
@@ -111,9 +114,9 @@ fn failed_ha_links_cause_no_failover(sandbox: &Sandbox) -> Result<()> {
 }
 
 fn saturated_cores_cause_no_failover(sandbox: &Sandbox) -> Result<()> {
-    let seconds = std::env::var(LOAD_SECONDS_VARIABLE)
+    let seconds = std::env::var(CPU_LOAD_SECONDS_ENV_VAR)
         .map_or(Ok(60), |it| it.parse())
-        .context(LOAD_SECONDS_VARIABLE)?;
+        .context(CPU_LOAD_SECONDS_ENV_VAR)?;
     let span = Duration::from_secs(seconds);
     let threads = 4 * std::thread::available_parallelism()?.get();
     let (mut pair, active, load) = start_pair_under_load(sandbox)?;
@@ -136,7 +139,7 @@ fn saturated_cores_cause_no_failover(sandbox: &Sandbox) -> Result<()> {
 }
 
 fn blocked_virtual_mac_is_reported_in_show_ha(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, default_timers())?;
+    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, one_second_vrrp_options())?;
     // A bridge does not forward frames for its own address.
     for (mac, is_blocked) in [([0, 0, 0x5e, 0, 1, 10], true), ([2, 0, 0, 0, 9, 9], false)] {
         pair.network
@@ -159,7 +162,7 @@ fn blocked_virtual_mac_is_reported_in_show_ha(sandbox: &Sandbox) -> Result<()> {
 
 fn standby_forwards_frames_flooded_by_the_switch_if_configured(sandbox: &Sandbox) -> Result<()> {
     let (mut pair, active, load) = start_pair_under_load(sandbox)?;
-    pair.wait_for_version(ClusterVersion::NEWEST)?;
+    pair.wait_for_cluster_version(ClusterVersion::NEWEST_SUPPORTED)?;
     let standby = active.other();
     for (setting, forwards) in [("suspect", true), ("never", false), ("always", true)] {
         pair.commit_settings(
@@ -182,7 +185,7 @@ fn standby_forwards_frames_flooded_by_the_switch_if_configured(sandbox: &Sandbox
             .apply(&ports(standby).map(|(bridge, port)| NetChange::JoinBridge {
                 device: port.name(),
                 bridge,
-                unknown_unicast: UnknownUnicast::Flood,
+                unknown_unicast: UnknownUnicastPolicy::Flood,
             }))?;
         // The stalled node's kernel answers on the HA links, which delays the takeover for three seconds.
         pair.signal(Member::Node(active), Signal::SIGSTOP)?;
@@ -214,7 +217,7 @@ fn startup_delay_raises_no_alarm_about_a_missing_active_node(sandbox: &Sandbox) 
         TANDEM_BINARY,
         PairOptions {
             quorum_mode: QuorumMode::SingleNode,
-            ..default_timers()
+            ..one_second_vrrp_options()
         },
     )?;
     let events = pair.show(active, "events")?.to_string();

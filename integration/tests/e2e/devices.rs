@@ -20,9 +20,9 @@ use crate::support::TrafficLoad;
 pub(crate) const CASES: &[Case] = &[
     case!(recreated_device_is_attached_again),
     case!(interface_moves_to_another_device_without_restart),
-    case!(node_keeps_its_old_configuration_until_the_device_appears).slow(),
+    case!(node_keeps_its_old_configuration_until_the_device_appears).mark_as_slow(),
     case!(virtual_address_is_added_without_restart),
-    case!(kernel_address_conflict_is_reported_and_ipv6_can_be_removed).slow(),
+    case!(kernel_address_conflict_is_reported_and_ipv6_can_be_removed).mark_as_slow(),
 ];
 
 const LOAD_CONNECTIONS: u32 = 20;
@@ -91,7 +91,7 @@ fn interface_moves_to_another_device_without_restart(sandbox: &Sandbox) -> Resul
     pair.wait_for_replication(load.session_count())?;
     add_wan_device(&pair, active, "wan1")?;
 
-    let answer = pair.commit(active, &config_with_wan1(&pair, active)?)?;
+    let answer = pair.commit(active, &config_with_wan_device_changed(&pair, active)?)?;
     answer.expect_success("is committed")?;
     ensure!(!answer.text.contains("restart"), "{}", answer.text);
 
@@ -119,11 +119,11 @@ fn node_keeps_its_old_configuration_until_the_device_appears(sandbox: &Sandbox) 
     let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
     let load = TrafficLoad::start(&pair, LOAD_CONNECTIONS)?;
     pair.wait_for_replication(load.session_count())?;
-    let text = config_with_wan1(&pair, active)?;
+    let text = config_with_wan_device_changed(&pair, active)?;
     let objects = format!("node {} rejects the configuration", active.name());
     pair.commit(active.other(), &text)?
         .expect_exit(1, &[&objects, "wan1"])?;
-    pair.commit_with(active.other(), &text, &["--validate-local"])?
+    pair.commit_with_cli_options(active.other(), &text, &["--validate-local"])?
         .expect_success("is committed")?;
     wait::until_true("the other node to run it", || {
         Ok(pair.running_config(active.other())?.contains("wan1"))
@@ -208,7 +208,7 @@ fn kernel_address_conflict_is_reported_and_ipv6_can_be_removed(sandbox: &Sandbox
     answer.expect_success("is committed")?;
     for side in Side::BOTH {
         wait::until_true("only IPv4 virtual routers", || {
-            let routers = pair.show_list(side, "vrrp", "virtual_routers")?;
+            let routers = pair.show_nonempty_array(side, "vrrp", "virtual_routers")?;
             Ok(routers
                 .iter()
                 .all(|it| it.get("family") == Some(&"ipv4".into())))
@@ -228,7 +228,7 @@ fn wan_interface_json(pair: &Pair, side: Side) -> Result<String> {
 }
 
 /// The running configuration with the WAN device of `side` changed to `wan1`.
-fn config_with_wan1(pair: &Pair, side: Side) -> Result<String> {
+fn config_with_wan_device_changed(pair: &Pair, side: Side) -> Result<String> {
     let text = pair.running_config(side)?;
     let node = format!("node  {}\n", side.name());
     let (before, its) = text.split_once(&node).context("the node is in it")?;

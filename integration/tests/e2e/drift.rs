@@ -20,11 +20,11 @@ use serde_json::Value;
 use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] = &[
-    case!(changes_refused_by_a_full_queue_are_republished),
-    case!(sessions_present_only_on_the_standby_are_removed).slow(),
-    case!(standby_with_corrupted_session_state_restarts_and_resyncs).slow(),
-    case!(active_node_with_corrupted_session_state_hands_over_and_restarts).slow(),
-    case!(corrupted_session_state_is_detected_under_continuous_new_sessions).slow(),
+    case!(session_changes_refused_by_a_full_replication_queue_are_sent_again),
+    case!(sessions_present_only_on_the_standby_are_removed).mark_as_slow(),
+    case!(standby_with_corrupted_session_state_restarts_and_resyncs).mark_as_slow(),
+    case!(active_node_with_corrupted_session_state_hands_over_and_restarts).mark_as_slow(),
+    case!(corrupted_session_state_is_detected_under_continuous_new_sessions).mark_as_slow(),
 ];
 
 /// The ports of the echo servers.
@@ -33,35 +33,37 @@ const ECHO_PORTS: [u16; 4] = [7, 1007, 2007, 3007];
 const ECHO_TIMEOUT: Duration = Duration::from_millis(500);
 const ECHO_ATTEMPTS: usize = 20;
 /// The capacity of the replication queue, smaller than one burst of changes.
-const QUEUE_CAPACITY: u32 = 400;
+const REPLICATION_QUEUE_CAPACITY: u32 = 400;
 /// The number of session changes that must be pending before the quorum returns, so that they arrive in bursts larger
 /// than the replication queue.
-const MIN_PENDING_CHANGES: u64 = 1_200;
+const MIN_QUEUED_SESSION_CHANGES: u64 = 1_200;
 /// The number of UDP clients started between two checks of the number of pending session changes.
-const CLIENTS_PER_POLL: usize = 25;
+const NEW_CLIENTS_PER_QUEUE_POLL: usize = 25;
 /// Interval between new sessions, short enough that every replication batch has one.
 const NEW_SESSION_INTERVAL: Duration = Duration::from_millis(4);
 
-fn changes_refused_by_a_full_queue_are_republished(sandbox: &Sandbox) -> Result<()> {
+fn session_changes_refused_by_a_full_replication_queue_are_sent_again(
+    sandbox: &Sandbox,
+) -> Result<()> {
     let (pair, active, _servers) = start_pair_with_replication_backlog(sandbox)?;
 
     pair.network
-        .restore(active, &pair.network.node(active).ha)?;
+        .restore(active, &pair.network.node(active).ha_switch_port)?;
 
-    let own = |row: &DriftRow| row.node == active.name();
+    let own = |row: &ShowHaDriftRow| row.node == active.name();
     wait::until_true("refused changes to be told again", || {
-        let drift = DriftReport::fetch(&pair, active)?;
+        let drift = ShowHaDriftOutput::fetch(&pair, active)?;
         let refused = drift.counter_total(active, "refused");
-        let repairs = drift.repairs(active)?;
+        let repairs = drift.repair_counters_row(active)?;
         ensure!(
             refused > 0 && repairs.counter("told_again") > 0,
             "{refused} refused, {repairs:?}"
         );
         Ok(true)
     })?;
-    wait_until_tables_equal(&pair)?;
-    let drift = DriftReport::fetch(&pair, active)?;
-    let found = drift.repairs.iter().find(|row| own(row));
+    wait_for_equal_session_tables(&pair)?;
+    let drift = ShowHaDriftOutput::fetch(&pair, active)?;
+    let found = drift.repair_counters_row.iter().find(|row| own(row));
     let found = found.context("its row")?;
     ensure!(
         found.counter("unknown") + found.counter("newer") > 0,
@@ -85,11 +87,11 @@ fn sessions_present_only_on_the_standby_are_removed(sandbox: &Sandbox) -> Result
     pair.network.cut(first, &node.lan, LinkFault::CarrierLoss)?;
     pair.wait_until_active(second)?;
     pair.network.restore(first, &node.lan)?;
-    pair.network.restore(first, &node.ha)?;
+    pair.network.restore(first, &node.ha_switch_port)?;
 
     wait::until_true("what nobody else knows to be removed", || {
-        let drift = DriftReport::fetch(&pair, first)?;
-        let removed = drift.repairs(first)?.counter("removed");
+        let drift = ShowHaDriftOutput::fetch(&pair, first)?;
+        let removed = drift.repair_counters_row(first)?.counter("removed");
         let refused = drift.counter_total(first, "refused");
         ensure!(
             removed > 0,
@@ -97,7 +99,7 @@ fn sessions_present_only_on_the_standby_are_removed(sandbox: &Sandbox) -> Result
         );
         Ok(true)
     })?;
-    wait_until_tables_equal(&pair)?;
+    wait_for_equal_session_tables(&pair)?;
     ensure!(pair.wait_until_active(second).is_ok(), "the role has moved");
     Ok(())
 }
@@ -143,7 +145,7 @@ fn active_node_with_corrupted_session_state_hands_over_and_restarts(
 /// Opens a connection and corrupts its record in the memory of the node `wrong`. When the connection closes, that node
 /// subtracts a different value from its table checksum than it added, and diverges from its peer.
 fn corrupt_session_record(pair: &Pair, wrong: Side) -> Result<[TcpStream; 2]> {
-    let (client, server, _) = sockets::tcp_pair(&pair.network, SERVER.into())?;
+    let (client, server, _) = sockets::connect_client_to_server(&pair.network, SERVER.into())?;
     pair.wait_for_replication(1)?;
     let process = pair.process_id(Member::Node(wrong))?;
 
@@ -175,7 +177,7 @@ fn expect_restart_and_resync(mut pair: Pair, wrong: Side) -> Result<()> {
         pair.wait_until_ready()? == right,
         "the corrupted node is active"
     );
-    wait_until_tables_equal(&pair)?;
+    wait_for_equal_session_tables(&pair)?;
     wait::until_true("the drift check to pass", || {
         let verdict = pair.show(right, "ha")?;
         ensure!(
@@ -196,14 +198,15 @@ fn has_restarted(process: u32) -> Result<bool> {
 fn start_pair_with_replication_backlog(sandbox: &Sandbox) -> Result<(Pair, Side, Vec<EchoServer>)> {
     let edit = |name: &str, text: &str| {
         if name == "node.toml" && !text.contains("node = \"witness\"") {
-            let key = format!("insecure-lab = true\nreplication-queue = {QUEUE_CAPACITY}\n");
+            let key =
+                format!("insecure-lab = true\nreplication-queue = {REPLICATION_QUEUE_CAPACITY}\n");
             text.replacen("insecure-lab = true\n", &key, 1)
         } else {
             text.to_owned()
         }
     };
     let files = PairOptions {
-        edit_file: &edit,
+        rewrite_generated_file: &edit,
         ..PairOptions::default()
     };
     let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, files)?;
@@ -212,16 +215,17 @@ fn start_pair_with_replication_backlog(sandbox: &Sandbox) -> Result<(Pair, Side,
         servers.push(EchoServer::start(&pair.network.server, port)?);
     }
     wait::until_true("both nodes to have verified their tables", || {
-        let [a, b] = Side::BOTH.map(|side| ha_verdict(&pair, side));
+        let [a, b] = Side::BOTH.map(|side| show_ha_overall_status(&pair, side));
         let (a, b) = (a?, b?);
         ensure!(a == "protected" && b == "protected", "a: {a}, b: {b}");
         Ok(true)
     })?;
 
     let node = pair.network.node(active);
-    pair.network.cut(active, &node.ha, LinkFault::SilentDrop)?;
+    pair.network
+        .cut(active, &node.ha_switch_port, LinkFault::SilentDrop)?;
     wait::until_true("the active node to have no quorum", || {
-        Ok(ha_verdict(&pair, active)? == "no-quorum")
+        Ok(show_ha_overall_status(&pair, active)? == "no-quorum")
     })?;
     open_sessions_until_backlogged(&pair, active)?;
     pair.check_running()?;
@@ -234,11 +238,11 @@ fn start_pair_with_replication_backlog(sandbox: &Sandbox) -> Result<(Pair, Side,
 /// opened.
 fn open_sessions_until_backlogged(pair: &Pair, active: Side) -> Result<()> {
     wait::until_true("changes to wait", || {
-        for _ in 0..CLIENTS_PER_POLL {
+        for _ in 0..NEW_CLIENTS_PER_QUEUE_POLL {
             open_echo_sessions(pair)?;
         }
-        let pending = DriftReport::fetch(pair, active)?.counter_total(active, "pending");
-        ensure!(pending >= MIN_PENDING_CHANGES, "{pending} wait");
+        let pending = ShowHaDriftOutput::fetch(pair, active)?.counter_total(active, "pending");
+        ensure!(pending >= MIN_QUEUED_SESSION_CHANGES, "{pending} wait");
         Ok(true)
     })
 }
@@ -260,10 +264,10 @@ fn open_echo_sessions(pair: &Pair) -> Result<()> {
 }
 
 /// Waits until every table comparison on both nodes, including that with the peer, is equal in all shards.
-fn wait_until_tables_equal(pair: &Pair) -> Result<()> {
+fn wait_for_equal_session_tables(pair: &Pair) -> Result<()> {
     wait::until_true("all tables to be equal", || {
         for side in Side::BOTH {
-            let drift = DriftReport::fetch(pair, side)?;
+            let drift = ShowHaDriftOutput::fetch(pair, side)?;
             ensure!(drift.comparisons.len() == 3, "{drift:?}");
             for row in &drift.comparisons {
                 let equal = row.counter("equal") == 1024 && row.counter("sessions_differing") == 0;
@@ -276,7 +280,7 @@ fn wait_until_tables_equal(pair: &Pair) -> Result<()> {
     Ok(())
 }
 
-fn ha_verdict(pair: &Pair, side: Side) -> Result<String> {
+fn show_ha_overall_status(pair: &Pair, side: Side) -> Result<String> {
     let reply = pair.show(side, "ha")?;
     let word = reply.get("verdict").and_then(Value::as_str);
     Ok(word.context("a verdict")?.to_owned())
@@ -292,31 +296,31 @@ fn failed_check_names(reply: &Value) -> impl Iterator<Item = &str> {
 
 /// The parsed reply to `show ha drift`.
 #[derive(Debug)]
-struct DriftReport {
-    comparisons: Vec<DriftRow>,
-    directions: Vec<DriftRow>,
-    repairs: Vec<DriftRow>,
+struct ShowHaDriftOutput {
+    comparisons: Vec<ShowHaDriftRow>,
+    directions: Vec<ShowHaDriftRow>,
+    repair_counters_row: Vec<ShowHaDriftRow>,
 }
 
 /// One row of `show ha drift`: the node's name and the row's JSON object.
 #[derive(Clone, Debug)]
-struct DriftRow {
+struct ShowHaDriftRow {
     node: String,
     object: Value,
 }
 
-impl DriftRow {
+impl ShowHaDriftRow {
     fn counter(&self, name: &str) -> u64 {
         self.object.get(name).and_then(Value::as_u64).unwrap_or(0)
     }
 }
 
-impl DriftReport {
+impl ShowHaDriftOutput {
     fn fetch(pair: &Pair, side: Side) -> Result<Self> {
         let reply = pair.show(side, "ha drift")?;
         let rows = |list: &str, name: &str| {
             let rows = reply.get(list).and_then(Value::as_array);
-            let rows = rows.into_iter().flatten().map(|object| DriftRow {
+            let rows = rows.into_iter().flatten().map(|object| ShowHaDriftRow {
                 node: object
                     .get(name)
                     .and_then(Value::as_str)
@@ -329,7 +333,7 @@ impl DriftReport {
         Ok(Self {
             comparisons: rows("comparisons", "by"),
             directions: rows("directions", "node"),
-            repairs: rows("repairs", "node"),
+            repair_counters_row: rows("repairs", "node"),
         })
     }
 
@@ -339,8 +343,11 @@ impl DriftReport {
         own.map(|row| row.counter(name)).sum()
     }
 
-    fn repairs(&self, side: Side) -> Result<DriftRow> {
-        let row = self.repairs.iter().find(|row| row.node == side.name());
+    fn repair_counters_row(&self, side: Side) -> Result<ShowHaDriftRow> {
+        let row = self
+            .repair_counters_row
+            .iter()
+            .find(|row| row.node == side.name());
         row.cloned().context("no repairs are shown")
     }
 }

@@ -18,18 +18,18 @@ use runtime::Clock;
 use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] = &[
-    case!(allow_enforcement_adopts_a_mid_flow_connection_with_large_windows),
+    case!(transport_state_enforcement_allow_accepts_a_mid_flow_connection_with_large_windows),
     case!(bfd_fails_over_faster_than_vrrp_and_tolerates_a_local_stall)
-        .exclusive()
-        .slow(),
+        .run_alone()
+        .mark_as_slow(),
     case!(stopping_router_hands_over_and_last_router_refuses_maintenance)
-        .exclusive()
-        .slow(),
-    case!(reset_enforcement_resets_a_mid_flow_connection),
-    case!(block_enforcement_silently_drops_and_counts_mid_flow_tcp),
+        .run_alone()
+        .mark_as_slow(),
+    case!(transport_state_enforcement_reset_resets_a_mid_flow_connection),
+    case!(transport_state_enforcement_block_drops_and_counts_mid_flow_segments),
 ];
 
-const TRANSITIONS_JSON_POINTER: &str = "/groups/0/nodes/0/transitions";
+const ROLE_TRANSITIONS_JSON_POINTER: &str = "/groups/0/nodes/0/transitions";
 
 /// Opens a connection and grows its TCP windows through one router, then fails that router. Returns the pair and both
 /// ends.
@@ -38,16 +38,16 @@ fn connection_after_failover(
     enforcement: &str,
 ) -> Result<(Pair, TcpStream, TcpStream)> {
     let options = SiteOptions {
-        advertisement_ms: integration::VRRP_ONLY_ADVERTISEMENT_MS,
+        vrrp_interval_ms: integration::VRRP_INTERVAL_WITHOUT_HA_LINK_MS,
         ..SiteOptions::default()
     };
     let files = |side, home: &_| dual_router::router_files(side, home, options, enforcement);
     let (mut pair, first) = Pair::start_dual_router(sandbox, TANDEM_BINARY, files)?;
-    dual_router::add_return_route(&pair.network)?;
+    dual_router::add_server_route_to_lan(&pair.network)?;
     let (mut client, mut server) = open_tcp_connection(&pair)?;
-    sockets::transfer_bulk(&mut client, &mut server)?;
+    sockets::check_two_way_bulk_transfer(&mut client, &mut server)?;
     ensure!(
-        pair.ha_status(first.other())?.sessions == 0,
+        pair.ha_status(first.other())?.installed_session_count == 0,
         "something is shared"
     );
     pair.power_off(first)?;
@@ -61,17 +61,17 @@ fn open_tcp_connection(pair: &Pair) -> Result<(TcpStream, TcpStream)> {
     Ok((client, listener.accept()?.0))
 }
 
-fn allow_enforcement_adopts_a_mid_flow_connection_with_large_windows(
+fn transport_state_enforcement_allow_accepts_a_mid_flow_connection_with_large_windows(
     sandbox: &Sandbox,
 ) -> Result<()> {
     let (pair, mut client, mut server) = connection_after_failover(sandbox, "allow")?;
-    sockets::transfer_bulk(&mut client, &mut server)?;
+    sockets::check_two_way_bulk_transfer(&mut client, &mut server)?;
     let sessions = pair.show(Side::B, "sessions")?.to_string();
     ensure!(sessions.contains("established"), "{sessions}");
     Ok(())
 }
 
-fn reset_enforcement_resets_a_mid_flow_connection(sandbox: &Sandbox) -> Result<()> {
+fn transport_state_enforcement_reset_resets_a_mid_flow_connection(sandbox: &Sandbox) -> Result<()> {
     let (pair, mut client, _server) = connection_after_failover(sandbox, "reset")?;
     // The write may already fail, if a segment that the kernel sent earlier triggered the reset.
     let end = client.write_all(b"still there?");
@@ -81,7 +81,9 @@ fn reset_enforcement_resets_a_mid_flow_connection(sandbox: &Sandbox) -> Result<(
     open_tcp_connection(&pair).map(drop)
 }
 
-fn block_enforcement_silently_drops_and_counts_mid_flow_tcp(sandbox: &Sandbox) -> Result<()> {
+fn transport_state_enforcement_block_drops_and_counts_mid_flow_segments(
+    sandbox: &Sandbox,
+) -> Result<()> {
     let (pair, mut client, _server) = connection_after_failover(sandbox, "block")?;
     client.write_all(b"still there?")?;
     wait::until_true("retransmissions", || {
@@ -95,7 +97,7 @@ fn block_enforcement_silently_drops_and_counts_mid_flow_tcp(sandbox: &Sandbox) -
 
 fn bfd_fails_over_faster_than_vrrp_and_tolerates_a_local_stall(sandbox: &Sandbox) -> Result<()> {
     let options = SiteOptions {
-        advertisement_ms: 2_000,
+        vrrp_interval_ms: 2_000,
         ..SiteOptions::default()
     };
     let files = |side: Side, home: &_| {
@@ -139,7 +141,7 @@ fn bfd_fails_over_faster_than_vrrp_and_tolerates_a_local_stall(sandbox: &Sandbox
     pair.expect_no_failover(first, Duration::from_secs(1))?;
     let after = pair.show(second, "redundancy-groups")?;
     ensure!(
-        after.pointer(TRANSITIONS_JSON_POINTER) == Some(&1.into()),
+        after.pointer(ROLE_TRANSITIONS_JSON_POINTER) == Some(&1.into()),
         "{after}"
     );
     is_up(&pair)?;
@@ -156,12 +158,12 @@ fn bfd_fails_over_faster_than_vrrp_and_tolerates_a_local_stall(sandbox: &Sandbox
 
 fn stopping_router_hands_over_and_last_router_refuses_maintenance(sandbox: &Sandbox) -> Result<()> {
     let options = SiteOptions {
-        advertisement_ms: 1_000,
+        vrrp_interval_ms: 1_000,
         ..SiteOptions::default()
     };
     let files = |side, home: &_| dual_router::router_files(side, home, options, "allow");
     let (mut pair, first) = Pair::start_dual_router(sandbox, TANDEM_BINARY, files)?;
-    dual_router::add_return_route(&pair.network)?;
+    dual_router::add_server_route_to_lan(&pair.network)?;
     let probe = RouteProbe::start(&pair, SERVER.into())?;
     // A router that has just started does not take over for four advertisement intervals.
     pair.expect_no_failover(first, Duration::from_secs(4))?;
@@ -169,10 +171,10 @@ fn stopping_router_hands_over_and_last_router_refuses_maintenance(sandbox: &Sand
     pair.terminate(Member::Node(first))?;
     pair.wait_until_active(first.other())?;
     // Waiting for the skew time alone would lose 600 probes.
-    let lost = probe.lost_since(since)?;
+    let lost = probe.probes_lost_until_next_reply(since)?;
     ensure!(lost < 300, "{lost} are lost");
     pair.run_cli(first.other(), &["request", "ha", "maintenance"])?
         .expect_exit(5, &["no other router has taken over"])?;
-    pair.wait_for_verdict(first.other(), "unprotected")
+    pair.wait_for_ha_verdict(first.other(), "unprotected")
         .map(drop)
 }

@@ -9,12 +9,12 @@ use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] = &[
     case!(no_acknowledged_commit_is_lost_over_three_leader_kills)
-        .slow()
-        .exclusive(),
+        .mark_as_slow()
+        .run_alone(),
 ];
 
 fn no_acknowledged_commit_is_lost_over_three_leader_kills(_: &Sandbox) -> Result<()> {
-    let output = sandbox::nested_command(TANDEM_BINARY)
+    let output = sandbox::command_for_new_sandbox(TANDEM_BINARY)
         .args(["lab", "bench", "elections", "--kills", "3", "--json"])
         // A long election timeout, for a machine that is busy with other tests.
         .args(["--election-timeout", "400"])

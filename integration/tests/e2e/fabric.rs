@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use anyhow::Result;
-use integration::sockets::{tcp_pair, transfer_bulk};
+use integration::sockets::{check_two_way_bulk_transfer, connect_client_to_server};
 use integration::{Pair, PairOptions, wait};
 use lab::harness::{Case, case};
 use lab::host::NetChange;
@@ -54,8 +54,8 @@ fn active_node_forwards_over_the_fabric_when_only_its_peer_has_the_link(
         pair.network.node(side).host.apply(&narrow)?;
     }
     for server in [IpAddr::from(SERVER), SERVER_V6.into()] {
-        let (mut client, mut server, _) = tcp_pair(&pair.network, server)?;
-        transfer_bulk(&mut client, &mut server)?;
+        let (mut client, mut server, _) = connect_client_to_server(&pair.network, server)?;
+        check_two_way_bulk_transfer(&mut client, &mut server)?;
     }
 
     for (side, port) in [&wan, &lan] {

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use integration::{Pair, PairOptions, VRRP_ONLY_ADVERTISEMENT_MS, wait};
+use integration::{Pair, PairOptions, VRRP_INTERVAL_WITHOUT_HA_LINK_MS, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::link::LinkFault;
@@ -20,11 +20,11 @@ use crate::support::TrafficLoad;
 pub(crate) const CASES: &[Case] = &[
     case!(sessions_survive_failure_of_each_node_in_turn),
     case!(lan_carrier_loss_causes_an_immediate_handover),
-    case!(after_both_lose_a_link_the_first_to_regain_it_becomes_active).slow(),
+    case!(after_both_lose_a_link_the_first_to_regain_it_becomes_active).mark_as_slow(),
     case!(killed_process_with_links_up_resets_no_connection),
     case!(sigterm_hands_the_active_role_to_the_peer),
-    case!(loss_of_all_ha_links_causes_no_failover_while_the_lan_works).slow(),
-    case!(standby_with_a_stopped_control_group_takes_over_and_keeps_running).slow(),
+    case!(loss_of_all_ha_links_causes_no_failover_while_the_lan_works).mark_as_slow(),
+    case!(standby_with_a_stopped_raft_control_group_takes_over_and_keeps_running).mark_as_slow(),
 ];
 
 /// The number of TCP connections in each test.
@@ -60,14 +60,14 @@ fn sessions_survive_failure_of_each_node_in_turn(sandbox: &Sandbox) -> Result<()
     let second = first.other();
 
     // The prediction of `show ha explain` must match what then happens.
-    wait_for_predicted_loss(&pair, first, |gap, lost| gap.is_some() && lost == 0)?;
+    wait_for_failover_impact_estimate(&pair, first, |gap, lost| gap.is_some() && lost == 0)?;
     pair.power_off(first)?;
     pair.wait_until_active(second)?;
-    wait_for_predicted_loss(&pair, second, |gap, lost| {
+    wait_for_failover_impact_estimate(&pair, second, |gap, lost| {
         gap.is_none() && lost >= load.session_count()
     })?;
     load.wait_until_flowing()?;
-    let sessions = pair.ha_status(second)?.sessions;
+    let sessions = pair.ha_status(second)?.installed_session_count;
     ensure!(
         sessions >= load.session_count(),
         "{sessions} sessions are left"
@@ -75,7 +75,7 @@ fn sessions_survive_failure_of_each_node_in_turn(sandbox: &Sandbox) -> Result<()
 
     // Sessions opened while a node was down must be replicated to it when it returns.
     load.open_connections(&pair, 10)?;
-    pair.network.plug_in(first)?;
+    pair.network.restore_all_node_links(first)?;
     pair.start(Member::Node(first))?;
     let active = pair.wait_until_ready()?;
     ensure!(active == second, "the returned node took the role back");
@@ -104,7 +104,7 @@ fn wait_for_takeover_in_history(pair: &Pair, side: Side, taker: Side) -> Result<
 }
 
 /// Waits until the predicted outage and session loss for a failure of the active node satisfy `predicate`.
-fn wait_for_predicted_loss(
+fn wait_for_failover_impact_estimate(
     pair: &Pair,
     active: Side,
     predicate: impl Fn(Option<u64>, u64) -> bool,
@@ -219,15 +219,18 @@ fn sigterm_hands_the_active_role_to_the_peer(sandbox: &Sandbox) -> Result<()> {
 
 fn loss_of_all_ha_links_causes_no_failover_while_the_lan_works(sandbox: &Sandbox) -> Result<()> {
     let files = PairOptions {
-        advertisement_ms: VRRP_ONLY_ADVERTISEMENT_MS,
+        vrrp_interval_ms: VRRP_INTERVAL_WITHOUT_HA_LINK_MS,
         ..PairOptions::default()
     };
     let (mut pair, active, load) = start_under_load(sandbox, files)?;
     let epoch = pair.ha_status(active)?.epoch;
 
     let standby = pair.network.node(active.other());
-    pair.network
-        .cut(active.other(), &standby.ha, LinkFault::SilentDrop)?;
+    pair.network.cut(
+        active.other(),
+        &standby.ha_switch_port,
+        LinkFault::SilentDrop,
+    )?;
     standby.host.apply(&[lab::host::NetChange::Down("ha1")])?;
     wait::until_true("both HA links to be down", || {
         let reply = pair.show(active, "ha")?;
@@ -246,7 +249,7 @@ fn loss_of_all_ha_links_causes_no_failover_while_the_lan_works(sandbox: &Sandbox
 }
 
 /// Checks that a standby whose control group stopped, because its store was removed, still takes over and forwards.
-fn standby_with_a_stopped_control_group_takes_over_and_keeps_running(
+fn standby_with_a_stopped_raft_control_group_takes_over_and_keeps_running(
     sandbox: &Sandbox,
 ) -> Result<()> {
     let (mut pair, active, load) = start_default_under_load(sandbox)?;
@@ -267,6 +270,6 @@ fn standby_with_a_stopped_control_group_takes_over_and_keeps_running(
     pair.kill(Member::Node(active))?;
     pair.wait_until_active(standby)?;
     load.wait_until_flowing()?;
-    wait::throughout(Duration::from_secs(1), || pair.check_running())?;
+    wait::check_repeatedly_for(Duration::from_secs(1), || pair.check_running())?;
     load.stop_and_verify()
 }

@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 use integration::reply::{array_field, string_field, u64_field};
-use integration::sockets::{bind_udp, tcp_pair, transfer_bulk};
+use integration::sockets::{bind_udp, check_two_way_bulk_transfer, connect_client_to_server};
 use integration::{Pair, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
@@ -50,9 +50,9 @@ fn show_trace_and_log_report_the_matching_firewall_rule(sandbox: &Sandbox) -> Re
     for _ in 0..3 {
         client.send_to(b"x", ("203.0.113.20", 99))?;
     }
-    let _connection = tcp_pair(&pair.network, SERVER.into())?;
+    let _connection = connect_client_to_server(&pair.network, SERVER.into())?;
     let listed = |name| -> Result<Vec<String>> {
-        let entries = pair.show_list(active, "firewall", name)?;
+        let entries = pair.show_nonempty_array(active, "firewall", name)?;
         let line = |it| {
             let words = ["kind", "name", "action", "source"].map(|key| string_field(it, key));
             format!("{} {}", words.join(" "), u64_field(it, "hits"))
@@ -147,7 +147,7 @@ fn check_trace_suggests_rule(pair: &Pair, active: Side) -> Result<()> {
     )
 }
 
-const ASSERTION_CONFIG: &str = "\
+const POLICY_ASSERTION_CONFIG: &str = "\
 firewall assertion no-ssh tenant lan
 firewall assertion no-ssh destination 203.0.113.10
 firewall assertion no-ssh protocol tcp
@@ -161,7 +161,7 @@ router pair service-route ssh use-learned-routes true
 ";
 
 /// Valid but questionable settings, each with the text of the warning that validation must print.
-const WARNING_CASES: [(&[&str], &str); 3] = [
+const SETTINGS_WITH_EXPECTED_WARNINGS: [(&[&str], &str); 3] = [
     (
         &[
             "service partner address 203.0.113.128/25",
@@ -190,7 +190,8 @@ const WARNING_CASES: [(&[&str], &str); 3] = [
 ];
 
 fn policy_change_shows_warnings_failed_assertions_and_access_diff(sandbox: &Sandbox) -> Result<()> {
-    let (pair, active) = Pair::start_with_settings(sandbox, TANDEM_BINARY, ASSERTION_CONFIG)?;
+    let (pair, active) =
+        Pair::start_with_settings(sandbox, TANDEM_BINARY, POLICY_ASSERTION_CONFIG)?;
     let shell = |settings: &[&str], command: &str| {
         let lines: Vec<_> = settings
             .iter()
@@ -206,7 +207,7 @@ fn policy_change_shows_warnings_failed_assertions_and_access_diff(sandbox: &Sand
         println!("# {command}\n{}", printed.text);
         anyhow::Ok(printed)
     };
-    for (settings, warning) in WARNING_CASES {
+    for (settings, warning) in SETTINGS_WITH_EXPECTED_WARNINGS {
         shell(settings, "validate")?.expect_exit(0, &["is valid", warning])?;
     }
     let open = ["service ssh access-policy lan permission allow"];
@@ -230,10 +231,10 @@ fn policy_change_shows_warnings_failed_assertions_and_access_diff(sandbox: &Sand
     expect_cli_output(&pair, active, "configure compare", &["# Access:", gain])?;
     expect_cli_output(&pair, active, "configure compare 2 1 --json", &[loss])?;
     expect_cli_output(&pair, active, "configure rollback --dry-run", &[loss])?;
-    check_offline_review(&pair, &rule, gain)
+    check_offline_config_comparison(&pair, &rule, gain)
 }
 
-fn check_offline_review(pair: &Pair, rule: &[String], gain: &str) -> Result<()> {
+fn check_offline_config_comparison(pair: &Pair, rule: &[String], gain: &str) -> Result<()> {
     let old = pair.member_dir(Member::Node(Side::A)).join("site.conf");
     let new = pair.directory().join("new.conf");
     let validate = |settings: &[String]| {
@@ -258,8 +259,8 @@ fn check_offline_review(pair: &Pair, rule: &[String], gain: &str) -> Result<()> 
 fn wan_address_change_reports_how_many_sessions_will_end(sandbox: &Sandbox) -> Result<()> {
     let (pair, active) = Pair::start_with_settings(sandbox, TANDEM_BINARY, "")?;
     let open = || -> Result<_> {
-        let (mut client, mut server, _) = tcp_pair(&pair.network, SERVER.into())?;
-        transfer_bulk(&mut client, &mut server)?;
+        let (mut client, mut server, _) = connect_client_to_server(&pair.network, SERVER.into())?;
+        check_two_way_bulk_transfer(&mut client, &mut server)?;
         Ok((client, server))
     };
     let _connections = [open()?, open()?, open()?];

@@ -7,7 +7,7 @@ use std::net::UdpSocket;
 
 use anyhow::{Context, Result, bail, ensure};
 use integration::reply::{string_field, u64_field};
-use integration::sockets::{bind_udp, tcp_pair, transfer_bulk};
+use integration::sockets::{bind_udp, check_two_way_bulk_transfer, connect_client_to_server};
 use integration::{Pair, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
@@ -20,8 +20,8 @@ use seeded::trace_command_agrees_with_1000_real_flows;
 
 pub(crate) const CASES: &[Case] = &[
     case!(trace_explains_drops_by_policy_and_routing),
-    case!(trace_reports_exhausted_nat_ports).slow(),
-    case!(trace_command_agrees_with_1000_real_flows).slow(),
+    case!(trace_reports_exhausted_nat_ports).mark_as_slow(),
+    case!(trace_command_agrees_with_1000_real_flows).mark_as_slow(),
     case!(deleted_sessions_stay_deleted_after_a_failover),
 ];
 
@@ -88,10 +88,12 @@ fn trace_explains_drops_by_policy_and_routing(sandbox: &Sandbox) -> Result<()> {
             &[reason, cause],
         )?;
         let view = format!("drops recent --address {target} --reason {reason}");
-        wait::until(&view, || pair.show_list(active, &view, "drops").map(Some))?;
+        wait::until(&view, || {
+            pair.show_nonempty_array(active, &view, "drops").map(Some)
+        })?;
     }
     check_show_and_trace_output(&pair, active)?;
-    check_trace_on_candidate(&pair, active)
+    check_trace_of_uncommitted_config(&pair, active)
 }
 
 fn check_show_and_trace_output(pair: &Pair, active: Side) -> Result<()> {
@@ -119,7 +121,7 @@ fn check_show_and_trace_output(pair: &Pair, active: Side) -> Result<()> {
     )
 }
 
-fn check_trace_on_candidate(pair: &Pair, active: Side) -> Result<()> {
+fn check_trace_of_uncommitted_config(pair: &Pair, active: Side) -> Result<()> {
     let (fix, flow) = (
         "config authority service payroll access-policy lan",
         "trace 192.0.2.100 203.0.113.10:99 protocol udp",
@@ -129,10 +131,14 @@ fn check_trace_on_candidate(pair: &Pair, active: Side) -> Result<()> {
 }
 
 fn trace_reports_exhausted_nat_ports(sandbox: &Sandbox) -> Result<()> {
-    let settings = [integration::flows::RANDOM_PORTS, MISCONFIGURED_POLICY].concat();
+    let settings = [
+        integration::flows::RANDOM_NAT_PORTS_CONFIG,
+        MISCONFIGURED_POLICY,
+    ]
+    .concat();
     let (mut pair, active) = Pair::start_with_settings(sandbox, TANDEM_BINARY, &settings)?;
     // Resolves the next hop.
-    pair.trace(active, "192.0.2.100 203.0.113.10", None)?;
+    pair.run_trace_command(active, "192.0.2.100 203.0.113.10", None)?;
     // The rest needs no quorum, and is faster without replication.
     pair.kill(Member::Node(active.other()))?;
     pair.kill(Member::Witness)?;
@@ -160,7 +166,7 @@ fn trace_reports_exhausted_nat_ports(sandbox: &Sandbox) -> Result<()> {
         &["did not confirm"],
     )?;
     wait::until_true("the released port", || {
-        let trace = pair.trace(
+        let trace = pair.run_trace_command(
             active,
             "192.0.2.100:999 203.0.113.10:53 --protocol udp",
             None,
@@ -184,7 +190,7 @@ fn exhaust_nat_ports(pair: &Pair, active: Side) -> Result<()> {
             (first..first + SESSIONS_PER_BATCH).try_for_each(|port| send(port).map(drop))
         })??;
         let sessions = wait::until("the queue to drain", || {
-            let processors = pair.show_list(active, "processors", "processors")?;
+            let processors = pair.show_nonempty_array(active, "processors", "processors")?;
             let sum = |name: &str| processors.iter().map(|it| u64_field(it, name)).sum::<u64>();
             Ok((sum("queue_depth") == 0).then(|| sum("sessions")))
         })?;
@@ -205,8 +211,8 @@ fn exhaust_nat_ports(pair: &Pair, active: Side) -> Result<()> {
 fn deleted_sessions_stay_deleted_after_a_failover(sandbox: &Sandbox) -> Result<()> {
     let (mut pair, active) = Pair::start_with_settings(sandbox, TANDEM_BINARY, "")?;
     let open = || -> Result<_> {
-        let (mut client, mut server, _) = tcp_pair(&pair.network, SERVER.into())?;
-        transfer_bulk(&mut client, &mut server)?;
+        let (mut client, mut server, _) = connect_client_to_server(&pair.network, SERVER.into())?;
+        check_two_way_bulk_transfer(&mut client, &mut server)?;
         Ok((client, server))
     };
     let [mut first, mut second, mut kept] = [open()?, open()?, open()?];
@@ -230,11 +236,11 @@ fn deleted_sessions_stay_deleted_after_a_failover(sandbox: &Sandbox) -> Result<(
     pair.run_cli(active, &["shell", &format!("delete sessions port {two}")])?
         .expect_success("deleted: 1")?;
     for side in Side::BOTH {
-        let left = pair.show_list(side, "sessions", "sessions")?;
+        let left = pair.show_nonempty_array(side, "sessions", "sessions")?;
         ensure!(left.len() == 1, "node {} has {left:?}", side.name());
     }
     wait::until_true("the audit record", || {
-        let events = pair.show_list(active, "events audit", "events")?;
+        let events = pair.show_nonempty_array(active, "events audit", "events")?;
         Ok(events
             .iter()
             .any(|it| string_field(it, "message") == format!("DeleteSessions port={two}")))
@@ -242,7 +248,7 @@ fn deleted_sessions_stay_deleted_after_a_failover(sandbox: &Sandbox) -> Result<(
     expect_connection_reset(&mut first.0)?;
     pair.power_off(active)?;
     pair.wait_until_active(active.other())?;
-    transfer_bulk(&mut kept.0, &mut kept.1)?;
+    check_two_way_bulk_transfer(&mut kept.0, &mut kept.1)?;
     expect_connection_reset(&mut second.0)
 }
 

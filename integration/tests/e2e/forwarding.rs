@@ -7,8 +7,8 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use integration::icmp::{Family, IcmpSocket};
 use integration::sockets::{
-    bind_udp, connect_tcp, connect_udp, expect_no_datagram, listen_tcp, receive_datagram, tcp_pair,
-    transfer_bulk, udp_round_trip,
+    bind_udp, check_two_way_bulk_transfer, connect_client_to_server, connect_tcp, connect_udp,
+    expect_no_datagram, listen_tcp, receive_datagram, udp_round_trip,
 };
 use integration::{Pair, PairOptions, wait};
 use ipnet::IpNet;
@@ -38,17 +38,18 @@ pub(crate) const CASES: &[Case] = &[
 ];
 
 /// The time after which any packet in flight has arrived.
-const IN_FLIGHT_TIME: Duration = Duration::from_millis(300);
+const MAX_PACKET_TRANSIT_TIME: Duration = Duration::from_millis(300);
 
 fn tcp_over_ipv4_is_translated_with_intact_payload(sandbox: &Sandbox) -> Result<()> {
     let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
-    let (mut client, mut server, seen_by_server) = tcp_pair(&pair.network, SERVER.into())?;
+    let (mut client, mut server, seen_by_server) =
+        connect_client_to_server(&pair.network, SERVER.into())?;
 
     ensure!(
         seen_by_server.ip() == IpAddr::from(WAN_ADDRESS),
         "{seen_by_server}"
     );
-    transfer_bulk(&mut client, &mut server)?;
+    check_two_way_bulk_transfer(&mut client, &mut server)?;
 
     let reply = pair.show(active, "sessions")?;
     let text = reply.to_string();
@@ -94,9 +95,10 @@ fn udp_keeps_one_translated_port_towards_all_destinations(sandbox: &Sandbox) -> 
 
 fn ipv6_is_not_translated(sandbox: &Sandbox) -> Result<()> {
     let (pair, _) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
-    let (mut client, mut server, seen_by_server) = tcp_pair(&pair.network, SERVER_V6.into())?;
+    let (mut client, mut server, seen_by_server) =
+        connect_client_to_server(&pair.network, SERVER_V6.into())?;
     ensure!(seen_by_server == client.local_addr()?, "{seen_by_server}");
-    transfer_bulk(&mut client, &mut server)?;
+    check_two_way_bulk_transfer(&mut client, &mut server)?;
 
     let server = bind_udp(&pair.network.server, SERVER_V6.into())?;
     let client = bind_udp(&pair.network.client, CLIENT_V6.into())?;
@@ -121,7 +123,10 @@ fn echo_requests_are_answered_over_both_families(sandbox: &Sandbox) -> Result<()
             let report = ping.timeline().overall_report();
             Ok(report.sent - report.lost >= 10)
         })?;
-        let (twice, wrong) = (ping.timeline().duplicates(), ping.timeline().corrupt());
+        let (twice, wrong) = (
+            ping.timeline().duplicate_reply_count(),
+            ping.timeline().corrupt_reply_count(),
+        );
         ensure!((twice, wrong) == (0, 0), "{twice} twice, {wrong} wrong");
     }
     Ok(())
@@ -149,7 +154,7 @@ const DENIED_PORT: u16 = 9_999;
 
 /// Limits the IPv4 service to the WAN subnet, and adds a service that denies access.
 fn with_restrictive_policy(_name: &str, text: &str) -> String {
-    const DENYING_SERVICE: &str = "\
+    const DENIED_SERVICE_CONFIG: &str = "\
         service  closed
             name  closed
             address  203.0.113.10/32
@@ -167,12 +172,12 @@ fn with_restrictive_policy(_name: &str, text: &str) -> String {
         router  pair
 ";
     text.replace("address  0.0.0.0/0\n", "address  203.0.113.0/24\n")
-        .replacen("        router  pair\n", DENYING_SERVICE, 1)
+        .replacen("        router  pair\n", DENIED_SERVICE_CONFIG, 1)
 }
 
 fn packets_denied_by_policy_are_dropped_and_counted(sandbox: &Sandbox) -> Result<()> {
     let files = PairOptions {
-        edit_file: &with_restrictive_policy,
+        rewrite_generated_file: &with_restrictive_policy,
         ..PairOptions::default()
     };
     let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, files)?;
@@ -190,7 +195,7 @@ fn packets_denied_by_policy_are_dropped_and_counted(sandbox: &Sandbox) -> Result
             Ok(pair.drop_count(active, reason)? == before + 3)
         })?;
     }
-    expect_no_datagram(&server, IN_FLIGHT_TIME)?;
+    expect_no_datagram(&server, MAX_PACKET_TRANSIT_TIME)?;
     let open = bind_udp(&pair.network.server, SERVER.into())?;
     client.send_to(b"let me in", open.local_addr()?)?;
     receive_datagram(&open).context("another port of the same server")?;
@@ -203,7 +208,7 @@ fn existing_session_follows_a_route_change_and_ends_when_denied(sandbox: &Sandbo
     let next_hop = Ipv4Addr::new(203, 0, 113, 11);
     let address = NetChange::Address("wan0", IpNet::new(next_hop.into(), 24)?);
     pair.network.server.apply(&[address])?;
-    let (mut client, mut server, _) = tcp_pair(&pair.network, SERVER.into())?;
+    let (mut client, mut server, _) = connect_client_to_server(&pair.network, SERVER.into())?;
     let text = pair.running_config(active)?;
     let nodes = "            node  a\n";
     let route = format!(
@@ -214,7 +219,7 @@ fn existing_session_follows_a_route_change_and_ends_when_denied(sandbox: &Sandbo
     let routed = text.replace(nodes, &(route + nodes));
     pair.commit(active, &routed)?
         .expect_success("is committed")?;
-    transfer_bulk(&mut client, &mut server)?;
+    check_two_way_bulk_transfer(&mut client, &mut server)?;
     wait::until_true("the connection to be modified", || {
         Ok(pair.session_metric(active, "session-modified")? > 0.0)
     })?;
@@ -223,7 +228,7 @@ fn existing_session_follows_a_route_change_and_ends_when_denied(sandbox: &Sandbo
     pair.power_off(active)?;
     let survivor = active.other();
     pair.wait_until_active(survivor)?;
-    transfer_bulk(&mut client, &mut server)?;
+    check_two_way_bulk_transfer(&mut client, &mut server)?;
 
     let closed = routed.replace("permission  allow", "permission  deny");
     pair.commit(survivor, &closed)?
@@ -242,8 +247,8 @@ fn kernel_neither_forwards_nor_replies_while_the_process_is_stopped(
     sandbox: &Sandbox,
 ) -> Result<()> {
     let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
-    let (mut client, mut server, _) = tcp_pair(&pair.network, SERVER.into())?;
-    transfer_bulk(&mut client, &mut server)?;
+    let (mut client, mut server, _) = connect_client_to_server(&pair.network, SERVER.into())?;
+    check_two_way_bulk_transfer(&mut client, &mut server)?;
     let receiver = bind_udp(&pair.network.server, SERVER.into())?;
     let sender = connect_udp(&pair.network.client, receiver.local_addr()?)?;
     sender.send(b"the way is open")?;
@@ -257,7 +262,7 @@ fn kernel_neither_forwards_nor_replies_while_the_process_is_stopped(
     // The fast path forwards the offloaded connection until its fence expires.
     expect_no_datagram(&receiver, Duration::from_secs(1))?;
     client.write_all(b"still there?")?;
-    expect_no_datagram(&receiver, IN_FLIGHT_TIME)?;
+    expect_no_datagram(&receiver, MAX_PACKET_TRANSIT_TIME)?;
     let icmp_message = icmp.receive();
     ensure!(
         icmp_message.is_none(),

@@ -4,7 +4,7 @@ use std::net::UdpSocket;
 
 use anyhow::{Context as _, Result, ensure};
 use integration::consensus::ClusterStatus;
-use integration::partition::DataNetwork::{Lan, Wan};
+use integration::partition::LanOrWan::{Lan, Wan};
 use integration::{Pair, PairOptions, TestFileSystem, sockets, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
@@ -18,9 +18,9 @@ use crate::support::TrafficLoad;
 
 pub(crate) const CASES: &[Case] = &[
     case!(quorum_forced_by_an_operator_is_recorded),
-    case!(node_without_quorum_has_nat_ports_for_new_sessions).slow(),
-    case!(node_that_stepped_down_recovers_its_own_config_when_the_winner_dies).slow(),
-    case!(both_nodes_report_recovery_steps_after_power_loss_destroys_one_store).slow(),
+    case!(node_without_quorum_has_nat_ports_for_new_sessions).mark_as_slow(),
+    case!(after_both_force_quorum_the_loser_recovers_its_config_if_the_winner_dies).mark_as_slow(),
+    case!(both_nodes_report_recovery_steps_after_power_loss_destroys_one_store).mark_as_slow(),
 ];
 
 /// The number of commits made on one node of a split pair, so that its longer log wins when the nodes reconnect.
@@ -29,11 +29,12 @@ const COMMITS_DURING_PARTITION: u64 = 8;
 const EXIT_REFUSED: i32 = 1;
 
 const FORCE_QUORUM_ARGS: [&str; 3] = ["request", "cluster", "survive"];
-const FORCE_QUORUM_UNCHECKED: [&str; 4] = ["request", "cluster", "survive", "--force"];
-const UNFREEZE_ARGS: [&str; 3] = ["request", "cluster", "thaw"];
+const UNCHECKED_FORCE_QUORUM_ARGS: [&str; 4] = ["request", "cluster", "survive", "--force"];
+const CLUSTER_THAW_COMMAND_ARGS: [&str; 3] = ["request", "cluster", "thaw"];
 
 fn quorum_forced_by_an_operator_is_recorded(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, first) = Pair::start_all(sandbox, TANDEM_BINARY, freeze_mode_options())?;
+    let (mut pair, first) =
+        Pair::start_all(sandbox, TANDEM_BINARY, freeze_on_quorum_loss_options())?;
     let second = first.other();
     let load = TrafficLoad::start(&pair, 10)?;
     pair.wait_for_replication(load.session_count())?;
@@ -41,9 +42,9 @@ fn quorum_forced_by_an_operator_is_recorded(sandbox: &Sandbox) -> Result<()> {
     // With a quorum, all three commands are refused.
     pair.run_cli(first, &FORCE_QUORUM_ARGS)?
         .expect_exit(EXIT_REFUSED, &["has a quorum already"])?;
-    pair.run_cli(first, &FORCE_QUORUM_UNCHECKED)?
+    pair.run_cli(first, &UNCHECKED_FORCE_QUORUM_ARGS)?
         .expect_exit(EXIT_REFUSED, &["has a quorum already"])?;
-    pair.run_cli(first, &UNFREEZE_ARGS)?
+    pair.run_cli(first, &CLUSTER_THAW_COMMAND_ARGS)?
         .expect_exit(EXIT_REFUSED, &["is not frozen"])?;
 
     pair.kill(Member::Node(second))?;
@@ -51,7 +52,7 @@ fn quorum_forced_by_an_operator_is_recorded(sandbox: &Sandbox) -> Result<()> {
     pair.run_cli(first, &FORCE_QUORUM_ARGS)?
         .expect_success("Generation 2 of the control group")?;
     let alone = pair.wait_for_cluster_status(first, "a generation of its own", |seen| {
-        seen.generation.0 == 2 && seen.quorum_state == "settled"
+        seen.generation_and_founding_node.0 == 2 && seen.quorum_state == "settled"
     })?;
     let ordered = alone.forced_quorums.iter();
     let ordered = ordered
@@ -63,27 +64,27 @@ fn quorum_forced_by_an_operator_is_recorded(sandbox: &Sandbox) -> Result<()> {
     // A second request is refused.
     pair.run_cli(first, &FORCE_QUORUM_ARGS)?
         .expect_exit(EXIT_REFUSED, &["has a quorum already"])?;
-    pair.run_cli(first, &UNFREEZE_ARGS)?
+    pair.run_cli(first, &CLUSTER_THAW_COMMAND_ARGS)?
         .expect_exit(EXIT_REFUSED, &["is not frozen"])?;
     load.wait_until_flowing()?;
 
     pair.start(Member::Node(second))?;
     ensure!(pair.wait_until_ready()? == first, "the role has moved");
-    ensure!(pair.wait_for_settled_quorum()? == alone);
+    ensure!(pair.wait_for_normal_quorum_on_both()? == alone);
     ensure!(pair.wait_for_same_config()? == text);
     for side in Side::BOTH {
-        pair.wait_for_verdict(side, "protected")?;
+        pair.wait_for_ha_verdict(side, "protected")?;
     }
 
     // Repeat with the nodes swapped, using the unfreeze command.
     pair.kill(Member::Node(first))?;
     pair.wait_until_active(second)?;
     expect_no_quorum_and_refused_commits(&pair, second)?;
-    pair.run_cli(second, &UNFREEZE_ARGS)?
+    pair.run_cli(second, &CLUSTER_THAW_COMMAND_ARGS)?
         .expect_success("Generation 3 of the control group")?;
     pair.start(Member::Node(first))?;
     ensure!(pair.wait_until_ready()? == second, "the role has moved");
-    let together = pair.wait_for_settled_quorum()?;
+    let together = pair.wait_for_normal_quorum_on_both()?;
     let last = together.forced_quorums.last();
     let thaw = last.is_some_and(|last| last.matches(3, second.name(), "thaw"));
     ensure!(thaw && together.forced_quorums.len() == 2, "{together:?}");
@@ -95,8 +96,8 @@ fn quorum_forced_by_an_operator_is_recorded(sandbox: &Sandbox) -> Result<()> {
 /// blocks and none can be granted.
 fn node_without_quorum_has_nat_ports_for_new_sessions(sandbox: &Sandbox) -> Result<()> {
     let options = PairOptions {
-        edit_file: &integration::flows::with_random_ports,
-        ..freeze_mode_options()
+        rewrite_generated_file: &integration::flows::with_random_nat_ports,
+        ..freeze_on_quorum_loss_options()
     };
     let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, options)?;
     let left = active.other();
@@ -108,7 +109,7 @@ fn node_without_quorum_has_nat_ports_for_new_sessions(sandbox: &Sandbox) -> Resu
 
     open_sessions(&pair, 60_000..63_000)?;
     // Blocks used without a grant do not carry over into the new cluster generation.
-    pair.run_cli(left, &UNFREEZE_ARGS)?
+    pair.run_cli(left, &CLUSTER_THAW_COMMAND_ARGS)?
         .expect_success("Generation 2")?;
     open_sessions(&pair, 63_000..65_000)?;
     open_sessions(&pair, 1_500..5_000)?;
@@ -141,12 +142,13 @@ fn open_sessions(pair: &Pair, ports: std::ops::Range<u16>) -> Result<()> {
     Ok(())
 }
 
-/// Checks that a node that stepped down keeps its own configuration if the winner dies before admitting it. Both nodes
-/// force a quorum, and the winner's disk is full.
-fn node_that_stepped_down_recovers_its_own_config_when_the_winner_dies(
+/// Checks that, after both nodes have forced a quorum, the losing node keeps its own configuration if the winning node
+/// dies before adding the loser as a member. A full disk on the winner keeps it from adding the loser.
+fn after_both_force_quorum_the_loser_recovers_its_config_if_the_winner_dies(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let mut pair = Pair::prepare(sandbox, TANDEM_BINARY, freeze_mode_options())?;
+    let mut pair =
+        Pair::build_without_starting(sandbox, TANDEM_BINARY, freeze_on_quorum_loss_options())?;
     let (winner, loser) = (Side::A, Side::B);
     let disk = TestFileSystem::mount(&pair.member_dir(Member::Node(winner)).join("data"))?;
     for side in Side::BOTH {
@@ -172,7 +174,7 @@ fn node_that_stepped_down_recovers_its_own_config_when_the_winner_dies(
     pair.heal_partition(winner, &[Lan, Wan])?;
     let gave_way = (2, winner.name().to_owned());
     pair.wait_for_cluster_status(loser, "the winner's lineage", |seen| {
-        seen.generation == gave_way
+        seen.generation_and_founding_node == gave_way
     })?;
     // The loser receives the winner's log but does not become a member.
     wait::until_true("the winner's configurations to arrive", || {
@@ -181,7 +183,7 @@ fn node_that_stepped_down_recovers_its_own_config_when_the_winner_dies(
         Ok(known == Some(COMMITS_DURING_PARTITION + 1))
     })?;
     pair.kill(Member::Node(winner))?;
-    disk.free_space()?;
+    disk.remove_filler_file()?;
     pair.wait_until_active(loser)?;
 
     // The loser keeps its own configuration and reports how to continue.
@@ -201,9 +203,9 @@ fn node_that_stepped_down_recovers_its_own_config_when_the_winner_dies(
         u64::try_from(seen.saved_candidate_configs.len()) == Ok(COMMITS_DURING_PARTITION)
     };
     pair.wait_for_cluster_status(loser, "the winner's configurations", all)?;
-    let together = pair.wait_for_settled_quorum()?;
+    let together = pair.wait_for_normal_quorum_on_both()?;
     ensure!(
-        together.generation == (3, loser.name().into()),
+        together.generation_and_founding_node == (3, loser.name().into()),
         "{together:?}"
     );
     ensure!(pair.wait_for_same_config()? == text);
@@ -217,7 +219,8 @@ fn node_that_stepped_down_recovers_its_own_config_when_the_winner_dies(
 fn both_nodes_report_recovery_steps_after_power_loss_destroys_one_store(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, freeze_mode_options())?;
+    let (mut pair, active) =
+        Pair::start_all(sandbox, TANDEM_BINARY, freeze_on_quorum_loss_options())?;
     let intact = active.other();
     let text = pair.config_with_tenant("before")?;
     pair.commit(active, &text)?
@@ -238,10 +241,10 @@ fn both_nodes_report_recovery_steps_after_power_loss_destroys_one_store(
         Ok(Some(()))
     })?;
     pair.wait_for_cluster_status(intact, "what became of the other one", |seen| {
-        seen.has_reason("has returned with an empty store")
-            && seen.has_reason("cluster force-quorum --force")
+        seen.quorum_reason_contains("has returned with an empty store")
+            && seen.quorum_reason_contains("cluster force-quorum --force")
     })?;
-    pair.run_cli(intact, &FORCE_QUORUM_UNCHECKED)?
+    pair.run_cli(intact, &UNCHECKED_FORCE_QUORUM_ARGS)?
         .expect_success("Generation 2")?;
     pair.wait_until_ready()?;
     ensure!(pair.wait_for_same_config()? == text);
@@ -254,7 +257,7 @@ fn both_nodes_report_recovery_steps_after_power_loss_destroys_one_store(
     Ok(())
 }
 
-fn freeze_mode_options() -> PairOptions<'static> {
+fn freeze_on_quorum_loss_options() -> PairOptions<'static> {
     PairOptions {
         quorum_mode: QuorumMode::Freeze,
         ..PairOptions::default()
@@ -265,9 +268,10 @@ fn freeze_mode_options() -> PairOptions<'static> {
 /// suggests the unfreeze command.
 fn expect_no_quorum_and_refused_commits(pair: &Pair, side: Side) -> Result<()> {
     pair.wait_for_cluster_status(side, "the freeze and its end", |seen| {
-        seen.quorum_state == "frozen" && seen.has_reason("tandem request cluster unfreeze")
+        seen.quorum_state == "frozen"
+            && seen.quorum_reason_contains("tandem request cluster unfreeze")
     })?;
-    let ha = pair.wait_for_verdict(side, "no-quorum")?;
+    let ha = pair.wait_for_ha_verdict(side, "no-quorum")?;
     // Both commands would work, but every output must suggest only `unfreeze`.
     let next = ha.get("checks").map(ToString::to_string);
     let named = next.is_some_and(|next| {

@@ -20,7 +20,7 @@ use crate::support::TrafficLoad;
 
 pub(crate) const CASES: &[Case] = &[
     case!(malformed_input_on_every_socket_is_counted_and_harmless),
-    case!(idle_connection_flood_does_not_exhaust_descriptors_or_affect_readiness).slow(),
+    case!(idle_connection_flood_does_not_exhaust_descriptors_or_affect_readiness).mark_as_slow(),
 ];
 
 fn malformed_input_on_every_socket_is_counted_and_harmless(sandbox: &Sandbox) -> Result<()> {
@@ -34,8 +34,14 @@ fn malformed_input_on_every_socket_is_counted_and_harmless(sandbox: &Sandbox) ->
     );
 
     for side in Side::BOTH {
-        send_garbage_to_raft(&pair.network.witness, (side.ha0_address(), 7400).into())?;
-        send_garbage_heartbeats(&pair.network.witness, (side.ha0_address(), 7401).into())?;
+        send_garbage_to_raft(
+            &pair.network.witness,
+            (side.switched_ha_address(), 7400).into(),
+        )?;
+        send_garbage_heartbeats(
+            &pair.network.witness,
+            (side.switched_ha_address(), 7401).into(),
+        )?;
     }
     send_garbage_adverts(&pair.network.client)?;
     send_garbage_frames(&pair.network.client)?;
@@ -67,7 +73,7 @@ fn idle_connection_flood_does_not_exhaust_descriptors_or_affect_readiness(
     pair.wait_for_replication(load.session_count())?;
 
     let flood = pair.network.witness.run(|| -> Result<Vec<TcpStream>> {
-        let targets = Side::BOTH.map(|side| SocketAddr::from((side.ha0_address(), 7400)));
+        let targets = Side::BOTH.map(|side| SocketAddr::from((side.switched_ha_address(), 7400)));
         let connect = |target: &SocketAddr| Ok(TcpStream::connect(target)?);
         targets
             .iter()

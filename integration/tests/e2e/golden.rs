@@ -17,31 +17,31 @@ use types::retention::Tier;
 
 use crate::TANDEM_BINARY;
 use crate::support::API_USER_SETTINGS;
-use crate::upgrade::{FINALIZE_ARGS, check_cold_start};
+use crate::upgrade::{FINALIZE_UPGRADE_ARGS, check_data_survives_full_restart};
 
 pub(crate) const CASES: &[Case] = &[
     Case::new("data_of_3e872bf7_opens", |it| {
-        check_archive_opens(
+        check_release_data_loads(
             it,
             FIRST_RELEASE,
             &FIRST_RELEASE.golden_path(DATA_ARCHIVE_NAME),
         )
     }),
     Case::new("data_of_dae33d6f_opens", |it| {
-        check_archive_opens(
+        check_release_data_loads(
             it,
             SECOND_RELEASE,
             &SECOND_RELEASE.golden_path(DATA_ARCHIVE_NAME),
         )
     }),
     Case::new("new_data_of_3e872bf7_opens", |it| {
-        check_fresh_archive_opens(it, FIRST_RELEASE)
+        record_and_load_release_data(it, FIRST_RELEASE)
     })
-    .slow(),
+    .mark_as_slow(),
     Case::new("new_data_of_dae33d6f_opens", |it| {
-        check_fresh_archive_opens(it, SECOND_RELEASE)
+        record_and_load_release_data(it, SECOND_RELEASE)
     })
-    .slow(),
+    .mark_as_slow(),
 ];
 
 const DATA_ARCHIVE_NAME: &str = "data-*.tar.gz";
@@ -49,8 +49,8 @@ const DATA_ARCHIVE_NAME: &str = "data-*.tar.gz";
 const NODE_A: Member = Member::Node(Side::A);
 const NODE_B: Member = Member::Node(Side::B);
 
-/// Metric retention settings with short intervals, so that a long-tier segment is completed and converted to the TMS2
-/// format within seconds.
+/// Metric retention settings with short intervals. Within seconds, they make the node complete a segment of its
+/// long-term metric history and convert it to the TMS2 file format.
 const RETENTION_SETTINGS: &[&str] = &[
     "router pair system metrics retention short interval 1s",
     "router pair system metrics retention short duration 1m",
@@ -65,14 +65,14 @@ const RETENTION_SETTINGS: &[&str] = &[
 /// Stored metric history: the start, end, sample count and sum of each point, keyed by tier and series.
 type MetricHistory = BTreeMap<String, Vec<(u64, u64, u32, String)>>;
 
-fn check_fresh_archive_opens(sandbox: &Sandbox, release: Release) -> Result<()> {
+fn record_and_load_release_data(sandbox: &Sandbox, release: Release) -> Result<()> {
     let archive = release.golden_output_path(DATA_ARCHIVE_NAME, sandbox.directory());
     record_data_archive(sandbox, release, &archive)?;
-    check_archive_opens(sandbox, release, &archive)
+    check_release_data_loads(sandbox, release, &archive)
 }
 
-fn check_archive_opens(sandbox: &Sandbox, release: Release, archive: &Path) -> Result<()> {
-    let mut pair = prepare_sled_redb_pair(sandbox, TANDEM_BINARY)?;
+fn check_release_data_loads(sandbox: &Sandbox, release: Release, archive: &Path) -> Result<()> {
+    let mut pair = pair_with_sled_and_redb_stores(sandbox, TANDEM_BINARY)?;
     pair.extract_archive(archive)?;
     let (records, expected): (Vec<Value>, MetricHistory) =
         serde_json::from_slice(&fs::read(pair.directory().join("expected.json"))?)?;
@@ -81,26 +81,26 @@ fn check_archive_opens(sandbox: &Sandbox, release: Release, archive: &Path) -> R
 
     pair.start(NODE_A)?;
     pair.wait_until_active(Side::A)?;
-    if release.cluster_version < ClusterVersion::NEWEST {
-        pair.run_cli(Side::A, FINALIZE_ARGS)?
+    if release.cluster_version < ClusterVersion::NEWEST_SUPPORTED {
+        pair.run_cli(Side::A, FINALIZE_UPGRADE_ARGS)?
             .expect_exit(1, &["member b, which does not answer"])?;
     }
     pair.start(NODE_B)?;
     pair.wait_until_ready()?;
-    pair.wait_for_stored_records(&records)?;
-    pair.wait_for_version(release.cluster_version)?;
-    pair.run_cli(Side::B, FINALIZE_ARGS)?
+    pair.wait_for_config_and_events(&records)?;
+    pair.wait_for_cluster_version(release.cluster_version)?;
+    pair.run_cli(Side::B, FINALIZE_UPGRADE_ARGS)?
         .expect_success("No upgrade is in progress")?;
-    check_cold_start(&mut pair, QuorumMode::Freeze, &records)?;
-    check_newer_store_is_refused(&mut pair)
+    check_data_survives_full_restart(&mut pair, QuorumMode::Freeze, &records)?;
+    check_future_store_version_refused(&mut pair)
 }
 
-fn check_newer_store_is_refused(pair: &mut Pair) -> Result<()> {
+fn check_future_store_version_refused(pair: &mut Pair) -> Result<()> {
     for member in [NODE_A, NODE_B] {
         pair.kill(member)?;
         let data = pair.member_dir(member).join("data");
         let marker = data.join("control/cluster-version");
-        ensure!(fs::read_to_string(&marker)? == format!("{}\n", ClusterVersion::NEWEST));
+        ensure!(fs::read_to_string(&marker)? == format!("{}\n", ClusterVersion::NEWEST_SUPPORTED));
         fs::write(marker, "99\n")?;
         let before = read_files_recursively(&data)?;
         pair.start(member)?;
@@ -108,7 +108,7 @@ fn check_newer_store_is_refused(pair: &mut Pair) -> Result<()> {
         let message = pair.log_tail(member, 1);
         let both = format!(
             "version 99, and the newest that this build supports is {}",
-            ClusterVersion::NEWEST
+            ClusterVersion::NEWEST_SUPPORTED
         );
         ensure!(message.contains(&both), "{message}");
         ensure!(
@@ -120,7 +120,7 @@ fn check_newer_store_is_refused(pair: &mut Pair) -> Result<()> {
 }
 
 fn record_data_archive(sandbox: &Sandbox, release: Release, archive: &Path) -> Result<()> {
-    let mut pair = prepare_sled_redb_pair(sandbox, &release.binary_path()?)?;
+    let mut pair = pair_with_sled_and_redb_stores(sandbox, &release.binary_path()?)?;
     pair.start(NODE_A)?;
     pair.start(NODE_B)?;
     pair.wait_until_ready()?;
@@ -136,7 +136,7 @@ fn record_data_archive(sandbox: &Sandbox, release: Release, archive: &Path) -> R
     pair.start(NODE_B)?;
     let active = pair.wait_until_ready()?;
     pair.commit_settings(active, API_USER_SETTINGS)?;
-    pair.wait_for_verdict(active, "protected")?;
+    pair.wait_for_ha_verdict(active, "protected")?;
     pair.run_cli(active, &["request", "ha", "switchover"])?
         .expect_exit(0, &[])?;
     wait::until_true("both kinds of metrics file", || {
@@ -146,7 +146,7 @@ fn record_data_archive(sandbox: &Sandbox, release: Release, archive: &Path) -> R
             .all(|magic| files.values().any(|it| it.starts_with(*magic))))
     })?;
     let records = pair.config_history_and_events(Side::A)?;
-    pair.wait_for_stored_records(&records)?;
+    pair.wait_for_config_and_events(&records)?;
     pair.terminate(NODE_B)?;
     pair.terminate(NODE_A)?;
     fs::write(
@@ -156,15 +156,15 @@ fn record_data_archive(sandbox: &Sandbox, release: Release, archive: &Path) -> R
     pair.create_archive(archive, &["a/data", "b/data", "expected.json"])
 }
 
-fn prepare_sled_redb_pair(sandbox: &Sandbox, program: &str) -> Result<Pair> {
+fn pair_with_sled_and_redb_stores(sandbox: &Sandbox, program: &str) -> Result<Pair> {
     let edit =
         |_: &str, text: &str| text.replace("node = \"b\"\n", "node = \"b\"\nstore = \"redb\"\n");
-    Pair::prepare(
+    Pair::build_without_starting(
         sandbox,
         program,
         PairOptions {
             quorum_mode: QuorumMode::Freeze,
-            edit_file: &edit,
+            rewrite_generated_file: &edit,
             ..PairOptions::default()
         },
     )

@@ -5,14 +5,14 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::sockets::{tcp_pair, transfer_bulk};
+use integration::sockets::{check_two_way_bulk_transfer, connect_client_to_server};
 use integration::{Pair, PairOptions, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::link::LinkFault;
 use lab::sandbox::Sandbox;
 use lab::topology::pair_witness::{SERVER, SERVER_V6};
-use lab::topology::{GroupLayout, Side};
+use lab::topology::{RedundancyGroupLayout, Side};
 use lab::traffic::UdpProbe;
 use serde_json::{Value, json};
 
@@ -20,16 +20,16 @@ use crate::TANDEM_BINARY;
 use crate::support::{ECHO_PORT, TrafficLoad};
 
 pub(crate) const CASES: &[Case] = &[
-    case!(either_node_takes_over_the_sessions_of_both_groups),
-    case!(upload_session_moves_to_its_ingress_node_and_survives_its_failure).slow(),
-    case!(groups_switch_over_individually_without_loss)
-        .slow()
-        .exclusive(),
-    case!(all_groups_move_to_one_node_when_the_fabric_is_lost).slow(),
-    case!(replies_leave_through_the_peer_when_the_session_owner_has_no_link).slow(),
-    case!(replies_avoid_a_link_that_silently_drops_frames).slow(),
-    case!(group_does_not_move_to_a_node_isolated_from_its_network).slow(),
-    case!(node_without_lan_link_releases_the_wan_group_on_fabric_loss).slow(),
+    case!(either_node_takes_over_the_sessions_of_both_redundancy_groups),
+    case!(upload_session_moves_to_its_ingress_node_and_survives_its_failure).mark_as_slow(),
+    case!(redundancy_groups_switch_over_individually_without_loss)
+        .mark_as_slow()
+        .run_alone(),
+    case!(all_redundancy_groups_move_to_one_node_when_the_fabric_link_is_lost).mark_as_slow(),
+    case!(replies_leave_through_the_peer_when_the_session_owner_has_no_link).mark_as_slow(),
+    case!(replies_avoid_a_link_that_silently_drops_frames).mark_as_slow(),
+    case!(redundancy_group_does_not_move_to_a_node_isolated_from_its_network).mark_as_slow(),
+    case!(node_without_lan_link_releases_the_wan_group_on_fabric_loss).mark_as_slow(),
 ];
 
 const LOAD_CONNECTIONS: u32 = 30;
@@ -38,17 +38,17 @@ const PREFERRED_NODES: [Side; 2] = [Side::A, Side::B];
 const MAX_TOLERATED_PROBE_LOSSES: u64 = 5;
 
 /// Starts a pair with each group on its preferred node, and traffic that crosses the fabric.
-fn start_active_active(sandbox: &Sandbox, advertisement_ms: u16) -> Result<(Pair, TrafficLoad)> {
+fn start_active_active(sandbox: &Sandbox, vrrp_interval_ms: u16) -> Result<(Pair, TrafficLoad)> {
     let files = PairOptions {
-        advertisement_ms,
-        group_layout: GroupLayout::PerInterface,
+        vrrp_interval_ms,
+        group_layout: RedundancyGroupLayout::PerInterface,
         ..PairOptions::default()
     };
-    let mut pair = Pair::prepare(sandbox, TANDEM_BINARY, files)?;
+    let mut pair = Pair::build_without_starting(sandbox, TANDEM_BINARY, files)?;
     for member in Member::ALL {
         pair.start(member)?;
     }
-    wait_until_protected(&pair, PREFERRED_NODES)?;
+    wait_until_redundant_and_active_on(&pair, PREFERRED_NODES)?;
     let load = TrafficLoad::start(&pair, LOAD_CONNECTIONS)?;
     pair.wait_for_replication(load.session_count())?;
     Ok((pair, load))
@@ -69,10 +69,10 @@ fn wait_for_active_nodes(pair: &Pair, queried: Side, [lan, wan]: [Side; 2]) -> R
 
 /// Waits until both nodes report the LAN and WAN groups as active on the nodes in `places`, and the verdict
 /// "protected".
-fn wait_until_protected(pair: &Pair, places: [Side; 2]) -> Result<()> {
+fn wait_until_redundant_and_active_on(pair: &Pair, places: [Side; 2]) -> Result<()> {
     for side in Side::BOTH {
         wait_for_active_nodes(pair, side, places)?;
-        pair.wait_for_verdict(side, "protected")?;
+        pair.wait_for_ha_verdict(side, "protected")?;
     }
     Ok(())
 }
@@ -80,13 +80,13 @@ fn wait_until_protected(pair: &Pair, places: [Side; 2]) -> Result<()> {
 /// Transfers data on new IPv4 and IPv6 connections, with frames that must be fragmented on the HA links.
 fn check_bulk_transfer(pair: &Pair) -> Result<()> {
     for server in [IpAddr::from(SERVER), SERVER_V6.into()] {
-        let (mut client, mut server, _) = tcp_pair(&pair.network, server)?;
-        transfer_bulk(&mut client, &mut server)?;
+        let (mut client, mut server, _) = connect_client_to_server(&pair.network, server)?;
+        check_two_way_bulk_transfer(&mut client, &mut server)?;
     }
     Ok(())
 }
 
-fn either_node_takes_over_the_sessions_of_both_groups(sandbox: &Sandbox) -> Result<()> {
+fn either_node_takes_over_the_sessions_of_both_redundancy_groups(sandbox: &Sandbox) -> Result<()> {
     let (mut pair, mut load) = start_active_active(sandbox, 100)?;
     check_bulk_transfer(&pair)?;
     ensure!(pair.session_metric(Side::A, "fabric-packets-crossed")? > 0.0);
@@ -97,9 +97,9 @@ fn either_node_takes_over_the_sessions_of_both_groups(sandbox: &Sandbox) -> Resu
         load.wait_until_flowing()?;
         load.open_connections(&pair, LOAD_CONNECTIONS)?;
 
-        pair.network.plug_in(lost)?;
+        pair.network.restore_all_node_links(lost)?;
         pair.start(Member::Node(lost))?;
-        wait_until_protected(&pair, PREFERRED_NODES)?;
+        wait_until_redundant_and_active_on(&pair, PREFERRED_NODES)?;
         load.wait_until_flowing()?;
     }
     load.stop_and_verify()
@@ -109,7 +109,7 @@ fn upload_session_moves_to_its_ingress_node_and_survives_its_failure(
     sandbox: &Sandbox,
 ) -> Result<()> {
     let (mut pair, load) = start_active_active(sandbox, 100)?;
-    let (mut client, mut server, _) = tcp_pair(&pair.network, SERVER.into())?;
+    let (mut client, mut server, _) = connect_client_to_server(&pair.network, SERVER.into())?;
     let mut upload = |kilobytes| {
         (0..kilobytes / 16).try_for_each(|_| {
             client.write_all(&[7; 16_000])?;
@@ -141,13 +141,13 @@ fn upload_session_moves_to_its_ingress_node_and_survives_its_failure(
     pair.network.cut(Side::A, &port, LinkFault::SilentDrop)?;
     upload(160)?;
     pair.network.restore(Side::A, &port)?;
-    wait_until_protected(&pair, PREFERRED_NODES)?;
+    wait_until_redundant_and_active_on(&pair, PREFERRED_NODES)?;
     pair.power_off(Side::A)?;
     wait_for_active_nodes(&pair, Side::B, [Side::B; 2])?;
-    transfer_bulk(&mut client, &mut server)
+    check_two_way_bulk_transfer(&mut client, &mut server)
 }
 
-fn groups_switch_over_individually_without_loss(sandbox: &Sandbox) -> Result<()> {
+fn redundancy_groups_switch_over_individually_without_loss(sandbox: &Sandbox) -> Result<()> {
     let (pair, load) = start_active_active(sandbox, 100)?;
     let target = SocketAddr::from((SERVER, ECHO_PORT));
     let probe = UdpProbe::start(&pair.network.client, target, Duration::from_millis(1))?;
@@ -158,11 +158,11 @@ fn groups_switch_over_individually_without_loss(sandbox: &Sandbox) -> Result<()>
         .expect_exit(1, &["run the command on node b"])?;
     request(Side::A, &["switchover", "--group", "dmz"])?.expect_exit(1, &["it has lan, wan"])?;
     request(Side::A, &["switchover"])?.expect_success("Node b is active for lan:")?;
-    wait_until_protected(&pair, [Side::B; 2])?;
+    wait_until_redundant_and_active_on(&pair, [Side::B; 2])?;
     request(Side::B, &["drill"])?.expect_exit(1, &["name one of them with --group"])?;
     request(Side::B, &["switchover", "--group", "wan"])?
         .expect_success("Node a is active for wan:")?;
-    wait_until_protected(&pair, [Side::B, Side::A])?;
+    wait_until_redundant_and_active_on(&pair, [Side::B, Side::A])?;
     request(Side::A, &["maintenance"])?.expect_success("Node b took over after")?;
     wait_for_active_nodes(&pair, Side::B, [Side::B; 2])?;
 
@@ -175,12 +175,14 @@ fn groups_switch_over_individually_without_loss(sandbox: &Sandbox) -> Result<()>
     load.stop_and_verify()
 }
 
-fn all_groups_move_to_one_node_when_the_fabric_is_lost(sandbox: &Sandbox) -> Result<()> {
-    let (pair, load) = start_active_active(sandbox, integration::VRRP_ONLY_ADVERTISEMENT_MS)?;
-    pair.network.cut_ha(Side::B)?;
+fn all_redundancy_groups_move_to_one_node_when_the_fabric_link_is_lost(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    let (pair, load) = start_active_active(sandbox, integration::VRRP_INTERVAL_WITHOUT_HA_LINK_MS)?;
+    pair.network.cut_ha_links(Side::B)?;
     wait_for_active_nodes(&pair, Side::A, [Side::A; 2])?;
     load.wait_until_flowing()?;
-    wait::throughout(Duration::from_secs(3), || {
+    wait::check_repeatedly_for(Duration::from_secs(3), || {
         ensure!(
             !pair.ha_status(Side::B)?.is_active(),
             "node b has a group again"
@@ -188,8 +190,8 @@ fn all_groups_move_to_one_node_when_the_fabric_is_lost(sandbox: &Sandbox) -> Res
         Ok(())
     })?;
 
-    pair.network.restore_ha(Side::B)?;
-    wait_until_protected(&pair, PREFERRED_NODES)?;
+    pair.network.restore_ha_links(Side::B)?;
+    wait_until_redundant_and_active_on(&pair, PREFERRED_NODES)?;
     load.wait_until_flowing()?;
     load.stop_and_verify()
 }
@@ -200,14 +202,14 @@ fn replies_leave_through_the_peer_when_the_session_owner_has_no_link(
     let (pair, load) = start_active_active(sandbox, 100)?;
     let port = pair.network.node(Side::B).lan.clone();
     pair.network.cut(Side::B, &port, LinkFault::CarrierLoss)?;
-    pair.wait_for_verdict(Side::B, "unprotected")?;
+    pair.wait_for_ha_verdict(Side::B, "unprotected")?;
     load.wait_until_flowing()?;
     // Neither node has resolved the client's IPv6 address yet.
     check_bulk_transfer(&pair)?;
     wait_for_active_nodes(&pair, Side::B, PREFERRED_NODES)?;
 
     pair.network.restore(Side::B, &port)?;
-    wait_until_protected(&pair, PREFERRED_NODES)?;
+    wait_until_redundant_and_active_on(&pair, PREFERRED_NODES)?;
     load.wait_until_flowing()?;
     load.stop_and_verify()
 }
@@ -221,8 +223,11 @@ fn replies_avoid_a_link_that_silently_drops_frames(sandbox: &Sandbox) -> Result<
     load.stop_and_verify()
 }
 
-fn group_does_not_move_to_a_node_isolated_from_its_network(sandbox: &Sandbox) -> Result<()> {
-    let (pair, _load) = start_active_active(sandbox, integration::VRRP_ONLY_ADVERTISEMENT_MS)?;
+fn redundancy_group_does_not_move_to_a_node_isolated_from_its_network(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    let (pair, _load) =
+        start_active_active(sandbox, integration::VRRP_INTERVAL_WITHOUT_HA_LINK_MS)?;
     let port = pair.network.node(Side::A).wan.clone();
     pair.network.cut(Side::A, &port, LinkFault::SilentDrop)?;
     let wait_for_text = |view, words| {
@@ -232,7 +237,7 @@ fn group_does_not_move_to_a_node_isolated_from_its_network(sandbox: &Sandbox) ->
     };
     wait_for_text("ha", "interface wan (wan0) has a carrier")?;
     wait_for_text("ha explain", "forwarding stops until it recovers")?;
-    pair.network.cut_ha(Side::B)?;
+    pair.network.cut_ha_links(Side::B)?;
     wait_for_text("redundancy-groups", "cannot take over this group")?;
     let history = pair.show(Side::B, "redundancy-groups")?.to_string();
     ensure!(
@@ -243,10 +248,10 @@ fn group_does_not_move_to_a_node_isolated_from_its_network(sandbox: &Sandbox) ->
 }
 
 fn node_without_lan_link_releases_the_wan_group_on_fabric_loss(sandbox: &Sandbox) -> Result<()> {
-    let (pair, load) = start_active_active(sandbox, integration::VRRP_ONLY_ADVERTISEMENT_MS)?;
+    let (pair, load) = start_active_active(sandbox, integration::VRRP_INTERVAL_WITHOUT_HA_LINK_MS)?;
     let port = pair.network.node(Side::B).lan.clone();
     pair.network.cut(Side::B, &port, LinkFault::CarrierLoss)?;
-    pair.network.cut_ha(Side::B)?;
+    pair.network.cut_ha_links(Side::B)?;
     wait_for_active_nodes(&pair, Side::A, [Side::A; 2])?;
     load.wait_until_flowing()?;
     load.stop_and_verify()

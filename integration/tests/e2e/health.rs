@@ -19,7 +19,7 @@ use crate::support::TrafficLoad;
 pub(crate) const CASES: &[Case] = &[
     case!(silently_dead_port_causes_failover_even_without_ha_links),
     case!(traffic_crosses_the_ha_link_if_each_node_has_a_dead_port),
-    case!(dead_port_without_link_checks_causes_no_failover).slow(),
+    case!(dead_port_without_link_checks_causes_no_failover).mark_as_slow(),
     case!(host_service_failure_causes_failover_unless_it_is_down_on_both_nodes),
     case!(peer_failure_is_reported_as_the_root_cause_of_the_quorum_alarm),
     case!(restarted_node_with_a_higher_epoch_does_not_preempt_the_active_node),
@@ -28,7 +28,7 @@ pub(crate) const CASES: &[Case] = &[
 fn pair_options(quorum_mode: QuorumMode) -> PairOptions<'static> {
     PairOptions {
         quorum_mode,
-        advertisement_ms: 250,
+        vrrp_interval_ms: 250,
         ..PairOptions::default()
     }
 }
@@ -45,7 +45,7 @@ fn start_under_load(
 
 fn wait_for_failed_check(pair: &Pair, side: Side, node: Side, text: &str) -> Result<()> {
     wait::until_true(text, || {
-        let checks = Value::from(pair.show_list(side, "ha", "checks")?).to_string();
+        let checks = Value::from(pair.show_nonempty_array(side, "ha", "checks")?).to_string();
         ensure!(
             checks.contains(&format!("node {}: {text}", node.name())),
             "{checks}"
@@ -56,7 +56,7 @@ fn wait_for_failed_check(pair: &Pair, side: Side, node: Side, text: &str) -> Res
 
 fn silently_dead_port_causes_failover_even_without_ha_links(sandbox: &Sandbox) -> Result<()> {
     let (mut pair, first, load) = start_under_load(sandbox, pair_options(QuorumMode::Freeze))?;
-    pair.network.cut_ha(first.other())?;
+    pair.network.cut_ha_links(first.other())?;
     pair.network
         .cut(first, &pair.network.node(first).wan, LinkFault::SilentDrop)?;
     pair.wait_until_active(first.other())?;
@@ -94,7 +94,7 @@ fn traffic_crosses_the_ha_link_if_each_node_has_a_dead_port(sandbox: &Sandbox) -
         network.restore(side, port)?;
     }
     pair.wait_until_ready()?;
-    pair.wait_for_verdict(active, "protected")?;
+    pair.wait_for_ha_verdict(active, "protected")?;
     load.wait_until_flowing()?;
     load.stop_and_verify()
 }
@@ -111,7 +111,7 @@ fn dead_port_without_link_checks_causes_no_failover(sandbox: &Sandbox) -> Result
     let (mut pair, active, _load) = start_under_load(
         sandbox,
         PairOptions {
-            edit_file: &edit,
+            rewrite_generated_file: &edit,
             ..pair_options(QuorumMode::Freeze)
         },
     )?;
@@ -142,7 +142,7 @@ fn host_service_failure_causes_failover_unless_it_is_down_on_both_nodes(
             .run(|| TcpListener::bind("0.0.0.0:22"))??)
     };
     let listener = listen(&pair, second)?;
-    pair.wait_for_version(types::ClusterVersion::NEWEST)?;
+    pair.wait_for_cluster_version(types::ClusterVersion::NEWEST_SUPPORTED)?;
     let lines = Side::BOTH.map(|it| {
         format!("router pair node {} device-interface lan network-interface lan host-service ssh access-policy lan permission allow", it.name())
     });
@@ -157,7 +157,7 @@ fn host_service_failure_causes_failover_unless_it_is_down_on_both_nodes(
     pair.expect_no_failover(second, Duration::from_secs(7))?;
 
     let _listeners = (listen(&pair, second)?, listen(&pair, first)?);
-    pair.wait_for_verdict(second, "protected")?;
+    pair.wait_for_ha_verdict(second, "protected")?;
     ensure!(
         pair.wait_until_ready()? == second,
         "the role moved during the repair"
@@ -170,7 +170,7 @@ fn peer_failure_is_reported_as_the_root_cause_of_the_quorum_alarm(sandbox: &Sand
     pair.kill(Member::Node(active.other()))?;
     pair.wait_for_alarm(active, "peer")?;
     pair.wait_for_alarm(active, "quorum")?;
-    let alarms = pair.show_list(active, "alarms", "alarms")?;
+    let alarms = pair.show_nonempty_array(active, "alarms", "alarms")?;
     let alarm = |kind| {
         alarms
             .iter()
@@ -181,7 +181,7 @@ fn peer_failure_is_reported_as_the_root_cause_of_the_quorum_alarm(sandbox: &Sand
         string_field(alarm("quorum")?, "caused_by") == string_field(alarm("peer")?, "id"),
         "{alarms:?}"
     );
-    let reply = pair.wait_for_verdict(active, "no-quorum")?;
+    let reply = pair.wait_for_ha_verdict(active, "no-quorum")?;
     let roots = array_field(&reply, "checks")
         .iter()
         .filter(|it| it.get("caused_by").is_none_or(Value::is_null));
@@ -223,7 +223,7 @@ fn restarted_node_with_a_higher_epoch_does_not_preempt_the_active_node(
     pair.wait_until_active(first)?;
     pair.start(Member::Node(second))?;
     ensure!(pair.wait_until_ready()? == first, "the role has moved");
-    let routers = pair.show_list(first, "vrrp", "virtual_routers")?;
+    let routers = pair.show_nonempty_array(first, "vrrp", "virtual_routers")?;
     ensure!(
         routers
             .iter()

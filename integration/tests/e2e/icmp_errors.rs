@@ -6,7 +6,8 @@ use std::net::IpAddr;
 use anyhow::{Result, ensure};
 use integration::icmp::{Family, IcmpSocket};
 use integration::sockets::{
-    bind_udp, connect_udp, receive_datagram, seeded_bytes, tcp_pair, transfer_bulk, udp_round_trip,
+    bind_udp, check_two_way_bulk_transfer, connect_client_to_server, connect_udp, receive_datagram,
+    seeded_bytes, udp_round_trip,
 };
 use integration::{Pair, PairOptions};
 use lab::harness::{Case, case};
@@ -121,7 +122,7 @@ fn start_with_small_wan_mtu(sandbox: &Sandbox) -> Result<(Pair, Side)> {
         sandbox,
         TANDEM_BINARY,
         PairOptions {
-            edit_file: &edit,
+            rewrite_generated_file: &edit,
             ..PairOptions::default()
         },
     )
@@ -168,8 +169,8 @@ fn check_packet_too_big(
     let (arrived, _) = receive_datagram(&server)?;
     ensure!(arrived == sent, "{} of {length} bytes", arrived.len());
 
-    let (mut client, mut server, _) = tcp_pair(&pair.network, address)?;
-    transfer_bulk(&mut client, &mut server)
+    let (mut client, mut server, _) = connect_client_to_server(&pair.network, address)?;
+    check_two_way_bulk_transfer(&mut client, &mut server)
 }
 
 fn gateway_fragments_oversized_packets_without_df(sandbox: &Sandbox) -> Result<()> {

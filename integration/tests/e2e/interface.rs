@@ -18,16 +18,16 @@ pub(crate) const CASES: &[Case] = &[case!(
     released_cli_api_and_config_interface_is_still_present
 )];
 
-type InterfaceItems = BTreeSet<String>;
+type PublicInterfaceNames = BTreeSet<String>;
 
 /// Checks that every command, API item and name of the releases still exists. Also writes the current list to the file
 /// `TANDEM_INTERFACE_OUTPUT`, if set.
 fn released_cli_api_and_config_interface_is_still_present(_: &Sandbox) -> Result<()> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let mut items = InterfaceItems::new();
+    let mut items = PublicInterfaceNames::new();
     collect_cli_items("tandem", &mut items)?;
     collect_api_items(&mut items)?;
-    collect_stable_names(&root, &mut items)?;
+    collect_config_and_metric_names(&root, &mut items)?;
     if let Some(file) = std::env::var_os("TANDEM_INTERFACE_OUTPUT") {
         std::fs::write(
             file,
@@ -53,7 +53,7 @@ fn help_text(line: &str) -> Result<String> {
     Ok(String::from_utf8(output.stdout)?)
 }
 
-fn collect_cli_items(line: &str, items: &mut InterfaceItems) -> Result<()> {
+fn collect_cli_items(line: &str, items: &mut PublicInterfaceNames) -> Result<()> {
     items.insert(format!("command {line}"));
     for section in help_text(line)?.split("\n\n") {
         let rows = section
@@ -78,7 +78,7 @@ fn collect_cli_items(line: &str, items: &mut InterfaceItems) -> Result<()> {
 
 /// Adds the gRPC methods, message fields, REST routes and WebSocket channels to `items`. The field names are also the
 /// JSON keys.
-fn collect_api_items(items: &mut InterfaceItems) -> Result<()> {
+fn collect_api_items(items: &mut PublicInterfaceNames) -> Result<()> {
     let pool = DescriptorPool::decode(proto::FILE_DESCRIPTOR_SET)?;
     for service in pool.services() {
         items.extend(service.methods().map(|it| {
@@ -113,7 +113,7 @@ fn collect_api_items(items: &mut InterfaceItems) -> Result<()> {
     Ok(())
 }
 
-fn collect_stable_names(root: &Path, items: &mut InterfaceItems) -> Result<()> {
+fn collect_config_and_metric_names(root: &Path, items: &mut PublicInterfaceNames) -> Result<()> {
     for place in schema::walk() {
         items.insert(format!("setting {}", place.path));
         if let Item::Leaf(leaf) = place.item {

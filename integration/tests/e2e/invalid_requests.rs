@@ -34,47 +34,53 @@ mod raw;
 use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] =
-    &[case!(invalid_api_requests_are_refused_and_change_nothing).slow()];
+    &[case!(invalid_api_requests_are_refused_and_change_nothing).mark_as_slow()];
 
 /// One week: the maximum maintenance time and the maximum token lifetime.
 const WEEK_MS: u64 = 7 * 86_400_000;
 /// The result label of a mutating request that succeeded because it changed nothing.
-const ACCEPTED_LABEL: &str = "obeyed";
+const NO_OP_SUCCESS_RESULT_LABEL: &str = "obeyed";
 /// The number of calls sent to each node.
-const CALLS_PER_NODE: usize = 3_000;
+const API_CALLS_PER_NODE: usize = 3_000;
 /// Random bytes from which each call is generated.
 const RANDOM_BYTES_PER_CALL: usize = 400;
 /// Calls between two checks of the cluster state.
-const CALLS_PER_CHECK: usize = 500;
+const API_CALLS_PER_STATE_CHECK: usize = 500;
 /// The largest request message that a node reads.
 const MAX_MESSAGE_BYTES: usize = types::MAX_CONFIGURATION_BYTES + 64 * 1024;
 /// Maximum length of an error message, which is shown on a terminal or logged.
-const MAX_ERROR_BYTES: usize = 5_000;
+const MAX_ERROR_MESSAGE_BYTES: usize = 5_000;
 
 fn invalid_api_requests_are_refused_and_change_nothing(sandbox: &Sandbox) -> Result<()> {
     let mut pair = Pair::bootstrap_first_node(sandbox, TANDEM_BINARY)?;
     pair.join_second_node()?;
     let methods = operator_api_methods()?;
-    let (before, written) = (ClusterSnapshot::capture(&pair)?, last_log_index(&pair)?);
+    let (before, written) = (
+        ApiMutableClusterState::capture(&pair)?,
+        last_log_index(&pair)?,
+    );
     let mut accepted = 0;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
     for (seed, side) in [(1, Side::A), (2, Side::B)] {
-        let noise = sockets::seeded_bytes(seed, CALLS_PER_NODE * RANDOM_BYTES_PER_CALL);
+        let noise = sockets::seeded_bytes(seed, API_CALLS_PER_NODE * RANDOM_BYTES_PER_CALL);
         let channel = runtime.block_on(raw::connect(&pair.api_socket(side)))?;
         let mut answers = BTreeMap::new();
         for (call, noise) in (1..).zip(noise.chunks(RANDOM_BYTES_PER_CALL)) {
             let asked = call_random_method(&channel, &methods, FuzzInput(noise));
             let answer = runtime.block_on(asked)?;
             *answers.entry(answer).or_insert(0) += 1;
-            if call % CALLS_PER_CHECK == 0 {
-                let after = ClusterSnapshot::capture(&pair)?;
+            if call % API_CALLS_PER_STATE_CHECK == 0 {
+                let after = ApiMutableClusterState::capture(&pair)?;
                 ensure!(after == before, "{after:?} was {before:?}");
             }
         }
         eprintln!("node {}: {answers:?}", side.name());
-        accepted += answers.get(ACCEPTED_LABEL).copied().unwrap_or(0);
+        accepted += answers
+            .get(NO_OP_SUCCESS_RESULT_LABEL)
+            .copied()
+            .unwrap_or(0);
     }
     // Refused requests must not be written to the Raft log.
     let written = self::last_log_index(&pair)? - written;
@@ -112,7 +118,7 @@ async fn call_random_method(
     let which = usize::from(input.read_u8()) % methods.len();
     let method = methods.get(which).context("there are methods")?;
     let message = generate::random_message(&method.input(), &mut input)?;
-    if would_take_effect(method.name(), &message) {
+    if is_valid_request_with_effects(method.name(), &message) {
         return Ok("not sent".to_owned());
     }
     let path = format!("/{}/{}", method.parent_service().full_name(), method.name());
@@ -126,7 +132,7 @@ async fn call_random_method(
         return Ok(if is_question {
             "answered"
         } else {
-            ACCEPTED_LABEL
+            NO_OP_SUCCESS_RESULT_LABEL
         }
         .to_owned());
     };
@@ -147,7 +153,7 @@ async fn call_random_method(
     };
     ensure!(codes.contains(&refusal.code()), "{refusal:?}: {}", sent());
     ensure!(
-        (1..MAX_ERROR_BYTES).contains(&error_text.len()),
+        (1..MAX_ERROR_MESSAGE_BYTES).contains(&error_text.len()),
         "{error_text:?}: {}",
         sent()
     );
@@ -164,7 +170,7 @@ fn is_decodable(method: &MethodDescriptor, message: &[u8]) -> bool {
 }
 
 /// Whether a generated request happens to be valid and would take effect. Such requests are not sent.
-fn would_take_effect(method: &str, message: &[u8]) -> bool {
+fn is_valid_request_with_effects(method: &str, message: &[u8]) -> bool {
     match method {
         "Rotate" | "FinalizeUpgrade" => <()>::decode(message).is_ok(),
         // Mutation can produce any address.
@@ -208,7 +214,7 @@ fn last_log_index(pair: &Pair) -> Result<u64> {
 
 /// A snapshot of the cluster state that an API request could change.
 #[derive(Debug, Eq, PartialEq)]
-struct ClusterSnapshot {
+struct ApiMutableClusterState {
     roles: [(String, String); 2],
     cluster_status: ClusterStatus,
     configuration: String,
@@ -216,7 +222,7 @@ struct ClusterSnapshot {
     tokens: Value,
 }
 
-impl ClusterSnapshot {
+impl ApiMutableClusterState {
     fn capture(pair: &Pair) -> Result<Self> {
         let [a, b] =
             Side::BOTH.map(|side| pair.ha_status(side).map(|seen| (seen.role, seen.epoch)));
@@ -224,7 +230,7 @@ impl ClusterSnapshot {
         let status: Value = serde_json::from_str(&status.text)?;
         Ok(Self {
             roles: [a?, b?],
-            cluster_status: pair.wait_for_settled_quorum()?,
+            cluster_status: pair.wait_for_normal_quorum_on_both()?,
             configuration: pair.wait_for_same_config()?,
             members: pair.member_names(Side::A)?,
             tokens: status.get("tokens").cloned().unwrap_or_default(),

@@ -11,8 +11,8 @@ use integration::{Pair, PairOptions, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::host::NetChange;
-use lab::link::{LinkFault, Wire};
-use lab::operator::{CommitOutcome, Operator};
+use lab::link::{DirectLink, LinkFault};
+use lab::operator::{CommandClient, CommitOutcome};
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 use lab::topology::pair_witness::ip_prefix;
@@ -24,16 +24,16 @@ use crate::support::TrafficLoad;
 
 pub(crate) const CASES: &[Case] = &[
     case!(loss_of_either_ha_link_is_reported_and_does_not_affect_traffic),
-    case!(ha_link_recovers_after_its_device_is_recreated).slow(),
+    case!(ha_link_recovers_after_its_device_is_recreated).mark_as_slow(),
     case!(losing_three_of_four_ha_links_affects_neither_commits_nor_traffic)
-        .slow()
-        .exclusive(),
+        .mark_as_slow()
+        .run_alone(),
     case!(commits_on_both_nodes_are_not_delayed_by_ha_link_loss)
-        .slow()
-        .exclusive(),
+        .mark_as_slow()
+        .run_alone(),
     case!(commits_are_not_delayed_by_ha_link_loss_with_slow_advertisements)
-        .slow()
-        .exclusive(),
+        .mark_as_slow()
+        .run_alone(),
 ];
 
 /// The longest acceptable commit on a machine that is busy with other tests. `tandem lab bench links` measures it on an
@@ -42,7 +42,7 @@ const MAX_COMMIT_TIME: Duration = Duration::from_secs(1);
 
 fn loss_of_either_ha_link_is_reported_and_does_not_affect_traffic(sandbox: &Sandbox) -> Result<()> {
     let files = PairOptions {
-        edit_file: &with_raft_on_both_links,
+        rewrite_generated_file: &with_raft_on_both_links,
         ..PairOptions::default()
     };
     let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, files)?;
@@ -50,7 +50,7 @@ fn loss_of_either_ha_link_is_reported_and_does_not_affect_traffic(sandbox: &Sand
     let epoch = pair.ha_status(active)?.epoch;
     let standby = active.other();
     wait_for_link_states(&pair, ["up", "up"])?;
-    wait_for_verdict(&pair, active, "protected")?;
+    wait_for_ha_verdict(&pair, active, "protected")?;
     let cost = pair.show(active, "stats ha what-if part ha-link name ha0")?;
     let figures = [0, 1, 2].map(|row| cost.pointer(&format!("/stats/{row}/value"))?.as_f64());
     ensure!(
@@ -63,9 +63,10 @@ fn loss_of_either_ha_link_is_reported_and_does_not_affect_traffic(sandbox: &Sand
 
     // Cut the standby from the switched HA network: Raft must use the other link.
     let node = pair.network.node(standby);
-    pair.network.cut(standby, &node.ha, LinkFault::SilentDrop)?;
+    pair.network
+        .cut(standby, &node.ha_switch_port, LinkFault::SilentDrop)?;
     wait_for_link_states(&pair, ["down", "up"])?;
-    wait_for_verdict(&pair, active, "degraded")?;
+    wait_for_ha_verdict(&pair, active, "degraded")?;
     let explained = pair.show(active, "ha explain")?;
     ensure!(
         explained.to_string().contains("\"name\":\"ha-links\""),
@@ -75,9 +76,9 @@ fn loss_of_either_ha_link_is_reported_and_does_not_affect_traffic(sandbox: &Sand
     pair.wait_for_replication(load.session_count())?;
     pair.expect_no_failover(active, Duration::from_secs(1))?;
     let node = pair.network.node(standby);
-    pair.network.restore(standby, &node.ha)?;
+    pair.network.restore(standby, &node.ha_switch_port)?;
     wait_for_link_states(&pair, ["up", "up"])?;
-    wait_for_verdict(&pair, active, "protected")?;
+    wait_for_ha_verdict(&pair, active, "protected")?;
 
     // Cut the direct link.
     let host = &pair.network.node(standby).host;
@@ -104,14 +105,14 @@ fn losing_three_of_four_ha_links_affects_neither_commits_nor_traffic(
     sandbox: &Sandbox,
 ) -> Result<()> {
     let files = PairOptions {
-        edit_file: &with_four_links,
+        rewrite_generated_file: &with_four_ha_links,
         ..PairOptions::default()
     };
-    let mut pair = Pair::prepare(sandbox, TANDEM_BINARY, files)?;
+    let mut pair = Pair::build_without_starting(sandbox, TANDEM_BINARY, files)?;
     let [a, b] = Side::BOTH.map(|side| &pair.network.node(side).host);
-    for link in EXTRA_LINKS {
+    for link in EXTRA_HA_LINK_NUMBERS {
         let device = format!("ha{link}");
-        Wire::between(a, b, &device)?;
+        DirectLink::between(a, b, &device)?;
         for (side, host) in Side::BOTH.into_iter().zip([a, b]) {
             host.apply(&[NetChange::Address(
                 &device,
@@ -133,7 +134,7 @@ fn losing_three_of_four_ha_links_affects_neither_commits_nor_traffic(
     let standby = active.other();
 
     // The last remaining link is one that no connection used at the start.
-    let ha0 = &pair.network.node(standby).ha;
+    let ha0 = &pair.network.node(standby).ha_switch_port;
     pair.network.cut(standby, ha0, LinkFault::SilentDrop)?;
     let mut states = ["down", "up", "up", "up"];
     for next in ["ha1", "ha2", ""] {
@@ -152,7 +153,7 @@ fn losing_three_of_four_ha_links_affects_neither_commits_nor_traffic(
         }
     }
     pair.expect_no_failover(active, Duration::from_secs(1))?;
-    let (done, slowest) = commits.stop()?;
+    let (done, slowest) = commits.stop_with_count_and_max_latency()?;
     ensure!(
         slowest < MAX_COMMIT_TIME,
         "one of {done} commits took {slowest:?}"
@@ -162,25 +163,26 @@ fn losing_three_of_four_ha_links_affects_neither_commits_nor_traffic(
 }
 
 /// The numbers of the extra direct HA links.
-const EXTRA_LINKS: [u8; 2] = [2, 3];
+const EXTRA_HA_LINK_NUMBERS: [u8; 2] = [2, 3];
 
 /// A node's address on the extra HA link `link`.
 const fn extra_link_address(link: u8, side: Side) -> Ipv4Addr {
-    let [.., host] = side.ha1_address().octets();
+    let [.., host] = side.direct_ha_address().octets();
     Ipv4Addr::new(198, 18, link, host)
 }
 
 /// Edits `node.toml` so that Raft and heartbeats use all four HA links.
-fn with_four_links(name: &str, text: &str) -> String {
+fn with_four_ha_links(name: &str, text: &str) -> String {
     let mut text = with_raft_on_both_links(name, text);
     for side in Side::BOTH {
-        let listening = format!("\"{}:7400\"", side.ha1_address());
-        let more = EXTRA_LINKS.map(|link| format!(", \"{}:7400\"", extra_link_address(link, side)));
+        let listening = format!("\"{}:7400\"", side.direct_ha_address());
+        let more = EXTRA_HA_LINK_NUMBERS
+            .map(|link| format!(", \"{}:7400\"", extra_link_address(link, side)));
         text = text.replacen(&listening, &(listening.clone() + &more.concat()), 1);
-        if !text.contains(&format!("local = \"{}:", side.ha1_address())) {
+        if !text.contains(&format!("local = \"{}:", side.direct_ha_address())) {
             continue;
         }
-        let more = EXTRA_LINKS.map(|link| {
+        let more = EXTRA_HA_LINK_NUMBERS.map(|link| {
             let [local, remote] = [side, side.other()].map(|side| extra_link_address(link, side));
             format!(
                 "\n[[ha-link]]\nname = \"ha{link}\"\nlocal = \"{local}:7401\"\nremote = \"{remote}:7401\"\n\
@@ -200,9 +202,12 @@ fn ha_link_recovers_after_its_device_is_recreated(sandbox: &Sandbox) -> Result<(
     let [a, b] = Side::BOTH.map(|side| &pair.network.node(side).host);
     b.apply(&[NetChange::Delete("ha1")])?;
     wait_for_link_states(&pair, ["up", "down"])?;
-    Wire::between(a, b, "ha1")?;
+    DirectLink::between(a, b, "ha1")?;
     for (side, host) in Side::BOTH.into_iter().zip([a, b]) {
-        host.apply(&[NetChange::Address("ha1", ip_prefix(side.ha1_address(), 30))])?;
+        host.apply(&[NetChange::Address(
+            "ha1",
+            ip_prefix(side.direct_ha_address(), 30),
+        )])?;
     }
     wait_for_link_states(&pair, ["up", "up"])?;
     ensure!(pair.wait_until_ready()? == active);
@@ -210,7 +215,7 @@ fn ha_link_recovers_after_its_device_is_recreated(sandbox: &Sandbox) -> Result<(
 }
 
 fn commits_on_both_nodes_are_not_delayed_by_ha_link_loss(sandbox: &Sandbox) -> Result<()> {
-    check_commits_during_link_loss(sandbox, PairOptions::default().advertisement_ms)
+    check_commits_during_link_loss(sandbox, PairOptions::default().vrrp_interval_ms)
 }
 
 /// Checks that Raft connections leave a failed HA link quickly, although slow advertisements declare the link down only
@@ -221,10 +226,10 @@ fn commits_are_not_delayed_by_ha_link_loss_with_slow_advertisements(
     check_commits_during_link_loss(sandbox, 1000)
 }
 
-fn check_commits_during_link_loss(sandbox: &Sandbox, advertisement_ms: u16) -> Result<()> {
+fn check_commits_during_link_loss(sandbox: &Sandbox, vrrp_interval_ms: u16) -> Result<()> {
     let files = PairOptions {
-        edit_file: &with_raft_on_both_links,
-        advertisement_ms,
+        rewrite_generated_file: &with_raft_on_both_links,
+        vrrp_interval_ms,
         ..PairOptions::default()
     };
     let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, files)?;
@@ -233,7 +238,7 @@ fn check_commits_during_link_loss(sandbox: &Sandbox, advertisement_ms: u16) -> R
     let commits = CommitLoad::start(&pair)?;
     commits.wait_for_progress()?;
     for _ in 0..2 {
-        let ha0 = &pair.network.node(standby).ha;
+        let ha0 = &pair.network.node(standby).ha_switch_port;
         pair.network.cut(standby, ha0, LinkFault::SilentDrop)?;
         commits.wait_for_progress()?;
         pair.network.restore(standby, ha0)?;
@@ -245,7 +250,7 @@ fn check_commits_during_link_loss(sandbox: &Sandbox, advertisement_ms: u16) -> R
         wire.apply(&[NetChange::Up("ha1")])?;
         wait_for_link_states(&pair, ["up", "up"])?;
     }
-    let (done, slowest) = commits.stop()?;
+    let (done, slowest) = commits.stop_with_count_and_max_latency()?;
     ensure!(
         slowest < MAX_COMMIT_TIME,
         "one of {done} commits took {slowest:?}"
@@ -263,7 +268,7 @@ fn check_commits_during_link_loss(sandbox: &Sandbox, advertisement_ms: u16) -> R
 
 /// A thread per node that commits configurations continuously, and fails on an unknown or failed outcome.
 struct CommitLoad {
-    stop: Arc<AtomicBool>,
+    stop_with_count_and_max_latency: Arc<AtomicBool>,
     commit_counts: [Arc<AtomicU64>; 2],
     threads: Vec<JoinHandle<Result<Duration>>>,
 }
@@ -271,16 +276,19 @@ struct CommitLoad {
 impl CommitLoad {
     fn start(pair: &Pair) -> Result<Self> {
         let mut commits = Self {
-            stop: Arc::default(),
+            stop_with_count_and_max_latency: Arc::default(),
             commit_counts: Default::default(),
             threads: Vec::new(),
         };
         let clock = Clock::start();
         for (side, done) in Side::BOTH.into_iter().zip(&commits.commit_counts) {
-            let operator = Operator::new(TANDEM_BINARY.as_ref(), &pair.api_socket(side));
+            let operator = CommandClient::new(TANDEM_BINARY.as_ref(), &pair.api_socket(side));
             let text = operator.running_config()?.text;
             let file = pair.directory().join(format!("operator-{}", side.name()));
-            let (stop, done) = (Arc::clone(&commits.stop), Arc::clone(done));
+            let (stop, done) = (
+                Arc::clone(&commits.stop_with_count_and_max_latency),
+                Arc::clone(done),
+            );
             commits.threads.push(std::thread::spawn(move || {
                 let (mut base, mut slowest) = (operator.running_config()?.revision, Duration::ZERO);
                 while !stop.load(Ordering::Relaxed) {
@@ -325,8 +333,9 @@ impl CommitLoad {
     }
 
     /// Stops committing, and returns the number of commits and the longest latency.
-    fn stop(self) -> Result<(u64, Duration)> {
-        self.stop.store(true, Ordering::Relaxed);
+    fn stop_with_count_and_max_latency(self) -> Result<(u64, Duration)> {
+        self.stop_with_count_and_max_latency
+            .store(true, Ordering::Relaxed);
         let mut slowest = Duration::ZERO;
         for operator in self.threads {
             let took = operator
@@ -349,8 +358,8 @@ fn with_raft_on_both_links(name: &str, text: &str) -> String {
     }
     let mut text = text.to_owned();
     for side in Side::BOTH {
-        let first = format!("\"{}:7400\"", side.ha0_address());
-        let both = format!("{first}, \"{}:7400\"", side.ha1_address());
+        let first = format!("\"{}:7400\"", side.switched_ha_address());
+        let both = format!("{first}, \"{}:7400\"", side.direct_ha_address());
         text = text.replacen(&first, &both, 1);
     }
     text
@@ -382,7 +391,7 @@ fn wait_for_link_states<const N: usize>(pair: &Pair, expected: [&str; N]) -> Res
     })
 }
 
-fn wait_for_verdict(pair: &Pair, side: Side, expected: &str) -> Result<()> {
+fn wait_for_ha_verdict(pair: &Pair, side: Side, expected: &str) -> Result<()> {
     wait::until_true(&format!("the verdict {expected}"), || {
         let reply = pair.show(side, "ha")?;
         let verdict = reply.get("verdict").and_then(Value::as_str);

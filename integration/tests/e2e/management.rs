@@ -15,19 +15,20 @@ use serde_json::Value;
 use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] = &[
-    case!(monitoring::example_monitoring_commands_print_the_expected_format).slow(),
-    case!(load::cpu_load_raises_an_alarm_on_both_nodes_that_clears_when_idle).slow(),
+    case!(monitoring::example_monitoring_commands_print_the_expected_format).mark_as_slow(),
+    case!(load::cpu_load_raises_an_alarm_on_both_nodes_that_clears_when_idle).mark_as_slow(),
     case!(load::session_bandwidth_is_reported_per_session_and_in_every_aggregate),
-    case!(load::nat_port_exhaustion_raises_an_alarm_with_usage_by_service_and_tenant).slow(),
+    case!(load::nat_port_exhaustion_raises_an_alarm_with_usage_by_service_and_tenant)
+        .mark_as_slow(),
     case!(monitoring::metric_history_and_events_survive_node_failure_and_resync_on_return),
     case!(reports::commit_reports_both_nodes_as_applied_and_logs_one_event),
     case!(reports::switchover_is_reported_with_zero_outage_on_both_nodes),
     case!(reports::shell_accepts_pasted_prompts_and_validate_counts_affected_sessions),
-    case!(reports::a_configuration_near_the_size_limit_can_be_edited).slow(),
+    case!(reports::a_configuration_near_the_size_limit_can_be_edited).mark_as_slow(),
     case!(reports::control_characters_of_comments_are_escaped),
     case!(commits::concurrent_commits_have_one_winner_and_the_loser_can_rebase),
     case!(commits::unconfirmed_commit_is_rolled_back_by_the_surviving_node),
-    case!(commits::commits_stay_atomic_when_a_node_is_killed_during_200_commits).slow(),
+    case!(commits::commits_stay_atomic_when_a_node_is_killed_during_200_commits).mark_as_slow(),
     case!(commits::roles_restrict_users_and_api_keys_and_no_secret_is_exposed),
 ];
 

@@ -3,8 +3,8 @@
 use std::net::UdpSocket;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::flows::with_random_ports;
-use integration::partition::DataNetwork::{Lan, Wan};
+use integration::flows::with_random_nat_ports;
+use integration::partition::LanOrWan::{Lan, Wan};
 use integration::{Pair, sockets, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
@@ -17,10 +17,10 @@ use serde_json::Value;
 use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] = &[
-    case!(failed_node_can_be_removed_only_after_its_peer_forces_quorum).slow(),
-    case!(node_is_removed_and_replaced_without_restarting_its_peer).slow(),
-    case!(joined_node_with_a_missing_device_still_votes_and_reports_it).slow(),
-    case!(active_role_is_recorded_after_its_cluster_generation_is_superseded).slow(),
+    case!(failed_node_can_be_removed_only_after_its_peer_forces_quorum).mark_as_slow(),
+    case!(node_is_removed_and_replaced_without_restarting_its_peer).mark_as_slow(),
+    case!(joined_node_with_a_missing_device_still_votes_and_reports_it).mark_as_slow(),
+    case!(active_role_is_committed_again_after_the_peers_forced_quorum_wins).mark_as_slow(),
 ];
 
 /// The name of a network device that does not exist.
@@ -28,9 +28,9 @@ const MISSING_DEVICE: &str = "lan7";
 /// Exit code of a refused command.
 const EXIT_REFUSED: i32 = 1;
 /// Exit code of a command that requires `--force`.
-const EXIT_NEEDS_FORCE: i32 = 5;
+const EXIT_NEEDS_FORCE_FLAG: i32 = 5;
 /// Exit code of a node that was removed from the cluster.
-const EXIT_REMOVED: i32 = 8;
+const EXIT_REMOVED_FROM_CLUSTER: i32 = 8;
 
 fn failed_node_can_be_removed_only_after_its_peer_forces_quorum(sandbox: &Sandbox) -> Result<()> {
     let mut pair = bootstrap_and_join(sandbox)?;
@@ -40,7 +40,8 @@ fn failed_node_can_be_removed_only_after_its_peer_forces_quorum(sandbox: &Sandbo
     pair.kill(Member::Node(lost))?;
     pair.wait_until_active(left)?;
     pair.wait_for_cluster_status(left, "the freeze and its end", |seen| {
-        seen.quorum_state == "frozen" && seen.has_reason("tandem request cluster unfreeze")
+        seen.quorum_state == "frozen"
+            && seen.quorum_reason_contains("tandem request cluster unfreeze")
     })?;
     let expected_hint = ["nothing was changed", "tandem request cluster unfreeze"];
     pair.run_cli(left, &remove)?
@@ -53,7 +54,7 @@ fn failed_node_can_be_removed_only_after_its_peer_forces_quorum(sandbox: &Sandbo
         .expect_success("Generation 2")?;
     pair.run_cli(left, &remove)?.expect_success(lost.name())?;
     ensure!(pair.member_names(left)? == ["a"], "it has gone");
-    wait_until_peer_is_gone(&pair, left)?;
+    wait_until_peer_not_in_status(&pair, left)?;
     pair.run_cli(left, &remove)?
         .expect_exit(EXIT_REFUSED, &["there is no member b"])?;
     let text = pair.config_with_tenant("alone")?;
@@ -64,12 +65,15 @@ fn failed_node_can_be_removed_only_after_its_peer_forces_quorum(sandbox: &Sandbo
     pair.start(Member::Node(lost))?;
     let end = pair.wait_for_exit(Member::Node(lost))?;
     let log = pair.log_tail(Member::Node(lost), 5);
-    ensure!(end.code() == Some(EXIT_REMOVED), "{end}: {log}");
+    ensure!(
+        end.code() == Some(EXIT_REMOVED_FROM_CLUSTER),
+        "{end}: {log}"
+    );
     ensure!(log.contains("tandem cluster join"), "{log}");
     let seen = pair.cluster_status(left)?;
-    ensure!(seen.generation.0 == 2, "{seen:?}");
+    ensure!(seen.generation_and_founding_node.0 == 2, "{seen:?}");
     ensure!(pair.member_names(left)? == ["a"], "it is back");
-    wait_until_peer_is_gone(&pair, left)?;
+    wait_until_peer_not_in_status(&pair, left)?;
     ensure!(pair.running_config(left)? == text);
     pair.check_running()
 }
@@ -77,20 +81,20 @@ fn failed_node_can_be_removed_only_after_its_peer_forces_quorum(sandbox: &Sandbo
 fn node_is_removed_and_replaced_without_restarting_its_peer(sandbox: &Sandbox) -> Result<()> {
     let mut pair = bootstrap_and_join(sandbox)?;
     let (stays, goes) = (Side::A, Side::B);
-    let text = with_random_ports("site.conf", &pair.running_config(stays)?);
+    let text = with_random_nat_ports("site.conf", &pair.running_config(stays)?);
     pair.commit(stays, &text)?.expect_success("is committed")?;
     // Each node of a pair has half of the preassigned port blocks; a single node has all of them.
     let mut senders = Vec::new();
-    ensure!(used_nat_port_block_parities(&pair, &mut senders)? == [true, false]);
+    ensure!(nat_port_block_parities_in_use(&pair, &mut senders)? == [true, false]);
     let process = pair.process_id(Member::Node(stays))?;
     let index = pair.member_id(stays, goes)?;
     pair.run_cli(stays, &["cluster", "remove", goes.name()])?
         .expect_success(goes.name())?;
     let end = pair.wait_for_exit(Member::Node(goes))?;
-    ensure!(end.code() == Some(EXIT_REMOVED), "{end}");
-    wait_until_peer_is_gone(&pair, stays)?;
+    ensure!(end.code() == Some(EXIT_REMOVED_FROM_CLUSTER), "{end}");
+    wait_until_peer_not_in_status(&pair, stays)?;
     wait::until_true("the ports of both halves", || {
-        Ok(used_nat_port_block_parities(&pair, &mut senders)? == [true, true])
+        Ok(nat_port_block_parities_in_use(&pair, &mut senders)? == [true, true])
     })?;
 
     // Join a new machine with the old name and addresses.
@@ -104,12 +108,12 @@ fn node_is_removed_and_replaced_without_restarting_its_peer(sandbox: &Sandbox) -
     );
     let seen = pair.show(stays, "ha drift")?.to_string();
     ensure!(seen.contains("programmed on b with agreed here"), "{seen}");
-    ensure!(used_nat_port_block_parities(&pair, &mut senders)? == [true, false]);
+    ensure!(nat_port_block_parities_in_use(&pair, &mut senders)? == [true, false]);
 
     // The new member counts for the quorum, and is named when it is missing.
     pair.kill(Member::Node(goes))?;
     pair.wait_for_cluster_status(stays, "the freeze", |seen| {
-        seen.quorum_state == "frozen" && seen.has_reason("start node b")
+        seen.quorum_state == "frozen" && seen.quorum_reason_contains("start node b")
     })?;
     ensure!(pair.process_id(Member::Node(stays))? == process);
     pair.check_running()
@@ -124,7 +128,7 @@ fn joined_node_with_a_missing_device_still_votes_and_reports_it(sandbox: &Sandbo
         format!("{a}{}", b.replacen(from, to, 1))
     };
     let mistaken = |_: &str, text: &str| of_b(text, "lan0", MISSING_DEVICE);
-    let mut pair = Pair::bootstrap_first_node_with(sandbox, TANDEM_BINARY, &mistaken)?;
+    let mut pair = Pair::bootstrap_with_edited_files(sandbox, TANDEM_BINARY, &mistaken)?;
     pair.start_second_node()?;
     let lacks = format!("there is no network device '{MISSING_DEVICE}'");
     wait::until_true("b to say what it lacks", || {
@@ -144,9 +148,9 @@ fn joined_node_with_a_missing_device_still_votes_and_reports_it(sandbox: &Sandbo
     pair.check_running()
 }
 
-/// Checks that the active role is recorded again after an operator forces a quorum on both nodes during a partition and
-/// the active node's cluster generation is superseded.
-fn active_role_is_recorded_after_its_cluster_generation_is_superseded(
+/// Checks that the active node commits its role again after its Raft log is replaced. An operator forces a quorum on
+/// both nodes during a partition, and the other node's cluster generation wins when the partition heals.
+fn active_role_is_committed_again_after_the_peers_forced_quorum_wins(
     sandbox: &Sandbox,
 ) -> Result<()> {
     let mut pair = bootstrap_and_join(sandbox)?;
@@ -167,18 +171,18 @@ fn active_role_is_recorded_after_its_cluster_generation_is_superseded(
 
     pair.heal_partition(winner, &[Lan, Wan])?;
     ensure!(pair.wait_until_ready()? == active, "the later epoch wins");
-    let together = pair.wait_for_settled_quorum()?;
+    let together = pair.wait_for_normal_quorum_on_both()?;
     ensure!(
-        together.generation == (2, winner.name().into()),
+        together.generation_and_founding_node == (2, winner.name().into()),
         "{together:?}"
     );
     pair.run_cli(winner, &["cluster", "remove", active.name()])?
-        .expect_exit(EXIT_NEEDS_FORCE, &["is the active router"])?;
+        .expect_exit(EXIT_NEEDS_FORCE_FLAG, &["is the active router"])?;
     pair.check_running()
 }
 
 /// Waits until the status of the node `left` no longer mentions or waits for its peer.
-fn wait_until_peer_is_gone(pair: &Pair, left: Side) -> Result<()> {
+fn wait_until_peer_not_in_status(pair: &Pair, left: Side) -> Result<()> {
     let lost = left.other().name();
     wait::until_true(&format!("{} to count {lost} no more", left.name()), || {
         let ha = pair.show(left, "ha")?;
@@ -206,11 +210,11 @@ fn wait_until_peer_is_gone(pair: &Pair, left: Side) -> Result<()> {
 /// Opens UDP sessions, and returns whether their NAT ports came from even and from odd preassigned port blocks.
 ///
 /// `senders` keeps the sockets open, since a reused client port would keep its mapping.
-fn used_nat_port_block_parities(pair: &Pair, senders: &mut Vec<UdpSocket>) -> Result<[bool; 2]> {
-    const SAMPLE_SESSIONS: usize = 48;
+fn nat_port_block_parities_in_use(pair: &Pair, senders: &mut Vec<UdpSocket>) -> Result<[bool; 2]> {
+    const NAT_PORT_SAMPLE_COUNT: usize = 48;
     let server = sockets::bind_udp(&pair.network.server, SERVER.into())?;
     let mut seen = [false; 2];
-    for _ in 0..SAMPLE_SESSIONS {
+    for _ in 0..NAT_PORT_SAMPLE_COUNT {
         let client = sockets::connect_udp(&pair.network.client, server.local_addr()?)?;
         client.send(b"hello")?;
         let (_, source) = sockets::receive_datagram(&server)?;
@@ -229,7 +233,7 @@ fn used_nat_port_block_parities(pair: &Pair, senders: &mut Vec<UdpSocket>) -> Re
 /// A ready pair, created with `cluster init` and `cluster join`.
 fn bootstrap_and_join(sandbox: &Sandbox) -> Result<Pair> {
     let mut pair = Pair::bootstrap_first_node(sandbox, TANDEM_BINARY)?;
-    wait_until_peer_is_gone(&pair, Side::A)?;
+    wait_until_peer_not_in_status(&pair, Side::A)?;
     pair.join_second_node()?;
     Ok(pair)
 }

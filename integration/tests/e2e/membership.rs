@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result, ensure};
 use integration::{Pair, PairOptions, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
-use lab::observe::{HaView, Observer};
+use lab::observe::{HaView, ShowClient};
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 use nix::mount::{MsFlags, mount, umount};
@@ -26,8 +26,8 @@ const WITNESS_MEMBER: Member = Member::Witness;
 
 /// The exit code of a refused `cluster` command.
 const EXIT_REFUSED: i32 = 1;
-const EXIT_NEEDS_FORCE: i32 = 5;
-const EXIT_REMOVED: i32 = 8;
+const EXIT_NEEDS_FORCE_FLAG: i32 = 5;
+const EXIT_REMOVED_FROM_CLUSTER: i32 = 8;
 
 fn documented_init_join_replace_and_remove_procedures_work(sandbox: &Sandbox) -> Result<()> {
     let mut site = TestCluster::prepare(sandbox)?;
@@ -36,8 +36,8 @@ fn documented_init_join_replace_and_remove_procedures_work(sandbox: &Sandbox) ->
     site.wait_for_voters(NODE_A, &["a"])?;
     site.join_second_node()?;
     // Neither node needs a restart to become protected.
-    site.wait_until_protected(NODE_A)?;
-    site.wait_until_protected(NODE_B)?;
+    site.wait_until_fully_redundant(NODE_A)?;
+    site.wait_until_fully_redundant(NODE_B)?;
     site.wait_for_quorum_policy("freeze")?;
     site.join_witness(NODE_A)?;
     site.wait_for_quorum_policy("witness")?;
@@ -64,7 +64,7 @@ struct TestCluster {
 impl TestCluster {
     fn prepare(sandbox: &Sandbox) -> Result<Self> {
         let site = Self {
-            pair: Pair::prepare(sandbox, TANDEM_BINARY, PairOptions::default())?,
+            pair: Pair::build_without_starting(sandbox, TANDEM_BINARY, PairOptions::default())?,
         };
         for member in Member::ALL {
             fs::remove_file(site.pair.member_dir(member).join("node.toml"))?;
@@ -84,7 +84,7 @@ impl TestCluster {
                 "--configuration",
                 &configuration,
             ]);
-            self.run_setup(NODE_A, &arguments)
+            self.run_init_or_join(NODE_A, &arguments)
         };
         let refused = run_init("c")?;
         ensure!(refused.status.code() == Some(EXIT_REFUSED), "{refused:?}");
@@ -100,7 +100,7 @@ impl TestCluster {
         let join = |site: &Self, name: &str, address: &str| {
             let mut arguments = vec!["join", "--token", &token, "--node", name];
             arguments.extend(["--address", address, "--ha-link", ha_link_argument(Side::B)]);
-            site.run_setup(NODE_B, &arguments)
+            site.run_init_or_join(NODE_B, &arguments)
         };
         for (name, address, why) in [
             ("bb", "198.18.0.2:7400", "has no node bb, it has a, b"),
@@ -137,7 +137,7 @@ impl TestCluster {
             "--ha-link",
             ha_link_argument(Side::B),
         ]);
-        let output = self.run_setup_in(NODE_B, &path, &arguments);
+        let output = self.run_init_or_join_in_directory(NODE_B, &path, &arguments);
         umount(&path)?;
         output
     }
@@ -146,7 +146,7 @@ impl TestCluster {
         let token = self.create_join_token(inviter, &["token", "--kind", "witness"])?;
         let mut arguments = vec!["join", "--token", &token, "--node", "w"];
         arguments.extend(["--address", "198.18.0.3:7400"]);
-        let joined = self.run_setup(WITNESS_MEMBER, &arguments)?;
+        let joined = self.run_init_or_join(WITNESS_MEMBER, &arguments)?;
         ensure!(joined.status.success(), "{joined:?}");
         self.pair.start(WITNESS_MEMBER)?;
         self.wait_until_all_vote()
@@ -172,15 +172,15 @@ impl TestCluster {
         let token = self.create_join_token(NODE_B, &["replace", "a"])?;
         let mut arguments = vec!["join", "--token", &token, "--address", "198.18.0.1:7400"];
         arguments.extend(["--ha-link", ha_link_argument(Side::A)]);
-        let joined = self.run_setup(NODE_A, &arguments)?;
+        let joined = self.run_init_or_join(NODE_A, &arguments)?;
         ensure!(joined.status.success(), "{joined:?}");
         self.pair.start(NODE_A)?;
         self.wait_until_all_vote()?;
         // The heartbeat key is rotated, so the lost machine's key is useless and both current nodes share the new one.
         let [a, b] = [self.heartbeat_key(NODE_A)?, self.heartbeat_key(NODE_B)?];
         ensure!(a == b && a != lost);
-        self.wait_until_protected(NODE_A)?;
-        self.wait_until_protected(NODE_B)
+        self.wait_until_fully_redundant(NODE_A)?;
+        self.wait_until_fully_redundant(NODE_B)
     }
 
     fn heartbeat_key(&self, member: Member) -> Result<String> {
@@ -197,7 +197,7 @@ impl TestCluster {
         };
         let refused = self.cluster_command(other, &["remove", active.name()])?;
         ensure!(
-            refused.status.code() == Some(EXIT_NEEDS_FORCE),
+            refused.status.code() == Some(EXIT_NEEDS_FORCE_FLAG),
             "{refused:?}"
         );
         let removed = self.cluster_command(other, &["remove", active.name(), "--force"])?;
@@ -215,7 +215,7 @@ impl TestCluster {
         );
         // The removed node must not start again.
         self.pair.start(active)?;
-        ensure!(self.pair.wait_for_exit(active)?.code() == Some(EXIT_REMOVED));
+        ensure!(self.pair.wait_for_exit(active)?.code() == Some(EXIT_REMOVED_FROM_CLUSTER));
         Ok(())
     }
 
@@ -223,7 +223,10 @@ impl TestCluster {
     fn expect_removed(&mut self, member: Member, by: &str) -> Result<()> {
         let end = self.pair.wait_for_exit(member)?;
         let log = self.pair.log_tail(member, 5);
-        ensure!(end.code() == Some(EXIT_REMOVED), "{end}: {log}");
+        ensure!(
+            end.code() == Some(EXIT_REMOVED_FROM_CLUSTER),
+            "{end}: {log}"
+        );
         ensure!(
             log.contains(by) && log.contains("tandem cluster join"),
             "{log}"
@@ -261,7 +264,7 @@ impl TestCluster {
         })
     }
 
-    fn wait_until_protected(&self, member: Member) -> Result<()> {
+    fn wait_until_fully_redundant(&self, member: Member) -> Result<()> {
         wait::until_true("the pair to be protected", || {
             let ha = self.show(member, "ha")?;
             let verdict = ha.get("verdict").and_then(Value::as_str);
@@ -314,11 +317,16 @@ impl TestCluster {
     }
 
     /// Runs `cluster init` or `cluster join` on the member's host.
-    fn run_setup(&self, member: Member, arguments: &[&str]) -> Result<Output> {
-        self.run_setup_in(member, &self.pair.member_dir(member), arguments)
+    fn run_init_or_join(&self, member: Member, arguments: &[&str]) -> Result<Output> {
+        self.run_init_or_join_in_directory(member, &self.pair.member_dir(member), arguments)
     }
 
-    fn run_setup_in(&self, member: Member, home: &Path, arguments: &[&str]) -> Result<Output> {
+    fn run_init_or_join_in_directory(
+        &self,
+        member: Member,
+        home: &Path,
+        arguments: &[&str],
+    ) -> Result<Output> {
         let mut command = Command::new(TANDEM_BINARY);
         command.arg("cluster").args(arguments).arg("--json");
         command.arg("--directory").arg(home);
@@ -341,8 +349,8 @@ impl TestCluster {
         self.pair.member_dir(member).join("data/tandem.sock")
     }
 
-    fn observer(&self, member: Member) -> Observer {
-        Observer::new(TANDEM_BINARY.as_ref(), &self.socket(member))
+    fn observer(&self, member: Member) -> ShowClient {
+        ShowClient::new(TANDEM_BINARY.as_ref(), &self.socket(member))
     }
 
     fn ha_status(&self, member: Member) -> Result<HaView> {

@@ -3,7 +3,7 @@
 use std::process::{Command, Output};
 
 use anyhow::{Context as _, Result, ensure};
-use integration::sockets::{tcp_pair, transfer_bulk};
+use integration::sockets::{check_two_way_bulk_transfer, connect_client_to_server};
 use integration::{Pair, PairOptions};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
@@ -39,8 +39,8 @@ const VIEWS_AND_EXPECTED_TEXT: [(&str, &str); 11] = [
 
 fn every_show_view_has_json_and_text_output(sandbox: &Sandbox) -> Result<()> {
     let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
-    let (mut client, mut server, _) = tcp_pair(&pair.network, SERVER.into())?;
-    transfer_bulk(&mut client, &mut server)?;
+    let (mut client, mut server, _) = connect_client_to_server(&pair.network, SERVER.into())?;
+    check_two_way_bulk_transfer(&mut client, &mut server)?;
     pair.wait_for_replication(1)?;
     for (view, word) in VIEWS_AND_EXPECTED_TEXT {
         for side in Side::BOTH {
@@ -80,7 +80,7 @@ fn every_show_view_has_json_and_text_output(sandbox: &Sandbox) -> Result<()> {
 
 fn both_nodes_report_the_same_sessions_leaders_and_configuration(sandbox: &Sandbox) -> Result<()> {
     let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
-    let (client, _server, seen) = tcp_pair(&pair.network, SERVER.into())?;
+    let (client, _server, seen) = connect_client_to_server(&pair.network, SERVER.into())?;
     pair.wait_for_replication(1)?;
     let port = client.local_addr()?.port().to_string();
     let [original, copy] = [active, active.other()].map(|side| {
@@ -157,7 +157,7 @@ fn the_shown_configuration_can_be_loaded_again(sandbox: &Sandbox) -> Result<()> 
 }
 
 fn validate_reports_every_problem_with_its_line(sandbox: &Sandbox) -> Result<()> {
-    let pair = Pair::prepare(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let pair = Pair::build_without_starting(sandbox, TANDEM_BINARY, PairOptions::default())?;
     let file = pair.member_dir(Member::Node(Side::A)).join("site.conf");
     let text = std::fs::read_to_string(&file)?;
     let wrong = text.replacen("vrid  10", "vrid  256", 1).replacen(

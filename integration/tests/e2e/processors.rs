@@ -12,7 +12,7 @@ use crate::TANDEM_BINARY;
 use crate::support::TrafficLoad;
 
 pub(crate) const CASES: &[Case] = &[
-    case!(sessions_on_three_processors_survive_failover_and_failback).slow(),
+    case!(sessions_on_three_processors_survive_failover_and_failback).mark_as_slow(),
     case!(processor_count_changes_without_breaking_connections),
 ];
 
@@ -27,7 +27,7 @@ fn sessions_on_three_processors_survive_failover_and_failback(sandbox: &Sandbox)
         _ => text.to_owned(),
     };
     let files = PairOptions {
-        edit_file: &edit,
+        rewrite_generated_file: &edit,
         ..PairOptions::default()
     };
     let (mut pair, first) = Pair::start_all(sandbox, TANDEM_BINARY, files)?;
@@ -39,7 +39,7 @@ fn sessions_on_three_processors_survive_failover_and_failback(sandbox: &Sandbox)
     pair.wait_until_active(second)?;
     load.wait_until_flowing()?;
     load.open_connections(&pair, LOAD_CONNECTIONS)?;
-    pair.network.plug_in(first)?;
+    pair.network.restore_all_node_links(first)?;
     pair.start(Member::Node(first))?;
     pair.wait_until_ready()?;
     pair.wait_for_replication(load.session_count())?;
@@ -56,7 +56,7 @@ fn processor_count_changes_without_breaking_connections(sandbox: &Sandbox) -> Re
     let (mut pair, first) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
     let mut load = TrafficLoad::start(&pair, LOAD_CONNECTIONS)?;
     let text = pair.running_config(first)?;
-    let at_first = receive_modes(&pair, first)?;
+    let at_first = interface_io_backends(&pair, first)?;
     for count in [4, 2, 1, 3] {
         let committed = pair.commit(first, &with_processor_count(&text, count))?;
         committed.expect_success("is committed")?;
@@ -70,7 +70,7 @@ fn processor_count_changes_without_breaking_connections(sandbox: &Sandbox) -> Re
         load.open_connections(&pair, LOAD_CONNECTIONS)?;
         wait_for_sessions_on_each_processor(&pair, count, load.session_count())?;
         if count == 1 {
-            let now = receive_modes(&pair, first)?;
+            let now = interface_io_backends(&pair, first)?;
             ensure!(now == at_first, "{now:?} instead of {at_first:?}");
         }
     }
@@ -113,7 +113,7 @@ fn wait_for_sessions_on_each_processor(pair: &Pair, count: usize, sessions: u64)
 }
 
 /// The receive mode of each interface, which can depend on the number of session processors.
-fn receive_modes(pair: &Pair, side: Side) -> Result<Vec<String>> {
+fn interface_io_backends(pair: &Pair, side: Side) -> Result<Vec<String>> {
     let reply = pair.show(side, "interfaces")?;
     let interfaces = reply.get("interfaces").and_then(Value::as_array);
     let interfaces = interfaces.context("interfaces")?;

@@ -18,15 +18,18 @@ use crate::TANDEM_BINARY;
 use crate::support::TrafficLoad;
 
 pub(crate) const CASES: &[Case] = &[
-    case!(kills_while_the_cluster_forms_leave_one_configuration).slow(),
-    case!(kills_at_any_moment_under_traffic_lose_no_configuration).slow(),
-    case!(damaged_store_is_reported_quarantined_and_rebuilt_from_peers).slow(),
-    case!(full_disk_on_the_standby_is_reported_and_its_peer_keeps_working).slow(),
+    case!(nodes_agree_on_the_config_after_members_are_killed_during_cluster_formation)
+        .mark_as_slow(),
+    case!(kills_at_any_moment_under_traffic_lose_no_configuration).mark_as_slow(),
+    case!(damaged_store_is_reported_quarantined_and_rebuilt_from_peers).mark_as_slow(),
+    case!(full_disk_on_the_standby_is_reported_and_its_peer_keeps_working).mark_as_slow(),
     case!(active_node_keeps_forwarding_with_a_full_disk),
 ];
 
-fn kills_while_the_cluster_forms_leave_one_configuration(sandbox: &Sandbox) -> Result<()> {
-    let mut pair = Pair::prepare(sandbox, TANDEM_BINARY, PairOptions::default())?;
+fn nodes_agree_on_the_config_after_members_are_killed_during_cluster_formation(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    let mut pair = Pair::build_without_starting(sandbox, TANDEM_BINARY, PairOptions::default())?;
     for member in Member::ALL {
         pair.start(member)?;
     }
@@ -79,7 +82,7 @@ struct ScheduledKill {
 
 impl ScheduledKill {
     fn execute(&self, pair: &mut Pair) -> Result<()> {
-        let held = wait::throughout(self.delay, || pair.check_running());
+        let held = wait::check_repeatedly_for(self.delay, || pair.check_running());
         held.with_context(|| format!("before the kill of {}", self.victim.name()))?;
         pair.kill(self.victim)?;
         pair.start(self.victim)
@@ -114,11 +117,11 @@ fn running_revision_and_text(pair: &Pair, side: Side) -> Result<(u64, String)> {
 
 fn damaged_store_is_reported_quarantined_and_rebuilt_from_peers(sandbox: &Sandbox) -> Result<()> {
     /// A function that damages the bytes of a file.
-    type Damage = fn(&mut Vec<u8>);
+    type FileCorruptor = fn(&mut Vec<u8>);
     /// The name of sled's data file.
     const SLED_DATA_FILE: &str = "db";
     /// The kinds of damage, each as description, file name suffix and function.
-    const DAMAGE_CASES: [(&str, &str, Damage); 4] = [
+    const DAMAGE_CASES: [(&str, &str, FileCorruptor); 4] = [
         ("flipped data", SLED_DATA_FILE, |bytes| {
             flip_some_bytes(bytes);
         }),
@@ -188,7 +191,7 @@ fn list_files_recursively(directory: &Path) -> Result<Vec<PathBuf>> {
 fn full_disk_on_the_standby_is_reported_and_its_peer_keeps_working(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let (mut pair, disks) = pair_on_small_disks(sandbox, random_port_options())?;
+    let (mut pair, disks) = pair_on_small_disks(sandbox, random_nat_port_options())?;
     let active = pair.wait_until_ready()?;
     let full = Member::Node(active.other());
     let disk = disk_of(&disks, active.other())?;
@@ -213,12 +216,12 @@ fn full_disk_on_the_standby_is_reported_and_its_peer_keeps_working(
         Ok(names.any(|check| check.get("name").and_then(Value::as_str) == Some("storage")))
     })?;
     // The other members commit without this node, including commits submitted on it.
-    pair.wait_for_verdict(active.other(), "degraded")?;
+    pair.wait_for_ha_verdict(active.other(), "degraded")?;
     let next = pair.config_with_tenant("late")?;
     pair.commit(active.other(), &next)?.expect_exit(0, &[])?;
     // The node keeps running, and recovers without a restart once there is free space.
-    wait::throughout(Duration::from_secs(3), || pair.check_running())?;
-    disk.free_space()?;
+    wait::check_repeatedly_for(Duration::from_secs(3), || pair.check_running())?;
+    disk.remove_filler_file()?;
     ensure!(pair.wait_until_ready()? == active, "the role has moved");
     expect_disk_events_logged_once(&pair, full)?;
 
@@ -241,7 +244,7 @@ fn full_disk_on_the_standby_is_reported_and_its_peer_keeps_working(
 
     load.wait_until_flowing()?;
     load.open_connections(&pair, 5)?;
-    disk.free_space()?;
+    disk.remove_filler_file()?;
     ensure!(pair.wait_until_ready()? == active, "the role has moved");
     pair.wait_for_replication(load.session_count())?;
     load.stop_and_verify()
@@ -266,7 +269,7 @@ fn active_node_keeps_forwarding_with_a_full_disk(sandbox: &Sandbox) -> Result<()
             _ => text.to_owned(),
         };
         let files = PairOptions {
-            edit_file: &edit,
+            rewrite_generated_file: &edit,
             ..PairOptions::default()
         };
         check_forwarding_with_full_disk(sandbox, files).with_context(|| format!("on {store}"))?;
@@ -294,7 +297,7 @@ fn check_forwarding_with_full_disk(sandbox: &Sandbox, files: PairOptions<'_>) ->
 
     // With free space, the node votes for itself, becomes leader and commits its role, without a restart.
     let before = pair.process_id(Member::Node(survivor))?;
-    disk.free_space()?;
+    disk.remove_filler_file()?;
     wait::until_true("the survivor leads the control group", || {
         let leads = pair.show(survivor, "ha")?;
         let leader = leads.pointer("/leaders/control").and_then(Value::as_str);
@@ -319,7 +322,7 @@ fn pair_on_small_disks(
     sandbox: &Sandbox,
     files: PairOptions<'_>,
 ) -> Result<(Pair, Vec<TestFileSystem>)> {
-    let mut pair = Pair::prepare(sandbox, TANDEM_BINARY, files)?;
+    let mut pair = Pair::build_without_starting(sandbox, TANDEM_BINARY, files)?;
     let homes = Side::BOTH.map(|side| pair.member_dir(Member::Node(side)).join("data"));
     let disks = homes.iter().map(|path| TestFileSystem::mount(path));
     let disks: Vec<_> = disks.collect::<Result<_>>()?;
@@ -329,9 +332,9 @@ fn pair_on_small_disks(
     Ok((pair, disks))
 }
 
-fn random_port_options() -> PairOptions<'static> {
+fn random_nat_port_options() -> PairOptions<'static> {
     PairOptions {
-        edit_file: &integration::flows::with_random_ports,
+        rewrite_generated_file: &integration::flows::with_random_nat_ports,
         ..PairOptions::default()
     }
 }
@@ -358,7 +361,7 @@ fn wait_for_full_disk_report(pair: &Pair, side: Side, expected: &str) -> Result<
 
 fn has_not_ready_reason(pair: &Pair, side: Side, expected: &str) -> Result<bool> {
     let ha = pair.ha_status(side)?;
-    Ok(!ha.ready
+    Ok(!ha.ready_to_be_active
         && ha
             .not_ready_reasons
             .iter()

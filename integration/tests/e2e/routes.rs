@@ -22,7 +22,7 @@ const ROUTER_CONFIG_PATH: &str = "config authority router pair";
 pub(crate) const CASES: &[Case] = &[
     case!(replicated_route_is_used_after_failover_until_the_hold_time_expires),
     case!(malformed_fpm_frame_closes_the_connection_but_keeps_routes),
-    case!(surviving_node_republishes_its_routes_in_the_next_state_generation).slow(),
+    case!(surviving_node_republishes_its_routes_after_the_raft_state_group_restarts).mark_as_slow(),
     case!(tracked_and_recursive_static_routes_follow_gateway_reachability),
 ];
 
@@ -37,7 +37,7 @@ fn start_with_learned_route(
         config_without_frr(name, text) + if name == "site.conf" { more } else { "" }
     };
     let files = PairOptions {
-        edit_file: &edit,
+        rewrite_generated_file: &edit,
         quorum_mode,
         ..PairOptions::default()
     };
@@ -76,7 +76,7 @@ fn replicated_route_is_used_after_failover_until_the_hold_time_expires(
             .and_then(serde_json::Value::as_f64);
         ensure!(value.is_some_and(|it| expected.contains(&it)), "{reply}");
     }
-    let status = pair.wait_for_verdict(second, "degraded")?.to_string();
+    let status = pair.wait_for_ha_verdict(second, "degraded")?.to_string();
     ensure!(
         status.contains("FRR is not installed") && status.contains("apt-get install frr"),
         "{status}"
@@ -88,7 +88,7 @@ fn replicated_route_is_used_after_failover_until_the_hold_time_expires(
     pair.power_off(first)?;
     pair.wait_for_route(second, "198.51.100.7", "bgp 203.0.113.10 stale")?;
     probe.wait_for_reply()?;
-    let reply = pair.wait_for_convergence(second, 1)?;
+    let reply = pair.wait_for_routing_convergence(second, 1)?;
     let is_it = |sweep| {
         (string_field(sweep, "cause"), u64_field(sweep, "swept")) == ("hold time".to_owned(), 1)
     };
@@ -103,7 +103,7 @@ fn replicated_route_is_used_after_failover_until_the_hold_time_expires(
     })?;
 
     // The session survives without a route.
-    ensure!(pair.ha_status(second)?.sessions == 1);
+    ensure!(pair.ha_status(second)?.installed_session_count == 1);
     let mut zebra = connect_zebra(&pair, second)?;
     zebra.send([bgp_route_message(
         ip_prefix(REMOTE_HOST, 25),
@@ -111,7 +111,7 @@ fn replicated_route_is_used_after_failover_until_the_hold_time_expires(
         SERVER.into(),
     )])?;
     probe.wait_for_reply()?;
-    pair.network.plug_in(first)?;
+    pair.network.restore_all_node_links(first)?;
     pair.start(Member::Node(first))?;
     pair.wait_for_same_routes()
 }
@@ -143,19 +143,19 @@ fn malformed_fpm_frame_closes_the_connection_but_keeps_routes(sandbox: &Sandbox)
 
 /// Checks that the surviving node republishes its routes after the state group is lost with its peer, as happens
 /// without a witness.
-fn surviving_node_republishes_its_routes_in_the_next_state_generation(
+fn surviving_node_republishes_its_routes_after_the_raft_state_group_restarts(
     sandbox: &Sandbox,
 ) -> Result<()> {
     let (mut pair, first, _zebra) = start_with_learned_route(sandbox, QuorumMode::ForceQuorum, "")?;
     let second = first.other();
     pair.power_off(first)?;
     pair.wait_for_route(second, "198.51.100.7", "bgp 203.0.113.10 stale")?;
-    pair.wait_for_verdict(second, "no-quorum")?;
-    pair.wait_for_verdict(second, "unprotected")?;
-    pair.network.plug_in(first)?;
+    pair.wait_for_ha_verdict(second, "no-quorum")?;
+    pair.wait_for_ha_verdict(second, "unprotected")?;
+    pair.network.restore_all_node_links(first)?;
     pair.start(Member::Node(first))?;
     pair.wait_for_route(first, "198.51.100.7", "bgp 203.0.113.10 copy")?;
-    wait::throughout(Duration::from_millis(500), || {
+    wait::check_repeatedly_for(Duration::from_millis(500), || {
         ensure!(pair.fib_route(second, "198.51.100.7")? == "bgp 203.0.113.10 stale");
         Ok(())
     })

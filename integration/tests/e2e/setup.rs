@@ -78,11 +78,11 @@ fn commit_and_fail_over(sandbox: &Sandbox, text: &str, addition: &str) -> Result
         sandbox,
         TANDEM_BINARY,
         PairOptions {
-            edit_file: &edit,
+            rewrite_generated_file: &edit,
             ..PairOptions::default()
         },
     )?;
-    pair.wait_for_version(ClusterVersion::NEWEST)?;
+    pair.wait_for_cluster_version(ClusterVersion::NEWEST_SUPPORTED)?;
     let load = TrafficLoad::start(&pair, 10)?;
     pair.wait_for_replication(load.session_count())?;
     let changed = [addition, text].concat();

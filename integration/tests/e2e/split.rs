@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use integration::{Pair, PairOptions, VRRP_ONLY_ADVERTISEMENT_MS, sockets, wait};
+use integration::{Pair, PairOptions, VRRP_INTERVAL_WITHOUT_HA_LINK_MS, sockets, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::host::NetChange;
@@ -18,27 +18,31 @@ use crate::TANDEM_BINARY;
 use crate::support::TrafficLoad;
 
 pub(crate) const CASES: &[Case] = &[
-    case!(connections_opened_during_dual_active_survive_its_resolution).slow(),
-    case!(isolated_node_does_not_keep_the_active_role).slow(),
-    case!(silent_switch_port_failure_causes_a_failover).slow(),
-    case!(node_on_the_tracked_half_of_a_split_lan_becomes_active).slow(),
-    case!(standby_that_misses_advertisements_does_not_take_over).slow(),
-    case!(bfd_between_the_nodes_distinguishes_node_failure_from_a_split_lan).exclusive(),
-    case!(conflict_probes_resolve_dual_active_without_advertisements),
+    case!(connections_opened_during_dual_active_survive_its_resolution).mark_as_slow(),
+    case!(isolated_node_does_not_keep_the_active_role).mark_as_slow(),
+    case!(silent_switch_port_failure_causes_a_failover).mark_as_slow(),
+    case!(on_a_split_lan_the_node_that_reaches_the_tracked_host_becomes_active).mark_as_slow(),
+    case!(standby_that_misses_advertisements_does_not_take_over).mark_as_slow(),
+    case!(bfd_between_the_nodes_distinguishes_node_failure_from_a_split_lan).run_alone(),
+    case!(arp_and_nd_probes_resolve_dual_active_without_vrrp_advertisements),
 ];
 
 /// The number of TCP connections opened at a time.
 const LOAD_CONNECTIONS: u32 = 50;
 /// How long a test keeps a node isolated: long enough for it to lose its Raft leader.
-const ISOLATION_TIME: Duration = Duration::from_secs(4);
+const NODE_ISOLATION_DURATION: Duration = Duration::from_secs(4);
 
-/// Checks that sessions opened during a dual-active period survive. The isolated standby takes over with a higher
-/// epoch, wins when the partition heals, and only then receives them.
+/// Checks that sessions opened while both nodes are active survive. The isolated standby takes over with a higher epoch
+/// and stays active when the partition heals. Only then does it receive the sessions that its peer opened.
 fn connections_opened_during_dual_active_survive_its_resolution(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, first, mut load) = start_under_load(sandbox, slow_advertisements())?;
+    let (mut pair, first, mut load) = start_under_load(sandbox, slow_vrrp_pair_options())?;
     let second = first.other();
     let node = pair.network.node(second);
-    let ports = [node.lan.clone(), node.wan.clone(), node.ha.clone()];
+    let ports = [
+        node.lan.clone(),
+        node.wan.clone(),
+        node.ha_switch_port.clone(),
+    ];
     for port in &ports {
         pair.network.cut(second, port, LinkFault::SilentDrop)?;
     }
@@ -52,7 +56,7 @@ fn connections_opened_during_dual_active_survive_its_resolution(sandbox: &Sandbo
         "the node in touch has let go"
     );
     load.open_connections(&pair, 2 * LOAD_CONNECTIONS)?;
-    wait::throughout(ISOLATION_TIME, || {
+    wait::check_repeatedly_for(NODE_ISOLATION_DURATION, || {
         ensure!(
             pair.ha_status(first)?.is_active(),
             "the node in touch has let go"
@@ -83,16 +87,16 @@ fn connections_opened_during_dual_active_survive_its_resolution(sandbox: &Sandbo
 /// Checks that a node isolated from LAN and WAN gives up the active role when the HA links return, although it has the
 /// higher epoch.
 fn isolated_node_does_not_keep_the_active_role(sandbox: &Sandbox) -> Result<()> {
-    let (pair, first, load) = start_under_load(sandbox, slow_advertisements())?;
+    let (pair, first, load) = start_under_load(sandbox, slow_vrrp_pair_options())?;
     let second = first.other();
     let node = pair.network.node(second);
     for port in [&node.lan, &node.wan] {
         pair.network.cut(second, port, LinkFault::SilentDrop)?;
     }
-    pair.network.cut_ha(second)?;
+    pair.network.cut_ha_links(second)?;
     pair.wait_until_active(second)?;
     // Wait until the node has received nothing for long enough to consider itself isolated.
-    wait::throughout(ISOLATION_TIME, || {
+    wait::check_repeatedly_for(NODE_ISOLATION_DURATION, || {
         ensure!(
             pair.ha_status(first)?.is_active(),
             "the node in touch has let go"
@@ -100,13 +104,13 @@ fn isolated_node_does_not_keep_the_active_role(sandbox: &Sandbox) -> Result<()> 
         Ok(())
     })?;
 
-    pair.network.restore_ha(second)?;
+    pair.network.restore_ha_links(second)?;
 
     wait::until_true("the node in touch to be the only active one", || {
         Ok(pair.ha_status(first)?.is_active() && !pair.ha_status(second)?.is_active())
     })?;
     load.wait_until_flowing()?;
-    wait::throughout(ISOLATION_TIME, || {
+    wait::check_repeatedly_for(NODE_ISOLATION_DURATION, || {
         ensure!(
             pair.ha_status(first)?.is_active(),
             "the role has moved again"
@@ -119,7 +123,7 @@ fn isolated_node_does_not_keep_the_active_role(sandbox: &Sandbox) -> Result<()> 
 /// Checks that a switch port that drops frames but keeps its carrier causes a failover, without tracked neighbours and
 /// with only one, passive host on the WAN.
 fn silent_switch_port_failure_causes_a_failover(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, first, load) = start_under_load(sandbox, slow_advertisements())?;
+    let (mut pair, first, load) = start_under_load(sandbox, slow_vrrp_pair_options())?;
     let second = first.other();
     let (lan, wan) = (
         pair.network.node(first).lan.clone(),
@@ -129,10 +133,10 @@ fn silent_switch_port_failure_causes_a_failover(sandbox: &Sandbox) -> Result<()>
         pair.network.cut(cut_off, &port, LinkFault::SilentDrop)?;
         pair.wait_until_active(cut_off.other())?;
         load.wait_until_flowing()?;
-        pair.expect_no_failover(cut_off.other(), ISOLATION_TIME)?;
+        pair.expect_no_failover(cut_off.other(), NODE_ISOLATION_DURATION)?;
         pair.network.restore(cut_off, &port)?;
         pair.wait_until_ready()?;
-        pair.expect_no_failover(cut_off.other(), ISOLATION_TIME)?;
+        pair.expect_no_failover(cut_off.other(), NODE_ISOLATION_DURATION)?;
     }
     load.stop_and_verify()
 }
@@ -140,7 +144,7 @@ fn silent_switch_port_failure_causes_a_failover(sandbox: &Sandbox) -> Result<()>
 /// Checks that a standby whose switch ports drop multicast does not take over, since the active node still reaches it
 /// and the hosts by unicast.
 fn standby_that_misses_advertisements_does_not_take_over(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, first, load) = start_under_load(sandbox, slow_advertisements())?;
+    let (mut pair, first, load) = start_under_load(sandbox, slow_vrrp_pair_options())?;
     let second = first.other();
     let node = pair.network.node(second);
     for port in [&node.lan, &node.wan] {
@@ -151,16 +155,18 @@ fn standby_that_misses_advertisements_does_not_take_over(sandbox: &Sandbox) -> R
         let verdict = pair.show(second, "ha")?.to_string();
         Ok(verdict.contains("advertisements do not arrive on lan0"))
     })?;
-    pair.expect_no_failover(first, 2 * ISOLATION_TIME)?;
+    pair.expect_no_failover(first, 2 * NODE_ISOLATION_DURATION)?;
     load.stop_and_verify()
 }
 
 /// Checks that on a split LAN, with hosts on both halves, the node that reaches the tracked address becomes active.
-fn node_on_the_tracked_half_of_a_split_lan_becomes_active(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, first, _load) = start_under_load(sandbox, slow_advertisements())?;
+fn on_a_split_lan_the_node_that_reaches_the_tracked_host_becomes_active(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    let (mut pair, first, _load) = start_under_load(sandbox, slow_vrrp_pair_options())?;
     pair.network.split_lan(first.other()).map(drop)?;
-    pair.wait_for_verdict(first, "unprotected")?;
-    pair.expect_no_failover(first, ISOLATION_TIME)?;
+    pair.wait_for_ha_verdict(first, "unprotected")?;
+    pair.expect_no_failover(first, NODE_ISOLATION_DURATION)?;
     let track = format!(
         "config authority router pair redundancy-group pair track {SPLIT_LAN_HOST} weight 100\n"
     );
@@ -172,7 +178,7 @@ fn node_on_the_tracked_half_of_a_split_lan_becomes_active(sandbox: &Sandbox) -> 
         pair.network.split_lan(first.other())?,
         listener.local_addr()?,
     )?;
-    pair.expect_no_failover(first.other(), 2 * ISOLATION_TIME)
+    pair.expect_no_failover(first.other(), 2 * NODE_ISOLATION_DURATION)
 }
 
 /// Checks that each node has exactly one dual-active alarm and one report in its history.
@@ -194,8 +200,10 @@ fn expect_one_dual_active_report(pair: &Pair) -> Result<()> {
 
 /// Checks that ARP and Neighbor Discovery probes resolve a dual-active state when multicast is blocked and the HA links
 /// are cut.
-fn conflict_probes_resolve_dual_active_without_advertisements(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, first, load) = start_under_load(sandbox, slow_advertisements())?;
+fn arp_and_nd_probes_resolve_dual_active_without_vrrp_advertisements(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    let (mut pair, first, load) = start_under_load(sandbox, slow_vrrp_pair_options())?;
     let second = first.other();
     let ports = Side::BOTH.map(|side| pair.network.node(side));
     let ports = ports.map(|node| [node.lan.clone(), node.wan.clone()]);
@@ -205,7 +213,7 @@ fn conflict_probes_resolve_dual_active_without_advertisements(sandbox: &Sandbox)
         }
     }
     let epoch = pair.ha_status(second)?.epoch;
-    pair.network.cut_ha(second)?;
+    pair.network.cut_ha_links(second)?;
     wait::until_true("the standby to have claimed the role", || {
         Ok(pair.ha_status(second)?.epoch != epoch)
     })?;
@@ -213,13 +221,13 @@ fn conflict_probes_resolve_dual_active_without_advertisements(sandbox: &Sandbox)
         Ok(!pair.ha_status(first)?.is_active())
     })?;
     // Observe for longer than a single probe suppresses a takeover.
-    pair.expect_no_failover(second, ISOLATION_TIME)?;
+    pair.expect_no_failover(second, NODE_ISOLATION_DURATION)?;
     load.wait_until_flowing()?;
     wait::until_true("the standby to say what it misses", || {
         let checks = pair.show(first, "ha")?.to_string();
         Ok(checks.contains("advertisements do not arrive"))
     })?;
-    pair.network.restore_ha(second)?;
+    pair.network.restore_ha_links(second)?;
     expect_one_dual_active_report(&pair)?;
     let history = pair.show(second, "ha history")?.to_string();
     ensure!(
@@ -236,7 +244,7 @@ fn bfd_between_the_nodes_distinguishes_node_failure_from_a_split_lan(
     sandbox: &Sandbox,
 ) -> Result<()> {
     let files = PairOptions {
-        advertisement_ms: 2_000,
+        vrrp_interval_ms: 2_000,
         ..PairOptions::default()
     };
     let (mut pair, first, load) = start_under_load(sandbox, files)?;
@@ -264,7 +272,7 @@ fn bfd_between_the_nodes_distinguishes_node_failure_from_a_split_lan(
         pair.network.restore(second, port)?;
     }
     sessions_up(&pair, 2)?;
-    pair.wait_for_verdict(first, "protected")?;
+    pair.wait_for_ha_verdict(first, "protected")?;
 
     // Liveness probes detect a dead node before BFD does. BFD detects the hung one below.
     wait::until("the gap of the liveness probes", || {
@@ -278,7 +286,7 @@ fn bfd_between_the_nodes_distinguishes_node_failure_from_a_split_lan(
         pair.signal(Member::Node(first), Signal::SIGSTOP)
     })?;
     pair.signal(Member::Node(first), Signal::SIGCONT)?;
-    pair.wait_for_verdict(second, "protected")?;
+    pair.wait_for_ha_verdict(second, "protected")?;
     sessions_up(&pair, 2)?;
     expect_fast_takeover(&mut pair, first, |pair| pair.power_off(second).map(drop))?;
     load.wait_until_flowing()?;
@@ -295,7 +303,7 @@ fn expect_fast_takeover(
     let listener = sockets::listen_tcp(&pair.network.server, SERVER_V6.into())?;
     let mut client = sockets::connect_tcp(&pair.network.client, listener.local_addr()?)?;
     let mut server = listener.accept()?.0;
-    sockets::transfer_bulk(&mut client, &mut server)?;
+    sockets::check_two_way_bulk_transfer(&mut client, &mut server)?;
     pair.wait_for_replication(1)?;
     let clock = Clock::start();
     let started = clock.now();
@@ -303,13 +311,13 @@ fn expect_fast_takeover(
     pair.wait_until_active(next)?;
     let took = clock.now() - started;
     ensure!(took < Duration::from_millis(2_500), "it took {took:?}");
-    sockets::transfer_bulk(&mut client, &mut server)
+    sockets::check_two_way_bulk_transfer(&mut client, &mut server)
 }
 
 /// Pair options with slow VRRP advertisements, for tests in which only one path shows that the active node is alive.
-fn slow_advertisements() -> PairOptions<'static> {
+fn slow_vrrp_pair_options() -> PairOptions<'static> {
     PairOptions {
-        advertisement_ms: VRRP_ONLY_ADVERTISEMENT_MS,
+        vrrp_interval_ms: VRRP_INTERVAL_WITHOUT_HA_LINK_MS,
         ..PairOptions::default()
     }
 }

@@ -9,7 +9,7 @@ use integration::{Pair, PairOptions, api, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::host::NetChange;
-use lab::link::{PortConfig, Wire};
+use lab::link::{DirectLink, PortConfig};
 use lab::sandbox::Sandbox;
 use lab::topology::pair_witness::{WITNESS_ADDRESS, ip_prefix};
 use lab::topology::{QuorumMode, Side};
@@ -33,12 +33,12 @@ fn add_ha_devices(pair: &Pair) -> Result<()> {
             .switch
             .connect(pair.host(member), PortConfig::new("ha", "ha0"))?;
     }
-    Wire::between(pair.host(NODE_A), pair.host(NODE_B), "ha1")?;
+    DirectLink::between(pair.host(NODE_A), pair.host(NODE_B), "ha1")?;
     Ok(())
 }
 
 fn members_start_without_their_ha_devices(sandbox: &Sandbox) -> Result<()> {
-    let mut pair = api::start_api_pair(sandbox, TANDEM_BINARY, &[])?;
+    let mut pair = api::start_pair_serving_api(sandbox, TANDEM_BINARY, &[])?;
     for member in Member::ALL {
         pair.kill(member)?;
     }
@@ -57,9 +57,9 @@ fn members_start_without_their_ha_devices(sandbox: &Sandbox) -> Result<()> {
 
     add_ha_devices(&pair)?;
     for (member, device, address) in [
-        (NODE_A, "ha0", ip_prefix(Side::A.ha0_address(), 24)),
-        (NODE_A, "ha1", ip_prefix(Side::A.ha1_address(), 30)),
-        (NODE_B, "ha1", ip_prefix(Side::B.ha1_address(), 30)),
+        (NODE_A, "ha0", ip_prefix(Side::A.switched_ha_address(), 24)),
+        (NODE_A, "ha1", ip_prefix(Side::A.direct_ha_address(), 30)),
+        (NODE_B, "ha1", ip_prefix(Side::B.direct_ha_address(), 30)),
         (Member::Witness, "ha0", ip_prefix(WITNESS_ADDRESS, 24)),
     ] {
         pair.host(member)
@@ -67,10 +67,10 @@ fn members_start_without_their_ha_devices(sandbox: &Sandbox) -> Result<()> {
     }
     pair.start(NODE_B)?;
     ensure!(pair.wait_until_ready()? == Side::A, "the role has moved");
-    pair.wait_for_verdict(Side::A, "protected")?;
+    pair.wait_for_ha_verdict(Side::A, "protected")?;
     pair.wait_for_replication(load.session_count())?;
     wait::until("the API to listen", || {
-        let connect = || TcpStream::connect((Side::A.ha0_address(), api::API_PORT));
+        let connect = || TcpStream::connect((Side::A.switched_ha_address(), api::API_PORT));
         Ok(Some(pair.host(Member::Witness).run(connect)??))
     })?;
     load.wait_until_flowing()?;
@@ -80,7 +80,7 @@ fn members_start_without_their_ha_devices(sandbox: &Sandbox) -> Result<()> {
 fn restarted_node_waits_for_the_old_process_to_release_lock_and_port(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    const RESOURCE_HOLD_TIME: Duration = Duration::from_millis(1_500);
+    const LOCK_AND_PORT_RELEASE_DELAY: Duration = Duration::from_millis(1_500);
     let files = PairOptions {
         quorum_mode: QuorumMode::SingleNode,
         ..PairOptions::default()
@@ -92,12 +92,12 @@ fn restarted_node_waits_for_the_old_process_to_release_lock_and_port(
     lock.lock()?;
     let port = pair
         .host(NODE_A)
-        .run(|| TcpListener::bind((Side::A.ha0_address(), RAFT_PORT)))??;
+        .run(|| TcpListener::bind((Side::A.switched_ha_address(), RAFT_PORT)))??;
 
     pair.start(NODE_A)?;
-    wait::throughout(RESOURCE_HOLD_TIME, || pair.check_running())?;
+    wait::check_repeatedly_for(LOCK_AND_PORT_RELEASE_DELAY, || pair.check_running())?;
     drop(lock);
-    wait::throughout(RESOURCE_HOLD_TIME, || pair.check_running())?;
+    wait::check_repeatedly_for(LOCK_AND_PORT_RELEASE_DELAY, || pair.check_running())?;
     drop(port);
     pair.wait_until_ready().map(drop)
 }

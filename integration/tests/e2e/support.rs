@@ -42,7 +42,7 @@ impl TrafficLoad {
     /// Opens `connections` more TCP connections through the pair. Fails unless all succeed.
     pub(crate) fn open_connections(&mut self, pair: &Pair, connections: u32) -> Result<()> {
         let mut options = TcpOptions::new((SERVER, ECHO_PORT).into(), connections);
-        options.timeout = ECHO_TIMEOUT;
+        options.connect_or_echo_timeout = ECHO_TIMEOUT;
         let tcp = TcpTraffic::start(&pair.network.client, options, Clock::start())?;
         wait::until_true("all connections to open", || {
             Ok(tcp.are_all_open_or_refused())
@@ -64,7 +64,7 @@ impl TrafficLoad {
             tcp.start_liveness_check();
         }
         wait::until("every connection to go on", || {
-            let proven: u64 = self.tcp.iter().map(TcpTraffic::confirmed_alive).sum();
+            let proven: u64 = self.tcp.iter().map(TcpTraffic::confirmed_alive_count).sum();
             let opened = self.opened_connections();
             ensure!(proven >= opened, "{proven} of {opened} have gone on");
             Ok(Some(()))
@@ -76,14 +76,17 @@ impl TrafficLoad {
     pub(crate) fn wait_for_udp_reply(&self) -> Result<()> {
         let since = unix_nanos();
         wait::until_true("an answer to the probe", || {
-            Ok(self.udp.timeline().first_reply_after(since).is_some())
+            Ok(self.udp.timeline().first_reply_time_after(since).is_some())
         })
     }
 
     /// Stops the traffic. Checks that all connections are alive, no data was corrupted and the server has no other
     /// connections.
     pub(crate) fn stop_and_verify(self) -> Result<()> {
-        let (opened, seen) = (self.opened_connections(), self.server.connections());
+        let (opened, seen) = (
+            self.opened_connections(),
+            self.server.open_connection_count(),
+        );
         ensure!(
             u64::try_from(seen)? == opened,
             "the server has {seen} connections, the client {opened}"
@@ -98,9 +101,9 @@ impl TrafficLoad {
         }
         let timeline = self.udp.stop();
         ensure!(
-            timeline.corrupt() == 0,
+            timeline.corrupt_reply_count() == 0,
             "{} wrong datagrams",
-            timeline.corrupt()
+            timeline.corrupt_reply_count()
         );
         Ok(())
     }

@@ -13,21 +13,24 @@ use lab::topology::svr_peers::{FILE_SERVER, FILE_SERVER_V6, SvrOptions};
 
 use crate::TANDEM_BINARY;
 const DOWNLOAD_COUNT: u8 = 100;
-const RECOVERY_METRIC_FAMILY: &str = "session-recovery";
+const SESSION_RECOVERY_METRIC_FAMILY: &str = "session-recovery";
 
 pub(crate) const CASES: &[Case] = &[
     case!(svr_traffic_passes_and_survives_a_takeover_without_session_recovery),
-    case!(session_recovery_keeps_downloads_alive_when_the_hub_loses_its_state).slow(),
-    case!(without_session_recovery_downloads_stall_when_the_hub_loses_its_state).slow(),
-    case!(second_router_recovers_sessions_from_the_hub_after_failover).slow(),
+    case!(session_recovery_keeps_downloads_alive_when_the_hub_loses_its_state).mark_as_slow(),
+    case!(without_session_recovery_downloads_stall_when_the_hub_loses_its_state).mark_as_slow(),
+    case!(second_router_recovers_sessions_from_the_hub_after_failover).mark_as_slow(),
     case!(downloads_move_to_the_second_svr_path_when_the_first_fails),
-    case!(packet_duplication_loses_no_datagram_when_a_path_fails).exclusive(),
-    case!(svr_peer_that_loses_sessions_or_lacks_health_checks_is_reported).slow(),
+    case!(packet_duplication_loses_no_datagram_when_a_path_fails).run_alone(),
+    case!(svr_peer_that_loses_sessions_or_lacks_health_checks_is_reported).mark_as_slow(),
 ];
 
-fn start_with_recovery_mode(sandbox: &Sandbox, recovery_mode: &'static str) -> Result<SvrSites> {
+fn start_with_recovery_mode(
+    sandbox: &Sandbox,
+    session_recovery_detection: &'static str,
+) -> Result<SvrSites> {
     let options = SvrOptions {
-        recovery_mode,
+        session_recovery_detection,
         ..SvrOptions::default()
     };
     SvrSites::start(sandbox, TANDEM_BINARY, options, |_| Ok(()))
@@ -43,7 +46,7 @@ fn svr_traffic_passes_and_survives_a_takeover_without_session_recovery(
         (CLIENT_V6.into(), FILE_SERVER_V6.into()),
     ] {
         let (mut client_end, mut server_end) = peers.connect(server)?;
-        sockets::transfer_bulk(&mut client_end, &mut server_end)?;
+        sockets::check_two_way_bulk_transfer(&mut client_end, &mut server_end)?;
         connections.push((client_end, server_end));
         for length in [0, 1_000, 1_452, 5_000] {
             let client_end = sockets::bind_udp(&peers.branch.network.client, client)?;
@@ -51,7 +54,7 @@ fn svr_traffic_passes_and_survives_a_takeover_without_session_recovery(
             sockets::udp_round_trip(&client_end, &server_end, length, client)?;
         }
     }
-    let run = |words: &[&str]| peers.branch.run_cli(peers.active, words);
+    let run = |words: &[&str]| peers.branch.run_cli(peers.active_branch_node, words);
     run(&["show", "peers"])?.expect_exit(0, &["hub", "198.51.100.2:1280", "up", "first"])?;
     run(&["show", "sessions", "recovery"])?
         .expect_exit(0, &["initiator", "active", "198.19.0.10"])?;
@@ -60,11 +63,11 @@ fn svr_traffic_passes_and_survives_a_takeover_without_session_recovery(
 
     peers.fail_over()?;
     for (client_end, server_end) in &mut connections {
-        sockets::transfer_bulk(client_end, server_end)?;
+        sockets::check_two_way_bulk_transfer(client_end, server_end)?;
     }
     peers.wait_for_path_states(["up"; 3])?;
     let since = peers.hub_metric("metadata", "removed")? - before
-        + peers.hub_metric(RECOVERY_METRIC_FAMILY, "peer-restarts")?;
+        + peers.hub_metric(SESSION_RECOVERY_METRIC_FAMILY, "peer-restarts")?;
     ensure!(
         since < 1.0,
         "the hub has heard {since} words about sessions"
@@ -72,7 +75,7 @@ fn svr_traffic_passes_and_survives_a_takeover_without_session_recovery(
     let ping = format!("service-ping {FILE_SERVER} tenant lan interval 50ms timeout 10");
     peers
         .branch
-        .run_cli(peers.active, &["shell", &ping])?
+        .run_cli(peers.active_branch_node, &["shell", &ping])?
         .expect_success("4 received")?;
     peers.connect(FILE_SERVER.into()).map(drop)
 }
@@ -87,7 +90,7 @@ fn session_recovery_keeps_downloads_alive_when_the_hub_loses_its_state(
         downloads.send_blocks()?;
         peers.hub.start()?;
         downloads.verify_blocks()?;
-        let rebuilt = peers.hub_metric(RECOVERY_METRIC_FAMILY, "rebuilt")?;
+        let rebuilt = peers.hub_metric(SESSION_RECOVERY_METRIC_FAMILY, "rebuilt")?;
         ensure!(rebuilt >= f64::from(DOWNLOAD_COUNT), "{mode}: {rebuilt}");
     }
     Ok(())
@@ -105,7 +108,7 @@ fn without_session_recovery_downloads_stall_when_the_hub_loses_its_state(
     })?;
     // Some connections may have been reset already.
     let _reset = downloads.send_blocks();
-    wait::throughout(Duration::from_secs(2), || {
+    wait::check_repeatedly_for(Duration::from_secs(2), || {
         ensure!(!downloads.has_unread_data()?, "a download goes on");
         Ok(())
     })
@@ -117,23 +120,23 @@ fn second_router_recovers_sessions_from_the_hub_after_failover(sandbox: &Sandbox
     let (mut client_end, mut server_end) = peers.connect(FILE_SERVER_V6.into())?;
     peers.fail_over()?;
     downloads.send_blocks()?;
-    sockets::transfer_bulk(&mut client_end, &mut server_end)?;
+    sockets::check_two_way_bulk_transfer(&mut client_end, &mut server_end)?;
     downloads.verify_blocks()?;
-    let rebuilt = peers.branch_metric(RECOVERY_METRIC_FAMILY, "rebuilt")?;
+    let rebuilt = peers.branch_metric(SESSION_RECOVERY_METRIC_FAMILY, "rebuilt")?;
     ensure!(rebuilt >= f64::from(DOWNLOAD_COUNT), "{rebuilt}");
     Ok(())
 }
 
 fn downloads_move_to_the_second_svr_path_when_the_first_fails(sandbox: &Sandbox) -> Result<()> {
     let options = SvrOptions {
-        bfd_ms: 400,
+        bfd_interval_ms: 400,
         ..SvrOptions::default()
     };
     let peers = SvrSites::start(sandbox, TANDEM_BINARY, options, |_| Ok(()))?;
     let mut downloads = peers.start_downloads(DOWNLOAD_COUNT.into())?;
     peers
         .hub
-        .first_path_link
+        .first_svr_path_link
         .cut(&peers.branch.network.server)?;
     downloads.send_blocks()?;
     downloads.verify_blocks()?;
@@ -145,7 +148,7 @@ fn downloads_move_to_the_second_svr_path_when_the_first_fails(sandbox: &Sandbox)
 
 fn packet_duplication_loses_no_datagram_when_a_path_fails(sandbox: &Sandbox) -> Result<()> {
     let options = SvrOptions {
-        resiliency: "packet-duplication",
+        session_resiliency_mode: "packet-duplication",
         ..SvrOptions::default()
     };
     let peers = SvrSites::start(sandbox, TANDEM_BINARY, options, |_| Ok(()))?;
@@ -162,7 +165,7 @@ fn packet_duplication_loses_no_datagram_when_a_path_fails(sandbox: &Sandbox) -> 
     ensure!(peers.hub_metric("metadata", "duplication eliminated")? > 0.0);
     peers
         .hub
-        .first_path_link
+        .first_svr_path_link
         .cut(&peers.branch.network.server)?;
     talk(100)?;
     peers.wait_for_path_states(["down", "down", "up"])?;
@@ -180,13 +183,15 @@ fn svr_peer_that_loses_sessions_or_lacks_health_checks_is_reported(
         wait::until_true("an event", || {
             let events = peers
                 .branch
-                .show(peers.active, "events --rows all")?
+                .show(peers.active_branch_node, "events --rows all")?
                 .to_string();
             Ok(events.matches("peer hub has lost sessions: ").count() >= times)
         })?;
     }
     wait::until_true("the alarm", || {
-        let alarms = peers.branch.show(peers.active.other(), "alarms")?;
+        let alarms = peers
+            .branch
+            .show(peers.active_branch_node.other(), "alarms")?;
         Ok(alarms
             .to_string()
             .contains("peer hub has lost sessions 3 times"))
@@ -194,7 +199,7 @@ fn svr_peer_that_loses_sessions_or_lacks_health_checks_is_reported(
 
     let file = peers
         .branch
-        .member_dir(Member::Node(peers.active))
+        .member_dir(Member::Node(peers.active_branch_node))
         .join("site.conf");
     let silent = ["a", "b"].map(|node| {
         format!("config authority router pair node {node} device-interface wan network-interface wan adjacency 203.0.113.77 silent\n")
@@ -204,6 +209,6 @@ fn svr_peer_that_loses_sessions_or_lacks_health_checks_is_reported(
     let commit = ["configure", "commit", &file.to_string_lossy()];
     peers
         .branch
-        .run_cli(peers.active, &commit)?
+        .run_cli(peers.active_branch_node, &commit)?
         .expect_exit(0, &["session-health-check", "until they do: silent."])
 }

@@ -19,29 +19,29 @@ use crate::TANDEM_BINARY;
 use crate::support::{ECHO_PORT, TrafficLoad, without_link_checks};
 
 pub(crate) const CASES: &[Case] = &[
-    case!(requested_switchover_loses_no_packets).exclusive(),
+    case!(requested_switchover_loses_no_packets).run_alone(),
     case!(stopping_the_active_node_loses_no_packets)
-        .slow()
-        .exclusive(),
+        .mark_as_slow()
+        .run_alone(),
     case!(switchover_drill_returns_the_active_role_without_loss)
-        .slow()
-        .exclusive(),
+        .mark_as_slow()
+        .run_alone(),
     case!(node_failure_drill_fails_over_without_loss)
-        .exclusive()
-        .slow(),
+        .run_alone()
+        .mark_as_slow(),
     case!(link_failure_drill_fails_over_and_stores_its_report)
-        .exclusive()
-        .slow(),
-    case!(drill_with_packet_loss_is_aborted_and_reported),
-    case!(drill_without_traffic_fails_if_the_peers_advertisements_do_not_arrive).slow(),
-    case!(failover_drill_fails_if_a_link_check_moves_the_active_role_back).slow(),
-    case!(node_in_maintenance_becomes_active_only_when_its_peer_is_down).exclusive(),
-    case!(forced_switchover_activates_a_node_with_a_link_down).slow(),
+        .run_alone()
+        .mark_as_slow(),
+    case!(failover_drill_with_packet_loss_is_aborted_and_reported),
+    case!(drill_without_traffic_fails_if_the_peers_advertisements_do_not_arrive).mark_as_slow(),
+    case!(failover_drill_fails_if_a_link_check_moves_the_active_role_back).mark_as_slow(),
+    case!(node_in_maintenance_becomes_active_only_when_its_peer_is_down).run_alone(),
+    case!(forced_switchover_activates_a_node_with_a_link_down).mark_as_slow(),
 ];
 
 /// The command for a drill (a failover test on live traffic), with a high loss limit because test traffic is uneven on
 /// a busy machine.
-const DRILL_ARGS: [&str; 5] = ["request", "ha", "drill", "--loss-limit", "85"];
+const FAILOVER_DRILL_ARGS: [&str; 5] = ["request", "ha", "drill", "--loss-limit", "85"];
 const SWITCHOVER_ARGS: [&str; 3] = ["request", "ha", "switchover"];
 /// Probe losses tolerated on a busy machine. A real outage would lose dozens.
 const MAX_TOLERATED_PROBE_LOSSES: u64 = 5;
@@ -134,7 +134,7 @@ fn requested_switchover_loses_no_packets(sandbox: &Sandbox) -> Result<()> {
 
 fn switchover_drill_returns_the_active_role_without_loss(sandbox: &Sandbox) -> Result<()> {
     let (mut pair, active, load, probe) = start_under_load(sandbox)?;
-    let output = pair.run_cli(active, &DRILL_ARGS)?;
+    let output = pair.run_cli(active, &FAILOVER_DRILL_ARGS)?;
     output.expect_success(&format!("node {} is active again", active.name()))?;
     ensure!(pair.wait_until_ready()? == active);
     load.wait_until_flowing()?;
@@ -144,7 +144,7 @@ fn switchover_drill_returns_the_active_role_without_loss(sandbox: &Sandbox) -> R
 
 fn node_failure_drill_fails_over_without_loss(sandbox: &Sandbox) -> Result<()> {
     let (mut pair, active, load, probe) = start_under_load(sandbox)?;
-    let request = [&DRILL_ARGS[..], &["--kind", "node"]].concat();
+    let request = [&FAILOVER_DRILL_ARGS[..], &["--kind", "node"]].concat();
     let output = pair.run_cli(active, &request)?;
     output.expect_success("this is the expected outage")?;
     ensure!(pair.wait_until_ready()? == active);
@@ -169,7 +169,7 @@ fn link_failure_drill_fails_over_and_stores_its_report(sandbox: &Sandbox) -> Res
     let (mut pair, active, load, probe) = start_under_load(sandbox)?;
     let request = |interface| {
         let link = ["--kind", "link", "--interface", interface];
-        pair.run_cli(active, &[&DRILL_ARGS[..], &link].concat())
+        pair.run_cli(active, &[&FAILOVER_DRILL_ARGS[..], &link].concat())
     };
     request("dmz")?.expect_exit(1, &["it has lan, wan"])?;
     request("wan")?.expect_success("simulated a link failure on wan")?;
@@ -197,7 +197,8 @@ fn run_failing_drill(pair: &Pair, active: Side) -> Result<String> {
             .map(Some)
     })?;
     let socket = pair.api_socket(active).display().to_string();
-    let mut request = pair.cli_command(&[&DRILL_ARGS[..], &["--socket", &socket]].concat());
+    let mut request =
+        pair.cli_command(&[&FAILOVER_DRILL_ARGS[..], &["--socket", &socket]].concat());
     let mut operator = request
         .stdout(Stdio::null())
         .stderr(Stdio::null())
@@ -218,11 +219,11 @@ fn run_failing_drill(pair: &Pair, active: Side) -> Result<String> {
         .unwrap_or_default())
 }
 
-fn drill_with_packet_loss_is_aborted_and_reported(sandbox: &Sandbox) -> Result<()> {
+fn failover_drill_with_packet_loss_is_aborted_and_reported(sandbox: &Sandbox) -> Result<()> {
     // With slow advertisements, packet loss is detected before five advertisements are missed.
     let files = PairOptions {
-        edit_file: &without_link_checks,
-        advertisement_ms: 1_000,
+        rewrite_generated_file: &without_link_checks,
+        vrrp_interval_ms: 1_000,
         ..PairOptions::default()
     };
     let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, files)?;
@@ -231,7 +232,7 @@ fn drill_with_packet_loss_is_aborted_and_reported(sandbox: &Sandbox) -> Result<(
     let finding = run_failing_drill(&pair, active)?;
     ensure!(finding.contains("fewer packets on"), "{finding}");
     load.wait_until_flowing()?;
-    let view = pair.wait_for_verdict(active, "degraded")?.to_string();
+    let view = pair.wait_for_ha_verdict(active, "degraded")?.to_string();
     ensure!(view.contains("the last drill of node"), "{view}");
     load.stop_and_verify()
 }
@@ -243,7 +244,7 @@ fn drill_without_traffic_fails_if_the_peers_advertisements_do_not_arrive(
         sandbox,
         TANDEM_BINARY,
         PairOptions {
-            edit_file: &without_link_checks,
+            rewrite_generated_file: &without_link_checks,
             ..PairOptions::default()
         },
     )?;

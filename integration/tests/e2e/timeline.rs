@@ -1,7 +1,7 @@
 //! The timeline and session loss in the record of a takeover.
 
 use anyhow::{Result, ensure};
-use integration::{Pair, PairOptions, VRRP_ONLY_ADVERTISEMENT_MS, wait};
+use integration::{Pair, PairOptions, VRRP_INTERVAL_WITHOUT_HA_LINK_MS, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
@@ -11,7 +11,7 @@ use crate::TANDEM_BINARY;
 use crate::support::TrafficLoad;
 
 pub(crate) const CASES: &[Case] = &[
-    case!(unreplicated_connections_are_counted_as_lost_in_the_takeover_record).slow(),
+    case!(unreplicated_connections_are_counted_as_lost_in_the_takeover_record).mark_as_slow(),
     case!(switchover_timeline_has_timestamps_from_both_nodes),
 ];
 
@@ -22,14 +22,14 @@ fn unreplicated_connections_are_counted_as_lost_in_the_takeover_record(
     sandbox: &Sandbox,
 ) -> Result<()> {
     let files = PairOptions {
-        advertisement_ms: VRRP_ONLY_ADVERTISEMENT_MS,
+        vrrp_interval_ms: VRRP_INTERVAL_WITHOUT_HA_LINK_MS,
         ..PairOptions::default()
     };
     let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, files)?;
     let mut load = TrafficLoad::start(&pair, REPLICATED_CONNECTIONS)?;
     pair.wait_for_replication(load.session_count())?;
     load.wait_until_flowing()?;
-    pair.network.cut_ha(active)?;
+    pair.network.cut_ha_links(active)?;
     load.open_connections(&pair, UNREPLICATED_CONNECTIONS)?;
     pair.kill(Member::Node(active))?;
 

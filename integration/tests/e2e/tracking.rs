@@ -26,11 +26,11 @@ use crate::support::{TrafficLoad, without_link_checks};
 pub(crate) const CASES: &[Case] = &[
     case!(loss_of_tracked_neighbours_causes_a_failover),
     case!(tracked_neighbour_state_follows_its_bfd_session),
-    case!(loss_of_a_tracked_host_behind_the_gateway_causes_a_failover).slow(),
-    case!(tracking_does_not_fail_over_to_a_standby_isolated_from_another_network).slow(),
-    case!(forced_switchover_persists_despite_lost_tracked_neighbours).slow(),
+    case!(loss_of_a_tracked_host_behind_the_gateway_causes_a_failover).mark_as_slow(),
+    case!(tracking_does_not_fail_over_to_a_standby_isolated_from_another_network).mark_as_slow(),
+    case!(forced_switchover_persists_despite_lost_tracked_neighbours).mark_as_slow(),
     case!(role_reverts_to_the_higher_priority_node_once_it_is_ready),
-    case!(neighbour_lost_by_both_nodes_causes_no_failover).slow(),
+    case!(neighbour_lost_by_both_nodes_causes_no_failover).mark_as_slow(),
     case!(tracked_tcp_service_is_reached_only_while_it_accepts_connections),
     case!(failing_http_check_on_the_active_node_causes_a_failover),
 ];
@@ -46,9 +46,9 @@ const BFD_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Starts a pair, then commits tracking of the server's IPv4 and IPv6 addresses. Link checks are off, so only tracking
 /// detects dead ports.
-fn start_tracking_pair(sandbox: &Sandbox) -> Result<(Pair, Side)> {
+fn start_pair_tracking_the_server(sandbox: &Sandbox) -> Result<(Pair, Side)> {
     let files = PairOptions {
-        edit_file: &without_link_checks,
+        rewrite_generated_file: &without_link_checks,
         ..PairOptions::default()
     };
     let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, files)?;
@@ -60,7 +60,7 @@ fn start_tracking_pair(sandbox: &Sandbox) -> Result<(Pair, Side)> {
     pair.commit(active, &text)?
         .expect_exit(0, &["is committed", "has applied it."])?;
     for side in Side::BOTH {
-        wait_for_tracked_state(&pair, side, "reached")?;
+        wait_for_tracked_neighbors_state(&pair, side, "reached")?;
     }
     Ok((pair, active))
 }
@@ -116,17 +116,17 @@ fn failing_http_check_on_the_active_node_causes_a_failover(sandbox: &Sandbox) ->
     pair.commit(active, &(pair.running_config(active)? + &lines.concat()))?
         .expect_success("is committed")?;
     for side in Side::BOTH {
-        wait_for_tracked_state(&pair, side, "reached")?;
+        wait_for_tracked_neighbors_state(&pair, side, "reached")?;
     }
     server.fail_requests_from(active);
     pair.wait_until_active(active.other())?;
-    wait_for_tracked_state(&pair, active, "lost")?;
+    wait_for_tracked_neighbors_state(&pair, active, "lost")?;
     pair.run_cli(active, &["show", "redundancy-groups"])?
         .expect_success("/health (last 503)")
 }
 
 /// Waits until a node reports both tracked addresses in the state `expected`. Returns its redundancy group.
-fn wait_for_tracked_state(pair: &Pair, side: Side, expected: &str) -> Result<Value> {
+fn wait_for_tracked_neighbors_state(pair: &Pair, side: Side, expected: &str) -> Result<Value> {
     let what = format!("both neighbours to be {expected} on {}", side.name());
     wait::until(&what, || {
         let reply = pair.show(side, "redundancy-groups")?;
@@ -144,7 +144,7 @@ fn wait_for_tracked_state(pair: &Pair, side: Side, expected: &str) -> Result<Val
 }
 
 fn loss_of_tracked_neighbours_causes_a_failover(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = start_tracking_pair(sandbox)?;
+    let (mut pair, active) = start_pair_tracking_the_server(sandbox)?;
     let load = TrafficLoad::start(&pair, 20)?;
     pair.wait_for_replication(load.session_count())?;
     let wan = pair.network.node(active).wan.clone();
@@ -152,18 +152,18 @@ fn loss_of_tracked_neighbours_causes_a_failover(sandbox: &Sandbox) -> Result<()>
     pair.network.cut(active, &wan, LinkFault::SilentDrop)?;
     pair.wait_until_active(active.other())?;
     load.wait_until_flowing()?;
-    let group = wait_for_tracked_state(&pair, active, "lost")?;
+    let group = wait_for_tracked_neighbors_state(&pair, active, "lost")?;
     let says = |field: &str| group.pointer(&format!("/nodes/0/{field}")).cloned();
     let why = "the peer appears to have better reachability";
     ensure!(says("last_cause") == Some(why.into()), "{group}");
     ensure!(says("priority_effective") == Some(1.into()), "{group}");
-    pair.wait_for_verdict(active.other(), "degraded")?;
+    pair.wait_for_ha_verdict(active.other(), "degraded")?;
     let back = pair.run_cli(active.other(), &["request", "ha", "switchover"])?;
     back.expect_exit(5, &["does not reach tracked neighbours", "--force"])?;
 
     pair.network.restore(active, &wan)?;
-    wait_for_tracked_state(&pair, active, "reached")?;
-    pair.wait_for_verdict(active.other(), "protected")?;
+    wait_for_tracked_neighbors_state(&pair, active, "reached")?;
+    pair.wait_for_ha_verdict(active.other(), "protected")?;
     pair.expect_no_failover(active.other(), Duration::from_secs(1))?;
     load.stop_and_verify()
 }
@@ -185,7 +185,7 @@ fn loss_of_a_tracked_host_behind_the_gateway_causes_a_failover(sandbox: &Sandbox
     pair.commit(active, &text)?
         .expect_exit(0, &["is committed"])?;
     for side in Side::BOTH {
-        wait_for_tracked_state(&pair, side, "reached")?;
+        wait_for_tracked_neighbors_state(&pair, side, "reached")?;
     }
     pair.expect_no_failover(active, Duration::from_secs(3))?;
 
@@ -251,17 +251,17 @@ fn wait_for_bfd_state(pair: &Pair, side: Side, state: &str, neighbor_state: &str
 fn tracking_does_not_fail_over_to_a_standby_isolated_from_another_network(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let (mut pair, active) = start_tracking_pair(sandbox)?;
+    let (mut pair, active) = start_pair_tracking_the_server(sandbox)?;
     let standby = active.other();
     let (wan, lan) = (
         pair.network.node(active).wan.clone(),
         pair.network.node(standby).lan.clone(),
     );
     pair.network.cut(standby, &lan, LinkFault::SilentDrop)?;
-    pair.wait_for_verdict(active, "unprotected")?;
+    pair.wait_for_ha_verdict(active, "unprotected")?;
 
     pair.network.cut(active, &wan, LinkFault::SilentDrop)?;
-    wait_for_tracked_state(&pair, active, "lost")?;
+    wait_for_tracked_neighbors_state(&pair, active, "lost")?;
     pair.expect_no_failover(active, Duration::from_secs(1))?;
     let reply = pair.show(active, "redundancy-groups")?;
     let placement = reply.pointer("/groups/0/placement").and_then(Value::as_str);
@@ -276,14 +276,14 @@ fn tracking_does_not_fail_over_to_a_standby_isolated_from_another_network(
 /// Checks that a forced switchover to a node that lost its tracked neighbours is not reverted. A further neighbour is
 /// unreachable from both nodes.
 fn forced_switchover_persists_despite_lost_tracked_neighbours(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = start_tracking_pair(sandbox)?;
+    let (mut pair, active) = start_pair_tracking_the_server(sandbox)?;
     let standby = active.other();
     let nobody =
         "config authority router pair redundancy-group pair track 203.0.113.77 weight 200\n";
     let text = pair.running_config(active)? + nobody;
     pair.commit(active, &text)?
         .expect_exit(0, &["is committed"])?;
-    pair.wait_for_verdict(active, "degraded")?;
+    pair.wait_for_ha_verdict(active, "degraded")?;
     let wan = pair.network.node(standby).wan.clone();
     pair.network.cut(standby, &wan, LinkFault::SilentDrop)?;
     wait::until_true("the standby to have lost all three", || {
@@ -320,7 +320,7 @@ fn role_reverts_to_the_higher_priority_node_once_it_is_ready(sandbox: &Sandbox) 
     pair.power_off(Side::A)?;
     pair.wait_until_active(Side::B)?;
     load.wait_until_flowing()?;
-    pair.network.plug_in(Side::A)?;
+    pair.network.restore_all_node_links(Side::A)?;
     pair.start(Member::Node(Side::A))?;
     pair.wait_until_active(Side::A)?;
     load.wait_until_flowing()?;
@@ -336,10 +336,10 @@ fn role_reverts_to_the_higher_priority_node_once_it_is_ready(sandbox: &Sandbox) 
 }
 
 fn neighbour_lost_by_both_nodes_causes_no_failover(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = start_tracking_pair(sandbox)?;
+    let (mut pair, active) = start_pair_tracking_the_server(sandbox)?;
     pair.network.server.apply(&[NetChange::Down("wan0")])?;
     for side in Side::BOTH {
-        wait_for_tracked_state(&pair, side, "lost")?;
+        wait_for_tracked_neighbors_state(&pair, side, "lost")?;
     }
     pair.expect_no_failover(active, Duration::from_secs(1))?;
     pair.network.server.apply(&[NetChange::Up("wan0")])?;

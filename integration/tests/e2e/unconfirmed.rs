@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use integration::sockets::tcp_pair;
+use integration::sockets::connect_client_to_server;
 use integration::{Pair, PairOptions, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
@@ -22,7 +22,10 @@ pub(crate) const CASES: &[Case] = &[
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Starts a pair and commits revision 2, which needs confirmation. Returns the active node.
-fn start_with_pending_commit(sandbox: &Sandbox, quorum_mode: QuorumMode) -> Result<(Pair, Side)> {
+fn start_with_unconfirmed_commit(
+    sandbox: &Sandbox,
+    quorum_mode: QuorumMode,
+) -> Result<(Pair, Side)> {
     let (pair, active) = Pair::start_all(
         sandbox,
         TANDEM_BINARY,
@@ -37,11 +40,11 @@ fn start_with_pending_commit(sandbox: &Sandbox, quorum_mode: QuorumMode) -> Resu
         &["shell", "config authority tenant tentative", &commit],
     )?
     .expect_success("is committed")?;
-    wait_for_commit_running(&pair, active.other(), true)?;
+    wait_for_commit_or_rollback(&pair, active.other(), true)?;
     Ok((pair, active))
 }
 
-fn wait_for_commit_running(pair: &Pair, side: Side, expected: bool) -> Result<()> {
+fn wait_for_commit_or_rollback(pair: &Pair, side: Side, expected: bool) -> Result<()> {
     let what = if expected {
         "the commit"
     } else {
@@ -55,9 +58,9 @@ fn wait_for_commit_running(pair: &Pair, side: Side, expected: bool) -> Result<()
 fn node_without_quorum_rolls_back_an_unconfirmed_commit_also_after_restart(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let (mut pair, side) = start_with_pending_commit(sandbox, QuorumMode::Freeze)?;
+    let (mut pair, side) = start_with_unconfirmed_commit(sandbox, QuorumMode::Freeze)?;
     pair.kill(Member::Node(side.other()))?;
-    wait_for_commit_running(&pair, side, false)?;
+    wait_for_commit_or_rollback(&pair, side, false)?;
     pair.run_cli(side, &["show", "config", "history"])?
         .expect_success("lapsed")?;
 
@@ -69,7 +72,7 @@ fn node_without_quorum_rolls_back_an_unconfirmed_commit_also_after_restart(
         "the restart applied the commit"
     );
     pair.wait_until_active(side)?;
-    tcp_pair(&pair.network, SERVER.into())?;
+    connect_client_to_server(&pair.network, SERVER.into())?;
     wait::until_true("the alarm", || {
         Ok(pair
             .wait_for_alarm(side, "unconfirmed-commit")?
@@ -79,35 +82,35 @@ fn node_without_quorum_rolls_back_an_unconfirmed_commit_also_after_restart(
 
     pair.start(Member::Node(side.other()))?;
     for side in Side::BOTH {
-        pair.wait_for_verdict(side, "protected")?;
+        pair.wait_for_ha_verdict(side, "protected")?;
         pair.run_cli(side, &["show", "config", "history"])?
             .expect_success("rollback of unconfirmed revision 2")?;
-        wait_for_commit_running(&pair, side, false)?;
+        wait_for_commit_or_rollback(&pair, side, false)?;
     }
     Ok(())
 }
 
 fn isolated_node_reapplies_a_commit_confirmed_in_its_absence(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = start_with_pending_commit(sandbox, QuorumMode::Witness)?;
+    let (mut pair, active) = start_with_unconfirmed_commit(sandbox, QuorumMode::Witness)?;
     let isolated = active.other();
-    pair.network.unplug(isolated)?;
+    pair.network.cut_all_node_links(isolated)?;
     wait::until_true("the confirmation", || {
         pair.run_cli(active, &["configure", "confirm"])?
             .expect_success("is confirmed")
             .map(|()| true)
     })?;
-    wait_for_commit_running(&pair, isolated, false)?;
-    pair.network.plug_in(isolated)?;
+    wait_for_commit_or_rollback(&pair, isolated, false)?;
+    pair.network.restore_all_node_links(isolated)?;
     pair.wait_until_ready()?;
     ensure!(pair.wait_for_same_config()?.contains("tentative"));
     Ok(())
 }
 
 fn a_confirmed_commit_stays_on_a_node_that_restarts_alone(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = start_with_pending_commit(sandbox, QuorumMode::Freeze)?;
+    let (mut pair, active) = start_with_unconfirmed_commit(sandbox, QuorumMode::Freeze)?;
     pair.run_cli(active, &["configure", "confirm"])?
         .expect_success("is confirmed")?;
-    wait::throughout(CONFIRM_TIMEOUT, || pair.check_running())?;
+    wait::check_repeatedly_for(CONFIRM_TIMEOUT, || pair.check_running())?;
     for side in Side::BOTH {
         pair.kill(Member::Node(side))?;
     }

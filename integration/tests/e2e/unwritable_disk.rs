@@ -16,11 +16,11 @@ use crate::support::TrafficLoad;
 
 pub(crate) const CASES: &[Case] = &[
     case!(node_with_sled_starts_and_forwards_on_a_read_only_disk),
-    case!(node_with_redb_starts_and_forwards_on_a_read_only_disk).slow(),
-    case!(node_with_sled_starts_on_a_full_disk_without_its_reserve_file).slow(),
+    case!(node_with_redb_starts_and_forwards_on_a_read_only_disk).mark_as_slow(),
+    case!(node_with_sled_starts_on_a_full_disk_without_its_reserve_file).mark_as_slow(),
     case!(node_with_redb_starts_on_a_full_disk_without_its_reserve_file),
     case!(sessions_replicate_after_a_disk_turns_read_only_on_sled),
-    case!(sessions_replicate_after_a_disk_turns_read_only_on_redb).slow(),
+    case!(sessions_replicate_after_a_disk_turns_read_only_on_redb).mark_as_slow(),
     case!(node_on_a_read_only_disk_serves_its_apis_and_keeps_its_store),
 ];
 
@@ -65,10 +65,10 @@ fn start_pair_with_store(sandbox: &Sandbox, store: &str) -> Result<(Pair, TestFi
     };
     let files = PairOptions {
         quorum_mode: QuorumMode::Freeze,
-        edit_file: &edit,
+        rewrite_generated_file: &edit,
         ..PairOptions::default()
     };
-    let mut pair = Pair::prepare(sandbox, TANDEM_BINARY, files)?;
+    let mut pair = Pair::build_without_starting(sandbox, TANDEM_BINARY, files)?;
     let disk = TestFileSystem::mount(&data_dir(&pair, Side::A))?;
     pair.start(NODE_A)?;
     pair.start(NODE_B)?;
@@ -80,10 +80,10 @@ fn check_read_only_start(sandbox: &Sandbox, store: &str) -> Result<()> {
     let (mut pair, disk) = start_pair_with_store(sandbox, store)?;
     pair.kill(NODE_A)?;
     pair.kill(NODE_B)?;
-    let read_only = TestFileSystem::read_only(&disk.path)?;
+    let read_only = TestFileSystem::bind_mount_read_only(&disk.path)?;
     let load = check_forwarding_as_non_voter(&mut pair, READ_ONLY_MESSAGE)?;
     drop(read_only);
-    check_recovery(&mut pair, &load, "repaired")?;
+    check_recovery_from_disk_fault(&mut pair, &load, "repaired")?;
     load.stop_and_verify()
 }
 
@@ -94,8 +94,8 @@ fn check_full_disk_start(sandbox: &Sandbox, store: &str) -> Result<()> {
     std::fs::remove_file(disk.path.join("reserve"))?;
     disk.fill()?;
     let load = check_forwarding_as_non_voter(&mut pair, "no room for the store")?;
-    disk.free_space()?;
-    check_recovery(&mut pair, &load, "repaired")?;
+    disk.remove_filler_file()?;
+    check_recovery_from_disk_fault(&mut pair, &load, "repaired")?;
     load.stop_and_verify()
 }
 
@@ -112,8 +112,8 @@ fn check_forwarding_as_non_voter(pair: &mut Pair, fault: &str) -> Result<Traffic
     ensure!(format!("{forced:?}").contains(fault), "{forced:?}");
 
     pair.start(NODE_B)?;
-    pair.wait_for_verdict(Side::B, "no-quorum")?;
-    wait::throughout(Duration::from_secs(2), || {
+    pair.wait_for_ha_verdict(Side::B, "no-quorum")?;
+    wait::check_repeatedly_for(Duration::from_secs(2), || {
         let ha = pair.show(Side::B, "ha")?;
         for leader in ["/leaders/control", "/leaders/state"] {
             ensure!(
@@ -135,15 +135,15 @@ fn wait_for_storage_alarm(pair: &Pair, side: Side, fault: &str) -> Result<()> {
     })
 }
 
-/// Checks that the pair has recovered from a disk fault: it is protected, commits a new `tenant`, and has quarantined
-/// no store.
-fn check_recovery(pair: &mut Pair, load: &TrafficLoad, tenant: &str) -> Result<()> {
+/// Checks that the pair has recovered from a disk fault: it is fully redundant, commits a new `tenant`, and has not set
+/// any Raft store aside as damaged or outdated.
+fn check_recovery_from_disk_fault(pair: &mut Pair, load: &TrafficLoad, tenant: &str) -> Result<()> {
     let active = pair.wait_until_ready()?;
-    pair.wait_for_verdict(active, "protected")?;
+    pair.wait_for_ha_verdict(active, "protected")?;
     pair.commit(active, &pair.config_with_tenant(tenant)?)?
         .expect_exit(0, &[])?;
     pair.wait_for_replication(load.session_count())?;
-    pair.expect_no_quarantine()?;
+    pair.expect_no_damaged_or_old_store()?;
     load.wait_until_flowing()
 }
 
@@ -151,13 +151,13 @@ fn check_disk_turning_read_only(sandbox: &Sandbox, store: &str) -> Result<()> {
     let (mut pair, _disk) = start_pair_with_store(sandbox, store)?;
     let mut load = TrafficLoad::start(&pair, 5)?;
     for side in Side::BOTH {
-        let read_only = TestFileSystem::read_only(&data_dir(&pair, side))?;
+        let read_only = TestFileSystem::bind_mount_read_only(&data_dir(&pair, side))?;
         wait_for_storage_alarm(&pair, side, READ_ONLY_MESSAGE)?;
-        pair.wait_for_verdict(side.other(), "no-quorum")?;
+        pair.wait_for_ha_verdict(side.other(), "no-quorum")?;
         load.open_connections(&pair, 5)?;
         pair.wait_for_replication(load.session_count())?;
         drop(read_only);
-        check_recovery(&mut pair, &load, &format!("repaired-{}", side.name()))?;
+        check_recovery_from_disk_fault(&mut pair, &load, &format!("repaired-{}", side.name()))?;
     }
     load.stop_and_verify()?;
 
@@ -172,7 +172,7 @@ fn check_disk_turning_read_only(sandbox: &Sandbox, store: &str) -> Result<()> {
 
 fn node_on_a_read_only_disk_serves_its_apis_and_keeps_its_store(sandbox: &Sandbox) -> Result<()> {
     let _run = TestFileSystem::mount(Path::new("/run"))?;
-    let mut pair = api::start_api_pair(sandbox, TANDEM_BINARY, &[])?;
+    let mut pair = api::start_pair_serving_api(sandbox, TANDEM_BINARY, &[])?;
     // Use the default socket, which is in the data directory.
     let (file, socket) = (
         pair.member_dir(NODE_B).join("node.toml"),
@@ -184,7 +184,7 @@ fn node_on_a_read_only_disk_serves_its_apis_and_keeps_its_store(sandbox: &Sandbo
     std::fs::remove_file(pair.api_socket(Side::B))?;
     std::os::unix::fs::symlink(&socket, pair.api_socket(Side::B))?;
     std::fs::remove_file(api::certificate_path(&pair, Side::B).with_extension("pem"))?;
-    let read_only = TestFileSystem::read_only(&data_dir(&pair, Side::B))?;
+    let read_only = TestFileSystem::bind_mount_read_only(&data_dir(&pair, Side::B))?;
 
     // The first start writes nothing to the disk. The second start must not therefore treat the store as restored from
     // a backup.
@@ -216,5 +216,5 @@ fn node_on_a_read_only_disk_serves_its_apis_and_keeps_its_store(sandbox: &Sandbo
     })?;
     pair.wait_until_ready()?;
     ensure!(pair.wait_for_same_config()?.contains("meanwhile"));
-    pair.expect_no_quarantine()
+    pair.expect_no_damaged_or_old_store()
 }

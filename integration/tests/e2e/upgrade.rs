@@ -19,76 +19,77 @@ use crate::TANDEM_BINARY;
 use crate::support::{API_USER_SETTINGS, ECHO_PORT, TrafficLoad};
 
 pub(crate) const CASES: &[Case] = &[
-    case!(a_restarted_standby_takes_over_as_soon_as_the_pair_is_protected).slow(),
+    case!(restarted_standby_can_take_over_as_soon_as_show_ha_reports_full_redundancy)
+        .mark_as_slow(),
     Case::new(
         "upgrade_from_3e872bf7_with_a_witness_keeps_connections",
         |it| check_rolling_upgrade(it, FIRST_RELEASE, QuorumMode::Witness),
     )
-    .slow()
-    .exclusive(),
+    .mark_as_slow()
+    .run_alone(),
     Case::new(
         "upgrade_from_3e872bf7_without_a_witness_keeps_connections",
         |it| check_rolling_upgrade(it, FIRST_RELEASE, QuorumMode::Freeze),
     )
-    .slow()
-    .exclusive(),
+    .mark_as_slow()
+    .run_alone(),
     Case::new(
         "upgrade_from_dae33d6f_with_a_witness_keeps_connections",
         |it| check_rolling_upgrade(it, SECOND_RELEASE, QuorumMode::Witness),
     )
-    .slow()
-    .exclusive(),
+    .mark_as_slow()
+    .run_alone(),
     Case::new(
         "upgrade_from_dae33d6f_without_a_witness_keeps_connections",
         |it| check_rolling_upgrade(it, SECOND_RELEASE, QuorumMode::Freeze),
     )
-    .slow()
-    .exclusive(),
+    .mark_as_slow()
+    .run_alone(),
     Case::new("certificates_rotate_during_upgrade_from_3e872bf7", |it| {
         check_certificate_rotation(it, FIRST_RELEASE)
     })
-    .slow(),
+    .mark_as_slow(),
     Case::new("certificates_rotate_during_upgrade_from_dae33d6f", |it| {
         check_certificate_rotation(it, SECOND_RELEASE)
     })
-    .slow(),
+    .mark_as_slow(),
     Case::new(
         "upgrade_completes_if_node_a_is_killed_during_finalization",
         |it| check_kill_during_upgrade_finalize(it, Member::Node(Side::A)),
     )
-    .slow(),
+    .mark_as_slow(),
     Case::new(
         "upgrade_completes_if_node_b_is_killed_during_finalization",
         |it| check_kill_during_upgrade_finalize(it, Member::Node(Side::B)),
     )
-    .slow(),
+    .mark_as_slow(),
     Case::new(
         "upgrade_completes_if_the_witness_is_killed_during_finalization",
         |it| check_kill_during_upgrade_finalize(it, Member::Witness),
     )
-    .slow(),
+    .mark_as_slow(),
 ];
 
-pub(crate) const FINALIZE_ARGS: &[&str] = &["cluster", "upgrade", "finalize"];
+pub(crate) const FINALIZE_UPGRADE_ARGS: &[&str] = &["cluster", "upgrade", "finalize"];
 
-/// Checks that a restarted standby accepts a switchover as soon as the pair is protected, although its startup hold
-/// time outlasts the session sync.
-fn a_restarted_standby_takes_over_as_soon_as_the_pair_is_protected(
+/// Checks that a restarted standby accepts a switchover as soon as `show ha` reports "protected" (full redundancy),
+/// although its startup delay is longer than the session sync.
+fn restarted_standby_can_take_over_as_soon_as_show_ha_reports_full_redundancy(
     sandbox: &Sandbox,
 ) -> Result<()> {
     let (mut pair, active) = Pair::start_all(
         sandbox,
         TANDEM_BINARY,
         PairOptions {
-            advertisement_ms: 1_000,
+            vrrp_interval_ms: 1_000,
             ..PairOptions::default()
         },
     )?;
     let standby = active.other();
     pair.terminate(Member::Node(standby))?;
     pair.start(Member::Node(standby))?;
-    pair.wait_for_verdict(standby, "protected")?;
-    pair.wait_for_verdict(active, "protected")?;
+    pair.wait_for_ha_verdict(standby, "protected")?;
+    pair.wait_for_ha_verdict(active, "protected")?;
     pair.run_cli(active, &["request", "ha", "switchover"])?
         .expect_success("is active")
 }
@@ -108,14 +109,14 @@ fn check_rolling_upgrade(
     let samples = wait::until("metric samples", || Ok(Some(metric_samples(&pair, first)?)))?;
 
     if release == FIRST_RELEASE {
-        pair.run_cli(first, FINALIZE_ARGS)?
+        pair.run_cli(first, FINALIZE_UPGRADE_ARGS)?
             .expect_exit(1, &["older build"])?;
     }
     restart_with_binary(&mut pair, Member::Node(second), TANDEM_BINARY, &mut load)?;
     expect_finalize_blocked_by(&pair, second, release, Member::Node(first))?;
     switch_over(&mut pair, first, &mut load)?;
     pair.commit_settings(second, &["tenant mixed-builds"])?;
-    commit_version_15_setting(&pair, second, release)?;
+    check_setting_needs_cluster_v15(&pair, second, release)?;
 
     // Roll back, onto the store that the new build has written.
     switch_over(&mut pair, second, &mut load)?;
@@ -135,8 +136,8 @@ fn check_rolling_upgrade(
         expect_finalize_blocked_by(&pair, first, release, Member::Witness)?;
         restart_with_binary(&mut pair, Member::Witness, TANDEM_BINARY, &mut load)?;
     }
-    pair.wait_for_version(release.cluster_version)?;
-    pair.run_cli(first, FINALIZE_ARGS)?
+    pair.wait_for_cluster_version(release.cluster_version)?;
+    pair.run_cli(first, FINALIZE_UPGRADE_ARGS)?
         .expect_success("No upgrade is in progress")?;
     switch_over(&mut pair, first, &mut load)?;
 
@@ -146,7 +147,7 @@ fn check_rolling_upgrade(
     println!("{} of {} probe packets lost", report.lost, report.sent);
     load.stop_and_verify()?;
 
-    check_cold_start(&mut pair, quorum_mode, &records)?;
+    check_data_survives_full_restart(&mut pair, quorum_mode, &records)?;
     let after = metric_samples(&pair, first)?;
     ensure!(
         samples.iter().all(|it| after.contains(it)),
@@ -185,7 +186,7 @@ fn check_kill_during_upgrade_finalize(sandbox: &Sandbox, victim: Member) -> Resu
     for member in Member::ALL {
         restart_with_binary(&mut pair, member, TANDEM_BINARY, &mut load)?;
     }
-    let mut command = pair.cli_command(FINALIZE_ARGS);
+    let mut command = pair.cli_command(FINALIZE_UPGRADE_ARGS);
     let mut client = command
         .arg("--socket")
         .arg(pair.api_socket(Side::A))
@@ -205,11 +206,11 @@ fn check_kill_during_upgrade_finalize(sandbox: &Sandbox, victim: Member) -> Resu
     load.wait_until_flowing()?;
     pair.start(victim)?;
     let active = pair.wait_until_ready()?;
-    pair.run_cli(active, FINALIZE_ARGS)?
+    pair.run_cli(active, FINALIZE_UPGRADE_ARGS)?
         .expect_success("No upgrade is in progress")?;
     load.wait_until_flowing()?;
     load.stop_and_verify()?;
-    check_cold_start(&mut pair, QuorumMode::Witness, &records)
+    check_data_survives_full_restart(&mut pair, QuorumMode::Witness, &records)
 }
 
 /// Checks that `cluster upgrade finalize` is refused and names the member `old`, which still runs `release`, unless
@@ -220,8 +221,8 @@ fn expect_finalize_blocked_by(
     release: Release,
     old: Member,
 ) -> Result<()> {
-    let printed = pair.run_cli(side, FINALIZE_ARGS)?;
-    if release.cluster_version == ClusterVersion::NEWEST {
+    let printed = pair.run_cli(side, FINALIZE_UPGRADE_ARGS)?;
+    if release.cluster_version == ClusterVersion::NEWEST_SUPPORTED {
         return printed.expect_success("No upgrade is in progress");
     }
     printed.expect_exit(1, &[&format!("upgrade member {}", old.name())])
@@ -229,7 +230,7 @@ fn expect_finalize_blocked_by(
 
 /// Commits a setting of cluster version 15 in a mixed-version cluster, and checks that it is accepted only if `release`
 /// supports it.
-fn commit_version_15_setting(pair: &Pair, side: Side, release: Release) -> Result<()> {
+fn check_setting_needs_cluster_v15(pair: &Pair, side: Side, release: Release) -> Result<()> {
     let setting = "config authority router pair sessions max-sessions 5000";
     let printed = pair.run_cli(side, &["shell", setting, "commit"])?;
     if release.cluster_version < ClusterVersion::V15 {
@@ -279,19 +280,20 @@ fn switch_over(pair: &mut Pair, active: Side, load: &mut TrafficLoad) -> Result<
     wait_until_healthy(pair, load)
 }
 
-/// Waits for a protected pair, and checks that old connections work and new ones replicate.
+/// Waits until `show ha` on both nodes reports "protected" (full redundancy), and checks that existing connections work
+/// and new ones are replicated.
 fn wait_until_healthy(pair: &mut Pair, load: &mut TrafficLoad) -> Result<()> {
     pair.wait_until_ready()?;
     load.open_connections(pair, 2)?;
     pair.wait_for_replication(load.session_count())?;
     for side in Side::BOTH {
-        pair.wait_for_verdict(side, "protected")?;
+        pair.wait_for_ha_verdict(side, "protected")?;
     }
     load.wait_until_flowing()
 }
 
 /// Kills all members of a finalized cluster, starts them, and checks what they have stored.
-pub(crate) fn check_cold_start(
+pub(crate) fn check_data_survives_full_restart(
     pair: &mut Pair,
     quorum_mode: QuorumMode,
     records: &[Value],
@@ -303,9 +305,9 @@ pub(crate) fn check_cold_start(
         pair.start(*member)?;
     }
     pair.wait_until_ready()?;
-    pair.expect_no_quarantine()?;
-    pair.wait_for_version(ClusterVersion::NEWEST)?;
-    pair.wait_for_stored_records(records)
+    pair.expect_no_damaged_or_old_store()?;
+    pair.wait_for_cluster_version(ClusterVersion::NEWEST_SUPPORTED)?;
+    pair.wait_for_config_and_events(records)
 }
 
 fn metric_samples(pair: &Pair, side: Side) -> Result<Vec<Value>> {
@@ -313,7 +315,7 @@ fn metric_samples(pair: &Pair, side: Side) -> Result<Vec<Value>> {
         "stats ha node active --since 10m --points 2000 --node {}",
         side.name()
     );
-    let series = pair.show_list(side, &view, "series")?;
+    let series = pair.show_nonempty_array(side, &view, "series")?;
     let points = series.first().and_then(|it| it.get("points")?.as_array());
     points
         .filter(|it| !it.is_empty())

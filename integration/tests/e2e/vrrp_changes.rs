@@ -5,17 +5,17 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use integration::reply::{array_field, string_field, u64_field};
-use integration::sockets::{connect_tcp, listen_tcp, transfer_bulk};
-use integration::{Pair, PairOptions, VRRP_ONLY_ADVERTISEMENT_MS, wait};
-use lab::Trunk;
+use integration::sockets::{check_two_way_bulk_transfer, connect_tcp, listen_tcp};
+use integration::{Pair, PairOptions, VRRP_INTERVAL_WITHOUT_HA_LINK_MS, wait};
+use lab::VlanTrunk;
 use lab::cluster::Member;
 use lab::harness::{Case, case};
-use lab::host::{NetChange, UnknownUnicast};
+use lab::host::{NetChange, UnknownUnicastPolicy};
 use lab::link::{LinkFault, PortConfig};
 use lab::sandbox::Sandbox;
-use lab::topology::GroupLayout;
+use lab::topology::RedundancyGroupLayout;
 use lab::topology::Side;
-use lab::topology::pair_witness::{SERVER, default_prefix, ip_prefix};
+use lab::topology::pair_witness::{SERVER, ip_prefix, ipv4_default_route_prefix};
 use serde_json::Value;
 
 use crate::TANDEM_BINARY;
@@ -41,7 +41,7 @@ fn start_pair_with_dmz(sandbox: &Sandbox) -> Result<(Pair, Side)> {
         sandbox,
         TANDEM_BINARY,
         PairOptions {
-            advertisement_ms: VRRP_ONLY_ADVERTISEMENT_MS,
+            vrrp_interval_ms: VRRP_INTERVAL_WITHOUT_HA_LINK_MS,
             ..PairOptions::default()
         },
     )?;
@@ -50,13 +50,13 @@ fn start_pair_with_dmz(sandbox: &Sandbox) -> Result<(Pair, Side)> {
 }
 
 fn add_dmz_devices(pair: &Pair) -> Result<()> {
-    pair.wait_for_version(types::ClusterVersion::NEWEST)?;
+    pair.wait_for_cluster_version(types::ClusterVersion::NEWEST_SUPPORTED)?;
     pair.network.switch.add_bridge("dmz")?;
     for side in Side::BOTH {
         pair.network.switch.connect(
             &pair.network.node(side).host,
             PortConfig {
-                unknown_unicast: UnknownUnicast::Block,
+                unknown_unicast: UnknownUnicastPolicy::Block,
                 ..PortConfig::new("dmz", "dmz0")
             },
         )?;
@@ -97,7 +97,7 @@ fn wait_for_virtual_routers(
     matches: impl Fn(&Value) -> bool,
 ) -> Result<()> {
     wait::until("the virtual routers", || {
-        let routers = pair.show_list(side, "vrrp", "virtual_routers")?;
+        let routers = pair.show_nonempty_array(side, "vrrp", "virtual_routers")?;
         ensure!(
             routers.iter().filter(|it| matches(it)).count() == count,
             "{routers:?}"
@@ -184,12 +184,12 @@ fn uplink_without_per_node_addresses_fails_over_with_its_group(sandbox: &Sandbox
 
 fn vrrp_on_one_tagged_vlan_fails_over_all_200_vlans(sandbox: &Sandbox) -> Result<()> {
     let (mut pair, active) = start_pair_with_dmz(sandbox)?;
-    let trunk = Trunk::new(&pair.network.switch, "lan", &[200])?;
-    let host = trunk.host(&pair.network.switch, "tagged", 200)?;
+    let trunk = VlanTrunk::new(&pair.network.switch, "lan", &[200])?;
+    let host = trunk.create_host_in_vlan(&pair.network.switch, "tagged", 200)?;
     host.apply(&[
         NetChange::Address("lan0", ip_prefix(Ipv4Addr::new(198, 19, 200, 100), 24)),
         NetChange::Route {
-            to: default_prefix(),
+            to: ipv4_default_route_prefix(),
             via: [198, 19, 200, 1].into(),
         },
     ])?;
@@ -210,7 +210,7 @@ fn vrrp_on_one_tagged_vlan_fails_over_all_200_vlans(sandbox: &Sandbox) -> Result
         is_backup_with_adverts(it) && string_field(it, "interface") == "v7"
     })?;
     wait::until("the tracked host and BFD", || {
-        let groups = pair.show_list(active.other(), "redundancy-groups", "groups")?;
+        let groups = pair.show_nonempty_array(active.other(), "redundancy-groups", "groups")?;
         let tracked = groups.iter().flat_map(|it| array_field(it, "tracked"));
         let answering: Vec<_> = tracked.filter(|it| u64_field(it, "answered") > 0).collect();
         let with_bfd = answering.iter().filter(|it| {
@@ -228,15 +228,15 @@ fn vrrp_on_one_tagged_vlan_fails_over_all_200_vlans(sandbox: &Sandbox) -> Result
     pair.wait_for_replication(1)?;
     pair.power_off(active)?;
     pair.wait_until_active(active.other())?;
-    transfer_bulk(&mut client, &mut server)
+    check_two_way_bulk_transfer(&mut client, &mut server)
 }
 
 fn interface_moves_between_redundancy_groups_without_a_failover(sandbox: &Sandbox) -> Result<()> {
-    let mut pair = Pair::prepare(
+    let mut pair = Pair::build_without_starting(
         sandbox,
         TANDEM_BINARY,
         PairOptions {
-            group_layout: GroupLayout::PerInterface,
+            group_layout: RedundancyGroupLayout::PerInterface,
             ..PairOptions::default()
         },
     )?;

@@ -14,10 +14,10 @@ use serde_json::json;
 use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] = &[case!(
-    websocket_client_recovers_after_one_node_fails_and_restarts_after_both
+    websocket_session_resumes_if_one_node_fails_and_starts_anew_if_both_fail
 )];
 
-fn websocket_client_recovers_after_one_node_fails_and_restarts_after_both(
+fn websocket_session_resumes_if_one_node_fails_and_starts_anew_if_both_fail(
     sandbox: &Sandbox,
 ) -> Result<()> {
     let (key, hash) = access::new_key(&[7; 32]);
@@ -28,7 +28,7 @@ fn websocket_client_recovers_after_one_node_fails_and_restarts_after_both(
         "api-key k scope config-read",
         &format!("api-key k key-hash {hash}"),
     ];
-    let mut pair = api::start_api_pair(
+    let mut pair = api::start_pair_serving_api(
         sandbox,
         TANDEM_BINARY,
         &lines.map(|it| format!("access-management {it}")),
@@ -37,7 +37,11 @@ fn websocket_client_recovers_after_one_node_fails_and_restarts_after_both(
     let first = pair.wait_until_ready()?;
     let tls = tls_config_trusting_nodes(&pair)?;
     let (url, wanted) = (
-        format!("wss://{}:{}/api/v1/ws", first.ha0_address(), api::API_PORT),
+        format!(
+            "wss://{}:{}/api/v1/ws",
+            first.switched_ha_address(),
+            api::API_PORT
+        ),
         json!([{ "channel": "config" }]),
     );
     let mut unauthenticated =
@@ -57,7 +61,7 @@ fn websocket_client_recovers_after_one_node_fails_and_restarts_after_both(
     check_recovery_after_switchovers(&pair, &mut follower, first)?;
     for (revision, side) in [(2, first), (3, first.other())] {
         wait::until_true("the other node to have the session", || {
-            is_session_replicated(&pair, side)
+            is_websocket_session_replicated(&pair, side)
         })?;
         pair.power_off(side)?;
         let tenant = format!("config authority tenant t{revision}");
@@ -67,13 +71,13 @@ fn websocket_client_recovers_after_one_node_fails_and_restarts_after_both(
                 .exit_code
                 == Some(0))
         })?;
-        follower.expect_recovery(&pair, side.other(), revision)?;
-        pair.network.plug_in(side)?;
+        follower.expect_session_resumed_on(&pair, side.other(), revision)?;
+        pair.network.restore_all_node_links(side)?;
         pair.start(Member::Node(side))?;
         pair.wait_until_ready()?;
     }
     check_new_session_after_full_restart(&mut pair, &mut follower)?;
-    check_failover_without_recovery(&mut pair, TestClient::new(client())?, first)
+    check_failover_without_resumption(&mut pair, TestClient::new(client())?, first)
 }
 
 /// Switches over from the `active` node and back, and checks that the client recovers its session each time.
@@ -84,7 +88,7 @@ fn check_recovery_after_switchovers(
 ) -> Result<()> {
     for side in [active, active.other()] {
         wait::until_true("the other node to have the session", || {
-            is_session_replicated(pair, side)
+            is_websocket_session_replicated(pair, side)
         })?;
         // On a busy machine, the switchover may complete after the command has timed out.
         wait::until_true("a switchover", || {
@@ -108,7 +112,7 @@ fn check_recovery_after_switchovers(
 }
 
 /// Whether the one WebSocket session of `side` is fully replicated to its peer.
-fn is_session_replicated(pair: &Pair, side: Side) -> Result<bool> {
+fn is_websocket_session_replicated(pair: &Pair, side: Side) -> Result<bool> {
     let figure = |side, path| anyhow::Ok(pair.show(side, path)?.pointer("/stats/0/value").cloned());
     Ok(
         figure(side.other(), "stats websocket sessions copies")? == Some(json!(1.0))
@@ -125,7 +129,7 @@ fn check_new_session_after_full_restart(pair: &mut Pair, follower: &mut TestClie
     follower.expect_new_session(pair).map(drop)
 }
 
-fn check_failover_without_recovery(
+fn check_failover_without_resumption(
     pair: &mut Pair,
     mut follower: TestClient,
     first: Side,
@@ -194,7 +198,7 @@ impl TestClient {
     }
 
     /// Reads until the session has recovered at `side` and has delivered the event for `revision` exactly once.
-    fn expect_recovery(&mut self, pair: &Pair, side: Side, revision: u64) -> Result<()> {
+    fn expect_session_resumed_on(&mut self, pair: &Pair, side: Side, revision: u64) -> Result<()> {
         let (mut is_back, mut received) = (false, 0);
         while !is_back || received == 0 {
             match self.next_event(pair)? {

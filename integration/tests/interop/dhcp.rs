@@ -24,7 +24,7 @@ use lab::sandbox::Sandbox;
 use lab::topology::Side;
 
 use self::client::{
-    a_colliding_lease_is_refused_and_a_new_address_is_applied,
+    a_colliding_wan_lease_is_refused_and_a_new_wan_address_is_applied,
     the_wan_lease_survives_a_failover_and_a_cold_start,
 };
 use self::clocks::{
@@ -45,7 +45,7 @@ use self::hosts::{
     hosts_boot_from_the_network_and_a_cleared_lease_frees_its_reservation,
 };
 use self::options::dhcp_server_sends_every_option_type_without_dnsmasq;
-use self::own_traffic::the_dns_forwarder_works_beside_a_forward_of_all_ports;
+use self::own_traffic::dns_forwarder_gets_replies_despite_port_forwarding_of_all_ports;
 use self::programs::Dhclient;
 use self::server::{
     a_missing_dnsmasq_raises_an_alarm_and_a_failed_one_restarts,
@@ -57,9 +57,10 @@ use self::storage::{
     pair_with_lost_lease_files_renews_old_leases_without_duplicates,
 };
 use self::uplink::{
-    the_client_declines_a_used_address_and_copes_with_unusual_leases,
-    the_client_follows_dnsmasq_to_another_subnet, the_client_follows_isc_dhcpd_to_another_subnet,
-    the_client_follows_kea_to_another_subnet,
+    wan_dhcp_client_declines_a_used_address_and_handles_unusual_leases,
+    wan_dhcp_client_follows_a_dnsmasq_server_to_another_subnet,
+    wan_dhcp_client_follows_a_kea_server_to_another_subnet,
+    wan_dhcp_client_follows_an_isc_dhcpd_server_to_another_subnet,
 };
 use crate::TANDEM_BINARY;
 
@@ -67,7 +68,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(leases_and_dns_survive_a_failover),
     case!(local_names_and_domain_servers_need_no_upstream_resolver),
     case!(one_host_cannot_use_up_the_dns_forwarder),
-    case!(the_dns_forwarder_works_beside_a_forward_of_all_ports),
+    case!(dns_forwarder_gets_replies_despite_port_forwarding_of_all_ports),
     case!(dhcp_server_sends_every_option_type_without_dnsmasq),
     case!(dhclient_dhcpcd_and_udhcpc_keep_their_leases_and_names_in_a_failover),
     case!(hosts_boot_from_the_network_and_a_cleared_lease_frees_its_reservation),
@@ -76,16 +77,16 @@ pub(crate) const CASES: &[Case] = &[
     case!(a_missing_dnsmasq_raises_an_alarm_and_a_failed_one_restarts),
     case!(dhcp_relay_works_before_and_after_a_failover),
     case!(the_wan_lease_survives_a_failover_and_a_cold_start),
-    case!(a_colliding_lease_is_refused_and_a_new_address_is_applied),
-    case!(the_client_follows_dnsmasq_to_another_subnet),
-    case!(the_client_follows_isc_dhcpd_to_another_subnet),
-    case!(the_client_follows_kea_to_another_subnet),
-    case!(the_client_declines_a_used_address_and_copes_with_unusual_leases),
+    case!(a_colliding_wan_lease_is_refused_and_a_new_wan_address_is_applied),
+    case!(wan_dhcp_client_follows_a_dnsmasq_server_to_another_subnet),
+    case!(wan_dhcp_client_follows_an_isc_dhcpd_server_to_another_subnet),
+    case!(wan_dhcp_client_follows_a_kea_server_to_another_subnet),
+    case!(wan_dhcp_client_declines_a_used_address_and_handles_unusual_leases),
     case!(wall_clock_steps_do_not_change_remaining_lease_times),
-    case!(sessions_survive_takeover_with_an_expired_copy_of_the_wan_lease).slow(),
+    case!(sessions_survive_takeover_with_an_expired_copy_of_the_wan_lease).mark_as_slow(),
     case!(a_hung_dnsmasq_restarts_and_a_dead_resolver_is_reported),
-    case!(dnsmasq_crash_loop_is_reported_as_one_continuous_fault).slow(),
-    case!(dns_keeps_using_the_learned_resolver_after_the_wan_lease_expires).slow(),
+    case!(dnsmasq_crash_loop_is_reported_as_one_continuous_fault).mark_as_slow(),
+    case!(dns_keeps_using_the_learned_resolver_after_the_wan_lease_expires).mark_as_slow(),
     case!(dhcp_keeps_leasing_addresses_when_both_disks_are_full),
     case!(pair_with_lost_lease_files_renews_old_leases_without_duplicates),
 ];
@@ -121,7 +122,7 @@ router pair node b device-interface lan network-interface lan address 192.0.2.1 
 
 /// The base configuration followed by `lines`, with `SERVER`, `LAN`, `WAN` and `DEVICE` expanded to configuration
 /// paths.
-fn expand_config(lines: &str) -> String {
+fn base_config_with_lines(lines: &str) -> String {
     let text: String = BASE_CONFIG
         .lines()
         .chain(lines.lines())
@@ -153,15 +154,15 @@ fn binary_under_test() -> String {
 /// Prepares a pair with the additional configuration `lines`, and the additional `keys` in each node's `node.toml`.
 fn prepare_pair(sandbox: &Sandbox, lines: &str, keys: &str) -> Result<Pair> {
     let edit = |name: &str, text: &str| match name {
-        "site.conf" => expand_config(lines),
+        "site.conf" => base_config_with_lines(lines),
         "node.toml" if text.contains("configuration =") => [keys, text].concat(),
         _ => text.to_owned(),
     };
-    Pair::prepare(
+    Pair::build_without_starting(
         sandbox,
         &binary_under_test(),
         PairOptions {
-            edit_file: &edit,
+            rewrite_generated_file: &edit,
             ..PairOptions::default()
         },
     )
@@ -188,7 +189,7 @@ fn wait_for_show_text(pair: &Pair, side: Side, view: &str, text: &str) -> Result
 /// The addresses in a node's list of leases.
 fn leased_addresses(pair: &Pair, side: Side) -> Result<Vec<String>> {
     Ok(pair
-        .show_list(side, "dhcp", "leases")?
+        .show_nonempty_array(side, "dhcp", "leases")?
         .iter()
         .map(|it| string_field(it, "address"))
         .collect())

@@ -22,7 +22,7 @@ pub(crate) const CASES: &[Case] = &[
 
 /// Shell code run before each fault script in a new mount namespace. It hides the machine's own services and network
 /// configuration.
-const SCRIPT_PRELUDE: &str = r#"
+const HIDE_HOST_SERVICES_SCRIPT: &str = r#"
 for directory in /run /etc/network /boot; do
     if [ -d $directory ]; then mount -n -t tmpfs none $directory; fi
 done
@@ -35,7 +35,7 @@ mock nmcli 'exit 8'
 "#;
 
 /// Host faults, each as the script that injects it and the start of the expected `tandem doctor` finding.
-const HOST_FAULTS: &[(&str, &str)] = &[
+const FAULT_SCRIPTS_AND_FINDINGS: &[(&str, &str)] = &[
     ("echo 5.15.0-9 | cover /proc/sys/kernel/osrelease", "error kernel Linux 5.15"),
     ("wrapper='setpriv --bounding-set -net_raw --inh-caps -net_raw'", "error privileges this user lacks CAP_NET_RAW"),
     ("echo nonsense | cover node.toml", "error configuration node.toml is not valid"),
@@ -74,7 +74,7 @@ const HOST_FAULTS: &[(&str, &str)] = &[
 fn run_doctor(pair: &Pair, script: &str, options: &str) -> Result<(Option<i32>, String)> {
     let member = Member::Node(Side::A);
     let script = format!(
-        "{SCRIPT_PRELUDE}{script}\n$wrapper \"$0\" doctor --config node.toml $options {options}"
+        "{HIDE_HOST_SERVICES_SCRIPT}{script}\n$wrapper \"$0\" doctor --config node.toml $options {options}"
     );
     let mut command = Command::new("unshare");
     command
@@ -112,7 +112,7 @@ fn suggested_fix(report: &Value, start: &str) -> Result<String> {
 }
 
 fn commands_suggested_by_doctor_repair_device_faults(sandbox: &Sandbox) -> Result<()> {
-    let pair = Pair::prepare(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let pair = Pair::build_without_starting(sandbox, TANDEM_BINARY, PairOptions::default())?;
     for (fault, finding) in [
         ("ip link set lan0 down", "error devices lan0 is down"),
         (
@@ -145,7 +145,7 @@ fn doctor_warns_of_kernel_ip_on_ports_until_the_sysctl_file_is_applied(
 ) -> Result<()> {
     const KERNEL_IP_ENABLED_FINDING: &str = "warning closed-ports lan0 is open";
     const KERNEL_IP_AT_BOOT_FINDING: &str = "warning closed-ports open from boot";
-    let mut pair = Pair::prepare(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let mut pair = Pair::build_without_starting(sandbox, TANDEM_BINARY, PairOptions::default())?;
     let before = doctor_report(&pair, "")?;
     suggested_fix(&before, KERNEL_IP_ENABLED_FINDING)?;
     ensure!(suggested_fix(&before, KERNEL_IP_AT_BOOT_FINDING)?.starts_with("start the node"));
@@ -164,11 +164,11 @@ fn doctor_warns_of_kernel_ip_on_ports_until_the_sysctl_file_is_applied(
 }
 
 fn each_host_fault_is_reported_with_a_fix(sandbox: &Sandbox) -> Result<()> {
-    let pair = Pair::prepare(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let pair = Pair::build_without_starting(sandbox, TANDEM_BINARY, PairOptions::default())?;
     let healthy = doctor_report(&pair, "")?;
     ensure!(suggested_fix(&healthy, "error").is_err(), "{healthy}");
     suggested_fix(&healthy, "skipped virtual-mac")?;
-    for (fault, finding) in HOST_FAULTS {
+    for (fault, finding) in FAULT_SCRIPTS_AND_FINDINGS {
         ensure!(suggested_fix(&healthy, finding).is_err(), "{healthy}");
         ensure!(
             !suggested_fix(&doctor_report(&pair, fault)?, finding)?.is_empty(),

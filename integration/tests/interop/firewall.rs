@@ -34,20 +34,20 @@ pub(crate) const CASES: &[Case] = &[
     Case::new("a_hundred_rule_lists_match_nftables", |it| {
         compare_with_nftables(it, 10..110)
     })
-    .slow()
-    .timeout(Duration::from_mins(20)),
+    .mark_as_slow()
+    .with_timeout(Duration::from_mins(20)),
 ];
 
 const BASE_CONFIG: &str = include_str!("firewall/base.conf");
 /// The number of probes sent at once. It stays below the burst of 100 ICMP errors that Tandem's rate limiter allows.
 const PROBES_PER_BURST: usize = 80;
 const RATE_LIMIT_REFILL_TIME: Duration = Duration::from_millis(100);
-const BURSTS_PER_LIST: usize = 4;
+const PROBE_BURSTS_PER_RULE_LIST: usize = 4;
 
 fn compare_with_nftables(sandbox: &Sandbox, seeds: Range<u64>) -> Result<()> {
     let files = PairOptions {
         quorum_mode: QuorumMode::SingleNode,
-        edit_file: &|name, text| {
+        rewrite_generated_file: &|name, text| {
             if name == "site.conf" {
                 BASE_CONFIG
             } else {
@@ -57,7 +57,7 @@ fn compare_with_nftables(sandbox: &Sandbox, seeds: Range<u64>) -> Result<()> {
         },
         ..PairOptions::default()
     };
-    let mut pair = Pair::prepare(sandbox, TANDEM_BINARY, files)?;
+    let mut pair = Pair::build_without_starting(sandbox, TANDEM_BINARY, files)?;
     let network = PairNetwork::build()?;
     let mut both = FirewallComparison {
         linux: ProbeHosts::attach(&network)?,
@@ -68,9 +68,9 @@ fn compare_with_nftables(sandbox: &Sandbox, seeds: Range<u64>) -> Result<()> {
     let linux = nftables::NftablesRouter::new(&network.node(Side::A).host, sandbox.directory())?;
     pair.start(Member::Node(Side::A))?;
     wait::until_true("the node to be ready", || {
-        Ok(pair.ha_status(Side::A)?.ready)
+        Ok(pair.ha_status(Side::A)?.ready_to_be_active)
     })?;
-    both.warm_up()
+    both.wait_until_neighbors_resolved()
         .with_context(|| pair.log_tail(Member::Node(Side::A), 20))?;
     let (mut rules, mut deciding, mut conditions) = (0, 0, BTreeSet::new());
     for seed in seeds {
@@ -79,10 +79,10 @@ fn compare_with_nftables(sandbox: &Sandbox, seeds: Range<u64>) -> Result<()> {
         let context = || format!("seed {seed}, with these rules:\n{list}");
         linux.load_rules(&list).with_context(context)?;
         commit_rule_list(&pair, &list).with_context(context)?;
-        for _ in 0..BURSTS_PER_LIST {
-            let probes = both
-                .probes
-                .boundary_probes(&mut random, &list, PROBES_PER_BURST);
+        for _ in 0..PROBE_BURSTS_PER_RULE_LIST {
+            let probes =
+                both.probes
+                    .probes_near_rule_boundaries(&mut random, &list, PROBES_PER_BURST);
             if let Err(error) = both.send_and_compare(probes) {
                 println!("{}", pair.run_cli(Side::A, &["show", "drops"])?.text);
                 return Err(error.context(context()));
@@ -105,7 +105,7 @@ fn compare_with_nftables(sandbox: &Sandbox, seeds: Range<u64>) -> Result<()> {
         conditions.len() == 2 * MatchField::ALL.len(),
         "each condition must decide a probe, also when negated: {conditions:?}"
     );
-    both.check_outcome_coverage()
+    both.check_every_outcome_occurred()
 }
 
 /// Commits the firewall rule `list`. Retries, because on a busy machine the command may stop waiting for the outcome.
@@ -128,7 +128,7 @@ struct FirewallComparison {
 
 impl FirewallComparison {
     /// Waits until both routers have resolved all their neighbours, and their host service answers.
-    fn warm_up(&mut self) -> Result<()> {
+    fn wait_until_neighbors_resolved(&mut self) -> Result<()> {
         for (name, hosts) in [("Linux", &mut self.linux), ("Tandem", &mut self.tandem)] {
             let mut rounds: Vec<Vec<Probe>> = Vec::new();
             wait::until_true(&format!("{name} to reach every host"), || {
@@ -137,7 +137,7 @@ impl FirewallComparison {
                 rounds.push(round);
                 std::thread::sleep(RATE_LIMIT_REFILL_TIME);
                 hosts.collect_outcomes();
-                Ok(rounds.iter().any(|it| hosts.have_all_passed(it)))
+                Ok(rounds.iter().any(|it| hosts.all_delivered_or_answered(it)))
             })?;
         }
         Ok(())
@@ -157,7 +157,8 @@ impl FirewallComparison {
         wait::until_true("the markers", || {
             self.linux.collect_outcomes();
             self.tandem.collect_outcomes();
-            Ok(self.linux.have_all_passed(&markers) && self.tandem.have_all_passed(&markers))
+            Ok(self.linux.all_delivered_or_answered(&markers)
+                && self.tandem.all_delivered_or_answered(&markers))
         })?;
         std::thread::sleep(RATE_LIMIT_REFILL_TIME);
         wait::until_true("equal outcomes", || {
@@ -177,7 +178,7 @@ impl FirewallComparison {
 
     /// Checks that the probes produced each kind of outcome at least five times, per address family, for transit and
     /// for local traffic.
-    fn check_outcome_coverage(&self) -> Result<()> {
+    fn check_every_outcome_occurred(&self) -> Result<()> {
         for (is_v6, is_local) in [(false, false), (false, true), (true, false), (true, true)] {
             let (mut allowed, mut silent, mut resets, mut errors) = (0, 0, 0, 0);
             let fits = |it: &&Probe| it.src.ip().is_ipv6() == is_v6 && it.is_local() == is_local;

@@ -74,7 +74,7 @@ fn each_rest_endpoint_requires_its_capability(sandbox: &Sandbox) -> Result<()> {
         ]
     });
     let lines: Vec<_> = lines.map(|it| format!("access-management {it}")).collect();
-    let pair = api::start_api_pair(sandbox, TANDEM_BINARY, &lines)?;
+    let pair = api::start_pair_serving_api(sandbox, TANDEM_BINARY, &lines)?;
     let curl = format!(
         "curl -s --noproxy * -w %{{http_code}} --cacert {}",
         api::certificate_path(&pair, Side::A).display()
@@ -82,7 +82,7 @@ fn each_rest_endpoint_requires_its_capability(sandbox: &Sandbox) -> Result<()> {
     for [capability, request, status, part] in REST_CALLS {
         let line = format!(
             "{curl} --oauth2-bearer lab-{capability} https://{}:{}/api/v1/{request}",
-            Side::A.ha0_address(),
+            Side::A.switched_ha_address(),
             api::API_PORT
         );
         let reply = wait::until("a reply", || {

@@ -23,10 +23,10 @@ pub(crate) const CASES: &[Case] = &[case!(bfd_sessions_with_frr_come_up_over_ipv
 const REMOTE_HOST: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 7);
 const REMOTE_HOST_V6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 9, 0, 0, 0, 0, 7);
 /// The number of BFD sessions: two nodes, each with the gateway and the remote host, over IPv4 and IPv6.
-const BFD_SESSIONS: usize = 8;
+const BFD_SESSION_COUNT: usize = 8;
 
 /// The endpoints of each BFD session: a node's own WAN address and the tracked address.
-fn session_endpoints() -> Result<[(IpAddr, IpAddr); BFD_SESSIONS]> {
+fn bfd_session_endpoints() -> Result<[(IpAddr, IpAddr); BFD_SESSION_COUNT]> {
     Ok([
         (Side::A.wan_address().into(), SERVER.into()),
         (Side::B.wan_address().into(), SERVER.into()),
@@ -54,7 +54,7 @@ fn bfd_sessions_with_frr_come_up_over_ipv4_and_ipv6(sandbox: &Sandbox) -> Result
     pair.commit(active, &text)?
         .expect_exit(0, &["is committed"])?;
 
-    wait_for_all_sessions(&gateway, "all sessions to be up at their pace", |peer| {
+    wait_for_all_bfd_sessions(&gateway, "all sessions to be up at their pace", |peer| {
         let timers = ["remote-transmit-interval", "remote-receive-interval"];
         peer.get("status") == Some(&"up".into())
             && timers
@@ -70,7 +70,7 @@ fn bfd_sessions_with_frr_come_up_over_ipv4_and_ipv6(sandbox: &Sandbox) -> Result
                     && one.pointer("/bfd/detection_time_us") == Some(&750_000.into())
             };
             Ok(tracked.is_some_and(|tracked| {
-                tracked.len() == BFD_SESSIONS / 2 && tracked.iter().all(is_up)
+                tracked.len() == BFD_SESSION_COUNT / 2 && tracked.iter().all(is_up)
             }))
         })?;
     }
@@ -91,15 +91,15 @@ fn bfd_sessions_with_frr_come_up_over_ipv4_and_ipv6(sandbox: &Sandbox) -> Result
     pair.network.cut(active, &wan, LinkFault::SilentDrop)?;
     pair.wait_until_active(active.other())?;
     pair.network.restore(active, &wan)?;
-    wait_for_all_sessions(&gateway, "all sessions to be up again", |peer| {
+    wait_for_all_bfd_sessions(&gateway, "all sessions to be up again", |peer| {
         peer.get("status") == Some(&"up".into())
     })?;
     pair.wait_until_ready()?;
 
     // A clean shutdown is signalled as administratively down, not as a failure.
-    let left = own_addresses(active.other())?;
+    let left = node_ipv4_and_ipv6_addresses(active.other())?;
     pair.terminate(Member::Node(active.other()))?;
-    wait_for_all_sessions(&gateway, "the node that stops to have said so", |peer| {
+    wait_for_all_bfd_sessions(&gateway, "the node that stops to have said so", |peer| {
         let address = peer.get("peer").and_then(Value::as_str).unwrap_or_default();
         let has_left = left.iter().any(|left| left.to_string() == address);
         !has_left || peer.get("remote-diagnostic") == Some(&"administratively down".into())
@@ -129,8 +129,8 @@ fn bfd_tracking_config() -> String {
     text
 }
 
-fn own_addresses(side: Side) -> Result<[IpAddr; 2]> {
-    let [(a4, _), (b4, _), (a6, _), (b6, _), ..] = session_endpoints()?;
+fn node_ipv4_and_ipv6_addresses(side: Side) -> Result<[IpAddr; 2]> {
+    let [(a4, _), (b4, _), (a6, _), (b6, _), ..] = bfd_session_endpoints()?;
     Ok(match side {
         Side::A => [a4, a6],
         Side::B => [b4, b6],
@@ -138,7 +138,7 @@ fn own_addresses(side: Side) -> Result<[IpAddr; 2]> {
 }
 
 /// Waits until `predicate` holds for every session of bfdd.
-fn wait_for_all_sessions(
+fn wait_for_all_bfd_sessions(
     gateway: &Frr,
     what: &str,
     predicate: impl Fn(&Value) -> bool,
@@ -146,7 +146,7 @@ fn wait_for_all_sessions(
     wait::until(what, || {
         let peers = gateway.show("bfd peers")?;
         ensure!(
-            peers.len() == BFD_SESSIONS && peers.iter().all(&predicate),
+            peers.len() == BFD_SESSION_COUNT && peers.iter().all(&predicate),
             "{peers:#?}"
         );
         Ok(Some(()))
@@ -155,7 +155,7 @@ fn wait_for_all_sessions(
 
 fn bfdd_config() -> Result<String> {
     let mut text = "bfd\n".to_owned();
-    for (node, own) in session_endpoints()? {
+    for (node, own) in bfd_session_endpoints()? {
         let (before, behind) = if own == REMOTE_HOST || own == REMOTE_HOST_V6 {
             ("multihop", "")
         } else {

@@ -40,7 +40,7 @@ pub(crate) fn run_on_host(host: &Host, line: &str) -> Result<String> {
 fn wait_for_failed_check(pair: &Pair, check: &str) -> Result<()> {
     for side in Side::BOTH {
         wait::until_true(check, || {
-            let checks = pair.show_list(side, "ha", "checks")?;
+            let checks = pair.show_nonempty_array(side, "ha", "checks")?;
             ensure!(
                 checks
                     .first()

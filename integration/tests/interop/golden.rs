@@ -25,12 +25,12 @@ use crate::dhcp::programs::{Dhclient, start_dnsmasq};
 
 pub(crate) const CASES: &[Case] = &[
     Case::new("pair_starts_from_the_files_of_release_dae33d6f", |it| {
-        check_archive_opens(it, &SECOND_RELEASE.golden_path(DATA_ARCHIVE_NAME))
+        check_release_data_loads(it, &SECOND_RELEASE.golden_path(DATA_ARCHIVE_NAME))
     }),
     Case::new("backup_of_release_dae33d6f_can_be_restored", |it| {
         check_backup_restores(it, &SECOND_RELEASE.golden_path(DATA_ARCHIVE_NAME))
     }),
-    case!(freshly_recorded_files_and_backup_of_release_dae33d6f_are_usable).slow(),
+    case!(freshly_recorded_files_and_backup_of_release_dae33d6f_are_usable).mark_as_slow(),
 ];
 
 const DATA_ARCHIVE_NAME: &str = "site-*.tar.gz";
@@ -40,7 +40,7 @@ const SETUP_ARGS: &str = "setup --lan lan0 --lan-address 192.0.2.1/24 --wan wan0
 
 /// The state that the released binary reported before its files were archived.
 #[derive(Deserialize, Serialize)]
-struct RecordedState {
+struct StateReportedByRelease {
     unix_s: i64,
     configuration: String,
     records: Vec<Value>,
@@ -53,8 +53,8 @@ type Lease = ([String; 6], u64);
 /// The DHCP server's leases on a node, followed by the lease of its WAN DHCP client.
 fn dhcp_leases(pair: &Pair, side: Side) -> Result<Vec<Lease>> {
     let rows = [
-        pair.show_list(side, "dhcp", "leases")?,
-        pair.show_list(side, "dhcp", "clients")?,
+        pair.show_nonempty_array(side, "dhcp", "leases")?,
+        pair.show_nonempty_array(side, "dhcp", "clients")?,
     ];
     let keys = [
         "interface",
@@ -85,18 +85,21 @@ fn wait_for_leases(pair: &Pair, side: Side, expected: &[Lease]) -> Result<()> {
     })
 }
 
-fn unpack_site_archive(sandbox: &Sandbox, archive: &Path) -> Result<(Pair, RecordedState)> {
+fn unpack_site_archive(
+    sandbox: &Sandbox,
+    archive: &Path,
+) -> Result<(Pair, StateReportedByRelease)> {
     let files = PairOptions {
         quorum_mode: QuorumMode::Freeze,
         ..PairOptions::default()
     };
-    let pair = Pair::prepare(sandbox, TANDEM_BINARY, files)?;
+    let pair = Pair::build_without_starting(sandbox, TANDEM_BINARY, files)?;
     pair.extract_archive(archive)?;
     let expected = serde_json::from_slice(&fs::read(pair.directory().join("expected.json"))?)?;
     Ok((pair, expected))
 }
 
-fn check_archive_opens(sandbox: &Sandbox, archive: &Path) -> Result<()> {
+fn check_release_data_loads(sandbox: &Sandbox, archive: &Path) -> Result<()> {
     let (mut pair, expected) = unpack_site_archive(sandbox, archive)?;
     let offset_s = expected.unix_s - now_unix_s() + 2;
     // Node b starts alone and no provider runs, so its leases come from its file.
@@ -104,9 +107,9 @@ fn check_archive_opens(sandbox: &Sandbox, archive: &Path) -> Result<()> {
         pair.start_with_clock_offset(Member::Node(side), offset_s)?;
         wait_for_leases(&pair, side, &expected.leases)?;
     }
-    pair.wait_for_settled_quorum()?;
-    pair.expect_no_quarantine()?;
-    pair.wait_for_stored_records(&expected.records)?;
+    pair.wait_for_normal_quorum_on_both()?;
+    pair.expect_no_damaged_or_old_store()?;
+    pair.wait_for_config_and_events(&expected.records)?;
     let active = pair.wait_until_ready()?;
     pair.run_cli(active, &["cluster", "rotate"])?
         .expect_exit(0, &[])
@@ -133,7 +136,7 @@ fn check_backup_restores(sandbox: &Sandbox, archive: &Path) -> Result<()> {
         pair.start(member)?;
     }
     ensure!(pair.wait_for_same_config()? == expected.configuration);
-    pair.wait_for_settled_quorum().map(drop)
+    pair.wait_for_normal_quorum_on_both().map(drop)
 }
 
 fn freshly_recorded_files_and_backup_of_release_dae33d6f_are_usable(
@@ -141,7 +144,7 @@ fn freshly_recorded_files_and_backup_of_release_dae33d6f_are_usable(
 ) -> Result<()> {
     let archive = SECOND_RELEASE.golden_output_path(DATA_ARCHIVE_NAME, sandbox.directory());
     record_data_archive(sandbox, &SECOND_RELEASE.binary_path()?, &archive)?;
-    check_archive_opens(sandbox, &archive)?;
+    check_release_data_loads(sandbox, &archive)?;
     check_backup_restores(sandbox, &archive)
 }
 
@@ -154,7 +157,7 @@ fn record_data_archive(sandbox: &Sandbox, program: &str, archive: &Path) -> Resu
     CliOutput::from(output).expect_exit(0, &[])?;
     let site = fs::read_to_string(file)?;
     let edit = |name: &str, text: &str| if name == "site.conf" { &site } else { text }.to_owned();
-    let mut pair = Pair::bootstrap_first_node_with(sandbox, program, &edit)?;
+    let mut pair = Pair::bootstrap_with_edited_files(sandbox, program, &edit)?;
     let range = "--dhcp-range=203.0.113.50,203.0.113.50,12h";
     let _provider = start_dnsmasq(&pair.network.server, pair.directory(), range)?;
     pair.join_second_node()?;
@@ -176,7 +179,7 @@ fn record_data_archive(sandbox: &Sandbox, program: &str, archive: &Path) -> Resu
         pair.running_config(Side::A)?,
         pair.config_history_and_events(Side::A)?,
     );
-    pair.wait_for_stored_records(&records)?;
+    pair.wait_for_config_and_events(&records)?;
     for member in [Side::B, Side::A].map(Member::Node) {
         pair.terminate(member)?;
         // Paths become relative to node.toml.
@@ -188,7 +191,7 @@ fn record_data_archive(sandbox: &Sandbox, program: &str, archive: &Path) -> Resu
         )?;
     }
     run_in_pair_dir(&pair, "backup backup --config a/node.toml")?;
-    let expected = RecordedState {
+    let expected = StateReportedByRelease {
         unix_s: now_unix_s(),
         configuration,
         records,

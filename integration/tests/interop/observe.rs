@@ -10,7 +10,7 @@ use crate::TANDEM_BINARY;
 pub(crate) const CASES: &[Case] = &[case!(prometheus_records_the_node_outage_and_the_takeover)];
 
 fn prometheus_records_the_node_outage_and_the_takeover(_: &Sandbox) -> Result<()> {
-    let mut command = sandbox::nested_command(TANDEM_BINARY);
+    let mut command = sandbox::command_for_new_sandbox(TANDEM_BINARY);
     let output = command.args(["lab", "observe", "--json"]).output()?;
     let stdout = String::from_utf8_lossy(&output.stdout);
     assert!(

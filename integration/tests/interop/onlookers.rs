@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use fast_clock::FastClockServer;
+use fast_clock::SimulatedClockApiServer;
 use integration::{Pair, api, packages, release, wait};
 use lab::cluster::Member;
 use lab::harness::Case;
@@ -23,85 +23,89 @@ use crate::TANDEM_BINARY;
 pub(crate) const CASES: &[Case] = &[
     Case::new(
         "otlp_collector_receives_one_trace_with_spans_of_both_nodes",
-        |it| run_script(it, "collector"),
+        |it| run_api_client_script(it, "collector"),
     ),
     Case::new("otlp_authenticates_retries_and_traces_commits", |it| {
-        run_script(it, "otlp")
+        run_api_client_script(it, "otlp")
     }),
     Case::new(
         "alert_rules_and_dashboard_work_with_scraped_metrics",
-        |it| run_script(it, "prometheus_scrape"),
+        |it| run_api_client_script(it, "prometheus_scrape"),
     ),
     Case::new("victoria_metrics_receives_otlp", |it| {
-        run_script(it, "victoria_metrics")
+        run_api_client_script(it, "victoria_metrics")
     })
-    .slow(),
+    .mark_as_slow(),
     Case::new(
         "rest_api_matches_its_description_and_enforces_roles",
-        |it| run_script(it, "rest"),
+        |it| run_api_client_script(it, "rest"),
     ),
     Case::new(
         "websocket_protocol_conformance_passes_on_a_single_node",
-        |it| run_script_with(it, "conformance", QuorumMode::SingleNode),
+        |it| run_script_in_quorum_mode(it, "conformance", QuorumMode::SingleNode),
     )
-    .slow(),
+    .mark_as_slow(),
     Case::new(
         "websocket_protocol_conformance_passes_on_a_node_of_a_pair",
-        |it| run_script(it, "conformance"),
+        |it| run_api_client_script(it, "conformance"),
     )
-    .slow(),
+    .mark_as_slow(),
     Case::new("websocket_protocol_conformance_passes_across_nodes", |it| {
-        run_script(it, "cluster")
+        run_api_client_script(it, "cluster")
     }),
     Case::new(
         "websocket_loses_nothing_when_nodes_are_killed_under_load",
-        |it| run_script(it, "rounds"),
+        |it| run_api_client_script(it, "rounds"),
     )
-    .exclusive(),
+    .run_alone(),
     Case::new("websocket_streams_survive_failure_of_their_node", |it| {
-        run_script(it, "streams")
+        run_api_client_script(it, "streams")
     })
-    .slow(),
+    .mark_as_slow(),
     Case::new("websocket_sessions_do_not_depend_on_the_wall_clock", |it| {
-        run_script(it, "clocks")
+        run_api_client_script(it, "clocks")
     })
-    .slow(),
+    .mark_as_slow(),
     Case::new("websocket_server_tolerates_misbehaving_clients", |it| {
-        run_script(it, "abuse")
+        run_api_client_script(it, "abuse")
     })
-    .slow(),
+    .mark_as_slow(),
     Case::new("web_page_shows_each_view_and_survives_node_failure", |it| {
-        run_script(it, "page")
+        run_api_client_script(it, "page")
     })
-    .exclusive(),
+    .run_alone(),
     Case::new("changes_in_web_page_forms_affect_traffic", |it| {
-        run_script(it, "forms")
+        run_api_client_script(it, "forms")
     })
-    .exclusive(),
+    .run_alone(),
     Case::new(
         "web_page_supports_editing_merging_and_troubleshooting",
-        |it| run_script(it, "page_tools"),
+        |it| run_api_client_script(it, "page_tools"),
     )
-    .slow(),
+    .mark_as_slow(),
     Case::new("one_cli_command_enables_the_first_web_login", |it| {
-        run_script(it, "first_login")
+        run_api_client_script(it, "first_login")
     }),
     Case::new(
         "websocket_sessions_recover_between_nodes_of_different_versions",
-        |it| run_script(it, "skew"),
+        |it| run_api_client_script(it, "skew"),
     )
-    .slow(),
+    .mark_as_slow(),
 ];
 
-fn binary_under_test() -> String {
+fn tandem_binary_path() -> String {
     std::env::var("TANDEM_PROGRAM").unwrap_or(TANDEM_BINARY.to_owned())
 }
 
-fn run_script(sandbox: &Sandbox, script: &str) -> Result<()> {
-    run_script_with(sandbox, script, QuorumMode::Witness)
+fn run_api_client_script(sandbox: &Sandbox, script: &str) -> Result<()> {
+    run_script_in_quorum_mode(sandbox, script, QuorumMode::Witness)
 }
 
-fn run_script_with(sandbox: &Sandbox, script: &str, quorum_mode: QuorumMode) -> Result<()> {
+fn run_script_in_quorum_mode(
+    sandbox: &Sandbox,
+    script: &str,
+    quorum_mode: QuorumMode,
+) -> Result<()> {
     packages::check_installed(&[("chromium", "chromium")])?;
     let target = Path::new(env!("CARGO_TARGET_TMPDIR"));
     let python = target.join("python/bin/python");
@@ -131,7 +135,7 @@ fn run_script_with(sandbox: &Sandbox, script: &str, quorum_mode: QuorumMode) -> 
         .arg(scripts.join(script).with_extension("py"))
         .current_dir(pair.directory());
     command
-        .env("TANDEM_PROGRAM", binary_under_test())
+        .env("TANDEM_PROGRAM", tandem_binary_path())
         .env("TANDEM_SCREENSHOTS", target.join("screenshots"));
     command.envs(
         vlan.iter()
@@ -140,7 +144,7 @@ fn run_script_with(sandbox: &Sandbox, script: &str, quorum_mode: QuorumMode) -> 
     let mut child = pair.network.witness.spawn(command)?;
     let (requests, _) = wait::until("the script to begin", || Ok(Some(listener.accept()?)))?;
     for request in BufReader::new(&requests).lines() {
-        let answer = execute_request(&mut pair, &mut fast_clock, &request?)
+        let answer = execute_command_from_script(&mut pair, &mut fast_clock, &request?)
             .unwrap_or_else(|error| format!("failed: {error:#}"));
         writeln!(&requests, "{}", answer.replace('\n', " | "))?;
     }
@@ -155,10 +159,10 @@ fn run_script_with(sandbox: &Sandbox, script: &str, quorum_mode: QuorumMode) -> 
 }
 
 /// Makes the LAN a trunk, and adds an unconfigured host in VLAN 30.
-fn add_vlan_host(pair: &Pair) -> Result<(lab::Trunk, lab::host::Host)> {
-    pair.wait_for_version(types::ClusterVersion::NEWEST)?;
-    let trunk = lab::Trunk::new(&pair.network.switch, "lan", &[30])?;
-    let host = trunk.host(&pair.network.switch, "guest", 30)?;
+fn add_vlan_host(pair: &Pair) -> Result<(lab::VlanTrunk, lab::host::Host)> {
+    pair.wait_for_cluster_version(types::ClusterVersion::NEWEST_SUPPORTED)?;
+    let trunk = lab::VlanTrunk::new(&pair.network.switch, "lan", &[30])?;
+    let host = trunk.create_host_in_vlan(&pair.network.switch, "guest", 30)?;
     Ok((trunk, host))
 }
 
@@ -169,25 +173,30 @@ fn start_pair_for_script(
     lines: &[String],
 ) -> Result<Pair> {
     if script != "skew" {
-        return api::start_api_pair_with(sandbox, &binary_under_test(), quorum_mode, lines);
+        return api::start_api_pair_in_quorum_mode(
+            sandbox,
+            &tandem_binary_path(),
+            quorum_mode,
+            lines,
+        );
     }
     // The earlier release can join only a cluster that still runs at its cluster version.
-    let mut pair = api::start_api_pair_with(
+    let mut pair = api::start_api_pair_in_quorum_mode(
         sandbox,
         &release::FIRST_RELEASE.binary_path()?,
         quorum_mode,
         lines,
     )?;
-    pair.set_executable(&binary_under_test());
+    pair.set_executable(&tandem_binary_path());
     pair.terminate(Member::Node(Side::A))?;
     pair.start(Member::Node(Side::A))?;
     pair.wait_until_ready()?;
     Ok(pair)
 }
 
-fn execute_request(
+fn execute_command_from_script(
     pair: &mut Pair,
-    fast_clock: &mut Option<FastClockServer>,
+    fast_clock: &mut Option<SimulatedClockApiServer>,
     request: &str,
 ) -> Result<String> {
     let (verb, name) = request
@@ -204,7 +213,7 @@ fn execute_request(
         ("start-adrift", _) => pair.start_with_fake_clock(member)?,
         ("start-with-environment", _) => {
             let variables = std::fs::read_to_string(pair.member_dir(member).join("environment"))?;
-            let mut command = Command::new(binary_under_test());
+            let mut command = Command::new(tandem_binary_path());
             command.envs(variables.lines().filter_map(|line| line.split_once('=')));
             pair.start_with_command(member, command)?;
         }
@@ -212,7 +221,10 @@ fn execute_request(
             pair.start_with_command(member, Command::new(release::FIRST_RELEASE.binary_path()?))?;
         }
         ("hasten", Member::Witness) => {
-            *fast_clock = Some(FastClockServer::start(pair.host(member), pair.directory())?);
+            *fast_clock = Some(SimulatedClockApiServer::start(
+                pair.host(member),
+                pair.directory(),
+            )?);
         }
         ("leap", Member::Witness) => fast_clock
             .as_ref()
@@ -226,7 +238,7 @@ fn execute_request(
         ("pause", _) => pair.signal(member, Signal::SIGSTOP)?,
         ("resume", _) => pair.signal(member, Signal::SIGCONT)?,
         ("power-off", Member::Node(side)) => pair.power_off(side)?,
-        ("plug-in", Member::Node(side)) => pair.network.plug_in(side)?,
+        ("plug-in", Member::Node(side)) => pair.network.restore_all_node_links(side)?,
         // These return the path of a network namespace, for `nsenter`.
         ("host", _) => return Ok(pair.host(member).netns().path().display().to_string()),
         ("server", _) => return Ok(pair.network.server.netns().path().display().to_string()),

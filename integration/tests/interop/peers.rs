@@ -9,7 +9,8 @@ use anyhow::{Context as _, Result, ensure};
 use integration::capture::Capture;
 use integration::packages::find_program;
 use integration::sockets::{
-    bind_udp, connect_udp, receive_datagram, tcp_pair, transfer_bulk, udp_round_trip,
+    bind_udp, check_two_way_bulk_transfer, connect_client_to_server, connect_udp, receive_datagram,
+    udp_round_trip,
 };
 use integration::{Pair, PairOptions};
 use lab::cluster::Member;
@@ -50,7 +51,7 @@ pub(crate) const CASES: &[Case] = &[
     ),
     Case::new(
         "router_using_vrrp_version_2_is_reported",
-        other_router::version_2_router_is_reported,
+        other_router::vrrpv2_router_is_reported_by_show_ha,
     ),
     case!(interfaces_with_native_xdp_receive_through_af_xdp),
     case!(fast_path_falls_back_to_generic_xdp_when_the_driver_refuses_native),
@@ -59,7 +60,7 @@ pub(crate) const CASES: &[Case] = &[
 ];
 
 /// The frame types that the capture must contain for the test to be meaningful, as descriptions and tshark filters.
-const REQUIRED_FRAMES: [(&str, &str); 7] = [
+const REQUIRED_FRAME_TYPE_FILTERS: [(&str, &str); 7] = [
     ("VRRP over IPv4", "vrrp && ip && vrrp.version == 3"),
     ("VRRP over IPv6", "vrrp && ipv6 && vrrp.version == 3"),
     ("priority zero", "vrrp.prio == 0"),
@@ -84,11 +85,11 @@ const REQUIRED_FRAMES: [(&str, &str); 7] = [
 const CAPTURE_FILTER: &str = "ip proto 112 or ip6 proto 112 or arp or icmp6";
 
 /// A tshark filter for malformed frames, expert warnings and errors, and bad checksums.
-const ERROR_FILTER: &str = "_ws.malformed || _ws.expert.severity >= 0x600000 || \
+const TSHARK_BAD_FRAME_FILTER: &str = "_ws.malformed || _ws.expert.severity >= 0x600000 || \
     vrrp.checksum.status == 0 || ip.checksum.status == 0 || icmpv6.checksum.status == 0";
 
 fn tshark_decodes_all_vrrp_arp_and_nd_frames_without_warnings(sandbox: &Sandbox) -> Result<()> {
-    let mut pair = Pair::prepare(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let mut pair = Pair::build_without_starting(sandbox, TANDEM_BINARY, PairOptions::default())?;
     let capture = Capture::start(
         &pair.network.client,
         "lan0",
@@ -108,10 +109,10 @@ fn tshark_decodes_all_vrrp_arp_and_nd_frames_without_warnings(sandbox: &Sandbox)
     pair.terminate(Member::Node(active))?;
     pair.wait_until_active(active.other())?;
 
-    capture.wait_for(&REQUIRED_FRAMES)?;
+    capture.wait_for(&REQUIRED_FRAME_TYPE_FILTERS)?;
     let capture = capture.stop()?;
 
-    let complaints = capture.matching_summaries(ERROR_FILTER)?;
+    let complaints = capture.matching_frame_summaries(TSHARK_BAD_FRAME_FILTER)?;
     ensure!(complaints.is_empty(), "tshark complains:\n{complaints}");
     Ok(())
 }
@@ -140,8 +141,8 @@ fn interfaces_with_native_xdp_receive_through_af_xdp(sandbox: &Sandbox) -> Resul
         client.send(b"the first one")?;
         ensure!(receive_datagram(&server)?.0 == b"the first one");
     }
-    let (mut client, mut server, _seen) = tcp_pair(&pair.network, SERVER.into())?;
-    transfer_bulk(&mut client, &mut server)
+    let (mut client, mut server, _seen) = connect_client_to_server(&pair.network, SERVER.into())?;
+    check_two_way_bulk_transfer(&mut client, &mut server)
 }
 
 /// Checks that the fast path uses generic XDP if the LAN's driver refuses native XDP. That driver accepts no native
@@ -171,13 +172,13 @@ fn fast_path_falls_back_to_generic_xdp_when_the_driver_refuses_native(
     let slow: u64 = processors
         .into_iter()
         .flatten()
-        .map(|it| counter_field(it, "forwarded"))
+        .map(|it| json_u64_or_zero(it, "forwarded"))
         .sum();
 
     ensure!((slow < UDP_ROUND_TRIPS) == has_program, "{reply}");
 
-    let (mut client, mut server, _seen) = tcp_pair(&pair.network, SERVER.into())?;
-    transfer_bulk(&mut client, &mut server)
+    let (mut client, mut server, _seen) = connect_client_to_server(&pair.network, SERVER.into())?;
+    check_two_way_bulk_transfer(&mut client, &mut server)
 }
 
 fn generic_xdp_is_not_used_on_a_device_that_hides_vlan_tags(sandbox: &Sandbox) -> Result<()> {
@@ -215,7 +216,7 @@ fn vlan_tag_stripping_is_disabled_on_xdp_devices(sandbox: &Sandbox) -> Result<()
 
 /// Starts a pair on links for which `auto` chooses XDP. Also returns the active side.
 fn start_with_xdp_links(sandbox: &Sandbox) -> Result<(Pair, Side)> {
-    let mut pair = Pair::prepare(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let mut pair = Pair::build_without_starting(sandbox, TANDEM_BINARY, PairOptions::default())?;
     pair.network.enable_xdp_redirect()?;
     for member in Member::ALL {
         pair.start(member)?;
@@ -234,10 +235,10 @@ fn start_with_jumbo_lan(sandbox: &Sandbox, fast_path: &str) -> Result<(Pair, Sid
         }
     };
     let files = PairOptions {
-        edit_file: &edit,
+        rewrite_generated_file: &edit,
         ..PairOptions::default()
     };
-    let mut pair = Pair::prepare(sandbox, TANDEM_BINARY, files)?;
+    let mut pair = Pair::build_without_starting(sandbox, TANDEM_BINARY, files)?;
     for side in Side::BOTH {
         let lan = &pair.network.node(side).lan;
         pair.network.switch.allow_jumbo_frames(lan)?;
@@ -249,6 +250,6 @@ fn start_with_jumbo_lan(sandbox: &Sandbox, fast_path: &str) -> Result<(Pair, Sid
     Ok((pair, active))
 }
 
-fn counter_field(object: &Value, name: &str) -> u64 {
+fn json_u64_or_zero(object: &Value, name: &str) -> u64 {
     object.get(name).and_then(Value::as_u64).unwrap_or(0)
 }

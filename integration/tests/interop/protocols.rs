@@ -21,7 +21,7 @@ use lab::topology::Side;
 use lab::topology::pair_witness::SERVER;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use provider::{Provider, ProviderProtocols, RoutingSoftware};
+use provider::{ProviderProtocols, ProviderRouter, RoutingSoftware};
 use serde_json::Value;
 
 use crate::TANDEM_BINARY;
@@ -30,63 +30,65 @@ pub(crate) const CASES: &[Case] = &[
     Case::new("frr_never_withdraws_our_prefix_in_a_takeover", |sandbox| {
         check_bgp_takeover(sandbox, RoutingSoftware::Frr)
     })
-    .exclusive(),
+    .run_alone(),
     Case::new("bird_never_withdraws_our_prefix_in_a_takeover", |sandbox| {
         check_bgp_takeover(sandbox, RoutingSoftware::Bird)
     })
-    .exclusive()
-    .slow(),
+    .run_alone()
+    .mark_as_slow(),
     Case::new(
         "ospf_routes_from_frr_are_kept_through_a_takeover",
         |sandbox| check_ospf_takeover(sandbox, RoutingSoftware::Frr),
     )
-    .exclusive()
-    .slow(),
+    .run_alone()
+    .mark_as_slow(),
     Case::new(
         "ospf_routes_from_bird_are_kept_through_a_takeover",
         |sandbox| check_ospf_takeover(sandbox, RoutingSoftware::Bird),
     )
-    .exclusive(),
+    .run_alone(),
     case!(options::bgp_between_loopbacks_follows_policy_and_can_be_cleared),
-    case!(options::ospf_keys_and_filters_apply_at_commit).slow(),
-    case!(options::static_routes_through_on_link_gateways_are_redistributed).slow(),
-    case!(restarts::frr_neighbour_keeps_ospf_routes_when_its_designated_router_fails_over).slow(),
+    case!(options::ospf_keys_and_filters_apply_at_commit).mark_as_slow(),
+    case!(options::static_routes_through_on_link_gateways_are_redistributed).mark_as_slow(),
+    case!(restarts::frr_neighbour_keeps_ospf_routes_when_its_designated_router_fails_over)
+        .mark_as_slow(),
     case!(restarts::bird_neighbour_keeps_ospf_routes_through_a_node_failure),
     case!(restarts::ospf_neighbour_keeps_routes_through_takeovers_at_default_timers)
-        .slow()
-        .timeout(Duration::from_mins(9)),
-    case!(restarts::ospfv3_neighbour_keeps_routes_through_takeovers_with_frr_9_or_later).slow(),
+        .mark_as_slow()
+        .with_timeout(Duration::from_mins(9)),
+    case!(restarts::ospfv3_neighbour_keeps_routes_through_takeovers_with_frr_9_or_later)
+        .mark_as_slow(),
     Case::new(
         "twenty_bgp_takeovers_with_frr_withdraw_nothing",
         |sandbox| restarts::check_twenty_bgp_takeovers(sandbox, RoutingSoftware::Frr),
     )
-    .slow()
-    .timeout(Duration::from_mins(9)),
+    .mark_as_slow()
+    .with_timeout(Duration::from_mins(9)),
     Case::new(
         "twenty_bgp_takeovers_with_bird_withdraw_nothing",
         |sandbox| restarts::check_twenty_bgp_takeovers(sandbox, RoutingSoftware::Bird),
     )
-    .slow()
-    .timeout(Duration::from_mins(9)),
+    .mark_as_slow()
+    .with_timeout(Duration::from_mins(9)),
     case!(read_only::frr_restarts_with_a_read_only_data_directory),
     case!(versions::an_unsupported_frr_is_refused_until_it_is_replaced),
     case!(killing_any_frr_daemon_loses_no_packets)
-        .exclusive()
-        .slow(),
-    case!(bgp_neighbour_without_graceful_restart_is_reported).slow(),
+        .run_alone()
+        .mark_as_slow(),
+    case!(bgp_neighbour_without_graceful_restart_is_reported).mark_as_slow(),
     case!(commits::routing_policy_commit_does_not_reset_bgp_sessions)
-        .exclusive()
-        .slow(),
+        .run_alone()
+        .mark_as_slow(),
     case!(commits::graceful_restart_works_when_enabled_by_a_later_commit)
-        .exclusive()
-        .slow(),
+        .run_alone()
+        .mark_as_slow(),
     case!(commits::removing_a_protocol_withdraws_its_routes_immediately)
-        .exclusive()
-        .slow(),
-    case!(both::each_node_has_its_own_bgp_session_if_routing_runs_on_both).slow(),
+        .run_alone()
+        .mark_as_slow(),
+    case!(both::each_node_has_its_own_bgp_session_if_routing_runs_on_both).mark_as_slow(),
     case!(both::provider_route_follows_the_active_role_between_two_routers)
-        .exclusive()
-        .slow(),
+        .run_alone()
+        .mark_as_slow(),
 ];
 
 const BGP_CONFIG: &str = "
@@ -112,11 +114,11 @@ const OSPF_LAN_CONFIG: &str = "
 I ospf ospfv2 area 0.0.0.0 interface a lan passive true
 ";
 const LAN_PREFIX: &str = "192.0.2.0/24";
-const FRESH_BGP_ROUTE: &str = "bgp 203.0.113.10 fresh";
+const EXPECTED_NON_STALE_BGP_ROUTE: &str = "bgp 203.0.113.10 fresh";
 
 /// Expands the one-letter prefixes of configuration lines: O for OSPF on the WAN, B for BGP, I for the routing instance
 /// and R for the router.
-fn expand_config(lines: &str) -> String {
+fn expand_config_abbreviations(lines: &str) -> String {
     format!("\n{lines}\n")
         .replace("\nO ", "\nI ospf ospfv2 area 0.0.0.0 interface a wan ")
         .replace("\nB ", "\nI routing-protocol bgp ")
@@ -130,19 +132,19 @@ fn start_with_provider(
     lines: &[&str],
     software: RoutingSoftware,
     protocols: ProviderProtocols,
-) -> Result<(Pair, Side, Provider)> {
-    let more = expand_config(&format!("I router-id 203.0.113.1{}", lines.concat()));
+) -> Result<(Pair, Side, ProviderRouter)> {
+    let more = expand_config_abbreviations(&format!("I router-id 203.0.113.1{}", lines.concat()));
     let edit =
         |name: &str, text: &str| text.to_owned() + if name == "site.conf" { &more } else { "" };
-    let mut pair = Pair::prepare(
+    let mut pair = Pair::build_without_starting(
         sandbox,
         TANDEM_BINARY,
         PairOptions {
-            edit_file: &edit,
+            rewrite_generated_file: &edit,
             ..PairOptions::default()
         },
     )?;
-    let provider = Provider::start(&pair, software, protocols)?;
+    let provider = ProviderRouter::start(&pair, software, protocols)?;
     for member in Member::ALL {
         pair.start(member)?;
     }
@@ -150,7 +152,7 @@ fn start_with_provider(
     Ok((pair, active, provider))
 }
 
-fn last_stale_route_sweep(reply: &Value) -> Result<&Value> {
+fn last_stale_route_removal(reply: &Value) -> Result<&Value> {
     array_field(reply, "sweeps")
         .last()
         .context("nothing was swept")
@@ -161,7 +163,7 @@ fn check_bgp_takeover(sandbox: &Sandbox, software: RoutingSoftware) -> Result<()
     let (mut pair, first, provider) =
         start_with_provider(sandbox, &parts, software, ProviderProtocols::Bgp)?;
     let second = first.other();
-    pair.wait_for_convergence(first, 1)?;
+    pair.wait_for_routing_convergence(first, 1)?;
     provider.wait_for_route("192.0.2.0/24 ")?;
     provider.wait_for_route("2001:db8:9::/48 ")?;
     provider.wait_for_route("198.18.7.0/24 ")?;
@@ -176,17 +178,17 @@ fn check_bgp_takeover(sandbox: &Sandbox, software: RoutingSoftware) -> Result<()
     pair.wait_for_replication(3)?;
 
     pair.power_off(first)?;
-    provider.change_announcements()?;
+    provider.withdraw_and_change_routes()?;
     // Pause the provider, which delays its End-of-RIB for longer than the routes take to settle.
     provider.signal(Signal::SIGSTOP)?;
     pair.wait_for_route(second, "198.19.1.1", "bgp 203.0.113.10 stale")?;
-    wait::throughout(Duration::from_secs(7), || {
+    wait::check_repeatedly_for(Duration::from_secs(7), || {
         ensure!(pair.fib_route(second, "198.19.1.1")? == "bgp 203.0.113.10 stale");
         Ok(())
     })?;
     provider.signal(Signal::SIGCONT)?;
-    let reply = pair.wait_for_convergence(second, 1)?;
-    let sweep = last_stale_route_sweep(&reply)?;
+    let reply = pair.wait_for_routing_convergence(second, 1)?;
+    let sweep = last_stale_route_removal(&reply)?;
     let found = (
         string_field(sweep, "cause"),
         u64_field(sweep, "swept"),
@@ -196,23 +198,23 @@ fn check_bgp_takeover(sandbox: &Sandbox, software: RoutingSoftware) -> Result<()
     for (address, route) in [
         ("198.19.1.1", ""),
         ("198.19.2.1", "bgp 203.0.113.11 fresh"),
-        ("198.51.100.7", FRESH_BGP_ROUTE),
+        ("198.51.100.7", EXPECTED_NON_STALE_BGP_ROUTE),
     ] {
         ensure!(pair.fib_route(second, address)? == route, "{address}");
     }
     for prefix in [LAN_PREFIX, "198.18.7.0/24"] {
         ensure!(!provider.has_withdrawn(prefix), "{}", provider.log_tail());
     }
-    let beside = near.lost_since(since)?;
+    let beside = near.probes_lost_until_next_reply(since)?;
     for probe in far {
         // The probes do not leave at the same moments, and IPv6 is announced after IPv4.
-        let lost = probe.lost_since(since)?;
+        let lost = probe.probes_lost_until_next_reply(since)?;
         ensure!(
             lost <= beside + 25,
             "{lost} are lost, and {beside} on the connected subnet"
         );
     }
-    pair.network.plug_in(first)?;
+    pair.network.restore_all_node_links(first)?;
     pair.start(Member::Node(first))?;
     pair.wait_for_same_routes()
 }
@@ -241,8 +243,8 @@ fn check_ospf_takeover(sandbox: &Sandbox, software: RoutingSoftware) -> Result<(
     pair.power_off(first)?;
     pair.wait_for_route(second, "198.51.100.7", "ospf 203.0.113.10 stale")?;
     let since = probe.wait_for_reply()?;
-    let reply = pair.wait_for_convergence(second, 1)?;
-    let sweep = last_stale_route_sweep(&reply)?;
+    let reply = pair.wait_for_routing_convergence(second, 1)?;
+    let sweep = last_stale_route_removal(&reply)?;
     ensure!(
         string_field(sweep, "cause") == "converged" && u64_field(sweep, "swept") == 0,
         "{reply}"
@@ -256,7 +258,7 @@ fn check_ospf_takeover(sandbox: &Sandbox, software: RoutingSoftware) -> Result<(
         neighbors.len() == if v3.is_empty() { 1 } else { 2 } && neighbors.iter().all(is_full),
         "{reply}"
     );
-    ensure!(probe.lost_since(since)? == 0);
+    ensure!(probe.probes_lost_until_next_reply(since)? == 0);
     Ok(())
 }
 
@@ -267,25 +269,19 @@ fn killing_any_frr_daemon_loses_no_packets(sandbox: &Sandbox) -> Result<()> {
         RoutingSoftware::Bird,
         ProviderProtocols::BgpAndOspf,
     )?;
-    let mut reply = pair.wait_for_convergence(active, 2)?;
+    let mut reply = pair.wait_for_routing_convergence(active, 2)?;
     let [by_bgp, by_ospf] = [REMOTE_HOST.into(), [198, 19, 3, 1].into()]
         .map(|address| RouteProbe::start(&pair, address));
     let probes = [by_bgp?, by_ospf?];
     let since = probes[0].wait_for_reply()?.max(probes[1].wait_for_reply()?);
     let before = string_field(&pair.show(active, "fib")?, "learnt_checksum");
+    let has_mgmtd = integration::packages::find_program("mgmtd").is_ok();
     // The daemons to kill, each with the number of stale-route holds that its exit starts.
     for (names, holds) in [
         (&["bgpd", "ospfd"][..], 2),
         (&["zebra"], 2),
         (&["staticd"], 2),
-        (
-            &["mgmtd"],
-            if integration::packages::find_program("mgmtd").is_ok() {
-                2
-            } else {
-                0
-            },
-        ),
+        (&["mgmtd"], if has_mgmtd { 2 } else { 0 }),
     ] {
         for daemon in array_field(&reply, "daemons")
             .iter()
@@ -296,7 +292,8 @@ fn killing_any_frr_daemon_loses_no_packets(sandbox: &Sandbox) -> Result<()> {
                 Signal::SIGKILL,
             )?;
         }
-        reply = pair.wait_for_convergence(active, array_field(&reply, "sweeps").len() + holds)?;
+        reply =
+            pair.wait_for_routing_convergence(active, array_field(&reply, "sweeps").len() + holds)?;
         let is_harmless =
             |it| string_field(it, "cause") == "converged" && u64_field(it, "swept") == 0;
         ensure!(
@@ -311,7 +308,11 @@ fn killing_any_frr_daemon_loses_no_packets(sandbox: &Sandbox) -> Result<()> {
         "{reply}"
     );
     ensure!(string_field(&pair.show(active, "fib")?, "learnt_checksum") == before);
-    ensure!(probes[0].lost_since(since)? + probes[1].lost_since(since)? == 0);
+    ensure!(
+        probes[0].probes_lost_until_next_reply(since)?
+            + probes[1].probes_lost_until_next_reply(since)?
+            == 0
+    );
     ensure!(
         !provider.has_withdrawn(LAN_PREFIX),
         "{}",
@@ -327,7 +328,7 @@ fn bgp_neighbour_without_graceful_restart_is_reported(sandbox: &Sandbox) -> Resu
         RoutingSoftware::Bird,
         ProviderProtocols::BgpNoGracefulRestart,
     )?;
-    pair.wait_for_convergence(active, 1)?;
+    pair.wait_for_routing_convergence(active, 1)?;
     provider.wait_for_route("192.0.2.0/24 ")?;
     let restart = ["request", "routing", "restart"];
     pair.run_cli(active.other(), &restart)?
@@ -340,7 +341,7 @@ fn bgp_neighbour_without_graceful_restart_is_reported(sandbox: &Sandbox) -> Resu
         let output = pair.run_cli(active, &["request", "ha", "switchover", "--dry-run"])?;
         output.expect_exit(5, &["bgp has not converged"]).map(Some)
     })?;
-    pair.wait_for_convergence(active, 2)?;
+    pair.wait_for_routing_convergence(active, 2)?;
     ensure!(
         provider.has_withdrawn(LAN_PREFIX),
         "{}",
@@ -368,9 +369,9 @@ fn bgp_neighbour_without_graceful_restart_is_reported(sandbox: &Sandbox) -> Resu
 }
 
 /// Checks that no FRR daemon on a node was restarted or rejected a configuration line.
-fn expect_frr_undisturbed(pair: &Pair, side: Side) -> Result<()> {
+fn expect_no_frr_restart_or_error(pair: &Pair, side: Side) -> Result<()> {
     let (reply, log) = (
-        pair.wait_for_convergence(side, 1)?,
+        pair.wait_for_routing_convergence(side, 1)?,
         pair.log_tail(Member::Node(side), 200),
     );
     let is_calm = array_field(&reply, "sweeps").len() == 1 && !log.contains("config line");

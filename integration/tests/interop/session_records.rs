@@ -9,7 +9,9 @@ use std::thread;
 use anyhow::{Context, Result, ensure};
 use integration::capture::Capture;
 use integration::reply::{array_field, string_field, u64_field};
-use integration::sockets::{bind_udp, receive_datagram, tcp_pair, transfer_bulk};
+use integration::sockets::{
+    bind_udp, check_two_way_bulk_transfer, connect_client_to_server, receive_datagram,
+};
 use integration::{Pair, packages, wait};
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
@@ -24,7 +26,7 @@ use crate::gateway::run_on_host;
 pub(crate) const CASES: &[Case] = &[
     case!(session_records_map_nat_ports_to_clients_across_a_failover),
     case!(nfdump_shows_bytes_packets_times_and_icmp_types),
-    case!(dead_collectors_do_not_delay_traffic_and_lost_records_are_counted).slow(),
+    case!(dead_collectors_do_not_delay_traffic_and_lost_records_are_counted).mark_as_slow(),
 ];
 
 const COLLECTORS_CONFIG: &str = "\
@@ -111,11 +113,11 @@ fn syslog_field(record: &str, key: &str) -> Result<String> {
 }
 
 fn enable_collectors(pair: &Pair, active: Side, lines: &str) -> Result<()> {
-    pair.wait_for_version(types::ClusterVersion::NEWEST)?;
+    pair.wait_for_cluster_version(types::ClusterVersion::NEWEST_SUPPORTED)?;
     pair.commit_settings(active, &lines.lines().collect::<Vec<_>>())?;
     for side in Side::BOTH {
         wait::until("the collectors", || {
-            pair.show_list(side, "sessions records", "collectors")
+            pair.show_nonempty_array(side, "sessions records", "collectors")
                 .map(Some)
         })?;
     }
@@ -136,8 +138,8 @@ fn session_records_map_nat_ports_to_clients_across_a_failover(sandbox: &Sandbox)
     let capture = Capture::start(&pair.network.witness, "ha0", filter, pair.directory())?;
     enable_collectors(&pair, active, COLLECTORS_CONFIG)?;
 
-    let (mut client, mut server, outside) = tcp_pair(&pair.network, SERVER.into())?;
-    let _ipv6 = tcp_pair(&pair.network, SERVER_V6.into())?;
+    let (mut client, mut server, outside) = connect_client_to_server(&pair.network, SERVER.into())?;
+    let _ipv6 = connect_client_to_server(&pair.network, SERVER_V6.into())?;
     bind_udp(&pair.network.client, CLIENT.into())?.send_to(b"x", "203.0.113.20:99")?;
     let inside = client.local_addr()?;
     let user = format!(" src={CLIENT} sport={} ", inside.port());
@@ -155,8 +157,8 @@ fn session_records_map_nat_ports_to_clients_across_a_failover(sandbox: &Sandbox)
     pair.power_off(active)?;
     let host = format!(" {}.pair ", active.other().name());
     wait_for_record(&syslog, &["event=takeover", &host, &id, &user, &port])?;
-    transfer_bulk(&mut client, &mut server)?;
-    shorten_timeouts(&pair, active.other())?;
+    check_two_way_bulk_transfer(&mut client, &mut server)?;
+    shorten_tcp_close_timeouts(&pair, active.other())?;
     drop((client, server));
     let end = wait_for_record(
         &syslog,
@@ -180,10 +182,10 @@ fn session_records_map_nat_ports_to_clients_across_a_failover(sandbox: &Sandbox)
     wait_for_record(&otlp, &["tandem.session.end", &id, &opened])?;
     let lines = syslog.lock().concat();
     ensure!(lines.matches(&id).count() == 3, "{lines}");
-    check_captured_records(&capture, inside, outside)
+    check_captured_flow_records(&capture, inside, outside)
 }
 
-fn check_captured_records(
+fn check_captured_flow_records(
     capture: &Capture,
     inside: SocketAddr,
     outside: SocketAddr,
@@ -223,7 +225,7 @@ fn check_captured_records(
             "syslog.facility == 16 && syslog.level == 5 && frame contains \"event=denial\"",
         ),
     ])?;
-    let bad = capture.matching_summaries("_ws.malformed || cflow.no_template_found")?;
+    let bad = capture.matching_frame_summaries("_ws.malformed || cflow.no_template_found")?;
     ensure!(bad.is_empty(), "{bad}");
     Ok(())
 }
@@ -281,7 +283,7 @@ fn nfdump_shows_bytes_packets_times_and_icmp_types(sandbox: &Sandbox) -> Result<
 }
 
 /// The number of sessions whose start and end records overfill a syslog queue.
-const SESSION_COUNT: u16 = 16_000;
+const SESSIONS_TO_OVERFILL_QUEUE: u16 = 16_000;
 
 fn dead_collectors_do_not_delay_traffic_and_lost_records_are_counted(
     sandbox: &Sandbox,
@@ -300,11 +302,11 @@ fn dead_collectors_do_not_delay_traffic_and_lost_records_are_counted(
         active,
         &format!("{COLLECTORS_CONFIG}{}", more.concat()),
     )?;
-    open_sessions(&pair)?;
+    open_many_udp_sessions(&pair)?;
     pair.run_cli(active, &["delete", "sessions", "--force"])?
         .expect_success("deleted")?;
 
-    let total = 2 * u64::from(SESSION_COUNT);
+    let total = 2 * u64::from(SESSIONS_TO_OVERFILL_QUEUE);
     let reply = wait::until("every record to be accounted for", || {
         let reply = pair.show(active, "sessions records")?;
         for collector in array_field(&reply, "collectors") {
@@ -340,11 +342,11 @@ fn dead_collectors_do_not_delay_traffic_and_lost_records_are_counted(
     })
 }
 
-/// Opens `SESSION_COUNT` UDP sessions, and checks that the first packet of each arrives without a retransmission.
-fn open_sessions(pair: &Pair) -> Result<()> {
+/// Opens `SESSIONS_TO_OVERFILL_QUEUE` UDP sessions, and checks that the first packet of each arrives without a retransmission.
+fn open_many_udp_sessions(pair: &Pair) -> Result<()> {
     let bind = || bind_udp(&pair.network.server, SERVER.into());
     let servers: Vec<_> = (0..40).map(|_| bind()).collect::<Result<_>>()?;
-    for port in 0..SESSION_COUNT / 40 {
+    for port in 0..SESSIONS_TO_OVERFILL_QUEUE / 40 {
         let client = pair
             .network
             .client
@@ -380,7 +382,7 @@ fn check_start_and_denial_records(
     Ok(())
 }
 
-fn shorten_timeouts(pair: &Pair, side: Side) -> Result<()> {
+fn shorten_tcp_close_timeouts(pair: &Pair, side: Side) -> Result<()> {
     pair.commit_settings(
         side,
         &[

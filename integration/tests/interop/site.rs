@@ -28,17 +28,17 @@ use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
 
 use fairness::{
-    a_guest_that_overloads_all_local_services_starves_nobody,
-    each_overload_starves_nobody_before_and_after_a_takeover,
+    guest_flooding_all_router_services_does_not_affect_other_hosts,
+    other_hosts_are_served_under_each_guest_flood_before_and_after_a_takeover,
 };
 use run::SiteRun;
-use schedule::Schedule;
+use schedule::FaultSchedule;
 use scripted::{
     a_dead_wan_port_on_the_standby_prevents_a_switchover,
-    a_node_with_damaged_data_can_take_over_again, a_wide_port_forward_takes_no_dns_answer,
-    dead_provider_causes_no_failover, dead_resolver_causes_no_failover,
-    dead_vlan_causes_a_failover, dead_wan_port_causes_a_failover,
+    a_node_with_damaged_data_can_take_over_again, dead_provider_causes_no_failover,
+    dead_resolver_causes_no_failover, dead_vlan_causes_a_failover, dead_wan_port_causes_a_failover,
     expired_wan_lease_moves_traffic_to_the_second_uplink, firewall_rules_hold_without_a_quorum,
+    forwarding_a_large_port_range_does_not_divert_dns_replies,
     link_that_cannot_receive_causes_a_failover, missing_dnsmasq_causes_a_failover,
     port_forwards_follow_the_modem_to_another_subnet, saturated_cpus_cause_no_failover,
     services_recover_when_the_provider_renumbers_during_a_failover,
@@ -54,50 +54,50 @@ const LONG_CASE_TIMEOUT: Duration = Duration::from_hours(1);
 
 pub(crate) const CASES: &[Case] = &[
     case!(dead_provider_causes_no_failover)
-        .slow()
-        .timeout(LONG_CASE_TIMEOUT),
+        .mark_as_slow()
+        .with_timeout(LONG_CASE_TIMEOUT),
     case!(dead_resolver_causes_no_failover)
-        .slow()
-        .timeout(LONG_CASE_TIMEOUT),
+        .mark_as_slow()
+        .with_timeout(LONG_CASE_TIMEOUT),
     case!(saturated_cpus_cause_no_failover)
-        .slow()
-        .exclusive()
-        .timeout(LONG_CASE_TIMEOUT),
-    Case::new("seeded_0", run_seeded_schedule::<0>)
-        .slow()
-        .timeout(LONG_CASE_TIMEOUT),
-    Case::new("seeded_1", run_seeded_schedule::<1>)
-        .slow()
-        .timeout(LONG_CASE_TIMEOUT),
-    Case::new("seeded_2", run_seeded_schedule::<2>)
-        .slow()
-        .timeout(LONG_CASE_TIMEOUT),
-    Case::new("seeded_3", run_seeded_schedule::<3>)
-        .slow()
-        .timeout(LONG_CASE_TIMEOUT),
-    Case::new("seeded_4", run_seeded_schedule::<4>)
-        .slow()
-        .timeout(LONG_CASE_TIMEOUT),
-    Case::new("seeded_5", run_seeded_schedule::<5>)
-        .slow()
-        .timeout(LONG_CASE_TIMEOUT),
-    case!(wan_dhcp_lease_survives_a_clock_step).slow(),
-    case!(wan_dhcp_lease_survives_an_ha_link_cut).slow(),
-    case!(expired_wan_lease_moves_traffic_to_the_second_uplink).slow(),
-    case!(a_node_with_damaged_data_can_take_over_again).slow(),
-    case!(services_recover_when_the_provider_renumbers_during_a_failover).slow(),
-    case!(services_work_through_the_peer_when_each_node_loses_a_different_link).slow(),
-    case!(site_recovers_when_the_resolver_fails_during_a_switch_outage).slow(),
-    case!(each_overload_starves_nobody_before_and_after_a_takeover)
-        .slow()
-        .exclusive(),
-    case!(services_return_when_the_modem_changes_its_subnet).slow(),
-    case!(port_forwards_follow_the_modem_to_another_subnet).slow(),
-    case!(a_wide_port_forward_takes_no_dns_answer).slow(),
+        .mark_as_slow()
+        .run_alone()
+        .with_timeout(LONG_CASE_TIMEOUT),
+    Case::new("seeded_0", run_random_fault_schedule::<0>)
+        .mark_as_slow()
+        .with_timeout(LONG_CASE_TIMEOUT),
+    Case::new("seeded_1", run_random_fault_schedule::<1>)
+        .mark_as_slow()
+        .with_timeout(LONG_CASE_TIMEOUT),
+    Case::new("seeded_2", run_random_fault_schedule::<2>)
+        .mark_as_slow()
+        .with_timeout(LONG_CASE_TIMEOUT),
+    Case::new("seeded_3", run_random_fault_schedule::<3>)
+        .mark_as_slow()
+        .with_timeout(LONG_CASE_TIMEOUT),
+    Case::new("seeded_4", run_random_fault_schedule::<4>)
+        .mark_as_slow()
+        .with_timeout(LONG_CASE_TIMEOUT),
+    Case::new("seeded_5", run_random_fault_schedule::<5>)
+        .mark_as_slow()
+        .with_timeout(LONG_CASE_TIMEOUT),
+    case!(wan_dhcp_lease_survives_a_clock_step).mark_as_slow(),
+    case!(wan_dhcp_lease_survives_an_ha_link_cut).mark_as_slow(),
+    case!(expired_wan_lease_moves_traffic_to_the_second_uplink).mark_as_slow(),
+    case!(a_node_with_damaged_data_can_take_over_again).mark_as_slow(),
+    case!(services_recover_when_the_provider_renumbers_during_a_failover).mark_as_slow(),
+    case!(services_work_through_the_peer_when_each_node_loses_a_different_link).mark_as_slow(),
+    case!(site_recovers_when_the_resolver_fails_during_a_switch_outage).mark_as_slow(),
+    case!(other_hosts_are_served_under_each_guest_flood_before_and_after_a_takeover)
+        .mark_as_slow()
+        .run_alone(),
+    case!(services_return_when_the_modem_changes_its_subnet).mark_as_slow(),
+    case!(port_forwards_follow_the_modem_to_another_subnet).mark_as_slow(),
+    case!(forwarding_a_large_port_range_does_not_divert_dns_replies).mark_as_slow(),
     case!(services_survive_a_short_fixed_fault_schedule),
-    case!(a_guest_that_overloads_all_local_services_starves_nobody)
-        .slow()
-        .exclusive(),
+    case!(guest_flooding_all_router_services_does_not_affect_other_hosts)
+        .mark_as_slow()
+        .run_alone(),
     case!(firewall_rules_hold_without_a_quorum),
     case!(dead_wan_port_causes_a_failover),
     case!(a_dead_wan_port_on_the_standby_prevents_a_switchover),
@@ -108,10 +108,10 @@ pub(crate) const CASES: &[Case] = &[
 
 /// Runs the random fault schedule of seed `TANDEM_SEED + OFFSET`. Six consecutive seeds cover each site layout with and
 /// without a witness.
-fn run_seeded_schedule<const OFFSET: u64>(sandbox: &Sandbox) -> Result<()> {
+fn run_random_fault_schedule<const OFFSET: u64>(sandbox: &Sandbox) -> Result<()> {
     let seed = env_u64_or("TANDEM_SEED", 0)?.wrapping_add(OFFSET);
     let faults = env_u64_or("TANDEM_SITE_FAULTS", 5)?;
-    let schedule = Schedule::generate(seed, faults.try_into()?)?;
+    let schedule = FaultSchedule::generate(seed, faults.try_into()?)?;
     println!("seed {seed}");
     SiteRun::build_and_run(sandbox, schedule.site, |run| schedule.rounds.iter().try_for_each(|it| run.run_round(it)))
         .with_context(|| format!("seed {seed} failed (repeat it with TANDEM_SEED={seed} TANDEM_SITE_FAULTS={faults} and site::seeded_0)"))

@@ -16,37 +16,37 @@ use lab::host::NetChange;
 use lab::sandbox::Sandbox;
 use lab::topology::pair_witness::{CLIENT, CLIENT_V6};
 use lab::topology::svr_peers::{
-    FILE_SERVER, FILE_SERVER_V6, NAT_RULES, PROVIDER_ADDRESS, SvrOptions,
+    FILE_SERVER, FILE_SERVER_V6, FIRST_PATH_ISP_ADDRESS, NAT_RULES, SvrOptions,
 };
 
 use crate::TANDEM_BINARY;
-use crate::svr_peers::run_with_argument;
+use crate::svr_peers::run_program_with_argument;
 
 pub(crate) const CASES: &[Case] = &[
     case!(encrypted_svr_traffic_has_no_cleartext_and_tampering_is_counted),
     case!(encrypted_sessions_survive_failover_and_packet_based_recovery),
-    case!(encrypted_sessions_survive_failover_and_inactivity_based_recovery).slow(),
-    case!(enabling_encryption_stops_cleartext_even_if_the_peer_does_not_encrypt).slow(),
-    case!(tcp_survives_a_small_path_mtu_and_a_short_nat_timeout).slow(),
+    case!(encrypted_sessions_survive_failover_and_inactivity_based_recovery).mark_as_slow(),
+    case!(enabling_encryption_stops_cleartext_even_if_the_peer_does_not_encrypt).mark_as_slow(),
+    case!(tcp_survives_a_small_path_mtu_and_a_short_nat_timeout).mark_as_slow(),
 ];
 
 /// The offset of the UDP payload in an Ethernet frame with IPv4.
 const UDP_PAYLOAD_OFFSET: usize = 42;
-const ENCRYPTED_FIRST_BYTE: u8 = 0xe1;
+const ENCRYPTED_PAYLOAD_MARKER: u8 = 0xe1;
 
 fn start_sites_behind_nat(
     sandbox: &Sandbox,
-    recovery_mode: &'static str,
+    session_recovery_detection: &'static str,
     encrypted: bool,
 ) -> Result<SvrSites> {
     let options = SvrOptions {
-        branch_address: PROVIDER_ADDRESS,
-        recovery_mode,
+        branch_address_seen_by_hub: FIRST_PATH_ISP_ADDRESS,
+        session_recovery_detection,
         encrypted,
         ..SvrOptions::default()
     };
     SvrSites::start(sandbox, TANDEM_BINARY, options, |provider| {
-        run_with_argument(provider, "nft", NAT_RULES)
+        run_program_with_argument(provider, "nft", NAT_RULES)
     })
 }
 
@@ -74,7 +74,7 @@ fn bind_udp_endpoints(
 }
 
 /// Counts the captured `frames` that contain any unencrypted part of the test payloads.
-fn count_cleartext(frames: &[Vec<u8>]) -> usize {
+fn count_cleartext_frames(frames: &[Vec<u8>]) -> usize {
     let sent = [(1, 5_000), (2, 5_000), (7, 1 << 19), (8, 1 << 19)]
         .map(|(seed, length)| sockets::seeded_bytes(seed, length));
     let parts: BTreeSet<_> = sent.iter().flat_map(|it| it.chunks_exact(16)).collect();
@@ -90,7 +90,7 @@ fn count_cleartext(frames: &[Vec<u8>]) -> usize {
 }
 
 /// Exchanges a final UDP datagram, waits until the capture has it, and returns its frame.
-fn capture_final_datagram(
+fn send_and_capture_last_datagram(
     capture: &Capture,
     (near, far): &(UdpSocket, UdpSocket),
 ) -> Result<Vec<u8>> {
@@ -98,12 +98,12 @@ fn capture_final_datagram(
     wait::until("the last datagram in the capture", || {
         Ok(capture.frames()?.into_iter().rfind(|it| {
             it.len() == UDP_PAYLOAD_OFFSET + 68 + 777
-                && it.get(26..30) == Some(&PROVIDER_ADDRESS.octets()[..])
+                && it.get(26..30) == Some(&FIRST_PATH_ISP_ADDRESS.octets()[..])
         }))
     })
 }
 
-fn wait_for_hub_drop(peers: &SvrSites, reason: &str) -> Result<()> {
+fn wait_for_drop_counted_at_hub(peers: &SvrSites, reason: &str) -> Result<()> {
     wait::until_true(reason, || {
         let drops = peers.hub.observer().show("drops")?;
         let row = array_field(&drops, "drops")
@@ -120,13 +120,13 @@ fn wait_for_hub_drop(peers: &SvrSites, reason: &str) -> Result<()> {
 fn commit_on_branch(peers: &SvrSites, lines: &str) -> Result<()> {
     let file = peers
         .branch
-        .member_dir(Member::Node(peers.active))
+        .member_dir(Member::Node(peers.active_branch_node))
         .join("site.conf");
     std::fs::write(&file, std::fs::read_to_string(&file)? + lines)?;
     peers
         .branch
         .run_cli(
-            peers.active,
+            peers.active_branch_node,
             &["configure", "commit", &file.to_string_lossy()],
         )?
         .expect_exit(0, &[])
@@ -153,11 +153,16 @@ fn encrypted_svr_traffic_has_no_cleartext_and_tampering_is_counted(
         (CLIENT.into(), FILE_SERVER.into()),
         (CLIENT_V6.into(), FILE_SERVER_V6.into()),
     ] {
-        let too_big = peers.branch.drop_count(peers.active, "too-big")?;
+        let too_big = peers
+            .branch
+            .drop_count(peers.active_branch_node, "too-big")?;
         let (mut near, mut far) = peers.connect(server)?;
-        sockets::transfer_bulk(&mut near, &mut far)?;
+        sockets::check_two_way_bulk_transfer(&mut near, &mut far)?;
         ensure!(
-            peers.branch.drop_count(peers.active, "too-big")? == too_big,
+            peers
+                .branch
+                .drop_count(peers.active_branch_node, "too-big")?
+                == too_big,
             "the MSS was not clamped"
         );
         let (near, far) = bind_udp_endpoints(&peers, client, server)?;
@@ -172,22 +177,22 @@ fn encrypted_svr_traffic_has_no_cleartext_and_tampering_is_counted(
         }
     }
     let ends = bind_udp_endpoints(&peers, CLIENT.into(), FILE_SERVER.into())?;
-    let mut frame = capture_final_datagram(&capture, &ends)?;
+    let mut frame = send_and_capture_last_datagram(&capture, &ends)?;
     let frames = capture.frames()?;
     ensure!(
-        frames.len() > 1_000 && count_cleartext(&frames) == 0,
+        frames.len() > 1_000 && count_cleartext_frames(&frames) == 0,
         "{} frames",
         frames.len()
     );
     peers
         .branch
-        .run_cli(peers.active, &["show", "sessions", "recovery"])?
+        .run_cli(peers.active_branch_node, &["show", "sessions", "recovery"])?
         .expect_exit(0, &["aes-256-gcm"])?;
 
     let mut wan = sockets::frame_sender(&peers.branch.network.server, "net0")?;
     for reason in ["payload-replayed", "payload-forged"] {
         wan.send_to(&frame, None).context("no send buffer")??;
-        wait_for_hub_drop(&peers, reason)?;
+        wait_for_drop_counted_at_hub(&peers, reason)?;
         *frame.get_mut(200).context("a short frame")? ^= 1;
     }
     sockets::expect_no_datagram(&ends.1, Duration::from_millis(100))
@@ -208,12 +213,15 @@ fn check_failover_and_hub_restart(mut peers: SvrSites) -> Result<()> {
     let ping = format!("service-ping {FILE_SERVER} tenant lan interval 50ms timeout 10");
     peers
         .branch
-        .run_cli(peers.active, &["shell", &ping])?
+        .run_cli(peers.active_branch_node, &["shell", &ping])?
         .expect_exit(0, &["encrypted", "4 received"])?;
     let too_big = format!("service-ping {FILE_SERVER} --tenant lan -c 1 --size 1472 --set-df-bit");
     peers
         .branch
-        .run_cli(peers.active, &too_big.split(' ').collect::<Vec<_>>())?
+        .run_cli(
+            peers.active_branch_node,
+            &too_big.split(' ').collect::<Vec<_>>(),
+        )?
         .expect_exit(1, &["mtu="])?;
     let mut downloads = peers.start_downloads(20)?;
     let (mut near, mut far) = peers.connect(FILE_SERVER.into())?;
@@ -221,23 +229,23 @@ fn check_failover_and_hub_restart(mut peers: SvrSites) -> Result<()> {
     peers.fail_over()?;
     downloads.send_blocks()?;
     downloads.verify_blocks()?;
-    sockets::transfer_bulk(&mut near, &mut far)?;
+    sockets::check_two_way_bulk_transfer(&mut near, &mut far)?;
     peers.wait_for_path_states(["up"; 3])?;
 
     peers.hub.kill_and_delete_data()?;
     downloads.send_blocks()?;
     peers.hub.start()?;
     downloads.verify_blocks()?;
-    sockets::transfer_bulk(&mut near, &mut far)?;
+    sockets::check_two_way_bulk_transfer(&mut near, &mut far)?;
     peers.wait_for_path_states(["up"; 3])?;
 
-    capture_final_datagram(
+    send_and_capture_last_datagram(
         &capture,
         &bind_udp_endpoints(&peers, CLIENT.into(), FILE_SERVER.into())?,
     )?;
     let frames = capture.frames()?;
     ensure!(
-        count_cleartext(&frames) == 0,
+        count_cleartext_frames(&frames) == 0,
         "the WAN has carried cleartext"
     );
     let is_udp_v4 = |it: &&Vec<u8>| (it.get(14), it.get(23)) == (Some(&0x45), Some(&17));
@@ -246,7 +254,7 @@ fn check_failover_and_hub_restart(mut peers: SvrSites) -> Result<()> {
         .filter(is_udp_v4)
         .filter_map(|it| it.get(UDP_PAYLOAD_OFFSET..));
     let mut used = BTreeSet::new();
-    for sealed in payloads.filter(|it| it.first() == Some(&ENCRYPTED_FIRST_BYTE)) {
+    for sealed in payloads.filter(|it| it.first() == Some(&ENCRYPTED_PAYLOAD_MARKER)) {
         ensure!(
             used.insert((sealed.get(12..24), sealed.get(1..4))),
             "a salt and counter repeat: {sealed:02x?}"
@@ -267,7 +275,7 @@ fn enabling_encryption_stops_cleartext_even_if_the_peer_does_not_encrypt(
         sockets::udp_round_trip(&near, &far, 500, CLIENT.into())?;
     }
     wait::until_true("cleartext in the capture", || {
-        Ok(count_cleartext(&capture.frames()?) == 40)
+        Ok(count_cleartext_frames(&capture.frames()?) == 40)
     })?;
     commit_on_branch(&peers, "config authority service files security lab\n")?;
     wait::until_true("an encrypted datagram", || {
@@ -277,9 +285,9 @@ fn enabling_encryption_stops_cleartext_even_if_the_peer_does_not_encrypt(
             .iter()
             .any(|it| it.len() == UDP_PAYLOAD_OFFSET + 68 + 500))
     })?;
-    wait_for_hub_drop(&peers, "encryption-mismatch")?;
+    wait_for_drop_counted_at_hub(&peers, "encryption-mismatch")?;
     ensure!(
-        count_cleartext(&capture.frames()?) == 40,
+        count_cleartext_frames(&capture.frames()?) == 40,
         "cleartext after the commit"
     );
     sockets::expect_no_datagram(&far, Duration::from_millis(100))

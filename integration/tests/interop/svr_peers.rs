@@ -12,7 +12,7 @@ use lab::harness::{Case, case};
 use lab::host::Host;
 use lab::sandbox::Sandbox;
 use lab::topology::pair_witness::CLIENT;
-use lab::topology::svr_peers::{FILE_SERVER, NAT_RULES, PROVIDER_ADDRESS, SvrOptions};
+use lab::topology::svr_peers::{FILE_SERVER, FIRST_PATH_ISP_ADDRESS, NAT_RULES, SvrOptions};
 use lab::traffic::Ping;
 use runtime::Clock;
 
@@ -20,10 +20,10 @@ use crate::TANDEM_BINARY;
 const SVR_METADATA_FILTER: &str = "frame contains 4c:48:db:c6:dd:f6:67:0c";
 
 pub(crate) const CASES: &[Case] = &[
-    case!(only_first_packets_carry_svr_metadata).slow(),
+    case!(only_first_packets_carry_svr_metadata).mark_as_slow(),
     case!(downloads_behind_nat_survive_a_takeover_and_hub_state_loss),
-    case!(bfd_hellos_detect_lost_nat_mappings_and_downloads_recover),
-    case!(health_checks_detect_lost_mappings_of_a_port_preserving_nat).slow(),
+    case!(svr_bfd_hellos_detect_lost_nat_mappings_and_downloads_recover),
+    case!(health_checks_detect_lost_mappings_of_a_port_preserving_nat).mark_as_slow(),
 ];
 
 fn start_behind_default_nat(sandbox: &Sandbox) -> Result<SvrSites> {
@@ -33,19 +33,19 @@ fn start_behind_default_nat(sandbox: &Sandbox) -> Result<SvrSites> {
 fn start_behind_nat(
     sandbox: &Sandbox,
     rules: &str,
-    recovery_mode: &'static str,
+    session_recovery_detection: &'static str,
 ) -> Result<SvrSites> {
     let options = SvrOptions {
-        branch_address: PROVIDER_ADDRESS,
-        recovery_mode,
+        branch_address_seen_by_hub: FIRST_PATH_ISP_ADDRESS,
+        session_recovery_detection,
         ..SvrOptions::default()
     };
     SvrSites::start(sandbox, TANDEM_BINARY, options, |provider| {
-        run_with_argument(provider, "nft", rules)
+        run_program_with_argument(provider, "nft", rules)
     })
 }
 
-pub(crate) fn run_with_argument(host: &Host, name: &str, argument: &str) -> Result<()> {
+pub(crate) fn run_program_with_argument(host: &Host, name: &str, argument: &str) -> Result<()> {
     let mut command = Command::new(find_program(name)?);
     command.arg(argument);
     ensure!(
@@ -62,7 +62,7 @@ fn only_first_packets_carry_svr_metadata(sandbox: &Sandbox) -> Result<()> {
     let capture = Capture::start(&network.server, "net0", filter, peers.branch.directory())?;
 
     let (mut client_end, mut server_end) = peers.connect(FILE_SERVER.into())?;
-    sockets::transfer_bulk(&mut client_end, &mut server_end)?;
+    sockets::check_two_way_bulk_transfer(&mut client_end, &mut server_end)?;
     let client_end = sockets::bind_udp(&network.client, CLIENT.into())?;
     let server_end = sockets::bind_udp(&peers.hub.server, FILE_SERVER.into())?;
     for length in [100, 100, 1_472] {
@@ -86,10 +86,10 @@ fn only_first_packets_carry_svr_metadata(sandbox: &Sandbox) -> Result<()> {
 
     let count = |filter: &str| {
         capture
-            .matching_summaries(filter)
+            .matching_frame_summaries(filter)
             .map(|lines| lines.lines().count())
     };
-    let signed = capture.matching_summaries(SVR_METADATA_FILTER)?;
+    let signed = capture.matching_frame_summaries(SVR_METADATA_FILTER)?;
     // One in each direction for each of three sessions. A slow machine retransmits some before the first reply.
     ensure!((6..=12).contains(&signed.lines().count()), "{signed}");
     ensure!(
@@ -99,15 +99,17 @@ fn only_first_packets_carry_svr_metadata(sandbox: &Sandbox) -> Result<()> {
         "{signed}"
     );
     ensure!(count("tcp")? > 20, "the connection has taken another way");
-    let inside = capture.matching_summaries(&format!(
-        "icmp || !(ip.addr == {PROVIDER_ADDRESS} && ip.addr == 198.51.100.2) || frame contains \"files\""
+    let inside = capture.matching_frame_summaries(&format!(
+        "icmp || !(ip.addr == {FIRST_PATH_ISP_ADDRESS} && ip.addr == 198.51.100.2) || frame contains \"files\""
     ))?;
     ensure!(
         inside.is_empty(),
         "something of the sites is on the wire:\n{inside}"
     );
-    let shown = peers.branch.run_cli(peers.active, &["show", "peers"])?;
-    shown.expect_exit(0, &[&format!("{PROVIDER_ADDRESS}:")])
+    let shown = peers
+        .branch
+        .run_cli(peers.active_branch_node, &["show", "peers"])?;
+    shown.expect_exit(0, &[&format!("{FIRST_PATH_ISP_ADDRESS}:")])
 }
 
 fn downloads_behind_nat_survive_a_takeover_and_hub_state_loss(sandbox: &Sandbox) -> Result<()> {
@@ -124,10 +126,10 @@ fn downloads_behind_nat_survive_a_takeover_and_hub_state_loss(sandbox: &Sandbox)
     peers.hub.start()?;
     downloads.verify_blocks()?;
     let (mut client_end, mut server_end) = peers.connect(FILE_SERVER.into())?;
-    sockets::transfer_bulk(&mut client_end, &mut server_end)
+    sockets::check_two_way_bulk_transfer(&mut client_end, &mut server_end)
 }
 
-fn bfd_hellos_detect_lost_nat_mappings_and_downloads_recover(sandbox: &Sandbox) -> Result<()> {
+fn svr_bfd_hellos_detect_lost_nat_mappings_and_downloads_recover(sandbox: &Sandbox) -> Result<()> {
     check_recovery_after_nat_flush(&start_behind_default_nat(sandbox)?)
 }
 
@@ -141,13 +143,13 @@ fn check_recovery_after_nat_flush(peers: &SvrSites) -> Result<()> {
     /// NAT mapping.
     const DROP_INPUT_RULES: &str = "table ip own {\n chain to {\n  type filter hook input priority 0\n  iifname net0 drop\n }\n}\n";
     let provider = &peers.branch.network.server;
-    run_with_argument(provider, "nft", DROP_INPUT_RULES)?;
+    run_program_with_argument(provider, "nft", DROP_INPUT_RULES)?;
     let mut downloads = peers.start_downloads(20)?;
     // A late acknowledgement would recreate its mapping, with the same port if the NAT preserves ports.
     wait::until_true("the last acknowledgements", || {
-        sockets::is_all_acknowledged(&peers.hub.server)
+        sockets::is_all_tcp_data_acked(&peers.hub.server)
     })?;
-    run_with_argument(provider, "conntrack", "--flush")?;
+    run_program_with_argument(provider, "conntrack", "--flush")?;
     downloads.send_blocks()?;
     downloads.verify_blocks()?;
     let recovered = peers.branch_metric("session-recovery", "recovered")?;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use integration::release::SECOND_RELEASE;
-use integration::sockets::{tcp_pair, transfer_bulk};
+use integration::sockets::{check_two_way_bulk_transfer, connect_client_to_server};
 use integration::wall_clock::now_unix_s;
 use integration::{Pair, wait};
 use lab::cluster::Member;
@@ -19,15 +19,15 @@ use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] = &[
     Case::new("postdated_certificates_survive_a_reboot", |it| {
-        check_postdated_certificates(it, TANDEM_BINARY)
+        check_future_dated_certs_work(it, TANDEM_BINARY)
     }),
     Case::new(
         "postdated_certificates_of_dae33d6f_survive_the_upgrade",
-        |it| check_postdated_certificates(it, &SECOND_RELEASE.binary_path()?),
+        |it| check_future_dated_certs_work(it, &SECOND_RELEASE.binary_path()?),
     )
-    .slow(),
+    .mark_as_slow(),
     case!(sessions_fail_over_between_nodes_whose_clocks_differ_by_decades),
-    case!(clock_steps_do_not_move_the_confirmation_deadline),
+    case!(wall_clock_steps_do_not_move_the_commit_confirmation_deadline),
     case!(a_clock_step_does_not_end_maintenance),
     case!(metric_history_survives_a_boot_with_the_clock_years_ahead),
 ];
@@ -42,11 +42,11 @@ fn start_with_clock_offsets(
 ) -> Result<(Pair, Side)> {
     let mut pair = Pair::bootstrap_first_node(sandbox, program)?;
     pair.join_second_node()?;
-    let active = reboot_with_offsets(&mut pair, offsets_s)?;
+    let active = reboot_with_clock_offsets(&mut pair, offsets_s)?;
     Ok((pair, active))
 }
 
-fn reboot_with_offsets(pair: &mut Pair, offsets_s: [i64; 2]) -> Result<Side> {
+fn reboot_with_clock_offsets(pair: &mut Pair, offsets_s: [i64; 2]) -> Result<Side> {
     for (side, offset_s) in Side::BOTH.into_iter().zip(offsets_s) {
         pair.start_with_clock_offset(Member::Node(side), offset_s)?;
     }
@@ -62,23 +62,26 @@ fn rotate_certificates(pair: &Pair) -> Result<()> {
 
 /// Checks that certificates that `program` issued while both clocks were ahead still work when the current build boots
 /// at the right date.
-fn check_postdated_certificates(sandbox: &Sandbox, program: &str) -> Result<()> {
+fn check_future_dated_certs_work(sandbox: &Sandbox, program: &str) -> Result<()> {
     let (mut pair, _) = start_with_clock_offsets(sandbox, program, [SECONDS_PER_YEAR / 2; 2])?;
     rotate_certificates(&pair)?;
     pair.set_executable(TANDEM_BINARY);
-    let active = reboot_with_offsets(&mut pair, [0; 2])?;
-    pair.wait_for_verdict(active, "protected")?;
+    let active = reboot_with_clock_offsets(&mut pair, [0; 2])?;
+    pair.wait_for_ha_verdict(active, "protected")?;
     // The replacements expire before the postdated certificates in the member list.
     rotate_certificates(&pair)?;
-    let active = reboot_with_offsets(&mut pair, [0; 2])?;
+    let active = reboot_with_clock_offsets(&mut pair, [0; 2])?;
     let pem = fs::read(
         pair.member_dir(Member::Node(active))
             .join("identity/member.pem"),
     )?;
     for certificate in identity::Certificate::all_from_pem(&pem)? {
-        ensure!(certificate.validity().until.cast_signed() <= now_unix_s() + SECONDS_PER_YEAR);
+        ensure!(
+            certificate.validity().not_after_unix_s.cast_signed()
+                <= now_unix_s() + SECONDS_PER_YEAR
+        );
     }
-    pair.wait_for_verdict(active, "protected").map(drop)
+    pair.wait_for_ha_verdict(active, "protected").map(drop)
 }
 
 fn sessions_fail_over_between_nodes_whose_clocks_differ_by_decades(
@@ -89,17 +92,17 @@ fn sessions_fail_over_between_nodes_whose_clocks_differ_by_decades(
         TANDEM_BINARY,
         [60 - now_unix_s(), 11 * SECONDS_PER_YEAR],
     )?;
-    let (mut client, mut server, _) = tcp_pair(&pair.network, SERVER.into())?;
-    transfer_bulk(&mut client, &mut server)?;
+    let (mut client, mut server, _) = connect_client_to_server(&pair.network, SERVER.into())?;
+    check_two_way_bulk_transfer(&mut client, &mut server)?;
     pair.wait_for_replication(1)?;
     pair.power_off(active)?;
-    transfer_bulk(&mut client, &mut server)?;
-    pair.network.plug_in(active)?;
-    let active = reboot_with_offsets(&mut pair, [0; 2])?;
-    pair.wait_for_verdict(active, "protected").map(drop)
+    check_two_way_bulk_transfer(&mut client, &mut server)?;
+    pair.network.restore_all_node_links(active)?;
+    let active = reboot_with_clock_offsets(&mut pair, [0; 2])?;
+    pair.wait_for_ha_verdict(active, "protected").map(drop)
 }
 
-fn clock_steps_do_not_move_the_confirmation_deadline(sandbox: &Sandbox) -> Result<()> {
+fn wall_clock_steps_do_not_move_the_commit_confirmation_deadline(sandbox: &Sandbox) -> Result<()> {
     let (pair, side) = start_with_clock_offsets(sandbox, TANDEM_BINARY, [0; 2])?;
     let is_applied = || pair.running_config(side).map(|it| it.contains("tentative"));
     pair.run_cli(
@@ -112,7 +115,7 @@ fn clock_steps_do_not_move_the_confirmation_deadline(sandbox: &Sandbox) -> Resul
     )?
     .expect_success("is committed")?;
     pair.step_clocks(&Side::BOTH, 3_600)?;
-    wait::throughout(Duration::from_secs(2), || {
+    wait::check_repeatedly_for(Duration::from_secs(2), || {
         ensure!(is_applied()?, "the step rolled the commit back");
         Ok(())
     })?;
@@ -127,10 +130,10 @@ fn a_clock_step_does_not_end_maintenance(sandbox: &Sandbox) -> Result<()> {
         &["request", "ha", "maintenance", "--for", "1h"],
     )?
     .expect_exit(0, &[])?;
-    pair.wait_for_verdict(active, "maintenance")?;
+    pair.wait_for_ha_verdict(active, "maintenance")?;
     pair.step_clocks(&Side::BOTH, SECONDS_PER_YEAR / 12)?;
-    wait::throughout(Duration::from_secs(2), || {
-        pair.wait_for_verdict(active, "maintenance").map(drop)
+    wait::check_repeatedly_for(Duration::from_secs(2), || {
+        pair.wait_for_ha_verdict(active, "maintenance").map(drop)
     })
 }
 
@@ -148,7 +151,7 @@ fn metric_history_survives_a_boot_with_the_clock_years_ahead(sandbox: &Sandbox) 
 /// Waits until node a has `count` metric samples from the last ten minutes of its clock, and returns them.
 fn wait_for_metric_samples(pair: &Pair, count: usize) -> Result<Vec<Value>> {
     wait::until("metric samples", || {
-        let series = pair.show_list(
+        let series = pair.show_nonempty_array(
             Side::A,
             "stats ha node active --since 10m --points 2000 --node a",
             "series",

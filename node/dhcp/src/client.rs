@@ -29,15 +29,17 @@ const MAX_RETRY_DOUBLINGS: u32 = 5;
 const MAX_DISCOVER_RETRY_MS: u64 = 6_000;
 /// Unanswered requests after which the client abandons an offer.
 const MAX_REQUEST_ATTEMPTS: u32 = 2;
-/// Unanswered verifications after which a client with a working gateway also sends DISCOVER.
-const REBOOT_ATTEMPTS: u32 = 3;
-/// While the gateway is down: the delay after a verification, and that after a DISCOVER.
-const URGENT_RETRY_MS: (u64, u64) = (1_000, 3_000);
+/// The number of unanswered INIT-REBOOT requests after which a client whose gateway works also sends DHCPDISCOVER.
+const INIT_REBOOT_ATTEMPTS: u32 = 3;
+/// The retransmission delays while the gateway is down: the delay after an INIT-REBOOT request, and the delay after a
+/// DHCPDISCOVER.
+const GATEWAY_DOWN_VERIFY_AND_DISCOVER_MS: (u64, u64) = (1_000, 3_000);
 /// The number of ARP probes for a new address, and the wait after each.
-const ADDRESS_PROBES: (u32, u64) = (3, 150);
-/// How long a newly started client keeps the address of an expired lease, which the peer may have renewed. It requests
-/// a confirmation during the first half, and then a new lease on that address.
-const EXPIRED_LEASE_HOLD_MS: u64 = 10_000;
+const ARP_PROBE_COUNT_AND_WAIT_MS: (u32, u64) = (3, 150);
+/// How long a newly started client keeps using the address of an expired lease, because the peer node may have renewed
+/// it. In the first half of this time the client asks the server to confirm the lease; in the second half it requests a
+/// new lease for the same address.
+const STARTUP_EXPIRED_LEASE_GRACE_MS: u64 = 10_000;
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum ClientState {
@@ -74,16 +76,14 @@ pub(crate) struct ClientIdentity {
     pub(crate) mac: MacAddr,
     pub(crate) id: Vec<u8>,
     /// Whether the default identifier derives from the cluster's name. Each lease records it.
-    pub(crate) has_cluster_id: bool,
+    pub(crate) uses_cluster_client_id: bool,
     pub(crate) settings: DhcpClient,
 }
 
 pub(crate) struct Client {
     pub(crate) identity: ClientIdentity,
-    /// Why the client rejected the last offer.
     pub(crate) last_offer_error: Option<OfferError>,
-    /// The lease that a server last granted or refused to this client.
-    pub(crate) last_granted_or_refused: Option<Lease>,
+    pub(crate) lease_of_last_ack_or_nak: Option<Lease>,
     started_ms: u64,
     state: ClientState,
     health: UplinkHealth,
@@ -108,7 +108,7 @@ impl Client {
         Self {
             identity,
             last_offer_error: None,
-            last_granted_or_refused: None,
+            lease_of_last_ack_or_nak: None,
             started_ms: now_ms,
             state: ClientState::Rebooting,
             health: UplinkHealth::Working,
@@ -136,8 +136,7 @@ impl Client {
         }
     }
 
-    /// Whether the client waits for replies to its ARP probes.
-    pub(crate) fn is_checking(&self) -> bool {
+    pub(crate) fn is_probing_address(&self) -> bool {
         self.state == ClientState::Checking
     }
 
@@ -147,9 +146,8 @@ impl Client {
         (!is_idle).then_some(self.due_ms.max(self.paused_until_ms))
     }
 
-    /// Whether the node may still use the address of `lease`.
     pub(crate) fn may_use_lease(&self, lease: &Lease, now_ms: u64) -> bool {
-        self.is_lease_valid(lease, EXPIRED_LEASE_HOLD_MS, now_ms)
+        self.is_lease_valid(lease, STARTUP_EXPIRED_LEASE_GRACE_MS, now_ms)
     }
 
     fn is_lease_valid(&self, lease: &Lease, hold_ms: u64, now_ms: u64) -> bool {
@@ -162,8 +160,9 @@ impl Client {
         self.paused_until_ms = 0;
     }
 
-    /// Records the state of the uplink. A new failure starts a verification, and a recovery repeats an unanswered one.
-    pub(crate) fn set_health(&mut self, health: UplinkHealth) {
+    /// Records the health of the uplink. If it gets worse, a client with a lease verifies that lease by INIT-REBOOT. If
+    /// it changes while such a verification is unanswered, the verification starts again.
+    pub(crate) fn set_uplink_health(&mut self, health: UplinkHealth) {
         let before = std::mem::replace(&mut self.health, health);
         let restarts = match self.state {
             ClientState::Rebooting => health != before,
@@ -179,7 +178,7 @@ impl Client {
     }
 
     fn next_state(&self, lease: Option<&Lease>, now_ms: u64) -> ClientState {
-        let interval_ms = self.health.verification_interval_ms();
+        let interval_ms = self.health.lease_verify_interval_ms();
         let is_doubtful = interval_ms.is_some_and(|it| now_ms >= self.began_ms + it);
         match (self.state, lease) {
             (ClientState::Checking, _) => self.state,
@@ -195,7 +194,7 @@ impl Client {
             ) => ClientState::Rebooting,
             // The timers of a stored lease are estimates, so only an answer leads to `Bound`.
             (ClientState::Rebooting, Some(lease))
-                if self.attempts < REBOOT_ATTEMPTS
+                if self.attempts < INIT_REBOOT_ATTEMPTS
                     || now_ms < lease.renews_ms
                     || self.health == UplinkHealth::GatewayDown =>
             {
@@ -221,7 +220,8 @@ impl Client {
         now_ms: u64,
         random: u32,
     ) -> Option<Action> {
-        let lease = last.filter(|it| self.is_lease_valid(it, EXPIRED_LEASE_HOLD_MS / 2, now_ms));
+        let lease =
+            last.filter(|it| self.is_lease_valid(it, STARTUP_EXPIRED_LEASE_GRACE_MS / 2, now_ms));
         let state = if last.is_some_and(Lease::is_released) {
             ClientState::Released
         } else {
@@ -234,7 +234,7 @@ impl Client {
             return None;
         }
         if state == ClientState::Checking {
-            return self.continue_check(now_ms);
+            return self.send_arp_probe_or_bind(now_ms);
         }
         // A request for an offer repeats the `xid` and `secs` of the DISCOVER (RFC 2131 §4.4.1).
         if !matches!(state, ClientState::Requesting { .. }) {
@@ -251,10 +251,9 @@ impl Client {
         Some(Action::Send(Box::new(request)))
     }
 
-    /// Whether the next message is a DISCOVER.
     fn is_discover_due(&self) -> bool {
         let may_search =
-            self.health == UplinkHealth::GatewayDown || self.attempts >= REBOOT_ATTEMPTS;
+            self.health == UplinkHealth::GatewayDown || self.attempts >= INIT_REBOOT_ATTEMPTS;
         let is_its_turn = self.state == ClientState::Rebooting && self.attempts % 2 == 1;
         self.state == ClientState::Selecting || may_search && is_its_turn
     }
@@ -264,9 +263,9 @@ impl Client {
         let jitter_ms = u64::from(random % 1_000);
         if self.state == ClientState::Rebooting && self.health == UplinkHealth::GatewayDown {
             return if self.is_discover_due() {
-                URGENT_RETRY_MS.1 + jitter_ms
+                GATEWAY_DOWN_VERIFY_AND_DISCOVER_MS.1 + jitter_ms
             } else {
-                URGENT_RETRY_MS.0
+                GATEWAY_DOWN_VERIFY_AND_DISCOVER_MS.0
             };
         }
         let limit_ms = lease.map_or(MAX_DISCOVER_RETRY_MS, |it| {
@@ -277,8 +276,8 @@ impl Client {
     }
 
     /// Sends the next ARP probe, or binds the granted lease if no host has answered.
-    fn continue_check(&mut self, now_ms: u64) -> Option<Action> {
-        let (probes, interval_ms) = ADDRESS_PROBES;
+    fn send_arp_probe_or_bind(&mut self, now_ms: u64) -> Option<Action> {
+        let (probes, interval_ms) = ARP_PROBE_COUNT_AND_WAIT_MS;
         if self.attempts < probes {
             self.attempts += 1;
             self.due_ms = now_ms + interval_ms;

@@ -28,7 +28,7 @@ impl IncomingMessage {
         else {
             return None;
         };
-        let start = ip.layout.l4 + wire::udp::HEADER_LEN;
+        let start = ip.layout.l4_offset + wire::udp::HEADER_LEN;
         let payload = frame.get(start..)?.get(..payload_len.into())?;
         let IpAddr::V4(src) = ip.src else { return None };
         let message = Message::parse(payload)?;
@@ -69,7 +69,7 @@ pub(crate) struct OutgoingMessage {
 impl OutgoingMessage {
     /// Chooses the destination MAC and IP addresses of a server's reply to a client, as RFC 2131 §4.1 requires.
     pub(crate) fn to_client(src: Ipv4Addr, message: Message) -> Self {
-        let dst = if message.kind() == Some(MessageType::NAK) {
+        let dst = if message.message_type() == Some(MessageType::NAK) {
             BROADCAST
         } else if !message.ciaddr.is_unspecified() {
             (message.chaddr, message.ciaddr)

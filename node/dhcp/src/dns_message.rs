@@ -50,15 +50,16 @@ impl Summary {
     }
 
     /// Whether the response code is an error. NXDOMAIN is an answer.
-    pub(crate) const fn is_failure(&self) -> bool {
+    pub(crate) const fn has_error_rcode(&self) -> bool {
         !matches!(
             self.metadata.response_code,
             ResponseCode::NoError | ResponseCode::NXDomain
         )
     }
 
-    /// The queried name in lower case, if the query is one that hosts send together with the query for an A record.
-    pub(crate) fn name_of_companion_query(&self) -> Option<String> {
+    /// The queried name in lower case, if this is an AAAA or HTTPS query. Hosts send these together with the query for
+    /// an A record.
+    pub(crate) fn name_if_aaaa_or_https_query(&self) -> Option<String> {
         let question = self.question.as_ref()?;
         let is_companion = self.metadata.op_code == OpCode::Query
             && question.query_class == DNSClass::IN
@@ -69,7 +70,6 @@ impl Summary {
         })
     }
 
-    /// Encodes a response to this request that has the response `code` and no records.
     pub(crate) fn empty_response(&self, code: ResponseCode) -> Option<Vec<u8>> {
         let mut response = Message::response(self.metadata.id, self.metadata.op_code);
         response.metadata = Metadata::response_from_request(&self.metadata);
@@ -87,7 +87,7 @@ impl Summary {
 }
 
 /// The question for the root's NS records, which every resolver has in its cache.
-pub(crate) fn root_question() -> Query {
+pub(crate) fn root_ns_question() -> Query {
     Query::query(Name::root(), RecordType::NS)
 }
 
@@ -98,7 +98,7 @@ pub(crate) fn question(name: &str, record_type: RecordType) -> Query {
 }
 
 /// The question `version.bind CH TXT`, which dnsmasq answers without an upstream resolver.
-pub(crate) fn health_question() -> Query {
+pub(crate) fn health_check_question() -> Query {
     let mut version = question("version.bind", RecordType::TXT);
     version.query_class = DNSClass::CH;
     version

@@ -9,7 +9,7 @@ use runtime::files::{self, ReadAccess};
 use serde::{Deserialize, Serialize};
 
 use crate::table::PersistentLeases;
-use crate::time::{MAX_PLAUSIBLE_SPAN_MS, Now, RemainingTimes};
+use crate::time::{MAX_PLAUSIBLE_LEASE_SPAN_MS, Now, RemainingTimes};
 
 const MAGIC: &[u8] = b"tandem-leases";
 const FORMAT_VERSION: u8 = 1;
@@ -34,24 +34,26 @@ impl Uptime {
 
 /// The wall clock, the uptime and the remaining time of each lease when the lease file was written.
 #[derive(Default, Deserialize, Serialize)]
-struct SavedTimers {
+struct SavedLeaseTimers {
     unix_ms: u64,
     uptime: Option<Uptime>,
     server_leases: RemainingTimes,
     client_leases: RemainingTimes,
 }
 
-impl SavedTimers {
-    /// Restarts the lease timers in `durable`, less the time since the file was written. A granted lease must not end
-    /// early, so it loses only time that has certainly passed. A client's lease must not end late, so it also follows a
-    /// plausible wall clock.
+impl SavedLeaseTimers {
+    /// Restarts the lease timers in `durable`, minus the time since the file was written.
+    ///
+    /// A lease that the DHCP server granted must not end early, so only time that has certainly passed is subtracted. A
+    /// lease that the DHCP client holds must not end late, so the time that passed on the wall clock also counts, if it
+    /// is plausible.
     fn restore(self, durable: &mut PersistentLeases, now: Now, uptime: Option<Uptime>) {
         let uptimes = self.uptime.zip(uptime);
         let same_boot = uptimes.filter(|(old, new)| old.boot_id == new.boot_id);
         let certain_ms = same_boot.map_or(0, |(old, new)| new.ms.saturating_sub(old.ms));
         let wall_ms = now.unix_ms.checked_sub(self.unix_ms);
         let wall_ms = wall_ms
-            .filter(|it| *it < MAX_PLAUSIBLE_SPAN_MS)
+            .filter(|it| *it < MAX_PLAUSIBLE_LEASE_SPAN_MS)
             .unwrap_or(0);
         let before = |ms| Now {
             monotonic_ms: now.monotonic_ms.saturating_sub(ms),
@@ -70,7 +72,7 @@ pub(crate) fn encode(
     now: Now,
     uptime: Option<Uptime>,
 ) -> io::Result<Vec<u8>> {
-    let timers = SavedTimers {
+    let timers = SavedLeaseTimers {
         unix_ms: now.unix_ms,
         uptime,
         server_leases: RemainingTimes::from_timers(durable.server_lease_timers(), now.monotonic_ms),
@@ -105,9 +107,9 @@ pub(crate) fn decode(
             )),
         }?;
     let timers = match rest {
-        [] => SavedTimers {
+        [] => SavedLeaseTimers {
             unix_ms: now.unix_ms,
-            ..SavedTimers::default()
+            ..SavedLeaseTimers::default()
         },
         _ => postcard::take_from_bytes(rest)
             .and_then(|(timers, rest)| durable.read_client_details(rest).map(|()| timers))
@@ -141,7 +143,7 @@ pub(crate) fn is_missing_or_corrupt(error: &io::Error) -> bool {
 }
 
 /// Whether the last write of the lease file may have failed: its temporary file remains, or the disk is read-only.
-pub(crate) fn may_be_outdated(path: &Path) -> bool {
+pub(crate) fn last_write_may_have_failed(path: &Path) -> bool {
     path.with_extension("new").exists()
         || access(&path.with_file_name("."), AccessFlags::W_OK).is_err()
 }
@@ -149,8 +151,8 @@ pub(crate) fn may_be_outdated(path: &Path) -> bool {
 /// Replaces the lease file at `path` atomically and syncs it.
 pub(crate) fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let temporary = path.with_extension("new");
-    // `may_be_outdated` relies on the temporary file that a failed write leaves.
-    files::write_new(&temporary, ReadAccess::Owner, |file| file.write_all(bytes))?;
+    // `last_write_may_have_failed` relies on the temporary file that a failed write leaves.
+    files::recreate_and_sync(&temporary, ReadAccess::Owner, |file| file.write_all(bytes))?;
     Ok(files::rename(&temporary, path)?)
 }
 

@@ -21,15 +21,15 @@ use self::link::DnsmasqLink;
 pub use self::link::query_source_address;
 use crate::network::DnsNetwork;
 use crate::plan::Plan;
-use crate::resolvers::ServerMonitors;
-use crate::service::Outputs;
+use crate::resolvers::DnsServerMonitors;
+use crate::service::PublishedState;
 use crate::status::DnsStatus;
 use crate::traffic::{DnsCounters, DnsTrafficFilter};
 
 /// The interval at which dnsmasq's health and the upstream resolvers are checked.
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const HEALTH_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// dnsmasq counts as hung after this many unanswered health queries. A stall of the whole node counts as only one.
-const MAX_HEALTH_QUERIES: u32 = 16;
+const MAX_UNANSWERED_HEALTH_QUERIES: u32 = 16;
 const HEALTH_QUERY_TIMEOUT: Duration = Duration::from_millis(250);
 
 pub(crate) enum ForwarderMessage {
@@ -52,7 +52,7 @@ pub(crate) struct Forwarder<N: DnsNetwork> {
     traffic: DnsTrafficFilter,
     instance: Option<DnsmasqInstance<N::Port>>,
     health: DnsmasqHealth,
-    monitor: ServerMonitors,
+    monitor: DnsServerMonitors,
     /// When the upstream resolvers are next checked; `None` if no DNS forwarder is configured.
     resolver_check_at: Option<Instant>,
     /// Whether this node was active and dnsmasq healthy at the last check of the upstream resolvers.
@@ -75,7 +75,7 @@ impl<N: DnsNetwork> Actor for Forwarder<N> {
         let link = async {
             match &mut self.instance {
                 Some(DnsmasqInstance { link, .. }) => {
-                    link.forward_until_health_answer(&mut self.traffic, self.clock)
+                    link.relay_until_health_check_reply(&mut self.traffic, self.clock)
                         .await
                 }
                 None => std::future::pending().await,
@@ -85,7 +85,7 @@ impl<N: DnsNetwork> Actor for Forwarder<N> {
         tokio::select! {
             Ok(()) = self.plan.changed() => Some(ForwarderMessage::ConfigChanged),
             Ok(()) = self.hosts_file.changed() => Some(ForwarderMessage::ConfigChanged),
-            () = self.daemon.exited() => Some(ForwarderMessage::DnsmasqExited),
+            () = self.daemon.wait_for_exit() => Some(ForwarderMessage::DnsmasqExited),
             result = link => Some(ForwarderMessage::LinkResult(result)),
         }
     }
@@ -105,7 +105,7 @@ impl<N: DnsNetwork> Actor for Forwarder<N> {
             }
             Event::Message(ForwarderMessage::DnsmasqExited) => {
                 let has_started = self.instance.as_ref().is_some_and(|it| it.has_answered);
-                self.daemon.reap();
+                self.daemon.reap_if_exited();
                 self.record_failure(if has_started {
                     Failure::Exited
                 } else {
@@ -131,9 +131,9 @@ impl<N: DnsNetwork> Actor for Forwarder<N> {
             daemon_failures: self.daemon.state().failure_count.into(),
             ..self.traffic.counters()
         });
-        let has_answer = || self.monitor.has_answer();
+        let has_answer = || self.monitor.upstream_and_all_domains_answered();
         self.status.send_if_changed(DnsStatus {
-            error: self.health.fault.clone(),
+            dnsmasq_error: self.health.fault.clone(),
             resolver_error: self.monitor.fault(),
             has_resolver_answered: self.can_reach_resolvers.then(has_answer),
         });
@@ -141,7 +141,7 @@ impl<N: DnsNetwork> Actor for Forwarder<N> {
 }
 
 impl<N: DnsNetwork> Forwarder<N> {
-    pub(crate) fn new(program: PathBuf, network: N, dhcp: &Outputs, clock: Clock) -> Self {
+    pub(crate) fn new(program: PathBuf, network: N, dhcp: &PublishedState, clock: Clock) -> Self {
         Self {
             program,
             network,
@@ -154,20 +154,22 @@ impl<N: DnsNetwork> Forwarder<N> {
             daemon: Supervisor::new("dnsmasq".to_owned(), SUPERVISOR_POLICY, clock),
             instance: None,
             health: DnsmasqHealth::default(),
-            monitor: ServerMonitors::default(),
+            monitor: DnsServerMonitors::default(),
             resolver_check_at: None,
             can_reach_resolvers: false,
         }
     }
 
-    /// The record of the hosts that have exceeded their share of the forwarder.
-    pub(crate) fn limit_hits(&self) -> LimitHits {
-        self.traffic.limit_hits.clone()
+    pub(crate) fn per_host_limit_violations(&self) -> LimitHits {
+        self.traffic.host_limit_violations.clone()
     }
 
     /// Starts, restarts or stops dnsmasq to match `plan`. The names of DHCP clients need no restart.
     async fn reconcile(&mut self, plan: &Plan) {
-        let (wanted, mut addresses) = (dnsmasq::configuration(plan), plan.dns_addresses());
+        let (wanted, mut addresses) = (
+            dnsmasq::configuration(plan),
+            plan.all_dns_listen_addresses(),
+        );
         addresses.extend(plan.dns_servers().into_iter().map(query_source_address));
         let is_outdated = |it: &mut DnsmasqInstance<_>| {
             Some(&it.configuration) != wanted.as_ref() || !it.link.addresses.is_subset(&addresses)
@@ -175,7 +177,7 @@ impl<N: DnsNetwork> Forwarder<N> {
         let is_replaced = self.instance.take_if(is_outdated).is_some();
         if is_replaced {
             self.daemon.stop();
-            self.traffic.restart(0);
+            self.traffic.reset_for_new_dnsmasq(0);
         }
         let Some(wanted) = wanted else {
             (self.health, self.monitor) = Default::default();
@@ -187,7 +189,7 @@ impl<N: DnsNetwork> Forwarder<N> {
             self.start(wanted, &addresses).await;
         }
         let hosts = self.hosts_file.get();
-        self.traffic.set_client_names(&hosts, &plan.zones);
+        self.traffic.set_client_names(&hosts, &plan.dns_zones);
         if let Some(instance) = &mut self.instance
             && let Err(error) = instance.link.update(&addresses, hosts).await
         {
@@ -216,7 +218,7 @@ impl<N: DnsNetwork> Forwarder<N> {
         if self.daemon.state().running.is_none() {
             return self.record_failure(Failure::Unresponsive);
         }
-        self.traffic.restart(connection_limit);
+        self.traffic.reset_for_new_dnsmasq(connection_limit);
         self.instance = Some(DnsmasqInstance {
             link,
             configuration,
@@ -233,9 +235,9 @@ impl<N: DnsNetwork> Forwarder<N> {
             return;
         };
         // A flood can displace the query from dnsmasq's socket, so replies to clients since the first attempt count too.
-        if self.traffic.take_has_answered_client() && instance.health_queries > 0 {
+        if self.traffic.take_client_answered_flag() && instance.health_queries > 0 {
             self.record_health_answer(now);
-        } else if instance.health_queries == MAX_HEALTH_QUERIES {
+        } else if instance.health_queries == MAX_UNANSWERED_HEALTH_QUERIES {
             self.kill_and_restart(Failure::Unresponsive, "does not answer".to_owned());
         } else {
             (instance.health_queries, instance.health_check_at) =
@@ -247,15 +249,15 @@ impl<N: DnsNetwork> Forwarder<N> {
     fn record_health_answer(&mut self, now: Instant) {
         if let Some(instance) = &mut self.instance {
             (instance.has_answered, instance.health_queries) = (true, 0);
-            instance.health_check_at = self.clock.next_tick(CHECK_INTERVAL);
+            instance.health_check_at = self.clock.next_tick(HEALTH_CHECK_INTERVAL);
             self.health.record_answer(now);
         }
     }
 
     /// Passes the upstream resolvers' answers since the last check to their monitor, and sends the probes that are due.
     async fn check_resolvers(&mut self, plan: &Plan) {
-        self.resolver_check_at = Some(self.clock.next_tick(CHECK_INTERVAL));
-        let shared = &plan.shared_dns_interfaces;
+        self.resolver_check_at = Some(self.clock.next_tick(HEALTH_CHECK_INTERVAL));
+        let shared = &plan.dns_interfaces_that_fail_over;
         let is_active = shared.is_empty() || shared.iter().any(|it| self.network.is_active(*it));
         self.can_reach_resolvers = is_active && self.health.fault.is_none();
         let link = self.instance.as_mut().map(|it| &mut it.link);
@@ -278,7 +280,7 @@ impl<N: DnsNetwork> Forwarder<N> {
     /// Records the last failure of dnsmasq in its health state, and destroys its namespaces.
     fn record_failure(&mut self, failure: Failure) {
         self.instance = None;
-        self.traffic.restart(0);
+        self.traffic.reset_for_new_dnsmasq(0);
         if let Some((_, why)) = &self.daemon.state().last_failure {
             self.health
                 .record_failure(failure, format!("dnsmasq {why}"));

@@ -15,7 +15,7 @@ use crate::client::{ClientCommand, ClientCommandError, ClientStatus};
 use crate::forwarder::Forwarder;
 use crate::network::{DnsNetwork, Network};
 use crate::plan::Plan;
-use crate::service::{Call, ClearedLeases, DhcpActor, LeaseSelector, Outputs};
+use crate::service::{ActorRequest, ClearedLeases, DhcpActor, LeaseSelector, PublishedState};
 use crate::status::{self, DnsStatus, Fault, GrantedLease, Status};
 use crate::store::LeaseStore;
 use crate::table::{Acknowledgement, LeaseUpdate};
@@ -26,7 +26,7 @@ use crate::traffic::DnsCounters;
 const CALL_QUEUE_CAPACITY: usize = 16;
 
 /// The current leases of the DHCP clients.
-pub type Leases = BTreeMap<Giid, LeasedAddress>;
+pub type ClientLeases = BTreeMap<Giid, LeasedAddress>;
 
 /// The DHCP and DNS settings that do not change while the node runs.
 pub struct Settings {
@@ -41,12 +41,12 @@ pub struct Settings {
 /// Access to the DHCP and DNS actors.
 #[derive(Clone)]
 pub struct Handle {
-    calls: MailboxSender<Call>,
-    outputs: Outputs,
+    calls: MailboxSender<ActorRequest>,
+    outputs: PublishedState,
     is_replicating: watch::Receiver<bool>,
     dns_status: watch::Receiver<DnsStatus>,
     dns_counters: watch::Receiver<DnsCounters>,
-    dns_limit_hits: types::LimitHits,
+    dns_host_limit_violations: types::LimitHits,
 }
 
 /// Loads the lease file and starts the actors.
@@ -57,16 +57,19 @@ pub fn start(
     clock: Clock,
     subsystem: &mut Subsystem,
 ) -> Handle {
-    let (plan, outputs) = (network.rebuild_plan(&[]), Outputs::default());
+    let (plan, outputs) = (network.rebuild_plan(&[]), PublishedState::default());
     let now = Now::read(clock);
     let store = LeaseStore::open(settings.lease_file, settings.is_new_router, &plan, now);
     outputs.plan.send_arc(plan);
     let (calls, queue) = mailbox(CALL_QUEUE_CAPACITY);
-    let is_replicating = store.replication.subscribe();
+    let is_replicating = store.is_replicating.subscribe();
     let service = DhcpActor::new(network, store, queue, outputs.clone(), clock);
     let forwarder = Forwarder::new(settings.dnsmasq_program, dns_network, &outputs, clock);
     let dns_status = forwarder.status.subscribe();
-    let (dns_counters, dns_limit_hits) = (forwarder.counters.subscribe(), forwarder.limit_hits());
+    let (dns_counters, dns_host_limit_violations) = (
+        forwarder.counters.subscribe(),
+        forwarder.per_host_limit_violations(),
+    );
     subsystem.spawn_actor("dhcp", clock, service);
     subsystem.spawn_actor("dns forwarder", clock, forwarder);
     Handle {
@@ -75,13 +78,13 @@ pub fn start(
         is_replicating,
         dns_status,
         dns_counters,
-        dns_limit_hits,
+        dns_host_limit_violations,
     }
 }
 
 impl Handle {
     /// Sends a call to the DHCP actor and waits for the reply; `None` if the actor has ended or refuses the call.
-    async fn call<T>(&self, call: impl FnOnce(oneshot::Sender<T>) -> Call) -> Option<T> {
+    async fn call<T>(&self, call: impl FnOnce(oneshot::Sender<T>) -> ActorRequest) -> Option<T> {
         let (reply, result) = oneshot::channel();
         self.calls.send(call(reply)).await.ok()?;
         result.await.ok()
@@ -89,30 +92,34 @@ impl Handle {
 
     /// Watches whether this node replicates its leases. The receiver also wakes whenever a DHCP reply waits for an
     /// exchange with the peer.
-    pub fn watch_replication(&self) -> watch::Receiver<bool> {
+    pub fn watch_lease_replication_enabled(&self) -> watch::Receiver<bool> {
         self.is_replicating.clone()
     }
 
-    /// Saves the lease table, and returns the next message for the peer. [`Handle::finish_peer_exchange`] must follow.
+    /// Saves the lease table, and returns the next message for the peer. [`Handle::report_peer_lease_ack`] must follow.
     pub async fn next_update_for_peer(&self) -> Option<LeaseUpdate> {
-        self.call(Call::NextUpdate).await
+        self.call(ActorRequest::NextUpdate).await
     }
 
     /// Reports the peer's acknowledgement of the last lease update, or `None` for a failed or unreachable peer. Returns
     /// whether the peer is up to date.
-    pub async fn finish_peer_exchange(&self, answer: Option<Acknowledgement>) -> bool {
-        self.call(|reply| Call::FinishExchange(answer, reply)).await == Some(true)
+    pub async fn report_peer_lease_ack(&self, answer: Option<Acknowledgement>) -> bool {
+        self.call(|reply| ActorRequest::FinishExchange(answer, reply))
+            .await
+            == Some(true)
     }
 
     /// Merges and saves a lease update from the peer, and returns the acknowledgement for it.
-    pub async fn receive_update(&self, update: &LeaseUpdate) -> Option<Acknowledgement> {
-        self.call(|reply| Call::MergeUpdate(update.clone(), reply))
+    pub async fn merge_peer_lease_update(&self, update: &LeaseUpdate) -> Option<Acknowledgement> {
+        self.call(|reply| ActorRequest::MergeUpdate(update.clone(), reply))
             .await
     }
 
     /// The unexpired leases that the DHCP servers have granted.
     pub async fn granted_leases(&self) -> Vec<GrantedLease> {
-        self.call(Call::ListGranted).await.unwrap_or_default()
+        self.call(ActorRequest::ListGranted)
+            .await
+            .unwrap_or_default()
     }
 
     /// Ends the selected leases of one DHCP server or of all, and waits for the disk and a reachable peer. Returns
@@ -122,22 +129,22 @@ impl Handle {
         selector: LeaseSelector,
         interface: Option<Giid>,
     ) -> Option<ClearedLeases> {
-        self.call(|reply| Call::ClearLeases(selector, interface, reply))
+        self.call(|reply| ActorRequest::ClearLeases(selector, interface, reply))
             .await
     }
 
     /// The requests that were refused because their host was at a limit.
-    pub fn limit_hits(&self) -> types::LimitHits {
-        self.outputs.limit_hits.clone()
+    pub fn dhcp_host_limit_violations(&self) -> types::LimitHits {
+        self.outputs.host_limit_violations.clone()
     }
 
     /// Gives `command` to the DHCP client on `interface`, and returns its state before any server has answered.
-    pub async fn command_client(
+    pub async fn send_dhcp_client_command(
         &self,
         interface: Giid,
         command: ClientCommand,
     ) -> Result<ClientStatus, ClientCommandError> {
-        let call = |reply| Call::CommandClient((interface, command), reply);
+        let call = |reply| ActorRequest::CommandClient((interface, command), reply);
         let result = self.call(call).await;
         result.unwrap_or(Err(ClientCommandError::Stopped))
     }
@@ -148,13 +155,13 @@ impl Handle {
     }
 
     /// Watches the addresses leased by this router's DHCP clients, which enter the running configuration.
-    pub fn client_leases(&self) -> watch::Receiver<Leases> {
-        self.outputs.leases.subscribe()
+    pub fn client_leases(&self) -> watch::Receiver<ClientLeases> {
+        self.outputs.client_leases.subscribe()
     }
 
     /// Watches the DNS resolvers of each DHCP client's last lease, even if the lease has ended.
-    pub fn last_resolvers(&self) -> watch::Receiver<Vec<IpAddr>> {
-        self.outputs.last_resolvers.subscribe()
+    pub fn watch_dhcp_learned_resolvers(&self) -> watch::Receiver<Vec<IpAddr>> {
+        self.outputs.dhcp_learned_resolvers.subscribe()
     }
 
     /// The DHCP and DNS settings that are currently applied.
@@ -178,8 +185,8 @@ impl Handle {
     }
 
     /// The record of the hosts that have exceeded their share of the DNS forwarder.
-    pub fn dns_limit_hits(&self) -> types::LimitHits {
-        self.dns_limit_hits.clone()
+    pub fn dns_host_limit_violations(&self) -> types::LimitHits {
+        self.dns_host_limit_violations.clone()
     }
 
     /// Returns a receiver that wakes when the state of the DNS forwarder changes.

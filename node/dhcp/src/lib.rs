@@ -40,8 +40,8 @@ pub use client::{
     Lease, LeaseDetails, UplinkHealth,
 };
 pub use forwarder::query_source_address;
-pub use handle::{Handle, Leases, Settings, start};
-pub use network::{DnsNetwork, DnsPort, Input, Network};
+pub use handle::{ClientLeases, Handle, Settings, start};
+pub use network::{DnsNetwork, DnsmasqPacketPort, Input, Network};
 pub use plan::Plan;
 pub use service::{ClearedLeases, LeaseSelector};
 pub use status::{Counters, Fault, GrantedLease, Status};

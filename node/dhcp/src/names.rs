@@ -45,7 +45,7 @@ pub(crate) fn qualified_name(
 /// assignment, and any other client. Among equals, the lease that ends last wins.
 pub(crate) fn hosts_file(plan: &Plan, leases: &[GrantedLease]) -> String {
     let mut leases: Vec<_> = leases.iter().filter(|it| !it.is_declined).collect();
-    leases.sort_by_key(|it| (it.is_assigned, it.expires_ms));
+    leases.sort_by_key(|it| (it.is_static_assignment, it.expires_ms));
     let claim = |lease: &GrantedLease| {
         let (server, label) = (plan.servers.get(&lease.interface)?, &lease.host_name);
         let is_usable = !label.is_empty()
@@ -58,7 +58,7 @@ pub(crate) fn hosts_file(plan: &Plan, leases: &[GrantedLease]) -> String {
     claimed.extend(leases.into_iter().filter_map(claim));
     let mut configured = Vec::new();
     for server in plan.servers.values() {
-        for &address in server.assignments.keys() {
+        for &address in server.static_assignments.keys() {
             let label = server.host_name_for(address);
             if let Some(name) = label.and_then(|it| qualified_name(server, address, it.as_str())) {
                 claimed.remove(&name);
@@ -68,7 +68,7 @@ pub(crate) fn hosts_file(plan: &Plan, leases: &[GrantedLease]) -> String {
     }
     let entries = configured.into_iter().chain(claimed);
     let lines: Vec<_> = entries
-        .filter(|(name, _)| !plan.reserved_names.contains(name))
+        .filter(|(name, _)| !plan.static_dns_names.contains(name))
         .map(|(name, address)| format!("{address} {name}\n"))
         .collect();
     lines.concat()
@@ -76,7 +76,7 @@ pub(crate) fn hosts_file(plan: &Plan, leases: &[GrantedLease]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use config::valid::{DhcpAssignment, DhcpHost, DhcpOptions};
+    use config::valid::{DhcpAssignment, DhcpClientIdentity, DhcpOptions};
     use rand::rngs::StdRng;
     use rand::{RngExt as _, SeedableRng as _};
     use types::{Giid, MacAddr};
@@ -87,8 +87,8 @@ mod tests {
 
     fn name_from(host_name: &[u8], fqdn: &[u8]) -> Option<String> {
         let mut message = Message::new(MessageType::REQUEST, 1, MacAddr([2; 6]));
-        message.set(option::HOST_NAME, host_name);
-        message.set(option::CLIENT_FQDN, fqdn);
+        message.set_option(option::HOST_NAME, host_name);
+        message.set_option(option::CLIENT_FQDN, fqdn);
         requested_name(&message)
     }
 
@@ -140,15 +140,17 @@ mod tests {
         server.options.domain_name = Some("Example".into());
         for (last, host_name) in [(5, Some("Printer")), (6, None), (7, Some("wpad"))] {
             let assignment = DhcpAssignment {
-                host: DhcpHost::Mac(MacAddr([last; 6])),
+                host: DhcpClientIdentity::Mac(MacAddr([last; 6])),
                 host_name: host_name.map(Into::into),
                 options: DhcpOptions::default(),
             };
-            server.assignments.insert(subnet_ip(last), assignment);
+            server
+                .static_assignments
+                .insert(subnet_ip(last), assignment);
         }
         let mut plan = Plan::default();
         plan.servers.insert(Giid(1), server);
-        plan.reserved_names.insert("mail.example".to_owned());
+        plan.static_dns_names.insert("mail.example".to_owned());
         let names = [
             (5, "other"),
             (6, "files"),
@@ -165,7 +167,7 @@ mod tests {
             mac: MacAddr([last; 6]),
             client_id: vec![last],
             host_name: name.to_owned(),
-            is_assigned: last == 6,
+            is_static_assignment: last == 6,
             is_declined: false,
             expires_ms: last.into(),
         });

@@ -30,17 +30,17 @@ pub trait Network: crate::client::ClientNetwork + Send + 'static {
     /// Compiles the running configuration with [`Plan::new`], and subscribes to DHCP frames where needed.
     fn rebuild_plan(&mut self, last_resolvers: &[IpAddr]) -> Arc<Plan>;
     /// The source MAC address on `interface`, while this node is active on it.
-    fn active_mac(&self, interface: Giid) -> Option<MacAddr>;
+    fn source_mac_if_active(&self, interface: Giid) -> Option<MacAddr>;
     /// Whether `interface` has a carrier.
     fn has_link(&self, interface: Giid) -> bool;
     /// Sends the Ethernet frame `frame` unmodified on `interface`.
     fn send(&self, interface: Giid, frame: &[u8]);
     /// Passes the IP packet in `frame` to the data plane, which routes it.
-    fn route(&self, frame: &[u8]);
+    fn send_via_routing_table(&self, frame: &[u8]);
     /// Sends an ARP probe for `address`.
     fn send_arp_probe(&mut self, interface: Giid, address: Ipv4Addr);
     /// The senders of the ARP replies in the subnets of `plan` since the last call. Does not block.
-    fn probe_replies(&self, plan: &Plan) -> Vec<HostAddresses>;
+    fn take_arp_reply_senders(&self, plan: &Plan) -> Vec<HostAddresses>;
     /// Counts a dropped packet.
     fn count_drop(&self, reason: DropReason);
 }
@@ -48,7 +48,7 @@ pub trait Network: crate::client::ClientNetwork + Send + 'static {
 /// The DNS forwarder's interface to the data plane.
 pub trait DnsNetwork: Clone + Send + 'static {
     /// The connection that carries DNS packets between the data plane and dnsmasq.
-    type Port: DnsPort;
+    type Port: DnsmasqPacketPort;
 
     /// Whether this node is active on `interface`.
     fn is_active(&self, interface: Giid) -> bool;
@@ -57,7 +57,7 @@ pub trait DnsNetwork: Clone + Send + 'static {
 }
 
 /// The connection between the data plane and dnsmasq's namespace.
-pub trait DnsPort: Send + 'static {
+pub trait DnsmasqPacketPort: Send + 'static {
     /// Forwards DNS packets in both directions until an error occurs, as `traffic` decides. Cancel safe.
     fn forward(
         &mut self,

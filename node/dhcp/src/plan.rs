@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use config::valid::{Dhcp, DhcpRelay, DhcpServer, NetworkInterface, Node, Router};
+use config::valid::{DhcpRelay, DhcpRole, DhcpServer, NetworkInterface, Node, Router};
 use ipnet::{IpNet, Ipv4Net};
 use types::{Giid, Name};
 use wire::dhcp::option;
 
 use crate::client::ClientPlan;
-use crate::table::PoolShare;
+use crate::table::OwnedPoolShare;
 use crate::zones::Zones;
 
 /// One node's DHCP and DNS settings.
@@ -25,17 +25,17 @@ pub struct Plan {
     pub dns_listen_addresses: BTreeMap<Giid, Vec<IpAddr>>,
     /// Upstream resolvers.
     pub resolvers: Vec<IpAddr>,
-    pub(crate) zones: Zones,
-    pub(crate) pool_share: PoolShare,
+    pub(crate) dns_zones: Zones,
+    pub(crate) owned_pool_share: OwnedPoolShare,
     /// The names of static DNS records, in lower case and without a final dot. No DHCP client gets one of them.
-    pub(crate) reserved_names: BTreeSet<String>,
+    pub(crate) static_dns_names: BTreeSet<String>,
     /// Whether either node has a DHCP server or client, and therefore needs the lease table.
-    pub(crate) uses_leases: bool,
+    pub(crate) needs_lease_table: bool,
     /// The subnets in which either node runs a DHCP server.
-    pub(crate) served_subnets: Vec<Ipv4Net>,
+    pub(crate) dhcp_server_subnets: Vec<Ipv4Net>,
     pub(crate) subnets: Vec<Ipv4Net>,
     /// The interfaces with a DNS forwarder that follow the active role.
-    pub(crate) shared_dns_interfaces: Vec<Giid>,
+    pub(crate) dns_interfaces_that_fail_over: Vec<Giid>,
     interface_names: BTreeMap<Giid, Name>,
 }
 
@@ -43,22 +43,22 @@ impl Plan {
     /// Extracts the DHCP and DNS settings of `node`. Uses `last_resolvers` if `router` has no resolver.
     pub fn new(router: &Router, node: &Node, last_resolvers: &[IpAddr]) -> Self {
         let mut plan = Self {
-            resolvers: if router.resolvers.is_empty() {
+            resolvers: if router.upstream_dns_servers.is_empty() {
                 last_resolvers.to_vec()
             } else {
-                router.resolvers.clone()
+                router.upstream_dns_servers.clone()
             },
-            zones: Zones::new(router),
-            reserved_names: router.dns.records.keys().cloned().collect(),
-            pool_share: match router.nodes.iter().find(|other| other.name != node.name) {
-                None => PoolShare::All,
-                Some(other) if node.name < other.name => PoolShare::Even,
-                Some(_) => PoolShare::Odd,
+            dns_zones: Zones::new(router),
+            static_dns_names: router.dns.records.keys().cloned().collect(),
+            owned_pool_share: match router.nodes.iter().find(|other| other.name != node.name) {
+                None => OwnedPoolShare::All,
+                Some(other) if node.name < other.name => OwnedPoolShare::Even,
+                Some(_) => OwnedPoolShare::Odd,
             },
-            uses_leases: router
+            needs_lease_table: router
                 .all_interfaces()
-                .any(|it| matches!(it.dhcp, Dhcp::Client | Dhcp::Server(_))),
-            served_subnets: router
+                .any(|it| matches!(it.dhcp, DhcpRole::Client | DhcpRole::Server(_))),
+            dhcp_server_subnets: router
                 .all_interfaces()
                 .filter_map(|it| Some(it.dhcp.server()?.address))
                 .collect(),
@@ -68,9 +68,9 @@ impl Plan {
             for interface in &device.network_interfaces {
                 plan.add_interface(interface);
                 if interface.dns_forwarder && device.is_shared() {
-                    plan.shared_dns_interfaces.push(interface.giid);
+                    plan.dns_interfaces_that_fail_over.push(interface.giid);
                 }
-                if interface.dhcp == Dhcp::Client {
+                if interface.dhcp == DhcpRole::Client {
                     let client = ClientPlan::new(router, device, interface);
                     plan.clients.insert(interface.giid, client);
                 }
@@ -90,12 +90,12 @@ impl Plan {
             self.dns_listen_addresses.insert(giid, ips.collect());
         }
         match &interface.dhcp {
-            Dhcp::Client => return,
-            Dhcp::Disabled => {}
-            Dhcp::Relay(relay) => {
+            DhcpRole::Client => return,
+            DhcpRole::Disabled => {}
+            DhcpRole::Relay(relay) => {
                 self.relays.insert(giid, relay.clone());
             }
-            Dhcp::Server(server) => {
+            DhcpRole::Server(server) => {
                 let mut server = DhcpServer::clone(server);
                 let own = vec![server.address.addr()];
                 let upstream = self.resolvers.iter().filter_map(|ip| match ip {
@@ -107,7 +107,7 @@ impl Plan {
                 } else {
                     upstream.collect()
                 };
-                let options = &mut server.options.address_lists;
+                let options = &mut server.options.address_list_options;
                 options.entry(option::DOMAIN_SERVER).or_insert(resolvers);
                 options.entry(option::ROUTER).or_insert(own);
                 self.servers.insert(giid, server);
@@ -128,12 +128,12 @@ impl Plan {
 
     /// All servers that the DNS forwarder asks: the upstream resolvers and those of domains.
     pub fn dns_servers(&self) -> BTreeSet<IpAddr> {
-        let of_domains = self.zones.domain_servers().flat_map(|(_, it)| it);
+        let of_domains = self.dns_zones.domain_servers().flat_map(|(_, it)| it);
         self.resolvers.iter().chain(of_domains).copied().collect()
     }
 
     /// All addresses on which the DNS forwarder answers.
-    pub fn dns_addresses(&self) -> BTreeSet<IpAddr> {
+    pub fn all_dns_listen_addresses(&self) -> BTreeSet<IpAddr> {
         self.dns_listen_addresses
             .values()
             .flatten()

@@ -10,11 +10,11 @@ use wire::arp::HostAddresses;
 const PROBE_ATTEMPTS: u8 = 3;
 const PROBE_INTERVAL_MS: u64 = 150;
 /// How long the result of an ARP probe stays valid: long enough for the REQUEST that follows an OFFER.
-const RESULT_VALID_MS: u64 = 10_000;
+const PROBE_RESULT_LIFETIME_MS: u64 = 10_000;
 /// How long the server avoids offering an address that an ARP probe found in use.
-const CONFLICT_AVOID_MS: u64 = 86_400_000;
+const AVOID_CONFLICTING_ADDRESS_MS: u64 = 86_400_000;
 /// The maximum number of MAC addresses stored per probed address. A host may reply from several ports.
-const MAX_RESPONDERS: usize = 4;
+const MAX_MACS_PER_PROBED_ADDRESS: usize = 4;
 
 /// The host that replied to the ARP probe of an address that is about to be leased to a client.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -84,7 +84,7 @@ impl ArpProbes {
             let probe = FinishedProbe::new(vec![sender.mac], now_ms);
             self.finished.insert(sender.ip, probe);
         } else if let Some(FinishedProbe { responders, .. }) = self.finished.get_mut(&sender.ip)
-            && responders.len() < MAX_RESPONDERS
+            && responders.len() < MAX_MACS_PER_PROBED_ADDRESS
             && !responders.contains(&sender.mac)
         {
             responders.push(sender.mac);
@@ -92,14 +92,14 @@ impl ArpProbes {
     }
 
     /// Whether `client`, another host or none replied to the ARP probe of `address`; `None` without a recent probe.
-    pub(crate) fn responder(
+    pub(crate) fn probe_result_for_client(
         &self,
         address: Ipv4Addr,
         client: MacAddr,
         now_ms: u64,
     ) -> Option<ProbeResponder> {
         let probe = self.finished.get(&address);
-        let probe = probe.filter(|it| now_ms < it.at_ms + RESULT_VALID_MS)?;
+        let probe = probe.filter(|it| now_ms < it.at_ms + PROBE_RESULT_LIFETIME_MS)?;
         Some(match probe.responders.as_slice() {
             [] => ProbeResponder::NoReply,
             responders if responders.contains(&client) => ProbeResponder::Client,
@@ -114,7 +114,7 @@ impl ArpProbes {
     }
 
     /// Whether an ARP probe has found an address in `subnet` in use, and that address has not been leased since.
-    pub(crate) fn has_unknown_host(&self, subnet: Ipv4Net) -> bool {
+    pub(crate) fn found_host_without_lease(&self, subnet: Ipv4Net) -> bool {
         let mut probes = self.finished.range(subnet.network()..=subnet.broadcast());
         probes.any(|(_, it)| !it.responders.is_empty())
     }
@@ -127,9 +127,9 @@ impl ArpProbes {
     pub(crate) fn prune(&mut self, now_ms: u64) {
         self.finished.retain(|_, it| {
             let keep_ms = if it.responders.is_empty() {
-                RESULT_VALID_MS
+                PROBE_RESULT_LIFETIME_MS
             } else {
-                CONFLICT_AVOID_MS
+                AVOID_CONFLICTING_ADDRESS_MS
             };
             now_ms < it.at_ms + keep_ms
         });

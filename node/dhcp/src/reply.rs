@@ -39,19 +39,19 @@ pub(crate) fn compose_reply(
             reply.ciaddr = request.ciaddr;
         }
         let seconds = server.lease_seconds;
-        reply.set(option::LEASE_TIME, seconds.to_be_bytes());
-        reply.set(option::RENEWAL_TIME, (seconds / 2).to_be_bytes());
+        reply.set_option(option::LEASE_TIME, seconds.to_be_bytes());
+        reply.set_option(option::RENEWAL_TIME, (seconds / 2).to_be_bytes());
         let rebinds = seconds - seconds / 8;
-        reply.set(option::REBINDING_TIME, rebinds.to_be_bytes());
+        reply.set_option(option::REBINDING_TIME, rebinds.to_be_bytes());
     }
     if let Some(address) = address {
         add_parameters(&mut reply, server, request, address);
     }
-    reply.set(option::SERVER_ID, server.address.addr().octets());
+    reply.set_option(option::SERVER_ID, server.address.addr().octets());
     // RFC 6842, and RFC 3046 §2.2 for switches that add the relay agent option.
     for code in [option::CLIENT_ID, option::RELAY_AGENT] {
         if let Some(value) = request.get(code) {
-            reply.set(code, value);
+            reply.set_option(code, value);
         }
     }
     Some(reply)
@@ -61,15 +61,15 @@ pub(crate) fn compose_reply(
 /// to the client's parameter request list, if it has sent one.
 fn add_parameters(reply: &mut Message, server: &DhcpServer, request: &Message, address: Ipv4Addr) {
     let (subnet, options) = (server.address, server.options_for(address));
-    reply.set(option::SUBNET_MASK, subnet.netmask().octets());
-    reply.set(option::BROADCAST_ADDRESS, subnet.broadcast().octets());
+    reply.set_option(option::SUBNET_MASK, subnet.netmask().octets());
+    reply.set_option(option::BROADCAST_ADDRESS, subnet.broadcast().octets());
     let mut offer = |code, value: Vec<u8>| {
         let requested = request.get(option::PARAMETER_LIST);
         if !value.is_empty() && requested.is_none_or(|codes| codes.contains(&code)) {
-            reply.set(code, value);
+            reply.set_option(code, value);
         }
     };
-    for (code, addresses) in &options.address_lists {
+    for (code, addresses) in &options.address_list_options {
         offer(*code, addresses.iter().flat_map(Ipv4Addr::octets).collect());
     }
     if let Some(name) = &options.domain_name {
@@ -83,14 +83,14 @@ fn add_parameters(reply: &mut Message, server: &DhcpServer, request: &Message, a
     }
     offer(option::CLASSLESS_ROUTES, classless_routes(&options));
     // A client with another resolver must keep updating its own DNS records.
-    let resolvers = options.address_lists.get(&option::DOMAIN_SERVER);
+    let resolvers = options.address_list_options.get(&option::DOMAIN_SERVER);
     if resolvers.is_some_and(|it| it.contains(&subnet.addr()))
         && let Some(value) = client_fqdn(server, request, address)
     {
-        reply.set(option::CLIENT_FQDN, value);
+        reply.set_option(option::CLIENT_FQDN, value);
     }
     boot::add_boot_fields(reply, request, &options);
-    reply.options.extend(options.custom);
+    reply.options.extend(options.custom_by_code);
     let name = server.name.iter().flat_map(|it| it.as_str().bytes());
     for (field, byte) in reply.sname.iter_mut().zip(name) {
         *field = byte;
@@ -103,10 +103,11 @@ fn client_fqdn(server: &DhcpServer, request: &Message, address: Ipv4Addr) -> Opt
     let configured = server.host_name_for(address).map(ToString::to_string);
     let label = configured.or_else(|| requested_name(request))?;
     let name = qualified_name(server, address, &label)?;
-    let accepted = flags & (ClientFqdn::SERVER_UPDATES | ClientFqdn::CANONICAL);
+    let accepted =
+        flags & (ClientFqdn::FLAG_SERVER_UPDATES_DNS | ClientFqdn::FLAG_DNS_WIRE_ENCODING);
     // A server sets both of the obsolete result codes to 255.
     let mut value = vec![accepted, u8::MAX, u8::MAX];
-    if flags & ClientFqdn::CANONICAL == 0 {
+    if flags & ClientFqdn::FLAG_DNS_WIRE_ENCODING == 0 {
         value.extend(name.bytes());
     } else {
         for label in name.split('.').chain([""]) {
@@ -120,7 +121,7 @@ fn client_fqdn(server: &DhcpServer, request: &Message, address: Ipv4Addr) -> Opt
 /// The value of option 121 (RFC 3442). It includes the default route, because a client that uses it ignores option 3.
 fn classless_routes(options: &DhcpOptions) -> Vec<u8> {
     let mut routes = options.routes.clone();
-    let gateways = options.address_lists.get(&option::ROUTER);
+    let gateways = options.address_list_options.get(&option::ROUTER);
     let gateway = gateways.and_then(|it| it.first());
     if let Some(gateway) = gateway.filter(|_| !routes.is_empty()) {
         routes.entry(Ipv4Net::default()).or_insert(*gateway);

@@ -8,12 +8,12 @@ use std::net::IpAddr;
 use hickory_proto::op::Query;
 use hickory_proto::rr::RecordType;
 
-use crate::dns_message::{Summary, question, root_question};
+use crate::dns_message::{Summary, question, root_ns_question};
 use crate::plan::Plan;
 
 /// The number of one-second checks without an answer from an upstream resolver before one is probed.
-const SILENT_CHECKS_BEFORE_PROBE: u64 = 4;
-const SILENT_CHECKS_BEFORE_FAULT: u64 = 8;
+const SILENT_SECONDS_BEFORE_PROBE: u64 = 4;
+const SILENT_SECONDS_BEFORE_FAULT: u64 = 8;
 
 /// The number of server lists that the message of a fault names.
 const MAX_LISTED_FAULTS: usize = 3;
@@ -34,15 +34,15 @@ pub(crate) struct AnswerLog(BTreeMap<IpAddr, ResolverAnswers>);
 impl AnswerLog {
     pub(crate) fn record(&mut self, server: IpAddr, answer: &Summary) {
         let answers = self.0.entry(server).or_default();
-        if answer.is_failure() {
+        if answer.has_error_rcode() {
             answers.refused_by = Some(server);
         } else {
             answers.resolved_by = Some(server);
-            answers.has_resolved_probe |= answer.question == Some(root_question());
+            answers.has_resolved_probe |= answer.question == Some(root_ns_question());
         }
     }
 
-    fn of(&self, servers: &[IpAddr]) -> ResolverAnswers {
+    fn combined_answers_of(&self, servers: &[IpAddr]) -> ResolverAnswers {
         let each = servers.iter().filter_map(|it| self.0.get(it));
         each.fold(ResolverAnswers::default(), |all, it| ResolverAnswers {
             resolved_by: all.resolved_by.or(it.resolved_by),
@@ -52,15 +52,14 @@ impl AnswerLog {
     }
 }
 
-/// The monitors of the upstream resolvers and of the domains' servers.
 #[derive(Debug, Default)]
-pub(crate) struct ServerMonitors {
+pub(crate) struct DnsServerMonitors {
     upstream: ResolverMonitor,
     /// One monitor for each list of servers, by the first domain that has this list.
     domains: BTreeMap<String, ResolverMonitor>,
 }
 
-impl ServerMonitors {
+impl DnsServerMonitors {
     /// Processes the `answers` since the last check, and returns the servers to probe, each with its question.
     pub(crate) fn finish_check(
         &mut self,
@@ -70,12 +69,13 @@ impl ServerMonitors {
     ) -> Vec<(IpAddr, Query)> {
         let mut probes = Vec::new();
         let mut advance = |monitor: &mut ResolverMonitor, servers: &[IpAddr], probe: Query| {
-            let due = monitor.finish_check(servers, can_reach, answers.of(servers));
+            let due =
+                monitor.finish_check(servers, can_reach, answers.combined_answers_of(servers));
             probes.extend(due.into_iter().map(|it| (it, probe.clone())));
         };
-        advance(&mut self.upstream, &plan.resolvers, root_question());
+        advance(&mut self.upstream, &plan.resolvers, root_ns_question());
         let (mut before, mut seen) = (std::mem::take(&mut self.domains), BTreeSet::new());
-        for (domain, servers) in plan.zones.domain_servers() {
+        for (domain, servers) in plan.dns_zones.domain_servers() {
             if seen.insert(servers) {
                 let mut monitor = before.remove(domain).unwrap_or_default();
                 advance(&mut monitor, servers, question(domain, RecordType::SOA));
@@ -86,8 +86,12 @@ impl ServerMonitors {
     }
 
     /// Whether a server of each list has answered since this node became able to reach them.
-    pub(crate) fn has_answer(&self) -> bool {
-        self.upstream.has_answer() && self.domains.values().all(ResolverMonitor::has_answer)
+    pub(crate) fn upstream_and_all_domains_answered(&self) -> bool {
+        self.upstream.has_any_resolver_answered()
+            && self
+                .domains
+                .values()
+                .all(ResolverMonitor::has_any_resolver_answered)
     }
 
     /// Why the DNS forwarder cannot resolve all names; `None` if it can.
@@ -108,8 +112,8 @@ struct ResolverMonitor {
     unanswered_rounds: u64,
     /// The resolver that answered last. The first probe goes only to this resolver.
     last_responder: Option<IpAddr>,
-    /// Whether a probe has been resolved. Until then an error counts as an answer, because a resolver of private zones
-    /// refuses every probe.
+    /// Whether a resolver has answered a probe query without an error. Until then an error response also counts as an
+    /// answer, because a resolver that serves only private zones refuses every probe.
     resolves_probes: bool,
 }
 
@@ -140,15 +144,15 @@ impl ResolverMonitor {
         }
         self.unanswered_rounds += 1;
         match (self.unanswered_rounds, self.last_responder) {
-            (..SILENT_CHECKS_BEFORE_PROBE, Some(_)) => Vec::new(),
-            (SILENT_CHECKS_BEFORE_PROBE, Some(preferred)) => vec![preferred],
-            (rounds @ SILENT_CHECKS_BEFORE_FAULT.., _) if rounds % 2 == 1 => Vec::new(),
+            (..SILENT_SECONDS_BEFORE_PROBE, Some(_)) => Vec::new(),
+            (SILENT_SECONDS_BEFORE_PROBE, Some(preferred)) => vec![preferred],
+            (rounds @ SILENT_SECONDS_BEFORE_FAULT.., _) if rounds % 2 == 1 => Vec::new(),
             _ => resolvers.to_vec(),
         }
     }
 
     /// Whether an upstream resolver has answered since this node became able to reach the resolvers.
-    const fn has_answer(&self) -> bool {
+    const fn has_any_resolver_answered(&self) -> bool {
         self.last_responder.is_some()
     }
 
@@ -156,11 +160,11 @@ impl ResolverMonitor {
     fn fault(&self) -> Option<String> {
         if self.resolvers.is_empty() {
             // The delay covers the start of the node, which applies the stored lease.
-            return (self.unanswered_rounds >= SILENT_CHECKS_BEFORE_PROBE).then(|| {
+            return (self.unanswered_rounds >= SILENT_SECONDS_BEFORE_PROBE).then(|| {
                 "the DNS forwarder has no resolver: no dns server is set, and no DHCP lease has named one".to_owned()
             });
         }
-        (self.unanswered_rounds >= SILENT_CHECKS_BEFORE_FAULT).then(|| {
+        (self.unanswered_rounds >= SILENT_SECONDS_BEFORE_FAULT).then(|| {
             let names: Vec<_> = self.resolvers.iter().map(ToString::to_string).collect();
             format!("no DNS resolver answers: {}", names.join(", "))
         })
@@ -190,15 +194,19 @@ mod tests {
 
     /// Runs `rounds` checks of the monitor, in which one resolver answers probes with the response code `code`. Returns
     /// the number of probes.
-    fn run_rounds(
+    fn run_checks_and_count_probes(
         (monitor, log): &mut (ResolverMonitor, AnswerLog),
         rounds: u64,
         code: Option<ResponseCode>,
     ) -> usize {
         let round = |_| {
-            let probed = monitor.finish_check(&RESOLVERS, true, std::mem::take(log).of(&RESOLVERS));
+            let probed = monitor.finish_check(
+                &RESOLVERS,
+                true,
+                std::mem::take(log).combined_answers_of(&RESOLVERS),
+            );
             if let Some(code) = code.filter(|_| probed.contains(&LIVE_RESOLVER.into())) {
-                log.record(LIVE_RESOLVER.into(), &response(root_question(), code));
+                log.record(LIVE_RESOLVER.into(), &response(root_ns_question(), code));
             }
             probed.len()
         };
@@ -208,12 +216,15 @@ mod tests {
     #[test]
     fn resolver_that_stops_answering_or_starts_refusing_probes_raises_a_fault() {
         let mut it = (ResolverMonitor::default(), AnswerLog::default());
-        assert_eq!(run_rounds(&mut it, 100, Some(ResponseCode::Refused)), 21);
+        assert_eq!(
+            run_checks_and_count_probes(&mut it, 100, Some(ResponseCode::Refused)),
+            21
+        );
         assert!(it.0.fault().is_none());
         for failure in [None, Some(ResponseCode::Refused)] {
-            run_rounds(&mut it, SILENT_CHECKS_BEFORE_FAULT + 1, failure);
+            run_checks_and_count_probes(&mut it, SILENT_SECONDS_BEFORE_FAULT + 1, failure);
             assert!(it.0.fault().is_some());
-            run_rounds(&mut it, 3, Some(ResponseCode::NoError));
+            run_checks_and_count_probes(&mut it, 3, Some(ResponseCode::NoError));
             assert!(it.0.fault().is_none());
         }
     }
@@ -238,14 +249,17 @@ mod tests {
             ([203, 0, 113, 53], "192.0.2.53 (for corp.example)"),
             ([192, 0, 2, 53], "203.0.113.53"),
         ] {
-            let (mut monitors, mut log) = (ServerMonitors::default(), AnswerLog::default());
-            let answer = response(root_question(), ResponseCode::NoError);
+            let (mut monitors, mut log) = (DnsServerMonitors::default(), AnswerLog::default());
+            let answer = response(root_ns_question(), ResponseCode::NoError);
             log.record(live.into(), &answer);
-            for _ in 0..SILENT_CHECKS_BEFORE_FAULT {
+            for _ in 0..SILENT_SECONDS_BEFORE_FAULT {
                 let probes = monitors.finish_check(&plan, true, &log);
                 assert!(probes.len() == 1 && probes[0].0 != IpAddr::from(live));
             }
-            assert!(monitors.fault().unwrap().ends_with(fault) && !monitors.has_answer());
+            assert!(
+                monitors.fault().unwrap().ends_with(fault)
+                    && !monitors.upstream_and_all_domains_answered()
+            );
         }
     }
 }

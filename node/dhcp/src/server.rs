@@ -7,11 +7,11 @@ pub(crate) mod tests;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
-use config::valid::{DhcpHost, DhcpServer};
+use config::valid::{DhcpClientIdentity, DhcpServer};
 use types::MacAddr;
 use wire::dhcp::{Message, MessageType, option};
 
-pub(crate) use self::senders::Senders;
+pub(crate) use self::senders::SenderMacsByLeasedAddress;
 use crate::names::requested_name;
 use crate::probe::{ArpProbes, ProbeResponder};
 use crate::table::{Availability, Binding, Host, LeaseTable};
@@ -20,7 +20,6 @@ use crate::time::Now;
 /// How long an offered address is reserved for its client, as long as other addresses are free.
 const OFFER_HOLD_MS: u64 = 10_000;
 
-/// How the DHCP server responds to a client's message.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum Decision {
     Offer(Ipv4Addr),
@@ -37,7 +36,7 @@ pub(crate) enum Decision {
 }
 
 /// Recently offered addresses, each with the client's ID and the time. They are advisory, and only avoid needless NAKs.
-pub(crate) type Offers = BTreeMap<Ipv4Addr, (Vec<u8>, u64)>;
+pub(crate) type RecentOffersByAddress = BTreeMap<Ipv4Addr, (Vec<u8>, u64)>;
 
 /// A DHCP client's message, with the server settings and probe results needed to process it.
 pub(crate) struct ClientRequest<'a> {
@@ -72,7 +71,7 @@ impl<'a> ClientRequest<'a> {
             return None;
         }
         let mut static_address = None;
-        let mut assignments = server.assignments.iter();
+        let mut assignments = server.static_assignments.iter();
         if let Some((address, assignment)) =
             assignments.find(|(_, it)| matches_host(&it.host, &host))
         {
@@ -106,42 +105,49 @@ impl<'a> ClientRequest<'a> {
         };
         let address = self.requested_address();
         self.static_address.is_none()
-            && match self.message.kind() {
+            && match self.message.message_type() {
                 Some(MessageType::DISCOVER) => !table
                     .in_subnet(self.server.address)
                     .any(|(_, it)| is_held(it)),
                 Some(MessageType::REQUEST) => {
-                    self.server.is_dynamic(address) && !table.get(address).is_some_and(is_held)
+                    self.server.is_dynamic_address(address)
+                        && !table.get(address).is_some_and(is_held)
                 }
                 Some(_) | None => false,
             }
     }
 
-    /// The address whose lease the client ends by a DHCPRELEASE or DHCPDECLINE.
-    pub(crate) fn returned_address(&self) -> Option<Ipv4Addr> {
-        let kind = self.message.kind();
+    pub(crate) fn released_or_declined_address(&self) -> Option<Ipv4Addr> {
+        let kind = self.message.message_type();
         matches!(kind, Some(MessageType::RELEASE | MessageType::DECLINE))
             .then(|| self.requested_address())
     }
 
     /// The address and client that the peer must assign before [`ClientRequest::decide`] can grant this request; `None`
     /// if the peer is not needed.
-    pub(crate) fn address_needed_from_peer(&self, table: &LeaseTable) -> Option<(Ipv4Addr, Host)> {
-        let is_request = self.message.kind() == Some(MessageType::REQUEST);
+    pub(crate) fn assignment_to_request_from_peer(
+        &self,
+        table: &LeaseTable,
+    ) -> Option<(Ipv4Addr, Host)> {
+        let is_request = self.message.message_type() == Some(MessageType::REQUEST);
         let address = self.requested_address();
         (is_request
-            && table.is_synchronized
+            && table.is_peer_up_to_date
             && !self.needs_probe(table, address)
             && self.address_availability(table, address) == Availability::Unknown)
             .then(|| (address, self.host.clone()))
     }
 
-    pub(crate) fn decide(&self, table: &mut LeaseTable, offers: &mut Offers) -> Decision {
+    pub(crate) fn decide(
+        &self,
+        table: &mut LeaseTable,
+        offers: &mut RecentOffersByAddress,
+    ) -> Decision {
         let address = self.requested_address();
         let is_on_link = self.server.address.contains(&address);
         let binding = table.get(address);
         let is_holder = is_on_link && binding.is_some_and(|it| it.host.id == self.host.id);
-        match self.message.kind() {
+        match self.message.message_type() {
             Some(MessageType::DISCOVER) => self.offer(table, offers),
             Some(MessageType::REQUEST) => self.acknowledge(table, address),
             Some(MessageType::RELEASE) if is_holder => {
@@ -157,7 +163,7 @@ impl<'a> ClientRequest<'a> {
         }
     }
 
-    fn offer(&self, table: &LeaseTable, offers: &mut Offers) -> Decision {
+    fn offer(&self, table: &LeaseTable, offers: &mut RecentOffersByAddress) -> Decision {
         offers.retain(|_, (_, at_ms)| self.now.monotonic_ms < *at_ms + OFFER_HOLD_MS);
         let own = offers.extract_if(.., |_, (id, _)| *id == self.host.id);
         let offered = own.last().map(|(address, _)| address);
@@ -179,7 +185,7 @@ impl<'a> ClientRequest<'a> {
 
     fn acknowledge(&self, table: &mut LeaseTable, address: Ipv4Addr) -> Decision {
         let is_renewal = !self.message.ciaddr.is_unspecified();
-        let is_adopted = table.may_lease_peer_addresses_in_use(self.now.monotonic_ms)
+        let is_adopted = table.may_lease_used_peer_owned_address(self.now.monotonic_ms)
             && self.probe_responder(address) == Some(ProbeResponder::Client);
         match self.address_availability(table, address) {
             Availability::Taken => Decision::Nak,
@@ -207,7 +213,7 @@ impl<'a> ClientRequest<'a> {
 
     /// Ends the client's leases in this subnet except that of `kept`, because it has one binding (RFC 2131 §2.1).
     fn release_other_addresses(&self, table: &mut LeaseTable, kept: Ipv4Addr) {
-        let assignment = self.server.assignments.get(&kept);
+        let assignment = self.server.static_assignments.get(&kept);
         let is_client = |host: &Host| {
             host.id == self.host.id || assignment.is_some_and(|it| matches_host(&it.host, host))
         };
@@ -226,7 +232,7 @@ impl<'a> ClientRequest<'a> {
 
     fn probe_responder(&self, address: Ipv4Addr) -> Option<ProbeResponder> {
         self.probes
-            .responder(address, self.host.mac, self.now.monotonic_ms)
+            .probe_result_for_client(address, self.host.mac, self.now.monotonic_ms)
     }
 
     /// Whether the client is entitled to `address`, even if another host uses it.
@@ -252,7 +258,7 @@ impl<'a> ClientRequest<'a> {
             {
                 Availability::Taken
             }
-            None if self.server.is_dynamic(address) => {
+            None if self.server.is_dynamic_address(address) => {
                 table.availability(address, &self.host.id, self.now.monotonic_ms)
             }
             Some(_) | None => Availability::Taken,
@@ -264,7 +270,7 @@ impl<'a> ClientRequest<'a> {
     fn choose_address(
         &self,
         table: &LeaseTable,
-        offers: &Offers,
+        offers: &RecentOffersByAddress,
         offered: Option<Ipv4Addr>,
     ) -> Option<Ipv4Addr> {
         let is_usable = |address: &Ipv4Addr| {
@@ -288,7 +294,7 @@ impl<'a> ClientRequest<'a> {
         let mut unused = all().filter(|it| table.get(*it).is_none() && is_preferred(it));
         // Pools fill from the start, so unknown leases of sleeping hosts are least likely at the end.
         let from_end = table.is_incomplete(self.now.monotonic_ms)
-            || self.probes.has_unknown_host(self.server.address);
+            || self.probes.found_host_without_lease(self.server.address);
         let age = |it: &Ipv4Addr| {
             let offered_ms = offers.get(it).map(|(_, at_ms)| *at_ms);
             let ends_ms = table.get(*it).map(Binding::ends_ms);
@@ -308,7 +314,6 @@ impl<'a> ClientRequest<'a> {
     }
 }
 
-/// Whether `server` has an address for a new client.
 pub(crate) fn has_free_address(
     server: &DhcpServer,
     table: &LeaseTable,
@@ -326,22 +331,25 @@ fn free_addresses(
 ) -> impl Iterator<Item = Ipv4Addr> {
     let all = server.pools.iter().flat_map(|pool| pool.range.clone());
     all.filter(move |it| {
-        server.is_dynamic(*it) && can_offer(table, table.availability(*it, &[], now_ms), now_ms)
+        server.is_dynamic_address(*it)
+            && can_offer(table, table.availability(*it, &[], now_ms), now_ms)
     })
 }
 
 fn can_offer(table: &LeaseTable, availability: Availability, now_ms: u64) -> bool {
     match availability {
         Availability::Assigned | Availability::Free => true,
-        Availability::Unknown => table.is_synchronized && !table.awaits_peer_table(now_ms),
+        Availability::Unknown => table.is_peer_up_to_date && !table.awaits_peer_table(now_ms),
         Availability::Taken => false,
     }
 }
 
-pub(crate) fn matches_host(configured: &DhcpHost, host: &Host) -> bool {
+pub(crate) fn matches_host(configured: &DhcpClientIdentity, host: &Host) -> bool {
     match configured {
-        DhcpHost::Mac(mac) => *mac == host.mac,
+        DhcpClientIdentity::Mac(mac) => *mac == host.mac,
         // Some clients put type 0 before a textual identifier.
-        DhcpHost::Identifier(id) => *id == host.id || host.id.strip_prefix(&[0]) == Some(id),
+        DhcpClientIdentity::Identifier(id) => {
+            *id == host.id || host.id.strip_prefix(&[0]) == Some(id)
+        }
     }
 }

@@ -24,14 +24,14 @@ use wire::dhcp::{CLIENT_PORT, SERVER_PORT};
 pub use self::clear::{ClearedLeases, LeaseSelector};
 use self::clients::Clients;
 use self::context::Context;
-use self::servers::{HeldAck, ReceivedRequest, Servers};
+use self::servers::{AckAwaitingLeaseCommit, ReceivedRequest, Servers};
 use crate::client::{ClientCommand, ClientCommandError, ClientStatus};
 use crate::datagram::IncomingMessage;
-use crate::handle::Leases;
+use crate::handle::ClientLeases;
 use crate::network::{Input, Network};
 use crate::plan::Plan;
 use crate::status::{self, GrantedLease, Status};
-use crate::store::{DiskResult, LeaseStore};
+use crate::store::{LeaseFileIoResult, LeaseStore};
 use crate::table::{Acknowledgement, LeaseUpdate};
 use crate::time::Now;
 use crate::{names, relay};
@@ -39,14 +39,14 @@ use crate::{names, relay};
 /// How often a node with a DHCP server or client checks the lease timers, the link states and the wall clock.
 const TICK_INTERVAL: Duration = Duration::from_secs(1);
 /// How often the timers in an unchanged lease file are updated. A reboot resumes from them.
-const TIMER_SAVE_INTERVAL_MS: u64 = 600_000;
+const LEASE_TIMER_SAVE_INTERVAL_MS: u64 = 600_000;
 /// The maximum number of replies that wait for a disk write or the peer. Further requests are dropped as `queue-full`.
 const MAX_DEFERRED_REPLIES: usize = 2_048;
-/// How many frames are sorted into the queues of their interfaces for each request that is served.
-const MAX_FRAMES_PER_TURN: usize = 256;
+/// The maximum number of received frames that are moved to the per-interface queues before the next DHCP request is
+/// served.
+const MAX_FRAMES_READ_PER_REQUEST_SERVED: usize = 256;
 
-/// A request from a [`Handle`](crate::Handle) to the DHCP actor, with the channel for the reply.
-pub(crate) enum Call {
+pub(crate) enum ActorRequest {
     NextUpdate(oneshot::Sender<LeaseUpdate>),
     FinishExchange(Option<Acknowledgement>, oneshot::Sender<bool>),
     MergeUpdate(LeaseUpdate, oneshot::Sender<Acknowledgement>),
@@ -60,8 +60,8 @@ pub(crate) enum Call {
 
 pub(crate) enum ServiceMessage {
     Input(Input),
-    Call(Call),
-    Disk(DiskResult),
+    ActorRequest(ActorRequest),
+    Disk(LeaseFileIoResult),
     /// More requests wait for the servers.
     Backlog,
 }
@@ -70,7 +70,7 @@ pub(crate) enum ServiceMessage {
 pub(crate) enum DeferredMessage {
     /// A client's request for an address that the peer node owns, and must assign first.
     Claim(Box<ReceivedRequest>),
-    Ack(Box<HeldAck>),
+    Ack(Box<AckAwaitingLeaseCommit>),
     /// The number of leases that an operator has cleared.
     Cleared(u64, oneshot::Sender<ClearedLeases>),
     Update(LeaseUpdate, oneshot::Sender<LeaseUpdate>),
@@ -79,23 +79,22 @@ pub(crate) enum DeferredMessage {
 
 /// The watch channels on which the DHCP actor publishes its state.
 #[derive(Clone, Default)]
-pub(crate) struct Outputs {
+pub(crate) struct PublishedState {
     pub(crate) plan: watch::Sender<Plan>,
     pub(crate) status: watch::Sender<Status>,
-    pub(crate) leases: watch::Sender<Leases>,
-    pub(crate) last_resolvers: watch::Sender<Vec<IpAddr>>,
+    pub(crate) client_leases: watch::Sender<ClientLeases>,
+    pub(crate) dhcp_learned_resolvers: watch::Sender<Vec<IpAddr>>,
     pub(crate) hosts_file: watch::Sender<String>,
-    pub(crate) limit_hits: types::LimitHits,
+    pub(crate) host_limit_violations: types::LimitHits,
 }
 
 pub(crate) struct DhcpActor<N> {
     context: Context<N>,
     servers: Servers,
     clients: Clients,
-    calls: Mailbox<Call>,
-    outputs: Outputs,
+    calls: Mailbox<ActorRequest>,
+    outputs: PublishedState,
     tick_at: Instant,
-    /// When the timers in the lease file were last updated.
     timers_saved_at: Now,
 }
 
@@ -106,19 +105,20 @@ impl<N: Network> Actor for DhcpActor<N> {
         // Cancel safe: all branches are.
         tokio::select! {
             input = self.context.network.next_input() => Some(ServiceMessage::Input(input)),
-            Some(call) = self.calls.next() => Some(ServiceMessage::Call(call)),
-            Some(result) = self.context.store.disk_result() => Some(ServiceMessage::Disk(result)),
+            Some(call) = self.calls.next() => Some(ServiceMessage::ActorRequest(call)),
+            Some(result) = self.context.store.await_file_io_result() => Some(ServiceMessage::Disk(result)),
             () = tokio::task::yield_now(), if self.servers.has_backlog() => Some(ServiceMessage::Backlog),
         }
     }
 
     fn deadline(&self) -> Option<Instant> {
-        let has_timers = self.context.plan.uses_leases || self.context.store.write_error.is_some();
+        let has_timers =
+            self.context.plan.needs_lease_table || self.context.store.write_error.is_some();
         let tick_at = has_timers.then_some(self.tick_at);
         tick_at
             .into_iter()
-            .chain(self.clients.deadline())
-            .chain(self.servers.deadline())
+            .chain(self.clients.next_poll_at())
+            .chain(self.servers.next_probe_poll_at())
             .min()
     }
 
@@ -133,7 +133,7 @@ impl<N: Network> Actor for DhcpActor<N> {
                 self.servers.poll_probes(&mut self.context);
                 if now >= self.tick_at {
                     self.tick();
-                } else if self.clients.deadline().is_some_and(|at| now >= at) {
+                } else if self.clients.next_poll_at().is_some_and(|at| now >= at) {
                     self.poll_clients();
                 }
             }
@@ -143,18 +143,18 @@ impl<N: Network> Actor for DhcpActor<N> {
                 self.serve_backlog();
             }
             Event::Message(ServiceMessage::Backlog) => self.serve_backlog(),
-            Event::Message(ServiceMessage::Call(call)) => self.handle_call(call),
+            Event::Message(ServiceMessage::ActorRequest(call)) => self.handle_call(call),
             Event::Message(ServiceMessage::Disk(result)) => disk_result = Some(result),
         }
         let now = self.context.now();
-        for parked in self.context.store.poll_disk(disk_result, now) {
-            self.resume_deferred(parked);
+        for parked in self.context.store.advance_file_io(disk_result, now) {
+            self.resume_deferred_message(parked);
         }
         let Context { status, store, .. } = &mut self.context;
-        let replicates = *store.replication.get();
-        status.is_synchronized = replicates.then_some(store.table.is_synchronized);
-        status.is_table_incomplete = store.table.is_incomplete(now.monotonic_ms);
-        status.write_error.clone_from(&store.write_error);
+        let replicates = *store.is_replicating.get();
+        status.are_leases_synced_with_peer = replicates.then_some(store.table.is_peer_up_to_date);
+        status.is_lease_table_incomplete = store.table.is_incomplete(now.monotonic_ms);
+        status.lease_file_write_error.clone_from(&store.write_error);
         self.outputs.status.send_if_changed(status.clone());
     }
 }
@@ -163,8 +163,8 @@ impl<N: Network> DhcpActor<N> {
     pub(crate) fn new(
         network: N,
         store: LeaseStore<DeferredMessage>,
-        calls: Mailbox<Call>,
-        outputs: Outputs,
+        calls: Mailbox<ActorRequest>,
+        outputs: PublishedState,
         clock: Clock,
     ) -> Self {
         Self {
@@ -174,7 +174,7 @@ impl<N: Network> DhcpActor<N> {
                 clock,
                 store,
                 status: Status::default(),
-                limit_hits: outputs.limit_hits.clone(),
+                host_limit_violations: outputs.host_limit_violations.clone(),
             },
             servers: Servers::default(),
             clients: Clients::default(),
@@ -187,7 +187,7 @@ impl<N: Network> DhcpActor<N> {
 
     fn rebuild_plan(&mut self) {
         let context = &mut self.context;
-        let resolvers = self.outputs.last_resolvers.get();
+        let resolvers = self.outputs.dhcp_learned_resolvers.get();
         context.plan = context.network.rebuild_plan(&resolvers);
         if context.plan != self.outputs.plan.get() {
             self.outputs.plan.send_arc(context.plan.clone());
@@ -202,13 +202,14 @@ impl<N: Network> DhcpActor<N> {
         self.servers.clear_pool_exhausted_faults(&mut self.context);
         let now = self.context.now();
         let Context { plan, store, .. } = &mut self.context;
-        let is_served = |ip| plan.served_subnets.iter().any(|it| it.contains(&ip));
+        let is_served = |ip| plan.dhcp_server_subnets.iter().any(|it| it.contains(&ip));
         store.table.prune(is_served, now.monotonic_ms);
-        if plan.uses_leases
-            && (now.monotonic_ms >= self.timers_saved_at.monotonic_ms + TIMER_SAVE_INTERVAL_MS
+        if plan.needs_lease_table
+            && (now.monotonic_ms
+                >= self.timers_saved_at.monotonic_ms + LEASE_TIMER_SAVE_INTERVAL_MS
                 || now.wall_clock_stepped_since(self.timers_saved_at))
         {
-            store.table.set_saved(false);
+            store.table.set_saved_to_disk(false);
             self.timers_saved_at = now;
         }
         store.save(None);
@@ -220,9 +221,10 @@ impl<N: Network> DhcpActor<N> {
         self.context.status.pools = status::pool_usage(plan, &leases);
     }
 
-    /// Serves one request. First empties the queue that all interfaces share, so that none can fill it.
+    /// Serves one queued DHCP request. Before that, moves the received frames from the queue that all interfaces share
+    /// to the per-interface queues, so that one interface cannot fill the shared queue.
     fn serve_backlog(&mut self) {
-        for _ in 0..MAX_FRAMES_PER_TURN {
+        for _ in 0..MAX_FRAMES_READ_PER_REQUEST_SERVED {
             let Some((interface, frame)) = self.context.network.try_next_request() else {
                 break;
             };
@@ -233,11 +235,15 @@ impl<N: Network> DhcpActor<N> {
 
     fn poll_clients(&mut self) {
         let (leases, resolvers) = self.clients.poll(&mut self.context);
-        if *self.outputs.leases.get() != leases {
+        if *self.outputs.client_leases.get() != leases {
             tracing::info!(?leases, "DHCP client leases changed");
-            self.outputs.leases.send(leases);
+            self.outputs.client_leases.send(leases);
         }
-        if self.outputs.last_resolvers.send_if_changed(resolvers) {
+        if self
+            .outputs
+            .dhcp_learned_resolvers
+            .send_if_changed(resolvers)
+        {
             self.rebuild_plan();
         }
     }
@@ -251,43 +257,46 @@ impl<N: Network> DhcpActor<N> {
         context.counters(interface).received += 1;
         match (incoming.dst_port, incoming.message.is_reply) {
             (CLIENT_PORT, true) => {
-                let leases = self.outputs.leases.get();
+                let leases = self.outputs.client_leases.get();
                 self.clients.receive(context, &leases, interface, &incoming);
                 self.poll_clients();
             }
-            (SERVER_PORT, false) if !self.servers.admit(context, interface, incoming.src_mac) => {}
+            (SERVER_PORT, false)
+                if !self
+                    .servers
+                    .passes_sender_rate_limit(context, interface, incoming.src_mac) => {}
             (SERVER_PORT, false) if context.plan.servers.contains_key(&interface) => {
                 self.servers.enqueue(context, interface, incoming);
             }
             (SERVER_PORT, _) if relay_message(context, interface, &incoming) => {}
-            _ => context.counters(interface).ignored += 1,
+            _ => context.counters(interface).ignored_messages += 1,
         }
     }
 
     /// Handles a call. A reply to a caller that has given up is dropped.
-    fn handle_call(&mut self, call: Call) {
+    fn handle_call(&mut self, call: ActorRequest) {
         let now = self.context.now();
         let Context { plan, store, .. } = &mut self.context;
         match call {
-            Call::NextUpdate(reply) => {
+            ActorRequest::NextUpdate(reply) => {
                 let update = store.start_peer_exchange(now);
                 store.save(Some(DeferredMessage::Update(update, reply)));
             }
-            Call::FinishExchange(answer, reply) => {
+            ActorRequest::FinishExchange(answer, reply) => {
                 let (is_up_to_date, released) = store.finish_peer_exchange(answer, now);
                 let _may_be_gone = reply.send(is_up_to_date);
                 self.resume_after_peer_exchange(released);
             }
-            Call::MergeUpdate(update, reply) => {
-                if store.waiters().count() < 2 * MAX_DEFERRED_REPLIES
+            ActorRequest::MergeUpdate(update, reply) => {
+                if store.items_awaiting_disk_or_peer().count() < 2 * MAX_DEFERRED_REPLIES
                     && let Some(answer) = store.table.receive_update(&update, now)
                 {
                     store.save(Some(DeferredMessage::PeerAck(answer, reply)));
                     self.poll_clients();
                 }
             }
-            Call::ClearLeases(selector, interface, reply) => {
-                let (senders, selection) = (&self.servers.senders, (selector, interface));
+            ActorRequest::ClearLeases(selector, interface, reply) => {
+                let (senders, selection) = (&self.servers.lease_source_macs, (selector, interface));
                 let count = clear::clear_leases(
                     plan,
                     &mut store.table,
@@ -297,13 +306,13 @@ impl<N: Network> DhcpActor<N> {
                 );
                 store.replicate_to_peer(Some(DeferredMessage::Cleared(count, reply)));
             }
-            Call::CommandClient((interface, command), reply) => {
+            ActorRequest::CommandClient((interface, command), reply) => {
                 let executed = self.clients.execute(&mut self.context, interface, command);
                 self.poll_clients();
                 let status = self.context.status.clients.get(&interface).cloned();
                 drop(reply.send(executed.and(status.ok_or(ClientCommandError::Stopped))));
             }
-            Call::ListGranted(reply) => {
+            ActorRequest::ListGranted(reply) => {
                 drop(reply.send(status::granted_leases(plan, &store.table, now)));
             }
         }
@@ -313,14 +322,14 @@ impl<N: Network> DhcpActor<N> {
     fn resume_after_peer_exchange(&mut self, released: Vec<DeferredMessage>) {
         for parked in released {
             if matches!(parked, DeferredMessage::Claim(_)) {
-                self.resume_deferred(parked);
+                self.resume_deferred_message(parked);
             } else {
                 self.context.store.save(Some(parked));
             }
         }
     }
 
-    fn resume_deferred(&mut self, parked: DeferredMessage) {
+    fn resume_deferred_message(&mut self, parked: DeferredMessage) {
         match parked {
             DeferredMessage::Claim(request) => {
                 self.servers
@@ -330,9 +339,9 @@ impl<N: Network> DhcpActor<N> {
             DeferredMessage::Cleared(count, reply) => {
                 let store = &self.context.store;
                 let is_replicated = store
-                    .replication
+                    .is_replicating
                     .get()
-                    .then_some(store.table.is_synchronized);
+                    .then_some(store.table.is_peer_up_to_date);
                 let _may_be_gone = reply.send(ClearedLeases {
                     count,
                     is_replicated,
@@ -363,7 +372,7 @@ fn relay_message(
     let requests = agent.map_or_else(Vec::new, |it| relay::relay_to_servers(it, message));
     let mac = MacAddr::PUNT_INTERFACE;
     for frame in requests.iter().filter_map(|it| it.to_frame(mac)) {
-        context.network.route(&frame);
+        context.network.send_via_routing_table(&frame);
     }
     !requests.is_empty()
 }

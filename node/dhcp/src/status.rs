@@ -15,23 +15,23 @@ use crate::time::Now;
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Status {
     /// Whether new leases reach the peer; `None` if there is nothing to replicate.
-    pub is_synchronized: Option<bool>,
+    pub are_leases_synced_with_peer: Option<bool>,
     /// The DHCP message counters of each interface since the node started.
     pub counters: BTreeMap<Giid, Counters>,
     /// The use of each DHCP server's addresses, updated once a second.
     pub pools: BTreeMap<Giid, PoolUsage>,
     /// The state of the DHCP client on each interface.
     pub clients: BTreeMap<Giid, ClientStatus>,
-    pub(crate) write_error: Option<String>,
-    pub(crate) is_table_incomplete: bool,
+    pub(crate) lease_file_write_error: Option<String>,
+    pub(crate) is_lease_table_incomplete: bool,
     /// For each interface whose pool was recently exhausted, when a client last found no free address (monotonic ms).
-    pub(crate) exhausted_at: BTreeMap<Giid, u64>,
+    pub(crate) pool_exhausted_at_ms: BTreeMap<Giid, u64>,
 }
 
 #[derive(Default, Eq, PartialEq)]
 pub(crate) struct DnsStatus {
     /// Why dnsmasq cannot forward DNS queries; `None` while it can.
-    pub(crate) error: Option<String>,
+    pub(crate) dnsmasq_error: Option<String>,
     pub(crate) resolver_error: Option<String>,
     pub(crate) has_resolver_answered: Option<bool>,
 }
@@ -44,9 +44,9 @@ pub struct Counters {
     /// Messages sent on the interface.
     pub sent: u64,
     /// Messages received, but neither answered nor acted on.
-    pub ignored: u64,
+    pub ignored_messages: u64,
     /// The ignored messages whose host or interface was at a limit.
-    pub refused: u64,
+    pub messages_ignored_by_limits: u64,
     /// Packets that were not valid DHCP messages.
     pub malformed: u64,
     /// DHCPOFFER messages sent.
@@ -60,9 +60,9 @@ pub struct Counters {
     /// DHCPRELEASE messages that ended a lease.
     pub releases: u64,
     /// ARP probes that found an address in use by another host.
-    pub conflicts: u64,
+    pub address_conflicts: u64,
     /// Replies that omitted options to fit their client's maximum message size.
-    pub shortened: u64,
+    pub replies_with_omitted_options: u64,
 }
 
 /// The use of one DHCP server's addresses.
@@ -71,7 +71,7 @@ pub struct PoolUsage {
     /// The number of dynamic addresses.
     pub size: u64,
     /// The dynamic addresses that are leased or declined.
-    pub used: u64,
+    pub used_addresses: u64,
     /// All unexpired leases, including those of static assignments.
     pub leases: u64,
 }
@@ -90,7 +90,7 @@ pub struct GrantedLease {
     /// The host name of the client's static assignment, or else the one that it sent; empty without either.
     pub host_name: String,
     /// Whether the address is the client's static assignment.
-    pub is_assigned: bool,
+    pub is_static_assignment: bool,
     /// Whether the client found the address in use.
     pub is_declined: bool,
     /// The end of the lease, in Unix milliseconds.
@@ -118,27 +118,31 @@ pub(crate) fn faults(plan: &Plan, dhcp: &Status, dns: &DnsStatus) -> Vec<Fault> 
             message,
         });
     };
-    if let Some(error) = &dns.error {
+    if let Some(error) = &dns.dnsmasq_error {
         add("dnsmasq-down", "DNS", format!("DNS is not served: {error}"));
     }
     if let Some(error) = &dns.resolver_error {
         add("dns-no-resolver", "DNS", error.clone());
     }
-    if let Some(error) = dhcp.write_error.as_ref().filter(|_| plan.uses_leases) {
+    if let Some(error) = dhcp
+        .lease_file_write_error
+        .as_ref()
+        .filter(|_| plan.needs_lease_table)
+    {
         let message = format!("{error}; this node keeps new leases in memory");
         add("dhcp-lease-file", "", message);
-    } else if dhcp.is_table_incomplete && !plan.servers.is_empty() {
+    } else if dhcp.is_lease_table_incomplete && !plan.servers.is_empty() {
         let message = "the lease file was lost; only ARP probes protect its leases until the other node answers";
         add("dhcp-lease-file", "", message.to_owned());
     }
-    for interface in dhcp.exhausted_at.keys() {
+    for interface in dhcp.pool_exhausted_at_ms.keys() {
         let name = plan.interface_name(*interface);
         let message = format!("a client on {name} found no free address");
         add("dhcp-pool-exhausted", &name, message);
     }
     for (interface, client) in &dhcp.clients {
         let name = plan.interface_name(*interface);
-        if let Some((kind, message)) = client.fault(&name) {
+        if let Some((kind, message)) = client.alarm_kind_and_message(&name) {
             add(kind, &name, message);
         }
     }
@@ -152,7 +156,7 @@ pub(crate) fn granted_leases(plan: &Plan, table: &LeaseTable, now: Now) -> Vec<G
         let bindings = table.in_subnet(server.address);
         let current = bindings.filter(|(_, it)| it.ends_ms() > now.monotonic_ms);
         for (address, binding) in current {
-            let assignment = server.assignments.get(&address);
+            let assignment = server.static_assignments.get(&address);
             let assignment = assignment.filter(|it| matches_host(&it.host, &binding.host));
             let configured = assignment.and_then(|it| it.host_name.as_ref());
             leases.push(GrantedLease {
@@ -163,7 +167,7 @@ pub(crate) fn granted_leases(plan: &Plan, table: &LeaseTable, now: Now) -> Vec<G
                 host_name: configured
                     .map_or(binding.host.name.as_str(), Name::as_str)
                     .to_owned(),
-                is_assigned: assignment.is_some(),
+                is_static_assignment: assignment.is_some(),
                 is_declined: binding.is_declined,
                 expires_ms: binding.ends_unix_ms(now),
             });
@@ -182,7 +186,7 @@ pub fn pool_usage(plan: &Plan, leases: &[GrantedLease]) -> BTreeMap<Giid, PoolUs
         let server = plan.servers.get(&lease.interface);
         if let Some((server, pool)) = server.zip(pools.get_mut(&lease.interface)) {
             pool.leases += 1;
-            pool.used += u64::from(server.is_dynamic(lease.address));
+            pool.used_addresses += u64::from(server.is_dynamic_address(lease.address));
         }
     }
     pools

@@ -14,11 +14,12 @@ use tokio::task::JoinSet;
 use crate::file::{self, Uptime};
 use crate::plan::Plan;
 use crate::table::{
-    Acknowledgement, Host, LEASE_GRACE_MS, LeaseTable, LeaseUpdate, PersistentLeases, PoolShare,
+    Acknowledgement, Host, LEASE_GRACE_MS, LeaseTable, LeaseUpdate, OwnedPoolShare,
+    PersistentLeases,
 };
 use crate::time::Now;
 
-pub(crate) enum DiskResult {
+pub(crate) enum LeaseFileIoResult {
     Read(io::Result<PersistentLeases>),
     Written(io::Result<()>),
 }
@@ -30,26 +31,26 @@ pub(crate) struct LeaseStore<T> {
     /// Why the last read or write of the lease file failed.
     pub(crate) write_error: Option<String>,
     /// Publishes whether the lease table is replicated. Sending `true` again requests an exchange with the peer.
-    pub(crate) replication: watch::Sender<bool>,
+    pub(crate) is_replicating: watch::Sender<bool>,
     path: PathBuf,
     /// Whether the lease file could not be read but may be intact. It must not be replaced until it has been read.
     is_file_unread: bool,
-    disk_task: JoinSet<DiskResult>,
+    disk_task: JoinSet<LeaseFileIoResult>,
     is_save_requested: bool,
-    disk_waiters: Waiters<T>,
-    peer_waiters: Waiters<T>,
+    disk_waiters: BatchedWaiters<T>,
+    peer_waiters: BatchedWaiters<T>,
     claims: Vec<(Ipv4Addr, Host)>,
     /// The lease update that the peer has not acknowledged yet.
     update_in_flight: Option<LeaseUpdate>,
 }
 
 /// The items that wait for the running disk write or peer exchange (`current`), and for the `next` one.
-struct Waiters<T> {
+struct BatchedWaiters<T> {
     current: Vec<T>,
     next: Vec<T>,
 }
 
-impl<T> Waiters<T> {
+impl<T> BatchedWaiters<T> {
     const EMPTY: Self = Self {
         current: Vec::new(),
         next: Vec::new(),
@@ -75,10 +76,12 @@ impl<T> LeaseStore<T> {
         if let Some(seconds) = plan.servers.values().map(|it| it.lease_seconds).max() {
             let lease_ms = u64::from(seconds) * 1_000 + LEASE_GRACE_MS;
             match &error {
-                None if file::may_be_outdated(&path) => table.mark_file_outdated(now, lease_ms),
+                None if file::last_write_may_have_failed(&path) => {
+                    table.mark_file_outdated(now, lease_ms);
+                }
                 None => {}
                 Some(error) if is_new && error.kind() == io::ErrorKind::NotFound => {
-                    table.mark_router_new(now, lease_ms);
+                    table.assume_hosts_hold_unknown_leases(now, lease_ms);
                 }
                 Some(error) => {
                     tracing::warn!(%error, file = %path.display(), "cannot read the DHCP leases");
@@ -86,17 +89,17 @@ impl<T> LeaseStore<T> {
                 }
             }
         }
-        table.set_pool_share(plan.pool_share);
+        table.set_pool_share(plan.owned_pool_share);
         Self {
             table,
             write_error: None,
-            replication: watch::Sender::default(),
+            is_replicating: watch::Sender::default(),
             path,
             is_file_unread: error.is_some_and(|it| !file::is_missing_or_corrupt(&it)),
             disk_task: JoinSet::new(),
             is_save_requested: false,
-            disk_waiters: Waiters::EMPTY,
-            peer_waiters: Waiters::EMPTY,
+            disk_waiters: BatchedWaiters::EMPTY,
+            peer_waiters: BatchedWaiters::EMPTY,
             claims: Vec::new(),
             update_in_flight: None,
         }
@@ -105,21 +108,20 @@ impl<T> LeaseStore<T> {
     /// Applies the pool share and replication setting of `plan`. Unless the peer is still synchronized, returns the
     /// items that waited for it.
     pub(crate) fn apply_plan(&mut self, plan: &Plan) -> Vec<T> {
-        self.table.set_pool_share(plan.pool_share);
-        let replicates = plan.uses_leases && plan.pool_share != PoolShare::All;
-        self.replication.send_if_changed(replicates);
-        if self.table.is_synchronized && replicates {
+        self.table.set_pool_share(plan.owned_pool_share);
+        let replicates = plan.needs_lease_table && plan.owned_pool_share != OwnedPoolShare::All;
+        self.is_replicating.send_if_changed(replicates);
+        if self.table.is_peer_up_to_date && replicates {
             return Vec::new();
         }
         self.stop_waiting_for_peer()
     }
 
-    /// All items that wait for the disk or the peer.
-    pub(crate) fn waiters(&self) -> impl Iterator<Item = &T> {
+    pub(crate) fn items_awaiting_disk_or_peer(&self) -> impl Iterator<Item = &T> {
         self.disk_waiters.iter().chain(self.peer_waiters.iter())
     }
 
-    /// Requests a write of all changes made so far. [`LeaseStore::poll_disk`] returns `waiter` after it, even if it fails.
+    /// Requests a write of all changes made so far. [`LeaseStore::advance_file_io`] returns `waiter` after it, even if it fails.
     pub(crate) fn save(&mut self, waiter: Option<T>) {
         self.disk_waiters.next.extend(waiter);
         self.is_save_requested = true;
@@ -128,9 +130,9 @@ impl<T> LeaseStore<T> {
     /// Requests that all changes be sent to the synchronized peer; [`LeaseStore::finish_peer_exchange`] then returns `waiter`.
     /// Without such a peer, acts as [`LeaseStore::save`].
     pub(crate) fn replicate_to_peer(&mut self, waiter: Option<T>) {
-        if self.table.is_synchronized {
+        if self.table.is_peer_up_to_date {
             self.peer_waiters.next.extend(waiter);
-            self.replication.send(true);
+            self.is_replicating.send(true);
         } else {
             self.save(waiter);
         }
@@ -170,28 +172,32 @@ impl<T> LeaseStore<T> {
     }
 
     fn stop_waiting_for_peer(&mut self) -> Vec<T> {
-        self.table.is_synchronized = false;
+        self.table.is_peer_up_to_date = false;
         (self.update_in_flight, self.claims) = (None, Vec::new());
         self.peer_waiters.start_next_batch();
         take(&mut self.peer_waiters.current)
     }
 
-    /// Waits for the running read or write, whose result goes to [`LeaseStore::poll_disk`]. Cancel safe.
-    pub(crate) async fn disk_result(&mut self) -> Option<DiskResult> {
+    /// Waits for the running read or write, whose result goes to [`LeaseStore::advance_file_io`]. Cancel safe.
+    pub(crate) async fn await_file_io_result(&mut self) -> Option<LeaseFileIoResult> {
         let joined = self.disk_task.join_next().await?;
-        Some(joined.unwrap_or_else(|error| DiskResult::Written(Err(error.into()))))
+        Some(joined.unwrap_or_else(|error| LeaseFileIoResult::Written(Err(error.into()))))
     }
 
     /// Records the `result` of a disk operation, and starts a requested write if none is running. Returns the items
     /// that no longer wait for the disk.
-    pub(crate) fn poll_disk(&mut self, result: Option<DiskResult>, now: Now) -> Vec<T> {
+    pub(crate) fn advance_file_io(
+        &mut self,
+        result: Option<LeaseFileIoResult>,
+        now: Now,
+    ) -> Vec<T> {
         let mut done = match result {
             None => Vec::new(),
-            Some(DiskResult::Written(result)) => self.finish_disk_io("write", result),
-            Some(DiskResult::Read(Err(error))) if !file::is_missing_or_corrupt(&error) => {
+            Some(LeaseFileIoResult::Written(result)) => self.finish_disk_io("write", result),
+            Some(LeaseFileIoResult::Read(Err(error))) if !file::is_missing_or_corrupt(&error) => {
                 self.finish_disk_io("read", Err(error))
             }
-            Some(DiskResult::Read(read)) => {
+            Some(LeaseFileIoResult::Read(read)) => {
                 if let Ok(durable) = read {
                     self.table.merge_file(durable, now.monotonic_ms);
                 }
@@ -204,13 +210,14 @@ impl<T> LeaseStore<T> {
             if self.is_file_unread {
                 let path = self.path.clone();
                 self.disk_task
-                    .spawn_blocking(move || DiskResult::Read(file::read(&path, now)));
+                    .spawn_blocking(move || LeaseFileIoResult::Read(file::read(&path, now)));
             } else if let Some(durable) = self.table.unsaved_leases() {
                 let path = self.path.clone();
                 let bytes = file::encode(durable, now, Uptime::read());
-                self.table.set_saved(true);
-                let write =
-                    move || DiskResult::Written(bytes.and_then(|it| file::write(&path, &it)));
+                self.table.set_saved_to_disk(true);
+                let write = move || {
+                    LeaseFileIoResult::Written(bytes.and_then(|it| file::write(&path, &it)))
+                };
                 self.disk_task.spawn_blocking(write);
             } else {
                 done.append(&mut self.disk_waiters.current);
@@ -223,7 +230,7 @@ impl<T> LeaseStore<T> {
         let path = self.path.display();
         self.write_error = result.err().map(|it| format!("cannot {verb} {path}: {it}"));
         if self.write_error.is_some() {
-            self.table.set_saved(false);
+            self.table.set_saved_to_disk(false);
         }
         take(&mut self.disk_waiters.current)
     }
@@ -240,9 +247,9 @@ mod tests {
         unix_ms: 1 << 40,
     };
 
-    fn open_store(path: PathBuf, share: PoolShare) -> Store {
+    fn open_store(path: PathBuf, share: OwnedPoolShare) -> Store {
         let mut plan = Plan::default();
-        plan.pool_share = share;
+        plan.owned_pool_share = share;
         Store::open(path, true, &plan, NOW)
     }
 
@@ -260,9 +267,9 @@ mod tests {
     /// Writes the lease file, and returns the items that waited for the write.
     async fn save_and_wait(store: &mut Store) -> Vec<u8> {
         store.save(None);
-        let mut done = store.poll_disk(None, NOW);
-        while let Some(result) = store.disk_result().await {
-            done.extend(store.poll_disk(Some(result), NOW));
+        let mut done = store.advance_file_io(None, NOW);
+        while let Some(result) = store.await_file_io_result().await {
+            done.extend(store.advance_file_io(Some(result), NOW));
         }
         done
     }
@@ -276,7 +283,7 @@ mod tests {
     }
 
     async fn synchronized_pair(directory: &std::path::Path) -> [Store; 2] {
-        let [mut a, mut b] = [("a", PoolShare::Even), ("b", PoolShare::Odd)]
+        let [mut a, mut b] = [("a", OwnedPoolShare::Even), ("b", OwnedPoolShare::Odd)]
             .map(|(name, share)| open_store(directory.join(name), share));
         while !exchange_leases(&mut a, &mut b).await.0 {}
         [a, b]
@@ -303,11 +310,11 @@ mod tests {
         grant_lease(&mut a, 102);
         a.replicate_to_peer(Some(2));
         assert_eq!(exchange_leases(&mut a, &mut b).await, (true, vec![2]));
-        assert!(a.write_error.is_some() && file::may_be_outdated(&a.path));
+        assert!(a.write_error.is_some() && file::last_write_may_have_failed(&a.path));
         assert_eq!([&a, &b].map(leases_on_disk), [1, 2]);
         std::fs::remove_dir(obstacle).unwrap();
         save_and_wait(&mut a).await;
-        assert!(a.write_error.is_none() && !file::may_be_outdated(&a.path));
+        assert!(a.write_error.is_none() && !file::last_write_may_have_failed(&a.path));
         assert_eq!(leases_on_disk(&a), 2);
     }
 
@@ -328,16 +335,16 @@ mod tests {
     #[tokio::test]
     async fn commit_during_a_disk_write_completes_with_the_next_write() {
         let directory = tempfile::tempdir().unwrap();
-        let mut store = open_store(directory.path().join("a"), PoolShare::All);
+        let mut store = open_store(directory.path().join("a"), OwnedPoolShare::All);
         for last in [1, 2] {
             grant_lease(&mut store, last);
             store.replicate_to_peer(Some(last));
-            assert!(store.poll_disk(None, NOW).is_empty());
+            assert!(store.advance_file_io(None, NOW).is_empty());
         }
         for last in [1, 2] {
-            let result = store.disk_result().await;
+            let result = store.await_file_io_result().await;
             assert_eq!(leases_on_disk(&store), usize::from(last));
-            assert_eq!(store.poll_disk(result, NOW), [last]);
+            assert_eq!(store.advance_file_io(result, NOW), [last]);
         }
     }
 
@@ -347,7 +354,7 @@ mod tests {
         let (path, body) = (directory.path().join("a"), b"tandem-leases\x02");
         let newer = [&body[..], &crc32fast::hash(body).to_be_bytes()].concat();
         std::fs::write(&path, &newer).unwrap();
-        let mut store = open_store(path.clone(), PoolShare::All);
+        let mut store = open_store(path.clone(), OwnedPoolShare::All);
         grant_lease(&mut store, 100);
         store.replicate_to_peer(Some(1));
         assert_eq!(save_and_wait(&mut store).await, [1]);
@@ -363,7 +370,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("dhcp.leases");
         std::fs::write(&path, "unknown").unwrap();
-        let mut store = open_store(path.clone(), PoolShare::All);
+        let mut store = open_store(path.clone(), OwnedPoolShare::All);
         grant_lease(&mut store, 100);
         save_and_wait(&mut store).await;
         assert_eq!(leases_on_disk(&store), 1);
@@ -377,12 +384,12 @@ mod tests {
     async fn unreadable_lease_file_is_merged_once_it_can_be_read() {
         let directory = tempfile::tempdir().unwrap();
         let [path, intact] = ["a", "b"].map(|name| directory.path().join(name));
-        let mut earlier = open_store(intact.clone(), PoolShare::All);
+        let mut earlier = open_store(intact.clone(), OwnedPoolShare::All);
         grant_lease(&mut earlier, 100);
         save_and_wait(&mut earlier).await;
         // Reading a link to itself fails even for root, but a rename would replace it.
         std::os::unix::fs::symlink(&path, &path).unwrap();
-        let mut store = open_store(path.clone(), PoolShare::All);
+        let mut store = open_store(path.clone(), OwnedPoolShare::All);
         grant_lease(&mut store, 101);
         save_and_wait(&mut store).await;
         assert!(path.is_symlink());

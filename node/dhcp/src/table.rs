@@ -22,14 +22,14 @@ pub(crate) use self::binding::{Binding, Host, LEASE_GRACE_MS};
 pub use self::exchange::{Acknowledgement, LeaseUpdate};
 use self::recovery::RecoveryState;
 use self::uplink::ClientLeaseRecord;
-use crate::time::{ExpiryAndTimer, Now, Timer};
+use crate::time::{ExpiryAndTimer, MonotonicDeadline, Now};
 
 /// How long an expired binding is kept once its address has left the configuration.
-const BINDING_RETENTION_MS: u64 = 7 * 86_400_000;
+const REMOVED_SUBNET_BINDING_KEEP_MS: u64 = 7 * 86_400_000;
 
 /// The part of the address pools that a node owns, and may therefore assign: the even addresses, the odd ones, or all.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
-pub(crate) enum PoolShare {
+pub(crate) enum OwnedPoolShare {
     /// The node owns every address, because the router has only one node.
     #[default]
     All,
@@ -37,7 +37,7 @@ pub(crate) enum PoolShare {
     Odd,
 }
 
-impl PoolShare {
+impl OwnedPoolShare {
     fn owns(self, address: Ipv4Addr) -> bool {
         self == Self::All || address.to_bits().is_multiple_of(2) == (self == Self::Even)
     }
@@ -59,7 +59,7 @@ pub(crate) enum Availability {
 /// The contents of the lease file.
 #[derive(Clone, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
 pub(crate) struct PersistentLeases {
-    share: PoolShare,
+    share: OwnedPoolShare,
     bindings: BTreeMap<Ipv4Addr, Binding>,
     /// The addresses whose bindings were never sent to the peer, which therefore cannot renew them.
     unreplicated: BTreeSet<Ipv4Addr>,
@@ -67,7 +67,7 @@ pub(crate) struct PersistentLeases {
     /// The Unix time until which leases from a lost lease file may still be valid.
     incomplete_until_ms: u64,
     #[serde(skip)]
-    incomplete_timer: Timer,
+    incomplete_timer: MonotonicDeadline,
 }
 
 impl PersistentLeases {
@@ -94,7 +94,7 @@ pub(crate) struct LeaseTable {
     /// The addresses whose current binding the peer has not acknowledged.
     unacknowledged: BTreeSet<Ipv4Addr>,
     /// Whether the last exchange succeeded and left the peer up to date.
-    pub(crate) is_synchronized: bool,
+    pub(crate) is_peer_up_to_date: bool,
 }
 
 impl LeaseTable {
@@ -106,7 +106,7 @@ impl LeaseTable {
             incarnation,
             peer_incarnation: None,
             unacknowledged: BTreeSet::new(),
-            is_synchronized: false,
+            is_peer_up_to_date: false,
         }
     }
 
@@ -115,20 +115,24 @@ impl LeaseTable {
         (!self.is_saved).then_some(&mut self.durable)
     }
 
-    pub(crate) fn set_saved(&mut self, is_saved: bool) {
+    pub(crate) fn set_saved_to_disk(&mut self, is_saved: bool) {
         self.is_saved = is_saved;
     }
 
-    /// Sets the addresses that this node owns. A change revokes the retirement of all bindings, and forces a full
-    /// exchange with the peer.
-    pub(crate) fn set_pool_share(&mut self, share: PoolShare) {
+    /// Sets which pool addresses this node owns. A change clears `is_retired` (the promise not to renew) on all
+    /// bindings, and forces a full exchange with the peer.
+    pub(crate) fn set_pool_share(&mut self, share: OwnedPoolShare) {
         if share != self.durable.share {
             self.durable.share = share;
             self.durable.unreplicated.clear();
             for binding in self.durable.bindings.values_mut() {
                 binding.generation += u64::from(std::mem::take(&mut binding.is_retired));
             }
-            (self.is_saved, self.is_synchronized, self.peer_incarnation) = (false, false, None);
+            (
+                self.is_saved,
+                self.is_peer_up_to_date,
+                self.peer_incarnation,
+            ) = (false, false, None);
         }
     }
 
@@ -146,7 +150,7 @@ impl LeaseTable {
         let share = self.durable.share;
         let is_owner = share.owns(address) && !self.awaits_peer_table(now_ms);
         if let Some(binding) = self.get(address) {
-            let peer_cannot_renew = share == PoolShare::All
+            let peer_cannot_renew = share == OwnedPoolShare::All
                 || binding.is_retired
                 || self.durable.unreplicated.contains(&address);
             if binding.host.id == id && !binding.is_declined {
@@ -189,7 +193,7 @@ impl LeaseTable {
         let step = 1 + self.incarnation % 1_000;
         self.modify_binding(address, |binding| {
             let [first, second] = &mut binding.grants;
-            let grant = if share == PoolShare::Odd {
+            let grant = if share == OwnedPoolShare::Odd {
                 second
             } else {
                 first
@@ -211,7 +215,8 @@ impl LeaseTable {
     /// Removes long-expired bindings of addresses that are no longer served.
     pub(crate) fn prune(&mut self, is_served: impl Fn(Ipv4Addr) -> bool, now_ms: u64) {
         let is_obsolete = |address: &Ipv4Addr, binding: &mut Binding| {
-            !binding.is_live(now_ms.saturating_sub(BINDING_RETENTION_MS)) && !is_served(*address)
+            !binding.is_live(now_ms.saturating_sub(REMOVED_SUBNET_BINDING_KEEP_MS))
+                && !is_served(*address)
         };
         for (address, _) in self.durable.bindings.extract_if(.., is_obsolete) {
             self.durable.unreplicated.remove(&address);

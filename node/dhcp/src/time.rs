@@ -1,23 +1,22 @@
 //! Monotonic lease timers, and their transfer to the peer and the lease file.
 //!
 //! A record's Unix time only orders its versions, and serves builds that have no timers. A node
-//! decides by its own [`Timer`], and passes on the time that remains.
+//! decides by its own [`MonotonicDeadline`], and passes on the time that remains.
 
 use runtime::Clock;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// The value of the monotonic clock at process start. It is large, so that earlier times can be represented.
-const MONOTONIC_ORIGIN_MS: u64 = 1 << 40;
+const MONOTONIC_MS_AT_PROCESS_START: u64 = 1 << 40;
 const DAY_MS: u64 = 86_400_000;
 /// The longest plausible span of Unix time; a longer one means a wrong clock. It exceeds any `max-lease-time`.
-pub(crate) const MAX_PLAUSIBLE_SPAN_MS: u64 = 367 * DAY_MS;
+pub(crate) const MAX_PLAUSIBLE_LEASE_SPAN_MS: u64 = 367 * DAY_MS;
 /// The smallest shift of the wall clock against the monotonic clock that counts as a clock step.
-const CLOCK_TOLERANCE_MS: u64 = 2_000;
+const CLOCK_STEP_THRESHOLD_MS: u64 = 2_000;
 
 /// The current time on both the monotonic clock and the wall clock.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Now {
-    /// The monotonic time in milliseconds.
     pub(crate) monotonic_ms: u64,
     pub(crate) unix_ms: u64,
 }
@@ -25,12 +24,12 @@ pub(crate) struct Now {
 impl Now {
     pub(crate) fn read(clock: Clock) -> Self {
         Self {
-            monotonic_ms: MONOTONIC_ORIGIN_MS + clock.now().as_nanos() / 1_000_000,
+            monotonic_ms: MONOTONIC_MS_AT_PROCESS_START + clock.now().as_nanos() / 1_000_000,
             unix_ms: clock.unix_millis(),
         }
     }
 
-    /// A reading at which both clocks show `ms`.
+    /// A time at which both the monotonic clock and the wall clock show `monotonic_ms`.
     #[cfg(test)]
     pub(crate) fn at(monotonic_ms: u64) -> Self {
         Self {
@@ -39,7 +38,6 @@ impl Now {
         }
     }
 
-    /// The Unix time of the monotonic time `at_ms`.
     pub(crate) fn to_unix_ms(self, at_ms: u64) -> u64 {
         self.unix_ms
             .saturating_add(at_ms)
@@ -50,16 +48,15 @@ impl Now {
     /// tolerance, so that both nodes show one constant value.
     pub(crate) fn unix_ms_for_display(self, at_ms: u64, recorded_ms: u64) -> u64 {
         let unix_ms = self.to_unix_ms(at_ms);
-        if unix_ms.abs_diff(recorded_ms) < CLOCK_TOLERANCE_MS {
+        if unix_ms.abs_diff(recorded_ms) < CLOCK_STEP_THRESHOLD_MS {
             recorded_ms
         } else {
             unix_ms
         }
     }
 
-    /// Whether the wall clock was set after `earlier`.
     pub(crate) fn wall_clock_stepped_since(self, earlier: Self) -> bool {
-        earlier.to_unix_ms(self.monotonic_ms).abs_diff(self.unix_ms) >= CLOCK_TOLERANCE_MS
+        earlier.to_unix_ms(self.monotonic_ms).abs_diff(self.unix_ms) >= CLOCK_STEP_THRESHOLD_MS
     }
 }
 
@@ -67,18 +64,18 @@ impl Now {
 ///
 /// Two copies of a record are the same version whatever their timers, so all timers compare equal.
 #[derive(Clone, Copy, Debug, Default, Eq)]
-pub(crate) struct Timer {
+pub(crate) struct MonotonicDeadline {
     pub(crate) ends_ms: u64,
 }
 
-impl PartialEq for Timer {
+impl PartialEq for MonotonicDeadline {
     fn eq(&self, _: &Self) -> bool {
         true
     }
 }
 
 /// A lease record's end in Unix milliseconds, paired with its monotonic timer.
-pub(crate) type ExpiryAndTimer<'a> = (u64, &'a mut Timer);
+pub(crate) type ExpiryAndTimer<'a> = (u64, &'a mut MonotonicDeadline);
 
 /// The milliseconds left on each lease timer of a peer message or the lease file, in the order of its records.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
@@ -104,14 +101,16 @@ impl RemainingTimes {
             timer.ends_ms = match self.0.get(index) {
                 Some(left_ms) => now.monotonic_ms.saturating_add_signed(*left_ms),
                 None if unix_ms == 0 => 0,
-                None if unix_ms > now.unix_ms + MAX_PLAUSIBLE_SPAN_MS => now.monotonic_ms + DAY_MS,
+                None if unix_ms > now.unix_ms + MAX_PLAUSIBLE_LEASE_SPAN_MS => {
+                    now.monotonic_ms + DAY_MS
+                }
                 None => (now.monotonic_ms + unix_ms).saturating_sub(now.unix_ms),
             };
         }
     }
 
     /// Whether the message or file contained remaining times. Older releases write none.
-    pub(crate) fn is_present(&self) -> bool {
+    pub(crate) fn has_entries(&self) -> bool {
         !self.0.is_empty()
     }
 

@@ -12,14 +12,14 @@ mod window;
 use std::collections::{BTreeSet, VecDeque};
 
 use hickory_proto::op::{MessageType, ResponseCode};
-use types::{DropReason, FlowKey, Giid, Instant, LimitHits, Protocol, Resource, Sender};
+use types::{DropReason, FlowKey, Giid, Instant, LimitHits, PacketSender, Protocol, Resource};
 use wire::build::{FrameParts, TcpHeaderSource, rebuild_frame, tcp_reset};
 use wire::{Frame, IpPacket, Payload};
 
 use self::connections::Connections;
 pub(crate) use self::queries::MAX_PENDING_QUERIES;
-use self::queries::{Forwarding, PendingQueries};
-use self::window::Window;
+use self::queries::{ForwardDecision, PendingQueries};
+use self::window::DnsmasqFlowControl;
 use crate::dns_message::{DNS_PORT, Summary};
 use crate::resolvers::AnswerLog;
 use crate::zones::Zones;
@@ -42,7 +42,7 @@ pub struct DnsCounters {
     /// Answers with an error other than NXDOMAIN.
     pub failed_answers: u64,
     /// TCP connections accepted from clients.
-    pub connections: u64,
+    pub accepted_tcp_connections: u64,
     /// TCP connections that are open now.
     pub open_connections: u64,
     /// Exits, hangs and failed starts of dnsmasq.
@@ -61,13 +61,14 @@ pub enum GeneratedFrame {
 /// Decides on each frame between the data plane and dnsmasq.
 pub struct DnsTrafficFilter {
     queries: PendingQueries,
-    connections: Connections,
-    window: Window,
-    /// The names of the DHCP clients that no other server can know.
+    accepted_tcp_connections: Connections,
+    window: DnsmasqFlowControl,
+    /// The host names of the DHCP clients, limited to names that no other DNS server can resolve.
     client_names: BTreeSet<String>,
-    /// The port empties this queue after each batch of frames.
+    /// The frames that the forwarder has generated and not yet sent. The
+    /// [`DnsmasqPacketPort`](crate::DnsmasqPacketPort) empties this queue after each batch of frames.
     generated: VecDeque<GeneratedFrame>,
-    pub(crate) limit_hits: LimitHits,
+    pub(crate) host_limit_violations: LimitHits,
     pub(crate) resolver_answers: AnswerLog,
     has_replied: bool,
     counters: DnsCounters,
@@ -77,11 +78,11 @@ impl DnsTrafficFilter {
     pub(crate) fn new() -> Self {
         Self {
             queries: PendingQueries::new(),
-            connections: Connections::new(0),
-            window: Window::default(),
+            accepted_tcp_connections: Connections::new(0),
+            window: DnsmasqFlowControl::default(),
             client_names: BTreeSet::new(),
             generated: VecDeque::new(),
-            limit_hits: LimitHits::default(),
+            host_limit_violations: LimitHits::default(),
             resolver_answers: AnswerLog::default(),
             has_replied: false,
             counters: DnsCounters::default(),
@@ -89,31 +90,33 @@ impl DnsTrafficFilter {
     }
 
     /// Forgets the queries and connections of the last dnsmasq process. The next one serves `connection_limit`.
-    pub(crate) fn restart(&mut self, connection_limit: usize) {
+    pub(crate) fn reset_for_new_dnsmasq(&mut self, connection_limit: usize) {
         *self = Self {
-            connections: Connections::new(connection_limit),
-            limit_hits: self.limit_hits.clone(),
+            accepted_tcp_connections: Connections::new(connection_limit),
+            host_limit_violations: self.host_limit_violations.clone(),
             counters: self.counters,
             ..Self::new()
         };
     }
 
-    /// Takes the names of the DHCP clients from the hosts file `hosts`.
     pub(crate) fn set_client_names(&mut self, hosts: &str, zones: &Zones) {
         let names = hosts.lines().filter_map(|line| line.split_once(' '));
         let names = names.map(|(_, name)| name.to_ascii_lowercase());
-        self.client_names = names.filter(|it| zones.is_only_local(it)).collect();
+        self.client_names = names
+            .filter(|it| zones.must_be_answered_locally(it))
+            .collect();
     }
 
-    /// Inspects a frame from `interface`, and returns whether dnsmasq gets it or the forwarder has answered it.
-    pub fn inbound(
+    /// Inspects a frame from `interface`. Returns `true` if it must be passed to dnsmasq, and `false` if the forwarder
+    /// has answered it itself.
+    pub fn admit_frame_to_dnsmasq(
         &mut self,
         interface: Giid,
         frame: &[u8],
         now: Instant,
     ) -> Result<bool, DropReason> {
         let (ip, key) = parse_flow(frame).ok_or(DropReason::Malformed)?;
-        let sender = Sender {
+        let sender = PacketSender {
             interface,
             mac: ip.src_mac,
             ip: ip.src,
@@ -138,12 +141,12 @@ impl DnsTrafficFilter {
         &mut self,
         query: &Summary,
         ip: &IpPacket,
-        sender: Sender,
+        sender: PacketSender,
         now: Instant,
     ) -> Result<bool, DropReason> {
         self.counters.queries += 1;
         // dnsmasq would forward these types, and the client would wait for an uplink to learn that no record exists.
-        let name = query.name_of_companion_query();
+        let name = query.name_if_aaaa_or_https_query();
         if name.is_some_and(|it| self.client_names.contains(&it)) {
             let reply = empty_reply(query, ip, ResponseCode::NoError);
             self.generated.extend(reply.map(GeneratedFrame::ToClient));
@@ -153,8 +156,12 @@ impl DnsTrafficFilter {
         }
         let client = ip.flow_key().ok_or(DropReason::Malformed)?.src;
         let origin = (sender, client);
-        if let Err(host) = self.queries.admit(query, origin, self.window.next(), now) {
-            self.limit_hits.record(Resource::DnsQueries, host, now);
+        if let Err(host) = self
+            .queries
+            .admit(query, origin, self.window.next_query_number(), now)
+        {
+            self.host_limit_violations
+                .record(Resource::DnsQueries, host, now);
             return Err(DropReason::DnsHostLimit);
         }
         self.window.record_sent(now);
@@ -164,20 +171,23 @@ impl DnsTrafficFilter {
     fn admit_segment(
         &mut self,
         ip: &IpPacket,
-        sender: Sender,
+        sender: PacketSender,
         now: Instant,
     ) -> Result<(), DropReason> {
-        match self
-            .connections
-            .inbound(ip, sender, now, &mut self.generated)
-        {
+        match self.accepted_tcp_connections.admit_client_segment(
+            ip,
+            sender,
+            now,
+            &mut self.generated,
+        ) {
             Ok(is_new) => {
-                self.counters.connections += u64::from(is_new);
+                self.counters.accepted_tcp_connections += u64::from(is_new);
                 Ok(())
             }
             Err(host) => {
-                self.limit_hits.record(Resource::DnsConnections, host, now);
-                let reset = reset_for(ip).map(GeneratedFrame::ToClient);
+                self.host_limit_violations
+                    .record(Resource::DnsConnections, host, now);
+                let reset = tcp_reset_for(ip).map(GeneratedFrame::ToClient);
                 self.generated.extend(reset);
                 Err(DropReason::DnsHostLimit)
             }
@@ -185,7 +195,7 @@ impl DnsTrafficFilter {
     }
 
     /// Inspects a frame from dnsmasq's namespace, and returns whether the data plane gets it.
-    pub fn outbound(&mut self, frame: &[u8], now: Instant) -> bool {
+    pub fn admit_frame_from_dnsmasq(&mut self, frame: &[u8], now: Instant) -> bool {
         let Some((ip, key)) = parse_flow(frame) else {
             return true;
         };
@@ -198,7 +208,10 @@ impl DnsTrafficFilter {
             }
             (Protocol::UDP, false) => Summary::read(udp_data(frame, &ip), MessageType::Query)
                 .is_none_or(|query| self.may_forward(&query, &ip, now)),
-            (Protocol::TCP, true) => self.connections.outbound(&ip, now, &mut self.generated),
+            (Protocol::TCP, true) => {
+                self.accepted_tcp_connections
+                    .admit_dnsmasq_segment(&ip, now, &mut self.generated)
+            }
             _ => true,
         }
     }
@@ -206,23 +219,25 @@ impl DnsTrafficFilter {
     fn record_answer(&mut self, answer: &Summary, key: &FlowKey, now: Instant) {
         self.has_replied = true;
         self.counters.answers += 1;
-        self.counters.failed_answers += u64::from(answer.is_failure());
-        if let Some((position, is_forwarded)) = self.queries.finish(answer, key.dst) {
-            self.window.record_read(position, now);
-            self.counters.local_answers += u64::from(!is_forwarded && !answer.is_failure());
+        self.counters.failed_answers += u64::from(answer.has_error_rcode());
+        if let Some((position, is_forwarded)) = self.queries.remove_answered_query(answer, key.dst)
+        {
+            self.window.record_read_by_dnsmasq(position, now);
+            self.counters.local_answers += u64::from(!is_forwarded && !answer.has_error_rcode());
         }
     }
 
     fn may_forward(&mut self, query: &Summary, ip: &IpPacket, now: Instant) -> bool {
-        match self.queries.forward(query) {
-            Forwarding::Allowed(position) => {
-                self.window.record_read(position, now);
+        match self.queries.decide_forwarding(query) {
+            ForwardDecision::Allowed(position) => {
+                self.window.record_read_by_dnsmasq(position, now);
                 self.counters.forwarded_queries += 1;
                 true
             }
-            Forwarding::Refused(hosts) => {
+            ForwardDecision::Refused(hosts) => {
                 for host in hosts {
-                    self.limit_hits.record(Resource::DnsQueries, host, now);
+                    self.host_limit_violations
+                        .record(Resource::DnsQueries, host, now);
                 }
                 let reply = empty_reply(query, ip, ResponseCode::Refused);
                 self.generated.extend(reply.map(GeneratedFrame::ToDnsmasq));
@@ -231,31 +246,33 @@ impl DnsTrafficFilter {
         }
     }
 
-    /// If dnsmasq has enough unread queries, the time until which it should get no further frame.
-    pub fn paused_until(&mut self, now: Instant) -> Option<Instant> {
-        self.window.paused_until(now)
+    /// The time until which no further frame should be passed to dnsmasq, because it has too many unread queries;
+    /// `None` if frames may pass.
+    pub fn input_paused_until(&mut self, now: Instant) -> Option<Instant> {
+        self.window.input_paused_until(now)
     }
 
     /// Takes the next frame that the forwarder has generated.
-    pub fn next_generated(&mut self) -> Option<GeneratedFrame> {
+    pub fn next_generated_frame(&mut self) -> Option<GeneratedFrame> {
         self.generated.pop_front()
     }
 
     /// Forgets the queries that dnsmasq has given up, and resets idle connections.
     pub(crate) fn expire(&mut self, now: Instant) {
         self.queries.expire(now);
-        self.connections.expire(now, &mut self.generated);
+        self.accepted_tcp_connections
+            .expire(now, &mut self.generated);
     }
 
     /// Whether dnsmasq has answered a client since the last call.
-    pub(crate) fn take_has_answered_client(&mut self) -> bool {
+    pub(crate) fn take_client_answered_flag(&mut self) -> bool {
         std::mem::take(&mut self.has_replied)
     }
 
     pub(crate) fn counters(&self) -> DnsCounters {
         DnsCounters {
             pending_queries: self.queries.len() as u64,
-            open_connections: self.connections.len() as u64,
+            open_connections: self.accepted_tcp_connections.len() as u64,
             ..self.counters
         }
     }
@@ -273,7 +290,7 @@ fn udp_data<'a>(frame: &'a [u8], ip: &IpPacket) -> &'a [u8] {
     let Payload::Udp { payload_len, .. } = ip.payload else {
         return &[];
     };
-    let start = ip.layout.l4 + wire::udp::HEADER_LEN;
+    let start = ip.layout.l4_offset + wire::udp::HEADER_LEN;
     let data = frame.get(start..start + usize::from(payload_len));
     data.unwrap_or_default()
 }
@@ -300,7 +317,7 @@ const NO_TCP_HEADER: TcpHeaderSource<'static> = TcpHeaderSource::Original {
 };
 
 /// Builds the reset that ends the connection at the sender of `segment`.
-fn reset_for(segment: &IpPacket) -> Option<Vec<u8>> {
+fn tcp_reset_for(segment: &IpPacket) -> Option<Vec<u8>> {
     let mut frame = Vec::new();
     tcp_reset(&mut frame, segment).then_some(frame)
 }

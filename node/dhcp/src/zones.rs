@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use config::valid::{Dhcp, DnsDomain, DnsNames, NetworkInterface, Router};
+use config::valid::{DhcpRole, DnsDomain, DnsOverrides, NetworkInterface, Router};
 use ipnet::IpNet;
 
 /// The address blocks that have no reverse zone on the Internet (RFC 6303, RFC 6598 and RFC 2544).
-const UNDELEGATED_BLOCKS: [&str; 10] = [
+const PREFIXES_WITHOUT_PUBLIC_RDNS: [&str; 10] = [
     "10.0.0.0/8",
     "100.64.0.0/10",
     "172.16.0.0/12",
@@ -23,11 +23,11 @@ const UNDELEGATED_BLOCKS: [&str; 10] = [
 /// The DNS forwarder's domains and records, both configured and implied.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub(crate) struct Zones {
-    pub(crate) names: DnsNames,
+    pub(crate) names: DnsOverrides,
     /// The reverse zones of the served subnets, for which no other server can have an answer.
     pub(crate) local_reverse_domains: BTreeSet<String>,
-    /// Whether an upstream resolver belongs to the site. A directory server knows more about local names than the
-    /// forwarder does.
+    /// Whether an upstream resolver is inside the site. Such a resolver, for example a directory server, knows more
+    /// about local names than the forwarder does.
     has_site_resolver: bool,
 }
 
@@ -36,7 +36,10 @@ impl Zones {
         let mut zones = Self {
             names: router.dns.clone(),
             local_reverse_domains: BTreeSet::new(),
-            has_site_resolver: router.resolvers.iter().any(|it| is_in_site(router, *it)),
+            has_site_resolver: router
+                .upstream_dns_servers
+                .iter()
+                .any(|it| is_internal_resolver(router, *it)),
         };
         let is_served = |it: &&NetworkInterface| {
             !is_uplink(it) && (it.dns_forwarder || it.dhcp.server().is_some())
@@ -46,16 +49,17 @@ impl Zones {
             .filter(is_served)
             .flat_map(subnets_of);
         let reverse = subnets.filter(is_undelegated).flat_map(reverse_zones);
-        zones.local_reverse_domains = reverse.filter(|it| zones.is_only_local(it)).collect();
+        zones.local_reverse_domains = reverse
+            .filter(|it| zones.must_be_answered_locally(it))
+            .collect();
         zones
     }
 
     /// Whether no other server can know `name`, which belongs to a DHCP client or to a served subnet.
-    pub(crate) fn is_only_local(&self, name: &str) -> bool {
-        !self.has_site_resolver && self.names.domain_of(name).is_none()
+    pub(crate) fn must_be_answered_locally(&self, name: &str) -> bool {
+        !self.has_site_resolver && self.names.longest_matching_domain(name).is_none()
     }
 
-    /// Each domain that has servers of its own, with these servers.
     pub(crate) fn domain_servers(&self) -> impl Iterator<Item = (&str, &[IpAddr])> {
         let domains = self.names.domains.iter();
         domains.filter_map(|(name, domain)| match domain {
@@ -66,7 +70,7 @@ impl Zones {
 }
 
 fn is_uplink(interface: &NetworkInterface) -> bool {
-    interface.source_nat || interface.dhcp == Dhcp::Client
+    interface.source_nat || interface.dhcp == DhcpRole::Client
 }
 
 fn subnets_of(interface: &NetworkInterface) -> impl Iterator<Item = IpNet> {
@@ -76,9 +80,9 @@ fn subnets_of(interface: &NetworkInterface) -> impl Iterator<Item = IpNet> {
 
 /// Whether `resolver` is in the subnet of an inner interface, or has a private address that may be routed inside the
 /// site.
-fn is_in_site(router: &Router, resolver: IpAddr) -> bool {
+fn is_internal_resolver(router: &Router, resolver: IpAddr) -> bool {
     let is_behind = |interface: &&NetworkInterface| {
-        interface.leased_resolvers.contains(&resolver)
+        interface.dns_servers_from_dhcp.contains(&resolver)
             || subnets_of(interface).any(|it| it.contains(&resolver))
     };
     if let Some(interface) = router.all_interfaces().find(is_behind) {
@@ -95,7 +99,9 @@ fn is_in_site(router: &Router, resolver: IpAddr) -> bool {
 }
 
 fn is_undelegated(subnet: &IpNet) -> bool {
-    let mut blocks = UNDELEGATED_BLOCKS.into_iter().flat_map(str::parse::<IpNet>);
+    let mut blocks = PREFIXES_WITHOUT_PUBLIC_RDNS
+        .into_iter()
+        .flat_map(str::parse::<IpNet>);
     blocks.any(|it| it.contains(subnet))
 }
 
@@ -124,7 +130,7 @@ pub(crate) mod tests {
     use super::*;
     use crate::plan::Plan;
 
-    const SITE: &str = "name lab
+    const SITE_CONFIG: &str = "name lab
 router r node a device-interface lan interface-name lan0
 router r node a device-interface wan interface-name wan0
 router r node a device-interface lan network-interface lan dns-forwarder true
@@ -136,7 +142,7 @@ router r routing default-instance static-route 10.0.0.0/8 1 next-hop 192.0.2.9";
     /// The plan of a router with a DNS forwarder on 192.0.2.1/24, and `lines` below its `dns`.
     pub(crate) fn plan_with(lines: &str) -> Plan {
         let more = lines.split("; ").map(|it| format!("router r dns {it}"));
-        let all = SITE.lines().map(str::to_owned).chain(more);
+        let all = SITE_CONFIG.lines().map(str::to_owned).chain(more);
         let all: Vec<_> = all.map(|it| format!("config authority {it}\n")).collect();
         let valid = config::check(&all.concat()).unwrap();
         let router = &valid.routers()[0];
@@ -163,7 +169,7 @@ router r routing default-instance static-route 10.0.0.0/8 1 next-hop 192.0.2.9";
     }
 
     #[test]
-    fn local_names_still_reach_a_directory_server() {
+    fn local_names_are_forwarded_if_an_internal_dns_server_is_configured() {
         for (lines, is_name_local, is_reverse_local) in [
             ("server 203.0.113.10", true, true),
             ("server 198.51.100.53", true, true),
@@ -173,8 +179,8 @@ router r routing default-instance static-route 10.0.0.0/8 1 next-hop 192.0.2.9";
             ("domain office.example server 192.0.2.53", false, true),
             ("domain 192.in-addr.arpa local false", true, false),
         ] {
-            let zones = plan_with(lines).zones;
-            let found = zones.is_only_local("desk.office.example");
+            let zones = plan_with(lines).dns_zones;
+            let found = zones.must_be_answered_locally("desk.office.example");
             assert_eq!(found, is_name_local, "{lines}");
             let expected = is_reverse_local.then(|| "2.0.192.in-addr.arpa".to_owned());
             let expected: BTreeSet<_> = expected.into_iter().collect();

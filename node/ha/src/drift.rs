@@ -1,7 +1,7 @@
 //! Detects and classifies differences between two session tables.
 //!
 //! ```text
-//! each second: simultaneous digests of both tables ─► DriftMonitor::sample ─► shards to list
+//! each second: simultaneous digests of both tables ─► SessionTableDriftMonitor ─► shards to list
 //! listed: compare ─► Suspects ─► those unchanged at a later sample are drift, and are repaired
 //! ```
 //!
@@ -13,19 +13,20 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use types::{DIGEST_SHARDS, Epoch, Instant, SessionId, SessionTableDigest, ShardDigest};
+use types::{DIGEST_SHARD_COUNT, Epoch, Instant, SessionId, SessionTableDigest, ShardDigest};
 
-/// Number of consecutive samples in which a shard must differ before its sessions are listed, with changes in flight.
-const MISMATCH_SAMPLES: u8 = 3;
+/// The number of consecutive samples in which a shard must differ before its sessions are compared one by one. It
+/// applies while changes may be in flight.
+const MISMATCHES_BEFORE_FULL_COMPARE: u8 = 3;
 /// Maximum number of shards whose sessions are listed and compared in one audit: a quarter of the table.
-const MAX_SHARDS_PER_LISTING: usize = 256;
+const MAX_SHARDS_COMPARED_PER_AUDIT: usize = 256;
 
 /// The (epoch, version) of a session record. Of two records, the one with the higher rank wins.
 pub type EpochAndVersion = (Epoch, u32);
 
 /// Whether the digests of two session tables describe the same instant.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum DigestConsistency {
+pub enum DigestTiming {
     /// Both digests were taken at the same log position, with no changes in flight.
     Exact,
     /// Changes may be in flight from one table to the other.
@@ -47,7 +48,7 @@ pub struct TableEquality {
 
 /// Compares the digests of two session tables across successive samples.
 #[derive(Clone, Debug)]
-pub struct DriftMonitor {
+pub struct SessionTableDriftMonitor {
     shards: Vec<ShardState>,
 }
 
@@ -62,21 +63,21 @@ struct ShardState {
     verified_at: Option<Instant>,
 }
 
-impl Default for DriftMonitor {
+impl Default for SessionTableDriftMonitor {
     fn default() -> Self {
         Self {
-            shards: vec![ShardState::default(); DIGEST_SHARDS],
+            shards: vec![ShardState::default(); DIGEST_SHARD_COUNT],
         }
     }
 }
 
-impl DriftMonitor {
+impl SessionTableDriftMonitor {
     /// Compares the next pair of digests, and updates the state of each shard.
-    pub fn sample(
+    pub fn compare_digests(
         &mut self,
         here: &SessionTableDigest,
         there: &SessionTableDigest,
-        precision: DigestConsistency,
+        precision: DigestTiming,
         now: Instant,
     ) -> TableEquality {
         let mut equality = TableEquality::default();
@@ -97,12 +98,12 @@ impl DriftMonitor {
                     0
                 };
                 match precision {
-                    DigestConsistency::InFlight
-                        if shard.unchanged_mismatches < MISMATCH_SAMPLES =>
+                    DigestTiming::InFlight
+                        if shard.unchanged_mismatches < MISMATCHES_BEFORE_FULL_COMPARE =>
                     {
                         equality.moving += 1;
                     }
-                    DigestConsistency::InFlight | DigestConsistency::Exact => {
+                    DigestTiming::InFlight | DigestTiming::Exact => {
                         equality.different += 1;
                     }
                 }
@@ -114,10 +115,10 @@ impl DriftMonitor {
     }
 
     /// The shards whose sessions should be listed and compared, least recently verified first.
-    pub fn shards_to_compare(&self, precision: DigestConsistency) -> Vec<usize> {
+    pub fn shards_to_compare(&self, precision: DigestTiming) -> Vec<usize> {
         let least = match precision {
-            DigestConsistency::Exact => 1,
-            DigestConsistency::InFlight => MISMATCH_SAMPLES,
+            DigestTiming::Exact => 1,
+            DigestTiming::InFlight => MISMATCHES_BEFORE_FULL_COMPARE,
         };
         let shards = self.shards.iter().enumerate();
         let mut shards: Vec<_> = shards
@@ -125,7 +126,7 @@ impl DriftMonitor {
             .map(|(number, shard)| (shard.verified_at, number))
             .collect();
         shards.sort_unstable();
-        shards.truncate(MAX_SHARDS_PER_LISTING);
+        shards.truncate(MAX_SHARDS_COMPARED_PER_AUDIT);
         shards.into_iter().map(|(_, number)| number).collect()
     }
 
@@ -144,9 +145,9 @@ pub struct DifferingSession {
     /// The ID of the session.
     pub id: SessionId,
     /// The (epoch, version) of the record in the session processors; `None` if they have none.
-    pub installed: Option<EpochAndVersion>,
+    pub data_plane_version: Option<EpochAndVersion>,
     /// The (epoch, version) of the committed record; `None` if there is none.
-    pub committed: Option<EpochAndVersion>,
+    pub committed_version: Option<EpochAndVersion>,
 }
 
 /// How a session's installed record differs from the committed one.
@@ -165,7 +166,7 @@ pub enum Difference {
 impl DifferingSession {
     /// Classifies how the installed record differs from the committed one; `None` for equal epoch and version.
     pub fn difference(&self) -> Option<Difference> {
-        match (self.installed, self.committed) {
+        match (self.data_plane_version, self.committed_version) {
             (None, Some(_)) => Some(Difference::Missing),
             (Some(_), None) => Some(Difference::Uncommitted),
             (Some(held), Some(committed)) if held < committed => Some(Difference::Older),
@@ -202,43 +203,45 @@ impl DifferenceCounts {
 
 /// Returns the sessions whose epoch or version differs between `installed` and `committed`, ordered by ID.
 pub fn find_differing_sessions(
-    installed: impl IntoIterator<Item = (SessionId, EpochAndVersion)>,
-    committed: impl IntoIterator<Item = (SessionId, EpochAndVersion)>,
+    data_plane_version: impl IntoIterator<Item = (SessionId, EpochAndVersion)>,
+    committed_version: impl IntoIterator<Item = (SessionId, EpochAndVersion)>,
 ) -> Vec<DifferingSession> {
     let mut sessions: BTreeMap<SessionId, (Option<EpochAndVersion>, Option<EpochAndVersion>)> =
         BTreeMap::new();
-    for (id, rank) in installed {
+    for (id, rank) in data_plane_version {
         sessions.entry(id).or_default().0 = Some(rank);
     }
-    for (id, rank) in committed {
+    for (id, rank) in committed_version {
         sessions.entry(id).or_default().1 = Some(rank);
     }
     sessions
         .into_iter()
-        .map(|(id, (installed, committed))| DifferingSession {
-            id,
-            installed,
-            committed,
-        })
+        .map(
+            |(id, (data_plane_version, committed_version))| DifferingSession {
+                id,
+                data_plane_version,
+                committed_version,
+            },
+        )
         .filter(|suspect| suspect.difference().is_some())
         .collect()
 }
 
 /// Whether sessions that differed at `since` can be rechecked at `now`, because all changes then in flight have
 /// arrived. `oldest` is the age of the oldest change still in flight.
-pub fn is_ready_for_recheck(
+pub fn have_in_flight_changes_arrived(
     since: Instant,
     now: Instant,
     oldest: Duration,
-    precision: DigestConsistency,
+    precision: DigestTiming,
 ) -> bool {
     /// Upper bound on the time that a change takes from a session processor to the Raft proposer.
-    const MAX_PUBLISH_DELAY: Duration = Duration::from_secs(2);
+    const MAX_DELAY_TO_RAFT_PROPOSER: Duration = Duration::from_secs(2);
     match precision {
-        DigestConsistency::Exact => true,
-        DigestConsistency::InFlight => {
+        DigestTiming::Exact => true,
+        DigestTiming::InFlight => {
             let waited = now.saturating_since(since);
-            waited >= MAX_PUBLISH_DELAY && oldest < waited
+            waited >= MAX_DELAY_TO_RAFT_PROPOSER && oldest < waited
         }
     }
 }

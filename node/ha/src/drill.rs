@@ -10,9 +10,9 @@ use serde::{Deserialize, Serialize};
 use types::{Giid, Instant};
 
 /// Minimum duration over which packet rates are measured.
-pub const RATE_WINDOW: Duration = Duration::from_millis(500);
+pub const PACKET_RATE_WINDOW: Duration = Duration::from_millis(500);
 /// The minimum packet rate before a drill (a trial switchover) for which an interface's loss is evaluated.
-const MIN_PACKETS_PER_SECOND: u64 = 50;
+const MIN_PPS_TO_MEASURE_LOSS: u64 = 50;
 
 /// A sample of the packets received and not dropped on each interface of a node since it started.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
@@ -25,7 +25,7 @@ pub struct PacketCounts {
 
 /// The packet loss on one interface, relative to its rate before a drill (a trial switchover).
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Loss {
+pub struct InterfacePacketLoss {
     /// The interface on which the packet rate fell.
     pub interface: Giid,
     /// The decrease of the packet rate, in percent.
@@ -45,7 +45,7 @@ impl PacketLossMeter {
     pub fn new(interfaces: &[Giid], [first, last]: [&PacketCounts; 2]) -> Self {
         let rate_of = |id: &Giid| Some((*id, packet_rate(*id, first, last)?));
         let rates = interfaces.iter().filter_map(rate_of);
-        let busy = rates.filter(|(_, rate)| *rate >= MIN_PACKETS_PER_SECOND);
+        let busy = rates.filter(|(_, rate)| *rate >= MIN_PPS_TO_MEASURE_LOSS);
         Self {
             baseline: busy.collect(),
             window_start: None,
@@ -59,12 +59,12 @@ impl PacketLossMeter {
         self
     }
 
-    /// Adds a sample of packet counts. Once `RATE_WINDOW` has passed, returns the highest loss of any interface in it.
-    pub fn add_sample(&mut self, sample: &PacketCounts) -> Option<Loss> {
+    /// Adds a sample of packet counts. Once `PACKET_RATE_WINDOW` has passed, returns the highest loss of any interface in it.
+    pub fn add_sample(&mut self, sample: &PacketCounts) -> Option<InterfacePacketLoss> {
         // The clock and counters of a restarted node begin at zero.
         self.window_start.take_if(|since| since.at > sample.at);
         let since = self.window_start.get_or_insert_with(|| sample.clone());
-        if sample.at - since.at < RATE_WINDOW {
+        if sample.at - since.at < PACKET_RATE_WINDOW {
             return None;
         }
         let since = core::mem::replace(since, sample.clone());
@@ -72,10 +72,10 @@ impl PacketLossMeter {
     }
 
     /// The worst loss between two samples of either node; `None` if no interface has a baseline.
-    pub fn worst_loss(&self, [first, last]: [&PacketCounts; 2]) -> Option<Loss> {
+    pub fn worst_loss(&self, [first, last]: [&PacketCounts; 2]) -> Option<InterfacePacketLoss> {
         let losses = self.baseline.iter().filter_map(|(interface, usual)| {
             let missing = usual.saturating_sub(packet_rate(*interface, first, last)?);
-            Some(Loss {
+            Some(InterfacePacketLoss {
                 interface: *interface,
                 percent: u8::try_from(missing.saturating_mul(100) / usual).unwrap_or(100),
             })
@@ -109,7 +109,7 @@ mod tests {
         }
     }
 
-    fn gauge_with_baseline(lan: u64, wan: u64) -> PacketLossMeter {
+    fn loss_meter_with_baseline(lan: u64, wan: u64) -> PacketLossMeter {
         PacketLossMeter::new(
             &[LAN, WAN],
             [&packet_counts(0, 0, 0), &packet_counts(1_000, lan, wan)],
@@ -118,7 +118,7 @@ mod tests {
 
     #[test]
     fn rate_drop_on_one_interface_is_reported_as_loss() {
-        let mut gauge = gauge_with_baseline(1_000, 1_000);
+        let mut gauge = loss_meter_with_baseline(1_000, 1_000);
         assert_eq!(gauge.add_sample(&packet_counts(7_000, 40, 40)), None);
         assert_eq!(
             gauge.add_sample(&packet_counts(7_400, 440, 440)),
@@ -129,7 +129,7 @@ mod tests {
             .add_sample(&packet_counts(7_500, 560, 540))
             .map(|loss| loss.percent);
         assert_eq!(percent, Some(0));
-        let loss = Loss {
+        let loss = InterfacePacketLoss {
             interface: WAN,
             percent: 80,
         };
@@ -142,7 +142,7 @@ mod tests {
     #[test]
     fn quiet_interfaces_and_those_of_other_groups_are_ignored() {
         let silence = [&packet_counts(0, 0, 0), &packet_counts(500, 0, 0)];
-        assert_eq!(gauge_with_baseline(49, 49).worst_loss(silence), None);
+        assert_eq!(loss_meter_with_baseline(49, 49).worst_loss(silence), None);
         let of_lan = PacketLossMeter::new(
             &[LAN],
             [&packet_counts(0, 0, 0), &packet_counts(1_000, 0, 1_000)],
@@ -152,7 +152,7 @@ mod tests {
 
     #[test]
     fn measurement_window_restarts_when_the_node_restarts() {
-        let mut gauge = gauge_with_baseline(1_000, 1_000);
+        let mut gauge = loss_meter_with_baseline(1_000, 1_000);
         gauge.add_sample(&packet_counts(9_000, 9_000, 9_000));
         assert_eq!(gauge.add_sample(&packet_counts(100, 0, 0)), None);
         let percent = gauge

@@ -19,11 +19,11 @@ pub struct DetectionTimers {
     /// The VRRP advertisement interval.
     pub advert_interval: Duration,
     /// The detection time of liveness probes or BFD between the nodes, while either works on every interface.
-    pub detection_time: Option<Duration>,
+    pub probe_or_bfd_detection_time: Option<Duration>,
     /// The standby's `Skew_Time`, which depends on its priority (RFC 9568 §6.1).
     pub skew_time: Duration,
     /// How long the standby delays its takeover while it may be receiving only the active node's dual-active probes.
-    pub dual_active_probe_delay: Duration,
+    pub takeover_delay_if_only_probes_arrive: Duration,
 }
 
 impl DetectionTimers {
@@ -35,25 +35,25 @@ impl DetectionTimers {
             self.advert_interval * 3
         };
         let by_timers = silence + self.skew_time;
-        self.detection_time
+        self.probe_or_bfd_detection_time
             .map_or(by_timers, |time| time.min(by_timers))
-            .max(self.dual_active_probe_delay)
+            .max(self.takeover_delay_if_only_probes_arrive)
     }
 }
 
 /// Inputs to the prediction of what each single failure would cause.
 #[derive(Clone, Copy, Debug)]
-pub struct ExplainInputs<'a> {
+pub struct FailurePredictionInputs<'a> {
     /// The status of both nodes.
-    pub facts: &'a PairFacts,
+    pub pair_facts: &'a PairFacts,
     /// The number of current sessions; `None` if the active peer's sessions are not replicated to this node.
-    pub sessions: Option<u64>,
+    pub session_count: Option<u64>,
     /// The names of the shared interfaces.
     pub interfaces: &'a [Name],
     /// The timers that determine how fast a failed node is detected.
     pub timers: DetectionTimers,
     /// A shared interface on which the peer replies to probes although its heartbeats are missing on all HA links.
-    pub peer_reply_interface: Option<&'a Name>,
+    pub interface_where_peer_still_replies: Option<&'a Name>,
 }
 
 /// A component of the HA pair whose failure is predicted.
@@ -85,7 +85,6 @@ pub struct FailurePrediction {
 }
 
 impl FailurePrediction {
-    /// Builds the prediction for a failure that interrupts no traffic.
     fn harmless(component: Component, effect: String) -> Self {
         Self {
             component,
@@ -106,15 +105,15 @@ impl FailurePrediction {
     }
 }
 
-/// Predicts the effect of each component's failure, most severe first. Total and pure.
-pub fn predict_failures(site: &ExplainInputs<'_>) -> Vec<FailurePrediction> {
-    let facts = site.facts;
+/// Predicts the effect of each component's failure, most severe first. It has no side effects and cannot fail.
+pub fn predict_failures(site: &FailurePredictionInputs<'_>) -> Vec<FailurePrediction> {
+    let facts = site.pair_facts;
     let here = &facts.local;
     let there = facts.peer.as_ref();
     let there_name = there.map_or("the other node", |peer| &*peer.name);
     let report = there.and_then(|peer| peer.report.as_ref());
     let is_active = here.active.is_some();
-    if !is_active && there.is_none_or(|peer| peer.has_heartbeats && peer.active.is_none()) {
+    if !is_active && there.is_none_or(|peer| peer.has_heartbeats && peer.active_epoch.is_none()) {
         return site.predict_without_active_node();
     }
     let (active, standby) = if is_active {
@@ -144,10 +143,10 @@ pub fn predict_failures(site: &ExplainInputs<'_>) -> Vec<FailurePrediction> {
     all
 }
 
-impl ExplainInputs<'_> {
+impl FailurePredictionInputs<'_> {
     /// The predictions while no node is active: no failure changes anything.
     fn predict_without_active_node(&self) -> Vec<FailurePrediction> {
-        let facts = self.facts;
+        let facts = self.pair_facts;
         let there = facts.peer.iter().map(|peer| &peer.name);
         let nodes = core::iter::once(&facts.local.name).chain(there);
         let effect = "no change: no node is forwarding; see 'tandem show ha'";
@@ -160,23 +159,27 @@ impl ExplainInputs<'_> {
     fn predict_active_failure(&self, name: &str, target: &FailoverTarget) -> FailurePrediction {
         let component = Component::Active(name.to_owned());
         if !target.can_forward {
-            let effect = match self.facts.peer {
+            let effect = match self.pair_facts.peer {
                 Some(_) => "forwarding stops until it recovers",
                 None => {
                     "forwarding stops until it recovers, unless another router has the same virtual addresses"
                 }
             };
-            return FailurePrediction::outage(component, effect.to_owned(), self.sessions);
+            return FailurePrediction::outage(component, effect.to_owned(), self.session_count);
         }
-        let has_ha_link = self.facts.links.iter().any(|link| link.up);
+        let has_ha_link = self.pair_facts.links.iter().any(|link| link.up);
         // A node with a link down delays its takeover, so that other routers can go first.
-        let fault_delay = match target.unready_role {
+        let fault_delay = match target.role_if_not_ready {
             Some(NodeRole::Failed) => self.timers.advert_interval * 5,
             Some(_) | None => Duration::ZERO,
         };
         FailurePrediction {
             component,
-            effect: format!("{}{}", target.takeover_effect(), self.quorum_loss_suffix()),
+            effect: format!(
+                "{}{}",
+                target.describe_takeover_and_losses(),
+                self.quorum_loss_message_suffix()
+            ),
             outage_time: target
                 .outage_duration(self.timers.takeover_time(has_ha_link) + fault_delay),
             sessions_lost: target.sessions_lost,
@@ -194,21 +197,21 @@ impl ExplainInputs<'_> {
             .interfaces_using_standby_links()
             .map(Name::as_str)
             .collect();
-        if !borrowed.is_empty() && self.facts.links.iter().any(|link| link.up) {
+        if !borrowed.is_empty() && self.pair_facts.links.iter().any(|link| link.up) {
             let borrowed = borrowed.join(" and ");
             let effect = format!(
                 "node {active} uses its link on {borrowed}: traffic there stops until either is repaired"
             );
-            return FailurePrediction::outage(part, effect, self.sessions);
+            return FailurePrediction::outage(part, effect, self.session_count);
         }
-        let suffix = self.quorum_loss_suffix();
+        let suffix = self.quorum_loss_message_suffix();
         let effect = format!("node {active} keeps forwarding, unprotected{suffix}");
         FailurePrediction::harmless(part, effect)
     }
 
     /// A message suffix saying that a node failure also loses the quorum; empty if a healthy witness votes.
-    fn quorum_loss_suffix(&self) -> &'static str {
-        let witness = self.facts.witness.as_ref();
+    fn quorum_loss_message_suffix(&self) -> &'static str {
+        let witness = self.pair_facts.witness.as_ref();
         if witness.is_some_and(|witness| witness.is_voter && witness.fault.is_none()) {
             ""
         } else {

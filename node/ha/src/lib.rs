@@ -26,4 +26,4 @@ pub mod timeline;
 pub mod verdict;
 
 pub use readiness::{NodeRole, NotReadyReason, ReadinessAssessment, ReadinessFacts};
-pub use timeline::{ActiveRoleExit, Failover, Timeline};
+pub use timeline::{ActiveRoleExit, Failover, FailoverHistory};

@@ -11,7 +11,7 @@ use types::{Giid, Name};
 
 /// The base priority penalty of a node with a service fault: the smallest value that outweighs any difference between
 /// VRRP priorities.
-const BASE_PRIORITY_PENALTY: u16 = 254;
+const MIN_SERVICE_FAULT_PRIORITY_PENALTY: u16 = 254;
 
 /// The effect of a service fault on readiness and role placement, least severe first.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
@@ -95,6 +95,6 @@ pub fn fault_penalty(faults: &[ServiceFault]) -> u16 {
     };
     match sum(FaultImpact::Essential, 40) + sum(FaultImpact::Auxiliary, 12) {
         0 => 0,
-        sum => BASE_PRIORITY_PENALTY + sum,
+        sum => MIN_SERVICE_FAULT_PRIORITY_PENALTY + sum,
     }
 }

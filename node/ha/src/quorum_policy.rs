@@ -30,13 +30,13 @@ mod tests;
 pub use reason::{QuorumDecision, WaitReason};
 
 /// A loss of quorum shorter than this is attributed to an election or a slow disk.
-pub const ELECTION_GRACE: Duration = Duration::from_secs(2);
+pub const TOLERATED_QUORUM_LOSS_TIME: Duration = Duration::from_secs(2);
 /// A longer gap between two samples means that this node was stalled.
-const STALL_THRESHOLD: Duration = Duration::from_millis(500);
+const LOCAL_STALL_DETECTION_THRESHOLD: Duration = Duration::from_millis(500);
 /// Minimum wait after a stall, so that packets queued in the kernel are received first.
-const POST_STALL_DELAY: Duration = Duration::from_secs(1);
+const FORCE_QUORUM_DELAY_AFTER_STALL: Duration = Duration::from_secs(1);
 /// Delay before forcing a quorum again if the previous attempt had no effect.
-const FORCE_RETRY_INTERVAL: Duration = Duration::from_secs(2);
+const FORCE_QUORUM_RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// What a node does when the control group has no quorum.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
@@ -127,7 +127,7 @@ impl ForceQuorumMachine {
         self.decision = decision;
         if self.decision == QuorumDecision::Forcing {
             let tried_at = self.last_forced_at;
-            let due = tried_at.is_none_or(|tried| now - tried >= FORCE_RETRY_INTERVAL);
+            let due = tried_at.is_none_or(|tried| now - tried >= FORCE_QUORUM_RETRY_INTERVAL);
             if let Some(since) = self.silent_since.filter(|_| due) {
                 self.last_forced_at = Some(now);
                 let silent_for = now - since;
@@ -147,7 +147,7 @@ impl ForceQuorumMachine {
         }
         let since = self.silent_since.unwrap_or(now);
         let gap = now - self.last_sample_at.unwrap_or(now);
-        self.silent_since = Some(if gap > STALL_THRESHOLD {
+        self.silent_since = Some(if gap > LOCAL_STALL_DETECTION_THRESHOLD {
             self.silence_start_without_stall(since, gap, now)
         } else {
             since
@@ -161,8 +161,8 @@ impl ForceQuorumMachine {
             QuorumLossPolicy::Survive { hold } => hold,
             QuorumLossPolicy::Witness | QuorumLossPolicy::Freeze => Duration::ZERO,
         };
-        // At least `POST_STALL_DELAY` of the hold time remains, however long the peer has been silent.
-        let counted = silent.min(hold.saturating_sub(POST_STALL_DELAY));
+        // At least `FORCE_QUORUM_DELAY_AFTER_STALL` of the hold time remains, however long the peer has been silent.
+        let counted = silent.min(hold.saturating_sub(FORCE_QUORUM_DELAY_AFTER_STALL));
         let counted_ns = u64::try_from(counted.as_nanos()).unwrap_or(u64::MAX);
         Instant::from_nanos(now.as_nanos().saturating_sub(counted_ns))
     }
@@ -173,8 +173,8 @@ impl ForceQuorumMachine {
         };
         let lacking = now - lacking_since;
         let mut reasons = Vec::new();
-        if lacking < ELECTION_GRACE {
-            let left = ELECTION_GRACE.saturating_sub(lacking);
+        if lacking < TOLERATED_QUORUM_LOSS_TIME {
+            let left = TOLERATED_QUORUM_LOSS_TIME.saturating_sub(lacking);
             reasons.push(WaitReason::Election { left });
         }
         let hold = match self.policy {

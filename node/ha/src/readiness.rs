@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use types::{Epoch, Name, Revision};
 
 /// The largest replication lag at which a node still counts as ready.
-pub const MAX_LAG: Duration = Duration::from_secs(1);
+pub const MAX_READY_REPLICATION_LAG: Duration = Duration::from_secs(1);
 
 /// The HA state of a node, as shown to operators.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
@@ -70,15 +70,15 @@ pub struct TableSummary {
 
 /// The local view of one Raft group.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct GroupFacts {
+pub struct RaftGroupFacts {
     /// Why the Raft group has stopped on this node, if it has.
-    pub stopped: Option<String>,
+    pub stop_reason: Option<String>,
     /// Whether the group has a known leader.
     pub has_leader: bool,
     /// Whether this node is a voter. A returning node is a learner first.
     pub is_voter: bool,
     /// How long committed entries have been waiting to be applied here.
-    pub lag: Duration,
+    pub apply_lag: Duration,
 }
 
 /// The inputs from which a node's HA state and readiness are computed.
@@ -91,19 +91,19 @@ pub struct ReadinessFacts {
     /// The epoch under which this node forwards; `None` on standby.
     pub active_epoch: Option<Epoch>,
     /// The number of redundancy groups for which this node is standby; 0 unless there are several groups.
-    pub standby_groups: usize,
+    pub standby_redundancy_group_count: usize,
     /// Whether the peer's heartbeats have recently arrived on any HA link.
     pub is_peer_reachable: bool,
     /// The local status of the control group.
-    pub control_group: GroupFacts,
+    pub control_raft_group: RaftGroupFacts,
     /// The local status of the state group.
-    pub state_group: GroupFacts,
+    pub session_raft_group: RaftGroupFacts,
     /// Whether the state group was recreated and the peer is still republishing its sessions.
-    pub is_peer_republishing: bool,
+    pub is_peer_resending_sessions: bool,
     /// Whether heartbeats show the peer as active while its Raft messages, which carry its sessions, do not arrive.
     pub is_active_peer_unresponsive: bool,
     /// The remaining VRRP hold time after startup.
-    pub remaining_startup_hold: Duration,
+    pub remaining_vrrp_startup_delay: Duration,
     /// Interfaces of the redundancy group that are down.
     pub interfaces_down: Vec<Name>,
     /// A description of each service or VLAN that does not work on this node.
@@ -111,9 +111,9 @@ pub struct ReadinessFacts {
     /// Why the Raft store cannot write, if it cannot.
     pub storage_error: Option<String>,
     /// The committed session table, as applied on this node.
-    pub committed_table: TableSummary,
+    pub committed_sessions: TableSummary,
     /// The sessions installed in this node's session processors.
-    pub installed_table: TableSummary,
+    pub data_plane_sessions: TableSummary,
 }
 
 /// Why a node is not ready.
@@ -144,7 +144,7 @@ pub enum NotReadyReason {
     },
     /// The state group has not made this node a voter yet.
     NotYetVoter,
-    /// Session replication lags by more than `MAX_LAG`.
+    /// Session replication lags by more than `MAX_READY_REPLICATION_LAG`.
     StateBehind {
         /// The replication lag, in milliseconds.
         lag_ms: u64,
@@ -244,7 +244,7 @@ impl ReadinessAssessment {
     }
 }
 
-/// Computes the node's HA state and readiness from `facts`. Total and pure.
+/// Computes the node's HA state and readiness from `facts`. It has no side effects and cannot fail.
 pub fn assess_readiness(facts: &ReadinessFacts) -> ReadinessAssessment {
     let reasons = not_ready_reasons(facts);
     ReadinessAssessment {
@@ -270,10 +270,10 @@ fn not_ready_reasons(facts: &ReadinessFacts) -> Vec<NotReadyReason> {
         reasons.push(NotReadyReason::PeerSilent);
     }
     for (group, seen) in [
-        ("control", &facts.control_group),
-        ("state", &facts.state_group),
+        ("control", &facts.control_raft_group),
+        ("state", &facts.session_raft_group),
     ] {
-        if let Some(why) = &seen.stopped {
+        if let Some(why) = &seen.stop_reason {
             let why = why.clone();
             reasons.push(NotReadyReason::GroupStopped { group, why });
         } else if !seen.has_leader {
@@ -284,28 +284,29 @@ fn not_ready_reasons(facts: &ReadinessFacts) -> Vec<NotReadyReason> {
         let why = why.clone();
         reasons.push(NotReadyReason::DiskFull { why });
     }
-    if !facts.state_group.is_voter {
+    if !facts.session_raft_group.is_voter {
         reasons.push(NotReadyReason::NotYetVoter);
     }
-    if facts.state_group.lag > MAX_LAG {
-        let lag_ms = u64::try_from(facts.state_group.lag.as_millis()).unwrap_or(u64::MAX);
+    if facts.session_raft_group.apply_lag > MAX_READY_REPLICATION_LAG {
+        let lag_ms =
+            u64::try_from(facts.session_raft_group.apply_lag.as_millis()).unwrap_or(u64::MAX);
         reasons.push(NotReadyReason::StateBehind { lag_ms });
     }
-    let stands_by = facts.active_epoch.is_none() || facts.standby_groups > 0;
-    if facts.active_epoch.is_none() && !facts.remaining_startup_hold.is_zero() {
+    let stands_by = facts.active_epoch.is_none() || facts.standby_redundancy_group_count > 0;
+    if facts.active_epoch.is_none() && !facts.remaining_vrrp_startup_delay.is_zero() {
         reasons.push(NotReadyReason::StartHold);
     }
-    if stands_by && facts.is_peer_republishing {
+    if stands_by && facts.is_peer_resending_sessions {
         reasons.push(NotReadyReason::PeerRepublishing);
     }
     if stands_by && facts.is_active_peer_unresponsive {
         reasons.push(NotReadyReason::SessionsNotArriving);
     }
     // The active node's table is ahead of the log by its newest sessions, so only a standby's is compared.
-    if facts.active_epoch.is_none() && facts.committed_table != facts.installed_table {
+    if facts.active_epoch.is_none() && facts.committed_sessions != facts.data_plane_sessions {
         reasons.push(NotReadyReason::TablesDiffer {
-            committed: facts.committed_table.sessions,
-            programmed: facts.installed_table.sessions,
+            committed: facts.committed_sessions.sessions,
+            programmed: facts.data_plane_sessions.sessions,
         });
     }
     reasons
@@ -326,7 +327,7 @@ fn node_role(facts: &ReadinessFacts, reasons: &[NotReadyReason]) -> NodeRole {
         NodeRole::Joining
     } else if !facts.interfaces_down.is_empty() {
         NodeRole::Failed
-    } else if !facts.is_peer_reachable && !facts.state_group.has_leader {
+    } else if !facts.is_peer_reachable && !facts.session_raft_group.has_leader {
         NodeRole::Isolated
     } else if reasons.iter().any(syncing) {
         NodeRole::Syncing

@@ -51,7 +51,7 @@ pub struct CommittedTable {
 impl CommittedTable {
     /// Whether the peer's table summary `other` matches this node's table. `content_then` is this node's checksum at
     /// the log index of `other`. `None` if they cannot be compared.
-    pub fn matches(&self, other: &Self, content_then: Option<u64>) -> Option<bool> {
+    pub fn matches_peer_table(&self, other: &Self, content_then: Option<u64>) -> Option<bool> {
         if self.applied == 0 || self.generation != other.generation {
             None
         } else if self.applied == other.applied {
@@ -118,12 +118,12 @@ mod tests {
             total: ShardDigest::default(),
             content: 1,
         };
-        assert_eq!(table.matches(&table, None), Some(true));
+        assert_eq!(table.matches_peer_table(&table, None), Some(true));
         let other = CommittedTable {
             content: 2,
             ..table
         };
-        assert_eq!(table.matches(&other, None), Some(false));
+        assert_eq!(table.matches_peer_table(&other, None), Some(false));
         for elsewhere in [
             CommittedTable {
                 applied: 8,
@@ -134,21 +134,21 @@ mod tests {
                 ..other
             },
         ] {
-            assert_eq!(table.matches(&elsewhere, None), None);
+            assert_eq!(table.matches_peer_table(&elsewhere, None), None);
         }
         let later = CommittedTable {
             applied: 9,
             content: 5,
             ..table
         };
-        assert_eq!(later.matches(&table, Some(1)), Some(true));
-        assert_eq!(later.matches(&other, Some(1)), Some(false));
+        assert_eq!(later.matches_peer_table(&table, Some(1)), Some(true));
+        assert_eq!(later.matches_peer_table(&other, Some(1)), Some(false));
         let restarted = CommittedTable {
             generation: 3,
             ..later
         };
-        assert_eq!(restarted.matches(&other, Some(1)), None);
+        assert_eq!(restarted.matches_peer_table(&other, Some(1)), None);
         let unknown = CommittedTable::default();
-        assert_eq!(unknown.matches(&unknown, None), None);
+        assert_eq!(unknown.matches_peer_table(&unknown, None), None);
     }
 }

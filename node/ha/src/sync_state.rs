@@ -2,7 +2,7 @@
 //!
 //! After a takeover, a session's record may still be in transit, or beyond a partition that has just healed. A reset
 //! would end that connection, whereas a silent drop only causes a retransmission. The node therefore resets only after
-//! it has been active, connected to the state group and up to date for [`SETTLE_TIME`] without interruption.
+//! it has been active, connected to the state group and up to date for [`SESSION_TABLE_COMPLETE_DELAY`] without interruption.
 
 use core::time::Duration;
 
@@ -10,7 +10,7 @@ use types::{Instant, SessionSyncState};
 
 /// How long the node must be active and up to date before its table counts as complete. A returning member learns of
 /// the leader from the first heartbeat, but only later how much it has missed.
-pub const SETTLE_TIME: Duration = Duration::from_secs(2);
+pub const SESSION_TABLE_COMPLETE_DELAY: Duration = Duration::from_secs(2);
 
 /// Whether this node has a peer, and whether its heartbeats arrive.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -25,13 +25,13 @@ pub enum PeerReachability {
 
 /// The inputs that decide whether the local session table is complete.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct SyncFacts {
+pub struct SessionSyncInputs {
     /// The reachability of the peer, which may have sessions that this node lacks.
     pub peer: PeerReachability,
     /// Whether this node holds the active role and forwards traffic.
     pub is_active: bool,
     /// Whether the state group has a leader and everything committed is applied here.
-    pub is_state_up_to_date: bool,
+    pub is_session_log_applied: bool,
 }
 
 /// Tracks how long the node has been active and in sync.
@@ -44,7 +44,7 @@ pub struct SyncStateTracker {
 
 impl SyncStateTracker {
     /// Updates the tracker with `facts`, and returns the sync state at `now`.
-    pub fn update(&mut self, facts: SyncFacts, now: Instant) -> SessionSyncState {
+    pub fn update(&mut self, facts: SessionSyncInputs, now: Instant) -> SessionSyncState {
         let sync_state = self.sync_state_with_peer(facts, now);
         if facts.peer != PeerReachability::NoPeer {
             self.had_peer = true;
@@ -61,17 +61,17 @@ impl SyncStateTracker {
 
     /// Computes whether the session table is complete, assuming that there is a peer. The timer also runs on a single
     /// node, because a peer that joins later has no sessions that this node lacks.
-    fn sync_state_with_peer(&mut self, facts: SyncFacts, now: Instant) -> SessionSyncState {
-        if !facts.is_active || !facts.is_state_up_to_date {
+    fn sync_state_with_peer(&mut self, facts: SessionSyncInputs, now: Instant) -> SessionSyncState {
+        if !facts.is_active || !facts.is_session_log_applied {
             self.in_sync_since = None;
-            return if facts.peer == PeerReachability::Reachable || facts.is_state_up_to_date {
+            return if facts.peer == PeerReachability::Reachable || facts.is_session_log_applied {
                 SessionSyncState::CatchingUp
             } else {
                 SessionSyncState::Severed
             };
         }
         let since = *self.in_sync_since.get_or_insert(now);
-        if now - since < SETTLE_TIME {
+        if now - since < SESSION_TABLE_COMPLETE_DELAY {
             SessionSyncState::CatchingUp
         } else {
             SessionSyncState::Complete
@@ -83,10 +83,10 @@ impl SyncStateTracker {
 mod tests {
     use super::*;
 
-    const IN_SYNC: SyncFacts = SyncFacts {
+    const IN_SYNC: SessionSyncInputs = SessionSyncInputs {
         peer: PeerReachability::Reachable,
         is_active: true,
-        is_state_up_to_date: true,
+        is_session_log_applied: true,
     };
 
     fn at_second(seconds: u64) -> Instant {
@@ -94,10 +94,10 @@ mod tests {
     }
 
     #[test]
-    fn single_node_table_is_complete_immediately() {
-        let alone = SyncFacts {
+    fn single_node_session_table_counts_as_complete_immediately() {
+        let alone = SessionSyncInputs {
             peer: PeerReachability::NoPeer,
-            is_state_up_to_date: false,
+            is_session_log_applied: false,
             ..IN_SYNC
         };
         assert_eq!(
@@ -107,9 +107,9 @@ mod tests {
     }
 
     #[test]
-    fn table_stays_complete_when_a_peer_joins() {
+    fn session_table_stays_complete_when_a_peer_joins() {
         let mut tracker = SyncStateTracker::default();
-        let alone = SyncFacts {
+        let alone = SessionSyncInputs {
             peer: PeerReachability::NoPeer,
             ..IN_SYNC
         };
@@ -125,15 +125,15 @@ mod tests {
     }
 
     #[test]
-    fn table_is_complete_for_good_after_the_settle_time_once_the_peer_is_removed() {
+    fn session_table_becomes_and_stays_complete_after_the_peer_is_removed() {
         let mut tracker = SyncStateTracker::default();
-        let standby = SyncFacts {
+        let standby = SessionSyncInputs {
             is_active: false,
             ..IN_SYNC
         };
         tracker.update(standby, at_second(0));
         // The active node was removed, and this one takes over.
-        let alone = SyncFacts {
+        let alone = SessionSyncInputs {
             peer: PeerReachability::NoPeer,
             ..IN_SYNC
         };
@@ -145,8 +145,8 @@ mod tests {
             tracker.update(alone, at_second(3)),
             SessionSyncState::Complete
         );
-        let without_state = SyncFacts {
-            is_state_up_to_date: false,
+        let without_state = SessionSyncInputs {
+            is_session_log_applied: false,
             ..alone
         };
         assert_eq!(
@@ -156,9 +156,9 @@ mod tests {
     }
 
     #[test]
-    fn table_is_complete_only_two_seconds_after_a_takeover() {
+    fn session_table_counts_as_complete_only_two_seconds_after_a_takeover() {
         let mut tracker = SyncStateTracker::default();
-        let standby = SyncFacts {
+        let standby = SessionSyncInputs {
             is_active: false,
             ..IN_SYNC
         };
@@ -188,17 +188,17 @@ mod tests {
             tracker.update(IN_SYNC, at_second(2)),
             SessionSyncState::Complete
         );
-        let cut_off = SyncFacts {
+        let cut_off = SessionSyncInputs {
             peer: PeerReachability::Unreachable,
-            is_state_up_to_date: false,
+            is_session_log_applied: false,
             ..IN_SYNC
         };
         assert_eq!(
             tracker.update(cut_off, at_second(3)),
             SessionSyncState::Severed
         );
-        let received = SyncFacts {
-            is_state_up_to_date: false,
+        let received = SessionSyncInputs {
+            is_session_log_applied: false,
             ..IN_SYNC
         };
         assert_eq!(
@@ -216,10 +216,10 @@ mod tests {
     }
 
     #[test]
-    fn table_becomes_complete_with_a_dead_peer_and_a_quorum() {
+    fn session_table_counts_as_complete_with_a_dead_peer_and_a_quorum() {
         let mut tracker = SyncStateTracker::default();
         // The witness and this node are a quorum.
-        let with_witness = SyncFacts {
+        let with_witness = SessionSyncInputs {
             peer: PeerReachability::Unreachable,
             ..IN_SYNC
         };

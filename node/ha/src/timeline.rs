@@ -13,9 +13,9 @@ use serde::{Deserialize, Serialize};
 use types::{Epoch, Instant};
 
 /// Maximum number of takeovers, and of exits from the active role, that a failover timeline keeps.
-const MAX_RECORDS: usize = 32;
+const MAX_FAILOVER_RECORDS: usize = 32;
 /// How long after a takeover the first forwarded packet is still recorded. A later one means an idle network.
-pub const FIRST_PACKET_TIMEOUT: Duration = Duration::from_secs(2);
+pub const MAX_TAKEOVER_TO_FIRST_PACKET: Duration = Duration::from_secs(2);
 
 /// Why the active role moved to the other node.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
@@ -84,7 +84,7 @@ pub struct Failover {
     pub detected: Instant,
     /// When this node decided to take over.
     pub decided: Instant,
-    /// When the epoch fence was opened, which enables forwarding.
+    /// When the data plane was allowed to forward in the new epoch.
     pub programmed: Instant,
     /// When the first gratuitous ARP or neighbour advertisement was sent.
     pub announced: Option<Instant>,
@@ -122,7 +122,7 @@ pub struct ActiveRoleExit {
 
 /// The recent takeovers and exits from the active role of one redundancy group on this node, oldest first.
 #[derive(Clone, Debug, Default)]
-pub struct Timeline {
+pub struct FailoverHistory {
     failovers: VecDeque<Failover>,
     role_exits: VecDeque<ActiveRoleExit>,
     /// The epoch and time of a first forwarded packet that was reported before its takeover was recorded.
@@ -130,7 +130,7 @@ pub struct Timeline {
     takeover_count: u64,
 }
 
-impl Timeline {
+impl FailoverHistory {
     /// Adds a takeover, dropping the oldest one if the timeline is full.
     pub fn record_takeover(&mut self, mut takeover: Failover) {
         if let Some((epoch, at)) = self.early_first_packet.take()
@@ -138,7 +138,7 @@ impl Timeline {
         {
             takeover.first_packet = Some(at);
         }
-        if self.failovers.len() == MAX_RECORDS {
+        if self.failovers.len() == MAX_FAILOVER_RECORDS {
             self.failovers.pop_front();
         }
         self.failovers.push_back(takeover);
@@ -153,7 +153,8 @@ impl Timeline {
     /// Records that the first packet of `epoch` was forwarded at `at`.
     pub fn record_first_packet(&mut self, epoch: Epoch, at: Instant) {
         match self.failovers.iter_mut().find(|it| it.epoch == epoch) {
-            Some(takeover) if at.saturating_since(takeover.decided) > FIRST_PACKET_TIMEOUT => {}
+            Some(takeover)
+                if at.saturating_since(takeover.decided) > MAX_TAKEOVER_TO_FIRST_PACKET => {}
             // Each session processor reports its own first packet; keep the earliest.
             Some(takeover) => {
                 takeover.first_packet =
@@ -165,7 +166,7 @@ impl Timeline {
 
     /// Adds a departure from the active role, dropping the oldest one if the timeline is full.
     pub fn record_role_exit(&mut self, departure: ActiveRoleExit) {
-        if self.role_exits.len() == MAX_RECORDS {
+        if self.role_exits.len() == MAX_FAILOVER_RECORDS {
             self.role_exits.pop_front();
         }
         self.role_exits.push_back(departure);
@@ -203,7 +204,7 @@ mod tests {
 
     #[test]
     fn earliest_first_packet_is_kept_regardless_of_report_order() {
-        let mut timeline = Timeline::default();
+        let mut timeline = FailoverHistory::default();
         timeline.record_first_packet(Epoch(1), Instant::from_nanos(20));
         timeline.record_takeover(sample_takeover(1));
         timeline.record_first_packet(Epoch(1), Instant::from_nanos(15));
@@ -216,7 +217,7 @@ mod tests {
 
     #[test]
     fn timeline_keeps_only_the_latest_32_takeovers() {
-        let mut timeline = Timeline::default();
+        let mut timeline = FailoverHistory::default();
         for epoch in 0..40 {
             timeline.record_takeover(sample_takeover(epoch));
         }

@@ -20,7 +20,7 @@ mod routing;
 pub use checks::DISK_LOW_PERCENT;
 pub(crate) use checks::WITNESS_UNREACHABLE_AFTER;
 pub use facts::{
-    LinkFacts, Maintenance, NodeFacts, OverdueFailoverDrill, PairFacts, PeerFacts, Quorum,
+    HaLinkFacts, Maintenance, NodeFacts, OverdueFailoverDrill, PairFacts, PeerFacts, Quorum,
     StorageFacts, TrafficFaults, WitnessFacts,
 };
 pub use groups::GroupFacts;
@@ -231,13 +231,13 @@ pub struct VerdictReport {
 
 impl VerdictReport {
     /// Whether the router or one of its nodes is in maintenance.
-    pub fn is_maintenance(&self) -> bool {
+    pub fn reports_maintenance(&self) -> bool {
         self.failed.iter().any(|it| it.check == Check::Maintenance)
     }
 }
 
-/// Runs all health checks on `facts` and derives the HA verdict. Total and pure.
-pub fn evaluate_verdict(facts: &PairFacts) -> VerdictReport {
+/// Runs all health checks on `facts` and derives the HA verdict. It has no side effects and cannot fail.
+pub fn evaluate_ha_health(facts: &PairFacts) -> VerdictReport {
     let mut failed = checks::run_all_checks(facts);
     // The sort is stable, so failures of equal severity stay in the order in which a takeover depends on them.
     failed.sort_by_key(|check| core::cmp::Reverse(check.verdict));

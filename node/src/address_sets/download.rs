@@ -27,7 +27,6 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The delay between connection attempts to successive server addresses (RFC 8305 §5).
 const CONNECT_ATTEMPT_DELAY: Duration = Duration::from_millis(250);
-/// The maximum number of server addresses to try per IP family.
 const MAX_ADDRESSES_PER_FAMILY: usize = 4;
 const MAX_REDIRECTS: usize = 5;
 const SYSTEM_CA_FILE: &str = "/etc/ssl/certs/ca-certificates.crt";
@@ -100,7 +99,7 @@ async fn connect_and_get(resolver: &Resolver, uri: &Uri) -> Result<DownloadRespo
             let attempt = async move {
                 tokio::time::sleep(delay).await;
                 let server = SocketAddr::new(address, port);
-                resolver.link.connect_tcp(server).await
+                resolver.connector.connect_tcp(server).await
             };
             attempts.push(attempt.boxed());
         }

@@ -18,15 +18,15 @@ use super::download::download_list;
 use super::resolver::Resolver;
 use super::state::{AddressSetState, FetchedAddressList, SourceKey, SourceSettings};
 use super::{AddressSetContext, AddressSetMessage};
-use crate::local_services::ClientLink;
+use crate::local_services::DataPlaneConnector;
 
 /// The minimum and maximum delay before a failed fetch is retried. The delay doubles after each failure.
 const RETRY_DELAY_RANGE: (Duration, Duration) = (Duration::from_secs(2), Duration::from_mins(5));
 /// The minimum and maximum interval between DNS lookups of a host name. Within this range, the TTL is used.
-const LOOKUP_INTERVAL_RANGE: (Duration, Duration) =
+const DNS_LOOKUP_INTERVAL_RANGE: (Duration, Duration) =
     (Duration::from_secs(5), Duration::from_mins(5));
 /// How long a resolved address stays in its set after its DNS TTL ends, for clients that have cached it.
-const TTL_GRACE_PERIOD: Duration = Duration::from_mins(15);
+const KEEP_AFTER_DNS_TTL: Duration = Duration::from_mins(15);
 const MAX_DNS_TTL: Duration = Duration::from_hours(24);
 const MAX_ADDRESSES_PER_NAME: usize = 256;
 const PARALLEL_DOWNLOADS: usize = 2;
@@ -76,10 +76,10 @@ fn run_fetcher_thread(
         .enable_all()
         .build()?;
     runtime.block_on(async {
-        let (link, carry) = ClientLink::enter_namespace(punt).await?;
+        let (connector, carry) = DataPlaneConnector::enter_namespace(punt).await?;
         let servers = Vec::new();
         let fetcher = Fetcher {
-            resolver: Resolver { link, servers },
+            resolver: Resolver { connector, servers },
             state,
             actor_mailbox,
             clock,
@@ -136,7 +136,9 @@ impl Fetcher {
                     result.context("cannot download the list")
                 }
                 SourceKey::Host(name) => {
-                    let result = self.fetch_host(&key, name, &mut expiries).await;
+                    let result = self
+                        .resolve_host_name_source(&key, name, &mut expiries)
+                        .await;
                     result.with_context(|| format!("cannot resolve {name}"))
                 }
             };
@@ -146,7 +148,7 @@ impl Fetcher {
             let pause = match (&result, &key) {
                 (Ok(pause), _) => *pause,
                 (Err(_), SourceKey::List(_)) => retry.min(source.refresh_interval),
-                (Err(_), SourceKey::Host(_)) => retry.min(LOOKUP_INTERVAL_RANGE.1 / 10),
+                (Err(_), SourceKey::Host(_)) => retry.min(DNS_LOOKUP_INTERVAL_RANGE.1 / 10),
             };
             retry = result.map_or((retry * 2).min(RETRY_DELAY_RANGE.1), |_| {
                 RETRY_DELAY_RANGE.0
@@ -159,7 +161,7 @@ impl Fetcher {
     async fn fetch_list(&self, key: &SourceKey, source: &SourceSettings) -> Result<Duration> {
         let _turn = self.download_permits.acquire().await?;
         let ranges = download_list(&self.resolver, &source.url).await?;
-        let origin = self.new_origin(&source.url);
+        let origin = self.new_fetch_info(&source.url);
         let build = move || FetchedAddressList::new(origin, ranges.into_iter().collect());
         self.submit_fetched_addresses(key, tokio::task::spawn_blocking(build).await?)
             .await?;
@@ -168,7 +170,7 @@ impl Fetcher {
 
     /// Resolves a host name and submits its addresses to the actor if they changed. Returns the time until the next
     /// lookup.
-    async fn fetch_host(
+    async fn resolve_host_name_source(
         &self,
         key: &SourceKey,
         name: &str,
@@ -180,13 +182,16 @@ impl Fetcher {
         let old = old.map(|it| it.ranges).unwrap_or_default();
         let new = expiries.update(&old, &addresses, ttl, self.clock.now());
         if new != *old {
-            self.submit_fetched_addresses(key, FetchedAddressList::new(self.new_origin(""), new))
-                .await?;
+            self.submit_fetched_addresses(
+                key,
+                FetchedAddressList::new(self.new_fetch_info(""), new),
+            )
+            .await?;
         }
-        Ok(ttl.clamp(LOOKUP_INTERVAL_RANGE.0, LOOKUP_INTERVAL_RANGE.1))
+        Ok(ttl.clamp(DNS_LOOKUP_INTERVAL_RANGE.0, DNS_LOOKUP_INTERVAL_RANGE.1))
     }
 
-    fn new_origin(&self, url: &str) -> FetchInfo {
+    fn new_fetch_info(&self, url: &str) -> FetchInfo {
         FetchInfo {
             version: 0,
             fetched_unix_ms: self.clock.unix_millis(),
@@ -221,7 +226,7 @@ impl AddressExpiries {
         ttl: Duration,
         now: Instant,
     ) -> RangeSet {
-        let end = now + ttl.min(MAX_DNS_TTL) + TTL_GRACE_PERIOD;
+        let end = now + ttl.min(MAX_DNS_TTL) + KEEP_AFTER_DNS_TTL;
         // If both nodes fetch, neither may restore what the other has expired.
         self.0.retain(|key, _| old.contains(*key));
         let inherited = old.ranges().iter().flat_map(|it| it.0..=it.1);
@@ -254,10 +259,10 @@ mod tests {
         let both = expiries.update(&inherited, &[two], ttl, start);
         assert_eq!(both.ranges(), [(address_key(one), address_key(two))]);
         assert_eq!(
-            expiries.update(&both, &[two], ttl, start + TTL_GRACE_PERIOD),
+            expiries.update(&both, &[two], ttl, start + KEEP_AFTER_DNS_TTL),
             both
         );
-        let last = expiries.update(&both, &[two], ttl, start + TTL_GRACE_PERIOD + ttl);
+        let last = expiries.update(&both, &[two], ttl, start + KEEP_AFTER_DNS_TTL + ttl);
         assert_eq!(last.ranges(), [(address_key(two), address_key(two))]);
     }
 

@@ -12,13 +12,12 @@ use runtime::files::{self, ReadAccess};
 use runtime::{MailboxSender, watch};
 use types::Instant;
 
-use super::state::{AddressSetState, CopiesBySource, FetchedAddressList, SourceKey};
+use super::state::{AddressSetState, FetchedAddressList, FetchedListsBySource, SourceKey};
 use super::{AddressSetMessage, AddressSets};
 
-/// The subdirectory of the data directory that holds the fetched addresses.
 pub(super) const ADDRESS_SETS_DIRECTORY: &str = "address-sets";
-const LISTS_DIRECTORY: &str = "lists";
-const HOSTS_DIRECTORY: &str = "hosts";
+const DOWNLOADED_LISTS_DIRECTORY: &str = "lists";
+const RESOLVED_HOST_NAMES_DIRECTORY: &str = "hosts";
 const TEMPORARY_FILE_NAME: &str = "new";
 /// The maximum size of a stored address list file; the largest valid list is smaller.
 const MAX_FILE_BYTES: u64 = 80 << 20;
@@ -29,8 +28,8 @@ type StoredFileVersions = BTreeMap<SourceKey, (u64, u64)>;
 
 fn address_file_path(directory: &Path, key: &SourceKey) -> PathBuf {
     match key {
-        SourceKey::List(set) => directory.join(LISTS_DIRECTORY).join(set),
-        SourceKey::Host(name) => directory.join(HOSTS_DIRECTORY).join(name),
+        SourceKey::List(set) => directory.join(DOWNLOADED_LISTS_DIRECTORY).join(set),
+        SourceKey::Host(name) => directory.join(RESOLVED_HOST_NAMES_DIRECTORY).join(name),
     }
 }
 
@@ -38,8 +37,8 @@ fn address_file_path(directory: &Path, key: &SourceKey) -> PathBuf {
 pub(super) fn read_address_files<'a>(
     directory: &Path,
     keys: impl Iterator<Item = &'a SourceKey>,
-) -> CopiesBySource {
-    let mut copies = CopiesBySource::new();
+) -> FetchedListsBySource {
+    let mut copies = FetchedListsBySource::new();
     for key in keys {
         let path = address_file_path(directory, key);
         match read_address_file(&path) {
@@ -102,9 +101,9 @@ impl Actor for AddressFileWriter {
     }
 
     async fn handle(&mut self, _: Event<()>, now: Instant) {
-        let state = self.state.get_and_update();
+        let state = self.state.get_and_mark_seen();
         let version = |(key, it): (&SourceKey, &FetchedAddressList)| {
-            (key.clone(), (it.origin.version, it.checksum))
+            (key.clone(), (it.fetch_info.version, it.checksum))
         };
         let is_stored = self.stored_versions == Some(state.copies.iter().map(version).collect());
         if self.retry_at.map_or(is_stored, |at| now < at) {
@@ -131,13 +130,14 @@ impl Actor for AddressFileWriter {
 
 fn sync_address_files(
     directory: &Path,
-    copies: &CopiesBySource,
+    copies: &FetchedListsBySource,
     stored: &mut StoredFileVersions,
 ) -> io::Result<()> {
     stored.retain(|key, _| copies.contains_key(key));
     let path_of = |key: &SourceKey| address_file_path(directory, key);
     let used: BTreeSet<_> = copies.keys().map(path_of).collect();
-    let folders = [LISTS_DIRECTORY, HOSTS_DIRECTORY].map(|it| fs::read_dir(directory.join(it)));
+    let folders = [DOWNLOADED_LISTS_DIRECTORY, RESOLVED_HOST_NAMES_DIRECTORY]
+        .map(|it| fs::read_dir(directory.join(it)));
     for file in folders.into_iter().flatten().flatten().flatten() {
         if !used.contains(&file.path()) {
             let _never_read_again = fs::remove_file(file.path());
@@ -145,7 +145,7 @@ fn sync_address_files(
     }
     let (temporary, mut result) = (directory.join(TEMPORARY_FILE_NAME), Ok(()));
     for (key, copy) in copies {
-        let (path, version) = (path_of(key), (copy.origin.version, copy.checksum));
+        let (path, version) = (path_of(key), (copy.fetch_info.version, copy.checksum));
         let is_stored = match stored.get(key) {
             Some(known) => *known == version,
             None => read_address_file(&path).is_ok_and(|it| it.header() == copy.header()),
@@ -166,8 +166,8 @@ fn write_address_file(temporary: &Path, path: &Path, copy: &FetchedAddressList) 
     let directory = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
     fs::create_dir_all(directory)?;
     // Only the owner may read the file, because the URL may contain a secret.
-    files::write_new(temporary, ReadAccess::Owner, |file| {
-        copy::write_address_set_file(file, &copy.origin, copy.ranges.ranges())
+    files::recreate_and_sync(temporary, ReadAccess::Owner, |file| {
+        copy::write_address_set_file(file, &copy.fetch_info, copy.ranges.ranges())
     })?;
     Ok(files::rename(temporary, path)?)
 }
@@ -187,7 +187,7 @@ mod tests {
         let on_disk = || read_address_files(&directory, [list_key()].iter()).remove(&list_key());
         let holds = |key| on_disk().is_some_and(|it| it.ranges.contains(key));
         let copies =
-            |key| CopiesBySource::from([(list_key(), single_address_copy(LIST_URL, 1, key))]);
+            |key| FetchedListsBySource::from([(list_key(), single_address_copy(LIST_URL, 1, key))]);
         sync_address_files(&directory, &copies(1), &mut stored).unwrap();
         assert!(holds(1));
 
@@ -200,7 +200,7 @@ mod tests {
 
         fs::write(address_file_path(&directory, &list_key()), "TSET").unwrap();
         assert!(on_disk().is_none());
-        sync_address_files(&directory, &CopiesBySource::new(), &mut stored).unwrap();
+        sync_address_files(&directory, &FetchedListsBySource::new(), &mut stored).unwrap();
         assert!(!address_file_path(&directory, &list_key()).exists());
     }
 }

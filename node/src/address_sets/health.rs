@@ -31,7 +31,7 @@ impl AddressSets {
         let copies = timed.filter_map(|it| state.copies.get(it));
         Some(AddressSetStatus {
             range_count: merged.as_ref().map_or(0, |it| it.ranges.ranges().len()) as u64,
-            fetched_unix_ms: copies.map(|it| it.origin.fetched_unix_ms).max(),
+            fetched_unix_ms: copies.map(|it| it.fetch_info.fetched_unix_ms).max(),
             error: fetch_error_summary(&state, keys),
             checksum: merged.map_or(0, |it| it.checksum),
         })
@@ -124,7 +124,7 @@ mod tests {
         assert_eq!(kinds(&state, MAX_REPLICATION_DELAY / 2), []);
         let differs = [("address-set-differs", FaultImpact::Shared)];
         assert_eq!(kinds(&state, MAX_REPLICATION_DELAY), differs);
-        state.peer_index = Some(state.index());
+        state.peer_index = Some(state.fetched_list_index());
         state.update_peer_differences(Instant::START + MAX_REPLICATION_DELAY);
         assert_eq!(kinds(&state, MAX_REPLICATION_DELAY), []);
     }

@@ -7,7 +7,7 @@ use config::fetched::copy::checksum;
 use session::policy::RangeSet;
 use types::Name;
 
-use super::state::{CopiesBySource, FetchedAddressList, SourcesBySet};
+use super::state::{FetchedAddressList, FetchedListsBySource, SourcesBySet};
 use crate::plan::firewall::FetchedAddresses;
 
 #[derive(Clone)]
@@ -27,7 +27,7 @@ impl MergedSets {
     pub(super) fn with_changed_sets_merged(
         &self,
         sets: &SourcesBySet,
-        copies: &CopiesBySource,
+        copies: &FetchedListsBySource,
     ) -> Self {
         let merged = sets.iter().filter_map(|(name, keys)| {
             let own: Vec<_> = keys.iter().filter_map(|it| copies.get(it)).collect();

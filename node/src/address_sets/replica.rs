@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
-use config::fetched::copy::{self, FetchInfo, RANGES_PER_CHUNK};
+use config::fetched::copy::{self, FetchInfo, MAX_RANGES_PER_MESSAGE_OR_WRITE};
 use runtime::{MailboxSender, watch};
 
 use super::state::{
@@ -19,22 +19,22 @@ use crate::peer::replicator::{ExchangeOutcome, ReplicationStream};
 use crate::peer::rpc::{PeerClient, Request};
 
 const PEER_RPC_TIMEOUT: Duration = Duration::from_secs(3);
-const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
+const PEER_INDEX_REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 
 impl AddressSets {
     /// Handles [`Request::AddressSetIndex`]: records the peer's digest, and returns this node's index of fetched
     /// addresses.
-    pub(crate) fn serve_index(&self, peer_digest: u64) -> AddressListIndex {
+    pub(crate) fn answer_peer_index_request(&self, peer_digest: u64) -> AddressListIndex {
         self.peer_index_digest.send_if_changed(peer_digest);
-        self.state.get().index()
+        self.state.get().fetched_list_index()
     }
 
     /// Handles [`Request::AddressSetRanges`]: returns one chunk of the address list with `checksum`, starting at range
     /// `first`.
-    pub(crate) fn serve_range_chunk(&self, checksum: u64, first: usize) -> Option<Bytes> {
+    pub(crate) fn answer_peer_ranges_request(&self, checksum: u64, first: usize) -> Option<Bytes> {
         let copy = self.state.get().find_by_checksum(checksum)?;
         let rest = copy.ranges.ranges().get(first..)?;
-        Some(copy::encode_ranges(rest.chunks(RANGES_PER_CHUNK).next()?).into())
+        Some(copy::encode_ranges(rest.chunks(MAX_RANGES_PER_MESSAGE_OR_WRITE).next()?).into())
     }
 }
 
@@ -48,12 +48,12 @@ pub(super) struct AddressSetReplication {
 impl ReplicationStream for AddressSetReplication {
     const ACTOR_NAME: &'static str = "address-set replication";
     const METRIC_LABEL: &'static str = "address-sets";
-    const MIN_INTERVAL: Duration = Duration::from_millis(200);
+    const MIN_EXCHANGE_INTERVAL: Duration = Duration::from_millis(200);
 
     /// The interval for polling the peer, or `None` if no set has a URL or host name. Those need cluster version 17, so
     /// an older peer gets no request.
     fn refresh_interval(&self) -> Option<Duration> {
-        (!self.state.get().source_settings.is_empty()).then_some(REFRESH_INTERVAL)
+        (!self.state.get().source_settings.is_empty()).then_some(PEER_INDEX_REFRESH_INTERVAL)
     }
 
     async fn changed(&mut self) -> Result<(), watch::Closed> {
@@ -65,7 +65,8 @@ impl ReplicationStream for AddressSetReplication {
     }
 
     async fn exchange(&mut self) -> ExchangeOutcome {
-        let digest = BuildHasherDefault::<DefaultHasher>::new().hash_one(self.state.get().index());
+        let digest = BuildHasherDefault::<DefaultHasher>::new()
+            .hash_one(self.state.get().fetched_list_index());
         let request = Request::AddressSetIndex(digest);
         let Ok(index) = self
             .peer
@@ -83,7 +84,7 @@ impl ReplicationStream for AddressSetReplication {
         let offered = index.copies.clone();
         self.notify(AddressSetMessage::PeerIndex(Some(index))).await;
         for (key, header) in offered {
-            if !self.state.get().should_replace(&key, &header) {
+            if !self.state.get().should_replace_local_list(&key, &header) {
                 continue;
             }
             match self.fetch_from_peer(&header).await {
@@ -109,13 +110,13 @@ impl AddressSetReplication {
 
     /// Downloads the peer's address list that `header` describes, unless this node has one with the same checksum.
     async fn fetch_from_peer(&self, header: &AddressListHeader) -> Result<FetchedAddressList> {
-        let origin = FetchInfo {
+        let fetch_info = FetchInfo {
             version: header.version,
             fetched_unix_ms: header.fetched_unix_ms,
             url: header.url.clone(),
         };
         if let Some(same) = self.state.get().find_by_checksum(header.checksum) {
-            return Ok(FetchedAddressList { origin, ..same });
+            return Ok(FetchedAddressList { fetch_info, ..same });
         }
         ensure!(header.range_count <= MAX_TOTAL_RANGES, "it is too large");
         let (checksum, mut ranges) = (header.checksum, Vec::with_capacity(header.range_count));
@@ -126,7 +127,7 @@ impl AddressSetReplication {
             let chunk = chunk.filter(|it| !it.is_empty());
             copy::decode_ranges(&chunk.context("it has been replaced")?, &mut ranges)?;
         }
-        let build = move || FetchedAddressList::new(origin, ranges.into_iter().collect());
+        let build = move || FetchedAddressList::new(fetch_info, ranges.into_iter().collect());
         let copy = tokio::task::spawn_blocking(build).await?;
         ensure!(copy.checksum == checksum, "its checksum is wrong");
         Ok(copy)

@@ -8,12 +8,10 @@ use config::fetched::dns::{Query, Response, TYPE_A, TYPE_AAAA};
 use futures::FutureExt as _;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use crate::local_services::ClientLink;
+use crate::local_services::DataPlaneConnector;
 
 const DNS_PORT: u16 = 53;
-/// The time limit for one DNS query to one server.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
-/// How many times a query is sent to each DNS server.
 const ATTEMPTS_PER_SERVER: u32 = 2;
 /// The delay before a query is also sent to the next DNS server.
 const NEXT_SERVER_DELAY: Duration = Duration::from_millis(500);
@@ -25,7 +23,7 @@ type Answer = (Vec<IpAddr>, u32);
 
 #[derive(Clone)]
 pub(super) struct Resolver {
-    pub(super) link: ClientLink,
+    pub(super) connector: DataPlaneConnector,
     pub(super) servers: Vec<IpAddr>,
 }
 
@@ -94,7 +92,7 @@ impl Resolver {
     }
 
     async fn query_over_udp(&self, server: SocketAddr, query: &Query) -> Result<Response> {
-        let (socket, _admission) = self.link.connect_udp(server).await?;
+        let (socket, _admission) = self.connector.connect_udp(server).await?;
         socket.send(query.message()).await?;
         let mut message = Vec::with_capacity(MAX_DATAGRAM_BYTES);
         loop {
@@ -107,7 +105,7 @@ impl Resolver {
     }
 
     async fn query_over_tcp(&self, server: SocketAddr, query: &Query) -> Result<Response> {
-        let (mut stream, _admission) = self.link.connect_tcp(server).await?;
+        let (mut stream, _admission) = self.connector.connect_tcp(server).await?;
         let len = u16::try_from(query.message().len())?.to_be_bytes();
         let framed = [len.as_slice(), query.message()].concat();
         stream.write_all(&framed).await?;

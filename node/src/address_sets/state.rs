@@ -43,15 +43,15 @@ pub(super) struct SourceSettings {
 /// The addresses from one successful list download or host name lookup, with their version and checksum.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(super) struct FetchedAddressList {
-    pub(super) origin: FetchInfo,
+    pub(super) fetch_info: FetchInfo,
     pub(super) checksum: u64,
     pub(super) ranges: Arc<RangeSet>,
 }
 
 impl FetchedAddressList {
-    pub(super) fn new(origin: FetchInfo, ranges: RangeSet) -> Self {
+    pub(super) fn new(fetch_info: FetchInfo, ranges: RangeSet) -> Self {
         Self {
-            origin,
+            fetch_info,
             checksum: copy::checksum(ranges.ranges()),
             ranges: Arc::new(ranges),
         }
@@ -59,9 +59,9 @@ impl FetchedAddressList {
 
     pub(super) fn header(&self) -> AddressListHeader {
         AddressListHeader {
-            version: self.origin.version,
-            fetched_unix_ms: self.origin.fetched_unix_ms,
-            url: self.origin.url.clone(),
+            version: self.fetch_info.version,
+            fetched_unix_ms: self.fetch_info.fetched_unix_ms,
+            url: self.fetch_info.url.clone(),
             checksum: self.checksum,
             range_count: self.ranges.ranges().len(),
         }
@@ -88,7 +88,7 @@ pub(crate) struct AddressListIndex {
 /// The result of the last fetch of each list and host name: its error, or `None` on success. Empty on a node that does
 /// not fetch.
 pub(super) type FetchResults = BTreeMap<SourceKey, Option<String>>;
-pub(super) type CopiesBySource = BTreeMap<SourceKey, FetchedAddressList>;
+pub(super) type FetchedListsBySource = BTreeMap<SourceKey, FetchedAddressList>;
 /// The sources of each address-set: its list first, if it has one, and then its host names.
 pub(super) type SourcesBySet = BTreeMap<Name, Vec<SourceKey>>;
 
@@ -97,7 +97,7 @@ pub(super) struct AddressSetState {
     pub(super) sources_by_set: SourcesBySet,
     pub(super) source_settings: BTreeMap<SourceKey, SourceSettings>,
     pub(super) resolvers: Vec<IpAddr>,
-    pub(super) copies: CopiesBySource,
+    pub(super) copies: FetchedListsBySource,
     pub(super) fetch_results: FetchResults,
     /// The peer's index of fetched addresses, or `None` while the peer is unreachable.
     pub(super) peer_index: Option<AddressListIndex>,
@@ -134,7 +134,6 @@ impl AddressSetState {
         (self.sources_by_set, self.source_settings) = (sets, sources);
     }
 
-    /// Finds a fetched list or host name whose addresses have this `checksum`.
     pub(super) fn find_by_checksum(&self, checksum: u64) -> Option<FetchedAddressList> {
         let mut copies = self.copies.values();
         copies.find(|it| it.checksum == checksum).cloned()
@@ -142,7 +141,11 @@ impl AddressSetState {
 
     /// Whether the copy that `header` describes should replace the local one for `key`. A copy from the configured URL
     /// is preferred, then the higher version.
-    pub(super) fn should_replace(&self, key: &SourceKey, header: &AddressListHeader) -> bool {
+    pub(super) fn should_replace_local_list(
+        &self,
+        key: &SourceKey,
+        header: &AddressListHeader,
+    ) -> bool {
         let Some(source) = self.source_settings.get(key) else {
             return false;
         };
@@ -153,7 +156,7 @@ impl AddressSetState {
 
     /// Stores `copy` for `key` if it should replace the local one.
     pub(super) fn store_if_newer(&mut self, key: &SourceKey, mut copy: FetchedAddressList) {
-        if self.should_replace(key, &copy.header()) {
+        if self.should_replace_local_list(key, &copy.header()) {
             if let Some(old) = self.copies.get(key)
                 && old.checksum == copy.checksum
             {
@@ -180,10 +183,10 @@ impl AddressSetState {
                 "all sets together would have more than {MAX_TOTAL_RANGES} ranges"
             ));
         }
-        let own = self.copies.get(key).map(|it| it.origin.version);
+        let own = self.copies.get(key).map(|it| it.fetch_info.version);
         let peer = self.peer_index.as_ref().and_then(|it| it.copies.get(key));
         let last = own.max(peer.map(|it| it.version)).unwrap_or(0);
-        copy.origin.version = last.saturating_add(1).max(copy.origin.fetched_unix_ms);
+        copy.fetch_info.version = last.saturating_add(1).max(copy.fetch_info.fetched_unix_ms);
         self.store_if_newer(key, copy);
         Ok(())
     }
@@ -211,7 +214,7 @@ impl AddressSetState {
         first.filter(|_| both.all(Option::is_some))
     }
 
-    pub(super) fn index(&self) -> AddressListIndex {
+    pub(super) fn fetched_list_index(&self) -> AddressListIndex {
         let copies = self.copies.iter();
         AddressListIndex {
             copies: copies.map(|(key, it)| (key.clone(), it.header())).collect(),

@@ -18,8 +18,8 @@ use super::configure::history::{compare_revisions, config_history_reply, confirm
 use super::configure::preview::preview_config;
 use super::configure::schema::config_schema;
 use crate::status::{NodeView, Query};
-use crate::telemetry::collect::services::count_commit;
-use crate::telemetry::spans::{commit_span, record_commit};
+use crate::telemetry::collect::services::record_config_commit_metrics;
+use crate::telemetry::spans::{config_commit_span, record_commit_outcome};
 
 impl Handler<CommitConfigRequest> for Api {
     async fn handle(
@@ -34,13 +34,13 @@ impl Handler<CommitConfigRequest> for Api {
         if is_audited {
             call.set_audit_details(String::new());
         }
-        let (started, span) = (self.view.clock.now(), commit_span(&commit, &by));
+        let (started, span) = (self.view.clock.now(), config_commit_span(&commit, &by));
         let committing = commit_config(self, commit, by);
         let reply = committing.instrument(span.clone()).await;
-        record_commit(&span, reply.as_ref().ok());
+        record_commit_outcome(&span, reply.as_ref().ok());
         let reply = reply?;
         let took = self.view.clock.now() - started;
-        count_commit(&self.telemetry, &reply.outcome, took);
+        record_config_commit_metrics(&self.telemetry, &reply.outcome, took);
         if is_audited {
             call.set_audit_details(format!("({}, revision {})", reply.outcome, reply.revision));
         }

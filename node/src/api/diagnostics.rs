@@ -16,7 +16,7 @@ use proto::ops::{
 };
 
 use super::Api;
-use crate::process::format::data_plane_stopped;
+use crate::process::format::data_plane_stopped_error;
 
 impl Handler<StartCaptureRequest> for Api {
     async fn handle(
@@ -24,7 +24,7 @@ impl Handler<StartCaptureRequest> for Api {
         request: StartCaptureRequest,
         _: &CallContext,
     ) -> Result<CaptureReply, ApiError> {
-        self.capture.start(&self.view, request).await
+        self.packet_capture.start(&self.view, request).await
     }
 }
 
@@ -34,7 +34,7 @@ impl Handler<ReadCaptureRequest> for Api {
         request: ReadCaptureRequest,
         _: &CallContext,
     ) -> Result<CaptureReply, ApiError> {
-        self.capture.read(request).await
+        self.packet_capture.read(request).await
     }
 }
 
@@ -51,8 +51,8 @@ impl Handler<ServicePingRequest> for Api {
         call: &CallContext,
     ) -> Result<PingReply, ApiError> {
         // The reply shows access rules.
-        call.require(Requirement::ConfigRead)?;
-        ping::service_ping(&self.view, request).await
+        call.require_capability(Requirement::ConfigRead)?;
+        ping::ping_as_tenant_host(&self.view, request).await
     }
 }
 
@@ -79,7 +79,7 @@ impl Handler<ClearNeighborsRequest> for Api {
         let address = address.transpose()?;
         let cleared = view.data_plane.neighbors().clear(interface, address).await;
         Ok(ClearNeighborsReply {
-            cleared: cleared.map_err(data_plane_stopped)? as u64,
+            cleared: cleared.map_err(data_plane_stopped_error)? as u64,
             ..ClearNeighborsReply::default()
         })
     }

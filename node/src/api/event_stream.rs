@@ -24,7 +24,8 @@ pub(super) fn events_to_stream_entries(
             if let Some((raised_by, number)) = &event.alarm_node_and_number {
                 data.insert("id".to_owned(), alarm_id(ctx, raised_by, *number).into());
             }
-            if let Some(Value::Object(more)) = event.change.as_deref().map(state_change_json) {
+            if let Some(Value::Object(more)) = event.state_change.as_deref().map(state_change_json)
+            {
                 data.extend(more);
             }
         }
@@ -49,7 +50,7 @@ pub(super) fn events_to_stream_entries(
 
 /// The WebSocket channels other than `events` that carry `event`, each with the message type used there.
 fn channels_for_event(event: &Event) -> &'static [(Channel, &'static str)] {
-    match (event.change.as_deref(), &event.alarm) {
+    match (event.state_change.as_deref(), &event.alarm) {
         (Some(StateChange::Role { from, to, .. }), _) if to == "active" && from != to => &[
             (Channel::Vrrp, "vrrp.transition"),
             (Channel::Cluster, "failover.done"),

@@ -5,19 +5,19 @@ use std::sync::Arc;
 use config::Valid;
 use forwarding::Routing;
 use forwarding::model::plan::Topology;
-use ops::{ApiError, CallContext, Handler, NameFilter, Node as _, TracedFlow};
+use ops::{ApiError, CallContext, Handler, Node as _, ServiceOrTenantFilter, TracedFlow};
 use proto::call::Requirement;
 use proto::ops::{FirewallReply, ShowFirewallRequest, TraceReply, TraceRequest};
-use routing::DependentRoute;
+use routing::TrackedOrRecursiveRoute;
 use types::MacAddr;
 
 use super::Api;
 use super::configure::commit::run_blocking;
 use super::configure::proposal::apply_edits;
 use crate::plan;
-use crate::plan::forwarding::ProcessParams;
+use crate::plan::forwarding::DataPlaneProcessSettings;
 use crate::plan::redundancy::GroupAssignment;
-use crate::plan::routes::RoutingIntent;
+use crate::plan::routes::ConfiguredRouting;
 use crate::review::problem_lines;
 use crate::routing::next_hops::with_recomputed_static_routes;
 use crate::status::NodeView;
@@ -32,7 +32,7 @@ impl Handler<TraceRequest> for Api {
     ) -> Result<TraceReply, ApiError> {
         let has_candidate = request.candidate.is_some() || !request.edits.is_empty();
         if has_candidate {
-            call.require(Requirement::ConfigWrite)?;
+            call.require_capability(Requirement::ConfigWrite)?;
         }
         let flow = TracedFlow::try_from(&request).map_err(ApiError::invalid)?;
         // Rate limited, so that a script of traces cannot displace the record of a change.
@@ -59,7 +59,7 @@ impl Handler<ShowFirewallRequest> for Api {
         request: ShowFirewallRequest,
         _: &CallContext,
     ) -> Result<FirewallReply, ApiError> {
-        let filter = NameFilter::new(request.limit.unwrap_or_default(), None);
+        let filter = ServiceOrTenantFilter::new(request.limit.unwrap_or_default(), None);
         let view = self.view.clone();
         run_blocking(move || answer_firewall(&view, filter.limit)).await
     }
@@ -73,7 +73,7 @@ fn validate_candidate(
     edits: &[String],
 ) -> Result<Valid, ApiError> {
     let running = ctx.running_config.cloned();
-    let base = &running.record.text;
+    let base = &running.commit_record.text;
     let mut text = candidate.map_or_else(
         || base.clone(),
         |it| config::secrets::unmask_secrets(it, base),
@@ -100,26 +100,26 @@ pub(crate) fn compile_forwarding_state(
         .find_router_and_node(valid)
         .map_err(ApiError::refused)?;
     let fetched = Arc::clone(&ctx.running_config.get().fetched_addresses);
-    let process = ProcessParams {
+    let process = DataPlaneProcessSettings {
         node: ctx.identity.id,
-        ..ProcessParams::OFFLINE
+        ..DataPlaneProcessSettings::FOR_OFFLINE_ANALYSIS
     };
     let grouping = GroupAssignment::of(router, node);
     let policy = (valid.authority(), &*fetched);
     let (plan, _) = plan::forwarding::compile((process, &grouping), policy, router, node);
     let macs = vec![MacAddr::PUNT_INTERFACE; plan.interfaces.len()];
-    let (now, intent) = (ctx.routing.cloned(), RoutingIntent::of(router, node));
-    let is_lost = |route: &DependentRoute| {
-        let mut running = now.dependent_routes.iter();
+    let (now, intent) = (ctx.routing.cloned(), ConfiguredRouting::of(router, node));
+    let is_lost = |route: &TrackedOrRecursiveRoute| {
+        let mut running = now.tracked_and_recursive_routes.iter();
         running.any(|it| it.is_gateway_down && it.gateway == route.gateway)
     };
     let dependent = intent.recursive_and_tracked_routes.iter();
-    let dependent = dependent.map(|&(route, is_tracked)| DependentRoute {
+    let dependent = dependent.map(|&(route, is_tracked)| TrackedOrRecursiveRoute {
         is_gateway_down: is_tracked && is_lost(&route),
         ..route
     });
     let routing = Routing {
-        fib: routing::add_dependent_routes(
+        fib: routing::add_tracked_and_recursive_routes(
             &plan.fib,
             &now.learned_routes,
             &dependent.collect::<Vec<_>>(),

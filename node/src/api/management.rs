@@ -20,12 +20,12 @@ use super::Api;
 use super::configure::commit::run_blocking;
 use crate::peer::rpc::Request;
 use crate::process::format::refused;
-use crate::records::RateClass;
+use crate::records::RateLimitClass;
 use crate::status::alarms::answer_events;
 use crate::status::stats::answer_stats;
 
 /// Timeout of a call relayed to the peer: longer than its slowest request, and shorter than the client's timeout.
-const RELAY_TIMEOUT: Duration = Duration::from_millis(29_500);
+const RELAY_TO_PEER_TIMEOUT: Duration = Duration::from_millis(29_500);
 
 impl Node for Api {
     fn handlers(node: &Arc<Self>) -> Handlers {
@@ -34,7 +34,7 @@ impl Node for Api {
 
     fn reply_metadata(&self) -> ReplyMetadata {
         ReplyMetadata {
-            node: self.view.identity.node.clone(),
+            node_name: self.view.identity.node.clone(),
             router: self.view.identity.router.clone(),
             unix_ms: self.view.clock.unix_millis(),
         }
@@ -43,7 +43,7 @@ impl Node for Api {
     fn authenticate(&self, uid: u32, credentials: Credentials) -> ReplyFuture<'_, Caller> {
         Box::pin(async move {
             let (valid, own_uid) = (self.view.valid_config(), nix::unistd::geteuid().as_raw());
-            let access = &valid.authority().access;
+            let access = &valid.authority().user_access;
             let by_key = |key| {
                 access::authenticate_local(access, [uid, own_uid], key)
                     .map_err(|why| access_denied_error(&why))
@@ -56,8 +56,10 @@ impl Node for Api {
                     let is_known = access.users.iter().any(|it| it.name.as_str() == user);
                     let shown = if is_known { &user } else { "an unknown user" };
                     let what = format!("Login as {shown}");
-                    let ([authenticator, _], source) =
-                        (&self.authenticators, LoginSource::Account(uid));
+                    let ([authenticator, _], source) = (
+                        &self.local_and_remote_authenticators,
+                        LoginSource::Account(uid),
+                    );
                     let checked = check_password(self, authenticator, source, (user, password));
                     (what, checked.await)
                 }
@@ -69,27 +71,30 @@ impl Node for Api {
     }
 
     fn audit_rate_limited(&self, by: &str, what: &str, failure: Option<&str>) {
-        write_rate_limited_audit_entry(self, RateClass::Authenticated, by, what, failure);
+        write_rate_limited_audit_entry(self, RateLimitClass::Authenticated, by, what, failure);
     }
 
-    fn audit(&self, by: &str, what: &str, failure: Option<&str>) {
+    fn write_audit_log(&self, by: &str, what: &str, failure: Option<&str>) {
         let message =
             failure.map_or_else(|| what.to_owned(), |why| format!("{what} failed: {why}"));
-        self.records.enqueue(EventNote {
+        self.monitoring_stores.enqueue_journal_entry(EventNote {
             by: Some(by.to_owned()),
             severity: failure.map_or(Severity::Info, |_| Severity::Minor),
             ..EventNote::new(Topic::Audit, &message)
         });
     }
 
-    fn relay(&self, node: String, call: RelayedCall) -> ReplyFuture<'_, RelayedReply> {
+    fn relay_call_to_peer(&self, node: String, call: RelayedCall) -> ReplyFuture<'_, RelayedReply> {
         Box::pin(async move {
             let site = &self.view.identity;
             if site.peer().is_none_or(|peer| peer.name.as_str() != node) {
                 let reason = format!("router {} has no node '{node}'", site.router);
                 return Err(ApiError::Refused { reason });
             }
-            let reply = self.peer.call(Request::Relay(call), RELAY_TIMEOUT).await;
+            let reply = self
+                .peer
+                .call(Request::Relay(call), RELAY_TO_PEER_TIMEOUT)
+                .await;
             reply.map_err(|failure| match failure {
                 RpcFailure::TimedOut(_) | RpcFailure::Broken(_) => ApiError::OutcomeUnknown {
                     reason: format!("node {node} did not answer the request ({failure})"),
@@ -104,8 +109,8 @@ impl Node for Api {
         })
     }
 
-    fn reports(&self) -> Vec<Report> {
-        crate::plan::management::web_page_reports(self.view.valid_config().authority())
+    fn custom_metric_reports(&self) -> Vec<Report> {
+        crate::plan::management::saved_web_ui_reports(self.view.valid_config().authority())
     }
 
     fn stats(&self, family: MetricFamily) -> Vec<Stat> {
@@ -126,16 +131,19 @@ impl Handler<ShowEventsRequest> for Api {
 
 pub(super) fn write_rate_limited_audit_entry(
     ctx: &Api,
-    kind: RateClass,
+    kind: RateLimitClass,
     by: &str,
     what: &str,
     failure: Option<&str>,
 ) {
-    match ctx.records.check_rate_limit(kind, ctx.view.clock.now()) {
-        Some(0) => ctx.audit(by, what, failure),
+    match ctx
+        .monitoring_stores
+        .check_rate_limit(kind, ctx.view.clock.now())
+    {
+        Some(0) => ctx.write_audit_log(by, what, failure),
         Some(skipped) => {
             let what = format!("{what} (after {skipped} others that are not recorded)");
-            ctx.audit(by, &what, failure);
+            ctx.write_audit_log(by, &what, failure);
         }
         None => {}
     }
@@ -150,13 +158,13 @@ pub(super) async fn check_password(
     let (owned, mut authenticator) = (ctx.clone(), Arc::clone(authenticator).lock_owned().await);
     run_blocking(move || {
         let valid = owned.view.valid_config();
-        let access = &valid.authority().access;
+        let access = &valid.authority().user_access;
         let now = owned.view.clock.now();
         let admitted = authenticator.check_password(access, source, (&user, &password), now);
         if admitted == Err(AuthError::WrongPassword)
             && authenticator.is_locked_out(access, &user, source, now)
         {
-            let seconds = access.password_policy.unlock_time.as_secs();
+            let seconds = access.password_policy.lockout_duration.as_secs();
             let what = format!("is locked out for {seconds} s from {source}");
             owned.audit_rate_limited(&user, &what, None);
         }

@@ -7,13 +7,15 @@ use proto::ops::{
     InvitationReply, InviteRequest, RemoveRequest, RemovedReply, ReplaceRequest, RevokeRequest,
     RevokedReply, RotateRequest, RotatedReply,
 };
-use raft::{IssuedJoinToken, MemberKind, MemberRole, MemberStatus, MembersError, Membership};
-use types::{MAX_TOKEN_TTL, PeerState};
+use raft::{
+    IssuedJoinToken, MemberKind, MemberRole, MemberStatus, MembersError, MembershipAdminHandle,
+};
+use types::{MAX_JOIN_TOKEN_TTL, PeerState};
 
 use super::Api;
 use crate::process::format::refused;
 use crate::status::NodeView;
-use crate::status::members::token_rows;
+use crate::status::members::join_token_rows;
 use crate::status::quorum::quorum_error;
 
 impl Handler<InviteRequest> for Api {
@@ -29,7 +31,7 @@ impl Handler<InviteRequest> for Api {
             return Err(ApiError::Refused { reason });
         };
         let membership = membership_with_quorum(self)?;
-        invitation_reply(membership.create_join_token(kind, ttl).await)
+        join_token_reply(membership.create_join_token(kind, ttl).await)
     }
 }
 
@@ -44,14 +46,14 @@ impl Handler<ReplaceRequest> for Api {
         let ReplaceRequest { name, force, .. } = request;
         let view = &self.view;
         let is_another = name != view.identity.node;
-        if !force && is_another && has_active_role(view, &name) && view.is_reachable(&name) {
+        if !force && is_another && has_active_role(view, &name) && view.is_member_reachable(&name) {
             let reason = format!(
                 "{name} is the active router, and its machine stops as soon as the token is used: 'tandem request ha \
                      switchover' gives the role to the other node first"
             );
             return Err(ApiError::NeedsForce { reason });
         }
-        invitation_reply(membership.create_replacement_token(&name, ttl).await)
+        join_token_reply(membership.create_replacement_token(&name, ttl).await)
     }
 }
 
@@ -65,7 +67,7 @@ impl Handler<RevokeRequest> for Api {
         let revoked = membership.revoke_tokens(&request.ids).await;
         let revoked = revoked.map_err(|it| members_api_error(&it))?;
         Ok(RevokedReply {
-            tokens: token_rows(&self.view, revoked),
+            tokens: join_token_rows(&self.view, revoked),
             ..RevokedReply::default()
         })
     }
@@ -87,10 +89,12 @@ impl Handler<RemoveRequest> for Api {
             );
             return Err(ApiError::NeedsForce { reason });
         }
-        if !force && let Some(reason) = witness_lockout_warning(&self.view, &name) {
+        if !force && let Some(reason) = witness_cannot_join_warning(&self.view, &name) {
             return Err(ApiError::NeedsForce { reason });
         }
-        let removed = membership.remove(&name, &call.caller.to_string()).await;
+        let removed = membership
+            .remove_member(&name, &call.caller.to_string())
+            .await;
         let id = removed.map_err(|it| members_api_error(&it))?;
         Ok(RemovedReply {
             name,
@@ -107,15 +111,15 @@ impl Handler<RotateRequest> for Api {
         let validity = renewed.map_err(|it| members_api_error(&it))?;
         Ok(RotatedReply {
             fingerprint: membership.certificate().fingerprint().to_string(),
-            valid_until_unix_ms: validity.until * 1_000,
-            renewal_unix_ms: validity.renew_at() * 1_000,
+            valid_until_unix_ms: validity.not_after_unix_s * 1_000,
+            renewal_unix_ms: validity.renewal_time_unix_s() * 1_000,
             ..RotatedReply::default()
         })
     }
 }
 
 fn token_ttl(seconds: u64) -> Result<Duration, ApiError> {
-    let most = MAX_TOKEN_TTL.as_secs();
+    let most = MAX_JOIN_TOKEN_TTL.as_secs();
     if !(1..=most).contains(&seconds) {
         return Err(ApiError::invalid(format!(
             "the token TTL must be 1 to {most} seconds, not {seconds}"
@@ -124,7 +128,7 @@ fn token_ttl(seconds: u64) -> Result<Duration, ApiError> {
     Ok(Duration::from_secs(seconds))
 }
 
-fn membership_handle(ctx: &Api) -> Result<&Membership, ApiError> {
+fn membership_handle(ctx: &Api) -> Result<&MembershipAdminHandle, ApiError> {
     let reason =
         "this cluster has no certificates (insecure-lab): its members are listed in node.toml";
     let membership = ctx.view.cluster.membership.as_ref();
@@ -133,7 +137,7 @@ fn membership_handle(ctx: &Api) -> Result<&Membership, ApiError> {
 
 /// Returns the handle for membership changes. Fails without a quorum, because a change would stay in the log and take
 /// effect unexpectedly later.
-fn membership_with_quorum(ctx: &Api) -> Result<&Membership, ApiError> {
+fn membership_with_quorum(ctx: &Api) -> Result<&MembershipAdminHandle, ApiError> {
     let membership = membership_handle(ctx)?;
     match quorum_error(&ctx.view) {
         Some(reason) => Err(ApiError::Refused { reason }),
@@ -149,14 +153,14 @@ fn has_active_role(ctx: &NodeView, name: &str) -> bool {
         return false;
     };
     let roles = ctx.roles.iter();
-    let mut peers = roles.filter_map(|role| role.redundancy.status().peer);
+    let mut peers = roles.filter_map(|role| role.vrrp_handle.status().peer);
     state.roles().values().any(|role| role.node == record.id)
         || peers.any(|peer| peer.node == record.id && peer.state == PeerState::Active)
 }
 
-/// A warning if removing node `name` could lock out a witness that is not yet a voter, which can join only through the
-/// nodes it was given when it joined.
-fn witness_lockout_warning(ctx: &NodeView, name: &str) -> Option<String> {
+/// Returns a warning if removing node `name` could prevent a witness that is not yet a voter from joining. Such a
+/// witness knows only the nodes that were members when it ran `cluster join`.
+fn witness_cannot_join_warning(ctx: &NodeView, name: &str) -> Option<String> {
     let status = ctx.cluster.control.status();
     let is_node =
         |member: &&MemberStatus| member.name.as_str() == name && member.kind == MemberKind::Node;
@@ -171,7 +175,7 @@ fn witness_lockout_warning(ctx: &NodeView, name: &str) -> Option<String> {
     ))
 }
 
-fn invitation_reply(
+fn join_token_reply(
     issued: Result<IssuedJoinToken, MembersError>,
 ) -> Result<InvitationReply, ApiError> {
     let from = issued.map_err(|it| members_api_error(&it))?;

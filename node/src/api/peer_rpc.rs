@@ -5,7 +5,7 @@ use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use ops::BackendSlot;
 use raft::PeerRequest;
-use raft_state::Versioned;
+use raft_state::VersionedEncoding;
 use runtime::actor::{Actor, Event};
 use runtime::{Mailbox, Subsystem};
 use tracing::Instrument as _;
@@ -84,13 +84,17 @@ async fn handle_request(ctx: &Api, request: Request, node_slot: &BackendSlot) ->
                 tokio::task::spawn_blocking(move || check_config(&owned.view, &text).err()).await;
             encode_peer_message(checked.ok()?.map(|objection| objection.to_string()))
         }
-        Request::Leases(update) => encode_peer_message(ctx.view.dhcp.receive_update(&update).await),
+        Request::Leases(update) => {
+            encode_peer_message(ctx.view.dhcp.merge_peer_lease_update(&update).await)
+        }
         Request::AddressSetIndex(digest) => {
-            encode_peer_message(ctx.view.address_sets.serve_index(digest))
+            encode_peer_message(ctx.view.address_sets.answer_peer_index_request(digest))
         }
-        Request::AddressSetRanges { checksum, first } => {
-            encode_peer_message(ctx.view.address_sets.serve_range_chunk(checksum, first))
-        }
+        Request::AddressSetRanges { checksum, first } => encode_peer_message(
+            ctx.view
+                .address_sets
+                .answer_peer_ranges_request(checksum, first),
+        ),
         Request::Applied(revision) => {
             encode_peer_message(await_applied_locally(&ctx.view, revision).await)
         }
@@ -101,16 +105,19 @@ async fn handle_request(ctx: &Api, request: Request, node_slot: &BackendSlot) ->
         Request::DeleteSessions(ids) => {
             let flows = ctx.view.data_plane.flows();
             let result = flows.delete_sessions(&ids).await.ok()?;
-            encode_peer_message((result.deleted, result.owned_by_peer))
+            encode_peer_message((result.deleted_count, result.owned_by_peer))
         }
-        Request::Journal(known) => encode_peer_message(ctx.records.entries_for_peer(known)),
+        Request::Journal(known) => {
+            encode_peer_message(ctx.monitoring_stores.journal_entries_for_peer(known))
+        }
         Request::Reserved => None,
         Request::Metrics(wanted) => {
             let node = ctx.view.identity.node.clone();
             let export = move |it: &mut Archive| {
-                it.store(&node).export_batch(wanted, MAX_METRIC_BATCH_BYTES)
+                it.open_metric_store(&node)
+                    .frames_missing_from_replica(wanted, MAX_METRIC_BATCH_BYTES)
             };
-            encode_peer_message(ctx.records.with_archive(export).await.ok()?)
+            encode_peer_message(ctx.monitoring_stores.with_archive(export).await.ok()?)
         }
     }
 }

@@ -10,7 +10,7 @@ use proto::ops::{
     Gap, KeptMetric, QueryStatsRequest, RetentionReply, RetentionTier, SeriesHistory,
     ShowRetentionRequest, StatPoint, StatsHistoryReply,
 };
-use types::retention::{MAX_SERIES, Tier};
+use types::retention::{MAX_METRIC_SERIES, Tier};
 use types::stat::{Metric, MetricKind};
 
 use super::Api;
@@ -21,7 +21,7 @@ use crate::records::writer::Archive;
 const MAX_POINTS_PER_QUERY: usize = 1_000_000;
 
 /// A metric history query, with its time range and retention tier resolved from the configuration.
-struct HistorySearch {
+struct ResolvedMetricQuery {
     query: HistoryQuery,
     function: Option<AggregateFunction>,
     time_range_unix_s: Range<u64>,
@@ -39,7 +39,7 @@ impl Handler<QueryStatsRequest> for Api {
         let function = query.aggregate_function.as_deref().map(str::parse);
         let function = function.transpose().map_err(ApiError::refused)?;
         let tiers = self.view.retention_tiers();
-        let covering = tiers.iter().find(|tier| tier.duration >= query.span);
+        let covering = tiers.iter().find(|tier| tier.keep_for >= query.lookback);
         let covering = covering.or(tiers.last());
         let (Some(finest), Some(covering)) = (tiers.first(), covering) else {
             return Err(refused(
@@ -47,24 +47,26 @@ impl Handler<QueryStatsRequest> for Api {
             ));
         };
         let now = self.view.clock.unix_millis() / 1_000;
-        let time_range_unix_s = now.saturating_sub(query.span.as_secs())..now;
+        let time_range_unix_s = now.saturating_sub(query.lookback.as_secs())..now;
         let table = query.selection.family.info();
         let reply = StatsHistoryReply {
             title: table.title.to_owned(),
-            labels: table.labels.iter().map(ToString::to_string).collect(),
+            labels: table.label_names.iter().map(ToString::to_string).collect(),
             tier: covering.tier.as_str().to_owned(),
             from_unix_ms: time_range_unix_s.start * 1_000,
             function: query.aggregate_function.clone(),
             ..StatsHistoryReply::default()
         };
-        let search = HistorySearch {
+        let search = ResolvedMetricQuery {
             query,
             function,
             time_range_unix_s,
             tier: covering.tier,
             sample_interval_s: finest.interval.as_secs(),
         };
-        let searching = self.records.with_archive(move |it| search.run(it));
+        let searching = self
+            .monitoring_stores
+            .with_archive(move |it| search.run(it));
         let series = searching.await??;
         Ok(StatsHistoryReply { series, ..reply })
     }
@@ -87,8 +89,8 @@ impl Handler<ShowRetentionRequest> for Api {
                     tier: tier.as_str().to_owned(),
                     of_node: node.to_owned(),
                     interval_ms: kept.map(|it| millis(it.interval)),
-                    duration_ms: kept.map(|it| millis(it.duration)),
-                    series: usage.series.try_into().unwrap_or(u64::MAX),
+                    duration_ms: kept.map(|it| millis(it.keep_for)),
+                    series: usage.series_count.try_into().unwrap_or(u64::MAX),
                     disk_bytes: usage.bytes,
                     since_unix_ms: usage.oldest_unix_s.map(seconds_to_millis),
                 }
@@ -102,21 +104,21 @@ impl Handler<ShowRetentionRequest> for Api {
             let metrics = profile.metrics.iter();
             metrics.map(|(metric, help)| KeptMetric {
                 profile: profile.name.to_string(),
-                retention: profile.retention.as_str().to_owned(),
+                retention: profile.coarsest_tier.as_str().to_owned(),
                 metric: metric.id(),
                 description: help.as_deref().unwrap_or(metric.info.help).to_owned(),
             })
         });
         Ok(RetentionReply {
             kept: kept.collect(),
-            tiers: self.records.with_archive(usage).await?,
-            series_budget: MAX_SERIES.try_into().unwrap_or(u64::MAX),
+            tiers: self.monitoring_stores.with_archive(usage).await?,
+            series_budget: MAX_METRIC_SERIES.try_into().unwrap_or(u64::MAX),
             ..RetentionReply::default()
         })
     }
 }
 
-impl HistorySearch {
+impl ResolvedMetricQuery {
     fn run(&self, archive: &Archive) -> Result<Vec<SeriesHistory>, ApiError> {
         let (selection, wanted) = (&self.query.selection, self.query.node.as_ref());
         if let Some(node) = wanted.filter(|it| archive.stores().all(|(node, _)| node != *it)) {
@@ -155,7 +157,7 @@ impl HistorySearch {
     fn summarize_series(&self, metric: Metric, history: &History) -> Option<SeriesHistory> {
         let whole = Point {
             time: history.0.first()?.time.start..history.0.last()?.time.end,
-            bucket: history.merged()?,
+            bucket: history.merged_bucket()?,
         };
         let is_counter = metric.info.kind == MetricKind::Counter;
         let points = (self.query.max_points > 0)
@@ -189,7 +191,7 @@ impl HistorySearch {
             max: bucket.max,
             sum: bucket.sum,
             count: bucket.count,
-            last: bucket.last,
+            last: bucket.latest_value,
             partial: 2 * u64::from(bucket.count) * self.sample_interval_s < time.end - time.start,
         }
     }

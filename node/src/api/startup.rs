@@ -14,7 +14,7 @@ pub(crate) fn startup_status_provider(
         if control.state().config().is_some() {
             return format!("node {} is starting: try again in a moment", site.node);
         }
-        let why = match (control.join_wait_reason(), control.status().health) {
+        let why = match (control.reason_not_yet_joined(), control.status().health) {
             (_, Health::Stopped(reason)) => reason,
             (Some(awaits), _) => awaits,
             (None, Health::Ok) => "none has been committed. Set 'configuration' in node.toml to a configuration file, and restart the \

@@ -9,7 +9,7 @@ use alarms::JournalView;
 use config::Valid;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
-use ops::web::{CompletedCall, WebBackend, WebSettings};
+use ops::web::{CompletedRestCall, WebBackend, WebSettings};
 use ops::{ApiError, Node as _, ReplyFuture};
 use raft::{GroupStatus, Health, MemberRole, MemberStatus};
 use recovery::{Cursor, Entry, PeerLiveness, RecoveryAttempt};
@@ -23,20 +23,19 @@ use super::management::{check_password, write_rate_limited_audit_entry};
 use crate::peer::rpc::Request;
 use crate::process::format::refused;
 use crate::process::inputs::WatchedInputs;
-use crate::records::{AUDIT_LOGIN, AUDIT_RECOVER_SESSION, RateClass};
+use crate::records::{LOGIN_AUDIT_PREFIX, RECOVER_SESSION_AUDIT_PREFIX, RateLimitClass};
 use crate::telemetry::collect::all_measures;
-use crate::telemetry::spans::{record_call_duration, trace_websocket_recovery};
+use crate::telemetry::spans::{record_rest_call_duration, trace_websocket_recovery};
 use crate::telemetry::{metric_values, otel_resource};
 
-/// How long a login token is valid.
 const LOGIN_TTL: Duration = Duration::from_hours(8);
 /// Minimum duration of a failed login, so that timing does not reveal why it failed.
 const FAILED_LOGIN_DELAY: Duration = Duration::from_secs(1);
 /// Upper bound on the time between two members' replies to the same round of Raft heartbeats.
-const MAX_HEARTBEAT_REPLY_SPREAD: Duration = Duration::from_millis(150);
+const MAX_RAFT_HEARTBEAT_REPLY_SKEW: Duration = Duration::from_millis(150);
 /// Timeout for the peer's reply to a WebSocket session replication message. Sessions stop waiting for the peer much
 /// sooner; this only determines when the next message is tried.
-const SESSION_SYNC_TIMEOUT: Duration = Duration::from_secs(5);
+const WEBSOCKET_REPLICATION_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl WebBackend for Api {
     fn settings(&self) -> Option<WebSettings> {
@@ -56,13 +55,13 @@ impl WebBackend for Api {
     }
 
     fn authenticate_bearer(&self, secret: &str) -> Option<AuthenticatedClient> {
-        authentication_realm(self, &self.view.valid_config())
+        bearer_auth_settings(self, &self.view.valid_config())
             .authenticate(secret, self.view.clock.unix_millis() / 1_000)
     }
 
-    fn client_by_id(&self, id: &str) -> Option<AuthenticatedClient> {
-        authentication_realm(self, &self.view.valid_config())
-            .client_by_id(id, self.view.clock.unix_millis() / 1_000)
+    fn client_by_credential_id(&self, id: &str) -> Option<AuthenticatedClient> {
+        bearer_auth_settings(self, &self.view.valid_config())
+            .client_by_credential_id(id, self.view.clock.unix_millis() / 1_000)
     }
 
     fn login(&self, user: String, password: String, from: IpAddr) -> ReplyFuture<'_, String> {
@@ -70,16 +69,16 @@ impl WebBackend for Api {
             // Use one configuration snapshot, so that the token is signed with the verified password even if a commit
             // changes it meanwhile.
             let (valid, started_at) = (self.view.valid_config(), self.view.clock.now());
-            let [_, authenticator] = &self.authenticators;
+            let [_, authenticator] = &self.local_and_remote_authenticators;
             let source = access::LoginSource::Address(from);
             if let Err(denied) =
                 check_password(self, authenticator, source, (user.clone(), password)).await
             {
-                let users = &valid.authority().access.users;
+                let users = &valid.authority().user_access.users;
                 let is_known = users.iter().any(|it| it.name.as_str() == user);
                 let by = format!("{} from {from}", if is_known { &user } else { "nobody" });
-                let (class, why) = (RateClass::Unauthenticated, denied.to_string());
-                write_rate_limited_audit_entry(self, class, &by, AUDIT_LOGIN, Some(&why));
+                let (class, why) = (RateLimitClass::Unauthenticated, denied.to_string());
+                write_rate_limited_audit_entry(self, class, &by, LOGIN_AUDIT_PREFIX, Some(&why));
                 // Neither the error message nor the timing reveals whether the user exists.
                 let reply_at = started_at + FAILED_LOGIN_DELAY;
                 self.view.clock.wait_until(Some(reply_at)).await;
@@ -88,9 +87,9 @@ impl WebBackend for Api {
                 ));
             }
             let until = self.view.clock.unix_millis() / 1_000 + LOGIN_TTL.as_secs();
-            self.audit_rate_limited(&format!("{user} from {from}"), AUDIT_LOGIN, None);
+            self.audit_rate_limited(&format!("{user} from {from}"), LOGIN_AUDIT_PREFIX, None);
             let token = identity::random_bytes().and_then(|nonce| {
-                authentication_realm(self, &valid).issue_login_token(&user, until, &nonce)
+                bearer_auth_settings(self, &valid).issue_login_token(&user, until, &nonce)
             });
             token.ok_or_else(|| refused("cannot generate a token: try again"))
         })
@@ -110,7 +109,7 @@ impl WebBackend for Api {
                 || does_without(self.view.cluster.control.status()))
         {
             PeerLiveness::Dead
-        } else if self.view.is_reachable(peer.name.as_str()) {
+        } else if self.view.is_member_reachable(peer.name.as_str()) {
             PeerLiveness::Reachable
         } else {
             PeerLiveness::Unreachable
@@ -119,7 +118,7 @@ impl WebBackend for Api {
 
     /// When this node handed over the active role for an operator request or maintenance. Drills do not count, because
     /// they return the role shortly.
-    fn switched_over_at(&self) -> Option<Instant> {
+    fn last_switchover_at(&self) -> Option<Instant> {
         let statuses = self.view.roles.statuses();
         let by_operator = [SwitchoverReason::Order, SwitchoverReason::Maintenance];
         let causes = by_operator.map(|it| Some(TransitionCause::Release(it)));
@@ -132,7 +131,7 @@ impl WebBackend for Api {
     fn send_to_peer(&self, message: Vec<u8>) -> ReplyFuture<'_, Vec<u8>> {
         Box::pin(async move {
             let request = Request::Sessions(message.into());
-            let answer = self.peer.call(request, SESSION_SYNC_TIMEOUT).await;
+            let answer = self.peer.call(request, WEBSOCKET_REPLICATION_TIMEOUT).await;
             let subsystem = "other node's API";
             let answer: bytes::Bytes = answer.map_err(|_| ApiError::NotRunning { subsystem })?;
             Ok(answer.into())
@@ -142,7 +141,7 @@ impl WebBackend for Api {
     fn event_log(&self) -> BoxStream<'static, Vec<Entry>> {
         let start = (self.clone(), Cursor::default(), Arc::default());
         let next = async |(mut owned, mut cursor, seen): (Self, Cursor, Arc<JournalView>)| {
-            let snapshot = &mut owned.view.records.snapshot;
+            let snapshot = &mut owned.view.monitoring.snapshot;
             let changed =
                 snapshot.wait_for(|it| !Arc::ptr_eq(&it.view, &seen) && !it.view.events.is_empty());
             let journal = Arc::clone(&changed.await.ok()?.view);
@@ -154,26 +153,28 @@ impl WebBackend for Api {
 
     fn prometheus_text(&self) -> String {
         let (resource, values) = (otel_resource(&self.view), metric_values(&self.view));
-        telemetry::exposition(&resource, &values, &all_measures(&self.telemetry))
+        telemetry::render_exposition_text(&resource, &values, &all_measures(&self.telemetry))
     }
 
-    fn record_call(&self, call: CompletedCall<'_>) {
-        record_call_duration(&self.telemetry, call);
+    fn record_rest_call(&self, call: CompletedRestCall<'_>) {
+        record_rest_call_duration(&self.telemetry, call);
     }
 
-    fn record_recovery(&self, attempt: &RecoveryAttempt) {
+    fn record_websocket_recovery(&self, attempt: &RecoveryAttempt) {
         trace_websocket_recovery(&self.telemetry, attempt);
         // Unauthenticated attempts are counted but not audited.
         if let Some(by) = &attempt.principal_name {
-            let what = match attempt.outcome {
+            let what = match attempt.replayed_count_or_error {
                 Ok(count) if attempt.moved_from_peer => {
-                    format!("{AUDIT_RECOVER_SESSION} ({count} replayed, from the other node)")
+                    format!(
+                        "{RECOVER_SESSION_AUDIT_PREFIX} ({count} replayed, from the other node)"
+                    )
                 }
-                Ok(count) => format!("{AUDIT_RECOVER_SESSION} ({count} replayed)"),
-                Err(_) => AUDIT_RECOVER_SESSION.to_owned(),
+                Ok(count) => format!("{RECOVER_SESSION_AUDIT_PREFIX} ({count} replayed)"),
+                Err(_) => RECOVER_SESSION_AUDIT_PREFIX.to_owned(),
             };
             let by = format!("{by} from {}", attempt.address);
-            self.audit_rate_limited(&by, &what, attempt.outcome.err());
+            self.audit_rate_limited(&by, &what, attempt.replayed_count_or_error.err());
         }
     }
 }
@@ -182,7 +183,7 @@ impl WebBackend for Api {
 /// so a third voter must have replied more recently than `peer`.
 fn has_quorum_excluding_peer(group: &GroupStatus, own: NodeId, peer: NodeId) -> bool {
     let silence = |it: &MemberStatus| {
-        let ages = [it.last_seen_ago, it.acknowledged_ago];
+        let ages = [it.last_seen_ago, it.last_append_ack_ago];
         ages.into_iter().flatten().min()
     };
     let gone = group.member(peer).and_then(silence);
@@ -190,13 +191,14 @@ fn has_quorum_excluding_peer(group: &GroupStatus, own: NodeId, peer: NodeId) -> 
     let is_other_voter = |it: &&MemberStatus| it.id != own && it.role == MemberRole::Voter;
     let mut others = group.members.iter().filter(is_other_voter).peekable();
     let is_backed = others.peek().is_none()
-        || others.any(|it| silence(it).is_some_and(|ago| ago + MAX_HEARTBEAT_REPLY_SPREAD < gone));
+        || others
+            .any(|it| silence(it).is_some_and(|ago| ago + MAX_RAFT_HEARTBEAT_REPLY_SKEW < gone));
     group.health == Health::Ok && group.leader == Some(own) && is_backed
 }
 
-fn authentication_realm<'a>(ctx: &Api, valid: &'a Valid) -> BearerAuth<'a> {
+fn bearer_auth_settings<'a>(ctx: &Api, valid: &'a Valid) -> BearerAuth<'a> {
     BearerAuth {
-        access: &valid.authority().access,
-        signing_secret: ctx.pair_key.derive_secret("logins"),
+        access: &valid.authority().user_access,
+        signing_secret: ctx.shared_hmac_key.derive_secret("logins"),
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::{Args, FromArgMatches as _, Subcommand as _};
-use config::bootstrap::{Bootstrap, Security};
+use config::bootstrap::{Bootstrap, MemberAuthentication};
 use identity::backup;
 use identity::backup::BackupFiles;
 use runtime::files;
@@ -78,9 +78,9 @@ async fn save_backup(args: &BackupArgs) -> Result<CommandOutput> {
     Ok(CommandOutput {
         text: format!(
             "Saved cluster {} with {which} in {file}.\nThe file holds private keys. Keep it off this machine, and protect it like a password.\n",
-            bootstrap.cluster
+            bootstrap.cluster_name
         ),
-        json: json!({ "cluster": bootstrap.cluster.as_str(), "file": file.to_string(), "revision": revision }),
+        json: json!({ "cluster": bootstrap.cluster_name.as_str(), "file": file.to_string(), "revision": revision }),
     })
 }
 
@@ -100,13 +100,13 @@ pub(super) fn is_api_certificate(name: &str) -> bool {
 
 fn read_key_files(bootstrap: &Bootstrap) -> Result<BackupFiles> {
     let mut content = BackupFiles::new();
-    if let Security::Tls {
+    if let MemberAuthentication::Tls {
         ca,
         certificate,
         key,
         authority_key,
         heartbeat_key_file,
-    } = &bootstrap.security
+    } = &bootstrap.member_authentication
     {
         for (name, path) in [
             (CA_CERTIFICATE_FILE, Some(ca)),

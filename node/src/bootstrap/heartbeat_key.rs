@@ -5,14 +5,13 @@ use std::time::Duration;
 
 use anyhow::Context;
 use cli::read_regular_file;
-use config::bootstrap::{Bootstrap, Security};
-use raft::{Cluster, Membership};
+use config::bootstrap::{Bootstrap, MemberAuthentication};
+use raft::{Cluster, MembershipAdminHandle};
 use runtime::Actor;
 use runtime::actor::Event;
 use types::Instant;
 use wire::SharedHmacKey;
 
-/// Delay before rereading a key file that could not be read.
 const RELOAD_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Size limit of the key file: 64 hexadecimal digits plus generous space for whitespace.
 const MAX_KEY_FILE_BYTES: usize = 4 << 10;
@@ -25,7 +24,7 @@ pub(crate) fn load(bootstrap: &Bootstrap) -> anyhow::Result<Option<[u8; 32]>> {
 /// Reloads the heartbeat key whenever this node generates a new one for a joining node.
 pub(crate) struct KeyReloader {
     path: PathBuf,
-    membership: Membership,
+    membership: MembershipAdminHandle,
     key: SharedHmacKey,
     retry_at: Option<Instant>,
 }
@@ -81,11 +80,11 @@ impl Actor for KeyReloader {
 }
 
 fn key_path(bootstrap: &Bootstrap) -> Option<&Path> {
-    match &bootstrap.security {
-        Security::Tls {
+    match &bootstrap.member_authentication {
+        MemberAuthentication::Tls {
             heartbeat_key_file, ..
         } => heartbeat_key_file.as_deref(),
-        Security::InsecureLab => None,
+        MemberAuthentication::InsecureLab => None,
     }
 }
 

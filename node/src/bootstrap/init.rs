@@ -40,12 +40,12 @@ pub(super) fn run(args: &InitArgs) -> anyhow::Result<CommandOutput> {
             addresses: machine.addresses.clone(),
         }],
         membership_version: MembershipVersion::default(),
-        timers: TimerSettings::default(),
+        raft_timers: TimerSettings::default(),
     }
     .render_checked()?;
     let authority = CertificateAuthority::generate(subject.cluster.clone(), now)?;
     let valid_until = write_keys(&paths, &authority, &subject, now)?;
-    files::create(&paths.node_toml, &text, files::ReadAccess::Everybody)?;
+    files::create_new(&paths.node_toml, &text, files::ReadAccess::Everybody)?;
     let fingerprint = authority.certificate().fingerprint().to_string();
     let file = paths.node_toml.display().to_string();
     let warning_lines: String = warnings.iter().flat_map(|it| [it, "\n"]).collect();
@@ -79,17 +79,17 @@ fn write_keys(
     now: u64,
 ) -> anyhow::Result<u64> {
     let key = MemberKey::generate()?;
-    let certificate = authority.sign(
+    let certificate = authority.issue_with_lifetime(
         (&subject.member, MemberKind::Node),
         &key.certificate_request(subject)?,
         now,
-        CertificateAuthority::MEMBER_LIFETIME_SECS,
+        CertificateAuthority::MEMBER_CERT_LIFETIME_SECS,
     )?;
-    paths.write_public("ca.pem", &authority.certificate().to_pem())?;
-    paths.write_secret("ca-key.pem", &authority.key_pem())?;
-    paths.write_secret("member.pem", &(certificate.to_pem() + &key.to_pem()))?;
-    paths.write_secret("heartbeat.key", &new_heartbeat_key()?)?;
-    Ok(certificate.validity().until)
+    paths.write_world_readable_file("ca.pem", &authority.certificate().to_pem())?;
+    paths.write_owner_only_file("ca-key.pem", &authority.key_pem())?;
+    paths.write_owner_only_file("member.pem", &(certificate.to_pem() + &key.to_pem()))?;
+    paths.write_owner_only_file("heartbeat.key", &new_heartbeat_key()?)?;
+    Ok(certificate.validity().not_after_unix_s)
 }
 
 /// Validates the configuration file for this node, and returns its absolute path and its policy warnings.

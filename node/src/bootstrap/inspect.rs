@@ -3,7 +3,7 @@
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use config::bootstrap::{Bootstrap, Security};
+use config::bootstrap::{Bootstrap, MemberAuthentication};
 use config::{Problem, Severity};
 use raft::StartError;
 
@@ -15,7 +15,7 @@ const HEARTBEAT_KEY_SETTING: &str = "heartbeat-key-file";
 /// Returns the certificate and key problems that would prevent a member from starting. An unreadable file is only a
 /// warning: the caller may be on another machine or lack permission to read keys.
 pub(crate) fn find_identity_problems(bootstrap: &Bootstrap) -> Vec<Problem> {
-    let files = configured_files(&bootstrap.security).into_iter();
+    let files = configured_files(&bootstrap.member_authentication).into_iter();
     let unread = files.filter_map(|(key, path)| {
         let error = runtime::files::read_bytes(path).err()?;
         Some((key, unreadable_file_problem(key, path, &error)))
@@ -46,7 +46,7 @@ pub(crate) fn find_identity_problems(bootstrap: &Bootstrap) -> Vec<Problem> {
 
 /// Returns a warning for each world-readable key file. Group access may be intended and is not reported.
 pub(crate) fn world_readable_keys(bootstrap: &Bootstrap) -> impl Iterator<Item = Problem> {
-    let files = configured_files(&bootstrap.security).into_iter();
+    let files = configured_files(&bootstrap.member_authentication).into_iter();
     let secrets = files.filter(|(key, _)| !["tls.ca", "tls.certificate"].contains(key));
     secrets.filter_map(|(key, path)| {
         let mode = |path: &Path| Some(std::fs::metadata(path).ok()?.permissions().mode());
@@ -71,7 +71,7 @@ fn new_problem(severity: Severity, path: &str, reason: String, next_step: &str) 
         path: path.to_owned(),
         value: None,
         reason,
-        next_step: next_step.to_owned(),
+        suggested_fix: next_step.to_owned(),
     }
 }
 
@@ -96,8 +96,8 @@ fn invalid_identity_problem(error: StartError) -> Problem {
 }
 
 /// The certificate and key files, each with the name of its setting in node.toml.
-fn configured_files(security: &Security) -> Vec<(&'static str, &Path)> {
-    let Security::Tls {
+fn configured_files(security: &MemberAuthentication) -> Vec<(&'static str, &Path)> {
+    let MemberAuthentication::Tls {
         ca,
         certificate,
         key,
@@ -122,7 +122,7 @@ fn configured_files(security: &Security) -> Vec<(&'static str, &Path)> {
 
 #[cfg(test)]
 mod tests {
-    use cli::{InitArgs, MachineArgs};
+    use cli::{InitArgs, MemberAddressAndDirArgs};
 
     use super::*;
     use crate::bootstrap::init;
@@ -132,7 +132,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let directory = folder.path();
         let examples = concat!(env!("CARGO_MANIFEST_DIR"), "/../proto/config/examples");
-        let machine = MachineArgs {
+        let machine = MemberAddressAndDirArgs {
             addresses: vec!["127.0.0.1:7601".parse().unwrap()],
             ha_links: Vec::new(),
             directory: directory.to_owned(),

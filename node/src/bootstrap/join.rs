@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpListener};
 
 use anyhow::{Context, bail};
-use cli::{JoinArgs, MachineArgs};
+use cli::{JoinArgs, MemberAddressAndDirArgs};
 use config::text_file::{ReadError, read_text};
 use identity::{DnsLabel, Token};
 use raft::JoinResult;
@@ -41,7 +41,7 @@ pub(super) async fn run(args: &JoinArgs) -> anyhow::Result<CommandOutput> {
 }
 
 /// Validates the arguments of `cluster join` locally, before any member is contacted.
-fn check_arguments(machine: &MachineArgs, kind: MemberKind) -> anyhow::Result<()> {
+fn check_arguments(machine: &MemberAddressAndDirArgs, kind: MemberKind) -> anyhow::Result<()> {
     match (kind, machine.ha_links.is_empty()) {
         (MemberKind::Node, true) => bail!(
             "a second node needs a path for heartbeats: --ha-link NAME=OUR-END,PEERS-END, such as \
@@ -104,16 +104,16 @@ impl<'a> MemberSecrets<'a> {
 
 /// Writes the member's files. node.toml is written last, because its presence marks the machine as a member.
 fn write_member_files(
-    machine: &MachineArgs,
+    machine: &MemberAddressAndDirArgs,
     paths: &MemberPaths,
     name: &DnsLabel,
     (joined, secrets): (&JoinResult, &MemberSecrets<'_>),
 ) -> anyhow::Result<()> {
-    paths.write_public("ca.pem", &joined.ca_certificate_pem)?;
-    paths.write_secret("member.pem", &joined.identity_pem)?;
+    paths.write_world_readable_file("ca.pem", &joined.ca_certificate_pem)?;
+    paths.write_owner_only_file("member.pem", &joined.certificate_and_key_pem)?;
     if let MemberSecrets::Node(authority, heartbeats) = secrets {
-        paths.write_secret("ca-key.pem", authority)?;
-        paths.write_secret("heartbeat.key", heartbeats)?;
+        paths.write_owner_only_file("ca-key.pem", authority)?;
+        paths.write_owner_only_file("heartbeat.key", heartbeats)?;
     }
     let text = NodeToml {
         cluster: &joined.cluster_id,
@@ -125,10 +125,10 @@ fn write_member_files(
         ha_links: &machine.ha_links,
         members: &joined.members,
         membership_version: joined.membership_version,
-        timers: joined.timers,
+        raft_timers: joined.timers,
     }
     .render_checked()?;
-    files::create(&paths.node_toml, &text, files::ReadAccess::Everybody)?;
+    files::create_new(&paths.node_toml, &text, files::ReadAccess::Everybody)?;
     paths.remove_join_key()
 }
 
@@ -184,7 +184,7 @@ mod tests {
             members: Vec::new(),
             membership_version: MembershipVersion::default(),
             timers: raft::TimerSettings::default(),
-            identity_pem: "certificate and key".to_owned(),
+            certificate_and_key_pem: "certificate and key".to_owned(),
             ca_certificate_pem: "certificate".to_owned(),
             ca_key_pem: Some("key".to_owned()),
             heartbeat_key: heartbeat_key.map(str::to_owned),

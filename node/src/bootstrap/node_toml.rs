@@ -18,7 +18,6 @@ pub(super) const MEMBERS_BEGIN_MARKER: &str =
     "# members begin: kept as the cluster has agreed, do not edit\n";
 pub(super) const MEMBERS_END_MARKER: &str = "# members end\n";
 
-/// The contents of a generated node.toml.
 pub(super) struct NodeToml<'a> {
     pub(super) cluster: &'a str,
     pub(super) router: &'a str,
@@ -29,11 +28,10 @@ pub(super) struct NodeToml<'a> {
     pub(super) ha_links: &'a [HaLinkArg],
     pub(super) members: &'a [Member],
     pub(super) membership_version: MembershipVersion,
-    pub(super) timers: TimerSettings,
+    pub(super) raft_timers: TimerSettings,
 }
 
 impl NodeToml<'_> {
-    /// Renders node.toml, and fails if the result is not valid.
     pub(super) fn render_checked(&self) -> anyhow::Result<String> {
         let text = self.render();
         check(&text)?;
@@ -52,8 +50,8 @@ impl NodeToml<'_> {
         let configuration = self.initial_configuration.map(text);
         root.extend(configuration.map(|path| ("configuration", path)));
         for (key, ms) in [
-            ("rtt-ms", self.timers.rtt_ms),
-            ("election-timeout-ms", self.timers.election_timeout_ms),
+            ("rtt-ms", self.raft_timers.max_member_rtt_ms),
+            ("election-timeout-ms", self.raft_timers.election_timeout_ms),
         ] {
             if ms != 0 {
                 root.insert(key, value(i64::from(ms)));
@@ -111,7 +109,6 @@ pub(super) fn render_members(members: &[Member], membership_version: MembershipV
     format!("{MEMBERS_BEGIN_MARKER}{document}\n{MEMBERS_END_MARKER}")
 }
 
-/// Checks that `text` is a valid node.toml.
 pub(super) fn check(text: &str) -> anyhow::Result<()> {
     if let Err(problems) = bootstrap::read(text) {
         let list = problem_lines(&problems);
@@ -165,8 +162,8 @@ pub(super) mod tests {
             ha_links: &links,
             members,
             membership_version: MEMBERSHIP_VERSION,
-            timers: TimerSettings {
-                rtt_ms: 40,
+            raft_timers: TimerSettings {
+                max_member_rtt_ms: 40,
                 election_timeout_ms: 600,
             },
         }
@@ -181,10 +178,10 @@ pub(super) mod tests {
         for members in [vec![a.clone()], vec![w.clone(), a.clone()]] {
             let kind = members[0].kind;
             let read = bootstrap::read(&sample_node_toml(kind, &members)).unwrap();
-            assert_eq!(read.cluster.as_str(), "west-000000");
+            assert_eq!(read.cluster_name.as_str(), "west-000000");
             assert_eq!(read.members.len(), members.len());
             assert_eq!(read.membership_version, MEMBERSHIP_VERSION);
-            assert_eq!(read.rtt_ms, 40);
+            assert_eq!(read.max_member_rtt_ms, 40);
             let timeout = read.election_timeout.map(|timeout| timeout.as_millis());
             assert_eq!(timeout, Some(600));
             assert_eq!(read.is_witness(), kind == MemberKind::Witness);
@@ -204,7 +201,7 @@ pub(super) mod tests {
             ha_links: &[],
             members: &[sample_member(1, "a", MemberKind::Node)],
             membership_version: types::MembershipVersion::default(),
-            timers: TimerSettings::default(),
+            raft_timers: TimerSettings::default(),
         }
         .render_checked()
         .unwrap_err();

@@ -17,7 +17,7 @@ pub(crate) const EXIT_REMOVED: u8 = 8;
 /// Subdirectory of the data directory in which a removed member saves its configurations.
 const SAVED_CONFIGURATIONS_DIR: &str = "configurations";
 /// Marker file in the data directory that prevents a removed member from starting.
-const REMOVAL_MARKER: &str = "removed";
+const REMOVAL_MARKER_FILE: &str = "removed";
 
 /// The error returned when this machine has been removed from its cluster.
 #[derive(Debug, thiserror::Error)]
@@ -31,7 +31,6 @@ pub(crate) struct MemberRemovedError {
     data_directory: PathBuf,
 }
 
-/// Waits for this member's removal from the cluster.
 pub(crate) struct RemovalWatch {
     control: ControlGroupHandle,
     removal: watch::Receiver<Option<RemovalNotice>>,
@@ -45,8 +44,8 @@ impl RemovalWatch {
         let local = bootstrap.local_member();
         Self {
             control: control.clone(),
-            removal: control.watch_removal(),
-            cluster: bootstrap.cluster.to_string(),
+            removal: control.watch_own_removal(),
+            cluster: bootstrap.cluster_name.to_string(),
             name: local.map_or_else(String::new, |local| local.name.to_string()),
             data_directory: bootstrap.data_directory.clone(),
         }
@@ -110,9 +109,8 @@ fn save_configurations(directory: &Path, known: &ControlState) -> Result<usize, 
     Ok(all.len())
 }
 
-/// Fails if the data directory contains the removal marker.
 pub(crate) fn check_not_removed(data_directory: &Path) -> Result<(), MemberRemovedError> {
-    match files::read(&data_directory.join(REMOVAL_MARKER)) {
+    match files::read(&data_directory.join(REMOVAL_MARKER_FILE)) {
         Ok(reason) => Err(MemberRemovedError {
             reason: reason.trim().to_owned(),
             data_directory: data_directory.to_owned(),
@@ -124,13 +122,13 @@ pub(crate) fn check_not_removed(data_directory: &Path) -> Result<(), MemberRemov
 
 fn write_removal_marker(data_directory: &Path, reason: &str) -> Result<(), files::FileError> {
     let text = format!("{reason}\n");
-    let path = data_directory.join(REMOVAL_MARKER);
+    let path = data_directory.join(REMOVAL_MARKER_FILE);
     files::replace(&path, &text, files::ReadAccess::Everybody)
 }
 
 fn removal_message(name: &str, cluster: &str, how: &RemovalNotice) -> String {
     let when = cli::format_date(how.at_unix_s * 1_000);
-    match &how.by {
+    match &how.removed_by {
         Some(by) => format!("member {name} was removed from cluster {cluster} by {by}, {when}"),
         None => {
             format!("another machine replaced member {name} of cluster {cluster}, {when}")
@@ -165,7 +163,7 @@ mod tests {
     #[test]
     fn removal_message_names_the_operator_and_the_marker_blocks_restart() {
         let how = |by: Option<&str>| RemovalNotice {
-            by: by.map(str::to_owned),
+            removed_by: by.map(str::to_owned),
             at_unix_s: 1_000,
         };
         let removed = removal_message("b", "west", &how(Some("uid 0 on a")));

@@ -53,7 +53,7 @@ fn restore(args: &RestoreArgs) -> Result<CommandOutput> {
     let mut content = backup::read_backup(&args.file)?;
     let saved = bootstrap::read(required_file(&content, NODE_TOML_FILE)?)
         .map_err(|problems| invalid_backup_error(NODE_TOML_FILE, &problems))?;
-    config::load(required_file(&content, CONFIGURATION_FILE)?)
+    config::load_committed(required_file(&content, CONFIGURATION_FILE)?)
         .map_err(|problems| invalid_backup_error("configuration", &problems))?;
     let members = crate::plan::cluster::compile(&saved).members;
     let member = members.iter().find(|it| it.name.as_str() == args.node);
@@ -71,7 +71,7 @@ fn restore(args: &RestoreArgs) -> Result<CommandOutput> {
     node_toml::check(&text)?;
     let file = write_restored_files(&content, &text, &args.directory, &data_directory)?;
 
-    let (cluster, kind, file) = (&saved.cluster, member.kind.as_str(), file.display());
+    let (cluster, kind, file) = (&saved.cluster_name, member.kind.as_str(), file.display());
     Ok(CommandOutput {
         text: format!(
             "Restored {kind} {} of cluster {cluster}.\nCheck the addresses and device names in {file}, and restore the other members.\nNext: tandem {kind} --config {file}\n",
@@ -120,7 +120,7 @@ fn adapt_files_for_member(
 
 fn issue_certificate(content: &BackupFiles, saved: &Bootstrap, member: &Member) -> Result<String> {
     let subject = Subject {
-        cluster: DnsLabel::new(saved.cluster.as_str())?,
+        cluster: DnsLabel::new(saved.cluster_name.as_str())?,
         member: DnsLabel::new(member.name.as_str())?,
     };
     let ca_pem = required_file(content, CA_CERTIFICATE_FILE)?;
@@ -131,11 +131,11 @@ fn issue_certificate(content: &BackupFiles, saved: &Bootstrap, member: &Member) 
     let (key, now) = (MemberKey::generate()?, Clock::start().unix_millis() / 1_000);
     let request = key.certificate_request(&subject)?;
     let holder = (&subject.member, member.kind);
-    let certificate = authority.sign(
+    let certificate = authority.issue_with_lifetime(
         holder,
         &request,
         now,
-        CertificateAuthority::MEMBER_LIFETIME_SECS,
+        CertificateAuthority::MEMBER_CERT_LIFETIME_SECS,
     )?;
     Ok(certificate.to_pem() + &key.to_pem())
 }
@@ -232,6 +232,6 @@ fn write_restored_files(
     for (path, text) in &others {
         files::replace(path, text, ReadAccess::Owner)?;
     }
-    files::create(&file, node_toml, ReadAccess::Everybody)?;
+    files::create_new(&file, node_toml, ReadAccess::Everybody)?;
     Ok(file)
 }

@@ -19,7 +19,6 @@ use types::{Instant, MembershipVersion, NodeId};
 use super::node_toml;
 use super::node_toml::{MEMBERS_BEGIN_MARKER, MEMBERS_END_MARKER};
 
-/// Delay before retrying a failed write of node.toml.
 const WRITE_RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Writes the member list to node.toml whenever it changes.
@@ -38,7 +37,7 @@ impl MemberListWriter {
             file: file.to_owned(),
             local_id,
             control: control.clone(),
-            committed: control.watch(),
+            committed: control.watch_committed_state(),
             last_write: LastMemberListWrite::default(),
             retry_at: None,
         }
@@ -85,9 +84,10 @@ struct LastMemberListWrite {
 }
 
 impl LastMemberListWrite {
-    /// Writes `members` to node.toml if they changed or the last write failed. Also writes them after a new cluster
-    /// generation, which must survive a loss of the store, or if the file's membership version is ahead and would hide
-    /// committed changes.
+    /// Writes `members` to node.toml if they changed or the last write failed.
+    ///
+    /// Also writes them if the cluster generation is new, because the generation must survive a loss of the Raft store,
+    /// or if the file has a higher membership version than `version`, because that would hide committed changes.
     fn write_if_needed(&mut self, file: &Path, members: Vec<Member>, version: MembershipVersion) {
         let is_later = version.generation > self.version.generation;
         let is_known = members == self.members && version >= self.version && !is_later;

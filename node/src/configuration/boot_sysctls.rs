@@ -16,7 +16,6 @@ use crate::process::site::NodeIdentity;
 
 const SYSCTL_FILE_HEADER: &str = "# Closes Tandem's ports to this machine's IP stack. The node rewrites this file after a commit.\n";
 
-/// The path of the boot-time sysctl file that belongs to this `node.toml`.
 pub(crate) fn sysctl_file_path(node_toml: &Path) -> PathBuf {
     node_toml.with_extension("sysctl")
 }
@@ -28,7 +27,9 @@ pub(crate) fn sysctl_file_writer(
     running: watch::Receiver<RunningConfig>,
 ) -> impl Actor {
     let render = move |running: &RunningConfig| {
-        let located = site.find_router_and_node(&running.committed).into_iter();
+        let located = site
+            .find_router_and_node(&running.config_without_leases)
+            .into_iter();
         let devices = located.flat_map(|(_, node)| data_plane_devices(node));
         let devices = devices.filter(|it| is_literal_device_name(it));
         let mut text = SYSCTL_FILE_HEADER.to_owned();
@@ -48,10 +49,10 @@ pub(crate) fn sysctl_file_writer(
 /// they exist only while the node runs.
 pub(crate) fn data_plane_devices(node: &Node) -> impl Iterator<Item = &str> {
     let enabled = node.device_interfaces.iter();
-    let enabled = enabled.filter(|it| it.host_device.is_none());
-    let disabled = node.disabled_devices.iter();
+    let enabled = enabled.filter(|it| it.host_veth_name.is_none());
+    let disabled = node.disabled_linux_devices.iter();
     enabled
-        .map(|it| &it.interface_name)
+        .map(|it| &it.linux_device_name)
         .chain(disabled.filter(|it| !forwarding::is_used_by_host(it)))
         .map(String::as_str)
 }

@@ -9,14 +9,13 @@ use parking_lot::Mutex;
 /// The number of cached configurations: the base of the next commit, and one candidate.
 const MAX_CACHED_CONFIGS: usize = 2;
 /// The text size from which a configuration is freed on a separate thread, because that takes milliseconds.
-const LARGE_TEXT_BYTES: usize = 256 << 10;
+const MIN_BYTES_TO_FREE_IN_BACKGROUND: usize = 256 << 10;
 
-/// A configuration text that passed validation, with its parsed and validated forms.
 #[derive(Debug)]
 pub(crate) struct ValidatedConfig {
     text: String,
-    pub(crate) tree: Candidate,
-    pub(crate) valid: Arc<Valid>,
+    pub(crate) parsed_tree: Candidate,
+    pub(crate) config: Arc<Valid>,
 }
 
 /// A least-recently-used cache of validated configurations, shared by the API and the reconciler.
@@ -38,12 +37,12 @@ impl ConfigCache {
             return Ok(known);
         }
         // `check` also reports the invalid values of a text with syntax errors.
-        let tree =
+        let parsed_tree =
             config::parse(text).map_err(|syntax| config::check(text).err().unwrap_or(syntax))?;
         let entry = Arc::new(ValidatedConfig {
             text: text.to_owned(),
-            valid: Arc::new(tree.validate()?),
-            tree,
+            config: Arc::new(parsed_tree.validate()?),
+            parsed_tree,
         });
         let evicted = {
             let mut entries = self.0.lock();
@@ -51,7 +50,8 @@ impl ConfigCache {
             entries.remove(MAX_CACHED_CONFIGS)
         };
         // The commit need not wait while a large tree is freed. If no thread can be started, it is freed here.
-        if let Some(evicted) = evicted.filter(|it| it.text.len() >= LARGE_TEXT_BYTES) {
+        if let Some(evicted) = evicted.filter(|it| it.text.len() >= MIN_BYTES_TO_FREE_IN_BACKGROUND)
+        {
             let _detached = std::thread::Builder::new().spawn(move || drop(evicted));
         }
         Ok(entry)

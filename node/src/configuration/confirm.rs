@@ -30,7 +30,7 @@ impl ConfirmationTimer {
     pub(crate) fn new(control: ControlGroupHandle, clock: Clock) -> Self {
         let state = control.state();
         Self {
-            inputs: WatchedInputs::default().with(control.watch()),
+            inputs: WatchedInputs::default().with(control.watch_committed_state()),
             deadline: ConfirmationDeadline::resume(&state, clock.unix_millis(), clock.now()),
             rollback_at: None,
             control,
@@ -67,7 +67,7 @@ impl Actor for ConfirmationTimer {
 
 /// The message of the `unconfirmed-commit` alarm for `revision`, whose deadline is `until`.
 pub(crate) fn alarm_message(running: &RunningConfig, revision: &str, until: &str) -> String {
-    if running.reverted_revision.is_none() {
+    if running.locally_rolled_back_revision.is_none() {
         return format!("revision {revision} is rolled back {until} unless it is confirmed");
     }
     format!(

@@ -17,12 +17,13 @@ pub(super) struct ConfirmationDeadline(Option<((Revision, u64), Instant)>);
 impl ConfirmationDeadline {
     /// Computes, at startup, the remaining confirmation time of a pending commit in `state` from its timestamp.
     pub(super) fn resume(state: &ControlState, unix_ms: u64, now: Instant) -> Self {
-        let deadline = pending_confirmation(state).map(|(commit @ (_, at_ms), timeout)| {
-            let is_plausible = at_ms <= unix_ms.saturating_add(MAX_CLOCK_SKEW_MS);
-            let age = Duration::from_millis(unix_ms.saturating_sub(at_ms));
-            let left = timeout.checked_sub(age).filter(|_| is_plausible);
-            (commit, left.map_or(Instant::START, |left| now + left))
-        });
+        let deadline =
+            unconfirmed_commit_and_timeout(state).map(|(commit @ (_, at_ms), timeout)| {
+                let is_plausible = at_ms <= unix_ms.saturating_add(MAX_CLOCK_SKEW_MS);
+                let age = Duration::from_millis(unix_ms.saturating_sub(at_ms));
+                let left = timeout.checked_sub(age).filter(|_| is_plausible);
+                (commit, left.map_or(Instant::START, |left| now + left))
+            });
         Self(deadline)
     }
 
@@ -32,14 +33,14 @@ impl ConfirmationDeadline {
         if state.confirmation_state() == Some(ConfirmationState::Expired) {
             return Some(Instant::START);
         }
-        let (commit, timeout) = pending_confirmation(state)?;
+        let (commit, timeout) = unconfirmed_commit_and_timeout(state)?;
         self.0.take_if(|(known, _)| *known != commit);
         Some(self.0.get_or_insert((commit, now + timeout)).1)
     }
 }
 
 /// The revision and timestamp of the commit that awaits confirmation, if any, and its timeout.
-fn pending_confirmation(state: &ControlState) -> Option<((Revision, u64), Duration)> {
+fn unconfirmed_commit_and_timeout(state: &ControlState) -> Option<((Revision, u64), Duration)> {
     let (record, ConfirmationState::Pending { until_unix_ms }) =
         state.config().zip(state.confirmation_state())?
     else {

@@ -42,8 +42,8 @@ pub(crate) fn device_errors(configuration: &Valid, site: &NodeIdentity) -> Vec<D
 
 fn interface_device_error(node: &Node, interface: InterfacePlan) -> Option<DeviceError> {
     let mut devices = node.device_interfaces.iter();
-    let owner = devices.find(|it| it.interface_name == interface.device);
-    let Some(device) = owner.and_then(|it| it.host_device.clone()) else {
+    let owner = devices.find(|it| it.linux_device_name == interface.device);
+    let Some(device) = owner.and_then(|it| it.host_veth_name.clone()) else {
         return forwarding::check_device(&interface).err();
     };
     // The device of a host interface is created after the commit, with this MAC address.
@@ -72,12 +72,12 @@ pub(crate) struct DeviceWatcher {
     pub(crate) clock: Clock,
     pub(crate) data_plane: forwarding::Handle,
     pub(crate) roles: GroupRoles,
-    pub(crate) grouping: GroupAssignment,
+    pub(crate) redundancy_group_assignment: GroupAssignment,
     pub(crate) running: watch::Receiver<RunningConfig>,
     /// Publishes the virtual addresses that are also configured in the kernel.
-    pub(crate) kernel_addresses: watch::Sender<Vec<String>>,
+    pub(crate) virtual_ips_in_kernel: watch::Sender<Vec<String>>,
     /// The change notifications that trigger a device check: link events and commits.
-    pub(crate) inputs: WatchedInputs,
+    pub(crate) check_triggers: WatchedInputs,
     pub(crate) schedule: DeviceCheckSchedule,
 }
 
@@ -96,7 +96,7 @@ impl Actor for DeviceWatcher {
     type Message = InputChanged;
 
     async fn receive(&mut self) -> Option<InputChanged> {
-        Some(self.inputs.changed().await)
+        Some(self.check_triggers.changed().await)
     }
 
     fn deadline(&self) -> Option<Instant> {
@@ -140,28 +140,28 @@ impl Actor for DeviceWatcher {
 
 impl DeviceWatcher {
     async fn update_redundancy_groups(&mut self) {
-        let running = self.running.get_and_update();
+        let running = self.running.get_and_mark_seen();
         let (data_plane, roles) = (self.data_plane.clone(), self.roles.clone());
-        let (site, grouping) = (self.site.clone(), self.grouping.clone());
+        let (site, grouping) = (self.site.clone(), self.redundancy_group_assignment.clone());
         // Device and socket system calls may block.
         let update = tokio::task::spawn_blocking(move || {
             if let Ok((router, node)) = site.find_router_and_node(&running.valid) {
                 let found = data_plane.interfaces().devices();
-                let grouping = grouping.reconfigured(router, node);
+                let grouping = grouping.with_updated_config(router, node);
                 for (role, group) in roles.iter().zip(grouping.groups()) {
                     match plan::redundancy::group_settings((router, node), group, &found) {
-                        Some(settings) => role.redundancy.reconfigure(settings),
-                        None => role.redundancy.stop_advertising(),
+                        Some(settings) => role.vrrp_handle.reconfigure(settings),
+                        None => role.vrrp_handle.stop_advertising(),
                     }
                     let neighbors = plan::neighbors::compile((router, node), group, &found);
-                    role.redundancy.track_neighbors(neighbors);
+                    role.vrrp_handle.track_neighbors(neighbors);
                 }
             }
             data_plane.interfaces().kernel_address_conflicts()
         });
         match update.await {
             Ok(found) => {
-                self.kernel_addresses.send_if_changed(found);
+                self.virtual_ips_in_kernel.send_if_changed(found);
             }
             Err(error) => tracing::error!(%error, "cannot update the VRRP interfaces"),
         }

@@ -20,7 +20,7 @@ use super::deadline::{ConfirmationDeadline, previous_config};
 use super::running::{self, RunningConfig};
 use crate::plan;
 use crate::plan::firewall::FetchedAddresses;
-use crate::plan::forwarding::ProcessParams;
+use crate::plan::forwarding::DataPlaneProcessSettings;
 use crate::plan::redundancy::GroupAssignment;
 use crate::process::site::NodeIdentity;
 use crate::roles::GroupRoles;
@@ -40,23 +40,22 @@ struct ApplyFailure {
 
 /// The actor that applies the control group's state to this node, and publishes the running configuration.
 pub(crate) struct Reconciler {
-    pub(crate) process: ProcessParams,
-    pub(crate) grouping: GroupAssignment,
+    pub(crate) process_params: DataPlaneProcessSettings,
+    pub(crate) redundancy_group_assignment: GroupAssignment,
     pub(crate) site: NodeIdentity,
-    pub(crate) committed: watch::Receiver<ControlState>,
+    pub(crate) committed_control_state: watch::Receiver<ControlState>,
     pub(crate) clock: Clock,
-    pub(crate) control: ControlGroupHandle,
+    pub(crate) control_raft_group: ControlGroupHandle,
     pub(crate) data_plane: forwarding::Handle,
     pub(crate) roles: GroupRoles,
     pub(crate) running: watch::Sender<RunningConfig>,
-    pub(crate) leases: watch::Receiver<dhcp::Leases>,
+    pub(crate) leases: watch::Receiver<dhcp::ClientLeases>,
     pub(crate) fetched_addresses: watch::Receiver<FetchedAddresses>,
     pub(crate) cache: ConfigCache,
     pub(crate) shutdown: Shutdown,
     pub(crate) progress: ReconcilerState,
 }
 
-/// The state that the reconciler has applied so far, and its timers.
 #[derive(Default)]
 pub(crate) struct ReconcilerState {
     /// The nodes that share the preassigned NAT port blocks.
@@ -73,7 +72,6 @@ pub(crate) struct ReconcilerState {
 pub(crate) enum ReconcilerEvent {
     /// The committed state, a DHCP client's lease or a fetched address-set has changed.
     Changed,
-    /// The control group has stopped on this node.
     GroupStopped,
 }
 
@@ -83,7 +81,7 @@ impl Actor for Reconciler {
     async fn receive(&mut self) -> Option<ReconcilerEvent> {
         // Cancel safe: all branches only wait.
         tokio::select! {
-            changed = self.committed.changed(), if !self.progress.has_group_stopped => {
+            changed = self.committed_control_state.changed(), if !self.progress.has_group_stopped => {
                 Some(changed.map_or(ReconcilerEvent::GroupStopped, |()| ReconcilerEvent::Changed))
             }
             Ok(()) = self.leases.changed() => Some(ReconcilerEvent::Changed),
@@ -109,11 +107,17 @@ impl Actor for Reconciler {
             return;
         }
         // Read the cluster generation before the state, so that a newer generation is handled at the next event.
-        let cluster_generation = self.control.cluster_generation().cluster_generation;
+        let cluster_generation = self
+            .control_raft_group
+            .cluster_generation()
+            .cluster_generation;
         if !self.progress.has_group_stopped {
-            self.progress.has_caught_up = self.control.has_caught_up();
+            self.progress.has_caught_up = self.control_raft_group.has_caught_up();
         }
-        let (state, has_caught_up) = (self.committed.get_and_update(), self.progress.has_caught_up);
+        let (state, has_caught_up) = (
+            self.committed_control_state.get_and_mark_seen(),
+            self.progress.has_caught_up,
+        );
         let resume = || ConfirmationDeadline::resume(&state, self.clock.unix_millis(), now);
         let confirmation = &mut self.progress.confirmation_deadline;
         let ends_at = confirmation.get_or_insert_with(resume).update(&state, now);
@@ -142,12 +146,12 @@ impl Reconciler {
         is_overdue: bool,
     ) {
         for role in self.roles.iter() {
-            role.redundancy
-                .expect_peer(self.site.peer().map(|peer| peer.id));
+            role.vrrp_handle
+                .set_expected_peer(self.site.peer().map(|peer| peer.id));
         }
-        self.roles.apply_recorded_epochs(state);
+        self.roles.send_epochs_to_heartbeat_threads(state);
         self.apply_committed(state, has_caught_up, is_overdue).await;
-        self.apply_leases_and_sets().await;
+        self.apply_leases_and_address_sets().await;
         let running = self.running.cloned();
         let nodes = self.site.node_ids();
         if nodes != self.progress.nat_block_nodes {
@@ -156,13 +160,17 @@ impl Reconciler {
         }
         let is_new = has_caught_up && cluster_generation != self.progress.grants_generation;
         for address in source_nat_addresses(&running, &self.site) {
-            let granted = state.granted_port_blocks(self.process.node, address);
-            self.data_plane.nat_ports().grant(address, &granted);
+            let granted = state.granted_port_blocks(self.process_params.node, address);
+            self.data_plane
+                .nat_ports()
+                .grant_port_blocks(address, &granted);
             if is_new {
                 // Blocks granted in a discarded cluster generation may belong to the peer. Existing sessions that use
                 // them continue.
                 let revoked = ungranted_blocks(&granted);
-                self.data_plane.nat_ports().revoke(address, &revoked);
+                self.data_plane
+                    .nat_ports()
+                    .revoke_port_blocks(address, &revoked);
             }
         }
         if is_new {
@@ -206,7 +214,7 @@ impl Reconciler {
         };
         if let Err(error) = outcome {
             self.roles
-                .notify_of_pending_interfaces(&self.running.get().valid, &self.site);
+                .notify_before_interface_change(&self.running.get().valid, &self.site);
             let why = format!("{error:#}");
             if before.is_none_or(|before| before.why != why) {
                 tracing::error!(%why, %revision, "cannot apply the commit; this node keeps the old configuration");
@@ -227,7 +235,7 @@ impl Reconciler {
     }
 
     /// Applies the running revision again if a DHCP client's lease or a fetched address-set has changed.
-    async fn apply_leases_and_sets(&self) {
+    async fn apply_leases_and_address_sets(&self) {
         let running = self.running.cloned();
         if self.leases_or_address_sets_changed()
             && let Err(error) = self.apply_config(running).await
@@ -240,21 +248,26 @@ impl Reconciler {
         next.leases.clone_from(&self.leases.get());
         next.fetched_addresses = self.fetched_addresses.get();
         next.valid = if next.leases.is_empty() {
-            Arc::clone(&next.committed)
+            Arc::clone(&next.config_without_leases)
         } else {
-            Arc::new(next.committed.with_leases(&self.site.router, &next.leases))
+            Arc::new(
+                next.config_without_leases
+                    .with_leases(&self.site.router, &next.leases),
+            )
         };
         let revision = next.revision;
         let (router, node) = self.site.find_router_and_node(&next.valid)?;
-        let grouping = self.grouping.reconfigured(router, node);
+        let grouping = self
+            .redundancy_group_assignment
+            .with_updated_config(router, node);
         let policy = (next.valid.authority(), &*next.fetched_addresses);
         let (plan, unresolved) =
-            plan::forwarding::compile((self.process, &grouping), policy, router, node);
+            plan::forwarding::compile((self.process_params, &grouping), policy, router, node);
         for route in unresolved {
             tracing::warn!(reason = %route.reason, prefix = %route.route.prefix, "static route");
         }
         self.roles
-            .notify_of_pending_interfaces(&next.valid, &self.site);
+            .notify_before_interface_change(&next.valid, &self.site);
         match Box::pin(self.data_plane.config().apply(plan)).await {
             Ok(()) => {}
             Err(error @ ReconfigureError::Workers { .. }) => {
@@ -269,13 +282,12 @@ impl Reconciler {
         }
         let nodes = &self.progress.nat_block_nodes;
         apply_preassigned_nat_port_blocks(&self.data_plane, nodes, &self.site, &next);
-        tracing::info!(%revision, unconfirmed = next.reverted_revision.map(|it| it.0), "configuration applied");
+        tracing::info!(%revision, unconfirmed = next.locally_rolled_back_revision.map(|it| it.0), "configuration applied");
         self.running.send(next);
         Ok(())
     }
 }
 
-/// All source NAT addresses of this node.
 pub(crate) fn source_nat_addresses(
     running: &RunningConfig,
     site: &NodeIdentity,
@@ -287,7 +299,7 @@ pub(crate) fn source_nat_addresses(
         .filter(|interface| interface.source_nat)
         .flat_map(|interface| &interface.addresses)
         .map(|address| address.interface.ip)
-        .chain(plan::nat::dynamic_addresses(router))
+        .chain(plan::nat::dynamic_nat_pool_addresses(router))
         .collect()
 }
 
@@ -305,7 +317,7 @@ pub(crate) fn apply_preassigned_nat_port_blocks(
         .collect();
     for address in source_nat_addresses(running, site) {
         // Grant before revoking: an address without blocks would request more from the cluster.
-        data_plane.nat_ports().grant(address, &ours);
-        data_plane.nat_ports().revoke(address, &theirs);
+        data_plane.nat_ports().grant_port_blocks(address, &ours);
+        data_plane.nat_ports().revoke_port_blocks(address, &theirs);
     }
 }

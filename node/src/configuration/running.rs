@@ -25,34 +25,33 @@ const PROPOSE_RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Time limit at startup for replaying the log after the last snapshot. Without a leader the last entries may never be
 /// committed, so the node then starts with the state it has.
-const REPLAY_TIMEOUT: Duration = Duration::from_millis(500);
+const RAFT_LOG_REPLAY_TIMEOUT: Duration = Duration::from_millis(500);
 /// The interval at which the Raft status is polled at startup, since the applied index and the group's health have no
 /// change notification.
 const STATUS_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// How long startup waits for a first message from any other member. VRRP's settings are fixed when it starts, so
 /// commits that this node missed must be applied first.
-const FIRST_MEMBER_MESSAGE_TIMEOUT: Duration = Duration::from_millis(250);
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
+const STARTUP_RAFT_CONTACT_TIMEOUT: Duration = Duration::from_millis(250);
+const RAFT_CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
 /// The node counts as caught up once there is a leader and the log has not grown for this long.
-const LOG_IDLE_TIME_FOR_CATCH_UP: Duration = Duration::from_millis(200);
+const LOG_IDLE_TIME_TO_ASSUME_CAUGHT_UP: Duration = Duration::from_millis(200);
 
 /// A committed and validated configuration.
 #[derive(Clone, Debug)]
 pub(crate) struct RunningConfig {
     pub(crate) revision: Revision,
     /// The committed configuration text, with its author and time.
-    pub(crate) record: Arc<ConfigRecord>,
+    pub(crate) commit_record: Arc<ConfigRecord>,
     /// The cluster generation of the last forced quorum before this commit; `None` if there was none. Revisions are
     /// comparable only within one such generation, because two nodes that both force a quorum continue from the same
     /// number.
-    pub(crate) forced_quorum_generation: Option<ClusterGeneration>,
+    pub(crate) last_forced_quorum_generation: Option<ClusterGeneration>,
     /// The revision that this node has rolled back locally for lack of confirmation, until the cluster commits the
     /// rollback.
-    pub(crate) reverted_revision: Option<Revision>,
-    /// The validated configuration as committed, without DHCP leases.
-    pub(crate) committed: Arc<Valid>,
-    pub(crate) leases: dhcp::Leases,
+    pub(crate) locally_rolled_back_revision: Option<Revision>,
+    pub(crate) config_without_leases: Arc<Valid>,
+    pub(crate) leases: dhcp::ClientLeases,
     /// The addresses from the host names and URLs of address-sets.
     pub(crate) fetched_addresses: Arc<FetchedAddresses>,
     /// The validated configuration with the DHCP clients' leases added, which the node's tasks use.
@@ -107,17 +106,17 @@ pub(super) fn load_config(
     let record = fallback.or(state.config())?;
     let origin = format!("committed configuration {}", record.revision);
     let loaded = match cache.get(&record.text) {
-        Some(known) => Ok(Arc::clone(&known.valid)),
-        None => config::load(&record.text).map(Arc::new),
+        Some(known) => Ok(Arc::clone(&known.config)),
+        None => config::load_committed(&record.text).map(Arc::new),
     };
     let loaded = loaded.map_err(|problems| invalid_config_error(origin, &problems));
     Some(loaded.map(|valid| RunningConfig {
         revision: record.revision,
-        record: Arc::new(record.clone()),
-        forced_quorum_generation: last_forced_quorum_generation(state),
-        reverted_revision: fallback.map(|_| state.revision()),
-        committed: Arc::clone(&valid),
-        leases: dhcp::Leases::new(),
+        commit_record: Arc::new(record.clone()),
+        last_forced_quorum_generation: last_forced_quorum_generation(state),
+        locally_rolled_back_revision: fallback.map(|_| state.revision()),
+        config_without_leases: Arc::clone(&valid),
+        leases: dhcp::ClientLeases::new(),
         fetched_addresses: Arc::default(),
         valid,
     }))
@@ -130,17 +129,19 @@ fn last_forced_quorum_generation(state: &ControlState) -> Option<ClusterGenerati
 }
 
 impl RunningConfig {
-    /// Whether `state` holds a configuration that should replace the running one. Once caught up, any different record
-    /// does, since this node may have committed an equal or higher revision while isolated. Before that, `state` may be
-    /// old, so only a higher revision of the same cluster generation counts.
+    /// Whether `state` holds a configuration that should replace the running one.
+    ///
+    /// Once this node has caught up with the Raft log, any different configuration replaces it, because this node may
+    /// have committed an equal or higher revision while isolated. Before that, `state` may be old, so only a higher
+    /// revision of the same cluster generation does.
     pub(crate) fn is_replaced_by(&self, state: &ControlState, has_caught_up: bool) -> bool {
         let Some(record) = state.config() else {
             return false;
         };
         if has_caught_up {
-            *record != *self.record
+            *record != *self.commit_record
         } else {
-            self.has_same_forced_generation(state) && record.revision > self.revision
+            self.descends_from_same_forced_quorum(state) && record.revision > self.revision
         }
     }
 
@@ -150,20 +151,21 @@ impl RunningConfig {
         state: &ControlState,
         has_caught_up: bool,
     ) -> bool {
-        let is_done =
-            self.reverted_revision.is_some() && previous_config(state) == Some(&*self.record);
+        let is_done = self.locally_rolled_back_revision.is_some()
+            && previous_config(state) == Some(&*self.commit_record);
         !is_done
-            && (state.config() == Some(&*self.record) || self.is_replaced_by(state, has_caught_up))
+            && (state.config() == Some(&*self.commit_record)
+                || self.is_replaced_by(state, has_caught_up))
     }
 
     /// Whether the running configuration is `revision` or a later entry in the history of `state`.
     pub(crate) fn has_reached_revision(&self, revision: Revision, state: &ControlState) -> bool {
-        self.revision >= revision && state.history().get(self.revision) == Some(&*self.record)
+        self.revision >= revision
+            && state.history().get(self.revision) == Some(&*self.commit_record)
     }
 
-    /// Whether the running configuration and `state` descend from the same forced quorum.
-    pub(crate) fn has_same_forced_generation(&self, state: &ControlState) -> bool {
-        last_forced_quorum_generation(state) == self.forced_quorum_generation
+    pub(crate) fn descends_from_same_forced_quorum(&self, state: &ControlState) -> bool {
+        last_forced_quorum_generation(state) == self.last_forced_quorum_generation
     }
 }
 
@@ -175,7 +177,7 @@ pub(crate) async fn obtain_startup_config(
     site: &NodeIdentity,
     clock: Clock,
 ) -> Result<RunningConfig, ConfigurationError> {
-    let mut control_state = control.watch();
+    let mut control_state = control.watch_committed_state();
     let proposal = match first {
         Some(path) if control_state.get().config().is_none() => {
             Some(checked_initial_config(path, site)?)
@@ -201,7 +203,7 @@ fn warn_if_initial_file_differs(path: &Path, running: &RunningConfig) {
     let Ok(text) = configuration_text(path) else {
         return;
     };
-    if configs_are_equivalent(&text, &running.record.text) {
+    if configs_are_equivalent(&text, &running.commit_record.text) {
         return;
     }
     tracing::warn!(
@@ -243,12 +245,12 @@ async fn wait_for_committed(
 /// Waits until this node has applied its stored log. Until then the state is that of the last snapshot, whose
 /// configuration may be long outdated.
 async fn wait_for_log_replay(control: &ControlGroupHandle, clock: Clock) {
-    let deadline = clock.now() + REPLAY_TIMEOUT;
+    let deadline = clock.now() + RAFT_LOG_REPLAY_TIMEOUT;
     while clock.now() < deadline {
         let status = control.status();
         let is_replayed = match status.health {
             Health::Starting => false,
-            Health::Ok | Health::NoQuorum => status.applied >= status.last_log_index,
+            Health::Ok | Health::NoQuorum => status.applied_index >= status.last_log_index,
             Health::Stopped(_) => true,
         };
         if is_replayed {
@@ -267,17 +269,18 @@ async fn wait_for_catch_up(control: &ControlGroupHandle, clock: Clock) {
         let (now, status) = (clock.now(), control.status());
         let has_contact = status.members.iter().any(|it| it.last_seen_ago.is_some());
         let timeout = if has_contact {
-            CATCH_UP_TIMEOUT
+            RAFT_CATCH_UP_TIMEOUT
         } else {
-            FIRST_MEMBER_MESSAGE_TIMEOUT
+            STARTUP_RAFT_CONTACT_TIMEOUT
         };
         if status.members.len() <= 1 || now - started_at >= timeout {
             return;
         }
-        let is_applied = status.health == Health::Ok && status.applied >= status.last_log_index;
+        let is_applied =
+            status.health == Health::Ok && status.applied_index >= status.last_log_index;
         if !is_applied || status.last_log_index != last_change.1 {
             last_change = (now, status.last_log_index);
-        } else if now - last_change.0 >= LOG_IDLE_TIME_FOR_CATCH_UP {
+        } else if now - last_change.0 >= LOG_IDLE_TIME_TO_ASSUME_CAUGHT_UP {
             return;
         }
         clock.wait_until(Some(now + STATUS_POLL_INTERVAL)).await;

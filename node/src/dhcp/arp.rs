@@ -11,7 +11,6 @@ use wire::ethernet::EtherType;
 /// The maximum number of ARP replies read at once, which is more than the socket's default buffer holds.
 const MAX_REPLIES_PER_READ: usize = 1_024;
 
-/// A classic BPF socket filter that accepts only ARP replies.
 const ARP_REPLY_FILTER: [SockFilter; 4] = [
     SockFilter::new(0x28, 0, 0, 6),        // ldh [6]
     SockFilter::new(0x15, 0, 1, 2),        // jeq #2

@@ -13,22 +13,21 @@ use super::arp::ArpSocket;
 use super::network::DhcpDataPlane;
 
 /// Returns the state of an uplink, given its interface and the gateway of its lease.
-type HealthLookup = Box<dyn Fn(Giid, Option<Ipv4Addr>) -> UplinkHealth + Send + Sync>;
+type UplinkHealthLookup = Box<dyn Fn(Giid, Option<Ipv4Addr>) -> UplinkHealth + Send + Sync>;
 
-/// The DHCP clients' inputs from other subsystems.
-pub(crate) struct ClientInputs {
+pub(crate) struct DhcpClientDependencies {
     cluster_name: String,
     control: watch::Receiver<ControlState>,
-    health: HealthLookup,
+    health: UplinkHealthLookup,
     /// The socket for ARP replies, which is open only while a client probes an address.
     arp_socket: Option<ArpSocket>,
 }
 
-impl ClientInputs {
+impl DhcpClientDependencies {
     pub(crate) fn new(
         cluster_name: String,
         control: watch::Receiver<ControlState>,
-        health: HealthLookup,
+        health: UplinkHealthLookup,
     ) -> Self {
         Self {
             cluster_name,
@@ -41,19 +40,23 @@ impl ClientInputs {
 
 impl ClientNetwork for DhcpDataPlane {
     fn cluster_name(&self) -> &str {
-        &self.clients.cluster_name
+        &self.dhcp_client_dependencies.cluster_name
     }
 
-    fn allows_cluster_identifier(&self) -> bool {
-        self.clients.control.get().cluster_version() >= ClusterVersion::V17
+    fn supports_cluster_client_id(&self) -> bool {
+        self.dhcp_client_dependencies
+            .control
+            .get()
+            .cluster_version()
+            >= ClusterVersion::V17
     }
 
     fn uplink_health(&self, interface: Giid, gateway: Option<Ipv4Addr>) -> UplinkHealth {
-        (self.clients.health)(interface, gateway)
+        (self.dhcp_client_dependencies.health)(interface, gateway)
     }
 
     fn listen_for_arp(&mut self, is_needed: bool) {
-        let socket = &mut self.clients.arp_socket;
+        let socket = &mut self.dhcp_client_dependencies.arp_socket;
         if !is_needed {
             // Closing a packet socket waits for the kernel's readers, which takes tens of milliseconds.
             if let Some(socket) = socket.take() {
@@ -68,12 +71,12 @@ impl ClientNetwork for DhcpDataPlane {
     }
 
     fn arp_replies(&self) -> Vec<(Giid, HostAddresses)> {
-        let Some(socket) = &self.clients.arp_socket else {
+        let Some(socket) = &self.dhcp_client_dependencies.arp_socket else {
             return Vec::new();
         };
         let received: Vec<_> = socket.read_replies().collect();
         let mut replies = Vec::new();
-        for interface in &self.handle.punt().topology().plan.interfaces {
+        for interface in &self.data_plane.punt().topology().plan.interfaces {
             let index = if_nametoindex(interface.device.as_str());
             let on_device = received.iter().filter(|(it, _)| index == Ok(*it));
             replies.extend(on_device.map(|(_, sender)| (interface.giid, *sender)));

@@ -3,10 +3,13 @@
 use std::io;
 use std::sync::Arc;
 
-use ::dhcp::{DnsNetwork, DnsPort, DnsTrafficFilter, GeneratedFrame, Plan, query_source_address};
+use ::dhcp::{
+    DnsNetwork, DnsTrafficFilter, DnsmasqPacketPort, GeneratedFrame, Plan, query_source_address,
+};
 use forwarding::io::port::{BATCH_SIZE, Offload};
 use forwarding::{
-    Outbound, PuntHandle, PuntService, PuntSocket, PuntVerdict, PuntedFrame, Subscription, flow_of,
+    LocalFlowOrigin, PuntHandle, PuntService, PuntSocket, PuntVerdict, PuntedFrame, Subscription,
+    flow_of,
 };
 use runtime::{Clock, watch};
 use types::{DropReason, Endpoint, Giid, Instant, MacAddr};
@@ -14,8 +17,8 @@ use wire::{Frame, Payload, rewrite};
 
 const DNS_PORT: u16 = 53;
 /// The punt verdict for answers from upstream DNS servers. They have their own rate limit, which queries cannot use up.
-const ACCEPT_DNS_ANSWER: PuntVerdict = PuntVerdict::AcceptClass(1);
-const DNS_OUTBOUND: Outbound = Outbound {
+const UPSTREAM_ANSWER_PUNT_VERDICT: PuntVerdict = PuntVerdict::AcceptClass(1);
+const DNS_FLOW_ORIGIN: LocalFlowOrigin = LocalFlowOrigin {
     service: PuntService::Dns,
     uplink: None,
 };
@@ -23,7 +26,7 @@ const DNS_OUTBOUND: Outbound = Outbound {
 #[derive(Clone)]
 pub(super) struct DnsDataPlane(pub(super) PuntHandle);
 
-pub(super) struct PuntDnsPort {
+pub(super) struct DnsmasqPacketRelay {
     socket: PuntSocket,
     punt: PuntHandle,
     packets: Subscription,
@@ -31,31 +34,36 @@ pub(super) struct PuntDnsPort {
 }
 
 impl DnsNetwork for DnsDataPlane {
-    type Port = PuntDnsPort;
+    type Port = DnsmasqPacketRelay;
 
     fn is_active(&self, interface: Giid) -> bool {
         self.0.is_active(interface)
     }
 
-    fn open(&self, ifindex: u32, mut plan: watch::Receiver<Plan>) -> io::Result<PuntDnsPort> {
+    fn open(
+        &self,
+        ifindex: u32,
+        mut plan: watch::Receiver<Plan>,
+    ) -> io::Result<DnsmasqPacketRelay> {
         plan.mark_changed();
-        Ok(PuntDnsPort {
+        Ok(DnsmasqPacketRelay {
             socket: PuntSocket::open(ifindex)?,
             punt: self.0.clone(),
-            packets: self.0.subscribe(PuntService::Dns),
+            packets: self.0.subscribe_to_local_packets(PuntService::Dns),
             plan,
         })
     }
 }
 
-impl DnsPort for PuntDnsPort {
+impl DnsmasqPacketPort for DnsmasqPacketRelay {
     async fn forward(&mut self, traffic: &mut DnsTrafficFilter, clock: Clock) -> io::Error {
         loop {
             self.send_generated(traffic);
-            let paused_until = traffic.paused_until(clock.now());
+            let paused_until = traffic.input_paused_until(clock.now());
             let send = |frame: &mut [u8], offload| {
-                if traffic.outbound(frame, clock.now()) {
-                    self.punt.send_outbound(DNS_OUTBOUND, frame, offload);
+                if traffic.admit_frame_from_dnsmasq(frame, clock.now()) {
+                    self.punt
+                        .send_with_nat_session(DNS_FLOW_ORIGIN, frame, offload);
                 }
             };
             // Cancel safe: a frame is taken only when its branch wins.
@@ -77,24 +85,31 @@ impl DnsPort for PuntDnsPort {
     }
 }
 
-impl PuntDnsPort {
+impl DnsmasqPacketRelay {
     /// Passes `first` and the frames that wait behind it to dnsmasq, as far as `traffic` admits them.
     fn deliver_batch(&mut self, first: PuntedFrame, traffic: &mut DnsTrafficFilter, now: Instant) {
-        self.deliver(first, traffic, now);
+        self.deliver_to_dnsmasq(first, traffic, now);
         for _ in 1..BATCH_SIZE {
-            if traffic.paused_until(now).is_some() {
+            if traffic.input_paused_until(now).is_some() {
                 return;
             }
             let Some(punted) = self.packets.try_next() else {
                 return;
             };
-            self.deliver(punted, traffic, now);
+            self.deliver_to_dnsmasq(punted, traffic, now);
         }
     }
 
-    fn deliver(&mut self, mut punted: PuntedFrame, traffic: &mut DnsTrafficFilter, now: Instant) {
-        let rewritten = rewrite_for_forwarder(&mut punted.frame).ok_or(DropReason::Malformed);
-        match rewritten.and_then(|()| traffic.inbound(punted.interface, &punted.frame, now)) {
+    fn deliver_to_dnsmasq(
+        &mut self,
+        mut punted: PuntedFrame,
+        traffic: &mut DnsTrafficFilter,
+        now: Instant,
+    ) {
+        let rewritten = rewrite_frame_for_dnsmasq(&mut punted.frame).ok_or(DropReason::Malformed);
+        match rewritten
+            .and_then(|()| traffic.admit_frame_to_dnsmasq(punted.interface, &punted.frame, now))
+        {
             Ok(true) => self.socket.send(&punted.frame, punted.offload),
             Ok(false) => {}
             Err(reason) => self.punt.count_drop(reason),
@@ -102,10 +117,11 @@ impl PuntDnsPort {
     }
 
     fn send_generated(&mut self, traffic: &mut DnsTrafficFilter) {
-        while let Some(generated) = traffic.next_generated() {
+        while let Some(generated) = traffic.next_generated_frame() {
             match generated {
                 GeneratedFrame::ToClient(frame) => {
-                    self.punt.send_outbound(DNS_OUTBOUND, &frame, Offload::None);
+                    self.punt
+                        .send_with_nat_session(DNS_FLOW_ORIGIN, &frame, Offload::None);
                 }
                 GeneratedFrame::ToDnsmasq(frame) => self.socket.send(&frame, Offload::None),
             }
@@ -114,7 +130,7 @@ impl PuntDnsPort {
 }
 
 fn set_dns_punt_filter(packets: &Subscription, plan: Arc<Plan>) {
-    let (addresses, servers) = (plan.dns_addresses(), plan.dns_servers());
+    let (addresses, servers) = (plan.all_dns_listen_addresses(), plan.dns_servers());
     packets.set_filter(move |packet| {
         let ip = packet.ip;
         let is_whole = ip.fragment.is_none()
@@ -125,7 +141,7 @@ fn set_dns_punt_filter(packets: &Subscription, plan: Arc<Plan>) {
                 .contains_key(&packet.interface.giid)
                 && addresses.contains(&ip.dst))
             .into(),
-            Some((DNS_PORT, 1024..)) if servers.contains(&ip.src) => ACCEPT_DNS_ANSWER,
+            Some((DNS_PORT, 1024..)) if servers.contains(&ip.src) => UPSTREAM_ANSWER_PUNT_VERDICT,
             Some(_) | None => PuntVerdict::Ignore,
         }
     });
@@ -133,7 +149,7 @@ fn set_dns_punt_filter(packets: &Subscription, plan: Arc<Plan>) {
 
 /// Rewrites a punted frame for the DNS forwarder: sets the destination MAC address and, for an upstream answer,
 /// reverses the query's address translation.
-fn rewrite_for_forwarder(frame: &mut [u8]) -> Option<()> {
+fn rewrite_frame_for_dnsmasq(frame: &mut [u8]) -> Option<()> {
     let Ok(Frame::Ip(ip)) = wire::packet::parse(frame) else {
         return None;
     };

@@ -16,12 +16,11 @@ use crate::configuration::running::RunningConfig;
 use crate::process::site::NodeIdentity;
 
 pub(super) struct DhcpDataPlane {
-    pub(super) handle: forwarding::Handle,
+    pub(super) data_plane: forwarding::Handle,
     pub(super) site: NodeIdentity,
     pub(super) running: watch::Receiver<RunningConfig>,
     pub(super) role_changes: watch::Receiver<()>,
-    pub(super) clients: super::ClientInputs,
-    /// The punted frames for DHCP servers and relay agents.
+    pub(super) dhcp_client_dependencies: super::DhcpClientDependencies,
     pub(super) server_frames: Subscription,
     /// The punted frames for DHCP clients. They have their own queue, so that a flood of requests cannot displace them.
     pub(super) client_frames: Subscription,
@@ -54,8 +53,8 @@ impl Network for DhcpDataPlane {
         plan
     }
 
-    fn active_mac(&self, interface: Giid) -> Option<MacAddr> {
-        let punt = self.handle.punt();
+    fn source_mac_if_active(&self, interface: Giid) -> Option<MacAddr> {
+        let punt = self.data_plane.punt();
         let topology = punt.topology();
         let found = topology.by_giid(interface)?;
         let mac = found.plan.virtual_mac_v4.unwrap_or(found.mac);
@@ -63,20 +62,20 @@ impl Network for DhcpDataPlane {
     }
 
     fn has_link(&self, interface: Giid) -> bool {
-        let link = self.handle.interfaces().link_state(interface);
+        let link = self.data_plane.interfaces().link_state(interface);
         let uses_peer_link = || {
-            let mut all = self.handle.interfaces().list().into_iter();
+            let mut all = self.data_plane.interfaces().list().into_iter();
             all.any(|it| it.giid == interface && it.role == forwarding::InterfaceRole::ViaPeer)
         };
         link.is_some_and(|it| it.oper_up) || uses_peer_link()
     }
 
     fn send(&self, interface: Giid, frame: &[u8]) {
-        self.handle.punt().send_frame(interface, frame);
+        self.data_plane.punt().send_frame(interface, frame);
     }
 
-    fn route(&self, frame: &[u8]) {
-        self.handle.punt().send_routed(frame, Offload::None);
+    fn send_via_routing_table(&self, frame: &[u8]) {
+        self.data_plane.punt().route_and_send(frame, Offload::None);
     }
 
     fn send_arp_probe(&mut self, interface: Giid, address: Ipv4Addr) {
@@ -86,7 +85,7 @@ impl Network for DhcpDataPlane {
                 Err(error) => return tracing::warn!(%error, %address, "cannot probe the address"),
             }
         }
-        if let Some(found) = self.handle.punt().topology().by_giid(interface) {
+        if let Some(found) = self.data_plane.punt().topology().by_giid(interface) {
             // A probe has no sender address, so it changes no ARP cache (RFC 5227 §2.1.1).
             let sender = HostAddresses {
                 mac: found.mac,
@@ -98,8 +97,8 @@ impl Network for DhcpDataPlane {
         }
     }
 
-    fn probe_replies(&self, plan: &Plan) -> Vec<HostAddresses> {
-        let topology = self.handle.punt().topology();
+    fn take_arp_reply_senders(&self, plan: &Plan) -> Vec<HostAddresses> {
+        let topology = self.data_plane.punt().topology();
         let on_served_device = |(ifindex, sender): (u32, HostAddresses)| {
             let mut servers = plan.servers.iter();
             let (giid, _) = servers.find(|(_, it)| it.address.contains(&sender.ip))?;
@@ -111,7 +110,7 @@ impl Network for DhcpDataPlane {
     }
 
     fn count_drop(&self, reason: DropReason) {
-        self.handle.punt().count_drop(reason);
+        self.data_plane.punt().count_drop(reason);
     }
 }
 
@@ -119,7 +118,7 @@ fn set_dhcp_punt_filters(server: &Subscription, client: &Subscription, current: 
     let plan = Arc::clone(current);
     server.set_filter(move |packet| {
         let (giid, ip) = (packet.interface.giid, packet.ip);
-        let is_request = packet.is_active
+        let is_request = packet.is_node_active_on_ingress
             && (plan.servers.contains_key(&giid) || plan.relays.contains_key(&giid));
         let is_reply = || {
             plan.relays
@@ -131,7 +130,7 @@ fn set_dhcp_punt_filters(server: &Subscription, client: &Subscription, current: 
     let plan = Arc::clone(current);
     client.set_filter(move |packet| {
         let is_unbound = || packet.interface.addresses.iter().all(|it| it.ip.is_ipv6());
-        (packet.is_active
+        (packet.is_node_active_on_ingress
             && plan.clients.contains_key(&packet.interface.giid)
             && (packet.is_local || is_unbound()))
         .into()

@@ -20,7 +20,7 @@ pub(super) fn check_kernel_ip_disabled(site: &MachineConfig, check: &mut Check<'
     let (Some(node), Some(node_toml)) = (&site.node, &site.node_toml_path) else {
         return check.skip("no port is configured");
     };
-    for device in &node.disabled_devices {
+    for device in &node.disabled_linux_devices {
         if forwarding::is_used_by_host(device) {
             check.warn(
                 format!("{device} is disabled, but stays open because it has a kernel address"),

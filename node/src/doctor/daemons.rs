@@ -12,14 +12,14 @@ pub(super) fn check_frr(site: &MachineConfig, check: &mut Check<'_>) {
     let directory = bootstrap.map_or_else(|| "/usr/lib/frr".into(), |it| it.frr_directory.clone());
     let protocols = site.router.as_ref().and_then(|it| it.protocols.as_ref());
     let daemons = protocols.into_iter().flat_map(Daemon::needed_for);
-    match Installation::new(directory).check(daemons, Clock::start().now()) {
+    match Installation::new(directory).check_version_and_daemons(daemons, Clock::start().now()) {
         Ok(version) => check.ok_if_no_finding(format!("FRR {version}")),
         Err(missing) if protocols.is_some() => check.error(
             format!("BGP or OSPF is configured, but there is no {missing}"),
             format!(
                 "install the package frr, version {} to {}, or correct frr-directory in node.toml",
                 Version::OLDEST_SUPPORTED,
-                Version::NEWEST_MAJOR
+                Version::NEWEST_SUPPORTED_MAJOR
             ),
         ),
         Err(missing) => check.skip(format!("there is no {missing}; only BGP and OSPF need FRR")),

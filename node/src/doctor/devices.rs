@@ -36,9 +36,9 @@ struct IpLinkAddress {
 #[derive(Default)]
 pub(super) struct Devices {
     /// The configured data-plane devices that exist on this machine.
-    pub(super) forwarding: Vec<IpLink>,
+    pub(super) data_plane_links: Vec<IpLink>,
     /// The VLAN parents and bond members of the data-plane devices. The node does not change their settings.
-    pub(super) lower: Vec<IpLink>,
+    pub(super) lower_links: Vec<IpLink>,
 }
 
 pub(super) async fn check_devices(site: &MachineConfig, check: &mut Check<'_>) -> Devices {
@@ -48,21 +48,21 @@ pub(super) async fn check_devices(site: &MachineConfig, check: &mut Check<'_>) -
         check.warn("cannot list the devices with 'ip -json address'", fix);
         return Devices::default();
     };
-    if site.devices.is_empty() {
+    if site.data_plane_devices.is_empty() {
         check.skip("no forwarding device is configured; name them with --device");
     }
-    let mut forwarding = Vec::new();
-    for name in &site.devices {
+    let mut data_plane_links = Vec::new();
+    for name in &site.data_plane_devices {
         if let Some(link) = links.iter().find(|it| it.ifname == *name) {
             check_link(link, check);
-            forwarding.push(link.clone());
+            data_plane_links.push(link.clone());
         } else {
             let fix = "use a name that 'ip link' lists, or create the device";
             check.error(format!("there is no device {name}"), fix);
         }
     }
     for link in &links {
-        check_against_configuration(site, link, check);
+        check_link_against_config(site, link, check);
     }
     for ha_link in site.bootstrap.iter().flat_map(|it| &it.ha_links) {
         let (name, address) = (&ha_link.name, ha_link.local.ip());
@@ -75,12 +75,12 @@ pub(super) async fn check_devices(site: &MachineConfig, check: &mut Check<'_>) -
             );
         }
     }
-    let names: Vec<_> = site.devices.iter().map(String::as_str).collect();
+    let names: Vec<_> = site.data_plane_devices.iter().map(String::as_str).collect();
     let names = names.join(", ");
     check.ok_if_no_finding(format!("up, without kernel addresses: {names}"));
     Devices {
-        lower: lower_devices(&forwarding, links),
-        forwarding,
+        lower_links: lower_devices(&data_plane_links, links),
+        data_plane_links,
     }
 }
 
@@ -104,7 +104,7 @@ fn check_link(link: &IpLink, check: &mut Check<'_>) {
     }
 }
 
-fn check_against_configuration(site: &MachineConfig, link: &IpLink, check: &mut Check<'_>) {
+fn check_link_against_config(site: &MachineConfig, link: &IpLink, check: &mut Check<'_>) {
     let name = &link.ifname;
     let devices = || site.node.iter().flat_map(|it| &it.device_interfaces);
     for address in &link.addr_info {
@@ -116,7 +116,7 @@ fn check_against_configuration(site: &MachineConfig, link: &IpLink, check: &mut 
         if own.any(|it| it.interface.ip == *local || it.interface.utility == Some(*local)) {
             let found = format!("the kernel has the router's address {local} on {name}");
             check.error(found, fix);
-        } else if address.scope == "global" && site.devices.contains(name) {
+        } else if address.scope == "global" && site.data_plane_devices.contains(name) {
             check.warn(
                 format!("{name} has the kernel address {local}, which is unreachable while the node runs"),
                 format!("move its users to another device, then run '{fix}'"),
@@ -124,7 +124,7 @@ fn check_against_configuration(site: &MachineConfig, link: &IpLink, check: &mut 
         }
     }
     let networks = devices()
-        .filter(|it| it.interface_name == *name)
+        .filter(|it| it.linux_device_name == *name)
         .flat_map(|it| &it.network_interfaces);
     let largest = networks.map(|it| u32::from(it.mtu)).max();
     if let Some(mtu) = largest.filter(|it| *it > link.mtu) {

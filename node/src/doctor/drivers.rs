@@ -5,7 +5,7 @@ use super::host::{command_output, find_field_value};
 use super::report::{Check, Report};
 
 pub(super) async fn check_drivers(devices: &Devices, report: &mut Report) {
-    if devices.forwarding.is_empty() {
+    if devices.data_plane_links.is_empty() {
         report.start_check("drivers").skip("no device to check");
         return report.start_check("offloads").skip("no device to check");
     }
@@ -15,7 +15,10 @@ pub(super) async fn check_drivers(devices: &Devices, report: &mut Report) {
         return report.start_check("offloads").skip("cannot run ethtool");
     }
     let mut drivers = Vec::new();
-    for (links, is_lower) in [(&devices.forwarding, false), (&devices.lower, true)] {
+    for (links, is_lower) in [
+        (&devices.data_plane_links, false),
+        (&devices.lower_links, true),
+    ] {
         for name in links.iter().map(|it| &it.ifname) {
             let information = ethtool_output("--driver", name).await;
             let driver = find_field_value(&information, "driver").unwrap_or("unknown");

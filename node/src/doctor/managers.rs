@@ -5,15 +5,15 @@ use super::host::{command_output, directory_entries, find_field_value, read_or_e
 use super::report::Check;
 
 pub(super) async fn check_network_managers(devices: &Devices, check: &mut Check<'_>) {
-    if devices.forwarding.is_empty() {
+    if devices.data_plane_links.is_empty() {
         return check.skip("no device to check");
     }
-    for link in &devices.forwarding {
+    for link in &devices.data_plane_links {
         check_network_manager(&link.ifname, check).await;
         check_networkd(link, check);
         check_ifupdown(&link.ifname, check);
     }
-    check_conflicting_daemons(&devices.forwarding, check);
+    check_conflicting_daemons(&devices.data_plane_links, check);
     check.ok_if_no_finding("none assigns addresses to the forwarding devices");
 }
 

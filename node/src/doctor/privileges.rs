@@ -1,6 +1,6 @@
 //! Checks the capabilities of the running node, or of this process if no node runs.
 
-use config::bootstrap::FastPathChoice;
+use config::bootstrap::BpfFastPathSetting;
 
 use super::host::{find_field_value, read_or_empty};
 use super::report::{Check, Status};
@@ -34,7 +34,7 @@ pub(super) fn check_privileges(site: &MachineConfig, node: Option<NodePid>, chec
         return check.skip(format!("cannot read the capabilities of {subject}"));
     };
     let (bootstrap, router) = (site.bootstrap.as_ref(), site.router.as_ref());
-    let fast_path = bootstrap.is_none_or(|it| it.fast_path != FastPathChoice::Off);
+    let fast_path = bootstrap.is_none_or(|it| it.bpf_fast_path != BpfFastPathSetting::Off);
     let daemons = router.is_some_and(|it| it.protocols.is_some());
     let needs_nice = soft_limit(&limits, "Max realtime priority") < HEARTBEAT_RT_PRIORITY;
     let needs_lock = soft_limit(&limits, "Max locked memory") < u64::MAX;

@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use clap::Parser;
-use config::bootstrap::FastPathChoice;
+use config::bootstrap::BpfFastPathSetting;
 use serde_json::Value;
 
 use super::drivers::hypervisor_advice;
@@ -45,7 +45,8 @@ pub(super) async fn check_running_node(
     report: &mut Report,
 ) {
     let Some(bootstrap) = node.and(site.bootstrap.as_ref()) else {
-        return skip_virtual_mac_probe(site, &mut report.start_check("virtual-mac")).await;
+        return report_virtual_mac_probe_skipped(site, &mut report.start_check("virtual-mac"))
+            .await;
     };
     let socket = &bootstrap.api_socket;
     let show = |view| run_show_as_json(socket, view);
@@ -57,7 +58,7 @@ pub(super) async fn check_running_node(
         }
     };
     let mut check = report.start_check("fast-path");
-    if bootstrap.fast_path == FastPathChoice::Off {
+    if bootstrap.bpf_fast_path == BpfFastPathSetting::Off {
         check.skip("node.toml turns it off");
     } else {
         check_fast_path(&interfaces, &mut check);
@@ -81,7 +82,7 @@ pub(super) async fn check_running_node(
     if has_standby || failed("virtual-mac") {
         check.ok_if_no_finding("the standby reports no unreachable virtual MAC address");
     } else {
-        skip_virtual_mac_probe(site, &mut check).await;
+        report_virtual_mac_probe_skipped(site, &mut check).await;
     }
 }
 
@@ -104,11 +105,11 @@ fn check_fast_path(interfaces: &Value, check: &mut Check<'_>) {
 
 /// Reports the virtual MAC probe as skipped, and warns if a device's driver indicates a hypervisor that filters MAC
 /// addresses.
-async fn skip_virtual_mac_probe(site: &MachineConfig, check: &mut Check<'_>) {
+async fn report_virtual_mac_probe_skipped(site: &MachineConfig, check: &mut Check<'_>) {
     check.skip("the probe needs an active node and a standby");
-    for device in &site.devices {
+    for device in &site.data_plane_devices {
         let mut configured = site.node.iter().flat_map(|it| &it.device_interfaces);
-        let configured = configured.find(|it| it.interface_name == *device);
+        let configured = configured.find(|it| it.linux_device_name == *device);
         if configured.is_none_or(|it| it.virtual_mac_v4().is_some())
             && let Some(setting) = hypervisor_advice(device).await
         {

@@ -20,13 +20,13 @@ pub(super) struct MachineConfig {
     pub(super) router: Option<Router>,
     pub(super) node: Option<Node>,
     /// The forwarding devices, from the configuration and the command line.
-    pub(super) devices: BTreeSet<String>,
+    pub(super) data_plane_devices: BTreeSet<String>,
 }
 
 impl MachineConfig {
     pub(super) fn load(file: Option<PathBuf>, devices: Vec<String>, check: &mut Check<'_>) -> Self {
         let mut site = Self {
-            devices: devices.into_iter().collect(),
+            data_plane_devices: devices.into_iter().collect(),
             ..Self::default()
         };
         let Some(file) = file.or_else(|| {
@@ -46,9 +46,9 @@ impl MachineConfig {
         for problem in crate::bootstrap::find_identity_problems(&bootstrap) {
             let found = format!("{}: {}", problem.path, problem.reason);
             if problem.severity == Severity::Error {
-                check.error(found, problem.next_step);
+                check.error(found, problem.suggested_fix);
             } else {
-                check.warn(found, problem.next_step);
+                check.warn(found, problem.suggested_fix);
             }
         }
         if !bootstrap.is_witness() {
@@ -67,7 +67,7 @@ impl MachineConfig {
     fn load_router(&mut self, bootstrap: &Bootstrap, check: &mut Check<'_>) {
         let running = Some(bootstrap.data_directory.join(copy::RUNNING_CONFIG_FILE))
             .filter(|it| it.try_exists().unwrap_or(true));
-        let Some(file) = running.or_else(|| bootstrap.configuration.clone()) else {
+        let Some(file) = running.or_else(|| bootstrap.initial_config_file.clone()) else {
             return check.skip("this node has not received a router configuration yet");
         };
         let path = file.display();
@@ -86,8 +86,8 @@ impl MachineConfig {
         match crate::plan::find_router_and_node(&valid, bootstrap.router.as_str(), name) {
             Ok((router, node)) => {
                 let devices = node.device_interfaces.iter();
-                let names = devices.map(|it| it.interface_name.clone());
-                self.devices.extend(names);
+                let names = devices.map(|it| it.linux_device_name.clone());
+                self.data_plane_devices.extend(names);
                 (self.router, self.node) = (Some(router.clone()), Some(node.clone()));
                 check.ok_if_no_finding(format!("node {name} of {path}"));
             }

@@ -6,37 +6,37 @@ use std::time::Duration;
 use types::Instant;
 use vrrp::{GroupStatus, StateName};
 
-use super::{HealthMonitor, HealthState};
+use super::{HealthMonitor, HealthMonitorState};
 
 /// How long an address conflict is reported after its last packet. Hosts resolve their gateway again within a minute,
 /// which reveals a conflict that persists.
-const CONFLICT_HOLD_TIME: Duration = Duration::from_mins(1);
+const CONFLICT_REPORT_DURATION: Duration = Duration::from_mins(1);
 /// Number of missed advertisements after which a VRRPv2 router counts as gone.
 const MAX_MISSED_ADVERTISEMENTS: u32 = 5;
 /// Conflicts are ignored for this long after a takeover, because packets of the previously active node may still be in
 /// flight.
-const CONFLICT_GRACE_AFTER_TAKEOVER: Duration = Duration::from_secs(1);
+const IGNORE_CONFLICTS_AFTER_TAKEOVER: Duration = Duration::from_secs(1);
 /// Minimum interval between defending announcements, so that two conflicting hosts do not flood the network. RFC 5227
 /// §2.4 specifies ten seconds for hosts; a gateway address needs a faster defence.
-const DEFEND_INTERVAL: Duration = Duration::from_secs(1);
+const MIN_ADDRESS_DEFENSE_INTERVAL: Duration = Duration::from_secs(1);
 /// How long the virtual addresses are still announced after a conflicting packet. Linux ignores ARP updates for one
 /// second after accepting one, so the last announcement must come later.
-const ARP_LOCKTIME_MARGIN: Duration = Duration::from_millis(1_500);
+const ADDRESS_DEFENSE_DURATION: Duration = Duration::from_millis(1_500);
 const CONFLICT_LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 impl HealthMonitor {
     /// Returns descriptions of address conflicts with other hosts and routers, and the virtual addresses that the local
     /// kernel also has.
-    pub(super) fn address_conflicts(
+    pub(super) fn describe_address_conflicts(
         &self,
         statuses: &[Arc<GroupStatus>],
-        history: &mut HealthState,
+        history: &mut HealthMonitorState,
         now: Instant,
     ) -> (Vec<String>, Vec<String>) {
         let mut contested = self.defend_addresses(statuses, history, now);
         contested.extend(vrrpv2_routers(statuses, now));
-        contested.extend(foreign_routers(statuses, now));
-        (contested, self.kernel_addresses.cloned())
+        contested.extend(describe_vrid_conflicts(statuses, now));
+        (contested, self.virtual_ips_in_kernel.cloned())
     }
 
     /// Describes the hosts that claim a virtual address while this node is active, and defends the addresses by
@@ -44,19 +44,19 @@ impl HealthMonitor {
     fn defend_addresses(
         &self,
         statuses: &[Arc<GroupStatus>],
-        history: &mut HealthState,
+        history: &mut HealthMonitorState,
         now: Instant,
     ) -> Vec<String> {
         let mut claims = self.data_plane.status().address_conflicts();
         claims.retain(|claim| {
             let is_on = |status: &&Arc<GroupStatus>| {
                 let mut members = status.members.iter();
-                members.any(|member| member.interfaces.contains(&claim.interface))
+                members.any(|member| member.device_interfaces.contains(&claim.interface))
             };
             let status = statuses.iter().find(is_on).or(statuses.first());
-            let since = status.and_then(|status| sole_active_since(status));
-            since.is_some_and(|since| claim.last_seen_at > since + CONFLICT_GRACE_AFTER_TAKEOVER)
-                && now.saturating_since(claim.last_seen_at) < CONFLICT_HOLD_TIME
+            let since = status.and_then(|status| only_active_node_since(status));
+            since.is_some_and(|since| claim.last_seen_at > since + IGNORE_CONFLICTS_AFTER_TAKEOVER)
+                && now.saturating_since(claim.last_seen_at) < CONFLICT_REPORT_DURATION
         });
         let Some(newest) = claims.last() else {
             return Vec::new();
@@ -75,8 +75,8 @@ impl HealthMonitor {
         });
         let found: Vec<_> = found.collect();
         let is_due = history.defended_at.is_none_or(|at| {
-            newest.last_seen_at + ARP_LOCKTIME_MARGIN > at
-                && now.saturating_since(at) >= DEFEND_INTERVAL
+            newest.last_seen_at + ADDRESS_DEFENSE_DURATION > at
+                && now.saturating_since(at) >= MIN_ADDRESS_DEFENSE_INTERVAL
         });
         let is_recent = |at: Instant| now.saturating_since(at) < CONFLICT_LOG_INTERVAL;
         if is_due && !history.conflict_logged_at.is_some_and(is_recent) {
@@ -89,7 +89,9 @@ impl HealthMonitor {
         }
         if is_due {
             history.defended_at = Some(now);
-            self.roles.iter().for_each(|it| it.redundancy.announce());
+            self.roles
+                .iter()
+                .for_each(|it| it.vrrp_handle.announce_virtual_addresses());
             self.data_plane.fabric().reannounce_addresses();
         }
         found
@@ -97,7 +99,7 @@ impl HealthMonitor {
 }
 
 /// Since when this node has been the only active one: its takeover, or the end of the last dual-active conflict.
-fn sole_active_since(status: &GroupStatus) -> Option<Instant> {
+fn only_active_node_since(status: &GroupStatus) -> Option<Instant> {
     let last = status.last_transition?;
     let conflict_over_at = status.dual_active_ended_at.unwrap_or_default();
     (last.to == StateName::Active).then_some(conflict_over_at.max(last.decided_at))
@@ -110,7 +112,7 @@ fn vrrpv2_routers(statuses: &[Arc<GroupStatus>], now: Instant) -> Vec<String> {
     let received = members.filter_map(|member| Some((member, member.vrrpv2_router?)));
     let recent = received.filter(|(_, older)| {
         let timeout =
-            (older.interval * MAX_MISSED_ADVERTISEMENTS).max(CONFLICT_GRACE_AFTER_TAKEOVER);
+            (older.interval * MAX_MISSED_ADVERTISEMENTS).max(IGNORE_CONFLICTS_AFTER_TAKEOVER);
         now.saturating_since(older.last_seen_at) < timeout
     });
     let found = recent.map(|(member, older)| {
@@ -124,10 +126,10 @@ fn vrrpv2_routers(statuses: &[Arc<GroupStatus>], now: Instant) -> Vec<String> {
 }
 
 /// Describes the routers that use one of this node's VRIDs for other addresses.
-fn foreign_routers(statuses: &[Arc<GroupStatus>], now: Instant) -> Vec<String> {
+fn describe_vrid_conflicts(statuses: &[Arc<GroupStatus>], now: Instant) -> Vec<String> {
     let members = statuses.iter().flat_map(|status| &status.members);
     let found = members.filter_map(|member| {
-        let (source, _) = member.foreign_router.filter(|(_, until)| now < *until)?;
+        let (source, _) = member.other_router_using_same_vrid.filter(|(_, until)| now < *until)?;
         Some(format!(
             "router {source} uses VRID {} on {} for other addresses; it is ignored, but may have the same virtual MAC address, so \
              change one of the VRIDs",

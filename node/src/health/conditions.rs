@@ -4,9 +4,9 @@ use types::Name;
 use vrrp::NeighborPenaltyInput;
 
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub(crate) struct ConditionStatus {
+pub(crate) struct TrackedConditionStatus {
     pub(crate) group: Name,
     /// The tracked condition's name, as shown to operators.
     pub(crate) name: String,
-    pub(crate) penalty_input: NeighborPenaltyInput,
+    pub(crate) priority_penalty_input: NeighborPenaltyInput,
 }

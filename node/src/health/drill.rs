@@ -9,21 +9,22 @@ const MILLIS_PER_DAY: u64 = 86_400_000;
 
 /// Returns a finding if node `standby` has not been active (for `group`, if there are several) within the configured
 /// drill interval. `None` also if no role change is recorded. `now_ms` is Unix time.
-pub(super) fn overdue_standby(
+pub(super) fn standby_overdue_for_drill(
     state: &ControlState,
     group: Option<&str>,
     (standby, name): (NodeId, &str),
     configured: &RedundancyGroup,
     now_ms: u64,
 ) -> Option<OverdueFailoverDrill> {
-    let interval = configured.drill_interval?;
+    let interval = configured.failover_drill_interval_days?;
     let changes = state.role_changes();
     let taken = changes.iter().filter(|change| change.takeover.is_some());
     let taken = taken.filter(|change| group.is_none_or(|group| change.group.as_str() == group));
     let proves_nothing = |change: &RoleChange| {
         let mut drills = state.drills().iter();
         drills.any(|it| {
-            it.outcome != DrillOutcome::Passed && it.covers_epoch(&change.group, change.epoch)
+            it.outcome != DrillOutcome::Passed
+                && it.epoch_began_during_drill(&change.group, change.epoch)
         })
     };
     let last = taken
@@ -81,7 +82,7 @@ mod tests {
         let mut state = ControlState::default();
         let mut epoch = Epoch::NONE;
         for (node, day) in takeovers {
-            epoch = epoch.next_for(*node);
+            epoch = epoch.next_claimable_by(*node);
             state.apply(&ControlCommand::RecordRoleChange(RoleChange {
                 group: "pair".into(),
                 epoch,
@@ -98,7 +99,7 @@ mod tests {
     fn standby_not_active_within_the_drill_interval_is_reported() {
         let days = |takeovers: &[(NodeId, u64)], now: u64| {
             let state = state_with_takeovers(takeovers);
-            let found = overdue_standby(
+            let found = standby_overdue_for_drill(
                 &state,
                 None,
                 (NODE_B, "b"),
@@ -132,7 +133,7 @@ mod tests {
                 takeover_us: None,
                 loss_percent,
             }));
-            let untried = overdue_standby(
+            let untried = standby_overdue_for_drill(
                 &state,
                 None,
                 (NODE_B, "b"),

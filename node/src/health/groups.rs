@@ -21,38 +21,38 @@ const MIN_ADVERTISEMENT_TIMEOUT: Duration = Duration::from_secs(2);
 impl HealthMonitor {
     /// Passes the health of each link to the fabric (forwarding through the peer), so that the data plane avoids local
     /// links that appear broken and uses only verified links of the peer.
-    pub(super) fn update_fabric_link_health(&self) {
+    pub(super) fn send_link_health_to_data_plane(&self) {
         let (statuses, now) = (self.roles.statuses(), self.clock.now());
         let members = statuses.iter().flat_map(|status| {
-            missing_advertisements(status, peer_active_epoch(status).is_some(), now)
+            backups_missing_advertisements(status, peer_active_epoch(status).is_some(), now)
         });
         let members = members.chain(
             statuses
                 .iter()
                 .flat_map(|it| virtual_routers_with_lost_neighbor(it)),
         );
-        let missing = members.flat_map(|member| member.interfaces.iter().copied());
+        let missing = members.flat_map(|member| member.device_interfaces.iter().copied());
         let fabric = self.data_plane.fabric();
-        fabric.set_missing_advertisements(missing.collect());
+        fabric.set_interfaces_missing_peer_vrrp(missing.collect());
         let isolated = statuses
             .iter()
             .flat_map(|it| interfaces_failing_link_check(it));
-        fabric.set_isolated_interfaces(isolated.collect());
+        fabric.set_interfaces_up_without_traffic(isolated.collect());
         let answered = statuses
             .iter()
-            .flat_map(|status| virtual_routers_verified_by_peer(status));
+            .flat_map(|status| virtual_routers_with_good_peer_link(status));
         // A neighbour on one VLAN of a trunk proves nothing about the others.
-        let answered = answered.filter(|member| member.interfaces.len() == 1);
-        fabric.set_peer_verified_interfaces(answered.map(|member| member.giid).collect());
+        let answered = answered.filter(|member| member.device_interfaces.len() == 1);
+        fabric.set_interfaces_working_on_peer(answered.map(|member| member.giid).collect());
     }
 
     /// A comma-separated list of the devices on which probes to the virtual MAC address are lost, or `None` if there
     /// are none.
-    pub(super) fn virtual_mac_blocked(&self) -> Option<String> {
+    pub(super) fn devices_blocking_virtual_mac(&self) -> Option<String> {
         let statuses = self.roles.statuses();
         let members = statuses.iter().flat_map(|status| &status.members);
         let mut devices: Vec<_> = members
-            .filter(|it| it.liveness == vrrp::PathState::VirtualMacBlocked)
+            .filter(|it| it.liveness_path_state == vrrp::LivenessPathState::VirtualMacBlocked)
             .map(|it| it.device.as_str())
             .collect();
         devices.dedup();
@@ -71,30 +71,29 @@ impl HealthMonitor {
         let facts = groups.map(|(role, status)| GroupFacts {
             name: role.name.clone(),
             interfaces: self.interface_names(status.members.iter()),
-            local_epoch: role.gate.active_epoch(),
+            local_epoch: role.epoch_gate.active_epoch(),
             peer_epoch: peer_active_epoch(status),
-            blocked_port: blocked_heartbeat_port(status),
+            blocked_heartbeat_port: blocked_heartbeat_port(status),
         });
         facts.collect()
     }
 
-    /// Finds a standby node that has not been active for one of its groups within the drill interval.
-    pub(super) fn find_overdue_standby(
+    pub(super) fn find_standby_overdue_for_drill(
         &self,
         statuses: &[Arc<GroupStatus>],
         peer: Option<&Peer>,
     ) -> Option<OverdueFailoverDrill> {
         let mut groups = self.roles.iter().zip(statuses);
-        groups.find_map(|(role, status)| self.overdue_standby_in(role, status, peer))
+        groups.find_map(|(role, status)| self.standby_overdue_for_drill_in(role, status, peer))
     }
 
-    fn overdue_standby_in(
+    fn standby_overdue_for_drill_in(
         &self,
         role: &GroupRole,
         status: &GroupStatus,
         peer: Option<&Peer>,
     ) -> Option<OverdueFailoverDrill> {
-        let standby = match (role.gate.active_epoch(), peer_active_epoch(status)) {
+        let standby = match (role.epoch_gate.active_epoch(), peer_active_epoch(status)) {
             (Some(_), None) => peer.map(|peer| (peer.id, peer.name.as_str()))?,
             (None, Some(_)) => (self.site.id, self.site.node.as_str()),
             (Some(_), Some(_)) | (None, None) => return None,
@@ -103,9 +102,9 @@ impl HealthMonitor {
         let (router, _) = self.site.find_router_and_node(&running.valid).ok()?;
         let configured = role.group_config(router)?;
         let state = self.cluster.control.state();
-        let group = self.roles.display_label(role);
+        let group = self.roles.group_name_if_several(role);
         let now = self.clock.unix_millis();
-        drill::overdue_standby(&state, group.as_deref(), standby, configured, now)
+        drill::standby_overdue_for_drill(&state, group.as_deref(), standby, configured, now)
     }
 
     /// The name of each node whose last failover drill for a group failed, with the drill's finding.
@@ -141,7 +140,7 @@ impl HealthMonitor {
 }
 
 /// The Backup virtual routers that receive no advertisements although the peer is active (`is_active_there`).
-fn missing_advertisements(
+fn backups_missing_advertisements(
     status: &GroupStatus,
     is_active_there: bool,
     now: Instant,
@@ -155,7 +154,7 @@ fn missing_advertisements(
 pub(super) fn advertisement_deadline(member: &MemberStatus) -> Option<Instant> {
     let listens = member.advertises && member.state == StateName::Backup && member.link_up;
     let timeout = member.interval.duration() * MAX_MISSED_ADVERTISEMENTS;
-    let since = member.last_advert_at.max(member.last_change);
+    let since = member.last_advert_at.max(member.state_changed_at);
     listens.then(|| since.unwrap_or_default() + timeout.max(MIN_ADVERTISEMENT_TIMEOUT))
 }
 
@@ -163,7 +162,9 @@ pub(super) fn advertisement_deadline(member: &MemberStatus) -> Option<Instant> {
 /// fewer.
 fn virtual_routers_with_lost_neighbor(status: &GroupStatus) -> impl Iterator<Item = &MemberStatus> {
     let is_worse = peer_active_epoch(status).is_some()
-        && status.peer.is_some_and(|it| it.penalty < status.penalty);
+        && status
+            .peer
+            .is_some_and(|it| it.priority_penalty < status.priority_penalty);
     virtual_routers_with_tracked_neighbor(status, move |it| {
         is_worse && it.reachability == NeighborReachability::Lost
     })
@@ -171,10 +172,12 @@ fn virtual_routers_with_lost_neighbor(status: &GroupStatus) -> impl Iterator<Ite
 
 /// The virtual routers whose link is known to work on the peer: their device has a tracked neighbour, and the standby
 /// peer reaches all its neighbours.
-fn virtual_routers_verified_by_peer(status: &GroupStatus) -> impl Iterator<Item = &MemberStatus> {
+fn virtual_routers_with_good_peer_link(
+    status: &GroupStatus,
+) -> impl Iterator<Item = &MemberStatus> {
     let peer = status.peer.filter(|peer| peer.state == PeerState::Backup);
     virtual_routers_with_tracked_neighbor(status, move |_| {
-        peer.is_some_and(|peer| peer.penalty == 0)
+        peer.is_some_and(|peer| peer.priority_penalty == 0)
     })
 }
 
@@ -183,16 +186,15 @@ fn virtual_routers_with_tracked_neighbor(
     counts: impl Fn(&NeighborStatus) -> bool,
 ) -> impl Iterator<Item = &MemberStatus> {
     status.members.iter().filter(move |member| {
-        let mut neighbors = status.weighted_neighbors();
+        let mut neighbors = status.neighbors_affecting_priority();
         neighbors.any(|neighbor| neighbor.device == member.device && counts(neighbor))
     })
 }
 
-/// The devices on which the active peer's advertisements do not arrive.
 pub(super) fn devices_without_advertisements(status: &GroupStatus, now: Instant) -> Vec<Name> {
     let is_active_there =
-        peer_active_epoch(status).is_some() || status.is_takeover_blocked_by_probes;
-    let mut devices: Vec<_> = missing_advertisements(status, is_active_there, now)
+        peer_active_epoch(status).is_some() || status.conflict_probes_block_takeover;
+    let mut devices: Vec<_> = backups_missing_advertisements(status, is_active_there, now)
         .map(|member| Name::from(member.device.as_str()))
         .collect();
     // List a device once, although IPv4 and IPv6 have separate virtual routers.
@@ -206,8 +208,11 @@ pub(super) fn devices_with_filtered_advertisements(
     now: Instant,
 ) -> Vec<Name> {
     let works = |member: &MemberStatus| {
-        let network = status.link_checks.networks.get(&member.giid);
-        network.is_some_and(|it| it.passes_frames())
+        let network = status
+            .link_checks
+            .connectivity_by_interface
+            .get(&member.giid);
+        network.is_some_and(|it| it.can_send_and_receive())
     };
     let mut devices = devices_without_advertisements(status, now);
     devices.retain(|name| {
@@ -220,7 +225,7 @@ pub(super) fn devices_with_filtered_advertisements(
 /// The interfaces that fail their link check, or whose whole device does.
 fn interfaces_failing_link_check(status: &GroupStatus) -> impl Iterator<Item = Giid> {
     status.members.iter().flat_map(move |member| {
-        let interfaces = member.interfaces.iter().copied();
+        let interfaces = member.device_interfaces.iter().copied();
         let is_isolated = move |it| status.link_checks.is_isolated(it);
         let is_dead = !member.link_up && interfaces.clone().any(is_isolated);
         interfaces.filter(move |it| is_dead || is_isolated(*it))

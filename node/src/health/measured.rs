@@ -13,18 +13,16 @@ const MAX_REPORTED_FAULTS: usize = 8;
 const MAX_FAULT_MESSAGE_BYTES: usize = 300;
 const MAX_LISTED_INTERFACES: usize = 5;
 
-/// The state of all services of this node.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct ServiceReport {
+pub(crate) struct ServiceHealthReport {
     /// The current service faults, most severe first.
     pub(crate) faults: Vec<ServiceFault>,
-    /// The host services that have a listening socket.
     pub(crate) listening_services: BTreeSet<String>,
 }
 
 impl HealthMonitor {
     pub(super) fn measurements(&self) -> HealthMeasurements {
-        let (report, statuses) = (self.services.get(), self.roles.statuses());
+        let (report, statuses) = (self.service_report.get(), self.roles.statuses());
         let faults = report.faults.iter();
         let faults = faults.filter(|it| it.impact > FaultImpact::Warning);
         let mut services: Vec<_> = faults.take(MAX_REPORTED_FAULTS).cloned().collect();
@@ -70,8 +68,10 @@ impl HealthMonitor {
         ];
         let faults = devices.filter_map(<[_]>::first).filter_map(|member| {
             kinds.into_iter().find_map(|(state, kind)| {
-                let has_state = |it: &&Giid| status.link_checks.networks.get(*it) == Some(&state);
-                let mut failing = member.interfaces.iter().filter(has_state);
+                let has_state = |it: &&Giid| {
+                    status.link_checks.connectivity_by_interface.get(*it) == Some(&state)
+                };
+                let mut failing = member.device_interfaces.iter().filter(has_state);
                 let listed = failing.by_ref().take(MAX_LISTED_INTERFACES);
                 let mut names: Vec<_> = listed.map(name).collect();
                 if let more @ 1.. = failing.count() {

@@ -7,21 +7,21 @@ use ha::drill::PacketCounts;
 use ha::readiness::{ReadinessAssessment, ReadinessFacts};
 use ha::report::StatusReport;
 use ha::verdict::{
-    LinkFacts, Maintenance, NodeFacts, PairFacts, PeerFacts, Quorum, StorageFacts, WitnessFacts,
+    HaLinkFacts, Maintenance, NodeFacts, PairFacts, PeerFacts, Quorum, StorageFacts, WitnessFacts,
 };
 use raft::{GroupStatus, Health, MemberKind, MemberRole, MemberStatus, StorageHealth};
 use types::{Epoch, Instant, PeerState, Revision};
 use vrrp::{GroupStatus as Redundancy, NeighborReachability};
 
 use super::groups::{devices_with_filtered_advertisements, devices_without_advertisements};
-use super::{HealthMonitor, HealthState};
+use super::{HealthMonitor, HealthMonitorState};
 use crate::configuration::restart;
 use crate::process::site::Peer;
 use crate::replication::drift::DriftStatus;
 
 /// The peer counts as unresponsive after this long without a Raft message. Messages normally arrive at least once a
 /// second.
-const PEER_RAFT_TIMEOUT: Duration = Duration::from_secs(2);
+const PEER_RAFT_SILENCE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The time allowed for the peer to apply a commit and report it. Also how long an invalid datagram on an HA link is
 /// reported.
@@ -34,22 +34,22 @@ impl HealthMonitor {
         groups: [&GroupStatus; 2],
         storage: StorageFacts,
         (drift, redundancy): (&DriftStatus, &[Arc<Redundancy>]),
-        history: &mut HealthState,
+        history: &mut HealthMonitorState,
         now: Instant,
     ) -> NodeFacts {
         let [control, state] = groups.map(quorum_state);
         let (address_conflicts, kernel_addresses) =
-            self.address_conflicts(redundancy, history, now);
+            self.describe_address_conflicts(redundancy, history, now);
         let since_check = drift.audited_at.map(|at| now.saturating_since(at));
         let verified_ago = drift.stats.comparison.verified_ago;
         let valid = Arc::clone(&self.running.get().valid);
         let statuses = || redundancy.iter().map(Arc::as_ref);
         let missing = statuses().flat_map(|it| devices_without_advertisements(it, now));
         let filtered = statuses().flat_map(|it| devices_with_filtered_advertisements(it, now));
-        let conditions = self.conditions.get();
+        let conditions = self.tracked_conditions.get();
         let failed = conditions
             .iter()
-            .filter(|it| it.penalty_input.reachability != NeighborReachability::Reached);
+            .filter(|it| it.priority_penalty_input.reachability != NeighborReachability::Reached);
         NodeFacts {
             name: self.site.node.clone(),
             role: assessment.role,
@@ -68,12 +68,15 @@ impl HealthMonitor {
             out_of_service: self.data_plane.interfaces().out_of_service_reasons(),
             needs_restart: restart::restart_reason(&self.startup_config, &valid, &self.site),
             has_all_state: assessment.has_sessions_and_config(),
-            lag: facts.state_group.lag.max(drift.outbound.lag.now),
-            pending: drift.outbound.pending,
+            lag: facts
+                .session_raft_group
+                .apply_lag
+                .max(drift.outbound_replication.lag.now),
+            pending: drift.outbound_replication.pending,
             capacity: self.cluster.state.queue_capacity() as u64,
-            generation: groups[1].generation,
-            republish_backlog: self.cluster.state.pending_republish_count() as u64,
-            recently_refused: drift.recently_refused,
+            generation: groups[1].log_generation,
+            republish_backlog: self.cluster.state.changes_awaiting_resend() as u64,
+            recently_refused: drift.changes_refused_last_minute,
             shards_different: drift.stats.comparison.different,
             verified_ago: since_check.zip(verified_ago).map(|(a, b)| a + b),
             storage,
@@ -90,7 +93,7 @@ impl HealthMonitor {
     pub(super) fn pair_facts(
         &self,
         local: NodeFacts,
-        (peer, history): (Option<Peer>, &mut HealthState),
+        (peer, history): (Option<Peer>, &mut HealthMonitorState),
         groups: [&GroupStatus; 2],
         (drift, redundancy): (&DriftStatus, &[Arc<Redundancy>]),
         now: Instant,
@@ -98,52 +101,53 @@ impl HealthMonitor {
         let first = redundancy.iter().take(1).filter(|_| peer.is_some());
         let links = first
             .flat_map(|status| &status.links)
-            .map(|link| LinkFacts {
+            .map(|link| HaLinkFacts {
                 name: link.name.clone(),
                 up: link.up,
                 peer_receives_heartbeats: link.is_bidirectional,
                 loss_percent: link.sporadic_loss_percent,
             });
         let links: Vec<_> = links.collect();
-        let peer_status = drift.status_of(peer.as_ref());
+        let peer_status = drift.status_of_peer(peer.as_ref());
         let report = peer_status
             .filter(|peer| peer.is_fresh(now) && Some(peer.received_at) > history.peer_down_at);
         let running = report.map(|peer| peer.report.facts.running);
-        let differing_revision = history
-            .lasting_differing_peer_revision(running.filter(|there| *there != local.running), now);
-        let has_invalid_datagrams =
+        let mismatched_config_revision = history
+            .peer_revision_if_mismatch_lasts(running.filter(|there| *there != local.running), now);
+        let sends_invalid_heartbeats =
             history.has_invalid_ha_datagrams(redundancy.first().map(Arc::as_ref), now);
-        let committed_tables_match = peer_status.and_then(|peer| peer.state_matches);
+        let session_tables_match = peer_status.and_then(|peer| peer.committed_table_matches);
         let statuses = || redundancy.iter().map(Arc::as_ref);
         let active_there = statuses().filter_map(peer_active_epoch).max();
-        let fabric_worked_at = self.data_plane.fabric().last_working_at();
+        let fabric_worked_at = self.data_plane.fabric().last_bidirectional_contact_at();
         let committed = self.cluster.control.state();
         let candidates = committed.candidates().iter();
         PairFacts {
             maintenance: self.active_maintenance(),
-            overdue_standby: self.find_overdue_standby(redundancy, peer.as_ref()),
+            standby_overdue_for_drill: self
+                .find_standby_overdue_for_drill(redundancy, peer.as_ref()),
             failed_drills: self.failed_drills(),
             groups: self.redundancy_group_facts(redundancy),
-            is_fabric_down: self.roles.is_fabric_down(fabric_worked_at, now),
+            is_ha_link_forwarding_down: self.roles.is_fabric_down(fabric_worked_at, now),
             sees_other_vrrp_router: statuses().any(|it| receives_advertisements(it, now)),
             local,
             peer: peer.map(|peer| PeerFacts {
                 name: peer.name.to_string(),
                 has_heartbeats: links.iter().any(|link| link.up),
-                has_invalid_datagrams,
+                sends_invalid_heartbeats,
                 // Wait before blaming the heartbeats: a peer that has just died also answered Raft a moment ago.
                 responds_to_raft: is_raft_responsive(&peer, groups[0])
                     && now.saturating_since(history.peer_seen_at.unwrap_or_default())
-                        > PEER_RAFT_TIMEOUT,
+                        > PEER_RAFT_SILENCE_TIMEOUT,
                 clock_offset: clock_offset(&peer, groups[0]),
-                differing_revision,
-                active: active_there,
+                mismatched_config_revision,
+                active_epoch: active_there,
                 report: report.map(|peer| peer.report.facts.clone()),
             }),
             witness: witness_facts(groups),
             links,
-            committed_tables_match,
-            candidates: candidates.map(|(name, _)| name.clone()).collect(),
+            session_tables_match,
+            superseded_config_names: candidates.map(|(name, _)| name.clone()).collect(),
         }
     }
 
@@ -169,7 +173,7 @@ impl HealthMonitor {
     }
 }
 
-impl HealthState {
+impl HealthMonitorState {
     /// Summarizes the free disk space and the damaged stores for the HA verdict.
     pub(super) fn storage_facts(
         &self,
@@ -186,7 +190,7 @@ impl HealthState {
 
     /// Returns `other`, the peer's running revision if it differs from this node's, once the difference has lasted
     /// longer than a commit takes to apply.
-    fn lasting_differing_peer_revision(
+    fn peer_revision_if_mismatch_lasts(
         &mut self,
         other: Option<Revision>,
         now: Instant,
@@ -217,15 +221,14 @@ pub(super) fn status_report(
     StatusReport {
         packet_counts,
         facts,
-        committed: drift.committed,
+        committed: drift.committed_table,
         installed: drift.installed_digest.clone(),
         drift: drift.stats,
-        outbound: drift.outbound,
-        inbound: drift.inbound,
+        outbound: drift.outbound_replication,
+        inbound: drift.inbound_replication,
     }
 }
 
-/// The witness's status in both Raft groups, if the router has a witness.
 fn witness_facts(groups: [&GroupStatus; 2]) -> Option<WitnessFacts> {
     let of = |group: &GroupStatus| {
         let mut members = group.members.iter();
@@ -237,8 +240,8 @@ fn witness_facts(groups: [&GroupStatus; 2]) -> Option<WitnessFacts> {
         is_voter: votes(&witness) && state.as_ref().is_some_and(votes),
         name: witness.name.to_string(),
         last_seen_ago: witness.last_seen_ago,
-        fault: witness.fault,
-        excessive_rtt: witness.excessive_rtt,
+        fault: witness.reported_fault,
+        excessive_rtt: witness.rtt_too_long_for_elections,
     })
 }
 
@@ -256,7 +259,7 @@ pub(super) fn is_active_peer_unresponsive(
 /// Whether a Raft message from the peer has arrived recently.
 fn is_raft_responsive(peer: &Peer, group: &GroupStatus) -> bool {
     let received = group.member(peer.id).and_then(|it| it.last_seen_ago);
-    received.is_some_and(|ago| ago <= PEER_RAFT_TIMEOUT)
+    received.is_some_and(|ago| ago <= PEER_RAFT_SILENCE_TIMEOUT)
 }
 
 /// The offset between the two nodes' wall clocks; zero while the peer is unresponsive.
@@ -276,9 +279,9 @@ fn receives_advertisements(status: &Redundancy, now: Instant) -> bool {
 
 /// Describes the tracked neighbours that are unreachable or lack their BFD session.
 fn unreachable_neighbors(status: &Redundancy) -> Vec<String> {
-    let neighbors = status.weighted_neighbors();
+    let neighbors = status.neighbors_affecting_priority();
     let lost = neighbors.filter(|neighbor| {
-        neighbor.reachability != NeighborReachability::Reached || neighbor.lacks_bfd
+        neighbor.reachability != NeighborReachability::Reached || neighbor.is_bfd_unestablished
     });
     lost.map(|lost| match lost.tcp_port {
         Some(port) => format!("{} tcp {port} on {}", lost.address, lost.device),

@@ -3,7 +3,7 @@
 use ha::verdict::DISK_LOW_PERCENT;
 use raft::StorageHealth;
 
-use super::HealthState;
+use super::HealthMonitorState;
 
 /// The low-disk-space alarm clears when free space is this many percentage points above its threshold.
 const HYSTERESIS_PERCENT: u8 = 2;
@@ -34,7 +34,7 @@ impl DiskAlarm {
     }
 }
 
-impl HealthState {
+impl HealthMonitorState {
     /// Logs when the low-disk-space alarm is raised or cleared. The store itself logs when it is blocked by a full
     /// disk.
     pub(super) fn check_disk_space(&mut self, storage: &StorageHealth) {

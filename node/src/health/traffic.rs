@@ -11,7 +11,7 @@ use types::{DropReason, Instant};
 use super::HealthMonitor;
 
 /// NAT port exhaustion or a full session table is reported for this long after the last drop that it caused.
-const FAULT_HOLD_TIME: Duration = Duration::from_secs(10);
+const FAULT_DURATION_AFTER_LAST_DROP: Duration = Duration::from_secs(10);
 /// Maximum number of unreachable services and routes listed in one message.
 const MAX_LISTED_NAMES: usize = 5;
 
@@ -29,24 +29,27 @@ impl HealthMonitor {
             if count > last.0 {
                 *last = (count, Some(now));
             }
-            last.1.is_some_and(|at| now - at < FAULT_HOLD_TIME)
+            last.1
+                .is_some_and(|at| now - at < FAULT_DURATION_AFTER_LAST_DROP)
         };
         let (measurements, running) = (Some(self.measurements()), self.running.get());
         let routing = self.routing.get();
         let forwards = self.roles.is_active() || self.roles.first().is_none();
-        let mut unreachable = routing.unreachable_names.iter().cloned();
+        let mut unreachable = routing.unreachable_services_and_routes.iter().cloned();
         let mut names: Vec<_> = unreachable.by_ref().take(MAX_LISTED_NAMES).collect();
         if let more @ 1.. = unreachable.count() {
             names.push(format!("and {more} more"));
         }
-        names.extend(crate::dhcp::missing_default_route(&running, &self.site));
+        names.extend(crate::dhcp::missing_default_route_message(
+            &running, &self.site,
+        ));
         TrafficFaults {
             measurements,
-            nat_exhausted: is_rising(DropReason::NatExhausted),
-            table_full: is_rising(DropReason::SessionTableFull),
-            virtual_mac_blocked: self.virtual_mac_blocked(),
-            failed_paths: routing.failed_paths.clone(),
-            no_next_hop: (forwards && !names.is_empty()).then(|| names.join(", ")),
+            nat_ports_exhausted: is_rising(DropReason::NatExhausted),
+            session_table_full: is_rising(DropReason::SessionTableFull),
+            devices_blocking_virtual_mac: self.devices_blocking_virtual_mac(),
+            failed_paths: routing.failed_gateway_and_path_ids.clone(),
+            routes_without_next_hop: (forwards && !names.is_empty()).then(|| names.join(", ")),
         }
     }
 }

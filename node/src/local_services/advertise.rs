@@ -74,8 +74,10 @@ impl RouterAdvertActor {
     pub(super) fn new(context: LocalServicesContext) -> Self {
         Self {
             plan_changes: context.config_and_topology_changes(),
-            role_changes: context.roles.changes(),
-            solicitations: context.punt.subscribe(PuntService::RouterDiscovery),
+            role_changes: context.roles.subscribe_to_changes(),
+            solicitations: context
+                .punt
+                .subscribe_to_local_packets(PuntService::RouterDiscovery),
             by_interface: BTreeMap::new(),
             deadline: None,
             context,
@@ -89,8 +91,9 @@ impl RouterAdvertActor {
         };
         let mut plans = plan::router_advertisements::compile(node, &self.context.punt.topology());
         let enabled: BTreeSet<Giid> = plans.keys().copied().collect();
-        self.solicitations
-            .set_filter(move |it| (it.is_active && enabled.contains(&it.interface.giid)).into());
+        self.solicitations.set_filter(move |it| {
+            (it.is_node_active_on_ingress && enabled.contains(&it.interface.giid)).into()
+        });
         for (giid, advertiser) in &mut self.by_interface {
             match plans.remove(giid) {
                 Some(plan) => advertiser.update(plan, now),

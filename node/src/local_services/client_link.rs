@@ -9,7 +9,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use forwarding::{Outbound, PuntHandle, PuntService, PuntSocket, flow_of};
+use forwarding::{LocalFlowOrigin, PuntHandle, PuntService, PuntSocket, flow_of};
 use ipnet::IpNet;
 use nix::sched::{CloneFlags, unshare};
 use runtime::watch;
@@ -20,7 +20,7 @@ use super::netlink::{Netlink, Veth};
 use super::service_link::deliver_to_linux;
 
 /// The MTU of the node's own connections: the IPv6 minimum, so that they need no path MTU discovery.
-const CLIENT_LINK_MTU: u16 = 1_280;
+const OUTGOING_CONNECTION_MTU: u16 = 1_280;
 /// The IPv4 and IPv6 source addresses in the client namespace. They are in the internal prefixes of host services,
 /// which no interface may overlap.
 const SOURCE_ADDRESSES: [IpAddr; 2] = [
@@ -28,7 +28,7 @@ const SOURCE_ADDRESSES: [IpAddr; 2] = [
     IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0xffff, 0xffff, 0, 0, 0, 1)),
 ];
 
-const SENDER: Outbound = Outbound {
+const CLIENT_FLOW_ORIGIN: LocalFlowOrigin = LocalFlowOrigin {
     service: PuntService::OutboundClient,
     uplink: None,
 };
@@ -39,17 +39,17 @@ type SocketFlow = (Protocol, Endpoint, u16);
 /// Opens TCP and UDP sockets that connect through the data plane. It works only on the thread that called
 /// [`Self::enter_namespace`].
 #[derive(Clone)]
-pub(crate) struct ClientLink {
+pub(crate) struct DataPlaneConnector {
     open_flows: watch::Sender<BTreeSet<SocketFlow>>,
 }
 
 /// A guard that lets the punt path deliver replies to one socket until it is dropped.
-pub(crate) struct ReplyFilterGuard {
-    link: ClientLink,
+pub(crate) struct ReplyDeliveryGuard {
+    link: DataPlaneConnector,
     flow: SocketFlow,
 }
 
-impl Drop for ReplyFilterGuard {
+impl Drop for ReplyDeliveryGuard {
     fn drop(&mut self) {
         self.link.open_flows.send_modify(|all| {
             all.remove(&self.flow);
@@ -57,7 +57,7 @@ impl Drop for ReplyFilterGuard {
     }
 }
 
-impl ClientLink {
+impl DataPlaneConnector {
     /// Moves this thread, which must have its own runtime, to a new network namespace. Returns the link, and a future
     /// that relays its packets until it fails.
     pub(crate) async fn enter_namespace(
@@ -78,7 +78,7 @@ impl ClientLink {
     pub(crate) async fn connect_tcp(
         &self,
         to: SocketAddr,
-    ) -> io::Result<(TcpStream, ReplyFilterGuard)> {
+    ) -> io::Result<(TcpStream, ReplyDeliveryGuard)> {
         let socket = if to.is_ipv4() {
             TcpSocket::new_v4()?
         } else {
@@ -94,7 +94,7 @@ impl ClientLink {
     pub(crate) async fn connect_udp(
         &self,
         to: SocketAddr,
-    ) -> io::Result<(UdpSocket, ReplyFilterGuard)> {
+    ) -> io::Result<(UdpSocket, ReplyDeliveryGuard)> {
         let socket = UdpSocket::bind((source_address_for(to.ip()), 0)).await?;
         socket.connect(to).await?;
         let admission = self.allow_replies(Protocol::UDP, to, socket.local_addr()?);
@@ -106,13 +106,13 @@ impl ClientLink {
         protocol: Protocol,
         to: SocketAddr,
         from: SocketAddr,
-    ) -> ReplyFilterGuard {
+    ) -> ReplyDeliveryGuard {
         let flow = (protocol, Endpoint::new(to.ip(), to.port()), from.port());
         self.open_flows.send_modify(|all| {
             all.insert(flow);
         });
         let link = self.clone();
-        ReplyFilterGuard { link, flow }
+        ReplyDeliveryGuard { link, flow }
     }
 }
 
@@ -129,14 +129,14 @@ async fn create_link(addresses: &[IpAddr]) -> Result<u32> {
     let veth = Veth {
         linux_device: "client",
         data_plane_device: "punt",
-        mtu: CLIENT_LINK_MTU,
+        mtu: OUTGOING_CONNECTION_MTU,
         addresses: addresses.iter().copied().map(IpNet::from).collect(),
-        is_internal: true,
+        is_noarp_and_link_scoped: true,
     };
     let netlink = Netlink::open()?;
     let [inner, outer] = netlink.ensure_veth(&veth).await?;
     for address in veth.addresses {
-        let adding = netlink.add_source_route(address, inner, CLIENT_LINK_MTU, false);
+        let adding = netlink.add_source_route(address, inner, OUTGOING_CONNECTION_MTU, false);
         adding.await?;
     }
     Ok(outer)
@@ -147,19 +147,19 @@ async fn relay_packets(
     punt: PuntHandle,
     mut open: watch::Receiver<BTreeSet<SocketFlow>>,
 ) -> io::Error {
-    let mut replies = punt.subscribe(SENDER.service);
+    let mut replies = punt.subscribe_to_local_packets(CLIENT_FLOW_ORIGIN.service);
     loop {
         // Cancel safe: a frame is taken only when its branch wins. Biased, so that the filter precedes a socket's first packet.
         tokio::select! {
             biased;
             Ok(()) = open.changed() => {
-                let flows = open.get_and_update();
+                let flows = open.get_and_mark_seen();
                 replies.set_filter(move |packet| {
                     let flow = flow_of(packet.ip);
                     (packet.is_local && flows.contains(&(flow.protocol, flow.src, flow.dst.port))).into()
                 });
             }
-            received = socket.receive(|frame, offload| punt.send_outbound(SENDER, frame, offload)) => {
+            received = socket.receive(|frame, offload| punt.send_with_nat_session(CLIENT_FLOW_ORIGIN, frame, offload)) => {
                 if let Err(error) = received {
                     return error;
                 }

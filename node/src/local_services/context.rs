@@ -42,7 +42,6 @@ pub(crate) struct ListenerStatus {
 pub(crate) struct LocalServicesStatus {
     /// The listener status of each host service, by its name and port.
     pub(crate) listeners: BTreeMap<String, ListenerStatus>,
-    /// The error of each device that cannot be configured, by device name.
     pub(crate) device_errors: BTreeMap<String, String>,
     /// The hook failures at the last role change, by redundancy group.
     pub(crate) hook_errors: BTreeMap<String, String>,

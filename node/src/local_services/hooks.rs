@@ -25,7 +25,7 @@ const HOOKS_STOP_TIMEOUT: Duration = Duration::from_secs(2);
 /// page tables and delays its threads during a takeover.
 const SETPRIV_PATH: &str = "/usr/bin/setpriv";
 /// The `PATH` of a hook that runs as its own user.
-const MINIMAL_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+const HOOK_SEARCH_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 pub(super) struct HookRunner {
     hooks: Vec<Hook>,
@@ -88,7 +88,7 @@ impl HookRunner {
             hooks,
             node: context.site.node.clone(),
             status,
-            role_changes: roles.changes(),
+            role_changes: roles.subscribe_to_changes(),
             groups,
             current_task: JoinSet::new(),
         }
@@ -121,7 +121,7 @@ impl HookRunner {
 /// Runs the hooks that apply to `role` and `group`, and returns their failures.
 async fn run_hooks(hooks: &[Hook], role: HookRole, group: &str, node: &str) -> Vec<String> {
     let applies = |hook: &&Hook| {
-        hook.role.is_none_or(|it| it == role)
+        hook.trigger_role.is_none_or(|it| it == role)
             && hook.group.as_ref().is_none_or(|it| it.as_str() == group)
     };
     let (role, mut errors) = (role.as_str(), Vec::new());
@@ -196,7 +196,7 @@ fn command_as_user(user: &User, program: &Path) -> Command {
         .arg(program)
         .current_dir("/")
         .env_clear()
-        .env("PATH", MINIMAL_PATH)
+        .env("PATH", HOOK_SEARCH_PATH)
         .env("HOME", &user.dir)
         .env("USER", &user.name)
         .env("LOGNAME", &user.name);

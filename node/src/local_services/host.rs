@@ -12,7 +12,7 @@ use runtime::watch;
 use types::Instant;
 
 use super::context::{LocalServicesContext, LocalServicesStatus};
-use super::service_link::{self, ServiceLink};
+use super::service_link::{self, HostServiceVeth};
 use super::{host_interfaces, listeners};
 use crate::plan::host_services::HostServices;
 use crate::process::inputs::WatchedInputs;
@@ -20,18 +20,18 @@ use crate::process::site::NodeIdentity;
 
 /// The interval at which the host links are checked and repaired. Other programs can change them: systemd-networkd
 /// deletes foreign routing rules.
-const REPAIR_INTERVAL: Duration = Duration::from_secs(3);
+const LINUX_LINK_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Deletes the host links left by a crash, and creates the host interfaces before the data plane and the hooks need
 /// them.
-pub(crate) async fn prepare_host_links(valid: &Valid, site: &NodeIdentity) {
-    delete_host_links().await;
+pub(crate) async fn recreate_links_to_linux(valid: &Valid, site: &NodeIdentity) {
+    delete_links_to_linux().await;
     if let Ok((_, node)) = site.find_router_and_node(valid) {
         let _reported_by_the_actor = ensure_interfaces(node).await;
     }
 }
 
-async fn delete_host_links() {
+async fn delete_links_to_linux() {
     let results = [
         service_link::delete_service_link().await,
         host_interfaces::delete_unconfigured(&[]).await,
@@ -41,18 +41,18 @@ async fn delete_host_links() {
     }
 }
 
-pub(super) struct HostLinks {
+pub(super) struct LinuxLinkActor {
     context: LocalServicesContext,
     has_hooks: bool,
     status: watch::Sender<LocalServicesStatus>,
     plan_changes: WatchedInputs,
     packets: Subscription,
-    link: ServiceLink,
+    link: HostServiceVeth,
     /// When the host links are next checked; `None` without host services and host interfaces.
     repair_at: Option<Instant>,
 }
 
-impl Actor for HostLinks {
+impl Actor for LinuxLinkActor {
     /// A wake-up: the configuration or the data plane's topology has changed.
     type Message = ();
 
@@ -64,7 +64,7 @@ impl Actor for HostLinks {
             // Cancel safe: no branch consumes input until it completes.
             tokio::select! {
                 punted = self.packets.next() => {
-                    self.link.deliver(punted).unwrap_or_else(|reason| punt.count_drop(reason));
+                    self.link.deliver_to_host_service(punted).unwrap_or_else(|reason| punt.count_drop(reason));
                 }
                 () = self.link.forward_replies(punt) => tokio::task::consume_budget().await,
                 _ = &mut plan_changed => return Some(()),
@@ -93,16 +93,16 @@ impl Actor for HostLinks {
                 tracing::warn!("{error:#}");
             }
         }
-        self.repair(node).await;
+        self.ensure_links_and_publish_status(node).await;
     }
 
     async fn stop(self) {
         drop(self);
-        delete_host_links().await;
+        delete_links_to_linux().await;
     }
 }
 
-impl HostLinks {
+impl LinuxLinkActor {
     pub(super) fn new(
         context: LocalServicesContext,
         has_hooks: bool,
@@ -112,17 +112,20 @@ impl HostLinks {
             has_hooks,
             status,
             plan_changes: context.config_and_topology_changes(),
-            packets: context.punt.subscribe(PuntService::Host),
-            link: ServiceLink::default(),
+            packets: context.punt.subscribe_to_local_packets(PuntService::Host),
+            link: HostServiceVeth::default(),
             repair_at: None,
             context,
         }
     }
 
-    async fn repair(&mut self, node: &Node) {
+    async fn ensure_links_and_publish_status(&mut self, node: &Node) {
         let mut errors = ensure_interfaces(node).await;
         if let Err(error) = self.link.ensure_veth_pair().await {
-            errors.insert(service_link::LINUX_DEVICE.to_owned(), format!("{error:#}"));
+            errors.insert(
+                service_link::VETH_LINUX_END.to_owned(),
+                format!("{error:#}"),
+            );
         }
         let before = self.status.get();
         if !errors.is_empty() && errors != before.device_errors {
@@ -133,8 +136,8 @@ impl HostLinks {
         let is_used = !errors.is_empty()
             || !listeners.is_empty()
             || self.link.services.addresses().next().is_some()
-            || devices.any(|it| it.host_device.is_some());
-        self.repair_at = is_used.then(|| self.context.clock.next_tick(REPAIR_INTERVAL));
+            || devices.any(|it| it.host_veth_name.is_some());
+        self.repair_at = is_used.then(|| self.context.clock.next_tick(LINUX_LINK_CHECK_INTERVAL));
         // The hooks run on this thread too, so their errors cannot change in between.
         self.status.send_if_changed(LocalServicesStatus {
             listeners,
@@ -149,7 +152,7 @@ impl HostLinks {
 async fn ensure_interfaces(node: &Node) -> BTreeMap<String, String> {
     let mut errors = BTreeMap::new();
     for device in &node.device_interfaces {
-        if let Some(name) = &device.host_device
+        if let Some(name) = &device.host_veth_name
             && let Err(error) = host_interfaces::ensure_host_interface(device).await
         {
             errors.insert(name.clone(), format!("{error:#}"));

@@ -6,10 +6,9 @@ use ipnet::IpNet;
 
 use super::netlink::{Netlink, Veth};
 
-/// Creates or repairs the veth pair of `device`, if it is a host interface.
 pub(super) async fn ensure_host_interface(device: &DeviceInterface) -> Result<()> {
     let network = device.network_interfaces.first();
-    let Some((linux_device, network)) = device.host_device.as_deref().zip(network) else {
+    let Some((linux_device, network)) = device.host_veth_name.as_deref().zip(network) else {
         return Ok(());
     };
     let addresses = network.addresses.iter();
@@ -17,10 +16,10 @@ pub(super) async fn ensure_host_interface(device: &DeviceInterface) -> Result<()
         addresses.filter_map(|it| IpNet::new(it.gateway?, it.interface.prefix_len).ok());
     let veth = Veth {
         linux_device,
-        data_plane_device: &device.interface_name,
+        data_plane_device: &device.linux_device_name,
         mtu: network.mtu,
         addresses: addresses.collect(),
-        is_internal: false,
+        is_noarp_and_link_scoped: false,
     };
     Netlink::open()?.ensure_veth(&veth).await.map(drop)
 }
@@ -32,9 +31,9 @@ pub(super) async fn delete_unconfigured(devices: &[DeviceInterface]) -> Result<(
         .map(|it| it.name().to_string_lossy().into_owned())
         .collect();
     for name in names {
-        let suffix = name.strip_prefix(DeviceInterface::HOST_PREFIX);
+        let suffix = name.strip_prefix(DeviceInterface::DATA_PLANE_VETH_PREFIX);
         let is_ours = suffix.is_some_and(|giid| giid.parse::<u16>().is_ok());
-        if is_ours && devices.iter().all(|it| it.interface_name != name) {
+        if is_ours && devices.iter().all(|it| it.linux_device_name != name) {
             Netlink::open()?.delete_device(&name).await?;
         }
     }

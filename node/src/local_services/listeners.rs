@@ -13,8 +13,7 @@ use types::Protocol;
 use super::context::ListenerStatus;
 use crate::plan::host_services::HostServices;
 
-/// The maximum number of sockets read from one `/proc/net` table.
-const MAX_SOCKETS: usize = 65_536;
+const MAX_PROC_NET_ROWS: usize = 65_536;
 const MAX_CHECKED_SERVICES: usize = 64;
 /// The state code of a listening TCP socket in `/proc/net/tcp` (`TCP_LISTEN`).
 const TCP_LISTEN_STATE: &str = "0A";
@@ -27,7 +26,7 @@ pub(super) fn check_listeners(
     has_hooks: bool,
 ) -> BTreeMap<String, ListenerStatus> {
     let (mut tables, mut found) = (BTreeMap::new(), BTreeMap::new());
-    for (kind, protocol, port) in services.single_ports() {
+    for (kind, protocol, port) in services.single_port_services() {
         let table = match protocol {
             Protocol::TCP => "tcp",
             Protocol::UDP => "udp",
@@ -60,7 +59,7 @@ fn listening_ports(table: &str) -> BTreeSet<u16> {
     let files =
         ["", "6"].map(|family| File::open(format!("/proc/thread-self/net/{table}{family}")));
     let readers = files.into_iter().flatten().map(BufReader::new);
-    let lines = readers.flat_map(|it| it.lines().map_while(Result::ok).take(MAX_SOCKETS));
+    let lines = readers.flat_map(|it| it.lines().map_while(Result::ok).take(MAX_PROC_NET_ROWS));
     let ports = lines.filter_map(|line| parse_listening_port(&line, state));
     ports.collect()
 }

@@ -27,13 +27,12 @@ const RULE_PRIORITY: u32 = 74;
 pub(super) struct Veth<'a> {
     /// The name of the veth end that Linux uses. Its MAC address is the same on both nodes.
     pub(super) linux_device: &'a str,
-    /// The name of the veth end that the data plane uses.
     pub(super) data_plane_device: &'a str,
     pub(super) mtu: u16,
     /// The addresses of the veth end that Linux uses.
     pub(super) addresses: BTreeSet<IpNet>,
     /// Whether Linux uses no ARP on this link, and does not select its addresses as a source on other links.
-    pub(super) is_internal: bool,
+    pub(super) is_noarp_and_link_scoped: bool,
 }
 
 pub(super) struct Netlink {
@@ -60,7 +59,7 @@ impl Netlink {
             self.delete_device(data_plane).await?;
             let pair = LinkVeth::new(linux, data_plane)
                 .address(MacAddr::PUNT_INTERFACE.0.to_vec())
-                .arp(!veth.is_internal);
+                .arp(!veth.is_noarp_and_link_scoped);
             let request = self.handle.link().add(pair.build()).execute();
             request.await.context("cannot create the veth pair")?;
             set_ipv6_sysctl(data_plane, "disable_ipv6", "1")?;
@@ -103,9 +102,9 @@ impl Netlink {
             let mut request = addresses.add(index, net.addr(), net.prefix_len());
             let message = request.message_mut();
             message.header.flags = AddressHeaderFlags::Nodad;
-            if veth.is_internal && net.addr().is_ipv4() {
+            if veth.is_noarp_and_link_scoped && net.addr().is_ipv4() {
                 message.header.scope = AddressScope::Link;
-            } else if veth.is_internal {
+            } else if veth.is_noarp_and_link_scoped {
                 let mut deprecated = CacheInfo::default();
                 deprecated.ifa_valid = u32::MAX;
                 let attribute = AddressAttribute::CacheInfo(deprecated);

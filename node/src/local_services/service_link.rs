@@ -12,43 +12,42 @@ use types::{DropReason, FlowKey, MacAddr};
 use wire::packet::parse;
 use wire::{Frame, IpPacket, Payload, rewrite};
 
-use super::address_map::AddressMap;
+use super::address_map::HostServiceAddressMap;
 use super::netlink::{Netlink, Veth};
 use crate::plan::host_services::HostServices;
 
-/// The name of Linux's end of the veth pair for host services.
-pub(super) const LINUX_DEVICE: &str = "tandem-local";
-const PUNT_DEVICE: &str = "tandem-punt";
+pub(super) const VETH_LINUX_END: &str = "tandem-local";
+const VETH_DATA_PLANE_END: &str = "tandem-punt";
 /// The MTU of the host services' veth pair: the largest of any interface. The route's MTU limits what Linux sends.
 const SERVICE_LINK_MTU: u16 = 9_216;
 
 #[derive(Default)]
-pub(super) struct ServiceLink {
+pub(super) struct HostServiceVeth {
     pub(super) services: Arc<HostServices>,
-    address_map: AddressMap,
+    address_map: HostServiceAddressMap,
     /// The packet socket on the data plane's end of the veth pair, with that device's index.
     socket: Option<(u32, PuntSocket)>,
     route_mtu: u16,
 }
 
-impl ServiceLink {
+impl HostServiceVeth {
     /// Creates, repairs or deletes the veth pair, as the configured host services require.
     pub(super) async fn ensure_veth_pair(&mut self) -> Result<()> {
         self.address_map
             .update(&self.services.addresses().collect())?;
-        if self.address_map.to_router.is_empty() {
+        if self.address_map.router_ip_by_internal_ip.is_empty() {
             self.socket = None;
             return delete_service_link().await;
         }
-        let internal = self.address_map.to_router.keys().copied();
+        let internal = self.address_map.router_ip_by_internal_ip.keys().copied();
         let veth = Veth {
-            linux_device: LINUX_DEVICE,
-            data_plane_device: PUNT_DEVICE,
+            linux_device: VETH_LINUX_END,
+            data_plane_device: VETH_DATA_PLANE_END,
             mtu: SERVICE_LINK_MTU,
             addresses: internal.map(IpNet::from).collect(),
-            is_internal: true,
+            is_noarp_and_link_scoped: true,
         };
-        let (netlink, mtu) = (Netlink::open()?, self.services.mtu);
+        let (netlink, mtu) = (Netlink::open()?, self.services.min_interface_mtu);
         let [inner, outer] = netlink.ensure_veth(&veth).await?;
         if self.socket.as_ref().is_none_or(|it| it.0 != outer) {
             let socket = PuntSocket::open(outer).context("cannot open a packet socket")?;
@@ -67,14 +66,16 @@ impl ServiceLink {
     }
 
     pub(super) fn web_addresses(&self) -> Vec<IpAddr> {
-        let internal = |ip: IpAddr| self.address_map.to_internal.get(&ip).copied();
+        let internal = |ip: IpAddr| self.address_map.internal_ip_by_router_ip.get(&ip).copied();
         self.services.web_addresses().filter_map(internal).collect()
     }
 
-    /// Passes a punted packet for a host service to Linux.
-    pub(super) fn deliver(&mut self, punted: PuntedFrame) -> Result<(), DropReason> {
+    pub(super) fn deliver_to_host_service(
+        &mut self,
+        punted: PuntedFrame,
+    ) -> Result<(), DropReason> {
         let (_, socket) = self.socket.as_mut().ok_or(DropReason::EgressDown)?;
-        let internal = |ip: IpAddr| self.address_map.to_internal.get(&ip).copied();
+        let internal = |ip: IpAddr| self.address_map.internal_ip_by_router_ip.get(&ip).copied();
         deliver_to_linux(socket, punted, internal)
     }
 
@@ -88,7 +89,7 @@ impl ServiceLink {
                 return;
             };
             // Daemons such as Avahi send to multicast groups on every device.
-            let source = self.address_map.to_router.get(&ip.src);
+            let source = self.address_map.router_ip_by_internal_ip.get(&ip.src);
             let Some(&source) = source.filter(|_| !ip.dst.is_multicast()) else {
                 return;
             };
@@ -99,12 +100,12 @@ impl ServiceLink {
                 return punt.count_drop(DropReason::HostServiceDenied);
             }
             match translate_packet(frame, &ip, (source, ip.dst), flow) {
-                Ok(()) => punt.send_routed(frame, offload),
+                Ok(()) => punt.route_and_send(frame, offload),
                 Err(reason) => punt.count_drop(reason),
             }
         });
         if let Err(error) = received.await {
-            tracing::warn!(%error, "cannot receive from {PUNT_DEVICE}; reopening it");
+            tracing::warn!(%error, "cannot receive from {VETH_DATA_PLANE_END}; reopening it");
             self.socket = None;
         }
     }
@@ -112,14 +113,14 @@ impl ServiceLink {
 
 /// Deletes the host services' veth pair and its routing rules, if they exist.
 pub(super) async fn delete_service_link() -> Result<()> {
-    if if_nametoindex(PUNT_DEVICE).is_err() {
+    if if_nametoindex(VETH_DATA_PLANE_END).is_err() {
         return Ok(());
     }
     let netlink = Netlink::open()?;
     for prefix in HostService::INTERNAL_PREFIXES {
         netlink.delete_rule(prefix).await;
     }
-    netlink.delete_device(PUNT_DEVICE).await
+    netlink.delete_device(VETH_DATA_PLANE_END).await
 }
 
 /// Sends a packet to Linux, with its destination replaced by the `internal` address.

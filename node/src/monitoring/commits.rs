@@ -12,9 +12,9 @@ use crate::status::NodeView;
 
 /// How long a node waits for its reachable peer to record a commit's event before it does so itself. Journals are
 /// exchanged every second.
-const PEER_EVENT_TIMEOUT: Duration = Duration::from_secs(5);
+const WAIT_FOR_PEER_TO_LOG_COMMIT: Duration = Duration::from_secs(5);
 
-struct UnrecordedCommit {
+struct CommitMissingFromJournal {
     revision: u64,
     unix_ms: u64,
     author: String,
@@ -22,16 +22,16 @@ struct UnrecordedCommit {
 }
 
 #[derive(Default)]
-pub(super) struct CommitTracker {
+pub(super) struct ConfigCommitTracker {
     /// The revision and Unix time of each commit that was in the configuration history at the last poll.
     known_commits: BTreeSet<(u64, u64)>,
-    pending: Vec<UnrecordedCommit>,
+    pending: Vec<CommitMissingFromJournal>,
 }
 
-impl CommitTracker {
+impl ConfigCommitTracker {
     /// Returns the commit events that this node must now write to the journal, each with its commit's Unix time in
     /// milliseconds.
-    pub(super) fn take_due_events(
+    pub(super) fn take_commits_to_journal(
         &mut self,
         ctx: &NodeView,
         journal: &Journal,
@@ -45,7 +45,7 @@ impl CommitTracker {
             let id @ (revision, unix_ms) = (record.revision.0, record.at_unix_ms);
             self.known_commits.insert(id);
             if !before.contains(&id) && unix_ms >= oldest_ms {
-                self.pending.push(UnrecordedCommit {
+                self.pending.push(CommitMissingFromJournal {
                     revision,
                     unix_ms,
                     author: record.author.clone(),
@@ -55,13 +55,15 @@ impl CommitTracker {
         }
         self.pending.retain(|it| {
             let mut entries = journal.entries().rev();
-            !entries.any(|entry| entry.is_commit(it.revision, it.unix_ms))
+            !entries.any(|entry| entry.is_config_commit(it.revision, it.unix_ms))
         });
         let defers = ctx.identity.peer().is_some_and(|peer| {
-            peer.name.as_str() < ctx.identity.node.as_str() && ctx.is_reachable(peer.name.as_str())
+            peer.name.as_str() < ctx.identity.node.as_str()
+                && ctx.is_member_reachable(peer.name.as_str())
         });
-        let is_due =
-            |it: &mut UnrecordedCommit| !defers || now - it.first_seen_at >= PEER_EVENT_TIMEOUT;
+        let is_due = |it: &mut CommitMissingFromJournal| {
+            !defers || now - it.first_seen_at >= WAIT_FOR_PEER_TO_LOG_COMMIT
+        };
         let due = self.pending.extract_if(.., is_due);
         due.map(|it| (it.unix_ms, EventNote::commit(it.revision, &it.author)))
             .collect()

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use alarms::{AlarmKey, FaultCondition, ThresholdLevel};
-use ha::placement::PlacementAction;
+use ha::placement::ActiveRoleAction;
 use ha::verdict::Check;
 use proto::ops::{BgpNeighbor, ClusterMember};
 use raft_state::ConfirmationState;
@@ -11,7 +11,7 @@ use raft_state::ConfirmationState;
 use crate::configuration::confirm::alarm_message;
 use crate::process::format::millis;
 use crate::status::NodeView;
-use crate::status::host_limits::greediest_hosts;
+use crate::status::host_limits::most_refused_host_by_resource;
 use crate::status::interfaces::answer_interfaces;
 use crate::status::members::answer_members;
 use crate::status::routing::answer_routing;
@@ -20,15 +20,15 @@ use crate::status::tables::table_usage;
 /// The memory usage, in percent, at which the memory alarm is raised and at which it is cleared.
 const MEMORY_THRESHOLDS: (u8, u8) = (90, 80);
 const CPU_THRESHOLDS: (u8, u8) = (85, 70);
-const TABLE_THRESHOLDS: (u8, u8) = (90, 80);
+const TABLE_USAGE_RAISE_CLEAR_PERCENT: (u8, u8) = (90, 80);
 
 /// An alarm is raised when a certificate expires within this time. Automatic renewal normally happens months earlier.
 const CERT_EXPIRY_WARNING: Duration = Duration::from_hours(14 * 24);
 
 /// How long the alarm for a brief dual-active incident stays raised, so that operators can notice it.
-const DUAL_ACTIVE_ALARM_HOLD: Duration = Duration::from_mins(10);
+const DUAL_ACTIVE_ALARM_DURATION: Duration = Duration::from_mins(10);
 
-pub(super) fn current_conditions(ctx: &NodeView) -> Vec<FaultCondition> {
+pub(super) fn current_alarm_conditions(ctx: &NodeView) -> Vec<FaultCondition> {
     let mut found = ConditionList {
         ctx,
         conditions: Vec::new(),
@@ -36,23 +36,23 @@ pub(super) fn current_conditions(ctx: &NodeView) -> Vec<FaultCondition> {
     found.check_verdict();
     found.check_roles();
     found.check_load();
-    found.check_tables();
-    found.check_host_limits();
+    found.check_table_usage();
+    found.check_per_host_quotas();
     found.check_members();
     found.check_interfaces();
     found.check_services();
     found.check_routing();
     found.check_api_sessions();
-    if ctx.records.store_stats.get().is_dropping {
+    if ctx.monitoring.store_stats.get().is_dropping_values {
         let message = "metric samples are being dropped".to_owned();
-        found.add_node_condition("metrics-dropped", "", message);
+        found.add_node_alarm("metrics-dropped", "", message);
     }
     let committed = ctx.cluster.control.state();
     if let Some(ConfirmationState::Pending { until_unix_ms }) = committed.confirmation_state() {
         let revision = committed.revision().0.to_string();
         let until = cli::format_date(until_unix_ms);
         let message = alarm_message(&ctx.running_config.get(), &revision, &until);
-        found.add_router_condition("unconfirmed-commit", &revision, message);
+        found.add_router_wide_alarm("unconfirmed-commit", &revision, message);
     }
     found.conditions
 }
@@ -62,7 +62,10 @@ pub(super) fn is_established(neighbor: &BgpNeighbor) -> bool {
 }
 
 /// Finds version mismatches and expiring certificates among `members` at `unix_ms`, as (alarm kind, subject, message).
-fn member_conditions(members: &[ClusterMember], unix_ms: u64) -> Vec<(&'static str, &str, String)> {
+fn member_alarm_conditions(
+    members: &[ClusterMember],
+    unix_ms: u64,
+) -> Vec<(&'static str, &str, String)> {
     let mut found = Vec::new();
     let nodes = members.iter().filter(|it| it.kind == "node");
     let nodes = nodes.filter(|it| it.standing == "member");
@@ -91,7 +94,7 @@ struct ConditionList<'a> {
 }
 
 impl ConditionList<'_> {
-    fn add_router_condition(
+    fn add_router_wide_alarm(
         &mut self,
         kind: &str,
         subject: &str,
@@ -106,31 +109,32 @@ impl ConditionList<'_> {
             key,
             message,
             next_step: None,
-            reading: ThresholdLevel::High,
+            threshold_level: ThresholdLevel::High,
         })
     }
 
     fn check_api_sessions(&mut self) {
         let ctx = self.ctx;
-        let alone = ctx.web.hub_stats().unreplicated_sessions;
+        let alone = ctx.web.websocket_stats().unreplicated_sessions;
         let valid = ctx.valid_config();
         let router = valid.router(&ctx.identity.router);
-        let is_wanted =
-            router.is_some_and(|it| it.api.replication != config::valid::Replication::Off);
+        let is_wanted = router.is_some_and(|it| {
+            it.api.websocket_replication != config::valid::WebSocketReplication::Off
+        });
         if alone > 0 && is_wanted && ctx.identity.peer().is_some() {
             let message = "recoverable WebSocket sessions are on this node only".to_owned();
-            self.add_node_condition("api-sessions-unreplicated", "", message);
+            self.add_node_alarm("api-sessions-unreplicated", "", message);
         }
     }
 
-    fn add_node_condition(
+    fn add_node_alarm(
         &mut self,
         kind: &str,
         subject: &str,
         message: String,
     ) -> &mut FaultCondition {
         let node = self.ctx.identity.node.clone();
-        let condition = self.add_router_condition(kind, subject, message);
+        let condition = self.add_router_wide_alarm(kind, subject, message);
         condition.key.node = Some(node);
         condition
     }
@@ -154,7 +158,7 @@ impl ConditionList<'_> {
             match self.conditions.iter_mut().find(|it| it.key.kind == kind) {
                 Some(first) => first.message.extend(["; ", &failed.found]),
                 None => {
-                    self.add_router_condition(kind, "", failed.found).next_step =
+                    self.add_router_wide_alarm(kind, "", failed.found).next_step =
                         Some(failed.next_step);
                 }
             }
@@ -163,16 +167,16 @@ impl ConditionList<'_> {
 
     fn check_roles(&mut self) {
         let ctx = self.ctx;
-        for (status, placement) in ctx.roles.statuses().iter().zip(&ctx.placements) {
+        for (status, placement) in ctx.roles.statuses().iter().zip(&ctx.role_placements) {
             let (group, node) = (status.group.as_str(), &ctx.identity.node);
             if let Some(report) = status.last_dual_active
-                && ctx.clock.now() - report.ended_at < DUAL_ACTIVE_ALARM_HOLD
+                && ctx.clock.now() - report.ended_at < DUAL_ACTIVE_ALARM_DURATION
             {
                 let at = cli::format_date(ctx.unix_ms(report.ended_at));
                 let message = format!("{report}; node {node} released {group} {at}");
                 // Each incident has its own alarm, so that one alarm ID never has different messages on the two nodes.
                 let time = format!("{group} on {node} at {}", report.ended_at);
-                self.add_router_condition("dual-active", &time, message);
+                self.add_router_wide_alarm("dual-active", &time, message);
             }
             // Skip this if the peer is down, which has its own alarm.
             let is_there = status.peer.is_some() || ctx.identity.peer().is_none();
@@ -181,23 +185,23 @@ impl ConditionList<'_> {
                 if other.bfd.is_none_or(|it| it.state != types::bfd::State::Up) {
                     let message =
                         format!("BFD with {} on {} is not up", other.address, other.device);
-                    self.add_node_condition("other-router-bfd", &other.device, message);
+                    self.add_node_alarm("other-router-bfd", &other.device, message);
                 }
             }
             let outlook = placement.get().next_action;
-            if matches!(outlook, PlacementAction::RateLimited(_)) {
+            if matches!(outlook, ActiveRoleAction::RateLimited(_)) {
                 let message = format!("{group} has moved too often, and stays on node {node}");
-                self.add_router_condition("role-held", group, message);
+                self.add_router_wide_alarm("role-held", group, message);
             }
             if matches!(
                 outlook,
-                PlacementAction::AwaitReadiness
-                    | PlacementAction::AwaitHoldTime(_)
-                    | PlacementAction::AwaitOperator
-                    | PlacementAction::AwaitWindow
+                ActiveRoleAction::AwaitReadiness
+                    | ActiveRoleAction::AwaitHoldTime(_)
+                    | ActiveRoleAction::AwaitOperator
+                    | ActiveRoleAction::AwaitWindow
             ) {
                 let message = format!("{group} is on node {node}: {outlook}");
-                self.add_router_condition("revert-pending", group, message);
+                self.add_router_wide_alarm("revert-pending", group, message);
             }
         }
     }
@@ -205,18 +209,18 @@ impl ConditionList<'_> {
     fn check_load(&mut self) {
         let stats = self.ctx.thread_stats.get();
         let queues = stats.threads.values().filter_map(|it| it.queue_stats);
-        let waiting = queues.map(|it| it.delay_us).fold(0.0, f64::max);
+        let waiting = queues.map(|it| it.mean_delay_us).fold(0.0, f64::max);
         let (load, host) = (stats.load, stats.host);
-        if load.average_alarm.raised_for().is_some() {
+        if load.average_load_alarm.raised_duration().is_some() {
             let message = format!(
                 "session processing threshold exceeded: {:.0} % on average, busiest {:.0} %, queue delay {waiting:.0} us",
-                load.average, load.busiest
+                load.average_percent, load.busiest
             );
-            self.add_node_condition("session-processing", "", message);
+            self.add_node_alarm("session-processing", "", message);
         }
-        if load.busiest_alarm.raised_for().is_some() {
+        if load.busiest_thread_alarm.raised_duration().is_some() {
             let message = format!("one session processor is {:.0} % busy", load.busiest);
-            self.add_node_condition("session-processing-thread", "", message);
+            self.add_node_alarm("session-processing-thread", "", message);
         }
         for (kind, what, percent, (trigger, clear)) in [
             ("memory", "memory", host.memory_percent, MEMORY_THRESHOLDS),
@@ -226,49 +230,54 @@ impl ConditionList<'_> {
             let reading = ThresholdLevel::from_percent(percent, trigger, clear);
             if reading != ThresholdLevel::Low {
                 let message = format!("{percent:.0} % of the machine's {what} in use");
-                self.add_node_condition(kind, "", message).reading = reading;
+                self.add_node_alarm(kind, "", message).threshold_level = reading;
             }
         }
     }
 
     /// Adds a condition for each nearly full table. The tables are equal on both nodes, so the alarm is router-wide.
-    fn check_tables(&mut self) {
+    fn check_table_usage(&mut self) {
         for table in table_usage(self.ctx) {
-            let percent = table.percent();
-            let reading =
-                ThresholdLevel::from_percent(percent, TABLE_THRESHOLDS.0, TABLE_THRESHOLDS.1);
+            let percent = table.used_percent();
+            let reading = ThresholdLevel::from_percent(
+                percent,
+                TABLE_USAGE_RAISE_CLEAR_PERCENT.0,
+                TABLE_USAGE_RAISE_CLEAR_PERCENT.1,
+            );
             if reading != ThresholdLevel::Low {
                 let (name, used, limit) = (&table.name, table.used, table.limit);
                 let message = format!("table {name} is {percent:.0} % full: {used} of {limit}");
-                self.add_router_condition("table-full", name, message)
-                    .reading = reading;
+                self.add_router_wide_alarm("table-full", name, message)
+                    .threshold_level = reading;
             }
         }
     }
 
-    fn check_host_limits(&mut self) {
-        for (resource, host) in greediest_hosts(self.ctx) {
+    fn check_per_host_quotas(&mut self) {
+        for (resource, host) in most_refused_host_by_resource(self.ctx) {
             let resource = resource.as_str();
             let message = format!("host {host} has reached its limit of {resource}");
-            self.add_node_condition("host-limit", &format!("{resource} of {host}"), message);
+            self.add_node_alarm("host-limit", &format!("{resource} of {host}"), message);
         }
     }
 
     fn check_members(&mut self) {
         let members = answer_members(self.ctx).members;
-        for (kind, subject, message) in member_conditions(&members, self.ctx.clock.unix_millis()) {
-            self.add_router_condition(kind, subject, message);
+        for (kind, subject, message) in
+            member_alarm_conditions(&members, self.ctx.clock.unix_millis())
+        {
+            self.add_router_wide_alarm(kind, subject, message);
         }
     }
 
     fn check_services(&mut self) {
-        let report = self.ctx.service_report.get();
+        let report = self.ctx.service_fault_report.get();
         for fault in &report.faults {
             let (kind, message) = (fault.kind.as_str(), fault.message.clone());
             if super::services::ROUTER_WIDE_ALARMS.contains(&kind) {
-                self.add_router_condition(kind, &fault.subject, message);
+                self.add_router_wide_alarm(kind, &fault.subject, message);
             } else {
-                self.add_node_condition(kind, &fault.subject, message);
+                self.add_node_alarm(kind, &fault.subject, message);
             }
         }
     }
@@ -277,10 +286,10 @@ impl ConditionList<'_> {
         for it in answer_interfaces(self.ctx).interfaces {
             if it.admin != "up" {
                 let message = format!("interface {} is administratively down", it.name);
-                self.add_node_condition("interface-disabled", &it.name, message);
+                self.add_node_alarm("interface-disabled", &it.name, message);
             } else if it.oper != "up" {
                 let message = format!("interface {} is operationally down", it.name);
-                self.add_node_condition("interface-down", &it.name, message);
+                self.add_node_alarm("interface-down", &it.name, message);
             }
         }
     }
@@ -290,12 +299,12 @@ impl ConditionList<'_> {
         let neighbors = routing.bgp_neighbors.iter();
         for it in neighbors.filter(|it| !is_established(it)) {
             let message = format!("BGP neighbour {} is not established", it.address);
-            self.add_router_condition("bgp-neighbor-down", &it.address, message);
+            self.add_router_wide_alarm("bgp-neighbor-down", &it.address, message);
         }
         let daemons = routing.daemons.iter();
         for it in daemons.filter(|it| it.process_id.is_none() && it.failures > 0) {
             let message = format!("{} has exited unexpectedly", it.name);
-            self.add_node_condition("process-exited", &it.name, message);
+            self.add_node_alarm("process-exited", &it.name, message);
         }
     }
 }
@@ -321,7 +330,7 @@ mod tests {
                 member("b", "node", b, 99),
                 member("w", "witness", "0", days),
             ];
-            let found = member_conditions(&members, MILLIS_PER_DAY).into_iter();
+            let found = member_alarm_conditions(&members, MILLIS_PER_DAY).into_iter();
             found
                 .map(|(kind, subject, _)| format!("{kind} {subject}"))
                 .collect::<Vec<_>>()

@@ -13,21 +13,20 @@ use tokio::sync::oneshot;
 use types::Instant;
 
 use super::MonitoringContext;
-use super::commits::CommitTracker;
-use super::peer_losses::PeerSessionLosses;
+use super::commits::ConfigCommitTracker;
+use super::peer_losses::SvrPeerSessionLosses;
 use super::state_changes::StateTracker;
 use crate::peer::replicator::{ExchangeOutcome, ReplicationStream};
-use crate::peer::rpc::{MAX_JOURNAL_BATCH, PeerClient, Request, UNREACHABLE_AFTER};
+use crate::peer::rpc::{MAX_JOURNAL_BATCH, PeerClient, RAFT_SILENCE_UNTIL_UNREACHABLE, Request};
 use crate::records::{JournalInput, JournalSnapshot, MonitoringStores};
 
-const FETCH_TIMEOUT: Duration = Duration::from_secs(1);
-/// Timeout for fetching the peer's journal before a local entry is written.
-const PRE_WRITE_FETCH_TIMEOUT: Duration = Duration::from_millis(200);
+const PEER_JOURNAL_FETCH_TIMEOUT: Duration = Duration::from_secs(1);
+const PEER_FETCH_TIMEOUT_BEFORE_WRITE: Duration = Duration::from_millis(200);
 /// The interval at which the peer's journal is polled. Each node announces its changes, so this only bounds the time to
 /// detect an unresponsive peer.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 /// After the peer has been silent for this long, the alarm conditions that it reported are considered stale.
-const PEER_STALE_AFTER: Duration = Duration::from_secs(10);
+const PEER_ALARMS_STALE_AFTER: Duration = Duration::from_secs(10);
 
 /// Starts the journal actor and its replication. `stored_journal` delivers the journal that was read from disk.
 pub(super) fn start(
@@ -38,13 +37,13 @@ pub(super) fn start(
     subsystem: &mut Subsystem,
 ) {
     let (view, now) = (&ctx.view, ctx.view.clock.now());
-    let stream = JournalStream {
-        records: ctx.records.clone(),
+    let stream = JournalReplication {
+        records: ctx.stores.clone(),
         peer: ctx.peer.clone(),
         last_seen_journal: Arc::default(),
-        peer_vector: ctx.records.peer_version_vector.subscribe(),
+        peer_vector: ctx.stores.peer_version_vector.subscribe(),
     };
-    view.replicator.spawn_stream(stream, subsystem);
+    view.peer_replicator.spawn_stream(stream, subsystem);
     let actor = JournalActor {
         ctx: ctx.clone(),
         stored_journal,
@@ -58,8 +57,8 @@ pub(super) fn start(
         journal: Journal::default(),
         is_changed: false,
         state_tracker: StateTracker::default(),
-        commits: CommitTracker::default(),
-        losses: PeerSessionLosses::default(),
+        commits: ConfigCommitTracker::default(),
+        losses: SvrPeerSessionLosses::default(),
         reported_drops: 0,
         audit_entry_count: 0,
     };
@@ -84,8 +83,8 @@ struct JournalActor {
     is_changed: bool,
     evaluator: AlarmEvaluator,
     state_tracker: StateTracker,
-    commits: CommitTracker,
-    losses: PeerSessionLosses,
+    commits: ConfigCommitTracker,
+    losses: SvrPeerSessionLosses,
     /// The number of entries dropped from the full input queue that the journal has already reported.
     reported_drops: u64,
     audit_entry_count: u64,
@@ -109,7 +108,7 @@ impl Actor for JournalActor {
             Event::Message(JournalMessage::Input(first)) => self.handle_inputs(*first).await,
             Event::Message(JournalMessage::ConfigChanged) => self.record_commits(),
             Event::Message(JournalMessage::StatsSampled) | Event::Deadline => {
-                self.record_changes(now);
+                self.record_commits_and_state_changes(now);
                 self.evaluate_alarms(now);
             }
         }
@@ -123,7 +122,7 @@ impl JournalActor {
     async fn load(&mut self) {
         self.journal = (&mut self.stored_journal).await.unwrap_or_default();
         for _ in 0..=Journal::CAPACITY / MAX_JOURNAL_BATCH {
-            if self.fetch_from_peer(FETCH_TIMEOUT).await < MAX_JOURNAL_BATCH {
+            if self.fetch_from_peer(PEER_JOURNAL_FETCH_TIMEOUT).await < MAX_JOURNAL_BATCH {
                 break;
             }
         }
@@ -153,7 +152,7 @@ impl JournalActor {
         if batch.iter().any(|it| matches!(it, JournalInput::Local(..)))
             && (roles.first().is_none() || roles.is_peer_reachable())
         {
-            self.fetch_from_peer(PRE_WRITE_FETCH_TIMEOUT).await;
+            self.fetch_from_peer(PEER_FETCH_TIMEOUT_BEFORE_WRITE).await;
         }
         let mut waiting = Vec::new();
         for input in batch {
@@ -172,21 +171,24 @@ impl JournalActor {
     }
 
     fn record_commits(&mut self) {
-        for (unix_ms, note) in self.commits.take_due_events(&self.ctx.view, &self.journal) {
+        for (unix_ms, note) in self
+            .commits
+            .take_commits_to_journal(&self.ctx.view, &self.journal)
+        {
             self.write_at(unix_ms, note.into());
         }
     }
 
-    fn record_changes(&mut self, now: Instant) {
+    fn record_commits_and_state_changes(&mut self, now: Instant) {
         self.record_commits();
         let view = &self.ctx.view;
-        let peers = view.data_plane.status().peers();
+        let peers = view.data_plane.status().svr_peers();
         let losses = self.losses.poll_events(&peers.paths, now);
         let changes = self.state_tracker.poll_changes(view).into_iter();
         for payload in changes.chain(losses.into_iter().map(EntryPayload::from)) {
             self.write(payload);
         }
-        let drops = self.ctx.view.records.dropped_entries();
+        let drops = self.ctx.view.monitoring.dropped_journal_entries();
         let new = drops - std::mem::replace(&mut self.reported_drops, drops);
         if new > 0 {
             let message = format!("{new} calls were not recorded: the journal queue was full");
@@ -196,12 +198,13 @@ impl JournalActor {
 
     fn evaluate_alarms(&mut self, now: Instant) {
         let view = &self.ctx.view;
-        let mut conditions = super::conditions::current_conditions(view);
-        conditions.extend(self.losses.conditions());
-        let streams = view.replicator.stream_statuses();
-        let stream = streams.get(JournalStream::METRIC_LABEL);
+        let mut conditions = super::conditions::current_alarm_conditions(view);
+        conditions.extend(self.losses.alarm_conditions());
+        let streams = view.peer_replicator.stream_statuses();
+        let stream = streams.get(JournalReplication::METRIC_LABEL);
         let lag = stream.map(|it| it.lag(now));
-        let is_current = lag.unwrap_or_default() + UNREACHABLE_AFTER < PEER_STALE_AFTER;
+        let is_current =
+            lag.unwrap_or_default() + RAFT_SILENCE_UNTIL_UNREACHABLE < PEER_ALARMS_STALE_AFTER;
         let peer = view.identity.peer().filter(|_| is_current);
         let peer = peer.as_ref().map(|it| it.name.as_str());
         let old = self.snapshot.get();
@@ -216,8 +219,8 @@ impl JournalActor {
             }
             self.write(payload);
         }
-        if *old.conditions != *conditions {
-            (self.snapshot).send_modify(|it| it.conditions = conditions.into());
+        if *old.fault_conditions != *conditions {
+            (self.snapshot).send_modify(|it| it.fault_conditions = conditions.into());
         }
     }
 
@@ -249,14 +252,14 @@ impl JournalActor {
 
 /// Fetches the journal entries that this node lacks from the peer. A request carries the sender's version vector, so it
 /// also announces new entries: a node sends one when its own journal or the peer's vector has changed.
-struct JournalStream {
+struct JournalReplication {
     records: MonitoringStores,
     peer: PeerClient,
     last_seen_journal: Arc<Journal>,
     peer_vector: watch::Receiver<VersionVector>,
 }
 
-impl ReplicationStream for JournalStream {
+impl ReplicationStream for JournalReplication {
     const ACTOR_NAME: &'static str = "journal replication";
     const METRIC_LABEL: &'static str = "events";
 
@@ -278,7 +281,9 @@ impl ReplicationStream for JournalStream {
 
     async fn exchange(&mut self) -> ExchangeOutcome {
         let known = self.records.snapshot.get().journal.version_vector();
-        let reply = self.peer.call(Request::Journal(known), FETCH_TIMEOUT);
+        let reply = self
+            .peer
+            .call(Request::Journal(known), PEER_JOURNAL_FETCH_TIMEOUT);
         let Ok::<Vec<Entry>, _>(entries) = reply.await else {
             return ExchangeOutcome::Failed;
         };

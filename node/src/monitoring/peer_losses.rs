@@ -9,23 +9,20 @@ use types::{Instant, Name};
 
 /// When an incident of session loss at an SVR peer ends: after the first duration without new losses, or after the
 /// second duration in total.
-const INCIDENT_IDLE_AND_MAX_TIME: (Duration, Duration) =
+const INCIDENT_IDLE_AND_TOTAL_TIMEOUTS: (Duration, Duration) =
     (Duration::from_secs(3), Duration::from_mins(1));
 /// The alarm for an SVR peer that loses sessions is raised at this many incidents within this time window.
-const ALARM_THRESHOLD: (usize, Duration) = (3, Duration::from_mins(10));
+const ALARM_INCIDENT_COUNT_AND_WINDOW: (usize, Duration) = (3, Duration::from_mins(10));
 
-/// Tracks session losses for each SVR peer router, by name.
 #[derive(Debug, Default)]
-pub(super) struct PeerSessionLosses(BTreeMap<Name, PeerLossState>);
+pub(super) struct SvrPeerSessionLosses(BTreeMap<Name, PeerLossState>);
 
 /// Session counts of one peer router: recovered sessions, then sessions whose recovery got no reply.
 type RecoveredAndLostCounts = [u64; 2];
 
 #[derive(Debug, Default)]
 struct PeerLossState {
-    /// The peer's session loss counts that events have already reported.
     reported_counts: RecoveredAndLostCounts,
-    /// The peer's session loss counts at the last poll.
     last_counts: RecoveredAndLostCounts,
     /// When the session loss counts first and last increased during the current incident.
     incident_span: Option<(Instant, Instant)>,
@@ -34,7 +31,7 @@ struct PeerLossState {
     incident_end_times: Vec<Instant>,
 }
 
-impl PeerSessionLosses {
+impl SvrPeerSessionLosses {
     /// Returns an event for each incident of session loss at an SVR peer that has ended since the last poll.
     pub(super) fn poll_events(&mut self, paths: &[PathSnapshot], now: Instant) -> Vec<EventNote> {
         let mut counts = BTreeMap::<_, RecoveredAndLostCounts>::new();
@@ -55,8 +52,11 @@ impl PeerSessionLosses {
         counts.into_iter().filter_map(note).collect()
     }
 
-    pub(super) fn conditions(&self) -> impl Iterator<Item = FaultCondition> {
-        let (often, minutes) = (ALARM_THRESHOLD.0, ALARM_THRESHOLD.1.as_secs() / 60);
+    pub(super) fn alarm_conditions(&self) -> impl Iterator<Item = FaultCondition> {
+        let (often, minutes) = (
+            ALARM_INCIDENT_COUNT_AND_WINDOW.0,
+            ALARM_INCIDENT_COUNT_AND_WINDOW.1.as_secs() / 60,
+        );
         let peers = self.0.iter();
         let peers = peers.filter(move |(_, it)| it.incident_end_times.len() >= often);
         peers.map(move |(name, _)| FaultCondition {
@@ -69,7 +69,7 @@ impl PeerSessionLosses {
                 "peer {name} has lost sessions {often} times or more in {minutes} minutes"
             ),
             next_step: None,
-            reading: ThresholdLevel::High,
+            threshold_level: ThresholdLevel::High,
         })
     }
 }
@@ -82,7 +82,7 @@ impl PeerLossState {
         now: Instant,
     ) -> Option<RecoveredAndLostCounts> {
         self.incident_end_times
-            .retain(|at| now < *at + ALARM_THRESHOLD.1);
+            .retain(|at| now < *at + ALARM_INCIDENT_COUNT_AND_WINDOW.1);
         // The counts decrease when a commit removes a path.
         let reported = self.reported_counts;
         self.reported_counts = [reported[0].min(back), reported[1].min(lost)];
@@ -91,7 +91,8 @@ impl PeerLossState {
             self.incident_span = (counts != self.reported_counts).then_some((first, now));
         }
         self.incident_span.take_if(|(first, last)| {
-            now >= (*last + INCIDENT_IDLE_AND_MAX_TIME.0).min(*first + INCIDENT_IDLE_AND_MAX_TIME.1)
+            now >= (*last + INCIDENT_IDLE_AND_TOTAL_TIMEOUTS.0)
+                .min(*first + INCIDENT_IDLE_AND_TOTAL_TIMEOUTS.1)
         })?;
         let before = std::mem::replace(&mut self.reported_counts, counts);
         self.incident_end_times
@@ -106,7 +107,7 @@ mod tests {
 
     #[test]
     fn three_peer_session_losses_in_ten_minutes_raise_an_alarm_until_one_expires() {
-        let mut losses = PeerSessionLosses::default();
+        let mut losses = SvrPeerSessionLosses::default();
         for (second, counts, reported, alarms) in [
             (0, [0, 0], None, 0),
             (1, [40, 0], None, 0),
@@ -125,7 +126,7 @@ mod tests {
             let peer = losses.0.entry("hub".into()).or_default();
             let found = peer.update(counts, Instant::START + Duration::from_secs(second));
             assert_eq!(
-                (found, losses.conditions().count()),
+                (found, losses.alarm_conditions().count()),
                 (reported, alarms),
                 "{second}"
             );

@@ -22,13 +22,13 @@ use crate::records::traffic::TrafficMeter;
 use crate::records::writer::{self, Archive, JournalWriter};
 use crate::records::{MetricStoreStats, MonitoringStoreChannels};
 use crate::status::NodeView;
-use crate::status::readings::all_readings;
+use crate::status::readings::all_metric_readings;
 
 /// The time that the peer gets to store a metric sample before this node fetches it.
-const FETCH_DELAY: Duration = Duration::from_millis(500);
+const PEER_METRIC_FETCH_DELAY: Duration = Duration::from_millis(500);
 /// The maximum time between two fetches of the peer's metrics, in case its clock differs or its sample is late.
-const MAX_FETCH_INTERVAL: Duration = Duration::from_secs(5);
-const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
+const MAX_PEER_METRIC_FETCH_INTERVAL: Duration = Duration::from_secs(5);
+const PEER_METRIC_FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Starts the actors that fill [`crate::records`], and the thread that keeps their files in `directory`.
 pub(super) fn start(
@@ -38,11 +38,11 @@ pub(super) fn start(
     subsystem: &mut Subsystem,
 ) -> anyhow::Result<()> {
     let (view, (loaded, stored)) = (&ctx.view, oneshot::channel());
-    let archive = move |_| writer::run_archive_thread(&directory, loaded, ends.jobs);
+    let archive = move |_| writer::run_archive_thread(&directory, loaded, ends.archive_jobs);
     let started = subsystem.spawn_thread("archive", archive);
     started.context("cannot start the archive thread")?;
     journal::start(ctx, stored, ends.journal_inputs, ends.snapshot, subsystem);
-    let writer = JournalWriter::new(ctx.records.clone(), view.clock);
+    let writer = JournalWriter::new(ctx.stores.clone(), view.clock);
     subsystem.spawn_actor("journal writer", view.clock, writer);
     let meter = TrafficMeter {
         site: view.identity.clone(),
@@ -62,8 +62,8 @@ pub(super) fn start(
         next_sample_at: None,
     };
     subsystem.spawn_actor("metric recorder", view.clock, recorder);
-    view.replicator
-        .spawn_stream(MetricStream(ctx.clone()), subsystem);
+    view.peer_replicator
+        .spawn_stream(MetricReplication(ctx.clone()), subsystem);
     Ok(())
 }
 
@@ -76,7 +76,10 @@ fn readings_to_store(ctx: &NodeView) -> Vec<Reading> {
             .retention_tier_of(metric, &it.series.labels)
             .map(|_| it)
     };
-    all_readings(ctx).into_iter().filter_map(kept).collect()
+    all_metric_readings(ctx)
+        .into_iter()
+        .filter_map(kept)
+        .collect()
 }
 
 /// Fails if the disk is nearly full, so that the remaining space is left to the control group's store.
@@ -95,7 +98,6 @@ const fn time_to_next_interval(unix_ms: u64, interval_s: u64) -> Duration {
     Duration::from_millis(interval_s * 1_000 - unix_ms % (interval_s * 1_000))
 }
 
-/// The actor that stores a sample of all metrics at each interval.
 struct MetricRecorder {
     ctx: MonitoringContext,
     stats: watch::Sender<MetricStoreStats>,
@@ -136,7 +138,7 @@ impl Actor for MetricRecorder {
         } else if end + step < self.last_sample_end_s {
             // The clock was set back.
             self.last_sample_end_s = end;
-            self.stats.send_modify(|it| it.is_dropping = true);
+            self.stats.send_modify(|it| it.is_dropping_values = true);
         }
     }
 }
@@ -162,42 +164,48 @@ impl MetricRecorder {
             let tier_of =
                 |it: &Series| limits?.retention_tier_of(Metric::find(&it.metric)?, &it.labels);
             let names = readings.iter().map(|it| &it.series);
-            let store = archive.store(&site.node);
+            let store = archive.open_metric_store(&site.node);
             let tier = |it: &Series| tier_of(it).unwrap_or(Tier::Short);
             let written = room.and_then(|()| store.record(&sample, names, &tiers, tier));
             (written, archive.delete_expired_samples(end, &tiers))
         };
         let began = view.clock.now();
-        let Ok((written, bytes)) = self.ctx.records.with_archive(write).await else {
+        let Ok((written, bytes)) = self.ctx.stores.with_archive(write).await else {
             return;
         };
         let dropped = refused + written.as_ref().map_or(series, |()| 0);
         self.stats.send_modify(|stats| {
-            if let Some(error) = written.err().filter(|_| !stats.is_dropping) {
+            if let Some(error) = written.err().filter(|_| !stats.is_dropping_values) {
                 tracing::warn!(%error, "metric samples are being dropped");
             }
             (stats.bytes, stats.series) = (bytes, series);
-            stats.last_write_time = view.clock.now() - began;
-            stats.write_times.add(stats.last_write_time);
-            stats.late_samples += u64::from(is_late);
+            stats.last_write_duration = view.clock.now() - began;
+            stats.write_durations.add(stats.last_write_duration);
+            stats.late_sample_count += u64::from(is_late);
             stats.dropped_values += dropped;
-            stats.is_dropping = dropped > 0;
+            stats.is_dropping_values = dropped > 0;
         });
     }
 }
 
 /// Keeps a copy of the peer's metric history. Both nodes sample at the same times.
-struct MetricStream(MonitoringContext);
+struct MetricReplication(MonitoringContext);
 
-impl ReplicationStream for MetricStream {
+impl ReplicationStream for MetricReplication {
     const ACTOR_NAME: &'static str = "metric replication";
     const METRIC_LABEL: &'static str = "metrics";
-    const MIN_INTERVAL: Duration = Duration::from_millis(20);
+    const MIN_EXCHANGE_INTERVAL: Duration = Duration::from_millis(20);
 
     fn refresh_interval(&self) -> Option<Duration> {
         let view = &self.0.view;
-        let delayed_ms = view.clock.unix_millis().saturating_sub(millis(FETCH_DELAY));
-        Some(time_to_next_interval(delayed_ms, sample_interval_s(view)?).min(MAX_FETCH_INTERVAL))
+        let delayed_ms = view
+            .clock
+            .unix_millis()
+            .saturating_sub(millis(PEER_METRIC_FETCH_DELAY));
+        Some(
+            time_to_next_interval(delayed_ms, sample_interval_s(view)?)
+                .min(MAX_PEER_METRIC_FETCH_INTERVAL),
+        )
     }
 
     async fn changed(&mut self) -> Result<(), watch::Closed> {
@@ -219,11 +227,18 @@ async fn fetch_peer_metrics(ctx: &MonitoringContext) -> Option<bool> {
     let (peer, tiers) = (ctx.view.identity.peer()?.name, ctx.view.retention_tiers());
     let now = ctx.view.clock.unix_millis() / 1_000;
     let (node, kept) = (peer.clone(), tiers.clone());
-    let position = move |it: &mut Archive| it.store(node.as_str()).replica_position(now, &kept);
-    let request = Request::Metrics(ctx.records.with_archive(position).await.ok()?);
-    let batch: FrameBatch = ctx.peer.call(request, FETCH_TIMEOUT).await.ok()?;
+    let position = move |it: &mut Archive| {
+        it.open_metric_store(node.as_str())
+            .replica_position(now, &kept)
+    };
+    let request = Request::Metrics(ctx.stores.with_archive(position).await.ok()?);
+    let batch: FrameBatch = ctx
+        .peer
+        .call(request, PEER_METRIC_FETCH_TIMEOUT)
+        .await
+        .ok()?;
     let is_partial = batch.is_partial;
-    let store = move |it: &mut Archive| it.store(peer.as_str()).receive(&batch, &tiers);
-    ctx.records.with_archive(store).await.ok()?.ok()?;
+    let store = move |it: &mut Archive| it.open_metric_store(peer.as_str()).receive(&batch, &tiers);
+    ctx.stores.with_archive(store).await.ok()?.ok()?;
     Some(is_partial)
 }

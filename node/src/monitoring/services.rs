@@ -1,4 +1,4 @@
-//! Collects the faults of all services into one [`ServiceReport`].
+//! Collects the faults of all services into one [`ServiceHealthReport`].
 //!
 //! Readiness, role placement, the verdict and alarms read that report. A new service adds its faults here, and its
 //! alarms to the catalogue.
@@ -15,12 +15,12 @@ use runtime::actor::{Actor, ActorHealth, Event};
 use runtime::watch;
 use types::Instant;
 
-use crate::health::measured::ServiceReport;
+use crate::health::measured::ServiceHealthReport;
 use crate::process::inputs::WatchedInputs;
 use crate::routing::RoutingSnapshot;
 use crate::status::NodeView;
 use crate::status::peers::answer_peers;
-use crate::status::service_paths::failed_path_alarms;
+use crate::status::service_paths::failed_path_alarm_texts;
 
 /// The interval for polling the service faults that have no change notification.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -37,29 +37,27 @@ pub(super) const ROUTER_WIDE_ALARMS: [&str; 6] = [
 /// The kind of the fault "no DNS resolver answers". Only an active node can detect it, so the standby copies it from
 /// its peer.
 const NO_RESOLVER_FAULT: &str = "dns-no-resolver";
-const PEER_FAULT_HOLD_TIME: Duration = Duration::from_secs(12);
+const PEER_RESOLVER_FAULT_HOLD_TIME: Duration = Duration::from_secs(12);
 /// How long after a takeover faults are still copied from the formerly active peer's last status report.
-const LAST_PEER_REPORT_WINDOW: Duration = Duration::from_secs(2);
+const PEER_REPORT_VALID_AFTER_TAKEOVER: Duration = Duration::from_secs(2);
 
-/// After this long without a node serving DNS, the resolvers count as down until one answers, instead of as up until
-/// detected dead.
-const LONG_DNS_OUTAGE: Duration = Duration::from_secs(4);
+/// If no node has served DNS for this long, a newly active node reports the resolvers as down until one answers. After
+/// a shorter gap, it assumes that they work until its probes fail.
+const ASSUME_RESOLVERS_DOWN_AFTER: Duration = Duration::from_secs(4);
 
 pub(super) struct ServiceMonitor {
     view: NodeView,
     inputs: WatchedInputs,
     routing: watch::Receiver<RoutingSnapshot>,
     /// The state of the next hops when the service report was last built.
-    next_hops: Arc<forwarding::NextHops>,
+    next_hops: Arc<forwarding::NextHopLiveness>,
     poll_at: Instant,
-    /// The service report that is being built.
-    report: ServiceReport,
+    report: ServiceHealthReport,
     /// The host services that have had a listening program on either node. Only these cause a fault when none listens.
     expected_listeners: BTreeSet<String>,
     /// The faults copied from the active peer, and until when they are reported.
     peer_faults: (Vec<ServiceFault>, Instant),
     was_standby: bool,
-    /// When a node last served DNS.
     dns_served_at: Option<Instant>,
 }
 
@@ -90,18 +88,18 @@ impl Actor for ServiceMonitor {
         let pair = health.pair.as_ref();
         let peer = pair.and_then(|it| it.peer.as_ref()?.report.as_ref());
         self.add_dhcp_and_dns_faults();
-        self.copy_peer_faults(peer, now);
+        self.copy_peer_resolver_fault(peer, now);
         self.add_resolver_fault(peer, now);
-        self.add_host_faults(peer);
+        self.add_linux_host_service_faults(peer);
         self.add_address_set_faults(now);
         self.add_uplink_faults();
         self.add_svr_peer_faults();
         self.add_management_faults();
-        let stalls = stall_faults(&self.view.actors.health(now));
+        let stalls = stalled_actor_faults(&self.view.actors.health(now));
         self.report.faults.extend(stalls);
         let mut report = std::mem::take(&mut self.report);
         report.faults.sort_by_key(|it| std::cmp::Reverse(it.impact));
-        self.view.service_report.send_if_changed(report);
+        self.view.service_fault_report.send_if_changed(report);
     }
 }
 
@@ -128,7 +126,7 @@ fn new_service_fault(
 
 /// Returns one fault for each stalled actor name. The message has no duration, so that the service report does not keep
 /// changing.
-fn stall_faults(actors: &[ActorHealth]) -> Vec<ServiceFault> {
+fn stalled_actor_faults(actors: &[ActorHealth]) -> Vec<ServiceFault> {
     let stalled = actors.iter().filter(|it| it.stalled_for.is_some());
     let names: BTreeSet<_> = stalled.map(|it| it.name).collect();
     let describe = |name| {
@@ -142,13 +140,13 @@ impl ServiceMonitor {
     pub(super) fn new(view: NodeView) -> Self {
         Self {
             inputs: WatchedInputs::default()
-                .with(view.roles.changes())
+                .with(view.roles.subscribe_to_changes())
                 .with(view.dhcp.dns_status_changes())
                 .with(view.local_services.clone()),
             routing: view.routing.clone(),
             next_hops: Arc::default(),
             poll_at: Instant::START,
-            report: ServiceReport::default(),
+            report: ServiceHealthReport::default(),
             expected_listeners: BTreeSet::new(),
             peer_faults: (Vec::new(), Instant::START),
             was_standby: false,
@@ -175,16 +173,16 @@ impl ServiceMonitor {
 
     /// Copies the active peer's DNS resolver fault on the standby, and keeps it after a takeover until this node could
     /// have detected it.
-    fn copy_peer_faults(&mut self, peer: Option<&NodeFacts>, now: Instant) {
+    fn copy_peer_resolver_fault(&mut self, peer: Option<&NodeFacts>, now: Instant) {
         let (faults, until) = &mut self.peer_faults;
         // A takeover causes a report, so the period starts with it.
         let is_standby = !self.view.roles.is_active();
         let was_standby = std::mem::replace(&mut self.was_standby, is_standby);
         if let Some(peer) = peer.filter(|it| it.active.is_some()) {
             if is_standby || was_standby {
-                *until = now + PEER_FAULT_HOLD_TIME;
+                *until = now + PEER_RESOLVER_FAULT_HOLD_TIME;
             }
-            if now + PEER_FAULT_HOLD_TIME < *until + LAST_PEER_REPORT_WINDOW {
+            if now + PEER_RESOLVER_FAULT_HOLD_TIME < *until + PEER_REPORT_VALID_AFTER_TAKEOVER {
                 let reported = peer.service_faults();
                 let reported = reported.filter(|it| it.kind == NO_RESOLVER_FAULT);
                 *faults = reported.cloned().collect();
@@ -205,13 +203,13 @@ impl ServiceMonitor {
         let outage = self.dns_served_at.map(|it| now.saturating_since(it));
         let mut faults = self.report.faults.iter();
         let is_new = faults.all(|it| it.kind != NO_RESOLVER_FAULT);
-        if answered == Some(false) && outage >= Some(LONG_DNS_OUTAGE) && is_new {
+        if answered == Some(false) && outage >= Some(ASSUME_RESOLVERS_DOWN_AFTER) && is_new {
             let message = "no DNS resolver has answered since this node became active".to_owned();
             self.add_fault(FaultImpact::Shared, NO_RESOLVER_FAULT, "DNS", message);
         }
     }
 
-    fn add_host_faults(&mut self, peer: Option<&NodeFacts>) {
+    fn add_linux_host_service_faults(&mut self, peer: Option<&NodeFacts>) {
         let status = self.view.local_services.cloned();
         for (device, error) in &status.device_errors {
             let message = format!("device {device}: {error}");
@@ -264,7 +262,7 @@ impl ServiceMonitor {
             let message = format!("gateway {gateway} fails its probes on {interface}");
             self.add_fault(impact, "gateway-down", &subject, message);
         }
-        for (subject, message) in failed_path_alarms(&self.view) {
+        for (subject, message) in failed_path_alarm_texts(&self.view) {
             self.add_fault(impact, "service-path-down", &subject, message);
         }
     }
@@ -295,7 +293,7 @@ impl ServiceMonitor {
             let message = format!("the API is not served on node {node}: {why}");
             self.add_fault(FaultImpact::Shared, "api-unavailable", "", message);
         }
-        if let Some(why) = self.view.exporter.export_error() {
+        if let Some(why) = self.view.exporter.current_export_error() {
             let message = format!("cannot export telemetry to the collector: {why}");
             self.add_fault(FaultImpact::Warning, "collector-unreachable", "", message);
         }
@@ -331,7 +329,7 @@ mod tests {
         subsystem.spawn_actor("placement", clock, SlowActor);
         let faults_after = async |seconds| {
             tokio::time::sleep(Duration::from_secs(seconds)).await;
-            stall_faults(&subsystem.actors().health(clock.now()))
+            stalled_actor_faults(&subsystem.actors().health(clock.now()))
         };
         assert_eq!(faults_after(29).await, []);
         let faults = faults_after(2).await;

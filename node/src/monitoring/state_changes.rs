@@ -19,11 +19,11 @@ pub(super) struct StateTracker(BTreeMap<String, String>);
 
 /// The polled state of one monitored object: its event topic, its name and its state. Name and state form the event's
 /// message.
-type ObservedState = (Topic, String, String);
+type TopicObjectAndState = (Topic, String, String);
 
 impl StateTracker {
     pub(super) fn poll_changes(&mut self, ctx: &NodeView) -> Vec<EntryPayload> {
-        let of_pair = ha_states(ctx).into_iter();
+        let of_pair = poll_link_and_ha_states(ctx).into_iter();
         let of_pair = of_pair.map(|(seen, change)| (seen, Some(change)));
         let others = routing_states(ctx).into_iter().map(|seen| (seen, None));
         let (before, mut events) = (std::mem::take(&mut self.0), Vec::new());
@@ -42,7 +42,7 @@ impl StateTracker {
 }
 
 /// Polls the states whose changes also have a WebSocket channel: links, the peer, the Raft leaders and the HA verdict.
-fn ha_states(ctx: &NodeView) -> Vec<(ObservedState, StateChange)> {
+fn poll_link_and_ha_states(ctx: &NodeView) -> Vec<(TopicObjectAndState, StateChange)> {
     let mut all = Vec::new();
     for it in answer_interfaces(ctx).interfaces {
         let object = format!("interface {}", it.name);
@@ -55,7 +55,7 @@ fn ha_states(ctx: &NodeView) -> Vec<(ObservedState, StateChange)> {
         all.push((seen, change));
     }
     if let Some(peer) = ctx.identity.peer().map(|it| it.name.to_string()) {
-        let answers = ctx.is_reachable(&peer);
+        let answers = ctx.is_member_reachable(&peer);
         let state = if answers {
             "answers"
         } else {
@@ -77,7 +77,7 @@ fn ha_states(ctx: &NodeView) -> Vec<(ObservedState, StateChange)> {
     all
 }
 
-fn routing_states(ctx: &NodeView) -> Vec<ObservedState> {
+fn routing_states(ctx: &NodeView) -> Vec<TopicObjectAndState> {
     let mut all = Vec::new();
     let routing = answer_routing(ctx);
     for it in routing.protocols {

@@ -7,7 +7,7 @@ use ::multicast::{Family, MdnsRelay};
 use forwarding::{PuntHandle, PuntService, PuntedFrame, Subscription};
 use runtime::actor::{Actor, Event};
 use runtime::{Subsystem, watch};
-use types::{DropReason, Instant, Sender};
+use types::{DropReason, Instant, PacketSender};
 use wire::Frame;
 
 use super::MulticastContext;
@@ -16,13 +16,11 @@ use crate::plan;
 use crate::process::site::NodeIdentity;
 use crate::roles::GroupRoles;
 
-/// The counters of the mDNS relay.
 #[derive(Debug, Default)]
 pub(crate) struct MdnsCounters {
     /// The messages that were repeated on at least one interface.
-    pub(crate) relayed: AtomicU64,
-    /// The copies that were sent.
-    pub(crate) sent: AtomicU64,
+    pub(crate) relayed_messages: AtomicU64,
+    pub(crate) sent_copies: AtomicU64,
 }
 
 pub(super) fn start(
@@ -32,8 +30,8 @@ pub(super) fn start(
 ) {
     let punt = ctx.data_plane.punt();
     let actor = MdnsActor {
-        relay: MdnsRelay::new(ctx.data_plane.status().limit_hits()),
-        frames: punt.subscribe(PuntService::Mdns),
+        relay: MdnsRelay::new(ctx.data_plane.status().hosts_at_resource_limits()),
+        frames: punt.subscribe_to_local_packets(PuntService::Mdns),
         topology_changes: punt.topology_changes(),
         running: ctx.running.clone(),
         site: ctx.peer.site.clone(),
@@ -105,7 +103,7 @@ impl MdnsActor {
         let Frame::Ip(ip) = wire::packet::parse(&punted.frame)? else {
             return Err(DropReason::Malformed);
         };
-        let sender = Sender {
+        let sender = PacketSender {
             interface: punted.interface,
             mac: ip.src_mac,
             ip: ip.src,
@@ -117,9 +115,11 @@ impl MdnsActor {
         let is_active = |it| self.roles.is_active() && self.punt.is_active(it);
         for (interface, frame) in self.relay.relay(sender, payload, is_active, now)? {
             self.punt.send_frame(interface, &frame);
-            self.counters.sent.fetch_add(1, Ordering::Relaxed);
+            self.counters.sent_copies.fetch_add(1, Ordering::Relaxed);
         }
-        self.counters.relayed.fetch_add(1, Ordering::Relaxed);
+        self.counters
+            .relayed_messages
+            .fetch_add(1, Ordering::Relaxed);
         Ok(())
     }
 }

@@ -13,27 +13,27 @@ const LEASE_UPDATE_TIMEOUT: Duration = Duration::from_secs(2);
 /// update, even an empty one.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
-pub(crate) struct LeaseStream {
+pub(crate) struct DhcpLeaseReplication {
     leases: dhcp::Handle,
     is_enabled: watch::Receiver<bool>,
     peer: PeerClient,
 }
 
-impl LeaseStream {
+impl DhcpLeaseReplication {
     pub(crate) fn new(leases: dhcp::Handle, peer: PeerClient) -> Self {
         Self {
-            is_enabled: leases.watch_replication(),
+            is_enabled: leases.watch_lease_replication_enabled(),
             leases,
             peer,
         }
     }
 }
 
-impl ReplicationStream for LeaseStream {
+impl ReplicationStream for DhcpLeaseReplication {
     const ACTOR_NAME: &'static str = "lease replication";
     const METRIC_LABEL: &'static str = "dhcp-leases";
     /// No minimum time between lease exchanges, because DHCPACKs wait for them.
-    const MIN_INTERVAL: Duration = Duration::ZERO;
+    const MIN_EXCHANGE_INTERVAL: Duration = Duration::ZERO;
 
     fn refresh_interval(&self) -> Option<Duration> {
         self.is_enabled.get().then_some(REFRESH_INTERVAL)
@@ -52,7 +52,7 @@ impl ReplicationStream for LeaseStream {
         let answer: Option<dhcp::Acknowledgement> = reply.ok().flatten();
         match (
             answer.is_some(),
-            self.leases.finish_peer_exchange(answer).await,
+            self.leases.report_peer_lease_ack(answer).await,
         ) {
             (false, _) => ExchangeOutcome::Failed,
             (true, false) => ExchangeOutcome::Partial,
@@ -61,6 +61,6 @@ impl ReplicationStream for LeaseStream {
     }
 
     async fn peer_lost(&mut self) {
-        self.leases.finish_peer_exchange(None).await;
+        self.leases.report_peer_lease_ack(None).await;
     }
 }

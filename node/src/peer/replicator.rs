@@ -29,12 +29,9 @@ pub(crate) enum ExchangeOutcome {
 
 /// One kind of state that is replicated between the nodes outside Raft, such as DHCP leases.
 pub(crate) trait ReplicationStream: Send + 'static {
-    /// The name of the actor that replicates this stream.
     const ACTOR_NAME: &'static str;
-    /// The label value that identifies this stream in the replication metrics.
     const METRIC_LABEL: &'static str;
-    /// The minimum time between two exchanges with the peer.
-    const MIN_INTERVAL: Duration = Duration::from_millis(50);
+    const MIN_EXCHANGE_INTERVAL: Duration = Duration::from_millis(50);
 
     /// The time until the next exchange with the peer if nothing changes; `None` while there is nothing to replicate.
     fn refresh_interval(&self) -> Option<Duration>;
@@ -51,7 +48,6 @@ pub(crate) trait ReplicationStream: Send + 'static {
     }
 }
 
-/// The lag and counters of one replication stream.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub(crate) struct StreamStatus {
     /// The time of the first change, failure or loss of the peer since the last complete exchange; `None` if the stream
@@ -157,7 +153,7 @@ impl Actor for PeerMonitor {
     }
 }
 
-enum DriverEvent {
+enum StreamDriverEvent {
     StateChanged,
     PeerChanged,
 }
@@ -174,14 +170,14 @@ struct StreamDriver<S> {
 }
 
 impl<S: ReplicationStream> Actor for StreamDriver<S> {
-    type Message = DriverEvent;
+    type Message = StreamDriverEvent;
 
-    async fn receive(&mut self) -> Option<DriverEvent> {
+    async fn receive(&mut self) -> Option<StreamDriverEvent> {
         let has_peer = *self.replicator.peer.get() != PeerReachability::Absent;
         // Cancel safe: both branches only wait.
         tokio::select! {
-            Ok(()) = self.stream.changed(), if has_peer => Some(DriverEvent::StateChanged),
-            Ok(()) = self.replicator.peer.changed() => Some(DriverEvent::PeerChanged),
+            Ok(()) = self.stream.changed(), if has_peer => Some(StreamDriverEvent::StateChanged),
+            Ok(()) = self.replicator.peer.changed() => Some(StreamDriverEvent::PeerChanged),
             else => std::future::pending().await,
         }
     }
@@ -190,10 +186,10 @@ impl<S: ReplicationStream> Actor for StreamDriver<S> {
         self.next_exchange_at
     }
 
-    async fn handle(&mut self, event: Event<DriverEvent>, now: Instant) {
+    async fn handle(&mut self, event: Event<StreamDriverEvent>, now: Instant) {
         let peer = *self.replicator.peer.get();
         let is_reachable = matches!(peer, PeerReachability::Reachable(_));
-        if matches!(event, Event::Message(DriverEvent::PeerChanged)) {
+        if matches!(event, Event::Message(StreamDriverEvent::PeerChanged)) {
             (self.not_before, self.retry_delay) = (now, MIN_RETRY_DELAY);
             if !is_reachable {
                 self.stream.peer_lost().await;
@@ -232,7 +228,7 @@ impl<S: ReplicationStream> StreamDriver<S> {
             self.not_before = now + self.retry_delay;
             self.retry_delay = (self.retry_delay * 2).min(MAX_RETRY_DELAY);
         } else {
-            (self.not_before, self.retry_delay) = (now + S::MIN_INTERVAL, MIN_RETRY_DELAY);
+            (self.not_before, self.retry_delay) = (now + S::MIN_EXCHANGE_INTERVAL, MIN_RETRY_DELAY);
         }
         if outcome == ExchangeOutcome::Complete {
             self.status.behind_since = None;
@@ -335,7 +331,7 @@ mod tests {
         }
 
         /// Advances the time to `ms`, and returns the lag in milliseconds.
-        async fn run_until(&self, ms: u64) -> Option<u128> {
+        async fn advance_and_get_lag_ms(&self, ms: u64) -> Option<u128> {
             let end = Instant::START + Duration::from_millis(ms);
             self.replicator.clock.wait_until(Some(end)).await;
             let streams = self.replicator.stream_statuses();
@@ -347,11 +343,11 @@ mod tests {
     async fn first_change_is_replicated_at_once_and_later_ones_after_the_minimum_interval() {
         let rig = DriverFixture::new([Some(Partial)]);
         for ms in [1_000, 1_010, 1_020] {
-            rig.run_until(ms).await;
+            rig.advance_and_get_lag_ms(ms).await;
             rig.is_enabled.send(true);
         }
-        assert_eq!(rig.run_until(1_040).await, Some(30));
-        assert_eq!(rig.run_until(7_000).await, Some(0));
+        assert_eq!(rig.advance_and_get_lag_ms(1_040).await, Some(30));
+        assert_eq!(rig.advance_and_get_lag_ms(7_000).await, Some(0));
         assert_eq!(
             rig.log.get().exchange_times_ms,
             [0, 50, 1_000, 1_050, 6_050]
@@ -361,10 +357,10 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn failed_exchanges_back_off_despite_new_changes_and_count_as_lag() {
         let rig = DriverFixture::new([Some(Failed); 6]);
-        rig.run_until(800).await;
+        rig.advance_and_get_lag_ms(800).await;
         rig.is_enabled.send(true);
-        assert_eq!(rig.run_until(3_000).await, Some(3_000));
-        assert_eq!(rig.run_until(4_000).await, Some(0));
+        assert_eq!(rig.advance_and_get_lag_ms(3_000).await, Some(3_000));
+        assert_eq!(rig.advance_and_get_lag_ms(4_000).await, Some(0));
         let expected = [0, 100, 300, 700, 1_500, 2_500, 3_500];
         assert_eq!(rig.log.get().exchange_times_ms, expected);
         let status = rig.replicator.stream_statuses()["scripted"];
@@ -374,14 +370,14 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_peer_that_returns_or_restarts_is_resynchronized_at_once() {
         let rig = DriverFixture::new([]);
-        rig.run_until(1_000).await;
+        rig.advance_and_get_lag_ms(1_000).await;
         rig.peer.send(PeerReachability::Unreachable);
-        assert_eq!(rig.run_until(60_000).await, Some(59_000));
+        assert_eq!(rig.advance_and_get_lag_ms(60_000).await, Some(59_000));
         rig.peer.send(REACHABLE_PEER);
-        assert_eq!(rig.run_until(61_000).await, Some(0));
+        assert_eq!(rig.advance_and_get_lag_ms(61_000).await, Some(0));
         rig.peer
             .send(PeerReachability::Reachable(Some(Incarnation(2))));
-        rig.run_until(62_000).await;
+        rig.advance_and_get_lag_ms(62_000).await;
         assert_eq!(rig.log.get().exchange_times_ms, [0, 60_000, 61_000]);
         assert_eq!(rig.log.get().peer_losses, 1);
     }
@@ -391,10 +387,10 @@ mod tests {
         for (is_enabled, peer) in [(false, REACHABLE_PEER), (true, PeerReachability::Absent)] {
             let rig = DriverFixture::new([]);
             let events = || rig.subsystem.actors().health(Instant::START)[0].events_handled;
-            rig.run_until(1_000).await;
+            rig.advance_and_get_lag_ms(1_000).await;
             rig.is_enabled.send_if_changed(is_enabled);
             rig.peer.send_if_changed(peer);
-            assert_eq!(rig.run_until(3_600_000).await, None);
+            assert_eq!(rig.advance_and_get_lag_ms(3_600_000).await, None);
             assert_eq!(events(), 2);
         }
     }
@@ -402,7 +398,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn shutdown_cancels_a_pending_exchange_with_the_peer() {
         let rig = DriverFixture::new([None]);
-        rig.run_until(1_000).await;
+        rig.advance_and_get_lag_ms(1_000).await;
         assert!(rig.subsystem.stop(REFRESH_INTERVAL).await.is_empty());
     }
 }

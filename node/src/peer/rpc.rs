@@ -7,8 +7,8 @@ use archive::ReplicaPosition;
 use ops::RelayedCall;
 use raft::Cluster;
 use raft::test_support::RpcFailure;
-use raft_state::Versioned;
-use runtime::trace::SPAN_TARGET;
+use raft_state::VersionedEncoding;
+use runtime::trace::EXPORTED_SPAN_TARGET;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tracing::{Instrument as _, Span};
@@ -52,9 +52,9 @@ impl Request {
     /// The tracing span for this request on one `side` of the call, `client` or `server`. Periodic requests have none.
     pub(crate) fn span(&self, side: &str) -> Span {
         if matches!(self, Self::Relay(_)) {
-            tracing::info_span!(target: SPAN_TARGET, "peer.relay", otel.kind = side)
+            tracing::info_span!(target: EXPORTED_SPAN_TARGET, "peer.relay", otel.kind = side)
         } else if matches!(self, Self::ValidateConfig(_)) {
-            tracing::info_span!(target: SPAN_TARGET, "peer.validate", otel.kind = side)
+            tracing::info_span!(target: EXPORTED_SPAN_TARGET, "peer.validate", otel.kind = side)
         } else {
             Span::none()
         }
@@ -64,7 +64,7 @@ impl Request {
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Envelope<T>(pub(crate) T);
 
-impl<T: Serialize + DeserializeOwned> Versioned for Envelope<T> {
+impl<T: Serialize + DeserializeOwned> VersionedEncoding for Envelope<T> {
     const VERSION: u8 = 1;
 }
 
@@ -73,7 +73,7 @@ pub(crate) fn encode_peer_message<T: Serialize + DeserializeOwned>(content: T) -
 }
 
 /// A member is considered unreachable after this long without a Raft message.
-pub(crate) const UNREACHABLE_AFTER: Duration = Duration::from_secs(2);
+pub(crate) const RAFT_SILENCE_UNTIL_UNREACHABLE: Duration = Duration::from_secs(2);
 
 /// Whether the control group has recently received a message from the member `name`.
 pub(crate) fn is_reachable(cluster: &Cluster, name: &str) -> bool {
@@ -81,7 +81,7 @@ pub(crate) fn is_reachable(cluster: &Cluster, name: &str) -> bool {
     let mut members = status.members.iter();
     let found = members.find(|member| member.name.as_str() == name);
     let last_seen_ago = found.and_then(|member| member.last_seen_ago);
-    last_seen_ago.is_some_and(|ago| ago < UNREACHABLE_AFTER)
+    last_seen_ago.is_some_and(|ago| ago < RAFT_SILENCE_UNTIL_UNREACHABLE)
 }
 
 #[derive(Clone)]

@@ -2,7 +2,7 @@
 
 use ha::measured::HealthMeasurements;
 use ha::report::StatusReport;
-use raft_state::Versioned;
+use raft_state::VersionedEncoding;
 use serde::{Deserialize, Serialize};
 use types::extensions::{self, Extensions};
 use types::{Instant, NodeId};
@@ -19,30 +19,30 @@ const TAG_MEASUREMENTS: u8 = 6;
 #[derive(Debug, Deserialize, Serialize)]
 struct MeasurementsExtension(HealthMeasurements);
 
-impl Versioned for MeasurementsExtension {
+impl VersionedEncoding for MeasurementsExtension {
     const VERSION: u8 = 1;
 }
 
-/// The status that a node sends to its peer. Add fields as extensions of [`Versioned`], which every build skips
+/// The status that a node sends to its peer. Add fields as extensions of [`VersionedEncoding`], which every build skips
 /// if it does not know them; a peer ignores a status with another version byte.
 #[derive(Debug, Deserialize, Serialize)]
 pub(crate) struct StatusMessage(pub(crate) StatusReport);
 
-impl Versioned for StatusMessage {
+impl VersionedEncoding for StatusMessage {
     const VERSION: u8 = 11;
 
     fn write_extensions(&self, out: &mut Vec<u8>) {
         let faults = &self.0.facts.traffic;
-        if faults.nat_exhausted {
+        if faults.nat_ports_exhausted {
             extensions::write_field(out, TAG_NAT_EXHAUSTED, &[]);
         }
-        if faults.table_full {
+        if faults.session_table_full {
             extensions::write_field(out, TAG_TABLE_FULL, &[]);
         }
-        if let Some(names) = &faults.no_next_hop {
+        if let Some(names) = &faults.routes_without_next_hop {
             extensions::write_field(out, TAG_NO_NEXT_HOP, names.as_bytes());
         }
-        if let Some(devices) = &faults.virtual_mac_blocked {
+        if let Some(devices) = &faults.devices_blocking_virtual_mac {
             extensions::write_field(out, TAG_VIRTUAL_MAC_BLOCKED, devices.as_bytes());
         }
         if !faults.failed_paths.is_empty() {
@@ -63,29 +63,29 @@ impl Versioned for StatusMessage {
                 .get(TAG_MEASUREMENTS)
                 .and_then(|it| Some(MeasurementsExtension::decode(it).ok()?.0)),
             failed_paths: ids.iter().copied().map(u64::from_be_bytes).collect(),
-            nat_exhausted: fields.get(TAG_NAT_EXHAUSTED).is_some(),
-            table_full: fields.get(TAG_TABLE_FULL).is_some(),
-            virtual_mac_blocked: text(TAG_VIRTUAL_MAC_BLOCKED),
-            no_next_hop: text(TAG_NO_NEXT_HOP),
+            nat_ports_exhausted: fields.get(TAG_NAT_EXHAUSTED).is_some(),
+            session_table_full: fields.get(TAG_TABLE_FULL).is_some(),
+            devices_blocking_virtual_mac: text(TAG_VIRTUAL_MAC_BLOCKED),
+            routes_without_next_hop: text(TAG_NO_NEXT_HOP),
         };
         Ok(())
     }
 }
 
-pub(crate) fn send(cluster: &raft::StateGroup, report: StatusReport) {
+pub(crate) fn send(cluster: &raft::StateGroupHandle, report: StatusReport) {
     match StatusMessage(report).encode() {
-        Ok(bytes) => cluster.post_status_message(bytes),
+        Ok(bytes) => cluster.set_status_message_for_peer(bytes),
         Err(error) => tracing::error!(%error, "cannot encode the status message for the peer"),
     }
 }
 
 /// The latest status report from `node` and its arrival time; `None` if that time equals `known`.
 pub(crate) fn latest_report_if_new(
-    cluster: &raft::StateGroup,
+    cluster: &raft::StateGroupHandle,
     node: NodeId,
     known: Option<Instant>,
 ) -> Option<(StatusReport, Instant)> {
-    let (bytes, at) = cluster.status_message(node)?;
+    let (bytes, at) = cluster.last_status_message_from(node)?;
     if known == Some(at) {
         return None;
     }

@@ -2,28 +2,27 @@
 
 use std::time::Duration;
 
-use config::bootstrap::{Bootstrap, MemberKind, Security, StoreChoice};
+use config::bootstrap::{Bootstrap, MemberAuthentication, MemberKind, StorageEngineSetting};
 use raft::{
-    ClusterPlan, GroupTiming, IssuerConfig, JoinApplicant, Limits, ListenSockets, Member,
-    StoreKind, TimerSettings, Timing, TlsFiles,
+    ClusterStartupConfig, GroupTiming, IssuerConfig, JoinApplicant, ListenSockets, Member,
+    RaftTiming, ReplicationLimits, StoreKind, TimerSettings, TlsFiles,
 };
 
-/// Compiles the Raft cluster plan from the settings in `node.toml`.
-pub(crate) fn compile(bootstrap: &Bootstrap) -> ClusterPlan {
+pub(crate) fn compile(bootstrap: &Bootstrap) -> ClusterStartupConfig {
     let addresses = bootstrap.local_member().map(|it| it.addresses.clone());
-    ClusterPlan {
-        cluster_id: bootstrap.cluster.to_string(),
+    ClusterStartupConfig {
+        cluster_id: bootstrap.cluster_name.to_string(),
         local_id: bootstrap.local_id,
         members: bootstrap.members.iter().map(raft_member).collect(),
         membership_version: bootstrap.membership_version,
         listen: ListenSockets::Addresses(addresses.unwrap_or_default()),
         data_dir: bootstrap.data_directory.clone(),
-        store: match bootstrap.store {
-            StoreChoice::Sled => StoreKind::Sled,
-            StoreChoice::Redb => StoreKind::Redb,
+        store: match bootstrap.storage_engine {
+            StorageEngineSetting::Sled => StoreKind::Sled,
+            StorageEngineSetting::Redb => StoreKind::Redb,
         },
-        tls: match &bootstrap.security {
-            Security::Tls {
+        tls: match &bootstrap.member_authentication {
+            MemberAuthentication::Tls {
                 ca,
                 certificate,
                 key,
@@ -37,14 +36,14 @@ pub(crate) fn compile(bootstrap: &Bootstrap) -> ClusterPlan {
                     ca_key_file: authority_key.clone(),
                     router: bootstrap.router.clone(),
                     heartbeat_key_file: heartbeat_key_file.clone(),
-                    timers: configured_raft_timers(bootstrap),
-                    check_applicant: check_joining_member,
+                    raft_timers: configured_raft_timers(bootstrap),
+                    check_joining_member,
                 }),
             }),
-            Security::InsecureLab => None,
+            MemberAuthentication::InsecureLab => None,
         },
         timing: derived_raft_timing(bootstrap)
-            .with_rtt(Duration::from_millis(bootstrap.rtt_ms.into())),
+            .with_rtt(Duration::from_millis(bootstrap.max_member_rtt_ms.into())),
         limits: raft_limits(bootstrap),
     }
 }
@@ -52,7 +51,7 @@ pub(crate) fn compile(bootstrap: &Bootstrap) -> ClusterPlan {
 fn configured_raft_timers(bootstrap: &Bootstrap) -> TimerSettings {
     let millis = |timeout: Duration| u32::try_from(timeout.as_millis()).unwrap_or_default();
     TimerSettings {
-        rtt_ms: bootstrap.rtt_ms,
+        max_member_rtt_ms: bootstrap.max_member_rtt_ms,
         election_timeout_ms: bootstrap.election_timeout.map_or(0, millis),
     }
 }
@@ -61,10 +60,10 @@ fn configured_raft_timers(bootstrap: &Bootstrap) -> TimerSettings {
 /// but not run.
 fn check_joining_member(applicant: &JoinApplicant<'_>) -> Result<(), String> {
     let JoinApplicant { name, router, .. } = applicant;
-    let Some(text) = applicant.configuration else {
+    let Some(text) = applicant.running_config_text else {
         return Err("the cluster has no configuration yet: see the first node's log".to_owned());
     };
-    let valid = config::load(text)
+    let valid = config::load_committed(text)
         .map_err(|_| "the running configuration cannot be read by this version".to_owned())?;
     let nodes = valid.router(router).into_iter().flat_map(|it| &it.nodes);
     let nodes: Vec<_> = nodes.map(|node| node.name.as_str()).collect();
@@ -83,24 +82,24 @@ fn check_joining_member(applicant: &JoinApplicant<'_>) -> Result<(), String> {
 /// Derives the Raft timers from the configured election timeout. A leader counts as lost after twice the timeout, and
 /// an election starts one to two timeouts later. At least two heartbeats fit in a timeout; they are no more frequent
 /// than needed, because the interval also limits the time to connect.
-fn derived_raft_timing(bootstrap: &Bootstrap) -> Timing {
-    let own = Timing::default();
+fn derived_raft_timing(bootstrap: &Bootstrap) -> RaftTiming {
+    let own = RaftTiming::default();
     let control = |timeout: Duration| GroupTiming {
         heartbeat_interval: own.control.heartbeat_interval.min(timeout / 2),
         election_min: timeout,
         election_max: timeout * 2,
     };
-    Timing {
+    RaftTiming {
         control: bootstrap.election_timeout.map_or(own.control, control),
         ..own
     }
 }
 
-fn raft_limits(bootstrap: &Bootstrap) -> Limits {
-    let own = Limits::default();
-    let queue = bootstrap.replication_queue_len;
+fn raft_limits(bootstrap: &Bootstrap) -> ReplicationLimits {
+    let own = ReplicationLimits::default();
+    let queue = bootstrap.max_unreplicated_session_changes;
     let queue = queue.and_then(|it| usize::try_from(it).ok());
-    Limits {
+    ReplicationLimits {
         max_pending_changes: queue.unwrap_or(own.max_pending_changes),
         ..own
     }
@@ -141,7 +140,7 @@ addresses = [\"198.18.0.3:7400\"]
             let text = format!("{key}\n{WITNESS_NODE_TOML}");
             derived_raft_timing(&config::bootstrap::read(&text).unwrap())
         };
-        let own = Timing::default();
+        let own = RaftTiming::default();
         assert_eq!(timing(""), own);
         // Setting the default value explicitly changes nothing.
         assert_eq!(timing("election-timeout-ms = 400"), own);

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use config::schema::firewall::MAX_SET_DEPTH;
+use config::schema::firewall::MAX_SET_NESTING_DEPTH;
 use config::valid::{
-    Addresses, Firewall, FirewallRule, FlowConditions, IcmpType, IpProtocol, Negatable, Node,
-    Ports, RateScope, Router, RuleAction,
+    AddressMatch, Firewall, FirewallRule, FlowConditions, IcmpType, IpProtocol, Negatable, Node,
+    PortMatch, RateLimitScope, Router, RuleAction,
 };
 use session::policy::{
-    self as to, Condition, FlowMatch, Range, RangeSet, RateLimit, address_key, address_ranges,
-    interface_key, prefix_ranges, protocol_key_range, transport_key,
+    self as to, FieldCondition, FlowMatch, Range, RangeSet, RateLimit, address_key, address_ranges,
+    interface_key, match_values_of_protocol, prefix_ranges, transport_key,
 };
 use types::{Name, Protocol};
 
@@ -46,20 +46,23 @@ impl<'a> FirewallCompiler<'a> {
             port_sets: BTreeMap::new(),
         };
         // Each round compiles the sets whose member sets are compiled.
-        for _ in 0..MAX_SET_DEPTH {
+        for _ in 0..MAX_SET_NESTING_DEPTH {
             for set in &firewall.address_sets {
                 let is_known = |name| compiler.address_sets.contains_key(name);
                 let waits =
-                    |it: &'a Addresses| matches!(it, Addresses::Set(name) if !is_known(name));
+                    |it: &'a AddressMatch| matches!(it, AddressMatch::Set(name) if !is_known(name));
                 if !is_known(&set.name) && !set.addresses.iter().any(waits) {
-                    let own = fetched.get(&set.name).filter(|_| set.is_fetched());
+                    let own = fetched
+                        .get(&set.name)
+                        .filter(|_| set.has_url_or_host_names());
                     let parts = compiler.flatten_address_set(&set.addresses, own);
                     compiler.address_sets.insert(&set.name, parts);
                 }
             }
             for set in &firewall.port_sets {
                 let is_known = |name| compiler.port_sets.contains_key(name);
-                let waits = |it: &'a Ports| matches!(it, Ports::Set(name) if !is_known(name));
+                let waits =
+                    |it: &'a PortMatch| matches!(it, PortMatch::Set(name) if !is_known(name));
                 if !is_known(&set.name) && !set.ports.iter().any(waits) {
                     let members = set.ports.iter().flat_map(|it| compiler.resolve_ports(it));
                     let members = Arc::new(union_of_sets(members));
@@ -80,15 +83,17 @@ impl<'a> FirewallCompiler<'a> {
             RuleAction::Drop => to::Action::Drop,
             RuleAction::Reject => to::Action::Reject,
         };
-        let limit = from.rate_limit.map(match from.rate_limit_per {
-            RateScope::Rule => RateLimit::shared,
-            RateScope::Source => RateLimit::per_source,
-        });
+        let limit = from
+            .max_new_sessions_per_second
+            .map(match from.rate_limit_scope {
+                RateLimitScope::Rule => RateLimit::for_all_sources,
+                RateLimitScope::Source => RateLimit::per_source,
+            });
         let definition = format!("{:?}", from.conditions);
         let conditions = self.flow_match(&from.conditions);
         to::FirewallRule {
-            log: from.log,
-            limit: limit.map(Arc::new),
+            logs_matches: from.log,
+            new_session_rate_limit: limit.map(Arc::new),
             ..to::FirewallRule::new(from.number, action, conditions, &definition)
         }
     }
@@ -101,8 +106,8 @@ impl<'a> FirewallCompiler<'a> {
         FlowMatch {
             tenants: tenants(false),
             excluded_tenants: tenants(true),
-            ingress: compile_condition(&from.ingress, |it| self.interface_ranges(it)),
-            egress: compile_condition(&from.egress, |it| self.interface_ranges(it)),
+            ingress: compile_condition(&from.ingress_interfaces, |it| self.interface_ranges(it)),
+            egress: compile_condition(&from.egress_interfaces, |it| self.interface_ranges(it)),
             source: compile_condition(&from.sources, |it| self.resolve_addresses(it)),
             destination: compile_condition(&from.destinations, |it| self.resolve_addresses(it)),
             transport: self.transport_condition(from),
@@ -111,7 +116,7 @@ impl<'a> FirewallCompiler<'a> {
     }
 
     /// Combines the conditions on protocol, destination port and ICMP type.
-    fn transport_condition(&self, from: &FlowConditions) -> Condition {
+    fn transport_condition(&self, from: &FlowConditions) -> FieldCondition {
         let mut keys = compile_condition(&from.protocols, |it| protocol_ranges(*it)).to_set();
         if !from.destination_ports.is_empty() || !from.source_ports.is_empty() {
             let ports =
@@ -130,7 +135,7 @@ impl<'a> FirewallCompiler<'a> {
             let icmp = union_of_sets(protocol_ranges(IpProtocol::Icmp));
             keys = keys.intersection(&echoes).intersection(&icmp);
         }
-        Condition::within(keys)
+        FieldCondition::matching_values_in(keys)
     }
 
     /// The match keys of the interfaces called `name`; an empty set if this router has none.
@@ -140,21 +145,21 @@ impl<'a> FirewallCompiler<'a> {
         single_range_set(keys.map(|it| (it, it)))
     }
 
-    fn resolve_addresses(&self, value: &Addresses) -> Vec<Arc<RangeSet>> {
+    fn resolve_addresses(&self, value: &AddressMatch) -> Vec<Arc<RangeSet>> {
         match value {
-            Addresses::Prefix(prefix) => single_range_set(prefix_ranges(*prefix)),
-            Addresses::Range(first, last) => single_range_set(address_ranges(*first, *last)),
-            Addresses::Set(name) => match self.address_sets.get(name) {
+            AddressMatch::Prefix(prefix) => single_range_set(prefix_ranges(*prefix)),
+            AddressMatch::Range(first, last) => single_range_set(address_ranges(*first, *last)),
+            AddressMatch::Set(name) => match self.address_sets.get(name) {
                 Some(parts) => parts.clone(),
                 None => single_range_set([]),
             },
-            Addresses::Subnets(name) => {
+            AddressMatch::Subnets(name) => {
                 let named = self.router.all_interfaces().filter(|it| it.name == *name);
                 let addresses = named.flat_map(|it| &it.addresses);
                 let subnets = addresses.filter_map(|it| it.interface.subnet());
                 single_range_set(subnets.flat_map(prefix_ranges))
             }
-            Addresses::Router => vec![Arc::clone(&self.router_addresses)],
+            AddressMatch::Router => vec![Arc::clone(&self.router_addresses)],
         }
     }
 
@@ -162,7 +167,7 @@ impl<'a> FirewallCompiler<'a> {
     /// its members' fetched parts.
     fn flatten_address_set(
         &self,
-        members: &[Addresses],
+        members: &[AddressMatch],
         fetched: Option<&Arc<RangeSet>>,
     ) -> Vec<Arc<RangeSet>> {
         let (mut configured, mut parts) = (Vec::new(), Vec::from_iter(fetched.cloned()));
@@ -179,10 +184,10 @@ impl<'a> FirewallCompiler<'a> {
         parts
     }
 
-    fn resolve_ports(&self, value: &Ports) -> Vec<Arc<RangeSet>> {
+    fn resolve_ports(&self, value: &PortMatch) -> Vec<Arc<RangeSet>> {
         match value {
-            Ports::Range(range) => single_range_set([(range.first.into(), range.last.into())]),
-            Ports::Set(name) => vec![self.port_sets.get(name).cloned().unwrap_or_default()],
+            PortMatch::Range(range) => single_range_set([(range.first.into(), range.last.into())]),
+            PortMatch::Set(name) => vec![self.port_sets.get(name).cloned().unwrap_or_default()],
         }
     }
 }
@@ -192,7 +197,7 @@ impl<'a> FirewallCompiler<'a> {
 fn compile_condition<T>(
     terms: &[Negatable<T>],
     resolve: impl Fn(&T) -> Vec<Arc<RangeSet>>,
-) -> Condition {
+) -> FieldCondition {
     let sets = |is_negated| {
         let terms = terms.iter().filter(|it| it.is_negated == is_negated);
         let all = terms.flat_map(|it| resolve(&it.value));
@@ -203,7 +208,7 @@ fn compile_condition<T>(
         }
         shared
     };
-    Condition {
+    FieldCondition {
         include: sets(false),
         exclude: sets(true),
     }
@@ -221,17 +226,18 @@ fn union_of_sets(sets: impl IntoIterator<Item = Arc<RangeSet>>) -> RangeSet {
 fn protocol_ranges(protocol: IpProtocol) -> Vec<Arc<RangeSet>> {
     match protocol {
         IpProtocol::Icmp => {
-            single_range_set([Protocol::ICMP, Protocol::ICMPV6].map(protocol_key_range))
+            single_range_set([Protocol::ICMP, Protocol::ICMPV6].map(match_values_of_protocol))
         }
-        IpProtocol::Number(number) => single_range_set([protocol_key_range(number)]),
+        IpProtocol::Number(number) => single_range_set([match_values_of_protocol(number)]),
     }
 }
 
-/// The match keys of ICMP, ICMPv6 or both: those in which the type `kind` is an echo request.
+/// The protocol match keys for the ICMP type `kind`: ICMP if its IPv4 type number is that of an echo request, and
+/// ICMPv6 if its IPv6 type number is.
 fn echo_request_ranges(kind: IcmpType) -> Vec<Arc<RangeSet>> {
     let v4 = (kind.v4 == Some(ECHO_REQUEST_TYPES.0)).then_some(Protocol::ICMP);
     let v6 = (kind.v6 == Some(ECHO_REQUEST_TYPES.1)).then_some(Protocol::ICMPV6);
-    single_range_set(v4.into_iter().chain(v6).map(protocol_key_range))
+    single_range_set(v4.into_iter().chain(v6).map(match_values_of_protocol))
 }
 
 /// The addresses of all nodes of `router`, with derived link-local ones.

@@ -3,9 +3,9 @@
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
 
-use config::bootstrap::{FastPathChoice, SocketKindChoice};
+use config::bootstrap::{BpfFastPathSetting, PacketSocketSetting};
 use config::valid::{
-    Address, Authority, DeviceInterface, NetworkInterface, Node, Router, SessionProcessors,
+    Address, Authority, DeviceInterface, NetworkInterface, Node, Router, SessionProcessorCount,
 };
 use forwarding::{FastPathPreference, InterfacePlan, Plan, PortKind};
 use routing::UnresolvedRoute;
@@ -15,7 +15,6 @@ use super::firewall::FetchedAddresses;
 use super::redundancy::GroupAssignment;
 use super::{is_link_local, peers, policy, routes};
 
-/// The maximum number of session processors when their count is set to `automatic`.
 const MAX_AUTOMATIC_WORKERS: usize = 16;
 /// The number of cores left for the heartbeat thread, Raft and the API when the session processor count is `automatic`.
 const RESERVED_CORES: usize = 2;
@@ -24,94 +23,93 @@ const UNIVERSAL_LOCAL_BIT: u128 = 1 << 57;
 
 /// Inputs of the data-plane plan that come from this process and node.toml instead of the configuration.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct ProcessParams {
+pub(crate) struct DataPlaneProcessSettings {
     pub(crate) node: NodeId,
     /// A random seed, different at each start.
-    pub(crate) seed: u64,
+    pub(crate) random_seed: u64,
     pub(crate) cores: usize,
-    pub(crate) port: SocketKindChoice,
+    pub(crate) socket_kind: PacketSocketSetting,
     /// Whether and how established sessions are offloaded to XDP or TC.
-    pub(crate) fast_path: FastPathChoice,
+    pub(crate) fast_path: BpfFastPathSetting,
 }
 
-impl ProcessParams {
+impl DataPlaneProcessSettings {
     /// Placeholder values for a plan that is only analysed and never run. Threads and sockets do not affect policy
     /// decisions.
-    pub(crate) const OFFLINE: Self = Self {
+    pub(crate) const FOR_OFFLINE_ANALYSIS: Self = Self {
         node: NodeId(1),
-        seed: 0,
+        random_seed: 0,
         cores: 1,
-        port: SocketKindChoice::Raw,
-        fast_path: FastPathChoice::Off,
+        socket_kind: PacketSocketSetting::Raw,
+        fast_path: BpfFastPathSetting::Off,
     };
 }
 
 /// Compiles the data-plane plan. Also returns the static routes that could not be resolved into its FIB.
 pub(crate) fn compile(
-    (process, grouping): (ProcessParams, &GroupAssignment),
+    (process, grouping): (DataPlaneProcessSettings, &GroupAssignment),
     (authority, fetched): (&Authority, &FetchedAddresses),
     router: &Router,
     node: &Node,
 ) -> (Plan, Vec<UnresolvedRoute>) {
-    let computed = routes::RoutingIntent::of(router, node).configured_routes;
+    let computed = routes::ConfiguredRouting::of(router, node).connected_and_static_fib;
     let mut plan = Plan {
         node: process.node,
-        seed: process.seed,
-        workers: worker_count(node.session_processors, process.cores),
-        port_kind: match process.port {
-            SocketKindChoice::Raw => PortKind::Raw,
-            SocketKindChoice::Pnet => PortKind::Pnet,
+        seed: process.random_seed,
+        workers: worker_count(node.session_processor_count, process.cores),
+        port_kind: match process.socket_kind {
+            PacketSocketSetting::Raw => PortKind::Raw,
+            PacketSocketSetting::Pnet => PortKind::Pnet,
         },
-        fast_path: match process.fast_path {
-            FastPathChoice::Auto => Some(FastPathPreference::Auto),
-            FastPathChoice::Xdp => Some(FastPathPreference::Xdp),
-            FastPathChoice::Tc => Some(FastPathPreference::Tc),
-            FastPathChoice::Untagged => Some(FastPathPreference::Untagged),
-            FastPathChoice::Off => None,
+        fast_path_preference: match process.fast_path {
+            BpfFastPathSetting::Auto => Some(FastPathPreference::Auto),
+            BpfFastPathSetting::Xdp => Some(FastPathPreference::Xdp),
+            BpfFastPathSetting::Tc => Some(FastPathPreference::Tc),
+            BpfFastPathSetting::Untagged => Some(FastPathPreference::Untagged),
+            BpfFastPathSetting::Off => None,
         },
         interfaces: interfaces_with_link_local(router, node, grouping),
-        disabled_devices: node.disabled_devices.clone(),
+        disabled_devices: node.disabled_linux_devices.clone(),
         policy: Arc::new(policy::compile((authority, fetched), router, node)),
         fib: Arc::new(computed.fib),
-        peers: Arc::new(peers::compile(authority, router, node)),
+        svr_peers: Arc::new(peers::compile(authority, router, node)),
         limits: router.session_limits,
     };
     super::nat::set_announced_addresses(&mut plan.interfaces, plan.policy.nat());
     for interface in &mut plan.interfaces {
-        super::mdns::join_groups(node, interface);
+        super::mdns::join_mdns_multicast_groups(node, interface);
         if super::multicast::is_enabled(router, interface.giid) {
-            interface.group_macs.push(types::MacAddr::ALL_MULTICAST);
+            interface
+                .extra_multicast_macs
+                .push(types::MacAddr::MULTICAST_WILDCARD);
         }
     }
     (plan, computed.unresolved)
 }
 
-fn worker_count(configured: SessionProcessors, cores: usize) -> usize {
+fn worker_count(configured: SessionProcessorCount, cores: usize) -> usize {
     match configured {
-        SessionProcessors::Automatic => cores
+        SessionProcessorCount::Automatic => cores
             .saturating_sub(RESERVED_CORES)
             .clamp(1, MAX_AUTOMATIC_WORKERS),
-        SessionProcessors::Manual(count) => usize::from(count),
+        SessionProcessorCount::Manual(count) => usize::from(count),
     }
 }
 
-/// Explains to operators how the number of session processors was chosen.
-pub(crate) fn worker_count_reason(configured: SessionProcessors, cores: usize) -> String {
+pub(crate) fn worker_count_reason(configured: SessionProcessorCount, cores: usize) -> String {
     match configured {
-        SessionProcessors::Automatic => format!(
+        SessionProcessorCount::Automatic => format!(
             "automatic: the cores ({cores}) less {RESERVED_CORES} for heartbeats, Raft and the API, at least 1 and \
              at most {MAX_AUTOMATIC_WORKERS}"
         ),
-        SessionProcessors::Manual(_) => "set in the configuration".to_owned(),
+        SessionProcessorCount::Manual(_) => "set in the configuration".to_owned(),
     }
 }
 
-/// Cores that this process may use.
 pub(crate) fn available_cores() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
 
-/// Compiles a data-plane plan for each network-interface of `node`.
 pub(crate) fn interface_plans<'a>(
     node: &'a Node,
     grouping: &'a GroupAssignment,
@@ -167,31 +165,32 @@ fn interface_plan(
     InterfacePlan {
         giid: network.giid,
         name: network.name.clone(),
-        device: device.interface_name.clone(),
+        device: device.linux_device_name.clone(),
         vlan: network.vlan,
         enforced_mss: network.enforced_mss,
         shared: device.is_shared(),
         group,
-        accept_mode: device.vrrp.is_none_or(|vrrp| vrrp.accept_mode),
+        vrrp_accept_mode: device.vrrp.is_none_or(|vrrp| vrrp.accept_mode),
         virtual_mac_v4: device.virtual_mac_v4(),
         virtual_mac_v6: device.virtual_mac_v6(),
         addresses: interface_addresses(device, network),
         gateway_sources: network
             .addresses
             .iter()
-            .filter_map(gateway_source)
+            .filter_map(off_subnet_gateway_and_source)
             .collect(),
         mtu: network.mtu,
         tenant: network.tenant.clone(),
-        source_nat: network.source_nat,
-        nat_addresses: Vec::new(),
-        group_macs: Vec::new(),
-        leased_resolvers: network.leased_resolvers.clone(),
+        is_source_nat_enabled: network.source_nat,
+        extra_nat_addresses: Vec::new(),
+        extra_multicast_macs: Vec::new(),
+        dhcp_dns_resolvers: network.dns_servers_from_dhcp.clone(),
     }
 }
 
-/// The gateway of `address` and the address itself, if the subnet does not already connect the two.
-fn gateway_source(address: &Address) -> Option<(IpAddr, IpAddr)> {
+/// Returns the gateway of `address` and the interface's own IP address, if the gateway is outside that address's
+/// subnet.
+fn off_subnet_gateway_and_source(address: &Address) -> Option<(IpAddr, IpAddr)> {
     let (gateway, subnet) = (address.gateway?, address.interface.subnet()?);
     (!subnet.contains(&gateway)).then_some((gateway, address.interface.ip))
 }
@@ -226,8 +225,8 @@ mod tests {
 
     #[test]
     fn automatic_worker_count_reserves_two_cores_and_stays_within_limits() {
-        let automatic = |cores| worker_count(SessionProcessors::Automatic, cores);
+        let automatic = |cores| worker_count(SessionProcessorCount::Automatic, cores);
         assert_eq!([1, 2, 3, 8, 64].map(automatic), [1, 1, 1, 6, 16]);
-        assert_eq!(worker_count(SessionProcessors::Manual(3), 2), 3);
+        assert_eq!(worker_count(SessionProcessorCount::Manual(3), 2), 3);
     }
 }

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use config::valid::{HostService, HostServiceType, Node, Router};
 use forwarding::model::plan::Topology;
 use forwarding::{PuntCandidate, PuntVerdict, flow_of};
-use session::policy::{Access, Scope, Transport};
+use session::policy::{DefaultAccess, ServiceAccessList, Transport};
 use types::{Giid, Protocol};
 
 use super::policy;
@@ -15,8 +15,7 @@ use super::policy;
 #[derive(Default)]
 pub(crate) struct HostServices {
     by_address: BTreeMap<IpAddr, Vec<CompiledHostService>>,
-    /// The smallest MTU of the interfaces that have a host service.
-    pub(crate) mtu: u16,
+    pub(crate) min_interface_mtu: u16,
 }
 
 #[derive(Clone)]
@@ -24,7 +23,7 @@ pub(crate) struct CompiledHostService {
     pub(crate) kind: HostServiceType,
     pub(crate) interface: Giid,
     pub(crate) transports: Vec<Transport>,
-    pub(crate) access: Access,
+    pub(crate) access_policy: ServiceAccessList,
     /// Whether the host service is enabled. A disabled one closes its ports, even if a firewall rule allows them.
     pub(crate) is_enabled: bool,
 }
@@ -34,21 +33,24 @@ impl HostServices {
     pub(crate) fn compile(router: &Router, node: &Node, topology: &Topology) -> Self {
         let mut all = Self {
             by_address: BTreeMap::new(),
-            mtu: u16::MAX,
+            min_interface_mtu: u16::MAX,
         };
         for network in super::network_interfaces(node) {
             let Some(interface) = topology.by_giid(network.giid) else {
                 continue;
             };
             for entry in &network.host_services {
-                all.mtu = all.mtu.min(interface.plan.mtu);
-                let rules = entry.access.iter().map(policy::compile_access_rule);
+                all.min_interface_mtu = all.min_interface_mtu.min(interface.plan.mtu);
+                let rules = entry
+                    .access_policies
+                    .iter()
+                    .map(policy::compile_access_rule);
                 let service = CompiledHostService {
                     kind: entry.kind,
                     is_enabled: entry.is_enabled,
                     interface: network.giid,
                     transports: service_transports(entry, router.api.port),
-                    access: Access::new(rules.collect(), Scope::Private),
+                    access_policy: ServiceAccessList::new(rules.collect(), DefaultAccess::Private),
                 };
                 let addresses = interface.plan.addresses.iter();
                 let addresses =
@@ -73,7 +75,9 @@ impl HostServices {
     }
 
     /// The type, protocol and port of each host service transport that has exactly one port, once for each address.
-    pub(crate) fn single_ports(&self) -> impl Iterator<Item = (HostServiceType, Protocol, u16)> {
+    pub(crate) fn single_port_services(
+        &self,
+    ) -> impl Iterator<Item = (HostServiceType, Protocol, u16)> {
         self.by_address.values().flatten().flat_map(|service| {
             let single = service.transports.iter().filter(|it| it.ports.len() == 1);
             single.map(|it| (service.kind, it.protocol, *it.ports.start()))
@@ -100,7 +104,10 @@ impl HostServices {
                 if verdict == PuntVerdict::Ignore {
                     verdict = PuntVerdict::Deny;
                 }
-            } else if service.access.allows_sender(candidate.tenant, flow.src.ip) {
+            } else if service
+                .access_policy
+                .allows_sender(candidate.tenant, flow.src.ip)
+            {
                 return PuntVerdict::AcceptClass(service.kind as u8);
             } else if service.is_enabled {
                 verdict = PuntVerdict::AcceptIfRuleAllows(service.kind as u8);

@@ -37,45 +37,44 @@ pub(crate) fn api_settings(
         peer_name,
         allowed_origins: origins.chain(api.allowed_origins.iter().cloned()).collect(),
         extra_listen_addresses: Vec::new(),
-        requests_per_second: api.requests_per_second.into(),
-        prometheus_enabled: api.prometheus,
+        max_requests_per_second: api.requests_per_second.into(),
+        prometheus_enabled: api.prometheus_enabled,
     })
 }
 
 fn websocket_limits(api: &Api) -> Limits {
     let bytes = |kib| usize::from(kib) << 10;
     Limits {
-        offers_recovery: api.is_recovery_enabled,
-        session_ttl: api.recovery_ttl,
+        offers_recovery: api.is_websocket_recovery_enabled,
+        session_ttl: api.websocket_recovery_ttl,
         buffers: BufferLimits {
             max_messages: api.max_replay_messages.into(),
             max_bytes: bytes(api.max_replay_kib),
-            soft_limit_bytes: bytes(api.queue_soft_kib),
-            hard_limit_bytes: bytes(api.queue_hard_kib),
+            lag_threshold_bytes: bytes(api.send_queue_soft_limit_kib),
+            disconnect_threshold_bytes: bytes(api.send_queue_hard_limit_kib),
         },
-        replication: match api.replication {
-            valid::Replication::BeforeSend => ReplicationMode::BeforeSend,
-            valid::Replication::Async => ReplicationMode::Async,
-            valid::Replication::Off => ReplicationMode::Off,
+        replication: match api.websocket_replication {
+            valid::WebSocketReplication::BeforeSend => ReplicationMode::BeforeSend,
+            valid::WebSocketReplication::Async => ReplicationMode::Async,
+            valid::WebSocketReplication::Off => ReplicationMode::Off,
         },
         peer_ack_timeout: api.peer_ack_timeout,
-        handover_timeout: api.handover_timeout,
-        max_recoveries_per_address: api.recoveries_per_address,
+        session_handover_timeout: api.websocket_handover_timeout,
+        max_recoveries_per_address: api.max_recoveries_per_address,
         ping_interval: api.ping_interval,
         idle_timeout: api.ping_interval + api.pong_timeout,
         max_connections: api.max_connections.into(),
-        connections_per_key: api.max_connections_per_key.into(),
-        trusted_prefixes: api.trusted_prefixes.clone(),
+        max_connections_per_principal: api.max_connections_per_key.into(),
+        limit_exempt_prefixes: api.trusted_prefixes.clone(),
     }
 }
 
-/// The configured OTLP exporter options for `signal`: traces, logs or metrics.
 pub(crate) fn collector_options(collector: &valid::Collector, signal: Signal) -> ExportOptions {
     let mut options = ExportOptions {
         is_enabled: match signal {
-            Signal::Traces => collector.traces,
-            Signal::Logs => collector.logs,
-            Signal::Metrics => collector.metrics,
+            Signal::Traces => collector.export_traces,
+            Signal::Logs => collector.export_logs,
+            Signal::Metrics => collector.export_metrics,
         },
         endpoint: Some(Endpoint::Base(collector.endpoint.clone())),
         is_grpc: collector.protocol.map(|it| it == OtlpProtocol::Grpc),
@@ -93,15 +92,14 @@ pub(crate) fn collector_options(collector: &valid::Collector, signal: Signal) ->
     options
 }
 
-/// The web page's saved reports.
-pub(crate) fn web_page_reports(authority: &Authority) -> Vec<Report> {
+pub(crate) fn saved_web_ui_reports(authority: &Authority) -> Vec<Report> {
     let graph = |it: &Graph| ReportGraph {
         name: it.name.to_string(),
         metric: it.metric.id(),
         node_name: it.node.as_ref().map(ToString::to_string),
-        series: it.series.clone(),
+        series: it.series_label_pattern.clone(),
     };
-    let reports = authority.reports.iter().map(|it| Report {
+    let reports = authority.metrics_reports.iter().map(|it| Report {
         name: it.name.to_string(),
         graphs: it.graphs.iter().map(graph).collect(),
     });

@@ -8,7 +8,8 @@ use forwarding::InterfacePlan;
 use forwarding::model::plan::Topology;
 use multicast::{Family, Link, MdnsLink};
 
-/// The links of the relay: each configured interface, in the families of which it has an address.
+/// Compiles the links of the mDNS relay: one for each configured interface and each IP family in which that interface
+/// has an address.
 pub(crate) fn compile(node: &Node, topology: &Topology) -> BTreeMap<Link, MdnsLink> {
     let mut links = BTreeMap::new();
     for network in relaying_interfaces(node) {
@@ -22,8 +23,8 @@ pub(crate) fn compile(node: &Node, topology: &Topology) -> BTreeMap<Link, MdnsLi
         for ip in addresses.clone().filter(is_link_local).chain(addresses) {
             let link = links.entry((network.giid, Family::of(ip)));
             link.or_insert_with(|| MdnsLink {
-                groups: network.mdns_groups.iter().cloned().collect(),
-                source: (interface.forwarding_mac(ip), ip),
+                relay_groups: network.mdns_relay_groups.iter().cloned().collect(),
+                source_addresses: (interface.source_mac_for_forwarding(ip), ip),
                 mtu: interface.plan.mtu,
             });
         }
@@ -32,14 +33,14 @@ pub(crate) fn compile(node: &Node, topology: &Topology) -> BTreeMap<Link, MdnsLi
 }
 
 /// Makes `interface` receive the mDNS groups, if the relay runs on it.
-pub(super) fn join_groups(node: &Node, interface: &mut InterfacePlan) {
+pub(super) fn join_mdns_multicast_groups(node: &Node, interface: &mut InterfacePlan) {
     if relaying_interfaces(node).any(|it| it.giid == interface.giid) {
         let groups = [wire::mdns::GROUP_V4.into(), wire::mdns::GROUP_V6.into()];
-        let macs = groups.map(|it| wire::mdns::group(it).0);
-        interface.group_macs.extend(macs);
+        let macs = groups.map(|it| wire::mdns::multicast_group_addresses(it).0);
+        interface.extra_multicast_macs.extend(macs);
     }
 }
 
 fn relaying_interfaces(node: &Node) -> impl Iterator<Item = &NetworkInterface> {
-    super::network_interfaces(node).filter(|it| !it.mdns_groups.is_empty())
+    super::network_interfaces(node).filter(|it| !it.mdns_relay_groups.is_empty())
 }

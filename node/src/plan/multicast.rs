@@ -3,20 +3,20 @@
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
-use config::valid::{self, AccessPolicy, Authority, MembershipInterface, Pim, Router};
+use config::valid::{self, AccessPolicy, Authority, IgmpMldInterface, Pim, Router};
 use forwarding::model::plan::{Interface, Topology};
 use ipnet::IpNet;
-use multicast::{Family, Link, LinkPlan, PimPlan, Plan, Service};
-use session::policy::{Access, Scope};
+use multicast::{Family, GroupRangePolicy, Link, LinkPlan, PimPlan, Plan};
+use session::policy::{DefaultAccess, ServiceAccessList};
 use types::Giid;
 use wire::membership::MessageBuilder;
 
 use super::policy;
 
 pub(crate) fn compile(authority: &Authority, router: &Router, topology: &Topology) -> Plan {
-    let memberships = router.membership_interfaces.iter();
+    let memberships = router.igmp_mld_interfaces.iter();
     let links =
-        memberships.filter_map(|it| Some(membership_link_plan(it, topology.by_giid(it.giid)?)));
+        memberships.filter_map(|it| Some(igmp_or_mld_link_plan(it, topology.by_giid(it.giid)?)));
     let interfaces = topology.interfaces.iter();
     let tenants = interfaces.filter_map(|it| Some((it.plan.giid, it.plan.tenant.clone()?)));
     let mut plan = Plan {
@@ -24,10 +24,10 @@ pub(crate) fn compile(authority: &Authority, router: &Router, topology: &Topolog
         pim: pim_settings(router).map(|pim| PimPlan {
             interfaces: pim.interfaces.iter().map(|it| it.giid).collect(),
             ssm_ranges: pim.ssm_ranges.clone(),
-            restart_time: pim.restart_time,
+            stale_route_hold_time: pim.stale_route_hold_time,
         }),
         interface_tenants: tenants.collect(),
-        policy: Arc::clone(&topology.plan.policy),
+        unicast_policy: Arc::clone(&topology.plan.policy),
         ..Plan::default()
     };
     for from in &authority.services {
@@ -37,7 +37,8 @@ pub(crate) fn compile(authority: &Authority, router: &Router, topology: &Topolog
             .copied()
             .filter(valid::is_multicast_prefix)
         {
-            plan.services.insert(prefix, multicast_service(from));
+            plan.group_range_policies
+                .insert(prefix, multicast_service(from));
         }
     }
     plan
@@ -45,7 +46,7 @@ pub(crate) fn compile(authority: &Authority, router: &Router, topology: &Topolog
 
 /// Whether `interface` has IGMP, MLD or PIM.
 pub(super) fn is_enabled(router: &Router, interface: Giid) -> bool {
-    let mut memberships = router.membership_interfaces.iter();
+    let mut memberships = router.igmp_mld_interfaces.iter();
     memberships.any(|it| it.giid == interface)
         || pim_settings(router)
             .is_some_and(|pim| pim.interfaces.iter().any(|it| it.giid == interface))
@@ -55,24 +56,24 @@ pub(crate) fn pim_settings(router: &Router) -> Option<&Pim> {
     router.protocols.as_ref()?.pim.as_ref()
 }
 
-fn multicast_service(from: &valid::Service) -> Service {
-    let scope = match from.scope {
-        valid::Scope::Private => Scope::Private,
-        valid::Scope::Public => Scope::Public,
+fn multicast_service(from: &valid::Service) -> GroupRangePolicy {
+    let scope = match from.default_access {
+        valid::DefaultAccess::Private => DefaultAccess::Private,
+        valid::DefaultAccess::Public => DefaultAccess::Public,
     };
     let access = |rules: &[AccessPolicy]| {
         let rules = rules.iter().map(policy::compile_access_rule);
-        Access::new(rules.collect(), scope)
+        ServiceAccessList::new(rules.collect(), scope)
     };
-    Service {
+    GroupRangePolicy {
         name: from.name.clone(),
-        transports: policy::compile_transports(&from.transports),
-        senders: access(&from.multicast_senders),
-        receivers: access(&from.access),
+        allowed_protocols_and_ports: policy::compile_transports(&from.transports),
+        sender_access: access(&from.multicast_senders),
+        receiver_access: access(&from.access_policies),
     }
 }
 
-fn membership_link_plan(from: &MembershipInterface, interface: &Interface) -> (Link, LinkPlan) {
+fn igmp_or_mld_link_plan(from: &IgmpMldInterface, interface: &Interface) -> (Link, LinkPlan) {
     let addresses = interface.plan.addresses.iter().filter(|it| match it.ip {
         IpAddr::V4(_) => !from.is_ipv6,
         IpAddr::V6(ip) => from.is_ipv6 && ip.is_unicast_link_local(),
@@ -93,14 +94,14 @@ fn membership_link_plan(from: &MembershipInterface, interface: &Interface) -> (L
         ip
     };
     let plan = LinkPlan {
-        is_upstream: from.is_upstream,
-        uses_older_version: from.uses_igmpv2_or_mldv1,
+        is_proxy_upstream: from.is_proxy_upstream,
+        uses_igmpv2_or_mldv1: from.uses_igmpv2_or_mldv1,
         query_interval: from.query_interval,
-        active_sender: MessageBuilder {
-            mac: interface.forwarding_mac(ip),
+        active_node_message_builder: MessageBuilder {
+            mac: interface.source_mac_for_forwarding(ip),
             ip,
         },
-        standby_sender: MessageBuilder {
+        standby_node_message_builder: MessageBuilder {
             mac: interface.mac,
             ip: own,
         },

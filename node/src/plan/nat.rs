@@ -4,12 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use config::valid::{self, NatAction, NetworkInterface, PoolType, Router, StaticTarget};
+use config::valid::{
+    self, NatAction, NetworkInterface, PoolPortAllocation, Router, StaticRouteTarget,
+};
 use forwarding::InterfacePlan;
 use ipnet::IpNet;
 use session::policy::{
-    IPV4_KEY_RANGE, InterfaceRules, NatRule, NatRules, PortMode, RangeSet, RedirectAction, Route,
-    ServiceInput, SourceAction, SourceAddress, StaticMapping, addresses_of,
+    IPV4_MAPPED_ADDRESS_RANGE, InterfaceNatRules, NatRule, NatRules, PortMode, RangeSet,
+    RedirectAction, ServiceInput, ServiceRouting, SourceNatAction, SourceNatAddress, StaticMapping,
+    addresses_of,
 };
 use types::Giid;
 
@@ -19,10 +22,10 @@ use super::service_routes::{ServiceResolver, is_on_link};
 
 /// The maximum number of NAT addresses that one interface announces by gratuitous ARP or neighbour advertisement. It
 /// still answers requests for the others.
-const MAX_ANNOUNCED_ADDRESSES: usize = 256;
+const MAX_GRATUITOUS_ARP_NA_ADDRESSES: usize = 256;
 
 /// Gateways with their interfaces, ordered by the length of the prefix that they serve.
-type Gateways = BTreeSet<(u8, Giid, IpAddr)>;
+type GatewaysByPrefixLength = BTreeSet<(u8, Giid, IpAddr)>;
 
 pub(super) fn compile(
     resolver: &ServiceResolver<'_>,
@@ -32,17 +35,17 @@ pub(super) fn compile(
     let mappings = static_mappings(resolver);
     let mut public: BTreeSet<IpNet> = mappings.iter().map(|it| it.public_prefix).collect();
     for service in services {
-        if matches!(&service.route, Route::ServiceRoutes(set) if set.has_nat_target()) {
+        if matches!(&service.routing, ServiceRouting::ServiceRoutes(set) if set.has_nat_target()) {
             let prefixes = service.prefixes.iter();
             public.extend(prefixes.filter(|it| it.network() == it.broadcast()));
         }
     }
     let mut gateways = static_gateways(router);
-    let mut rules = rules_from_next_hops(services, &mut gateways);
+    let mut rules = rules_from_service_routes(services, &mut gateways);
     for interface in resolver.interfaces.values() {
         let entry = rules.entry(interface.giid).or_default();
-        let pool = interface.egress_pool.as_ref();
-        entry.default_pool = pool.and_then(|it| resolver.pools.get(it)).cloned();
+        let pool = interface.egress_nat_pool.as_ref();
+        entry.default_pool = pool.and_then(|it| resolver.nat_pools.get(it)).cloned();
         entry.pools.extend(entry.default_pool.clone());
         let addresses = interface.addresses.iter();
         entry.gateways = addresses.filter_map(|it| it.gateway).collect();
@@ -60,35 +63,38 @@ pub(super) fn compile(
             .iter()
             .filter(|it| it.outside_interface == Some(interface.giid))
             .map(|it| it.public_prefix);
-        let chosen = rule_addresses(router, interface).map(IpNet::from);
-        entry.proxied_prefixes = on_link.chain(pooled).chain(mapped).chain(chosen).collect();
-        entry.service_ports = service_ports(interface, router.api.port);
+        let chosen = extra_source_nat_addresses(router, interface).map(IpNet::from);
+        entry.proxy_arp_and_ndp_prefixes =
+            on_link.chain(pooled).chain(mapped).chain(chosen).collect();
+        entry.host_service_ports = host_service_ports(interface, router.api.port);
     }
     NatRules::new(rules, &mappings)
 }
 
 /// The source addresses that NAT rules use on `interface`, other than its own.
-fn rule_addresses(router: &Router, interface: &NetworkInterface) -> impl Iterator<Item = IpAddr> {
+fn extra_source_nat_addresses(
+    router: &Router,
+    interface: &NetworkInterface,
+) -> impl Iterator<Item = IpAddr> {
     let rules = router.nat_rules.iter().filter(|rule| {
-        let mut egress = rule.conditions.egress.iter();
+        let mut egress = rule.conditions.egress_interfaces.iter();
         egress.any(|it| !it.is_negated && it.value == interface.name)
     });
     let addresses = rules.filter_map(|it| it.to_address);
     addresses.filter(|ip| interface.addresses.iter().all(|it| it.interface.ip != *ip))
 }
 
-/// The protocols and ports of the host services of `interface`.
-fn service_ports(interface: &NetworkInterface, web_port: u16) -> RangeSet {
+fn host_service_ports(interface: &NetworkInterface, web_port: u16) -> RangeSet {
     let enabled = interface.host_services.iter().filter(|it| it.is_enabled);
     let transports = enabled.flat_map(|it| service_transports(it, web_port));
     transports.fold(RangeSet::default(), |all, it| all.union(&it.to_range_set()))
 }
 
-/// Compiles the ordered NAT rules into those for the source and the redirects.
-pub(super) fn ordered_rules(
+/// Compiles the configured NAT rules, in order, into a list of source NAT rules and a list of redirect rules.
+pub(super) fn compile_snat_and_redirect_rules(
     compiler: &FirewallCompiler<'_>,
     rules: &[valid::NatRule],
-) -> (Vec<NatRule<SourceAction>>, Vec<NatRule<RedirectAction>>) {
+) -> (Vec<NatRule<SourceNatAction>>, Vec<NatRule<RedirectAction>>) {
     let (mut source_rules, mut redirects) = (Vec::new(), Vec::new());
     for rule in rules {
         let mut conditions = compiler.flow_match(&rule.conditions);
@@ -98,25 +104,25 @@ pub(super) fn ordered_rules(
                 redirects.push(NatRule::new(rule.number, conditions, action));
                 continue;
             }
-            (NatAction::NoNat, _) => SourceAddress::Original,
-            (NatAction::SourceNat, None) => SourceAddress::Egress,
+            (NatAction::NoNat, _) => SourceNatAddress::Original,
+            (NatAction::SourceNat, None) => SourceNatAddress::Egress,
             (NatAction::SourceNat, Some(address)) => {
-                let ipv4 = RangeSet::from(IPV4_KEY_RANGE);
+                let ipv4 = RangeSet::from(IPV4_MAPPED_ADDRESS_RANGE);
                 let other_family = if address.is_ipv4() {
                     ipv4.complement()
                 } else {
                     ipv4
                 };
                 conditions.source.exclude.push(Arc::new(other_family));
-                SourceAddress::Fixed(address)
+                SourceNatAddress::Fixed(address)
             }
         };
-        let port_mode = match rule.port_mode {
-            valid::PortMode::Keep => PortMode::Keep,
-            valid::PortMode::Static => PortMode::Static,
-            valid::PortMode::Random => PortMode::Random,
+        let port_mode = match rule.source_port_mode {
+            valid::SourcePortMode::Keep => PortMode::Keep,
+            valid::SourcePortMode::Static => PortMode::Static,
+            valid::SourcePortMode::Random => PortMode::Random,
         };
-        let action = SourceAction { address, port_mode };
+        let action = SourceNatAction { address, port_mode };
         source_rules.push(NatRule::new(rule.number, conditions, action));
     }
     (source_rules, redirects)
@@ -124,13 +130,13 @@ pub(super) fn ordered_rules(
 
 /// Builds each interface's NAT rules from the pools and uplinks in service-routes, and adds those routes' gateways to
 /// `gateways`.
-fn rules_from_next_hops(
+fn rules_from_service_routes(
     services: &[ServiceInput],
-    gateways: &mut Gateways,
-) -> BTreeMap<Giid, InterfaceRules> {
-    let mut rules = BTreeMap::<Giid, InterfaceRules>::new();
+    gateways: &mut GatewaysByPrefixLength,
+) -> BTreeMap<Giid, InterfaceNatRules> {
+    let mut rules = BTreeMap::<Giid, InterfaceNatRules>::new();
     for service in services {
-        let Route::ServiceRoutes(set) = &service.route else {
+        let ServiceRouting::ServiceRoutes(set) = &service.routing else {
             continue;
         };
         let lengths = service.prefixes.iter().map(IpNet::prefix_len);
@@ -149,10 +155,10 @@ fn rules_from_next_hops(
     rules
 }
 
-fn static_gateways(router: &Router) -> Gateways {
+fn static_gateways(router: &Router) -> GatewaysByPrefixLength {
     let mut all = BTreeSet::new();
     for route in &router.static_routes {
-        if let StaticTarget::Gateway { gateway, via } = &route.target {
+        if let StaticRouteTarget::Gateway { gateway, via } = &route.target {
             let length = route.prefix.prefix_len();
             all.extend(via.iter().map(|it| (length, it.giid, *gateway)));
         }
@@ -165,15 +171,15 @@ fn static_mappings(resolver: &ServiceResolver<'_>) -> Vec<StaticMapping> {
     for inner in resolver.interfaces.values() {
         for mapping in &inner.bidirectional_nat {
             let mut interfaces = resolver.interfaces.values();
-            let outer = match &mapping.egress {
+            let outer = match &mapping.egress_interface {
                 Some(name) => resolver.interfaces.get(name),
-                None => interfaces.find(|it| is_on_link(it, mapping.remote)),
+                None => interfaces.find(|it| is_on_link(it, mapping.public_prefix)),
             };
             all.push(StaticMapping {
                 inside_interface: inner.giid,
                 outside_interface: outer.map(|it| it.giid),
-                inside_prefix: mapping.local,
-                public_prefix: mapping.remote,
+                inside_prefix: mapping.internal_prefix,
+                public_prefix: mapping.public_prefix,
             });
         }
     }
@@ -184,16 +190,18 @@ fn static_mappings(resolver: &ServiceResolver<'_>) -> Vec<StaticMapping> {
 pub(super) fn set_announced_addresses(interfaces: &mut [InterfacePlan], rules: &NatRules) {
     for interface in interfaces {
         let rules = rules.interface(interface.giid);
-        let proxied = rules.into_iter().flat_map(|it| &it.proxied_prefixes);
+        let proxied = rules
+            .into_iter()
+            .flat_map(|it| &it.proxy_arp_and_ndp_prefixes);
         let is_extra = |ip: &IpAddr| interface.addresses.iter().all(|it| it.ip != *ip);
         let extra = proxied.copied().flat_map(addresses_of).filter(is_extra);
-        interface.nat_addresses = extra.take(MAX_ANNOUNCED_ADDRESSES).collect();
+        interface.extra_nat_addresses = extra.take(MAX_GRATUITOUS_ARP_NA_ADDRESSES).collect();
     }
 }
 
 /// The addresses of the router's dynamic NAT pools, which need port blocks.
-pub(crate) fn dynamic_addresses(router: &Router) -> impl Iterator<Item = IpAddr> {
+pub(crate) fn dynamic_nat_pool_addresses(router: &Router) -> impl Iterator<Item = IpAddr> {
     let entries = router.nat_pools.iter().flat_map(|it| &it.entries);
-    let dynamic = entries.filter(|it| it.kind == PoolType::Dynamic);
+    let dynamic = entries.filter(|it| it.port_allocation == PoolPortAllocation::Dynamic);
     dynamic.flat_map(|it| addresses_of(it.prefix))
 }

@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use config::valid::{Bfd, DeviceInterface, Node, RedundancyGroup, Router};
-use vrrp::{BfdPlan, NeighborPlan};
+use vrrp::{BfdPlan, TrackedNeighborPlan};
 
 use super::other_node;
 use super::redundancy::{DevicesByInterface, member_devices, vrrp_device_of};
@@ -14,11 +14,12 @@ pub(crate) fn compile(
     (router, node): (&Router, &Node),
     group: &RedundancyGroup,
     found: &DevicesByInterface,
-) -> Vec<NeighborPlan> {
+) -> Vec<TrackedNeighborPlan> {
     let tracked = group.tracked_hosts.iter().filter_map(|tracked| {
         let next = tracked.gateway.unwrap_or(tracked.address);
-        let link = find_on_link_source(next, node).or_else(|| gateway_link(next, router, node))?;
-        Some(NeighborPlan {
+        let link = find_on_link_source(next, node)
+            .or_else(|| link_of_off_subnet_gateway(next, router, node))?;
+        Some(TrackedNeighborPlan {
             address: tracked.address,
             gateway: tracked.gateway,
             tcp_port: tracked.tcp_port,
@@ -26,7 +27,7 @@ pub(crate) fn compile(
             weight: if tracked.is_vrrp_peer {
                 0
             } else {
-                tracked.weight
+                tracked.priority_penalty
             },
             is_other_router: tracked.is_vrrp_peer,
             bfd: tracked.bfd.map(bfd_plan),
@@ -36,8 +37,8 @@ pub(crate) fn compile(
     let peer = other_node(router, node).filter(|_| group.bfd.is_some());
     let devices = peer.into_iter().flat_map(|it| member_devices(group, it));
     let there = devices.filter_map(|device| {
-        let address = lowest_utility_address(device)?;
-        Some(NeighborPlan {
+        let address = lowest_unshared_address(device)?;
+        Some(TrackedNeighborPlan {
             is_other_router: true,
             bfd: group.bfd.map(bfd_plan),
             ..arp_or_nd_probe_plan(address, find_on_link_source(address, node)?, node, found)
@@ -47,7 +48,11 @@ pub(crate) fn compile(
 }
 
 /// Finds the shared interface of `node` on which `gateway`, which is in no subnet, is configured.
-fn gateway_link(gateway: IpAddr, router: &Router, node: &Node) -> Option<OnLinkSource> {
+fn link_of_off_subnet_gateway(
+    gateway: IpAddr,
+    router: &Router,
+    node: &Node,
+) -> Option<OnLinkSource> {
     let gateways = super::routes::configured_gateways(router);
     let mut shared = node.device_interfaces.iter().filter(|it| it.is_shared());
     let (device, interface) = shared.find_map(|device| {
@@ -62,7 +67,7 @@ fn gateway_link(gateway: IpAddr, router: &Router, node: &Node) -> Option<OnLinkS
     let mut own = addresses.iter().filter_map(|it| it.interface.utility);
     let source = own.find(|it| it.is_ipv4() == gateway.is_ipv4());
     Some(OnLinkSource {
-        device: device.interface_name.clone(),
+        device: device.linux_device_name.clone(),
         vlan: interface.vlan,
         source: source.unwrap_or(match gateway {
             IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
@@ -77,9 +82,9 @@ fn arp_or_nd_probe_plan(
     link: OnLinkSource,
     node: &Node,
     found: &DevicesByInterface,
-) -> NeighborPlan {
+) -> TrackedNeighborPlan {
     let (resolved, vlan) = (device_by_name(&link.device, node, found), link.vlan);
-    NeighborPlan {
+    TrackedNeighborPlan {
         address,
         gateway: None,
         tcp_port: None,
@@ -95,8 +100,8 @@ fn arp_or_nd_probe_plan(
 
 /// The lowest utility address (a node's own, unshared address) on the VLAN that carries VRRP, so that both nodes choose
 /// the same address family regardless of configuration order.
-fn lowest_utility_address(device: &DeviceInterface) -> Option<IpAddr> {
-    let addresses = device.advertising_interface()?.addresses.iter();
+fn lowest_unshared_address(device: &DeviceInterface) -> Option<IpAddr> {
+    let addresses = device.vrrp_advertising_interface()?.addresses.iter();
     addresses.filter_map(|it| it.interface.utility).min()
 }
 
@@ -112,7 +117,7 @@ const fn bfd_plan(bfd: Bfd) -> BfdPlan {
 fn device_by_name(name: &str, node: &Node, found: &DevicesByInterface) -> Option<vrrp::Device> {
     let devices = node.device_interfaces.iter();
     devices
-        .filter(|device| device.interface_name == name)
+        .filter(|device| device.linux_device_name == name)
         .flat_map(|device| &device.network_interfaces)
         .find_map(|interface| vrrp_device_of(interface, found))
 }

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use config::valid::{
-    Adjacency, Authority, Node, Resiliency, Router, Security, Service, SessionRecovery,
+    Adjacency, Authority, LostSessionDetection, Node, PathFailoverMode, PeerSecurityPolicy, Router,
+    Service,
 };
 use types::Name;
 use wire::svr::MetadataKey;
@@ -16,25 +17,27 @@ pub(super) fn compile(authority: &Authority, router: &Router, node: &Node) -> sv
     let adjacencies = router.adjacencies.iter();
     let adjacencies = adjacencies.filter(|it| it.via.node == node.name);
     let path = |from: &Adjacency| {
-        let security = securities.iter().find(|it| it.name == from.security)?;
+        let security = securities
+            .iter()
+            .find(|it| it.name == from.security_policy)?;
         Some(Arc::new(path_plan(from, Arc::clone(security))))
     };
     let secrets = |it: &Service| {
-        let secrets = payload_secrets(authority, it.security.as_ref()?);
+        let secrets = payload_encryption_secrets(authority, it.security_policy.as_ref()?);
         Some((it.name.clone(), secrets))
     };
     svr::Plan {
-        peering_name: router.peering_name.clone(),
+        peering_name: router.name_known_to_peers.clone(),
         router_name: router.name.clone(),
-        recovery: match authority.session_recovery {
-            SessionRecovery::Disabled => svr::LostSessionDetection::Disabled,
-            SessionRecovery::PacketBased => svr::LostSessionDetection::PacketBased,
-            SessionRecovery::InactivityBased(timeout) => {
+        lost_session_detection: match authority.session_recovery {
+            LostSessionDetection::Disabled => svr::LostSessionDetection::Disabled,
+            LostSessionDetection::PacketBased => svr::LostSessionDetection::PacketBased,
+            LostSessionDetection::InactivityBased(timeout) => {
                 svr::LostSessionDetection::InactivityBased(timeout)
             }
         },
         paths: adjacencies.filter_map(path).collect(),
-        encrypted_services: authority.services.iter().filter_map(secrets).collect(),
+        encryption_secrets_by_service: authority.services.iter().filter_map(secrets).collect(),
     }
 }
 
@@ -45,42 +48,46 @@ pub(super) fn path_preference(
     peers: &[Name],
 ) -> svr::PathPreference {
     let mut policies = authority.service_policies.iter();
-    let policy = policies.find(|it| Some(&it.name) == service.policy.as_ref());
+    let policy = policies.find(|it| Some(&it.name) == service.service_policy.as_ref());
     let policy = policy.map(|it| &it.path_policy);
     svr::PathPreference {
         peers: peers.to_vec(),
-        path_label_costs: policy.map(|it| it.vectors.clone()).unwrap_or_default(),
-        sla: policy.and_then(|it| it.limits).map(|limits| svr::Sla {
-            max_latency: limits.latency,
-            max_jitter: limits.jitter,
-            max_loss: limits.loss_basis_points,
-            is_best_effort: limits.best_effort,
-        }),
-        resiliency: match policy.map(|it| it.resiliency) {
-            None | Some(Resiliency::None) => svr::Resiliency::None,
-            Some(Resiliency::Failover) => svr::Resiliency::Failover,
-            Some(Resiliency::RevertibleFailover) => svr::Resiliency::RevertibleFailover,
-            Some(Resiliency::PacketDuplication) => svr::Resiliency::PacketDuplication,
+        path_label_costs: policy
+            .map(|it| it.cost_by_path_label.clone())
+            .unwrap_or_default(),
+        sla: policy
+            .and_then(|it| it.quality_limits)
+            .map(|limits| svr::Sla {
+                max_latency: limits.latency,
+                max_jitter: limits.jitter,
+                max_loss_basis_points: limits.loss_basis_points,
+                allows_noncompliant_fallback: limits.use_degraded_as_fallback,
+            }),
+        resiliency: match policy.map(|it| it.failover_mode) {
+            None | Some(PathFailoverMode::None) => svr::PathFailoverMode::None,
+            Some(PathFailoverMode::Failover) => svr::PathFailoverMode::Failover,
+            Some(PathFailoverMode::RevertibleFailover) => svr::PathFailoverMode::RevertibleFailover,
+            Some(PathFailoverMode::PacketDuplication) => svr::PathFailoverMode::PacketDuplication,
         },
     }
 }
 
 /// The payload encryption secrets of the security `policy`. An undefined policy has none, which blocks its services.
-fn payload_secrets(authority: &Authority, policy: &Name) -> Arc<[Secret]> {
+fn payload_encryption_secrets(authority: &Authority, policy: &Name) -> Arc<[Secret]> {
     let policies = authority.security_policies.iter();
     let named = policies.filter(|it| it.name == *policy);
-    let keys = named.flat_map(|it| &it.keys);
+    let keys = named.flat_map(|it| &it.pre_shared_keys);
     keys.map(|(_, secret)| Secret::new(&secret.0)).collect()
 }
 
-fn security_policy(from: &Security) -> Arc<svr::SecurityPolicy> {
-    let keys = from.keys.iter();
+fn security_policy(from: &PeerSecurityPolicy) -> Arc<svr::SecurityPolicy> {
+    let keys = from.pre_shared_keys.iter();
     let keys = keys.map(|(id, secret)| (*id, MetadataKey::derive(&secret.0)));
     Arc::new(svr::SecurityPolicy {
         name: from.name.clone(),
-        keys: keys.collect(),
+        authentication_keys: keys.collect(),
         signatures_expire: from.has_timestamped_signatures,
-        encrypts_attributes: from.encrypt,
+        encrypts_attributes: from.encrypts_metadata,
     })
 }
 
@@ -89,21 +96,21 @@ fn path_plan(from: &Adjacency, security: Arc<svr::SecurityPolicy>) -> svr::PathP
         peer: from.peer.clone(),
         interface: from.via.giid,
         interface_name: from.via.interface.clone(),
-        local: from.local,
-        remote: from.remote,
+        local_ip: from.local,
+        remote_ip: from.remote,
         gateway: from.gateway,
-        path_label: from.vector.clone(),
+        path_label: from.path_label.clone(),
         cost: from.cost,
-        responder_ports: from.ports.clone(),
-        max_sessions: from.max_waypoints as usize,
+        responder_ports: from.peer_port_range.clone(),
+        max_sessions: from.max_sessions as usize,
         nat_keepalive_interval: Some(from.nat_keepalive).filter(|it| !it.is_zero()),
         timers: svr::PathTimers {
             desired_min_tx: from.bfd.desired_tx_interval,
             required_min_rx: from.bfd.required_min_rx_interval,
             detect_mult: from.bfd.multiplier,
-            hold_down: from.hold_down,
-            test_interval: from.link_test_interval,
-            probes_per_test: from.probes_per_link_test,
+            hold_down: from.recovery_hold_down,
+            test_interval: from.quality_test_interval,
+            probes_per_test: from.probes_per_quality_test,
         },
         security,
     }

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use config::valid::{
-    AccessPolicy, Authority, Node, Permission, Router, Scope, Service, SessionTypes, SourceNat,
-    Tenant, TenantMember, Timeouts, Transport, TransportProtocol, TransportStateEnforcement,
+    AccessPolicy, Authority, DefaultAccess, IdleTimeouts, Node, Permission, ProtocolPortMatch,
+    Router, Service, SessionTypes, SourceNatMode, Tenant, TenantMember, TransportProtocol,
+    TransportStateEnforcement,
 };
 use session::policy as to;
 use types::Protocol;
@@ -27,14 +28,15 @@ pub(crate) fn compile(
     let policy = session::Policy::new(to::PolicyInput {
         services,
         tenants: tenants.collect(),
-        session_types: with_dns_session_type(session_types(types), router.dns_timeout),
+        session_types: with_dns_session_type(session_types(types), router.dns_session_idle_timeout),
         default_timeouts: default_timeouts(types),
     });
     let compiler = FirewallCompiler::new(&authority.firewall, router, fetched);
-    let (source_rules, redirects) = super::nat::ordered_rules(&compiler, &router.nat_rules);
+    let (source_rules, redirects) =
+        super::nat::compile_snat_and_redirect_rules(&compiler, &router.nat_rules);
     policy
         .with_nat(nat)
-        .with_ordered_nat(source_rules, redirects)
+        .with_source_nat_and_redirects(source_rules, redirects)
         .with_firewall(compiler.compile_rules(rules))
 }
 
@@ -43,16 +45,16 @@ fn compile_tenant(from: &Tenant, node: &Node) -> to::TenantInput {
     let members = members.flat_map(|it| expand_tenant_member(it, node));
     to::TenantInput {
         name: from.name.clone(),
-        members: members.collect(),
+        source_prefixes: members.collect(),
     }
 }
 
 /// Expands a tenant member's neighborhood into one entry for each interface in it and each prefix.
-fn expand_tenant_member(from: &TenantMember, node: &Node) -> Vec<to::MemberInput> {
+fn expand_tenant_member(from: &TenantMember, node: &Node) -> Vec<to::TenantPrefixInput> {
     super::network_interfaces(node)
         .filter(|interface| interface.neighborhoods.contains(&from.neighborhood))
         .flat_map(|interface| {
-            from.prefixes.iter().map(|prefix| to::MemberInput {
+            from.prefixes.iter().map(|prefix| to::TenantPrefixInput {
                 interface: Some(interface.giid),
                 prefix: *prefix,
             })
@@ -63,19 +65,23 @@ fn expand_tenant_member(from: &TenantMember, node: &Node) -> Vec<to::MemberInput
 fn compile_service(from: &Service, resolver: &ServiceResolver<'_>) -> to::ServiceInput {
     to::ServiceInput {
         name: from.name.clone(),
-        scope: match from.scope {
-            Scope::Private => to::Scope::Private,
-            Scope::Public => to::Scope::Public,
+        default_access: match from.default_access {
+            DefaultAccess::Private => to::DefaultAccess::Private,
+            DefaultAccess::Public => to::DefaultAccess::Public,
         },
         prefixes: resolver.destination_prefixes(from),
         transports: compile_transports(&from.transports),
-        access: from.access.iter().map(compile_access_rule).collect(),
-        source_nat: matches!(from.source_nat, SourceNat::NetworkInterface),
-        route: resolver.compile_route(from),
-        enforcement: match from.transport_state_enforcement {
-            TransportStateEnforcement::Reset => to::TransportEnforcement::Reset,
-            TransportStateEnforcement::Block => to::TransportEnforcement::Block,
-            TransportStateEnforcement::Allow => to::TransportEnforcement::Allow,
+        access: from
+            .access_policies
+            .iter()
+            .map(compile_access_rule)
+            .collect(),
+        allows_source_nat: matches!(from.source_nat, SourceNatMode::NetworkInterface),
+        routing: resolver.compile_route(from),
+        mid_flow_tcp_handling: match from.transport_state_enforcement {
+            TransportStateEnforcement::Reset => to::MidFlowTcpHandling::Reset,
+            TransportStateEnforcement::Block => to::MidFlowTcpHandling::Block,
+            TransportStateEnforcement::Allow => to::MidFlowTcpHandling::Allow,
         },
     }
 }
@@ -89,11 +95,11 @@ pub(crate) fn compile_access_rule(from: &AccessPolicy) -> to::AccessRule {
 }
 
 /// Compiles configured transports into one policy entry per protocol and port range.
-pub(crate) fn compile_transports(from: &[Transport]) -> Vec<to::Transport> {
+pub(crate) fn compile_transports(from: &[ProtocolPortMatch]) -> Vec<to::Transport> {
     from.iter().flat_map(split_by_port_range).collect()
 }
 
-fn split_by_port_range(from: &Transport) -> Vec<to::Transport> {
+fn split_by_port_range(from: &ProtocolPortMatch) -> Vec<to::Transport> {
     let protocol = match from.protocol {
         TransportProtocol::Tcp => Protocol::TCP,
         TransportProtocol::Udp => Protocol::UDP,
@@ -110,31 +116,34 @@ fn split_by_port_range(from: &Transport) -> Vec<to::Transport> {
     transports.collect()
 }
 
-fn session_types(from: &SessionTypes) -> Vec<to::SessionTypeInput> {
-    let types = from.overrides.iter().map(|kind| to::SessionTypeInput {
-        name: kind.name.clone(),
-        transports: compile_transports(&kind.transports),
-        timeouts: compile_timeouts(kind.timeouts),
-    });
+fn session_types(from: &SessionTypes) -> Vec<to::SessionTypeTimeoutsInput> {
+    let types = from
+        .configured_types
+        .iter()
+        .map(|kind| to::SessionTypeTimeoutsInput {
+            name: kind.name.clone(),
+            transports: compile_transports(&kind.transports),
+            timeouts: compile_timeouts(kind.timeouts),
+        });
     types.collect()
 }
 
 /// Adds a session type for DNS with the router's `dns-timeout`, unless a configured session-type covers DNS.
 fn with_dns_session_type(
-    mut types: Vec<to::SessionTypeInput>,
+    mut types: Vec<to::SessionTypeTimeoutsInput>,
     timeout: Duration,
-) -> Vec<to::SessionTypeInput> {
+) -> Vec<to::SessionTypeTimeoutsInput> {
     const DNS_PORT: u16 = 53;
     let mut configured = types.iter().flat_map(|it| &it.transports);
     if !configured.any(|it| it.covers(Protocol::UDP, DNS_PORT)) {
-        types.push(to::SessionTypeInput {
+        types.push(to::SessionTypeTimeoutsInput {
             name: "dns".into(),
             transports: vec![to::Transport {
                 protocol: Protocol::UDP,
                 ports: DNS_PORT..=DNS_PORT,
             }],
             timeouts: to::Timeouts {
-                initial_ms: saturating_millis(timeout),
+                until_established_ms: saturating_millis(timeout),
                 established_ms: saturating_millis(timeout),
             },
         });
@@ -150,9 +159,9 @@ fn default_timeouts(from: &SessionTypes) -> to::DefaultTimeouts {
     }
 }
 
-fn compile_timeouts(from: Timeouts) -> to::Timeouts {
+fn compile_timeouts(from: IdleTimeouts) -> to::Timeouts {
     to::Timeouts {
-        initial_ms: saturating_millis(from.initial),
+        until_established_ms: saturating_millis(from.unestablished_idle),
         established_ms: saturating_millis(from.idle),
     }
 }

@@ -12,7 +12,7 @@ use config::valid::{
 use forwarding::{Device, FabricLink, FabricPlan};
 use ha::placement::{FailbackPolicy, HourWindow};
 use types::{Epoch, Giid, GroupId, Name, NodeId};
-use vrrp::{GroupPlan, GroupSettings, LinkPlan};
+use vrrp::{GroupPlan, GroupSettings, HaLinkPlan};
 use wire::SharedHmacKey;
 use wire::vrrp::ChecksumForm;
 
@@ -20,7 +20,7 @@ use super::virtual_routers;
 
 /// Minimum time after startup during which a node does not become active, so that it can first receive its peer's
 /// advertisements.
-const MIN_STARTUP_HOLD_TIME: Duration = Duration::from_millis(200);
+const MIN_VRRP_STARTUP_DELAY: Duration = Duration::from_millis(200);
 
 /// The devices that the data plane has in service, by network-interface.
 pub(crate) type DevicesByInterface = BTreeMap<Giid, Device>;
@@ -49,7 +49,7 @@ impl GroupAssignment {
     /// Returns the running redundancy groups with the settings and members that `router` now configures.
     ///
     /// Until a restart, a removed group keeps its members, and the first group serves those of an added one.
-    pub(crate) fn reconfigured(&self, router: &Router, node: &Node) -> Self {
+    pub(crate) fn with_updated_config(&self, router: &Router, node: &Node) -> Self {
         let position =
             |groups: &[RedundancyGroup], name: &Name| groups.iter().position(|it| it.name == *name);
         let wanted = &router.redundancy_groups;
@@ -101,7 +101,6 @@ pub(crate) fn find_group_config<'a>(
     found.map(|(_, group)| group)
 }
 
-/// The device-interfaces of `node` that are members of the redundancy `group`.
 pub(crate) fn member_devices<'a>(
     group: &'a RedundancyGroup,
     node: &'a Node,
@@ -127,7 +126,7 @@ pub(crate) fn compile(
     let listens = if is_owner {
         Duration::ZERO
     } else {
-        settings.interval * 4
+        settings.advert_interval * 4
     };
     Some(GroupPlan {
         node: bootstrap.local_id,
@@ -140,11 +139,11 @@ pub(crate) fn compile(
         links: heartbeat_links(bootstrap, group_id),
         heartbeat_interval: None,
         heartbeat_key: heartbeat_key.clone(),
-        cluster: bootstrap.cluster.to_string(),
+        cluster_name: bootstrap.cluster_name.to_string(),
         initial_epoch,
-        start_hold: listens.max(MIN_STARTUP_HOLD_TIME),
+        startup_takeover_delay: listens.max(MIN_VRRP_STARTUP_DELAY),
         // keepalived and FRR reject checksums without the pseudo-header, and may share a network with this pair.
-        checksum: ChecksumForm::PseudoHeader,
+        advert_checksum_form: ChecksumForm::PseudoHeader,
     })
 }
 
@@ -160,15 +159,15 @@ pub(crate) fn group_settings(
         priority: vrrp.priority,
         preempt: vrrp.preempt || vrrp.priority == Vrrp::OWNER_PRIORITY,
         uptime_tiebreaker: vrrp.use_uptime_tiebreaker,
-        interval: vrrp.interval,
+        advert_interval: vrrp.interval,
         members: member_devices(group, node)
-            .flat_map(|device| virtual_routers::for_device(device, found))
+            .flat_map(|device| virtual_routers::compile_for_device(device, found))
             .collect(),
-        peer_sources: peer_source_addresses(router, &node.name),
-        forward_flooded: match group.standby_flood_forwarding {
-            StandbyFloodForwarding::Never => vrrp::ForwardFlooded::Never,
-            StandbyFloodForwarding::Suspect => vrrp::ForwardFlooded::Suspect,
-            StandbyFloodForwarding::Always => vrrp::ForwardFlooded::Always,
+        peer_advert_sources: peer_vrrp_source_addresses(router, &node.name),
+        flooded_frame_forwarding: match group.standby_flood_forwarding {
+            StandbyFloodForwarding::Never => vrrp::FloodedFrameForwarding::Never,
+            StandbyFloodForwarding::Suspect => vrrp::FloodedFrameForwarding::Suspect,
+            StandbyFloodForwarding::Always => vrrp::FloodedFrameForwarding::Always,
         },
     })
 }
@@ -185,7 +184,6 @@ pub(super) fn vrrp_device_of(
     })
 }
 
-/// The group's failback policy and hold time, if configured.
 pub(crate) fn failback_policy(group: &RedundancyGroup) -> Option<(FailbackPolicy, Duration)> {
     let revert = group.revert?;
     let policy = match revert.policy {
@@ -194,25 +192,25 @@ pub(crate) fn failback_policy(group: &RedundancyGroup) -> Option<(FailbackPolicy
         RevertPolicy::Immediate => FailbackPolicy::Immediate,
         RevertPolicy::WhenReady => FailbackPolicy::WhenReady,
         RevertPolicy::AtWindow => FailbackPolicy::AtWindow(HourWindow {
-            start_hour: revert.window_start,
+            start_hour: revert.window_start_utc_hour,
             length_hours: revert.window_hours,
         }),
     };
-    Some((policy, revert.hold_time))
+    Some((policy, revert.revert_delay))
 }
 
-fn peer_source_addresses(router: &Router, local: &Name) -> Vec<IpAddr> {
+fn peer_vrrp_source_addresses(router: &Router, local: &Name) -> Vec<IpAddr> {
     let peers = router.nodes.iter().filter(|node| node.name != *local);
     peers
         .flat_map(|node| &node.device_interfaces)
-        .filter_map(DeviceInterface::advertising_interface)
+        .filter_map(DeviceInterface::vrrp_advertising_interface)
         .filter_map(virtual_routers::advertisement_source_v4)
         .map(IpAddr::V4)
         .collect()
 }
 
 /// Compiles the plan of the fabric, which carries packets between the two data planes over the HA links.
-pub(crate) fn fabric_plan(
+pub(crate) fn ha_link_forwarding_plan(
     bootstrap: &Bootstrap,
     group: &Name,
     heartbeat_key: &SharedHmacKey,
@@ -225,22 +223,22 @@ pub(crate) fn fabric_plan(
     });
     FabricPlan {
         links: links.collect(),
-        cluster: bootstrap.cluster.to_string(),
-        group: group.to_string(),
+        cluster_name: bootstrap.cluster_name.to_string(),
+        redundancy_group_name: group.to_string(),
         key: heartbeat_key.clone(),
-        node: (bootstrap.local_id, incarnation),
+        node_id_and_incarnation: (bootstrap.local_id, incarnation),
     }
 }
 
 /// The heartbeat endpoints of `group`. The first group uses the ports in `node.toml`, the fabric those ports plus one,
 /// and further groups the following ones.
-fn heartbeat_links(bootstrap: &Bootstrap, group: GroupId) -> Vec<LinkPlan> {
+fn heartbeat_links(bootstrap: &Bootstrap, group: GroupId) -> Vec<HaLinkPlan> {
     let above = match group.ordinal() {
         0 => 0,
         index => u16::from(index) + 1,
     };
     let of_group = |end: SocketAddr| SocketAddr::new(end.ip(), end.port().saturating_add(above));
-    let plans = bootstrap.ha_links.iter().map(|link| LinkPlan {
+    let plans = bootstrap.ha_links.iter().map(|link| HaLinkPlan {
         name: link.name.clone(),
         local: of_group(link.local),
         remote: of_group(link.remote),

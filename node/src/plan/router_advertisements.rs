@@ -33,27 +33,27 @@ fn advertiser_plan(network: &NetworkInterface, interface: &Interface) -> Option<
     let prefixes = subnets.iter().map(|it| PrefixInformation {
         network: it.network(),
         length: it.prefix_len(),
-        valid_s: settings.valid_lifetime_s,
-        preferred_s: settings.preferred_lifetime_s,
+        valid_lifetime_s: settings.valid_lifetime_s,
+        preferred_lifetime_s: settings.preferred_lifetime_s,
     });
     // RFC 8106 §5.1.
     let dns_lifetime_s = u32::from(settings.router_lifetime_s.max(3 * settings.max_interval_s));
     let (servers, domains) = (settings.dns_servers.iter(), settings.search_domains.iter());
     Some(AdvertiserPlan {
         source: HostAddresses {
-            mac: interface.forwarding_mac(ip.into()),
+            mac: interface.source_mac_for_forwarding(ip.into()),
             ip,
         },
         max_interval: Duration::from_secs(settings.max_interval_s.into()),
         advertisement: RouterAdvertisement {
-            lifetime_s: settings.router_lifetime_s,
+            router_lifetime_s: settings.router_lifetime_s,
             // RFC 4191 §2.2: only a default router has a preference.
-            preference: match settings.router_lifetime_s {
+            router_preference: match settings.router_lifetime_s {
                 0 => std::cmp::Ordering::Equal,
                 _ => settings.preference.cmp(&RouterPreference::Medium),
             },
-            managed: settings.managed,
-            other_config: settings.other_config,
+            managed_address_flag: settings.managed_address_flag,
+            other_config_flag: settings.other_config_flag,
             mtu: interface.plan.mtu,
             prefixes: prefixes.collect(),
             dns_servers: servers.map(|it| (*it, dns_lifetime_s)).collect(),

@@ -4,65 +4,64 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use config::valid::{
-    ForwardingMethod, NetworkInterface, Node, NodeInterface, Protocols, Router, RoutingPlacement,
-    StaticRoute, StaticTarget,
+    ForwardingMethod, NetworkInterface, Node, NodeInterface, Router, RoutingPlacement,
+    RoutingProtocols, StaticRoute, StaticRouteTarget,
 };
 use forwarding::InterfacePlan;
 use ipnet::IpNet;
-use routing::{ComputedRoutes, ConnectedInterface, DependentRoute};
+use routing::{ComputedRoutes, ConnectedInterface, TrackedOrRecursiveRoute};
 use types::{Giid, Name};
 
 use super::redundancy::GroupAssignment;
 use super::service_routes::is_on_link;
 
-/// A node's configured routing: interfaces, static routes and protocol settings.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct RoutingIntent {
-    pub(crate) protocols: Option<Protocols>,
+pub(crate) struct ConfiguredRouting {
+    pub(crate) protocols: Option<RoutingProtocols>,
     /// The punt interfaces that represent the data-plane interfaces in FRR.
     pub(crate) punt_interfaces: Vec<frr::PuntInterface>,
     /// The configured interface names. They are kept apart from `punt_interfaces`, because changing that restarts FRR.
     pub(crate) interface_names: BTreeMap<Giid, Name>,
-    pub(crate) connected: Vec<ConnectedInterface>,
-    /// Interfaces that only the other node has.
+    pub(crate) connected_interfaces: Vec<ConnectedInterface>,
     pub(crate) peer_only_interfaces: Vec<Giid>,
     /// Static routes that depend on neither gateway tracking nor recursive resolution.
-    pub(crate) unconditional_routes: Vec<routing::StaticRoute>,
+    pub(crate) plain_static_routes: Vec<routing::StaticRoute>,
     /// Recursive and tracked static routes, each with whether its gateway is tracked.
-    pub(crate) recursive_and_tracked_routes: Vec<(DependentRoute, bool)>,
-    /// The FIB computed from the connected routes and `unconditional_routes`.
-    pub(crate) configured_routes: ComputedRoutes,
+    pub(crate) recursive_and_tracked_routes: Vec<(TrackedOrRecursiveRoute, bool)>,
+    /// The FIB computed from the connected routes and `plain_static_routes`.
+    pub(crate) connected_and_static_fib: ComputedRoutes,
 }
 
-impl RoutingIntent {
+impl ConfiguredRouting {
     pub(crate) fn of(router: &Router, node: &Node) -> Self {
         let grouping = GroupAssignment::default();
         let interfaces = super::forwarding::interfaces_with_link_local(router, node, &grouping);
-        let placement = router.protocols.as_ref().map(|it| it.placement);
+        let placement = router.protocols.as_ref().map(|it| it.daemon_placement);
         let statics = router.static_routes.iter();
         let statics = statics.filter(|route| !is_only_on_peer(route, router, node));
         let fixed = statics
             .clone()
-            .filter(|it| dependent_route(it, node).is_none());
-        let unconditional_routes: Vec<_> = fixed
+            .filter(|it| recursive_or_tracked_route(it, node).is_none());
+        let plain_static_routes: Vec<_> = fixed
             .filter_map(|it| static_route(it, &node.name))
             .collect();
-        let dependent = statics.filter_map(|it| Some((dependent_route(it, node)?, it.is_tracked)));
+        let dependent = statics
+            .filter_map(|it| Some((recursive_or_tracked_route(it, node)?, it.is_gateway_tracked)));
         let peer = super::other_node(router, node);
         let others = peer.into_iter().flat_map(connected_interfaces);
         let connected = connected_interfaces(node);
         let is_foreign = |giid: &Giid| connected.iter().all(|ours| ours.interface != *giid);
         let peer_only_interfaces = others.map(|it| it.interface).filter(is_foreign).collect();
-        let punt_of = |it: &InterfacePlan| Some(punt_interface(it, placement?));
+        let punt_of = |it: &InterfacePlan| Some(frr_punt_interface(it, placement?));
         let names = interfaces.iter().map(|it| (it.giid, it.name.clone()));
         Self {
             protocols: router.protocols.clone(),
             punt_interfaces: interfaces.iter().filter_map(punt_of).collect(),
             interface_names: names.collect(),
-            configured_routes: routing::compute(&connected, &unconditional_routes),
-            connected,
+            connected_and_static_fib: routing::compute(&connected, &plain_static_routes),
+            connected_interfaces: connected,
             peer_only_interfaces,
-            unconditional_routes,
+            plain_static_routes,
             recursive_and_tracked_routes: dependent.collect(),
         }
     }
@@ -79,12 +78,15 @@ fn connected_interfaces(node: &Node) -> Vec<ConnectedInterface> {
     super::network_interfaces(node).map(connected).collect()
 }
 
-fn punt_interface(interface: &InterfacePlan, placement: RoutingPlacement) -> frr::PuntInterface {
+fn frr_punt_interface(
+    interface: &InterfacePlan,
+    placement: RoutingPlacement,
+) -> frr::PuntInterface {
     let mut punt_interface = frr::PuntInterface {
         giid: interface.giid,
         mtu: interface.mtu,
         addresses: Vec::new(),
-        next_hops: Vec::new(),
+        advertised_next_hops: Vec::new(),
     };
     for address in &interface.addresses {
         let (ip, utility) = (address.ip, address.utility);
@@ -94,7 +96,7 @@ fn punt_interface(interface: &InterfacePlan, placement: RoutingPlacement) -> frr
             punt_interface.addresses.extend(net(ip));
         } else {
             punt_interface.addresses.extend(utility.and_then(net));
-            punt_interface.next_hops.extend(net(ip));
+            punt_interface.advertised_next_hops.extend(net(ip));
         }
     }
     punt_interface
@@ -108,7 +110,7 @@ pub(super) fn configured_gateways(router: &Router) -> BTreeSet<(Giid, IpAddr)> {
         all.extend(gateways.map(|it| (interface.giid, it)));
     }
     for route in &router.service_routes {
-        if let ForwardingMethod::NextHops(hops) = &route.delivery {
+        if let ForwardingMethod::NextHops(hops) = &route.forwarding_method {
             for hop in hops {
                 all.extend(hop.gateway_v4.map(|it| (hop.via.giid, IpAddr::V4(it))));
                 all.extend(hop.gateway_v6.map(|it| (hop.via.giid, IpAddr::V6(it))));
@@ -116,7 +118,7 @@ pub(super) fn configured_gateways(router: &Router) -> BTreeSet<(Giid, IpAddr)> {
         }
     }
     for route in &router.static_routes {
-        if let StaticTarget::Gateway { gateway, via } = &route.target {
+        if let StaticRouteTarget::Gateway { gateway, via } = &route.target {
             all.extend(via.iter().map(|it| (it.giid, *gateway)));
         }
     }
@@ -125,7 +127,7 @@ pub(super) fn configured_gateways(router: &Router) -> BTreeSet<(Giid, IpAddr)> {
 
 /// Whether the gateway of `route` is in no subnet, and the route names an interface for it only on the other node.
 fn is_only_on_peer(route: &StaticRoute, router: &Router, node: &Node) -> bool {
-    let StaticTarget::Gateway { gateway, via } = &route.target else {
+    let StaticRouteTarget::Gateway { gateway, via } = &route.target else {
         return false;
     };
     interface_on_node(via, &node.name).is_none()
@@ -134,19 +136,21 @@ fn is_only_on_peer(route: &StaticRoute, router: &Router, node: &Node) -> bool {
             .any(|it| is_on_link(it, (*gateway).into()))
 }
 
-fn dependent_route(route: &StaticRoute, node: &Node) -> Option<DependentRoute> {
+fn recursive_or_tracked_route(route: &StaticRoute, node: &Node) -> Option<TrackedOrRecursiveRoute> {
     let (gateway, via) = match &route.target {
-        StaticTarget::Recursive(gateway) => (*gateway, None),
-        StaticTarget::Gateway { gateway, via } if route.is_tracked => {
+        StaticRouteTarget::Recursive(gateway) => (*gateway, None),
+        StaticRouteTarget::Gateway { gateway, via } if route.is_gateway_tracked => {
             (*gateway, interface_on_node(via, &node.name))
         }
-        StaticTarget::Gateway { .. } | StaticTarget::OnLink(_) | StaticTarget::Blackhole => {
+        StaticRouteTarget::Gateway { .. }
+        | StaticRouteTarget::OnLink(_)
+        | StaticRouteTarget::Blackhole => {
             return None;
         }
     };
     let is_in_subnet = super::network_interfaces(node)
         .any(|it| Some(it.giid) == via && is_on_link(it, gateway.into()));
-    Some(DependentRoute {
+    Some(TrackedOrRecursiveRoute {
         prefix: route.prefix,
         distance: route.distance,
         gateway,
@@ -158,13 +162,15 @@ fn dependent_route(route: &StaticRoute, node: &Node) -> Option<DependentRoute> {
 /// Compiles a static route for `node`. `None` if it is recursive, or on-link only through interfaces of the other node.
 fn static_route(from: &StaticRoute, node: &Name) -> Option<routing::StaticRoute> {
     let target = match &from.target {
-        StaticTarget::Gateway { gateway, via } => routing::StaticTarget::Gateway {
+        StaticRouteTarget::Gateway { gateway, via } => routing::StaticTarget::Gateway {
             gateway: *gateway,
             via: interface_on_node(via, node),
         },
-        StaticTarget::Recursive(_) => return None,
-        StaticTarget::OnLink(via) => routing::StaticTarget::OnLink(interface_on_node(via, node)?),
-        StaticTarget::Blackhole => routing::StaticTarget::Blackhole,
+        StaticRouteTarget::Recursive(_) => return None,
+        StaticRouteTarget::OnLink(via) => {
+            routing::StaticTarget::OnLink(interface_on_node(via, node)?)
+        }
+        StaticRouteTarget::Blackhole => routing::StaticTarget::Blackhole,
     };
     Some(routing::StaticRoute {
         prefix: from.prefix,
@@ -181,7 +187,8 @@ fn interface_on_node(via: &[NodeInterface], node: &Name) -> Option<Giid> {
 mod tests {
     use super::*;
 
-    /// The example pair, with a port on node a only whose address and gateway both end in 1.
+    /// The example configuration, plus an interface that only node a has. Its address `2001:db8:9::1` and its default
+    /// gateway `fe80::1` have the same interface identifier.
     fn site_with_link_local_gateway() -> config::Valid {
         let more = "
 config authority router pair node a device-interface own interface-name own0
@@ -213,9 +220,9 @@ config authority router pair routing default-instance static-route ::/0 1 next-h
         let valid = site_with_link_local_gateway();
         let router = &valid.routers()[0];
         for (node, expected) in router.nodes.iter().zip([1, 0]) {
-            let intent = RoutingIntent::of(router, node);
-            assert_eq!(intent.unconditional_routes.len(), expected);
-            assert_eq!(intent.configured_routes.unresolved, []);
+            let intent = ConfiguredRouting::of(router, node);
+            assert_eq!(intent.plain_static_routes.len(), expected);
+            assert_eq!(intent.connected_and_static_fib.unresolved, []);
         }
     }
 }

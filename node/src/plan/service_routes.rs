@@ -7,21 +7,21 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use config::valid::{
-    Authority, ForwardingMethod, NetworkInterface, NextHop, Node, PoolType, Router, Service,
-    ServiceRoute,
+    Authority, ForwardingMethod, NetworkInterface, NextHop, Node, PoolPortAllocation, Router,
+    Service, ServiceRoute,
 };
 use ipnet::IpNet;
 use session::policy as to;
 use types::Name;
 
 /// The priority of a service-route whose vector the service-policy does not list. It ranks after all listed vectors.
-const UNLISTED_VECTOR_PRIORITY: u32 = 1_000_000;
+const PRIORITY_IF_NOT_IN_POLICY: u32 = 1_000_000;
 
 /// Lookup tables for resolving services and their routes on one node.
 pub(crate) struct ServiceResolver<'a> {
     authority: &'a Authority,
     pub(super) interfaces: BTreeMap<&'a Name, &'a NetworkInterface>,
-    pub(super) pools: BTreeMap<&'a Name, Arc<to::NatPool>>,
+    pub(super) nat_pools: BTreeMap<&'a Name, Arc<to::NatPool>>,
     node: &'a Name,
     routes_by_service: BTreeMap<&'a Name, Vec<&'a ServiceRoute>>,
 }
@@ -35,7 +35,7 @@ impl<'a> ServiceResolver<'a> {
         let pools = router.nat_pools.iter().map(|pool| {
             let entries = pool.entries.iter().map(|it| to::PoolEntry {
                 prefix: it.prefix,
-                is_dynamic: it.kind == PoolType::Dynamic,
+                is_endpoint_independent: it.port_allocation == PoolPortAllocation::Dynamic,
                 tenants: it.tenants.clone(),
             });
             (&pool.name, Arc::new(to::NatPool(entries.collect())))
@@ -45,7 +45,7 @@ impl<'a> ServiceResolver<'a> {
             interfaces: super::network_interfaces(node)
                 .map(|it| (&it.name, it))
                 .collect(),
-            pools: pools.collect(),
+            nat_pools: pools.collect(),
             node: &node.name,
             routes_by_service: by_service,
         }
@@ -60,8 +60,8 @@ impl<'a> ServiceResolver<'a> {
     /// NAT target.
     pub(crate) fn destination_prefixes(&self, service: &Service) -> Vec<IpNet> {
         let routes = self.routes_of(service);
-        let targets = || routes.iter().filter_map(|it| it.options.nat_target);
-        let names = service.interfaces.iter();
+        let targets = || routes.iter().filter_map(|it| it.options.dnat_address);
+        let names = service.destination_interfaces.iter();
         let own = names
             .filter_map(|name| self.interfaces.get(name))
             .flat_map(|it| &it.addresses)
@@ -73,22 +73,22 @@ impl<'a> ServiceResolver<'a> {
 
     /// Compiles how this node forwards traffic of `service`: by learned routes, to SVR peers or to configured next
     /// hops.
-    pub(crate) fn compile_route(&self, service: &Service) -> to::Route {
+    pub(crate) fn compile_route(&self, service: &Service) -> to::ServiceRouting {
         let routes = self.routes_of(service);
         let compiled = routes
             .iter()
             .filter_map(|it| self.service_route(service, it));
         match routes
             .first()
-            .map(|it| (&it.delivery, it.options.nat_target))
+            .map(|it| (&it.forwarding_method, it.options.dnat_address))
         {
-            Some((ForwardingMethod::LearnedRoutes, None)) => to::Route::Fib,
-            Some((ForwardingMethod::Peers(peers), _)) => to::Route::SvrPeers(
+            Some((ForwardingMethod::LearnedRoutes, None)) => to::ServiceRouting::Fib,
+            Some((ForwardingMethod::Peers(peers), _)) => to::ServiceRouting::SvrPeers(
                 super::peers::path_preference(self.authority, service, peers),
             ),
-            Some(_) | None => to::Route::ServiceRoutes(to::RouteSet {
+            Some(_) | None => to::ServiceRouting::ServiceRoutes(to::ServiceRouteSet {
                 routes: compiled.collect(),
-                source_affinity: service.source_affinity,
+                keeps_host_on_one_path: service.source_affinity,
             }),
         }
     }
@@ -96,24 +96,24 @@ impl<'a> ServiceResolver<'a> {
     /// Compiles one route of `service`; `None` if the service-policy forbids the route's vector.
     fn service_route(&self, service: &Service, route: &ServiceRoute) -> Option<to::ServiceRoute> {
         let options = &route.options;
-        let priority = match &options.vector {
+        let priority = match &options.path_label {
             Some(vector) => {
                 let vectors =
                     super::peers::path_preference(self.authority, service, &[]).path_label_costs;
                 let listed = vectors.iter().find(|(name, _)| name == vector);
-                listed.map_or(Some(UNLISTED_VECTOR_PRIORITY), |(_, cost)| *cost)?
+                listed.map_or(Some(PRIORITY_IF_NOT_IN_POLICY), |(_, cost)| *cost)?
             }
             None => options.priority,
         };
-        let next_hop = |it: &NextHop| self.next_hop(it, options.nat_target);
+        let next_hop = |it: &NextHop| self.next_hop(it, options.dnat_address);
         Some(to::ServiceRoute {
             name: route.name.clone(),
             priority,
             weight: options.weight,
             tenants: options.tenants.clone(),
-            target: options.nat_target,
-            target_port: options.port_target,
-            next_hops: match &route.delivery {
+            target: options.dnat_address,
+            nat_target_port: options.dnat_port,
+            next_hops: match &route.forwarding_method {
                 ForwardingMethod::NextHops(hops) => {
                     Some(hops.iter().filter_map(next_hop).collect())
                 }
@@ -126,13 +126,16 @@ impl<'a> ServiceResolver<'a> {
     fn next_hop(&self, hop: &NextHop, target: Option<IpAddr>) -> Option<to::NextHop> {
         let interface = self.interfaces.get(&hop.via.interface);
         let interface = interface.filter(|_| hop.via.node == *self.node)?;
-        let pool = hop.pool.as_ref().and_then(|name| self.pools.get(name));
+        let pool = hop
+            .nat_pool
+            .as_ref()
+            .and_then(|name| self.nat_pools.get(name));
 
         let needs_gateway = target.is_none_or(|it| !is_on_link(interface, it.into()));
         Some(to::NextHop {
             interface: hop.via.giid,
             gateway_v4: hop.gateway_v4.filter(|_| needs_gateway),
-            leased_routes: if needs_gateway {
+            dhcp_lease_routes: if needs_gateway {
                 hop.leased_routes.clone()
             } else {
                 BTreeMap::new()

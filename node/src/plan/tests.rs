@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use ha::placement::{FailbackPolicy, HourWindow};
 use session::PolicyIngress;
-use session::policy::{NextHop, Route, Timeouts};
+use session::policy::{NextHop, ServiceRouting, Timeouts};
 use types::{DropReason, Endpoint, Epoch, FlowKey, Giid, GroupId, Protocol};
 
 use super::*;
@@ -53,7 +53,7 @@ fn evaluate_wan_udp<'a>(
     policy: &'a session::Policy,
     from: &str,
     to: &str,
-) -> Result<session::Verdict<'a>, DropReason> {
+) -> Result<session::AllowVerdict<'a>, DropReason> {
     let [src, dst] = [from, to].map(|it| {
         let end: std::net::SocketAddr = it.parse().unwrap();
         Endpoint::new(end.ip(), end.port())
@@ -70,7 +70,7 @@ fn evaluate_policy<'a>(
     policy: &'a session::Policy,
     ingress: &PolicyIngress<'a>,
     key: &FlowKey,
-) -> Result<session::Verdict<'a>, DropReason> {
+) -> Result<session::AllowVerdict<'a>, DropReason> {
     let selection = policy.classify_flow(ingress, key);
     let flow = session::policy::Flow {
         ingress: ingress.interface,
@@ -107,18 +107,18 @@ fn service_scope_ports_gateway_and_timeouts_reach_the_policy() {
     let hop = NextHop {
         interface: Giid(2),
         gateway_v4: "203.0.113.77".parse().ok(),
-        leased_routes: std::collections::BTreeMap::new(),
+        dhcp_lease_routes: std::collections::BTreeMap::new(),
         gateway_v6: None,
         pool: None,
     };
-    let Route::ServiceRoutes(set) = to(200).unwrap().route else {
+    let ServiceRouting::ServiceRoutes(set) = to(200).unwrap().service_routing else {
         panic!("the service has next hops")
     };
     assert_eq!(set.routes.len(), 1);
     assert_eq!(set.routes[0].next_hops, Some(vec![hop]));
     assert!(to(201).is_err());
     let timeouts = Timeouts {
-        initial_ms: 3_000,
+        until_established_ms: 3_000,
         established_ms: 7_000,
     };
     assert_eq!(to(150).unwrap().timeouts, timeouts);
@@ -168,7 +168,7 @@ fn vrrp_plan_has_the_configured_mac_garp_interval_and_tiebreaker() {
     let members = plan.settings.members.iter().map(|it| {
         (
             it.mac.map(|mac| mac.to_string()),
-            it.max_refresh_interval.as_secs(),
+            it.max_announcement_interval.as_secs(),
         )
     });
     let (lan, wan) = ((Some("02:00:00:00:00:63".to_owned()), 77), (None, 77));
@@ -205,8 +205,8 @@ fn static_route_to_an_interface_compiles_to_an_on_link_target() {
         "R routing default-instance static-route 198.18.7.0/24 1 next-hop-interface a wan",
     );
     let (router, node) = first_node(&valid);
-    let targets = routes::RoutingIntent::of(router, node)
-        .unconditional_routes
+    let targets = routes::ConfiguredRouting::of(router, node)
+        .plain_static_routes
         .into_iter()
         .map(|it| it.target);
     assert_eq!(
@@ -241,11 +241,11 @@ fn websocket_limits_use_defaults_unless_configured() {
         buffers: recovery::BufferLimits {
             max_messages: 111,
             max_bytes: 2_222 << 10,
-            soft_limit_bytes: 88 << 10,
-            hard_limit_bytes: 999 << 10,
+            lag_threshold_bytes: 88 << 10,
+            disconnect_threshold_bytes: 999 << 10,
         },
         replication: recovery::ReplicationMode::Async,
-        handover_timeout: Duration::from_millis(444),
+        session_handover_timeout: Duration::from_millis(444),
         max_recoveries_per_address: 5,
         ping_interval: Duration::from_secs(6),
         idle_timeout: Duration::from_secs(13),
@@ -282,14 +282,14 @@ fn api_telemetry_and_report_settings_reach_their_plans() {
         assert_eq!(api.allowed_origins.last().unwrap(), "https://noc.example");
         assert_eq!(
             management::collector_options(
-                router.collector.as_ref().unwrap(),
+                router.otlp_collector.as_ref().unwrap(),
                 ::telemetry::Signal::Logs
             )
             .ca_file
             .unwrap(),
             "/etc/noc.pem"
         );
-        let reports = management::web_page_reports(valid.authority());
+        let reports = management::saved_web_ui_reports(valid.authority());
         assert_eq!(reports[0].graphs[0].node_name.as_deref(), Some("b"));
     }
 }

@@ -9,7 +9,10 @@ use vrrp::{Family, MemberPlan, VirtualAddresses};
 use super::redundancy::{DevicesByInterface, vrrp_device_of};
 
 /// Compiles the VRRP virtual routers of `device`. A device without any address gets an IPv4 one, which tracks its link.
-pub(super) fn for_device(device: &DeviceInterface, found: &DevicesByInterface) -> Vec<MemberPlan> {
+pub(super) fn compile_for_device(
+    device: &DeviceInterface,
+    found: &DevicesByInterface,
+) -> Vec<MemberPlan> {
     let [v4, v6] =
         [Family::V4, Family::V6].map(|family| virtual_router_plan(device, family, found));
     let v6 = v6.filter(|it| !it.announced_addresses.is_empty());
@@ -25,7 +28,7 @@ fn virtual_router_plan(
     let vrrp = device.vrrp?;
     let interfaces = device.network_interfaces.iter();
     let interface = device
-        .advertising_interface()
+        .vrrp_advertising_interface()
         .or_else(|| interfaces.clone().min_by_key(|it| it.vlan))?;
     let is_of_family = |ip: &IpAddr| ip.is_ipv4() == (family == Family::V4);
     let (mut v4, mut v6) = (Vec::new(), Vec::new());
@@ -56,14 +59,14 @@ fn virtual_router_plan(
     let unicast_peers = device.unicast_peers.iter().copied();
     Some(MemberPlan {
         giid: interface.giid,
-        interfaces: interfaces.map(|it| it.giid).collect(),
-        device: device.interface_name.clone(),
+        device_interfaces: interfaces.map(|it| it.giid).collect(),
+        device: device.linux_device_name.clone(),
         resolved_device: vrrp_device_of(interface, found),
         vrid: vrrp.vrid,
         mac,
-        advertises: can_advertise && device.advertising_interface().is_some(),
-        announced_addresses: announcements(device, vrrp, is_of_family),
-        max_refresh_interval: vrrp.max_garp_interval,
+        advertises: can_advertise && device.vrrp_advertising_interface().is_some(),
+        announced_addresses: garp_and_na_addresses(device, vrrp, is_of_family),
+        max_announcement_interval: vrrp.max_garp_interval,
         local_addresses: own.filter(is_of_family).collect(),
         unicast_peers: unicast_peers.filter(is_of_family).collect(),
         addresses,
@@ -72,7 +75,7 @@ fn virtual_router_plan(
 
 /// The VLANs and addresses that a takeover announces on `device`. Each VLAN's first address comes first, because that
 /// frame moves the virtual MAC address in the switches.
-fn announcements(
+fn garp_and_na_addresses(
     device: &DeviceInterface,
     vrrp: Vrrp,
     is_of_family: impl Fn(&IpAddr) -> bool,

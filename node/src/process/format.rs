@@ -18,7 +18,7 @@ pub(crate) fn interface_display_name(data_plane: &forwarding::Handle, giid: Giid
 }
 
 /// Describes the cause of a role change, with node and interface names.
-pub(crate) fn describe_cause(
+pub(crate) fn describe_transition_cause(
     cause: TransitionCause,
     site: &NodeIdentity,
     (status, data_plane): (&GroupStatus, &forwarding::Handle),
@@ -58,7 +58,9 @@ pub(crate) fn failover_reason(transition: &Transition) -> Option<FailoverReason>
         TransitionCause::Startup | TransitionCause::NobodyElse | TransitionCause::LinkRestored => {
             return None;
         }
-        TransitionCause::ActiveDownTimer if transition.last_seen_at.is_none() => return None,
+        TransitionCause::ActiveDownTimer if transition.active_last_seen_at.is_none() => {
+            return None;
+        }
         // A graceful stop releases the role earlier, so this shutdown was abrupt.
         TransitionCause::Shutdown => FailoverReason::ProcessDead,
         TransitionCause::PeerSilent
@@ -83,7 +85,7 @@ pub(crate) fn failover_reason(transition: &Transition) -> Option<FailoverReason>
             | SwitchoverReason::Drill
             | SwitchoverReason::Recall => FailoverReason::Admin,
             SwitchoverReason::Stop => FailoverReason::Upgrade,
-            SwitchoverReason::OutOfReach if transition.is_link_lost => {
+            SwitchoverReason::OutOfReach if transition.old_active_has_link_down => {
                 FailoverReason::InterfaceDown
             }
             SwitchoverReason::OutOfReach | SwitchoverReason::Apart => FailoverReason::PathDown,
@@ -106,7 +108,7 @@ pub(crate) fn refused(reason: &str) -> ApiError {
     ApiError::refused(reason)
 }
 
-pub(crate) const fn data_plane_stopped(_: forwarding::Stopped) -> ApiError {
+pub(crate) const fn data_plane_stopped_error(_: forwarding::Stopped) -> ApiError {
     let subsystem = "data plane";
     ApiError::NotRunning { subsystem }
 }

@@ -12,17 +12,17 @@ use super::format::millis;
 /// The clock for maintenance windows. It follows the wall clock until a window starts, and then ignores clock steps
 /// until the stored windows change.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct MaintenanceClock(Arc<Mutex<Option<ClockReference>>>);
+pub(crate) struct MaintenanceWindowClock(Arc<Mutex<Option<WallClockAnchor>>>);
 
 /// The wall clock and monotonic time at which a maintenance window in `windows` was first seen in progress.
 #[derive(Debug)]
-struct ClockReference {
+struct WallClockAnchor {
     windows: MaintenanceWindows,
     unix_ms: u64,
     at: Instant,
 }
 
-impl MaintenanceClock {
+impl MaintenanceWindowClock {
     /// The Unix time in milliseconds at which to evaluate the maintenance windows of `state`.
     pub(crate) fn now_unix_ms(&self, state: &ControlState, clock: Clock) -> u64 {
         let records = state.maintenance_windows();
@@ -32,7 +32,7 @@ impl MaintenanceClock {
             let elapsed = millis(at.saturating_since(reference.at));
             return reference.unix_ms.saturating_add(elapsed);
         }
-        *reference = records.active_at(unix_ms).next().map(|_| ClockReference {
+        *reference = records.active_at(unix_ms).next().map(|_| WallClockAnchor {
             windows: records.clone(),
             unix_ms,
             at,

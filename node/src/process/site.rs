@@ -5,11 +5,11 @@
 
 use config::bootstrap::Bootstrap;
 use config::valid::{Node, Router, Valid};
-use raft::{GroupStatus, Member, MemberKind, MemberRole, RosterView};
+use raft::{GroupStatus, Member, MemberKind, MemberListSnapshot, MemberRole};
 use runtime::watch;
 use types::{Name, NodeId};
 
-use super::maintenance_clock::MaintenanceClock;
+use super::maintenance_clock::MaintenanceWindowClock;
 use crate::plan::{NotConfigured, find_router_and_node};
 
 /// This node's identity (router, name and member ID), with a live view of the cluster's members.
@@ -19,8 +19,8 @@ pub(crate) struct NodeIdentity {
     pub(crate) node: String,
     pub(crate) id: NodeId,
     /// The clock for maintenance windows, shared by all tasks so that they agree on when a window ends.
-    pub(crate) maintenance_clock: MaintenanceClock,
-    members: watch::Receiver<RosterView>,
+    pub(crate) maintenance_clock: MaintenanceWindowClock,
+    members: watch::Receiver<MemberListSnapshot>,
 }
 
 /// The other node of the pair. A replacement machine keeps the member ID; a node that joins again gets a new one.
@@ -32,18 +32,17 @@ pub(crate) struct Peer {
 
 impl NodeIdentity {
     /// Builds the identity from a validated `node.toml`. `members` follows the running cluster's membership.
-    pub(crate) fn of(bootstrap: &Bootstrap, members: watch::Receiver<RosterView>) -> Self {
+    pub(crate) fn of(bootstrap: &Bootstrap, members: watch::Receiver<MemberListSnapshot>) -> Self {
         let node = bootstrap.local_member().map(|it| it.name.to_string());
         Self {
             router: bootstrap.router.to_string(),
             node: node.unwrap_or_default(),
             id: bootstrap.local_id,
-            maintenance_clock: MaintenanceClock::default(),
+            maintenance_clock: MaintenanceWindowClock::default(),
             members,
         }
     }
 
-    /// Looks up this router and this node in the configuration `valid`.
     pub(crate) fn find_router_and_node<'a>(
         &self,
         valid: &'a Valid,
@@ -51,7 +50,6 @@ impl NodeIdentity {
         find_router_and_node(valid, &self.router, &self.node)
     }
 
-    /// The other node of the pair, if there is one.
     pub(crate) fn peer(&self) -> Option<Peer> {
         find_peer(self.members.get().members(), self.id)
     }
@@ -71,7 +69,8 @@ impl NodeIdentity {
     /// Waits until the peer differs from `known`. Cancel safe.
     pub(crate) async fn wait_for_peer_change(&self, known: Option<&Peer>) {
         let mut members = self.members.clone();
-        let has_changed = |view: &RosterView| find_peer(view.members(), self.id).as_ref() != known;
+        let has_changed =
+            |view: &MemberListSnapshot| find_peer(view.members(), self.id).as_ref() != known;
         if members.wait_for(has_changed).await.is_err() {
             // The Raft groups have stopped, so the membership can no longer change.
             std::future::pending::<()>().await;

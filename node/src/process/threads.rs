@@ -25,7 +25,7 @@ pub(crate) use host::numbers_after_label;
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 const AVERAGING_WINDOW: Duration = Duration::from_secs(5);
 /// `USER_HZ`, the unit of CPU time in `/proc`. It is the same on all supported platforms.
-pub(crate) const TICKS_PER_SECOND: f64 = 100.0;
+pub(crate) const PROC_CPU_TICKS_PER_SECOND: f64 = 100.0;
 pub(crate) const PROCESSOR_THREAD_PREFIX: &str = "SessionProc";
 
 /// A snapshot of per-thread statistics, session processor load and host usage.
@@ -39,14 +39,13 @@ pub(crate) struct ThreadStats {
     pub(crate) new_sessions_per_s: f64,
 }
 
-/// CPU usage and queue statistics of one thread.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct ThreadUsage {
     pub(crate) cpu_percent: CpuUsage,
     /// The CPU seconds that the thread has used since the process started.
     pub(crate) cpu_seconds: CpuUsage,
     /// The highest one-second utilization in the last 24 hours, in percent of a core.
-    pub(crate) peak_percent: f64,
+    pub(crate) daily_peak_percent: f64,
     /// The thread's queue statistics; `None` unless it is a session processor.
     pub(crate) queue_stats: Option<QueueStats>,
 }
@@ -54,10 +53,10 @@ pub(crate) struct ThreadUsage {
 impl ThreadUsage {
     /// Utilization in percent: the larger of CPU usage and time spent on frames. On an overloaded or virtual machine, a
     /// saturated session processor may never get a whole core.
-    pub(crate) fn utilization(&self) -> f64 {
+    pub(crate) fn utilization_percent(&self) -> f64 {
         let queue = self.queue_stats;
-        let occupied = queue.map_or(0.0, |it| it.frames_per_s * it.execution_us / 1e4);
-        self.cpu_percent.usage().max(occupied.min(100.0))
+        let occupied = queue.map_or(0.0, |it| it.frames_per_s * it.mean_processing_us / 1e4);
+        self.cpu_percent.user_plus_system().max(occupied.min(100.0))
     }
 }
 
@@ -67,16 +66,15 @@ impl ThreadUsage {
 pub(crate) struct CpuUsage {
     pub(crate) user: f64,
     pub(crate) system: f64,
-    /// Time spent waiting for block I/O.
     pub(crate) iowait: f64,
 }
 
 impl CpuUsage {
-    pub(crate) fn usage(self) -> f64 {
+    pub(crate) fn user_plus_system(self) -> f64 {
         self.user + self.system
     }
 
-    fn combine(self, other: Self, of: impl Fn(f64, f64) -> f64) -> Self {
+    fn zip_with(self, other: Self, of: impl Fn(f64, f64) -> f64) -> Self {
         Self {
             user: of(self.user, other.user),
             system: of(self.system, other.system),
@@ -85,17 +83,14 @@ impl CpuUsage {
     }
 }
 
-/// Queue and processing statistics of one session processor.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct QueueStats {
-    /// Frames queued per second.
     pub(crate) frames_per_s: f64,
-    /// The mean number of frames in the queue.
-    pub(crate) depth: f64,
+    pub(crate) mean_depth: f64,
     /// The mean queueing delay per frame, in microseconds.
-    pub(crate) delay_us: f64,
+    pub(crate) mean_delay_us: f64,
     /// The mean processing time per frame, in microseconds.
-    pub(crate) execution_us: f64,
+    pub(crate) mean_processing_us: f64,
     /// The session processor's cumulative counters since the process started.
     pub(crate) totals: WorkerTotals,
 }
@@ -146,7 +141,7 @@ impl<F: Fn() -> Option<Monitoring> + Send + 'static> Actor for ThreadMonitor<F> 
     }
 
     fn deadline(&self) -> Option<Instant> {
-        let window_end = self.stats.get().load.deadline();
+        let window_end = self.stats.get().load.next_alarm_deadline();
         let window_end = window_end.filter(|at| *at > self.clock.now());
         window_end.into_iter().chain([self.sample_at]).min()
     }
@@ -156,12 +151,12 @@ impl<F: Fn() -> Option<Monitoring> + Send + 'static> Actor for ThreadMonitor<F> 
         let mut load = stats.load;
         if now >= self.sample_at {
             self.sample_at = self.clock.next_tick(SAMPLE_INTERVAL);
-            let host = stats.host.sample();
+            let host = stats.host.refreshed_from_proc();
             stats = self.sampler.add_sample(ThreadSample {
                 at: now,
                 ticks: read_thread_ticks(Path::new("/proc/self/task")),
-                processors: self.data_plane.status().processors(),
-                sessions_opened: self.data_plane.status().counters().opened,
+                processors: self.data_plane.status().worker_statuses(),
+                sessions_opened: self.data_plane.status().counters().sessions_opened,
             });
             stats.host = host;
         }
@@ -189,11 +184,11 @@ impl ThreadSampler {
         let last = self.samples.back().cloned();
         for (name, now) in &sample.ticks {
             let before = last.as_ref().and_then(|it| it.ticks.get(name).copied());
-            let more = now.combine(before.unwrap_or_default(), |now, before| {
+            let more = now.zip_with(before.unwrap_or_default(), |now, before| {
                 (now - before).max(0.0)
             });
             let used = self.total_ticks.entry(name.clone()).or_default();
-            *used = used.combine(more, |used, more| used + more);
+            *used = used.zip_with(more, |used, more| used + more);
         }
         while let Some(next) = self.samples.get(1)
             && now - next.at >= AVERAGING_WINDOW
@@ -209,11 +204,14 @@ impl ThreadSampler {
         let second = self.samples.back().map(|it| stats_between(&last, it));
         let second = second.unwrap_or_default();
         for (name, thread) in &mut stats.threads {
-            let latest = second.threads.get(name).map(ThreadUsage::utilization);
+            let latest = second
+                .threads
+                .get(name)
+                .map(ThreadUsage::utilization_percent);
             let used = self.total_ticks.get(name).copied().unwrap_or_default();
-            thread.cpu_seconds = used.combine(used, |ticks, _| ticks / TICKS_PER_SECOND);
+            thread.cpu_seconds = used.zip_with(used, |ticks, _| ticks / PROC_CPU_TICKS_PER_SECOND);
             let peak = self.peaks.entry(name.clone()).or_default();
-            thread.peak_percent = peak.record(latest.unwrap_or(0.0), now);
+            thread.daily_peak_percent = peak.record_and_get_peak(latest.unwrap_or(0.0), now);
         }
         self.peaks
             .retain(|name, _| stats.threads.contains_key(name));
@@ -231,20 +229,27 @@ fn stats_between(first: &ThreadSample, last: &ThreadSample) -> ThreadStats {
     for (name, now) in &last.ticks {
         // The total for a name decreases if one of its threads has exited.
         let before = first.ticks.get(name).copied().unwrap_or(*now);
-        let percent =
-            |now: f64, before: f64| (now - before).max(0.0) / TICKS_PER_SECOND / seconds * 100.0;
+        let percent = |now: f64, before: f64| {
+            (now - before).max(0.0) / PROC_CPU_TICKS_PER_SECOND / seconds * 100.0
+        };
         let thread = ThreadUsage {
-            cpu_percent: now.combine(before, percent),
+            cpu_percent: now.zip_with(before, percent),
             ..ThreadUsage::default()
         };
         threads.insert(name.clone(), thread);
     }
     for processor in &last.processors {
         let mut before = first.processors.iter();
-        let before = before.find(|before| before.thread == processor.thread);
-        let before = before.map(|before| before.totals).unwrap_or_default();
-        let thread: &mut ThreadUsage = threads.entry(processor.thread.to_owned()).or_default();
-        thread.queue_stats = Some(queue_stats_between(before, processor.totals, seconds));
+        let before = before.find(|before| before.thread_name == processor.thread_name);
+        let before = before
+            .map(|before| before.cumulative_counters)
+            .unwrap_or_default();
+        let thread: &mut ThreadUsage = threads.entry(processor.thread_name.to_owned()).or_default();
+        thread.queue_stats = Some(queue_stats_between(
+            before,
+            processor.cumulative_counters,
+            seconds,
+        ));
     }
     let opened = last.sessions_opened.wrapping_sub(first.sessions_opened);
     ThreadStats {
@@ -261,15 +266,15 @@ fn queue_stats_between(before: WorkerTotals, now: WorkerTotals, seconds: f64) ->
         if count > 0.0 { micros / count } else { 0.0 }
     };
     let queued = since(now.queued, before.queued);
-    let samples = since(now.wait_samples, before.wait_samples);
-    let delay_us = mean(now.total_wait, before.total_wait, samples);
+    let samples = since(now.queue_time_sample_count, before.queue_time_sample_count);
+    let mean_delay_us = mean(now.sampled_queue_time, before.sampled_queue_time, samples);
     let frames_per_s = queued / seconds;
     QueueStats {
         frames_per_s,
         // Little's law: queue depth is arrival rate times waiting time.
-        depth: frames_per_s * delay_us / 1e6,
-        delay_us,
-        execution_us: mean(now.busy, before.busy, queued),
+        mean_depth: frames_per_s * mean_delay_us / 1e6,
+        mean_delay_us,
+        mean_processing_us: mean(now.busy_time, before.busy_time, queued),
         totals: now,
     }
 }
@@ -286,7 +291,7 @@ fn read_thread_ticks(tasks: &Path) -> BTreeMap<String, CpuUsage> {
         let stat = std::fs::read_to_string(entry.path().join("stat"));
         if let Some((name, cpu)) = stat.ok().as_deref().and_then(parse_stat) {
             let known = all.entry(name.to_owned()).or_default();
-            *known = known.combine(cpu, |known, more| known + more);
+            *known = known.zip_with(cpu, |known, more| known + more);
         }
     }
     all

@@ -14,7 +14,7 @@ use crate::probe::ProbeDestination;
 
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a probe reply stays valid. It spans two rounds, so that one lost reply is tolerated.
-const REPLY_TTL: Duration = Duration::from_secs(2);
+const PROBE_REPLY_LIFETIME: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub(super) enum ProbeTarget {
@@ -39,7 +39,8 @@ impl ProbeRunner {
                 self.replied_at.insert(target, now);
             }
         }
-        self.replied_at.retain(|_, at| now - *at < REPLY_TTL);
+        self.replied_at
+            .retain(|_, at| now - *at < PROBE_REPLY_LIFETIME);
     }
 
     pub(super) fn is_due(&self, now: Instant) -> bool {
@@ -57,7 +58,7 @@ impl ProbeRunner {
         self.last_round_at = Some(now);
         for (target, destination) in round {
             self.pending
-                .spawn_blocking(move || destination.probe(clock).then_some(target));
+                .spawn_blocking(move || destination.probe_and_await_reply(clock).then_some(target));
         }
     }
 
@@ -66,8 +67,7 @@ impl ProbeRunner {
             .contains_key(&ProbeTarget::TieBreaker(address))
     }
 
-    /// The devices on which the peer has replied recently.
-    pub(super) fn peer_reply_devices(&self) -> impl Iterator<Item = &Name> {
+    pub(super) fn devices_with_peer_reply(&self) -> impl Iterator<Item = &Name> {
         self.replied_at.keys().filter_map(|target| match target {
             ProbeTarget::Peer(device) => Some(device),
             ProbeTarget::TieBreaker(_) => None,

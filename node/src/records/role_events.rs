@@ -8,14 +8,13 @@ use types::alarm::Severity;
 use types::{Epoch, Instant};
 use vrrp::StateName;
 
-use super::{MonitoringStores, RateClass};
+use super::{MonitoringStores, RateLimitClass};
 use crate::process::format;
 use crate::roles::switchover::GroupRole;
 
 /// Link losses shorter than this are recorded as flaps. The once-per-second poll detects longer ones.
-const MAX_FLAP_DURATION: Duration = Duration::from_secs(2);
+const MAX_LINK_FLAP_DURATION: Duration = Duration::from_secs(2);
 
-/// Records the events of one redundancy group.
 pub(crate) struct RoleEventLog {
     records: MonitoringStores,
     role: GroupRole,
@@ -53,7 +52,7 @@ impl RoleEventLog {
             cause: cause.to_owned(),
         };
         let category = (Topic::Ha, Severity::Info);
-        self.write_rate_limited(RateClass::RoleChange, category, &message, change);
+        self.write_rate_limited(RateLimitClass::RoleChange, category, &message, change);
     }
 
     pub(crate) fn record_dual_active(&self, is_over: bool) {
@@ -67,7 +66,7 @@ impl RoleEventLog {
         let group = self.redundancy_group_info();
         let change = StateChange::Conflict { group, is_over };
         let category = (Topic::Ha, severity);
-        self.write_rate_limited(RateClass::RoleChange, category, &message, change);
+        self.write_rate_limited(RateLimitClass::RoleChange, category, &message, change);
     }
 
     pub(crate) fn record_link_change(&mut self, device: String, is_up: bool) {
@@ -77,9 +76,9 @@ impl RoleEventLog {
             return;
         }
         let lasted = self.down_since.remove(&device).map(|since| now - since);
-        let status = self.role.redundancy.status();
+        let status = self.role.vrrp_handle.status();
         let member = status.members.iter().find(|it| it.device == device);
-        let flap = lasted.filter(|it| *it < MAX_FLAP_DURATION);
+        let flap = lasted.filter(|it| *it < MAX_LINK_FLAP_DURATION);
         if let (Some(ms), Some(member)) = (flap.map(format::millis), member) {
             let change = StateChange::Link {
                 name: format::interface_display_name(&self.data_plane, member.giid),
@@ -88,12 +87,12 @@ impl RoleEventLog {
             };
             let message = format!("device {device} has lost its link for {ms} ms");
             let category = (Topic::System, Severity::Minor);
-            self.write_rate_limited(RateClass::LinkFlap, category, &message, change);
+            self.write_rate_limited(RateLimitClass::LinkFlap, category, &message, change);
         }
     }
 
     fn redundancy_group_info(&self) -> GroupInfo {
-        let status = self.role.redundancy.status();
+        let status = self.role.vrrp_handle.status();
         let routers = status.members.iter().map(|member| VirtualRouter {
             interface: format::interface_display_name(&self.data_plane, member.giid),
             vrid: member.vrid.get(),
@@ -106,7 +105,7 @@ impl RoleEventLog {
 
     fn write_rate_limited(
         &self,
-        kind: RateClass,
+        kind: RateLimitClass,
         (topic, severity): (Topic, Severity),
         message: &str,
         change: StateChange,
@@ -120,6 +119,7 @@ impl RoleEventLog {
             severity,
             ..EventNote::new(topic, &message)
         };
-        self.records.enqueue(EntryPayload::Changed(note, change));
+        self.records
+            .enqueue_journal_entry(EntryPayload::Changed(note, change));
     }
 }

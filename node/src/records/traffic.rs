@@ -7,7 +7,7 @@ use config::valid::{Authority, Node, Router};
 use forwarding::stats::sessions::Transport;
 use runtime::actor::{Actor, Event};
 use runtime::{Clock, watch};
-use session::SessionBreakdown;
+use session::PerServiceSessionStats;
 use types::stat::MetricFamily;
 use types::{Giid, Instant, Name, Protocol};
 
@@ -15,11 +15,10 @@ use crate::configuration::running::RunningConfig;
 use crate::process::format::count_to_f64;
 use crate::process::site::NodeIdentity;
 
-/// How often the session processors' traffic counters are polled. Rates are averaged over `AVERAGED_SAMPLES` polls.
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
-const AVERAGED_SAMPLES: usize = 5;
-/// The tenant name shown for sessions without a tenant.
-const GLOBAL_TENANT: &str = "<global>";
+/// How often the session processors' traffic counters are polled. Rates are averaged over `SAMPLES_PER_RATE_AVERAGE` polls.
+const COUNTER_POLL_INTERVAL: Duration = Duration::from_secs(1);
+const SAMPLES_PER_RATE_AVERAGE: usize = 5;
+const NO_TENANT_LABEL: &str = "<global>";
 
 /// A key by which traffic is aggregated: an `aggregate-session` metric family, and the name of a service, tenant, route
 /// or interface.
@@ -78,13 +77,14 @@ struct SampleWeight {
 }
 
 impl TrafficStats {
-    fn add(&mut self, share: &SessionBreakdown, end: SessionSide, weight: SampleWeight) {
+    fn add(&mut self, share: &PerServiceSessionStats, end: SessionSide, weight: SampleWeight) {
         self.sessions += if weight.is_newest { share.sessions } else { 0 };
-        self.opened_per_s += count_to_f64(share.opened) / weight.total_seconds;
-        self.ended_per_s += count_to_f64(share.ended) / weight.total_seconds;
-        let (traffic, span) = share.traffic;
-        let rate =
-            |count| count_to_f64(count) / span.max(POLL_INTERVAL).as_secs_f64() * weight.fraction;
+        self.opened_per_s += count_to_f64(share.opened_since_last_take) / weight.total_seconds;
+        self.ended_per_s += count_to_f64(share.ended_since_last_take) / weight.total_seconds;
+        let (traffic, span) = share.last_scan_traffic_and_duration;
+        let rate = |count| {
+            count_to_f64(count) / span.max(COUNTER_POLL_INTERVAL).as_secs_f64() * weight.fraction
+        };
         let [forward, reverse] =
             [traffic.forward_bytes, traffic.reverse_bytes].map(|bytes| 8.0 * rate(bytes));
         let (received, transmitted, passes) = match end {
@@ -98,9 +98,8 @@ impl TrafficStats {
     }
 }
 
-/// Maps sessions to the configured names of their service-routes and interfaces.
 #[derive(Debug, Default)]
-struct ConfiguredNames {
+struct RouteAndInterfaceNames {
     /// The first service-route of each service, by service name.
     routes_by_service: BTreeMap<Name, Name>,
     /// The first service-route for each pair of service and egress interface. It takes precedence over
@@ -114,7 +113,7 @@ struct ConfiguredNames {
 fn routes_by_egress(router: &Router) -> BTreeMap<(Name, Giid), Name> {
     let mut all = BTreeMap::new();
     for route in router.service_routes.iter().rev() {
-        if let config::valid::ForwardingMethod::NextHops(hops) = &route.delivery {
+        if let config::valid::ForwardingMethod::NextHops(hops) = &route.forwarding_method {
             for hop in hops {
                 all.insert((route.service.clone(), hop.via.giid), route.name.clone());
             }
@@ -123,7 +122,7 @@ fn routes_by_egress(router: &Router) -> BTreeMap<(Name, Giid), Name> {
     all
 }
 
-impl ConfiguredNames {
+impl RouteAndInterfaceNames {
     fn of(authority: &Authority, router: &Router, node: &Node) -> Self {
         // If a service has several routes, the first one wins.
         let last_first = router.service_routes.iter().rev();
@@ -140,7 +139,8 @@ impl ConfiguredNames {
                 interfaces.insert(it.giid, keys);
             }
         }
-        let mut configured_keys = BTreeSet::from([(MetricFamily::ByTenant, GLOBAL_TENANT.into())]);
+        let mut configured_keys =
+            BTreeSet::from([(MetricFamily::ByTenant, NO_TENANT_LABEL.into())]);
         let (tenants, services) = (authority.tenants.iter(), authority.services.iter());
         configured_keys.extend(tenants.map(|it| (MetricFamily::ByTenant, it.name.clone())));
         configured_keys.extend(services.map(|it| (MetricFamily::ByService, it.name.clone())));
@@ -156,8 +156,11 @@ impl ConfiguredNames {
         }
     }
 
-    fn aggregate_keys(&self, share: &SessionBreakdown) -> Vec<(AggregateKey, SessionSide)> {
-        let tenant = share.tenant.clone().unwrap_or_else(|| GLOBAL_TENANT.into());
+    fn aggregate_keys(&self, share: &PerServiceSessionStats) -> Vec<(AggregateKey, SessionSide)> {
+        let tenant = share
+            .tenant
+            .clone()
+            .unwrap_or_else(|| NO_TENANT_LABEL.into());
         let service = &share.service;
         let by_service = (MetricFamily::ByService, service.clone());
         let mut keys = vec![
@@ -189,14 +192,13 @@ impl ConfiguredNames {
 pub(crate) struct TrafficSummary {
     /// The totals of all sessions, from the initiators' side.
     pub(crate) total: TrafficStats,
-    /// The number of sessions for each entry of [`Transport::ALL`].
     pub(crate) sessions_by_transport: [u64; Transport::ALL.len()],
     by_key: BTreeMap<AggregateKey, TrafficStats>,
 }
 
 impl TrafficSummary {
     /// The traffic statistics of one metric `family`, such as by tenant, with the name of each entry.
-    pub(crate) fn stats_of_family(
+    pub(crate) fn stats_of_metric_family(
         &self,
         family: MetricFamily,
     ) -> impl Iterator<Item = (&Name, &TrafficStats)> {
@@ -208,8 +210,8 @@ impl TrafficSummary {
     /// previous one.
     fn updated_from_samples(
         &self,
-        samples: &VecDeque<(Duration, Vec<SessionBreakdown>)>,
-        names: &ConfiguredNames,
+        samples: &VecDeque<(Duration, Vec<PerServiceSessionStats>)>,
+        names: &RouteAndInterfaceNames,
     ) -> Self {
         let keys = self.by_key.keys();
         let staying = keys.filter(|it| names.configured_keys.contains(it));
@@ -224,7 +226,7 @@ impl TrafficSummary {
             by_key: staying.collect(),
         };
         let whole: Duration = samples.iter().map(|(time, _)| *time).sum();
-        let total_seconds = whole.max(POLL_INTERVAL).as_secs_f64();
+        let total_seconds = whole.max(COUNTER_POLL_INTERVAL).as_secs_f64();
         for (age, (time, shares)) in samples.iter().rev().enumerate() {
             let weight = SampleWeight {
                 is_newest: age == 0,
@@ -250,7 +252,7 @@ pub(crate) struct TrafficMeter {
     pub(crate) data_plane: forwarding::Handle,
     pub(crate) running: watch::Receiver<RunningConfig>,
     pub(crate) summary: watch::Sender<TrafficSummary>,
-    pub(crate) samples: VecDeque<(Duration, Vec<SessionBreakdown>)>,
+    pub(crate) samples: VecDeque<(Duration, Vec<PerServiceSessionStats>)>,
     pub(crate) sampled_at: Instant,
 }
 
@@ -262,20 +264,20 @@ impl Actor for TrafficMeter {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        Some(self.clock.next_tick(POLL_INTERVAL))
+        Some(self.clock.next_tick(COUNTER_POLL_INTERVAL))
     }
 
     async fn handle(&mut self, event: Event<()>, _: Instant) {
         if event == Event::Deadline
-            && let Ok(sample) = self.data_plane.sessions().take_breakdown().await
+            && let Ok(sample) = self.data_plane.sessions().take_per_service_stats().await
         {
             let (now, samples) = (self.clock.now(), &mut self.samples);
             samples.push_back((now - std::mem::replace(&mut self.sampled_at, now), sample));
-            samples.drain(..samples.len().saturating_sub(AVERAGED_SAMPLES));
+            samples.drain(..samples.len().saturating_sub(SAMPLES_PER_RATE_AVERAGE));
             let valid = &self.running.get().valid;
             let located = self.site.find_router_and_node(valid);
-            let names =
-                located.map(|(router, node)| ConfiguredNames::of(valid.authority(), router, node));
+            let names = located
+                .map(|(router, node)| RouteAndInterfaceNames::of(valid.authority(), router, node));
             let names = names.unwrap_or_default();
             let next = self.summary.get().updated_from_samples(samples, &names);
             self.summary.send(next);
@@ -292,19 +294,19 @@ mod tests {
     fn session_breakdown(
         service: &str,
         sessions: u64,
-        opened: u64,
-        ended: u64,
-    ) -> SessionBreakdown {
-        SessionBreakdown {
+        opened_since_last_take: u64,
+        ended_since_last_take: u64,
+    ) -> PerServiceSessionStats {
+        PerServiceSessionStats {
             service: service.into(),
             tenant: None,
             protocol: Protocol::TCP,
             ingress: Giid(1),
             egress: Giid(2),
             sessions,
-            opened,
-            ended,
-            traffic: Default::default(),
+            opened_since_last_take,
+            ended_since_last_take,
+            last_scan_traffic_and_duration: Default::default(),
         }
     }
 
@@ -312,14 +314,14 @@ mod tests {
     fn traffic_is_summed_and_averaged_and_idle_keys_stay_while_configured() {
         let samples = VecDeque::from([
             (
-                POLL_INTERVAL,
+                COUNTER_POLL_INTERVAL,
                 vec![
                     session_breakdown("web", 6, 6, 0),
                     session_breakdown("dns", 0, 2, 2),
                 ],
             ),
             (
-                POLL_INTERVAL,
+                COUNTER_POLL_INTERVAL,
                 vec![
                     session_breakdown("web", 4, 0, 2),
                     session_breakdown("web", 2, 2, 0),
@@ -327,9 +329,9 @@ mod tests {
             ),
         ]);
         let web = (MetricFamily::ByService, Name::from("web"));
-        let names = ConfiguredNames {
+        let names = RouteAndInterfaceNames {
             configured_keys: [web.clone()].into(),
-            ..ConfiguredNames::default()
+            ..RouteAndInterfaceNames::default()
         };
         let busy = TrafficSummary::default().updated_from_samples(&samples, &names);
         let turnover = |sessions, opened_per_s, ended_per_s| TrafficStats {
@@ -340,7 +342,7 @@ mod tests {
         };
         assert_eq!(busy.by_key[&web], turnover(6, 4.0, 1.0));
         assert_eq!(
-            busy.by_key[&(MetricFamily::ByTenant, GLOBAL_TENANT.into())],
+            busy.by_key[&(MetricFamily::ByTenant, NO_TENANT_LABEL.into())],
             turnover(6, 5.0, 2.0)
         );
         assert_eq!(busy.total, turnover(6, 5.0, 2.0));
@@ -358,8 +360,8 @@ mod tests {
             reverse_bytes: 1_000,
             packets: 4,
         };
-        let download = SessionBreakdown {
-            traffic: (traffic, 2 * POLL_INTERVAL),
+        let download = PerServiceSessionStats {
+            last_scan_traffic_and_duration: (traffic, 2 * COUNTER_POLL_INTERVAL),
             ..session_breakdown("web", 1, 0, 0)
         };
         let vlan = |name: &str| {
@@ -368,13 +370,13 @@ mod tests {
                 (MetricFamily::ByNetworkInterface, name.into()),
             ]
         };
-        let names = ConfiguredNames {
+        let names = RouteAndInterfaceNames {
             routes_by_service: [("web".into(), "uplink".into())].into(),
             interfaces: [(Giid(1), vlan("lan")), (Giid(2), vlan("wan"))].into(),
-            ..ConfiguredNames::default()
+            ..RouteAndInterfaceNames::default()
         };
         let shares = TrafficSummary::default()
-            .updated_from_samples(&[(POLL_INTERVAL, vec![download])].into(), &names);
+            .updated_from_samples(&[(COUNTER_POLL_INTERVAL, vec![download])].into(), &names);
         let line = |((_, name), it): (&AggregateKey, &TrafficStats)| {
             format!(
                 "{name} {} {} {} {}",

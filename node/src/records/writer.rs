@@ -21,7 +21,6 @@ use super::MonitoringStores;
 const MIN_WRITE_INTERVAL: Duration = Duration::from_millis(200);
 const WRITE_RETRY_DELAY: Duration = Duration::from_secs(5);
 
-/// A closure that runs on the archive thread with access to its files.
 pub(crate) type ArchiveJob = Box<dyn FnOnce(&mut Archive) + Send>;
 
 #[derive(Debug)]
@@ -38,7 +37,7 @@ impl Archive {
     }
 
     /// Returns the metric store of `node`, opening it if necessary.
-    pub(crate) fn store(&mut self, node: &str) -> &mut HistoryStore {
+    pub(crate) fn open_metric_store(&mut self, node: &str) -> &mut HistoryStore {
         self.stores
             .entry(node.to_owned())
             .or_insert_with(|| HistoryStore::open(&self.metrics_dir.join(node)))
@@ -51,10 +50,13 @@ impl Archive {
                 tracing::debug!(%error, node, "cannot discard metric samples from a future date");
             }
         }
-        let expiry_times = self.stores.values().map(|it| it.expiry_time(now));
+        let expiry_times = self
+            .stores
+            .values()
+            .map(|it| it.now_without_clock_steps(now));
         let now = expiry_times.fold(now, u64::min);
         for store in self.stores.values_mut() {
-            store.expire(now, tiers);
+            store.delete_expired_segments(now, tiers);
         }
         let stores = self.stores.values();
         let usages = stores.flat_map(|store| Tier::ALL.map(|tier| store.usage(tier)));
@@ -78,7 +80,7 @@ pub(crate) fn run_archive_thread(
     };
     let entries = std::fs::read_dir(&archive.metrics_dir);
     for entry in entries.into_iter().flatten().flatten() {
-        archive.store(&entry.file_name().to_string_lossy());
+        archive.open_metric_store(&entry.file_name().to_string_lossy());
     }
     while let Some(job) = jobs.next_blocking() {
         job(&mut archive);

@@ -11,8 +11,8 @@ mod scenario;
 
 use std::time::Duration;
 
-use ha::drill::{Loss, PacketCounts, PacketLossMeter, RATE_WINDOW};
-use ha::placement::{DRILL_DURATION, DRILL_RETURN_TIMEOUT};
+use ha::drill::{InterfacePacketLoss, PACKET_RATE_WINDOW, PacketCounts, PacketLossMeter};
+use ha::placement::{DRILL_SWITCHBACK_TIMEOUT, FAILOVER_DRILL_DURATION};
 use raft::Cluster;
 use raft_state::{ControlCommand, DrillOutcome, DrillReport};
 use runtime::actor::Event;
@@ -33,7 +33,7 @@ pub(crate) use scenario::DrillScenario;
 pub(crate) const DRILL_QUEUE_CAPACITY: usize = 1;
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Tolerance for the delay with which this node detects the peer's role changes.
-const DETECTION_TOLERANCE: Duration = Duration::from_millis(200);
+const PEER_ROLE_DETECTION_DELAY: Duration = Duration::from_millis(200);
 /// Extra time after a drill's duration in which the peer may return the active role, before this node takes it back.
 const FAILBACK_GRACE_PERIOD: Duration = Duration::from_secs(2);
 /// A drill takes the active role back after this many consecutive missed advertisements, but never before
@@ -51,7 +51,7 @@ pub(crate) struct DrillRequest {
     pub(crate) target_node: NodeId,
     pub(crate) scenario: DrillScenario,
     pub(crate) loss_limit_percent: u8,
-    pub(crate) by: String,
+    pub(crate) requested_by: String,
     pub(crate) _role_change_guard: OwnedMutexGuard<()>,
 }
 
@@ -59,12 +59,11 @@ pub(crate) struct DrillRequest {
 pub(crate) struct DrillMeasurements {
     /// The time from the start of the drill until the peer became active.
     pub(crate) takeover_time: Option<Duration>,
-    /// How long the peer was active.
     pub(crate) peer_active_for: Duration,
     /// The time from the peer's resignation to this node's first announcement.
     pub(crate) failback_time: Duration,
     /// The highest packet loss measured while the peer was active.
-    pub(crate) loss: Option<Loss>,
+    pub(crate) peak_packet_loss: Option<InterfacePacketLoss>,
     /// Why the drill took the active role back from the peer early, if it did.
     recall_reason: Option<DrillAbortReason>,
 }
@@ -73,7 +72,7 @@ pub(crate) struct DrillMeasurements {
 #[derive(Clone, Copy, Debug)]
 enum DrillAbortReason {
     /// Packet loss exceeded the drill's limit.
-    Loss(Loss),
+    Loss(InterfacePacketLoss),
     /// The peer's VRRP advertisements do not arrive on this interface, so its other frames from the virtual MAC address
     /// may be blocked too.
     NoAdvertisements(Giid),
@@ -96,7 +95,6 @@ pub(crate) type DrillJob = (
     oneshot::Sender<Result<DrillMeasurements, DrillError>>,
 );
 
-/// The actor that runs failover drills, one at a time.
 pub(crate) struct DrillRunner {
     pub(crate) site: NodeIdentity,
     pub(crate) clock: Clock,
@@ -133,8 +131,8 @@ impl Actor for DrillRunner {
 impl DrillRunner {
     async fn run_and_record(&self, request: DrillRequest) -> Result<DrillMeasurements, DrillError> {
         let (role, failure_kind) = (&request.role, request.scenario.label(&self.data_plane));
-        tracing::info!(by = request.by, failure_kind, group = %role.name, "drill started");
-        let (at_unix_ms, before) = (self.clock.unix_millis(), role.redundancy.status().epoch);
+        tracing::info!(by = request.requested_by, failure_kind, group = %role.name, "drill started");
+        let (at_unix_ms, before) = (self.clock.unix_millis(), role.vrrp_handle.status().epoch);
         let mut measurements = DrillMeasurements::default();
         let ended = self.run_scenario(&request, &mut measurements).await;
         let (outcome, failure_reason) = match ended.clone() {
@@ -151,14 +149,14 @@ impl DrillRunner {
         let report = DrillReport {
             group: role.name.clone(),
             tested_node: request.target_node,
-            epochs: (before, role.redundancy.status().epoch),
+            epochs: (before, role.vrrp_handle.status().epoch),
             at_unix_ms,
-            requested_by: request.by.clone(),
+            requested_by: request.requested_by.clone(),
             failure_kind,
             outcome,
             failure_reason,
             takeover_us: measurements.takeover_time.map(micros),
-            loss_percent: measurements.loss.map(|loss| loss.percent),
+            loss_percent: measurements.peak_packet_loss.map(|loss| loss.percent),
         };
         let command = ControlCommand::RecordDrill(report);
         let recording = self.cluster.control.propose(command);
@@ -177,7 +175,7 @@ impl DrillRunner {
         measurements: &mut DrillMeasurements,
     ) -> Result<(), DrillError> {
         let (role, to) = (&request.role, self.site.name(request.target_node));
-        let status = role.redundancy.status();
+        let status = role.vrrp_handle.status();
         let interfaces: Vec<Giid> = status.interfaces().collect();
         let mut gauge =
             PacketLossMeter::new(&interfaces, self.sample_packet_counts().await.each_ref());
@@ -187,25 +185,25 @@ impl DrillRunner {
             .wait_for_failback(request, lent.completed_at, &mut gauge, measurements)
             .await?;
         measurements.peer_active_for = back.decided_at - lent.completed_at;
-        let announced = back.announced_at.unwrap_or(back.decided_at);
+        let announced = back.first_announcement_sent_at.unwrap_or(back.decided_at);
         measurements.failback_time = announced.saturating_since(back.detected_at);
         if let Some(alarm) = measurements.recall_reason {
             let away = measurements.peer_active_for;
-            return Err(self.abort_error(alarm, (&to, away), gauge).await);
+            return Err(self.error_for_abort_reason(alarm, (&to, away), gauge).await);
         }
         // Allow a tolerance, because the two nodes time the drill with different clocks.
-        if measurements.peer_active_for + DETECTION_TOLERANCE < DRILL_DURATION {
+        if measurements.peer_active_for + PEER_ROLE_DETECTION_DELAY < FAILOVER_DRILL_DURATION {
             return Err(DrillError::Failed(format!(
                 "node {to} had the role for {:.1} s instead of {} s, and this node has it again: {}. See 'tandem show ha history' for why",
                 measurements.peer_active_for.as_secs_f32(),
-                DRILL_DURATION.as_secs(),
+                FAILOVER_DRILL_DURATION.as_secs(),
                 back.cause
             )));
         }
         Ok(())
     }
 
-    async fn abort_error(
+    async fn error_for_abort_reason(
         &self,
         alarm: DrillAbortReason,
         (to, away): (&str, Duration),
@@ -244,7 +242,11 @@ impl DrillRunner {
     }
 
     /// Whether more than half of `loss` persists after the role has returned to this node.
-    async fn loss_persists_after_failback(&self, loss: Loss, gauge: PacketLossMeter) -> bool {
+    async fn loss_persists_after_failback(
+        &self,
+        loss: InterfacePacketLoss,
+        gauge: PacketLossMeter,
+    ) -> bool {
         let gauge = gauge.restricted_to(loss.interface);
         let deadline = self.clock.now() + TRAFFIC_RECOVERY_TIMEOUT;
         while self.clock.now() < deadline {
@@ -259,7 +261,9 @@ impl DrillRunner {
     /// Samples this node's packet counters now and one measurement window later.
     async fn sample_packet_counts(&self) -> [PacketCounts; 2] {
         let first = accepted_packet_counts(&self.data_plane, self.clock);
-        self.clock.wait_until(Some(first.at + RATE_WINDOW)).await;
+        self.clock
+            .wait_until(Some(first.at + PACKET_RATE_WINDOW))
+            .await;
         [first, accepted_packet_counts(&self.data_plane, self.clock)]
     }
 
@@ -272,10 +276,11 @@ impl DrillRunner {
         gauge: &mut PacketLossMeter,
         measurements: &mut DrillMeasurements,
     ) -> Result<Transition, DrillError> {
-        let (peer, redundancy) = (request.target_node, &request.role.redundancy);
+        let (peer, redundancy) = (request.target_node, &request.role.vrrp_handle);
         let to = self.site.name(peer);
         let mut received_at = None;
-        while self.clock.now() < peer_active_at + DRILL_DURATION + DRILL_RETURN_TIMEOUT {
+        while self.clock.now() < peer_active_at + FAILOVER_DRILL_DURATION + DRILL_SWITCHBACK_TIMEOUT
+        {
             let status = redundancy.status();
             if status.state == GroupState::Initialize {
                 return Err(DrillError::Interrupted(format!(
@@ -293,23 +298,28 @@ impl DrillRunner {
             if let Some((report, at)) = latest {
                 received_at = Some(at);
                 // Skip early reports, whose counters may predate the peer's takeover.
-                let loss = (at > peer_active_at + RATE_WINDOW)
+                let loss = (at > peer_active_at + PACKET_RATE_WINDOW)
                     .then(|| gauge.add_sample(&report.packet_counts));
-                let losses = measurements.loss.into_iter().chain(loss.flatten());
-                measurements.loss = losses.max_by_key(|loss| loss.percent);
+                let losses = measurements
+                    .peak_packet_loss
+                    .into_iter()
+                    .chain(loss.flatten());
+                measurements.peak_packet_loss = losses.max_by_key(|loss| loss.percent);
             }
             let limit = request.loss_limit_percent;
-            let too_much = measurements.loss.filter(|loss| loss.percent > limit);
+            let too_much = measurements
+                .peak_packet_loss
+                .filter(|loss| loss.percent > limit);
             let silent = || interface_without_advertisements(&status, peer_active_at);
             let is_overdue =
-                self.clock.now() > peer_active_at + DRILL_DURATION + FAILBACK_GRACE_PERIOD;
+                self.clock.now() > peer_active_at + FAILOVER_DRILL_DURATION + FAILBACK_GRACE_PERIOD;
             measurements.recall_reason = measurements
                 .recall_reason
                 .or(too_much.map(DrillAbortReason::Loss))
                 .or_else(|| silent().map(DrillAbortReason::NoAdvertisements))
                 .or(is_overdue.then_some(DrillAbortReason::Overdue));
             if measurements.recall_reason.is_some() {
-                redundancy.request_role_back();
+                redundancy.request_active_role_back();
             }
             let poll_at = self.clock.now() + POLL_INTERVAL;
             self.clock.wait_until(Some(poll_at)).await;
@@ -317,18 +327,19 @@ impl DrillRunner {
         Err(DrillError::Failed(format!(
             "node {to} has the role, and has not given it back within {} s: see 'tandem show ha' for this node's \
              failed checks, and 'tandem show redundancy-groups' on node {to}",
-            DRILL_RETURN_TIMEOUT.as_secs()
+            DRILL_SWITCHBACK_TIMEOUT.as_secs()
         )))
     }
 }
 
 /// Finds an interface that receives no advertisements from the peer, which has been active since `peer_active_at`.
 fn interface_without_advertisements(status: &GroupStatus, peer_active_at: Instant) -> Option<Giid> {
-    let timeout = (status.interval * MAX_MISSED_ADVERTISEMENTS).max(MIN_ADVERTISEMENT_TIMEOUT);
+    let timeout =
+        (status.advert_interval * MAX_MISSED_ADVERTISEMENTS).max(MIN_ADVERTISEMENT_TIMEOUT);
     let members = status.members.iter();
     let found = members.filter(|it| it.link_up && it.advertises).find(|it| {
         let last_advert_at = it.last_advert_at.unwrap_or_default();
-        status.at > last_advert_at.max(peer_active_at) + timeout
+        status.captured_at > last_advert_at.max(peer_active_at) + timeout
     });
     found.map(|member| member.giid)
 }

@@ -20,8 +20,8 @@ use crate::roles::GroupRoles;
 
 /// The interval for rereading the hosts to probe from the neighbour table, while the peer's hellos arrive on every
 /// network.
-const IDLE_REFRESH_INTERVAL: Duration = Duration::from_secs(5);
-const PROBING_REFRESH_INTERVAL: Duration = Duration::from_millis(500);
+const HOST_LIST_REFRESH_WHEN_IDLE: Duration = Duration::from_secs(5);
+const HOST_LIST_REFRESH_WHEN_PROBING: Duration = Duration::from_millis(500);
 /// How long the peer's status report stays valid. The peer sends one every second.
 const PEER_REPORT_LIFETIME: Duration = Duration::from_millis(2_500);
 /// The maximum number of neighbours probed on one network, excluding its gateways. A different subset is chosen every
@@ -35,11 +35,11 @@ pub(crate) struct LinkCheckPlanner {
     pub(crate) site: NodeIdentity,
     pub(crate) clock: Clock,
     pub(crate) roles: GroupRoles,
-    pub(crate) state_group: raft::StateGroup,
+    pub(crate) state_group: raft::StateGroupHandle,
     pub(crate) data_plane: forwarding::Handle,
     pub(crate) running: watch::Receiver<RunningConfig>,
     /// The devices that are exempt from link checks, from `unchecked-devices` in `node.toml`.
-    pub(crate) unchecked_devices: Vec<String>,
+    pub(crate) devices_exempt_from_checks: Vec<String>,
     pub(crate) inputs: WatchedInputs,
     pub(crate) cache: LinkCheckCache,
 }
@@ -68,11 +68,11 @@ impl Actor for LinkCheckPlanner {
     async fn handle(&mut self, _: Event<InputChanged>, now: Instant) {
         let statuses = self.roles.statuses();
         let checks = statuses.iter().map(|it| &it.link_checks);
-        let mut states = checks.flat_map(|it| it.networks.values());
+        let mut states = checks.flat_map(|it| it.connectivity_by_interface.values());
         let period = if states.all(|it| *it == Connectivity::PeerReachable) {
-            IDLE_REFRESH_INTERVAL
+            HOST_LIST_REFRESH_WHEN_IDLE
         } else {
-            PROBING_REFRESH_INTERVAL
+            HOST_LIST_REFRESH_WHEN_PROBING
         };
         if self.cache.devices.is_empty()
             || now >= self.cache.refreshed_at + period
@@ -97,7 +97,7 @@ impl Actor for LinkCheckPlanner {
             // Heartbeats show that the peer runs even if its status messages are late.
             let peer = status.peer.and(known.peer_results.as_ref());
             let fresh = |hosts: &[_]| expires_at.map_or_else(Vec::new, |_| hosts.to_vec());
-            role.redundancy.set_link_checks(LinkCheckPlan {
+            role.vrrp_handle.set_link_checks(LinkCheckPlan {
                 devices,
                 peer_reachable_hosts: peer.map(|it| fresh(&it.reached)),
                 peer_unanswered_hosts: peer.map(|it| fresh(&it.unanswered)).unwrap_or_default(),
@@ -109,7 +109,7 @@ impl Actor for LinkCheckPlanner {
 impl LinkCheckPlanner {
     /// The networks to check on each shared device; empty on a single-node router.
     fn networks_to_check(&mut self) -> NetworksByDevice {
-        let running = self.running.get_and_update();
+        let running = self.running.get_and_mark_seen();
         let located = self.site.find_router_and_node(&running.valid).ok();
         let Some((router, node)) = located.filter(|_| self.site.peer().is_some()) else {
             return NetworksByDevice::new();
@@ -134,10 +134,13 @@ impl LinkCheckPlanner {
                 (it.giid, network_check_plan(it, hosts, round))
             };
             let plans = device.network_interfaces.iter().map(plan);
-            (device.interface_name.clone(), plans.collect())
+            (device.linux_device_name.clone(), plans.collect())
         };
         let is_checked = |it: &&DeviceInterface| {
-            it.is_shared() && !self.unchecked_devices.contains(&it.interface_name)
+            it.is_shared()
+                && !self
+                    .devices_exempt_from_checks
+                    .contains(&it.linux_device_name)
         };
         let devices = node.device_interfaces.iter();
         devices.filter(is_checked).map(networks).collect()
@@ -160,6 +163,6 @@ fn network_check_plan(
         vlan: interface.vlan,
         source: plan::virtual_routers::advertisement_source_v4(interface)
             .unwrap_or(Ipv4Addr::UNSPECIFIED),
-        hosts: gateways.iter().chain(sample).copied().collect(),
+        hosts_to_probe: gateways.iter().chain(sample).copied().collect(),
     }
 }

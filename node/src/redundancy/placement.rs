@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use ha::measured::FaultImpact;
 use ha::placement::{
-    DRILL_DURATION, DRILL_RETURN_TIMEOUT, EffectivePriority, FailbackPolicy,
-    FirstGroupConnectivity, PeerReadiness, Placement, PlacementAction, PlacementFacts,
-    PlacementRequest,
+    ActiveRoleAction, DRILL_SWITCHBACK_TIMEOUT, EffectivePriority, FAILOVER_DRILL_DURATION,
+    FailbackPolicy, OperatorRoleRequest, PathToFirstRedundancyGroup, PeerReadiness,
+    SwitchoverDecider, SwitchoverInputs,
 };
 use ha::verdict::NodeFacts;
 use raft::ControlGroupHandle;
@@ -29,20 +29,20 @@ use crate::roles::switchover::{
 
 /// The interval between role placement evaluations while no decision is pending. The revert window and maintenance end
 /// without an event.
-const IDLE_INTERVAL: Duration = Duration::from_secs(1);
+const IDLE_EVALUATION_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval between role placement evaluations while a decision is pending. It is short because an isolated active
 /// node drops traffic.
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const PENDING_DECISION_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// After the peer releases the role for lost reachability, its status report may take this long to show the loss.
-const PEER_REPORT_DELAY: Duration = Duration::from_secs(5);
+const MAX_PEER_STATUS_REPORT_DELAY: Duration = Duration::from_secs(5);
 /// Maximum time between the two nodes detecting that a service has failed or recovered on both.
-const MAX_FAULT_DETECTION_GAP: Duration = Duration::from_secs(4);
+const MAX_PEER_FAULT_DETECTION_LAG: Duration = Duration::from_secs(4);
 
 /// A redundancy group's failback policy and next planned action, as shown to operators.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub(crate) struct PlacementStatus {
     pub(crate) policy: FailbackPolicy,
-    pub(crate) next_action: PlacementAction,
+    pub(crate) next_action: ActiveRoleAction,
 }
 
 /// The actor that decides which node should be active for one redundancy group, and starts the switchover.
@@ -55,7 +55,7 @@ pub(crate) struct PlacementTask {
     pub(crate) roles: GroupRoles,
     pub(crate) data_plane: forwarding::Handle,
     pub(crate) running: watch::Receiver<RunningConfig>,
-    pub(crate) verdict: watch::Receiver<HealthSnapshot>,
+    pub(crate) health: watch::Receiver<HealthSnapshot>,
     pub(crate) status_sender: watch::Sender<PlacementStatus>,
     pub(crate) inputs: WatchedInputs,
     pub(crate) state: PlacementState,
@@ -63,7 +63,7 @@ pub(crate) struct PlacementTask {
 
 #[derive(Default)]
 pub(crate) struct PlacementState {
-    machine: Placement,
+    machine: SwitchoverDecider,
     /// Whether the peer was isolated or missed advertisements, according to its last current report.
     is_peer_isolated: bool,
     revision: Option<Revision>,
@@ -84,23 +84,23 @@ impl Actor for PlacementTask {
     }
 
     async fn handle(&mut self, _: Event<InputChanged>, now: Instant) {
-        let affinity = self.group_affinity(now);
+        let affinity = self.connectivity_to_first_group(now);
         // During maintenance, or when split from the other groups, the role should move regardless of priorities.
         let should_yield =
-            self.is_in_maintenance(self.site.id) || affinity == FirstGroupConnectivity::Split;
-        self.role.redundancy.set_maintenance(should_yield);
-        let mut facts = self.placement_facts(&self.role.redundancy.status(), affinity);
+            self.is_in_maintenance(self.site.id) || affinity == PathToFirstRedundancyGroup::Split;
+        self.role.vrrp_handle.set_maintenance(should_yield);
+        let mut facts = self.placement_facts(&self.role.vrrp_handle.status(), affinity);
         // A takeover may have happened since `now` was read.
         let (now, revision) = (self.clock.now(), self.control.state().revision());
         let previous = self.state.revision.replace(revision);
         if previous.is_some_and(|it| it != revision) {
-            self.state.commit_settles_at = now + vrrp::CONFIG_SETTLE_TIME;
+            self.state.commit_settles_at = now + vrrp::CONFIG_CHANGE_GRACE_PERIOD;
         }
         // Just after a commit, the peer may lack fewer links only because it runs other interfaces.
         if let Some(theirs) = &mut facts.peer
             && now < self.state.commit_settles_at
         {
-            theirs.links_down = theirs.links_down.max(facts.local.links_down);
+            theirs.links_down = theirs.links_down.max(facts.local_priority.links_down);
         }
         let (policy, hold_time) = self.failback_policy();
         let machine = &mut self.state.machine;
@@ -116,42 +116,45 @@ impl Actor for PlacementTask {
             let outcome = self.role.hand_over(reason, SWITCHOVER_TIMEOUT).await;
             tracing::info!(?reason, ?outcome, "role released to the peer");
         }
-        self.state.evaluate_at = self.next_evaluation(next_action, now);
+        self.state.evaluate_at = self.next_evaluation_at(next_action, now);
     }
 }
 
 impl PlacementTask {
-    fn group_affinity(&mut self, now: Instant) -> FirstGroupConnectivity {
+    fn connectivity_to_first_group(&mut self, now: Instant) -> PathToFirstRedundancyGroup {
         if let Some(is_isolated) = self.has_peer_link_fault() {
             self.state.is_peer_isolated = is_isolated;
         }
-        let worked_at = self.data_plane.fabric().last_working_at();
+        let worked_at = self.data_plane.fabric().last_bidirectional_contact_at();
         let roles = &self.roles;
         match roles.is_first_group_unreachable(&self.role, worked_at, now) {
-            false => FirstGroupConnectivity::Connected,
-            true if self.state.is_peer_isolated => FirstGroupConnectivity::SplitPeerIsolated,
-            true => FirstGroupConnectivity::Split,
+            false => PathToFirstRedundancyGroup::Connected,
+            true if self.state.is_peer_isolated => PathToFirstRedundancyGroup::SplitPeerIsolated,
+            true => PathToFirstRedundancyGroup::Split,
         }
     }
 
     /// The time of the next placement evaluation if no input changes: the earliest time at which the decision can
     /// change.
-    fn next_evaluation(&self, next_action: PlacementAction, now: Instant) -> Instant {
-        let worked_at = self.data_plane.fabric().last_working_at();
+    fn next_evaluation_at(&self, next_action: ActiveRoleAction, now: Instant) -> Instant {
+        let worked_at = self.data_plane.fabric().last_bidirectional_contact_at();
         // A drill has the longest of the timers that start at a takeover.
-        let last = self.role.redundancy.status().last_transition;
-        let is_recent =
-            last.is_some_and(|it| now < it.decided_at + DRILL_DURATION + DRILL_RETURN_TIMEOUT);
-        let is_polling = next_action.is_pending()
+        let last = self.role.vrrp_handle.status().last_transition;
+        let is_recent = last.is_some_and(|it| {
+            now < it.decided_at + FAILOVER_DRILL_DURATION + DRILL_SWITCHBACK_TIMEOUT
+        });
+        let is_polling = next_action.is_switchover_imminent()
             || is_recent && self.role.is_active()
             || self.roles.is_fabric_down(worked_at, now);
         let interval = if is_polling {
-            POLL_INTERVAL
+            PENDING_DECISION_POLL_INTERVAL
         } else {
-            IDLE_INTERVAL
+            IDLE_EVALUATION_INTERVAL
         };
-        let hold_end = next_action.remaining_time().map(|left| now + left);
-        let fabric_timeout = self.roles.fabric_deadline(worked_at);
+        let hold_end = next_action
+            .remaining_hold_or_rate_limit_time()
+            .map(|left| now + left);
+        let fabric_timeout = self.roles.fabric_timeout_at(worked_at);
         [hold_end, Some(self.state.commit_settles_at), fabric_timeout]
             .into_iter()
             .flatten()
@@ -159,38 +162,38 @@ impl PlacementTask {
             .fold(self.clock.next_tick(interval), Instant::min)
     }
 
-    fn log_next_action(&self, next_action: PlacementAction) {
+    fn log_next_action(&self, next_action: ActiveRoleAction) {
         match next_action {
-            PlacementAction::JoinFirstGroup => {
+            ActiveRoleAction::JoinFirstGroup => {
                 tracing::warn!(event = "fabric", group = %self.role.name, "{next_action}");
             }
-            PlacementAction::StayIsolated | PlacementAction::CannotJoinFirstGroup => {
+            ActiveRoleAction::StayIsolated | ActiveRoleAction::CannotJoinFirstGroup => {
                 tracing::warn!(event = "cut-off", "{next_action}");
             }
-            PlacementAction::RateLimited(_) => {
+            ActiveRoleAction::RateLimited(_) => {
                 tracing::warn!(event = "revert-held", "{next_action}");
             }
-            PlacementAction::NoAction
-            | PlacementAction::StayByPolicy
-            | PlacementAction::StayByRequest
-            | PlacementAction::AwaitConfirmation
-            | PlacementAction::AwaitReadiness
-            | PlacementAction::AwaitHoldTime(_)
-            | PlacementAction::AwaitOperator
-            | PlacementAction::AwaitWindow
-            | PlacementAction::SwitchOver
-            | PlacementAction::OfferToSilentPeer
-            | PlacementAction::Revert => tracing::debug!(node = self.site.node, "{next_action}"),
+            ActiveRoleAction::NoAction
+            | ActiveRoleAction::StayByPolicy
+            | ActiveRoleAction::StayByRequest
+            | ActiveRoleAction::AwaitConfirmation
+            | ActiveRoleAction::AwaitReadiness
+            | ActiveRoleAction::AwaitHoldTime(_)
+            | ActiveRoleAction::AwaitOperator
+            | ActiveRoleAction::AwaitWindow
+            | ActiveRoleAction::SwitchOver
+            | ActiveRoleAction::OfferToSilentPeer
+            | ActiveRoleAction::Revert => tracing::debug!(node = self.site.node, "{next_action}"),
         }
     }
 
     /// Whether the peer is isolated or misses advertisements on a network of this redundancy group; `None` without a
     /// current report from it.
     fn has_peer_link_fault(&self) -> Option<bool> {
-        let pair = self.verdict.get().pair.clone()?;
+        let pair = self.health.get().pair.clone()?;
         let peer_facts = pair.peer.as_ref()?.report.as_ref()?;
         let group = pair.groups.iter().find(|it| it.name == self.role.name);
-        let mut isolated = peer_facts.isolation_faults();
+        let mut isolated = peer_facts.links_where_only_peer_gets_replies();
         if isolated.any(|fault| group.is_some_and(|it| it.interfaces.contains(&fault.link))) {
             return Some(true);
         }
@@ -200,7 +203,7 @@ impl PlacementTask {
         let mut devices = plan::redundancy::member_devices(group, there);
         Some(devices.any(|device| {
             let mut missing = peer_facts.missing_adverts_on.iter();
-            missing.any(|it| it.as_str() == device.interface_name)
+            missing.any(|it| it.as_str() == device.linux_device_name)
         }))
     }
 
@@ -222,9 +225,9 @@ impl PlacementTask {
     fn placement_facts(
         &self,
         status: &GroupStatus,
-        affinity: FirstGroupConnectivity,
-    ) -> PlacementFacts {
-        let verdict = self.verdict.get();
+        path_to_first_redundancy_group: PathToFirstRedundancyGroup,
+    ) -> SwitchoverInputs {
+        let verdict = self.health.get();
         // Use only the peer's current report: after an outage it may have restarted with empty tables.
         let peer = verdict.pair.as_ref().and_then(|pair| pair.peer.as_ref());
         let peer_facts = peer.and_then(|peer| peer.report.as_ref());
@@ -241,7 +244,7 @@ impl PlacementTask {
         let is_isolated = interfaces.any(|it| status.link_checks.is_isolated(it));
         let had_for = active_since.map(|since| self.clock.now() - since);
         let is_report_pending = switchover_reason == Some(SwitchoverReason::OutOfReach)
-            && had_for < Some(PEER_REPORT_DELAY);
+            && had_for < Some(MAX_PEER_STATUS_REPORT_DELAY);
         let judgement = &verdict.verdict_report;
         let peer_readiness = match (switchover_target(status), peer_facts) {
             (Err(_), _) => PeerReadiness::Unavailable,
@@ -256,42 +259,45 @@ impl PlacementTask {
             }
             (Ok(_), Some(_) | None) => PeerReadiness::CanForward,
         };
-        PlacementFacts {
+        SwitchoverInputs {
             active_since,
-            local: local_priority(status),
+            local_priority: local_priority(status),
             peer: peer_priority(status),
             peer_configured_priority: self.peer_base_priority(),
             peer_readiness,
-            peer_detection_delay: service.map_or(status.peer_detection_lag, |_| {
-                status.peer_detection_lag.max(MAX_FAULT_DETECTION_GAP)
+            peer_loss_detection_time: service.map_or(status.peer_failure_detection_lag, |_| {
+                status
+                    .peer_failure_detection_lag
+                    .max(MAX_PEER_FAULT_DETECTION_LAG)
             }),
-            fault: is_isolated.then_some(FaultImpact::Essential).or(service),
-            request: self.operator_request(switchover_reason, active_since),
+            worst_local_fault: is_isolated.then_some(FaultImpact::Essential).or(service),
+            operator_request: self.operator_role_request(switchover_reason, active_since),
             peer_has_full_reachability: !is_report_pending
                 && peer_facts.is_some_and(|peer_facts| {
                     peer_facts.neighbors_lost.is_empty()
                         && peer_facts.conditions_failed.is_empty()
                         && peer_facts.missing_adverts_on.is_empty()
                 }),
-            in_maintenance: judgement.is_maintenance() || status.is_config_change_recent,
+            is_router_in_maintenance: judgement.reports_maintenance()
+                || status.is_config_change_recent,
             is_node_in_maintenance: self.is_in_maintenance(self.site.id),
-            affinity,
+            path_to_first_redundancy_group,
             utc_hour: u8::try_from(self.clock.unix_millis() / 3_600_000 % 24).unwrap_or(0),
         }
     }
 
     /// The operator's placement request, derived from maintenance of the peer and the reason for the last switchover.
-    fn operator_request(
+    fn operator_role_request(
         &self,
         switchover_reason: Option<SwitchoverReason>,
         active_since: Option<Instant>,
-    ) -> PlacementRequest {
+    ) -> OperatorRoleRequest {
         let peer = self.site.peer();
         if peer.is_some_and(|peer| self.is_in_maintenance(peer.id)) {
-            return PlacementRequest::StayTemporarily;
+            return OperatorRoleRequest::StayTemporarily;
         }
         let had_for = active_since.map(|since| self.clock.now() - since);
-        PlacementRequest::from_switchover(switchover_reason, had_for.unwrap_or_default())
+        OperatorRoleRequest::from_switchover(switchover_reason, had_for.unwrap_or_default())
     }
 
     /// The peer's configured priority, without penalties.
@@ -318,7 +324,7 @@ impl PlacementTask {
         let Some(there) = other_node(router, here) else {
             return false;
         };
-        let neighbors = status.weighted_neighbors();
+        let neighbors = status.neighbors_affecting_priority();
         let lost = neighbors.filter(|neighbor| neighbor.reachability == NeighborReachability::Lost);
         let members = status.members.iter();
         let unusable = members.filter(|it| !it.link_up || status.link_checks.is_isolated(it.giid));
@@ -329,7 +335,7 @@ impl PlacementTask {
         let mut missing = peer_facts.missing_adverts_on.iter();
         let is_of_group = |link| {
             let mut members = status.members.iter();
-            members.any(|member| member.interfaces.contains(&link))
+            members.any(|member| member.device_interfaces.contains(&link))
         };
         let is_excused = missing.all(|device| {
             let link = link_id_by_device_name(there, device.as_str());
@@ -347,7 +353,7 @@ impl PlacementTask {
 pub(crate) fn local_priority(status: &GroupStatus) -> EffectivePriority {
     EffectivePriority {
         priority: status.priority,
-        penalty: status.penalty,
+        tracking_penalty: status.priority_penalty,
         links_down: status.links_down(),
     }
 }
@@ -356,7 +362,7 @@ pub(crate) fn local_priority(status: &GroupStatus) -> EffectivePriority {
 pub(crate) fn peer_priority(status: &GroupStatus) -> Option<EffectivePriority> {
     status.peer.map(|peer| EffectivePriority {
         priority: peer.priority,
-        penalty: peer.penalty,
+        tracking_penalty: peer.priority_penalty,
         links_down: peer.links_down(),
     })
 }

@@ -2,7 +2,7 @@
 //!
 //! Raft elections depend on these events, so this actor never waits for a quorum, a queue or the disk.
 
-use ha::{ActiveRoleExit, Failover, Timeline};
+use ha::{ActiveRoleExit, Failover, FailoverHistory};
 use raft::ControlGroupHandle;
 use runtime::{Actor, Mailbox, actor, watch};
 use types::{Epoch, GroupId, Instant, PeerState};
@@ -18,14 +18,16 @@ use crate::roles::switchover::GroupRole;
 /// consumer is stuck.
 pub(crate) const EVENT_QUEUE_CAPACITY: usize = 256;
 
-const _: () = assert!(vrrp::PEER_ALIVE_TIMEOUT.as_nanos() <= raft::MAX_DETECTION_TIME.as_nanos());
+const _: () = assert!(
+    vrrp::PEER_ALIVE_TIMEOUT.as_nanos() <= raft::MAX_PEER_FAILURE_DETECTION_TIME.as_nanos()
+);
 
 /// The epoch and the time at which the data plane forwarded its first packet after a takeover.
-pub(crate) type FirstPacket = (Epoch, Instant);
+pub(crate) type FirstForwardedPacketTime = (Epoch, Instant);
 
-pub(crate) enum RoleMessage {
+pub(crate) enum RoleEventHandlerMessage {
     Heartbeat(Event),
-    FirstPacket(FirstPacket),
+    FirstForwardedPacketTime(FirstForwardedPacketTime),
 }
 
 /// Handles the events of one redundancy group's heartbeat thread.
@@ -34,33 +36,36 @@ pub(crate) struct RoleEventHandler {
     pub(crate) group: GroupRole,
     pub(crate) roles: GroupRoles,
     pub(crate) control: ControlGroupHandle,
-    pub(crate) events: Mailbox<Event>,
+    pub(crate) heartbeat_events: Mailbox<Event>,
     pub(crate) data_plane: forwarding::Handle,
-    pub(crate) first_packets: Mailbox<FirstPacket>,
-    pub(crate) timeline: watch::Sender<Timeline>,
+    pub(crate) first_forwarded_packet_times: Mailbox<FirstForwardedPacketTime>,
+    pub(crate) failover_timeline: watch::Sender<FailoverHistory>,
     pub(crate) event_log: RoleEventLog,
     /// The epoch in which this node is active; `None` on standby.
     pub(crate) active_epoch: watch::Sender<Option<Epoch>>,
 }
 
 impl Actor for RoleEventHandler {
-    type Message = RoleMessage;
+    type Message = RoleEventHandlerMessage;
 
-    async fn receive(&mut self) -> Option<RoleMessage> {
+    async fn receive(&mut self) -> Option<RoleEventHandlerMessage> {
         // Cancel safe: a message is consumed only when its branch completes.
         tokio::select! {
-            event = self.events.next() => event.map(RoleMessage::Heartbeat),
-            Some(first) = self.first_packets.next() => Some(RoleMessage::FirstPacket(first)),
+            event = self.heartbeat_events.next() => event.map(RoleEventHandlerMessage::Heartbeat),
+            Some(first) = self.first_forwarded_packet_times.next() => Some(RoleEventHandlerMessage::FirstForwardedPacketTime(first)),
         }
     }
 
-    async fn handle(&mut self, event: actor::Event<RoleMessage>, _: Instant) {
+    async fn handle(&mut self, event: actor::Event<RoleEventHandlerMessage>, _: Instant) {
         match event {
-            actor::Event::Message(RoleMessage::Heartbeat(event)) => {
+            actor::Event::Message(RoleEventHandlerMessage::Heartbeat(event)) => {
                 self.handle_heartbeat_event(event);
             }
-            actor::Event::Message(RoleMessage::FirstPacket((epoch, at))) => {
-                self.timeline
+            actor::Event::Message(RoleEventHandlerMessage::FirstForwardedPacketTime((
+                epoch,
+                at,
+            ))) => {
+                self.failover_timeline
                     .send_modify(|it| it.record_first_packet(epoch, at));
             }
             actor::Event::Started | actor::Event::Deadline => {}
@@ -69,7 +74,7 @@ impl Actor for RoleEventHandler {
 
     /// Handles the heartbeat thread's remaining events, including its last transition after the shutdown signal.
     async fn stop(mut self) {
-        while let Some(event) = self.events.next().await {
+        while let Some(event) = self.heartbeat_events.next().await {
             self.handle_heartbeat_event(event);
         }
         self.control.set_peer_alive(false);
@@ -122,7 +127,7 @@ impl RoleEventHandler {
                 if self.group.id != GroupId::First => {}
             Event::HaLink { name, up, rtt } => tracing::info!(%name, up, ?rtt, "HA link"),
             Event::FailedPeerAddresses(ends) => {
-                self.data_plane.fabric().set_dead_links(&ends);
+                self.data_plane.fabric().set_dead_ha_links(&ends);
                 self.control.set_unreachable_addresses(ends);
             }
             Event::Lateness { delay, at } => {
@@ -134,7 +139,7 @@ impl RoleEventHandler {
     /// Reports the peer's liveness to Raft, and wakes the other actors.
     fn handle_status_change(&self) {
         if self.group.id == GroupId::First {
-            let status = self.group.redundancy.status();
+            let status = self.group.vrrp_handle.status();
             let peer = status.peer.filter(|_| status.is_peer_alive);
             let is_alive = peer.is_some_and(|it| it.state != PeerState::Initialize);
             self.control.set_peer_alive(is_alive);
@@ -144,9 +149,12 @@ impl RoleEventHandler {
 
     fn handle_transition(&self, transition: Transition) {
         let (from, to, epoch) = (transition.from, transition.to, transition.epoch);
-        let status = self.group.redundancy.status();
-        let cause =
-            format::describe_cause(transition.cause, &self.site, (&status, &self.data_plane));
+        let status = self.group.vrrp_handle.status();
+        let cause = format::describe_transition_cause(
+            transition.cause,
+            &self.site,
+            (&status, &self.data_plane),
+        );
         let cause = match transition.dual_active {
             Some(report) => format!("{report}: {cause}"),
             None => cause,
@@ -162,7 +170,7 @@ impl RoleEventHandler {
                     reason: format::failover_reason(&transition),
                     decided_at: transition.decided_at,
                 };
-                self.timeline
+                self.failover_timeline
                     .send_modify(|it| it.record_role_exit(departure));
             }
             return;
@@ -176,15 +184,18 @@ impl RoleEventHandler {
             epoch,
             cause,
             reason,
-            last_heard: resigned.or(transition.last_seen_at),
+            last_heard: resigned.or(transition.active_last_seen_at),
             detected: transition.detected_at,
             decided: transition.decided_at,
-            programmed: transition.fence_changed_at.unwrap_or(transition.decided_at),
-            announced: transition.announced_at,
+            programmed: transition
+                .forwarding_toggled_at
+                .unwrap_or(transition.decided_at),
+            announced: transition.first_announcement_sent_at,
             first_packet: None,
             sessions: self.data_plane.status().counters().sessions,
         };
-        self.timeline.send_modify(|it| it.record_takeover(takeover));
+        self.failover_timeline
+            .send_modify(|it| it.record_takeover(takeover));
     }
 
     /// Records that this node stays active in a newer epoch, in the event log and the failover timeline.
@@ -207,6 +218,7 @@ impl RoleEventHandler {
             first_packet: None,
             sessions: self.data_plane.status().counters().sessions,
         };
-        self.timeline.send_modify(|it| it.record_takeover(takeover));
+        self.failover_timeline
+            .send_modify(|it| it.record_takeover(takeover));
     }
 }

@@ -14,8 +14,8 @@ use vrrp::{NeighborPenaltyInput, NeighborTracker, PriorityPenalty};
 
 use crate::configuration::running::RunningConfig;
 use crate::health::HealthSnapshot;
-use crate::health::conditions::ConditionStatus;
-use crate::health::measured::ServiceReport;
+use crate::health::conditions::TrackedConditionStatus;
+use crate::health::measured::ServiceHealthReport;
 use crate::process::inputs::{InputChanged, WatchedInputs};
 use crate::process::site::NodeIdentity;
 use crate::roles::GroupRoles;
@@ -26,9 +26,9 @@ use crate::routing;
 const FAST_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const SLOW_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The maximum time between the two nodes' routing sessions coming up when an upstream router returns.
-const MAX_ROUTING_RECONNECT_GAP: Duration = Duration::from_secs(5);
+const MAX_PEER_ROUTING_RECOVERY_LAG: Duration = Duration::from_secs(5);
 /// Time allowed for a crashed daemon to restart before its service lowers the active node's priority.
-const DAEMON_RESTART_GRACE: Duration = Duration::from_millis(1_400);
+const DAEMON_RESTART_GRACE_PERIOD: Duration = Duration::from_millis(1_400);
 /// The kernel truncates process names to this many bytes.
 const MAX_PROCESS_NAME_BYTES: usize = 15;
 
@@ -39,17 +39,17 @@ pub(crate) struct ConditionTracker {
     pub(crate) roles: GroupRoles,
     pub(crate) data_plane: forwarding::Handle,
     pub(crate) running: watch::Receiver<RunningConfig>,
-    pub(crate) verdict: watch::Receiver<HealthSnapshot>,
+    pub(crate) health: watch::Receiver<HealthSnapshot>,
     pub(crate) routing: watch::Receiver<routing::RoutingSnapshot>,
-    pub(crate) services: watch::Receiver<ServiceReport>,
-    pub(crate) statuses: watch::Sender<Vec<ConditionStatus>>,
+    pub(crate) service_fault_report: watch::Receiver<ServiceHealthReport>,
+    pub(crate) condition_statuses: watch::Sender<Vec<TrackedConditionStatus>>,
     pub(crate) inputs: WatchedInputs,
     /// The tracked conditions of each redundancy group, in group order.
     pub(crate) trackers_by_group: Vec<ConditionTrackers>,
     /// Since when any service has been failing; `None` if all work.
-    pub(crate) failing_since: Option<Instant>,
+    pub(crate) service_failing_since: Option<Instant>,
     /// When a failing service's restart grace period ends, and its penalty applies.
-    pub(crate) recheck_at: Option<Instant>,
+    pub(crate) restart_grace_ends_at: Option<Instant>,
 }
 
 /// The tracked conditions of one redundancy group, each with its debouncing state.
@@ -66,13 +66,15 @@ impl Actor for ConditionTracker {
         let trackers = self.trackers_by_group.iter().flatten();
         let polled = trackers.filter(|(condition, tracker)| needs_polling(condition, tracker));
         let polls = polled.map(|(_, tracker)| tracker.next_probe_at());
-        polls.chain(self.recheck_at).min()
+        polls.chain(self.restart_grace_ends_at).min()
     }
 
     async fn handle(&mut self, _: Event<InputChanged>, now: Instant) {
-        let services = self.service_penalty(now);
-        let grace_end = self.failing_since.map(|it| it + DAEMON_RESTART_GRACE);
-        self.recheck_at = grace_end.filter(|at| *at > now);
+        let services = self.failed_service_penalty(now);
+        let grace_end = self
+            .service_failing_since
+            .map(|it| it + DAEMON_RESTART_GRACE_PERIOD);
+        self.restart_grace_ends_at = grace_end.filter(|at| *at > now);
         let (running, mut found) = (self.running.get(), Vec::new());
         let mut groups = std::mem::take(&mut self.trackers_by_group);
         if let Ok(here) = self.site.find_router_and_node(&running.valid) {
@@ -82,20 +84,20 @@ impl Actor for ConditionTracker {
             }
             self.trackers_by_group = groups;
         }
-        self.statuses.send_if_changed(found);
+        self.condition_statuses.send_if_changed(found);
     }
 }
 
 impl ConditionTracker {
     /// The priority penalty for failed services. It is zero on a single-node router, which cannot compare its services
     /// with another router's.
-    fn service_penalty(&mut self, now: Instant) -> PriorityPenalty {
-        let weight = ha::measured::fault_penalty(&self.services.get().faults);
+    fn failed_service_penalty(&mut self, now: Instant) -> PriorityPenalty {
+        let weight = ha::measured::fault_penalty(&self.service_fault_report.get().faults);
         let mut penalty = PriorityPenalty::default();
         let is_failing = weight > 0 && self.site.peer().is_some();
-        self.failing_since = is_failing.then(|| self.failing_since.unwrap_or(now));
-        match self.failing_since {
-            Some(since) if now - since >= DAEMON_RESTART_GRACE => penalty.lost = weight,
+        self.service_failing_since = is_failing.then(|| self.service_failing_since.unwrap_or(now));
+        match self.service_failing_since {
+            Some(since) if now - since >= DAEMON_RESTART_GRACE_PERIOD => penalty.lost = weight,
             Some(_) => penalty.doubtful = weight,
             None => {}
         }
@@ -108,7 +110,7 @@ impl ConditionTracker {
         here: (&Router, &Node),
         trackers: &mut ConditionTrackers,
         services: PriorityPenalty,
-    ) -> Vec<ConditionStatus> {
+    ) -> Vec<TrackedConditionStatus> {
         let (mut before, mut found) = (std::mem::take(trackers), Vec::new());
         for (condition, weight) in applicable_conditions(role, here) {
             let now = self.clock.now();
@@ -120,7 +122,7 @@ impl ConditionTracker {
             // A paused tracker is polled at once, so that it does not miss the event of a failure.
             let is_paused = !needs_polling(condition, &tracker);
             if is_paused {
-                tracker.skip_probes(now);
+                tracker.count_skipped_probes_as_answered(now);
             }
             if is_paused || tracker.next_probe_at() <= now {
                 tracker.on_probe_sent(now);
@@ -132,10 +134,10 @@ impl ConditionTracker {
                     tracker.mark_lost();
                 }
             }
-            found.push(ConditionStatus {
+            found.push(TrackedConditionStatus {
                 group: role.name.clone(),
                 name: condition_name(condition),
-                penalty_input: NeighborPenaltyInput {
+                priority_penalty_input: NeighborPenaltyInput {
                     reachability: tracker.reachability(),
                     is_reachability_uncertain: tracker.is_reachability_uncertain(),
                     weight: *weight,
@@ -146,9 +148,10 @@ impl ConditionTracker {
         for found in &found {
             self.log_change(found);
         }
-        let penalty = PriorityPenalty::from_neighbors(found.iter().map(|it| it.penalty_input));
-        role.redundancy
-            .set_penalty(penalty.saturating_add(services));
+        let penalty =
+            PriorityPenalty::from_neighbors(found.iter().map(|it| it.priority_penalty_input));
+        role.vrrp_handle
+            .set_non_neighbor_priority_penalty(penalty.saturating_add(services));
         found
     }
 
@@ -159,16 +162,17 @@ impl ConditionTracker {
         node: &Node,
     ) -> bool {
         match condition {
-            TrackedCondition::Routing => self.routing.get().is_ready,
+            TrackedCondition::Routing => self.routing.get().has_routes_for_takeover,
             TrackedCondition::Sessions => {
-                role.is_active() || self.verdict.get().assessment.has_sessions_and_config()
+                role.is_active() || self.health.get().assessment.has_sessions_and_config()
             }
             TrackedCondition::Interface(tracked) => {
                 let mut devices = node.device_interfaces.iter();
                 let device = devices.find(|it| it.name == tracked.device_interface);
                 let mut up = self.data_plane.interfaces().list();
                 up.retain(|interface| interface.link.oper_up);
-                device.is_some_and(|device| up.iter().any(|it| it.device == device.interface_name))
+                device
+                    .is_some_and(|device| up.iter().any(|it| it.device == device.linux_device_name))
             }
             TrackedCondition::Process(name) => {
                 // Reading the `/proc` entries of other processes may block.
@@ -179,13 +183,16 @@ impl ConditionTracker {
         }
     }
 
-    fn log_change(&self, found: &ConditionStatus) {
+    fn log_change(&self, found: &TrackedConditionStatus) {
         let (group, name) = (&found.group, &found.name);
-        let (reachability, before) = (found.penalty_input.reachability, self.statuses.get());
+        let (reachability, before) = (
+            found.priority_penalty_input.reachability,
+            self.condition_statuses.get(),
+        );
         let before = before
             .iter()
             .find(|it| (&it.group, &it.name) == (group, name));
-        if before.is_some_and(|before| before.penalty_input.reachability != reachability) {
+        if before.is_some_and(|before| before.priority_penalty_input.reachability != reachability) {
             tracing::warn!(event = "condition", %group, "tracked {name} is {reachability}");
         }
     }
@@ -202,8 +209,10 @@ fn applicable_conditions<'a>(
     (router, node): (&'a Router, &'a Node),
 ) -> Vec<&'a (TrackedCondition, u8)> {
     let group = role.group_config(router);
-    let group = group.filter(|_| role.redundancy.status().priority != Vrrp::OWNER_PRIORITY);
-    let all = group.into_iter().flat_map(|group| &group.conditions);
+    let group = group.filter(|_| role.vrrp_handle.status().priority != Vrrp::OWNER_PRIORITY);
+    let all = group
+        .into_iter()
+        .flat_map(|group| &group.tracked_condition_penalties);
     all.filter(|(condition, _)| match condition {
         TrackedCondition::Routing => router.protocols.is_some(),
         TrackedCondition::Sessions => router.nodes.len() > 1,
@@ -214,10 +223,10 @@ fn applicable_conditions<'a>(
 }
 
 fn new_tracker(condition: &TrackedCondition, router: &Router, now: Instant) -> NeighborTracker {
-    let placement = router.protocols.as_ref().map(|it| it.placement);
+    let placement = router.protocols.as_ref().map(|it| it.daemon_placement);
     let (interval, skew) = match condition {
         TrackedCondition::Routing if placement == Some(RoutingPlacement::Both) => {
-            (SLOW_POLL_INTERVAL, MAX_ROUTING_RECONNECT_GAP)
+            (SLOW_POLL_INTERVAL, MAX_PEER_ROUTING_RECOVERY_LAG)
         }
         TrackedCondition::Routing | TrackedCondition::Sessions | TrackedCondition::Interface(_) => {
             (FAST_POLL_INTERVAL, Duration::ZERO)

@@ -16,26 +16,28 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-use raft::{MemberRole, StateGroup};
+use raft::{MemberRole, StateGroupHandle};
 use runtime::{Clock, watch};
 use types::{Instant, PeerState, SwitchoverReason};
 
 use super::drift::DriftStatus;
 use crate::roles::switchover::{GroupRole, SWITCHOVER_TIMEOUT, switchover_target};
 
-/// The environment variable that passes the time of a resync restart, in Unix milliseconds, to the new process.
+/// The environment variable that tells the new process when the old one restarted itself because its replicated state
+/// had diverged. The value is in Unix milliseconds.
 const RESTART_TIME_ENV_VAR: &str = "TANDEM_BEGAN_ANEW";
-/// Minimum time between two resync restarts. A divergence that recurs sooner needs an operator.
+/// The minimum time between two restarts that are caused by diverged replicated state. A divergence that recurs sooner
+/// needs an operator.
 const MIN_RESTART_INTERVAL_MS: u64 = 24 * 3_600_000;
 /// The number of state checksum mismatches with the peer, without a role change in between, that confirm a divergence.
-const REQUIRED_MISMATCHES: u32 = 3;
+const MISMATCHES_UNTIL_DIVERGED: u32 = 3;
 /// A voter counts as unreachable after this long without a message, which makes a restart of this node unsafe.
 const VOTER_UNREACHABLE_AFTER: Duration = Duration::from_secs(2);
 
 /// The replicated state has diverged, and the process must restart.
 #[derive(Debug, thiserror::Error)]
 #[error("replicated session state differs from peer")]
-pub(crate) struct Diverged {
+pub(crate) struct StateDivergedError {
     at_unix_ms: u64,
 }
 
@@ -45,8 +47,8 @@ pub(crate) struct DivergenceMonitor {
     /// The first redundancy group, whose role decides which node restarts on a divergence. `None` on a router without
     /// shared addresses, where no other node could forward meanwhile.
     pub(crate) role: Option<GroupRole>,
-    pub(crate) state: StateGroup,
-    pub(crate) drift: watch::Receiver<DriftStatus>,
+    pub(crate) state: StateGroupHandle,
+    pub(crate) session_drift: watch::Receiver<DriftStatus>,
 }
 
 /// The state mismatches with the peer that were counted since the last role change.
@@ -76,7 +78,7 @@ impl MismatchCounter {
             return false;
         }
         self.mismatches += u32::from(is_new);
-        is_new && self.mismatches >= REQUIRED_MISMATCHES
+        is_new && self.mismatches >= MISMATCHES_UNTIL_DIVERGED
     }
 }
 
@@ -92,13 +94,13 @@ const fn choose_action(is_active: bool, [here, there]: [bool; 2]) -> DivergenceA
 
 impl DivergenceMonitor {
     /// Waits until a divergence requires this process to restart. Cancel safe.
-    pub(crate) async fn wait_for_divergence(&mut self) -> Diverged {
+    pub(crate) async fn wait_for_divergence(&mut self) -> StateDivergedError {
         let mut evidence = MismatchCounter::default();
         let Some(role) = self.role.clone() else {
             return std::future::pending().await;
         };
         loop {
-            if self.drift.changed().await.is_err() {
+            if self.session_drift.changed().await.is_err() {
                 // The auditor has stopped because the process is exiting.
                 return std::future::pending().await;
             }
@@ -111,10 +113,10 @@ impl DivergenceMonitor {
                         event = "drift",
                         "replicated session state differs from peer; restarting to resync"
                     );
-                    return Diverged { at_unix_ms };
+                    return StateDivergedError { at_unix_ms };
                 }
                 DivergenceAction::SwitchOver
-                    if switchover_target(&role.redundancy.status()).is_ok() =>
+                    if switchover_target(&role.vrrp_handle.status()).is_ok() =>
                 {
                     tracing::error!(
                         event = "drift",
@@ -129,13 +131,13 @@ impl DivergenceMonitor {
     }
 
     fn next_action(&mut self, evidence: &mut MismatchCounter) -> DivergenceAction {
-        let status = self.drift.get_and_update();
+        let status = self.session_drift.get_and_mark_seen();
         let Some(peer) = status.peer() else {
             return DivergenceAction::Wait;
         };
         let is_active = self.role.as_ref().is_some_and(GroupRole::is_active);
-        let agrees = peer.state_matches == Some(true);
-        if evidence.record(is_active, peer.mismatch_at, agrees) {
+        let agrees = peer.committed_table_matches == Some(true);
+        if evidence.record(is_active, peer.last_table_mismatch_at, agrees) {
             let miscounted = [&status.stats, &peer.report.drift].map(|it| it.is_corrupt);
             choose_action(is_active, miscounted)
         } else {
@@ -145,14 +147,14 @@ impl DivergenceMonitor {
 
     /// Whether this node can restart safely: the peer is active, and all voters that it needs meanwhile are reachable.
     fn can_restart_safely(&self, role: &GroupRole) -> bool {
-        let peer = role.redundancy.status().peer;
+        let peer = role.vrrp_handle.status().peer;
         let serves = peer.is_some_and(|peer| peer.state == PeerState::Active);
         let state = self.state.status();
         let mut members = state.members.iter();
         let lacks_vote = members.any(|it| {
             it.role == MemberRole::Voter && it.last_seen_ago > Some(VOTER_UNREACHABLE_AFTER)
         });
-        serves && role.gate.epoch().is_none() && !lacks_vote
+        serves && role.epoch_gate.epoch().is_none() && !lacks_vote
     }
 }
 
@@ -162,7 +164,7 @@ fn restarted_recently(now_unix_ms: u64) -> bool {
     began_at.is_some_and(|began_at| now_unix_ms.saturating_sub(began_at) < MIN_RESTART_INTERVAL_MS)
 }
 
-impl Diverged {
+impl StateDivergedError {
     /// Replaces this process with the same program and arguments (`exec`). Returns only on failure.
     pub(crate) fn exec_self(&self) -> io::Error {
         // An upgrade may have replaced the executable file.

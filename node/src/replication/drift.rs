@@ -15,8 +15,8 @@ use std::time::Duration;
 
 use forwarding::RepairCounts;
 use ha::drift::{
-    DifferenceCounts, DifferingSession, DigestConsistency, TableEquality, find_differing_sessions,
-    is_ready_for_recheck,
+    DifferenceCounts, DifferingSession, DigestTiming, TableEquality, find_differing_sessions,
+    have_in_flight_changes_arrived,
 };
 use ha::report::{CommittedTable, DirectionStats, DriftStats, MAX_REPORT_AGE, StatusReport};
 use raft::{Cluster, Health};
@@ -24,7 +24,7 @@ use raft_state::StateGeneration;
 use runtime::actor::Event;
 use runtime::{Actor, Clock, MailboxSender, Shutdown, watch};
 use tokio::sync::oneshot;
-use types::{DIGEST_SHARDS, Instant, SessionTableDigest, ShardSet};
+use types::{DIGEST_SHARD_COUNT, Instant, SessionTableDigest, ShardSet};
 
 use super::install::{AuditRequest, AuditResult};
 use super::publish;
@@ -35,7 +35,7 @@ pub(crate) use audit_state::AuditState;
 const AUDIT_INTERVAL: Duration = Duration::from_secs(1);
 /// Session repairs are suspended for this long after a change of role or state generation, because both nodes are
 /// republishing sessions then.
-const REPAIR_HOLDOFF: Duration = Duration::from_secs(5);
+const REPAIR_PAUSE_AFTER_ROLE_CHANGE: Duration = Duration::from_secs(5);
 /// Timeout for one audit. The request may queue behind the installation of a million sessions on a standby, or behind a
 /// session processor that hangs in a device driver.
 const AUDIT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -48,16 +48,15 @@ pub(crate) struct DriftStatus {
     /// The differences and repairs between this node's session processors and the committed table.
     pub(crate) stats: DriftStats,
     /// The log position and checksums of the committed session table.
-    pub(crate) committed: CommittedTable,
+    pub(crate) committed_table: CommittedTable,
     pub(crate) installed_digest: SessionTableDigest,
     /// Replication statistics for changes published to the state group.
-    pub(crate) outbound: DirectionStats,
+    pub(crate) outbound_replication: DirectionStats,
     /// Replication statistics for changes received from the state group.
-    pub(crate) inbound: DirectionStats,
-    /// The number of session changes refused or dropped in the last minute.
-    pub(crate) recently_refused: u64,
+    pub(crate) inbound_replication: DirectionStats,
+    pub(crate) changes_refused_last_minute: u64,
     /// The number of sessions ended because both nodes had allocated the same NAT ports.
-    pub(crate) nat_collisions: u64,
+    pub(crate) nat_port_collisions: u64,
     /// The time of the last session table audit; `None` before the first.
     pub(crate) audited_at: Option<Instant>,
     peer: Option<PeerStatus>,
@@ -65,7 +64,7 @@ pub(crate) struct DriftStatus {
 
 impl DriftStatus {
     /// The peer's last status report, if it came from this `peer` and not from a former one.
-    pub(crate) fn status_of(&self, peer: Option<&Peer>) -> Option<&PeerStatus> {
+    pub(crate) fn status_of_peer(&self, peer: Option<&Peer>) -> Option<&PeerStatus> {
         self.peer().filter(|status| Some(&status.peer) == peer)
     }
 
@@ -75,13 +74,13 @@ impl DriftStatus {
 
     fn record_nat_collisions(&mut self, sessions: u64) {
         // The counter restarts from zero when the session processors restart.
-        if sessions > self.nat_collisions {
+        if sessions > self.nat_port_collisions {
             tracing::warn!(
-                sessions = sessions - self.nat_collisions,
+                sessions = sessions - self.nat_port_collisions,
                 "sessions ended: both nodes allocated the same NAT ports during a partition"
             );
         }
-        self.nat_collisions = sessions;
+        self.nat_port_collisions = sessions;
     }
 
     /// Whether `peer` has yet to join this `generation` (lifetime of the state Raft group), or to republish the
@@ -92,7 +91,7 @@ impl DriftStatus {
         generation: u64,
         now: Instant,
     ) -> bool {
-        let peer = self.status_of(peer).filter(|peer| peer.is_fresh(now));
+        let peer = self.status_of_peer(peer).filter(|peer| peer.is_fresh(now));
         let facts = peer.map(|peer| &peer.report.facts);
         facts.is_some_and(|facts| facts.generation != generation || facts.republish_backlog > 0)
     }
@@ -105,11 +104,11 @@ pub(crate) struct PeerStatus {
     pub(crate) report: Arc<StatusReport>,
     pub(crate) received_at: Instant,
     /// How the peer's installed tables compare with this node's committed table.
-    pub(crate) table_equality: TableEquality,
+    pub(crate) installed_table_equality: TableEquality,
     /// Whether the peer's committed table matches the local one; `None` until both were compared at the same log index.
-    pub(crate) state_matches: Option<bool>,
+    pub(crate) committed_table_matches: Option<bool>,
     /// When the peer's committed table last differed from the local one.
-    pub(crate) mismatch_at: Option<Instant>,
+    pub(crate) last_table_mismatch_at: Option<Instant>,
 }
 
 impl PeerStatus {
@@ -125,7 +124,7 @@ pub(crate) struct SessionAuditor {
     pub(crate) roles: GroupRoles,
     pub(crate) cluster: Cluster,
     pub(crate) data_plane: forwarding::Handle,
-    pub(crate) audits: MailboxSender<AuditRequest>,
+    pub(crate) audit_requests: MailboxSender<AuditRequest>,
     pub(crate) status: watch::Sender<DriftStatus>,
     pub(crate) shutdown: Shutdown,
     pub(crate) state: AuditState,
@@ -161,67 +160,69 @@ impl Actor for SessionAuditor {
 impl SessionAuditor {
     async fn audit(&self, audit_state: &mut AuditState) {
         let started_at = self.clock.now();
-        let generation = self.cluster.state.status().generation;
+        let generation = self.cluster.state.status().log_generation;
         let active = self.roles.is_active();
         let precision = if active {
-            DigestConsistency::InFlight
+            DigestTiming::InFlight
         } else {
-            DigestConsistency::Exact
+            DigestTiming::Exact
         };
         audit_state.update_role_and_generation(active, generation, started_at);
         let suspects = self.differing_sessions_to_recheck(audit_state, precision, started_at);
         let has_suspects = !suspects.is_empty();
         let room = self.max_session_repairs(active);
-        let Some((audited, table)) = request_audit(&self.audits, suspects, room).await else {
+        let Some((audited, table)) = request_audit(&self.audit_requests, suspects, room).await
+        else {
             return;
         };
         let now = self.clock.now();
-        for lag in &table.install_lags {
+        for lag in &table.commit_to_install_delays {
             audit_state.inbound_lag.record_latency(*lag);
         }
         let mut status = self.status.cloned();
         let committed = &audited.committed_digest;
-        let monitor = &mut audit_state.local_monitor;
-        status.stats.comparison = monitor.sample(committed, &table.digest, precision, now);
+        let monitor = &mut audit_state.local_drift_monitor;
+        status.stats.comparison = monitor.compare_digests(committed, &table.digest, precision, now);
         if has_suspects {
             audit_state.finish_shard_comparison(&audited.still_differing_sessions, now);
             record_repairs(&mut status.stats, &audited);
-        } else if status.stats.comparison.equal as usize == DIGEST_SHARDS {
+        } else if status.stats.comparison.equal as usize == DIGEST_SHARD_COUNT {
             status.stats.sessions_differing = 0;
         }
         if audit_state.pending_shard_comparison.is_none() {
             audit_state.pending_shard_comparison =
                 self.list_differing_sessions(audit_state, precision).await;
         }
-        status.committed = self.committed_summary(&audited, generation);
-        status.record_nat_collisions(table.collisions);
-        let refused = self.cluster.state.refused_change_count() + table.lost_removals;
-        status.recently_refused = audit_state.count_recent_refusals(refused, now);
-        status.outbound = DirectionStats {
+        status.committed_table = self.summarize_committed_table(&audited, generation);
+        status.record_nat_collisions(table.nat_port_collisions);
+        let refused = self.cluster.state.refused_change_count() + table.discarded_session_removals;
+        status.changes_refused_last_minute =
+            audit_state.count_recently_refused_changes(refused, now);
+        status.outbound_replication = DirectionStats {
             lag: audited.outbound_lag,
-            pending: self.cluster.state.queued_change_count() as u64 + table.unpublished,
+            pending: self.cluster.state.queued_change_count() as u64 + table.unpublished_changes,
             refused,
-            resyncs: self.cluster.state.republish_count(),
+            resyncs: self.cluster.state.full_session_resend_count(),
         };
-        status.inbound = DirectionStats {
+        status.inbound_replication = DirectionStats {
             lag: audit_state.inbound_lag.stats(now - started_at),
-            pending: audited.pending_changes,
+            pending: audited.uninstalled_change_count,
             refused: status.stats.repaired.full,
-            resyncs: audited.resyncs,
+            resyncs: audited.full_resync_count,
         };
         status.installed_digest = table.digest;
         status.audited_at = Some(now);
-        if self.compare_with_peer(&mut status, audit_state, committed, generation) {
-            status.stats.is_corrupt = !self.verify_checksums().await;
+        if self.detect_new_mismatch_with_peer(&mut status, audit_state, committed, generation) {
+            status.stats.is_corrupt = !self.stored_checksums_match().await;
         }
         self.status.send(status);
     }
 
     /// Summarizes the committed session table from the audit result `audited`. `generation` is the state generation
     /// read just before the audit.
-    fn committed_summary(&self, audited: &AuditResult, generation: u64) -> CommittedTable {
+    fn summarize_committed_table(&self, audited: &AuditResult, generation: u64) -> CommittedTable {
         // The table's generation is known only if it did not change during the audit.
-        let same = self.cluster.state.status().generation == generation;
+        let same = self.cluster.state.status().log_generation == generation;
         let current = self.cluster.control.state().state_generation();
         let current = current.filter(|it| same && it.generation == generation);
         CommittedTable {
@@ -234,9 +235,9 @@ impl SessionAuditor {
 
     /// Recomputes the committed table's checksums, and returns whether they match the stored ones. Runs on a blocking
     /// thread, as the table may be large.
-    async fn verify_checksums(&self) -> bool {
+    async fn stored_checksums_match(&self) -> bool {
         let committed = self.cluster.state.state();
-        let counting = tokio::task::spawn_blocking(move || committed.checksums_match());
+        let counting = tokio::task::spawn_blocking(move || committed.recomputed_checksums_match());
         counting.await.unwrap_or(true)
     }
 
@@ -244,15 +245,15 @@ impl SessionAuditor {
     fn differing_sessions_to_recheck(
         &self,
         audit_state: &mut AuditState,
-        precision: DigestConsistency,
+        precision: DigestTiming,
         now: Instant,
     ) -> Vec<DifferingSession> {
-        let oldest = self.status.get().outbound.lag.now;
+        let oldest = self.status.get().outbound_replication.lag.now;
         match &audit_state.pending_shard_comparison {
             Some((_, suspects, at))
                 if !suspects.is_empty()
                     && self.is_replication_stable(audit_state, now)
-                    && is_ready_for_recheck(*at, now, oldest, precision) =>
+                    && have_in_flight_changes_arrived(*at, now, oldest, precision) =>
             {
                 suspects.clone()
             }
@@ -264,16 +265,16 @@ impl SessionAuditor {
     fn is_replication_stable(&self, audit_state: &AuditState, now: Instant) -> bool {
         let state = self.cluster.state.status();
         let status = self.status.get();
-        let peer = status.status_of(self.site.peer().as_ref());
+        let peer = status.status_of_peer(self.site.peer().as_ref());
         let peer = peer.filter(|it| it.is_fresh(now));
         state.health == Health::Ok
             && is_voter(&state, self.site.id)
-            && now.saturating_since(audit_state.stable_since) >= REPAIR_HOLDOFF
-            && self.cluster.state.pending_republish_count() == 0
+            && now.saturating_since(audit_state.role_or_generation_changed_at)
+                >= REPAIR_PAUSE_AFTER_ROLE_CHANGE
+            && self.cluster.state.changes_awaiting_resend() == 0
             && peer.is_none_or(|peer| peer.report.facts.republish_backlog == 0)
     }
 
-    /// How many sessions may be repaired in this audit.
     fn max_session_repairs(&self, active: bool) -> usize {
         if !active {
             return MAX_REPAIRS_PER_AUDIT;
@@ -286,9 +287,9 @@ impl SessionAuditor {
     async fn list_differing_sessions(
         &self,
         audit_state: &mut AuditState,
-        precision: DigestConsistency,
+        precision: DigestTiming,
     ) -> Option<(Vec<usize>, Vec<DifferingSession>, Instant)> {
-        let shards = audit_state.local_monitor.shards_to_compare(precision);
+        let shards = audit_state.local_drift_monitor.shards_to_compare(precision);
         if shards.is_empty() {
             return None;
         }
@@ -302,7 +303,7 @@ impl SessionAuditor {
             self.cluster.state.session_versions_in_shards(&shards),
         );
         if suspects.is_empty() {
-            audit_state.mark_verified(&shards, at);
+            audit_state.mark_shards_verified(&shards, at);
             return None;
         }
         Some((shards, suspects, at))
@@ -315,20 +316,20 @@ async fn request_audit(
     audits: &MailboxSender<AuditRequest>,
     sessions_to_recheck: Vec<DifferingSession>,
     max_repairs: usize,
-) -> Option<(AuditResult, forwarding::TableReport)> {
+) -> Option<(AuditResult, forwarding::SessionTableReport)> {
     let (reply, answer) = oneshot::channel();
     let audit = AuditRequest {
         sessions_to_recheck,
         max_repairs,
         reply,
     };
-    audits.offer(audit).ok()?;
+    audits.try_send(audit).ok()?;
     let both = async {
         let Ok(mut audited) = answer.await else {
             tracing::debug!("audit skipped: a full resync is pending");
             return None;
         };
-        let programmed = audited.installed_digest.take()?;
+        let programmed = audited.pending_installed_digest.take()?;
         Some((audited, programmed.wait().await.ok()?))
     };
     let Ok(result) = tokio::time::timeout(AUDIT_TIMEOUT, both).await else {
@@ -341,9 +342,9 @@ async fn request_audit(
 fn record_repairs(stats: &mut DriftStats, audited: &AuditResult) {
     stats.sessions_differing = audited.still_differing_sessions.len() as u64;
     // No repairs means that the session processors had already converged.
-    if audited.repaired != RepairCounts::default() {
-        add_repair_counts(stats, &audited.differences, &audited.repaired);
-        log_repairs(&audited.differences, &audited.repaired);
+    if audited.repair_counts != RepairCounts::default() {
+        add_repair_counts(stats, &audited.differences, &audited.repair_counts);
+        log_repairs(&audited.differences, &audited.repair_counts);
     }
 }
 
@@ -354,11 +355,11 @@ fn add_repair_counts(stats: &mut DriftStats, found: &DifferenceCounts, repaired:
     all.newer += found.newer;
     all.unknown += found.unknown;
     let all = &mut stats.repaired;
-    all.installed += repaired.installed;
-    all.removed += repaired.removed;
-    all.republished += repaired.republished;
-    all.removals_republished += repaired.removals_republished;
-    all.full += repaired.table_full;
+    all.installed += repaired.sessions_installed;
+    all.removed += repaired.local_only_sessions_removed;
+    all.republished += repaired.sessions_to_republish;
+    all.removals_republished += repaired.removals_to_republish;
+    all.full += repaired.skipped_for_full_table;
 }
 
 fn log_repairs(found: &DifferenceCounts, repaired: &RepairCounts) {
@@ -368,11 +369,11 @@ fn log_repairs(found: &DifferenceCounts, repaired: &RepairCounts) {
         older = found.older,
         newer = found.newer,
         unknown = found.unknown,
-        installed = repaired.installed,
-        removed = repaired.removed,
-        told_again = repaired.republished,
-        ended_again = repaired.removals_republished,
-        full = repaired.table_full,
+        installed = repaired.sessions_installed,
+        removed = repaired.local_only_sessions_removed,
+        told_again = repaired.sessions_to_republish,
+        ended_again = repaired.removals_to_republish,
+        full = repaired.skipped_for_full_table,
         "the session tables had drifted"
     );
 }

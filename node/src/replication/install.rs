@@ -12,7 +12,7 @@ use raft::{ChangeStream, CommittedUpdate};
 use raft_state::{Checksum, ClusterState};
 use runtime::actor::Event;
 use runtime::{Actor, Clock, Mailbox, Shutdown};
-use session::Repair;
+use session::SessionMismatch;
 use tokio::sync::oneshot;
 use types::{Instant, NeighborRecord, SessionChange, SessionTableDigest};
 
@@ -26,7 +26,6 @@ pub(crate) const AUDIT_QUEUE_CAPACITY: usize = 1;
 /// A request to compare the committed and installed session tables, and to repair the sessions that still differ since
 /// an earlier audit.
 pub(crate) struct AuditRequest {
-    /// Sessions that differed in an earlier audit and are now checked again.
     pub(crate) sessions_to_recheck: Vec<DifferingSession>,
     /// Maximum number of sessions to repair. On the active node, repairs are published and must fit the replication
     /// queue.
@@ -43,38 +42,37 @@ pub(crate) struct AuditResult {
     /// The index of the last log entry included in the audited committed state.
     pub(crate) applied_index: u64,
     /// The number of changes that were committed but not yet installed at the time of the audit.
-    pub(crate) pending_changes: u64,
+    pub(crate) uninstalled_change_count: u64,
     /// The pending digest of the installed sessions, which arrives once the session processors reach the audited
     /// position. The auditor takes it once.
-    pub(crate) installed_digest: Option<forwarding::PendingTableReport>,
+    pub(crate) pending_installed_digest: Option<forwarding::PendingSessionTableReport>,
     /// The sessions that differed in an earlier audit and still do, including those beyond the repair limit.
     pub(crate) still_differing_sessions: Vec<DifferingSession>,
     /// The differences submitted for repair, counted by kind.
     pub(crate) differences: DifferenceCounts,
-    pub(crate) repaired: RepairCounts,
+    pub(crate) repair_counts: RepairCounts,
     /// The time from publishing this node's changes to their commit.
     pub(crate) outbound_lag: Lag,
-    pub(crate) resyncs: u64,
+    pub(crate) full_resync_count: u64,
 }
 
 pub(crate) enum InstallMessage {
     Committed(CommittedUpdate),
     Audit(AuditRequest),
-    /// The state group has stopped on this node.
     GroupStopped,
 }
 
 /// Installs committed sessions and neighbours in the data plane.
 pub(crate) struct SessionInstaller {
-    pub(crate) changes: ChangeStream,
+    pub(crate) committed_changes: ChangeStream,
     pub(crate) data_plane: forwarding::Handle,
     /// The queue of audit requests. It is dropped when the state group stops, so that further requests fail at once.
-    pub(crate) audits: Option<Mailbox<AuditRequest>>,
-    pub(crate) traces: Mailbox<TraceEvent>,
+    pub(crate) audit_requests: Option<Mailbox<AuditRequest>>,
+    pub(crate) latency_trace_events: Mailbox<TraceEvent>,
     pub(crate) clock: Clock,
     pub(crate) shutdown: Shutdown,
-    pub(crate) tracer: LatencyTracer,
-    pub(crate) resyncs: u64,
+    pub(crate) latency_tracer: LatencyTracer,
+    pub(crate) full_resync_count: u64,
 }
 
 impl Actor for SessionInstaller {
@@ -84,12 +82,12 @@ impl Actor for SessionInstaller {
     const STALL_TIMEOUT: Duration = Duration::from_mins(2);
 
     async fn receive(&mut self) -> Option<InstallMessage> {
-        let Some(audits) = &mut self.audits else {
+        let Some(audits) = &mut self.audit_requests else {
             return std::future::pending().await;
         };
         // Cancel safe: a message is consumed only when its branch completes.
         tokio::select! {
-            committed = self.changes.next() => {
+            committed = self.committed_changes.next() => {
                 Some(committed.map_or(InstallMessage::GroupStopped, InstallMessage::Committed))
             }
             audit = audits.next() => audit.map(InstallMessage::Audit),
@@ -108,7 +106,7 @@ impl Actor for SessionInstaller {
                         "Raft group stopped on this node; forwarding continues"
                     );
                 }
-                self.audits = None;
+                self.audit_requests = None;
                 return;
             }
             Event::Started | Event::Deadline => return,
@@ -120,7 +118,7 @@ impl SessionInstaller {
     async fn install(&mut self, committed: CommittedUpdate) -> Result<(), Stopped> {
         match committed {
             CommittedUpdate::Snapshot(state) => {
-                self.resyncs += 1;
+                self.full_resync_count += 1;
                 self.install_snapshot(&state).await
             }
             // This node's own changes are installed too, which marks them as committed in the session table.
@@ -134,11 +132,13 @@ impl SessionInstaller {
                 if is_local {
                     let now = self.clock.now();
                     self.drain_trace_events();
-                    self.tracer.on_committed(&sessions, now);
+                    self.latency_tracer.on_committed(&sessions, now);
                 }
                 self.install_neighbors(neighbors).await?;
                 let replication = self.data_plane.replication();
-                replication.install(sessions, applied_at).await
+                replication
+                    .install_session_changes(sessions, applied_at)
+                    .await
             }
         }
     }
@@ -153,7 +153,9 @@ impl SessionInstaller {
                 return Ok(());
             }
             let replication = self.data_plane.replication();
-            replication.install(piece, self.clock.now()).await?;
+            replication
+                .install_session_changes(piece, self.clock.now())
+                .await?;
         }
     }
 
@@ -166,30 +168,32 @@ impl SessionInstaller {
     }
 
     fn drain_trace_events(&mut self) {
-        while let Some(trace) = self.traces.try_next() {
-            self.tracer.handle(trace);
+        while let Some(trace) = self.latency_trace_events.try_next() {
+            self.latency_tracer.handle(trace);
         }
     }
 
     async fn audit(&mut self, audit: AuditRequest) -> Result<(), Stopped> {
         self.drain_trace_events();
         let now = self.clock.now();
-        let checkpoint = self
-            .changes
-            .drain_updates_and_read_state(|state, applied_index| {
-                self.tracer.prune(|id| state.session_version(id), now);
-                let sums = (state.digest(), state.checksum());
-                (
-                    sums,
-                    applied_index,
-                    recheck_differing_sessions(&audit, state),
-                )
-            });
+        let checkpoint =
+            self.committed_changes
+                .drain_updates_and_read_state(|state, applied_index| {
+                    self.latency_tracer
+                        .drop_finished_traces(|id| state.session_version(id), now);
+                    let sums = (state.session_table_digest(), state.checksum());
+                    (
+                        sums,
+                        applied_index,
+                        recheck_differing_sessions(&audit, state),
+                    )
+                });
         let Some((behind, (sums, applied_index, (still_differing_sessions, repairs)))) = checkpoint
         else {
             return Ok(());
         };
-        let pending_changes = behind.iter().map(CommittedUpdate::len).sum::<usize>() as u64;
+        let uninstalled_change_count =
+            behind.iter().map(CommittedUpdate::len).sum::<usize>() as u64;
         for committed in behind {
             self.install(committed).await?;
         }
@@ -199,37 +203,43 @@ impl SessionInstaller {
         for difference in to_repair.filter_map(DifferingSession::difference) {
             differences.increment(difference);
         }
-        let repaired = if repairs.is_empty() {
+        let repair_counts = if repairs.is_empty() {
             RepairCounts::default()
         } else {
             self.data_plane.replication().repair(repairs).await?
         };
-        let installed_digest = self.data_plane.replication().request_digest().await?;
+        let installed_digest = self
+            .data_plane
+            .replication()
+            .request_session_table_digest()
+            .await?;
         // The auditor may have timed out.
         let _receiver_dropped = audit.reply.send(AuditResult {
             committed_digest,
             state_checksum,
             applied_index,
-            pending_changes,
-            installed_digest: Some(installed_digest),
+            uninstalled_change_count,
+            pending_installed_digest: Some(installed_digest),
             still_differing_sessions,
             differences,
-            repaired,
-            outbound_lag: self.tracer.lag(now),
-            resyncs: self.resyncs,
+            repair_counts,
+            outbound_lag: self.latency_tracer.lag(now),
+            full_resync_count: self.full_resync_count,
         });
         Ok(())
     }
 }
 
-/// Returns the request's suspect sessions whose committed epoch and version are unchanged, and their repairs up to its
-/// limit. The session processors recheck their own side.
+/// Checks again the sessions that differed in an earlier audit. Returns those whose committed epoch and version have
+/// not changed since, and repairs for at most `audit.max_repairs` of them.
+///
+/// The session processors check whether the installed version has changed.
 fn recheck_differing_sessions(
     audit: &AuditRequest,
     committed: &ClusterState,
-) -> (Vec<DifferingSession>, Vec<Repair>) {
+) -> (Vec<DifferingSession>, Vec<SessionMismatch>) {
     let still = |suspect: &&DifferingSession| {
-        committed.live_session_version(suspect.id) == suspect.committed
+        committed.live_session_version(suspect.id) == suspect.committed_version
     };
     let confirmed: Vec<_> = audit
         .sessions_to_recheck
@@ -237,10 +247,10 @@ fn recheck_differing_sessions(
         .filter(still)
         .copied()
         .collect();
-    let repair = |suspect: &DifferingSession| Repair {
+    let repair = |suspect: &DifferingSession| SessionMismatch {
         id: suspect.id,
-        local_version: suspect.installed,
-        committed: committed.session(suspect.id),
+        local_version: suspect.data_plane_version,
+        committed_record: committed.session(suspect.id),
     };
     let within_limit = confirmed.iter().take(audit.max_repairs);
     let repairs = within_limit.map(repair).collect();
@@ -254,11 +264,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn suspects_beyond_the_repair_limit_stay_confirmed() {
+    fn differing_sessions_beyond_the_repair_limit_are_still_reported() {
         let suspect = |id| DifferingSession {
             id: SessionId(id),
-            installed: Some((Epoch(1), 1)),
-            committed: None,
+            data_plane_version: Some((Epoch(1), 1)),
+            committed_version: None,
         };
         let (reply, _answer) = oneshot::channel();
         let audit = AuditRequest {

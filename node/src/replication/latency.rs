@@ -11,10 +11,10 @@ use ha::lag::{Lag, LagMeter};
 use types::{Instant, SessionChange, SessionId};
 
 /// The maximum number of session changes traced at once for replication latency, and the capacity of the trace queue.
-pub(crate) const MAX_TRACES: usize = 64;
+pub(crate) const MAX_TRACED_CHANGES: usize = 64;
 /// The minimum interval between session changes sampled for replication latency. Under load, the statistics then cover
 /// about the last two seconds.
-pub(crate) const TRACE_INTERVAL: Duration = Duration::from_millis(2);
+pub(crate) const MIN_TRACE_SAMPLE_INTERVAL: Duration = Duration::from_millis(2);
 /// A traced session change that is not committed within this time is assumed lost, or merged into a lost one.
 const TRACE_TIMEOUT: Duration = Duration::from_mins(1);
 
@@ -41,7 +41,7 @@ impl LatencyTracer {
     pub(crate) fn handle(&mut self, trace: TraceEvent) {
         match trace {
             TraceEvent::Published { id, rank, at } => {
-                if self.in_flight.len() < MAX_TRACES {
+                if self.in_flight.len() < MAX_TRACED_CHANGES {
                     self.in_flight.entry(id).or_insert((rank, at));
                 }
             }
@@ -68,7 +68,7 @@ impl LatencyTracer {
 
     /// Stops tracing session changes that timed out or were committed by another path. `committed` returns a session's
     /// committed epoch and version.
-    pub(crate) fn prune(
+    pub(crate) fn drop_finished_traces(
         &mut self,
         committed: impl Fn(SessionId) -> Option<EpochAndVersion>,
         now: Instant,
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn trace_completes_on_commit_of_the_same_or_a_newer_version() {
+    fn latency_trace_completes_on_commit_of_the_same_or_a_newer_session_version() {
         let mut tracer = LatencyTracer::default();
         tracer.handle(published_event(1, 2, 0));
         tracer.on_committed(
@@ -131,15 +131,15 @@ mod tests {
     }
 
     #[test]
-    fn refused_or_already_committed_changes_are_no_longer_traced() {
+    fn latency_tracer_drops_refused_or_already_committed_changes() {
         let mut tracer = LatencyTracer::default();
         tracer.handle(published_event(1, 1, 0));
         tracer.handle(TraceEvent::Refused(SessionId(1)));
         assert_eq!(tracer.lag(at_millis(9)), Lag::default());
         tracer.handle(published_event(2, 1, 10));
-        tracer.prune(|_| None, at_millis(20));
+        tracer.drop_finished_traces(|_| None, at_millis(20));
         assert_eq!(tracer.lag(at_millis(20)).now, Duration::from_millis(10));
-        tracer.prune(|_| Some((Epoch(1), 1)), at_millis(20));
+        tracer.drop_finished_traces(|_| Some((Epoch(1), 1)), at_millis(20));
         assert_eq!(tracer.lag(at_millis(20)).now, Duration::ZERO);
     }
 }

@@ -29,12 +29,10 @@ const CLAIM_TIMEOUT: Duration = Duration::from_millis(50);
 /// a pending claim.
 const CLAIM_RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The actor that obtains source NAT port blocks for the data plane.
 pub(crate) struct PortBlockClaimer {
     pub(crate) site: NodeIdentity,
     pub(crate) cluster: Cluster,
     pub(crate) data_plane: forwarding::Handle,
-    /// NAT addresses that are running out of ports.
     pub(crate) addresses_low_on_ports: Mailbox<IpAddr>,
     /// The port blocks of each NAT address that this node has taken without a grant from the control group.
     pub(crate) provisional_blocks: BTreeMap<IpAddr, Vec<u16>>,
@@ -71,14 +69,15 @@ impl Actor for PortBlockClaimer {
 }
 
 impl PortBlockClaimer {
-    /// Gets more ports for `address` until it has enough: from committed grants, then by a claim, then provisionally.
+    /// Gets more NAT ports for `address`, in three steps, until it has enough: uses the blocks that the control group
+    /// has already granted, claims new ones, and finally takes blocks without a grant.
     async fn acquire_port_blocks(&mut self, address: IpAddr) {
         self.sync_committed_grants(address);
         if self.data_plane.nat_ports().is_low_on_ports(address) {
             self.claim_blocks(address).await;
         }
         if self.data_plane.nat_ports().is_low_on_ports(address) {
-            self.take_provisional_blocks(address);
+            self.take_blocks_without_grant(address);
         }
     }
 
@@ -88,7 +87,7 @@ impl PortBlockClaimer {
         let state = control.state();
         let held = state.granted_port_blocks(self.site.id, address);
         let ids = self.local_and_peer_ids();
-        if free_blocks(&state, ids, address).next().is_none() {
+        if ungranted_blocks(&state, ids, address).next().is_none() {
             return;
         }
         let claim = ControlCommand::ClaimPortBlocks {
@@ -110,14 +109,13 @@ impl PortBlockClaimer {
         }
     }
 
-    /// Takes more port blocks for the NAT `address` provisionally, without a grant from the control group.
-    fn take_provisional_blocks(&mut self, address: IpAddr) {
+    fn take_blocks_without_grant(&mut self, address: IpAddr) {
         let taken = self.provisional_blocks.get(&address);
         let taken = taken.map_or(&[][..], Vec::as_slice);
         // A new cluster generation revokes all blocks that were not granted in it, so check which ones remain.
         let taken = self.data_plane.nat_ports().granted_blocks(address, taken);
         let state = self.cluster.control.state();
-        let more = next_provisional_blocks(&state, self.local_and_peer_ids(), address, &taken);
+        let more = blocks_to_take_without_grant(&state, self.local_and_peer_ids(), address, &taken);
         if more.is_empty() {
             // All blocks are in use. Sessions that get no port are counted as `nat-exhausted`.
             return;
@@ -129,7 +127,9 @@ impl PortBlockClaimer {
                  none left"
             );
         }
-        self.data_plane.nat_ports().grant(address, &more);
+        self.data_plane
+            .nat_ports()
+            .grant_port_blocks(address, &more);
         self.provisional_blocks
             .insert(address, [taken, more].concat());
     }
@@ -141,20 +141,27 @@ impl PortBlockClaimer {
         self.apply_grants(address, &granted);
     }
 
-    /// Passes the `granted` port blocks to the data plane, and releases the provisional ones unless they hold the only
-    /// free ports.
+    /// Passes the `granted` port blocks to the data plane. Releases the blocks that were taken without a grant, unless
+    /// they hold the only free ports.
     fn apply_grants(&mut self, address: IpAddr, granted: &[u16]) {
         // Grant only new blocks: each grant makes the data plane report its shortage again, which would loop once no
         // blocks are left.
         let known = self.data_plane.nat_ports().granted_blocks(address, granted);
         if known.len() < granted.len() {
-            self.data_plane.nat_ports().grant(address, granted);
+            self.data_plane
+                .nat_ports()
+                .grant_port_blocks(address, granted);
         }
         let Some(mut taken) = self.provisional_blocks.remove(&address) else {
             return;
         };
         taken.retain(|block| !granted.contains(block));
-        if !taken.is_empty() && !self.data_plane.nat_ports().try_revoke(address, &taken) {
+        if !taken.is_empty()
+            && !self
+                .data_plane
+                .nat_ports()
+                .try_revoke_port_blocks(address, &taken)
+        {
             self.provisional_blocks.insert(address, taken);
         }
     }
@@ -166,27 +173,26 @@ impl PortBlockClaimer {
     }
 }
 
-/// The blocks of `address` that are not granted to any node.
-fn free_blocks(
+fn ungranted_blocks(
     state: &ControlState,
     (local_id, other): (NodeId, NodeId),
     address: IpAddr,
 ) -> impl Iterator<Item = u16> {
     let granted = state.port_blocks().get(&address);
-    port_block::block_order_without_quorum(local_id, other)
+    port_block::block_claim_order_without_quorum(local_id, other)
         .filter(move |block| granted.is_none_or(|granted| !granted.contains_key(block)))
 }
 
 /// The next NAT port blocks to take without a grant, excluding `taken`: a few free ones or, if there are none, all
 /// blocks of other nodes.
-fn next_provisional_blocks(
+fn blocks_to_take_without_grant(
     state: &ControlState,
     (local_id, other): (NodeId, NodeId),
     address: IpAddr,
     taken: &[u16],
 ) -> Vec<u16> {
     let is_new = |block: &u16| !taken.contains(block);
-    let free = free_blocks(state, (local_id, other), address).filter(is_new);
+    let free = ungranted_blocks(state, (local_id, other), address).filter(is_new);
     let free: Vec<_> = free.take(usize::from(BLOCKS_PER_CLAIM)).collect();
     if !free.is_empty() {
         return free;
@@ -225,7 +231,7 @@ mod tests {
         let theirs = state.granted_port_blocks(NODE_B, NAT_ADDRESS);
         let mut taken = Vec::new();
         loop {
-            let more = next_provisional_blocks(&state, (NODE_A, NODE_B), NAT_ADDRESS, &taken);
+            let more = blocks_to_take_without_grant(&state, (NODE_A, NODE_B), NAT_ADDRESS, &taken);
             if more.is_empty() {
                 break;
             }
@@ -238,7 +244,7 @@ mod tests {
         assert_eq!(others, theirs);
         claim_blocks_for(&mut state, NODE_B, 110);
         assert_eq!(
-            super::free_blocks(&state, (NODE_A, NODE_B), NAT_ADDRESS).next(),
+            super::ungranted_blocks(&state, (NODE_A, NODE_B), NAT_ADDRESS).next(),
             None
         );
     }

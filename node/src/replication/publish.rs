@@ -17,33 +17,32 @@ use super::latency::{self, TraceEvent};
 pub(crate) const EVENT_QUEUE_CAPACITY: usize = 256;
 /// Publishing pauses while the state group's pending queue is this full, in percent, well before changes would be
 /// refused. The data plane meanwhile merges changes by session.
-const HIGH_WATER_PERCENT: usize = 75;
+const PAUSE_AT_QUEUE_FILL_PERCENT: usize = 75;
 /// How often the pending queue is polled while publishing is paused.
 const BACKPRESSURE_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The actor that publishes the data plane's session and neighbour changes to the state group.
 pub(crate) struct SessionPublisher {
-    pub(crate) events: Mailbox<Event>,
+    pub(crate) data_plane_events: Mailbox<Event>,
     pub(crate) cluster: Cluster,
     pub(crate) clock: Clock,
     /// The channel of each redundancy group, in group order, for the epoch and time of the first packet forwarded after
     /// a takeover.
-    pub(crate) first_packets: Vec<MailboxSender<(Epoch, Instant)>>,
+    pub(crate) first_forward_time_senders: Vec<MailboxSender<(Epoch, Instant)>>,
     /// The channel for NAT addresses that need more port blocks. A separate actor claims them, because claims wait for
     /// a quorum.
     pub(crate) port_block_requests: MailboxSender<IpAddr>,
-    /// The channel that reports sampled session changes to the latency tracer.
-    pub(crate) traces: MailboxSender<TraceEvent>,
-    pub(crate) next_trace_at: Instant,
+    pub(crate) latency_trace_events: MailboxSender<TraceEvent>,
+    pub(crate) next_latency_sample_at: Instant,
     /// Whether the last publish was refused, so that only the first refusal is logged.
-    pub(crate) was_refused: bool,
+    pub(crate) was_last_publish_refused: bool,
     /// When to check the pending queue again; `None` unless publishing is paused.
     pub(crate) paused_until: Option<Instant>,
 }
 
 /// The number of uncommitted session changes at which publishing pauses.
 pub(crate) fn publish_high_water_mark(cluster: &Cluster) -> usize {
-    cluster.state.queue_capacity() * HIGH_WATER_PERCENT / 100
+    cluster.state.queue_capacity() * PAUSE_AT_QUEUE_FILL_PERCENT / 100
 }
 
 impl Actor for SessionPublisher {
@@ -53,7 +52,7 @@ impl Actor for SessionPublisher {
         if self.paused_until.is_some() {
             std::future::pending::<()>().await;
         }
-        self.events.next().await
+        self.data_plane_events.next().await
     }
 
     fn deadline(&self) -> Option<Instant> {
@@ -78,49 +77,63 @@ impl SessionPublisher {
             Event::Neighbors(records) => self.publish(Vec::new(), records),
             // The data plane reports each shortage once, so the queue can hold all addresses.
             Event::NatBlocksLow { address } => {
-                if self.port_block_requests.offer(address).is_err() {
+                if self.port_block_requests.try_send(address).is_err() {
                     tracing::warn!(%address, "too many addresses wait for port blocks");
                 }
             }
             Event::FirstPacket { group, epoch, at } => {
-                if let Some(timeline) = self.first_packets.get(usize::from(group.ordinal())) {
+                if let Some(timeline) = self
+                    .first_forward_time_senders
+                    .get(usize::from(group.ordinal()))
+                {
                     let _closed_at_shutdown = timeline.send((epoch, at)).await;
                 }
             }
         }
     }
 
-    /// Whether pending session changes can still be committed, which holds unless the state group has stopped. After
-    /// that, changes are refused and counted, so that other events are still handled.
+    /// Whether the state Raft group is still running, so that pending session changes can be committed.
+    ///
+    /// Once it has stopped, publishing no longer pauses: changes are refused and counted, so that other data plane
+    /// events are still handled.
     fn is_state_group_running(&self) -> bool {
         !matches!(self.cluster.state.status().health, Health::Stopped(_))
     }
 
     fn publish(&mut self, sessions: Vec<SessionChange>, neighbors: Vec<NeighborRecord>) {
-        let followed = self.start_trace(&sessions);
-        let published = self.cluster.state.publish(sessions, neighbors);
-        let refused_before = core::mem::replace(&mut self.was_refused, published.is_err());
+        let followed = self.start_latency_trace(&sessions);
+        let published = self
+            .cluster
+            .state
+            .queue_for_replication(sessions, neighbors);
+        let refused_before =
+            core::mem::replace(&mut self.was_last_publish_refused, published.is_err());
         if let Err(refused) = published {
             if !refused_before {
                 tracing::warn!(%refused, "the state group is refusing session changes");
             }
             // The traced change may be among the refused ones. If the queue is full, the trace times out later.
-            let _full = followed.map(|id| self.traces.offer(TraceEvent::Refused(id)));
+            let _full =
+                followed.map(|id| self.latency_trace_events.try_send(TraceEvent::Refused(id)));
         }
     }
 
     /// Starts measuring the replication latency of the first change in `sessions`, if a sample is due. Returns its
     /// session ID.
-    fn start_trace(&mut self, sessions: &[SessionChange]) -> Option<SessionId> {
+    fn start_latency_trace(&mut self, sessions: &[SessionChange]) -> Option<SessionId> {
         let now = self.clock.now();
         // Do not trace offers: one that was already accepted is never committed.
         let is_due = |change: &&SessionChange| {
-            now >= self.next_trace_at && change.epoch_and_version().0 != Epoch::GROUP_TRANSFER_OFFER
+            now >= self.next_latency_sample_at
+                && change.epoch_and_version().0 != Epoch::GROUP_TRANSFER_OFFER
         };
         let change = sessions.first().filter(is_due)?;
-        self.next_trace_at = now + latency::TRACE_INTERVAL;
+        self.next_latency_sample_at = now + latency::MIN_TRACE_SAMPLE_INTERVAL;
         let (id, rank) = (change.id(), change.epoch_and_version());
         let published = TraceEvent::Published { id, rank, at: now };
-        self.traces.offer(published).is_ok().then_some(id)
+        self.latency_trace_events
+            .try_send(published)
+            .is_ok()
+            .then_some(id)
     }
 }

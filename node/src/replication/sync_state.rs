@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use ha::sync_state::{PeerReachability, SyncFacts, SyncStateTracker};
-use raft::{Health, StateGroup};
+use ha::sync_state::{PeerReachability, SessionSyncInputs, SyncStateTracker};
+use raft::{Health, StateGroupHandle};
 use runtime::actor::Event;
 use runtime::{Actor, Clock};
 use types::{GroupId, Instant, PerGroup, SessionSyncState};
@@ -14,37 +14,37 @@ use crate::roles::GroupRoles;
 
 /// The node counts as behind if a state group log entry is not applied within this time. Also the polling interval
 /// while it catches up.
-const APPLY_TIMEOUT: Duration = Duration::from_millis(100);
+const MAX_LOG_APPLY_LAG: Duration = Duration::from_millis(100);
 /// The interval for polling the state group's log while this node is up to date. Log progress has no notification.
-const IDLE_INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL_WHEN_IN_SYNC: Duration = Duration::from_secs(1);
 
 /// The actor that reports to the data plane whether this node has applied the state group's log, and so holds all
 /// sessions.
-pub(crate) struct SyncMonitor {
+pub(crate) struct SessionSyncMonitor {
     pub(crate) site: NodeIdentity,
     pub(crate) clock: Clock,
-    pub(crate) state: StateGroup,
+    pub(crate) state: StateGroupHandle,
     pub(crate) roles: GroupRoles,
     pub(crate) data_plane: forwarding::Handle,
     pub(crate) inputs: WatchedInputs,
-    pub(crate) progress: SyncProgress,
+    pub(crate) progress: SessionSyncProgress,
 }
 
 #[derive(Default)]
-pub(crate) struct SyncProgress {
+pub(crate) struct SessionSyncProgress {
     trackers: PerGroup<SyncStateTracker>,
     reported: PerGroup<Option<SessionSyncState>>,
-    /// The state group's last log index at an earlier check, with that check's time. Only entries up to it must be
-    /// applied, because under load some are always pending.
+    /// The state group's last log index at an earlier check, and the time of that check. The node counts as up to date
+    /// once it has applied the entries up to this index, because under load some newer ones are always pending.
     checkpoint: Option<(u64, Instant)>,
     is_behind: bool,
     poll_at: Instant,
 }
 
-impl SyncProgress {
+impl SessionSyncProgress {
     /// Updates `is_behind`, unless the entries of the last checkpoint still have time to be applied.
     fn update_apply_lag(&mut self, applied: u64, last_log: u64, now: Instant) {
-        let is_recent = |(_, at): (u64, Instant)| now - at < APPLY_TIMEOUT;
+        let is_recent = |(_, at): (u64, Instant)| now - at < MAX_LOG_APPLY_LAG;
         if !self.checkpoint.is_some_and(is_recent) {
             let due = self.checkpoint.map_or(last_log, |(index, _)| index);
             self.is_behind = applied < due.min(last_log);
@@ -53,7 +53,7 @@ impl SyncProgress {
     }
 }
 
-impl Actor for SyncMonitor {
+impl Actor for SessionSyncMonitor {
     type Message = InputChanged;
 
     async fn receive(&mut self) -> Option<InputChanged> {
@@ -67,11 +67,12 @@ impl Actor for SyncMonitor {
     async fn handle(&mut self, _: Event<InputChanged>, now: Instant) {
         let status = self.state.status();
         self.progress
-            .update_apply_lag(status.applied, status.last_log_index, now);
+            .update_apply_lag(status.applied_index, status.last_log_index, now);
         let is_current = status.health == Health::Ok && !self.progress.is_behind;
-        let mut is_catching_up = self.progress.is_behind || status.applied < status.last_log_index;
+        let mut is_catching_up =
+            self.progress.is_behind || status.applied_index < status.last_log_index;
         for (group, gate) in self.roles.gates().iter() {
-            let facts = self.sync_facts(group, is_current);
+            let facts = self.session_sync_facts(group, is_current);
             let sync_state = self.progress.trackers[group].update(facts, now);
             is_catching_up |= facts.is_active && sync_state == SessionSyncState::CatchingUp;
             if self.progress.reported[group].replace(sync_state) != Some(sync_state) {
@@ -83,22 +84,26 @@ impl Actor for SyncMonitor {
             }
         }
         self.progress.poll_at = match self.progress.checkpoint {
-            Some((_, at)) if is_catching_up => at + APPLY_TIMEOUT,
-            Some(_) | None => self.clock.next_tick(IDLE_INTERVAL),
+            Some((_, at)) if is_catching_up => at + MAX_LOG_APPLY_LAG,
+            Some(_) | None => self.clock.next_tick(POLL_INTERVAL_WHEN_IN_SYNC),
         };
     }
 }
 
-impl SyncMonitor {
-    fn sync_facts(&self, group: GroupId, is_state_up_to_date: bool) -> SyncFacts {
-        SyncFacts {
+impl SessionSyncMonitor {
+    fn session_sync_facts(
+        &self,
+        group: GroupId,
+        is_session_log_applied: bool,
+    ) -> SessionSyncInputs {
+        SessionSyncInputs {
             peer: match self.site.peer() {
                 None => PeerReachability::NoPeer,
                 Some(_) if self.roles.is_peer_reachable() => PeerReachability::Reachable,
                 Some(_) => PeerReachability::Unreachable,
             },
             is_active: self.roles.gates().for_group(group).active_epoch().is_some(),
-            is_state_up_to_date,
+            is_session_log_applied,
         }
     }
 }
@@ -109,7 +114,7 @@ mod tests {
 
     #[test]
     fn pending_entry_counts_as_lag_only_after_the_apply_timeout() {
-        let mut progress = SyncProgress::default();
+        let mut progress = SessionSyncProgress::default();
         let samples = [
             (5, 5, 0),
             (5, 9, 100),

@@ -1,11 +1,10 @@
 //! The texts of the review's errors and warnings.
 
-use config::valid::{Assertion, AssertionExpectation};
+use config::valid::{AssertionExpectation, ReachabilityAssertion};
 use config::{Problem, Severity};
 use forwarding::analysis::{Counterexample, DeliveryTarget, FlowFormatter, PolicyFinding};
 
-/// The maximum number of senders named in a warning about lost management access.
-const MAX_NAMED_SENDERS: usize = 4;
+const MAX_SENDERS_IN_LOCKOUT_WARNING: usize = 4;
 
 fn warning(path: &str, reason: impl Into<String>, next_step: impl Into<String>) -> Problem {
     Problem {
@@ -14,12 +13,12 @@ fn warning(path: &str, reason: impl Into<String>, next_step: impl Into<String>) 
         path: format!("authority {path}"),
         value: None,
         reason: reason.into(),
-        next_step: next_step.into(),
+        suggested_fix: next_step.into(),
     }
 }
 
 fn assertion_problem(
-    assertion: &Assertion,
+    assertion: &ReachabilityAssertion,
     severity: Severity,
     reason: String,
     next_step: &str,
@@ -31,12 +30,12 @@ fn assertion_problem(
     }
 }
 
-pub(super) fn broken_assertion(
-    assertion: &Assertion,
+pub(super) fn violated_assertion_problem(
+    assertion: &ReachabilityAssertion,
     example: &Counterexample,
     formatter: &FlowFormatter,
 ) -> Problem {
-    let cause = match (example.rule, &example.service) {
+    let cause = match (example.firewall_rule_number, &example.service) {
         (Some(rule), _) => format!("firewall rule {rule}"),
         (None, Some(service)) => format!("service {service}"),
         (None, None) if example.target.is_router() => "the router's access policy".to_owned(),
@@ -50,7 +49,7 @@ pub(super) fn broken_assertion(
         {
             format!("it is broken: a nat-rule takes {flow}")
         }
-        AssertionExpectation::Always if example.is_deliverable => {
+        AssertionExpectation::Always if example.is_deliverable_if_allowed => {
             format!("it is broken: {flow} is refused by {cause}")
         }
         AssertionExpectation::Always if example.target == DeliveryTarget::Router => {
@@ -62,19 +61,19 @@ pub(super) fn broken_assertion(
     assertion_problem(assertion, Severity::Error, reason, next_step)
 }
 
-pub(super) fn unchecked_assertion(assertion: &Assertion) -> Problem {
+pub(super) fn unchecked_assertion_problem(assertion: &ReachabilityAssertion) -> Problem {
     let reason = "the policy is too large to check it".to_owned();
     let next_step = "combine rules with sets, or delete the assertion";
     assertion_problem(assertion, Severity::Error, reason, next_step)
 }
 
-pub(super) fn vacuous_assertion(assertion: &Assertion) -> Problem {
+pub(super) fn vacuous_assertion_problem(assertion: &ReachabilityAssertion) -> Problem {
     let reason = "no flow that can arrive meets its conditions".to_owned();
     let next_step = "check them; the router's own addresses count only with 'destination router'";
     assertion_problem(assertion, Severity::Warning, reason, next_step)
 }
 
-pub(super) fn policy_too_large() -> Problem {
+pub(super) fn policy_too_large_problem() -> Problem {
     warning(
         "firewall",
         "the policy is too large to analyse completely, so changes of access or warnings may be missing",
@@ -83,9 +82,13 @@ pub(super) fn policy_too_large() -> Problem {
 }
 
 pub(super) fn lockout_warning(service: &str, senders: &[String]) -> Problem {
-    let named: Vec<_> = senders.iter().take(MAX_NAMED_SENDERS).cloned().collect();
+    let named: Vec<_> = senders
+        .iter()
+        .take(MAX_SENDERS_IN_LOCKOUT_WARNING)
+        .cloned()
+        .collect();
     let mut who = named.join(", ");
-    if senders.len() > MAX_NAMED_SENDERS {
+    if senders.len() > MAX_SENDERS_IN_LOCKOUT_WARNING {
         who += " and others";
     }
     warning(

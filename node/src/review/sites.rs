@@ -7,25 +7,27 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
 use config::Valid;
-use config::valid::{AddressSet, Dhcp, LeasedAddress, NetworkInterface, Node, Router};
-use forwarding::analysis::{AnalysisInput, LocalService};
+use config::valid::{AddressSet, DhcpRole, LeasedAddress, NetworkInterface, Node, Router};
+use forwarding::analysis::{AnalysisInput, RouterHostedService};
 use forwarding::model::plan::Topology;
-use forwarding::{NextHops, Routing};
+use forwarding::{NextHopLiveness, Routing};
 use ipnet::{IpNet, Ipv4Net};
-use session::policy::{Access, FlowMatch, RangeSet, Scope, interface_key, transport_key};
+use session::policy::{
+    DefaultAccess, FlowMatch, RangeSet, ServiceAccessList, interface_key, transport_key,
+};
 use types::{Giid, MacAddr, Name, Protocol};
 
 use crate::plan;
 use crate::plan::firewall::FetchedAddresses;
-use crate::plan::forwarding::ProcessParams;
+use crate::plan::forwarding::DataPlaneProcessSettings;
 use crate::plan::host_services::HostServices;
 use crate::plan::redundancy::GroupAssignment;
-use crate::plan::routes::RoutingIntent;
+use crate::plan::routes::ConfiguredRouting;
 
 /// The base of the placeholder IPv4 addresses for fetched address-sets. They must count as ordinary Internet hosts, so
 /// this block is unrouted but not in the usual bogon lists.
-const SET_PLACEHOLDER_BASE_V4: Ipv4Addr = Ipv4Addr::new(44, 128, 0, 0);
-const SET_PLACEHOLDER_BASE_V6: Ipv6Addr = Ipv6Addr::new(0x2ffe, 0, 0, 0, 0, 0, 0, 0);
+const ADDRESS_SET_PLACEHOLDER_BASE_V4: Ipv4Addr = Ipv4Addr::new(44, 128, 0, 0);
+const ADDRESS_SET_PLACEHOLDER_BASE_V6: Ipv6Addr = Ipv6Addr::new(0x2ffe, 0, 0, 0, 0, 0, 0, 0);
 const LEASE_PLACEHOLDER_BASE: Ipv4Addr = Ipv4Addr::new(44, 128, 1, 0);
 
 const DNS_PORT: u16 = 53;
@@ -47,15 +49,16 @@ impl AddressPlaceholders {
         let (mut set_addresses, mut leases) = (BTreeMap::new(), BTreeMap::new());
         for valid in configurations {
             let sets = &valid.authority().firewall.address_sets;
-            for set in sets.iter().filter(|it| it.is_fetched()) {
+            for set in sets.iter().filter(|it| it.has_url_or_host_names()) {
                 let offset = u32::try_from(set_addresses.len() + 1).unwrap_or_default();
-                let v4 = Ipv4Addr::from_bits(SET_PLACEHOLDER_BASE_V4.to_bits() + offset);
-                let v6 =
-                    Ipv6Addr::from_bits(SET_PLACEHOLDER_BASE_V6.to_bits() + u128::from(offset));
+                let v4 = Ipv4Addr::from_bits(ADDRESS_SET_PLACEHOLDER_BASE_V4.to_bits() + offset);
+                let v6 = Ipv6Addr::from_bits(
+                    ADDRESS_SET_PLACEHOLDER_BASE_V6.to_bits() + u128::from(offset),
+                );
                 let addresses =
                     RangeSet::of_prefixes([IpAddr::V4(v4), IpAddr::V6(v6)].map(IpNet::from));
                 set_addresses
-                    .entry(set_identity(set))
+                    .entry(address_set_identity(set))
                     .or_insert(Arc::new(addresses));
             }
             let routers = valid.router(router).into_iter();
@@ -87,15 +90,16 @@ impl AddressPlaceholders {
         Cow::Owned(valid.with_leases(self.router.as_str(), &leases.collect()))
     }
 
-    pub(super) fn fetched_placeholders(&self, valid: &Valid) -> FetchedAddresses {
+    pub(super) fn for_fetched_address_sets(&self, valid: &Valid) -> FetchedAddresses {
         let sets = valid.authority().firewall.address_sets.iter();
-        let members = |set: &AddressSet| self.set_addresses.get(&set_identity(set)).cloned();
+        let members =
+            |set: &AddressSet| self.set_addresses.get(&address_set_identity(set)).cloned();
         sets.filter_map(|it| Some((it.name.clone(), members(it)?)))
             .collect()
     }
 
     /// The addresses of each placeholder, with the description that review messages use for them.
-    pub(super) fn display_names(&self) -> Vec<(RangeSet, String)> {
+    pub(super) fn placeholder_descriptions(&self) -> Vec<(RangeSet, String)> {
         let members = self.set_addresses.iter();
         let members = members
             .map(|((name, ..), set)| ((**set).clone(), format!("the fetched members of {name}")));
@@ -111,7 +115,7 @@ impl AddressPlaceholders {
     }
 
     /// Whether `conditions` refer to a fetched address-set, whose real addresses could change what they match.
-    pub(super) fn is_referenced_by(&self, conditions: &FlowMatch) -> bool {
+    pub(super) fn uses_fetched_address_set(&self, conditions: &FlowMatch) -> bool {
         let sources = conditions.source.include.iter();
         let mut sets = sources.chain(&conditions.destination.include);
         sets.any(|set| self.set_addresses.values().any(|it| Arc::ptr_eq(it, set)))
@@ -124,50 +128,61 @@ impl AddressPlaceholders {
         router: &Router,
         node: &Node,
     ) -> AnalysisInput {
-        let process = (ProcessParams::OFFLINE, &GroupAssignment::of(router, node));
-        let policy = (valid.authority(), &self.fetched_placeholders(valid));
+        let process = (
+            DataPlaneProcessSettings::FOR_OFFLINE_ANALYSIS,
+            &GroupAssignment::of(router, node),
+        );
+        let policy = (valid.authority(), &self.for_fetched_address_sets(valid));
         let (plan, _) = plan::forwarding::compile(process, policy, router, node);
-        let intent = RoutingIntent::of(router, node);
+        let intent = ConfiguredRouting::of(router, node);
         let dependent: Vec<_> = intent
             .recursive_and_tracked_routes
             .iter()
             .map(|it| it.0)
             .collect();
         let routing = Routing {
-            fib: routing::add_dependent_routes(&plan.fib, &fib::Fib::default(), &dependent).fib,
-            punt_filter: None,
-            next_hops: Arc::new(NextHops {
+            fib: routing::add_tracked_and_recursive_routes(
+                &plan.fib,
+                &fib::Fib::default(),
+                &dependent,
+            )
+            .fib,
+            frr_packet_filter: None,
+            next_hops: Arc::new(NextHopLiveness {
                 live_routes: floating_static_route_fib(&intent),
-                ..NextHops::default()
+                ..NextHopLiveness::default()
             }),
         };
         let macs = vec![MacAddr::PUNT_INTERFACE; plan.interfaces.len()];
         let topology = Topology::new(plan, &macs);
         let mut assertions = valid.authority().firewall.assertions.iter();
         AnalysisInput {
-            peer_addresses: plan::firewall::own_addresses(router),
+            peer_node_addresses: plan::firewall::own_addresses(router),
             local_services: local_services(router, node, &topology),
             dynamic_route_interfaces: route_learning_interfaces(router, &topology),
-            has_egress_assertion: assertions.any(|it| !it.conditions.egress.is_empty()),
+            has_egress_interface_assertion: assertions
+                .any(|it| !it.conditions.egress_interfaces.is_empty()),
             topology,
             routing,
         }
     }
 }
 
-fn set_identity(set: &AddressSet) -> AddressSetIdentity {
+fn address_set_identity(set: &AddressSet) -> AddressSetIdentity {
     (set.name.clone(), set.url.clone(), set.host_names.clone())
 }
 
 fn dhcp_client_interfaces(router: &Router) -> impl Iterator<Item = &NetworkInterface> {
-    router.all_interfaces().filter(|it| it.dhcp == Dhcp::Client)
+    router
+        .all_interfaces()
+        .filter(|it| it.dhcp == DhcpRole::Client)
 }
 
 /// The nodes of `router` that need separate analysis: all if any has an unshared interface, otherwise only the first.
 pub(super) fn nodes_to_analyze(router: &Router) -> impl Iterator<Item = &Node> {
     let has_own = |node: &Node| {
         let mut devices = node.device_interfaces.iter();
-        devices.any(|it| !it.is_shared() && it.host_device.is_none())
+        devices.any(|it| !it.is_shared() && it.host_veth_name.is_none())
     };
     let differ = router.nodes.iter().any(has_own);
     let count = if differ { usize::MAX } else { 1 };
@@ -175,15 +190,15 @@ pub(super) fn nodes_to_analyze(router: &Router) -> impl Iterator<Item = &Node> {
 }
 
 /// A FIB of the prefixes that have several static routes, each with the next hops of all of them.
-fn floating_static_route_fib(intent: &RoutingIntent) -> fib::Fib {
+fn floating_static_route_fib(intent: &ConfiguredRouting) -> fib::Fib {
     let mut counts = BTreeMap::<_, usize>::new();
-    for route in &intent.unconditional_routes {
+    for route in &intent.plain_static_routes {
         *counts.entry(route.prefix).or_default() += 1;
     }
     let mut hops = BTreeMap::<_, Vec<_>>::new();
-    let routes = intent.unconditional_routes.iter();
+    let routes = intent.plain_static_routes.iter();
     for route in routes.filter(|it| counts.get(&it.prefix) > Some(&1)) {
-        let alone = routing::compute(&intent.connected, std::slice::from_ref(route)).fib;
+        let alone = routing::compute(&intent.connected_interfaces, std::slice::from_ref(route)).fib;
         let path = alone.get(route.prefix.trunc());
         hops.entry(route.prefix.trunc())
             .or_default()
@@ -216,7 +231,7 @@ fn route_learning_interfaces(router: &Router, topology: &Topology) -> Vec<Giid> 
 
 /// The services on the router's own addresses, in the order that the punt path checks them: the DNS forwarder, then the
 /// host services.
-fn local_services(router: &Router, node: &Node, topology: &Topology) -> Vec<LocalService> {
+fn local_services(router: &Router, node: &Node, topology: &Topology) -> Vec<RouterHostedService> {
     let single = |key| (key, key);
     let forwarders = ::dhcp::Plan::new(router, node, &[]);
     let key_of = |giid: Giid| single(interface_key(Some(giid)));
@@ -227,27 +242,27 @@ fn local_services(router: &Router, node: &Node, topology: &Topology) -> Vec<Loca
         .map(key_of)
         .collect();
     let dns_ports = [Protocol::TCP, Protocol::UDP].map(|it| single(transport_key(it, DNS_PORT)));
-    let dns = forwarders.dns_addresses().into_iter();
-    let dns = dns.map(|address| LocalService {
+    let dns = forwarders.all_dns_listen_addresses().into_iter();
+    let dns = dns.map(|address| RouterHostedService {
         address,
-        transports: RangeSet::from_iter(dns_ports),
+        protocols_and_ports: RangeSet::from_iter(dns_ports),
         interfaces: interfaces.clone(),
         allows_port_reuse_on_other_interfaces: true,
-        access: Access::new(Vec::new(), Scope::Public),
+        access: ServiceAccessList::new(Vec::new(), DefaultAccess::Public),
     });
     let host = HostServices::compile(router, node, topology);
     let host = host
         .addresses()
         .flat_map(|address| host.services_on(address).map(move |it| (address, it)));
-    let host = host.map(|(address, service)| LocalService {
+    let host = host.map(|(address, service)| RouterHostedService {
         address,
-        transports: service
+        protocols_and_ports: service
             .transports
             .iter()
             .fold(RangeSet::default(), |all, it| all.union(&it.to_range_set())),
         interfaces: RangeSet::from_iter(service.is_enabled.then(|| key_of(service.interface))),
         allows_port_reuse_on_other_interfaces: false,
-        access: service.access.clone(),
+        access: service.access_policy.clone(),
     });
     dns.chain(host).collect()
 }

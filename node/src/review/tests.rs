@@ -54,7 +54,7 @@ fn review_of_unchanged_example_configs_finds_no_problem_or_access_change() {
         include_str!("../../../proto/config/examples/dual-router.conf"),
         include_str!("../../../proto/config/examples/peers.conf"),
     ] {
-        let valid = config::check(&config::secrets::fill_placeholders(
+        let valid = config::check(&config::secrets::replace_masks_with_dummy_secrets(
             &config::secrets::mask_secrets(text),
         ))
         .unwrap();
@@ -104,7 +104,7 @@ fn access_changes_name_senders_ports_and_destinations() {
 }
 
 #[test]
-fn nat_target_of_one_tenant_leaves_the_routers_service_to_the_allowed_hosts_of_others() {
+fn review_lists_only_senders_that_lose_router_dns_when_one_tenant_gets_a_nat_target() {
     let review = review_office_change(&[
         "service dns address 192.0.2.1",
         "service dns transport udp port-range 53",

@@ -1,11 +1,11 @@
 //! Planned transfer of the active role, on request or at shutdown.
 //!
-//! This node forwards until the peer is active, so no packet is lost ([`vrrp::Handle::release`]).
+//! This node forwards until the peer is active, so no packet is lost ([`vrrp::VrrpGroupHandle::release_active_role`]).
 
 use std::time::Duration;
 
 use config::valid::{RedundancyGroup, Router};
-use ha::placement::PlacementRequest;
+use ha::placement::OperatorRoleRequest;
 use ha::verdict::{Check, CheckFailure, Verdict};
 use runtime::Clock;
 use types::{EpochGate, GroupId, Instant, Name, NodeId, PeerState, SwitchoverReason};
@@ -20,15 +20,15 @@ pub(crate) const SWITCHOVER_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Time allowed for the heartbeat thread to execute a command and publish its new status.
-const COMMAND_TIMEOUT: Duration = Duration::from_millis(250);
+const HEARTBEAT_THREAD_COMMAND_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// A handle to one redundancy group on this node: its heartbeat thread, and the fence that enables forwarding.
 #[derive(Clone, Debug)]
 pub(crate) struct GroupRole {
     pub(crate) id: GroupId,
     pub(crate) name: Name,
-    pub(crate) redundancy: vrrp::Handle,
-    pub(crate) gate: EpochGate,
+    pub(crate) vrrp_handle: vrrp::VrrpGroupHandle,
+    pub(crate) epoch_gate: EpochGate,
     pub(crate) clock: Clock,
 }
 
@@ -126,21 +126,21 @@ impl GroupRole {
     }
 
     pub(crate) fn is_active(&self) -> bool {
-        self.gate.active_epoch().is_some()
+        self.epoch_gate.active_epoch().is_some()
     }
 
     /// Whether this node holds the role only temporarily, and the peer expects it back.
     pub(crate) fn is_temporarily_active(&self) -> bool {
-        let status = self.redundancy.status();
+        let status = self.vrrp_handle.status();
         let last = status.last_transition;
         let had_for = last.map(|last| self.clock.now() - last.decided_at);
         let reason = status.peer.and_then(|peer| peer.switchover_reason);
-        let wish = PlacementRequest::from_switchover(reason, had_for.unwrap_or_default());
+        let wish = OperatorRoleRequest::from_switchover(reason, had_for.unwrap_or_default());
         matches!(
             wish,
-            PlacementRequest::StayTemporarily
-                | PlacementRequest::ReturnAfterDrill
-                | PlacementRequest::DrillAborted
+            OperatorRoleRequest::StayTemporarily
+                | OperatorRoleRequest::ReturnAfterDrill
+                | OperatorRoleRequest::DrillAborted
         )
     }
 
@@ -162,7 +162,7 @@ impl GroupRole {
         reason: SwitchoverReason,
         timeout: Duration,
     ) -> SwitchoverOutcome {
-        self.redundancy.release(reason);
+        self.vrrp_handle.release_active_role(reason);
         self.wait_for_outcome(started_at, timeout, |_| true).await
     }
 
@@ -173,15 +173,16 @@ impl GroupRole {
         started_at: Instant,
         timeout: Duration,
     ) -> (SwitchoverOutcome, Duration) {
-        self.redundancy.simulate_node_failure();
+        self.vrrp_handle.simulate_node_failure();
         let mut silence = None;
         let keep_waiting = |status: &GroupStatus| {
             if status.is_simulating_failure {
-                let (since, _) = silence.unwrap_or((status.at, status.at));
-                silence = Some((since, status.at));
+                let (since, _) = silence.unwrap_or((status.captured_at, status.captured_at));
+                silence = Some((since, status.captured_at));
                 return true;
             }
-            let is_over = silence.is_some() || status.at > started_at + COMMAND_TIMEOUT;
+            let is_over = silence.is_some()
+                || status.captured_at > started_at + HEARTBEAT_THREAD_COMMAND_TIMEOUT;
             !(is_over && matches!(status.state, GroupState::Active { .. }))
         };
         let waiting = self.wait_for_outcome(started_at, timeout, keep_waiting);
@@ -201,9 +202,9 @@ impl GroupRole {
         while self.clock.now() < deadline {
             let poll_at = self.clock.now() + POLL_INTERVAL;
             self.clock.wait_until(Some(poll_at)).await;
-            let status = self.redundancy.status();
+            let status = self.vrrp_handle.status();
             match switchover_outcome(&status, started_at) {
-                SwitchoverOutcome::Taken(_) if self.gate.epoch().is_some() => {}
+                SwitchoverOutcome::Taken(_) if self.epoch_gate.epoch().is_some() => {}
                 SwitchoverOutcome::Pending if keep_waiting(&status) => {}
                 ended @ (SwitchoverOutcome::Taken(_)
                 | SwitchoverOutcome::Returned

@@ -7,7 +7,7 @@ use raft_state::{ControlCommand, RoutingConvergence};
 use routing::SweepCause;
 use runtime::{Clock, Mailbox};
 
-use super::SweepRecord;
+use super::StaleRouteSweepRecord;
 use crate::process::format::millis;
 use crate::roles::switchover::GroupRole;
 
@@ -18,13 +18,13 @@ const RECORD_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// Builds the routing convergence record from a sweep of stale routes; `None` if this node is not active for `role` or
 /// the protocol was unconfigured.
 pub(super) fn convergence_record_from_sweep(
-    record: &SweepRecord,
+    record: &StaleRouteSweepRecord,
     role: &GroupRole,
 ) -> Option<RoutingConvergence> {
     let sweep = &record.sweep;
     Some(RoutingConvergence {
         group: role.name.clone(),
-        epoch: role.gate.active_epoch()?,
+        epoch: role.epoch_gate.active_epoch()?,
         protocol: sweep.origin.as_str().to_owned(),
         stale_hold_ms: millis(sweep.retention_time),
         unmet_conditions: match &sweep.cause {

@@ -4,14 +4,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use session::policy::{PathId, ServiceRoute};
+use session::policy::{ServiceRoute, ServiceRoutePathId};
 use types::Instant;
 
 use super::service_paths::PathStatus;
 
 /// For each service path with `failback`, since when a preferred path has been up without interruption.
 #[derive(Default)]
-pub(super) struct FailbackTimers(BTreeMap<PathId, Instant>);
+pub(super) struct FailbackTimers(BTreeMap<ServiceRoutePathId, Instant>);
 
 impl FailbackTimers {
     /// Returns the paths that sessions must leave. Each of `groups` has the paths of one service and IP family, in
@@ -20,7 +20,7 @@ impl FailbackTimers {
         &mut self,
         groups: impl Iterator<Item = &'a [PathStatus]>,
         now: Instant,
-    ) -> BTreeSet<PathId> {
+    ) -> BTreeSet<ServiceRoutePathId> {
         let (before, mut due) = (std::mem::take(&mut self.0), BTreeSet::new());
         for group in groups {
             for (position, status) in group.iter().enumerate() {
@@ -29,7 +29,9 @@ impl FailbackTimers {
                 };
                 let route = &status.path.route;
                 let mut live = group.iter().enumerate().filter(|(_, it)| it.is_up);
-                if live.any(|(index, it)| is_preferred(&it.path.route, route, index < position)) {
+                if live
+                    .any(|(index, it)| is_preferred_over(&it.path.route, route, index < position))
+                {
                     let id = route.path_id(hop);
                     let since = before.get(&id).copied().unwrap_or(now);
                     self.0.insert(id, since);
@@ -41,8 +43,9 @@ impl FailbackTimers {
     }
 }
 
-/// Whether some tenant prefers a path of `other` to one of `route`. `is_earlier` orders the next hops of one route.
-fn is_preferred(other: &ServiceRoute, route: &ServiceRoute, is_earlier: bool) -> bool {
+/// Whether some tenant prefers a path of the service-route `other` to a path of `route`. If both are the same route,
+/// the result is `is_earlier`: whether the next hop of the first path is configured before that of the second.
+fn is_preferred_over(other: &ServiceRoute, route: &ServiceRoute, is_earlier: bool) -> bool {
     if other.name == route.name {
         return is_earlier;
     }
@@ -55,13 +58,13 @@ fn is_preferred(other: &ServiceRoute, route: &ServiceRoute, is_earlier: bool) ->
 mod tests {
     use std::time::Duration;
 
-    use forwarding::NextHops;
+    use forwarding::NextHopLiveness;
     use types::{Giid, Hop};
 
     use super::*;
     use crate::routing::service_paths::{PathObservations, ServicePaths};
 
-    const ROUTES: &str = "
+    const SERVICE_ROUTES_CONFIG: &str = "
 config authority service far address 198.18.0.0/15
 config authority service far access-policy lan permission allow
 config authority router pair service-route main service-name far
@@ -78,14 +81,14 @@ config authority router pair service-route metered failback-delay 30
         paths
     }
 
-    fn observations(second: u64) -> PathObservations<'static> {
+    fn empty_observations_at(second: u64) -> PathObservations<'static> {
         static NO_INTERFACES: BTreeSet<Giid> = BTreeSet::new();
         static NO_FAILURES: BTreeSet<u64> = BTreeSet::new();
         PathObservations {
             now: Instant::START + Duration::from_secs(second),
             probe_results: BTreeMap::new(),
             standby_interfaces: &NO_INTERFACES,
-            peer_failures: &NO_FAILURES,
+            peer_reported_failure_ids: &NO_FAILURES,
             lookup_route: &|_| None,
         }
     }
@@ -94,16 +97,16 @@ config authority router pair service-route metered failback-delay 30
     fn due_at<const N: usize>(setting: &str, steps: [(u64, bool); N]) -> [bool; N] {
         let example = include_str!("../../../proto/config/examples/site.conf");
         let setting = format!("config authority router pair service-route {setting}\n");
-        let valid = config::check(&[example, ROUTES, &setting].concat()).unwrap();
+        let valid = config::check(&[example, SERVICE_ROUTES_CONFIG, &setting].concat()).unwrap();
         let mut paths = configured_paths(&valid);
         steps.map(|(second, is_main_up)| {
-            let mut state = NextHops::default();
+            let mut state = NextHopLiveness::default();
             state.dead_gateways.extend((!is_main_up).then(|| Hop {
                 interface: Giid(2),
                 neighbor: "203.0.113.10".parse().unwrap(),
             }));
-            paths.update(&mut state, &observations(second));
-            !state.failback_paths.is_empty()
+            paths.update(&mut state, &empty_observations_at(second));
+            !state.paths_to_leave_for_failback.is_empty()
         })
     }
 
@@ -140,15 +143,18 @@ config authority router pair service-route metered failback-delay 30
                 ..config::valid::LeasedAddress::default()
             };
             let leased = valid.with_leases("pair", &[(cable.giid, lease)].into());
-            let mut state = NextHops::default();
-            configured_paths(&leased).update(&mut state, &observations(0));
+            let mut state = NextHopLiveness::default();
+            configured_paths(&leased).update(&mut state, &empty_observations_at(0));
             assert_eq!(state.failed_paths.is_empty(), gateway.is_some());
-            assert_eq!(state.failback_paths.is_empty(), gateway.is_none());
+            assert_eq!(
+                state.paths_to_leave_for_failback.is_empty(),
+                gateway.is_none()
+            );
         }
     }
 
     #[test]
-    fn routes_of_equal_or_lower_preference_cause_no_failback() {
+    fn service_routes_of_equal_or_lower_preference_cause_no_failback() {
         for setting in ["main priority 100", "main priority 200"] {
             assert_eq!(due_at(setting, [(0, true), (99, true)]), [false; 2]);
         }

@@ -6,19 +6,19 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use config::valid::{Protocols, RestartMode};
+use config::valid::{GracefulRestartMode, RoutingProtocols};
 use fib::Origin;
-use forwarding::RoutingPuntFilter;
+use forwarding::FrrPacketFilter;
 use frr::{DesiredState, FrrStack, Plan, PlanInputs, Status};
-use routing::{DependentRoute, Event, Rib};
+use routing::{Event, Rib, TrackedOrRecursiveRoute};
 use runtime::mailbox::mailbox;
 use runtime::{Clock, Mailbox, watch};
 use tokio::task::JoinSet;
 use types::{Giid, Instant};
 
 use super::replica::RouteReplica;
-use super::{RoutingContext, SweepRecord, socket_directory};
-use crate::plan::routes::RoutingIntent;
+use super::{RoutingContext, StaleRouteSweepRecord, socket_directory};
+use crate::plan::routes::ConfiguredRouting;
 use crate::process::format::millis;
 
 /// Capacity of the queue of route batches for the RIB. When it is full, zebra is blocked.
@@ -27,42 +27,40 @@ const EVENT_QUEUE_CAPACITY: usize = 16;
 const START_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
-pub(super) struct LocalStack {
+pub(super) struct LocalRoutingStack {
     pub(super) rib: Rib,
-    pub(super) replica: RouteReplica,
-    /// The last configuration event sent to the RIB.
+    pub(super) route_replica: RouteReplica,
     last_config_event: Option<Event>,
-    instance: Option<StackInstance>,
+    instance: Option<RunningFrrStack>,
     /// Why the FRR stack failed to start, and when to retry.
-    pub(super) start_failure: Option<(String, Instant)>,
+    pub(super) start_error_and_retry_at: Option<(String, Instant)>,
     /// For each BGP neighbour: since when it has had this node's routes, and whether it is a graceful restart helper.
     bgp_announcements: BTreeMap<IpAddr, (Instant, bool)>,
     collision_guard: frr::BgpCollisionGuard,
 }
 
-pub(super) struct StackInputs {
-    pub(super) intent: Arc<RoutingIntent>,
-    pub(super) dependent_routes: Vec<DependentRoute>,
+pub(super) struct FrrStackInputs {
+    pub(super) intent: Arc<ConfiguredRouting>,
+    pub(super) tracked_and_recursive_routes: Vec<TrackedOrRecursiveRoute>,
     pub(super) is_standby: bool,
 }
 
 /// One running instance of the FRR stack. Dropping it stops the daemons.
-struct StackInstance {
-    inputs: StackInputs,
+struct RunningFrrStack {
+    inputs: FrrStackInputs,
     /// The FRR version for which the configuration is generated.
     version: frr::Version,
-    /// The directory of the FRR daemons' sockets.
     socket_directory: PathBuf,
     /// The time of the last daemon failure after which the socket directory was checked for being writable.
     checked_failure_at: Option<Instant>,
-    punt_filter: Arc<RoutingPuntFilter>,
+    punt_filter: Arc<FrrPacketFilter>,
     desired: watch::Sender<DesiredState>,
     events: Mailbox<Event>,
     status: watch::Receiver<Status>,
     tasks: JoinSet<()>,
 }
 
-impl LocalStack {
+impl LocalRoutingStack {
     pub(super) fn status(&self) -> Status {
         let status = self.instance.as_ref().map(|run| run.status.cloned());
         status.unwrap_or_default()
@@ -72,14 +70,14 @@ impl LocalStack {
         Some(self.instance.as_ref()?.socket_directory.as_path())
     }
 
-    pub(super) fn punt_filter(&self) -> Option<Arc<RoutingPuntFilter>> {
+    pub(super) fn punt_filter(&self) -> Option<Arc<FrrPacketFilter>> {
         Some(Arc::clone(&self.instance.as_ref()?.punt_filter))
     }
 
     /// Returns the configuration event for the RIB, if `protocols` has changed it.
-    pub(super) fn configure(&mut self, protocols: &Protocols) -> Option<Event> {
+    pub(super) fn configure(&mut self, protocols: &RoutingProtocols) -> Option<Event> {
         let origins = configured_route_origins(protocols).collect();
-        let event = Some(Event::Configured(origins, protocols.hold_fib_time));
+        let event = Some(Event::Configured(origins, protocols.stale_fib_hold_time));
         let before = std::mem::replace(&mut self.last_config_event, event.clone());
         event.filter(|_| before != self.last_config_event)
     }
@@ -105,12 +103,12 @@ impl LocalStack {
     pub(super) fn handle(
         &mut self,
         event: Event,
-        intent: &RoutingIntent,
+        intent: &ConfiguredRouting,
         clock: Clock,
-    ) -> Vec<SweepRecord> {
+    ) -> Vec<StaleRouteSweepRecord> {
         let sweeps = self.rib.handle(event, clock.now());
         let bgp = intent.protocols.as_ref().and_then(|it| it.bgp.as_ref());
-        let asks = bgp.is_some_and(|bgp| bgp.restart == RestartMode::Enabled);
+        let asks = bgp.is_some_and(|bgp| bgp.graceful_restart_mode == GracefulRestartMode::Enabled);
         let record = |sweep: routing::StaleRouteSweep| {
             let (swept, kept, held_for) = (
                 sweep.routes_removed,
@@ -133,7 +131,7 @@ impl LocalStack {
                 let away = held_for.checked_sub(clock.now() - *since)?;
                 (sweep.origin == Origin::Bgp).then_some((*neighbor, millis(away)))
             });
-            SweepRecord {
+            StaleRouteSweepRecord {
                 unix_ms: clock.unix_millis(),
                 neighbor_outage_ms: away.collect(),
                 sweep,
@@ -148,14 +146,14 @@ impl LocalStack {
             // This only starts holds. Those that had expired were swept at the last poll.
             self.rib.handle(Event::ZebraDisconnected, now);
         }
-        self.start_failure = None;
+        self.start_error_and_retry_at = None;
     }
 
     /// Starts, restarts or reconfigures FRR. `version` is `None` if no supported FRR is installed.
     pub(super) async fn reconcile(
         &mut self,
         ctx: &RoutingContext,
-        inputs: StackInputs,
+        inputs: FrrStackInputs,
         version: Option<frr::Version>,
         links_down: BTreeSet<Giid>,
     ) {
@@ -169,52 +167,64 @@ impl LocalStack {
         }
         if let Some(run) = &mut self.instance {
             run.set_inputs(inputs);
-        } else if self.start_failure.as_ref().is_none_or(|(_, at)| now >= *at) {
-            match StackInstance::start(ctx, inputs, version).await {
-                Ok(run) => (self.instance, self.start_failure) = (Some(run), None),
+        } else if self
+            .start_error_and_retry_at
+            .as_ref()
+            .is_none_or(|(_, at)| now >= *at)
+        {
+            match RunningFrrStack::start(ctx, inputs, version).await {
+                Ok(run) => (self.instance, self.start_error_and_retry_at) = (Some(run), None),
                 Err(error) => {
-                    self.start_failure = Some((format!("{error:#}"), now + START_RETRY_INTERVAL));
+                    self.start_error_and_retry_at =
+                        Some((format!("{error:#}"), now + START_RETRY_INTERVAL));
                 }
             }
         }
         self.poll_bgp_sessions(now);
         let Some(run) = &self.instance else { return };
         let protocols = self.rib.protocols().iter();
-        let holding = protocols.filter(|(_, protocol)| protocol.hold_started_at().is_some());
+        let holding =
+            protocols.filter(|(_, protocol)| protocol.stale_routes_held_since().is_some());
         run.desired.send_if_changed(DesiredState {
             plan: Arc::clone(&run.desired.get().plan),
-            may_start: version.is_some(),
+            may_start_daemons: version.is_some(),
             links_down,
             converging_protocols: holding.map(|(origin, _)| *origin).collect(),
         });
-        self.protect_graceful_restart(&intent, now);
+        self.filter_graceful_restart_packets(&intent, now);
     }
 
     /// Makes the data plane withhold the packets that would abort a graceful restart.
-    fn protect_graceful_restart(&mut self, intent: &RoutingIntent, now: Instant) {
+    fn filter_graceful_restart_packets(&mut self, intent: &ConfiguredRouting, now: Instant) {
         let status = self.status();
         let Some(run) = &mut self.instance else {
             return;
         };
         let protocol = self.rib.protocols().get(&Origin::Bgp);
-        let is_held = protocol.is_some_and(|it| it.hold_started_at().is_some());
+        let is_held = protocol.is_some_and(|it| it.stale_routes_held_since().is_some());
         let bgp = intent.protocols.iter().flat_map(|it| &it.bgp);
-        let bgp = bgp.filter(|it| is_held && it.restart == RestartMode::Enabled);
+        let bgp =
+            bgp.filter(|it| is_held && it.graceful_restart_mode == GracefulRestartMode::Enabled);
         let neighbors = bgp.flat_map(|it| &it.neighbors).filter(|it| !it.is_passive);
-        let (addresses, sessions) = (neighbors.map(|it| it.address), &status.observation.sessions);
+        let (addresses, sessions) = (
+            neighbors.map(|it| it.address),
+            &status.protocol_snapshot.sessions,
+        );
         let guard = &mut self.collision_guard;
         let refused = guard.neighbors_to_refuse(addresses, sessions, now);
         if refused != run.punt_filter.outgoing_only_bgp_neighbors
-            || status.restarting_ospf_links != run.punt_filter.restarting_ospf
+            || status.restarting_ospf_links != run.punt_filter.restarting_ospf_links
         {
             let speaker = Arc::make_mut(&mut run.punt_filter);
-            (speaker.outgoing_only_bgp_neighbors, speaker.restarting_ospf) =
-                (refused, status.restarting_ospf_links);
+            (
+                speaker.outgoing_only_bgp_neighbors,
+                speaker.restarting_ospf_links,
+            ) = (refused, status.restarting_ospf_links);
         }
     }
 
     fn poll_bgp_sessions(&mut self, now: Instant) {
-        let sessions = self.status().observation.sessions.into_iter();
+        let sessions = self.status().protocol_snapshot.sessions.into_iter();
         let served =
             sessions.filter(|session| session.up_for.is_some() && session.prefixes_sent > 0);
         let announced = served.map(|session| {
@@ -226,27 +236,34 @@ impl LocalStack {
     }
 }
 
-pub(super) fn configured_route_origins(protocols: &Protocols) -> impl Iterator<Item = Origin> {
+pub(super) fn configured_route_origins(
+    protocols: &RoutingProtocols,
+) -> impl Iterator<Item = Origin> {
     let bgp = protocols.bgp.iter().map(|_| Origin::Bgp);
     bgp.chain(protocols.ospf.iter().map(|_| Origin::Ospf))
 }
 
-impl StackInstance {
+impl RunningFrrStack {
     async fn start(
         ctx: &RoutingContext,
-        inputs: StackInputs,
+        inputs: FrrStackInputs,
         version: Option<frr::Version>,
     ) -> anyhow::Result<Self> {
-        let socket_directory = socket_directory::choose(&ctx.default_socket_directory);
+        let socket_directory = socket_directory::choose_writable(&ctx.default_socket_directory);
         let folders = (ctx.frr_directory.as_path(), socket_directory.as_path());
-        let stack = FrrStack::prepare(folders, &inputs.intent.punt_interfaces, ctx.clock).await?;
+        let stack =
+            FrrStack::create_without_daemons(folders, &inputs.intent.punt_interfaces, ctx.clock)
+                .await?;
         let mut tasks = JoinSet::new();
         let (namespace, ends) = stack.veth_pairs();
         for end in ends {
             let (giid, ifindex) = (end.giid, end.data_plane_ifindex);
             let open = move || forwarding::PuntPort::open(giid, ifindex);
             let punt_interface = namespace.run(open).await?;
-            let serving = ctx.data_plane.punt().serve(punt_interface);
+            let serving = ctx
+                .data_plane
+                .punt()
+                .relay_routing_protocol_packets(punt_interface);
             tasks.spawn(async move {
                 if let Err(error) = serving.await {
                     tracing::error!(%error, %giid, "the routing stack has lost an interface");
@@ -281,13 +298,13 @@ impl StackInstance {
         let latest = failures.map(|it| it.0).max();
         std::mem::replace(&mut self.checked_failure_at, latest) != latest
             && self.socket_directory == usual
-            && socket_directory::choose(usual) != usual
+            && socket_directory::choose_writable(usual) != usual
     }
 
-    fn set_inputs(&mut self, inputs: StackInputs) {
+    fn set_inputs(&mut self, inputs: FrrStackInputs) {
         let old = std::mem::replace(&mut self.inputs, inputs);
         if !Arc::ptr_eq(&old.intent, &self.inputs.intent)
-            || old.dependent_routes != self.inputs.dependent_routes
+            || old.tracked_and_recursive_routes != self.inputs.tracked_and_recursive_routes
             || old.is_standby != self.inputs.is_standby
         {
             self.rebuild_frr_plan();
@@ -295,12 +312,15 @@ impl StackInstance {
     }
 
     fn rebuild_frr_plan(&mut self) {
-        let (intent, dependent) = (&self.inputs.intent, &self.inputs.dependent_routes);
+        let (intent, dependent) = (
+            &self.inputs.intent,
+            &self.inputs.tracked_and_recursive_routes,
+        );
         let Some(protocols) = &intent.protocols else {
             return;
         };
         let held = dependent.iter().filter(|route| !route.is_gateway_down);
-        let fixed = intent.unconditional_routes.iter().cloned();
+        let fixed = intent.plain_static_routes.iter().cloned();
         let statics = fixed.chain(held.map(|it| (*it).into()));
         let setting = PlanInputs {
             protocols,
@@ -311,14 +331,14 @@ impl StackInstance {
             version: self.version,
         };
         let neighbors = || setting.reachable_bgp_neighbors();
-        let with_bfd = neighbors().filter(|it| it.bfd.is_some());
+        let with_bfd = neighbors().filter(|it| it.bfd_interval_and_multiplier.is_some());
         let pim = protocols.pim.iter().flat_map(|it| &it.interfaces);
-        self.punt_filter = Arc::new(RoutingPuntFilter {
+        self.punt_filter = Arc::new(FrrPacketFilter {
             pim_interfaces: pim.filter(|it| !it.is_passive).map(|it| it.giid).collect(),
             bgp_neighbors: neighbors().map(|it| it.address).collect(),
             outgoing_only_bgp_neighbors: BTreeSet::new(),
             loopbacks: protocols.loopbacks.iter().copied().collect(),
-            restarting_ospf: BTreeSet::new(),
+            restarting_ospf_links: BTreeSet::new(),
             bfd_peers: with_bfd.map(|it| it.address).collect(),
             ospf_interfaces: setting.active_ospf_interfaces().map(|it| it.1).collect(),
         });

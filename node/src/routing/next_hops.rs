@@ -6,79 +6,76 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config::valid::{Authority, Node, Router};
-use forwarding::{InterfaceRole, InterfaceStatus, NextHops, Routing};
+use forwarding::{InterfaceRole, InterfaceStatus, NextHopLiveness, Routing};
 use types::{Endpoint, FlowKey, Giid, Hop, Instant, Protocol};
 use vrrp::{NeighborReachability, NeighborStatus};
 
 use super::RoutingContext;
-use super::peer_failures::{PeerFailures, gateway_id};
+use super::peer_failures::{PeerReportedPathFailures, gateway_id};
 use super::service_paths::{PathObservations, ServicePaths};
-use crate::plan::routes::RoutingIntent;
+use crate::plan::routes::ConfiguredRouting;
 
 /// The interval for reading next-hop probe results while a next hop is failing or has missed a probe.
-pub(super) const FAST_POLL_INTERVAL: Duration = Duration::from_millis(250);
+pub(super) const POLL_INTERVAL_WHILE_FAILING: Duration = Duration::from_millis(250);
 /// The interval for reading next-hop probe results while all next hops are healthy.
-pub(super) const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const POLL_INTERVAL_WHILE_HEALTHY: Duration = Duration::from_secs(1);
 /// The delay before a link loss is reported to FRR. By then any failover has happened, and the peer holds the routes
 /// that FRR would withdraw.
-const FRR_LINK_DOWN_DELAY: Duration = Duration::from_millis(250);
-/// How long a gateway or link must be failing before it counts as dead. If only this node is affected, the active role
-/// moves first and no session has to end.
-const FAILURE_HOLD_TIME: Duration = Duration::from_millis(900);
+const LINK_DOWN_REPORT_DELAY_TO_FRR: Duration = Duration::from_millis(250);
+/// How long a gateway or link must be failing before it counts as dead. If the failure affects only this node, the peer
+/// becomes active within this time, so no session has to end.
+const FAILURE_CONFIRMATION_DELAY: Duration = Duration::from_millis(900);
 /// The maximum number of dead gateways and failed paths in one status message to the peer.
-const MAX_REPORTED_FAILURES: usize = 1_024;
+const MAX_FAILURES_PER_STATUS_MESSAGE: usize = 1_024;
 
-/// Tracks which of the configured next hops are live.
 #[derive(Default)]
 pub(super) struct NextHopMonitor {
-    intent: Arc<RoutingIntent>,
+    intent: Arc<ConfiguredRouting>,
     pub(super) service_paths: ServicePaths,
-    peer_failures: PeerFailures,
+    peer_failures: PeerReportedPathFailures,
     /// The interfaces on which this node was standby at the last poll.
     standby_interfaces: BTreeSet<Giid>,
-    /// The next hop of each static route in [`RoutingIntent::unconditional_routes`], in the same order.
+    /// The next hop of each static route in [`ConfiguredRouting::plain_static_routes`], in the same order.
     static_route_hops: Vec<Option<Hop>>,
     /// Since when each gateway has been failing.
     failing_gateways: BTreeMap<Hop, Instant>,
     /// Since when each link has been down.
     failing_links: BTreeMap<Giid, Instant>,
-    /// Whether the configuration has changed since the last poll.
     is_reconfigured: bool,
     /// When the next hops are next checked; `None` while there are none to watch.
     pub(super) poll_at: Option<Instant>,
-    pub(super) state: Arc<NextHops>,
+    pub(super) state: Arc<NextHopLiveness>,
 }
 
 impl NextHopMonitor {
     pub(super) fn configure(
         &mut self,
-        intent: &Arc<RoutingIntent>,
+        intent: &Arc<ConfiguredRouting>,
         authority: &Authority,
         router: &Router,
         node: &Node,
     ) {
         let hop_of = |it| static_route_next_hop(intent, it);
-        self.static_route_hops = intent.unconditional_routes.iter().map(hop_of).collect();
+        self.static_route_hops = intent.plain_static_routes.iter().map(hop_of).collect();
         self.service_paths.configure(authority, router, node);
         self.intent = Arc::clone(intent);
         (self.is_reconfigured, self.poll_at) = (true, Some(Instant::START));
     }
 
-    /// Whether the configuration has no next hop to watch.
-    pub(super) fn is_idle(&self) -> bool {
+    pub(super) fn has_nothing_to_monitor(&self) -> bool {
         self.service_paths.is_empty()
             && self.static_route_hops.is_empty()
             && self.intent.recursive_and_tracked_routes.is_empty()
             && self.intent.protocols.is_none()
     }
 
-    /// Whether the peer probes some of the next hops for this node.
+    /// Whether this node is standby on any interface. The peer probes the next hops on such an interface.
     pub(super) fn has_standby_interface(&self) -> bool {
         !self.standby_interfaces.is_empty()
     }
 
     pub(super) fn links_down_for_frr(&self, now: Instant) -> BTreeSet<Giid> {
-        failing_for_at_least(&self.failing_links, FRR_LINK_DOWN_DELAY, now)
+        failing_for_at_least(&self.failing_links, LINK_DOWN_REPORT_DELAY_TO_FRR, now)
     }
 
     /// Schedules the next check of the next hops for no later than `at`.
@@ -92,7 +89,7 @@ impl NextHopMonitor {
         if self.poll_at.is_none_or(|at| now < at) {
             return;
         }
-        let interfaces = if self.is_idle() {
+        let interfaces = if self.has_nothing_to_monitor() {
             Vec::new()
         } else {
             ctx.data_plane.interfaces().list()
@@ -100,11 +97,12 @@ impl NextHopMonitor {
         let down = interfaces
             .iter()
             .filter(|it| !it.link.oper_up && it.role != InterfaceRole::ViaPeer);
-        let links_down = confirm_failures(&mut self.failing_links, down.map(|it| it.giid), now);
+        let links_down =
+            track_and_confirm_failures(&mut self.failing_links, down.map(|it| it.giid), now);
         let static_hops = self.static_route_hops.iter().flatten();
         let configured = self.service_paths.hops().chain(static_hops);
         let probed_gateways: BTreeSet<_> = configured
-            .filter(|hop| !hop.is_unrouted() && !links_down.contains(&hop.interface))
+            .filter(|hop| !hop.is_awaiting_route() && !links_down.contains(&hop.interface))
             .copied()
             .collect();
         let statuses = ctx.roles.statuses();
@@ -113,24 +111,24 @@ impl NextHopMonitor {
         let unresponsive = ctx.data_plane.routes().unresponsive_gateways();
         dead_gateways.extend(unresponsive.intersection(&probed_gateways));
         let dead_gateways =
-            confirm_failures(&mut self.failing_gateways, dead_gateways.into_iter(), now);
-        let mut next = NextHops {
+            track_and_confirm_failures(&mut self.failing_gateways, dead_gateways.into_iter(), now);
+        let mut next = NextHopLiveness {
             probed_gateways,
             dead_gateways,
             links_down,
             live_routes: self.state.live_routes.clone(),
-            ..NextHops::default()
+            ..NextHopLiveness::default()
         };
         self.update_paths(ctx, &interfaces, &mut next);
         if std::mem::take(&mut self.is_reconfigured) || next != *self.state {
             self.replace_state(next);
         }
         let period = if self.are_links_and_probes_healthy(ctx) {
-            IDLE_POLL_INTERVAL
+            POLL_INTERVAL_WHILE_HEALTHY
         } else {
-            FAST_POLL_INTERVAL
+            POLL_INTERVAL_WHILE_FAILING
         };
-        self.poll_at = (!self.is_idle()).then(|| ctx.clock.next_tick(period));
+        self.poll_at = (!self.has_nothing_to_monitor()).then(|| ctx.clock.next_tick(period));
     }
 
     /// Whether every link is up, and every probe that this node sends has been answered.
@@ -140,7 +138,9 @@ impl NextHopMonitor {
         self.failing_links.is_empty()
             && self.failing_gateways.is_empty()
             && silent.all(|hop| self.standby_interfaces.contains(&hop.interface))
-            && self.service_paths.is_steady(&self.standby_interfaces)
+            && self
+                .service_paths
+                .are_probe_results_stable(&self.standby_interfaces)
     }
 
     /// Adds the failures that the peer reports and the results of the service paths' reachability probes to the
@@ -149,7 +149,7 @@ impl NextHopMonitor {
         &mut self,
         ctx: &RoutingContext,
         interfaces: &[InterfaceStatus],
-        next: &mut NextHops,
+        next: &mut NextHopLiveness,
     ) {
         let current = interfaces
             .iter()
@@ -167,7 +167,7 @@ impl NextHopMonitor {
             now: ctx.clock.now(),
             probe_results: ctx.data_plane.routes().probe_results(),
             standby_interfaces: &standby,
-            peer_failures: &self.peer_failures.reported_ids,
+            peer_reported_failure_ids: &self.peer_failures.failed_gateway_and_path_ids,
             lookup_route: &route,
         };
         self.service_paths.update(next, &seen);
@@ -179,10 +179,10 @@ impl NextHopMonitor {
         let dead = state.dead_gateways.intersection(&state.probed_gateways);
         let gateways = dead.copied().map(gateway_id);
         let ids = gateways.chain(self.service_paths.failed_path_ids());
-        ids.take(MAX_REPORTED_FAILURES).collect()
+        ids.take(MAX_FAILURES_PER_STATUS_MESSAGE).collect()
     }
 
-    fn replace_state(&mut self, mut next: NextHops) {
+    fn replace_state(&mut self, mut next: NextHopLiveness) {
         let dead = &next.dead_gateways;
         for hop in dead.symmetric_difference(&self.state.dead_gateways) {
             let state = if dead.contains(hop) { "dead" } else { "live" };
@@ -190,28 +190,27 @@ impl NextHopMonitor {
         }
         let routes = self
             .intent
-            .unconditional_routes
+            .plain_static_routes
             .iter()
             .zip(&self.static_route_hops);
         let live: Vec<_> = routes
             .filter(|(_, hop)| hop.is_none_or(|it| next.is_live(it)))
             .map(|(route, _)| route.clone())
             .collect();
-        next.live_routes = routing::compute(&self.intent.connected, &live).fib;
+        next.live_routes = routing::compute(&self.intent.connected_interfaces, &live).fib;
         self.state = Arc::new(next);
     }
 
-    /// The display names of the services and static routes that have no live next hop.
     pub(super) fn unreachable_service_and_route_names(
         &self,
         routing: &Routing,
-        dependent: &[routing::DependentRoute],
+        dependent: &[routing::TrackedOrRecursiveRoute],
     ) -> BTreeSet<String> {
         let is_live = |hop: &Hop| self.state.is_live(*hop);
 
         let fixed = self
             .intent
-            .unconditional_routes
+            .plain_static_routes
             .iter()
             .zip(&self.static_route_hops);
         let fixed = fixed.filter(|(_, hop)| !hop.iter().all(is_live));
@@ -234,17 +233,20 @@ impl NextHopMonitor {
 }
 
 /// Returns the next-hop `state` with its live static routes recomputed for the configuration `intent`.
-pub(crate) fn with_recomputed_static_routes(intent: &RoutingIntent, state: &NextHops) -> NextHops {
-    let mut live = intent.unconditional_routes.clone();
+pub(crate) fn with_recomputed_static_routes(
+    intent: &ConfiguredRouting,
+    state: &NextHopLiveness,
+) -> NextHopLiveness {
+    let mut live = intent.plain_static_routes.clone();
     live.retain(|route| static_route_next_hop(intent, route).is_none_or(|it| state.is_live(it)));
-    NextHops {
-        live_routes: routing::compute(&intent.connected, &live).fib,
+    NextHopLiveness {
+        live_routes: routing::compute(&intent.connected_interfaces, &live).fib,
         ..state.clone()
     }
 }
 
-fn static_route_next_hop(intent: &RoutingIntent, route: &routing::StaticRoute) -> Option<Hop> {
-    let fib = routing::compute(&intent.connected, std::slice::from_ref(route)).fib;
+fn static_route_next_hop(intent: &ConfiguredRouting, route: &routing::StaticRoute) -> Option<Hop> {
+    let fib = routing::compute(&intent.connected_interfaces, std::slice::from_ref(route)).fib;
     let found = fib.iter().find(|it| it.prefix == route.prefix.trunc())?;
     let hop = *found.path.target().hops().first()?;
     Some(Hop {
@@ -254,19 +256,21 @@ fn static_route_next_hop(intent: &RoutingIntent, route: &routing::StaticRoute) -
 }
 
 /// The next hop that the data plane uses for `address`.
-fn lookup_next_hop(routing: &Routing, intent: &RoutingIntent, address: IpAddr) -> Option<Hop> {
+fn lookup_next_hop(routing: &Routing, intent: &ConfiguredRouting, address: IpAddr) -> Option<Hop> {
     let dst = Endpoint::new(address, 0);
     let key = FlowKey {
         src: dst,
         dst,
         protocol: Protocol::UDP,
     };
-    routing.next_hop(&intent.configured_routes.fib, address, &key, |_| true)
+    routing.next_hop(&intent.connected_and_static_fib.fib, address, &key, |_| {
+        true
+    })
 }
 
 /// Records in `since` when each item in `failing` began to fail, and returns those that have been failing for
-/// [`FAILURE_HOLD_TIME`].
-fn confirm_failures<T: Copy + Ord>(
+/// [`FAILURE_CONFIRMATION_DELAY`].
+fn track_and_confirm_failures<T: Copy + Ord>(
     since: &mut BTreeMap<T, Instant>,
     failing: impl Iterator<Item = T>,
     now: Instant,
@@ -274,7 +278,7 @@ fn confirm_failures<T: Copy + Ord>(
     *since = failing
         .map(|it| (it, since.get(&it).copied().unwrap_or(now)))
         .collect();
-    failing_for_at_least(since, FAILURE_HOLD_TIME, now)
+    failing_for_at_least(since, FAILURE_CONFIRMATION_DELAY, now)
 }
 
 fn failing_for_at_least<T: Copy + Ord>(

@@ -15,14 +15,14 @@ use crate::peer::status_message;
 /// The dead gateways and failed paths in the peer's last status message, and the gateways that this node treats as dead
 /// because of it.
 #[derive(Default)]
-pub(super) struct PeerFailures {
+pub(super) struct PeerReportedPathFailures {
     /// The IDs of the failed service paths and dead gateways that the peer last reported.
-    pub(super) reported_ids: BTreeSet<u64>,
+    pub(super) failed_gateway_and_path_ids: BTreeSet<u64>,
     pub(super) dead_gateways: BTreeSet<Hop>,
     received_at: Option<Instant>,
 }
 
-impl PeerFailures {
+impl PeerReportedPathFailures {
     /// Reads the peer's latest failures, and updates which `probed` gateways count as dead. `standby` lists the
     /// interfaces on which the peer is active.
     pub(super) fn update(
@@ -35,12 +35,13 @@ impl PeerFailures {
         if let Some((report, at)) = peer.and_then(|it| {
             status_message::latest_report_if_new(&ctx.state_group, it.id, self.received_at)
         }) {
-            self.reported_ids = report.facts.traffic.failed_paths.into_iter().collect();
+            self.failed_gateway_and_path_ids =
+                report.facts.traffic.failed_paths.into_iter().collect();
             self.received_at = Some(at);
         }
         let is_dead = |hop: &Hop| {
             if standby.contains(&hop.interface) {
-                self.reported_ids.contains(&gateway_id(*hop))
+                self.failed_gateway_and_path_ids.contains(&gateway_id(*hop))
             } else {
                 self.dead_gateways.contains(hop)
             }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use config::valid::{FailureTrigger, ProbeProfile, Reachability};
+use config::valid::{FailOnAllOrAnyHost, ProbeProfile, ReachabilityDetection};
 use forwarding::{ProbeResult, ProbeTarget};
 use types::{Hop, Instant};
 
@@ -19,9 +19,9 @@ pub(super) enum ProbeVerdict {
 impl ProbeVerdict {
     /// Computes a path's next verdict from the probe `results`. Without results it is unchanged, so that a node which
     /// has just taken over keeps its peer's verdict.
-    pub(super) fn updated(
+    pub(super) fn after_probe_results(
         self,
-        settings: &Reachability,
+        settings: &ReachabilityDetection,
         via: Hop,
         results: &BTreeMap<ProbeTarget, ProbeResult>,
         now: Instant,
@@ -35,7 +35,7 @@ impl ProbeVerdict {
             Self::Failed => now,
             Self::Recovering(since) => since,
         };
-        if now - since >= settings.hold_down {
+        if now - since >= settings.recovery_hold_down {
             Self::Passing
         } else {
             Self::Recovering(since)
@@ -50,7 +50,7 @@ pub(super) fn probe_targets(probe: &ProbeProfile, via: Hop) -> impl Iterator<Ite
     let of_family = addresses.filter(move |it| it.is_ipv4() == via.neighbor.is_ipv4());
     of_family.map(move |&address| {
         let mut hop = via;
-        if via.is_unrouted() {
+        if via.is_awaiting_route() {
             hop.neighbor = address;
         }
         ProbeTarget { address, hop }
@@ -65,7 +65,7 @@ fn probe_passes(
 ) -> Option<bool> {
     let is_reached = |target| {
         let result = results.get(&target)?;
-        if result.misses >= probe.attempts {
+        if result.misses >= probe.max_missed_probes {
             Some(false)
         } else {
             result.round_trip.map(|_| true)
@@ -73,7 +73,7 @@ fn probe_passes(
     };
     let hosts: Vec<_> = probe_targets(probe, via).map(is_reached).collect();
     // One reached host decides for `all`, and one lost host for `any`.
-    let decisive = probe.trigger == FailureTrigger::All;
+    let decisive = probe.fails_on_all_or_any == FailOnAllOrAnyHost::All;
     if hosts.contains(&Some(decisive)) {
         return Some(decisive);
     }
@@ -119,7 +119,7 @@ mod tests {
                     },
                 ))
             });
-        from.updated(
+        from.after_probe_results(
             settings,
             via,
             &results.collect(),

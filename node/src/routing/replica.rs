@@ -27,7 +27,7 @@ pub(super) struct RouteReplica {
 
 impl RouteReplica {
     /// Returns the committed routes once, as soon as this node is a voter in a state group with a leader.
-    pub(super) fn take_committed_routes(&mut self, ctx: &RoutingContext) -> Option<Fib> {
+    pub(super) fn load_replicated_routes_once(&mut self, ctx: &RoutingContext) -> Option<Fib> {
         if self.has_loaded_replicated_routes {
             return None;
         }
@@ -56,7 +56,7 @@ impl RouteReplica {
         self.has_loaded_replicated_routes.then(|| learnt.clone())
     }
 
-    pub(super) fn is_behind(&self, now: Instant) -> bool {
+    pub(super) fn is_replication_lagging(&self, now: Instant) -> bool {
         self.differs_since
             .is_some_and(|since| now - since > MAX_REPLICA_LAG)
     }

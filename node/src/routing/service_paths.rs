@@ -5,10 +5,10 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use config::valid::{Authority, Dhcp, Node, Reachability, Router};
-use forwarding::{NextHops, ProbeResult, ProbeTarget};
+use config::valid::{Authority, DhcpRole, Node, ReachabilityDetection, Router};
+use forwarding::{NextHopLiveness, ProbeResult, ProbeTarget};
 use ipnet::Ipv4Net;
-use session::policy::{NextHop, PathId, Route, ServiceRoute};
+use session::policy::{NextHop, ServiceRoute, ServiceRoutePathId, ServiceRouting};
 use types::{Giid, Hop, Instant, Name};
 
 use super::failback::FailbackTimers;
@@ -16,7 +16,6 @@ use super::reachability::{ProbeVerdict, probe_targets};
 use crate::plan::network_interfaces;
 use crate::plan::service_routes::ServiceResolver;
 
-/// Why a service path is not used for new sessions.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum PathFault {
     NoRoute,
@@ -46,13 +45,13 @@ pub(crate) struct ServicePath {
     pub(crate) service: Name,
     pub(crate) route: ServiceRoute,
     /// The path's IP family, given as that family's unspecified address.
-    pub(crate) family: IpAddr,
+    pub(crate) ip_family_marker: IpAddr,
     /// The path's configured next hop; `None` if the FIB provides it, or if the route has next hops only on the other
     /// node.
     hop: Option<Hop>,
     /// Whether the path should lead to the Internet, but its interface's DHCP lease names no router.
     lacks_router: bool,
-    reachability: Option<Reachability>,
+    reachability: Option<ReachabilityDetection>,
     /// If set, sessions leave the path once a preferred one has been up for this long.
     pub(super) failback_delay: Option<Duration>,
 }
@@ -77,7 +76,7 @@ pub(super) struct PathObservations<'a> {
     /// The interfaces on which this node is standby, so that only the peer sends probes.
     pub(super) standby_interfaces: &'a BTreeSet<Giid>,
     /// The IDs of the failed paths and gateways in the peer's last status message.
-    pub(super) peer_failures: &'a BTreeSet<u64>,
+    pub(super) peer_reported_failure_ids: &'a BTreeSet<u64>,
     pub(super) lookup_route: &'a dyn Fn(IpAddr) -> Option<Hop>,
 }
 
@@ -88,8 +87,9 @@ pub(super) struct ServicePaths {
     paths: Vec<Arc<ServicePath>>,
     /// Interfaces that have an address, each with whether it is IPv4.
     addressed_interfaces: BTreeSet<(Giid, bool)>,
-    /// The probe verdict of each path that is not passing. These survive a commit.
-    failed_verdicts: BTreeMap<PathId, ProbeVerdict>,
+    /// The probe verdict of each path whose probes have failed and that has not recovered yet. The verdicts are kept
+    /// when the configuration changes.
+    failed_verdicts: BTreeMap<ServiceRoutePathId, ProbeVerdict>,
     failback: FailbackTimers,
     pub(super) statuses: Arc<Vec<PathStatus>>,
     /// Services for which some tenant or family has no path that is up.
@@ -105,31 +105,32 @@ impl ServicePaths {
         });
         self.addressed_interfaces = families.collect();
         let without_router: BTreeSet<_> = network_interfaces(node)
-            .filter(|it| it.dhcp == Dhcp::Client && router.is_uplink_without_route(it))
+            .filter(|it| it.dhcp == DhcpRole::Client && router.has_source_nat_but_no_route(it))
             .map(|it| it.giid)
             .collect();
         self.paths.clear();
         for service in &authority.services {
-            let Route::ServiceRoutes(set) = resolver.compile_route(service) else {
+            let ServiceRouting::ServiceRoutes(set) = resolver.compile_route(service) else {
                 continue;
             };
             let prefixes = resolver.destination_prefixes(service);
-            for family in [
+            for ip_family_marker in [
                 IpAddr::from(Ipv4Addr::UNSPECIFIED),
                 Ipv6Addr::UNSPECIFIED.into(),
             ] {
-                let is_of_family = |ip: IpAddr| ip.is_ipv4() == family.is_ipv4();
+                let is_of_family = |ip: IpAddr| ip.is_ipv4() == ip_family_marker.is_ipv4();
                 let is_offered = prefixes.iter().any(|it| is_of_family(it.addr()));
-                let is_default = family.is_ipv4() && prefixes.contains(&Ipv4Net::default().into());
+                let is_default =
+                    ip_family_marker.is_ipv4() && prefixes.contains(&Ipv4Net::default().into());
                 let is_usable = |it: &&ServiceRoute| it.target.map_or(is_offered, is_of_family);
                 for route in set.routes.iter().filter(is_usable) {
                     let mut candidates = resolver.routes_of(service).iter();
                     let configured = candidates.find(|it| it.name == route.name);
-                    for hop in route_next_hops(route, family, node) {
+                    for hop in route_next_hops(route, ip_family_marker, node) {
                         self.paths.push(Arc::new(ServicePath {
                             service: service.name.clone(),
                             route: route.clone(),
-                            family,
+                            ip_family_marker,
                             hop,
                             lacks_router: is_default
                                 && hop.is_some_and(|it| without_router.contains(&it.interface)),
@@ -156,21 +157,21 @@ impl ServicePaths {
     }
 
     /// Whether slow polling suffices: no probe that this node sends can change a path's state within two rounds.
-    pub(super) fn is_steady(&self, standby: &BTreeSet<Giid>) -> bool {
+    pub(super) fn are_probe_results_stable(&self, standby: &BTreeSet<Giid>) -> bool {
         let is_own = |it: &&PathStatus| it.hop.is_some_and(|hop| !standby.contains(&hop.interface));
         self.statuses.iter().filter(is_own).all(|status| {
             let mut profiles = status.path.reachability.iter().flat_map(|it| &it.probes);
             let mut results = status.probe_results.iter().map(|(_, result)| result);
             status.fault != Some(PathFault::HoldDown)
-                && profiles.all(|it| it.attempts > 2)
+                && profiles.all(|it| it.max_missed_probes > 2)
                 && results.all(|it| it.is_some_and(|it| it.misses == 0))
         })
     }
 
     /// Evaluates all paths, and adds their probe targets and failures to `state`.
-    pub(super) fn update(&mut self, state: &mut NextHops, seen: &PathObservations<'_>) {
+    pub(super) fn update(&mut self, state: &mut NextHopLiveness, seen: &PathObservations<'_>) {
         let before = std::mem::take(&mut self.failed_verdicts);
-        let unprobed = |it| self.unprobed_status(it, state, seen);
+        let unprobed = |it| self.status_ignoring_probes(it, state, seen);
         let mut statuses: Vec<_> = self.paths.iter().map(unprobed).collect();
         for status in &mut statuses {
             let unusable = status.hop.filter(|_| status.path.lacks_router);
@@ -180,10 +181,10 @@ impl ServicePaths {
                 .extend(apply_probes(status, &before, state, seen));
         }
         let are_alternatives = |a: &PathStatus, b: &PathStatus| {
-            (&a.path.service, a.path.family) == (&b.path.service, b.path.family)
+            (&a.path.service, a.path.ip_family_marker) == (&b.path.service, b.path.ip_family_marker)
         };
         let groups = statuses.chunk_by(are_alternatives);
-        state.failback_paths = self.failback.update(groups, seen.now);
+        state.paths_to_leave_for_failback = self.failback.update(groups, seen.now);
         self.unreachable_services.clear();
         for group in statuses.chunk_by_mut(are_alternatives) {
             if !mark_selected_paths(group) {
@@ -194,10 +195,10 @@ impl ServicePaths {
         self.statuses = Arc::new(statuses);
     }
 
-    fn unprobed_status(
+    fn status_ignoring_probes(
         &self,
         path: &Arc<ServicePath>,
-        state: &NextHops,
+        state: &NextHopLiveness,
         seen: &PathObservations<'_>,
     ) -> PathStatus {
         let hop = path.hop.or_else(|| {
@@ -205,9 +206,13 @@ impl ServicePaths {
             let target = route.target.filter(|_| route.next_hops.is_none())?;
             let hop = (seen.lookup_route)(target)?;
             let is_on_link = hop.neighbor == target;
-            Some(if is_on_link { hop.unrouted() } else { hop })
+            Some(if is_on_link {
+                hop.without_neighbor()
+            } else {
+                hop
+            })
         });
-        let (is_ipv4, addressed) = (path.family.is_ipv4(), &self.addressed_interfaces);
+        let (is_ipv4, addressed) = (path.ip_family_marker.is_ipv4(), &self.addressed_interfaces);
         let fault = match hop {
             None => Some(PathFault::NoRoute),
             Some(hop) if state.links_down.contains(&hop.interface) => Some(PathFault::LinkDown),
@@ -244,7 +249,7 @@ fn route_next_hops(route: &ServiceRoute, family: IpAddr, node: &Node) -> Vec<Opt
     };
     let hops = next_hops.iter().filter(has_family).map(|it| Hop {
         interface: it.interface,
-        neighbor: it.neighbor(family),
+        neighbor: it.gateway_or_destination(family),
     });
     hops.map(Some).collect()
 }
@@ -253,16 +258,16 @@ fn route_next_hops(route: &ServiceRoute, family: IpAddr, node: &Node) -> Vec<Opt
 /// verdict, unless it passes.
 fn apply_probes(
     status: &mut PathStatus,
-    before: &BTreeMap<PathId, ProbeVerdict>,
-    state: &mut NextHops,
+    before: &BTreeMap<ServiceRoutePathId, ProbeVerdict>,
+    state: &mut NextHopLiveness,
     seen: &PathObservations<'_>,
-) -> Option<(PathId, ProbeVerdict)> {
+) -> Option<(ServiceRoutePathId, ProbeVerdict)> {
     let settings = status.path.reachability.as_ref()?;
     let has_address = status.fault != Some(PathFault::NoAddress);
     let hop = status.hop.filter(|_| has_address)?;
     for probe in &settings.probes {
         for target in probe_targets(probe, hop) {
-            let entry = state.probe_targets.entry(target);
+            let entry = state.probe_interval_s_by_target.entry(target);
             let interval = entry.or_insert(probe.interval_s);
             *interval = probe.interval_s.min(*interval);
             let result = seen.probe_results.get(&target).copied();
@@ -271,18 +276,18 @@ fn apply_probes(
     }
     let id = status.path.route.path_id(hop);
     let verdict = if seen.standby_interfaces.contains(&hop.interface) {
-        let has_failed = seen.peer_failures.contains(&id.0);
+        let has_failed = seen.peer_reported_failure_ids.contains(&id.0);
         has_failed.then_some(ProbeVerdict::Failed)?
     } else {
         let last = before.get(&id).copied().unwrap_or_default();
-        last.updated(settings, hop, &seen.probe_results, seen.now)
+        last.after_probe_results(settings, hop, &seen.probe_results, seen.now)
     };
     status.fault.get_or_insert(match verdict {
         ProbeVerdict::Passing => return None,
         ProbeVerdict::Failed => PathFault::ProbeFailed,
         ProbeVerdict::Recovering(_) => PathFault::HoldDown,
     });
-    if settings.is_enforced {
+    if settings.disables_failed_path {
         status.is_up = false;
         state.failed_paths.insert(id);
     }

@@ -6,7 +6,7 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 /// Chooses FRR's socket directory: `usual`, or a directory in `/run` if only that accepts new files.
-pub(super) fn choose(usual: &Path) -> PathBuf {
+pub(super) fn choose_writable(usual: &Path) -> PathBuf {
     let Err(error) = check_writable(usual) else {
         return usual.to_owned();
     };

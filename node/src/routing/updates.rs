@@ -8,11 +8,11 @@ use types::{DurationHistogram, Instant};
 use wire::fpm::Message;
 
 /// The minimum and maximum delay between two FIB versions published to the data plane.
-const PUBLISH_DELAY_RANGE: (Duration, Duration) =
+const FIB_PUBLISH_DELAY_RANGE: (Duration, Duration) =
     (Duration::from_millis(10), Duration::from_millis(150));
 /// Publishing delay added per pending route update. It is several times the processing time of a route, so only a
 /// sustained burst postpones publishing.
-const PUBLISH_DELAY_PER_ROUTE: Duration = Duration::from_micros(20);
+const FIB_PUBLISH_DELAY_PER_ROUTE: Duration = Duration::from_micros(20);
 
 /// Route update counters and latencies since the node started.
 #[derive(Clone, Copy, Debug, Default)]
@@ -20,13 +20,14 @@ pub(crate) struct RouteUpdateStats {
     pub(crate) added: u64,
     pub(crate) withdrawn: u64,
     /// The time from the oldest update in the last FIB version until that version was published.
-    pub(crate) last_fib_latency: Option<Duration>,
+    pub(crate) last_fib_publish_latency: Option<Duration>,
     /// The distribution of the time from a route update to the publication of its FIB version.
-    pub(crate) fib_latencies: DurationHistogram,
-    /// The durations of stale-route holds, each from its start to its sweep.
+    pub(crate) fib_publish_latencies: DurationHistogram,
+    /// The durations for which stale routes were held, each from the start of the hold until the sweep that removes the
+    /// remaining stale routes.
     pub(crate) stale_route_hold_durations: DurationHistogram,
     /// The durations of graceful restarts: the holds during which stale routes were in use.
-    pub(crate) restart_durations: DurationHistogram,
+    pub(crate) graceful_restart_durations: DurationHistogram,
     /// For each routing protocol, whether stale routes have been in use during its current hold.
     restarting: [bool; Origin::ALL.len()],
     /// When the oldest unpublished update arrived.
@@ -53,43 +54,49 @@ impl RouteUpdateStats {
 
     /// Marks the protocols with routes in `stale` as being in a graceful restart. They stay so until their sweep, even
     /// if all routes are refreshed earlier.
-    pub(super) fn mark_restarting(&mut self, stale: &Fib) {
+    pub(super) fn mark_graceful_restarts(&mut self, stale: &Fib) {
         for (is_restarting, origin) in self.restarting.iter_mut().zip(Origin::ALL) {
             *is_restarting |= stale.count_by_origin(origin) > 0;
         }
     }
 
-    pub(super) fn record_sweep(&mut self, sweep: &StaleRouteSweep) {
+    pub(super) fn record_stale_route_sweep(&mut self, sweep: &StaleRouteSweep) {
         let restarting = self.restarting.get_mut(sweep.origin as usize);
         let was_restarting = restarting.is_some_and(std::mem::take);
         if sweep.cause != SweepCause::NotConfigured {
             self.stale_route_hold_durations.add(sweep.retention_time);
             if was_restarting {
-                self.restart_durations.add(sweep.retention_time);
+                self.graceful_restart_durations.add(sweep.retention_time);
             }
         }
     }
 
     /// Whether the protocol `origin` is in a graceful restart: stale routes have been in use during its current hold.
-    pub(crate) fn is_restarting(&self, origin: Origin) -> bool {
+    pub(crate) fn is_in_graceful_restart(&self, origin: Origin) -> bool {
         self.restarting.get(origin as usize) == Some(&true)
     }
 
-    /// The delay until the next FIB version. Each version forces a copy of the trie nodes that change afterwards, which
-    /// dominates the work in a burst.
-    pub(super) fn publish_delay(&self) -> Duration {
-        (PUBLISH_DELAY_PER_ROUTE * self.pending_updates)
-            .clamp(PUBLISH_DELAY_RANGE.0, PUBLISH_DELAY_RANGE.1)
+    /// How long to wait before publishing the next FIB version; it grows with the number of pending updates.
+    ///
+    /// After each version, the trie nodes that change must be copied, and these copies are most of the work in a burst
+    /// of updates.
+    pub(super) fn fib_publish_delay(&self) -> Duration {
+        (FIB_PUBLISH_DELAY_PER_ROUTE * self.pending_updates)
+            .clamp(FIB_PUBLISH_DELAY_RANGE.0, FIB_PUBLISH_DELAY_RANGE.1)
     }
 
     /// Finishes a poll that started at `began`, and records the latency if it published a FIB version at `programmed`.
     /// Without updates from FRR, latency counts from the start of the poll.
-    pub(super) fn finish_poll(&mut self, began: Instant, programmed: Option<Instant>) {
+    pub(super) fn record_fib_publish_latency(
+        &mut self,
+        began: Instant,
+        programmed: Option<Instant>,
+    ) {
         self.pending_updates = 0;
         let since = self.oldest_pending_at.take().unwrap_or(began);
         if let Some(at) = programmed {
-            self.last_fib_latency = Some(at - since);
-            self.fib_latencies.add(at - since);
+            self.last_fib_publish_latency = Some(at - since);
+            self.fib_publish_latencies.add(at - since);
         }
     }
 }
@@ -107,8 +114,8 @@ mod tests {
                 &Event::FpmMessages(vec![gone.clone(); routes], 0),
                 Instant::START,
             );
-            assert_eq!(updates.publish_delay(), Duration::from_millis(ms));
-            updates.finish_poll(Instant::START, None);
+            assert_eq!(updates.fib_publish_delay(), Duration::from_millis(ms));
+            updates.record_fib_publish_latency(Instant::START, None);
         }
     }
 
@@ -122,19 +129,19 @@ mod tests {
             routes_kept: 1,
         };
         let mut updates = RouteUpdateStats::default();
-        updates.mark_restarting(&Fib::default());
-        updates.record_sweep(&sweep);
+        updates.mark_graceful_restarts(&Fib::default());
+        updates.record_stale_route_sweep(&sweep);
         updates.restarting[Origin::Bgp as usize] = true;
-        updates.mark_restarting(&Fib::default());
-        updates.record_sweep(&sweep);
+        updates.mark_graceful_restarts(&Fib::default());
+        updates.record_stale_route_sweep(&sweep);
         assert_eq!(
             [
                 updates.stale_route_hold_durations.count(),
-                updates.restart_durations.count()
+                updates.graceful_restart_durations.count()
             ],
             [2, 1]
         );
-        assert!(!updates.is_restarting(Origin::Bgp));
+        assert!(!updates.is_in_graceful_restart(Origin::Bgp));
     }
 
     #[test]
@@ -146,13 +153,13 @@ mod tests {
         );
         let mut updates = RouteUpdateStats::default();
         updates.record_event(&reported, at(1));
-        updates.finish_poll(at(10), None);
+        updates.record_fib_publish_latency(at(10), None);
         updates.record_event(&reported, at(12));
         updates.record_event(&reported, at(15));
-        updates.finish_poll(at(20), Some(at(21)));
-        updates.finish_poll(at(30), None);
+        updates.record_fib_publish_latency(at(20), Some(at(21)));
+        updates.record_fib_publish_latency(at(30), None);
         assert_eq!(
-            (updates.withdrawn, updates.last_fib_latency),
+            (updates.withdrawn, updates.last_fib_publish_latency),
             (3, Some(Duration::from_millis(9)))
         );
     }

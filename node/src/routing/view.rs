@@ -8,16 +8,18 @@ use std::time::Duration;
 use fib::{Fib, Origin};
 use forwarding::Routing;
 use ha::verdict::RoutingFault;
-use routing::{ComputedRoutes, Convergence, DependentRoute, StaleRouteSweep, UnresolvedRoute};
+use routing::{
+    ComputedRoutes, Convergence, StaleRouteSweep, TrackedOrRecursiveRoute, UnresolvedRoute,
+};
 use types::Instant;
 
 use super::RoutingActor;
-use super::local::LocalStack;
+use super::local::LocalRoutingStack;
 use super::updates::RouteUpdateStats;
-use crate::plan::routes::RoutingIntent;
+use crate::plan::routes::ConfiguredRouting;
 
 /// A crashed daemon counts as healthy again once its replacement has run for this long.
-const DAEMON_RECOVERED_AFTER: Duration = Duration::from_secs(5);
+const DAEMON_UPTIME_UNTIL_HEALTHY: Duration = Duration::from_secs(5);
 
 /// An FRR daemon that answers no status poll for this long is reported as a fault, well before it is restarted.
 const DAEMON_UNRESPONSIVE_AFTER: Duration = Duration::from_secs(10);
@@ -25,8 +27,8 @@ const DAEMON_UNRESPONSIVE_AFTER: Duration = Duration::from_secs(10);
 /// A snapshot of this node's routing state. Cloning is cheap.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RoutingSnapshot {
-    pub(crate) intent: Arc<RoutingIntent>,
-    pub(crate) dependent_routes: Vec<DependentRoute>,
+    pub(crate) intent: Arc<ConfiguredRouting>,
+    pub(crate) tracked_and_recursive_routes: Vec<TrackedOrRecursiveRoute>,
     /// The recursive or tracked static routes whose gateway cannot be resolved.
     pub(crate) unresolved_routes: Vec<UnresolvedRoute>,
     /// The routes learned by routing protocols, on this node or on its peer.
@@ -34,28 +36,25 @@ pub(crate) struct RoutingSnapshot {
     /// The routing state published to the data plane.
     pub(crate) routing: Routing,
     /// The state of FRR and its RIB; `None` while routing is not placed on this node.
-    pub(crate) stack: Option<StackView>,
-    pub(crate) sweeps: Vec<SweepRecord>,
+    pub(crate) frr_stack: Option<FrrStackSnapshot>,
+    pub(crate) stale_route_sweeps: Vec<StaleRouteSweepRecord>,
     pub(crate) faults: Vec<RoutingFault>,
     /// Services and routes without a live next hop.
-    pub(crate) unreachable_names: BTreeSet<String>,
+    pub(crate) unreachable_services_and_routes: BTreeSet<String>,
     pub(crate) service_paths: Arc<Vec<super::service_paths::PathStatus>>,
-    /// The IDs of dead gateways and failed service paths, for the status message to the peer.
-    pub(crate) failed_paths: Vec<u64>,
+    pub(crate) failed_gateway_and_path_ids: Vec<u64>,
     /// Whether this node runs routing sessions that no peer would continue, so that it must notify its neighbours at
     /// shutdown.
-    pub(crate) must_notify_neighbors: bool,
+    pub(crate) must_tell_neighbors_on_stop: bool,
     /// Whether this node expects to have routes if it becomes active.
-    pub(crate) is_ready: bool,
-    pub(crate) updates: RouteUpdateStats,
+    pub(crate) has_routes_for_takeover: bool,
+    pub(crate) update_stats: RouteUpdateStats,
 }
 
-/// A snapshot of the local FRR stack and its RIB.
 #[derive(Clone, Debug)]
-pub(crate) struct StackView {
-    /// The directory of the FRR daemons' sockets.
+pub(crate) struct FrrStackSnapshot {
     pub(crate) socket_directory: std::path::PathBuf,
-    pub(crate) is_connected: bool,
+    pub(crate) is_zebra_connected: bool,
     pub(crate) stale_routes: Fib,
     /// The number of routes that zebra has selected, by protocol.
     pub(crate) selected_route_counts: BTreeMap<Origin, usize>,
@@ -64,7 +63,7 @@ pub(crate) struct StackView {
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct SweepRecord {
+pub(crate) struct StaleRouteSweepRecord {
     pub(crate) unix_ms: u64,
     pub(crate) sweep: StaleRouteSweep,
     /// The BGP neighbours that did not retain this node's routes during the restart, each with the milliseconds until
@@ -78,19 +77,20 @@ impl RoutingSnapshot {
         let before = router.ctx.snapshot.get();
         let is_as_before = Arc::ptr_eq(&before.intent, intent)
             && before.learned_routes.checksum() == learned_routes.checksum()
-            && before.dependent_routes == router.dependent_routes;
+            && before.tracked_and_recursive_routes == router.dependent_routes;
         let computed = if is_as_before {
             ComputedRoutes {
                 fib: before.routing.fib.clone(),
                 unresolved: before.unresolved_routes.clone(),
             }
         } else {
-            let configured = &intent.configured_routes.fib;
-            routing::add_dependent_routes(configured, &learned_routes, &router.dependent_routes)
+            let configured = &intent.connected_and_static_fib.fib;
+            let dependent = &router.dependent_routes;
+            routing::add_tracked_and_recursive_routes(configured, &learned_routes, dependent)
         };
-        let stack = here.map(|here| StackView {
+        let frr_stack = here.map(|here| FrrStackSnapshot {
             socket_directory: router.socket_directory().to_owned(),
-            is_connected: here.rib.is_zebra_connected(),
+            is_zebra_connected: here.rib.is_zebra_connected(),
             stale_routes: here.rib.stale().clone(),
             selected_route_counts: Origin::ALL
                 .map(|origin| (origin, here.rib.selected_route_count(origin)))
@@ -100,74 +100,78 @@ impl RoutingSnapshot {
         });
         let needed = intent.protocols.as_ref().map(frr::Daemon::needed_for);
         let now = router.ctx.clock.now();
-        let missing = needed.and_then(|it| router.frr_installation.check(it, now).err());
-        let has_routes = stack.as_ref().is_some_and(|stack| stack.has_routes(intent));
-        let is_ready = missing.is_none() && (has_routes || router.runs_on_active_only());
-        let faults = match (missing, here, &stack) {
+        let installation = &router.frr_installation;
+        let missing = needed.and_then(|it| installation.check_version_and_daemons(it, now).err());
+        let has_routes = frr_stack
+            .as_ref()
+            .is_some_and(|frr_stack| frr_stack.is_bgp_converged_or_unused(intent));
+        let has_routes_for_takeover =
+            missing.is_none() && (has_routes || router.runs_on_active_only());
+        let faults = match (missing, here, &frr_stack) {
             (Some(program), ..) => vec![RoutingFault::MissingProgram(program.to_string())],
-            (None, Some(here), Some(stack)) => stack.faults(here, now),
+            (None, Some(here), Some(frr_stack)) => frr_stack.faults(here, now),
             (None, ..) => Vec::new(),
         };
         Self {
             intent: Arc::clone(intent),
-            dependent_routes: router.dependent_routes.clone(),
+            tracked_and_recursive_routes: router.dependent_routes.clone(),
             unresolved_routes: computed.unresolved,
             learned_routes,
             routing: Routing {
                 fib: computed.fib,
-                punt_filter: here.and_then(LocalStack::punt_filter),
+                frr_packet_filter: here.and_then(LocalRoutingStack::punt_filter),
                 next_hops: Arc::clone(&router.next_hops.state),
             },
-            unreachable_names: BTreeSet::new(),
+            unreachable_services_and_routes: BTreeSet::new(),
             service_paths: Arc::clone(&router.next_hops.service_paths.statuses),
-            failed_paths: router.next_hops.failed_gateway_and_path_ids(),
-            stack,
-            sweeps: router.sweeps.iter().cloned().collect(),
+            failed_gateway_and_path_ids: router.next_hops.failed_gateway_and_path_ids(),
+            frr_stack,
+            stale_route_sweeps: router.sweeps.iter().cloned().collect(),
             faults,
-            must_notify_neighbors: here.is_some() && !router.has_failover_target(),
-            is_ready,
-            updates: router.updates,
+            must_tell_neighbors_on_stop: here.is_some() && !router.would_peer_continue_routing(),
+            has_routes_for_takeover,
+            update_stats: router.updates,
         }
     }
 
     /// Whether this routing snapshot must be published because it may differ from `before`. FRR's status contains ages,
     /// so it always counts as changed.
     pub(super) fn may_differ_from(&self, before: &Self) -> bool {
-        self.stack.is_some()
-            || before.stack.is_some()
+        self.frr_stack.is_some()
+            || before.frr_stack.is_some()
             || !Arc::ptr_eq(&self.intent, &before.intent)
-            || self.dependent_routes != before.dependent_routes
+            || self.tracked_and_recursive_routes != before.tracked_and_recursive_routes
             || self.learned_routes.checksum() != before.learned_routes.checksum()
             || !Arc::ptr_eq(&self.routing.next_hops, &before.routing.next_hops)
             || self.faults != before.faults
             || self.service_paths != before.service_paths
-            || self.failed_paths != before.failed_paths
+            || self.failed_gateway_and_path_ids != before.failed_gateway_and_path_ids
     }
 }
 
-impl StackView {
+impl FrrStackSnapshot {
     /// Whether any BGP neighbour has sent its full table, or none is enabled.
-    fn has_routes(&self, intent: &RoutingIntent) -> bool {
+    fn is_bgp_converged_or_unused(&self, intent: &ConfiguredRouting) -> bool {
         let bgp = intent.protocols.iter().flat_map(|it| &it.bgp);
-        let mut sessions = self.status.observation.sessions.iter();
+        let mut sessions = self.status.protocol_snapshot.sessions.iter();
         sessions.any(frr::BgpSession::is_converged)
             || bgp.flat_map(|bgp| &bgp.neighbors).all(|it| it.is_shut_down)
     }
 
-    fn faults(&self, here: &LocalStack, now: Instant) -> Vec<RoutingFault> {
-        if let Some((why, _)) = &here.start_failure {
+    fn faults(&self, here: &LocalRoutingStack, now: Instant) -> Vec<RoutingFault> {
+        if let Some((why, _)) = &here.start_error_and_retry_at {
             return vec![RoutingFault::Namespace(why.clone())];
         }
         let daemons = self.status.daemons.iter().filter_map(|(daemon, state)| {
             let (_, why) = state.last_failure.as_ref()?;
             let uptime = state.running.map(|(_, since)| now.saturating_since(since));
-            let is_well = uptime > Some(DAEMON_RECOVERED_AFTER);
+            let is_well = uptime > Some(DAEMON_UPTIME_UNTIL_HEALTHY);
             (!is_well).then(|| RoutingFault::Daemon(format!("{daemon} {why}")))
         });
         // The daemons are polled in turn, so a hung one delays the answers of all.
         let is_hung = self.status.daemons.values().any(|it| {
             it.running.is_some()
-                && now.saturating_since(it.last_response_at) > DAEMON_UNRESPONSIVE_AFTER
+                && now.saturating_since(it.last_health_response_at) > DAEMON_UNRESPONSIVE_AFTER
         });
         let hung = is_hung.then(|| {
             RoutingFault::Daemon(format!(
@@ -175,19 +179,23 @@ impl StackView {
             ))
         });
         let protocols = self.protocols.iter();
-        let holding = protocols.filter(|(_, it)| it.hold_started_at().is_some());
+        let holding = protocols.filter(|(_, it)| it.stale_routes_held_since().is_some());
         let protocols = holding.map(|(origin, protocol)| RoutingFault::Convergence {
             protocol: origin.as_str().to_owned(),
             awaited: protocol.unmet_conditions().join(" and "),
         });
-        let absent = self.status.observation.missing_neighbors.iter();
+        let absent = self
+            .status
+            .protocol_snapshot
+            .missing_neighbor_descriptions
+            .iter();
         let is_converged = |origin| {
             let protocol = self.protocols.get(origin);
-            protocol.is_some_and(|it| it.hold_started_at().is_none())
+            protocol.is_some_and(|it| it.stale_routes_held_since().is_none())
         };
         let absent = absent.filter(|(origin, _)| is_converged(origin));
         let neighbors = absent.map(|(_, text)| RoutingFault::Neighbor(text.clone()));
-        let is_behind = here.replica.is_behind(now);
+        let is_behind = here.route_replica.is_replication_lagging(now);
         let lag = is_behind.then_some(RoutingFault::ReplicaLag);
         let faults = daemons.chain(hung).chain(protocols).chain(neighbors);
         faults.chain(lag).collect()

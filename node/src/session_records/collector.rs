@@ -9,24 +9,23 @@ use forwarding::stats::flow_records::FlowRecord;
 use forwarding::stats::ipfix::{self, Header};
 use types::Instant;
 
-use super::connection::{CollectorConnection, Message, Undelivered};
-use super::text::{self, RecordOrigin};
+use super::connection::{CollectorConnection, Message, UnconfirmedMessages};
+use super::text::{self, ExportingNode};
 
 /// The maximum size of a collector's send queue. Beyond it, new records are counted as lost.
 const MAX_QUEUE_BYTES: usize = 8 << 20;
 const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum number of messages sent in one call of [`Collector::send`], which spreads a backlog over time.
 const MAX_MESSAGES_PER_SEND: usize = 1_024;
-/// The same limit for UDP, which has no flow control. A receive buffer of the default size holds about 90 full
-/// datagrams.
-const UDP_BURST: usize = 32;
+/// The maximum number of UDP datagrams sent in one call of [`Collector::send`]. It is low because UDP has no flow
+/// control, and a receive buffer of the default size holds about 90 full datagrams.
+const MAX_UDP_DATAGRAMS_PER_BURST: usize = 32;
 /// Above this size of the queue, UDP sends at the full rate, because pacing would soon lose records for certain.
-const MAX_PACED_BYTES: usize = MAX_QUEUE_BYTES / 4 * 3;
-/// The maximum size of an IPFIX message over UDP.
+const STOP_UDP_PACING_AT_QUEUE_BYTES: usize = MAX_QUEUE_BYTES / 4 * 3;
 const MAX_IPFIX_UDP_BYTES: usize = 1_400;
 const MAX_IPFIX_TCP_BYTES: usize = 60_000;
 
-const fn ipfix_header(origin: &RecordOrigin, unix_ms: u64) -> Header {
+const fn ipfix_header(origin: &ExportingNode, unix_ms: u64) -> Header {
     Header {
         unix_ms,
         observation_domain: origin.observation_domain,
@@ -38,7 +37,8 @@ pub(super) struct Collector {
     connection: Option<CollectorConnection>,
     retry_at: Instant,
     next_templates_at: Instant,
-    /// The number of records before the connection's first. IPFIX counts for each connection (RFC 7011 §3.1).
+    /// The number of records that precede the first record of the current connection. It is subtracted from IPFIX
+    /// sequence numbers, which start again with each connection (RFC 7011 §3.1).
     first_sequence: u64,
     queue: VecDeque<Message>,
     queue_bytes: usize,
@@ -72,13 +72,13 @@ impl Collector {
     pub(super) fn enqueue(
         &mut self,
         mut records: &[FlowRecord],
-        origin: &RecordOrigin,
+        origin: &ExportingNode,
         unix_ms: u64,
     ) {
         while let Some(first) = records.first()
             && !self.is_full()
         {
-            let sequence = self.total_records();
+            let preceding_record_count = self.sent_queued_and_lost_records();
             let (mut bytes, count) = match self.settings.format {
                 RecordFormat::Ipfix(_) => {
                     let limit = if self.uses_tcp() {
@@ -102,7 +102,7 @@ impl Collector {
             self.queue.push_back(Message {
                 bytes,
                 record_count: count as u64,
-                sequence,
+                preceding_record_count,
             });
         }
         self.lost += records.len() as u64;
@@ -110,7 +110,7 @@ impl Collector {
 
     /// Sends as many queued messages to the collector as the socket accepts without blocking. After an error, it
     /// reconnects later.
-    pub(super) fn send(&mut self, origin: &RecordOrigin, now: Instant, unix_ms: u64) {
+    pub(super) fn send(&mut self, origin: &ExportingNode, now: Instant, unix_ms: u64) {
         if now < self.retry_at {
             return;
         }
@@ -130,21 +130,26 @@ impl Collector {
         self.is_paced = false;
     }
 
-    /// Puts the messages of a failed connection back at the front of the queue. Doubtful IPFIX messages count as lost
-    /// instead, because a collector would add the traffic of repeated records twice.
+    /// Puts the messages of a failed connection back at the front of the queue.
+    ///
+    /// IPFIX messages that the collector may already have read count as lost instead, because it would count the
+    /// traffic of a repeated record twice.
     fn requeue(
         &mut self,
-        Undelivered {
-            mut doubtful,
-            missing,
-        }: Undelivered,
+        UnconfirmedMessages {
+            mut arrived_but_maybe_unread,
+            possibly_lost,
+        }: UnconfirmedMessages,
     ) {
         if matches!(self.settings.format, RecordFormat::Ipfix(_)) {
-            let lost: u64 = doubtful.drain(..).map(|it| it.record_count).sum();
+            let lost: u64 = arrived_but_maybe_unread
+                .drain(..)
+                .map(|it| it.record_count)
+                .sum();
             self.sent -= lost;
             self.lost += lost;
         }
-        let messages = doubtful.into_iter().chain(missing);
+        let messages = arrived_but_maybe_unread.into_iter().chain(possibly_lost);
         for message in messages.rev().filter(|it| it.record_count > 0) {
             self.sent -= message.record_count;
             self.queued += message.record_count;
@@ -153,57 +158,60 @@ impl Collector {
         }
     }
 
-    /// Whether the queue has no room. After an error, sent messages still take room, because they will probably return.
+    /// Whether the send queue has no room. After an error, the sent but unconfirmed messages also count towards its
+    /// size, because they will probably be queued again.
     fn is_full(&self) -> bool {
         let on_trial = self.connection.as_ref().filter(|_| self.error.is_some());
-        self.queue_bytes + on_trial.map_or(0, |it| it.kept_bytes) >= MAX_QUEUE_BYTES
+        self.queue_bytes + on_trial.map_or(0, |it| it.resend_buffer_bytes) >= MAX_QUEUE_BYTES
     }
 
-    const fn burst_limit(&self) -> usize {
-        let is_urgent = self.queue_bytes > MAX_PACED_BYTES && self.error.is_none();
+    const fn max_messages_per_burst(&self) -> usize {
+        let is_urgent = self.queue_bytes > STOP_UDP_PACING_AT_QUEUE_BYTES && self.error.is_none();
         if self.uses_tcp() || is_urgent || !self.is_paced {
             MAX_MESSAGES_PER_SEND
         } else {
-            UDP_BURST
+            MAX_UDP_DATAGRAMS_PER_BURST
         }
     }
 
     /// The earliest time to call [`Self::send`] again if there is a backlog or a connection to reopen; otherwise
     /// `None`.
-    pub(super) fn resume_at(&self) -> Option<Instant> {
+    pub(super) fn next_send_at(&self) -> Option<Instant> {
         (self.connection.is_none() || !self.queue.is_empty()).then_some(self.retry_at)
     }
 
     fn try_send(&mut self, header: Header, now: Instant) -> io::Result<()> {
-        let (is_stream, limit) = (self.uses_tcp(), self.burst_limit());
+        let (is_stream, limit) = (self.uses_tcp(), self.max_messages_per_burst());
         let oldest = self.queue.front();
-        let sequence = oldest.map_or(self.total_records(), |it| it.sequence);
+        let preceding_record_count = oldest.map_or(self.sent_queued_and_lost_records(), |it| {
+            it.preceding_record_count
+        });
         let connection = if let Some(open) = self.connection.take() {
             open
         } else {
-            self.first_sequence = sequence;
+            self.first_sequence = preceding_record_count;
             CollectorConnection::open(self.settings.address, self.settings.transport, now)?
         };
         let connection = self.connection.insert(connection);
         connection.check_for_errors(now)?;
         self.is_stalled = connection.is_stalled(now);
-        if connection.is_working {
+        if connection.has_delivered_a_message {
             self.error = None;
         }
         if let RecordFormat::Ipfix(refresh) = self.settings.format
             && now >= self.next_templates_at
         {
             let mut bytes = ipfix::encode_templates(header);
-            ipfix::set_sequence(&mut bytes, sequence - self.first_sequence);
+            ipfix::set_sequence(&mut bytes, preceding_record_count - self.first_sequence);
             if !connection.write(&bytes)? {
                 return Ok(());
             }
             let templates = Message {
                 bytes,
                 record_count: 0,
-                sequence,
+                preceding_record_count,
             };
-            connection.keep(templates, now);
+            connection.keep_for_resend(templates, now);
             self.next_templates_at = if is_stream {
                 Instant::FAR_FUTURE
             } else {
@@ -215,7 +223,10 @@ impl Collector {
                 break;
             };
             if matches!(self.settings.format, RecordFormat::Ipfix(_)) {
-                ipfix::set_sequence(&mut next.bytes, next.sequence - self.first_sequence);
+                ipfix::set_sequence(
+                    &mut next.bytes,
+                    next.preceding_record_count - self.first_sequence,
+                );
             }
             let is_written = connection.write(&next.bytes)?;
             let Some(message) = is_written.then(|| self.queue.pop_front()).flatten() else {
@@ -224,7 +235,7 @@ impl Collector {
             self.queue_bytes -= message.bytes.len();
             self.queued -= message.record_count;
             self.sent += message.record_count;
-            connection.keep(message, now);
+            connection.keep_for_resend(message, now);
         }
         Ok(())
     }
@@ -252,7 +263,7 @@ impl Collector {
 
     /// The number of records sent, queued or lost. Lost ones are included, so that an IPFIX collector sees a gap in the
     /// sequence numbers.
-    const fn total_records(&self) -> u64 {
+    const fn sent_queued_and_lost_records(&self) -> u64 {
         self.sent + self.queued + self.lost
     }
 

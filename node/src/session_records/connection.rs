@@ -17,21 +17,20 @@ use super::send_buffer::{unacknowledged_bytes, unsent_bytes};
 /// would also end the connection to a collector that only pauses.
 const TCP_ACK_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time within which a collector is assumed to read what its kernel has acknowledged.
-const TCP_READ_WINDOW: Duration = Duration::from_secs(20);
+const MAX_COLLECTOR_READ_DELAY: Duration = Duration::from_secs(20);
 /// The time within which an ICMP error or an ARP failure for a UDP datagram is reported. After it, the datagram counts
 /// as delivered.
-const UDP_ERROR_WINDOW: Duration = Duration::from_secs(4);
-/// Beyond this many kept bytes, the oldest messages count as delivered early, unless TCP still awaits their
-/// acknowledgement.
-const MAX_KEPT_BYTES: usize = 8 << 20;
+const MAX_UDP_ERROR_REPORT_DELAY: Duration = Duration::from_secs(4);
+/// The maximum size of the sent messages that are kept for resending. Beyond it, the oldest ones count as delivered
+/// before the usual waiting time has passed, unless TCP has not acknowledged them yet.
+const MAX_RESEND_BUFFER_BYTES: usize = 8 << 20;
 
-/// An encoded syslog or IPFIX message.
 pub(super) struct Message {
     pub(super) bytes: Vec<u8>,
     /// The number of session records in the message; 0 for IPFIX templates.
     pub(super) record_count: u64,
     /// The number of records for this collector before this message.
-    pub(super) sequence: u64,
+    pub(super) preceding_record_count: u64,
 }
 
 struct SentMessage {
@@ -42,11 +41,11 @@ struct SentMessage {
 }
 
 /// The messages that a failed connection may not have delivered, oldest first.
-pub(super) struct Undelivered {
+pub(super) struct UnconfirmedMessages {
     /// Messages that reached the collector's host, but of which the collector has left at least one unread.
-    pub(super) doubtful: Vec<Message>,
+    pub(super) arrived_but_maybe_unread: Vec<Message>,
     /// The later messages, for which there is no sign of arrival.
-    pub(super) missing: Vec<Message>,
+    pub(super) possibly_lost: Vec<Message>,
 }
 
 pub(super) struct CollectorConnection {
@@ -63,9 +62,9 @@ pub(super) struct CollectorConnection {
     waiting_since: Option<Instant>,
     kept: VecDeque<SentMessage>,
     /// The total length of the messages in `kept`.
-    pub(super) kept_bytes: usize,
+    pub(super) resend_buffer_bytes: usize,
     /// Whether at least one message has been delivered, as far as the transport can tell.
-    pub(super) is_working: bool,
+    pub(super) has_delivered_a_message: bool,
 }
 
 impl CollectorConnection {
@@ -94,8 +93,8 @@ impl CollectorConnection {
                 progress_at: now,
                 waiting_since: None,
                 kept: VecDeque::new(),
-                kept_bytes: 0,
-                is_working: false,
+                resend_buffer_bytes: 0,
+                has_delivered_a_message: false,
             }),
         }
     }
@@ -111,17 +110,21 @@ impl CollectorConnection {
         }
         let (window, until, bytes) = if self.is_stream {
             self.check_acknowledgements(now)?;
-            (TCP_READ_WINDOW, self.progress_at, self.acknowledged_bytes)
+            (
+                MAX_COLLECTOR_READ_DELAY,
+                self.progress_at,
+                self.acknowledged_bytes,
+            )
         } else {
-            (UDP_ERROR_WINDOW, now, self.written_bytes)
+            (MAX_UDP_ERROR_REPORT_DELAY, now, self.written_bytes)
         };
         while let Some(oldest) = self.kept.front().filter(|it| it.end <= bytes) {
             let is_old = oldest.sent_at + window <= until;
-            if !is_old && self.kept_bytes <= MAX_KEPT_BYTES {
+            if !is_old && self.resend_buffer_bytes <= MAX_RESEND_BUFFER_BYTES {
                 break;
             }
-            self.is_working |= is_old;
-            self.kept_bytes -= oldest.message.bytes.len();
+            self.has_delivered_a_message |= is_old;
+            self.resend_buffer_bytes -= oldest.message.bytes.len();
             self.kept.pop_front();
         }
         Ok(())
@@ -132,7 +135,7 @@ impl CollectorConnection {
         let acknowledged = self.written_bytes.saturating_sub(outstanding);
         if acknowledged > self.acknowledged_bytes {
             (self.acknowledged_bytes, self.progress_at) = (acknowledged, now);
-            (self.waiting_since, self.is_working) = (None, true);
+            (self.waiting_since, self.has_delivered_a_message) = (None, true);
         } else if outstanding == 0 {
             self.progress_at = now;
         }
@@ -147,7 +150,7 @@ impl CollectorConnection {
     }
 
     #[cfg(test)]
-    pub(super) const fn is_waiting(&self) -> bool {
+    pub(super) const fn is_awaiting_ack(&self) -> bool {
         self.waiting_since.is_some()
     }
 
@@ -175,9 +178,10 @@ impl CollectorConnection {
         Ok(is_complete)
     }
 
-    /// Keeps the `message` that [`Self::write`] has just completed.
-    pub(super) fn keep(&mut self, message: Message, now: Instant) {
-        self.kept_bytes += message.bytes.len();
+    /// Stores the `message` that [`Self::write`] has just completed, so that it can be sent again if the connection
+    /// fails.
+    pub(super) fn keep_for_resend(&mut self, message: Message, now: Instant) {
+        self.resend_buffer_bytes += message.bytes.len();
         self.kept.push_back(SentMessage {
             message,
             sent_at: now,
@@ -186,7 +190,7 @@ impl CollectorConnection {
     }
 
     /// Closes the connection after `error`. `was_failing` says that nothing has been delivered since an earlier error.
-    pub(super) fn abort(self, error: &io::Error, was_failing: bool) -> Undelivered {
+    pub(super) fn abort(self, error: &io::Error, was_failing: bool) -> UnconfirmedMessages {
         let arrived = if self.is_stream {
             // Otherwise the kernel would go on sending what the next connection repeats.
             let _closed_anyway = self.socket.set_linger(Some(Duration::ZERO));
@@ -197,26 +201,26 @@ impl CollectorConnection {
             self.kept.partition_point(|it| it.end <= acknowledged)
         } else if error.kind() == ErrorKind::ConnectionRefused && !was_failing {
             // While a port stays closed, ICMP is rate limited, and the first error may not be about the first loss.
-            self.first_refused().unwrap_or(0)
+            self.first_refused_datagram_index().unwrap_or(0)
         } else {
             0
         };
         let mut messages = self.kept.into_iter().map(|it| it.message);
         // A collector that has read everything closes with a FIN, and otherwise with a reset.
         let is_reset = error.kind() == ErrorKind::ConnectionReset;
-        let doubtful = messages
+        let arrived_but_maybe_unread = messages
             .by_ref()
             .take(arrived)
             .filter(|_| is_reset)
             .collect();
-        Undelivered {
-            doubtful,
-            missing: messages.collect(),
+        UnconfirmedMessages {
+            arrived_but_maybe_unread,
+            possibly_lost: messages.collect(),
         }
     }
 
     /// The index in `kept` of the datagram that the first ICMP error quotes.
-    fn first_refused(&self) -> Option<usize> {
+    fn first_refused_datagram_index(&self) -> Option<usize> {
         let mut quote = [0; 512];
         let length = recv(self.socket.as_raw_fd(), &mut quote, MsgFlags::MSG_ERRQUEUE).ok()?;
         let quote = quote.get(..length)?;

@@ -10,16 +10,16 @@ use socket2::Socket;
 /// The number of written bytes that the peer has not acknowledged. It stays valid after the connection has failed.
 pub(super) fn unacknowledged_bytes(socket: &Socket) -> io::Result<u64> {
     // `SIOCOUTQ` has the same number.
-    query(socket, libc::TIOCOUTQ)
+    ioctl_byte_count(socket, libc::TIOCOUTQ)
 }
 
 /// The number of written bytes that the kernel has not sent yet, as when the peer's window is closed.
 pub(super) fn unsent_bytes(socket: &Socket) -> io::Result<u64> {
     const SIOCOUTQNSD: libc::Ioctl = 0x894b;
-    query(socket, SIOCOUTQNSD)
+    ioctl_byte_count(socket, SIOCOUTQNSD)
 }
 
-fn query(socket: &Socket, request: libc::Ioctl) -> io::Result<u64> {
+fn ioctl_byte_count(socket: &Socket, request: libc::Ioctl) -> io::Result<u64> {
     let mut bytes: libc::c_int = 0;
     // SAFETY: both requests write one `int`, and `bytes` outlives the call.
     if unsafe { libc::ioctl(socket.as_raw_fd(), request, &raw mut bytes) } != 0 {

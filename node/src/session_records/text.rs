@@ -9,13 +9,11 @@ use types::alarm::Severity;
 use types::{Giid, Name};
 
 /// The latest timestamp that is exported: the end of the year 9999, the limit of RFC 3339.
-const MAX_UNIX_MS: u64 = 253_402_300_799_999;
+const MAX_RFC3339_UNIX_MS: u64 = 253_402_300_799_999;
 
-/// The identity of the exporting node, as it appears in session records.
-pub(super) struct RecordOrigin {
+pub(super) struct ExportingNode {
     /// The syslog host name, in the form `node.router`.
     pub(super) host: String,
-    /// The IPFIX observation domain.
     pub(super) observation_domain: u32,
     pub(super) interface_names: BTreeMap<Giid, Name>,
 }
@@ -27,10 +25,10 @@ enum FieldValue<'a> {
     Name(&'a Name),
 }
 
-pub(super) fn syslog_line(record: &FlowRecord, origin: &RecordOrigin, facility: u8) -> String {
+pub(super) fn syslog_line(record: &FlowRecord, origin: &ExportingNode, facility: u8) -> String {
     let is_denial = matches!(record.event, FlowEvent::Denial(..));
     let severity = if is_denial { 5 } else { 6 };
-    let (event, _) = event_names(&record.event);
+    let (event, _) = short_and_otlp_event_names(&record.event);
     let mut line = format!(
         "<{}>1 {} {} tandem - session - event={event}",
         facility * 8 + severity,
@@ -47,7 +45,7 @@ pub(super) fn syslog_line(record: &FlowRecord, origin: &RecordOrigin, facility: 
     line
 }
 
-pub(super) fn otlp_record(record: &FlowRecord, origin: &RecordOrigin) -> telemetry::EventRecord {
+pub(super) fn otlp_record(record: &FlowRecord, origin: &ExportingNode) -> telemetry::EventRecord {
     let mut attributes = Vec::new();
     for_each_field(record, origin, |[_, key], value| {
         let value: telemetry::AttributeValue = match value {
@@ -57,7 +55,7 @@ pub(super) fn otlp_record(record: &FlowRecord, origin: &RecordOrigin) -> telemet
         };
         attributes.push((key, value));
     });
-    let (event, name) = event_names(&record.event);
+    let (event, name) = short_and_otlp_event_names(&record.event);
     telemetry::EventRecord {
         name,
         unix_ns: record.unix_ms.saturating_mul(1_000_000),
@@ -68,7 +66,7 @@ pub(super) fn otlp_record(record: &FlowRecord, origin: &RecordOrigin) -> telemet
     }
 }
 
-const fn event_names(event: &FlowEvent) -> (&'static str, &'static str) {
+const fn short_and_otlp_event_names(event: &FlowEvent) -> (&'static str, &'static str) {
     match event {
         FlowEvent::Start => ("start", "tandem.session.start"),
         FlowEvent::Takeover => ("takeover", "tandem.session.takeover"),
@@ -78,13 +76,15 @@ const fn event_names(event: &FlowEvent) -> (&'static str, &'static str) {
 }
 
 fn rfc3339_timestamp(unix_ms: u64) -> impl Display {
-    humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(unix_ms.min(MAX_UNIX_MS)))
+    humantime::format_rfc3339_millis(
+        UNIX_EPOCH + Duration::from_millis(unix_ms.min(MAX_RFC3339_UNIX_MS)),
+    )
 }
 
 /// Calls `field` for each field of a session `record`, with its syslog key, its OTLP attribute name and its value.
 fn for_each_field(
     record: &FlowRecord,
-    origin: &RecordOrigin,
+    origin: &ExportingNode,
     mut field: impl FnMut([&'static str; 2], FieldValue<'_>),
 ) {
     const REASON_KEYS: [&str; 2] = ["reason", "tandem.session.reason"];
@@ -136,7 +136,7 @@ fn for_each_flow_field(
     record: &FlowRecord,
     field: &mut impl FnMut([&'static str; 2], FieldValue<'_>),
 ) {
-    let (key, nat) = (record.key, record.translated);
+    let (key, nat) = (record.key, record.key_after_nat);
     let protocol = key.protocol.to_string().to_ascii_lowercase();
     let keys = ["protocol", "network.transport"];
     field(keys, FieldValue::Text(&protocol));

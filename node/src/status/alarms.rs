@@ -58,7 +58,7 @@ pub(crate) fn answer_events(
             reason: "reading the audit trail requires config-read".to_owned(),
         });
     }
-    let journal = Arc::clone(&ctx.records.snapshot.get().view);
+    let journal = Arc::clone(&ctx.monitoring.snapshot.get().view);
     let valid = ctx.valid_config();
     let shelves = shelving_rules(ctx, &valid);
     let since_ms = filter.since_ms;
@@ -95,7 +95,7 @@ pub(crate) fn event_row(
         topic: it.topic.as_str().to_owned(),
         severity: it.severity.as_str().to_owned(),
         by: it.operator.clone(),
-        revision: it.revision(),
+        revision: it.committed_config_revision(),
         message: it.message.clone(),
         change: it.alarm.as_ref().map(|(change, _)| (*change).to_owned()),
         source: key.map(|key| alarm_source(ctx, key)),
@@ -110,21 +110,21 @@ pub(crate) fn alarm_id(ctx: &NodeView, raised_by: &str, number: u64) -> String {
 
 /// All active alarms, sorted by descending severity and then oldest first.
 pub(crate) fn active_alarms(ctx: &NodeView) -> Vec<(AlarmKey, Alarm)> {
-    let (snapshot, valid) = (ctx.records.snapshot.cloned(), ctx.valid_config());
+    let (snapshot, valid) = (ctx.monitoring.snapshot.cloned(), ctx.valid_config());
     let shelves = shelving_rules(ctx, &valid);
     let mut all: Vec<_> = snapshot.view.alarms.iter().collect();
     let severity = |key: &AlarmKey| AlarmDefinition::for_kind(&key.kind).severity;
-    all.sort_by_key(|(key, it)| (Reverse(severity(key)), it.number));
+    all.sort_by_key(|(key, it)| (Reverse(severity(key)), it.raising_entry_sequence));
     let row = |(key, alarm): (&AlarmKey, &alarms::Alarm)| {
         let definition = AlarmDefinition::for_kind(&key.kind);
         // Prefer the condition's current message to the one that raised the alarm.
-        let found = snapshot.conditions.iter().find(|it| it.key == *key);
+        let found = snapshot.fault_conditions.iter().find(|it| it.key == *key);
         let message = found.map_or(&alarm.message, |it| &it.message);
-        let (acknowledged_by, comment) = alarm.acknowledgement.clone().unzip();
+        let (acknowledged_by, comment) = alarm.ack_operator_and_comment.clone().unzip();
         let next_step = found.and_then(|it| it.next_step.as_deref());
         let shelves = shelves.as_ref();
         let row = Alarm {
-            id: alarm_id(ctx, &alarm.raised_by, alarm.number),
+            id: alarm_id(ctx, &alarm.raised_by_node, alarm.raising_entry_sequence),
             at_unix_ms: alarm.unix_ms,
             severity: definition.severity.as_str().to_owned(),
             source: alarm_source(ctx, key),
@@ -150,7 +150,7 @@ pub(crate) fn active_alarms(ctx: &NodeView) -> Vec<(AlarmKey, Alarm)> {
 
 fn set_root_causes(shown: Vec<&mut Alarm>) {
     let kinds: Vec<_> = shown.iter().map(|it| it.kind.as_str()).collect();
-    let causes = alarms::root_causes(&kinds).into_iter();
+    let causes = alarms::root_cause_indices(&kinds).into_iter();
     let ids: Vec<_> = causes.map(|it| Some(shown.get(it?)?.id.clone())).collect();
     for (alarm, id) in shown.into_iter().zip(ids) {
         alarm.caused_by = id;
@@ -159,7 +159,10 @@ fn set_root_causes(shown: Vec<&mut Alarm>) {
 
 pub(crate) fn shelving_rules<'a>(ctx: &NodeView, valid: &'a Valid) -> Option<AlarmShelves<'a>> {
     let router = valid.router(&ctx.identity.router)?;
-    Some(AlarmShelves::new(&valid.authority().alarm_shelves, router))
+    Some(AlarmShelves::new(
+        &valid.authority().alarm_suppression_rules,
+        router,
+    ))
 }
 
 fn alarm_source(ctx: &NodeView, key: &AlarmKey) -> String {

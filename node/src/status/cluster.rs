@@ -6,7 +6,7 @@ use raft::{GroupStatus, MemberStatus};
 use raft_state::ControlState;
 use types::NodeId;
 
-use super::quorum::quorum_view;
+use super::quorum::quorum_status_section;
 use super::{NodeView, Query};
 use crate::process::format::millis;
 
@@ -18,9 +18,13 @@ impl Query for ShowClusterRequest {
         Ok(ClusterReply {
             groups: vec![
                 raft_group_row(ctx, &control, control.bootstrap_node),
-                raft_group_row(ctx, &state, state_founder.filter(|_| state.generation != 0)),
+                raft_group_row(
+                    ctx,
+                    &state,
+                    state_founder.filter(|_| state.log_generation != 0),
+                ),
             ],
-            quorum: quorum_view(ctx),
+            quorum: quorum_status_section(ctx),
             survivals: forced_quorum_rows(ctx, &committed),
             candidates: superseded_config_rows(ctx, &committed),
             ..ClusterReply::default()
@@ -38,9 +42,9 @@ fn raft_group_row(
         leader: status.leader.map(|leader| ctx.identity.name(leader)),
         term: status.term,
         last_log_index: Some(status.last_log_index),
-        applied_index: Some(status.applied),
+        applied_index: Some(status.applied_index),
         members: status.members.iter().map(raft_member_row).collect(),
-        generation: (status.generation != 0).then_some(status.generation),
+        generation: (status.log_generation != 0).then_some(status.log_generation),
         founder: bootstrap_node.map(|id| ctx.identity.name(id)),
     }
 }

@@ -19,10 +19,10 @@ impl Query for ShowDhcpRequest {
                 interface: plan.interface_name(*giid),
                 mode: mode.to_owned(),
                 pool_size: pools.get(giid).map(|it| it.size),
-                pool_used: pools.get(giid).map(|it| it.used),
+                pool_used: pools.get(giid).map(|it| it.used_addresses),
                 received: counters.received,
                 sent: counters.sent,
-                ignored: counters.ignored,
+                ignored: counters.ignored_messages,
             }
         };
         let servers = plan.servers.keys().map(|it| interface(it, "server"));
@@ -31,7 +31,7 @@ impl Query for ShowDhcpRequest {
         let client =
             |(giid, it): (&Giid, &ClientStatus)| client_row(plan.interface_name(*giid), it);
         Ok(DhcpReply {
-            replicated: status.is_synchronized,
+            replicated: status.are_leases_synced_with_peer,
             faults: ctx.dhcp.faults().into_iter().map(|it| it.message).collect(),
             resolvers: plan.resolvers.iter().map(ToString::to_string).collect(),
             interfaces: servers.chain(relays).chain(clients).collect(),
@@ -46,7 +46,7 @@ fn lease_row(plan: &Plan, lease: GrantedLease) -> DhcpLease {
     let octets = lease.client_id.iter();
     let octets: Vec<_> = octets.map(|it| format!("{it:02x}")).collect();
     let server = plan.servers.get(&lease.interface);
-    let is_static = server.is_some_and(|it| it.assignments.contains_key(&lease.address));
+    let is_static = server.is_some_and(|it| it.static_assignments.contains_key(&lease.address));
     let kind = match (lease.is_declined, is_static) {
         (true, _) => "declined",
         (false, true) => "static",

@@ -34,12 +34,12 @@ pub(super) fn dhcp_client_stats(ctx: &NodeView) -> Vec<Stat> {
         let messages = status.counters.get(giid).copied().unwrap_or_default();
         let ends_ms = client.lease.as_ref().map_or(0, |it| it.expires_ms);
         let remaining_s = ends_ms.saturating_sub(now_ms) / 1_000;
-        let malformed = messages.malformed + client.counters.malformed;
+        let malformed = messages.malformed + client.counters.malformed_replies;
         let values = [
             ("declines", count_value(client.counters.declines)),
             ("has-lease", bool_value(client.lease.is_some())),
             ("lease-remaining", count_value(remaining_s)),
-            ("leases", count_value(client.counters.leases)),
+            ("leases", count_value(client.counters.accepted_leases)),
             ("malformed", count_value(malformed)),
             ("naks", count_value(client.counters.naks)),
             ("received", count_value(messages.received)),

@@ -14,20 +14,26 @@ pub(super) fn dhcp_server_stats(ctx: &NodeView) -> Vec<Stat> {
         let pool = status.pools.get(giid);
         let values = [
             ("acks", count_value(counters.acks)),
-            ("conflicts", count_value(counters.conflicts)),
+            ("conflicts", count_value(counters.address_conflicts)),
             ("declines", count_value(counters.declines)),
-            ("ignored", count_value(counters.ignored)),
+            ("ignored", count_value(counters.ignored_messages)),
             ("leases", pool.and_then(|it| count_value(it.leases))),
             ("malformed", count_value(counters.malformed)),
             ("naks", count_value(counters.naks)),
             ("offers", count_value(counters.offers)),
             ("pool-size", pool.and_then(|it| count_value(it.size))),
-            ("pool-used", pool.and_then(|it| count_value(it.used))),
+            (
+                "pool-used",
+                pool.and_then(|it| count_value(it.used_addresses)),
+            ),
             ("received", count_value(counters.received)),
-            ("refused", count_value(counters.refused)),
+            ("refused", count_value(counters.messages_ignored_by_limits)),
             ("releases", count_value(counters.releases)),
             ("sent", count_value(counters.sent)),
-            ("shortened", count_value(counters.shortened)),
+            (
+                "shortened",
+                count_value(counters.replies_with_omitted_options),
+            ),
         ];
         labeled_stats(&[plan.interface_name(*giid).as_str()], values)
     };

@@ -12,7 +12,7 @@ pub(super) fn dns_stats(ctx: &NodeView) -> Vec<Stat> {
         ("answers local", dns.local_answers),
         ("answers total", dns.answers),
         ("connections open", dns.open_connections),
-        ("connections total", dns.connections),
+        ("connections total", dns.accepted_tcp_connections),
         ("daemon-failures", dns.daemon_failures),
         ("queries forwarded", dns.forwarded_queries),
         ("queries pending", dns.pending_queries),

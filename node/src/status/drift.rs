@@ -8,30 +8,30 @@ use ops::ApiError;
 use proto::ops::{
     DriftRepairs, HaDriftReply, ReplicationDirection, ShowHaDriftRequest, TableComparison,
 };
-use types::{DIGEST_SHARDS, Instant};
+use types::{DIGEST_SHARD_COUNT, Instant};
 
 use super::{NodeView, Query};
 use crate::process::format::millis;
 
 impl Query for ShowHaDriftRequest {
     async fn answer(self, ctx: &NodeView) -> Result<HaDriftReply, ApiError> {
-        let status = ctx.drift.cloned();
+        let status = ctx.session_drift.cloned();
         let here = ctx.identity.node.as_str();
         let mut reply = HaDriftReply {
-            collisions: status.nat_collisions,
+            collisions: status.nat_port_collisions,
             ..HaDriftReply::default()
         };
         if let Some(at) = status.audited_at {
-            let flows = [&status.outbound, &status.inbound];
+            let flows = [&status.outbound_replication, &status.inbound_replication];
             add_audit_rows(ctx, &mut reply, here, &status.stats, flows, at);
         }
-        if let Some(peer) = status.status_of(ctx.identity.peer().as_ref()) {
+        if let Some(peer) = status.status_of_peer(ctx.identity.peer().as_ref()) {
             let name = peer.peer.name.as_str();
             let tables = format!("programmed on {name} with agreed here");
             let row = table_comparison_row(
                 ctx,
                 (here, tables),
-                &peer.table_equality,
+                &peer.installed_table_equality,
                 None,
                 peer.received_at,
             );
@@ -62,7 +62,7 @@ fn add_audit_rows(
         replication_direction_row(node, "to-cluster", outbound),
         replication_direction_row(node, "from-cluster", inbound),
     ]);
-    reply.repairs.push(repairs_row(node, drift));
+    reply.repairs.push(session_repairs_row(node, drift));
 }
 
 fn table_comparison_row(
@@ -76,7 +76,7 @@ fn table_comparison_row(
     TableComparison {
         by: by.to_owned(),
         tables,
-        shards: u32::try_from(DIGEST_SHARDS).unwrap_or(u32::MAX),
+        shards: u32::try_from(DIGEST_SHARD_COUNT).unwrap_or(u32::MAX),
         equal: equality.equal,
         moving: equality.moving,
         different: equality.different,
@@ -102,7 +102,7 @@ fn replication_direction_row(
     }
 }
 
-fn repairs_row(node: &str, figures: &DriftStats) -> DriftRepairs {
+fn session_repairs_row(node: &str, figures: &DriftStats) -> DriftRepairs {
     let (found, repaired) = (&figures.found, &figures.repaired);
     DriftRepairs {
         node: node.to_owned(),

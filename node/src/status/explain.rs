@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use ::ha::NotReadyReason;
 use ::ha::explain::{
-    Component, DetectionTimers, ExplainInputs, FailurePrediction, predict_failures,
+    Component, DetectionTimers, FailurePrediction, FailurePredictionInputs, predict_failures,
 };
 use ::vrrp::GroupStatus;
 use ops::ApiError;
@@ -28,7 +28,7 @@ impl Query for ShowHaExplainRequest {
         let failed = ctx.health.get().verdict_report.failed.clone();
         Ok(HaExplainReply {
             checks: failed_checks(ctx, failed),
-            consequences: consequence_rows(ctx, answers_on.as_ref())?,
+            consequences: failure_consequence_rows(ctx, answers_on.as_ref())?,
             ..HaExplainReply::default()
         })
     }
@@ -36,13 +36,13 @@ impl Query for ShowHaExplainRequest {
 
 /// The consequences of each possible failure, for metrics. Unlike `show ha explain`, it does not probe an unreachable
 /// peer. Empty if there is no failover target.
-pub(crate) fn failure_consequences(ctx: &NodeView) -> Vec<HaConsequence> {
-    consequence_rows(ctx, None).unwrap_or_default()
+pub(crate) fn predicted_failure_effects(ctx: &NodeView) -> Vec<HaConsequence> {
+    failure_consequence_rows(ctx, None).unwrap_or_default()
 }
 
-fn consequence_rows(
+fn failure_consequence_rows(
     ctx: &NodeView,
-    peer_reply_interface: Option<&Name>,
+    interface_where_peer_still_replies: Option<&Name>,
 ) -> Result<Vec<HaConsequence>, ApiError> {
     let missing = "shared interface, and therefore no failover target";
     let first = ctx.roles.first();
@@ -54,15 +54,15 @@ fn consequence_rows(
     let is_isolated = reasons.contains(&NotReadyReason::SessionsNotArriving);
     let (mut all, mut between) = (Vec::new(), Vec::new());
     for role in ctx.roles.iter() {
-        let status = role.redundancy.status();
+        let status = role.vrrp_handle.status();
         let names = group_interfaces(ctx, &status);
         let interfaces: Vec<Name> = names.iter().map(|name| name.as_str().into()).collect();
         let group = pair.groups.iter().find(|group| group.name == role.name);
         let of_group = group.map(|group| pair.for_group(group));
-        let consequences = predict_failures(&ExplainInputs {
-            peer_reply_interface,
-            facts: of_group.as_ref().unwrap_or(&pair),
-            sessions: Some(verdict.installed_session_table.sessions).filter(|_| !is_isolated),
+        let consequences = predict_failures(&FailurePredictionInputs {
+            interface_where_peer_still_replies,
+            pair_facts: of_group.as_ref().unwrap_or(&pair),
+            session_count: Some(verdict.installed_session_table.sessions).filter(|_| !is_isolated),
             interfaces: &interfaces,
             timers: failover_timers(&status),
         });
@@ -70,7 +70,7 @@ fn consequence_rows(
             matches!(it.component, Component::HaLink(_) | Component::Witness(_))
         };
         let (shared, own): (Vec<_>, Vec<_>) = consequences.into_iter().partition(is_between);
-        let row = |it| consequence_row(it, ctx.roles.display_label(role));
+        let row = |it| consequence_row(it, ctx.roles.group_name_if_several(role));
         all.extend(own.into_iter().map(row));
         // The consequences of losing an HA link or the witness are the same for every group.
         if between.is_empty() {
@@ -88,9 +88,11 @@ async fn find_device_reaching_peer(ctx: &NodeView) -> Option<Name> {
     let peer = router.node(ctx.identity.peer()?.name.as_str())?;
     let clock = ctx.clock;
     let ask = |(device, neighbour): (Name, ProbeDestination)| {
-        tokio::task::spawn_blocking(move || neighbour.probe(clock).then_some(device))
+        tokio::task::spawn_blocking(move || {
+            neighbour.probe_and_await_reply(clock).then_some(device)
+        })
     };
-    let destinations = ProbeDestination::of_peer(node, peer);
+    let destinations = ProbeDestination::peer_addresses_by_device(node, peer);
     let asked: Vec<_> = destinations.into_iter().map(ask).collect();
     for probe in asked {
         if let Ok(Some(device)) = probe.await {
@@ -107,18 +109,18 @@ fn failover_timers(status: &GroupStatus) -> DetectionTimers {
     let priority = standby.map_or(status.priority, |peer| peer.priority);
     DetectionTimers {
         heartbeat_interval: status.heartbeat_interval,
-        advert_interval: status.interval,
-        detection_time: status.failure_detection_time(),
+        advert_interval: status.advert_interval,
+        probe_or_bfd_detection_time: status.failure_detection_time(),
         // An active node without heartbeats from the peer cannot know whether its advertisements arrive, so assume the
         // hold.
-        dual_active_probe_delay: if status.is_takeover_blocked_by_probes
+        takeover_delay_if_only_probes_arrive: if status.conflict_probes_block_takeover
             || is_active && status.peer.is_none()
         {
-            ::vrrp::PROBE_HOLD_TIME
+            ::vrrp::TAKEOVER_BLOCK_AFTER_CONFLICT_PROBE
         } else {
             Duration::ZERO
         },
-        skew_time: status.interval * (256 - u32::from(priority)) / 256,
+        skew_time: status.advert_interval * (256 - u32::from(priority)) / 256,
     }
 }
 

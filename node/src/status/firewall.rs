@@ -4,8 +4,8 @@ mod router;
 mod services;
 
 use config::valid::{
-    AddressSet, Assertion, AssertionExpectation, FirewallRule, FlowConditions, PortSet, RateScope,
-    RuleAction,
+    AddressSet, AssertionExpectation, FirewallRule, FlowConditions, PortSet, RateLimitScope,
+    ReachabilityAssertion, RuleAction,
 };
 use forwarding::stats::hits::PolicyHits;
 use ops::ApiError;
@@ -14,10 +14,9 @@ use session::Policy;
 
 use super::NodeView;
 
-/// The maximum number of entries in each list of a `show firewall` reply.
 const MAX_LIST_ENTRIES: usize = 5_000;
 /// The maximum number of values shown for one rule condition, address set or port set.
-const MAX_SHOWN_VALUES: usize = 16;
+const MAX_VALUES_PER_CONDITION_OR_SET: usize = 16;
 
 pub(crate) fn answer_firewall(ctx: &NodeView, limit: usize) -> Result<FirewallReply, ApiError> {
     let (valid, flows) = (ctx.valid_config(), ctx.data_plane.flows());
@@ -35,13 +34,14 @@ pub(crate) fn answer_firewall(ctx: &NodeView, limit: usize) -> Result<FirewallRe
     let rules = rules.map(|it| rule_entry(it, &policy, &hits));
     let address_sets = firewall.address_sets.iter();
     let address_sets = address_sets.map(|it| address_set_row(ctx, it));
-    let groups = services::in_match_order(valid.authority(), router, node);
+    let groups = services::services_in_match_order(valid.authority(), router, node);
     let services = groups
         .iter()
         .flat_map(|it| it.firewall_entries(&policy, &hits));
     let mut reply = FirewallReply {
         rules: bound.truncate(rules),
-        router_policy: bound.truncate(router::policy_entries(router, node).into_iter()),
+        router_policy: bound
+            .truncate(router::router_bound_policy_entries(router, node).into_iter()),
         service_policy: bound.truncate(services),
         sets: bound.truncate(address_sets.chain(firewall.port_sets.iter().map(port_set_row))),
         assertions: bound.truncate(firewall.assertions.iter().map(assertion_entry)),
@@ -49,8 +49,8 @@ pub(crate) fn answer_firewall(ctx: &NodeView, limit: usize) -> Result<FirewallRe
         ..FirewallReply::default()
     };
     // The limit never hides a default.
-    reply.router_policy.push(router::default_entry());
-    let default = match_any_entry("default", "default", "drop");
+    reply.router_policy.push(router::default_reject_entry());
+    let default = row_matching_any_traffic("default", "default", "drop");
     reply.service_policy.push(default);
     Ok(reply)
 }
@@ -70,7 +70,7 @@ impl ListLimiter {
 }
 
 /// Builds a `show firewall` row whose source, destination and transport are all `any`.
-fn match_any_entry(kind: &str, name: &str, action: &str) -> FirewallEntry {
+fn row_matching_any_traffic(kind: &str, name: &str, action: &str) -> FirewallEntry {
     FirewallEntry {
         kind: kind.to_owned(),
         name: name.to_owned(),
@@ -96,13 +96,15 @@ fn rule_entry(rule: &FirewallRule, policy: &Policy, hits: &PolicyHits) -> Firewa
         RuleAction::Drop => "drop",
         RuleAction::Reject => "reject",
     };
-    let limit = rule.rate_limit.map(|rate| match rule.rate_limit_per {
-        RateScope::Rule => format!("rate-limit {rate}/s"),
-        RateScope::Source => format!("rate-limit {rate}/s per source"),
-    });
-    let limited_label = rule.rate_limit.and(label);
+    let limit = rule
+        .max_new_sessions_per_second
+        .map(|rate| match rule.rate_limit_scope {
+            RateLimitScope::Rule => format!("rate-limit {rate}/s"),
+            RateLimitScope::Source => format!("rate-limit {rate}/s per source"),
+        });
+    let limited_label = rule.max_new_sessions_per_second.and(label);
     let log = rule.log.then(|| "log".to_owned());
-    let base = match_any_entry("rule", &rule.number.to_string(), action);
+    let base = row_matching_any_traffic("rule", &rule.number.to_string(), action);
     FirewallEntry {
         hits: label.map(|it| hits.rule_hits(it)),
         rate_limited: limited_label.map(|it| hits.rate_limit_drops(it)),
@@ -112,12 +114,12 @@ fn rule_entry(rule: &FirewallRule, policy: &Policy, hits: &PolicyHits) -> Firewa
     }
 }
 
-fn assertion_entry(assertion: &Assertion) -> FirewallEntry {
+fn assertion_entry(assertion: &ReachabilityAssertion) -> FirewallEntry {
     let action = match assertion.expectation {
         AssertionExpectation::Never => "never",
         AssertionExpectation::Always => "always",
     };
-    let base = match_any_entry("assertion", assertion.name.as_str(), action);
+    let base = row_matching_any_traffic("assertion", assertion.name.as_str(), action);
     FirewallEntry {
         description: assertion.description.clone(),
         ..with_conditions(base, &assertion.conditions)
@@ -128,12 +130,12 @@ fn with_conditions(entry: FirewallEntry, conditions: &FlowConditions) -> Firewal
     FirewallEntry {
         source: join_conditions([
             condition_text("tenant ", &conditions.tenants),
-            condition_text("interface ", &conditions.ingress),
+            condition_text("interface ", &conditions.ingress_interfaces),
             condition_text("", &conditions.sources),
             condition_text("port ", &conditions.source_ports),
         ]),
         destination: join_conditions([
-            condition_text("interface ", &conditions.egress),
+            condition_text("interface ", &conditions.egress_interfaces),
             condition_text("", &conditions.destinations),
         ]),
         transport: join_conditions([
@@ -147,7 +149,7 @@ fn with_conditions(entry: FirewallEntry, conditions: &FlowConditions) -> Firewal
 
 /// Formats a rule condition as `label` followed by its `values`; `None` if there are no values.
 fn condition_text(label: &str, values: &[impl ToString]) -> Option<String> {
-    (!values.is_empty()).then(|| format!("{label}{}", abbreviated_list(values)))
+    (!values.is_empty()).then(|| format!("{label}{}", join_with_omitted_count(values)))
 }
 
 fn join_conditions<const N: usize>(conditions: [Option<String>; N]) -> String {
@@ -160,12 +162,12 @@ fn join_conditions<const N: usize>(conditions: [Option<String>; N]) -> String {
 }
 
 fn truncated_value_list(values: &[impl ToString]) -> Vec<String> {
-    let first = values.iter().take(MAX_SHOWN_VALUES);
+    let first = values.iter().take(MAX_VALUES_PER_CONDITION_OR_SET);
     first.map(ToString::to_string).collect()
 }
 
-/// Joins the first `MAX_SHOWN_VALUES` values with commas, followed by "and N more" if there are others.
-fn abbreviated_list(values: &[impl ToString]) -> String {
+/// Joins the first `MAX_VALUES_PER_CONDITION_OR_SET` values with commas, followed by "and N more" if there are others.
+fn join_with_omitted_count(values: &[impl ToString]) -> String {
     let first = truncated_value_list(values);
     match values.len() - first.len() {
         0 => first.join(", "),
@@ -180,9 +182,9 @@ fn address_set_row(ctx: &NodeView, set: &AddressSet) -> FirewallSet {
     let mut row = FirewallSet {
         name: set.name.to_string(),
         kind: "address-set".to_owned(),
-        values: values.take(MAX_SHOWN_VALUES).collect(),
+        values: values.take(MAX_VALUES_PER_CONDITION_OR_SET).collect(),
         value_count: (sources.count() + set.addresses.len()) as u64,
-        fetched: set.is_fetched().then_some(0),
+        fetched: set.has_url_or_host_names().then_some(0),
         ..FirewallSet::default()
     };
     if let Some(status) = ctx.address_sets.status(&set.name) {

@@ -1,7 +1,7 @@
 //! `show drops`, `show service`, `show tenant` and `show sessions records`.
 
-use config::valid::{AccessPolicy, Permission, Service, Transport, TransportProtocol};
-use ops::{ApiError, DropFilter, NameFilter};
+use config::valid::{AccessPolicy, Permission, ProtocolPortMatch, Service, TransportProtocol};
+use ops::{ApiError, DropFilter, ServiceOrTenantFilter};
 use proto::ops::{
     DropsReply, RecentDrop, RecentDropsReply, RuleHits, ServiceHits, ServicesReply,
     SessionRecordsReply, ShowDropsRequest, ShowRecentDropsRequest, ShowServicesRequest,
@@ -50,7 +50,7 @@ impl Query for ShowRecentDropsRequest {
 
 impl Query for ShowServicesRequest {
     async fn answer(self, ctx: &NodeView) -> Result<ServicesReply, ApiError> {
-        let filter = &NameFilter::new(self.limit, self.name);
+        let filter = &ServiceOrTenantFilter::new(self.limit, self.name);
         let (valid, flows) = (ctx.valid_config(), ctx.data_plane.flows());
         let (policy, hits) = (flows.policy(), flows.policy_hits());
         let row = |(name, service): (&str, &Service)| {
@@ -59,7 +59,7 @@ impl Query for ShowServicesRequest {
                 let matching = rules.iter().filter(|it| it.allows == allows);
                 matching.map(|it| hits.rule_hits(it)).sum()
             };
-            let names = service.interfaces.iter();
+            let names = service.destination_interfaces.iter();
             let interfaces = names.map(|it| format!("interface {it}"));
             let addresses = service.addresses.iter().map(ToString::to_string);
             let senders = service.multicast_senders.iter();
@@ -73,7 +73,7 @@ impl Query for ShowServicesRequest {
                 transports: service.transports.iter().map(transport_text).collect(),
                 allowed: sum(true),
                 denied: sum(false),
-                multicast_senders: senders.map(sender_rule_text).collect(),
+                multicast_senders: senders.map(access_policy_text).collect(),
                 rules: rule_hits.collect(),
             }
         };
@@ -87,7 +87,7 @@ impl Query for ShowServicesRequest {
     }
 }
 
-fn sender_rule_text(rule: &AccessPolicy) -> String {
+fn access_policy_text(rule: &AccessPolicy) -> String {
     let permission = match rule.permission {
         Permission::Allow => "allow",
         Permission::Deny => "deny",
@@ -100,7 +100,7 @@ fn sender_rule_text(rule: &AccessPolicy) -> String {
 
 impl Query for ShowTenantsRequest {
     async fn answer(self, ctx: &NodeView) -> Result<TenantsReply, ApiError> {
-        let filter = &NameFilter::new(self.limit, self.name);
+        let filter = &ServiceOrTenantFilter::new(self.limit, self.name);
         let (valid, hits) = (ctx.valid_config(), ctx.data_plane.flows().policy_hits());
         let located = ctx.identity.find_router_and_node(&valid);
         let nodes = located.iter().map(|(_, node)| *node);
@@ -118,8 +118,8 @@ impl Query for ShowTenantsRequest {
                 name: name.to_owned(),
                 interfaces: own.map(|it| it.name.to_string()).collect(),
                 members: prefixes.map(ToString::to_string).collect(),
-                allowed: counts.allowed,
-                denied: counts.denied,
+                allowed: counts.allowed_sessions,
+                denied: counts.denied_packets,
             }
         });
         Ok(TenantsReply {
@@ -137,11 +137,11 @@ impl Query for ShowSessionRecordsRequest {
 }
 
 pub(crate) fn answer_session_records(ctx: &NodeView) -> SessionRecordsReply {
-    let losses = ctx.data_plane.flows().record_losses();
+    let losses = ctx.data_plane.flows().dropped_flow_record_counts();
     SessionRecordsReply {
-        overflowed: losses.overflowed,
-        suppressed: losses.suppressed,
-        collectors: ctx.record_collectors.cloned(),
+        overflowed: losses.dropped_queue_full,
+        suppressed: losses.rate_limited_denials,
+        collectors: ctx.session_record_collectors.cloned(),
         ..SessionRecordsReply::default()
     }
 }
@@ -150,7 +150,7 @@ pub(crate) fn answer_session_records(ctx: &NodeView) -> SessionRecordsReply {
 fn filter_by_name<'a, T>(
     kind: &str,
     all: impl Iterator<Item = (&'a str, T)>,
-    filter: &NameFilter,
+    filter: &ServiceOrTenantFilter,
 ) -> Result<Vec<(&'a str, T)>, ApiError> {
     let wanted = filter.name.as_deref();
     let matching = all.filter(|(name, _)| wanted.is_none_or(|it| it == *name));
@@ -164,7 +164,7 @@ fn filter_by_name<'a, T>(
     }
 }
 
-fn transport_text(transport: &Transport) -> String {
+fn transport_text(transport: &ProtocolPortMatch) -> String {
     let protocol = match transport.protocol {
         TransportProtocol::Tcp => "tcp".to_owned(),
         TransportProtocol::Udp => "udp".to_owned(),

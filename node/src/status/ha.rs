@@ -21,7 +21,7 @@ use crate::process::format::{micros, millis};
 use crate::roles::switchover::GroupRole;
 
 /// How long `show ha` waits for the health snapshot to reflect a role change.
-const VERDICT_REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
+const HEALTH_REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Waits until the health snapshot reflects the current VRRP roles. Just after a switchover, it could show both nodes
 /// as active.
@@ -33,8 +33,7 @@ pub(crate) async fn await_current_health(ctx: &NodeView) {
             && groups.all(|(seen, role)| seen.local_epoch.is_some() == role.is_active())
     };
     let mut verdict = ctx.health.clone();
-    let _in_time =
-        tokio::time::timeout(VERDICT_REFRESH_TIMEOUT, verdict.wait_for(is_current)).await;
+    let _in_time = tokio::time::timeout(HEALTH_REFRESH_TIMEOUT, verdict.wait_for(is_current)).await;
 }
 
 impl Query for ShowHaRequest {
@@ -46,7 +45,7 @@ impl Query for ShowHaRequest {
 
 pub(crate) fn answer_ha(ctx: &NodeView) -> HaReply {
     let verdict = ctx.health.cloned();
-    let redundancy = ctx.roles.first_status();
+    let redundancy = ctx.roles.first_group_status();
     let recorded = ctx.cluster.control.state().highest_epoch();
     let statuses = ctx.roles.statuses();
     let epochs = statuses.iter().map(|status| status.epoch);
@@ -99,7 +98,7 @@ pub(crate) fn failed_checks(ctx: &NodeView, failed: Vec<CheckFailure>) -> Vec<Fa
         .iter()
         .map(|it| it.alarm.as_deref().unwrap_or(it.check.as_str()))
         .collect();
-    let causes = alarms::root_causes(&kinds);
+    let causes = alarms::root_cause_indices(&kinds);
     let row = |(failed, cause): (CheckFailure, Option<usize>)| FailedCheck {
         caused_by: cause.and_then(|it| it.try_into().ok()),
         ..failed_check_row(with_advice(failed))
@@ -165,7 +164,7 @@ fn peer_status(
 }
 
 fn ha_group_row(ctx: &NodeView, role: &GroupRole) -> HaGroup {
-    let status = role.redundancy.status();
+    let status = role.vrrp_handle.status();
     let here = role.is_active().then(|| ctx.identity.node.clone());
     let there = status.peer.filter(|peer| peer.state == PeerState::Active);
     let there = there.map(|peer| ctx.identity.name(peer.node));
@@ -181,7 +180,7 @@ fn ha_group_row(ctx: &NodeView, role: &GroupRole) -> HaGroup {
 fn failover_rows(ctx: &NodeView) -> Vec<proto::ops::Failover> {
     let mut all = Vec::new();
     for (role, timelines) in ctx.roles.iter().zip(&ctx.timelines) {
-        let group = ctx.roles.display_label(role);
+        let group = ctx.roles.group_name_if_several(role);
         let to_row = |it: &Failover| (it.decided, failover_row(ctx, it, group.clone()));
         all.extend(timelines.get().failovers().map(to_row));
     }
@@ -228,7 +227,7 @@ fn ha_link_row(link: &LinkStatus, has_peer: bool) -> HaLink {
         up: link.up,
         rtt_us: link.rtt.map(micros),
         loss_percent: has_peer.then_some(link.loss_ratio * 100.0),
-        sent: link.sent,
-        received: link.received,
+        sent: link.heartbeats_sent,
+        received: link.heartbeats_received,
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ha::Timeline;
+use ha::FailoverHistory;
 use ops::ApiError;
 use proto::ops::{DrillReport, HaHistoryReply, LostSessions, ShowHaHistoryRequest, Stat, Takeover};
 use raft_state::{ControlState, RoleChange, TakeoverPhases};
@@ -29,7 +29,7 @@ impl Query for ShowHaHistoryRequest {
 /// Per redundancy group: the number of takeovers since this node started, and the measurements of the last one.
 pub(crate) fn failover_stats(ctx: &NodeView) -> Vec<Stat> {
     let state = ctx.cluster.control.state();
-    let of = |(role, timelines): (&GroupRole, &watch::Receiver<Timeline>)| {
+    let of = |(role, timelines): (&GroupRole, &watch::Receiver<FailoverHistory>)| {
         let changes = state.role_changes().iter().rev();
         let mut ours = changes.filter(|it| it.node == ctx.identity.id && it.group == role.name);
         let last = ours.find_map(|it| Some(takeover_report(it, it.takeover?, &state)));
@@ -110,7 +110,8 @@ fn takeover_report(taken: &RoleChange, own: TakeoverPhases, state: &ControlState
         i64::try_from(apart_ms * 1_000 - i128::from(ahead)).ok()
     };
     let convergences = state.convergences().for_takeover(group, epoch);
-    let sweeps = convergences.map(|it| super::routing::takeover_sweep_row(it, taken.at_unix_ms));
+    let sweeps =
+        convergences.map(|it| super::routing::post_takeover_route_sweep_row(it, taken.at_unix_ms));
     Takeover {
         lost: impact.map(|record| LostSessions {
             not_replicated: record.lost_sessions.not_replicated,
@@ -121,13 +122,13 @@ fn takeover_report(taken: &RoleChange, own: TakeoverPhases, state: &ControlState
         clock_ahead_us,
         left_unix_ms,
         left_after_us: left_unix_ms.zip(clock_ahead_us).and_then(after),
-        ..phase_offsets(own)
+        ..takeover_with_phase_offsets(own)
     }
 }
 
 /// Converts the phase times of a takeover into offsets from the previous active node's last message, or else from the
 /// detection of its loss, as `show ha` prints them.
-fn phase_offsets(phases: TakeoverPhases) -> Takeover {
+fn takeover_with_phase_offsets(phases: TakeoverPhases) -> Takeover {
     let since_last_seen = phases.since_last_seen_us;
     let decided = since_last_seen.unwrap_or(phases.since_detection_us);
     Takeover {

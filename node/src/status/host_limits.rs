@@ -9,28 +9,31 @@ use super::NodeView;
 use super::stats::new_stat;
 use crate::process::format::count_to_f64;
 
-fn reports(ctx: &NodeView) -> [LimitHits; 3] {
+fn per_host_limit_hits(ctx: &NodeView) -> [LimitHits; 3] {
     [
-        ctx.data_plane.status().limit_hits(),
-        ctx.dhcp.limit_hits(),
-        ctx.dhcp.dns_limit_hits(),
+        ctx.data_plane.status().hosts_at_resource_limits(),
+        ctx.dhcp.dhcp_host_limit_violations(),
+        ctx.dhcp.dns_host_limit_violations(),
     ]
 }
 
-/// The refusals for every resource, including zeros.
+/// For each resource with a per-host limit, the number of times that the limit refused a host. Zeros are included.
 pub(crate) fn host_limit_stats(ctx: &NodeView) -> Vec<Stat> {
-    let reports = reports(ctx);
+    let reports = per_host_limit_hits(ctx);
     let stat = |resource: &Resource| {
-        let refused = reports.iter().map(|it| it.total(*resource)).sum();
+        let refused = reports.iter().map(|it| it.total_hits(*resource)).sum();
         new_stat("refused", &[resource.as_str()], count_to_f64(refused))
     };
     Resource::ALL.iter().map(stat).collect()
 }
 
 /// For each resource with recent refusals, the host that had the most.
-pub(crate) fn greediest_hosts(ctx: &NodeView) -> BTreeMap<Resource, Host> {
+pub(crate) fn most_refused_host_by_resource(ctx: &NodeView) -> BTreeMap<Resource, Host> {
     let now = ctx.clock.now();
-    let mut hits: Vec<_> = reports(ctx).iter().flat_map(|it| it.recent(now)).collect();
+    let mut hits: Vec<_> = per_host_limit_hits(ctx)
+        .iter()
+        .flat_map(|it| it.recent_hits(now))
+        .collect();
     hits.sort_unstable_by_key(|it| (it.count, it.host));
     // A later entry replaces an earlier one.
     hits.into_iter().map(|it| (it.resource, it.host)).collect()

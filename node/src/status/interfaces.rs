@@ -41,7 +41,7 @@ fn interface_row(ctx: &NodeView, status: &InterfaceStatus) -> Interface {
         FastPathState::Fast(mode) => (mode.as_str(), String::new()),
         FastPathState::Slow(why) => ("no", why.clone()),
     };
-    let (device_interface, addresses) = configured_addresses(ctx, status).unwrap_or_default();
+    let (device_interface, addresses) = device_name_and_addresses(ctx, status).unwrap_or_default();
     let gateways = addresses.iter().filter_map(|it| it.gateway);
     Interface {
         device_interface,
@@ -60,7 +60,7 @@ fn interface_row(ctx: &NodeView, status: &InterfaceStatus) -> Interface {
         mac: mac.to_string(),
         addresses: addresses.iter().map(address_text).collect(),
         port: status.receive_backend.to_owned(),
-        port_reason: status.backend_reason.clone(),
+        port_reason: status.af_xdp_fallback_reason.clone(),
         rx_packets: status.traffic.rx_packets,
         rx_bytes: status.traffic.rx_bytes.to_string(),
         tx_packets: status.traffic.tx_packets,
@@ -70,7 +70,7 @@ fn interface_row(ctx: &NodeView, status: &InterfaceStatus) -> Interface {
 }
 
 /// The name of the interface's device-interface, and its configured addresses.
-fn configured_addresses(
+fn device_name_and_addresses(
     ctx: &NodeView,
     status: &InterfaceStatus,
 ) -> Option<(String, Vec<Address>)> {

@@ -10,7 +10,7 @@ use crate::process::format::{count_to_f64, micros};
 
 impl Query for ShowHaLinksRequest {
     async fn answer(self, ctx: &NodeView) -> Result<HaLinksReply, ApiError> {
-        let redundancy = ctx.roles.first_status();
+        let redundancy = ctx.roles.first_group_status();
         let has_peer = ctx.identity.peer().is_some();
         let links = redundancy.iter().flat_map(|status| &status.links);
         Ok(HaLinksReply {
@@ -21,10 +21,13 @@ impl Query for ShowHaLinksRequest {
 }
 
 pub(crate) fn link_stats(ctx: &NodeView) -> Vec<Stat> {
-    let (redundancy, has_peer) = (ctx.roles.first_status(), ctx.identity.peer().is_some());
+    let (redundancy, has_peer) = (
+        ctx.roles.first_group_status(),
+        ctx.identity.peer().is_some(),
+    );
     let of = |status: &LinkStatus| {
         let shown = link_detail_row(status, has_peer);
-        let bytes = forwarding::byte_counts_by_address(status.local.ip());
+        let bytes = forwarding::device_rx_tx_bytes_by_address(status.local.ip());
         let figures = [
             ("bytes", bytes.map(|[rx, tx]| count_to_f64(rx + tx))),
             ("heard", count_value(shown.heard)),
@@ -63,10 +66,10 @@ fn link_detail_row(link: &LinkStatus, has_peer: bool) -> HaLinkDetail {
         } else {
             0.0
         },
-        sent: link.sent,
+        sent: link.heartbeats_sent,
         send_errors: link.send_errors,
-        heard: link.received,
-        lost: link.lost,
+        heard: link.heartbeats_received,
+        lost: link.heartbeats_lost,
         undecoded: link.rejected_datagrams,
     }
 }

@@ -2,7 +2,7 @@
 
 use ops::ApiError;
 use proto::ops::{ClusterMember, MembersReply, ShowMembersRequest};
-use raft::{GroupStatus, MemberRole, Membership, UnusedJoinToken};
+use raft::{GroupStatus, MemberRole, MembershipAdminHandle, UnusedJoinToken};
 use raft_state::MemberRecord;
 use types::NodeId;
 
@@ -18,21 +18,24 @@ impl Query for ShowMembersRequest {
 pub(crate) fn answer_members(ctx: &NodeView) -> MembersReply {
     let (control, state) = (ctx.cluster.control.status(), ctx.cluster.state.status());
     let membership = ctx.cluster.membership.as_ref();
-    let records = membership.map_or_else(Vec::new, Membership::member_records);
-    let tokens = membership.map(Membership::unused_tokens);
+    let records = membership.map_or_else(Vec::new, MembershipAdminHandle::member_records);
+    let tokens = membership.map(MembershipAdminHandle::unused_tokens);
     let ids = control.members.iter().map(|member| member.id);
     let record_of = |id: NodeId| records.iter().find(|record| record.id == id);
     let members = ids.filter_map(|id| member_row(id, (&control, &state), record_of(id)));
     MembersReply {
         cluster: ctx.cluster.id().to_owned(),
         managed: !records.is_empty(),
-        tokens: token_rows(ctx, tokens.unwrap_or_default()),
+        tokens: join_token_rows(ctx, tokens.unwrap_or_default()),
         members: members.collect(),
         ..MembersReply::default()
     }
 }
 
-pub(crate) fn token_rows(ctx: &NodeView, open: Vec<UnusedJoinToken>) -> Vec<proto::ops::OpenToken> {
+pub(crate) fn join_token_rows(
+    ctx: &NodeView,
+    open: Vec<UnusedJoinToken>,
+) -> Vec<proto::ops::OpenToken> {
     let token = |token: UnusedJoinToken| proto::ops::OpenToken {
         id: token.id,
         kind: token.kind.as_str().to_owned(),
@@ -48,7 +51,7 @@ pub(crate) fn member_row(
     record: Option<&MemberRecord>,
 ) -> Option<ClusterMember> {
     let status = control.member(id)?;
-    let stays = record.is_none_or(Membership::is_not_being_removed);
+    let stays = record.is_none_or(MembershipAdminHandle::is_not_being_removed);
     let newest = record.and_then(|record| record.certificates.first());
     let known = record.map_or(0, |record| record.certificates.len());
     let reported = record.map(|record| record.software.clone());
@@ -61,7 +64,7 @@ pub(crate) fn member_row(
         control: status.role.as_str().to_owned(),
         state: state_role.as_str().to_owned(),
         leader: control.leader == Some(id),
-        software: status.software.clone().or(reported),
+        software: status.software_version.clone().or(reported),
         addresses: status.addresses.iter().map(ToString::to_string).collect(),
         heard_ms: status.last_seen_ago.map(millis),
         fingerprint: newest.map(|certificate| certificate.fingerprint.to_string()),

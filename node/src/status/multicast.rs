@@ -17,7 +17,7 @@ impl Query for ShowMulticastRequest {
         let valid = ctx.valid_config();
         let configured = valid.router(&ctx.identity.router);
         let pim = configured.and_then(crate::plan::multicast::pim_settings);
-        let router = ctx.multicast.router();
+        let router = ctx.multicast.router_state();
         let (fresh, stale) = router.fresh_and_stale_pim_state();
         let neighbors = fresh.neighbors.union(&stale.neighbors);
         let neighbors = neighbors.map(|it| PimNeighbor {
@@ -45,13 +45,13 @@ impl Query for ShowMulticastRequest {
 fn interface_rows(ctx: &NodeView, router: &Router) -> Vec<MulticastInterface> {
     let rows = router.table().plan.links.iter().map(|(link, plan)| {
         let other = router.queriers().get(link).and_then(Querier::other_querier);
-        let protocol = match (link.1, plan.uses_older_version) {
+        let protocol = match (link.1, plan.uses_igmpv2_or_mldv1) {
             (Family::V4, true) => "IGMPv2",
             (Family::V4, false) => "IGMPv3",
             (Family::V6, true) => "MLDv1",
             (Family::V6, false) => "MLDv2",
         };
-        let role = match (plan.is_upstream, router.is_active(*link), other) {
+        let role = match (plan.is_proxy_upstream, router.is_active(*link), other) {
             (true, ..) => "upstream",
             (false, false, _) => "standby",
             (false, true, Some(_)) => "non-querier",
@@ -61,8 +61,11 @@ fn interface_rows(ctx: &NodeView, router: &Router) -> Vec<MulticastInterface> {
             interface: ctx.interface_name(link.0),
             protocol: protocol.to_owned(),
             role: role.to_owned(),
-            querier: (!plan.is_upstream)
-                .then(|| other.unwrap_or(plan.active_sender.ip).to_string()),
+            querier: (!plan.is_proxy_upstream).then(|| {
+                other
+                    .unwrap_or(plan.active_node_message_builder.ip)
+                    .to_string()
+            }),
         }
     });
     rows.collect()
@@ -71,12 +74,12 @@ fn interface_rows(ctx: &NodeView, router: &Router) -> Vec<MulticastInterface> {
 fn membership_rows(ctx: &NodeView, router: &Router) -> Vec<MulticastMembership> {
     let (now, mut all) = (ctx.clock.now(), Vec::new());
     for (link, querier) in router.queriers() {
-        let members = querier.members.iter();
+        let members = querier.memberships.iter();
         all.extend(members.map(|(channel, member)| MulticastMembership {
             interface: ctx.interface_name(link.0),
             group: channel.group.to_string(),
             source: channel.source.map(|it| it.to_string()),
-            reporter: member.reporter.to_string(),
+            reporter: member.last_reporter.to_string(),
             expires_in_s: member.expires.saturating_since(now).as_secs(),
         }));
     }
@@ -86,14 +89,14 @@ fn membership_rows(ctx: &NodeView, router: &Router) -> Vec<MulticastMembership> 
 fn route_rows(ctx: &NodeView, router: &Router) -> Vec<MulticastRoute> {
     let (table, (_, stale)) = (router.table(), router.fresh_and_stale_pim_state());
     let name = |giid: &Giid| ctx.interface_name(*giid);
-    let service = |group| table.plan.service(group);
+    let service = |group| table.plan.policy_for_group(group);
     let rows = table.routes.iter().map(|(channel, route)| MulticastRoute {
         group: channel.group.to_string(),
         source: channel.source.map(|it| it.to_string()),
         service: service(channel.group).map(|it| it.name.to_string()),
         incoming: route.ingress.map(|it| ctx.interface_name(it)),
         outgoing: route.egress.iter().map(name).collect(),
-        packets: route.packets.load(Ordering::Relaxed),
+        packets: route.forwarded_packets.load(Ordering::Relaxed),
         stale: stale.routes.contains_key(channel),
     });
     rows.collect()

@@ -40,12 +40,12 @@ impl Query for ShowPlatformRequest {
         let machine = query.await;
         let machine = machine.map_err(|_| ApiError::NotRunning { subsystem })?;
         let cores = available_cores();
-        let processors = ctx.data_plane.status().processors().len();
+        let processors = ctx.data_plane.status().worker_statuses().len();
         Ok(PlatformReply {
             cores: saturating_u32(cores),
             session_processors: saturating_u32(processors),
-            session_processors_reason: processor_count_reason(ctx, cores),
-            heartbeats: heartbeat_scheduling(ctx),
+            session_processors_reason: explain_session_processor_count(ctx, cores),
+            heartbeats: heartbeat_thread_policy_text(ctx),
             ..machine
         })
     }
@@ -72,17 +72,17 @@ fn platform_devices(ctx: &NodeView) -> BTreeMap<String, PlatformDevice> {
     devices
 }
 
-fn processor_count_reason(ctx: &NodeView, cores: usize) -> String {
+fn explain_session_processor_count(ctx: &NodeView, cores: usize) -> String {
     let running = ctx.running_config.get();
     let Ok((_, node)) = ctx.identity.find_router_and_node(&running.valid) else {
         return String::new();
     };
-    worker_count_reason(node.session_processors, cores)
+    worker_count_reason(node.session_processor_count, cores)
 }
 
-fn heartbeat_scheduling(ctx: &NodeView) -> String {
-    let status = ctx.roles.first_status();
-    status.map_or_else(String::new, |status| status.scheduling.to_string())
+fn heartbeat_thread_policy_text(ctx: &NodeView) -> String {
+    let status = ctx.roles.first_group_status();
+    status.map_or_else(String::new, |status| status.thread_scheduling.to_string())
 }
 
 /// Reads the operating system, kernel, CPU and memory details of this machine.

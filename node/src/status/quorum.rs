@@ -22,7 +22,6 @@ pub(crate) fn has_quorum(ctx: &NodeView) -> bool {
     control.status().health == Health::Ok && !control.cluster_generation().is_frozen
 }
 
-/// The witness's name, if it is unreachable from this node. It may then still form a quorum with the peer.
 pub(crate) fn unreachable_witness(ctx: &NodeView) -> Option<Name> {
     let status = ctx.cluster.control.status();
     let mut members = status.members.into_iter();
@@ -34,7 +33,7 @@ pub(crate) fn unreachable_witness(ctx: &NodeView) -> Option<Name> {
 }
 
 /// Explains that `ahead_member` has a longer log and therefore refuses to vote for this node.
-pub(crate) fn describe_missing_entries(ctx: &NodeView, ahead_member: NodeId) -> String {
+pub(crate) fn describe_missing_log_entries(ctx: &NodeView, ahead_member: NodeId) -> String {
     format!(
         "this node lacks entries committed while it was down, so {} refuses to vote for it",
         ctx.identity.name(ahead_member)
@@ -42,7 +41,7 @@ pub(crate) fn describe_missing_entries(ctx: &NodeView, ahead_member: NodeId) -> 
 }
 
 /// The quorum section of `show cluster`; `None` on a single-node router.
-pub(crate) fn quorum_view(ctx: &NodeView) -> Option<QuorumView> {
+pub(crate) fn quorum_status_section(ctx: &NodeView) -> Option<QuorumView> {
     let view = ctx.quorum.cloned()?;
     let cluster_generation = ctx.cluster.control.cluster_generation();
     let mut reasons: Vec<_> = storage_faults(ctx).into_iter().collect();
@@ -51,7 +50,7 @@ pub(crate) fn quorum_view(ctx: &NodeView) -> Option<QuorumView> {
          confirmed that";
         vec![settling.to_owned()]
     } else {
-        view.wait_reasons()
+        view.reasons_not_to_force_quorum()
     });
     if ctx.cluster.control.status().has_log_conflict {
         reasons.push(
@@ -68,7 +67,7 @@ pub(crate) fn quorum_view(ctx: &NodeView) -> Option<QuorumView> {
             "there is no room for the configurations of a superseded cluster generation: drop candidates"
                 .to_owned(),
         );
-    } else if cluster_generation.quarantined_generations > 0 {
+    } else if cluster_generation.discarded_log_count > 0 {
         reasons.push(
             "configurations of a superseded cluster generation are being saved as candidates"
                 .to_owned(),
@@ -95,14 +94,14 @@ pub(crate) fn quorum_view(ctx: &NodeView) -> Option<QuorumView> {
 fn peer_raft_rejection_reason(ctx: &NodeView) -> Option<String> {
     let peer = ctx.identity.peer()?;
     let status = ctx.cluster.control.status();
-    status.member(peer.id)?.rejection_reason.clone()
+    status.member(peer.id)?.rpc_rejection_reason.clone()
 }
 
 /// Describes the members whose storage faults prevent a quorum, if any.
 fn storage_faults(ctx: &NodeView) -> Option<String> {
     let status = ctx.cluster.control.status();
     let troubled = status.members.iter().filter_map(|member| {
-        let fault = member.fault.as_ref()?;
+        let fault = member.reported_fault.as_ref()?;
         Some(format!("member {} cannot take part: {fault}", member.name))
     });
     let troubled: Vec<_> = troubled.collect();
@@ -122,7 +121,7 @@ pub(crate) fn quorum_error(ctx: &NodeView) -> Option<String> {
         return None;
     }
     let mut why = vec!["the control group has no quorum".to_owned()];
-    why.extend(view.wait_reasons());
+    why.extend(view.reasons_not_to_force_quorum());
     let (why, advice) = (why.join("; "), recovery_advice(ctx, &view));
     Some(format!("{why}; nothing was changed. Next: {advice}"))
 }
@@ -178,7 +177,7 @@ fn recovery_advice(ctx: &NodeView, view: &QuorumStatus) -> String {
         return format!(
             "start node {peer} or restore connectivity to it: {}. Otherwise run 'tandem request cluster \
              force-quorum --force'; the missing configuration becomes a candidate when node {peer} returns",
-            describe_missing_entries(ctx, ahead_member)
+            describe_missing_log_entries(ctx, ahead_member)
         );
     }
     if let Some(witness) = unreachable_witness(ctx) {

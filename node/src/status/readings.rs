@@ -6,8 +6,7 @@ use types::stat::{Metric, MetricFamily};
 use super::NodeView;
 use super::stats::answer_stats;
 
-/// The current reading of every registered metric that has a value.
-pub(crate) fn all_readings(ctx: &NodeView) -> Vec<(Metric, Reading)> {
+pub(crate) fn all_metric_readings(ctx: &NodeView) -> Vec<(Metric, Reading)> {
     let mut readings = Vec::new();
     for family in MetricFamily::ALL {
         let metrics: Vec<_> = family.metrics().map(|it| (it.display_name(), it)).collect();

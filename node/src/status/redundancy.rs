@@ -12,7 +12,7 @@ use proto::ops::{
 };
 
 use super::{NodeView, Query};
-use crate::health::conditions::ConditionStatus;
+use crate::health::conditions::TrackedConditionStatus;
 use crate::process::format;
 use crate::process::format::micros;
 use crate::redundancy::placement;
@@ -20,7 +20,7 @@ use crate::redundancy::placement;
 impl Query for ShowRedundancyGroupsRequest {
     async fn answer(self, ctx: &NodeView) -> Result<RedundancyGroupsReply, ApiError> {
         let statuses = ctx.roles.statuses();
-        let groups = statuses.iter().zip(&ctx.placements);
+        let groups = statuses.iter().zip(&ctx.role_placements);
         let rows = groups.map(|(status, it)| redundancy_group_row(ctx, status, *it.get()));
         Ok(RedundancyGroupsReply {
             groups: rows.collect(),
@@ -29,7 +29,6 @@ impl Query for ShowRedundancyGroupsRequest {
     }
 }
 
-/// The names of the interfaces in a redundancy group.
 pub(crate) fn group_interfaces(ctx: &NodeView, status: &GroupStatus) -> Vec<String> {
     let interfaces = ctx.data_plane.interfaces().list().into_iter();
     let names: BTreeMap<_, _> = interfaces.map(|it| (it.giid, it.name)).collect();
@@ -71,11 +70,11 @@ fn local_member(ctx: &NodeView, status: &GroupStatus) -> GroupMember {
         .to_owned(),
         epoch: status.epoch.to_string(),
         priority_configured: u32::from(status.priority),
-        priority_effective: effective_priority(status.priority, status.penalty),
+        priority_effective: effective_priority(status.priority, status.priority_penalty),
         transitions: Some(status.transition_count),
         last_change_unix_ms: last.map(|last| ctx.unix_ms(last.decided_at)),
         last_cause: last.map(|last| {
-            format::describe_cause(last.cause, &ctx.identity, (status, &ctx.data_plane))
+            format::describe_transition_cause(last.cause, &ctx.identity, (status, &ctx.data_plane))
         }),
     }
 }
@@ -87,7 +86,7 @@ fn peer_member(ctx: &NodeView, peer: PeerStatus) -> GroupMember {
         state: peer.state.to_string(),
         epoch: peer.epoch.to_string(),
         priority_configured: u32::from(peer.priority),
-        priority_effective: effective_priority(peer.priority, peer.penalty),
+        priority_effective: effective_priority(peer.priority, peer.priority_penalty),
         ..GroupMember::default()
     }
 }
@@ -109,11 +108,11 @@ fn tracked_neighbor_row(ctx: &NodeView, neighbor: &NeighborStatus) -> TrackedNei
     }
 }
 
-fn condition_row(found: &ConditionStatus) -> TrackedCondition {
+fn condition_row(found: &TrackedConditionStatus) -> TrackedCondition {
     TrackedCondition {
         name: found.name.clone(),
-        weight: found.penalty_input.weight.into(),
-        state: match found.penalty_input.reachability {
+        weight: found.priority_penalty_input.weight.into(),
+        state: match found.priority_penalty_input.reachability {
             NeighborReachability::Reached => "holds",
             NeighborReachability::Lost => "fails",
             NeighborReachability::Returning => "returning",

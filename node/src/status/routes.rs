@@ -32,13 +32,13 @@ type ConfiguredRoute = (IpNet, Path, Option<String>);
 impl Query for ShowFibRequest {
     async fn answer(self, ctx: &NodeView) -> Result<FibReply, ApiError> {
         let filter = FibFilter::try_from(self).map_err(ApiError::invalid)?;
-        read_routes(ctx, move |routes| routes.fib_reply(filter)).await
+        read_routes_on_blocking_thread(ctx, move |routes| routes.fib_reply(filter)).await
     }
 }
 
 impl Query for ShowRibRequest {
     async fn answer(self, ctx: &NodeView) -> Result<RibReply, ApiError> {
-        read_routes(ctx, |routes| routes.rib_reply(&self.into())).await
+        read_routes_on_blocking_thread(ctx, |routes| routes.rib_reply(&self.into())).await
     }
 }
 
@@ -47,7 +47,7 @@ pub(crate) fn route_tables(ctx: &NodeView) -> RouteTables {
     let names = interfaces.map(|it| (it.giid, it.name.to_string()));
     RouteTables {
         snapshot: ctx.routing.cloned(),
-        fibs: ctx.data_plane.routes().fib(),
+        fibs: ctx.data_plane.routes().configured_and_dynamic_fibs(),
         interface_names: names.collect(),
     }
 }
@@ -62,7 +62,7 @@ pub(crate) fn fib_stats(ctx: &NodeView) -> Vec<Stat> {
         ];
         labeled_stats(&[origin.as_str()], values)
     };
-    let latency = routes.snapshot.updates.last_fib_latency;
+    let latency = routes.snapshot.update_stats.last_fib_publish_latency;
     let latency_us = latency.map(|it| it.as_secs_f64() * 1e6);
     let overall = labeled_stats(&["all"], [("programming-latency", latency_us)]);
     let by_origin = Origin::ALL.into_iter().flat_map(of);
@@ -70,7 +70,7 @@ pub(crate) fn fib_stats(ctx: &NodeView) -> Vec<Stat> {
 }
 
 pub(crate) fn route_update_stats(ctx: &NodeView) -> Vec<Stat> {
-    let updates = ctx.routing.get().updates;
+    let updates = ctx.routing.get().update_stats;
     let total = updates.added + updates.withdrawn;
     let figures = [
         ("received add", count_value(updates.added)),
@@ -90,11 +90,11 @@ pub(crate) fn rib_stats(ctx: &NodeView) -> Vec<Stat> {
         ];
         labeled_stats(&[origin.as_str()], figures)
     };
-    let sizes = route_tables(ctx).rib_sizes();
+    let sizes = route_tables(ctx).rib_route_count_by_origin();
     sizes.into_iter().flat_map(of).collect()
 }
 
-async fn read_routes<T: Send + 'static>(
+async fn read_routes_on_blocking_thread<T: Send + 'static>(
     ctx: &NodeView,
     read: impl FnOnce(&RouteTables) -> T + Send + 'static,
 ) -> Result<T, ApiError> {
@@ -142,7 +142,7 @@ impl RouteTables {
         let sources = Origin::ALL.map(|origin| (origin, self.origin_summary(origin, &configured)));
         let wanted = sources.iter().filter(|(origin, _)| is_wanted(*origin));
         let total = wanted.map(|(_, source)| source.routes).sum();
-        let stack = self.snapshot.stack.iter();
+        let stack = self.snapshot.frr_stack.iter();
         let learnt = stack.flat_map(|_| self.snapshot.learned_routes.iter());
         let learnt = learnt.filter(|route| {
             is_wanted(route.path.origin()) && self.staleness_label(*route) == "fresh"
@@ -169,19 +169,20 @@ impl RouteTables {
             routes: rows.collect(),
             total,
             sources: sources.filter(|it| it.routes + it.in_fib > 0).collect(),
-            is_elsewhere: self.snapshot.intent.protocols.is_some() && self.snapshot.stack.is_none(),
+            is_elsewhere: self.snapshot.intent.protocols.is_some()
+                && self.snapshot.frr_stack.is_none(),
             ..RibReply::default()
         }
     }
 
     /// The number of routes in the RIB for each origin, such as static or BGP.
-    fn rib_sizes(&self) -> [(Origin, u64); Origin::ALL.len()] {
+    fn rib_route_count_by_origin(&self) -> [(Origin, u64); Origin::ALL.len()] {
         let configured = self.configured_routes();
         Origin::ALL.map(|origin| (origin, self.origin_summary(origin, &configured).routes))
     }
 
     fn staleness_label(&self, route: fib::Route<'_>) -> &'static str {
-        match (route.path.since_unix_s(), &self.snapshot.stack) {
+        match (route.path.learned_at_unix_s(), &self.snapshot.frr_stack) {
             (Some(_), None) => "copy",
             (Some(_), Some(stack)) if stack.stale_routes.get(route.prefix).is_some() => "stale",
             (Some(_), Some(_)) | (None, _) => "fresh",
@@ -231,7 +232,7 @@ impl RouteTables {
         origin: Origin,
         configured: &[ConfiguredRoute],
     ) -> RouteSource {
-        let stack = self.snapshot.stack.as_ref();
+        let stack = self.snapshot.frr_stack.as_ref();
         let learnt = stack.and_then(|stack| stack.selected_route_counts.get(&origin).copied());
         let configured = configured.iter().filter(|it| it.1.origin() == origin);
         RouteSource {
@@ -245,14 +246,18 @@ impl RouteTables {
     /// All connected and static routes with their resolved paths, whether selected or not.
     fn configured_routes(&self) -> Vec<ConfiguredRoute> {
         let (view, intent) = (&self.snapshot, &self.snapshot.intent);
-        let connected = routing::compute(&intent.connected, &[]).fib;
+        let connected = routing::compute(&intent.connected_interfaces, &[]).fib;
         let mut all: Vec<_> = connected
             .iter()
             .map(|it| (it.prefix, Path::clone(it.path), None))
             .collect();
-        let dependent = view.dependent_routes.iter().copied().map(StaticRoute::from);
-        for route in intent.unconditional_routes.iter().cloned().chain(dependent) {
-            let unresolved = intent.configured_routes.unresolved.iter();
+        let dependent = view
+            .tracked_and_recursive_routes
+            .iter()
+            .copied()
+            .map(StaticRoute::from);
+        for route in intent.plain_static_routes.iter().cloned().chain(dependent) {
+            let unresolved = intent.connected_and_static_fib.unresolved.iter();
             let mut unresolved = unresolved.chain(&view.unresolved_routes);
             let failure = unresolved.find(|it| it.route == route);
             let obstacle = failure.map(|it| it.reason.to_string());
@@ -266,7 +271,7 @@ impl RouteTables {
                 None => Path::new(
                     Origin::Static,
                     route.distance,
-                    unresolved_target(route.target),
+                    fib_target_of_unresolved_route(route.target),
                 ),
             };
             all.push((route.prefix, path, obstacle));
@@ -282,7 +287,9 @@ impl RouteTables {
             origin: path.origin().as_str().to_owned(),
             distance: path.distance().into(),
             weight: 1,
-            since_unix_ms: path.since_unix_s().map(|second| u64::from(second) * 1000),
+            since_unix_ms: path
+                .learned_at_unix_s()
+                .map(|second| u64::from(second) * 1000),
             state: state.to_owned(),
         };
         let by = |hop: &fib::NextHop| Route {
@@ -308,7 +315,7 @@ impl RouteTables {
 
 /// Converts the configured target of an unresolved static route into a FIB target. Interface ID 0, which is never
 /// assigned, means unknown.
-fn unresolved_target(target: StaticTarget) -> Target {
+fn fib_target_of_unresolved_route(target: StaticTarget) -> Target {
     match target {
         StaticTarget::Gateway { gateway, via } => {
             Target::single_hop(via.unwrap_or(Giid(0)), Some(gateway))

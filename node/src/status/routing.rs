@@ -13,11 +13,10 @@ use routing::{Convergence, SweepCause};
 
 use super::{NodeView, Query};
 use crate::process::format::millis;
-use crate::routing::{RoutingSnapshot, StackView, SweepRecord};
+use crate::routing::{FrrStackSnapshot, RoutingSnapshot, StaleRouteSweepRecord};
 
-/// The cause shown for a sweep of stale routes after their protocol has converged.
-const CAUSE_CONVERGED: &str = "converged";
-const CAUSE_HOLD_TIME: &str = "hold time";
+const SWEEP_CAUSE_CONVERGED: &str = "converged";
+const SWEEP_CAUSE_HOLD_TIME_EXPIRED: &str = "hold time";
 
 impl Query for ShowRoutingRequest {
     async fn answer(self, ctx: &NodeView) -> Result<RoutingReply, ApiError> {
@@ -27,27 +26,35 @@ impl Query for ShowRoutingRequest {
 
 pub(crate) fn answer_routing(ctx: &NodeView) -> RoutingReply {
     let view = ctx.routing.cloned();
-    let placement = view.intent.protocols.as_ref().map(|it| match it.placement {
-        RoutingPlacement::Active => "active".to_owned(),
-        RoutingPlacement::Both => "both".to_owned(),
-    });
+    let placement = view
+        .intent
+        .protocols
+        .as_ref()
+        .map(|it| match it.daemon_placement {
+            RoutingPlacement::Active => "active".to_owned(),
+            RoutingPlacement::Both => "both".to_owned(),
+        });
     let faults = view.faults.iter();
     let faults = faults.filter(|it| !matches!(it, RoutingFault::Convergence { .. }));
-    let troubles = faults.map(|fault| format!("{fault}; {}", fault.next_step()));
+    let troubles = faults.map(|fault| format!("{fault}; {}", fault.operator_advice()));
     let elsewhere = RoutingReply {
         placement,
         troubles: troubles.collect(),
-        sweeps: view.sweeps.iter().map(route_sweep_row).collect(),
+        sweeps: view
+            .stale_route_sweeps
+            .iter()
+            .map(route_sweep_row)
+            .collect(),
         ..RoutingReply::default()
     };
-    let Some(stack) = &view.stack else {
+    let Some(stack) = &view.frr_stack else {
         return elsewhere;
     };
-    let seen = &stack.status.observation;
+    let seen = &stack.status.protocol_snapshot;
     let adjacencies = seen.adjacencies.iter();
     RoutingReply {
         is_here: true,
-        is_connected: stack.is_connected,
+        is_connected: stack.is_zebra_connected,
         protocols: protocol_rows(ctx, &view, stack),
         daemons: daemon_rows(ctx, stack),
         bgp_neighbors: seen.sessions.iter().map(bgp_neighbor_row).collect(),
@@ -59,16 +66,20 @@ pub(crate) fn answer_routing(ctx: &NodeView) -> RoutingReply {
 fn protocol_rows(
     ctx: &NodeView,
     view: &RoutingSnapshot,
-    stack: &StackView,
+    stack: &FrrStackSnapshot,
 ) -> Vec<RoutingProtocol> {
-    let hold = view.intent.protocols.as_ref().map(|it| it.hold_fib_time);
+    let hold = view
+        .intent
+        .protocols
+        .as_ref()
+        .map(|it| it.stale_fib_hold_time);
     let protocols = stack.protocols.iter().map(|(&origin, protocol)| {
         let (state, since) = match *protocol {
             Convergence::Waiting { since, .. } => ("waiting", since),
             Convergence::Settling { since, .. } => ("settling", since),
             Convergence::Converged { since } => ("converged", since),
         };
-        let started_at = protocol.hold_started_at();
+        let started_at = protocol.stale_routes_held_since();
         let until = started_at.zip(hold).map(|(at, hold)| at + hold);
         RoutingProtocol {
             name: origin.as_str().to_owned(),
@@ -83,7 +94,7 @@ fn protocol_rows(
     protocols.collect()
 }
 
-fn daemon_rows(ctx: &NodeView, stack: &StackView) -> Vec<RoutingDaemon> {
+fn daemon_rows(ctx: &NodeView, stack: &FrrStackSnapshot) -> Vec<RoutingDaemon> {
     let now = ctx.clock.now();
     let daemons = stack.status.daemons.iter();
     let daemons = daemons.map(|(daemon, state)| RoutingDaemon {
@@ -117,16 +128,16 @@ fn bgp_neighbor_row(session: &frr::BgpSession) -> BgpNeighbor {
         prefixes_accepted: session.prefixes_accepted,
         prefixes_sent: session.prefixes_sent,
         graceful_restart: session.has_graceful_restart,
-        end_of_rib: session.has_sent_end_of_rib,
-        last_reset: session.last_reset.clone(),
+        end_of_rib: session.is_end_of_rib_received,
+        last_reset: session.last_reset_reason.clone(),
     }
 }
 
-fn route_sweep_row(record: &SweepRecord) -> RouteSweep {
+fn route_sweep_row(record: &StaleRouteSweepRecord) -> RouteSweep {
     let sweep = &record.sweep;
     let (cause, awaited) = match &sweep.cause {
-        SweepCause::Converged => (CAUSE_CONVERGED, Vec::new()),
-        SweepCause::HoldTimeExpired(awaited) => (CAUSE_HOLD_TIME, awaited.clone()),
+        SweepCause::Converged => (SWEEP_CAUSE_CONVERGED, Vec::new()),
+        SweepCause::HoldTimeExpired(awaited) => (SWEEP_CAUSE_HOLD_TIME_EXPIRED, awaited.clone()),
         SweepCause::NotConfigured => ("not configured", Vec::new()),
     };
     RouteSweep {
@@ -143,14 +154,14 @@ fn route_sweep_row(record: &SweepRecord) -> RouteSweep {
 
 /// Builds the row of a stale-route sweep from the control group's convergence record of the takeover at
 /// `taken_unix_ms`.
-pub(crate) fn takeover_sweep_row(
+pub(crate) fn post_takeover_route_sweep_row(
     record: &raft_state::RoutingConvergence,
     taken_unix_ms: u64,
 ) -> RouteSweep {
     let cause = if record.unmet_conditions.is_empty() {
-        CAUSE_CONVERGED
+        SWEEP_CAUSE_CONVERGED
     } else {
-        CAUSE_HOLD_TIME
+        SWEEP_CAUSE_HOLD_TIME_EXPIRED
     };
     RouteSweep {
         unix_ms: taken_unix_ms.saturating_add(record.stale_hold_ms),

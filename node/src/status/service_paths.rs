@@ -21,8 +21,8 @@ impl Query for ShowServicePathsRequest {
         let valid = ctx.valid_config();
         let router = valid.router(&ctx.identity.router);
         for route in router.iter().flat_map(|it| &it.service_routes) {
-            let delivery = match route.delivery {
-                ForwardingMethod::LearnedRoutes if route.options.nat_target.is_none() => {
+            let delivery = match route.forwarding_method {
+                ForwardingMethod::LearnedRoutes if route.options.dnat_address.is_none() => {
                     "learned-routes"
                 }
                 ForwardingMethod::Peers(_) => "peer",
@@ -45,7 +45,7 @@ impl Query for ShowServicePathsRequest {
 }
 
 /// The alarm subject and message for each failed service path.
-pub(crate) fn failed_path_alarms(ctx: &NodeView) -> Vec<(String, String)> {
+pub(crate) fn failed_path_alarm_texts(ctx: &NodeView) -> Vec<(String, String)> {
     let statuses = Arc::clone(&ctx.routing.get().service_paths);
     let names = interface_names(ctx);
     let alarm = |status: &PathStatus| {
@@ -72,7 +72,7 @@ fn interface_names(ctx: &NodeView) -> BTreeMap<Giid, Name> {
 }
 
 fn address_family(status: &PathStatus) -> &'static str {
-    if status.path.family.is_ipv4() {
+    if status.path.ip_family_marker.is_ipv4() {
         "ipv4"
     } else {
         "ipv6"
@@ -90,7 +90,7 @@ fn service_path_row(names: &BTreeMap<Giid, Name>, status: &PathStatus) -> Servic
             .and_then(|it| it.round_trip?.as_micros().try_into().ok()),
     });
     let interface = status.hop.and_then(|it| names.get(&it.interface));
-    let open_hop = status.hop.filter(|it| !it.is_unrouted());
+    let open_hop = status.hop.filter(|it| !it.is_awaiting_route());
     ServicePath {
         service: status.path.service.to_string(),
         service_route: route.name.to_string(),
@@ -98,7 +98,7 @@ fn service_path_row(names: &BTreeMap<Giid, Name>, status: &PathStatus) -> Servic
         family: Some(address_family(status).to_owned()),
         interface: interface.map(Name::to_string),
         gateway: open_hop.map(|it| it.neighbor.to_string()),
-        nat_target: route.target.map(|ip| match route.target_port {
+        nat_target: route.target.map(|ip| match route.nat_target_port {
             Some(port) => SocketAddr::new(ip, port).to_string(),
             None => ip.to_string(),
         }),

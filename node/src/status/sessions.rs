@@ -12,7 +12,7 @@ use types::{Direction, Giid, Name};
 
 use super::stats::{count_value, labeled_stats};
 use super::{NodeView, Query};
-use crate::process::format::{data_plane_stopped, millis};
+use crate::process::format::{data_plane_stopped_error, millis};
 use crate::records::traffic::TrafficStats;
 
 impl Query for ShowSessionsRequest {
@@ -20,10 +20,13 @@ impl Query for ShowSessionsRequest {
         let filter = SessionFilter::try_from(self).map_err(ApiError::invalid)?;
         let mut selection = SessionCollector::new(filter);
         let sessions = ctx.data_plane.sessions();
-        let listed = sessions.list(|it| selection.add_candidate(it.record, it.bandwidth_bps));
-        listed.await.map_err(data_plane_stopped)?;
-        let volumes = sessions.traffic(&selection.ids()).await;
-        let volumes: HashMap<_, _> = volumes.map_err(data_plane_stopped)?.into_iter().collect();
+        let listed = sessions.list(|it| selection.add_if_matching(it.record, it.bandwidth_bps));
+        listed.await.map_err(data_plane_stopped_error)?;
+        let volumes = sessions.traffic(&selection.selected_session_ids()).await;
+        let volumes: HashMap<_, _> = volumes
+            .map_err(data_plane_stopped_error)?
+            .into_iter()
+            .collect();
         let volume = |id, direction| {
             let volumes: &SessionTraffic = volumes.get(&id)?;
             Some(match direction {
@@ -33,7 +36,7 @@ impl Query for ShowSessionsRequest {
         };
         let interfaces = ctx.data_plane.interfaces().list();
         let name = |giid: Giid| {
-            if giid == Giid::ROUTER {
+            if giid == Giid::LOCALLY_ORIGINATED {
                 return "router".to_owned();
             }
             let found = interfaces.iter().find(|interface| interface.giid == giid);
@@ -43,15 +46,15 @@ impl Query for ShowSessionsRequest {
         let nodes: Vec<_> = nodes
             .map(|id| (u32::from(id.0), ctx.identity.name(id)))
             .collect();
-        let (ids, now) = (selection.ids(), ctx.clock.now());
+        let (ids, now) = (selection.selected_session_ids(), ctx.clock.now());
         let mut reply = selection.into_reply(ctx.clock.unix_millis(), name, volume);
         for (session, id) in reply.sessions.iter_mut().zip(ids) {
-            let expiry = volumes.get(&id).and_then(|it| it.expiry);
+            let expiry = volumes.get(&id).and_then(|it| it.expires_at);
             session.expires_in_ms = expiry.map(|at| millis(at.saturating_since(now)));
             if let Some((_, name)) = nodes.iter().find(|(id, _)| *id == session.owner) {
                 session.owner_name.clone_from(name);
             }
-            let state = volumes.get(&id).and_then(|it| it.handshake);
+            let state = volumes.get(&id).and_then(|it| it.svr_handshake_state);
             if let Some((peer, state)) = session.peer.as_mut().zip(state) {
                 state.as_str().clone_into(&mut peer.state);
             }
@@ -62,26 +65,32 @@ impl Query for ShowSessionsRequest {
 
 pub(crate) fn session_stats(ctx: &NodeView) -> Vec<Stat> {
     let counts = ctx.data_plane.status().counters();
-    let (revalidating, nat_ports) = (counts.pending_revalidation, counts.nat_ports);
-    let all = ctx.records.traffic.get().total;
+    let (revalidating, nat_ports) = (counts.sessions_to_revalidate, counts.nat_ports_in_use);
+    let all = ctx.monitoring.traffic.get().total;
     let (received, transmitted) = (all.received, all.transmitted);
     let arrivals = ctx.thread_stats.get().new_sessions_per_s;
-    let utilization = ctx.thread_stats.get().load.average;
+    let utilization = ctx.thread_stats.get().load.average_percent;
     let figures = [
         ("bandwidth", Some(received.total + transmitted.total)),
         ("bandwidth-tcp", Some(received.tcp + transmitted.tcp)),
         ("bandwidth-udp", Some(received.udp + transmitted.udp)),
-        ("fabric-packets-crossed", count_value(counts.sent_to_peer)),
+        (
+            "fabric-packets-crossed",
+            count_value(counts.packets_relayed_to_peer_node),
+        ),
         (
             "fabric-sessions-taken",
-            count_value(counts.sessions_transferred_in),
+            count_value(counts.sessions_transferred_from_peer),
         ),
         ("modify-queue-depth", count_value(revalidating)),
         ("packets", Some(all.packets_per_s)),
         ("session-arrival-rate", Some(arrivals)),
         ("session-count", count_value(counts.sessions)),
         ("session-departure-rate", Some(all.ended_per_s)),
-        ("session-modified", count_value(counts.sessions_modified)),
+        (
+            "session-modified",
+            count_value(counts.sessions_changed_by_reconfig),
+        ),
         ("session-processor-utilization", Some(utilization)),
         ("source-nat-port-count", count_value(nat_ports.into())),
     ];
@@ -89,8 +98,8 @@ pub(crate) fn session_stats(ctx: &NodeView) -> Vec<Stat> {
 }
 
 pub(crate) fn traffic_stats_by(ctx: &NodeView, family: MetricFamily) -> Vec<Stat> {
-    let traffic = ctx.records.traffic.get();
-    let rows = traffic.stats_of_family(family);
+    let traffic = ctx.monitoring.traffic.get();
+    let rows = traffic.stats_of_metric_family(family);
     rows.flat_map(labeled_traffic_stats).collect()
 }
 

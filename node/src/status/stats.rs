@@ -12,26 +12,25 @@ use types::alarm::Severity;
 use types::stat::MetricFamily;
 
 use super::NodeView;
-use super::explain::failure_consequences;
+use super::explain::predicted_failure_effects;
 use super::ha::answer_ha;
 use super::history::failover_stats;
 use super::interfaces::answer_interfaces;
 use super::links::link_stats;
-use super::peers::{answer_peers, metadata_stats, recovery_stats};
+use super::peers::{answer_peers, svr_metadata_stats, svr_session_recovery_stats};
 use super::routes::{fib_stats, rib_stats, route_update_stats};
 use super::sessions::{session_stats, traffic_stats_by};
 use super::tables::{TableUsage, table_usage};
-use super::threads::{service_area_stats, thread_stats};
+use super::threads::{first_packet_processing_stats, thread_stats};
 use super::vrrp::answer_vrrp;
 use crate::process::format::{count_to_f64, millis};
 
-/// A metric's name, and its value if one is available.
-pub(crate) type NamedValue = (&'static str, Option<f64>);
+pub(crate) type MetricNameAndValue = (&'static str, Option<f64>);
 
 pub(crate) fn answer_stats(ctx: &NodeView, family: MetricFamily) -> Vec<Stat> {
     match family {
         MetricFamily::Threads => thread_stats(ctx),
-        MetricFamily::InternalApplication => service_area_stats(ctx),
+        MetricFamily::InternalApplication => first_packet_processing_stats(ctx),
         MetricFamily::Sessions => session_stats(ctx),
         MetricFamily::ByService
         | MetricFamily::ByTenant
@@ -45,17 +44,18 @@ pub(crate) fn answer_stats(ctx: &NodeView, family: MetricFamily) -> Vec<Stat> {
         MetricFamily::Mdns => mdns_stats(ctx),
         MetricFamily::Alarms => alarm_stats(ctx),
         MetricFamily::Audit => {
-            let audited = ctx.records.snapshot.get().audit_entry_count;
+            let audited = ctx.monitoring.snapshot.get().audit_entry_count;
             labeled_stats(&[], [("events produced", count_value(audited))])
         }
         MetricFamily::Config => config_stats(ctx),
         MetricFamily::DhcpClient => super::dhcp_client::dhcp_client_stats(ctx),
-        MetricFamily::Metadata => metadata_stats(ctx),
-        MetricFamily::SessionRecovery => recovery_stats(ctx),
+        MetricFamily::Metadata => svr_metadata_stats(ctx),
+        MetricFamily::SessionRecovery => svr_session_recovery_stats(ctx),
         MetricFamily::PeerPaths => stats_per_row(&answer_peers(ctx).paths, peer_path_stats),
-        MetricFamily::FailureImpact => {
-            stats_per_row(&failure_consequences(ctx), failure_cost_stats)
-        }
+        MetricFamily::FailureImpact => stats_per_row(
+            &predicted_failure_effects(ctx),
+            predicted_failure_impact_stats,
+        ),
         MetricFamily::HaNode => ha_pair_stats(ctx),
         MetricFamily::Raft => {
             let (control, state) = (&ctx.cluster.control, &ctx.cluster.state);
@@ -80,10 +80,10 @@ pub(crate) fn answer_stats(ctx: &NodeView, family: MetricFamily) -> Vec<Stat> {
         MetricFamily::RouteUpdates => route_update_stats(ctx),
         MetricFamily::Dns => super::dns::dns_stats(ctx),
         MetricFamily::Host => host_stats(ctx),
-        MetricFamily::WebSocket => websocket_stats(&ctx.web.hub_stats()),
+        MetricFamily::WebSocket => websocket_stats(&ctx.web.websocket_stats()),
         MetricFamily::Telemetry => Signal::ALL
             .into_iter()
-            .flat_map(|it| otlp_signal_stats(it, ctx.exporter.counts(it)))
+            .flat_map(|it| otlp_signal_stats(it, ctx.exporter.export_counters(it)))
             .collect(),
         MetricFamily::MetricStore => metric_store_stats(ctx),
     }
@@ -94,8 +94,8 @@ fn stats_per_row<T>(rows: &[T], of: fn(&T) -> Vec<Stat>) -> Vec<Stat> {
 }
 
 fn metric_store_stats(ctx: &NodeView) -> Vec<Stat> {
-    let store = *ctx.records.store_stats.get();
-    let write_us = store.last_write_time.as_secs_f64() * 1e6;
+    let store = *ctx.monitoring.store_stats.get();
+    let write_us = store.last_write_duration.as_secs_f64() * 1e6;
     let values = [
         ("bytes", count_value(store.bytes)),
         ("compaction-time", Some(write_us)),
@@ -107,7 +107,10 @@ fn metric_store_stats(ctx: &NodeView) -> Vec<Stat> {
 
 fn mdns_stats(ctx: &NodeView) -> Vec<Stat> {
     let counters = &ctx.multicast.mdns_counters;
-    let values = [("relayed", &counters.relayed), ("sent", &counters.sent)];
+    let values = [
+        ("relayed", &counters.relayed_messages),
+        ("sent", &counters.sent_copies),
+    ];
     let relaxed = core::sync::atomic::Ordering::Relaxed;
     labeled_stats(
         &[],
@@ -116,7 +119,7 @@ fn mdns_stats(ctx: &NodeView) -> Vec<Stat> {
 }
 
 fn alarm_stats(ctx: &NodeView) -> Vec<Stat> {
-    let journal = Arc::clone(&ctx.records.snapshot.get().view);
+    let journal = Arc::clone(&ctx.monitoring.snapshot.get().view);
     let of = |(word, severity): &(&str, Severity)| {
         let keys = journal.alarms.keys();
         let active = keys.filter(|key| AlarmDefinition::for_kind(&key.kind).severity == *severity);
@@ -127,7 +130,7 @@ fn alarm_stats(ctx: &NodeView) -> Vec<Stat> {
 
 fn config_stats(ctx: &NodeView) -> Vec<Stat> {
     let committed = ctx.cluster.control.state().revision().0;
-    let running = ctx.running_config.get().record.revision.0;
+    let running = ctx.running_config.get().commit_record.revision.0;
     let values = [
         ("committed-revision", count_value(committed)),
         ("running-revision", count_value(running)),
@@ -149,17 +152,20 @@ fn ha_pair_stats(ctx: &NodeView) -> Vec<Stat> {
 }
 
 fn raft_group_stats(ctx: &NodeView, group: &GroupStatus, raft_stats: &RaftStats) -> Vec<Stat> {
-    let latency_us = raft_stats.proposal_latency.as_secs_f64() * 1e6;
+    let latency_us = raft_stats.average_proposal_latency.as_secs_f64() * 1e6;
     let values = [
         ("append-failures", count_value(raft_stats.append_failures)),
-        ("applied-index", count_value(group.applied)),
-        ("commit-index", count_value(group.committed)),
+        ("applied-index", count_value(group.applied_index)),
+        ("commit-index", count_value(group.commit_index)),
         ("last-index", count_value(group.last_log_index)),
         ("leader", bool_value(group.leader == Some(ctx.identity.id))),
         ("leader-changes", count_value(raft_stats.leader_changes)),
         ("proposal-latency", Some(latency_us)),
-        ("proposals", count_value(raft_stats.proposals)),
-        ("snapshot-bytes", count_value(raft_stats.snapshot_bytes)),
+        ("proposals", count_value(raft_stats.completed_proposals)),
+        (
+            "snapshot-bytes",
+            count_value(raft_stats.last_snapshot_bytes),
+        ),
         ("term", count_value(group.term)),
     ];
     labeled_stats(&[&group.group.to_string()], values)
@@ -168,8 +174,14 @@ fn raft_group_stats(ctx: &NodeView, group: &GroupStatus, raft_stats: &RaftStats)
 fn session_sync_stats(ctx: &NodeView) -> Vec<Stat> {
     let state = &ctx.cluster.state;
     let percent = |(some, all): (u64, u64)| 100.0 * count_to_f64(some) / count_to_f64(all.max(1));
-    let progress = state.snapshot_progress().map_or(100.0, percent);
-    let installed = ctx.data_plane.status().counters().changes_installed;
+    let progress = state
+        .snapshot_bytes_received_and_total()
+        .map_or(100.0, percent);
+    let installed = ctx
+        .data_plane
+        .status()
+        .counters()
+        .replicated_changes_received;
     let values = [
         ("bulk-progress", Some(progress)),
         ("bytes", count_value(state.stats().proposed_bytes)),
@@ -183,7 +195,7 @@ fn session_sync_stats(ctx: &NodeView) -> Vec<Stat> {
 
 fn replicator_stats(ctx: &NodeView) -> Vec<Stat> {
     let (now, mut all) = (ctx.clock.now(), Vec::new());
-    for (name, stream) in ctx.replicator.stream_statuses().iter() {
+    for (name, stream) in ctx.peer_replicator.stream_statuses().iter() {
         let values = [
             ("exchanges", count_value(stream.exchanges)),
             ("failures", count_value(stream.failures)),
@@ -223,19 +235,22 @@ fn table_stats(table: &TableUsage) -> Vec<Stat> {
     let values = [
         ("entries", count_value(table.used)),
         ("limit", count_value(table.limit)),
-        ("usage", Some(table.percent())),
+        ("usage", Some(table.used_percent())),
     ];
     labeled_stats(&[&table.name], values)
 }
 
 fn websocket_stats(now: &recovery::HubStats) -> Vec<Stat> {
     let counters = &now.counters;
-    let conflated = counters.channels().map(|(_, it)| it.conflated).sum();
+    let conflated = counters
+        .per_channel_counts()
+        .map(|(_, it)| it.superseded_updates)
+        .sum();
     let values = [
         ("cache-bytes", size_value(now.cached_bytes)),
         ("conflated", count_value(conflated)),
         ("connections", size_value(now.connections)),
-        ("messages", count_value(counters.messages)),
+        ("messages", count_value(counters.sequenced_messages)),
         ("recoveries here", count_value(counters.local_recoveries)),
         (
             "recoveries moved",
@@ -246,13 +261,16 @@ fn websocket_stats(now: &recovery::HubStats) -> Vec<Stat> {
             count_value(counters.failed_recoveries),
         ),
         ("sessions attached", size_value(now.attached_sessions)),
-        ("sessions copies", size_value(now.replicas)),
+        ("sessions copies", size_value(now.peer_session_replicas)),
         ("sessions detached", size_value(now.detached_sessions)),
         (
             "sessions unreplicated",
             size_value(now.unreplicated_sessions),
         ),
-        ("slow-disconnects", count_value(counters.slow_disconnects)),
+        (
+            "slow-disconnects",
+            count_value(counters.slow_client_disconnects),
+        ),
         ("subscriptions", size_value(now.subscriptions)),
     ];
     labeled_stats(&[], values)
@@ -260,11 +278,11 @@ fn websocket_stats(now: &recovery::HubStats) -> Vec<Stat> {
 
 fn otlp_signal_stats(signal: Signal, counts: telemetry::ExportCounters) -> Vec<Stat> {
     let values = [
-        ("dropped", count_value(counts.dropped)),
-        ("exported", count_value(counts.exported)),
-        ("failures", count_value(counts.failures)),
+        ("dropped", count_value(counts.dropped_items)),
+        ("exported", count_value(counts.exported_items)),
+        ("failures", count_value(counts.failed_requests)),
         ("queue-bytes", size_value(counts.queue_bytes)),
-        ("rejected", count_value(counts.rejected)),
+        ("rejected", count_value(counts.rejected_items)),
     ];
     labeled_stats(&[signal.as_str()], values)
 }
@@ -281,7 +299,7 @@ fn peer_path_stats(path: &PeerPath) -> Vec<Stat> {
     labeled_stats(&[&path.peer, &name], values)
 }
 
-fn failure_cost_stats(failure: &HaConsequence) -> Vec<Stat> {
+fn predicted_failure_impact_stats(failure: &HaConsequence) -> Vec<Stat> {
     let values = [
         ("survived", bool_value(failure.gap_ms.is_some())),
         ("gap-ms", failure.gap_ms.map(count_to_f64)),
@@ -325,9 +343,9 @@ fn interface_stats(interface: &Interface) -> Vec<Stat> {
 /// Builds one `Stat` with `labels` for each metric that has a value.
 pub(crate) fn labeled_stats(
     labels: &[&str],
-    values: impl IntoIterator<Item = NamedValue>,
+    values: impl IntoIterator<Item = MetricNameAndValue>,
 ) -> Vec<Stat> {
-    let known = |(metric, value): NamedValue| Some(new_stat(metric, labels, value?));
+    let known = |(metric, value): MetricNameAndValue| Some(new_stat(metric, labels, value?));
     values.into_iter().filter_map(known).collect()
 }
 

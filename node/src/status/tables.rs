@@ -10,7 +10,7 @@ pub(crate) struct TableUsage {
 }
 
 impl TableUsage {
-    pub(crate) fn percent(&self) -> f64 {
+    pub(crate) fn used_percent(&self) -> f64 {
         100.0 * count_to_f64(self.used) / count_to_f64(self.limit)
     }
 }

@@ -9,26 +9,24 @@ use crate::process::format::{count_to_f64, millis};
 use crate::process::threads::{PROCESSOR_THREAD_PREFIX, QueueStats, ThreadUsage};
 
 /// The process label in thread metrics. It is the name that SSR uses for its forwarding process.
-pub(crate) const PROCESS_LABEL: &str = "highway";
-/// The thread label for the combined queues of all session processors.
-const PIPELINE_LABEL: &str = "SessionPipeline";
-/// The SSR-compatible label for first-packet processing.
+pub(crate) const SSR_PROCESS_NAME_LABEL: &str = "highway";
+const COMBINED_QUEUES_THREAD_LABEL: &str = "SessionPipeline";
 const SERVICE_AREA_LABEL: &str = "Service Area";
 
 impl Query for ShowProcessorsRequest {
     async fn answer(self, ctx: &NodeView) -> Result<ProcessorsReply, ApiError> {
         let stats = ctx.thread_stats.get();
-        let processors = ctx.data_plane.status().processors().into_iter();
+        let processors = ctx.data_plane.status().worker_statuses().into_iter();
         let processors = processors.map(|processor| {
-            let thread = stats.threads.get(processor.thread);
+            let thread = stats.threads.get(processor.thread_name);
             Processor {
-                thread: processor.thread.to_owned(),
-                utilization_percent: thread.map(ThreadUsage::utilization),
-                peak_percent: thread.map_or(0.0, |thread| thread.peak_percent),
+                thread: processor.thread_name.to_owned(),
+                utilization_percent: thread.map(ThreadUsage::utilization_percent),
+                peak_percent: thread.map_or(0.0, |thread| thread.daily_peak_percent),
                 sessions: processor.sessions,
-                packets: processor.packets,
+                packets: processor.frames_processed,
                 forwarded: processor.forwarded,
-                handed_over: processor.handed_over,
+                handed_over: processor.passed_to_other_workers,
                 queue_depth: processor.queue_depth as u64,
             }
         });
@@ -38,13 +36,13 @@ impl Query for ShowProcessorsRequest {
             events: actor.events_handled,
             stalled_for_ms: actor.stalled_for.map(millis),
         });
-        let alarm = &stats.load.average_alarm;
+        let alarm = &stats.load.average_load_alarm;
         let time_until = |at: types::Instant| millis(at.saturating_since(ctx.clock.now()));
         Ok(ProcessorsReply {
             processors: processors.collect(),
-            average_percent: stats.load.average,
-            triggered_for_ms: alarm.raised_for().map(millis),
-            changes_in_ms: alarm.window_ends_at().map(time_until),
+            average_percent: stats.load.average_percent,
+            triggered_for_ms: alarm.raised_duration().map(millis),
+            changes_in_ms: alarm.next_state_change_at().map(time_until),
             alarm_state: alarm.state().as_str().to_owned(),
             actors: actors.collect(),
             ..ProcessorsReply::default()
@@ -57,16 +55,19 @@ pub(crate) fn thread_stats(ctx: &NodeView) -> Vec<Stat> {
     let threads = stats.threads.iter();
     let each = threads.flat_map(|(name, thread)| thread_usage_stats(name, thread));
     let tasks = stats.threads.values().filter_map(|it| it.queue_stats);
-    each.chain(queue_stats(PIPELINE_LABEL, sum_queue_stats(tasks)))
-        .collect()
+    each.chain(queue_stats(
+        COMBINED_QUEUES_THREAD_LABEL,
+        sum_queue_stats(tasks),
+    ))
+    .collect()
 }
 
-pub(crate) fn service_area_stats(ctx: &NodeView) -> Vec<Stat> {
+pub(crate) fn first_packet_processing_stats(ctx: &NodeView) -> Vec<Stat> {
     let stats = ctx.thread_stats.get();
     let threads = stats.threads.iter();
     let processors = threads.filter(|(name, _)| name.starts_with(PROCESSOR_THREAD_PREFIX));
     let queues = processors.filter_map(|(_, thread)| thread.queue_stats);
-    service_area_counters(sum_queue_stats(queues))
+    first_packet_queue_counters(sum_queue_stats(queues))
 }
 
 fn thread_usage_stats(name: &str, thread: &ThreadUsage) -> Vec<Stat> {
@@ -74,17 +75,19 @@ fn thread_usage_stats(name: &str, thread: &ThreadUsage) -> Vec<Stat> {
     let values = [
         ("cpu iowait", cpu.iowait),
         ("cpu system-usage", cpu.system),
-        ("cpu usage", cpu.usage()),
+        ("cpu usage", cpu.user_plus_system()),
         ("cpu user-usage", cpu.user),
     ];
-    let values = values.map(|(metric, value)| new_stat(metric, &[PROCESS_LABEL, name], value));
+    let values =
+        values.map(|(metric, value)| new_stat(metric, &[SSR_PROCESS_NAME_LABEL, name], value));
     let tasks = thread.queue_stats.map(|tasks| {
         let values = [
-            ("task errors", count_to_f64(tasks.totals.errors)),
-            ("task execution-time", tasks.execution_us),
+            ("task errors", count_to_f64(tasks.totals.overload_drops)),
+            ("task execution-time", tasks.mean_processing_us),
             ("task total", count_to_f64(tasks.totals.queued)),
         ];
-        let values = values.map(|(metric, value)| new_stat(metric, &[PROCESS_LABEL, name], value));
+        let values =
+            values.map(|(metric, value)| new_stat(metric, &[SSR_PROCESS_NAME_LABEL, name], value));
         queue_stats(name, tasks).into_iter().chain(values)
     });
     let tasks = tasks.into_iter().flatten();
@@ -93,11 +96,11 @@ fn thread_usage_stats(name: &str, thread: &ThreadUsage) -> Vec<Stat> {
 
 fn queue_stats(name: &str, tasks: QueueStats) -> [Stat; 3] {
     let values = [
-        ("queue delay", tasks.delay_us),
-        ("queue depth", tasks.depth),
+        ("queue delay", tasks.mean_delay_us),
+        ("queue depth", tasks.mean_depth),
         ("queue total", count_to_f64(tasks.totals.queued)),
     ];
-    values.map(|(metric, value)| new_stat(metric, &[PROCESS_LABEL, name], value))
+    values.map(|(metric, value)| new_stat(metric, &[SSR_PROCESS_NAME_LABEL, name], value))
 }
 
 /// Combines the queue statistics of all session processors. A frame handed from one to another counts once, with both
@@ -106,26 +109,28 @@ fn sum_queue_stats(all: impl Iterator<Item = QueueStats>) -> QueueStats {
     let mut sum = QueueStats::default();
     for tasks in all {
         sum.frames_per_s += tasks.frames_per_s;
-        sum.depth += tasks.depth;
+        sum.mean_depth += tasks.mean_depth;
         let (work, more) = (&mut sum.totals, tasks.totals);
-        work.queued += more.queued.saturating_sub(more.handed_over);
-        work.errors += more.errors;
+        work.queued += more.queued.saturating_sub(more.passed_to_other_workers);
+        work.overload_drops += more.overload_drops;
         work.queue_full_drops += more.queue_full_drops;
-        work.timeouts += more.timeouts;
-        work.resumed_after_resolution += more.resumed_after_resolution;
-        work.plans_applied = work.plans_applied.max(more.plans_applied);
+        work.queue_timeout_drops += more.queue_timeout_drops;
+        work.resumed_after_neighbor_lookup += more.resumed_after_neighbor_lookup;
+        work.configs_applied = work.configs_applied.max(more.configs_applied);
     }
     if sum.frames_per_s > 0.0 {
-        sum.delay_us = sum.depth / sum.frames_per_s * 1e6;
+        sum.mean_delay_us = sum.mean_depth / sum.frames_per_s * 1e6;
     }
     sum
 }
 
-/// The first-packet processing counters, under the names of SSR's service area. Tandem has one traffic class and no
-/// active queue management.
-fn service_area_counters(all: QueueStats) -> Vec<Stat> {
+/// The counters of first-packet processing, under the metric names that SSR uses for it (its "service area").
+///
+/// SSR reports them per traffic class. Tandem has only one class and no active queue management, so the AQM drop
+/// counter is always 0.
+fn first_packet_queue_counters(all: QueueStats) -> Vec<Stat> {
     let work = all.totals;
-    let done = work.queued.saturating_sub(work.timeouts);
+    let done = work.queued.saturating_sub(work.queue_timeout_drops);
     let values = [
         (
             "per-traffic-class buffer-capacity-exceeded-packets",
@@ -134,7 +139,7 @@ fn service_area_counters(all: QueueStats) -> Vec<Stat> {
         ("per-traffic-class dequeue-aqm-drop-packets", 0),
         (
             "per-traffic-class dequeue-max-latency-drop-packets",
-            work.timeouts,
+            work.queue_timeout_drops,
         ),
         ("per-traffic-class dequeue-success-packets", done),
         (
@@ -144,10 +149,10 @@ fn service_area_counters(all: QueueStats) -> Vec<Stat> {
         ("per-traffic-class schedule-success-packets", work.queued),
         ("schedule-failure", work.queue_full_drops),
         ("schedule-success", work.queued),
-        ("scheduler-reset", work.plans_applied),
-        ("sent-retry", work.resumed_after_resolution),
+        ("scheduler-reset", work.configs_applied),
+        ("sent-retry", work.resumed_after_neighbor_lookup),
         ("sent-success", done),
-        ("sent-timeout", work.timeouts),
+        ("sent-timeout", work.queue_timeout_drops),
     ];
     values
         .map(|(metric, count)| new_stat(metric, &[SERVICE_AREA_LABEL], count_to_f64(count)))
@@ -162,20 +167,20 @@ mod tests {
 
     /// Queue statistics of two session processors. The busy one handed a fifth of its frames to the other.
     fn sample_queue_stats() -> [QueueStats; 2] {
-        let totals = |queued, handed_over| WorkerTotals {
+        let totals = |queued, passed_to_other_workers| WorkerTotals {
             queued,
-            handed_over,
+            passed_to_other_workers,
             queue_full_drops: 7,
-            timeouts: 3,
-            resumed_after_resolution: 2,
-            plans_applied: 4,
+            queue_timeout_drops: 3,
+            resumed_after_neighbor_lookup: 2,
+            configs_applied: 4,
             ..WorkerTotals::default()
         };
-        let tasks = |frames_per_s, delay_us, totals| QueueStats {
+        let tasks = |frames_per_s, mean_delay_us, totals| QueueStats {
             frames_per_s,
-            depth: frames_per_s * delay_us / 1e6,
-            delay_us,
-            execution_us: 5.0,
+            mean_depth: frames_per_s * mean_delay_us / 1e6,
+            mean_delay_us,
+            mean_processing_us: 5.0,
             totals,
         };
         [
@@ -225,13 +230,16 @@ mod tests {
         let sum = sum_queue_stats(sample_queue_stats().into_iter());
         let near = |figure: f64, expected: f64| (figure - expected).abs() < 1e-9;
         // Queue depths of 0.9 and 1.0 at 10 000 frames per second give a delay of 190 us.
-        assert!(near(sum.depth, 1.9) && near(sum.delay_us, 190.0), "{sum:?}");
+        assert!(
+            near(sum.mean_depth, 1.9) && near(sum.mean_delay_us, 190.0),
+            "{sum:?}"
+        );
         assert_eq!(sum.totals.queued, 1_100);
     }
 
     #[test]
-    fn service_area_counters_count_handed_over_packets_once() {
-        let stats = service_area_counters(sum_queue_stats(sample_queue_stats().into_iter()));
+    fn first_packet_queue_counters_count_packets_passed_between_threads_once() {
+        let stats = first_packet_queue_counters(sum_queue_stats(sample_queue_stats().into_iter()));
         let expected = to_owned_pairs([
             ("per-traffic-class buffer-capacity-exceeded-packets", 14.0),
             ("per-traffic-class dequeue-aqm-drop-packets", 0.0),

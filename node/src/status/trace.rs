@@ -12,22 +12,22 @@ use proto::ops::TraceReply;
 use types::{DropReason, FlowKey, Name};
 
 use super::NodeView;
-use crate::process::format::data_plane_stopped;
+use crate::process::format::data_plane_stopped_error;
 
 /// Evaluates `flow` against the running configuration, or against a compiled `candidate` configuration.
 pub(crate) async fn trace_flow(
     ctx: &NodeView,
     flow: TracedFlow,
-    candidate: Option<(Arc<Topology>, Arc<Routing>)>,
+    uncommitted_config: Option<(Arc<Topology>, Arc<Routing>)>,
 ) -> Result<TraceReply, ApiError> {
-    let (key, is_candidate) = (flow.key, candidate.is_some());
+    let (key, is_candidate) = (flow.key, uncommitted_config.is_some());
     let query = TraceQuery {
         key,
         ingress: flow.interface,
-        candidate,
+        uncommitted_config,
     };
-    let trace = ctx.data_plane.flows().trace(&query).await;
-    let trace = trace.map_err(data_plane_stopped)?;
+    let trace = ctx.data_plane.flows().trace_first_packet(&query).await;
+    let trace = trace.map_err(data_plane_stopped_error)?;
     let Some(ingress) = &trace.ingress else {
         let reason = match query.ingress {
             Some(name) => format!("this node has no network-interface '{name}'"),
@@ -40,7 +40,7 @@ pub(crate) async fn trace_flow(
     };
     let verdict = match trace.drop_reason {
         Some(_) => "drop",
-        None if trace.is_local => "local",
+        None if trace.is_for_router => "local",
         None => "forward",
     };
     Ok(TraceReply {
@@ -58,14 +58,14 @@ pub(crate) async fn trace_flow(
         tenant: trace.tenant.as_ref().map(Name::to_string),
         tenant_origin: Some(tenant_selection_text(&trace)),
         service: trace.service.as_ref().map(Name::to_string),
-        rule: trace.rule.as_ref().map(Name::to_string),
+        rule: trace.deciding_rule.as_ref().map(Name::to_string),
         route: trace.route.as_ref().and_then(route_text),
         egress: trace.egress.as_ref().map(Name::to_string),
         next_hop: trace.next_hop.map(|(ip, _)| ip.to_string()),
         next_hop_state: trace.next_hop.map(|it| next_hop_text(it.1).to_owned()),
-        nat_rule: trace.nat_rule,
-        nat_source: trace.nat_source.map(|it| it.to_string()),
-        nat_destination: trace.nat_destination.map(|it| it.to_string()),
+        nat_rule: trace.nat_rule_number,
+        nat_source: trace.source_after_nat.map(|it| it.to_string()),
+        nat_destination: trace.destination_after_nat.map(|it| it.to_string()),
         session: trace.session.map(|it| it.to_string()),
         notes: trace_notes(ctx, &trace, is_candidate),
         ..TraceReply::default()
@@ -78,7 +78,7 @@ fn text_or_empty(value: Option<impl ToString>) -> String {
 
 fn tenant_selection_text(trace: &Trace) -> String {
     match trace.tenant {
-        Some(_) if trace.is_interface_tenant => {
+        Some(_) if trace.is_tenant_from_interface => {
             let ingress = text_or_empty(trace.ingress.as_ref());
             format!("set by network-interface {ingress}")
         }
@@ -119,11 +119,11 @@ fn explain_delivery(trace: &Trace) -> String {
             format!("The packet leaves by {egress} if next hop {ip} answers, which was not tested.")
         }
         Some((ip, _)) => format!("The packet leaves by {egress} to {ip}."),
-        None if trace.is_local && trace.nat_rule.is_some() => format!(
+        None if trace.is_for_router && trace.nat_rule_number.is_some() => format!(
             "The packet is redirected to the router, which accepts it at {}.",
-            text_or_empty(trace.nat_destination)
+            text_or_empty(trace.destination_after_nat)
         ),
-        None if trace.is_local => "The router itself accepts the packet.".to_owned(),
+        None if trace.is_for_router => "The router itself accepts the packet.".to_owned(),
         None => format!(
             "The packet is translated, and then evaluated again as if it had arrived on {egress}."
         ),
@@ -135,16 +135,20 @@ fn explain_delivery(trace: &Trace) -> String {
     reason = "the help text explains the other reasons"
 )]
 fn explain_drop(ctx: &NodeView, trace: &Trace, key: &FlowKey, reason: DropReason) -> String {
-    let [service, rule, ingress, egress] =
-        [&trace.service, &trace.rule, &trace.ingress, &trace.egress]
-            .map(|it| text_or_empty(it.as_ref()));
+    let [service, rule, ingress, egress] = [
+        &trace.service,
+        &trace.deciding_rule,
+        &trace.ingress,
+        &trace.egress,
+    ]
+    .map(|it| text_or_empty(it.as_ref()));
     let (tenant, FlowKey { src, dst, protocol }) =
         (trace.tenant.as_ref().map_or("<global>", Name::as_str), key);
     match reason {
         DropReason::AccessDenied => format!(
             "Service {service} refuses {} in tenant {tenant} by the rule '{rule}'.\nRules that admit other sources: {}.",
             src.ip,
-            allowing_rules(trace)
+            allowing_rule_names_text(trace)
         ),
         DropReason::FirewallDropped => {
             format!("The first matching rule is '{rule}'. The sender gets no reply.")
@@ -152,12 +156,12 @@ fn explain_drop(ctx: &NodeView, trace: &Trace, key: &FlowKey, reason: DropReason
         DropReason::FirewallRejected => format!(
             "The first matching rule is '{rule}'. The sender gets a TCP reset or an ICMP error."
         ),
-        DropReason::InnerDestination => explain_inner_destination(ctx, trace, dst.ip),
-        DropReason::UnsolicitedInbound if trace.is_local && protocol.is_icmp() => format!(
+        DropReason::InnerDestination => explain_internal_to_uplink_drop(ctx, trace, dst.ip),
+        DropReason::UnsolicitedInbound if trace.is_for_router && protocol.is_icmp() => format!(
             "{} is an inner address of the router. It answers on the uplink {ingress} only if a firewall rule allows that.",
             dst.ip
         ),
-        DropReason::NoService | DropReason::UnsolicitedInbound if trace.is_local => {
+        DropReason::NoService | DropReason::UnsolicitedInbound if trace.is_for_router => {
             explain_closed_port(trace, key)
         }
         DropReason::NoService if trace.service.is_some() => format!(
@@ -182,7 +186,7 @@ fn explain_drop(ctx: &NodeView, trace: &Trace, key: &FlowKey, reason: DropReason
         DropReason::EgressDown => format!("The link of {egress} is down."),
         DropReason::NatExhausted => format!(
             "Source NAT address {} has no free port for {protocol} {dst}.",
-            text_or_empty(trace.nat_source)
+            text_or_empty(trace.source_after_nat)
         ),
         DropReason::MartianSource if trace.service.is_some() => format!(
             "The reverse path check fails: no route to {} leads through {ingress}.",
@@ -193,7 +197,7 @@ fn explain_drop(ctx: &NodeView, trace: &Trace, key: &FlowKey, reason: DropReason
 }
 
 fn explain_closed_port(trace: &Trace, FlowKey { dst, protocol, .. }: &FlowKey) -> String {
-    match trace.nat_destination {
+    match trace.destination_after_nat {
         Some(to) => {
             format!("The packet is redirected to {to}, where the router has no {protocol} service.")
         }
@@ -203,8 +207,8 @@ fn explain_closed_port(trace: &Trace, FlowKey { dst, protocol, .. }: &FlowKey) -
     }
 }
 
-fn allowing_rules(trace: &Trace) -> String {
-    let rules: Vec<_> = trace.allowing_rules.iter().map(Name::as_str).collect();
+fn allowing_rule_names_text(trace: &Trace) -> String {
+    let rules: Vec<_> = trace.service_allow_rules.iter().map(Name::as_str).collect();
     if rules.is_empty() {
         "none".to_owned()
     } else {
@@ -212,19 +216,19 @@ fn allowing_rules(trace: &Trace) -> String {
     }
 }
 
-fn explain_inner_destination(ctx: &NodeView, trace: &Trace, destination: IpAddr) -> String {
+fn explain_internal_to_uplink_drop(ctx: &NodeView, trace: &Trace, destination: IpAddr) -> String {
     format!(
         "{destination} is in an inner network, and service {} would send the packet to an uplink.\nTo connect the networks, \
          add a firewall rule with 'ingress-interface {}', 'destination {}' and 'action allow'.",
         text_or_empty(trace.service.as_ref()),
         text_or_empty(trace.ingress.as_ref()),
-        rule_destination(ctx, destination)
+        destination_for_suggested_rule(ctx, destination)
     )
 }
 
 /// The `destination` value for a suggested firewall rule: the connected subnet that contains `address`, or else
 /// `address` itself.
-fn rule_destination(ctx: &NodeView, address: IpAddr) -> String {
+fn destination_for_suggested_rule(ctx: &NodeView, address: IpAddr) -> String {
     let valid = ctx.valid_config();
     let router = valid.router(&ctx.identity.router).into_iter();
     let connected = router.flat_map(Router::all_interfaces).find(|it| {
@@ -237,8 +241,9 @@ fn rule_destination(ctx: &NodeView, address: IpAddr) -> String {
 fn trace_notes(ctx: &NodeView, trace: &Trace, is_candidate: bool) -> Vec<String> {
     let policy = ctx.data_plane.flows().policy();
     let mut rules = policy.firewall().rules().iter();
-    let is_limited =
-        rules.any(|it| it.limit.is_some() && Some(&it.label.text) == trace.rule.as_ref());
+    let is_limited = rules.any(|it| {
+        it.new_session_rate_limit.is_some() && Some(&it.label.text) == trace.deciding_rule.as_ref()
+    });
     let unserved = [
         DropReason::HostServiceDenied,
         DropReason::NoService,
@@ -256,7 +261,7 @@ fn trace_notes(ctx: &NodeView, trace: &Trace, is_candidate: bool) -> Vec<String>
             "The rule has a rate-limit, which was not tested. 'show firewall' counts its drops.",
         ),
         (
-            trace.is_local && trace.rule.is_some() && is_unserved,
+            trace.is_for_router && trace.deciding_rule.is_some() && is_unserved,
             "The rule allows the flow, but only a host-service on the ingress interface opens a port.",
         ),
         (
@@ -264,7 +269,7 @@ fn trace_notes(ctx: &NodeView, trace: &Trace, is_candidate: bool) -> Vec<String>
             "This node is standby for the flow. Ask the active node about NAT ports and next hops.",
         ),
         (
-            is_candidate && trace.is_local,
+            is_candidate && trace.is_for_router,
             "Local services were evaluated with the running configuration.",
         ),
         (

@@ -42,7 +42,7 @@ fn virtual_router_row(ctx: &NodeView, configured: u8, member: &MemberStatus) -> 
         interval_ms: u32::try_from(millis(member.interval.duration())).unwrap_or(u32::MAX),
         active_router: member.active_router.map(|address| address.to_string()),
         transitions: member.became_active_count,
-        last_change_unix_ms: member.last_change.map(|at| ctx.unix_ms(at)),
+        last_change_unix_ms: member.state_changed_at.map(|at| ctx.unix_ms(at)),
         adverts_sent: member.adverts_sent,
         adverts_received: member.adverts_received,
         adverts_invalid: member.invalid_frames.iter().map(|(_, count)| count).sum(),
@@ -54,24 +54,24 @@ fn virtual_router_row(ctx: &NodeView, configured: u8, member: &MemberStatus) -> 
         source: member.source.to_string(),
         down_interval_us: micros(active_down_interval(member)),
         heard_ms: member.last_advert_at.map(|at| millis(ctx.clock.now() - at)),
-        resignations_received: member.resignations_received,
+        resignations_received: member.priority_zero_received,
         send_errors: member.send_errors,
         invalid: invalid.collect(),
         other_addresses: member.address_list_mismatches,
-        pseudo_header_checksums: member.pseudo_header_checksums,
+        pseudo_header_checksums: member.pseudo_header_checksum_adverts,
     }
 }
 
 const fn virtual_mac(member: &MemberStatus) -> MacAddr {
     match member.family {
-        Family::V4 => MacAddr::virtual_v4(member.vrid),
-        Family::V6 => MacAddr::virtual_v6(member.vrid),
+        Family::V4 => MacAddr::vrrp_v4(member.vrid),
+        Family::V6 => MacAddr::vrrp_v6(member.vrid),
     }
 }
 
 /// `Active_Down_Interval` of RFC 9568 §6.1.
 fn active_down_interval(member: &MemberStatus) -> Duration {
-    let priority = Priority::received(member.priority);
+    let priority = Priority::from_advert(member.priority);
     member.interval.active_down_interval(priority)
 }
 

@@ -10,10 +10,10 @@ mod sessions;
 
 use telemetry::Measurement;
 
-use super::Telemetry;
+use super::TelemetryContext;
 use super::collect::pair::ha_measures;
 use super::collect::routing::routing_measures;
-use super::collect::services::service_measures;
+use super::collect::services::monitoring_and_web_measures;
 use super::collect::sessions::{session_measures, thread_measures};
 
 pub(super) use machine::HostSampler;
@@ -23,13 +23,13 @@ const DIRECTION_KEY: &str = "network.io.direction";
 const ERROR_TYPE_KEY: &str = "error.type";
 const INTERFACE_KEY: &str = "network.interface.name";
 
-pub(crate) fn all_measures(ctx: &Telemetry) -> Vec<Measurement> {
+pub(crate) fn all_measures(ctx: &TelemetryContext) -> Vec<Measurement> {
     [
         thread_measures(&ctx.view),
         session_measures(&ctx.view),
         ha_measures(&ctx.view),
         routing_measures(&ctx.view),
-        service_measures(&ctx.view),
+        monitoring_and_web_measures(&ctx.view),
         ctx.host_metrics.cloned(),
         ctx.view.exporter.exporter_metrics(),
         ctx.accumulator.measurements(),

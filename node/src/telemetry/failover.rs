@@ -8,21 +8,22 @@ use std::time::Duration;
 
 use types::{Epoch, Instant, Name};
 
-use super::Telemetry;
+use super::TelemetryContext;
 use super::failover_trace::FailoverTrace;
-use super::moved_sessions::TAKEOVER_ATTRIBUTION_WINDOW;
-use crate::roles::history::session_loss::MEASUREMENT_PERIOD;
+use super::moved_sessions::MIGRATION_WINDOW_AFTER_TAKEOVER;
+use crate::roles::history::session_loss::LOSS_WINDOW_AFTER_TAKEOVER;
 
 /// How long the export of a failover's root span waits for the count of lost sessions, which is recorded after the
 /// takeover.
-const LOSS_COUNT_TIMEOUT: Duration = MEASUREMENT_PERIOD.saturating_add(Duration::from_secs(10));
+const MAX_WAIT_FOR_LOST_SESSION_COUNT: Duration =
+    LOSS_WINDOW_AFTER_TAKEOVER.saturating_add(Duration::from_secs(10));
 
 /// The export progress of each recorded takeover, by redundancy group and epoch.
 #[derive(Debug, Default)]
-pub(super) struct ExportState(BTreeMap<(Name, Epoch), TakeoverProgress>);
+pub(super) struct FailoverSpanExporter(BTreeMap<(Name, Epoch), TakeoverExportProgress>);
 
 #[derive(Debug, Default)]
-struct TakeoverProgress {
+struct TakeoverExportProgress {
     first_seen: Instant,
     /// Whether this node's phase or demotion spans have been exported.
     is_exported: bool,
@@ -30,12 +31,13 @@ struct TakeoverProgress {
     is_root_exported: bool,
     /// The number of routing protocols whose convergence span has been exported. They converge much later.
     exported_protocols: usize,
-    /// Whether the span of adopted WebSocket sessions has been exported. It waits for their clients to reconnect.
+    /// Whether the span of the WebSocket sessions that moved here from the peer has been exported. Its export waits for
+    /// their clients to reconnect.
     is_adoption_exported: bool,
 }
 
-impl ExportState {
-    pub(super) fn export(&mut self, ctx: &Telemetry, is_last: bool) {
+impl FailoverSpanExporter {
+    pub(super) fn export(&mut self, ctx: &TelemetryContext, is_last: bool) {
         let (state, now) = (ctx.view.cluster.control.state(), ctx.view.clock.now());
         let started_ms = ctx.view.unix_ms(Instant::START);
         let all = || state.role_changes().iter();
@@ -43,9 +45,9 @@ impl ExportState {
             .retain(|(group, epoch), _| all().any(|it| (&it.group, it.epoch) == (group, *epoch)));
         for (takeover, phases) in all().filter_map(|it| Some((it, it.takeover?))) {
             let seen = self.0.entry((takeover.group.clone(), takeover.epoch));
-            let seen = seen.or_insert_with(|| TakeoverProgress {
+            let seen = seen.or_insert_with(|| TakeoverExportProgress {
                 first_seen: now,
-                ..TakeoverProgress::default()
+                ..TakeoverExportProgress::default()
             });
             let of_group = || all().filter(|it| it.group == takeover.group);
             let previous_takeover = of_group()
@@ -59,24 +61,24 @@ impl ExportState {
             };
             if takeover.node == ctx.view.identity.id && takeover.at_unix_ms >= started_ms {
                 if !std::mem::replace(&mut seen.is_exported, true) {
-                    trace.export_phases(phases);
+                    trace.export_phase_spans(phases);
                 }
+                let age = now - seen.first_seen;
                 let is_whole = is_last
                     || trace.failover_impact().is_some()
-                    || now - seen.first_seen >= LOSS_COUNT_TIMEOUT;
+                    || age >= MAX_WAIT_FOR_LOST_SESSION_COUNT;
                 if is_whole && !std::mem::replace(&mut seen.is_root_exported, true) {
-                    trace.export_root(phases);
+                    trace.export_root_span(phases);
                 }
                 let convergences = state.convergences();
                 let protocols = convergences.for_takeover(&takeover.group, takeover.epoch);
                 for protocol in protocols.skip(seen.exported_protocols) {
-                    trace.export_convergence(protocol);
+                    trace.export_routing_convergence_span(protocol);
                     seen.exported_protocols += 1;
                 }
-                if !seen.is_adoption_exported
-                    && now - seen.first_seen < 2 * TAKEOVER_ATTRIBUTION_WINDOW
-                {
-                    seen.is_adoption_exported = trace.export_recovered_clients(is_last).is_some();
+                if !seen.is_adoption_exported && age < 2 * MIGRATION_WINDOW_AFTER_TAKEOVER {
+                    seen.is_adoption_exported =
+                        trace.export_websocket_recovery_span(is_last).is_some();
                 }
             } else if !seen.is_exported
                 && takeover.node != ctx.view.identity.id
@@ -90,7 +92,7 @@ impl ExportState {
                 let has_died = left.is_none() && had.at_unix_ms < started_ms;
                 seen.is_exported = left.is_some() || has_died;
                 if has_died && of_group().all(|it| it.epoch <= takeover.epoch) {
-                    trace.export_crash(started_ms);
+                    trace.export_process_crash(started_ms);
                 } else if let Some(left) = left.filter(|it| it.at_unix_ms >= started_ms) {
                     trace.export_step_down(left);
                 }

@@ -12,7 +12,7 @@ use raft_state::{RoleChange, TakeoverPhases};
 use telemetry::kinds::{FAILOVER_DURATION, FAILOVER_SESSIONS, FAILOVERS, OUTAGE_DURATION};
 use types::{Epoch, Name};
 
-use super::Telemetry;
+use super::TelemetryContext;
 use super::failover_trace::{CAUSE_KEY, PHASE_KEY, phase_spans, takeover_time_range};
 use crate::process::format::count_to_f64;
 
@@ -21,16 +21,16 @@ const FAILOVER_PHASES: [&str; 6] = ["detect", "decide", "dataplane", "vip", "for
 
 /// Updates the failover metrics, and records which measurements of each takeover they already include.
 #[derive(Debug)]
-pub(super) struct FailoverCounter(BTreeMap<(Name, Epoch), CountedFailoverParts>);
+pub(super) struct FailoverCounter(BTreeMap<(Name, Epoch), FailoverCountingProgress>);
 
 #[derive(Clone, Copy, Debug, Default)]
-struct CountedFailoverParts {
+struct FailoverCountingProgress {
     phases_counted: bool,
     losses_counted: bool,
 }
 
 impl FailoverCounter {
-    pub(super) fn new(ctx: &Telemetry) -> Self {
+    pub(super) fn new(ctx: &TelemetryContext) -> Self {
         let metrics = &ctx.accumulator;
         for phase in FAILOVER_PHASES {
             metrics.register(&FAILOVER_DURATION, &[(PHASE_KEY, phase)]);
@@ -45,7 +45,7 @@ impl FailoverCounter {
         Self(BTreeMap::new())
     }
 
-    pub(super) fn update(&mut self, ctx: &Telemetry) {
+    pub(super) fn update(&mut self, ctx: &TelemetryContext) {
         let (state, metrics) = (ctx.view.cluster.control.state(), &ctx.accumulator);
         let before = std::mem::take(&mut self.0);
         let sessions = |outcome, count| {
@@ -63,7 +63,7 @@ impl FailoverCounter {
                     let outage = takeover.outage().unwrap_or_default();
                     let labels = [(CAUSE_KEY, reason.as_str())];
                     metrics.record_duration(&OUTAGE_DURATION, &labels, outage);
-                    CountedFailoverParts::default()
+                    FailoverCountingProgress::default()
                 });
                 let changes = state.role_changes().iter();
                 let mut records = changes.filter(|it| (&it.group, it.epoch) == (&key.0, key.1));
@@ -94,7 +94,7 @@ const fn reason_labels(reason: FailoverReason) -> [(&'static str, &'static str);
     ]
 }
 
-fn record_phase_times(ctx: &Telemetry, taken: &RoleChange, phases: TakeoverPhases) {
+fn record_phase_times(ctx: &TelemetryContext, taken: &RoleChange, phases: TakeoverPhases) {
     let parts = phase_spans(taken, phases).into_iter();
     let parts = parts.filter_map(|(_, phase, time)| Some((phase, time?)));
     let all = takeover_time_range(taken, phases);

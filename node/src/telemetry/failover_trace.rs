@@ -7,14 +7,14 @@ use raft_state::{ControlState, FailoverImpact, RoleChange, RoutingConvergence, T
 use telemetry::{EventRecord, ExportPriority, Span, TraceId};
 use types::alarm::Severity;
 
-use super::Telemetry;
+use super::TelemetryContext;
 
 const VRRP_STATE_KEY: &str = "tandem.vrrp.state";
 pub(super) const PHASE_KEY: &str = "tandem.failover.phase";
 pub(super) const CAUSE_KEY: &str = "tandem.failover.cause";
 
 pub(super) struct FailoverTrace<'a> {
-    pub(super) ctx: &'a Telemetry,
+    pub(super) ctx: &'a TelemetryContext,
     pub(super) state: &'a ControlState,
     pub(super) takeover: &'a RoleChange,
     /// The previous takeover of the same redundancy group.
@@ -24,7 +24,7 @@ pub(super) struct FailoverTrace<'a> {
 impl FailoverTrace<'_> {
     fn trace_id(&self, taken: &RoleChange) -> TraceId {
         let (cluster, epoch) = (self.ctx.view.cluster.id(), taken.epoch.to_string());
-        TraceId::derive(&["failover", cluster, taken.group.as_str(), &epoch])
+        TraceId::from_hash_of(&["failover", cluster, taken.group.as_str(), &epoch])
     }
 
     /// Builds a child span for this node in the takeover's trace, covering `time` in Unix nanoseconds.
@@ -39,23 +39,23 @@ impl FailoverTrace<'_> {
     }
 
     fn with_common_attributes(&self, span: Span, phase: &str) -> Span {
-        let status = self.ctx.view.roles.first_status();
+        let status = self.ctx.view.roles.first_group_status();
         let ahead_us = status.and_then(|it| it.clock_ahead_us());
         let offset_s = ahead_us.map(super::micros_to_seconds);
-        span.with_optional("tandem.clock.offset", offset_s)
+        span.with_optional_attribute("tandem.clock.offset", offset_s)
             .with_attribute("tandem.node.name", self.ctx.view.identity.node.as_str())
             .with_attribute(PHASE_KEY, phase)
             .with_attribute("tandem.ha.epoch", self.takeover.epoch.to_string().as_str())
             .with_attribute("tandem.ha.group", self.takeover.group.as_str())
     }
 
-    pub(super) fn export_phases(&self, phases: TakeoverPhases) {
+    pub(super) fn export_phase_spans(&self, phases: TakeoverPhases) {
         let (taken, node) = (self.takeover, &self.ctx.view.identity.node);
         let parts = phase_spans(taken, phases);
         let decided = millis_to_nanos(taken.at_unix_ms);
         let announced =
             decided.saturating_add(phases.announced_us.unwrap_or(0).saturating_mul(1_000));
-        let transition = self.transition_span(decided..announced, "active");
+        let transition = self.vrrp_transition_span(decided..announced, "active");
         let part = |(name, phase, time): (_, _, Option<_>)| {
             let span = self.with_common_attributes(self.child_span(name, time?), phase);
             Some(if phase == "vip" {
@@ -76,25 +76,25 @@ impl FailoverTrace<'_> {
     }
 
     /// Exports the takeover's root span. It is sent after the phase spans, because it carries the takeover's results.
-    pub(super) fn export_root(&self, phases: TakeoverPhases) {
+    pub(super) fn export_root_span(&self, phases: TakeoverPhases) {
         let (taken, site) = (self.takeover, &self.ctx.view.identity);
         let time = takeover_time_range(taken, phases);
         let lost = self.failover_impact().map(|it| it.lost_sessions);
         let lost = lost.map(|it| it.not_replicated + it.table_full + it.port_collision);
         let from = self.previous_takeover.map(|it| site.name(it.node));
         let root = Span::root(self.trace_id(taken), "ha.failover", time)
-            .linked_to(self.previous_takeover.map(|it| self.trace_id(it)))
-            .with_optional("tandem.failover.from", from.as_deref())
+            .with_link_to_trace(self.previous_takeover.map(|it| self.trace_id(it)))
+            .with_optional_attribute("tandem.failover.from", from.as_deref())
             .with_attribute("tandem.failover.to", site.node.as_str())
-            .with_optional("tandem.failover.outage_s", self.outage_s())
+            .with_optional_attribute("tandem.failover.outage_s", self.outage_seconds())
             .with_attribute("tandem.failover.sessions.kept", phases.installed_sessions)
-            .with_optional("tandem.failover.sessions.lost", lost);
+            .with_optional_attribute("tandem.failover.sessions.lost", lost);
         let root = self.with_common_attributes(root, "total");
         let why = (role_change_reason(self.ctx, taken), taken.cause.as_str());
         self.export_spans(vec![with_cause(root, why)]);
     }
 
-    fn outage_s(&self) -> Option<f64> {
+    fn outage_seconds(&self) -> Option<f64> {
         let mut groups = self.ctx.view.roles.iter().zip(&self.ctx.view.timelines);
         let (_, timeline) = groups.find(|(role, _)| role.name == self.takeover.group)?;
         let (timeline, epoch) = (timeline.get(), self.takeover.epoch);
@@ -108,18 +108,18 @@ impl FailoverTrace<'_> {
     }
 
     /// Builds one VRRP transition span for all virtual routers of the group, which change state together.
-    fn transition_span(&self, time: Range<u64>, to: &str) -> Span {
+    fn vrrp_transition_span(&self, time: Range<u64>, to: &str) -> Span {
         let span = self.child_span("vrrp.transition", time);
         self.with_common_attributes(span.with_attribute(VRRP_STATE_KEY, to), "vip")
     }
 
     /// Exports the span of WebSocket sessions recovered on this node after the takeover; `None` if there is nothing to
     /// export yet.
-    pub(super) fn export_recovered_clients(&self, is_last: bool) -> Option<()> {
+    pub(super) fn export_websocket_recovery_span(&self, is_last: bool) -> Option<()> {
         let (ctx, started) = (self.ctx, self.takeover.at_unix_ms);
         let now_ms = ctx.view.clock.unix_millis();
         let moved = &ctx.moved_sessions;
-        let (count, last) = moved.moves_after_takeover(started, now_ms, is_last)?;
+        let (count, last) = moved.final_count_and_last_unix_ms(started, now_ms, is_last)?;
         let time = millis_to_nanos(started)..millis_to_nanos(last);
         let span = self.child_span("ops.takeover", time);
         let span = span.with_attribute("tandem.ws.sessions.adopted", count);
@@ -129,7 +129,7 @@ impl FailoverTrace<'_> {
 
     /// Exports a routing protocol's convergence span. The root span does not wait for it, because forwarding continues
     /// meanwhile.
-    pub(super) fn export_convergence(&self, protocol: &RoutingConvergence) {
+    pub(super) fn export_routing_convergence_span(&self, protocol: &RoutingConvergence) {
         let started = self.takeover.at_unix_ms;
         let [start, end] =
             [started, started.saturating_add(protocol.stale_hold_ms)].map(millis_to_nanos);
@@ -143,21 +143,24 @@ impl FailoverTrace<'_> {
         self.export_spans(vec![self.with_common_attributes(span, "control")]);
     }
 
-    pub(super) fn export_crash(&self, back_ms: u64) {
+    pub(super) fn export_process_crash(&self, back_ms: u64) {
         let (at, why) = (self.takeover.at_unix_ms, "its process exited");
-        self.export_demotion(at..back_ms, (Some(FailoverReason::ProcessDead), why));
+        self.export_demotion_span_and_log(at..back_ms, (Some(FailoverReason::ProcessDead), why));
         let body = format!("node {} exited unexpectedly", self.ctx.view.identity.node);
         self.export_log_record(super::logs::PROCESS_EXITED_EVENT, millis_to_nanos(at), body);
     }
 
     pub(super) fn export_step_down(&self, left: &RoleChange) {
         let at = left.at_unix_ms;
-        self.export_demotion(at..at, (role_change_reason(self.ctx, left), &left.cause));
+        self.export_demotion_span_and_log(
+            at..at,
+            (role_change_reason(self.ctx, left), &left.cause),
+        );
         let at = millis_to_nanos(at);
-        self.export_spans(vec![self.transition_span(at..at, "backup")]);
+        self.export_spans(vec![self.vrrp_transition_span(at..at, "backup")]);
     }
 
-    fn export_demotion(
+    fn export_demotion_span_and_log(
         &self,
         unix_ms: Range<u64>,
         why @ (_, cause): (Option<FailoverReason>, &str),
@@ -182,12 +185,15 @@ impl FailoverTrace<'_> {
             trace: Some(self.trace_id(self.takeover)),
         };
         let exporter = &self.ctx.view.exporter;
-        exporter.export_record(record, ExportPriority::Failure);
+        exporter.export_log_record(record, ExportPriority::Failure);
     }
 }
 
 /// Looks up the reason for a role change that this process made. The control group's record has only the cause as text.
-pub(super) fn role_change_reason(ctx: &Telemetry, change: &RoleChange) -> Option<FailoverReason> {
+pub(super) fn role_change_reason(
+    ctx: &TelemetryContext,
+    change: &RoleChange,
+) -> Option<FailoverReason> {
     let mut groups = ctx.view.roles.iter().zip(&ctx.view.timelines);
     let timelines = groups.find(|(role, _)| role.name == change.group)?.1.get();
     let epoch = change.epoch;

@@ -8,22 +8,22 @@ use telemetry::{AttributeValue, EventRecord, ExportPriority};
 use types::Instant;
 use types::alarm::Severity;
 
-use super::{JournalReader, Telemetry, unix_nanos};
-use crate::records::{AUDIT_LOGIN, AUDIT_RECOVER_SESSION, PEER_PATH_EVENT_PREFIX};
+use super::{JournalReader, TelemetryContext, unix_nanos};
+use crate::records::{LOGIN_AUDIT_PREFIX, PEER_PATH_EVENT_PREFIX, RECOVER_SESSION_AUDIT_PREFIX};
 use crate::status::alarms::answer_alarms;
 
 pub(super) const PROCESS_EXITED_EVENT: &str = "tandem.process.exited";
 
 #[derive(Default)]
-pub(super) struct ExportState {
+pub(super) struct EventLogExporter {
     journal: JournalReader,
     /// The IDs of this node's shelved alarms, which a configured rule hides. Shelving has no journal entry, so it is
     /// detected by comparison.
     shelved_alarms: BTreeSet<String>,
 }
 
-impl ExportState {
-    pub(super) fn export(&mut self, ctx: &Telemetry, is_last: bool) {
+impl EventLogExporter {
+    pub(super) fn export(&mut self, ctx: &TelemetryContext, is_last: bool) {
         self.journal.for_each_new(ctx, |event| {
             let is_wanted = matches!(event.topic, Topic::Alarm | Topic::Ha);
             let priority = if is_wanted {
@@ -32,7 +32,7 @@ impl ExportState {
                 ExportPriority::OneOff
             };
             let record = event_log_record(ctx, event);
-            ctx.view.exporter.export_record(record, priority);
+            ctx.view.exporter.export_log_record(record, priority);
         });
         let before = std::mem::take(&mut self.shelved_alarms);
         let reply = answer_alarms(&ctx.view, true, None).unwrap_or_default();
@@ -53,7 +53,7 @@ impl ExportState {
 }
 
 fn export_record_now(
-    ctx: &Telemetry,
+    ctx: &TelemetryContext,
     name: &'static str,
     body: String,
     more: Option<(&'static str, AttributeValue)>,
@@ -67,12 +67,12 @@ fn export_record_now(
         trace: None,
     };
     let exporter = &ctx.view.exporter;
-    exporter.export_record(record, ExportPriority::Failure);
+    exporter.export_log_record(record, ExportPriority::Failure);
 }
 
 /// The process attributes of a log record. They are not in the resource, where each restart would start new metric
 /// series.
-fn process_attributes(ctx: &Telemetry) -> Vec<(&'static str, AttributeValue)> {
+fn process_attributes(ctx: &TelemetryContext) -> Vec<(&'static str, AttributeValue)> {
     let started = UNIX_EPOCH + Duration::from_nanos(ctx.view.clock.unix_nanos(Instant::START));
     let started = humantime::format_rfc3339_seconds(started).to_string();
     vec![
@@ -82,14 +82,16 @@ fn process_attributes(ctx: &Telemetry) -> Vec<(&'static str, AttributeValue)> {
     ]
 }
 
-fn event_log_record(ctx: &Telemetry, event: &alarms::Event) -> EventRecord {
+fn event_log_record(ctx: &TelemetryContext, event: &alarms::Event) -> EventRecord {
     let is_of = |beginning| event.message.starts_with(beginning);
     let (name, severity) = match (event.topic, event.alarm.as_ref().map(|(change, _)| *change)) {
         (Topic::Alarm, Some("add")) => ("tandem.alarm.raised", event.severity),
         (Topic::Alarm, Some("clear")) => ("tandem.alarm.cleared", Severity::Info),
         (Topic::Alarm, _) => ("tandem.alarm.acknowledged", Severity::Info),
-        (Topic::Audit, _) if is_of(AUDIT_LOGIN) => ("tandem.user.login", event.severity),
-        (Topic::Audit, _) if is_of(AUDIT_RECOVER_SESSION) => ("tandem.ws.recovery", event.severity),
+        (Topic::Audit, _) if is_of(LOGIN_AUDIT_PREFIX) => ("tandem.user.login", event.severity),
+        (Topic::Audit, _) if is_of(RECOVER_SESSION_AUDIT_PREFIX) => {
+            ("tandem.ws.recovery", event.severity)
+        }
         (Topic::Routing, _) if is_of(PEER_PATH_EVENT_PREFIX) => {
             ("tandem.peer_path.state", event.severity)
         }
@@ -99,7 +101,7 @@ fn event_log_record(ctx: &Telemetry, event: &alarms::Event) -> EventRecord {
         (Topic::Routing, _) => ("tandem.routing.state", event.severity),
         (Topic::System, _) => ("tandem.system.state", event.severity),
     };
-    let name = match event.change.as_deref() {
+    let name = match event.state_change.as_deref() {
         Some(StateChange::Role { .. }) => "tandem.vrrp.transition",
         Some(StateChange::Conflict { .. }) => "tandem.ha.split_brain",
         Some(StateChange::Link { .. }) => "tandem.interface.state",

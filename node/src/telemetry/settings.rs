@@ -23,10 +23,10 @@ static OTEL_ENVIRONMENT: LazyLock<OtelEnvironment> = LazyLock::new(|| {
 
 fn configured_collector(view: &NodeView) -> Option<Collector> {
     let valid = view.valid_config();
-    valid.router(&view.identity.router)?.collector.clone()
+    valid.router(&view.identity.router)?.otlp_collector.clone()
 }
 
-pub(super) fn collectors(view: &NodeView) -> Collectors {
+pub(super) fn otlp_collectors_by_signal(view: &NodeView) -> Collectors {
     let configured = configured_collector(view);
     let collector = |signal| {
         let options = configured.as_ref().map(|it| collector_options(it, signal));
@@ -40,7 +40,7 @@ pub(super) fn collectors(view: &NodeView) -> Collectors {
 pub(super) fn metrics_interval(view: &NodeView) -> Option<Duration> {
     view.exporter.has_collector_for(Signal::Metrics).then(|| {
         configured_collector(view)
-            .and_then(|it| it.interval)
+            .and_then(|it| it.metrics_interval)
             .or(OTEL_ENVIRONMENT.metric_interval)
             .unwrap_or(DEFAULT_EXPORT_INTERVAL)
     })
@@ -49,7 +49,7 @@ pub(super) fn metrics_interval(view: &NodeView) -> Option<Duration> {
 /// The OpenTelemetry resource attributes from the environment and then the configuration. A later one replaces an
 /// earlier one of the same name.
 pub(super) fn resource_attributes(view: &NodeView) -> Vec<(String, String)> {
-    let mut all = OTEL_ENVIRONMENT.attributes.clone();
+    let mut all = OTEL_ENVIRONMENT.resource_attributes.clone();
     let collector = configured_collector(view);
     all.extend(collector.into_iter().flat_map(|it| it.attributes));
     all

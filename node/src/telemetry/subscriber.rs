@@ -3,7 +3,7 @@
 use std::io::IsTerminal as _;
 use std::sync::LazyLock;
 
-use runtime::trace::SPAN_TARGET;
+use runtime::trace::EXPORTED_SPAN_TARGET;
 use telemetry::Exporter;
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::SubscriberExt as _;
@@ -20,7 +20,7 @@ pub(crate) static EXPORTER: LazyLock<Exporter> = LazyLock::new(Exporter::default
 pub(crate) fn install_subscriber(exports_spans: bool) {
     let mut filter = EnvFilter::try_from_env("TANDEM_LOG")
         .unwrap_or_else(|_| EnvFilter::new(DEFAULT_LOG_FILTER));
-    if let Ok(directive) = format!("{SPAN_TARGET}=off").parse() {
+    if let Ok(directive) = format!("{EXPORTED_SPAN_TARGET}=off").parse() {
         filter = filter.add_directive(directive);
     }
     let log = tracing_subscriber::fmt::layer()
@@ -32,8 +32,8 @@ pub(crate) fn install_subscriber(exports_spans: bool) {
     } else {
         LevelFilter::OFF
     };
-    let spans = telemetry::layer(EXPORTER.clone())
-        .with_filter(Targets::new().with_target(SPAN_TARGET, level));
+    let spans = telemetry::span_export_layer(EXPORTER.clone())
+        .with_filter(Targets::new().with_target(EXPORTED_SPAN_TARGET, level));
     telemetry::PROPAGATOR.install();
     tracing_subscriber::registry().with(log).with(spans).init();
 }

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use anyhow::Context as _;
-use ha::Timeline;
+use ha::FailoverHistory;
 use ha::quorum_policy::QuorumLossPolicy;
 use runtime::mailbox::mailbox;
 use runtime::{Mailbox, MailboxSender, Subsystem, watch};
@@ -15,9 +15,9 @@ use crate::configuration::confirm::ConfirmationTimer;
 use crate::configuration::reconcile::{Reconciler, ReconcilerState};
 use crate::configuration::running::RunningConfig;
 use crate::configuration::{devices, running};
-use crate::health::conditions::ConditionStatus;
-use crate::health::measured::ServiceReport;
-use crate::health::{HealthMonitor, HealthSnapshot, HealthState};
+use crate::health::conditions::TrackedConditionStatus;
+use crate::health::measured::ServiceHealthReport;
+use crate::health::{HealthMonitor, HealthMonitorState, HealthSnapshot};
 use crate::local_services;
 use crate::peer::replicator::Replicator;
 use crate::process::inputs::WatchedInputs;
@@ -32,16 +32,16 @@ use crate::redundancy::{drill, placement};
 use crate::replication::drift::{AuditState, DriftStatus, SessionAuditor};
 use crate::replication::install::{self, SessionInstaller};
 use crate::replication::latency::{LatencyTracer, TraceEvent};
-use crate::replication::sync_state::{SyncMonitor, SyncProgress};
+use crate::replication::sync_state::{SessionSyncMonitor, SessionSyncProgress};
 use crate::roles::switchover::GroupRole;
 use crate::status::NodeView;
-use crate::telemetry::Telemetry;
+use crate::telemetry::TelemetryContext;
 
 /// Starts the tasks that consume the state of both Raft groups, and returns the API backend.
 pub(super) fn start(
     parts: &SharedHandles,
     running_config: RunningConfig,
-    (timelines, traces): (Vec<watch::Receiver<Timeline>>, Mailbox<TraceEvent>),
+    (timelines, traces): (Vec<watch::Receiver<FailoverHistory>>, Mailbox<TraceEvent>),
     without_quorum: (QuorumLossPolicy, Vec<IpAddr>),
     subsystem: &mut Subsystem,
 ) -> anyhow::Result<Api> {
@@ -49,28 +49,28 @@ pub(super) fn start(
     let (running_sender, running_config) = watch::channel(running_config);
     let (verdict_sender, health) = watch::channel(HealthSnapshot::default());
     let links = LinkWatcher::start(parts.clock, subsystem).context("cannot follow link events")?;
-    let drift = start_installer(parts, traces, subsystem);
+    let session_drift = start_session_installer(parts, traces, subsystem);
     let (routing, routing_requests) =
         super::routing::start(parts, running_config.clone(), links.clone(), subsystem)?;
-    let service_report = watch::Sender::default();
-    let tracked_conditions = start_tracking(
+    let service_fault_report = watch::Sender::default();
+    let tracked_conditions = start_link_and_condition_checks(
         parts,
         &running_config,
         &health,
         &routing,
-        &service_report,
+        &service_fault_report,
         &links,
         subsystem,
     );
     let groups = parts.roles.iter();
     let placers =
-        groups.map(|role| start_placement(parts, role, &running_config, &health, subsystem));
-    let placements = placers.collect();
+        groups.map(|role| start_role_placement(parts, role, &running_config, &health, subsystem));
+    let role_placements = placers.collect();
     let kernel_addresses = start_device_watcher(parts, &running_config, links, subsystem);
-    start_sync_monitor(parts, subsystem);
+    start_session_sync_monitor(parts, subsystem);
     let dhcp = super::dhcp::start(parts, &running_config, routing.clone(), subsystem);
     let leases = dhcp.client_leases();
-    start_reconciler(parts, running_sender, &running_config, leases, subsystem);
+    start_config_reconciler(parts, running_sender, &running_config, leases, subsystem);
     let view = NodeView {
         quorum: start_quorum_monitor(parts, running_config.clone(), without_quorum, subsystem),
         local_services: start_local_services(parts, running_config.clone(), subsystem)?,
@@ -85,22 +85,22 @@ pub(super) fn start(
         running_config,
         startup_config,
         health,
-        drift,
+        session_drift,
         timelines,
-        placements,
+        role_placements,
         routing,
         tracked_conditions,
-        records: parts.records.reader(),
+        monitoring: parts.records.reader(),
         multicast: crate::multicast::MulticastHandle::default(),
-        replicator: Replicator::start(super::peer::peer_client(parts), parts.clock, subsystem),
-        record_collectors: watch::Sender::default(),
+        peer_replicator: Replicator::start(super::peer::peer_client(parts), parts.clock, subsystem),
+        session_record_collectors: watch::Sender::default(),
         address_sets: parts.address_sets.clone(),
         dhcp,
-        service_report,
+        service_fault_report,
         web: ops::web::WebServerHandle::default(),
         exporter: crate::telemetry::subscriber::EXPORTER.clone(),
     };
-    start_health(parts, &view, kernel_addresses, verdict_sender, subsystem);
+    start_health_monitor(parts, &view, kernel_addresses, verdict_sender, subsystem);
     Ok(start_api(parts, view, routing_requests, subsystem))
 }
 
@@ -113,35 +113,35 @@ fn start_api(
 ) -> Api {
     super::peer::start_replicated_services(parts, &view, subsystem);
     Api {
-        telemetry: Telemetry::new(view.clone()),
+        telemetry: TelemetryContext::new(view.clone()),
         view,
-        records: parts.records.clone(),
+        monitoring_stores: parts.records.clone(),
         peer: super::peer::peer_client(parts),
-        drill_requests: start_drills(parts, subsystem),
+        drill_requests: start_drill_runner(parts, subsystem),
         routing_requests,
         role_change_lock: Arc::default(),
-        authenticators: Default::default(),
-        capture: crate::api::CurrentCapture::default(),
-        pair_key: parts.pair_key.clone(),
+        local_and_remote_authenticators: Default::default(),
+        packet_capture: crate::api::CurrentCapture::default(),
+        shared_hmac_key: parts.pair_key.clone(),
     }
 }
 
-fn start_health(
+fn start_health_monitor(
     parts: &SharedHandles,
     view: &NodeView,
-    kernel_addresses: watch::Receiver<Vec<String>>,
-    verdict: watch::Sender<HealthSnapshot>,
+    virtual_ips_in_kernel: watch::Receiver<Vec<String>>,
+    snapshot_sender: watch::Sender<HealthSnapshot>,
     subsystem: &mut Subsystem,
 ) {
-    let inputs = role_and_raft_inputs(parts)
-        .with(parts.cluster.control.watch())
+    let evaluation_triggers = watch_role_and_raft_changes(parts)
+        .with(parts.cluster.control.watch_committed_state())
         .with(parts.data_plane.status().address_conflict_changes())
         .with(view.running_config.clone())
-        .with(view.drift.clone())
+        .with(view.session_drift.clone())
         .with(view.routing.clone())
         .with(view.tracked_conditions.clone())
-        .with(view.service_report.subscribe())
-        .with(kernel_addresses.clone());
+        .with(view.service_fault_report.subscribe())
+        .with(virtual_ips_in_kernel.clone());
     let monitor = HealthMonitor {
         site: parts.identity.clone(),
         clock: parts.clock,
@@ -149,24 +149,24 @@ fn start_health(
         data_plane: parts.data_plane.clone(),
         roles: parts.roles.clone(),
         running: view.running_config.clone(),
-        drift: view.drift.clone(),
+        session_table_drift: view.session_drift.clone(),
         routing: view.routing.clone(),
-        conditions: view.tracked_conditions.clone(),
-        verdict,
+        tracked_conditions: view.tracked_conditions.clone(),
+        snapshot_sender,
         data_directory: parts.data_directory.clone(),
         startup_config: Arc::clone(&view.startup_config),
-        kernel_addresses,
-        services: view.service_report.subscribe(),
-        inputs,
-        state: HealthState::default(),
+        virtual_ips_in_kernel,
+        service_report: view.service_fault_report.subscribe(),
+        evaluation_triggers,
+        state: HealthMonitorState::default(),
     };
     subsystem.spawn_actor("health", parts.clock, monitor);
 }
 
 /// The change notifications of the VRRP roles, the control group's status and the member list, which wake an actor.
-fn role_and_raft_inputs(parts: &SharedHandles) -> WatchedInputs {
+fn watch_role_and_raft_changes(parts: &SharedHandles) -> WatchedInputs {
     let control = &parts.cluster.control;
-    let inputs = WatchedInputs::default().with(parts.roles.changes());
+    let inputs = WatchedInputs::default().with(parts.roles.subscribe_to_changes());
     inputs
         .with(control.status_changes())
         .with(control.watch_members())
@@ -187,37 +187,37 @@ fn start_thread_monitor(
 
 /// Starts the actors for link checks and for the conditions that redundancy groups track. Returns a receiver of the
 /// conditions' status.
-fn start_tracking(
+fn start_link_and_condition_checks(
     parts: &SharedHandles,
     running: &watch::Receiver<RunningConfig>,
     verdict: &watch::Receiver<HealthSnapshot>,
     routing: &watch::Receiver<crate::routing::RoutingSnapshot>,
-    services: &watch::Sender<ServiceReport>,
+    services: &watch::Sender<ServiceHealthReport>,
     links: &watch::Receiver<()>,
     subsystem: &mut Subsystem,
-) -> watch::Receiver<Vec<ConditionStatus>> {
+) -> watch::Receiver<Vec<TrackedConditionStatus>> {
     start_link_checks(parts, running.clone(), subsystem);
-    let (statuses, shown) = watch::channel(Vec::new());
+    let (condition_statuses, shown) = watch::channel(Vec::new());
     let tracker = ConditionTracker {
         site: parts.identity.clone(),
         clock: parts.clock,
         roles: parts.roles.clone(),
         data_plane: parts.data_plane.clone(),
         running: running.clone(),
-        verdict: verdict.clone(),
+        health: verdict.clone(),
         routing: routing.clone(),
-        services: services.subscribe(),
-        statuses,
+        service_fault_report: services.subscribe(),
+        condition_statuses,
         inputs: WatchedInputs::default()
-            .with(parts.roles.changes())
+            .with(parts.roles.subscribe_to_changes())
             .with(running.clone())
             .with(verdict.clone())
             .with(routing.clone())
             .with(services.subscribe())
             .with(links.clone()),
         trackers_by_group: Vec::new(),
-        failing_since: None,
-        recheck_at: None,
+        service_failing_since: None,
+        restart_grace_ends_at: None,
     };
     subsystem.spawn_actor("conditions", parts.clock, tracker);
     shown
@@ -238,20 +238,20 @@ fn start_local_services(
     local_services::start(context, parts.hooks.clone(), subsystem)
 }
 
-fn start_sync_monitor(parts: &SharedHandles, subsystem: &mut Subsystem) {
-    let monitor = SyncMonitor {
+fn start_session_sync_monitor(parts: &SharedHandles, subsystem: &mut Subsystem) {
+    let monitor = SessionSyncMonitor {
         site: parts.identity.clone(),
         clock: parts.clock,
         state: parts.cluster.state.clone(),
         roles: parts.roles.clone(),
         data_plane: parts.data_plane.clone(),
-        inputs: role_and_raft_inputs(parts),
-        progress: SyncProgress::default(),
+        inputs: watch_role_and_raft_changes(parts),
+        progress: SessionSyncProgress::default(),
     };
     subsystem.spawn_actor("sync-state", parts.clock, monitor);
 }
 
-fn start_drills(
+fn start_drill_runner(
     parts: &SharedHandles,
     subsystem: &mut Subsystem,
 ) -> MailboxSender<drill::DrillJob> {
@@ -282,9 +282,9 @@ fn start_device_watcher(
         data_plane: parts.data_plane.clone(),
         roles: parts.roles.clone(),
         running: running.clone(),
-        grouping: parts.group_assignment.clone(),
-        kernel_addresses: sender,
-        inputs: WatchedInputs::default().with(links).with(running.clone()),
+        redundancy_group_assignment: parts.group_assignment.clone(),
+        virtual_ips_in_kernel: sender,
+        check_triggers: WatchedInputs::default().with(links).with(running.clone()),
         schedule: devices::DeviceCheckSchedule::default(),
     };
     subsystem.spawn_actor("devices", parts.clock, devices);
@@ -293,24 +293,24 @@ fn start_device_watcher(
 
 /// Starts the actor that applies committed configurations, the writer of `running.conf`, and the commit confirmation
 /// timer.
-fn start_reconciler(
+fn start_config_reconciler(
     parts: &SharedHandles,
     sender: watch::Sender<RunningConfig>,
     running: &watch::Receiver<RunningConfig>,
-    leases: watch::Receiver<dhcp::Leases>,
+    leases: watch::Receiver<dhcp::ClientLeases>,
     subsystem: &mut Subsystem,
 ) {
     let copy = running::copy::running_config_writer(&parts.data_directory, running.clone());
     subsystem.spawn_actor("running.conf", parts.clock, copy);
     let follow = Reconciler {
         cache: parts.config_cache.clone(),
-        process: parts.process_params,
-        grouping: parts.group_assignment.clone(),
+        process_params: parts.data_plane_process_params,
+        redundancy_group_assignment: parts.group_assignment.clone(),
         site: parts.identity.clone(),
-        committed: parts.cluster.control.watch(),
+        committed_control_state: parts.cluster.control.watch_committed_state(),
         progress: ReconcilerState::default(),
         clock: parts.clock,
-        control: parts.cluster.control.clone(),
+        control_raft_group: parts.cluster.control.clone(),
         data_plane: parts.data_plane.clone(),
         roles: parts.roles.clone(),
         running: sender,
@@ -329,7 +329,7 @@ fn start_link_checks(
     subsystem: &mut Subsystem,
 ) {
     let checks = LinkCheckPlanner {
-        inputs: role_and_raft_inputs(parts).with(running.clone()),
+        inputs: watch_role_and_raft_changes(parts).with(running.clone()),
         cache: LinkCheckCache::default(),
         site: parts.identity.clone(),
         clock: parts.clock,
@@ -337,12 +337,12 @@ fn start_link_checks(
         state_group: parts.cluster.state.clone(),
         data_plane: parts.data_plane.clone(),
         running,
-        unchecked_devices: parts.unchecked_devices.clone(),
+        devices_exempt_from_checks: parts.unchecked_devices.clone(),
     };
     subsystem.spawn_actor("link-checks", parts.clock, checks);
 }
 
-fn start_placement(
+fn start_role_placement(
     parts: &SharedHandles,
     role: &GroupRole,
     running: &watch::Receiver<RunningConfig>,
@@ -358,11 +358,11 @@ fn start_placement(
         roles: parts.roles.clone(),
         data_plane: parts.data_plane.clone(),
         running: running.clone(),
-        verdict: verdict.clone(),
+        health: verdict.clone(),
         status_sender,
         inputs: WatchedInputs::default()
-            .with(parts.roles.changes())
-            .with(parts.cluster.control.watch())
+            .with(parts.roles.subscribe_to_changes())
+            .with(parts.cluster.control.watch_committed_state())
             .with(running.clone())
             .with(verdict.clone()),
         state: placement::PlacementState::default(),
@@ -372,22 +372,22 @@ fn start_placement(
 }
 
 /// Starts the installer of committed sessions and the drift auditor. Returns the audit status.
-fn start_installer(
+fn start_session_installer(
     parts: &SharedHandles,
-    traces: Mailbox<TraceEvent>,
+    latency_trace_events: Mailbox<TraceEvent>,
     subsystem: &mut Subsystem,
 ) -> watch::Receiver<DriftStatus> {
-    let (audits, asked) = mailbox(install::AUDIT_QUEUE_CAPACITY);
+    let (audit_requests, asked) = mailbox(install::AUDIT_QUEUE_CAPACITY);
     let (status, drift) = watch::channel(DriftStatus::default());
     let installer = SessionInstaller {
-        changes: parts.cluster.state.subscribe_changes(),
+        committed_changes: parts.cluster.state.subscribe_changes(),
         data_plane: parts.data_plane.clone(),
-        audits: Some(asked),
-        traces,
+        audit_requests: Some(asked),
+        latency_trace_events,
         clock: parts.clock,
         shutdown: subsystem.shutdown(),
-        tracer: LatencyTracer::default(),
-        resyncs: 0,
+        latency_tracer: LatencyTracer::default(),
+        full_resync_count: 0,
     };
     subsystem.spawn_actor("session-install", parts.clock, installer);
     let auditor = SessionAuditor {
@@ -396,7 +396,7 @@ fn start_installer(
         roles: parts.roles.clone(),
         cluster: parts.cluster.clone(),
         data_plane: parts.data_plane.clone(),
-        audits,
+        audit_requests,
         status,
         shutdown: subsystem.shutdown(),
         state: AuditState::default(),
@@ -408,7 +408,7 @@ fn start_installer(
 fn start_quorum_monitor(
     parts: &SharedHandles,
     running: watch::Receiver<RunningConfig>,
-    (policy, tie_breakers): (QuorumLossPolicy, Vec<IpAddr>),
+    (policy, tie_breaker_addresses): (QuorumLossPolicy, Vec<IpAddr>),
     subsystem: &mut Subsystem,
 ) -> watch::Receiver<Option<quorum::QuorumStatus>> {
     let (status_sender, shown) = watch::channel(None);
@@ -419,10 +419,10 @@ fn start_quorum_monitor(
         running,
         site: parts.identity.clone(),
         policy,
-        tie_breakers,
+        tie_breaker_addresses,
         status_sender,
-        inputs: role_and_raft_inputs(parts),
-        evidence: None,
+        inputs: watch_role_and_raft_changes(parts),
+        peer_liveness: None,
     };
     subsystem.spawn_actor("quorum", parts.clock, monitor);
     shown

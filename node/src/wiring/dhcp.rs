@@ -5,7 +5,7 @@ use types::{Instant, Revision};
 
 use super::SharedHandles;
 use crate::configuration::running::RunningConfig;
-use crate::dhcp::{ClientInputs, DhcpHandle, LEASE_FILE};
+use crate::dhcp::{DhcpClientDependencies, DhcpHandle, LEASE_FILE};
 use crate::routing::RoutingSnapshot;
 
 pub(super) fn start(
@@ -14,7 +14,7 @@ pub(super) fn start(
     routing: watch::Receiver<RoutingSnapshot>,
     subsystem: &mut Subsystem,
 ) -> DhcpHandle {
-    let record = running.get().record.clone();
+    let record = running.get().commit_record.clone();
     let started_ms = parts.clock.unix_nanos(Instant::START) / 1_000_000;
     let is_first_start = record.revision == Revision(1) && record.at_unix_ms >= started_ms;
     let settings = ::dhcp::Settings {
@@ -23,10 +23,10 @@ pub(super) fn start(
         is_new_router: is_first_start || parts.identity.peer().is_none(),
     };
     let node = (parts.data_plane.clone(), parts.identity.clone());
-    let changes = (running.clone(), parts.roles.changes());
-    let clients = ClientInputs::new(
+    let changes = (running.clone(), parts.roles.subscribe_to_changes());
+    let clients = DhcpClientDependencies::new(
         parts.cluster_name.clone(),
-        parts.cluster.control.watch(),
+        parts.cluster.control.watch_committed_state(),
         Box::new(move |interface, gateway| routing.get().uplink_health(interface, gateway)),
     );
     crate::dhcp::start(settings, node, changes, clients, parts.clock, subsystem)

@@ -1,7 +1,7 @@
 //! Starts the data plane and the VRRP redundancy groups.
 
 use anyhow::Context;
-use config::valid::{Node, SessionProcessors};
+use config::valid::{Node, SessionProcessorCount};
 use runtime::mailbox::mailbox;
 use runtime::{Clock, Mailbox, MailboxSender, Subsystem};
 use types::{Epoch, GroupEpochGates, GroupId};
@@ -25,8 +25,8 @@ pub(super) fn start_data_plane(
         .context("the data plane cannot be started")
 }
 
-pub(super) fn warn_about_cores(node: &Node, cores: usize) {
-    if let SessionProcessors::Manual(count) = node.session_processors
+pub(super) fn warn_if_no_spare_core(node: &Node, cores: usize) {
+    if let SessionProcessorCount::Manual(count) = node.session_processor_count
         && usize::from(count) >= cores
     {
         tracing::warn!(
@@ -50,17 +50,17 @@ pub(super) fn start_redundancy(
     let (mut roles, mut event_queues) = (Vec::new(), Vec::new());
     for plan in plans {
         let (id, name) = (plan.group_id, plan.group.clone());
-        let gate = gates.for_group(id).clone();
+        let epoch_gate = gates.for_group(id).clone();
         let (outlet, events) = mailbox(takeover::EVENT_QUEUE_CAPACITY);
-        let flooded = data_plane.replication().flood_forwarding_flag(id);
-        let redundancy = vrrp::start(plan, gate.clone(), flooded, clock, outlet, subsystem)
+        let flooded = data_plane.replication().standby_forwards_flooded_flag(id);
+        let vrrp_handle = vrrp::start(plan, epoch_gate.clone(), flooded, clock, outlet, subsystem)
             .with_context(|| format!("redundancy group {name} cannot be started"))?;
         event_queues.push(events);
         roles.push(GroupRole {
             id,
             name,
-            redundancy,
-            gate,
+            vrrp_handle,
+            epoch_gate,
             clock,
         });
     }

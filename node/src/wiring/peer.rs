@@ -5,7 +5,7 @@ use runtime::Subsystem;
 use super::SharedHandles;
 use crate::address_sets;
 use crate::multicast;
-use crate::peer::leases::LeaseStream;
+use crate::peer::leases::DhcpLeaseReplication;
 use crate::peer::rpc::PeerClient;
 use crate::status::NodeView;
 
@@ -16,14 +16,13 @@ pub(super) fn peer_client(parts: &SharedHandles) -> PeerClient {
     }
 }
 
-/// Starts multicast, the address sets and the replication of DHCP leases.
 pub(super) fn start_replicated_services(
     parts: &SharedHandles,
     view: &NodeView,
     subsystem: &mut Subsystem,
 ) {
-    let replicator = &view.replicator;
-    let leases = LeaseStream::new(view.dhcp.clone(), peer_client(parts));
+    let replicator = &view.peer_replicator;
+    let leases = DhcpLeaseReplication::new(view.dhcp.clone(), peer_client(parts));
     replicator.spawn_stream(leases, subsystem);
     let ctx = multicast::MulticastContext {
         clock: parts.clock,
@@ -40,7 +39,7 @@ pub(super) fn start_replicated_services(
         roles: parts.roles.clone(),
         peer: peer_client(parts),
         running_config: view.running_config.clone(),
-        last_resolvers: view.dhcp.last_resolvers(),
+        dhcp_learned_resolvers: view.dhcp.watch_dhcp_learned_resolvers(),
     };
     view.address_sets.start(ctx, replicator, subsystem);
 }

@@ -1,6 +1,6 @@
 //! Starts the tasks that publish local events to the timelines, the control group and the state group.
 
-use ha::Timeline;
+use ha::FailoverHistory;
 use runtime::mailbox::mailbox;
 use runtime::{Mailbox, MailboxSender, Subsystem, watch};
 use types::Instant;
@@ -8,40 +8,41 @@ use types::Instant;
 use super::SharedHandles;
 use crate::process::inputs::WatchedInputs;
 use crate::records::role_events::RoleEventLog;
-use crate::redundancy::takeover::{FirstPacket, RoleEventHandler};
+use crate::redundancy::takeover::{FirstForwardedPacketTime, RoleEventHandler};
 use crate::replication::latency::TraceEvent;
 use crate::replication::nat_port_blocks::PortBlockClaimer;
 use crate::replication::publish::SessionPublisher;
-use crate::roles::history::recorder::RoleRecorder;
-use crate::roles::history::session_loss::{LossState, SessionLossMonitor};
+use crate::roles::history::recorder::RoleChangeRecorder;
+use crate::roles::history::session_loss::{SessionLossMonitor, SessionLossMonitorState};
 use crate::roles::switchover::GroupRole;
 
 /// Capacity of the queue of NAT port block claims. Each address that is short of ports has one or two entries.
-const CLAIM_QUEUE_CAPACITY: usize = 1_024;
+const PORT_BLOCK_CLAIM_QUEUE_CAPACITY: usize = 1_024;
 /// Capacity of the queue that reports the first forwarded packet after each takeover. The sender waits when it is full.
-const FIRST_PACKET_QUEUE_CAPACITY: usize = 64;
+const FIRST_PACKET_TIME_QUEUE_CAPACITY: usize = 64;
 
 /// Starts the tasks that consume events of the data plane and the heartbeat threads. Returns each group's failover
 /// timeline.
 pub(super) fn start(
     parts: &SharedHandles,
-    (packets, traces): (Mailbox<forwarding::Event>, MailboxSender<TraceEvent>),
+    (packets, latency_trace_events): (Mailbox<forwarding::Event>, MailboxSender<TraceEvent>),
     role_events: Vec<Mailbox<vrrp::Event>>,
     subsystem: &mut Subsystem,
-) -> Vec<watch::Receiver<Timeline>> {
+) -> Vec<watch::Receiver<FailoverHistory>> {
     let groups = parts.roles.iter().zip(role_events);
-    let started = groups.map(|(role, events)| start_group(parts, role, events, subsystem));
-    let (first_packets, timelines) = started.unzip();
-    let (port_block_requests, claimed) = mailbox(CLAIM_QUEUE_CAPACITY);
+    let started =
+        groups.map(|(role, events)| start_redundancy_group_tasks(parts, role, events, subsystem));
+    let (first_forward_time_senders, timelines) = started.unzip();
+    let (port_block_requests, claimed) = mailbox(PORT_BLOCK_CLAIM_QUEUE_CAPACITY);
     let publisher = SessionPublisher {
-        events: packets,
+        data_plane_events: packets,
         cluster: parts.cluster.clone(),
         clock: parts.clock,
-        first_packets,
+        first_forward_time_senders,
         port_block_requests,
-        traces,
-        next_trace_at: Instant::START,
-        was_refused: false,
+        latency_trace_events,
+        next_latency_sample_at: Instant::START,
+        was_last_publish_refused: false,
         paused_until: None,
     };
     subsystem.spawn_actor("session-publish", parts.clock, publisher);
@@ -59,15 +60,19 @@ pub(super) fn start(
 
 /// Starts the tasks of one redundancy group. Returns the sender for reports of first forwarded packets, and the group's
 /// failover timeline.
-fn start_group(
+fn start_redundancy_group_tasks(
     parts: &SharedHandles,
     group: &GroupRole,
-    events: Mailbox<vrrp::Event>,
+    heartbeat_events: Mailbox<vrrp::Event>,
     subsystem: &mut Subsystem,
-) -> (MailboxSender<FirstPacket>, watch::Receiver<Timeline>) {
+) -> (
+    MailboxSender<FirstForwardedPacketTime>,
+    watch::Receiver<FailoverHistory>,
+) {
     let control = &parts.cluster.control;
-    let (first_packet_sender, first_packets) = mailbox(FIRST_PACKET_QUEUE_CAPACITY);
-    let (timeline_sender, timeline) = watch::channel(Timeline::default());
+    let (first_packet_sender, first_forwarded_packet_times) =
+        mailbox(FIRST_PACKET_TIME_QUEUE_CAPACITY);
+    let (timeline_sender, timeline) = watch::channel(FailoverHistory::default());
     let (role_sender, active_epoch) = watch::channel(None);
     let (records, data_plane) = (parts.records.clone(), parts.data_plane.clone());
     let takeover = RoleEventHandler {
@@ -75,26 +80,26 @@ fn start_group(
         group: group.clone(),
         roles: parts.roles.clone(),
         control: control.clone(),
-        events,
+        heartbeat_events,
         data_plane: parts.data_plane.clone(),
-        first_packets,
-        timeline: timeline_sender,
+        first_forwarded_packet_times,
+        failover_timeline: timeline_sender,
         event_log: RoleEventLog::new(records, group.clone(), data_plane),
         active_epoch: role_sender,
     };
     subsystem.spawn_actor("takeover", parts.clock, takeover);
-    let recorder = RoleRecorder {
-        node: parts.process_params.node,
+    let recorder = RoleChangeRecorder {
+        node: parts.data_plane_process_params.node,
         group: group.name.clone(),
         control: control.clone(),
         clock: parts.clock,
         active_epoch: active_epoch.clone(),
-        timeline: timeline.clone(),
+        failover_timeline: timeline.clone(),
         inputs: WatchedInputs::default()
             .with(active_epoch.clone())
             .with(timeline.clone())
-            .with(control.watch()),
-        epoch_retry: None,
+            .with(control.watch_committed_state()),
+        uncommitted_epoch_and_retry_at: None,
         history_retry_at: None,
     };
     subsystem.spawn_actor("role-recorder", parts.clock, recorder);
@@ -105,7 +110,7 @@ fn start_group(
         data_plane: parts.data_plane.clone(),
         inputs: WatchedInputs::default().with(active_epoch.clone()),
         active_epoch,
-        state: LossState::default(),
+        state: SessionLossMonitorState::default(),
     };
     subsystem.spawn_actor("session-loss", parts.clock, loss_monitor);
     (first_packet_sender, timeline)

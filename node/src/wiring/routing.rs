@@ -8,8 +8,8 @@ use super::SharedHandles;
 use crate::configuration::running::RunningConfig;
 use crate::routing::{RoutingActor, RoutingCommand, RoutingContext, RoutingSnapshot};
 
-/// Starts routing, and returns its snapshot and its command queue. The queue holds one command, as a second restart
-/// would add nothing.
+/// Starts the routing actor, and returns the receiver of its snapshots and the sender of its commands. The queue holds
+/// only one command, because a second queued request to restart FRR would be redundant.
 pub(super) fn start(
     parts: &SharedHandles,
     running: watch::Receiver<RunningConfig>,

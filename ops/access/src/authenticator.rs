@@ -113,8 +113,8 @@ pub(crate) fn find_user<'a>(access: &'a Access, name: &str) -> Option<&'a User> 
 pub(crate) fn caller_for_user(user: &User, auth_method: &str) -> Caller {
     let can_write = |it: &[Capability]| it.contains(&Capability::ConfigWrite);
     let writers = || user.roles.iter().filter(|it| can_write(&it.capabilities));
-    let is_confined = writers().all(|role| !role.resources.is_empty());
-    let resources = writers().flat_map(|role| role.resources.iter().cloned());
+    let is_confined = writers().all(|role| !role.writable_config_paths.is_empty());
+    let resources = writers().flat_map(|role| role.writable_config_paths.iter().cloned());
     let capabilities = user.roles.iter().flat_map(|role| &role.capabilities);
     Caller {
         name: format!("{} ({auth_method})", user.name),
@@ -139,7 +139,11 @@ pub(crate) mod tests {
             .map(|line| ["config authority ", line, "\n"].concat());
         let text = include_str!("../../../proto/config/examples/site.conf").to_owned()
             + &lines.collect::<String>();
-        config::check(&text).unwrap().authority().access.clone()
+        config::check(&text)
+            .unwrap()
+            .authority()
+            .user_access
+            .clone()
     }
 
     pub(crate) fn sample_access() -> Access {

@@ -34,7 +34,8 @@ impl BearerAuth<'_> {
         nonce: &[u8; 8],
     ) -> Option<String> {
         let claim = format!("login.{user}.{until_unix_s}.{}", HEXLOWER.encode(nonce));
-        self.sign_claim(&claim).map(|(token, ..)| token)
+        self.sign_claim_into_login_token(&claim)
+            .map(|(token, ..)| token)
     }
 
     /// Authenticates a bearer `secret`, which is an API key or a login token.
@@ -44,12 +45,12 @@ impl BearerAuth<'_> {
             Some((claim, _)) => credential_id(claim, &hash),
             None => api_key_id(self.access.api_keys.iter().find(|key| key.hash.0 == hash)?),
         };
-        self.client_by_id(&id, unix_s)
+        self.client_by_credential_id(&id, unix_s)
     }
 
     /// Looks up the current permissions of a client that has authenticated earlier under `id`. The ID is not a secret
     /// and is not a credential by itself.
-    pub fn client_by_id(&self, id: &str, unix_s: u64) -> Option<AuthenticatedClient> {
+    pub fn client_by_credential_id(&self, id: &str, unix_s: u64) -> Option<AuthenticatedClient> {
         let mut keys = self.access.api_keys.iter();
         let (caller, expires_unix_s) = match keys.find(|key| api_key_id(key) == id) {
             Some(key) => {
@@ -67,14 +68,14 @@ impl BearerAuth<'_> {
 
     fn caller_for_login(&self, id: &str, unix_s: u64) -> Option<(Caller, Option<u64>)> {
         let (claim, _) = id.split_once('/')?;
-        let (token, user, until) = self.sign_claim(claim)?;
+        let (token, user, until) = self.sign_claim_into_login_token(claim)?;
         let is_current = (1..=MAX_LOGIN_TTL_S).contains(&until.saturating_sub(unix_s));
         (credential_id(claim, &hash_key(&token)) == id && is_current)
             .then(|| (caller_for_user(user, "login"), Some(until)))
     }
 
     /// Signs `claim` (the text `login.USER.EXPIRY.NONCE`), and returns the login token, its user and its expiry.
-    fn sign_claim(&self, claim: &str) -> Option<(String, &User, u64)> {
+    fn sign_claim_into_login_token(&self, claim: &str) -> Option<(String, &User, u64)> {
         let ["login", name, until, _nonce] = claim.split('.').collect::<Vec<_>>()[..] else {
             return None;
         };
@@ -129,7 +130,7 @@ mod tests {
             .unwrap();
         assert_eq!(found.caller.name, "ann (login)");
         assert_eq!(
-            bearer_auth(&sample_access()).client_by_id(&found.id, 99),
+            bearer_auth(&sample_access()).client_by_credential_id(&found.id, 99),
             Some(found.clone())
         );
         assert_eq!(
@@ -141,7 +142,7 @@ mod tests {
             hash_password("other", &[7; 16]).unwrap()
         );
         assert_eq!(
-            bearer_auth(&access_from_lines(&[&other])).client_by_id(&found.id, 99),
+            bearer_auth(&access_from_lines(&[&other])).client_by_credential_id(&found.id, 99),
             None
         );
     }

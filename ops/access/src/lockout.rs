@@ -10,7 +10,7 @@ use types::{Instant, Name};
 
 /// The maximum number of (user, source) pairs whose wrong passwords are counted. A new pair then replaces the one that
 /// failed longest ago.
-const MAX_ENTRIES: usize = 4_096;
+const MAX_TRACKED_USER_SOURCE_PAIRS: usize = 4_096;
 
 /// The origin of a login attempt, by which wrong passwords are counted.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
@@ -24,7 +24,7 @@ pub enum LoginSource {
 impl LoginSource {
     /// The source under which failures are counted. IPv6 addresses are reduced to their /64 prefix, because a host can
     /// use any address in it.
-    fn normalized(self) -> Self {
+    fn truncate_ipv6_to_slash_64(self) -> Self {
         match self {
             Self::Account(_) => self,
             Self::Address(address) => Self::Address(match address.to_canonical() {
@@ -66,8 +66,8 @@ impl Lockouts {
         source: LoginSource,
         now: Instant,
     ) -> Option<Duration> {
-        let (count, left) = self.active_failures(access, user, source, now)?;
-        (count >= access.password_policy.max_failures).then_some(left)
+        let (count, left) = self.failure_count_and_expiry(access, user, source, now)?;
+        (count >= access.password_policy.max_failed_logins).then_some(left)
     }
 
     pub(crate) fn record_failure(
@@ -77,9 +77,9 @@ impl Lockouts {
         source: LoginSource,
         now: Instant,
     ) {
-        let earlier = self.active_failures(access, user, source, now);
+        let earlier = self.failure_count_and_expiry(access, user, source, now);
         let key = lockout_key(user, source);
-        if self.0.len() >= MAX_ENTRIES
+        if self.0.len() >= MAX_TRACKED_USER_SOURCE_PAIRS
             && !self.0.contains_key(&key)
             && let Some((oldest, _)) = self.0.iter().min_by_key(|(_, it)| it.last_at)
         {
@@ -94,13 +94,12 @@ impl Lockouts {
         self.0.insert(key, failures);
     }
 
-    /// Resets the count after a correct password.
     pub(crate) fn clear_failures(&mut self, user: &User, source: LoginSource) {
         self.0.remove(&lockout_key(user, source));
     }
 
     /// The number of unexpired password failures of `user` from `source`, and the time until they expire.
-    fn active_failures(
+    fn failure_count_and_expiry(
         &self,
         access: &Access,
         user: &User,
@@ -109,14 +108,14 @@ impl Lockouts {
     ) -> Option<(u16, Duration)> {
         let failures = self.0.get(&lockout_key(user, source))?;
         let age = now.saturating_since(failures.last_at);
-        let left = access.password_policy.unlock_time.saturating_sub(age);
+        let left = access.password_policy.lockout_duration.saturating_sub(age);
         (!left.is_zero() && failures.password_hash == user.password_hash)
             .then_some((failures.count, left))
     }
 }
 
 fn lockout_key(user: &User, source: LoginSource) -> (Name, LoginSource) {
-    (user.name.clone(), source.normalized())
+    (user.name.clone(), source.truncate_ipv6_to_slash_64())
 }
 
 #[cfg(test)]
@@ -177,7 +176,7 @@ mod tests {
         for uid in (0..4_200).flat_map(|uid| [uid, uid]) {
             lockouts.record_failure(&team, ann, LoginSource::Account(uid), time(uid));
         }
-        assert_eq!(lockouts.0.len(), MAX_ENTRIES);
+        assert_eq!(lockouts.0.len(), MAX_TRACKED_USER_SOURCE_PAIRS);
         let is_locked = |uid| {
             let left =
                 lockouts.remaining_lockout(&team, ann, LoginSource::Account(uid), time(4_200));

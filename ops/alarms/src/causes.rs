@@ -2,7 +2,7 @@
 
 /// Each alarm kind with the kinds that can cause it, most likely first. The relation has no cycle.
 #[rustfmt::skip]
-const POSSIBLE_CAUSES: &[(&str, &[&str])] = &[
+const POSSIBLE_CAUSES_BY_ALARM_KIND: &[(&str, &[&str])] = &[
     ("quorum", &["peer", "groups", "storage"]),
     ("configuration", &["unconfirmed-commit"]),
     ("groups", &["storage"]),
@@ -30,16 +30,18 @@ const POSSIBLE_CAUSES: &[(&str, &[&str])] = &[
 ];
 
 /// For each active alarm kind in `kinds`, the index of its root cause in `kinds`; `None` if it is a root cause itself.
-pub fn root_causes(kinds: &[&str]) -> Vec<Option<usize>> {
+pub fn root_cause_indices(kinds: &[&str]) -> Vec<Option<usize>> {
     let cause = |index: &usize| {
         let kind = kinds.get(*index)?;
-        let (_, causes) = POSSIBLE_CAUSES.iter().find(|(it, _)| it == kind)?;
+        let (_, causes) = POSSIBLE_CAUSES_BY_ALARM_KIND
+            .iter()
+            .find(|(it, _)| it == kind)?;
         let position = |cause: &&str| kinds.iter().position(|it| it == cause);
         causes.iter().find_map(position)
     };
     let root = |index| {
         core::iter::successors(cause(&index), cause)
-            .take(POSSIBLE_CAUSES.len())
+            .take(POSSIBLE_CAUSES_BY_ALARM_KIND.len())
             .last()
     };
     (0..kinds.len()).map(root).collect()
@@ -53,24 +55,30 @@ mod tests {
     #[test]
     fn peer_alarm_is_the_root_cause_of_dependent_alarms_only() {
         let kinds = ["quorum", "peer", "replication", "drift", "dnsmasq-down"];
-        assert_eq!(root_causes(&kinds), [Some(1), None, Some(1), Some(1), None]);
+        assert_eq!(
+            root_cause_indices(&kinds),
+            [Some(1), None, Some(1), Some(1), None]
+        );
     }
 
     #[test]
     fn alarm_causes_are_in_the_catalogue_and_have_no_cycle() {
-        fn check_causes(kind: &str, depth: usize) {
+        fn assert_causes_known_and_acyclic(kind: &str, depth: usize) {
             assert_eq!(AlarmDefinition::for_kind(kind).kind, kind);
-            assert!(depth < POSSIBLE_CAUSES.len(), "{kind} is on a cycle");
-            for cause in POSSIBLE_CAUSES
+            assert!(
+                depth < POSSIBLE_CAUSES_BY_ALARM_KIND.len(),
+                "{kind} is on a cycle"
+            );
+            for cause in POSSIBLE_CAUSES_BY_ALARM_KIND
                 .iter()
                 .filter(|it| it.0 == kind)
                 .flat_map(|it| it.1)
             {
-                check_causes(cause, depth + 1);
+                assert_causes_known_and_acyclic(cause, depth + 1);
             }
         }
-        for (kind, _) in POSSIBLE_CAUSES {
-            check_causes(kind, 0);
+        for (kind, _) in POSSIBLE_CAUSES_BY_ALARM_KIND {
+            assert_causes_known_and_acyclic(kind, 0);
         }
     }
 }

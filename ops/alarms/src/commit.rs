@@ -5,10 +5,10 @@
 use crate::journal::{Entry, EntryPayload, EventNote, Topic, single_line};
 use crate::view::Event;
 
-const MESSAGE_PREFIX: &str = "configuration revision ";
+const COMMIT_MESSAGE_PREFIX: &str = "configuration revision ";
 
 fn parse_revision(topic: Topic, message: &str) -> Option<u64> {
-    let rest = message.strip_prefix(MESSAGE_PREFIX);
+    let rest = message.strip_prefix(COMMIT_MESSAGE_PREFIX);
     let rest = rest.filter(|_| topic == Topic::Config)?;
     rest.split(' ').next()?.parse().ok()
 }
@@ -16,7 +16,7 @@ fn parse_revision(topic: Topic, message: &str) -> Option<u64> {
 impl EventNote {
     /// Creates the event for a configuration commit. Its journal entry must have the time of the commit.
     pub fn commit(revision: u64, author: &str) -> Self {
-        let message = format!("{MESSAGE_PREFIX}{revision} by {author} is committed");
+        let message = format!("{COMMIT_MESSAGE_PREFIX}{revision} by {author} is committed");
         Self {
             by: Some(single_line(author)),
             ..Self::new(Topic::Config, &message)
@@ -27,7 +27,7 @@ impl EventNote {
 impl Entry {
     /// Whether this entry records the commit of `revision` at `unix_ms`. The time is compared because a forced quorum
     /// can repeat a revision number.
-    pub fn is_commit(&self, revision: u64, unix_ms: u64) -> bool {
+    pub fn is_config_commit(&self, revision: u64, unix_ms: u64) -> bool {
         let EntryPayload::Noted(note) = &self.fact else {
             return false;
         };
@@ -39,7 +39,7 @@ impl Entry {
 
 impl Event {
     /// The committed configuration revision, if the event is a commit.
-    pub fn revision(&self) -> Option<u64> {
+    pub fn committed_config_revision(&self) -> Option<u64> {
         parse_revision(self.topic, &self.message)
     }
 }

@@ -24,7 +24,7 @@ pub struct FaultCondition {
     pub next_step: Option<String>,
     /// The measured value relative to its thresholds. [`ThresholdLevel::Between`] keeps an active alarm, but raises no
     /// new one.
-    pub reading: ThresholdLevel,
+    pub threshold_level: ThresholdLevel,
 }
 
 /// Evaluates the alarm conditions of one node.
@@ -38,7 +38,7 @@ pub struct AlarmEvaluator {
 impl AlarmEvaluator {
     /// Creates the alarm evaluator of `node`, and restores the alarms that the node reported before a restart.
     pub fn new(node: &str, view: &JournalView, now: Instant) -> Self {
-        let raised = Hysteresis::raised(now);
+        let raised = Hysteresis::already_raised(now);
         let alarms = view.alarms.iter();
         let held = alarms.filter(|(_, it)| it.reporting_nodes.contains(node));
         let held = held.map(|(key, alarm)| (key.clone(), (raised, alarm.message.clone())));
@@ -48,8 +48,8 @@ impl AlarmEvaluator {
         }
     }
 
-    /// Returns the journal entries that raise and clear alarms, given all current `conditions`. Alarms reported by
-    /// another node are released unless it is the `reachable_peer`.
+    /// Returns the journal entries that raise and clear alarms, given all current `conditions`. The entries also
+    /// withdraw the alarm reports of every other node except `reachable_peer`.
     pub fn evaluate(
         &mut self,
         conditions: &[FaultCondition],
@@ -63,12 +63,12 @@ impl AlarmEvaluator {
                 single_line(&condition.message);
         }
         self.alarm_states.retain(|key, (window, _)| {
-            let reading = present.get(key).map(|it| it.reading);
-            let hold_times = AlarmDefinition::for_kind(&key.kind).hold_times();
+            let reading = present.get(key).map(|it| it.threshold_level);
+            let hold_times = AlarmDefinition::for_kind(&key.kind).raise_and_clear_delays();
             window.update(reading.unwrap_or(ThresholdLevel::Low), hold_times, now);
             window.state() != HysteresisState::Normal
         });
-        let is_raised = |window: &Hysteresis| window.raised_for().is_some();
+        let is_raised = |window: &Hysteresis| window.raised_duration().is_some();
         let mut facts = Vec::new();
         for (key, (window, message)) in &self.alarm_states {
             let alarm = view.alarms.get(key);

@@ -183,8 +183,8 @@ impl Topic {
 #[derive(Clone, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
 pub struct VersionVector {
     newest: BTreeMap<Author, u64>,
-    /// The oldest sequence number of a full journal, which would discard earlier entries at once; 0 if the journal is
-    /// not full.
+    /// If the journal is full, the sequence number of its oldest entry; otherwise 0. Older entries need not be sent,
+    /// because the journal would discard them at once.
     floor: u64,
 }
 
@@ -218,7 +218,7 @@ impl Journal {
             unix_ms,
             fact,
         }));
-        self.trim();
+        self.drop_oldest_over_capacity();
     }
 
     /// Merges entries from another journal, and returns whether any was new.
@@ -230,7 +230,7 @@ impl Journal {
             self.entries.dedup_by(|a, b| a.sort_key() == b.sort_key());
         }
         let has_grown = self.entries.len() > before;
-        self.trim();
+        self.drop_oldest_over_capacity();
         has_grown
     }
 
@@ -255,7 +255,7 @@ impl Journal {
         self.entries().filter(is_new).take(limit).cloned().collect()
     }
 
-    fn trim(&mut self) {
+    fn drop_oldest_over_capacity(&mut self) {
         let too_many = self.entries.len().saturating_sub(Self::CAPACITY);
         self.entries.drain(..too_many);
     }

@@ -19,7 +19,7 @@ mod view;
 mod window;
 
 pub use catalog::{AlarmDefinition, CATALOG};
-pub use causes::root_causes;
+pub use causes::root_cause_indices;
 pub use change::{GroupInfo, StateChange, VirtualRouter};
 pub use evaluator::{AlarmEvaluator, FaultCondition};
 pub use journal::{

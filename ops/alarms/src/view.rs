@@ -13,9 +13,9 @@ use crate::journal::{AlarmKey, Entry, EntryPayload, Journal, Topic};
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Alarm {
     /// The sequence number of the journal entry that raised the alarm.
-    pub number: u64,
+    pub raising_entry_sequence: u64,
     /// The node that raised the alarm first.
-    pub raised_by: String,
+    pub raised_by_node: String,
     /// When the alarm was raised, in milliseconds of Unix time.
     pub unix_ms: u64,
     /// The description of the fault when the alarm was raised.
@@ -23,7 +23,7 @@ pub struct Alarm {
     /// The nodes that currently report the alarm; at least one.
     pub reporting_nodes: BTreeSet<String>,
     /// The operator who acknowledged the alarm, and their comment.
-    pub acknowledgement: Option<(String, String)>,
+    pub ack_operator_and_comment: Option<(String, String)>,
 }
 
 /// One event in the cluster's event log.
@@ -34,7 +34,7 @@ pub struct Event {
     /// The node that recorded the event.
     pub node: String,
     /// Identifies the run of the node's process that recorded the event: its start time, in Unix nanoseconds.
-    pub incarnation: u64,
+    pub process_start_unix_ns: u64,
     /// When the event was recorded, in milliseconds of Unix time.
     pub unix_ms: u64,
     /// The event's category.
@@ -50,7 +50,7 @@ pub struct Event {
     /// A one-line description of the event.
     pub message: String,
     /// The event's machine-readable state change, if it has one.
-    pub change: Option<Box<StateChange>>,
+    pub state_change: Option<Box<StateChange>>,
 }
 
 impl Event {
@@ -58,7 +58,7 @@ impl Event {
         Self {
             sequence: entry.sequence,
             node: entry.author.node.clone(),
-            incarnation: entry.author.life,
+            process_start_unix_ns: entry.author.life,
             unix_ms: entry.unix_ms,
             topic,
             alarm: None,
@@ -66,7 +66,7 @@ impl Event {
             severity,
             operator: None,
             message: message.to_owned(),
-            change: None,
+            state_change: None,
         }
     }
 }
@@ -108,7 +108,10 @@ impl JournalView {
             |topic, severity, message: &str| Event::from_entry(entry, topic, severity, message);
         let severity = |key: &AlarmKey| AlarmDefinition::for_kind(&key.kind).severity;
         let of_alarm = |change, key: &AlarmKey, alarm: &Alarm, message: &str| Event {
-            alarm_node_and_number: Some((alarm.raised_by.clone(), alarm.number)),
+            alarm_node_and_number: Some((
+                alarm.raised_by_node.clone(),
+                alarm.raising_entry_sequence,
+            )),
             alarm: Some((change, key.clone())),
             ..event(Topic::Alarm, severity(key), message)
         };
@@ -118,18 +121,18 @@ impl JournalView {
                 ..event(it.topic, it.severity, &it.message)
             }),
             EntryPayload::Changed(it, change) => Some(Event {
-                change: Some(Box::new(change.clone())),
+                state_change: Some(Box::new(change.clone())),
                 ..event(it.topic, it.severity, &it.message)
             }),
             EntryPayload::Holds { key, message } => {
                 let is_new = !self.alarms.contains_key(key);
                 let alarm = self.alarms.entry(key.clone()).or_insert_with(|| Alarm {
-                    number: entry.sequence,
-                    raised_by: node.clone(),
+                    raising_entry_sequence: entry.sequence,
+                    raised_by_node: node.clone(),
                     unix_ms: entry.unix_ms,
                     message: message.clone(),
                     reporting_nodes: BTreeSet::new(),
-                    acknowledgement: None,
+                    ack_operator_and_comment: None,
                 });
                 alarm.reporting_nodes.insert(node.clone());
                 is_new.then(|| of_alarm("add", key, alarm, message))
@@ -148,7 +151,7 @@ impl JournalView {
             }
             EntryPayload::Acknowledged { key, by, comment } => {
                 let alarm = self.alarms.get_mut(key)?;
-                alarm.acknowledgement = Some((by.clone(), comment.clone()));
+                alarm.ack_operator_and_comment = Some((by.clone(), comment.clone()));
                 Some(Event {
                     operator: Some(by.clone()),
                     ..of_alarm("acknowledge", key, alarm, &alarm.message)

@@ -75,7 +75,7 @@ pub struct Hysteresis {
 
 impl Hysteresis {
     /// Creates the state of an alarm that is already raised.
-    pub const fn raised(now: Instant) -> Self {
+    pub const fn already_raised(now: Instant) -> Self {
         Self {
             raised_at: Some(now),
             running_window: None,
@@ -84,10 +84,10 @@ impl Hysteresis {
     }
 
     /// Updates the state with a measured percentage.
-    pub fn measure(&mut self, percent: f64, limits: Thresholds, now: Instant) {
+    pub fn update_from_percent(&mut self, percent: f64, limits: Thresholds, now: Instant) {
         let reading =
             ThresholdLevel::from_percent(percent, limits.trigger_percent, limits.clear_percent);
-        self.update(reading, (limits.trigger_window, limits.clear_window), now);
+        self.update(reading, (limits.trigger_after, limits.clear_after), now);
     }
 
     /// Updates the state with a reading, given the current lengths of the trigger and clear windows.
@@ -122,13 +122,13 @@ impl Hysteresis {
     }
 
     /// How long the alarm had been raised at the last reading; `None` if it is not raised.
-    pub fn raised_for(&self) -> Option<Duration> {
+    pub fn raised_duration(&self) -> Option<Duration> {
         self.raised_at
             .map(|at| self.last_reading_at.saturating_since(at))
     }
 
     /// When the running trigger or clear window ends, if the readings do not change.
-    pub fn window_ends_at(&self) -> Option<Instant> {
+    pub fn next_state_change_at(&self) -> Option<Instant> {
         self.running_window
             .map(|(run, window)| self.last_reading_at + window.saturating_sub(run))
     }
@@ -140,9 +140,9 @@ mod tests {
 
     const THRESHOLDS: Thresholds = Thresholds {
         trigger_percent: 85,
-        trigger_window: Duration::from_mins(3),
+        trigger_after: Duration::from_mins(3),
         clear_percent: 70,
-        clear_window: Duration::from_mins(3),
+        clear_after: Duration::from_mins(3),
     };
 
     /// Feeds `percent` at each of the `seconds`, and returns the state and the seconds left in the window.
@@ -152,7 +152,7 @@ mod tests {
         seconds: core::ops::RangeInclusive<u64>,
     ) -> (HysteresisState, Option<u64>) {
         for second in seconds {
-            window.measure(
+            window.update_from_percent(
                 percent,
                 THRESHOLDS,
                 Instant::START + Duration::from_secs(second),
@@ -161,7 +161,7 @@ mod tests {
         (
             window.state(),
             window
-                .window_ends_at()
+                .next_state_change_at()
                 .map(|at| (at - window.last_reading_at).as_secs()),
         )
     }
@@ -193,7 +193,7 @@ mod tests {
             feed_readings(window, 70.0, 1_000..=1_179),
             (HysteresisState::PendingClear, Some(1))
         );
-        assert_eq!(window.raised_for(), Some(Duration::from_secs(799)));
+        assert_eq!(window.raised_duration(), Some(Duration::from_secs(799)));
         assert_eq!(
             feed_readings(window, 70.0, 1_180..=1_180),
             (HysteresisState::Normal, None)

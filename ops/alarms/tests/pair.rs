@@ -108,7 +108,7 @@ fn shelf_matches_alarms_by_all_or_any_of_its_criteria() {
             ..test_alarm_key()
         };
         AlarmShelves::new(
-            &valid.authority().alarm_shelves,
+            &valid.authority().alarm_suppression_rules,
             valid.routers().first().unwrap(),
         )
         .shelving_reason(&key, "ha0 is down")
@@ -227,7 +227,7 @@ impl TestPair {
                     key: test_alarm_key(),
                     message: "down".into(),
                     next_step: None,
-                    reading: ThresholdLevel::High,
+                    threshold_level: ThresholdLevel::High,
                 };
                 let conditions = Vec::from_iter(detects_fault.then_some(condition));
                 let received = (!self.is_partitioned).then_some(other);

@@ -61,7 +61,6 @@ fn to_json_lines<'a>(entries: impl Iterator<Item = &'a Entry>) -> io::Result<Vec
     Ok(text)
 }
 
-/// Atomically replaces the file at `path` with `bytes`, and creates its directory if needed.
 pub(crate) fn replace_file(path: &Path, bytes: &[u8]) -> io::Result<()> {
     path.parent().map_or(Ok(()), std::fs::create_dir_all)?;
     Ok(files::replace(path, bytes, ReadAccess::Owner)?)

@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use metrics::{Frame, Point, SeriesId, cell_size_bytes};
-use types::retention::{MAX_SERIES, Tier};
+use types::retention::{MAX_METRIC_SERIES, Tier};
 
 use tiles::TiledLayout;
 
@@ -33,15 +33,13 @@ pub(crate) struct Segment {
     pub(crate) ids: Arc<[SeriesId]>,
     /// The time range of each frame in seconds of Unix time, ascending.
     pub(crate) frame_times: Vec<Range<u64>>,
-    /// The layout of the file, if it is in the tiled `TMS2` format.
     tiled_layout: Option<TiledLayout>,
-    conversion: ConversionState,
+    conversion: TileConversionState,
 }
 
 /// The progress of converting a segment file to the tiled `TMS2` format.
 #[derive(Clone, Copy, Debug)]
-enum ConversionState {
-    /// The series from this index on have not been converted yet.
+enum TileConversionState {
     NextSeries(usize),
     /// The conversion failed, for example for lack of disk space, and is not retried until the next start.
     Failed,
@@ -50,7 +48,7 @@ enum ConversionState {
 impl Segment {
     /// The maximum number of series in a segment. It exceeds the limit per sample because series change during a
     /// roll-up interval.
-    pub(crate) const MAX_SERIES_COUNT: usize = 4 * MAX_SERIES;
+    pub(crate) const MAX_SERIES_COUNT: usize = 4 * MAX_METRIC_SERIES;
 
     fn new(path: PathBuf, tier: Tier, ids: Arc<[SeriesId]>) -> Self {
         Self {
@@ -59,7 +57,7 @@ impl Segment {
             ids,
             frame_times: Vec::new(),
             tiled_layout: None,
-            conversion: ConversionState::NextSeries(0),
+            conversion: TileConversionState::NextSeries(0),
         }
     }
 
@@ -99,10 +97,10 @@ impl Segment {
         if magic == TILED_MAGIC {
             segment.tiled_layout = Some(TiledLayout::from_file(&segment, &file, length)?);
         }
-        while segment.has_frame(segment.frame_times.len(), length) {
+        while segment.frame_fits_in_file(segment.frame_times.len(), length) {
             let index = segment.frame_times.len();
             let mut head = [0; FRAME_HEADER_LEN];
-            file.read_exact_at(&mut head, segment.header_offset(index))?;
+            file.read_exact_at(&mut head, segment.frame_header_offset(index))?;
             let [start @ .., a, b, c, d, _, _, _, _] = head;
             let start = u64::from_le_bytes(start);
             let time = start..start.saturating_add(u32::from_le_bytes([a, b, c, d]).into());
@@ -124,34 +122,33 @@ impl Segment {
         let file = File::options().write(true).open(&self.path)?;
         let bytes = [frame_header(frame).as_slice(), &frame.cells].concat();
         file.write_all_at(&bytes, self.size_bytes())?;
-        self.frame_times.push(frame.start..frame.end());
+        self.frame_times.push(frame.start..frame.end_unix_s());
         Ok(())
     }
 
     /// Whether frames can be appended: the file is in the `TMS1` format and its conversion has not started.
     pub(crate) const fn is_appendable(&self) -> bool {
-        self.tiled_layout.is_none() && matches!(self.conversion, ConversionState::NextSeries(0))
+        self.tiled_layout.is_none() && matches!(self.conversion, TileConversionState::NextSeries(0))
     }
 
     /// Runs one step of converting a complete file to the tiled format. Returns whether there was work to do.
     pub(crate) fn step_tile_conversion(&mut self) -> bool {
-        let (None, ConversionState::NextSeries(first)) = (self.tiled_layout, self.conversion)
+        let (None, TileConversionState::NextSeries(first)) = (self.tiled_layout, self.conversion)
         else {
             return false;
         };
         let tiles = TiledLayout::new(self, self.frame_times.len());
-        match tiles.convert_batch(self, first) {
-            Ok(Some(next)) => self.conversion = ConversionState::NextSeries(next),
+        match tiles.convert_next_series_batch(self, first) {
+            Ok(Some(next)) => self.conversion = TileConversionState::NextSeries(next),
             Ok(None) => self.tiled_layout = Some(tiles),
             Err(_) => {
-                self.conversion = ConversionState::Failed;
+                self.conversion = TileConversionState::Failed;
                 let _retried_at_startup = std::fs::remove_file(self.temporary_path());
             }
         }
         true
     }
 
-    /// The temporary path at which the tiled file is built.
     fn temporary_path(&self) -> PathBuf {
         self.path.with_extension("new")
     }
@@ -228,7 +225,7 @@ impl Segment {
             cells: vec![0; self.ids.len() * cell_size_bytes(self.tier)],
         };
         let mut written = [0; FRAME_HEADER_LEN];
-        file.read_exact_at(&mut written, self.header_offset(index))?;
+        file.read_exact_at(&mut written, self.frame_header_offset(index))?;
         let cells_at = self.frame_offset(index) + to_u64(FRAME_HEADER_LEN);
         match self.tiled_layout {
             Some(tiles) => tiles.read_frame(file, index, &mut frame.cells)?,
@@ -239,17 +236,17 @@ impl Segment {
             .ok_or_else(|| io::ErrorKind::InvalidData.into())
     }
 
-    fn has_frame(&self, index: usize, length: u64) -> bool {
+    fn frame_fits_in_file(&self, index: usize, length: u64) -> bool {
         self.tiled_layout.map_or_else(
             || self.frame_offset(index + 1) <= length,
             |tiles| index < tiles.frame_count,
         )
     }
 
-    fn header_offset(&self, index: usize) -> u64 {
+    fn frame_header_offset(&self, index: usize) -> u64 {
         self.tiled_layout.map_or_else(
             || self.frame_offset(index),
-            |tiles| tiles.header_offset(index),
+            |tiles| tiles.frame_header_offset(index),
         )
     }
 

@@ -10,7 +10,7 @@ use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use metrics::{Frame, History, RollUp, Series, SeriesId};
+use metrics::{Frame, FrameAggregator, History, Series, SeriesId};
 use serde::{Deserialize, Serialize};
 use types::retention::{Retention, Tier};
 
@@ -47,7 +47,7 @@ pub struct FrameBatch {
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct TierUsage {
     /// The number of series in the tier's newest frame.
-    pub series: usize,
+    pub series_count: usize,
     /// The tier's size on disk, in bytes.
     pub bytes: u64,
     /// The start of the tier's oldest frame, in seconds of Unix time.
@@ -70,8 +70,10 @@ impl HistoryStore {
         }
     }
 
-    /// Stores `sample`, whose series must be among `series`, and rolls up the coarser frames that it completes.
-    /// `retention_tier_of` gives the coarsest tier of each series. Fails if the sample is older than the last one.
+    /// Stores `sample`, whose series must be among `series`, and aggregates the frames of the coarser tiers whose
+    /// intervals it completes. `tier_of` gives the coarsest tier in which each series is kept.
+    ///
+    /// Fails if the sample is older than the last one.
     pub fn record<'a>(
         &mut self,
         sample: &Frame,
@@ -87,10 +89,10 @@ impl HistoryStore {
         self.append(sample, tiers)?;
         for (finer, coarser) in tiers.iter().zip(tiers.iter().skip(1)) {
             while let Some(time) = self
-                .next_roll_up(finer.tier, *coarser)
-                .filter(|it| it.end <= sample.end())
+                .next_roll_up_interval(finer.tier, *coarser)
+                .filter(|it| it.end <= sample.end_unix_s())
             {
-                let mut roll_up = RollUp::default();
+                let mut roll_up = FrameAggregator::default();
                 self.segments_of(finer.tier)
                     .frames(time.clone())
                     .for_each(|frame| roll_up.add(&frame));
@@ -109,12 +111,12 @@ impl HistoryStore {
 
     /// Deletes expired segments, and tiers that are not in `tiers`. Call it with each sample: it also advances the long
     /// tier's conversion to the tiled format.
-    pub fn expire(&mut self, now: u64, tiers: &[Retention]) {
+    pub fn delete_expired_segments(&mut self, now: u64, tiers: &[Retention]) {
         let [.., long] = &mut self.tier_segments;
-        long.convert_step();
+        long.step_tile_conversion();
         let mut has_deleted = false;
         for (tier, stored) in Tier::ALL.into_iter().zip(&mut self.tier_segments) {
-            has_deleted |= stored.delete_until(expiry_cutoff_unix_s(tier, tiers, now));
+            has_deleted |= stored.delete_segments_ended_by(expiry_cutoff_unix_s(tier, tiers, now));
         }
         if has_deleted {
             let segments = self.tier_segments.iter().flat_map(|it| &it.segments);
@@ -147,7 +149,7 @@ impl HistoryStore {
     pub fn usage(&self, tier: Tier) -> TierUsage {
         let of = self.segments_of(tier);
         TierUsage {
-            series: of.segments.last().map_or(0, |newest| newest.ids.len()),
+            series_count: of.segments.last().map_or(0, |newest| newest.ids.len()),
             bytes: of.segments.iter().map(Segment::size_bytes).sum(),
             oldest_unix_s: of.frame_times().next().map(|time| time.start),
         }
@@ -164,7 +166,11 @@ impl HistoryStore {
     }
 
     /// Collects the frames that a replica lacks, oldest first, up to about `max_bytes`.
-    pub fn export_batch(&self, wanted: ReplicaPosition, max_bytes: usize) -> FrameBatch {
+    pub fn frames_missing_from_replica(
+        &self,
+        wanted: ReplicaPosition,
+        max_bytes: usize,
+    ) -> FrameBatch {
         let (mut batch, mut bytes) = (FrameBatch::default(), 0);
         let tiers = self.tier_segments.iter().zip(wanted.after);
         let lacking = tiers.flat_map(|(stored, after)| stored.frames(after..u64::MAX));
@@ -198,7 +204,7 @@ impl HistoryStore {
 
     /// The earliest time interval that the `finer` tier has data for and that is not yet rolled up into the `coarser`
     /// tier.
-    fn next_roll_up(&self, finer: Tier, coarser: Retention) -> Option<Range<u64>> {
+    fn next_roll_up_interval(&self, finer: Tier, coarser: Retention) -> Option<Range<u64>> {
         let done = self.segments_of(coarser.tier).end_time();
         let step = coarser.interval.as_secs().max(1);
         let times = self.segments_of(finer).frame_times().rev();
@@ -247,5 +253,5 @@ impl HistoryStore {
 /// The time up to which the data of `tier` has expired; `u64::MAX` if the tier is not kept.
 fn expiry_cutoff_unix_s(tier: Tier, tiers: &[Retention], now: u64) -> u64 {
     let kept = tiers.iter().find(|kept| kept.tier == tier);
-    kept.map_or(u64::MAX, |it| now.saturating_sub(it.duration.as_secs()))
+    kept.map_or(u64::MAX, |it| now.saturating_sub(it.keep_for.as_secs()))
 }

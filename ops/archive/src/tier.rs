@@ -70,7 +70,7 @@ impl TierSegments {
         if let Some(newest) = self.segments.last_mut() {
             let first = newest.frame_times.first();
             let age = first.map_or(0, |it| frame.start - it.start);
-            let is_young = age < retention.duration.as_secs() / SEGMENTS_PER_TIER;
+            let is_young = age < retention.keep_for.as_secs() / SEGMENTS_PER_TIER;
             if is_young && newest.is_appendable() && newest.ids == frame.ids {
                 match newest.append(frame) {
                     // The file was deleted externally, so continue in a new segment.
@@ -89,7 +89,7 @@ impl TierSegments {
     }
 
     /// Deletes the segments that end at or before `time`. Returns whether any was deleted.
-    pub(crate) fn delete_until(&mut self, time: u64) -> bool {
+    pub(crate) fn delete_segments_ended_by(&mut self, time: u64) -> bool {
         let before = self.segments.len();
         let is_old = |it: &Segment| it.frame_times.last().is_none_or(|last| last.end <= time);
         self.segments
@@ -98,7 +98,7 @@ impl TierSegments {
     }
 
     /// Runs one step of converting the complete segments to the tiled format.
-    pub(crate) fn convert_step(&mut self) {
+    pub(crate) fn step_tile_conversion(&mut self) {
         let mut complete = self.segments.iter_mut().rev().skip(1);
         let _had_work = complete.any(Segment::step_tile_conversion);
     }

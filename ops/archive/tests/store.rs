@@ -20,7 +20,7 @@ fn test_tiers() -> [Retention; 3] {
     let tier = |tier, interval, duration| Retention {
         tier,
         interval: Duration::from_secs(interval),
-        duration: Duration::from_secs(duration),
+        keep_for: Duration::from_secs(duration),
     };
     [
         tier(Tier::Short, 1, 128),
@@ -62,7 +62,7 @@ fn record_sample(store: &mut HistoryStore, now: u64, value: u16) {
             tier_of,
         )
         .unwrap();
-    store.expire(now, &test_tiers());
+    store.delete_expired_segments(now, &test_tiers());
 }
 
 fn filled_store(directory: &Path, seconds: Range<u64>) -> HistoryStore {
@@ -73,7 +73,8 @@ fn filled_store(directory: &Path, seconds: Range<u64>) -> HistoryStore {
 
 fn replicate(from: &HistoryStore, to: &mut HistoryStore, now: u64) {
     loop {
-        let shipment = from.export_batch(to.replica_position(now, &test_tiers()), 500);
+        let shipment =
+            from.frames_missing_from_replica(to.replica_position(now, &test_tiers()), 500);
         to.receive(&shipment, &test_tiers()).unwrap();
         if !shipment.is_partial {
             return;
@@ -109,12 +110,12 @@ proptest! {
                 let of = |pick: fn(f64, f64) -> f64| samples.iter().copied().reduce(pick);
                 let it = point.bucket;
                 let expected = [of(f64::min), of(f64::max), of(|a, b| a + b), of(|_, b| b)];
-                prop_assert_eq!([it.min, it.max, it.sum, it.last].map(Some), expected);
+                prop_assert_eq!([it.min, it.max, it.sum, it.latest_value].map(Some), expected);
                 prop_assert_eq!(usize::try_from(it.count), Ok(samples.len()));
             }
         }
         let all = store.history(&named_series("kept"), ALL_TIME, Tier::Long);
-        prop_assert_eq!(usize::try_from(all.merged().unwrap().count), Ok(model.len()), "each sample once");
+        prop_assert_eq!(usize::try_from(all.merged_bucket().unwrap().count), Ok(model.len()), "each sample once");
         replicate(&store, &mut replica, now);
         prop_assert_eq!(HistoryStore::open(&other).history(&named_series("kept"), ALL_TIME, Tier::Long), all);
     }
@@ -132,7 +133,7 @@ fn node_downtime_leaves_a_gap_instead_of_zeros() {
     let gap = START_TIME + 10..START_TIME + 30;
     assert_eq!(history.gaps(START_TIME..START_TIME + 40, 0), [gap]);
     assert_eq!(
-        history.merged().map(|it| (it.min, it.count)),
+        history.merged_bucket().map(|it| (it.min, it.count)),
         Some((1.0, 20))
     );
 }
@@ -182,7 +183,7 @@ fn expiry_bounds_disk_usage_and_removes_ended_series() {
     assert!((128..=132).contains(&points), "{points}");
     assert_eq!(store.series().count(), 1);
 
-    store.expire(START_TIME + 300, &test_tiers()[..1]);
+    store.delete_expired_segments(START_TIME + 300, &test_tiers()[..1]);
     assert_eq!(store.usage(Tier::Long).bytes, 0, "a tier that is disabled");
 }
 
@@ -250,7 +251,7 @@ fn conversion_to_the_tiled_format_preserves_all_points() {
                 |_| Tier::Long,
             )
             .unwrap();
-        store.expire(now, &test_tiers());
+        store.delete_expired_segments(now, &test_tiers());
     }
     let first = directory.path().join(format!("long/{START_TIME:012}.seg"));
     assert!(std::fs::read(&first).unwrap().starts_with(b"TMS2"));

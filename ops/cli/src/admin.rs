@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use config::edit::{Edit, Path};
-use config::schema::access::{CAPABILITY, PASSWORD_HASH, RESOURCE};
+use config::schema::access::{CAPABILITY, PASSWORD_HASH, WRITABLE_CONFIG_SUBTREE};
 use config::schema::node::MIRROR;
 use config::valid::Router;
 use config::{Candidate, quote};
@@ -71,8 +71,10 @@ async fn create_admin(args: &AdminArgs) -> Result<CliOutput, Failure> {
     let unreadable =
         || Failure::command("cannot read the node's configuration: use the same build as the node");
     let candidate = config::parse(&base.text).map_err(|_| unreadable())?;
-    let valid =
-        config::load(&config::secrets::fill_placeholders(&base.text)).map_err(|_| unreadable())?;
+    let valid = config::load_committed(&config::secrets::replace_masks_with_dummy_secrets(
+        &base.text,
+    ))
+    .map_err(|_| unreadable())?;
     let router = valid.router(&base.router).ok_or_else(unreadable)?;
     let mut plan = AdminSetup {
         candidate,
@@ -80,12 +82,12 @@ async fn create_admin(args: &AdminArgs) -> Result<CliOutput, Failure> {
         addresses: Vec::new(),
     };
     if let Some(interface) = &args.interface {
-        plan.serve_on_interface(router, interface)?;
+        plan.allow_web_access_on_interface(router, interface)?;
     }
     plan.set_api_addresses(router, &args.address)?;
     plan.add_role()?;
     let password = plan.add_user(args)?;
-    let urls = plan.urls(router.api.port);
+    let urls = plan.web_page_urls(router.api.port);
     let request = CommitConfigRequest {
         base: Some(base.revision),
         edits: plan.edits,
@@ -124,9 +126,14 @@ struct AdminSetup {
 }
 
 impl AdminSetup {
-    fn serve_on_interface(&mut self, router: &Router, name: &str) -> Result<(), Failure> {
+    fn allow_web_access_on_interface(
+        &mut self,
+        router: &Router,
+        name: &str,
+    ) -> Result<(), Failure> {
         for node in &router.nodes {
-            let at = authority_path(&format!("router {} node {}", router.name, node.name))?;
+            let at =
+                config_path_below_authority(&format!("router {} node {}", router.name, node.name))?;
             if !self.candidate.values(&at, &MIRROR).is_empty() {
                 continue;
             }
@@ -179,12 +186,15 @@ impl AdminSetup {
 
     /// Adds the administrator role. Fails if it exists with restricted rights, because other users may have it.
     fn add_role(&mut self) -> Result<(), Failure> {
-        let role = authority_path(&format!("access-management role {ADMIN_ROLE}"))?;
+        let role = config_path_below_authority(&format!("access-management role {ADMIN_ROLE}"))?;
         let granted = self.candidate.values(&role, &CAPABILITY);
         let is_granted = |needed: &&str| granted.iter().any(|it| it == needed);
         let is_full = ADMIN_CAPABILITIES.iter().all(is_granted)
-            && self.candidate.keys(&role, &RESOURCE).is_empty();
-        if self.candidate.has(&role) && !is_full {
+            && self
+                .candidate
+                .list_entry_keys(&role, &WRITABLE_CONFIG_SUBTREE)
+                .is_empty();
+        if self.candidate.has_block_at(&role) && !is_full {
             return Err(Failure::command(format!(
                 "role {ADMIN_ROLE} exists with restricted rights: rename it, or add the user in the shell"
             )));
@@ -196,7 +206,8 @@ impl AdminSetup {
 
     /// Adds the administrator user, and returns the password if one was generated.
     fn add_user(&mut self, args: &AdminArgs) -> Result<Option<String>, Failure> {
-        let user = authority_path(&format!("access-management user {}", quote(&args.name)))?;
+        let user =
+            config_path_below_authority(&format!("access-management user {}", quote(&args.name)))?;
         self.edits.push(format!("{user} role {ADMIN_ROLE}"));
         let password: String = if args.ask_password {
             password::prompt_new_password(&self.candidate, crate::shell::ask_password)?
@@ -215,7 +226,7 @@ impl AdminSetup {
     }
 
     /// The URLs of the web page. Loopback addresses are omitted if there are others.
-    fn urls(&self, port: u16) -> Vec<String> {
+    fn web_page_urls(&self, port: u16) -> Vec<String> {
         let is_local = self.addresses.iter().all(IpAddr::is_loopback);
         let mut urls = Vec::new();
         for &ip in &self.addresses {
@@ -230,7 +241,7 @@ impl AdminSetup {
 }
 
 /// Parses a configuration path below `authority`.
-fn authority_path(words: &str) -> Result<Path, Failure> {
+fn config_path_below_authority(words: &str) -> Result<Path, Failure> {
     let edit = Edit::read(&format!("authority {words}")).map_err(Failure::command)?;
     Ok(edit.path().clone())
 }

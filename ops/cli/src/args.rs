@@ -30,16 +30,16 @@ pub use diagnostics::{
     BundleArgs, CaptureArgs, ClearArpArgs, DiagnosticCommand, PingArgs, SaveCommand,
     ServicePingArgs, TracerouteArgs,
 };
-pub(crate) use diagnostics::{EchoArgs, PathArgs};
+pub(crate) use diagnostics::{EchoArgs, SourceAndEgressArgs};
 pub use flows::{DeleteCommand, DeleteSessionsArgs, TraceArgs};
-pub use ha::{ExplainArgs, FailureKind, HaArgs, HaView, WhatIf};
+pub use ha::{ExplainArgs, FailureKind, HaArgs, HaView, WhatIfKeyword};
 pub use members::{
-    ClusterCommand, HaLinkArg, InitArgs, JoinArgs, MachineArgs, MemberKindArg, MembersOptions,
-    RemoveArgs, ReplaceArgs, RevokeArgs, TokenArgs, Ttl, UpgradeCommand,
+    ClusterCommand, HaLinkArg, InitArgs, JoinArgs, MemberAddressAndDirArgs, MemberKindArg,
+    MembersOptions, RemoveArgs, ReplaceArgs, RevokeArgs, TokenArgs, Ttl, UpgradeCommand,
 };
 pub use monitoring::{AlarmsArgs, AlarmsRequest, EventsArgs, MetricsView, StatsArgs, StatsRequest};
 pub use request::{
-    CandidateArgs, ClusterRequest, ForceQuorumArgs, HaRequest, MaintenanceArgs, RequestCommand,
+    ClusterRequest, DropCandidateArgs, ForceQuorumArgs, HaRequest, MaintenanceArgs, RequestCommand,
     RequestOptions, SwitchoverArgs,
 };
 pub(crate) use request::{DrillArgs, DrillKind};
@@ -49,7 +49,7 @@ pub use routing::{
 };
 pub use rows::RowLimit;
 pub use since::Since;
-pub use system::{Detail, DeviceInterfaceArgs, SystemArgs};
+pub use system::{DetailKeyword, DeviceInterfaceArgs, SystemArgs};
 pub(crate) use system::{SystemView, UtilizationView};
 
 /// The default path of a node's API socket, which node.toml can override.
@@ -60,7 +60,7 @@ pub(crate) const DEFAULT_SOCKET: &str = "/var/lib/tandem/tandem.sock";
 pub struct VrrpArgs {
     /// Show details for each virtual router.
     #[arg(value_enum)]
-    pub detail: Option<Detail>,
+    pub detail: Option<DetailKeyword>,
     /// Options common to all `show` commands.
     #[command(flatten)]
     pub options: ShowOptions,

@@ -25,19 +25,19 @@ use crate::failure::Failure;
 const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Timeout for API calls other than queries, which may need several rounds of consensus.
-const CONSENSUS_TIMEOUT: Duration = Duration::from_secs(30);
+const NON_QUERY_CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Maximum size of a reply. Enough for a list of 100,000 sessions, with a margin.
 const MAX_REPLY_BYTES: usize = 128 << 20;
 
-/// Credentials set by `log_in`, for the whole process. They override those in the environment.
+/// Credentials set by `set_login_credentials`, for the whole process. They override those in the environment.
 static LOGIN_CREDENTIALS: OnceLock<Credentials> = OnceLock::new();
 
 /// A gRPC channel that adds the credentials and the target node to the metadata of every call.
 type Channel = InterceptedService<tonic::transport::Channel, CallMetadata>;
 
 /// Makes all later calls authenticate as `user`.
-pub(crate) fn log_in(user: String, password: String) {
+pub(crate) fn set_login_credentials(user: String, password: String) {
     let _first = LOGIN_CREDENTIALS.set(Credentials::Password(user, password));
 }
 
@@ -79,7 +79,7 @@ impl<'a> Client<'a> {
         let channel = channel.map_err(|error| Failure::connection_lost(socket, &error))?;
         let metadata = CallMetadata {
             credentials: current_credentials(),
-            node: node.map(str::to_owned),
+            target_node: node.map(str::to_owned),
         };
         let channel = Channel::new(channel, metadata);
         Ok(Self { socket, channel })
@@ -94,7 +94,7 @@ impl<'a> Client<'a> {
         let timeout = if is_query {
             QUERY_TIMEOUT
         } else {
-            CONSENSUS_TIMEOUT
+            NON_QUERY_CALL_TIMEOUT
         };
         let pending = Box::pin(self.send_encoded(C::SPEC.path, request.encode_to_vec()));
         let reply = with_timeout(self.socket, timeout, pending).await?;

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::ExitCode;
 
-use config::secrets::fill_placeholders;
+use config::secrets::replace_masks_with_dummy_secrets;
 use config::{Problem, Problems};
 use proto::ops::{
     CommitConfigReply, CommitConfigRequest, CompareConfigReply, CompareConfigRequest,
@@ -14,13 +14,13 @@ use types::{ClusterVersion, MAX_CONFIGURATION_BYTES};
 
 use crate::args::{CommitArgs, CommitOptions, ConfigureCommand, RequestOptions};
 use crate::client::Client;
-use crate::failure::{EXIT_FAILED, EXIT_STALE, Failure};
+use crate::failure::{EXIT_FAILED, EXIT_STALE_BASE_REVISION, Failure};
 use crate::regular_file::read_configuration;
 use crate::render::saturating_millis;
 use crate::show::{CliOutput, CommandResult, print_result};
 use crate::stopwatch::with_progress;
 use crate::validate;
-use crate::view::{View, ViewOptions, access_changes};
+use crate::view::{View, ViewOptions, format_access_changes};
 
 /// Runs `tandem configure …`, prints the result and returns the exit status.
 pub async fn run_configure(command: ConfigureCommand) -> ExitCode {
@@ -40,7 +40,7 @@ pub async fn configure(command: &ConfigureCommand) -> Result<CommandResult, Fail
             let stale_hint = "Check `tandem show config history` for the new rollback number";
             let mut done = commit_output(&reply, "the rollback", how, stale_hint)?;
             if !options.json {
-                done.output.err += &additional_commit_warnings(&reply, &[]);
+                done.output.err += &format_unseen_commit_warnings(&reply, &[]);
             }
             return Ok(done);
         }
@@ -55,7 +55,7 @@ pub async fn configure(command: &ConfigureCommand) -> Result<CommandResult, Fail
             let (old, new) = (*old, *new);
             let request = CompareConfigRequest { old, new };
             let reply = client.await?.call(request).await?;
-            let access = Box::pin(access_difference(&reply, options)).await;
+            let access = Box::pin(access_changes_between_revisions(&reply, options)).await;
             let page = CliOutput::from_reply(&reply, options.json)?;
             append_access_changes(page, access, options.json)?
         }
@@ -65,7 +65,7 @@ pub async fn configure(command: &ConfigureCommand) -> Result<CommandResult, Fail
 }
 
 /// The changes in network access between the two revisions of `compared`, from a preview of the newer one.
-async fn access_difference(
+async fn access_changes_between_revisions(
     compared: &CompareConfigReply,
     options: &RequestOptions,
 ) -> Result<Vec<String>, Failure> {
@@ -81,18 +81,18 @@ async fn access_difference(
     if newest.revision == compared.new {
         request.text = Some(newest.text);
     } else {
-        let edit = |line: &str| fill_placeholders(line).trim_end().to_owned();
+        let edit = |line: &str| replace_masks_with_dummy_secrets(line).trim_end().to_owned();
         request.edits = compared.changes.iter().map(|it| edit(&it.line)).collect();
     }
-    preview_access(request, options).await
+    preview_access_changes(request, options).await
 }
 
 /// Queries the node for the access that a candidate configuration would grant and revoke.
-pub(crate) async fn preview_access(
+pub(crate) async fn preview_access_changes(
     mut request: PreviewConfigRequest,
     options: &RequestOptions,
 ) -> Result<Vec<String>, Failure> {
-    let to_store = |it| config::text_for_cluster_version(it, ClusterVersion::NEWEST);
+    let to_store = |it| config::text_for_cluster_version(it, ClusterVersion::NEWEST_SUPPORTED);
     request.text = request.text.map(to_store);
     let client = Client::from_options(options).await?;
     let reply = client.call(request).await?;
@@ -116,14 +116,17 @@ pub(crate) fn append_access_changes(
             object.insert("access".to_owned(), access.into());
             page.out = serde_json::to_string(&object)? + "\n";
         }
-        Ok(access) => page.out += &access_changes(&access, "# "),
+        Ok(access) => page.out += &format_access_changes(&access, "# "),
         Err(failure) => page.err = format!("The access difference is unknown: {failure}\n"),
     }
     Ok(page)
 }
 
 /// Formats the node's commit warnings that are not among the `known` ones from local validation, one per line.
-pub(crate) fn additional_commit_warnings(reply: &CommitConfigReply, known: &[Problem]) -> String {
+pub(crate) fn format_unseen_commit_warnings(
+    reply: &CommitConfigReply,
+    known: &[Problem],
+) -> String {
     // Compare without source positions: the node's copy of the text has different line numbers.
     let text = |it| Problem { at: None, ..it }.to_string();
     let known: Vec<_> = known.iter().cloned().map(text).collect();
@@ -132,12 +135,12 @@ pub(crate) fn additional_commit_warnings(reply: &CommitConfigReply, known: &[Pro
     warnings.flat_map(|it| [it, "\n"]).collect()
 }
 
-/// The `outcome` of a commit whose base revision is outdated.
-const OUTCOME_STALE: &str = "stale";
+const OUTCOME_STALE_BASE_REVISION: &str = "stale";
 
 async fn commit_file(CommitArgs { file, how }: &CommitArgs) -> Result<CommandResult, Failure> {
     let text = read_configuration(file)?;
-    let (valid, problems) = config::examine(&fill_placeholders(&text));
+    let (valid, problems) =
+        config::parse_and_validate_with_counts(&replace_masks_with_dummy_secrets(&text));
     if valid.is_none() {
         return validation_failure_output(file, &problems, how.options.json);
     }
@@ -160,12 +163,11 @@ async fn commit_file(CommitArgs { file, how }: &CommitArgs) -> Result<CommandRes
         if problems.warning_count() > 0 {
             done.output.err = validate::text_report(file, true, &problems);
         }
-        done.output.err += &additional_commit_warnings(&reply, problems.listed());
+        done.output.err += &format_unseen_commit_warnings(&reply, problems.listed());
     }
     Ok(done)
 }
 
-/// Builds a commit request from the options, without the configuration text or rollback target.
 pub(crate) fn commit_request_from_options(how: &CommitOptions) -> CommitConfigRequest {
     CommitConfigRequest {
         base: how.base,
@@ -181,7 +183,7 @@ pub(crate) async fn send_commit(
     mut request: CommitConfigRequest,
     how: &CommitOptions,
 ) -> Result<CommitConfigReply, Failure> {
-    request.text = config::text_for_cluster_version(request.text, ClusterVersion::NEWEST);
+    request.text = config::text_for_cluster_version(request.text, ClusterVersion::NEWEST_SUPPORTED);
     if request.text.len() > MAX_CONFIGURATION_BYTES {
         return Err(Failure::command(format!(
             "the configuration has {} bytes without indentation and comments, and the limit is {MAX_CONFIGURATION_BYTES}; nothing was sent",
@@ -208,7 +210,7 @@ pub(crate) fn commit_output(
     how: &CommitOptions,
     stale_hint: &str,
 ) -> Result<CommandResult, Failure> {
-    if reply.outcome != OUTCOME_STALE {
+    if reply.outcome != OUTCOME_STALE_BASE_REVISION {
         return Ok(CliOutput::from_reply(reply, how.options.json)?.into());
     }
     let what = format!(
@@ -217,13 +219,16 @@ pub(crate) fn commit_output(
         reply.base, reply.revision
     );
     if how.options.json {
-        return Ok(json_error(&what, EXIT_STALE, serde_json::to_value(reply)?));
+        return Ok(json_error(
+            &what,
+            EXIT_STALE_BASE_REVISION,
+            serde_json::to_value(reply)?,
+        ));
     }
     let body = reply.render_body(ViewOptions::ALL_ROWS);
-    Ok(CliOutput::stderr(format!("tandem: {what}\n{body}")).with_exit(EXIT_STALE))
+    Ok(CliOutput::stderr(format!("tandem: {what}\n{body}")).with_exit(EXIT_STALE_BASE_REVISION))
 }
 
-/// Formats the validation errors of the configuration called `name`.
 pub(crate) fn validation_failure_output(
     name: &Path,
     problems: &Problems,

@@ -22,9 +22,9 @@ pub const EXIT_NOT_PERMITTED: u8 = 4;
 /// Exit status: the request is unsafe and `--force` was not given.
 pub const EXIT_NEEDS_FORCE: u8 = 5;
 /// Exit status: the base revision is outdated by a later commit.
-pub const EXIT_STALE: u8 = 6;
+pub const EXIT_STALE_BASE_REVISION: u8 = 6;
 /// Exit status: a query of all nodes got no reply from one of them.
-pub const EXIT_PARTIAL: u8 = 6;
+pub const EXIT_SOME_NODES_UNREACHABLE: u8 = 6;
 /// Exit status: the request was sent, but its outcome is unknown.
 pub const EXIT_OUTCOME_UNKNOWN: u8 = 7;
 
@@ -169,7 +169,6 @@ impl Failure {
         Self::command(format!("cannot write {}: {error}", file.display()))
     }
 
-    /// Classifies an error from connecting to the socket at `path`.
     pub(crate) fn from_connect_error(path: &Path, cause: io::Error) -> Self {
         let path = path.to_owned();
         let kind = cause.kind();
@@ -188,8 +187,8 @@ impl Failure {
         }
     }
 
-    /// Classifies the status of a failed call to the node at `path`. A status has a source only if the local transport
-    /// generated it.
+    /// Converts the gRPC `status` of a failed call to the node at `path` into a `Failure`. A status with an error
+    /// source comes from the local transport and not from the node, so it counts as a lost connection.
     pub(crate) fn from_status(path: &Path, status: &tonic::Status) -> Self {
         if let Some(source) = std::error::Error::source(status) {
             return Self::connection_lost(path, source);

@@ -7,7 +7,7 @@ use proto::ops::{DeleteSessionsRequest, TraceRequest};
 
 use crate::args::{DeleteCommand, DeleteSessionsArgs, TraceArgs};
 use crate::client::Client;
-use crate::failure::{EXIT_PARTIAL, Failure};
+use crate::failure::{EXIT_SOME_NODES_UNREACHABLE, Failure};
 use crate::regular_file::read_configuration;
 use crate::show::{CliOutput, CommandResult, print_result};
 
@@ -59,6 +59,9 @@ pub(crate) async fn delete_sessions(args: &DeleteSessionsArgs) -> Result<Command
     let client = Client::from_options(&args.options).await?;
     let reply = client.call(request).await;
     let reply = reply.map_err(|it| it.for_mutating_call(socket, "tandem show sessions"))?;
-    let exit = reply.warning.as_ref().map_or(0, |_| EXIT_PARTIAL);
+    let exit = reply
+        .warning
+        .as_ref()
+        .map_or(0, |_| EXIT_SOME_NODES_UNREACHABLE);
     Ok(CliOutput::from_reply(&reply, args.options.json)?.with_exit(exit))
 }

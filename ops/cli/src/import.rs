@@ -49,8 +49,8 @@ fn convert_and_print(args: &ImportArgs) -> Result<(), Failure> {
     let text = read_regular_file(&args.file, types::MAX_CONFIGURATION_BYTES)
         .map_err(|cause| Failure::unreadable(&args.file, cause))?;
     let result = match args.format {
-        ImportFormat::Ssr => import::ssr(&text),
-        ImportFormat::Keepalived => import::keepalived(&text),
+        ImportFormat::Ssr => import::convert_ssr(&text),
+        ImportFormat::Keepalived => import::convert_keepalived(&text),
     };
     let import = result.map_err(|error| {
         Failure::command(format!("cannot import {}: {error}", args.file.display()))

@@ -33,22 +33,23 @@ mod view;
 
 pub use admin::{AdminArgs, run_create_admin};
 pub use args::{
-    AlarmsArgs, AlarmsRequest, BgpView, BundleArgs, CandidateArgs, CaptureArgs, ClearArpArgs,
-    ClearBgpArgs, ClearCommand, ClearLeaseArgs, ClusterCommand, ClusterRequest, CommitArgs,
-    CommitOptions, ConfigArgs, ConfigureCommand, DeleteCommand, DeleteSessionsArgs, Detail,
-    DeviceInterfaceArgs, DhcpRequest, DiagnosticCommand, DropsArgs, EventsArgs, ExplainArgs,
-    FailureKind, FibArgs, FibView, ForceQuorumArgs, HaArgs, HaLinkArg, HaRequest, HaView, InitArgs,
-    JoinArgs, MachineArgs, MaintenanceArgs, MemberKindArg, MembersOptions, MetricsView, OspfView,
-    PingArgs, RemoveArgs, ReplaceArgs, RequestCommand, RequestOptions, RevokeArgs, RibArgs,
-    RibPart, RoutingRequest, RoutingView, RowLimit, SaveCommand, ServicePingArgs, SessionsArgs,
-    ShowOptions, Since, StatsArgs, StatsRequest, SwitchoverArgs, SystemArgs, TokenArgs, TraceArgs,
-    TracerouteArgs, Ttl, UpgradeCommand, ValidateArgs, WhatIf,
+    AlarmsArgs, AlarmsRequest, BgpView, BundleArgs, CaptureArgs, ClearArpArgs, ClearBgpArgs,
+    ClearCommand, ClearLeaseArgs, ClusterCommand, ClusterRequest, CommitArgs, CommitOptions,
+    ConfigArgs, ConfigureCommand, DeleteCommand, DeleteSessionsArgs, DetailKeyword,
+    DeviceInterfaceArgs, DhcpRequest, DiagnosticCommand, DropCandidateArgs, DropsArgs, EventsArgs,
+    ExplainArgs, FailureKind, FibArgs, FibView, ForceQuorumArgs, HaArgs, HaLinkArg, HaRequest,
+    HaView, InitArgs, JoinArgs, MaintenanceArgs, MemberAddressAndDirArgs, MemberKindArg,
+    MembersOptions, MetricsView, OspfView, PingArgs, RemoveArgs, ReplaceArgs, RequestCommand,
+    RequestOptions, RevokeArgs, RibArgs, RibPart, RoutingRequest, RoutingView, RowLimit,
+    SaveCommand, ServicePingArgs, SessionsArgs, ShowOptions, Since, StatsArgs, StatsRequest,
+    SwitchoverArgs, SystemArgs, TokenArgs, TraceArgs, TracerouteArgs, Ttl, UpgradeCommand,
+    ValidateArgs, WhatIfKeyword,
 };
 pub use configure::{configure, run_configure};
 pub use diagnostics::run_diagnostic;
 pub use failure::{
     EXIT_FAILED, EXIT_NEEDS_FORCE, EXIT_NOT_PERMITTED, EXIT_NOT_REACHABLE, EXIT_OUTCOME_UNKNOWN,
-    EXIT_PARTIAL, EXIT_STALE, Failure,
+    EXIT_SOME_NODES_UNREACHABLE, EXIT_STALE_BASE_REVISION, Failure,
 };
 pub use flows::{run_delete, run_trace, trace};
 pub use import::{ImportArgs, run_import};
@@ -59,5 +60,5 @@ pub use request::{request, run_request};
 pub use setup::{SetupArgs, run_setup};
 pub use shell::{SHELL_EXAMPLES, Shell, ShellArgs, add_option_dashes, run_shell};
 pub use show::{CliOutput, CommandResult, ShowCommand, run_show, show};
-pub use top::{TopArgs, run_top, top_once};
-pub use validate::{BootstrapCheck, PolicyReview, ValidationResult, run_validate, validate};
+pub use top::{TopArgs, render_one_top_screen, run_top};
+pub use validate::{NodeTomlCheckFn, PolicyReviewFn, ValidationResult, run_validate, validate};

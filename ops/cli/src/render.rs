@@ -18,10 +18,8 @@ pub(crate) use time::{
     saturating_millis,
 };
 
-/// Placeholder for an unknown value in a table cell.
 pub(crate) const UNKNOWN_CELL: &str = "--";
 
-/// Formats `value`, or returns `UNKNOWN_CELL` for `None`.
 pub(crate) fn or_unknown(value: Option<impl ToString>) -> String {
     value.map_or_else(|| UNKNOWN_CELL.to_owned(), |value| value.to_string())
 }

@@ -25,7 +25,7 @@ use crate::show::{CliOutput, print_result};
 use crate::view::View;
 
 /// Delay before the progress message of a drill is printed. A node that rejects the drill replies sooner.
-const DRILL_PROGRESS_DELAY: Duration = Duration::from_secs(1);
+const DRILL_PROGRESS_MESSAGE_DELAY: Duration = Duration::from_secs(1);
 
 /// Runs `tandem request …`, prints the result and returns the exit status.
 pub async fn run_request(command: RequestCommand) -> ExitCode {
@@ -58,7 +58,7 @@ pub async fn request(command: &RequestCommand) -> Result<CliOutput, Failure> {
             // pinned, and the timer has no state to lose.
             tokio::select! {
                 page = &mut page => page,
-                () = tokio::time::sleep(DRILL_PROGRESS_DELAY), if !args.options.json => {
+                () = tokio::time::sleep(DRILL_PROGRESS_MESSAGE_DELAY), if !args.options.json => {
                     writeln!(io::stderr(), "{}", drill_progress_message(args.kind))?;
                     page.await
                 }
@@ -119,7 +119,7 @@ async fn send_request(
     let options = command.options();
     let client = Client::from_options(options).await?;
     let reply = client.call(request).await;
-    let check = verification_command(command);
+    let check = show_command_to_check_outcome(command);
     let reply = reply.map_err(|failure| failure.for_mutating_call(&options.socket, check))?;
     CliOutput::from_reply(&reply, options.json)
 }
@@ -143,7 +143,6 @@ fn drill_request(args: &DrillArgs) -> DrillRequest {
     }
 }
 
-/// The progress message to print while a drill runs.
 const fn drill_progress_message(kind: DrillKind) -> &'static str {
     match kind {
         DrillKind::Switchover | DrillKind::Link => "Making the peer active for ten seconds …",
@@ -152,7 +151,7 @@ const fn drill_progress_message(kind: DrillKind) -> &'static str {
 }
 
 /// The `show` command that reveals whether `command` took effect.
-const fn verification_command(command: &RequestCommand) -> &'static str {
+const fn show_command_to_check_outcome(command: &RequestCommand) -> &'static str {
     match command {
         RequestCommand::Alarms(_) => "tandem show alarms",
         RequestCommand::Stats(_) => "tandem show stats",

@@ -33,7 +33,7 @@ use crate::args::DEFAULT_SOCKET;
 use crate::client::{self, Client};
 use crate::failure::Failure;
 use crate::show::{CliOutput, CommandResult, print_output};
-use draft::Draft;
+use draft::ConfigDraft;
 use line::ShellLine;
 pub(crate) use terminal::RawModeGuard;
 
@@ -71,7 +71,7 @@ pub struct Shell {
     /// The identity shown in the prompt: `user@node.router`.
     identity: String,
     /// The candidate configuration, fetched on first use.
-    draft: Option<Draft>,
+    draft: Option<ConfigDraft>,
     /// The stack of entered configuration blocks, innermost last. Empty outside configuration mode.
     block_stack: Vec<Path>,
     should_exit: bool,
@@ -116,7 +116,7 @@ fn command_error(why: impl std::fmt::Display) -> LineError {
 pub async fn run_shell(args: ShellArgs, lines: Vec<String>) -> ExitCode {
     let run = async {
         if let Some(user) = &args.user {
-            client::log_in(user.clone(), secret::read_hidden_line("Password: ")?);
+            client::set_login_credentials(user.clone(), secret::read_hidden_line("Password: ")?);
         }
         let mut shell = Shell::open(args.socket).await?;
         if !lines.is_empty() {
@@ -182,7 +182,7 @@ impl Shell {
         match outcome.and_then(|done| line.apply_pipes(done)) {
             Ok(done) => done,
             Err(LineError::InvalidWord(error)) => {
-                usage_error_at(text, line.column(error.token_index), &error.reason)
+                usage_error_at(text, line.column_of_word(error.token_index), &error.reason)
             }
             Err(LineError::Failure(failure)) => {
                 let mut page = CliOutput::stderr(format!("error: {failure}\n"));
@@ -226,7 +226,7 @@ impl Shell {
     }
 
     fn is_modified(&self) -> bool {
-        self.draft.as_ref().is_some_and(Draft::is_modified)
+        self.draft.as_ref().is_some_and(ConfigDraft::is_modified)
     }
 
     fn current_path(&self) -> Path {

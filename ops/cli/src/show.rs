@@ -11,10 +11,10 @@ use proto::call::Call;
 use proto::ops::ShowHaRequest;
 
 use crate::client::Client;
-use crate::failure::{EXIT_PARTIAL, Failure};
+use crate::failure::{EXIT_SOME_NODES_UNREACHABLE, Failure};
 use crate::render::{escape_controls, fit_to_width};
 use crate::stopwatch::Stopwatch;
-use crate::view::{PartialView, View, ViewOptions, metric_catalog, reply_heading};
+use crate::view::{ReplyWithFormatter, View, ViewOptions, metric_catalog, reply_heading};
 pub use command::ShowCommand;
 
 /// ANSI sequence that moves the cursor home and clears the screen, so that repeated output is redrawn in place.
@@ -71,7 +71,6 @@ impl CliOutput {
     }
 }
 
-/// The value of `--node` that selects both nodes.
 pub(crate) const ALL_NODES: &str = "all";
 
 /// Runs `tandem show …`, prints the result and returns the exit status.
@@ -81,10 +80,9 @@ pub async fn run_show(command: ShowCommand) -> ExitCode {
         let pause = Duration::from_secs(u64::from(seconds));
         return exit_status(watch_query(&command, pause).await, json);
     }
-    print_result(show_with_status(&command).await, json)
+    print_result(show_with_exit_status(&command).await, json)
 }
 
-/// Prints a command's output or its error, and returns the exit status.
 pub(crate) fn print_result(
     done: Result<impl Into<CommandResult>, Failure>,
     json: bool,
@@ -101,16 +99,16 @@ pub(crate) fn exit_status(done: Result<(), Failure>, json: bool) -> ExitCode {
 
 /// Runs the `show` query once and returns its output.
 pub async fn show(command: &ShowCommand) -> Result<CliOutput, Failure> {
-    show_with_status(command).await.map(|done| done.output)
+    show_with_exit_status(command).await.map(|done| done.output)
 }
 
-/// Runs the `show` query once, and returns its output and exit status, which is `EXIT_PARTIAL` if the peer does not
+/// Runs the `show` query once, and returns its output and exit status, which is `EXIT_SOME_NODES_UNREACHABLE` if the peer does not
 /// reply to `--node all`.
 #[expect(
     clippy::wildcard_enum_match_arm,
     reason = "every other view is of one node"
 )]
-pub(crate) async fn show_with_status(command: &ShowCommand) -> Result<CommandResult, Failure> {
+pub(crate) async fn show_with_exit_status(command: &ShowCommand) -> Result<CommandResult, Failure> {
     let options = command.options();
     let is_about_both = match command {
         ShowCommand::Stats(args) if args.words.is_empty() => {
@@ -137,7 +135,7 @@ pub(crate) async fn show_with_status(command: &ShowCommand) -> Result<CommandRes
             Err(failure) => {
                 let error = format!("tandem: no reply from node {}: {failure}\n", peer.name);
                 output.err += &error;
-                exit = EXIT_PARTIAL;
+                exit = EXIT_SOME_NODES_UNREACHABLE;
             }
         }
     }
@@ -153,7 +151,6 @@ async fn show_for_node(command: &ShowCommand, node: Option<&str>) -> Result<CliO
     command.run(&query).await
 }
 
-/// A `show` command in progress, with its connection to the node.
 struct ShowQuery<'a> {
     command: &'a ShowCommand,
     stopwatch: Stopwatch,
@@ -172,7 +169,7 @@ impl ShowQuery<'_> {
         request: C,
         view: fn(&C::Reply, ViewOptions) -> String,
     ) -> Result<CliOutput, Failure> {
-        self.format(&PartialView(self.client.call(request).await?, view))
+        self.format(&ReplyWithFormatter(self.client.call(request).await?, view))
     }
 
     fn format<V: View>(&self, reply: &V) -> Result<CliOutput, Failure> {
@@ -189,7 +186,7 @@ impl ShowQuery<'_> {
         let body = reply.render_body(view_options);
         let seconds = self.stopwatch.elapsed().as_secs_f64();
         let end = format!("Completed in {seconds:.2} seconds\n");
-        Ok(if V::LOADABLE {
+        Ok(if V::IS_BODY_LOADABLE_CONFIG {
             CliOutput {
                 out: body,
                 err: top + &reply.stderr_notes() + &end,
@@ -223,7 +220,6 @@ pub(crate) fn clear_screen() -> io::Result<()> {
     io::stdout().write_all(CLEAR_SCREEN.as_bytes())
 }
 
-/// Writes a command's output to standard output and standard error, with control characters escaped.
 pub(crate) fn print_output(page: &CliOutput) -> Result<(), Failure> {
     let (text, error_text) = (escape_controls(&page.out), escape_controls(&page.err));
     let mut out = io::stdout().lock();

@@ -3,7 +3,6 @@
 use std::io::IsTerminal as _;
 use std::time::{Duration, Instant};
 
-/// A timer for the duration of one command.
 pub(crate) struct Stopwatch(Instant);
 
 impl Stopwatch {

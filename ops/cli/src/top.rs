@@ -26,9 +26,9 @@ use crate::shell::RawModeGuard;
 use crate::show::{CliOutput, exit_status, print_result};
 
 /// Timeout for sampling the peer. It is short so that the screen keeps updating while the peer fails.
-const PEER_TIMEOUT: Duration = Duration::from_millis(800);
+const PEER_SAMPLE_TIMEOUT: Duration = Duration::from_millis(800);
 /// Number of events to fetch: as many as fit on a large screen.
-const MAX_EVENTS: u32 = 60;
+const MAX_FETCHED_EVENTS: u32 = 60;
 
 /// `tandem top`.
 #[derive(Args, Clone, Debug)]
@@ -81,13 +81,13 @@ pub async fn run_top(args: TopArgs) -> ExitCode {
     if args.once || args.json || !io::stdout().is_terminal() {
         let size = terminal::size().ok().filter(|_| io::stdout().is_terminal());
         let size = size.unwrap_or((80, 24));
-        return print_result(top_once(&args, size).await, args.json);
+        return print_result(render_one_top_screen(&args, size).await, args.json);
     }
     exit_status(run_interactive(&args).await, false)
 }
 
 /// Renders one screen of `size` columns and rows. Takes two samples, one interval apart, to compute rates.
-pub async fn top_once(args: &TopArgs, size: (u16, u16)) -> Result<CliOutput, Failure> {
+pub async fn render_one_top_screen(args: &TopArgs, size: (u16, u16)) -> Result<CliOutput, Failure> {
     let first = take_sample(args).await?;
     if args.json {
         return Ok((serde_json::to_string(&first)? + "\n").into());
@@ -140,14 +140,14 @@ async fn take_sample(args: &TopArgs) -> Result<TopSample, Failure> {
             let client = Client::connect(&args.socket, Some(&peer.name)).await?;
             sample_node(&client).await
         };
-        match tokio::time::timeout(PEER_TIMEOUT, Box::pin(there)).await {
+        match tokio::time::timeout(PEER_SAMPLE_TIMEOUT, Box::pin(there)).await {
             Ok(Ok(there)) => nodes.push(there),
             Ok(Err(_)) | Err(_) => silent = Some(peer.name.clone()),
         }
     }
     nodes.sort_by(|one, other| one.ha.node.cmp(&other.ha.node));
     let newest = ShowEventsRequest {
-        limit: MAX_EVENTS,
+        limit: MAX_FETCHED_EVENTS,
         ..ShowEventsRequest::default()
     };
     let (alarms, events) = tokio::try_join!(

@@ -12,9 +12,8 @@ use crate::args::ValidateArgs;
 use crate::failure::{EXIT_FAILED, Failure};
 use crate::regular_file::{configuration_text, read_configuration, read_regular_file};
 use crate::show::{CliOutput, CommandResult, print_result};
-use crate::view::access_changes;
+use crate::view::format_access_changes;
 
-/// Maximum number of problems listed in text output.
 const MAX_SHOWN_PROBLEMS: usize = 100;
 
 /// Result of validating a file.
@@ -27,17 +26,17 @@ pub struct ValidationResult {
 }
 
 /// Callback that checks the files that a node.toml names, other than the configuration. The node binary provides it.
-pub type BootstrapCheck = fn(&Bootstrap) -> Vec<Problem>;
+pub type NodeTomlCheckFn = fn(&Bootstrap) -> Vec<Problem>;
 
 /// Callback that analyses the policy of a configuration. It returns the changes in network access since an older one,
 /// and the problems.
-pub type PolicyReview = fn(Option<&Valid>, &Valid) -> (Vec<String>, Vec<Problem>);
+pub type PolicyReviewFn = fn(Option<&Valid>, &Valid) -> (Vec<String>, Vec<Problem>);
 
 /// Runs `tandem validate FILE`, prints the report and returns the exit status.
 pub fn run_validate(
     args: &ValidateArgs,
-    inspect: BootstrapCheck,
-    review: PolicyReview,
+    inspect: NodeTomlCheckFn,
+    review: PolicyReviewFn,
 ) -> ExitCode {
     let done = validate(args, inspect, review).map(|verdict| CommandResult {
         exit: if verdict.valid { 0 } else { EXIT_FAILED },
@@ -49,8 +48,8 @@ pub fn run_validate(
 /// Validates the file and returns the report.
 pub fn validate(
     args: &ValidateArgs,
-    inspect: BootstrapCheck,
-    review: PolicyReview,
+    inspect: NodeTomlCheckFn,
+    review: PolicyReviewFn,
 ) -> Result<ValidationResult, Failure> {
     let file = &args.file;
     let extension = file.extension();
@@ -77,7 +76,7 @@ pub fn validate(
         let access = match access.as_deref() {
             None => String::new(),
             Some([]) => "\nAccess does not change.\n".to_owned(),
-            Some(lines) => format!("\n{}", access_changes(lines, "")),
+            Some(lines) => format!("\n{}", format_access_changes(lines, "")),
         };
         text_report(file, valid, &problems) + &access
     };
@@ -88,14 +87,18 @@ pub fn validate(
     })
 }
 
-fn check_node_toml(file: &Path, inspect: BootstrapCheck) -> Result<Problems, Failure> {
+fn check_node_toml(file: &Path, inspect: NodeTomlCheckFn) -> Result<Problems, Failure> {
     let text = read_regular_file(file, MAX_BOOTSTRAP_BYTES)
         .map_err(|cause| Failure::unreadable(file, cause))?;
     let directory = file.parent().unwrap_or(Path::new(""));
     Ok(Problems::from(match config::bootstrap::read(&text) {
         Ok(bootstrap) => {
             let bootstrap = bootstrap.resolve_paths(directory);
-            [check_against_configuration(&bootstrap), inspect(&bootstrap)].concat()
+            [
+                check_node_toml_against_config(&bootstrap),
+                inspect(&bootstrap),
+            ]
+            .concat()
         }
         Err(problems) => problems,
     }))
@@ -103,7 +106,7 @@ fn check_node_toml(file: &Path, inspect: BootstrapCheck) -> Result<Problems, Fai
 
 fn load_old_config(file: &Path) -> Result<Valid, Failure> {
     let text = read_configuration(file)?;
-    config::check(&config::secrets::fill_placeholders(&text)).map_err(|_| {
+    config::check(&config::secrets::replace_masks_with_dummy_secrets(&text)).map_err(|_| {
         let file = file.display();
         Failure::command(format!(
             "cannot compare with {file}, which is not valid: see `tandem validate {file}`"
@@ -115,9 +118,11 @@ fn load_old_config(file: &Path) -> Result<Valid, Failure> {
 fn check_configuration(
     text: &str,
     old: Option<&Valid>,
-    review: PolicyReview,
+    review: PolicyReviewFn,
 ) -> (Problems, Option<Vec<String>>) {
-    let (valid, problems) = config::examine(&config::secrets::fill_placeholders(text));
+    let (valid, problems) = config::parse_and_validate_with_counts(
+        &config::secrets::replace_masks_with_dummy_secrets(text),
+    );
     let Some(valid) = valid else {
         return (problems, None);
     };
@@ -131,27 +136,27 @@ fn check_configuration(
             reason:
                 "its secrets are hidden, so it can be committed only to the cluster that it came from"
                     .to_owned(),
-            next_step: "use `tandem backup` to save a configuration with its secrets".to_owned(),
+            suggested_fix: "use `tandem backup` to save a configuration with its secrets".to_owned(),
         });
     }
     (problems.with_problems(found), old.map(|_| access))
 }
 
 /// Checks a node.toml against the configuration file that it names.
-fn check_against_configuration(bootstrap: &Bootstrap) -> Vec<Problem> {
-    let Some(file) = &bootstrap.configuration else {
+fn check_node_toml_against_config(bootstrap: &Bootstrap) -> Vec<Problem> {
+    let Some(file) = &bootstrap.initial_config_file else {
         return Vec::new();
     };
-    let problem = |severity, reason: String, next_step: String| Problem {
+    let problem = |severity, reason: String, suggested_fix: String| Problem {
         severity,
         at: None,
         path: "configuration".to_owned(),
         value: Some(file.display().to_string()),
         reason,
-        next_step,
+        suggested_fix,
     };
-    match configuration_text(file).map(|text| config::examine(&text)) {
-        Ok((Some(valid), _)) => bootstrap.check_against(&valid),
+    match configuration_text(file).map(|text| config::parse_and_validate_with_counts(&text)) {
+        Ok((Some(valid), _)) => bootstrap.mismatches_with_config(&valid),
         Ok((None, problems)) => {
             let next = format!("see them with `tandem validate {}`", file.display());
             let errors = pluralize(problems.error_count(), "error");
@@ -197,11 +202,10 @@ fn write_problem(text: &mut String, number: usize, problem: &Problem) {
     if let Some(value) = &problem.value {
         let _infallible = write!(text, "\n   value:  {value}");
     }
-    let (reason, next) = (&problem.reason, &problem.next_step);
+    let (reason, next) = (&problem.reason, &problem.suggested_fix);
     let _infallible = writeln!(text, "\n   reason: {reason}\n   next:   {next}");
 }
 
-/// Formats `count` with the singular or plural of `word`: `1 error`, `2 errors`.
 fn pluralize(count: usize, word: &str) -> String {
     let plural = if count == 1 { "" } else { "s" };
     format!("{count} {word}{plural}")
@@ -249,14 +253,14 @@ pub(crate) fn json_report<'a>(file: &Path, valid: bool, problems: &'a Problems) 
         path: &problem.path,
         value: problem.value.as_deref(),
         reason: &problem.reason,
-        next_step: &problem.next_step,
+        next_step: &problem.suggested_fix,
     };
     JsonReport {
         file: file.display().to_string(),
         valid,
         errors: problems.error_count(),
         warnings: problems.warning_count(),
-        unlisted: problems.unlisted_count(),
+        unlisted: problems.omitted_problem_count(),
         problems: problems.listed().iter().map(entry).collect(),
         access: None,
     }

@@ -42,14 +42,14 @@ use serde::{Serialize, Serializer};
 use crate::args::RowLimit;
 use crate::render::format_date;
 pub(crate) use alarms::{alarm_details, alarm_events_table, alarms_table, events_table};
-pub(crate) use commit::access_changes;
+pub(crate) use commit::format_access_changes;
 pub(crate) use config::config_version;
 pub(crate) use diagnostics::{ping_heading, ping_lines, ping_summary};
 pub(crate) use fib::rib_summary;
-pub(crate) use ha_explain::filter_consequences;
+pub(crate) use ha_explain::filter_by_what_if_failure;
 pub(crate) use interfaces::{device_details, device_summary, filter_by_device, network_interfaces};
 pub(crate) use multicast::{igmp_tables, mroute_table, pim_tables};
-pub(crate) use peers::recovery_table;
+pub(crate) use peers::svr_session_recovery_table;
 pub(crate) use routing::{bgp_summary, ospf_neighbors};
 pub(crate) use sessions::{require_session, session_details, top_sessions};
 pub(crate) use stats::{format_metric_value, metric_catalog};
@@ -81,7 +81,7 @@ pub(crate) fn reply_heading(stamp: ReplyHeader<'_>) -> String {
 /// An API reply that can be formatted as text.
 pub(crate) trait View: Serialize + HasReplyHeader {
     /// Whether standard output must hold only the body, so that it can be loaded as a configuration.
-    const LOADABLE: bool = false;
+    const IS_BODY_LOADABLE_CONFIG: bool = false;
 
     /// Additional text for standard error, for a view whose standard output must be a loadable configuration.
     fn stderr_notes(&self) -> String {
@@ -93,15 +93,15 @@ pub(crate) trait View: Serialize + HasReplyHeader {
 }
 
 /// Wraps a reply with a function that formats one part of it as text. The JSON output is still the whole reply.
-pub(crate) struct PartialView<R>(pub(crate) R, pub(crate) fn(&R, ViewOptions) -> String);
+pub(crate) struct ReplyWithFormatter<R>(pub(crate) R, pub(crate) fn(&R, ViewOptions) -> String);
 
-impl<R: Serialize> Serialize for PartialView<R> {
+impl<R: Serialize> Serialize for ReplyWithFormatter<R> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         self.0.serialize(serializer)
     }
 }
 
-impl<R: HasReplyHeader> HasReplyHeader for PartialView<R> {
+impl<R: HasReplyHeader> HasReplyHeader for ReplyWithFormatter<R> {
     fn set_stamp(&mut self, stamp: ReplyHeader<'_>) {
         self.0.set_stamp(stamp);
     }
@@ -111,7 +111,7 @@ impl<R: HasReplyHeader> HasReplyHeader for PartialView<R> {
     }
 }
 
-impl<R: Serialize + HasReplyHeader> View for PartialView<R> {
+impl<R: Serialize + HasReplyHeader> View for ReplyWithFormatter<R> {
     fn render_body(&self, options: ViewOptions) -> String {
         self.1(&self.0, options)
     }

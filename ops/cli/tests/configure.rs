@@ -9,7 +9,7 @@ use crate::sample::SampleNode;
 use clap::Parser;
 use cli::{
     CommandResult, ConfigureCommand, EXIT_FAILED, EXIT_NOT_REACHABLE, EXIT_OUTCOME_UNKNOWN,
-    EXIT_STALE, Failure,
+    EXIT_STALE_BASE_REVISION, Failure,
 };
 use config::text_file::ReadError;
 use runtime::Subsystem;
@@ -69,7 +69,10 @@ async fn commit_with_stale_base_lists_the_later_commits() {
     let done = commit_to_sample_node(&example_config(), "--base 1")
         .await
         .unwrap();
-    assert_eq!((done.exit, done.output.out.as_str()), (EXIT_STALE, ""));
+    assert_eq!(
+        (done.exit, done.output.out.as_str()),
+        (EXIT_STALE_BASE_REVISION, "")
+    );
     for words in [
         "its base revision is 1, but the cluster is at 3",
         "commit with --base 3",
@@ -86,7 +89,7 @@ async fn commit_with_stale_base_lists_the_later_commits() {
         .await
         .unwrap();
     let object: Value = serde_json::from_str(&done.output.out).unwrap();
-    assert_eq!(object["error"]["exit"], EXIT_STALE);
+    assert_eq!(object["error"]["exit"], EXIT_STALE_BASE_REVISION);
     assert_eq!(
         (&object["outcome"], &object["revision"]),
         (&"stale".into(), &3.into())
@@ -237,13 +240,13 @@ fn invalid_commit_arguments_are_usage_errors() {
         "commit a --base -1",
     ] {
         let refused =
-            ConfigureLine::try_parse_from(format!("configure {words}").split(' ')).map(drop);
+            ConfigureCommandLine::try_parse_from(format!("configure {words}").split(' ')).map(drop);
         assert_eq!(refused.unwrap_err().exit_code(), 2, "{words}");
     }
 }
 
 #[derive(Debug, Parser)]
-struct ConfigureLine {
+struct ConfigureCommandLine {
     #[command(subcommand)]
     command: ConfigureCommand,
 }
@@ -279,5 +282,5 @@ fn commit_command(file: &Path, socket: &Path, words: &str) -> ConfigureCommand {
         file.display(),
         socket.display()
     );
-    ConfigureLine::parse_from(line.split_whitespace()).command
+    ConfigureCommandLine::parse_from(line.split_whitespace()).command
 }

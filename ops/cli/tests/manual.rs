@@ -8,13 +8,13 @@ use clap::{CommandFactory, Parser};
 use cli::{RequestCommand, ShowCommand};
 
 #[derive(Parser)]
-struct ShowLine {
+struct ShowCommandLine {
     #[command(subcommand)]
     _show: ShowCommand,
 }
 
 #[derive(Parser)]
-struct RequestLine {
+struct RequestCommandLine {
     #[command(subcommand)]
     _request: RequestCommand,
 }
@@ -22,7 +22,7 @@ struct RequestLine {
 #[test]
 fn manual_documents_every_request_command_and_its_options() {
     let manual = read_manual();
-    let line = RequestLine::command();
+    let line = RequestCommandLine::command();
     let requests = line.get_subcommands().flat_map(|group| {
         group
             .get_subcommands()
@@ -44,7 +44,7 @@ fn manual_documents_every_request_command_and_its_options() {
 #[test]
 fn manual_has_a_section_for_every_show_command() {
     let manual = read_manual();
-    for command in ShowLine::command().get_subcommands() {
+    for command in ShowCommandLine::command().get_subcommands() {
         let section = format!("\n## `tandem show {}`\n", command.get_name());
         assert!(
             manual.contains(&section),
@@ -77,7 +77,7 @@ fn manual_documents_every_table_column() {
 #[test]
 fn manual_documents_every_show_option() {
     let manual = read_manual();
-    for command in ShowLine::command().get_subcommands() {
+    for command in ShowCommandLine::command().get_subcommands() {
         for option in command.get_arguments().filter_map(clap::Arg::get_long) {
             let option = format!("`--{option}");
             assert!(

@@ -44,7 +44,7 @@ async fn tokens_are_revoked_by_their_ids_or_all_at_once() {
     }
     let unknown = run_cluster_command("revoke 5a5a").await.unwrap_err();
     assert!(unknown.to_string().contains("no open token 5a5a"));
-    let neither = ClusterLine::try_parse_from(["cluster", "revoke"]).unwrap_err();
+    let neither = ClusterCommandLine::try_parse_from(["cluster", "revoke"]).unwrap_err();
     assert!(neither.to_string().contains("<ID>"), "{neither}");
 }
 
@@ -100,7 +100,7 @@ async fn certificate_rotation_reports_the_new_expiry() {
 #[test]
 fn usage_errors_of_init_join_and_token_name_the_expected_argument() {
     let missing = |words: &str| {
-        ClusterLine::try_parse_from(words.split(' '))
+        ClusterCommandLine::try_parse_from(words.split(' '))
             .unwrap_err()
             .to_string()
     };
@@ -116,7 +116,7 @@ fn token_lifetime_can_be_set_by_the_ttl_or_the_life_flag() {
             let words = format!("cluster {command} {option} 15m");
             format!(
                 "{:?}",
-                ClusterLine::try_parse_from(words.split(' ')).unwrap()
+                ClusterCommandLine::try_parse_from(words.split(' ')).unwrap()
             )
         };
         assert_eq!(parse("--ttl"), parse("--life"));
@@ -142,7 +142,7 @@ async fn upgrade_status_shows_each_member_and_the_next_step() {
 }
 
 #[derive(Debug, Parser)]
-struct ClusterLine {
+struct ClusterCommandLine {
     #[command(subcommand)]
     command: ClusterCommand,
 }
@@ -155,7 +155,7 @@ async fn run_cluster_command(words: &str) -> Result<CliOutput, Failure> {
         .await
         .unwrap();
     let line = format!("cluster {words} --socket {}", socket.display());
-    let action = match ClusterLine::parse_from(line.split(' ')).command {
+    let action = match ClusterCommandLine::parse_from(line.split(' ')).command {
         ClusterCommand::Token(args) => MembersAction::Token(args),
         ClusterCommand::Revoke(args) => MembersAction::Revoke(args),
         ClusterCommand::Remove(args) => MembersAction::Remove(args),

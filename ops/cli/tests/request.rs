@@ -99,7 +99,7 @@ async fn rejected_request_is_a_command_error_with_the_node_message() {
 }
 
 #[tokio::test]
-async fn drop_candidate_deletes_candidates_by_name() {
+async fn drop_candidate_deletes_superseded_configs_by_name() {
     let page = run_request_command("cluster drop-candidate a-r4")
         .await
         .unwrap();
@@ -114,7 +114,7 @@ async fn drop_candidate_deletes_candidates_by_name() {
 #[test]
 fn old_command_names_and_their_abbreviations_still_parse() {
     let parse = |word: &str| {
-        let line = RequestLine::try_parse_from(["request", "cluster", word]).unwrap();
+        let line = RequestCommandLine::try_parse_from(["request", "cluster", word]).unwrap();
         format!("{:?}", line.request)
     };
     for (name, old, prefix) in [
@@ -125,7 +125,7 @@ fn old_command_names_and_their_abbreviations_still_parse() {
         for word in [name, old, prefix] {
             let words = ["cluster", word].map(str::to_owned);
             assert_eq!(
-                cli::add_option_dashes(&RequestLine::command(), &words),
+                cli::add_option_dashes(&RequestCommandLine::command(), &words),
                 ["cluster", name]
             );
         }
@@ -133,7 +133,7 @@ fn old_command_names_and_their_abbreviations_still_parse() {
 }
 
 #[derive(Parser)]
-struct RequestLine {
+struct RequestCommandLine {
     #[command(subcommand)]
     request: RequestCommand,
 }
@@ -150,7 +150,7 @@ async fn run_request_command(words: &str) -> Result<CliOutput, Failure> {
         .chain(words.split(' '))
         .map(Into::into);
     let socket = ["--socket".into(), socket.as_os_str().to_owned()];
-    let line = RequestLine::try_parse_from(words.chain(socket)).unwrap();
+    let line = RequestCommandLine::try_parse_from(words.chain(socket)).unwrap();
     let result = cli::request(&line.request).await;
     parts.stop(Duration::from_secs(5)).await;
     result

@@ -6,7 +6,7 @@ mod shell;
 mod tables;
 
 use crate::sample::{NOW_MS, SampleNode};
-use crate::site::{ShowLine, TestNode, show};
+use crate::site::{ShowCommandLine, TestNode, show};
 use clap::Parser;
 use cli::{EXIT_FAILED, EXIT_NOT_REACHABLE};
 use ops::ApiError;
@@ -142,7 +142,7 @@ async fn query_of_a_stopped_subsystem_is_a_command_error() {
         subsystem: "control group",
     };
     let site = TestNode::open(SampleNode {
-        cluster_error: Some(broken),
+        cluster_query_error: Some(broken),
         ..SampleNode::default()
     })
     .await;
@@ -177,7 +177,7 @@ async fn error_message_distinguishes_rejection_from_unavailability() {
     ];
     for (error, expected) in kinds {
         let site = TestNode::open(SampleNode {
-            cluster_error: Some(error),
+            cluster_query_error: Some(error),
             ..SampleNode::default()
         })
         .await;
@@ -242,7 +242,7 @@ fn invalid_show_arguments_are_usage_errors() {
         "ha --watch 0",
         "ha --nodes",
     ] {
-        let refused = ShowLine::try_parse_from(format!("show {words}").split(' ')).map(drop);
+        let refused = ShowCommandLine::try_parse_from(format!("show {words}").split(' ')).map(drop);
         assert_eq!(refused.unwrap_err().exit_code(), 2, "{words}");
     }
 }

@@ -8,12 +8,12 @@ mod routes;
 mod unconverted;
 mod vrrp;
 
-use crate::report::{Import, ImportError, NoteKind, Report};
+use crate::report::{ImportError, ImportNotes, ImportResult, NoteKind};
 use crate::statement::Statement;
 
 /// A commented-out example service that is appended to the output. Its route names the uplink, because
 /// `use-learned-routes` would also lead to every inner network.
-const POLICY_TEMPLATE: &str = "
+const COMMENTED_EXAMPLE_SERVICE: &str = "
 # Tandem forwards nothing without a service. Add one for each rule of the old firewall, for example:
 # config authority service internet address 0.0.0.0/0
 # config authority service internet access-policy TENANT permission allow
@@ -23,9 +23,9 @@ const POLICY_TEMPLATE: &str = "
 ";
 
 /// Converts the text of a `keepalived.conf` to a Tandem configuration.
-pub fn keepalived(text: &str) -> Result<Import, ImportError> {
+pub fn convert_keepalived(text: &str) -> Result<ImportResult, ImportError> {
     let mut source = parse::parse(text)?;
-    let mut report = Report::default();
+    let mut report = ImportNotes::default();
     let links = links::take_addresses_by_link(&mut source, &mut report);
     if links.is_empty() {
         return Err(ImportError::Missing(
@@ -45,9 +45,9 @@ pub fn keepalived(text: &str) -> Result<Import, ImportError> {
     router.add_block("node", &["b"]).set("mirror", "a");
     vrrp::convert_instances(&mut source, &links, router, &mut report);
     routes::convert_routes(&mut source, &links, router);
-    unconverted::report_statements(&source, &mut report);
+    unconverted::note_unconverted_statements(&source, &mut report);
     report.add_note(NoteKind::Security, &Statement::new("firewall", &[]), "keepalived.conf shows no firewall rules, NAT or kernel routes, and nftables does not see Tandem's traffic; nothing is forwarded until you add services");
     let mut import = report.finish(&authority);
-    import.configuration.push_str(POLICY_TEMPLATE);
+    import.configuration.push_str(COMMENTED_EXAMPLE_SERVICE);
     Ok(import)
 }

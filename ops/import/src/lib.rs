@@ -13,6 +13,6 @@ mod report;
 mod ssr;
 mod statement;
 
-pub use keepalived::keepalived;
-pub use report::{Import, ImportError, Note, NoteKind};
-pub use ssr::ssr;
+pub use keepalived::convert_keepalived;
+pub use report::{ImportError, ImportResult, Note, NoteKind};
+pub use ssr::convert_ssr;

@@ -5,7 +5,7 @@ use std::fmt;
 use crate::statement::Statement;
 
 /// Substrings that mark a keyword as secret. An import note omits the words after such a keyword.
-const SECRET_MARKERS: [&str; 8] = [
+const SECRET_KEYWORD_SUBSTRINGS: [&str; 8] = [
     "key",
     "secret",
     "pass",
@@ -30,14 +30,14 @@ pub enum ImportError {
 
 /// The result of an import: the converted configuration and its notes.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct Import {
+pub struct ImportResult {
     /// The converted configuration text, in Tandem's grammar.
     pub configuration: String,
     /// The notes on differences and problems, ordered by kind and then by line.
     pub notes: Vec<Note>,
 }
 
-impl Import {
+impl ImportResult {
     /// Whether the configuration can be committed as it is.
     pub fn is_valid(&self) -> bool {
         self.notes.iter().all(|it| it.kind != NoteKind::NeedsValue)
@@ -101,11 +101,11 @@ impl fmt::Display for Note {
 }
 
 #[derive(Default)]
-pub(crate) struct Report {
+pub(crate) struct ImportNotes {
     notes: Vec<Note>,
 }
 
-impl Report {
+impl ImportNotes {
     pub(crate) fn add_note(&mut self, kind: NoteKind, statement: &Statement, message: &str) {
         self.notes.push(Note {
             kind,
@@ -124,17 +124,18 @@ impl Report {
     }
 
     /// Renders and validates `authority`, and returns the configuration with all notes.
-    pub(crate) fn finish(mut self, authority: &Statement) -> Import {
+    pub(crate) fn finish(mut self, authority: &Statement) -> ImportResult {
         let mut configuration = "config ".to_owned();
         authority.render(&mut configuration, 0);
-        let (_, problems) = config::examine(&configuration);
+        let (_, problems) = config::parse_and_validate_with_counts(&configuration);
         let lines: Vec<_> = configuration.lines().collect();
         for problem in problems.listed() {
             let output_line = problem.at.map(|at| at.line);
             let text =
                 output_line.and_then(|it| lines.get(usize::try_from(it).ok()?.checked_sub(1)?));
-            let placeholder = text.and_then(|it| it.split_once(config::IMPORT_PLACEHOLDER));
-            let advice = format!("{}; {}", problem.reason, problem.next_step);
+            let placeholder =
+                text.and_then(|it| it.split_once(config::MISSING_IMPORT_VALUE_PREFIX));
+            let advice = format!("{}; {}", problem.reason, problem.suggested_fix);
             let message = match (placeholder, &problem.value) {
                 (Some((_, what)), _) => what.trim_end_matches('"').to_owned(),
                 (None, Some(value)) => format!("'{value}': {advice}"),
@@ -153,17 +154,17 @@ impl Report {
                 message,
             });
         }
-        if problems.unlisted_count() > 0 {
+        if problems.omitted_problem_count() > 0 {
             let message = format!(
                 "{} more problems are not listed; fix the others, then run 'tandem validate'",
-                problems.unlisted_count()
+                problems.omitted_problem_count()
             );
             self.add_note(NoteKind::Warning, authority, &message);
         }
         self.notes
             .sort_by_key(|it| (it.kind, it.source_line, it.output_line));
         self.notes.dedup();
-        Import {
+        ImportResult {
             configuration,
             notes: self.notes,
         }
@@ -175,7 +176,10 @@ fn redacted_subject(statement: &Statement) -> String {
     let mut words = Vec::new();
     for word in statement.words() {
         let lower = word.to_lowercase();
-        if SECRET_MARKERS.iter().any(|it| lower.contains(it)) {
+        if SECRET_KEYWORD_SUBSTRINGS
+            .iter()
+            .any(|it| lower.contains(it))
+        {
             words.extend(word.split(['=', ' ']).next());
             break;
         }

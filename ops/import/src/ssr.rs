@@ -14,15 +14,15 @@ mod services;
 
 use config::schema::authority::AUTHORITY;
 
-use crate::report::{Import, ImportError, NoteKind, Report};
+use crate::report::{ImportError, ImportNotes, ImportResult, NoteKind};
 use crate::statement::Statement;
 
 /// Converts the output of SSR's `show config running` to a Tandem configuration.
-pub fn ssr(text: &str) -> Result<Import, ImportError> {
+pub fn convert_ssr(text: &str) -> Result<ImportResult, ImportError> {
     let mut config = parse::parse(text)?;
     let authority = config.take("authority").pop();
     let mut authority = authority.ok_or(ImportError::Missing("'config authority' statement"))?;
-    let mut report = Report::default();
+    let mut report = ImportNotes::default();
     for statement in &config.body {
         filter::report_unknown(statement, false, &mut report);
     }

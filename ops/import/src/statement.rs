@@ -2,14 +2,14 @@
 
 use std::fmt::Write;
 
-use config::IMPORT_PLACEHOLDER;
+use config::MISSING_IMPORT_VALUE_PREFIX;
 
 /// The deepest block nesting that the import parsers accept. It bounds all recursion over the statement tree.
 pub(crate) const MAX_DEPTH: usize = 32;
 
 /// A placeholder value that fails validation until the user replaces it with the value that `what` describes.
 pub(crate) fn placeholder(what: &str) -> String {
-    format!("{IMPORT_PLACEHOLDER}{what}")
+    format!("{MISSING_IMPORT_VALUE_PREFIX}{what}")
 }
 
 /// A configuration statement: a keyword with its arguments and, for a block, its body.
@@ -42,7 +42,6 @@ impl Statement {
         }
     }
 
-    /// The first argument, or an empty string.
     pub(crate) fn first_arg(&self) -> &str {
         self.args.first().map_or("", String::as_str)
     }
@@ -64,7 +63,6 @@ impl Statement {
         self.child_value("enabled") == Some("false")
     }
 
-    /// The first argument of each descendant at `path`.
     pub(crate) fn first_args_at_path(&self, path: &str) -> impl Iterator<Item = &str> {
         self.find_all(path).into_iter().map(Self::first_arg)
     }
@@ -119,7 +117,6 @@ impl Statement {
         }
     }
 
-    /// Appends an empty child block with this name and keys, and returns it.
     pub(crate) fn add_block(&mut self, name: &str, keys: &[&str]) -> &mut Self {
         self.body.push_mut(Self {
             is_block: true,
@@ -132,7 +129,7 @@ impl Statement {
         clippy::indexing_slicing,
         reason = "the index comes from the same list"
     )]
-    pub(crate) fn ensure_block(&mut self, name: &str, keys: &[&str]) -> &mut Self {
+    pub(crate) fn get_or_add_block(&mut self, name: &str, keys: &[&str]) -> &mut Self {
         let is_match = |it: &Self| it.name == name && it.args == keys;
         match self.body.iter().position(is_match) {
             Some(index) => &mut self.body[index],

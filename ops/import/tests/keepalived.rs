@@ -9,7 +9,7 @@ pub(crate) const GATEWAY_CONF: &str = include_str!("../fuzz/seeds/keepalived/gat
 
 #[test]
 fn complete_keepalived_file_imports_as_valid_without_services() {
-    let import = import::keepalived(GATEWAY_CONF).unwrap();
+    let import = import::convert_keepalived(GATEWAY_CONF).unwrap();
     assert!(
         fill_placeholders(&import, &[])
             .authority()
@@ -42,7 +42,9 @@ fn complete_keepalived_file_imports_as_valid_without_services() {
 
 #[test]
 fn commented_example_service_routes_only_to_the_uplink() {
-    let text = import::keepalived(GATEWAY_CONF).unwrap().configuration;
+    let text = import::convert_keepalived(GATEWAY_CONF)
+        .unwrap()
+        .configuration;
     let valid = config::check(&text).unwrap();
     let devices = &valid.routers()[0].nodes[0].device_interfaces;
     let has_gateway = |it: &&config::valid::NetworkInterface| {
@@ -60,7 +62,7 @@ fn commented_example_service_routes_only_to_the_uplink() {
         .replace("UPLINK", uplink.name.as_str())
         .replace("GATEWAY", "203.0.113.2");
     let valid = config::check(&completed).unwrap();
-    let delivery = &valid.routers()[0].service_routes[0].delivery;
+    let delivery = &valid.routers()[0].service_routes[0].forwarding_method;
     assert!(matches!(
         delivery,
         config::valid::ForwardingMethod::NextHops(_)
@@ -73,7 +75,7 @@ fn missing_subnets_and_node_addresses_become_placeholders() {
         let text = format!(
             "vrrp_instance one {{\ninterface {interface}\nvirtual_router_id 1\nvirtual_ipaddress {{ 192.0.2.1 dev eth0 }}\n}}"
         );
-        let import = import::keepalived(&text).unwrap();
+        let import = import::convert_keepalived(&text).unwrap();
         assert!(!import.is_valid());
         fill_placeholders(&import, &["24", "192.0.2.2", "192.0.2.3"]);
     }
@@ -82,12 +84,12 @@ fn missing_subnets_and_node_addresses_become_placeholders() {
 #[test]
 fn keepalived_file_with_syntax_errors_or_no_instance_is_rejected() {
     assert!(matches!(
-        import::keepalived("include more.conf"),
+        import::convert_keepalived("include more.conf"),
         Err(ImportError::Missing(_))
     ));
     for text in ["}", "{", "vrrp_instance one {\n", &"a { ".repeat(10_000)] {
         assert!(matches!(
-            import::keepalived(text),
+            import::convert_keepalived(text),
             Err(ImportError::Syntax(1, _))
         ));
     }
@@ -105,7 +107,7 @@ fn gateways_outside_the_subnet_keep_their_interface() {
          198.18.8.0/24 via 198.51.100.2
          198.18.7.0/24 via 203.0.113.2 dev eth0",
         );
-    let import = import::keepalived(&text).unwrap();
+    let import = import::convert_keepalived(&text).unwrap();
     fill_placeholders(&import, &[]);
     assert_contains(
         &import,

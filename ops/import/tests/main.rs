@@ -7,9 +7,9 @@ mod properties;
 mod ssr;
 mod ssr_routing;
 
-use import::{Import, NoteKind};
+use import::{ImportResult, NoteKind};
 
-fn note_subjects(import: &Import, kind: NoteKind) -> Vec<&str> {
+fn note_subjects(import: &ImportResult, kind: NoteKind) -> Vec<&str> {
     import
         .notes
         .iter()
@@ -19,7 +19,7 @@ fn note_subjects(import: &Import, kind: NoteKind) -> Vec<&str> {
 }
 
 /// Replaces the placeholders with `values`, in order, and validates the result.
-fn fill_placeholders(import: &Import, values: &[&str]) -> config::Valid {
+fn fill_placeholders(import: &ImportResult, values: &[&str]) -> config::Valid {
     assert_eq!(
         note_subjects(import, NoteKind::NeedsValue).len(),
         values.len(),
@@ -39,7 +39,7 @@ fn fill_placeholders(import: &Import, values: &[&str]) -> config::Valid {
 }
 
 /// Asserts that the imported configuration contains each of the `expected` word sequences, ignoring white space.
-fn assert_contains(import: &Import, expected: &[&str]) {
+fn assert_contains(import: &ImportResult, expected: &[&str]) {
     let text = import
         .configuration
         .split_whitespace()

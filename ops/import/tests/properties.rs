@@ -14,7 +14,7 @@ use crate::keepalived::GATEWAY_CONF;
 use crate::{note_subjects, ssr};
 
 #[test]
-fn mutated_seeds_import_or_fail_cleanly() {
+fn mutated_sample_configs_import_or_fail_cleanly() {
     mutation::run_on_mutated_seeds("ssr", 2_000, bodies::ssr);
     mutation::run_on_mutated_seeds("keepalived", 2_000, bodies::keepalived);
 }
@@ -26,7 +26,7 @@ proptest! {
     fn an_unknown_keepalived_statement_is_reported(line in 8..38_u32, word in "x[a-z_]{1,12}") {
         let mut lines: Vec<_> = GATEWAY_CONF.lines().collect();
         lines.insert(usize::try_from(line).unwrap() - 1, &word);
-        let import = import::keepalived(&lines.join("\n")).unwrap();
+        let import = import::convert_keepalived(&lines.join("\n")).unwrap();
         // The authentication block at line 15 is reported as a whole.
         let expected = if (16..=17).contains(&line) { 15 } else { line };
         prop_assert!(import.notes.iter().any(|it| it.source_line == Some(expected)));

@@ -1,7 +1,7 @@
 //! Tests of the SSR importer.
 
 use import::NoteKind::{Dropped, NeedsValue, Security};
-use import::{Import, ImportError};
+use import::{ImportError, ImportResult};
 
 use crate::{assert_contains, fill_placeholders, note_subjects};
 
@@ -17,17 +17,17 @@ const PLACEHOLDER_VALUES: [&str; 5] = [
 const NEIGHBOR_PATH: &str =
     "router edge routing default-instance routing-protocol bgp neighbor 203.0.113.2";
 
-pub(crate) fn import_with(lines: &[&str]) -> Import {
+pub(crate) fn import_with(lines: &[&str]) -> ImportResult {
     let more: String = lines
         .iter()
         .flat_map(|it| ["config authority ", it, "\n"])
         .collect();
-    import::ssr(&[SSR_PAIR, SSR_FLAT_LINES, &more].concat()).unwrap()
+    import::convert_ssr(&[SSR_PAIR, SSR_FLAT_LINES, &more].concat()).unwrap()
 }
 
 #[test]
 fn ssr_pair_with_shared_macs_is_valid_once_placeholders_are_filled() {
-    let import = import::ssr(SSR_PAIR).unwrap();
+    let import = import::convert_ssr(SSR_PAIR).unwrap();
     assert_eq!(
         note_subjects(&import, Dropped),
         [
@@ -259,14 +259,20 @@ fn dropped_secrets_are_not_printed() {
 
 #[test]
 fn ssr_file_with_syntax_errors_or_no_authority_is_rejected() {
-    assert!(matches!(import::ssr(""), Err(ImportError::Missing(_))));
+    assert!(matches!(
+        import::convert_ssr(""),
+        Err(ImportError::Missing(_))
+    ));
     for text in [
         "config\n authority\n exit",
         "exit",
         "config authority name \"open",
         &"port-range 1 ".repeat(10_000),
     ] {
-        assert!(matches!(import::ssr(text), Err(ImportError::Syntax(1, _))));
+        assert!(matches!(
+            import::convert_ssr(text),
+            Err(ImportError::Syntax(1, _))
+        ));
     }
 }
 

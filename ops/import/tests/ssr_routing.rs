@@ -9,7 +9,7 @@ const SSR_POLICIES: &str = include_str!("../fuzz/seeds/ssr/policies");
 
 #[test]
 fn route_policies_and_bgp_neighbour_options_are_imported() {
-    let import = import::ssr(&[SSR_PAIR, SSR_POLICIES, SSR_FLAT_LINES].concat()).unwrap();
+    let import = import::convert_ssr(&[SSR_PAIR, SSR_POLICIES, SSR_FLAT_LINES].concat()).unwrap();
     assert_contains(
         &import,
         &[
@@ -41,9 +41,10 @@ fn route_policy_with_an_unsupported_part_is_dropped_whole() {
         ("address-prefix", "next-hop-prefix"),
         ("as-path-filter far", ""),
     ] {
-        let import =
-            import::ssr(&[SSR_PAIR, &SSR_POLICIES.replace(old, new), SSR_FLAT_LINES].concat())
-                .unwrap();
+        let import = import::convert_ssr(
+            &[SSR_PAIR, &SSR_POLICIES.replace(old, new), SSR_FLAT_LINES].concat(),
+        )
+        .unwrap();
         assert!(!import.configuration.contains("policy few"), "{old}");
         assert!(
             note_subjects(&import, NeedsValue)

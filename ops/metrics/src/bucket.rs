@@ -13,19 +13,19 @@ pub struct Bucket {
     /// The number of samples; at least one.
     pub count: u32,
     /// The latest value.
-    pub last: f64,
+    pub latest_value: f64,
 }
 
 impl Bucket {
     /// A bucket of one sample. For a gauge, both arguments are its value; for a counter, `observed` is its rate per
     /// second and `last` its value.
-    pub const fn from_sample(observed: f64, last: f64) -> Self {
+    pub const fn from_sample(observed: f64, latest_value: f64) -> Self {
         Self {
             min: observed,
             max: observed,
             sum: observed,
             count: 1,
-            last,
+            latest_value,
         }
     }
 
@@ -37,7 +37,7 @@ impl Bucket {
             max: self.max.max(later.max),
             sum: self.sum + later.sum,
             count: self.count.saturating_add(later.count),
-            last: later.last,
+            latest_value: later.latest_value,
         }
     }
 

@@ -65,7 +65,7 @@ impl Frame {
     }
 
     /// End of the interval, in Unix seconds.
-    pub fn end(&self) -> u64 {
+    pub fn end_unix_s(&self) -> u64 {
         self.start.saturating_add(self.step.into())
     }
 
@@ -79,16 +79,16 @@ impl Frame {
     /// Decodes the bucket in `cell`. Returns `None` if the bytes are not a valid cell.
     pub fn decode_cell(tier: Tier, cell: &[u8]) -> Option<Bucket> {
         let (&[a, b, c, d, e, f], rest) = cell.split_first_chunk()?;
-        let last = f64::from_le_bytes([0, 0, a, b, c, d, e, f]);
+        let latest_value = f64::from_le_bytes([0, 0, a, b, c, d, e, f]);
         let float = |at: usize| {
             let bytes = rest.get(at..)?.first_chunk()?;
             Some(f64::from(f32::from_le_bytes(*bytes)))
         };
         if tier == Tier::Short {
             // For a gauge, the sample equals `last`, which is stored with more precision.
-            let is_last = rest.first_chunk() == Some(&to_f32_bytes(last));
-            let observed = if is_last { last } else { float(0)? };
-            return Some(Bucket::from_sample(observed, last));
+            let is_last = rest.first_chunk() == Some(&to_f32_bytes(latest_value));
+            let observed = if is_last { latest_value } else { float(0)? };
+            return Some(Bucket::from_sample(observed, latest_value));
         }
         let count = u16::from_le_bytes(*rest.get(12..)?.first_chunk()?).into();
         (count > 0).then_some(Bucket {
@@ -96,7 +96,7 @@ impl Frame {
             min: float(4)?,
             max: float(8)?,
             count,
-            last,
+            latest_value,
         })
     }
 }
@@ -110,7 +110,7 @@ fn to_f32_bytes(value: f64) -> [u8; 4] {
 }
 
 fn encode_cell(cells: &mut Vec<u8>, tier: Tier, bucket: &Bucket) {
-    let [_, _, last @ ..] = bucket.last.to_le_bytes();
+    let [_, _, last @ ..] = bucket.latest_value.to_le_bytes();
     cells.extend_from_slice(&last);
     cells.extend_from_slice(&to_f32_bytes(bucket.sum));
     if tier != Tier::Short {
@@ -123,7 +123,7 @@ fn encode_cell(cells: &mut Vec<u8>, tier: Tier, bucket: &Bucket) {
 
 /// Aggregates the metric frames of one retention tier into one frame of the next coarser tier.
 #[derive(Debug, Default)]
-pub struct RollUp {
+pub struct FrameAggregator {
     merged: BTreeMap<SeriesId, Bucket>,
     /// The series of the previous frame. Consecutive frames nearly always have the same series, so
     /// `current_buckets` accumulates them by index.
@@ -131,11 +131,11 @@ pub struct RollUp {
     current_buckets: Vec<Option<Bucket>>,
 }
 
-impl RollUp {
+impl FrameAggregator {
     /// Adds the next frame, in time order, to the roll-up.
     pub fn add(&mut self, frame: &Frame) {
         if !Arc::ptr_eq(&self.ids, &frame.ids) && self.ids != frame.ids {
-            self.flush_current();
+            self.merge_current_buckets();
             self.ids = Arc::clone(&frame.ids);
             self.current_buckets = vec![None; frame.ids.len()];
         }
@@ -149,11 +149,11 @@ impl RollUp {
 
     /// Returns the merged bucket of each series that occurred in any added frame.
     pub fn finish(mut self) -> BTreeMap<SeriesId, Bucket> {
-        self.flush_current();
+        self.merge_current_buckets();
         self.merged
     }
 
-    fn flush_current(&mut self) {
+    fn merge_current_buckets(&mut self) {
         for (id, later) in self.ids.iter().zip(self.current_buckets.drain(..)) {
             if let Some(later) = later {
                 self.merged
@@ -173,9 +173,9 @@ mod tests {
 
     proptest! {
         #[test]
-        fn counter_value_round_trips_exactly_through_a_frame(last in 0_u32.., factor in 1_u8..30, count in 1_u16..) {
-            let last = f64::from(last) * f64::from(factor);
-            let bucket = Bucket { min: 0.5, max: 9.0, sum: 70.0, count: count.into(), last };
+        fn counter_value_round_trips_exactly_through_a_frame(latest_value in 0_u32.., factor in 1_u8..30, count in 1_u16..) {
+            let latest_value = f64::from(latest_value) * f64::from(factor);
+            let bucket = Bucket { min: 0.5, max: 9.0, sum: 70.0, count: count.into(), latest_value };
             let frame = Frame::new(Tier::Long, 0, 1, &[(SeriesId(1), bucket)].into());
             prop_assert!(frame.is_well_formed());
             prop_assert_eq!(Frame::decode_cell(Tier::Long, &frame.cells), Some(bucket));

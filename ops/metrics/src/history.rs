@@ -57,18 +57,18 @@ impl FromStr for AggregateFunction {
 
 impl History {
     /// Merges all points into one bucket. Returns `None` if there are no points.
-    pub fn merged(&self) -> Option<Bucket> {
+    pub fn merged_bucket(&self) -> Option<Bucket> {
         self.0.iter().map(|it| it.bucket).reduce(Bucket::merge)
     }
 
     /// Evaluates `function` over all points. Returns `None` if there are no points.
     pub fn aggregate(&self, function: AggregateFunction) -> Option<f64> {
-        let whole = self.merged()?;
+        let whole = self.merged_bucket()?;
         match function {
             AggregateFunction::Avg | AggregateFunction::Rate => Some(whole.mean()),
             AggregateFunction::Min => Some(whole.min),
             AggregateFunction::Max => Some(whole.max),
-            AggregateFunction::Last => Some(whole.last),
+            AggregateFunction::Last => Some(whole.latest_value),
             AggregateFunction::Percentile(rank) => {
                 let mut buckets: Vec<_> = self.0.iter().map(|point| point.bucket).collect();
                 buckets.sort_by(|one, other| one.mean().total_cmp(&other.mean()));
@@ -151,6 +151,9 @@ mod tests {
         let history =
             history_from((0..720).map(|step| (step * 5, if step == 333 { 99 } else { 1 })));
         let thin = history.downsampled(0..3_600, 7);
-        assert_eq!((thin.0.len(), thin.merged()), (7, history.merged()));
+        assert_eq!(
+            (thin.0.len(), thin.merged_bucket()),
+            (7, history.merged_bucket())
+        );
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use types::retention::{MAX_SERIES, Tier};
+use types::retention::{MAX_METRIC_SERIES, Tier};
 use types::stat::MetricKind;
 
 use crate::{Bucket, Frame, Series, SeriesId};
@@ -41,7 +41,7 @@ impl Sampler {
         let (old, new): (Vec<_>, Vec<_>) = known.partition(|(_, _, before)| before.is_some());
         let (mut values, mut buckets) = (BTreeMap::new(), BTreeMap::new());
         for (id, reading, before) in old.into_iter().chain(new) {
-            if values.len() >= MAX_SERIES {
+            if values.len() >= MAX_METRIC_SERIES {
                 self.dropped_readings += 1;
                 continue;
             }
@@ -100,11 +100,11 @@ mod tests {
     #[test]
     fn series_over_the_budget_is_dropped_and_evicts_no_existing_series() {
         let mut sampler = Sampler::default();
-        let mut all: Vec<_> = (0..MAX_SERIES)
+        let mut all: Vec<_> = (0..MAX_METRIC_SERIES)
             .map(|name| reading(name, MetricKind::Gauge, 1.0))
             .collect();
         let first = sampler.sample(5, 5, &all);
-        all.insert(0, reading(MAX_SERIES, MetricKind::Gauge, 1.0));
+        all.insert(0, reading(MAX_METRIC_SERIES, MetricKind::Gauge, 1.0));
         assert_eq!(sampler.sample(10, 5, &all).ids, first.ids);
         assert_eq!(sampler.dropped_readings(), 1);
     }

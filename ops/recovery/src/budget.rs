@@ -3,11 +3,12 @@
 //! A hundred subscriptions can request a million log entries or as many table snapshots, and one thread
 //! serves all clients.
 
-/// The work budget steps that sequencing one message costs. Examining a log entry or snapshot row costs one step.
-const STEPS_PER_MESSAGE: usize = 16;
-const STEPS_PER_ROW: usize = 8;
-/// The query length, in bytes, that adds one step to the cost of each step, because entries are matched against the
-/// query and messages repeat it.
+/// The cost, in steps of the work budget, of adding one message to a session's output. For comparison, examining a log
+/// entry or a snapshot row costs one step.
+const WORK_STEPS_PER_MESSAGE: usize = 16;
+const WORK_STEPS_PER_ROW: usize = 8;
+/// The cost of work for a subscription is multiplied by 1 + (query length in bytes) / this value. A long query is more
+/// expensive, because entries are matched against it and messages repeat it.
 const QUERY_BYTES_PER_EXTRA_STEP: usize = 256;
 
 /// The work that may still be done for a WebSocket session, in steps.
@@ -19,7 +20,7 @@ pub(crate) struct WorkBudget {
 
 impl WorkBudget {
     /// The empty work budget of a detached session, whose work can wait in the backlog.
-    pub(crate) const NONE: Self = Self::for_messages(0);
+    pub(crate) const EMPTY: Self = Self::for_messages(0);
     /// The work budget of an attached session for each event that affects it. Enough for live traffic.
     pub(crate) const PER_EVENT: Self = Self::for_messages(32);
     /// The work budget of one pass over all backlogged sessions, and of one session's table update. It is enough to
@@ -30,29 +31,29 @@ impl WorkBudget {
 
     const fn for_messages(messages: usize) -> Self {
         Self {
-            steps_left: messages * STEPS_PER_MESSAGE,
+            steps_left: messages * WORK_STEPS_PER_MESSAGE,
             has_deferred_work: false,
         }
     }
 
     /// Charges for examining one item, for a subscription whose query has `query_len` bytes. Returns `false` if the
     /// budget was already spent.
-    pub(crate) const fn try_charge_item(&mut self, query_len: usize) -> bool {
+    pub(crate) const fn try_charge_for_examined_item(&mut self, query_len: usize) -> bool {
         self.has_deferred_work = self.is_spent();
         self.spend(1, query_len);
         !self.has_deferred_work
     }
 
     pub(crate) const fn charge_message(&mut self, query_len: usize) {
-        self.spend(STEPS_PER_MESSAGE, query_len);
+        self.spend(WORK_STEPS_PER_MESSAGE, query_len);
     }
 
-    pub(crate) const fn charge_filtering(&mut self, rows: usize, query_len: usize) {
+    pub(crate) const fn charge_for_filtering_rows(&mut self, rows: usize, query_len: usize) {
         self.spend(rows, query_len);
     }
 
-    pub(crate) const fn charge_rows(&mut self, rows: usize, query_len: usize) {
-        self.spend(rows * STEPS_PER_ROW, query_len);
+    pub(crate) const fn charge_for_sending_rows(&mut self, rows: usize, query_len: usize) {
+        self.spend(rows * WORK_STEPS_PER_ROW, query_len);
     }
 
     pub(crate) const fn is_spent(&self) -> bool {

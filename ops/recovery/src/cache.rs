@@ -64,22 +64,20 @@ impl ResendCache {
         self.messages.push_back(message);
     }
 
-    /// The cached messages with a sequence number above `seq`.
     pub(crate) fn messages_after(&self, seq: u64) -> impl Iterator<Item = &Message> {
         let skipped =
             usize::try_from(seq.saturating_sub(self.last_evicted_seq())).unwrap_or(usize::MAX);
         self.messages.range(skipped.min(self.messages.len())..)
     }
 
-    /// Evicts all messages up to and including `seq`.
-    pub(crate) fn evict_through(&mut self, seq: u64) {
+    pub(crate) fn evict_up_to_seq(&mut self, seq: u64) {
         while self.last_evicted_seq() < seq.min(self.last_seq) {
             self.evict_oldest();
         }
     }
 
     /// Evicts the oldest messages while the cache exceeds `limits`, but none with a sequence number above `seq`.
-    pub(crate) fn trim(&mut self, limits: BufferLimits, seq: u64) {
+    pub(crate) fn evict_over_limit_up_to_seq(&mut self, limits: BufferLimits, seq: u64) {
         while (self.messages.len() > limits.max_messages || self.bytes > limits.max_bytes)
             && self.last_evicted_seq() < seq
         {

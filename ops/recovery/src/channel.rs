@@ -13,7 +13,7 @@ use crate::error::RequestError;
 use crate::{Role, history};
 
 /// Maximum size of a subscription query, which every message repeats.
-const MAX_QUERY_BYTES: usize = 2_048;
+const MAX_SUBSCRIPTION_QUERY_BYTES: usize = 2_048;
 
 /// Maximum number of sessions in the ranking of the busiest forwarded sessions.
 pub const MAX_TOP_SESSIONS: u64 = 50;
@@ -137,7 +137,7 @@ impl Channel {
 
 impl QueryFieldType {
     /// Returns a description of the expected type if `value` is invalid for it, and `None` if it is valid.
-    fn type_mismatch(self, value: &Value) -> Option<String> {
+    fn expected_type_if_invalid(self, value: &Value) -> Option<String> {
         let is_among = |words: &[&str], value: &Value| {
             value.as_str().is_some_and(|word| words.contains(&word))
         };
@@ -207,18 +207,22 @@ pub(crate) struct Topic {
 impl Topic {
     /// Parses and validates one subscription `entry`. `index` is its position in the request's list, for error
     /// messages.
-    pub(crate) fn read(index: usize, entry: &Value) -> Result<Self, RequestError> {
+    pub(crate) fn parse_subscription(index: usize, entry: &Value) -> Result<Self, RequestError> {
         let name = entry.get("channel").unwrap_or(&Value::Null);
         let channel = Channel::deserialize(name)
             .map_err(|_| RequestError::BadSubscription(index, "unknown channel".to_owned()))?;
         let wrong = |why: String| RequestError::BadQuery(index, channel, why);
         let query = match entry.get("query") {
             None => Map::new(),
-            Some(whole @ Value::Object(query)) if whole.to_string().len() <= MAX_QUERY_BYTES => {
+            Some(whole @ Value::Object(query))
+                if whole.to_string().len() <= MAX_SUBSCRIPTION_QUERY_BYTES =>
+            {
                 query.clone()
             }
             Some(_) => {
-                let why = format!("query must be an object of {MAX_QUERY_BYTES} bytes at most");
+                let why = format!(
+                    "query must be an object of {MAX_SUBSCRIPTION_QUERY_BYTES} bytes at most"
+                );
                 return Err(wrong(why));
             }
         };
@@ -230,7 +234,7 @@ impl Topic {
                 let why = format!("unknown field {name}; valid fields: {known}");
                 return Err(wrong(why));
             };
-            if let Some(wanted) = field_type.type_mismatch(value) {
+            if let Some(wanted) = field_type.expected_type_if_invalid(value) {
                 return Err(wrong(format!("{name} must be {wanted}")));
             }
         }
@@ -249,13 +253,11 @@ impl Topic {
         }
     }
 
-    /// The size of the topic as JSON, in bytes.
     pub(crate) fn json_len(&self) -> usize {
         json!(self).to_string().len()
     }
 
-    /// The interval between two ticks of a metrics subscription, in seconds.
-    pub(crate) fn interval_s(&self) -> u64 {
+    pub(crate) fn metrics_interval_s(&self) -> u64 {
         let requested = self.query.get("interval_s").and_then(Value::as_u64);
         requested.unwrap_or(5).max(1)
     }

@@ -13,13 +13,13 @@ use crate::{BufferLimits, Channel, ClockReading};
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct HubCounters {
     /// Messages that were assigned a sequence number.
-    pub messages: u64,
+    pub sequenced_messages: u64,
     /// Requests received from clients.
     pub requests: u64,
     /// The counters of each channel, in the order of [`Channel::ALL`].
-    channels: [ChannelCounts; Channel::ALL.len()],
+    per_channel_counts: [ChannelCounts; Channel::ALL.len()],
     /// Connections closed as slow consumers (close code 4408).
-    pub slow_disconnects: u64,
+    pub slow_client_disconnects: u64,
     /// Successful recoveries of sessions that this node already owned.
     pub local_recoveries: u64,
     /// Successful recoveries of sessions that moved here from the peer.
@@ -27,28 +27,28 @@ pub struct HubCounters {
     /// Recoveries that failed.
     pub failed_recoveries: u64,
     /// Failed recoveries that the rate limit rejected. They also count in `failed_recoveries`.
-    pub rate_limited: u64,
+    pub rate_limited_recoveries: u64,
 }
 
 /// The message counters of one subscription channel.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct ChannelCounts {
     /// Messages that were assigned a sequence number.
-    pub messages: u64,
+    pub sequenced_messages: u64,
     /// Updates that were replaced by newer ones before they were sent.
-    pub conflated: u64,
+    pub superseded_updates: u64,
 }
 
 impl HubCounters {
     /// Each channel with its counters.
-    pub fn channels(&self) -> impl Iterator<Item = (Channel, ChannelCounts)> {
-        Channel::ALL.into_iter().zip(self.channels)
+    pub fn per_channel_counts(&self) -> impl Iterator<Item = (Channel, ChannelCounts)> {
+        Channel::ALL.into_iter().zip(self.per_channel_counts)
     }
 
     pub(crate) fn add(&mut self, channel: Channel, messages: u64, is_conflated: bool) {
-        if let Some(counts) = self.channels.get_mut(channel as usize) {
-            counts.messages += messages;
-            counts.conflated += u64::from(is_conflated);
+        if let Some(counts) = self.per_channel_counts.get_mut(channel as usize) {
+            counts.sequenced_messages += messages;
+            counts.superseded_updates += u64::from(is_conflated);
         }
     }
 }
@@ -107,19 +107,17 @@ impl MessageEncoder {
 
     /// Builds the start of a JSON message: the optional `seq_id`, the `message_id`, the `timestamp_ms` and a trailing
     /// comma.
-    pub(crate) fn envelope_prefix(&mut self, seq: Option<u64>) -> String {
+    pub(crate) fn json_envelope_prefix(&mut self, seq: Option<u64>) -> String {
         let seq = seq.map_or_else(|| "{".to_owned(), seq_prefix);
         let (id, unix_ms) = (self.uuid(), self.now.unix_ms);
         format!(r#"{seq}"message_id":"{id}","timestamp_ms":{unix_ms},"#)
     }
 }
 
-/// The first bytes of the message with sequence number `seq`.
 pub(crate) fn seq_prefix(seq: u64) -> String {
     format!(r#"{{"seq_id":{seq},"#)
 }
 
-/// Builds a JSON message from the envelope prefix `stamp` and the fields of the object `body`.
 pub(crate) fn build_message(stamp: &str, body: &Value) -> String {
     let body = body.to_string();
     [stamp, body.get(1..).unwrap_or_default()].concat()

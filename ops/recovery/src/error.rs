@@ -34,7 +34,6 @@ pub(crate) enum RequestError {
     BadQuery(usize, Channel, String),
     TooManySubscriptions,
     Full,
-    /// Session recovery is disabled in the configuration.
     Disabled,
     /// A duplicate request was executed earlier, but its response is no longer stored.
     Forgotten,
@@ -73,8 +72,7 @@ impl RequestError {
         }
     }
 
-    /// The JSON fields of the response that reports this error.
-    pub(crate) fn fields(&self) -> Value {
+    pub(crate) fn json_response_fields(&self) -> Value {
         let (code, text) = self.code_and_message();
         let after = |time: Duration| json!({ "retryable": true, "retry_after_ms": time.as_nanos().div_ceil(1_000_000) });
         let at = |index: &usize, why: &str| json!([{ "index": index, "message": why }]);
@@ -134,21 +132,21 @@ impl CloseReason {
     /// A message is longer than [`crate::MAX_REQUEST_BYTES`].
     pub const TOO_BIG: Self = Self::new(1009, "too big");
     pub(crate) const REPLAY_FAILED: Self = Self::new(1011, "replay failed");
-    pub(crate) const RESTART: Self = Self::new(1012, "service restart");
+    pub(crate) const SERVICE_RESTART: Self = Self::new(1012, "service restart");
     pub(crate) const SERVER_FULL: Self = Self::new(1013, "try again later");
     pub(crate) const AUTH_TIMEOUT: Self = Self::new(4401, "auth timeout");
     pub(crate) const CREDENTIAL_EXPIRED: Self = Self::new(4401, "credential expired");
     pub(crate) const KEY_REVOKED: Self = Self::new(4403, "key revoked");
     pub(crate) const SLOW_CONSUMER: Self = Self::new(4408, "slow consumer");
-    pub(crate) const TAKEN_OVER: Self = Self::new(4409, "taken over");
+    pub(crate) const SESSION_TAKEN_OVER: Self = Self::new(4409, "taken over");
     pub(crate) const RATE_LIMITED: Self = Self::new(4429, "rate limited");
 
     const fn new(code: u16, reason: &'static str) -> Self {
         Self { code, reason }
     }
 
-    /// Whether closing a connection with `code` also ends its session. This includes 1011, after which the resend cache
-    /// is corrupt.
+    /// Whether closing a connection with the WebSocket close `code` also ends its session. This includes 1011 (replay
+    /// failed), which means that the resend cache is corrupt.
     pub(crate) const fn ends_session(code: u16) -> bool {
         matches!(code, 1000 | 1002 | 1003 | 1007..=1009 | 1011 | 4401 | 4403)
     }

@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 use types::Instant;
 
 use crate::{
-    Backfill, BackfillQuery, Channel, CloseReason, Cursor, Entry, HubReply, Limits, PeerRequest,
-    Request, Row,
+    BackfillQuery, Channel, CloseReason, Cursor, Entry, HubReply, Limits, MetricBackfill,
+    PeerRequest, Request, Row,
 };
 
 /// The current time: monotonic for deadlines, wall clock for display only.
@@ -95,7 +95,7 @@ pub enum Event {
     /// A channel's current state, which reflects all log entries up to the cursor.
     ChannelState(Channel, Vec<Row>, Cursor),
     /// The result of an [`Action::QueryBackfill`]. Each such action gets exactly one.
-    BackfillResult(Option<Backfill>),
+    BackfillResult(Option<MetricBackfill>),
     /// The current state of the principal with this ID; `None` if its credential is no longer valid.
     PrincipalUpdated(String, Option<Principal>),
     /// The configuration has changed.
@@ -143,7 +143,7 @@ pub struct RecoveryAttempt {
     /// The name of the principal, if the credential was valid.
     pub principal_name: Option<String>,
     /// The number of replayed messages, or the error code.
-    pub outcome: Result<u64, &'static str>,
+    pub replayed_count_or_error: Result<u64, &'static str>,
     /// Whether the session moved here from the peer.
     pub moved_from_peer: bool,
     /// The time from the request to the response.

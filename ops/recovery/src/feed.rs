@@ -12,10 +12,9 @@ use crate::{Channel, Role};
 const MAX_LOG_ENTRIES: usize = 10_000;
 /// Maximum number of other log streams in a bookmark (a client's resume position): the current and the previous
 /// stream of two nodes.
-const MAX_BOOKMARK_STREAMS: usize = 4;
-/// Maximum length of a log stream's name.
+const MAX_LOG_STREAMS_PER_BOOKMARK: usize = 4;
 const MAX_STREAM_NAME_BYTES: usize = 128;
-const OFFSET_JSON_BYTES: usize = 12;
+const ESTIMATED_BYTES_PER_OFFSET: usize = 12;
 
 /// A position in the event log. Each node appends to its own log stream, so no write needs a quorum.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
@@ -44,7 +43,7 @@ impl Cursor {
         let others = self.0.iter().filter(|(epoch, _)| **epoch != position.epoch);
         let mut others: Vec<_> = others.collect();
         others.sort_by_key(|(_, offset)| core::cmp::Reverse(**offset));
-        let newest = others.into_iter().take(MAX_BOOKMARK_STREAMS);
+        let newest = others.into_iter().take(MAX_LOG_STREAMS_PER_BOOKMARK);
         let newest = newest.map(|(epoch, offset)| (epoch.clone(), *offset));
         Bookmark {
             position: position.clone(),
@@ -53,7 +52,7 @@ impl Cursor {
     }
 
     /// The cursor that covers only the entries that both `self` and `other` have read.
-    pub(crate) fn intersection(&self, other: &Self) -> Self {
+    pub(crate) fn min_per_stream(&self, other: &Self) -> Self {
         let streams = self.0.iter();
         let both = streams
             .filter_map(|(epoch, offset)| Some((epoch.clone(), *offset.min(other.0.get(epoch)?))));
@@ -68,9 +67,11 @@ impl Cursor {
     }
 
     /// The cursor's approximate size in a replication batch, in bytes.
-    pub(crate) fn replicated_bytes(&self) -> usize {
+    pub(crate) fn estimated_serialized_bytes(&self) -> usize {
         let names = self.0.keys();
-        names.map(|epoch| epoch.len() + OFFSET_JSON_BYTES).sum()
+        names
+            .map(|epoch| epoch.len() + ESTIMATED_BYTES_PER_OFFSET)
+            .sum()
     }
 
     /// Whether the entry at `offset` in the log stream `epoch` is still unread.
@@ -93,7 +94,7 @@ impl Bookmark {
     /// with the subscription.
     pub(crate) fn parse(given: &Value) -> Option<Self> {
         let is_small = |Cursor(streams): &Cursor| {
-            streams.len() <= MAX_BOOKMARK_STREAMS
+            streams.len() <= MAX_LOG_STREAMS_PER_BOOKMARK
                 && streams.keys().all(|it| it.len() <= MAX_STREAM_NAME_BYTES)
         };
         let bookmark = Self::deserialize(given).ok();
@@ -135,7 +136,7 @@ pub struct RowEventTypes {
     /// The event type for a deleted row.
     pub removed: &'static str,
     /// Whether a lagging client gets only the latest of several changes to the row.
-    pub is_conflated: bool,
+    pub sends_only_latest_change: bool,
 }
 
 /// A change to a row, as sent to clients. The row's data includes its key.
@@ -146,14 +147,16 @@ pub(crate) struct RowChange {
     pub(crate) is_removal: bool,
 }
 
-/// The old and the new version of a row; `None` where the row does not exist.
 #[derive(Debug)]
 pub(crate) struct RowDiff([Option<Arc<Row>>; 2]);
 
 impl RowDiff {
     /// The row change as seen by a subscription with the filter `admits`. A modified row can enter or leave the filter,
     /// and is then reported as added or removed.
-    pub(crate) fn filtered_change(&self, admits: impl Fn(&Row) -> bool) -> Option<RowChange> {
+    pub(crate) fn change_seen_through_filter(
+        &self,
+        admits: impl Fn(&Row) -> bool,
+    ) -> Option<RowChange> {
         let versions = self.0.each_ref();
         let visible = versions.map(|it| it.as_ref().filter(|row| admits(row)));
         let (event_type, row, is_removal) = match visible {
@@ -233,11 +236,10 @@ impl ChannelStore {
     }
 
     /// The number of entries received so far, in units of a tenth of the log's capacity.
-    pub(crate) fn received_in_tenths_of_capacity(&self) -> usize {
+    pub(crate) fn entry_count_in_capacity_tenths(&self) -> usize {
         (self.evicted_count + self.log.len()) / (MAX_LOG_ENTRIES / 10)
     }
 
-    /// The arrival index of the oldest retained entry.
     pub(crate) const fn oldest_index(&self) -> usize {
         self.evicted_count
     }
@@ -269,7 +271,7 @@ impl ChannelStore {
         }
         let mut read = bookmark.beside.clone().unwrap_or_default();
         let beside = bookmark.beside.as_ref();
-        let is_whole = beside.is_some_and(|it| it.0.len() < MAX_BOOKMARK_STREAMS);
+        let is_whole = beside.is_some_and(|it| it.0.len() < MAX_LOG_STREAMS_PER_BOOKMARK);
         read.advance(&bookmark.position);
         // Streams that did not fit in the bookmark had ended before those that did.
         let oldest = read.0.values().copied().min();

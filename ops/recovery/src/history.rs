@@ -14,9 +14,9 @@ const MAX_BACKFILL_POINTS: u64 = 20_000;
 const MAX_BACKFILL_SPAN: Duration = Duration::from_hours(1);
 
 /// Metric history by row key: Unix milliseconds and value, oldest first.
-pub type Backfill = BTreeMap<String, Vec<(u64, f64)>>;
+pub type MetricBackfill = BTreeMap<String, Vec<(u64, f64)>>;
 
-/// A query for a [`Backfill`].
+/// A query for a [`MetricBackfill`].
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct BackfillQuery {
     /// The paths of the metrics that have series matching the subscription, without duplicates.
@@ -60,7 +60,7 @@ impl Topic {
         let labels = labels.filter_map(|(name, it)| Some((name.clone(), text(it)?)));
         let node = self.query.get("node").and_then(text);
         let span = self.backfill_span().unwrap_or_default();
-        let wanted = span.as_secs().div_ceil(self.interval_s());
+        let wanted = span.as_secs().div_ceil(self.metrics_interval_s());
         BackfillQuery {
             metric_ids,
             labels: labels.collect(),

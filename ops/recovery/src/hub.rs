@@ -27,7 +27,7 @@ use crate::budget::WorkBudget;
 use crate::encoder::{HubCounters, MessageEncoder, build_message};
 use crate::feed::ChannelStore;
 use crate::limits::RecoveryLimiter;
-use crate::session::{AttachmentState, Session, SessionId, SessionRecord};
+use crate::session::{ClientConnectionState, Session, SessionId, SessionRecord};
 use crate::{
     Action, Channel, ClockReading, CloseReason, ConnectionId, Cursor, Entry, Event, HubConfig,
     ReplicationMode, Role, Row,
@@ -38,8 +38,7 @@ use connection::Connection;
 use recover::PendingRecovery;
 use replica::ReplicationState;
 
-/// Interval at which the coarse timers of all connections and sessions are checked.
-const SWEEP_INTERVAL: Duration = Duration::from_millis(250);
+const TIMER_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The WebSocket session state machine of one node.
 #[derive(Debug)]
@@ -65,7 +64,7 @@ pub struct Hub {
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct SubscribedChannels {
     /// The subscribed channels that have a state table, each with whether the hub has that table yet.
-    pub channels: BTreeMap<Channel, bool>,
+    pub is_table_loaded_by_channel: BTreeMap<Channel, bool>,
     /// Whether any subscription needs the ranking of the busiest sessions.
     pub needs_top_sessions: bool,
 }
@@ -82,7 +81,7 @@ pub struct HubStats {
     /// The number of connections waiting to recover a session that the peer owns.
     pub pending_recoveries: usize,
     /// The number of replicas of the peer's sessions.
-    pub replicas: usize,
+    pub peer_session_replicas: usize,
     /// The number of recoverable sessions of which the peer may lack a current replica.
     pub unreplicated_sessions: usize,
     /// The number of subscriptions of local sessions.
@@ -128,8 +127,8 @@ impl Hub {
             }
             Event::Pong(id, flushed) => self.record_activity(id, Some(flushed)),
             Event::Flushed(id, seq) => {
-                if let Some((session, encoder)) = self.session_for_output(id) {
-                    session.record_flush(seq, encoder);
+                if let Some((session, encoder)) = self.session_marked_for_flush(id) {
+                    session.mark_flushed_up_to(seq, encoder);
                 }
             }
             Event::Closed(id, code) => self.remove_connection(id, code),
@@ -158,8 +157,8 @@ impl Hub {
         let recoveries = self.pending_recoveries.values().map(|it| it.deadline);
         recoveries
             .chain(self.ack_deadline())
-            .chain(self.backlog.deadline(self.encoder.now.at))
-            .chain([self.swept_at + SWEEP_INTERVAL])
+            .chain(self.backlog.next_round_at(self.encoder.now.at))
+            .chain([self.swept_at + TIMER_CHECK_INTERVAL])
             .min()
     }
 
@@ -170,7 +169,7 @@ impl Hub {
             let channel = it.topic.channel;
             if channel.has_snapshot() {
                 let has_table = self.feeds.tables.contains_key(&channel);
-                wanted.channels.insert(channel, has_table);
+                wanted.is_table_loaded_by_channel.insert(channel, has_table);
                 wanted.needs_top_sessions |= it.topic.query.contains_key("top");
             }
         }
@@ -191,15 +190,15 @@ impl Hub {
         let sessions = || self.sessions.values();
         let count = |is: fn(&&Session) -> bool| sessions().filter(is).count();
         let is_replicated =
-            self.replicas.is_in_sync && self.config.limits.replication != ReplicationMode::Off;
+            self.replicas.is_peer_in_sync && self.config.limits.replication != ReplicationMode::Off;
         let recoverable = count(|it| it.is_recoverable());
-        let attached_sessions = count(|it| it.attachment().is_some());
+        let attached_sessions = count(|it| it.attached_connection().is_some());
         HubStats {
             connections: self.connections.len(),
             attached_sessions,
             detached_sessions: self.sessions.len() - attached_sessions,
             pending_recoveries: self.pending_recoveries.len(),
-            replicas: self.replicas.records().count(),
+            peer_session_replicas: self.replicas.peer_session_records().count(),
             subscriptions: sessions().map(|it| it.record.subscriptions.len()).sum(),
             unreplicated_sessions: if is_replicated { 0 } else { recoverable },
             cached_bytes: sessions().map(|it| it.cache.bytes()).sum::<usize>()
@@ -211,7 +210,7 @@ impl Hub {
     /// The records of all local sessions and of all replicas of the peer's sessions.
     fn session_records(&self) -> impl Iterator<Item = &SessionRecord> {
         let own = self.sessions.values().map(|it| &it.record);
-        own.chain(self.replicas.records())
+        own.chain(self.replicas.peer_session_records())
     }
 
     fn session_ids(&self, is_selected: impl Fn(&Session) -> bool) -> Vec<SessionId> {
@@ -227,13 +226,13 @@ impl Hub {
                 connection.last_seen = self.encoder.now.at;
             }
         }
-        self.apply_and_notify_durability(|hub| hub.config = config);
+        self.notify_if_durability_changed_by(|hub| hub.config = config);
         self.touched_sessions.extend(self.sessions.keys().cloned());
     }
 
     fn run_pending_work(&mut self) {
         self.flush_pending_sessions();
-        self.run_backlog_round();
+        self.serve_backlogged_sessions();
         self.flush_pending_sessions();
         self.send_batch();
         self.start_next_backfill();
@@ -246,11 +245,11 @@ impl Hub {
                 continue;
             };
             if !self.is_shut_down {
-                let mut budget = match session.attachment_state {
-                    AttachmentState::Attached(_) => WorkBudget::PER_EVENT,
-                    AttachmentState::Detached { .. } => WorkBudget::NONE,
+                let mut budget = match session.connection_state {
+                    ClientConnectionState::Attached(_) => WorkBudget::PER_EVENT,
+                    ClientConnectionState::Detached { .. } => WorkBudget::EMPTY,
                 };
-                session.enqueue_pending(&self.feeds, &mut self.encoder, &mut budget);
+                session.enqueue_subscription_messages(&self.feeds, &mut self.encoder, &mut budget);
                 if budget.has_deferred_work() {
                     self.backlog.enqueue(session);
                 }
@@ -260,16 +259,18 @@ impl Hub {
                 self.replicas.dirty_sessions.insert(id);
             }
             let written = session.write_to_client(waits_for_copy, &self.encoder, &mut self.actions);
-            if let (Err(close), Some(connection)) =
-                (written, session.attachment().map(|it| it.connection))
-            {
+            if let (Err(close), Some(connection)) = (
+                written,
+                session.attached_connection().map(|it| it.connection),
+            ) {
                 self.close_connection(connection, close);
             }
         }
     }
 
-    /// Returns the session of connection `id`, and marks it as touched so that its pending output is processed.
-    fn session_for_output(
+    /// Returns the session of connection `id` with the message encoder, and adds it to the sessions whose pending
+    /// output is to be processed.
+    fn session_marked_for_flush(
         &mut self,
         id: ConnectionId,
     ) -> Option<(&mut Session, &mut MessageEncoder)> {
@@ -280,7 +281,8 @@ impl Hub {
 
     fn close_connection(&mut self, id: ConnectionId, close: CloseReason) {
         if self.connections.contains_key(&id) {
-            self.encoder.counts.slow_disconnects += u64::from(close == CloseReason::SLOW_CONSUMER);
+            self.encoder.counts.slow_client_disconnects +=
+                u64::from(close == CloseReason::SLOW_CONSUMER);
             self.actions.push(Action::Close(id, close));
             self.remove_connection(id, Some(close.code));
         }
@@ -296,8 +298,8 @@ impl Hub {
             Some(session)
                 if session.is_recoverable() && !code.is_some_and(CloseReason::ends_session) =>
             {
-                session.attachment_state =
-                    AttachmentState::detached(now, self.config.limits.session_ttl);
+                session.connection_state =
+                    ClientConnectionState::detached(now, self.config.limits.session_ttl);
                 self.touched_sessions.insert(id);
             }
             Some(_) | None => self.end_session(&id),
@@ -314,18 +316,18 @@ impl Hub {
 
     /// Closes the connection of session `id`, if it has one.
     fn detach_session(&mut self, id: &SessionId, close: CloseReason) {
-        if let Some(attachment) = self.sessions.get(id).and_then(Session::attachment) {
+        if let Some(attachment) = self.sessions.get(id).and_then(Session::attached_connection) {
             self.close_connection(attachment.connection, close);
         }
     }
 
     fn append_log_entries(&mut self, entries: Vec<Entry>) {
-        let before = self.feeds.received_in_tenths_of_capacity();
+        let before = self.feeds.entry_count_in_capacity_tenths();
         self.feeds.append_entries(entries);
         self.touched_sessions.extend(self.sessions.keys().cloned());
         // Replicate periodically even if a session matches no entries. Otherwise its replica's cursor would fall behind
         // the retained log.
-        if self.feeds.received_in_tenths_of_capacity() > before {
+        if self.feeds.entry_count_in_capacity_tenths() > before {
             let ids = self.sessions.keys().cloned();
             self.replicas.dirty_sessions.extend(ids);
         }
@@ -337,7 +339,7 @@ impl Hub {
             let (all, mut out) = session.subscriptions_and_outbox(&mut self.encoder);
             let mut budget = WorkBudget::PER_BACKLOG_ROUND;
             for subscription in all.iter_mut().filter(|it| it.topic.channel == channel) {
-                subscription.handle_changes(&differences, &mut out, &mut budget);
+                subscription.handle_row_changes(&differences, &mut out, &mut budget);
                 self.touched_sessions.insert(id.clone());
             }
         }
@@ -354,8 +356,8 @@ impl Hub {
     }
 
     /// Sends a message that has no sequence number and is never replayed.
-    fn send_unsequenced(&mut self, id: ConnectionId, body: &Value) {
-        let text = build_message(&self.encoder.envelope_prefix(None), body);
+    fn send_without_seq(&mut self, id: ConnectionId, body: &Value) {
+        let text = build_message(&self.encoder.json_envelope_prefix(None), body);
         self.actions.push(Action::Send(id, None, text.into()));
     }
 }

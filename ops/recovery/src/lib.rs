@@ -31,7 +31,7 @@ pub use event::{
     Role,
 };
 pub use feed::{Cursor, Entry, Position, Row, RowEventTypes};
-pub use history::{Backfill, BackfillQuery};
+pub use history::{BackfillQuery, MetricBackfill};
 pub use hub::{Hub, HubStats, SubscribedChannels};
 pub use limits::{BufferLimits, Limits, ReplicationMode, per_address_limit_key};
 pub use peer_message::{HubReply, PeerRequest};

@@ -19,7 +19,7 @@ pub struct Limits {
     /// When a session's messages are replicated to the peer.
     pub replication: ReplicationMode,
     /// How long a session recovery waits for the owner node's reply, or for a quorum to declare that node dead.
-    pub handover_timeout: Duration,
+    pub session_handover_timeout: Duration,
     /// Maximum number of recoveries per address in ten seconds; 1 to 100.
     pub max_recoveries_per_address: u16,
     /// Interval between pings to each client.
@@ -31,9 +31,9 @@ pub struct Limits {
     /// Maximum number of connections to the node. The same number of sessions may be detached.
     pub max_connections: usize,
     /// Maximum number of connections per principal.
-    pub connections_per_key: usize,
+    pub max_connections_per_principal: usize,
     /// Prefixes that are exempt from the per-address limits.
-    pub trusted_prefixes: Vec<IpNet>,
+    pub limit_exempt_prefixes: Vec<IpNet>,
 }
 
 /// The buffer limits of one session.
@@ -43,10 +43,11 @@ pub struct BufferLimits {
     pub max_messages: usize,
     /// Maximum total size of the messages in the resend cache.
     pub max_bytes: usize,
-    /// Unflushed bytes at which the client counts as lagging, and updates are conflated.
-    pub soft_limit_bytes: usize,
+    /// The number of bytes not yet written to the socket at which the client counts as lagging. It then gets only the
+    /// latest of several updates to the same row.
+    pub lag_threshold_bytes: usize,
     /// Unflushed bytes, in addition to a full resend cache, at which the client is disconnected.
-    pub hard_limit_bytes: usize,
+    pub disconnect_threshold_bytes: usize,
 }
 
 /// When the messages of a recoverable session are replicated to the peer.
@@ -68,26 +69,28 @@ impl Default for Limits {
             buffers: BufferLimits {
                 max_messages: 1_000,
                 max_bytes: 4 << 20,
-                soft_limit_bytes: 512 << 10,
-                hard_limit_bytes: 2 << 20,
+                lag_threshold_bytes: 512 << 10,
+                disconnect_threshold_bytes: 2 << 20,
             },
             replication: ReplicationMode::BeforeSend,
-            handover_timeout: Duration::from_millis(1_500),
+            session_handover_timeout: Duration::from_millis(1_500),
             max_recoveries_per_address: 3,
             ping_interval: Duration::from_secs(15),
             idle_timeout: Duration::from_secs(35),
             peer_ack_timeout: Duration::from_millis(250),
             max_connections: 500,
-            connections_per_key: 20,
-            trusted_prefixes: Vec::new(),
+            max_connections_per_principal: 20,
+            limit_exempt_prefixes: Vec::new(),
         }
     }
 }
 
 impl Limits {
     /// Whether `address` is exempt from the per-address limits.
-    pub fn is_trusted_address(&self, address: IpAddr) -> bool {
-        self.trusted_prefixes.iter().any(|it| it.contains(&address))
+    pub fn is_exempt_from_limits(&self, address: IpAddr) -> bool {
+        self.limit_exempt_prefixes
+            .iter()
+            .any(|it| it.contains(&address))
     }
 }
 
@@ -120,7 +123,7 @@ impl<const MOST: usize, const SECONDS: u64> SlidingWindow<MOST, SECONDS> {
     }
 
     /// Records an event, and returns whether the limit is now reached.
-    pub(crate) fn record_event(&mut self, now: Instant) -> bool {
+    pub(crate) fn record_and_check_limit_reached(&mut self, now: Instant) -> bool {
         if self.0.len() >= MOST {
             self.0.pop_front();
         }
@@ -148,7 +151,11 @@ pub(crate) struct RecoveryLimiter {
 impl RecoveryLimiter {
     /// Admits one attempt, or returns the retry delay. Each group of `limit` waiting clients is deferred by one more
     /// window, so that many clients behind one address recover in order.
-    pub(crate) fn admit(&mut self, limit: u16, now: Instant) -> Result<(), Duration> {
+    pub(crate) fn admit_or_get_retry_delay(
+        &mut self,
+        limit: u16,
+        now: Instant,
+    ) -> Result<(), Duration> {
         if now < self.blocked_until {
             return Err(self.blocked_until - now);
         }
@@ -160,12 +167,12 @@ impl RecoveryLimiter {
             return Err(wait + behind);
         }
         self.pending_retries = self.pending_retries.saturating_sub(1);
-        self.recent_attempts.record_event(now);
+        self.recent_attempts.record_and_check_limit_reached(now);
         Ok(())
     }
 
     pub(crate) fn record_failure(&mut self, now: Instant) {
-        if self.recent_failures.record_event(now) {
+        if self.recent_failures.record_and_check_limit_reached(now) {
             self.blocked_until = now + Duration::from_mins(1);
         }
     }

@@ -20,11 +20,9 @@ pub struct PeerRequest {
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum RequestKind {
-    /// A replication batch: session updates to store, and sessions that have ended.
     Shipment {
         parcels: Vec<SessionUpdate>,
         ended: Vec<SessionId>,
-        /// The IDs of all the sender's recoverable sessions. Included only in some batches.
         roster: Option<Vec<SessionId>>,
     },
     /// Requests the handover of a session that a client wants to recover at the sender.

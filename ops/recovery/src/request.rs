@@ -139,7 +139,7 @@ impl Request {
             "list_subscriptions" => RequestBody::ListSubscriptions,
             "snapshot" => {
                 let entry = fields.get("subscription").unwrap_or(&Value::Null);
-                RequestBody::Snapshot(Topic::read(0, entry)?)
+                RequestBody::Snapshot(Topic::parse_subscription(0, entry)?)
             }
             "ping" => RequestBody::Ping,
             "ack" => RequestBody::Ack(self.parse_integer_field(fields, "last_seq_id", 0)?),
@@ -204,7 +204,7 @@ fn parse_subscriptions(
         RequestError::BadSubscription(0, "subscriptions must be a non-empty list".to_owned())
     })?;
     let parse = |(index, entry): (usize, &Value)| {
-        let topic = Topic::read(index, entry)?;
+        let topic = Topic::parse_subscription(index, entry)?;
         let wrong = |why: &str| RequestError::BadSubscription(index, why.to_owned());
         let since = entry.get("since").map(|given| {
             Bookmark::parse(given).ok_or_else(|| wrong("since must be the position of an event"))

@@ -24,9 +24,9 @@ use crate::subscription::Subscription;
 use crate::{Action, CloseReason, ConnectionId, Principal, Role};
 
 /// The number of unflushed messages at which a client counts as lagging, until its unflushed bytes fall below
-/// `LAG_END_BYTES`.
-const LAG_START_MESSAGES: u64 = 200;
-const LAG_END_BYTES: usize = 16 << 10;
+/// `CAUGHT_UP_BELOW_UNFLUSHED_BYTES`.
+const LAGGING_AT_UNFLUSHED_MESSAGES: u64 = 200;
+const CAUGHT_UP_BELOW_UNFLUSHED_BYTES: usize = 16 << 10;
 /// Backlog in bytes at which an unauthenticated client is disconnected.
 const MAX_ANONYMOUS_BACKLOG_BYTES: usize = 32 << 10;
 /// A client is disconnected if its socket accepts no pending data for this long.
@@ -35,10 +35,10 @@ const WRITE_STALL_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_UNFLUSHED_MESSAGES: u64 = 64;
 /// Number of flushed messages kept while recovery is not enabled, because a client may enable it before reading its
 /// first messages.
-const MESSAGES_KEPT_WITHOUT_RECOVERY: u64 = 16;
+const MAX_CACHED_WHILE_RECOVERY_OFF: u64 = 16;
 
 /// The number of responses stored for duplicate requests, and the maximum size in bytes of each stored field.
-const STORED_RESPONSE_LIMITS: (usize, usize) = (4, 512);
+const STORED_RESPONSE_COUNT_AND_FIELD_BYTES: (usize, usize) = (4, 512);
 
 pub(crate) type SessionId = Arc<str>;
 
@@ -83,20 +83,24 @@ impl SessionRecord {
     /// replication batch.
     pub(crate) fn store_response(&mut self, number: u64, fields: &Value) {
         let is_kept = |(name, value): &(&String, &Value)| {
-            *name != "recovery_token" && value.to_string().len() <= STORED_RESPONSE_LIMITS.1
+            *name != "recovery_token"
+                && value.to_string().len() <= STORED_RESPONSE_COUNT_AND_FIELD_BYTES.1
         };
         let kept = fields.as_object().into_iter().flatten().filter(is_kept);
         let kept = kept.map(|(name, value)| (name.clone(), value.clone()));
         self.answered.push((number, kept.collect()));
-        self.answered
-            .drain(..self.answered.len().saturating_sub(STORED_RESPONSE_LIMITS.0));
+        self.answered.drain(
+            ..self
+                .answered
+                .len()
+                .saturating_sub(STORED_RESPONSE_COUNT_AND_FIELD_BYTES.0),
+        );
     }
 
-    /// The record's approximate size in a replication batch, in bytes.
-    pub(crate) fn replicated_bytes(&self) -> usize {
+    pub(crate) fn estimated_serialized_bytes(&self) -> usize {
         let subscriptions = self.subscriptions.iter();
-        let sizes = subscriptions.map(Subscription::replicated_bytes);
-        (1 + self.answered.len()) * STORED_RESPONSE_LIMITS.1 + sizes.sum::<usize>()
+        let sizes = subscriptions.map(Subscription::estimated_replication_bytes);
+        (1 + self.answered.len()) * STORED_RESPONSE_COUNT_AND_FIELD_BYTES.1 + sizes.sum::<usize>()
     }
 
     pub(crate) fn role(&self) -> Role {
@@ -120,12 +124,12 @@ pub(crate) fn check_replay_possible(
 }
 
 #[derive(Debug)]
-pub(crate) enum AttachmentState {
+pub(crate) enum ClientConnectionState {
     Attached(Attachment),
     Detached { since: Instant, until: Instant },
 }
 
-impl AttachmentState {
+impl ClientConnectionState {
     pub(crate) fn detached(since: Instant, ttl: Duration) -> Self {
         let until = since + ttl;
         Self::Detached { since, until }
@@ -138,7 +142,6 @@ pub(crate) struct Attachment {
     pub(crate) connection: ConnectionId,
     written_seq: u64,
     pub(crate) flushed_seq: u64,
-    /// The total size of the cached messages that the socket has not accepted yet.
     unflushed_bytes: usize,
     /// Since when the socket has had pending data without accepting any.
     stalled_since: Instant,
@@ -183,15 +186,15 @@ impl Attachment {
 pub(crate) struct Session {
     pub(crate) record: SessionRecord,
     pub(crate) cache: ResendCache,
-    pub(crate) attachment_state: AttachmentState,
+    pub(crate) connection_state: ClientConnectionState,
     /// The plaintext recovery token, if this node generated it.
     pub(crate) token: Option<String>,
-    pub(crate) enable_recovery_limiter: SlidingWindow<1, 10>,
+    pub(crate) enable_recovery_rate_limit: SlidingWindow<1, 10>,
     /// The last sequence number that the peer has acknowledged; `None` while it has no replica.
     pub(crate) replicated_seq: Option<u64>,
     /// The last sequence number that may be written to the client.
     pub(crate) last_writable_seq: u64,
-    pub(crate) is_backlogged: bool,
+    pub(crate) is_queued_for_more_work: bool,
 }
 
 /// Assigns sequence numbers to a session's outgoing messages and appends them to its resend cache.
@@ -217,14 +220,14 @@ impl Outbox<'_> {
 
     /// Appends `body` to the cache as the next message, readable from `role` upwards, and returns its sequence number.
     pub(crate) fn enqueue(&mut self, body: &Value, role: Role) -> u64 {
-        let stamp = self.encoder.envelope_prefix(Some(self.next_seq()));
+        let stamp = self.encoder.json_envelope_prefix(Some(self.next_seq()));
         self.push(build_message(&stamp, body), role)
     }
 
     /// Appends a response that contains a token. Only the current connection receives it; the cache gets a placeholder.
     pub(crate) fn enqueue_token_response(&mut self, body: &Value) {
         let seq = self.next_seq();
-        let stamp = self.encoder.envelope_prefix(Some(seq));
+        let stamp = self.encoder.json_envelope_prefix(Some(seq));
         if let Some(attachment) = &mut self.attachment {
             let text = build_message(&stamp, body).into();
             attachment.token_responses.push((seq, text));
@@ -237,14 +240,15 @@ impl Outbox<'_> {
         let seq = self.next_seq();
         if let Some(it) = &mut self.attachment {
             it.unflushed_bytes += text.len();
-            it.is_lagging |= seq - it.flushed_seq >= LAG_START_MESSAGES
-                || it.unflushed_bytes >= self.encoder.limits.soft_limit_bytes;
+            it.is_lagging |= seq - it.flushed_seq >= LAGGING_AT_UNFLUSHED_MESSAGES
+                || it.unflushed_bytes >= self.encoder.limits.lag_threshold_bytes;
         }
         let text = text.into();
         self.cache.push(Message { text, role });
         let flushed = self.attachment.as_ref().map_or(seq, |it| it.flushed_seq);
-        self.cache.trim(self.encoder.limits, flushed);
-        self.encoder.counts.messages += 1;
+        self.cache
+            .evict_over_limit_up_to_seq(self.encoder.limits, flushed);
+        self.encoder.counts.sequenced_messages += 1;
         seq
     }
 }
@@ -253,17 +257,17 @@ impl Session {
     pub(crate) fn new(
         record: SessionRecord,
         cache: ResendCache,
-        attachment_state: AttachmentState,
+        connection_state: ClientConnectionState,
     ) -> Self {
         Self {
             last_writable_seq: cache.last_seq(),
             record,
             cache,
-            attachment_state,
+            connection_state,
             token: None,
-            enable_recovery_limiter: SlidingWindow::default(),
+            enable_recovery_rate_limit: SlidingWindow::default(),
             replicated_seq: None,
-            is_backlogged: false,
+            is_queued_for_more_work: false,
         }
     }
 
@@ -271,10 +275,10 @@ impl Session {
         self.record.token.is_some()
     }
 
-    pub(crate) const fn attachment(&self) -> Option<&Attachment> {
-        match &self.attachment_state {
-            AttachmentState::Attached(attachment) => Some(attachment),
-            AttachmentState::Detached { .. } => None,
+    pub(crate) const fn attached_connection(&self) -> Option<&Attachment> {
+        match &self.connection_state {
+            ClientConnectionState::Attached(attachment) => Some(attachment),
+            ClientConnectionState::Detached { .. } => None,
         }
     }
 
@@ -283,9 +287,9 @@ impl Session {
         &'a mut self,
         encoder: &'a mut MessageEncoder,
     ) -> (&'a mut Vec<Subscription>, Outbox<'a>) {
-        let attachment = match &mut self.attachment_state {
-            AttachmentState::Attached(attachment) => Some(attachment),
-            AttachmentState::Detached { .. } => None,
+        let attachment = match &mut self.connection_state {
+            ClientConnectionState::Attached(attachment) => Some(attachment),
+            ClientConnectionState::Detached { .. } => None,
         };
         let outbox = Outbox {
             encoder,
@@ -296,7 +300,7 @@ impl Session {
         (&mut self.record.subscriptions, outbox)
     }
 
-    pub(crate) fn enqueue_pending(
+    pub(crate) fn enqueue_subscription_messages(
         &mut self,
         feeds: &ChannelStore,
         encoder: &mut MessageEncoder,
@@ -304,7 +308,7 @@ impl Session {
     ) {
         let (subscriptions, mut out) = self.subscriptions_and_outbox(encoder);
         for subscription in subscriptions {
-            subscription.enqueue_pending(feeds, &mut out, budget);
+            subscription.enqueue_pending_messages(feeds, &mut out, budget);
         }
     }
 
@@ -324,33 +328,33 @@ impl Session {
     }
 
     /// Validates a recovery request whose token belongs to this session.
-    pub(crate) fn check_recovery(
+    pub(crate) fn validate_recovery_request(
         &self,
         resumption: &RecoveryParams,
         now: Instant,
     ) -> Result<(), RequestError> {
-        match &self.attachment_state {
-            AttachmentState::Detached { until, .. } if *until <= now => {
+        match &self.connection_state {
+            ClientConnectionState::Detached { until, .. } if *until <= now => {
                 Err(RequestError::TokenUnknown)
             }
-            AttachmentState::Attached(it) if it.flushed_seq < it.replay_end_seq => {
+            ClientConnectionState::Attached(it) if it.flushed_seq < it.replay_end_seq => {
                 Err(RequestError::TokenInUse)
             }
-            AttachmentState::Attached(_)
+            ClientConnectionState::Attached(_)
                 if self.record.token.as_ref() != Some(&resumption.token) =>
             {
                 Err(RequestError::TokenUnknown)
             }
             _ if resumption.may_resync => Ok(()),
-            AttachmentState::Attached(_) | AttachmentState::Detached { .. } => {
+            ClientConnectionState::Attached(_) | ClientConnectionState::Detached { .. } => {
                 check_replay_possible(&self.cache, resumption.last_seq)
             }
         }
     }
 
-    pub(crate) fn record_flush(&mut self, seq: u64, encoder: &MessageEncoder) {
+    pub(crate) fn mark_flushed_up_to(&mut self, seq: u64, encoder: &MessageEncoder) {
         let is_recoverable = self.is_recoverable();
-        let AttachmentState::Attached(it) = &mut self.attachment_state else {
+        let ClientConnectionState::Attached(it) = &mut self.connection_state else {
             return;
         };
         let seq = seq.clamp(it.flushed_seq, it.written_seq);
@@ -358,11 +362,11 @@ impl Session {
         let taken = unflushed.zip(it.flushed_seq..seq);
         it.unflushed_bytes -= taken.map(|(message, _)| message.text.len()).sum::<usize>();
         (it.flushed_seq, it.stalled_since) = (seq, encoder.now.at);
-        it.is_lagging &= it.unflushed_bytes >= LAG_END_BYTES;
-        self.cache.trim(encoder.limits, seq);
+        it.is_lagging &= it.unflushed_bytes >= CAUGHT_UP_BELOW_UNFLUSHED_BYTES;
+        self.cache.evict_over_limit_up_to_seq(encoder.limits, seq);
         if !is_recoverable {
             self.cache
-                .evict_through(seq.saturating_sub(MESSAGES_KEPT_WITHOUT_RECOVERY));
+                .evict_up_to_seq(seq.saturating_sub(MAX_CACHED_WHILE_RECOVERY_OFF));
         }
     }
 
@@ -378,13 +382,13 @@ impl Session {
             self.last_writable_seq = self.cache.last_seq();
         }
         let role = self.record.role();
-        let AttachmentState::Attached(it) = &mut self.attachment_state else {
+        let ClientConnectionState::Attached(it) = &mut self.connection_state else {
             return Ok(());
         };
         let limit = if role == Role::Anonymous {
             MAX_ANONYMOUS_BACKLOG_BYTES
         } else {
-            encoder.limits.max_bytes + encoder.limits.hard_limit_bytes
+            encoder.limits.max_bytes + encoder.limits.disconnect_threshold_bytes
         };
         if it.unflushed_bytes > limit {
             return Err(CloseReason::SLOW_CONSUMER);

@@ -18,15 +18,15 @@ use crate::session::Outbox;
 use crate::{Channel, Role, Row};
 
 /// Maximum number of conflated rows held for a lagging client. Beyond this, a snapshot is sent instead.
-const MAX_PENDING_ROWS: usize = 500;
+const MAX_UNSENT_ROW_CHANGES: usize = 500;
 
 /// When a pending snapshot is generated.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 enum SnapshotTiming {
     #[default]
     WhenBudgetAllows,
-    /// The snapshot is generated only while a client is attached. It replaces dropped changes, and one per table update
-    /// would evict useful messages from a detached session's cache.
+    /// The snapshot is generated only while a client is attached. This is for a snapshot that replaces dropped changes:
+    /// generating one at each table update would evict useful messages from a detached session's cache.
     WhenAttached,
 }
 
@@ -105,9 +105,8 @@ impl Subscription {
         }
     }
 
-    /// The subscription's approximate size in a replication batch, in bytes.
-    pub(crate) fn replicated_bytes(&self) -> usize {
-        self.weight + self.cursor.replicated_bytes()
+    pub(crate) fn estimated_replication_bytes(&self) -> usize {
+        self.weight + self.cursor.estimated_serialized_bytes()
     }
 
     /// Records that the client missed messages, so that it gets a new snapshot and a gap event.
@@ -117,7 +116,7 @@ impl Subscription {
 
     /// Processes the changed rows of the channel's table. If the session's other subscriptions have spent the `budget`,
     /// schedules a snapshot instead.
-    pub(crate) fn handle_changes(
+    pub(crate) fn handle_row_changes(
         &mut self,
         differences: &[RowDiff],
         out: &mut Outbox<'_>,
@@ -127,7 +126,7 @@ impl Subscription {
             return;
         }
         if self.topic.channel == Channel::Metrics {
-            let every = self.topic.interval_s() * 1_000;
+            let every = self.topic.metrics_interval_s() * 1_000;
             let t = out.encoder.now.unix_ms / 5_000 * 5_000;
             if t.is_multiple_of(every) {
                 let is_conflated = self.tick.is_some();
@@ -139,17 +138,18 @@ impl Subscription {
         if budget.is_spent() {
             return self.schedule_snapshot();
         }
-        budget.charge_filtering(differences.len(), self.weight);
+        budget.charge_for_filtering_rows(differences.len(), self.weight);
         for difference in differences {
-            let Some(change) = difference.filtered_change(|row| self.topic.matches(&row.data))
+            let Some(change) =
+                difference.change_seen_through_filter(|row| self.topic.matches(&row.data))
             else {
                 continue;
             };
             let before = self.waiting.remove(&change.row.key);
             let replaced = before.map_or(0, |(_, replaced)| replaced + 1);
             out.encoder.counts.add(self.topic.channel, 0, replaced > 0);
-            if change.row.event_types.is_conflated
-                && (out.is_client_lagging() || !budget.try_charge_item(self.weight))
+            if change.row.event_types.sends_only_latest_change
+                && (out.is_client_lagging() || !budget.try_charge_for_examined_item(self.weight))
             {
                 self.waiting
                     .insert(change.row.key.clone(), (change, replaced));
@@ -157,7 +157,7 @@ impl Subscription {
                 self.emit_change(&change, replaced, out);
                 budget.charge_message(self.weight);
             }
-            if self.waiting.len() > MAX_PENDING_ROWS {
+            if self.waiting.len() > MAX_UNSENT_ROW_CHANGES {
                 return self.schedule_snapshot();
             }
         }
@@ -170,7 +170,7 @@ impl Subscription {
 
     /// Appends the subscription's pending messages to `out` until the client lags or `budget` is spent. Unread log
     /// entries stay in the log.
-    pub(crate) fn enqueue_pending(
+    pub(crate) fn enqueue_pending_messages(
         &mut self,
         feeds: &ChannelStore,
         out: &mut Outbox<'_>,
@@ -178,10 +178,10 @@ impl Subscription {
     ) {
         let table = feeds.tables.get(&self.topic.channel);
         if let Some(table) = table.filter(|_| !out.is_client_lagging()) {
-            if self.tick.is_some() && budget.try_charge_item(self.weight) {
-                self.emit_metrics_tick(table, out);
-                budget.charge_filtering(table.rows.len(), self.weight);
-                budget.charge_rows(self.series.len(), self.weight);
+            if self.tick.is_some() && budget.try_charge_for_examined_item(self.weight) {
+                self.emit_pending_metric_values(table, out);
+                budget.charge_for_filtering_rows(table.rows.len(), self.weight);
+                budget.charge_for_sending_rows(self.series.len(), self.weight);
             }
             if self.due == SnapshotTiming::WhenBudgetAllows || out.has_client() {
                 self.emit_pending_snapshot(feeds, out, budget);
@@ -192,7 +192,7 @@ impl Subscription {
         }
         while !out.is_client_lagging()
             && let Some(first) = self.waiting.first_entry()
-            && budget.try_charge_item(self.weight)
+            && budget.try_charge_for_examined_item(self.weight)
         {
             let (change, replaced) = first.remove();
             self.emit_change(&change, replaced, out);
@@ -213,14 +213,16 @@ impl Subscription {
         }
         let first_unread = || feeds.first_unread_index(&self.cursor);
         let mut next = self.next.unwrap_or_else(first_unread);
-        if (self.is_broken || next < feeds.oldest_index()) && budget.try_charge_item(self.weight) {
+        if (self.is_broken || next < feeds.oldest_index())
+            && budget.try_charge_for_examined_item(self.weight)
+        {
             self.is_broken = false;
             self.emit_event("log.gap", json!({ "data": {} }), Role::Anonymous, out);
             next = next.max(feeds.oldest_index());
         }
         while !out.is_client_lagging()
             && let Some(entry) = feeds.entry_at(next)
-            && budget.try_charge_item(self.weight)
+            && budget.try_charge_for_examined_item(self.weight)
         {
             next += 1;
             let mut types = entry.event_types.iter();
@@ -241,7 +243,7 @@ impl Subscription {
 
     /// Sends the pending metrics tick. A new series schedules a snapshot instead; a removed series has the value
     /// `null`.
-    fn emit_metrics_tick(&mut self, table: &ChannelTable, out: &mut Outbox<'_>) {
+    fn emit_pending_metric_values(&mut self, table: &ChannelTable, out: &mut Outbox<'_>) {
         let Some((t, replaced)) = self.tick.take() else {
             return;
         };
@@ -256,15 +258,15 @@ impl Subscription {
         let mut points = Vec::new();
         for (index, (key, last_sent)) in self.series.iter_mut().enumerate() {
             let row = table.rows.get(key);
-            let now = row.map_or(Value::Null, |row| series_value(row));
+            let now = row.map_or(Value::Null, |row| metric_series_value(row));
             if sends_all || now != *last_sent {
                 points.push(json!([index, now]));
                 *last_sent = now;
             }
         }
         if sends_all || !points.is_empty() {
-            let data = json!({ "data": { "t": t, "interval_s": self.topic.interval_s(), "points": points } });
-            let fields = merge_objects(data, conflated_count_json(replaced));
+            let data = json!({ "data": { "t": t, "interval_s": self.topic.metrics_interval_s(), "points": points } });
+            let fields = merge_objects(data, skipped_update_count_json(replaced));
             self.emit_event("metrics.tick", fields, Role::Anonymous, out);
         }
     }
@@ -278,7 +280,7 @@ impl Subscription {
         let gone = change.is_removal.then(|| json!({ "removed": true }));
         let data = merge_objects(change.row.data.clone(), gone.unwrap_or_default());
         let fields = json!({ "data": data });
-        let fields = merge_objects(fields, conflated_count_json(replaced));
+        let fields = merge_objects(fields, skipped_update_count_json(replaced));
         self.emit_event(change.event_type, fields, Role::Anonymous, out);
     }
 
@@ -292,11 +294,11 @@ impl Subscription {
     }
 }
 
-fn series_value(series: &Row) -> Value {
+fn metric_series_value(series: &Row) -> Value {
     series.data.get("value").cloned().unwrap_or_default()
 }
 
-fn conflated_count_json(replaced: u64) -> Value {
+fn skipped_update_count_json(replaced: u64) -> Value {
     if replaced > 0 {
         json!({ "conflated": replaced })
     } else {

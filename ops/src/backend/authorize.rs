@@ -5,8 +5,8 @@ use types::access::{Caller, Capability};
 
 use super::ports::ApiError;
 
-/// The capability that the gRPC method `name` requires. For a method that only a newer peer has, which this node may
-/// relay, it is derived from the name.
+/// The capability that the gRPC method `name` requires. For an unknown method, which this node may relay to a peer with
+/// newer software, the capability is derived from the name's prefix.
 pub(crate) fn requirement_of(name: &str) -> Requirement {
     match CALLS.iter().find(|call| call.name == name) {
         Some(call) => call.requires,

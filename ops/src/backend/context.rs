@@ -24,7 +24,7 @@ pub struct CallContext {
 
 impl CallContext {
     /// Checks that the caller meets `requirement`, in addition to the one that the call declares.
-    pub fn require(&self, requirement: Requirement) -> Result<(), ApiError> {
+    pub fn require_capability(&self, requirement: Requirement) -> Result<(), ApiError> {
         authorize::check_requirement(requirement, &self.caller)
     }
 
@@ -33,8 +33,7 @@ impl CallContext {
         *self.audit_details.lock() = Some(details);
     }
 
-    /// Audits the call with those fields of `request` that are set.
-    pub(super) fn audit_fields(&self, request: &Value) {
+    pub(super) fn set_audit_details_from_request(&self, request: &Value) {
         let fields = request.as_object().into_iter().flatten();
         let set = fields.filter(|(_, value)| !value.is_null() && **value != false && **value != "");
         let set: Vec<_> = set.map(|(name, value)| format!("{name}={value}")).collect();

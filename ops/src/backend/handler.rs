@@ -83,7 +83,9 @@ impl<H: Handler<C>, C: Call> ErasedHandler for HandlerAdapter<H, C> {
     ) -> Result<ReplyFuture<'a, Vec<u8>>, DecodeError> {
         let request = C::decode(request)?;
         if C::SPEC.audited {
-            call.audit_fields(&serde_json::to_value(&request).unwrap_or_default());
+            call.set_audit_details_from_request(
+                &serde_json::to_value(&request).unwrap_or_default(),
+            );
         }
         Ok(Box::pin(async move {
             let mut reply = self.0.handle(request, call).await?;

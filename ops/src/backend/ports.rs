@@ -21,7 +21,7 @@ pub type ReplyFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, ApiError>> +
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct ReplyMetadata {
     /// The node's name.
-    pub node: String,
+    pub node_name: String,
     /// The router's name.
     pub router: String,
     /// The time of the reply, in Unix milliseconds.
@@ -31,7 +31,7 @@ pub struct ReplyMetadata {
 impl ReplyMetadata {
     pub(crate) fn to_reply_header(&self) -> ReplyHeader<'_> {
         ReplyHeader {
-            node: &self.node,
+            node: &self.node_name,
             router: &self.router,
             unix_ms: self.unix_ms,
         }
@@ -50,17 +50,17 @@ pub trait Node: Send + Sync + 'static {
     fn authenticate(&self, uid: u32, credentials: Credentials) -> ReplyFuture<'_, Caller>;
     /// Writes to the audit log that the user `by` requested the action `what`, with the reason if it failed. Never
     /// blocks.
-    fn audit(&self, by: &str, what: &str, failure: Option<&str>);
+    fn write_audit_log(&self, by: &str, what: &str, failure: Option<&str>);
     /// Writes a rate-limited audit log entry, for events that need no privilege to cause, such as a denied request.
     fn audit_rate_limited(&self, by: &str, what: &str, failure: Option<&str>) {
-        self.audit(by, what, failure);
+        self.write_audit_log(by, what, failure);
     }
     /// Forwards `call` to the peer `node` and returns its reply.
-    fn relay(&self, node: String, call: RelayedCall) -> ReplyFuture<'_, RelayedReply>;
+    fn relay_call_to_peer(&self, node: String, call: RelayedCall) -> ReplyFuture<'_, RelayedReply>;
     /// The current values of all metrics of `family`. The server filters them.
     fn stats(&self, family: MetricFamily) -> Vec<Stat>;
     /// The custom reports that are configured.
-    fn reports(&self) -> Vec<Report>;
+    fn custom_metric_reports(&self) -> Vec<Report>;
 }
 
 /// An API call that one node forwards to its peer, with the authenticated caller.

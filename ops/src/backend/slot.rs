@@ -10,8 +10,8 @@ use super::handler::Handlers;
 use super::ports::Node;
 use crate::query::baselines::CounterBaselines;
 
-/// The slot for the node that answers API calls. While it is empty, calls fail with the reason that startup
-/// is waiting.
+/// Holds the node that answers API calls, once it has started. Until then, calls fail with an error that says what the
+/// startup is waiting for.
 #[derive(Clone)]
 pub struct BackendSlot {
     installed: Arc<OnceLock<InstalledBackend>>,

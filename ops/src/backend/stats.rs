@@ -1,4 +1,4 @@
-//! The handlers of the metric calls, which every [`Node`] gets from [`Node::stats`] and [`Node::reports`].
+//! The handlers of the metric calls, which every [`Node`] gets from [`Node::stats`] and [`Node::custom_metric_reports`].
 
 use proto::ops::{
     CatalogMetric, CatalogReply, ClearStatsReply, ClearStatsRequest, ShowCatalogRequest,
@@ -22,7 +22,8 @@ impl<N: Node> Handler<ShowStatsRequest> for N {
             &call.backend_slot.counter_baselines,
             self.stats(selection.family),
         );
-        let cleared_unix_ms = baselines.subtract(&call.caller.name, selection.family, &mut stats);
+        let cleared_unix_ms =
+            baselines.subtract_baseline(&call.caller.name, selection.family, &mut stats);
         Ok(StatsReply {
             cleared_unix_ms,
             ..selection.build_reply(stats).map_err(ApiError::refused)?
@@ -39,7 +40,8 @@ impl<N: Node> Handler<ClearStatsRequest> for N {
         let of_family = |family| self.stats(family).into_iter().map(move |it| (family, it));
         let all = MetricFamily::ALL.into_iter().flat_map(of_family).collect();
         let baselines = &call.backend_slot.counter_baselines;
-        let counters = baselines.record(&call.caller.name, self.reply_metadata().unix_ms, all);
+        let counters =
+            baselines.record_baseline(&call.caller.name, self.reply_metadata().unix_ms, all);
         Ok(ClearStatsReply {
             counters: counters as u64,
             ..ClearStatsReply::default()
@@ -54,7 +56,7 @@ impl<N: Node> Handler<ShowCatalogRequest> for N {
         _: &CallContext,
     ) -> Result<CatalogReply, ApiError> {
         let row = |metric: Metric| {
-            let labels = metric.family.info().labels.iter();
+            let labels = metric.family.info().label_names.iter();
             CatalogMetric {
                 id: metric.id(),
                 kind: metric.info.kind.as_str().to_owned(),
@@ -65,7 +67,7 @@ impl<N: Node> Handler<ShowCatalogRequest> for N {
         };
         Ok(CatalogReply {
             metrics: Metric::all().map(row).collect(),
-            reports: self.reports(),
+            reports: self.custom_metric_reports(),
             ..CatalogReply::default()
         })
     }

@@ -10,7 +10,7 @@ use types::stat::{MetricFamily, MetricKind};
 
 /// Maximum number of operators with baselines. Beyond this, the oldest baseline is dropped and its operator sees the
 /// full counters again.
-const MAX_OPERATORS: usize = 64;
+const MAX_OPERATORS_WITH_BASELINE: usize = 64;
 
 /// The counter values at each operator's last `clear stats`. They last until the node restarts. Clones share state.
 #[derive(Clone, Debug, Default)]
@@ -25,7 +25,7 @@ struct OperatorBaseline {
 
 impl CounterBaselines {
     /// Records the counters among `stats` as the baseline of `operator`, and returns their number.
-    pub(crate) fn record(
+    pub(crate) fn record_baseline(
         &self,
         operator: &str,
         unix_ms: u64,
@@ -42,7 +42,7 @@ impl CounterBaselines {
             .collect();
         let (count, mut all) = (values.len(), self.0.lock());
         all.retain(|baseline| baseline.operator != operator);
-        all.truncate(MAX_OPERATORS - 1);
+        all.truncate(MAX_OPERATORS_WITH_BASELINE - 1);
         all.push_front(OperatorBaseline {
             operator: operator.to_owned(),
             unix_ms,
@@ -52,7 +52,7 @@ impl CounterBaselines {
     }
 
     /// Subtracts the baseline of `operator` from `stats`. Returns the time of that baseline, if there is one.
-    pub(crate) fn subtract(
+    pub(crate) fn subtract_baseline(
         &self,
         operator: &str,
         family: MetricFamily,
@@ -85,7 +85,7 @@ mod tests {
         };
         let cleared = CounterBaselines::default();
         assert_eq!(
-            cleared.record(
+            cleared.record_baseline(
                 "ann",
                 5,
                 stats(10.0).map(|it| (MetricFamily::Sessions, it)).into()
@@ -95,7 +95,7 @@ mod tests {
         let seen = |operator| {
             let mut now = stats(13.0);
             (
-                cleared.subtract(operator, MetricFamily::Sessions, &mut now),
+                cleared.subtract_baseline(operator, MetricFamily::Sessions, &mut now),
                 now.map(|it| it.value.to_string()).join(" "),
             )
         };

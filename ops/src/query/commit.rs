@@ -10,13 +10,13 @@ use types::access::Caller;
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct CommitParams {
     /// The complete configuration in the text syntax, not validated yet.
-    pub text: String,
+    pub config_text: String,
     /// The revision on which the change is based. Defaults to the latest revision known to the node.
     pub base_revision: Option<Revision>,
     /// Alternative to `text`: restore the configuration from this many commits before the base.
-    pub rollback_count: Option<u32>,
+    pub commits_to_roll_back: Option<u32>,
     /// Alternative to `text`: edit lines to apply to the base revision.
-    pub edits: Vec<String>,
+    pub edit_commands: Vec<String>,
     /// The commit comment; may be empty.
     pub comment: String,
     /// If set, the commit is rolled back unless it is confirmed within this time.
@@ -26,22 +26,22 @@ pub struct CommitParams {
     /// Whether to only validate the configuration and report its impact.
     pub dry_run: bool,
     /// If set, the only parts of the configuration that the author may change.
-    pub allowed_resources: Option<Vec<String>>,
+    pub writable_config_paths: Option<Vec<String>>,
 }
 
 impl CommitParams {
     /// Builds the commit parameters from `request` and the resource restrictions of its `author`.
     pub fn new(request: CommitConfigRequest, author: &Caller) -> Self {
         Self {
-            text: request.text,
+            config_text: request.text,
             base_revision: request.base.map(Revision),
-            rollback_count: request.rollback,
-            edits: request.edits,
+            commits_to_roll_back: request.rollback,
+            edit_commands: request.edits,
             comment: request.comment,
             confirm_within: request.confirm_within_ms.map(Duration::from_millis),
             skips_peer_validation: request.validate_local,
             dry_run: request.dry_run,
-            allowed_resources: author.resources.clone(),
+            writable_config_paths: author.resources.clone(),
         }
     }
 }

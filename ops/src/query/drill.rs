@@ -4,7 +4,7 @@ use proto::ops::DrillRequest;
 
 /// A request for a drill: a failover test that makes the peer active for a short time.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct DrillParams {
+pub struct FailoverDrillParams {
     /// The event to simulate.
     pub kind: DrillKind,
     /// The redundancy group to test; `None` for the only group for which this node is active.
@@ -13,10 +13,10 @@ pub struct DrillParams {
     pub loss_limit_percent: u8,
 }
 
-impl DrillParams {
+impl FailoverDrillParams {
     /// The default loss limit. It is above normal traffic variation, and far below the loss at a node that cannot
     /// forward.
-    const DEFAULT_LOSS_PERCENT: u8 = 50;
+    const DEFAULT_LOSS_LIMIT_PERCENT: u8 = 50;
 }
 
 /// The event that a drill (a failover test) simulates.
@@ -30,7 +30,7 @@ pub enum DrillKind {
     LinkFailure(Option<String>),
 }
 
-impl TryFrom<DrillRequest> for DrillParams {
+impl TryFrom<DrillRequest> for FailoverDrillParams {
     type Error = &'static str;
 
     fn try_from(request: DrillRequest) -> Result<Self, Self::Error> {
@@ -44,7 +44,7 @@ impl TryFrom<DrillRequest> for DrillParams {
             (_, false, Some(_)) => return Err("only a drill of kind 'link' takes an interface"),
         };
         let limit = request.loss_limit_percent;
-        let limit = limit.map_or(Ok(Self::DEFAULT_LOSS_PERCENT), u8::try_from);
+        let limit = limit.map_or(Ok(Self::DEFAULT_LOSS_LIMIT_PERCENT), u8::try_from);
         let limit = limit.ok().filter(|limit| (1..=100).contains(limit));
         Ok(Self {
             kind,
@@ -62,7 +62,7 @@ mod tests {
     fn drill_with_conflicting_options_or_invalid_loss_limit_is_rejected() {
         let usual = DrillRequest::default;
         assert_eq!(
-            DrillParams::try_from(usual()).map(|it| it.loss_limit_percent),
+            FailoverDrillParams::try_from(usual()).map(|it| it.loss_limit_percent),
             Ok(50)
         );
         for request in [
@@ -85,7 +85,7 @@ mod tests {
             },
         ] {
             assert!(
-                DrillParams::try_from(request.clone()).is_err(),
+                FailoverDrillParams::try_from(request.clone()).is_err(),
                 "{request:?}"
             );
         }

@@ -1,4 +1,4 @@
-//! Validates the requests of the `Flows` service.
+//! Validates the requests of the `FlowMapWriter` service.
 
 use std::net::IpAddr;
 
@@ -6,7 +6,7 @@ use proto::ops::{ShowRecentDropsRequest, TraceRequest};
 use types::{DropReason, Endpoint, FlowKey, Name, Protocol};
 
 /// The source port of a traced flow if the request has none: the first dynamic port (RFC 6335 §6).
-const DEFAULT_SOURCE_PORT: u32 = 49_152;
+const DEFAULT_TRACE_SOURCE_PORT: u32 = 49_152;
 
 /// The flow that a `trace` request evaluates.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -30,14 +30,14 @@ pub struct DropFilter {
 
 /// A filter for the list of services or tenants.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct NameFilter {
+pub struct ServiceOrTenantFilter {
     /// Maximum number of services or tenants to list.
     pub limit: usize,
     /// Selects only the service or tenant with this name.
     pub name: Option<String>,
 }
 
-impl NameFilter {
+impl ServiceOrTenantFilter {
     /// Creates a filter for at most `wanted` entries (0 means all), optionally only the one called `name`.
     pub fn new(wanted: u32, name: Option<String>) -> Self {
         let limit = row_limit(wanted);
@@ -66,7 +66,7 @@ impl TryFrom<&TraceRequest> for TracedFlow {
             Protocol::ICMP => Protocol::ICMPV6,
             other => other,
         };
-        let source_port = request.source_port.unwrap_or(DEFAULT_SOURCE_PORT);
+        let source_port = request.source_port.unwrap_or(DEFAULT_TRACE_SOURCE_PORT);
         let (from, to) = match (protocol, request.port, request.source_port) {
             (Protocol::TCP | Protocol::UDP, Some(port), _) => (source_port, port),
             (Protocol::TCP | Protocol::UDP, None, _) => {
@@ -106,7 +106,8 @@ impl TryFrom<&ShowRecentDropsRequest> for DropFilter {
     }
 }
 
-/// Converts a request's row limit, where 0 means unlimited. The configuration or the data plane bounds these lists.
+/// Converts a request's row limit, where 0 means unlimited. No maximum is needed, because the configuration or the data
+/// plane already bounds the length of the lists.
 fn row_limit(wanted: u32) -> usize {
     let limit = usize::try_from(wanted).ok().filter(|it| *it > 0);
     limit.unwrap_or(usize::MAX)

@@ -7,7 +7,7 @@ use proto::ops::QueryStatsRequest;
 use super::stats::{StatsSelection, StatsSelectionError};
 
 /// Maximum number of points per series in a reply; more than a screen can show.
-const MAX_POINTS: u32 = 2_000;
+const MAX_POINTS_PER_SERIES: u32 = 2_000;
 
 /// A query for metric history.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -17,7 +17,7 @@ pub struct HistoryQuery {
     /// The node whose series to query; `None` for all nodes.
     pub node: Option<String>,
     /// How far into the past the requested metric history reaches.
-    pub span: Duration,
+    pub lookback: Duration,
     /// The name of the aggregate function to apply to each series. Not validated yet.
     pub aggregate_function: Option<String>,
     /// Maximum number of points per series.
@@ -31,9 +31,9 @@ impl TryFrom<QueryStatsRequest> for HistoryQuery {
         Ok(Self {
             selection: StatsSelection::parse(&request.words)?,
             node: request.of_node,
-            span: Duration::from_millis(request.since_ms),
+            lookback: Duration::from_millis(request.since_ms),
             aggregate_function: request.function,
-            max_points: request.points.min(MAX_POINTS),
+            max_points: request.points.min(MAX_POINTS_PER_SERIES),
         })
     }
 }

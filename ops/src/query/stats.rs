@@ -15,7 +15,7 @@ use types::stat::{Metric, MetricFamily};
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum StatsSelectionError {
     /// The arguments do not start with the path of a metric family.
-    #[error("unknown statistics '{words}'; available: {}", list_family_paths(.words))]
+    #[error("unknown statistics '{words}'; available: {}", metric_family_suggestions(.words))]
     UnknownPath {
         /// The arguments of `show stats`, as given.
         words: String,
@@ -50,7 +50,7 @@ pub enum StatsSelectionError {
 
 /// Finds the family whose path `words` start with, or the only one that they abbreviate. Returns it with the remaining
 /// words.
-fn family_of(words: &[String]) -> Option<(MetricFamily, &[String])> {
+fn parse_metric_family(words: &[String]) -> Option<(MetricFamily, &[String])> {
     let match_family = |family: MetricFamily| {
         let mut rest = words.iter();
         let mut path = family.info().path.split('/');
@@ -65,15 +65,13 @@ fn family_of(words: &[String]) -> Option<(MetricFamily, &[String])> {
     })
 }
 
-/// The families whose path has `words` as a proper prefix.
 fn families_with_prefix(words: &str) -> impl Iterator<Item = MetricFamily> + use<> {
     let beginning = words.replace(' ', "/") + "/";
     let all = MetricFamily::ALL.into_iter();
     all.filter(move |it| it.info().path.starts_with(&beginning))
 }
 
-/// Lists the family paths that start with `words`, or all paths if none does.
-fn list_family_paths(words: &str) -> String {
+fn metric_family_suggestions(words: &str) -> String {
     let mut families: Vec<_> = families_with_prefix(words).collect();
     if families.is_empty() {
         families.extend(MetricFamily::ALL);
@@ -85,14 +83,14 @@ fn list_family_paths(words: &str) -> String {
 }
 
 /// Lists the words that may follow the metric name prefix `metric`: further name parts and labels.
-fn describe_completions(family: MetricFamily, metric: &str) -> String {
+fn next_word_suggestions(family: MetricFamily, metric: &str) -> String {
     let names: Vec<_> = family.metrics().map(Metric::display_name).collect();
     let mut next: Vec<_> = names
         .iter()
         .filter_map(|name| name.strip_prefix(metric)?.split(' ').next())
         .collect();
     next.dedup();
-    next.extend(family.info().labels);
+    next.extend(family.info().label_names);
     next.join(", ")
 }
 
@@ -103,7 +101,6 @@ pub struct StatsSelection {
     pub family: MetricFamily,
     /// The prefix of the selected metric names, with a space after each word.
     metric_prefix: String,
-    /// The label filters: each label's index and its required value.
     label_filters: Vec<(usize, String)>,
 }
 
@@ -117,7 +114,7 @@ impl StatsSelection {
         let first = first.split('/').map(str::to_owned);
         let words: Vec<_> = first.chain(rest.iter().cloned()).collect();
         let (family, mut rest) =
-            family_of(&words).ok_or_else(|| StatsSelectionError::UnknownPath {
+            parse_metric_family(&words).ok_or_else(|| StatsSelectionError::UnknownPath {
                 words: words.join(" "),
             })?;
         let mut metric_prefix = String::new();
@@ -134,10 +131,10 @@ impl StatsSelection {
             let [label, rest @ ..] = pair else {
                 continue;
             };
-            let index = family.info().labels.iter().position(|it| it == label);
+            let index = family.info().label_names.iter().position(|it| it == label);
             let index = index.ok_or_else(|| StatsSelectionError::UnknownLabel {
                 label: label.clone(),
-                known: describe_completions(family, &metric_prefix),
+                known: next_word_suggestions(family, &metric_prefix),
             })?;
             let [value] = rest else {
                 let label = label.clone();
@@ -168,7 +165,7 @@ impl StatsSelection {
             let known: BTreeSet<_> = values.map(String::as_str).collect();
             if !known.is_empty() && !known.contains(value.as_str()) {
                 return Err(StatsSelectionError::UnknownLabelValue {
-                    label: table.labels.get(*index).copied().unwrap_or_default(),
+                    label: table.label_names.get(*index).copied().unwrap_or_default(),
                     value: value.clone(),
                     known: known.into_iter().collect::<Vec<_>>().join(", "),
                 });
@@ -179,7 +176,7 @@ impl StatsSelection {
         stats.sort_by(|one, other| (&one.metric, &one.labels).cmp(&(&other.metric, &other.labels)));
         Ok(StatsReply {
             title: table.title.to_owned(),
-            labels: table.labels.iter().map(ToString::to_string).collect(),
+            labels: table.label_names.iter().map(ToString::to_string).collect(),
             stats,
             ..StatsReply::default()
         })

@@ -50,7 +50,7 @@ mod tests {
     #[test]
     fn every_drop_reason_is_listed_with_its_help() {
         let counters = DropCounters::default();
-        counters.count(DropReason::NoRoute);
+        counters.increment(DropReason::NoRoute);
         let reply = drops_reply(counters.iter());
         assert_eq!(reply.drops.len(), DropReason::ALL.len());
         let counted: Vec<_> = reply.drops.iter().filter(|line| line.count > 0).collect();

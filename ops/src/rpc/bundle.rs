@@ -12,12 +12,12 @@ use crate::backend::context::CallContext;
 
 /// Timeout for each call that contributes to the support bundle, so that the bundle is complete before its own call
 /// times out.
-const BUNDLE_CALL_TIMEOUT: Duration = Duration::from_secs(10);
+const SUPPORT_BUNDLE_CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl CallContext {
     /// Makes each API call that contributes a file to the support bundle, on behalf of the caller. Returns the file
     /// names, each with the reply as JSON text or with the error message.
-    pub async fn bundle_files(&self) -> Vec<(String, Result<String, String>)> {
+    pub async fn collect_support_bundle_files(&self) -> Vec<(String, Result<String, String>)> {
         let mut files = Vec::new();
         for call in CALLS {
             for entry in call.bundle {
@@ -44,7 +44,7 @@ impl CallContext {
             method,
             &fields,
         );
-        let reply = tokio::time::timeout(BUNDLE_CALL_TIMEOUT, reply).await;
+        let reply = tokio::time::timeout(SUPPORT_BUNDLE_CALL_TIMEOUT, reply).await;
         let reply = reply.map_err(|error| Status::deadline_exceeded(error.to_string()))??;
         Ok(format!("{reply:#}"))
     }

@@ -1,7 +1,7 @@
 //! Authenticates, authorizes and routes each call before its body is decoded.
 
 use proto::call_metadata::CallMetadata;
-use runtime::trace::{SPAN_TARGET, TraceContext};
+use runtime::trace::{EXPORTED_SPAN_TARGET, TraceContext};
 use tonic::body::Body;
 use tonic::codegen::http::{Request, Response};
 use tonic::metadata::MetadataMap;
@@ -16,7 +16,6 @@ use super::{error, relay};
 use crate::backend::authorize;
 use crate::backend::slot::BackendSlot;
 
-/// Handles a gRPC call received on the Unix socket.
 pub(crate) async fn handle_socket_call(
     slot: BackendSlot,
     request: Request<Body>,
@@ -38,8 +37,8 @@ async fn authenticate_and_dispatch(
     let metadata = CallMetadata::from_grpc(&MetadataMap::from_headers(request.headers().clone()));
     let caller = node.authenticate(uid, metadata.credentials).await;
     let caller = caller.map_err(|error| error::to_grpc_status(&error))?;
-    let span = command_span(&request);
-    let response = authorize_and_route(slot, caller, metadata.node, request)
+    let span = tracing_span_for_call(&request);
+    let response = authorize_and_route(slot, caller, metadata.target_node, request)
         .instrument(span.clone())
         .await
         .unwrap_or_else(Status::into_http);
@@ -51,14 +50,14 @@ async fn authenticate_and_dispatch(
     Ok(response)
 }
 
-fn command_span(request: &Request<Body>) -> tracing::Span {
+fn tracing_span_for_call(request: &Request<Body>) -> tracing::Span {
     // Truncate the method name, which the caller controls.
     let method: String = grpc_method_name(request).chars().take(64).collect();
     let header = request.headers().get("traceparent");
     let traceparent = header.and_then(|it| it.to_str().ok());
     TraceContext::from_header(traceparent).create_child_span(|| {
         tracing::info_span!(
-            target: SPAN_TARGET,
+            target: EXPORTED_SPAN_TARGET,
             "cli.command",
             otel.kind = "server",
             otel.status_code = Empty,
@@ -80,7 +79,7 @@ pub(crate) async fn authorize_and_route(
         local.audit_rate_limited(&caller.name, method, Some(&denial.to_string()));
         return Err(error::to_grpc_status(&denial));
     }
-    let local_name = local.reply_metadata().node;
+    let local_name = local.reply_metadata().node_name;
     let Some(peer) = node.filter(|node| *node != local_name) else {
         return execute_call(slot, caller, request).await;
     };

@@ -11,9 +11,8 @@ use crate::backend::ports::ApiError;
 
 /// Maximum length of a status message. It is sent in a header, where percent-encoding can triple it, and clients reject
 /// headers above 16 KiB.
-const MAX_MESSAGE_BYTES: usize = 4 * 1024;
+const MAX_STATUS_MESSAGE_BYTES: usize = 4 * 1024;
 
-/// The status for a malformed request.
 pub(crate) fn invalid_argument(error: &impl Display) -> Status {
     Status::invalid_argument(sanitize_message(&error.to_string()))
 }
@@ -46,7 +45,7 @@ pub fn is_nonprinting(letter: char) -> bool {
 fn sanitize_message(text: &str) -> String {
     let mut readable = String::new();
     for letter in text.chars() {
-        if readable.len() >= MAX_MESSAGE_BYTES {
+        if readable.len() >= MAX_STATUS_MESSAGE_BYTES {
             readable.push('…');
             break;
         }
@@ -74,12 +73,12 @@ mod tests {
         for message in ["x", "€", "\u{0}"] {
             let sanitized = sanitize_message(&message.repeat(1 << 20));
             assert!(
-                sanitized.ends_with('…') && sanitized.len() < MAX_MESSAGE_BYTES + 16,
+                sanitized.ends_with('…') && sanitized.len() < MAX_STATUS_MESSAGE_BYTES + 16,
                 "{}",
                 sanitized.len()
             );
         }
-        let fits = "x".repeat(MAX_MESSAGE_BYTES);
+        let fits = "x".repeat(MAX_STATUS_MESSAGE_BYTES);
         assert_eq!(sanitize_message(&fits), fits);
     }
 }

@@ -20,7 +20,7 @@ use crate::backend::slot::BackendSlot;
 
 /// Timeout in seconds for an API call that declares none. It is short, so that calls do not pile up behind a stuck
 /// subsystem.
-const DEFAULT_TIMEOUT_S: u32 = 5;
+const DEFAULT_CALL_TIMEOUT_S: u32 = 5;
 
 pub(super) async fn execute_call(
     slot: &BackendSlot,
@@ -65,7 +65,7 @@ impl UnaryService<Bytes> for UnaryCallService {
             let pending = pending.map_err(|error| Status::internal(error.to_string()))?;
             let spec = endpoint.spec();
             let seconds = spec.outcome_timeout_s.or(spec.timeout_s);
-            let timeout = Duration::from_secs(seconds.unwrap_or(DEFAULT_TIMEOUT_S).into());
+            let timeout = Duration::from_secs(seconds.unwrap_or(DEFAULT_CALL_TIMEOUT_S).into());
             let reply = tokio::time::timeout(timeout, pending).await;
             let reply = reply.unwrap_or_else(|_| Err(timeout_error(spec, timeout)));
             let reply = reply.map_err(|error| error::to_grpc_status(&error))?;
@@ -106,7 +106,7 @@ impl Drop for AuditRecord {
         if is_denied {
             node.audit_rate_limited(&by, what.trim_end(), failure);
         } else {
-            node.audit(&by, what.trim_end(), failure);
+            node.write_audit_log(&by, what.trim_end(), failure);
         }
     }
 }

@@ -12,7 +12,6 @@ use super::relay::{grpc_request, reply_body};
 use super::{dispatch, error, json};
 use crate::backend::slot::BackendSlot;
 
-/// The descriptors of all gRPC methods of the operator API.
 static METHODS: LazyLock<Vec<MethodDescriptor>> = LazyLock::new(|| {
     let schema = DescriptorPool::decode(proto::FILE_DESCRIPTOR_SET).unwrap_or_default();
     let services = schema.services();
@@ -21,7 +20,6 @@ static METHODS: LazyLock<Vec<MethodDescriptor>> = LazyLock::new(|| {
     methods.collect()
 });
 
-/// The descriptor of the gRPC method `name`.
 pub(crate) fn method_descriptor(name: &str) -> Result<&'static MethodDescriptor, Status> {
     let found = METHODS.iter().find(|call| call.name() == name);
     found.ok_or_else(|| Status::internal(format!("the schema has no call {name}")))

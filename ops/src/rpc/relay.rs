@@ -23,7 +23,9 @@ pub(super) async fn forward_to_peer(
 ) -> Result<Response<Body>, Status> {
     let path = request.uri().path().to_owned();
     let body = collect_body(request.into_body(), MAX_REQUEST_BYTES).await?;
-    let reply = local.relay(peer, RelayedCall { caller, path, body }).await;
+    let reply = local
+        .relay_call_to_peer(peer, RelayedCall { caller, path, body })
+        .await;
     let RelayedReply(reply) = reply.map_err(|error| error::to_grpc_status(&error))?;
     let body = reply.map_err(|(code, message)| Status::new(Code::from(code), message))?;
     let mut trailers = HeaderMap::new();

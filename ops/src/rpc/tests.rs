@@ -40,7 +40,7 @@ impl Node for FakeNode {
 
     fn reply_metadata(&self) -> ReplyMetadata {
         ReplyMetadata {
-            node: if self.peer.is_some() { "a" } else { "b" }.to_owned(),
+            node_name: if self.peer.is_some() { "a" } else { "b" }.to_owned(),
             router: "lab".to_owned(),
             unix_ms: 1,
         }
@@ -50,7 +50,7 @@ impl Node for FakeNode {
         Box::pin(async { Ok(admin_caller()) })
     }
 
-    fn audit(&self, by: &str, what: &str, failure: Option<&str>) {
+    fn write_audit_log(&self, by: &str, what: &str, failure: Option<&str>) {
         let outcome = failure.unwrap_or("ok");
         self.audit_log
             .lock()
@@ -58,10 +58,10 @@ impl Node for FakeNode {
     }
 
     fn audit_rate_limited(&self, by: &str, what: &str, _: Option<&str>) {
-        self.audit(by, what, Some("rate limited"));
+        self.write_audit_log(by, what, Some("rate limited"));
     }
 
-    fn relay(&self, _: String, call: RelayedCall) -> ReplyFuture<'_, RelayedReply> {
+    fn relay_call_to_peer(&self, _: String, call: RelayedCall) -> ReplyFuture<'_, RelayedReply> {
         Box::pin(async { Ok(call.execute(self.peer.as_ref().unwrap()).await) })
     }
 
@@ -69,7 +69,7 @@ impl Node for FakeNode {
         Vec::new()
     }
 
-    fn reports(&self) -> Vec<Report> {
+    fn custom_metric_reports(&self) -> Vec<Report> {
         Vec::new()
     }
 }
@@ -88,7 +88,7 @@ impl Handler<ShowHaRequest> for FakeNode {
 
 impl Handler<PingRequest> for FakeNode {
     async fn handle(&self, _: PingRequest, call: &CallContext) -> Result<PingReply, ApiError> {
-        call.require(Requirement::ConfigRead)?;
+        call.require_capability(Requirement::ConfigRead)?;
         Ok(PingReply::default())
     }
 }
@@ -112,7 +112,7 @@ impl Handler<SupportBundleRequest> for FakeNode {
         _: SupportBundleRequest,
         call: &CallContext,
     ) -> Result<SupportBundleReply, ApiError> {
-        let files = call.bundle_files().await.into_iter();
+        let files = call.collect_support_bundle_files().await.into_iter();
         let files: Value = files
             .map(|(name, text)| (name, text.unwrap_or_else(|it| it)))
             .collect();
@@ -228,7 +228,7 @@ async fn relayed_call_is_answered_and_audited_by_the_peer() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn bundle_has_a_reply_or_an_error_for_each_declared_file() {
+async fn support_bundle_has_a_reply_or_an_error_for_each_declared_file() {
     let node = FakeNode::default();
     let reply = call_method(
         &node,

@@ -18,7 +18,7 @@ pub(crate) const MAX_CONNECTIONS: usize = 256;
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// An endless stream of the connections accepted by `listener`, with at most `slots` open at once.
-pub(crate) fn accept_with_limit(
+pub(crate) fn accept_up_to_connection_limit(
     listener: UnixListener,
     slots: usize,
 ) -> impl Stream<Item = io::Result<AdmittedConnection>> + Send {
@@ -67,7 +67,7 @@ mod tests {
     async fn excess_connection_is_closed_and_a_freed_slot_is_reused() {
         let path = std::env::temp_dir().join(format!("tandem-door-{}", std::process::id()));
         let listener = UnixListener::bind(&path).unwrap();
-        let mut incoming = Box::pin(accept_with_limit(listener, 2));
+        let mut incoming = Box::pin(accept_up_to_connection_limit(listener, 2));
         let _first = UnixStream::connect(&path).await.unwrap();
         let _second = UnixStream::connect(&path).await.unwrap();
         let inside = incoming.next().await.unwrap().unwrap();

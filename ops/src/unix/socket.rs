@@ -21,7 +21,7 @@ const SOCKET_MODE: u32 = 0o660;
 const DIRECTORY_MODE: u32 = 0o750;
 
 /// Timeout for connecting to an existing socket file. If it expires, the socket counts as in use by a busy listener.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+const SOCKET_IN_USE_PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Why the API socket could not be opened.
 #[derive(Debug, thiserror::Error)]
@@ -168,7 +168,7 @@ async fn remove_stale_socket(path: &Path) -> Result<(), ServeError> {
     if !found.file_type().is_socket() {
         return Err(ServeError::NotASocket { path: path.into() });
     }
-    match tokio::time::timeout(PROBE_TIMEOUT, UnixStream::connect(path)).await {
+    match tokio::time::timeout(SOCKET_IN_USE_PROBE_TIMEOUT, UnixStream::connect(path)).await {
         // A timeout means that the backlog is full: a listener exists but is slow.
         Ok(Ok(_)) | Err(_) => Err(ServeError::InUse { path: path.into() }),
         Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => {

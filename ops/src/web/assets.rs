@@ -26,9 +26,8 @@ static UI_FILES: &[(&str, &str)] = files! {
     "vendor/uPlot.iife.min.js" "vendor/uPlot.min.css"
 };
 
-/// The number of web UI file requests that count as one call against the rate limit, because loading the page takes
-/// dozens.
-pub(super) const ASSET_REQUESTS_PER_API_CALL: u32 = 4;
+/// The factor by which the rate limit is raised for web UI files, because loading the page takes dozens of requests.
+pub(super) const ASSET_RATE_LIMIT_MULTIPLIER: u32 = 4;
 
 pub(super) fn is_ui_file(path: &str) -> bool {
     let name = path.strip_prefix('/');

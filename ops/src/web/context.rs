@@ -11,14 +11,14 @@ use super::port::{WebBackend, WebSettings};
 use crate::backend::slot::BackendSlot;
 
 /// Counts the REST calls in progress: each call holds a receiver of this channel.
-pub(super) type CallCounter = watch::Sender<()>;
+pub(super) type InProgressCallCounter = watch::Sender<()>;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct ServerStatus {
-    pub(super) hub_mailbox: Option<MailboxSender<DriverMessage>>,
-    pub(super) hub_stats: HubStats,
-    pub(super) calls_in_progress: CallCounter,
-    pub(super) error: Option<String>,
+    pub(super) websocket_hub_mailbox: Option<MailboxSender<HubDriverMessage>>,
+    pub(super) websocket_stats: HubStats,
+    pub(super) calls_in_progress: InProgressCallCounter,
+    pub(super) listen_error: Option<String>,
 }
 
 /// State shared by all tasks of the HTTPS server.
@@ -27,10 +27,10 @@ pub(super) struct ServerContext {
     pub(super) backend_slot: BackendSlot,
     pub(super) clock: Clock,
     pub(super) settings: watch::Receiver<WebSettings>,
-    pub(super) hub_mailbox: MailboxSender<DriverMessage>,
+    pub(super) websocket_hub_mailbox: MailboxSender<HubDriverMessage>,
     /// Each open WebSocket holds a receiver of this channel, so that shutdown can wait for the last one to close.
-    pub(super) open_sockets: watch::Sender<()>,
-    pub(super) calls_in_progress: CallCounter,
+    pub(super) open_websocket_tracker: watch::Sender<()>,
+    pub(super) calls_in_progress: InProgressCallCounter,
 }
 
 impl ServerContext {
@@ -39,18 +39,18 @@ impl ServerContext {
     }
 
     /// Passes `event` to the hub. Returns `None` if the driver has stopped.
-    pub(super) async fn send_event(&self, event: Event) -> Option<()> {
-        self.hub_mailbox
-            .send(DriverMessage::Event(event))
+    pub(super) async fn send_event_to_hub(&self, event: Event) -> Option<()> {
+        self.websocket_hub_mailbox
+            .send(HubDriverMessage::Event(event))
             .await
             .ok()
     }
 }
 
 #[derive(Debug)]
-pub(super) enum DriverMessage {
+pub(super) enum HubDriverMessage {
     /// A client has completed the WebSocket upgrade. The driver replies with its connection ID.
-    Opened(IpAddr, SocketHandle, oneshot::Sender<ConnectionId>),
+    Opened(IpAddr, WebSocketHandle, oneshot::Sender<ConnectionId>),
     Event(Event),
     /// An encoded request from the peer's hub, with the channel for the reply.
     PeerRequest(Vec<u8>, oneshot::Sender<Vec<u8>>),
@@ -59,13 +59,12 @@ pub(super) enum DriverMessage {
 
 /// The driver's handle to one WebSocket.
 #[derive(Debug)]
-pub(super) struct SocketHandle {
+pub(super) struct WebSocketHandle {
     pub(super) frames: MailboxSender<Frame>,
     /// Dropping this closes the socket, even if it is blocked in a write.
     pub(super) _close_on_drop: oneshot::Sender<()>,
 }
 
-/// An outgoing WebSocket frame.
 #[derive(Debug)]
 pub(super) enum Frame {
     Text(Option<u64>, Arc<str>),

@@ -19,12 +19,11 @@ use super::problem::ProblemDetails;
 
 pub(super) const MAX_IDEMPOTENCY_KEY_LEN: usize = 128;
 const CACHE_TTL: Duration = Duration::from_mins(10);
-/// Maximum number of cached requests per user.
 const MAX_CACHED_PER_CALLER: usize = 256;
 const MAX_CACHED_REQUESTS: usize = 2_048;
 /// Maximum number of requests executing at once. They outlive their connections, so the connection limit does not bound
 /// them.
-const MAX_IN_PROGRESS: usize = 16;
+const MAX_REQUESTS_IN_PROGRESS: usize = 16;
 const MAX_CACHED_REPLY_BYTES: usize = 16 << 10;
 
 /// Identifies a cached request: the name of the user or API key, and the value of the `Idempotency-Key` header.
@@ -79,7 +78,7 @@ impl IdempotencyCache {
             }
             let outcomes = all.values().map(|it| &it.outcome);
             let open = outcomes.filter(|it| matches!(it, CachedOutcome::InProgress));
-            if open.count() >= MAX_IN_PROGRESS {
+            if open.count() >= MAX_REQUESTS_IN_PROGRESS {
                 let detail = "too many requests in progress: try again";
                 return refuse(StatusCode::SERVICE_UNAVAILABLE, "unavailable", detail);
             }
@@ -114,7 +113,7 @@ impl IdempotencyCache {
     }
 
     /// Spawns `execution`, so that it continues if the client disconnects. The client can retry to get the outcome.
-    pub(super) fn run_to_completion(
+    pub(super) fn spawn_detached_request(
         &self,
         execution: impl Future<Output = Response> + Send + 'static,
     ) -> oneshot::Receiver<Response> {
@@ -192,6 +191,6 @@ mod tests {
         }
         assert!(!is_taken(&cache_key("ann", "more")) && !is_taken(&cache_key("bob", "")));
         let open = (0..MAX_CACHED_PER_CALLER).filter(|it| is_taken(&cache_key("bob", it)));
-        assert_eq!(open.count(), MAX_IN_PROGRESS);
+        assert_eq!(open.count(), MAX_REQUESTS_IN_PROGRESS);
     }
 }

@@ -26,15 +26,14 @@ use super::state::ClientAddress;
 use super::tls::ServerCertificate;
 
 /// Number of HTTP connections allowed in addition to the configured WebSocket limit.
-const EXTRA_HTTP_CONNECTIONS: usize = 128;
+const HTTP_CONNECTION_ALLOWANCE: usize = 128;
 const MAX_CONNECTIONS_PER_IP: usize = 100;
 /// Additional connections reserved for trusted addresses, so that unauthenticated clients cannot lock out operators.
-const TRUSTED_CONNECTION_RESERVE: usize = 128;
+const TRUSTED_IP_RESERVED_CONNECTIONS: usize = 128;
 /// File descriptors that are kept free for the data plane, the store and connections to other members.
-const RESERVED_DESCRIPTORS: usize = 512;
+const FDS_RESERVED_FOR_OTHER_USES: usize = 512;
 /// Timeout for the TLS handshake and for reading a request's headers, which also limits idle connections.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long sent data may remain unacknowledged before the connection is dropped (`TCP_USER_TIMEOUT`).
 const TCP_USER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Size of each socket's kernel send buffer. With autotuning, megabytes of buffer would hide a slow client.
 const SEND_BUFFER_BYTES: u32 = 128 << 10;
@@ -42,30 +41,31 @@ const SEND_BUFFER_BYTES: u32 = 128 << 10;
 const LINGER_TIMEOUT: Duration = Duration::from_secs(2);
 const LISTEN_BACKLOG: u32 = 1_024;
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
-const CERTIFICATE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+const CERTIFICATE_REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 
-type ConnectionCounts = Arc<Mutex<BTreeMap<IpAddr, usize>>>;
+type ConnectionCountsByIp = Arc<Mutex<BTreeMap<IpAddr, usize>>>;
 
 /// Counts one connection against the per-address and total limits until it is dropped with its stream, also after a
 /// WebSocket upgrade.
-struct ConnectionSlot(ConnectionCounts, IpAddr);
+struct ConnectionSlot(ConnectionCountsByIp, IpAddr);
 
 impl ConnectionSlot {
     /// Takes a slot for a connection from `address`, or returns `None` if a limit is reached. `descriptors` is the
     /// number of file descriptors available to all clients.
     fn try_acquire(
-        counts: &ConnectionCounts,
+        counts: &ConnectionCountsByIp,
         address: IpAddr,
         limits: &Limits,
         descriptors: usize,
     ) -> Option<Self> {
         let (network, mut taken) = (per_address_limit_key(address), counts.lock());
-        let all = descriptors
-            .min(limits.max_connections + EXTRA_HTTP_CONNECTIONS + TRUSTED_CONNECTION_RESERVE);
-        let (of_all, of_one) = if limits.is_trusted_address(address) {
+        let all = descriptors.min(
+            limits.max_connections + HTTP_CONNECTION_ALLOWANCE + TRUSTED_IP_RESERVED_CONNECTIONS,
+        );
+        let (of_all, of_one) = if limits.is_exempt_from_limits(address) {
             (all, all)
         } else {
-            let reserve = TRUSTED_CONNECTION_RESERVE.min(all / 4);
+            let reserve = TRUSTED_IP_RESERVED_CONNECTIONS.min(all / 4);
             (all - reserve, MAX_CONNECTIONS_PER_IP)
         };
         let own = taken.get(&network).copied().unwrap_or_default();
@@ -106,8 +106,7 @@ pub(super) fn bind_with_freebind(address: SocketAddr, freebind: bool) -> io::Res
     socket.listen(LISTEN_BACKLOG)
 }
 
-/// Returns an error message if no device has `address`, so that clients cannot reach it.
-pub(super) fn missing_address_error(address: SocketAddr) -> Option<String> {
+pub(super) fn unassigned_address_error(address: SocketAddr) -> Option<String> {
     let error = std::net::UdpSocket::bind((address.ip(), 0)).err()?;
     (error.kind() == io::ErrorKind::AddrNotAvailable)
         .then(|| format!("cannot listen on {address}: {error}"))
@@ -115,9 +114,9 @@ pub(super) fn missing_address_error(address: SocketAddr) -> Option<String> {
 
 /// The listeners of [`super::WebSettings::extra_listen_addresses`]; `None` where binding failed.
 #[derive(Default)]
-struct ExtraListeners(BTreeMap<SocketAddr, Option<TcpListener>>);
+struct ExtraAddressListeners(BTreeMap<SocketAddr, Option<TcpListener>>);
 
-impl ExtraListeners {
+impl ExtraAddressListeners {
     fn sync_with(&mut self, addresses: &[SocketAddr]) {
         self.0.retain(|address, _| addresses.contains(address));
         for &address in addresses {
@@ -148,14 +147,14 @@ pub(super) async fn accept_loop(
     context: &Arc<ServerContext>,
 ) {
     let router = router::build_router(context);
-    let (counts, mut connections) = (ConnectionCounts::default(), JoinSet::new());
+    let (counts, mut connections) = (ConnectionCountsByIp::default(), JoinSet::new());
     let descriptors =
-        runtime::resident::raise_descriptor_limit().saturating_sub(RESERVED_DESCRIPTORS);
-    let (mut extra, mut configured) = (ExtraListeners::default(), context.settings.clone());
+        runtime::resident::raise_descriptor_limit().saturating_sub(FDS_RESERVED_FOR_OTHER_USES);
+    let (mut extra, mut configured) = (ExtraAddressListeners::default(), context.settings.clone());
     configured.mark_changed();
     let mut retry = tokio::time::interval(super::LISTEN_RETRY_INTERVAL);
     retry.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let mut refresh = tokio::time::interval(CERTIFICATE_CHECK_INTERVAL);
+    let mut refresh = tokio::time::interval(CERTIFICATE_REFRESH_INTERVAL);
     loop {
         // Cancel safe: no branch consumes anything until it completes.
         let accepted = tokio::select! {
@@ -171,7 +170,7 @@ pub(super) async fn accept_loop(
             }
             Some(_) = connections.join_next() => continue,
             _ = refresh.tick() => {
-                certificate.refresh(context.clock);
+                certificate.reload_or_renew(context.clock);
                 continue;
             }
         };
@@ -232,11 +231,11 @@ mod tests {
     fn untrusted_clients_cannot_use_the_connections_reserved_for_trusted_ones() {
         let limits = Limits {
             max_connections: 500,
-            trusted_prefixes: vec!["192.0.2.1/32".parse().unwrap()],
+            limit_exempt_prefixes: vec!["192.0.2.1/32".parse().unwrap()],
             ..Limits::default()
         };
         for (descriptors, untrusted, trusted) in [(10_000, 628, 128), (400, 300, 100)] {
-            let counts = ConnectionCounts::default();
+            let counts = ConnectionCountsByIp::default();
             let all_of = |host: u8| {
                 let take = || {
                     ConnectionSlot::try_acquire(

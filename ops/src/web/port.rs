@@ -19,13 +19,13 @@ pub trait WebBackend: Send + Sync + 'static {
     /// Looks up the client that owns the API key or login token `secret`.
     fn authenticate_bearer(&self, secret: &str) -> Option<AuthenticatedClient>;
     /// Looks up the client whose API key or login has this `id`; `None` if that credential is no longer valid.
-    fn client_by_id(&self, id: &str) -> Option<AuthenticatedClient>;
+    fn client_by_credential_id(&self, id: &str) -> Option<AuthenticatedClient>;
     /// Verifies a user's password and returns a login token.
     fn login(&self, user: String, password: String, from: IpAddr) -> ReplyFuture<'_, String>;
     /// The liveness of the peer node.
     fn peer_liveness(&self) -> PeerLiveness;
     /// When this node released its last active role at an operator's request, if it has not been active since.
-    fn switched_over_at(&self) -> Option<Instant>;
+    fn last_switchover_at(&self) -> Option<Instant>;
     /// Sends a WebSocket replication `message` to the peer's [`super::WebServerHandle::handle_peer_message`] and
     /// returns the reply.
     fn send_to_peer(&self, message: Vec<u8>) -> ReplyFuture<'_, Vec<u8>>;
@@ -34,9 +34,9 @@ pub trait WebBackend: Send + Sync + 'static {
     /// This node's metrics in the Prometheus exposition format.
     fn prometheus_text(&self) -> String;
     /// Reports a completed REST call. Never blocks.
-    fn record_call(&self, call: CompletedCall<'_>);
+    fn record_rest_call(&self, call: CompletedRestCall<'_>);
     /// Reports a completed WebSocket recovery attempt. Never blocks.
-    fn record_recovery(&self, attempt: &RecoveryAttempt);
+    fn record_websocket_recovery(&self, attempt: &RecoveryAttempt);
 }
 
 /// The HTTPS server's configuration.
@@ -53,14 +53,14 @@ pub struct WebSettings {
     /// The origins allowed to call the API from a browser, including those of both nodes.
     pub allowed_origins: Vec<String>,
     /// The rate limit on REST calls per client address.
-    pub requests_per_second: u32,
+    pub max_requests_per_second: u32,
     /// Whether the `/metrics` endpoint is enabled.
     pub prometheus_enabled: bool,
 }
 
 /// A completed REST call, for telemetry.
 #[derive(Clone, Copy, Debug)]
-pub struct CompletedCall<'a> {
+pub struct CompletedRestCall<'a> {
     /// The HTTP method.
     pub method: &'a str,
     /// The path of the matched route.

@@ -12,7 +12,7 @@ pub(super) struct ProblemDetails {
     kind: &'static str,
     detail: String,
     /// The node's full reply, if it has details beyond the message.
-    pub(super) reply: Option<Box<Value>>,
+    pub(super) node_reply: Option<Box<Value>>,
     pub(super) retry_after_s: Option<u64>,
 }
 
@@ -22,7 +22,7 @@ impl ProblemDetails {
             status,
             kind,
             detail: detail.into(),
-            reply: None,
+            node_reply: None,
             retry_after_s: None,
         }
     }
@@ -67,7 +67,7 @@ impl IntoResponse for ProblemDetails {
     fn into_response(self) -> Response {
         let body = json!({
             "type": format!("urn:tandem:problem:{}", self.kind), "title": self.status.canonical_reason(),
-            "status": self.status.as_u16(), "detail": self.detail, "reply": self.reply,
+            "status": self.status.as_u16(), "detail": self.detail, "reply": self.node_reply,
         });
         let content_type = [(header::CONTENT_TYPE, "application/problem+json")];
         let mut response = (self.status, content_type, body.to_string()).into_response();

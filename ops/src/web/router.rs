@@ -21,11 +21,10 @@ use super::rest::routes::{API_BASE_PATH, ROUTES};
 use super::state::{HttpState, client_address, header_text};
 use super::ws::{driver, socket};
 
-/// How long a WebSocket ticket is valid.
-const TICKET_TTL: Duration = Duration::from_secs(30);
-const MAX_UNUSED_TICKETS: usize = 4_096;
+const WEBSOCKET_TICKET_TTL: Duration = Duration::from_secs(30);
+const MAX_UNUSED_WEBSOCKET_TICKETS: usize = 4_096;
 /// Rate limit on logins per address. Checking a password takes tens of milliseconds of CPU time.
-const LOGINS_PER_SECOND: u32 = 2;
+const MAX_LOGINS_PER_SECOND_PER_IP: u32 = 2;
 
 pub(super) fn build_router(context: &Arc<ServerContext>) -> Router {
     let state = Arc::new(HttpState::new(context));
@@ -68,11 +67,11 @@ async fn check_origin_and_rate(
     let allowed = request.headers().get(header::ORIGIN);
     let allowed = allowed.filter(|_| origin == Some(true)).cloned();
     let factor = if assets::is_ui_file(request.uri().path()) {
-        assets::ASSET_REQUESTS_PER_API_CALL
+        assets::ASSET_RATE_LIMIT_MULTIPLIER
     } else {
         1
     };
-    let per_second = settings.requests_per_second * factor;
+    let per_second = settings.max_requests_per_second * factor;
     let admitted = state.check_rate_limit(client_address(&request), false, per_second);
     let mut response = match (origin, admitted) {
         (Some(false), _) => {
@@ -115,7 +114,7 @@ async fn handle_login(
     request: Request,
 ) -> Result<Response, ProblemDetails> {
     let (address, port) = (client_address(&request), &state.context.node_services);
-    state.check_rate_limit(address, true, LOGINS_PER_SECOND)?;
+    state.check_rate_limit(address, true, MAX_LOGINS_PER_SECOND_PER_IP)?;
     let fields = handler::read_json_object(request.into_body(), 4 << 10).await?;
     let [Some(user), Some(password)] = ["user", "password"]
         .map(|name| fields.get(name).and_then(Value::as_str).map(str::to_owned))
@@ -141,15 +140,15 @@ async fn issue_ws_ticket(
 ) -> Result<Response, ProblemDetails> {
     let holder = state.authenticate_client(&request)?;
     let now = state.context.clock.now();
-    let mut tickets = state.tickets.lock();
+    let mut tickets = state.unused_websocket_tickets.lock();
     tickets.retain(|_, (_, end)| now < *end);
     let ticket = driver::random_secret()
-        .filter(|_| tickets.len() < MAX_UNUSED_TICKETS)
+        .filter(|_| tickets.len() < MAX_UNUSED_WEBSOCKET_TICKETS)
         .map(|random| BASE64URL_NOPAD.encode(&random));
     let ticket = ticket
         .ok_or_else(|| ProblemDetails::rate_limited("too many unused tickets: try again later"))?;
-    tickets.insert(ticket.clone(), (holder.id, now + TICKET_TTL));
-    let reply = json!({ "ticket": ticket, "ttl_seconds": TICKET_TTL.as_secs() });
+    tickets.insert(ticket.clone(), (holder.id, now + WEBSOCKET_TICKET_TTL));
+    let reply = json!({ "ticket": ticket, "ttl_seconds": WEBSOCKET_TICKET_TTL.as_secs() });
     Ok(json_response(&reply))
 }
 

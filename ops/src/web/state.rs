@@ -16,29 +16,28 @@ use super::idempotency::IdempotencyCache;
 use super::problem::ProblemDetails;
 
 /// Maximum number of addresses with their own rate limiter. Further addresses share one.
-const MAX_TRACKED_ADDRESSES: usize = 4_096;
+const MAX_PER_IP_RATE_LIMITERS: usize = 4_096;
 
-/// State shared by all HTTP handlers.
 pub(super) struct HttpState {
     pub(super) context: Arc<ServerContext>,
-    pub(super) idempotency: IdempotencyCache,
+    pub(super) idempotency_cache: IdempotencyCache,
     /// Lock that makes requests for pages at large offsets wait out their delays one at a time. The connection limit
     /// bounds the number of waiters.
-    pub(super) large_offset_page_lock: tokio::sync::Mutex<()>,
+    pub(super) large_offset_page_throttle: tokio::sync::Mutex<()>,
     /// The rate limiters, by client address and by whether they limit logins.
     rate_limiters: Mutex<BTreeMap<(Option<IpAddr>, bool), TokenBucket>>,
     /// The unused WebSocket tickets, each with the ID of the client that obtained it and its expiry time.
-    pub(super) tickets: Mutex<BTreeMap<String, (String, Instant)>>,
+    pub(super) unused_websocket_tickets: Mutex<BTreeMap<String, (String, Instant)>>,
 }
 
 impl HttpState {
     pub(super) fn new(context: &Arc<ServerContext>) -> Self {
         Self {
             context: Arc::clone(context),
-            idempotency: IdempotencyCache::default(),
-            large_offset_page_lock: tokio::sync::Mutex::default(),
+            idempotency_cache: IdempotencyCache::default(),
+            large_offset_page_throttle: tokio::sync::Mutex::default(),
             rate_limiters: Mutex::default(),
-            tickets: Mutex::default(),
+            unused_websocket_tickets: Mutex::default(),
         }
     }
 
@@ -72,9 +71,9 @@ impl HttpState {
         match credential {
             Credential::Key(secret) => self.context.node_services.authenticate_bearer(secret),
             Credential::Ticket(ticket) => {
-                let issued = self.tickets.lock().remove(ticket);
+                let issued = self.unused_websocket_tickets.lock().remove(ticket);
                 let (id, _) = issued.filter(|(_, end)| self.context.clock.now() < *end)?;
-                self.context.node_services.client_by_id(&id)
+                self.context.node_services.client_by_credential_id(&id)
             }
         }
     }
@@ -91,23 +90,23 @@ impl HttpState {
                 .settings()
                 .hub
                 .limits
-                .is_trusted_address(address)
+                .is_exempt_from_limits(address)
         {
             return Ok(());
         }
         let (mut rates, now) = (self.rate_limiters.lock(), self.context.clock.now());
-        if rates.len() >= MAX_TRACKED_ADDRESSES {
+        if rates.len() >= MAX_PER_IP_RATE_LIMITERS {
             rates.retain(|_, bucket| !bucket.is_full(now));
         }
         let own = (Some(per_address_limit_key(address)), is_login);
-        let key = if rates.len() < MAX_TRACKED_ADDRESSES || rates.contains_key(&own) {
+        let key = if rates.len() < MAX_PER_IP_RATE_LIMITERS || rates.contains_key(&own) {
             own
         } else {
             (None, is_login)
         };
         let rate = Rate::per_second(per_second, per_second.saturating_mul(2));
         let bucket = rates.entry(key).or_default();
-        bucket.try_take(rate, now).map_err(|wait| {
+        bucket.take_or_retry_after(rate, now).map_err(|wait| {
             let detail =
                 format!("rate limit exceeded: {per_second} requests per second per address");
             let mut problem = ProblemDetails::rate_limited(&detail);
@@ -122,7 +121,6 @@ pub(super) fn client_address(request: &Request) -> IpAddr {
     client.map_or(IpAddr::from([0; 4]), |it| it.0)
 }
 
-/// The source address of a request.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ClientAddress(pub(super) IpAddr);
 

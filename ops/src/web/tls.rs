@@ -14,13 +14,13 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::TlsAcceptor;
 use types::Instant;
 
-use self::self_signed::SelfSignedStore;
+use self::self_signed::SelfSignedCertificateStore;
 use super::port::WebSettings;
 
 /// File name of the operator's key and certificate chain, kept in one file so that they change together.
-const OPERATOR_PEM_FILE: &str = "api.pem";
+const CUSTOM_CERT_AND_KEY_FILE: &str = "api.pem";
 /// How long a running node keeps a self-signed certificate outside its validity period, in case the clock is wrong.
-const INVALID_CERTIFICATE_GRACE: Duration = Duration::from_mins(10);
+const INVALID_CERT_RENEWAL_DELAY: Duration = Duration::from_mins(10);
 
 pub(super) struct ServerCertificate {
     pub(super) acceptor: TlsAcceptor,
@@ -28,7 +28,7 @@ pub(super) struct ServerCertificate {
     /// The path of the operator's PEM file, and its content when last read.
     operator_pem: (PathBuf, Vec<u8>),
     /// The self-signed certificate; `None` while the operator's certificate is in use.
-    self_signed: Option<SelfSignedStore>,
+    self_signed: Option<SelfSignedCertificateStore>,
     /// When the self-signed certificate was loaded or last found valid.
     last_valid_at: Instant,
 }
@@ -39,11 +39,11 @@ impl ServerCertificate {
         settings: &WebSettings,
         clock: Clock,
     ) -> Result<Self, String> {
-        let operator_pem = directory.join(OPERATOR_PEM_FILE);
+        let operator_pem = directory.join(CUSTOM_CERT_AND_KEY_FILE);
         restrict_to_owner(&operator_pem);
         let name = format!("Tandem node {}.{}", settings.hub.node, settings.hub.router);
         let self_signed = (!operator_pem.exists())
-            .then(|| SelfSignedStore::new(directory, settings.listen.ip(), name));
+            .then(|| SelfSignedCertificateStore::new(directory, settings.listen.ip(), name));
         let own = self_signed.as_ref();
         let file = own.map_or(&operator_pem, |it| &it.file).clone();
         let wrong =
@@ -87,7 +87,7 @@ impl ServerCertificate {
     }
 
     /// Reloads the operator's file if it has changed, and replaces a self-signed certificate that is no longer valid.
-    pub(super) fn refresh(&mut self, clock: Clock) {
+    pub(super) fn reload_or_renew(&mut self, clock: Clock) {
         self.reload_if_changed();
         if let Err(error) = self.renew_if_invalid(clock.unix_millis() / 1_000, clock.now()) {
             tracing::debug!(%error, "cannot replace the self-signed API certificate");
@@ -108,7 +108,7 @@ impl ServerCertificate {
             self.last_valid_at = now;
             return Ok(());
         }
-        if now - self.last_valid_at < INVALID_CERTIFICATE_GRACE {
+        if now - self.last_valid_at < INVALID_CERT_RENEWAL_DELAY {
             own.restore_newest_valid(unix_s)?;
         } else {
             own.ensure_valid(unix_s)?;
@@ -143,8 +143,8 @@ impl ServerCertificate {
     }
 }
 
-/// Removes the group's and other users' access to a key in the data directory, which the socket's group may enter.
-/// The target of a symbolic link is left unchanged, because other programs may use it.
+/// Makes the key `file` accessible only to its owner, because members of the API socket's group may enter the data
+/// directory. The target of a symbolic link is left unchanged, because other programs may use it.
 fn restrict_to_owner(file: &Path) {
     let mode = match file.symlink_metadata() {
         Ok(found) if found.is_file() => found.permissions().mode(),

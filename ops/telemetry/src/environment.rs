@@ -8,7 +8,6 @@ use percent_encoding::percent_decode_str;
 
 use crate::{Collector, Endpoint, ExportOptions, Signal};
 
-/// Maximum number of headers or attributes in one `OTEL_*` variable.
 const MAX_KEY_VALUE_PAIRS: usize = 128;
 
 /// The OTLP export settings from the process's `OTEL_*` environment variables.
@@ -19,7 +18,7 @@ pub struct OtelEnvironment {
     /// The interval between metric exports.
     pub metric_interval: Option<Duration>,
     /// Additional resource attributes.
-    pub attributes: Vec<(String, String)>,
+    pub resource_attributes: Vec<(String, String)>,
     /// One message for each ignored variable. It never quotes the value, which may be secret.
     pub warnings: Vec<String>,
 }
@@ -43,15 +42,16 @@ impl OtelEnvironment {
             (signal, own.with_fallback(common))
         });
         let expected = "up to 128 name=value pairs, with no name that starts with 'tandem.'";
-        let attributes = reader.take_parsed("OTEL_RESOURCE_ATTRIBUTES", expected, |text| {
-            parse_key_value_pairs(text)
-                .filter(|all| !all.iter().any(|it| it.0.starts_with("tandem.")))
-        });
-        let mut attributes = attributes.unwrap_or_default();
-        let service = reader.take_text("OTEL_SERVICE_NAME");
-        attributes.extend(service.map(|name| ("service.name".to_owned(), name)));
+        let resource_attributes =
+            reader.take_parsed_variable("OTEL_RESOURCE_ATTRIBUTES", expected, |text| {
+                parse_key_value_pairs(text)
+                    .filter(|all| !all.iter().any(|it| it.0.starts_with("tandem.")))
+            });
+        let mut resource_attributes = resource_attributes.unwrap_or_default();
+        let service = reader.take_string_variable("OTEL_SERVICE_NAME");
+        resource_attributes.extend(service.map(|name| ("service.name".to_owned(), name)));
         let is_disabled =
-            reader.take_choice("OTEL_SDK_DISABLED", [("true", true), ("false", false)]);
+            reader.take_enum_variable("OTEL_SDK_DISABLED", [("true", true), ("false", false)]);
         let metric_interval =
             reader.take_milliseconds("OTEL_METRIC_EXPORT_INTERVAL", 1_000, 3_600_000);
         let unread = reader.unread.keys();
@@ -61,7 +61,7 @@ impl OtelEnvironment {
             is_disabled: is_disabled.unwrap_or(false),
             options: options.into(),
             metric_interval,
-            attributes,
+            resource_attributes,
             warnings: reader.warnings,
         }
     }
@@ -94,40 +94,41 @@ impl VariableReader {
         let infix = infix.unwrap_or_default();
         let name = |option: &str| format!("OTEL_EXPORTER_OTLP_{infix}{option}");
         let expected = "an http or https URL without a user name or query";
-        let url = self.take_parsed(&name("ENDPOINT"), expected, parse_endpoint_url);
+        let url = self.take_parsed_variable(&name("ENDPOINT"), expected, parse_endpoint_url);
         let expected = "up to 128 name=value pairs, with no header that OTLP itself sets";
-        let headers = self.take_parsed(&name("HEADERS"), expected, parse_headers);
+        let headers = self.take_parsed_variable(&name("HEADERS"), expected, parse_headers);
         let exporter = format!("OTEL_{infix}EXPORTER");
         let protocols = [("http/protobuf", false), ("grpc", true)];
         ExportOptions {
-            is_enabled: signal
-                .and_then(|_| self.take_choice(&exporter, [("otlp", true), ("none", false)])),
+            is_enabled: signal.and_then(|_| {
+                self.take_enum_variable(&exporter, [("otlp", true), ("none", false)])
+            }),
             endpoint: url.map(if signal.is_some() {
                 Endpoint::Exact
             } else {
                 Endpoint::Base
             }),
-            is_grpc: self.take_choice(&name("PROTOCOL"), protocols),
-            gzip: self.take_choice(&name("COMPRESSION"), [("gzip", true), ("none", false)]),
+            is_grpc: self.take_enum_variable(&name("PROTOCOL"), protocols),
+            gzip: self.take_enum_variable(&name("COMPRESSION"), [("gzip", true), ("none", false)]),
             timeout: self.take_milliseconds(&name("TIMEOUT"), 1, 60_000),
-            ca_file: self.take_text(&name("CERTIFICATE")),
-            certificate_file: self.take_text(&name("CLIENT_CERTIFICATE")),
-            key_file: self.take_text(&name("CLIENT_KEY")),
+            ca_file: self.take_string_variable(&name("CERTIFICATE")),
+            certificate_file: self.take_string_variable(&name("CLIENT_CERTIFICATE")),
+            key_file: self.take_string_variable(&name("CLIENT_KEY")),
             headers: headers.unwrap_or_default(),
         }
     }
 
-    fn take_text(&mut self, name: &str) -> Option<String> {
+    fn take_string_variable(&mut self, name: &str) -> Option<String> {
         Some(self.unread.remove(name)?.trim().to_owned())
     }
 
-    fn take_parsed<T>(
+    fn take_parsed_variable<T>(
         &mut self,
         name: &str,
         expected: &str,
         parse: impl FnOnce(&str) -> Option<T>,
     ) -> Option<T> {
-        let value = parse(&self.take_text(name)?);
+        let value = parse(&self.take_string_variable(name)?);
         if value.is_none() {
             self.warnings
                 .push(format!("ignoring {name}: expected {expected}"));
@@ -135,15 +136,15 @@ impl VariableReader {
         value
     }
 
-    fn take_choice<T: Copy>(&mut self, name: &str, choices: [(&str, T); 2]) -> Option<T> {
-        self.take_parsed(name, &choices.map(|(word, _)| word).join(" or "), |text| {
+    fn take_enum_variable<T: Copy>(&mut self, name: &str, choices: [(&str, T); 2]) -> Option<T> {
+        self.take_parsed_variable(name, &choices.map(|(word, _)| word).join(" or "), |text| {
             let mut choices = choices.into_iter();
             choices.find_map(|(word, value)| word.eq_ignore_ascii_case(text).then_some(value))
         })
     }
 
     fn take_milliseconds(&mut self, name: &str, min: u64, max: u64) -> Option<Duration> {
-        self.take_parsed(name, &format!("{min} to {max} milliseconds"), |text| {
+        self.take_parsed_variable(name, &format!("{min} to {max} milliseconds"), |text| {
             let millis = text.parse::<u64>().ok()?;
             let is_in_range = (min..=max).contains(&millis);
             is_in_range.then(|| Duration::from_millis(millis))
@@ -170,7 +171,6 @@ fn parse_headers(text: &str) -> Option<hyper::HeaderMap> {
     Some(options.headers)
 }
 
-/// Parses `name=value,…` with percent-encoding.
 fn parse_key_value_pairs(text: &str) -> Option<Vec<(String, String)>> {
     let decode = |text: &str| {
         let decoded = percent_decode_str(text.trim()).decode_utf8().ok()?;

@@ -10,7 +10,7 @@ use runtime::{Clock, watch};
 use tokio::sync::Notify;
 use types::{DurationHistogram, Instant};
 
-use crate::queue::{ExportQueue, MAX_QUEUED_ITEMS, QueuedRequest, TARGET_REQUEST_BYTES};
+use crate::queue::{EXPORT_BATCH_TARGET_BYTES, ExportQueue, MAX_QUEUED_ITEMS, QueuedRequest};
 use crate::response::ExportOutcome;
 use crate::{
     Collector, Collectors, EventRecord, ExportCounters, ExportPriority, Measurement, MetricValue,
@@ -18,15 +18,15 @@ use crate::{
 };
 
 /// Maximum time to wait for more data before a request is sent.
-const BATCH_DELAY: Duration = Duration::from_millis(500);
+const MAX_BATCHING_DELAY: Duration = Duration::from_millis(500);
 const MIN_BACKOFF: Duration = Duration::from_millis(500);
 const MAX_BACKOFF: Duration = Duration::from_secs(15);
 /// Upper limit on the retry delay that a collector can request.
-const MAX_THROTTLE_DELAY: Duration = Duration::from_mins(5);
+const MAX_RETRY_AFTER_DELAY: Duration = Duration::from_mins(5);
 /// Minimum interval between two logged export warnings for one OTLP signal.
-const WARNING_INTERVAL: Duration = Duration::from_mins(1);
+const MIN_EXPORT_WARNING_INTERVAL: Duration = Duration::from_mins(1);
 /// Number of session records per queue item. They share one copy of the resource and are dropped together.
-const RECORDS_PER_QUEUE_ITEM: usize = 128;
+const SESSION_RECORDS_PER_QUEUE_ITEM: usize = 128;
 
 /// Exports telemetry over OTLP. Discards it until a [collector is set](Exporter::configure). Clones share state.
 #[derive(Clone, Debug, Default)]
@@ -88,14 +88,14 @@ impl Exporter {
         });
     }
 
-    pub(crate) fn export_live_span(&self, span: SpanData, priority: ExportPriority) {
+    pub(crate) fn export_sdk_span(&self, span: SpanData, priority: ExportPriority) {
         self.encode_and_enqueue(Signal::Traces, priority, |resource| {
             (1, resource.encode_spans(vec![span.into()]))
         });
     }
 
     /// Queues the log `record` for export.
-    pub fn export_record(&self, record: EventRecord, priority: ExportPriority) {
+    pub fn export_log_record(&self, record: EventRecord, priority: ExportPriority) {
         self.encode_and_enqueue(Signal::Logs, priority, |resource| {
             (1, resource.encode_records(std::iter::once(record)))
         });
@@ -104,8 +104,8 @@ impl Exporter {
     /// Queues session records, which are sent last and dropped first.
     pub fn export_session_records(&self, records: Vec<EventRecord>) {
         let mut records = records.into_iter();
-        for _ in 0..records.len().div_ceil(RECORDS_PER_QUEUE_ITEM) {
-            let piece = records.by_ref().take(RECORDS_PER_QUEUE_ITEM);
+        for _ in 0..records.len().div_ceil(SESSION_RECORDS_PER_QUEUE_ITEM) {
+            let piece = records.by_ref().take(SESSION_RECORDS_PER_QUEUE_ITEM);
             self.encode_and_enqueue(Signal::Logs, ExportPriority::Bulk, |resource| {
                 (piece.len(), resource.encode_records(piece))
             });
@@ -126,18 +126,18 @@ impl Exporter {
     }
 
     /// The export counters of `signal`.
-    pub fn counts(&self, signal: Signal) -> ExportCounters {
+    pub fn export_counters(&self, signal: Signal) -> ExportCounters {
         *self.0.state.lock().queue.counts_mut(signal)
     }
 
     /// The exporter's own metrics, named as in the OpenTelemetry semantic conventions.
     pub fn exporter_metrics(&self) -> Vec<Measurement> {
-        let [spans, logs, points] = Signal::ALL.map(|signal| self.counts(signal));
+        let [spans, logs, points] = Signal::ALL.map(|signal| self.export_counters(signal));
         let mut all = vec![
             kinds::EXPORT_DURATION.measurement(&[], self.0.state.lock().request_durations),
-            kinds::SPANS_QUEUED.measurement(&[], spans.queued),
+            kinds::SPANS_QUEUED.measurement(&[], spans.queued_items),
             kinds::SPANS_CAPACITY.measurement(&[], MAX_QUEUED_ITEMS),
-            kinds::LOGS_QUEUED.measurement(&[], logs.queued),
+            kinds::LOGS_QUEUED.measurement(&[], logs.queued_items),
             kinds::LOGS_CAPACITY.measurement(&[], MAX_QUEUED_ITEMS),
         ];
         for (counts, exported, in_flight) in [
@@ -146,16 +146,16 @@ impl Exporter {
             (points, &kinds::POINTS_EXPORTED, &kinds::POINTS_INFLIGHT),
         ] {
             all.extend([
-                exported.measurement(&[], counts.exported),
-                exported.measurement(&[("error.type", "rejected")], counts.rejected),
-                in_flight.measurement(&[], counts.in_flight),
+                exported.measurement(&[], counts.exported_items),
+                exported.measurement(&[("error.type", "rejected")], counts.rejected_items),
+                in_flight.measurement(&[], counts.in_flight_items),
             ]);
         }
         all
     }
 
     /// Why the export is failing, if it is.
-    pub fn export_error(&self) -> Option<String> {
+    pub fn current_export_error(&self) -> Option<String> {
         let state = self.0.state.lock();
         let retrying = state.retry_errors.values().next();
         retrying.or(state.last_rejection.as_ref()).cloned()
@@ -180,7 +180,7 @@ impl Exporter {
     pub async fn flush(&self, clock: Clock) {
         let [traces, logs, metrics] = Signal::ALL.map(|signal| {
             Box::pin(async move {
-                while self.counts(signal).queued > 0
+                while self.export_counters(signal).queued_items > 0
                     && self.send_next_request(signal, clock).await.is_ok()
                 {}
             })
@@ -191,8 +191,8 @@ impl Exporter {
     async fn run_export_loop(&self, signal: Signal, clock: Clock) {
         loop {
             self.wait_for_queued_bytes(signal, 1).await;
-            let full = self.wait_for_queued_bytes(signal, TARGET_REQUEST_BYTES);
-            let _timed_out = tokio::time::timeout(BATCH_DELAY, full).await;
+            let full = self.wait_for_queued_bytes(signal, EXPORT_BATCH_TARGET_BYTES);
+            let _timed_out = tokio::time::timeout(MAX_BATCHING_DELAY, full).await;
             // A request holds data of one priority.
             for _ in 0..ExportPriority::COUNT {
                 self.send_with_retries(signal, clock).await;
@@ -204,7 +204,7 @@ impl Exporter {
         let mut backoff = MIN_BACKOFF;
         while let Err(throttle) = self.send_next_request(signal, clock).await {
             let jittered = backoff.mul_f64(rand::random_range(0.5..1.0));
-            tokio::time::sleep(throttle.unwrap_or_default().min(MAX_THROTTLE_DELAY) + jittered)
+            tokio::time::sleep(throttle.unwrap_or_default().min(MAX_RETRY_AFTER_DELAY) + jittered)
                 .await;
             backoff = (backoff * 2).min(MAX_BACKOFF);
         }
@@ -213,7 +213,7 @@ impl Exporter {
     async fn wait_for_queued_bytes(&self, signal: Signal, bytes: usize) {
         loop {
             let pushed = self.0.data_queued.notified();
-            if self.counts(signal).queue_bytes >= bytes {
+            if self.export_counters(signal).queue_bytes >= bytes {
                 return;
             }
             pushed.await;
@@ -250,7 +250,7 @@ impl Exporter {
             ExportOutcome::Accepted(rejected, _) => (rejected.min(items), None),
             ExportOutcome::Rejected(_) => (items, Some(message)),
             ExportOutcome::Retry(_, throttle) => {
-                state.queue.counts_mut(signal).failures += 1;
+                state.queue.counts_mut(signal).failed_requests += 1;
                 state.retry_errors.insert(signal, message);
                 return Err(throttle);
             }
@@ -263,9 +263,9 @@ impl Exporter {
         }
         request.items.clear();
         let counts = state.queue.counts_mut(signal);
-        counts.in_flight -= items;
-        counts.exported += items - rejected;
-        counts.rejected += rejected;
+        counts.in_flight_items -= items;
+        counts.exported_items += items - rejected;
+        counts.rejected_items += rejected;
         Ok(())
     }
 
@@ -286,7 +286,7 @@ impl Exporter {
         };
         let reason = collector.sanitize_message(message);
         let last = self.0.state.lock().last_warning_at.get(&signal).copied();
-        if !reason.is_empty() && last.is_none_or(|at| now - at >= WARNING_INTERVAL) {
+        if !reason.is_empty() && last.is_none_or(|at| now - at >= MIN_EXPORT_WARNING_INTERVAL) {
             self.0.state.lock().last_warning_at.insert(signal, now);
             tracing::warn!(signal = signal.as_str(), %reason, "{summary}");
         }
@@ -324,7 +324,9 @@ struct InFlightExport<'a> {
 impl Drop for InFlightExport<'_> {
     fn drop(&mut self) {
         let mut state = self.exporter.0.state.lock();
-        state.queue.put_back(std::mem::take(&mut self.items));
+        state
+            .queue
+            .requeue_for_retry(std::mem::take(&mut self.items));
         if !self.exporter.has_collector_for(self.signal) {
             state.queue.clear(self.signal);
         }

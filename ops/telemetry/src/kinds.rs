@@ -8,7 +8,6 @@ use crate::InstrumentType::{self, Counter, Gauge, Histogram, UpDown};
 pub struct InstrumentDef {
     pub(crate) name: &'static str,
     pub(crate) instrument_type: InstrumentType,
-    /// The unit, in UCUM notation.
     pub(crate) unit: &'static str,
     pub(crate) help: &'static str,
 }

@@ -26,12 +26,12 @@ mod transport;
 
 pub use environment::OtelEnvironment;
 pub use exporter::Exporter;
-pub use live::layer;
-pub use measure::{Buckets, Measurement, MetricAccumulator, SeriesValue};
+pub use live::span_export_layer;
+pub use measure::{HistogramBuckets, Measurement, MetricAccumulator, SeriesValue};
 pub use names::{Instrument, InstrumentType, MetricValue};
 pub use options::{Collector, Collectors, Endpoint, ExportOptions};
 pub use otlp::{AttributeValue, EventRecord, Resource, instance_id};
-pub use prometheus::exposition;
+pub use prometheus::render_exposition_text;
 pub use propagation::PROPAGATOR;
 pub use queue::{ExportCounters, ExportPriority, Signal};
 pub use tls::tls_connector;

@@ -19,14 +19,16 @@ use tracing_subscriber::registry::LookupSpan;
 use crate::{ExportPriority, Exporter, TraceId};
 
 /// An API call that takes longer than this is always exported, regardless of sampling.
-const SLOW_CALL_THRESHOLD: Duration = Duration::from_secs(1);
+const ALWAYS_EXPORT_CALLS_SLOWER_THAN: Duration = Duration::from_secs(1);
 /// Name of the span attribute that carries the caller's sampling decision from a span's start to its end. It is not
 /// exported.
-const CALLER_SAMPLED_ATTRIBUTE: &str = "tandem.caller_sampled";
+const SAMPLED_BY_CALLER_ATTRIBUTE_KEY: &str = "tandem.caller_sampled";
 const MAX_TRACKED_PARENT_SPANS: usize = 256;
 
 /// Creates the `tracing` layer that passes spans to `exporter`.
-pub fn layer<S: Subscriber + for<'a> LookupSpan<'a>>(exporter: Exporter) -> impl Layer<S> {
+pub fn span_export_layer<S: Subscriber + for<'a> LookupSpan<'a>>(
+    exporter: Exporter,
+) -> impl Layer<S> {
     let provider = SdkTracerProvider::builder()
         .with_sampler(Sampler::AlwaysOn)
         .with_span_limits(SpanLimits::default())
@@ -46,7 +48,8 @@ pub fn layer<S: Subscriber + for<'a> LookupSpan<'a>>(exporter: Exporter) -> impl
 #[derive(Debug)]
 struct SamplingSpanProcessor {
     exporter: Exporter,
-    /// The parents of the latest exported spans. They are exported too, at no lower priority.
+    /// The parent span IDs of recently exported spans, each with the child's export priority. When such a parent ends,
+    /// it is exported too, with at least that priority.
     parent_spans: Mutex<VecDeque<(SpanId, ExportPriority)>>,
 }
 
@@ -77,15 +80,15 @@ impl SpanProcessor for SamplingSpanProcessor {
         let parent = parent.span();
         if parent.span_context().is_remote() {
             let is_sampled = parent.span_context().is_sampled();
-            span.set_attribute(KeyValue::new(CALLER_SAMPLED_ATTRIBUTE, is_sampled));
+            span.set_attribute(KeyValue::new(SAMPLED_BY_CALLER_ATTRIBUTE_KEY, is_sampled));
         }
     }
 
     fn on_end(&self, mut span: SpanData) {
         if let Some(priority) = self.export_priority(&span) {
             span.attributes
-                .retain(|it| it.key.as_str() != CALLER_SAMPLED_ATTRIBUTE);
-            self.exporter.export_live_span(span, priority);
+                .retain(|it| it.key.as_str() != SAMPLED_BY_CALLER_ATTRIBUTE_KEY);
+            self.exporter.export_sdk_span(span, priority);
         }
     }
 
@@ -99,7 +102,7 @@ impl SpanProcessor for SamplingSpanProcessor {
 }
 
 fn is_sampled(call: &SpanData) -> bool {
-    let is_chosen = match span_attribute(call, CALLER_SAMPLED_ATTRIBUTE) {
+    let is_chosen = match span_attribute(call, SAMPLED_BY_CALLER_ATTRIBUTE_KEY) {
         Some(decision) => *decision == Value::Bool(true),
         None => TraceId(call.span_context.trace_id().to_bytes()).is_sampled(),
     };
@@ -107,7 +110,7 @@ fn is_sampled(call: &SpanData) -> bool {
     is_chosen
         || matches!(call.status, Status::Error { .. })
         || matches!(status, Some(Value::I64(400..)))
-        || call.end_time > call.start_time + SLOW_CALL_THRESHOLD
+        || call.end_time > call.start_time + ALWAYS_EXPORT_CALLS_SLOWER_THAN
 }
 
 fn span_attribute<'a>(span: &'a SpanData, name: &str) -> Option<&'a Value> {

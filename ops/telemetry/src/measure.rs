@@ -11,17 +11,18 @@ use types::DurationHistogram;
 use crate::InstrumentType;
 use crate::kinds::InstrumentDef;
 
-/// Maximum number of series in a [`MetricAccumulator`]. Clients do not control their attributes, and the node creates fewer.
+/// The maximum number of series in a [`MetricAccumulator`]. It is not reached in practice: the node creates fewer
+/// series, and clients cannot choose attribute values to add more.
 const MAX_SERIES: usize = 1_000;
 /// Upper bounds of the buckets of a histogram of counts.
-const COUNT_BUCKET_BOUNDS: [f64; 9] = [0.0, 1.0, 3.0, 10.0, 30.0, 100.0, 300.0, 1e3, 1e4];
+const COUNT_HISTOGRAM_BOUNDS: [f64; 9] = [0.0, 1.0, 3.0, 10.0, 30.0, 100.0, 300.0, 1e3, 1e4];
 
 type Attributes = Vec<(&'static str, String)>;
 
 /// The current value of one series of an [`InstrumentDef`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct Measurement {
-    pub(crate) kind: &'static InstrumentDef,
+    pub(crate) instrument: &'static InstrumentDef,
     pub(crate) attributes: Attributes,
     pub(crate) value: SeriesValue,
 }
@@ -32,12 +33,12 @@ pub enum SeriesValue {
     /// A counter or gauge value, in the instrument's unit.
     Number(f64),
     /// A histogram's buckets, cumulative since the node started.
-    Histogram(Buckets),
+    Histogram(HistogramBuckets),
 }
 
 /// The buckets of a histogram.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Buckets {
+pub struct HistogramBuckets {
     /// The inclusive upper bound of each bucket except the last, which is unbounded.
     pub(crate) bounds: Vec<f64>,
     pub(crate) counts: Vec<u64>,
@@ -49,9 +50,9 @@ impl SeriesValue {
     fn initial(kind: &InstrumentDef) -> Self {
         match (kind.instrument_type, kind.unit) {
             (InstrumentType::Histogram, "s") => DurationHistogram::EMPTY.into(),
-            (InstrumentType::Histogram, _) => Self::Histogram(Buckets {
-                bounds: COUNT_BUCKET_BOUNDS.into(),
-                counts: vec![0; COUNT_BUCKET_BOUNDS.len() + 1],
+            (InstrumentType::Histogram, _) => Self::Histogram(HistogramBuckets {
+                bounds: COUNT_HISTOGRAM_BOUNDS.into(),
+                counts: vec![0; COUNT_HISTOGRAM_BOUNDS.len() + 1],
                 sum: 0.0,
             }),
             (InstrumentType::Counter | InstrumentType::UpDown | InstrumentType::Gauge, _) => {
@@ -98,8 +99,8 @@ impl From<f64> for SeriesValue {
 
 impl From<DurationHistogram> for SeriesValue {
     fn from(durations: DurationHistogram) -> Self {
-        let bounds = DurationHistogram::bounds().map(|it| it.as_secs_f64());
-        Self::Histogram(Buckets {
+        let bounds = DurationHistogram::bucket_bounds().map(|it| it.as_secs_f64());
+        Self::Histogram(HistogramBuckets {
             bounds: bounds.collect(),
             counts: durations.counts.into(),
             sum: durations.sum.as_secs_f64(),
@@ -115,7 +116,7 @@ impl InstrumentDef {
         value: impl Into<SeriesValue>,
     ) -> Measurement {
         Measurement {
-            kind: self,
+            instrument: self,
             attributes: to_owned_attributes(attributes),
             value: value.into(),
         }
@@ -134,7 +135,7 @@ impl InstrumentDef {
     }
 
     /// Creates two series, for the receive and the transmit direction.
-    pub fn by_direction<V: Into<SeriesValue>>(
+    pub fn rx_tx_measurements<V: Into<SeriesValue>>(
         &'static self,
         attributes: &[(&'static str, &str)],
         [received, sent]: [V; 2],
@@ -200,11 +201,13 @@ impl MetricAccumulator {
     /// The current values of all series.
     pub fn measurements(&self) -> Vec<Measurement> {
         let all = self.0.lock();
-        let measures = all.iter().map(|((kind, attributes), value)| Measurement {
-            kind,
-            attributes: attributes.clone(),
-            value: value.clone(),
-        });
+        let measures = all
+            .iter()
+            .map(|((instrument, attributes), value)| Measurement {
+                instrument,
+                attributes: attributes.clone(),
+                value: value.clone(),
+            });
         measures.collect()
     }
 }

@@ -41,16 +41,16 @@ pub struct Instrument {
     pub unit: String,
     /// The OpenTelemetry instrument type.
     pub instrument_type: InstrumentType,
-    /// The divisor that converts registry values to `unit`.
+    /// The number by which the metric's `show stats` values are divided to convert them to `unit`.
     divisor: f64,
     /// The attribute that distinguishes this metric from others that share its instrument.
-    pub attribute: Option<(&'static str, &'static str)>,
+    pub distinguishing_attribute: Option<(&'static str, &'static str)>,
 }
 
-/// Registry paths that are not exported, because they are sums of others or a [kind](crate::kinds) exports the same
-/// data with more attributes.
+/// The paths of the `show stats` metrics that are not exported. Each is a sum of other metrics, or an instrument in
+/// [`crate::kinds`] exports the same data with more attributes.
 #[rustfmt::skip]
-const REDUNDANT_METRIC_PATHS: &[&str] = &[
+const UNEXPORTED_REDUNDANT_METRICS: &[&str] = &[
     "process/thread/cpu/usage", "aggregate-session/node/session-count", "aggregate-session/node/session-modified",
     "session-sync/lag", "ha/failover/count", "ha/raft/leader", "ha/raft/proposals", "ha/link/bytes", "ha/link/rtt",
     "vrrp/active", "vrrp/transitions", "vrrp/advertisements-sent", "vrrp/advertisements-received", "vrrp/invalid",
@@ -60,9 +60,10 @@ const REDUNDANT_METRIC_PATHS: &[&str] = &[
     "telemetry/exported", "telemetry/rejected", "interface/received/dropped",
 ];
 
-/// Explicit mappings: registry path, instrument name, unit (empty for the default) and attribute.
+/// The `show stats` metrics whose OpenTelemetry instrument is named explicitly. Each entry has the metric's path, the
+/// instrument's name, its unit (empty for the default) and the attribute that identifies the metric in the instrument.
 #[rustfmt::skip]
-const INSTRUMENT_MAPPINGS: &[(&str, &str, &str, &str)] = &[
+const METRIC_TO_INSTRUMENT_TABLE: &[(&str, &str, &str, &str)] = &[
     ("process/thread/cpu/user-usage", "tandem.thread.cpu.utilization", "", "cpu.mode=user"),
     ("process/thread/cpu/system-usage", "tandem.thread.cpu.utilization", "", "cpu.mode=system"),
     ("process/thread/cpu/iowait", "tandem.thread.cpu.utilization", "", "cpu.mode=iowait"),
@@ -137,7 +138,6 @@ const INSTRUMENT_MAPPINGS: &[(&str, &str, &str, &str)] = &[
     ("telemetry/queue-bytes", "tandem.telemetry.queue.usage", "", ""),
 ];
 
-/// The units of gauges whose series can be summed.
 const SUMMABLE_GAUGE_UNITS: [&str; 8] = [
     "bytes",
     "changes",
@@ -153,15 +153,15 @@ impl Instrument {
     /// The instrument of `metric`; `None` if other instruments export its data.
     pub fn for_metric(metric: Metric) -> Option<Self> {
         let path = format!("{}/{}", metric.family.info().path, metric.info.name);
-        if REDUNDANT_METRIC_PATHS.contains(&path.as_str()) {
+        if UNEXPORTED_REDUNDANT_METRICS.contains(&path.as_str()) {
             return None;
         }
-        let listed = INSTRUMENT_MAPPINGS.iter().find(|it| it.0 == path);
+        let listed = METRIC_TO_INSTRUMENT_TABLE.iter().find(|it| it.0 == path);
         let (name, unit, attribute) = match listed {
             Some((_, name, unit, attribute)) => ((*name).to_owned(), *unit, *attribute),
-            None => (dotted_name(&path), "", ""),
+            None => (default_instrument_name(&path), "", ""),
         };
-        let (usual, divisor) = base_unit(metric.info.unit);
+        let (usual, divisor) = base_unit_and_divisor(metric.info.unit);
         let is_amount =
             path != "ha/raft/snapshot-bytes" && SUMMABLE_GAUGE_UNITS.contains(&metric.info.unit);
         let unit = if unit.is_empty() { &usual } else { unit };
@@ -174,18 +174,18 @@ impl Instrument {
                 MetricKind::Gauge => InstrumentType::Gauge,
             },
             divisor,
-            attribute: attribute.split_once('='),
+            distinguishing_attribute: attribute.split_once('='),
         })
     }
 }
 
-/// Derives the instrument name of a registry path that has no explicit mapping: `tandem.` followed by the path with
-/// dots.
-fn dotted_name(path: &str) -> String {
+/// The default instrument name for the metric at `path`: `tandem.` followed by the path, with `.` for `/` and `_`
+/// for `-`.
+fn default_instrument_name(path: &str) -> String {
     format!("tandem.{}", path.replace('/', ".").replace('-', "_"))
 }
 
-fn base_unit(unit: &str) -> (String, f64) {
+fn base_unit_and_divisor(unit: &str) -> (String, f64) {
     let (unit, divisor) = match unit {
         "%" => ("1", 1e2),
         "us" => ("s", 1e6),
@@ -217,16 +217,16 @@ fn attribute_for_label(label: &'static str) -> &'static str {
 }
 
 /// One series of an instrument: its attributes, and its value in the instrument's unit.
-pub(crate) type Point<'a> = (Vec<(&'static str, &'a str)>, SeriesValue);
+pub(crate) type DataPoint<'a> = (Vec<(&'static str, &'a str)>, SeriesValue);
 
 /// Groups all series by instrument, each with its description.
 pub(crate) fn group_by_instrument<'a>(
     values: &'a [MetricValue],
     measures: &'a [Measurement],
-) -> Vec<(Instrument, String, Vec<Point<'a>>)> {
-    let mut all = group_registry_values(values);
+) -> Vec<(Instrument, String, Vec<DataPoint<'a>>)> {
+    let mut all = group_metric_values(values);
     for measure in measures {
-        let (kind, attributes) = (measure.kind, measure.attributes.iter());
+        let (kind, attributes) = (measure.instrument, measure.attributes.iter());
         let attributes = attributes.map(|(name, it)| (*name, it.as_str()));
         let point = (attributes.collect(), measure.value.clone());
         if let Some((.., points)) = all.iter_mut().find(|(known, ..)| known.name == kind.name) {
@@ -238,25 +238,27 @@ pub(crate) fn group_by_instrument<'a>(
             unit: kind.unit.to_owned(),
             instrument_type: kind.instrument_type,
             divisor: 1.0,
-            attribute: None,
+            distinguishing_attribute: None,
         };
         all.push((instrument, kind.help.to_owned(), vec![point]));
     }
     all
 }
 
-fn group_registry_values(values: &[MetricValue]) -> Vec<(Instrument, String, Vec<Point<'_>>)> {
-    let mut all: Vec<(Instrument, String, Vec<Point<'_>>)> = Vec::new();
+fn group_metric_values(values: &[MetricValue]) -> Vec<(Instrument, String, Vec<DataPoint<'_>>)> {
+    let mut all: Vec<(Instrument, String, Vec<DataPoint<'_>>)> = Vec::new();
     for (metric, instrument) in
         Metric::all().filter_map(|metric| Some((metric, Instrument::for_metric(metric)?)))
     {
         let points = values.iter().filter(|it| it.metric == metric).map(|it| {
-            let labels = metric.family.info().labels.iter().zip(&it.labels);
+            let labels = metric.family.info().label_names.iter().zip(&it.labels);
             let labels = labels.map(|(label, value)| (attribute_for_label(label), value.as_str()));
             // There is only one traffic class.
             let class = ("tandem.traffic_class", "best-effort");
             let class = Some(class).filter(|(name, _)| instrument.name.starts_with(name));
-            let labels = labels.chain(instrument.attribute).chain(class);
+            let labels = labels
+                .chain(instrument.distinguishing_attribute)
+                .chain(class);
             let value = SeriesValue::Number(it.value / instrument.divisor);
             (labels.collect(), value)
         });
@@ -280,10 +282,10 @@ mod tests {
 
     #[test]
     fn every_mapped_path_names_a_registry_metric() {
-        for path in INSTRUMENT_MAPPINGS
+        for path in METRIC_TO_INSTRUMENT_TABLE
             .iter()
             .map(|(path, ..)| path)
-            .chain(REDUNDANT_METRIC_PATHS)
+            .chain(UNEXPORTED_REDUNDANT_METRICS)
         {
             assert!(Metric::find(path).is_some(), "{path}");
         }
@@ -327,7 +329,7 @@ mod tests {
             for other in all[..index].iter().filter(|other| other.name == one.name) {
                 assert!(
                     (&one.unit, one.instrument_type) == (&other.unit, other.instrument_type)
-                        && one.attribute != other.attribute,
+                        && one.distinguishing_attribute != other.distinguishing_attribute,
                     "{one:?} {other:?}"
                 );
             }

@@ -8,7 +8,7 @@ use hyper::header::{HeaderName, HeaderValue};
 
 use crate::Signal;
 
-const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
+const DEFAULT_EXPORT_TIMEOUT: Duration = Duration::from_secs(5);
 const DEFAULT_CA_FILE: &str = "/etc/ssl/certs/ca-certificates.crt";
 
 /// OTLP exporter options from one source, the configuration or the environment. A `None` field falls back to the next
@@ -115,7 +115,7 @@ impl ExportOptions {
             url,
             is_grpc,
             gzip: self.gzip.unwrap_or(false),
-            timeout: self.timeout.unwrap_or(DEFAULT_TIMEOUT),
+            timeout: self.timeout.unwrap_or(DEFAULT_EXPORT_TIMEOUT),
             ca_file: self.ca_file.unwrap_or_else(|| DEFAULT_CA_FILE.to_owned()),
             client_cert_and_key: self
                 .certificate_file

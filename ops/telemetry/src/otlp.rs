@@ -13,7 +13,7 @@ use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use types::alarm::Severity;
 
 use crate::measure::SeriesValue;
-use crate::names::{Point, group_by_instrument};
+use crate::names::{DataPoint, group_by_instrument};
 use crate::{InstrumentType, Measurement, MetricValue, Span, TraceId};
 
 /// The schema URL of the OpenTelemetry semantic conventions that the exported names follow.
@@ -22,7 +22,8 @@ const SCHEMA_URL: &str = "https://opentelemetry.io/schemas/1.44.0";
 /// The OpenTelemetry resource that identifies this node.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct Resource {
-    /// The resource attributes. They exclude the HA role, because a change would split every series.
+    /// The resource attributes. The node's active or standby role is not among them, because each role change would
+    /// then start a new time series for every metric.
     pub attributes: BTreeMap<String, String>,
     /// The start time of all counters, in Unix nanoseconds.
     pub started_unix_ns: u64,
@@ -104,16 +105,16 @@ fn to_key_values<'a, V: Into<AttributeValue>>(
 
 /// The instrumentation scope of the span, event or instrument `name`: `tandem.ha` for both `ha.failover` and
 /// `tandem.ha.verdict`.
-fn scope_for_name(name: &str) -> InstrumentationScope {
+fn instrumentation_scope_for(name: &str) -> InstrumentationScope {
     InstrumentationScope {
-        name: format!("tandem.{}", scope_name_suffix(name)),
+        name: format!("tandem.{}", instrumentation_scope_suffix(name)),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         ..Default::default()
     }
 }
 
 /// The first component of `name` after `tandem.`. Gives `http` for an HTTP span, whose name is a method and a route.
-fn scope_name_suffix(name: &str) -> &str {
+fn instrumentation_scope_suffix(name: &str) -> &str {
     let name = name.strip_prefix("tandem.").unwrap_or(name);
     if name.contains(' ') {
         "http"
@@ -134,7 +135,7 @@ impl Resource {
 
     pub(crate) fn encode_spans(&self, spans: Vec<traces::Span>) -> Vec<u8> {
         let scoped = spans.into_iter().map(|it| traces::ScopeSpans {
-            scope: Some(scope_for_name(&it.name)),
+            scope: Some(instrumentation_scope_for(&it.name)),
             spans: vec![it],
             schema_url: SCHEMA_URL.to_owned(),
         });
@@ -150,12 +151,14 @@ impl Resource {
     pub(crate) fn encode_records(&self, records: impl Iterator<Item = EventRecord>) -> Vec<u8> {
         let mut families = BTreeMap::<_, Vec<_>>::new();
         for record in records {
-            let all = families.entry(scope_name_suffix(record.name)).or_default();
+            let all = families
+                .entry(instrumentation_scope_suffix(record.name))
+                .or_default();
             all.push(log_record(record));
         }
         let families = families.into_iter();
         let scoped = families.map(|(family, log_records)| logs::ScopeLogs {
-            scope: Some(scope_for_name(family)),
+            scope: Some(instrumentation_scope_for(family)),
             log_records,
             schema_url: SCHEMA_URL.to_owned(),
         });
@@ -180,7 +183,7 @@ impl Resource {
             count += points.len();
             let time = self.started_unix_ns..unix_ns;
             let data = to_metric_data(instrument.instrument_type, points, time);
-            let all = families.entry(scope_name_suffix(&instrument.name).to_owned());
+            let all = families.entry(instrumentation_scope_suffix(&instrument.name).to_owned());
             all.or_default().push(metrics::Metric {
                 name: instrument.name,
                 description,
@@ -192,7 +195,7 @@ impl Resource {
         let scoped = families
             .into_iter()
             .map(|(family, metrics)| metrics::ScopeMetrics {
-                scope: Some(scope_for_name(&family)),
+                scope: Some(instrumentation_scope_for(&family)),
                 metrics,
                 schema_url: SCHEMA_URL.to_owned(),
             });
@@ -208,7 +211,7 @@ impl Resource {
 }
 
 /// Converts the `points` of one instrument to OTLP data, cumulative over `time`.
-fn to_metric_data(shape: InstrumentType, points: Vec<Point<'_>>, time: Range<u64>) -> Data {
+fn to_metric_data(shape: InstrumentType, points: Vec<DataPoint<'_>>, time: Range<u64>) -> Data {
     let (mut numbers, mut histograms) = (Vec::new(), Vec::new());
     for (attributes, value) in points {
         match value {
@@ -263,7 +266,7 @@ pub(crate) fn span_to_proto(span: Span) -> traces::Span {
         span_id: span.id.to_vec(),
         parent_span_id: span.parent.map(Vec::from).unwrap_or_default(),
         name: span.name,
-        kind: if span.is_server {
+        kind: if span.is_server_kind {
             traces::span::SpanKind::Server
         } else {
             traces::span::SpanKind::Internal
@@ -272,7 +275,7 @@ pub(crate) fn span_to_proto(span: Span) -> traces::Span {
         start_time_unix_nano: span.time_unix_ns.start,
         end_time_unix_nano: span.time_unix_ns.end.max(span.time_unix_ns.start),
         attributes: to_key_values(span.attributes),
-        links: span.link.map(link).into_iter().collect(),
+        links: span.causing_span_link.map(link).into_iter().collect(),
         status: span.is_error.then_some(failed),
         ..Default::default()
     }

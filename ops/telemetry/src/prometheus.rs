@@ -3,14 +3,18 @@
 use std::collections::BTreeMap;
 use std::fmt::{Display, Write as _};
 
-use crate::measure::{Buckets, SeriesValue};
+use crate::measure::{HistogramBuckets, SeriesValue};
 use crate::names::group_by_instrument;
 use crate::{Instrument, InstrumentType, Measurement, MetricValue, Resource};
 
 /// Formats `values` and `measures` in the Prometheus text format, with `resource` as `target_info`.
-pub fn exposition(resource: &Resource, values: &[MetricValue], measures: &[Measurement]) -> String {
+pub fn render_exposition_text(
+    resource: &Resource,
+    values: &[MetricValue],
+    measures: &[Measurement],
+) -> String {
     let mut text = "# HELP target_info Target metadata.\n# TYPE target_info gauge\n".to_owned();
-    let target = target_labels(resource);
+    let target = target_info_labels(resource);
     let labels = target.iter().map(|(name, it)| (name.as_str(), it.as_str()));
     write_sample(&mut text, "target_info", labels, 1.0);
     for (instrument, help, points) in group_by_instrument(values, measures) {
@@ -37,7 +41,7 @@ pub fn exposition(resource: &Resource, values: &[MetricValue], measures: &[Measu
 
 /// Converts the resource attributes to valid Prometheus labels for `target_info`. Values whose names map to the same
 /// label are joined by semicolons.
-fn target_labels(resource: &Resource) -> BTreeMap<String, String> {
+fn target_info_labels(resource: &Resource) -> BTreeMap<String, String> {
     let mut labels = BTreeMap::<String, String>::new();
     for (name, value) in &resource.attributes {
         let mut label = name.replace(|it: char| !it.is_ascii_alphanumeric(), "_");
@@ -75,7 +79,12 @@ impl Instrument {
 }
 
 /// Appends a histogram's samples to `text`, with cumulative bucket counts.
-fn write_histogram(text: &mut String, name: &str, labels: &[(&str, &str)], buckets: &Buckets) {
+fn write_histogram(
+    text: &mut String,
+    name: &str,
+    labels: &[(&str, &str)],
+    buckets: &HistogramBuckets,
+) {
     let (labels, bucket, mut count) = (labels.iter().copied(), format!("{name}_bucket"), 0);
     let bounds = buckets.bounds.iter().map(f64::to_string);
     for (bound, more) in bounds.chain(["+Inf".to_owned()]).zip(&buckets.counts) {
@@ -113,14 +122,14 @@ mod tests {
     fn every_registry_label_maps_to_a_valid_prometheus_name() {
         let figure = |metric: Metric| MetricValue {
             metric,
-            labels: vec![String::new(); metric.family.info().labels.len()],
+            labels: vec![String::new(); metric.family.info().label_names.len()],
             value: 0.0,
         };
         let resource = Resource {
             attributes: BTreeMap::new(),
             started_unix_ns: 0,
         };
-        let text = exposition(
+        let text = render_exposition_text(
             &resource,
             &Metric::all().map(figure).collect::<Vec<_>>(),
             &[],
@@ -157,7 +166,7 @@ mod tests {
             ),
             figure("aggregate-session/node/session-arrival-rate", &[], 7.5),
         ];
-        let text = exposition(&Resource::default(), &values, &[]);
+        let text = render_exposition_text(&Resource::default(), &values, &[]);
         assert_eq!(
             text.lines()
                 .filter(|line| !line.starts_with('#'))
@@ -182,7 +191,8 @@ mod tests {
             started_unix_ns: 0,
         };
         assert!(
-            exposition(&resource, &[], &[]).contains(r#"target_info{a_b="y;z",key_1__="x"} 1"#)
+            render_exposition_text(&resource, &[], &[])
+                .contains(r#"target_info{a_b="y;z",key_1__="x"} 1"#)
         );
     }
 
@@ -193,7 +203,7 @@ mod tests {
             durations.add(core::time::Duration::from_millis(ms));
         }
         let measures = [crate::kinds::COMMIT_DURATION.measurement(&[("outcome", "ok")], durations)];
-        let text = exposition(&Resource::default(), &[], &measures);
+        let text = render_exposition_text(&Resource::default(), &[], &measures);
         let text = text.replace("tandem_config_commit_duration_seconds", "");
         for line in [
             "# TYPE  histogram",

@@ -8,7 +8,7 @@ const MAX_QUEUE_BYTES: usize = 8 << 20;
 /// Maximum number of queued spans, and separately of queued log records.
 pub(crate) const MAX_QUEUED_ITEMS: u64 = 16_384;
 /// Size after which no more items are added to a request. Collectors reject requests of 4 MiB.
-pub(crate) const TARGET_REQUEST_BYTES: usize = 256 << 10;
+pub(crate) const EXPORT_BATCH_TARGET_BYTES: usize = 256 << 10;
 
 /// An OTLP signal type.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
@@ -35,7 +35,7 @@ impl Signal {
     }
 }
 
-/// Determines which items a full queue drops first.
+/// The priority of a queued telemetry item. A full export queue drops the items of the lowest priority first.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum ExportPriority {
     /// Session records, whose rate depends on traffic.
@@ -57,34 +57,33 @@ impl ExportPriority {
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct ExportCounters {
     /// Items accepted by the collector.
-    pub exported: u64,
+    pub exported_items: u64,
     /// Items dropped from the queue without being sent.
-    pub dropped: u64,
+    pub dropped_items: u64,
     /// Items that the collector rejected permanently.
-    pub rejected: u64,
+    pub rejected_items: u64,
     /// Failed requests that were retried.
-    pub failures: u64,
+    pub failed_requests: u64,
     /// The current size of the queued data, in bytes.
     pub queue_bytes: usize,
     /// The current number of queued items.
-    pub queued: u64,
+    pub queued_items: u64,
     /// Items in requests that have not been answered yet.
-    pub in_flight: u64,
+    pub in_flight_items: u64,
 }
 
 impl ExportCounters {
     const fn add_queued(&mut self, piece: &QueuedRequest) {
         self.queue_bytes += piece.bytes.len();
-        self.queued += piece.item_count;
+        self.queued_items += piece.item_count;
     }
 
     const fn remove_queued(&mut self, piece: &QueuedRequest) {
         self.queue_bytes -= piece.bytes.len();
-        self.queued -= piece.item_count;
+        self.queued_items -= piece.item_count;
     }
 }
 
-/// One encoded OTLP request.
 #[derive(Debug)]
 pub(crate) struct QueuedRequest {
     pub(crate) signal: Signal,
@@ -129,7 +128,7 @@ impl ExportQueue {
         let (mut taken, mut bytes) = (Vec::new(), 0);
         let mut lanes = self.fifos.iter_mut();
         if let Some((_, lane)) = lanes.rfind(|((_, of), lane)| of.0 == signal && !lane.is_empty()) {
-            while bytes < TARGET_REQUEST_BYTES
+            while bytes < EXPORT_BATCH_TARGET_BYTES
                 && let Some(piece) = lane.pop_front()
             {
                 bytes += piece.bytes.len();
@@ -138,38 +137,36 @@ impl ExportQueue {
         }
         for piece in &taken {
             self.counts_mut(signal).remove_queued(piece);
-            self.counts_mut(signal).in_flight += piece.item_count;
+            self.counts_mut(signal).in_flight_items += piece.item_count;
         }
         taken
     }
 
     pub(crate) fn clear(&mut self, signal: Signal) {
-        while self.drop_one(|it| it == signal) {}
+        while self.drop_oldest_lowest_priority(|it| it == signal) {}
     }
 
-    /// Returns the items of a failed request to the front of the queue, to be retried.
-    pub(crate) fn put_back(&mut self, pieces: Vec<QueuedRequest>) {
+    pub(crate) fn requeue_for_retry(&mut self, pieces: Vec<QueuedRequest>) {
         for piece in pieces.into_iter().rev() {
-            self.counts_mut(piece.signal).in_flight -= piece.item_count;
+            self.counts_mut(piece.signal).in_flight_items -= piece.item_count;
             self.counts_mut(piece.signal).add_queued(&piece);
             self.fifo_for(&piece).push_front(piece);
         }
         self.enforce_limits();
     }
 
-    /// Drops items until the queue is within [`MAX_QUEUE_BYTES`] and [`MAX_QUEUED_ITEMS`].
     fn enforce_limits(&mut self) {
         for signal in [Signal::Traces, Signal::Logs] {
-            while self.counts_mut(signal).queued > MAX_QUEUED_ITEMS
-                && self.drop_one(|it| it == signal)
+            while self.counts_mut(signal).queued_items > MAX_QUEUED_ITEMS
+                && self.drop_oldest_lowest_priority(|it| it == signal)
             {}
         }
         let bytes = |queue: &Self| queue.counts.iter().map(|it| it.queue_bytes).sum::<usize>();
-        while bytes(self) > MAX_QUEUE_BYTES && self.drop_one(|_| true) {}
+        while bytes(self) > MAX_QUEUE_BYTES && self.drop_oldest_lowest_priority(|_| true) {}
     }
 
     /// Drops the oldest item of the lowest priority among the selected signals. Returns whether there was one.
-    fn drop_one(&mut self, is_selected: impl Fn(Signal) -> bool) -> bool {
+    fn drop_oldest_lowest_priority(&mut self, is_selected: impl Fn(Signal) -> bool) -> bool {
         let lanes = self.fifos.iter_mut();
         let mut lanes = lanes.filter(|((_, signal), _)| is_selected(signal.0));
         let Some(piece) = lanes.find_map(|(_, lane)| lane.pop_front()) else {
@@ -177,7 +174,7 @@ impl ExportQueue {
         };
         let counts = self.counts_mut(piece.signal);
         counts.remove_queued(&piece);
-        counts.dropped += piece.item_count;
+        counts.dropped_items += piece.item_count;
         if piece.priority == ExportPriority::Bulk {
             self.lost_session_records += piece.item_count;
         }
@@ -216,12 +213,15 @@ mod tests {
         }
         queue.take_batch(Signal::Traces);
         let ExportCounters {
-            dropped,
-            in_flight,
-            queued,
+            dropped_items,
+            in_flight_items,
+            queued_items,
             ..
         } = *queue.counts_mut(Signal::Traces);
-        assert_eq!((dropped, in_flight, queued), (3_620, 16_380, 0));
+        assert_eq!(
+            (dropped_items, in_flight_items, queued_items),
+            (3_620, 16_380, 0)
+        );
     }
 
     #[test]
@@ -238,8 +238,11 @@ mod tests {
         let counts = *queue.counts_mut(Signal::Logs);
         assert!(counts.queue_bytes <= MAX_QUEUE_BYTES);
         assert_eq!(
-            (queue.lost_session_records, counts.queued + counts.dropped),
-            (counts.dropped, 100_000)
+            (
+                queue.lost_session_records,
+                counts.queued_items + counts.dropped_items
+            ),
+            (counts.dropped_items, 100_000)
         );
     }
 
@@ -260,14 +263,14 @@ mod tests {
                 1 << 20,
             ));
             let tried = queue.take_batch(Signal::Metrics);
-            queue.put_back(tried);
+            queue.requeue_for_retry(tried);
         }
         assert_eq!(
             *queue.counts_mut(Signal::Metrics),
             ExportCounters {
-                dropped: 930,
+                dropped_items: 930,
                 queue_bytes: 7 << 20,
-                queued: 70,
+                queued_items: 70,
                 ..ExportCounters::default()
             }
         );

@@ -11,7 +11,6 @@ use tonic_types::{RpcStatusExt as _, Status};
 /// The length of a gRPC message's compression flag and size.
 const GRPC_PREFIX_BYTES: usize = 5;
 
-/// The result of an export request.
 #[derive(Debug, Eq, PartialEq)]
 pub(crate) enum ExportOutcome {
     /// The collector accepted the request, except for this many items. Its message may be empty.

@@ -14,7 +14,7 @@ pub struct TraceId(pub(crate) [u8; 16]);
 
 impl TraceId {
     /// Derives an ID from `parts`. Every node derives the same ID from the same parts.
-    pub fn derive(parts: &[&str]) -> Self {
+    pub fn from_hash_of(parts: &[&str]) -> Self {
         Self(truncated_sha256(parts.join("|").as_bytes()))
     }
 
@@ -49,10 +49,9 @@ pub struct Span {
     /// The start and end time, in Unix nanoseconds.
     pub time_unix_ns: Range<u64>,
     pub(crate) attributes: Vec<(&'static str, AttributeValue)>,
-    /// A link to the root span of the trace that caused this one.
-    pub(crate) link: Option<(TraceId, [u8; 8])>,
+    pub(crate) causing_span_link: Option<(TraceId, [u8; 8])>,
     /// Whether the span handles a client's request.
-    pub is_server: bool,
+    pub is_server_kind: bool,
     /// Whether the operation failed.
     pub is_error: bool,
 }
@@ -68,8 +67,8 @@ impl Span {
             name,
             time_unix_ns,
             attributes: Vec::new(),
-            link: None,
-            is_server: false,
+            causing_span_link: None,
+            is_server_kind: false,
             is_error: false,
         }
     }
@@ -102,7 +101,7 @@ impl Span {
 
     /// Adds an attribute if `value` is `Some`.
     #[must_use]
-    pub fn with_optional(
+    pub fn with_optional_attribute(
         mut self,
         name: &'static str,
         value: Option<impl Into<AttributeValue>>,
@@ -113,9 +112,9 @@ impl Span {
 
     /// Adds a link to the root span of the trace `before`, if there is one.
     #[must_use]
-    pub fn linked_to(self, before: Option<TraceId>) -> Self {
+    pub fn with_link_to_trace(self, before: Option<TraceId>) -> Self {
         Self {
-            link: before.map(|trace| (trace, trace.derive_span_id("root"))),
+            causing_span_link: before.map(|trace| (trace, trace.derive_span_id("root"))),
             ..self
         }
     }
@@ -150,7 +149,7 @@ mod tests {
 
     #[test]
     fn only_a_valid_traceparent_sets_the_parent() {
-        let mut span = Span::root(TraceId::derive(&["x"]), "GET", 0..1);
+        let mut span = Span::root(TraceId::from_hash_of(&["x"]), "GET", 0..1);
         let (trace, parent) = ("4bf92f3577b34da6a3ce929d0e0e4736", "00f067aa0ba902b7");
         for wrong in [
             String::new(),

@@ -19,9 +19,9 @@ use crate::response::{self, ExportOutcome};
 use crate::{Collector, tls};
 
 const MAX_RESPONSE_BYTES: usize = 64 << 10;
-const MAX_MESSAGE_CHARS: usize = 300;
-/// Minimum length of a header word that is masked as a secret in error messages. Masking shorter words would garble
-/// them.
+const MAX_ERROR_MESSAGE_CHARS: usize = 300;
+/// The minimum length of a word from a request header that is masked as a secret in the collector's error messages.
+/// Shorter words also occur in ordinary text, so masking them would garble the messages.
 const MIN_MASKED_SECRET_BYTES: usize = 4;
 
 type TransportError = Box<dyn Error + Send + Sync>;
@@ -52,7 +52,7 @@ impl Collector {
         let masked = secrets.fold(message.replace(char::is_control, " "), |text, secret| {
             text.replace(secret, "***")
         });
-        masked.chars().take(MAX_MESSAGE_CHARS).collect()
+        masked.chars().take(MAX_ERROR_MESSAGE_CHARS).collect()
     }
 
     async fn post(&self, mut body: Vec<u8>) -> Result<Response<Bytes>, TransportError> {

@@ -8,7 +8,7 @@ use proto::ops::{
 
 use super::MockHandlers;
 
-const FILE_BASE64: &str = "YWJj";
+const SAMPLE_FILE_CONTENT_BASE64: &str = "YWJj";
 
 fn successful_ping(destination: String) -> PingReply {
     PingReply {
@@ -40,7 +40,7 @@ pub(super) fn add_handlers(calls: &mut MockHandlers) {
 
 fn capture_reply() -> CaptureReply {
     CaptureReply {
-        data: FILE_BASE64.to_owned(),
+        data: SAMPLE_FILE_CONTENT_BASE64.to_owned(),
         packets: 2,
         done: true,
         ended_by: "count".to_owned(),
@@ -73,7 +73,7 @@ fn clear_neighbors_reply() -> ClearNeighborsReply {
 
 fn support_bundle_reply() -> SupportBundleReply {
     SupportBundleReply {
-        data: FILE_BASE64.to_owned(),
+        data: SAMPLE_FILE_CONTENT_BASE64.to_owned(),
         ..SupportBundleReply::default()
     }
 }

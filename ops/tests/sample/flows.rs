@@ -27,7 +27,7 @@ fn firewall_entry(texts: &str, hits: Option<u64>) -> FirewallEntry {
 }
 
 pub(super) fn add_handlers(calls: &mut MockHandlers) {
-    calls.register(|it: TraceRequest, _| trace_reply(&it));
+    calls.register(|it: TraceRequest, _| flow_trace_reply(&it));
     calls.register(|_: ShowRecentDropsRequest, _| Ok(RecentDropsReply::default()));
     calls.register(|_: ShowServicesRequest, _| Ok(services_reply()));
     calls.register(|_: ShowFirewallRequest, _| Ok(firewall_reply()));
@@ -36,7 +36,7 @@ pub(super) fn add_handlers(calls: &mut MockHandlers) {
     calls.register(|_: DeleteSessionsRequest, _| Ok(DeleteSessionsReply::default()));
 }
 
-fn trace_reply(request: &TraceRequest) -> Result<TraceReply, ApiError> {
+fn flow_trace_reply(request: &TraceRequest) -> Result<TraceReply, ApiError> {
     let flow = TracedFlow::try_from(request).map_err(ApiError::invalid)?;
     Ok(TraceReply {
         verdict: "drop".to_owned(),

@@ -18,20 +18,20 @@ const LINK_DOWN_MESSAGE: &str = "interface wan is operationally down";
 
 pub(super) fn add_handlers(calls: &mut MockHandlers) {
     calls.register(|_: ShowConfigHistoryRequest, _| Ok(config_history_reply()));
-    calls.register(|it: CompareConfigRequest, _| Ok(compare_reply(it.old)));
+    calls.register(|it: CompareConfigRequest, _| Ok(compare_config_reply(it.old)));
     calls.register(|_: ShowConfigCommittedRequest, _| super::config_reply(None));
-    calls.register(|it: PreviewConfigRequest, _| Ok(preview_reply(it)));
+    calls.register(|it: PreviewConfigRequest, _| Ok(preview_config_reply(it)));
     calls.register(|_: ShowConfigSchemaRequest, _| Ok(ConfigSchemaReply::default()));
-    calls.register(|_: ConfirmConfigRequest, _| Ok(confirm_reply()));
+    calls.register(|_: ConfirmConfigRequest, _| Ok(confirm_config_reply()));
     calls.register(|it: ShowAlarmsRequest, _| Ok(alarms_reply(it.shelved)));
-    calls.register(|it: AcknowledgeAlarmsRequest, _| Ok(acknowledge_reply(it.ids)));
+    calls.register(|it: AcknowledgeAlarmsRequest, _| Ok(acknowledge_alarms_reply(it.ids)));
     calls.register(|it: ShowEventsRequest, _| Ok(events_reply(&it)));
     calls.register(|it: QueryStatsRequest, _| {
         HistoryQuery::try_from(it)
             .map(stats_history_reply)
             .map_err(ApiError::invalid)
     });
-    calls.register(|_: ShowRetentionRequest, _| Ok(retention_reply()));
+    calls.register(|_: ShowRetentionRequest, _| Ok(metrics_retention_reply()));
 }
 
 fn config_history_reply() -> ConfigHistoryReply {
@@ -53,7 +53,7 @@ fn config_history_reply() -> ConfigHistoryReply {
     }
 }
 
-fn compare_reply(old: Option<u64>) -> CompareConfigReply {
+fn compare_config_reply(old: Option<u64>) -> CompareConfigReply {
     let changes = vec![ConfigChange {
         line: "delete config authority tenant guest".into(),
         disturbs: "none".into(),
@@ -66,14 +66,14 @@ fn compare_reply(old: Option<u64>) -> CompareConfigReply {
     }
 }
 
-fn preview_reply(request: PreviewConfigRequest) -> PreviewConfigReply {
+fn preview_config_reply(request: PreviewConfigRequest) -> PreviewConfigReply {
     PreviewConfigReply {
         text: request.text.unwrap_or_default(),
         ..PreviewConfigReply::default()
     }
 }
 
-fn confirm_reply() -> ConfirmConfigReply {
+fn confirm_config_reply() -> ConfirmConfigReply {
     ConfirmConfigReply {
         revision: 3,
         ..ConfirmConfigReply::default()
@@ -105,7 +105,7 @@ caused_by: None,
     }
 }
 
-fn acknowledge_reply(ids: Vec<String>) -> AcknowledgeAlarmsReply {
+fn acknowledge_alarms_reply(ids: Vec<String>) -> AcknowledgeAlarmsReply {
     AcknowledgeAlarmsReply {
         ids,
         ..AcknowledgeAlarmsReply::default()
@@ -177,14 +177,14 @@ fn stats_history_reply(query: HistoryQuery) -> StatsHistoryReply {
         title: "Process Thread Metrics".into(),
         labels: vec!["process-name".into(), "thread-name".into()],
         tier: "short".into(),
-        from_unix_ms: NOW_MS - query.span.as_secs() * 1_000,
+        from_unix_ms: NOW_MS - query.lookback.as_secs() * 1_000,
         function: query.aggregate_function,
         series: vec![series],
         ..StatsHistoryReply::default()
     }
 }
 
-fn retention_reply() -> RetentionReply {
+fn metrics_retention_reply() -> RetentionReply {
     let off = RetentionTier {
         tier: "long".into(),
         of_node: "a".into(),

@@ -19,19 +19,19 @@ fn unused_join_token() -> OpenToken {
 }
 
 pub(super) fn add_handlers(calls: &mut MockHandlers) {
-    calls.register(|it: InviteRequest, _| Ok(invite_reply(it.kind, it.life_s)));
-    calls.register(|it: ReplaceRequest, _| Ok(replace_reply(it.name)));
-    calls.register(|it: RevokeRequest, _| revoke_reply(it.ids));
-    calls.register(|it: RemoveRequest, call| remove_reply(it, &call.caller.to_string()));
+    calls.register(|it: InviteRequest, _| Ok(member_invitation_reply(it.kind, it.life_s)));
+    calls.register(|it: ReplaceRequest, _| Ok(replace_member_reply(it.name)));
+    calls.register(|it: RevokeRequest, _| revoke_join_tokens_reply(it.ids));
+    calls.register(|it: RemoveRequest, call| remove_member_reply(it, &call.caller.to_string()));
     calls.register(|_: ShowUpgradeRequest, _| Ok(upgrade_status()));
     calls.register(|_: FinalizeUpgradeRequest, _| {
         Err(ApiError::refused("member b does not answer"))
     });
-    calls.register(|_: RotateRequest, _| Ok(rotate_reply()));
+    calls.register(|_: RotateRequest, _| Ok(rotate_certificate_reply()));
     calls.register(|_: ShowMembersRequest, _| Ok(members_reply()));
 }
 
-fn invite_reply(kind: String, life_s: u64) -> InvitationReply {
+fn member_invitation_reply(kind: String, life_s: u64) -> InvitationReply {
     InvitationReply {
         id: "5a5a5a5a5a5a".to_owned(),
         token: "tandem1example".to_owned(),
@@ -41,7 +41,7 @@ fn invite_reply(kind: String, life_s: u64) -> InvitationReply {
     }
 }
 
-fn replace_reply(name: String) -> InvitationReply {
+fn replace_member_reply(name: String) -> InvitationReply {
     InvitationReply {
         id: "5a5a5a5a5a5a".to_owned(),
         token: "tandem1example".to_owned(),
@@ -52,7 +52,7 @@ fn replace_reply(name: String) -> InvitationReply {
     }
 }
 
-fn revoke_reply(ids: Vec<String>) -> Result<RevokedReply, ApiError> {
+fn revoke_join_tokens_reply(ids: Vec<String>) -> Result<RevokedReply, ApiError> {
     let open = unused_join_token();
     if let Some(unknown) = ids.into_iter().find(|id| *id != open.id) {
         let reason = format!("there is no open token {unknown}");
@@ -64,7 +64,7 @@ fn revoke_reply(ids: Vec<String>) -> Result<RevokedReply, ApiError> {
     })
 }
 
-fn remove_reply(request: RemoveRequest, by: &str) -> Result<RemovedReply, ApiError> {
+fn remove_member_reply(request: RemoveRequest, by: &str) -> Result<RemovedReply, ApiError> {
     let RemoveRequest { name, force } = request;
     if name == "a" && !force {
         let reason = "a is the active router".to_owned();
@@ -102,7 +102,7 @@ fn upgrade_status() -> UpgradeReply {
     }
 }
 
-fn rotate_reply() -> RotatedReply {
+fn rotate_certificate_reply() -> RotatedReply {
     RotatedReply {
         fingerprint: "5a".repeat(32),
         valid_until_unix_ms: NOW_MS,

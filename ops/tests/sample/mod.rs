@@ -17,7 +17,7 @@ mod service_paths;
 use std::sync::Arc;
 
 use ops::{
-    ApiError, CallContext, CommitParams, DrillParams, FibFilter, Handler, Handlers, Node,
+    ApiError, CallContext, CommitParams, FailoverDrillParams, FibFilter, Handler, Handlers, Node,
     RelayedCall, RelayedReply, ReplyFuture, ReplyMetadata, SessionFilter, view,
 };
 use proto::call::Call;
@@ -40,7 +40,7 @@ use types::stat::MetricFamily;
 use types::{Direction, DropReason, Giid, MacAddr, NeighborRecord, SessionId, TrafficCounts};
 
 use pages::{
-    cluster_reply, drift_reply, ha_reply, interface_name, platform_reply, sample_commit,
+    cluster_reply, ha_drift_reply, ha_reply, interface_name, platform_reply, sample_commit,
     sample_session,
 };
 
@@ -50,7 +50,7 @@ pub(crate) const NOW_MS: u64 = 1_795_257_612_000;
 /// A mock node with fixed replies.
 pub(crate) struct SampleNode {
     /// If set, the error that the cluster query returns.
-    pub(crate) cluster_error: Option<ApiError>,
+    pub(crate) cluster_query_error: Option<ApiError>,
     /// The number of sessions in the table. Each has its own port.
     pub(crate) session_count: u16,
 }
@@ -58,7 +58,7 @@ pub(crate) struct SampleNode {
 impl Default for SampleNode {
     fn default() -> Self {
         Self {
-            cluster_error: None,
+            cluster_query_error: None,
             session_count: 2,
         }
     }
@@ -105,7 +105,7 @@ impl Node for SampleNode {
 
     fn reply_metadata(&self) -> ReplyMetadata {
         ReplyMetadata {
-            node: "b".to_owned(),
+            node_name: "b".to_owned(),
             router: "branch".to_owned(),
             unix_ms: NOW_MS,
         }
@@ -115,9 +115,9 @@ impl Node for SampleNode {
         Box::pin(async move { Ok(Caller::administrator(format!("uid {uid}"))) })
     }
 
-    fn audit(&self, _: &str, _: &str, _: Option<&str>) {}
+    fn write_audit_log(&self, _: &str, _: &str, _: Option<&str>) {}
 
-    fn relay(&self, node: String, _: RelayedCall) -> ReplyFuture<'_, RelayedReply> {
+    fn relay_call_to_peer(&self, node: String, _: RelayedCall) -> ReplyFuture<'_, RelayedReply> {
         Box::pin(async move { Err(ApiError::refused(format!("node {node} cannot be asked"))) })
     }
 
@@ -146,15 +146,15 @@ impl Node for SampleNode {
         }
     }
 
-    fn reports(&self) -> Vec<Report> {
+    fn custom_metric_reports(&self) -> Vec<Report> {
         Vec::new()
     }
 }
 
 fn add_query_handlers(calls: &mut MockHandlers, node: &SampleNode) {
-    let (count, broken) = (node.session_count, node.cluster_error.clone());
+    let (count, broken) = (node.session_count, node.cluster_query_error.clone());
     calls.register(|_: ShowHaRequest, _| Ok(ha_reply()));
-    calls.register(|_: ShowHaDriftRequest, _| Ok(drift_reply()));
+    calls.register(|_: ShowHaDriftRequest, _| Ok(ha_drift_reply()));
     calls.register(|_: ShowHaLinksRequest, _| Ok(redundancy::ha_links_reply()));
     calls.register(|_: ShowHaExplainRequest, _| Ok(redundancy::ha_explain_reply()));
     calls.register(|_: ShowHaHistoryRequest, _| Ok(redundancy::ha_history_reply()));
@@ -206,12 +206,12 @@ fn add_mutation_handlers(calls: &mut MockHandlers) {
     calls.register(|it: SwitchoverRequest, call| switchover_reply(it, &call.caller.to_string()));
     calls.register(|it: MaintenanceRequest, call| maintenance_reply(&it, &call.caller.to_string()));
     calls.register(|it: DrillRequest, call| {
-        Ok(drill_reply(
+        Ok(failover_drill_reply(
             &it.try_into().map_err(ApiError::invalid)?,
             &call.caller.to_string(),
         ))
     });
-    calls.register(|it: DropCandidatesRequest, _| Ok(drop_candidates_reply(it.names)));
+    calls.register(|it: DropCandidatesRequest, _| Ok(drop_candidate_configs_reply(it.names)));
 }
 
 fn interfaces_reply() -> InterfacesReply {
@@ -251,7 +251,7 @@ fn sessions_reply(count: u16, filter: SessionFilter) -> SessionsReply {
     let mut selection = view::SessionCollector::new(filter);
     records
         .zip(1..)
-        .for_each(|(it, n)| selection.add_candidate(it, n * 640_000));
+        .for_each(|(it, n)| selection.add_if_matching(it, n * 640_000));
     let volume = |SessionId(number), direction| {
         let packets = match direction {
             Direction::Forward => 12,
@@ -303,8 +303,8 @@ fn config_reply(candidate: Option<String>) -> Result<ConfigReply, ApiError> {
     })
 }
 
-/// Mocks a commit whose outcome depends on its base revision. The latest is 3, and only a caller identified by uid can
-/// commit.
+/// The mock reply to a commit, which depends on the commit's base revision. The mock's latest revision is 3, and only
+/// a caller that is identified by its Unix user ID can commit.
 fn commit_reply(commit: &CommitParams, by: &str) -> Result<CommitConfigReply, ApiError> {
     let base = commit.base_revision.map_or(3, |base| base.0);
     let reply = CommitConfigReply {
@@ -325,7 +325,7 @@ fn commit_reply(commit: &CommitParams, by: &str) -> Result<CommitConfigReply, Ap
         3 if by.starts_with("uid ") => Ok(CommitConfigReply {
             outcome: "committed".to_owned(),
             revision: 4,
-            in_force: commit.text.contains("vrid  10"),
+            in_force: commit.config_text.contains("vrid  10"),
             after_restart: vec!["VRRP is another".to_owned()],
             ..reply
         }),
@@ -399,7 +399,7 @@ fn maintenance_reply(request: &MaintenanceRequest, by: &str) -> Result<Maintenan
     }
 }
 
-fn drill_reply(request: &DrillParams, by: &str) -> DrillReply {
+fn failover_drill_reply(request: &FailoverDrillParams, by: &str) -> DrillReply {
     DrillReply {
         to: "a".to_owned(),
         taken_after_us: 312,
@@ -412,7 +412,7 @@ fn drill_reply(request: &DrillParams, by: &str) -> DrillReply {
     }
 }
 
-fn drop_candidates_reply(names: Vec<String>) -> DropCandidatesReply {
+fn drop_candidate_configs_reply(names: Vec<String>) -> DropCandidatesReply {
     DropCandidatesReply {
         names,
         ..DropCandidatesReply::default()

@@ -113,7 +113,7 @@ pub(super) fn ha_reply() -> HaReply {
     }
 }
 
-pub(super) fn drift_reply() -> HaDriftReply {
+pub(super) fn ha_drift_reply() -> HaDriftReply {
     let comparison =
         |by: &str, tables: &str, sessions_differing, verified_unix_ms| TableComparison {
             by: by.to_owned(),

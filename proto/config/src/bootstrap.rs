@@ -1,7 +1,7 @@
 //! Parses `node.toml`, the settings that a process needs before it contacts the cluster.
 //!
 //! [`read`] returns a [`Bootstrap`] or all problems at once. Nodes and the witness use the same format; the
-//! process's own member entry gives its kind. [`Bootstrap::check_against`] compares the nodes with the
+//! process's own member entry gives its kind. [`Bootstrap::mismatches_with_config`] compares the nodes with the
 //! replicated configuration.
 
 use std::net::{IpAddr, SocketAddr};
@@ -25,7 +25,7 @@ pub use hook::{Hook, HookRole};
 #[non_exhaustive]
 pub struct Bootstrap {
     /// The cluster's name; members of another cluster are rejected.
-    pub cluster: Name,
+    pub cluster_name: Name,
     /// The name of the router that this process belongs to.
     pub router: Name,
     /// This process's own member ID in `members`.
@@ -37,7 +37,7 @@ pub struct Bootstrap {
     /// The directory that holds the persistent state.
     pub data_directory: PathBuf,
     /// The configuration file that is proposed as the first revision when the cluster has none.
-    pub configuration: Option<PathBuf>,
+    pub initial_config_file: Option<PathBuf>,
     /// The path of the Unix socket for the operator API.
     pub api_socket: PathBuf,
     /// The directory that contains FRR's daemons.
@@ -45,27 +45,28 @@ pub struct Bootstrap {
     /// The dnsmasq executable.
     pub dnsmasq_program: PathBuf,
     /// The Linux devices on which the node sends no link hellos or host probes.
-    pub devices_without_link_checks: Vec<String>,
+    pub devices_without_link_probes: Vec<String>,
     /// The HA links on which heartbeats travel to the peer; empty on the witness and on a single node.
     pub ha_links: Vec<HaLink>,
     /// Programs that run after a role change, in this order.
-    pub hooks: Vec<Hook>,
+    pub role_change_hooks: Vec<Hook>,
     /// The cluster's policy when it has no quorum.
-    pub without_quorum: WithoutQuorumPolicy,
+    pub without_quorum_policy: WithoutQuorumPolicy,
     /// How members authenticate each other.
-    pub security: Security,
-    /// The storage engine for the control group's data.
-    pub store: StoreChoice,
+    pub member_authentication: MemberAuthentication,
+    /// The storage engine for the data of the control group, the Raft group that holds the cluster's configuration.
+    pub storage_engine: StorageEngineSetting,
     /// Which kind of socket the data plane uses to send and receive packets.
-    pub socket_kind: SocketKindChoice,
+    pub packet_socket_kind: PacketSocketSetting,
     /// Whether established sessions may be forwarded by XDP or TC.
-    pub fast_path: FastPathChoice,
+    pub bpf_fast_path: BpfFastPathSetting,
     /// The maximum number of session changes that may wait for replication; `None` for the default.
-    pub replication_queue_len: Option<u32>,
+    pub max_unreplicated_session_changes: Option<u32>,
     /// The round-trip time to the most distant member, in milliseconds; 0 for members at one site.
-    pub rtt_ms: u32,
-    /// The control group's Raft election timeout; `None` for the default. A leader's lease lasts twice this time, and
-    /// followers start an election after one to two more. It must be equal on all members.
+    pub max_member_rtt_ms: u32,
+    /// The control group's Raft election timeout; `None` for the default. It must be equal on all members.
+    ///
+    /// A leader's lease lasts two timeouts. Followers start an election one to two timeouts after the lease ends.
     pub election_timeout: Option<Duration>,
 }
 
@@ -83,25 +84,25 @@ impl Bootstrap {
         let root = |path: PathBuf| directory.join(path);
         Self {
             data_directory: root(self.data_directory),
-            configuration: self.configuration.map(root),
+            initial_config_file: self.initial_config_file.map(root),
             api_socket: root(self.api_socket),
             frr_directory: root(self.frr_directory),
             dnsmasq_program: root(self.dnsmasq_program),
-            security: match self.security {
-                Security::Tls {
+            member_authentication: match self.member_authentication {
+                MemberAuthentication::Tls {
                     ca,
                     certificate,
                     key,
                     authority_key,
                     heartbeat_key_file,
-                } => Security::Tls {
+                } => MemberAuthentication::Tls {
                     ca: root(ca),
                     certificate: root(certificate),
                     key: root(key),
                     authority_key: authority_key.map(root),
                     heartbeat_key_file: heartbeat_key_file.map(root),
                 },
-                Security::InsecureLab => Security::InsecureLab,
+                MemberAuthentication::InsecureLab => MemberAuthentication::InsecureLab,
             },
             ..self
         }
@@ -163,7 +164,7 @@ pub struct HaLink {
 pub enum WithoutQuorumPolicy {
     /// The configuration is read-only until the peer is back, or an operator confirms that it is off.
     Freeze,
-    /// A node forces quorum and continues alone once all evidence shows that its peer is down.
+    /// Once all evidence shows that its peer is down, a node continues alone without a Raft majority (a forced quorum).
     ForceQuorum {
         /// How long the peer must have been unreachable on all links.
         hold_time: Duration,
@@ -174,7 +175,7 @@ pub enum WithoutQuorumPolicy {
 
 /// How cluster members authenticate each other.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub enum Security {
+pub enum MemberAuthentication {
     /// Mutual TLS between members; heartbeats carry a keyed digest.
     Tls {
         /// The file with the CA certificates that sign member certificates.
@@ -192,9 +193,9 @@ pub enum Security {
     InsecureLab,
 }
 
-/// The storage engine for the control group's data.
+/// The storage engine for the data of the control group, the Raft group that holds the cluster's configuration.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub enum StoreChoice {
+pub enum StorageEngineSetting {
     /// The sled embedded database.
     #[default]
     Sled,
@@ -204,7 +205,7 @@ pub enum StoreChoice {
 
 /// Which kernel hook, if any, forwards established sessions.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub enum FastPathChoice {
+pub enum BpfFastPathSetting {
     /// The fast path uses XDP or TC, whichever suits the device.
     #[default]
     Auto,
@@ -220,7 +221,7 @@ pub enum FastPathChoice {
 
 /// The kind of socket that the data plane uses to send and receive packets.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub enum SocketKindChoice {
+pub enum PacketSocketSetting {
     /// Raw packet sockets, with many frames per system call.
     #[default]
     Raw,

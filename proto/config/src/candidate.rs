@@ -11,7 +11,7 @@ use std::collections::HashSet;
 use crate::problem::Position;
 use crate::schema::{Branch, CONFIG, Leaf};
 use crate::text::excerpt;
-use entries::Entries;
+use entries::BranchBlocks;
 
 /// Lists up to this length are searched without an index. Most have one element.
 const MAX_LINEAR_SEARCH_LEN: usize = 8;
@@ -71,12 +71,12 @@ impl Hash for LocatedText {
 #[derive(Clone, Debug)]
 pub(crate) struct Block {
     pub(crate) branch: &'static Branch,
-    /// The values of the branch's keys, one for each.
-    pub(crate) keys: Vec<LocatedText>,
+    /// The key values that identify this list entry, one for each key leaf of `branch`.
+    pub(crate) key_values: Vec<LocatedText>,
     /// The values of the block's leaves, in schema order.
     values: Vec<LeafValues>,
     /// The child blocks by branch, in schema order.
-    entries: Vec<Entries>,
+    entries: Vec<BranchBlocks>,
     /// The position at which the block was first opened.
     pub(crate) at: Option<Position>,
     /// The block's path from the root, without the leading `config`.
@@ -87,7 +87,7 @@ impl PartialEq for Block {
     fn eq(&self, other: &Self) -> bool {
         // Branches are static tables: the same table is the same branch.
         core::ptr::eq(self.branch, other.branch)
-            && self.keys == other.keys
+            && self.key_values == other.key_values
             && self.values == other.values
             && self.entries == other.entries
     }
@@ -114,7 +114,7 @@ impl PartialEq for LeafValues {
 impl Eq for LeafValues {}
 
 impl LeafValues {
-    fn put(&mut self, word: LocatedText) -> PutOutcome {
+    fn add_value(&mut self, word: LocatedText) -> AddValueOutcome {
         if self.leaf.is_list() {
             if self.index.is_empty() && self.words.len() >= MAX_LINEAR_SEARCH_LEN {
                 self.index.extend(self.words.iter().cloned());
@@ -127,20 +127,19 @@ impl LeafValues {
             if is_new {
                 self.words.push(word);
             }
-            return PutOutcome::Done;
+            return AddValueOutcome::Done;
         }
         match self.words.first() {
             None => self.words.push(word),
             Some(first) if *first == word => {}
-            Some(first) => return PutOutcome::Conflict(first.clone()),
+            Some(first) => return AddValueOutcome::Conflict(first.clone()),
         }
-        PutOutcome::Done
+        AddValueOutcome::Done
     }
 }
 
-/// The result of adding a value to a leaf of the configuration tree.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub(crate) enum PutOutcome {
+pub(crate) enum AddValueOutcome {
     /// The value was added to the leaf, or was already present.
     Done,
     /// The leaf takes a single value, and already has the different one given here.
@@ -150,13 +149,13 @@ pub(crate) enum PutOutcome {
 impl Block {
     fn new(
         branch: &'static Branch,
-        keys: Vec<LocatedText>,
+        key_values: Vec<LocatedText>,
         at: Option<Position>,
         path: String,
     ) -> Self {
         Self {
             branch,
-            keys,
+            key_values,
             values: Vec::new(),
             entries: Vec::new(),
             at,
@@ -170,22 +169,22 @@ impl Block {
     }
 
     /// Adds a value to `leaf`. A leaf that takes one value keeps the first.
-    pub(crate) fn put(&mut self, leaf: &'static Leaf, word: LocatedText) -> PutOutcome {
+    pub(crate) fn add_value(&mut self, leaf: &'static Leaf, word: LocatedText) -> AddValueOutcome {
         let mut all = self.values.iter_mut();
         if let Some(values) = all.find(|values| core::ptr::eq(values.leaf, leaf)) {
-            return values.put(word);
+            return values.add_value(word);
         }
-        let rank = self.schema_index(leaf.name);
+        let rank = self.schema_item_index(leaf.name);
         let index = self
             .values
-            .partition_point(|values| self.schema_index(values.leaf.name) <= rank);
+            .partition_point(|values| self.schema_item_index(values.leaf.name) <= rank);
         let values = LeafValues {
             leaf,
             words: Vec::with_capacity(1),
             index: HashSet::new(),
         };
         self.values.reserve_exact(1);
-        self.values.insert_mut(index, values).put(word)
+        self.values.insert_mut(index, values).add_value(word)
     }
 
     /// Returns the child block of `branch` with these keys, and creates it if it is missing.
@@ -196,15 +195,15 @@ impl Block {
         at: Option<Position>,
     ) -> &mut Self {
         // A linear search is enough, because a block has only a few branches in the schema.
-        let found = self.entries.iter().position(|of| of.has_branch(branch));
+        let found = self.entries.iter().position(|of| of.is_for_branch(branch));
         let (index, entries) = if let Some(index) = found {
             (index, self.entries.remove(index))
         } else {
-            let rank = self.schema_index(branch.name);
+            let rank = self.schema_item_index(branch.name);
             let index = self
                 .entries
-                .partition_point(|of| self.schema_index(of.branch().name) <= rank);
-            (index, Entries::new(branch))
+                .partition_point(|of| self.schema_item_index(of.branch().name) <= rank);
+            (index, BranchBlocks::new(branch))
         };
         let parent = self.path.as_str();
         self.entries
@@ -215,8 +214,7 @@ impl Block {
             })
     }
 
-    /// Removes the values of `leaf` that `should_remove` selects, and returns whether there were any.
-    pub(crate) fn unset(
+    pub(crate) fn remove_leaf_values(
         &mut self,
         leaf: &'static Leaf,
         should_remove: impl Fn(&str) -> bool,
@@ -235,12 +233,11 @@ impl Block {
     }
 
     pub(crate) fn remove_children(&mut self, branch: &'static Branch) {
-        self.entries.retain(|of| !of.has_branch(branch));
+        self.entries.retain(|of| !of.is_for_branch(branch));
     }
 
-    /// Removes the child block of `branch` with these keys.
-    pub(crate) fn delete(&mut self, branch: &'static Branch, keys: &[LocatedText]) {
-        if let Some(entries) = self.entries.iter_mut().find(|of| of.has_branch(branch)) {
+    pub(crate) fn remove_child(&mut self, branch: &'static Branch, keys: &[LocatedText]) {
+        if let Some(entries) = self.entries.iter_mut().find(|of| of.is_for_branch(branch)) {
             entries.take(keys);
         }
         self.entries.retain(|of| of.iter().next().is_some());
@@ -254,26 +251,24 @@ impl Block {
         [keys, beside]: [&[LocatedText]; 2],
         new_index: impl FnOnce(Option<usize>) -> usize,
     ) {
-        if let Some(entries) = self.entries.iter_mut().find(|of| of.has_branch(branch)) {
+        if let Some(entries) = self.entries.iter_mut().find(|of| of.is_for_branch(branch)) {
             entries.move_entry(keys, beside, new_index);
         }
     }
 
-    /// The child block of `branch` with these keys, if it exists.
     pub(crate) fn entry(&self, branch: &'static Branch, keys: &[LocatedText]) -> Option<&Self> {
-        let entries = self.entries.iter().find(|of| of.has_branch(branch))?;
+        let entries = self.entries.iter().find(|of| of.is_for_branch(branch))?;
         entries.get(keys)
     }
 
-    /// The index of the item `name` in the schema of this block's branch.
-    fn schema_index(&self, name: &str) -> usize {
+    fn schema_item_index(&self, name: &str) -> usize {
         let items = self.branch.items.iter();
         items.take_while(|item| item.name() != name).count()
     }
 
     /// The explicitly set values of `leaf`, which may also be one of the block's keys.
     pub(crate) fn leaf_values(&self, leaf: &'static Leaf) -> impl Iterator<Item = &LocatedText> {
-        let mut keys = self.branch.keys.iter().zip(&self.keys);
+        let mut keys = self.branch.keys.iter().zip(&self.key_values);
         if let Some((_, key)) = keys.find(|(key, _)| core::ptr::eq(**key, leaf)) {
             return core::slice::from_ref(key).iter();
         }
@@ -282,17 +277,17 @@ impl Block {
     }
 
     pub(crate) fn blocks(&self, branch: &'static Branch) -> impl Iterator<Item = &Self> {
-        let of_branch = self.entries.iter().find(|of| of.has_branch(branch));
-        of_branch.into_iter().flat_map(Entries::iter)
+        let of_branch = self.entries.iter().find(|of| of.is_for_branch(branch));
+        of_branch.into_iter().flat_map(BranchBlocks::iter)
     }
 
     /// Iterates mutably over the child blocks of `branch`. Their keys must not be changed.
-    pub(crate) fn blocks_mut(
+    pub(crate) fn child_blocks_mut(
         &mut self,
         branch: &'static Branch,
     ) -> impl Iterator<Item = &mut Self> {
-        let of_branch = self.entries.iter_mut().find(|of| of.has_branch(branch));
-        of_branch.into_iter().flat_map(Entries::iter_mut)
+        let of_branch = self.entries.iter_mut().find(|of| of.is_for_branch(branch));
+        of_branch.into_iter().flat_map(BranchBlocks::iter_mut)
     }
 
     /// The first explicitly set value of `leaf`.
@@ -311,13 +306,13 @@ impl Block {
     }
 
     /// The text ` (line N)` for a message that refers to `leaf` of this block; empty if the line is unknown.
-    pub(crate) fn line_number_note(&self, leaf: &'static Leaf) -> String {
+    pub(crate) fn line_number_suffix(&self, leaf: &'static Leaf) -> String {
         let at = self.first_value(leaf).map_or(self.at, |word| word.at);
         at.map_or_else(String::new, |at| format!(" (line {})", at.line))
     }
 
     pub(crate) fn children(&self) -> impl Iterator<Item = &Self> {
-        self.entries.iter().flat_map(Entries::iter)
+        self.entries.iter().flat_map(BranchBlocks::iter)
     }
 
     /// The child block of the container `branch`, if it exists.
@@ -327,7 +322,9 @@ impl Block {
 
     /// The value of the block's first key, which is the name of most list entries; empty if it has no key.
     pub(crate) fn key(&self) -> &str {
-        self.keys.first().map_or("", |word| word.text.as_str())
+        self.key_values
+            .first()
+            .map_or("", |word| word.text.as_str())
     }
 }
 

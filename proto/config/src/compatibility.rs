@@ -10,11 +10,11 @@ impl Candidate {
         &self,
         version: ClusterVersion,
     ) -> Option<(String, ClusterVersion)> {
-        if version >= ClusterVersion::NEWEST {
+        if version >= ClusterVersion::NEWEST_SUPPORTED {
             return None;
         }
         find_newer_setting(&self.config, version).or_else(|| {
-            self.version_required_by_rules()
+            self.cluster_version_needed_by_rules()
                 .filter(|(_, required)| *required > version)
         })
     }
@@ -27,7 +27,7 @@ pub fn text_for_cluster_version(text: String, version: ClusterVersion) -> String
     if fits && version >= ClusterVersion::V16 {
         return text;
     }
-    let (candidate, findings, is_respelled) = crate::grammar::parse_and_detect_aliases(&text);
+    let (candidate, findings, is_respelled) = crate::grammar::parse_and_detect_alt_spellings(&text);
     if findings.has_error() || fits && !is_respelled {
         text
     } else {
@@ -36,12 +36,15 @@ pub fn text_for_cluster_version(text: String, version: ClusterVersion) -> String
 }
 
 fn find_newer_setting(block: &Block, version: ClusterVersion) -> Option<(String, ClusterVersion)> {
-    if block.branch.since > version {
-        return Some((block.path.clone(), block.branch.since));
+    if block.branch.min_cluster_version > version {
+        return Some((block.path.clone(), block.branch.min_cluster_version));
     }
     let mut leaves = block.branch.leaves();
-    if let Some(leaf) = leaves.find(|leaf| leaf.since > version && block.has(leaf)) {
-        return Some((format!("{} {}", block.path, leaf.name), leaf.since));
+    if let Some(leaf) = leaves.find(|leaf| leaf.min_cluster_version > version && block.has(leaf)) {
+        return Some((
+            format!("{} {}", block.path, leaf.name),
+            leaf.min_cluster_version,
+        ));
     }
     let mut children = block.children();
     children.find_map(|inner| find_newer_setting(inner, version))
@@ -54,14 +57,14 @@ mod tests {
 
     static V15_LEAF: Leaf = Leaf {
         name: "knob",
-        since: ClusterVersion(15),
+        min_cluster_version: ClusterVersion(15),
         ..schema::metrics::DESCRIPTION
     };
     static V14_BRANCH: Branch = Branch {
         name: "feature",
         keys: &[],
         items: &[Item::Leaf(&V15_LEAF)],
-        since: ClusterVersion::V14,
+        min_cluster_version: ClusterVersion::V14,
         help: "",
     };
 
@@ -75,7 +78,7 @@ mod tests {
         candidate.config.child_or_insert(&V14_BRANCH, &[], None);
         assert_eq!(
             candidate.first_setting_newer_than(ClusterVersion::V13),
-            Some(("feature".to_owned(), V14_BRANCH.since))
+            Some(("feature".to_owned(), V14_BRANCH.min_cluster_version))
         );
         assert_eq!(
             candidate.first_setting_newer_than(ClusterVersion::V14),
@@ -84,10 +87,10 @@ mod tests {
         candidate
             .config
             .child_or_insert(&V14_BRANCH, &[], None)
-            .put(&V15_LEAF, "on".into());
+            .add_value(&V15_LEAF, "on".into());
         assert_eq!(
             candidate.first_setting_newer_than(ClusterVersion::V14),
-            Some(("feature knob".to_owned(), V15_LEAF.since))
+            Some(("feature knob".to_owned(), V15_LEAF.min_cluster_version))
         );
     }
 
@@ -96,7 +99,7 @@ mod tests {
         let text = include_str!("../examples/site.conf").to_owned()
             + "config authority access-management user guest role missing\n";
         assert!(crate::check(&text).is_err());
-        let loaded = crate::load(&text).unwrap();
+        let loaded = crate::load_committed(&text).unwrap();
         assert!(
             loaded
                 .warnings()

@@ -131,22 +131,25 @@ impl Candidate {
             Edit::Set(path, leaf, value) => {
                 let block = self.find_or_create(path.steps());
                 if !leaf.is_list() {
-                    block.unset(leaf, |_| true);
+                    block.remove_leaf_values(leaf, |_| true);
                 }
-                block.put(leaf, LocatedText::from(&*leaf.standard_spelling(value)));
+                block.add_value(leaf, LocatedText::from(&*leaf.standard_spelling(value)));
             }
             Edit::Unset(path, leaf, value) => {
                 self.find(path)?;
                 let value = value.as_deref().map(|it| leaf.standard_spelling(it));
                 let is_meant = |word: &str| value.as_ref().is_none_or(|value| value == word);
-                if !self.find_or_create(path.steps()).unset(leaf, is_meant) {
+                if !self
+                    .find_or_create(path.steps())
+                    .remove_leaf_values(leaf, is_meant)
+                {
                     let what = format!("such value of {path} {}", leaf.name);
                     return Err(EditError::Absent(what));
                 }
             }
             Edit::Delete(path) => {
                 let (block, last) = self.parent_of(path)?;
-                block.delete(last.branch, &last.key_words());
+                block.remove_child(last.branch, &last.keys_as_located_text());
             }
             Edit::Move(path, target) => self.move_entry(path, target)?,
         }
@@ -154,9 +157,9 @@ impl Candidate {
     }
 
     /// Copies the entry at `path` to a new one with `keys` in the same list. Hidden secrets are not copied.
-    pub fn copy(&mut self, path: &Path, keys: Vec<String>) -> Result<(), EditError> {
-        let target = path.with_keys(keys);
-        if self.has(&target) {
+    pub fn copy_entry(&mut self, path: &Path, keys: Vec<String>) -> Result<(), EditError> {
+        let target = path.sibling_with_keys(keys);
+        if self.has_block_at(&target) {
             return Err(EditError::Present(target.to_string()));
         }
         let mut changes = diff::changes_to_create(self.find(path)?, &target);
@@ -169,7 +172,7 @@ impl Candidate {
     }
 
     /// Whether there is a block at `path`.
-    pub fn has(&self, path: &Path) -> bool {
+    pub fn has_block_at(&self, path: &Path) -> bool {
         self.find(path).is_ok()
     }
 
@@ -188,7 +191,7 @@ impl Candidate {
     }
 
     /// The keys of each entry of `list` in the block at `path`.
-    pub fn keys(&self, path: &Path, list: &'static Branch) -> Vec<Vec<String>> {
+    pub fn list_entry_keys(&self, path: &Path, list: &'static Branch) -> Vec<Vec<String>> {
         let entries = self.find(path).into_iter().flat_map(|it| it.blocks(list));
         entries
             .map(|entry| PathStep::for_block(entry).keys)
@@ -234,9 +237,10 @@ impl Candidate {
     fn move_entry(&mut self, path: &Path, target: &MoveTarget) -> Result<(), EditError> {
         let beside: Vec<LocatedText> = match target {
             MoveTarget::First | MoveTarget::Last => Vec::new(),
-            MoveTarget::Before(keys) | MoveTarget::After(keys) => {
-                self.find(&path.with_keys(keys.clone()))?.keys.clone()
-            }
+            MoveTarget::Before(keys) | MoveTarget::After(keys) => self
+                .find(&path.sibling_with_keys(keys.clone()))?
+                .key_values
+                .clone(),
         };
         let (block, last) = self.parent_of(path)?;
         let position = |beside: Option<usize>| match target {
@@ -245,7 +249,11 @@ impl Candidate {
             MoveTarget::Before(_) => beside.unwrap_or_default(),
             MoveTarget::After(_) => beside.unwrap_or_default() + 1,
         };
-        block.move_entry(last.branch, [&last.key_words(), &beside], position);
+        block.move_entry(
+            last.branch,
+            [&last.keys_as_located_text(), &beside],
+            position,
+        );
         Ok(())
     }
 }

@@ -7,15 +7,14 @@ use types::ClusterVersion;
 use crate::candidate::Block;
 use crate::problem::{Problem, Problems, Severity};
 
-/// The validation errors and warnings found so far.
 #[derive(Debug, Default)]
 pub(crate) struct Findings {
     errors: BoundedProblems,
     warnings: BoundedProblems,
     is_lenient: bool,
     copies: DuplicateFilter,
-    /// The path and required cluster version of the newest feature in use, among those that the schema's `since` cannot
-    /// express.
+    /// The configuration path of the newest feature in use, and the cluster version that it needs. Only validation
+    /// rules set this, for requirements that the `since` field of a schema item cannot express.
     required_version: Option<(String, ClusterVersion)>,
 }
 
@@ -44,7 +43,8 @@ impl BoundedProblems {
 struct DuplicateFilter {
     /// Maps the path of each derived block to the path of its original block.
     originals: HashMap<String, String>,
-    /// The path at which a problem was first reported, by its path in the original, value and severity.
+    /// The path at which each problem was first reported. The key is the problem's path in the original block, its
+    /// offending value, and whether it is an error.
     reported: HashMap<(String, Option<String>, bool), String>,
 }
 
@@ -65,14 +65,14 @@ impl DuplicateFilter {
 
 impl Findings {
     /// Records that `copy` was derived from `original`, so that a problem of both is reported once.
-    pub(crate) fn record_derived_block(&mut self, original: &Block, copy: &Block) {
+    pub(crate) fn record_block_copy(&mut self, original: &Block, copy: &Block) {
         self.copies
             .originals
             .insert(copy.path.clone(), original.path.clone());
     }
 
     /// Records that builds older than `version` refuse `block` because of `feature`, although they know its keywords.
-    pub(crate) fn require_version(
+    pub(crate) fn require_cluster_version(
         &mut self,
         version: ClusterVersion,
         block: &Block,
@@ -84,12 +84,12 @@ impl Findings {
         }
     }
 
-    pub(crate) fn into_required_version(self) -> Option<(String, ClusterVersion)> {
+    pub(crate) fn into_min_cluster_version(self) -> Option<(String, ClusterVersion)> {
         self.required_version
     }
 
     /// Creates a collector that records errors as warnings.
-    pub(crate) fn lenient() -> Self {
+    pub(crate) fn with_errors_as_warnings() -> Self {
         Self {
             is_lenient: true,
             ..Self::default()
@@ -97,20 +97,20 @@ impl Findings {
     }
 
     pub(crate) fn error(&mut self, problem: Problem) {
-        self.error_lazy(|| problem);
+        self.add_error_with(|| problem);
     }
 
     /// Records an error that is built only if it will be listed, for messages that are expensive, such as spelling
     /// suggestions.
-    pub(crate) fn error_lazy(&mut self, problem: impl FnOnce() -> Problem) {
+    pub(crate) fn add_error_with(&mut self, problem: impl FnOnce() -> Problem) {
         if self.is_lenient {
-            self.warning(problem());
+            self.add_warning(problem());
         } else {
             self.errors.push(&mut self.copies, problem);
         }
     }
 
-    pub(crate) fn warning(&mut self, problem: Problem) {
+    pub(crate) fn add_warning(&mut self, problem: Problem) {
         self.warnings.push(&mut self.copies, || Problem {
             severity: Severity::Warning,
             ..problem
@@ -121,7 +121,6 @@ impl Findings {
         self.errors.total > 0
     }
 
-    /// The collected problems, errors first.
     pub(crate) fn finish(self) -> Problems {
         let (errors, warnings) = (self.errors.total, self.warnings.total);
         let first = self.errors.listed.into_iter().chain(self.warnings.listed);
@@ -138,19 +137,19 @@ mod tests {
         let mut findings = Findings::default();
         let mut made = 0;
         for _ in 0..Problems::MAX_LISTED + 7 {
-            findings.error_lazy(|| {
+            findings.add_error_with(|| {
                 made += 1;
                 sample_problem()
             });
         }
-        findings.warning(sample_problem());
+        findings.add_warning(sample_problem());
         let problems = findings.finish();
         assert_eq!(made, Problems::MAX_LISTED);
         assert_eq!(
             (
                 problems.error_count(),
                 problems.warning_count(),
-                problems.unlisted_count()
+                problems.omitted_problem_count()
             ),
             (Problems::MAX_LISTED + 7, 1, 8)
         );
@@ -165,7 +164,7 @@ mod tests {
             path: "authority".to_owned(),
             value: None,
             reason: String::new(),
-            next_step: String::new(),
+            suggested_fix: String::new(),
         }
     }
 }

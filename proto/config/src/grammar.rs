@@ -18,6 +18,6 @@ mod render;
 
 pub use lexer::split_tokens;
 pub use parser::parse;
-pub(crate) use parser::{parse_and_detect_aliases, parse_lenient};
+pub(crate) use parser::{parse_and_detect_alt_spellings, parse_lenient};
 pub(crate) use render::render_block;
 pub use render::{quote, render};

@@ -21,19 +21,19 @@ pub struct JsonShapeError {
 }
 
 /// Converts `candidate` to a JSON object, including its secrets.
-pub fn write(candidate: &Candidate) -> Value {
+pub fn config_to_json(candidate: &Candidate) -> Value {
     block_to_json(&candidate.config)
 }
 
 /// Converts the block of `candidate` at `path` to a JSON object, including its secrets.
-pub fn write_at(candidate: &Candidate, path: &Path) -> Result<Value, EditError> {
+pub fn subtree_to_json(candidate: &Candidate, path: &Path) -> Result<Value, EditError> {
     candidate.find(path).map(block_to_json)
 }
 
 /// Converts the JSON `tree` to configuration text. Checks the structure, but not the values.
-pub fn read(tree: &Value) -> Result<String, JsonShapeError> {
+pub fn json_to_config_text(tree: &Value) -> Result<String, JsonShapeError> {
     let mut text = String::new();
-    write_lines(tree, &CONFIG, "", &mut text)?;
+    append_json_as_config_text(tree, &CONFIG, "", &mut text)?;
     Ok(text)
 }
 
@@ -87,7 +87,7 @@ fn leaf_to_json(leaf: &Leaf, text: &str) -> Value {
     typed.unwrap_or_else(|| text.into())
 }
 
-fn write_lines(
+fn append_json_as_config_text(
     value: &Value,
     branch: &'static Branch,
     above: &str,
@@ -128,7 +128,9 @@ fn write_lines(
         };
         for value in all.ok_or_else(|| wrong(&path, format!("{} is not an array", item.name())))? {
             match item {
-                Item::Branch(inner) => write_lines(value, inner, &format!("{path} "), text)?,
+                Item::Branch(inner) => {
+                    append_json_as_config_text(value, inner, &format!("{path} "), text)?;
+                }
                 Item::Leaf(leaf) => {
                     let value = word(value)
                         .ok_or_else(|| wrong(&path, format!("{} is not a scalar", leaf.name)))?;
@@ -153,7 +155,7 @@ fn branch_schema(branch: &'static Branch) -> Value {
         };
         (item.name().to_owned(), schema)
     };
-    let is_required = |item: &&Item| matches!(item, Item::Leaf(it) if matches!(it.presence, Presence::Required | Presence::AtLeastOne));
+    let is_required = |item: &&Item| matches!(item, Item::Leaf(it) if matches!(it.cardinality, Presence::Required | Presence::AtLeastOne));
     let keys = branch.keys.iter().map(|key| key.name);
     json!({
         "type": "object",
@@ -184,7 +186,11 @@ fn leaf_schema(leaf: &Leaf) -> Value {
         }
     };
     set_property(&mut schema, "description", json!(leaf.help));
-    set_property(&mut schema, "x-disturbs", json!(leaf.disturbs.to_string()));
+    set_property(
+        &mut schema,
+        "x-disturbs",
+        json!(leaf.change_impact.to_string()),
+    );
     if let Some(default) = leaf.default_value() {
         set_property(&mut schema, "default", leaf_to_json(leaf, default));
     }
@@ -207,13 +213,16 @@ mod tests {
     #[test]
     fn example_config_round_trips_through_json() {
         let site = crate::parse(include_str!("../examples/site.conf")).unwrap();
-        let tree = write(&site);
+        let tree = config_to_json(&site);
         assert!(
             tree["authority"]["router"][0]["node"][0]["device-interface"][0]["vrrp"]["vrid"]
                 .is_u64(),
             "{tree}"
         );
-        assert_eq!(crate::parse(&read(&tree).unwrap()).unwrap(), site);
+        assert_eq!(
+            crate::parse(&json_to_config_text(&tree).unwrap()).unwrap(),
+            site
+        );
     }
 
     #[test]
@@ -237,7 +246,7 @@ mod tests {
             ),
         ] {
             assert_eq!(
-                read(&json!({ "authority": authority }))
+                json_to_config_text(&json!({ "authority": authority }))
                     .unwrap_err()
                     .to_string(),
                 why

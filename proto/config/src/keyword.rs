@@ -1,9 +1,10 @@
 //! Maps the keywords of enumerated leaves to Rust values.
 
-use crate::bootstrap::{FastPathChoice, MemberKind, SocketKindChoice, StoreChoice};
+use crate::bootstrap::{BpfFastPathSetting, MemberKind, PacketSocketSetting, StorageEngineSetting};
 use crate::valid::{
-    NetworkType, OspfVersion, Permission, Resiliency, RestartMode, RevertPolicy, RouteSource,
-    RoutingPlacement, Scope, SourceNat, TransportProtocol, TransportStateEnforcement,
+    DefaultAccess, GracefulRestartMode, OspfNetworkType, OspfVersion, PathFailoverMode, Permission,
+    RevertPolicy, RouteSource, RoutingPlacement, SourceNatMode, TransportProtocol,
+    TransportStateEnforcement,
 };
 
 /// An enum whose values are written as keywords in the configuration.
@@ -12,12 +13,10 @@ pub(crate) trait Keyword: Copy + 'static {
     const WORDS: &'static [(&'static str, Self)];
 }
 
-/// The keywords of `K`, for the schema.
 pub(crate) fn keywords<K: Keyword>() -> Vec<&'static str> {
     K::WORDS.iter().map(|(word, _)| *word).collect()
 }
 
-/// Parses the keyword `text` as a value of `K`.
 pub(crate) fn parse_keyword<K: Keyword>(text: &str) -> Option<K> {
     let found = K::WORDS.iter().find(|(word, _)| *word == text);
     found.map(|(_, value)| *value)
@@ -32,18 +31,17 @@ impl Keyword for types::alarm::Category {
 }
 
 impl Keyword for types::retention::Tier {
-    const WORDS: &[(&str, Self)] = Self::WORDS;
+    const WORDS: &[(&str, Self)] = Self::KEYWORDS;
 }
 
 impl Keyword for types::access::Capability {
     const WORDS: &[(&str, Self)] = Self::KEYWORDS;
 }
 
-impl Keyword for crate::valid::MatchType {
+impl Keyword for crate::valid::MatchAllOrAny {
     const WORDS: &[(&str, Self)] = &[("all", Self::All), ("any", Self::Any)];
 }
 
-/// How the number of session processors of a node is chosen.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum ProcessorMode {
     /// The node chooses the number of session processors.
@@ -63,7 +61,7 @@ pub(crate) enum HmacMode {
 
 /// The values of `session-recovery-detection mode`, which selects what triggers the recovery of a session.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum RecoveryMode {
+pub(crate) enum SessionRecoveryMode {
     /// Any packet can trigger session recovery.
     PacketBased,
     /// A health check of an inactive session triggers its recovery.
@@ -72,9 +70,10 @@ pub(crate) enum RecoveryMode {
     Disabled,
 }
 
-/// An interface's role in a neighborhood, which determines its adjacencies.
+/// An interface's role in a neighborhood (a named network segment). It determines the interfaces of other routers to
+/// which paths (adjacencies) are set up.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum Topology {
+pub(crate) enum TopologyRole {
     /// Forms adjacencies with all other interfaces.
     Mesh,
     /// Forms adjacencies with all interfaces except hubs.
@@ -87,7 +86,7 @@ impl Keyword for HmacMode {
     const WORDS: &[(&str, Self)] = &[("regular", Self::Regular), ("time-based", Self::TimeBased)];
 }
 
-impl Keyword for RecoveryMode {
+impl Keyword for SessionRecoveryMode {
     const WORDS: &[(&str, Self)] = &[
         ("packet-based", Self::PacketBased),
         ("inactivity-based", Self::InactivityBased),
@@ -95,7 +94,7 @@ impl Keyword for RecoveryMode {
     ];
 }
 
-impl Keyword for Topology {
+impl Keyword for TopologyRole {
     const WORDS: &[(&str, Self)] = &[
         ("mesh", Self::Mesh),
         ("hub", Self::Hub),
@@ -103,7 +102,7 @@ impl Keyword for Topology {
     ];
 }
 
-impl Keyword for Resiliency {
+impl Keyword for PathFailoverMode {
     const WORDS: &[(&str, Self)] = &[
         ("none", Self::None),
         ("failover", Self::Failover),
@@ -112,7 +111,7 @@ impl Keyword for Resiliency {
     ];
 }
 
-impl Keyword for Scope {
+impl Keyword for DefaultAccess {
     const WORDS: &[(&str, Self)] = &[("private", Self::Private), ("public", Self::Public)];
 }
 
@@ -120,7 +119,7 @@ impl Keyword for Permission {
     const WORDS: &[(&str, Self)] = &[("allow", Self::Allow), ("deny", Self::Deny)];
 }
 
-impl Keyword for SourceNat {
+impl Keyword for SourceNatMode {
     const WORDS: &[(&str, Self)] = &[
         ("network-interface", Self::NetworkInterface),
         ("disabled", Self::Disabled),
@@ -174,7 +173,7 @@ impl Keyword for RouteSource {
     ];
 }
 
-impl Keyword for RestartMode {
+impl Keyword for GracefulRestartMode {
     const WORDS: &[(&str, Self)] = &[
         ("disabled", Self::Disabled),
         ("helper", Self::Helper),
@@ -182,7 +181,6 @@ impl Keyword for RestartMode {
     ];
 }
 
-/// The values of `authentication-type` on an OSPF interface.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum OspfAuthenticationType {
     None,
@@ -202,7 +200,7 @@ impl Keyword for OspfVersion {
     const WORDS: &[(&str, Self)] = &[("ospfv2", Self::V2), ("ospfv3", Self::V3)];
 }
 
-impl Keyword for NetworkType {
+impl Keyword for OspfNetworkType {
     const WORDS: &[(&str, Self)] = &[
         ("broadcast", Self::Broadcast),
         ("point-to-point", Self::PointToPoint),
@@ -213,11 +211,11 @@ impl Keyword for MemberKind {
     const WORDS: &[(&str, Self)] = &[("node", Self::Node), ("witness", Self::Witness)];
 }
 
-impl Keyword for StoreChoice {
+impl Keyword for StorageEngineSetting {
     const WORDS: &[(&str, Self)] = &[("sled", Self::Sled), ("redb", Self::Redb)];
 }
 
-impl Keyword for FastPathChoice {
+impl Keyword for BpfFastPathSetting {
     const WORDS: &[(&str, Self)] = &[
         ("auto", Self::Auto),
         ("xdp", Self::Xdp),
@@ -227,7 +225,7 @@ impl Keyword for FastPathChoice {
     ];
 }
 
-impl Keyword for SocketKindChoice {
+impl Keyword for PacketSocketSetting {
     const WORDS: &[(&str, Self)] = &[("raw", Self::Raw), ("pnet", Self::Pnet)];
 }
 
@@ -239,7 +237,7 @@ impl Keyword for crate::valid::OtlpProtocol {
     const WORDS: &[(&str, Self)] = &[("http", Self::Http), ("grpc", Self::Grpc)];
 }
 
-impl Keyword for crate::valid::Replication {
+impl Keyword for crate::valid::WebSocketReplication {
     const WORDS: &[(&str, Self)] = &[
         ("before-send", Self::BeforeSend),
         ("async", Self::Async),

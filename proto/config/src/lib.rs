@@ -33,5 +33,5 @@ pub use grammar::{parse, quote, render, split_tokens};
 pub use problem::{Position, Problem, Problems, Severity};
 pub use text::closest_match;
 pub use valid::Valid;
-pub use validate::{check, examine, load};
-pub use value::IMPORT_PLACEHOLDER;
+pub use validate::{check, load_committed, parse_and_validate_with_counts};
+pub use value::MISSING_IMPORT_VALUE_PREFIX;

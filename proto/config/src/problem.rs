@@ -42,7 +42,7 @@ pub struct Problem {
     /// Why the value is wrong.
     pub reason: String,
     /// The suggested fix.
-    pub next_step: String,
+    pub suggested_fix: String,
 }
 
 /// Formats a problem as `12:9: error: authority name 'x y': reason; next step`.
@@ -59,7 +59,7 @@ impl fmt::Display for Problem {
         if let Some(value) = &self.value {
             write!(f, " '{value}'")?;
         }
-        write!(f, ": {}; {}", self.reason, self.next_step)
+        write!(f, ": {}; {}", self.reason, self.suggested_fix)
     }
 }
 
@@ -118,7 +118,7 @@ impl Problems {
     }
 
     /// How many errors and warnings are counted but not listed.
-    pub const fn unlisted_count(&self) -> usize {
+    pub const fn omitted_problem_count(&self) -> usize {
         (self.errors + self.warnings).saturating_sub(self.listed.len())
     }
 }
@@ -143,7 +143,7 @@ impl Problem {
             path: path.into(),
             value: None,
             reason: reason.into(),
-            next_step: next_step.into(),
+            suggested_fix: next_step.into(),
         }
     }
 

@@ -41,7 +41,7 @@ pub mod session_records;
 pub mod sessions;
 pub mod telemetry;
 
-pub use kind::term::TermKind;
+pub use kind::term::ConditionValueKind;
 pub use kind::{InvalidValue, Kind};
 
 /// A child of a schema branch.
@@ -81,7 +81,7 @@ pub struct Branch {
     /// The child items, in display order.
     pub items: &'static [Item],
     /// The minimum cluster version for committing a configuration that uses this branch.
-    pub since: ClusterVersion,
+    pub min_cluster_version: ClusterVersion,
     /// One-line help text.
     pub help: &'static str,
 }
@@ -101,13 +101,13 @@ impl Branch {
             name,
             keys,
             items,
-            since: ClusterVersion::V13,
+            min_cluster_version: ClusterVersion::V13,
             help,
         }
     }
 
-    const fn since(mut self, version: ClusterVersion) -> Self {
-        self.since = version;
+    const fn min_cluster_version(mut self, version: ClusterVersion) -> Self {
+        self.min_cluster_version = version;
         self
     }
 
@@ -140,13 +140,13 @@ pub struct Leaf {
     /// The value type, which determines the accepted values.
     pub kind: Kind,
     /// Whether the leaf is required, optional, has a default or takes several values.
-    pub presence: Presence,
+    pub cardinality: Presence,
     /// Unit of a number, such as `ms`; empty when it has none.
     pub unit: &'static str,
     /// What changing this leaf can disrupt on a running node.
-    pub disturbs: ChangeImpact,
+    pub change_impact: ChangeImpact,
     /// The minimum cluster version for committing a configuration that uses this leaf.
-    pub since: ClusterVersion,
+    pub min_cluster_version: ClusterVersion,
     /// One-line help text.
     pub help: &'static str,
 }
@@ -157,46 +157,46 @@ impl Leaf {
         Self {
             name,
             kind,
-            presence: Presence::Optional,
+            cardinality: Presence::Optional,
             unit: "",
-            disturbs: ChangeImpact::None,
-            since: ClusterVersion::V13,
+            change_impact: ChangeImpact::None,
+            min_cluster_version: ClusterVersion::V13,
             help,
         }
     }
 
     /// Creates an optional leaf whose change can affect sessions.
-    const fn affecting_sessions(name: &'static str, kind: Kind, help: &'static str) -> Self {
-        Self::new(name, kind, help).disturbs(ChangeImpact::Flow)
+    const fn new_affecting_sessions(name: &'static str, kind: Kind, help: &'static str) -> Self {
+        Self::new(name, kind, help).change_impact(ChangeImpact::Flow)
     }
 
     /// Creates an optional leaf whose change can disrupt an interface.
-    const fn affecting_interface(name: &'static str, kind: Kind, help: &'static str) -> Self {
-        Self::new(name, kind, help).disturbs(ChangeImpact::Interface)
+    const fn new_affecting_interface(name: &'static str, kind: Kind, help: &'static str) -> Self {
+        Self::new(name, kind, help).change_impact(ChangeImpact::Interface)
     }
 
     /// Creates an optional leaf whose change can cause a failover.
-    const fn causing_failover(name: &'static str, kind: Kind, help: &'static str) -> Self {
-        Self::new(name, kind, help).disturbs(ChangeImpact::Failover)
+    const fn new_causing_failover(name: &'static str, kind: Kind, help: &'static str) -> Self {
+        Self::new(name, kind, help).change_impact(ChangeImpact::Failover)
     }
 
     /// Like [`Leaf::new`], for a leaf that needs cluster version 16.
     const fn v16(name: &'static str, kind: Kind, help: &'static str) -> Self {
-        Self::new(name, kind, help).since(ClusterVersion::V16)
+        Self::new(name, kind, help).min_cluster_version(ClusterVersion::V16)
     }
 
-    /// Like [`Leaf::affecting_sessions`], for a leaf that needs cluster version 16.
+    /// Like [`Leaf::new_affecting_sessions`], for a leaf that needs cluster version 16.
     const fn v16_affecting_sessions(name: &'static str, kind: Kind, help: &'static str) -> Self {
-        Self::v16(name, kind, help).disturbs(ChangeImpact::Flow)
+        Self::v16(name, kind, help).change_impact(ChangeImpact::Flow)
     }
 
     const fn required(mut self) -> Self {
-        self.presence = Presence::Required;
+        self.cardinality = Presence::Required;
         self
     }
 
     const fn default(mut self, value: &'static str) -> Self {
-        self.presence = Presence::Default(value);
+        self.cardinality = Presence::Default(value);
         self
     }
 
@@ -204,20 +204,20 @@ impl Leaf {
         self.default(value).unit(unit)
     }
 
-    const fn at_least_one(mut self) -> Self {
-        self.presence = Presence::AtLeastOne;
+    const fn with_at_least_one_value(mut self) -> Self {
+        self.cardinality = Presence::AtLeastOne;
         self
     }
 
     /// Makes the leaf take zero or more values.
     #[must_use]
-    pub const fn list(mut self) -> Self {
-        self.presence = Presence::Any;
+    pub const fn with_multiple_values(mut self) -> Self {
+        self.cardinality = Presence::Any;
         self
     }
 
-    const fn since(mut self, version: ClusterVersion) -> Self {
-        self.since = version;
+    const fn min_cluster_version(mut self, version: ClusterVersion) -> Self {
+        self.min_cluster_version = version;
         self
     }
 
@@ -226,14 +226,14 @@ impl Leaf {
         self
     }
 
-    const fn disturbs(mut self, disturbs: ChangeImpact) -> Self {
-        self.disturbs = disturbs;
+    const fn change_impact(mut self, disturbs: ChangeImpact) -> Self {
+        self.change_impact = disturbs;
         self
     }
 
     /// The leaf's default value, if it has one.
     pub const fn default_value(&self) -> Option<&'static str> {
-        match self.presence {
+        match self.cardinality {
             Presence::Default(value) => Some(value),
             Presence::Required | Presence::Optional | Presence::AtLeastOne | Presence::Any => None,
         }
@@ -241,7 +241,7 @@ impl Leaf {
 
     /// Whether the leaf takes several values, one per line.
     pub const fn is_list(&self) -> bool {
-        match self.presence {
+        match self.cardinality {
             Presence::AtLeastOne | Presence::Any => true,
             Presence::Required | Presence::Optional | Presence::Default(_) => false,
         }
@@ -249,7 +249,7 @@ impl Leaf {
 
     /// Whether a change takes effect only when the process starts again.
     pub const fn needs_restart(&self) -> bool {
-        matches!(self.disturbs, ChangeImpact::Restart)
+        matches!(self.change_impact, ChangeImpact::Restart)
     }
 }
 
@@ -311,35 +311,35 @@ pub static CONFIG: Branch = Branch::container(
 
 /// Idle timeouts of a protocol, for traffic that no session-type matches.
 #[derive(Debug)]
-pub struct ProtocolTimeouts {
+pub struct DefaultIdleTimeouts {
     /// The protocol name, such as `tcp`.
     pub protocol: &'static str,
     /// Idle timeout of an established session, in milliseconds.
-    pub timeout_ms: u64,
+    pub established_timeout_ms: u64,
     /// Idle timeout until the session is established, in milliseconds.
-    pub initial_timeout_ms: u64,
+    pub unestablished_timeout_ms: u64,
 }
 
 /// Idle timeouts of TCP sessions that match no session-type.
-pub static TCP_TIMEOUTS: ProtocolTimeouts = ProtocolTimeouts {
+pub static TCP_TIMEOUTS: DefaultIdleTimeouts = DefaultIdleTimeouts {
     protocol: "tcp",
-    timeout_ms: 1_900_000,
-    initial_timeout_ms: 10_000,
+    established_timeout_ms: 1_900_000,
+    unestablished_timeout_ms: 10_000,
 };
 
 /// Idle timeouts of UDP sessions that match no session-type. Flows without a reply get the same timeout, because RFC
 /// 4787 REQ-5 requires at least two minutes.
-pub static UDP_TIMEOUTS: ProtocolTimeouts = ProtocolTimeouts {
+pub static UDP_TIMEOUTS: DefaultIdleTimeouts = DefaultIdleTimeouts {
     protocol: "udp",
-    timeout_ms: 180_000,
-    initial_timeout_ms: 180_000,
+    established_timeout_ms: 180_000,
+    unestablished_timeout_ms: 180_000,
 };
 
 /// Idle timeouts of ICMP and ICMPv6 sessions that match no session-type.
-pub static ICMP_TIMEOUTS: ProtocolTimeouts = ProtocolTimeouts {
+pub static ICMP_TIMEOUTS: DefaultIdleTimeouts = DefaultIdleTimeouts {
     protocol: "icmp",
-    timeout_ms: 10_000,
-    initial_timeout_ms: 10_000,
+    established_timeout_ms: 10_000,
+    unestablished_timeout_ms: 10_000,
 };
 
 /// A schema item with its path and depth, as yielded by `walk`.

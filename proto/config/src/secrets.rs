@@ -32,7 +32,7 @@ impl Candidate {
         self.map_secrets(|_| Some(SECRET_MASK.to_owned()))
     }
 
-    /// Returns a copy with each mask replaced by a well-formed dummy value; see [`fill_placeholders`].
+    /// Returns a copy with each mask replaced by a well-formed dummy value; see [`replace_masks_with_dummy_secrets`].
     #[must_use]
     pub fn with_dummy_secrets(&self) -> Self {
         self.map_secrets(|found| (found.word.text == SECRET_MASK).then(|| dummy_secret(found.leaf)))
@@ -43,9 +43,9 @@ impl Candidate {
         for found in secrets_of(self) {
             if let Some(text) = replacement(&found) {
                 let block = copy.find_or_create(found.path.steps());
-                block.unset(found.leaf, |old| old == found.word.text);
+                block.remove_leaf_values(found.leaf, |old| old == found.word.text);
                 let at = found.word.at;
-                block.put(found.leaf, LocatedText { text, at });
+                block.add_value(found.leaf, LocatedText { text, at });
             }
         }
         copy
@@ -60,7 +60,7 @@ pub fn mask_secrets(text: &str) -> String {
     // The tree records only the first position of a value, but a line may be repeated.
     let secrets = secrets_in_text(text).into_iter();
     let values: Vec<_> = secrets.map(|found| found.word.text).collect();
-    let live = replace_last_tokens(text, |_, line| {
+    let live = replace_last_token_of_lines(text, |_, line| {
         let mut tokens = line.split_whitespace();
         if !tokens.any(|word| is_secret_keyword(word.trim_matches('"'))) {
             return None;
@@ -104,15 +104,15 @@ pub fn unmask_secrets(text: &str, from: &str) -> String {
     }
     let secrets = secrets_in_text(from).into_iter();
     let known: BTreeMap<_, _> = secrets.map(|it| (it.leaf_path, it.word.text)).collect();
-    replace_masks(text, |found| known.get(&found.leaf_path).cloned())
+    replace_secret_masks(text, |found| known.get(&found.leaf_path).cloned())
 }
 
 /// Replaces each mask in `text` with a well-formed dummy value, so that the rest can be validated without the secrets.
-pub fn fill_placeholders(text: &str) -> String {
+pub fn replace_masks_with_dummy_secrets(text: &str) -> String {
     if !text.contains(SECRET_MASK) {
         return text.to_owned();
     }
-    replace_masks(text, |found| Some(dummy_secret(found.leaf)))
+    replace_secret_masks(text, |found| Some(dummy_secret(found.leaf)))
 }
 
 pub(crate) fn dummy_secret(leaf: &Leaf) -> String {
@@ -124,7 +124,6 @@ pub(crate) fn dummy_secret(leaf: &Leaf) -> String {
     format!("{method}{}", "0".repeat(64))
 }
 
-/// Returns `value`, or the mask if `leaf` is a secret.
 pub(crate) const fn mask_if_secret<'a>(leaf: &Leaf, value: &'a str) -> &'a str {
     if leaf.kind.is_secret() {
         SECRET_MASK
@@ -143,16 +142,16 @@ struct SecretValue {
     word: LocatedText,
 }
 
-fn replace_masks(text: &str, value: impl Fn(&SecretValue) -> Option<String>) -> String {
+fn replace_secret_masks(text: &str, value: impl Fn(&SecretValue) -> Option<String>) -> String {
     let secrets = secrets_in_text(text).into_iter();
     let masks = secrets.filter(|found| found.word.text == SECRET_MASK);
     let values = masks.filter_map(|found| Some((found.word.at?.line, value(&found)?)));
     let values: BTreeMap<_, _> = values.collect();
-    replace_last_tokens(text, |line, _| values.get(&line).cloned())
+    replace_last_token_of_lines(text, |line, _| values.get(&line).cloned())
 }
 
 /// On each line for which `value` returns a replacement, substitutes it for the last word and anything after it.
-fn replace_last_tokens(text: &str, value: impl Fn(u32, &str) -> Option<String>) -> String {
+fn replace_last_token_of_lines(text: &str, value: impl Fn(u32, &str) -> Option<String>) -> String {
     let mut out = String::with_capacity(text.len());
     for (number, line) in (1..).zip(strip_bom(text).split_inclusive('\n')) {
         match value(number, line).and_then(|value| Some((value, split_tokens(line).ok()?.pop()?))) {

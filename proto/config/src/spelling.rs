@@ -8,14 +8,16 @@ use crate::schema::authority::{END_PORT, START_PORT};
 use crate::schema::interface::{IP_ADDRESS, PREFIX_LENGTH};
 use crate::schema::{Branch, InvalidValue, Item, Kind, Leaf};
 
-/// The groups of convertible units, for time and for size, each unit as a multiple of its group's smallest.
+/// Two tables of units, one for time and one for size. Each entry has a unit's name and its value as a multiple of
+/// the smallest unit in its table.
 #[rustfmt::skip]
 const UNIT_FACTORS: [&[(&str, u64)]; 2] = [
     &[("us", 1), ("ms", 1_000), ("s", 1_000_000), ("m", 60_000_000), ("min", 60_000_000), ("h", 3_600_000_000), ("d", 86_400_000_000)],
     &[("B", 1), ("bytes", 1), ("KiB", 1 << 10), ("MiB", 1 << 20), ("GiB", 1 << 30)],
 ];
 
-/// The second part of a key such as `80-90` or `192.0.2.1/24`, which sets a leaf of the entry.
+/// The second part of a combined list key, such as `90` in `80-90` or `24` in `192.0.2.1/24`. It is not part of the
+/// entry's key, but a short way to set one of the entry's leaves.
 #[derive(Clone, Debug)]
 pub(crate) struct KeySuffix {
     pub(crate) separator: char,
@@ -24,7 +26,9 @@ pub(crate) struct KeySuffix {
 }
 
 impl Branch {
-    /// Splits a port range, or an interface address with a prefix length.
+    /// Splits a combined key, such as the port range `80-90` or the address `192.0.2.1/24`, into the entry's key and
+    /// the
+    /// suffix that sets a leaf.
     pub(crate) fn split_key_suffix<'a>(&self, text: &'a str) -> Option<(&'a str, KeySuffix)> {
         let own = *self.keys.first()?;
         let forms = [
@@ -59,7 +63,7 @@ impl Leaf {
             .filter(|it| *it > 0);
         let converted = unit_start.and_then(|start| {
             let (number, unit) = text.split_at(start);
-            self.convert_quantity(number, unit.trim_start())
+            self.convert_to_own_unit(number, unit.trim_start())
         });
         converted.map_or(text.into(), Cow::Owned)
     }
@@ -84,7 +88,7 @@ impl Leaf {
 
     /// Converts `number`, given in `unit`, to the unit of this leaf; `None` unless it converts exactly.
     #[expect(clippy::wildcard_enum_match_arm, reason = "other kinds have no unit")]
-    pub fn convert_quantity(&self, number: &str, unit: &str) -> Option<String> {
+    pub fn convert_to_own_unit(&self, number: &str, unit: &str) -> Option<String> {
         match self.kind {
             Kind::Number { .. } | Kind::NumberOr { .. } if !self.unit.is_empty() => {
                 convert_unit(number, unit, self.unit).map(|it| it.to_string())

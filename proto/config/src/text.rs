@@ -11,7 +11,6 @@ pub(crate) fn parse_prefix(text: &str) -> Option<IpNet> {
     text.parse().ok().or_else(host)
 }
 
-/// Maximum number of characters of input that an error message quotes.
 pub(crate) const MAX_EXCERPT_CHARS: usize = 80;
 
 /// Returns `text`, truncated with an ellipsis if it is too long to quote.

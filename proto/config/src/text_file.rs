@@ -46,7 +46,8 @@ pub fn read_text(from: impl Read, limit: usize) -> Result<String, ReadError> {
     })
 }
 
-/// Decodes UTF-16 with a byte order mark, which a redirection on Windows writes.
+/// Decodes UTF-16 text that starts with a byte order mark. Redirecting a command's output to a file on Windows can
+/// produce this encoding.
 fn decode_utf16(bytes: &[u8]) -> Option<String> {
     let (pairs, []) = bytes.as_chunks::<2>() else {
         return None;

@@ -28,42 +28,52 @@ mod telemetry;
 use crate::problem::Problem;
 
 pub use access::{Access, ApiKey, PasswordPolicy, Role, User};
-pub use api::{Api, Graph, Replication, Report};
+pub use api::{Api, Graph, MetricsReport, WebSocketReplication};
 pub use authority::{
-    AccessPolicy, Authority, Permission, PortRange, Scope, Service, ServicePolicy, SessionType,
-    SessionTypes, Source, SourceNat, Tenant, TenantMember, Timeouts, Transport, TransportProtocol,
-    TransportStateEnforcement,
+    AccessPolicy, AccessSource, Authority, DefaultAccess, IdleTimeouts, Permission, PortRange,
+    ProtocolPortMatch, Service, ServicePolicy, SessionType, SessionTypes, SourceNatMode, Tenant,
+    TenantMember, TransportProtocol, TransportStateEnforcement,
 };
 pub use dhcp::{
-    BootClient, Dhcp, DhcpAssignment, DhcpHost, DhcpOptions, DhcpPool, DhcpRelay, DhcpServer,
+    BootClientType, DhcpAssignment, DhcpClientIdentity, DhcpOptions, DhcpPool, DhcpRelay, DhcpRole,
+    DhcpServer,
 };
 pub use dhcp_client::DhcpClient;
-pub(crate) use dns::self_and_parents;
-pub use dns::{DnsDomain, DnsNames, DnsRecord};
+pub(crate) use dns::name_and_parent_domains;
+pub use dns::{DnsDomain, DnsOverrides, DnsRecord};
 pub use firewall::{
-    AddressSet, Addresses, Assertion, AssertionExpectation, Firewall, FirewallRule, FlowConditions,
-    IcmpType, IpProtocol, Negatable, PortSet, Ports, RateScope, RuleAction,
+    AddressMatch, AddressSet, AssertionExpectation, Firewall, FirewallRule, FlowConditions,
+    IcmpType, IpProtocol, Negatable, PortMatch, PortSet, RateLimitScope, ReachabilityAssertion,
+    RuleAction,
 };
 pub use host_service::{HostService, HostServiceType};
 pub use interface::{Address, DeviceInterface, NetworkInterface, Vrrp};
 pub use lease::{LeasedAddress, LeasedRoutes};
-pub use monitoring::{AlarmShelf, MatchType, MetricsRetentionProfile, Monitoring};
-pub use multicast::{MembershipInterface, Pim, PimInterface, is_multicast_prefix};
-pub use nat::{BidirectionalNat, NatAction, NatPool, NatRule, PoolEntry, PoolType, PortMode};
-pub use peer::{Adjacency, PathLimits, PathPolicy, Resiliency, Secret, Security, SessionRecovery};
+pub use monitoring::{AlarmSuppressionRule, MatchAllOrAny, MetricsRetentionProfile, Monitoring};
+pub use multicast::{IgmpMldInterface, Pim, PimInterface, is_multicast_prefix};
+pub use nat::{
+    BidirectionalNat, NatAction, NatPool, NatRule, PoolEntry, PoolPortAllocation, SourcePortMode,
+};
+pub use peer::{
+    Adjacency, LostSessionDetection, PathFailoverMode, PathPolicy, PathQualityLimits,
+    PeerSecurityPolicy, Secret,
+};
 pub use router::{
-    Bfd, ForwardingMethod, Member, NextHop, Node, NodeInterface, RedundancyGroup, RevertPolicy,
-    RevertSettings, Router, ServiceRoute, SessionProcessors, StandbyFloodForwarding, StaticRoute,
-    StaticTarget, TrackedCondition, TrackedHost,
+    Bfd, ForwardingMethod, NextHop, Node, NodeInterface, RedundancyGroup, RedundancyGroupMember,
+    RevertPolicy, RevertSettings, Router, ServiceRoute, SessionProcessorCount,
+    StandbyFloodForwarding, StaticRoute, StaticRouteTarget, TrackedCondition, TrackedHost,
 };
 pub use router_advertisement::{RouterAdvertisement, RouterPreference};
-pub use service_path::{FailureTrigger, ProbeProfile, Reachability, RouteOptions};
+pub use service_path::{
+    FailOnAllOrAnyHost, ProbeProfile, ReachabilityDetection, ServiceRouteOptions,
+};
 pub use session_records::{RecordCollector, RecordFormat, RecordTransport, SessionRecords};
 pub use telemetry::{Collector, OtlpCompression, OtlpProtocol};
 
 pub use routing::{
-    Attributes, Bgp, BgpNeighbor, NetworkType, Ospf, OspfAuthentication, OspfInterface,
-    OspfVersion, Protocols, Redistribution, RestartMode, RouteSource, RoutingPlacement, Statement,
+    Bgp, BgpNeighbor, BgpPathAttributes, GracefulRestartMode, Ospf, OspfAuthentication,
+    OspfInterface, OspfNetworkType, OspfVersion, PolicyStatement, Redistribution, RouteSource,
+    RoutingPlacement, RoutingProtocols,
 };
 
 /// A complete configuration that has passed validation.

@@ -55,12 +55,12 @@ use crate::valid::Valid;
 /// Syntax errors are reported together with individually invalid values. Constraints between values are checked only if
 /// the text parses, because a misspelling would otherwise cause many follow-on errors.
 pub fn check(text: &str) -> Result<Valid, Vec<Problem>> {
-    let (valid, problems) = examine(text);
+    let (valid, problems) = parse_and_validate_with_counts(text);
     valid.ok_or_else(|| problems.into_listed())
 }
 
 /// Like `check`, but returns the configuration (if there is no error) together with all problems and their counts.
-pub fn examine(text: &str) -> (Option<Valid>, Problems) {
+pub fn parse_and_validate_with_counts(text: &str) -> (Option<Valid>, Problems) {
     let (candidate, mut findings) = crate::grammar::parse_lenient(text);
     if !findings.has_error() {
         return candidate.validate_with_findings(Findings::default());
@@ -76,8 +76,9 @@ pub fn examine(text: &str) -> (Option<Valid>, Problems) {
 
 /// Reads a committed configuration. Violated rules are only warnings, because the text passed the rules of the
 /// build that committed it. Fails only if the text cannot be parsed or a value cannot be represented.
-pub fn load(text: &str) -> Result<Valid, Vec<Problem>> {
-    let (valid, problems) = crate::parse(text)?.validate_with_findings(Findings::lenient());
+pub fn load_committed(text: &str) -> Result<Valid, Vec<Problem>> {
+    let (valid, problems) =
+        crate::parse(text)?.validate_with_findings(Findings::with_errors_as_warnings());
     valid.ok_or_else(|| problems.into_listed())
 }
 
@@ -90,12 +91,12 @@ impl Candidate {
 
     /// The newest cluster version that a validation rule requires for this configuration, and the setting that causes
     /// it.
-    pub(crate) fn version_required_by_rules(&self) -> Option<(String, ClusterVersion)> {
+    pub(crate) fn cluster_version_needed_by_rules(&self) -> Option<(String, ClusterVersion)> {
         let mut findings = Findings::default();
         let config = expand::with_derived_settings(&self.config, &mut findings);
         let authority = config.block(&AUTHORITY)?;
-        check_rules(authority, &view::router_views(authority), &mut findings);
-        findings.into_required_version()
+        check_cross_field_constraints(authority, &view::router_views(authority), &mut findings);
+        findings.into_min_cluster_version()
     }
 
     fn validate_with_findings(&self, mut findings: Findings) -> (Option<Valid>, Problems) {
@@ -109,7 +110,7 @@ impl Candidate {
             return (None, findings.finish());
         };
         let routers = view::router_views(authority);
-        check_rules(authority, &routers, &mut findings);
+        check_cross_field_constraints(authority, &routers, &mut findings);
         let refused = findings.has_error();
         let problems = findings.finish();
         if refused {
@@ -123,7 +124,11 @@ impl Candidate {
 }
 
 /// Checks the constraints between the values of the whole configuration.
-fn check_rules(authority: &Block, routers: &[view::Router<'_>], findings: &mut Findings) {
+fn check_cross_field_constraints(
+    authority: &Block,
+    routers: &[view::Router<'_>],
+    findings: &mut Findings,
+) {
     tenant::check_tenants(authority, routers, findings);
     session_records::check_collectors(authority, findings);
     service::check_services(authority, findings);

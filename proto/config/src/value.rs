@@ -15,17 +15,17 @@ use crate::schema::kind::term::ParseCondition;
 use crate::schema::{Branch, InvalidValue, Kind, Leaf, Presence};
 use crate::secrets::mask_if_secret;
 use crate::text::{self, excerpt};
-use crate::valid::{Addresses, Negatable, Ports, Source};
+use crate::valid::{AccessSource, AddressMatch, Negatable, PortMatch};
 
 /// The maximum number of known names searched for a spelling suggestion, to bound the time per error.
 const MAX_SUGGESTION_CANDIDATES: usize = 1_000;
 
 /// The prefix of a placeholder value that `tandem import` writes for the user to replace. Its space makes the value
 /// invalid as a name, device, address or password.
-pub const IMPORT_PLACEHOLDER: &str = "SUPPLY: ";
+pub const MISSING_IMPORT_VALUE_PREFIX: &str = "SUPPLY: ";
 
 /// The maximum number of known names that an error message lists.
-const MAX_LISTED_NAMES: usize = 10;
+const MAX_NAMES_IN_ERROR_MESSAGE: usize = 10;
 
 /// A type that can be parsed from the text of a leaf.
 pub(crate) trait Value: Sized {
@@ -71,7 +71,7 @@ impl Block {
     }
 
     /// The value of `leaf` in each entry of `list`.
-    pub(crate) fn get_each<T: Value>(
+    pub(crate) fn value_in_each_entry<T: Value>(
         &self,
         list: &'static Branch,
         leaf: &'static Leaf,
@@ -114,17 +114,16 @@ impl Block {
         leaf.kind
             .check(&word.text)
             .and_then(|()| T::read(&word.text).ok_or_else(fault))
-            .map_err(|fault| self.invalid_value(leaf, word, fault))
+            .map_err(|fault| self.invalid_value_problem(leaf, word, fault))
     }
 
-    /// Builds the error for a value that is invalid for its leaf's type.
-    pub(crate) fn invalid_value(
+    pub(crate) fn invalid_value_problem(
         &self,
         leaf: &'static Leaf,
         word: &LocatedText,
         fault: InvalidValue,
     ) -> Problem {
-        let fault = if word.text.starts_with(IMPORT_PLACEHOLDER) {
+        let fault = if word.text.starts_with(MISSING_IMPORT_VALUE_PREFIX) {
             InvalidValue::new(
                 "it is a placeholder from 'tandem import'",
                 format!("replace it with a value: {}", leaf.kind.describe()),
@@ -137,7 +136,6 @@ impl Block {
             .with_value(mask_if_secret(leaf, &word.text))
     }
 
-    /// Builds the error for a required leaf that is missing.
     pub(crate) fn missing_leaf_problem(&self, leaf: &'static Leaf) -> Problem {
         let path = format!("{} {}", self.path, leaf.name);
         let next_step = format!("type {} and its value: {}", leaf.name, leaf.kind.describe());
@@ -159,7 +157,7 @@ impl Block {
             path: format!("{} {}", self.path, leaf.name),
             value: typed.or_else(|| leaf.default_value().map(str::to_owned)),
             reason: reason.into(),
-            next_step: next_step.into(),
+            suggested_fix: next_step.into(),
         }
     }
 
@@ -184,9 +182,9 @@ impl Block {
         let next_step = match (text::closest_match(typed, all.iter().copied()), all.len()) {
             (Some(near), _) => format!("did you mean {near}?"),
             (None, 0) => "there is none yet: add it first".to_owned(),
-            (None, 1..=MAX_LISTED_NAMES) => format!("known: {}", all.join(", ")),
+            (None, 1..=MAX_NAMES_IN_ERROR_MESSAGE) => format!("known: {}", all.join(", ")),
             (None, _) => {
-                all.truncate(MAX_LISTED_NAMES);
+                all.truncate(MAX_NAMES_IN_ERROR_MESSAGE);
                 format!("known: {} and others", all.join(", "))
             }
         };
@@ -206,7 +204,7 @@ pub(crate) fn has_same_value(a: &Block, b: &Block, leaf: &'static Leaf) -> bool 
 fn canonical_values(block: &Block, leaf: &'static Leaf) -> Option<Vec<String>> {
     let mut typed = block.value_texts(leaf).peekable();
     let missing = typed.peek().is_none();
-    if missing && leaf.presence == Presence::Required {
+    if missing && leaf.cardinality == Presence::Required {
         return None;
     }
     let default = leaf.default_value().filter(|_| missing);
@@ -219,7 +217,7 @@ fn canonical_values(block: &Block, leaf: &'static Leaf) -> Option<Vec<String>> {
 
 /// The keys of a list entry in canonical notation.
 pub(crate) fn canonical_keys(block: &Block) -> Vec<String> {
-    let keys = block.branch.keys.iter().zip(&block.keys);
+    let keys = block.branch.keys.iter().zip(&block.key_values);
     keys.map(|(leaf, word)| canonical_form(leaf, &word.text))
         .collect()
 }
@@ -278,9 +276,9 @@ impl Value for String {
 }
 
 /// A percentage, stored in hundredths of a percent.
-pub(crate) struct Percentage(pub(crate) u16);
+pub(crate) struct BasisPoints(pub(crate) u16);
 
-impl Value for Percentage {
+impl Value for BasisPoints {
     fn read(text: &str) -> Option<Self> {
         text::parse_percentage(text).map(Self)
     }
@@ -314,7 +312,7 @@ impl Value for IpNet {
     }
 }
 
-impl Value for Source {
+impl Value for AccessSource {
     fn read(text: &str) -> Option<Self> {
         if let Some(prefix) = text::parse_prefix(text) {
             return Some(Self {
@@ -339,13 +337,13 @@ impl<T: ParseCondition> Value for Negatable<T> {
     }
 }
 
-impl Value for Addresses {
+impl Value for AddressMatch {
     fn read(text: &str) -> Option<Self> {
         Self::parse(text).ok()
     }
 }
 
-impl Value for Ports {
+impl Value for PortMatch {
     fn read(text: &str) -> Option<Self> {
         Self::parse(text).ok()
     }

@@ -42,12 +42,12 @@ fn diff_lists_edit_commands_with_their_impact() {
 #[test]
 fn copy_duplicates_a_whole_entry_and_never_overwrites() {
     let mut both = parse_candidate(&["service s transport tcp port-range 80 end-port 90"]);
-    both.copy(&authority_path("service s"), vec!["t".into()])
+    both.copy_entry(&path_under_authority("service s"), vec!["t".into()])
         .unwrap();
     let expected =
         ["s", "t"].map(|name| format!("service {name} transport tcp port-range 80 end-port 90"));
     assert_eq!(both, parse_candidate(&expected));
-    let again = both.copy(&authority_path("service s"), vec!["t".into()]);
+    let again = both.copy_entry(&path_under_authority("service s"), vec!["t".into()]);
     assert_eq!(
         again,
         Err(EditError::Present("config authority service t".into()))
@@ -73,7 +73,7 @@ fn move_edit_places_an_entry_at_the_requested_list_position() {
             )
         };
         let mut list = tenants("abc");
-        list.apply(&Edit::Move(authority_path("tenant b"), target))
+        list.apply(&Edit::Move(path_under_authority("tenant b"), target))
             .unwrap();
         assert_eq!(list, tenants(order));
     }
@@ -83,12 +83,14 @@ fn move_edit_places_an_entry_at_the_requested_list_position() {
 fn edit_of_a_missing_entry_fails_and_changes_nothing() {
     let mut one = parse_candidate(&["tenant a"]);
     assert!(
-        one.apply(&Edit::Delete(authority_path("service s transport tcp")))
-            .is_err()
+        one.apply(&Edit::Delete(path_under_authority(
+            "service s transport tcp"
+        )))
+        .is_err()
     );
     assert!(
         one.apply(&Edit::Move(
-            authority_path("tenant a"),
+            path_under_authority("tenant a"),
             MoveTarget::After(vec!["b".into()])
         ))
         .is_err()
@@ -174,7 +176,7 @@ fn different_reorderings_of_a_list_conflict_and_the_preferred_order_is_kept() {
 }
 
 #[test]
-fn block_restored_by_a_merge_keeps_the_local_value_order() {
+fn merge_keeps_our_value_order_in_a_block_that_the_other_side_deleted() {
     let with = |lines: [&str; 3]| parse_candidate(&lines.map(|line| format!("service s {line}")));
     let base = with(["enabled true", "address 10.1.0.0/16", "address 10.2.0.0/16"]);
     let ours = with([
@@ -184,7 +186,7 @@ fn block_restored_by_a_merge_keeps_the_local_value_order() {
     ]);
     let mut theirs = base.clone();
     theirs
-        .apply(&Edit::Delete(authority_path("service s")))
+        .apply(&Edit::Delete(path_under_authority("service s")))
         .unwrap();
     assert_eq!(
         merge(&base, &ours, &theirs, MergeSide::Ours).candidate,
@@ -196,8 +198,8 @@ fn block_restored_by_a_merge_keeps_the_local_value_order() {
 fn copying_an_entry_omits_masked_secrets() {
     let mut users = parse_candidate(&["access-management user ann password-hash (hidden)"]);
     users
-        .copy(
-            &authority_path("access-management user ann"),
+        .copy_entry(
+            &path_under_authority("access-management user ann"),
             vec!["bob".into()],
         )
         .unwrap();
@@ -211,8 +213,8 @@ fn copying_an_entry_omits_masked_secrets() {
 }
 
 #[test]
-fn resource_path_matches_whole_segments_at_or_below_it() {
-    let edit = Edit::Delete(authority_path("tenant lan"));
+fn edit_is_within_a_config_path_only_if_whole_segments_match() {
+    let edit = Edit::Delete(path_under_authority("tenant lan"));
     assert!(edit.is_within("/authority/tenant") && edit.is_within("/authority/tenant/lan"));
     assert!(
         !edit.is_within("/authority/tenant/la") && !edit.is_within("/authority/tenant/lan/member")
@@ -256,9 +258,9 @@ fn arb_candidate() -> impl Strategy<Value = Candidate> {
     proptest::collection::vec(line, 0..12).prop_map(|lines| {
         let mut candidate = Candidate::default();
         for line in lines {
-            let words = authority_tokens(&line);
+            let words = tokens_under_authority(&line);
             let reach = Path::default().resolve_words(&words).unwrap();
-            let edit = match (reach.end, words.last()) {
+            let edit = match (reach.final_item, words.last()) {
                 (PathEnd::Leaf(leaf), Some(value)) => Edit::Set(reach.path, leaf, value.clone()),
                 _ => Edit::Create(reach.path),
             };
@@ -268,16 +270,16 @@ fn arb_candidate() -> impl Strategy<Value = Candidate> {
     })
 }
 
-fn authority_tokens(line: &str) -> Vec<String> {
+fn tokens_under_authority(line: &str) -> Vec<String> {
     format!("authority {line}")
         .split(' ')
         .map(str::to_owned)
         .collect()
 }
 
-fn authority_path(line: &str) -> Path {
+fn path_under_authority(line: &str) -> Path {
     Path::default()
-        .resolve_words(&authority_tokens(line))
+        .resolve_words(&tokens_under_authority(line))
         .unwrap()
         .path
 }

@@ -3,10 +3,10 @@
 use std::fmt::Write as _;
 use std::net::IpAddr;
 
-use config::fetched::copy::{self, AddressSetFileError, FetchInfo, Range};
+use config::fetched::copy::{self, AddressRange, AddressSetFileError, FetchInfo};
 use config::fetched::dns::{Query, Response, TYPE_A, TYPE_AAAA};
 use config::fetched::list::{ListError, ListParser, MAX_LIST_BYTES, MAX_LIST_ENTRIES};
-use config::schema::firewall::SET_URL;
+use config::schema::firewall::ADDRESS_SET_URL;
 use ipnet::IpNet;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
@@ -89,7 +89,7 @@ fn address_set_url_may_have_a_query_but_no_fragment_or_user() {
         ("https://user@lists.example/a?b", false),
         ("ftp://lists.example/a?b", false),
     ] {
-        assert_eq!(SET_URL.kind.check(url).is_ok(), is_valid, "{url}");
+        assert_eq!(ADDRESS_SET_URL.kind.check(url).is_ok(), is_valid, "{url}");
     }
 }
 
@@ -123,7 +123,7 @@ fn stored_address_set_file_of_format_1_stays_readable() {
     );
 }
 
-fn arb_address_ranges() -> impl Strategy<Value = Vec<Range>> {
+fn arb_address_ranges() -> impl Strategy<Value = Vec<AddressRange>> {
     let key = prop_oneof![any::<u128>(), 0xfffe_0000_0000..0x1_0001_0000_0000_u128];
     prop::collection::btree_set(key.prop_map(|it| it & !1), 0..20).prop_map(|keys| {
         let keys = Vec::from_iter(keys);
@@ -175,7 +175,7 @@ proptest! {
     #[test]
     fn address_range_chunks_decode_only_in_ascending_order(ranges in arb_address_ranges(), at: prop::sample::Index) {
         let (head, tail) = ranges.split_at(at.index(ranges.len() + 1));
-        let decode = |chunks: [&[Range]; 2]| {
+        let decode = |chunks: [&[AddressRange]; 2]| {
             let mut all = Vec::new();
             let each = |it| copy::decode_ranges(&copy::encode_ranges(it), &mut all);
             chunks.into_iter().try_for_each(each).map(|()| all)

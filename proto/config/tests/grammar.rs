@@ -17,7 +17,7 @@ fn parse_errors(text: &str) -> Vec<String> {
         let value = problem.value.unwrap_or_default();
         format!(
             "{at} {} [{value}] {} -> {}",
-            problem.path, problem.reason, problem.next_step
+            problem.path, problem.reason, problem.suggested_fix
         )
     };
     parse(text).unwrap_err().into_iter().map(show).collect()

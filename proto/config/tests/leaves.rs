@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use config::edit::{Edit, Path};
 use config::schema::{Item, Kind, Leaf, walk};
-use config::secrets::{fill_placeholders, mask_secrets};
+use config::secrets::{mask_secrets, replace_masks_with_dummy_secrets};
 use config::{Candidate, Valid, parse};
 use types::stat::Metric;
 
@@ -21,7 +21,7 @@ const EXAMPLE_CONFIGS: [&str; 3] = [
 
 /// Path suffixes of leaves that the leaf effect test skips. Only the shell reads `minimum-length`; the others can
 /// change only together with other settings, and the rule tests cover them.
-const EXEMPT_LEAVES: &[&str] = &[
+const LEAVES_SKIPPED_BY_EFFECT_TEST: &[&str] = &[
     "password-policy minimum-length",
     "neighborhood <name> topology",
     "vrrp enabled",
@@ -48,7 +48,7 @@ fn every_list_entry_takes_a_description() {
 
 #[test]
 fn every_leaf_affects_the_validated_configuration() {
-    let more = extended_site_configs();
+    let more = site_config_with_each_fragment();
     let examples = EXAMPLE_CONFIGS.map(str::to_owned).into_iter();
     // Skip leaves that accept only one value.
     let mut unverified: BTreeSet<_> = walk()
@@ -60,11 +60,15 @@ fn every_leaf_affects_the_validated_configuration() {
     let of_peers = [EXAMPLE_PEERS_CONF, include_str!("leaves/peers.conf")].concat();
     for text in examples.chain(more).chain([of_peers]) {
         // The peers example has a placeholder secret that validation rejects.
-        let tree = parse(&fill_placeholders(&mask_secrets(&text))).unwrap();
+        let tree = parse(&replace_masks_with_dummy_secrets(&mask_secrets(&text))).unwrap();
         let before = tree.validate().unwrap();
-        remove_leaves_with_effect(&tree, &before, &[Path::default()], "", &mut unverified);
+        check_off_leaves_with_effect(&tree, &before, &[Path::default()], "", &mut unverified);
     }
-    unverified.retain(|path| !EXEMPT_LEAVES.iter().any(|end| path.ends_with(end)));
+    unverified.retain(|path| {
+        !LEAVES_SKIPPED_BY_EFFECT_TEST
+            .iter()
+            .any(|end| path.ends_with(end))
+    });
     assert!(
         unverified.is_empty(),
         "no effect was seen of {unverified:#?}"
@@ -72,7 +76,7 @@ fn every_leaf_affects_the_validated_configuration() {
 }
 
 /// One configuration for each paragraph of the files in `tests/leaves`: `site.conf` with that paragraph appended.
-fn extended_site_configs() -> Vec<String> {
+fn site_config_with_each_fragment() -> Vec<String> {
     let directory =
         std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/leaves")).unwrap();
     let files: BTreeSet<_> = directory.map(|entry| entry.unwrap().path()).collect();
@@ -89,7 +93,7 @@ fn extended_site_configs() -> Vec<String> {
 
 /// Changes each leaf below `blocks`, which are instances of the branch at the schema path `above`, and removes the
 /// leaves that have an effect from `unverified`.
-fn remove_leaves_with_effect(
+fn check_off_leaves_with_effect(
     tree: &Candidate,
     before: &Valid,
     blocks: &[Path],
@@ -100,7 +104,8 @@ fn remove_leaves_with_effect(
         let place = format!("{above}{}", item.name());
         match *item {
             Item::Leaf(leaf)
-                if unverified.contains(&place) && has_effect(tree, before, blocks, leaf) =>
+                if unverified.contains(&place)
+                    && leaf_affects_validated_config(tree, before, blocks, leaf) =>
             {
                 unverified.remove(&place);
             }
@@ -110,7 +115,7 @@ fn remove_leaves_with_effect(
                     let entries = if branch.keys.is_empty() {
                         vec![Vec::new()]
                     } else {
-                        tree.keys(block, branch)
+                        tree.list_entry_keys(block, branch)
                     };
                     let words = entries
                         .into_iter()
@@ -125,7 +130,7 @@ fn remove_leaves_with_effect(
                     .iter()
                     .flat_map(|key| [" <", key.name, ">"])
                     .collect();
-                remove_leaves_with_effect(
+                check_off_leaves_with_effect(
                     tree,
                     before,
                     &inner,
@@ -139,7 +144,12 @@ fn remove_leaves_with_effect(
 
 /// Whether some value of `leaf` changes the validated configuration. Some leaves must match on both nodes, so it is
 /// changed in each block alone, in matching blocks of both nodes, and in all blocks.
-fn has_effect(tree: &Candidate, before: &Valid, blocks: &[Path], leaf: &'static Leaf) -> bool {
+fn leaf_affects_validated_config(
+    tree: &Candidate,
+    before: &Valid,
+    blocks: &[Path],
+    leaf: &'static Leaf,
+) -> bool {
     let without_node = |path: &Path| path.to_string().replace("node b", "node a");
     let on_both_nodes = blocks.iter().map(|one| {
         blocks
@@ -170,12 +180,12 @@ fn has_effect(tree: &Candidate, before: &Valid, blocks: &[Path], leaf: &'static 
             (after.authority(), after.routers()) != (before.authority(), before.routers())
         })
     };
-    let values = trial_values(tree, blocks, leaf);
+    let values = values_to_try(tree, blocks, leaf);
     let mut values = values.iter().map(Some).chain([None]);
     values.any(|value| groups.iter().any(|group| changes(group, value)))
 }
 
-fn trial_values(tree: &Candidate, blocks: &[Path], leaf: &'static Leaf) -> Vec<String> {
+fn values_to_try(tree: &Candidate, blocks: &[Path], leaf: &'static Leaf) -> Vec<String> {
     let owned = |words: &[&str]| words.iter().map(ToString::to_string).collect();
     match leaf.kind {
         Kind::Flag => owned(&["true", "false"]),

@@ -4,7 +4,7 @@ use core::fmt::Write as _;
 use std::io::Read as _;
 
 use config::text_file::{ReadError, read_text};
-use config::{Problems, bootstrap, check, examine, parse};
+use config::{Problems, bootstrap, check, parse, parse_and_validate_with_counts};
 
 /// An input size at which quadratic parsing would take many minutes.
 const LARGE_LINE_COUNT: usize = 60_000;
@@ -40,7 +40,7 @@ fn validating_long_address_lists_does_not_take_quadratic_time() {
             writeln!(text, "{address} prefix-length 24").unwrap();
         }
     }
-    let (_, problems) = examine(&text);
+    let (_, problems) = parse_and_validate_with_counts(&text);
     // Both ports lack an interface-name, and the group cannot advertise. The lists have no error.
     assert_eq!(problems.error_count(), 3, "{problems:?}");
 }
@@ -48,11 +48,11 @@ fn validating_long_address_lists_does_not_take_quadratic_time() {
 #[test]
 fn first_thousand_problems_are_listed_and_all_are_counted() {
     let text = "banana\n".repeat(5_000);
-    let (valid, problems) = examine(&text);
+    let (valid, problems) = parse_and_validate_with_counts(&text);
     assert!(valid.is_none());
     assert_eq!(problems.listed().len(), Problems::MAX_LISTED);
     assert_eq!(
-        (problems.error_count(), problems.unlisted_count()),
+        (problems.error_count(), problems.omitted_problem_count()),
         (5_000, 4_000)
     );
     let lines = problems.listed().iter().filter_map(|problem| problem.at);
@@ -100,12 +100,12 @@ fn error_truncates_a_long_list_of_known_names() {
         )
         .unwrap();
     }
-    let (_, problems) = examine(&text);
+    let (_, problems) = parse_and_validate_with_counts(&text);
     let unknown = problems
         .listed()
         .iter()
         .find(|problem| problem.value.as_deref() == Some("stranger"));
-    let next_step = &unknown.unwrap().next_step;
+    let next_step = &unknown.unwrap().suggested_fix;
     assert!(
         next_step.ends_with(" and others") && next_step.len() < 300,
         "{next_step}"

@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use config::bootstrap::{self, MemberKind, Security, SocketKindChoice};
-use config::valid::{ForwardingMethod, SessionProcessors, SourceNat};
+use config::bootstrap::{self, MemberAuthentication, MemberKind, PacketSocketSetting};
+use config::valid::{ForwardingMethod, SessionProcessorCount, SourceNatMode};
 use config::{Valid, parse};
 use types::{Giid, MacAddr};
 
@@ -23,7 +23,7 @@ fn example_configuration_loads_without_warnings() {
 }
 
 #[test]
-fn both_nodes_own_the_same_virtual_addresses_and_keep_their_utility_addresses() {
+fn both_nodes_share_the_virtual_addresses_and_keep_their_per_node_addresses() {
     let site = example_site();
     let router = site.router("pair").unwrap();
     for (node, utility, priority) in [("a", "192.0.2.2", 110), ("b", "192.0.2.3", 100)] {
@@ -57,23 +57,26 @@ fn omitted_settings_get_the_schema_defaults() {
     let site = example_site();
     let timeouts = &site.authority().session_types;
     assert_eq!(timeouts.tcp.idle, Duration::from_secs(1900));
-    assert_eq!(timeouts.tcp.initial, Duration::from_secs(10));
+    assert_eq!(timeouts.tcp.unestablished_idle, Duration::from_secs(10));
     assert_eq!(timeouts.udp.idle, Duration::from_mins(3));
     assert_eq!(timeouts.icmp.idle, Duration::from_secs(10));
     let router = site.router("pair").unwrap();
     assert_eq!(
-        router.nodes[0].session_processors,
-        SessionProcessors::Automatic
+        router.nodes[0].session_processor_count,
+        SessionProcessorCount::Automatic
     );
     assert_eq!(
-        router.service_routes[0].delivery,
+        router.service_routes[0].forwarding_method,
         ForwardingMethod::LearnedRoutes
     );
     assert_eq!(
         site.authority().services[0].source_nat,
-        SourceNat::NetworkInterface
+        SourceNatMode::NetworkInterface
     );
-    assert_eq!(site.authority().services[1].source_nat, SourceNat::Disabled);
+    assert_eq!(
+        site.authority().services[1].source_nat,
+        SourceNatMode::Disabled
+    );
 }
 
 #[test]
@@ -82,12 +85,15 @@ fn example_node_toml_matches_node_a_of_the_example_site() {
     assert_eq!(bootstrap.local_member().unwrap().name.as_str(), "a");
     assert_eq!(bootstrap.peer().unwrap().name.as_str(), "b");
     assert_eq!(bootstrap.members[2].kind, MemberKind::Witness);
-    assert_eq!(bootstrap.security, Security::InsecureLab);
-    assert_eq!(bootstrap.socket_kind, SocketKindChoice::Raw);
+    assert_eq!(
+        bootstrap.member_authentication,
+        MemberAuthentication::InsecureLab
+    );
+    assert_eq!(bootstrap.packet_socket_kind, PacketSocketSetting::Raw);
     assert_eq!(bootstrap.ha_links[0].device.as_deref(), Some("ha0"));
     assert_eq!(
         bootstrap.api_socket.to_str(),
         Some("/var/lib/tandem/tandem.sock")
     );
-    assert_eq!(bootstrap.check_against(&example_site()), []);
+    assert_eq!(bootstrap.mismatches_with_config(&example_site()), []);
 }

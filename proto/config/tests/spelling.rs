@@ -14,7 +14,7 @@ use types::{ClusterVersion, MAX_CONFIGURATION_BYTES};
 
 const SITE_CONF: &str = include_str!("../examples/site.conf");
 
-fn full_config_line(line: &str) -> String {
+fn expand_config_line_shorthand(line: &str) -> String {
     let interface = "router r node a device-interface d network-interface n";
     format!("config authority {}\n", line.replace('$', interface))
 }
@@ -53,7 +53,10 @@ fn alternative_spellings_parse_like_the_standard_ones() {
             "session-type t timeout 300000",
         ),
     ] {
-        let (typed, standard) = (full_config_line(typed), full_config_line(standard));
+        let (typed, standard) = (
+            expand_config_line_shorthand(typed),
+            expand_config_line_shorthand(standard),
+        );
         let expected = parse(&standard).unwrap();
         assert_eq!(parse(&typed).unwrap(), expected, "{typed}");
         assert_eq!(candidate_from_edit(&typed), expected, "{typed}");
@@ -94,14 +97,15 @@ fn numeric_leaves_accept_a_unit_suffix_and_name_it_in_errors() {
 fn inexact_durations_and_contradictory_port_ranges_are_rejected() {
     for value in ["1500.5ms", "2000 KiB", "99999999999999999d"] {
         assert!(
-            Edit::read(&full_config_line(&format!(
+            Edit::read(&expand_config_line_shorthand(&format!(
                 "session-type t timeout {value}"
             )))
             .is_err()
         );
     }
-    let range =
-        |ports: &str| full_config_line(&format!("service s transport tcp port-range {ports}"));
+    let range = |ports: &str| {
+        expand_config_line_shorthand(&format!("service s transport tcp port-range {ports}"))
+    };
     assert!(parse(&[range("80-90"), range("80-95")].concat()).is_err());
     let delete = |ports: &str| Edit::read(&format!("delete {}", range(ports))).unwrap();
     let mut candidate = candidate_from_edit(&range("80-90"));
@@ -111,7 +115,7 @@ fn inexact_durations_and_contradictory_port_ranges_are_rejected() {
 
 #[test]
 fn secret_is_redacted_regardless_of_keyword_case() {
-    let text = full_config_line("security s key 1 SECRET hunter2");
+    let text = expand_config_line_shorthand("security s key 1 SECRET hunter2");
     assert!(!mask_secrets(&text).contains("hunter2"));
     assert_eq!(unmask_secrets(&mask_secrets(&text), &text), text);
 }
@@ -127,7 +131,7 @@ fn node_toml_errors_identify_invisible_characters() {
     for (text, cause) in [("a = 1\rb = 2\r", "CR"), ("a\u{a0}= 1\n", "no-break space")] {
         let problems = config::bootstrap::read(text).unwrap_err();
         assert!(
-            problems.iter().any(|it| it.next_step.contains(cause)),
+            problems.iter().any(|it| it.suggested_fix.contains(cause)),
             "{problems:?}"
         );
     }

@@ -35,7 +35,7 @@ pub trait Actor: Send + 'static {
     /// Waits for the next message. `None` ends the actor. The future must be cancel safe.
     fn receive(&mut self) -> impl Future<Output = Option<Self::Message>> + Send;
 
-    /// When the actor next has work without a message. It is read again after each event.
+    /// The time at which the actor must run even if no message arrives, if any. It is read again after each event.
     fn deadline(&self) -> Option<Instant> {
         None
     }
@@ -68,7 +68,7 @@ pub struct ActorHealth {
 }
 
 #[derive(Debug)]
-struct ActorProgress {
+struct ActorStallTracker {
     name: &'static str,
     stall_timeout: Duration,
     events_handled: u64,
@@ -77,12 +77,12 @@ struct ActorProgress {
 
 /// Reports the health of a subsystem's actors. Clones share the same list.
 #[derive(Clone, Debug, Default)]
-pub struct Actors(Arc<Mutex<Vec<ActorProgress>>>);
+pub struct ActorHealthRegistry(Arc<Mutex<Vec<ActorStallTracker>>>);
 
-impl Actors {
+impl ActorHealthRegistry {
     /// Returns the health of each actor, in the order in which they were spawned.
     pub fn health(&self, now: Instant) -> Vec<ActorHealth> {
-        let health = |it: &ActorProgress| ActorHealth {
+        let health = |it: &ActorStallTracker| ActorHealth {
             name: it.name,
             events_handled: it.events_handled,
             stalled_for: (it.busy_since)
@@ -102,7 +102,7 @@ impl Actors {
     ) -> impl Future<Output = ()> + Send + use<A> {
         let index = {
             let mut list = self.0.lock();
-            list.push(ActorProgress {
+            list.push(ActorStallTracker {
                 name,
                 stall_timeout: A::STALL_TIMEOUT,
                 events_handled: 0,

@@ -23,7 +23,7 @@ impl Clock {
     pub fn start() -> Self {
         Self {
             uses_system_time: true,
-            ..Self::start_at(system_unix_nanos())
+            ..Self::start_at_fixed_unix_time(system_unix_nanos())
         }
     }
 
@@ -33,7 +33,7 @@ impl Clock {
         clippy::disallowed_methods,
         reason = "this is the one place that reads the clock"
     )]
-    pub fn start_at(unix_ns: u64) -> Self {
+    pub fn start_at_fixed_unix_time(unix_ns: u64) -> Self {
         Self {
             origin: tokio::time::Instant::now(),
             origin_unix_ns: unix_ns,
@@ -73,11 +73,11 @@ impl Clock {
 
     /// Waits for the next multiple of `period` that is at least half a period away, so that polling tasks share their
     /// wake-ups.
-    pub async fn tick(&self, period: Duration) {
+    pub async fn wait_for_next_tick(&self, period: Duration) {
         self.wait_until(Some(self.next_tick(period))).await;
     }
 
-    /// Returns the time at which [`Clock::tick`] would return.
+    /// Returns the time at which [`Clock::wait_for_next_tick`] would return.
     pub fn next_tick(&self, period: Duration) -> Instant {
         next_tick(self.now(), period)
     }

@@ -1,6 +1,6 @@
 //! Runs external daemons, such as FRR and dnsmasq, in private namespaces.
 //!
-//! An actor owns a [`Namespace`] and one [`Supervisor`] per daemon. It waits for [`Supervisor::exited`] beside its
+//! An actor owns a [`Namespace`] and one [`Supervisor`] per daemon. It waits for [`Supervisor::wait_for_exit`] beside its
 //! other inputs, and calls [`Supervisor::start`] at [`Supervisor::next_start_at`]. The actor is responsible for health
 //! checks and the start order.
 
@@ -18,7 +18,7 @@ use tokio::process::{Child, Command};
 use tokio::task::JoinSet;
 use types::Instant;
 
-pub use self::namespace::{Namespace, NamespaceError, mount_tmpfs, step_error};
+pub use self::namespace::{Namespace, NamespaceError, error_mapper_for_step, mount_tmpfs};
 use crate::{Clock, watch};
 
 /// The initial restart delay. It doubles each time a daemon fails soon after its start.
@@ -45,7 +45,7 @@ pub struct DaemonState {
     /// The process ID and start time; `None` while the daemon is not running.
     pub running: Option<(u32, Instant)>,
     /// When the daemon started, or last answered a health check.
-    pub last_response_at: Instant,
+    pub last_health_response_at: Instant,
     /// How often the daemon has exited unexpectedly, or failed to start.
     pub failure_count: u32,
     /// The time and description of the last failure.
@@ -107,10 +107,10 @@ impl Supervisor {
         prepare: impl FnOnce() -> io::Result<Command> + Send + 'static,
     ) {
         let spawned = namespace.run(|| spawn_with_pipe(prepare()?)).await;
-        self.track_process(spawned);
+        self.handle_spawn_result(spawned);
     }
 
-    fn track_process(&mut self, spawned: io::Result<(Child, pipe::Receiver)>) {
+    fn handle_spawn_result(&mut self, spawned: io::Result<(Child, pipe::Receiver)>) {
         let (child, output) = match spawned {
             Ok(spawned) => spawned,
             Err(error) => {
@@ -120,10 +120,12 @@ impl Supervisor {
         let (last, last_output) = watch::channel(String::new());
         let (name, policy) = (self.name.clone(), self.policy);
         let mut log_task = JoinSet::new();
-        log_task.spawn(log::log_output(name, output, policy, last, self.clock));
+        log_task.spawn(log::log_daemon_output(
+            name, output, policy, last, self.clock,
+        ));
         let now = self.clock.now();
         self.state.running = child.id().map(|id| (id, now));
-        self.state.last_response_at = now;
+        self.state.last_health_response_at = now;
         self.process = Some(DaemonProcess {
             child,
             last_output,
@@ -131,9 +133,9 @@ impl Supervisor {
         });
     }
 
-    /// Waits until the daemon's process has exited; call [`Supervisor::reap`] next. Never returns if no process is
+    /// Waits until the daemon's process has exited; call [`Supervisor::reap_if_exited`] next. Never returns if no process is
     /// running. Cancel safe.
-    pub async fn exited(&mut self) {
+    pub async fn wait_for_exit(&mut self) {
         if let Some(process) = &mut self.process
             && process.child.wait().await.is_ok()
         {
@@ -145,7 +147,7 @@ impl Supervisor {
     }
 
     /// Checks whether the process has exited, and records that as a failure.
-    pub fn reap(&mut self) -> bool {
+    pub fn reap_if_exited(&mut self) -> bool {
         let Some(process) = &mut self.process else {
             return false;
         };
@@ -161,8 +163,8 @@ impl Supervisor {
     }
 
     /// Records that the daemon has answered a health check.
-    pub fn record_response(&mut self) {
-        self.state.last_response_at = self.clock.now();
+    pub fn record_health_response(&mut self) {
+        self.state.last_health_response_at = self.clock.now();
     }
 
     /// Kills the daemon's process without recording a failure. The daemon may start again after the minimum restart

@@ -6,7 +6,7 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 /// Maximum size of a file to read. No key, certificate or member list is larger.
-const MAX_FILE_BYTES: u64 = 1 << 20;
+const MAX_READ_FILE_BYTES: u64 = 1 << 20;
 
 /// The read permission of a new file.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -53,7 +53,7 @@ pub fn replace(
     readers: ReadAccess,
 ) -> Result<(), FileError> {
     let temporary = temp_path(path);
-    write_new(&temporary, readers, |file| file.write_all(content.as_ref()))
+    recreate_and_sync(&temporary, readers, |file| file.write_all(content.as_ref()))
         .and_then(|()| rename(&temporary, path))
         // The disk may be full.
         .inspect_err(|_| drop(remove_if_exists(&temporary)))
@@ -61,7 +61,7 @@ pub fn replace(
 
 /// Removes any file at `path`, and creates, writes and syncs a new one, as the first step of [`replace`]. A partial
 /// file stays after an error.
-pub fn write_new(
+pub fn recreate_and_sync(
     path: &Path,
     readers: ReadAccess,
     write: impl FnOnce(&mut File) -> io::Result<()>,
@@ -92,7 +92,7 @@ pub fn rename(temporary: &Path, path: &Path) -> Result<(), FileError> {
 /// data that must be stored.
 pub fn check_writable(path: &Path, bytes: usize) -> Result<(), FileError> {
     let (temporary, content) = (temp_path(path), vec![b' '; bytes]);
-    let written = write_new(&temporary, ReadAccess::Owner, |file| {
+    let written = recreate_and_sync(&temporary, ReadAccess::Owner, |file| {
         file.write_all(&content)
     });
     written.and(remove_if_exists(&temporary))
@@ -108,7 +108,7 @@ fn remove_if_exists(path: &Path) -> Result<(), FileError> {
 }
 
 /// Writes `content` to a new file at `path`. Fails if the file exists.
-pub fn create(path: &Path, content: &str, readers: ReadAccess) -> Result<(), FileError> {
+pub fn create_new(path: &Path, content: &str, readers: ReadAccess) -> Result<(), FileError> {
     if path.exists() {
         let exists = io::ErrorKind::AlreadyExists.into();
         return Err(file_error("create", path)(exists));
@@ -136,7 +136,7 @@ pub fn read_bytes(path: &Path) -> io::Result<Vec<u8>> {
             "it is a pipe or a device, not a regular file",
         ));
     }
-    if found.len() > MAX_FILE_BYTES {
+    if found.len() > MAX_READ_FILE_BYTES {
         return Err(io::ErrorKind::FileTooLarge.into());
     }
     std::fs::read(path)
@@ -178,7 +178,7 @@ mod tests {
         let large = directory.path().join("large");
         File::create(&large)
             .unwrap()
-            .set_len(MAX_FILE_BYTES + 1)
+            .set_len(MAX_READ_FILE_BYTES + 1)
             .unwrap();
         assert_eq!(why(&large).kind(), io::ErrorKind::FileTooLarge);
         std::fs::write(&large, [0xff]).unwrap();
@@ -219,8 +219,8 @@ mod tests {
     fn create_refuses_to_overwrite_an_existing_file() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("node.toml");
-        create(&path, "one", ReadAccess::Everybody).unwrap();
-        let refused = create(&path, "two", ReadAccess::Everybody).unwrap_err();
+        create_new(&path, "one", ReadAccess::Everybody).unwrap();
+        let refused = create_new(&path, "two", ReadAccess::Everybody).unwrap_err();
         assert_eq!(refused.source.kind(), io::ErrorKind::AlreadyExists);
         assert!(refused.to_string().contains("node.toml"));
         assert_eq!(read(&path).unwrap(), "one");

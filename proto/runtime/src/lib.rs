@@ -11,7 +11,7 @@ pub mod subsystem;
 pub mod trace;
 pub mod watch;
 
-pub use actor::{Actor, Actors};
+pub use actor::{Actor, ActorHealthRegistry};
 pub use clock::Clock;
 pub use mailbox::{Mailbox, MailboxSender};
 pub use subsystem::{Shutdown, Subsystem, TaskExit};

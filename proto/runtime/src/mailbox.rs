@@ -1,6 +1,6 @@
 //! A bounded actor queue that counts dropped messages.
 //!
-//! Each sender chooses an overflow policy: [`MailboxSender::offer`] drops and counts the newest message,
+//! Each sender chooses an overflow policy: [`MailboxSender::try_send`] drops and counts the newest message,
 //! [`MailboxSender::send`] waits.
 
 use std::sync::Arc;
@@ -47,7 +47,7 @@ pub fn mailbox<T>(bound: usize) -> (MailboxSender<T>, Mailbox<T>) {
 impl<T> MailboxSender<T> {
     /// Enqueues `message` without blocking, for packet workers and timers. If the queue is full, counts a drop and
     /// returns the message.
-    pub fn offer(&self, message: T) -> Result<(), T> {
+    pub fn try_send(&self, message: T) -> Result<(), T> {
         self.queue.try_send(message).map_err(|refused| {
             self.dropped.fetch_add(1, Ordering::Relaxed);
             refused.into_inner()
@@ -71,8 +71,8 @@ impl<T> MailboxSender<T> {
         self.queue.is_closed()
     }
 
-    /// The number of messages that [`MailboxSender::offer`] has dropped because the queue was full or closed.
-    pub fn dropped_count(&self) -> u64 {
+    /// The number of messages that [`MailboxSender::try_send`] has dropped because the queue was full or closed.
+    pub fn dropped_message_count(&self) -> u64 {
         self.dropped.load(Ordering::Relaxed)
     }
 }
@@ -101,9 +101,9 @@ mod tests {
     #[tokio::test]
     async fn full_mailbox_rejects_and_counts_the_newest_message() {
         let (sender, mut mailbox) = mailbox(1);
-        assert_eq!(sender.offer(1), Ok(()));
-        assert_eq!(sender.offer(2), Err(2));
-        assert_eq!(sender.dropped_count(), 1);
+        assert_eq!(sender.try_send(1), Ok(()));
+        assert_eq!(sender.try_send(2), Err(2));
+        assert_eq!(sender.dropped_message_count(), 1);
         assert_eq!(mailbox.next().await, Some(1));
     }
 }

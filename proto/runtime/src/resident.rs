@@ -22,13 +22,13 @@ const RARELY_READ_ELF_SECTIONS: [&str; 4] = [
     ".eh_frame",
 ];
 /// An upper bound on the page size, in bytes: a multiple of every page size that Linux uses.
-const MAX_PAGE_BYTES: u64 = 64 << 10;
+const MAX_PAGE_SIZE_BYTES: u64 = 64 << 10;
 
-/// Makes glibc give every large allocation its own mapping, which costs only the pages in use and is returned when
-/// freed.
+/// Makes glibc allocate every large block with its own `mmap`. Such a block uses memory only for the pages in use, and
+/// returns it to the system when freed.
 ///
 /// By default glibc raises its mmap threshold whenever a large block is freed. Later blocks then come from its arenas,
-/// which cannot shrink while memory is locked, so each arena would keep a copy of every large buffer.
+/// which cannot shrink while memory is locked, so each arena would keep the memory of every large buffer.
 pub fn configure_allocator() {
     #[cfg(target_env = "gnu")]
     // SAFETY: both settings only affect where later allocations are placed.
@@ -92,8 +92,8 @@ fn rarely_read_page_ranges() -> Option<Vec<Range<usize>>> {
     let read_only = sections.filter(|it| it.kind() != SectionKind::Data);
     let pages = read_only.filter_map(|section| {
         let start = base + section.address();
-        let end = (start + section.size()) / MAX_PAGE_BYTES * MAX_PAGE_BYTES;
-        let start = start.next_multiple_of(MAX_PAGE_BYTES);
+        let end = (start + section.size()) / MAX_PAGE_SIZE_BYTES * MAX_PAGE_SIZE_BYTES;
+        let start = start.next_multiple_of(MAX_PAGE_SIZE_BYTES);
         Some(usize::try_from(start).ok()?..usize::try_from(end).ok()?)
     });
     Some(pages.filter(|it| !it.is_empty()).collect())

@@ -48,7 +48,6 @@ pub fn set_min_time_slice() -> io::Result<()> {
     Ok(())
 }
 
-/// The nice value of the calling thread.
 fn thread_nice_value() -> io::Result<i32> {
     Errno::clear();
     // SAFETY: 0 is this thread, and nothing is written.

@@ -1,6 +1,6 @@
 //! Supervises and stops tasks and threads.
 //!
-//! A [`Subsystem`] owns what it spawns. [`Subsystem::next_exit`] returns at the first unexpected exit, and
+//! A [`Subsystem`] owns what it spawns. [`Subsystem::next_task_exit`] returns at the first unexpected exit, and
 //! its caller restarts the subsystem or ends the process. The other tasks see [`Shutdown`] and drain.
 
 use std::future::Future;
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use tokio::task::JoinSet;
 
-use crate::{Actor, Actors, Clock, watch};
+use crate::{Actor, ActorHealthRegistry, Clock, watch};
 
 /// The shutdown signal that a subsystem gives to its tasks and threads.
 #[derive(Clone, Debug)]
@@ -41,7 +41,7 @@ pub struct TaskExit {
 /// A set of named tasks and threads that share one shutdown signal.
 #[derive(Debug, Default)]
 pub struct Subsystem {
-    actors: Actors,
+    actors: ActorHealthRegistry,
     shutdown_sender: watch::Sender<bool>,
     tasks: JoinSet<TaskExit>,
     /// The names of the tasks and threads that have not been joined yet.
@@ -55,7 +55,7 @@ impl Subsystem {
     }
 
     /// Returns the handle that reports the health of this subsystem's actors.
-    pub fn actors(&self) -> Actors {
+    pub fn actors(&self) -> ActorHealthRegistry {
         self.actors.clone()
     }
 
@@ -97,7 +97,7 @@ impl Subsystem {
     }
 
     /// Waits for the next task or thread to end; `None` if none is left. Cancel safe.
-    pub async fn next_exit(&mut self) -> Option<TaskExit> {
+    pub async fn next_task_exit(&mut self) -> Option<TaskExit> {
         let joined = self.tasks.join_next().await?;
         let end = joined.unwrap_or_else(|error| TaskExit {
             name: "task",
@@ -113,7 +113,7 @@ impl Subsystem {
     /// the names of those that did not end in time.
     pub async fn stop(mut self, timeout: Duration) -> Vec<&'static str> {
         self.shutdown_sender.send(true);
-        let drained = async { while self.next_exit().await.is_some() {} };
+        let drained = async { while self.next_task_exit().await.is_some() {} };
         if tokio::time::timeout(timeout, drained).await.is_err() {
             self.tasks.abort_all();
         }
@@ -150,7 +150,7 @@ mod tests {
         subsystem.spawn("stays", async move { shutdown.requested().await });
         subsystem.spawn("breaks", async { panic!("on purpose") });
 
-        let end = subsystem.next_exit().await.unwrap();
+        let end = subsystem.next_task_exit().await.unwrap();
 
         assert_eq!(
             (end.name, end.outcome),

@@ -4,7 +4,7 @@ use std::any::Any;
 use std::sync::OnceLock;
 
 /// The `tracing` target of exported spans. They do not appear in the log.
-pub const SPAN_TARGET: &str = "otel";
+pub const EXPORTED_SPAN_TARGET: &str = "otel";
 
 static PROPAGATOR: OnceLock<Propagator> = OnceLock::new();
 
@@ -12,18 +12,18 @@ static PROPAGATOR: OnceLock<Propagator> = OnceLock::new();
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct TraceContext {
     /// The `traceparent` of the identified span, which becomes the parent of the receiver's spans.
-    pub parent: String,
+    pub traceparent: String,
     /// The `traceparent` of the enclosing `config.commit` span, or empty.
-    pub commit_traceparent: String,
+    pub config_commit_traceparent: String,
 }
 
 /// The functions that read and set the tracer's context on the current thread.
 #[derive(Clone, Copy, Debug)]
 pub struct Propagator {
     /// Returns the context of the entered span.
-    pub current: fn() -> Option<TraceContext>,
+    pub current_context: fn() -> Option<TraceContext>,
     /// Makes a context current until the returned guard is dropped.
-    pub attach: fn(&TraceContext) -> Box<dyn Any>,
+    pub attach_context: fn(&TraceContext) -> Box<dyn Any>,
 }
 
 impl Propagator {
@@ -36,20 +36,20 @@ impl Propagator {
 impl TraceContext {
     /// The context of the entered span, if there is one.
     pub fn current() -> Option<Self> {
-        (PROPAGATOR.get()?.current)()
+        (PROPAGATOR.get()?.current_context)()
     }
 
     /// The context in a client's `traceparent` header.
     pub fn from_header(traceparent: Option<&str>) -> Self {
         Self {
-            parent: traceparent.unwrap_or_default().to_owned(),
-            commit_traceparent: String::new(),
+            traceparent: traceparent.unwrap_or_default().to_owned(),
+            config_commit_traceparent: String::new(),
         }
     }
 
     /// Runs `create`, whose span becomes a child of this context, or a root if the context is invalid.
     pub fn create_child_span<T>(&self, create: impl FnOnce() -> T) -> T {
-        let _guard = PROPAGATOR.get().map(|it| (it.attach)(self));
+        let _guard = PROPAGATOR.get().map(|it| (it.attach_context)(self));
         create()
     }
 }

@@ -82,7 +82,7 @@ impl<T> Sender<T> {
 
     /// Publishes a value that is already in an `Arc`, and wakes the receivers.
     pub fn send_arc(&self, value: Arc<T>) {
-        self.update(|_| (Some(value), true));
+        self.update_under_write_lock(|_| (Some(value), true));
     }
 
     /// Publishes `value`, wakes the receivers and returns the previous value.
@@ -98,7 +98,7 @@ impl<T> Sender<T> {
     where
         T: PartialEq,
     {
-        self.update(|current| {
+        self.update_under_write_lock(|current| {
             let has_changed = *current != value;
             (has_changed.then(|| Arc::new(value)), has_changed)
         })
@@ -121,7 +121,7 @@ impl<T> Sender<T> {
     where
         T: Clone,
     {
-        self.update(|current| {
+        self.update_under_write_lock(|current| {
             let mut copy = current.clone();
             let wake = modify(&mut copy);
             (Some(Arc::new(copy)), wake)
@@ -135,7 +135,7 @@ impl<T> Sender<T> {
 
     /// Updates the value under the write lock. `next` returns the value to store, if any, and whether to wake the
     /// receivers.
-    fn update(&self, next: impl FnOnce(&T) -> (Option<Arc<T>>, bool)) -> bool {
+    fn update_under_write_lock(&self, next: impl FnOnce(&T) -> (Option<Arc<T>>, bool)) -> bool {
         let writing = self.shared.write_lock.lock();
         let current = self.get();
         let (next, wake) = next(&current);
@@ -165,7 +165,7 @@ impl<T> Receiver<T> {
     }
 
     /// Returns the current value and marks it as seen.
-    pub fn get_and_update(&mut self) -> Arc<T> {
+    pub fn get_and_mark_seen(&mut self) -> Arc<T> {
         // In this order, a concurrent send causes an extra wake-up instead of a lost one.
         self.wake.mark_unchanged();
         self.get()
@@ -182,7 +182,7 @@ impl<T> Receiver<T> {
         mut condition: impl FnMut(&T) -> bool,
     ) -> Result<Arc<T>, Closed> {
         loop {
-            let value = self.get_and_update();
+            let value = self.get_and_mark_seen();
             if condition(&value) {
                 return Ok(value);
             }
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn equal_value_or_unreported_modification_wakes_no_receiver() {
+    fn conditional_send_without_a_change_wakes_no_receiver() {
         let (sender, mut receiver) = channel(1);
         assert!(!sender.send_if_changed(1));
         assert!(!sender.send_if_modified(|value| {
@@ -279,7 +279,7 @@ mod tests {
         assert_eq!((*receiver.get(), receiver.has_changed()), (9, Ok(false)));
         assert!(sender.send_if_changed(2));
         assert_eq!(receiver.has_changed(), Ok(true));
-        assert_eq!(*receiver.get_and_update(), 2);
+        assert_eq!(*receiver.get_and_mark_seen(), 2);
         assert_eq!(receiver.has_changed(), Ok(false));
     }
 

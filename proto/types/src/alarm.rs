@@ -96,9 +96,9 @@ pub struct Thresholds {
     /// The value at or above which the alarm is raised.
     pub trigger_percent: u8,
     /// How long the value must stay at or above `trigger_percent` to raise the alarm.
-    pub trigger_window: Duration,
+    pub trigger_after: Duration,
     /// The value at or below which the alarm is cleared.
     pub clear_percent: u8,
     /// How long the value must stay at or below `clear_percent` to clear the alarm.
-    pub clear_window: Duration,
+    pub clear_after: Duration,
 }

@@ -21,9 +21,9 @@ impl ClusterVersion {
     /// Adds firewall rules, assertions, and address and port sets.
     pub const V17: Self = Self(17);
     /// The oldest version that this build supports.
-    pub const OLDEST: Self = Self::V13;
+    pub const OLDEST_SUPPORTED: Self = Self::V13;
     /// The newest version that this build supports.
-    pub const NEWEST: Self = Self::V17;
+    pub const NEWEST_SUPPORTED: Self = Self::V17;
 }
 
 /// Version 13, which applies until a cluster commits a version.

@@ -13,12 +13,13 @@ use serde::{Deserialize, Serialize};
 use crate::id::{Epoch, SessionId};
 use crate::session::SessionRecord;
 
-/// The number of digest shards, the same in every session table. With a million sessions, a shard has about a thousand.
-pub const DIGEST_SHARDS: usize = 1024;
+/// The number of shards into which a session table is divided for computing its digest; the same in every table.
+/// With a million sessions, each shard has about a thousand sessions.
+pub const DIGEST_SHARD_COUNT: usize = 1024;
 
 impl SessionId {
     /// The index of the session's digest shard. IDs may be counters, so their bits are mixed first.
-    pub fn shard(self) -> usize {
+    pub fn digest_shard_index(self) -> usize {
         let folded = (self.0 ^ (self.0 >> 64)) & u128::from(u64::MAX);
         let mixed = u64::try_from(folded)
             .unwrap_or_default()
@@ -27,7 +28,7 @@ impl SessionId {
     }
 
     /// A 64-bit hash of one version of a session; see [`SessionRecord::fingerprint`].
-    pub fn fingerprint(self, (epoch, version): (Epoch, u32)) -> u64 {
+    pub fn version_fingerprint(self, (epoch, version): (Epoch, u32)) -> u64 {
         if epoch == Epoch::NONE {
             return 0;
         }
@@ -90,14 +91,13 @@ impl ShardDigest {
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct SessionTableDigest {
     shards: Vec<ShardDigest>,
-    /// The sum of all shard digests.
     total: ShardDigest,
 }
 
 impl Default for SessionTableDigest {
     fn default() -> Self {
         Self {
-            shards: vec![ShardDigest::default(); DIGEST_SHARDS],
+            shards: vec![ShardDigest::default(); DIGEST_SHARD_COUNT],
             total: ShardDigest::default(),
         }
     }
@@ -106,8 +106,8 @@ impl Default for SessionTableDigest {
 impl SessionTableDigest {
     /// Creates a table digest from `shards`, in index order; missing shards are empty.
     pub fn from_shards(shards: impl IntoIterator<Item = ShardDigest>) -> Self {
-        let mut shards: Vec<_> = shards.into_iter().take(DIGEST_SHARDS).collect();
-        shards.resize(DIGEST_SHARDS, ShardDigest::default());
+        let mut shards: Vec<_> = shards.into_iter().take(DIGEST_SHARD_COUNT).collect();
+        shards.resize(DIGEST_SHARD_COUNT, ShardDigest::default());
         let mut total = ShardDigest::default();
         for shard in &shards {
             total.merge(*shard);
@@ -117,7 +117,7 @@ impl SessionTableDigest {
 
     /// Adds a session to the digest.
     pub fn add(&mut self, id: SessionId, fingerprint: u64) {
-        if let Some(shard) = self.shards.get_mut(id.shard()) {
+        if let Some(shard) = self.shards.get_mut(id.digest_shard_index()) {
             shard.add(fingerprint);
             self.total.add(fingerprint);
         }
@@ -125,7 +125,7 @@ impl SessionTableDigest {
 
     /// Removes a session from the digest.
     pub fn remove(&mut self, id: SessionId, fingerprint: u64) {
-        if let Some(shard) = self.shards.get_mut(id.shard()) {
+        if let Some(shard) = self.shards.get_mut(id.digest_shard_index()) {
             shard.remove(fingerprint);
             self.total.remove(fingerprint);
         }
@@ -170,14 +170,13 @@ impl<R: Borrow<SessionRecord>> FromIterator<R> for SessionTableDigest {
 /// A set of digest shard indices.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct ShardSet {
-    /// A bitmap with one bit per shard.
     bitmap: Vec<u64>,
 }
 
 impl ShardSet {
     /// Whether the set contains the shard of session `id`.
     pub fn contains_session(&self, id: SessionId) -> bool {
-        let shard = id.shard();
+        let shard = id.digest_shard_index();
         let word = self.bitmap.get(shard / 64).copied().unwrap_or_default();
         word >> (shard % 64) & 1 == 1
     }
@@ -185,7 +184,7 @@ impl ShardSet {
 
 impl FromIterator<usize> for ShardSet {
     fn from_iter<T: IntoIterator<Item = usize>>(shards: T) -> Self {
-        let mut bitmap = vec![0_u64; DIGEST_SHARDS / 64];
+        let mut bitmap = vec![0_u64; DIGEST_SHARD_COUNT / 64];
         for shard in shards {
             if let Some(word) = bitmap.get_mut(shard / 64) {
                 *word |= 1 << (shard % 64);
@@ -201,9 +200,9 @@ mod tests {
 
     #[test]
     fn sequential_session_ids_spread_over_all_shards() {
-        let mut seen = vec![0_u32; DIGEST_SHARDS];
-        for id in 0..64 * DIGEST_SHARDS as u128 {
-            seen[SessionId(id).shard()] += 1;
+        let mut seen = vec![0_u32; DIGEST_SHARD_COUNT];
+        for id in 0..64 * DIGEST_SHARD_COUNT as u128 {
+            seen[SessionId(id).digest_shard_index()] += 1;
         }
         assert!(seen.iter().all(|count| (16..=256).contains(count)));
     }
@@ -219,7 +218,7 @@ mod tests {
         assert_eq!(one, other);
         other.add(SessionId(3), 33);
         let differing: Vec<_> = one.differing_shards(&other).collect();
-        assert_eq!(differing, [SessionId(3).shard()]);
+        assert_eq!(differing, [SessionId(3).digest_shard_index()]);
     }
 
     #[test]
@@ -231,11 +230,11 @@ mod tests {
 
     #[test]
     fn shard_set_contains_only_the_given_shards() {
-        let set: ShardSet = [SessionId(5).shard()].into_iter().collect();
+        let set: ShardSet = [SessionId(5).digest_shard_index()].into_iter().collect();
         assert!(set.contains_session(SessionId(5)));
         let other = (0..10_000)
             .map(SessionId)
-            .find(|id| id.shard() != SessionId(5).shard());
+            .find(|id| id.digest_shard_index() != SessionId(5).digest_shard_index());
         assert!(!set.contains_session(other.unwrap()));
     }
 }

@@ -128,7 +128,7 @@ impl Default for DropCounters {
 
 impl DropCounters {
     /// Counts one packet dropped for `reason`.
-    pub fn count(&self, reason: DropReason) {
+    pub fn increment(&self, reason: DropReason) {
         self.add(reason, 1);
     }
 
@@ -163,7 +163,7 @@ mod tests {
     fn every_drop_reason_has_its_own_counter_and_name() {
         let counters = DropCounters::default();
         for reason in DropReason::ALL {
-            counters.count(*reason);
+            counters.increment(*reason);
         }
         assert!(counters.iter().all(|(_, count)| count == 1));
         let mut names: Vec<_> = DropReason::ALL

@@ -16,7 +16,7 @@ const BUCKET_BOUNDS_US: [u64; 23] = [
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct DurationHistogram {
     /// The number of samples in each bucket.
-    pub counts: [u64; Self::BUCKETS],
+    pub counts: [u64; Self::BUCKET_COUNT],
     /// The sum of all samples.
     pub sum: Duration,
 }
@@ -24,15 +24,15 @@ pub struct DurationHistogram {
 impl DurationHistogram {
     /// A histogram without samples.
     pub const EMPTY: Self = Self {
-        counts: [0; Self::BUCKETS],
+        counts: [0; Self::BUCKET_COUNT],
         sum: Duration::ZERO,
     };
 
-    /// The number of buckets: one more than there are [bounds](Self::bounds).
-    pub const BUCKETS: usize = BUCKET_BOUNDS_US.len() + 1;
+    /// The number of buckets: one more than there are [bounds](Self::bucket_bounds).
+    pub const BUCKET_COUNT: usize = BUCKET_BOUNDS_US.len() + 1;
 
     /// The inclusive upper bounds of all buckets but the last, in ascending order.
-    pub fn bounds() -> impl Iterator<Item = Duration> {
+    pub fn bucket_bounds() -> impl Iterator<Item = Duration> {
         BUCKET_BOUNDS_US.into_iter().map(Duration::from_micros)
     }
 
@@ -71,7 +71,7 @@ mod tests {
 
     #[test]
     fn bucket_bounds_are_inclusive_and_the_last_bucket_is_unbounded() {
-        for (class, bound) in DurationHistogram::bounds().enumerate() {
+        for (class, bound) in DurationHistogram::bucket_bounds().enumerate() {
             let both = [bound, bound + Duration::from_nanos(1)];
             assert_eq!(
                 both.map(DurationHistogram::bucket_index),

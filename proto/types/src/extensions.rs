@@ -6,9 +6,9 @@
 //! Tags start at 1 and ascend. Each record type defines its own tags, and a reader skips unknown ones.
 
 /// The number of value bits in each byte of a LEB128 length; the eighth bit is the continuation flag.
-const LEB128_BITS: usize = 7;
-const CONTINUATION_BIT: u8 = 1 << LEB128_BITS;
-const MAX_LENGTH_BYTES: usize = 4;
+const LEB128_VALUE_BITS_PER_BYTE: usize = 7;
+const CONTINUATION_BIT: u8 = 1 << LEB128_VALUE_BITS_PER_BYTE;
+const MAX_LENGTH_PREFIX_BYTES: usize = 4;
 
 /// Appends one extension field to `out`. The caller must write tags in ascending order and keep values below 256 MiB.
 pub fn write_field(out: &mut Vec<u8>, tag: u8, value: &[u8]) {
@@ -16,7 +16,7 @@ pub fn write_field(out: &mut Vec<u8>, tag: u8, value: &[u8]) {
     let mut length = value.len();
     loop {
         let [low, ..] = length.to_le_bytes();
-        length >>= LEB128_BITS;
+        length >>= LEB128_VALUE_BITS_PER_BYTE;
         if length == 0 {
             out.push(low);
             break;
@@ -51,9 +51,9 @@ impl<'a> Extensions<'a> {
 fn take_field<'a>(rest: &mut &'a [u8]) -> Option<(u8, &'a [u8])> {
     let tag = *rest.split_off_first()?;
     let mut length = 0;
-    for position in 0..MAX_LENGTH_BYTES {
+    for position in 0..MAX_LENGTH_PREFIX_BYTES {
         let byte = *rest.split_off_first()?;
-        length |= usize::from(byte & !CONTINUATION_BIT) << (position * LEB128_BITS);
+        length |= usize::from(byte & !CONTINUATION_BIT) << (position * LEB128_VALUE_BITS_PER_BYTE);
         if byte & CONTINUATION_BIT == 0 {
             return Some((tag, rest.split_off(..length)?));
         }
@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn zero_repeated_and_descending_tags_are_refused() {
+    fn extension_tags_that_are_zero_repeated_or_descending_are_refused() {
         for bytes in [&[0, 0][..], &[1, 0, 1, 0], &[2, 0, 1, 0]] {
             assert!(Extensions::parse(bytes).is_none(), "{bytes:?}");
         }

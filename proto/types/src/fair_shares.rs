@@ -13,7 +13,7 @@ use crate::{Giid, Host, HostLimiter, Instant, MacAddr, Rate};
 
 /// The origin of a packet.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
-pub struct Sender {
+pub struct PacketSender {
     /// The ingress interface.
     pub interface: Giid,
     /// The source MAC address.
@@ -22,89 +22,92 @@ pub struct Sender {
     pub ip: IpAddr,
 }
 
-/// A set of senders with a common limit.
+/// The senders that share one limit: one IP address, all senders with one MAC address, or all on one interface.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
-enum Level {
-    Address(Sender),
+enum LimitScope {
+    Address(PacketSender),
     Mac(Giid, MacAddr),
     Interface(Giid),
 }
 
-impl Sender {
-    const fn levels(self) -> [Level; 3] {
+impl PacketSender {
+    const fn limit_scopes(self) -> [LimitScope; 3] {
         [
-            Level::Address(self),
-            Level::Mac(self.interface, self.mac),
-            Level::Interface(self.interface),
+            LimitScope::Address(self),
+            LimitScope::Mac(self.interface, self.mac),
+            LimitScope::Interface(self.interface),
         ]
     }
 
-    /// The name under which the sender is reported when it exceeds the limit of `level`.
-    const fn host_at(self, level: Level) -> Host {
+    /// The IP or MAC address by which the sender is reported when it exceeds the limit of `level`.
+    const fn host_to_report_as_limited(self, level: LimitScope) -> Host {
         match level {
-            Level::Address(_) if !self.ip.is_unspecified() => Host::Ip(self.ip),
-            Level::Address(_) | Level::Mac(..) | Level::Interface(_) => Host::Mac(self.mac),
+            LimitScope::Address(_) if !self.ip.is_unspecified() => Host::Ip(self.ip),
+            LimitScope::Address(_) | LimitScope::Mac(..) | LimitScope::Interface(_) => {
+                Host::Mac(self.mac)
+            }
         }
     }
 }
 
-/// Accounts for the places that senders hold in a bounded queue or table.
+/// Divides the slots of a bounded queue or table fairly among senders, by counting the slots that each one holds.
 ///
 /// Each limit is proportional to the free space, so it shrinks as more senders compete, and space remains for a new
-/// one. Alone, an IP address gets a third of the capacity, a MAC address half, and an interface three quarters.
+/// sender. Without competition, an IP address gets a third of the capacity, a MAC address half, and an interface three
+/// quarters.
 #[derive(Debug)]
-pub struct FairShares {
+pub struct SenderSlotQuotas {
     capacity: usize,
-    used: usize,
-    held: HashMap<Level, usize>,
+    used_slots: usize,
+    held: HashMap<LimitScope, usize>,
 }
 
-impl FairShares {
-    /// Creates the accounts of an empty queue with `capacity` places.
+impl SenderSlotQuotas {
+    /// Creates the slot counters for an empty queue with `capacity` slots.
     pub fn new(capacity: usize) -> Self {
         Self {
             capacity,
-            used: 0,
+            used_slots: 0,
             held: HashMap::default(),
         }
     }
 
-    /// Changes the number of places. Those that are held stay so.
+    /// Changes the total number of slots. Senders keep the slots that they already hold.
     pub const fn set_capacity(&mut self, capacity: usize) {
         self.capacity = capacity;
     }
 
-    /// The number of places that are held.
-    pub const fn used(&self) -> usize {
-        self.used
+    /// The number of slots that all senders together hold.
+    pub const fn used_slots(&self) -> usize {
+        self.used_slots
     }
 
-    /// Checks whether `sender` may take another place. The error names the host that holds too many.
-    pub fn check(&self, sender: Sender) -> Result<(), Host> {
-        let free = self.capacity.saturating_sub(self.used);
+    /// Checks whether `sender` may take another slot. The error names the host that holds too many.
+    pub fn check_quota(&self, sender: PacketSender) -> Result<(), Host> {
+        let free = self.capacity.saturating_sub(self.used_slots);
         let limits = [free.div_ceil(2), free, free * 3];
-        for (level, limit) in sender.levels().into_iter().zip(limits) {
+        for (level, limit) in sender.limit_scopes().into_iter().zip(limits) {
             if self.held.get(&level).copied().unwrap_or(0) >= limit {
-                return Err(sender.host_at(level));
+                return Err(sender.host_to_report_as_limited(level));
             }
         }
         Ok(())
     }
 
-    /// Takes a place for `sender`, if [`Self::check`] allows it.
-    pub fn acquire(&mut self, sender: Sender) -> Result<(), Host> {
-        self.check(sender)?;
-        self.used += 1;
-        for level in sender.levels() {
+    /// Takes a slot for `sender`, if [`Self::check_quota`] allows it.
+    pub fn acquire(&mut self, sender: PacketSender) -> Result<(), Host> {
+        self.check_quota(sender)?;
+        self.used_slots += 1;
+        for level in sender.limit_scopes() {
             *self.held.entry(level).or_default() += 1;
         }
         Ok(())
     }
 
-    /// Returns a place that `sender` has acquired.
-    pub fn release(&mut self, sender: Sender) {
-        self.used = self.used.saturating_sub(1);
-        for level in sender.levels() {
+    /// Frees one slot that `sender` has acquired.
+    pub fn release(&mut self, sender: PacketSender) {
+        self.used_slots = self.used_slots.saturating_sub(1);
+        for level in sender.limit_scopes() {
             if let Entry::Occupied(mut held) = self.held.entry(level) {
                 *held.get_mut() -= 1;
                 if *held.get() == 0 {
@@ -115,17 +118,18 @@ impl FairShares {
     }
 }
 
-/// Limits the packet rate of senders. A MAC address gets 1.5 times the limit of an IP address, and an interface twice
-/// that limit. A packet that exceeds one level takes no token from the next.
+/// Limits the packet rate per IP address, per MAC address and per interface, in that order. A MAC address gets 1.5
+/// times the limit of an IP address, and an interface twice the limit of an IP address. A packet that exceeds one
+/// limit does not count against the later ones.
 #[derive(Clone, Debug, Default)]
-pub struct SenderLimiter(HashMap<Giid, [HostLimiter<Level>; 3]>);
+pub struct SenderLimiter(HashMap<Giid, [HostLimiter<LimitScope>; 3]>);
 
 impl SenderLimiter {
     /// Counts one packet against the limit of an IP address, given as packets per second and burst size. The error
     /// names the host that exceeds it.
     pub fn take(
         &mut self,
-        sender: Sender,
+        sender: PacketSender,
         (per_second, burst): (u32, u32),
         now: Instant,
     ) -> Result<(), Host> {
@@ -136,12 +140,12 @@ impl SenderLimiter {
         });
         // Checked first, so that a host that cycles through addresses cannot fill the table of their buckets.
         let [_, by_mac, _] = &*limiters;
-        if by_mac.is_exhausted(Level::Mac(sender.interface, sender.mac), mac_rate, now) {
+        if by_mac.is_exhausted(LimitScope::Mac(sender.interface, sender.mac), mac_rate, now) {
             return Err(Host::Mac(sender.mac));
         }
-        for ((limiter, level), rate) in limiters.iter_mut().zip(sender.levels()).zip(rates) {
+        for ((limiter, level), rate) in limiters.iter_mut().zip(sender.limit_scopes()).zip(rates) {
             if !limiter.take(level, rate, now) {
-                return Err(sender.host_at(level));
+                return Err(sender.host_to_report_as_limited(level));
             }
         }
         Ok(())
@@ -154,8 +158,8 @@ mod tests {
 
     use super::*;
 
-    fn sender(interface: u16, mac: u8, ip: u8) -> Sender {
-        Sender {
+    fn sender(interface: u16, mac: u8, ip: u8) -> PacketSender {
+        PacketSender {
             interface: Giid(interface),
             mac: MacAddr([2, 0, 0, 0, 0, mac]),
             ip: [192, 0, 2, ip].into(),
@@ -164,7 +168,9 @@ mod tests {
 
     /// Floods from one address, then from many addresses, then from many MAC addresses. Returns how many requests of
     /// each flood `admit` accepted, and checks that the next wider set of senders is still served.
-    fn flood(mut admit: impl FnMut(Sender) -> Result<(), Host>) -> [usize; 3] {
+    fn admitted_counts_under_floods(
+        mut admit: impl FnMut(PacketSender) -> Result<(), Host>,
+    ) -> [usize; 3] {
         let greedy = sender(1, 1, 1);
         let one = (0..200).filter(|_| admit(greedy).is_ok()).count();
         assert_eq!(admit(greedy), Err(Host::Ip(greedy.ip)));
@@ -178,15 +184,19 @@ mod tests {
     }
 
     #[test]
-    fn each_level_of_a_queue_leaves_places_for_the_next() {
-        let mut shares = FairShares::new(120);
-        assert_eq!(flood(|it| shares.acquire(it)), [40, 20, 30]);
+    fn flooding_ip_mac_or_interface_leaves_queue_slots_for_other_senders() {
+        let mut shares = SenderSlotQuotas::new(120);
+        assert_eq!(
+            admitted_counts_under_floods(|it| shares.acquire(it)),
+            [40, 20, 30]
+        );
     }
 
     #[test]
-    fn each_level_of_a_rate_leaves_tokens_for_the_next() {
+    fn flooding_ip_mac_or_interface_leaves_rate_tokens_for_other_senders() {
         let mut limiter = SenderLimiter::default();
-        let admitted = flood(|it| limiter.take(it, (10, 40), Instant::START));
+        let admitted =
+            admitted_counts_under_floods(|it| limiter.take(it, (10, 40), Instant::START));
         assert_eq!(admitted, [40, 20, 20]);
     }
 
@@ -196,24 +206,24 @@ mod tests {
             (SenderLimiter::default(), sender(1, 1, 1), Instant::START);
         for number in 0..10_000_u16 {
             let ip = [0x2001, 0xdb8, 0, 0, 0, 0, 0, number].into();
-            let _limited = limiter.take(Sender { ip, ..greedy }, (10, 40), now);
+            let _limited = limiter.take(PacketSender { ip, ..greedy }, (10, 40), now);
         }
         assert_eq!(limiter.take(sender(1, 2, 2), (10, 40), now), Ok(()));
     }
 
     proptest! {
         #[test]
-        fn places_never_exceed_the_capacity_and_are_all_returned(
+        fn acquired_slots_never_exceed_the_capacity_and_are_all_released(
             senders in prop::collection::vec((0_u16..8, 0_u8..3, 0_u8..3), 0..200),
         ) {
-            let mut shares = FairShares::new(16);
+            let mut shares = SenderSlotQuotas::new(16);
             let mut held: Vec<_> = senders.iter().map(|it| sender(it.0, it.1, it.2)).collect();
             held.retain(|it| shares.acquire(*it).is_ok());
-            prop_assert!(held.len() <= 16 && held.len() == shares.used());
+            prop_assert!(held.len() <= 16 && held.len() == shares.used_slots());
             for sender in held {
                 shares.release(sender);
             }
-            prop_assert!(shares.used() == 0 && shares.held.is_empty());
+            prop_assert!(shares.used_slots() == 0 && shares.held.is_empty());
         }
     }
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use crate::role::{EpochGate, ForwardingState};
 
 /// The maximum number of redundancy groups of a router.
-pub const MAX_GROUPS: usize = 4;
+pub const MAX_REDUNDANCY_GROUPS: usize = 4;
 
 /// Identifies a redundancy group by its position in the configuration that the node started with.
 #[derive(Clone, Copy, Debug, Default, Eq, Hash, Ord, PartialEq, PartialOrd)]
@@ -28,10 +28,11 @@ pub enum GroupId {
 
 impl GroupId {
     /// All group IDs, in order.
-    pub const ALL: [Self; MAX_GROUPS] = [Self::First, Self::Second, Self::Third, Self::Fourth];
+    pub const ALL: [Self; MAX_REDUNDANCY_GROUPS] =
+        [Self::First, Self::Second, Self::Third, Self::Fourth];
 
     /// The group whose index is in the two lowest bits of `bits`.
-    pub const fn from_bits(bits: u128) -> Self {
+    pub const fn from_low_two_bits(bits: u128) -> Self {
         match bits & 3 {
             0 => Self::First,
             1 => Self::Second,
@@ -48,7 +49,7 @@ impl GroupId {
 
 /// An array with one value for each possible redundancy group.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub struct PerGroup<T>(pub [T; MAX_GROUPS]);
+pub struct PerGroup<T>(pub [T; MAX_REDUNDANCY_GROUPS]);
 
 impl<T> PerGroup<T> {
     /// Computes each group's value by calling `value`.
@@ -57,7 +58,7 @@ impl<T> PerGroup<T> {
     }
 
     /// Gives every group the same value.
-    pub fn all(value: T) -> Self
+    pub fn filled_with(value: T) -> Self
     where
         T: Clone,
     {
@@ -111,7 +112,8 @@ impl PerGroup<ForwardingState> {
     }
 }
 
-/// The epoch fences of all redundancy groups of a node; clones share them.
+/// The epoch fences of all redundancy groups of a node, each of which enables or blocks forwarding for its group.
+/// Clones share the fences.
 ///
 /// A group that is not configured uses the first group's fence, because sessions outlive the configuration under which
 /// they started.
@@ -122,12 +124,12 @@ pub struct GroupEpochGates {
 }
 
 impl GroupEpochGates {
-    /// Creates closed fences for `groups` groups: at least one, and at most [`MAX_GROUPS`].
-    pub fn closed(groups: usize) -> Self {
-        let others = 1..groups.min(MAX_GROUPS);
+    /// Creates closed fences for `groups` groups: at least one, and at most [`MAX_REDUNDANCY_GROUPS`].
+    pub fn new_closed(groups: usize) -> Self {
+        let others = 1..groups.min(MAX_REDUNDANCY_GROUPS);
         Self {
-            first: EpochGate::closed(),
-            others: others.map(|_| EpochGate::closed()).collect(),
+            first: EpochGate::new_closed(),
+            others: others.map(|_| EpochGate::new_closed()).collect(),
         }
     }
 
@@ -139,7 +141,7 @@ impl GroupEpochGates {
     }
 
     /// Returns `group` if it is configured, and otherwise the first group.
-    pub fn effective_group(&self, group: GroupId) -> GroupId {
+    pub fn configured_or_first_group(&self, group: GroupId) -> GroupId {
         if usize::from(group.ordinal()) <= self.others.len() {
             group
         } else {
@@ -160,7 +162,7 @@ impl GroupEpochGates {
 
     /// This node's current forwarding state in each group. Each fence is read once.
     pub fn forwarding_states(&self) -> PerGroup<ForwardingState> {
-        let mut states = PerGroup::all(self.first.forwarding_state());
+        let mut states = PerGroup::filled_with(self.first.forwarding_state());
         for (group, gate) in self.iter().skip(1) {
             states[group] = gate.forwarding_state();
         }
@@ -184,8 +186,8 @@ mod tests {
     use crate::id::Epoch;
 
     #[test]
-    fn unconfigured_group_uses_the_fence_of_the_first_group() {
-        let gates = GroupEpochGates::closed(2);
+    fn unconfigured_redundancy_group_uses_the_epoch_gate_of_the_first_group() {
+        let gates = GroupEpochGates::new_closed(2);
         gates.for_group(GroupId::First).open(Epoch(7));
         let (active, standby) = (ForwardingState::Active(Epoch(7)), ForwardingState::Standby);
         assert_eq!(
@@ -193,7 +195,7 @@ mod tests {
             [active, standby, active, active]
         );
         assert_eq!(
-            GroupId::ALL.map(|group| gates.effective_group(group).ordinal()),
+            GroupId::ALL.map(|group| gates.configured_or_first_group(group).ordinal()),
             [0, 1, 0, 0]
         );
         assert!(
@@ -203,8 +205,8 @@ mod tests {
     }
 
     #[test]
-    fn number_of_epoch_fences_is_clamped_to_one_to_four() {
-        let count = |groups| GroupEpochGates::closed(groups).iter().count();
+    fn number_of_epoch_gates_is_clamped_between_one_and_four() {
+        let count = |groups| GroupEpochGates::new_closed(groups).iter().count();
         assert_eq!([0, 1, 4, 9].map(count), [1, 1, 4, 4]);
     }
 }

@@ -8,9 +8,11 @@ use ahash::HashMap;
 use crate::{Host, Instant, Rate, TokenBucket};
 
 /// The maximum number of keys with a bucket of their own.
-const MAX_KEYS: usize = 4096;
-/// A full table is searched for idle keys after this time, or after this many keys found no space.
-const SWEEP_AFTER: (Duration, usize) = (Duration::from_millis(100), MAX_KEYS / 8);
+const MAX_TOKEN_BUCKETS: usize = 4096;
+/// When a full table is next searched for idle keys to remove: after this time, or after this many new keys have
+/// found the table full.
+const SWEEP_AFTER_TIME_OR_OVERFLOWS: (Duration, usize) =
+    (Duration::from_millis(100), MAX_TOKEN_BUCKETS / 8);
 
 /// A rate limiter with one [`TokenBucket`] per key.
 ///
@@ -36,7 +38,7 @@ impl<K> Default for HostLimiter<K> {
 }
 
 impl<K: Copy + Eq + Hash> HostLimiter<K> {
-    /// Whether `key` has a bucket of its own without a token.
+    /// Whether `key` has its own token bucket and that bucket is empty.
     pub fn is_exhausted(&self, key: K, rate: Rate, now: Instant) -> bool {
         let bucket = self.buckets.get(&key);
         bucket.is_some_and(|it| now < it.next_token_at(rate))
@@ -45,18 +47,20 @@ impl<K: Copy + Eq + Hash> HostLimiter<K> {
     /// Takes a token from the bucket of `key` if one is available, and returns whether it did.
     pub fn take(&mut self, key: K, rate: Rate, now: Instant) -> bool {
         if let Some(bucket) = self.buckets.get_mut(&key) {
-            return bucket.take(rate, now);
+            return bucket.try_take(rate, now);
         }
-        let may_sweep = now >= self.next_sweep_at || self.overflows_since_sweep >= SWEEP_AFTER.1;
-        if self.buckets.len() >= MAX_KEYS && may_sweep {
+        let may_sweep = now >= self.next_sweep_at
+            || self.overflows_since_sweep >= SWEEP_AFTER_TIME_OR_OVERFLOWS.1;
+        if self.buckets.len() >= MAX_TOKEN_BUCKETS && may_sweep {
             self.buckets.retain(|_, it| !it.is_full(now));
-            (self.next_sweep_at, self.overflows_since_sweep) = (now + SWEEP_AFTER.0, 0);
+            (self.next_sweep_at, self.overflows_since_sweep) =
+                (now + SWEEP_AFTER_TIME_OR_OVERFLOWS.0, 0);
         }
-        if self.buckets.len() >= MAX_KEYS {
+        if self.buckets.len() >= MAX_TOKEN_BUCKETS {
             self.overflows_since_sweep += 1;
-            return self.overflow.take(rate, now);
+            return self.overflow.try_take(rate, now);
         }
-        self.buckets.entry(key).or_default().take(rate, now)
+        self.buckets.entry(key).or_default().try_take(rate, now)
     }
 }
 
@@ -68,9 +72,9 @@ mod tests {
     fn forged_keys_neither_grow_the_table_nor_reset_a_limit() {
         let (mut limiter, rate) = (HostLimiter::default(), Rate::per_second(1, 1));
         let now = Instant::START;
-        let taken = (0..3 * MAX_KEYS).filter(|key| limiter.take(*key, rate, now));
-        assert_eq!(taken.count(), MAX_KEYS + 1);
-        assert_eq!(limiter.buckets.len(), MAX_KEYS);
+        let taken = (0..3 * MAX_TOKEN_BUCKETS).filter(|key| limiter.take(*key, rate, now));
+        assert_eq!(taken.count(), MAX_TOKEN_BUCKETS + 1);
+        assert_eq!(limiter.buckets.len(), MAX_TOKEN_BUCKETS);
         assert!(!limiter.take(0, rate, now));
 
         let later = now + Duration::from_secs(1);

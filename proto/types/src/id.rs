@@ -83,7 +83,7 @@ pub struct Giid(pub u16);
 
 impl Giid {
     /// The ingress interface of a session that the router itself opens. No configured interface has this ID.
-    pub const ROUTER: Self = Self(0);
+    pub const LOCALLY_ORIGINATED: Self = Self(0);
 }
 
 impl fmt::Display for Giid {
@@ -102,25 +102,25 @@ impl SessionId {
 
     /// The position of the lowest of the four bits that count the session's [moves](Self::group_move_count) between groups.
     pub const GROUP_MOVE_COUNT_SHIFT: u32 = 34;
-    const MAX_GROUP_MOVES: u128 = 15;
+    const MAX_GROUP_MOVE_COUNT: u128 = 15;
     /// The bits that change when a session moves to another group: the group and the move count.
     const GROUP_AND_MOVE_COUNT_MASK: u128 = 0x3f << Self::GROUP_MOVE_COUNT_SHIFT;
 
     /// How many times the session has moved between redundancy groups.
     pub const fn group_move_count(self) -> u128 {
-        self.0 >> Self::GROUP_MOVE_COUNT_SHIFT & Self::MAX_GROUP_MOVES
+        self.0 >> Self::GROUP_MOVE_COUNT_SHIFT & Self::MAX_GROUP_MOVE_COUNT
     }
 
     /// The session's ID after a move to `group`; `None` if it has reached the maximum number of moves.
     pub fn moved_to_group(self, group: crate::GroupId) -> Option<Self> {
         let place = u128::from(group.ordinal()) << Self::GROUP_SHIFT
             | (self.group_move_count() + 1) << Self::GROUP_MOVE_COUNT_SHIFT;
-        (self.group_move_count() < Self::MAX_GROUP_MOVES)
+        (self.group_move_count() < Self::MAX_GROUP_MOVE_COUNT)
             .then_some(Self(self.0 & !Self::GROUP_AND_MOVE_COUNT_MASK | place))
     }
 
     /// A 64-bit hash of the session ID that stays the same when the session moves between redundancy groups.
-    pub fn flow_id(self) -> u64 {
+    pub fn group_independent_hash(self) -> u64 {
         let bytes = (self.0 & !Self::GROUP_AND_MOVE_COUNT_MASK).to_be_bytes();
         bytes.as_chunks().0.iter().fold(0, |hash, half| {
             crate::digest::splitmix64(hash) ^ u64::from_be_bytes(*half)
@@ -134,7 +134,7 @@ impl SessionId {
 
     /// The redundancy group whose active node owns the session.
     pub const fn group(self) -> crate::GroupId {
-        crate::GroupId::from_bits(self.0 >> Self::GROUP_SHIFT)
+        crate::GroupId::from_low_two_bits(self.0 >> Self::GROUP_SHIFT)
     }
 }
 
@@ -161,8 +161,8 @@ impl Epoch {
     /// The epoch before any node has been active.
     pub const NONE: Self = Self(0);
 
-    /// The special epoch of a session record that is offered to another redundancy group. No node claims it, and every
-    /// claimed epoch is higher.
+    /// The special epoch that marks a session record as an offer to move the session to another redundancy group. No
+    /// node is ever active under this epoch, and every epoch of an active node is higher.
     pub const GROUP_TRANSFER_OFFER: Self = Self(0xff);
 
     /// Creates the epoch in which `node` makes the `count`th claim of the active role.
@@ -172,7 +172,7 @@ impl Epoch {
 
     /// The next epoch that `node` may claim after having seen `self`.
     #[must_use]
-    pub const fn next_for(self, node: NodeId) -> Self {
+    pub const fn next_claimable_by(self, node: NodeId) -> Self {
         Self::new(self.takeover_count() + 1, node)
     }
 
@@ -238,8 +238,11 @@ mod tests {
 
     #[test]
     fn two_nodes_that_saw_the_same_epoch_never_claim_the_same_next_one() {
-        let seen = Epoch::NONE.next_for(NodeId(1));
-        let (a, b) = (seen.next_for(NodeId(1)), seen.next_for(NodeId(2)));
+        let seen = Epoch::NONE.next_claimable_by(NodeId(1));
+        let (a, b) = (
+            seen.next_claimable_by(NodeId(1)),
+            seen.next_claimable_by(NodeId(2)),
+        );
         assert_ne!(a, b);
         assert!(a > seen && b > seen);
         assert_eq!((b.owner(), b.takeover_count()), (Some(NodeId(2)), 2));

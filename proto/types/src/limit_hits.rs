@@ -9,9 +9,9 @@ use std::sync::{Arc, PoisonError};
 use crate::{Instant, MacAddr};
 
 /// How long a host is reported after its last refused request.
-const REPORT_TIME: Duration = Duration::from_secs(30);
+const HIT_REPORTING_WINDOW: Duration = Duration::from_secs(30);
 /// The number of hosts that are remembered for each resource.
-const HOSTS_PER_RESOURCE: usize = 8;
+const MAX_TRACKED_HOSTS_PER_RESOURCE: usize = 8;
 
 /// A host, identified by one of its addresses.
 #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
@@ -45,7 +45,7 @@ impl fmt::Display for Host {
 
 macro_rules! resources {
     ($($variant:ident $text:literal $help:literal,)*) => {
-        /// Something that hosts share, and of which each gets a limited part.
+        /// A resource of the router, such as DNS queries, that all hosts share and whose use is limited per host.
         #[derive(Clone, Copy, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
         pub enum Resource { $(#[doc = $help] $variant,)* }
 
@@ -89,12 +89,12 @@ pub struct LimitHit {
     /// The number of refusals since the host was first remembered.
     pub count: u64,
     /// The time of the last refusal.
-    pub last_at: Instant,
+    pub last_refused_at: Instant,
 }
 
 #[derive(Debug, Default)]
 struct ResourceHits {
-    total: AtomicU64,
+    total_hits: AtomicU64,
     #[expect(
         clippy::disallowed_types,
         reason = "a crate without I/O may not depend on parking_lot"
@@ -117,40 +117,44 @@ impl LimitHits {
         let Some(hits) = self.0.get(resource as usize) else {
             return;
         };
-        hits.total.fetch_add(count, Ordering::Relaxed);
+        hits.total_hits.fetch_add(count, Ordering::Relaxed);
         // Under contention only the total is exact. A host that keeps exceeding its limit is still found.
         let Ok(mut hosts) = hits.hosts.try_lock() else {
             return;
         };
-        hosts.retain(|it| now < it.last_at + REPORT_TIME);
+        hosts.retain(|it| now < it.last_refused_at + HIT_REPORTING_WINDOW);
         if let Some(known) = hosts.iter_mut().find(|it| it.host == host) {
-            (known.count, known.last_at) = (known.count + count, now);
+            (known.count, known.last_refused_at) = (known.count + count, now);
             return;
         }
-        if hosts.len() >= HOSTS_PER_RESOURCE {
-            hosts.sort_unstable_by_key(|it| core::cmp::Reverse((it.count, it.last_at)));
+        if hosts.len() >= MAX_TRACKED_HOSTS_PER_RESOURCE {
+            hosts.sort_unstable_by_key(|it| core::cmp::Reverse((it.count, it.last_refused_at)));
             hosts.pop();
         }
         hosts.push(LimitHit {
             resource,
             host,
             count,
-            last_at: now,
+            last_refused_at: now,
         });
     }
 
     /// The number of refusals for `resource` so far.
-    pub fn total(&self, resource: Resource) -> u64 {
+    pub fn total_hits(&self, resource: Resource) -> u64 {
         let hits = self.0.get(resource as usize);
-        hits.map_or(0, |it| it.total.load(Ordering::Relaxed))
+        hits.map_or(0, |it| it.total_hits.load(Ordering::Relaxed))
     }
 
     /// The hosts that were refused in the last 30 s, at most eight per resource.
-    pub fn recent(&self, now: Instant) -> Vec<LimitHit> {
+    pub fn recent_hits(&self, now: Instant) -> Vec<LimitHit> {
         let mut all = Vec::new();
         for hits in self.0.iter() {
             let hosts = hits.hosts.lock().unwrap_or_else(PoisonError::into_inner);
-            all.extend(hosts.iter().filter(|it| now < it.last_at + REPORT_TIME));
+            all.extend(
+                hosts
+                    .iter()
+                    .filter(|it| now < it.last_refused_at + HIT_REPORTING_WINDOW),
+            );
         }
         all
     }
@@ -161,19 +165,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_greediest_host_is_remembered_among_many_until_it_has_stopped() {
+    fn host_with_the_most_limit_hits_stays_reported_until_its_hits_stop() {
         let (hits, now) = (LimitHits::default(), Instant::START);
         let greedy = IpAddr::from([192, 0, 2, 9]);
         for other in 0..=u8::MAX {
             hits.record(Resource::DnsQueries, greedy, now);
             hits.record(Resource::DnsQueries, IpAddr::from([198, 18, 0, other]), now);
         }
-        let recent = hits.recent(now);
-        assert_eq!(recent.len(), HOSTS_PER_RESOURCE);
+        let recent = hits.recent_hits(now);
+        assert_eq!(recent.len(), MAX_TRACKED_HOSTS_PER_RESOURCE);
         let top = recent.iter().max_by_key(|it| it.count).unwrap();
         assert_eq!((top.host, top.count), (Host::Ip(greedy), 256));
-        assert_eq!(hits.recent(now + REPORT_TIME), []);
-        assert_eq!(hits.total(Resource::DnsQueries), 512);
-        assert_eq!(hits.total(Resource::Sessions), 0);
+        assert_eq!(hits.recent_hits(now + HIT_REPORTING_WINDOW), []);
+        assert_eq!(hits.total_hits(Resource::DnsQueries), 512);
+        assert_eq!(hits.total_hits(Resource::Sessions), 0);
     }
 }

@@ -3,11 +3,11 @@
 use core::fmt;
 use core::str::FromStr;
 
-/// The position in the control group's log at which a member list was committed. An earlier list never overrides a
-/// later one, so replaying the log cannot roll the membership back.
+/// The position in the control group's Raft log at which a member list was committed. An earlier list never overrides
+/// a later one, so replaying the log cannot roll the membership back.
 ///
-/// The version omits the bootstrap node: a new cluster generation continues the log index, and of two concurrent
-/// generations the higher index wins.
+/// The version does not include the ID of the node that started the cluster generation. A new generation continues the
+/// log index of the previous one, so if two nodes start a generation concurrently, the higher index wins.
 #[derive(Clone, Copy, Debug, Default, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub struct MembershipVersion {
     /// The cluster generation, which each forced quorum increases; 0 for a member list that was never committed.

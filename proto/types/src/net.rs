@@ -18,7 +18,7 @@ impl MacAddr {
     /// The broadcast MAC address, ff:ff:ff:ff:ff:ff.
     pub const BROADCAST: Self = Self([0xff; 6]);
     /// A placeholder that matches every multicast MAC address in a receive filter.
-    pub const ALL_MULTICAST: Self = Self([1, 0, 0, 0, 0, 0]);
+    pub const MULTICAST_WILDCARD: Self = Self([1, 0, 0, 0, 0, 0]);
     /// The all-zero MAC address, which means "unknown" in ARP.
     pub const ZERO: Self = Self([0; 6]);
     /// The MAC address of the punt interfaces, which represent the network-interfaces to the routing stack. It never
@@ -26,12 +26,12 @@ impl MacAddr {
     pub const PUNT_INTERFACE: Self = Self([0x02, 0x74, 0x77, 0x69, 0x6e, 0x00]);
 
     /// Virtual router MAC of an IPv4 virtual router (RFC 9568 §7.3).
-    pub const fn virtual_v4(vrid: Vrid) -> Self {
+    pub const fn vrrp_v4(vrid: Vrid) -> Self {
         Self([0x00, 0x00, 0x5e, 0x00, 0x01, vrid.get()])
     }
 
     /// Virtual router MAC of an IPv6 virtual router (RFC 9568 §7.3).
-    pub const fn virtual_v6(vrid: Vrid) -> Self {
+    pub const fn vrrp_v6(vrid: Vrid) -> Self {
         Self([0x00, 0x00, 0x5e, 0x00, 0x02, vrid.get()])
     }
 

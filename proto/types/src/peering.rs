@@ -8,13 +8,14 @@ use crate::flow_key::{Endpoint, FlowKey, Protocol};
 use crate::id::Name;
 use crate::session::Direction;
 
-/// The minimum size of a responder's waypoint port range; a session's port selects its session processor.
-pub const MIN_WAYPOINT_PORTS: u16 = 512;
+/// The minimum number of destination ports that a responding router offers for sessions from a peer router. A
+/// session's port selects its session processor.
+pub const MIN_WAYPOINT_PORT_COUNT: u16 = 512;
 
-/// The secure vector routing state in a session record.
+/// The secure vector routing (SVR) state in the record of a session that passes between two peer routers.
 ///
-/// One of the record's two keys holds the waypoints: the reverse key at the initiator, and the forward key at the
-/// responder.
+/// One of the record's two flow keys holds the waypoints, which are the addresses and ports used between the routers:
+/// the reverse key at the initiator, and the forward key at the responder.
 #[derive(Clone, Debug, Eq, Hash, PartialEq, Serialize, Deserialize)]
 pub struct SvrSessionInfo {
     /// Whether this router is the session's initiator or responder.
@@ -28,7 +29,7 @@ pub struct SvrSessionInfo {
     /// How many times the session has changed waypoints; the update with the higher count wins.
     pub moves: u32,
     /// The peer's view of the session, which the peer needs to recover it; `None` until it has been received.
-    pub remote: Option<PeerSessionView>,
+    pub remote: Option<RemoteRouterSessionView>,
     /// The path that the initiator chose for duplicate packets; `None` without packet duplication.
     pub duplicate_path: Option<PathId>,
     /// Whether the session's packets are encrypted between the routers.
@@ -61,7 +62,7 @@ pub enum SvrRole {
 
 /// The peer router's view of a session.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq, Serialize, Deserialize)]
-pub struct PeerSessionView {
+pub struct RemoteRouterSessionView {
     /// The waypoints as the peer sees them, after any NAT on the path.
     pub view: WaypointPair,
     /// The endpoint to which the peer has translated the session's source, if any.

@@ -4,7 +4,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Epoch, NodeId};
 
-/// The content of a conflict probe: the heartbeat fields needed to resolve a dual-active conflict.
+/// A conflict probe, which an active node sends on the shared links while heartbeats fail. It has the heartbeat fields
+/// that are needed to decide which node yields if both are active.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub struct ConflictProbe {
     /// The sender's active epoch, truncated by [`ConflictProbe::truncate_epoch`]. The epoch's owner is the sender.
@@ -16,12 +17,12 @@ pub struct ConflictProbe {
 }
 
 /// The modulus at which the epoch count in a probe wraps around.
-const EPOCH_COUNT_MODULUS: u64 = 1 << 24;
+const TAKEOVER_COUNT_MODULUS: u64 = 1 << 24;
 
 impl ConflictProbe {
     /// Truncates `epoch` to what a probe can carry: the node ID and the low 24 bits of the count.
     pub const fn truncate_epoch(epoch: Epoch) -> Epoch {
-        Epoch(epoch.0 % (EPOCH_COUNT_MODULUS << 8))
+        Epoch(epoch.0 % (TAKEOVER_COUNT_MODULUS << 8))
     }
 
     /// The node that sent the probe.
@@ -30,14 +31,14 @@ impl ConflictProbe {
     }
 
     /// How many epochs the probe is ahead of `known`, in serial number arithmetic (RFC 1982); `None` if it is behind.
-    /// Counts that are half the range apart are equal.
+    /// Two epoch counts that differ by exactly half the range are treated as equal.
     pub fn epochs_ahead_of(&self, known: Epoch) -> Option<u64> {
         let lead = self
             .epoch
             .takeover_count()
             .wrapping_sub(known.takeover_count())
-            % EPOCH_COUNT_MODULUS;
-        (lead <= EPOCH_COUNT_MODULUS / 2).then_some(lead % (EPOCH_COUNT_MODULUS / 2))
+            % TAKEOVER_COUNT_MODULUS;
+        (lead <= TAKEOVER_COUNT_MODULUS / 2).then_some(lead % (TAKEOVER_COUNT_MODULUS / 2))
     }
 }
 
@@ -55,13 +56,16 @@ mod tests {
             };
             probe.epochs_ahead_of(Epoch(ours << 8))
         };
-        for (low, high) in [(3, 5), (EPOCH_COUNT_MODULUS - 1, EPOCH_COUNT_MODULUS + 1)] {
+        for (low, high) in [
+            (3, 5),
+            (TAKEOVER_COUNT_MODULUS - 1, TAKEOVER_COUNT_MODULUS + 1),
+        ] {
             assert_eq!((lead(high, low), lead(low, high)), (Some(2), None));
         }
         assert_eq!(
             (
-                lead(0, EPOCH_COUNT_MODULUS / 2),
-                lead(EPOCH_COUNT_MODULUS / 2, 0)
+                lead(0, TAKEOVER_COUNT_MODULUS / 2),
+                lead(TAKEOVER_COUNT_MODULUS / 2, 0)
             ),
             (Some(0), Some(0))
         );

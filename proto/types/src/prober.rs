@@ -39,10 +39,10 @@ pub struct ProbeStats {
 
 impl Prober {
     /// The sequence number for ARP, Neighbor Discovery and other probes whose replies carry none.
-    pub const NO_SEQUENCE: u16 = 0;
+    pub const NO_SEQUENCE_NUMBER: u16 = 0;
 
     /// Whether the last probe was sent at least `interval` ago.
-    pub fn is_due(&self, interval: Duration, now: Instant) -> bool {
+    pub fn is_probe_due(&self, interval: Duration, now: Instant) -> bool {
         self.last_sent_at.is_none_or(|at| at + interval <= now)
     }
 
@@ -102,13 +102,16 @@ mod tests {
     fn reply_without_a_sequence_number_clears_all_pending_probes() {
         let mut prober = Prober::default();
         for second in 0..4 {
-            assert!(prober.is_due(SECOND, at_second(second)));
-            prober.on_sent(Prober::NO_SEQUENCE, at_second(second));
-            assert!(!prober.is_due(SECOND, at_second(second)));
+            assert!(prober.is_probe_due(SECOND, at_second(second)));
+            prober.on_sent(Prober::NO_SEQUENCE_NUMBER, at_second(second));
+            assert!(!prober.is_probe_due(SECOND, at_second(second)));
             assert_eq!(u16::from(prober.stats().consecutive_misses), second);
         }
-        assert!(prober.on_reply(Prober::NO_SEQUENCE, at_second(4)));
-        assert!(!prober.on_reply(Prober::NO_SEQUENCE, at_second(5)) && !prober.has_pending_probe());
+        assert!(prober.on_reply(Prober::NO_SEQUENCE_NUMBER, at_second(4)));
+        assert!(
+            !prober.on_reply(Prober::NO_SEQUENCE_NUMBER, at_second(5))
+                && !prober.has_pending_probe()
+        );
         let stats = prober.stats();
         assert_eq!(
             (stats.sent, stats.received, stats.consecutive_misses),

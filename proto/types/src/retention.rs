@@ -6,10 +6,10 @@ use serde::{Deserialize, Serialize};
 
 /// The maximum number of metric series that a node stores for itself. Further series are rejected and counted; none is
 /// evicted.
-pub const MAX_SERIES: usize = 20_000;
+pub const MAX_METRIC_SERIES: usize = 20_000;
 
 /// The maximum number of points per series in one tier.
-pub const MAX_POINTS: u64 = 100_000;
+pub const MAX_POINTS_PER_SERIES: u64 = 100_000;
 
 /// A metric retention tier. Each is aggregated from the next finer one.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd, Serialize, Deserialize)]
@@ -27,7 +27,7 @@ impl Tier {
     pub const ALL: [Self; 3] = [Self::Short, Self::Intermediate, Self::Long];
 
     /// Each tier with its keyword in the configuration and in output.
-    pub const WORDS: &[(&str, Self)] = &[
+    pub const KEYWORDS: &[(&str, Self)] = &[
         (Self::Short.as_str(), Self::Short),
         (Self::Intermediate.as_str(), Self::Intermediate),
         (Self::Long.as_str(), Self::Long),
@@ -51,13 +51,13 @@ pub struct Retention {
     /// The time span of one data point; a whole number of seconds, at least one.
     pub interval: Duration,
     /// How long points are kept.
-    pub duration: Duration,
+    pub keep_for: Duration,
 }
 
 impl Retention {
     /// The number of points that the tier keeps per series.
     pub fn points_per_series(self) -> u64 {
-        self.duration.as_secs() / self.interval.as_secs().max(1)
+        self.keep_for.as_secs() / self.interval.as_secs().max(1)
     }
 }
 

@@ -16,7 +16,8 @@ use serde::{Deserialize, Serialize};
 use crate::id::Epoch;
 use crate::time::Instant;
 
-/// The epoch fence of a redundancy group: open with an epoch while this node forwards, and closed on standby.
+/// The epoch fence of a redundancy group: a shared value that tells the packet workers whether this node may forward.
+/// It is open, and holds the node's epoch, while the node forwards; it is closed on standby.
 #[derive(Clone, Debug, Default)]
 pub struct EpochGate(Arc<EpochGateState>);
 
@@ -38,14 +39,14 @@ pub struct KernelEpochGate {
     /// Non-zero while the node is draining after it has handed the role over.
     pub draining: &'static AtomicU64,
     /// When the lease of the kernel's epoch fence expires, in nanoseconds of the kernel's clock.
-    pub lease_until: &'static AtomicU64,
+    pub lease_expiry_ns: &'static AtomicU64,
     /// The kernel's clock value at time zero of this process's clock.
     pub clock_offset_ns: u64,
 }
 
 impl EpochGate {
     /// Creates a closed epoch fence, with which the node does not forward.
-    pub fn closed() -> Self {
+    pub fn new_closed() -> Self {
         Self::default()
     }
 
@@ -82,19 +83,19 @@ impl EpochGate {
     pub fn mirror_to_kernel(&self, copy: KernelEpochGate) {
         let copy = self.0.kernel_copy.get_or_init(|| copy);
         loop {
-            let [epoch, draining, until] = self.load_state();
+            let [epoch, draining, until] = self.load_epoch_draining_and_lease();
             copy.renew_lease(if until == 0 { u64::MAX } else { until });
             copy.draining.store(draining, Ordering::SeqCst);
             copy.epoch.store(epoch, Ordering::SeqCst);
             // Retry if another thread changed the fence meanwhile, since its update of the copy may have been
             // overwritten.
-            if [epoch, draining, until] == self.load_state() {
+            if [epoch, draining, until] == self.load_epoch_draining_and_lease() {
                 return;
             }
         }
     }
 
-    fn load_state(&self) -> [u64; 3] {
+    fn load_epoch_draining_and_lease(&self) -> [u64; 3] {
         [&self.0.epoch, &self.0.draining, &self.0.lease_until]
             .map(|word| word.load(Ordering::SeqCst))
     }
@@ -176,7 +177,7 @@ impl ForwardingState {
 impl KernelEpochGate {
     fn renew_lease(&self, until: u64) {
         let until = until.saturating_add(self.clock_offset_ns);
-        self.lease_until.store(until, Ordering::SeqCst);
+        self.lease_expiry_ns.store(until, Ordering::SeqCst);
     }
 }
 
@@ -229,8 +230,8 @@ pub enum SwitchoverReason {
     Maintenance,
     /// A drill (a test failover); this node reclaims the role afterwards.
     Drill,
-    /// The peer is active for the router's first redundancy group and the fabric cannot carry packets between the
-    /// nodes, so this group follows.
+    /// The peer is active for the router's first redundancy group, and the inter-node link (the fabric) cannot carry
+    /// packets. This group therefore moves to the peer too.
     Apart,
     /// A drill (a test failover) that disrupted traffic is aborted; this node reclaims the role at once.
     Recall,
@@ -238,7 +239,7 @@ pub enum SwitchoverReason {
 
 impl SwitchoverReason {
     /// Whether the switchover is deliberate, so that the peer takes the role even if it has faults.
-    pub const fn is_unconditional(self) -> bool {
+    pub const fn ignores_peer_faults(self) -> bool {
         match self {
             Self::Order | Self::Stop | Self::Maintenance | Self::Drill | Self::Recall => true,
             Self::OutOfReach | Self::Revert | Self::Apart => false,
@@ -288,11 +289,11 @@ mod tests {
         let copy = KernelEpochGate {
             epoch: leaked_atomic(),
             draining: leaked_atomic(),
-            lease_until: leaked_atomic(),
+            lease_expiry_ns: leaked_atomic(),
             clock_offset_ns: 1_000,
         };
-        let read = || [copy.epoch, copy.lease_until].map(|word| word.load(Ordering::SeqCst));
-        let gate = EpochGate::closed();
+        let read = || [copy.epoch, copy.lease_expiry_ns].map(|word| word.load(Ordering::SeqCst));
+        let gate = EpochGate::new_closed();
         gate.open(Epoch(7));
         gate.mirror_to_kernel(copy);
         assert_eq!(
@@ -305,7 +306,7 @@ mod tests {
         gate.close();
         assert_eq!(read(), [0, 1_050]);
 
-        let gate = EpochGate::closed();
+        let gate = EpochGate::new_closed();
         gate.renew_lease(Instant::from_nanos(60));
         gate.mirror_to_kernel(copy);
         assert_eq!(read(), [0, 1_060]);
@@ -316,11 +317,11 @@ mod tests {
         let copy = KernelEpochGate {
             epoch: leaked_atomic(),
             draining: leaked_atomic(),
-            lease_until: leaked_atomic(),
+            lease_expiry_ns: leaked_atomic(),
             clock_offset_ns: 0,
         };
         let read = || [copy.epoch, copy.draining].map(|word| word.load(Ordering::SeqCst));
-        let gate = EpochGate::closed();
+        let gate = EpochGate::new_closed();
         gate.open(Epoch(7));
         assert_eq!(
             (gate.epoch(), gate.active_epoch()),

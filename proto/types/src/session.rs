@@ -30,7 +30,7 @@ pub struct Hop {
 impl Hop {
     /// Returns this hop with its neighbour cleared, for a session that waits for a route.
     #[must_use]
-    pub const fn unrouted(self) -> Self {
+    pub const fn without_neighbor(self) -> Self {
         let neighbor = match self.neighbor {
             IpAddr::V4(_) => IpAddr::V4(std::net::Ipv4Addr::UNSPECIFIED),
             IpAddr::V6(_) => IpAddr::V6(std::net::Ipv6Addr::UNSPECIFIED),
@@ -39,7 +39,7 @@ impl Hop {
     }
 
     /// Whether the hop has no neighbour, because the session waits for a route.
-    pub const fn is_unrouted(self) -> bool {
+    pub const fn is_awaiting_route(self) -> bool {
         self.neighbor.is_unspecified()
     }
 }
@@ -107,15 +107,15 @@ pub struct SessionRecord {
 
 impl SessionRecord {
     /// The original flow key as sent by the initiating host, even if the packets arrive with waypoint addresses.
-    pub fn original_key(&self) -> FlowKey {
+    pub fn original_flow_key(&self) -> FlowKey {
         self.peering.as_ref().map_or(self.forward, |it| it.context)
     }
 
     /// The translated source, when the session has source NAT here.
-    pub fn source_nat(&self) -> Option<Endpoint> {
+    pub fn translated_source(&self) -> Option<Endpoint> {
         let peering = self.peering.as_ref();
         let leaves_for_peer = peering.is_some_and(|it| it.end == SvrRole::Initiator);
-        (!leaves_for_peer && self.reverse.dst != self.original_key().src)
+        (!leaves_for_peer && self.reverse.dst != self.original_flow_key().src)
             .then_some(self.reverse.dst)
     }
 
@@ -127,7 +127,7 @@ impl SessionRecord {
     /// The session's idle timeouts before and after it is established.
     pub const fn timeouts(&self) -> IdleTimeouts {
         IdleTimeouts {
-            initial_ms: self.initial_timeout_ms,
+            unestablished_ms: self.initial_timeout_ms,
             established_ms: self.timeout_ms,
         }
     }
@@ -135,10 +135,11 @@ impl SessionRecord {
     /// A hash of this version of the session. Tables with equal sums of fingerprints hold the same versions. Zero if
     /// the session was never proposed for replication.
     pub fn fingerprint(&self) -> u64 {
-        self.id.fingerprint(self.epoch_and_version())
+        self.id.version_fingerprint(self.epoch_and_version())
     }
 
-    /// Whether the owner of another redundancy group wrote this record, offering the session to this group's owner.
+    /// Whether this record is an offer to move the session to this redundancy group, written by the node that is active
+    /// for another group.
     pub fn is_group_transfer_offer(&self) -> bool {
         self.epoch == Epoch::GROUP_TRANSFER_OFFER && self.id.group_move_count() > 0
     }
@@ -158,7 +159,7 @@ impl SessionRecord {
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct IdleTimeouts {
     /// The idle timeout until the session is established, in milliseconds.
-    pub initial_ms: u32,
+    pub unestablished_ms: u32,
     /// The idle timeout once the session is established, in milliseconds.
     pub established_ms: u32,
 }
@@ -173,7 +174,7 @@ impl IdleTimeouts {
     /// §2).
     #[must_use]
     pub fn for_state(self, tcp: Option<TcpState>, is_established: bool) -> Duration {
-        let initial = Duration::from_millis(u64::from(self.initial_ms));
+        let initial = Duration::from_millis(u64::from(self.unestablished_ms));
         if !is_established {
             return initial;
         }

@@ -9,11 +9,11 @@ pub struct SessionLimits {
     /// The maximum number of sessions in the table.
     pub max_sessions: usize,
     /// The maximum number of open sessions per source address.
-    pub max_per_host: Option<usize>,
+    pub max_sessions_per_host: Option<usize>,
     /// Idle timeout after a RST, or after both FINs until the last ACK.
-    pub tcp_closing: Duration,
+    pub tcp_closing_timeout: Duration,
     /// The idle timeout of a TCP session in TIME-WAIT, after the last ACK.
-    pub tcp_time_wait: Duration,
+    pub tcp_time_wait_timeout: Duration,
 }
 
 impl SessionLimits {
@@ -22,9 +22,9 @@ impl SessionLimits {
     pub const fn with_capacity(max_sessions: usize) -> Self {
         Self {
             max_sessions,
-            max_per_host: None,
-            tcp_closing: crate::session::IdleTimeouts::TCP_TRANSITORY_TIMEOUT,
-            tcp_time_wait: crate::session::IdleTimeouts::TCP_TRANSITORY_TIMEOUT,
+            max_sessions_per_host: None,
+            tcp_closing_timeout: crate::session::IdleTimeouts::TCP_TRANSITORY_TIMEOUT,
+            tcp_time_wait_timeout: crate::session::IdleTimeouts::TCP_TRANSITORY_TIMEOUT,
         }
     }
 }

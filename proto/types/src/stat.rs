@@ -137,45 +137,45 @@ impl MetricFamily {
     ];
 
     /// The family's path, title, labels and metrics.
-    pub const fn info(self) -> &'static FamilyInfo {
+    pub const fn info(self) -> &'static MetricFamilyInfo {
         match self {
-            Self::Threads => &forwarding::THREADS,
-            Self::InternalApplication => &forwarding::PROCESSOR_QUEUES,
-            Self::Sessions => &forwarding::SESSIONS,
-            Self::ByService => &forwarding::BY_SERVICE,
-            Self::ByTenant => &forwarding::BY_TENANT,
-            Self::ByServiceRoute => &forwarding::BY_SERVICE_ROUTE,
-            Self::ByDeviceInterface => &forwarding::BY_DEVICE_INTERFACE,
-            Self::ByNetworkInterface => &forwarding::BY_NETWORK_INTERFACE,
-            Self::Metadata => &forwarding::SVR_METADATA,
-            Self::SessionRecovery => &forwarding::SESSION_RECOVERY,
-            Self::PeerPaths => &forwarding::PEER_PATHS,
-            Self::FailureImpact => &redundancy::FAILURE_IMPACT,
-            Self::HaNode => &redundancy::HA_NODE,
-            Self::Failovers => &redundancy::FAILOVERS,
-            Self::Raft => &redundancy::RAFT,
-            Self::HaLinks => &redundancy::HA_LINKS,
-            Self::Replication => &redundancy::REPLICATION,
-            Self::SessionSync => &redundancy::SESSION_SYNC,
-            Self::Vrrp => &redundancy::VRRP,
-            Self::Interfaces => &forwarding::INTERFACES,
-            Self::Drops => &forwarding::DROPS,
-            Self::Fib => &forwarding::FIB,
-            Self::Rib => &forwarding::RIB,
-            Self::RouteUpdates => &forwarding::ROUTE_UPDATES,
-            Self::DhcpClient => &dhcp_client::DHCP_CLIENT,
-            Self::DhcpServer => &dhcp_server::DHCP_SERVER,
-            Self::Tables => &system::TABLES,
-            Self::HostLimits => &forwarding::HOST_LIMITS,
-            Self::Mdns => &forwarding::MDNS,
-            Self::Dns => &dns::DNS,
-            Self::Host => &system::HOST,
-            Self::Alarms => &system::ALARMS,
-            Self::Audit => &system::AUDIT,
-            Self::Config => &system::CONFIG,
-            Self::MetricStore => &system::METRIC_STORE,
-            Self::WebSocket => &system::WEBSOCKET,
-            Self::Telemetry => &system::TELEMETRY,
+            Self::Threads => &forwarding::THREAD_METRICS,
+            Self::InternalApplication => &forwarding::SESSION_PROCESSOR_QUEUE_METRICS,
+            Self::Sessions => &forwarding::SESSION_METRICS,
+            Self::ByService => &forwarding::SESSION_METRICS_BY_SERVICE,
+            Self::ByTenant => &forwarding::SESSION_METRICS_BY_TENANT,
+            Self::ByServiceRoute => &forwarding::SESSION_METRICS_BY_SERVICE_ROUTE,
+            Self::ByDeviceInterface => &forwarding::SESSION_METRICS_BY_DEVICE_INTERFACE,
+            Self::ByNetworkInterface => &forwarding::SESSION_METRICS_BY_NETWORK_INTERFACE,
+            Self::Metadata => &forwarding::SVR_METADATA_METRICS,
+            Self::SessionRecovery => &forwarding::SESSION_RECOVERY_METRICS,
+            Self::PeerPaths => &forwarding::PEER_PATH_METRICS,
+            Self::FailureImpact => &redundancy::FAILURE_IMPACT_METRICS,
+            Self::HaNode => &redundancy::HA_NODE_METRICS,
+            Self::Failovers => &redundancy::FAILOVER_METRICS,
+            Self::Raft => &redundancy::RAFT_METRICS,
+            Self::HaLinks => &redundancy::HA_LINK_METRICS,
+            Self::Replication => &redundancy::PEER_REPLICATION_METRICS,
+            Self::SessionSync => &redundancy::SESSION_SYNC_METRICS,
+            Self::Vrrp => &redundancy::VRRP_METRICS,
+            Self::Interfaces => &forwarding::INTERFACE_METRICS,
+            Self::Drops => &forwarding::PACKET_DROP_METRICS,
+            Self::Fib => &forwarding::FIB_METRICS,
+            Self::Rib => &forwarding::RIB_METRICS,
+            Self::RouteUpdates => &forwarding::ROUTE_UPDATE_METRICS,
+            Self::DhcpClient => &dhcp_client::DHCP_CLIENT_METRICS,
+            Self::DhcpServer => &dhcp_server::DHCP_SERVER_METRICS,
+            Self::Tables => &system::TABLE_USAGE_METRICS,
+            Self::HostLimits => &forwarding::PER_HOST_LIMIT_METRICS,
+            Self::Mdns => &forwarding::MDNS_RELAY_METRICS,
+            Self::Dns => &dns::DNS_METRICS,
+            Self::Host => &system::HOST_SYSTEM_METRICS,
+            Self::Alarms => &system::ALARM_METRICS,
+            Self::Audit => &system::AUDIT_METRICS,
+            Self::Config => &system::CONFIG_METRICS,
+            Self::MetricStore => &system::METRIC_STORE_METRICS,
+            Self::WebSocket => &system::WEBSOCKET_METRICS,
+            Self::Telemetry => &system::TELEMETRY_EXPORT_METRICS,
         }
     }
 
@@ -188,13 +188,13 @@ impl MetricFamily {
 
 /// The definition of a metric family in the registry.
 #[derive(Debug)]
-pub struct FamilyInfo {
+pub struct MetricFamilyInfo {
     /// The part of the metrics' paths between `/stats/` and their names.
     pub path: &'static str,
     /// The heading under which the family's metrics are displayed.
     pub title: &'static str,
     /// The names of the labels that distinguish the series of a metric.
-    pub labels: &'static [&'static str],
+    pub label_names: &'static [&'static str],
     metrics: &'static [MetricInfo],
 }
 

@@ -43,7 +43,7 @@ pub struct TokenBucket {
 impl TokenBucket {
     /// Takes a token if one is available, and returns whether it did.
     #[inline]
-    pub fn take(&mut self, rate: Rate, now: Instant) -> bool {
+    pub fn try_take(&mut self, rate: Rate, now: Instant) -> bool {
         let has_token = self.next_token_at(rate) <= now;
         if has_token {
             let start = self.full_at.max(now).as_nanos();
@@ -52,9 +52,9 @@ impl TokenBucket {
         has_token
     }
 
-    /// Takes a token, or returns the time until there is one.
-    pub fn try_take(&mut self, rate: Rate, now: Instant) -> Result<(), Duration> {
-        let taken = self.take(rate, now).then_some(());
+    /// Takes a token, or returns the time until the next token is available.
+    pub fn take_or_retry_after(&mut self, rate: Rate, now: Instant) -> Result<(), Duration> {
+        let taken = self.try_take(rate, now).then_some(());
         taken.ok_or_else(|| self.next_token_at(rate) - now)
     }
 
@@ -85,11 +85,11 @@ mod tests {
         let (mut bucket, rate) = (TokenBucket::default(), Rate::per_second(100, 3));
         let taken = [0, 1_000, 1_009, 1_010, 1_035, 1_040, 9_000].map(|millis| {
             (0..9)
-                .filter(|_| bucket.take(rate, at_millis(millis)))
+                .filter(|_| bucket.try_take(rate, at_millis(millis)))
                 .count()
         });
         assert_eq!(taken, [3, 3, 0, 1, 2, 1, 3]);
-        let refused = bucket.try_take(rate, at_millis(9_004));
+        let refused = bucket.take_or_retry_after(rate, at_millis(9_004));
         assert_eq!(refused, Err(Duration::from_millis(6)));
         assert!(!bucket.is_full(at_millis(9_029)) && bucket.is_full(at_millis(9_030)));
     }
@@ -107,7 +107,7 @@ mod tests {
             for pause_ms in pauses_ms {
                 now_ms += pause_ms;
                 credit_ms = capacity_ms.min(credit_ms + pause_ms);
-                prop_assert_eq!(bucket.take(rate, at_millis(now_ms)), credit_ms >= interval_ms);
+                prop_assert_eq!(bucket.try_take(rate, at_millis(now_ms)), credit_ms >= interval_ms);
                 credit_ms = credit_ms.checked_sub(interval_ms).unwrap_or(credit_ms);
             }
         }

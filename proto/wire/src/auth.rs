@@ -6,7 +6,7 @@ use arc_swap::ArcSwap;
 use ring::{digest, hmac};
 
 /// The length of the truncated HMAC at the end of a signed message, in bytes.
-pub const TAG_LEN: usize = 16;
+pub const HMAC_TAG_LEN: usize = 16;
 
 /// Why a heartbeat or fabric message was rejected.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
@@ -102,7 +102,7 @@ impl Authenticator {
         let keys = self.key.0.load();
         if let Some(key) = keys.previous.as_ref().or(keys.current.as_ref()) {
             let tag = hmac::sign(key, out);
-            out.extend(tag.as_ref().iter().take(TAG_LEN));
+            out.extend(tag.as_ref().iter().take(HMAC_TAG_LEN));
         }
     }
 
@@ -113,11 +113,11 @@ impl Authenticator {
             return Ok(bytes);
         };
         let (body, tag) = bytes
-            .split_last_chunk::<TAG_LEN>()
+            .split_last_chunk::<HMAC_TAG_LEN>()
             .ok_or(DecodeError::Length)?;
         let is_signed_by = |key: &hmac::Key| {
             let signed = hmac::sign(key, body);
-            let expected = signed.as_ref().first_chunk::<TAG_LEN>();
+            let expected = signed.as_ref().first_chunk::<HMAC_TAG_LEN>();
             expected.is_some_and(|expected| constant_time_eq(expected, tag))
         };
         if is_signed_by(current) {
@@ -152,7 +152,7 @@ impl Reader<'_> {
 }
 
 /// Compares two tags in constant time, to prevent timing attacks.
-pub(crate) fn constant_time_eq(left: &[u8; TAG_LEN], right: &[u8; TAG_LEN]) -> bool {
+pub(crate) fn constant_time_eq(left: &[u8; HMAC_TAG_LEN], right: &[u8; HMAC_TAG_LEN]) -> bool {
     let pairs = left.iter().zip(right);
     pairs.fold(0, |differences, (a, b)| differences | (a ^ b)) == 0
 }

@@ -20,7 +20,7 @@ pub const PORT: u16 = 3784;
 /// The UDP destination port of multihop BFD (RFC 5883 §5).
 pub const MULTIHOP_PORT: u16 = 4784;
 /// The lowest source port (RFC 5881 §4).
-pub const FIRST_SOURCE_PORT: u16 = 49_152;
+pub const MIN_SOURCE_PORT: u16 = 49_152;
 /// The TTL required of single-hop packets, which proves that they were not routed (RFC 5881 §5).
 pub const TTL: u8 = 255;
 /// The length of a control packet without authentication.
@@ -90,7 +90,7 @@ pub struct ReceivedControlPacket {
     /// The destination address.
     pub dst: IpAddr,
     /// Single-hop or multihop, according to the destination port.
-    pub hops: HopMode,
+    pub hop_mode: HopMode,
     /// The fields of the control packet.
     pub control: ControlPacket,
 }
@@ -111,7 +111,7 @@ pub fn parse(frame: &[u8]) -> Result<ReceivedControlPacket, BfdError> {
     Ok(ReceivedControlPacket {
         src: packet.src,
         dst: packet.dst,
-        hops,
+        hop_mode: hops,
         control: decode(message.ok_or(BfdError::Length)?)?,
     })
 }

@@ -113,9 +113,9 @@ pub struct ClientFqdn<'a> {
 
 impl ClientFqdn<'_> {
     /// The S flag: the server updates the client's A record.
-    pub const SERVER_UPDATES: u8 = 0x01;
+    pub const FLAG_SERVER_UPDATES_DNS: u8 = 0x01;
     /// The E flag: the name is a sequence of DNS labels, each preceded by its length.
-    pub const CANONICAL: u8 = 0x04;
+    pub const FLAG_DNS_WIRE_ENCODING: u8 = 0x04;
 }
 
 /// A DHCP message. Fields have the names of RFC 2131 §2.
@@ -236,7 +236,7 @@ impl Message {
     }
 
     /// The message type; `None` for BOOTP.
-    pub fn kind(&self) -> Option<MessageType> {
+    pub fn message_type(&self) -> Option<MessageType> {
         Some(MessageType(*self.get(option::MESSAGE_TYPE)?.first()?))
     }
 
@@ -265,7 +265,7 @@ impl Message {
     pub fn client_fqdn(&self) -> Option<ClientFqdn<'_>> {
         let (&[flags, _, _], name) = self.get(option::CLIENT_FQDN)?.split_first_chunk::<3>()?;
         let name = match name {
-            [length, rest @ ..] if flags & ClientFqdn::CANONICAL != 0 => {
+            [length, rest @ ..] if flags & ClientFqdn::FLAG_DNS_WIRE_ENCODING != 0 => {
                 rest.get(..usize::from(*length))?
             }
             _ => name,
@@ -274,7 +274,7 @@ impl Message {
     }
 
     /// Adds or replaces an option.
-    pub fn set(&mut self, code: u8, value: impl Into<Vec<u8>>) {
+    pub fn set_option(&mut self, code: u8, value: impl Into<Vec<u8>>) {
         self.options.insert(code, value.into());
     }
 }
@@ -301,8 +301,8 @@ mod tests {
     #[test]
     fn overloaded_file_and_sname_fields_are_parsed_as_options() {
         let mut message = Message::new(MessageType::ACK, 1, MacAddr::ZERO);
-        message.set(OPTION_OVERLOAD, [3]);
-        message.set(option::HOST_NAME, "a");
+        message.set_option(OPTION_OVERLOAD, [3]);
+        message.set_option(option::HOST_NAME, "a");
         message.file[..3].copy_from_slice(b"\x0c\x01b");
         message.sname[..3].copy_from_slice(b"\x0c\x01c");
         let parsed = Message::parse(&message.encode()).unwrap();
@@ -313,7 +313,7 @@ mod tests {
     #[test]
     fn a_long_option_is_split_and_a_truncated_one_is_refused() {
         let mut message = Message::new(MessageType::ACK, 1, MacAddr::ZERO);
-        message.set(224, [7; 300]);
+        message.set_option(224, [7; 300]);
         let bytes = message.encode();
         assert_eq!(Message::parse(&bytes), Some(message));
         assert_eq!(Message::parse(&bytes[..400]), None);

@@ -17,29 +17,32 @@ use core::sync::atomic::{AtomicU64, Ordering};
 use types::{Giid, NodeId};
 
 use crate::auth::{Authenticator, Reader, SharedHmacKey};
-pub use crate::auth::{DecodeError, TAG_LEN};
+pub use crate::auth::{DecodeError, HMAC_TAG_LEN};
 pub use replay_window::{MessageId, ReplayWindow};
 
 mod replay_window;
 
-const KIND_LINK_FRAME: u8 = 0xf3;
-const KIND_LINK_SHARING: u8 = 0xf4;
-const KIND_SESSION_FRAME: u8 = 0xf5;
+const KIND_FRAME_VIA_SHARED_INTERFACE: u8 = 0xf3;
+const KIND_INTERFACE_SHARING: u8 = 0xf4;
+const KIND_FRAME_FOR_SESSION_OWNER: u8 = 0xf5;
 /// The length of a relayed frame's offload header, which describes the checksum and segmentation work still to be done.
 pub const OFFLOAD_HEADER_LEN: usize = 10;
 /// The maximum length of a relayed frame: the largest UDP payload less the fabric header and HMAC.
-pub const MAX_FRAME_LEN: usize = 65_507 - 2 - 8 - 4 - 8 - 2 - OFFLOAD_HEADER_LEN - TAG_LEN;
+pub const MAX_RELAYED_FRAME_LEN: usize =
+    65_507 - 2 - 8 - 4 - 8 - 2 - OFFLOAD_HEADER_LEN - HMAC_TAG_LEN;
 
 /// Why a frame is relayed to the peer node over the fabric.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum RelayReason {
-    /// One node sends or receives through the other node's link.
+    /// The frame belongs to a node whose own link on the interface is down, and which sends and receives through the
+    /// other node's link instead.
     SharedLink,
     /// The receiving node owns the frame's session.
     SessionOwner,
 }
 
-/// A fabric message from the peer node.
+/// A message that the peer node sends over the HA links (the fabric): a relayed frame, or its requested and offered
+/// interfaces.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum Message<'a> {
     /// A frame that the peer received, or that is to be sent on a local interface.
@@ -62,13 +65,14 @@ pub enum Message<'a> {
     },
 }
 
-/// The interfaces that a node requests from its peer and serves for it.
+/// The interfaces that a node wants to use through its peer's links, and those on which the peer may use this node's
+/// links.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct InterfaceSharing {
     /// The interfaces whose link is down on the sender, which is active.
-    pub requested: Vec<Giid>,
+    pub requested_from_peer: Vec<Giid>,
     /// Interfaces of the sender that the other node may use.
-    pub offered: Vec<Giid>,
+    pub offered_to_peer: Vec<Giid>,
 }
 
 /// Encodes and decodes the fabric messages between the two nodes of a pair.
@@ -97,7 +101,7 @@ impl Codec {
     }
 
     /// Encodes a fabric message that relays `frame` into `out`, which is cleared first. A frame longer than
-    /// [`MAX_FRAME_LEN`] does not fit into a datagram.
+    /// [`MAX_RELAYED_FRAME_LEN`] does not fit into a datagram.
     pub fn encode_frame(
         &self,
         (reason, interface): (RelayReason, Giid),
@@ -106,8 +110,8 @@ impl Codec {
         out: &mut Vec<u8>,
     ) {
         let kind = match reason {
-            RelayReason::SharedLink => KIND_LINK_FRAME,
-            RelayReason::SessionOwner => KIND_SESSION_FRAME,
+            RelayReason::SharedLink => KIND_FRAME_VIA_SHARED_INTERFACE,
+            RelayReason::SessionOwner => KIND_FRAME_FOR_SESSION_OWNER,
         };
         self.write_header(kind, out);
         out.extend(interface.0.to_be_bytes());
@@ -117,15 +121,15 @@ impl Codec {
     }
 
     /// Encodes a fabric message with the requested and offered links into `out`, which is cleared first.
-    pub fn encode_link_sharing(
+    pub fn encode_interface_sharing(
         &self,
         links: &InterfaceSharing,
         receives_peer: bool,
         out: &mut Vec<u8>,
     ) {
-        self.write_header(KIND_LINK_SHARING, out);
+        self.write_header(KIND_INTERFACE_SHARING, out);
         out.push(receives_peer.into());
-        for interfaces in [&links.requested, &links.offered] {
+        for interfaces in [&links.requested_from_peer, &links.offered_to_peer] {
             let interfaces = interfaces.iter().take(usize::from(u8::MAX));
             out.push(u8::try_from(interfaces.len()).unwrap_or(0));
             out.extend(interfaces.flat_map(|interface| interface.0.to_be_bytes()));
@@ -153,13 +157,13 @@ impl Codec {
             return Err(DecodeError::Field("node"));
         }
         let id = MessageId {
-            incarnation: u32::from_be_bytes(reader.read_array()?),
+            sender_incarnation: u32::from_be_bytes(reader.read_array()?),
             sequence: reader.read_u64()?,
         };
         let reason = match kind {
-            KIND_LINK_FRAME => RelayReason::SharedLink,
-            KIND_SESSION_FRAME => RelayReason::SessionOwner,
-            KIND_LINK_SHARING => return Ok((id, read_link_sharing(&mut reader)?)),
+            KIND_FRAME_VIA_SHARED_INTERFACE => RelayReason::SharedLink,
+            KIND_FRAME_FOR_SESSION_OWNER => RelayReason::SessionOwner,
+            KIND_INTERFACE_SHARING => return Ok((id, read_interface_sharing(&mut reader)?)),
             other => return Err(DecodeError::Version(other)),
         };
         let message = Message::Frame {
@@ -172,16 +176,20 @@ impl Codec {
     }
 }
 
-fn read_link_sharing(reader: &mut Reader<'_>) -> Result<Message<'static>, DecodeError> {
+fn read_interface_sharing(reader: &mut Reader<'_>) -> Result<Message<'static>, DecodeError> {
     let [flag @ (0 | 1)] = reader.read_array::<1>()? else {
         return Err(DecodeError::Field("hears"));
     };
-    let (requested, offered) = (read_interfaces(reader)?, read_interfaces(reader)?);
+    let (requested_from_peer, offered_to_peer) =
+        (read_interfaces(reader)?, read_interfaces(reader)?);
     if !reader.0.is_empty() {
         return Err(DecodeError::Length);
     }
     Ok(Message::InterfaceSharing {
-        links: InterfaceSharing { requested, offered },
+        links: InterfaceSharing {
+            requested_from_peer,
+            offered_to_peer,
+        },
         receives_peer: flag == 1,
     })
 }
@@ -223,37 +231,37 @@ mod tests {
             let mut bytes = Vec::new();
             here.encode_frame((reason, interface), offload, &frame, &mut bytes);
             let expected = Message::Frame { reason, interface, offload, frame: &frame };
-            prop_assert_eq!(there.decode(&bytes), Ok((MessageId { incarnation: 7, sequence: 1 }, expected)));
+            prop_assert_eq!(there.decode(&bytes), Ok((MessageId { sender_incarnation: 7, sequence: 1 }, expected)));
             here.encode_frame((reason, interface), offload, &frame, &mut bytes);
             let (mark, _) = there.decode(&bytes).unwrap();
-            prop_assert_eq!(mark, MessageId { incarnation: 7, sequence: 2 });
+            prop_assert_eq!(mark, MessageId { sender_incarnation: 7, sequence: 2 });
         }
 
         #[test]
         fn link_sharing_messages_round_trip(
-            requested in any_interfaces(),
-            offered in any_interfaces(),
+            requested_from_peer in any_interfaces(),
+            offered_to_peer in any_interfaces(),
             receives_peer in any::<bool>(),
         ) {
             let [here, there] = codec_pair(Some(TEST_KEY));
-            let mut links = InterfaceSharing { requested, offered };
+            let mut links = InterfaceSharing { requested_from_peer, offered_to_peer };
             let mut bytes = Vec::new();
-            here.encode_link_sharing(&links, receives_peer, &mut bytes);
-            links.requested.truncate(255);
-            links.offered.truncate(255);
+            here.encode_interface_sharing(&links, receives_peer, &mut bytes);
+            links.requested_from_peer.truncate(255);
+            links.offered_to_peer.truncate(255);
             let (_, message) = there.decode(&bytes).unwrap();
             prop_assert_eq!(message, Message::InterfaceSharing { links, receives_peer });
         }
 
         #[test]
         fn modified_or_truncated_fabric_message_is_rejected(
-            offered in any_interfaces(),
+            offered_to_peer in any_interfaces(),
             place in any::<prop::sample::Index>(),
             change in 1_u8..=255,
         ) {
             let [here, codec] = codec_pair(Some(TEST_KEY));
             let mut bytes = Vec::new();
-            here.encode_link_sharing(&InterfaceSharing { offered, ..InterfaceSharing::default() }, true, &mut bytes);
+            here.encode_interface_sharing(&InterfaceSharing { offered_to_peer, ..InterfaceSharing::default() }, true, &mut bytes);
             let place = place.index(bytes.len());
             prop_assert!(codec.decode(&bytes[..place]).is_err());
             bytes[place] ^= change;
@@ -262,13 +270,13 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_frame_fits_a_datagram() {
+    fn longest_relayed_frame_fits_in_one_udp_datagram() {
         let [codec, _] = codec_pair(Some(TEST_KEY));
         let mut bytes = Vec::new();
         codec.encode_frame(
             (RelayReason::SharedLink, Giid(1)),
             [0; OFFLOAD_HEADER_LEN],
-            &vec![0; MAX_FRAME_LEN],
+            &vec![0; MAX_RELAYED_FRAME_LEN],
             &mut bytes,
         );
         assert_eq!(bytes.len(), 65_507);
@@ -278,7 +286,7 @@ mod tests {
     fn foreign_reflected_and_malformed_fabric_messages_are_rejected() {
         let mut bytes = Vec::new();
         let [here, there] = codec_pair(None);
-        here.encode_link_sharing(&InterfaceSharing::default(), false, &mut bytes);
+        here.encode_interface_sharing(&InterfaceSharing::default(), false, &mut bytes);
         let other = Codec::new("cluster", "other", None, (NodeId(2), 7));
         assert_eq!(other.decode(&bytes), Err(DecodeError::Cluster));
         let reflected = here.decode(&bytes);

@@ -21,9 +21,9 @@ pub const PORT: u16 = 2620;
 
 /// The origin of a route: `rtm_protocol` of `rtnetlink.h`.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Protocol(pub u8);
+pub struct RouteProtocol(pub u8);
 
-impl Protocol {
+impl RouteProtocol {
     /// Connected subnets and other kernel routes.
     pub const KERNEL: Self = Self(2);
     /// BGP, internal or external.
@@ -48,9 +48,9 @@ pub enum Message {
         /// The route's destination prefix; host bits are zero.
         prefix: IpNet,
         /// The protocol that learned the route.
-        protocol: Protocol,
+        protocol: RouteProtocol,
         /// The route's next hops.
-        via: RouteTarget,
+        via: RouteNextHops,
     },
     /// Zebra has withdrawn the route for this prefix.
     Withdrawal(IpNet),
@@ -60,7 +60,7 @@ pub enum Message {
 
 /// The next hops of an FPM route.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
-pub enum RouteTarget {
+pub enum RouteNextHops {
     /// Explicit next hops. Those that need a tunnel or a label are omitted, so the list may be empty.
     Hops(Vec<Hop>),
     /// Packets are dropped: a blackhole, unreachable or prohibit route.

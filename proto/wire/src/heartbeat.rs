@@ -17,13 +17,13 @@ use types::extensions::Extensions;
 use types::{Epoch, NodeId, PeerState, SwitchoverReason};
 
 use crate::auth::{Authenticator, Reader, SharedHmacKey};
-pub use crate::auth::{DecodeError, TAG_LEN};
+pub use crate::auth::{DecodeError, HMAC_TAG_LEN};
 use crate::bytes::append_ip;
 
 /// The version of the heartbeat format, sent as the first byte.
 pub const VERSION: u8 = 1;
 /// The maximum number of advertisement source addresses in a heartbeat.
-pub const MAX_VRRP_SOURCES: usize = 64;
+pub const MAX_VRRP_SOURCE_ADDRESSES: usize = 64;
 
 /// The fields of the heartbeat that the two nodes of a pair exchange on their HA links.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -49,14 +49,14 @@ pub struct HeartbeatFields {
     /// The send time on the sender's clock, in nanoseconds.
     pub sent_at_ns: u64,
     /// The echo of the last heartbeat that the sender received from its peer on this link.
-    pub echo: Option<Echo>,
+    pub echo: Option<HeartbeatEcho>,
     /// The source addresses of the sender's VRRP advertisements.
     pub vrrp_sources: Vec<IpAddr>,
 }
 
 /// The echo of a received heartbeat, which measures the round-trip time and confirms two-way connectivity.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub struct Echo {
+pub struct HeartbeatEcho {
     /// The incarnation (process run) of the echoed heartbeat's sender.
     pub incarnation: u64,
     /// When the echoed heartbeat was sent, in nanoseconds of its sender's clock.
@@ -101,7 +101,7 @@ impl Codec {
         ] {
             out.extend(number.to_be_bytes());
         }
-        let sources = datagram.vrrp_sources.iter().take(MAX_VRRP_SOURCES);
+        let sources = datagram.vrrp_sources.iter().take(MAX_VRRP_SOURCE_ADDRESSES);
         out.push(u8::try_from(sources.len()).unwrap_or(0));
         for source in sources {
             out.push(if source.is_ipv4() { 4 } else { 6 });
@@ -110,7 +110,7 @@ impl Codec {
         if datagram.priority_penalty > 0 || datagram.switchover_reason.is_some() {
             out.extend(datagram.priority_penalty.to_be_bytes());
         }
-        out.extend(datagram.switchover_reason.map(encode_reason));
+        out.extend(datagram.switchover_reason.map(encode_switchover_reason));
         self.0.sign(out);
     }
 
@@ -133,17 +133,17 @@ impl Codec {
         }
         let mut next = || reader.read_u64();
         let [boot, sequence, epoch, sent_at_ns] = [next()?, next()?, next()?, next()?];
-        let echo = Echo {
+        let echo = HeartbeatEcho {
             incarnation: next()?,
             sent_at_ns: next()?,
             echo_delay_ns: next()?,
         };
         let [count] = reader.read_array()?;
-        let mut sources = Vec::with_capacity(usize::from(count).min(MAX_VRRP_SOURCES));
+        let mut sources = Vec::with_capacity(usize::from(count).min(MAX_VRRP_SOURCE_ADDRESSES));
         for _ in 0..count {
             sources.push(read_address(reader)?);
         }
-        let (priority_penalty, switchover_reason) = decode_trailer(reader.0)?;
+        let (priority_penalty, switchover_reason) = decode_penalty_and_reason(reader.0)?;
         let state = match state {
             0 => PeerState::Initialize,
             1 => PeerState::Backup,
@@ -165,7 +165,7 @@ impl Codec {
             sequence,
             sent_at_ns,
             echo: (echo.incarnation != 0).then_some(echo),
-            vrrp_sources: if sources.len() > MAX_VRRP_SOURCES {
+            vrrp_sources: if sources.len() > MAX_VRRP_SOURCE_ADDRESSES {
                 return Err(DecodeError::Field("sources"));
             } else {
                 sources
@@ -174,7 +174,7 @@ impl Codec {
     }
 }
 
-fn decode_trailer(bytes: &[u8]) -> Result<(u16, Option<SwitchoverReason>), DecodeError> {
+fn decode_penalty_and_reason(bytes: &[u8]) -> Result<(u16, Option<SwitchoverReason>), DecodeError> {
     match *bytes {
         [] => Ok((0, None)),
         [_] => Err(DecodeError::Length),
@@ -182,16 +182,21 @@ fn decode_trailer(bytes: &[u8]) -> Result<(u16, Option<SwitchoverReason>), Decod
             require_non_zero(u16::from_be_bytes([high, low]), "lost")?,
             None,
         )),
-        [high, low, code] => Ok((u16::from_be_bytes([high, low]), Some(decode_reason(code)?))),
+        [high, low, code] => Ok((
+            u16::from_be_bytes([high, low]),
+            Some(decode_switchover_reason(code)?),
+        )),
         [high, low, code, ref extensions @ ..] => {
             Extensions::parse(extensions).ok_or(DecodeError::Length)?;
-            let reason = (code != 0).then(|| decode_reason(code)).transpose()?;
+            let reason = (code != 0)
+                .then(|| decode_switchover_reason(code))
+                .transpose()?;
             Ok((u16::from_be_bytes([high, low]), reason))
         }
     }
 }
 
-const fn encode_reason(switchover_reason: SwitchoverReason) -> u8 {
+const fn encode_switchover_reason(switchover_reason: SwitchoverReason) -> u8 {
     match switchover_reason {
         SwitchoverReason::Order => 1,
         SwitchoverReason::Stop => 2,
@@ -204,7 +209,7 @@ const fn encode_reason(switchover_reason: SwitchoverReason) -> u8 {
     }
 }
 
-const fn decode_reason(number: u8) -> Result<SwitchoverReason, DecodeError> {
+const fn decode_switchover_reason(number: u8) -> Result<SwitchoverReason, DecodeError> {
     Ok(match number {
         1 => SwitchoverReason::Order,
         2 => SwitchoverReason::Stop,

@@ -37,7 +37,7 @@ pub(crate) mod v6 {
     pub(crate) const ECHO_REPLY: u8 = 129;
 }
 
-/// Whether `message` is an ICMP or ICMPv6 echo request (if `is_request`) or echo reply (otherwise).
+/// Whether `message` is an ICMP or ICMPv6 echo request (if `is_subject_to_input_firewall`) or echo reply (otherwise).
 pub fn is_echo(protocol: Protocol, message: &[u8], is_request: bool) -> bool {
     let kind = match (protocol, is_request) {
         (Protocol::ICMPV6, true) => v6::ECHO_REQUEST,
@@ -59,7 +59,7 @@ pub(crate) const fn is_echo_request(protocol: Protocol, kind: u8) -> Option<bool
 
 /// The kind of a received ICMP error. Codes are ICMP or ICMPv6 codes, depending on the packet's IP version.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq)]
-pub enum ErrorKind {
+pub enum ReceivedErrorKind {
     /// The destination was not reached.
     Unreachable {
         /// The ICMP or ICMPv6 code.
@@ -82,7 +82,7 @@ pub enum ErrorKind {
     },
 }
 
-impl ErrorKind {
+impl ReceivedErrorKind {
     /// Decodes an IPv4 ICMP error from its type `kind`, its `code` and the header's last four bytes. `None` for
     /// queries, and for redirects and source quenches, which routers do not forward (RFC 6633).
     pub(crate) fn from_v4(kind: u8, code: u8, rest: [u8; 4]) -> Option<Self> {

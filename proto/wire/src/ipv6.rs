@@ -17,7 +17,7 @@ pub(crate) mod offset {
 }
 
 /// The maximum number of extension headers. A longer chain is treated as an attack and dropped, as RFC 9673 allows.
-const MAX_EXTENSIONS: usize = 8;
+const MAX_EXTENSION_HEADERS: usize = 8;
 
 const HOP_BY_HOP: u8 = 0;
 const ROUTING: u8 = 43;
@@ -106,13 +106,13 @@ fn skip_extensions(first: u8, payload: &[u8]) -> Result<UpperLayer, DropReason> 
     let mut next = first;
     let mut offset = 0;
     let mut fragment = None;
-    for count in 0..=MAX_EXTENSIONS {
+    for count in 0..=MAX_EXTENSION_HEADERS {
         let extension = payload.get(offset..).ok_or(DropReason::Malformed)?;
         match next {
             // Hop-by-hop options must be the first extension header (RFC 8200 §4.1).
             HOP_BY_HOP if count > 0 => return Err(DropReason::Malformed),
             HOP_BY_HOP | DESTINATION_OPTIONS => {}
-            ROUTING => check_routing(extension)?,
+            ROUTING => check_routing_header(extension)?,
             FRAGMENT if fragment.is_some() => return Err(DropReason::Malformed),
             FRAGMENT => {
                 let parsed = parse_fragment(extension).ok_or(DropReason::Malformed)?;
@@ -147,9 +147,9 @@ fn skip_extensions(first: u8, payload: &[u8]) -> Result<UpperLayer, DropReason> 
     Err(DropReason::UnsupportedExtension)
 }
 
-/// Rejects routing headers of type 0 (RFC 5095), and any with segments left: those hide the final destination, which
-/// the transport checksum covers, so it cannot be translated.
-fn check_routing(extension: &[u8]) -> Result<(), DropReason> {
+/// Rejects routing headers of type 0 (RFC 5095), and those with segments left. With segments left, the transport
+/// checksum covers a final destination that is not in the IP header, so the packet cannot be translated.
+fn check_routing_header(extension: &[u8]) -> Result<(), DropReason> {
     let [_, _, kind, segments_left] = array_at(extension, 0).ok_or(DropReason::Malformed)?;
     if kind == 0 || segments_left > 0 {
         return Err(DropReason::UnsupportedExtension);
@@ -252,7 +252,7 @@ mod tests {
             find_upper_layer(FRAGMENT, &twice),
             Err(DropReason::Malformed)
         );
-        let endless = options.repeat(MAX_EXTENSIONS + 1);
+        let endless = options.repeat(MAX_EXTENSION_HEADERS + 1);
         assert_eq!(
             find_upper_layer(DESTINATION_OPTIONS, &endless),
             Err(DropReason::UnsupportedExtension)

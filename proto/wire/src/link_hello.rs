@@ -31,7 +31,7 @@ pub struct Hello {
     pub interface: Giid,
     /// Whether the sender receives the other node's link hellos on this interface (flag value 1).
     pub receives_peer_hellos: bool,
-    /// One host that replies to the sender's probes for each interface on which link hellos are lost.
+    /// For each interface on which link hellos are lost, one host that still replies to the sender's probes.
     pub reachable_hosts: Vec<(Giid, IpAddr)>,
     /// Hosts that do not reply to the sender's probes, which the other node should probe too.
     pub unreachable_hosts: Vec<(Giid, IpAddr)>,
@@ -47,10 +47,10 @@ impl Codec {
         Self(Authenticator::new(cluster, group, key))
     }
 
-    const fn liveness_header(&self) -> Message {
+    const fn header_as_liveness_message(&self) -> Message {
         Message {
             is_reply: false,
-            was_broadcast: false,
+            request_was_broadcast: false,
             is_ipv6: false,
             vrid: 0,
             incarnation: self.0.cluster_id(),
@@ -64,7 +64,7 @@ impl Codec {
         write_hosts(&mut body, &hello.reachable_hosts);
         write_hosts(&mut body, &hello.unreachable_hosts);
         let mut frame = Vec::new();
-        liveness::write(&mut frame, dst, src, self.liveness_header());
+        liveness::write(&mut frame, dst, src, self.header_as_liveness_message());
         frame.truncate(HEADER_LEN);
         frame.extend(u16::try_from(body.len()).unwrap_or(0).to_be_bytes());
         frame.extend(body);
@@ -75,10 +75,11 @@ impl Codec {
 
     /// Parses a link hello of this redundancy group into its source MAC address and content; else returns `None`.
     pub fn parse(&self, frame: &[u8]) -> Option<(MacAddr, Hello)> {
-        let (src, _) = liveness::parse(frame).filter(|(_, it)| *it == self.liveness_header())?;
+        let (src, _) =
+            liveness::parse(frame).filter(|(_, it)| *it == self.header_as_liveness_message())?;
         let (length, rest) = frame.get(HEADER_LEN..)?.split_first_chunk()?;
         let body = rest.get(..u16::from_be_bytes(*length).into())?;
-        let signed_len = HEADER_LEN + length.len() + body.len() + crate::auth::TAG_LEN;
+        let signed_len = HEADER_LEN + length.len() + body.len() + crate::auth::HMAC_TAG_LEN;
         // Without a key, the frame may end after the body.
         self.0
             .verify(frame.get(..signed_len).unwrap_or(frame))
@@ -108,10 +109,10 @@ fn write_hosts(out: &mut Vec<u8>, hosts: &[(Giid, IpAddr)]) {
 }
 
 fn read_hosts(bytes: &mut &[u8]) -> Option<Vec<(Giid, IpAddr)>> {
-    const ENTRY_LEN: usize = 18;
+    const HOST_ENTRY_LEN: usize = 18;
     let count = usize::from(*bytes.split_off_first()?);
-    let (entries, _) = bytes.split_off(..count * ENTRY_LEN)?.as_chunks();
-    let host = |&[high, low, ip @ ..]: &[u8; ENTRY_LEN]| {
+    let (entries, _) = bytes.split_off(..count * HOST_ENTRY_LEN)?.as_chunks();
+    let host = |&[high, low, ip @ ..]: &[u8; HOST_ENTRY_LEN]| {
         let interface = Giid(u16::from_be_bytes([high, low]));
         (interface, Ipv6Addr::from(ip).to_canonical())
     };

@@ -16,13 +16,14 @@ pub const ETHER_TYPE: EtherType = EtherType(0x88b5);
 const MAGIC: [u8; 8] = *b"tandem\0\x02";
 const MIN_FRAME_LEN: usize = 60;
 
-/// A liveness probe request or reply.
+/// A request or reply of a liveness probe, with which the standby checks over a shared link whether the active node is
+/// running.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Message {
     /// Whether the message is a reply (flag 1). A reply repeats the other fields of its request.
     pub is_reply: bool,
     /// Whether the probe request was broadcast (flag 2).
-    pub was_broadcast: bool,
+    pub request_was_broadcast: bool,
     /// Whether the probed virtual router is the IPv6 one (flag 4).
     pub is_ipv6: bool,
     /// The VRID of the probed virtual router.
@@ -34,7 +35,7 @@ pub struct Message {
 /// Writes the frame of a liveness probe or reply into `out`, which is cleared first.
 pub fn write(out: &mut Vec<u8>, dst: MacAddr, src: MacAddr, message: Message) {
     let flags = u8::from(message.is_reply)
-        | u8::from(message.was_broadcast) << 1
+        | u8::from(message.request_was_broadcast) << 1
         | u8::from(message.is_ipv6) << 2;
     out.clear();
     out.extend(dst.0);
@@ -53,7 +54,7 @@ pub fn parse(frame: &[u8]) -> Option<(MacAddr, Message)> {
     let [flags, vrid, boot @ ..] = *payload.strip_prefix(&MAGIC)?.first_chunk::<10>()?;
     let message = Message {
         is_reply: flags & 1 != 0,
-        was_broadcast: flags & 2 != 0,
+        request_was_broadcast: flags & 2 != 0,
         is_ipv6: flags & 4 != 0,
         vrid,
         incarnation: u64::from_be_bytes(boot),
@@ -71,7 +72,7 @@ mod tests {
         for vrid in 0..=u8::MAX {
             let message = Message {
                 is_reply: vrid & 4 != 0,
-                was_broadcast: vrid & 1 != 0,
+                request_was_broadcast: vrid & 1 != 0,
                 is_ipv6: vrid & 2 != 0,
                 vrid,
                 incarnation: u64::from(vrid).wrapping_mul(0x9e37_79b9_7f4a_7c15),

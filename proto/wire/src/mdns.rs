@@ -18,16 +18,16 @@ pub const GROUP_V6: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 0xfb);
 const HEADER_LEN: usize = 12;
 const RESPONSE_FLAG: u16 = 0x8000;
 /// The opcode and the response code, which must be zero (RFC 6762 §18.3, §18.11).
-const CODE_BITS: u16 = 0x780f;
+const OPCODE_AND_RCODE_MASK: u16 = 0x780f;
 /// The bit in the first byte of a question's class that asks for a unicast response (RFC 6762 §5.4).
 const UNICAST_RESPONSE_BIT: u8 = 0x80;
 /// The maximum length of a name without its final zero byte (RFC 6762 Appendix C).
 const MAX_NAME_LEN: usize = 255;
 /// The maximum number of compression pointers in a name: one per label.
-const MAX_POINTERS: usize = 128;
+const MAX_COMPRESSION_POINTERS: usize = 128;
 
 /// The mDNS group in the address family of `family`, and its MAC address.
-pub const fn group(family: IpAddr) -> (MacAddr, IpAddr) {
+pub const fn multicast_group_addresses(family: IpAddr) -> (MacAddr, IpAddr) {
     match family {
         IpAddr::V4(_) => (MacAddr::multicast_v4(GROUP_V4), IpAddr::V4(GROUP_V4)),
         IpAddr::V6(_) => (MacAddr::multicast_v6(GROUP_V6), IpAddr::V6(GROUP_V6)),
@@ -45,7 +45,7 @@ pub fn is_multicast_dns(packet: &IpPacket) -> bool {
             ..
         }
     );
-    has_ports && packet.dst == group(packet.dst).1 && packet.fragment.is_none()
+    has_ports && packet.dst == multicast_group_addresses(packet.dst).1 && packet.fragment.is_none()
 }
 
 /// A well-formed mDNS message whose questions all ask for multicast responses.
@@ -62,18 +62,18 @@ impl Message {
         let word = |at| be16(payload, at);
         let (flags, questions, authorities) = (word(2)?, word(4)?, word(8)?);
         let records = u32::from(word(6)?) + u32::from(authorities) + u32::from(word(10)?);
-        if flags & CODE_BITS != 0 || (questions == 0 && records == 0) {
+        if flags & OPCODE_AND_RCODE_MASK != 0 || (questions == 0 && records == 0) {
             return None;
         }
         let (mut bytes, mut at) = (payload.to_vec(), HEADER_LEN);
         for _ in 0..questions {
             // The type and the class follow the name.
-            at = name_end(&bytes, at)? + 4;
+            at = name_end_offset(&bytes, at)? + 4;
             *bytes.get_mut(at - 2)? &= !UNICAST_RESPONSE_BIT;
         }
         for _ in 0..records {
             // The type, class, TTL and data length follow the name.
-            at = name_end(&bytes, at)? + 10;
+            at = name_end_offset(&bytes, at)? + 10;
             at += usize::from(be16(&bytes, at - 2)?);
         }
         if at > bytes.len() {
@@ -95,12 +95,14 @@ impl Message {
     }
 }
 
-/// Checks the name at `start`, and returns the offset that follows it. A pointer must lead to a name that ends before
-/// the labels that precede the pointer, which excludes loops.
-fn name_end(message: &[u8], start: usize) -> Option<usize> {
+/// Validates the DNS name at offset `start`, and returns the offset after it.
+///
+/// To exclude loops, the target of a compression pointer must lie entirely before the run of labels that ends in that
+/// pointer.
+fn name_end_offset(message: &[u8], start: usize) -> Option<usize> {
     let (mut visible, mut part_start, mut at) = (message, start, start);
     let (mut end, mut length, mut pointers) = (None, 0, 0);
-    while length <= MAX_NAME_LEN && pointers <= MAX_POINTERS {
+    while length <= MAX_NAME_LEN && pointers <= MAX_COMPRESSION_POINTERS {
         match byte_at(visible, at)? {
             0 => return Some(end.unwrap_or(at + 1)),
             label @ 1..=63 => {
@@ -129,7 +131,8 @@ mod tests {
     use super::*;
 
     /// A probe for `a.local` that asks for a unicast response, with its proposed address under a compressed name.
-    const PROBE: &[u8] = b"\0\0\0\0\0\x01\0\0\0\x01\0\0\x01a\x05local\0\0\xff\x80\x01\
+    const SAMPLE_PROBE_MESSAGE: &[u8] =
+        b"\0\0\0\0\0\x01\0\0\0\x01\0\0\x01a\x05local\0\0\xff\x80\x01\
         \xc0\x0c\0\x01\0\x01\0\0\0\x78\0\x04\xc0\0\x02\x09";
 
     fn query_for(name: &[u8]) -> Vec<u8> {
@@ -137,9 +140,9 @@ mod tests {
     }
 
     #[test]
-    fn only_the_unicast_response_bit_and_the_padding_are_removed() {
-        let message = Message::parse(&[PROBE, &[0; 3]].concat()).unwrap();
-        let mut expected = PROBE.to_vec();
+    fn mdns_parsing_removes_only_the_unicast_response_bit_and_the_padding() {
+        let message = Message::parse(&[SAMPLE_PROBE_MESSAGE, &[0; 3]].concat()).unwrap();
+        let mut expected = SAMPLE_PROBE_MESSAGE.to_vec();
         expected[23] = 0;
         assert_eq!(message.bytes(), expected);
         assert!(message.is_probe());
@@ -148,12 +151,16 @@ mod tests {
 
     #[test]
     fn truncated_empty_and_unknown_messages_are_refused() {
-        for length in 0..PROBE.len() {
-            assert_eq!(Message::parse(&PROBE[..length]), None, "{length}");
+        for length in 0..SAMPLE_PROBE_MESSAGE.len() {
+            assert_eq!(
+                Message::parse(&SAMPLE_PROBE_MESSAGE[..length]),
+                None,
+                "{length}"
+            );
         }
         assert_eq!(Message::parse(&[0; 12]), None);
         for (at, code) in [(2, 0x28), (3, 3)] {
-            let mut changed = PROBE.to_vec();
+            let mut changed = SAMPLE_PROBE_MESSAGE.to_vec();
             changed[at] = code;
             assert_eq!(Message::parse(&changed), None);
         }
@@ -177,10 +184,10 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_parsed_message_is_unchanged_by_a_second_relay(
-            changes in prop::collection::vec((0..PROBE.len(), any::<u8>()), 0..4),
+        fn parsing_an_already_parsed_mdns_message_leaves_it_unchanged(
+            changes in prop::collection::vec((0..SAMPLE_PROBE_MESSAGE.len(), any::<u8>()), 0..4),
         ) {
-            let mut payload = PROBE.to_vec();
+            let mut payload = SAMPLE_PROBE_MESSAGE.to_vec();
             for (at, byte) in changes {
                 payload[at] = byte;
             }

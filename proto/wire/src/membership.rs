@@ -13,7 +13,7 @@ use crate::ethernet::{self, EtherType};
 use crate::{IpPacket, ipv6};
 
 pub use message::{
-    GroupRecord, Message, MessageBuilder, Query, ROBUSTNESS, RecordKind, is_igmp_or_mld,
+    GroupRecord, Message, MessageBuilder, Query, ROBUSTNESS_VARIABLE, RecordKind, is_igmp_or_mld,
 };
 
 const IGMP_QUERY: u8 = 0x11;
@@ -71,7 +71,7 @@ fn write_frame(
             let [high, low] = length.saturating_add(24).to_be_bytes();
             let header = [0x46, 0xc0, high, low, 0, 0, 0x40, 0, 1, Protocol::IGMP.0];
             let rest = [src.octets(), dst.octets(), ROUTER_ALERT_V4];
-            append_with_checksum(out, Sum::new(), &header, rest.as_flattened());
+            append_with_checksum_between(out, Sum::new(), &header, rest.as_flattened());
             Sum::new()
         }
         (IpAddr::V6(src), IpAddr::V6(dst)) => {
@@ -89,10 +89,10 @@ fn write_frame(
         }
         _ => return,
     };
-    append_with_checksum(out, pseudo, &head, body);
+    append_with_checksum_between(out, pseudo, &head, body);
 }
 
-fn append_with_checksum(out: &mut Vec<u8>, start: Sum, before: &[u8], after: &[u8]) {
+fn append_with_checksum_between(out: &mut Vec<u8>, start: Sum, before: &[u8], after: &[u8]) {
     let checksum = start.add_bytes(before).add_bytes(after).checksum();
     out.extend_from_slice(before);
     out.extend(checksum.to_be_bytes());
@@ -118,7 +118,7 @@ mod tests {
         };
         assert_eq!(packet.l4(&frame), [0x16, 0, 0x09, 0xed, 224, 0, 0, 18]);
         assert!(!is_query(&frame, &packet));
-        frame[packet.layout.l4] = IGMP_QUERY;
+        frame[packet.layout.l4_offset] = IGMP_QUERY;
         assert!(is_query(&frame, &packet));
     }
 }

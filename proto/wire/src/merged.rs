@@ -18,18 +18,18 @@ const IPV4_IN_IP: Protocol = Protocol(4);
 const IPV6_IN_IP: Protocol = Protocol(41);
 const GRE: Protocol = Protocol(47);
 const GRE_HAS_CHECKSUM: u16 = 0x8000;
-/// The GRE flag for a key, the only other one that merged packets can have (RFC 2890).
+/// The GRE Key Present flag (RFC 2890). It and the checksum flag are the only GRE flags that a GSO frame can have.
 const GRE_HAS_KEY: u16 = 0x2000;
 const TCP_CWR: u8 = 0x80;
 /// The longest inner IP header that is searched for, with its options or extension headers.
 const MAX_INNER_HEADER_LEN: usize = 256;
-/// The most packets in one frame. It bounds the work for a frame with a tiny segment size, and admits 64 KiB at the
-/// smallest size that Linux sends.
-const MAX_PACKETS: usize = 8_192;
+/// The maximum number of packets into which one GSO frame is split. It bounds the work for a frame with a tiny segment
+/// size, but still allows 64 KiB at the smallest segment size that Linux uses.
+const MAX_SEGMENTS_PER_FRAME: usize = 8_192;
 
-/// An IP header in a merged frame, and the header that follows it.
+/// The offsets, addresses and protocol of one IP header in a GSO frame: the outer header of a tunnel, or the inner one.
 #[derive(Clone, Copy, Debug)]
-struct Layer {
+struct IpLayer {
     l3: usize,
     l4: usize,
     src: IpAddr,
@@ -37,18 +37,18 @@ struct Layer {
     protocol: Protocol,
 }
 
-/// A frame that stands for several packets with the same headers.
+/// A GSO (generic segmentation offload) frame: the data of several packets behind a single copy of their headers.
 #[derive(Clone, Copy, Debug)]
-pub struct MergedFrame<'a> {
+pub struct GsoFrame<'a> {
     headers: &'a [u8],
     data: &'a [u8],
     segment_size: usize,
     /// The outer layer, if the packets are in a tunnel.
-    tunnel: Option<Layer>,
-    inner: Layer,
+    tunnel: Option<IpLayer>,
+    inner: IpLayer,
 }
 
-impl<'a> MergedFrame<'a> {
+impl<'a> GsoFrame<'a> {
     /// Locates the headers of `frame`, from which `packet` was parsed. The innermost TCP or UDP header is at `transport`,
     /// and each packet but the last has `segment_size` bytes of data. Returns `None` if the frame does not match that.
     pub fn parse(
@@ -57,10 +57,10 @@ impl<'a> MergedFrame<'a> {
         transport: usize,
         segment_size: usize,
     ) -> Option<Self> {
-        let frame = frame.get(..packet.layout.end)?;
-        let outer = Layer {
+        let frame = frame.get(..packet.layout.ip_end)?;
+        let outer = IpLayer {
             l3: packet.layout.l3,
-            l4: packet.layout.l4,
+            l4: packet.layout.l4_offset,
             src: packet.src,
             dst: packet.dst,
             protocol: packet.protocol,
@@ -69,7 +69,10 @@ impl<'a> MergedFrame<'a> {
             (None, outer)
         } else {
             let earliest = outer.l4 + outer.tunnel_header_len(frame)?;
-            (Some(outer), Layer::ending_at(frame, earliest, transport)?)
+            (
+                Some(outer),
+                IpLayer::find_header_ending_at(frame, earliest, transport)?,
+            )
         };
         let header_len = match inner.protocol {
             Protocol::TCP => tcp::Header::parse(frame.get(transport..)?)?.header_len,
@@ -79,7 +82,7 @@ impl<'a> MergedFrame<'a> {
         let (headers, data) = frame.split_at_checked(transport + header_len)?;
         let is_valid = packet.fragment.is_none()
             && segment_size > 0
-            && data.len().div_ceil(segment_size) <= MAX_PACKETS;
+            && data.len().div_ceil(segment_size) <= MAX_SEGMENTS_PER_FRAME;
         is_valid.then_some(Self {
             headers,
             data,
@@ -104,24 +107,24 @@ impl<'a> MergedFrame<'a> {
         out.extend_from_slice(self.headers);
         out.extend_from_slice(rest.get(..self.segment_size).unwrap_or(rest));
         let (inner, number) = (self.inner, u16::try_from(index).ok()?);
-        inner.finish_ip(out, number)?;
+        inner.update_ip_header(out, number)?;
         if inner.protocol == Protocol::TCP {
-            advance_tcp(
+            update_tcp_header_for_segment(
                 out.get_mut(inner.l4..)?,
                 offset,
                 rest.len() <= self.segment_size,
             )?;
             inner.write_checksum(out, tcp::CHECKSUM_OFFSET)?;
         } else {
-            inner.finish_udp(out)?;
+            inner.update_udp_header(out)?;
         }
         // The tunnel's checksum covers the inner packet, so it comes last.
         self.tunnel
-            .map_or(Some(()), |it| it.finish_tunnel(out, number))
+            .map_or(Some(()), |it| it.update_tunnel_headers(out, number))
     }
 }
 
-impl Layer {
+impl IpLayer {
     /// The minimum length of the tunnel header at `l4`; `None` if this is not a tunnel whose packets can be merged.
     fn tunnel_header_len(self, frame: &[u8]) -> Option<usize> {
         match self.protocol {
@@ -137,14 +140,14 @@ impl Layer {
     }
 
     /// Finds the IP header that starts at or after `earliest` and ends at `l4`.
-    fn ending_at(frame: &[u8], earliest: usize, l4: usize) -> Option<Self> {
+    fn find_header_ending_at(frame: &[u8], earliest: usize, l4: usize) -> Option<Self> {
         let longest = l4.checked_sub(earliest)?.min(MAX_INNER_HEADER_LEN);
         let mut lengths = (ipv4::HEADER_LEN..=longest).step_by(4);
-        lengths.find_map(|length| Self::at(frame, l4 - length).filter(|it| it.l4 == l4))
+        lengths.find_map(|length| Self::parse_at(frame, l4 - length).filter(|it| it.l4 == l4))
     }
 
     /// Parses an unfragmented IP packet that starts at `l3` and ends with the frame.
-    fn at(frame: &[u8], l3: usize) -> Option<Self> {
+    fn parse_at(frame: &[u8], l3: usize) -> Option<Self> {
         let packet = frame.get(l3..)?;
         if let Ok(header) = ipv4::Header::parse(packet) {
             let is_fragment = header.more_fragments || header.fragment_offset > 0;
@@ -169,7 +172,7 @@ impl Layer {
     }
 
     /// Sets the length in the IP header. In IPv4, also adds `number` to the identification, as GSO does.
-    fn finish_ip(self, frame: &mut [u8], number: u16) -> Option<()> {
+    fn update_ip_header(self, frame: &mut [u8], number: u16) -> Option<()> {
         let length = frame.len().checked_sub(self.l3)?;
         let header = frame.get_mut(self.l3..self.l4)?;
         if self.src.is_ipv6() {
@@ -185,7 +188,7 @@ impl Layer {
     }
 
     /// Sets the UDP length, and the checksum unless the sender uses none.
-    fn finish_udp(self, frame: &mut [u8]) -> Option<()> {
+    fn update_udp_header(self, frame: &mut [u8]) -> Option<()> {
         let length = u16::try_from(frame.len().checked_sub(self.l4)?).ok()?;
         write_be16_at(frame, self.l4 + 4, length)?;
         if be16(frame, self.l4 + udp::CHECKSUM_OFFSET)? == 0 {
@@ -194,10 +197,10 @@ impl Layer {
         self.write_checksum(frame, udp::CHECKSUM_OFFSET)
     }
 
-    fn finish_tunnel(self, frame: &mut [u8], number: u16) -> Option<()> {
-        self.finish_ip(frame, number)?;
+    fn update_tunnel_headers(self, frame: &mut [u8], number: u16) -> Option<()> {
+        self.update_ip_header(frame, number)?;
         match self.protocol {
-            Protocol::UDP => self.finish_udp(frame),
+            Protocol::UDP => self.update_udp_header(frame),
             GRE if be16(frame, self.l4)? & GRE_HAS_CHECKSUM != 0 => {
                 let message = frame.get_mut(self.l4..)?;
                 write_be16_at(message, 4, 0)?;
@@ -223,7 +226,7 @@ impl Layer {
 
 /// Adapts a TCP header to the segment whose data starts at `offset`. Only the first segment keeps CWR, and only the
 /// last keeps FIN and PSH.
-fn advance_tcp(header: &mut [u8], offset: usize, is_last: bool) -> Option<()> {
+fn update_tcp_header_for_segment(header: &mut [u8], offset: usize, is_last: bool) -> Option<()> {
     let seq = be32(header, 4)?.wrapping_add(u32::try_from(offset).ok()?);
     let mut flags = byte_at(header, 13)?;
     if offset > 0 {

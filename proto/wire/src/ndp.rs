@@ -18,9 +18,7 @@ pub const NEIGHBOR_SOLICITATION: u8 = 135;
 /// The ICMPv6 type of a Neighbor Advertisement (RFC 4861 §4.4).
 pub const NEIGHBOR_ADVERTISEMENT: u8 = 136;
 
-/// The type of the Source Link-Layer Address option.
 pub(crate) const OPTION_SOURCE_MAC: u8 = 1;
-/// The type of the Target Link-Layer Address option.
 pub(crate) const OPTION_TARGET_MAC: u8 = 2;
 /// The type of the Nonce option (RFC 3971 §5.3.2).
 pub(crate) const OPTION_NONCE: u8 = 14;

@@ -44,7 +44,7 @@ pub struct GraceLsa {
     /// The LS sequence number.
     pub sequence: u32,
     /// The grace period, in seconds.
-    pub period_s: u16,
+    pub grace_period_s: u16,
 }
 
 impl GraceLsa {
@@ -97,7 +97,7 @@ impl GraceLsa {
             self.sequence.to_be_bytes(),
             [0, 0, 0, len],
         ];
-        words.extend([[0, 1, 0, 4], u32::from(self.period_s).to_be_bytes()]);
+        words.extend([[0, 1, 0, 4], u32::from(self.grace_period_s).to_be_bytes()]);
         words.extend([[0, 2, 0, 1], [RESTART_REASON, 0, 0, 0]]);
         if let InterfaceId::V2(address) = self.interface {
             words.extend([[0, 3, 0, 4], address.octets()]);
@@ -116,7 +116,7 @@ pub fn split_trailer(packet: &[u8]) -> Option<(&[u8], &[u8])> {
 }
 
 /// Whether `packet` is a Hello that lists no neighbour.
-pub fn is_one_way_hello(packet: &[u8]) -> bool {
+pub fn is_hello_without_neighbors(packet: &[u8]) -> bool {
     packet_body(packet, TYPE_HELLO).is_some_and(|fields| fields.len() == 20)
 }
 
@@ -148,8 +148,8 @@ mod tests {
 
     fn sample_lsas() -> impl Iterator<Item = (GraceLsa, usize)> {
         let router_id = Ipv4Addr::new(203, 0, 113, 1);
-        (1..600_u16).flat_map(move |period_s| {
-            let sequence = u32::from(period_s).wrapping_mul(0x9e37_79b9);
+        (1..600_u16).flat_map(move |grace_period_s| {
+            let sequence = u32::from(grace_period_s).wrapping_mul(0x9e37_79b9);
             [
                 (InterfaceId::V2(router_id), 24),
                 (InterfaceId::V3(sequence), 16),
@@ -161,7 +161,7 @@ mod tests {
                         area: Ipv4Addr::UNSPECIFIED,
                         interface,
                         sequence,
-                        period_s,
+                        grace_period_s,
                     },
                     header_len,
                 )

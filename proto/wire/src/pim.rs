@@ -13,7 +13,7 @@ const REGISTER_TYPE_BYTE: u8 = 0x21;
 const GROUP_OFFSET: usize = 8 + 16;
 
 /// The multicast group of the encapsulated packet, if `packet` is an IPv4 PIM Register message or its first fragment.
-pub fn registered_group(frame: &[u8], packet: &IpPacket) -> Option<IpAddr> {
+pub fn group_of_register_message(frame: &[u8], packet: &IpPacket) -> Option<IpAddr> {
     let message = packet.l4(frame);
     let is_register = packet.protocol == Protocol::PIM
         && packet.src.is_ipv4()

@@ -17,13 +17,14 @@ pub use http::HttpProbe;
 pub const PING_IDENTIFIER: u16 = 0x7461;
 
 /// The source ports of TCP probes, used in rotation because a host may keep state for the previous connection. The data
-/// plane leaves replies to the prober, and the fast path passes them to the kernel.
+/// plane does not process replies to these ports, so that the prober receives them; the fast path passes them to the
+/// kernel.
 pub const PROBE_SOURCE_PORTS: RangeInclusive<u16> = 0x7440..=0x747f;
 
 /// The source and target addresses of a probe are of different families.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 #[error("{local_ip} cannot probe {target}: their address families differ")]
-pub struct FamilyMismatch {
+pub struct AddressFamilyMismatch {
     /// The source address of the probe.
     pub local_ip: IpAddr,
     /// The address to be probed.
@@ -33,11 +34,11 @@ pub struct FamilyMismatch {
 /// Writes an ARP request or neighbour solicitation for `target` into `out`: unicast if its MAC address is `known` (RFC
 /// 1122 §2.3.2.1, RFC 4861 §7.3.3), and otherwise broadcast or multicast. The source address may be unspecified (RFC
 /// 5227 §2.1.1, RFC 4861 §4.3); an IPv6 request is then always multicast (RFC 4861 §7.1.1).
-pub fn neighbor_request(
+pub fn write_arp_or_ndp_request(
     out: &mut Vec<u8>,
     (mac, local_ip): (MacAddr, IpAddr),
     (known, target): (Option<MacAddr>, IpAddr),
-) -> Result<(), FamilyMismatch> {
+) -> Result<(), AddressFamilyMismatch> {
     match (local_ip, target) {
         (IpAddr::V4(ip), IpAddr::V4(target)) => {
             let sender = arp::HostAddresses { mac, ip };
@@ -50,19 +51,19 @@ pub fn neighbor_request(
             let sender = ndp::HostAddresses { mac, ip };
             let known = known.filter(|_| !ip.is_unspecified());
             match known.map(|mac| ndp::HostAddresses { mac, ip: target }) {
-                Some(neighbor) => build::neighbor_solicitation_to(out, sender, neighbor),
+                Some(neighbor) => build::unicast_neighbor_solicitation(out, sender, neighbor),
                 None => build::neighbor_solicitation(out, sender, target),
             }
         }
         (IpAddr::V4(_), IpAddr::V6(_)) | (IpAddr::V6(_), IpAddr::V4(_)) => {
-            return Err(FamilyMismatch { local_ip, target });
+            return Err(AddressFamilyMismatch { local_ip, target });
         }
     }
     Ok(())
 }
 
 /// The MAC address of `target`, if `frame` is its ARP reply or neighbour advertisement.
-pub fn neighbor_reply(frame: &[u8], target: IpAddr) -> Option<MacAddr> {
+pub fn mac_from_neighbor_reply(frame: &[u8], target: IpAddr) -> Option<MacAddr> {
     parse_neighbor_reply(frame).and_then(|(ip, mac)| (ip == target).then_some(mac))
 }
 
@@ -88,29 +89,29 @@ pub fn parse_neighbor_reply(frame: &[u8]) -> Option<(IpAddr, MacAddr)> {
 
 /// Writes a ping to `target` via the neighbour `via` into `out`. The low 16 bits of `number`, which differs for each
 /// probe, are its sequence number.
-pub fn ping(
+pub fn write_ping(
     out: &mut Vec<u8>,
     (mac, local_ip): (MacAddr, IpAddr),
     (via, target): (MacAddr, IpAddr),
     number: u64,
-) -> Result<(), FamilyMismatch> {
+) -> Result<(), AddressFamilyMismatch> {
     let sequence = u16::try_from(number & 0xffff).unwrap_or_default();
     let echo = (PING_IDENTIFIER, sequence);
     let written = build::echo_request(out, (mac, local_ip), (via, target), echo);
-    written.ok_or(FamilyMismatch { local_ip, target })
+    written.ok_or(AddressFamilyMismatch { local_ip, target })
 }
 
-/// Whether `frame` is the reply from `host` to a [`ping`] sent from `local_ip`.
+/// Whether `frame` is the reply from `host` to a [`write_ping`] sent from `local_ip`.
 pub fn is_ping_reply(frame: &[u8], local_ip: IpAddr, host: IpAddr) -> bool {
     let Ok(Frame::Ip(packet)) = packet::parse(frame) else {
         return false;
     };
     let is_echo = matches!(packet.payload, Payload::Echo { .. });
-    (packet.src, packet.dst) == (host, local_ip) && is_echo && is_probe_reply(&packet)
+    (packet.src, packet.dst) == (host, local_ip) && is_echo && is_ping_or_tcp_probe_reply(&packet)
 }
 
-/// Whether `packet`, from any source, is a reply to a local ping or [`tcp_probe`] probe.
-pub fn is_probe_reply(packet: &IpPacket) -> bool {
+/// Whether `packet`, from any source, is a reply to a local ping or [`write_tcp_syn_probe`] probe.
+pub fn is_ping_or_tcp_probe_reply(packet: &IpPacket) -> bool {
     let is_answer = match packet.payload {
         Payload::Echo { request, id } => !request && id == PING_IDENTIFIER,
         Payload::Tcp {
@@ -128,16 +129,16 @@ pub fn is_probe_reply(packet: &IpPacket) -> bool {
 }
 
 /// Writes a TCP SYN to `port` of `target`, via the neighbour `via`, into `out`. `number` must differ for each probe.
-pub fn tcp_probe(
+pub fn write_tcp_syn_probe(
     out: &mut Vec<u8>,
     (mac, local_ip): (MacAddr, IpAddr),
     (via, target): (MacAddr, IpAddr),
     (port, number): (u16, u64),
-) -> Result<(), FamilyMismatch> {
+) -> Result<(), AddressFamilyMismatch> {
     let (src_port, sequence) = tcp_probe_source_port_and_isn(number);
     let ports = (src_port, port);
     let written = build::tcp_syn(out, (mac, local_ip), (via, target), ports, sequence);
-    written.ok_or(FamilyMismatch { local_ip, target })
+    written.ok_or(AddressFamilyMismatch { local_ip, target })
 }
 
 /// The source port and initial sequence number of the TCP probe with this `number`.
@@ -152,7 +153,7 @@ fn tcp_probe_source_port_and_isn(number: u64) -> (u16, u32) {
 
 /// Whether `frame` is a SYN-ACK from `host` to `local_ip`. If so, writes the TCP reset that aborts the connection into
 /// `reset`.
-pub fn reset_if_syn_ack(
+pub fn write_reset_if_syn_ack(
     frame: &[u8],
     (local_ip, host): (IpAddr, IpAddr),
     reset: &mut Vec<u8>,
@@ -161,7 +162,8 @@ pub fn reset_if_syn_ack(
         return false;
     };
     let accepts = matches!(packet.payload, Payload::Tcp { flags, .. } if flags.syn());
-    let is_answer = (packet.src, packet.dst) == (host, local_ip) && is_probe_reply(&packet);
+    let is_answer =
+        (packet.src, packet.dst) == (host, local_ip) && is_ping_or_tcp_probe_reply(&packet);
     is_answer && accepts && build::tcp_reset(reset, &packet)
 }
 
@@ -196,21 +198,21 @@ mod tests {
         let mut reply = Vec::new();
         build::arp_reply(&mut reply, host_v4(1), host_v4(9));
         assert_eq!(
-            neighbor_reply(&reply, host_v4(1).ip.into()),
+            mac_from_neighbor_reply(&reply, host_v4(1).ip.into()),
             Some(test_mac(1))
         );
-        assert_eq!(neighbor_reply(&reply, host_v4(2).ip.into()), None);
+        assert_eq!(mac_from_neighbor_reply(&reply, host_v4(2).ip.into()), None);
 
         build::neighbor_advertisement(&mut reply, host_v6(1), host_v6(9));
         assert_eq!(
-            neighbor_reply(&reply, host_v6(1).ip.into()),
+            mac_from_neighbor_reply(&reply, host_v6(1).ip.into()),
             Some(test_mac(1))
         );
-        assert_eq!(neighbor_reply(&reply, host_v6(2).ip.into()), None);
+        assert_eq!(mac_from_neighbor_reply(&reply, host_v6(2).ip.into()), None);
         // A probe from the unspecified address is answered by an unsolicited advertisement.
         build::unsolicited_na(&mut reply, host_v6(1));
         assert_eq!(
-            neighbor_reply(&reply, host_v6(1).ip.into()),
+            mac_from_neighbor_reply(&reply, host_v6(1).ip.into()),
             Some(test_mac(1))
         );
     }
@@ -224,9 +226,10 @@ mod tests {
         let mut frame = Vec::new();
         for (local_ip, target) in pairs {
             for known in [None, Some(test_mac(9))] {
-                neighbor_request(&mut frame, (test_mac(1), local_ip), (known, target)).unwrap();
-                assert_eq!(neighbor_reply(&frame, local_ip), None);
-                assert_eq!(neighbor_reply(&frame, target), None);
+                write_arp_or_ndp_request(&mut frame, (test_mac(1), local_ip), (known, target))
+                    .unwrap();
+                assert_eq!(mac_from_neighbor_reply(&frame, local_ip), None);
+                assert_eq!(mac_from_neighbor_reply(&frame, target), None);
                 let (header, _) = ethernet::Header::parse(&frame).unwrap();
                 assert_eq!(header.dst == test_mac(9), known.is_some(), "{}", header.dst);
             }
@@ -237,7 +240,7 @@ mod tests {
     fn solicitation_from_the_unspecified_address_is_multicast() {
         let mut frame = Vec::new();
         let nobody = (test_mac(1), Ipv6Addr::UNSPECIFIED.into());
-        neighbor_request(
+        write_arp_or_ndp_request(
             &mut frame,
             nobody,
             (Some(test_mac(9)), host_v6(9).ip.into()),
@@ -255,7 +258,7 @@ mod tests {
         ];
         for (local_ip, host) in pairs {
             let mut frame = Vec::new();
-            ping(
+            write_ping(
                 &mut frame,
                 (test_mac(1), local_ip),
                 (test_mac(9), host),
@@ -267,8 +270,8 @@ mod tests {
                 panic!("{frame:02x?}");
             };
             assert_eq!((packet.dst_mac, packet.dst), (test_mac(9), host));
-            assert_eq!(frame[packet.layout.l4 + 6..][..2], [0, 1]);
-            let message = &frame[packet.layout.l4..packet.layout.end];
+            assert_eq!(frame[packet.layout.l4_offset + 6..][..2], [0, 1]);
+            let message = &frame[packet.layout.l4_offset..packet.layout.ip_end];
             let sum = match host {
                 IpAddr::V4(_) => crate::checksum::Sum::new(),
                 IpAddr::V6(_) => crate::checksum::pseudo_header_sum(
@@ -289,7 +292,7 @@ mod tests {
                 "reply from another host"
             );
         }
-        let mixed = ping(
+        let mixed = write_ping(
             &mut Vec::new(),
             (test_mac(1), pairs[0].0),
             (test_mac(9), pairs[1].1),
@@ -308,8 +311,11 @@ mod tests {
             let ends = (local_ip, host);
             let (mut frame, mut reset) = (Vec::new(), Vec::new());
             let (local, remote) = ((test_mac(1), local_ip), (test_mac(9), host));
-            tcp_probe(&mut frame, local, remote, (443, 70)).unwrap();
-            assert!(!reset_if_syn_ack(&frame, ends, &mut reset), "a request");
+            write_tcp_syn_probe(&mut frame, local, remote, (443, 70)).unwrap();
+            assert!(
+                !write_reset_if_syn_ack(&frame, ends, &mut reset),
+                "a request"
+            );
             let Ok(Frame::Ip(request)) = packet::parse(&frame) else {
                 panic!("{frame:02x?}");
             };
@@ -334,21 +340,23 @@ mod tests {
                 ..request
             };
             let refused = answer(TcpFlags::RST.with(TcpFlags::ACK));
-            assert!(is_probe_reply(&refused));
+            assert!(is_ping_or_tcp_probe_reply(&refused));
             let mut refusal = Vec::new();
             assert!(build::tcp_reset(&mut refusal, &request));
-            let is_reset = reset_if_syn_ack(&refusal, ends, &mut reset);
+            let is_reset = write_reset_if_syn_ack(&refusal, ends, &mut reset);
             assert!(!is_reset, "it is refused");
             let answers_ping = is_ping_reply(&refusal, local_ip, host);
             assert!(!answers_ping, "which is no answer to a ping");
-            assert!(is_probe_reply(&answer(TcpFlags::SYN.with(TcpFlags::ACK))));
+            assert!(is_ping_or_tcp_probe_reply(&answer(
+                TcpFlags::SYN.with(TcpFlags::ACK)
+            )));
             let ack = answer(TcpFlags::ACK);
-            assert!(is_probe_reply(&ack), "part of an HTTP response");
+            assert!(is_ping_or_tcp_probe_reply(&ack), "part of an HTTP response");
             build::tcp_syn(&mut frame, remote, local, (443, src_port), 9).unwrap();
-            let is_reset = reset_if_syn_ack(&frame, ends, &mut reset);
+            let is_reset = write_reset_if_syn_ack(&frame, ends, &mut reset);
             assert!(!is_reset, "a SYN without ACK");
-            frame[request.layout.l4 + 13] |= TcpFlags::ACK.0;
-            assert!(reset_if_syn_ack(&frame, ends, &mut reset));
+            frame[request.layout.l4_offset + 13] |= TcpFlags::ACK.0;
+            assert!(write_reset_if_syn_ack(&frame, ends, &mut reset));
             let Ok(Frame::Ip(end)) = packet::parse(&reset) else {
                 panic!("{reset:02x?}");
             };
@@ -360,7 +368,8 @@ mod tests {
     #[test]
     fn probe_with_mixed_address_families_is_rejected() {
         let (local_ip, target) = (host_v4(1).ip.into(), host_v6(9).ip.into());
-        let outcome = neighbor_request(&mut Vec::new(), (test_mac(1), local_ip), (None, target));
-        assert_eq!(outcome, Err(FamilyMismatch { local_ip, target }));
+        let outcome =
+            write_arp_or_ndp_request(&mut Vec::new(), (test_mac(1), local_ip), (None, target));
+        assert_eq!(outcome, Err(AddressFamilyMismatch { local_ip, target }));
     }
 }

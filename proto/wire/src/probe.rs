@@ -19,9 +19,12 @@ use types::{ConflictProbe, Epoch, MacAddr};
 use crate::packet::{self, Frame, Payload};
 use crate::{arp, build, ndp};
 
-/// The first payload byte of a conflict probe: index 1 if the sender has received a probe from the other node,
-/// otherwise index 0. Both are valid first bytes of a locally administered unicast MAC address.
-const CONFLICT_PROBE_MARKERS: [u8; 2] = [0x72, 0x76];
+/// The two possible first payload bytes of a conflict probe. The one at index 1 is sent if the sender has received a
+/// probe from the other node, otherwise the one at index 0.
+///
+/// ARP carries the payload in a MAC address field, so both are valid first bytes of a locally administered unicast MAC
+/// address.
+const CONFLICT_PROBE_FIRST_BYTES: [u8; 2] = [0x72, 0x76];
 /// The nonce prefix that distinguishes a conflict probe from a host's duplicate address probe, which has a random nonce
 /// and must be answered.
 const NONCE_PREFIX: [u8; 8] = *b"tandem\0\x01";
@@ -30,7 +33,7 @@ const NONCE_OFFSET: usize = 24 + 2;
 
 /// Writes into `out` a conflict probe for `address`, sent from the device's own `mac`.
 pub fn write(out: &mut Vec<u8>, mac: MacAddr, address: IpAddr, probe: ConflictProbe) {
-    let [one_way, two_way] = CONFLICT_PROBE_MARKERS;
+    let [one_way, two_way] = CONFLICT_PROBE_FIRST_BYTES;
     let mark = if probe.hears_us { two_way } else { one_way };
     let [.., high, middle, low, node] = ConflictProbe::truncate_epoch(probe.epoch).0.to_be_bytes();
     let payload = [mark, probe.links_down, high, middle, low, node];
@@ -61,7 +64,7 @@ pub fn parse(frame: &[u8]) -> Option<(IpAddr, ConflictProbe)> {
             else {
                 return None;
             };
-            let message = frame.get(packet.layout.l4..packet.layout.end)?;
+            let message = frame.get(packet.layout.l4_offset..packet.layout.ip_end)?;
             let (before, nonce) = message.split_at_checked(NONCE_OFFSET)?;
             let is_probe = packet.src.is_unspecified() && before.ends_with(&[ndp::OPTION_NONCE, 2]);
             let payload = nonce.strip_prefix(&NONCE_PREFIX).filter(|_| is_probe)?;
@@ -72,7 +75,7 @@ pub fn parse(frame: &[u8]) -> Option<(IpAddr, ConflictProbe)> {
     let probe = ConflictProbe {
         epoch: Epoch(u32::from_be_bytes([high, middle, low, node]).into()),
         links_down,
-        hears_us: CONFLICT_PROBE_MARKERS
+        hears_us: CONFLICT_PROBE_FIRST_BYTES
             .iter()
             .position(|known| *known == mark)?
             == 1,
@@ -119,7 +122,7 @@ mod tests {
             match address {
                 IpAddr::V4(_) => {
                     let nobody = Ipv4Addr::UNSPECIFIED.into();
-                    presence::neighbor_request(&mut frame, (DEVICE_MAC, nobody), (None, address)).unwrap();
+                    presence::write_arp_or_ndp_request(&mut frame, (DEVICE_MAC, nobody), (None, address)).unwrap();
                 }
                 IpAddr::V6(ip) => build::duplicate_address_probe(&mut frame, DEVICE_MAC, ip, &nonce),
             }

@@ -19,13 +19,14 @@ use crate::packet::{Frame, parse};
 
 pub use attributes::{Attributes, WaypointPair};
 pub use header::{
-    Capabilities, ControlType, Header, HealthCheck, LinkTestProbe, SenderId, TcpSeqAck,
+    Capabilities, ControlType, Header, HealthCheck, PathQualityProbe, SenderId, TcpSeqAck,
 };
-pub use key::{IV_LEN, MetadataKey, TAG_LEN, TimeWindow};
+pub use key::{HMAC_TAG_LEN, IV_LEN, MetadataKey, SignatureTimeWindow};
 
 /// The magic bytes at the start of all SVR metadata.
-pub const COOKIE: [u8; 8] = [0x4c, 0x48, 0xdb, 0xc6, 0xdd, 0xf6, 0x67, 0x0c];
-/// Empty metadata, which is prepended to escape a payload that starts with the cookie.
+pub const METADATA_MAGIC_COOKIE: [u8; 8] = [0x4c, 0x48, 0xdb, 0xc6, 0xdd, 0xf6, 0x67, 0x0c];
+/// An SVR metadata block without attributes. It is put before a payload that happens to start with the magic bytes of
+/// metadata ([`METADATA_MAGIC_COOKIE`]), so that the peer does not parse that payload as metadata.
 pub const EMPTY_METADATA: [u8; BASE_HEADER_LEN] = [
     0x4c, 0x48, 0xdb, 0xc6, 0xdd, 0xf6, 0x67, 0x0c, 0x10, 12, 0, 0,
 ];
@@ -42,7 +43,7 @@ const MAX_METADATA_LEN: usize = 2048;
 /// Why SVR metadata cannot be decoded or encoded.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 pub enum MetadataError {
-    /// The bytes do not start with [`COOKIE`].
+    /// The bytes do not start with [`METADATA_MAGIC_COOKIE`].
     #[error("it has no cookie")]
     MissingCookie,
     /// The metadata has an unsupported format version.
@@ -100,7 +101,7 @@ impl<'a> MetadataBlock<'a> {
 /// Whether `payload` starts with the metadata cookie, so that a peer would parse it as metadata.
 #[inline]
 pub fn has_cookie(payload: &[u8]) -> bool {
-    payload.starts_with(&COOKIE)
+    payload.starts_with(&METADATA_MAGIC_COOKIE)
 }
 
 /// Whether a frame looks like an SVR peer's hello: a BFD packet to [`PORT`], followed by metadata. Nothing is verified.

@@ -32,7 +32,7 @@ pub struct Header {
     /// The priority: 255 for the address owner, 1–254 for others, and 0 when the sender resigns.
     pub priority: u8,
     /// The advertisement interval in centiseconds, 1 to 4095.
-    pub max_advertise_interval: u16,
+    pub max_advertise_interval_cs: u16,
 }
 
 /// A parsed VRRPv3 advertisement; `A` is the IPv4 or IPv6 address type.
@@ -158,7 +158,7 @@ pub fn parse_v6(
 }
 
 /// A VRRP message whose TTL, version, type and length are valid; `N` is the length of an address.
-struct CheckedMessage<'a, const N: usize> {
+struct WellFormedMessage<'a, const N: usize> {
     address_count: u8,
     message: &'a [u8],
     addresses: &'a [[u8; N]],
@@ -167,7 +167,7 @@ struct CheckedMessage<'a, const N: usize> {
 fn check_fixed_fields<const N: usize>(
     ttl: u8,
     bytes: &[u8],
-) -> Result<CheckedMessage<'_, N>, ReceiveError> {
+) -> Result<WellFormedMessage<'_, N>, ReceiveError> {
     if ttl != TTL {
         return Err(ReceiveError::Ttl(ttl));
     }
@@ -184,14 +184,14 @@ fn check_fixed_fields<const N: usize>(
     // Bytes after the last address are not part of the message or its checksum.
     let message = bytes.get(..expected).ok_or(incomplete(expected))?;
     let (addresses, _) = message.get(HEADER_LEN..).unwrap_or(&[]).as_chunks::<N>();
-    Ok(CheckedMessage {
+    Ok(WellFormedMessage {
         address_count,
         message,
         addresses,
     })
 }
 
-impl<const N: usize> CheckedMessage<'_, N> {
+impl<const N: usize> WellFormedMessage<'_, N> {
     /// Runs the receive checks that follow the checksum, except the one on the first IPv6 address.
     fn validate_header(&self, configured: impl Fn(Vrid) -> bool) -> Result<Header, ReceiveError> {
         let [_, vrid, priority, count, high, low] =
@@ -205,10 +205,10 @@ impl<const N: usize> CheckedMessage<'_, N> {
         // The four bits above the interval are reserved and ignored (§5.2.6).
         match u16::from_be_bytes([high, low]) & MAX_INTERVAL_CS {
             0 => Err(ReceiveError::NoInterval),
-            max_advertise_interval => Ok(Header {
+            max_advertise_interval_cs => Ok(Header {
                 vrid,
                 priority,
-                max_advertise_interval,
+                max_advertise_interval_cs,
             }),
         }
     }
@@ -221,7 +221,7 @@ pub(crate) fn write<const N: usize>(
     addresses: impl Iterator<Item = [u8; N]>,
     out: &mut Vec<u8>,
 ) {
-    let interval = header.max_advertise_interval.min(MAX_INTERVAL_CS);
+    let interval = header.max_advertise_interval_cs.min(MAX_INTERVAL_CS);
     let vrid = header.vrid.get();
     out.extend_from_slice(&[VERSION_3_ADVERTISEMENT, vrid, header.priority, count]);
     out.extend_from_slice(&interval.to_be_bytes());

@@ -7,15 +7,15 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 use proptest::prelude::*;
-use wire::fpm::{FpmError, Hop, Message, NextHopObject, Protocol, RouteTarget, read, write};
+use wire::fpm::{FpmError, Hop, Message, NextHopObject, RouteNextHops, RouteProtocol, read, write};
 
 const NEXT_HOP_FRAME: &str = "01010034 30000000 68000105 00000000 00000000 02000b00 00000000 08000100 0b000000 08000600 c0000202 08000500 03000000";
-const GROUP_FRAME: &str = "01010038 34000000 68000105 00000000 00000000 00000b00 00000000 08000100 0c000000 14000200 0b000000 00000000 0d000000 02000000";
+const NEXT_HOP_GROUP_FRAME: &str = "01010038 34000000 68000105 00000000 00000000 00000b00 00000000 08000100 0c000000 14000200 0b000000 00000000 0d000000 02000000";
 const BLACKHOLE_FRAME: &str = "01010030 2c000000 18000105 00000000 00000000 02180000 fec40006 00000000 08000100 cb007100 08000600 14000000";
-const DELETE_HOP_FRAME: &str =
+const DELETE_NEXT_HOP_FRAME: &str =
     "01010024 20000000 69000104 00000000 00000000 00000000 00000000 08000100 0c000000";
-const UPDATE_FRAME: &str = "01010064 2c000000 19000104 00000000 00000000 02180000 feba0000 00000000 08000100 c6336400 08000600 14000000 34000000 18000105 00000000 00000000 02180000 feba0001 00000000 08000100 c6336400 08000600 14000000 08001e00 0c000000";
-const LEGACY_MODULE_ROUTE: &str = "01010054 50000000 18000104 00000000 00000000 02180000 000b0001 00000000 08000100 c6336400 08000600 00000000 24000900 10000000 03000000 08000500 c0000202 10000004 04000000 08000500 c0000203";
+const ROUTE_DELETE_AND_ADD_FRAME: &str = "01010064 2c000000 19000104 00000000 00000000 02180000 feba0000 00000000 08000100 c6336400 08000600 14000000 34000000 18000105 00000000 00000000 02180000 feba0001 00000000 08000100 c6336400 08000600 14000000 08001e00 0c000000";
+const LEGACY_FPM_ROUTE_FRAME: &str = "01010054 50000000 18000104 00000000 00000000 02180000 000b0001 00000000 08000100 c6336400 08000600 00000000 24000900 10000000 03000000 08000500 c0000202 10000004 04000000 08000500 c0000203";
 
 #[test]
 fn next_hop_objects_groups_and_deletions_are_decoded() {
@@ -25,15 +25,18 @@ fn next_hop_objects_groups_and_deletions_are_decoded() {
         object(11, Some(NextHopObject::Hop(hop_via(3, 2, 1))))
     );
     let group = NextHopObject::Group(vec![(11, 1), (13, 3)]);
-    assert_eq!(decode_hex_frame(GROUP_FRAME), object(12, Some(group)));
-    assert_eq!(decode_hex_frame(DELETE_HOP_FRAME), object(12, None));
+    assert_eq!(
+        decode_hex_frame(NEXT_HOP_GROUP_FRAME),
+        object(12, Some(group))
+    );
+    assert_eq!(decode_hex_frame(DELETE_NEXT_HOP_FRAME), object(12, None));
 }
 
 #[test]
 fn withdrawal_and_add_in_one_fpm_frame_yield_only_the_route() {
     assert_eq!(
-        decode_hex_frame(UPDATE_FRAME),
-        expected_route("198.51.100.0/24", 186, RouteTarget::Object(12))
+        decode_hex_frame(ROUTE_DELETE_AND_ADD_FRAME),
+        expected_route("198.51.100.0/24", 186, RouteNextHops::Object(12))
     );
 }
 
@@ -41,15 +44,15 @@ fn withdrawal_and_add_in_one_fpm_frame_yield_only_the_route() {
 fn blackhole_route_is_decoded_without_a_next_hop() {
     assert_eq!(
         decode_hex_frame(BLACKHOLE_FRAME),
-        expected_route("203.0.113.0/24", 196, RouteTarget::Blackhole)
+        expected_route("203.0.113.0/24", 196, RouteNextHops::Blackhole)
     );
 }
 
 #[test]
 fn legacy_fpm_route_with_inline_next_hops_and_table_zero_is_decoded() {
-    let hops = RouteTarget::Hops(vec![hop_via(3, 2, 1), hop_via(4, 3, 5)]);
+    let hops = RouteNextHops::Hops(vec![hop_via(3, 2, 1), hop_via(4, 3, 5)]);
     assert_eq!(
-        decode_hex_frame(LEGACY_MODULE_ROUTE),
+        decode_hex_frame(LEGACY_FPM_ROUTE_FRAME),
         expected_route("198.51.100.0/24", 11, hops)
     );
 }
@@ -93,7 +96,7 @@ fn malformed_fpm_frame_yields_no_messages() {
     ] {
         let mut messages = Vec::new();
         let outcome = read(
-            &hex_to_bytes(&UPDATE_FRAME.replace(right, wrong)),
+            &hex_to_bytes(&ROUTE_DELETE_AND_ADD_FRAME.replace(right, wrong)),
             &mut messages,
         );
         assert_eq!((outcome, messages), (Err(why), vec![]), "{wrong}");
@@ -127,9 +130,9 @@ fn any_message() -> impl Strategy<Value = Message> {
         })
     };
     let via = prop_oneof![
-        Just(RouteTarget::Blackhole),
-        any::<u32>().prop_map(RouteTarget::Object),
-        prop::collection::vec(hop(256), 0..5).prop_map(RouteTarget::Hops),
+        Just(RouteNextHops::Blackhole),
+        any::<u32>().prop_map(RouteNextHops::Object),
+        prop::collection::vec(hop(256), 0..5).prop_map(RouteNextHops::Hops),
     ];
     let object = prop_oneof![
         Just(NextHopObject::Blackhole),
@@ -142,7 +145,7 @@ fn any_message() -> impl Strategy<Value = Message> {
             .prop_map(|(id, it)| Message::NextHopUpdate(id, it)),
         (prefix(), any::<u8>(), via).prop_map(|(prefix, protocol, via)| Message::Route {
             prefix,
-            protocol: Protocol(protocol),
+            protocol: RouteProtocol(protocol),
             via
         }),
     ]
@@ -157,10 +160,14 @@ fn hop_via(ifindex: u32, host: u8, weight: u16) -> Hop {
 }
 
 #[expect(clippy::unnecessary_wraps, reason = "it is compared with what is read")]
-fn expected_route(prefix: &str, protocol: u8, via: RouteTarget) -> Result<Vec<Message>, FpmError> {
+fn expected_route(
+    prefix: &str,
+    protocol: u8,
+    via: RouteNextHops,
+) -> Result<Vec<Message>, FpmError> {
     Ok(vec![Message::Route {
         prefix: prefix.parse().unwrap(),
-        protocol: Protocol(protocol),
+        protocol: RouteProtocol(protocol),
         via,
     }])
 }

@@ -49,81 +49,81 @@ mod svr;
 #[path = "../fuzz/src/vrrp.rs"]
 mod vrrp;
 
-const MUTATIONS: usize = 20_000;
+const MUTATED_INPUTS_PER_TARGET: usize = 20_000;
 
 #[test]
 fn packet_fuzz_target_passes_on_mutated_seeds() {
-    mutation::run_on_mutated_seeds("packet", MUTATIONS, packet::run);
+    mutation::run_on_mutated_seeds("packet", MUTATED_INPUTS_PER_TARGET, packet::run);
 }
 
 #[test]
 fn icmp_error_fuzz_target_passes_on_mutated_seeds() {
-    mutation::run_on_mutated_seeds("icmp_error", MUTATIONS, icmp_error::run);
+    mutation::run_on_mutated_seeds("icmp_error", MUTATED_INPUTS_PER_TARGET, icmp_error::run);
 }
 
 #[test]
 fn merged_frame_fuzz_target_passes_on_mutated_seeds() {
-    mutation::run_on_mutated_seeds("merged", MUTATIONS, merged::run);
+    mutation::run_on_mutated_seeds("merged", MUTATED_INPUTS_PER_TARGET, merged::run);
 }
 
 #[test]
 fn vrrp_fuzz_target_passes_on_mutated_seeds() {
-    mutation::run_on_mutated_seeds("vrrp", MUTATIONS, vrrp::run);
+    mutation::run_on_mutated_seeds("vrrp", MUTATED_INPUTS_PER_TARGET, vrrp::run);
 }
 
 #[test]
 fn arp_fuzz_target_passes_on_mutated_seeds() {
-    mutation::run_on_mutated_seeds("arp", MUTATIONS, arp::run);
+    mutation::run_on_mutated_seeds("arp", MUTATED_INPUTS_PER_TARGET, arp::run);
 }
 
 #[test]
 fn bfd_fuzz_target_passes_on_mutated_seeds() {
-    mutation::run_on_mutated_seeds("bfd", MUTATIONS, bfd::run);
+    mutation::run_on_mutated_seeds("bfd", MUTATED_INPUTS_PER_TARGET, bfd::run);
 }
 
 #[test]
 fn dhcp_fuzz_target_passes_on_mutated_seeds() {
-    mutation::run_on_mutated_seeds("dhcp", MUTATIONS, dhcp::run);
+    mutation::run_on_mutated_seeds("dhcp", MUTATED_INPUTS_PER_TARGET, dhcp::run);
 }
 
 #[test]
 fn igmp_and_mld_fuzz_target_passes_on_mutated_seeds() {
-    mutation::run_on_mutated_seeds("membership", MUTATIONS, membership::run);
+    mutation::run_on_mutated_seeds("membership", MUTATED_INPUTS_PER_TARGET, membership::run);
 }
 
 #[test]
 fn mdns_fuzz_target_passes_on_mutated_seeds() {
-    mutation::run_on_mutated_seeds("mdns", MUTATIONS, mdns::run);
+    mutation::run_on_mutated_seeds("mdns", MUTATED_INPUTS_PER_TARGET, mdns::run);
 }
 
 #[test]
 fn ndp_fuzz_target_passes_on_mutated_seeds() {
-    mutation::run_on_mutated_seeds("ndp", MUTATIONS, ndp::run);
+    mutation::run_on_mutated_seeds("ndp", MUTATED_INPUTS_PER_TARGET, ndp::run);
 }
 
 #[test]
 fn heartbeat_fuzz_target_passes_on_mutated_seeds() {
-    mutation::run_on_mutated_seeds("heartbeat", MUTATIONS, heartbeat::run);
+    mutation::run_on_mutated_seeds("heartbeat", MUTATED_INPUTS_PER_TARGET, heartbeat::run);
 }
 
 #[test]
 fn fabric_fuzz_target_passes_on_mutated_seeds() {
-    mutation::run_on_mutated_seeds("fabric", MUTATIONS, fabric::run);
+    mutation::run_on_mutated_seeds("fabric", MUTATED_INPUTS_PER_TARGET, fabric::run);
 }
 
 #[test]
 fn fpm_fuzz_target_passes_on_mutated_seeds() {
-    mutation::run_on_mutated_seeds("fpm", MUTATIONS, fpm::run);
+    mutation::run_on_mutated_seeds("fpm", MUTATED_INPUTS_PER_TARGET, fpm::run);
 }
 
 #[test]
 fn capture_filter_fuzz_target_passes_on_mutated_seeds() {
-    mutation::run_on_mutated_seeds("capture", MUTATIONS, capture::run);
+    mutation::run_on_mutated_seeds("capture", MUTATED_INPUTS_PER_TARGET, capture::run);
 }
 
 #[test]
 fn svr_metadata_fuzz_target_passes_on_mutated_seeds() {
-    mutation::run_on_mutated_seeds("svr", MUTATIONS, svr::run);
+    mutation::run_on_mutated_seeds("svr", MUTATED_INPUTS_PER_TARGET, svr::run);
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use crate::naive::{
-    DST_MAC, PacketSpec, SRC_MAC, Transport, any_spec, assert_checksums, ethernet_frame,
+    DST_MAC, PacketSpec, SRC_MAC, Transport, any_packet_spec, assert_checksums, ethernet_frame,
     icmp_error_frame, ip_packet,
 };
 use proptest::collection::vec;
@@ -33,20 +33,20 @@ fn ipv6_host(last: u16) -> IpAddr {
     IpAddr::from([0x2001, 0xdb8, 0, 0, 0, 0, 0, last])
 }
 
-fn udp_spec(src: IpAddr, dst: IpAddr, length: usize) -> PacketSpec {
+fn udp_packet_spec(src: IpAddr, dst: IpAddr, length: usize) -> PacketSpec {
     PacketSpec {
         src: Endpoint::new(src, 1_000),
         dst: Endpoint::new(dst, 53),
         ttl: 1,
         transport: Transport::Udp { checksum: true },
-        extra_headers: 0,
+        option_or_extension_count: 0,
         data: (0..length)
             .map(|at| u8::try_from(at % 251).unwrap())
             .collect(),
     }
 }
 
-fn tcp_spec(flags: TcpFlags, data: usize) -> PacketSpec {
+fn tcp_packet_spec(flags: TcpFlags, data: usize) -> PacketSpec {
     let transport = Transport::Tcp {
         seq: u32::MAX,
         ack: 77,
@@ -55,7 +55,7 @@ fn tcp_spec(flags: TcpFlags, data: usize) -> PacketSpec {
     };
     PacketSpec {
         transport,
-        ..udp_spec(ipv4_host(1), ipv4_host(2), data)
+        ..udp_packet_spec(ipv4_host(1), ipv4_host(2), data)
     }
 }
 
@@ -64,22 +64,22 @@ fn tcp_spec(flags: TcpFlags, data: usize) -> PacketSpec {
 fn icmp_error_quotes_the_packet_up_to_the_size_limit() {
     for (spec, router, limit) in [
         (
-            udp_spec(ipv4_host(1), ipv4_host(2), 10),
+            udp_packet_spec(ipv4_host(1), ipv4_host(2), 10),
             ipv4_host(254),
             None,
         ),
         (
-            udp_spec(ipv4_host(1), ipv4_host(2), 1_400),
+            udp_packet_spec(ipv4_host(1), ipv4_host(2), 1_400),
             ipv4_host(254),
             Some(576),
         ),
         (
-            udp_spec(ipv6_host(1), ipv6_host(2), 10),
+            udp_packet_spec(ipv6_host(1), ipv6_host(2), 10),
             ipv6_host(254),
             None,
         ),
         (
-            udp_spec(ipv6_host(1), ipv6_host(2), 1_400),
+            udp_packet_spec(ipv6_host(1), ipv6_host(2), 1_400),
             ipv6_host(254),
             Some(1_280),
         ),
@@ -108,7 +108,7 @@ fn icmp_error_quotes_the_packet_up_to_the_size_limit() {
 }
 
 #[test]
-fn each_cause_maps_to_the_right_icmp_and_icmpv6_type_and_code() {
+fn each_error_cause_maps_to_the_right_icmp_and_icmpv6_type_and_code() {
     let too_big = ErrorCause::TooBig { mtu: 1_280 };
     for (cause, four, six) in [
         (ErrorCause::TtlExceeded, [11, 0, 0, 0], [3, 0, 0, 0]),
@@ -120,11 +120,15 @@ fn each_cause_maps_to_the_right_icmp_and_icmpv6_type_and_code() {
     ] {
         for (spec, router, expected) in [
             (
-                udp_spec(ipv4_host(1), ipv4_host(2), 9),
+                udp_packet_spec(ipv4_host(1), ipv4_host(2), 9),
                 ipv4_host(254),
                 four,
             ),
-            (udp_spec(ipv6_host(1), ipv6_host(2), 9), ipv6_host(254), six),
+            (
+                udp_packet_spec(ipv6_host(1), ipv6_host(2), 9),
+                ipv6_host(254),
+                six,
+            ),
         ] {
             let frame = spec.frame();
             let mut out = Vec::new();
@@ -151,15 +155,15 @@ fn try_build_icmp_error(frame: &[u8], router: IpAddr) -> Result<(), IcmpSuppress
 
 /// With the next test, checks each rule of RFC 1812 §4.3.2.7 and RFC 4443 §2.4 (e) that forbids an ICMP error.
 #[test]
-fn no_icmp_error_for_errors_or_mixed_address_families() {
-    let good = udp_spec(ipv4_host(1), ipv4_host(2), 9);
+fn no_icmp_error_in_reply_to_an_icmp_error_or_across_address_families() {
+    let good = udp_packet_spec(ipv4_host(1), ipv4_host(2), 9);
     assert_eq!(try_build_icmp_error(&good.frame(), ipv4_host(254)), Ok(()));
     assert_eq!(
         try_build_icmp_error(&good.frame(), ipv6_host(254)),
         Err(IcmpSuppressionReason::FamilyMismatch)
     );
 
-    let about = udp_spec(ipv6_host(1), ipv6_host(2), 9);
+    let about = udp_packet_spec(ipv6_host(1), ipv6_host(2), 9);
     let error = icmp_error_frame(ipv4_host(9), ipv4_host(1), &good.packet());
     assert_eq!(
         try_build_icmp_error(&error, ipv4_host(254)),
@@ -207,11 +211,14 @@ fn no_icmp_error_for_errors_or_mixed_address_families() {
 
 #[test]
 fn no_icmp_error_for_multicast_bad_sources_or_later_fragments() {
-    let good = udp_spec(ipv4_host(1), ipv4_host(2), 9);
+    let good = udp_packet_spec(ipv4_host(1), ipv4_host(2), 9);
     let groups = [IpAddr::from([224, 0, 0, 9]), IpAddr::from([255; 4])];
     for group in groups {
         assert_eq!(
-            try_build_icmp_error(&udp_spec(ipv4_host(1), group, 9).frame(), ipv4_host(254)),
+            try_build_icmp_error(
+                &udp_packet_spec(ipv4_host(1), group, 9).frame(),
+                ipv4_host(254)
+            ),
             Err(IcmpSuppressionReason::GroupDestination)
         );
     }
@@ -230,7 +237,7 @@ fn no_icmp_error_for_multicast_bad_sources_or_later_fragments() {
         [240, 0, 0, 1],
     ];
     for nobody in nobodies {
-        let frame = udp_spec(nobody.into(), ipv4_host(2), 9).frame();
+        let frame = udp_packet_spec(nobody.into(), ipv4_host(2), 9).frame();
         assert_eq!(
             try_build_icmp_error(&frame, ipv4_host(254)),
             Err(IcmpSuppressionReason::InvalidSource)
@@ -241,14 +248,18 @@ fn no_icmp_error_for_multicast_bad_sources_or_later_fragments() {
         [0, 0, 0, 0, 0, 0, 0, 1],
         [0xff02, 0, 0, 0, 0, 0, 0, 1],
     ] {
-        let frame = udp_spec(IpAddr::from(nobody), ipv6_host(2), 9).frame();
+        let frame = udp_packet_spec(IpAddr::from(nobody), ipv6_host(2), 9).frame();
         assert_eq!(
             try_build_icmp_error(&frame, ipv6_host(254)),
             Err(IcmpSuppressionReason::InvalidSource)
         );
     }
 
-    let pieces = fragment_frame(&udp_spec(ipv4_host(1), ipv4_host(2), 1_000).frame(), 576).unwrap();
+    let pieces = fragment_frame(
+        &udp_packet_spec(ipv4_host(1), ipv4_host(2), 1_000).frame(),
+        576,
+    )
+    .unwrap();
     assert_eq!(try_build_icmp_error(&pieces[0], ipv4_host(254)), Ok(()));
     assert_eq!(
         try_build_icmp_error(&pieces[1], ipv4_host(254)),
@@ -272,7 +283,7 @@ fn tcp_reset_derives_its_sequence_numbers_from_the_segment() {
         (syn_fin, 9, 0, 10, with_ack),
         (TcpFlags::default(), 9, 0, 8, with_ack),
     ] {
-        let spec = tcp_spec(flags, data);
+        let spec = tcp_packet_spec(flags, data);
         let mut out = Vec::new();
         assert!(
             build::tcp_reset(&mut out, &parse_ip(&spec.frame())),
@@ -299,17 +310,19 @@ fn no_tcp_reset_for_resets_fragments_or_multicast() {
     let mut out = vec![1];
     let mut refused =
         |frame: &[u8]| !build::tcp_reset(&mut out, &parse_ip(frame)) && out.is_empty();
-    assert!(refused(&tcp_spec(TcpFlags::RST, 0).frame()));
+    assert!(refused(&tcp_packet_spec(TcpFlags::RST, 0).frame()));
     assert!(refused(
-        &tcp_spec(TcpFlags::RST.with(TcpFlags::ACK), 0).frame()
+        &tcp_packet_spec(TcpFlags::RST.with(TcpFlags::ACK), 0).frame()
     ));
-    assert!(refused(&udp_spec(ipv4_host(1), ipv4_host(2), 9).frame()));
+    assert!(refused(
+        &udp_packet_spec(ipv4_host(1), ipv4_host(2), 9).frame()
+    ));
     let to_group = PacketSpec {
         dst: Endpoint::new([224, 0, 0, 9].into(), 1),
-        ..tcp_spec(TcpFlags::SYN, 0)
+        ..tcp_packet_spec(TcpFlags::SYN, 0)
     };
     assert!(refused(&to_group.frame()));
-    for piece in fragment_frame(&tcp_spec(TcpFlags::SYN, 1_000).frame(), 576).unwrap() {
+    for piece in fragment_frame(&tcp_packet_spec(TcpFlags::SYN, 1_000).frame(), 576).unwrap() {
         assert!(refused(&piece));
     }
 }
@@ -325,7 +338,7 @@ fn fragment_frame(frame: &[u8], mtu: u16) -> Result<Vec<Vec<u8>>, FragmentError>
 }
 
 /// A naive reassembly of fragments. Panics on overlaps and gaps.
-fn reassembled(pieces: &[Vec<u8>]) -> Vec<u8> {
+fn reassemble_fragments(pieces: &[Vec<u8>]) -> Vec<u8> {
     let mut bytes = BTreeMap::new();
     let mut end = None;
     for piece in pieces {
@@ -346,7 +359,7 @@ fn reassembled(pieces: &[Vec<u8>]) -> Vec<u8> {
 
 #[test]
 fn fragmentation_honours_df_and_passes_packets_that_fit() {
-    let mut frame = udp_spec(ipv4_host(1), ipv4_host(2), 1_000).frame();
+    let mut frame = udp_packet_spec(ipv4_host(1), ipv4_host(2), 1_000).frame();
     assert_eq!(fragment_frame(&frame, 1_028), Ok(vec![frame.clone()]));
     assert_eq!(
         fragment_frame(&frame, 67),
@@ -366,7 +379,10 @@ fn fragmentation_honours_df_and_passes_packets_that_fit() {
     );
     assert_eq!(fragment_frame(&frame, 1_028), Ok(vec![frame]));
     assert_eq!(
-        fragment_frame(&udp_spec(ipv6_host(1), ipv6_host(2), 1_400).frame(), 1_280),
+        fragment_frame(
+            &udp_packet_spec(ipv6_host(1), ipv6_host(2), 1_400).frame(),
+            1_280
+        ),
         Err(FragmentError::DontFragment)
     );
 }
@@ -374,7 +390,7 @@ fn fragmentation_honours_df_and_passes_packets_that_fit() {
 /// Checks that IPv4 options with the copied flag appear in every fragment, and others only in the first (RFC 791 §3.1).
 #[test]
 fn only_copied_ipv4_options_appear_in_later_fragments() {
-    let mut packet = udp_spec(ipv4_host(1), ipv4_host(2), 200).packet();
+    let mut packet = udp_packet_spec(ipv4_host(1), ipv4_host(2), 200).packet();
     let options = [7, 3, 4, 0x94, 4, 0, 0, 1, 7, 3, 4, 0];
     packet.splice(20..20, options);
     packet[0] = 0x48;
@@ -389,23 +405,23 @@ fn only_copied_ipv4_options_appear_in_later_fragments() {
         assert_eq!(piece[14], 0x46);
         assert_eq!(piece[34..38], [0x94, 4, 0, 0]);
     }
-    assert_eq!(reassembled(&pieces), packet[32..]);
+    assert_eq!(reassemble_fragments(&pieces), packet[32..]);
 }
 
 proptest! {
     #[test]
     fn fragments_fit_the_mtu_and_reassemble(
         mtu in 68_u16..600, smaller in 68_u16..200, data in vec(any::<u8>(), 600..1_500),
-        extra_headers in 0_usize..=10,
+        option_or_extension_count in 0_usize..=10,
     ) {
-        let spec = PacketSpec { extra_headers, data, ..udp_spec(ipv4_host(1), ipv4_host(2), 0) };
+        let spec = PacketSpec { option_or_extension_count, data, ..udp_packet_spec(ipv4_host(1), ipv4_host(2), 0) };
         let pieces = fragment_frame(&spec.frame(), mtu).unwrap();
         prop_assert!(pieces.iter().all(|piece| piece.len() <= 14 + usize::from(mtu)));
-        prop_assert_eq!(reassembled(&pieces), spec.l4_bytes());
+        prop_assert_eq!(reassemble_fragments(&pieces), spec.l4_bytes());
         // Fragment again for a smaller MTU.
         let pieces: Vec<_> = pieces.iter().flat_map(|piece| fragment_frame(piece, smaller).unwrap()).collect();
         prop_assert!(pieces.iter().all(|piece| piece.len() <= 14 + usize::from(mtu.min(smaller))));
-        prop_assert_eq!(reassembled(&pieces), spec.l4_bytes());
+        prop_assert_eq!(reassemble_fragments(&pieces), spec.l4_bytes());
     }
 
     /// Checks that fragments translated one by one reassemble to the translated datagram.
@@ -414,7 +430,7 @@ proptest! {
         mtu in 68_u16..600, data in vec(any::<u8>(), 600..1_500), port: u16, udp_kind: bool,
     ) {
         let kind = if udp_kind { Transport::Udp { checksum: true } } else { Transport::EchoRequest };
-        let spec = PacketSpec { transport: kind, data, ..udp_spec(ipv4_host(1), ipv4_host(2), 0) };
+        let spec = PacketSpec { transport: kind, data, ..udp_packet_spec(ipv4_host(1), ipv4_host(2), 0) };
         let (src, dst) = (Endpoint::new(ipv4_host(100), port), Endpoint::new(ipv4_host(200), 54));
         let mut pieces = fragment_frame(&spec.frame(), mtu).unwrap();
         for piece in &mut pieces {
@@ -422,11 +438,11 @@ proptest! {
             rewrite::translate(piece, &packet, src, dst).unwrap();
             prop_assert_eq!(parse_ip(piece).src, src.ip);
         }
-        prop_assert_eq!(reassembled(&pieces), spec.with_endpoints(src, dst).l4_bytes());
+        prop_assert_eq!(reassemble_fragments(&pieces), spec.with_endpoints(src, dst).l4_bytes());
     }
 
     #[test]
-    fn generated_icmp_errors_have_valid_checksums(spec in any_spec(), mtu: u16) {
+    fn generated_icmp_errors_have_valid_checksums(spec in any_packet_spec(), mtu: u16) {
         let frame = spec.frame();
         let router = if spec.src.ip.is_ipv4() { ipv4_host(254) } else { ipv6_host(254) };
         let packet = parse_ip(&frame);
@@ -436,7 +452,7 @@ proptest! {
             assert_checksums(&out);
             let error = parse_ip(&out);
             prop_assert!(matches!(error.payload, Payload::IcmpError(_)));
-            prop_assert_eq!(build::icmp_error_allowed(&out, &error), Err(IcmpSuppressionReason::IsIcmpError));
+            prop_assert_eq!(build::check_icmp_error_allowed(&out, &error), Err(IcmpSuppressionReason::IsIcmpError));
         }
     }
 }

@@ -9,11 +9,11 @@
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngSeed, TestRunner};
-use wire::merged::MergedFrame;
+use wire::merged::GsoFrame;
 use wire::packet::{Frame, parse};
 
 use crate::naive::{
-    PacketSpec, Transport, any_spec, checksum, ethernet_frame, ip_packet, transport_checksum,
+    PacketSpec, Transport, any_packet_spec, checksum, ethernet_frame, ip_packet, transport_checksum,
 };
 
 #[derive(Clone, Copy, Debug)]
@@ -34,7 +34,7 @@ fn any_tunnel() -> impl Strategy<Value = Tunnel> {
 }
 
 /// Adds `number` to the identification, if `packet` is IPv4.
-fn numbered(mut packet: Vec<u8>, number: usize) -> Vec<u8> {
+fn with_ipv4_id_increased(mut packet: Vec<u8>, number: usize) -> Vec<u8> {
     if packet[0] >> 4 == 4 {
         let id = u16::from_be_bytes([packet[4], packet[5]]) + u16::try_from(number).unwrap();
         packet[4..6].copy_from_slice(&id.to_be_bytes());
@@ -46,9 +46,14 @@ fn numbered(mut packet: Vec<u8>, number: usize) -> Vec<u8> {
 }
 
 /// The frame of `inner` in a `tunnel` between the addresses of `outer`.
-fn frame_of(inner: &PacketSpec, tunnel: Tunnel, outer: &PacketSpec, number: usize) -> Vec<u8> {
+fn tunneled_frame(
+    inner: &PacketSpec,
+    tunnel: Tunnel,
+    outer: &PacketSpec,
+    number: usize,
+) -> Vec<u8> {
     let (src, dst) = (outer.src.ip, outer.dst.ip);
-    let packet = numbered(inner.packet(), number);
+    let packet = with_ipv4_id_increased(inner.packet(), number);
     let bridged = ethernet_frame(&packet);
     let (protocol, message) = match tunnel {
         Tunnel::None => return bridged,
@@ -73,15 +78,22 @@ fn frame_of(inner: &PacketSpec, tunnel: Tunnel, outer: &PacketSpec, number: usiz
             (17, message)
         }
     };
-    let packet = ip_packet(src, dst, protocol, 64, outer.extra_headers, &message);
-    ethernet_frame(&numbered(packet, number))
+    let packet = ip_packet(
+        src,
+        dst,
+        protocol,
+        64,
+        outer.option_or_extension_count,
+        &message,
+    );
+    ethernet_frame(&with_ipv4_id_increased(packet, number))
 }
 
-fn split(frame: &[u8], transport: usize, size: usize) -> Option<Vec<Vec<u8>>> {
+fn split_gso_frame(frame: &[u8], transport: usize, size: usize) -> Option<Vec<Vec<u8>>> {
     let Ok(Frame::Ip(packet)) = parse(frame) else {
         return None;
     };
-    let merged = MergedFrame::parse(frame, &packet, transport, size)?;
+    let merged = GsoFrame::parse(frame, &packet, transport, size)?;
     let build = |index| {
         let mut out = Vec::new();
         merged.write_packet(index, &mut out).unwrap();
@@ -90,8 +102,8 @@ fn split(frame: &[u8], transport: usize, size: usize) -> Option<Vec<Vec<u8>>> {
     Some((0..merged.packet_count()).map(build).collect())
 }
 
-/// The packet `number` of those that `whole` stands for.
-fn piece_of(whole: &PacketSpec, number: usize, size: usize) -> PacketSpec {
+/// The expected packet at index `number` when the data of `whole` is split into segments of `size` bytes.
+fn nth_segment_spec(whole: &PacketSpec, number: usize, size: usize) -> PacketSpec {
     let mut piece = whole.clone();
     piece.data = whole.data.chunks(size).nth(number).unwrap().to_vec();
     if let Transport::Tcp { seq, flags, .. } = &mut piece.transport {
@@ -103,7 +115,7 @@ fn piece_of(whole: &PacketSpec, number: usize, size: usize) -> PacketSpec {
 }
 
 #[test]
-fn merged_frame_is_split_into_the_packets_of_the_model() {
+fn gso_frame_segmentation_matches_the_reference_model() {
     let mut runner = TestRunner::new(Config {
         cases: 1_000,
         rng_seed: RngSeed::Fixed(1),
@@ -111,25 +123,32 @@ fn merged_frame_is_split_into_the_packets_of_the_model() {
         ..Config::default()
     });
     let data = vec(any::<u8>(), 1..600);
-    let inputs = (any_spec(), any_tunnel(), any_spec(), data, 20..300_usize);
+    let inputs = (
+        any_packet_spec(),
+        any_tunnel(),
+        any_packet_spec(),
+        data,
+        20..300_usize,
+    );
     let result = runner.run(&inputs, |(inner, tunnel, outer, data, size)| {
         let whole = PacketSpec { data, ..inner };
-        let frame = frame_of(&whole, tunnel, &outer, 0);
+        let frame = tunneled_frame(&whole, tunnel, &outer, 0);
         // Short frames are not padded, so the transport message ends the frame.
         let transport = frame.len() - whole.l4_bytes().len();
         let expected = [6, 17].contains(&whole.protocol()).then(|| {
             let numbers = 0..whole.data.len().div_ceil(size);
-            let build = |it| frame_of(&piece_of(&whole, it, size), tunnel, &outer, it);
+            let build =
+                |it| tunneled_frame(&nth_segment_spec(&whole, it, size), tunnel, &outer, it);
             numbers.map(build).collect::<Vec<_>>()
         });
-        prop_assert_eq!(split(&frame, transport, size), expected);
+        prop_assert_eq!(split_gso_frame(&frame, transport, size), expected);
         for (transport, size) in [
             (transport, 0),
             (transport + 1, size),
             (0, size),
             (70_000, size),
         ] {
-            prop_assert_eq!(split(&frame, transport, size), None);
+            prop_assert_eq!(split_gso_frame(&frame, transport, size), None);
         }
         Ok(())
     });

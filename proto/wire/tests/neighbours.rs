@@ -197,7 +197,7 @@ fn generated_neighbour_discovery_messages_are_valid() {
         read(&frame),
         (MacAddr::multicast_v6(group), IpAddr::V6(group), request)
     );
-    build::neighbor_solicitation_to(&mut frame, owner, asker);
+    build::unicast_neighbor_solicitation(&mut frame, owner, asker);
     assert_eq!(read(&frame), (asker.mac, ipv6_host(2), request));
 
     let nobody = ndp::HostAddresses {

@@ -141,7 +141,7 @@ fn atomic_ipv6_fragment_is_parsed_as_a_whole_datagram() {
     let packet = parse_ip(&fragment_v6(17, 0, &UDP_DATAGRAM)).unwrap();
     assert_eq!(packet.fragment, None);
     assert_eq!(packet.flow_key().unwrap().dst.port, 53);
-    assert_eq!(packet.layout.l4, 62);
+    assert_eq!(packet.layout.l4_offset, 62);
 }
 
 /// Covers the fragment attacks of RFC 1858, RFC 3128 and RFC 7112, and datagrams that would exceed 65,535 bytes.
@@ -283,24 +283,24 @@ fn icmp_error_is_parsed_with_its_quoted_packet() {
     };
     let four = ip_packet(ipv4_host(1), ipv4_host(2), 17, 64, 2, &UDP_DATAGRAM);
     let six = ip_packet(ipv6_host(1), ipv6_host(2), 17, 64, 2, &UDP_DATAGRAM);
-    let too_big = |mtu| icmp::ErrorKind::TooBig { mtu };
+    let too_big = |mtu| icmp::ReceivedErrorKind::TooBig { mtu };
     assert_eq!(about(&four, 3, 4, [0, 0, 5, 0]), (too_big(1280), 53));
     assert_eq!(about(&six, 2, 0, [0, 1, 0, 0]), (too_big(65_536), 53));
     assert_eq!(
         about(&four, 3, 13, [0; 4]),
-        (icmp::ErrorKind::Unreachable { code: 13 }, 53)
+        (icmp::ReceivedErrorKind::Unreachable { code: 13 }, 53)
     );
     assert_eq!(
         about(&six, 1, 4, [0; 4]),
-        (icmp::ErrorKind::Unreachable { code: 4 }, 53)
+        (icmp::ReceivedErrorKind::Unreachable { code: 4 }, 53)
     );
     assert_eq!(
         about(&six, 3, 1, [0; 4]),
-        (icmp::ErrorKind::TimeExceeded { code: 1 }, 53)
+        (icmp::ReceivedErrorKind::TimeExceeded { code: 1 }, 53)
     );
     assert_eq!(
         about(&four, 12, 0, [0; 4]),
-        (icmp::ErrorKind::ParameterProblem { code: 0 }, 53)
+        (icmp::ReceivedErrorKind::ParameterProblem { code: 0 }, 53)
     );
 }
 

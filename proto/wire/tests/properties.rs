@@ -7,7 +7,8 @@
 use std::net::IpAddr;
 
 use crate::naive::{
-    PacketSpec, Transport, any_spec, ethernet_frame, icmp_error_frame, spec_and_endpoints,
+    PacketSpec, Transport, any_packet_and_nat_endpoints, any_packet_spec, ethernet_frame,
+    icmp_error_frame,
 };
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -26,7 +27,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(2_000))]
 
     #[test]
-    fn parsed_fields_match_the_reference_model(spec in any_spec(), padding in 0_usize..20) {
+    fn parsed_fields_match_the_reference_model(spec in any_packet_spec(), padding in 0_usize..20) {
         let mut frame = spec.frame();
         let end = frame.len();
         frame.resize(end + padding, 0xee);
@@ -34,7 +35,7 @@ proptest! {
         prop_assert_eq!(packet.flow_key(), Some(spec.key()));
         prop_assert_eq!((packet.src, packet.dst, packet.ttl), (spec.src.ip, spec.dst.ip, spec.ttl));
         prop_assert_eq!((packet.src_mac, packet.dst_mac), (crate::naive::SRC_MAC, crate::naive::DST_MAC));
-        prop_assert_eq!((packet.layout.l3, packet.layout.l4, packet.layout.end), (14, spec.l4_offset(), end));
+        prop_assert_eq!((packet.layout.l3, packet.layout.l4_offset, packet.layout.ip_end), (14, spec.l4_offset(), end));
         prop_assert_eq!(packet.l4(&frame), &spec.l4_bytes()[..]);
         prop_assert_eq!(packet.fragment, None);
         prop_assert_eq!(packet.dont_fragment, spec.src.ip.is_ipv6());
@@ -57,14 +58,14 @@ proptest! {
     }
 
     #[test]
-    fn a_frame_cut_short_anywhere_is_malformed(spec in any_spec(), cut in any::<prop::sample::Index>()) {
+    fn a_frame_cut_short_anywhere_is_malformed(spec in any_packet_spec(), cut in any::<prop::sample::Index>()) {
         let frame = spec.frame();
         let cut = cut.index(frame.len());
         prop_assert_eq!(parse(&frame[..cut]), Err(DropReason::Malformed));
     }
 
     #[test]
-    fn translation_matches_the_reference_model_and_is_reversible((spec, src, dst) in spec_and_endpoints()) {
+    fn translation_matches_the_reference_model_and_is_reversible((spec, src, dst) in any_packet_and_nat_endpoints()) {
         let original = spec.frame();
         let mut frame = original.clone();
         rewrite::translate(&mut frame, &parse_ip(&original), src, dst).unwrap();
@@ -78,7 +79,7 @@ proptest! {
 
     /// Applies the pipeline's whole sequence of rewrites after parsing only once.
     #[test]
-    fn rewrites_can_be_chained_without_reparsing((spec, src, dst) in spec_and_endpoints()) {
+    fn rewrites_can_be_chained_without_reparsing((spec, src, dst) in any_packet_and_nat_endpoints()) {
         let mut frame = spec.frame();
         let packet = parse_ip(&frame);
         let half_way = Endpoint::new(dst.ip, src.port);
@@ -95,7 +96,7 @@ proptest! {
     /// Compares translated ICMP errors with the reference model, including quotations that end inside the TCP header.
     #[test]
     fn translated_icmp_error_matches_the_reference_model(
-        (spec, src, dst) in spec_and_endpoints(),
+        (spec, src, dst) in any_packet_and_nat_endpoints(),
         quoted in any::<prop::sample::Index>(),
     ) {
         let shortest = spec.l4_offset() - 14 + 8;
@@ -113,7 +114,7 @@ proptest! {
         let Payload::IcmpError(error) = packet.payload else {
             panic!("{:?}", packet.payload);
         };
-        prop_assert_eq!(error.kind, icmp::ErrorKind::TimeExceeded { code: 0 });
+        prop_assert_eq!(error.kind, icmp::ReceivedErrorKind::TimeExceeded { code: 0 });
         prop_assert_eq!(error.quoted.key, spec.key());
         let outer = (reporter_after, src.ip);
         rewrite::translate_icmp_error(&mut frame, &packet, outer, (src, dst)).unwrap();
@@ -125,7 +126,7 @@ proptest! {
     }
 
     #[test]
-    fn offloaded_l4_checksum_is_completed_correctly(mut spec in any_spec(), garbage: u16) {
+    fn offloaded_l4_checksum_is_completed_correctly(mut spec in any_packet_spec(), garbage: u16) {
         if let Transport::Udp { checksum } = &mut spec.transport {
             *checksum = true;
         }
@@ -145,7 +146,7 @@ proptest! {
     /// Compares MSS clamping with the reference model, with the option at both even and odd offsets.
     #[test]
     fn mss_clamping_matches_the_reference_model(
-        mut spec in any_spec(), padding in 0_usize..20, announced: u16, limit: u16, flags: u8,
+        mut spec in any_packet_spec(), padding in 0_usize..20, announced: u16, limit: u16, flags: u8,
     ) {
         let options = |mss: u16| {
             let mut options = vec![1; padding];
@@ -171,7 +172,7 @@ proptest! {
     }
 
     #[test]
-    fn echo_reply_matches_the_reference_model(mut spec in any_spec()) {
+    fn echo_reply_matches_the_reference_model(mut spec in any_packet_spec()) {
         spec.transport = Transport::EchoRequest;
         let mut frame = spec.frame();
         let packet = parse_ip(&frame);
@@ -193,7 +194,7 @@ proptest! {
     /// Parsing arbitrary bytes never panics, nor does a rewrite of a frame that does not match its parsed packet.
     #[test]
     fn corrupt_or_mismatched_frames_never_cause_a_panic(
-        (spec, src, dst) in spec_and_endpoints(),
+        (spec, src, dst) in any_packet_and_nat_endpoints(),
         quote in any::<bool>(),
         damage in vec((any::<prop::sample::Index>(), any::<u8>()), 0..4),
         foreign in vec(any::<u8>(), 0..128),
@@ -237,7 +238,8 @@ fn run_all_rewrites(packet: &IpPacket, frame: &mut [u8], src: Endpoint, dst: End
     let _done = build::echo_reply_in_place(frame, packet);
 }
 
-/// Checks that an all-zero IPv4 echo reply gets the checksum 0xffff. Every other message has a non-zero field.
+/// Checks that an all-zero IPv4 echo reply gets the checksum 0xffff. It is the only message with this edge case,
+/// because every other one has a non-zero field.
 #[test]
 fn all_zero_echo_reply_keeps_checksum_0xffff() {
     let (client, server) = (IpAddr::from([192, 0, 2, 1]), IpAddr::from([192, 0, 2, 2]));
@@ -284,7 +286,7 @@ fn every_tcp_and_udp_checksum_value_survives_translation_there_and_back() {
                 dst: end(2, 2, 53),
                 ttl: 64,
                 transport: transport.clone(),
-                extra_headers: 0,
+                option_or_extension_count: 0,
                 data: word.to_be_bytes().to_vec(),
             };
             let (src, dst) = (end(0, 0, 0), end(255, 255, 65_535));

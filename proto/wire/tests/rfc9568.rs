@@ -31,7 +31,7 @@ fn example_header() -> Header {
     Header {
         vrid: Vrid::new(10).unwrap(),
         priority: 200,
-        max_advertise_interval: 100,
+        max_advertise_interval_cs: 100,
     }
 }
 
@@ -89,7 +89,7 @@ fn keepalived_advertisement_is_parsed() {
         ..IP_HEADER
     };
     let advertisement = parse_v4(carrier, &message, |_| true).unwrap();
-    assert_eq!(advertisement.header.max_advertise_interval, 50);
+    assert_eq!(advertisement.header.max_advertise_interval_cs, 50);
     assert_eq!(advertisement.checksum_form, ChecksumForm::PseudoHeader);
 }
 
@@ -161,7 +161,7 @@ fn vrrp_receive_checks_run_in_the_order_of_the_rfc() {
         parse_with_ttl(255, &message)
             .unwrap()
             .header
-            .max_advertise_interval,
+            .max_advertise_interval_cs,
         1
     );
 }
@@ -257,7 +257,7 @@ proptest! {
         addresses in vec(any::<[u8; 4]>(), 1..=255), pseudo: bool, padding in 0_usize..8,
     ) {
         let vrid = Vrid::new(vrid).unwrap();
-        let header = Header { vrid, priority, max_advertise_interval: interval };
+        let header = Header { vrid, priority, max_advertise_interval_cs: interval };
         let addresses: Vec<_> = addresses.into_iter().map(Ipv4Addr::from).collect();
         let form = if pseudo { ChecksumForm::PseudoHeader } else { ChecksumForm::Message };
         let mut frame = Vec::new();
@@ -268,7 +268,7 @@ proptest! {
             panic!("not an IP packet");
         };
         prop_assert_eq!(packet.payload, Payload::Vrrp);
-        prop_assert_eq!(packet.src_mac, MacAddr::virtual_v4(vrid));
+        prop_assert_eq!(packet.src_mac, MacAddr::vrrp_v4(vrid));
         let carrier = IpHeaderFields { src: src.into(), ttl: packet.ttl, ..IP_HEADER };
         let received = parse_v4(carrier, packet.l4(&frame), |ours| ours == vrid).unwrap();
         prop_assert_eq!((received.header, &received.addresses), (header, &addresses));

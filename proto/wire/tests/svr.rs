@@ -13,12 +13,12 @@ use proptest::prelude::*;
 use types::{Endpoint, FlowKey, Protocol};
 use wire::svr::{
     Attributes, ControlType, EMPTY_METADATA, Header, HealthCheck, MetadataBlock, MetadataError,
-    MetadataKey, TimeWindow, WaypointPair, write,
+    MetadataKey, SignatureTimeWindow, WaypointPair, write,
 };
 
-const NOW_MS: u64 = 1_760_000_000_000;
+const NOW_UNIX_MS: u64 = 1_760_000_000_000;
 const DNS_QUERY_HEX: &str = "beef0100000100000000000003777777076578616d706c6503636f6d0000010001";
-const FORWARD_METADATA: &str = "4c48dbc6ddf6670c 1014 0054 0010 0004 00000001 0002 000d c000020a c6336435 9c40 0035 11
+const FORWARD_METADATA_HEX: &str = "4c48dbc6ddf6670c 1014 0054 0010 0004 00000001 0002 000d c000020a c6336435 9c40 0035 11
     0006 0010 6f1c2d3e4a5b4c7d8e9fa0b1c2d3e4f5 0007 0004 626c7565 000a 0003 646e73 000e 0008 6272616e63682d31
     000f 0008 706565722d736563 0013 0004 77616e30";
 
@@ -29,11 +29,17 @@ fn cleartext_forward_metadata_matches_the_example_bytes() {
         header_with_key_id(),
         &forward_attributes(),
         None,
-        [FORWARD_METADATA, DNS_QUERY_HEX, tag],
+        [FORWARD_METADATA_HEX, DNS_QUERY_HEX, tag],
     );
-    let mut without = hex(DNS_QUERY_HEX);
-    test_key().sign(&mut without, Some(TimeWindow::from_unix_ms(NOW_MS)));
-    assert_eq!(without[33..], hex("2012ecc047ff5060a0e0087fa87e6966"));
+    let mut without = hex_to_bytes(DNS_QUERY_HEX);
+    test_key().sign(
+        &mut without,
+        Some(SignatureTimeWindow::from_unix_ms(NOW_UNIX_MS)),
+    );
+    assert_eq!(
+        without[33..],
+        hex_to_bytes("2012ecc047ff5060a0e0087fa87e6966")
+    );
 }
 
 #[test]
@@ -78,7 +84,7 @@ fn control_messages_and_health_check_match_the_example_bytes() {
         ),
     ] {
         let header = Header {
-            control: Some(control),
+            control_type: Some(control),
             ..header_with_key_id()
         };
         let metadata = format!("{base} 0018 0001 {number}");
@@ -98,7 +104,7 @@ fn control_messages_and_health_check_match_the_example_bytes() {
         None,
         [&metadata, DNS_QUERY_HEX, tag],
     );
-    assert_eq!(hex("4c48dbc6ddf6670c 100c 0000"), EMPTY_METADATA);
+    assert_eq!(hex_to_bytes("4c48dbc6ddf6670c 100c 0000"), EMPTY_METADATA);
 }
 
 #[test]
@@ -117,14 +123,17 @@ fn encrypted_forward_metadata_matches_the_example_bytes() {
 
 #[test]
 fn signature_is_valid_in_adjacent_time_windows_and_fails_on_any_bit_flip() {
-    let mut payload = hex(FORWARD_METADATA);
-    test_key().sign(&mut payload, Some(TimeWindow::from_unix_ms(NOW_MS)));
-    let is_good_at = |ms| test_key().verify(&payload, Some(TimeWindow::from_unix_ms(ms)));
+    let mut payload = hex_to_bytes(FORWARD_METADATA_HEX);
+    test_key().sign(
+        &mut payload,
+        Some(SignatureTimeWindow::from_unix_ms(NOW_UNIX_MS)),
+    );
+    let is_good_at = |ms| test_key().verify(&payload, Some(SignatureTimeWindow::from_unix_ms(ms)));
     let times = [
-        NOW_MS - 2_001,
-        NOW_MS - 2_000,
-        NOW_MS + 3_999,
-        NOW_MS + 4_000,
+        NOW_UNIX_MS - 2_001,
+        NOW_UNIX_MS - 2_000,
+        NOW_UNIX_MS + 3_999,
+        NOW_UNIX_MS + 4_000,
     ];
     assert_eq!(times.map(is_good_at), [false, true, true, false]);
     assert!(!test_key().verify(&payload, None));
@@ -132,7 +141,10 @@ fn signature_is_valid_in_adjacent_time_windows_and_fails_on_any_bit_flip() {
         let mut changed = payload.clone();
         changed[bit / 8] ^= 1 << (bit % 8);
         assert!(
-            !test_key().verify(&changed, Some(TimeWindow::from_unix_ms(NOW_MS))),
+            !test_key().verify(
+                &changed,
+                Some(SignatureTimeWindow::from_unix_ms(NOW_UNIX_MS))
+            ),
             "{bit}"
         );
     }
@@ -141,8 +153,8 @@ fn signature_is_valid_in_adjacent_time_windows_and_fails_on_any_bit_flip() {
 #[test]
 fn unknown_svr_attributes_are_skipped_and_malformed_ones_rejected() {
     let header = |rest: &str| {
-        let bytes = hex(&format!("4c48dbc6ddf6670c {rest}"));
-        MetadataBlock::read(&bytes).map(|block| block.header.security_id)
+        let bytes = hex_to_bytes(&format!("4c48dbc6ddf6670c {rest}"));
+        MetadataBlock::read(&bytes).map(|block| block.header.signing_key_id)
     };
     let twice = "1021 0000 7777 0001 ff 0010 0004 00000005 0010 0004 00000006";
     assert_eq!(header(twice), Ok(Some(5)));
@@ -163,16 +175,16 @@ fn unknown_svr_attributes_are_skipped_and_malformed_ones_rejected() {
         Err(MetadataError::Attribute(16))
     );
     assert_eq!(
-        Attributes::read(&hex("0007 0001 ff")),
+        Attributes::read(&hex_to_bytes("0007 0001 ff")),
         Err(MetadataError::Attribute(7))
     );
     assert_eq!(
-        Attributes::read(&hex("0003 000d c000020ac63364359c40003511")),
+        Attributes::read(&hex_to_bytes("0003 000d c000020ac63364359c40003511")),
         Err(MetadataError::Attribute(3))
     );
-    let unknown = |count| Attributes::read(&hex("7777 0000").repeat(count)).map(drop);
+    let unknown = |count| Attributes::read(&hex_to_bytes("7777 0000").repeat(count)).map(drop);
     assert_eq!([64, 65].map(unknown), [Ok(()), Err(MetadataError::Length)]);
-    let long = [hex("4c48dbc6ddf6670c 100c 07f5"), vec![0; 0x7f5]].concat();
+    let long = [hex_to_bytes("4c48dbc6ddf6670c 100c 07f5"), vec![0; 0x7f5]].concat();
     assert_eq!(MetadataBlock::read(&long), Err(MetadataError::Length));
 }
 
@@ -183,9 +195,9 @@ proptest! {
         protocol in prop::sample::select(vec![1, 6, 17, 58]),
         (is_forward, since_restart_ms) in any::<(bool, Option<u32>)>(),
         tenant in option::of("\\PC{1,60}"),
-        (uuid, endpoint_change_count, sent_us) in any::<(Option<u128>, Option<u32>, Option<u64>)>(),
+        (uuid, endpoint_change_count, sent_at_unix_us) in any::<(Option<u128>, Option<u32>, Option<u64>)>(),
         view in option::of(any_endpoint_pair()),
-        (duplicate_sequence, second) in any::<(Option<u64>, Option<core::num::NonZeroU32>)>(),
+        (duplicated_packet_seq, second) in any::<(Option<u64>, Option<core::num::NonZeroU32>)>(),
         iv: Option<[u8; 16]>,
         data: Vec<u8>,
     ) {
@@ -198,11 +210,11 @@ proptest! {
             tenant: tenant.as_deref(),
             uuid,
             endpoint_change_count,
-            duplicate_path: second.map(types::peering::PathId),
+            packet_duplication_path: second.map(types::peering::PathId),
             endpoints_seen_by_sender: view.map(|(own, peer)| WaypointPair { own, peer }),
             ..Attributes::default()
         };
-        let header = Header { duplicate_sequence, sent_us, since_restart_ms, ..header_with_key_id() };
+        let header = Header { duplicated_packet_seq, sent_at_unix_us, since_restart_ms, ..header_with_key_id() };
         let (key, mut bytes, mut buffer) = (test_key(), Vec::new(), Vec::new());
         write(&mut bytes, &header, &attributes, iv.map(|iv| (&key, iv)))?;
         bytes.extend(&data);
@@ -233,11 +245,19 @@ fn assert_matches_example(
     iv: Option<[u8; 16]>,
     [metadata, data, tag]: [&str; 3],
 ) {
-    let (key, period) = (test_key(), Some(TimeWindow::from_unix_ms(NOW_MS)));
-    let example = [hex(metadata), hex(data), hex(tag)].concat();
+    let (key, period) = (
+        test_key(),
+        Some(SignatureTimeWindow::from_unix_ms(NOW_UNIX_MS)),
+    );
+    let example = [
+        hex_to_bytes(metadata),
+        hex_to_bytes(data),
+        hex_to_bytes(tag),
+    ]
+    .concat();
     let mut written = Vec::new();
     write(&mut written, &header, attributes, iv.map(|iv| (&key, iv))).unwrap();
-    written.extend(hex(data));
+    written.extend(hex_to_bytes(data));
     key.sign(&mut written, period);
     assert_eq!(written, example);
 
@@ -250,7 +270,10 @@ fn assert_matches_example(
     assert_eq!(Attributes::read(clear.unwrap()).as_ref(), Ok(attributes));
     assert_eq!(
         (block.header, block.following_bytes),
-        (header, &[hex(data), hex(tag)].concat()[..])
+        (
+            header,
+            &[hex_to_bytes(data), hex_to_bytes(tag)].concat()[..]
+        )
     );
 }
 
@@ -266,14 +289,14 @@ fn forward_attributes() -> Attributes<'static> {
         service: Some("dns"),
         source_router: Some("branch-1"),
         security_policy: Some("peer-sec"),
-        path_name: Some("wan0"),
+        peer_path_name: Some("wan0"),
         ..Attributes::default()
     }
 }
 
 fn header_with_key_id() -> Header<'static> {
     Header {
-        security_id: Some(1),
+        signing_key_id: Some(1),
         ..Header::default()
     }
 }
@@ -286,7 +309,7 @@ fn ascending_bytes<const N: usize>(first: u8) -> [u8; N] {
     core::array::from_fn(|place| first + u8::try_from(place).unwrap())
 }
 
-fn hex(text: &str) -> Vec<u8> {
+fn hex_to_bytes(text: &str) -> Vec<u8> {
     let digits: Vec<_> = text
         .chars()
         .filter_map(|digit| digit.to_digit(16))

@@ -11,7 +11,7 @@ use crate::bad::RpcFixture;
 use crate::memory::{A, B, W};
 
 /// Maximum number of requests made from one fuzz input.
-const MAX_REQUESTS: usize = 6;
+const MAX_REQUESTS_PER_INPUT: usize = 6;
 
 thread_local! {
     static FIXTURE: RefCell<Option<RpcFixture>> = const { RefCell::new(None) };
@@ -22,7 +22,7 @@ pub fn run(data: &[u8]) {
     FIXTURE.with_borrow_mut(|slot| {
         let fixture = slot.get_or_insert_with(RpcFixture::new);
         let mut input = FuzzInput(data);
-        for _ in 0..MAX_REQUESTS {
+        for _ in 0..MAX_REQUESTS_PER_INPUT {
             if input.is_empty() {
                 break;
             }
@@ -39,7 +39,7 @@ fn send_hello(fixture: &RpcFixture, input: &mut FuzzInput<'_>) {
     let mut greeting = HelloRequest {
         cluster_id: "memory".to_owned(),
         node: u32::from(to.0),
-        notice_seen: (flags & 0x10 != 0).then(|| input.read_biased_number()),
+        notice_seen: (flags & 0x10 != 0).then(|| input.read_u64_favoring_edge_cases()),
         source: u32::from(from.0),
         protocol: PROTOCOL_VERSION,
         allows_quiet: flags & 0x20 != 0,
@@ -48,8 +48,13 @@ fn send_hello(fixture: &RpcFixture, input: &mut FuzzInput<'_>) {
     };
     match input.read_u8() % 8 {
         0 => greeting.cluster_id = String::from_utf8_lossy(&input.read_bytes()).into_owned(),
-        1 => greeting.node = u32::try_from(input.read_biased_number()).unwrap_or(u32::MAX),
-        2 => greeting.source = u32::try_from(input.read_biased_number()).unwrap_or(u32::MAX),
+        1 => {
+            greeting.node = u32::try_from(input.read_u64_favoring_edge_cases()).unwrap_or(u32::MAX);
+        }
+        2 => {
+            greeting.source =
+                u32::try_from(input.read_u64_favoring_edge_cases()).unwrap_or(u32::MAX);
+        }
         3 => greeting.protocol = u32::from(input.read_u8()),
         _ => {}
     }
@@ -76,7 +81,7 @@ fn send_hello(fixture: &RpcFixture, input: &mut FuzzInput<'_>) {
     }
     assert_eq!(
         fixture.observe_member(to),
-        fixture.baseline[&to],
+        fixture.states_after_setup[&to],
         "{request:?}"
     );
 }

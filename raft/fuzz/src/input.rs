@@ -21,7 +21,7 @@ impl FuzzInput<'_> {
     }
 
     /// Reads a number, biased towards small values, boundary values and powers of two.
-    pub(crate) fn read_biased_number(&mut self) -> u64 {
+    pub(crate) fn read_u64_favoring_edge_cases(&mut self) -> u64 {
         let (how, value) = (self.read_u8(), u64::from(self.read_u8()));
         match how % 6 {
             0 => value,
@@ -59,7 +59,7 @@ impl FuzzInput<'_> {
                 }
                 // Replace one byte with a varint, as postcard and protobuf encode numbers.
                 3 => {
-                    let mut number = self.read_biased_number();
+                    let mut number = self.read_u64_favoring_edge_cases();
                     let mut form = Vec::new();
                     while number >= 0x80 {
                         form.push(u8::try_from(number & 0x7f).unwrap() | 0x80);

@@ -22,22 +22,22 @@ pub fn run(data: &[u8]) {
         let mut input = FuzzInput(data);
         let flags = input.read_u8();
         let changed = if flags & 1 == 0 {
-            fuzz_join(fixture, flags, &mut input)
+            try_fuzzed_join(fixture, flags, &mut input)
         } else {
-            fuzz_renewal(fixture, flags, &mut input)
+            try_fuzzed_certificate_renewal(fixture, flags, &mut input)
         };
         if changed {
-            fixture.record_baseline();
+            fixture.record_expected_control_state();
         }
     });
 }
 
 /// Sends a mutated join request and checks the result. Returns whether it was accepted.
-fn fuzz_join(fixture: &JoinFixture, flags: u8, input: &mut FuzzInput<'_>) -> bool {
+fn try_fuzzed_join(fixture: &JoinFixture, flags: u8, input: &mut FuzzInput<'_>) -> bool {
     let base = if flags & 2 == 0 {
         &fixture.valid_request
     } else {
-        &fixture.redeemed_request
+        &fixture.request_with_used_token
     };
     let mut request = base.clone();
     let text =
@@ -50,21 +50,13 @@ fn fuzz_join(fixture: &JoinFixture, flags: u8, input: &mut FuzzInput<'_>) -> boo
         4 => request.name = text(input),
         5 => request.addresses.push(text(input)),
         6 => request.addresses = vec![text(input)],
-        7 => request.public_key = fixture.renewal.public_key.clone(),
+        7 => request.public_key = fixture.valid_renewal_request.public_key.clone(),
         8 => request.secret = fixture.secrets.expired.to_bytes().into(),
         9 => request.secret = fixture.secrets.used.to_bytes().into(),
         10 => request.name = text(input).repeat(usize::from(input.read_u8())),
         11 => request.addresses = vec![text(input); usize::from(input.read_u8())],
-        12 => {
-            let mut key = request.public_key.to_vec();
-            input.mutate(&mut key);
-            request.public_key = key.into();
-        }
-        13 => {
-            let mut signature = request.signature.to_vec();
-            input.mutate(&mut signature);
-            request.signature = signature.into();
-        }
+        12 => request.public_key = mutated(&request.public_key, input).into(),
+        13 => request.signature = mutated(&request.signature, input).into(),
         _ => {}
     }
     let mut bytes = request.encode_to_vec();
@@ -77,13 +69,14 @@ fn fuzz_join(fixture: &JoinFixture, flags: u8, input: &mut FuzzInput<'_>) -> boo
     match fixture.join(request.clone()) {
         Err(failure) => {
             let after = fixture.control_state_summary();
-            assert_eq!(after, fixture.baseline, "{failure}: {request:?}");
+            let expected = &fixture.expected_control_state;
+            assert_eq!(&after, expected, "{failure}: {request:?}");
             assert!(failure.to_string().len() < 400, "{failure}");
             assert!(!failure.to_string().contains(char::is_control), "{failure}");
             false
         }
         Ok(reply) => {
-            let issued = [&fixture.valid_request, &fixture.redeemed_request];
+            let issued = [&fixture.valid_request, &fixture.request_with_used_token];
             let owner = issued.iter().find(|owner| owner.secret == request.secret);
             let owner = owner.expect("an accepted secret must have been issued");
             assert_eq!(request.public_key, owner.public_key);
@@ -96,9 +89,19 @@ fn fuzz_join(fixture: &JoinFixture, flags: u8, input: &mut FuzzInput<'_>) -> boo
     }
 }
 
+fn mutated(original: &[u8], input: &mut FuzzInput<'_>) -> Vec<u8> {
+    let mut bytes = original.to_vec();
+    input.mutate(&mut bytes);
+    bytes
+}
+
 /// Sends a mutated certificate renewal request and checks the result. Returns whether a certificate was issued.
-fn fuzz_renewal(fixture: &JoinFixture, flags: u8, input: &mut FuzzInput<'_>) -> bool {
-    let mut request = fixture.renewal.clone();
+fn try_fuzzed_certificate_renewal(
+    fixture: &JoinFixture,
+    flags: u8,
+    input: &mut FuzzInput<'_>,
+) -> bool {
+    let mut request = fixture.valid_renewal_request.clone();
     match input.read_u8() % 4 {
         0 => request.cluster_id = String::from_utf8_lossy(&input.read_bytes()).into_owned(),
         1 => request.public_key = fixture.valid_request.public_key.clone(),
@@ -116,13 +119,13 @@ fn fuzz_renewal(fixture: &JoinFixture, flags: u8, input: &mut FuzzInput<'_>) -> 
     if let Err(failure) = fixture.renew_certificate(id, request.clone()) {
         assert_eq!(
             fixture.control_state_summary(),
-            fixture.baseline,
+            fixture.expected_control_state,
             "{failure}: {request:?}"
         );
         return false;
     }
     assert_eq!(id, NodeId(2));
     assert_eq!(request.cluster_id, "memory");
-    assert_eq!(request.public_key, fixture.renewal.public_key);
+    assert_eq!(request.public_key, fixture.valid_renewal_request.public_key);
     true
 }

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use ha::NodeRole;
 use ha::report::{CommittedTable, DirectionStats, DriftStats, StatusReport};
-use ha::verdict::{NodeFacts, PairFacts, PeerFacts, Quorum, StorageFacts, evaluate_verdict};
-use raft_state::Versioned;
+use ha::verdict::{NodeFacts, PairFacts, PeerFacts, Quorum, StorageFacts, evaluate_ha_health};
+use raft_state::VersionedEncoding;
 use types::{Epoch, Name, Revision, SessionTableDigest};
 
 use super::input::FuzzInput;
@@ -35,28 +35,28 @@ pub fn run(data: &[u8]) {
         "the re-encoded message is longer than the input"
     );
     assert_eq!(StatusMessage::decode(&again).unwrap().0, notice.0);
-    let judgement = evaluate_verdict(&PairFacts {
+    let judgement = evaluate_ha_health(&PairFacts {
         groups: Vec::new(),
         failed_drills: Vec::new(),
-        is_fabric_down: false,
+        is_ha_link_forwarding_down: false,
         sees_other_vrrp_router: false,
         maintenance: Vec::new(),
         local: healthy_node_facts("a", NodeRole::Active),
         peer: Some(PeerFacts {
             name: "b".to_owned(),
             has_heartbeats: true,
-            has_invalid_datagrams: flags & 4 != 0,
-            differing_revision: None,
+            sends_invalid_heartbeats: flags & 4 != 0,
+            mismatched_config_revision: None,
             responds_to_raft: true,
             clock_offset: Duration::ZERO,
-            active: notice.0.facts.active,
+            active_epoch: notice.0.facts.active,
             report: Some(notice.0.facts),
         }),
         witness: None,
         links: Vec::new(),
-        committed_tables_match: Some(flags & 4 == 0),
-        candidates: Vec::new(),
-        overdue_standby: None,
+        session_tables_match: Some(flags & 4 == 0),
+        superseded_config_names: Vec::new(),
+        standby_overdue_for_drill: None,
     });
     for failed in judgement.failed {
         assert!(!failed.found.is_empty() && !failed.next_step.is_empty());
@@ -72,11 +72,11 @@ fn fuzzed_status_report(flags: u8, input: &mut FuzzInput<'_>) -> StatusReport {
         NodeRole::Active
     };
     let mut facts = healthy_node_facts("b", role);
-    facts.pending = input.read_biased_number();
-    facts.recently_refused = input.read_biased_number();
-    facts.republish_backlog = input.read_biased_number();
-    facts.lag = Duration::from_millis(input.read_biased_number());
-    facts.verified_ago = Some(Duration::from_millis(input.read_biased_number()));
+    facts.pending = input.read_u64_favoring_edge_cases();
+    facts.recently_refused = input.read_u64_favoring_edge_cases();
+    facts.republish_backlog = input.read_u64_favoring_edge_cases();
+    facts.lag = Duration::from_millis(input.read_u64_favoring_edge_cases());
+    facts.verified_ago = Some(Duration::from_millis(input.read_u64_favoring_edge_cases()));
     facts.storage.free_percent = Some(input.read_u8());
     if flags & 16 != 0 {
         facts.interfaces_down = vec![Name::from("lan")];
@@ -86,8 +86,8 @@ fn fuzzed_status_report(flags: u8, input: &mut FuzzInput<'_>) -> StatusReport {
         packet_counts: ha::drill::PacketCounts::default(),
         facts,
         committed: CommittedTable {
-            generation: input.read_biased_number(),
-            applied: input.read_biased_number(),
+            generation: input.read_u64_favoring_edge_cases(),
+            applied: input.read_u64_favoring_edge_cases(),
             ..CommittedTable::default()
         },
         installed: SessionTableDigest::default(),

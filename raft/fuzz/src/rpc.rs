@@ -11,11 +11,11 @@ use raft::test_support::RpcFailure;
 use types::NodeId;
 
 use super::input::FuzzInput;
-use crate::bad::{ObservedGroup, ObservedMember, RpcFixture};
+use crate::bad::{ObservedMemberState, ObservedRaftGroupState, RpcFixture};
 use crate::memory::{A, B, W, mirror};
 
 /// Maximum number of requests made from one fuzz input.
-const MAX_REQUESTS: usize = 6;
+const MAX_REQUESTS_PER_INPUT: usize = 6;
 /// Maximum increase of the Raft term by one request; see `protocol::validate_request`.
 const MAX_TERM_INCREASE: u64 = 1 << 32;
 
@@ -46,12 +46,12 @@ pub fn run(data: &[u8]) {
     FUZZER.with_borrow_mut(|slot| {
         let fuzzer = slot.get_or_insert_with(RpcFuzzer::new);
         let mut input = FuzzInput(data);
-        for _ in 0..MAX_REQUESTS {
+        for _ in 0..MAX_REQUESTS_PER_INPUT {
             if input.is_empty() {
                 break;
             }
-            let (to, request, streamed) = fuzzer.next_request(&mut input);
-            if fuzzer.send_and_check(to, &request, streamed) {
+            let (to, request, streamed) = fuzzer.next_mutated_request(&mut input);
+            if fuzzer.send_and_detect_state_change(to, &request, streamed) {
                 *slot = None;
                 break;
             }
@@ -60,7 +60,7 @@ pub fn run(data: &[u8]) {
 }
 
 impl RpcFuzzer {
-    fn next_request(&self, input: &mut FuzzInput<'_>) -> (NodeId, Request, bool) {
+    fn next_mutated_request(&self, input: &mut FuzzInput<'_>) -> (NodeId, Request, bool) {
         let flags = input.read_u8();
         let (to, mut request) = self.recorded_requests
             [usize::from(input.read_u8()) % self.recorded_requests.len()]
@@ -77,9 +77,9 @@ impl RpcFuzzer {
         match input.read_u8() % 24 {
             0 => header.cluster_id = String::from_utf8_lossy(&input.read_bytes()).into_owned(),
             1 => header.group = u32::from(input.read_u8()),
-            2 => header.target = input.read_biased_number(),
-            3 => header.source = input.read_biased_number(),
-            4 => header.generation = input.read_biased_number(),
+            2 => header.target = input.read_u64_favoring_edge_cases(),
+            3 => header.source = input.read_u64_favoring_edge_cases(),
+            4 => header.generation = input.read_u64_favoring_edge_cases(),
             5 => header.protocol = u32::from(input.read_u8()),
             6 | 7 => kind = i32::from(input.read_u8() % 9),
             8 => form = u32::from(input.read_u8() % 3),
@@ -111,14 +111,14 @@ impl RpcFuzzer {
     }
 
     /// Sends `request` and checks its effects. Returns whether the fixture's state changed.
-    fn send_and_check(&self, to: NodeId, request: &Request, streamed: bool) -> bool {
+    fn send_and_detect_state_change(&self, to: NodeId, request: &Request, streamed: bool) -> bool {
         let fixture = &self.fixture;
         let answer = if streamed {
             fixture.send_on_stream(to, request)
         } else {
             fixture.send_request(to, request).map(drop)
         };
-        let before = &fixture.baseline[&to];
+        let before = &fixture.states_after_setup[&to];
         match &answer {
             Err(
                 RpcFailure::Refused(_) | RpcFailure::Invalid(_) | RpcFailure::Unauthenticated(_),
@@ -154,8 +154,8 @@ impl RpcFuzzer {
         }
         everybody.into_iter().any(|id| {
             let after = fixture.observe_member(id);
-            assert_valid_transition(request, &fixture.baseline[&id], &after);
-            after != fixture.baseline[&id]
+            assert_valid_transition(request, &fixture.states_after_setup[&id], &after);
+            after != fixture.states_after_setup[&id]
         })
     }
 }
@@ -165,7 +165,11 @@ fn is_from_witness(header: &Header) -> bool {
 }
 
 /// Asserts that the accepted `request` is allowed to change a member's state from `before` to `after`.
-fn assert_valid_transition(request: &Request, before: &ObservedMember, after: &ObservedMember) {
+fn assert_valid_transition(
+    request: &Request,
+    before: &ObservedMemberState,
+    after: &ObservedMemberState,
+) {
     let group = request.header.as_ref().unwrap().group;
     let (touched, other) = if group == 1 {
         (
@@ -190,14 +194,21 @@ fn assert_valid_transition(request: &Request, before: &ObservedMember, after: &O
         (before.term..=before.term.saturating_add(MAX_TERM_INCREASE)).contains(&after.term),
         "{request:?}: {after:?}"
     );
-    assert!(after.applied >= before.applied, "{request:?}: {after:?}");
+    assert!(
+        after.applied_index >= before.applied_index,
+        "{request:?}: {after:?}"
+    );
     assert_eq!(after.generation, before.generation, "{request:?}");
-    let same = |of: fn(&ObservedGroup) -> String| of(before) == of(after);
+    let same = |of: fn(&ObservedRaftGroupState) -> String| of(before) == of(after);
     let committed = same(|look| format!("{:?} {:?}", look.checksum, look.members));
     match request.kind() {
         // These requests may commit entries, which advances the applied index.
         Kind::Append | Kind::Propose | Kind::Join | Kind::TransferLeader => {
-            assert!(committed || after.applied > before.applied || request.kind() == Kind::Append);
+            assert!(
+                committed
+                    || after.applied_index > before.applied_index
+                    || request.kind() == Kind::Append
+            );
         }
         Kind::Vote => assert!(committed, "{request:?}: {after:?}"),
         Kind::PreVote | Kind::Yield | Kind::Unspecified => {

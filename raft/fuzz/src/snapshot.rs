@@ -25,9 +25,12 @@ pub fn run(data: &[u8]) {
         let flags = input.read_u8();
         let victim = if flags & 1 == 0 { FOLLOWER } else { W };
         let group = if flags & 2 == 0 { 1 } else { 2 };
-        let (first, chunks) = mutated_transfer(fixture, (victim, group), flags, &mut input);
+        let (first, chunks) = mutated_snapshot_chunks(fixture, (victim, group), flags, &mut input);
         let answer = fixture.send_snapshot(victim, &first, &chunks);
-        let (before, after) = (&fixture.baseline[&victim], fixture.observe_member(victim));
+        let (before, after) = (
+            &fixture.states_after_setup[&victim],
+            fixture.observe_member(victim),
+        );
         match &answer {
             // A member replies `Broken` to chunks that are out of sequence.
             Err(
@@ -56,12 +59,12 @@ pub fn run(data: &[u8]) {
         let (before, after) = touched;
         assert!(!matches!(after.health, Health::Stopped(_)), "{first:?}");
         assert!(
-            after.term >= before.term && after.applied >= before.applied,
+            after.term >= before.term && after.applied_index >= before.applied_index,
             "{first:?}"
         );
         // Only a snapshot beyond the applied index may change the state.
         assert!(
-            after.checksum == before.checksum || after.applied > before.applied,
+            after.checksum == before.checksum || after.applied_index > before.applied_index,
             "{first:?}"
         );
         if before != after {
@@ -70,13 +73,13 @@ pub fn run(data: &[u8]) {
     });
 }
 
-fn mutated_transfer(
+fn mutated_snapshot_chunks(
     fixture: &RpcFixture,
     (victim, group): (NodeId, u32),
     flags: u8,
     input: &mut FuzzInput<'_>,
 ) -> (SnapshotChunk, Vec<SnapshotChunk>) {
-    let (mut first, data) = fixture.old_snapshot(victim, group);
+    let (mut first, data) = fixture.snapshot_at_last_log_entry(victim, group);
     let mut description = first.description.to_vec();
     if flags & 4 != 0 {
         input.mutate(&mut description);
@@ -84,14 +87,14 @@ fn mutated_transfer(
     }
     match input.read_u8() % 16 {
         0 => first.total_bytes = None,
-        1 => first.total_bytes = Some(input.read_biased_number()),
-        2 => first.position = input.read_biased_number(),
+        1 => first.total_bytes = Some(input.read_u64_favoring_edge_cases()),
+        2 => first.position = input.read_u64_favoring_edge_cases(),
         3 => first.content = None,
-        4 => first.content = Some(input.read_biased_number()),
+        4 => first.content = Some(input.read_u64_favoring_edge_cases()),
         5 => first.stripped = !first.stripped,
         6 => first.asks = true,
-        7 => first.header.as_mut().unwrap().generation = input.read_biased_number(),
-        8 => first.header.as_mut().unwrap().source = input.read_biased_number(),
+        7 => first.header.as_mut().unwrap().generation = input.read_u64_favoring_edge_cases(),
+        8 => first.header.as_mut().unwrap().source = input.read_u64_favoring_edge_cases(),
         9 => first.header.as_mut().unwrap().protocol = u32::from(input.read_u8()),
         10 => first.header = None,
         _ => {}
@@ -122,10 +125,10 @@ fn mutated_transfer(
                 input.mutate(&mut data);
                 chunks[place] = snapshot_chunk(chunks[place].position, &data);
             }
-            4 => chunks[place].position = input.read_biased_number(),
+            4 => chunks[place].position = input.read_u64_favoring_edge_cases(),
             _ => {
                 chunks[place].digest =
-                    Some(input.read_biased_number()).filter(|digest| *digest != 0);
+                    Some(input.read_u64_favoring_edge_cases()).filter(|digest| *digest != 0);
             }
         }
     }

@@ -16,14 +16,16 @@ use crate::bad::{FOLLOWER, LEADER, RpcFixture};
 use crate::memory::mirror;
 
 thread_local! {
-    /// The cluster under test, reused across inputs and recreated after a sender has outranked the leader.
+    /// The cluster under test. It is reused across inputs, and recreated after a step-down offer with a higher rank
+    /// than the leader's, which may make the leader give up its log.
     static FIXTURE: RefCell<Option<RpcFixture>> = const { RefCell::new(None) };
 }
 
-/// Sends a step-down offer derived from one fuzz input, and checks its effects.
+/// Derives a step-down offer from one fuzz input, sends it and checks its effects. With such an offer, a node proposes
+/// to give up its log after both nodes forced quorum.
 pub fn run(data: &[u8]) {
     FIXTURE.with_borrow_mut(|slot| {
-        if send_and_check(
+        if fuzz_step_down_and_check_outranked(
             slot.get_or_insert_with(RpcFixture::new),
             &mut FuzzInput(data),
         ) {
@@ -34,14 +36,14 @@ pub fn run(data: &[u8]) {
 
 /// Sends a mutated step-down offer to the leader and checks its effects. Returns whether the leader was outranked and
 /// may step down.
-fn send_and_check(fixture: &RpcFixture, input: &mut FuzzInput<'_>) -> bool {
+fn fuzz_step_down_and_check_outranked(fixture: &RpcFixture, input: &mut FuzzInput<'_>) -> bool {
     let flags = input.read_u8();
     let mut header = fixture.header_between(FOLLOWER, LEADER, 1);
     let mut yield_request = StepDownRequest {
-        request_id: input.read_biased_number(),
+        request_id: input.read_u64_favoring_edge_cases(),
         rank: GenerationRank {
             cluster_generation: ClusterGeneration::from_wire(header.generation).unwrap(),
-            commit_index: input.read_biased_number(),
+            commit_index: input.read_u64_favoring_edge_cases(),
             name: Name::from(format!("node-{FOLLOWER}").as_str()),
         },
     };
@@ -50,7 +52,7 @@ fn send_and_check(fixture: &RpcFixture, input: &mut FuzzInput<'_>) -> bool {
         1 => yield_request.rank.name = String::from_utf8_lossy(&input.read_bytes()).as_ref().into(),
         // Use another cluster generation, with or without a matching header.
         2 | 3 => {
-            let wire = input.read_biased_number();
+            let wire = input.read_u64_favoring_edge_cases();
             if let Some(cluster_generation) = ClusterGeneration::from_wire(wire) {
                 yield_request.rank.cluster_generation = cluster_generation;
                 header.generation = if flags & 1 == 0 {
@@ -60,8 +62,8 @@ fn send_and_check(fixture: &RpcFixture, input: &mut FuzzInput<'_>) -> bool {
                 };
             }
         }
-        4 => header.target = input.read_biased_number(),
-        5 => header.source = input.read_biased_number(),
+        4 => header.target = input.read_u64_favoring_edge_cases(),
+        5 => header.source = input.read_u64_favoring_edge_cases(),
         _ => {}
     }
     let mut payload = mirror::encode_payload(&yield_request);
@@ -76,7 +78,7 @@ fn send_and_check(fixture: &RpcFixture, input: &mut FuzzInput<'_>) -> bool {
         Ok(reply) if mirror::decode_payload::<StepDownReply>(&reply) == StepDownReply::Refused => {
             assert_ne!(generation, own, "{yield_request:?}");
             let reach = ClusterGeneration::from_wire(own).unwrap().generation
-                + ClusterGeneration::MAX_GENERATION_JUMP;
+                + ClusterGeneration::MAX_GENERATIONS_PEER_IS_AHEAD;
             let named = ClusterGeneration::from_wire(generation).unwrap().generation;
             assert!(named <= reach, "{yield_request:?}");
             assert!(!true_payload || yield_request.rank.name.as_str() == "node-1");
@@ -89,7 +91,7 @@ fn send_and_check(fixture: &RpcFixture, input: &mut FuzzInput<'_>) -> bool {
     }
     assert_eq!(
         fixture.observe_member(LEADER),
-        fixture.baseline[&LEADER],
+        fixture.states_after_setup[&LEADER],
         "{yield_request:?}"
     );
     false

@@ -18,7 +18,7 @@ use crate::subject::{DnsLabel, Subject};
 use crate::validity::Validity;
 
 /// Certificates are backdated by this many seconds to allow for clock skew between members.
-const BACKDATE_SECS: u64 = 3_600;
+const NOT_BEFORE_BACKDATE_SECS: u64 = 3_600;
 const SECS_PER_DAY: u64 = 86_400;
 /// The latest expiry date allowed in a certificate, in Unix seconds.
 pub(crate) const MAX_EXPIRY_UNIX_S: u64 = 221_845_392_000;
@@ -58,14 +58,18 @@ impl CertificateAuthority {
     pub const CA_LIFETIME_SECS: u64 = 20 * 365 * SECS_PER_DAY;
     /// Validity period of a member certificate in seconds. It is renewed after two thirds, so a member can be off for
     /// four months and still rejoin.
-    pub const MEMBER_LIFETIME_SECS: u64 = 365 * SECS_PER_DAY;
+    pub const MEMBER_CERT_LIFETIME_SECS: u64 = 365 * SECS_PER_DAY;
 
     /// Generates a new CA for `cluster`. `now` is in Unix seconds.
     pub fn generate(cluster: DnsLabel, now: u64) -> Result<Self, AuthorityError> {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         let mut params = issuer_params(&cluster);
         let until = now.saturating_add(Self::CA_LIFETIME_SECS);
-        set_dates(&mut params, now.saturating_sub(BACKDATE_SECS), until)?;
+        set_dates(
+            &mut params,
+            now.saturating_sub(NOT_BEFORE_BACKDATE_SECS),
+            until,
+        )?;
         let certificate = Certificate::from_der(params.self_signed(&key)?.der().clone())?;
         Ok(Self {
             issuer: Issuer::new(issuer_params(&cluster), key),
@@ -110,7 +114,7 @@ impl CertificateAuthority {
 
     /// Issues a certificate for `member`, after verifying that `request` was signed by its key for that name. `now` is
     /// in Unix seconds and `lifetime` in seconds.
-    pub fn sign(
+    pub fn issue_with_lifetime(
         &self,
         member: (&DnsLabel, MemberKind),
         request: &CertificateRequest,
@@ -118,13 +122,13 @@ impl CertificateAuthority {
         lifetime: u64,
     ) -> Result<Certificate, AuthorityError> {
         let validity = Validity {
-            from: now.saturating_sub(BACKDATE_SECS.min(lifetime)),
-            until: now.saturating_add(lifetime),
+            not_before_unix_s: now.saturating_sub(NOT_BEFORE_BACKDATE_SECS.min(lifetime)),
+            not_after_unix_s: now.saturating_add(lifetime),
         };
-        self.issue(member, request, validity)
+        self.issue_with_validity(member, request, validity)
     }
 
-    pub(crate) fn issue(
+    pub(crate) fn issue_with_validity(
         &self,
         (member, kind): (&DnsLabel, MemberKind),
         request: &CertificateRequest,
@@ -137,7 +141,11 @@ impl CertificateAuthority {
         let key = request.verify(&subject)?;
         let mut params = CertificateParams::new(subject.alt_names(kind))?;
         params.distinguished_name = distinguished_name(member.as_str(), &self.cluster);
-        set_dates(&mut params, validity.from, validity.until)?;
+        set_dates(
+            &mut params,
+            validity.not_before_unix_s,
+            validity.not_after_unix_s,
+        )?;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![
             ExtendedKeyUsagePurpose::ServerAuth,
@@ -213,14 +221,19 @@ mod tests {
             .certificate_request(&subject("west", "a"))
             .unwrap();
         let certificate = authority
-            .sign((&label("a"), MemberKind::Node), &request, NOW_UNIX_S, 3_000)
+            .issue_with_lifetime((&label("a"), MemberKind::Node), &request, NOW_UNIX_S, 3_000)
             .unwrap();
         assert!(certificate.is_issued_to(&subject("west", "a")));
         assert!(!certificate.is_issued_to(&subject("west", "b")));
         assert!(!certificate.is_issued_to(&subject("east", "a")));
-        assert_eq!(certificate.validity().from, NOW_UNIX_S - 3_000);
-        assert_eq!(certificate.validity().until, NOW_UNIX_S + 3_000);
-        let refused = authority.sign((&label("b"), MemberKind::Node), &request, NOW_UNIX_S, 3_000);
+        assert_eq!(certificate.validity().not_before_unix_s, NOW_UNIX_S - 3_000);
+        assert_eq!(certificate.validity().not_after_unix_s, NOW_UNIX_S + 3_000);
+        let refused = authority.issue_with_lifetime(
+            (&label("b"), MemberKind::Node),
+            &request,
+            NOW_UNIX_S,
+            3_000,
+        );
         assert!(matches!(
             refused,
             Err(AuthorityError::InvalidRequest(
@@ -245,7 +258,7 @@ mod tests {
         let request = key.certificate_request(&subject("west", "a")).unwrap();
         assert!(
             again
-                .sign((&label("a"), MemberKind::Node), &request, NOW_UNIX_S, 60)
+                .issue_with_lifetime((&label("a"), MemberKind::Node), &request, NOW_UNIX_S, 60)
                 .is_ok()
         );
 

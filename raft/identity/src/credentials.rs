@@ -18,9 +18,8 @@ use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
 use crate::certificate::Certificate;
 use crate::postdated::NotYetValidCertVerifier;
-use crate::proof::{self, CaKeyProof, ChainResolver};
+use crate::proof::{self, CaKeyProof, CertChainResolver};
 
-/// The ALPN protocol ID of HTTP/2, which gRPC uses.
 const ALPN_HTTP_2: &[u8] = b"h2";
 
 /// A member's certificate and private key, the CAs it trusts, and the TLS configurations built from them.
@@ -79,7 +78,8 @@ impl Credentials {
         Self::new(certificate, Arc::new(certified), authorities, None)
     }
 
-    /// Adds this node's proof that it holds the CA key. Such a node also accepts postdated certificates.
+    /// Adds this node's proof that it holds the CA key. With the proof, the node also accepts certificates whose
+    /// validity period has not started yet.
     pub fn with_ca_key_proof(self, proof: Option<CaKeyProof>) -> Result<Self, CredentialsError> {
         Self::new(self.certificate, self.chain, self.ca_certificates, proof)
     }
@@ -106,13 +106,16 @@ impl Credentials {
         let refused =
             |error: &dyn std::fmt::Display| CredentialsError::InvalidCa(error.to_string());
         let provider = Arc::new(default_provider());
-        let shown = Arc::new(ChainResolver::new(Arc::clone(&chain), ca_key_proof.clone()));
+        let shown = Arc::new(CertChainResolver::new(
+            Arc::clone(&chain),
+            ca_key_proof.clone(),
+        ));
         let roots = Arc::new(root_store(&ca_certificates).map_err(|error| refused(&error))?);
         let mut clients =
             WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider))
                 // A joining node has no certificate yet. The RPC service limits what it may request.
                 .allow_unauthenticated()
-                .add_root_hint_subjects([proof::PROOF_REQUEST_CA_NAME.to_vec().into()])
+                .add_root_hint_subjects([proof::CA_KEY_PROOF_REQUEST_CA_NAME.to_vec().into()])
                 .build()
                 .map_err(|error| refused(&error))?;
         let mut servers: Arc<dyn ServerCertVerifier> =
@@ -127,14 +130,17 @@ impl Credentials {
             .with_protocol_versions(&[&TLS13])
             .map_err(unusable)?
             .with_client_cert_verifier(clients)
-            .with_cert_resolver(Arc::<ChainResolver>::clone(&shown));
+            .with_cert_resolver(Arc::<CertChainResolver>::clone(&shown));
         server.alpn_protocols.push(ALPN_HTTP_2.to_vec());
         let mut client = client_builder(&provider)
             .map_err(unusable)?
             .dangerous()
             .with_custom_certificate_verifier(servers)
             .with_client_cert_resolver(shown);
-        client.alpn_protocols = vec![ALPN_HTTP_2.to_vec(), proof::PROOF_REQUEST_ALPN.to_vec()];
+        client.alpn_protocols = vec![
+            ALPN_HTTP_2.to_vec(),
+            proof::CA_KEY_PROOF_REQUEST_ALPN.to_vec(),
+        ];
         Ok(Self {
             certificate,
             ca_certificates,

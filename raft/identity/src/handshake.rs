@@ -15,7 +15,7 @@ use types::Fingerprint;
 use crate::certificate::Certificate;
 use crate::credentials::{client_builder, root_store};
 use crate::digest::fingerprint;
-use crate::subject::dns_name_of_all_nodes;
+use crate::subject::dns_name_shared_by_all_nodes;
 use crate::token::Token;
 
 /// Returns the TLS configuration and server name with which a joining node connects to the token's cluster. The client
@@ -24,7 +24,7 @@ pub fn join_client_config(
     token: &Token,
 ) -> Result<(Arc<ClientConfig>, ServerName<'static>), Error> {
     let provider = Arc::new(default_provider());
-    let verifier = PinnedAuthority {
+    let verifier = PinnedCaVerifier {
         fingerprint: token.authority,
         provider: Arc::clone(&provider),
     };
@@ -33,7 +33,7 @@ pub fn join_client_config(
         .with_custom_certificate_verifier(Arc::new(verifier))
         .with_no_client_auth();
     client.alpn_protocols.push(b"h2".to_vec());
-    let name = ServerName::try_from(dns_name_of_all_nodes(&token.cluster))
+    let name = ServerName::try_from(dns_name_shared_by_all_nodes(&token.cluster))
         .map_err(|error| Error::General(error.to_string()))?;
     Ok((Arc::new(client), name))
 }
@@ -41,7 +41,7 @@ pub fn join_client_config(
 /// A server certificate verifier that trusts only the CA with this fingerprint. The server must include that CA in its
 /// chain.
 #[derive(Debug)]
-struct PinnedAuthority {
+struct PinnedCaVerifier {
     fingerprint: Fingerprint,
     provider: Arc<CryptoProvider>,
 }
@@ -52,7 +52,7 @@ struct PinnedAuthority {
     "the server's certificate is not from the CA in the token: the server belongs to another \
      cluster, or the connection is intercepted"
 )]
-struct AuthorityMismatch;
+struct PinnedCaMismatch;
 
 /// Formats a TLS handshake error for the operator.
 pub fn explain_tls_error(error: &Error) -> String {
@@ -62,7 +62,7 @@ pub fn explain_tls_error(error: &Error) -> String {
     error.to_string()
 }
 
-impl ServerCertVerifier for PinnedAuthority {
+impl ServerCertVerifier for PinnedCaVerifier {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -76,7 +76,7 @@ impl ServerCertVerifier for PinnedAuthority {
             .find(|shown| fingerprint(shown) == self.fingerprint)
             .and_then(|shown| Certificate::from_der(shown.clone().into_owned()).ok())
             .ok_or_else(|| {
-                let reason = OtherError(Arc::new(AuthorityMismatch));
+                let reason = OtherError(Arc::new(PinnedCaMismatch));
                 Error::InvalidCertificate(CertificateError::Other(reason))
             })?;
         let roots = Arc::new(root_store(&[authority])?);

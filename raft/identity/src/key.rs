@@ -55,7 +55,7 @@ impl MemberKey {
     /// Creates a certificate request for `subject`, signed with this key.
     pub fn certificate_request(&self, subject: &Subject) -> Result<CertificateRequest, KeyError> {
         let public_key = self.0.public_key_raw().to_vec();
-        let message = signed_message(subject, &public_key);
+        let message = request_bytes_to_sign(subject, &public_key);
         let signature = self.0.sign(&message).map_err(KeyError::SigningFailed)?;
         Ok(CertificateRequest {
             public_key,
@@ -86,22 +86,22 @@ pub enum RequestError {
 
 impl CertificateRequest {
     /// Verifies that the request was signed by its key for `subject`, and returns the public key.
-    pub(crate) fn verify(&self, subject: &Subject) -> Result<VerifiedKey, RequestError> {
+    pub(crate) fn verify(&self, subject: &Subject) -> Result<VerifiedPublicKey, RequestError> {
         let key = &self.public_key;
         if key.len() != PUBLIC_KEY_BYTES {
             return Err(RequestError::InvalidKeyLength(key.len()));
         }
         UnparsedPublicKey::new(&ECDSA_P256_SHA256_ASN1, key)
-            .verify(&signed_message(subject, key), &self.signature)
+            .verify(&request_bytes_to_sign(subject, key), &self.signature)
             .map_err(|_| RequestError::InvalidSignature)?;
-        Ok(VerifiedKey(key.clone()))
+        Ok(VerifiedPublicKey(key.clone()))
     }
 }
 
 /// A public key whose proof of possession has been verified.
-pub(crate) struct VerifiedKey(Vec<u8>);
+pub(crate) struct VerifiedPublicKey(Vec<u8>);
 
-impl PublicKeyData for VerifiedKey {
+impl PublicKeyData for VerifiedPublicKey {
     fn der_bytes(&self) -> &[u8] {
         &self.0
     }
@@ -112,7 +112,7 @@ impl PublicKeyData for VerifiedKey {
 }
 
 /// Builds the message that a certificate request signs. NUL bytes separate the fields; names cannot contain one.
-fn signed_message(subject: &Subject, public_key: &[u8]) -> Vec<u8> {
+fn request_bytes_to_sign(subject: &Subject, public_key: &[u8]) -> Vec<u8> {
     let cluster = subject.cluster.as_str().as_bytes();
     let member = subject.member.as_str().as_bytes();
     [SIGNATURE_CONTEXT, cluster, member, public_key].join(&0)

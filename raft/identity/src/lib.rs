@@ -31,4 +31,4 @@ pub use key::{CertificateRequest, KeyError, MemberKey, RequestError};
 pub use proof::{CaKeyProof, PresentedIdentity};
 pub use subject::{DnsLabel, LabelError, Subject};
 pub use token::{Secret, Token, TokenError};
-pub use validity::{MIN_PLAUSIBLE_UNIX_S, Validity};
+pub use validity::{MIN_PLAUSIBLE_CLOCK_UNIX_S, Validity};

@@ -19,7 +19,7 @@ use crate::validity::Validity;
 pub(crate) struct NotYetValidCertVerifier<V: ?Sized>(pub(crate) Arc<V>);
 
 fn verification_time(certificate: &CertificateDer<'_>, now: UnixTime) -> UnixTime {
-    let from = Validity::from_der(certificate).map_or(0, |it| it.from);
+    let from = Validity::from_der(certificate).map_or(0, |it| it.not_before_unix_s);
     UnixTime::since_unix_epoch(Duration::from_secs(now.as_secs().max(from)))
 }
 

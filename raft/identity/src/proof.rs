@@ -24,15 +24,15 @@ use crate::subject::Subject;
 use crate::validity::Validity;
 
 /// The ALPN name by which a TLS client requests the server's proof of the CA key. It is offered but never selected.
-pub(crate) const PROOF_REQUEST_ALPN: &[u8] = b"tandem-proof";
+pub(crate) const CA_KEY_PROOF_REQUEST_ALPN: &[u8] = b"tandem-proof";
 /// The CA name, `CN=tandem-proof` in DER, by which a TLS server requests the client's proof of the CA key.
-pub(crate) const PROOF_REQUEST_CA_NAME: &[u8] =
+pub(crate) const CA_KEY_PROOF_REQUEST_CA_NAME: &[u8] =
     b"\x30\x17\x31\x15\x30\x13\x06\x03\x55\x04\x03\x0c\x0ctandem-proof";
 
 /// The unlimited validity period that distinguishes a proof of the CA key from a member certificate.
-const PROOF_VALIDITY: Validity = Validity {
-    from: 0,
-    until: MAX_EXPIRY_UNIX_S,
+const CA_KEY_PROOF_VALIDITY: Validity = Validity {
+    not_before_unix_s: 0,
+    not_after_unix_s: MAX_EXPIRY_UNIX_S,
 };
 
 /// A proof that a node holds the CA key: a certificate without date limits that it signed itself with the CA, and that
@@ -46,7 +46,11 @@ impl CaKeyProof {
         let key = MemberKey::generate().ok()?;
         let request = key.certificate_request(node).ok()?;
         let certificate = authority
-            .issue((&node.member, MemberKind::Node), &request, PROOF_VALIDITY)
+            .issue_with_validity(
+                (&node.member, MemberKind::Node),
+                &request,
+                CA_KEY_PROOF_VALIDITY,
+            )
             .ok()?;
         let key = PrivatePkcs8KeyDer::from(key.0.serialize_der());
         let chain = vec![certificate.der().clone()];
@@ -70,7 +74,7 @@ impl PresentedIdentity {
         let read =
             |index: usize| Certificate::from_der(chain.get(index)?.clone().into_owned()).ok();
         let first = read(0)?;
-        let has_ca_key_proof = first.validity() == PROOF_VALIDITY;
+        let has_ca_key_proof = first.validity() == CA_KEY_PROOF_VALIDITY;
         let certificate = if has_ca_key_proof { read(1)? } else { first };
         Some(Self {
             certificate,
@@ -82,12 +86,12 @@ impl PresentedIdentity {
 /// Selects the certificate chain for a TLS handshake: with the proof of the CA key if the peer requests it, otherwise
 /// without.
 #[derive(Debug)]
-pub(crate) struct ChainResolver {
+pub(crate) struct CertChainResolver {
     plain: Arc<CertifiedKey>,
     with_proof: Option<Arc<CertifiedKey>>,
 }
 
-impl ChainResolver {
+impl CertChainResolver {
     pub(crate) fn new(plain: Arc<CertifiedKey>, proof: Option<CaKeyProof>) -> Self {
         let with_proof = proof.map(|CaKeyProof(mut chain)| {
             chain.cert.extend_from_slice(&plain.cert);
@@ -102,18 +106,18 @@ impl ChainResolver {
     }
 }
 
-impl ResolvesServerCert for ChainResolver {
+impl ResolvesServerCert for CertChainResolver {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let wants_proof = hello
             .alpn()
-            .is_some_and(|mut names| names.any(|it| it == PROOF_REQUEST_ALPN));
+            .is_some_and(|mut names| names.any(|it| it == CA_KEY_PROOF_REQUEST_ALPN));
         Some(self.select_chain(wants_proof))
     }
 }
 
-impl ResolvesClientCert for ChainResolver {
+impl ResolvesClientCert for CertChainResolver {
     fn resolve(&self, names: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
-        Some(self.select_chain(names.contains(&PROOF_REQUEST_CA_NAME)))
+        Some(self.select_chain(names.contains(&CA_KEY_PROOF_REQUEST_CA_NAME)))
     }
 
     fn has_certs(&self) -> bool {

@@ -117,13 +117,14 @@ impl Subject {
     /// joining node connects to. A witness does not get the latter: it would receive join secrets and could use them to
     /// become a node.
     pub(crate) fn alt_names(&self, kind: MemberKind) -> Vec<String> {
-        let shared = (kind == MemberKind::Node).then(|| dns_name_of_all_nodes(&self.cluster));
+        let shared =
+            (kind == MemberKind::Node).then(|| dns_name_shared_by_all_nodes(&self.cluster));
         [self.dns_name()].into_iter().chain(shared).collect()
     }
 }
 
 /// The DNS name that the certificates of all nodes of `cluster` share.
-pub(crate) fn dns_name_of_all_nodes(cluster: &DnsLabel) -> String {
+pub(crate) fn dns_name_shared_by_all_nodes(cluster: &DnsLabel) -> String {
     format!("{cluster}.{DNS_SUFFIX}")
 }
 

@@ -15,12 +15,11 @@ use crate::digest::{fingerprint, random_bytes};
 use crate::subject::DnsLabel;
 
 const TOKEN_PREFIX: &str = "tandem";
-/// The token format version that this build writes and reads.
 const TOKEN_VERSION: &str = "1";
 const CHECKSUM_BYTES: usize = 4;
 /// Maximum length of a token's text. Eight addresses and two 63-character names take about 600 characters.
 const MAX_TOKEN_CHARS: usize = 2_048;
-const MAX_ADDRESSES: usize = 8;
+const MAX_NODE_ADDRESSES: usize = 8;
 
 /// The single-use random secret in a join token.
 #[derive(Clone, Copy, Eq, PartialEq, Serialize, Deserialize)]
@@ -114,7 +113,7 @@ pub enum TokenError {
 impl Token {
     /// Encodes the token as text for the operator. The text is secret until the token has been used.
     pub fn to_text(&self) -> Result<String, TokenError> {
-        self.validated()?;
+        self.clone_if_address_count_valid()?;
         let mut bytes = postcard::to_allocvec(self)
             .map_err(|_| TokenError::InvalidContent("it cannot be encoded"))?;
         let checksum = fingerprint(&bytes);
@@ -159,15 +158,15 @@ impl Token {
             return Err(TokenError::ChecksumMismatch);
         }
         match postcard::take_from_bytes::<Self>(content) {
-            Ok((token, [])) => token.validated(),
+            Ok((token, [])) => token.clone_if_address_count_valid(),
             Ok((_, [_, ..])) => Err(TokenError::InvalidContent("it has trailing data")),
             Err(_) => Err(TokenError::InvalidContent("it has an unknown format")),
         }
     }
 
-    fn validated(&self) -> Result<Self, TokenError> {
+    fn clone_if_address_count_valid(&self) -> Result<Self, TokenError> {
         match self.addresses.len() {
-            1..=MAX_ADDRESSES => Ok(self.clone()),
+            1..=MAX_NODE_ADDRESSES => Ok(self.clone()),
             0 => Err(TokenError::InvalidContent("it names no address")),
             _ => Err(TokenError::InvalidContent("it names too many addresses")),
         }

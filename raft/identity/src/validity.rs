@@ -4,28 +4,28 @@ use x509_parser::certificate::X509CertificateParser;
 use x509_parser::nom::Parser;
 
 /// The start of 2025. A clock that shows an earlier date has not been set.
-pub const MIN_PLAUSIBLE_UNIX_S: u64 = 1_735_689_600;
+pub const MIN_PLAUSIBLE_CLOCK_UNIX_S: u64 = 1_735_689_600;
 
 /// A certificate's validity period, in Unix seconds.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Validity {
     /// The start of the period (`notBefore`), in Unix seconds.
-    pub from: u64,
+    pub not_before_unix_s: u64,
     /// The end of the period (`notAfter`), inclusive, in Unix seconds.
-    pub until: u64,
+    pub not_after_unix_s: u64,
 }
 
 impl Validity {
     /// The Unix time at which to renew the certificate: after two thirds of its lifetime, which leaves a third for
     /// retries.
-    pub const fn renew_at(self) -> u64 {
-        let lifetime = self.until.saturating_sub(self.from);
-        self.from.saturating_add(lifetime / 3 * 2)
+    pub const fn renewal_time_unix_s(self) -> u64 {
+        let lifetime = self.not_after_unix_s.saturating_sub(self.not_before_unix_s);
+        self.not_before_unix_s.saturating_add(lifetime / 3 * 2)
     }
 
     /// Whether the certificate is valid at `now`.
     pub const fn contains(self, now: u64) -> bool {
-        self.from <= now && now <= self.until
+        self.not_before_unix_s <= now && now <= self.not_after_unix_s
     }
 
     /// Reads the validity of a DER certificate; `None` if it is malformed or has a date before 1970.
@@ -35,8 +35,8 @@ impl Validity {
         let (_, certificate) = parser.parse(der).ok()?;
         let validity = certificate.validity();
         Some(Self {
-            from: validity.not_before.timestamp().try_into().ok()?,
-            until: validity.not_after.timestamp().try_into().ok()?,
+            not_before_unix_s: validity.not_before.timestamp().try_into().ok()?,
+            not_after_unix_s: validity.not_after.timestamp().try_into().ok()?,
         })
     }
 }
@@ -66,9 +66,9 @@ mod tests {
                 rcgen::date_time_ymd(year, month, day) + Duration::from_secs(seconds);
             params.not_after = params.not_before + Duration::from_secs(1);
             let certificate = params.self_signed(&key).unwrap();
-            let expected = expected.map(|from| Validity {
-                from,
-                until: from + 1,
+            let expected = expected.map(|not_before_unix_s| Validity {
+                not_before_unix_s,
+                not_after_unix_s: not_before_unix_s + 1,
             });
             assert_eq!(Validity::from_der(certificate.der()), expected, "{year}");
         }
@@ -88,10 +88,10 @@ mod tests {
     #[test]
     fn certificate_is_renewed_at_two_thirds_of_its_lifetime() {
         let validity = Validity {
-            from: 1_000,
-            until: 1_300,
+            not_before_unix_s: 1_000,
+            not_after_unix_s: 1_300,
         };
-        assert_eq!(validity.renew_at(), 1_200);
+        assert_eq!(validity.renewal_time_unix_s(), 1_200);
     }
 
     proptest! {

@@ -8,7 +8,7 @@ use core::time::Duration;
 use types::Instant;
 
 /// The time after which uncommitted log entries count as a commit stall. Normal disk syncs and elections take less.
-const STALL_THRESHOLD: Duration = Duration::from_secs(5);
+const COMMIT_STALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Measures how long entries have been pending without a commit.
 #[derive(Debug, Default)]
@@ -18,7 +18,7 @@ pub(crate) struct CommitStallDetector {
 }
 
 impl CommitStallDetector {
-    /// Whether entries have been pending for `STALL_THRESHOLD` without progress. Call periodically with the last log
+    /// Whether entries have been pending for `COMMIT_STALL_TIMEOUT` without progress. Call periodically with the last log
     /// index and the applied index.
     pub(crate) fn is_stalled(
         &mut self,
@@ -34,7 +34,7 @@ impl CommitStallDetector {
             return false;
         }
         let since = *self.pending_since.get_or_insert(now);
-        now.saturating_since(since) >= STALL_THRESHOLD
+        now.saturating_since(since) >= COMMIT_STALL_TIMEOUT
     }
 }
 

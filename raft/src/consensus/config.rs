@@ -11,10 +11,10 @@ use crate::peers::local::LocalState;
 pub(crate) fn raft_config(group: GroupName, local: &LocalState) -> Result<Config, ConfigError> {
     let timing = local.timing.for_group(group);
     let interval = match group {
-        GroupName::Control => local.limits.control_snapshot_interval,
+        GroupName::Control => local.limits.control_entries_between_snapshots,
         GroupName::State => u64::MAX,
     }
-    .min(local.limits.snapshot_interval);
+    .min(local.limits.log_entries_between_snapshots);
 
     Config {
         cluster_name: local.cluster_id.clone(),

@@ -13,16 +13,16 @@ use types::{Instant, NodeId};
 
 use super::commit_stall::CommitStallDetector;
 use super::config::raft_config;
-use super::log_conflict::LogConflict;
+use super::log_conflict::LogConflictTracker;
 use crate::group::{
     Group, LogId, MemberId, StoredMembership, TypeConfig, Vote, voters_in_all_joint_configs,
 };
-use crate::network::{ClientFactory, LeadershipWatcher, Network};
+use crate::network::{ClientFactory, GroupNetworkFactory, LeadershipWatcher};
 use crate::peers::local::LocalState;
 use crate::store::{LogStore, RaftHandle, StateMachine};
 
-/// The error logged when the leader's log conflicts with locally committed entries; see [`LogConflict`].
-const LOG_CONFLICT_MESSAGE: &str = "the leader's log conflicts with entries committed here: one of the stores was restored from \
+/// The error logged when the leader's log conflicts with locally committed entries; see [`LogConflictTracker`].
+const LOG_CONFLICT_ERROR_TEXT: &str = "the leader's log conflicts with entries committed here: one of the stores was restored from \
  a backup. This member rejects the leader, and commits stop until an operator chooses a side. \
  Next: run 'tandem request cluster force-quorum --force' on the node with the correct data. \
  If it is refused, retry after some seconds; stop the witness if it gives that node a quorum. \
@@ -35,13 +35,13 @@ pub(crate) struct RaftInstance<G: Group> {
     pub(crate) log: LogStore<G>,
     pub(crate) id: MemberId,
     /// The group's generation, which tells its successive Raft logs apart, encoded as in the RPC header.
-    pub(crate) generation: u64,
+    pub(crate) log_generation: u64,
     pub(crate) proposal_gate: ProposalGate,
     /// Whether the store held a log or snapshot at startup. openraft's metrics show that only after a delay, during
     /// which the instance must not appear empty.
-    pub(crate) started_with_data: bool,
+    pub(crate) started_with_log_or_snapshot: bool,
     pub(crate) local: Arc<LocalState>,
-    pub(crate) log_conflict: Arc<Mutex<LogConflict<Vote<G>>>>,
+    pub(crate) log_conflict: Arc<Mutex<LogConflictTracker<Vote<G>>>>,
     pub(crate) commit_stall: Arc<Mutex<CommitStallDetector>>,
 }
 
@@ -51,7 +51,7 @@ pub(crate) struct ProposalGate(Arc<RwLock<()>>);
 
 impl ProposalGate {
     /// Admits a proposal, which is in flight until the guard is dropped. Returns `None` if the gate is closed.
-    pub(crate) fn enter(&self) -> Option<RwLockReadGuard<'_, ()>> {
+    pub(crate) fn try_enter(&self) -> Option<RwLockReadGuard<'_, ()>> {
         self.0.try_read().ok()
     }
 
@@ -64,19 +64,19 @@ impl ProposalGate {
 impl<G: Group> RaftInstance<G> {
     /// Starts an openraft instance on `machine` and `log`, with `clients` for its outgoing RPCs.
     pub(crate) async fn start(
-        clients: ClientFactory,
+        client_factory: ClientFactory,
         machine: StateMachine<G>,
         log: LogStore<G>,
-        started_with_data: bool,
+        started_with_log_or_snapshot: bool,
     ) -> Result<Self, String> {
-        let local = Arc::clone(&clients.local);
-        let (id, generation) = (clients.id, clients.generation);
-        let witness_order = clients.witness_send_gate.clone();
+        let local = Arc::clone(&client_factory.local);
+        let (id, log_generation) = (client_factory.local_id, client_factory.log_generation);
+        let witness_order = client_factory.witness_send_gate.clone();
         let config = raft_config(G::NAME, &local).map_err(|error| error.to_string())?;
-        local.quiet_mode.reset(G::NAME);
+        local.idle_mode.reset(G::NAME);
         let leadership = LeadershipWatcher::<G>::default();
-        let network = Network {
-            clients,
+        let network = GroupNetworkFactory {
+            client_factory,
             leadership: leadership.clone(),
         };
         let raft =
@@ -90,9 +90,9 @@ impl<G: Group> RaftInstance<G> {
             raft,
             log,
             id,
-            generation,
+            log_generation,
             proposal_gate: ProposalGate::default(),
-            started_with_data,
+            started_with_log_or_snapshot,
             local,
             log_conflict: Arc::default(),
             commit_stall: Arc::default(),
@@ -115,7 +115,7 @@ impl<G: Group> RaftInstance<G> {
     }
 
     /// All incarnations (process runs) of `node` in the latest Raft membership, committed or not.
-    pub(crate) fn incarnations(&self, node: NodeId) -> Vec<Incarnation> {
+    pub(crate) fn incarnations_in_membership(&self, node: NodeId) -> Vec<Incarnation> {
         let newest = self.newest_membership();
         let ids = newest.nodes().filter_map(|it| MemberId::from_u64(*it.0));
         let of_node = ids.filter(|id| id.node == node);
@@ -134,7 +134,6 @@ impl<G: Group> RaftInstance<G> {
         voter.map(|id| id.incarnation)
     }
 
-    /// Whether this instance is a voter in the committed membership.
     pub(crate) fn is_voter(&self) -> bool {
         voters_in_all_joint_configs::<G>(&self.committed_membership()).contains(&self.id.to_u64())
     }
@@ -148,7 +147,7 @@ impl<G: Group> RaftInstance<G> {
 
     /// Whether this instance is a voter in the latest membership, committed or not. If so, it may have helped to commit
     /// entries.
-    pub(crate) fn may_have_voted(&self) -> bool {
+    pub(crate) fn is_voter_in_newest_membership(&self) -> bool {
         let newest = self.newest_membership();
         let mut voters = newest.membership().voter_ids();
         voters.any(|id| id == self.id.to_u64())
@@ -160,7 +159,7 @@ impl<G: Group> RaftInstance<G> {
         let voters = newest.membership().voter_ids();
         let nodes = voters.filter_map(MemberId::from_u64).map(|id| id.node);
         let others = nodes.filter(|node| *node != self.id.node);
-        self.may_have_voted() && self.has_quorum_without(&others.collect())
+        self.is_voter_in_newest_membership() && self.has_quorum_without(&others.collect())
     }
 
     /// Whether the voters of the latest membership still form a quorum without the members in `excluded`.
@@ -178,7 +177,7 @@ impl<G: Group> RaftInstance<G> {
     /// Whether the group is initialized: the instance started with data, or has a membership with voters, committed or
     /// not.
     pub(crate) fn is_initialized(&self) -> bool {
-        self.started_with_data
+        self.started_with_log_or_snapshot
             || self.read_metrics(|it| it.membership_config.voter_ids().next().is_some())
     }
 
@@ -208,7 +207,7 @@ impl<G: Group> RaftInstance<G> {
 
     /// On the leader, records in the log store the highest index that another node has persisted. Without another node
     /// it records the applied index, because a node that joins later receives all committed state.
-    pub(crate) fn update_replicated_index(&self) {
+    pub(crate) fn record_index_stored_by_peer(&self) {
         let nodes: BTreeSet<_> = self.local.other_nodes().collect();
         let shared = if nodes.is_empty() {
             self.applied_index()
@@ -249,7 +248,7 @@ impl<G: Group> RaftInstance<G> {
 
     /// On the leader, the highest index up to `committed` that is on the local disk. The leader can commit entries that
     /// only the followers have synced.
-    pub(crate) fn synced_commit_index(&self, committed: u64) -> Option<u64> {
+    pub(crate) fn commit_index_on_local_disk(&self, committed: u64) -> Option<u64> {
         let term = self.raft.metrics().borrow_watched().current_term;
         let (synced_term, index) = self.log.synced_position();
         (self.raft.is_leader() && synced_term == term).then_some(index.min(committed))
@@ -265,7 +264,7 @@ impl<G: Group> RaftInstance<G> {
     pub(crate) fn record_log_conflict(&self, vote: Vote<G>, index: u64) {
         let now = self.local.clock.now();
         if self.log_conflict.lock().record(vote, now) {
-            tracing::error!(group = %G::NAME, index, "{LOG_CONFLICT_MESSAGE}");
+            tracing::error!(group = %G::NAME, index, "{LOG_CONFLICT_ERROR_TEXT}");
         }
     }
 

@@ -11,35 +11,36 @@ use types::Instant;
 /// The time for which a leader must keep sending conflicting entries before the log conflict counts as persistent.
 const CONFLICT_PERSISTENT_AFTER: Duration = Duration::from_secs(2);
 /// The time after which a log conflict is forgotten unless it recurs. Leaders retry more often.
-const CONFLICT_EXPIRY: Duration = Duration::from_secs(5);
+const FORGET_CONFLICT_AFTER: Duration = Duration::from_secs(5);
 
 /// Tracks the latest leader whose log conflicted with locally committed entries, and since when.
 #[derive(Debug)]
-pub(crate) struct LogConflict<V> {
-    latest: Option<LeaderConflict<V>>,
+pub(crate) struct LogConflictTracker<V> {
+    latest: Option<ConflictWithLeader<V>>,
 }
 
 #[derive(Debug)]
-struct LeaderConflict<V> {
+struct ConflictWithLeader<V> {
     vote: V,
     first_seen_at: Instant,
     last_seen_at: Instant,
 }
 
-impl<V> Default for LogConflict<V> {
+impl<V> Default for LogConflictTracker<V> {
     fn default() -> Self {
         Self { latest: None }
     }
 }
 
-impl<V: PartialEq> LogConflict<V> {
+impl<V: PartialEq> LogConflictTracker<V> {
     /// Records a conflict with the leader identified by `vote`. Returns `true` unless the previous conflict was with
     /// the same leader.
     pub(crate) fn record(&mut self, vote: V, now: Instant) -> bool {
         let known = self.latest.take().filter(|conflict| conflict.vote == vote);
         let is_new_leader = known.is_none();
-        let ongoing = known.filter(|it| now.saturating_since(it.last_seen_at) < CONFLICT_EXPIRY);
-        self.latest = Some(LeaderConflict {
+        let ongoing =
+            known.filter(|it| now.saturating_since(it.last_seen_at) < FORGET_CONFLICT_AFTER);
+        self.latest = Some(ConflictWithLeader {
             vote,
             first_seen_at: ongoing.map_or(now, |conflict| conflict.first_seen_at),
             last_seen_at: now,
@@ -53,7 +54,7 @@ impl<V: PartialEq> LogConflict<V> {
             let (first, last) = (conflict.first_seen_at, conflict.last_seen_at);
             conflict.vote == *vote
                 && last.saturating_since(first) >= CONFLICT_PERSISTENT_AFTER
-                && now.saturating_since(last) < CONFLICT_EXPIRY
+                && now.saturating_since(last) < FORGET_CONFLICT_AFTER
         })
     }
 }
@@ -68,7 +69,7 @@ mod tests {
 
     #[test]
     fn repeated_log_conflict_is_persistent_until_it_expires() {
-        let mut conflict = LogConflict::default();
+        let mut conflict = LogConflictTracker::default();
         assert!(!conflict.is_persistent(&1, instant_at_ms(0)));
         for millis in (0..=2_000).step_by(200) {
             assert!(!conflict.is_persistent(&1, instant_at_ms(millis)));
@@ -85,7 +86,7 @@ mod tests {
 
     #[test]
     fn isolated_log_conflicts_are_not_persistent() {
-        let mut conflict = LogConflict::default();
+        let mut conflict = LogConflictTracker::default();
         assert!(conflict.record(1, instant_at_ms(0)));
         assert!(
             !conflict.record(1, instant_at_ms(5_000)),

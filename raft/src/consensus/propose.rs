@@ -21,22 +21,22 @@ use crate::protocol::transport::SharedTransport;
 pub(crate) mod leader;
 mod retries;
 
-use retries::{OutcomeCertainty, UnansweredAttempts};
+use retries::{GenerationsWithUnansweredAttempt, RetryOutcomeFinality};
 
 /// The limit on queued proposals, and on proposals in flight. When the queue is full, callers wait, which gives the API
 /// backpressure.
 const MAX_PENDING_PROPOSALS: usize = 64;
 /// The delay between proposal attempts. An election takes a few hundred milliseconds.
-const RETRY_INTERVAL: Duration = Duration::from_millis(10);
+const PROPOSAL_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 /// The timeout of one proposal attempt. Retrying while an earlier attempt is in flight is safe, because each command
 /// names the state that it is based on.
-const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
+const PROPOSAL_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Submits commands to the leader of one Raft group, local or remote.
 #[derive(Clone)]
 pub(crate) struct Proposer<G: Group> {
     pub(crate) local: Arc<LocalState>,
-    pub(crate) peers: SharedTransport,
+    pub(crate) transport: SharedTransport,
     pub(crate) slot: Arc<CurrentRaftInstance<G>>,
 }
 
@@ -44,7 +44,7 @@ impl<G: Group> Proposer<G> {
     pub(crate) fn new(local: &Arc<LocalState>, peers: &SharedTransport) -> Self {
         Self {
             local: Arc::clone(local),
-            peers: peers.clone(),
+            transport: peers.clone(),
             slot: Arc::default(),
         }
     }
@@ -69,7 +69,7 @@ impl<G: Group> Proposer<G> {
         started: Instant,
     ) -> Result<G::Outcome, ProposeError> {
         let (group, timeout) = (G::NAME, self.local.timing.propose_timeout);
-        let mut attempts = UnansweredAttempts::default();
+        let mut attempts = GenerationsWithUnansweredAttempt::default();
         loop {
             let waited = self.local.clock.now() - started;
             let unanswered = ProposeError::Unknown { group, waited };
@@ -82,16 +82,19 @@ impl<G: Group> Proposer<G> {
                 return Err(if may_commit { unanswered } else { failure });
             }
             let Some((running, leader)) = self.instance_and_leader() else {
-                tokio::time::sleep(RETRY_INTERVAL).await;
+                tokio::time::sleep(PROPOSAL_RETRY_INTERVAL).await;
                 continue;
             };
             let left = timeout.saturating_sub(waited);
-            let generation = running.generation;
+            let generation = running.log_generation;
             match self.propose_once(&running, leader, command, left).await {
                 ProposeReply::Done(outcome) => {
-                    let certainty = attempts.outcome_certainty::<G>(generation, command, &outcome);
+                    let certainty =
+                        attempts.retry_outcome_finality::<G>(generation, command, &outcome);
                     let deadline = started + timeout;
-                    let is_known = self.is_outcome_final(certainty, &running, deadline).await;
+                    let is_known = self
+                        .outcome_holds_for_all_attempts(certainty, &running, deadline)
+                        .await;
                     return is_known.then_some(outcome).ok_or(unanswered);
                 }
                 ProposeReply::NotLeader(_) => {}
@@ -105,7 +108,7 @@ impl<G: Group> Proposer<G> {
                 ProposeReply::Frozen if attempts.has_any() => {}
                 ProposeReply::Frozen => return Err(ProposeError::Frozen { group }),
             }
-            tokio::time::sleep(RETRY_INTERVAL).await;
+            tokio::time::sleep(PROPOSAL_RETRY_INTERVAL).await;
         }
     }
 
@@ -114,16 +117,16 @@ impl<G: Group> Proposer<G> {
     ///
     /// The group's log is conclusive only once neither node holds uncommitted entries of an earlier leader. Otherwise a
     /// node that is isolated again and forces quorum could still commit the first attempt.
-    async fn is_outcome_final(
+    async fn outcome_holds_for_all_attempts(
         &self,
-        certainty: OutcomeCertainty,
+        certainty: RetryOutcomeFinality,
         running: &RaftInstance<G>,
         deadline: Instant,
     ) -> bool {
         match certainty {
-            OutcomeCertainty::Final => return true,
-            OutcomeCertainty::FinalInThisLog => {}
-            OutcomeCertainty::Inconclusive => return false,
+            RetryOutcomeFinality::Final => return true,
+            RetryOutcomeFinality::FinalInThisLog => {}
+            RetryOutcomeFinality::Inconclusive => return false,
         }
         #[cfg(feature = "mutants")]
         if crate::mutants::is_enabled(crate::mutants::Mutant::UncommittedTailIgnored) {
@@ -138,7 +141,7 @@ impl<G: Group> Proposer<G> {
             if !may_follow || local.clock.now() >= deadline || running.fatal_error().is_some() {
                 return false;
             }
-            tokio::time::sleep(RETRY_INTERVAL).await;
+            tokio::time::sleep(PROPOSAL_RETRY_INTERVAL).await;
         }
         true
     }
@@ -156,7 +159,7 @@ impl<G: Group> Proposer<G> {
         command: &G::Command,
         time_left: Duration,
     ) -> ProposeReply<G::Outcome> {
-        let timeout = time_left.min(ATTEMPT_TIMEOUT);
+        let timeout = time_left.min(PROPOSAL_ATTEMPT_TIMEOUT);
         let reply = if leader == running.id {
             let proposal = propose_locally(running, command.clone());
             let reply = tokio::time::timeout(timeout, proposal).await;
@@ -176,9 +179,9 @@ impl<G: Group> Proposer<G> {
     pub(crate) fn client_factory(&self, running: &RaftInstance<G>) -> ClientFactory {
         ClientFactory {
             local: Arc::clone(&self.local),
-            transport: self.peers.clone(),
-            id: running.id,
-            generation: running.generation,
+            transport: self.transport.clone(),
+            local_id: running.id,
+            log_generation: running.log_generation,
             // These clients send no log entries, so they need no witness ordering.
             witness_send_gate: WitnessSendGate::new(None),
         }
@@ -218,7 +221,6 @@ impl<G: Group> ProposalQueue<G> {
     }
 }
 
-/// Proposes the commands of a [`ProposalQueue`] until shutdown.
 pub(crate) async fn serve_proposals<G: Group>(
     proposer: Proposer<G>,
     mut proposals: mpsc::Receiver<Proposal<G>>,

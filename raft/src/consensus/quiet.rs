@@ -16,7 +16,7 @@ use super::instance::RaftInstance;
 use super::slot::CurrentRaftInstance;
 use crate::group::{Group, MemberId, Vote};
 use crate::peers::local::LocalState;
-use crate::peers::quiet::{IdlePeriod, QUIET_INTERVAL};
+use crate::peers::quiet::{IDLE_HEARTBEAT_INTERVAL, IdlePeriod};
 use crate::plan::MemberKind;
 
 /// The vote, role and last log index of an instance. They do not change in an idle group.
@@ -24,13 +24,16 @@ type VoteRoleAndLastIndex<G> = (Vote<G>, ServerState, Option<u64>);
 
 /// Turns the heartbeat and election timers of each instance in `slot` off while the group is idle, and on again. Runs
 /// until dropped.
-pub(crate) async fn run_quiet_mode<G: Group>(slot: Arc<CurrentRaftInstance<G>>, has_streams: bool) {
+pub(crate) async fn control_idle_mode<G: Group>(
+    slot: Arc<CurrentRaftInstance<G>>,
+    has_streams: bool,
+) {
     let mut instances = slot.subscribe();
     loop {
-        let running = Option::clone(&instances.get_and_update());
+        let running = Option::clone(&instances.get_and_mark_seen());
         let control = async {
             match running {
-                Some(running) => running.run_quiet_mode(has_streams).await,
+                Some(running) => running.control_idle_mode(has_streams).await,
                 None => std::future::pending().await,
             }
         };
@@ -44,44 +47,49 @@ pub(crate) async fn run_quiet_mode<G: Group>(slot: Arc<CurrentRaftInstance<G>>, 
 }
 
 impl<G: Group> RaftInstance<G> {
-    /// Turns this instance's heartbeat and election timers off while the group is idle, and on again. Never returns.
-    /// Quiet mode requires `has_streams`, because only streams mark quiet heartbeats.
-    async fn run_quiet_mode(&self, has_streams: bool) {
-        let (quiet, clock) = (&self.local.quiet_mode, self.local.clock);
-        let mut tick = clock.next_tick(QUIET_INTERVAL);
+    /// Turns this instance's heartbeat and election timers off while the group is idle (quiet mode), and on again.
+    /// Never returns.
+    ///
+    /// The mode is entered only if the transport supports streams (`has_streams`), because only a streamed heartbeat
+    /// can announce it.
+    async fn control_idle_mode(&self, has_streams: bool) {
+        let (quiet, clock) = (&self.local.idle_mode, self.local.clock);
+        let mut tick = clock.next_tick(IDLE_HEARTBEAT_INTERVAL);
         let mut at_last_tick = None;
         loop {
-            let period = quiet.period(G::NAME);
-            let deadline = self.set_timers(period);
+            let period = quiet.idle_period(G::NAME);
+            let deadline = self.toggle_raft_timers_for_idle_mode(period);
             // Cancel safe: all branches only wait.
             tokio::select! {
                 biased;
-                () = quiet.period_changed(G::NAME, period) => {}
-                () = self.activity_changed(), if period.is_quiet => quiet.end(G::NAME),
-                () = clock.wait_until(deadline) => quiet.end(G::NAME),
+                () = quiet.wait_for_idle_period_change(G::NAME, period) => {}
+                () = self.wait_for_vote_role_or_log_change(), if period.is_idle => quiet.end_idle_mode(G::NAME),
+                () = clock.wait_until(deadline) => quiet.end_idle_mode(G::NAME),
                 () = clock.wait_until(Some(tick)) => {
-                    tick = clock.next_tick(QUIET_INTERVAL);
+                    tick = clock.next_tick(IDLE_HEARTBEAT_INTERVAL);
                     let activity = Some(self.vote_role_and_last_index());
                     let is_idle = std::mem::replace(&mut at_last_tick, activity) == activity;
                     if is_idle && has_streams && self.may_enter_idle_mode(period) {
-                        quiet.extend(G::NAME);
+                        quiet.enter_or_extend_idle_mode(G::NAME);
                         let _has_stopped = self.raft.trigger().heartbeat().await;
                     } else if self.raft.is_leader() {
-                        quiet.end(G::NAME);
+                        quiet.end_idle_mode(G::NAME);
                     }
                 }
             }
         }
     }
 
-    /// Turns openraft's heartbeat and election timers off if `period` is quiet (idle), and on otherwise. Returns when
-    /// the next quiet heartbeat is overdue or, after the period, when elections may resume.
-    fn set_timers(&self, period: IdlePeriod) -> Option<Instant> {
+    /// Turns openraft's heartbeat and election timers off if `period` is quiet (idle), and on otherwise.
+    ///
+    /// Returns a deadline: in quiet mode, the time at which the next heartbeat is overdue; after it, the time at which
+    /// elections may resume, unless that has passed.
+    fn toggle_raft_timers_for_idle_mode(&self, period: IdlePeriod) -> Option<Instant> {
         let timing = self.local.timing.for_group(G::NAME);
         let lease_end = period
             .assume_leader_contact_until
             .map(|at| at + timing.election_max);
-        let deadline = if period.is_quiet {
+        let deadline = if period.is_idle {
             lease_end
         } else {
             let first_election = lease_end.map(|at| at + timing.election_min);
@@ -90,8 +98,8 @@ impl<G: Group> RaftInstance<G> {
         let config = self.raft.runtime_config();
         let elects = deadline.is_none() && !self.local.is_witness();
         // Each call wakes openraft, even without a change.
-        if config.is_heartbeat_enabled() == period.is_quiet {
-            config.heartbeat(!period.is_quiet);
+        if config.is_heartbeat_enabled() == period.is_idle {
+            config.heartbeat(!period.is_idle);
         }
         if config.is_elect_enabled() != elects {
             config.elect(elects);
@@ -104,7 +112,7 @@ impl<G: Group> RaftInstance<G> {
     }
 
     /// Waits until the vote, role or last log index changes, or the instance stops. Cancel safe.
-    async fn activity_changed(&self) {
+    async fn wait_for_vote_role_or_log_change(&self) {
         let mut metrics = self.raft.metrics();
         let known = self.vote_role_and_last_index();
         while metrics.changed().await.is_ok() && self.vote_role_and_last_index() == known {}
@@ -124,8 +132,8 @@ impl<G: Group> RaftInstance<G> {
             (metrics.last_applied, metrics.replication.clone())
         };
         let timing = local.timing.for_group(G::NAME);
-        let max_silence = if period.is_quiet {
-            QUIET_INTERVAL + timing.election_max
+        let max_silence = if period.is_idle {
+            IDLE_HEARTBEAT_INTERVAL + timing.election_max
         } else {
             timing.election_min
         };
@@ -134,8 +142,8 @@ impl<G: Group> RaftInstance<G> {
             let silence = local.time_since_ack((G::NAME, id));
             matched.as_ref().and_then(|all| all.get(&id)) == Some(&last)
                 && silence.is_some_and(|silence| silence < max_silence)
-                && local.quiet_mode.is_allowed_by(voter.node)
-                && (local.kind_of(voter.node) == MemberKind::Witness || local.allows_quiet_mode())
+                && local.idle_mode.member_allows_idle_mode(voter.node)
+                && (local.kind_of(voter.node) == MemberKind::Witness || local.allows_idle_mode())
         };
         let others: Vec<_> = self.voters().filter(|id| *id != self.id).collect();
         self.newest_membership().nodes().count() == others.len() + 1
@@ -149,10 +157,10 @@ impl<G: Group> RaftInstance<G> {
         if !self.raft.is_leader() {
             return;
         }
-        let (quiet, clock) = (&self.local.quiet_mode, self.local.clock);
+        let (quiet, clock) = (&self.local.idle_mode, self.local.clock);
         let timing = self.local.timing.for_group(G::NAME);
-        quiet.end(G::NAME);
-        let ended_at = quiet.period(G::NAME).assume_leader_contact_until;
+        quiet.end_idle_mode(G::NAME);
+        let ended_at = quiet.idle_period(G::NAME).assume_leader_contact_until;
         let deadline = ended_at.map_or(Instant::START, |at| at + timing.heartbeat_interval);
         if deadline <= clock.now() || self.has_quorum_alone() {
             return;

@@ -17,8 +17,9 @@ use crate::peers::local::LocalState;
 
 use super::instance::RaftInstance;
 
-/// The fault that a witness reports to the nodes when its log conflicts with the leader's. Its own log has the details.
-const WITNESS_CONFLICT_MESSAGE: &str = "it has log entries that the leader lacks, because a store was restored from a backup; if \
+/// The fault text that a witness reports to the nodes when its Raft log conflicts with the leader's. The witness logs
+/// an error with the details.
+const WITNESS_LOG_CONFLICT_FAULT_TEXT: &str = "it has log entries that the leader lacks, because a store was restored from a backup; if \
  both nodes follow that leader, remove it and let it join again";
 
 /// Holds the current Raft instance of one group, and the time of the last contact with its leader.
@@ -31,7 +32,7 @@ pub(crate) struct CurrentRaftInstance<G: Group> {
     /// The commit index that the leader last sent; 0 for none.
     leader_commit: AtomicU64,
     /// Serializes Raft membership changes.
-    pub(crate) membership_lock: tokio::sync::Mutex<()>,
+    pub(crate) membership_change_lock: tokio::sync::Mutex<()>,
 }
 
 impl<G: Group> CurrentRaftInstance<G> {
@@ -48,7 +49,7 @@ impl<G: Group> CurrentRaftInstance<G> {
         self.leader_last_seen.store(0, Ordering::Relaxed);
         self.leader_commit.store(0, Ordering::Relaxed);
         if let Some(previous) = self.running_instance() {
-            previous.local.quiet_mode.reset(G::NAME);
+            previous.local.idle_mode.reset(G::NAME);
         }
         self.current.send(running);
     }
@@ -93,12 +94,12 @@ impl<G: Group> CurrentRaftInstance<G> {
         let running = self.running_instance().filter(|_| local.is_witness())?;
         let vote = running.raft.metrics().borrow_watched().vote;
         let is_persistent = running.has_log_conflict(&vote, local.clock.now());
-        is_persistent.then(|| WITNESS_CONFLICT_MESSAGE.to_owned())
+        is_persistent.then(|| WITNESS_LOG_CONFLICT_FAULT_TEXT.to_owned())
     }
 
     /// The highest log index known to exist: the local last index or the leader's commit index. With a blocked disk, a
     /// member may learn of new entries only from the latter.
-    pub(crate) fn last_known_index(&self, local_last: Option<u64>) -> u64 {
+    pub(crate) fn highest_known_log_index(&self, local_last: Option<u64>) -> u64 {
         let leader_commit = self.leader_commit.load(Ordering::Relaxed);
         leader_commit.max(local_last.unwrap_or_default())
     }
@@ -118,8 +119,8 @@ impl<G: Group> CurrentRaftInstance<G> {
         let is_recent = |at: Instant| now.saturating_since(at) < timeout;
         let quiet_until = running
             .local
-            .quiet_mode
-            .period(G::NAME)
+            .idle_mode
+            .idle_period(G::NAME)
             .assume_leader_contact_until;
         let was_quiet = quiet_until.is_some_and(is_recent);
         let metrics = running.raft.metrics();

@@ -29,20 +29,20 @@ pub struct GroupStatus {
     pub term: u64,
     /// The group's generation number, which rises whenever the group restarts with a new Raft log; 0 while the group is
     /// not running on this member.
-    pub generation: u64,
+    pub log_generation: u64,
     /// The node that started the current cluster generation. `None` for the state group, whose bootstrap node is
     /// recorded in the control state.
     pub bootstrap_node: Option<NodeId>,
     /// The highest log index known to exist. This member may not have received that entry yet.
     pub last_log_index: u64,
     /// The highest log index known to be committed.
-    pub committed: u64,
+    pub commit_index: u64,
     /// The index of the last applied log entry.
-    pub applied: u64,
+    pub applied_index: u64,
     /// The status of each member in the member list.
     pub members: Vec<MemberStatus>,
     /// The checksum of the applied state. Members with equal state have equal checksums.
-    pub checksum: Checksum,
+    pub state_checksum: Checksum,
 }
 
 impl GroupStatus {
@@ -56,12 +56,12 @@ impl GroupStatus {
     pub(crate) fn with_storage_fault(mut self, local_id: NodeId, fault: Option<String>) -> Self {
         let mut members = self.members.iter_mut();
         if let Some(member) = members.find(|member| member.id == local_id) {
-            member.fault = fault;
+            member.reported_fault = fault;
         }
         let members = self.members.iter();
         let voters = members.filter(|member| member.role == MemberRole::Voter);
         let (all, able) = voters.fold((0, 0), |(all, able), voter| {
-            (all + 1, able + usize::from(voter.fault.is_none()))
+            (all + 1, able + usize::from(voter.reported_fault.is_none()))
         });
         if self.health == Health::Ok && all > 0 && able * 2 <= all {
             self.health = Health::NoQuorum;
@@ -86,20 +86,20 @@ pub struct MemberStatus {
     /// The member's incarnation (process run number) in the Raft membership; `None` if it is absent.
     pub incarnation: Option<Incarnation>,
     /// The member's software version; `None` until it has answered a status poll (hello).
-    pub software: Option<String>,
+    pub software_version: Option<String>,
     /// The time since the member's last request or hello reply; `None` for the local member, or if there was none.
     pub last_seen_ago: Option<Duration>,
     /// The time since the member last acknowledged an append request from this member as the leader. `last_seen_ago`
     /// does not count these.
-    pub acknowledged_ago: Option<Duration>,
+    pub last_append_ack_ago: Option<Duration>,
     /// The member's Raft match index. Only the leader knows it.
     pub match_index: Option<u64>,
     /// The fault, such as a full disk, that the member reports as keeping it from participating.
-    pub fault: Option<String>,
+    pub reported_fault: Option<String>,
     /// The member's typical round-trip time, if that is too long for its vote to arrive within an election.
-    pub excessive_rtt: Option<Duration>,
+    pub rtt_too_long_for_elections: Option<Duration>,
     /// The reason why this member and the local one persistently reject each other's RPCs.
-    pub rejection_reason: Option<String>,
+    pub rpc_rejection_reason: Option<String>,
     /// The difference between the member's wall clock and the local one, accurate to about two seconds.
     pub clock_skew: Duration,
 }
@@ -134,7 +134,7 @@ pub(crate) fn collect_group_status<G: Group>(
     slot: &CurrentRaftInstance<G>,
     local: &LocalState,
     timeout: Duration,
-    checksum: Checksum,
+    state_checksum: Checksum,
 ) -> GroupStatus {
     let mut status = GroupStatus {
         group: G::NAME,
@@ -142,25 +142,26 @@ pub(crate) fn collect_group_status<G: Group>(
         has_log_conflict: false,
         leader: None,
         term: 0,
-        generation: 0,
+        log_generation: 0,
         bootstrap_node: None,
         last_log_index: 0,
-        committed: 0,
-        applied: 0,
+        commit_index: 0,
+        applied_index: 0,
         members: Vec::new(),
-        checksum,
+        state_checksum,
     };
     let mut known = MembershipView::<G>::default();
     if let Some(running) = slot.running_instance() {
         let metrics = running.raft.metrics();
         let metrics = metrics.borrow_watched();
-        (status.generation, status.bootstrap_node) = decode_generation(G::NAME, running.generation);
+        (status.log_generation, status.bootstrap_node) =
+            decode_generation_and_bootstrap_node(G::NAME, running.log_generation);
         status.has_log_conflict = running.has_log_conflict(&metrics.vote, local.clock.now());
         status.term = metrics.current_term;
-        status.last_log_index = slot.last_known_index(metrics.last_log_index);
-        status.applied = metrics.last_applied.map_or(0, |id| id.index());
+        status.last_log_index = slot.highest_known_log_index(metrics.last_log_index);
+        status.applied_index = metrics.last_applied.map_or(0, |id| id.index());
         let committed = metrics.cluster_committed.map_or(0, |id| id.index());
-        status.committed = committed.max(status.applied);
+        status.commit_index = committed.max(status.applied_index);
         status.leader = metrics
             .current_leader
             .filter(|_| status.health == Health::Ok)
@@ -168,7 +169,7 @@ pub(crate) fn collect_group_status<G: Group>(
             .map(|leader| leader.node);
         if status.leader.is_some() {
             let mut counters = local.stats.for_group(G::NAME);
-            counters.record_leader_term(running.generation, status.term);
+            counters.record_leader_term(running.log_generation, status.term);
         }
         for (id, log_id) in metrics.replication.iter().flatten() {
             let matched = log_id.map(|log_id| (*id, log_id.index()));
@@ -185,7 +186,7 @@ pub(crate) fn collect_group_status<G: Group>(
 
 /// Decodes the generation field of the RPC header into the generation number and, for the control group, the bootstrap
 /// node.
-fn decode_generation(group: GroupName, number: u64) -> (u64, Option<NodeId>) {
+fn decode_generation_and_bootstrap_node(group: GroupName, number: u64) -> (u64, Option<NodeId>) {
     match group {
         GroupName::State => (StateGeneration::number_from_wire(number), None),
         GroupName::Control => ClusterGeneration::from_wire(number)
@@ -241,13 +242,13 @@ fn member_status<G: Group>(
             (None, None) => MemberRole::Absent,
         },
         incarnation: id.and_then(MemberId::from_u64).map(|id| id.incarnation),
-        software: local.software_version_of(member.id),
+        software_version: local.software_version_of(member.id),
         last_seen_ago: local.last_seen_ago(member.id),
-        acknowledged_ago: id.and_then(|id| local.time_since_ack((G::NAME, id))),
+        last_append_ack_ago: id.and_then(|id| local.time_since_ack((G::NAME, id))),
         match_index: id.and_then(|id| known.match_indexes.get(&id).copied()),
-        fault: local.fault_of(member.id),
-        excessive_rtt: local.excessive_rtt(member.id),
-        rejection_reason: local.rejection_reason_of(member.id),
+        reported_fault: local.fault_reported_by(member.id),
+        rtt_too_long_for_elections: local.rtt_too_long_for_elections(member.id),
+        rpc_rejection_reason: local.rpc_rejection_reason_of(member.id),
         clock_skew: local.clock_skew_of(member.id),
     }
 }
@@ -303,19 +304,19 @@ mod tests {
             addresses: Vec::new(),
             role: MemberRole::Voter,
             incarnation: None,
-            software: None,
+            software_version: None,
             last_seen_ago: None,
-            acknowledged_ago: None,
+            last_append_ack_ago: None,
             match_index: None,
-            fault: None,
-            excessive_rtt: None,
-            rejection_reason: None,
+            reported_fault: None,
+            rtt_too_long_for_elections: None,
+            rpc_rejection_reason: None,
             clock_skew: Duration::ZERO,
         };
         let health = |voters: &[u8], faulty: &[u8]| {
             let fault = |id: u8| faulty.contains(&id).then(|| "full".to_owned());
             let members = voters.iter().map(|id| MemberStatus {
-                fault: fault(*id),
+                reported_fault: fault(*id),
                 ..member(*id)
             });
             let status = GroupStatus {
@@ -324,13 +325,13 @@ mod tests {
                 has_log_conflict: false,
                 leader: None,
                 term: 1,
-                generation: 1,
+                log_generation: 1,
                 bootstrap_node: None,
                 last_log_index: 0,
-                committed: 0,
-                applied: 0,
+                commit_index: 0,
+                applied_index: 0,
                 members: members.collect(),
-                checksum: Checksum::default(),
+                state_checksum: Checksum::default(),
             };
             status.with_storage_fault(NodeId(1), fault(1)).health
         };

@@ -22,7 +22,7 @@ use crate::network::{GroupJoinReply, request_group_join};
 /// member must retry.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 /// The timeout of a group join request: twice `CATCH_UP_TIMEOUT`, plus network delay.
-pub(crate) const JOIN_TIMEOUT: Duration = Duration::from_secs(6);
+pub(crate) const GROUP_JOIN_TIMEOUT: Duration = Duration::from_secs(6);
 /// The timeout of an RPC that the receiver can serve immediately, such as a hello request.
 pub(crate) const QUICK_RPC_TIMEOUT: Duration = Duration::from_millis(300);
 
@@ -40,14 +40,17 @@ pub(crate) async fn admit_as_voter<G: Group>(
         tracing::debug!(group = %G::NAME, node = %joiner.node, "group join refused: not a member");
         return GroupJoinReply::RetryLater;
     }
-    let lock = slot.membership_lock.try_lock();
-    let (Ok(_lock), Some(_entered)) = (lock, running.proposal_gate.enter()) else {
+    let lock = slot.membership_change_lock.try_lock();
+    let (Ok(_lock), Some(_entered)) = (lock, running.proposal_gate.try_enter()) else {
         return GroupJoinReply::RetryLater;
     };
-    if let Some(later) = running.incarnations(joiner.node).into_iter().max()
+    if let Some(later) = running
+        .incarnations_in_membership(joiner.node)
+        .into_iter()
+        .max()
         && later > joiner.incarnation
     {
-        local.record_rejection(joiner.node, &stale_incarnation_message(later, joiner));
+        local.record_rpc_rejection(joiner.node, &stale_incarnation_message(later, joiner));
         return GroupJoinReply::StaleIncarnation;
     }
     let id = joiner.to_u64();
@@ -64,7 +67,10 @@ pub(crate) async fn admit_as_voter<G: Group>(
         // A leader that is being removed admits no members.
         return GroupJoinReply::RetryLater;
     }
-    let learning = tokio::time::timeout(CATCH_UP_TIMEOUT, add_learner_and_wait(running, joiner));
+    let learning = tokio::time::timeout(
+        CATCH_UP_TIMEOUT,
+        add_learner_and_await_catch_up(running, joiner),
+    );
     if !matches!(learning.await, Ok(true)) {
         return GroupJoinReply::RetryLater;
     }
@@ -83,7 +89,10 @@ pub(crate) async fn admit_as_voter<G: Group>(
 ///
 /// openraft's own wait is not used, because it accepts a learner that is a few thousand entries behind, even one that
 /// was never reached.
-async fn add_learner_and_wait<G: Group>(running: &RaftInstance<G>, joiner: MemberId) -> bool {
+async fn add_learner_and_await_catch_up<G: Group>(
+    running: &RaftInstance<G>,
+    joiner: MemberId,
+) -> bool {
     let Some(due) = add_learner(running, joiner).await else {
         return false;
     };
@@ -148,7 +157,12 @@ pub(crate) async fn request_promotion_to_voter<G: Group>(
     if running.raft.is_leader() {
         admit_as_voter(&proposer.slot, running, running.id).await;
     } else {
-        request_group_join::<G>(&proposer.client_factory(running), running.id, JOIN_TIMEOUT).await;
+        request_group_join::<G>(
+            &proposer.client_factory(running),
+            running.id,
+            GROUP_JOIN_TIMEOUT,
+        )
+        .await;
     }
 }
 

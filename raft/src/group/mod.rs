@@ -15,7 +15,7 @@ use openraft::storage::Snapshot;
 use openraft::{AppData, AppDataResponse, EntryPayload, RaftTypeConfig};
 use raft_state::{
     Checksum, ClusterState, ControlCommand, ControlOutcome, ControlState, MembersOutcome,
-    StateCommand, StateOutcome, Versioned,
+    StateCommand, StateOutcome, VersionedEncoding,
 };
 
 pub(crate) use self::member_id::MemberId;
@@ -65,31 +65,30 @@ pub(crate) trait Group:
     Copy + fmt::Debug + Default + Eq + Ord + Send + Sync + 'static
 {
     const NAME: GroupName;
-    type Command: AppData + Clone + Versioned;
+    type Command: AppData + Clone + VersionedEncoding;
     type Outcome: AppDataResponse + Clone + fmt::Debug;
-    type State: Clone + std::fmt::Debug + Default + Versioned + Send + Sync + 'static;
+    type State: Clone + std::fmt::Debug + Default + VersionedEncoding + Send + Sync + 'static;
 
     fn apply(state: &mut Self::State, command: &Self::Command) -> Self::Outcome;
     fn checksum(state: &Self::State) -> Checksum;
     /// Borrows `state` for inspection by the simulator's `ApplyObserver`.
     fn state_view(state: &Self::State) -> StateView<'_>;
     /// The size in bytes of the configuration text that `command` commits, if any. Such commands must be retained even
-    /// if their cluster generation is superseded.
-    fn config_size(_command: &Self::Command) -> Option<usize> {
+    /// if their Raft log is discarded after a forced quorum.
+    fn config_text_bytes(_command: &Self::Command) -> Option<usize> {
         None
     }
     /// Identifies `command` for tracing, if it commits a configuration.
-    fn commit_key(_command: &Self::Command) -> Option<CommitTraceKey> {
+    fn commit_trace_key(_command: &Self::Command) -> Option<CommitTraceKey> {
         None
     }
-    /// The approximate encoded size of `command` in bytes.
     fn command_size(command: &Self::Command) -> usize;
     /// The outcome that rejects a configuration commit because `count` earlier commits have not reached another node
     /// and exhaust the size limit for unreplicated commits.
-    fn history_full_outcome(count: u64) -> Self::Outcome;
+    fn too_many_unreplicated_configs_outcome(count: u64) -> Self::Outcome;
     /// Whether `command` restarts the state group with an empty log, which is allowed only while that group is
     /// unhealthy.
-    fn ends_state_generation(_command: &Self::Command) -> bool {
+    fn restarts_state_group_log(_command: &Self::Command) -> bool {
         false
     }
     /// Removes the operator and client data from `command`, before it is sent to a witness.
@@ -99,15 +98,14 @@ pub(crate) trait Group:
     /// Whether `command` is the placeholder that [`Group::redact_for_witness`] produces.
     fn is_redacted(command: &Self::Command) -> bool;
     /// The only Raft node that may propose `command`; `None` if any may, as for a forwarded operator's request.
-    fn required_proposer(_command: &Self::Command) -> Option<MemberId> {
+    fn only_allowed_proposer(_command: &Self::Command) -> Option<MemberId> {
         None
     }
     /// Removes the data that a witness must not receive from `state`.
     fn redact_state_for_witness(state: &mut Self::State);
-    /// The outcome of an entry that carries no command.
-    fn empty_outcome() -> Self::Outcome;
+    fn outcome_of_blank_entry() -> Self::Outcome;
     /// Whether `outcome` is valid even if an earlier attempt of the same command was already applied.
-    fn is_conclusive(_outcome: &Self::Outcome) -> bool {
+    fn is_valid_after_earlier_attempt(_outcome: &Self::Outcome) -> bool {
         true
     }
     /// Whether `outcome` is valid even if an earlier attempt of `command` was applied, given that all attempts went to
@@ -117,7 +115,6 @@ pub(crate) trait Group:
     }
 }
 
-/// The `Group` type of the durable control group.
 #[derive(Clone, Copy, Debug, Default, Eq, Ord, PartialEq, PartialOrd)]
 pub(crate) struct ControlGroup;
 
@@ -129,7 +126,7 @@ impl Group for ControlGroup {
 
     fn apply(state: &mut ControlState, command: &ControlCommand) -> ControlOutcome {
         #[cfg(feature = "mutants")]
-        let command = &apply_mutants(state, command);
+        let command = &rewrite_for_mutation_test(state, command);
         state.apply(command)
     }
 
@@ -141,7 +138,7 @@ impl Group for ControlGroup {
         StateView::Control(state)
     }
 
-    fn config_size(command: &ControlCommand) -> Option<usize> {
+    fn config_text_bytes(command: &ControlCommand) -> Option<usize> {
         if let ControlCommand::SetConfig { text, .. }
         | ControlCommand::SetConfigAlone { text, .. } = command
         {
@@ -151,7 +148,7 @@ impl Group for ControlGroup {
         }
     }
 
-    fn commit_key(command: &ControlCommand) -> Option<CommitTraceKey> {
+    fn commit_trace_key(command: &ControlCommand) -> Option<CommitTraceKey> {
         if let ControlCommand::SetConfig {
             base, at_unix_ms, ..
         }
@@ -166,14 +163,14 @@ impl Group for ControlGroup {
     }
 
     fn command_size(command: &ControlCommand) -> usize {
-        command.text_len()
+        command.config_text_bytes()
     }
 
-    fn history_full_outcome(count: u64) -> ControlOutcome {
+    fn too_many_unreplicated_configs_outcome(count: u64) -> ControlOutcome {
         ControlOutcome::HistoryFull { count }
     }
 
-    fn ends_state_generation(command: &ControlCommand) -> bool {
+    fn restarts_state_group_log(command: &ControlCommand) -> bool {
         matches!(command, ControlCommand::StartStateGeneration { .. })
     }
 
@@ -193,7 +190,7 @@ impl Group for ControlGroup {
         *state = state.redacted_for_witness();
     }
 
-    fn empty_outcome() -> ControlOutcome {
+    fn outcome_of_blank_entry() -> ControlOutcome {
         ControlOutcome::Nothing
     }
 
@@ -204,11 +201,11 @@ impl Group for ControlGroup {
                 ControlCommand::SetConfig { base, .. },
                 ControlOutcome::ConfigStale { current, oldest },
             ) => base < current && oldest.0 <= base.0.saturating_add(1),
-            (_, outcome) => Self::is_conclusive(outcome),
+            (_, outcome) => Self::is_valid_after_earlier_attempt(outcome),
         }
     }
 
-    fn is_conclusive(outcome: &ControlOutcome) -> bool {
+    fn is_valid_after_earlier_attempt(outcome: &ControlOutcome) -> bool {
         match outcome {
             // An earlier attempt may itself have made the base stale, filled the history, dropped the candidate, used
             // the token or removed the member.
@@ -253,7 +250,7 @@ impl Group for ControlGroup {
 
 /// For mutation testing: rewrites `command` so that it bypasses the check that the enabled mutant disables.
 #[cfg(feature = "mutants")]
-fn apply_mutants(state: &ControlState, command: &ControlCommand) -> ControlCommand {
+fn rewrite_for_mutation_test(state: &ControlState, command: &ControlCommand) -> ControlCommand {
     use crate::mutants::{Mutant, is_enabled};
     let mut command = command.clone();
     if let ControlCommand::SetConfig { base, .. } | ControlCommand::SetConfigAlone { base, .. } =
@@ -274,20 +271,19 @@ fn apply_mutants(state: &ControlState, command: &ControlCommand) -> ControlComma
             u16::try_from(state.granted_port_blocks(*node, *address).len()).unwrap_or(u16::MAX);
     }
     if let ControlCommand::TakeRole { group, node, epoch } = &mut command
-        && let Some(current) = state.role(group)
+        && let Some(current) = state.active_role(group)
         && current.epoch > *epoch
         && is_enabled(Mutant::EpochUnchecked)
     {
-        *epoch = current.epoch.next_for(*node);
+        *epoch = current.epoch.next_claimable_by(*node);
     }
     command
 }
 
-/// The `Group` type of the in-memory state group.
 #[derive(Clone, Copy, Debug, Default, Eq, Ord, PartialEq, PartialOrd)]
-pub(crate) struct MemoryGroup;
+pub(crate) struct InMemoryStateGroup;
 
-impl Group for MemoryGroup {
+impl Group for InMemoryStateGroup {
     const NAME: GroupName = GroupName::State;
     type Command = StateCommand;
     type Outcome = StateOutcome;
@@ -309,7 +305,7 @@ impl Group for MemoryGroup {
         command.encoded_len()
     }
 
-    fn history_full_outcome(_: u64) -> StateOutcome {
+    fn too_many_unreplicated_configs_outcome(_: u64) -> StateOutcome {
         StateOutcome::Nothing
     }
 
@@ -327,7 +323,7 @@ impl Group for MemoryGroup {
 
     /// Restricts a session batch to the member that it names. A forged batch with a high sequence number would suppress
     /// all later batches of that member.
-    fn required_proposer(command: &StateCommand) -> Option<MemberId> {
+    fn only_allowed_proposer(command: &StateCommand) -> Option<MemberId> {
         match command {
             StateCommand::Batch(batch) => Some(MemberId {
                 node: batch.proposer,
@@ -341,7 +337,7 @@ impl Group for MemoryGroup {
         *state = ClusterState::default();
     }
 
-    fn empty_outcome() -> StateOutcome {
+    fn outcome_of_blank_entry() -> StateOutcome {
         StateOutcome::Nothing
     }
 }
@@ -413,5 +409,4 @@ pub(crate) fn voters_in_all_joint_configs<G: Group>(
     common.unwrap_or_default()
 }
 
-/// The size limit of a message between members.
 pub(crate) const MAX_MESSAGE_BYTES: usize = 64 << 20;

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use openraft::EntryPayload;
-use raft_state::{ClusterState, ControlState, Versioned};
+use raft_state::{ClusterState, ControlState, VersionedEncoding};
 
 use super::{Group, GroupName, LogId};
 
@@ -49,15 +49,14 @@ pub trait ApplyObserver: fmt::Debug + Send + Sync + 'static {
 
 type Payload<G> = EntryPayload<<G as Group>::Command, super::Membership>;
 
-/// An observer of applied entries, bound to one Raft group and generation.
 #[derive(Clone, Debug)]
-pub(crate) struct GroupObserver {
+pub(crate) struct GroupApplyObserver {
     pub(crate) observer: Arc<dyn ApplyObserver>,
     pub(crate) group: GroupName,
     pub(crate) generation: u64,
 }
 
-impl GroupObserver {
+impl GroupApplyObserver {
     /// Encodes an entry's `payload` for the observer. Called before the entry is applied, which consumes the payload.
     pub(crate) fn content_of<G: Group>(payload: &Payload<G>) -> AppliedContent {
         match payload {

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use raft_state::{
     ClusterGeneration, ClusterState, ControlCommand, ControlOutcome, ControlState,
-    ForcedQuorumReason, Incarnation, Versioned,
+    ForcedQuorumReason, Incarnation, VersionedEncoding,
 };
 use runtime::watch;
 use tokio::sync::{mpsc, oneshot};
@@ -25,10 +25,10 @@ use crate::consensus::slot::CurrentRaftInstance;
 use crate::consensus::status;
 use crate::consensus::status::GroupStatus;
 use crate::error::{ChangeQueueFull, ProposeError};
-use crate::group::{ControlGroup, GroupName, MemoryGroup};
+use crate::group::{ControlGroup, GroupName, InMemoryStateGroup};
 use crate::peers::local::LocalState;
 use crate::peers::removal::RemovalNotice;
-use crate::peers::roster::RosterView;
+use crate::peers::roster::MemberListSnapshot;
 use crate::peers::stats::RaftStats;
 use crate::plan::Member;
 use crate::protocol::transport::SharedTransport;
@@ -43,13 +43,13 @@ use crate::store::StorageHealth;
 #[derive(Clone)]
 pub struct ControlGroupHandle {
     pub(crate) local: Arc<LocalState>,
-    pub(crate) peers: SharedTransport,
+    pub(crate) transport: SharedTransport,
     pub(crate) slot: Arc<CurrentRaftInstance<ControlGroup>>,
     pub(crate) committed_state: watch::Receiver<ControlState>,
-    pub(crate) proposals: ProposalQueue<ControlGroup>,
+    pub(crate) proposal_queue: ProposalQueue<ControlGroup>,
     pub(crate) force_quorum_requests: mpsc::Sender<ForceQuorumRequest>,
     pub(crate) cluster_generation: watch::Receiver<ClusterGenerationStatus>,
-    pub(crate) storage: watch::Receiver<StorageHealth>,
+    pub(crate) storage_health: watch::Receiver<StorageHealth>,
 }
 
 impl ControlGroupHandle {
@@ -58,15 +58,17 @@ impl ControlGroupHandle {
     ///
     /// Cancelling also leaves the outcome unknown.
     pub async fn propose(&self, command: ControlCommand) -> Result<ControlOutcome, ProposeError> {
-        self.proposals.propose(command).await
+        self.proposal_queue.propose(command).await
     }
 
     /// The trace context of the commit that created `record`, if it is recent and was traced.
-    pub fn commit_trace(
+    pub fn trace_context_of_commit(
         &self,
         record: &raft_state::ConfigRecord,
     ) -> Option<runtime::trace::TraceContext> {
-        self.local.traces.get((record.revision, record.at_unix_ms))
+        self.local
+            .commit_traces
+            .get((record.revision, record.at_unix_ms))
     }
 
     /// Forces quorum: starts a new cluster generation with this node as the only voter, from all its entries, committed
@@ -83,12 +85,12 @@ impl ControlGroupHandle {
         // long after the other node has returned.
         let mut bytes = self.state().encode().map_or(0, |state| state.len());
         let running = self.slot.running_instance();
-        if !running.is_some_and(|running| running.may_have_voted()) {
-            bytes += self.cluster_generation().quarantine_bytes;
+        if !running.is_some_and(|running| running.is_voter_in_newest_membership()) {
+            bytes += self.cluster_generation().last_discarded_log_bytes;
         }
         let bytes = u64::try_from(bytes).unwrap_or(u64::MAX);
         let storage = self.storage_health();
-        if let Some(reason) = storage.fault_for_write(bytes, self.local.clock.now()) {
+        if let Some(reason) = storage.write_blocked_reason_for_size(bytes, self.local.clock.now()) {
             return Err(ForceQuorumError::Stopped(reason));
         }
         let stopped = || ForceQuorumError::Stopped("this member is shutting down".to_owned());
@@ -123,7 +125,7 @@ impl ControlGroupHandle {
 
     /// The health of this member's durable store.
     pub fn storage_health(&self) -> StorageHealth {
-        self.storage.cloned()
+        self.storage_health.cloned()
     }
 
     /// The control group history (cluster generation) that this member follows, and its recovery from forced quorums.
@@ -142,8 +144,8 @@ impl ControlGroupHandle {
     }
 
     /// Subscribes to the member list, which comes from `node.toml` until a list is committed. It is updated before the
-    /// same change appears in [`ControlGroupHandle::watch`].
-    pub fn watch_members(&self) -> watch::Receiver<RosterView> {
+    /// same change appears in [`ControlGroupHandle::watch_committed_state`].
+    pub fn watch_members(&self) -> watch::Receiver<MemberListSnapshot> {
         self.local.member_list.watch()
     }
 
@@ -154,22 +156,22 @@ impl ControlGroupHandle {
     }
 
     /// Records whether the other node's HA heartbeats arrive. Idle Raft groups slow their timers only while both nodes
-    /// record `true`, and need `false` within [`MAX_DETECTION_TIME`](crate::MAX_DETECTION_TIME) of a failure. A wrong
+    /// record `true`, and need `false` within [`crate::MAX_PEER_FAILURE_DETECTION_TIME`] of a failure. A wrong
     /// value can delay or cause an election, but cannot lose a commit.
     pub fn set_peer_alive(&self, is_alive: bool) {
-        self.local.quiet_mode.set_peer_alive(is_alive);
+        self.local.idle_mode.set_peer_alive(is_alive);
     }
 
     /// Subscribes to changes of health, leader, membership or member reachability in either group, and to arriving
     /// status messages. Log indexes and ages do not count as changes.
     pub fn status_changes(&self) -> watch::Receiver<()> {
-        self.local.status_changes.subscribe()
+        self.local.status_change_notifier.subscribe()
     }
 
     /// A message that says why this member has not joined the control group yet, and what an operator can do; `None`
     /// once it has joined.
-    pub fn join_wait_reason(&self) -> Option<String> {
-        self.local.join_wait_reason.lock().clone()
+    pub fn reason_not_yet_joined(&self) -> Option<String> {
+        self.local.reason_not_yet_joined.lock().clone()
     }
 
     /// The member that recently refused its vote because its log is more up to date. This member may then lack
@@ -181,12 +183,12 @@ impl ControlGroupHandle {
     }
 
     /// Subscribes to this member's removal from the cluster. The value is `None` while it is a member.
-    pub fn watch_removal(&self) -> watch::Receiver<Option<RemovalNotice>> {
+    pub fn watch_own_removal(&self) -> watch::Receiver<Option<RemovalNotice>> {
         self.local.removal_notice.subscribe()
     }
 
     /// Subscribes to the latest committed control state on this member.
-    pub fn watch(&self) -> watch::Receiver<ControlState> {
+    pub fn watch_committed_state(&self) -> watch::Receiver<ControlState> {
         self.committed_state.clone()
     }
 
@@ -204,53 +206,53 @@ impl ControlGroupHandle {
 
     /// The status of the control group.
     pub fn status(&self) -> GroupStatus {
-        let timeout = leader_timeout(self.local.timing.control.election_max);
+        let timeout = leader_loss_timeout(self.local.timing.control.election_max);
         let checksum = self.committed_state.get().checksum();
         let status = status::collect_group_status(&self.slot, &self.local, timeout, checksum);
-        let fault = self.storage.get().fault(self.local.clock.now());
+        let fault = self.storage_health.get().fault(self.local.clock.now());
         status.with_storage_fault(self.local.member.id, fault)
     }
 }
 
 /// A handle to the state group, the in-memory Raft group for sessions, neighbours and learned routes.
 #[derive(Clone)]
-pub struct StateGroup {
+pub struct StateGroupHandle {
     pub(crate) local: Arc<LocalState>,
-    pub(crate) slot: Arc<CurrentRaftInstance<MemoryGroup>>,
-    pub(crate) proposer: Proposer<MemoryGroup>,
+    pub(crate) slot: Arc<CurrentRaftInstance<InMemoryStateGroup>>,
+    pub(crate) proposer: Proposer<InMemoryStateGroup>,
     pub(crate) change_broadcaster: Arc<ChangeBroadcaster>,
-    pub(crate) pending: Arc<PendingChanges>,
+    pub(crate) pending_changes: Arc<PendingChanges>,
 }
 
-impl StateGroup {
+impl StateGroupHandle {
     /// Queues local changes for replication, without blocking. Changes are batched, coalesced per session while they
     /// wait, and rejected when the queue is full. A rejected session is published again with its next change.
-    pub fn publish(
+    pub fn queue_for_replication(
         &self,
         sessions: Vec<SessionChange>,
         neighbors: Vec<NeighborRecord>,
     ) -> Result<(), ChangeQueueFull> {
-        self.pending.add(sessions, neighbors)
+        self.pending_changes.add(sessions, neighbors)
     }
 
     /// The number of queued changes that wait to be proposed.
     pub fn queued_change_count(&self) -> usize {
-        self.pending.len()
+        self.pending_changes.len()
     }
 
     /// The number of changes rejected since startup because the queue was full.
     pub fn refused_change_count(&self) -> u64 {
-        self.pending.refused_count()
+        self.pending_changes.refused_change_count()
     }
 
     /// How often this process has replicated its sessions again because the state group restarted with an empty log.
-    pub fn republish_count(&self) -> u64 {
-        self.pending.republish_count()
+    pub fn full_session_resend_count(&self) -> u64 {
+        self.pending_changes.full_session_resend_count()
     }
 
     /// The number of session changes that must be replicated again because the state group restarted with an empty log.
-    pub fn pending_republish_count(&self) -> usize {
-        self.pending.pending_republish_count()
+    pub fn changes_awaiting_resend(&self) -> usize {
+        self.pending_changes.changes_awaiting_resend()
     }
 
     /// The maximum number of queued changes.
@@ -259,25 +261,25 @@ impl StateGroup {
     }
 
     /// The digest of all committed sessions. It is maintained incrementally, so the call is cheap.
-    pub fn total_digest(&self) -> ShardDigest {
+    pub fn committed_sessions_digest(&self) -> ShardDigest {
         self.change_broadcaster
-            .with_state(ClusterState::total_digest)
+            .with_state(ClusterState::combined_shard_digest)
     }
 
     /// The state's [checksum](ClusterState::checksum) after the batch at log `index` of this generation; `None` unless
     /// that batch is among the last few thousand applied on this member.
-    pub fn checksum_at(&self, index: u64) -> Option<raft_state::Checksum> {
+    pub fn state_checksum_at_index(&self, index: u64) -> Option<raft_state::Checksum> {
         self.change_broadcaster.checksum_at(index)
     }
 
-    /// The ID and rank (epoch, version) of each committed session in `shards` ([`types::SessionId::shard`]). The state
+    /// The ID and rank (epoch, version) of each committed session in `shards` ([`types::SessionId::digest_shard_index`]). The state
     /// is locked for a few shards at a time, so the result is not an atomic snapshot.
     pub fn session_versions_in_shards(&self, shards: &[usize]) -> Vec<(SessionId, (Epoch, u32))> {
-        /// The number of shards read under one lock. With a million sessions they hold tens of thousands, read in under
-        /// a millisecond.
-        const SHARDS_PER_LOCK: usize = 16;
+        /// The number of session shards that are read each time the state is locked. With a million sessions, that is
+        /// tens of thousands of sessions, which take under a millisecond to read.
+        const SHARDS_READ_PER_LOCK_HOLD: usize = 16;
         let mut ranks = Vec::new();
-        for some in shards.chunks(SHARDS_PER_LOCK) {
+        for some in shards.chunks(SHARDS_READ_PER_LOCK_HOLD) {
             self.change_broadcaster.with_state(|state| {
                 ranks.extend(state.session_versions_in_shards(some.iter().copied()));
             });
@@ -287,19 +289,19 @@ impl StateGroup {
 
     /// Sets the status message for the other node, which is sent outside Raft. Only the latest one is delivered, within
     /// a few tenths of a second. Keep it to tens of kilobytes, once a second.
-    pub fn post_status_message(&self, message: Vec<u8>) {
+    pub fn set_status_message_for_peer(&self, message: Vec<u8>) {
         self.local.status_messages.set_own_message(message.into());
     }
 
     /// The last status message from `node`, and its arrival time.
-    pub fn status_message(&self, node: NodeId) -> Option<(Bytes, Instant)> {
+    pub fn last_status_message_from(&self, node: NodeId) -> Option<(Bytes, Instant)> {
         let (message, at) = self.local.status_messages.last_message_from(node)?;
         Some((message.content, at))
     }
 
     /// Subscribes to status changes of either Raft group; the same channel as [`ControlGroupHandle::status_changes`].
     pub fn status_changes(&self) -> watch::Receiver<()> {
-        self.local.status_changes.subscribe()
+        self.local.status_change_notifier.subscribe()
     }
 
     /// Subscribes to committed changes, in order. The first item is a snapshot of the whole state.
@@ -318,8 +320,10 @@ impl StateGroup {
     }
 
     /// The received and total bytes of a state group snapshot that is being transferred to this member.
-    pub fn snapshot_progress(&self) -> Option<(u64, u64)> {
-        self.local.snapshot_buffers.progress(GroupName::State)
+    pub fn snapshot_bytes_received_and_total(&self) -> Option<(u64, u64)> {
+        self.local
+            .snapshot_buffers
+            .bytes_received_and_total(GroupName::State)
     }
 
     /// The incarnation of this process: a number that rises with each start of the member.
@@ -329,13 +333,13 @@ impl StateGroup {
 
     /// The status of the state group.
     pub fn status(&self) -> GroupStatus {
-        let timeout = leader_timeout(self.local.timing.state.election_max);
+        let timeout = leader_loss_timeout(self.local.timing.state.election_max);
         let checksum = self.change_broadcaster.applied_state().checksum();
         status::collect_group_status(&self.slot, &self.local, timeout, checksum)
     }
 }
 
 /// The time without a message after which a leader counts as lost: twice the longest election timeout.
-pub(crate) fn leader_timeout(election_max: Duration) -> Duration {
+pub(crate) fn leader_loss_timeout(election_max: Duration) -> Duration {
     election_max * 2
 }

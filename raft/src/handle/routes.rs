@@ -7,18 +7,18 @@ use fib::Fib;
 use raft_state::{CommittedRoutes, StateCommand};
 use runtime::watch;
 
-use super::StateGroup;
+use super::StateGroupHandle;
 
 /// The maximum number of routes in one log entry: a few hundred kilobytes, which delay session changes by two
 /// milliseconds.
-const MAX_ROUTES_PER_ENTRY: usize = 8_192;
+const MAX_ROUTES_PER_LOG_ENTRY: usize = 8_192;
 /// How often an unchanged local route table is compared with the committed one, which a new state generation can reset.
-const ROUTE_COMPARE_INTERVAL: Duration = Duration::from_millis(200);
+const ROUTE_RECONCILE_INTERVAL: Duration = Duration::from_millis(200);
 /// The interval of the polls that check whether a committed route change is applied locally.
-const APPLY_POLL_INTERVAL: Duration = Duration::from_millis(2);
-const MAX_APPLY_POLLS: usize = 100;
+const LOCAL_APPLY_POLL_INTERVAL: Duration = Duration::from_millis(2);
+const MAX_POLLS_FOR_LOCAL_APPLY: usize = 100;
 
-impl StateGroup {
+impl StateGroupHandle {
     /// A cheap copy-on-write clone of the committed routes on this member.
     pub fn routes(&self) -> CommittedRoutes {
         self.change_broadcaster
@@ -35,7 +35,7 @@ impl StateGroup {
     pub async fn replicate_routes(self, mut wanted: watch::Receiver<Option<Fib>>) {
         let mut rotation = 0_u8;
         loop {
-            let table = Option::clone(&wanted.get_and_update());
+            let table = Option::clone(&wanted.get_and_mark_seen());
             let Some(table) = table else {
                 match wanted.changed().await {
                     Ok(()) => continue,
@@ -44,24 +44,26 @@ impl StateGroup {
             };
             // 101 is coprime to 256, so every starting point is eventually used.
             rotation = rotation.wrapping_add(101);
-            if self.replicate_route_changes(table, rotation).await {
+            if self.try_commit_next_route_changes(table, rotation).await {
                 continue;
             }
             // Cancel safe: both only wait.
             tokio::select! {
                 changed = wanted.changed() => if changed.is_err() { return },
-                () = self.local.quiet_mode.sleep_between_polls(ROUTE_COMPARE_INTERVAL) => {}
+                () = self.local.idle_mode.sleep_between_polls(ROUTE_RECONCILE_INTERVAL) => {}
             }
         }
     }
 
-    /// Proposes one entry of route changes towards `wanted`. Returns whether an entry was committed.
-    async fn replicate_route_changes(&self, wanted: Fib, rotation: u8) -> bool {
+    /// Proposes one log entry with route changes that bring the committed routes closer to `wanted`. Returns whether an
+    /// entry was committed.
+    async fn try_commit_next_route_changes(&self, wanted: Fib, rotation: u8) -> bool {
         let mark = |routes: &CommittedRoutes| (routes.fib.checksum(), routes.was_complete);
         // Drop both tables before proposing; otherwise a concurrent update would have to copy them.
         let (before, changes) = {
             let committed = self.routes();
-            let changes = committed.next_update(&wanted, MAX_ROUTES_PER_ENTRY, rotation);
+            let changes =
+                committed.next_changes_towards(&wanted, MAX_ROUTES_PER_LOG_ENTRY, rotation);
             (mark(&committed), changes)
         };
         drop(wanted);
@@ -71,11 +73,11 @@ impl StateGroup {
         let command = StateCommand::Routes(Arc::new(changes));
         if let Err(error) = self.proposer.propose(&command).await {
             tracing::debug!(%error, "retrying route replication");
-            tokio::time::sleep(ROUTE_COMPARE_INTERVAL).await;
+            tokio::time::sleep(ROUTE_RECONCILE_INTERVAL).await;
             return false;
         }
         // Wait for the local apply, or the same changes would be proposed again.
-        for _ in 0..MAX_APPLY_POLLS {
+        for _ in 0..MAX_POLLS_FOR_LOCAL_APPLY {
             if self
                 .change_broadcaster
                 .with_state(|state| mark(state.routes()))
@@ -83,7 +85,7 @@ impl StateGroup {
             {
                 break;
             }
-            tokio::time::sleep(APPLY_POLL_INTERVAL).await;
+            tokio::time::sleep(LOCAL_APPLY_POLL_INTERVAL).await;
         }
         true
     }

@@ -12,25 +12,24 @@ use crate::error::ProposeError;
 use crate::network::send_hello_to_all_members;
 use crate::protocol::version::SOFTWARE_VERSION;
 
-/// The timeout for a member to report its software and cluster versions.
 const VERSION_QUERY_TIMEOUT: Duration = Duration::from_secs(1);
-/// The timeout for a follower to apply a committed command.
-const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
+const LOCAL_APPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The software version of a member, and the cluster versions that it supports.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct Build {
+pub struct SoftwareBuild {
     /// The member's software version.
-    pub software: String,
+    pub software_version: String,
     /// The cluster versions that the member's build supports.
-    pub versions: RangeInclusive<ClusterVersion>,
+    pub supported_cluster_versions: RangeInclusive<ClusterVersion>,
 }
 
-impl Build {
+impl SoftwareBuild {
     fn local() -> Self {
         Self {
-            software: SOFTWARE_VERSION.to_owned(),
-            versions: ClusterVersion::OLDEST..=ClusterVersion::NEWEST,
+            software_version: SOFTWARE_VERSION.to_owned(),
+            supported_cluster_versions: ClusterVersion::OLDEST_SUPPORTED
+                ..=ClusterVersion::NEWEST_SUPPORTED,
         }
     }
 
@@ -40,8 +39,8 @@ impl Build {
             oldest => oldest,
         };
         Self {
-            software: reply.software.clone(),
-            versions: ClusterVersion(oldest)..=ClusterVersion(reply.protocol),
+            software_version: reply.software.clone(),
+            supported_cluster_versions: ClusterVersion(oldest)..=ClusterVersion(reply.protocol),
         }
     }
 }
@@ -54,14 +53,14 @@ pub struct MemberBuild {
     /// Whether the member is a node or a witness.
     pub kind: MemberKind,
     /// The member's build; `None` if the member did not reply.
-    pub build: Option<Build>,
+    pub build: Option<SoftwareBuild>,
 }
 
 /// The cluster version and each member's build.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct UpgradeStatus {
     /// The committed cluster version.
-    pub version: ClusterVersion,
+    pub cluster_version: ClusterVersion,
     /// All members, by ID.
     pub members: Vec<MemberBuild>,
 }
@@ -70,16 +69,16 @@ impl UpgradeStatus {
     /// The newest version that any member supports.
     pub fn target_version(&self) -> ClusterVersion {
         let builds = self.members.iter().filter_map(|it| it.build.as_ref());
-        let newest = builds.map(|build| *build.versions.end());
-        newest.fold(self.version, Ord::max)
+        let newest = builds.map(|build| *build.supported_cluster_versions.end());
+        newest.fold(self.cluster_version, Ord::max)
     }
 
     /// The operator actions that must precede finalizing the upgrade: one for each member that is not known to support
     /// the target version.
-    fn blockers(&self) -> Vec<String> {
+    fn actions_needed_to_finalize(&self) -> Vec<String> {
         let target = self.target_version();
         let blocker = |MemberBuild { name, build, .. }: &MemberBuild| match build {
-            Some(build) if build.versions.contains(&target) => None,
+            Some(build) if build.supported_cluster_versions.contains(&target) => None,
             Some(_) => Some(format!("upgrade member {name}")),
             None => Some(format!(
                 "start or remove member {name}, which does not answer"
@@ -90,14 +89,14 @@ impl UpgradeStatus {
 
     /// Whether every member supports a version above the committed one.
     pub fn can_finalize(&self) -> bool {
-        self.target_version() > self.version && self.blockers().is_empty()
+        self.target_version() > self.cluster_version && self.actions_needed_to_finalize().is_empty()
     }
 
     /// The next action for the operator; `None` if no upgrade is in progress.
-    pub fn next_step(&self) -> Option<String> {
-        let mut steps = self.blockers();
+    pub fn next_operator_action(&self) -> Option<String> {
+        let mut steps = self.actions_needed_to_finalize();
         steps.push("run 'tandem cluster upgrade finalize'".to_owned());
-        (self.target_version() > self.version).then(|| steps.join(", then "))
+        (self.target_version() > self.cluster_version).then(|| steps.join(", then "))
     }
 }
 
@@ -117,21 +116,24 @@ impl ControlGroupHandle {
     /// since.
     pub async fn upgrade_status(&self) -> UpgradeStatus {
         let local = &self.local;
-        let replies =
-            send_hello_to_all_members(local, &self.peers, VERSION_QUERY_TIMEOUT + local.timing.rtt)
-                .await;
+        let replies = send_hello_to_all_members(
+            local,
+            &self.transport,
+            VERSION_QUERY_TIMEOUT + local.timing.max_member_rtt,
+        )
+        .await;
         let view = local.member_list.current();
         let members = view.members().iter().map(|member| {
             let reply = replies.iter().find(|it| it.node == u32::from(member.id.0));
-            let own = (member.id == local.member.id).then(Build::local);
+            let own = (member.id == local.member.id).then(SoftwareBuild::local);
             MemberBuild {
                 name: member.name.clone(),
                 kind: member.kind,
-                build: own.or_else(|| reply.map(Build::from_hello)),
+                build: own.or_else(|| reply.map(SoftwareBuild::from_hello)),
             }
         });
         UpgradeStatus {
-            version: self.state().cluster_version(),
+            cluster_version: self.state().cluster_version(),
             members: members.collect(),
         }
     }
@@ -139,20 +141,23 @@ impl ControlGroupHandle {
     /// Commits the newest cluster version. This is one log entry, and repeating it is safe.
     pub async fn finalize_upgrade(&self) -> Result<UpgradeStatus, FinalizeError> {
         let status = self.upgrade_status().await;
-        let version = status.target_version();
-        if version == status.version {
+        let cluster_version = status.target_version();
+        if cluster_version == status.cluster_version {
             return Ok(status);
         }
         if !status.can_finalize() {
-            return Err(FinalizeError::Blocked(status.blockers()));
+            return Err(FinalizeError::Blocked(status.actions_needed_to_finalize()));
         }
-        self.propose(ControlCommand::RaiseClusterVersion(version))
+        self.propose(ControlCommand::RaiseClusterVersion(cluster_version))
             .await?;
-        let mut committed = self.watch();
-        let applied = committed.wait_for(|state| state.cluster_version() >= version);
+        let mut committed = self.watch_committed_state();
+        let applied = committed.wait_for(|state| state.cluster_version() >= cluster_version);
         // The version is committed even if this member applies it late.
-        drop(tokio::time::timeout(APPLY_TIMEOUT, applied).await);
-        Ok(UpgradeStatus { version, ..status })
+        drop(tokio::time::timeout(LOCAL_APPLY_TIMEOUT, applied).await);
+        Ok(UpgradeStatus {
+            cluster_version,
+            ..status
+        })
     }
 }
 
@@ -165,14 +170,14 @@ mod tests {
             name: name.into(),
             kind: MemberKind::Node,
             build: newest.map(|protocol| {
-                Build::from_hello(&HelloReply {
+                SoftwareBuild::from_hello(&HelloReply {
                     protocol,
                     ..HelloReply::default()
                 })
             }),
         };
         UpgradeStatus {
-            version: ClusterVersion(version),
+            cluster_version: ClusterVersion(version),
             members: ["a", "b"].into_iter().zip(newest).map(member).collect(),
         }
     }
@@ -185,9 +190,12 @@ mod tests {
         ] {
             let status = upgrade_status_with(13, [Some(14), b]);
             assert!(!status.can_finalize());
-            assert!(status.next_step().unwrap().starts_with(step));
+            assert!(status.next_operator_action().unwrap().starts_with(step));
         }
         assert!(upgrade_status_with(13, [Some(14); 2]).can_finalize());
-        assert_eq!(upgrade_status_with(14, [Some(14); 2]).next_step(), None);
+        assert_eq!(
+            upgrade_status_with(14, [Some(14); 2]).next_operator_action(),
+            None
+        );
     }
 }

@@ -16,13 +16,13 @@ use crate::network::grpc::TlsContext;
 use crate::protocol::transport::RpcFailure;
 
 /// The time to wait for a member's removal from both Raft groups.
-const REMOVAL_TIMEOUT: Duration = Duration::from_secs(15);
+const MEMBER_REMOVAL_TIMEOUT: Duration = Duration::from_secs(15);
 /// The maximum number of node addresses in a join token.
-const MAX_TOKEN_ADDRESSES: usize = 8;
+const MAX_ADDRESSES_PER_JOIN_TOKEN: usize = 8;
 
 /// The handle for membership requests from operators.
 #[derive(Clone)]
-pub struct Membership {
+pub struct MembershipAdminHandle {
     pub(crate) control: ControlGroupHandle,
     pub(crate) tls: TlsContext,
     pub(crate) issuer: Option<Arc<CertificateIssuer>>,
@@ -139,7 +139,6 @@ pub struct UnusedJoinToken {
     pub expires_unix_s: u64,
 }
 
-/// The number of leading digits of a token's hash that form its ID.
 const TOKEN_ID_DIGITS: usize = 12;
 
 fn token_id(hash: &Fingerprint) -> String {
@@ -147,7 +146,7 @@ fn token_id(hash: &Fingerprint) -> String {
     digits.get(..TOKEN_ID_DIGITS).unwrap_or(&digits).to_owned()
 }
 
-impl Membership {
+impl MembershipAdminHandle {
     /// Creates a join token for one member of the given `kind`, valid for `ttl`.
     pub async fn create_join_token(
         &self,
@@ -172,7 +171,7 @@ impl Membership {
     /// supports one waiter.
     pub async fn wait_for_heartbeat_key_rotation(&self) {
         match &self.issuer {
-            Some(issuer) => issuer.heartbeat_key_rotated().await,
+            Some(issuer) => issuer.wait_for_heartbeat_key_rotation().await,
             None => std::future::pending().await,
         }
     }
@@ -186,14 +185,16 @@ impl Membership {
         let issuer = self.issuer.as_ref().ok_or(MembersError::CannotSign)?;
         issuer.wait_until_in_member_list().await?;
         let local = &self.control.local;
-        local.check_clocks().map_err(MembersError::Refused)?;
+        local
+            .check_member_clock_skew()
+            .map_err(MembersError::Refused)?;
         let label = |text: &str| DnsLabel::new(text).map_err(refused);
         let secret = Secret::random().ok_or(MembersError::NoRandomness)?;
         let now_unix_s = local.clock.unix_millis() / 1_000;
         let expires_unix_s = now_unix_s.saturating_add(ttl.as_secs());
         let token = Token {
             cluster: label(&local.cluster_id)?,
-            addresses: self.token_addresses(replaces.as_ref()),
+            addresses: self.node_addresses_for_join_token(replaces.as_ref()),
             authority: issuer.ca_fingerprint(),
             secret,
             expires_unix_s,
@@ -222,7 +223,7 @@ impl Membership {
     }
 
     /// The addresses to put in a join token: this node's first, then the other node's unless it is `except`.
-    fn token_addresses(&self, except: Option<&Name>) -> Vec<std::net::SocketAddr> {
+    fn node_addresses_for_join_token(&self, except: Option<&Name>) -> Vec<std::net::SocketAddr> {
         let local = &self.control.local;
         let view = local.member_list.current();
         let others = view
@@ -230,12 +231,12 @@ impl Membership {
             .filter(|node| node.id != local.member.id && Some(&node.name) != except);
         let local_addresses = local.member.addresses.iter();
         let all = local_addresses.chain(others.flat_map(|member| &member.addresses));
-        all.take(MAX_TOKEN_ADDRESSES).copied().collect()
+        all.take(MAX_ADDRESSES_PER_JOIN_TOKEN).copied().collect()
     }
 
     /// Removes the member `name` from both Raft groups, and then from the member list, which invalidates its
     /// certificate. `by` names the operator, and is reported to the removed machine.
-    pub async fn remove(&self, name: &str, by: &str) -> Result<NodeId, MembersError> {
+    pub async fn remove_member(&self, name: &str, by: &str) -> Result<NodeId, MembersError> {
         let record = self.find_remote_member(name)?;
         let local = &self.control.local;
         let command = MembersCommand::StartRemoval {
@@ -247,13 +248,13 @@ impl Membership {
         if outcome == MembersOutcome::LastNode {
             return Err(refused(outcome));
         }
-        let mut committed = self.control.watch();
+        let mut committed = self.control.watch_committed_state();
         let gone = committed.wait_for(|state| state.members().get(record.id).is_none());
-        match tokio::time::timeout(REMOVAL_TIMEOUT, gone).await {
+        match tokio::time::timeout(MEMBER_REMOVAL_TIMEOUT, gone).await {
             Ok(Ok(_)) => Ok(record.id),
             Ok(Err(_)) | Err(_) => Err(MembersError::RemovalTimedOut {
                 name: record.name,
-                waited: REMOVAL_TIMEOUT,
+                waited: MEMBER_REMOVAL_TIMEOUT,
             }),
         }
     }

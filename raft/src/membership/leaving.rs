@@ -14,18 +14,17 @@ use super::update::propose_members_command;
 use crate::consensus::health::Health;
 use crate::consensus::instance::RaftInstance;
 use crate::consensus::slot::CurrentRaftInstance;
-use crate::group::{Group, MemberId, MemoryGroup};
-use crate::handle::{ControlGroupHandle, StateGroup};
+use crate::group::{Group, InMemoryStateGroup, MemberId};
+use crate::handle::{ControlGroupHandle, StateGroupHandle};
 use crate::peers::local::LocalState;
 
-/// The timeout of one Raft membership change.
 const MEMBERSHIP_CHANGE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Removes leaving members from each group that this member leads, and from the member list once they are out of both.
-pub async fn remove_leaving_members(control: &ControlGroupHandle, state: &StateGroup) {
+pub async fn remove_leaving_members(control: &ControlGroupHandle, state: &StateGroupHandle) {
     let committed = control.state();
     let control_group = control.slot.running_instance();
-    if control_group.is_some_and(|running| is_up_to_date(&control.slot, &running)) {
+    if control_group.is_some_and(|running| has_current_committed_state(&control.slot, &running)) {
         for node in nodes_not_in_member_list(&state.slot, committed.members()) {
             remove_from_group(&state.slot, node).await;
         }
@@ -54,7 +53,7 @@ pub async fn remove_leaving_members(control: &ControlGroupHandle, state: &StateG
 
 /// On the control group's leader, releases the NAT port blocks of removed nodes. Otherwise each removal would shrink
 /// the port pool.
-pub async fn release_removed_port_blocks(control: &ControlGroupHandle) {
+pub async fn release_removed_nodes_nat_ports(control: &ControlGroupHandle) {
     if !is_leader(&control.slot) {
         return;
     }
@@ -72,10 +71,10 @@ fn is_leader<G: Group>(slot: &CurrentRaftInstance<G>) -> bool {
     running.is_some_and(|running| running.raft.is_leader())
 }
 
-/// The nodes in the state group's Raft membership that are not in the member list, because they were delisted on
-/// outdated information.
+/// The nodes that are in the state group's Raft membership but not in the member list. This happens if a node was
+/// removed from the list based on an outdated view of that membership.
 fn nodes_not_in_member_list(
-    slot: &CurrentRaftInstance<MemoryGroup>,
+    slot: &CurrentRaftInstance<InMemoryStateGroup>,
     members: &ClusterMembers,
 ) -> BTreeSet<NodeId> {
     let running = slot.running_instance().filter(|_| !members.is_empty());
@@ -88,7 +87,10 @@ fn nodes_not_in_member_list(
 
 /// Whether this member has the group's current committed state: it is the leader, or a caught-up voter in contact with
 /// the leader.
-fn is_up_to_date<G: Group>(slot: &CurrentRaftInstance<G>, running: &RaftInstance<G>) -> bool {
+fn has_current_committed_state<G: Group>(
+    slot: &CurrentRaftInstance<G>,
+    running: &RaftInstance<G>,
+) -> bool {
     let local = &running.local;
     if running.raft.is_leader() {
         return true;
@@ -98,11 +100,11 @@ fn is_up_to_date<G: Group>(slot: &CurrentRaftInstance<G>, running: &RaftInstance
     let has_leader = slot.health(local.clock.now(), timeout) == Health::Ok;
     has_leader
         && running.has_caught_up()
-        && running.applied_index() >= Some(slot.last_known_index(None))
+        && running.applied_index() >= Some(slot.highest_known_log_index(None))
 }
 
 /// Whether the Raft node `id` is the local member, or is reachable and not superseded by a later incarnation.
-fn is_active_incarnation<G: Group>(local: &LocalState, id: u64) -> bool {
+fn is_reachable_current_incarnation<G: Group>(local: &LocalState, id: u64) -> bool {
     MemberId::from_u64(id).is_some_and(|id| {
         id.node == local.member.id
             || !local.is_superseded(id.node, G::NAME, id.incarnation) && local.is_reachable(id.node)
@@ -130,20 +132,20 @@ async fn remove_from_group<G: Group>(slot: &CurrentRaftInstance<G>, node: NodeId
     if !has_vote && learners.is_empty() {
         let committed = running.committed_membership();
         let is_out = !committed.membership().voter_ids().any(|id| is_of_node(&id));
-        return is_out && is_up_to_date(slot, &running);
+        return is_out && has_current_committed_state(slot, &running);
     }
     if !running.raft.is_leader() {
         return false;
     }
-    let lock = slot.membership_lock.try_lock();
-    let (Ok(_lock), Some(_entered)) = (lock, running.proposal_gate.enter()) else {
+    let lock = slot.membership_change_lock.try_lock();
+    let (Ok(_lock), Some(_entered)) = (lock, running.proposal_gate.try_enter()) else {
         return false;
     };
     let change = if has_vote {
         let voters = membership.get_joint_config().last().cloned();
         let mut others = voters.unwrap_or_default();
         others.retain(|id| !is_of_node(id));
-        let is_active = |id: &&u64| is_active_incarnation::<G>(local, **id);
+        let is_active = |id: &&u64| is_reachable_current_incarnation::<G>(local, **id);
         let reachable: Vec<_> = others.iter().filter(is_active).collect();
         if reachable.len() * 2 <= others.len() {
             // The joint configuration could not commit, and would block the admission of a replacement.

@@ -16,17 +16,17 @@ use runtime::files;
 use tokio::sync::{mpsc, oneshot};
 
 use super::join::issuer::CertificateIssuer;
-use super::leaving::{release_removed_port_blocks, remove_leaving_members};
+use super::leaving::{release_removed_nodes_nat_ports, remove_leaving_members};
 use super::renewal_schedule::RenewalSchedule;
 use super::update::propose_members_command;
-use crate::handle::{ControlGroupHandle, StateGroup};
+use crate::handle::{ControlGroupHandle, StateGroupHandle};
 use crate::network::grpc::tls::{certificate_record, member_subject};
 use crate::network::grpc::{GrpcTransport, TlsContext};
 use crate::plan::{Member, TlsFiles};
 use crate::protocol::transport::RpcFailure;
 
 /// How often the task that maintains the member list and certificate runs, except while the Raft groups are idle.
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const MAINTENANCE_INTERVAL: Duration = Duration::from_millis(200);
 /// An upper bound on the size of a file with a certificate and its key.
 const MAX_CERTIFICATE_FILE_BYTES: usize = 16 << 10;
 
@@ -62,7 +62,7 @@ pub(crate) type RenewalRequest = oneshot::Sender<Result<Certificate, RenewError>
 /// Maintains the member list and renews this member's certificate.
 pub(crate) struct MembershipTask {
     pub(crate) control: ControlGroupHandle,
-    pub(crate) state: StateGroup,
+    pub(crate) state: StateGroupHandle,
     pub(crate) tls: TlsContext,
     pub(crate) tls_files: TlsFiles,
     pub(crate) issuer: Option<Arc<CertificateIssuer>>,
@@ -90,12 +90,12 @@ impl MembershipTask {
                 Some(reply) = self.renewal_requests.recv() => {
                     let _caller_gone = reply.send(self.renew_certificate().await);
                 }
-                () = self.control.local.quiet_mode.sleep_between_polls(POLL_INTERVAL) => {}
+                () = self.control.local.idle_mode.sleep_between_polls(MAINTENANCE_INTERVAL) => {}
             }
             let state = self.control.state();
             self.initialize_member_list(&state).await;
             remove_leaving_members(&self.control, &self.state).await;
-            release_removed_port_blocks(&self.control).await;
+            release_removed_nodes_nat_ports(&self.control).await;
             if self.issuer.is_some() && !self.has_member_list(&state) {
                 // This node cannot sign its own certificate yet, and a failed attempt would delay the next one.
                 continue;
@@ -142,7 +142,7 @@ impl MembershipTask {
         let credentials = self.tls.current().with_new_certificate(file_content)?;
         files::replace(&self.tls_files.cert, file_content, files::ReadAccess::Owner)?;
         self.tls.replace_credentials(credentials);
-        let until = certificate.validity().until;
+        let until = certificate.validity().not_after_unix_s;
         tracing::info!(until, "this member's certificate was renewed");
         let certificate = certificate.clone();
         self.unsaved_certificate = None;
@@ -166,7 +166,6 @@ impl MembershipTask {
         })
     }
 
-    /// Sends the certificate request to each node in turn until one signs it.
     async fn request_certificate(
         &self,
         request: &identity::CertificateRequest,
@@ -174,7 +173,11 @@ impl MembershipTask {
         let view = self.control.local.member_list.current();
         let mut last = RpcFailure::NotSent("no node is available".to_owned());
         for node in view.nodes() {
-            match self.transport.request_renewal(node.id, request).await {
+            match self
+                .transport
+                .request_certificate_renewal(node.id, request)
+                .await
+            {
                 Ok(certificate) => return Ok(certificate),
                 Err(failure) => last = failure,
             }

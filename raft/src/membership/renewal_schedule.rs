@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
-use identity::{MIN_PLAUSIBLE_UNIX_S, Validity};
+use identity::{MIN_PLAUSIBLE_CLOCK_UNIX_S, Validity};
 use types::Instant;
 
-/// The delay between two attempts to renew the certificate.
-const RETRY_INTERVAL: Duration = Duration::from_mins(1);
-/// How long a certificate must stay not yet valid before it is renewed. A good one looks so while the clock is behind,
-/// and its replacement would expire early.
-const POSTDATED_RENEWAL_DELAY: Duration = Duration::from_hours(1);
+const RENEWAL_RETRY_INTERVAL: Duration = Duration::from_mins(1);
+/// How long a certificate's start date must stay in the future before the certificate is renewed. A correct certificate
+/// also appears not yet valid while the clock is behind, and a replacement issued then would expire early.
+const NOT_YET_VALID_CERT_RENEWAL_DELAY: Duration = Duration::from_hours(1);
 
 #[derive(Default)]
 pub(super) struct RenewalSchedule {
@@ -20,16 +19,17 @@ pub(super) struct RenewalSchedule {
 impl RenewalSchedule {
     /// Whether to renew a certificate with this `validity`. The caller polls this.
     pub(super) fn is_due(&mut self, validity: Validity, unix_s: u64, now: Instant) -> bool {
-        let is_postdated = (MIN_PLAUSIBLE_UNIX_S..validity.from).contains(&unix_s);
+        let is_postdated =
+            (MIN_PLAUSIBLE_CLOCK_UNIX_S..validity.not_before_unix_s).contains(&unix_s);
         self.postdated_since = is_postdated.then_some(self.postdated_since.unwrap_or(now));
         let stays_postdated = self
             .postdated_since
-            .is_some_and(|since| now - since >= POSTDATED_RENEWAL_DELAY);
-        now >= self.next_attempt_at && (stays_postdated || validity.renew_at() <= unix_s)
+            .is_some_and(|since| now - since >= NOT_YET_VALID_CERT_RENEWAL_DELAY);
+        now >= self.next_attempt_at && (stays_postdated || validity.renewal_time_unix_s() <= unix_s)
     }
 
     pub(super) fn record_attempt(&mut self, now: Instant) {
-        self.next_attempt_at = now + RETRY_INTERVAL;
+        self.next_attempt_at = now + RENEWAL_RETRY_INTERVAL;
     }
 }
 
@@ -41,8 +41,8 @@ mod tests {
     fn not_yet_valid_certificate_is_renewed_after_an_hour_if_the_clock_is_set() {
         const VALID_FROM_UNIX_S: u64 = 2_000_000_000;
         let validity = Validity {
-            from: VALID_FROM_UNIX_S,
-            until: VALID_FROM_UNIX_S + 300,
+            not_before_unix_s: VALID_FROM_UNIX_S,
+            not_after_unix_s: VALID_FROM_UNIX_S + 300,
         };
         let mut schedule = RenewalSchedule::default();
         for (minute, unix_s, expected) in [

@@ -10,16 +10,16 @@ use crate::plan::{JoinRequestCheck, TimerSettings, TlsFiles};
 
 /// The CA with which a node signs member certificates, and the settings that it gives to joining members.
 #[derive(Debug)]
-pub(crate) struct Signer {
+pub(crate) struct CaAndJoinSettings {
     pub(crate) authority: CertificateAuthority,
     pub(crate) router_name: Name,
     pub(crate) heartbeat_key_file: Option<PathBuf>,
     /// Checks that the configuration allows a joining member, before anything is committed.
-    pub(crate) check_applicant: JoinRequestCheck,
-    pub(crate) timers: TimerSettings,
+    pub(crate) check_joining_member: JoinRequestCheck,
+    pub(crate) raft_timers: TimerSettings,
 }
 
-impl Signer {
+impl CaAndJoinSettings {
     /// Loads the CA key; `None` if this member is not configured with one.
     pub(crate) fn load(files: &TlsFiles, cluster: &str) -> Result<Option<Self>, StartError> {
         let Some(issuing) = &files.issuer_config else {
@@ -49,8 +49,8 @@ impl Signer {
             authority,
             router_name: issuing.router.clone(),
             heartbeat_key_file: issuing.heartbeat_key_file.clone(),
-            check_applicant: issuing.check_applicant,
-            timers: issuing.timers,
+            check_joining_member: issuing.check_joining_member,
+            raft_timers: issuing.raft_timers,
         }))
     }
 }

@@ -18,12 +18,11 @@ use crate::protocol::transport::{RpcFailure, SharedTransport, TrafficClass};
 use crate::protocol::{checksum, entry_run, version};
 use crate::store::encode;
 
-/// Creates the RPC clients of one Raft instance.
 pub(crate) struct ClientFactory {
     pub(crate) local: Arc<LocalState>,
     pub(crate) transport: SharedTransport,
-    pub(crate) id: MemberId,
-    pub(crate) generation: u64,
+    pub(crate) local_id: MemberId,
+    pub(crate) log_generation: u64,
     /// Holds back log entries to the witness until a full node has them.
     pub(crate) witness_send_gate: WitnessSendGate,
 }
@@ -32,9 +31,9 @@ impl ClientFactory {
     pub(super) fn client<G: Group>(&self, target: u64, traffic_class: TrafficClass) -> Client {
         let target_node = MemberId::from_u64(target).map(|member| member.node);
         let is_witness = |node| self.local.kind_of(node) == MemberKind::Witness;
-        let is_for_witness = target_node.is_none_or(is_witness);
+        let target_is_witness = target_node.is_none_or(is_witness);
         #[cfg(feature = "mutants")]
-        let is_for_witness = is_for_witness
+        let target_is_witness = target_is_witness
             && !crate::mutants::is_enabled(crate::mutants::Mutant::WitnessGetsPayload);
         Client {
             local: Arc::clone(&self.local),
@@ -43,20 +42,19 @@ impl ClientFactory {
                 cluster_id: self.local.cluster_id.clone(),
                 group: G::NAME.to_wire(),
                 target,
-                source: self.id.to_u64(),
-                generation: self.generation,
+                source: self.local_id.to_u64(),
+                generation: self.log_generation,
                 protocol: version::PROTOCOL_VERSION,
             },
             transport: Arc::clone(&self.transport),
             target_node,
-            is_for_witness,
+            target_is_witness,
             witness_send_gate: self.witness_send_gate.clone(),
             traffic_class,
         }
     }
 }
 
-/// Sends requests of one group to one member.
 #[derive(Clone)]
 pub(super) struct Client {
     pub(super) local: Arc<LocalState>,
@@ -65,7 +63,7 @@ pub(super) struct Client {
     pub(super) transport: SharedTransport,
     pub(super) target_node: Option<NodeId>,
     /// Whether the target is a witness, which receives entries without their payload.
-    pub(super) is_for_witness: bool,
+    pub(super) target_is_witness: bool,
     pub(super) witness_send_gate: WitnessSendGate,
     pub(super) traffic_class: TrafficClass,
 }
@@ -81,7 +79,6 @@ impl Client {
             .is_some_and(|node| self.local.is_reachable(node))
     }
 
-    /// The group and the Raft node ID of the target.
     pub(super) const fn group_and_target_id(&self) -> (GroupName, u64) {
         (self.group, self.header.target)
     }

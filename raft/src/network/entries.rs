@@ -7,7 +7,7 @@ use proto::raft::{Kind, Request};
 
 use super::client::Client;
 use crate::group::{AppendRequest, Group, LogId, TypeConfig, log_position};
-use crate::peers::traces::{ClientSpan, last_commit_key};
+use crate::peers::traces::{ClientSpan, trace_key_of_last_config_commit};
 use crate::protocol::codec::decode_reply;
 use crate::protocol::entry_run;
 use crate::protocol::transport::RpcFailure;
@@ -15,7 +15,7 @@ use crate::protocol::validate_response::SentAppend;
 use crate::store::encode;
 
 /// The number of heartbeat intervals for which entries to the witness wait for the other node's acknowledgement.
-const WITNESS_DELAY_HEARTBEATS: u32 = 3;
+const MAX_WITNESS_SEND_DELAY_HEARTBEATS: u32 = 3;
 
 /// Holds back each append request to a witness until the other node has acknowledged the request's entries; see
 /// `witness_order`.
@@ -32,7 +32,6 @@ pub(super) fn delay_for_witness<G: Group>(
 }
 
 impl Client {
-    /// If the target is a witness, waits until all entries of `rpc` may be sent to it.
     pub(super) async fn wait_until_sendable_to_witness<G: Group>(
         &mut self,
         rpc: &AppendRequest<G>,
@@ -41,12 +40,13 @@ impl Client {
         if crate::mutants::is_enabled(crate::mutants::Mutant::WitnessReceivesFirst) {
             return;
         }
-        if let (true, Some(last)) = (self.is_for_witness, rpc.entries.last()) {
+        if let (true, Some(last)) = (self.target_is_witness, rpc.entries.last()) {
             // The heartbeat interval includes the round trip to the farthest member. Count that only once.
             let timing = self.timing();
-            let rtt = self.local.timing.rtt;
-            let timeout =
-                timing.heartbeat_interval.saturating_sub(rtt) * WITNESS_DELAY_HEARTBEATS + rtt;
+            let rtt = self.local.timing.max_member_rtt;
+            let timeout = timing.heartbeat_interval.saturating_sub(rtt)
+                * MAX_WITNESS_SEND_DELAY_HEARTBEATS
+                + rtt;
             let at = log_position::<G>(&last.log_id);
             self.witness_send_gate
                 .wait_until_sendable(at, timeout)
@@ -56,23 +56,25 @@ impl Client {
 
     /// Records that the target, if it is a node, has acknowledged all entries up to `last`.
     pub(super) fn record_match_index<G: Group>(&self, last: Option<LogId<G>>) {
-        if let (false, Some(last)) = (self.is_for_witness, last) {
+        if let (false, Some(last)) = (self.target_is_witness, last) {
             self.witness_send_gate
-                .record_peer_matched(self.header.target, log_position::<G>(&last));
+                .record_peer_match_position(self.header.target, log_position::<G>(&last));
         }
     }
 
-    /// Records a failed request. If the target is a node without a connection, the witness stops waiting for it. After
-    /// a timeout the node may still have the entries.
+    /// Records a failed request. If the target is a node to which there is no connection, entries for the witness no
+    /// longer wait for that node's acknowledgement. A timeout does not have this effect, because the node may have
+    /// received the entries.
     pub(super) fn record_failure(&self, failure: &RpcFailure) {
-        if matches!(failure, RpcFailure::NotSent(_)) && !self.is_for_witness {
+        if matches!(failure, RpcFailure::NotSent(_)) && !self.target_is_witness {
             self.witness_send_gate.record_peer_unreachable();
         }
     }
 
     /// The span of `rpc`, if it replicates a traced commit.
     pub(super) fn append_span<G: Group>(&self, rpc: &AppendRequest<G>) -> ClientSpan {
-        let context = last_commit_key::<G>(rpc).and_then(|key| self.local.traces.get(key));
+        let context = trace_key_of_last_config_commit::<G>(rpc)
+            .and_then(|key| self.local.commit_traces.get(key));
         ClientSpan(context.map(|it| it.create_child_span(|| self.rpc_span(Kind::Append))))
     }
 
@@ -81,13 +83,13 @@ impl Client {
         &self,
         mut rpc: AppendRequest<G>,
     ) -> (SentAppend<G>, Request) {
-        if self.is_for_witness {
-            redact_entries::<G>(&mut rpc);
+        if self.target_is_witness {
+            redact_entries_for_witness::<G>(&mut rpc);
         }
         let sent = SentAppend::<G>::from_request(&rpc);
         let encode_run = || entry_run::encode_run_length::<G>(&rpc);
-        let run = self.is_for_witness.then(encode_run).flatten();
-        let form = if rpc.entries.is_empty() && self.local.quiet_mode.period(G::NAME).is_quiet {
+        let run = self.target_is_witness.then(encode_run).flatten();
+        let form = if rpc.entries.is_empty() && self.local.idle_mode.idle_period(G::NAME).is_idle {
             entry_run::ENCODING_PLAIN_WITH_IDLE_FLAG
         } else {
             entry_run::ENCODING_PLAIN
@@ -119,8 +121,7 @@ impl Client {
     }
 }
 
-/// Removes the command payloads from a request to a witness.
-pub(super) fn redact_entries<G: Group>(request: &mut AppendRequest<G>) {
+pub(super) fn redact_entries_for_witness<G: Group>(request: &mut AppendRequest<G>) {
     for entry in &mut request.entries {
         if let EntryPayload::Normal(command) = &mut entry.payload {
             G::redact_for_witness(command);

@@ -25,7 +25,10 @@ pub(super) async fn open_append_stream(
     timeout: Duration,
 ) -> Result<ReplyStream, RpcFailure> {
     let no_streams = || RpcFailure::NotSent("this transport has no streams".to_owned());
-    let streaming = client.transport.streaming().ok_or_else(no_streams)?;
+    let streaming = client
+        .transport
+        .as_streaming_transport()
+        .ok_or_else(no_streams)?;
     let (requests, guard) = revocable_stream(requests);
     let (to, class) = (client.target_node()?, client.traffic_class);
     let replies = streaming.open_append_stream(to, class, requests, timeout);

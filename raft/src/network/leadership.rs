@@ -27,7 +27,7 @@ impl<G: Group> LeadershipWatcher<G> {
     }
 
     /// Completes when the instance stops, ends its term as leader or removes the member `target`.
-    pub(super) async fn wait_until_ended(self, target: u64) {
+    pub(super) async fn wait_until_not_leader_of(self, target: u64) {
         let mut metrics = self.0.wait().await.clone();
         // A stream can start before the metrics show its term and target.
         let mut seen = None;

@@ -14,18 +14,18 @@ use crate::protocol::transport::RpcFailure;
 
 /// A shared flag that is set when a replication stream has reached purged entries.
 #[derive(Clone, Default)]
-pub(super) struct LogGap(Arc<AtomicBool>);
+pub(super) struct PurgedEntriesFlag(Arc<AtomicBool>);
 
 /// Passes the append requests of `input` through until two in a row have no entries after the same log ID, which means
 /// that the entries were purged. Also returns a flag that is set in that case.
-pub(super) fn detect_gap<G: Group>(
+pub(super) fn detect_purged_entries<G: Group>(
     input: impl Stream<Item = AppendRequest<G>>,
-) -> (impl Stream<Item = AppendRequest<G>>, LogGap) {
-    let gap = LogGap::default();
+) -> (impl Stream<Item = AppendRequest<G>>, PurgedEntriesFlag) {
+    let gap = PurgedEntriesFlag::default();
     let found = gap.clone();
     let mut last: Option<LogId<G>> = None;
     let watched = input.take_while(move |request| {
-        let at = missing_entries_after::<G>(request);
+        let at = log_id_before_missing_entries::<G>(request);
         // A single such request only announces the commit index, and ends its stream.
         let again = at.is_some() && at == last;
         last = at;
@@ -36,15 +36,15 @@ pub(super) fn detect_gap<G: Group>(
 }
 
 /// The previous log ID of `request`, if the request has no entries although the commit index is higher.
-fn missing_entries_after<G: Group>(request: &AppendRequest<G>) -> Option<LogId<G>> {
+fn log_id_before_missing_entries<G: Group>(request: &AppendRequest<G>) -> Option<LogId<G>> {
     let is_behind = request.leader_commit > request.prev_log_id;
     let has_gap = request.entries.is_empty() && is_behind;
     request.prev_log_id.filter(|_| has_gap)
 }
 
-impl LogGap {
+impl PurgedEntriesFlag {
     /// Passes `replies` through, and appends an error if a gap was detected, so that openraft ends the stream.
-    pub(super) fn end_with_error_on_gap<G: Group>(
+    pub(super) fn end_replies_with_error_if_set<G: Group>(
         self,
         replies: AppendResults<'_, G>,
     ) -> AppendResults<'_, G> {
@@ -65,21 +65,21 @@ mod tests {
     use openraft::impls::{Vote, leader_id_adv::LeaderId};
 
     use super::*;
-    use crate::group::{Entry, MemoryGroup};
+    use crate::group::{Entry, InMemoryStateGroup};
 
-    type Request = AppendRequest<MemoryGroup>;
+    type Request = AppendRequest<InMemoryStateGroup>;
 
-    fn log_id_at(index: u64) -> LogId<MemoryGroup> {
+    fn log_id_at(index: u64) -> LogId<InMemoryStateGroup> {
         let leader_id = LeaderId {
             term: 3,
             node_id: 7,
         };
-        LogId::<MemoryGroup>::new(leader_id, index)
+        LogId::<InMemoryStateGroup>::new(leader_id, index)
     }
 
     /// An append request with `entries` blank entries after the index `after`, and the commit index `committed`.
     fn append_request(after: u64, entries: u64, committed: u64) -> Request {
-        let entry = |index| Entry::<MemoryGroup> {
+        let entry = |index| Entry::<InMemoryStateGroup> {
             log_id: log_id_at(index),
             payload: EntryPayload::Blank,
         };
@@ -100,10 +100,11 @@ mod tests {
     /// Runs `requests` through gap detection. Returns the number sent, and the number of results (five replies, plus an
     /// error after a gap).
     fn count_sent_and_results(requests: &[Request]) -> (usize, usize) {
-        let (watched, gap) = detect_gap::<MemoryGroup>(futures::stream::iter(requests.to_vec()));
+        let (watched, gap) =
+            detect_purged_entries::<InMemoryStateGroup>(futures::stream::iter(requests.to_vec()));
         let sent = watched.count().now_or_never().unwrap();
         let replies = futures::stream::iter((0..5).map(|index| Ok(Ok(Some(log_id_at(index))))));
-        let replies = gap.end_with_error_on_gap::<MemoryGroup>(replies.boxed());
+        let replies = gap.end_replies_with_error_if_set::<InMemoryStateGroup>(replies.boxed());
         (sent, replies.count().now_or_never().unwrap())
     }
 

@@ -20,7 +20,7 @@ mod witness_order;
 
 pub(crate) use client::ClientFactory;
 pub(crate) use leadership::LeadershipWatcher;
-pub(crate) use raft_network::Network;
+pub(crate) use raft_network::GroupNetworkFactory;
 pub(crate) use requests::{
     GroupJoinReply, ProposeReply, RpcOutcome, forward_proposal, has_control_group_status,
     query_incarnations, request_group_join, send_hello_to_all_members, send_step_down_request,

@@ -20,10 +20,10 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::client::{Client, ClientFactory};
-use super::entries::{delay_for_witness, redact_entries};
+use super::entries::{delay_for_witness, redact_entries_for_witness};
 use super::heartbeat_stream::{HeartbeatStream, open_append_stream};
 use super::leadership::LeadershipWatcher;
-use super::log_gap::detect_gap;
+use super::log_gap::detect_purged_entries;
 use super::snapshot::{SnapshotTransfer, send_snapshot};
 use crate::group::{Group, GroupName, GroupSnapshot, TypeConfig, Vote};
 use crate::protocol::messages;
@@ -34,12 +34,12 @@ use crate::protocol::validate_response::{SentAppend, validate_reply_vote};
 /// reconnect in a busy loop while the peer refuses connections.
 const RECONNECT_DELAY: Duration = Duration::from_millis(20);
 
-pub(crate) struct Network<G: Group> {
-    pub(crate) clients: ClientFactory,
+pub(crate) struct GroupNetworkFactory<G: Group> {
+    pub(crate) client_factory: ClientFactory,
     pub(crate) leadership: LeadershipWatcher<G>,
 }
 
-impl<G: Group> RaftNetworkFactory<TypeConfig<G>> for Network<G> {
+impl<G: Group> RaftNetworkFactory<TypeConfig<G>> for GroupNetworkFactory<G> {
     type Network = GroupClient<G>;
 
     async fn new_client(&mut self, target: u64, _node: &()) -> GroupClient<G> {
@@ -61,9 +61,9 @@ pub(crate) struct GroupClient<G: Group> {
 }
 
 impl<G: Group> GroupClient<G> {
-    fn new(network: &Network<G>, target: u64, class: TrafficClass) -> Self {
+    fn new(network: &GroupNetworkFactory<G>, target: u64, class: TrafficClass) -> Self {
         Self {
-            client: network.clients.client::<G>(target, class),
+            client: network.client_factory.client::<G>(target, class),
             heartbeat_stream: Mutex::new(None),
             leadership: network.leadership.clone(),
         }
@@ -156,7 +156,7 @@ impl<G: Group> GroupClient<G> {
         });
         if !matches!(answered, Ok((_, Ok(_)))) {
             // The member needs the next heartbeat before its election timeout.
-            client.local.quiet_mode.end(G::NAME);
+            client.local.idle_mode.end_idle_mode(G::NAME);
         }
         let (heartbeat_stream, result) =
             answered.map_err(|failure| record_append_failure::<G>(client, &failure))?;
@@ -212,12 +212,12 @@ impl<G: Group> RaftNetworkV2<TypeConfig<G>> for GroupClient<G> {
         mut rpc: AppendEntriesRequest<TypeConfig<G>>,
         option: RPCOption,
     ) -> Result<AppendResult<TypeConfig<G>>, RPCError<TypeConfig<G>>> {
-        if self.client.is_for_witness {
+        if self.client.target_is_witness {
             self.client.wait_until_sendable_to_witness(&rpc).await;
-            redact_entries::<G>(&mut rpc);
+            redact_entries_for_witness::<G>(&mut rpc);
         }
         let sent = SentAppend::<G>::from_request(&rpc);
-        let last = sent.last;
+        let last = sent.last_log_id;
         let response = self.send_rpc(Kind::Append, &rpc, option).await?;
         let response = sent
             .validate_unary_reply(response)
@@ -239,26 +239,26 @@ impl<G: Group> RaftNetworkV2<TypeConfig<G>> for GroupClient<G> {
         S: Stream<Item = AppendEntriesRequest<TypeConfig<G>>> + OptionalSend + Unpin + 'static,
     {
         let heartbeat = self.client.traffic_class == TrafficClass::Urgent;
-        let streams = self.client.transport.streaming().is_some();
+        let streams = self.client.transport.as_streaming_transport().is_some();
         let target = self.client.header.target;
-        let ended = self.leadership.clone().wait_until_ended(target);
+        let ended = self.leadership.clone().wait_until_not_leader_of(target);
         match (streams, heartbeat) {
             (true, true) => Box::pin(self.send_heartbeat(input, option)),
             (true, false) => {
-                let (input, gap) = detect_gap::<G>(input);
+                let (input, gap) = detect_purged_entries::<G>(input);
                 let entries = self.stream_entries(input, option.soft_ttl());
                 Box::pin(async {
-                    let results = gap.end_with_error_on_gap::<G>(entries.await?);
+                    let results = gap.end_replies_with_error_if_set::<G>(entries.await?);
                     Ok(results.take_until(ended).boxed())
                 })
             }
             (false, true) => openraft::network::stream_append_sequential(self, input, option),
             (false, false) => {
-                let (input, gap) = detect_gap::<G>(input);
+                let (input, gap) = detect_purged_entries::<G>(input);
                 let input = delay_for_witness::<G>(self.client.clone(), input);
                 let entries = openraft::network::stream_append_sequential(self, input, option);
                 Box::pin(async {
-                    let results = gap.end_with_error_on_gap::<G>(entries.await?);
+                    let results = gap.end_replies_with_error_if_set::<G>(entries.await?);
                     Ok(results.take_until(ended).boxed())
                 })
             }
@@ -288,7 +288,7 @@ impl<G: Group> RaftNetworkV2<TypeConfig<G>> for GroupClient<G> {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig<G>>, StreamingError<TypeConfig<G>>> {
-        if self.client.is_for_witness {
+        if self.client.target_is_witness {
             G::redact_state_for_witness(&mut snapshot.snapshot);
         } else if !self.client.is_reachable() {
             // openraft retries for as long as a node is down, and encoding the snapshot each time would take CPU from
@@ -300,12 +300,12 @@ impl<G: Group> RaftNetworkV2<TypeConfig<G>> for GroupClient<G> {
         let send = async move {
             let header = client.header.clone();
             let transfer =
-                SnapshotTransfer::encode::<G>(header, vote, snapshot, client.is_for_witness)
+                SnapshotTransfer::encode::<G>(header, vote, snapshot, client.target_is_witness)
                     .await?;
             let mut response: SnapshotResponse<TypeConfig<G>> =
                 send_snapshot(&client, &transfer, option.soft_ttl()).await?;
-            if !client.is_for_witness {
-                client.local.stats.for_group(G::NAME).snapshot_bytes = transfer.size_bytes();
+            if !client.target_is_witness {
+                client.local.stats.for_group(G::NAME).last_snapshot_bytes = transfer.size_bytes();
             }
             validate_reply_vote::<G>(&mut response.vote, &vote).map(|()| response)
         };

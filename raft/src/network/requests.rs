@@ -6,13 +6,13 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use proto::raft::{HelloReply, HelloRequest, Kind};
 use raft_state::step_down::{StepDownReply, StepDownRequest};
-use raft_state::{ClusterGeneration, Incarnation, Versioned};
+use raft_state::{ClusterGeneration, Incarnation, VersionedEncoding};
 use serde::{Deserialize, Serialize};
 use types::NodeId;
 
 use super::client::ClientFactory;
 use crate::group::{ControlGroup, Group, MemberId};
-use crate::peers::local::{LocalState, OutdatedLocalState};
+use crate::peers::local::{LocalState, OutdatedStoreOrIncarnation};
 use crate::peers::status_message::StatusMessage;
 use crate::plan::MemberKind;
 use crate::protocol::transport::{RpcFailure, SharedTransport, TrafficClass};
@@ -21,7 +21,6 @@ use crate::protocol::version;
 /// The interval between hello requests, which poll another member's status, and the timeout of each.
 pub(crate) const HELLO_INTERVAL: Duration = Duration::from_millis(300);
 
-/// The leader's reply to a forwarded proposal.
 #[derive(Debug, Deserialize, Serialize)]
 pub(crate) enum ProposeReply<O> {
     /// The command was committed and applied, with this outcome.
@@ -37,11 +36,8 @@ pub(crate) enum ProposeReply<O> {
 /// The reply to a request to become a voter of a Raft group.
 #[derive(Clone, Copy, Debug, Deserialize, Eq, PartialEq, Serialize)]
 pub(crate) enum GroupJoinReply {
-    /// The requester is now a voter of the Raft group.
     IsVoter,
-    /// The receiver is not the leader.
     NotLeader,
-    /// The requester is not a voter yet, and should retry.
     RetryLater,
     /// A later incarnation of the requester's node is already a member, so a retry cannot succeed.
     StaleIncarnation,
@@ -108,9 +104,9 @@ pub(crate) async fn request_group_join<G: Group>(
                 // The control group's ID may come from an earlier incarnation's store; the state group's never does.
                 let is_current = member.incarnation == clients.local.incarnation;
                 let outdated = if is_current {
-                    OutdatedLocalState::Incarnation
+                    OutdatedStoreOrIncarnation::Incarnation
                 } else {
-                    OutdatedLocalState::Store
+                    OutdatedStoreOrIncarnation::Store
                 };
                 clients.local.mark_outdated(outdated);
             }
@@ -136,13 +132,13 @@ pub(crate) async fn send_hello_to_all_members(
 }
 
 /// This member's earlier incarnations (process runs), as reported by other members.
-pub(crate) struct KnownIncarnations {
+pub(crate) struct OwnIncarnationsSeenByPeers {
     /// The newest incarnation (process run) of the local member that any other member has seen.
     pub(crate) newest: Option<Incarnation>,
     /// This member's newest incarnation (process run) that voted or published sessions, according to the other nodes.
-    pub(crate) last_active: Option<Incarnation>,
+    pub(crate) last_that_voted_or_sent_sessions: Option<Incarnation>,
     /// Whether no node with a running control group replied to the query for earlier incarnations.
-    pub(crate) is_isolated: bool,
+    pub(crate) no_running_node_replied: bool,
 }
 
 /// Queries the other members for this member's earlier incarnations, waiting up to `timeout`. Called before the new
@@ -151,7 +147,7 @@ pub(crate) async fn query_incarnations(
     local: &LocalState,
     peers: &SharedTransport,
     timeout: Duration,
-) -> KnownIncarnations {
+) -> OwnIncarnationsSeenByPeers {
     let replies = send_hello_to_all_members(local, peers, timeout).await;
     let is_node = |reply: &&HelloReply| {
         let node = u8::try_from(reply.node).map(NodeId);
@@ -164,9 +160,9 @@ pub(crate) async fn query_incarnations(
     let mut knowing = by_nodes
         .clone()
         .filter(|reply| has_control_group_status(reply));
-    KnownIncarnations {
-        is_isolated: knowing.next().is_none(),
-        last_active: newest(by_nodes.map(|reply| reply.life_in_force).max()),
+    OwnIncarnationsSeenByPeers {
+        no_running_node_replied: knowing.next().is_none(),
+        last_that_voted_or_sent_sessions: newest(by_nodes.map(|reply| reply.life_in_force).max()),
         newest: newest(replies.iter().map(|reply| reply.life).max()),
     }
 }
@@ -184,7 +180,7 @@ fn hello_request(
     node: NodeId,
     message: Option<&StatusMessage>,
 ) -> HelloRequest {
-    let is_peer = is_neither_a_witness(local, node);
+    let is_peer = self_and_other_are_not_witnesses(local, node);
     let message = message.filter(|_| is_peer).cloned().unwrap_or_default();
     HelloRequest {
         cluster_id: local.cluster_id.clone(),
@@ -194,7 +190,7 @@ fn hello_request(
         notice: message.content,
         source: u32::from(local.member.id.0),
         protocol: version::PROTOCOL_VERSION,
-        allows_quiet: local.allows_quiet_mode(),
+        allows_quiet: local.allows_idle_mode(),
     }
 }
 
@@ -218,26 +214,26 @@ pub(crate) async fn send_hellos(
             Ok(reply) => reply,
             // A certificate, cluster or version mismatch, which needs an operator.
             Err(RpcFailure::Unauthenticated(reason) | RpcFailure::Refused(reason)) => {
-                local.record_rejection(node, &reason);
+                local.record_rpc_rejection(node, &reason);
                 return None;
             }
             Err(_) => return None,
         };
         if let Err(old) = local.check_protocol(reply.protocol) {
-            local.record_rejection(node, &old.to_string());
+            local.record_rpc_rejection(node, &old.to_string());
             return None;
         }
         let reported = ClusterGeneration::from_wire(reply.control_lineage);
         if reported.is_some_and(|it| local.is_implausible_generation(it.generation, node)) {
-            local.record_rejection(node, IMPLAUSIBLE_GENERATION_MESSAGE);
+            local.record_rpc_rejection(node, IMPLAUSIBLE_GENERATION_MESSAGE);
             return None;
         }
         if let Some(removal) = reply.dismissal {
             match local.kind_of(node) {
-                MemberKind::Node => local.record_removal(removal.into()),
+                MemberKind::Node => local.record_own_removal(removal.into()),
                 // Removal is permanent, so a witness certificate is not enough authority to report it.
                 MemberKind::Witness => {
-                    local.record_rejection(node, WITNESS_REPORTS_REMOVAL_MESSAGE);
+                    local.record_rpc_rejection(node, WITNESS_REPORTS_REMOVAL_MESSAGE);
                 }
             }
             return None;
@@ -260,7 +256,7 @@ pub(crate) async fn send_hellos(
 }
 
 /// Whether this member and `other` are both nodes. Only nodes exchange status messages.
-pub(crate) fn is_neither_a_witness(local: &LocalState, other: NodeId) -> bool {
+pub(crate) fn self_and_other_are_not_witnesses(local: &LocalState, other: NodeId) -> bool {
     [local.member.kind, local.kind_of(other)] == [MemberKind::Node; 2]
 }
 

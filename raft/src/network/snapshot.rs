@@ -18,7 +18,7 @@ use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{StreamExt, stream};
 use proto::raft::{Header, SnapshotChunk};
-use raft_state::Versioned;
+use raft_state::VersionedEncoding;
 
 use super::client::Client;
 use crate::group::async_runtime::run_blocking;
@@ -33,11 +33,10 @@ const CHUNK_BYTES: usize = 256 << 10;
 
 /// The number of consecutive streams that may break without progress. After that the attempt fails, and openraft
 /// retries with a newer snapshot.
-const MAX_FAILED_STREAMS: u32 = 3;
+const MAX_BROKEN_STREAMS_WITHOUT_PROGRESS: u32 = 3;
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
-const OFFSET_QUERY_TIMEOUT: Duration = Duration::from_secs(2);
+const RESUME_OFFSET_QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// An encoded snapshot that is being sent.
 #[derive(Clone, Debug)]
 pub(super) struct SnapshotTransfer {
     /// The snapshot's metadata, used as the first message of each stream once the resume offset and the query flag are
@@ -86,7 +85,7 @@ impl SnapshotTransfer {
     }
 
     /// A one-message stream that queries how many bytes of this snapshot the receiver has.
-    fn offset_query(&self) -> BoxStream<'static, SnapshotChunk> {
+    fn resume_offset_request(&self) -> BoxStream<'static, SnapshotChunk> {
         let request = self.metadata_message(0, true);
         stream::once(async { request }).boxed()
     }
@@ -119,10 +118,13 @@ impl SnapshotTransfer {
         self.data.len() <= CHUNK_BYTES
     }
 
-    /// Queries the number of bytes of this snapshot that the receiver already has.
-    async fn query_offset(&self, client: &Client) -> Result<u64, RpcFailure> {
+    async fn query_resume_offset(&self, client: &Client) -> Result<u64, RpcFailure> {
         let (transport, to) = (&client.transport, client.target_node()?);
-        let query = transport.send_snapshot(to, self.offset_query(), OFFSET_QUERY_TIMEOUT);
+        let query = transport.send_snapshot(
+            to,
+            self.resume_offset_request(),
+            RESUME_OFFSET_QUERY_TIMEOUT,
+        );
         let position: u64 = match query.await {
             Ok(reply) => decode_reply(&reply)?,
             // An older build treats the query as an incomplete snapshot.
@@ -147,7 +149,7 @@ pub(super) async fn send_snapshot<A: serde::de::DeserializeOwned>(
             let position = if transfer.fits_one_chunk() && failed_streams == 0 {
                 0
             } else {
-                transfer.query_offset(client).await?
+                transfer.query_resume_offset(client).await?
             };
             let chunks = transfer.chunks_from(position);
             let to = client.target_node()?;
@@ -168,7 +170,7 @@ pub(super) async fn send_snapshot<A: serde::de::DeserializeOwned>(
             return Err(failure);
         }
         failed_streams += 1;
-        if failed_streams > MAX_FAILED_STREAMS {
+        if failed_streams > MAX_BROKEN_STREAMS_WITHOUT_PROGRESS {
             return Err(failure);
         }
         tokio::time::sleep(RETRY_INTERVAL).await;

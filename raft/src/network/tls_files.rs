@@ -85,7 +85,7 @@ fn is_signed_by(chain: &[Certificate], roots: Arc<RootCertStore>) -> bool {
     };
     let intermediates: Vec<CertificateDer<'_>> =
         intermediates.iter().map(|one| one.der().clone()).collect();
-    let valid = UnixTime::since_unix_epoch(Duration::from_secs(own.validity().until));
+    let valid = UnixTime::since_unix_epoch(Duration::from_secs(own.validity().not_after_unix_s));
     match verifier.verify_client_cert(own.der(), &intermediates, valid) {
         Ok(_) => true,
         // At its own expiry time the leaf certificate is valid, but an intermediate may not be.
@@ -131,7 +131,7 @@ mod tests {
         };
         let request = key.certificate_request(&subject).unwrap();
         let own = authority
-            .sign((&member, MemberKind::Node), &request, NOW_UNIX_S, 1_000)
+            .issue_with_lifetime((&member, MemberKind::Node), &request, NOW_UNIX_S, 1_000)
             .unwrap();
         let write = |name: &str, text: String| {
             let path = directory.join(name);

@@ -23,7 +23,7 @@ use crate::store::{RaftHandle, SyncPositionWatcher};
 #[derive(Clone, Debug)]
 pub(crate) struct WitnessSendGate {
     progress: Arc<watch::Sender<ReplicationProgress>>,
-    voters: Arc<OnceLock<VoterLookups>>,
+    voters: Arc<OnceLock<VoterLookupCallbacks>>,
     /// The synced position of the local log; `None` if the log is in memory only.
     local_sync_position: Option<SyncPositionWatcher>,
 }
@@ -37,14 +37,14 @@ struct ReplicationProgress {
 }
 
 /// Callbacks that look up voters in the latest Raft membership, committed or not.
-struct VoterLookups {
+struct VoterLookupCallbacks {
     /// Returns the position of the latest membership entry, if the given Raft node ID is a voter in it.
     voter_since: Box<dyn Fn(u64) -> Option<LogPosition> + Send + Sync>,
     /// Returns whether the local member is a voter and is not being removed.
     local_remains_voter: Box<dyn Fn() -> bool + Send + Sync>,
 }
 
-impl fmt::Debug for VoterLookups {
+impl fmt::Debug for VoterLookupCallbacks {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Voters")
     }
@@ -72,15 +72,15 @@ impl WitnessSendGate {
             let metrics = own.borrow_watched();
             voters_in_all_joint_configs::<G>(&metrics.membership_config).contains(&local_id)
         };
-        self.set_voter_lookups(since, stays);
+        self.set_voter_lookup_callbacks(since, stays);
     }
 
-    fn set_voter_lookups(
+    fn set_voter_lookup_callbacks(
         &self,
         since: impl Fn(u64) -> Option<LogPosition> + Send + Sync + 'static,
         stays: impl Fn() -> bool + Send + Sync + 'static,
     ) {
-        let _once = self.voters.set(VoterLookups {
+        let _once = self.voters.set(VoterLookupCallbacks {
             voter_since: Box::new(since),
             local_remains_voter: Box::new(stays),
         });
@@ -88,16 +88,16 @@ impl WitnessSendGate {
 
     /// Whether the member `id` could be elected with a log up to `at`: it is a voter, and that log includes the
     /// membership entry.
-    fn could_be_elected(&self, id: u64, at: LogPosition) -> bool {
+    fn is_electable_with_log_up_to(&self, id: u64, at: LogPosition) -> bool {
         let voters = self.voters.get();
         let since = voters.and_then(|voters| (voters.voter_since)(id));
         since.is_some_and(|since| at >= since)
     }
 
-    /// Records that the other node, `id`, has acknowledged all entries up to `at`. After an absence, the witness waits
-    /// for that node again only once it has caught up with the witness.
-    pub(super) fn record_peer_matched(&self, id: u64, at: LogPosition) {
-        if !self.could_be_elected(id, at) {
+    /// Records that the other node, `id`, has acknowledged all entries up to `at`. If that node was unreachable or too
+    /// slow, entries for the witness wait for it again only once it has every entry already sent to the witness.
+    pub(super) fn record_peer_match_position(&self, id: u64, at: LogPosition) {
+        if !self.is_electable_with_log_up_to(id, at) {
             return;
         }
         self.progress.send_if_modified(|progress| {
@@ -157,7 +157,7 @@ mod tests {
     use futures::FutureExt;
 
     use super::*;
-    use crate::store::SyncReporter;
+    use crate::store::SyncPositionPublisher;
 
     const PEER_ACK_TIMEOUT: Duration = Duration::from_millis(300);
 
@@ -166,12 +166,12 @@ mod tests {
 
     fn gate_with_voting_peer(synced: Option<SyncPositionWatcher>) -> WitnessSendGate {
         let gate = WitnessSendGate::new(synced);
-        gate.set_voter_lookups(|id| (id == PEER_ID).then_some((1, 2)), || true);
+        gate.set_voter_lookup_callbacks(|id| (id == PEER_ID).then_some((1, 2)), || true);
         gate
     }
 
     async fn witness_delay(gate: &mut WitnessSendGate, at: LogPosition) -> Duration {
-        let clock = runtime::Clock::start_at(0);
+        let clock = runtime::Clock::start_at_fixed_unix_time(0);
         gate.wait_until_sendable(at, PEER_ACK_TIMEOUT).await;
         clock.now() - types::Instant::START
     }
@@ -179,35 +179,35 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn entry_is_sent_to_the_witness_only_after_the_other_node_has_it() {
         let mut gate = gate_with_voting_peer(None);
-        gate.record_peer_matched(PEER_ID, (1, 4));
+        gate.record_peer_match_position(PEER_ID, (1, 4));
         let mut witness = gate.clone();
         let mut waiting = Box::pin(witness.wait_until_sendable((1, 5), PEER_ACK_TIMEOUT));
         assert!(waiting.as_mut().now_or_never().is_none());
-        gate.record_peer_matched(PEER_ID, (1, 5));
+        gate.record_peer_match_position(PEER_ID, (1, 5));
         assert!(waiting.as_mut().now_or_never().is_some());
         assert_eq!(witness_delay(&mut gate, (1, 3)).await, Duration::ZERO);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn unresponsive_node_delays_the_witness_once_and_again_only_after_catching_up() {
+    async fn entries_to_the_witness_stop_waiting_for_an_unresponsive_node_until_it_catches_up() {
         let mut gate = gate_with_voting_peer(None);
         assert_eq!(
             witness_delay(&mut gate, (1, 4)).await,
             Duration::ZERO,
             "no other node is reachable"
         );
-        gate.record_peer_matched(PEER_ID, (1, 4));
+        gate.record_peer_match_position(PEER_ID, (1, 4));
         assert_eq!(witness_delay(&mut gate, (1, 5)).await, PEER_ACK_TIMEOUT);
         assert_eq!(witness_delay(&mut gate, (1, 9)).await, Duration::ZERO);
-        gate.record_peer_matched(PEER_ID, (1, 8));
+        gate.record_peer_match_position(PEER_ID, (1, 8));
         assert_eq!(
             witness_delay(&mut gate, (1, 10)).await,
             Duration::ZERO,
             "it is still behind"
         );
-        gate.record_peer_matched(PEER_ID, (1, 10));
+        gate.record_peer_match_position(PEER_ID, (1, 10));
         assert_eq!(witness_delay(&mut gate, (1, 11)).await, PEER_ACK_TIMEOUT);
-        gate.record_peer_matched(PEER_ID, (1, 11));
+        gate.record_peer_match_position(PEER_ID, (1, 11));
         gate.record_peer_unreachable();
         assert_eq!(witness_delay(&mut gate, (1, 12)).await, Duration::ZERO);
     }
@@ -215,20 +215,20 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn leader_being_removed_never_sends_entries_to_the_witness_first() {
         let mut gate = WitnessSendGate::new(None);
-        gate.set_voter_lookups(|id| (id == PEER_ID).then_some((1, 2)), || false);
+        gate.set_voter_lookup_callbacks(|id| (id == PEER_ID).then_some((1, 2)), || false);
         let sendable = gate.wait_until_sendable((1, 5), PEER_ACK_TIMEOUT);
         assert!(
             tokio::time::timeout(10 * PEER_ACK_TIMEOUT, sendable)
                 .await
                 .is_err()
         );
-        gate.record_peer_matched(PEER_ID, (1, 5));
+        gate.record_peer_match_position(PEER_ID, (1, 5));
         assert_eq!(witness_delay(&mut gate, (1, 5)).await, Duration::ZERO);
     }
 
     #[tokio::test(start_paused = true)]
     async fn acknowledgement_of_a_learner_does_not_release_an_entry_to_the_witness() {
-        let reporter = SyncReporter::from((1, 0));
+        let reporter = SyncPositionPublisher::from((1, 0));
         let mut gate = gate_with_voting_peer(Some(reporter.watch()));
         let waits = async |gate: &mut WitnessSendGate, at| {
             let sendable = tokio::time::timeout(
@@ -237,17 +237,17 @@ mod tests {
             );
             sendable.await.is_err()
         };
-        gate.record_peer_matched(PEER_ID, (1, 1));
+        gate.record_peer_match_position(PEER_ID, (1, 1));
         assert!(waits(&mut gate, (1, 1)).await, "a learner at that entry");
-        gate.record_peer_matched(PEER_ID + 1, (1, 5));
+        gate.record_peer_match_position(PEER_ID + 1, (1, 5));
         assert!(waits(&mut gate, (1, 5)).await, "no voter at all");
-        gate.record_peer_matched(PEER_ID, (1, 5));
+        gate.record_peer_match_position(PEER_ID, (1, 5));
         assert!(!waits(&mut gate, (1, 5)).await);
     }
 
     #[tokio::test(start_paused = true)]
     async fn entry_is_released_to_the_witness_by_peer_acknowledgement_or_local_sync() {
-        let reporter = SyncReporter::from((1, 4));
+        let reporter = SyncPositionPublisher::from((1, 4));
         let mut gate = gate_with_voting_peer(Some(reporter.watch()));
         let mut waiting = Box::pin(gate.wait_until_sendable((1, 5), PEER_ACK_TIMEOUT));
         assert!(
@@ -257,7 +257,7 @@ mod tests {
         reporter.advance_to((1, 5));
         assert!(waiting.as_mut().now_or_never().is_some());
         drop(waiting);
-        gate.record_peer_matched(PEER_ID, (1, 9));
+        gate.record_peer_match_position(PEER_ID, (1, 9));
         assert_eq!(
             witness_delay(&mut gate, (1, 9)).await,
             Duration::ZERO,

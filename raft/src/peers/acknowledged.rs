@@ -8,10 +8,11 @@ use types::Instant;
 
 use crate::group::GroupName;
 
-/// The table size above which old acknowledgement times are evicted: some then belong to restarted members' old IDs.
-const MAX_ENTRIES: usize = 16;
-/// The age at which an acknowledgement time is evicted once the table exceeds `MAX_ENTRIES`.
-const MAX_AGE: Duration = Duration::from_secs(2);
+/// The table size above which old acknowledgement times are evicted. A table of that size holds Raft node IDs that
+/// members had before they restarted.
+const EVICT_OLD_ACKS_ABOVE_COUNT: usize = 16;
+/// The age at which an acknowledgement time is evicted once the table exceeds `EVICT_OLD_ACKS_ABOVE_COUNT`.
+const ACK_EVICTION_AGE: Duration = Duration::from_secs(2);
 
 /// The time of each follower's last acknowledgement, keyed by Raft group and member ID.
 #[derive(Debug, Default)]
@@ -20,8 +21,8 @@ pub(crate) struct LastAckTimes(Mutex<BTreeMap<(GroupName, u64), Instant>>);
 impl LastAckTimes {
     pub(crate) fn record(&self, follower: (GroupName, u64), now: Instant) {
         let mut times = self.0.lock();
-        if times.len() > MAX_ENTRIES {
-            times.retain(|_, time| now.saturating_since(*time) < MAX_AGE);
+        if times.len() > EVICT_OLD_ACKS_ABOVE_COUNT {
+            times.retain(|_, time| now.saturating_since(*time) < ACK_EVICTION_AGE);
         }
         times.insert(follower, now);
     }

@@ -10,13 +10,13 @@ use types::Instant;
 /// The time without progress after which a node's join of the state group counts as stalled.
 const JOIN_STALL_TIMEOUT: Duration = Duration::from_secs(15);
 /// How many times the join stall timeout may double, once per failed recovery.
-const MAX_TIMEOUT_DOUBLINGS: u32 = 5;
+const MAX_STALL_TIMEOUT_DOUBLINGS: u32 = 5;
 /// The longest gap between a node's hello replies before it counts as unreachable and its join stall timer restarts.
-const MAX_HELLO_GAP: Duration = Duration::from_secs(2);
+const MAX_TIME_BETWEEN_HELLO_REPLIES: Duration = Duration::from_secs(2);
 
 /// The time without progress after which a join counts as stalled, given `attempts` earlier recoveries.
 pub(crate) fn stall_timeout(attempts: u32) -> Duration {
-    JOIN_STALL_TIMEOUT * (1 << attempts.min(MAX_TIMEOUT_DOUBLINGS))
+    JOIN_STALL_TIMEOUT * (1 << attempts.min(MAX_STALL_TIMEOUT_DOUBLINGS))
 }
 
 /// A node's progress in joining the state group, taken from its hello replies.
@@ -48,7 +48,7 @@ impl JoinProgress {
     /// How long the node's join of `generation` has made no progress; `None` if it is unreachable or joins another
     /// generation.
     pub(crate) fn stalled_for(self, generation: u64, now: Instant) -> Option<Duration> {
-        (self.generation == generation && now - self.last_reply < MAX_HELLO_GAP)
+        (self.generation == generation && now - self.last_reply < MAX_TIME_BETWEEN_HELLO_REPLIES)
             .then(|| now - self.unchanged_since)
     }
 }

@@ -14,18 +14,18 @@ use types::{ClusterVersion, Instant, NodeId};
 
 use super::acknowledged::LastAckTimes;
 use super::peer_status::{GroupRunState, PeerStatus};
-use super::quiet::QuietModeTracker;
-use super::rejection::Rejections;
+use super::quiet::IdleModeTracker;
+use super::rejection::RpcRejectionHistory;
 use super::removal::RemovalNotice;
-use super::roster::Roster;
+use super::roster::SharedMemberList;
 use super::rpc_handler::RpcHandler;
 use super::stats::StatsByGroup;
 use super::status_message::{StatusMessage, StatusMessages};
 use super::traces::CommitTraces;
 use crate::error::StartError;
 use crate::group::GroupName;
-use crate::group::probe::{ApplyObserver, GroupObserver};
-use crate::plan::{ClusterPlan, Limits, Member, MemberKind, Timing};
+use crate::group::probe::{ApplyObserver, GroupApplyObserver};
+use crate::plan::{ClusterStartupConfig, Member, MemberKind, RaftTiming, ReplicationLimits};
 use crate::protocol::snapshot_buffer::SnapshotBuffers;
 use crate::protocol::version;
 use crate::store::SuspectedRollback;
@@ -33,14 +33,14 @@ use crate::store::SuspectedRollback;
 mod generations;
 mod rollback;
 
-pub(crate) use generations::LatestDataGeneration;
-pub(crate) use rollback::OutdatedLocalState;
+pub(crate) use generations::LastGenerationWithData;
+pub(crate) use rollback::OutdatedStoreOrIncarnation;
 
 /// A member is considered unreachable after this long without a message.
-const UNREACHABLE_AFTER: Duration = Duration::from_secs(2);
+const MEMBER_UNREACHABLE_AFTER: Duration = Duration::from_secs(2);
 
 /// How long a refused vote is remembered. A candidate retries within this time, even with slow election timers.
-const VOTE_REFUSAL_TTL: Duration = Duration::from_secs(10);
+const FORGET_VOTE_REFUSAL_AFTER: Duration = Duration::from_secs(10);
 
 /// This member's identity and settings, and its knowledge of the other members. All Raft tasks share it.
 #[derive(Debug)]
@@ -48,10 +48,10 @@ pub(crate) struct LocalState {
     pub(crate) cluster_id: String,
     pub(crate) member: Member,
     pub(crate) incarnation: Incarnation,
-    pub(crate) member_list: Roster,
+    pub(crate) member_list: SharedMemberList,
     cluster_version: AtomicU32,
-    pub(crate) timing: Timing,
-    pub(crate) limits: Limits,
+    pub(crate) timing: RaftTiming,
+    pub(crate) limits: ReplicationLimits,
     pub(crate) clock: Clock,
     started_at: Instant,
     /// The observer of applied entries; set only in simulations.
@@ -66,22 +66,22 @@ pub(crate) struct LocalState {
     join_requests: Mutex<BTreeMap<NodeId, Incarnation>>,
     /// For each other member, the newest incarnation that has voted or published sessions while this process ran.
     last_active_incarnations: Mutex<BTreeMap<NodeId, Incarnation>>,
-    rejections: Mutex<Rejections>,
+    rejections: Mutex<RpcRejectionHistory>,
     pub(crate) status_messages: StatusMessages,
     /// Signals a change of either group's status, or a new status message.
-    pub(crate) status_changes: watch::Sender<()>,
-    pub(crate) quiet_mode: QuietModeTracker,
+    pub(crate) status_change_notifier: watch::Sender<()>,
+    pub(crate) idle_mode: IdleModeTracker,
     pub(crate) rpc_handler: RpcHandler,
     /// The incarnation (process run) of this member that last used the local store; `None` for a new store.
-    pub(crate) store_incarnation: Option<Incarnation>,
+    pub(crate) last_incarnation_using_store: Option<Incarnation>,
     /// Set if the store may have been restored from a backup, and no node could be reached to verify it at this start
     /// or earlier ones.
-    pub(crate) suspected_rollback: Option<SuspectedRollback>,
+    pub(crate) suspected_store_rollback: Option<SuspectedRollback>,
     /// Whether the store is known to be older than this member's last incarnation or member list, so that another node
     /// may have newer commits.
     pub(crate) is_store_outdated: bool,
     /// Whether no other node could confirm at startup that the store is current.
-    pub(crate) started_isolated: bool,
+    pub(crate) store_unverified_at_startup: bool,
     /// The latest cluster generation for which this member has held data. It comes from a marker file that outlives the
     /// store.
     pub(crate) latest_cluster_generation: Mutex<Option<ClusterGeneration>>,
@@ -92,8 +92,8 @@ pub(crate) struct LocalState {
     vote_refused_by: Mutex<Option<(NodeId, Instant)>>,
     /// Whether this member has ever held committed data. If so, it never bootstraps a cluster, even with an empty
     /// store.
-    pub(crate) has_held_committed_data: bool,
-    outdated: watch::Sender<Option<OutdatedLocalState>>,
+    pub(crate) has_ever_held_committed_data: bool,
+    outdated: watch::Sender<Option<OutdatedStoreOrIncarnation>>,
     /// Whether the check for a store restored from a backup, which needs the other node's reply, is complete.
     rollback_checked: watch::Sender<bool>,
     /// Set once this member has been removed from the cluster.
@@ -101,18 +101,18 @@ pub(crate) struct LocalState {
     /// The addresses of other members that the HA heartbeats report as unreachable.
     pub(crate) unreachable_addresses: watch::Sender<BTreeSet<IpAddr>>,
     /// A message for operators that says why this member has not joined the control group yet.
-    pub(crate) join_wait_reason: Mutex<Option<String>>,
+    pub(crate) reason_not_yet_joined: Mutex<Option<String>>,
     /// Whether the state group has a quorum and this member is a voter, so that no new state generation is needed.
     pub(crate) state_group_healthy: AtomicBool,
     pub(crate) last_ack_times: LastAckTimes,
     pub(crate) snapshot_buffers: SnapshotBuffers,
     pub(crate) stats: StatsByGroup,
-    pub(crate) traces: CommitTraces,
+    pub(crate) commit_traces: CommitTraces,
 }
 
 impl LocalState {
     pub(crate) fn new(
-        plan: &ClusterPlan,
+        plan: &ClusterStartupConfig,
         incarnation: Incarnation,
         clock: Clock,
     ) -> Result<Self, StartError> {
@@ -141,30 +141,30 @@ impl LocalState {
             last_active_incarnations: Mutex::default(),
             rejections: Mutex::default(),
             status_messages: StatusMessages::default(),
-            status_changes: watch::Sender::default(),
-            quiet_mode: QuietModeTracker::new(clock),
+            status_change_notifier: watch::Sender::default(),
+            idle_mode: IdleModeTracker::new(clock),
             rpc_handler: RpcHandler::default(),
             state_group_healthy: AtomicBool::new(false),
-            store_incarnation: None,
-            suspected_rollback: None,
+            last_incarnation_using_store: None,
+            suspected_store_rollback: None,
             is_store_outdated: false,
-            started_isolated: false,
+            store_unverified_at_startup: false,
             latest_cluster_generation: Mutex::default(),
             cluster_generation: AtomicU64::new(0),
             left_generations: Mutex::default(),
             vote_refused_by: Mutex::default(),
-            has_held_committed_data: false,
+            has_ever_held_committed_data: false,
             outdated: watch::Sender::new(None),
             rollback_checked: watch::Sender::new(false),
             removal_notice: watch::Sender::new(None),
             unreachable_addresses: watch::Sender::default(),
-            join_wait_reason: Mutex::default(),
+            reason_not_yet_joined: Mutex::default(),
             last_ack_times: LastAckTimes::default(),
             snapshot_buffers: SnapshotBuffers::default(),
             stats: StatsByGroup::default(),
-            traces: CommitTraces::default(),
-            member_list: Roster::new(members, plan.membership_version),
-            cluster_version: AtomicU32::new(ClusterVersion::OLDEST.0),
+            commit_traces: CommitTraces::default(),
+            member_list: SharedMemberList::new(members, plan.membership_version),
+            cluster_version: AtomicU32::new(ClusterVersion::OLDEST_SUPPORTED.0),
             timing: plan.timing,
             limits: plan.limits,
             clock,
@@ -178,9 +178,9 @@ impl LocalState {
         &self,
         group: GroupName,
         generation: u64,
-    ) -> Option<GroupObserver> {
+    ) -> Option<GroupApplyObserver> {
         let observer = Arc::clone(self.apply_observer.as_ref()?);
-        Some(GroupObserver {
+        Some(GroupApplyObserver {
             observer,
             group,
             generation,
@@ -188,7 +188,7 @@ impl LocalState {
     }
 
     pub(crate) fn set_cluster_version(&self, version: ClusterVersion) {
-        let version = version.min(ClusterVersion::NEWEST);
+        let version = version.min(ClusterVersion::NEWEST_SUPPORTED);
         self.cluster_version.store(version.0, Ordering::Relaxed);
     }
 
@@ -198,15 +198,14 @@ impl LocalState {
         version::check_protocol_version(protocol, ClusterVersion(required))
     }
 
-    /// Whether this member is a witness, which votes but holds no data.
     pub(crate) fn is_witness(&self) -> bool {
         self.member.kind == MemberKind::Witness
     }
 
     /// Whether this member permits quiet mode, with one Raft heartbeat a second. A node needs a working failure
     /// detector for that; a witness starts no elections and always permits it.
-    pub(crate) fn allows_quiet_mode(&self) -> bool {
-        self.is_witness() || self.quiet_mode.is_peer_stably_alive()
+    pub(crate) fn allows_idle_mode(&self) -> bool {
+        self.is_witness() || self.idle_mode.is_peer_stably_alive()
     }
 
     /// Stores a status message that has just arrived from `node`, unless it is empty or already known.
@@ -214,7 +213,7 @@ impl LocalState {
         if ![0, self.status_messages.last_sequence_from(node)].contains(&message.sequence) {
             self.status_messages
                 .record_received(node, message, self.clock.now());
-            self.status_changes.send(());
+            self.status_change_notifier.send(());
         }
     }
 
@@ -237,7 +236,6 @@ impl LocalState {
         self.member_list.current().kind_of(node)
     }
 
-    /// The name of the member `node`, for messages to operators.
     pub(crate) fn name_of(&self, node: NodeId) -> String {
         let view = self.member_list.current();
         let known = view.get(node).map(|member| member.name.to_string());
@@ -270,16 +268,16 @@ impl LocalState {
         Some(self.clock.now().saturating_since(at))
     }
 
-    /// Whether a message from the other member `node` arrived within `UNREACHABLE_AFTER`.
+    /// Whether a message from the other member `node` arrived within `MEMBER_UNREACHABLE_AFTER`.
     pub(crate) fn is_reachable(&self, node: NodeId) -> bool {
         self.last_seen_ago(node)
-            .is_some_and(|ago| ago < UNREACHABLE_AFTER)
+            .is_some_and(|ago| ago < MEMBER_UNREACHABLE_AFTER)
     }
 
     /// Whether no other node is reachable, so that the state group's commits reach no standby. Always `false` just
     /// after startup.
     pub(crate) fn is_only_reachable_node(&self) -> bool {
-        self.clock.now() - self.started_at >= UNREACHABLE_AFTER
+        self.clock.now() - self.started_at >= MEMBER_UNREACHABLE_AFTER
             && !self.other_nodes().any(|node| self.is_reachable(node))
     }
 
@@ -300,7 +298,7 @@ impl LocalState {
 
     /// The smoothed round-trip time to `node`, if it exceeds the Raft heartbeat interval. Its votes then arrive too
     /// late for an election.
-    pub(crate) fn excessive_rtt(&self, node: NodeId) -> Option<Duration> {
+    pub(crate) fn rtt_too_long_for_elections(&self, node: NodeId) -> Option<Duration> {
         let smoothed = self.smoothed_rtt.get(usize::from(node.0))?;
         let smoothed = Duration::from_nanos(smoothed.load(Ordering::Relaxed));
         let (control, state) = (self.timing.control, self.timing.state);
@@ -312,14 +310,14 @@ impl LocalState {
         *self.vote_refused_by.lock() = Some((node, self.clock.now()));
     }
 
-    /// The member that refused its vote because of a newer log within `VOTE_REFUSAL_TTL`, and the time of the refusal.
+    /// The member that refused its vote because of a newer log within `FORGET_VOTE_REFUSAL_AFTER`, and the time of the refusal.
     pub(crate) fn recent_vote_refusal(&self) -> Option<(NodeId, Instant)> {
         let refusal = *self.vote_refused_by.lock();
-        refusal.filter(|(_, at)| self.clock.now() - *at < VOTE_REFUSAL_TTL)
+        refusal.filter(|(_, at)| self.clock.now() - *at < FORGET_VOTE_REFUSAL_AFTER)
     }
 
     /// Records that `node` and this member reject each other for `reason`, and logs it once if it persists.
-    pub(crate) fn record_rejection(&self, node: NodeId, reason: &str) {
+    pub(crate) fn record_rpc_rejection(&self, node: NodeId, reason: &str) {
         let now = self.clock.now();
         if self.rejections.lock().record(node, reason, now) {
             tracing::error!(%node, reason, "communication with a member is rejected");
@@ -327,13 +325,13 @@ impl LocalState {
     }
 
     /// The reason why `node` and this member currently reject each other, if they do.
-    pub(crate) fn rejection_reason_of(&self, node: NodeId) -> Option<String> {
+    pub(crate) fn rpc_rejection_reason_of(&self, node: NodeId) -> Option<String> {
         let rejections = self.rejections.lock();
         Some(rejections.current_reason(node, self.clock.now())?.into())
     }
 
     /// Records that this member was removed from the cluster. Removal is permanent, so only the first report is kept.
-    pub(crate) fn record_removal(&self, removal: RemovalNotice) {
+    pub(crate) fn record_own_removal(&self, removal: RemovalNotice) {
         self.removal_notice.send_if_modified(|known| {
             let is_first = known.is_none();
             known.get_or_insert(removal);
@@ -360,8 +358,8 @@ impl LocalState {
         known.insert(node, reported);
     }
 
-    /// Whether `node` runs a later incarnation than `voter` in `group`. That vote then cannot be cast until the later
-    /// incarnation is promoted.
+    /// Whether `node` runs a later incarnation (process run) in `group` than the voting one, `voter`. The node then
+    /// cannot vote until the later incarnation is promoted to voter.
     pub(crate) fn is_superseded(&self, node: NodeId, group: GroupName, voter: Incarnation) -> bool {
         matches!(self.group_run_state(node, group), Some(GroupRunState::Running(incarnation)) if incarnation > voter)
     }
@@ -381,7 +379,7 @@ impl LocalState {
 
     /// Fails if a reachable member's wall clock differs from the local one by more than an hour. A certificate or token
     /// dated by a wrong clock becomes invalid when the clock is corrected.
-    pub(crate) fn check_clocks(&self) -> Result<(), String> {
+    pub(crate) fn check_member_clock_skew(&self) -> Result<(), String> {
         let status = self.peer_status.lock();
         let mut others = status.iter().filter(|(node, _)| self.is_reachable(**node));
         let Some((other, _)) = others.find(|(_, status)| status.has_excessive_clock_skew()) else {
@@ -396,12 +394,14 @@ impl LocalState {
     }
 
     /// The fault that `node` last reported; `None` while it is unreachable, because the report may be stale.
-    pub(crate) fn fault_of(&self, node: NodeId) -> Option<String> {
+    pub(crate) fn fault_reported_by(&self, node: NodeId) -> Option<String> {
         if !self.is_reachable(node) {
             return None;
         }
         let status = self.peer_status.lock();
-        status.get(&node).and_then(|status| status.fault.clone())
+        status
+            .get(&node)
+            .and_then(|status| status.reported_fault.clone())
     }
 
     /// How long `node` has been in `generation` of the state group without becoming a voter or receiving snapshot data.
@@ -423,7 +423,9 @@ impl LocalState {
             return Some(version::SOFTWARE_VERSION.to_owned());
         }
         let status = self.peer_status.lock();
-        status.get(&node).map(|status| status.software.clone())
+        status
+            .get(&node)
+            .map(|status| status.software_version.clone())
     }
 }
 

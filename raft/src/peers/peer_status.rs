@@ -7,20 +7,20 @@ use raft_state::{ClusterGeneration, Incarnation};
 use types::Instant;
 
 use super::join_stall::JoinProgress;
-use super::local::LatestDataGeneration;
+use super::local::LastGenerationWithData;
 use crate::group::GroupName;
 
 /// The time after which a Raft group that is not running on a member counts as stopped. The pause between two
 /// generations is shorter.
-const GROUP_STOPPED_AFTER: Duration = Duration::from_secs(2);
+const CONSIDER_GROUP_STOPPED_AFTER: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub(crate) struct PeerStatus {
-    pub(crate) software: String,
+    pub(crate) software_version: String,
     /// The fault, such as a full disk, that keeps the member from participating.
-    pub(crate) fault: Option<String>,
-    /// The latest cluster generation of the member, if it has lost its data.
-    pub(crate) lost_generation: LatestDataGeneration,
+    pub(crate) reported_fault: Option<String>,
+    /// If the member has lost its data, the latest cluster generation (control group log) in which it held data.
+    pub(crate) generation_of_lost_data: LastGenerationWithData,
     /// The difference between the member's wall clock and the local one.
     pub(crate) clock_skew: Duration,
     /// The member's join progress, while it waits to become a voter of the state group.
@@ -29,7 +29,6 @@ pub(crate) struct PeerStatus {
     in_state_group: GroupRunState,
 }
 
-/// Whether a member runs one Raft group, according to its last status report.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum GroupRunState {
     /// The member runs the Raft group, under this incarnation (process run number).
@@ -51,7 +50,7 @@ impl GroupRunState {
 
     /// Whether the group has stopped on the member, rather than paused between two generations.
     pub(crate) fn has_stopped(self, now: Instant) -> bool {
-        matches!(self, Self::NotRunningSince(since) if now - since > GROUP_STOPPED_AFTER)
+        matches!(self, Self::NotRunningSince(since) if now - since > CONSIDER_GROUP_STOPPED_AFTER)
     }
 }
 
@@ -69,11 +68,11 @@ impl PeerStatus {
         let joining = earlier.and_then(|status| status.join_progress);
         Self {
             clock_skew: Duration::from_secs(reply.unix_s.abs_diff(unix_s)),
-            software: reply.software.clone(),
-            fault: fault.cloned(),
-            lost_generation: LatestDataGeneration {
+            software_version: reply.software.clone(),
+            reported_fault: fault.cloned(),
+            generation_of_lost_data: LastGenerationWithData {
                 generation: reply.lost_generation,
-                full_id: ClusterGeneration::from_wire(reply.lost_lineage),
+                generation_id: ClusterGeneration::from_wire(reply.lost_lineage),
             },
             join_progress: JoinProgress::update(joining, reply, now),
             in_control_group: GroupRunState::update(reply.control_member, control, now),

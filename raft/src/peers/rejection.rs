@@ -10,15 +10,15 @@ use types::{Instant, NodeId};
 /// How long two members must keep rejecting each other's RPCs before the rejection counts as persistent.
 const REJECTION_PERSISTENT_AFTER: Duration = Duration::from_secs(2);
 /// A rejection that has not recurred for this long is no longer reported as current.
-const STALE_AFTER: Duration = Duration::from_secs(5);
+const STOP_REPORTING_REJECTION_AFTER: Duration = Duration::from_secs(5);
 /// A rejection that has not recurred for this long is forgotten, and is logged again if it returns.
-const FORGET_AFTER: Duration = Duration::from_mins(1);
+const FORGET_REJECTION_AFTER: Duration = Duration::from_mins(1);
 /// The maximum number of stored reasons. Other members supply the texts, so the number must be bounded.
-const MAX_REASONS: usize = 32;
+const MAX_STORED_REJECTION_REASONS: usize = 32;
 
 /// Recent rejection reasons, oldest first.
 #[derive(Debug, Default)]
-pub(crate) struct Rejections(Vec<RejectionRecord>);
+pub(crate) struct RpcRejectionHistory(Vec<RejectionRecord>);
 
 #[derive(Debug)]
 struct RejectionRecord {
@@ -29,15 +29,15 @@ struct RejectionRecord {
     is_logged: bool,
 }
 
-impl Rejections {
+impl RpcRejectionHistory {
     /// Records a rejection between `node` and this member. `text` must be identical for the same cause. Returns whether
     /// to log it now.
     pub(crate) fn record(&mut self, node: NodeId, text: &str, now: Instant) -> bool {
         self.0
-            .retain(|known| now.saturating_since(known.last_seen_at) < FORGET_AFTER);
+            .retain(|known| now.saturating_since(known.last_seen_at) < FORGET_REJECTION_AFTER);
         let mut known = self.0.iter_mut();
         let Some(known) = known.find(|known| known.node == node && known.text == text) else {
-            if self.0.len() == MAX_REASONS {
+            if self.0.len() == MAX_STORED_REJECTION_REASONS {
                 self.0.remove(0);
             }
             self.0.push(RejectionRecord {
@@ -62,7 +62,7 @@ impl Rejections {
             known.node == node
                 && known.last_seen_at.saturating_since(known.first_seen_at)
                     >= REJECTION_PERSISTENT_AFTER
-                && now.saturating_since(known.last_seen_at) < STALE_AFTER
+                && now.saturating_since(known.last_seen_at) < STOP_REPORTING_REJECTION_AFTER
         });
         let latest = reasons.max_by_key(|known| known.last_seen_at);
         latest.map(|known| known.text.as_str())
@@ -81,7 +81,7 @@ mod tests {
 
     #[test]
     fn persistent_rejection_is_logged_once() {
-        let mut rejections = Rejections::default();
+        let mut rejections = RpcRejectionHistory::default();
         let logged: Vec<_> = (0..100)
             .map(|tenth| tenth * 100)
             .filter(|&millis| rejections.record(NODE_A, "too old", instant_at_ms(millis)))
@@ -91,7 +91,7 @@ mod tests {
 
     #[test]
     fn rejections_are_tracked_per_member_and_reason() {
-        let mut rejections = Rejections::default();
+        let mut rejections = RpcRejectionHistory::default();
         for millis in (0..2_000).step_by(500) {
             assert!(!rejections.record(NODE_A, "no member", instant_at_ms(millis)));
             assert!(!rejections.record(NODE_A, "too old", instant_at_ms(millis + 100)));
@@ -106,7 +106,7 @@ mod tests {
 
     #[test]
     fn expired_rejection_is_logged_again_when_it_recurs() {
-        let mut rejections = Rejections::default();
+        let mut rejections = RpcRejectionHistory::default();
         assert!(!rejections.record(NODE_A, "no member", instant_at_ms(0)));
         assert!(
             !rejections.record(NODE_A, "no member", instant_at_ms(60_000)),
@@ -126,8 +126,8 @@ mod tests {
 
     #[test]
     fn persistent_rejection_is_reported_until_it_stops_recurring() {
-        let mut rejections = Rejections::default();
-        let with = |rejections: &Rejections, node, millis| {
+        let mut rejections = RpcRejectionHistory::default();
+        let with = |rejections: &RpcRejectionHistory, node, millis| {
             rejections
                 .current_reason(node, instant_at_ms(millis))
                 .map(str::to_owned)
@@ -146,10 +146,10 @@ mod tests {
 
     #[test]
     fn number_of_stored_rejection_reasons_is_bounded() {
-        let mut rejections = Rejections::default();
+        let mut rejections = RpcRejectionHistory::default();
         for number in 0..1_000 {
             assert!(!rejections.record(NODE_A, &number.to_string(), instant_at_ms(number)));
         }
-        assert_eq!(rejections.0.len(), MAX_REASONS);
+        assert_eq!(rejections.0.len(), MAX_STORED_REJECTION_REASONS);
     }
 }

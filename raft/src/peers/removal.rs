@@ -6,7 +6,7 @@ use raft_state::{MemberRemoval, RemovalCause};
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct RemovalNotice {
     /// The operator who removed the member; `None` if another machine replaced it.
-    pub by: Option<String>,
+    pub removed_by: Option<String>,
     /// The time of the removal, in seconds of Unix time.
     pub at_unix_s: u64,
 }
@@ -14,7 +14,7 @@ pub struct RemovalNotice {
 impl From<&MemberRemoval> for RemovalNotice {
     fn from(removal: &MemberRemoval) -> Self {
         Self {
-            by: match &removal.cause {
+            removed_by: match &removal.cause {
                 RemovalCause::Removed { requested_by } => Some(requested_by.clone()),
                 RemovalCause::Replaced => None,
             },
@@ -26,7 +26,7 @@ impl From<&MemberRemoval> for RemovalNotice {
 impl From<proto::raft::Dismissal> for RemovalNotice {
     fn from(message: proto::raft::Dismissal) -> Self {
         Self {
-            by: (!message.by.is_empty()).then_some(message.by),
+            removed_by: (!message.by.is_empty()).then_some(message.by),
             at_unix_s: message.at_unix_s,
         }
     }
@@ -35,7 +35,7 @@ impl From<proto::raft::Dismissal> for RemovalNotice {
 impl From<RemovalNotice> for proto::raft::Dismissal {
     fn from(how: RemovalNotice) -> Self {
         Self {
-            by: how.by.unwrap_or_default(),
+            by: how.removed_by.unwrap_or_default(),
             at_unix_s: how.at_unix_s,
         }
     }

@@ -16,26 +16,26 @@ use crate::plan::{Member, MemberKind};
 
 /// The current member list, with the certificates that each member may present.
 #[derive(Debug)]
-pub(crate) struct Roster {
+pub(crate) struct SharedMemberList {
     /// The members listed in `node.toml`, used until a committed list is known.
     seed_members: Vec<Member>,
     seed_version: MembershipVersion,
-    view: watch::Sender<RosterView>,
+    view: watch::Sender<MemberListSnapshot>,
 }
 
 /// An immutable snapshot of the member list.
 #[derive(Clone, Debug)]
-pub struct RosterView {
+pub struct MemberListSnapshot {
     members: Vec<Member>,
     committed_list: ClusterMembers,
     version: MembershipVersion,
 }
 
-impl Roster {
+impl SharedMemberList {
     /// Creates a roster from `seed_members`, which are sorted by ID and were committed at the membership `version`.
     pub(crate) fn new(seed_members: Vec<Member>, version: MembershipVersion) -> Self {
         Self {
-            view: watch::Sender::new(RosterView {
+            view: watch::Sender::new(MemberListSnapshot {
                 members: seed_members.clone(),
                 committed_list: ClusterMembers::default(),
                 version,
@@ -59,7 +59,7 @@ impl Roster {
             } else {
                 list.iter().map(member_from_record).collect()
             };
-            *now = RosterView {
+            *now = MemberListSnapshot {
                 members,
                 committed_list: list.clone(),
                 version,
@@ -70,7 +70,7 @@ impl Roster {
 
     /// Lowers the membership version to the start of `generation`, so that every list committed there is adopted, even
     /// if its log is shorter than the previous generation's.
-    pub(crate) fn reset_version(&self, generation: u64) {
+    pub(crate) fn reset_version_to_generation_start(&self, generation: u64) {
         let start = MembershipVersion {
             generation,
             index: 0,
@@ -85,20 +85,20 @@ impl Roster {
     }
 
     /// The membership version from `node.toml`, while the current list still has that version.
-    pub(crate) fn bootstrap_version_if_unchanged(&self) -> Option<MembershipVersion> {
+    pub(crate) fn initial_version_if_unchanged(&self) -> Option<MembershipVersion> {
         Some(self.seed_version).filter(|seed_version| *seed_version == self.view.get().version)
     }
 
-    pub(crate) fn current(&self) -> Arc<RosterView> {
+    pub(crate) fn current(&self) -> Arc<MemberListSnapshot> {
         self.view.get()
     }
 
-    pub(crate) fn watch(&self) -> watch::Receiver<RosterView> {
+    pub(crate) fn watch(&self) -> watch::Receiver<MemberListSnapshot> {
         self.view.subscribe()
     }
 }
 
-impl RosterView {
+impl MemberListSnapshot {
     /// All members, including the local one, sorted by ID.
     pub fn members(&self) -> &[Member] {
         &self.members
@@ -162,8 +162,8 @@ impl RosterView {
         Some(list.removal_for_certificate(node, certificate)?.into())
     }
 
-    /// Looks up the `certificate` of `node` in the committed list. A possible renewal that is not applied locally yet
-    /// counts as known.
+    /// Looks up the `certificate` of `node` in the committed list. An unlisted certificate counts as known if it may
+    /// come from a renewal that this member has not applied yet.
     pub(crate) fn certificate_status(
         &self,
         node: NodeId,
@@ -172,7 +172,7 @@ impl RosterView {
         let list = &self.committed_list;
         let status = list.certificate_status(node, certificate.fingerprint);
         let is_unlisted = status == CertificateStatus::UnlistedCertificate;
-        if is_unlisted && list.may_be_unlisted_renewal(node, certificate) {
+        if is_unlisted && list.may_be_unrecorded_cert_renewal(node, certificate) {
             CertificateStatus::Known
         } else {
             status
@@ -231,7 +231,7 @@ mod tests {
             .iter()
             .map(member_from_record)
             .collect();
-        let roster = Roster::new(seeds, membership_version(1, 40));
+        let roster = SharedMemberList::new(seeds, membership_version(1, 40));
         let known = || {
             let view = roster.current();
             let ids = view.members().iter().map(|member| member.id.0);
@@ -252,14 +252,14 @@ mod tests {
     #[test]
     fn member_list_with_a_lower_index_is_adopted_after_switching_cluster_generation() {
         let seeds = [member_record(1)].iter().map(member_from_record).collect();
-        let roster = Roster::new(seeds, membership_version(2, 40));
-        roster.reset_version(2);
+        let roster = SharedMemberList::new(seeds, membership_version(2, 40));
+        roster.reset_version_to_generation_start(2);
         roster.update(&member_list(&[1, 2]), membership_version(2, 9));
         assert_eq!(roster.current().version(), membership_version(2, 9));
         assert_eq!(roster.current().members().len(), 2);
         roster.update(&member_list(&[1]), membership_version(2, 8));
         assert_eq!(roster.current().members().len(), 2, "it is old there");
-        roster.reset_version(3);
+        roster.reset_version_to_generation_start(3);
         assert_eq!(
             roster.current().version(),
             membership_version(2, 9),
@@ -269,7 +269,7 @@ mod tests {
 
     #[test]
     fn empty_member_list_never_counts_as_committed() {
-        let roster = Roster::new(
+        let roster = SharedMemberList::new(
             vec![member_from_record(&member_record(1))],
             MembershipVersion::default(),
         );
@@ -280,11 +280,11 @@ mod tests {
     #[test]
     fn watchers_are_notified_of_new_member_lists_but_not_of_older_ones() {
         let seeds = [member_record(1)].iter().map(member_from_record).collect();
-        let roster = Roster::new(seeds, membership_version(1, 40));
+        let roster = SharedMemberList::new(seeds, membership_version(1, 40));
         let mut watched = roster.watch();
         let mut update = || {
             let has_changed = watched.has_changed().unwrap();
-            let ids = watched.get_and_update();
+            let ids = watched.get_and_mark_seen();
             let ids = ids.members().iter().map(|member| member.id.0);
             has_changed.then(|| ids.collect::<Vec<_>>())
         };

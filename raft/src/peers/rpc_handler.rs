@@ -16,7 +16,7 @@ const UNHANDLED_RPC_MESSAGE: &str = "it gave no answer";
 impl RpcFailure {
     /// Whether the other node received the request and dropped it, as it does with a request from a later version.
     /// Never `true` for a transport failure.
-    pub fn is_ignored(&self) -> bool {
+    pub fn was_ignored_by_peer(&self) -> bool {
         matches!(self, Self::Broken(why) if why.ends_with(UNHANDLED_RPC_MESSAGE))
     }
 }
@@ -46,7 +46,7 @@ impl RpcHandler {
         let handler =
             handler.ok_or_else(|| refused_request_error("it does not run a configuration yet"))?;
         let (reply, answered) = oneshot::channel();
-        let offered = handler.offer(PeerRequest {
+        let offered = handler.try_send(PeerRequest {
             payload,
             trace,
             reply,

@@ -8,26 +8,26 @@ use types::DurationHistogram;
 use crate::group::GroupName;
 
 /// The smoothing factor of the proposal latency: each sample has a weight of one over this number.
-const LATENCY_SMOOTHING_FACTOR: u32 = 8;
+const LATENCY_EWMA_DIVISOR: u32 = 8;
 
 /// The Raft counters of one group since process start.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct RaftStats {
     /// The number of this member's proposals that returned an outcome.
-    pub proposals: u64,
+    pub completed_proposals: u64,
     /// The number of this member's proposals that failed or timed out.
     pub failed_proposals: u64,
     /// The approximate total size of the proposals that returned an outcome.
     pub proposed_bytes: u64,
     /// The moving average of the proposal latency, including retries.
-    pub proposal_latency: Duration,
+    pub average_proposal_latency: Duration,
     /// The distribution of proposal latencies, including retries.
     pub latency_histogram: DurationHistogram,
     /// The number of append requests and heartbeats, sent as the leader, that could not be delivered or got no valid
     /// reply.
     pub append_failures: u64,
     /// The size of the last snapshot sent to or received from another node; 0 before the first.
-    pub snapshot_bytes: u64,
+    pub last_snapshot_bytes: u64,
     /// The number of observed leader changes, including re-elections of the same leader in a new term.
     pub leader_changes: u64,
     /// The generation and term of the last observed leader.
@@ -36,15 +36,15 @@ pub struct RaftStats {
 
 impl RaftStats {
     pub(crate) fn record_proposal(&mut self, bytes: usize, took: Duration) {
-        let before = if self.proposals == 0 {
+        let before = if self.completed_proposals == 0 {
             took
         } else {
-            self.proposal_latency
+            self.average_proposal_latency
         };
-        self.proposal_latency =
-            (before * (LATENCY_SMOOTHING_FACTOR - 1) + took) / LATENCY_SMOOTHING_FACTOR;
+        self.average_proposal_latency =
+            (before * (LATENCY_EWMA_DIVISOR - 1) + took) / LATENCY_EWMA_DIVISOR;
         self.latency_histogram.add(took);
-        self.proposals += 1;
+        self.completed_proposals += 1;
         self.proposed_bytes += bytes as u64;
     }
 
@@ -82,7 +82,7 @@ mod tests {
         stats.record_proposal(10, Duration::from_millis(8));
         stats.record_proposal(10, Duration::from_millis(16));
         assert_eq!(
-            (stats.leader_changes, stats.proposal_latency),
+            (stats.leader_changes, stats.average_proposal_latency),
             (2, Duration::from_millis(9))
         );
     }

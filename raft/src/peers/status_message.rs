@@ -51,8 +51,10 @@ impl StatusMessages {
         self.unsent.lock().take()
     }
 
-    /// This member's status message, unless its sequence number is the one that the requester has `seen`. A match with
-    /// the number of an earlier incarnation only delays delivery until the next message.
+    /// This member's status message, unless the requester has already `seen` its sequence number.
+    ///
+    /// The numbers restart with the process, so `seen` may match by chance. That only delays delivery until the next
+    /// message.
     pub(crate) fn own_message_if_changed_since(&self, seen: u64) -> Option<StatusMessage> {
         let own = self.local.lock();
         (own.sequence != 0 && own.sequence != seen).then(|| own.clone())
@@ -68,7 +70,6 @@ impl StatusMessages {
             .map_or(0, |(it, _)| it.sequence)
     }
 
-    /// The last status message from `member`, and its arrival time.
     pub(crate) fn last_message_from(&self, member: NodeId) -> Option<(StatusMessage, Instant)> {
         self.received.lock().get(&member).cloned()
     }

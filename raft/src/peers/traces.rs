@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 
 use parking_lot::Mutex;
 use proto::raft::{Kind, Trace};
-use runtime::trace::{SPAN_TARGET, TraceContext};
+use runtime::trace::{EXPORTED_SPAN_TARGET, TraceContext};
 use tracing::Span;
 use tracing::field::Empty;
 
@@ -36,9 +36,11 @@ impl CommitTraces {
 }
 
 /// The tracing key of the last configuration commit among the entries of `rpc`.
-pub(crate) fn last_commit_key<G: Group>(rpc: &AppendRequest<G>) -> Option<CommitTraceKey> {
+pub(crate) fn trace_key_of_last_config_commit<G: Group>(
+    rpc: &AppendRequest<G>,
+) -> Option<CommitTraceKey> {
     let mut commands = rpc.entries.iter().rev().filter_map(command_of::<G>);
-    commands.find_map(G::commit_key)
+    commands.find_map(G::commit_trace_key)
 }
 
 /// Creates the tracing span of a Raft RPC. `side` is "client" or "server".
@@ -51,7 +53,7 @@ pub(crate) fn rpc_span(kind: Kind, side: &str, group: &str, peer: &str) -> Span 
         Kind::Unspecified | Kind::PreVote | Kind::Join | Kind::Yield => return Span::none(),
     };
     tracing::info_span!(
-        target: SPAN_TARGET,
+        target: EXPORTED_SPAN_TARGET,
         "raft",
         otel.name = name,
         otel.kind = side,
@@ -66,7 +68,6 @@ pub(crate) fn rpc_span(kind: Kind, side: &str, group: &str, peer: &str) -> Span 
 pub(crate) struct ClientSpan(pub(crate) Option<Span>);
 
 impl ClientSpan {
-    /// The trace context to send with the RPC request.
     pub(crate) fn context(&self) -> Option<Trace> {
         self.0.as_ref()?.in_scope(current_trace)
     }
@@ -91,11 +92,11 @@ impl Drop for ClientSpan {
 pub(crate) fn current_trace() -> Option<Trace> {
     TraceContext::current().map(
         |TraceContext {
-             parent,
-             commit_traceparent,
+             traceparent,
+             config_commit_traceparent,
          }| Trace {
-            parent,
-            commit: commit_traceparent,
+            parent: traceparent,
+            commit: config_commit_traceparent,
         },
     )
 }
@@ -103,13 +104,13 @@ pub(crate) fn current_trace() -> Option<Trace> {
 /// Converts the trace context of an incoming request; `None` if it is absent or oversized.
 pub(crate) fn received_trace(trace: Option<&Trace>) -> Option<TraceContext> {
     let Trace {
-        parent,
-        commit: commit_traceparent,
+        parent: traceparent,
+        commit: config_commit_traceparent,
     } = trace
         .filter(|it| it.parent.len().max(it.commit.len()) <= TRACEPARENT_BYTES)?
         .clone();
     Some(TraceContext {
-        parent,
-        commit_traceparent,
+        traceparent,
+        config_commit_traceparent,
     })
 }

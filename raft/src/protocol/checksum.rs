@@ -58,12 +58,10 @@ fn verify_checksum(found: Option<u64>, computed: u64) -> Result<(), RpcFailure> 
     Err(RpcFailure::Invalid("the message was damaged".to_owned()))
 }
 
-/// The checksum of a snapshot chunk and its offset.
 pub(crate) fn chunk_checksum(position: u64, data: &[u8]) -> u64 {
     Checksum::of_bytes(position.into(), data).0
 }
 
-/// The checksum of the metadata message that starts a snapshot stream.
 pub(crate) fn snapshot_metadata_checksum(first: &SnapshotChunk) -> u64 {
     let header = first.header.clone().unwrap_or_default();
     let fields = (
@@ -84,7 +82,6 @@ pub(crate) fn snapshot_metadata_checksum(first: &SnapshotChunk) -> u64 {
     Checksum::of_bytes(Checksum::of(&fields).0.into(), &first.description).0
 }
 
-/// Verifies the checksum of the metadata message that starts a snapshot stream.
 pub(crate) fn verify_snapshot_metadata(first: &SnapshotChunk) -> Result<(), RpcFailure> {
     verify_checksum(first.digest, snapshot_metadata_checksum(first))
 }

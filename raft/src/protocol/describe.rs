@@ -6,7 +6,7 @@ use proto::raft::{Kind, Reply, Request};
 use super::checksum;
 use super::codec::{decode_append, decode_request};
 use super::transport::RpcFailure;
-use crate::group::{ControlGroup, Group, GroupName, MemoryGroup, TypeConfig};
+use crate::group::{ControlGroup, Group, GroupName, InMemoryStateGroup, TypeConfig};
 
 /// Formats the entry count, previous log ID and commit index of `message`; `None` if it is not an append request.
 pub fn describe_entries(message: &Request) -> Option<String> {
@@ -16,7 +16,7 @@ pub fn describe_entries(message: &Request) -> Option<String> {
     }
     let decoded = match GroupName::from_wire(group)? {
         GroupName::Control => describe_append::<ControlGroup>(message),
-        GroupName::State => describe_append::<MemoryGroup>(message),
+        GroupName::State => describe_append::<InMemoryStateGroup>(message),
     };
     Some(decoded.unwrap_or_else(|failure| failure.to_string()))
 }

@@ -17,7 +17,7 @@ pub(crate) const ENCODING_RUN_LENGTH: u32 = 1;
 /// permit the mode receive it.
 pub(crate) const ENCODING_PLAIN_WITH_IDLE_FLAG: u32 = 2;
 /// The maximum number of entries in a run-length encoded append request. A leader sends far fewer.
-const MAX_RUN_LENGTH: u32 = 1_024;
+const MAX_RUN_LENGTH_ENTRIES: u32 = 1_024;
 
 /// A run-length encoded append request: vote, previous log ID, last log ID, number of entries and leader commit.
 type RunLengthAppend<G> = (Vote<G>, Option<LogId<G>>, LogId<G>, u32, Option<LogId<G>>);
@@ -36,13 +36,15 @@ pub(crate) fn encode_run_length<G: Group>(request: &AppendRequest<G>) -> Option<
     let count = u32::try_from(request.entries.len()).ok()?;
     let (vote, previous) = (request.vote, request.prev_log_id);
     let run: RunLengthAppend<G> = (vote, previous, last, count, request.leader_commit);
-    encode(&run).ok().filter(|_| count <= MAX_RUN_LENGTH)
+    encode(&run)
+        .ok()
+        .filter(|_| count <= MAX_RUN_LENGTH_ENTRIES)
 }
 
 pub(crate) fn decode_run_length<G: Group>(bytes: &[u8]) -> io::Result<AppendRequest<G>> {
     let wrong = |what: &str| io::Error::new(io::ErrorKind::InvalidData, what.to_owned());
     let (vote, prev_log_id, last, count, leader_commit): RunLengthAppend<G> = decode(bytes)?;
-    if count > MAX_RUN_LENGTH {
+    if count > MAX_RUN_LENGTH_ENTRIES {
         return Err(wrong("a run of too many entries"));
     }
     let next = last.index.checked_add(1);
@@ -65,7 +67,7 @@ mod tests {
     use openraft::impls::leader_id_adv::LeaderId;
 
     use super::*;
-    use crate::group::{ControlGroup, MemoryGroup};
+    use crate::group::{ControlGroup, InMemoryStateGroup};
 
     fn redacted_append_request<G: Group>(indexes: std::ops::Range<u64>) -> AppendRequest<G> {
         let leader_id = LeaderId {
@@ -108,33 +110,33 @@ mod tests {
     #[test]
     fn run_length_encoding_round_trips() {
         for indexes in [0..1, 0..64, 1_000_000..1_000_064] {
-            assert_round_trip::<MemoryGroup>(indexes.clone());
+            assert_round_trip::<InMemoryStateGroup>(indexes.clone());
             assert_round_trip::<ControlGroup>(indexes);
         }
     }
 
     #[test]
     fn mixed_or_empty_entries_are_not_run_length_encoded() {
-        let mut request = redacted_append_request::<MemoryGroup>(4..9);
+        let mut request = redacted_append_request::<InMemoryStateGroup>(4..9);
         request.entries[2].payload = EntryPayload::Blank;
-        assert!(encode_run_length::<MemoryGroup>(&request).is_none());
+        assert!(encode_run_length::<InMemoryStateGroup>(&request).is_none());
         request.entries.clear();
-        assert!(encode_run_length::<MemoryGroup>(&request).is_none());
+        assert!(encode_run_length::<InMemoryStateGroup>(&request).is_none());
     }
 
     #[test]
     fn run_with_an_invalid_length_or_index_is_rejected() {
-        let valid = redacted_append_request::<MemoryGroup>(4..9);
+        let valid = redacted_append_request::<InMemoryStateGroup>(4..9);
         let last = valid.entries[4].log_id;
-        let run = |last: LogId<MemoryGroup>, count: u32| {
-            let run: RunLengthAppend<MemoryGroup> = (valid.vote, None, last, count, None);
-            decode_run_length::<MemoryGroup>(&encode(&run).unwrap())
+        let run = |last: LogId<InMemoryStateGroup>, count: u32| {
+            let run: RunLengthAppend<InMemoryStateGroup> = (valid.vote, None, last, count, None);
+            decode_run_length::<InMemoryStateGroup>(&encode(&run).unwrap())
         };
-        let at = |index| LogId::<MemoryGroup>::new(last.leader_id, index);
+        let at = |index| LogId::<InMemoryStateGroup>::new(last.leader_id, index);
         assert!(run(at(8), 5).is_ok());
         assert!(run(at(8), u32::MAX).is_err());
-        assert!(run(at(1 << 20), MAX_RUN_LENGTH).is_ok());
-        assert!(run(at(1 << 20), MAX_RUN_LENGTH + 1).is_err());
+        assert!(run(at(1 << 20), MAX_RUN_LENGTH_ENTRIES).is_ok());
+        assert!(run(at(1 << 20), MAX_RUN_LENGTH_ENTRIES + 1).is_err());
         assert!(run(at(8), 10).is_err());
         assert!(run(at(u64::MAX), 1).is_err());
     }

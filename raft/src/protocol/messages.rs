@@ -9,7 +9,6 @@ use crate::group::{self, ControlGroup, Group, TypeConfig};
 type LogId = group::LogId<ControlGroup>;
 type Vote = group::Vote<ControlGroup>;
 
-/// A request for a vote or a pre-vote.
 #[derive(Clone, Copy, Debug, Deserialize, Serialize)]
 pub(crate) struct VoteRequest {
     pub(crate) vote: Vote,

@@ -30,13 +30,13 @@ const PARTIAL_SNAPSHOT_TTL: Duration = Duration::from_mins(1);
 pub(crate) struct SnapshotHeader<G: Group> {
     pub(crate) vote: Vote<G>,
     pub(crate) meta: SnapshotMeta<G>,
-    pub(crate) key: SnapshotKey,
+    pub(crate) transfer_id: SnapshotTransferId,
     pub(crate) start_offset: u64,
 }
 
 /// Identifies one incoming Raft snapshot, so that a broken transfer resumes only with the same content.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub(crate) struct SnapshotKey {
+pub(crate) struct SnapshotTransferId {
     generation: u64,
     source: u64,
     /// The last entry that the snapshot covers: term, leader and index.
@@ -70,7 +70,7 @@ impl<G: Group> SnapshotHeader<G> {
         }
         let flatten = |last: &LogId<G>| (last.leader_id.term, last.leader_id.node_id, last.index);
         Ok(Self {
-            key: SnapshotKey {
+            transfer_id: SnapshotTransferId {
                 generation: header.generation,
                 source: header.source,
                 last_log_id: meta.last_log_id.as_ref().map(flatten),
@@ -102,13 +102,13 @@ pub(crate) struct SnapshotBuffers {
 
 #[derive(Debug)]
 pub(crate) struct PartialSnapshot {
-    key: SnapshotKey,
+    key: SnapshotTransferId,
     data: Vec<u8>,
     last_progress_at: Instant,
 }
 
 impl SnapshotBuffers {
-    fn slot(&self, group: GroupName) -> &Mutex<Option<PartialSnapshot>> {
+    fn partial_snapshot_of(&self, group: GroupName) -> &Mutex<Option<PartialSnapshot>> {
         match group {
             GroupName::Control => &self.control,
             GroupName::State => &self.state,
@@ -123,16 +123,14 @@ impl SnapshotBuffers {
         }
     }
 
-    /// The received and total bytes of the snapshot that is being transferred for `group`.
-    pub(crate) fn progress(&self, group: GroupName) -> Option<(u64, u64)> {
-        let slot = self.slot(group).lock();
+    pub(crate) fn bytes_received_and_total(&self, group: GroupName) -> Option<(u64, u64)> {
+        let slot = self.partial_snapshot_of(group).lock();
         slot.as_ref()
             .map(|it| (it.received_bytes(), it.key.total_bytes))
     }
 
-    /// The number of bytes received of the snapshot `key`; 0 if none is buffered.
-    pub(crate) fn received_bytes(&self, group: GroupName, key: &SnapshotKey) -> u64 {
-        let slot = self.slot(group).lock();
+    pub(crate) fn received_bytes(&self, group: GroupName, key: &SnapshotTransferId) -> u64 {
+        let slot = self.partial_snapshot_of(group).lock();
         let partial = slot.as_ref().filter(|partial| partial.key == *key);
         partial.map_or(0, PartialSnapshot::received_bytes)
     }
@@ -142,11 +140,11 @@ impl SnapshotBuffers {
     pub(crate) fn start_stream(
         &self,
         group: GroupName,
-        key: &SnapshotKey,
+        key: &SnapshotTransferId,
         position: u64,
         now: Instant,
     ) -> Result<(), RpcFailure> {
-        let mut slot = self.slot(group).lock();
+        let mut slot = self.partial_snapshot_of(group).lock();
         if position == 0 {
             *slot = Some(PartialSnapshot {
                 key: key.clone(),
@@ -163,11 +161,11 @@ impl SnapshotBuffers {
     pub(crate) fn append_chunk(
         &self,
         group: GroupName,
-        key: &SnapshotKey,
+        key: &SnapshotTransferId,
         chunk: &SnapshotChunk,
         now: Instant,
     ) -> Result<(), RpcFailure> {
-        let mut slot = self.slot(group).lock();
+        let mut slot = self.partial_snapshot_of(group).lock();
         // Chunks from older builds have neither an offset nor a checksum.
         let position = match (chunk.digest, key.content_checksum) {
             (None, None) => slot.as_ref().map_or(0, PartialSnapshot::received_bytes),
@@ -196,9 +194,9 @@ impl SnapshotBuffers {
     pub(crate) fn finish(
         &self,
         group: GroupName,
-        key: &SnapshotKey,
+        key: &SnapshotTransferId,
     ) -> Result<Vec<u8>, RpcFailure> {
-        let mut slot = self.slot(group).lock();
+        let mut slot = self.partial_snapshot_of(group).lock();
         PartialSnapshot::get_if_matching(&mut slot, key, key.total_bytes)
             .map_err(|_| invalid_request_error("the snapshot is not complete"))?;
         let data = slot.take().map(|partial| partial.data).unwrap_or_default();
@@ -219,7 +217,7 @@ impl PartialSnapshot {
     /// superseded.
     fn get_if_matching<'a>(
         slot: &'a mut Option<Self>,
-        key: &SnapshotKey,
+        key: &SnapshotTransferId,
         position: u64,
     ) -> Result<&'a mut Self, RpcFailure> {
         slot.as_mut()
@@ -237,8 +235,8 @@ mod tests {
     const GROUP: GroupName = GroupName::State;
     const SNAPSHOT_DATA: &[u8] = b"everything that was agreed on";
 
-    fn snapshot_key(content: &[u8]) -> SnapshotKey {
-        SnapshotKey {
+    fn transfer_id_of(content: &[u8]) -> SnapshotTransferId {
+        SnapshotTransferId {
             generation: 1,
             source: 1 << 32 | 1,
             last_log_id: Some((3, 1 << 32 | 1, 9)),
@@ -265,7 +263,7 @@ mod tests {
     #[test]
     fn snapshot_transfer_resumes_at_the_offset_where_the_stream_broke() {
         for cut in 0..=SNAPSHOT_DATA.len() {
-            let (buffers, queued) = (SnapshotBuffers::default(), snapshot_key(SNAPSHOT_DATA));
+            let (buffers, queued) = (SnapshotBuffers::default(), transfer_id_of(SNAPSHOT_DATA));
             buffers
                 .start_stream(GROUP, &queued, 0, instant_at_secs(0))
                 .unwrap();
@@ -297,7 +295,7 @@ mod tests {
 
     #[test]
     fn late_chunk_from_a_superseded_stream_is_rejected() {
-        let (buffers, queued) = (SnapshotBuffers::default(), snapshot_key(SNAPSHOT_DATA));
+        let (buffers, queued) = (SnapshotBuffers::default(), transfer_id_of(SNAPSHOT_DATA));
         buffers
             .start_stream(GROUP, &queued, 0, instant_at_secs(0))
             .unwrap();
@@ -338,8 +336,8 @@ mod tests {
     fn new_snapshot_replaces_the_partly_received_one() {
         let (buffers, old, new) = (
             SnapshotBuffers::default(),
-            snapshot_key(SNAPSHOT_DATA),
-            snapshot_key(b"other"),
+            transfer_id_of(SNAPSHOT_DATA),
+            transfer_id_of(b"other"),
         );
         buffers
             .start_stream(GROUP, &old, 0, instant_at_secs(0))
@@ -384,7 +382,7 @@ mod tests {
 
     #[test]
     fn invalid_chunk_is_rejected_and_earlier_chunks_are_kept() {
-        let (buffers, queued) = (SnapshotBuffers::default(), snapshot_key(SNAPSHOT_DATA));
+        let (buffers, queued) = (SnapshotBuffers::default(), transfer_id_of(SNAPSHOT_DATA));
         buffers
             .start_stream(GROUP, &queued, 0, instant_at_secs(0))
             .unwrap();
@@ -449,7 +447,7 @@ mod tests {
 
     #[test]
     fn abandoned_partial_snapshot_expires() {
-        let (buffers, queued) = (SnapshotBuffers::default(), snapshot_key(SNAPSHOT_DATA));
+        let (buffers, queued) = (SnapshotBuffers::default(), transfer_id_of(SNAPSHOT_DATA));
         buffers
             .start_stream(GROUP, &queued, 0, instant_at_secs(0))
             .unwrap();

@@ -72,7 +72,7 @@ pub trait Transport: Debug + Send + Sync + 'static {
     ) -> BoxFuture<'_, Result<HelloReply, RpcFailure>>;
 
     /// This transport's interface for pipelined replication, if it supports streams.
-    fn streaming(&self) -> Option<&dyn StreamingTransport> {
+    fn as_streaming_transport(&self) -> Option<&dyn StreamingTransport> {
         None
     }
 }
@@ -92,5 +92,4 @@ pub trait StreamingTransport: Send + Sync {
     ) -> BoxFuture<'_, Result<ReplyStream, RpcFailure>>;
 }
 
-/// A shared handle to the transport to all other members.
 pub(crate) type SharedTransport = Arc<dyn Transport>;

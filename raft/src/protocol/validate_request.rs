@@ -16,7 +16,7 @@ use crate::group::{Group, LogId, MemberId, Membership, SnapshotMeta, TypeConfig,
 use crate::plan::MemberKind;
 
 /// The maximum number of terms that a sender may be ahead: twenty years of elections, one every 150 ms.
-const MAX_TERM_STEP: u64 = 1 << 32;
+const MAX_TERM_INCREASE_PER_RPC: u64 = 1 << 32;
 /// The highest plausible log index: a million entries a second for eight years.
 const MAX_LOG_INDEX: u64 = 1 << 48;
 /// The maximum number of voters and learners in one membership, including earlier incarnations.
@@ -89,7 +89,7 @@ impl RpcValidator {
             (true, false) => return Err(InvalidRpc::CandidateVoteCommitted),
             (true, true) | (false, false) => {}
         }
-        check_term_step(vote.leader_id.term, known.leader_id.term)
+        check_term_increase(vote.leader_id.term, known.leader_id.term)
     }
 
     /// Validates an append request. Also lowers its commit index to the last entry that the request covers; later
@@ -160,7 +160,6 @@ impl RpcValidator {
         }
     }
 
-    /// Validates the vote and metadata of a snapshot from a leader.
     pub(crate) fn validate_snapshot<G: Group>(
         &self,
         state: &RaftState<TypeConfig<G>>,
@@ -203,7 +202,6 @@ impl RpcValidator {
         }
     }
 
-    /// Validates a command that the sender has forwarded for proposal.
     pub(crate) fn validate_proposal<G: Group>(
         &self,
         command: &G::Command,
@@ -216,14 +214,13 @@ impl RpcValidator {
         if G::is_redacted(command) {
             return Err(InvalidRpc::RedactedContentForNode);
         }
-        match G::required_proposer(command) {
+        match G::only_allowed_proposer(command) {
             Some(proposer) if proposer != self.sender => Err(InvalidRpc::SenderMismatch),
             Some(_) | None => Ok(()),
         }
     }
 }
 
-/// Checks the log IDs in a leader's message against the local log.
 struct LogIdChecker<'a, G: Group> {
     state: &'a RaftState<TypeConfig<G>>,
     leader: &'a Vote<G>,
@@ -259,9 +256,8 @@ impl<G: Group> LogIdChecker<'_, G> {
     }
 }
 
-/// Checks that `term` is at most `MAX_TERM_STEP` ahead of the `known` term.
-pub(crate) fn check_term_step(term: u64, known: u64) -> Result<(), InvalidRpc> {
-    if term > known.saturating_add(MAX_TERM_STEP) {
+pub(crate) fn check_term_increase(term: u64, known: u64) -> Result<(), InvalidRpc> {
+    if term > known.saturating_add(MAX_TERM_INCREASE_PER_RPC) {
         return Err(InvalidRpc::TermTooHigh { found: term, known });
     }
     Ok(())

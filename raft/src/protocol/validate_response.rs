@@ -5,14 +5,14 @@ use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult
 
 use super::messages::AppendReply;
 use super::transport::RpcFailure;
-use super::validate_request::check_term_step;
+use super::validate_request::check_term_increase;
 use crate::group::{Group, LogId, TypeConfig, Vote};
 
 /// The fields of a sent append request against which its reply is validated.
 pub(crate) struct SentAppend<G: Group> {
     vote: Vote<G>,
     previous: Option<LogId<G>>,
-    pub(crate) last: Option<LogId<G>>,
+    pub(crate) last_log_id: Option<LogId<G>>,
 }
 
 impl<G: Group> SentAppend<G> {
@@ -21,7 +21,7 @@ impl<G: Group> SentAppend<G> {
         Self {
             vote: request.vote,
             previous: request.prev_log_id,
-            last: last.or(request.prev_log_id),
+            last_log_id: last.or(request.prev_log_id),
         }
     }
 
@@ -31,14 +31,14 @@ impl<G: Group> SentAppend<G> {
         mut reply: StreamAppendResult<TypeConfig<G>>,
     ) -> Result<StreamAppendResult<TypeConfig<G>>, RpcFailure> {
         let fits = match &mut reply {
-            Ok(matching) => *matching == self.last,
+            Ok(matching) => *matching == self.last_log_id,
             Err(StreamAppendError::Conflict(at)) => Some(*at) == self.previous,
             Err(StreamAppendError::HigherVote(higher)) => {
                 validate_reply_vote::<G>(higher, &self.vote)?;
                 true
             }
         };
-        fits.then_some(reply).ok_or_else(mismatch_error)
+        fits.then_some(reply).ok_or_else(reply_mismatch_error)
     }
 
     /// Converts and validates the reply to a unary append request.
@@ -47,28 +47,29 @@ impl<G: Group> SentAppend<G> {
         reply: AppendReply,
     ) -> Result<StreamAppendResult<TypeConfig<G>>, RpcFailure> {
         self.validate_stream_reply(match reply {
-            AppendReply::Success => Ok(self.last),
+            AppendReply::Success => Ok(self.last_log_id),
             AppendReply::Conflict => Err(StreamAppendError::Conflict(
-                self.previous.ok_or_else(mismatch_error)?,
+                self.previous.ok_or_else(reply_mismatch_error)?,
             )),
-            AppendReply::PartialSuccess(_) => return Err(mismatch_error()),
+            AppendReply::PartialSuccess(_) => return Err(reply_mismatch_error()),
             AppendReply::HigherVote(higher) => Err(StreamAppendError::HigherVote(higher)),
         })
     }
 }
 
-/// Validates the vote `higher` in the reply to a request sent with the vote `sent`.
+/// Validates the vote `higher` in the reply to a request that this member sent with the vote `sent`.
 ///
-/// A later vote for the sender itself is one that it lost in a restore from backup. openraft would treat that vote as
-/// its own and continue in the earlier term, rejected by everyone. So the vote is replaced by the next lower one, which
-/// belongs to no member. The sender then steps down, grants no lower vote and campaigns in a later term. If the reply
-/// is merely late, the replacement is below the sender's current vote and is ignored.
+/// If `higher` is a later vote for this member itself, the member lost that vote in a restore from backup. openraft
+/// would treat it as its own vote and continue in the earlier term, and every other member would reject it. So `higher`
+/// is replaced by the next lower vote, which belongs to no member. This member then steps down, grants no lower vote
+/// and campaigns in a later term. If the reply is merely late, the replacement is below this member's current vote and
+/// is ignored.
 pub(crate) fn validate_reply_vote<G: Group>(
     higher: &mut Vote<G>,
     sent: &Vote<G>,
 ) -> Result<(), RpcFailure> {
     let (found, known) = (&mut higher.leader_id, &sent.leader_id);
-    check_term_step(found.term, known.term)
+    check_term_increase(found.term, known.term)
         .map_err(|invalid| RpcFailure::Broken(invalid.to_string()))?;
     if found.term > known.term && found.node_id == known.node_id {
         found.node_id = found.node_id.saturating_sub(1);
@@ -77,7 +78,7 @@ pub(crate) fn validate_reply_vote<G: Group>(
     Ok(())
 }
 
-fn mismatch_error() -> RpcFailure {
+fn reply_mismatch_error() -> RpcFailure {
     RpcFailure::Broken("the response does not match the request".to_owned())
 }
 
@@ -86,10 +87,10 @@ mod tests {
     use openraft::impls::{Vote, leader_id_adv::LeaderId};
 
     use super::*;
-    use crate::group::MemoryGroup;
+    use crate::group::InMemoryStateGroup;
 
-    fn log_id_at(index: u64) -> LogId<MemoryGroup> {
-        LogId::<MemoryGroup>::new(
+    fn log_id_at(index: u64) -> LogId<InMemoryStateGroup> {
+        LogId::<InMemoryStateGroup>::new(
             LeaderId {
                 term: 3,
                 node_id: 7,
@@ -112,7 +113,7 @@ mod tests {
     #[test]
     fn own_vote_from_a_later_term_is_replaced_by_the_next_lower_vote() {
         let validated = |mut higher| {
-            validate_reply_vote::<MemoryGroup>(&mut higher, &vote_for(7, 3, true)).unwrap();
+            validate_reply_vote::<InMemoryStateGroup>(&mut higher, &vote_for(7, 3, true)).unwrap();
             higher
         };
         for committed in [false, true] {
@@ -136,10 +137,10 @@ mod tests {
 
     #[test]
     fn append_reply_that_does_not_match_its_request_is_rejected() {
-        let sent = |previous| SentAppend::<MemoryGroup> {
+        let sent = |previous| SentAppend::<InMemoryStateGroup> {
             vote: vote_for(7, 3, true),
             previous,
-            last: Some(log_id_at(8)),
+            last_log_id: Some(log_id_at(8)),
         };
         let request = sent(Some(log_id_at(5)));
         for valid in [

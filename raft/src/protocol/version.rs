@@ -4,13 +4,11 @@ use types::ClusterVersion;
 
 use super::transport::RpcFailure;
 
-/// The software version of this build.
 pub(crate) const SOFTWARE_VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// The newest cluster version (level of the wire and storage formats) of this build, which every message advertises.
-pub const PROTOCOL_VERSION: u32 = ClusterVersion::NEWEST.0;
+pub const PROTOCOL_VERSION: u32 = ClusterVersion::NEWEST_SUPPORTED.0;
 
-/// A member's build does not support the cluster version.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 #[error(
     "a member that speaks protocol {found} cannot take part at cluster version {required}: upgrade that member first"
@@ -26,7 +24,6 @@ impl From<ProtocolTooOld> for RpcFailure {
     }
 }
 
-/// Checks that a member whose newest version is `protocol` supports `required`.
 pub(crate) const fn check_protocol_version(
     protocol: u32,
     required: ClusterVersion,

@@ -14,8 +14,7 @@ use crate::group::ControlGroup;
 use crate::network::send_hello_to_all_members;
 use crate::peers::local::LocalState;
 
-/// The delay between attempts to join or bootstrap the control group.
-pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+pub(crate) const JOIN_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Joins or bootstraps the control group, and returns once this member is a voter or its instance has stopped.
 /// `is_bootstrap_node`: it may initialize the group. `has_quarantine`: it retains data of an earlier cluster
@@ -29,11 +28,11 @@ pub(crate) async fn join_or_bootstrap(
     let mut is_logged = false;
     let mut reporter = DataLossReporter::new(local, has_quarantine);
     while !running.is_voter() && running.fatal_error().is_none() {
-        let replies = send_hello_to_all_members(local, &control.peers, QUICK_RPC_TIMEOUT).await;
+        let replies = send_hello_to_all_members(local, &control.transport, QUICK_RPC_TIMEOUT).await;
         let data_loss = (!running.is_initialized())
-            .then(|| reporter.check(local, &replies))
+            .then(|| reporter.detect_and_log_data_loss(local, &replies))
             .flatten();
-        *local.join_wait_reason.lock() =
+        *local.reason_not_yet_joined.lock() =
             Some(data_loss.unwrap_or_else(|| describe_join_wait(local, &replies)));
         if replies.iter().any(|reply| reply.control_formed) {
             // Cancel safe: an abandoned join request may still take effect, which is harmless.
@@ -49,15 +48,15 @@ pub(crate) async fn join_or_bootstrap(
             let founded = bootstrap_group(&running).await;
             tracing::info!(founded, "bootstrapping the control group");
             if founded {
-                set_initial_version(control, &replies).await;
+                set_initial_cluster_version(control, &replies).await;
             }
         } else if !running.is_initialized() && !is_logged {
             is_logged = true;
             tracing::info!("{}", describe_join_wait(local, &replies));
         }
-        tokio::time::sleep(RETRY_INTERVAL).await;
+        tokio::time::sleep(JOIN_RETRY_INTERVAL).await;
     }
-    *local.join_wait_reason.lock() = None;
+    *local.reason_not_yet_joined.lock() = None;
 }
 
 /// Whether this member may bootstrap the cluster, after `replies` other members reported that none exists.
@@ -74,11 +73,10 @@ pub(crate) fn may_bootstrap(local: &LocalState, replies: usize) -> bool {
         members
     };
     view.bootstrap_node() == Some(local.member.id)
-        && !local.has_held_committed_data
+        && !local.has_ever_held_committed_data
         && replies + 1 >= needed
 }
 
-/// A message for operators that says why this member has not joined the control group yet.
 pub(crate) fn describe_join_wait(local: &LocalState, replies: &[HelloReply]) -> String {
     let inside = replies.iter().filter(|reply| reply.control_formed);
     let has_left = |reply: &HelloReply| {
@@ -104,7 +102,7 @@ pub(crate) fn describe_join_wait(local: &LocalState, replies: &[HelloReply]) -> 
     }
     match local
         .bootstrap_node()
-        .filter(|_| !local.has_held_committed_data)
+        .filter(|_| !local.has_ever_held_committed_data)
     {
         Some(bootstrap_node) if bootstrap_node == local.member.id => {
             "there is no cluster yet: this member bootstraps it once a majority of members \
@@ -124,9 +122,9 @@ pub(crate) fn describe_join_wait(local: &LocalState, replies: &[HelloReply]) -> 
 }
 
 /// Starts a new cluster at the newest version that this member and the senders of `replies` support.
-async fn set_initial_version(control: &Proposer<ControlGroup>, replies: &[HelloReply]) {
+async fn set_initial_cluster_version(control: &Proposer<ControlGroup>, replies: &[HelloReply]) {
     let newest = replies.iter().map(|reply| ClusterVersion(reply.protocol));
-    let version = newest.fold(ClusterVersion::NEWEST, Ord::min);
+    let version = newest.fold(ClusterVersion::NEWEST_SUPPORTED, Ord::min);
     let command = ControlCommand::RaiseClusterVersion(version);
     if version > ClusterVersion::default()
         && let Err(error) = control.propose(&command).await
@@ -165,7 +163,7 @@ mod tests {
             format!("waiting for {bootstrap_node}, the only member that can bootstrap it");
         assert!(describe_join_wait(&b, &[]).contains(&for_founder));
         assert!(describe_join_wait(&a, &[]).contains("this member bootstraps it"));
-        a.has_held_committed_data = true;
+        a.has_ever_held_committed_data = true;
         assert!(describe_join_wait(&a, &[]).contains("or may bootstrap one"));
         let inside = HelloReply {
             control_formed: true,

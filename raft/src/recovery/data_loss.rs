@@ -9,7 +9,7 @@ use types::{Instant, NodeId};
 use crate::peers::local::LocalState;
 
 /// The interval between data loss errors in the log, and the grace period for members that are still starting.
-const REPORT_INTERVAL: Duration = Duration::from_mins(1);
+const DATA_LOSS_REPORT_INTERVAL: Duration = Duration::from_mins(1);
 
 /// Where the data for this member's empty store could come from.
 #[derive(Debug, Eq, PartialEq)]
@@ -32,7 +32,7 @@ enum RestoreSource {
 fn restore_source(local: &LocalState, replies: &[HelloReply]) -> RestoreSource {
     let of = |node: NodeId| replies.iter().find(|reply| reply.node == u32::from(node.0));
     let cluster_existed =
-        local.has_held_committed_data || replies.iter().any(|reply| reply.control_formed);
+        local.has_ever_held_committed_data || replies.iter().any(|reply| reply.control_formed);
     let holds = |node| of(node).filter(|reply| reply.control_formed);
     if !cluster_existed {
         return RestoreSource::Available;
@@ -41,7 +41,7 @@ fn restore_source(local: &LocalState, replies: &[HelloReply]) -> RestoreSource {
     if !held.is_empty() {
         let generations = held.iter().map(|reply| reply.control_lineage);
         let newest = generations.filter_map(ClusterGeneration::from_wire).max();
-        if let Some(earlier) = newest.filter(|newest| local.has_held_newer_generation(*newest)) {
+        if let Some(earlier) = newest.filter(|newest| local.had_data_of_newer_generation(*newest)) {
             return RestoreSource::EarlierGeneration(earlier);
         }
         let leads = |reply: &&HelloReply| reply.control_committed.is_some();
@@ -73,13 +73,17 @@ impl DataLossReporter {
         Self {
             has_quarantine,
             next_log_at: now,
-            grace_until: now + REPORT_INTERVAL,
+            grace_until: now + DATA_LOSS_REPORT_INTERVAL,
         }
     }
 
     /// Evaluates the latest hello `replies` for a member with an empty store. Returns a message for operators if
     /// waiting alone may not restore the data, and logs it periodically.
-    pub(crate) fn check(&mut self, local: &LocalState, replies: &[HelloReply]) -> Option<String> {
+    pub(crate) fn detect_and_log_data_loss(
+        &mut self,
+        local: &LocalState,
+        replies: &[HelloReply],
+    ) -> Option<String> {
         let now = local.clock.now();
         let mut source = restore_source(local, replies);
         if self.has_quarantine
@@ -96,7 +100,7 @@ impl DataLossReporter {
         let may_be_starting = matches!(source, RestoreSource::Unreachable(_)) && in_grace_period;
         if now >= self.next_log_at && !may_be_starting {
             tracing::error!("{message}");
-            self.next_log_at = now + REPORT_INTERVAL;
+            self.next_log_at = now + DATA_LOSS_REPORT_INTERVAL;
         }
         Some(message)
     }
@@ -149,7 +153,7 @@ mod tests {
 
     use super::*;
     use crate::peers::local::tests::pair_with_witness;
-    use crate::peers::roster::Roster;
+    use crate::peers::roster::SharedMemberList;
 
     const NODE_A: NodeId = NodeId(1);
     const NODE_B: NodeId = NodeId(2);
@@ -166,7 +170,7 @@ mod tests {
 
     fn restore_source_for(had_data: bool, replies: &[(NodeId, bool)]) -> RestoreSource {
         let mut local = pair_with_witness(NODE_A);
-        local.has_held_committed_data = had_data;
+        local.has_ever_held_committed_data = had_data;
         let replies: Vec<_> = replies.iter().copied().map(hello_reply).collect();
         restore_source(&local, &replies)
     }
@@ -206,19 +210,19 @@ mod tests {
         assert_eq!(restore_source(&local, &replies), RestoreSource::Leaderless);
         let mut reporter = DataLossReporter::new(&local, false);
         assert_eq!(
-            reporter.check(&local, &replies),
+            reporter.detect_and_log_data_loss(&local, &replies),
             None,
             "it may be elected yet"
         );
         reporter.grace_until = Instant::START;
-        let lacks = reporter.check(&local, &replies).unwrap();
+        let lacks = reporter.detect_and_log_data_loss(&local, &replies).unwrap();
         assert!(lacks.contains("no node with data is the leader"), "{lacks}");
     }
 
     #[test]
     fn peer_in_a_generation_older_than_the_member_list_is_no_restore_source() {
         let mut local = pair_with_witness(NODE_A);
-        local.has_held_committed_data = true;
+        local.has_ever_held_committed_data = true;
         let members = local.member_list.current().members().to_vec();
         let cluster_generation = ClusterGeneration::first(NODE_B);
         let others = [HelloReply {
@@ -233,7 +237,7 @@ mod tests {
                 generation,
                 index: 7,
             };
-            local.member_list = Roster::new(members.clone(), membership_version);
+            local.member_list = SharedMemberList::new(members.clone(), membership_version);
             assert_eq!(
                 restore_source(&local, &others),
                 expected,
@@ -245,11 +249,11 @@ mod tests {
     #[test]
     fn data_loss_message_recommends_quarantined_data_before_a_new_cluster() {
         let mut local = pair_with_witness(NODE_A);
-        local.has_held_committed_data = true;
+        local.has_ever_held_committed_data = true;
         let others = [hello_reply((NODE_B, false)), hello_reply((WITNESS, false))];
         let lacks = |has_quarantine| {
             DataLossReporter::new(&local, has_quarantine)
-                .check(&local, &others)
+                .detect_and_log_data_loss(&local, &others)
                 .unwrap()
         };
         assert!(lacks(true).contains("force-quorum --force' here"));

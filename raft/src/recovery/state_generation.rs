@@ -16,32 +16,32 @@ use crate::consensus::health::Health;
 use crate::consensus::instance::RaftInstance;
 use crate::consensus::propose::Proposer;
 use crate::consensus::voters::{QUICK_RPC_TIMEOUT, bootstrap_group, request_promotion_to_voter};
-use crate::group::{ControlGroup, Group, GroupName, MemberId, MemoryGroup};
+use crate::group::{ControlGroup, Group, GroupName, InMemoryStateGroup, MemberId};
 use crate::network::{
     ClientFactory, WitnessSendGate, query_incarnations, send_hello_to_all_members,
 };
 use crate::peers::join_stall;
-use crate::peers::local::OutdatedLocalState;
+use crate::peers::local::OutdatedStoreOrIncarnation;
 use crate::replication::changes::ChangeBroadcaster;
 use crate::replication::pending::PendingChanges;
 use crate::store::{Journal, LogStore, StateMachine, StateObserver};
 
 mod due;
 
-use due::{apply_leader_health, is_new_generation_due};
+use due::{is_new_generation_due, mark_followers_of_unhealthy_leaders};
 
 /// How often the state group's health is checked, except while the Raft groups are idle.
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const HEALTH_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Keeps this member in the state group's current Raft log (generation), and starts a new one if quorum stays lost.
 pub(crate) struct StateGroupSupervisor {
     pub(crate) control: Proposer<ControlGroup>,
-    pub(crate) state: Proposer<MemoryGroup>,
-    pub(crate) committed: watch::Receiver<ControlState>,
-    pub(crate) change_hub: Arc<ChangeBroadcaster>,
+    pub(crate) state: Proposer<InMemoryStateGroup>,
+    pub(crate) control_state: watch::Receiver<ControlState>,
+    pub(crate) change_broadcaster: Arc<ChangeBroadcaster>,
     pub(crate) pending_changes: Arc<PendingChanges>,
     /// How often the state group was restarted because the other node's join stalled, since that node was last a voter.
-    pub(crate) restarts_for_stalled_join: u32,
+    pub(crate) stalled_join_restart_count: u32,
 }
 
 /// The reason why this member ended its instance of the in-memory state group.
@@ -60,12 +60,12 @@ impl StateGroupSupervisor {
         let mut carried = ClusterState::default();
         let mut unhealthy_since = self.now();
         loop {
-            let state_generation = self.committed.get_and_update().state_generation();
+            let state_generation = self.control_state.get_and_mark_seen().state_generation();
             let Some(state_generation) = state_generation else {
                 let unhealthy_for = self.now() - unhealthy_since;
                 self.propose_generation_if_due(None, false, unhealthy_for)
                     .await;
-                self.wait_for_control_change().await;
+                self.wait_for_control_state_change().await;
                 continue;
             };
             match self.run_generation(state_generation, &mut carried).await {
@@ -90,12 +90,12 @@ impl StateGroupSupervisor {
     }
 
     /// Waits for a change of the committed control state, or until the next check is due. Cancel safe.
-    async fn wait_for_control_change(&mut self) {
+    async fn wait_for_control_state_change(&mut self) {
         // `changed` fails once the control group has stopped, which leaves only the pause.
         tokio::select! {
             biased;
-            Ok(()) = self.committed.changed() => {}
-            () = self.state.local.quiet_mode.sleep_between_polls(POLL_INTERVAL) => {}
+            Ok(()) = self.control_state.changed() => {}
+            () = self.state.local.idle_mode.sleep_between_polls(HEALTH_POLL_INTERVAL) => {}
         }
     }
 
@@ -109,7 +109,7 @@ impl StateGroupSupervisor {
             Err(reason) => return GenerationEnd::Failed(reason),
         };
         self.pending_changes
-            .set_expected_republish_count(carried.session_count());
+            .set_expected_resend_backlog(carried.session_count());
         self.state.slot.set_instance(Some(running.clone()));
         if self.is_bootstrap_node(current) {
             let founding = bootstrap_group(&running).await;
@@ -119,25 +119,25 @@ impl StateGroupSupervisor {
         let mut has_republished = false;
         let mut unhealthy_since = self.now();
         let end = loop {
-            if self.committed.get_and_update().state_generation() != Some(current) {
+            if self.control_state.get_and_mark_seen().state_generation() != Some(current) {
                 break GenerationEnd::Superseded;
             }
             if !running.is_voter() {
                 self.join_generation(&running).await;
             } else if !has_republished {
                 has_republished = true;
-                self.republish(carried);
+                self.requeue_state_missing_in_new_log(carried);
             }
             self.recover_stalled_join(current, &running).await;
             let local = &self.state.local;
-            let is_healthy =
-                self.state_health() == Health::Ok && self.leader_if_removed_member().is_none();
+            let is_healthy = self.state_group_health() == Health::Ok
+                && self.leader_unaware_of_its_removal().is_none();
             // A member that is being removed may see a leader that has no quorum without it.
             let stays = local.member_list.current().may_join(local.member.id);
             let needs_no_new_generation = is_healthy && stays && running.is_voter();
             self.set_healthy(needs_no_new_generation);
             // An isolated member cannot tell whether the generation is healthy without it.
-            if is_healthy || !self.control_is_healthy() {
+            if is_healthy || !self.is_control_group_healthy() {
                 unhealthy_since = self.now();
             } else {
                 let unhealthy_for = self.now() - unhealthy_since;
@@ -148,16 +148,16 @@ impl StateGroupSupervisor {
             tokio::select! {
                 biased;
                 reason = running.wait_until_stopped() => break GenerationEnd::Failed(reason),
-                () = self.wait_for_control_change() => {}
+                () = self.wait_for_control_state_change() => {}
             }
         };
         self.set_healthy(false);
         if self.state.slot.stop_reason().is_some() {
             return end;
         }
-        self.record_voters(&running);
+        self.record_voter_incarnations(&running);
         self.state.slot.set_instance(None);
-        self.carry_over_state(&running.log, carried);
+        self.save_state_for_next_generation(&running.log, carried);
         if running.raft.shutdown().await.is_err() {
             tracing::warn!("the previous state group generation did not shut down cleanly");
         }
@@ -168,7 +168,7 @@ impl StateGroupSupervisor {
     async fn recover_stalled_join(
         &mut self,
         state_generation: StateGeneration,
-        running: &RaftInstance<MemoryGroup>,
+        running: &RaftInstance<InMemoryStateGroup>,
     ) {
         let local = &self.state.local;
         let stays = |node: &NodeId| local.member_list.current().may_join(*node);
@@ -176,19 +176,19 @@ impl StateGroupSupervisor {
             return;
         };
         let Some(waited) = local.join_stalled_for(node, state_generation.generation) else {
-            if self.restarts_for_stalled_join > 0 && running.voting_incarnation(node).is_some() {
-                self.restarts_for_stalled_join = 0;
+            if self.stalled_join_restart_count > 0 && running.voting_incarnation(node).is_some() {
+                self.stalled_join_restart_count = 0;
             }
             return;
         };
-        if waited < join_stall::stall_timeout(self.restarts_for_stalled_join)
+        if waited < join_stall::stall_timeout(self.stalled_join_restart_count)
             || !running.raft.is_leader()
-            || !self.control_is_healthy()
+            || !self.is_control_group_healthy()
         {
             return;
         }
         tracing::warn!(event = "join-stalled", %node, ?waited, "the node has not become a voter; restarting the state group");
-        self.restarts_for_stalled_join = self.restarts_for_stalled_join.saturating_add(1);
+        self.stalled_join_restart_count = self.stalled_join_restart_count.saturating_add(1);
         self.set_healthy(false);
         self.propose_generation(state_generation.generation + 1)
             .await;
@@ -205,16 +205,17 @@ impl StateGroupSupervisor {
             && state_generation.incarnation == local.incarnation
     }
 
-    /// Requests to become a voter, and stops waiting once this member is one or the generation changes. A reply can
-    /// take seconds, and the bootstrap node needs none.
-    async fn join_generation(&self, running: &RaftInstance<MemoryGroup>) {
-        let mut committed = self.committed.clone();
+    /// Requests to become a voter, and returns as soon as this member is one or the generation changes. It does not
+    /// wait for the reply in those cases, because a reply can take seconds, and the bootstrap node becomes a voter
+    /// without one.
+    async fn join_generation(&self, running: &RaftInstance<InMemoryStateGroup>) {
+        let mut committed = self.control_state.clone();
         // Cancel safe: an abandoned join request may still take effect, which is harmless.
         tokio::select! {
             biased;
             () = running.wait_until_voter() => {}
             _another_generation_or_the_end = committed.wait_for(|state| {
-                state.state_generation().is_none_or(|current| current.to_wire() != running.generation)
+                state.state_generation().is_none_or(|current| current.to_wire() != running.log_generation)
             }) => {}
             () = self.check_rollback_and_join(running) => {}
         }
@@ -222,16 +223,16 @@ impl StateGroupSupervisor {
 
     /// Completes the rollback check, and then sends the join request. A restored store is detected by a later
     /// incarnation that other nodes remember, and joining would replace that record.
-    async fn check_rollback_and_join(&self, running: &RaftInstance<MemoryGroup>) {
+    async fn check_rollback_and_join(&self, running: &RaftInstance<InMemoryStateGroup>) {
         let local = &self.state.local;
-        if local.needs_rollback_check() {
-            let known = query_incarnations(local, &self.state.peers, QUICK_RPC_TIMEOUT).await;
-            match known.last_active {
+        if local.needs_store_rollback_check() {
+            let known = query_incarnations(local, &self.state.transport, QUICK_RPC_TIMEOUT).await;
+            match known.last_that_voted_or_sent_sessions {
                 Some(incarnation) if local.store_predates_incarnation(incarnation) => {
-                    local.mark_outdated(OutdatedLocalState::Store);
-                    local.complete_rollback_check();
+                    local.mark_outdated(OutdatedStoreOrIncarnation::Store);
+                    local.complete_store_rollback_check();
                 }
-                Some(_) => local.complete_rollback_check(),
+                Some(_) => local.complete_store_rollback_check(),
                 None if running.raft.is_leader() => {}
                 None => return,
             }
@@ -239,8 +240,9 @@ impl StateGroupSupervisor {
         request_promotion_to_voter(&self.state, running).await;
     }
 
-    /// Records the voters of the ending generation as active incarnations, because no other record of them remains.
-    fn record_voters(&self, running: &RaftInstance<MemoryGroup>) {
+    /// Records which incarnations (process runs) were voters in the Raft log that is being replaced, because no other
+    /// record of them remains. The records are used to detect a store restored from a backup.
+    fn record_voter_incarnations(&self, running: &RaftInstance<InMemoryStateGroup>) {
         let local = &self.state.local;
         for voter in running.voters() {
             local.record_active_incarnation(voter.node, Some(voter.incarnation));
@@ -248,13 +250,17 @@ impl StateGroupSupervisor {
     }
 
     /// Merges the state of the ending generation into `carried`, to be republished in the next one.
-    fn carry_over_state(&self, log: &LogStore<MemoryGroup>, carried: &mut ClusterState) {
-        let mut known = self.change_hub.applied_state().state();
+    fn save_state_for_next_generation(
+        &self,
+        log: &LogStore<InMemoryStateGroup>,
+        carried: &mut ClusterState,
+    ) {
+        let mut known = self.change_broadcaster.applied_state().state();
         // The leader may have acknowledged entries whose commit has not reached this member.
         for command in log.commands() {
             known.apply(&command);
         }
-        if carried.has_no_session_records() {
+        if carried.has_no_sessions_or_tombstones() {
             // The usual case: everything was republished, so the state can be moved instead of merged.
             *carried = known;
         } else {
@@ -265,22 +271,22 @@ impl StateGroupSupervisor {
     async fn start_instance(
         &self,
         state_generation: StateGeneration,
-    ) -> Result<RaftInstance<MemoryGroup>, String> {
+    ) -> Result<RaftInstance<InMemoryStateGroup>, String> {
         let local = &self.state.local;
-        let id = MemberId {
+        let local_id = MemberId {
             node: local.member.id,
             incarnation: local.incarnation,
         };
         let clients = ClientFactory {
             local: Arc::clone(local),
-            transport: self.state.peers.clone(),
-            id,
-            generation: state_generation.to_wire(),
+            transport: self.state.transport.clone(),
+            local_id,
+            log_generation: state_generation.to_wire(),
             witness_send_gate: WitnessSendGate::new(None),
         };
-        let observer: Arc<dyn StateObserver<MemoryGroup>> = self.change_hub.clone();
-        let probe = local.group_observer(MemoryGroup::NAME, state_generation.to_wire());
-        let applied = Arc::clone(self.change_hub.applied_state());
+        let observer: Arc<dyn StateObserver<InMemoryStateGroup>> = self.change_broadcaster.clone();
+        let probe = local.group_observer(InMemoryStateGroup::NAME, state_generation.to_wire());
+        let applied = Arc::clone(self.change_broadcaster.applied_state());
         let machine =
             StateMachine::new(None, applied, observer, Journal::Discard).with_observer(probe);
         RaftInstance::start(clients, machine, LogStore::in_memory(), false).await
@@ -288,16 +294,16 @@ impl StateGroupSupervisor {
 
     /// Queues for replication the sessions and neighbours in `carried`, the state from earlier generations, that the
     /// current generation lacks.
-    fn republish(&self, carried: &mut ClusterState) {
+    fn requeue_state_missing_in_new_log(&self, carried: &mut ClusterState) {
         let known = std::mem::take(carried);
-        let hub = &self.change_hub;
+        let hub = &self.change_broadcaster;
         let missing = hub.with_state(|state| known.sessions_missing_in(state).collect::<Vec<_>>());
         #[cfg(feature = "mutants")]
-        let missing = inject_test_bugs(missing, self.state.local.member.id);
+        let missing = drop_changes_for_mutation_test(missing, self.state.local.member.id);
         let neighbors =
             hub.with_state(|state| known.neighbors_missing_in(state).collect::<Vec<_>>());
         if !missing.is_empty() || !neighbors.is_empty() {
-            self.pending_changes.record_republish();
+            self.pending_changes.record_full_session_resend();
             tracing::info!(
                 changes = missing.len(),
                 neighbors = neighbors.len(),
@@ -305,34 +311,34 @@ impl StateGroupSupervisor {
             );
         }
         self.pending_changes.requeue(missing, neighbors);
-        self.pending_changes.set_expected_republish_count(0);
+        self.pending_changes.set_expected_resend_backlog(0);
     }
 
-    fn state_health(&self) -> Health {
+    fn state_group_health(&self) -> Health {
         let timeout = self.state.local.timing.state.election_max * 2;
         self.state.slot.health(self.now(), timeout)
     }
 
     /// The state group's leader, if it is removed or being removed but no longer follows the control group. Such a
     /// leader never learns of its removal, and would not leave by itself.
-    fn leader_if_removed_member(&self) -> Option<NodeId> {
+    fn leader_unaware_of_its_removal(&self) -> Option<NodeId> {
         let leader = self.state.slot.running_instance()?.leader()?.node;
         let local = &self.state.local;
         let stays = local.member_list.current().may_join(leader);
         let control = self.control.slot.running_instance()?;
         // A disk failure may have stopped the leader's control group.
         let follows_control = || {
-            let is_member = !control.incarnations(leader).is_empty();
+            let is_member = !control.incarnations_in_membership(leader).is_empty();
             is_member && !local.has_group_stopped(leader, GroupName::Control)
         };
         (!stays && !follows_control()).then_some(leader)
     }
 
     /// Whether the control group, which commits state generations, has a quorum.
-    fn control_is_healthy(&self) -> bool {
+    fn is_control_group_healthy(&self) -> bool {
         let timing = &self.control.local.timing;
         // Leader contact older than the delay for a new generation is too old to base that decision on.
-        let timeout = (timing.control.election_max * 2).min(timing.new_generation_delay);
+        let timeout = (timing.control.election_max * 2).min(timing.state_group_restart_delay);
         self.control.slot.health(self.now(), timeout) == Health::Ok
     }
 
@@ -350,18 +356,23 @@ impl StateGroupSupervisor {
             return;
         }
         let mut replies =
-            send_hello_to_all_members(local, &self.state.peers, QUICK_RPC_TIMEOUT).await;
+            send_hello_to_all_members(local, &self.state.transport, QUICK_RPC_TIMEOUT).await;
         // Ignore members in another cluster generation. Keep those in none yet, which hold no data.
         let cluster_generation = self.control.slot.running_instance();
-        let cluster_generation = cluster_generation.map_or(0, |running| running.generation);
+        let cluster_generation = cluster_generation.map_or(0, |running| running.log_generation);
         replies.retain(|reply| [0, cluster_generation].contains(&reply.control_lineage));
-        let removed = self.leader_if_removed_member();
-        if removed.is_some() && !was_voter && unhealthy_for < 2 * local.timing.new_generation_delay
+        let removed = self.leader_unaware_of_its_removal();
+        if removed.is_some()
+            && !was_voter
+            && unhealthy_for < 2 * local.timing.state_group_restart_delay
         {
             // The removed leader may hold the only copy of the state, and may still admit this node.
             return;
         }
-        apply_leader_health(removed.into_iter().chain([local.member.id]), &mut replies);
+        mark_followers_of_unhealthy_leaders(
+            removed.into_iter().chain([local.member.id]),
+            &mut replies,
+        );
         // A member that is being removed may see a leader that has no quorum without it.
         let view = local.member_list.current();
         let stays = |node| u8::try_from(node).is_ok_and(|node| view.may_join(NodeId(node)));
@@ -389,7 +400,7 @@ impl StateGroupSupervisor {
 
 /// For mutation testing: removes from `missing` the session changes that the enabled mutant must not republish.
 #[cfg(feature = "mutants")]
-fn inject_test_bugs(
+fn drop_changes_for_mutation_test(
     mut missing: Vec<types::SessionChange>,
     local_id: types::NodeId,
 ) -> Vec<types::SessionChange> {

@@ -13,14 +13,16 @@ use tokio::sync::{Notify, mpsc};
 use types::{Instant, NeighborRecord, NodeId, SessionChange};
 
 use super::checksums::ChecksumHistory;
-use crate::group::MemoryGroup;
+use crate::group::InMemoryStateGroup;
 use crate::store::{AppliedState, StateObserver};
 
 /// One committed update of the state group: a full snapshot, or a batch of changes.
 #[derive(Clone, Debug)]
 pub enum CommittedUpdate {
-    /// The whole current state. A consumer gets it first, and again whenever it falls behind. The consumer may hold
-    /// newer sessions, so only an audit ([`ChangeStream::drain_updates_and_read_state`]) may delete those that are missing here.
+    /// The whole current state. A consumer gets it first, and again whenever it falls behind.
+    ///
+    /// The consumer may hold sessions that are newer than the snapshot. It may therefore delete a session that is
+    /// missing here only after a comparison through [`ChangeStream::drain_updates_and_read_state`].
     Snapshot(Arc<ClusterState>),
     /// A batch of changes proposed by one node.
     Batch {
@@ -62,8 +64,8 @@ pub struct ChangeStream {
     local_id: NodeId,
     queue: mpsc::Receiver<AppliedBatch>,
     names: NameInterner,
-    lag: Arc<ConsumerLag>,
-    applied: Arc<AppliedState<MemoryGroup>>,
+    lag: Arc<ConsumerLagFlag>,
+    applied: Arc<AppliedState<InMemoryStateGroup>>,
 }
 
 /// A batch that was applied to the state. The consumer unpacks it, to keep that work off the Raft thread.
@@ -94,7 +96,7 @@ impl AppliedBatch {
 }
 
 #[derive(Debug)]
-struct ConsumerLag {
+struct ConsumerLagFlag {
     is_behind: AtomicBool,
     notify: Notify,
 }
@@ -153,17 +155,17 @@ pub(crate) struct ChangeBroadcaster {
     consumers: Mutex<Vec<Consumer>>,
     checksums: Mutex<ChecksumHistory>,
     pub(crate) route_changes: runtime::watch::Sender<()>,
-    applied: Arc<AppliedState<MemoryGroup>>,
+    applied: Arc<AppliedState<InMemoryStateGroup>>,
 }
 
 #[derive(Debug)]
 struct Consumer {
     queue: mpsc::Sender<AppliedBatch>,
-    lag: Arc<ConsumerLag>,
+    lag: Arc<ConsumerLagFlag>,
 }
 
 impl Consumer {
-    fn mark_behind(&self) {
+    fn mark_lagging(&self) {
         self.lag.is_behind.store(true, Ordering::Release);
         self.lag.notify.notify_one();
     }
@@ -182,7 +184,7 @@ impl ChangeBroadcaster {
         }
     }
 
-    pub(crate) const fn applied_state(&self) -> &Arc<AppliedState<MemoryGroup>> {
+    pub(crate) const fn applied_state(&self) -> &Arc<AppliedState<InMemoryStateGroup>> {
         &self.applied
     }
 
@@ -196,7 +198,7 @@ impl ChangeBroadcaster {
 
     pub(crate) fn subscribe(&self) -> ChangeStream {
         let (queue, receiver) = mpsc::channel(self.queue_capacity);
-        let lag = Arc::new(ConsumerLag {
+        let lag = Arc::new(ConsumerLagFlag {
             is_behind: AtomicBool::new(true),
             notify: Notify::new(),
         });
@@ -214,7 +216,7 @@ impl ChangeBroadcaster {
     }
 }
 
-impl StateObserver<MemoryGroup> for ChangeBroadcaster {
+impl StateObserver<InMemoryStateGroup> for ChangeBroadcaster {
     fn on_applied(
         &self,
         index: u64,
@@ -234,7 +236,7 @@ impl StateObserver<MemoryGroup> for ChangeBroadcaster {
         consumers.retain(|consumer| !consumer.queue.is_closed());
         for consumer in consumers.iter() {
             let Ok(permit) = consumer.queue.try_reserve() else {
-                consumer.mark_behind();
+                consumer.mark_lagging();
                 continue;
             };
             permit.send(AppliedBatch {
@@ -249,7 +251,10 @@ impl StateObserver<MemoryGroup> for ChangeBroadcaster {
         // The new state may belong to another generation, whose log indexes restart.
         *self.checksums.lock() = ChecksumHistory::default();
         self.route_changes.send(());
-        self.consumers.lock().iter().for_each(Consumer::mark_behind);
+        self.consumers
+            .lock()
+            .iter()
+            .for_each(Consumer::mark_lagging);
     }
 }
 

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use raft_state::Checksum;
 
 /// The number of checksums kept: ten seconds of entries from two nodes that each propose every 5 ms, in 64 KiB.
-const HISTORY_LENGTH: usize = 4_096;
+const MAX_STORED_CHECKSUMS: usize = 4_096;
 
 /// The state checksums after the most recent entries of one Raft log, in index order.
 #[derive(Debug, Default)]
@@ -16,7 +16,7 @@ pub(crate) struct ChecksumHistory(VecDeque<(u64, Checksum)>);
 impl ChecksumHistory {
     /// Records the state checksum after the entry at `index`, and evicts the oldest one if the history is full.
     pub(crate) fn push(&mut self, index: u64, checksum: Checksum) {
-        if self.0.len() == HISTORY_LENGTH {
+        if self.0.len() == MAX_STORED_CHECKSUMS {
             self.0.pop_front();
         }
         self.0.push_back((index, checksum));

@@ -16,7 +16,7 @@ use types::{Epoch, Giid, NeighborRecord, SessionChange, SessionId};
 use crate::error::ChangeQueueFull;
 
 /// Each batch reserves 1/N of its size for changes that are being republished, so that new changes cannot starve them.
-const REPUBLISH_BATCH_SHARE_DIVISOR: usize = 8;
+const RESEND_SHARE_OF_BATCH_DIVISOR: usize = 8;
 
 /// The queue of local session and neighbour changes, shared between their producers and the task that proposes them.
 #[derive(Debug)]
@@ -48,7 +48,7 @@ struct ChangeQueue {
     /// The rank (epoch, version) of each session removal sent since republishing began, or in the last batch. It keeps
     /// an older republished record from reviving the session.
     tombstones: HashMap<SessionId, (Epoch, u32), RandomState>,
-    refused_count: u64,
+    refused_change_count: u64,
     /// How often earlier state was replicated again because the state group restarted with an empty log.
     republish_count: u64,
 }
@@ -77,7 +77,7 @@ impl ChangeQueue {
         true
     }
 
-    fn record_removal(&mut self, change: &SessionChange) {
+    fn record_session_removal(&mut self, change: &SessionChange) {
         if matches!(change, SessionChange::Remove { .. }) {
             self.tombstones
                 .insert(change.id(), change.epoch_and_version());
@@ -119,7 +119,7 @@ impl PendingChanges {
             }
         }
         let queued_count = queue.len();
-        queue.refused_count += u64::try_from(refused_count).unwrap_or(u64::MAX);
+        queue.refused_change_count += u64::try_from(refused_count).unwrap_or(u64::MAX);
         drop(queue);
         self.notify.notify_one();
         if refused_count == 0 {
@@ -165,12 +165,12 @@ impl PendingChanges {
             queue.tombstones.shrink_to(limit);
         }
         let neighbors: Vec<_> = std::mem::take(&mut queue.neighbors).into_values().collect();
-        let kept_free = (limit / REPUBLISH_BATCH_SHARE_DIVISOR).min(queue.republish_backlog.len());
+        let kept_free = (limit / RESEND_SHARE_OF_BATCH_DIVISOR).min(queue.republish_backlog.len());
         let count = (limit - kept_free).min(queue.sessions.len());
         let mut sessions: Vec<_> = queue.sessions.drain(..count).collect();
         for change in &sessions {
             queue.positions.remove(&change.id());
-            queue.record_removal(change);
+            queue.record_session_removal(change);
         }
         queue.dequeued_count += count as u64;
         let new_changes = sessions.len();
@@ -180,7 +180,7 @@ impl PendingChanges {
             let tombstone = queue.tombstones.get(&change.id());
             // The removal itself must pass, because only an earlier generation may have received it.
             if tombstone.is_none_or(|tombstone| change.epoch_and_version() >= *tombstone) {
-                queue.record_removal(&change);
+                queue.record_session_removal(&change);
                 sessions.push(change);
             }
         }
@@ -198,27 +198,27 @@ impl PendingChanges {
     }
 
     /// The number of changes from an earlier state generation that are queued, in flight or expected.
-    pub(crate) fn pending_republish_count(&self) -> usize {
+    pub(crate) fn changes_awaiting_resend(&self) -> usize {
         let queue = self.queue.lock();
         queue.republish_backlog.len() + queue.expected_backlog + queue.backlog_in_flight
     }
 
     /// Sets the estimated number of changes to republish to a new state generation, which is reported until they are
     /// queued.
-    pub(crate) fn set_expected_republish_count(&self, count: usize) {
+    pub(crate) fn set_expected_resend_backlog(&self, count: usize) {
         self.queue.lock().expected_backlog = count;
     }
 
-    pub(crate) fn record_republish(&self) {
+    pub(crate) fn record_full_session_resend(&self) {
         self.queue.lock().republish_count += 1;
     }
 
-    pub(crate) fn republish_count(&self) -> u64 {
+    pub(crate) fn full_session_resend_count(&self) -> u64 {
         self.queue.lock().republish_count
     }
 
-    pub(crate) fn refused_count(&self) -> u64 {
-        self.queue.lock().refused_count
+    pub(crate) fn refused_change_count(&self) -> u64 {
+        self.queue.lock().refused_change_count
     }
 }
 
@@ -274,7 +274,7 @@ mod tests {
                 queued_count: 2
             })
         );
-        assert_eq!(pending.refused_count(), 1);
+        assert_eq!(pending.refused_change_count(), 1);
         assert_eq!(pending.take_batch(1).0, [session_removal(1, 1)]);
         assert_eq!(pending.take_batch(1).0, [session_removal(2, 2)]);
     }
@@ -334,13 +334,13 @@ mod tests {
         let pending = PendingChanges::new(100);
         pending.add(vec![session_removal(15, 2)], vec![]).unwrap();
         assert_eq!(pending.take_batch(8).0, [session_removal(15, 2)]);
-        pending.set_expected_republish_count(2);
+        pending.set_expected_resend_backlog(2);
         pending.requeue(vec![session_removal(15, 1), session_removal(16, 1)], vec![]);
-        pending.set_expected_republish_count(0);
+        pending.set_expected_resend_backlog(0);
         assert_eq!(pending.take_batch(8).0, [session_removal(16, 1)]);
-        assert_eq!((pending.pending_republish_count(), pending.len()), (1, 0));
+        assert_eq!((pending.changes_awaiting_resend(), pending.len()), (1, 0));
         pending.mark_batch_committed();
-        assert_eq!(pending.pending_republish_count(), 0);
+        assert_eq!(pending.changes_awaiting_resend(), 0);
         // The removal itself is sent again, because the new generation never received it.
         pending.requeue(vec![session_removal(15, 2)], vec![]);
         assert_eq!(pending.take_batch(8).0, [session_removal(15, 2)]);
@@ -354,7 +354,7 @@ mod tests {
         pending.requeue(many(1_000..1_004), vec![]);
         pending.add(many(0..40), vec![]).unwrap();
         let mut batches = 0;
-        while pending.pending_republish_count() > 0 {
+        while pending.changes_awaiting_resend() > 0 {
             let (sessions, _) = pending.take_batch(16);
             assert_eq!(sessions.len(), 16);
             pending.mark_batch_committed();

@@ -13,26 +13,26 @@ use raft_state::{Batch, Incarnation, NameInterner, StateCommand};
 use super::changes::ChangeBroadcaster;
 use super::pending::PendingChanges;
 use crate::consensus::propose::Proposer;
-use crate::group::MemoryGroup;
+use crate::group::InMemoryStateGroup;
 
 /// The delay between proposal attempts while the state group is stopped on this member.
-const STOPPED_RETRY_INTERVAL: Duration = Duration::from_millis(100);
+const GROUP_STOPPED_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// The interval at which committed batches are checked for being applied locally. A follower applies a batch half a
 /// round trip after the leader.
-const APPLY_POLL_INTERVAL: Duration = Duration::from_millis(20);
+const LOCAL_APPLY_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The maximum number of committed batches that are not yet applied locally. At this limit the next batch waits.
 const MAX_UNAPPLIED_BATCHES: usize = 16;
-/// The factor by which batches are larger while the peer is down, when each takes a round trip to a possibly distant
-/// witness.
-const PEER_DOWN_BATCH_FACTOR: usize = 8;
+/// The factor by which the batch size grows while the peer node is down. Each batch then needs a round trip to the
+/// witness, which may be distant.
+const PEER_DOWN_BATCH_SIZE_MULTIPLIER: usize = 8;
 /// How many normal-sized batches of changes may be logged between two log compactions while the peer is down.
 const BATCHES_PER_COMPACTION_WITHOUT_PEER: usize = 12;
 
 /// The task that proposes the queued local changes to the state group, in batches.
 pub(crate) struct BatchPublisher {
-    pub(crate) proposer: Proposer<MemoryGroup>,
-    pub(crate) pending: Arc<PendingChanges>,
-    pub(crate) change_hub: Arc<ChangeBroadcaster>,
+    pub(crate) proposer: Proposer<InMemoryStateGroup>,
+    pub(crate) pending_changes: Arc<PendingChanges>,
+    pub(crate) change_broadcaster: Arc<ChangeBroadcaster>,
 }
 
 impl BatchPublisher {
@@ -47,13 +47,17 @@ impl BatchPublisher {
         let mut logged_alone = 0;
         loop {
             self.wait_for_changes(&mut unapplied).await;
-            if self.pending.len() < local.limits.max_batch_changes {
-                tokio::time::sleep(local.timing.batch_delay).await;
+            if self.pending_changes.len() < local.limits.max_changes_per_batch {
+                tokio::time::sleep(local.timing.session_batch_delay).await;
             }
             let is_alone = local.is_only_reachable_node();
-            let max_changes =
-                local.limits.max_batch_changes * if is_alone { PEER_DOWN_BATCH_FACTOR } else { 1 };
-            let (sessions, neighbors) = self.pending.take_batch(max_changes);
+            let max_changes = local.limits.max_changes_per_batch
+                * if is_alone {
+                    PEER_DOWN_BATCH_SIZE_MULTIPLIER
+                } else {
+                    1
+                };
+            let (sessions, neighbors) = self.pending_changes.take_batch(max_changes);
             if sessions.is_empty() && neighbors.is_empty() {
                 continue;
             }
@@ -66,11 +70,12 @@ impl BatchPublisher {
                 neighbors,
             });
             // Read the generation before proposing: a later generation may not have the batch.
-            let generation = self.generation();
+            let generation = self.state_group_generation();
             self.propose(&StateCommand::Batch(Arc::clone(&batch))).await;
-            self.pending.mark_batch_committed();
+            self.pending_changes.mark_batch_committed();
             logged_alone += if is_alone { sessions.len() } else { 0 };
-            if logged_alone >= local.limits.max_batch_changes * BATCHES_PER_COMPACTION_WITHOUT_PEER
+            if logged_alone
+                >= local.limits.max_changes_per_batch * BATCHES_PER_COMPACTION_WITHOUT_PEER
             {
                 logged_alone = 0;
                 self.compact_log().await;
@@ -83,8 +88,8 @@ impl BatchPublisher {
         }
     }
 
-    /// Compacts the log, whose limit on the number of entries does not bound the memory of large batches. A returning
-    /// peer gets a snapshot.
+    /// Compacts the state group's log. Its normal limit counts entries, and so does not bound the memory that large
+    /// batches use. A peer that comes back gets a snapshot instead of the removed entries.
     async fn compact_log(&self) {
         if let Some(running) = self.proposer.slot.running_instance() {
             running.compact_log().await;
@@ -95,7 +100,7 @@ impl BatchPublisher {
         while let Err(error) = self.proposer.propose(command).await {
             tracing::debug!(%error, "retrying a batch");
             if !error.is_retryable() {
-                tokio::time::sleep(STOPPED_RETRY_INTERVAL).await;
+                tokio::time::sleep(GROUP_STOPPED_RETRY_INTERVAL).await;
             }
         }
     }
@@ -105,15 +110,15 @@ impl BatchPublisher {
     async fn wait_for_changes(&self, unapplied: &mut UnappliedBatches) {
         loop {
             self.update_unapplied_batches(unapplied);
-            if unapplied.len() < MAX_UNAPPLIED_BATCHES && !self.pending.is_empty() {
+            if unapplied.len() < MAX_UNAPPLIED_BATCHES && !self.pending_changes.is_empty() {
                 return;
             }
             let full = unapplied.len() >= MAX_UNAPPLIED_BATCHES;
             // Cancel safe: both only wait.
             tokio::select! {
                 biased;
-                () = self.pending.wait_until_non_empty(), if !full => {}
-                () = tokio::time::sleep(APPLY_POLL_INTERVAL), if unapplied.len() > 0 => {}
+                () = self.pending_changes.wait_until_non_empty(), if !full => {}
+                () = tokio::time::sleep(LOCAL_APPLY_POLL_INTERVAL), if unapplied.len() > 0 => {}
             }
         }
     }
@@ -122,7 +127,7 @@ impl BatchPublisher {
         if unapplied.len() == 0 {
             return;
         }
-        let Some(generation) = self.generation() else {
+        let Some(generation) = self.state_group_generation() else {
             return;
         };
         for batch in unapplied.take_from_other_generations(generation) {
@@ -134,21 +139,22 @@ impl BatchPublisher {
             let mut names = NameInterner::default();
             let packed = batch.sessions.iter();
             let sessions = packed.filter_map(|it| it.unpack(&mut names)).collect();
-            self.pending.requeue(sessions, batch.neighbors.clone());
+            self.pending_changes
+                .requeue(sessions, batch.neighbors.clone());
         }
         // The remaining batches belong to the current generation, as does the state. Across generations, a higher
         // sequence number would not prove that a lower one was applied.
         let local_id = self.proposer.local.member.id;
         let applied = self
-            .change_hub
+            .change_broadcaster
             .with_state(|it| it.last_applied_batch(local_id));
         unapplied.drop_applied(applied);
     }
 
     /// The generation of the local state group instance, if one is running.
-    fn generation(&self) -> Option<u64> {
+    fn state_group_generation(&self) -> Option<u64> {
         let running = self.proposer.slot.running_instance()?;
-        Some(running.generation)
+        Some(running.log_generation)
     }
 }
 

@@ -37,12 +37,12 @@ pub(super) type PendingAppendReply<G> =
 
 /// One lock per Raft group, so that a leader's messages are validated and delivered one at a time.
 #[derive(Debug, Default)]
-pub(crate) struct DispatchLocks {
+pub(crate) struct LeaderMessageLocks {
     control: Mutex<()>,
     state: Mutex<()>,
 }
 
-impl DispatchLocks {
+impl LeaderMessageLocks {
     async fn lock(&self, group: GroupName) -> MutexGuard<'_, ()> {
         match group {
             GroupName::Control => self.control.lock().await,
@@ -64,10 +64,10 @@ impl DispatchLocks {
             validator.validate_append::<G>(state, request)
         };
         let (mut request, committed_if_new_vote) =
-            validate_and_detect_new_vote(running, vote, request, check).await?;
+            validate_and_detect_higher_vote(running, vote, request, check).await?;
         let mut vote_delivery = None;
         if let Some(committed) = committed_if_new_vote {
-            vote_delivery = Some(deliver_vote(running, vote, committed).await);
+            vote_delivery = Some(deliver_vote_in_empty_append(running, vote, committed).await);
             request = validate_against_state(running, Some(vote), request, check).await?;
         }
         let raft = running.raft.clone();
@@ -83,8 +83,8 @@ impl DispatchLocks {
         .boxed())
     }
 
-    /// Validates a complete snapshot and installs it under the group's lock. Its metadata may have been checked long
-    /// before.
+    /// Validates a complete snapshot and installs it under the group's lock. The validation is repeated here because
+    /// the first check of the metadata may have been long ago.
     pub(super) async fn dispatch_snapshot<G: Group>(
         &self,
         running: &RaftInstance<G>,
@@ -96,9 +96,9 @@ impl DispatchLocks {
             validator.validate_snapshot::<G>(state, &vote, &snapshot.meta)
         };
         let (mut snapshot, committed_if_new_vote) =
-            validate_and_detect_new_vote(running, vote, snapshot, check).await?;
+            validate_and_detect_higher_vote(running, vote, snapshot, check).await?;
         if let Some(committed) = committed_if_new_vote {
-            drop(deliver_vote(running, vote, committed).await);
+            drop(deliver_vote_in_empty_append(running, vote, committed).await);
             snapshot = validate_against_state(running, Some(vote), snapshot, check).await?;
         }
         let last = snapshot.meta.last_log_id;
@@ -164,7 +164,7 @@ pub(super) async fn validate_against_state<G: Group, Q: Send + 'static>(
 
 /// Runs `check` on `request` against the current Raft state, and returns the valid request. If `vote` is higher than
 /// the local vote, also returns the locally committed log ID.
-async fn validate_and_detect_new_vote<G: Group, Q: Send + 'static>(
+async fn validate_and_detect_higher_vote<G: Group, Q: Send + 'static>(
     running: &RaftInstance<G>,
     vote: Vote<G>,
     request: Q,
@@ -185,7 +185,7 @@ async fn validate_and_detect_new_vote<G: Group, Q: Send + 'static>(
 }
 
 /// Passes only a leader's `vote` to openraft, in an empty append request.
-async fn deliver_vote<G: Group>(
+async fn deliver_vote_in_empty_append<G: Group>(
     running: &RaftInstance<G>,
     vote: Vote<G>,
     committed: Option<LogId<G>>,

@@ -9,7 +9,7 @@ use futures::{Stream, StreamExt};
 use openraft::raft::{AppendEntriesRequest, SnapshotResponse};
 use openraft::storage::Snapshot;
 use proto::raft::{Header, Kind, Reply, Request as Message, SnapshotChunk};
-use raft_state::Versioned;
+use raft_state::VersionedEncoding;
 use tracing::{Instrument as _, Span};
 
 use super::Server;
@@ -48,7 +48,7 @@ fn take_until_inclusive<T>(
 }
 
 impl Server {
-    pub(super) async fn traced_call<G: Group>(
+    pub(super) async fn handle_call_in_span<G: Group>(
         &self,
         slot: &CurrentRaftInstance<G>,
         message: &Message,
@@ -166,7 +166,7 @@ impl Server {
             return Err(InvalidRpc::SenderMismatch.into());
         }
         let running = slot.running_instance();
-        let Some(running) = running.filter(|it| it.generation == header.generation) else {
+        let Some(running) = running.filter(|it| it.log_generation == header.generation) else {
             return Err(refused_request_error("another generation runs here"));
         };
         if G::NAME == GroupName::Control {
@@ -220,21 +220,21 @@ impl Server {
         self.local.mark_seen(source.node);
         let entries = decode_append::<G>(message)?;
         if let Some(context) = traces::received_trace(message.trace.as_ref())
-            && let Some(key) = traces::last_commit_key::<G>(&entries)
+            && let Some(key) = traces::trace_key_of_last_config_commit::<G>(&entries)
         {
-            self.local.traces.insert(key, context);
+            self.local.commit_traces.insert(key, context);
         }
         let span = self.server_span::<G>(message, source);
         let is_quiet =
-            message.form == ENCODING_PLAIN_WITH_IDLE_FLAG && self.local.allows_quiet_mode();
+            message.form == ENCODING_PLAIN_WITH_IDLE_FLAG && self.local.allows_idle_mode();
         let vote = entries.vote;
         let dispatch = self.dispatch_append(slot, &running, self.validator_for(source), entries);
         let pending_reply = dispatch.await?;
         if running.is_current_leader_vote(&vote) {
             if is_quiet {
-                self.local.quiet_mode.extend(G::NAME);
+                self.local.idle_mode.enter_or_extend_idle_mode(G::NAME);
             } else {
-                self.local.quiet_mode.end(G::NAME);
+                self.local.idle_mode.end_idle_mode(G::NAME);
             }
         }
         Ok(if span.is_disabled() {
@@ -254,7 +254,7 @@ impl Server {
         entries: AppendEntriesRequest<TypeConfig<G>>,
     ) -> Result<PendingAppendReply<G>, RpcFailure> {
         let (vote, committed) = (entries.vote, entries.leader_commit);
-        let locks = &self.dispatch_locks;
+        let locks = &self.leader_message_locks;
         let pending_reply = locks.dispatch_append(running, validator, entries).await?;
         if let Some(committed) = committed.filter(|_| running.is_current_leader_vote(&vote)) {
             slot.record_leader_commit(running, &committed, self.local.clock.now());
@@ -272,7 +272,7 @@ impl Server {
         let header = require_header(first.header.as_ref())?;
         let running = Self::raft_instance_for_header(slot, header)?;
         let header = SnapshotHeader::<G>::read(&first, self.local.member.kind)?;
-        let (vote, meta, key) = (header.vote, header.meta, header.key);
+        let (vote, meta, key) = (header.vote, header.meta, header.transfer_id);
         let validator = self.validator_for(source);
         let validated = validate_against_state(
             &running,
@@ -300,7 +300,7 @@ impl Server {
             buffers.append_chunk(G::NAME, &key, &chunk?, now())?;
         }
         let data = buffers.finish(G::NAME, &key)?;
-        self.local.stats.for_group(G::NAME).snapshot_bytes = data.len() as u64;
+        self.local.stats.for_group(G::NAME).last_snapshot_bytes = data.len() as u64;
         let state = run_blocking(move || G::State::decode(&data))
             .await
             .map_err(broken_rpc_error)?;
@@ -308,7 +308,7 @@ impl Server {
             meta,
             snapshot: state.map_err(|error| invalid_request_error(error.to_string()))?,
         };
-        let locks = &self.dispatch_locks;
+        let locks = &self.leader_message_locks;
         let dispatch = locks.dispatch_snapshot(&running, (validator, vote), snapshot);
         let response = dispatch.await?;
         slot.record_leader_contact(now());

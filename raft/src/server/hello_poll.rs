@@ -9,14 +9,14 @@ use types::{Instant, NodeId};
 
 use super::{Server, discovery};
 use crate::network::requests::{
-    HELLO_INTERVAL, has_control_group_status, is_neither_a_witness, send_hellos,
+    HELLO_INTERVAL, has_control_group_status, self_and_other_are_not_witnesses, send_hellos,
 };
 use crate::peers::local::LocalState;
 use crate::protocol::transport::SharedTransport;
 
 /// The longer interval of hello requests, used while both Raft groups are idle, and to or from a witness while its
 /// reply is unchanged. An operator sees an unreachable witness within three seconds.
-const SLOW_HELLO_INTERVAL: Duration = Duration::from_millis(1_200);
+const IDLE_HELLO_INTERVAL: Duration = Duration::from_millis(1_200);
 
 /// Polls all other members with hello requests, and publishes the latest replies for the control group's supervisor.
 /// This keeps connections open for elections, and shows operators which members are unreachable. It also expires
@@ -31,9 +31,9 @@ pub(crate) async fn poll_members(
     loop {
         let now = local.clock.now();
         server.local.snapshot_buffers.discard_expired(now);
-        let peer_lost = local.quiet_mode.wait_for_peer_failure();
+        let peer_lost = local.idle_mode.wait_for_peer_failure();
         // Quiet members are polled together, so that their `last_seen_ago` values stay comparable.
-        let is_idle = local.quiet_mode.is_idle();
+        let is_idle = local.idle_mode.are_both_groups_idle();
         let is_due = |id: &NodeId| is_idle || known.get(id).is_none_or(|it| now >= it.next_poll_at);
         let due: BTreeSet<_> = local.other_members().filter(is_due).collect();
         let message = local.status_messages.take_unsent().filter(|_| is_idle);
@@ -70,10 +70,10 @@ pub(crate) async fn poll_members(
 /// Waits until the next round of hello requests is due. Cancel safe.
 async fn wait_for_next_poll(local: &LocalState) {
     tokio::time::sleep(HELLO_INTERVAL).await;
-    let longer = SLOW_HELLO_INTERVAL.saturating_sub(HELLO_INTERVAL);
+    let longer = IDLE_HELLO_INTERVAL.saturating_sub(HELLO_INTERVAL);
     tokio::select! {
         biased;
-        () = local.quiet_mode.wait_while_idle(longer) => {}
+        () = local.idle_mode.wait_while_idle(longer) => {}
         () = local.status_messages.wait_for_unsent() => {}
     }
 }
@@ -98,8 +98,8 @@ impl PolledMember {
         });
         let settled = same && has_control_group_status(reply) && reply.generation != 0;
         let now = local.clock.now();
-        let delay = if settled && !is_neither_a_witness(local, node) {
-            SLOW_HELLO_INTERVAL
+        let delay = if settled && !self_and_other_are_not_witnesses(local, node) {
+            IDLE_HELLO_INTERVAL
         } else {
             Duration::ZERO
         };

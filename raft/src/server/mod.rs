@@ -26,13 +26,13 @@ use runtime::watch;
 use tokio::sync::{mpsc, oneshot};
 use types::NodeId;
 
-use self::dispatch::DispatchLocks;
+use self::dispatch::LeaderMessageLocks;
 pub(crate) use self::hello_poll::poll_members;
 use crate::consensus::health::Health;
 use crate::consensus::instance::RaftInstance;
 use crate::consensus::slot::CurrentRaftInstance;
-use crate::group::{ControlGroup, Group, GroupName, LogId, MemberId, MemoryGroup};
-use crate::network::requests::{HELLO_INTERVAL, is_neither_a_witness};
+use crate::group::{ControlGroup, Group, GroupName, InMemoryStateGroup, LogId, MemberId};
+use crate::network::requests::{HELLO_INTERVAL, self_and_other_are_not_witnesses};
 use crate::peers::local::LocalState;
 use crate::peers::removal::RemovalNotice;
 use crate::peers::status_message::StatusMessage;
@@ -50,12 +50,11 @@ use crate::store::StorageHealth;
 pub struct Server {
     pub(crate) local: Arc<LocalState>,
     pub(crate) control: Arc<CurrentRaftInstance<ControlGroup>>,
-    pub(crate) state: Arc<CurrentRaftInstance<MemoryGroup>>,
+    pub(crate) state: Arc<CurrentRaftInstance<InMemoryStateGroup>>,
     pub(crate) generation_status: watch::Receiver<ClusterGenerationStatus>,
-    /// Passes the other node's step-down offers to the control group's supervisor.
     pub(crate) step_down_offers: mpsc::Sender<StepDownOffer>,
-    pub(crate) dispatch_locks: Arc<DispatchLocks>,
-    pub(crate) change_hub: Arc<ChangeBroadcaster>,
+    pub(crate) leader_message_locks: Arc<LeaderMessageLocks>,
+    pub(crate) change_broadcaster: Arc<ChangeBroadcaster>,
     pub(crate) storage_health: watch::Receiver<StorageHealth>,
 }
 
@@ -96,8 +95,14 @@ impl Server {
             GroupName::Control if message.kind() == Kind::Yield => {
                 self.handle_step_down_offer(&message, source).await
             }
-            GroupName::Control => self.traced_call(&*self.control, &message, source).await,
-            GroupName::State => self.traced_call(&*self.state, &message, source).await,
+            GroupName::Control => {
+                self.handle_call_in_span(&*self.control, &message, source)
+                    .await
+            }
+            GroupName::State => {
+                self.handle_call_in_span(&*self.state, &message, source)
+                    .await
+            }
         }
     }
 
@@ -139,7 +144,7 @@ impl Server {
     }
 
     /// Handles a stream of append requests, and returns a stream with one reply for each.
-    pub fn handle_appends(
+    pub fn dispatch_append_stream(
         &self,
         first: Message,
         rest: BoxStream<'static, Result<Message, RpcFailure>>,
@@ -187,7 +192,7 @@ impl Server {
 
     /// Handles a hello request, and returns this member's status.
     pub fn handle_hello(&self, request: &HelloRequest) -> Result<HelloReply, RpcFailure> {
-        let requester = self.accept_hello(request)?;
+        let requester = self.validate_and_record_hello(request)?;
         let timeout = self.local.timing.state.election_max * 2;
         let control = self.control.running_instance();
         let state = self.state.running_instance();
@@ -198,7 +203,7 @@ impl Server {
         };
         let status_message = request.notice_seen.and_then(unseen).unwrap_or_default();
         let generation_status = self.generation_status.get();
-        let rank = generation_status.conflict_precedence.as_ref();
+        let rank = generation_status.split_brain_precedence.as_ref();
         let state_voter = state.as_ref().is_some_and(RaftInstance::is_voter);
         let health = self.state.health(self.local.clock.now(), timeout);
         let leader = state.as_ref().and_then(RaftInstance::leader);
@@ -218,7 +223,7 @@ impl Server {
             // No instance runs between two cluster generations or after a stop, but the store still has data.
             control_formed: is_initialized,
             generation: state.map_or(0, |running| {
-                StateGeneration::number_from_wire(running.generation)
+                StateGeneration::number_from_wire(running.log_generation)
             }),
             // A non-voter sees a leader even if that leader has no quorum, for example because it needs the vote of
             // this node's previous incarnation.
@@ -231,13 +236,16 @@ impl Server {
                 .cluster_generation
                 .map_or(0, ClusterGeneration::to_wire),
             control_committed: rank.map(|rank| rank.commit_index),
-            control_held: rank
-                .and_then(|known| control.as_ref()?.synced_commit_index(known.commit_index)),
+            control_held: rank.and_then(|known| {
+                control
+                    .as_ref()?
+                    .commit_index_on_local_disk(known.commit_index)
+            }),
             control_frozen: generation_status.is_frozen,
             name: self.local.member.name.to_string(),
             protocol: version::PROTOCOL_VERSION,
             software: version::SOFTWARE_VERSION.to_owned(),
-            life: incarnation_to_wire(self.incarnations(requester.id).max()),
+            life: incarnation_to_wire(self.known_incarnations_of(requester.id).max()),
             life_in_force: incarnation_to_wire(self.last_active_incarnation(requester.id)),
             control_life: incarnation_to_wire(
                 control.and_then(|group| group.voting_incarnation(requester.id)),
@@ -251,7 +259,7 @@ impl Server {
 
     /// Validates a hello request, records the sender's status message and quiet-mode permission, and returns the
     /// sender.
-    fn accept_hello(&self, request: &HelloRequest) -> Result<Member, RpcFailure> {
+    fn validate_and_record_hello(&self, request: &HelloRequest) -> Result<Member, RpcFailure> {
         let local = &self.local;
         if request.cluster_id != local.cluster_id {
             return Err(refused_request_error("the request is for another cluster"));
@@ -264,9 +272,9 @@ impl Server {
         }
         local.check_protocol(request.protocol)?;
         let member = self.member(NodeId(u8::try_from(request.source).unwrap_or_default()))?;
-        let quiet_mode = &local.quiet_mode;
-        quiet_mode.set_allowed_by(member.id, request.allows_quiet);
-        if is_neither_a_witness(local, member.id) {
+        let quiet_mode = &local.idle_mode;
+        quiet_mode.set_member_allows_idle_mode(member.id, request.allows_quiet);
+        if self_and_other_are_not_witnesses(local, member.id) {
             let message = StatusMessage {
                 sequence: request.notice_number,
                 content: request.notice.clone(),
@@ -283,12 +291,15 @@ impl Server {
         requester: &Member,
         is_initialized: bool,
     ) -> HelloReply {
-        let snapshot = self.local.snapshot_buffers.progress(GroupName::State);
+        let snapshot = self
+            .local
+            .snapshot_buffers
+            .bytes_received_and_total(GroupName::State);
         HelloReply {
-            oldest_protocol: types::ClusterVersion::OLDEST.0,
+            oldest_protocol: types::ClusterVersion::OLDEST_SUPPORTED.0,
             state_snapshot_bytes: snapshot.map_or(0, |(received, _)| received),
             members: discovery::encode_members_for(&self.local, requester).into(),
-            ..self.local.lost_data_report(is_initialized)
+            ..self.local.hello_reply_reporting_lost_data(is_initialized)
         }
     }
 
@@ -300,11 +311,11 @@ impl Server {
     }
 
     /// All incarnations of `node` known here: the voters and learners of both groups, and the last active one.
-    fn incarnations(&self, node: NodeId) -> impl Iterator<Item = Incarnation> {
+    fn known_incarnations_of(&self, node: NodeId) -> impl Iterator<Item = Incarnation> {
         let control = self.control.running_instance();
-        let control = control.map(|group| group.incarnations(node));
+        let control = control.map(|group| group.incarnations_in_membership(node));
         let state = self.state.running_instance();
-        let state = state.map(|group| group.incarnations(node));
+        let state = state.map(|group| group.incarnations_in_membership(node));
         let members = control.into_iter().chain(state).flatten();
         members.chain(self.last_active_incarnation(node))
     }
@@ -317,7 +328,7 @@ impl Server {
         let state = self.state.running_instance();
         let state = state.and_then(|group| group.voting_incarnation(node));
         let published = self
-            .change_hub
+            .change_broadcaster
             .with_state(|state| state.last_applied_batch(node));
         let published = published.map(|(incarnation, _)| incarnation);
         let newest = [control, state, published].into_iter().flatten().max();
@@ -325,7 +336,7 @@ impl Server {
     }
 
     /// The hello reply to a removed member. It reports the removal and no other status.
-    pub(crate) fn removal_reply(&self, removal: RemovalNotice) -> HelloReply {
+    pub(crate) fn hello_reply_for_removed_member(&self, removal: RemovalNotice) -> HelloReply {
         HelloReply {
             cluster_id: self.local.cluster_id.clone(),
             node: u32::from(self.local.member.id.0),
@@ -365,8 +376,8 @@ impl Server {
         let running = slot.running_instance().ok_or_else(|| {
             refused_request_error(format!("the {} group does not run here", G::NAME))
         })?;
-        if header.generation != running.generation {
-            let reason = format!("generation {} runs here", running.generation);
+        if header.generation != running.log_generation {
+            let reason = format!("generation {} runs here", running.log_generation);
             return Err(refused_request_error(reason));
         }
         if header.target != running.id.to_u64() {

@@ -18,16 +18,16 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::cluster::Cluster;
 use crate::consensus::propose::{ProposalQueue, Proposer, serve_proposals};
-use crate::consensus::quiet::run_quiet_mode;
+use crate::consensus::quiet::control_idle_mode;
 use crate::error::StartError;
 use crate::group::probe::ApplyObserver;
-use crate::group::{ControlGroup, MemoryGroup};
-use crate::handle::{ControlGroupHandle, StateGroup};
+use crate::group::{ControlGroup, InMemoryStateGroup};
+use crate::handle::{ControlGroupHandle, StateGroupHandle};
 use crate::peers::local::LocalState;
-use crate::plan::{ClusterPlan, MemberKind};
+use crate::plan::{ClusterStartupConfig, MemberKind};
 use crate::protocol::transport::{SharedTransport, Transport};
 use crate::recovery::cluster_generation::{
-    ClusterGenerationStatus, ControlStatePublisher, ControlSupervisor, SupervisorInputs,
+    ClusterGenerationStatus, ControlGroupSupervisor, ControlStatePublisher, SupervisorInputs,
 };
 use crate::recovery::state_generation::StateGroupSupervisor;
 use crate::replication::changes::ChangeBroadcaster;
@@ -37,33 +37,33 @@ use crate::server::{Server, poll_members};
 use crate::store::{Journal, KvStore, StorageHealth, StoreContent};
 
 /// A channel that delivers the store's content once a disk that was unwritable at startup has recorded this start.
-pub(crate) type DeferredStoreReceiver = oneshot::Receiver<StoreContent<ControlGroup>>;
+pub(crate) type DelayedStoreContentReceiver = oneshot::Receiver<StoreContent<ControlGroup>>;
 
 /// The transport, store and shared state from which both groups are assembled.
-pub(crate) struct GroupDependencies {
+pub(crate) struct RaftGroupDependencies {
     pub(crate) local: Arc<LocalState>,
     pub(crate) transport: SharedTransport,
     pub(crate) recovered_store: StoreContent<ControlGroup>,
-    /// Set if the disk was unwritable at startup. The stored state is then only published, and both Raft groups start
-    /// when this channel delivers.
-    pub(crate) deferred_start: Option<DeferredStoreReceiver>,
+    /// Set if the disk was unwritable at startup. The stored state is then published to local subscribers, but neither
+    /// Raft group starts until the store's content arrives on this channel.
+    pub(crate) deferred_store_receiver: Option<DelayedStoreContentReceiver>,
     pub(crate) journal: Journal,
-    pub(crate) storage: watch::Receiver<StorageHealth>,
+    pub(crate) storage_health: watch::Receiver<StorageHealth>,
 }
 
 /// The simulated environment of a member.
 #[derive(Debug)]
 pub struct SimulatedEnvironment<S> {
     /// The members, timers and limits to start with. The listeners and file paths in it are not used.
-    pub plan: ClusterPlan,
+    pub plan: ClusterStartupConfig,
     /// The incarnation that is starting: a number that rises with each start of the member.
     pub incarnation: Incarnation,
     /// The incarnation (process run) of the member that last used the store; `None` for an empty store.
-    pub store_incarnation: Option<Incarnation>,
+    pub last_store_incarnation: Option<Incarnation>,
     /// Whether the store is older than the member's last incarnation, so that another node may have newer commits.
-    pub store_is_behind: bool,
+    pub store_may_be_outdated: bool,
     /// Whether no other node could confirm at startup that the store is current.
-    pub started_isolated: bool,
+    pub started_without_peer_reply: bool,
     /// Whether evidence outside the store, such as a quarantined store or a committed member list, shows that the
     /// member once had data.
     pub had_committed_data: bool,
@@ -87,75 +87,75 @@ pub async fn start_simulated<S: KvStore>(
     let (incarnation, clock) = (environment.incarnation, environment.clock);
     let mut local = LocalState::new(&plan, incarnation, clock)?;
     local.apply_observer = environment.apply_observer;
-    local.store_incarnation = environment.store_incarnation;
-    local.is_store_outdated = environment.store_is_behind;
-    local.started_isolated = environment.started_isolated;
+    local.last_incarnation_using_store = environment.last_store_incarnation;
+    local.is_store_outdated = environment.store_may_be_outdated;
+    local.store_unverified_at_startup = environment.started_without_peer_reply;
     #[cfg(feature = "mutants")]
     if crate::mutants::is_enabled(crate::mutants::Mutant::RestoredStoreTrusted) {
-        local.store_incarnation = None;
-        (local.is_store_outdated, local.started_isolated) = (false, false);
+        local.last_incarnation_using_store = None;
+        (local.is_store_outdated, local.store_unverified_at_startup) = (false, false);
     }
     let mut recovered_store = StoreContent::read_or_initialize(&mut store, incarnation)?;
     *local.latest_cluster_generation.get_mut() = store.latest_cluster_generation();
-    local.has_held_committed_data =
+    local.has_ever_held_committed_data =
         environment.had_committed_data || recovered_store.was_ever_used();
-    local.prepare_vote(&mut recovered_store, &mut store)?;
+    local.adjust_stored_vote_at_startup(&mut recovered_store, &mut store)?;
     local.is_store_outdated |=
-        can_restore_from_peer(&plan) && store_lags_member_list(&plan, &recovered_store);
-    let (journal, storage) = Journal::spawn_on_task(store, clock, subsystem);
-    let parts = GroupDependencies {
+        can_restore_from_peer(&plan) && is_store_behind_member_list(&plan, &recovered_store);
+    let (journal, storage_health) = Journal::spawn_on_task(store, clock, subsystem);
+    let parts = RaftGroupDependencies {
         local: Arc::new(local),
         transport: environment.transport,
         recovered_store,
-        deferred_start: None,
+        deferred_store_receiver: None,
         journal,
-        storage,
+        storage_health,
     };
-    Ok(assemble_groups(parts, subsystem))
+    Ok(start_control_and_state_groups(parts, subsystem))
 }
 
 /// The capacity of the queue of force-quorum requests. Each caller waits for its reply.
 const MAX_QUEUED_FORCE_QUORUM_REQUESTS: usize = 4;
 /// The capacity of the queue of step-down offers from the other node, which retries a rejected one.
-const MAX_QUEUED_STEP_DOWNS: usize = 4;
+const MAX_QUEUED_STEP_DOWN_OFFERS: usize = 4;
 
 /// Starts both groups on the current runtime. The caller must pass incoming RPCs to the returned [`Server`].
-pub(crate) fn assemble_groups(
-    parts: GroupDependencies,
+pub(crate) fn start_control_and_state_groups(
+    parts: RaftGroupDependencies,
     subsystem: &mut Subsystem,
 ) -> (Cluster, Server) {
     let (local, peers) = (&parts.local, &parts.transport);
     let control = Proposer::<ControlGroup>::new(local, peers);
-    let state = Proposer::<MemoryGroup>::new(local, peers);
-    let max_unread = local.limits.max_unread_batches;
+    let state = Proposer::<InMemoryStateGroup>::new(local, peers);
+    let max_unread = local.limits.max_queued_batches_per_consumer;
     let hub = Arc::new(ChangeBroadcaster::new(
         local.member.id,
         max_unread,
         local.clock,
     ));
     let (status, generation_status) = watch::channel(ClusterGenerationStatus::default());
-    let (step_down_offers, offer_receiver) = mpsc::channel(MAX_QUEUED_STEP_DOWNS);
+    let (step_down_offers, offer_receiver) = mpsc::channel(MAX_QUEUED_STEP_DOWN_OFFERS);
     let server = Server {
         local: Arc::clone(local),
         control: Arc::clone(&control.slot),
         state: Arc::clone(&state.slot),
         generation_status: generation_status.clone(),
         step_down_offers,
-        dispatch_locks: Arc::default(),
-        change_hub: Arc::clone(&hub),
-        storage_health: parts.storage.clone(),
+        leader_message_locks: Arc::default(),
+        change_broadcaster: Arc::clone(&hub),
+        storage_health: parts.storage_health.clone(),
     };
     let (hello_sender, hello_replies) = watch::channel(Vec::new());
     let polling = poll_members(server.clone(), Arc::clone(peers), hello_sender);
     spawn_until_shutdown(subsystem, "hellos", polling);
     let publisher = new_state_publisher(&parts);
-    let committed_state = publisher.states.subscribe();
-    let supervisor = ControlSupervisor {
+    let committed_state = publisher.state_sender.subscribe();
+    let supervisor = ControlGroupSupervisor {
         control: control.clone(),
         journal: parts.journal,
         publisher,
         status,
-        storage: parts.storage.clone(),
+        storage_health: parts.storage_health.clone(),
     };
     let (force_quorum_requests, force_quorum_receiver) =
         mpsc::channel(MAX_QUEUED_FORCE_QUORUM_REQUESTS);
@@ -164,30 +164,31 @@ pub(crate) fn assemble_groups(
         step_down_offers: offer_receiver,
         hello_replies,
     };
-    let (recovered, deferred) = (parts.recovered_store, parts.deferred_start);
+    let (recovered, deferred) = (parts.recovered_store, parts.deferred_store_receiver);
     let recorded = start_control_group(supervisor, channels, recovered, deferred, subsystem);
-    let (proposals, proposal_receiver) = ProposalQueue::new();
+    let (proposal_queue, proposal_receiver) = ProposalQueue::new();
     let proposing = serve_proposals(control.clone(), proposal_receiver, subsystem.shutdown());
     subsystem.spawn("proposals", proposing);
     let groups = (control.clone(), state, hub);
     let state = start_state_group(groups, committed_state.clone(), recorded, subsystem);
     let control = ControlGroupHandle {
         local: control.local,
-        peers: control.peers,
+        transport: control.transport,
         slot: control.slot,
         committed_state,
-        proposals,
+        proposal_queue,
         force_quorum_requests,
         cluster_generation: generation_status,
-        storage: parts.storage,
+        storage_health: parts.storage_health,
     };
-    (start_monitors(control, state, subsystem), server)
+    let cluster = spawn_idle_timer_and_status_tasks(control, state, subsystem);
+    (cluster, server)
 }
 
 /// Starts the tasks that control each group's idle timers and report status changes, and returns the `Cluster` handle.
-fn start_monitors(
+fn spawn_idle_timer_and_status_tasks(
     control: ControlGroupHandle,
-    state: StateGroup,
+    state: StateGroupHandle,
     subsystem: &mut Subsystem,
 ) -> Cluster {
     let cluster = Cluster {
@@ -196,22 +197,22 @@ fn start_monitors(
         membership: None,
         peer_rpc: None,
     };
-    let has_streams = cluster.control.peers.streaming().is_some();
-    let control = run_quiet_mode(Arc::clone(&cluster.control.slot), has_streams);
+    let has_streams = cluster.control.transport.as_streaming_transport().is_some();
+    let control = control_idle_mode(Arc::clone(&cluster.control.slot), has_streams);
     spawn_until_shutdown(subsystem, "control timers", control);
-    let state = run_quiet_mode(Arc::clone(&cluster.state.slot), has_streams);
+    let state = control_idle_mode(Arc::clone(&cluster.state.slot), has_streams);
     spawn_until_shutdown(subsystem, "state timers", state);
-    let status = cluster.clone().report_status_changes();
+    let status = cluster.clone().notify_status_subscribers();
     spawn_until_shutdown(subsystem, "status", status);
     cluster
 }
 
 /// Starts the control group's supervisor. The returned receiver completes once this incarnation is recorded on disk.
 fn start_control_group(
-    supervisor: ControlSupervisor,
+    supervisor: ControlGroupSupervisor,
     channels: SupervisorInputs,
     recovered: StoreContent<ControlGroup>,
-    deferred: Option<DeferredStoreReceiver>,
+    deferred: Option<DelayedStoreContentReceiver>,
     subsystem: &mut Subsystem,
 ) -> oneshot::Receiver<()> {
     let (sender, recorded) = oneshot::channel();
@@ -229,14 +230,13 @@ fn start_control_group(
     recorded
 }
 
-/// Creates the control state publisher, starting from the committed state in the store.
-fn new_state_publisher(parts: &GroupDependencies) -> ControlStatePublisher {
+fn new_state_publisher(parts: &RaftGroupDependencies) -> ControlStatePublisher {
     let known = parts.recovered_store.committed_state();
     let version = parts.recovered_store.membership_version();
     parts.local.set_cluster_version(known.cluster_version());
     parts.local.member_list.update(known.members(), version);
     ControlStatePublisher {
-        states: Arc::new(watch::Sender::new(known)),
+        state_sender: Arc::new(watch::Sender::new(known)),
         local: Arc::clone(&parts.local),
         generation: 0,
     }
@@ -263,22 +263,22 @@ fn spawn_until_shutdown(
 fn start_state_group(
     (control, state, change_broadcaster): (
         Proposer<ControlGroup>,
-        Proposer<MemoryGroup>,
+        Proposer<InMemoryStateGroup>,
         Arc<ChangeBroadcaster>,
     ),
-    committed: watch::Receiver<ControlState>,
+    control_state: watch::Receiver<ControlState>,
     recorded: oneshot::Receiver<()>,
     subsystem: &mut Subsystem,
-) -> StateGroup {
+) -> StateGroupHandle {
     let local = Arc::clone(&state.local);
-    let pending = Arc::new(PendingChanges::new(local.limits.max_pending_changes));
+    let pending_changes = Arc::new(PendingChanges::new(local.limits.max_pending_changes));
     let generations = StateGroupSupervisor {
         control,
         state: state.clone(),
-        committed,
-        restarts_for_stalled_join: 0,
-        change_hub: Arc::clone(&change_broadcaster),
-        pending_changes: Arc::clone(&pending),
+        control_state,
+        stalled_join_restart_count: 0,
+        change_broadcaster: Arc::clone(&change_broadcaster),
+        pending_changes: Arc::clone(&pending_changes),
     };
     let supervising = async move {
         // The incarnation is this member's Raft ID. A later process could reuse an unrecorded one, and vote twice.
@@ -289,28 +289,27 @@ fn start_state_group(
     spawn_until_shutdown(subsystem, "state group", supervising);
     let publisher = publisher::BatchPublisher {
         proposer: state.clone(),
-        pending: Arc::clone(&pending),
-        change_hub: Arc::clone(&change_broadcaster),
+        pending_changes: Arc::clone(&pending_changes),
+        change_broadcaster: Arc::clone(&change_broadcaster),
     };
     spawn_until_shutdown(subsystem, "publisher", publisher.run());
-    StateGroup {
+    StateGroupHandle {
         local,
         slot: Arc::clone(&state.slot),
         proposer: state,
         change_broadcaster,
-        pending,
+        pending_changes,
     }
 }
 
 /// Whether `plan` lists another node, from which this member's store can be restored. A witness cannot restore it.
-pub(crate) fn can_restore_from_peer(plan: &ClusterPlan) -> bool {
+pub(crate) fn can_restore_from_peer(plan: &ClusterStartupConfig) -> bool {
     let mut members = plan.members.iter();
     members.any(|member| member.id != plan.local_id && member.kind == MemberKind::Node)
 }
 
-/// Whether the membership version in `node.toml` is beyond the end of the store's log.
-pub(crate) fn store_lags_member_list(
-    plan: &ClusterPlan,
+pub(crate) fn is_store_behind_member_list(
+    plan: &ClusterStartupConfig,
     recovered: &StoreContent<ControlGroup>,
 ) -> bool {
     let Some(cluster_generation) = recovered.cluster_generation else {

@@ -18,48 +18,50 @@ use tokio::sync::{mpsc, oneshot};
 use types::Name;
 
 use super::assembly::{
-    DeferredStoreReceiver, GroupDependencies, assemble_groups, can_restore_from_peer,
-    store_lags_member_list,
+    DelayedStoreContentReceiver, RaftGroupDependencies, can_restore_from_peer,
+    is_store_behind_member_list, start_control_and_state_groups,
 };
 use crate::cluster::Cluster;
 use crate::consensus::slot::CurrentRaftInstance;
 use crate::error::StartError;
 use crate::group::{ControlGroup, Group, GroupName};
-use crate::membership::admin::Membership;
+use crate::membership::admin::MembershipAdminHandle;
 use crate::membership::join::issuer::CertificateIssuer;
 use crate::membership::maintenance::MembershipTask;
-use crate::membership::signer::Signer;
+use crate::membership::signer::CaAndJoinSettings;
 use crate::network::grpc::{GrpcTransport, TlsContext};
 use crate::network::peer_rpc::PeerRpc;
 use crate::network::tls_files;
 use crate::peers::local::LocalState;
-use crate::plan::{ClusterPlan, ListenSockets, TlsFiles};
+use crate::plan::{ClusterStartupConfig, ListenSockets, TlsFiles};
 use crate::protocol::transport::SharedTransport;
 use crate::server::grpc::{GrpcService, bind_listeners, serve_grpc, to_tokio_listeners};
 use crate::store::{
     Journal, ReopeningStore, StoreContent, check_version_marker, has_quarantined_store,
-    is_marked_outdated, lock_data_dir, make_stores_private, quarantine_if_outdated,
+    is_store_marked_outdated, lock_data_dir, make_stores_private, quarantine_if_outdated,
     quarantined_damaged_stores,
 };
 
 mod incarnations;
 mod storage;
 
-use incarnations::{clear_rollback_marker, determine_incarnations, suspected_rollback};
+use incarnations::{
+    clear_rollback_marker_when_safe, determine_incarnations, determine_suspected_rollback,
+};
 use storage::StoreOpener;
 
 /// The number of worker threads of the Raft runtime: one for openraft, and one for incoming messages.
-const WORKER_THREADS: usize = 2;
+const RAFT_RUNTIME_WORKER_THREADS: usize = 2;
 const CONTROL_STORE_NAME: &str = "control";
 /// The capacity of the queue of certificate renewal requests. An operator sends one at a time.
-const MAX_QUEUED_RENEWALS: usize = 4;
+const MAX_QUEUED_CERT_RENEWALS: usize = 4;
 /// The time that each Raft instance, and then the remaining tasks, get to stop at shutdown.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Starts both Raft groups on their own thread and runtime, which `subsystem` supervises and stops. On return this
 /// member serves other members, but the groups may not have a leader yet.
 pub async fn start_raft_groups(
-    mut plan: ClusterPlan,
+    mut plan: ClusterStartupConfig,
     clock: Clock,
     subsystem: &mut Subsystem,
 ) -> Result<Cluster, StartError> {
@@ -82,27 +84,27 @@ pub async fn start_raft_groups(
     // store really has two voters is known only once it is open.
     let trust_store = plan.members.len() <= 2 || !can_restore_from_peer(&plan);
     let store_path = control_store_path(&plan);
-    local.store_incarnation = quarantine_if_outdated(
+    local.last_incarnation_using_store = quarantine_if_outdated(
         &store_path,
         incarnations.latest_previous,
-        incarnations.last_active,
+        incarnations.last_active_seen_by_peers,
         trust_store,
     )?;
     local.is_store_outdated = can_restore_from_peer(&plan)
-        && local.store_incarnation.is_some()
-        && local.store_incarnation < incarnations.latest_previous;
-    local.started_isolated = incarnations.is_isolated;
-    local.suspected_rollback =
-        suspected_rollback(&plan, &local).map_err(|source| data_dir_error(&plan, source))?;
+        && local.last_incarnation_using_store.is_some()
+        && local.last_incarnation_using_store < incarnations.latest_previous;
+    local.store_unverified_at_startup = incarnations.no_peer_replied;
+    local.suspected_store_rollback = determine_suspected_rollback(&plan, &local)
+        .map_err(|source| data_dir_error(&plan, source))?;
     let storage = StoreOpener::from_plan(&plan);
-    let (opened, recovered) = storage.load(&local)?;
-    let is_marked = is_marked_outdated(&store_path, recovered.owner);
+    let (opened, recovered) = storage.open_or_read_if_unwritable(&local)?;
+    let is_marked = is_store_marked_outdated(&store_path, recovered.initialized_by);
     let is_marked = is_marked.map_err(|source| data_dir_error(&plan, source))?;
-    local.is_store_outdated |=
-        can_restore_from_peer(&plan) && (is_marked || store_lags_member_list(&plan, &recovered));
-    local.has_held_committed_data = has_ever_held_committed_data(&plan, &recovered);
-    if local.has_held_committed_data
-        && recovered.is_blank()
+    local.is_store_outdated |= can_restore_from_peer(&plan)
+        && (is_marked || is_store_behind_member_list(&plan, &recovered));
+    local.has_ever_held_committed_data = has_ever_held_committed_data(&plan, &recovered);
+    if local.has_ever_held_committed_data
+        && recovered.has_no_vote_or_log()
         && incarnations.latest_previous.is_some()
     {
         tracing::warn!(
@@ -112,7 +114,7 @@ pub async fn start_raft_groups(
     }
     let local = Arc::new(local);
     let (store, deferred) = storage.into_reopening_store(opened, Arc::clone(&local));
-    let prepared = PreparedStart {
+    let prepared = StartupResources {
         local,
         tls_setup,
         listeners,
@@ -121,12 +123,12 @@ pub async fn start_raft_groups(
         recovered,
         deferred,
     };
-    run_on_thread(prepared, data_dir_lock, subsystem).await
+    spawn_raft_thread(prepared, data_dir_lock, subsystem).await
 }
 
 /// Starts the Raft thread, which holds `data_dir_lock` until it ends.
-async fn run_on_thread(
-    prepared: PreparedStart,
+async fn spawn_raft_thread(
+    prepared: StartupResources,
     data_dir_lock: impl Send + 'static,
     subsystem: &mut Subsystem,
 ) -> Result<Cluster, StartError> {
@@ -148,7 +150,7 @@ async fn run_on_thread(
     })
 }
 
-fn data_dir_error(plan: &ClusterPlan, source: std::io::Error) -> StartError {
+fn data_dir_error(plan: &ClusterStartupConfig, source: std::io::Error) -> StartError {
     StartError::DataDir {
         path: plan.data_dir.clone(),
         source,
@@ -164,7 +166,7 @@ fn build_runtime(is_witness: bool) -> std::io::Result<tokio::runtime::Runtime> {
         tokio::runtime::Builder::new_multi_thread()
     };
     builder
-        .worker_threads(WORKER_THREADS)
+        .worker_threads(RAFT_RUNTIME_WORKER_THREADS)
         .thread_name("raft-worker")
         .enable_all()
         .build()
@@ -174,20 +176,20 @@ struct TlsSetup {
     files: TlsFiles,
     tls: TlsContext,
     /// The CA signer, if configured. A load error does not prevent the member from running.
-    signer: Result<Option<Signer>, StartError>,
+    signer: Result<Option<CaAndJoinSettings>, StartError>,
 }
 
 fn load_tls(files: TlsFiles, cluster: &str, member_name: &Name) -> Result<TlsSetup, StartError> {
     tls_files::check_tls_files(&files, member_name)?;
     Ok(TlsSetup {
         tls: TlsContext::load(&files, cluster, member_name)?,
-        signer: Signer::load(&files, cluster),
+        signer: CaAndJoinSettings::load(&files, cluster),
         files,
     })
 }
 
 /// Checks that the certificates and keys named in `plan` are usable. An error names the faulty file.
-pub fn check_tls_identity(plan: &ClusterPlan) -> Result<(), StartError> {
+pub fn check_tls_identity(plan: &ClusterStartupConfig) -> Result<(), StartError> {
     let me = plan.members.iter().find(|it| it.id == plan.local_id);
     if let Some((files, me)) = plan.tls.clone().zip(me) {
         load_tls(files, &plan.cluster_id, &me.name)?.signer?;
@@ -195,19 +197,19 @@ pub fn check_tls_identity(plan: &ClusterPlan) -> Result<(), StartError> {
     Ok(())
 }
 
-fn control_store_path(plan: &ClusterPlan) -> PathBuf {
+fn control_store_path(plan: &ClusterStartupConfig) -> PathBuf {
     plan.data_dir.join(CONTROL_STORE_NAME)
 }
 
 /// The damaged Raft stores that were moved aside in `data_dir` and not yet deleted, oldest first.
-pub fn damaged_stores(data_dir: &Path) -> Vec<PathBuf> {
+pub fn quarantined_damaged_store_paths(data_dir: &Path) -> Vec<PathBuf> {
     quarantined_damaged_stores(&data_dir.join(CONTROL_STORE_NAME))
 }
 
 /// Whether this member has ever held committed data: in its store, in quarantine or in a store that was moved away. A
 /// committed member list in `node.toml` also counts.
 fn has_ever_held_committed_data(
-    plan: &ClusterPlan,
+    plan: &ClusterStartupConfig,
     recovered: &StoreContent<ControlGroup>,
 ) -> bool {
     recovered.was_ever_used()
@@ -216,23 +218,23 @@ fn has_ever_held_committed_data(
 }
 
 /// The results of the startup steps that run before the Raft runtime exists.
-struct PreparedStart {
+struct StartupResources {
     local: Arc<LocalState>,
     tls_setup: Option<TlsSetup>,
     listeners: Vec<TcpListener>,
     store_path: PathBuf,
     store: ReopeningStore,
     recovered: StoreContent<ControlGroup>,
-    deferred: Option<DeferredStoreReceiver>,
+    deferred: Option<DelayedStoreContentReceiver>,
 }
 
 async fn run_raft_thread(
-    prepared: PreparedStart,
+    prepared: StartupResources,
     ready: oneshot::Sender<Result<Cluster, StartError>>,
     mut shutdown: Shutdown,
 ) {
     let mut inner = Subsystem::default();
-    let slots = match start_tasks(prepared, &mut inner) {
+    let slots = match start_groups_and_grpc_server(prepared, &mut inner) {
         Ok(cluster) => {
             let slots = (cluster.control.slot.clone(), cluster.state.slot.clone());
             // The caller may have stopped waiting; it then also drops the subsystem.
@@ -249,7 +251,7 @@ async fn run_raft_thread(
         tokio::select! {
             biased;
             () = shutdown.requested() => break,
-            end = inner.next_exit() => match end {
+            end = inner.next_task_exit() => match end {
                 Some(end) => {
                     if let Err(panic) = end.outcome {
                         tracing::error!(part = end.name, %panic, "a consensus task failed");
@@ -277,10 +279,13 @@ async fn shut_down_group<G: Group>(slot: &CurrentRaftInstance<G>) {
 }
 
 /// Assembles both groups on the gRPC transport and the storage thread, and starts serving.
-fn start_tasks(prepared: PreparedStart, inner: &mut Subsystem) -> Result<Cluster, StartError> {
+fn start_groups_and_grpc_server(
+    prepared: StartupResources,
+    inner: &mut Subsystem,
+) -> Result<Cluster, StartError> {
     let (local, tls_setup) = (prepared.local, prepared.tls_setup);
-    if local.suspected_rollback.is_some() {
-        let check = clear_rollback_marker(Arc::clone(&local), prepared.store_path);
+    if local.suspected_store_rollback.is_some() {
+        let check = clear_rollback_marker_when_safe(Arc::clone(&local), prepared.store_path);
         inner.spawn("rollback check", check);
     }
     let tls = tls_setup.as_ref().map(|setup| setup.tls.clone());
@@ -288,16 +293,16 @@ fn start_tasks(prepared: PreparedStart, inner: &mut Subsystem) -> Result<Cluster
     let transport: SharedTransport = Arc::new(grpc.clone());
     let listeners = to_tokio_listeners(prepared.listeners)?;
     let journal = Journal::spawn_on_thread(prepared.store, local.clock, inner);
-    let (journal, storage) = journal.map_err(StartError::ThreadSpawn)?;
-    let parts = GroupDependencies {
+    let (journal, storage_health) = journal.map_err(StartError::ThreadSpawn)?;
+    let parts = RaftGroupDependencies {
         local,
         transport,
         recovered_store: prepared.recovered,
-        deferred_start: prepared.deferred,
+        deferred_store_receiver: prepared.deferred,
         journal,
-        storage,
+        storage_health,
     };
-    let (mut cluster, server) = assemble_groups(parts, inner);
+    let (mut cluster, server) = start_control_and_state_groups(parts, inner);
     // A separate transport, so that peer RPCs have their own connections.
     cluster.peer_rpc = Some(PeerRpc(GrpcTransport::new(&server.local, tls.as_ref())));
     let membership = tls_setup.map(|setup| start_membership_task(setup, grpc, &cluster, inner));
@@ -318,7 +323,7 @@ fn start_membership_task(
     transport: GrpcTransport,
     cluster: &Cluster,
     inner: &mut Subsystem,
-) -> Membership {
+) -> MembershipAdminHandle {
     let control = cluster.control.clone();
     // Only joins and renewals need the CA key, so a missing one must not stop the router.
     let signer = tls_setup.signer.unwrap_or_else(|error| {
@@ -331,7 +336,7 @@ fn start_membership_task(
         None
     });
     let issuer = signer.map(|signer| Arc::new(CertificateIssuer::new(control.clone(), signer)));
-    let (renewal_requests, requests) = mpsc::channel(MAX_QUEUED_RENEWALS);
+    let (renewal_requests, requests) = mpsc::channel(MAX_QUEUED_CERT_RENEWALS);
     let task = MembershipTask {
         control: control.clone(),
         state: cluster.state.clone(),
@@ -343,7 +348,7 @@ fn start_membership_task(
         unsaved_certificate: None,
     };
     inner.spawn("membership", task.run(inner.shutdown()));
-    Membership {
+    MembershipAdminHandle {
         control,
         tls: tls_setup.tls,
         issuer,

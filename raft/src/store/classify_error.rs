@@ -12,7 +12,7 @@ use crate::error::{StoreError, root_cause};
 
 /// Runs an engine `call`, and converts its error or panic into a `StoreError`. Engines panic on some kinds of
 /// corruption and disk failure, and are never used after a panic.
-pub(super) fn call_engine<T>(
+pub(super) fn call_engine_catching_panics<T>(
     path: &Path,
     call: impl FnOnce() -> Result<T, EngineError>,
 ) -> Result<T, StoreError> {
@@ -35,7 +35,6 @@ fn panic_message(panic: &(dyn Any + Send)) -> &str {
         .unwrap_or("no reason was given")
 }
 
-/// The error for an operation on an engine that was closed for a rebuild.
 pub(super) fn engine_closed_error() -> EngineError {
     EngineError::Io(io::Error::other("it was closed for a rebuild"))
 }

@@ -19,7 +19,8 @@ use std::time::Duration;
 
 use super::classify_error::{io_error, is_disk_fault};
 use super::files::{
-    create_directory, deny_other_users, make_private, remove_directory, sync_parent, with_suffix,
+    create_directory, deny_other_users, remove_directory, restrict_to_owner, sync_parent,
+    with_suffix,
 };
 use crate::error::StoreError;
 
@@ -104,7 +105,7 @@ pub(crate) fn make_stores_private(path: &Path) {
         let copy = entry.path();
         if matches!(suffix, Some([] | [b'.', ..]))
             && copy.is_dir()
-            && let Err(error) = make_private(&copy)
+            && let Err(error) = restrict_to_owner(&copy)
         {
             warn(&copy, error);
         }
@@ -128,7 +129,6 @@ pub(super) fn store_exists(path: &Path) -> bool {
     path.is_dir() || old_store_path(path).is_dir()
 }
 
-/// The temporary directory in which a new store for `path` is built.
 pub(super) fn staging_path(path: &Path) -> PathBuf {
     with_suffix(path, "new")
 }
@@ -138,7 +138,7 @@ fn old_store_path(path: &Path) -> PathBuf {
 }
 
 /// Completes or discards a store replacement that a crash interrupted. Returns whether a store exists.
-pub(super) fn recover_replacement(path: &Path) -> io::Result<bool> {
+pub(super) fn recover_interrupted_replacement(path: &Path) -> io::Result<bool> {
     let (new, old) = (staging_path(path), old_store_path(path));
     if !path.try_exists()? && old.try_exists()? {
         // The old store is renamed only after the new one is complete.
@@ -156,7 +156,7 @@ pub(super) fn recover_replacement(path: &Path) -> io::Result<bool> {
 }
 
 /// Renames the completed store from its staging directory to `path`, and replaces any store there.
-pub(super) fn install_staged(path: &Path) -> io::Result<()> {
+pub(super) fn install_staged_store(path: &Path) -> io::Result<()> {
     let (new, old) = (staging_path(path), old_store_path(path));
     sync_parent(path)?;
     if path.try_exists()? {

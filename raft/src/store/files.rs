@@ -5,30 +5,28 @@ use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-use runtime::files::{ReadAccess, rename, temp_path, write_new};
+use runtime::files::{ReadAccess, recreate_and_sync, rename, temp_path};
 
-/// Syncs the content of `file` to disk (`fdatasync`).
 pub(super) fn sync_data(file: &File, path: &Path) -> io::Result<()> {
     file.sync_data()?;
-    observed(path);
+    notify_sync_observer(path);
     Ok(())
 }
 
 /// Syncs the content and metadata of `file` to disk (`fsync`).
 pub(super) fn sync_file(file: &File, path: &Path) -> io::Result<()> {
     file.sync_all()?;
-    observed(path);
+    notify_sync_observer(path);
     Ok(())
 }
 
 /// Syncs the entries of the directory `path` to disk.
 pub(super) fn sync_directory(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()?;
-    observed(path);
+    notify_sync_observer(path);
     Ok(())
 }
 
-/// Syncs every file in `directory`, and then the directory itself.
 pub(super) fn sync_directory_and_files(directory: &Path) -> io::Result<()> {
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
@@ -53,12 +51,12 @@ pub(super) fn sync_parent(path: &Path) -> io::Result<()> {
 /// Replaces the file `path` atomically, and syncs it and its directory.
 pub(super) fn replace_atomically(path: &Path, content: &[u8]) -> io::Result<()> {
     let temporary = temp_path(path);
-    write_new(&temporary, ReadAccess::Everybody, |file| {
+    recreate_and_sync(&temporary, ReadAccess::Everybody, |file| {
         file.write_all(content)
     })?;
-    observed(&temporary);
+    notify_sync_observer(&temporary);
     rename(&temporary, path)?;
-    path.parent().inspect(|parent| observed(parent));
+    path.parent().inspect(|parent| notify_sync_observer(parent));
     Ok(())
 }
 
@@ -90,7 +88,7 @@ pub(super) fn deny_other_users(directory: &Path) -> io::Result<()> {
 }
 
 /// Removes the permissions of the group and of other users.
-pub(super) fn make_private(path: &Path) -> io::Result<()> {
+pub(super) fn restrict_to_owner(path: &Path) -> io::Result<()> {
     remove_permissions(path, 0o077)
 }
 
@@ -133,7 +131,6 @@ pub(super) fn remove_directory(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Returns `path` with a dot and `suffix` appended to its last component.
 pub(super) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(".");
@@ -142,10 +139,10 @@ pub(super) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
 }
 
 #[cfg(not(test))]
-const fn observed(_: &Path) {}
+const fn notify_sync_observer(_: &Path) {}
 
 #[cfg(test)]
-fn observed(path: &Path) {
+fn notify_sync_observer(path: &Path) {
     observer::notify(path);
 }
 
@@ -158,11 +155,11 @@ pub(super) mod observer {
     type SyncObserver = Box<dyn FnMut(&Path)>;
 
     thread_local! {
-        static OBSERVER: RefCell<Option<SyncObserver>> = const { RefCell::new(None) };
+        static SYNC_OBSERVER: RefCell<Option<SyncObserver>> = const { RefCell::new(None) };
     }
 
     pub(super) fn notify(path: &Path) {
-        OBSERVER.with_borrow_mut(|observer| {
+        SYNC_OBSERVER.with_borrow_mut(|observer| {
             if let Some(observer) = observer {
                 observer(path);
             }
@@ -171,11 +168,10 @@ pub(super) mod observer {
 
     /// Calls `observer` after each sync that this thread makes.
     pub(in crate::store) fn set_sync_observer(observer: impl FnMut(&Path) + 'static) {
-        OBSERVER.set(Some(Box::new(observer)));
+        SYNC_OBSERVER.set(Some(Box::new(observer)));
     }
 
-    /// Removes the observer that [`set_sync_observer`] installed.
     pub(in crate::store) fn clear_sync_observer() {
-        OBSERVER.set(None);
+        SYNC_OBSERVER.set(None);
     }
 }

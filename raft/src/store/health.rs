@@ -15,27 +15,27 @@ pub struct StorageHealth {
     /// The write that is blocked by a full or unwritable disk, if any.
     pub blocked_write: Option<BlockedWrite>,
     /// The start time of the write in progress, if any.
-    pub writing_since: Option<Instant>,
+    pub current_write_started_at: Option<Instant>,
     /// The distribution of disk sync durations.
     pub sync_durations: DurationHistogram,
 }
 
 /// The duration after which a pending write means that the disk has hung.
-const HUNG_WRITE_AFTER: Duration = Duration::from_secs(3);
+const HUNG_WRITE_THRESHOLD: Duration = Duration::from_secs(3);
 
 impl StorageHealth {
     /// The reason why a write would block now: a full, unwritable or hung disk. `None` if it would not.
     pub fn fault(&self, now: Instant) -> Option<String> {
-        self.fault_for_write(0, now)
+        self.write_blocked_reason_for_size(0, now)
     }
 
     /// The reason why a write of `bytes` bytes would block now; `None` if it would not.
-    pub(crate) fn fault_for_write(&self, bytes: u64, now: Instant) -> Option<String> {
+    pub(crate) fn write_blocked_reason_for_size(&self, bytes: u64, now: Instant) -> Option<String> {
         if let Some(full) = &self.blocked_write {
             return Some(full.error.clone());
         }
-        let is_hung = |since| now.saturating_since(since) > HUNG_WRITE_AFTER;
-        if self.writing_since.is_some_and(is_hung) {
+        let is_hung = |since| now.saturating_since(since) > HUNG_WRITE_THRESHOLD;
+        if self.current_write_started_at.is_some_and(is_hung) {
             return Some("the disk of the control group's store does not answer".to_owned());
         }
         let headroom = self.disk_space?;
@@ -67,11 +67,11 @@ mod tests {
     #[test]
     fn write_that_exceeds_the_timeout_is_reported_as_a_disk_fault() {
         let health = StorageHealth {
-            writing_since: Some(Instant::START),
+            current_write_started_at: Some(Instant::START),
             ..StorageHealth::default()
         };
-        assert_eq!(health.fault(Instant::START + HUNG_WRITE_AFTER), None);
-        let later = Instant::START + HUNG_WRITE_AFTER * 2;
+        assert_eq!(health.fault(Instant::START + HUNG_WRITE_THRESHOLD), None);
+        let later = Instant::START + HUNG_WRITE_THRESHOLD * 2;
         assert!(health.fault(later).unwrap().contains("does not answer"));
         assert_eq!(StorageHealth::default().fault(later), None);
     }

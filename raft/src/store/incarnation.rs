@@ -14,12 +14,13 @@ use super::{files, number_file};
 const INCARNATION_FILE: &str = "incarnation";
 const OUTDATED_MARKER_FILE: &str = "outdated";
 
-/// The highest incarnation accepted from the clock or another member, which leaves numbers for later starts. Unix time
-/// reaches it in the year 2105.
-const MAX_EXTERNAL_INCARNATION: u32 = u32::MAX - (1 << 24);
+/// The highest incarnation (process run number) that is accepted from the clock or from another member. The numbers
+/// above it are reserved for later starts. Unix time reaches this value in the year 2105.
+const MAX_CLOCK_OR_PEER_INCARNATION: u32 = u32::MAX - (1 << 24);
 
-/// How far incarnations (process run numbers, based on Unix time) may lead a correct clock, after rapid restarts.
-const MAX_CLOCK_LEAD_SECS: u64 = 3_600;
+/// How many seconds incarnations (process run numbers, based on Unix time) may be ahead of a correct clock. They get
+/// ahead when the process restarts rapidly.
+const MAX_INCARNATION_SECS_AHEAD_OF_CLOCK: u64 = 3_600;
 
 /// Chooses the incarnation after `last`, the last one recorded locally.
 ///
@@ -35,14 +36,16 @@ pub(crate) fn next_incarnation(
 ) -> io::Result<Incarnation> {
     let by_time = u32::try_from(unix_seconds).ok();
     let newest = u64::from(last.max(known).map_or(0, |newest| newest.0));
-    let skip = if newest > unix_seconds.saturating_add(MAX_CLOCK_LEAD_SECS) {
+    let skip = if newest > unix_seconds.saturating_add(MAX_INCARNATION_SECS_AHEAD_OF_CLOCK) {
         u32::from(skip)
     } else {
         0
     };
     let known = known.and_then(|known| known.0.checked_add(1)?.checked_add(skip));
     let external = [by_time, known].into_iter().flatten();
-    let external = external.filter(|it| *it <= MAX_EXTERNAL_INCARNATION).max();
+    let external = external
+        .filter(|it| *it <= MAX_CLOCK_OR_PEER_INCARNATION)
+        .max();
     let exhausted = "incarnation numbers are exhausted: remove this member and join again";
     let next = last.map_or(0, |last| last.0).checked_add(1);
     let counted = next.ok_or_else(|| io::Error::other(exhausted))?;
@@ -61,13 +64,13 @@ pub(crate) fn record_incarnation(directory: &Path, incarnation: Incarnation) -> 
 ///
 /// The marker outlives a start that ends before the content is quarantined. It needs no removal, because the emptied
 /// store belongs to a later incarnation.
-pub(crate) fn mark_outdated(path: &Path, initialized_by: Incarnation) -> io::Result<()> {
+pub(crate) fn mark_store_outdated(path: &Path, initialized_by: Incarnation) -> io::Result<()> {
     number_file::write_number(&path.join(OUTDATED_MARKER_FILE), initialized_by.0.into())
 }
 
 /// Whether the store at `path` has an "outdated" marker for the content that the incarnation `initialized_by`
 /// initialized.
-pub(crate) fn is_marked_outdated(
+pub(crate) fn is_store_marked_outdated(
     path: &Path,
     initialized_by: Option<Incarnation>,
 ) -> io::Result<bool> {
@@ -146,8 +149,8 @@ mod tests {
         assert_eq!(next(9, u32::MAX), Incarnation(9));
         assert_eq!(
             next(
-                u64::from(MAX_EXTERNAL_INCARNATION) + 1,
-                MAX_EXTERNAL_INCARNATION
+                u64::from(MAX_CLOCK_OR_PEER_INCARNATION) + 1,
+                MAX_CLOCK_OR_PEER_INCARNATION
             ),
             Incarnation(10)
         );
@@ -177,9 +180,9 @@ mod tests {
     fn incarnation_never_wraps_and_fails_after_the_maximum() {
         let after = |last| next_incarnation(Some(Incarnation(last)), 9, None, 0);
         for last in [
-            MAX_EXTERNAL_INCARNATION - 1,
-            MAX_EXTERNAL_INCARNATION,
-            MAX_EXTERNAL_INCARNATION + 1,
+            MAX_CLOCK_OR_PEER_INCARNATION - 1,
+            MAX_CLOCK_OR_PEER_INCARNATION,
+            MAX_CLOCK_OR_PEER_INCARNATION + 1,
             u32::MAX - 1,
         ] {
             assert_eq!(after(last).unwrap(), Incarnation(last + 1));

@@ -13,7 +13,7 @@ use writer::{StoreWriter, send_ticks};
 
 /// The capacity of the write queue. When it is full, openraft blocks, which is the intended backpressure from a slow
 /// disk.
-const MAX_QUEUED_JOBS: usize = 1024;
+const MAX_QUEUED_WRITES: usize = 1024;
 
 /// The callback that runs when a write job has been synced or has failed.
 pub(crate) type WriteCallback = Box<dyn FnOnce(io::Result<()>) + Send>;
@@ -111,7 +111,7 @@ fn new_writer_and_journal<S: KvStore>(
     clock: Clock,
     subsystem: &mut Subsystem,
 ) -> (StoreWriter<S>, JournalWithHealth) {
-    let (jobs, queue) = mpsc::channel(MAX_QUEUED_JOBS);
+    let (jobs, queue) = mpsc::channel(MAX_QUEUED_WRITES);
     // A capacity of one: missed ticks need not accumulate.
     let (ticker, ticks) = mpsc::channel(1);
     let (health, seen) = watch::channel(StorageHealth::default());
@@ -132,9 +132,9 @@ mod tests {
 
     /// A fake store that counts the changes written since the last sync.
     #[derive(Clone, Default)]
-    struct CountingStore(Arc<AtomicUsize>);
+    struct UnsyncedChangeCountingStore(Arc<AtomicUsize>);
 
-    impl KvStore for CountingStore {
+    impl KvStore for UnsyncedChangeCountingStore {
         fn write(&mut self, changes: &[StoreChange]) -> Result<(), StoreError> {
             self.0.fetch_add(changes.len(), Ordering::Relaxed);
             Ok(())
@@ -149,7 +149,7 @@ mod tests {
             Ok(None)
         }
 
-        fn entries(&self) -> Result<Vec<(u64, Vec<u8>)>, StoreError> {
+        fn log_entries(&self) -> Result<Vec<(u64, Vec<u8>)>, StoreError> {
             Ok(Vec::new())
         }
 
@@ -165,9 +165,9 @@ mod tests {
     /// After a power loss, an isolated node applies only entries recorded as committed.
     #[tokio::test(start_paused = true)]
     async fn unsynced_writes_are_synced_once_the_queue_is_idle() {
-        let store = CountingStore::default();
+        let store = UnsyncedChangeCountingStore::default();
         let mut subsystem = Subsystem::default();
-        let clock = Clock::start_at(0);
+        let clock = Clock::start_at_fixed_unix_time(0);
         let (journal, _health) = Journal::spawn_on_task(store.clone(), clock, &mut subsystem);
         let hint = || vec![StoreChange::Put(StoreKey::Committed, vec![1])];
         journal.write_unsynced(hint()).await.unwrap();

@@ -22,15 +22,14 @@ pub enum StoreKey {
     Snapshot,
     /// The incarnation (process run number) that initialized this store, which is part of the member's Raft node ID.
     OwnerIncarnation,
-    /// The control group history (changed by forced quorums) that the store belongs to; absent in stores of old
-    /// releases.
+    /// Identifies the control group's Raft log that the store holds; each forced quorum starts a new log. Stores of old
+    /// releases do not have this key.
     ClusterGeneration,
     /// The data kept from control group logs that this member gave up, until it is committed to the current log.
     Quarantine,
 }
 
 impl StoreKey {
-    /// The first byte of every log entry's key.
     pub(crate) const ENTRY_PREFIX: u8 = b'l';
 
     /// The key's encoding in the store.
@@ -76,7 +75,7 @@ impl StoreChange {
     }
 
     /// Whether the change stores replicated data: a log entry or a snapshot.
-    pub(super) const fn stores_replicated_data(&self) -> bool {
+    pub(super) const fn puts_log_entry_or_snapshot(&self) -> bool {
         matches!(self, Self::Put(StoreKey::Entry(_) | StoreKey::Snapshot, _))
     }
 
@@ -121,12 +120,12 @@ pub trait KvStore: Send + 'static {
     fn write(&mut self, changes: &[StoreChange]) -> Result<(), StoreError>;
     /// Applies the few `changes` that startup requires, atomically and without syncing. Unlike `write`, it may use the
     /// reserved disk space.
-    fn write_at_start(&mut self, changes: &[StoreChange]) -> Result<(), StoreError> {
+    fn write_using_reserved_space(&mut self, changes: &[StoreChange]) -> Result<(), StoreError> {
         self.write(changes)
     }
     /// Called before each sync, so that a simulated disk can add its latency. A real disk blocks in [`KvStore::sync`]
     /// instead, and keeps this default.
-    fn before_sync(&mut self) -> impl Future<Output = ()> + Send {
+    fn simulate_sync_latency(&mut self) -> impl Future<Output = ()> + Send {
         std::future::ready(())
     }
     /// Syncs all earlier writes to disk.
@@ -135,19 +134,19 @@ pub trait KvStore: Send + 'static {
     fn check_writable(&mut self) -> Result<(), StoreError> {
         Ok(())
     }
-    /// The latest cluster generation for which a store at this location has held data, even if that store is lost.
-    /// Commits made as the sole voter existed nowhere else. `None` if there is no record.
+    /// The latest cluster generation (control group log) for which a store at this location has held data; `None` if
+    /// there is no record. The record outlives the store, because commits made as the sole voter exist nowhere else.
     fn latest_cluster_generation(&self) -> Option<ClusterGeneration> {
         None
     }
     /// The value stored under `key`.
     fn get(&self, key: StoreKey) -> Result<Option<Vec<u8>>, StoreError>;
     /// All log entries with their indexes, in ascending order.
-    fn entries(&self) -> Result<Vec<(u64, Vec<u8>)>, StoreError>;
+    fn log_entries(&self) -> Result<Vec<(u64, Vec<u8>)>, StoreError>;
     /// Builds the error that reports this store's content as damaged.
     fn damaged_error(&self, reason: String) -> StoreError;
     /// The free and required disk space. The default, for a store without a disk, is unlimited.
-    fn headroom(&self) -> Result<DiskSpace, StoreError> {
+    fn disk_space(&self) -> Result<DiskSpace, StoreError> {
         Ok(DiskSpace {
             free_bytes: u64::MAX,
             total_bytes: u64::MAX,
@@ -156,7 +155,7 @@ pub trait KvStore: Send + 'static {
     }
     /// Compacts the store if deleted values take too much space, and returns whether it did. This blocks all writes,
     /// and syncs the earlier ones. After an error the store stays usable, unless the next write fails.
-    fn rebuild_if_wasteful(&mut self) -> Result<bool, StoreError> {
+    fn compact_if_needed(&mut self) -> Result<bool, StoreError> {
         Ok(false)
     }
 }

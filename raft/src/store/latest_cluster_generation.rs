@@ -11,16 +11,16 @@ use super::keyspace::StoreChange;
 use super::number_file::StoredNumber;
 use super::{files, number_file};
 
-/// A file that outlives the store, and names the latest control group log (cluster generation) that it held data of.
+/// A file that records the latest cluster generation (control group log) for which the store held data. The file
+/// remains if the store is lost.
 #[derive(Debug)]
-pub(super) struct GenerationMarker {
+pub(super) struct LatestGenerationFile {
     file: PathBuf,
-    /// The cluster generation that the store currently belongs to.
     current: Option<ClusterGeneration>,
     latest: Option<ClusterGeneration>,
 }
 
-impl GenerationMarker {
+impl LatestGenerationFile {
     /// Reads the marker file next to `store`, and records the `current` cluster generation if the store `has_data`.
     /// Stores from earlier releases have no marker yet.
     pub(super) fn open(
@@ -58,7 +58,7 @@ impl GenerationMarker {
 
     /// Updates the marker for `changes`, before the store writes them. Data that follows a generation change in the
     /// batch belongs to the new generation.
-    pub(super) fn record_changes(&mut self, changes: &[StoreChange]) -> io::Result<()> {
+    pub(super) fn update_for_changes(&mut self, changes: &[StoreChange]) -> io::Result<()> {
         for change in changes {
             let entered = change.cluster_generation();
             self.current = entered.or(self.current);
@@ -66,7 +66,7 @@ impl GenerationMarker {
             // quarantined.
             let is_competing =
                 entered.is_some_and(|entered| self.latest_number() == entered.generation);
-            if is_competing || change.stores_replicated_data() {
+            if is_competing || change.puts_log_entry_or_snapshot() {
                 self.persist()?;
             }
         }
@@ -119,17 +119,18 @@ mod tests {
     fn cluster_generation_is_recorded_only_once_the_store_holds_its_data() {
         let directory = tempfile::tempdir().unwrap();
         let store = directory.path().join("control");
-        let open = |current, has_data| GenerationMarker::open(&store, current, has_data).unwrap();
+        let open =
+            |current, has_data| LatestGenerationFile::open(&store, current, has_data).unwrap();
         let mut marker = open(None, false);
         assert_eq!(marker.latest(), None);
 
         let third = second_generation(2).next(NodeId(1), Incarnation(1));
-        marker.record_changes(&[put_generation(third)]).unwrap();
+        marker.update_for_changes(&[put_generation(third)]).unwrap();
         assert_eq!(open(Some(third), false).latest(), None);
         let vote = StoreChange::Put(StoreKey::Vote, Vec::new());
-        marker.record_changes(&[vote]).unwrap();
+        marker.update_for_changes(&[vote]).unwrap();
         assert_eq!(marker.latest(), None);
-        marker.record_changes(&[put_entry()]).unwrap();
+        marker.update_for_changes(&[put_entry()]).unwrap();
         assert_eq!(marker.latest(), Some(third));
         assert_eq!(open(None, false).latest(), Some(third));
     }
@@ -140,13 +141,13 @@ mod tests {
     fn data_before_a_generation_change_in_a_batch_belongs_to_the_old_generation() {
         let directory = tempfile::tempdir().unwrap();
         let store = directory.path().join("control");
-        let mut marker = GenerationMarker::open(&store, Some(FIRST_GENERATION), false).unwrap();
+        let mut marker = LatestGenerationFile::open(&store, Some(FIRST_GENERATION), false).unwrap();
         let third = second_generation(2).next(NodeId(1), Incarnation(1));
         marker
-            .record_changes(&[put_entry(), put_generation(third)])
+            .update_for_changes(&[put_entry(), put_generation(third)])
             .unwrap();
         assert_eq!(marker.latest(), Some(FIRST_GENERATION));
-        marker.record_changes(&[put_entry()]).unwrap();
+        marker.update_for_changes(&[put_entry()]).unwrap();
         assert_eq!(marker.latest(), Some(third));
     }
 
@@ -154,14 +155,15 @@ mod tests {
     fn switch_to_a_competing_generation_of_the_same_number_is_recorded() {
         let directory = tempfile::tempdir().unwrap();
         let store = directory.path().join("control");
-        let mut marker = GenerationMarker::open(&store, Some(second_generation(1)), true).unwrap();
+        let mut marker =
+            LatestGenerationFile::open(&store, Some(second_generation(1)), true).unwrap();
         marker
-            .record_changes(&[put_generation(second_generation(2))])
+            .update_for_changes(&[put_generation(second_generation(2))])
             .unwrap();
         assert_eq!(marker.latest(), Some(second_generation(2)));
         // An earlier generation does not replace the recorded one.
         marker
-            .record_changes(&[put_generation(FIRST_GENERATION), put_entry()])
+            .update_for_changes(&[put_generation(FIRST_GENERATION), put_entry()])
             .unwrap();
         assert_eq!(marker.latest(), Some(second_generation(2)));
     }
@@ -171,7 +173,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let store = directory.path().join("control");
         let open = |current, has_data| {
-            GenerationMarker::open(&store, current, has_data)
+            LatestGenerationFile::open(&store, current, has_data)
                 .unwrap()
                 .latest()
         };

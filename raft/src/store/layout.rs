@@ -7,7 +7,7 @@ use std::io;
 
 use openraft::EntryPayload;
 use openraft::impls::leader_id_adv::LeaderId;
-use raft_state::Versioned as _;
+use raft_state::VersionedEncoding as _;
 use serde::{Deserialize, Serialize};
 
 use super::codec::{decode, encode};

@@ -1,17 +1,17 @@
 //! Integrity checks of the store's content.
 //!
-//! Each record has a checksum. A head record, written with every change, holds the sum of all checksums and the number
-//! of writes. This detects changed, missing and stale records that the engine does not notice.
+//! Each record has a checksum. A summary record, written with every change, holds the sum of all checksums and the
+//! number of writes. This detects changed, missing and stale records that the engine does not notice.
 
 use std::collections::BTreeMap;
 
 use raft_state::Checksum;
 
-use super::engine::{KeyValuePair, RawChange};
+use super::engine::{KeyValueChange, KeyValuePair};
 use super::keyspace::{StoreChange, StoreKey};
 use crate::error::UnsupportedFormat;
 
-/// The key of the head record, which holds the store's write count and total checksum. No other key starts with `#`.
+/// The key of the summary record, which holds the store's write count and total checksum. No other key starts with `#`.
 const SUMMARY_KEY: &[u8] = b"#head";
 /// The format version of the store's checksummed records.
 const FORMAT_VERSION: u8 = 2;
@@ -21,14 +21,15 @@ const CHECKSUM_BYTES: usize = 8;
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub(super) struct SummaryRecord {
     pub(super) write_count: u64,
-    pub(super) checksum_sum: Checksum,
+    pub(super) sum_of_record_checksums: Checksum,
 }
 
 impl SummaryRecord {
     pub(super) const ENCODED_LEN: usize = 16;
 
     pub(super) fn to_bytes(self) -> [u8; Self::ENCODED_LEN] {
-        (u128::from(self.write_count) << 64 | u128::from(self.checksum_sum.0)).to_be_bytes()
+        (u128::from(self.write_count) << 64 | u128::from(self.sum_of_record_checksums.0))
+            .to_be_bytes()
     }
 
     pub(super) fn from_bytes(bytes: [u8; Self::ENCODED_LEN]) -> Self {
@@ -38,13 +39,13 @@ impl SummaryRecord {
         });
         Self {
             write_count,
-            checksum_sum: Checksum(sum),
+            sum_of_record_checksums: Checksum(sum),
         }
     }
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-struct RecordInfo {
+struct RecordChecksumAndSize {
     checksum: Checksum,
     bytes: u64,
 }
@@ -52,19 +53,19 @@ struct RecordInfo {
 /// The checksum and size of every record in the store, kept in memory to detect corrupt, missing and stale records.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub(super) struct ChecksumLedger {
-    records: BTreeMap<Vec<u8>, RecordInfo>,
+    records: BTreeMap<Vec<u8>, RecordChecksumAndSize>,
     summary: SummaryRecord,
     total_bytes: u64,
 }
 
 impl ChecksumLedger {
-    /// The initial content of a new store: only the head record.
-    pub(super) fn initial_records(&self) -> Vec<RawChange> {
-        vec![self.summary_record()]
+    /// The initial content of a new store: only the summary record (write count and total checksum).
+    pub(super) fn initial_records(&self) -> Vec<KeyValueChange> {
+        vec![self.encoded_summary_record()]
     }
 
-    /// Verifies all `records` against their checksums and the head record, and builds the ledger. The error describes
-    /// the damage.
+    /// Verifies all `records` against their own checksums and the total in the summary record, and builds the ledger.
+    /// The error describes the damage.
     pub(super) fn verify_and_load(records: &[KeyValuePair]) -> Result<Self, String> {
         let mut ledger = Self::default();
         let mut head = None;
@@ -78,18 +79,19 @@ impl ChecksumLedger {
             }
         }
         let head = head.ok_or("its head record is missing")?;
-        if head.checksum_sum != ledger.summary.checksum_sum {
+        if head.sum_of_record_checksums != ledger.summary.sum_of_record_checksums {
             return Err("records are missing or stale".to_owned());
         }
         ledger.summary = head;
         Ok(ledger)
     }
 
-    /// Updates the ledger with `changes`, and returns the checksummed records to write, including the new head.
-    pub(super) fn apply_changes(&mut self, changes: &[StoreChange]) -> Vec<RawChange> {
+    /// Updates the ledger with `changes`, and returns the checksummed records to write, including the updated summary
+    /// record.
+    pub(super) fn apply_changes(&mut self, changes: &[StoreChange]) -> Vec<KeyValueChange> {
         let mut raw: Vec<_> = changes.iter().map(|it| self.apply_change(it)).collect();
         self.summary.write_count += 1;
-        raw.push(self.summary_record());
+        raw.push(self.encoded_summary_record());
         raw
     }
 
@@ -97,18 +99,17 @@ impl ChecksumLedger {
         self.summary
     }
 
-    /// The total size of all keys and values in bytes.
     pub(super) const fn total_bytes(&self) -> u64 {
         self.total_bytes
     }
 
-    fn apply_change(&mut self, change: &StoreChange) -> RawChange {
+    fn apply_change(&mut self, change: &StoreChange) -> KeyValueChange {
         match change {
             StoreChange::Put(key, value) => {
                 let key = key.to_bytes();
                 let (checksummed, sum) = append_checksum(&key, value);
                 self.insert(key.clone(), sum, value.len());
-                RawChange {
+                KeyValueChange {
                     key,
                     value: Some(checksummed),
                 }
@@ -116,7 +117,7 @@ impl ChecksumLedger {
             StoreChange::Delete(key) => {
                 let key = key.to_bytes();
                 self.remove(&key);
-                RawChange { key, value: None }
+                KeyValueChange { key, value: None }
             }
         }
     }
@@ -124,29 +125,31 @@ impl ChecksumLedger {
     fn insert(&mut self, key: Vec<u8>, checksum: Checksum, length: usize) {
         self.remove(&key);
         let bytes = u64::try_from(key.len() + length).unwrap_or(u64::MAX);
-        self.summary.checksum_sum += checksum;
+        self.summary.sum_of_record_checksums += checksum;
         self.total_bytes = self.total_bytes.saturating_add(bytes);
-        self.records.insert(key, RecordInfo { checksum, bytes });
+        self.records
+            .insert(key, RecordChecksumAndSize { checksum, bytes });
     }
 
     fn remove(&mut self, key: &[u8]) {
         if let Some(record) = self.records.remove(key) {
-            self.summary.checksum_sum -= record.checksum;
+            self.summary.sum_of_record_checksums -= record.checksum;
             self.total_bytes = self.total_bytes.saturating_sub(record.bytes);
         }
     }
 
-    fn summary_record(&self) -> RawChange {
+    fn encoded_summary_record(&self) -> KeyValueChange {
         let mut value = vec![FORMAT_VERSION];
         value.extend_from_slice(&self.summary.to_bytes());
-        RawChange {
+        KeyValueChange {
             key: SUMMARY_KEY.to_vec(),
             value: Some(append_checksum(SUMMARY_KEY, &value).0),
         }
     }
 }
 
-/// The format version of the store's head record, if that record is intact and this build does not support the version.
+/// The format version in the store's summary record, if that record is intact and this build does not support the
+/// version.
 pub(super) fn unsupported_format(records: &[KeyValuePair]) -> Option<UnsupportedFormat> {
     let (_, checksummed) = records.iter().find(|(key, _)| key == SUMMARY_KEY)?;
     let found = *verify_record(SUMMARY_KEY, checksummed)?.0.first()?;
@@ -182,7 +185,6 @@ fn read_summary_record(value: &[u8]) -> Result<SummaryRecord, String> {
     }
 }
 
-/// A readable name for the record with `key`, for error messages.
 pub(super) fn describe_key(key: &[u8]) -> String {
     StoreKey::entry_index(key).map_or_else(
         || format!("the record {}", key.escape_ascii()),
@@ -198,8 +200,8 @@ mod tests {
     fn ledger_after_writes(batches: &[&[StoreChange]]) -> (ChecksumLedger, Vec<KeyValuePair>) {
         let mut ledger = ChecksumLedger::default();
         let mut held: BTreeMap<Vec<u8>, Vec<u8>> = BTreeMap::new();
-        let mut apply = |batch: Vec<RawChange>| {
-            for RawChange { key, value } in batch {
+        let mut apply = |batch: Vec<KeyValueChange>| {
+            for KeyValueChange { key, value } in batch {
                 match value {
                     Some(value) => drop(held.insert(key, value)),
                     None => drop(held.remove(&key)),
@@ -275,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn store_without_a_head_record_or_with_an_unknown_format_is_refused() {
+    fn store_without_a_summary_record_or_with_an_unknown_format_is_refused() {
         let (_, mut records) = ledger_after_writes(&[&[put_entry(1, 1)]]);
         records[0].1 = append_checksum(SUMMARY_KEY, &[9; 17]).0;
         let reason = ChecksumLedger::verify_and_load(&records).unwrap_err();

@@ -19,7 +19,7 @@ use super::codec::encode;
 use super::journal::Journal;
 use super::keyspace::{StoreChange, StoreKey};
 use super::layout::{encode_entry, encode_log_id, encode_vote};
-use super::sync_position::{SyncPositionWatcher, SyncReporter};
+use super::sync_position::{SyncPositionPublisher, SyncPositionWatcher};
 use crate::group::{
     Entry, Group, LogId, LogPosition, MAX_MESSAGE_BYTES, SnapshotMeta, TypeConfig, Vote,
     command_of, log_position,
@@ -38,7 +38,7 @@ use unreplicated::UnreplicatedCommits;
 
 /// The size limit of the entries in one append request: a quarter of the transport's message limit, leaving capacity
 /// for other traffic.
-const MAX_APPEND_BYTES: usize = MAX_MESSAGE_BYTES / 4;
+const MAX_APPEND_REQUEST_BYTES: usize = MAX_MESSAGE_BYTES / 4;
 /// A generous estimate of an entry's encoded size without its command.
 const ENTRY_OVERHEAD_BYTES: usize = 128;
 
@@ -48,7 +48,7 @@ pub(crate) struct LogStore<G: Group> {
     // One writer (openraft) and one reader per peer, each holding the lock for microseconds.
     log: Arc<RwLock<Log<G>>>,
     journal: Journal,
-    sync_reporter: SyncReporter,
+    sync_reporter: SyncPositionPublisher,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -70,17 +70,15 @@ impl<G: Group> Log<G> {
 
 pub(crate) type StoredSnapshot<G> = (SnapshotMeta<G>, <G as Group>::State);
 
-/// The last entry that `snapshot` covers.
 pub(super) fn snapshot_last_log_id<G: Group>(
     snapshot: Option<&StoredSnapshot<G>>,
 ) -> Option<LogId<G>> {
     snapshot.and_then(|(meta, _)| meta.last_log_id)
 }
 
-/// The error for an attempt to truncate committed entries, the last safeguard against losing them.
 #[derive(Debug, thiserror::Error)]
 #[error("refusing to truncate the log from index {from}: entries up to {committed} are committed")]
-struct CommittedTruncationError {
+struct TruncateCommittedEntriesError {
     from: u64,
     committed: u64,
 }
@@ -90,7 +88,7 @@ impl<G: Group> LogStore<G> {
         Self {
             log: Arc::default(),
             journal: Journal::Discard,
-            sync_reporter: SyncReporter::from((0, 0)),
+            sync_reporter: SyncPositionPublisher::from((0, 0)),
         }
     }
 
@@ -105,18 +103,17 @@ impl<G: Group> LogStore<G> {
     }
 
     /// A durable log that starts with the `recovered` content and writes through `journal`.
-    pub(crate) fn durable(recovered: StoreContent<G>, journal: Journal) -> Self {
+    pub(crate) fn new_durable(recovered: StoreContent<G>, journal: Journal) -> Self {
         let log = recovered.log;
         let synced = log.last_log_id().as_ref().map_or((0, 0), log_position::<G>);
         Self {
-            sync_reporter: SyncReporter::from(synced),
+            sync_reporter: SyncPositionPublisher::from(synced),
             log: Arc::new(RwLock::new(log)),
             journal,
         }
     }
 
-    /// Subscribes to the synced position of the log; `None` for an in-memory log.
-    pub(crate) fn watch_synced(&self) -> Option<SyncPositionWatcher> {
+    pub(crate) fn watch_synced_position(&self) -> Option<SyncPositionWatcher> {
         (!self.journal.discards_writes()).then(|| self.sync_reporter.watch())
     }
 
@@ -147,17 +144,17 @@ impl<G: Group> RaftLogReader<TypeConfig<G>> for LogStore<G> {
         Ok(entries.map(|(_, entry)| entry.clone()).collect())
     }
 
-    /// Returns the entries from `start` that fit in `MAX_APPEND_BYTES`, and at least one.
+    /// Returns the entries from `start` that fit in `MAX_APPEND_REQUEST_BYTES`, and at least one.
     async fn limited_get_log_entries(
         &mut self,
         start: u64,
         end: u64,
     ) -> Result<Vec<Entry<G>>, io::Error> {
-        let mut remaining = MAX_APPEND_BYTES;
+        let mut remaining = MAX_APPEND_REQUEST_BYTES;
         let log = self.log.read();
         let entries = log.entries.range(start..end).map(|(_, entry)| entry);
         let fitting = entries.take_while(|entry| {
-            let is_first = remaining == MAX_APPEND_BYTES;
+            let is_first = remaining == MAX_APPEND_REQUEST_BYTES;
             let left = remaining.checked_sub(entry_size::<G>(entry));
             remaining = left.unwrap_or_default();
             is_first || left.is_some()
@@ -262,7 +259,7 @@ impl<G: Group> RaftLogStorage<TypeConfig<G>> for LogStore<G> {
             if let Some(committed) = log.committed.map(|id| id.index())
                 && committed >= from
             {
-                return Err(io::Error::other(CommittedTruncationError {
+                return Err(io::Error::other(TruncateCommittedEntriesError {
                     from,
                     committed,
                 }));
@@ -270,7 +267,11 @@ impl<G: Group> RaftLogStorage<TypeConfig<G>> for LogStore<G> {
             log.entries.split_off(&from)
         };
         // Delete from the end, so that a crash midway leaves no gap.
-        let changes = removed.into_keys().rev().map(delete_entry).collect();
+        let changes = removed
+            .into_keys()
+            .rev()
+            .map(entry_deletion_change)
+            .collect();
         self.journal.write(changes).await
     }
 
@@ -293,7 +294,7 @@ impl<G: Group> RaftLogStorage<TypeConfig<G>> for LogStore<G> {
     }
 }
 
-const fn delete_entry(index: u64) -> StoreChange {
+const fn entry_deletion_change(index: u64) -> StoreChange {
     StoreChange::Delete(StoreKey::Entry(index))
 }
 

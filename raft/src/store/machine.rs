@@ -13,14 +13,13 @@ use runtime::watch;
 use super::journal::Journal;
 use super::keyspace::{StoreChange, StoreKey};
 use super::log::{StoredSnapshot, encode_snapshot, snapshot_last_log_id};
-use crate::group::probe::{AppliedContent, GroupObserver};
+use crate::group::probe::{AppliedContent, GroupApplyObserver};
 use crate::group::{
     Group, GroupSnapshot, LogId, Membership, SnapshotMeta, StoredMembership, TypeConfig,
 };
 
 /// Receives every change of a Raft state machine, in order, on the Raft thread. Implementations must not block.
 pub(crate) trait StateObserver<G: Group>: Send + Sync + 'static {
-    /// Called after `command`, at log index `index`, was applied, with the resulting `state`.
     fn on_applied(&self, index: u64, state: &G::State, command: &G::Command, outcome: &G::Outcome);
     /// Called after a snapshot up to `index` has replaced the whole state.
     fn on_state_replaced(&self, index: u64, state: &G::State);
@@ -29,11 +28,11 @@ pub(crate) trait StateObserver<G: Group>: Send + Sync + 'static {
 /// A group's applied state, shared between the state machine and its readers.
 #[derive(Debug, Default)]
 pub(crate) struct AppliedState<G: Group> {
-    current: Mutex<IndexedState<G::State>>,
+    current: Mutex<StateWithAppliedIndex<G::State>>,
 }
 
 #[derive(Debug, Default)]
-struct IndexedState<S> {
+struct StateWithAppliedIndex<S> {
     state: S,
     /// The index of the last applied entry; 0 before the first one.
     index: u64,
@@ -62,14 +61,14 @@ impl<G: Group> AppliedState<G> {
 }
 
 pub(crate) struct StateMachine<G: Group> {
-    probe: Option<GroupObserver>,
+    probe: Option<GroupApplyObserver>,
     applied: Arc<AppliedState<G>>,
     observer: Arc<dyn StateObserver<G>>,
     journal: Journal,
     last_applied: Option<LogId<G>>,
     membership: StoredMembership<G>,
     snapshot: Arc<CurrentSnapshot<G>>,
-    /// A receiver that is only held: dropping it with the state machine closes the sender returned by `sender_closed_on_drop`.
+    /// A receiver that is only held: dropping it with the state machine closes the sender returned by `drop_notifier`.
     drop_guard: Option<watch::Receiver<()>>,
 }
 
@@ -89,7 +88,7 @@ impl<G: Group> StateMachine<G> {
             None => Default::default(),
         };
         let index = log_index_or_zero::<G>(last_applied);
-        *applied.current.lock() = IndexedState {
+        *applied.current.lock() = StateWithAppliedIndex {
             state: state.clone(),
             index,
         };
@@ -116,14 +115,14 @@ impl<G: Group> StateMachine<G> {
 
     /// Returns a sender that closes once the state machine and its snapshot builders are dropped. They write nothing
     /// after that.
-    pub(crate) fn sender_closed_on_drop(&mut self) -> watch::Sender<()> {
+    pub(crate) fn drop_notifier(&mut self) -> watch::Sender<()> {
         let (sender, receiver) = watch::channel(());
         self.drop_guard = Some(receiver);
         sender
     }
 
     /// Attaches the simulator's observer `probe`, and reports the current state to it as a snapshot.
-    pub(crate) fn with_observer(mut self, probe: Option<GroupObserver>) -> Self {
+    pub(crate) fn with_observer(mut self, probe: Option<GroupApplyObserver>) -> Self {
         self.probe = probe;
         self.report_snapshot_to_observer();
         self
@@ -136,10 +135,10 @@ impl<G: Group> StateMachine<G> {
         }
     }
 
-    fn apply_one(&mut self, entry: crate::group::Entry<G>) -> G::Outcome {
+    fn apply_entry(&mut self, entry: crate::group::Entry<G>) -> G::Outcome {
         let log_id = entry.log_id();
         let probe = self.probe.as_ref();
-        let content = probe.map(|_| GroupObserver::content_of::<G>(&entry.payload));
+        let content = probe.map(|_| GroupApplyObserver::content_of::<G>(&entry.payload));
         let outcome = self.apply_payload(log_id, entry.payload);
         if let (Some(probe), Some(content)) = (&self.probe, content) {
             probe.report_applied::<G>(&log_id, content, &self.applied.current.lock().state);
@@ -157,10 +156,10 @@ impl<G: Group> StateMachine<G> {
         let mut current = self.applied.current.lock();
         current.index = index;
         match payload {
-            EntryPayload::Blank => G::empty_outcome(),
+            EntryPayload::Blank => G::outcome_of_blank_entry(),
             EntryPayload::Membership(membership) => {
                 self.membership = StoredMembership::<G>::new(Some(log_id), membership);
-                G::empty_outcome()
+                G::outcome_of_blank_entry()
             }
             EntryPayload::Normal(command) => {
                 let outcome = G::apply(&mut current.state, &command);
@@ -188,7 +187,7 @@ impl<G: Group> RaftStateMachine<TypeConfig<G>> for StateMachine<G> {
     {
         while let Some(next) = entries.next().await {
             let (entry, responder) = next?;
-            let outcome = self.apply_one(entry);
+            let outcome = self.apply_entry(entry);
             if let Some(responder) = responder {
                 responder.send(outcome);
             }
@@ -221,7 +220,7 @@ impl<G: Group> RaftStateMachine<TypeConfig<G>> for StateMachine<G> {
         self.membership = meta.last_membership.clone();
         {
             let mut current = self.applied.current.lock();
-            *current = IndexedState {
+            *current = StateWithAppliedIndex {
                 state,
                 index: log_index_or_zero::<G>(self.last_applied),
             };

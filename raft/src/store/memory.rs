@@ -32,7 +32,7 @@ impl KvStore for MemoryStore {
         Ok(self.0.lock().get(&key).cloned())
     }
 
-    fn entries(&self) -> Result<Vec<(u64, Vec<u8>)>, StoreError> {
+    fn log_entries(&self) -> Result<Vec<(u64, Vec<u8>)>, StoreError> {
         let entry = |(key, value): (&StoreKey, &Vec<u8>)| {
             let StoreKey::Entry(index) = key else {
                 return None;

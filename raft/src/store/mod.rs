@@ -43,7 +43,8 @@ pub(crate) use codec::{decode, encode};
 pub(crate) use directory::{check_disk_writable, lock_data_dir, make_stores_private};
 pub use health::{BlockedWrite, StorageHealth};
 pub(crate) use incarnation::{
-    is_marked_outdated, last_incarnation, mark_outdated, next_incarnation, record_incarnation,
+    is_store_marked_outdated, last_incarnation, mark_store_outdated, next_incarnation,
+    record_incarnation,
 };
 pub(crate) use journal::Journal;
 pub use keyspace::{DiskSpace, KvStore, StoreChange, StoreKey};
@@ -57,12 +58,13 @@ pub(crate) use memory::MemoryStore;
 pub(crate) use on_disk::DiskStore;
 pub(crate) use read_only::read_store_without_writing;
 pub(crate) use recovery::{
-    has_quarantined_store, open_or_replace, quarantine_if_outdated, quarantined_damaged_stores,
+    has_quarantined_store, open_or_replace_damaged_store, quarantine_if_outdated,
+    quarantined_damaged_stores,
 };
 pub(crate) use reopening::ReopeningStore;
 pub(crate) use reserve::{ensure_startup_space, reserve_space};
 pub(crate) use suspected_rollback::SuspectedRollback;
-pub(crate) use sync_position::SyncPositionWatcher;
 #[cfg(test)]
-pub(crate) use sync_position::SyncReporter;
+pub(crate) use sync_position::SyncPositionPublisher;
+pub(crate) use sync_position::SyncPositionWatcher;
 pub(crate) use version::check_version_marker;

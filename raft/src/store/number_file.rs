@@ -13,7 +13,6 @@ pub(super) enum StoredNumber {
     Value(u64),
 }
 
-/// Atomically replaces `file` with `number`, and syncs it.
 pub(super) fn write_number(file: &Path, number: u64) -> io::Result<()> {
     files::replace_atomically(file, format!("{number}\n").as_bytes())
 }

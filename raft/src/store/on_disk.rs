@@ -13,17 +13,17 @@ use raft_state::ClusterGeneration;
 use types::ClusterVersion;
 
 use super::classify_error::{
-    call_engine, damaged_error, engine_closed_error, io_error, is_disk_fault,
+    call_engine_catching_panics, damaged_error, engine_closed_error, io_error, is_disk_fault,
 };
 use super::codec::decode;
 use super::directory::StoreLock;
-use super::engine::{Engine, EngineError, RawChange};
+use super::engine::{Engine, EngineError, KeyValueChange};
 use super::incarnation::{last_incarnation, record_incarnation};
 use super::keyspace::{DiskSpace, KvStore, StoreChange, StoreKey};
-use super::latest_cluster_generation::GenerationMarker;
+use super::latest_cluster_generation::LatestGenerationFile;
 use super::ledger::{ChecksumLedger, SummaryRecord};
-use super::reserve::{MIN_FREE_AT_START_BYTES, MIN_FREE_TO_OPEN_BYTES};
-use super::watermark::Watermark;
+use super::reserve::{MIN_FREE_AFTER_START_BYTES, MIN_FREE_TO_OPEN_BYTES};
+use super::watermark::SyncedWriteCountFile;
 use super::{directory, files, ledger, version};
 use crate::error::StoreError;
 use crate::plan::StoreKind;
@@ -31,11 +31,12 @@ use crate::plan::StoreKind;
 /// Free disk space that must remain after a write. The storage engines need it to relocate data.
 pub(super) const MIN_FREE_BYTES: u64 = 16 << 20;
 /// A store up to this size on disk is never rebuilt to reclaim space.
-const MIN_REBUILD_BYTES: u64 = 16 << 20;
+const MIN_STORE_BYTES_FOR_REBUILD: u64 = 16 << 20;
 /// The store is rebuilt when its size on disk exceeds its live data by this factor.
 const MAX_SPACE_AMPLIFICATION: u64 = 8;
 
-/// The durable store: a directory with the storage engine's files and the watermark of acknowledged writes.
+/// The durable store: a directory with the storage engine's files, and a file that records how many writes were
+/// acknowledged (the watermark).
 #[derive(Debug)]
 pub(crate) struct DiskStore {
     path: PathBuf,
@@ -43,25 +44,22 @@ pub(crate) struct DiskStore {
     /// The storage engine. `None` after a rebuild failed while it replaced the directory.
     engine: Option<Box<dyn Engine>>,
     ledger: ChecksumLedger,
-    watermark: Watermark,
-    generation_marker: GenerationMarker,
-    /// The cluster version in the marker file.
+    watermark: SyncedWriteCountFile,
+    generation_marker: LatestGenerationFile,
     cluster_version: ClusterVersion,
-    /// Whether a vote was written since the last [`KvStore::sync`].
     has_unsynced_vote: bool,
     /// The first write error, never cleared. After it the disk's content is unknown, so writes are refused.
     failure: Option<String>,
-    /// Free disk space that must remain after a write.
-    pub(super) reserve_bytes: u64,
+    pub(super) min_free_disk_bytes: u64,
     /// Size on disk above which the store is rebuilt if most of its space is unused.
-    pub(super) min_rebuild_bytes: u64,
+    pub(super) min_bytes_for_rebuild: u64,
     _lock: StoreLock,
 }
 
 struct VerifiedStore {
     engine: Box<dyn Engine>,
     ledger: ChecksumLedger,
-    watermark: Watermark,
+    watermark: SyncedWriteCountFile,
     /// The stored cluster generation, and whether the store has any log entry or snapshot.
     cluster_generation: (Option<ClusterGeneration>, bool),
 }
@@ -76,13 +74,13 @@ impl DiskStore {
         // The store directory may not exist yet, so measure free space at the lock file next to it.
         let (free, _) = files::free_and_total_bytes(&lock.path).map_err(io)?;
         check_free_space(path, free, MIN_FREE_TO_OPEN_BYTES)?;
-        if !directory::recover_replacement(path).map_err(io)? {
+        if !directory::recover_interrupted_replacement(path).map_err(io)? {
             let ledger = ChecksumLedger::default();
             build_staged_store(path, kind, &ledger.initial_records(), &ledger)?;
-            directory::install_staged(path).map_err(io)?;
+            directory::install_staged_store(path).map_err(io)?;
         }
         let cluster_version = version::check_version_marker(path)?;
-        let found = call_engine(path, || StoreKind::detect(path))?;
+        let found = call_engine_catching_panics(path, || StoreKind::detect(path))?;
         if found != kind {
             return Err(StoreError::WrongEngine {
                 path: path.to_owned(),
@@ -92,7 +90,7 @@ impl DiskStore {
         }
         let opened = open_and_verify(path, kind)?;
         let (cluster_generation, has_data) = opened.cluster_generation;
-        let generation_marker = GenerationMarker::open(path, cluster_generation, has_data);
+        let generation_marker = LatestGenerationFile::open(path, cluster_generation, has_data);
         let mut store = Self {
             path: path.to_owned(),
             kind,
@@ -103,15 +101,15 @@ impl DiskStore {
             cluster_version,
             has_unsynced_vote: false,
             failure: None,
-            reserve_bytes: MIN_FREE_BYTES,
-            min_rebuild_bytes: MIN_REBUILD_BYTES,
+            min_free_disk_bytes: MIN_FREE_BYTES,
+            min_bytes_for_rebuild: MIN_STORE_BYTES_FOR_REBUILD,
             _lock: lock,
         };
         // A killed process may have left writes in the page cache. They are readable, so make them durable.
         store.sync()?;
         let synced = store.watermark.sync_and_switch_slot();
         synced.map_err(|source| store.record_failure(io(source)))?;
-        match store.rebuild_if_wasteful() {
+        match store.compact_if_needed() {
             // The store is still usable, only oversized.
             Err(error) if store.engine.is_some() => {
                 tracing::warn!(%error, "cannot rebuild the store");
@@ -132,9 +130,9 @@ impl DiskStore {
         self.check_space(self.ledger.total_bytes(), MIN_FREE_TO_OPEN_BYTES)?;
         self.sync()?;
         let records = self.with_engine(|engine| engine.scan())?;
-        let content: Vec<RawChange> = records
+        let content: Vec<KeyValueChange> = records
             .into_iter()
-            .map(|(key, value)| RawChange {
+            .map(|(key, value)| KeyValueChange {
                 key,
                 value: Some(value),
             })
@@ -144,10 +142,10 @@ impl DiskStore {
             let _left = files::remove_directory(&directory::staging_path(&self.path));
             return Err(error);
         }
-        self.copy_marker_files()?;
+        self.copy_metadata_files_to_staging()?;
         // An engine caches its directory path, so close it before the directory is renamed.
         self.engine = None;
-        let moved = directory::install_staged(&self.path)
+        let moved = directory::install_staged_store(&self.path)
             .map_err(|source| io_error(&self.path, source))
             .and_then(|()| open_and_verify(&self.path, self.kind));
         match moved {
@@ -161,7 +159,7 @@ impl DiskStore {
     }
 
     /// Copies the incarnation and cluster version files to the staging directory of the rebuilt store.
-    fn copy_marker_files(&self) -> Result<(), StoreError> {
+    fn copy_metadata_files_to_staging(&self) -> Result<(), StoreError> {
         let staging = directory::staging_path(&self.path);
         last_incarnation(&self.path)
             .and_then(|last| last.map_or(Ok(()), |last| record_incarnation(&staging, last)))
@@ -173,13 +171,13 @@ impl DiskStore {
     fn check_space(&self, bytes: u64, reserve: u64) -> Result<(), StoreError> {
         let room = DiskSpace {
             min_free_bytes: reserve,
-            ..self.headroom()?
+            ..self.disk_space()?
         };
         check_free_space(&self.path, room.free_bytes, room.bytes_needed_for(bytes))
     }
 
     /// Writes `changes`, unless less than `reserve` bytes would remain free on the disk.
-    fn write_with_reserve(
+    fn write_keeping_bytes_free(
         &mut self,
         changes: &[StoreChange],
         reserve: u64,
@@ -189,10 +187,10 @@ impl DiskStore {
         // Check before writing: the engines do not handle a full disk well.
         let bytes = u64::try_from(bytes).unwrap_or(u64::MAX);
         self.check_space(bytes, reserve)?;
-        let recorded = self.generation_marker.record_changes(changes);
+        let recorded = self.generation_marker.update_for_changes(changes);
         recorded.map_err(|source| self.record_failure(io_error(&self.path, source)))?;
         let versions = changes.iter().filter_map(version::version_set_by_change);
-        if self.cluster_version < ClusterVersion::NEWEST
+        if self.cluster_version < ClusterVersion::NEWEST_SUPPORTED
             && let Some(raised) = versions.max()
             && raised > self.cluster_version
         {
@@ -225,7 +223,7 @@ impl DiskStore {
         call: impl FnOnce(&dyn Engine) -> Result<T, EngineError>,
     ) -> Result<T, StoreError> {
         let engine = self.engine.as_deref();
-        call_engine(&self.path, || call(engine.ok_or_else(engine_closed_error)?))
+        call_engine_catching_panics(&self.path, || call(engine.ok_or_else(engine_closed_error)?))
     }
 
     fn with_engine_mut(
@@ -233,18 +231,18 @@ impl DiskStore {
         call: impl FnOnce(&mut dyn Engine) -> Result<(), EngineError>,
     ) -> Result<(), StoreError> {
         let engine = self.engine.as_deref_mut();
-        call_engine(&self.path, || call(engine.ok_or_else(engine_closed_error)?))
+        call_engine_catching_panics(&self.path, || call(engine.ok_or_else(engine_closed_error)?))
             .map_err(|error| self.record_failure(error))
     }
 }
 
 impl KvStore for DiskStore {
     fn write(&mut self, changes: &[StoreChange]) -> Result<(), StoreError> {
-        self.write_with_reserve(changes, self.reserve_bytes)
+        self.write_keeping_bytes_free(changes, self.min_free_disk_bytes)
     }
 
-    fn write_at_start(&mut self, changes: &[StoreChange]) -> Result<(), StoreError> {
-        self.write_with_reserve(changes, MIN_FREE_AT_START_BYTES)
+    fn write_using_reserved_space(&mut self, changes: &[StoreChange]) -> Result<(), StoreError> {
+        self.write_keeping_bytes_free(changes, MIN_FREE_AFTER_START_BYTES)
     }
 
     fn sync(&mut self) -> Result<(), StoreError> {
@@ -281,7 +279,7 @@ impl KvStore for DiskStore {
         Ok(Some(value.to_vec()))
     }
 
-    fn entries(&self) -> Result<Vec<(u64, Vec<u8>)>, StoreError> {
+    fn log_entries(&self) -> Result<Vec<(u64, Vec<u8>)>, StoreError> {
         let mut entries = Vec::new();
         for (key, checksummed) in self.with_engine(|engine| engine.scan())? {
             if let Some(index) = StoreKey::entry_index(&key) {
@@ -298,15 +296,15 @@ impl KvStore for DiskStore {
         damaged_error(&self.path, reason)
     }
 
-    fn headroom(&self) -> Result<DiskSpace, StoreError> {
-        measure_disk_space(&self.path, self.reserve_bytes)
+    fn disk_space(&self) -> Result<DiskSpace, StoreError> {
+        measure_disk_space(&self.path, self.min_free_disk_bytes)
     }
 
-    fn rebuild_if_wasteful(&mut self) -> Result<bool, StoreError> {
+    fn compact_if_needed(&mut self) -> Result<bool, StoreError> {
         let usage = |path: &Path| files::disk_usage(path).map_err(|source| io_error(path, source));
         let (bytes, live) = (usage(&self.path)?, self.ledger.total_bytes());
         let limit = live.saturating_mul(MAX_SPACE_AMPLIFICATION);
-        let wasteful = bytes > limit.max(self.min_rebuild_bytes);
+        let wasteful = bytes > limit.max(self.min_bytes_for_rebuild);
         if wasteful {
             self.rebuild()?;
             let left = usage(&self.path)?;
@@ -322,7 +320,6 @@ impl KvStore for DiskStore {
     }
 }
 
-/// Measures the file system of `path`, on which `min_free_bytes` must stay free.
 pub(super) fn measure_disk_space(
     path: &Path,
     min_free_bytes: u64,
@@ -355,8 +352,8 @@ pub(super) fn check_free_space(
 /// Opens an existing store directory and verifies its records against their checksums and the watermark.
 fn open_and_verify(path: &Path, kind: StoreKind) -> Result<VerifiedStore, StoreError> {
     let to_damaged = |reason| damaged_error(path, reason);
-    let watermark = call_engine(path, || Watermark::open(path))?;
-    let (engine, records) = call_engine(path, || {
+    let watermark = call_engine_catching_panics(path, || SyncedWriteCountFile::open(path))?;
+    let (engine, records) = call_engine_catching_panics(path, || {
         let engine = kind.open(path)?;
         let records = engine.scan()?;
         Ok((engine, records))
@@ -365,7 +362,9 @@ fn open_and_verify(path: &Path, kind: StoreKind) -> Result<VerifiedStore, StoreE
         return Err(StoreError::NewerFormat(unsupported));
     }
     let ledger = ChecksumLedger::verify_and_load(&records).map_err(to_damaged)?;
-    watermark.check(ledger.summary()).map_err(to_damaged)?;
+    watermark
+        .check_no_write_is_lost(ledger.summary())
+        .map_err(to_damaged)?;
     let value = |key: StoreKey| {
         let key = key.to_bytes();
         let checksummed = records.iter().find(|(found, _)| **found == *key);
@@ -387,14 +386,14 @@ fn open_and_verify(path: &Path, kind: StoreKind) -> Result<VerifiedStore, StoreE
 fn build_staged_store(
     path: &Path,
     kind: StoreKind,
-    content: &[RawChange],
+    content: &[KeyValueChange],
     ledger: &ChecksumLedger,
 ) -> Result<(), StoreError> {
     let staging = directory::staging_path(path);
     let io = |source| io_error(&staging, source);
     files::remove_directory(&staging).map_err(io)?;
     files::create_private_directory(&staging).map_err(io)?;
-    let records = call_engine(&staging, || {
+    let records = call_engine_catching_panics(&staging, || {
         let mut engine = kind.open(&staging)?;
         engine.apply(content)?;
         engine.sync()?;
@@ -404,6 +403,6 @@ fn build_staged_store(
         let reason = "the rebuilt store differs from the original";
         return Err(damaged_error(&staging, reason.to_owned()));
     }
-    Watermark::create(&staging, ledger.summary()).map_err(io)?;
+    SyncedWriteCountFile::create(&staging, ledger.summary()).map_err(io)?;
     files::sync_directory(&staging).map_err(io)
 }

@@ -15,15 +15,14 @@ use crate::error::{StartError, StoreError};
 use crate::group::ControlGroup;
 use crate::plan::StoreKind;
 
-/// The file name extension of a damaged store that was moved aside.
-const DAMAGED_EXTENSION: &str = "damaged";
-const RESTORED_EXTENSION: &str = "older";
+const DAMAGED_STORE_EXTENSION: &str = "damaged";
+const OUTDATED_STORE_EXTENSION: &str = "older";
 
 /// Opens the store in `path`, or creates one of this `kind` for `incarnation`.
 ///
 /// A damaged store is quarantined, and this node rejoins as a new member. If this is the only node (`alone`; witnesses
 /// do not count), no peer can restore the content: the store is then left unchanged and the start fails.
-pub(crate) fn open_or_replace(
+pub(crate) fn open_or_replace_damaged_store(
     path: &Path,
     kind: StoreKind,
     incarnation: Incarnation,
@@ -36,7 +35,7 @@ pub(crate) fn open_or_replace(
             source,
         }),
         Err(error @ StoreError::Damaged { .. }) => {
-            let kept = quarantine_store(path, DAMAGED_EXTENSION)?;
+            let kept = quarantine_store(path, DAMAGED_STORE_EXTENSION)?;
             tracing::error!(
                 %error,
                 kept = %kept.display(),
@@ -89,7 +88,7 @@ pub(crate) fn quarantine_if_outdated(
         );
         return Ok(used);
     }
-    let kept = quarantine_store(path, RESTORED_EXTENSION)?;
+    let kept = quarantine_store(path, OUTDATED_STORE_EXTENSION)?;
     tracing::error!(
         store = %path.display(),
         last_used_by_life = incarnation.0,
@@ -101,8 +100,10 @@ pub(crate) fn quarantine_if_outdated(
     Ok(None)
 }
 
-/// Returns the incarnation that last used the store at `path`. If the incarnation `last_seen_by_peers` ran on another
-/// disk, returns the last one that used this disk before it.
+/// Returns the incarnation (process run) that last used the store at `path`.
+///
+/// If `last_seen_by_peers` confirms a suspected rollback, because that incarnation ran on another disk, returns the
+/// last one that used this disk before the rollback.
 fn last_incarnation_on_disk(
     path: &Path,
     last_seen_by_peers: Option<Incarnation>,
@@ -112,18 +113,18 @@ fn last_incarnation_on_disk(
         last_seen_by_peers.is_some_and(|incarnation| suspicion.contains(incarnation))
     });
     let used = last_incarnation(path)?;
-    Ok(used.map(|used| suspicion.map_or(used, |suspicion| suspicion.last_verified)))
+    Ok(used.map(|used| suspicion.map_or(used, |suspicion| suspicion.last_verified_incarnation)))
 }
 
 /// Whether a damaged or outdated store was moved aside next to `path`, at this start or an earlier one.
 pub(crate) fn has_quarantined_store(path: &Path) -> bool {
     let exists = |extension| path.with_extension(extension).exists();
-    exists(DAMAGED_EXTENSION) || exists(RESTORED_EXTENSION)
+    exists(DAMAGED_STORE_EXTENSION) || exists(OUTDATED_STORE_EXTENSION)
 }
 
 /// The damaged stores that were moved aside next to `path`, oldest first.
 pub(crate) fn quarantined_damaged_stores(path: &Path) -> Vec<PathBuf> {
-    let first = path.with_extension(DAMAGED_EXTENSION);
+    let first = path.with_extension(DAMAGED_STORE_EXTENSION);
     let prefix = first.file_name().unwrap_or_default().as_encoded_bytes();
     let is_one = |found: &PathBuf| {
         let name = found.file_name();
@@ -163,7 +164,7 @@ mod tests {
     use crate::store::record_incarnation;
 
     /// Whether a store last used by incarnation `used` is kept rather than quarantined.
-    fn is_store_kept(used: Option<u32>, last: Option<u32>, accept_older: bool) -> bool {
+    fn is_store_kept_at_startup(used: Option<u32>, last: Option<u32>, accept_older: bool) -> bool {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("control");
         std::fs::create_dir(&path).unwrap();
@@ -182,19 +183,19 @@ mod tests {
 
     #[test]
     fn only_a_store_older_than_the_last_incarnation_is_quarantined() {
-        assert!(is_store_kept(Some(7), Some(7), false));
+        assert!(is_store_kept_at_startup(Some(7), Some(7), false));
         assert!(
-            is_store_kept(Some(8), Some(7), false),
+            is_store_kept_at_startup(Some(8), Some(7), false),
             "a start was interrupted after it marked the store"
         );
-        assert!(is_store_kept(Some(7), None, false));
+        assert!(is_store_kept_at_startup(Some(7), None, false));
         assert!(
-            is_store_kept(None, Some(7), false),
+            is_store_kept_at_startup(None, Some(7), false),
             "it was used by a version that records no incarnation"
         );
-        assert!(!is_store_kept(Some(6), Some(7), false));
+        assert!(!is_store_kept_at_startup(Some(6), Some(7), false));
         assert!(
-            is_store_kept(Some(6), Some(7), true),
+            is_store_kept_at_startup(Some(6), Some(7), true),
             "an older store is accepted"
         );
     }
@@ -232,8 +233,8 @@ mod tests {
             let path = directory.path().join("control");
             record_incarnation(&path, Incarnation(12)).unwrap();
             let suspicion = SuspectedRollback {
-                last_verified: Incarnation(5),
-                first_unverified: Incarnation(12),
+                last_verified_incarnation: Incarnation(5),
+                first_isolated_start: Incarnation(12),
             };
             suspicion.save(&path).unwrap();
             let (last, last_seen_by_peers) =

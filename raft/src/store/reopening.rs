@@ -60,7 +60,7 @@ impl ReopeningStore {
     }
 
     /// Creates a store that calls `open` on each use, until that returns a synced store.
-    pub(crate) fn deferred(
+    pub(crate) fn with_deferred_open(
         path: PathBuf,
         kind: StoreKind,
         open: impl FnMut() -> Result<DiskStore, StoreError> + Send + 'static,
@@ -199,22 +199,22 @@ impl KvStore for ReopeningStore {
         self.store_if_open()?.get(key)
     }
 
-    fn entries(&self) -> Result<Vec<(u64, Vec<u8>)>, StoreError> {
-        self.store_if_open()?.entries()
+    fn log_entries(&self) -> Result<Vec<(u64, Vec<u8>)>, StoreError> {
+        self.store_if_open()?.log_entries()
     }
 
     fn damaged_error(&self, reason: String) -> StoreError {
         damaged_error(&self.path, reason)
     }
 
-    fn headroom(&self) -> Result<DiskSpace, StoreError> {
+    fn disk_space(&self) -> Result<DiskSpace, StoreError> {
         measure_disk_space(&self.path, MIN_FREE_BYTES)
     }
 
-    fn rebuild_if_wasteful(&mut self) -> Result<bool, StoreError> {
+    fn compact_if_needed(&mut self) -> Result<bool, StoreError> {
         let OpenState::Open(store) = &mut self.state else {
             return Ok(false);
         };
-        store.rebuild_if_wasteful()
+        store.compact_if_needed()
     }
 }

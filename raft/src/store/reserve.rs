@@ -16,11 +16,11 @@ use super::files;
 use super::on_disk::check_free_space;
 use crate::error::StoreError;
 
-const RESERVE_FILE: &str = "reserve";
+const SPACE_RESERVE_FILE_NAME: &str = "reserve";
 /// Minimum free space to open a store. On a fuller disk, engine errors would look like damage.
 pub(super) const MIN_FREE_TO_OPEN_BYTES: u64 = 4 << 20;
 /// Free space that must remain after the store is opened and the new incarnation is written.
-pub(super) const MIN_FREE_AT_START_BYTES: u64 = 1 << 20;
+pub(super) const MIN_FREE_AFTER_START_BYTES: u64 = 1 << 20;
 /// Size of the reserve file: twice the startup minimum, to cover what a start uses and what other programs take
 /// meanwhile.
 const RESERVE_FILE_BYTES: u64 = 2 * MIN_FREE_TO_OPEN_BYTES;
@@ -38,7 +38,7 @@ fn ensure_free_space(data_dir: &Path, needed_bytes: u64) -> Result<(), StoreErro
     if found >= needed_bytes {
         return Ok(());
     }
-    let reserve = data_dir.join(RESERVE_FILE);
+    let reserve = data_dir.join(SPACE_RESERVE_FILE_NAME);
     match fs::remove_file(&reserve) {
         Ok(()) => tracing::warn!(
             event = "storage-reserve",
@@ -54,10 +54,10 @@ fn ensure_free_space(data_dir: &Path, needed_bytes: u64) -> Result<(), StoreErro
     check_free_space(data_dir, free().map_err(unusable)?, needed_bytes)
 }
 
-/// Creates the reserve file, as large as the disk allows. A failure is only logged: after a start on a full disk, the
-/// member then joins no Raft group.
+/// Creates the file that reserves disk space for a later start, as large as the disk allows. A failure is only logged.
+/// Without the file, a member that starts on a full disk joins no Raft group.
 pub(crate) fn reserve_space(data_dir: &Path) {
-    let path = data_dir.join(RESERVE_FILE);
+    let path = data_dir.join(SPACE_RESERVE_FILE_NAME);
     if let Err(error) = allocate_reserve_file(data_dir, &path) {
         tracing::warn!(
             path = %path.display(),
@@ -94,7 +94,7 @@ mod tests {
     #[test]
     fn reserve_file_allocates_blocks_and_is_deleted_only_on_a_full_disk() {
         let directory = tempfile::tempdir().unwrap();
-        let reserve = directory.path().join(RESERVE_FILE);
+        let reserve = directory.path().join(SPACE_RESERVE_FILE_NAME);
         for _ in 0..2 {
             reserve_space(directory.path());
             assert!(reserve.metadata().unwrap().blocks() * 512 >= RESERVE_FILE_BYTES);
@@ -121,7 +121,7 @@ mod tests {
     #[test]
     fn directory_at_the_reserve_path_is_an_error_only_on_a_full_disk() {
         let directory = tempfile::tempdir().unwrap();
-        fs::create_dir(directory.path().join(RESERVE_FILE)).unwrap();
+        fs::create_dir(directory.path().join(SPACE_RESERVE_FILE_NAME)).unwrap();
         reserve_space(directory.path());
         ensure_startup_space(directory.path()).unwrap();
         let error = ensure_free_space(directory.path(), u64::MAX).unwrap_err();

@@ -16,9 +16,9 @@ use super::{files, number_file};
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) struct SuspectedRollback {
     /// The exclusive lower bound: the last incarnation (process run) known to have used this disk.
-    pub(crate) last_verified: Incarnation,
+    pub(crate) last_verified_incarnation: Incarnation,
     /// The exclusive upper bound: the first incarnation (process run) that started without a reply from any peer.
-    pub(crate) first_unverified: Incarnation,
+    pub(crate) first_isolated_start: Incarnation,
 }
 
 impl SuspectedRollback {
@@ -28,18 +28,19 @@ impl SuspectedRollback {
         let StoredNumber::Value(both) = number_file::read_number(&marker_path(store))? else {
             return Ok(None);
         };
-        let [last_verified, first_unverified] = [both >> u32::BITS, both & u64::from(u32::MAX)]
-            .map(|incarnation| Incarnation(u32::try_from(incarnation).unwrap_or(u32::MAX)));
+        let [last_verified_incarnation, first_isolated_start] =
+            [both >> u32::BITS, both & u64::from(u32::MAX)]
+                .map(|incarnation| Incarnation(u32::try_from(incarnation).unwrap_or(u32::MAX)));
         Ok(Some(Self {
-            last_verified,
-            first_unverified,
+            last_verified_incarnation,
+            first_isolated_start,
         }))
     }
 
     /// Writes this range of unverified incarnations to the marker file next to `store`, and syncs it.
     pub(crate) fn save(self, store: &Path) -> io::Result<()> {
-        let both =
-            u64::from(self.last_verified.0) << u32::BITS | u64::from(self.first_unverified.0);
+        let both = u64::from(self.last_verified_incarnation.0) << u32::BITS
+            | u64::from(self.first_isolated_start.0);
         number_file::write_number(&marker_path(store), both)
     }
 
@@ -55,7 +56,7 @@ impl SuspectedRollback {
     /// Whether `incarnation` lies strictly between the last verified and the first unverified one, and so can only have
     /// run on another disk.
     pub(crate) fn contains(self, incarnation: Incarnation) -> bool {
-        self.last_verified < incarnation && incarnation < self.first_unverified
+        self.last_verified_incarnation < incarnation && incarnation < self.first_isolated_start
     }
 }
 
@@ -68,13 +69,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn suspected_rollback_round_trips_and_excludes_its_bounds() {
+    fn suspected_rollback_round_trips_and_its_incarnation_range_is_exclusive() {
         let directory = tempfile::tempdir().unwrap();
         let store = directory.path().join("control");
         assert_eq!(SuspectedRollback::load(&store).unwrap(), None);
         let suspicion = SuspectedRollback {
-            last_verified: Incarnation(5),
-            first_unverified: Incarnation(u32::MAX),
+            last_verified_incarnation: Incarnation(5),
+            first_isolated_start: Incarnation(u32::MAX),
         };
         suspicion.save(&store).unwrap();
         assert_eq!(SuspectedRollback::load(&store).unwrap(), Some(suspicion));

@@ -8,9 +8,9 @@ use crate::group::LogPosition;
 
 /// Publishes how far the log is synced. Clones refer to the same log.
 #[derive(Clone, Debug)]
-pub(crate) struct SyncReporter(Arc<watch::Sender<LogPosition>>);
+pub(crate) struct SyncPositionPublisher(Arc<watch::Sender<LogPosition>>);
 
-impl SyncReporter {
+impl SyncPositionPublisher {
     pub(crate) fn from(position: LogPosition) -> Self {
         Self(Arc::new(watch::Sender::new(position)))
     }
@@ -53,7 +53,7 @@ mod tests {
 
     #[test]
     fn sync_position_compares_term_before_index_and_never_decreases() {
-        let reporter = SyncReporter::from((1, 9));
+        let reporter = SyncPositionPublisher::from((1, 9));
         let is_synced = |term, index| {
             reporter
                 .watch()

@@ -38,11 +38,11 @@ impl UnsupportedFormat {
 fn check_supported_version(found: u64) -> Result<ClusterVersion, StoreError> {
     let version = u32::try_from(found).ok().map(ClusterVersion);
     version
-        .filter(|it| *it <= ClusterVersion::NEWEST)
+        .filter(|it| *it <= ClusterVersion::NEWEST_SUPPORTED)
         .ok_or(StoreError::NewerFormat(UnsupportedFormat {
             format: "cluster",
             found,
-            supported: ClusterVersion::NEWEST.0.into(),
+            supported: ClusterVersion::NEWEST_SUPPORTED.0.into(),
         }))
 }
 
@@ -64,14 +64,12 @@ pub(super) fn write_version_marker(store: &Path, version: ClusterVersion) -> io:
     number_file::write_number(&store.join(VERSION_MARKER_FILE), version.0.into())
 }
 
-/// Refuses a record that sets an unknown cluster version.
 pub(super) fn check_record_version(key: StoreKey, value: &[u8]) -> Result<(), StoreError> {
     version_set_by_record(key, value).map_or(Ok(()), |version| {
         check_supported_version(version.0.into()).map(drop)
     })
 }
 
-/// The cluster version that `change` sets.
 pub(super) fn version_set_by_change(change: &StoreChange) -> Option<ClusterVersion> {
     match change {
         StoreChange::Put(key, value) => version_set_by_record(*key, value),
@@ -99,7 +97,9 @@ mod tests {
 
     use super::*;
     use crate::plan::StoreKind;
-    use crate::store::{DiskStore, KvStore as _, has_quarantined_store, open_or_replace};
+    use crate::store::{
+        DiskStore, KvStore as _, has_quarantined_store, open_or_replace_damaged_store,
+    };
 
     /// An encoded log entry with index 0 that raises the cluster version to 99.
     const RAISE_VERSION_ENTRY: &[u8] = &[1, 1, 1, 0, 1, 19, 99];
@@ -134,7 +134,8 @@ mod tests {
                     value == RAISE_VERSION_ENTRY
                 );
 
-                let error = open_or_replace(&path, kind, Incarnation(1), false).unwrap_err();
+                let error =
+                    open_or_replace_damaged_store(&path, kind, Incarnation(1), false).unwrap_err();
                 let cause = std::error::Error::source(&error)
                     .unwrap_or(&error)
                     .to_string();

@@ -39,13 +39,13 @@ use super::ledger::SummaryRecord;
 
 const WATERMARK_FILE: &str = "watermark";
 /// The distance between the two slots of the watermark file, so that they lie in different disk blocks.
-const BLOCK_BYTES: u64 = 4096;
+const SLOT_SPACING_BYTES: u64 = 4096;
 const CHECKSUM_BYTES: usize = 8;
 const SLOT_BYTES: usize = SummaryRecord::ENCODED_LEN + CHECKSUM_BYTES;
 
 /// The open watermark file, which records how many writes were acknowledged as durable.
 #[derive(Debug)]
-pub(super) struct Watermark {
+pub(super) struct SyncedWriteCountFile {
     file: File,
     path: PathBuf,
     confirmed_head: SummaryRecord,
@@ -53,7 +53,7 @@ pub(super) struct Watermark {
     next_slot: u64,
 }
 
-impl Watermark {
+impl SyncedWriteCountFile {
     /// Creates the watermark file, with `head` in both slots, in a store directory that is being built.
     pub(super) fn create(directory: &Path, head: SummaryRecord) -> io::Result<()> {
         let path = directory.join(WATERMARK_FILE);
@@ -127,8 +127,9 @@ impl Watermark {
         Ok(())
     }
 
-    /// Checks that a store with this `head` contains every acknowledged write. The error describes the mismatch.
-    pub(super) fn check(&self, head: SummaryRecord) -> Result<(), String> {
+    /// Checks that a store whose write count and checksum are `head` contains every acknowledged write. The error
+    /// describes the mismatch.
+    pub(super) fn check_no_write_is_lost(&self, head: SummaryRecord) -> Result<(), String> {
         if head.write_count < self.confirmed_head.write_count {
             return Err(format!(
                 "it contains {} of {} confirmed writes",
@@ -136,7 +137,7 @@ impl Watermark {
             ));
         }
         if head.write_count == self.confirmed_head.write_count
-            && head.checksum_sum != self.confirmed_head.checksum_sum
+            && head.sum_of_record_checksums != self.confirmed_head.sum_of_record_checksums
         {
             return Err("its content differs from the confirmed writes".to_owned());
         }
@@ -147,7 +148,7 @@ impl Watermark {
 fn write_slot(file: &File, slot: u64, head: SummaryRecord) -> io::Result<()> {
     let mut bytes = head.to_bytes().to_vec();
     bytes.extend_from_slice(&slot_checksum(&head.to_bytes()).to_be_bytes());
-    file.write_all_at(&bytes, slot * BLOCK_BYTES)
+    file.write_all_at(&bytes, slot * SLOT_SPACING_BYTES)
 }
 
 fn slot_checksum(head: &[u8]) -> u64 {
@@ -156,7 +157,7 @@ fn slot_checksum(head: &[u8]) -> u64 {
 
 fn read_slot(file: &File, slot: u64) -> io::Result<Option<SummaryRecord>> {
     let mut bytes = [0; SLOT_BYTES];
-    match file.read_exact_at(&mut bytes, slot * BLOCK_BYTES) {
+    match file.read_exact_at(&mut bytes, slot * SLOT_SPACING_BYTES) {
         Ok(()) => {}
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
         Err(error) => return Err(error),

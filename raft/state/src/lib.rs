@@ -16,15 +16,16 @@ pub use cluster::{
     RouteChanges, StateCommand, StateOutcome,
 };
 pub use control::{
-    ActiveRole, Candidate, Candidates, CertificateRecord, CertificateStatus, CertificateUpdate,
-    ClusterGeneration, ClusterMembers, CommitAnnotation, CommitAnnotations, ConfigHistory,
-    ConfigRecord, ConfirmationState, ControlCommand, ControlOutcome, ControlState, DrillOutcome,
-    DrillReport, DrillReports, FailoverImpact, FailoverImpacts, ForcedQuorum, ForcedQuorumReason,
-    ForcedQuorums, GenerationRank, JoiningMember, LostSessions, MaintenanceWindow,
-    MaintenanceWindows, MemberRecord, MemberRemoval, MembersCommand, MembersOutcome,
-    MembershipState, PortBlocks, RemovalCause, RoleChange, RoleChanges, RoutingConvergence,
-    RoutingConvergences, StateGeneration, TakeoverPhases, TokenRecord, TokenRedemption,
-    TokenRefusal, candidate_commands, evicted_configs, forced_quorum_commands,
-    port_reclaim_commands, step_down,
+    ActiveRole, Candidate, CandidateConfigs, CertificateRecord, CertificateStatus,
+    CertificateUpdate, ClusterGeneration, ClusterMembers, CommitAnnotation, CommitAnnotations,
+    ConfigHistory, ConfigRecord, ConfirmationState, ControlCommand, ControlOutcome, ControlState,
+    DrillOutcome, DrillReport, DrillReports, FailoverImpact, FailoverImpacts, ForcedQuorum,
+    ForcedQuorumReason, ForcedQuorums, GenerationRank, JoiningMember, LostSessions,
+    MaintenanceWindow, MaintenanceWindows, MemberRecord, MemberRemoval, MembersCommand,
+    MembersOutcome, MembershipState, PortBlocks, RemovalCause, RoleChange, RoleChanges,
+    RoutingConvergence, RoutingConvergences, StateGeneration, TakeoverPhases, TokenRecord,
+    TokenRedemption, TokenRefusal, commands_to_copy_forced_quorums,
+    commands_to_reclaim_port_blocks, commands_to_save_lost_configs, recover_evicted_configs,
+    step_down,
 };
-pub use snapshot::{SnapshotError, Versioned};
+pub use snapshot::{SnapshotError, VersionedEncoding};

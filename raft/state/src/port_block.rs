@@ -8,7 +8,7 @@
 use types::NodeId;
 
 /// The first port of block 0. The well-known ports below it are not used for NAT.
-pub const FIRST_PORT: u16 = 1024;
+pub const FIRST_NAT_PORT: u16 = 1024;
 /// Number of ports in a NAT port block.
 pub const PORTS_PER_BLOCK: u16 = 512;
 /// Number of NAT port blocks per external address.
@@ -17,9 +17,9 @@ pub const BLOCKS_PER_ADDRESS: u16 = 126;
 /// peer the odd ones.
 pub const PREASSIGNED_BLOCKS: u16 = 16;
 
-/// The number of the NAT port block that contains `port`; `None` below [`FIRST_PORT`].
+/// The number of the NAT port block that contains `port`; `None` below [`FIRST_NAT_PORT`].
 pub const fn block_of_port(port: u16) -> Option<u16> {
-    match port.checked_sub(FIRST_PORT) {
+    match port.checked_sub(FIRST_NAT_PORT) {
         Some(offset) => Some(offset / PORTS_PER_BLOCK),
         None => None,
     }
@@ -30,7 +30,7 @@ pub const fn port_range(block: u16) -> Option<(u16, u16)> {
     if block >= BLOCKS_PER_ADDRESS {
         return None;
     }
-    let first = FIRST_PORT + block * PORTS_PER_BLOCK;
+    let first = FIRST_NAT_PORT + block * PORTS_PER_BLOCK;
     Some((first, first + (PORTS_PER_BLOCK - 1)))
 }
 
@@ -70,7 +70,7 @@ pub(crate) fn block_grant_order(node: NodeId) -> impl Iterator<Item = u16> {
 /// The order in which `node` takes NAT port blocks while it cannot reach the control group: first those that its peer
 /// `other` would be granted last. The two collide only after half of the blocks are used, whichever of them can reach
 /// the group.
-pub fn block_order_without_quorum(node: NodeId, other: NodeId) -> impl Iterator<Item = u16> {
+pub fn block_claim_order_without_quorum(node: NodeId, other: NodeId) -> impl Iterator<Item = u16> {
     let mut order: Vec<u16> = block_grant_order(other).collect();
     order.reverse();
     // Two IDs of equal parity would start with the same half, so the higher one starts at the end of the other half.
@@ -125,7 +125,7 @@ mod tests {
         let half = usize::from(BLOCKS_PER_ADDRESS - PREASSIGNED_BLOCKS) / 2;
         for (node, other) in [(1, 2), (1, 3), (2, 4), (2, 5)].map(|(a, b)| (NodeId(a), NodeId(b))) {
             let taken = |node, other| {
-                block_order_without_quorum(node, other)
+                block_claim_order_without_quorum(node, other)
                     .take(half)
                     .collect::<Vec<_>>()
             };
@@ -140,7 +140,7 @@ mod tests {
                     .iter()
                     .all(|block| !granted.contains(block))
             );
-            let mut all: Vec<_> = block_order_without_quorum(node, other).collect();
+            let mut all: Vec<_> = block_claim_order_without_quorum(node, other).collect();
             all.sort_unstable();
             assert!(all.into_iter().eq(PREASSIGNED_BLOCKS..BLOCKS_PER_ADDRESS));
         }

@@ -30,7 +30,7 @@ pub enum SnapshotError {
 }
 
 /// A value whose postcard encoding is prefixed with a format version byte.
-pub trait Versioned: Serialize + DeserializeOwned {
+pub trait VersionedEncoding: Serialize + DeserializeOwned {
     /// The newest format version.
     const VERSION: u8;
 
@@ -53,7 +53,7 @@ pub trait Versioned: Serialize + DeserializeOwned {
     /// Appends the fields that postcard skips, with [`types::extensions::write_field`].
     fn write_extensions(&self, _out: &mut Vec<u8>) {}
 
-    /// Reads the fields that [`Versioned::write_extensions`] wrote.
+    /// Reads the fields that [`VersionedEncoding::write_extensions`] wrote.
     fn read_extensions(&mut self, _extensions: Extensions<'_>) -> Result<(), SnapshotError> {
         Ok(())
     }
@@ -66,7 +66,7 @@ pub trait Versioned: Serialize + DeserializeOwned {
         Ok(bytes)
     }
 
-    /// Decodes the output of [`Versioned::encode`], in the current or a supported older format version.
+    /// Decodes the output of [`VersionedEncoding::encode`], in the current or a supported older format version.
     fn decode(bytes: &[u8]) -> Result<Self, SnapshotError> {
         let (version, content) = bytes.split_first().ok_or(SnapshotError::Empty)?;
         if *version != Self::VERSION {

@@ -1,6 +1,6 @@
 //! The committed cluster version and the snapshot format that it selects.
 
-use raft_state::{ControlCommand, ControlState, Versioned as _};
+use raft_state::{ControlCommand, ControlState, VersionedEncoding as _};
 use types::ClusterVersion;
 
 #[test]

@@ -7,7 +7,7 @@ use proptest::option;
 use proptest::prelude::*;
 use raft_state::{NameInterner, PackedChanges};
 use types::flow_key::{Endpoint, FlowKey, Protocol};
-use types::peering::{PeerSessionView, SvrRole, SvrSessionInfo, WaypointPair};
+use types::peering::{RemoteRouterSessionView, SvrRole, SvrSessionInfo, WaypointPair};
 use types::{
     Direction, Epoch, Giid, Hop, Name, NodeId, SessionChange, SessionId, SessionRecord, TcpState,
 };
@@ -109,7 +109,7 @@ fn any_session_change() -> impl Strategy<Value = SessionChange> {
 
 fn any_peering() -> impl Strategy<Value = SvrSessionInfo> {
     let remote = (any_endpoint(), any_endpoint(), option::of(any_endpoint()));
-    let remote = remote.prop_map(|(own, peer, translated)| PeerSessionView {
+    let remote = remote.prop_map(|(own, peer, translated)| RemoteRouterSessionView {
         view: WaypointPair { own, peer },
         translated,
     });

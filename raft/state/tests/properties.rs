@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use proptest::collection::vec;
 use proptest::prelude::*;
-use raft_state::{Batch, ClusterState, Incarnation, StateCommand, StateOutcome, Versioned};
+use raft_state::{Batch, ClusterState, Incarnation, StateCommand, StateOutcome, VersionedEncoding};
 use types::flow_key::{Endpoint, FlowKey, Protocol};
 use types::{
     Epoch, Giid, Hop, MacAddr, Name, NeighborRecord, NodeId, SessionChange, SessionId,
@@ -17,7 +17,7 @@ proptest! {
     #[test]
     fn session_table_matches_a_naive_merge(batches in vec(any_batch(), 0..40)) {
         let state = state_after_batches(&batches);
-        prop_assert_eq!(live_session_versions(&state), naive_merge(&batches));
+        prop_assert_eq!(live_session_versions(&state), expected_live_session_versions(&batches));
         prop_assert_eq!(state.session_count(), state.sessions().count());
     }
 
@@ -27,7 +27,7 @@ proptest! {
         batches in vec(any_batch(), 1..30),
         again in vec((any::<prop::sample::Index>(), any::<prop::sample::Index>()), 0..30),
     ) {
-        let numbered = numbered_commands(&batches);
+        let numbered = commands_with_sequence_numbers(&batches);
         let mut with_repeats: Vec<StateCommand> = Vec::new();
         for (place, command) in numbered.iter().enumerate() {
             with_repeats.push(command.clone());
@@ -51,7 +51,7 @@ proptest! {
     /// The same log gives the same bytes, even if a replica started from an intermediate snapshot.
     #[test]
     fn replicas_are_equal_byte_for_byte(batches in vec(any_batch(), 0..40), cut in 0_usize..40) {
-        let commands = numbered_commands(&batches);
+        let commands = commands_with_sequence_numbers(&batches);
         let cut = cut.min(commands.len());
         let mut whole = ClusterState::default();
         for command in &commands {
@@ -66,7 +66,7 @@ proptest! {
             joined.apply(command);
         }
         prop_assert_eq!(joined.checksum(), whole.checksum());
-        prop_assert!(joined.checksums_match() && whole.checksums_match());
+        prop_assert!(joined.recomputed_checksums_match() && whole.recomputed_checksums_match());
         prop_assert_eq!(joined.encode(), whole.encode());
         prop_assert_eq!(joined, whole);
     }
@@ -91,12 +91,12 @@ proptest! {
         let from_scratch: SessionTableDigest = state.sessions().collect();
         let copied = ClusterState::decode(&state.encode().unwrap()).unwrap();
         for state in [&state, &copied] {
-            prop_assert_eq!(state.digest(), from_scratch.clone());
-            prop_assert_eq!(state.total_digest(), from_scratch.total());
+            prop_assert_eq!(state.session_table_digest(), from_scratch.clone());
+            prop_assert_eq!(state.combined_shard_digest(), from_scratch.total());
         }
         for id in state.sessions().map(|record| record.id) {
             let living = state.live_session_version(id).map(|rank| (id, rank));
-            let listed = state.session_versions_in_shards([id.shard()]).find(|(found, _)| *found == id);
+            let listed = state.session_versions_in_shards([id.digest_shard_index()]).find(|(found, _)| *found == id);
             prop_assert!(living.is_some() && listed == living);
         }
     }
@@ -104,7 +104,7 @@ proptest! {
     /// A clone of the state is unaffected by later changes to the original.
     #[test]
     fn state_clone_is_unaffected_by_later_batches(before in vec(any_batch(), 0..10), after in vec(any_batch(), 0..10)) {
-        let commands = numbered_commands(&[before, after.clone()].concat());
+        let commands = commands_with_sequence_numbers(&[before, after.clone()].concat());
         let mut state = ClusterState::default();
         let split = commands.len() - after.len();
         for command in &commands[..split] {
@@ -157,7 +157,7 @@ proptest! {
 #[test]
 fn late_record_does_not_restore_a_deleted_session() {
     let mut state = ClusterState::default();
-    let commands = numbered_commands(&[
+    let commands = commands_with_sequence_numbers(&[
         (1, vec![put_session(5, 1, 1)], vec![]),
         (2, vec![remove_session(5, 2, 1)], vec![]),
         (1, vec![put_session(5, 1, 9)], vec![]),
@@ -177,7 +177,7 @@ fn late_record_does_not_restore_a_deleted_session() {
 /// would restore its session.
 #[test]
 fn republished_old_tombstones_do_not_evict_a_new_one() {
-    let mut same_shard = (1..).filter(|id| SessionId(*id).shard() == 0);
+    let mut same_shard = (1..).filter(|id| SessionId(*id).digest_shard_index() == 0);
     let ends_now = same_shard.next().unwrap();
     let publishers = [0, 1].map(|_| {
         let ended = same_shard
@@ -228,9 +228,9 @@ fn batches_of_an_earlier_incarnation_are_duplicates() {
     assert_eq!(of(2, 1, 4), StateOutcome::Duplicate);
 }
 
-type BatchSample = (u8, Vec<SessionChange>, Vec<NeighborRecord>);
+type GeneratedBatch = (u8, Vec<SessionChange>, Vec<NeighborRecord>);
 
-fn any_batch() -> impl Strategy<Value = BatchSample> {
+fn any_batch() -> impl Strategy<Value = GeneratedBatch> {
     let change =
         (0_u128..12, 1_u64..4, 0_u32..4, any::<bool>()).prop_map(|(id, epoch, version, ends)| {
             // A rank identifies one write, so the rank must determine whether the change is a deletion.
@@ -292,7 +292,7 @@ fn remove_session(id: u128, epoch: u64, version: u32) -> SessionChange {
     }
 }
 
-fn numbered_commands(batches: &[BatchSample]) -> Vec<StateCommand> {
+fn commands_with_sequence_numbers(batches: &[GeneratedBatch]) -> Vec<StateCommand> {
     let mut sequences = BTreeMap::<u8, u64>::new();
     batches
         .iter()
@@ -310,9 +310,9 @@ fn numbered_commands(batches: &[BatchSample]) -> Vec<StateCommand> {
         .collect()
 }
 
-fn state_after_batches(batches: &[BatchSample]) -> ClusterState {
+fn state_after_batches(batches: &[GeneratedBatch]) -> ClusterState {
     let mut state = ClusterState::default();
-    for command in numbered_commands(batches) {
+    for command in commands_with_sequence_numbers(batches) {
         state.apply(&command);
     }
     state
@@ -325,7 +325,7 @@ fn live_session_versions(state: &ClusterState) -> BTreeMap<SessionId, (Epoch, u3
         .collect()
 }
 
-fn naive_merge(batches: &[BatchSample]) -> BTreeMap<SessionId, (Epoch, u32)> {
+fn expected_live_session_versions(batches: &[GeneratedBatch]) -> BTreeMap<SessionId, (Epoch, u32)> {
     let mut newest = BTreeMap::<SessionId, SessionChange>::new();
     for change in batches.iter().flat_map(|(_, changes, _)| changes) {
         let known = newest.entry(change.id()).or_insert_with(|| change.clone());

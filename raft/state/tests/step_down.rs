@@ -63,14 +63,14 @@ proptest! {
             world.run_step(step);
             world.assert_invariants();
         }
-        world.run_until_resolved();
+        world.run_until_one_steps_down();
         prop_assert_eq!(
             world.sides.iter().filter(|side| side.quarantined_index.is_some()).count(),
             1
         );
         // Messages still in flight, and duplicates of all earlier ones, have no effect.
         world.resend_all_messages();
-        world.run_until_resolved();
+        world.run_until_one_steps_down();
         world.assert_invariants();
         let winner = world.sides.iter().position(|side| side.quarantined_index.is_none()).unwrap();
         prop_assert!(!world.sides[winner].machine.are_proposals_blocked());
@@ -107,7 +107,7 @@ struct Simulation {
 
 const NODE_NAMES: [&str; 2] = ["a", "b"];
 
-fn node_id_of_side(side: usize) -> NodeId {
+fn node_id_at_index(side: usize) -> NodeId {
     NodeId(if side == 0 { 1 } else { 2 })
 }
 
@@ -115,7 +115,7 @@ impl Simulation {
     fn new((first, second): (u64, u64)) -> Self {
         let side = |index: usize, committed| {
             let cluster_generation =
-                ClusterGeneration::first(NodeId(1)).next(node_id_of_side(index), Incarnation(9));
+                ClusterGeneration::first(NodeId(1)).next(node_id_at_index(index), Incarnation(9));
             SimulatedNode {
                 machine: StepDownMachine::new(
                     Name::from(NODE_NAMES[index]),
@@ -146,7 +146,7 @@ impl Simulation {
                 self.handle_event(side, Event::CommitIndex(committed));
             }
             SimulationStep::SendHello(side) => {
-                let rank = self.sides[side].machine.rank();
+                let rank = self.sides[side].machine.generation_rank();
                 if let Some(rank) = rank.filter(|_| self.sides[side].quarantined_index.is_none()) {
                     self.send(1 - side, Message::Hello(rank));
                 }
@@ -174,7 +174,7 @@ impl Simulation {
                 if this.quarantined_index.is_none() && this.cluster_generation.generation < 4 {
                     this.cluster_generation = this
                         .cluster_generation
-                        .next(node_id_of_side(side), Incarnation(9));
+                        .next(node_id_at_index(side), Incarnation(9));
                     // A forced quorum also appends log entries.
                     this.committed += 2;
                     let cluster_generation = this.cluster_generation;
@@ -259,7 +259,7 @@ impl Simulation {
             commit_index: self.sides[side].committed,
             name: Name::from(NODE_NAMES[side]),
         };
-        let answered_for = self.sides[side].machine.rank();
+        let answered_for = self.sides[side].machine.generation_rank();
         if let Some(mine) = answered_for {
             assert!(
                 mine < rank(1 - side),
@@ -291,7 +291,7 @@ impl Simulation {
     }
 
     /// Runs the simulation without loss or reordering until the conflict is resolved.
-    fn run_until_resolved(&mut self) {
+    fn run_until_one_steps_down(&mut self) {
         for _ in 0..50 {
             for side in 0..2 {
                 self.run_step(SimulationStep::ReportCommitIndex(side));

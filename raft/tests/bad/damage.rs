@@ -7,7 +7,7 @@ use proptest::prelude::*;
 #[derive(Clone, Debug)]
 pub(crate) struct Corruption {
     pub(crate) message_index: usize,
-    pub(crate) splice_source_index: usize,
+    pub(crate) spliced_message_index: usize,
     kind: CorruptionKind,
 }
 
@@ -32,10 +32,10 @@ pub(crate) fn any_corruption(count: usize) -> impl Strategy<Value = Corruption> 
         2 => (at(), at()).prop_map(|(here, there)| CorruptionKind::Splice(here, there)),
         1 => (at(), any::<u8>()).prop_map(|(from, len)| CorruptionKind::ZeroRange(from, len)),
     ];
-    (0..count, any::<usize>(), kind).prop_map(|(message_index, splice_source_index, kind)| {
+    (0..count, any::<usize>(), kind).prop_map(|(message_index, spliced_message_index, kind)| {
         Corruption {
             message_index,
-            splice_source_index,
+            spliced_message_index,
             kind,
         }
     })

@@ -11,7 +11,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
 use proto::raft::{Kind, Request};
-use raft_state::{Batch, ControlCommand, Incarnation, PackedChanges, StateCommand, Versioned};
+use raft_state::{
+    Batch, ControlCommand, Incarnation, PackedChanges, StateCommand, VersionedEncoding,
+};
 use serde::{Serialize, Serializer};
 use types::NodeId;
 
@@ -120,12 +122,12 @@ pub(crate) fn any_rpc_defect() -> impl Strategy<Value = RpcDefect> {
 
 /// A command of either the control group or the state group.
 #[derive(Clone, Debug)]
-enum Command {
+enum ControlOrStateCommand {
     Control(ControlCommand),
     State(StateCommand),
 }
 
-impl Serialize for Command {
+impl Serialize for ControlOrStateCommand {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match self {
             Self::Control(command) => command.serialize(serializer),
@@ -134,8 +136,8 @@ impl Serialize for Command {
     }
 }
 
-impl Command {
-    fn stripped_command_for_group(group: u32) -> Self {
+impl ControlOrStateCommand {
+    fn contentless_command_for_group(group: u32) -> Self {
         match group {
             1 => Self::Control(ControlCommand::Stripped),
             _ => Self::State(StateCommand::Stripped),
@@ -151,13 +153,13 @@ impl Command {
 }
 
 /// The valid Raft RPCs that a leader or candidate would send now, into which tests inject one defect.
-struct ValidRpcs {
-    append: AppendRequest<Command>,
+struct ValidRaftRequests {
+    append: AppendRequest<ControlOrStateCommand>,
     vote_request: VoteRequest,
     transfer: TransferLeaderRequest,
 }
 
-impl ValidRpcs {
+impl ValidRaftRequests {
     fn vote_mut(&mut self, rpc_kind: RpcKind) -> &mut Vote {
         match rpc_kind {
             RpcKind::Append => &mut self.append.vote,
@@ -202,8 +204,8 @@ const fn rpc_kind_of(field: LogIdField) -> RpcKind {
 }
 
 impl RpcFixture {
-    fn valid_rpcs(&self, target: NodeId, group: u32, sender: u64) -> ValidRpcs {
-        let observed = &self.baseline[&target];
+    fn valid_rpcs(&self, target: NodeId, group: u32, sender: u64) -> ValidRaftRequests {
+        let observed = &self.states_after_setup[&target];
         let observed = if group == 1 {
             &observed.control
         } else {
@@ -214,7 +216,7 @@ impl RpcFixture {
         let mut candidate_vote = vote;
         candidate_vote.leader.term += 1;
         candidate_vote.committed = false;
-        ValidRpcs {
+        ValidRaftRequests {
             append: AppendRequest {
                 vote,
                 previous_log_id: observed.last_log_id,
@@ -251,7 +253,9 @@ impl RpcFixture {
         let mut honest = self.valid_rpcs(target, group, header.source);
         let (rpc_kind, reason) = match defect {
             RpcDefect::ProposesStrippedCommand => {
-                let payload = encode_payload(&Command::stripped_command_for_group(group).encode());
+                let payload = encode_payload(
+                    &ControlOrStateCommand::contentless_command_for_group(group).encode(),
+                );
                 return Some((
                     checksummed_request(&header, Kind::Propose, payload),
                     "stripped for a witness",
@@ -261,7 +265,7 @@ impl RpcFixture {
                 let drop = ControlCommand::DropCandidate {
                     name: "a-r1".into(),
                 };
-                let payload = encode_payload(&Command::Control(drop).encode());
+                let payload = encode_payload(&ControlOrStateCommand::Control(drop).encode());
                 let request = checksummed_request(&header, Kind::Propose, payload);
                 return (group == 1).then_some((request, "cannot propose"));
             }
@@ -273,7 +277,7 @@ impl RpcFixture {
                     sessions: PackedChanges::default(),
                     neighbors: Vec::new(),
                 };
-                let payload = encode_payload(&Command::State(batch.into()).encode());
+                let payload = encode_payload(&ControlOrStateCommand::State(batch.into()).encode());
                 let request = checksummed_request(&header, Kind::Propose, payload);
                 return (group == 2).then_some((request, "only for itself"));
             }
@@ -288,7 +292,7 @@ impl RpcFixture {
         };
         // A witness refuses a leadership transfer with its own error text.
         if target == W
-            && matches!(rpc_kind, RpcKind::TransferLeader | RpcKind::Append if reason == WITNESS_CANNOT_LEAD)
+            && matches!(rpc_kind, RpcKind::TransferLeader | RpcKind::Append if reason == WITNESS_CANNOT_LEAD_MESSAGE)
         {
             return None;
         }
@@ -302,9 +306,9 @@ impl RpcFixture {
     }
 }
 
-const WITNESS_CANNOT_LEAD: &str = "a witness cannot be a leader or candidate";
+const WITNESS_CANNOT_LEAD_MESSAGE: &str = "a witness cannot be a leader or candidate";
 
-impl ValidRpcs {
+impl ValidRaftRequests {
     /// Injects the defect. Returns the kind of RPC that has it, and the expected error text.
     fn inject_defect(&mut self, defect: &RpcDefect, group: u32) -> (RpcKind, &'static str) {
         match *defect {
@@ -316,7 +320,7 @@ impl ValidRpcs {
                 self.vote_mut(rpc_kind).leader.node = node;
                 (rpc_kind, "not the sender's")
             }
-            RpcDefect::WitnessLeads(rpc_kind) => (rpc_kind, WITNESS_CANNOT_LEAD),
+            RpcDefect::WitnessLeads(rpc_kind) => (rpc_kind, WITNESS_CANNOT_LEAD_MESSAGE),
             RpcDefect::WrongCommittedFlag(rpc_kind) => {
                 let vote = self.vote_mut(rpc_kind);
                 vote.committed = !vote.committed;
@@ -358,22 +362,26 @@ impl ValidRpcs {
                     1 => vec![nobody],
                     // openraft does not decode a voter that is missing from the members.
                     2 => {
-                        self.append_membership(vec![voters], &[]);
+                        self.set_appended_entry_to_membership(vec![voters], &[]);
                         return (RpcKind::Append, "Deserialization");
                     }
                     _ => vec![voters.clone(), voters.clone(), voters],
                 };
-                self.append_membership(configs, &[1 << 32 | 1]);
+                self.set_appended_entry_to_membership(configs, &[1 << 32 | 1]);
                 (RpcKind::Append, "no valid quorum")
             }
             RpcDefect::InvalidMemberId(incarnation) => {
-                self.append_membership(vec![BTreeSet::from([incarnation])], &[incarnation]);
+                self.set_appended_entry_to_membership(
+                    vec![BTreeSet::from([incarnation])],
+                    &[incarnation],
+                );
                 (RpcKind::Append, "invalid member ID")
             }
             RpcDefect::StrippedEntry => {
                 self.log_id_mut(LogIdField::Entry);
-                self.append.entries[0].payload =
-                    EntryPayload::Normal(Command::stripped_command_for_group(group));
+                self.append.entries[0].payload = EntryPayload::Normal(
+                    ControlOrStateCommand::contentless_command_for_group(group),
+                );
                 (RpcKind::Append, "stripped for a witness")
             }
             RpcDefect::TransferToInvalidId(to) => {
@@ -388,7 +396,7 @@ impl ValidRpcs {
         }
     }
 
-    fn append_membership(&mut self, configs: Vec<BTreeSet<u64>>, nodes: &[u64]) {
+    fn set_appended_entry_to_membership(&mut self, configs: Vec<BTreeSet<u64>>, nodes: &[u64]) {
         self.log_id_mut(LogIdField::Entry);
         let nodes: BTreeMap<_, _> = nodes.iter().map(|id| (*id, ())).collect();
         let membership = Membership { configs, nodes };

@@ -46,17 +46,17 @@ pub(crate) struct JoinFixture {
     /// A valid join request. It is built once, because key generation is slow.
     pub(crate) valid_request: JoinRequest,
     /// The request of an earlier join, whose token is already redeemed.
-    pub(crate) redeemed_request: JoinRequest,
+    pub(crate) request_with_used_token: JoinRequest,
     /// A valid certificate renewal request of member 2.
-    pub(crate) renewal: RenewRequest,
+    pub(crate) valid_renewal_request: RenewRequest,
     /// The baseline control state, which must be unchanged after each rejected request.
-    pub(crate) baseline: ControlStateSummary,
+    pub(crate) expected_control_state: ControlStateSummary,
 }
 
 impl JoinFixture {
     pub(crate) fn new() -> Self {
         let runtime = virtual_time_runtime();
-        let members = runtime.block_on(MemoryCluster::new().start_until_all_vote());
+        let members = runtime.block_on(MemoryCluster::new().start_and_wait_until_all_are_voters());
         let authority =
             CertificateAuthority::generate(DnsLabel::new("memory").unwrap(), NOW_UNIX_S).unwrap();
         let issuer = CertificateIssuer::for_simulation(
@@ -73,14 +73,14 @@ impl JoinFixture {
         let renewal = certificate_request("node-2");
         let mut fixture = Self {
             valid_request: join_request(secrets.unused, 1),
-            redeemed_request: join_request(secrets.used, 2),
-            renewal: RenewRequest {
+            request_with_used_token: join_request(secrets.used, 2),
+            valid_renewal_request: RenewRequest {
                 cluster_id: "memory".to_owned(),
                 source: 2,
                 public_key: renewal.public_key.into(),
                 signature: renewal.signature.into(),
             },
-            baseline: control_state_summary_of(&members),
+            expected_control_state: control_state_summary_of(&members),
             runtime,
             members,
             issuer,
@@ -100,14 +100,16 @@ impl JoinFixture {
         }
         // A replacement invalidates the member's older tokens, so create the other tokens afterwards.
         fixture.add_token(fixture.secrets.used, NOW_UNIX_S + TOKEN_TTL_SECS);
-        fixture.join(fixture.redeemed_request.clone()).unwrap();
+        fixture
+            .join(fixture.request_with_used_token.clone())
+            .unwrap();
         fixture.add_token(fixture.secrets.unused, NOW_UNIX_S + TOKEN_TTL_SECS);
         fixture.add_token(fixture.secrets.expired, NOW_UNIX_S + 1);
         // Advance virtual time until the last of these tokens has expired.
         fixture.runtime.block_on(async {
             tokio::time::sleep(Duration::from_secs(2)).await;
         });
-        fixture.record_baseline();
+        fixture.record_expected_control_state();
         fixture
     }
 
@@ -133,7 +135,7 @@ impl JoinFixture {
     }
 
     /// Waits until both nodes have the same state, and records it as the baseline.
-    pub(crate) fn record_baseline(&mut self) {
+    pub(crate) fn record_expected_control_state(&mut self) {
         self.runtime.block_on(async {
             let state = |id| self.members.cluster(id).control.state();
             eventually("both nodes know the same", || {
@@ -141,7 +143,7 @@ impl JoinFixture {
             })
             .await;
         });
-        self.baseline = self.control_state_summary();
+        self.expected_control_state = self.control_state_summary();
     }
 
     pub(crate) fn control_state_summary(&self) -> ControlStateSummary {
@@ -150,7 +152,8 @@ impl JoinFixture {
     }
 
     pub(crate) fn join(&self, request: JoinRequest) -> Result<JoinReply, RpcFailure> {
-        self.runtime.block_on(self.issuer.join(request))
+        self.runtime
+            .block_on(self.issuer.handle_join_request(request))
     }
 
     pub(crate) fn renew_certificate(
@@ -159,22 +162,22 @@ impl JoinFixture {
         request: RenewRequest,
     ) -> Result<RenewReply, RpcFailure> {
         self.runtime
-            .block_on(self.issuer.renew((id, None), request))
+            .block_on(self.issuer.handle_renewal_request((id, None), request))
     }
 
     /// Asserts that `request` is refused with a short message, and that the state is unchanged.
     pub(crate) fn assert_join_refused(&self, request: &JoinRequest) -> RpcFailure {
         let refusal = self.join(request.clone()).err();
-        self.check_refusal(refusal, request)
+        self.assert_refused_without_effect(refusal, request)
     }
 
     /// Asserts that a certificate renewal is refused with a short message, and that the state is unchanged.
     pub(crate) fn assert_renewal_refused(&self, id: NodeId, request: &RenewRequest) -> RpcFailure {
         let refusal = self.renew_certificate(id, request.clone()).err();
-        self.check_refusal(refusal, request)
+        self.assert_refused_without_effect(refusal, request)
     }
 
-    fn check_refusal(
+    fn assert_refused_without_effect(
         &self,
         refusal: Option<RpcFailure>,
         request: &impl std::fmt::Debug,
@@ -182,7 +185,7 @@ impl JoinFixture {
         let refusal = refusal.unwrap_or_else(|| panic!("the request was accepted: {request:?}"));
         assert_eq!(
             self.control_state_summary(),
-            self.baseline,
+            self.expected_control_state,
             "{refusal}: {request:?}"
         );
         let message = refusal.to_string();
@@ -192,10 +195,10 @@ impl JoinFixture {
     }
 
     /// Asserts that the valid token can still be redeemed, by one machine only, and that renewal still works.
-    pub(crate) fn assert_still_works(&mut self) {
+    pub(crate) fn assert_join_and_renewal_work(&mut self) {
         let reply = self.join(self.valid_request.clone()).unwrap();
         assert_eq!(reply.id, u32::from(W.0));
-        self.record_baseline();
+        self.record_expected_control_state();
         let mut thief = self.valid_request.clone();
         let other = certificate_request(WITNESS_NAME);
         thief.public_key = other.public_key.into();
@@ -204,7 +207,8 @@ impl JoinFixture {
         assert!(refusal.contains("used already"), "{refusal}");
         // A retry after a lost reply succeeds.
         assert_eq!(self.join(self.valid_request.clone()).unwrap().id, reply.id);
-        self.renew_certificate(B, self.renewal.clone()).unwrap();
+        self.renew_certificate(B, self.valid_renewal_request.clone())
+            .unwrap();
     }
 }
 
@@ -215,7 +219,7 @@ fn control_state_summary_of(trio: &MemoryCluster) -> ControlStateSummary {
     ControlStateSummary {
         term: status.term,
         last_log_index: status.last_log_index,
-        applied_index: status.applied,
+        applied_index: status.applied_index,
         checksum: state.checksum(),
         member_records: state.members().iter().cloned().collect(),
         unused_tokens: tokens

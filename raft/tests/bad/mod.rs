@@ -36,21 +36,21 @@ pub(crate) const FOLLOWER: NodeId = A;
 
 /// The state of one Raft group on one member that invalid input must not change.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub(crate) struct ObservedGroup {
+pub(crate) struct ObservedRaftGroupState {
     pub(crate) health: Health,
     pub(crate) term: u64,
     pub(crate) vote: Vote,
     pub(crate) last_log_id: Option<LogId>,
     pub(crate) generation: u64,
-    pub(crate) applied: u64,
+    pub(crate) applied_index: u64,
     pub(crate) checksum: Checksum,
     pub(crate) members: Vec<(NodeId, MemberRole, Option<Incarnation>)>,
 }
 
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub(crate) struct ObservedMember {
-    pub(crate) control: ObservedGroup,
-    pub(crate) state: ObservedGroup,
+pub(crate) struct ObservedMemberState {
+    pub(crate) control: ObservedRaftGroupState,
+    pub(crate) state: ObservedRaftGroupState,
     pub(crate) revision: Revision,
 }
 
@@ -58,7 +58,7 @@ pub(crate) struct RpcFixture {
     runtime: Runtime,
     members: MemoryCluster,
     /// Each member's state after setup, for comparison after each request.
-    pub(crate) baseline: BTreeMap<NodeId, ObservedMember>,
+    pub(crate) states_after_setup: BTreeMap<NodeId, ObservedMemberState>,
 }
 
 impl RpcFixture {
@@ -67,8 +67,8 @@ impl RpcFixture {
         let runtime = virtual_time_runtime();
         let members = runtime.block_on(async {
             let mut members = MemoryCluster::new();
-            members.limits.snapshot_interval = 8;
-            let mut members = members.start_until_all_vote().await;
+            members.limits.log_entries_between_snapshots = 8;
+            let mut members = members.start_and_wait_until_all_are_voters().await;
             members.network.start_recording();
             commit_configs(members.cluster(A), 0..20).await;
             publish_neighbors(members.cluster(A), 1..60).await;
@@ -89,13 +89,13 @@ impl RpcFixture {
         let mut fixture = Self {
             runtime,
             members,
-            baseline: BTreeMap::new(),
+            states_after_setup: BTreeMap::new(),
         };
         for id in [A, B, W] {
             let look = fixture.observe_member(id);
             assert_eq!(look.control.vote.leader.node >> 32, u64::from(LEADER.0));
             assert_eq!(look.state.vote.leader.node >> 32, u64::from(LEADER.0));
-            fixture.baseline.insert(id, look);
+            fixture.states_after_setup.insert(id, look);
         }
         fixture
     }
@@ -214,7 +214,8 @@ impl RpcFixture {
         let (first, rest) = requests.split_first().unwrap();
         let rest: Vec<_> = rest.iter().cloned().map(Ok).collect();
         self.runtime.block_on(async {
-            match server.handle_appends(first.clone(), futures::stream::iter(rest).boxed()) {
+            match server.dispatch_append_stream(first.clone(), futures::stream::iter(rest).boxed())
+            {
                 Ok(replies) => replies.map(|reply| reply.map(drop)).collect().await,
                 Err(refusal) => vec![Err(refusal)],
             }
@@ -254,22 +255,22 @@ impl RpcFixture {
         self.pre_vote_reply(id, group).last_log_id
     }
 
-    pub(crate) fn observe_member(&self, id: NodeId) -> ObservedMember {
+    pub(crate) fn observe_member(&self, id: NodeId) -> ObservedMemberState {
         let group = |group| {
             let (status, ballot) = (self.status(id, group), self.pre_vote_reply(id, group));
             let members = status.members.iter();
-            ObservedGroup {
+            ObservedRaftGroupState {
                 health: status.health,
                 term: status.term,
                 vote: ballot.vote,
                 last_log_id: ballot.last_log_id,
-                generation: status.generation,
-                applied: status.applied,
-                checksum: status.checksum,
+                generation: status.log_generation,
+                applied_index: status.applied_index,
+                checksum: status.state_checksum,
                 members: members.map(|m| (m.id, m.role, m.incarnation)).collect(),
             }
         };
-        ObservedMember {
+        ObservedMemberState {
             control: group(1),
             state: group(2),
             revision: self.members.cluster(id).control.state().revision(),
@@ -279,7 +280,7 @@ impl RpcFixture {
     /// Sends `request` and asserts that the state is unchanged, whatever the reply.
     pub(crate) fn assert_has_no_effect(&self, target: NodeId, request: &Request) {
         let _any_answer = self.send_request(target, request);
-        self.assert_unchanged(target, request);
+        self.assert_member_state_unchanged(target, request);
     }
 
     /// Asserts that `request` is refused, both as a unary call and on a stream, and that the state is unchanged.
@@ -288,20 +289,20 @@ impl RpcFixture {
         let refusal = refusal.unwrap_or_else(|| panic!("{target} took {request:?}"));
         let streamed = self.send_on_stream(target, request);
         assert!(streamed.is_err(), "{target} took on a stream {request:?}");
-        self.assert_unchanged(target, request);
+        self.assert_member_state_unchanged(target, request);
         refusal
     }
 
-    fn assert_unchanged(&self, target: NodeId, request: &Request) {
+    fn assert_member_state_unchanged(&self, target: NodeId, request: &Request) {
         assert_eq!(
             self.observe_member(target),
-            self.baseline[&target],
+            self.states_after_setup[&target],
             "{request:?}"
         );
     }
 
     /// Asserts that the cluster still commits and replicates new entries, and that all members vote.
-    pub(crate) fn assert_still_works(&self) {
+    pub(crate) fn assert_cluster_still_commits(&self) {
         self.runtime.block_on(async {
             for node in [FOLLOWER, LEADER] {
                 let base = self.members.cluster(LEADER).control.state().revision().0;
@@ -313,7 +314,7 @@ impl RpcFixture {
             }
             publish_neighbors(self.members.cluster(FOLLOWER), 200..210).await;
             eventually("both nodes have everything", || {
-                let sums = [A, B].map(|id| self.members.cluster(id).state.status().checksum);
+                let sums = [A, B].map(|id| self.members.cluster(id).state.status().state_checksum);
                 sums[0] == sums[1]
             })
             .await;
@@ -342,7 +343,10 @@ async fn publish_neighbors(cluster: &Cluster, numbers: std::ops::Range<u8>) {
             ip: IpAddr::V4(Ipv4Addr::new(192, 0, 2, number)),
             mac: types::MacAddr([2, 0, 0, 0, 0, number]),
         };
-        cluster.state.publish(Vec::new(), vec![neighbor]).unwrap();
+        cluster
+            .state
+            .queue_for_replication(Vec::new(), vec![neighbor])
+            .unwrap();
         eventually("it is agreed on", || {
             cluster.state.queued_change_count() == 0
         })

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures::StreamExt;
 use proto::raft::{Request, SnapshotChunk};
 use raft::test_support::RpcFailure;
-use raft_state::{Checksum, ClusterState, ControlState, Versioned};
+use raft_state::{Checksum, ClusterState, ControlState, VersionedEncoding};
 use types::NodeId;
 
 use super::{LEADER, RpcFixture};
@@ -38,7 +38,7 @@ impl RpcFixture {
 
     /// Sends a snapshot with the unary `request` between its first message and its chunks. Returns the results of the
     /// snapshot and of the request.
-    pub(crate) fn send_snapshot_with_rpc(
+    pub(crate) fn interleave_snapshot_and_request(
         &self,
         target: NodeId,
         (first, chunks): (&SnapshotChunk, &[SnapshotChunk]),
@@ -68,19 +68,27 @@ impl RpcFixture {
         group: u32,
         modify: impl FnOnce(&mut SnapshotMetadata),
     ) -> (SnapshotChunk, Vec<u8>) {
-        let (mut description, data) = self.snapshot_parts(target, group);
+        let (mut description, data) = self.snapshot_metadata_and_data(target, group);
         modify(&mut description);
         (self.first_chunk(target, group, &description, &data), data)
     }
 
     /// Builds a valid snapshot that ends at the target's last log entry. Returns its first message and its content.
-    pub(crate) fn old_snapshot(&self, target: NodeId, group: u32) -> (SnapshotChunk, Vec<u8>) {
-        let (description, data) = self.snapshot_parts(target, group);
+    pub(crate) fn snapshot_at_last_log_entry(
+        &self,
+        target: NodeId,
+        group: u32,
+    ) -> (SnapshotChunk, Vec<u8>) {
+        let (description, data) = self.snapshot_metadata_and_data(target, group);
         (self.first_chunk(target, group, &description, &data), data)
     }
 
-    fn snapshot_parts(&self, target: NodeId, group: u32) -> (SnapshotMetadata, Vec<u8>) {
-        let observed = &self.baseline[&target];
+    fn snapshot_metadata_and_data(
+        &self,
+        target: NodeId,
+        group: u32,
+    ) -> (SnapshotMetadata, Vec<u8>) {
+        let observed = &self.states_after_setup[&target];
         let (observed, data) = match group {
             1 => (&observed.control, ControlState::default().encode().unwrap()),
             _ => (&observed.state, ClusterState::default().encode().unwrap()),
@@ -122,7 +130,7 @@ impl RpcFixture {
         target: NodeId,
         group: u32,
     ) -> Vec<(SnapshotChunk, &'static str)> {
-        let (honest, data) = self.snapshot_parts(target, group);
+        let (honest, data) = self.snapshot_metadata_and_data(target, group);
         let wrong = |change: &dyn Fn(&mut SnapshotMetadata)| {
             let mut description = honest.clone();
             change(&mut description);

@@ -15,19 +15,19 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 
 use raft::{
-    Cluster, ClusterPlan, GroupStatus, Health, Limits, ListenSockets, Member, MemberKind,
-    MemberRole, StoreKind, Timing,
+    Cluster, ClusterStartupConfig, GroupStatus, Health, ListenSockets, Member, MemberKind,
+    MemberRole, RaftTiming, ReplicationLimits, StoreKind,
 };
 use runtime::{Clock, Subsystem};
 use types::{Name, NodeId};
 
-/// Builds the `ClusterPlan` of a three-member cluster, in which member 3 is the witness.
-pub(crate) fn three_member_plan(
+/// Builds the `ClusterStartupConfig` of a three-member cluster, in which member 3 is the witness.
+pub(crate) fn three_member_startup_config(
     local_id: NodeId,
     addresses: [SocketAddr; 3],
     listener: TcpListener,
     directory: &Path,
-) -> ClusterPlan {
+) -> ClusterStartupConfig {
     let member = |(id, address): (u8, SocketAddr)| Member {
         id: NodeId(id),
         name: Name::from(format!("member-{id}")),
@@ -37,7 +37,7 @@ pub(crate) fn three_member_plan(
         },
         addresses: vec![address],
     };
-    ClusterPlan {
+    ClusterStartupConfig {
         cluster_id: "three".to_owned(),
         local_id,
         members: (1..).zip(addresses).map(member).collect(),
@@ -46,8 +46,8 @@ pub(crate) fn three_member_plan(
         data_dir: directory.join(local_id.to_string()),
         store: StoreKind::default(),
         tls: None,
-        timing: Timing::default(),
-        limits: Limits::default(),
+        timing: RaftTiming::default(),
+        limits: ReplicationLimits::default(),
     }
 }
 
@@ -60,13 +60,13 @@ pub(crate) fn run_child_member(args: &[String]) {
     let local_id = NodeId(args[0].parse().unwrap());
     let addresses = [1, 2, 3].map(|place| args[place].parse::<SocketAddr>().unwrap());
     let listener = TcpListener::bind(addresses[usize::from(local_id.0) - 1]).unwrap();
-    let plan = three_member_plan(local_id, addresses, listener, &PathBuf::from(&args[4]));
+    let plan = three_member_startup_config(local_id, addresses, listener, &PathBuf::from(&args[4]));
     runtime.block_on(async {
         let mut subsystem = Subsystem::default();
         let _cluster = raft::start_raft_groups(plan, Clock::start(), &mut subsystem)
             .await
             .unwrap();
-        let _end = subsystem.next_exit().await;
+        let _end = subsystem.next_task_exit().await;
     });
 }
 
@@ -93,7 +93,7 @@ impl MemberProcess {
     }
 
     /// The value of `key` in the child's `/proc/<pid>/status`, in KiB.
-    pub(crate) fn status_kib(&self, key: &str) -> u64 {
+    pub(crate) fn proc_status_kib(&self, key: &str) -> u64 {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.0.id())).unwrap();
         let line = status.lines().find(|line| line.starts_with(key)).unwrap();
         line.split_whitespace().nth(1).unwrap().parse().unwrap()

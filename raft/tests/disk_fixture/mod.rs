@@ -15,8 +15,8 @@ use raft::test_support::{
     TrafficClass, Transport, set_thread_seed, start_simulated,
 };
 use raft::{
-    Cluster, ClusterPlan, Health, Limits, ListenSockets, Member, MemberKind, MemberRole,
-    StoreError, Timing,
+    Cluster, ClusterStartupConfig, Health, ListenSockets, Member, MemberKind, MemberRole,
+    RaftTiming, ReplicationLimits, StoreError,
 };
 use raft_state::Incarnation;
 use runtime::{Clock, Subsystem};
@@ -71,7 +71,7 @@ impl KvStore for SimulatedDisk {
         Ok(self.0.lock().content.get(&key).cloned())
     }
 
-    fn entries(&self) -> Result<Vec<(u64, Vec<u8>)>, StoreError> {
+    fn log_entries(&self) -> Result<Vec<(u64, Vec<u8>)>, StoreError> {
         let disk = self.0.lock();
         let entries = disk.content.iter();
         let entry = |(key, value): (&StoreKey, &Vec<u8>)| {
@@ -88,7 +88,7 @@ impl KvStore for SimulatedDisk {
         }
     }
 
-    fn headroom(&self) -> Result<DiskSpace, StoreError> {
+    fn disk_space(&self) -> Result<DiskSpace, StoreError> {
         Ok(DiskSpace {
             free_bytes: self.0.lock().free_bytes,
             total_bytes: DEFAULT_FREE_BYTES * 2,
@@ -104,19 +104,19 @@ type BlockedSenders = Arc<Mutex<BTreeSet<NodeId>>>;
 
 /// A transport that calls the peer's server directly. A member that is not in the registry can neither send nor
 /// receive, as after a power loss.
-struct DirectTransport {
+struct InProcessTransport {
     local_id: NodeId,
     servers: ServerRegistry,
     blocked_senders: BlockedSenders,
 }
 
-impl fmt::Debug for DirectTransport {
+impl fmt::Debug for InProcessTransport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("DirectTransport")
+        f.write_str("InProcessTransport")
     }
 }
 
-impl DirectTransport {
+impl InProcessTransport {
     async fn connect(&self, to: NodeId) -> Server {
         let server = {
             let servers = self.servers.lock();
@@ -143,7 +143,7 @@ async fn with_timeout<T>(
     })
 }
 
-impl Transport for DirectTransport {
+impl Transport for InProcessTransport {
     fn call(
         &self,
         to: NodeId,
@@ -217,7 +217,7 @@ struct RunningMember {
 /// A test cluster whose members have simulated disks and a simulated network.
 pub(crate) struct DiskFixture {
     topology: Topology,
-    limits: Limits,
+    limits: ReplicationLimits,
     servers: ServerRegistry,
     blocked_senders: BlockedSenders,
     processes: BTreeMap<NodeId, RunningMember>,
@@ -231,12 +231,12 @@ impl DiskFixture {
 
     /// Starts all members and waits until all are voters. `rng_seed` makes the elections reproducible.
     pub(crate) async fn start_all(topology: Topology, rng_seed: u64) -> Self {
-        Self::start_all_with_limits(topology, Limits::default(), rng_seed).await
+        Self::start_all_with_limits(topology, ReplicationLimits::default(), rng_seed).await
     }
 
     pub(crate) async fn start_all_with_limits(
         topology: Topology,
-        limits: Limits,
+        limits: ReplicationLimits,
         rng_seed: u64,
     ) -> Self {
         set_thread_seed(Some(rng_seed));
@@ -263,10 +263,10 @@ impl DiskFixture {
         &mut self,
         id: NodeId,
         disk: SimulatedDisk,
-        store_incarnation: Option<Incarnation>,
+        last_store_incarnation: Option<Incarnation>,
     ) {
         let environment = SimulatedEnvironment {
-            plan: ClusterPlan {
+            plan: ClusterStartupConfig {
                 cluster_id: "room".to_owned(),
                 local_id: id,
                 members: self.topology.members(),
@@ -275,17 +275,17 @@ impl DiskFixture {
                 data_dir: "(test)".into(),
                 store: raft::StoreKind::default(),
                 tls: None,
-                timing: Timing::default(),
+                timing: RaftTiming::default(),
                 limits: self.limits,
             },
-            incarnation: Incarnation(store_incarnation.map_or(1, |process| process.0 + 1)),
-            store_incarnation,
-            store_is_behind: false,
-            started_isolated: false,
+            incarnation: Incarnation(last_store_incarnation.map_or(1, |process| process.0 + 1)),
+            last_store_incarnation,
+            store_may_be_outdated: false,
+            started_without_peer_reply: false,
             had_committed_data: false,
             clock: Clock::start(),
             store: disk.clone(),
-            transport: Arc::new(DirectTransport {
+            transport: Arc::new(InProcessTransport {
                 local_id: id,
                 servers: Arc::clone(&self.servers),
                 blocked_senders: Arc::clone(&self.blocked_senders),
@@ -362,7 +362,7 @@ impl DiskFixture {
 
     /// The index of the last log entry on a member's disk.
     pub(crate) fn last_stored_index(&self, node: NodeId) -> u64 {
-        let entries = self.processes[&node].disk.entries().unwrap();
+        let entries = self.processes[&node].disk.log_entries().unwrap();
         entries.last().map_or(0, |(index, _)| *index)
     }
 

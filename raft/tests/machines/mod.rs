@@ -15,9 +15,9 @@ use std::time::Duration;
 
 use identity::{CertificateAuthority, DnsLabel, MemberKey, Subject, Token};
 use raft::{
-    Cluster, ClusterPlan, Health, IssuerConfig, JoinApplicant, JoinError, JoinResult, Limits,
-    ListenSockets, Member, MemberKind, MemberRole, Membership, RemovalNotice, TimerSettings,
-    Timing, TlsFiles,
+    Cluster, ClusterStartupConfig, Health, IssuerConfig, JoinApplicant, JoinError, JoinResult,
+    ListenSockets, Member, MemberKind, MemberRole, MembershipAdminHandle, RaftTiming,
+    RemovalNotice, ReplicationLimits, TimerSettings, TlsFiles,
 };
 use raft_state::ControlCommand;
 use runtime::files;
@@ -41,7 +41,7 @@ pub(crate) struct Machine {
     pub(crate) address: SocketAddr,
     listener: Option<TcpListener>,
     has_ca_key: bool,
-    pub(crate) limits: Limits,
+    pub(crate) limits: ReplicationLimits,
     running_member: Option<(Subsystem, Cluster)>,
 }
 
@@ -64,11 +64,11 @@ pub(crate) fn init_cluster_in_the_past(cluster: &str, name: &str, ago: Duration)
     let key = MemberKey::generate().unwrap();
     let request = key.certificate_request(&subject).unwrap();
     let certificate = authority
-        .sign(
+        .issue_with_lifetime(
             (&subject.member, MemberKind::Node),
             &request,
             now,
-            CertificateAuthority::MEMBER_LIFETIME_SECS,
+            CertificateAuthority::MEMBER_CERT_LIFETIME_SECS,
         )
         .unwrap();
     let listener = crate::support::bind_loopback_listener();
@@ -87,7 +87,7 @@ pub(crate) fn init_cluster_in_the_past(cluster: &str, name: &str, ago: Duration)
         address,
         listener: Some(listener),
         has_ca_key: true,
-        limits: Limits::default(),
+        limits: ReplicationLimits::default(),
         running_member: None,
     };
     machine.write_file("ca.pem", &authority.certificate().to_pem());
@@ -112,11 +112,11 @@ pub(crate) async fn join_new_machine(token: &str, name: &str) -> Result<Machine,
         address,
         listener: Some(listener),
         has_ca_key: joined.ca_key_pem.is_some(),
-        limits: Limits::default(),
+        limits: ReplicationLimits::default(),
         running_member: None,
     };
     machine.write_file("ca.pem", &joined.ca_certificate_pem);
-    machine.write_file("member.pem", &joined.identity_pem);
+    machine.write_file("member.pem", &joined.certificate_and_key_pem);
     if let Some(key) = &joined.ca_key_pem {
         machine.write_file("ca-key.pem", key);
     }
@@ -128,12 +128,12 @@ pub(crate) async fn join_new_machine(token: &str, name: &str) -> Result<Machine,
 
 /// The Raft timing in the first machine's `node.toml`, which joining members receive.
 const CLUSTER_TIMING: TimerSettings = TimerSettings {
-    rtt_ms: 7,
+    max_member_rtt_ms: 7,
     election_timeout_ms: 0,
 };
 
 /// Accepts every joining member except one named `nobody`, as if only that name were not configured.
-fn check_applicant_is_configured(applicant: &JoinApplicant<'_>) -> Result<(), String> {
+fn refuse_applicant_named_nobody(applicant: &JoinApplicant<'_>) -> Result<(), String> {
     match applicant.name {
         "nobody" => Err("there is no node nobody".to_owned()),
         _ => Ok(()),
@@ -164,7 +164,7 @@ impl Machine {
             Some(listener) => listener,
             None => TcpListener::bind(self.address).unwrap(),
         };
-        let plan = ClusterPlan {
+        let plan = ClusterStartupConfig {
             cluster_id: self.cluster_id.clone(),
             local_id: self.id,
             members: self.members.clone(),
@@ -180,13 +180,13 @@ impl Machine {
                     ca_key_file: self.file_path("ca-key.pem"),
                     router: Name::from("router"),
                     heartbeat_key_file: Some(self.file_path("heartbeat.key")),
-                    timers: CLUSTER_TIMING,
-                    check_applicant: check_applicant_is_configured,
+                    raft_timers: CLUSTER_TIMING,
+                    check_joining_member: refuse_applicant_named_nobody,
                 }),
             }),
-            timing: Timing {
+            timing: RaftTiming {
                 propose_timeout: Duration::from_secs(3),
-                ..Timing::default()
+                ..RaftTiming::default()
             },
             limits: self.limits,
         };
@@ -214,13 +214,13 @@ impl Machine {
         &self.running_member.as_ref().unwrap().1
     }
 
-    pub(crate) fn membership(&self) -> &Membership {
+    pub(crate) fn membership(&self) -> &MembershipAdminHandle {
         self.cluster().membership.as_ref().unwrap()
     }
 
     /// Waits until this machine is notified of its removal from the cluster.
     pub(crate) async fn wait_for_removal(&self) -> RemovalNotice {
-        let removed = self.cluster().control.watch_removal();
+        let removed = self.cluster().control.watch_own_removal();
         eventually("its removal", || removed.get().is_some()).await;
         removed.cloned().unwrap()
     }
@@ -264,7 +264,7 @@ pub(crate) async fn pair_with_witness() -> [Machine; 3] {
     let mut a = init_cluster("west", "a");
     a.start().await;
     a.wait_for_member_list().await;
-    append_filler_entries(&a).await;
+    append_filler_log_entries(&a).await;
     let mut b = join_new_machine(&a.create_join_token(MemberKind::Node).await, "b")
         .await
         .unwrap();
@@ -296,7 +296,7 @@ pub(crate) async fn make_leader([a, b, w]: &mut [Machine; 3], wanted: NodeId) {
 
 /// Appends more log entries than one message carries, so that a joining member receives the member lists in several
 /// steps.
-async fn append_filler_entries(machine: &Machine) {
+async fn append_filler_log_entries(machine: &Machine) {
     for _ in 0..30 {
         let name = "nobody's".into();
         let command = ControlCommand::DropCandidate { name };

@@ -20,15 +20,15 @@ use std::time::Duration;
 
 use raft::test_support::{Server, SimulatedEnvironment, start_simulated};
 use raft::{
-    Cluster, ClusterPlan, GroupStatus, Health, Limits, ListenSockets, Member, MemberKind,
-    MemberRole, StoreKind, Timing,
+    Cluster, ClusterStartupConfig, GroupStatus, Health, ListenSockets, Member, MemberKind,
+    MemberRole, RaftTiming, ReplicationLimits, StoreKind,
 };
 use raft_state::Incarnation;
 use runtime::{Clock, Subsystem};
 use types::{Name, NodeId};
 
 pub(crate) use store::SharedStore;
-pub(crate) use transport::{MemoryNetwork, RecordedMessage, StreamBreak};
+pub(crate) use transport::{MemoryNetwork, RecordedMessage, SnapshotStreamBreakPoint};
 
 pub(crate) const A: NodeId = NodeId(1);
 pub(crate) const B: NodeId = NodeId(2);
@@ -62,8 +62,8 @@ pub(crate) fn virtual_time_runtime() -> tokio::runtime::Runtime {
 /// An in-memory cluster of two nodes and a witness that can be stopped and started.
 pub(crate) struct MemoryCluster {
     pub(crate) network: Arc<MemoryNetwork>,
-    pub(crate) timing: Timing,
-    pub(crate) limits: Limits,
+    pub(crate) timing: RaftTiming,
+    pub(crate) limits: ReplicationLimits,
     clock: Clock,
     incarnations: BTreeMap<NodeId, u32>,
     stores: BTreeMap<NodeId, SharedStore>,
@@ -76,9 +76,9 @@ impl MemoryCluster {
     pub(crate) fn new() -> Self {
         Self {
             network: Arc::default(),
-            timing: Timing::default(),
-            limits: Limits::default(),
-            clock: Clock::start_at(1_700_000_000 * 1_000_000_000),
+            timing: RaftTiming::default(),
+            limits: ReplicationLimits::default(),
+            clock: Clock::start_at_fixed_unix_time(1_700_000_000 * 1_000_000_000),
             incarnations: BTreeMap::new(),
             stores: BTreeMap::new(),
             restored_incarnations: BTreeMap::new(),
@@ -87,7 +87,7 @@ impl MemoryCluster {
     }
 
     /// Starts all members and waits until all are voters.
-    pub(crate) async fn start_until_all_vote(mut self) -> Self {
+    pub(crate) async fn start_and_wait_until_all_are_voters(mut self) -> Self {
         for id in [A, B, W] {
             self.start(id).await;
         }
@@ -110,7 +110,7 @@ impl MemoryCluster {
             (W, MemberKind::Witness),
         ];
         let environment = SimulatedEnvironment {
-            plan: ClusterPlan {
+            plan: ClusterStartupConfig {
                 cluster_id: "memory".to_owned(),
                 local_id: member_id,
                 members: members.map(member).to_vec(),
@@ -123,9 +123,9 @@ impl MemoryCluster {
                 limits: self.limits,
             },
             incarnation: Incarnation(*incarnation),
-            store_incarnation: self.restored_incarnations.get(&member_id).copied(),
-            store_is_behind: false,
-            started_isolated: self.restored_incarnations.contains_key(&member_id),
+            last_store_incarnation: self.restored_incarnations.get(&member_id).copied(),
+            store_may_be_outdated: false,
+            started_without_peer_reply: self.restored_incarnations.contains_key(&member_id),
             had_committed_data: false,
             clock: self.clock,
             store: self.stores.entry(member_id).or_default().clone(),
@@ -147,7 +147,7 @@ impl MemoryCluster {
     }
 
     /// Returns a copy of a member's store and its current incarnation number, for [`Self::restore`].
-    pub(crate) fn backup(&self, id: NodeId) -> (SharedStore, u32) {
+    pub(crate) fn copy_store_and_incarnation(&self, id: NodeId) -> (SharedStore, u32) {
         let copy = self.stores.get(&id).unwrap().deep_copy();
         (copy, *self.incarnations.get(&id).unwrap())
     }

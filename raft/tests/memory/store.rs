@@ -38,7 +38,7 @@ impl KvStore for SharedStore {
         Ok(self.0.lock().get(&key.to_bytes()).cloned())
     }
 
-    fn entries(&self) -> Result<Vec<(u64, Vec<u8>)>, StoreError> {
+    fn log_entries(&self) -> Result<Vec<(u64, Vec<u8>)>, StoreError> {
         let kept = self.0.lock();
         let entry =
             |(key, value): (&Vec<u8>, &Vec<u8>)| Some((StoreKey::entry_index(key)?, value.clone()));

@@ -18,7 +18,7 @@ use tokio::sync::mpsc;
 use types::NodeId;
 
 /// Maximum number of messages in flight on one delayed stream.
-const MAX_IN_FLIGHT: usize = 1_024;
+const MAX_IN_FLIGHT_PER_STREAM: usize = 1_024;
 
 /// A Raft message that the in-memory network recorded.
 #[derive(Clone, Debug)]
@@ -31,7 +31,7 @@ pub(crate) enum RecordedMessage {
 
 /// The point at which a snapshot stream is broken by fault injection.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum StreamBreak {
+pub(crate) enum SnapshotStreamBreakPoint {
     /// The stream breaks after this many chunks.
     AfterChunks(usize),
     /// The stream breaks in the middle of the chunk that follows this many chunks.
@@ -50,7 +50,7 @@ pub(crate) struct MemoryNetwork {
     recorded_messages: Mutex<Vec<(NodeId, NodeId, RecordedMessage)>>,
     is_recording: Mutex<bool>,
     /// The faults to inject into the next snapshot streams, one per stream.
-    stream_breaks: Mutex<VecDeque<StreamBreak>>,
+    stream_breaks: Mutex<VecDeque<SnapshotStreamBreakPoint>>,
     /// While set, all snapshot RPCs fail without being sent.
     snapshots_forbidden: Mutex<bool>,
     snapshots_started: Mutex<usize>,
@@ -103,7 +103,7 @@ impl MemoryNetwork {
     /// Makes the next snapshot streams fail at the given points, one per stream.
     pub(crate) fn break_snapshot_streams(
         &self,
-        stream_breaks: impl IntoIterator<Item = StreamBreak>,
+        stream_breaks: impl IntoIterator<Item = SnapshotStreamBreakPoint>,
     ) {
         self.stream_breaks.lock().extend(stream_breaks);
     }
@@ -180,7 +180,7 @@ impl MemoryTransport {
 
     /// Returns a closure that checks whether this member and `to` are still connected: neither has restarted and they
     /// are not partitioned.
-    fn is_connected_predicate(
+    fn connectivity_checker(
         &self,
         to: NodeId,
     ) -> impl Fn() -> bool + Clone + Send + Sync + 'static {
@@ -206,7 +206,7 @@ impl MemoryTransport {
     {
         let (answer, answered) = tokio::sync::oneshot::channel();
         let (network, local_id) = (Arc::clone(&self.network), self.local_id);
-        let live = self.is_connected_predicate(to);
+        let live = self.connectivity_checker(to);
         spawn_delivery(async move {
             tokio::time::sleep(network.delay_between(local_id, to)).await;
             if !live() {
@@ -238,7 +238,7 @@ fn delay_stream<T: Send + 'static>(
     if delay.is_zero() {
         return stream;
     }
-    let (sender, receiver) = mpsc::channel(MAX_IN_FLIGHT);
+    let (sender, receiver) = mpsc::channel(MAX_IN_FLIGHT_PER_STREAM);
     let clock = Clock::start();
     spawn_delivery(async move {
         while let Some(item) = stream.next().await {
@@ -293,11 +293,11 @@ impl Transport for MemoryTransport {
             let broken = || Err(RpcFailure::Broken("the stream broke".to_owned()));
             let rest = match cut {
                 None => chunks.map(Ok).boxed(),
-                Some(StreamBreak::AfterChunks(whole)) => {
+                Some(SnapshotStreamBreakPoint::AfterChunks(whole)) => {
                     let end = futures::stream::once(async move { broken() });
                     chunks.take(whole).map(Ok).chain(end).boxed()
                 }
-                Some(StreamBreak::WithinChunk(whole)) => {
+                Some(SnapshotStreamBreakPoint::WithinChunk(whole)) => {
                     let numbered = chunks.take(whole + 1).enumerate();
                     let torn = numbered.map(move |(number, mut chunk)| {
                         if number == whole {
@@ -330,7 +330,7 @@ impl Transport for MemoryTransport {
         }))
     }
 
-    fn streaming(&self) -> Option<&dyn StreamingTransport> {
+    fn as_streaming_transport(&self) -> Option<&dyn StreamingTransport> {
         Some(self)
     }
 }
@@ -345,7 +345,7 @@ impl StreamingTransport for MemoryTransport {
     ) -> BoxFuture<'_, Result<ReplyStream, RpcFailure>> {
         Box::pin(async move {
             let delay = self.network.delay_between(self.local_id, to);
-            let live = self.is_connected_predicate(to);
+            let live = self.connectivity_checker(to);
             let transport = self.clone();
             let requests = requests.map(move |request| {
                 transport.record_message(to, || RecordedMessage::Append(request.clone()));
@@ -362,9 +362,9 @@ impl StreamingTransport for MemoryTransport {
                 };
                 // A stopped member sends no replies on the stream.
                 let opened = network.server(to);
-                match opened
-                    .and_then(|server| server.handle_appends(first, requests.map(Ok).boxed()))
-                {
+                match opened.and_then(|server| {
+                    server.dispatch_append_stream(first, requests.map(Ok).boxed())
+                }) {
                     Ok(replies) => replies,
                     Err(failure) => futures::stream::iter([Err(failure)]).boxed(),
                 }

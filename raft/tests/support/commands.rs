@@ -7,7 +7,7 @@ use types::flow_key::{Endpoint, FlowKey, Protocol};
 use types::{Epoch, Giid, Hop, Name, NodeId, Revision, SessionChange, SessionId, SessionRecord};
 
 /// Builds a command that commits the configuration `text` on top of revision `base`.
-pub(crate) fn set_config(base: u64, text: &str) -> ControlCommand {
+pub(crate) fn set_config_command(base: u64, text: &str) -> ControlCommand {
     ControlCommand::SetConfig {
         base: Revision(base),
         text: text.to_owned(),

@@ -3,7 +3,7 @@
 use raft::{GroupStatus, Health, MemberRole};
 use types::NodeId;
 
-use super::{LoopbackCluster, eventually, set_config};
+use super::{LoopbackCluster, eventually, set_config_command};
 
 impl LoopbackCluster {
     /// Asserts that `members` form a cluster and commit without `rejected`, which stays absent and has no leader.
@@ -12,7 +12,7 @@ impl LoopbackCluster {
         let proposer = &self.cluster(members[0]).control;
         for number in 0..5 {
             proposer
-                .propose(set_config(number, "without it"))
+                .propose(set_config_command(number, "without it"))
                 .await
                 .unwrap();
         }

@@ -21,15 +21,15 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use raft::{
-    Cluster, ClusterPlan, Limits, ListenSockets, Member, MemberKind, StartError, StoreKind, Timing,
-    TlsFiles,
+    Cluster, ClusterStartupConfig, ListenSockets, Member, MemberKind, RaftTiming,
+    ReplicationLimits, StartError, StoreKind, TlsFiles,
 };
 use raft_state::ControlOutcome;
 use runtime::{Clock, Subsystem};
 use types::{Name, NodeId, Revision, SessionChange};
 
 #[allow(unused_imports, reason = "as with dead code above")]
-pub(crate) use commands::{put_session, set_config};
+pub(crate) use commands::{put_session, set_config_command};
 
 pub(crate) const A: NodeId = NodeId(1);
 pub(crate) const B: NodeId = NodeId(2);
@@ -69,7 +69,7 @@ pub(crate) struct LoopbackCluster {
     /// Sockets of members that have not run yet.
     listeners: BTreeMap<NodeId, TcpListener>,
     running_members: BTreeMap<NodeId, (Subsystem, Cluster)>,
-    limits: Limits,
+    limits: ReplicationLimits,
     tls_files: BTreeMap<NodeId, TlsFiles>,
     /// Names that members use for themselves, different from those in the other members' plans.
     aliases: BTreeMap<NodeId, Name>,
@@ -128,7 +128,7 @@ impl LoopbackCluster {
             members,
             listeners,
             running_members: BTreeMap::new(),
-            limits: Limits::default(),
+            limits: ReplicationLimits::default(),
             tls_files: BTreeMap::new(),
             aliases: BTreeMap::new(),
             store_kind: StoreKind::default(),
@@ -138,7 +138,10 @@ impl LoopbackCluster {
 
     /// Commits the configuration `text` on top of revision `base` through `node`, and asserts that it succeeds.
     pub(crate) async fn commit(&self, node: NodeId, base: u64, text: &str) {
-        let outcome = self.cluster(node).control.propose(set_config(base, text));
+        let outcome = self
+            .cluster(node)
+            .control
+            .propose(set_config_command(base, text));
         let revision = Revision(base + 1);
         let committed = ControlOutcome::ConfigSet { revision };
         assert_eq!(outcome.await, Ok(committed));
@@ -147,7 +150,7 @@ impl LoopbackCluster {
     /// Publishes session changes from `node` to the state group.
     pub(crate) fn publish_sessions(&self, node: NodeId, sessions: Vec<SessionChange>) {
         let state = &self.cluster(node).state;
-        state.publish(sessions, vec![]).unwrap();
+        state.queue_for_replication(sessions, vec![]).unwrap();
     }
 
     /// Routes all traffic between members through proxies that can be disconnected.
@@ -168,7 +171,7 @@ impl LoopbackCluster {
     }
 
     /// The member list for the members' plans, with proxy addresses if there are proxies.
-    fn advertised_members(&self) -> Vec<Member> {
+    fn members_with_proxy_addresses(&self) -> Vec<Member> {
         let mut members = self.members.clone();
         for member in &mut members {
             if let Some(cable) = self.proxies.get(&member.id) {
@@ -192,7 +195,7 @@ impl LoopbackCluster {
         self.store_kind = store;
     }
 
-    pub(crate) fn limit_pending_changes(&mut self, pending: usize) {
+    pub(crate) fn limit_pending_session_changes(&mut self, pending: usize) {
         self.limits.max_pending_changes = pending;
     }
 
@@ -201,11 +204,11 @@ impl LoopbackCluster {
     }
 
     pub(crate) fn use_frequent_snapshots(&mut self) {
-        self.limits.snapshot_interval = 8;
+        self.limits.log_entries_between_snapshots = 8;
     }
 
     /// Prepends `count` unreachable addresses to every member's address list.
-    pub(crate) fn with_dead_links(mut self, count: usize) -> Self {
+    pub(crate) fn with_unreachable_addresses(mut self, count: usize) -> Self {
         for member in &mut self.members {
             for _ in 0..count {
                 // The listener is dropped immediately, so connections to it are refused.
@@ -221,7 +224,7 @@ impl LoopbackCluster {
     }
 
     /// Makes `node` use `name` for itself; the other members keep its real name.
-    pub(crate) fn override_own_name(&mut self, node: NodeId, name: &str) {
+    pub(crate) fn make_node_claim_other_name(&mut self, node: NodeId, name: &str) {
         self.aliases.insert(node, Name::from(name));
     }
 
@@ -261,12 +264,12 @@ impl LoopbackCluster {
         data_dir: PathBuf,
         listener: TcpListener,
     ) -> Result<(Subsystem, Cluster), StartError> {
-        let mut members = self.advertised_members();
+        let mut members = self.members_with_proxy_addresses();
         if let Some(alias) = self.aliases.get(&id) {
             let mine = members.iter_mut().filter(|member| member.id == id);
             mine.for_each(|member| member.name = alias.clone());
         }
-        let plan = ClusterPlan {
+        let plan = ClusterStartupConfig {
             cluster_id: self.cluster_id.clone(),
             local_id: id,
             members,
@@ -275,9 +278,9 @@ impl LoopbackCluster {
             data_dir,
             store: self.store_kind,
             tls: self.tls_files.get(&id).cloned(),
-            timing: Timing {
+            timing: RaftTiming {
                 propose_timeout: Duration::from_secs(3),
-                ..Timing::default()
+                ..RaftTiming::default()
             },
             limits: self.limits,
         };
@@ -336,7 +339,7 @@ impl LoopbackCluster {
     }
 
     /// The concatenated content of all files in a member's data directory.
-    pub(crate) fn bytes_on_disk(&self, id: NodeId) -> Vec<u8> {
+    pub(crate) fn data_dir_content(&self, id: NodeId) -> Vec<u8> {
         fn append_file_contents(directory: &Path, into: &mut Vec<u8>) {
             for entry in std::fs::read_dir(directory).unwrap() {
                 let path = entry.unwrap().path();
@@ -356,8 +359,8 @@ impl LoopbackCluster {
 /// Binds a listener on a unique loopback address, because the kernel may reuse the port of a stopped member.
 pub(crate) fn bind_loopback_listener() -> TcpListener {
     use std::sync::atomic::{AtomicU16, Ordering};
-    static NEXT_HOST_NUMBER: AtomicU16 = AtomicU16::new(1);
-    let [high, low] = NEXT_HOST_NUMBER
+    static NEXT_LOOPBACK_HOST_NUMBER: AtomicU16 = AtomicU16::new(1);
+    let [high, low] = NEXT_LOOPBACK_HOST_NUMBER
         .fetch_add(1, Ordering::Relaxed)
         .to_be_bytes();
     TcpListener::bind((Ipv4Addr::new(127, 1, high, low), 0)).unwrap()

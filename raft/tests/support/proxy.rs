@@ -63,7 +63,8 @@ async fn forward_connection(
     let Ok(mut upstream) = TcpStream::connect(target).await else {
         return;
     };
-    let cut = async { while connected.changed().await.is_ok() && *connected.get_and_update() {} };
+    let cut =
+        async { while connected.changed().await.is_ok() && *connected.get_and_mark_seen() {} };
     tokio::select! {
         () = cut => {}
         _end = tokio::io::copy_bidirectional(&mut client, &mut upstream) => {}

@@ -38,25 +38,25 @@ pub struct Priority(u8);
 
 impl Priority {
     /// Sent by an Active router that gives up its role; never configured.
-    pub const RELEASE: Self = Self(0);
+    pub const RELEASE_ACTIVE_ROLE: Self = Self(0);
     /// The lowest priority that an Active router may advertise. A router with a link down advertises it.
     pub const LOWEST: Self = Self(1);
     /// The minimum priority of a router with all links up. Even in maintenance, or with all tracked neighbours lost, it
     /// outranks a router with a link down.
-    pub const MIN_WITH_ALL_LINKS: Self = Self(2);
+    pub const MIN_WITH_ALL_LINKS_UP: Self = Self(2);
     /// The priority of the address owner: the router whose own interface has the virtual address.
-    pub const OWNER: Self = Self(255);
+    pub const ADDRESS_OWNER: Self = Self(255);
 
     /// Validates a configured priority; 0 is reserved.
-    pub const fn configured(value: u8) -> Result<Self, ReservedPriority> {
+    pub const fn from_config(value: u8) -> Result<Self, ReservedPriorityError> {
         match value {
-            0 => Err(ReservedPriority(value)),
+            0 => Err(ReservedPriorityError(value)),
             1..=255 => Ok(Self(value)),
         }
     }
 
     /// A priority received in an advertisement, where every value is valid.
-    pub const fn received(value: u8) -> Self {
+    pub const fn from_advert(value: u8) -> Self {
         Self(value)
     }
 
@@ -87,7 +87,7 @@ impl fmt::Display for Priority {
 /// A priority that cannot be configured.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
 #[error("priority {0} is reserved; choose 1 to 255")]
-pub struct ReservedPriority(pub u8);
+pub struct ReservedPriorityError(pub u8);
 
 /// A received ADVERTISEMENT that passed every check of RFC 9568 §7.1.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]

@@ -29,7 +29,10 @@ fn elect_by_greater_value<T: Ord>(local: &T, peer: &T) -> ElectionResult {
 
 /// Elects by RFC 9568 §6.4.3: the higher priority wins, then the greater address. `IpAddr` compares addresses of one
 /// family as unsigned numbers in network order, as required.
-pub fn elect_by_vrrp(local: (Priority, IpAddr), peer: (Priority, IpAddr)) -> ElectionResult {
+pub fn elect_by_priority_then_address(
+    local: (Priority, IpAddr),
+    peer: (Priority, IpAddr),
+) -> ElectionResult {
     elect_by_greater_value(&local, &peer)
 }
 
@@ -40,7 +43,10 @@ pub fn elect_by_epoch(local: Epoch, peer: Epoch) -> ElectionResult {
 }
 
 /// Elects within a pair that receives only advertisements: the higher priority wins, then the greater node ID.
-pub fn elect_by_node_id(local: (Priority, NodeId), peer: (Priority, NodeId)) -> ElectionResult {
+pub fn elect_by_priority_then_node_id(
+    local: (Priority, NodeId),
+    peer: (Priority, NodeId),
+) -> ElectionResult {
     elect_by_greater_value(&local, &peer)
 }
 
@@ -50,20 +56,20 @@ mod tests {
 
     #[test]
     fn addresses_break_ties_as_unsigned_numbers() {
-        let priority = Priority::received(100);
+        let priority = Priority::from_advert(100);
         let address = |text: &str| text.parse::<IpAddr>().unwrap();
         let (low, high) = (address("192.0.2.9"), address("192.0.2.200"));
         assert_eq!(
-            elect_by_vrrp((priority, low), (priority, high)),
+            elect_by_priority_then_address((priority, low), (priority, high)),
             ElectionResult::Yield
         );
         assert_eq!(
-            elect_by_vrrp((priority, high), (priority, low)),
+            elect_by_priority_then_address((priority, high), (priority, low)),
             ElectionResult::Stay
         );
-        let better = Priority::received(101);
+        let better = Priority::from_advert(101);
         assert_eq!(
-            elect_by_vrrp((better, low), (priority, high)),
+            elect_by_priority_then_address((better, low), (priority, high)),
             ElectionResult::Stay
         );
     }

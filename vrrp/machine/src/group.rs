@@ -40,16 +40,16 @@ pub use self::action::{
 };
 pub use self::effective_priority::{LINK_DOWN_PENALTY, links_down};
 pub use self::event::{Event, GroupPlan, HeartbeatState, InvalidGroup, MemberId, MemberPlan};
-pub use self::probing::PROBE_HOLD_TIME;
-pub use self::reconfigure::{CONFIG_SETTLE_TIME, MemberOrigin};
-pub use self::simulated_failure::SIMULATED_FAILURE_INTERVALS;
+pub use self::probing::TAKEOVER_BLOCK_AFTER_CONFLICT_PROBE;
+pub use self::reconfigure::{CONFIG_CHANGE_GRACE_PERIOD, KeptOrAddedMember};
+pub use self::simulated_failure::MAX_SIMULATED_FAILURE_ADVERT_INTERVALS;
 
 use self::backup::BackupState;
 use self::dual_active::DualActiveState;
 use self::effective_priority::PriorityState;
 use self::member::Member;
 use self::peer::PeerView;
-use self::probing::ProbeSchedule;
+use self::probing::ConflictProbeSchedule;
 use self::simulated_failure::SimulatedFailure;
 use crate::advert::Advert;
 use crate::router::{RouterEvent, VirtualRouter};
@@ -89,7 +89,7 @@ pub struct Group {
     role: Role,
     peer: PeerView,
     conflict: DualActiveState,
-    probing: ProbeSchedule,
+    probing: ConflictProbeSchedule,
     priority_state: PriorityState,
     /// Set while this node simulates its own failure for a drill (a failover test).
     simulated_failure: Option<SimulatedFailure>,
@@ -121,7 +121,7 @@ impl Group {
             role: Role::Initialize,
             peer: PeerView::new(plan.peer_sources.clone()),
             conflict: DualActiveState::default(),
-            probing: ProbeSchedule::default(),
+            probing: ConflictProbeSchedule::default(),
             priority_state: PriorityState::new(plan.priority),
             simulated_failure: None,
             is_fault_injected: false,
@@ -139,7 +139,7 @@ impl Group {
     pub fn state(&self) -> GroupState {
         match self.role {
             Role::Initialize => GroupState::Initialize,
-            Role::Backup(_) => match self.down_members() {
+            Role::Backup(_) => match self.members_with_link_down() {
                 down if down.is_empty() => GroupState::Backup,
                 down => GroupState::Fault { down },
             },
@@ -163,12 +163,12 @@ impl Group {
     }
 
     /// Iterates over the members' virtual routers, in the order of `GroupPlan::members`.
-    pub fn routers(&self) -> impl Iterator<Item = (MemberId, &VirtualRouter)> {
+    pub fn virtual_routers(&self) -> impl Iterator<Item = (MemberId, &VirtualRouter)> {
         self.members.iter().map(|it| (it.id, &it.router))
     }
 
     /// The end of the hold time after startup, before which this node does not take over.
-    pub const fn startup_hold_ends_at(&self) -> Instant {
+    pub const fn startup_takeover_delay_ends_at(&self) -> Instant {
         self.start_hold_ends_at
     }
 
@@ -208,18 +208,18 @@ impl Group {
                 .iter()
                 .filter_map(|member| member.router.next_deadline())
                 .chain(self.simulated_failure.map(|silence| silence.ends_at))
-                .chain(self.conflict.reassert_at)
-                .chain(self.probe_due_at())
+                .chain(self.conflict.reassert_active_at)
+                .chain(self.conflict_probe_due_at())
                 .min(),
         }
     }
 
     /// Processes `event`. The returned actions must be executed in order.
     pub fn handle(&mut self, event: Event, now: Instant) -> Vec<Action> {
-        self.settle_if_due(now);
+        self.end_config_grace_period_if_due(now);
         let mut actions = self.dispatch_event(event, now);
         self.update_effective_priority(now);
-        self.probe_if_due(&mut actions, now);
+        self.send_conflict_probe_if_due(&mut actions, now);
         self.suppress_if_simulating_failure(actions)
     }
 
@@ -233,19 +233,19 @@ impl Group {
             Event::LinkDown(member) => self.on_link_down(member, now),
 
             Event::PeerSources(sources) => {
-                self.peer.add_sources(sources);
+                self.peer.add_advert_sources(sources);
                 Vec::new()
             }
             Event::PeerHeartbeat(claim) => self.on_heartbeat(claim, now),
             Event::PeerSilent => self.on_heartbeat_timeout(now),
             Event::Paired(is_paired) => {
-                self.probing.is_paired = is_paired;
+                self.probing.has_peer_node = is_paired;
                 Vec::new()
             }
-            Event::Probed { member, probe } => self.on_probe(member, probe, now),
+            Event::Probed { member, probe } => self.on_conflict_probe(member, probe, now),
             Event::RouterSilent(member, silence) => self.on_liveness_timeout(member, silence, now),
-            Event::SeenEpoch(epoch) => self.on_cluster_epoch(epoch, false, now),
-            Event::PastEpoch(epoch) => self.on_cluster_epoch(epoch, true, now),
+            Event::SeenEpoch(epoch) => self.on_epoch_recorded_in_raft(epoch, false, now),
+            Event::PastEpoch(epoch) => self.on_epoch_recorded_in_raft(epoch, true, now),
             Event::OtherGroupsEpoch(epoch) => {
                 self.other_groups_epoch = self.other_groups_epoch.max(epoch);
                 Vec::new()
@@ -255,12 +255,12 @@ impl Group {
                 self.is_fault_injected = begins;
                 Vec::new()
             }
-            Event::Recall => self.request_role_back(),
+            Event::Recall => self.request_active_role_back(),
             Event::Release(reason) => {
                 // A peer without heartbeats may be dead, so wait less before taking the role back.
-                let has_peer = self.peer.current_claim().is_some();
-                let hold = self.down_interval() * if has_peer { 3 } else { 1 };
-                self.hand_over(TransitionCause::Release(reason), now + hold, now)
+                let has_peer = self.peer.current_heartbeat().is_some();
+                let hold = self.active_down_interval() * if has_peer { 3 } else { 1 };
+                self.hand_over_active_role(TransitionCause::Release(reason), now + hold, now)
             }
             Event::Tracked(penalty) => self.update_penalties(|it| it.penalty = penalty),
             Event::Maintenance(begins) => self.update_penalties(|it| it.in_maintenance = begins),
@@ -284,7 +284,7 @@ impl Group {
             member.last_advert = None;
             member.handle_event(RouterEvent::Listen, now);
         }
-        self.role = Role::Backup(BackupState::holding_until(self.start_hold_ends_at));
+        self.role = Role::Backup(BackupState::without_takeover_until(self.start_hold_ends_at));
         let report = self.report_transition(from, TransitionCause::Startup, now, now);
         vec![Action::Heartbeat, report]
     }
@@ -303,7 +303,7 @@ impl Group {
                     actions.extend(self.end_simulated_failure());
                 }
                 actions.extend(self.dispatch_to_members(RouterEvent::Tick, now));
-                actions.extend(self.reassert_if_due(now));
+                actions.extend(self.reassert_active_role_if_due(now));
                 actions
             }
         }
@@ -332,7 +332,7 @@ impl Group {
         let mut actions: Vec<_> = forwards.then_some(Action::CloseGate).into_iter().collect();
         actions.extend(self.dispatch_to_members(RouterEvent::Shutdown, now));
         self.role = Role::Initialize;
-        self.peer.in_conflict = false;
+        self.peer.in_dual_active_conflict = false;
         actions.push(Action::Heartbeat);
         actions.push(self.report_transition(from, TransitionCause::Shutdown, now, now));
         actions
@@ -344,8 +344,7 @@ impl Group {
         linked.flat_map(|it| it.handle_event(event, now)).collect()
     }
 
-    /// The `Active_Down_Interval` at the configured priority.
-    fn down_interval(&self) -> Duration {
+    fn active_down_interval(&self) -> Duration {
         self.plan.interval.active_down_interval(self.plan.priority)
     }
 
@@ -353,12 +352,11 @@ impl Group {
         matches!(self.role, Role::Active { .. })
     }
 
-    /// The members whose link is up.
     fn members_with_link_up(&self) -> impl Iterator<Item = MemberId> {
         self.members.iter().filter(|it| it.link_up).map(|it| it.id)
     }
 
-    fn announce_all(&self) -> impl Iterator<Item = Action> {
+    fn announce_addresses_on_up_links(&self) -> impl Iterator<Item = Action> {
         self.members_with_link_up()
             .map(|member| Action::Announce { member })
     }

@@ -19,11 +19,12 @@ pub mod router;
 pub mod timers;
 pub mod tracking;
 
-pub use advert::{Advert, Family, Priority, ReservedPriority};
+pub use advert::{Advert, Family, Priority, ReservedPriorityError};
 pub use group::{
-    Action, CONFIG_SETTLE_TIME, DetectionSource, DualActive, Event, Group, GroupPlan, GroupReport,
-    GroupState, HeartbeatState, InvalidGroup, MemberId, MemberOrigin, MemberPlan, PROBE_HOLD_TIME,
-    SIMULATED_FAILURE_INTERVALS, StateName, Transition, TransitionCause,
+    Action, CONFIG_CHANGE_GRACE_PERIOD, DetectionSource, DualActive, Event, Group, GroupPlan,
+    GroupReport, GroupState, HeartbeatState, InvalidGroup, KeptOrAddedMember,
+    MAX_SIMULATED_FAILURE_ADVERT_INTERVALS, MemberId, MemberPlan, StateName,
+    TAKEOVER_BLOCK_AFTER_CONFLICT_PROBE, Transition, TransitionCause,
 };
 pub use router::{RouterAction, RouterEvent, RouterPlan, RouterState, VirtualRouter};
 pub use timers::{AdvertInterval, InvalidInterval};

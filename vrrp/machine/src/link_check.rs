@@ -15,26 +15,27 @@ use std::net::IpAddr;
 use types::{Giid, MacAddr};
 
 pub use self::network::Connectivity;
-use self::network::NetworkCheck;
+use self::network::NetworkConnectivityCheck;
 
 /// The interval between two calls of [`DeviceCheck::tick`].
 pub const LINK_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// The target number of hellos per tick on one device. The VLANs of a larger trunk take turns, each at least once in
 /// [`MAX_HELLO_PERIOD_TICKS`] ticks.
-const HELLOS_PER_TICK: usize = 16;
+const TARGET_HELLOS_PER_DEVICE_TICK: usize = 16;
 const MAX_HELLO_PERIOD_TICKS: u32 = 10;
 /// The number of consecutive missed hellos after which the peer counts as absent.
 const MAX_MISSED_HELLOS: u32 = 3;
-/// The number of networks of one device with a replying host, at which the search for hosts on further networks stops.
+/// Once this many networks of a device have a host that replies to probes, the search for hosts on its other networks
+/// stops.
 const MAX_MONITORED_NETWORKS: usize = 4;
 /// The maximum number of unresponsive hosts per device that are reported to the peer at a time.
-const MAX_UNANSWERED_HOSTS: usize = 16;
-/// The ticks for which an active node waits on an untestable device before it hands the active role to its peer for a
-/// trial.
+const MAX_REPORTED_HOSTS_PER_DEVICE: usize = 16;
+/// The ticks that an active node waits before it hands the active role to its peer to test a device. This applies to a
+/// device on which no hello passes and no host is known.
 const TEST_SWITCHOVER_DELAY_TICKS: u32 = 25;
-const TEST_SWITCHOVER_LENGTH_TICKS: u32 = 150;
-/// How often at most the length of a role trial doubles; it doubles with every second repetition.
-const MAX_TEST_SWITCHOVER_DOUBLINGS: u32 = 5;
+const TEST_SWITCHOVER_DURATION_TICKS: u32 = 150;
+/// The maximum number of times that the duration of a test switchover doubles. It doubles with every second repetition.
+const MAX_TEST_SWITCHOVER_BACKOFF_STEPS: u32 = 5;
 
 /// A hello or host probe that the link check requests to be sent.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -66,10 +67,10 @@ pub struct TickInputs<'a> {
     pub peer_reachable_hosts: Option<&'a [(Giid, IpAddr)]>,
 }
 
-/// The progress of a role trial, in which the peer gets the active role to test a device on which no hello passes and
-/// no host is known.
+/// The progress of a test switchover, in which the peer gets the active role to test a device on which no hello passes
+/// and no host is known.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-enum TestSwitchover {
+enum LinkTestSwitchoverState {
     #[default]
     Idle,
     /// The remaining ticks in the active role before this node hands the role to its peer.
@@ -80,12 +81,12 @@ enum TestSwitchover {
 /// Checks the connectivity of each network on one shared device, by hellos to the peer and probes of hosts.
 #[derive(Debug, Default)]
 pub struct DeviceCheck {
-    networks: BTreeMap<Giid, NetworkCheck>,
+    networks: BTreeMap<Giid, NetworkConnectivityCheck>,
     ticks: u32,
     /// The peer's MAC address, and the ticks since its last hello on any VLAN.
     peer: Option<(MacAddr, u32)>,
-    trial: TestSwitchover,
-    /// How often the role trial has been repeated because the device has no address.
+    trial: LinkTestSwitchoverState,
+    /// How many times the test switchover has been repeated because the device has no address.
     trial_repeats: u32,
 }
 
@@ -101,7 +102,7 @@ impl DeviceCheck {
         for (interface, hosts) in networks {
             let mut network = before
                 .remove(&interface)
-                .unwrap_or_else(|| NetworkCheck::new(is_startup));
+                .unwrap_or_else(|| NetworkConnectivityCheck::new(is_startup));
             network.set_hosts(hosts);
             self.networks.insert(interface, network);
         }
@@ -135,7 +136,7 @@ impl DeviceCheck {
         self.ticks = self.ticks.wrapping_add(1);
         let aged = self.peer.map(|(mac, age)| (mac, age + 1));
         self.peer = aged.filter(|(_, age)| inputs.has_carrier && *age < MAX_MISSED_HELLOS);
-        let period = self.networks.len().div_ceil(HELLOS_PER_TICK);
+        let period = self.networks.len().div_ceil(TARGET_HELLOS_PER_DEVICE_TICK);
         let period = u32::try_from(period)
             .unwrap_or(MAX_HELLO_PERIOD_TICKS)
             .clamp(1, MAX_HELLO_PERIOD_TICKS);
@@ -145,7 +146,7 @@ impl DeviceCheck {
             network.tick(interface, inputs, timeout);
             let receives_peer_hellos = network.receives_peer_hellos();
             let dst = self.peer.map_or(MacAddr::BROADCAST, |(mac, _)| mac);
-            let period = period.max(network.hello_period());
+            let period = period.max(network.hello_interval_ticks());
             if inputs.has_carrier && self.ticks.wrapping_add(turn).is_multiple_of(period) {
                 frames.push(LinkCheckFrame::Hello {
                     interface,
@@ -156,7 +157,8 @@ impl DeviceCheck {
         }
         let may_search = self.reachable_hosts().count() < MAX_MONITORED_NETWORKS;
         let networks = self.networks.iter_mut();
-        let due = networks.filter_map(|it| Some((it.1.probe_priority(may_search)?, it)));
+        let due =
+            networks.filter_map(|it| Some((it.1.probe_urgency_and_ticks_waited(may_search)?, it)));
         if let Some((_, (&interface, network))) = due.max_by_key(|(priority, _)| *priority) {
             let hosts = network.next_probe_targets().into_iter();
             frames.extend(hosts.map(|host| LinkCheckFrame::Probe(interface, host)));
@@ -168,27 +170,31 @@ impl DeviceCheck {
     fn advance_test_switchover(&mut self, inputs: TickInputs<'_>) {
         let is_untestable = self.states().all(|(_, it)| it == Connectivity::Untested);
         self.trial = match self.trial {
-            _ if !is_untestable || inputs.peer_reachable_hosts.is_none() => TestSwitchover::Idle,
-            TestSwitchover::Idle => {
+            _ if !is_untestable || inputs.peer_reachable_hosts.is_none() => {
+                LinkTestSwitchoverState::Idle
+            }
+            LinkTestSwitchoverState::Idle => {
                 self.trial_repeats = 0;
-                TestSwitchover::DueIn(TEST_SWITCHOVER_DELAY_TICKS)
+                LinkTestSwitchoverState::DueIn(TEST_SWITCHOVER_DELAY_TICKS)
             }
-            TestSwitchover::DueIn(left) if inputs.is_active => {
-                TestSwitchover::DueIn(left.saturating_sub(1))
+            LinkTestSwitchoverState::DueIn(left) if inputs.is_active => {
+                LinkTestSwitchoverState::DueIn(left.saturating_sub(1))
             }
-            TestSwitchover::Done if inputs.is_active && !inputs.has_address => {
+            LinkTestSwitchoverState::Done if inputs.is_active && !inputs.has_address => {
                 self.trial_repeats = self.trial_repeats.saturating_add(1);
-                TestSwitchover::DueIn(
-                    TEST_SWITCHOVER_LENGTH_TICKS
-                        << (self.trial_repeats / 2).min(MAX_TEST_SWITCHOVER_DOUBLINGS),
+                LinkTestSwitchoverState::DueIn(
+                    TEST_SWITCHOVER_DURATION_TICKS
+                        << (self.trial_repeats / 2).min(MAX_TEST_SWITCHOVER_BACKOFF_STEPS),
                 )
             }
-            TestSwitchover::DueIn(0) | TestSwitchover::Done => TestSwitchover::Done,
-            // A node that has been standby for longer than a startup takes gets the role for the peer's trial.
-            TestSwitchover::DueIn(_) if self.ticks > TEST_SWITCHOVER_DELAY_TICKS => {
-                TestSwitchover::DueIn(TEST_SWITCHOVER_LENGTH_TICKS)
+            LinkTestSwitchoverState::DueIn(0) | LinkTestSwitchoverState::Done => {
+                LinkTestSwitchoverState::Done
             }
-            waiting @ TestSwitchover::DueIn(_) => waiting,
+            // A node that has been standby for longer than a startup takes gets the role for the peer's trial.
+            LinkTestSwitchoverState::DueIn(_) if self.ticks > TEST_SWITCHOVER_DELAY_TICKS => {
+                LinkTestSwitchoverState::DueIn(TEST_SWITCHOVER_DURATION_TICKS)
+            }
+            waiting @ LinkTestSwitchoverState::DueIn(_) => waiting,
         };
     }
 
@@ -209,7 +215,7 @@ impl DeviceCheck {
     pub fn unanswered_hosts(&self) -> impl Iterator<Item = (Giid, IpAddr)> {
         let networks = self.networks.iter();
         let hosts = networks.flat_map(|(id, it)| it.unanswered_hosts().map(|host| (*id, host)));
-        hosts.take(MAX_UNANSWERED_HOSTS)
+        hosts.take(MAX_REPORTED_HOSTS_PER_DEVICE)
     }
 
     /// Adds a host from the peer's [`DeviceCheck::unanswered_hosts`] list to the hosts that this node probes.
@@ -225,15 +231,15 @@ impl DeviceCheck {
     }
 
     /// Whether the device counts as having no link: a network is isolated, and none works.
-    pub fn is_dead(&self) -> bool {
+    pub fn counts_as_link_down(&self) -> bool {
         self.states().any(|(_, it)| it == Connectivity::Isolated)
-            && !self.states().any(|(_, it)| it.passes_frames())
+            && !self.states().any(|(_, it)| it.can_send_and_receive())
     }
 
     /// Whether the peer should get the active role to test this device, because only an active node obtains a DHCP
     /// lease and learns hosts.
     pub fn is_test_switchover_due(&self) -> bool {
-        self.trial == TestSwitchover::DueIn(0)
+        self.trial == LinkTestSwitchoverState::DueIn(0)
     }
 }
 

@@ -27,7 +27,7 @@ pub struct RouterPlan {
     pub vrid: Vrid,
     /// The virtual router's address family.
     pub family: Family,
-    /// The local priority; with [`Priority::OWNER`] the router is Active from the start.
+    /// The local priority; with [`Priority::ADDRESS_OWNER`] the router is Active from the start.
     pub priority: Priority,
     /// The `Advertisement_Interval` of RFC 9568.
     pub interval: AdvertInterval,
@@ -163,7 +163,7 @@ impl VirtualRouter {
         use RouterState as S;
         match (self.state, event) {
             // §6.4.1 Initialize.
-            (S::Initialize, E::Startup) if self.plan.priority == Priority::OWNER => {
+            (S::Initialize, E::Startup) if self.plan.priority == Priority::ADDRESS_OWNER => {
                 self.become_active(now)
             }
             (S::Initialize, E::Startup) => self.become_backup(self.plan.interval, now),
@@ -176,24 +176,26 @@ impl VirtualRouter {
             // §6.4.3 Active.
             (S::Active { .. }, E::Shutdown) => {
                 self.stop();
-                vec![RouterAction::Advertise(Priority::RELEASE)]
+                vec![RouterAction::Advertise(Priority::RELEASE_ACTIVE_ROLE)]
             }
             (S::Active { adver_at }, E::Tick) if now >= adver_at => {
                 self.advertise(next_advert_at(adver_at, self.plan.interval, now))
             }
             (S::Active { .. }, E::AdvertReceived(advert)) => self.on_advert_as_active(advert, now),
             // Extensions for the redundancy group.
-            (S::Initialize, E::Listen) if self.plan.priority == Priority::OWNER => {
-                self.wait_until(now)
+            (S::Initialize, E::Listen) if self.plan.priority == Priority::ADDRESS_OWNER => {
+                self.enter_backup_until(now)
             }
             (S::Initialize, E::Listen) => self.become_backup(self.plan.interval, now),
             (S::Initialize | S::Backup { .. }, E::Promote) => self.become_active(now),
             (S::Active { .. }, E::Withdraw) => {
                 self.become_backup(self.plan.interval, now);
-                vec![RouterAction::Advertise(Priority::RELEASE)]
+                vec![RouterAction::Advertise(Priority::RELEASE_ACTIVE_ROLE)]
             }
             (S::Active { .. }, E::Yield) => self.become_backup(self.plan.interval, now),
-            (S::Backup { active_down_at }, E::Expire) => self.wait_until(active_down_at.min(now)),
+            (S::Backup { active_down_at }, E::Expire) => {
+                self.enter_backup_until(active_down_at.min(now))
+            }
             // Nothing to do.
             (
                 S::Initialize,
@@ -207,10 +209,10 @@ impl VirtualRouter {
 
     /// Handles an ADVERTISEMENT in the Backup state (RFC 9568 §6.4.2).
     fn on_advert_as_backup(&mut self, advert: Advert, now: Instant) -> Vec<RouterAction> {
-        if advert.priority == Priority::RELEASE {
+        if advert.priority == Priority::RELEASE_ACTIVE_ROLE {
             // Wait only the skew time, so that the Backup with the highest priority takes over first.
             let skew = self.active_adver_interval.skew_time(self.plan.priority);
-            self.wait_until(now + skew)
+            self.enter_backup_until(now + skew)
         } else if !self.plan.preempt_mode || advert.priority >= self.plan.priority {
             self.become_backup(advert.interval, now)
         } else {
@@ -223,8 +225,8 @@ impl VirtualRouter {
     fn on_advert_as_active(&mut self, advert: Advert, now: Instant) -> Vec<RouterAction> {
         let ours = (self.plan.priority, self.plan.source);
         let theirs = (advert.priority, advert.source);
-        if advert.priority == Priority::RELEASE
-            || election::elect_by_vrrp(ours, theirs) == ElectionResult::Stay
+        if advert.priority == Priority::RELEASE_ACTIVE_ROLE
+            || election::elect_by_priority_then_address(ours, theirs) == ElectionResult::Stay
         {
             // Advertise at once, so that the other router and all switches learn which router stays Active.
             self.advertise(now + self.plan.interval.duration())
@@ -241,11 +243,11 @@ impl VirtualRouter {
 
     fn become_backup(&mut self, interval: AdvertInterval, now: Instant) -> Vec<RouterAction> {
         self.active_adver_interval = interval;
-        self.wait_until(now + interval.active_down_interval(self.plan.priority))
+        self.enter_backup_until(now + interval.active_down_interval(self.plan.priority))
     }
 
     /// Enters Backup, with an `Active_Down_Timer` that fires at `active_down_at`.
-    fn wait_until(&mut self, active_down_at: Instant) -> Vec<RouterAction> {
+    fn enter_backup_until(&mut self, active_down_at: Instant) -> Vec<RouterAction> {
         self.state = RouterState::Backup { active_down_at };
         Vec::new()
     }

@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     fn configured_priority(value: u8) -> Priority {
-        Priority::configured(value).unwrap()
+        Priority::from_config(value).unwrap()
     }
 
     #[test]

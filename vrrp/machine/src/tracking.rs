@@ -23,21 +23,20 @@ use types::Instant;
 
 use crate::timers::AdvertInterval;
 
-/// A neighbour is lost after this many consecutive unanswered probes.
-const MISSES_UNTIL_LOST: u32 = 3;
+const MISSED_PROBES_UNTIL_LOST: u32 = 3;
 /// The consecutive replies that a lost neighbour initially needs to count as reached again. Flapping doubles this, up
-/// to `MAX_RECOVERY_REPLIES`.
+/// to `MAX_REPLIES_NEEDED_TO_RECOVER`.
 const MIN_RECOVERY_REPLIES: u32 = 10;
-const MAX_RECOVERY_REPLIES: u32 = 320;
+const MAX_REPLIES_NEEDED_TO_RECOVER: u32 = 320;
 /// A neighbour that is lost again within this many probes of its recovery is flapping.
-const FLAP_WINDOW_PROBES: u32 = 600;
+const FLAP_DETECTION_WINDOW_IN_PROBES: u32 = 600;
 /// The minimum time between two probes of a neighbour, however short the advertisement interval is. Probes load the
 /// neighbour, and count towards the rate limits of switch ports.
-pub const MIN_TRACKING_INTERVAL: Duration = Duration::from_millis(100);
+pub const MIN_NEIGHBOR_PROBE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The time between two probes of a tracked neighbour, for the advertisement interval `adverts`.
 pub fn tracking_interval(adverts: AdvertInterval) -> Duration {
-    adverts.duration().max(MIN_TRACKING_INTERVAL)
+    adverts.duration().max(MIN_NEIGHBOR_PROBE_INTERVAL)
 }
 
 /// The reachability of a tracked neighbour.
@@ -97,7 +96,7 @@ impl NeighborTracker {
             consecutive_misses: 0,
             consecutive_replies: 0,
             required_replies: MIN_RECOVERY_REPLIES,
-            probes_since_recovery: FLAP_WINDOW_PROBES,
+            probes_since_recovery: FLAP_DETECTION_WINDOW_IN_PROBES,
         }
     }
 
@@ -131,7 +130,7 @@ impl NeighborTracker {
     fn replies_until_peer_sees_recovery(&self) -> u32 {
         let probes = self.detection_skew.as_nanos() / self.interval.as_nanos().max(1);
         let probes = u32::try_from(probes).unwrap_or(u32::MAX);
-        probes.saturating_add(MISSES_UNTIL_LOST)
+        probes.saturating_add(MISSED_PROBES_UNTIL_LOST)
     }
 
     /// Records that a probe is sent, and counts a miss if the previous one is unanswered. However late the call is, it
@@ -142,7 +141,7 @@ impl NeighborTracker {
         if self.awaiting_reply {
             self.consecutive_replies = 0;
             self.consecutive_misses += 1;
-            if self.consecutive_misses >= MISSES_UNTIL_LOST {
+            if self.consecutive_misses >= MISSED_PROBES_UNTIL_LOST {
                 self.mark_lost();
             }
         } else if has_slept {
@@ -163,7 +162,7 @@ impl NeighborTracker {
 
     /// Counts the probes that were due before `now` as answered. A caller that is notified of failures by events may
     /// pause probing while [`NeighborTracker::is_stably_reachable`], and calls this when it resumes.
-    pub fn skip_probes(&mut self, now: Instant) {
+    pub fn count_skipped_probes_as_answered(&mut self, now: Instant) {
         let paused = now.saturating_since(self.next_probe_at);
         let skipped = paused.as_nanos() / self.interval.as_nanos().max(1);
         let skipped = u32::try_from(skipped).unwrap_or(u32::MAX);
@@ -174,14 +173,15 @@ impl NeighborTracker {
     /// Marks the neighbour as lost, after three missed probes or when a faster detection method reports it down.
     pub fn mark_lost(&mut self) {
         if self.reachability == NeighborReachability::Reached {
-            self.required_replies = if self.probes_since_recovery < FLAP_WINDOW_PROBES {
-                (self.required_replies * 2).min(MAX_RECOVERY_REPLIES)
+            self.required_replies = if self.probes_since_recovery < FLAP_DETECTION_WINDOW_IN_PROBES
+            {
+                (self.required_replies * 2).min(MAX_REPLIES_NEEDED_TO_RECOVER)
             } else {
                 MIN_RECOVERY_REPLIES
             };
         }
         self.consecutive_replies = 0;
-        self.consecutive_misses = self.consecutive_misses.max(MISSES_UNTIL_LOST);
+        self.consecutive_misses = self.consecutive_misses.max(MISSED_PROBES_UNTIL_LOST);
         self.reachability = NeighborReachability::Lost;
     }
 
@@ -282,8 +282,8 @@ mod tests {
         tracker.mark_lost();
         assert_eq!(replies_until_steady(&mut tracker), MIN_RECOVERY_REPLIES);
 
-        let later = tracker.next_probe_at() + PROBE_INTERVAL * FLAP_WINDOW_PROBES;
-        tracker.skip_probes(later);
+        let later = tracker.next_probe_at() + PROBE_INTERVAL * FLAP_DETECTION_WINDOW_IN_PROBES;
+        tracker.count_skipped_probes_as_answered(later);
         tracker.on_probe_sent(later);
         assert!(!tracker.is_reachability_uncertain() && !tracker.is_stably_reachable());
         tracker.mark_lost();
@@ -362,7 +362,7 @@ mod tests {
         tracker.on_probe_sent(Instant::START);
         tracker.on_reply();
         let late = tracker.next_probe_at() + PROBE_INTERVAL;
-        for _ in 0..MISSES_UNTIL_LOST {
+        for _ in 0..MISSED_PROBES_UNTIL_LOST {
             tracker.on_probe_sent(late.max(tracker.next_probe_at()));
             assert!(tracker.is_reachability_uncertain());
             tracker.on_reply();

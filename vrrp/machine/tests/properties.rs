@@ -19,7 +19,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 
     #[test]
-    fn members_share_one_state_and_actions_are_correctly_ordered(
+    fn virtual_routers_of_a_group_share_one_state_and_actions_are_correctly_ordered(
         preempt in any::<bool>(),
         events in proptest::collection::vec((0_u64..40_000, arb_event()), 1..200),
     ) {
@@ -141,7 +141,10 @@ fn check_group_state(
     gate: Option<Epoch>,
     links: [bool; MEMBER_COUNT as usize],
 ) -> Result<(), TestCaseError> {
-    let states: Vec<_> = group.routers().map(|(_, router)| router.state()).collect();
+    let states: Vec<_> = group
+        .virtual_routers()
+        .map(|(_, router)| router.state())
+        .collect();
     // Members whose link is down stay in Initialize.
     for (state, up) in states.iter().zip(links) {
         prop_assert!(up || *state == RouterState::Initialize);
@@ -199,7 +202,7 @@ fn check_action_order(
                 (open, is_draining) = (false, false);
             }
             Action::Advertise { priority, .. } => {
-                prop_assert_eq!(open, *priority != Priority::RELEASE);
+                prop_assert_eq!(open, *priority != Priority::RELEASE_ACTIVE_ROLE);
             }
             Action::Announce { .. } | Action::Probe(_) => prop_assert!(open),
             Action::Heartbeat | Action::Report(_) => {}
@@ -218,7 +221,7 @@ fn started_group(preempt_mode: bool) -> Group {
         uptime_tiebreaker: false,
         boot: 1,
         node: LOCAL_NODE,
-        priority: Priority::configured(100).unwrap(),
+        priority: Priority::from_config(100).unwrap(),
         preempt_mode,
         interval: AdvertInterval::from_centiseconds(1).unwrap(),
         members: (0..MEMBER_COUNT).map(member).collect(),
@@ -247,7 +250,7 @@ fn arb_event() -> impl Strategy<Value = Event> {
         1 => member().prop_map(Event::LinkDown),
 
         1 => Just(Event::PeerSources(vec![IpAddr::from([192, 0, 2, 21])])),
-        6 => arb_peer_claim().prop_map(Event::PeerHeartbeat),
+        6 => arb_peer_heartbeat().prop_map(Event::PeerHeartbeat),
         3 => Just(Event::PeerSilent),
         1 => (0_u64..6, 0_u8..4).prop_map(|(count, node)| Event::PastEpoch(make_epoch(count, node))),
         1 => (0_u64..6, 0_u8..4).prop_map(|(count, node)| Event::SeenEpoch(make_epoch(count, node))),
@@ -269,7 +272,7 @@ fn arb_advert() -> impl Strategy<Value = Advert> {
         19_u8..23,
     )
         .prop_map(|(priority, interval, host)| Advert {
-            priority: Priority::received(priority),
+            priority: Priority::from_advert(priority),
             interval: AdvertInterval::from_centiseconds(interval).unwrap(),
             source: IpAddr::from([192, 0, 2, host]),
         })
@@ -285,7 +288,7 @@ fn arb_probe() -> impl Strategy<Value = ConflictProbe> {
     })
 }
 
-fn arb_peer_claim() -> impl Strategy<Value = HeartbeatState> {
+fn arb_peer_heartbeat() -> impl Strategy<Value = HeartbeatState> {
     let state = prop_oneof![
         Just(PeerState::Initialize),
         Just(PeerState::Backup),
@@ -299,7 +302,7 @@ fn arb_peer_claim() -> impl Strategy<Value = HeartbeatState> {
             node: NodeId(2),
             state,
             epoch: make_epoch(count, 2),
-            priority: Priority::configured(priority).unwrap(),
+            priority: Priority::from_config(priority).unwrap(),
             lost,
             parting: None,
             hears_us,

@@ -20,8 +20,8 @@ const LOCAL_PRIORITY: u8 = 100;
 fn address_owner_advertises_announces_and_is_active_at_startup() {
     let mut router = new_router(255, false);
     let actions = router.handle(RouterEvent::Startup, at_ms(0));
-    assert_eq!(actions, [Advertise(Priority::OWNER), Announce]);
-    assert_eq!(router.state(), active_until(at_ms(1_000)));
+    assert_eq!(actions, [Advertise(Priority::ADDRESS_OWNER), Announce]);
+    assert_eq!(router.state(), active_with_next_advert_at(at_ms(1_000)));
 }
 
 /// §6.4.1: a router other than the owner first waits for its own down interval.
@@ -31,7 +31,7 @@ fn non_owner_starts_as_backup_and_waits_for_its_down_interval() {
     assert_eq!(router.handle(RouterEvent::Startup, at_ms(0)), []);
     assert_eq!(
         router.state(),
-        backup_until(at_ms(0) + down_interval(SECOND))
+        backup_with_down_timer_at(at_ms(0) + down_interval(SECOND))
     );
 }
 
@@ -53,9 +53,9 @@ fn a_backup_becomes_active_when_the_down_timer_fires_and_not_before() {
     assert_eq!(router.handle(RouterEvent::Tick, just_before), []);
     assert_eq!(
         router.handle(RouterEvent::Tick, due),
-        [Advertise(Priority::received(LOCAL_PRIORITY)), Announce]
+        [Advertise(Priority::from_advert(LOCAL_PRIORITY)), Announce]
     );
-    assert_eq!(router.state(), active_until(due + SECOND));
+    assert_eq!(router.state(), active_with_next_advert_at(due + SECOND));
 }
 
 /// §6.4.2: when the Active router resigns, a Backup waits its skew time and no more.
@@ -83,12 +83,12 @@ fn backup_computes_its_timers_from_the_active_routers_interval() {
     let fast = Duration::from_millis(100);
     assert_eq!(
         router.state(),
-        backup_until(at_ms(100) + down_interval(fast))
+        backup_with_down_timer_at(at_ms(100) + down_interval(fast))
     );
     receive_advert_with_interval(&mut router, 0, HIGHER_ADDRESS, 10, at_ms(200));
     assert_eq!(
         router.state(),
-        backup_until(at_ms(200) + fast * (256 - 100) / 256)
+        backup_with_down_timer_at(at_ms(200) + fast * (256 - 100) / 256)
     );
 }
 
@@ -99,7 +99,7 @@ fn backup_without_preemption_accepts_lower_priority_adverts() {
     receive_advert(&mut router, 1, LOWER_ADDRESS, at_ms(700));
     assert_eq!(
         router.state(),
-        backup_until(at_ms(700) + down_interval(SECOND))
+        backup_with_down_timer_at(at_ms(700) + down_interval(SECOND))
     );
 }
 
@@ -110,12 +110,12 @@ fn preempting_backup_discards_only_lower_priority_adverts() {
     receive_advert(&mut router, LOCAL_PRIORITY - 1, HIGHER_ADDRESS, at_ms(700));
     assert_eq!(
         router.state(),
-        backup_until(at_ms(0) + down_interval(SECOND))
+        backup_with_down_timer_at(at_ms(0) + down_interval(SECOND))
     );
     receive_advert(&mut router, LOCAL_PRIORITY, LOWER_ADDRESS, at_ms(800));
     assert_eq!(
         router.state(),
-        backup_until(at_ms(800) + down_interval(SECOND))
+        backup_with_down_timer_at(at_ms(800) + down_interval(SECOND))
     );
 }
 
@@ -125,7 +125,7 @@ fn an_active_router_that_shuts_down_sends_priority_zero() {
     let mut router = active_router(LOCAL_PRIORITY);
     assert_eq!(
         router.handle(RouterEvent::Shutdown, at_ms(9_000)),
-        [Advertise(Priority::RELEASE)]
+        [Advertise(Priority::RELEASE_ACTIVE_ROLE)]
     );
     assert_eq!(router.state(), RouterState::Initialize);
 }
@@ -140,7 +140,7 @@ fn active_router_advertises_on_schedule_without_drift() {
     let served = adver_at + Duration::from_millis(3);
     assert_eq!(
         router.handle(RouterEvent::Tick, served),
-        [Advertise(Priority::received(LOCAL_PRIORITY))]
+        [Advertise(Priority::from_advert(LOCAL_PRIORITY))]
     );
     assert_eq!(router.next_deadline(), Some(adver_at + SECOND));
     // After a long stall the schedule restarts, without a burst for the missed advertisements.
@@ -155,9 +155,9 @@ fn active_router_advertises_at_once_after_receiving_priority_zero() {
     let mut router = active_router(LOCAL_PRIORITY);
     assert_eq!(
         receive_advert(&mut router, 0, HIGHER_ADDRESS, at_ms(9_000)),
-        [Advertise(Priority::received(LOCAL_PRIORITY))]
+        [Advertise(Priority::from_advert(LOCAL_PRIORITY))]
     );
-    assert_eq!(router.state(), active_until(at_ms(10_000)));
+    assert_eq!(router.state(), active_with_next_advert_at(at_ms(10_000)));
 }
 
 /// RFC 9568 §6.4.3: an Active router yields to a greater priority, or to a greater address at equal priority.
@@ -175,14 +175,14 @@ fn active_router_yields_to_a_higher_priority_or_address() {
         let adopted = Duration::from_millis(200);
         assert_eq!(
             router.state(),
-            backup_until(at_ms(9_000) + down_interval(adopted))
+            backup_with_down_timer_at(at_ms(9_000) + down_interval(adopted))
         );
     }
 }
 
 /// RFC 9568 §6.4.3: an Active router that wins against a received advertisement advertises at once to notify the loser.
 #[test]
-fn active_router_advertises_at_once_after_a_losing_advert() {
+fn active_router_advertises_at_once_after_an_advert_from_a_lower_ranked_router() {
     for (priority, source) in [
         (LOCAL_PRIORITY - 1, HIGHER_ADDRESS),
         (LOCAL_PRIORITY, LOWER_ADDRESS),
@@ -190,9 +190,9 @@ fn active_router_advertises_at_once_after_a_losing_advert() {
         let mut router = active_router(LOCAL_PRIORITY);
         assert_eq!(
             receive_advert(&mut router, priority, source, at_ms(9_000)),
-            [Advertise(Priority::received(LOCAL_PRIORITY))]
+            [Advertise(Priority::from_advert(LOCAL_PRIORITY))]
         );
-        assert_eq!(router.state(), active_until(at_ms(10_000)));
+        assert_eq!(router.state(), active_with_next_advert_at(at_ms(10_000)));
     }
 }
 
@@ -225,21 +225,21 @@ fn promote_withdraw_and_yield_events_change_the_router_state() {
     let mut router = backup_router(LOCAL_PRIORITY, false);
     assert_eq!(
         router.handle(RouterEvent::Promote, at_ms(5)),
-        [Advertise(Priority::received(LOCAL_PRIORITY)), Announce]
+        [Advertise(Priority::from_advert(LOCAL_PRIORITY)), Announce]
     );
     assert_eq!(
         router.handle(RouterEvent::Withdraw, at_ms(6)),
-        [Advertise(Priority::RELEASE)]
+        [Advertise(Priority::RELEASE_ACTIVE_ROLE)]
     );
     assert_eq!(
         router.state(),
-        backup_until(at_ms(6) + down_interval(SECOND))
+        backup_with_down_timer_at(at_ms(6) + down_interval(SECOND))
     );
     router.handle(RouterEvent::Promote, at_ms(7));
     assert_eq!(router.handle(RouterEvent::Yield, at_ms(8)), []);
     assert_eq!(
         router.state(),
-        backup_until(at_ms(8) + down_interval(SECOND))
+        backup_with_down_timer_at(at_ms(8) + down_interval(SECOND))
     );
 }
 
@@ -256,11 +256,11 @@ fn down_interval(interval: Duration) -> Duration {
     interval * 3 + interval * 156 / 256
 }
 
-const fn backup_until(active_down_at: Instant) -> RouterState {
+const fn backup_with_down_timer_at(active_down_at: Instant) -> RouterState {
     RouterState::Backup { active_down_at }
 }
 
-const fn active_until(adver_at: Instant) -> RouterState {
+const fn active_with_next_advert_at(adver_at: Instant) -> RouterState {
     RouterState::Active { adver_at }
 }
 
@@ -268,7 +268,7 @@ fn new_router(priority: u8, preempt_mode: bool) -> VirtualRouter {
     VirtualRouter::new(RouterPlan {
         vrid: Vrid::new(51).unwrap(),
         family: Family::V4,
-        priority: Priority::received(priority),
+        priority: Priority::from_advert(priority),
         interval: AdvertInterval::DEFAULT,
         preempt_mode,
         source: parse_ip(LOCAL_ADDRESS),
@@ -293,7 +293,7 @@ fn parse_ip(text: &str) -> IpAddr {
 
 fn make_advert(priority: u8, source: &str, centiseconds: u16) -> Advert {
     Advert {
-        priority: Priority::received(priority),
+        priority: Priority::from_advert(priority),
         interval: AdvertInterval::from_centiseconds(centiseconds).unwrap(),
         source: parse_ip(source),
     }

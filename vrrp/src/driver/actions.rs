@@ -17,8 +17,8 @@ use crate::status::Handover;
 
 /// The time between the three copies of a priority 0 advertisement. They are repeated so that one lost frame does not
 /// cost a down interval.
-const RESIGN_REPEAT_INTERVAL: Duration = Duration::from_millis(1);
-const RESIGN_REPEATS: u32 = 2;
+const PRIORITY_ZERO_REPEAT_INTERVAL: Duration = Duration::from_millis(1);
+const PRIORITY_ZERO_REPEATS: u32 = 2;
 
 /// The cause and timestamps of one step's actions, for the failover timeline.
 #[derive(Debug, Default)]
@@ -46,7 +46,7 @@ impl Driver {
             self.next_status_at = now;
         }
         if acted {
-            for (member, (_, router)) in self.members.iter_mut().zip(self.group.routers()) {
+            for (member, (_, router)) in self.members.iter_mut().zip(self.group.virtual_routers()) {
                 member.record_state(router, done.cause, now);
             }
         }
@@ -55,23 +55,23 @@ impl Driver {
     fn perform_action(&mut self, action: Action, done: &mut TransitionTimeline, now: Instant) {
         match action {
             Action::OpenGate(epoch) => {
-                self.outputs.gate.open(epoch);
+                self.outputs.epoch_gate.open(epoch);
                 done.fence_changed_at = Some(self.outputs.clock.now());
                 self.resign_repeats.clear();
             }
             Action::Drain => {
-                self.outputs.gate.start_drain();
+                self.outputs.epoch_gate.start_drain();
                 self.stop_announcing(done);
             }
             Action::CloseGate => {
-                self.outputs.gate.close();
+                self.outputs.epoch_gate.close();
                 self.stop_announcing(done);
             }
             Action::Advertise { member, priority } => {
                 self.advertise(member, priority);
-                if priority == Priority::RELEASE {
-                    let again =
-                        (1..=RESIGN_REPEATS).map(|n| (now + RESIGN_REPEAT_INTERVAL * n, member));
+                if priority == Priority::RELEASE_ACTIVE_ROLE {
+                    let again = (1..=PRIORITY_ZERO_REPEATS)
+                        .map(|n| (now + PRIORITY_ZERO_REPEAT_INTERVAL * n, member));
                     self.resign_repeats.extend(again);
                 }
             }
@@ -85,7 +85,7 @@ impl Driver {
             }
             Action::Probe(probe) => {
                 for member in self.members.iter_mut().filter(|member| member.link_up) {
-                    member.send_probe(probe);
+                    member.send_conflict_probe(probe);
                 }
             }
             Action::Heartbeat => self.send_heartbeats(now),
@@ -107,7 +107,7 @@ impl Driver {
     }
 
     fn advertise(&mut self, member: MemberId, priority: Priority) {
-        let router = self.group.routers().find(|(id, _)| *id == member);
+        let router = self.group.virtual_routers().find(|(id, _)| *id == member);
         if let Some((_, router)) = router
             && let Some(member) = self.members.get_mut(usize::from(member.0))
         {
@@ -126,15 +126,17 @@ impl Driver {
                     cause: change.cause,
                     is_peer_process_gone: self.links.is_peer_port_unreachable()
                         || peer_state == Some(PeerState::Initialize),
-                    is_link_lost: links_down(self.former_active_penalty(change.to)) > 0,
+                    old_active_has_link_down: links_down(
+                        self.priority_penalty_of_old_active(change.to),
+                    ) > 0,
                     dual_active: self
                         .last_dual_active
                         .filter(|it| it.ended_at == now && change.from == StateName::Active),
-                    last_seen_at: change.last_heard_at,
+                    active_last_seen_at: change.last_heard_at,
                     detected_at: change.detected_at,
                     decided_at: change.decided_at,
-                    fence_changed_at: done.fence_changed_at,
-                    announced_at: done.announced_at,
+                    forwarding_toggled_at: done.fence_changed_at,
+                    first_announcement_sent_at: done.announced_at,
                 };
                 self.last_transition = Some(transition);
                 if change.from == StateName::Active {
@@ -172,7 +174,7 @@ impl Driver {
     }
 
     /// The priority penalty of the node that is losing the active role, when this node changes to state `to`.
-    fn former_active_penalty(&self, to: StateName) -> u16 {
+    fn priority_penalty_of_old_active(&self, to: StateName) -> u16 {
         if to == StateName::Active {
             self.peer.map_or(0, |it| it.lost)
         } else {
@@ -183,7 +185,7 @@ impl Driver {
     /// Sends `event` to the node, and makes the current step publish a new status.
     pub(super) fn emit_event(&mut self, event: Event) {
         self.next_status_at = Instant::START;
-        if let Err(lost) = self.outputs.events.offer(event) {
+        if let Err(lost) = self.outputs.events.try_send(event) {
             // The mailbox counts the dropped event; the log shows which one it was.
             tracing::error!(?lost, "VRRP event queue is full");
         }
@@ -191,12 +193,12 @@ impl Driver {
 
     pub(super) fn repeat_priority_zero(&mut self, now: Instant) {
         while let Some((_, member)) = self.resign_repeats.pop_front_if(|(at, _)| *at <= now) {
-            self.advertise(member, Priority::RELEASE);
+            self.advertise(member, Priority::RELEASE_ACTIVE_ROLE);
         }
     }
 
     /// Sends the remaining priority 0 repeats at shutdown, each with heartbeats.
-    pub(super) fn finish_resigning(&mut self) {
+    pub(super) fn send_remaining_priority_zero(&mut self) {
         while let Some((at, _)) = self.resign_repeats.front() {
             let timeout = TimeSpec::from(self.outputs.clock.time_until(*at));
             let _elapsed = ppoll(&mut [], Some(timeout), None);

@@ -10,16 +10,16 @@ use crate::socket::PacketSocketPair;
 impl Driver {
     /// Runs the link checks if they are due. A device that they find dead counts as having no link.
     pub(super) fn run_link_checks(&mut self, now: Instant) {
-        if now < self.link_checks.next_at {
+        if now < self.link_checks.next_tick_at {
             return;
         }
         let is_active = self.is_advertising();
         let checks = &mut self.link_checks;
-        checks.configure(self.requests.link_checks.load_full());
+        checks.configure(self.requests.link_check_plan.load_full());
         checks.tick(&self.members, is_active, &mut self.buffer, now);
         let mut with_carrier = self.members.iter().filter(|it| it.has_carrier);
-        if with_carrier.any(|it| it.link_up == checks.is_dead(it.device())) {
-            self.check_devices(now);
+        if with_carrier.any(|it| it.link_up == checks.counts_as_link_down(it.device())) {
+            self.dispatch_link_state_changes(now);
         }
         if self.status.load().link_checks != self.link_checks.status {
             self.next_status_at = now;
@@ -28,20 +28,22 @@ impl Driver {
 
     /// Compares each device's link state with the state machine's, and dispatches the changes. All flags are updated
     /// before the first event, so that nothing is sent on another device that is also down.
-    pub(super) fn check_devices(&mut self, now: Instant) {
+    pub(super) fn dispatch_link_state_changes(&mut self, now: Instant) {
         let mut changed = Vec::new();
         for member in &mut self.members {
             if self.requests.is_being_removed(&member.plan) {
                 continue;
             }
             let without_carrier = &self.requests.devices_without_carrier;
-            member.has_carrier = member.port().is_some_and(PacketSocketPair::has_device)
+            member.has_carrier = member
+                .port()
+                .is_some_and(PacketSocketPair::device_still_exists)
                 && !without_carrier.load().contains(&member.plan.device)
                 && self.monitor.is_up(member.device());
             let fault = self.injected_fault;
             let up = member.has_carrier
-                && !self.link_checks.is_dead(member.device())
-                && fault.is_none_or(|it| !member.plan.interfaces.contains(&it.interface));
+                && !self.link_checks.counts_as_link_down(member.device())
+                && fault.is_none_or(|it| !member.plan.device_interfaces.contains(&it.interface));
             if std::mem::replace(&mut member.link_up, up) != up {
                 changed.push((member.id, member.device().to_owned(), member.link_up));
             }

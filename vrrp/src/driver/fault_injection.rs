@@ -1,7 +1,7 @@
 //! Injects a link failure for a drill. The state machine receives the same event as for a real one.
 
 use types::{Giid, Instant, PeerState};
-use vrrp_machine::{Event as MachineEvent, SIMULATED_FAILURE_INTERVALS};
+use vrrp_machine::{Event as MachineEvent, MAX_SIMULATED_FAILURE_ADVERT_INTERVALS};
 
 use super::Driver;
 
@@ -14,10 +14,11 @@ pub(super) struct InjectedFault {
 impl Driver {
     pub(super) fn inject_fault(&mut self, interface: Giid, now: Instant) {
         if self.is_advertising() && self.injected_fault.is_none() {
-            let ends_at = now + self.plan.settings.interval * SIMULATED_FAILURE_INTERVALS;
+            let ends_at =
+                now + self.plan.settings.advert_interval * MAX_SIMULATED_FAILURE_ADVERT_INTERVALS;
             self.injected_fault = Some(InjectedFault { interface, ends_at });
             self.dispatch(MachineEvent::InjectedFault(true), now);
-            self.check_devices(now);
+            self.dispatch_link_state_changes(now);
         }
     }
 
@@ -27,7 +28,7 @@ impl Driver {
         let has_ended = |fault: &mut InjectedFault| is_taken || now >= fault.ends_at;
         if self.injected_fault.take_if(has_ended).is_some() {
             self.dispatch(MachineEvent::InjectedFault(false), now);
-            self.check_devices(now);
+            self.dispatch_link_state_changes(now);
         }
     }
 }

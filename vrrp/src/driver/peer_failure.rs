@@ -14,7 +14,8 @@ use vrrp_machine::{Event as MachineEvent, StateName};
 
 use super::Driver;
 use crate::liveness::{
-    CONFIRM_PROBE_INTERVAL, PROBE_INTERVAL, PROBES_TO_CONFIRM_FAILURE, PathState, ProbeResults,
+    FAILURE_CONFIRM_PROBE_INTERVAL, LivenessPathState, PROBE_INTERVAL, PROBES_TO_CONFIRM_FAILURE,
+    ProbeResults,
 };
 
 /// The schedule of liveness probes to the active peer.
@@ -37,7 +38,9 @@ impl Driver {
             let mut hellos = Vec::new();
             let other = |frame: &[u8]| hellos.extend(self.link_checks.parse_hello(frame));
             let (plan, asked, buffer) = (&member.plan, self.watch.peer_boot, &mut self.buffer);
-            has_replied |= member.liveness.receive(plan, own, asked, buffer, other);
+            has_replied |= member
+                .liveness_prober
+                .receive(plan, own, asked, buffer, other);
             for hello in hellos {
                 self.link_checks.on_hello(member, hello);
             }
@@ -47,7 +50,7 @@ impl Driver {
         }
     }
 
-    pub(super) fn probe_peer(&mut self, now: Instant) {
+    pub(super) fn send_liveness_probes_if_due(&mut self, now: Instant) {
         let target = self.peer.map_or(self.watch.peer_boot, |peer| {
             (peer.state == PeerState::Active).then_some(peer.boot)
         });
@@ -69,19 +72,19 @@ impl Driver {
             }
             Some((since, sent)) => {
                 self.watch.confirming = Some((since, sent + 1));
-                self.watch.next_at = self.outputs.clock.now() + CONFIRM_PROBE_INTERVAL;
+                self.watch.next_at = self.outputs.clock.now() + FAILURE_CONFIRM_PROBE_INTERVAL;
             }
             None => {
                 self.watch.next_at = now + PROBE_INTERVAL;
                 for member in &mut self.members {
-                    member.liveness.path.age_last_message();
+                    member.liveness_prober.results.increment_last_message_age();
                 }
             }
         }
         if let Some(boot) = target {
             let members = self.members.iter_mut();
             for member in members.filter(|it| it.link_up && it.plan.advertises) {
-                member.liveness.send_probe(&member.plan, boot);
+                member.liveness_prober.send_probe(&member.plan, boot);
             }
         }
     }
@@ -93,13 +96,14 @@ impl Driver {
             next_at: now,
         };
         for member in &mut self.members {
-            member.liveness.path = ProbeResults::default();
+            member.liveness_prober.results = ProbeResults::default();
         }
     }
 
     fn declare_peer_failed(&mut self, since: Instant, now: Instant) {
         let members = self.members.iter();
-        let verified = members.filter(|it| it.liveness.path.state() != PathState::Unknown);
+        let verified =
+            members.filter(|it| it.liveness_prober.results.state() != LivenessPathState::Unknown);
         for member in verified.map(|it| it.id).collect::<Vec<_>>() {
             // An advertisement in the second half of this time, while the probes were sent, cancels the timeout.
             self.dispatch(MachineEvent::RouterSilent(member, (now - since) * 2), now);

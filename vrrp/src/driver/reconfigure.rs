@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use types::Instant;
-use vrrp_machine::{MemberId, MemberOrigin};
+use vrrp_machine::{KeptOrAddedMember, MemberId};
 
 use super::Driver;
 use crate::bound_member::{MemberWithSockets, SettingsWithSockets};
@@ -37,13 +37,13 @@ impl Driver {
 
         let mut before = std::mem::take(&mut self.members);
         for ((id, bound), origin) in (0..u8::MAX).map(MemberId).zip(&wanted.members).zip(origins) {
-            let is_kept = |it: &Member| origin == MemberOrigin::Kept(it.id);
+            let is_kept = |it: &Member| origin == KeptOrAddedMember::Kept(it.id);
             let mut member = before.iter().position(is_kept).map_or_else(
-                || Member::new(id, bound.clone(), self.plan.checksum),
+                || Member::new(id, bound.clone(), self.plan.advert_checksum_form),
                 |index| before.swap_remove(index),
             );
             member.id = id;
-            if let MemberOrigin::Added { link_up } = origin {
+            if let KeptOrAddedMember::Added { link_up } = origin {
                 member.link_up = link_up;
             } else if member.reconfigure(bound) && member.link_up && self.is_advertising() {
                 member.announcer.start(now);
@@ -57,16 +57,16 @@ impl Driver {
         self.neighbors.set_interval(self.group.tracking_interval());
         self.neighbors.reconfigure(&self.neighbor_plans, now);
         self.perform_actions(actions, now);
-        self.check_devices(now);
+        self.dispatch_link_state_changes(now);
         self.next_status_at = now;
         Ok(())
     }
 
-    fn member_origin(&self, wanted: &MemberWithSockets) -> MemberOrigin {
+    fn member_origin(&self, wanted: &MemberWithSockets) -> KeptOrAddedMember {
         let mut members = self.members.iter();
         match members.find(|it| wanted.plan.is_same_router(&it.plan)) {
-            Some(member) => MemberOrigin::Kept(member.id),
-            None => MemberOrigin::Added {
+            Some(member) => KeptOrAddedMember::Kept(member.id),
+            None => KeptOrAddedMember::Added {
                 link_up: wanted.port.is_some() && self.monitor.is_up(&wanted.plan.device),
             },
         }

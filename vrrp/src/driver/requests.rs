@@ -8,17 +8,18 @@ use vrrp_machine::{Event as MachineEvent, StateName};
 
 use super::Driver;
 
-/// After this node has overridden a higher recorded epoch as stale, a second one within this time is taken as proof
-/// that the peer is active.
-const STALE_EPOCH_HOLD_TIME: Duration = Duration::from_secs(30);
+/// The minimum time between two cases in which this node stays Active although the Raft log has a higher epoch, on the
+/// assumption that the epoch is stale. A second higher epoch within this time is taken as proof that the peer is
+/// Active.
+const MIN_TIME_BETWEEN_EPOCH_OVERRIDES: Duration = Duration::from_secs(30);
 
 impl Driver {
     pub(super) fn handle_requests(&mut self, now: Instant) {
         let take = |flag: &AtomicBool| flag.swap(false, Ordering::AcqRel);
-        let seen = self.requests.highest_recorded_epoch();
+        let seen = self.requests.highest_epoch_recorded_in_raft();
         if seen > self.seen_epoch {
             self.seen_epoch = seen;
-            self.on_recorded_epoch(seen, now);
+            self.on_epoch_recorded_in_raft(seen, now);
         }
         if let Some(epoch) = self.requests.take_other_groups_epoch() {
             self.dispatch(MachineEvent::OtherGroupsEpoch(epoch), now);
@@ -29,7 +30,7 @@ impl Driver {
             self.dispatch(MachineEvent::Maintenance(in_maintenance), now);
             self.next_status_at = now;
         }
-        if let Some(reason) = self.requests.take_release() {
+        if let Some(reason) = self.requests.take_role_release_request() {
             self.dispatch(MachineEvent::Release(reason), now);
         }
         if take(&self.requests.simulate_node_failure) {
@@ -44,16 +45,16 @@ impl Driver {
         if let Some(interface) = self.requests.take_injected_fault() {
             self.inject_fault(interface, now);
         }
-        if take(&self.requests.role_back_requested) {
+        if take(&self.requests.active_role_requested_back) {
             self.dispatch(MachineEvent::Recall, now);
         }
-        if take(&self.requests.announce) && self.is_advertising() {
+        if take(&self.requests.announcement_requested) && self.is_advertising() {
             for member in self.members.iter_mut().filter(|member| member.link_up) {
                 member.announcer.start(now);
             }
         }
-        self.links.expect_peer(self.requests.peer());
-        if self.requests.peer().is_some() != self.is_paired {
+        self.links.set_expected_peer(self.requests.expected_peer());
+        if self.requests.expected_peer().is_some() != self.is_paired {
             self.is_paired = !self.is_paired;
             self.dispatch(MachineEvent::Paired(self.is_paired), now);
         }
@@ -61,17 +62,22 @@ impl Driver {
         self.apply_changed_settings(now);
     }
 
-    /// Passes an epoch from the control group to the state machine, as stale if the peer appears to be down. A starting
-    /// peer joins Raft before it opens its heartbeat sockets, and its log may hold an epoch of its previous run.
-    fn on_recorded_epoch(&mut self, seen: Epoch, now: Instant) {
+    /// Passes an epoch from the control group's Raft log to the state machine, marked as stale if the peer appears to
+    /// be down. That is needed because a starting peer joins Raft before it opens its heartbeat sockets, and its log
+    /// may hold an epoch of its previous run.
+    fn on_epoch_recorded_in_raft(&mut self, seen: Epoch, now: Instant) {
         let is_past = self.is_advertising()
             && seen > self.group.highest_epoch()
             && self.peer.is_none()
             && (self.links.is_peer_port_unreachable()
-                || self.links.status().iter().all(|it| it.received == 0))
+                || self
+                    .links
+                    .status()
+                    .iter()
+                    .all(|it| it.heartbeats_received == 0))
             && self
                 .past_epoch_at
-                .is_none_or(|at| now - at > STALE_EPOCH_HOLD_TIME);
+                .is_none_or(|at| now - at > MIN_TIME_BETWEEN_EPOCH_OVERRIDES);
         if is_past {
             self.past_epoch_at = Some(now);
             self.dispatch(MachineEvent::PastEpoch(seen), now);

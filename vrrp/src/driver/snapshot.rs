@@ -9,17 +9,17 @@ use vrrp_machine::Group;
 use super::Driver;
 use crate::event::Event;
 use crate::plan::GroupPlan;
-use crate::status::{GroupStatus, PeerStatus, Scheduling};
+use crate::status::{GroupStatus, PeerStatus, ThreadScheduling};
 
-const STATUS_INTERVAL: Duration = Duration::from_millis(100);
+const STATUS_PUBLISH_INTERVAL: Duration = Duration::from_millis(100);
 /// How much later than its peer a node may evaluate the same tracked condition, or apply the commit that configures it.
-const PEER_CONDITION_DETECTION_LAG: Duration = Duration::from_millis(1_500);
+const MAX_PEER_LAG_IN_OBJECT_TRACKING: Duration = Duration::from_millis(1_500);
 
 /// Builds the status snapshot that is visible before the heartbeat thread runs, and on which later ones are based.
 pub(super) fn initial_status(
     plan: &GroupPlan,
     group: &Group,
-    scheduling: Scheduling,
+    thread_scheduling: ThreadScheduling,
     now: Instant,
 ) -> GroupStatus {
     GroupStatus {
@@ -28,20 +28,20 @@ pub(super) fn initial_status(
         state: group.state(),
         is_simulating_failure: false,
         is_config_change_recent: false,
-        ready_at: now + STATUS_INTERVAL,
+        ready_at: now + STATUS_PUBLISH_INTERVAL,
         epoch: group.highest_epoch(),
         priority: plan.settings.priority,
         effective_priority: group.effective_priority().get(),
-        penalty: 0,
-        peer_detection_lag: Duration::ZERO,
+        priority_penalty: 0,
+        peer_failure_detection_lag: Duration::ZERO,
         preempt: plan.settings.preempt,
-        interval: plan.settings.interval,
+        advert_interval: plan.settings.advert_interval,
         heartbeat_interval: plan.heartbeat_interval(),
         last_transition: None,
         last_step_down_cause: None,
         last_handover: None,
         last_dual_active: None,
-        is_takeover_blocked_by_probes: false,
+        conflict_probes_block_takeover: false,
         dual_active_ended_at: None,
         transition_count: 0,
         peer: None,
@@ -50,10 +50,10 @@ pub(super) fn initial_status(
         neighbors: Vec::new(),
         links: Vec::new(),
         link_checks: Arc::default(),
-        scheduling,
+        thread_scheduling,
         late_wakeups: 0,
-        worst_lateness: Duration::ZERO,
-        at: now,
+        max_wakeup_delay: Duration::ZERO,
+        captured_at: now,
     }
 }
 
@@ -61,35 +61,36 @@ impl Driver {
     /// Replaces the status snapshot, and reports a change of state. If the event queue is full, the next call repeats
     /// the report.
     pub(super) fn publish_status(&mut self, now: Instant) {
-        self.next_status_at = now + STATUS_INTERVAL;
-        let status = Arc::new(self.snapshot(now));
-        self.has_unreported_change |= !self.status.load().has_same_states(&status);
+        self.next_status_at = now + STATUS_PUBLISH_INTERVAL;
+        let status = Arc::new(self.build_group_status(now));
+        self.has_unreported_change |= !self.status.load().equals_ignoring_statistics(&status);
         self.status.store(status);
         if self.has_unreported_change {
-            self.has_unreported_change = self.outputs.events.offer(Event::StatusChanged).is_err();
+            self.has_unreported_change =
+                self.outputs.events.try_send(Event::StatusChanged).is_err();
         }
     }
 
-    fn snapshot(&self, now: Instant) -> GroupStatus {
-        let members = self.members.iter().zip(self.group.routers());
+    fn build_group_status(&self, now: Instant) -> GroupStatus {
+        let members = self.members.iter().zip(self.group.virtual_routers());
         let members = members.map(|(member, (_, router))| member.status(router));
         let neighbor_skew = self.neighbors.peer_detection_lag();
         GroupStatus {
             is_simulating_failure: self.group.is_simulating_failure(),
             is_config_change_recent: self.group.is_config_change_recent(),
-            ready_at: self.group.startup_hold_ends_at()
+            ready_at: self.group.startup_takeover_delay_ends_at()
                 + self.plan.heartbeat_interval()
-                + STATUS_INTERVAL,
-            penalty: self.group.total_penalty(),
-            peer_detection_lag: match self.requests.penalty().lost {
+                + STATUS_PUBLISH_INTERVAL,
+            priority_penalty: self.group.total_penalty(),
+            peer_failure_detection_lag: match self.requests.non_neighbor_priority_penalty().lost {
                 0 => neighbor_skew,
-                _ => neighbor_skew.max(PEER_CONDITION_DETECTION_LAG),
+                _ => neighbor_skew.max(MAX_PEER_LAG_IN_OBJECT_TRACKING),
             },
             last_transition: self.last_transition,
             last_step_down_cause: self.last_step_down_cause,
             last_handover: self.last_handover,
             last_dual_active: self.last_dual_active,
-            is_takeover_blocked_by_probes: self.group.is_takeover_blocked_by_probes(now),
+            conflict_probes_block_takeover: self.group.conflict_probes_block_takeover(now),
             dual_active_ended_at: self.conflict_over_at,
             transition_count: self.transition_count,
             peer: self.peer.map(|claim| PeerStatus {
@@ -97,7 +98,7 @@ impl Driver {
                 state: claim.state,
                 epoch: claim.epoch,
                 priority: claim.priority.get(),
-                penalty: claim.lost,
+                priority_penalty: claim.lost,
                 switchover_reason: claim.parting,
             }),
             is_peer_alive: self.peer.is_some() && self.peer_alive_until.is_some(),
@@ -106,7 +107,7 @@ impl Driver {
             links: self.links.status(),
             link_checks: Arc::clone(&self.link_checks.status),
             late_wakeups: self.lateness.count,
-            worst_lateness: self.lateness.worst,
+            max_wakeup_delay: self.lateness.worst,
             ..initial_status(&self.plan, &self.group, self.scheduling.clone(), now)
         }
     }

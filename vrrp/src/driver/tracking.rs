@@ -8,7 +8,7 @@ use crate::event::Event;
 
 impl Driver {
     pub(super) fn apply_neighbor_config(&mut self, now: Instant) {
-        let wanted = self.requests.neighbors();
+        let wanted = self.requests.tracked_neighbors();
         if !std::sync::Arc::ptr_eq(&wanted, &self.neighbor_plans) {
             self.neighbors.reconfigure(&wanted, now);
             self.plan.neighbors = wanted.to_vec();
@@ -38,8 +38,8 @@ impl Driver {
         }
     }
 
-    /// Recomputes the tracking penalty and passes any change to the state machine, so that the peer learns of a
-    /// doubtful neighbour at once.
+    /// Recomputes the tracking penalty and passes any change to the state machine, so that the peer learns at once when
+    /// a tracked neighbour misses a probe.
     fn update_tracking_penalty(&mut self, now: Instant) {
         let members = &self.members;
         let has_link = |device: &str| {
@@ -49,9 +49,9 @@ impl Driver {
         let penalty = self
             .neighbors
             .penalty(has_link)
-            .saturating_add(self.requests.penalty())
+            .saturating_add(self.requests.non_neighbor_priority_penalty())
             .saturating_add(PriorityPenalty {
-                lost: self.link_checks.penalty,
+                lost: self.link_checks.priority_penalty,
                 ..PriorityPenalty::default()
             });
         if penalty != self.penalty {

@@ -29,7 +29,7 @@ fn ipv6_codec(source: &str, addresses: &[&str]) -> FrameCodec {
 
 fn advert_frame(framer: &FrameCodec) -> Vec<u8> {
     let mut frame = Vec::new();
-    let priority = Priority::configured(120).unwrap();
+    let priority = Priority::from_config(120).unwrap();
     let interval = AdvertInterval::from_centiseconds(1).unwrap();
     assert!(framer.write_advert(priority, interval, &mut frame));
     frame
@@ -55,8 +55,8 @@ fn advert_built_by_one_node_is_parsed_by_the_other() {
         );
         assert_eq!(received.advert.priority.get(), 120);
         assert_eq!(received.advert.interval.centiseconds(), 1);
-        assert_eq!(received.checksum, checksum);
-        assert!(received.same_addresses);
+        assert_eq!(received.checksum_form, checksum);
+        assert!(received.address_list_matches);
     }
     let frame = advert_frame(&ipv6_codec("fe80::11", &["2001:db8::1"]));
     let received = ipv6_codec("fe80::12", &["2001:db8::1"])
@@ -66,7 +66,7 @@ fn advert_built_by_one_node_is_parsed_by_the_other() {
         received.advert.source,
         "fe80::11".parse::<IpAddr>().unwrap()
     );
-    assert!(received.same_addresses);
+    assert!(received.address_list_matches);
 }
 
 #[test]
@@ -77,7 +77,7 @@ fn advert_with_a_different_address_list_is_accepted_and_flagged() {
         ChecksumForm::Message,
     ));
     let peer = ipv4_codec("192.0.2.12", &["192.0.2.9"], ChecksumForm::Message);
-    assert!(!peer.parse(&frame).unwrap().same_addresses);
+    assert!(!peer.parse(&frame).unwrap().address_list_matches);
 }
 
 #[test]
@@ -173,7 +173,8 @@ fn unicast_advert_is_accepted_only_by_its_addressee() {
             (six("fe80::11"), six("fe80::12"), "2001:db8::13"),
         ] {
             let (to, for_all, mut frame) = (to.parse().unwrap(), advert_frame(&sender), Vec::new());
-            build::vrrp_unicast(&mut frame, &for_all, (VIRTUAL_MAC, to), form).unwrap();
+            build::unicast_vrrp_advertisement(&mut frame, &for_all, (VIRTUAL_MAC, to), form)
+                .unwrap();
             assert_eq!(receiver.parse(&frame), Err(Invalid::NotGroup));
             let meant = receiver.with_unicast_addresses(vec![to]);
             assert_eq!(meant.parse(&frame).unwrap(), meant.parse(&for_all).unwrap());

@@ -13,19 +13,19 @@ use types::Instant;
 use crate::link::HeartbeatProgress;
 
 /// The maximum time between two heartbeats when there are several links to compare.
-pub(super) const MAX_SEND_INTERVAL: Duration = Duration::from_millis(10);
-/// How far the heartbeats of the best HA link may advance before a stalled link counts as failed: two heartbeats are
-/// tolerated, three are not.
-const STALL_TIMEOUT: Duration = Duration::from_millis(25);
+pub(super) const MAX_MULTILINK_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(10);
+/// How far an HA link's newest heartbeat may lag behind that of the best link before the link counts as failed. This
+/// tolerates two missed heartbeats, but not three.
+const MAX_LAG_BEHIND_BEST_LINK: Duration = Duration::from_millis(25);
 /// An HA link that recovers within this time counts as congested, not failed. Its stall timeout is doubled, so that the
 /// traffic that congests it can get through.
-const MAX_CONGESTION_STALL: Duration = Duration::from_millis(300);
+const MAX_STALL_COUNTED_AS_CONGESTION: Duration = Duration::from_millis(300);
 const MAX_TIMEOUT_DOUBLINGS: u8 = 4;
 /// A link's stall timeout returns to its initial value after this long without a stall.
-const BACKOFF_RESET_AFTER: Duration = Duration::from_secs(10);
+const TIMEOUT_BACKOFF_RESET_TIME: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct LinkSample {
+pub(super) struct LinkProgressSample {
     pub(super) peer_address: IpAddr,
     pub(super) progress: HeartbeatProgress,
 }
@@ -42,14 +42,16 @@ impl FailureDetector {
     /// `None` if that set is unchanged.
     pub(super) fn update(
         &mut self,
-        links: &(impl ExactSizeIterator<Item = LinkSample> + Clone),
+        links: &(impl ExactSizeIterator<Item = LinkProgressSample> + Clone),
         now: Instant,
     ) -> Option<BTreeSet<IpAddr>> {
         self.links.resize_with(links.len(), LinkProgress::default);
         let progress = || links.clone().map(|link| link.progress);
         let best = HeartbeatProgress {
-            received: progress().filter_map(|it| it.received).max(),
-            echoed: progress().filter_map(|it| it.echoed).max(),
+            newest_received_timestamp: progress()
+                .filter_map(|it| it.newest_received_timestamp)
+                .max(),
+            newest_echoed_timestamp: progress().filter_map(|it| it.newest_echoed_timestamp).max(),
         };
         for (state, link) in self.links.iter_mut().zip(links.clone()) {
             state.update(link.progress, best, now);
@@ -84,18 +86,23 @@ struct LinkProgress {
 
 impl LinkProgress {
     fn update(&mut self, own: HeartbeatProgress, best: HeartbeatProgress, now: Instant) {
-        let inward = self.inbound.stall_time(own.received, best.received);
-        let outward = self.outbound.stall_time(own.echoed, best.echoed);
+        let inward = self.inbound.stall_time(
+            own.newest_received_timestamp,
+            best.newest_received_timestamp,
+        );
+        let outward = self
+            .outbound
+            .stall_time(own.newest_echoed_timestamp, best.newest_echoed_timestamp);
         let stall = inward.max(outward);
-        if stall >= STALL_TIMEOUT {
+        if stall >= MAX_LAG_BEHIND_BEST_LINK {
             self.last_stalled_at = now;
-        } else if now - self.last_stalled_at >= BACKOFF_RESET_AFTER {
+        } else if now - self.last_stalled_at >= TIMEOUT_BACKOFF_RESET_TIME {
             self.timeout_doublings = 0;
         }
-        let is_dead = stall >= STALL_TIMEOUT * (1 << self.timeout_doublings);
+        let is_dead = stall >= MAX_LAG_BEHIND_BEST_LINK * (1 << self.timeout_doublings);
         match (std::mem::replace(&mut self.is_dead, is_dead), is_dead) {
             (false, true) => self.died_at = now,
-            (true, false) if now - self.died_at < MAX_CONGESTION_STALL => {
+            (true, false) if now - self.died_at < MAX_STALL_COUNTED_AS_CONGESTION => {
                 self.timeout_doublings = MAX_TIMEOUT_DOUBLINGS.min(self.timeout_doublings + 1);
             }
             (true, _) | (false, false) => {}
@@ -154,7 +161,7 @@ mod tests {
     #[test]
     fn unidirectional_link_counts_as_failed() {
         let one_way = |ms: u64| HeartbeatProgress {
-            echoed: progress_at(ms.min(100)).echoed,
+            newest_echoed_timestamp: progress_at(ms.min(100)).newest_echoed_timestamp,
             ..progress_at(ms)
         };
         assert_eq!(state_changes(one_way), [(130, true)]);
@@ -223,13 +230,13 @@ mod tests {
     fn progress_at(ms: u64) -> HeartbeatProgress {
         let at = Some(Duration::from_millis(ms));
         HeartbeatProgress {
-            received: at,
-            echoed: at,
+            newest_received_timestamp: at,
+            newest_echoed_timestamp: at,
         }
     }
 
-    fn link_sample(last_octet: u8, progress: HeartbeatProgress) -> LinkSample {
-        LinkSample {
+    fn link_sample(last_octet: u8, progress: HeartbeatProgress) -> LinkProgressSample {
+        LinkProgressSample {
             peer_address: IpAddr::from([198, 18, 0, last_octet]),
             progress,
         }

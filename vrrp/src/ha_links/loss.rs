@@ -7,10 +7,10 @@ use types::Instant;
 use crate::link::HeartbeatCounts;
 
 /// Heartbeat loss is computed over the last one to two periods of this length.
-const LOSS_PERIOD: Duration = Duration::from_secs(10);
+const LOSS_MEASUREMENT_PERIOD: Duration = Duration::from_secs(10);
 
 /// The minimum number of heartbeats lost in short gaps for which a loss percentage is reported.
-const MIN_SPORADIC_LOSSES: u64 = 5;
+const MIN_SPORADIC_LOSSES_TO_REPORT: u64 = 5;
 
 /// Earlier heartbeat counters of an HA link, from which its recent loss is computed.
 #[derive(Debug, Default)]
@@ -23,7 +23,7 @@ pub(super) struct RecentLoss {
 impl RecentLoss {
     /// Starts a new loss measurement period if one is due. Must be called at least once per period.
     pub(super) fn update(&mut self, arrivals: HeartbeatCounts, now: Instant) {
-        if now.saturating_since(self.period_started_at) >= LOSS_PERIOD {
+        if now.saturating_since(self.period_started_at) >= LOSS_MEASUREMENT_PERIOD {
             self.previous_period = std::mem::replace(&mut self.current_period, arrivals);
             self.period_started_at = now;
         }
@@ -48,7 +48,7 @@ impl RecentLoss {
         let scattered = arrivals
             .lost_sporadically
             .saturating_sub(before.lost_sporadically);
-        if scattered < MIN_SPORADIC_LOSSES {
+        if scattered < MIN_SPORADIC_LOSSES_TO_REPORT {
             return 0;
         }
         u8::try_from(scattered * 100 / (received + scattered)).unwrap_or(100)

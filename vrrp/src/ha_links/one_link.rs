@@ -6,19 +6,19 @@ use std::os::fd::BorrowedFd;
 use types::Instant;
 use wire::icmp::EchoCodec;
 
-use super::failure_detection::LinkSample;
+use super::failure_detection::LinkProgressSample;
 use super::loss::RecentLoss;
 use crate::event::Event;
 use crate::link::LinkTracker;
 use crate::peer_socket::PeerSocket;
-use crate::plan::{LinkPlan, StartError};
+use crate::plan::{HaLinkPlan, StartError};
 use crate::status::LinkStatus;
 
-const MAX_ICMP_READS: usize = 16;
+const MAX_ICMP_READS_PER_CALL: usize = 16;
 
 #[derive(Debug)]
 pub(super) struct HaLink {
-    plan: LinkPlan,
+    plan: HaLinkPlan,
     port: PeerSocket,
     pub(super) tracker: LinkTracker,
     /// Pings the peer's kernel. `None` if no raw socket is available; a stalled peer process then counts as dead.
@@ -49,9 +49,7 @@ struct PeerPinger {
     sequence: u16,
 }
 
-/// The result of reading an HA link's heartbeat socket.
 pub(super) enum SocketRead {
-    /// A datagram of this many bytes was read.
     Datagram(usize),
     /// The peer's kernel returned port unreachable. More datagrams may be pending.
     PortUnreachable,
@@ -60,7 +58,7 @@ pub(super) enum SocketRead {
 
 impl HaLink {
     /// Opens the link's sockets. `boot` identifies this incarnation of the process.
-    pub(super) fn open(plan: &LinkPlan, boot: u64) -> Result<Self, StartError> {
+    pub(super) fn open(plan: &HaLinkPlan, boot: u64) -> Result<Self, StartError> {
         let port = PeerSocket::open_heartbeat(plan);
         Ok(Self {
             port: port.map_err(|cause| StartError::Link {
@@ -143,8 +141,8 @@ impl HaLink {
     }
 
     /// The link's progress in the peer's incarnation `boot`, for comparison with the other links.
-    pub(super) fn sample(&self, boot: u64) -> LinkSample {
-        LinkSample {
+    pub(super) fn sample(&self, boot: u64) -> LinkProgressSample {
+        LinkProgressSample {
             peer_address: self.plan.remote.ip(),
             progress: self.tracker.progress(boot),
         }
@@ -173,7 +171,7 @@ impl HaLink {
         let Some(kernel) = &self.pinger else {
             return;
         };
-        for _ in 0..MAX_ICMP_READS {
+        for _ in 0..MAX_ICMP_READS_PER_CALL {
             let Ok(length) = kernel.port.receive(buffer) else {
                 return;
             };
@@ -202,10 +200,10 @@ impl HaLink {
             rtt: self.tracker.rtt(),
             rtt_histogram: self.tracker.rtt_histogram(),
             clock_ahead_us: self.tracker.clock_ahead_us(),
-            sent: self.sent,
+            heartbeats_sent: self.sent,
             send_errors: self.send_errors,
-            received: arrivals.received,
-            lost: arrivals.lost,
+            heartbeats_received: arrivals.received,
+            heartbeats_lost: arrivals.lost,
             // While the link is down, the gap's size is unknown until the next heartbeat arrives.
             loss_ratio: if self.tracker.is_up() {
                 self.recent_loss.loss_ratio(arrivals)
@@ -219,7 +217,7 @@ impl HaLink {
 }
 
 impl PeerPinger {
-    fn open(link: &LinkPlan, boot: u64) -> Option<Self> {
+    fn open(link: &HaLinkPlan, boot: u64) -> Option<Self> {
         match PeerSocket::open_icmp(link) {
             Ok(port) => Some(Self {
                 port,

@@ -7,7 +7,7 @@ use wire::SharedHmacKey;
 use wire::vrrp::ChecksumForm;
 
 use super::*;
-use crate::plan::LinkPlan;
+use crate::plan::HaLinkPlan;
 
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -20,13 +20,13 @@ fn loopback_link() -> (UdpSocket, HaLinks) {
         node: NodeId(1),
         group: "lan".into(),
         settings: crate::GroupSettings {
-            interval: HEARTBEAT_INTERVAL,
+            advert_interval: HEARTBEAT_INTERVAL,
             ..Default::default()
         },
         neighbors: Vec::new(),
 
         peer: None,
-        links: vec![LinkPlan {
+        links: vec![HaLinkPlan {
             name: "ha0".into(),
             local: SocketAddr::from(([127, 0, 0, 1], 0)),
             remote: remote.local_addr().unwrap(),
@@ -34,21 +34,21 @@ fn loopback_link() -> (UdpSocket, HaLinks) {
         }],
         heartbeat_interval: Some(HEARTBEAT_INTERVAL),
         heartbeat_key: SharedHmacKey::default(),
-        cluster: "west".to_owned(),
+        cluster_name: "west".to_owned(),
         initial_epoch: Epoch::default(),
-        start_hold: Duration::ZERO,
-        checksum: ChecksumForm::PseudoHeader,
+        startup_takeover_delay: Duration::ZERO,
+        advert_checksum_form: ChecksumForm::PseudoHeader,
     };
     let links = HaLinks::open(&plan, 1).unwrap();
     (remote, links)
 }
 
-fn backup_claim(node: u8) -> HeartbeatState {
+fn backup_heartbeat_state(node: u8) -> HeartbeatState {
     HeartbeatState {
         node: NodeId(node),
         state: PeerState::Backup,
         epoch: Epoch::default(),
-        priority: Priority::received(100),
+        priority: Priority::from_advert(100),
         lost: 0,
         parting: None,
         hears_us: false,
@@ -69,7 +69,7 @@ fn accepts_heartbeat(
     (node, incarnation): (u8, u64),
     to: SocketAddr,
 ) -> bool {
-    let claim = backup_claim(node);
+    let claim = backup_heartbeat_state(node);
     let datagram = HeartbeatFields {
         node: claim.node,
         state: claim.state,
@@ -88,25 +88,30 @@ fn accepts_heartbeat(
     links.codec.encode(&datagram, &mut bytes);
     remote.send_to(&bytes, to).unwrap();
     let next = links.read_next(0, &mut [0; 1024], Instant::from_nanos(1));
-    matches!(next, HeartbeatReadResult::Heartbeat(fresh) if fresh.claim.node == claim.node)
+    matches!(next, HeartbeatReadResult::Heartbeat(fresh) if fresh.peer_state.node == claim.node)
 }
 
 #[test]
 fn heartbeats_are_sent_only_while_a_peer_is_expected() {
     let (remote, mut links) = loopback_link();
-    let send =
-        |links: &mut HaLinks| links.send(backup_claim(1), Vec::new(), Instant::from_nanos(1));
+    let send = |links: &mut HaLinks| {
+        links.send(
+            backup_heartbeat_state(1),
+            Vec::new(),
+            Instant::from_nanos(1),
+        );
+    };
     send(&mut links);
     assert_eq!(heartbeat_source(&remote), None);
     assert!(!links.is_send_due(Instant::from_nanos(1)));
     assert_eq!(links.next_deadline(), None);
 
-    links.expect_peer(Some(NodeId(2)));
+    links.set_expected_peer(Some(NodeId(2)));
     assert!(links.is_send_due(Instant::from_nanos(1)));
     send(&mut links);
     assert!(heartbeat_source(&remote).is_some());
 
-    links.expect_peer(None);
+    links.set_expected_peer(None);
     send(&mut links);
     assert_eq!(heartbeat_source(&remote), None);
 }
@@ -114,17 +119,21 @@ fn heartbeats_are_sent_only_while_a_peer_is_expected() {
 #[test]
 fn heartbeats_of_a_replacement_peer_are_accepted_and_the_former_peers_rejected() {
     let (remote, mut links) = loopback_link();
-    links.expect_peer(Some(NodeId(2)));
-    links.send(backup_claim(1), Vec::new(), Instant::from_nanos(1));
+    links.set_expected_peer(Some(NodeId(2)));
+    links.send(
+        backup_heartbeat_state(1),
+        Vec::new(),
+        Instant::from_nanos(1),
+    );
     let us = heartbeat_source(&remote).unwrap();
     assert!(accepts_heartbeat(&remote, &mut links, (2, 100), us));
     assert!(!accepts_heartbeat(&remote, &mut links, (3, 101), us));
     // A removed node may still be forwarding, so its heartbeats are accepted while no peer is expected.
-    links.expect_peer(None);
+    links.set_expected_peer(None);
     assert!(accepts_heartbeat(&remote, &mut links, (2, 102), us));
 
     // The new peer's clock is behind the former one's.
-    links.expect_peer(Some(NodeId(3)));
+    links.set_expected_peer(Some(NodeId(3)));
     assert!(accepts_heartbeat(&remote, &mut links, (3, 50), us));
     assert!(!accepts_heartbeat(&remote, &mut links, (2, 103), us));
     assert_eq!(

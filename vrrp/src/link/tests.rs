@@ -4,14 +4,14 @@ use types::{Epoch, NodeId, PeerState};
 
 use super::*;
 
-const OWN_BOOT: u64 = 5;
+const LOCAL_INCARNATION: u64 = 5;
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(5);
 
 fn at_ms(millis: u64) -> Instant {
     Instant::START + Duration::from_millis(millis)
 }
 
-fn peer_heartbeat(incarnation: u64, sequence: u64, echo: Option<Echo>) -> HeartbeatFields {
+fn peer_heartbeat(incarnation: u64, sequence: u64, echo: Option<HeartbeatEcho>) -> HeartbeatFields {
     HeartbeatFields {
         node: NodeId(2),
         state: PeerState::Active,
@@ -30,7 +30,7 @@ fn peer_heartbeat(incarnation: u64, sequence: u64, echo: Option<Echo>) -> Heartb
 
 #[test]
 fn link_times_out_after_exactly_three_missed_heartbeats() {
-    let mut link = LinkTracker::new(OWN_BOOT);
+    let mut link = LinkTracker::new(LOCAL_INCARNATION);
     assert!(!link.check_timeout(at_ms(0)));
     link.accept(&peer_heartbeat(9, 1, None), at_ms(100))
         .unwrap();
@@ -45,8 +45,8 @@ fn link_times_out_after_exactly_three_missed_heartbeats() {
 }
 
 #[test]
-fn late_thread_extends_the_link_timeout_by_one_interval_only_once() {
-    let mut link = LinkTracker::new(OWN_BOOT);
+fn late_thread_wakeup_extends_the_link_timeout_by_one_interval_only_once() {
+    let mut link = LinkTracker::new(LOCAL_INCARNATION);
     link.accept(&peer_heartbeat(9, 1, None), at_ms(100))
         .unwrap();
     link.compensate_for_late_wakeup(at_ms(200));
@@ -57,7 +57,7 @@ fn late_thread_extends_the_link_timeout_by_one_interval_only_once() {
 
 #[test]
 fn replayed_heartbeat_does_not_keep_the_link_up() {
-    let mut link = LinkTracker::new(OWN_BOOT);
+    let mut link = LinkTracker::new(LOCAL_INCARNATION);
     link.accept(&peer_heartbeat(9, 5, None), at_ms(100))
         .unwrap();
     for (boot, sequence) in [(9, 5), (9, 4), (8, 6)] {
@@ -74,24 +74,24 @@ fn replayed_heartbeat_does_not_keep_the_link_up() {
 
 #[test]
 fn peer_with_a_clock_set_back_is_accepted_only_with_a_fresh_echo() {
-    let mut link = LinkTracker::new(OWN_BOOT);
+    let mut link = LinkTracker::new(LOCAL_INCARNATION);
     link.accept(&peer_heartbeat(9, 5, None), at_ms(100))
         .unwrap();
     let echo = |incarnation, sent_at: Instant| {
-        Some(Echo {
+        Some(HeartbeatEcho {
             incarnation,
             sent_at_ns: sent_at.as_nanos(),
             echo_delay_ns: 0,
         })
     };
-    let stale = peer_heartbeat(3, 1, echo(OWN_BOOT, at_ms(100)));
+    let stale = peer_heartbeat(3, 1, echo(LOCAL_INCARNATION, at_ms(100)));
     assert_eq!(link.accept(&stale, at_ms(9_000)), Err(ReplayedHeartbeat));
-    let not_ours = peer_heartbeat(3, 1, echo(OWN_BOOT - 1, at_ms(8_999)));
+    let not_ours = peer_heartbeat(3, 1, echo(LOCAL_INCARNATION - 1, at_ms(8_999)));
     assert_eq!(link.accept(&not_ours, at_ms(9_000)), Err(ReplayedHeartbeat));
-    let future = peer_heartbeat(3, 1, echo(OWN_BOOT, at_ms(9_001)));
+    let future = peer_heartbeat(3, 1, echo(LOCAL_INCARNATION, at_ms(9_001)));
     assert_eq!(link.accept(&future, at_ms(9_000)), Err(ReplayedHeartbeat));
     link.accept(
-        &peer_heartbeat(3, 1, echo(OWN_BOOT, at_ms(8_999))),
+        &peer_heartbeat(3, 1, echo(LOCAL_INCARNATION, at_ms(8_999))),
         at_ms(9_000),
     )
     .unwrap();
@@ -100,16 +100,16 @@ fn peer_with_a_clock_set_back_is_accepted_only_with_a_fresh_echo() {
 
 #[test]
 fn high_latency_link_is_bidirectional_and_its_rtt_is_measured() {
-    let mut link = LinkTracker::new(OWN_BOOT);
+    let mut link = LinkTracker::new(LOCAL_INCARNATION);
     for sequence in 1..=100 {
         let now = at_ms(100 + 5 * sequence);
-        let echo = Echo {
-            incarnation: OWN_BOOT,
+        let echo = HeartbeatEcho {
+            incarnation: LOCAL_INCARNATION,
             sent_at_ns: now.as_nanos() - 84_000_000,
             echo_delay_ns: 4_000_000,
         };
         let delayed = peer_heartbeat(9, sequence, Some(echo));
-        assert_eq!(link.accept(&delayed, now), Ok(FreshnessProof::Proven));
+        assert_eq!(link.accept(&delayed, now), Ok(HeartbeatFreshness::Proven));
     }
     assert!(link.is_bidirectional());
     assert_eq!(link.rtt(), Some(Duration::from_millis(80)));
@@ -117,23 +117,23 @@ fn high_latency_link_is_bidirectional_and_its_rtt_is_measured() {
 
 #[test]
 fn rtt_excludes_the_time_that_the_peer_held_the_echo() {
-    let mut link = LinkTracker::new(OWN_BOOT);
-    let echo = Echo {
-        incarnation: OWN_BOOT,
+    let mut link = LinkTracker::new(LOCAL_INCARNATION);
+    let echo = HeartbeatEcho {
+        incarnation: LOCAL_INCARNATION,
         sent_at_ns: at_ms(100).as_nanos(),
         echo_delay_ns: 4_000_000,
     };
     link.accept(&peer_heartbeat(9, 1, Some(echo)), at_ms(105))
         .unwrap();
     assert_eq!(link.rtt(), Some(Duration::from_millis(1)));
-    let given_back = link.echo(at_ms(107)).unwrap();
+    let given_back = link.echo_for_next_heartbeat(at_ms(107)).unwrap();
     assert_eq!((given_back.incarnation, given_back.sent_at_ns), (9, 1_000));
     assert_eq!(given_back.echo_delay_ns, 2_000_000);
 }
 
 #[test]
 fn ping_reply_from_the_peers_kernel_extends_the_link_timeout() {
-    let mut link = LinkTracker::new(OWN_BOOT);
+    let mut link = LinkTracker::new(LOCAL_INCARNATION);
     link.accept(&peer_heartbeat(9, 1, None), at_ms(100))
         .unwrap();
     assert_eq!(link.next_ping_at(), Some(at_ms(110)));
@@ -154,7 +154,7 @@ fn ping_reply_from_the_peers_kernel_extends_the_link_timeout() {
 
 #[test]
 fn late_first_ping_extends_the_timeout_by_one_interval() {
-    let mut link = LinkTracker::new(OWN_BOOT);
+    let mut link = LinkTracker::new(LOCAL_INCARNATION);
     link.accept(&peer_heartbeat(9, 1, None), at_ms(100))
         .unwrap();
     link.on_ping_sent(at_ms(114));
@@ -168,21 +168,21 @@ fn late_first_ping_extends_the_timeout_by_one_interval() {
 
 #[test]
 fn port_unreachable_takes_the_link_down_at_once() {
-    let mut link = LinkTracker::new(OWN_BOOT);
+    let mut link = LinkTracker::new(LOCAL_INCARNATION);
     link.accept(&peer_heartbeat(9, 1, None), at_ms(100))
         .unwrap();
     link.on_port_unreachable();
     assert!(!link.check_timeout(at_ms(100)));
-    assert_eq!(link.echo(at_ms(100)), None);
+    assert_eq!(link.echo_for_next_heartbeat(at_ms(100)), None);
 }
 
 #[test]
 fn peer_clock_offset_is_measured_from_a_heartbeat_with_an_echo() {
-    let mut link = LinkTracker::new(OWN_BOOT);
+    let mut link = LinkTracker::new(LOCAL_INCARNATION);
     // The peer started one minute later by the wall clocks, but only 20 ms later in reality. The one-way delay is 1 ms.
-    let boot = OWN_BOOT + 60_000_000_000;
-    let echo = Echo {
-        incarnation: OWN_BOOT,
+    let boot = LOCAL_INCARNATION + 60_000_000_000;
+    let echo = HeartbeatEcho {
+        incarnation: LOCAL_INCARNATION,
         sent_at_ns: at_ms(98).as_nanos(),
         echo_delay_ns: 0,
     };
@@ -199,7 +199,7 @@ fn peer_clock_offset_is_measured_from_a_heartbeat_with_an_echo() {
 #[test]
 fn a_stalled_peer_is_tolerated_only_while_its_kernel_answers() {
     for (answers_until, silent_at) in [(0, 15), (100, 115), (9_000, 3_000)] {
-        let mut link = LinkTracker::new(OWN_BOOT);
+        let mut link = LinkTracker::new(LOCAL_INCARNATION);
         link.tolerate_peer_stalls(Duration::from_millis(500));
         link.accept(&peer_heartbeat(9, 1, None), at_ms(0)).unwrap();
         let found = (0..9_000).find(|&ms| {

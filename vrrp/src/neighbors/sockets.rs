@@ -10,7 +10,7 @@ use types::MacAddr;
 use wire::presence::{self, HttpProbe};
 
 use crate::filter::Filter;
-use crate::plan::NeighborPlan;
+use crate::plan::TrackedNeighborPlan;
 use crate::socket::{Device, PacketSocketPair};
 
 /// The HTTP status codes of a healthy server: success or redirection (RFC 9110 §15).
@@ -36,11 +36,11 @@ pub(super) struct ProbeReplies {
     /// The on-link neighbour's MAC address, if it replied.
     pub(super) mac: Option<MacAddr>,
     /// Whether the tracked neighbour, host or service replied.
-    pub(super) is_answered: bool,
+    pub(super) has_target_replied: bool,
 }
 
 impl ProbeSockets {
-    pub(super) fn open(plan: &NeighborPlan) -> Option<Self> {
+    pub(super) fn open(plan: &TrackedNeighborPlan) -> Option<Self> {
         let device = plan.resolved_device?;
         let link_layer_port =
             PacketSocketPair::open(device, &Filter::neighbor_replies(plan.on_link_address()))
@@ -72,15 +72,15 @@ impl ProbeSockets {
     /// Reads the pending replies, and resets TCP connections that the service has accepted.
     pub(super) fn read_replies(
         &mut self,
-        plan: &NeighborPlan,
+        plan: &TrackedNeighborPlan,
         buffer: &mut [u8],
         reply: &mut Vec<u8>,
     ) -> ProbeReplies {
         let mut received = ProbeReplies::default();
         self.link_layer_port.for_each_frame(buffer, |frame| {
-            if let Some(mac) = presence::neighbor_reply(frame, plan.on_link_address()) {
+            if let Some(mac) = presence::mac_from_neighbor_reply(frame, plan.on_link_address()) {
                 received.mac = Some(mac);
-                received.is_answered |= self.replies.is_none();
+                received.has_target_replied |= self.replies.is_none();
             }
         });
         if let Some(replies) = &self.replies {
@@ -88,38 +88,40 @@ impl ProbeSockets {
             replies.for_each_frame(buffer, |frame| {
                 if let Some(page) = &mut self.http_probe {
                     let status = page.receive(frame, reply);
-                    received.is_answered |=
+                    received.has_target_replied |=
                         status.is_some_and(|status| HEALTHY_HTTP_STATUS.contains(&status));
                     self.http_status = status.or(self.http_status);
                     send_if_nonempty(replies, reply);
-                } else if presence::reset_if_syn_ack(frame, ends, reply) {
-                    received.is_answered = true;
+                } else if presence::write_reset_if_syn_ack(frame, ends, reply) {
+                    received.has_target_replied = true;
                     send_if_nonempty(replies, reply);
                 }
-                received.is_answered |= presence::is_ping_reply(frame, ends.0, ends.1);
+                received.has_target_replied |= presence::is_ping_reply(frame, ends.0, ends.1);
             });
         }
         received
     }
 
     /// Sends an ARP request or neighbour solicitation to the on-link neighbour; by unicast if its MAC is `known`.
-    pub(super) fn probe_link_layer(
+    pub(super) fn send_arp_or_ndp_probe(
         &self,
-        plan: &NeighborPlan,
+        plan: &TrackedNeighborPlan,
         known: Option<MacAddr>,
         frame: &mut Vec<u8>,
     ) {
         let sender = (self.device.mac, self.source);
-        if presence::neighbor_request(frame, sender, (known, plan.on_link_address())).is_ok() {
+        if presence::write_arp_or_ndp_request(frame, sender, (known, plan.on_link_address()))
+            .is_ok()
+        {
             send_if_nonempty(&self.link_layer_port, frame);
         }
     }
 
     /// Sends an echo request or TCP SYN to the tracked host through the neighbour `mac`. Does nothing if only the
     /// on-link neighbour is tracked.
-    pub(super) fn probe_host(
+    pub(super) fn send_ping_or_tcp_syn(
         &mut self,
-        plan: &NeighborPlan,
+        plan: &TrackedNeighborPlan,
         mac: MacAddr,
         number: u64,
         frame: &mut Vec<u8>,
@@ -135,8 +137,8 @@ impl ProbeSockets {
         }
         let (sender, host) = ((self.device.mac, self.source), (mac, plan.address));
         let written = match plan.tcp_port {
-            None => presence::ping(frame, sender, host, number),
-            Some(port) => presence::tcp_probe(frame, sender, host, (port, number)),
+            None => presence::write_ping(frame, sender, host, number),
+            Some(port) => presence::write_tcp_syn_probe(frame, sender, host, (port, number)),
         };
         if written.is_ok() {
             send_if_nonempty(replies, frame);

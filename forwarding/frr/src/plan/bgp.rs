@@ -1,14 +1,14 @@
 //! Generates the bgpd configuration and the bfdd configuration that it needs.
 
-use config::valid::{Bgp, BgpNeighbor, RestartMode};
+use config::valid::{Bgp, BgpNeighbor, GracefulRestartMode};
 
-use super::route_map::{OWN_AS_PATH_LIST, RouteMap};
+use super::route_map::{LOCAL_ORIGIN_AS_PATH_LIST, RouteMap};
 use super::{PlanInputs, Stanza, route_source_keyword};
 
 const RESTART_CMD: &str = "bgp graceful-restart";
 
 pub(super) fn bgpd_config(inputs: PlanInputs<'_>, bgp: &Bgp) -> Vec<Stanza> {
-    let own = format!("bgp as-path access-list {OWN_AS_PATH_LIST} seq 5 permit ^$");
+    let own = format!("bgp as-path access-list {LOCAL_ORIGIN_AS_PATH_LIST} seq 5 permit ^$");
     let (mut text, mut router) = (vec![Stanza::line(own)], global_settings(inputs, bgp));
     let mut families = [
         address_family_lines(bgp, false, &mut text),
@@ -24,9 +24,13 @@ pub(super) fn bgpd_config(inputs: PlanInputs<'_>, bgp: &Bgp) -> Vec<Stanza> {
             ("out", RouteMap::outbound(inputs, bgp, neighbor)),
         ] {
             let name = map.append_definition(direction, &mut text);
-            family.push(line(&format!("route-map {name} {direction}")).replaceable());
+            family
+                .push(line(&format!("route-map {name} {direction}")).overwritten_without_removal());
         }
-        family.extend(prefix_limit(neighbor).map(|it| line("maximum-prefix").with_value(&it)));
+        family.extend(
+            maximum_prefix_arguments(neighbor)
+                .map(|it| line("maximum-prefix").with_trailing_value(&it)),
+        );
         family.extend(neighbor.next_hop_self.then(|| line("next-hop-self")));
         family.push(line("activate"));
     }
@@ -42,14 +46,14 @@ pub(super) fn bgpd_config(inputs: PlanInputs<'_>, bgp: &Bgp) -> Vec<Stanza> {
 /// The bfdd configuration, with a profile for each BGP neighbour that uses BFD; `None` if none does.
 pub(super) fn bfdd_config(inputs: PlanInputs<'_>) -> Option<Vec<Stanza>> {
     let profiles = inputs.reachable_bgp_neighbors().filter_map(|neighbor| {
-        let (interval, multiplier) = neighbor.bfd?;
+        let (interval, multiplier) = neighbor.bfd_interval_and_multiplier?;
         let inner = [
             format!("transmit-interval {}", interval.as_millis()),
             format!("receive-interval {}", interval.as_millis()),
             format!("detect-multiplier {multiplier}"),
         ];
         let name = format!("profile {}", neighbor.address);
-        let inner = inner.map(|it| Stanza::line(it).replaceable());
+        let inner = inner.map(|it| Stanza::line(it).overwritten_without_removal());
         Some(Stanza::block(name, inner))
     });
     let profiles: Vec<_> = profiles.collect();
@@ -57,7 +61,10 @@ pub(super) fn bfdd_config(inputs: PlanInputs<'_>) -> Option<Vec<Stanza>> {
 }
 
 fn global_settings(inputs: PlanInputs<'_>, bgp: &Bgp) -> Vec<Stanza> {
-    let (hold, stale) = (bgp.hold_time_s, inputs.protocols.hold_fib_time.as_secs());
+    let (hold, stale) = (
+        bgp.hold_time_s,
+        inputs.protocols.stale_fib_hold_time.as_secs(),
+    );
     // Defer selection for half the time, so that routes can still be installed if a neighbour does not return.
     let defer = stale.min(bgp.restart_time_s.into()) / 2;
     let lines = [
@@ -73,24 +80,26 @@ fn global_settings(inputs: PlanInputs<'_>, bgp: &Bgp) -> Vec<Stanza> {
     let lines = lines.into_iter().map(Stanza::line);
     // FRR 10 changed the default, and would reject the routes of a transparent route server (RFC 7947 §2.2.2).
     let first_as = (inputs.version.major >= 10)
-        .then(|| Stanza::line("no bgp enforce-first-as").startup_only());
+        .then(|| Stanza::line("no bgp enforce-first-as").changed_only_by_restart());
     let restart = graceful_restart_settings(bgp);
     lines.chain(first_as).chain(restart).collect()
 }
 
 /// The BGP graceful restart settings. The capability is negotiated at session start, so a change restarts bgpd.
 fn graceful_restart_settings(bgp: &Bgp) -> impl Iterator<Item = Stanza> {
-    let mut lines = match bgp.restart {
-        RestartMode::Disabled => vec![format!("{RESTART_CMD}-disable")],
-        RestartMode::Helper => Vec::new(),
+    let mut lines = match bgp.graceful_restart_mode {
+        GracefulRestartMode::Disabled => vec![format!("{RESTART_CMD}-disable")],
+        GracefulRestartMode::Helper => Vec::new(),
         // The FIB is always preserved, because the data plane keeps it independently of FRR.
-        RestartMode::Enabled => vec![
+        GracefulRestartMode::Enabled => vec![
             RESTART_CMD.to_owned(),
             format!("{RESTART_CMD} preserve-fw-state"),
         ],
     };
     lines.push(format!("{RESTART_CMD} restart-time {}", bgp.restart_time_s));
-    lines.into_iter().map(|it| Stanza::line(it).startup_only())
+    lines
+        .into_iter()
+        .map(|it| Stanza::line(it).changed_only_by_restart())
 }
 
 fn neighbor_settings(bgp: &Bgp, neighbor: &BgpNeighbor) -> impl Iterator<Item = Stanza> {
@@ -107,18 +116,22 @@ fn neighbor_settings(bgp: &Bgp, neighbor: &BgpNeighbor) -> impl Iterator<Item = 
         source.map(|it| format!("update-source {it}")),
         password.map(|it| format!("password {it}")),
         hops.map(|hops| format!("ebgp-multihop {hops}")),
-        neighbor.bfd.map(|_| "bfd".to_owned()),
-        neighbor.bfd.map(|_| format!("bfd profile {address}")),
+        neighbor
+            .bfd_interval_and_multiplier
+            .map(|_| "bfd".to_owned()),
+        neighbor
+            .bfd_interval_and_multiplier
+            .map(|_| format!("bfd profile {address}")),
         neighbor.is_shut_down.then(|| "shutdown".to_owned()),
     ];
     let settings = settings.into_iter().flatten();
     settings.map(move |setting| Stanza::line(format!("neighbor {address} {setting}")))
 }
 
-fn prefix_limit(neighbor: &BgpNeighbor) -> Option<String> {
+fn maximum_prefix_arguments(neighbor: &BgpNeighbor) -> Option<String> {
     let maximum = neighbor.maximum_prefixes?;
-    let limit = format!("{maximum} {}", neighbor.prefixes_warning_percent);
-    Some(match neighbor.prefixes_restart_min {
+    let limit = format!("{maximum} {}", neighbor.max_prefixes_warning_percent);
+    Some(match neighbor.max_prefixes_restart_minutes {
         Some(minutes) => format!("{limit} restart {minutes}"),
         None => limit,
     })
@@ -131,12 +144,13 @@ fn address_family_lines(bgp: &Bgp, is_v6: bool, maps: &mut Vec<Stanza>) -> Vec<S
     let sources = bgp.redistribute.iter().map(|it| {
         let source = route_source_keyword(it.source, is_v6);
         // Always name a route-map, even without a policy, because bgpd keeps the old one when a command names none.
-        let map = RouteMap::for_route_source(it.policy.as_deref(), is_v6, bgp.local_as)
+        let map = RouteMap::for_redistribute_or_install(it.policy.as_deref(), is_v6, bgp.local_as)
             .append_definition(source, maps);
-        Stanza::line(format!("redistribute {source}")).with_value(&format!("route-map {map}"))
+        Stanza::line(format!("redistribute {source}"))
+            .with_trailing_value(&format!("route-map {map}"))
     });
     let own = networks.map(|it| Stanza::line(format!("network {it}")));
     let paths = ["", "ibgp "].map(|kind| format!("maximum-paths {kind}{}", bgp.maximum_paths));
-    let paths = paths.map(|line| Stanza::line(line).replaceable());
+    let paths = paths.map(|line| Stanza::line(line).overwritten_without_removal());
     own.chain(sources).chain(paths).collect()
 }

@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr};
 
 use config::valid::{
-    NetworkType, Ospf, OspfAuthentication, OspfInterface, OspfVersion, RestartMode,
+    GracefulRestartMode, Ospf, OspfAuthentication, OspfInterface, OspfNetworkType, OspfVersion,
 };
 
 use super::route_map::RouteMap;
@@ -29,7 +29,7 @@ pub(super) fn ospf_config(inputs: PlanInputs<'_>, ospf: &Ospf) -> Vec<Stanza> {
         // Grace-LSAs are opaque LSAs (RFC 3623 §A).
         router.push("capability opaque".to_owned());
     }
-    if ospf.restart != RestartMode::Disabled {
+    if ospf.graceful_restart_mode != GracefulRestartMode::Disabled {
         router.push("graceful-restart helper enable".to_owned());
     }
     if restarts_gracefully(inputs, ospf) {
@@ -44,9 +44,9 @@ pub(super) fn ospf_config(inputs: PlanInputs<'_>, ospf: &Ospf) -> Vec<Stanza> {
         let Some(policy) = &it.policy else {
             return line;
         };
-        let map =
-            RouteMap::for_route_source(Some(policy), is_v6, 0).append_definition(source, &mut text);
-        line.with_value(&format!("route-map {map}"))
+        let map = RouteMap::for_redistribute_or_install(Some(policy), is_v6, 0)
+            .append_definition(source, &mut text);
+        line.with_trailing_value(&format!("route-map {map}"))
     });
     if ospf.advertises_default {
         router.push("default-information originate always".to_owned());
@@ -60,7 +60,7 @@ pub(super) fn ospf_config(inputs: PlanInputs<'_>, ospf: &Ospf) -> Vec<Stanza> {
         let inner = secrets.flat_map(authentication_lines).chain(inner);
         Stanza::block(format!("interface {}", frr_device_name(punt.giid)), inner)
     });
-    let router = [id.startup_only()]
+    let router = [id.changed_only_by_restart()]
         .into_iter()
         .chain(router.into_iter().map(Stanza::line))
         .chain(sources);
@@ -69,25 +69,24 @@ pub(super) fn ospf_config(inputs: PlanInputs<'_>, ospf: &Ospf) -> Vec<Stanza> {
     text
 }
 
-/// Generates the zebra route-map that applies the inbound policy of `ospf` to its routes.
-pub(super) fn inbound_filter(ospf: &Ospf) -> Vec<Stanza> {
+pub(super) fn inbound_route_map_stanzas(ospf: &Ospf) -> Vec<Stanza> {
     let (mut text, is_v6) = (Vec::new(), ospf.version == OspfVersion::V3);
-    if let Some(policy) = &ospf.inbound {
-        let map = RouteMap::for_route_source(Some(policy), is_v6, 0)
+    if let Some(policy) = &ospf.import_policy {
+        let map = RouteMap::for_redistribute_or_install(Some(policy), is_v6, 0)
             .append_definition("ospf-in", &mut text);
         let line = if is_v6 {
             "ipv6 protocol ospf6"
         } else {
             "ip protocol ospf"
         };
-        text.push(Stanza::line(line).with_value(&format!("route-map {map}")));
+        text.push(Stanza::line(line).with_trailing_value(&format!("route-map {map}")));
     }
     text
 }
 
 /// Whether `ospf` uses graceful restart. Never OSPFv3 on FRR 8, which lets its external LSAs expire afterwards.
 fn restarts_gracefully(inputs: PlanInputs<'_>, ospf: &Ospf) -> bool {
-    ospf.restart == RestartMode::Enabled
+    ospf.graceful_restart_mode == GracefulRestartMode::Enabled
         && (ospf.version == OspfVersion::V2 || inputs.version.major >= 9)
 }
 
@@ -124,15 +123,15 @@ fn authentication_lines(authentication: &OspfAuthentication) -> Vec<Stanza> {
     match authentication {
         OspfAuthentication::None => Vec::new(),
         OspfAuthentication::Simple(password) => vec![
-            line("authentication-key").with_value(password),
+            line("authentication-key").with_trailing_value(password),
             line("authentication"),
         ],
         OspfAuthentication::Md5(keys) => {
             // ospfd signs with the key that was configured last.
             let keys = keys.iter().map(|(id, key)| {
-                line(&format!("message-digest-key {id}")).with_value(&format!("md5 {key}"))
+                line(&format!("message-digest-key {id}")).with_trailing_value(&format!("md5 {key}"))
             });
-            keys.chain([line("authentication").with_value(&"message-digest")])
+            keys.chain([line("authentication").with_trailing_value(&"message-digest")])
                 .collect()
         }
     }
@@ -145,7 +144,7 @@ fn interface_settings(interface: &OspfInterface) -> Vec<String> {
         format!("dead-interval {}", interface.dead_interval_s),
         format!("priority {}", interface.priority),
     ];
-    if interface.network_type == NetworkType::PointToPoint {
+    if interface.network_type == OspfNetworkType::PointToPoint {
         settings.push("network point-to-point".to_owned());
     }
     if interface.is_passive {

@@ -11,9 +11,9 @@ pub(super) fn pimd_config(inputs: PlanInputs<'_>, pim: &Pim) -> Vec<Stanza> {
     let mut text = Vec::new();
     for (range, number) in ranges.zip(1_u32..) {
         let line = format!("ip prefix-list ssm seq {number} permit {range} le 32");
-        text.push(Stanza::line(line).startup_only());
+        text.push(Stanza::line(line).changed_only_by_restart());
     }
-    text.push(Stanza::line("ip pim ssm prefix-list ssm").startup_only());
+    text.push(Stanza::line("ip pim ssm prefix-list ssm").changed_only_by_restart());
     for (range, address) in &pim.rendezvous_points {
         text.push(Stanza::line(format!("ip pim rp {address} {range}")));
     }
@@ -30,8 +30,8 @@ fn interface_stanzas(interface: &PimInterface) -> [Stanza; 4] {
     let hello_s = u16::from(interface.hello_interval_s);
     [
         Stanza::line("ip pim"),
-        Stanza::line("ip pim hello").with_value(&format!("{hello_s} {}", hello_s * 7 / 2)),
-        Stanza::line("ip pim drpriority").with_value(&interface.dr_priority),
+        Stanza::line("ip pim hello").with_trailing_value(&format!("{hello_s} {}", hello_s * 7 / 2)),
+        Stanza::line("ip pim drpriority").with_trailing_value(&interface.dr_priority),
         // Only the node's own reports reach pimd.
         Stanza::line("ip igmp"),
     ]

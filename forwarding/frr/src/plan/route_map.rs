@@ -3,30 +3,28 @@
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use config::valid::{Attributes, Bgp, BgpNeighbor, Permission, Statement};
+use config::valid::{Bgp, BgpNeighbor, BgpPathAttributes, Permission, PolicyStatement};
 
 use super::{PlanInputs, Stanza, ip_keyword};
 
-/// The name of the AS path list that matches locally originated routes.
-pub(super) const OWN_AS_PATH_LIST: &str = "own";
+pub(super) const LOCAL_ORIGIN_AS_PATH_LIST: &str = "own";
 
 /// An FRR route-map, generated from the policy of one BGP neighbour or route source.
 pub(super) struct RouteMap<'a> {
     /// The BGP neighbour's address. For other route-maps, the unspecified address of their family.
     neighbor: IpAddr,
     local_as: u32,
-    policy: Option<&'a [Statement]>,
+    policy: Option<&'a [PolicyStatement]>,
     /// The match clause that applies if there is no policy.
     default_match: Option<String>,
     /// BGP attributes that depend on whether the node is active or standby. They override or add to the policy's.
-    role_attributes: Attributes,
+    role_attributes: BgpPathAttributes,
     next_hop: Option<IpAddr>,
 }
 
 impl<'a> RouteMap<'a> {
-    /// A route-map for redistributed or installed routes.
-    pub(super) fn for_route_source(
-        policy: Option<&'a [Statement]>,
+    pub(super) fn for_redistribute_or_install(
+        policy: Option<&'a [PolicyStatement]>,
         is_v6: bool,
         local_as: u32,
     ) -> Self {
@@ -39,7 +37,7 @@ impl<'a> RouteMap<'a> {
             local_as,
             policy,
             default_match: None,
-            role_attributes: Attributes::default(),
+            role_attributes: BgpPathAttributes::default(),
             next_hop: None,
         }
     }
@@ -54,21 +52,26 @@ impl<'a> RouteMap<'a> {
     pub(super) fn inbound(bgp: &Bgp, neighbor: &'a BgpNeighbor) -> Self {
         Self {
             neighbor: neighbor.address,
-            ..Self::for_route_source(neighbor.inbound.as_deref(), false, bgp.local_as)
+            ..Self::for_redistribute_or_install(
+                neighbor.import_policy.as_deref(),
+                false,
+                bgp.local_as,
+            )
         }
     }
 
     pub(super) fn outbound(inputs: PlanInputs<'_>, bgp: &Bgp, neighbor: &'a BgpNeighbor) -> Self {
         let punt_interface = inputs.interface_towards(neighbor.address).into_iter();
-        let mut next_hops = punt_interface.flat_map(|punt_interface| &punt_interface.next_hops);
+        let mut next_hops =
+            punt_interface.flat_map(|punt_interface| &punt_interface.advertised_next_hops);
         let next_hop = next_hops.find(|it| it.contains(&neighbor.address));
         Self {
-            policy: neighbor.outbound.as_deref(),
-            default_match: Some(format!("match as-path {OWN_AS_PATH_LIST}")),
+            policy: neighbor.export_policy.as_deref(),
+            default_match: Some(format!("match as-path {LOCAL_ORIGIN_AS_PATH_LIST}")),
             role_attributes: if inputs.is_standby {
-                bgp.standby_attributes
+                bgp.standby_path_attributes
             } else {
-                Attributes::default()
+                BgpPathAttributes::default()
             },
             next_hop: next_hop.map(ipnet::IpNet::addr),
             ..Self::inbound(bgp, neighbor)
@@ -85,7 +88,7 @@ impl<'a> RouteMap<'a> {
     fn stanzas(&self, name: &str) -> Vec<Stanza> {
         let Some(policy) = self.policy else {
             let (head, clause) = (format!("{name} permit 1"), self.default_match.clone());
-            return vec![self.entry_block(&head, clause, Attributes::default())];
+            return vec![self.route_map_entry_stanza(&head, clause, BgpPathAttributes::default())];
         };
         let stanzas_of = |it| self.statement_stanzas(name, it);
         let mut text: Vec<_> = policy.iter().flat_map(stanzas_of).collect();
@@ -94,10 +97,10 @@ impl<'a> RouteMap<'a> {
         text
     }
 
-    fn statement_stanzas(&self, name: &str, statement: &Statement) -> Vec<Stanza> {
+    fn statement_stanzas(&self, name: &str, statement: &PolicyStatement) -> Vec<Stanza> {
         let ip = ip_keyword(self.neighbor);
         let list = format!("{name}-{}", statement.sequence);
-        let prefixes = statement.prefixes.iter();
+        let prefixes = statement.prefixes_with_max_len.iter();
         let prefixes =
             prefixes.filter(|(prefix, _)| prefix.addr().is_ipv6() == self.neighbor.is_ipv6());
         let entries = prefixes.zip(1_u32..).map(|((prefix, up_to), number)| {
@@ -109,16 +112,16 @@ impl<'a> RouteMap<'a> {
             }
         });
         let mut text: Vec<_> = entries.collect();
-        if text.is_empty() && !statement.prefixes.is_empty() {
+        if text.is_empty() && !statement.prefixes_with_max_len.is_empty() {
             return text;
         }
         let condition =
             (!text.is_empty()).then(|| format!("match {ip} address prefix-list {list}"));
         let mut clauses = Vec::from_iter(condition);
-        let communities = &statement.communities;
+        let communities = &statement.matched_communities;
         for (kind, command, values) in [
             ("community", "community-list standard", communities),
-            ("as-path", "as-path access-list", &statement.as_paths),
+            ("as-path", "as-path access-list", &statement.as_path_regexes),
         ] {
             text.extend(values.iter().zip(1_u32..).map(|(value, number)| {
                 Stanza::line(format!("bgp {command} {list} seq {number} permit {value}"))
@@ -133,19 +136,20 @@ impl<'a> RouteMap<'a> {
             Permission::Allow => format!("{name} permit {}", statement.sequence),
             Permission::Deny => format!("{name} deny {}", statement.sequence),
         };
-        text.push(self.entry_block(&head, clauses, statement.set_attributes));
+        text.push(self.route_map_entry_stanza(&head, clauses, statement.set_attributes));
         text
     }
 
-    fn entry_block(
+    fn route_map_entry_stanza(
         &self,
         head: &str,
         clauses: impl IntoIterator<Item = String>,
-        set: Attributes,
+        set: BgpPathAttributes,
     ) -> Stanza {
         let role = self.role_attributes;
         let preference = role.local_preference.or(set.local_preference);
-        let prepended = format!(" {}", self.local_as).repeat((set.prepend + role.prepend).into());
+        let prepended = format!(" {}", self.local_as)
+            .repeat((set.as_path_prepend_count + role.as_path_prepend_count).into());
         let inner = [
             preference.map(|value| format!("set local-preference {value}")),
             role.med.or(set.med).map(|med| format!("set metric {med}")),

@@ -22,7 +22,8 @@ enum RemovalOrder {
     Last,
     /// Never remove the command explicitly: a new one overwrites it, or it is removed with its parent.
     Never,
-    /// Remove the command only by restarting the daemon, which would ignore a change or reset itself on a repeat.
+    /// Remove the command only by restarting the daemon. A running daemon would ignore a change to the command, or
+    /// reset itself if the command were sent again.
     OnRestart,
 }
 
@@ -44,12 +45,12 @@ impl Stanza {
     }
 
     /// Appends a trailing `value`, which is left out of the command's `no` form.
-    pub(super) fn with_value(mut self, value: &impl ToString) -> Self {
+    pub(super) fn with_trailing_value(mut self, value: &impl ToString) -> Self {
         self.value = Some(value.to_string());
         self
     }
 
-    pub(super) const fn startup_only(mut self) -> Self {
+    pub(super) const fn changed_only_by_restart(mut self) -> Self {
         self.removal = RemovalOrder::OnRestart;
         self
     }
@@ -59,7 +60,7 @@ impl Stanza {
         self
     }
 
-    pub(super) const fn replaceable(mut self) -> Self {
+    pub(super) const fn overwritten_without_removal(mut self) -> Self {
         self.removal = RemovalOrder::Never;
         self
     }
@@ -71,7 +72,7 @@ pub(crate) fn render_commands(text: &[Stanza]) -> Vec<String> {
 
 /// The commands that turn `old` into `new`; `None` if that requires a daemon restart. All of `new` is sent again, which
 /// is idempotent and restores settings lost as a side effect of a removal.
-pub(crate) fn update_commands(old: &[Stanza], new: &[Stanza]) -> Option<Vec<String>> {
+pub(crate) fn full_update_commands(old: &[Stanza], new: &[Stanza]) -> Option<Vec<String>> {
     let [first, last] =
         [RemovalOrder::First, RemovalOrder::Last].map(|when| removal_commands(old, new, when));
     let again = render_filtered(new, |it| it.removal != RemovalOrder::OnRestart);
@@ -86,7 +87,7 @@ pub(crate) fn minimal_update_commands(old: &[Stanza], new: &[Stanza]) -> Option<
         let missing = text.iter().filter(|it| !other.contains(it));
         missing.cloned().collect()
     };
-    update_commands(&only(old, new), &only(new, old))
+    full_update_commands(&only(old, new), &only(new, old))
 }
 
 fn render_filtered(text: &[Stanza], is_included: fn(&Stanza) -> bool) -> Vec<String> {

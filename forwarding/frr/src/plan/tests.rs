@@ -19,14 +19,14 @@ B neighbor 203.0.113.10 neighbor-as 64510
 
 #[test]
 fn default_export_has_only_local_routes_with_the_virtual_address_as_next_hop() {
-    let text = shorten_names(&render_commands(&bgpd_stanzas("", false))).join("\n");
+    let text = shorten_route_map_names(&render_commands(&bgpd_stanzas("", false))).join("\n");
     let out = "route-map out permit 1\nmatch as-path own\nset ip next-hop 203.0.113.1\nexit";
     assert!(text.contains(out), "{text}");
 }
 
 #[test]
 fn policy_statements_keep_their_order_and_skip_the_other_address_family() {
-    let mut text = shorten_names(&render_commands(&bgpd_stanzas(
+    let mut text = shorten_route_map_names(&render_commands(&bgpd_stanzas(
         "B neighbor 203.0.113.10 outbound-policy some",
         true,
     )));
@@ -49,9 +49,9 @@ fn policy_statements_keep_their_order_and_skip_the_other_address_family() {
 #[test]
 fn takeover_installs_the_new_route_map_before_removing_the_old_one() {
     let (standby, active) = (bgpd_stanzas("", true), bgpd_stanzas("", false));
-    let sent = update_commands(&standby, &active).unwrap();
+    let sent = full_update_commands(&standby, &active).unwrap();
     let (last, rest) = sent.split_last().unwrap();
-    assert_eq!(rest, update_commands(&active, &active).unwrap());
+    assert_eq!(rest, full_update_commands(&active, &active).unwrap());
     let old = last.strip_prefix("no ").unwrap().to_owned();
     assert!(
         old.starts_with("route-map out-") && render_commands(&standby).contains(&old),
@@ -62,7 +62,8 @@ fn takeover_installs_the_new_route_map_before_removing_the_old_one() {
 #[test]
 fn neighbour_is_removed_before_its_route_maps() {
     let old = bgpd_stanzas("B neighbor 203.0.113.11 neighbor-as 64511", false);
-    let mut sent = shorten_names(&update_commands(&old, &bgpd_stanzas("", false)).unwrap());
+    let mut sent =
+        shorten_route_map_names(&full_update_commands(&old, &bgpd_stanzas("", false)).unwrap());
     sent.retain(|line| line.starts_with("no neighbor") || line.starts_with("no route-map"));
     let expected = [
         "no neighbor 203.0.113.11 activate",
@@ -80,10 +81,14 @@ fn graceful_restart_mode_is_not_resent_and_changing_it_needs_a_restart() {
         bgpd_stanzas("", false),
         bgpd_stanzas("B graceful-restart mode enabled", false),
     );
-    assert_eq!(update_commands(&helper, &enabled), None);
+    assert_eq!(full_update_commands(&helper, &enabled), None);
     let line = "bgp graceful-restart".to_owned();
     assert!(render_commands(&enabled).contains(&line));
-    assert!(!update_commands(&enabled, &enabled).unwrap().contains(&line));
+    assert!(
+        !full_update_commands(&enabled, &enabled)
+            .unwrap()
+            .contains(&line)
+    );
 }
 
 #[test]
@@ -96,7 +101,7 @@ fn static_route_uses_its_lowest_distance_and_is_updated_without_removal() {
         };
         static_route_stanzas(&distances.iter().map(route).collect::<Vec<_>>(), &[])
     };
-    let sent = |old, new| update_commands(&routes(old), &routes(new)).unwrap();
+    let sent = |old, new| full_update_commands(&routes(old), &routes(new)).unwrap();
     assert_eq!(sent(&[1], &[7, 9]), ["ip route 198.18.7.0/24 blackhole 7"]);
     assert_eq!(sent(&[1], &[]), ["no ip route 198.18.7.0/24 blackhole"]);
 }
@@ -107,7 +112,7 @@ fn static_route_is_onlink_only_if_its_gateway_is_outside_the_subnets() {
         giid: Giid(2),
         mtu: 1500,
         addresses: vec!["203.0.113.2/24".parse().unwrap()],
-        next_hops: Vec::new(),
+        advertised_next_hops: Vec::new(),
     }];
     for (gateway, flag) in [("203.0.113.9", ""), ("198.51.100.1", " onlink")] {
         let route = StaticRoute {
@@ -217,7 +222,9 @@ fn neighbour_settings_override_the_bgp_defaults() {
 fn expected_ospf_adjacencies_have_the_configured_interface_name() {
     let plan = build_plan("O hello-interval 10\n", false);
     assert_eq!(
-        plan.expected_adjacencies.into_values().collect::<Vec<_>>(),
+        plan.ospf_adjacency_interface_names
+            .into_values()
+            .collect::<Vec<_>>(),
         ["wan"]
     );
 }
@@ -233,7 +240,7 @@ fn ospf_is_never_without_a_key_while_keys_change() {
             .clone()
     };
     let commands = |new: &str| {
-        let mut lines = update_commands(&ospf("1 secret old"), &ospf(new)).unwrap();
+        let mut lines = full_update_commands(&ospf("1 secret old"), &ospf(new)).unwrap();
         lines.retain(|it| it.contains("-key"));
         lines
     };
@@ -287,7 +294,7 @@ fn commands_go_to_the_daemon_that_owns_them_in_each_frr_version() {
 }
 
 /// Shortens the names of route-maps and their lists to the direction (`in` or `out`).
-fn shorten_names(lines: &[String]) -> Vec<String> {
+fn shorten_route_map_names(lines: &[String]) -> Vec<String> {
     let line = |line: &String| {
         let words = line.split(' ');
         let words = words.map(|word| word.split("-203.").next().unwrap_or(word));
@@ -317,7 +324,7 @@ fn build_plan_for_version(version: Version, more: &str, is_standby: bool) -> Pla
         giid: Giid(2),
         mtu: 1500,
         addresses: vec!["203.0.113.2/24".parse().unwrap()],
-        next_hops: vec!["203.0.113.1/24".parse().unwrap()],
+        advertised_next_hops: vec!["203.0.113.1/24".parse().unwrap()],
     };
     Plan::new(PlanInputs {
         protocols: valid.routers()[0].protocols.as_ref().unwrap(),

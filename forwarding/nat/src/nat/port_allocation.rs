@@ -12,7 +12,7 @@ use crate::port_space::{PortSpaceKind, ReserveOutcome};
 use crate::random::Random;
 
 /// The number of random ports tried for sharing before a destination counts as exhausted. Linux tries about as many.
-const MAX_PORT_ATTEMPTS: usize = 128;
+const MAX_PORT_SHARING_ATTEMPTS: usize = 128;
 
 impl Nat {
     /// Allocates the translated source endpoint on `external` for a new session with `key`. Pair each `Ok` with a
@@ -55,7 +55,7 @@ impl Nat {
             if is_allowed(mapping.outside.port) && self.add_destination(key, mapping.outside) {
                 return Ok(mapping.outside);
             }
-            self.release(key.protocol, key.src, mapping.outside, now);
+            self.release_mapping(key.protocol, key.src, mapping.outside, now);
         }
         find_address(&mut self.addresses, external)
             .and_then(|address| address.share_random_port(key, kind, &mut self.random, &is_allowed))
@@ -66,28 +66,33 @@ impl Nat {
     /// whether it did; pair each `true` with a [`Nat::release_flow`].
     ///
     /// The mapping is a shared one, because those record their destination exactly.
-    pub fn pin_flow(&mut self, key: &FlowKey, outside: Endpoint) -> bool {
-        self.can_pin_flow(key, outside)
+    pub fn try_map_flow_to_shared_port(&mut self, key: &FlowKey, outside: Endpoint) -> bool {
+        self.can_map_flow_to_shared_port(key, outside)
             && find_address(&mut self.addresses, outside.ip)
                 .is_some_and(|it| it.try_share_port(key, outside.port).is_some())
     }
 
-    /// Whether [`Nat::pin_flow`] would succeed.
-    pub fn can_pin_flow(&mut self, key: &FlowKey, outside: Endpoint) -> bool {
-        PortSpaceKind::of(key.protocol).is_some_and(|kind| kind.is_keepable(outside.port))
+    /// Whether [`Nat::try_map_flow_to_shared_port`] would succeed.
+    pub fn can_map_flow_to_shared_port(&mut self, key: &FlowKey, outside: Endpoint) -> bool {
+        PortSpaceKind::of(key.protocol).is_some_and(|kind| kind.is_preservable_port(outside.port))
             && find_address(&mut self.addresses, outside.ip)
                 .is_some_and(|it| it.is_port_free_for(key, outside.port))
     }
 
     /// Whether the source port of `key` is free on `external`.
-    pub fn can_keep_port(&mut self, key: &FlowKey, external: IpAddr, now: Instant) -> bool {
-        let linger = self.settings.linger;
+    pub fn can_preserve_source_port(
+        &mut self,
+        key: &FlowKey,
+        external: IpAddr,
+        now: Instant,
+    ) -> bool {
+        let linger = self.settings.port_linger_time;
         find_address(&mut self.addresses, external)
-            .is_some_and(|it| it.can_keep_port(key.protocol, key.src, now, linger))
+            .is_some_and(|it| it.can_preserve_source_port(key.protocol, key.src, now, linger))
     }
 
     /// Checks whether this node's blocks of `external` have a port for a new session with `key`, without allocating it.
-    pub fn check_flow(
+    pub fn check_port_available(
         &mut self,
         key: &FlowKey,
         external: IpAddr,
@@ -99,12 +104,12 @@ impl Nat {
             let is_unused = address.is_port_free_for(key, 0);
             return is_unused.then_some(()).ok_or(DropReason::NatConflict);
         };
-        let linger = self.settings.linger;
-        address.reclaim_expired_ports(kind, now, linger, super::RECLAIM_LIMIT_WHEN_EXHAUSTED);
+        let linger = self.settings.port_linger_time;
+        address.reclaim_expired_ports(kind, now, linger, super::MAX_PORTS_RECLAIMED_IF_NONE_FREE);
         let space = address.port_space(kind);
-        let has_port = space.free_ports() > 0
+        let has_port = space.free_port_count() > 0
             || space.has_sessions_of(key.src)
-            || (0..MAX_PORT_ATTEMPTS).any(|_| {
+            || (0..MAX_PORT_SHARING_ATTEMPTS).any(|_| {
                 let port = address.port_space(kind).random_port(&mut self.random);
                 port.is_some_and(|it| address.is_port_free_for(key, it))
             });
@@ -117,13 +122,13 @@ impl Nat {
         find_address(&mut self.addresses, outside.ip)
             .is_some_and(|it| it.is_port_free_for(key, outside.port))
             && matches!(
-                self.reserve_flow(key, outside, now),
+                self.record_flow_mapping(key, outside, now),
                 ReserveOutcome::Created | ReserveOutcome::Shared
             )
     }
 
     /// Records the mapping of a session that is known to be unique, such as a replicated one.
-    pub fn reserve_flow(
+    pub fn record_flow_mapping(
         &mut self,
         key: &FlowKey,
         outside: Endpoint,
@@ -132,13 +137,13 @@ impl Nat {
         let Some(address) = find_address(&mut self.addresses, outside.ip) else {
             return ReserveOutcome::Unmanaged;
         };
-        if let Some(holder) = address.conflicting_endpoint(key, outside.port) {
+        if let Some(holder) = address.conflicting_user_of_shared_port(key, outside.port) {
             return ReserveOutcome::Conflict { holder };
         }
-        let reserved = self.reserve(key.protocol, key.src, outside, now);
+        let reserved = self.reserve_replicated_mapping(key.protocol, key.src, outside, now);
         if key.protocol.is_portless() || matches!(reserved, ReserveOutcome::Conflict { .. }) {
             if let Some(address) = find_address(&mut self.addresses, outside.ip) {
-                address.insert_shared(key, outside.port);
+                address.insert_shared_port_flow(key, outside.port);
             }
             return ReserveOutcome::Shared;
         }
@@ -152,22 +157,24 @@ impl Nat {
             return;
         };
         let reply = address.reply_key(key, outside.port);
-        match address.directory.shared_flows.remove(&reply, key.src) {
+        match address.directory.shared_port_flows.remove(&reply, key.src) {
             Some(()) => address.shared_ports.remove(key, outside.port),
-            None => self.release(key.protocol, key.src, outside, now),
+            None => self.release_mapping(key.protocol, key.src, outside, now),
         }
     }
 
     /// Records the destination of `key` in the exclusive mapping at `outside`. Returns `false` if another inside
     /// endpoint shares that port for the same destination.
     fn add_destination(&mut self, key: &FlowKey, outside: Endpoint) -> bool {
-        let address = find_address(&mut self.addresses, outside.ip)
-            .filter(|it| it.conflicting_endpoint(key, outside.port).is_none());
+        let address = find_address(&mut self.addresses, outside.ip).filter(|it| {
+            it.conflicting_user_of_shared_port(key, outside.port)
+                .is_none()
+        });
         let Some((address, kind)) = address.zip(PortSpaceKind::of(key.protocol)) else {
             return false;
         };
         let space = address.port_space(kind);
-        space.add_destination(outside.port, key.dst);
+        space.add_to_destination_filter(outside.port, key.dst);
         true
     }
 }
@@ -182,21 +189,23 @@ impl ExternalAddress {
     }
 
     /// The inside endpoint, other than the source of `key`, that already shares `port` for the same destination.
-    fn conflicting_endpoint(&self, key: &FlowKey, port: u16) -> Option<Endpoint> {
+    fn conflicting_user_of_shared_port(&self, key: &FlowKey, port: u16) -> Option<Endpoint> {
         let reply = self.reply_key(key, port);
-        let inside = self.directory.shared_flows.inside_endpoint(&reply);
+        let inside = self.directory.shared_port_flows.inside_endpoint(&reply);
         inside.filter(|inside| *inside != key.src)
     }
 
     fn is_port_free_for(&mut self, key: &FlowKey, port: u16) -> bool {
-        PortSpaceKind::of(key.protocol)
-            .is_none_or(|kind| !self.port_space(kind).may_collide(port, key))
-            && self.conflicting_endpoint(key, port).is_none()
+        PortSpaceKind::of(key.protocol).is_none_or(|kind| {
+            !self
+                .port_space(kind)
+                .may_conflict_with_port_holder(port, key)
+        }) && self.conflicting_user_of_shared_port(key, port).is_none()
     }
 
     fn try_share_port(&mut self, key: &FlowKey, port: u16) -> Option<Endpoint> {
         self.is_port_free_for(key, port).then(|| {
-            self.insert_shared(key, port);
+            self.insert_shared_port_flow(key, port);
             Endpoint::new(self.ip, port)
         })
     }
@@ -208,10 +217,10 @@ impl ExternalAddress {
         random: &mut Random,
         is_allowed: impl Fn(u16) -> bool,
     ) -> Option<Endpoint> {
-        (0..MAX_PORT_ATTEMPTS).find_map(|probe| {
+        (0..MAX_PORT_SHARING_ATTEMPTS).find_map(|probe| {
             let port = self.port_space(kind).random_port(random)?;
             // RFC 4787 REQ-4 recommends the parity of the inside port.
-            let parity = if probe < MAX_PORT_ATTEMPTS / 2 {
+            let parity = if probe < MAX_PORT_SHARING_ATTEMPTS / 2 {
                 key.src.port
             } else {
                 port
@@ -221,9 +230,9 @@ impl ExternalAddress {
         })
     }
 
-    fn insert_shared(&mut self, key: &FlowKey, port: u16) {
+    fn insert_shared_port_flow(&mut self, key: &FlowKey, port: u16) {
         let reply = self.reply_key(key, port);
-        self.directory.shared_flows.insert(reply, key.src);
+        self.directory.shared_port_flows.insert(reply, key.src);
         self.shared_ports.insert(key, port);
     }
 }

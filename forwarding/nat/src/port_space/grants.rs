@@ -14,20 +14,20 @@ pub(super) struct GrantedBlocks {
 
 impl GrantedBlocks {
     pub(super) const fn has(&self, block: PortBlock) -> bool {
-        self.granted_mask & block.mask_bit() != 0
+        self.granted_mask & block.bit_in_block_mask() != 0
     }
 
     pub(super) const fn add(&mut self, block: PortBlock) {
-        self.granted_mask |= block.mask_bit();
+        self.granted_mask |= block.bit_in_block_mask();
     }
 
     pub(super) const fn remove(&mut self, block: PortBlock) {
-        self.granted_mask &= !block.mask_bit();
+        self.granted_mask &= !block.bit_in_block_mask();
     }
 
     /// Records whether `block` has free even and odd ports, from its bitmap `free`.
     pub(super) fn update_free_block_masks(&mut self, block: PortBlock, free: &PortBitmap) {
-        let (is_granted, bit) = (self.has(block), block.mask_bit());
+        let (is_granted, bit) = (self.has(block), block.bit_in_block_mask());
         let updated = |mask: u128, parity| {
             if is_granted && free.has_free(parity) {
                 mask | bit

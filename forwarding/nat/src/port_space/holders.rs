@@ -9,9 +9,8 @@ use crate::port_block::PortBlock;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PortHolder {
     pub(super) inside: Endpoint,
-    pub(super) sessions: u32,
-    /// A Bloom filter of the destinations of the port's sessions.
-    pub(super) destination_filter: u64,
+    pub(super) session_count: u32,
+    pub(super) destination_bloom_filter: u64,
     /// When the last session ended. The port is freed after the linger time.
     pub(super) idle_since: Instant,
     /// Whether the port is in the queue of idle ports that wait for their linger time to end.
@@ -20,27 +19,31 @@ pub(super) struct PortHolder {
 
 /// The inside endpoint that holds each NAT port, by block. A block's storage is allocated on first use.
 #[derive(Debug)]
-pub(super) struct PortHolders(Vec<Option<Box<BlockPorts>>>);
+pub(super) struct PortHolders(Vec<Option<Box<BlockPortAllocations>>>);
 
 #[derive(Debug)]
-struct BlockPorts {
+struct BlockPortAllocations {
     free: PortBitmap,
     holders: Vec<Option<PortHolder>>,
 }
 
 impl PortHolders {
     pub(super) fn new() -> Self {
-        Self((0..PortBlock::TABLE_LEN).map(|_| None).collect())
+        Self(
+            (0..PortBlock::COUNT_WITH_WELL_KNOWN_PORTS)
+                .map(|_| None)
+                .collect(),
+        )
     }
 
     pub(super) fn get(&self, port: u16) -> Option<&PortHolder> {
-        let (block, offset) = PortBlock::storing(port);
+        let (block, offset) = PortBlock::block_and_offset_of_any_port(port);
         let ports = self.0.get(usize::from(block.index()))?.as_deref()?;
         ports.holders.get(usize::from(offset))?.as_ref()
     }
 
     pub(super) fn get_mut(&mut self, port: u16) -> Option<&mut PortHolder> {
-        let (block, offset) = PortBlock::storing(port);
+        let (block, offset) = PortBlock::block_and_offset_of_any_port(port);
         let entry = self.0.get_mut(usize::from(block.index()))?;
         let ports = entry.as_deref_mut()?;
         ports.holders.get_mut(usize::from(offset))?.as_mut()
@@ -50,8 +53,7 @@ impl PortHolders {
         self.get(port).map(|holder| holder.inside)
     }
 
-    /// Which ports of a block are free.
-    pub(super) fn bitmap(&self, block: PortBlock) -> &PortBitmap {
+    pub(super) fn free_port_bitmap(&self, block: PortBlock) -> &PortBitmap {
         self.0
             .get(usize::from(block.index()))
             .and_then(Option::as_deref)
@@ -60,10 +62,10 @@ impl PortHolders {
 
     /// Assigns `port` to `holder`, and returns the port's block.
     pub(super) fn put(&mut self, port: u16, holder: PortHolder) -> Option<PortBlock> {
-        let (block, offset) = PortBlock::storing(port);
+        let (block, offset) = PortBlock::block_and_offset_of_any_port(port);
         let entry = self.0.get_mut(usize::from(block.index()))?;
         let ports = entry.get_or_insert_with(|| {
-            Box::new(BlockPorts {
+            Box::new(BlockPortAllocations {
                 free: PortBitmap::ALL_FREE,
                 holders: vec![None; usize::from(PortBlock::PORTS)],
             })
@@ -75,7 +77,7 @@ impl PortHolders {
 
     /// Frees `port`, and returns its block and previous holder.
     pub(super) fn take(&mut self, port: u16) -> Option<(PortBlock, PortHolder)> {
-        let (block, offset) = PortBlock::storing(port);
+        let (block, offset) = PortBlock::block_and_offset_of_any_port(port);
         let entry = self.0.get_mut(usize::from(block.index()))?;
         let ports = entry.as_deref_mut()?;
         let holder = ports.holders.get_mut(usize::from(offset))?.take()?;

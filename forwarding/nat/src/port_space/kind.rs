@@ -26,7 +26,7 @@ impl PortSpaceKind {
     }
 
     /// Whether a session can keep `port`. The router's own echo requests use the identifiers below 1024.
-    pub(crate) const fn is_keepable(self, port: u16) -> bool {
+    pub(crate) const fn is_preservable_port(self, port: u16) -> bool {
         match self {
             Self::Tcp | Self::Udp => port != 0,
             Self::Icmp => port >= PortBlock::FIRST_PORT,

@@ -15,7 +15,7 @@ fn fire_due_timers(
     now: Instant,
 ) -> Vec<u32> {
     let mut due = Vec::new();
-    while let Some(slot) = wheel.next_due(now) {
+    while let Some(slot) = wheel.pop_expired_slot(now) {
         let deadline = deadlines[&slot];
         if deadline <= now {
             deadlines.remove(&slot);
@@ -72,14 +72,14 @@ proptest! {
                     let due = fire_due_timers(&mut wheel, &mut deadlines, now);
                     let _ = due;
                     // A remaining timer may be late by the current, incomplete tick.
-                    let late = deadlines.iter().find(|(_, deadline)| **deadline + TICK * 2 < now);
+                    let late = deadlines.iter().find(|(_, deadline)| **deadline + TIMER_WHEEL_TICK * 2 < now);
                     prop_assert_eq!(late, None);
                 }
                 WheelOperation::Standby(ms) => {
                     wheel.pause();
                     let pause = Duration::from_millis(ms);
                     now += pause;
-                    prop_assert_eq!(wheel.next_due(now), None);
+                    prop_assert_eq!(wheel.pop_expired_slot(now), None);
                     wheel.resume(now);
                     for deadline in deadlines.values_mut() {
                         *deadline += pause;
@@ -102,7 +102,7 @@ fn timers_armed_on_standby_are_spread_over_their_timeout() {
     }
     wheel.resume(now);
     let first_second = now + Duration::from_secs(1);
-    let fired = core::iter::from_fn(|| wheel.next_due(first_second)).count();
+    let fired = core::iter::from_fn(|| wheel.pop_expired_slot(first_second)).count();
     assert!(
         (80..=120).contains(&fired),
         "{fired} of 10 000 in the first of 100 seconds"
@@ -111,17 +111,29 @@ fn timers_armed_on_standby_are_spread_over_their_timeout() {
 
 #[test]
 fn next_timer_is_the_time_at_which_the_first_slot_fires() {
-    let (start, horizon) = (Instant::START + TICK * 7, Duration::from_secs(1));
+    let (start, horizon) = (
+        Instant::START + TIMER_WHEEL_TICK * 7,
+        Duration::from_secs(1),
+    );
     let mut wheel = TimerWheel::new();
     wheel.resume(start);
-    wheel.arm(0, start + TICK * 50, start);
+    wheel.arm(0, start + TIMER_WHEEL_TICK * 50, start);
     assert_eq!(wheel.next_timer(horizon), None);
-    wheel.arm(1, start + TICK * 3, start);
-    assert_eq!(wheel.next_timer(horizon), Some(start + TICK * 3));
-    assert_eq!(wheel.next_due(start + TICK * 2), None);
-    assert_eq!(wheel.next_due(start + TICK * 3), Some(1));
-    assert_eq!(wheel.next_due(start + TICK * 45), None);
-    assert_eq!(wheel.next_timer(horizon), Some(start + TICK * 50));
+    wheel.arm(1, start + TIMER_WHEEL_TICK * 3, start);
+    assert_eq!(
+        wheel.next_timer(horizon),
+        Some(start + TIMER_WHEEL_TICK * 3)
+    );
+    assert_eq!(wheel.pop_expired_slot(start + TIMER_WHEEL_TICK * 2), None);
+    assert_eq!(
+        wheel.pop_expired_slot(start + TIMER_WHEEL_TICK * 3),
+        Some(1)
+    );
+    assert_eq!(wheel.pop_expired_slot(start + TIMER_WHEEL_TICK * 45), None);
+    assert_eq!(
+        wheel.next_timer(horizon),
+        Some(start + TIMER_WHEEL_TICK * 50)
+    );
     wheel.pause();
     assert_eq!(wheel.next_timer(horizon), None);
 }

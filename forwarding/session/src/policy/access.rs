@@ -5,21 +5,21 @@ use std::net::IpAddr;
 
 use types::Name;
 
-use super::input::{AccessRule, Scope};
+use super::input::{AccessRule, DefaultAccess};
 use super::ranges::RangeSet;
 use super::rule::RuleLabel;
 use super::tenants::{is_self_or_ancestor, tenant_depth};
 
 /// A service's access rules, most specific first, and the default for senders that match none.
 #[derive(Clone, Debug)]
-pub struct Access {
+pub struct ServiceAccessList {
     rules: Vec<AccessRule>,
     default_allows: bool,
 }
 
-impl Access {
+impl ServiceAccessList {
     /// Sorts the access rules by precedence: longer prefix first, then deeper tenant, then deny before allow.
-    pub fn new(mut rules: Vec<AccessRule>, scope: Scope) -> Self {
+    pub fn new(mut rules: Vec<AccessRule>, scope: DefaultAccess) -> Self {
         rules.sort_by_key(|rule| {
             let prefix = rule.prefix.map_or(0, |net| u16::from(net.prefix_len()) + 1);
             let tenant = rule.tenant.as_ref().map_or(0, tenant_depth);
@@ -27,7 +27,7 @@ impl Access {
         });
         Self {
             rules,
-            default_allows: scope == Scope::Public,
+            default_allows: scope == DefaultAccess::Public,
         }
     }
 
@@ -38,10 +38,11 @@ impl Access {
     }
 
     /// The access rules of `service` with their display names, in order of precedence and with the default last.
-    pub(super) fn labelled_rules(&self, service: &Name) -> Vec<RuleLabel> {
+    pub(super) fn rule_labels_with_default(&self, service: &Name) -> Vec<RuleLabel> {
         let rules = self.rules.iter();
         let rules = rules.map(|it| RuleLabel::from_access_rule(service, it));
-        let default = RuleLabel::from_source_text(service, self.default_allows, "by default");
+        let default =
+            RuleLabel::from_sender_description(service, self.default_allows, "by default");
         rules.chain([default]).collect()
     }
 
@@ -57,7 +58,7 @@ impl Access {
     }
 
     /// For each rule position, the source addresses of `tenant` for which that rule is the first match.
-    pub fn sources_per_rule(&self, tenant: Option<&Name>) -> Vec<RangeSet> {
+    pub fn first_match_sources_per_rule(&self, tenant: Option<&Name>) -> Vec<RangeSet> {
         let mut rest = RangeSet::all();
         let mut parts = Vec::with_capacity(self.rules.len() + 1);
         for rule in &self.rules {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use types::DropReason;
 
 use super::flow_match::{Flow, FlowMatch};
-use super::ranges::protocol_key_range;
+use super::ranges::match_values_of_protocol;
 use super::rate_limit::RateLimit;
 use super::rule::RuleLabel;
 use super::rule_index::RuleIndex;
@@ -33,9 +33,9 @@ pub struct FirewallRule {
     /// What the rule does with a matching flow.
     pub action: Action,
     /// Whether each match of the rule is logged.
-    pub log: bool,
+    pub logs_matches: bool,
     /// The limit on the rate of new sessions that the rule allows, if any.
-    pub limit: Option<Arc<RateLimit>>,
+    pub new_session_rate_limit: Option<Arc<RateLimit>>,
 }
 
 /// The firewall rules in order of evaluation, with an index for matching flows.
@@ -75,8 +75,8 @@ impl FirewallRule {
             label: RuleLabel::new(definition, text, action == Action::Allow),
             conditions,
             action,
-            log: false,
-            limit: None,
+            logs_matches: false,
+            new_session_rate_limit: None,
         }
     }
 }
@@ -105,7 +105,7 @@ impl Firewall {
 
     /// Whether some rule allows `flow` for at least one pair of ports. For non-first fragments, which have no ports.
     pub fn allows_some_ports(&self, flow: &Flow<'_>) -> bool {
-        let protocol = protocol_key_range(flow.key.protocol);
+        let protocol = match_values_of_protocol(flow.key.protocol);
         self.rules.iter().any(|rule| {
             let transports = &rule.conditions.transport.include;
             rule.action == Action::Allow
@@ -124,7 +124,7 @@ mod tests {
     use types::{Endpoint, FlowKey, Giid, Protocol};
 
     use super::*;
-    use crate::policy::{Condition, RangeSet, address_key, transport_key};
+    use crate::policy::{FieldCondition, RangeSet, address_key, transport_key};
 
     struct Random(u64);
 
@@ -135,7 +135,7 @@ mod tests {
         }
 
         /// A random condition with no, few or many ranges above `base`, and sometimes an exclusion.
-        fn condition(&mut self, base: u128) -> Condition {
+        fn random_condition(&mut self, base: u128) -> FieldCondition {
             let mut sets = |counts: &[u16]| {
                 let count =
                     counts[usize::from(self.next_below(u16::try_from(counts.len()).unwrap()))];
@@ -149,7 +149,7 @@ mod tests {
                 let set: RangeSet = ranges.collect();
                 Vec::from_iter((count > 0).then(|| Arc::new(set)))
             };
-            Condition {
+            FieldCondition {
                 include: sets(&[0, 1, 1, 1, 1, 3, 30, 200]),
                 exclude: sets(&[0, 0, 20]),
             }
@@ -163,9 +163,9 @@ mod tests {
             let mut random = Random(seed);
             let rule = |number: u16| {
                 let conditions = FlowMatch {
-                    source: random.condition(address_key(base.into())),
-                    destination: random.condition(address_key(base.into())),
-                    transport: Condition::within(RangeSet::from({
+                    source: random.random_condition(address_key(base.into())),
+                    destination: random.random_condition(address_key(base.into())),
+                    transport: FieldCondition::matching_values_in(RangeSet::from({
                         let key = transport_key(Protocol::TCP, number / 150 + random.next_below(4));
                         (key, key + 1)
                     })),

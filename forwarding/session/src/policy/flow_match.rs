@@ -8,7 +8,7 @@ use super::ranges::{RangeSet, address_key, transport_key};
 use super::tenants::is_self_or_ancestor;
 
 /// The value that interface conditions see for a flow without an egress interface.
-const NO_INTERFACE_KEY: u128 = u128::MAX;
+const NO_INTERFACE_MATCH_VALUE: u128 = u128::MAX;
 
 /// The fields of a flow that firewall rules match.
 #[derive(Clone, Copy, Debug)]
@@ -25,7 +25,7 @@ pub struct Flow<'a> {
 
 /// A firewall rule's condition on one field of a flow. Its sets are shared, so that a large one is stored once.
 #[derive(Clone, Debug, Default)]
-pub struct Condition {
+pub struct FieldCondition {
     /// The field's value must be in one of these sets, unless the list is empty.
     pub include: Vec<Arc<RangeSet>>,
     /// The field's value must be in none of these sets.
@@ -40,27 +40,27 @@ pub struct FlowMatch {
     /// The tenant must not be one of these or a descendant.
     pub excluded_tenants: Vec<Name>,
     /// The condition on the ingress interface, keyed by [`interface_key`].
-    pub ingress: Condition,
+    pub ingress: FieldCondition,
     /// The condition on the egress interface, keyed by [`interface_key`].
-    pub egress: Condition,
+    pub egress: FieldCondition,
     /// The condition on the source address, keyed by [`address_key`].
-    pub source: Condition,
+    pub source: FieldCondition,
     /// The condition on the destination address, keyed by [`address_key`].
-    pub destination: Condition,
+    pub destination: FieldCondition,
     /// The condition on protocol and destination port, keyed by [`transport_key`].
-    pub transport: Condition,
+    pub transport: FieldCondition,
     /// The condition on the source port. If it is set, `transport` must be limited to TCP and UDP.
-    pub source_port: Condition,
+    pub source_port: FieldCondition,
 }
 
 /// The number that represents an interface, or its absence, in a [`RangeSet`].
 pub fn interface_key(interface: Option<Giid>) -> u128 {
-    interface.map_or(NO_INTERFACE_KEY, |it| it.0.into())
+    interface.map_or(NO_INTERFACE_MATCH_VALUE, |it| it.0.into())
 }
 
-impl Condition {
+impl FieldCondition {
     /// A condition that matches the values in `set`.
-    pub fn within(set: RangeSet) -> Self {
+    pub fn matching_values_in(set: RangeSet) -> Self {
         Self {
             include: vec![Arc::new(set)],
             exclude: Vec::new(),

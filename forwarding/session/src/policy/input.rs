@@ -5,8 +5,8 @@ use std::ops::RangeInclusive;
 use ipnet::IpNet;
 use types::{Giid, Name, Protocol};
 
-use super::ranges::{RangeSet, protocol_key_range, transport_key};
-use super::routes::RouteSet;
+use super::ranges::{RangeSet, match_values_of_protocol, transport_key};
+use super::routes::ServiceRouteSet;
 
 /// The configuration from which a `Policy` is compiled.
 #[derive(Clone, Debug, Default)]
@@ -16,7 +16,7 @@ pub struct PolicyInput {
     /// The tenants, with their member prefixes.
     pub tenants: Vec<TenantInput>,
     /// Idle timeouts that override the protocol's defaults.
-    pub session_types: Vec<SessionTypeInput>,
+    pub session_types: Vec<SessionTypeTimeoutsInput>,
     /// The idle timeouts of traffic that no session-type covers.
     pub default_timeouts: DefaultTimeouts,
 }
@@ -27,7 +27,7 @@ pub struct ServiceInput {
     /// The service's name.
     pub name: Name,
     /// The default access for senders that match no access rule.
-    pub scope: Scope,
+    pub default_access: DefaultAccess,
     /// The destination prefixes that the service covers.
     pub prefixes: Vec<IpNet>,
     /// The protocols and ports that the service covers; empty means all.
@@ -35,16 +35,16 @@ pub struct ServiceInput {
     /// The access rules; the most specific match decides.
     pub access: Vec<AccessRule>,
     /// Whether the service's sessions may be source-translated at an egress interface with NAT.
-    pub source_nat: bool,
+    pub allows_source_nat: bool,
     /// How the service's sessions are routed.
-    pub route: Route,
+    pub routing: ServiceRouting,
     /// How a mid-flow TCP packet without a session is handled.
-    pub enforcement: TransportEnforcement,
+    pub mid_flow_tcp_handling: MidFlowTcpHandling,
 }
 
 /// A service's default access, for senders that match no access rule.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Scope {
+pub enum DefaultAccess {
     /// Deny by default.
     Private,
     /// Allow by default.
@@ -88,9 +88,9 @@ impl Transport {
             }
             Protocol::ICMP | Protocol::ICMPV6 => [Protocol::ICMP, Protocol::ICMPV6]
                 .into_iter()
-                .map(protocol_key_range)
+                .map(match_values_of_protocol)
                 .collect(),
-            other => protocol_key_range(other).into(),
+            other => match_values_of_protocol(other).into(),
         }
     }
 
@@ -113,9 +113,9 @@ pub struct AccessRule {
 
 /// How a service's sessions are routed.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub enum Route {
+pub enum ServiceRouting {
     /// Sessions are routed by service-routes, which name next hops or a NAT target.
-    ServiceRoutes(RouteSet),
+    ServiceRoutes(ServiceRouteSet),
     /// Sessions are routed by the FIB.
     Fib,
     /// Sessions are routed to an SVR peer, over a path chosen by this preference.
@@ -124,7 +124,7 @@ pub enum Route {
 
 /// How a mid-flow TCP packet without a session is handled (`transport-state-enforcement`).
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub enum TransportEnforcement {
+pub enum MidFlowTcpHandling {
     /// Reply with a RST, so that the sender reconnects.
     #[default]
     Reset,
@@ -140,12 +140,12 @@ pub struct TenantInput {
     /// The tenant's name. Dots separate the levels, with the parent last: `staff.corp` is a child of `corp`.
     pub name: Name,
     /// The source prefixes that belong to the tenant, on interfaces without a configured tenant.
-    pub members: Vec<MemberInput>,
+    pub source_prefixes: Vec<TenantPrefixInput>,
 }
 
 /// A source prefix that belongs to a tenant.
 #[derive(Clone, Debug)]
-pub struct MemberInput {
+pub struct TenantPrefixInput {
     /// The ingress interface on which the prefix belongs to the tenant; `None` means any.
     pub interface: Option<Giid>,
     /// The source prefix.
@@ -154,7 +154,7 @@ pub struct MemberInput {
 
 /// A configured session-type, which sets the idle timeouts for some protocols and ports.
 #[derive(Clone, Debug)]
-pub struct SessionTypeInput {
+pub struct SessionTypeTimeoutsInput {
     /// The session-type's name.
     pub name: Name,
     /// The transports to which the timeouts apply.
@@ -167,7 +167,7 @@ pub struct SessionTypeInput {
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Timeouts {
     /// The timeout until the session is established, in milliseconds.
-    pub initial_ms: u32,
+    pub until_established_ms: u32,
     /// The timeout once the session is established, in milliseconds.
     pub established_ms: u32,
 }
@@ -189,7 +189,7 @@ pub struct DefaultTimeouts {
 impl Default for DefaultTimeouts {
     fn default() -> Self {
         let established = |established_ms| Timeouts {
-            initial_ms: 10_000,
+            until_established_ms: 10_000,
             established_ms,
         };
         Self {

@@ -9,7 +9,7 @@ use prefix_trie::joint::JointPrefixMap;
 use types::{Giid, Name};
 
 use super::ranges::RangeSet;
-use super::tenants::tenant_specificity;
+use super::tenants::tenant_match_specificity;
 
 /// A pool of source NAT addresses, selected by tenant.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -20,8 +20,9 @@ pub struct NatPool(pub Vec<PoolEntry>);
 pub struct PoolEntry {
     /// The NAT addresses.
     pub prefix: IpNet,
-    /// Whether mappings are endpoint-independent, with port blocks for ports that cannot be kept.
-    pub is_dynamic: bool,
+    /// Whether mappings are endpoint-independent. A session whose source port cannot be preserved then gets a port from
+    /// this node's port blocks.
+    pub is_endpoint_independent: bool,
     /// The tenants that use this entry. If empty, it serves the tenants that no other entry names.
     pub tenants: Vec<Name>,
 }
@@ -41,25 +42,25 @@ pub struct StaticMapping {
 
 /// The NAT rules of one interface.
 #[derive(Clone, Debug, Default)]
-pub struct InterfaceRules {
+pub struct InterfaceNatRules {
     /// The source NAT pool for sessions whose next hop has no pool of its own.
     pub default_pool: Option<Arc<NatPool>>,
     /// Every pool that is used on this interface.
     pub pools: Vec<Arc<NatPool>>,
     /// NAT addresses for which the interface answers ARP and neighbour solicitations.
-    pub proxied_prefixes: Vec<IpNet>,
+    pub proxy_arp_and_ndp_prefixes: Vec<IpNet>,
     /// Fallback gateways for replies that the FIB does not route through this interface. The first of a family is used.
     pub gateways: Vec<IpAddr>,
     /// Whether the interface is one of several uplinks, so that replies of untranslated sessions use `gateways` too.
     pub is_multi_wan: bool,
     /// The protocols and ports of the interface's host services, as transport keys. Source NAT avoids them.
-    pub service_ports: RangeSet,
+    pub host_service_ports: RangeSet,
 }
 
 /// The NAT rules of all interfaces, indexed for lookup.
 #[derive(Clone, Debug, Default)]
 pub struct NatRules {
-    interfaces: BTreeMap<Giid, InterfaceRules>,
+    interfaces: BTreeMap<Giid, InterfaceNatRules>,
     /// The sorted IDs of the interfaces that have a source NAT pool. Steering reads this for each packet.
     pool_interfaces: Vec<Giid>,
     by_inside: JointPrefixMap<IpNet, StaticMapping>,
@@ -72,7 +73,7 @@ impl NatPool {
         let entries = self.0.iter();
         let of_family = entries.filter(|it| it.prefix.addr().is_ipv4() == source.is_ipv4());
         let (_, prefix) = of_family
-            .filter_map(|it| Some((tenant_specificity(&it.tenants, tenant)?, it.prefix)))
+            .filter_map(|it| Some((tenant_match_specificity(&it.tenants, tenant)?, it.prefix)))
             .max()?;
         Some(with_host_bits(prefix, to_bits(source)))
     }
@@ -80,11 +81,15 @@ impl NatPool {
 
 impl NatRules {
     /// Indexes the NAT rules. Neither the inside nor the public prefixes of `mappings` may overlap.
-    pub fn new(mut interfaces: BTreeMap<Giid, InterfaceRules>, mappings: &[StaticMapping]) -> Self {
+    pub fn new(
+        mut interfaces: BTreeMap<Giid, InterfaceNatRules>,
+        mappings: &[StaticMapping],
+    ) -> Self {
         let mut rules = Self::default();
         for (giid, interface) in &mut interfaces {
-            interface.proxied_prefixes = IpNet::aggregate(&interface.proxied_prefixes);
-            interface.proxied_prefixes.sort_unstable();
+            interface.proxy_arp_and_ndp_prefixes =
+                IpNet::aggregate(&interface.proxy_arp_and_ndp_prefixes);
+            interface.proxy_arp_and_ndp_prefixes.sort_unstable();
             if !interface.pools.is_empty() {
                 rules.pool_interfaces.push(*giid);
             }
@@ -98,7 +103,7 @@ impl NatRules {
     }
 
     /// The NAT rules of the interface `giid`.
-    pub fn interface(&self, giid: Giid) -> Option<&InterfaceRules> {
+    pub fn interface(&self, giid: Giid) -> Option<&InterfaceNatRules> {
         self.interfaces.get(&giid)
     }
 
@@ -116,14 +121,14 @@ impl NatRules {
     /// Whether `interface` answers ARP or neighbour solicitations for the NAT address `address`.
     pub fn has_proxy_arp_for(&self, interface: Giid, address: IpAddr) -> bool {
         self.interface(interface).is_some_and(|it| {
-            let prefixes = &it.proxied_prefixes;
+            let prefixes = &it.proxy_arp_and_ndp_prefixes;
             let at = prefixes.partition_point(|net| net.broadcast() < address);
             prefixes.get(at).is_some_and(|net| net.contains(&address))
         })
     }
 
     /// All 1:1 mappings.
-    pub fn mappings(&self) -> impl Iterator<Item = &StaticMapping> {
+    pub fn static_mappings(&self) -> impl Iterator<Item = &StaticMapping> {
         self.by_public.iter().map(|(_, mapping)| mapping)
     }
 

@@ -20,10 +20,11 @@ pub enum PortMode {
 
 /// The source address that a NAT rule gives a session.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum SourceAddress {
+pub enum SourceNatAddress {
     /// The source is not translated.
     Original,
-    /// The address that applies without the rule, or else that of the egress interface.
+    /// The source NAT address that the session would get without the rule; if there is none, the egress interface's
+    /// address.
     Egress,
     /// This address. The rule's conditions must exclude the other address family.
     Fixed(IpAddr),
@@ -31,9 +32,9 @@ pub enum SourceAddress {
 
 /// What a `no-nat` or `source-nat` rule does.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct SourceAction {
+pub struct SourceNatAction {
     /// The source address after translation.
-    pub address: SourceAddress,
+    pub address: SourceNatAddress,
     /// How the source port is chosen.
     pub port_mode: PortMode,
 }

@@ -10,7 +10,7 @@ pub type Range = (u128, u128);
 
 /// The range that represents IPv4 addresses in a `RangeSet`: the IPv4-mapped block (RFC 4291 §2.5.5.2), which no
 /// forwarded IPv6 packet uses.
-pub const IPV4_KEY_RANGE: Range = (0xffff_0000_0000, 0xffff_ffff_ffff);
+pub const IPV4_MAPPED_ADDRESS_RANGE: Range = (0xffff_0000_0000, 0xffff_ffff_ffff);
 
 /// A set of numbers, stored as ascending ranges that neither overlap nor touch.
 #[derive(Clone, Debug, Default, Eq, Hash, Ord, PartialEq, PartialOrd)]
@@ -32,23 +32,26 @@ pub const fn address_from_key(key: u128) -> IpAddr {
 /// The number that represents a protocol and destination port in a [`RangeSet`]. Only TCP and UDP have ports.
 pub fn transport_key(protocol: Protocol, port: u16) -> u128 {
     let has_port = matches!(protocol, Protocol::TCP | Protocol::UDP);
-    protocol_key_range(protocol).0 | u128::from(if has_port { port } else { 0 })
+    match_values_of_protocol(protocol).0 | u128::from(if has_port { port } else { 0 })
 }
 
 /// The range of numbers that represents a protocol with all its ports in a `RangeSet`.
-pub fn protocol_key_range(Protocol(number): Protocol) -> Range {
+pub fn match_values_of_protocol(Protocol(number): Protocol) -> Range {
     let first = u128::from(number) << 16;
     (first, first | 0xffff)
 }
 
 /// The `RangeSet` ranges that represent the addresses from `first` to `last`. An IPv6 range excludes
-/// [`IPV4_KEY_RANGE`], and so may have two parts.
+/// [`IPV4_MAPPED_ADDRESS_RANGE`], and so may have two parts.
 pub fn address_ranges(first: IpAddr, last: IpAddr) -> impl Iterator<Item = Range> {
     let (low, high) = (address_key(first), address_key(last));
     let parts = if first.is_ipv4() {
         [(low, high), (1, 0)]
     } else {
-        let (below, above) = (IPV4_KEY_RANGE.0 - 1, IPV4_KEY_RANGE.1 + 1);
+        let (below, above) = (
+            IPV4_MAPPED_ADDRESS_RANGE.0 - 1,
+            IPV4_MAPPED_ADDRESS_RANGE.1 + 1,
+        );
         [(low, high.min(below)), (low.max(above), high)]
     };
     parts.into_iter().filter(|(low, high)| low <= high)
@@ -176,7 +179,7 @@ mod tests {
     #[test]
     fn default_prefix_of_each_address_family_excludes_the_other_family() {
         let set = |text: &str| RangeSet::of_prefixes([text.parse().unwrap()]);
-        assert_eq!(set("0.0.0.0/0").ranges(), [IPV4_KEY_RANGE]);
+        assert_eq!(set("0.0.0.0/0").ranges(), [IPV4_MAPPED_ADDRESS_RANGE]);
         assert_eq!(set("::/0"), set("0.0.0.0/0").complement());
         for text in ["192.0.2.1", "2001:db8::1"] {
             let address = text.parse().unwrap();

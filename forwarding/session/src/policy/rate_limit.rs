@@ -8,7 +8,7 @@ use types::{Instant, Rate, TokenBucket};
 
 /// The number of token buckets into which a per-source rate limit hashes its sources, so that memory does not depend on
 /// their number.
-const SOURCE_BUCKETS: usize = 1_024;
+const PER_SOURCE_TOKEN_BUCKET_COUNT: usize = 1_024;
 
 /// A firewall rule's limit on new sessions per second, with a burst of one second's worth.
 #[derive(Debug)]
@@ -20,13 +20,13 @@ pub struct RateLimit {
 
 impl RateLimit {
     /// Creates a rate limit with one token bucket for all sources.
-    pub fn shared(per_second: u32) -> Self {
+    pub fn for_all_sources(per_second: u32) -> Self {
         Self::new(per_second, 1)
     }
 
     /// Creates a rate limit that applies separately to each IPv4 address and IPv6 /64.
     pub fn per_source(per_second: u32) -> Self {
-        Self::new(per_second, SOURCE_BUCKETS)
+        Self::new(per_second, PER_SOURCE_TOKEN_BUCKET_COUNT)
     }
 
     fn new(per_second: u32, buckets: usize) -> Self {
@@ -48,7 +48,7 @@ impl RateLimit {
         let take = |full_at_ns| {
             let full_at = Instant::from_nanos(full_at_ns);
             let mut tokens = TokenBucket { full_at };
-            let is_taken = tokens.take(self.rate, now);
+            let is_taken = tokens.try_take(self.rate, now);
             is_taken.then_some(tokens.full_at.as_nanos())
         };
         let bucket = bucket.and_then(|it| self.full_at_ns.get(it));
@@ -71,7 +71,7 @@ mod tests {
 
     #[test]
     fn rate_limit_allows_a_one_second_burst_and_refills_at_its_rate() {
-        let limit = RateLimit::shared(10);
+        let limit = RateLimit::for_all_sources(10);
         assert_eq!(count_admitted(&limit, "192.0.2.1", 0), 10);
         assert_eq!(count_admitted(&limit, "192.0.2.2", 300), 3);
         assert_eq!(count_admitted(&limit, "192.0.2.1", 60_000), 10);

@@ -9,15 +9,15 @@ use types::digest::splitmix64;
 use types::{Endpoint, FlowKey, Giid, Hop, Name};
 
 use super::nat_rules::{NatPool, to_bits};
-use super::tenants::tenant_specificity;
+use super::tenants::tenant_match_specificity;
 
 /// The service-routes of a service that name next hops or a NAT target.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
-pub struct RouteSet {
+pub struct ServiceRouteSet {
     /// The routes in configuration order; empty if this router does not deliver the service.
     pub routes: Vec<ServiceRoute>,
     /// Whether load sharing ignores the source port, so that one host uses one path.
-    pub source_affinity: bool,
+    pub keeps_host_on_one_path: bool,
 }
 
 /// A configured service-route: the next hops or NAT target through which this router delivers a service.
@@ -34,7 +34,7 @@ pub struct ServiceRoute {
     /// The translated destination address.
     pub target: Option<IpAddr>,
     /// The translated destination port.
-    pub target_port: Option<u16>,
+    pub nat_target_port: Option<u16>,
     /// The next hops in order of preference; `None` leaves the choice to the FIB.
     pub next_hops: Option<Vec<NextHop>>,
 }
@@ -47,7 +47,7 @@ pub struct NextHop {
     /// The IPv4 gateway; `None` if destinations are on link.
     pub gateway_v4: Option<Ipv4Addr>,
     /// The routes of the interface's DHCP lease, which take precedence over `gateway_v4`. `None` means on link.
-    pub leased_routes: BTreeMap<Ipv4Net, Option<Ipv4Addr>>,
+    pub dhcp_lease_routes: BTreeMap<Ipv4Net, Option<Ipv4Addr>>,
     /// The IPv6 gateway; `None` if destinations are on link.
     pub gateway_v6: Option<Ipv6Addr>,
     /// A source NAT pool that overrides the interface's source NAT.
@@ -56,13 +56,13 @@ pub struct NextHop {
 
 /// The ID of a service-route's path through one interface in one address family. Both nodes compute the same value.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
-pub struct PathId(pub u64);
+pub struct ServiceRoutePathId(pub u64);
 
 /// A candidate egress path of a flow.
 #[derive(Clone, Copy, Debug)]
 pub struct Egress<'a> {
     /// The service-route; `None` if the service follows the FIB.
-    pub route: Option<&'a Name>,
+    pub service_route_name: Option<&'a Name>,
     /// The next hop.
     pub hop: Hop,
     /// The destination after translation.
@@ -70,15 +70,18 @@ pub struct Egress<'a> {
     /// The next hop's source NAT pool.
     pub pool: Option<&'a NatPool>,
     /// Whether the path has no known failure.
-    pub is_live: bool,
+    pub has_no_known_failure: bool,
 }
 
 impl NextHop {
     /// The neighbour to which packets for `destination` are sent: the gateway of its family, or the destination itself.
-    pub fn neighbor(&self, destination: IpAddr) -> IpAddr {
+    pub fn gateway_or_destination(&self, destination: IpAddr) -> IpAddr {
         match destination {
             IpAddr::V4(ip) => {
-                let matching = self.leased_routes.iter().filter(|(it, _)| it.contains(&ip));
+                let matching = self
+                    .dhcp_lease_routes
+                    .iter()
+                    .filter(|(it, _)| it.contains(&ip));
                 let longest = matching.max_by_key(|(it, _)| it.prefix_len());
                 let gateway = longest.map_or(self.gateway_v4, |(_, gateway)| *gateway);
                 gateway.map_or(destination, IpAddr::V4)
@@ -97,7 +100,7 @@ impl ServiceRoute {
             weight: 1,
             tenants: Vec::new(),
             target: None,
-            target_port: None,
+            nat_target_port: None,
             next_hops: None,
         }
     }
@@ -106,18 +109,18 @@ impl ServiceRoute {
     pub fn translate_destination(&self, original: Endpoint) -> Option<Endpoint> {
         let ip = self.target.unwrap_or(original.ip);
         (ip.is_ipv4() == original.ip.is_ipv4())
-            .then(|| Endpoint::new(ip, self.target_port.unwrap_or(original.port)))
+            .then(|| Endpoint::new(ip, self.nat_target_port.unwrap_or(original.port)))
     }
 
     /// The ID of this route's path through `hop`. It is sent to the peer node, so the formula must not change.
-    pub fn path_id(&self, hop: Hop) -> PathId {
+    pub fn path_id(&self, hop: Hop) -> ServiceRoutePathId {
         let seed = splitmix64(u64::from(hop.interface.0) << 1 | u64::from(hop.neighbor.is_ipv6()));
         let bytes = self.name.as_str().bytes();
-        PathId(bytes.fold(seed, |hash, byte| splitmix64(hash ^ u64::from(byte))))
+        ServiceRoutePathId(bytes.fold(seed, |hash, byte| splitmix64(hash ^ u64::from(byte))))
     }
 }
 
-impl RouteSet {
+impl ServiceRouteSet {
     /// Whether any route translates the destination.
     pub fn has_nat_target(&self) -> bool {
         self.routes.iter().any(|route| route.target.is_some())
@@ -128,17 +131,17 @@ impl RouteSet {
         &'a self,
         tenant: Option<&'a Name>,
     ) -> impl Iterator<Item = &'a ServiceRoute> + Clone {
-        let fit = move |route: &ServiceRoute| tenant_specificity(&route.tenants, tenant);
+        let fit = move |route: &ServiceRoute| tenant_match_specificity(&route.tenants, tenant);
         let best = self.routes.iter().filter_map(fit).max();
         let routes = self.routes.iter();
         routes.filter(move |route| best.is_some() && fit(route) == best)
     }
 
-    /// Chooses the egress path of a flow: live before dead, then by priority, then by weight. `resolve` returns a
-    /// route's best path.
+    /// Chooses the egress path of a flow: live paths before dead ones, then by priority, then by weight. `resolve`
+    /// returns a route's best path.
     ///
-    /// The path of an existing session, for which `is_current` is true, wins among equals, and at any priority if it
-    /// has a live NAT target.
+    /// `is_current` identifies the path that an existing session uses. That path is preferred over others of equal
+    /// priority. If it is live and its route has a NAT target, it is preferred regardless of priority.
     pub fn choose_egress<'a>(
         &'a self,
         (tenant, key): (Option<&'a Name>, &FlowKey),
@@ -152,7 +155,12 @@ impl RouteSet {
             };
             let is_current = is_current(&egress);
             let is_pinned = is_current && route.target.is_some();
-            let rank = (!egress.is_live, !is_pinned, route.priority, !is_current);
+            let rank = (
+                !egress.has_no_known_failure,
+                !is_pinned,
+                route.priority,
+                !is_current,
+            );
             match best {
                 Some((known, _)) if known < rank => continue,
                 Some((known, _)) if known == rank => {}
@@ -171,7 +179,7 @@ impl RouteSet {
     /// The load sharing hash of a flow. It omits the destination, so that a socket has one public address for all its
     /// peers (RFC 4787 REQ-1).
     fn load_sharing_hash(&self, key: &FlowKey) -> u64 {
-        let port = if self.source_affinity {
+        let port = if self.keeps_host_on_one_path {
             0
         } else {
             key.src.port

@@ -24,10 +24,10 @@ impl RuleLabel {
             (None, Some(prefix)) => prefix.to_string(),
             (None, None) => "any".to_owned(),
         };
-        Self::from_source_text(service, rule.allow, &source)
+        Self::from_sender_description(service, rule.allow, &source)
     }
 
-    pub(super) fn from_source_text(service: &Name, allows: bool, source: &str) -> Self {
+    pub(super) fn from_sender_description(service: &Name, allows: bool, source: &str) -> Self {
         let text = format!("{} {source}", if allows { "allow" } else { "deny" });
         Self::new(service.as_str(), text, allows)
     }

@@ -3,27 +3,27 @@
 //! For each indexed field, a binary search gives a bit vector of the rules that accept the value. The candidates are the
 //! intersection of these vectors. Exclusions and large sets are not indexed, so the caller checks each candidate.
 
-use super::flow_match::{Condition, Flow, FlowMatch, interface_key};
+use super::flow_match::{FieldCondition, Flow, FlowMatch, interface_key};
 use super::ranges::{RangeSet, address_key, transport_key};
 
 const INDEXED_FIELD_COUNT: usize = 4;
 const WORD_BITS: usize = u64::BITS as usize;
 
 /// The maximum number of ranges in an indexed firewall condition. One with more is indexed as matching everything.
-const MAX_INDEXED_RANGES: usize = 64;
+const MAX_INDEXED_RANGES_PER_CONDITION: usize = 64;
 
 /// The size of one field's bit vectors (8 MiB) at which the rule index starts a new block, because that size grows with
 /// the square of the rules.
-const MAX_WORDS_PER_FIELD: usize = 1 << 20;
+const MAX_BITMAP_WORDS_PER_FIELD: usize = 1 << 20;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct RuleIndex {
-    blocks: Vec<IndexBlock>,
+    blocks: Vec<RuleBitmapBlock>,
 }
 
 /// The bit-vector index of a run of consecutive firewall rules.
 #[derive(Clone, Debug)]
-struct IndexBlock {
+struct RuleBitmapBlock {
     first_rule: usize,
     /// The length of each bit vector, in 64-bit words.
     words: usize,
@@ -49,17 +49,17 @@ impl RuleIndex {
                 &rule.destination,
                 &rule.transport,
             ]
-            .map(indexable_superset);
+            .map(superset_of_matching_values);
             ranges += sets.iter().map(|it| it.ranges().len()).max().unwrap_or(0);
             pending.push(sets);
-            if 2 * ranges * pending.len().div_ceil(WORD_BITS) >= MAX_WORDS_PER_FIELD {
-                blocks.push(IndexBlock::new(first_rule, &pending));
+            if 2 * ranges * pending.len().div_ceil(WORD_BITS) >= MAX_BITMAP_WORDS_PER_FIELD {
+                blocks.push(RuleBitmapBlock::new(first_rule, &pending));
                 first_rule += pending.len();
                 (pending, ranges) = (Vec::new(), 0);
             }
         }
         if !pending.is_empty() {
-            blocks.push(IndexBlock::new(first_rule, &pending));
+            blocks.push(RuleBitmapBlock::new(first_rule, &pending));
         }
         Self { blocks }
     }
@@ -71,16 +71,16 @@ impl RuleIndex {
 }
 
 /// A superset of the values that meet `condition`.
-fn indexable_superset(condition: &Condition) -> RangeSet {
+fn superset_of_matching_values(condition: &FieldCondition) -> RangeSet {
     let ranges = || condition.include.iter().flat_map(|it| it.ranges());
-    if condition.include.is_empty() || ranges().nth(MAX_INDEXED_RANGES).is_some() {
+    if condition.include.is_empty() || ranges().nth(MAX_INDEXED_RANGES_PER_CONDITION).is_some() {
         RangeSet::all()
     } else {
         ranges().copied().collect()
     }
 }
 
-impl IndexBlock {
+impl RuleBitmapBlock {
     fn new(first_rule: usize, rules: &[[RangeSet; INDEXED_FIELD_COUNT]]) -> Self {
         let words = rules.len().div_ceil(WORD_BITS);
         let field = |index| FieldIndex::new(rules.iter().filter_map(|it| it.get(index)), words);
@@ -94,10 +94,13 @@ impl IndexBlock {
     fn find<T>(&self, flow: &Flow<'_>, check: &impl Fn(usize) -> Option<T>) -> Option<T> {
         let ([ingress, source, destination, transport], key) = (&self.fields, &flow.key);
         let vectors = ingress
-            .rules_for(interface_key(Some(flow.ingress)), self.words)
-            .zip(source.rules_for(address_key(key.src.ip), self.words))
-            .zip(destination.rules_for(address_key(key.dst.ip), self.words))
-            .zip(transport.rules_for(transport_key(key.protocol, key.dst.port), self.words));
+            .matching_rule_bitmap(interface_key(Some(flow.ingress)), self.words)
+            .zip(source.matching_rule_bitmap(address_key(key.src.ip), self.words))
+            .zip(destination.matching_rule_bitmap(address_key(key.dst.ip), self.words))
+            .zip(
+                transport
+                    .matching_rule_bitmap(transport_key(key.protocol, key.dst.port), self.words),
+            );
         for (word, (((ingress, source), destination), transport)) in vectors.enumerate() {
             let mut bits = ingress & source & destination & transport;
             while bits != 0 {
@@ -138,7 +141,7 @@ impl FieldIndex {
         Self { starts, vectors }
     }
 
-    fn rules_for(&self, value: u128, words: usize) -> std::slice::Iter<'_, u64> {
+    fn matching_rule_bitmap(&self, value: u128, words: usize) -> std::slice::Iter<'_, u64> {
         let end = self.starts.partition_point(|it| *it <= value) * words;
         let vector = self.vectors.get(end - words..end);
         vector.unwrap_or_default().iter()

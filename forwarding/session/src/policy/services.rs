@@ -11,8 +11,8 @@ use ipnet::IpNet;
 use prefix_trie::joint::map::JointPrefixMap;
 use types::{Endpoint, Name, Protocol};
 
-use super::access::Access;
-use super::input::{Route, ServiceInput, Transport, TransportEnforcement};
+use super::access::ServiceAccessList;
+use super::input::{MidFlowTcpHandling, ServiceInput, ServiceRouting, Transport};
 use super::rule::RuleLabel;
 
 /// A compiled service.
@@ -21,15 +21,15 @@ pub struct Service {
     /// The service's name.
     pub name: Name,
     /// The service's access policy.
-    pub access: Access,
+    pub access: ServiceAccessList,
     /// The labels of the service's access rules in order of precedence, with the default last.
     pub rules: Vec<RuleLabel>,
     /// Whether the service's sessions may be source-translated.
-    pub source_nat: bool,
+    pub allows_source_nat: bool,
     /// How the service's sessions are routed.
-    pub route: Route,
+    pub route: ServiceRouting,
     /// How a mid-flow TCP packet without a session is handled.
-    pub enforcement: TransportEnforcement,
+    pub mid_flow_tcp_handling: MidFlowTcpHandling,
 }
 
 /// A service, with the prefix and transport by which it matches a destination.
@@ -46,7 +46,7 @@ pub struct ServiceMatch<'a> {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Services {
     entries: Vec<Service>,
-    prefixes: JointPrefixMap<IpNet, PrefixCandidates>,
+    prefixes: JointPrefixMap<IpNet, ServicesForPrefix>,
     has_port_forwards: bool,
     /// The single public ports that port forwards translate to each target with a `port-target`.
     public_ports: BTreeMap<Endpoint, BTreeSet<u16>>,
@@ -54,12 +54,12 @@ pub(crate) struct Services {
 
 /// The services that can match one destination prefix, each with its position in the order of precedence.
 #[derive(Clone, Debug, Default)]
-struct PrefixCandidates {
+struct ServicesForPrefix {
     single_ports: BTreeMap<(Protocol, u16), (usize, ServiceCandidate)>,
     port_ranges: Vec<(usize, ServiceCandidate)>,
 }
 
-impl FromIterator<ServiceCandidate> for PrefixCandidates {
+impl FromIterator<ServiceCandidate> for ServicesForPrefix {
     fn from_iter<I: IntoIterator<Item = ServiceCandidate>>(ordered: I) -> Self {
         let mut all = Self::default();
         for (position, candidate) in ordered.into_iter().enumerate() {
@@ -84,7 +84,7 @@ impl Service {
 
     /// Whether the service is a port forward, which translates the destination.
     pub fn is_port_forward(&self) -> bool {
-        matches!(&self.route, Route::ServiceRoutes(routes) if routes.has_nat_target())
+        matches!(&self.route, ServiceRouting::ServiceRoutes(routes) if routes.has_nat_target())
     }
 }
 
@@ -133,7 +133,7 @@ impl Services {
         protocol: Protocol,
         port: u16,
     ) -> Option<ServiceMatch<'_>> {
-        self.to_service_match(self.best_candidate(destination, protocol, port)?)
+        self.to_service_match(self.most_specific_match(destination, protocol, port)?)
     }
 
     pub(crate) fn prefixes(&self) -> impl Iterator<Item = IpNet> {
@@ -162,7 +162,7 @@ impl Services {
 
     /// The size minus one of the port range of the port forward that matches `protocol` and `to`, if any.
     pub(crate) fn port_forward_range_width(&self, protocol: Protocol, to: Endpoint) -> Option<u16> {
-        let find = || self.best_candidate(to.ip, protocol, to.port);
+        let find = || self.most_specific_match(to.ip, protocol, to.port);
         let found = self.has_port_forwards.then(find)??;
         let transport = found.transport.as_ref();
         let width = transport.map_or(u16::MAX, Transport::port_range_width);
@@ -170,7 +170,7 @@ impl Services {
         service.is_port_forward().then_some(width)
     }
 
-    pub(crate) fn forwarded_port(
+    pub(crate) fn public_port_forwarded_to(
         &self,
         protocol: Protocol,
         target: Endpoint,
@@ -183,7 +183,7 @@ impl Services {
             // A service for all destinations redirects outbound traffic, and publishes no port.
             let found = self.find(public, protocol, *port);
             let found = found.filter(|it| it.prefix_len > 0);
-            let Some(Route::ServiceRoutes(set)) = found.map(|it| &it.service.route) else {
+            let Some(ServiceRouting::ServiceRoutes(set)) = found.map(|it| &it.service.route) else {
                 return false;
             };
             let mut forwards = set.routes.iter().filter(|it| it.target.is_some());
@@ -196,7 +196,7 @@ impl Services {
             .find(leads_to_target)
     }
 
-    fn best_candidate(
+    fn most_specific_match(
         &self,
         destination: IpAddr,
         protocol: Protocol,
@@ -240,13 +240,13 @@ fn candidates_by_prefix(inputs: &[ServiceInput]) -> JointPrefixMap<IpNet, Vec<Se
 fn public_ports_by_target(inputs: &[ServiceInput]) -> BTreeMap<Endpoint, BTreeSet<u16>> {
     let mut all = BTreeMap::<_, BTreeSet<_>>::new();
     for input in inputs {
-        let Route::ServiceRoutes(set) = &input.route else {
+        let ServiceRouting::ServiceRoutes(set) = &input.routing else {
             continue;
         };
         for (ip, port) in set
             .routes
             .iter()
-            .filter_map(|it| it.target.zip(it.target_port))
+            .filter_map(|it| it.target.zip(it.nat_target_port))
         {
             let single = input
                 .transports
@@ -260,13 +260,13 @@ fn public_ports_by_target(inputs: &[ServiceInput]) -> BTreeMap<Endpoint, BTreeSe
 }
 
 fn compile_service(input: ServiceInput) -> Service {
-    let access = Access::new(input.access, input.scope);
+    let access = ServiceAccessList::new(input.access, input.default_access);
     Service {
-        rules: access.labelled_rules(&input.name),
+        rules: access.rule_labels_with_default(&input.name),
         name: input.name,
         access,
-        source_nat: input.source_nat,
-        route: input.route,
-        enforcement: input.enforcement,
+        allows_source_nat: input.allows_source_nat,
+        route: input.routing,
+        mid_flow_tcp_handling: input.mid_flow_tcp_handling,
     }
 }

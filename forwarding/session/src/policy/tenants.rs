@@ -11,22 +11,22 @@ use super::input::TenantInput;
 /// The source prefixes of all tenants, for finding a sender's tenant.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Tenants {
-    members: JointPrefixMap<IpNet, Vec<Member>>,
+    members: JointPrefixMap<IpNet, Vec<TenantOfPrefix>>,
 }
 
 #[derive(Clone, Debug)]
-struct Member {
+struct TenantOfPrefix {
     interface: Option<Giid>,
     tenant: Name,
 }
 
 impl Tenants {
     pub(crate) fn new(tenants: &[TenantInput]) -> Self {
-        let mut members: JointPrefixMap<IpNet, Vec<Member>> = JointPrefixMap::new();
+        let mut members: JointPrefixMap<IpNet, Vec<TenantOfPrefix>> = JointPrefixMap::new();
         for tenant in tenants {
-            for member in &tenant.members {
+            for member in &tenant.source_prefixes {
                 let list = members.entry(member.prefix.trunc()).or_default();
-                list.push(Member {
+                list.push(TenantOfPrefix {
                     interface: member.interface,
                     tenant: tenant.name.clone(),
                 });
@@ -66,7 +66,7 @@ pub(crate) fn tenant_depth(tenant: &Name) -> usize {
 
 /// How specifically a rule for the tenants `named` matches `tenant`; higher is closer. An empty list matches every
 /// tenant at 0, and `None` means no match.
-pub(crate) fn tenant_specificity(named: &[Name], tenant: Option<&Name>) -> Option<usize> {
+pub(crate) fn tenant_match_specificity(named: &[Name], tenant: Option<&Name>) -> Option<usize> {
     if named.is_empty() {
         return Some(0);
     }

@@ -110,12 +110,12 @@ fn destination_without_a_service_is_refused() {
 
 #[test]
 fn service_scope_applies_when_no_access_rule_matches() {
-    for (scope, expected) in [
-        (Scope::Public, Ok("s")),
-        (Scope::Private, Err(DropReason::AccessDenied)),
+    for (default_access, expected) in [
+        (DefaultAccess::Public, Ok("s")),
+        (DefaultAccess::Private, Err(DropReason::AccessDenied)),
     ] {
         let policy = policy_with_services(vec![ServiceInput {
-            scope,
+            default_access,
             ..public_service("s", &["0.0.0.0/0"])
         }]);
         assert_eq!(
@@ -134,7 +134,7 @@ fn most_specific_access_rule_decides() {
         access_rule(Some("guests.corp"), None, false),
         access_rule(Some("guests.corp"), Some("192.0.2.128/25"), true),
     ];
-    let access = access::Access::new(rules, Scope::Private);
+    let access = access::ServiceAccessList::new(rules, DefaultAccess::Private);
     for (tenant, source, expected) in [
         (None, "192.0.2.7", true),
         (None, "192.0.2.8", false),
@@ -161,12 +161,15 @@ fn deny_wins_between_equal_rules_and_a_wildcard_rule_comes_last() {
     ];
     let corp = Name::from("corp");
     let source = "192.0.2.1".parse().unwrap();
-    assert!(!access::Access::new(both, Scope::Public).allows_sender(Some(&corp), source));
+    assert!(
+        !access::ServiceAccessList::new(both, DefaultAccess::Public)
+            .allows_sender(Some(&corp), source)
+    );
     let all = vec![
         access_rule(None, None, false),
         access_rule(Some("corp"), None, true),
     ];
-    let access = access::Access::new(all, Scope::Public);
+    let access = access::ServiceAccessList::new(all, DefaultAccess::Public);
     assert!(access.allows_sender(Some(&corp), source) && !access.allows_sender(None, source));
 }
 
@@ -176,7 +179,7 @@ fn a_refusal_does_not_fall_back_to_a_wider_service() {
     let policy = policy_with_services(vec![
         public_service("internet", &["0.0.0.0/0"]),
         ServiceInput {
-            scope: Scope::Private,
+            default_access: DefaultAccess::Private,
             ..public_service("vault", &["198.51.100.7/32"])
         },
     ]);
@@ -188,26 +191,26 @@ fn a_refusal_does_not_fall_back_to_a_wider_service() {
 
 #[test]
 fn tenant_comes_from_the_interface_or_else_the_longest_member_prefix() {
-    let member = |interface, prefix: &str| MemberInput {
+    let member = |interface, prefix: &str| TenantPrefixInput {
         interface,
         prefix: prefix.parse().unwrap(),
     };
     let tenants = vec![
         TenantInput {
             name: "everyone".into(),
-            members: vec![member(None, "192.0.2.0/24")],
+            source_prefixes: vec![member(None, "192.0.2.0/24")],
         },
         TenantInput {
             name: "printers".into(),
-            members: vec![member(None, "192.0.2.16/28")],
+            source_prefixes: vec![member(None, "192.0.2.16/28")],
         },
         TenantInput {
             name: "wired".into(),
-            members: vec![member(Some(LAN), "192.0.2.0/24")],
+            source_prefixes: vec![member(Some(LAN), "192.0.2.0/24")],
         },
         TenantInput {
             name: "other".into(),
-            members: vec![member(Some(Giid(9)), "192.0.2.17/32")],
+            source_prefixes: vec![member(Some(Giid(9)), "192.0.2.17/32")],
         },
     ];
     let policy = Policy::new(PolicyInput {
@@ -238,14 +241,14 @@ fn tenant_comes_from_the_interface_or_else_the_longest_member_prefix() {
 
 #[test]
 fn timeouts_come_from_the_narrowest_session_type_else_from_the_protocol() {
-    let kind = |name: &str, ports, ms| SessionTypeInput {
+    let kind = |name: &str, ports, ms| SessionTypeTimeoutsInput {
         name: name.into(),
         transports: vec![Transport {
             protocol: Protocol::TCP,
             ports,
         }],
         timeouts: Timeouts {
-            initial_ms: 1,
+            until_established_ms: 1,
             established_ms: ms,
         },
     };
@@ -275,33 +278,33 @@ fn verdict_has_the_nat_route_and_enforcement_of_its_service() {
     let hop = NextHop {
         interface: Giid(2),
         gateway_v4: Some(gateway),
-        leased_routes: std::collections::BTreeMap::new(),
+        dhcp_lease_routes: std::collections::BTreeMap::new(),
         gateway_v6: None,
         pool: None,
     };
-    let route = Route::ServiceRoutes(RouteSet {
+    let route = ServiceRouting::ServiceRoutes(ServiceRouteSet {
         routes: vec![ServiceRoute {
             next_hops: Some(vec![hop.clone()]),
             ..ServiceRoute::new("s".into())
         }],
-        source_affinity: false,
+        keeps_host_on_one_path: false,
     });
     let policy = policy_with_services(vec![ServiceInput {
-        source_nat: false,
-        route: route.clone(),
-        enforcement: TransportEnforcement::Allow,
+        allows_source_nat: false,
+        routing: route.clone(),
+        mid_flow_tcp_handling: MidFlowTcpHandling::Allow,
         ..public_service("s", &["0.0.0.0/0"])
     }]);
     let verdict = classify(&policy, "203.0.113.1", Protocol::TCP, 80).unwrap();
-    assert_eq!((verdict.source_nat, verdict.tenant), (false, None));
-    assert_eq!(verdict.enforcement, TransportEnforcement::Allow);
-    assert_eq!(verdict.route, &route);
+    assert_eq!((verdict.allows_source_nat, verdict.tenant), (false, None));
+    assert_eq!(verdict.mid_flow_tcp_handling, MidFlowTcpHandling::Allow);
+    assert_eq!(verdict.service_routing, &route);
     assert_eq!(
-        hop.neighbor("203.0.113.1".parse().unwrap()),
+        hop.gateway_or_destination("203.0.113.1".parse().unwrap()),
         IpAddr::V4(gateway)
     );
     let on_link = "2001:db8::1".parse().unwrap();
-    assert_eq!(hop.neighbor(on_link), on_link);
+    assert_eq!(hop.gateway_or_destination(on_link), on_link);
 }
 
 fn policy_with_services(services: Vec<ServiceInput>) -> Policy {
@@ -314,16 +317,16 @@ fn policy_with_services(services: Vec<ServiceInput>) -> Policy {
 fn public_service(name: &str, prefixes: &[&str]) -> ServiceInput {
     ServiceInput {
         name: name.into(),
-        scope: Scope::Public,
+        default_access: DefaultAccess::Public,
         prefixes: prefixes
             .iter()
             .map(|prefix| prefix.parse().unwrap())
             .collect(),
         transports: Vec::new(),
         access: Vec::new(),
-        source_nat: true,
-        route: Route::Fib,
-        enforcement: TransportEnforcement::Reset,
+        allows_source_nat: true,
+        routing: ServiceRouting::Fib,
+        mid_flow_tcp_handling: MidFlowTcpHandling::Reset,
     }
 }
 
@@ -367,7 +370,7 @@ fn classify<'a>(
     destination: &str,
     protocol: Protocol,
     port: u16,
-) -> Result<Verdict<'a>, DropReason> {
+) -> Result<AllowVerdict<'a>, DropReason> {
     let destination: IpAddr = destination.parse().unwrap();
     let source = match destination {
         IpAddr::V4(_) => [192, 0, 2, 1].into(),
@@ -389,7 +392,7 @@ fn classify_and_authorize<'a>(
     policy: &'a Policy,
     ingress: &PolicyIngress<'a>,
     key: &FlowKey,
-) -> Result<Verdict<'a>, DropReason> {
+) -> Result<AllowVerdict<'a>, DropReason> {
     let selection = policy.classify_flow(ingress, key);
     let flow = Flow {
         ingress: ingress.interface,

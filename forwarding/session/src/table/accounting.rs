@@ -1,4 +1,4 @@
-//! Keeps running session counts per [`SessionBreakdown`], so that queries need no table scan.
+//! Keeps running session counts per [`PerServiceSessionStats`], so that queries need no table scan.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, HashMap};
@@ -12,7 +12,7 @@ use super::traffic_scan::Traffic;
 
 /// The session and traffic counts for one combination of service, tenant, protocol and interfaces.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct SessionBreakdown {
+pub struct PerServiceSessionStats {
     /// The sessions' service.
     pub service: Name,
     /// The initiators' tenant; `None` is the global tenant.
@@ -25,19 +25,19 @@ pub struct SessionBreakdown {
     pub egress: Giid,
     /// The number of sessions in the table, including replicated ones.
     pub sessions: u64,
-    /// The number of sessions opened on this node since the last `take_breakdown`.
-    pub opened: u64,
-    /// The number of sessions ended by this node since the last `take_breakdown`.
-    pub ended: u64,
+    /// The number of sessions opened on this node since the last `take_per_service_stats`.
+    pub opened_since_last_take: u64,
+    /// The number of sessions ended by this node since the last `take_per_service_stats`.
+    pub ended_since_last_take: u64,
     /// The traffic measured by the last complete pass of [`SessionTable::scan_traffic`] over the table, and that pass's
     /// duration.
-    pub traffic: (Traffic, Duration),
+    pub last_scan_traffic_and_duration: (Traffic, Duration),
 }
 
 /// One session breakdown entry, with the traffic that the current pass over the table has measured so far.
 #[derive(Debug)]
-pub(super) struct BreakdownEntry {
-    pub(super) breakdown: SessionBreakdown,
+pub(super) struct PerServiceStatsEntry {
+    pub(super) stats: PerServiceSessionStats,
     scanned: Traffic,
 }
 
@@ -45,7 +45,7 @@ pub(super) struct BreakdownEntry {
 pub(super) struct Accounting {
     /// The breakdown entries, keyed by the hash of their service, tenant, protocol and interfaces, which saves two
     /// clones per session. The hash has 64 bits and secret seeds.
-    accounts: HashMap<u64, BreakdownEntry, ahash::RandomState>,
+    accounts: HashMap<u64, PerServiceStatsEntry, ahash::RandomState>,
     /// The number of SVR sessions that this router initiated, by local and remote waypoint address.
     initiated: BTreeMap<(IpAddr, IpAddr), usize>,
 }
@@ -59,40 +59,42 @@ impl Accounting {
     }
 
     /// The breakdown entry in which `session` is counted, created if necessary.
-    pub(super) fn breakdown_entry_for(&mut self, session: &Session) -> &mut BreakdownEntry {
+    pub(super) fn stats_entry_for(&mut self, session: &Session) -> &mut PerServiceStatsEntry {
         let (service, tenant) = (session.service(), session.tenant());
         let protocol = session.original_key().protocol;
         let [ingress, egress] =
             [Direction::Forward, Direction::Reverse].map(|it| session.ingress_interface(it));
         let key = (service, tenant, protocol, ingress, egress);
         let hash = self.accounts.hasher().hash_one(key);
-        self.accounts.entry(hash).or_insert_with(|| BreakdownEntry {
-            breakdown: SessionBreakdown {
-                service: service.clone(),
-                tenant: tenant.cloned(),
-                protocol,
-                ingress,
-                egress,
-                sessions: 0,
-                opened: 0,
-                ended: 0,
-                traffic: Default::default(),
-            },
-            scanned: Traffic::default(),
-        })
+        self.accounts
+            .entry(hash)
+            .or_insert_with(|| PerServiceStatsEntry {
+                stats: PerServiceSessionStats {
+                    service: service.clone(),
+                    tenant: tenant.cloned(),
+                    protocol,
+                    ingress,
+                    egress,
+                    sessions: 0,
+                    opened_since_last_take: 0,
+                    ended_since_last_take: 0,
+                    last_scan_traffic_and_duration: Default::default(),
+                },
+                scanned: Traffic::default(),
+            })
     }
 
     pub(super) fn add(&mut self, session: &Session) {
-        self.breakdown_entry_for(session).breakdown.sessions += 1;
-        if let Some(path) = initiator_waypoints(session) {
+        self.stats_entry_for(session).stats.sessions += 1;
+        if let Some(path) = own_and_peer_ip_if_svr_initiator(session) {
             *self.initiated.entry(path).or_default() += 1;
         }
     }
 
     pub(super) fn remove(&mut self, session: &Session) {
-        let breakdown = &mut self.breakdown_entry_for(session).breakdown;
+        let breakdown = &mut self.stats_entry_for(session).stats;
         breakdown.sessions = breakdown.sessions.saturating_sub(1);
-        let path = initiator_waypoints(session);
+        let path = own_and_peer_ip_if_svr_initiator(session);
         if let Some(count) = path.and_then(|it| self.initiated.get_mut(&it)) {
             *count = count.saturating_sub(1);
         }
@@ -100,12 +102,16 @@ impl Accounting {
 
     pub(super) fn add_traffic(&mut self, session: &Session, traffic: Traffic) {
         if traffic != Traffic::default() {
-            self.breakdown_entry_for(session).scanned.add(traffic);
+            self.stats_entry_for(session).scanned.add(traffic);
         }
     }
 
     /// Applies `change` to `session`, and moves its count to another breakdown entry if necessary.
-    pub(super) fn update(&mut self, session: &mut Session, change: impl FnOnce(&mut Session)) {
+    pub(super) fn change_and_recount_session(
+        &mut self,
+        session: &mut Session,
+        change: impl FnOnce(&mut Session),
+    ) {
         self.remove(session);
         change(session);
         self.add(session);
@@ -114,15 +120,16 @@ impl Accounting {
     /// Ends a traffic scan of the table: each entry's accumulated traffic becomes its result for the period `span`.
     pub(super) fn finish_traffic_scan(&mut self, span: Duration) {
         for account in self.accounts.values_mut() {
-            account.breakdown.traffic = (core::mem::take(&mut account.scanned), span);
+            account.stats.last_scan_traffic_and_duration =
+                (core::mem::take(&mut account.scanned), span);
         }
     }
 }
 
-fn initiator_waypoints(session: &Session) -> Option<(IpAddr, IpAddr)> {
+fn own_and_peer_ip_if_svr_initiator(session: &Session) -> Option<(IpAddr, IpAddr)> {
     let peered = session.svr_state();
     peered.filter(|it| it.peering.end == SvrRole::Initiator)?;
-    let view = session.waypoints(SvrRole::Initiator);
+    let view = session.svr_waypoints(SvrRole::Initiator);
     Some((view.own.ip, view.peer.ip))
 }
 
@@ -133,15 +140,18 @@ impl SessionTable {
         count.copied().unwrap_or(0)
     }
 
-    /// Returns every [`SessionBreakdown`] that has sessions or recent activity, in arbitrary order, and resets the
+    /// Returns every [`PerServiceSessionStats`] that has sessions or recent activity, in arbitrary order, and resets the
     /// opened and ended counts.
-    pub fn take_breakdown(&mut self) -> Vec<SessionBreakdown> {
+    pub fn take_per_service_stats(&mut self) -> Vec<PerServiceSessionStats> {
         let accounts = &mut self.accounting.accounts;
-        let all = accounts.values().map(|it| it.breakdown.clone()).collect();
+        let all = accounts.values().map(|it| it.stats.clone()).collect();
         accounts.retain(|_, it| {
-            (it.breakdown.opened, it.breakdown.ended) = (0, 0);
-            let traffic = [it.scanned, it.breakdown.traffic.0];
-            it.breakdown.sessions > 0 || traffic != [Traffic::default(); 2]
+            (
+                it.stats.opened_since_last_take,
+                it.stats.ended_since_last_take,
+            ) = (0, 0);
+            let traffic = [it.scanned, it.stats.last_scan_traffic_and_duration.0];
+            it.stats.sessions > 0 || traffic != [Traffic::default(); 2]
         });
         self.accounting.initiated.retain(|_, count| *count > 0);
         all

@@ -23,16 +23,16 @@ pub struct AuditEntry {
 
 /// A difference in one session between the local table and the state committed in Raft, which is to be repaired.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct Repair {
+pub struct SessionMismatch {
     /// The session's ID.
     pub id: SessionId,
     /// The epoch and version in this table at the time of the comparison; `None` if the session was absent.
     pub local_version: Option<(Epoch, u32)>,
     /// The session's record as committed in Raft; `None` if there is none.
-    pub committed: Option<SessionRecord>,
+    pub committed_record: Option<SessionRecord>,
 }
 
-/// The outcome of a [`Repair`].
+/// The outcome of a [`SessionMismatch`].
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum RepairOutcome {
     /// Nothing was done, because the table has changed since the comparison or there is no difference.
@@ -84,7 +84,7 @@ impl SessionTable {
     /// appended to `gone`.
     pub fn repair(
         &mut self,
-        repair: &Repair,
+        repair: &SessionMismatch,
         now: Instant,
         gone: &mut Vec<SessionRecord>,
     ) -> RepairOutcome {
@@ -92,7 +92,7 @@ impl SessionTable {
         let session = index.and_then(|slot| self.get(slot));
         let held = session.map(Session::epoch_and_version);
         let waits = index.is_some_and(|Slot(index)| self.changes.is_pending(index));
-        let committed = repair.committed.as_ref();
+        let committed = repair.committed_record.as_ref();
         if held != repair.local_version
             || waits
             || held == committed.map(SessionRecord::epoch_and_version)
@@ -114,14 +114,14 @@ impl SessionTable {
         gone: &mut Vec<SessionRecord>,
     ) -> RepairOutcome {
         // The committed record may be older, if this node's last changes were never committed.
-        let removed = index.and_then(|Slot(index)| self.remove_unpublished(index));
+        let removed = index.and_then(|Slot(index)| self.remove_without_publishing(index));
         let was_held = removed.is_some();
         gone.extend(removed);
         let Some(record) = committed else {
             return RepairOutcome::Removed;
         };
         // Install it as new even if it existed, because its NAT mapping is released with the record above.
-        match self.install_new(record, now, gone) {
+        match self.insert_replicated_session(record, now, gone) {
             InstallOutcome::Added(slot) => RepairOutcome::Added(slot),
             InstallOutcome::TableFull => RepairOutcome::TableFull,
             // The keys belong to a session of a higher epoch. The active node will end one of the two.
@@ -159,7 +159,9 @@ impl SessionTable {
                 self.changes.queue_removal(record);
                 RepairOutcome::RemovalRepublished
             }
-            (None, Some(record)) => repair_outcome(self.install_new(record, now, gone)),
+            (None, Some(record)) => {
+                repair_outcome(self.insert_replicated_session(record, now, gone))
+            }
         }
     }
 }

@@ -5,11 +5,11 @@ use std::collections::VecDeque;
 
 use types::{Epoch, GroupId, PerGroup, SessionChange, SessionId, SessionRecord};
 
-use super::{OwnerStamp, SessionTable};
+use super::{OwnerAndEpoch, SessionTable};
 use crate::slab::ChunkedVec;
 
 /// The maximum number of queued offers to transfer a session to another redundancy group. Dropped ones are repeated.
-const MAX_TRANSFER_OFFERS: usize = 64;
+const MAX_QUEUED_GROUP_TRANSFER_OFFERS: usize = 64;
 
 /// The unpublished changes of a table: changed slots, removals and transfer offers. `limit` bounds the first two.
 #[derive(Debug)]
@@ -21,7 +21,7 @@ pub(super) struct ChangeQueue {
     removals: VecDeque<PendingRemoval>,
     offers: Vec<SessionRecord>,
     limit: usize,
-    lost_removals: u64,
+    discarded_removal_count: u64,
     changed_count: usize,
 }
 
@@ -46,12 +46,12 @@ impl ChangeQueue {
             removals: VecDeque::new(),
             offers: Vec::new(),
             limit,
-            lost_removals: 0,
+            discarded_removal_count: 0,
             changed_count: 0,
         }
     }
 
-    pub(super) fn raise_limit(&mut self, limit: usize) {
+    pub(super) fn raise_queue_length_limit(&mut self, limit: usize) {
         self.limit = self.limit.max(limit);
     }
 
@@ -86,7 +86,7 @@ impl ChangeQueue {
         // The queue fills if replication is down for long. Forwarding continues: the oldest removals are discarded, and
         // their sessions expire on the other node after a takeover.
         if self.removals.len() >= self.limit && self.removals.pop_front().is_some() {
-            self.lost_removals += 1;
+            self.discarded_removal_count += 1;
         }
         self.removals.push_back(PendingRemoval {
             id: record.id,
@@ -96,8 +96,8 @@ impl ChangeQueue {
     }
 
     /// Queues an offer to transfer a session to another redundancy group, unless it is queued already.
-    pub(super) fn queue_transfer_offer(&mut self, record: SessionRecord) {
-        if self.offers.len() < MAX_TRANSFER_OFFERS
+    pub(super) fn queue_group_transfer_offer(&mut self, record: SessionRecord) {
+        if self.offers.len() < MAX_QUEUED_GROUP_TRANSFER_OFFERS
             && self.offers.iter().all(|it| it.id != record.id)
         {
             self.offers.push(record);
@@ -107,10 +107,9 @@ impl ChangeQueue {
     /// Moves the unpublished session removals of the queue `former` into this one.
     pub(super) fn take_removals_from(&mut self, former: &mut Self) {
         self.removals = core::mem::take(&mut former.removals);
-        self.lost_removals = former.lost_removals;
+        self.discarded_removal_count = former.discarded_removal_count;
     }
 
-    /// Whether the session in the slot has an unpublished change.
     pub(super) fn is_pending(&self, index: u32) -> bool {
         self.marks.get(index).is_some_and(|mark| mark.changed)
     }
@@ -138,7 +137,7 @@ impl SessionTable {
     /// Removals come first, because a new session may have the keys and port of one that has just ended.
     pub fn take_changes(
         &mut self,
-        stamps: &PerGroup<OwnerStamp>,
+        stamps: &PerGroup<OwnerAndEpoch>,
         max: usize,
         out: &mut Vec<SessionChange>,
     ) -> usize {
@@ -161,10 +160,10 @@ impl SessionTable {
         {
             if let Some(session) = self.sessions.get_mut(index) {
                 let old = session.fingerprint();
-                if session.apply_owner_stamp(stamps[session.id().group()]) {
+                if session.try_set_owner_and_epoch(stamps[session.id().group()]) {
                     self.digest.remove(session.id(), old);
                     self.digest.add(session.id(), session.fingerprint());
-                    out.push(SessionChange::Put(session.record()));
+                    out.push(SessionChange::Put(session.to_record()));
                 }
             }
         }
@@ -177,19 +176,19 @@ impl SessionTable {
     }
 
     /// The number of session changes that are not yet published for replication.
-    pub fn pending_changes(&self) -> usize {
+    pub fn unpublished_change_count(&self) -> usize {
         self.changes.changed_count + self.changes.removals.len() + self.changes.offers.len()
     }
 
     /// The number of session removals discarded because they were not published in time.
-    pub const fn lost_removals(&self) -> u64 {
-        self.changes.lost_removals
+    pub const fn discarded_removal_count(&self) -> u64 {
+        self.changes.discarded_removal_count
     }
 }
 
 impl PendingRemoval {
     /// The change that publishes this removal; `None` if the session belongs to a higher epoch.
-    fn into_session_change(self, stamp: OwnerStamp) -> Option<SessionChange> {
+    fn into_session_change(self, stamp: OwnerAndEpoch) -> Option<SessionChange> {
         let version = match self.epoch.cmp(&stamp.epoch) {
             core::cmp::Ordering::Greater => return None,
             core::cmp::Ordering::Equal => self.version.saturating_add(1),

@@ -13,13 +13,12 @@ use super::{Session, SessionTable, Slot};
 
 /// The number of sessions in one table from which a host counts as heavy, so that its sessions may be evicted. In a
 /// small table, an eighth of the table suffices.
-const HEAVY_HOST_SESSIONS: usize = 2_048;
-/// The maximum number of table slots examined in one search for a session to evict.
-const MAX_SEARCH_SLOTS: u32 = 32_768;
-const FAILED_SEARCH_PAUSE: Duration = Duration::from_millis(10);
+const EVICTABLE_HOST_MIN_SESSIONS: usize = 2_048;
+const MAX_SLOTS_PER_VICTIM_SEARCH: u32 = 32_768;
+const VICTIM_SEARCH_RETRY_DELAY: Duration = Duration::from_millis(10);
 /// After an eviction search has found an established TCP connection, the number of further slots that it examines for a
 /// better victim.
-const LOOKAHEAD_SLOTS: u32 = 256;
+const VICTIM_SEARCH_LOOKAHEAD_SLOTS: u32 = 256;
 
 /// The resource that is exhausted, so that a new session can open only if another is evicted.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -34,13 +33,14 @@ pub enum Shortage {
 
 /// Where the first packet of a new session comes from.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum InitiatorSide {
+pub enum InitiatorNetwork {
     /// The initiator is in a network behind the router.
     Internal,
     /// The initiator is beyond an uplink, where source addresses are unlimited and may be forged. It never evicts an
     /// established session.
     External,
-    /// The initiator is a service of the router. It works for all hosts, so it may evict however many sessions it has.
+    /// The initiator is a service of the router. Such a service acts on behalf of all hosts, so it may evict sessions
+    /// even if it already has many itself.
     Router,
 }
 
@@ -69,14 +69,14 @@ struct EvictionCursor {
 impl SessionTable {
     /// Whether `host` has so many sessions that other hosts get priority under overload or when the table is full.
     #[must_use]
-    pub fn is_heavy_host(&self, host: IpAddr) -> bool {
-        self.hosts.estimate(host) >= HEAVY_HOST_SESSIONS.min(self.max_sessions() / 8)
+    pub fn is_host_with_many_sessions(&self, host: IpAddr) -> bool {
+        self.hosts.estimate(host) >= EVICTABLE_HOST_MIN_SESSIONS.min(self.max_sessions() / 8)
     }
 
     /// The limit, per host or of the table, that a new session of `host` would exceed; `None` if there is space.
     #[must_use]
     pub fn exceeded_limit(&self, host: IpAddr) -> Option<Shortage> {
-        let max_per_host = self.limits.max_per_host;
+        let max_per_host = self.limits.max_sessions_per_host;
         if max_per_host.is_some_and(|limit| self.hosts.estimate(host) >= limit) {
             return Some(Shortage::HostLimit);
         }
@@ -87,19 +87,19 @@ impl SessionTable {
     pub fn find_victim(
         &mut self,
         key: &FlowKey,
-        opener: InitiatorSide,
+        opener: InitiatorNetwork,
         shortage: Shortage,
         now: Instant,
     ) -> Option<Slot> {
         // If the table is over a lowered limit, one eviction does not free a slot.
         let may_preempt = shortage != Shortage::HostLimit
-            && !self.is_heavy_host(key.src.ip)
+            && !self.is_host_with_many_sessions(key.src.ip)
             && self.len() <= self.max_sessions();
         let searches: &[VictimClass] = match (may_preempt, opener) {
-            (false, InitiatorSide::Router) => &[VictimClass::HeavyHost],
+            (false, InitiatorNetwork::Router) => &[VictimClass::HeavyHost],
             (false, _) => &[VictimClass::Closed],
-            (true, InitiatorSide::External) => &[VictimClass::Unanswered],
-            (true, InitiatorSide::Internal | InitiatorSide::Router) => {
+            (true, InitiatorNetwork::External) => &[VictimClass::Unanswered],
+            (true, InitiatorNetwork::Internal | InitiatorNetwork::Router) => {
                 &[VictimClass::Unanswered, VictimClass::HeavyHost]
             }
         };
@@ -111,7 +111,7 @@ impl SessionTable {
     pub fn has_victim(
         &mut self,
         key: &FlowKey,
-        opener: InitiatorSide,
+        opener: InitiatorNetwork,
         shortage: Shortage,
         now: Instant,
     ) -> bool {
@@ -132,7 +132,7 @@ impl SessionTable {
         if now < scan.paused_until {
             return None;
         }
-        let (mut left, mut found) = (MAX_SEARCH_SLOTS.min(self.slot_count()), None);
+        let (mut left, mut found) = (MAX_SLOTS_PER_VICTIM_SEARCH.min(self.slot_count()), None);
         while left > 0 {
             let slot = Slot(scan.next_slot % self.slot_count());
             (scan.next_slot, left) = (slot.0 + 1, left - 1);
@@ -144,18 +144,23 @@ impl SessionTable {
                 || match search {
                     VictimClass::Closed => false,
                     VictimClass::Unanswered => is_unanswered(session),
-                    VictimClass::HeavyHost => self.is_heavy_host(session.original_key().src.ip),
+                    VictimClass::HeavyHost => {
+                        self.is_host_with_many_sessions(session.original_key().src.ip)
+                    }
                 };
-            if is_accepted && self.owns(session.id()) && relieves_shortage(session, key, shortage) {
+            if is_accepted
+                && self.owns(session.id())
+                && eviction_frees_resource(session, key, shortage)
+            {
                 found = Some(slot);
-                if is_closed || !matches!(session.connection_state(), (Some(_), true)) {
+                if is_closed || !matches!(session.tcp_state_and_established(), (Some(_), true)) {
                     break;
                 }
-                left = left.min(LOOKAHEAD_SLOTS);
+                left = left.min(VICTIM_SEARCH_LOOKAHEAD_SLOTS);
             }
         }
         if found.is_none() {
-            scan.paused_until = now + FAILED_SEARCH_PAUSE;
+            scan.paused_until = now + VICTIM_SEARCH_RETRY_DELAY;
         }
         *self.eviction_cursor(key, shortage, search)? = scan;
         found
@@ -178,8 +183,7 @@ impl SessionTable {
     }
 }
 
-/// Whether evicting `session` would end the `shortage` for a new session with `key`.
-fn relieves_shortage(session: &Session, key: &FlowKey, shortage: Shortage) -> bool {
+fn eviction_frees_resource(session: &Session, key: &FlowKey, shortage: Shortage) -> bool {
     match shortage {
         Shortage::TableFull => true,
         Shortage::HostLimit => session.original_key().src.ip == key.src.ip,

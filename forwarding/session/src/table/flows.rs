@@ -13,7 +13,7 @@ pub(super) enum SessionFlows {
     /// The inline form, if all addresses are IPv4 and both directions have the same protocol.
     V4(PackedV4Flows),
     /// The boxed general form, for all other sessions.
-    General(Box<GeneralFlows>),
+    General(Box<UnpackedFlows>),
 }
 
 #[derive(Debug)]
@@ -34,7 +34,7 @@ struct PackedKey {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct GeneralFlows {
+pub(super) struct UnpackedFlows {
     pub(super) forward: FlowKey,
     pub(super) reverse: FlowKey,
     pub(super) forward_neighbor: IpAddr,
@@ -67,8 +67,8 @@ const fn ipv4_from_bits(bits: u32) -> IpAddr {
     IpAddr::V4(Ipv4Addr::from_bits(bits))
 }
 
-impl From<GeneralFlows> for SessionFlows {
-    fn from(wide: GeneralFlows) -> Self {
+impl From<UnpackedFlows> for SessionFlows {
+    fn from(wide: UnpackedFlows) -> Self {
         match PackedV4Flows::of(&wide) {
             Some(v4) => Self::V4(v4),
             None => Self::General(Box::new(wide)),
@@ -77,7 +77,7 @@ impl From<GeneralFlows> for SessionFlows {
 }
 
 impl PackedV4Flows {
-    fn of(wide: &GeneralFlows) -> Option<Self> {
+    fn of(wide: &UnpackedFlows) -> Option<Self> {
         let (IpAddr::V4(forward_neighbor), IpAddr::V4(reverse_neighbor)) =
             (wide.forward_neighbor, wide.reverse_neighbor)
         else {
@@ -104,7 +104,7 @@ impl PackedV4Flows {
     }
 }
 
-impl GeneralFlows {
+impl UnpackedFlows {
     const fn key(&self, direction: Direction) -> &FlowKey {
         match direction {
             Direction::Forward => &self.forward,
@@ -144,9 +144,8 @@ impl SessionFlows {
         }
     }
 
-    /// A copy of the flows with the next-hop addresses `forward` and `reverse`.
     pub(super) fn with_neighbors(&self, forward: IpAddr, reverse: IpAddr) -> Self {
-        Self::from(GeneralFlows {
+        Self::from(UnpackedFlows {
             forward: self.key(Direction::Forward),
             reverse: self.key(Direction::Reverse),
             forward_neighbor: forward,
@@ -163,19 +162,19 @@ mod tests {
         Endpoint::new(ip.parse().unwrap(), port)
     }
 
-    fn general_flows(
+    fn unpacked_flows(
         inside: &str,
         outside: &str,
         peer: &str,
         neighbor: &str,
         back: Protocol,
-    ) -> GeneralFlows {
+    ) -> UnpackedFlows {
         let forward = FlowKey {
             src: endpoint(inside, 4000),
             dst: endpoint(peer, 443),
             protocol: Protocol::UDP,
         };
-        GeneralFlows {
+        UnpackedFlows {
             forward,
             reverse: FlowKey {
                 src: forward.dst,
@@ -196,7 +195,7 @@ mod tests {
             (v4, "198.51.100.1", "2001:db8::9", Protocol::UDP),
             (v6, "2001:db8::2", "2001:db8::9", Protocol::UDP),
         ] {
-            let wide = general_flows(inside, inside, peer, neighbor, back);
+            let wide = unpacked_flows(inside, inside, peer, neighbor, back);
             let flows = SessionFlows::from(wide);
             for (direction, other) in [
                 (Direction::Forward, Direction::Reverse),
@@ -216,7 +215,7 @@ mod tests {
 
     #[test]
     fn ipv4_flows_are_stored_inline_in_at_most_40_bytes() {
-        let flows = SessionFlows::from(general_flows(
+        let flows = SessionFlows::from(unpacked_flows(
             "192.0.2.1",
             "203.0.113.1",
             "198.51.100.1",

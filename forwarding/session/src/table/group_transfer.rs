@@ -13,18 +13,20 @@ use super::{SessionMatch, SessionTable};
 
 /// A session is considered for transfer to the other node once per this many of its packets that cross the HA links.
 /// Short sessions are not worth moving.
-const CHECK_INTERVAL_PACKETS: u64 = 1024;
+const PACKETS_BETWEEN_TRANSFER_CHECKS: u64 = 1024;
 /// The fixed cost of a packet on the HA links, in bytes, added to its length.
-const PACKET_COST_BYTES: u64 = 256;
-/// The factor by which a session's direction that crosses the HA links must cost more than its other direction for a
-/// transfer, so that a symmetric session is not moved.
-const MIN_COST_RATIO: u64 = 2;
+const HA_LINK_PACKET_OVERHEAD_BYTES: u64 = 256;
+/// A session is transferred only if its direction that crosses the HA links costs over this many times as much as its
+/// other direction. A session with symmetric traffic therefore stays.
+const MIN_TRAFFIC_ASYMMETRY_TO_TRANSFER: u64 = 2;
 
 impl SessionTable {
-    /// Offers the session to `group` if that would unload the HA links. Call this after counting `added` packets from
-    /// that group's node. `peer_can_send` is whether that node can use an interface, and `offloaded` gives the fast
-    /// path's traffic in a direction.
-    pub fn offer_transfer_if_cheaper(
+    /// Offers to transfer the session to the redundancy group `group` if that would reduce the traffic on the HA links.
+    /// Call this after counting `added` packets that the node of that group has relayed.
+    ///
+    /// `peer_can_send` returns whether that node can use an interface, and `offloaded` returns the fast path's traffic
+    /// in a direction.
+    pub fn offer_transfer_to_unload_ha_links(
         &mut self,
         hit: SessionMatch,
         added: u64,
@@ -37,7 +39,7 @@ impl SessionTable {
         };
         let crossed = session.traffic_counts(hit.direction);
         let is_known = session.epoch_and_version().0 != Epoch::NONE && session.is_offloadable();
-        if !(crossed.packets % CHECK_INTERVAL_PACKETS < added && is_known) {
+        if !(crossed.packets % PACKETS_BETWEEN_TRANSFER_CHECKS < added && is_known) {
             return;
         }
         // A session that moves back returns to a node that has forwarded it before.
@@ -52,17 +54,18 @@ impl SessionTable {
         let mut direct = session.traffic_counts(other);
         direct.add(offloaded(session, other));
         let successor = session.id().moved_to_group(group);
-        let is_cheaper = fabric_cost(crossed) / MIN_COST_RATIO > fabric_cost(direct);
+        let is_cheaper = ha_link_cost_bytes(crossed) / MIN_TRAFFIC_ASYMMETRY_TO_TRANSFER
+            > ha_link_cost_bytes(direct);
         if let Some(id) = successor.filter(|_| is_cheaper) {
             self.changes
-                .queue_transfer_offer(into_transfer_offer(id, session.record()));
+                .queue_group_transfer_offer(into_transfer_offer(id, session.to_record()));
         }
     }
 }
 
 /// Builds a further transfer offer for the session `former`, which continues as `successor`, if its TCP connection has
 /// started to close since the first offer. The successor's owner has not seen the close.
-pub(super) fn transfer_offer_for_tcp_close(
+pub(super) fn repeat_transfer_offer_if_closing(
     former: &SessionRecord,
     successor: &SessionRecord,
 ) -> Option<SessionRecord> {
@@ -87,8 +90,7 @@ fn into_transfer_offer(id: SessionId, record: SessionRecord) -> SessionRecord {
     }
 }
 
-/// The cost of sending `volume` over the HA links, in bytes.
-const fn fabric_cost(volume: TrafficCounts) -> u64 {
-    let fixed = volume.packets.saturating_mul(PACKET_COST_BYTES);
+const fn ha_link_cost_bytes(volume: TrafficCounts) -> u64 {
+    let fixed = volume.packets.saturating_mul(HA_LINK_PACKET_OVERHEAD_BYTES);
     fixed.saturating_add(volume.bytes)
 }

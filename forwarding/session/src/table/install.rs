@@ -30,7 +30,7 @@ impl SessionTable {
     ///
     /// Both roles call this, because late changes from the previously active node also apply to the new one. This
     /// table's own changes return from the cluster and are ignored.
-    pub fn install(
+    pub fn apply_replicated_change(
         &mut self,
         change: &SessionChange,
         now: Instant,
@@ -45,12 +45,12 @@ impl SessionTable {
             return InstallOutcome::Stale;
         }
         match (change, known) {
-            (SessionChange::Put(record), None) => self.install_new(record, now, gone),
+            (SessionChange::Put(record), None) => self.insert_replicated_session(record, now, gone),
             (SessionChange::Put(record), Some(slot)) => {
                 self.update_existing(slot, record, now, gone)
             }
             (SessionChange::Remove { .. }, Some(slot)) => {
-                gone.extend(self.remove_unpublished(slot.0));
+                gone.extend(self.remove_without_publishing(slot.0));
                 InstallOutcome::Removed
             }
             (SessionChange::Remove { .. }, None) => InstallOutcome::Stale,
@@ -65,7 +65,7 @@ impl SessionTable {
         self.ownership(change.id()).epoch == Some(epoch)
     }
 
-    pub(super) fn install_new(
+    pub(super) fn insert_replicated_session(
         &mut self,
         record: &SessionRecord,
         now: Instant,
@@ -75,7 +75,7 @@ impl SessionTable {
         let held = || holders.iter().flatten().filter_map(|it| self.get(it.slot));
         // Two sessions claim the same keys: both nodes were active, or this node opened one before the older one was
         // replicated. The higher epoch wins, and within an epoch the later change.
-        let outranked = held().any(|holder| self.wins_key_conflict(holder, record));
+        let outranked = held().any(|holder| self.existing_wins_flow_key_conflict(holder, record));
         let owns = self.owns(record.id);
         // An offer applies only to the owner of its group, and only while the session exists.
         let is_void = record.is_group_transfer_offer()
@@ -88,7 +88,7 @@ impl SessionTable {
             return InstallOutcome::Stale;
         }
         for hit in holders.into_iter().flatten() {
-            let ended = self.remove_unpublished(hit.slot.0);
+            let ended = self.remove_without_publishing(hit.slot.0);
             // The new session's owner cannot remove a session of another group, and an offer removes nothing, so this
             // node does.
             let must_publish_removal = |ended: &&SessionRecord| {
@@ -97,12 +97,14 @@ impl SessionTable {
             };
             if let Some(ended) = ended.as_ref().filter(must_publish_removal) {
                 self.changes.queue_removal(ended);
-                if let Some(offer) = group_transfer::transfer_offer_for_tcp_close(ended, record) {
-                    self.changes.queue_transfer_offer(offer);
+                if let Some(offer) = group_transfer::repeat_transfer_offer_if_closing(ended, record)
+                {
+                    self.changes.queue_group_transfer_offer(offer);
                 }
             }
             // It is no collision if the same flow only gets a new ID.
-            let is_another = |ended: &SessionRecord| ended.original_key() != record.original_key();
+            let is_another =
+                |ended: &SessionRecord| ended.original_flow_key() != record.original_flow_key();
             self.nat_collisions += u64::from(ended.as_ref().is_some_and(is_another));
             self.transfers_in += u64::from(ended.is_some() && record.is_group_transfer_offer());
             gone.extend(ended);
@@ -120,19 +122,21 @@ impl SessionTable {
     }
 
     /// The number of sessions ended because both nodes allocated the same NAT port while they were partitioned.
-    pub const fn nat_collisions(&self) -> u64 {
+    pub const fn nat_port_collision_count(&self) -> u64 {
         self.nat_collisions
     }
 
     /// The number of sessions that the other node has transferred to a redundancy group of this node.
-    pub const fn transfers_in(&self) -> u64 {
+    pub const fn sessions_transferred_from_peer(&self) -> u64 {
         self.transfers_in
     }
 
-    /// Whether the existing session `holder` wins over `record`, which claims the same flow keys. Epochs of different
-    /// groups are not comparable, and both owners may open the same flow from opposite ends at once. The first group
-    /// then wins, on both nodes and in any order.
-    fn wins_key_conflict(&self, holder: &Session, record: &SessionRecord) -> bool {
+    /// Whether the existing session `holder` is kept instead of `record`, which has the same flow keys.
+    ///
+    /// Within a redundancy group, the higher epoch wins. Sessions of different groups conflict if both nodes open the
+    /// same flow from opposite ends at once. Their epochs are not comparable, so the group with the lower ID wins, on
+    /// both nodes and in any order of arrival.
+    fn existing_wins_flow_key_conflict(&self, holder: &Session, record: &SessionRecord) -> bool {
         if holder.id().is_same_flow(record.id) {
             // Both nodes may have made an offer at once.
             let age = |id: SessionId| (id.group_move_count(), id.group());
@@ -168,8 +172,8 @@ impl SessionTable {
         };
         let keys = [Direction::Forward, Direction::Reverse].map(|it| session.key(it));
         if keys != [record.forward, record.reverse] {
-            gone.extend(self.remove_unpublished(slot.0));
-            return self.install_new(record, now, gone);
+            gone.extend(self.remove_without_publishing(slot.0));
+            return self.insert_replicated_session(record, now, gone);
         }
         let old = session.fingerprint();
         let hops = Hops {
@@ -178,12 +182,12 @@ impl SessionTable {
         };
         if session.hops() != hops {
             // The offloaded flows have the old next hops and ingress interfaces.
-            offload::evict_offloaded(session, &mut self.evicted_flows);
+            offload::queue_fast_path_session_removal(session, &mut self.evicted_flows);
         }
         self.accounting
-            .update(session, |it| it.update_from_record(record.clone(), now));
+            .change_and_recount_session(session, |it| it.update_from_record(record.clone(), now));
         if !session.is_offloadable() {
-            offload::evict_offloaded(session, &mut self.evicted_flows);
+            offload::queue_fast_path_session_removal(session, &mut self.evicted_flows);
         }
         self.digest.remove(record.id, old);
         self.digest.add(record.id, session.fingerprint());

@@ -20,8 +20,8 @@ pub struct MigratingSession {
 
 impl MigratingSession {
     /// The flow key that selects the session's shard.
-    pub fn steering_key(&self) -> FlowKey {
-        self.session.translation().inside
+    pub fn shard_selection_key(&self) -> FlowKey {
+        self.session.translation().real_endpoints_key
     }
 }
 
@@ -51,19 +51,19 @@ impl SessionTable {
     }
 
     /// Removes the session of `key` for migration.
-    pub fn extract(&mut self, key: &FlowKey) -> Option<MigratingSession> {
+    pub fn remove_for_migration(&mut self, key: &FlowKey) -> Option<MigratingSession> {
         let Slot(index) = self.lookup(key)?.slot;
-        self.extract_at(index)
+        self.remove_slot_for_migration(index)
     }
 
     /// Removes the session in the slot with `index` for migration, if there is one.
-    pub fn extract_at(&mut self, index: u32) -> Option<MigratingSession> {
+    pub fn remove_slot_for_migration(&mut self, index: u32) -> Option<MigratingSession> {
         let is_changed = self.changes.is_pending(index);
-        let session = self.detach_session(index)?;
+        let session = self.remove_leaving_flows_offloaded(index)?;
         Some(MigratingSession {
             session,
             is_changed,
-            traffic_snapshot: self.traffic_scan.take_snapshot(index),
+            traffic_snapshot: self.traffic_scan.take_counter_snapshot(index),
         })
     }
 
@@ -88,8 +88,8 @@ impl SessionTable {
         // Flows never spread evenly, and existing sessions should survive, so allow an eighth over the limit; the index
         // has capacity for that.
         if self.sessions.len() >= self.limits.max_sessions + self.limits.max_sessions / 8 {
-            super::offload::evict_offloaded(&mut session, &mut self.evicted_flows);
-            let record = session.record();
+            super::offload::queue_fast_path_session_removal(&mut session, &mut self.evicted_flows);
+            let record = session.to_record();
             self.publish_removal(&record);
             gone.push(record);
             return None;
@@ -98,7 +98,7 @@ impl SessionTable {
             // A session that already has these keys was opened by mistake during the migration. It is the younger one,
             // and is removed.
             if let Some(hit) = self.lookup(&session.key(direction))
-                && let Some(record) = self.remove_unpublished(hit.slot.0)
+                && let Some(record) = self.remove_without_publishing(hit.slot.0)
             {
                 self.publish_removal(&record);
                 gone.push(record);

@@ -9,35 +9,33 @@ use types::{Direction, FlowKey, Giid, Instant, SessionId, TrafficCounts};
 
 use super::{Session, SessionMatch, SessionTable, Slot};
 
-/// The number of packets after which a session's direction is offloaded to the fast path.
 const MIN_PACKETS_TO_OFFLOAD: u64 = 2;
 /// The maximum number of packets of an offloaded flow that user space handles before it rechecks its BPF map entry.
-const RECHECK_INTERVAL_PACKETS: u64 = 1_024;
+const PACKETS_BETWEEN_BPF_ENTRY_CHECKS: u64 = 1_024;
 
 /// For each direction of a session, the configuration generation (a counter of changes) in which it was offloaded,
 /// reduced to one of 255 values; `None` if it is not offloaded.
 ///
 /// Two generations may share a value. The flow is then offloaded again a few packets later.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub(super) struct OffloadMarks {
-    forward: Option<GenerationTag>,
-    reverse: Option<GenerationTag>,
+pub(super) struct OffloadedDirections {
+    forward: Option<ConfigGenerationTag>,
+    reverse: Option<ConfigGenerationTag>,
 }
 
-type GenerationTag = NonZeroU8;
+type ConfigGenerationTag = NonZeroU8;
 
-fn generation_tag(generation: u16) -> Option<GenerationTag> {
+fn config_generation_tag(generation: u16) -> Option<ConfigGenerationTag> {
     let number = generation % u16::from(u8::MAX);
-    GenerationTag::MIN.checked_add(u8::try_from(number).ok()?)
+    ConfigGenerationTag::MIN.checked_add(u8::try_from(number).ok()?)
 }
 
-impl OffloadMarks {
-    /// Whether either direction may be in the fast path.
+impl OffloadedDirections {
     pub(super) const fn is_any_offloaded(self) -> bool {
         self.forward.is_some() || self.reverse.is_some()
     }
 
-    pub(super) const fn for_direction(self, direction: Direction) -> Option<GenerationTag> {
+    pub(super) const fn for_direction(self, direction: Direction) -> Option<ConfigGenerationTag> {
         match direction {
             Direction::Forward => self.forward,
             Direction::Reverse => self.reverse,
@@ -46,8 +44,8 @@ impl OffloadMarks {
 
     fn set(&mut self, direction: Direction, generation: u16) {
         match direction {
-            Direction::Forward => self.forward = generation_tag(generation),
-            Direction::Reverse => self.reverse = generation_tag(generation),
+            Direction::Forward => self.forward = config_generation_tag(generation),
+            Direction::Reverse => self.reverse = config_generation_tag(generation),
         }
     }
 }
@@ -89,16 +87,17 @@ impl SessionTable {
             return false;
         };
         let packets = session.traffic_counts(hit.direction).packets;
-        let known = session.offloaded.for_direction(hit.direction) == generation_tag(generation);
+        let known =
+            session.offloaded.for_direction(hit.direction) == config_generation_tag(generation);
         // A merged frame may jump over a power of two or a multiple of the interval.
-        let is_recheck = packets % RECHECK_INTERVAL_PACKETS < added;
+        let is_recheck = packets % PACKETS_BETWEEN_BPF_ENTRY_CHECKS < added;
         let has_doubled = packets.checked_ilog2() != packets.saturating_sub(added).checked_ilog2();
         let again = has_doubled || is_recheck;
         let due = packets >= MIN_PACKETS_TO_OFFLOAD && (!known || again);
         // Most half-closed connections end at once. One that continues returns to the fast path.
-        let state = session.connection_state();
+        let state = session.tcp_state_and_established();
         let is_half_closed = matches!(state, (Some(types::TcpState::FinWait(_)), true));
-        let continues = is_half_closed && is_recheck && session.needs_only_rewrite();
+        let continues = is_half_closed && is_recheck && session.needs_only_header_rewrite();
         let offloads =
             due && (session.is_offloadable() || continues) && !(known && is_installed(session));
         if offloads {
@@ -107,8 +106,9 @@ impl SessionTable {
         offloads
     }
 
-    /// Whether to offload this direction of a replicated session, so that it takes the fast path right after a takeover.
-    pub fn offload_replicated(
+    /// Decides whether to offload this direction of a replicated session, and if so marks it as offloaded. It then
+    /// takes the fast path right after a takeover.
+    pub fn try_mark_replicated_offloaded(
         &mut self,
         slot: Slot,
         direction: Direction,
@@ -117,25 +117,26 @@ impl SessionTable {
         let Some(session) = self.sessions.get_mut(slot.0) else {
             return false;
         };
-        let (_, established) = session.connection_state();
+        let (_, established) = session.tcp_state_and_established();
         let answers = established || matches!(direction, Direction::Forward);
         let offloads = answers
             && session.is_offloadable()
-            && session.offloaded.for_direction(direction) != generation_tag(generation);
+            && session.offloaded.for_direction(direction) != config_generation_tag(generation);
         if offloads {
             mark_offloaded(session, direction, generation, &mut self.evicted_flows);
         }
         offloads
     }
 
-    /// Dequeues a flow that must be removed from the fast path. If its session still exists (see `session_of_evicted`),
+    /// Dequeues a flow that must be removed from the fast path. If its session still exists (see `session_of_fast_path_flow`),
     /// the caller credits it with the flow's traffic.
-    pub fn next_evicted_flow(&mut self) -> Option<EvictedFlow> {
+    pub fn pop_fast_path_removal(&mut self) -> Option<EvictedFlow> {
         self.evicted_flows.pop()
     }
 
-    /// The session of an evicted flow, if it still exists, even with other waypoints.
-    pub fn session_of_evicted(&self, flow: &EvictedFlow) -> Option<SessionMatch> {
+    /// The session of a flow that was removed from the fast path, if the session still exists. It is looked up by ID,
+    /// so it is found even if its SVR waypoints, and thus its keys, have changed.
+    pub fn session_of_fast_path_flow(&self, flow: &EvictedFlow) -> Option<SessionMatch> {
         Some(SessionMatch {
             slot: self.find(flow.session)?,
             direction: flow.direction,
@@ -157,11 +158,15 @@ fn mark_offloaded(
     generation: u16,
     evicted_flows: &mut Vec<EvictedFlow>,
 ) {
-    evict_direction(session, direction, evicted_flows);
+    queue_fast_path_flow_removal(session, direction, evicted_flows);
     session.offloaded.set(direction, generation);
 }
 
-fn evict_direction(session: &Session, direction: Direction, evicted_flows: &mut Vec<EvictedFlow>) {
+fn queue_fast_path_flow_removal(
+    session: &Session,
+    direction: Direction,
+    evicted_flows: &mut Vec<EvictedFlow>,
+) {
     if session.is_offloaded(direction) {
         evicted_flows.push(EvictedFlow {
             ingress: session.ingress_interface(direction),
@@ -172,10 +177,13 @@ fn evict_direction(session: &Session, direction: Direction, evicted_flows: &mut 
     }
 }
 
-/// Queues the session's offloaded flows for [`SessionTable::next_evicted_flow`].
-pub(super) fn evict_offloaded(session: &mut Session, evicted_flows: &mut Vec<EvictedFlow>) {
+/// Queues the session's offloaded flows for [`SessionTable::pop_fast_path_removal`].
+pub(super) fn queue_fast_path_session_removal(
+    session: &mut Session,
+    evicted_flows: &mut Vec<EvictedFlow>,
+) {
     for direction in [Direction::Forward, Direction::Reverse] {
-        evict_direction(session, direction, evicted_flows);
+        queue_fast_path_flow_removal(session, direction, evicted_flows);
     }
-    session.offloaded = OffloadMarks::default();
+    session.offloaded = OffloadedDirections::default();
 }

@@ -6,7 +6,7 @@ use super::SessionTable;
 
 /// Whether, since when and in which epoch this node is active for a group.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Ownership {
+pub(super) struct RedundancyGroupOwnership {
     pub(super) is_active: bool,
     /// When this node became active. No session of the group counts as idle before this time.
     pub(super) active_since: Instant,
@@ -17,11 +17,11 @@ pub(super) struct Ownership {
 impl SessionTable {
     /// Makes this node the owner of the sessions of `group`: their timers run, and none counts as idle before `now`.
     /// Takes constant time.
-    pub fn activate(&mut self, group: GroupId, now: Instant) {
+    pub fn take_group_ownership(&mut self, group: GroupId, now: Instant) {
         if !self.owns_any_group() {
             self.timer_wheel.resume(now);
         }
-        self.ownerships[group] = Ownership {
+        self.ownerships[group] = RedundancyGroupOwnership {
             is_active: true,
             active_since: now,
             epoch: None,
@@ -30,7 +30,7 @@ impl SessionTable {
 
     /// Makes this node the standby for `group`, whose sessions the other node now controls. Unpublished changes can
     /// still be taken under the old epoch.
-    pub fn deactivate(&mut self, group: GroupId) {
+    pub fn give_up_group_ownership(&mut self, group: GroupId) {
         self.ownerships[group].is_active = false;
         self.ownerships[group].epoch = None;
         if !self.owns_any_group() {
@@ -38,7 +38,7 @@ impl SessionTable {
         }
     }
 
-    pub(super) fn ownership(&self, id: SessionId) -> Ownership {
+    pub(super) fn ownership(&self, id: SessionId) -> RedundancyGroupOwnership {
         self.ownerships[id.group()]
     }
 

@@ -4,7 +4,7 @@
 //! metadata is being exchanged.
 
 use svr::session_handshake::{Event, HandshakeOutput, State};
-use svr::{Cipher, DuplicateSequenceNumbers, MetadataHandshake};
+use svr::{Cipher, DuplicationSequenceState, MetadataHandshake};
 use types::peering::WaypointPair;
 use types::{Direction, FlowKey, Instant, SvrRole, SvrSessionInfo};
 
@@ -18,7 +18,7 @@ pub struct SvrSession {
     /// The metadata handshake, which is local to this node.
     pub handshake: MetadataHandshake,
     /// The sequence numbers for packet duplication, allocated on first use.
-    duplication_sequence: Option<Box<DuplicateSequenceNumbers>>,
+    duplication_sequence: Option<Box<DuplicationSequenceState>>,
     /// The payload encryption state, allocated on first use.
     pub(super) cipher: Option<Box<Cipher>>,
 }
@@ -55,7 +55,7 @@ impl Session {
 
     /// The session's waypoints (the addresses and ports used between the SVR routers) as this router sees them;
     /// `end` is this router's role in the session.
-    pub fn waypoints(&self, end: SvrRole) -> WaypointPair {
+    pub fn svr_waypoints(&self, end: SvrRole) -> WaypointPair {
         WaypointPair::from_inbound_key(&self.key(end.direction_from_peer()))
     }
 
@@ -73,10 +73,10 @@ impl Session {
     }
 
     /// Whether the session needs only header rewriting: no metadata, encryption, duplication or echo encapsulation.
-    pub(super) fn needs_only_rewrite(&self) -> bool {
+    pub(super) fn needs_only_header_rewrite(&self) -> bool {
         let peered = self.svr_state();
         peered.is_none_or(|it| {
-            it.handshake.is_active()
+            it.handshake.is_handshake_complete()
                 && !it.peering.encrypted
                 && it.peering.duplicate_path.is_none()
                 && !it.peering.context.protocol.is_icmp()
@@ -91,15 +91,15 @@ impl SessionTable {
         let handshake = self.handshake_mut(slot);
         let step = handshake.map(|handshake| handshake.handle(event, now));
         let session = self.sessions.get_mut(slot.0);
-        if let Some(session) = session.filter(|it| !it.needs_only_rewrite()) {
-            offload::evict_offloaded(session, &mut self.evicted_flows);
+        if let Some(session) = session.filter(|it| !it.needs_only_header_rewrite()) {
+            offload::queue_fast_path_session_removal(session, &mut self.evicted_flows);
         }
         step.unwrap_or_default()
     }
 
     /// Marks a session as established because the peer has seen both directions, so that the established timeout
     /// applies.
-    pub fn presume_established(&mut self, slot: Slot, now: Instant) {
+    pub fn mark_established_by_svr_peer(&mut self, slot: Slot, now: Instant) {
         if let Some(session) = self.sessions.get_mut(slot.0) {
             session.established = true;
             let deadline = now + session.effective_idle_timeout(&self.limits);
@@ -114,13 +114,13 @@ impl SessionTable {
     }
 
     /// A session's sequence numbers for packet duplication, created on first use.
-    pub fn duplication_sequence(&mut self, slot: Slot) -> Option<&mut DuplicateSequenceNumbers> {
+    pub fn duplication_sequence(&mut self, slot: Slot) -> Option<&mut DuplicationSequenceState> {
         let peered = self.sessions.get_mut(slot.0)?.svr_state.as_mut()?;
         Some(peered.duplication_sequence.get_or_insert_default())
     }
 
     /// A session's encryption state, created on first use; `None` if it is not encrypted.
-    pub fn cipher(&mut self, slot: Slot) -> Option<&mut Cipher> {
+    pub fn svr_cipher(&mut self, slot: Slot) -> Option<&mut Cipher> {
         let peered = self.sessions.get_mut(slot.0)?.svr_state.as_mut();
         let peered = peered.filter(|it| it.peering.encrypted)?;
         let (uuid, end) = (peered.peering.uuid, peered.peering.end);
@@ -129,7 +129,11 @@ impl SessionTable {
     }
 
     /// Applies `change` to a session's replicated SVR state, and publishes any difference.
-    pub fn update_peering(&mut self, slot: Slot, change: impl FnOnce(&mut SvrSessionInfo)) {
+    pub fn update_replicated_svr_info(
+        &mut self,
+        slot: Slot,
+        change: impl FnOnce(&mut SvrSessionInfo),
+    ) {
         let session = self.sessions.get_mut(slot.0);
         if let Some(peered) = session.and_then(|session| session.svr_state.as_mut()) {
             let before = peered.peering.clone();
@@ -141,7 +145,7 @@ impl SessionTable {
     }
 
     /// Moves a session to other waypoints and next hops. Returns `false` if another session has those waypoints.
-    pub fn set_waypoints(
+    pub fn set_svr_waypoints(
         &mut self,
         slot: Slot,
         view: WaypointPair,
@@ -170,8 +174,8 @@ impl SessionTable {
         self.key_index.remove(self.hash_key(&old), entry);
         self.key_index.insert(self.hash_key(&new), entry);
         if let Some(session) = self.sessions.get_mut(slot.0) {
-            offload::evict_offloaded(session, &mut self.evicted_flows);
-            self.accounting.update(session, |it| {
+            offload::queue_fast_path_session_removal(session, &mut self.evicted_flows);
+            self.accounting.change_and_recount_session(session, |it| {
                 it.set_keys(forward, reverse, hops);
                 it.set_hops(hops, now);
             });

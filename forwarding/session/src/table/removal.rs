@@ -10,8 +10,11 @@ impl SessionTable {
     /// Ends a session at once, and publishes its removal. Returns its record, for the release of its NAT mapping.
     pub fn remove(&mut self, slot: Slot) -> Option<SessionRecord> {
         let session = self.sessions.get(slot.0)?;
-        self.accounting.breakdown_entry_for(session).breakdown.ended += 1;
-        let record = self.remove_unpublished(slot.0)?;
+        self.accounting
+            .stats_entry_for(session)
+            .stats
+            .ended_since_last_take += 1;
+        let record = self.remove_without_publishing(slot.0)?;
         self.changes.queue_removal(&record);
         self.tombstones.insert(&record);
         Some(record)
@@ -21,18 +24,18 @@ impl SessionTable {
     /// `limit` timers, and returns whether more are due. Sessions of standby groups never expire.
     ///
     /// For an offloaded session, `seen` returns the time of its last packet in the fast path.
-    pub fn expire(
+    pub fn expire_idle_sessions(
         &mut self,
         now: Instant,
         limit: usize,
         gone: &mut Vec<SessionRecord>,
         seen: impl FnMut(&Session) -> Option<Instant>,
     ) -> bool {
-        self.expire_with(now, limit, gone, seen, |_| ())
+        self.expire_with_removal_callback(now, limit, gone, seen, |_| ())
     }
 
-    /// Ends idle sessions like [`SessionTable::expire`], and passes each to `ending` before it is removed.
-    pub fn expire_with(
+    /// Ends idle sessions like [`SessionTable::expire_idle_sessions`], and passes each to `ending` before it is removed.
+    pub fn expire_with_removal_callback(
         &mut self,
         now: Instant,
         limit: usize,
@@ -41,7 +44,7 @@ impl SessionTable {
         mut ending: impl FnMut(&Session),
     ) -> bool {
         for _ in 0..limit {
-            let Some(index) = self.timer_wheel.next_due(now) else {
+            let Some(index) = self.timer_wheel.pop_expired_slot(now) else {
                 return false;
             };
             let Some(session) = self.sessions.get(index) else {
@@ -70,8 +73,8 @@ impl SessionTable {
         true
     }
 
-    /// When the next idle timer is due; `None` if none is within `horizon` of the last [`SessionTable::expire`].
-    pub fn next_timer(&self, horizon: Duration) -> Option<Instant> {
+    /// When the next idle timer is due; `None` if none is within `horizon` of the last [`SessionTable::expire_idle_sessions`].
+    pub fn next_idle_timer_deadline(&self, horizon: Duration) -> Option<Instant> {
         self.timer_wheel.next_timer(horizon)
     }
 
@@ -86,17 +89,17 @@ impl SessionTable {
     }
 
     /// Removes a session and evicts its offloaded flows, without publishing the removal.
-    pub(super) fn remove_unpublished(&mut self, index: u32) -> Option<SessionRecord> {
-        let mut session = self.detach_session(index)?;
-        let snapshot = self.traffic_scan.take_snapshot(index);
-        let rest = snapshot.final_traffic(&session);
+    pub(super) fn remove_without_publishing(&mut self, index: u32) -> Option<SessionRecord> {
+        let mut session = self.remove_leaving_flows_offloaded(index)?;
+        let snapshot = self.traffic_scan.take_counter_snapshot(index);
+        let rest = snapshot.traffic_since_last_scan(&session);
         self.accounting.add_traffic(&session, rest);
-        offload::evict_offloaded(&mut session, &mut self.evicted_flows);
-        Some(session.record())
+        offload::queue_fast_path_session_removal(&mut session, &mut self.evicted_flows);
+        Some(session.to_record())
     }
 
     /// Removes a session from the slab, indexes and timers, but leaves its flows offloaded so that it can migrate.
-    pub(super) fn detach_session(&mut self, index: u32) -> Option<Session> {
+    pub(super) fn remove_leaving_flows_offloaded(&mut self, index: u32) -> Option<Session> {
         let session = self.sessions.remove(index)?;
         self.digest.remove(session.id(), session.fingerprint());
         self.accounting.remove(&session);

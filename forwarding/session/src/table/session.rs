@@ -7,9 +7,9 @@ use types::{
     SessionLimits, SessionRecord, SvrSessionInfo, TcpState, TrafficCounts,
 };
 
-use super::OwnerStamp;
-use super::flows::{GeneralFlows, SessionFlows};
-use super::offload::OffloadMarks;
+use super::OwnerAndEpoch;
+use super::flows::{SessionFlows, UnpackedFlows};
+use super::offload::OffloadedDirections;
 use super::peered::SvrSession;
 use crate::policy::Timeouts;
 use crate::tcp_state::{self, SegmentKind};
@@ -34,13 +34,13 @@ pub struct NewSession {
     /// The initiator's tenant; `None` is the global tenant.
     pub tenant: Option<Name>,
     /// The first segment of a TCP session; `None` for other protocols.
-    pub segment: Option<SegmentKind>,
+    pub first_tcp_segment: Option<SegmentKind>,
     /// The initial and established idle timeouts.
     pub timeouts: Timeouts,
     /// The creation time in Unix milliseconds, for display only.
     pub opened_unix_ms: u64,
     /// The SVR state, if the session runs through an SVR peer.
-    pub peering: Option<Box<SvrSessionInfo>>,
+    pub svr_info: Option<Box<SvrSessionInfo>>,
 }
 
 /// The egress interface and next hop of each direction of a session.
@@ -74,7 +74,7 @@ pub struct Session {
     tcp: Option<TcpState>,
     pub(super) established: bool,
     /// Which directions are offloaded to the fast path; see [`super::offload`].
-    pub(super) offloaded: OffloadMarks,
+    pub(super) offloaded: OffloadedDirections,
     /// The SVR state, if the session runs through an SVR peer; see [`super::peered`].
     pub(super) svr_state: Option<Box<SvrSession>>,
 }
@@ -83,7 +83,7 @@ impl Session {
     pub(super) fn open(new: NewSession, now: Instant) -> Self {
         let record = SessionRecord {
             id: new.id,
-            // `apply_owner_stamp` sets the owner, epoch and version when the session is first published.
+            // `try_set_owner_and_epoch` sets the owner, epoch and version when the session is first published.
             owner: NodeId(0),
             epoch: Epoch::NONE,
             version: 0,
@@ -94,26 +94,26 @@ impl Session {
             reverse_hop: new.reverse_hop,
             service: new.service,
             tenant: new.tenant,
-            tcp: new.segment.map(tcp_state::initial_state),
+            tcp: new.first_tcp_segment.map(tcp_state::initial_state),
             established: false,
-            initial_timeout_ms: new.timeouts.initial_ms,
+            initial_timeout_ms: new.timeouts.until_established_ms,
             timeout_ms: new.timeouts.established_ms,
             opened_unix_ms: new.opened_unix_ms,
-            peering: new.peering,
+            peering: new.svr_info,
         };
         Self::from_record(record, now)
     }
 
     pub(super) fn from_record(record: SessionRecord, now: Instant) -> Self {
         Self {
-            flows: SessionFlows::from(GeneralFlows {
+            flows: SessionFlows::from(UnpackedFlows {
                 forward: record.forward,
                 reverse: record.reverse,
                 forward_neighbor: record.forward_hop.neighbor,
                 reverse_neighbor: record.reverse_hop.neighbor,
             }),
             timeouts: record.timeouts(),
-            id: split_id(record.id),
+            id: id_high_and_low_halves(record.id),
             epoch: record.epoch,
             opened_unix_ms: record.opened_unix_ms,
             service: record.service,
@@ -128,13 +128,13 @@ impl Session {
             owner: record.owner,
             tcp: record.tcp,
             established: record.established,
-            offloaded: OffloadMarks::default(),
+            offloaded: OffloadedDirections::default(),
             svr_state: record.peering.map(|it| Box::new(SvrSession::new(*it, now))),
         }
     }
 
     /// Builds the record that is replicated. Its owner, epoch and version are those of the last replication.
-    pub fn record(&self) -> SessionRecord {
+    pub fn to_record(&self) -> SessionRecord {
         SessionRecord {
             id: self.id(),
             owner: self.owner,
@@ -149,7 +149,7 @@ impl Session {
             tenant: self.tenant.clone(),
             tcp: self.tcp,
             established: self.established,
-            initial_timeout_ms: self.timeouts.initial_ms,
+            initial_timeout_ms: self.timeouts.unestablished_ms,
             timeout_ms: self.timeouts.established_ms,
             opened_unix_ms: self.opened_unix_ms,
             peering: self.svr_state().map(|it| Box::new(it.peering.clone())),
@@ -195,7 +195,7 @@ impl Session {
     /// Whether the fast path can forward the session: its packets keep their length (no SVR metadata, encryption or
     /// duplication), and data packets no longer change its TCP state.
     pub(super) fn is_offloadable(&self) -> bool {
-        if !self.needs_only_rewrite() {
+        if !self.needs_only_header_rewrite() {
             return false;
         }
         match self.tcp {
@@ -214,7 +214,7 @@ impl Session {
     }
 
     /// The record fields that packets can change: the TCP state and the `established` flag.
-    pub(super) const fn connection_state(&self) -> (Option<TcpState>, bool) {
+    pub(super) const fn tcp_state_and_established(&self) -> (Option<TcpState>, bool) {
         (self.tcp, self.established)
     }
 
@@ -231,7 +231,7 @@ impl Session {
 
     /// The flow key of packets in `direction` after translation, which is the opposite direction's key reversed.
     #[inline]
-    pub fn outgoing_key(&self, direction: Direction) -> FlowKey {
+    pub fn translated_key(&self, direction: Direction) -> FlowKey {
         let other = match direction {
             Direction::Forward => Direction::Reverse,
             Direction::Reverse => Direction::Forward,
@@ -307,7 +307,11 @@ impl Session {
     /// first reverse packet. A session whose egress is its ingress interface needs no reverse packet, because replies
     /// may bypass the router.
     #[inline]
-    pub(super) fn track_state(&mut self, direction: Direction, segment: Option<SegmentKind>) {
+    pub(super) fn update_connection_state(
+        &mut self,
+        direction: Direction,
+        segment: Option<SegmentKind>,
+    ) {
         let is_answered = matches!(direction, Direction::Reverse) || self.is_one_armed();
         match (self.tcp, segment) {
             // The connection is still alive, so the RST and the SYN that led to `SynSent` were stray segments.
@@ -360,10 +364,10 @@ impl Session {
     #[must_use]
     pub fn effective_idle_timeout(&self, limits: &SessionLimits) -> Duration {
         let limit = match self.tcp {
-            Some(TcpState::TimeWait) => limits.tcp_time_wait,
-            Some(TcpState::Closing | TcpState::Reset) => limits.tcp_closing,
+            Some(TcpState::TimeWait) => limits.tcp_time_wait_timeout,
+            Some(TcpState::Closing | TcpState::Reset) => limits.tcp_closing_timeout,
             // The second FIN may bypass the router.
-            Some(TcpState::FinWait(_)) if self.is_one_armed() => limits.tcp_closing,
+            Some(TcpState::FinWait(_)) if self.is_one_armed() => limits.tcp_closing_timeout,
             Some(
                 TcpState::SynSent
                 | TcpState::SynReceived
@@ -385,7 +389,7 @@ impl Session {
 
     pub(super) fn set_keys(&mut self, forward: FlowKey, reverse: FlowKey, hops: Hops) {
         self.ingress = hops.reverse.interface;
-        self.flows = SessionFlows::from(GeneralFlows {
+        self.flows = SessionFlows::from(UnpackedFlows {
             forward,
             reverse,
             forward_neighbor: hops.forward.neighbor,
@@ -395,7 +399,7 @@ impl Session {
 
     /// Sets the owner and epoch from `stamp`, and advances the version. Returns `false` and changes nothing if the
     /// record already has a higher epoch.
-    pub(super) fn apply_owner_stamp(&mut self, stamp: OwnerStamp) -> bool {
+    pub(super) fn try_set_owner_and_epoch(&mut self, stamp: OwnerAndEpoch) -> bool {
         if self.epoch > stamp.epoch {
             return false;
         }
@@ -426,11 +430,11 @@ impl Session {
 
     /// The session's contribution to the table digest; zero until the session has been replicated.
     pub(super) fn fingerprint(&self) -> u64 {
-        self.id().fingerprint(self.epoch_and_version())
+        self.id().version_fingerprint(self.epoch_and_version())
     }
 }
 
-fn split_id(id: SessionId) -> (u64, u64) {
+fn id_high_and_low_halves(id: SessionId) -> (u64, u64) {
     let half = |bits: u128| u64::try_from(bits & u128::from(u64::MAX)).unwrap_or_default();
     (half(id.0 >> 64), half(id.0))
 }

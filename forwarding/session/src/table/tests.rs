@@ -19,18 +19,18 @@ use super::*;
 use crate::policy::Timeouts;
 use crate::tcp_state::SegmentKind::{Ack, Fin, Rst, Syn, SynAck};
 
-const STAMP_A: OwnerStamp = OwnerStamp {
+const NODE_A_AND_EPOCH: OwnerAndEpoch = OwnerAndEpoch {
     owner: NodeId(1),
     epoch: Epoch(0x101),
 };
-const STAMP_B: OwnerStamp = OwnerStamp {
+const NODE_B_AND_EPOCH: OwnerAndEpoch = OwnerAndEpoch {
     owner: NodeId(2),
     epoch: Epoch(0x202),
 };
 
 fn active_table() -> SessionTable {
     let mut table = SessionTable::new(1000, seeded_hasher());
-    table.activate(GroupId::First, at_second(0));
+    table.take_group_ownership(GroupId::First, at_second(0));
     table
 }
 
@@ -80,13 +80,13 @@ fn new_udp_session(number: u32) -> NewSession {
         },
         service: Name::from("internet"),
         tenant: None,
-        segment: None,
+        first_tcp_segment: None,
         timeouts: Timeouts {
-            initial_ms: 10_000,
+            until_established_ms: 10_000,
             established_ms: 180_000,
         },
         opened_unix_ms: 0,
-        peering: None,
+        svr_info: None,
     }
 }
 
@@ -95,20 +95,20 @@ fn new_tcp_session(number: u32, segment: SegmentKind) -> NewSession {
     new.forward.protocol = Protocol::TCP;
     new.reverse.protocol = Protocol::TCP;
     let timeouts = Timeouts {
-        initial_ms: 10_000,
+        until_established_ms: 10_000,
         established_ms: 1_900_000,
     };
     NewSession {
-        segment: Some(segment),
+        first_tcp_segment: Some(segment),
         timeouts,
         ..new
     }
 }
 
 /// A replicated `Put` of an established UDP session, as received from the peer node.
-fn put_change(number: u32, stamp: OwnerStamp, version: u32) -> SessionChange {
-    let record = Session::open(new_udp_session(number), at_second(0)).record();
-    let OwnerStamp { owner, epoch } = stamp;
+fn replicated_session_put(number: u32, stamp: OwnerAndEpoch, version: u32) -> SessionChange {
+    let record = Session::open(new_udp_session(number), at_second(0)).to_record();
+    let OwnerAndEpoch { owner, epoch } = stamp;
     SessionChange::Put(SessionRecord {
         owner,
         epoch,
@@ -118,7 +118,7 @@ fn put_change(number: u32, stamp: OwnerStamp, version: u32) -> SessionChange {
     })
 }
 
-const fn remove_change(number: u128, stamp: OwnerStamp, version: u32) -> SessionChange {
+const fn remove_change(number: u128, stamp: OwnerAndEpoch, version: u32) -> SessionChange {
     SessionChange::Remove {
         id: SessionId(number),
         epoch: stamp.epoch,
@@ -126,9 +126,9 @@ const fn remove_change(number: u128, stamp: OwnerStamp, version: u32) -> Session
     }
 }
 
-fn take_changes(table: &mut SessionTable, stamp: OwnerStamp) -> Vec<SessionChange> {
+fn take_changes(table: &mut SessionTable, stamp: OwnerAndEpoch) -> Vec<SessionChange> {
     let mut changes = Vec::new();
-    let count = table.take_changes(&PerGroup::all(stamp), usize::MAX, &mut changes);
+    let count = table.take_changes(&PerGroup::filled_with(stamp), usize::MAX, &mut changes);
     assert_eq!(count, changes.len());
     changes
 }
@@ -142,6 +142,6 @@ fn epochs_and_versions(changes: &[SessionChange]) -> Vec<(Epoch, u32)> {
 
 fn expire_all_due(table: &mut SessionTable, now: Instant) -> Vec<SessionRecord> {
     let mut gone = Vec::new();
-    while table.expire(now, 10, &mut gone, |_| None) {}
+    while table.expire_idle_sessions(now, 10, &mut gone, |_| None) {}
     gone
 }

@@ -13,8 +13,7 @@ use crate::slab::ChunkedVec;
 
 /// The minimum time between the starts of two traffic scans of the session table.
 const MIN_SCAN_INTERVAL: Duration = Duration::from_secs(1);
-/// The delay between two batches of a traffic scan of the session table.
-const BATCH_INTERVAL: Duration = Duration::from_millis(8);
+const DELAY_BETWEEN_SCAN_BATCHES: Duration = Duration::from_millis(8);
 /// The maximum number of table slots in one batch of a traffic scan, which takes about 0.1 ms.
 /// `MAX_COUNTER_READS_PER_BATCH` may end the batch sooner.
 const MAX_SLOTS_PER_BATCH: u32 = 1_024;
@@ -41,7 +40,8 @@ impl Traffic {
     }
 }
 
-/// A session's traffic counters at its last scan. They are outside `Session` to save a standby's memory.
+/// A session's traffic counters at the last traffic scan. They are stored outside `Session`, to save memory on a
+/// standby node.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub(super) struct CounterSnapshot {
     bytes: [u64; 2],
@@ -53,7 +53,7 @@ pub(super) struct CounterSnapshot {
 impl CounterSnapshot {
     /// Stores the given counters and returns the traffic since the previous ones. Counters that have decreased, because
     /// the fast path lost the flow, become the new baseline.
-    fn update_and_diff(&mut self, [forward, reverse]: [TrafficCounts; 2]) -> Traffic {
+    fn store_and_return_new_traffic(&mut self, [forward, reverse]: [TrafficCounts; 2]) -> Traffic {
         let packets = (forward.packets + reverse.packets) & u64::from(u32::MAX);
         let packets = u32::try_from(packets).unwrap_or_default();
         let [forward_before, reverse_before] = self.bytes;
@@ -68,9 +68,10 @@ impl CounterSnapshot {
         traffic
     }
 
-    /// The traffic that the table counted for the ending `session` since its last scan.
-    pub(super) fn final_traffic(mut self, session: &Session) -> Traffic {
-        self.update_and_diff(BOTH_DIRECTIONS.map(|direction| session.traffic_counts(direction)))
+    pub(super) fn traffic_since_last_scan(mut self, session: &Session) -> Traffic {
+        self.store_and_return_new_traffic(
+            BOTH_DIRECTIONS.map(|direction| session.traffic_counts(direction)),
+        )
     }
 }
 
@@ -96,8 +97,7 @@ impl TrafficScan {
         }
     }
 
-    /// Removes and returns the counter snapshot of the session in slot `index`.
-    pub(super) fn take_snapshot(&mut self, index: u32) -> CounterSnapshot {
+    pub(super) fn take_counter_snapshot(&mut self, index: u32) -> CounterSnapshot {
         let snapshot = self.snapshots.get_mut(index);
         snapshot.map(core::mem::take).unwrap_or_default()
     }
@@ -150,12 +150,12 @@ impl SessionTable {
             self.traffic_scan.next_slot += 1;
         }
         if self.traffic_scan.next_slot < slots {
-            return now + BATCH_INTERVAL;
+            return now + DELAY_BETWEEN_SCAN_BATCHES;
         }
         self.accounting.finish_traffic_scan(span);
         self.traffic_scan.next_slot = 0;
         self.traffic_scan.last_round_ended = now;
-        (self.traffic_scan.round_started + MIN_SCAN_INTERVAL).max(now + BATCH_INTERVAL)
+        (self.traffic_scan.round_started + MIN_SCAN_INTERVAL).max(now + DELAY_BETWEEN_SCAN_BATCHES)
     }
 
     /// Samples the counters of the session in slot `index`, if this node owns it.
@@ -168,8 +168,8 @@ impl SessionTable {
         let Some(session) = self.sessions.get(index).filter(|it| self.owns(it.id())) else {
             return;
         };
-        let mut snapshot = self.traffic_scan.take_snapshot(index);
-        let traffic = snapshot.update_and_diff(BOTH_DIRECTIONS.map(|direction| {
+        let mut snapshot = self.traffic_scan.take_counter_snapshot(index);
+        let traffic = snapshot.store_and_return_new_traffic(BOTH_DIRECTIONS.map(|direction| {
             let mut volume = session.traffic_counts(direction);
             if session.is_offloaded(direction) {
                 volume.add(offload_volume(session, direction));

@@ -8,23 +8,23 @@ use super::Session;
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Translation {
     /// The real endpoints of initiator and responder. This key selects the session processor and the source NAT mapping.
-    pub inside: FlowKey,
+    pub real_endpoints_key: FlowKey,
     /// The translated source that the responder sees; `None` without source NAT.
-    pub source: Option<Endpoint>,
+    pub translated_source: Option<Endpoint>,
     /// The public destination that the initiator addressed; `None` without destination NAT.
-    pub destination: Option<Endpoint>,
+    pub destination_before_dnat: Option<Endpoint>,
 }
 
 impl Translation {
     /// Derives the translation of a session without an SVR peer from the ingress keys of its two directions.
     pub fn from_keys(forward: FlowKey, reverse: FlowKey) -> Self {
         Self {
-            inside: FlowKey {
+            real_endpoints_key: FlowKey {
                 dst: reverse.src,
                 ..forward
             },
-            source: (reverse.dst != forward.src).then_some(reverse.dst),
-            destination: (reverse.src != forward.dst).then_some(forward.dst),
+            translated_source: (reverse.dst != forward.src).then_some(reverse.dst),
+            destination_before_dnat: (reverse.src != forward.dst).then_some(forward.dst),
         }
     }
 
@@ -33,26 +33,26 @@ impl Translation {
         match record.peering {
             None => Self::from_keys(record.forward, record.reverse),
             Some(_) => Self {
-                inside: record.original_key(),
-                source: record.source_nat(),
-                destination: None,
+                real_endpoints_key: record.original_flow_key(),
+                translated_source: record.translated_source(),
+                destination_before_dnat: None,
             },
         }
     }
 
     /// The ingress key of the initiator's packets; `None` unless destination NAT makes it differ from the inside key.
-    pub fn request_key(&self) -> Option<FlowKey> {
+    pub fn request_key_before_dnat(&self) -> Option<FlowKey> {
         Some(FlowKey {
-            dst: self.destination?,
-            ..self.inside
+            dst: self.destination_before_dnat?,
+            ..self.real_endpoints_key
         })
     }
 
     /// The ingress flow key of the responder's packets; `None` without source NAT.
-    pub fn reply_key(&self) -> Option<FlowKey> {
+    pub fn reply_key_to_snat_endpoint(&self) -> Option<FlowKey> {
         Some(FlowKey {
-            dst: self.source?,
-            ..self.inside.reversed()
+            dst: self.translated_source?,
+            ..self.real_endpoints_key.reversed()
         })
     }
 }
@@ -65,9 +65,9 @@ impl Session {
                 Translation::from_keys(self.key(Direction::Forward), self.key(Direction::Reverse))
             }
             Some(_) => Translation {
-                inside: self.original_key(),
-                source: self.source_nat_mapping().map(|(_, outside)| outside),
-                destination: None,
+                real_endpoints_key: self.original_key(),
+                translated_source: self.source_nat_mapping().map(|(_, outside)| outside),
+                destination_before_dnat: None,
             },
         }
     }

@@ -29,7 +29,8 @@ fn arbitrary_step() -> impl Strategy<Value = TransferStep> {
     ]
 }
 
-/// A model of the state group: a change enters the log only if it is newer than the last change for its session ID.
+/// A model of the Raft log of session changes: a change enters it only if it is newer than the last change for its
+/// session ID.
 #[derive(Default)]
 struct CommittedLog {
     log: Vec<SessionChange>,
@@ -66,11 +67,11 @@ fn has_session_in_group(node: &SimulatedNode, group: GroupId) -> bool {
     node.records().keys().any(|id| id.group() == group)
 }
 
-fn send_relayed_burst(node: &mut SimulatedNode, from: GroupId) {
+fn record_packets_relayed_by_peer(node: &mut SimulatedNode, from: GroupId) {
     let hit = node.table.lookup(&forward_key(0)).unwrap();
     for _ in 0..1_024 {
         node.table.record_packet(hit, None, 1_400, NOW);
-        node.table.offer_transfer_if_cheaper(
+        node.table.offer_transfer_to_unload_ha_links(
             hit,
             1,
             from,
@@ -83,11 +84,11 @@ fn send_relayed_burst(node: &mut SimulatedNode, from: GroupId) {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 300, failure_persistence: None, ..ProptestConfig::default() })]
     #[test]
-    fn moving_session_always_has_an_owner_and_converges_to_one_record(steps in prop::collection::vec(arbitrary_step(), 1..120)) {
+    fn session_transferred_between_groups_always_has_an_owner_and_converges_to_one_record(steps in prop::collection::vec(arbitrary_step(), 1..120)) {
         let (mut nodes, mut committed) = ([SimulatedNode::new(1), SimulatedNode::new(2)], CommittedLog::default());
         for (node, group) in nodes.iter_mut().zip(GROUPS) {
-            node.table.activate(group, NOW);
-            node.epoch = Epoch::NONE.next_for(node.id);
+            node.table.take_group_ownership(group, NOW);
+            node.epoch = Epoch::NONE.next_claimable_by(node.id);
         }
         for (direction, segment) in [
             (Direction::Forward, SegmentKind::Syn),
@@ -101,7 +102,7 @@ proptest! {
         for step in steps {
             match step {
                 TransferStep::Burst(at) if has_session_in_group(&nodes[at], GROUPS[at]) => {
-                    send_relayed_burst(&mut nodes[at], GROUPS[1 - at]);
+                    record_packets_relayed_by_peer(&mut nodes[at], GROUPS[1 - at]);
                     moved_back |= at == 1;
                 }
                 TransferStep::Fin(at) if has_session_in_group(&nodes[at], GROUPS[at]) => {

@@ -2,15 +2,15 @@
 
 use nix::sys::socket::SockaddrStorage;
 
-use super::setting::{BASE_SETTINGS, INHERITED_SYSCTLS, NO_ARP, Setting};
+use super::setting::{NO_ARP, REQUIRED_DEVICE_SETTINGS, SYSCTLS_RESET_BY_GLOBAL_WRITES, Setting};
 
-/// The scope value of a global address in `/proc/net/if_inet6`.
-const GLOBAL_SCOPE: &str = "00";
+const IF_INET6_GLOBAL_SCOPE: &str = "00";
 const IFA_F_PERMANENT: u32 = 0x80;
 
-/// The sysctl settings that disable the host's IP stack on a device.
-pub(super) fn ip_stack_settings() -> Vec<Setting> {
-    let all = INHERITED_SYSCTLS.into_iter().chain(BASE_SETTINGS);
+pub(super) fn ip_stack_disabling_settings() -> Vec<Setting> {
+    let all = SYSCTLS_RESET_BY_GLOBAL_WRITES
+        .into_iter()
+        .chain(REQUIRED_DEVICE_SETTINGS);
     all.filter(|it| matches!(it, Setting::Sysctl(..))).collect()
 }
 
@@ -22,7 +22,10 @@ pub fn ip_disabling_sysctls(device: &str) -> Vec<(String, &'static str)> {
         }
         Setting::Feature(_) | Setting::PrivateFlag(_) => None,
     };
-    ip_stack_settings().into_iter().filter_map(entry).collect()
+    ip_stack_disabling_settings()
+        .into_iter()
+        .filter_map(entry)
+        .collect()
 }
 
 /// Whether the host's IP stack is already disabled on `device`, by the node or by its sysctl file at boot.
@@ -57,7 +60,7 @@ fn has_static_ipv6_address(device: &str) -> bool {
             return false;
         };
         name == device
-            && scope == GLOBAL_SCOPE
+            && scope == IF_INET6_GLOBAL_SCOPE
             && u32::from_str_radix(flags, 16).is_ok_and(|flags| flags & IFA_F_PERMANENT != 0)
     })
 }

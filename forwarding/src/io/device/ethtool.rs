@@ -119,7 +119,6 @@ pub(super) fn c_string(field: &[u8]) -> String {
     String::from_utf8_lossy(written).into_owned()
 }
 
-/// Runs the ethtool `command` on `device` with the 32-bit argument `data`, and returns the resulting value.
 pub(super) fn ethtool_value_ioctl(device: &str, command: u32, data: u32) -> io::Result<u32> {
     let mut value = EthtoolValue { command, data };
     ethtool_ioctl(device, &mut value).map(|()| value.data)
@@ -138,7 +137,6 @@ pub(crate) fn receive_queues(device: &str) -> u32 {
     (receive + both).max(1)
 }
 
-/// Converts a device name to the `ifr_name` format.
 pub(super) fn ifr_name(device: &str) -> [libc::c_char; libc::IFNAMSIZ] {
     let mut name = [0; libc::IFNAMSIZ];
     // The last byte stays zero: the kernel reads a string.

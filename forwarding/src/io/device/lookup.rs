@@ -12,7 +12,6 @@ use types::MacAddr;
 use super::Device;
 use super::ethtool::ifr_name;
 
-/// Opens a socket for requests about the device `name`.
 fn open_ioctl_socket(name: &str) -> io::Result<Socket> {
     // For an unknown name the kernel would block while it tries to load a module.
     if !Path::new("/proc/sys/net/ipv4/conf").join(name).exists() {

@@ -20,7 +20,7 @@ use nix::net::if_::InterfaceFlags;
 use types::MacAddr;
 
 use crate::model::plan::InterfacePlan;
-use setting::{BASE_SETTINGS, INHERITED_SYSCTLS};
+use setting::{REQUIRED_DEVICE_SETTINGS, SYSCTLS_RESET_BY_GLOBAL_WRITES};
 
 pub use closed::{ip_disabling_sysctls, is_used_by_host};
 pub(crate) use ethtool::receive_queues;
@@ -28,7 +28,7 @@ pub use ethtool::{Driver, driver, link_speed_mbps};
 pub(crate) use reconcile::SettingsReconciler;
 pub(crate) use saved::restore;
 pub use saved::save_device_settings_in;
-pub(crate) use setting::{NO_GRO, Setting, XDP_SETTINGS, strips_tags};
+pub(crate) use setting::{NO_GRO, Setting, XDP_SETTINGS, strips_vlan_tags};
 
 /// A network device that the data plane uses.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -127,7 +127,11 @@ pub(crate) fn prepare(plan: &InterfacePlan) -> Result<Device, DeviceError> {
         let device = plan.device.clone();
         return Err(DeviceError::Down { device });
     }
-    let settings = [INHERITED_SYSCTLS.as_slice(), &BASE_SETTINGS].concat();
+    let settings = [
+        SYSCTLS_RESET_BY_GLOBAL_WRITES.as_slice(),
+        &REQUIRED_DEVICE_SETTINGS,
+    ]
+    .concat();
     for (setting, cause) in saved::save_and_apply(&plan.device, &settings) {
         if let Setting::Sysctl(family, name, value) = setting {
             let path = setting::sysctl_path(&plan.device, family, name);
@@ -172,7 +176,7 @@ pub fn link_state(device: &str) -> LinkState {
 }
 
 /// The received and sent byte counts of the device that has `address`; `None` if no device has it.
-pub fn byte_counts_by_address(address: IpAddr) -> Option<[u64; 2]> {
+pub fn device_rx_tx_bytes_by_address(address: IpAddr) -> Option<[u64; 2]> {
     let has_it = |entry: &nix::ifaddrs::InterfaceAddress| {
         entry.address.as_ref().and_then(ip_of) == Some(address)
     };

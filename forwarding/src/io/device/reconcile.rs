@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::setting::{INHERITED_SYSCTLS, NO_GRO, Setting};
+use super::setting::{NO_GRO, SYSCTLS_RESET_BY_GLOBAL_WRITES, Setting};
 use super::{apply_settings, closed, lookup, saved};
 use crate::model::plan::Plan;
 
@@ -50,7 +50,7 @@ impl SettingsReconciler {
         if is_new_plan || sample.is_some_and(|it| self.must_disable_ip_stack(it)) {
             for device in planned.iter().filter(|it| self.must_disable_ip_stack(it)) {
                 let was_disabled = closed::is_ip_stack_disabled(device);
-                if saved::save_and_apply(device, &closed::ip_stack_settings()).is_empty()
+                if saved::save_and_apply(device, &closed::ip_stack_disabling_settings()).is_empty()
                     && was_disabled
                 {
                     tracing::warn!(
@@ -64,7 +64,7 @@ impl SettingsReconciler {
         // GRO would merge consecutive packets that each start with signed metadata.
         let known = std::mem::take(&mut self.svr_devices);
         for interface in &plan.interfaces {
-            let mut paths = plan.peers.paths.iter();
+            let mut paths = plan.svr_peers.paths.iter();
             if paths.any(|path| path.interface == interface.giid)
                 && let Ok(device) = lookup::query_device(&interface.device)
                 && self.svr_devices.insert(device.ifindex)
@@ -75,11 +75,12 @@ impl SettingsReconciler {
         }
     }
 
-    /// Whether the host's IP stack is wrongly enabled on the configured `device`, and must be disabled. For an enabled
-    /// interface, it is first disabled when that enters service.
+    /// Whether the host's IP stack is wrongly enabled on the configured `device`, and must be disabled. For the device
+    /// of an enabled interface, this only detects later changes: its IP stack is first disabled when the interface
+    /// enters service.
     fn must_disable_ip_stack(&self, device: &str) -> bool {
         if closed::is_ip_stack_disabled(device) {
-            return INHERITED_SYSCTLS
+            return SYSCTLS_RESET_BY_GLOBAL_WRITES
                 .iter()
                 .any(|it| it.needs_change_on_device(device));
         }

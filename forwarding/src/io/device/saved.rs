@@ -97,7 +97,6 @@ pub(crate) fn restore(device: &str, settings: impl IntoIterator<Item = Setting>)
     }
 }
 
-/// The names of the devices on which the node has changed a setting.
 pub(super) fn changed_devices() -> BTreeSet<String> {
     let saved = SAVED_SETTINGS.lock();
     saved.values.keys().map(|(it, _)| it.clone()).collect()

@@ -17,15 +17,15 @@ pub(crate) enum Setting {
 }
 
 /// The required per-device sysctls that a write to `net.ipv4.ip_forward` or to their `all` variant overwrites.
-pub(super) const INHERITED_SYSCTLS: [Setting; 3] = [
+pub(super) const SYSCTLS_RESET_BY_GLOBAL_WRITES: [Setting; 3] = [
     Setting::Sysctl("ipv4", "forwarding", "0"),
     Setting::Sysctl("ipv6", "disable_ipv6", "1"),
     Setting::Sysctl("ipv6", "forwarding", "0"),
 ];
 /// The sysctl that stops the kernel from answering any ARP request on a device.
 pub(super) const NO_ARP: Setting = Setting::Sysctl("ipv4", "arp_ignore", "8");
-/// The settings that every data-plane device needs in addition to `INHERITED_SYSCTLS`.
-pub(super) const BASE_SETTINGS: [Setting; 8] = [
+/// The settings that every data-plane device needs in addition to `SYSCTLS_RESET_BY_GLOBAL_WRITES`.
+pub(super) const REQUIRED_DEVICE_SETTINGS: [Setting; 8] = [
     NO_ARP,
     // The kernel sees received frames too, and would deliver those for its own addresses without any access policy.
     Setting::Sysctl("ipv4", "rp_filter", "1"),
@@ -40,25 +40,28 @@ pub(super) const BASE_SETTINGS: [Setting; 8] = [
     Setting::PrivateFlag("disable-source-pruning"),
 ];
 const HARDWARE_GRO: Setting = Setting::Feature("rx-gro-hw");
-const TAG_STRIPPING: Setting = Setting::Feature("rx-vlan-hw-parse");
-const SERVICE_TAG_STRIPPING: Setting = Setting::Feature("rx-vlan-stag-hw-parse");
+const VLAN_TAG_STRIPPING: Setting = Setting::Feature("rx-vlan-hw-parse");
+const VLAN_STAG_STRIPPING: Setting = Setting::Feature("rx-vlan-stag-hw-parse");
 /// The settings that disable GRO, the merging of received frames, in software and hardware.
 pub(crate) const NO_GRO: [Setting; 2] = [Setting::Feature("rx-gro"), HARDWARE_GRO];
 /// The settings that let XDP see frames as they were on the wire: no hardware GRO and no VLAN tag stripping.
-pub(crate) const XDP_SETTINGS: [Setting; 3] = [HARDWARE_GRO, TAG_STRIPPING, SERVICE_TAG_STRIPPING];
+pub(crate) const XDP_SETTINGS: [Setting; 3] =
+    [HARDWARE_GRO, VLAN_TAG_STRIPPING, VLAN_STAG_STRIPPING];
 
 /// Whether `device` removes VLAN tags before XDP runs.
-pub(crate) fn strips_tags(device: &str) -> bool {
-    TAG_STRIPPING.needs_change_on_device(device)
-        || SERVICE_TAG_STRIPPING.needs_change_on_device(device)
+pub(crate) fn strips_vlan_tags(device: &str) -> bool {
+    VLAN_TAG_STRIPPING.needs_change_on_device(device)
+        || VLAN_STAG_STRIPPING.needs_change_on_device(device)
 }
 
 impl Setting {
     /// All device settings, in the order in which they are restored: IPv6 is enabled again only after `accept_ra` is
     /// restored.
     pub(super) fn all() -> impl Iterator<Item = Self> {
-        let settings = BASE_SETTINGS.into_iter().chain(NO_GRO);
-        settings.chain(XDP_SETTINGS).chain(INHERITED_SYSCTLS)
+        let settings = REQUIRED_DEVICE_SETTINGS.into_iter().chain(NO_GRO);
+        settings
+            .chain(XDP_SETTINGS)
+            .chain(SYSCTLS_RESET_BY_GLOBAL_WRITES)
     }
 
     pub(super) fn name(self) -> String {

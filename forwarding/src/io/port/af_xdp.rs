@@ -69,8 +69,8 @@ impl Port for AfXdpPort {
         self.inner.accept_mac(mac)
     }
 
-    fn accept_tagged(&mut self) -> io::Result<()> {
-        self.inner.accept_tagged()
+    fn accept_vlan_tagged_frames(&mut self) -> io::Result<()> {
+        self.inner.accept_vlan_tagged_frames()
     }
 
     fn take_kernel_drops(&mut self) -> u64 {

@@ -13,10 +13,10 @@ pub(super) const MAX_FRAME_LEN: usize = 65_535 + 14;
 
 /// The distance between the frame slots of a receive batch, in bytes. It is not a multiple of the page size, because
 /// the slots' first cache lines would then share the same few L1 cache sets.
-const SLOT_STRIDE: usize = 65_536 + 5 * 64;
+const FRAME_SLOT_STRIDE_BYTES: usize = 65_536 + 5 * 64;
 
 /// The size of a transmit queue's buffer. The queue is flushed before it would exceed this size.
-const TX_ARENA_BYTES: usize = 256 * 1024;
+const TX_QUEUE_BUFFER_BYTES: usize = 256 * 1024;
 
 /// The position and metadata of one received frame in a batch's buffer, without its VLAN tag.
 #[derive(Clone, Copy)]
@@ -38,7 +38,7 @@ pub struct RxBatch {
 impl Default for RxBatch {
     fn default() -> Self {
         Self {
-            storage: vec![0; SLOT_STRIDE * BATCH_SIZE].into_boxed_slice(),
+            storage: vec![0; FRAME_SLOT_STRIDE_BYTES * BATCH_SIZE].into_boxed_slice(),
             frames: Vec::with_capacity(BATCH_SIZE),
             queue_delay: None,
         }
@@ -92,14 +92,14 @@ impl RxBatch {
 
     /// Iterates over the buffers of all frame slots, including space for the offload header, for the receive system
     /// call.
-    pub(super) fn slots(&mut self) -> impl Iterator<Item = &mut [u8]> {
-        self.storage.chunks_mut(SLOT_STRIDE)
+    pub(super) fn receive_buffers_mut(&mut self) -> impl Iterator<Item = &mut [u8]> {
+        self.storage.chunks_mut(FRAME_SLOT_STRIDE_BYTES)
     }
 
     /// Records that slot `self.len()` holds `received` bytes, header included. Data shorter than the header becomes an
     /// empty frame, which the parser rejects.
-    pub(super) fn commit_slot(&mut self, received: usize, vlan: VlanId) {
-        let start = self.frames.len() * SLOT_STRIDE;
+    pub(super) fn mark_next_slot_filled(&mut self, received: usize, vlan: VlanId) {
+        let start = self.frames.len() * FRAME_SLOT_STRIDE_BYTES;
         let end = start + received.max(VnetHeader::LEN);
         let slot = self.storage.get_mut(start..end);
         if let Some((header, frame)) = slot.and_then(|slot| slot.split_first_chunk_mut()) {
@@ -114,18 +114,17 @@ impl RxBatch {
         }
     }
 
-    /// Appends a frame as read from a socket, including its offload header.
-    pub(super) fn push_raw(&mut self, received: &[u8]) {
-        let start = self.frames.len() * SLOT_STRIDE;
+    pub(super) fn push_with_vnet_header(&mut self, received: &[u8]) {
+        let start = self.frames.len() * FRAME_SLOT_STRIDE_BYTES;
         if let Some(slot) = self.storage.get_mut(start..start + received.len()) {
             slot.copy_from_slice(received);
-            self.commit_slot(received.len(), VlanId::UNTAGGED);
+            self.mark_next_slot_filled(received.len(), VlanId::UNTAGGED);
         }
     }
 
     /// Appends a frame that may still contain its VLAN tag; `false` when the batch is full.
     pub fn push(&mut self, frame: &[u8], offload: Offload) -> bool {
-        let start = self.frames.len() * SLOT_STRIDE + VnetHeader::LEN;
+        let start = self.frames.len() * FRAME_SLOT_STRIDE_BYTES + VnetHeader::LEN;
         let slot = self.storage.get_mut(start..start + frame.len());
         let Some(slot) = slot.filter(|_| frame.len() <= MAX_FRAME_LEN) else {
             return false;
@@ -154,7 +153,7 @@ pub struct TxQueue {
 impl Default for TxQueue {
     fn default() -> Self {
         Self {
-            arena: Vec::with_capacity(TX_ARENA_BYTES),
+            arena: Vec::with_capacity(TX_QUEUE_BUFFER_BYTES),
             frame_ends: Vec::with_capacity(BATCH_SIZE),
             report: FlushReport::default(),
         }
@@ -165,7 +164,7 @@ impl TxQueue {
     /// Whether the queue must be flushed before `frame` fits.
     pub(super) const fn is_full_for(&self, frame: &[u8]) -> bool {
         self.frame_ends.len() >= BATCH_SIZE
-            || self.arena.len() + VnetHeader::LEN + frame.len() > TX_ARENA_BYTES
+            || self.arena.len() + VnetHeader::LEN + frame.len() > TX_QUEUE_BUFFER_BYTES
     }
 
     /// Appends a copy of `frame`. The caller must check [`TxQueue::is_full_for`] first.
@@ -197,7 +196,6 @@ impl TxQueue {
         total
     }
 
-    /// Counts `count` frames, starting at index `from`, as sent.
     pub(super) fn record_sent(&mut self, from: usize, count: usize) {
         let sent = self.wire_counts(from, count);
         self.report.packets += sent.packets;

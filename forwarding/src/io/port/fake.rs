@@ -40,7 +40,7 @@ impl FakeWire {
     }
 
     /// Queues `frame` for the port to receive; `false` if the queue is full.
-    pub fn send(&self, frame: Vec<u8>) -> bool {
+    pub fn send_to_port(&self, frame: Vec<u8>) -> bool {
         let mut ends = self.state.lock();
         let has_space = ends.towards_port.len() < QUEUE_CAPACITY;
         if has_space {
@@ -52,7 +52,7 @@ impl FakeWire {
     }
 
     /// Returns the frames that the port has sent since the last call.
-    pub fn take_sent(&self) -> Vec<Vec<u8>> {
+    pub fn take_frames_sent_by_port(&self) -> Vec<Vec<u8>> {
         self.state.lock().from_port.drain(..).collect()
     }
 
@@ -124,7 +124,7 @@ impl FakePort {
         }
         drop(ends);
         self.queue.record_sent(0, taken);
-        self.queue.report.refused += self.queue.wire_counts(taken, usize::MAX).packets;
+        self.queue.report.tx_queue_drops += self.queue.wire_counts(taken, usize::MAX).packets;
         self.queue.clear();
     }
 }

@@ -26,14 +26,15 @@ pub use crate::model::plan::PortKind;
 pub(crate) use af_xdp::AfXdpPort;
 pub use batch::{RxBatch, TxQueue};
 pub use fake::{FakePort, FakeWire};
-pub(crate) use no_port::NoPort;
+pub(crate) use no_port::DiscardingPort;
 pub use packet_socket::Fanout;
 pub use pnet_port::PnetPort;
 pub use raw_socket::RawSocket;
 pub(crate) use tagger::VlanTagger;
-pub use vnet::{Segments, VnetHeader};
+pub use vnet::{GsoParameters, VnetHeader};
 
-/// The maximum number of frames processed between checks of commands, timers and the epoch fence.
+/// The maximum number of frames that a worker processes before it checks its commands, its timers and whether this node
+/// is still active.
 pub const BATCH_SIZE: usize = 64;
 
 /// The offload work (checksum or segmentation) that is still pending for a frame.
@@ -45,11 +46,12 @@ pub enum Offload {
     /// The transport checksum covers the pseudo-header only.
     ChecksumMissing,
     /// One frame stands for several TCP segments or UDP datagrams of at most this size.
-    Segments(Segments),
+    Segments(GsoParameters),
 }
 
 impl Offload {
-    /// The packets that `frame` is on the wire, and their bytes with Ethernet headers.
+    /// The number of packets into which `frame` is segmented on the wire, and their total bytes, including Ethernet
+    /// headers.
     #[inline]
     pub fn wire_counts(self, frame: &[u8]) -> TrafficCounts {
         match self {
@@ -67,9 +69,9 @@ pub struct FlushReport {
     /// Bytes that the device accepted.
     pub bytes: u64,
     /// Packets that the transmit queue refused.
-    pub refused: u64,
+    pub tx_queue_drops: u64,
     /// Packets dropped because the device is down.
-    pub down: u64,
+    pub device_down_drops: u64,
 }
 
 /// Receives and sends the frames of one device.
@@ -90,7 +92,7 @@ pub trait Port: Send {
     fn accept_mac(&mut self, mac: MacAddr) -> io::Result<()>;
 
     /// Makes the port receive tagged frames too.
-    fn accept_tagged(&mut self) -> io::Result<()> {
+    fn accept_vlan_tagged_frames(&mut self) -> io::Result<()> {
         Ok(())
     }
 

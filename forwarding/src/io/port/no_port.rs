@@ -10,11 +10,11 @@ use super::{FlushReport, Offload, Port, RxBatch};
 
 /// The port of an interface that has no usable device.
 #[derive(Debug, Default)]
-pub(crate) struct NoPort {
+pub(crate) struct DiscardingPort {
     queued: u64,
 }
 
-impl Port for NoPort {
+impl Port for DiscardingPort {
     fn receive(&mut self, batch: &mut RxBatch) -> io::Result<()> {
         batch.clear();
         Ok(())
@@ -26,7 +26,7 @@ impl Port for NoPort {
 
     fn flush(&mut self) -> FlushReport {
         FlushReport {
-            down: std::mem::take(&mut self.queued),
+            device_down_drops: std::mem::take(&mut self.queued),
             ..FlushReport::default()
         }
     }

@@ -33,7 +33,6 @@ pub struct Fanout {
     pub group: u16,
 }
 
-/// A packet socket bound to one device.
 #[derive(Debug)]
 pub(super) struct PacketSocket {
     fd: OwnedFd,
@@ -57,8 +56,8 @@ impl PacketSocket {
         socket.attach_filter(&UNTAGGED_ONLY)?;
         let bypass = i32::from(socket.bypasses_qdisc);
         socket.set_option(libc::SOL_PACKET, libc::PACKET_QDISC_BYPASS, &bypass)?;
-        socket.set_buffer(libc::SO_RCVBUFFORCE, libc::SO_RCVBUF, RECEIVE_BUFFER_BYTES)?;
-        socket.set_buffer(libc::SO_SNDBUFFORCE, libc::SO_SNDBUF, SEND_BUFFER_BYTES)?;
+        socket.set_buffer_size(libc::SO_RCVBUFFORCE, libc::SO_RCVBUF, RECEIVE_BUFFER_BYTES)?;
+        socket.set_buffer_size(libc::SO_SNDBUFFORCE, libc::SO_SNDBUF, SEND_BUFFER_BYTES)?;
         Ok(socket)
     }
 
@@ -70,8 +69,9 @@ impl PacketSocket {
         self.set_option(libc::SOL_SOCKET, libc::SO_ATTACH_FILTER, &program)
     }
 
-    /// Receives tagged frames too. Promiscuous mode opens the VLAN filter of the card.
-    pub(super) fn accept_tagged(&self) -> io::Result<()> {
+    /// Makes the socket receive VLAN-tagged frames too. Enables promiscuous mode, so that the network card does not
+    /// filter them out.
+    pub(super) fn accept_vlan_tagged_frames(&self) -> io::Result<()> {
         let mut length: socklen_t = 0;
         // SAFETY: with a length of zero, the kernel writes only the length, which outlives the call.
         let is_classic = unsafe {
@@ -94,7 +94,7 @@ impl PacketSocket {
     ///
     /// With `PACKET_QDISC_BYPASS` the kernel drops a frame that the device cannot segment. The first large frame turns the
     /// bypass off for good, so that small frames do not overtake large ones.
-    pub(super) fn prepare_for_offload(&mut self, offload: super::Offload) {
+    pub(super) fn disable_qdisc_bypass_if_gso(&mut self, offload: super::Offload) {
         if self.bypasses_qdisc && matches!(offload, super::Offload::Segments(_)) {
             let result = self.set_option(libc::SOL_PACKET, libc::PACKET_QDISC_BYPASS, &0_i32);
             self.bypasses_qdisc = result.is_err();
@@ -125,7 +125,7 @@ impl PacketSocket {
 
     /// Adds `mac` to the device's receive filter, or enables promiscuous mode if that fails.
     pub(super) fn accept_mac(&self, mac: MacAddr) -> io::Result<()> {
-        let kind = if mac == MacAddr::ALL_MULTICAST {
+        let kind = if mac == MacAddr::MULTICAST_WILDCARD {
             libc::PACKET_MR_ALLMULTI
         } else if mac.is_multicast_or_broadcast() {
             libc::PACKET_MR_MULTICAST
@@ -149,7 +149,7 @@ impl PacketSocket {
 
     /// Sets a buffer size. Tries the `forced` option, which ignores the system limit but needs host-wide privileges,
     /// then the `limited` one.
-    fn set_buffer(&self, forced: c_int, limited: c_int, bytes: c_int) -> io::Result<()> {
+    fn set_buffer_size(&self, forced: c_int, limited: c_int, bytes: c_int) -> io::Result<()> {
         self.set_option(libc::SOL_SOCKET, forced, &bytes)
             .or_else(|_| self.set_option(libc::SOL_SOCKET, limited, &bytes))
     }
@@ -199,7 +199,11 @@ impl PacketSocket {
         let mut vectors = [const { MaybeUninit::<libc::iovec>::uninit() }; BATCH_SIZE];
         // SAFETY: `mmsghdr` is plain old data, for which all-zero bytes are a value.
         let mut headers: [libc::mmsghdr; BATCH_SIZE] = unsafe { mem::zeroed() };
-        for ((slot, vector), header) in batch.slots().zip(&mut vectors).zip(&mut headers) {
+        for ((slot, vector), header) in batch
+            .receive_buffers_mut()
+            .zip(&mut vectors)
+            .zip(&mut headers)
+        {
             let vector = vector.write(libc::iovec {
                 iov_base: slot.as_mut_ptr().cast(),
                 iov_len: slot.len(),
@@ -208,10 +212,10 @@ impl PacketSocket {
             header.msg_hdr.msg_iovlen = 1;
         }
         // Ancillary data carries the timestamp and the VLAN tag.
-        let mut ancillary = [const { MaybeUninit::<Ancillary>::uninit() }; BATCH_SIZE];
+        let mut ancillary = [const { MaybeUninit::<ControlMessageBuffer>::uninit() }; BATCH_SIZE];
 
         for (header, buffer) in headers.iter_mut().zip(&mut ancillary) {
-            let buffer = buffer.write(Ancillary::default());
+            let buffer = buffer.write(ControlMessageBuffer::default());
             header.msg_hdr.msg_control = buffer.0.as_mut_ptr().cast();
             header.msg_hdr.msg_controllen = mem::size_of_val(&buffer.0);
         }
@@ -227,13 +231,13 @@ impl PacketSocket {
             )
         };
         let Ok(count) = usize::try_from(count) else {
-            return lost_frame_count(io::Error::last_os_error());
+            return frames_lost_by_receive_error(io::Error::last_os_error());
         };
         for header in headers.iter().take(count) {
             let whole = header.msg_hdr.msg_flags & libc::MSG_TRUNC == 0;
             // A truncated frame becomes an empty one, which is counted as a drop.
             let received = if whole { header.msg_len as usize } else { 0 };
-            batch.commit_slot(received, vlan_of(&header.msg_hdr));
+            batch.mark_next_slot_filled(received, vlan_of(&header.msg_hdr));
         }
         if let Some(first) = headers.first().filter(|_| count > 0) {
             batch.set_queue_delay(queue_delay(&first.msg_hdr));
@@ -265,7 +269,7 @@ impl PacketSocket {
 
 /// A buffer for the ancillary data (`cmsg`) of one received frame.
 #[derive(Default)]
-struct Ancillary([u64; 12]);
+struct ControlMessageBuffer([u64; 12]);
 
 /// The VLAN of a received frame. An 802.1ad tag or missing data gives the reserved ID, which no interface has.
 fn vlan_of(message: &libc::msghdr) -> VlanId {
@@ -275,7 +279,7 @@ fn vlan_of(message: &libc::msghdr) -> VlanId {
     // SAFETY: the pointer is null or points to a header within the ancillary data.
     while let Some(header) = unsafe { next.as_ref() } {
         if (header.cmsg_level, header.cmsg_type) == (libc::SOL_PACKET, libc::PACKET_AUXDATA) {
-            // SAFETY: data of this type is one `tpacket_auxdata`, for which `Ancillary` has room.
+            // SAFETY: data of this type is one `tpacket_auxdata`, for which `ControlMessageBuffer` has room.
             let data = unsafe {
                 libc::CMSG_DATA(next)
                     .cast::<libc::tpacket_auxdata>()
@@ -316,8 +320,8 @@ impl AsFd for PacketSocket {
     }
 }
 
-/// The number of frames that a receive `error` stands for, or the error itself if it is unexpected.
-fn lost_frame_count(error: io::Error) -> io::Result<u64> {
+/// The number of frames lost because of a receive `error` (0 or 1), or the error itself if it is unexpected.
+fn frames_lost_by_receive_error(error: io::Error) -> io::Result<u64> {
     match error.raw_os_error() {
         // No frame is pending, or the device went down. `poll` reports when there is more.
         Some(libc::EAGAIN | libc::EINTR | libc::ENETDOWN) => Ok(0),

@@ -75,8 +75,10 @@ impl PnetPort {
             let packets = self.queue.wire_counts(number, 1).packets;
             match self.sender.send_to(frame, None) {
                 Some(Ok(())) => self.queue.record_sent(number, 1),
-                Some(Err(error)) if is_device_down(&error) => self.queue.report.down += packets,
-                Some(Err(_)) | None => self.queue.report.refused += packets,
+                Some(Err(error)) if is_device_down(&error) => {
+                    self.queue.report.device_down_drops += packets;
+                }
+                Some(Err(_)) | None => self.queue.report.tx_queue_drops += packets,
             }
         }
         self.queue.clear();
@@ -88,7 +90,7 @@ impl Port for PnetPort {
         batch.clear();
         while batch.len() < BATCH_SIZE {
             match self.receiver.next() {
-                Ok(received) => batch.push_raw(received),
+                Ok(received) => batch.push_with_vnet_header(received),
                 Err(error) if is_no_frame_pending(&error) => break,
                 Err(error) => return Err(error),
             }
@@ -100,7 +102,7 @@ impl Port for PnetPort {
         if self.queue.is_full_for(frame) {
             self.transmit();
         }
-        self.socket.prepare_for_offload(offload);
+        self.socket.disable_qdisc_bypass_if_gso(offload);
         self.queue.push(frame, offload);
     }
 

@@ -56,12 +56,13 @@ impl RawSocket {
                 }
                 Err(error) if error.raw_os_error() == Some(libc::EINTR) => {}
                 Err(error) if is_device_down(&error) => {
-                    self.queue.report.down += self.queue.wire_counts(done, usize::MAX).packets;
+                    self.queue.report.device_down_drops +=
+                        self.queue.wire_counts(done, usize::MAX).packets;
                     break;
                 }
                 // The first frame of the rest was refused; the others may still pass.
                 Err(_) => {
-                    self.queue.report.refused += self.queue.wire_counts(done, 1).packets;
+                    self.queue.report.tx_queue_drops += self.queue.wire_counts(done, 1).packets;
                     done += 1;
                 }
             }
@@ -80,7 +81,7 @@ impl Port for RawSocket {
         if self.queue.is_full_for(frame) {
             self.transmit();
         }
-        self.socket.prepare_for_offload(offload);
+        self.socket.disable_qdisc_bypass_if_gso(offload);
         self.queue.push(frame, offload);
     }
 
@@ -99,8 +100,8 @@ impl Port for RawSocket {
         self.socket.accept_mac(mac)
     }
 
-    fn accept_tagged(&mut self) -> io::Result<()> {
-        self.socket.accept_tagged()
+    fn accept_vlan_tagged_frames(&mut self) -> io::Result<()> {
+        self.socket.accept_vlan_tagged_frames()
     }
 
     fn take_kernel_drops(&mut self) -> u64 {

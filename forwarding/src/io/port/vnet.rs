@@ -12,7 +12,6 @@ use super::Offload;
 
 /// Flag: the checksum field covers the pseudo-header only.
 const NEEDS_CSUM: u8 = 1;
-/// The `gso_type` of a frame that needs no segmentation.
 const GSO_NONE: u8 = 0;
 /// The `gso_type` of merged UDP datagrams.
 const GSO_UDP_L4: u8 = 5;
@@ -32,15 +31,16 @@ pub struct VnetHeader {
 
 /// The segmentation (GSO) parameters of a large frame.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Segments(VnetHeader);
+pub struct GsoParameters(VnetHeader);
 
-impl Segments {
+impl GsoParameters {
     /// Payload bytes of each segment but the last.
-    pub const fn size(self) -> u16 {
+    pub const fn segment_payload_bytes(self) -> u16 {
         self.0.segment_size
     }
 
-    /// The packets that the merged `frame` is on the wire, and their bytes. Each repeats all headers.
+    /// The number of packets into which the GSO `frame` is segmented on the wire, and their total bytes. Each packet
+    /// repeats all headers.
     pub(super) fn wire_counts(self, frame: &[u8]) -> TrafficCounts {
         let start = usize::from(self.0.checksum_start);
         let transport = if self.0.checksum_offset == TCP_CHECKSUM_OFFSET {
@@ -51,7 +51,9 @@ impl Segments {
         };
         let headers = start + transport;
         let data = frame.len().saturating_sub(headers);
-        let packets = data.div_ceil(usize::from(self.size()).max(1)).max(1);
+        let packets = data
+            .div_ceil(usize::from(self.segment_payload_bytes()).max(1))
+            .max(1);
         TrafficCounts {
             packets: packets as u64,
             bytes: (frame.len() + (packets - 1) * headers) as u64,
@@ -120,7 +122,7 @@ impl VnetHeader {
                 flags: NEEDS_CSUM,
                 ..Self::default()
             },
-            Offload::Segments(Segments(header)) => header,
+            Offload::Segments(GsoParameters(header)) => header,
         };
         header.byte_swapped().to_bytes()
     }
@@ -144,7 +146,7 @@ impl VnetHeader {
     /// The pending offload work that this header describes.
     pub const fn offload(self) -> Offload {
         if self.gso_type != GSO_NONE && self.segment_size != 0 {
-            Offload::Segments(Segments(self))
+            Offload::Segments(GsoParameters(self))
         } else if self.flags & NEEDS_CSUM != 0 {
             Offload::ChecksumMissing
         } else {
@@ -165,7 +167,7 @@ impl VnetHeader {
         };
         match parse(frame) {
             Ok(Frame::Ip(ip)) if ip.protocol == protocol => Self {
-                checksum_start: u16::try_from(ip.layout.l4).unwrap_or_default(),
+                checksum_start: u16::try_from(ip.layout.l4_offset).unwrap_or_default(),
                 checksum_offset,
                 ..self
             },
@@ -199,7 +201,7 @@ impl VnetHeader {
     pub const fn for_transmit(offload: Offload) -> Self {
         match offload {
             Offload::None | Offload::ChecksumMissing => Self::from_bytes([0; Self::LEN]),
-            Offload::Segments(Segments(header)) => Self {
+            Offload::Segments(GsoParameters(header)) => Self {
                 flags: NEEDS_CSUM,
                 ..header
             },
@@ -226,7 +228,7 @@ mod tests {
         assert_eq!(VnetHeader::from_bytes(partial.to_bytes()), partial);
         assert_eq!(partial.offload(), Offload::ChecksumMissing);
 
-        let large = Offload::Segments(Segments::tcp_v4(1448, 34, 66));
+        let large = Offload::Segments(GsoParameters::tcp_v4(1448, 34, 66));
         let sent = VnetHeader::for_transmit(large);
         assert_eq!(VnetHeader::from_bytes(sent.to_bytes()).offload(), large);
         for offload in [Offload::None, Offload::ChecksumMissing, large] {

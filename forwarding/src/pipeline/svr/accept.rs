@@ -2,7 +2,7 @@
 //!
 //! The local policy must also permit the tenant to use the service.
 
-use session::policy::{PolicyIngress, Route, TransportEnforcement, Verdict};
+use session::policy::{AllowVerdict, MidFlowTcpHandling, PolicyIngress, ServiceRouting};
 use session::table::{Hops, Session, Slot};
 use svr::session_handshake::MetadataMessage;
 use svr::waypoint::{HashBucket, WaypointPort};
@@ -17,18 +17,17 @@ use super::send::tcp_numbers;
 use crate::model::plan::Interface;
 use crate::peers::PathCounter;
 use crate::pipeline::classify::{SessionSetup, reply_key};
-use crate::pipeline::decision::{Delivery, ingress_of};
+use crate::pipeline::decision::{ServiceAndEgress, ingress_of};
 use crate::pipeline::ingress::check_addresses;
-use crate::pipeline::session_lookup::tcp_segment;
+use crate::pipeline::session_lookup::classify_tcp_segment;
 use crate::pipeline::{Packet, Pipeline};
 use crate::state::outbox::Outbox;
 use crate::stats::sessions::Ending;
 
 /// A session that an SVR peer's metadata describes, with its waypoints (the two routers' addresses and ports).
-struct PeerSession {
+struct SessionDescribedByPeer {
     peering: SvrSessionInfo,
     waypoints: WaypointPair,
-    /// The flow key of the session's packets from the peer.
     inbound_key: FlowKey,
     /// The next hop towards the peer.
     hop: Hop,
@@ -47,43 +46,55 @@ impl<O: Outbox> Pipeline<'_, O> {
         let identity = |it: &SvrSessionInfo| (it.uuid, it.end, it.context, it.encrypted);
         let wanted = identity(&described.peering);
         let is_same = |slot: &Slot| self.svr_session_info(*slot).map(identity) == Some(wanted);
-        let by_context = || self.find_by_context(metadata).filter(is_same);
+        let by_context = || self.find_session_by_original_flow(metadata).filter(is_same);
         if let Some(slot) = matched.filter(is_same).or_else(by_context) {
             self.resend_context_if_outdated(slot, packet, metadata, &described);
-            return self.follow_peer_move(slot, metadata, &described).map(Some);
+            return self
+                .move_session_to_new_waypoints(slot, metadata, &described)
+                .map(Some);
         }
         // A new session starts with the initiator's first packet, or moves here from another peer. Any other unknown
         // session was lost here.
-        let is_new = !metadata.claims_established() || described.peering.moves > 0;
+        let is_new = !metadata.claims_session_established() || described.peering.moves > 0;
         let is_first =
             described.peering.end == SvrRole::Responder && is_new && !metadata.is_out_of_band();
-        if !(is_first || metadata.claims_established() && self.peers().is_recovery_enabled()) {
+        if !(is_first
+            || metadata.claims_session_established()
+                && self.peers().is_lost_session_recovery_enabled())
+        {
             return Err(DropReason::UnknownWaypoint);
         }
         let protocol = described.peering.context.protocol;
         let opened = match described.peering.end {
             SvrRole::Responder => self.open_as_responder((interface, packet), metadata, described),
-            SvrRole::Initiator => self.rebuild_as_initiator(metadata, described).map(Some),
+            SvrRole::Initiator => self
+                .rebuild_initiator_session(metadata, described)
+                .map(Some),
         };
-        let slot = opened.inspect_err(|_| self.record_setup(protocol, false))?;
+        let slot = opened.inspect_err(|_| self.record_session_setup_outcome(protocol, false))?;
         // An earlier instance of the session may already have delivered packets that were sent before this context.
-        if let Some(cipher) = slot.and_then(|it| self.state.table.cipher(it)) {
-            cipher.set_replay_cutoff(metadata.stamp());
+        if let Some(cipher) = slot.and_then(|it| self.state.table.svr_cipher(it)) {
+            cipher.set_replay_cutoff(metadata.message_timestamp());
         }
-        if let Some(slot) = slot.filter(|_| metadata.claims_established()) {
-            metadata.path.count(PathCounter::SessionRebuilt);
+        if let Some(slot) = slot.filter(|_| metadata.claims_session_established()) {
+            metadata.path.increment_counter(PathCounter::SessionRebuilt);
             let session = self.state.table.get(slot);
             let idle = session.map(|it| it.idle_timeout().as_secs());
-            if metadata.attributes.remaining_idle_s.map(u64::from) > idle {
-                self.state.table.presume_established(slot, self.env.now);
+            if metadata.attributes.session_idle_time_left_s.map(u64::from) > idle {
+                self.state
+                    .table
+                    .mark_established_by_svr_peer(slot, self.env.now);
             }
         }
         Ok(slot)
     }
 
     /// Finds the local session whose host-side flow key equals that of the session in the peer's `metadata`.
-    pub(super) fn find_by_context(&self, metadata: &VerifiedMetadata<'_>) -> Option<Slot> {
-        let (end, context) = metadata.role_and_flow()?;
+    pub(super) fn find_session_by_original_flow(
+        &self,
+        metadata: &VerifiedMetadata<'_>,
+    ) -> Option<Slot> {
+        let (end, context) = metadata.local_role_and_original_flow()?;
         let find = |key: FlowKey| self.state.table.lookup(&key).map(|hit| hit.slot);
         match end {
             SvrRole::Initiator => find(context),
@@ -98,13 +109,13 @@ impl<O: Outbox> Pipeline<'_, O> {
     fn parse_peer_session(
         &self,
         metadata: &VerifiedMetadata<'_>,
-    ) -> Result<PeerSession, DropReason> {
+    ) -> Result<SessionDescribedByPeer, DropReason> {
         // Otherwise an eavesdropper could replay a first packet to open its session from another address.
         if !metadata.path.has_remote_address(metadata.key.src.ip) {
             return Err(DropReason::UnknownPeer);
         }
         let parts = || {
-            let (end, context) = metadata.role_and_flow()?;
+            let (end, context) = metadata.local_role_and_original_flow()?;
             let waypoints = metadata.waypoints()?;
             let peering = SvrSessionInfo {
                 end,
@@ -115,9 +126,9 @@ impl<O: Outbox> Pipeline<'_, O> {
                     .attributes
                     .endpoint_change_count
                     .unwrap_or_default(),
-                remote: Some(metadata.remote_state(end)?),
-                duplicate_path: metadata.duplicate_path(),
-                encrypted: metadata.attributes.encrypted,
+                remote: Some(metadata.peer_session_view(end)?),
+                duplicate_path: metadata.packet_duplication_path(),
+                encrypted: metadata.attributes.is_payload_encrypted,
             };
             let arriving = waypoints.inbound_key(peering.tunnel_protocol());
             let is_echo = |protocol| context.protocol == protocol;
@@ -129,10 +140,10 @@ impl<O: Outbox> Pipeline<'_, O> {
                 });
             let fits = is_carried
                 && (metadata.is_out_of_band() || arriving == metadata.key)
-                && waypoints.own.ip == metadata.path.plan.local
+                && waypoints.own.ip == metadata.path.plan.local_ip
                 && waypoints.own.ip.is_ipv4() == context.src.ip.is_ipv4()
                 && WaypointPort::new(waypoints.responder_port(end)).map(WaypointPort::hash_bucket)
-                    == Some(HashBucket::of(&context))
+                    == Some(HashBucket::for_flow(&context))
                 && WaypointPort::of_arriving_packet(&arriving).map(WaypointPort::get)
                     == metadata.header.responder_port;
 
@@ -140,7 +151,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         };
         let (peering, waypoints, arriving) = parts().ok_or(DropReason::MetadataMalformed)?;
         let hop = self.next_hop_on_path(metadata.path, &arriving.reversed());
-        Ok(PeerSession {
+        Ok(SessionDescribedByPeer {
             peering,
             waypoints,
             inbound_key: arriving,
@@ -154,16 +165,16 @@ impl<O: Outbox> Pipeline<'_, O> {
         slot: Slot,
         packet: &Packet<'_>,
         metadata: &VerifiedMetadata<'_>,
-        described: &PeerSession,
+        described: &SessionDescribedByPeer,
     ) {
         let is_behind = self.peer_session(slot).is_some_and(|(session, it)| {
-            it.end == SvrRole::Initiator && session.waypoints(it.end) != described.waypoints
+            it.end == SvrRole::Initiator && session.svr_waypoints(it.end) != described.waypoints
         });
         if let Some(numbers) =
             tcp_numbers(&packet.ip).filter(|_| is_behind && !metadata.is_out_of_band())
             && self.may_request_metadata(&described.peering.peer, &described.peering.context)
             && let route = self.in_band_route(slot, numbers.reversed())
-            && let Some((path, route)) = self.path_of(slot).zip(route)
+            && let Some((path, route)) = self.path_of_session(slot).zip(route)
         {
             self.send_metadata((slot, path), MetadataMessage::Context, &route);
         }
@@ -171,17 +182,17 @@ impl<O: Outbox> Pipeline<'_, O> {
 
     /// Moves an existing session to the waypoints that the initiator has chosen, or that a NAT on the path has
     /// produced.
-    fn follow_peer_move(
+    fn move_session_to_new_waypoints(
         &mut self,
         slot: Slot,
         metadata: &VerifiedMetadata<'_>,
-        described: &PeerSession,
+        described: &SessionDescribedByPeer,
     ) -> Result<Slot, DropReason> {
         let (session, peering) = self.peer_session(slot).ok_or(DropReason::UnknownWaypoint)?;
         if described.peering.moves < peering.moves || peering.peer != described.peering.peer {
             return Err(DropReason::MetadataStale);
         }
-        let is_there = session.waypoints(peering.end) == described.waypoints;
+        let is_there = session.svr_waypoints(peering.end) == described.waypoints;
         if is_there || metadata.is_out_of_band() {
             return Ok(slot);
         }
@@ -190,16 +201,16 @@ impl<O: Outbox> Pipeline<'_, O> {
             ..session.hops()
         };
 
-        if peering.end == SvrRole::Initiator || !metadata.is_newest_for(session) {
+        if peering.end == SvrRole::Initiator || !metadata.is_newest_for_session(session) {
             return Err(DropReason::MetadataStale);
         }
-        self.end_session_on_waypoints(described, metadata, Some(slot))?;
+        self.end_session_using_same_waypoints(described, metadata, Some(slot))?;
         let table = &mut self.state.table;
-        if !table.set_waypoints(slot, described.waypoints, hops, self.env.now) {
+        if !table.set_svr_waypoints(slot, described.waypoints, hops, self.env.now) {
             return Err(DropReason::WaypointConflict);
         }
-        table.update_peering(slot, |it| it.moves = described.peering.moves);
-        metadata.path.count(PathCounter::SessionMoved);
+        table.update_replicated_svr_info(slot, |it| it.moves = described.peering.moves);
+        metadata.path.increment_counter(PathCounter::SessionMoved);
         Ok(slot)
     }
 
@@ -207,7 +218,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         &mut self,
         (interface, packet): (&Interface, &Packet<'_>),
         metadata: &VerifiedMetadata<'_>,
-        described: PeerSession,
+        described: SessionDescribedByPeer,
     ) -> Result<Option<Slot>, DropReason> {
         let (env, context) = (self.env, described.peering.context);
         let tenant = metadata.attributes.tenant;
@@ -218,25 +229,25 @@ impl<O: Outbox> Pipeline<'_, O> {
             tenant: tenant.as_ref(),
         };
         let (verdict, delivery) = self.authorize_peer_session(metadata, &from, &context)?;
-        let (forward, external) = env.peer_egress(&delivery, &context)?;
+        let (forward, external) = env.egress_for_flow_from_svr_peer(&delivery, &context)?;
         if env.topology.is_broadcast(forward.neighbor) {
             return Err(DropReason::NoRoute);
         }
         if self.state.is_overloaded && !metadata.is_out_of_band() {
-            self.queue_first_packet(packet, &metadata.key, verdict.tenant)?;
+            self.queue_first_packet_under_overload(packet, &metadata.key, verdict.tenant)?;
             return Ok(None);
         }
-        if !metadata.claims_established() {
+        if !metadata.claims_session_established() {
             env.check_rate_limit(from.interface, &context, &verdict)?;
         }
-        self.check_limits(&context)?;
-        let source = self.responder_source(metadata, &context, external)?;
+        self.check_session_limits(&context)?;
+        let source = self.choose_source_toward_server(metadata, &context, external)?;
         let reverse = reply_key(&context, source);
         let first = initial_tcp_segment(metadata, packet, &context)?;
         let holder = self.state.table.lookup(&reverse);
         let holder = holder.and_then(|hit| self.svr_session_info(hit.slot));
         let has_same_context = holder.is_some_and(|it| it.context == context);
-        let permitted = if has_same_context || metadata.claims_established() {
+        let permitted = if has_same_context || metadata.claims_session_established() {
             Ok(())
         } else {
             self.check_new_session((interface, packet), metadata, first, (&verdict, forward))
@@ -255,7 +266,7 @@ impl<O: Outbox> Pipeline<'_, O> {
                 forward,
                 reverse: described.hop,
             },
-            peering: Some(Box::new(described.peering)),
+            svr_info: Some(Box::new(described.peering)),
         };
         self.insert_session(setup, &verdict, first).map(Some)
     }
@@ -266,13 +277,17 @@ impl<O: Outbox> Pipeline<'_, O> {
         (interface, packet): (&Interface, &Packet<'_>),
         metadata: &VerifiedMetadata<'_>,
         first: Option<session::SegmentKind>,
-        (verdict, forward): (&Verdict<'_>, Hop),
+        (verdict, forward): (&AllowVerdict<'_>, Hop),
     ) -> Result<(), DropReason> {
         let group = Some(self.env.decider().group_of(forward));
-        let checked =
-            self.check_mid_flow(interface, (packet, &metadata.key), first, (verdict, group));
+        let checked = self.check_tcp_without_session(
+            interface,
+            (packet, &metadata.key),
+            first,
+            (verdict, group),
+        );
         if checked == Err(DropReason::MidFlowTcp)
-            && matches!(verdict.enforcement, TransportEnforcement::Reset)
+            && matches!(verdict.mid_flow_tcp_handling, MidFlowTcpHandling::Reset)
         {
             self.send_encrypted_reset(packet, metadata, verdict.service);
         }
@@ -280,10 +295,10 @@ impl<O: Outbox> Pipeline<'_, O> {
     }
 
     /// Rebuilds the initiator's side of a session that the responder still has.
-    fn rebuild_as_initiator(
+    fn rebuild_initiator_session(
         &mut self,
         metadata: &VerifiedMetadata<'_>,
-        described: PeerSession,
+        described: SessionDescribedByPeer,
     ) -> Result<Slot, DropReason> {
         let (env, context) = (self.env, described.peering.context);
         let is_ours = |giid| env.topology.by_giid(giid).is_some();
@@ -292,7 +307,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         let (reverse, home) = reverse.zip(home).ok_or(DropReason::NoRoute)?;
         let (verdict, _) = self.authorize_peer_session(metadata, &ingress_of(home), &context)?;
         // Otherwise a peer could open connections into the site by claiming that this router initiated them.
-        if !matches!(verdict.route, Route::SvrPeers(it) if it.allows(&metadata.path.plan)) {
+        if !matches!(verdict.service_routing, ServiceRouting::SvrPeers(it) if it.allows_path(&metadata.path.plan))
+        {
             return Err(DropReason::AccessDenied);
         }
         self.replace_conflicting_sessions(&context, metadata, &described)?;
@@ -304,7 +320,7 @@ impl<O: Outbox> Pipeline<'_, O> {
                 forward: described.hop,
                 reverse,
             },
-            peering: Some(Box::new(described.peering)),
+            svr_info: Some(Box::new(described.peering)),
         };
         let is_tcp = context.protocol == Protocol::TCP;
         self.insert_session(setup, &verdict, is_tcp.then_some(session::SegmentKind::Ack))
@@ -315,13 +331,13 @@ impl<O: Outbox> Pipeline<'_, O> {
         metadata: &VerifiedMetadata<'_>,
         from: &PolicyIngress<'v>,
         context: &FlowKey,
-    ) -> Result<(Verdict<'v>, Delivery<'v>), DropReason>
+    ) -> Result<(AllowVerdict<'v>, ServiceAndEgress<'v>), DropReason>
     where
         Self: 'v,
     {
         let topology = &self.env.topology;
         check_addresses(context.src.ip, context.dst.ip)?;
-        if topology.is_own(context.src.ip) {
+        if topology.is_router_address(context.src.ip) {
             return Err(DropReason::MartianSource);
         }
         let env = self.env;
@@ -338,11 +354,12 @@ impl<O: Outbox> Pipeline<'_, O> {
         })?;
         let is_same_service = metadata.attributes.service == Some(verdict.service.as_str());
         if is_same_service
-            && self.is_encrypted_service(verdict.service) != metadata.attributes.encrypted
+            && self.is_encrypted_service(verdict.service)
+                != metadata.attributes.is_payload_encrypted
         {
             return Err(DropReason::EncryptionMismatch);
         }
-        let is_transit = !topology.is_own(context.dst.ip);
+        let is_transit = !topology.is_router_address(context.dst.ip);
         (is_same_service && is_transit)
             .then_some((verdict, delivery))
             .ok_or(DropReason::NoService)
@@ -350,7 +367,7 @@ impl<O: Outbox> Pipeline<'_, O> {
 
     /// Chooses the source endpoint with which the responder sends a peer's session to the server. With source NAT,
     /// reuses the session's previous mapping if that is still free.
-    fn responder_source(
+    fn choose_source_toward_server(
         &mut self,
         metadata: &VerifiedMetadata<'_>,
         context: &FlowKey,
@@ -369,18 +386,18 @@ impl<O: Outbox> Pipeline<'_, O> {
         self.allocate_nat_port(context, external)
     }
 
-    /// Ends the sessions that occupy the host-side flow `key` or the waypoints of the peer's session `described`, if
-    /// that takes precedence.
+    /// Ends the local sessions that conflict with the peer's session `described`, because they use its flow `key`
+    /// towards the host or its waypoints. Fails if a local session takes precedence over the peer's.
     fn replace_conflicting_sessions(
         &mut self,
         key: &FlowKey,
         metadata: &VerifiedMetadata<'_>,
-        described: &PeerSession,
+        described: &SessionDescribedByPeer,
     ) -> Result<(), DropReason> {
         if let Some(hit) = self.state.table.lookup(key) {
             if !self.is_superseded_by(hit.slot, metadata, described) {
                 // The peer has opened the same flow from its end, or does not have this router's session.
-                if let Some(path) = self.path_of(hit.slot)
+                if let Some(path) = self.path_of_session(hit.slot)
                     && path.plan.peer == described.peering.peer
                     && self.may_request_metadata(&path.plan.peer, key)
                     && let Some(route) = self.out_of_band_route(path)
@@ -391,45 +408,45 @@ impl<O: Outbox> Pipeline<'_, O> {
             }
             self.end_session(hit.slot, Ending::Replaced);
         }
-        self.end_session_on_waypoints(described, metadata, None)
+        self.end_session_using_same_waypoints(described, metadata, None)
     }
 
     fn is_superseded_by(
         &self,
         slot: Slot,
         metadata: &VerifiedMetadata<'_>,
-        described: &PeerSession,
+        described: &SessionDescribedByPeer,
     ) -> bool {
         let Some(holder) = self.state.table.get(slot) else {
             return true;
         };
         let Some(peered) = holder.svr_state() else {
             // Replies of a lost session were mistaken for the start of a new one.
-            return metadata.claims_established();
+            return metadata.claims_session_established();
         };
         let (local, remote) = (&peered.peering, &described.peering);
         if local.peer != remote.peer {
             let mut paths = self.peers().usable_paths(local.peer.as_str());
             return paths.next().is_none()
-                || local.remote.is_none() && metadata.claims_established();
+                || local.remote.is_none() && metadata.claims_session_established();
         }
-        let is_newer = peered.handshake.is_newest(metadata.stamp());
+        let is_newer = peered.handshake.is_newest(metadata.message_timestamp());
         match (local.end, remote.end) {
             (SvrRole::Responder, _) => is_newer,
             // The initiator's own state wins; the responder will receive it.
             (SvrRole::Initiator, SvrRole::Initiator) => false,
             (SvrRole::Initiator, SvrRole::Responder) => {
                 local.remote.is_none()
-                    && (metadata.claims_established()
+                    && (metadata.claims_session_established()
                         || remote.peer < self.peers().plan.peering_name)
             }
         }
     }
 
     /// Ends an older session that occupies the waypoints of `described`, since the peer no longer has it.
-    fn end_session_on_waypoints(
+    fn end_session_using_same_waypoints(
         &mut self,
-        described: &PeerSession,
+        described: &SessionDescribedByPeer,
         metadata: &VerifiedMetadata<'_>,
         except: Option<Slot>,
     ) -> Result<(), DropReason> {
@@ -440,7 +457,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         let peered = self.state.table.get(hit.slot).and_then(Session::svr_state);
 
         let is_older = peered.is_some_and(|it| {
-            it.peering.peer == described.peering.peer && it.handshake.is_newest(metadata.stamp())
+            it.peering.peer == described.peering.peer
+                && it.handshake.is_newest(metadata.message_timestamp())
         });
         if !(is_older && hit.direction == Direction::Forward) {
             return Err(DropReason::WaypointConflict);
@@ -456,10 +474,10 @@ fn initial_tcp_segment(
     packet: &Packet<'_>,
     context: &FlowKey,
 ) -> Result<Option<session::SegmentKind>, DropReason> {
-    if metadata.is_out_of_band() || metadata.attributes.encrypted {
-        let syn = metadata.attributes.syn;
+    if metadata.is_out_of_band() || metadata.attributes.is_payload_encrypted {
+        let syn = metadata.attributes.tcp_syn_flag;
         let first = syn.map_or(session::SegmentKind::Ack, |()| session::SegmentKind::Syn);
         return Ok((context.protocol == Protocol::TCP).then_some(first));
     }
-    tcp_segment(&packet.ip)
+    classify_tcp_segment(&packet.ip)
 }

@@ -18,14 +18,14 @@ use super::encrypt::clamp_mss;
 use crate::io::port::Offload;
 use crate::neighbors::table::NeighborKey;
 use crate::peers::{PathCounter, PathSnapshot};
-use crate::pipeline::egress::{EgressMode, MtuFit, identification_offset, mtu_fit};
+use crate::pipeline::egress::{EgressAction, MtuCheckResult, check_mtu, snat_ip_id_offset};
 use crate::pipeline::ping::is_ping_reply;
-use crate::pipeline::session_lookup::tcp_segment;
+use crate::pipeline::session_lookup::classify_tcp_segment;
 use crate::pipeline::{Outcome, Packet, Pipeline, mss};
 use crate::state::outbox::Outbox;
 
 /// The session of an encrypted packet, and its next hop.
-struct DecryptTarget<'p> {
+struct DecryptedPacketRoute<'p> {
     hit: SessionMatch,
     path: &'p PathSnapshot,
     hop: Hop,
@@ -42,9 +42,9 @@ impl<O: Outbox> Pipeline<'_, O> {
     ) -> Result<Outcome, DropReason> {
         let session = self.state.table.get(hit.slot).ok_or(DropReason::NoRoute)?;
         let hop = session.hop(hit.direction);
-        let egress_key = session.outgoing_key(hit.direction);
-        let path = self.path_of(hit.slot).ok_or(DropReason::PeerDown)?;
-        if hop.is_unrouted() {
+        let egress_key = session.translated_key(hit.direction);
+        let path = self.path_of_session(hit.slot).ok_or(DropReason::PeerDown)?;
+        if hop.is_awaiting_route() {
             return Err(DropReason::NoRoute);
         }
         let neighbor = NeighborKey::from(hop);
@@ -52,7 +52,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         if self.env.neighbors.get(&neighbor).is_none() && !is_ping_reply(&egress_key) {
             return self.queue_for_neighbor(neighbor, packet);
         }
-        let target = DecryptTarget {
+        let target = DecryptedPacketRoute {
             hit,
             path,
             hop,
@@ -63,34 +63,38 @@ impl<O: Outbox> Pipeline<'_, O> {
         if payload.is_empty() {
             return Err(DropReason::PayloadForged);
         }
-        let mut buffer = std::mem::take(&mut self.state.svr.plain_frame_buffer);
+        let mut buffer = std::mem::take(&mut self.state.svr.unencrypted_frame_buffer);
         let result = self.decrypt(packet, &target, payload, &mut buffer);
-        self.state.svr.plain_frame_buffer = buffer;
+        self.state.svr.unencrypted_frame_buffer = buffer;
         result
     }
 
     fn decrypt(
         &mut self,
         outer: &Packet<'_>,
-        to: &DecryptTarget<'_>,
+        to: &DecryptedPacketRoute<'_>,
         sealed: &[u8],
         frame: &mut Vec<u8>,
     ) -> Result<Outcome, DropReason> {
         let slot = to.hit.slot;
-        let secrets = self.service_secrets(slot)?;
+        let secrets = self.encryption_secrets(slot)?;
         let horizon = MessageTimestamp {
             peer_process_seen_at: to.path.state.peer_process_first_seen_at,
-            sent_us: self.replay_horizon_us(to.path),
+            sent_us: self.oldest_accepted_timestamp_us(to.path),
         };
         frame.clear();
         frame.extend_from_slice(outer.frame.get(..ethernet::HEADER_LEN).unwrap_or_default());
-        let cipher = self.state.table.cipher(slot).ok_or(DropReason::NoRoute)?;
+        let cipher = self
+            .state
+            .table
+            .svr_cipher(slot)
+            .ok_or(DropReason::NoRoute)?;
         let opened = cipher.decrypt(secrets, horizon, sealed, frame);
         let is_duplicated = |it: &SvrSessionInfo| it.duplicate_path.is_some();
         if opened == Err(DropReason::PayloadReplayed)
             && self.svr_session_info(slot).is_some_and(is_duplicated)
         {
-            to.path.count(PathCounter::DuplicateEliminated);
+            to.path.increment_counter(PathCounter::DuplicateEliminated);
             return Ok(Outcome::Consumed);
         }
         opened?;
@@ -114,33 +118,33 @@ impl<O: Outbox> Pipeline<'_, O> {
     fn deliver_decrypted(
         &mut self,
         packet: &mut Packet<'_>,
-        to: &DecryptTarget<'_>,
+        to: &DecryptedPacketRoute<'_>,
     ) -> Result<Outcome, DropReason> {
         let env = self.env;
-        if env.take_ping_response(packet, &to.egress_key, 0) {
+        if env.consume_ping_response(packet, &to.egress_key, 0) {
             return Ok(Outcome::Consumed);
         }
         let route = self.resolve_route(to.hop, to.egress_key);
         let route = route.ok_or(DropReason::NeighborPending)?;
         let egress = env.topology.interface(route.egress);
         let egress = egress.ok_or(DropReason::NoRoute)?;
-        let (mtu, segment) = (egress.plan.mtu, tcp_segment(&packet.ip)?);
-        let size = mtu_fit(packet, mtu);
+        let (mtu, segment) = (egress.plan.mtu, classify_tcp_segment(&packet.ip)?);
+        let size = check_mtu(packet, mtu);
         if packet.ip.ttl <= 1 {
-            self.send_encrypted_error(packet, to, ErrorCause::TtlExceeded);
+            self.send_encrypted_icmp_error(packet, to, ErrorCause::TtlExceeded);
             return Err(DropReason::TtlExceeded);
         }
-        if size == MtuFit::TooBig {
-            self.send_encrypted_error(packet, to, ErrorCause::TooBig { mtu });
+        if size == MtuCheckResult::TooBig {
+            self.send_encrypted_icmp_error(packet, to, ErrorCause::TooBig { mtu });
             return Err(DropReason::TooBig);
         }
         mss::enforce_mss(&env.topology, packet, egress.plan.giid);
         clamp_mss(packet, self.inner_mtu(to.path));
-        rewrite_to_session(packet, &route.key, to.hit.direction, size)?;
+        rewrite_to_session_endpoints(packet, &route.key, to.hit.direction, size)?;
         if !matches!(packet.ip.payload, Payload::IcmpError(_)) {
             self.record_packet(packet, to.hit, segment);
         }
-        let mode = EgressMode::Transmit {
+        let mode = EgressAction::Transmit {
             egress: route.egress,
             dst: route.dst_mac,
             src: route.src_mac,
@@ -149,29 +153,30 @@ impl<O: Outbox> Pipeline<'_, O> {
         self.send(packet, mode)
     }
 
-    fn send_encrypted_error(
+    fn send_encrypted_icmp_error(
         &mut self,
         packet: &Packet<'_>,
-        to: &DecryptTarget<'_>,
+        to: &DecryptedPacketRoute<'_>,
         cause: ErrorCause,
     ) -> Option<()> {
-        build::icmp_error_allowed(packet.frame, &packet.ip).ok()?;
+        build::check_icmp_error_allowed(packet.frame, &packet.ip).ok()?;
         let egress = self.env.topology.by_giid(to.hop.interface)?;
         let source = egress.source_for(to.egress_key.dst.ip)?.ip;
         self.may_send_icmp_error(packet).then_some(())?;
         let mut error = Vec::new();
         build::icmp_error(&mut error, packet.frame, &packet.ip, cause, source).ok()?;
-        self.encrypt_local_frame(to.hit.slot, &error).ok()
+        self.encrypt_and_send_generated_frame(to.hit.slot, &error)
+            .ok()
     }
 }
 
 /// Rewrites a decrypted packet to the endpoints of its session. This applies source NAT, and keeps a peer from reaching
 /// other hosts or ports.
-fn rewrite_to_session(
+fn rewrite_to_session_endpoints(
     packet: &mut Packet<'_>,
     key: &FlowKey,
     direction: Direction,
-    size: MtuFit,
+    size: MtuCheckResult,
 ) -> Result<(), DropReason> {
     let (ip, FlowKey { src, dst, protocol }) = (packet.ip, *key);
     let belongs = match ip.payload {
@@ -204,9 +209,9 @@ fn rewrite_to_session(
     }
     if let IpAddr::V4(inside) = ip.src
         && src.ip != inside
-        && (ip.fragment.is_some() || size == MtuFit::NeedsFragmentation)
+        && (ip.fragment.is_some() || size == MtuCheckResult::NeedsFragmentation)
     {
-        rewrite::add_to_ipv4_id(packet.frame, &ip, identification_offset(inside))?;
+        rewrite::add_to_ipv4_id(packet.frame, &ip, snat_ip_id_offset(inside))?;
     }
     Ok(())
 }

@@ -5,13 +5,13 @@ use core::ops::Range;
 
 use session::table::{SessionMatch, Slot};
 use svr::session_handshake::{MessageTimestamp, MetadataMessage};
-use svr::{PathPreference, Resiliency};
+use svr::{PathFailoverMode, PathPreference};
 use types::peering::PathId;
 use types::{DropReason, FlowKey, Hop, Protocol};
 use wire::svr::{Capabilities, TcpSeqAck};
 
-use super::encapsulate::is_single_packet;
-use super::send::PacketRoute;
+use super::encapsulate::is_neither_fragment_nor_gso;
+use super::send::EgressAndHeaders;
 use crate::peers::{PathCounter, PathSnapshot};
 use crate::pipeline::{Outcome, Packet, Pipeline};
 use crate::state::outbox::Outbox;
@@ -25,7 +25,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         context: &FlowKey,
         first: &PathSnapshot,
     ) -> Option<PathId> {
-        if preference.resiliency != Resiliency::PacketDuplication
+        if preference.resiliency != PathFailoverMode::PacketDuplication
             || context.protocol == Protocol::TCP
         {
             return None;
@@ -33,7 +33,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         let is_candidate = |it: &PathSnapshot| {
             it.plan.peer == first.plan.peer
                 && !it.plan.is_same_path(&first.plan)
-                && it.state.capabilities.has(Capabilities::DUPLICATION)
+                && it.state.capabilities.has(Capabilities::PACKET_DUPLICATION)
         };
         self.best_path(preference, context, is_candidate)
             .map(PathSnapshot::id)
@@ -54,15 +54,15 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         &mut self,
         packet: &Packet<'_>,
         slot: Slot,
-        (route, second): (&PacketRoute, &PathSnapshot),
+        (route, second): (&EgressAndHeaders, &PathSnapshot),
     ) -> Result<bool, DropReason> {
-        let first = self.path_of(slot).ok_or(DropReason::PeerDown)?;
+        let first = self.path_of_session(slot).ok_or(DropReason::PeerDown)?;
         let message = self.next_sequence_number(slot)?;
         let (_, data) = packet.ip.split_l4(packet.frame);
-        if !(is_single_packet(packet)
+        if !(is_neither_fragment_nor_gso(packet)
             && self.send_with_metadata(packet, (slot, first), message, route, data)?)
         {
-            second.count(PathCounter::TooBigToDuplicate);
+            second.increment_counter(PathCounter::TooBigToDuplicate);
             return Ok(false);
         }
         self.send_duplicate(packet, (slot, second), message)?;
@@ -81,10 +81,11 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             return Ok(false);
         };
         let session = self.state.table.get(hit.slot).ok_or(DropReason::NoRoute)?;
-        let may_go =
-            session.goes_to_peer(hit.direction) && packet.ip.ttl > 1 && is_single_packet(packet);
+        let may_go = session.goes_to_peer(hit.direction)
+            && packet.ip.ttl > 1
+            && is_neither_fragment_nor_gso(packet);
         let numbers = TcpSeqAck::default();
-        if !may_go || !hop.is_unrouted() && self.in_band_route(hit.slot, numbers).is_some() {
+        if !may_go || !hop.is_awaiting_route() && self.in_band_route(hit.slot, numbers).is_some() {
             return Ok(false);
         }
         let message = self.next_sequence_number(hit.slot)?;
@@ -108,16 +109,16 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             return Ok(false);
         };
         let ((_, data), tos) = (packet.ip.split_l4(packet.frame), packet.ip.tos);
-        let route = PacketRoute { tos, ..out_of_band };
+        let route = EgressAndHeaders { tos, ..out_of_band };
         let is_sent = self.send_with_metadata(packet, (slot, second), message, &route, data)?;
         if is_sent {
-            second.count(PathCounter::Duplicated);
+            second.increment_counter(PathCounter::Duplicated);
         }
         Ok(is_sent)
     }
 
     /// Forwards the `data` of a peer's packet, unless a packet with the same sequence `number` was already forwarded.
-    pub(super) fn forward_deduplicated(
+    pub(super) fn forward_unless_duplicate(
         &mut self,
         packet: &mut Packet<'_>,
         hit: SessionMatch,
@@ -126,12 +127,12 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
     ) -> Result<Outcome, DropReason> {
         let sequence = self.state.table.duplication_sequence(hit.slot);
         if !sequence.is_some_and(|it| it.is_new(number, stamp)) {
-            if let Some(path) = self.path_of(hit.slot) {
-                path.count(PathCounter::DuplicateEliminated);
+            if let Some(path) = self.path_of_session(hit.slot) {
+                path.increment_counter(PathCounter::DuplicateEliminated);
             }
             return Ok(Outcome::Consumed);
         }
-        let outcome = self.forward_payload(packet, hit, data)?;
+        let outcome = self.forward_data_after_metadata(packet, hit, data)?;
         // A packet that is queued for its neighbour passes here again, so it is recorded only once sent.
         if outcome == Outcome::Sent
             && let Some(sequence) = self.state.table.duplication_sequence(hit.slot)

@@ -8,7 +8,7 @@ use types::{FlowKey, Protocol, SvrSessionInfo};
 use wire::svr::{Attributes, ControlType, Header, WaypointPair};
 
 use super::message::VerifiedMetadata;
-use super::send::PacketRoute;
+use super::send::EgressAndHeaders;
 use crate::peers::{PathCounter, PathSnapshot};
 use crate::pipeline::{Packet, Pipeline};
 use crate::state::outbox::Outbox;
@@ -22,13 +22,13 @@ impl<O: Outbox> Pipeline<'_, O> {
         path: &PathSnapshot,
     ) {
         let (now, svr) = (self.env.now, &mut self.state.svr);
-        let route = PacketRoute::reply_to(packet.ingress, &packet.ip);
+        let route = EgressAndHeaders::reply_to(packet.ingress, &packet.ip);
         let Some(route) = route.filter(|_| svr.may_request_metadata(&path.plan.peer, key, now))
         else {
             return;
         };
         let header = Header {
-            control: Some(ControlType::EnableMetadata),
+            control_type: Some(ControlType::EnableMetadata),
             responder_port: WaypointPort::of_arriving_packet(key).map(WaypointPort::get),
             tcp_seq_ack: (key.protocol == Protocol::TCP).then_some(route.tcp_numbers),
             ..Header::default()
@@ -38,9 +38,9 @@ impl<O: Outbox> Pipeline<'_, O> {
             ..Attributes::default()
         };
         svr.payload_buffer.clear();
-        let sealed = svr.append_signed((self.env, path), (header, &attributes), &[]);
-        if sealed.is_ok() && self.send_signed(&route) {
-            path.count(PathCounter::SentEnableMetadata);
+        let sealed = svr.append_signed_metadata((self.env, path), (header, &attributes), &[]);
+        if sealed.is_ok() && self.send_signed_metadata(&route) {
+            path.increment_counter(PathCounter::SentEnableMetadata);
         }
     }
 
@@ -65,18 +65,18 @@ impl<O: Outbox> Pipeline<'_, O> {
     /// Replies with the session's context to an enable-metadata request that names another flow, without changing any
     /// state. The flow may still be this session's: a NAT may have changed its port, or the other node may have moved
     /// it without the peer knowing.
-    pub(super) fn reply_with_context(
+    pub(super) fn reply_with_session_context(
         &mut self,
         packet: &Packet<'_>,
         metadata: &VerifiedMetadata<'_>,
         slot: Slot,
     ) {
         let may_match = |(session, it): (&Session, &SvrSessionInfo)| {
-            it.peer == metadata.path.plan.peer && metadata.is_newest_for(session)
+            it.peer == metadata.path.plan.peer && metadata.is_newest_for_session(session)
         };
-        if self.peers().is_recovery_enabled()
+        if self.peers().is_lost_session_recovery_enabled()
             && self.peer_session(slot).is_some_and(may_match)
-            && let Some(route) = PacketRoute::reply_to(packet.ingress, &packet.ip)
+            && let Some(route) = EgressAndHeaders::reply_to(packet.ingress, &packet.ip)
             && self.may_request_metadata(&metadata.path.plan.peer, &metadata.key)
         {
             self.send_metadata((slot, metadata.path), MetadataMessage::Context, &route);

@@ -9,17 +9,17 @@ use wire::icmp::{self, ErrorCause};
 use wire::svr::{EMPTY_METADATA, Header, TcpSeqAck, has_cookie};
 use wire::{Payload, ipv6, udp};
 
-use super::send::{PacketRoute, SIGNED_METADATA_TTL, tcp_numbers};
+use super::send::{EgressAndHeaders, SIGNED_METADATA_TTL, tcp_numbers};
 use crate::io::port::Offload;
 use crate::model::plan::PortIndex;
 use crate::peers::{PathCounter, PathSnapshot};
-use crate::pipeline::egress::EgressMode;
+use crate::pipeline::egress::EgressAction;
 use crate::pipeline::{Outcome, Packet, Pipeline};
 use crate::state::outbox::Outbox;
 
 /// Metadata is added to a packet only if the result fits in this many bytes, the IPv6 minimum MTU (RFC 8200 §5).
 /// Otherwise it is sent first in a separate packet, so metadata never causes fragmentation or an ICMP error.
-const MAX_LEN_WITH_METADATA: usize = 1_280;
+const MAX_PACKET_LEN_WITH_METADATA: usize = 1_280;
 
 impl<O: Outbox> Pipeline<'_, O> {
     /// Rebuilds and sends a packet of an SVR session if it needs metadata, escaping or echo encapsulation. Returns
@@ -28,11 +28,11 @@ impl<O: Outbox> Pipeline<'_, O> {
         &mut self,
         packet: &Packet<'_>,
         hit: SessionMatch,
-        mode: EgressMode,
+        mode: EgressAction,
     ) -> Result<bool, DropReason> {
         let session = self.state.table.get(hit.slot).ok_or(DropReason::NoRoute)?;
         let is_echo = session.original_key().protocol.is_icmp();
-        let via = egress_route(packet, mode, session.outgoing_key(hit.direction))?;
+        let via = egress_route(packet, mode, session.translated_key(hit.direction))?;
         let (_, data) = packet.ip.split_l4(packet.frame);
         if is_echo && packet.ip.fragment.is_some() {
             return Err(DropReason::TooBig);
@@ -43,7 +43,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             }
             return Ok(is_echo);
         }
-        let message = self.next_metadata(packet, hit, &via);
+        let message = self.step_handshake_for_packet(packet, hit, &via);
         let is_sent = match (message, self.duplicate_path_of(hit.slot)) {
             (message, Some(second)) => {
                 if let Some(message) = message {
@@ -60,33 +60,33 @@ impl<O: Outbox> Pipeline<'_, O> {
         let size = segment_size(packet, data);
         let looks_signed = packet.ip.fragment.is_none() && data.chunks(size).any(has_cookie);
         if is_echo || looks_signed {
-            self.send_escaped(packet, &via, size)?;
+            self.escape_cookie_and_send(packet, &via, size)?;
         }
-        if let Some(path) = self.path_of(hit.slot).filter(|_| looks_signed) {
-            path.count(PathCounter::FalsePositive);
+        if let Some(path) = self.path_of_session(hit.slot).filter(|_| looks_signed) {
+            path.increment_counter(PathCounter::FalsePositive);
         }
         Ok(is_echo || looks_signed)
     }
 
     /// Advances the handshake for a packet to the peer. Returns the metadata that the packet needs.
-    pub(super) fn next_metadata(
+    pub(super) fn step_handshake_for_packet(
         &mut self,
         packet: &Packet<'_>,
         hit: SessionMatch,
-        via: &PacketRoute,
+        via: &EgressAndHeaders,
     ) -> Option<MetadataMessage> {
         let is_syn =
             matches!(packet.ip.payload, Payload::Tcp { flags, .. } if flags.syn() && !flags.ack());
         if is_syn && hit.direction == Direction::Forward {
             // A new SYN on the same ports: the responder may have removed the previous connection's session.
             let table = &mut self.state.table;
-            table.update_peering(hit.slot, |it| it.remote = None);
+            table.update_replicated_svr_info(hit.slot, |it| it.remote = None);
             self.step_handshake(hit.slot, Event::Moved);
         }
         let message = self.step_handshake(hit.slot, Event::Sending);
         if let Some(message) = message
             && let Some(handshake) = self.state.table.handshake_mut(hit.slot)
-            && let Some(separate) = handshake.out_of_band_message(message)
+            && let Some(separate) = handshake.extra_out_of_band_message(message)
         {
             self.send_metadata_separately(packet, hit.slot, separate, via);
         }
@@ -103,29 +103,31 @@ impl<O: Outbox> Pipeline<'_, O> {
         egress: Option<PortIndex>,
     ) -> Outcome {
         self.record_packet(packet, hit, segment);
-        self.env.counters.forwarded.add(packet.volume().packets);
-        self.report_first_packet(packet.ingress);
+        self.env
+            .counters
+            .packets_forwarded
+            .add(packet.volume().packets);
+        self.report_first_packet_of_epoch(packet.ingress);
         if let Some(egress) = egress {
-            self.report_first_packet(egress);
+            self.report_first_packet_of_epoch(egress);
         }
         Outcome::Sent
     }
 
-    /// Forwards the `data` that follows the metadata in a peer's packet.
-    pub(super) fn forward_payload(
+    pub(super) fn forward_data_after_metadata(
         &mut self,
         packet: &mut Packet<'_>,
         hit: SessionMatch,
         data: core::ops::Range<usize>,
     ) -> Result<Outcome, DropReason> {
-        let segment = crate::pipeline::session_lookup::tcp_segment(&packet.ip)?;
+        let segment = crate::pipeline::session_lookup::classify_tcp_segment(&packet.ip)?;
         let session = self.state.table.get(hit.slot).ok_or(DropReason::NoRoute)?;
-        let leaving = session.outgoing_key(hit.direction);
-        if self.env.take_ping_response(packet, &leaving, data.start) {
+        let leaving = session.translated_key(hit.direction);
+        if self.env.consume_ping_response(packet, &leaving, data.start) {
             return Ok(Outcome::Consumed);
         }
         let mode = self.resolve_egress(packet, session.hop(hit.direction), leaving.dst.ip)?;
-        if matches!(mode, EgressMode::AwaitingNeighbor) {
+        if matches!(mode, EgressAction::AwaitingNeighbor) {
             return Ok(Outcome::Waiting);
         }
         let via = egress_route(packet, mode, leaving)?;
@@ -139,7 +141,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         &mut self,
         packet: &Packet<'_>,
         direction: Direction,
-        via: &PacketRoute,
+        via: &EgressAndHeaders,
         data: &[u8],
     ) -> Result<(), DropReason> {
         verify_checksum(packet)?;
@@ -148,7 +150,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         if protocol.is_icmp() && !icmp::is_echo(protocol, data, is_request) {
             return Err(DropReason::UnsolicitedIcmp);
         }
-        self.send_payload(via, packet.ip.ttl - 1, as_single_segment(packet), data)
+        self.build_and_send_frame(via, packet.ip.ttl - 1, original_tcp_header(packet), data)
     }
 
     /// Sends metadata inside a packet if it fits, and otherwise in a separate packet before it. Returns whether the
@@ -158,19 +160,22 @@ impl<O: Outbox> Pipeline<'_, O> {
         packet: &Packet<'_>,
         slot: Slot,
         message: MetadataMessage,
-        via: &PacketRoute,
+        via: &EgressAndHeaders,
     ) -> Result<bool, DropReason> {
         if message != MetadataMessage::EnableMetadata {
-            let of = (slot, self.path_of(slot).ok_or(DropReason::PeerDown)?);
+            let of = (
+                slot,
+                self.path_of_session(slot).ok_or(DropReason::PeerDown)?,
+            );
             let (_, data) = packet.ip.split_l4(packet.frame);
-            if is_single_packet(packet)
+            if is_neither_fragment_nor_gso(packet)
                 && self.send_with_metadata(packet, of, message, via, data)?
             {
                 return Ok(true);
             }
             if tcp_numbers(&packet.ip).is_none() {
                 // A SYN with too much data is sent without the data, which the sender retransmits (RFC 7413 §4.2.2).
-                return Ok(is_single_packet(packet)
+                return Ok(is_neither_fragment_nor_gso(packet)
                     && self.send_with_metadata(packet, of, message, via, &[])?);
             }
         }
@@ -185,14 +190,14 @@ impl<O: Outbox> Pipeline<'_, O> {
         packet: &Packet<'_>,
         slot: Slot,
         message: MetadataMessage,
-        via: &PacketRoute,
+        via: &EgressAndHeaders,
     ) {
         let mode = if message == MetadataMessage::EnableMetadata {
             let peering = self.peer_session(slot).map(|(_, it)| it);
             let other = peering.and_then(|it| self.peers().usable_paths(it.peer.as_str()).next());
             other.and_then(|other| Some((other, self.out_of_band_route(other)?)))
         } else {
-            self.path_of(slot).map(|path| (path, *via))
+            self.path_of_session(slot).map(|path| (path, *via))
         };
         if let Some(((path, mut via), numbers)) = mode.zip(tcp_numbers(&packet.ip)) {
             via.tcp_numbers = numbers;
@@ -206,38 +211,40 @@ impl<O: Outbox> Pipeline<'_, O> {
         packet: &Packet<'_>,
         (slot, path): (Slot, &PathSnapshot),
         message: MetadataMessage,
-        via: &PacketRoute,
+        via: &EgressAndHeaders,
         data: &[u8],
     ) -> Result<bool, DropReason> {
         let (transport, _) = packet.ip.split_l4(packet.frame);
-        let max_payload = MAX_LEN_WITH_METADATA
+        let max_payload = MAX_PACKET_LEN_WITH_METADATA
             .saturating_sub(ipv6::HEADER_LEN + transport.len().max(udp::HEADER_LEN));
         if data.len() >= max_payload {
             return Ok(false);
         }
         verify_checksum(packet)?;
         let header = Header {
-            ttl: Some(packet.ip.ttl - 1),
+            original_ttl: Some(packet.ip.ttl - 1),
             ..Header::default()
         };
         self.build_payload((slot, path), message, header, data)?;
         let payload = std::mem::take(&mut self.state.svr.payload_buffer);
         let fits = payload.len() <= max_payload;
-        let segment = as_single_segment(packet);
-        let sent = fits.then(|| self.send_payload(via, SIGNED_METADATA_TTL, segment, &payload));
+        let segment = original_tcp_header(packet);
+        let sent =
+            fits.then(|| self.build_and_send_frame(via, SIGNED_METADATA_TTL, segment, &payload));
         self.state.svr.payload_buffer = payload;
         if fits {
-            path.count(PathCounter::MetadataAdded);
+            path.increment_counter(PathCounter::MetadataAdded);
         }
         sent.transpose().map(|sent| sent.is_some())
     }
 
-    /// Sends a packet's data in pieces of `size`, so that none starts like metadata. For TCP the first byte is sent
-    /// separately; a datagram gets the escape marker.
-    fn send_escaped(
+    /// Sends a packet's data in pieces of at most `size` bytes, and escapes each piece that starts with the SVR
+    /// metadata cookie, so that the peer does not parse it as metadata. For TCP, the piece's first byte is sent in a
+    /// segment of its own. A datagram gets empty metadata in front of it.
+    fn escape_cookie_and_send(
         &mut self,
         packet: &Packet<'_>,
-        via: &PacketRoute,
+        via: &EgressAndHeaders,
         size: usize,
     ) -> Result<(), DropReason> {
         verify_checksum(packet)?;
@@ -252,9 +259,9 @@ impl<O: Outbox> Pipeline<'_, O> {
                 };
                 let added = marker.len() + udp::HEADER_LEN - header.len();
                 let length = packet.ip.ip_len() - data.len() + piece.len();
-                self.check_added_length(packet, via, length, added)?;
+                self.check_mtu_with_overhead(packet, via, length, added)?;
                 let escaped = [marker, piece].concat();
-                self.send_payload(via, ttl, as_single_segment(packet), &escaped)?;
+                self.build_and_send_frame(via, ttl, original_tcp_header(packet), &escaped)?;
             }
             return Ok(());
         }
@@ -270,16 +277,16 @@ impl<O: Outbox> Pipeline<'_, O> {
                 data_offset,
                 is_last: length == rest.len(),
             };
-            self.send_payload(via, ttl, segment, rest.get(..length).unwrap_or_default())?;
+            self.build_and_send_frame(via, ttl, segment, rest.get(..length).unwrap_or_default())?;
             data_offset += length;
         }
         Ok(())
     }
 
-    fn check_added_length(
+    fn check_mtu_with_overhead(
         &mut self,
         packet: &Packet<'_>,
-        via: &PacketRoute,
+        via: &EgressAndHeaders,
         length: usize,
         added: usize,
     ) -> Result<(), DropReason> {
@@ -293,9 +300,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         Err(DropReason::TooBig)
     }
 
-    pub(super) fn send_payload(
+    pub(super) fn build_and_send_frame(
         &mut self,
-        via: &PacketRoute,
+        via: &EgressAndHeaders,
         ttl: u8,
         segment: TcpHeaderSource<'_>,
         data: &[u8],
@@ -309,13 +316,13 @@ impl<O: Outbox> Pipeline<'_, O> {
 
 pub(super) fn egress_route(
     packet: &Packet<'_>,
-    mode: EgressMode,
+    mode: EgressAction,
     key: FlowKey,
-) -> Result<PacketRoute, DropReason> {
+) -> Result<EgressAndHeaders, DropReason> {
     match mode {
-        EgressMode::Transmit {
+        EgressAction::Transmit {
             egress, dst, src, ..
-        } => Ok(PacketRoute {
+        } => Ok(EgressAndHeaders {
             egress,
             dst_mac: dst,
             src_mac: src,
@@ -323,11 +330,11 @@ pub(super) fn egress_route(
             tcp_numbers: TcpSeqAck::default(),
             tos: packet.ip.tos,
         }),
-        EgressMode::Hairpin(_) | EgressMode::AwaitingNeighbor => Err(DropReason::NoRoute),
+        EgressAction::Hairpin(_) | EgressAction::AwaitingNeighbor => Err(DropReason::NoRoute),
     }
 }
 
-fn as_single_segment<'p>(packet: &'p Packet<'_>) -> TcpHeaderSource<'p> {
+fn original_tcp_header<'p>(packet: &'p Packet<'_>) -> TcpHeaderSource<'p> {
     TcpHeaderSource::Original {
         header: packet.ip.split_l4(packet.frame).0,
         data_offset: 0,
@@ -335,8 +342,7 @@ fn as_single_segment<'p>(packet: &'p Packet<'_>) -> TcpHeaderSource<'p> {
     }
 }
 
-/// Whether the packet is neither a fragment nor a GSO frame with several segments.
-pub(super) fn is_single_packet(packet: &Packet<'_>) -> bool {
+pub(super) fn is_neither_fragment_nor_gso(packet: &Packet<'_>) -> bool {
     let (_, data) = packet.ip.split_l4(packet.frame);
     packet.ip.fragment.is_none() && segment_size(packet, data) >= data.len()
 }
@@ -345,7 +351,7 @@ pub(super) fn is_single_packet(packet: &Packet<'_>) -> bool {
 /// least 1.
 pub(super) fn segment_size(packet: &Packet<'_>, data: &[u8]) -> usize {
     match packet.offload {
-        Offload::Segments(segments) => usize::from(segments.size()),
+        Offload::Segments(segments) => usize::from(segments.segment_payload_bytes()),
         Offload::None | Offload::ChecksumMissing => data.len(),
     }
     .max(1)

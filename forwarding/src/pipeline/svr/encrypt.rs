@@ -7,17 +7,17 @@ use svr::Cipher;
 use svr::session_handshake::MetadataMessage;
 use types::{DropReason, Name, SvrRole};
 use wire::build::{self, FrameParts, TcpHeaderSource, rebuild_frame};
-use wire::icmp::{ErrorCause, ErrorKind};
+use wire::icmp::{ErrorCause, ReceivedErrorKind};
 use wire::svr::payload::{ENCRYPTION_OVERHEAD, Secret};
 use wire::svr::{ControlType, Header, TcpSeqAck};
 use wire::{Payload, ethernet, ipv4, ipv6, rewrite, udp};
 
 use super::encapsulate::{egress_route, segment_size};
 use super::message::VerifiedMetadata;
-use super::send::{PacketRoute, tcp_numbers};
+use super::send::{EgressAndHeaders, tcp_numbers};
 use crate::io::port::Offload;
 use crate::peers::{PathCounter, PathSnapshot};
-use crate::pipeline::egress::{EgressMode, MtuFit, mtu_fit};
+use crate::pipeline::egress::{EgressAction, MtuCheckResult, check_mtu};
 use crate::pipeline::{Outcome, Packet, Pipeline, mss};
 use crate::state::outbox::Outbox;
 
@@ -26,27 +26,30 @@ const OUTER_TTL: u8 = 64;
 /// discards its marks (RFC 6040 §4.1).
 const DSCP_MASK: u8 = 0xfc;
 /// The maximum length of an encrypted packet that is duplicated; it leaves space for the duplicate's metadata.
-const MAX_DUPLICATED_LEN: usize = 1_000;
+const MAX_PACKET_LEN_TO_DUPLICATE: usize = 1_000;
 
-/// The session and the route on which encrypted packets are sent to the peer.
-struct EncryptedRoute {
+struct EncryptedPacketRoute {
     slot: Slot,
     /// The route on the session's own path; `None` if only the duplicate on a second path can be sent.
-    primary: Option<PacketRoute>,
+    primary: Option<EgressAndHeaders>,
     tos: u8,
 }
 
 impl<'a, O: Outbox> Pipeline<'a, O> {
-    /// Whether the configuration requires encryption for `service`.
     pub(in crate::pipeline) fn is_encrypted_service(&self, service: &Name) -> bool {
-        let services = &self.env.topology.plan.peers.encrypted_services;
+        let services = &self
+            .env
+            .topology
+            .plan
+            .svr_peers
+            .encryption_secrets_by_service;
         services.contains_key(service)
     }
 
     /// The encryption secrets of the service of the session in `slot`. The first one is used for sending.
-    pub(super) fn service_secrets(&self, slot: Slot) -> Result<&'a [Secret], DropReason> {
+    pub(super) fn encryption_secrets(&self, slot: Slot) -> Result<&'a [Secret], DropReason> {
         let (env, session) = (self.env, self.state.table.get(slot));
-        let services = &env.topology.plan.peers.encrypted_services;
+        let services = &env.topology.plan.svr_peers.encryption_secrets_by_service;
         let secrets = session.and_then(|it| services.get(it.service()));
         Ok(&**secrets.ok_or(DropReason::EncryptionMismatch)?)
     }
@@ -63,39 +66,40 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         let session = session.filter(|it| it.goes_to_peer(hit.direction));
         let session = session.ok_or(DropReason::PayloadForged)?;
         let hop = session.hop(hit.direction);
-        let leaving = session.outgoing_key(hit.direction);
-        let path = self.path_of(slot).ok_or(DropReason::PeerDown)?;
+        let leaving = session.translated_key(hit.direction);
+        let path = self.path_of_session(slot).ok_or(DropReason::PeerDown)?;
         let mtu = self.inner_mtu(path);
-        if mtu_fit(packet, mtu) == MtuFit::TooBig {
+        if check_mtu(packet, mtu) == MtuCheckResult::TooBig {
             self.send_icmp_error(packet, ErrorCause::TooBig { mtu });
             return Err(DropReason::TooBig);
         }
-        let mut route = EncryptedRoute {
+        let mut route = EncryptedPacketRoute {
             slot,
             primary: None,
             tos: packet.ip.tos & DSCP_MASK,
         };
         let only_copy = self.duplicate_path_of(slot).is_some()
             && packet.ip.ttl > 1
-            && packet.ip.ip_len() + ENCRYPTION_OVERHEAD <= MAX_DUPLICATED_LEN
-            && (hop.is_unrouted() || self.in_band_route(slot, TcpSeqAck::default()).is_none());
+            && packet.ip.ip_len() + ENCRYPTION_OVERHEAD <= MAX_PACKET_LEN_TO_DUPLICATE
+            && (hop.is_awaiting_route()
+                || self.in_band_route(slot, TcpSeqAck::default()).is_none());
         if !only_copy {
             let mode = self.resolve_egress(packet, hop, leaving.dst.ip)?;
-            if matches!(mode, EgressMode::AwaitingNeighbor) {
+            if matches!(mode, EgressAction::AwaitingNeighbor) {
                 return Ok(Outcome::Waiting);
             }
-            let via = PacketRoute {
+            let via = EgressAndHeaders {
                 tos: route.tos,
                 ..egress_route(packet, mode, leaving)?
             };
-            self.send_metadata_ahead(packet, hit, path, &via)?;
+            self.send_metadata_before_packet(packet, hit, path, &via)?;
             route.primary = Some(via);
         }
         mss::enforce_mss(&self.env.topology, packet, hop.interface);
         clamp_mss(packet, mtu);
-        let mut inner = std::mem::take(&mut self.state.svr.plain_frame_buffer);
+        let mut inner = std::mem::take(&mut self.state.svr.unencrypted_frame_buffer);
         let sent = self.encrypt_segments(packet, &route, mtu, &mut inner);
-        self.state.svr.plain_frame_buffer = inner;
+        self.state.svr.unencrypted_frame_buffer = inner;
         sent?;
         if matches!(packet.ip.payload, Payload::IcmpError(_)) {
             return Ok(Outcome::Sent);
@@ -103,14 +107,14 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         Ok(self.finish_rebuilt_send(packet, hit, segment, route.primary.map(|it| it.egress)))
     }
 
-    fn send_metadata_ahead(
+    fn send_metadata_before_packet(
         &mut self,
         packet: &Packet<'_>,
         hit: SessionMatch,
         path: &PathSnapshot,
-        via: &PacketRoute,
+        via: &EgressAndHeaders,
     ) -> Result<(), DropReason> {
-        match self.next_metadata(packet, hit, via) {
+        match self.step_handshake_for_packet(packet, hit, via) {
             Some(MetadataMessage::Context) => {
                 // With the TCP sequence numbers, the responder can reset a connection for which neither router has a
                 // session.
@@ -118,13 +122,15 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
                     session.tcp_state().is_some() && it.remote.is_none()
                 });
                 let header = Header {
-                    control: Some(ControlType::KeepAlive),
+                    control_type: Some(ControlType::KeepAlive),
                     tcp_seq_ack: tcp_numbers(&packet.ip).filter(|_| is_new),
                     ..Header::default()
                 };
                 self.build_payload((hit.slot, path), MetadataMessage::Context, header, &[])?;
-                path.counters
-                    .count_many(PathCounter::MetadataAdded, self.send_signed(via).into());
+                path.counters.count_many(
+                    PathCounter::MetadataAdded,
+                    self.send_signed_metadata(via).into(),
+                );
             }
             Some(message) => self.send_metadata_separately(packet, hit.slot, message, via),
             None => {}
@@ -136,7 +142,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
     fn encrypt_segments(
         &mut self,
         packet: &mut Packet<'_>,
-        route: &EncryptedRoute,
+        route: &EncryptedPacketRoute,
         mtu: u16,
         buffer: &mut Vec<u8>,
     ) -> Result<(), DropReason> {
@@ -178,13 +184,13 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
     }
 
     /// Encrypts a frame that this router has built, such as an ICMP error, and sends it through the session in `slot`.
-    pub(super) fn encrypt_local_frame(
+    pub(super) fn encrypt_and_send_generated_frame(
         &mut self,
         slot: Slot,
         frame: &[u8],
     ) -> Result<(), DropReason> {
         let primary = self.in_band_route(slot, TcpSeqAck::default());
-        let route = EncryptedRoute {
+        let route = EncryptedPacketRoute {
             slot,
             primary,
             tos: 0,
@@ -192,21 +198,25 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         self.encrypt_and_send(&route, frame)
     }
 
-    fn encrypt_and_send(&mut self, route: &EncryptedRoute, frame: &[u8]) -> Result<(), DropReason> {
-        let secrets = self.service_secrets(route.slot)?;
+    fn encrypt_and_send(
+        &mut self,
+        route: &EncryptedPacketRoute,
+        frame: &[u8],
+    ) -> Result<(), DropReason> {
+        let secrets = self.encryption_secrets(route.slot)?;
         let secret = secrets.first().ok_or(DropReason::EncryptionMismatch)?;
         let inner = frame.get(ethernet::HEADER_LEN..);
         let inner = inner.ok_or(DropReason::Malformed)?;
-        let sent_us = self.state.svr.next_timestamp(self.env);
+        let sent_us = self.state.svr.next_timestamp_us(self.env);
         let mut sealed = std::mem::take(&mut self.state.svr.ciphertext_buffer);
-        let cipher = self.state.table.cipher(route.slot);
+        let cipher = self.state.table.svr_cipher(route.slot);
         cipher
             .ok_or(DropReason::NoRoute)?
             .encrypt(secret, sent_us, rand::random, inner, &mut sealed)
             .ok_or(DropReason::Malformed)?;
         if let Some(via) = &route.primary {
             let segment = TcpHeaderSource::Generated(via.tcp_numbers);
-            self.send_payload(via, OUTER_TTL, segment, &sealed)?;
+            self.build_and_send_frame(via, OUTER_TTL, segment, &sealed)?;
         }
         if let Some(second) = self.duplicate_path_of(route.slot) {
             self.send_encrypted_copy(route, second, &sealed)?;
@@ -219,20 +229,22 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
     /// number, because the receiver's replay window discards the later copy.
     fn send_encrypted_copy(
         &mut self,
-        route: &EncryptedRoute,
+        route: &EncryptedPacketRoute,
         second: &PathSnapshot,
         sealed: &[u8],
     ) -> Result<(), DropReason> {
-        if sealed.len() > MAX_DUPLICATED_LEN {
-            second.count(PathCounter::TooBigToDuplicate);
+        if sealed.len() > MAX_PACKET_LEN_TO_DUPLICATE {
+            second.increment_counter(PathCounter::TooBigToDuplicate);
         } else if let Some(out_of_band) = self.out_of_band_route(second) {
             let header = Header {
-                ttl: Some(OUTER_TTL),
+                original_ttl: Some(OUTER_TTL),
                 ..Header::default()
             };
             let (message, tos) = (MetadataMessage::SequenceNumber(0), route.tos);
             self.build_payload((route.slot, second), message, header, sealed)?;
-            let sent = self.send_signed(&PacketRoute { tos, ..out_of_band }).into();
+            let sent = self
+                .send_signed_metadata(&EgressAndHeaders { tos, ..out_of_band })
+                .into();
             second.counters.count_many(PathCounter::Duplicated, sent);
         }
         Ok(())
@@ -249,14 +261,14 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         /// The data offset byte of a TCP header without options.
         const TCP_DATA_OFFSET: u8 = 5 << 4;
         let env = self.env;
-        let services = &env.topology.plan.peers.encrypted_services;
+        let services = &env.topology.plan.svr_peers.encryption_secrets_by_service;
         let secret = services.get(service)?.first()?;
-        let via = PacketRoute::reply_to(packet.ingress, &packet.ip)?;
+        let via = EgressAndHeaders::reply_to(packet.ingress, &packet.ip)?;
         let ack = metadata.header.tcp_seq_ack?.ack.to_be_bytes();
         let flags = [TCP_DATA_OFFSET, TCP_RST_FLAG, 0, 0];
         // The TCP header's words: ports, sequence number, acknowledgement, flags and window, checksum.
         let words = [[0; 4], ack, [0; 4], flags, [0; 4]];
-        let inside = PacketRoute {
+        let inside = EgressAndHeaders {
             key: metadata.attributes.forward_key?.reversed(),
             ..via
         };
@@ -268,29 +280,33 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         };
         rebuild_frame(&mut frame, &inside.frame_parts(OUTER_TTL, segment, &[]))?;
         let inner = frame.get(ethernet::HEADER_LEN..)?;
-        let sent_us = self.state.svr.next_timestamp(env);
+        let sent_us = self.state.svr.next_timestamp_us(env);
         let mut cipher = Cipher::new(metadata.attributes.uuid?, SvrRole::Responder);
         cipher.encrypt(secret, sent_us, rand::random, inner, &mut sealed)?;
         let segment = TcpHeaderSource::Generated(via.tcp_numbers);
-        self.send_payload(&via, OUTER_TTL, segment, &sealed).ok()
+        self.build_and_send_frame(&via, OUTER_TTL, segment, &sealed)
+            .ok()
     }
 
-    /// Handles an ICMP error about an encrypted session. One from the WAN is not authenticated, and can only lower the MTU.
+    /// Handles an ICMP error about an encrypted session. An error from the local site is encrypted and sent to the
+    /// peer. An error from the WAN is not authenticated, so its only possible effect is to lower the path MTU.
     pub(in crate::pipeline) fn encrypted_icmp_error(
         &mut self,
         packet: &mut Packet<'_>,
         hit: SessionMatch,
-        kind: ErrorKind,
+        kind: ReceivedErrorKind,
     ) -> Result<Outcome, DropReason> {
         let session = self.state.table.get(hit.slot);
         if session.is_some_and(|it| it.goes_to_peer(hit.direction)) {
             return self.send_encrypted(packet, hit, None);
         }
-        let (ErrorKind::TooBig { mtu }, Some(path)) = (kind, self.path_of(hit.slot)) else {
+        let (ReceivedErrorKind::TooBig { mtu }, Some(path)) =
+            (kind, self.path_of_session(hit.slot))
+        else {
             return Err(DropReason::UnsolicitedIcmp);
         };
         // Hosts do not go below these sizes.
-        let least = if path.plan.local.is_ipv4() {
+        let least = if path.plan.local_ip.is_ipv4() {
             576
         } else {
             1_280
@@ -311,7 +327,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
 }
 
 fn encryption_overhead(path: &PathSnapshot) -> u16 {
-    let ip = if path.plan.local.is_ipv4() {
+    let ip = if path.plan.local_ip.is_ipv4() {
         ipv4::HEADER_LEN
     } else {
         ipv6::HEADER_LEN

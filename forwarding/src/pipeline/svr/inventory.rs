@@ -2,29 +2,37 @@
 
 use session::table::Slot;
 use types::Name;
-use types::peering::MIN_WAYPOINT_PORTS;
+use types::peering::MIN_WAYPOINT_PORT_COUNT;
 use wire::svr::{Attributes, Capabilities, ControlType, Header};
 
 use crate::peers::inventory::short_session_id;
 use crate::pipeline::Pipeline;
 use crate::state::outbox::Outbox;
 
-/// The number of bytes of session IDs at which a list is sent to the peer in one packet.
-const MAX_LIST_BYTES: usize = 960;
+/// A list of session IDs is sent to the peer, in one packet, once it has grown to this many bytes.
+const MAX_SESSION_LIST_BYTES: usize = 960;
 /// The lowest responder port in the header of a session list. The port encodes the hash bucket of the listed sessions.
-const FIRST_SESSION_LIST_PORT: u16 = 16_384;
+const SESSION_LIST_BUCKET_BASE_PORT: u16 = 16_384;
 
 impl<O: Outbox> Pipeline<'_, O> {
     /// Adds the session in `slot` to the list of sessions for its peer, if one is being collected after a takeover.
-    pub(super) fn add_to_inventory(&mut self, slot: Slot) -> Option<()> {
+    pub(super) fn add_to_session_list_for_peer(&mut self, slot: Slot) -> Option<()> {
         let session = self.state.table.get(slot)?;
         let peering = &session.svr_state()?.peering;
-        let lists = self.state.svr.inventory.outgoing.get_mut(&peering.peer)?;
-        let port = FIRST_SESSION_LIST_PORT
-            + session.waypoints(peering.end).responder_port(peering.end) % MIN_WAYPOINT_PORTS;
+        let lists = self
+            .state
+            .svr
+            .inventory
+            .unsent_session_ids
+            .get_mut(&peering.peer)?;
+        let port = SESSION_LIST_BUCKET_BASE_PORT
+            + session
+                .svr_waypoints(peering.end)
+                .responder_port(peering.end)
+                % MIN_WAYPOINT_PORT_COUNT;
         let list = lists.entry(port).or_default();
         list.extend(short_session_id(peering.uuid).to_be_bytes());
-        if list.len() >= MAX_LIST_BYTES {
+        if list.len() >= MAX_SESSION_LIST_BYTES {
             let (peer, list) = (peering.peer.clone(), lists.remove(&port)?);
             self.send_session_list(&peer, port, &list)?;
         }
@@ -32,8 +40,8 @@ impl<O: Outbox> Pipeline<'_, O> {
     }
 
     /// Sends the unsent session lists to their peers at the end of a scan of the session table.
-    pub(crate) fn finish_inventory(&mut self) {
-        for (peer, lists) in std::mem::take(&mut self.state.svr.inventory.outgoing) {
+    pub(crate) fn flush_session_lists(&mut self) {
+        for (peer, lists) in std::mem::take(&mut self.state.svr.inventory.unsent_session_ids) {
             for (port, list) in lists {
                 self.send_session_list(&peer, port, &list);
             }
@@ -43,17 +51,17 @@ impl<O: Outbox> Pipeline<'_, O> {
 
     fn send_session_list(&mut self, peer: &Name, port: u16, list: &[u8]) -> Option<()> {
         let mut paths = self.peers().usable_paths(peer.as_str());
-        let path = paths.find(|it| it.state.capabilities.has(Capabilities::SESSION_LIST))?;
+        let path = paths.find(|it| it.state.capabilities.has(Capabilities::SESSION_INVENTORY))?;
         let route = self.out_of_band_route(path)?;
         let header = Header {
-            control: Some(ControlType::SESSION_LIST),
+            control_type: Some(ControlType::SESSION_INVENTORY),
             responder_port: Some(port),
             ..Header::default()
         };
         let svr = &mut self.state.svr;
         svr.payload_buffer.clear();
-        svr.append_signed((self.env, path), (header, &Attributes::default()), list)
+        svr.append_signed_metadata((self.env, path), (header, &Attributes::default()), list)
             .ok()?;
-        self.send_signed(&route).then_some(())
+        self.send_signed_metadata(&route).then_some(())
     }
 }

@@ -36,25 +36,25 @@ use wire::svr::Header;
 
 use super::Pipeline;
 use crate::model::plan::Interface;
-use crate::peers::{PathSnapshot, Peers};
+use crate::peers::{PathSnapshot, SvrPeersSnapshot};
 use crate::state::outbox::Outbox;
 
 /// For this long after becoming active, a router expects its peers to resend sessions that it lacks.
-const PEER_RECOVERY_WINDOW: Duration = Duration::from_secs(5);
+const PEER_SESSION_RESEND_WINDOW: Duration = Duration::from_secs(5);
 
 /// The tenant name in the metadata of sessions without a tenant.
 const GLOBAL_TENANT: &str = "<global>";
 
 impl<'a, O: Outbox> Pipeline<'a, O> {
     /// The hash bucket encoded in a packet's waypoint port, if the packet is to be treated as SVR traffic.
-    pub(super) fn waypoint_bucket(
+    pub(super) fn hash_bucket_of_waypoint_port(
         &self,
         interface: &Interface,
         key: &FlowKey,
     ) -> Option<HashBucket> {
         let paths = self
             .env
-            .peers
+            .svr_peers
             .paths_with_local_address(interface.plan.giid, key.dst.ip);
         let mut paths = paths.peekable();
         paths.peek()?;
@@ -65,31 +65,33 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
     }
 
     /// Whether a peer may still resend the session of a connection that has none here.
-    pub(super) fn is_awaiting_peer_recovery(&self) -> bool {
-        let peers = &self.env.peers;
-        let since = peers.active_since;
-        let is_new = since.is_none_or(|since| self.env.now < since + PEER_RECOVERY_WINDOW);
-        is_new && peers.is_recovery_enabled() && !peers.paths.is_empty()
+    pub(super) fn may_peers_resend_sessions(&self) -> bool {
+        let peers = &self.env.svr_peers;
+        let since = peers.node_active_since;
+        let is_new = since.is_none_or(|since| self.env.now < since + PEER_SESSION_RESEND_WINDOW);
+        is_new && peers.is_lost_session_recovery_enabled() && !peers.paths.is_empty()
     }
 
-    fn peers(&self) -> &'a Peers {
-        &self.env.peers
+    fn peers(&self) -> &'a SvrPeersSnapshot {
+        &self.env.svr_peers
     }
 
-    /// The oldest accepted timestamp, by its clock, of messages from the peer of `path`. Older ones may be replays.
-    fn replay_horizon_us(&self, path: &PathSnapshot) -> u64 {
+    /// The oldest timestamp that is accepted in messages from the peer of `path`, in microseconds on the peer's clock.
+    /// Older messages may be replays.
+    fn oldest_accepted_timestamp_us(&self, path: &PathSnapshot) -> u64 {
         // Just after a takeover, the first shard has not replaced the guard yet.
-        if self.peers().active_since.is_none() && self.env.roles[types::GroupId::First].is_active()
+        if self.peers().node_active_since.is_none()
+            && self.env.roles[types::GroupId::First].is_active()
         {
             let security = &path.plan.security;
             return security.initial_replay_cutoff_us(self.env.unix_ms);
         }
-        path.replay.horizon_us()
+        path.replay_guard.oldest_accepted_timestamp_us()
     }
 
     /// The sending router's name in `header`, if the metadata is addressed to this router.
     fn sender_name<'h>(&self, header: &Header<'h>) -> Option<&'h str> {
-        let name = self.env.topology.plan.peers.peering_name.as_str();
+        let name = self.env.topology.plan.svr_peers.peering_name.as_str();
         header
             .sender_name
             .filter(|_| header.receiver_name == Some(name))
@@ -110,15 +112,14 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
     }
 
     /// The path that a session is on, if the configuration still has it.
-    fn path_of(&self, slot: Slot) -> Option<&'a PathSnapshot> {
+    fn path_of_session(&self, slot: Slot) -> Option<&'a PathSnapshot> {
         let (session, peering) = self.peer_session(slot)?;
-        let view = session.waypoints(peering.end);
+        let view = session.svr_waypoints(peering.end);
         let interface = session.ingress_interface(peering.end.direction_from_peer());
         let remote = (peering.peer.as_str(), view.peer.ip);
         self.peers().path_between((interface, view.own.ip), remote)
     }
 
-    /// The next hop on `path` towards the destination of `key`.
     fn next_hop_on_path(&self, path: &PathSnapshot, key: &FlowKey) -> Option<Hop> {
         let (giid, remote) = (path.plan.interface, key.dst.ip);
         let interface = self.env.topology.by_giid(giid)?;
@@ -138,9 +139,9 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         let before = self.state.table.handshake_mut(slot).map(|it| it.state());
         let step = self.state.table.step_handshake(slot, event, self.env.now);
         if let Some(health) = step.health_event
-            && let Some(path) = self.path_of(slot)
+            && let Some(path) = self.path_of_session(slot)
         {
-            path.counters.count_recovery_event(health);
+            path.counters.count_session_health_event(health);
         }
         let state = self.state.table.handshake_mut(slot).map(|it| it.state());
         if matches!(

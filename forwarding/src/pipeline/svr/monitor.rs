@@ -7,25 +7,26 @@ use wire::svr::{HealthCheck, TcpSeqAck};
 
 use crate::peers::PathSnapshot;
 use crate::pipeline::Pipeline;
-use crate::state::offload::fast_path_usage;
+use crate::state::offload::fast_path_traffic;
 use crate::state::outbox::Outbox;
 
 impl<O: Outbox> Pipeline<'_, O> {
     /// Checks the SVR session at table `index`, if there is one. Returns whether metadata was sent to its peer.
-    pub(crate) fn monitor_session(&mut self, index: u32) -> bool {
+    pub(crate) fn run_session_timers(&mut self, index: u32) -> bool {
         let peers = self.peers();
-        let slot = self.state.table.slot_at(index);
-        let slot = slot.filter(|_| peers.active_since.is_some());
-        let Some((slot, path)) = slot.and_then(|slot| Some((slot, self.path_of(slot)?))) else {
+        let slot = self.state.table.occupied_slot_at(index);
+        let slot = slot.filter(|_| peers.node_active_since.is_some());
+        let Some((slot, path)) = slot.and_then(|slot| Some((slot, self.path_of_session(slot)?)))
+        else {
             return false;
         };
-        self.add_to_inventory(slot);
+        self.add_to_session_list_for_peer(slot);
         if self.is_session_inactive(slot, path) {
             self.step_handshake(slot, Event::InactivityTimeout);
         }
         if let Some(at) = path.state.nat_remapped_at
             && path.state.supports_health_checks()
-            && peers.is_recovery_enabled()
+            && peers.is_lost_session_recovery_enabled()
         {
             self.step_handshake(slot, Event::NatRemapped(at));
         }
@@ -33,13 +34,13 @@ impl<O: Outbox> Pipeline<'_, O> {
         let was_known = self
             .svr_session_info(slot)
             .is_some_and(|it| it.remote.is_some());
-        let takeover_at = self.peer_takeover_that_lost_session(slot, path);
+        let takeover_at = self.peer_takeover_time_if_session_lost(slot, path);
         let lost_at = path.state.peer_lost_sessions_at.max(takeover_at);
-        let lost_at = lost_at.filter(|_| was_known && peers.is_recovery_enabled());
+        let lost_at = lost_at.filter(|_| was_known && peers.is_lost_session_recovery_enabled());
         let message = lost_at.and_then(|at| self.step_handshake(slot, Event::PeerRestarted(at)));
         let message = message.or_else(|| self.step_handshake(slot, Event::Tick));
         let Some(message) = message else {
-            return self.keep_alive(slot, path).is_some();
+            return self.send_nat_keepalive_if_due(slot, path).is_some();
         };
         self.state.svr.extend_session_monitoring(self.env.now);
         let state = self.state.table.handshake_mut(slot).map(|it| it.state());
@@ -52,7 +53,11 @@ impl<O: Outbox> Pipeline<'_, O> {
     }
 
     /// The time of the peer's takeover, if its new active node has not listed this session.
-    fn peer_takeover_that_lost_session(&self, slot: Slot, path: &PathSnapshot) -> Option<Instant> {
+    fn peer_takeover_time_if_session_lost(
+        &self,
+        slot: Slot,
+        path: &PathSnapshot,
+    ) -> Option<Instant> {
         let (at, (session, peering)) = (path.state.peer_takeover_at?, self.peer_session(slot)?);
         let inventory = &self.state.svr.inventory;
         (!session.is_closed()
@@ -61,7 +66,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     }
 
     /// Refreshes the NAT binding of a session with a health check, if that is due. The session's idle timer keeps running.
-    fn keep_alive(&mut self, slot: Slot, path: &PathSnapshot) -> Option<()> {
+    fn send_nat_keepalive_if_due(&mut self, slot: Slot, path: &PathSnapshot) -> Option<()> {
         let (session, peering) = self.peer_session(slot)?;
         let is_needed = peering.end == SvrRole::Initiator
             && peering.tunnel_protocol() == Protocol::UDP
@@ -81,22 +86,25 @@ impl<O: Outbox> Pipeline<'_, O> {
     /// session looks idle here, so at most once per timeout.
     fn is_session_inactive(&mut self, slot: Slot, path: &PathSnapshot) -> bool {
         let (peers, now) = (self.peers(), self.env.now);
-        let timeout = peers.plan.recovery.inactivity_timeout();
+        let timeout = peers.plan.lost_session_detection.inactivity_timeout();
         let timeout = timeout.filter(|_| path.state.supports_health_checks());
         let Some((timeout, session)) = timeout.zip(self.state.table.get(slot)) else {
             return false;
         };
-        let Some(peered) = session.svr_state().filter(|it| it.handshake.is_active()) else {
+        let Some(peered) = session
+            .svr_state()
+            .filter(|it| it.handshake.is_handshake_complete())
+        else {
             return false;
         };
-        let active_since = peers.active_since.unwrap_or(now);
+        let active_since = peers.node_active_since.unwrap_or(now);
         let last_received_at = peered.handshake.last_received_at().max(active_since);
         if now < last_received_at + timeout {
             return false;
         }
         let direction = peered.peering.end.direction_from_peer();
         let is_offloaded = session.is_offloaded(direction);
-        let offloaded = is_offloaded.then(|| fast_path_usage(&*self.out, session, direction));
+        let offloaded = is_offloaded.then(|| fast_path_traffic(&*self.out, session, direction));
         let offloaded_at = offloaded.and_then(|it| it.last_packet_at);
         let last_received_at = offloaded_at.unwrap_or(last_received_at);
         if let Some(handshake) = self.state.table.handshake_mut(slot) {

@@ -8,9 +8,9 @@ use types::{DropReason, FlowKey, Protocol, SvrRole};
 use wire::svr::{ControlType, EMPTY_METADATA, Header, MetadataBlock, PORT, has_cookie};
 
 use super::message::VerifiedMetadata;
-use super::send::PacketRoute;
+use super::send::EgressAndHeaders;
 use crate::model::plan::Interface;
-use crate::peers::replay::{ContextId, ReplayGuard};
+use crate::peers::replay::{ReplayGuard, TimestampAndSessionId};
 use crate::peers::{PathCounter, PathSnapshot};
 use crate::pipeline::{Outcome, Packet, Pipeline};
 use crate::state::outbox::{Outbox, PipelineStage};
@@ -36,12 +36,12 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         let is_whole = packet.ip.fragment.is_none();
         // The SVR control port takes precedence, even if source NAT has allocated the same port.
         if (key.protocol, key.dst.port) == (Protocol::UDP, PORT) && is_whole {
-            return self.handle_out_of_band(interface, packet, key);
+            return self.steer_out_of_band_packet(interface, packet, key);
         }
         if known.is_some() {
             return None;
         }
-        self.waypoint_bucket(interface, key)?;
+        self.hash_bucket_of_waypoint_port(interface, key)?;
         if let Some(elsewhere) = self.steer_if_nat_mapped(packet, key).transpose() {
             return Some(elsewhere);
         }
@@ -51,7 +51,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         }
         let mut paths = peers.paths_with_local_address(interface.plan.giid, key.dst.ip);
         let path = paths.find(|path| path.has_remote_address(key.src.ip))?;
-        Some(self.handle_unknown_waypoint(packet, key, path))
+        Some(self.handle_sessionless_peer_packet(packet, key, path))
     }
 
     /// Handles a packet of an SVR session. Returns `None` if it travels towards the peer, or needs only normal
@@ -77,18 +77,18 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         }
         self.step_handshake(hit.slot, Event::PlainPacket);
         let data = EMPTY_METADATA.len()..payload.len();
-        is_marked.then(|| self.forward_payload(packet, hit, data))
+        is_marked.then(|| self.forward_data_after_metadata(packet, hit, data))
     }
 
-    /// Handles a peer's packet that has neither metadata nor a session: requests metadata if configured, and holds
-    /// non-TCP packets for a late context.
-    fn handle_unknown_waypoint(
+    /// Handles a peer's packet that has neither metadata nor a session. Requests the metadata if that is configured. A
+    /// non-TCP packet is queued, in case it has overtaken the metadata that opens its session.
+    fn handle_sessionless_peer_packet(
         &mut self,
         packet: &Packet<'_>,
         key: &FlowKey,
         path: &PathSnapshot,
     ) -> Result<Outcome, DropReason> {
-        if self.peers().plan.recovery == LostSessionDetection::PacketBased {
+        if self.peers().plan.lost_session_detection == LostSessionDetection::PacketBased {
             self.request_metadata(packet, key, path);
         }
         if key.protocol == Protocol::TCP || !self.state.svr.reorder_queue.has_capacity() {
@@ -117,7 +117,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
 
     /// Steers an out-of-band packet: to the first shard if it concerns a path, otherwise to the shard of its waypoint
     /// port.
-    fn handle_out_of_band(
+    fn steer_out_of_band_packet(
         &mut self,
         interface: &Interface,
         packet: &mut Packet<'_>,
@@ -148,9 +148,9 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         key: &FlowKey,
         matched: Option<Slot>,
     ) -> Result<Outcome, DropReason> {
-        let mut plaintext = std::mem::take(&mut self.state.svr.plaintext);
+        let mut plaintext = std::mem::take(&mut self.state.svr.decrypted_attributes_buffer);
         let processed = self.process_metadata((interface, packet), key, matched, &mut plaintext);
-        self.state.svr.plaintext = plaintext;
+        self.state.svr.decrypted_attributes_buffer = plaintext;
         let (step, context) = processed?;
         let outcome = match step {
             MetadataOutcome::Data { hit, data, .. }
@@ -168,8 +168,8 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             } => {
                 packet.ip.ttl = ttl;
                 match sequence {
-                    Some(sequence) => self.forward_deduplicated(packet, hit, sequence, data),
-                    None => self.forward_payload(packet, hit, data),
+                    Some(sequence) => self.forward_unless_duplicate(packet, hit, sequence, data),
+                    None => self.forward_data_after_metadata(packet, hit, data),
                 }
             }
             MetadataOutcome::Done(outcome) => Ok(outcome),
@@ -195,16 +195,16 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         let path = self.peers().path_between(local, (sender, key.src.ip));
         let path = path.ok_or(DropReason::UnknownPeer)?;
         // The cheapest check comes first, because it stops a flood of forged requests.
-        if header.control == Some(ControlType::EnableMetadata)
+        if header.control_type == Some(ControlType::EnableMetadata)
             && matched.is_none()
             && key.dst.port != PORT
         {
-            path.count(PathCounter::Stale);
+            path.increment_counter(PathCounter::Stale);
             return Err(DropReason::MetadataStale);
         }
         // Otherwise an eavesdropper could deliver a copy first, or open the session from another address.
         if matched.is_none() && !path.has_remote_address(key.src.ip) {
-            path.count(PathCounter::Stale);
+            path.increment_counter(PathCounter::Stale);
             return Err(DropReason::UnknownPeer);
         }
         Ok(path)
@@ -216,25 +216,28 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         key: &FlowKey,
         matched: Option<Slot>,
         plaintext: &mut Vec<u8>,
-    ) -> Result<(MetadataOutcome, Option<PendingReplayEntry<'a>>), DropReason> {
+    ) -> Result<(MetadataOutcome, Option<PendingReplayGuardEntry<'a>>), DropReason> {
         let (_, payload) = packet.ip.split_l4(packet.frame);
         let block = MetadataBlock::read(payload).map_err(|_| DropReason::MetadataMalformed)?;
         let header = block.header;
         let path = self.path_of_sender(interface, &header, key, matched)?;
         let security = &path.plan.security;
         let opened = security.verify_and_read(payload, &block, self.env.unix_ms, plaintext);
-        let (attributes, data) = opened.inspect_err(|_| path.count(PathCounter::Forged))?;
+        let (attributes, data) =
+            opened.inspect_err(|_| path.increment_counter(PathCounter::Forged))?;
         let metadata = VerifiedMetadata {
             header,
             attributes,
             path,
             key: *key,
         };
-        let context = metadata.context_id();
-        let is_inventory = header.control == Some(ControlType::SESSION_LIST);
-        let is_old = metadata.stamp().sent_us < self.replay_horizon_us(path);
-        if is_inventory && is_old || context.is_some_and(|it| is_old || path.replay.has_seen(it)) {
-            path.count(PathCounter::Stale);
+        let context = metadata.replay_detection_id();
+        let is_inventory = header.control_type == Some(ControlType::SESSION_INVENTORY);
+        let is_old = metadata.message_timestamp().sent_us < self.oldest_accepted_timestamp_us(path);
+        if is_inventory && is_old
+            || context.is_some_and(|it| is_old || path.replay_guard.has_seen(it))
+        {
+            path.increment_counter(PathCounter::Stale);
             return Err(DropReason::MetadataStale);
         }
         if is_inventory {
@@ -245,29 +248,31 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         }
         let slot = self.apply_metadata((interface, packet), &metadata, matched);
         if slot == Err(DropReason::MetadataStale) {
-            path.count(PathCounter::Stale);
+            path.increment_counter(PathCounter::Stale);
         }
         let Some(slot) = slot? else {
             return Ok((MetadataOutcome::Done(Outcome::Waiting), None));
         };
-        path.count(PathCounter::MetadataRemoved);
+        path.increment_counter(PathCounter::MetadataRemoved);
         let end = self.svr_session_info(slot).map(|it| it.end);
-        let carries = header.control.is_none()
+        let carries = header.control_type.is_none()
             && (!metadata.is_out_of_band() || metadata.has_sequence_number());
         let begin = payload.len() - block.following_bytes.len();
-        let step = match end.zip(header.ttl).filter(|_| carries) {
+        let step = match end.zip(header.original_ttl).filter(|_| carries) {
             Some((end, ttl)) => {
                 let direction = end.direction_from_peer();
                 MetadataOutcome::Data {
                     hit: SessionMatch { slot, direction },
                     ttl,
-                    sequence: header.duplicate_sequence.map(|it| (it, metadata.stamp())),
+                    sequence: header
+                        .duplicated_packet_seq
+                        .map(|it| (it, metadata.message_timestamp())),
                     data: begin..begin + data.len(),
                 }
             }
             None => MetadataOutcome::Done(Outcome::Consumed),
         };
-        Ok((step, context.map(|it| (&*path.replay, it))))
+        Ok((step, context.map(|it| (&*path.replay_guard, it))))
     }
 
     /// Applies verified metadata to its session, and returns that session; `None` if the packet was queued under
@@ -287,7 +292,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         if let Some(slot) =
             matched.filter(|slot| self.is_request_for_other_flow(*slot, metadata, event))
         {
-            self.reply_with_context(packet, metadata, slot);
+            self.reply_with_session_context(packet, metadata, slot);
             return Err(DropReason::MetadataStale);
         }
         let slot = if metadata.has_session_context() {
@@ -296,13 +301,15 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
                 return Ok(None);
             };
             let queue = &mut self.state.svr.reorder_queue;
-            queue.release(&metadata.key, &mut self.state.follow_up_frames);
+            queue.release(&metadata.key, &mut self.state.requeued_frames);
             slot
         } else if let Some(slot) = self.find_referenced_session(metadata, matched, event) {
             slot
         } else {
-            let is_packet_based = self.peers().plan.recovery == LostSessionDetection::PacketBased;
-            if event == Event::HealthCheckReceived && self.peers().is_recovery_enabled()
+            let is_packet_based =
+                self.peers().plan.lost_session_detection == LostSessionDetection::PacketBased;
+            if event == Event::HealthCheckReceived
+                && self.peers().is_lost_session_recovery_enabled()
                 || event == Event::PlainPacket && is_packet_based && !metadata.is_out_of_band()
             {
                 self.request_metadata(packet, &metadata.key, metadata.path);
@@ -318,15 +325,15 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             return Ok(Some(slot));
         }
         let handshake = self.state.table.handshake_mut(slot);
-        if !handshake.is_some_and(|it| it.accept_if_newest(metadata.stamp())) {
+        if !handshake.is_some_and(|it| it.accept_if_newest(metadata.message_timestamp())) {
             // Packets can be reordered or delayed. The data of an outdated one is forwarded, but its metadata is
             // ignored.
-            let control = metadata.header.control;
+            let control = metadata.header.control_type;
             return control.map_or(Ok(Some(slot)), |_| Err(DropReason::MetadataStale));
         }
         self.handle_session_event(packet, metadata, slot, event)?;
         if metadata.has_session_context()
-            && metadata.are_waypoints_inferred()
+            && metadata.are_waypoints_from_peers_view()
             && metadata.attributes.forward_key.is_some()
         {
             self.step_handshake(slot, Event::WaypointsAbandoned);
@@ -341,7 +348,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         matched: Option<Slot>,
         event: Event,
     ) -> Option<Slot> {
-        let by_context = || self.find_by_context(metadata);
+        let by_context = || self.find_session_by_original_flow(metadata);
         let slot = matched.or_else(|| by_context().filter(|_| metadata.is_out_of_band()))?;
         let (_, peering) = self.peer_session(slot)?;
         // The sender of an enable-metadata request may not know the session's UUID or its latest move.
@@ -350,7 +357,8 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             (Event::EnableMetadata, Some(uuid)) => uuid == peering.uuid,
             (Event::PlainPacket, uuid) => {
                 uuid == Some(peering.uuid)
-                    && metadata.role_and_flow() == Some((peering.end, peering.context))
+                    && metadata.local_role_and_original_flow()
+                        == Some((peering.end, peering.context))
             }
             (Event::WaypointsAbandoned, uuid) => {
                 uuid == Some(peering.uuid)
@@ -373,15 +381,17 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
     ) -> Result<(), DropReason> {
         if event == Event::EnableMetadata {
             // Out of band, the request comes from a responder whose path is down, and is not session recovery.
-            if !self.peers().is_recovery_enabled() && !metadata.is_out_of_band() {
+            if !self.peers().is_lost_session_recovery_enabled() && !metadata.is_out_of_band() {
                 return Err(DropReason::MetadataStale);
             }
-            metadata.path.count(PathCounter::ReceivedEnableMetadata);
+            metadata
+                .path
+                .increment_counter(PathCounter::ReceivedEnableMetadata);
         } else if event != Event::WaypointsAbandoned {
-            self.state.table.update_peering(slot, |it| {
-                it.remote = metadata.remote_state(it.end).or(it.remote);
+            self.state.table.update_replicated_svr_info(slot, |it| {
+                it.remote = metadata.peer_session_view(it.end).or(it.remote);
                 if it.end == SvrRole::Responder && metadata.has_session_context() {
-                    it.duplicate_path = metadata.duplicate_path();
+                    it.duplicate_path = metadata.packet_duplication_path();
                 }
             });
         }
@@ -391,9 +401,9 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         let numbers = metadata.header.tcp_seq_ack;
         let reply_route = match numbers.filter(|_| message == MetadataMessage::Context) {
             Some(numbers) => self
-                .path_of(slot)
+                .path_of_session(slot)
                 .zip(self.in_band_route(slot, numbers.reversed())),
-            None => Some(metadata.path).zip(PacketRoute::reply_to(packet.ingress, &packet.ip)),
+            None => Some(metadata.path).zip(EgressAndHeaders::reply_to(packet.ingress, &packet.ip)),
         };
         if let Some((path, route)) = reply_route {
             self.send_metadata((slot, path), message, &route);
@@ -403,7 +413,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
 }
 
 /// The ID of a received SVR session context, and the replay guard that records it once its packet has been handled.
-type PendingReplayEntry<'a> = (&'a ReplayGuard, ContextId);
+type PendingReplayGuardEntry<'a> = (&'a ReplayGuard, TimestampAndSessionId);
 
 /// What to do with a packet after its SVR metadata has been processed.
 enum MetadataOutcome {

@@ -1,6 +1,6 @@
 //! Selects the path and waypoints of a session, at setup and after a plan or path change.
 
-use session::policy::{PolicyIngress, Route, Verdict};
+use session::policy::{AllowVerdict, PolicyIngress, ServiceRouting};
 use session::table::{Hops, Session, Slot};
 use svr::session_handshake::{Event, MetadataMessage};
 use svr::waypoint::WaypointPort;
@@ -12,7 +12,7 @@ use wire::svr::TcpSeqAck;
 use crate::model::plan::Interface;
 use crate::peers::{PathCounter, PathSnapshot};
 use crate::pipeline::classify::SessionSetup;
-use crate::pipeline::decision::{CurrentPath, Delivery, ingress_of};
+use crate::pipeline::decision::{CurrentPath, ServiceAndEgress, ingress_of};
 use crate::pipeline::revalidate::source_nat_address_of;
 use crate::pipeline::{Pipeline, RevalidationResult};
 use crate::state::local::per_shard_limit;
@@ -28,7 +28,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         encrypted: bool,
     ) -> Result<SessionSetup, DropReason> {
         let reverse = self.env.decider().strict_rpf_hop(interface, key)?;
-        let can_carry = |it: &PathSnapshot| !encrypted || it.state.may_encrypt();
+        let can_carry = |it: &PathSnapshot| !encrypted || it.state.peer_may_support_encryption();
         let has_room = |it: &PathSnapshot| can_carry(it) && self.has_free_waypoints(it);
         let Some(path) = self.best_path(preference, key, has_room) else {
             self.best_path(preference, key, |_| true)
@@ -54,7 +54,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             forward: *key,
             reverse: view.inbound_key(peering.tunnel_protocol()),
             hops: Hops { forward, reverse },
-            peering: Some(Box::new(peering)),
+            svr_info: Some(Box::new(peering)),
         })
     }
 
@@ -65,7 +65,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
     ) -> RevalidationResult {
         // The first shard or this one has not applied the new plan yet. The session is revalidated again once both
         // have.
-        if !std::sync::Arc::ptr_eq(&self.peers().plan, &self.env.topology.plan.peers) {
+        if !std::sync::Arc::ptr_eq(&self.peers().plan, &self.env.topology.plan.svr_peers) {
             return RevalidationResult::Unchanged;
         }
         let result = match self.peer_session(slot).map(|(_, peering)| peering.end) {
@@ -83,7 +83,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         session: &Session,
         from: &PolicyIngress<'v>,
         current: Option<CurrentPath>,
-    ) -> Option<(Verdict<'v>, Delivery<'v>)>
+    ) -> Option<(AllowVerdict<'v>, ServiceAndEgress<'v>)>
     where
         'a: 'v,
     {
@@ -104,37 +104,39 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         let ingress = session.ingress_interface(Direction::Forward);
         let home = env.topology.by_giid(ingress)?;
         let (verdict, _) = self.reclassify_session(session, &ingress_of(home), None)?;
-        let Route::SvrPeers(preference) = verdict.route else {
+        let ServiceRouting::SvrPeers(preference) = verdict.service_routing else {
             return None;
         };
         let reverse = env.decider().strict_rpf_hop(home, &context);
-        let reverse = reverse.unwrap_or(current_hops.reverse.unrouted());
-        let present = self.path_of(slot);
+        let reverse = reverse.unwrap_or(current_hops.reverse.without_neighbor());
+        let present = self.path_of_session(slot);
         // A session leaves a failed path even if the other paths are at their waypoint limit.
         let is_gone = present
-            .is_none_or(|it| it.state.status == Status::Down || !preference.allows(&it.plan));
-        let can_carry = |it: &PathSnapshot| !peering.encrypted || it.state.may_encrypt();
+            .is_none_or(|it| it.state.status == Status::Down || !preference.allows_path(&it.plan));
+        let can_carry =
+            |it: &PathSnapshot| !peering.encrypted || it.state.peer_may_support_encryption();
         let has_room = |it: &PathSnapshot| can_carry(it) && self.has_free_waypoints(it);
         let best = self.best_path(preference, &context, has_room);
         let best =
             best.or_else(|| self.best_path(preference, &context, |it| is_gone && can_carry(it)));
         let leaves = |to: &&PathSnapshot| {
             present.is_none_or(|from| {
-                preference.should_move((&from.plan, &from.state), (&to.plan, &to.state))
+                preference.should_switch_path((&from.plan, &from.state), (&to.plan, &to.state))
             })
         };
-        let remote = session.waypoints(SvrRole::Initiator).peer.ip;
-        let has_roamed =
-            |it: &&PathSnapshot| it.state.status == Status::Up && it.state.remote.ip != remote;
+        let remote = session.svr_waypoints(SvrRole::Initiator).peer.ip;
+        let has_roamed = |it: &&PathSnapshot| {
+            it.state.status == Status::Up && it.state.peer_endpoint.ip != remote
+        };
         if let Some(to) = best.filter(leaves).or(present.filter(has_roamed)) {
             let moved = self.move_to_path(slot, (to, preference), reverse);
             return Some(moved.map_or(RevalidationResult::Unchanged, |()| {
                 RevalidationResult::WaypointsChanged
             }));
         }
-        let present = present.filter(|it| preference.allows(&it.plan))?;
-        let forward = self.next_hop_on_path(present, &session.outgoing_key(Direction::Forward));
-        let forward = forward.unwrap_or(current_hops.forward.unrouted());
+        let present = present.filter(|it| preference.allows_path(&it.plan))?;
+        let forward = self.next_hop_on_path(present, &session.translated_key(Direction::Forward));
+        let forward = forward.unwrap_or(current_hops.forward.without_neighbor());
         let second = self.choose_duplicate_path(preference, &context, present);
         // A node that has just taken over has not yet learned the IDs of its paths.
         let are_paths_known = || {
@@ -143,7 +145,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         };
         if second != peering.duplicate_path && !is_gone && are_paths_known() {
             let table = &mut self.state.table;
-            table.update_peering(slot, |it| it.duplicate_path = second);
+            table.update_replicated_svr_info(slot, |it| it.duplicate_path = second);
             self.send_session_context(slot, present);
         }
         let wanted = Hops { forward, reverse };
@@ -159,20 +161,20 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         };
         let (_, delivery) =
             self.reclassify_session(session, &from, Some(CurrentPath::of_session(session)))?;
-        let forward = match self.env.peer_egress(&delivery, &context) {
+        let forward = match self.env.egress_for_flow_from_svr_peer(&delivery, &context) {
             Ok((hop, external)) if external == source_nat_address_of(session) => hop,
-            Err(DropReason::NoRoute) => current_hops.forward.unrouted(),
+            Err(DropReason::NoRoute) => current_hops.forward.without_neighbor(),
             Ok(_) | Err(_) => return None,
         };
-        let path = self.path_of(slot);
-        let key = session.outgoing_key(Direction::Reverse);
+        let path = self.path_of_session(slot);
+        let key = session.translated_key(Direction::Reverse);
         let reverse = path.and_then(|path| self.next_hop_on_path(path, &key));
         let reverse = reverse.unwrap_or(current_hops.reverse);
         let mut peers = self.peers().paths.iter();
         peers.find(|it| it.plan.peer == peering.peer)?;
         let works = path.is_some_and(|path| match path.state.status {
             Status::Unknown => true,
-            Status::Up | Status::HoldDown => path.state.remote.ip == key.dst.ip,
+            Status::Up | Status::HoldDown => path.state.peer_endpoint.ip == key.dst.ip,
             Status::Down => false,
         });
         let event = if works {
@@ -194,15 +196,15 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         let (context, transport) = self
             .svr_session_info(slot)
             .map(|it| (it.context, it.tunnel_protocol()))?;
-        let present = self.path_of(slot);
+        let present = self.path_of_session(slot);
         let is_gone = present.is_none_or(|it| it.state.status == Status::Down);
         let (view, forward) = self.allocate_waypoints(to, &context, transport).ok()?;
         let second = self.choose_duplicate_path(preference, &context, to);
         let table = &mut self.state.table;
         table
-            .set_waypoints(slot, view, Hops { forward, reverse }, self.env.now)
+            .set_svr_waypoints(slot, view, Hops { forward, reverse }, self.env.now)
             .then_some(())?;
-        table.update_peering(slot, |peering| {
+        table.update_replicated_svr_info(slot, |peering| {
             peering.moves = peering.moves.saturating_add(1);
             peering.peer = to.plan.peer.clone();
             peering.duplicate_path = second;
@@ -214,7 +216,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
                 remote.view = view.as_seen_by_peer();
             }
         });
-        to.count(PathCounter::SessionMoved);
+        to.increment_counter(PathCounter::SessionMoved);
         if transport != Protocol::TCP {
             self.send_session_context(slot, to);
             return Some(());
@@ -245,14 +247,15 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
     ) -> Option<&'a PathSnapshot> {
         let is_v4 = context.dst.ip.is_ipv4();
         let paths = self.peers().paths.iter();
-        let paths = paths.filter(|path| path.plan.local.is_ipv4() == is_v4 && is_candidate(path));
+        let paths =
+            paths.filter(|path| path.plan.local_ip.is_ipv4() == is_v4 && is_candidate(path));
         let paths = paths.map(|path| (path, &*path.plan, &path.state));
-        preference.choose_path(paths, WaypointPort::of(context).get() / 2)
+        preference.choose_path(paths, WaypointPort::for_flow(context).get() / 2)
     }
 
     /// Whether this shard has initiated fewer sessions on `path` than its share of the `max-way-points` limit.
     fn has_free_waypoints(&self, path: &PathSnapshot) -> bool {
-        let ends = (path.plan.local, path.state.remote.ip);
+        let ends = (path.plan.local_ip, path.state.peer_endpoint.ip);
         let taken = self.state.table.initiated_svr_session_count(ends);
         taken < per_shard_limit(path.plan.max_sessions, self.state.shard_count)
     }
@@ -265,11 +268,12 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         context: &FlowKey,
         transport: Protocol,
     ) -> Result<(WaypointPair, Hop), DropReason> {
-        let waypoint_port = WaypointPort::of(context).fit_into_range(&path.plan.responder_ports);
+        let waypoint_port =
+            WaypointPort::for_flow(context).fit_into_range(&path.plan.responder_ports);
         let waypoint_port = waypoint_port.ok_or(DropReason::WaypointConflict)?;
         let view = |port| WaypointPair {
-            own: Endpoint::new(path.plan.local, port),
-            peer: Endpoint::new(path.state.remote.ip, waypoint_port.get()),
+            own: Endpoint::new(path.plan.local_ip, port),
+            peer: Endpoint::new(path.state.peer_endpoint.ip, waypoint_port.get()),
         };
         let (table, steering) = (&self.state.table, &self.env.shared.steering);
         let port = self.state.svr.initiator_ports.allocate(|port| {

@@ -24,11 +24,11 @@ use crate::state::svr::SvrState;
 /// GRO never merges the two kinds and puts metadata in the middle of a stream.
 pub(super) const SIGNED_METADATA_TTL: u8 = 255;
 /// The TOS byte of out-of-band packets: internetwork control (CS6).
-const TOS_CONTROL: u8 = 0xc0;
+const TOS_NETWORK_CONTROL: u8 = 0xc0;
 
 /// The egress interface and header fields of a packet that this router builds for an SVR peer.
 #[derive(Clone, Copy)]
-pub(super) struct PacketRoute {
+pub(super) struct EgressAndHeaders {
     pub(super) egress: PortIndex,
     pub(super) dst_mac: MacAddr,
     pub(super) src_mac: MacAddr,
@@ -37,7 +37,7 @@ pub(super) struct PacketRoute {
     pub(super) tos: u8,
 }
 
-impl PacketRoute {
+impl EgressAndHeaders {
     /// The headers and egress of a reply to the packet `ip`. `None` for a TCP SYN or RST, which has no usable sequence
     /// numbers, and for a non-first fragment.
     pub(super) fn reply_to(ingress: PortIndex, ip: &IpPacket) -> Option<Self> {
@@ -84,16 +84,16 @@ pub(super) fn tcp_numbers(ip: &IpPacket) -> Option<TcpSeqAck> {
 
 impl SvrState {
     /// Appends signed SVR metadata, followed by `data`, to the outgoing payload buffer.
-    pub(super) fn append_signed(
+    pub(super) fn append_signed_metadata(
         &mut self,
         (env, path): (&BatchEnv, &PathSnapshot),
         (header, attributes): (Header<'_>, &Attributes<'_>),
         data: &[u8],
     ) -> Result<(), DropReason> {
         let header = Header {
-            sender_name: Some(env.topology.plan.peers.peering_name.as_str()),
+            sender_name: Some(env.topology.plan.svr_peers.peering_name.as_str()),
             receiver_name: Some(path.plan.peer.as_str()),
-            sent_us: Some(self.next_timestamp(env)),
+            sent_at_unix_us: Some(self.next_timestamp_us(env)),
             ..header
         };
         let (security, parts) = (&path.plan.security, (&header, attributes));
@@ -115,11 +115,11 @@ impl<O: Outbox> Pipeline<'_, O> {
     ) -> Result<(), DropReason> {
         let session = self.state.table.get(slot).ok_or(DropReason::NoRoute)?;
         let peering = &session.svr_state().ok_or(DropReason::NoRoute)?.peering;
-        let view = session.waypoints(peering.end);
+        let view = session.svr_waypoints(peering.end);
         header.responder_port = Some(view.responder_port(peering.end));
         let mut attributes = Attributes {
             uuid: Some(peering.uuid),
-            encrypted: peering.encrypted,
+            is_payload_encrypted: peering.encrypted,
             endpoint_change_count: Some(peering.moves),
             ..Attributes::default()
         };
@@ -139,21 +139,29 @@ impl<O: Outbox> Pipeline<'_, O> {
                 attributes.tenant =
                     Some(session.tenant().map_or(GLOBAL_TENANT, types::Name::as_str));
                 attributes.service = Some(session.service().as_str());
-                attributes.source_router = Some(self.env.topology.plan.peers.peering_name.as_str());
+                attributes.source_router =
+                    Some(self.env.topology.plan.svr_peers.peering_name.as_str());
                 attributes.security_policy = Some(path.plan.security.name.as_str());
-                attributes.path_name = Some(path.plan.interface_name.as_str());
+                attributes.peer_path_name = Some(path.plan.interface_name.as_str());
                 let idle = u32::try_from(session.idle_timeout().as_secs()).ok();
-                attributes.remaining_idle_s = idle.filter(|_| session.is_confirmed_by_peer());
-                attributes.duplicate_path = peering.duplicate_path;
+                attributes.session_idle_time_left_s =
+                    idle.filter(|_| session.is_confirmed_by_peer());
+                attributes.packet_duplication_path = peering.duplicate_path;
                 let is_opening = session.tcp_state() == Some(types::TcpState::SynSent);
-                attributes.syn = (peering.encrypted && is_opening).then_some(());
+                attributes.tcp_syn_flag = (peering.encrypted && is_opening).then_some(());
             }
-            MetadataMessage::Acknowledgement => header.control = Some(ControlType::DisableMetadata),
+            MetadataMessage::Acknowledgement => {
+                header.control_type = Some(ControlType::DisableMetadata);
+            }
             MetadataMessage::Check(check) => header.health_check = Some(check),
-            MetadataMessage::SessionExists => header.control = Some(ControlType::SessionExists),
-            MetadataMessage::EnableMetadata => header.control = Some(ControlType::EnableMetadata),
+            MetadataMessage::SessionExists => {
+                header.control_type = Some(ControlType::SessionExists);
+            }
+            MetadataMessage::EnableMetadata => {
+                header.control_type = Some(ControlType::EnableMetadata);
+            }
             MetadataMessage::SequenceNumber(number) => {
-                header.duplicate_sequence = Some(number);
+                header.duplicated_packet_seq = Some(number);
                 attributes.endpoint_change_count = None;
                 (
                     attributes.endpoints_seen_by_sender,
@@ -163,7 +171,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
         let svr = &mut self.state.svr;
         svr.payload_buffer.clear();
-        svr.append_signed((self.env, path), (header, &attributes), data)
+        svr.append_signed_metadata((self.env, path), (header, &attributes), data)
     }
 
     /// Sends metadata about a session in a generated packet. Returns whether it was sent.
@@ -171,24 +179,24 @@ impl<O: Outbox> Pipeline<'_, O> {
         &mut self,
         (slot, path): (Slot, &PathSnapshot),
         message: MetadataMessage,
-        route: &PacketRoute,
+        route: &EgressAndHeaders,
     ) -> bool {
         let header = Header {
-            control: Some(ControlType::KeepAlive),
+            control_type: Some(ControlType::KeepAlive),
             tcp_seq_ack: (message == MetadataMessage::EnableMetadata).then_some(route.tcp_numbers),
             ..Header::default()
         };
         let built = self.build_payload((slot, path), message, header, &[]);
-        let is_sent = built.is_ok() && self.send_signed(route);
+        let is_sent = built.is_ok() && self.send_signed_metadata(route);
         if is_sent {
-            path.count(PathCounter::MetadataAdded);
+            path.increment_counter(PathCounter::MetadataAdded);
         }
         is_sent
     }
 
     /// Sends the payload buffer, which holds signed SVR metadata, in a new frame. Returns whether the frame could be
     /// built.
-    pub(super) fn send_signed(&mut self, route: &PacketRoute) -> bool {
+    pub(super) fn send_signed_metadata(&mut self, route: &EgressAndHeaders) -> bool {
         let state = &mut *self.state;
         let segment = TcpHeaderSource::Generated(route.tcp_numbers);
         let frame = route.frame_parts(SIGNED_METADATA_TTL, segment, &state.svr.payload_buffer);
@@ -201,14 +209,14 @@ impl<O: Outbox> Pipeline<'_, O> {
     }
 
     /// The out-of-band route of a path, between the two routers' SVR control ports.
-    pub(super) fn out_of_band_route(&mut self, path: &PathSnapshot) -> Option<PacketRoute> {
+    pub(super) fn out_of_band_route(&mut self, path: &PathSnapshot) -> Option<EgressAndHeaders> {
         let key = FlowKey {
-            src: Endpoint::new(path.plan.local, PORT),
-            dst: path.state.remote,
+            src: Endpoint::new(path.plan.local_ip, PORT),
+            dst: path.state.peer_endpoint,
             protocol: Protocol::UDP,
         };
         let mut route = self.resolve_route(self.next_hop_on_path(path, &key)?, key)?;
-        route.tos = TOS_CONTROL;
+        route.tos = TOS_NETWORK_CONTROL;
         Some(route)
     }
 
@@ -217,10 +225,10 @@ impl<O: Outbox> Pipeline<'_, O> {
         &mut self,
         slot: Slot,
         tcp_numbers: TcpSeqAck,
-    ) -> Option<PacketRoute> {
+    ) -> Option<EgressAndHeaders> {
         let (session, peering) = self.peer_session(slot)?;
         let direction = peering.end.direction_to_peer();
-        let (hop, key) = (session.hop(direction), session.outgoing_key(direction));
+        let (hop, key) = (session.hop(direction), session.translated_key(direction));
         let mut route = self.resolve_route(hop, key)?;
         route.tcp_numbers = tcp_numbers;
         Some(route)
@@ -228,14 +236,14 @@ impl<O: Outbox> Pipeline<'_, O> {
 
     /// The route for packets with `key` through `hop`. If the neighbour is unresolved, requests its resolution and
     /// returns `None`.
-    pub(super) fn resolve_route(&mut self, hop: Hop, key: FlowKey) -> Option<PacketRoute> {
+    pub(super) fn resolve_route(&mut self, hop: Hop, key: FlowKey) -> Option<EgressAndHeaders> {
         let egress = self.env.topology.by_giid(hop.interface)?;
         let Some(known) = self.env.neighbors.get(&hop.into()) else {
-            self.request_neighbor(hop.into());
+            self.request_neighbor_resolution(hop.into());
             return None;
         };
-        let mac = egress.forwarding_mac(hop.neighbor);
-        Some(PacketRoute {
+        let mac = egress.source_mac_for_forwarding(hop.neighbor);
+        Some(EgressAndHeaders {
             egress: egress.port,
             dst_mac: known.mac_and_mark_used(),
             src_mac: self.env.source_mac(egress, mac),

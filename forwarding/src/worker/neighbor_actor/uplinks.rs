@@ -13,7 +13,7 @@ impl NeighborActor {
     pub(super) fn probe_paths(&mut self, now: Instant) {
         let routing = self.shared.routing.load_full();
         let roles = self.epoch_fences.forwarding_states();
-        let all = routing.next_hops.probe_targets.iter();
+        let all = routing.next_hops.probe_interval_s_by_target.iter();
         let all = all.map(|(target, interval)| (*target, *interval));
         let targets: Vec<_> = all
             .filter(|(target, _)| {
@@ -44,7 +44,7 @@ impl NeighborActor {
     ) -> Option<()> {
         let interface = self.topology.by_giid(hop.interface)?;
         let source = interface.source_via(hop.neighbor, address)?.ip;
-        let from = (interface.forwarding_mac(address), source);
+        let from = (interface.source_mac_for_forwarding(address), source);
         let to = (
             self.neighbor_cache.lookup(hop.interface, hop.neighbor)?,
             address,

@@ -7,7 +7,7 @@ use types::Instant;
 use super::HealthEvent;
 
 /// A session is reported as lost after this many requests without a reply. It is kept, and retries continue.
-const LOST_AFTER_ATTEMPTS: u8 = 3;
+const ATTEMPTS_BEFORE_SESSION_LOST: u8 = 3;
 
 /// The state of an SVR session's metadata handshake.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -74,10 +74,10 @@ impl RetryState {
     pub(super) fn record_retry(&mut self, next: Instant) -> Option<HealthEvent> {
         self.next_retry_at = next;
         self.attempts = self.attempts.saturating_add(1);
-        (self.attempts == LOST_AFTER_ATTEMPTS + 1).then_some(HealthEvent::Lost)
+        (self.attempts == ATTEMPTS_BEFORE_SESSION_LOST + 1).then_some(HealthEvent::Lost)
     }
 
     const fn is_exhausted(self) -> bool {
-        self.attempts > LOST_AFTER_ATTEMPTS
+        self.attempts > ATTEMPTS_BEFORE_SESSION_LOST
     }
 }

@@ -46,13 +46,13 @@ pub(crate) const LAN_VIRTUAL_MAC_V6: MacAddr = MacAddr([0, 0, 0x5e, 0, 2, 10]);
 pub(crate) const WAN_VIRTUAL_MAC_V6: MacAddr = MacAddr([0, 0, 0x5e, 0, 2, 20]);
 
 pub(crate) const CLIENT: &str = "192.0.2.9";
-pub(crate) const GATEWAY: &str = "192.0.2.1";
-pub(crate) const UTILITY_IP: &str = "192.0.2.2";
+pub(crate) const LAN_GATEWAY_IP: &str = "192.0.2.1";
+pub(crate) const PER_NODE_LAN_IP: &str = "192.0.2.2";
 pub(crate) const SERVER: &str = "203.0.113.9";
-pub(crate) const EXTERNAL_IP: &str = "203.0.113.1";
+pub(crate) const SOURCE_NAT_IP: &str = "203.0.113.1";
 pub(crate) const DMZ_HOST: &str = "198.51.100.9";
 pub(crate) const CLIENT_V6: &str = "2001:db8:1::9";
-pub(crate) const GATEWAY_V6: &str = "2001:db8:1::1";
+pub(crate) const LAN_GATEWAY_IPV6: &str = "2001:db8:1::1";
 pub(crate) const DMZ_HOST_V6: &str = "2001:db8:3::9";
 
 pub(crate) const EPOCH: Epoch = Epoch(0x101);
@@ -63,13 +63,13 @@ pub(crate) struct TestBench {
     pub shared: Arc<SharedState>,
     pub topology: Arc<Topology>,
     pub counters: Vec<Arc<WorkerCounters>>,
-    pub out: FakeOutbox,
+    pub outbox: FakeOutbox,
     pub now: Instant,
     /// The Unix time in milliseconds at `Instant::START`.
     pub start_unix_ms: u64,
     pub roles: PerGroup<ForwardingState>,
     /// The generation number of the fast path's configuration.
-    pub generation: u16,
+    pub fast_path_generation: u16,
 }
 
 impl TestBench {
@@ -95,7 +95,7 @@ impl TestBench {
         let mut nat = Nat::new(nat::Settings::with_seed(plan.seed), &addresses);
         // Each node gets a different NAT port block, so that two test nodes can form a pair.
         nat.grant_block(
-            EXTERNAL_IP.parse().unwrap(),
+            SOURCE_NAT_IP.parse().unwrap(),
             PortBlock::new(u16::from(plan.node.0)).unwrap(),
         );
         let shared = Arc::new(SharedState::new(nat, plan.seed, plan.workers));
@@ -114,11 +114,11 @@ impl TestBench {
             shared: Arc::clone(&shared),
             topology: Arc::clone(&topology),
             counters,
-            out: FakeOutbox::default(),
+            outbox: FakeOutbox::default(),
             now: Instant::START + Duration::from_secs(1),
             start_unix_ms: 1_699_999_999_000,
             roles: PerGroup::default(),
-            generation: 1,
+            fast_path_generation: 1,
         };
         bench.set_neighbors(&[
             (1, CLIENT, CLIENT_MAC),
@@ -143,7 +143,7 @@ impl TestBench {
     }
 
     pub(crate) fn become_active(&mut self, epoch: Epoch) {
-        self.roles = PerGroup::all(ForwardingState::Active(epoch));
+        self.roles = PerGroup::filled_with(ForwardingState::Active(epoch));
         self.start_batch();
     }
 
@@ -169,11 +169,11 @@ impl TestBench {
             now: self.now,
             unix_ms: self.start_unix_ms + self.now.as_nanos() / 1_000_000,
             roles: self.roles,
-            fast_path_generation: Some(self.generation),
+            fast_path_generation: Some(self.fast_path_generation),
         };
-        self.out.now = self.now;
+        self.outbox.now = self.now;
         for shard in &mut self.shards {
-            shard.start_batch(moment, &mut self.out);
+            shard.start_batch(moment, &mut self.outbox);
         }
     }
 
@@ -200,20 +200,21 @@ impl TestBench {
             offload,
             stage: PipelineStage::Arrived,
         };
-        let result = self.shards[at].process(input, &mut self.out);
+        let result = self.shards[at].process(input, &mut self.outbox);
         self.deliver_hand_overs().unwrap_or(result)
     }
 
     /// Delivers all frames and sessions handed over between shards, and returns the outcome of the last frame.
     pub(crate) fn deliver_hand_overs(&mut self) -> Option<Result<Outcome, DropReason>> {
         let mut last = None;
-        while let Some((ShardIndex(to), handed)) = self.out.hand_overs.pop_front() {
+        while let Some((ShardIndex(to), handed)) = self.outbox.hand_overs.pop_front() {
             let shard = &mut self.shards[to];
             match handed {
                 HandOver::Frame(mut input) => {
-                    last = Some(shard.process_handed_over(&mut input, 0, &mut self.out));
+                    last =
+                        Some(shard.process_frame_from_other_shard(&mut input, 0, &mut self.outbox));
                 }
-                HandOver::Sessions(sessions) => shard.accept_migrated(sessions, &mut self.out),
+                HandOver::Sessions(sessions) => shard.accept_migrated(sessions, &mut self.outbox),
             }
         }
         last
@@ -243,7 +244,9 @@ impl TestBench {
         for address in addresses {
             nat.grant_block(address, PortBlock::new(node).unwrap());
         }
-        self.shared.steering.set_directory(nat.directory());
+        self.shared
+            .steering
+            .set_nat_directory(nat.outside_to_inside_map());
         drop(nat);
         for shard in &mut self.shards {
             shard.reconfigure(Arc::clone(&self.topology));
@@ -251,13 +254,13 @@ impl TestBench {
     }
 
     /// Takes the frames sent since the last call.
-    pub(crate) fn take_sent(&mut self) -> Vec<(PortIndex, Vec<u8>)> {
-        std::mem::take(&mut self.out.sent)
+    pub(crate) fn take_sent_frames(&mut self) -> Vec<(PortIndex, Vec<u8>)> {
+        std::mem::take(&mut self.outbox.sent_frames)
     }
 
     /// Takes the frame sent since the last call, and asserts that there is exactly one.
-    pub(crate) fn only_sent(&mut self) -> (PortIndex, Vec<u8>) {
-        let mut sent = self.take_sent();
+    pub(crate) fn take_single_sent_frame(&mut self) -> (PortIndex, Vec<u8>) {
+        let mut sent = self.take_sent_frames();
         assert_eq!(sent.len(), 1, "{sent:02x?}");
         sent.remove(0)
     }
@@ -272,11 +275,11 @@ impl TestBench {
     }
 
     /// Takes all session changes that the shards have not published yet.
-    pub(crate) fn take_changes(&mut self) -> Vec<SessionChange> {
+    pub(crate) fn take_session_changes(&mut self) -> Vec<SessionChange> {
         let mut all = Vec::new();
         for shard in &mut self.shards {
             while shard.has_unpublished_changes() {
-                shard.replicate(|changes| {
+                shard.publish_session_changes(|changes| {
                     all.extend(changes);
                     Ok(())
                 });
@@ -288,19 +291,19 @@ impl TestBench {
 
 /// Access to the fake fast path's flow entries.
 impl TestBench {
-    pub(crate) fn take_offloaded(&mut self) -> Vec<FlowEntry> {
-        std::mem::take(&mut self.out.offloaded_flows)
+    pub(crate) fn take_offloaded_flows(&mut self) -> Vec<FlowEntry> {
+        std::mem::take(&mut self.outbox.offloaded_flows)
     }
 }
 
 /// A builder for packets from the client to `dst`, through the gateway.
-pub(crate) fn from_client(dst: &str) -> FrameBuilder {
+pub(crate) fn frame_from_client(dst: &str) -> FrameBuilder {
     FrameBuilder::new(CLIENT_MAC, LAN_VIRTUAL_MAC, CLIENT, dst)
 }
 
 /// A builder for packets from the server to the gateway's NAT address.
-pub(crate) fn from_server() -> FrameBuilder {
-    FrameBuilder::new(SERVER_MAC, WAN_VIRTUAL_MAC, SERVER, EXTERNAL_IP)
+pub(crate) fn frame_from_server() -> FrameBuilder {
+    FrameBuilder::new(SERVER_MAC, WAN_VIRTUAL_MAC, SERVER, SOURCE_NAT_IP)
 }
 
 /// The source port of a UDP or TCP frame over IPv4.
@@ -322,7 +325,7 @@ impl TestBench {
     }
 
     /// Creates the peer node as after a takeover, with this node's sessions and neighbours. Call it only once per node.
-    pub(crate) fn fail_over(&mut self) -> Self {
+    pub(crate) fn peer_after_takeover(&mut self) -> Self {
         let mut next = Self::with_plan(Plan {
             node: NodeId(2),
             ..self.topology.plan.clone()
@@ -330,13 +333,13 @@ impl TestBench {
         next.shared
             .neighbors
             .store(self.shared.neighbors.load_full());
-        for change in self.take_changes() {
+        for change in self.take_session_changes() {
             if let SessionChange::Put(record) = &change {
                 let owner = next.shared.steering.owner_shard(
-                    &session::Translation::of(record).inside,
+                    &session::Translation::of(record).real_endpoints_key,
                     forwarding::state::steering::SteeringMode::Inside,
                 );
-                next.shards[owner.0].install(&[change], &mut next.out);
+                next.shards[owner.0].install_replicated_changes(&[change], &mut next.outbox);
             }
         }
         next.become_active(Epoch(0x202));
@@ -347,30 +350,37 @@ impl TestBench {
     #[track_caller]
     pub(crate) fn assert_forwarded(&mut self, port: PortIndex, frame: Vec<u8>) -> Vec<u8> {
         assert_eq!(self.receive(port, frame), Ok(Outcome::Sent));
-        self.only_sent().1
+        self.take_single_sent_frame().1
     }
 
     /// Opens a TCP connection from the client to port 443 of the server; returns the translated port.
     pub(crate) fn open_tcp_connection(&mut self, port: u16) -> u16 {
-        let outside = source_port(
-            &self.assert_forwarded(LAN, from_client(SERVER).tcp((port, 443), 0x02, 1, 0, b"")),
+        let outside = source_port(&self.assert_forwarded(
+            LAN,
+            frame_from_client(SERVER).tcp((port, 443), 0x02, 1, 0, b""),
+        ));
+        self.assert_forwarded(
+            WAN,
+            frame_from_server().tcp((443, outside), 0x12, 9, 2, b""),
         );
-        self.assert_forwarded(WAN, from_server().tcp((443, outside), 0x12, 9, 2, b""));
-        self.assert_forwarded(LAN, from_client(SERVER).tcp((port, 443), 0x10, 2, 10, b""));
+        self.assert_forwarded(
+            LAN,
+            frame_from_client(SERVER).tcp((port, 443), 0x10, 2, 10, b""),
+        );
         outside
     }
 
     /// Advances the clock by `seconds`, expires idle sessions, and returns how many are left.
-    pub(crate) fn sessions_after_seconds(&mut self, seconds: u64) -> usize {
+    pub(crate) fn session_count_after_seconds(&mut self, seconds: u64) -> usize {
         self.advance(Duration::from_secs(seconds));
         for shard in &mut self.shards {
-            while shard.expire(&mut self.out) {}
+            while shard.expire_sessions_and_frames(&mut self.outbox) {}
         }
         self.session_count()
     }
 }
 
 /// A builder for packets from a second LAN host to the server.
-pub(crate) fn from_other_client() -> FrameBuilder {
+pub(crate) fn frame_from_other_client() -> FrameBuilder {
     FrameBuilder::new(CLIENT_MAC, LAN_VIRTUAL_MAC, "192.0.2.10", SERVER)
 }

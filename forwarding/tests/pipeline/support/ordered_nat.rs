@@ -4,36 +4,39 @@ use std::sync::Arc;
 
 use forwarding::Plan;
 use session::policy::{
-    Condition, FlowMatch, NatRule, Policy, PortMode, RedirectAction, SourceAction, SourceAddress,
-    interface_key,
+    FieldCondition, FlowMatch, NatRule, Policy, PortMode, RedirectAction, SourceNatAction,
+    SourceNatAddress, interface_key,
 };
 use types::Giid;
 
 /// Builds a rule for all flows that leave by the interface `egress`.
 pub(crate) fn source_rule(
     egress: u16,
-    address: SourceAddress,
+    address: SourceNatAddress,
     port_mode: PortMode,
-) -> NatRule<SourceAction> {
+) -> NatRule<SourceNatAction> {
     let key = interface_key(Some(Giid(egress)));
     let conditions = FlowMatch {
-        egress: Condition::within((key, key).into()),
+        egress: FieldCondition::matching_values_in((key, key).into()),
         ..FlowMatch::default()
     };
-    NatRule::new(10, conditions, SourceAction { address, port_mode })
+    NatRule::new(10, conditions, SourceNatAction { address, port_mode })
 }
 
 /// Replaces the ordered NAT rules of `plan`.
 pub(crate) fn set_nat_rules(
     plan: &mut Plan,
-    source_rules: Vec<NatRule<SourceAction>>,
+    source_rules: Vec<NatRule<SourceNatAction>>,
     redirects: Vec<NatRule<RedirectAction>>,
 ) {
-    plan.policy = Arc::new(Policy::clone(&plan.policy).with_ordered_nat(source_rules, redirects));
+    plan.policy = Arc::new(
+        Policy::clone(&plan.policy).with_source_nat_and_redirects(source_rules, redirects),
+    );
 }
 
-/// Makes every session on the WAN take one of the 512 ports of the node's block.
+/// Replaces the NAT rules with one that gives every session on the WAN a random source port from the node's block of
+/// 512 ports.
 pub(crate) fn use_random_ports(plan: &mut Plan) {
-    let rule = source_rule(2, SourceAddress::Egress, PortMode::Random);
+    let rule = source_rule(2, SourceNatAddress::Egress, PortMode::Random);
     set_nat_rules(plan, vec![rule], Vec::new());
 }

@@ -19,7 +19,7 @@ pub(crate) enum HandOver {
 /// A fake `Outbox` that records everything the shards output.
 #[derive(Default)]
 pub(crate) struct FakeOutbox {
-    pub sent: Vec<(PortIndex, Vec<u8>)>,
+    pub sent_frames: Vec<(PortIndex, Vec<u8>)>,
     pub neighbor_events: Vec<neighbor::Event>,
     pub address_conflicts: Vec<AddressConflict>,
     /// The hand-overs between shards, in delivery order.
@@ -27,22 +27,22 @@ pub(crate) struct FakeOutbox {
     /// The frames sent to the peer node over the fabric.
     pub fabric_frames: Vec<(Giid, Vec<u8>)>,
     /// The frames punted to the routing stack.
-    pub punted: Vec<(Giid, Vec<u8>)>,
-    pub first_packet_epochs: Vec<Epoch>,
+    pub frames_punted_to_frr: Vec<(Giid, Vec<u8>)>,
+    pub epochs_with_first_packet_sent: Vec<Epoch>,
     pub sent_frame_offloads: Vec<Offload>,
     pub queues_are_full: bool,
     pub now: Instant,
     /// The flow entries offloaded to the fake fast path.
     pub offloaded_flows: Vec<FlowEntry>,
     pub evicted_flows: Vec<FlowKey>,
-    pub diverted_paths: Vec<(Giid, std::net::IpAddr)>,
+    pub paths_bypassing_fast_path: Vec<(Giid, std::net::IpAddr)>,
     /// The counters that the fake fast path reports for every flow.
-    pub fast_path_usage: OffloadUsage,
+    pub fast_path_traffic: OffloadUsage,
 }
 
 impl Outbox for FakeOutbox {
     fn transmit(&mut self, egress: PortIndex, frame: &[u8], offload: Offload) {
-        self.sent.push((egress, frame.to_vec()));
+        self.sent_frames.push((egress, frame.to_vec()));
         self.sent_frame_offloads.push(offload);
     }
 
@@ -72,7 +72,7 @@ impl Outbox for FakeOutbox {
         if self.queues_are_full {
             return Err(QueueFull);
         }
-        self.punted.push((ingress, frame.to_vec()));
+        self.frames_punted_to_frr.push((ingress, frame.to_vec()));
         Ok(())
     }
 
@@ -89,7 +89,7 @@ impl Outbox for FakeOutbox {
         Ok(())
     }
 
-    fn notify_neighbors(&mut self, event: neighbor::Event) {
+    fn notify_neighbor_actor(&mut self, event: neighbor::Event) {
         self.neighbor_events.push(event);
     }
 
@@ -101,8 +101,8 @@ impl Outbox for FakeOutbox {
         self.address_conflicts.push(claim);
     }
 
-    fn report_first_packet(&mut self, _group: GroupId, epoch: Epoch) {
-        self.first_packet_epochs.push(epoch);
+    fn report_first_packet_of_epoch(&mut self, _group: GroupId, epoch: Epoch) {
+        self.epochs_with_first_packet_sent.push(epoch);
     }
 
     fn offload_flow(&mut self, entry: &FlowEntry) {
@@ -113,27 +113,27 @@ impl Outbox for FakeOutbox {
         self.offloaded_flows.contains(entry)
     }
 
-    fn evict_offloaded(&mut self, _ingress: Giid, key: &FlowKey) {
+    fn evict_flow_discarding_counters(&mut self, _ingress: Giid, key: &FlowKey) {
         self.evicted_flows.push(*key);
     }
 
-    fn set_diverted_paths(&mut self, paths: &[(Giid, std::net::IpAddr)]) {
-        self.diverted_paths = paths.into();
+    fn set_paths_bypassing_fast_path(&mut self, paths: &[(Giid, std::net::IpAddr)]) {
+        self.paths_bypassing_fast_path = paths.into();
     }
 
-    fn evict_flows(
+    fn evict_flows_keeping_counters(
         &mut self,
         flows: &[EvictedFlow],
         mut credit: impl FnMut(&EvictedFlow, OffloadUsage),
     ) {
-        let repeated = core::mem::take(&mut self.fast_path_usage);
+        let repeated = core::mem::take(&mut self.fast_path_traffic);
         for flow in flows {
             self.evicted_flows.push(flow.key);
             credit(flow, repeated);
         }
     }
 
-    fn offload_usage(&self, _ingress: Giid, _key: &FlowKey) -> OffloadUsage {
-        self.fast_path_usage
+    fn fast_path_traffic(&self, _ingress: Giid, _key: &FlowKey) -> OffloadUsage {
+        self.fast_path_traffic
     }
 }

@@ -5,36 +5,37 @@ use std::sync::Arc;
 use fib::{Origin, Path, Target};
 use forwarding::{InterfacePlan, Plan, PortKind};
 use session::policy::{
-    DefaultTimeouts, PolicyInput, Route as ServiceRoute, Scope, ServiceInput, TransportEnforcement,
+    DefaultAccess, DefaultTimeouts, MidFlowTcpHandling, PolicyInput, ServiceInput,
+    ServiceRouting as ServiceRoute,
 };
 use types::{Giid, InterfaceAddress, Name, NodeId};
 
 use super::{
-    EXTERNAL_IP, GATEWAY, GATEWAY_V6, LAN_VIRTUAL_MAC, LAN_VIRTUAL_MAC_V6, UTILITY_IP,
-    WAN_VIRTUAL_MAC, WAN_VIRTUAL_MAC_V6,
+    LAN_GATEWAY_IP, LAN_GATEWAY_IPV6, LAN_VIRTUAL_MAC, LAN_VIRTUAL_MAC_V6, PER_NODE_LAN_IP,
+    SOURCE_NAT_IP, WAN_VIRTUAL_MAC, WAN_VIRTUAL_MAC_V6,
 };
 
 /// The default test plan for `node`, with `workers` shards.
 pub(crate) fn plan(node: NodeId, workers: usize) -> Plan {
-    plan_with_enforcement(node, workers, TransportEnforcement::Reset)
+    plan_with_enforcement(node, workers, MidFlowTcpHandling::Reset)
 }
 
 pub(crate) fn plan_with_enforcement(
     node: NodeId,
     workers: usize,
-    enforcement: TransportEnforcement,
+    enforcement: MidFlowTcpHandling,
 ) -> Plan {
     Plan {
         node,
         seed: 7,
         workers,
         port_kind: PortKind::Raw,
-        fast_path: None,
+        fast_path_preference: None,
         interfaces: test_interfaces(),
         disabled_devices: Vec::new(),
         policy: Arc::new(default_policy(enforcement)),
         fib: Arc::new(fib_with_routes(&[])),
-        peers: Arc::default(),
+        svr_peers: Arc::default(),
         limits: types::SessionLimits::with_capacity(1000),
     }
 }
@@ -54,8 +55,8 @@ fn test_interfaces() -> Vec<InterfacePlan> {
             virtual_mac_v4: Some(LAN_VIRTUAL_MAC),
             virtual_mac_v6: Some(LAN_VIRTUAL_MAC_V6),
             addresses: vec![
-                address(GATEWAY, 24, Some(UTILITY_IP)),
-                address(GATEWAY_V6, 64, None),
+                address(LAN_GATEWAY_IP, 24, Some(PER_NODE_LAN_IP)),
+                address(LAN_GATEWAY_IPV6, 64, None),
             ],
             ..InterfacePlan::default()
         },
@@ -66,8 +67,8 @@ fn test_interfaces() -> Vec<InterfacePlan> {
             shared: true,
             virtual_mac_v4: Some(WAN_VIRTUAL_MAC),
             virtual_mac_v6: Some(WAN_VIRTUAL_MAC_V6),
-            addresses: vec![address(EXTERNAL_IP, 24, None)],
-            source_nat: true,
+            addresses: vec![address(SOURCE_NAT_IP, 24, None)],
+            is_source_nat_enabled: true,
             ..InterfacePlan::default()
         },
         InterfacePlan {
@@ -84,24 +85,24 @@ fn test_interfaces() -> Vec<InterfacePlan> {
     ]
 }
 
-fn default_policy(enforcement: TransportEnforcement) -> session::Policy {
-    let service = |name: &str, prefix: &str, scope| ServiceInput {
+fn default_policy(mid_flow_tcp_handling: MidFlowTcpHandling) -> session::Policy {
+    let service = |name: &str, prefix: &str, default_access| ServiceInput {
         name: Name::from(name),
-        scope,
+        default_access,
         prefixes: vec![prefix.parse().unwrap()],
         transports: Vec::new(),
         access: Vec::new(),
-        source_nat: true,
-        route: ServiceRoute::Fib,
-        enforcement,
+        allows_source_nat: true,
+        routing: ServiceRoute::Fib,
+        mid_flow_tcp_handling,
     };
     session::Policy::new(PolicyInput {
         services: vec![
-            service("outside", "203.0.113.0/24", Scope::Public),
-            service("dmz", "198.51.100.0/24", Scope::Public),
-            service("dmz-v6", "2001:db8:3::/64", Scope::Public),
-            service("nowhere", "198.18.0.0/16", Scope::Public),
-            service("secret", "198.51.100.66/32", Scope::Private),
+            service("outside", "203.0.113.0/24", DefaultAccess::Public),
+            service("dmz", "198.51.100.0/24", DefaultAccess::Public),
+            service("dmz-v6", "2001:db8:3::/64", DefaultAccess::Public),
+            service("nowhere", "198.18.0.0/16", DefaultAccess::Public),
+            service("secret", "198.51.100.66/32", DefaultAccess::Private),
         ],
         tenants: Vec::new(),
         session_types: Vec::new(),

@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use forwarding::Plan;
 use session::policy::{
-    Firewall, FirewallRule, InterfaceRules, NatRules, NextHop, Policy, PolicyInput, Route,
-    RouteSet, Scope, ServiceInput, ServiceRoute, Transport, TransportEnforcement,
+    DefaultAccess, Firewall, FirewallRule, InterfaceNatRules, MidFlowTcpHandling, NatRules,
+    NextHop, Policy, PolicyInput, ServiceInput, ServiceRoute, ServiceRouteSet, ServiceRouting,
+    Transport,
 };
 use types::{Giid, Protocol};
 
@@ -18,20 +19,20 @@ pub(crate) const UNROUTED_HOST: &str = "198.19.0.7";
 pub(crate) fn public_service(prefix: &str, routes: Vec<ServiceRoute>) -> ServiceInput {
     ServiceInput {
         name: prefix.into(),
-        scope: Scope::Public,
+        default_access: DefaultAccess::Public,
         prefixes: vec![prefix.parse().unwrap()],
         transports: Vec::new(),
         access: Vec::new(),
-        source_nat: true,
-        route: if routes.is_empty() {
-            Route::Fib
+        allows_source_nat: true,
+        routing: if routes.is_empty() {
+            ServiceRouting::Fib
         } else {
-            Route::ServiceRoutes(RouteSet {
+            ServiceRouting::ServiceRoutes(ServiceRouteSet {
                 routes,
-                source_affinity: false,
+                keeps_host_on_one_path: false,
             })
         },
-        enforcement: TransportEnforcement::Reset,
+        mid_flow_tcp_handling: MidFlowTcpHandling::Reset,
     }
 }
 
@@ -39,7 +40,7 @@ pub(crate) fn public_service(prefix: &str, routes: Vec<ServiceRoute>) -> Service
 pub(crate) fn port_forward_service(public: &str, port: u16, targets: &[&str]) -> ServiceInput {
     let route = |target: &&str| ServiceRoute {
         target: target.parse().ok(),
-        target_port: Some(80),
+        nat_target_port: Some(80),
         ..ServiceRoute::new((*target).into())
     };
     let prefix = ipnet::IpNet::from(public.parse::<std::net::IpAddr>().unwrap());
@@ -59,7 +60,7 @@ pub(crate) fn uplink_route(gateway: &str, priority: u32, weight: u16) -> Service
     let hop = NextHop {
         interface: Giid(if gateway == SERVER { 2 } else { 3 }),
         gateway_v4: gateway.parse().ok(),
-        leased_routes: std::collections::BTreeMap::new(),
+        dhcp_lease_routes: std::collections::BTreeMap::new(),
         gateway_v6: None,
         pool: None,
     };
@@ -76,10 +77,10 @@ pub(crate) fn multi_wan_rules() -> NatRules {
     let rules = [(2, SERVER), (3, DMZ_HOST)].map(|(giid, gateway)| {
         (
             Giid(giid),
-            InterfaceRules {
+            InterfaceNatRules {
                 gateways: vec![gateway.parse().unwrap()],
                 is_multi_wan: true,
-                ..InterfaceRules::default()
+                ..InterfaceNatRules::default()
             },
         )
     });
@@ -120,7 +121,7 @@ impl TestBench {
     /// Revalidates every session of a small table.
     pub(crate) fn revalidate(&mut self) {
         for shard in &mut self.shards {
-            while shard.revalidate_next_batch(&mut self.out) {}
+            while shard.revalidate_next_batch(&mut self.outbox) {}
         }
     }
 }

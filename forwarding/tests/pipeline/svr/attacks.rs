@@ -8,7 +8,7 @@ use wire::svr::has_cookie;
 
 use super::sites::SiteSettings;
 use super::world::{
-    ACK, LinkFrame, SYN, TestNetwork, client_segment, client_to_server, flow_key_of,
+    ACK, InterRouterFrame, SYN, TestNetwork, client_segment, client_to_server, flow_key_of,
     parse_ip_packet, path_counter, path_statuses, payload_of, server_segment, single_frame,
 };
 use crate::support::DMZ;
@@ -16,7 +16,7 @@ use crate::support::frames::FrameBuilder;
 
 /// Opens two connections, and captures the *enable metadata* request that the hub sends after losing the first one's
 /// session.
-fn capture_enable_metadata_request() -> (TestNetwork, LinkFrame) {
+fn capture_enable_metadata_request() -> (TestNetwork, InterRouterFrame) {
     let mut world = TestNetwork::new(SiteSettings::default());
     world.connect(40_000);
     world.connect(40_001);
@@ -29,7 +29,7 @@ fn capture_enable_metadata_request() -> (TestNetwork, LinkFrame) {
     (world, enable)
 }
 
-fn with_endpoints(crossing: &LinkFrame, src: Endpoint, dst: Endpoint) -> LinkFrame {
+fn with_endpoints(crossing: &InterRouterFrame, src: Endpoint, dst: Endpoint) -> InterRouterFrame {
     let mut changed = crossing.clone();
     rewrite::translate(
         &mut changed.frame,
@@ -42,7 +42,7 @@ fn with_endpoints(crossing: &LinkFrame, src: Endpoint, dst: Endpoint) -> LinkFra
 }
 
 /// A builder for frames with the same MAC and IP addresses as `crossing`.
-fn builder_with_addresses_of(crossing: &LinkFrame) -> FrameBuilder {
+fn builder_with_addresses_of(crossing: &InterRouterFrame) -> FrameBuilder {
     let ip = parse_ip_packet(&crossing.frame);
     FrameBuilder::new(
         ip.src_mac,
@@ -63,7 +63,7 @@ fn enable_metadata_request_is_accepted_once_and_only_unmodified() {
     let mut forged = enable.clone();
     *forged.frame.last_mut().unwrap() ^= 1;
     let attacker = Endpoint::new([203, 0, 113, 66].into(), flow.src.port);
-    let reflected = LinkFrame {
+    let reflected = InterRouterFrame {
         to_hub: true,
         ..with_endpoints(
             &enable,
@@ -71,7 +71,7 @@ fn enable_metadata_request_is_accepted_once_and_only_unmodified() {
             flow.src,
         )
     };
-    world.take_has_metadata_per_frame();
+    world.take_which_frames_had_metadata();
     for (attack, reason) in [
         (forged, DropReason::MetadataForged),
         (enable.clone(), DropReason::MetadataStale),
@@ -90,7 +90,7 @@ fn enable_metadata_request_is_accepted_once_and_only_unmodified() {
     world.run_for_ms(5_000);
     assert_eq!(world.inject_frame(enable), Err(DropReason::MetadataForged));
     single_frame(world.send_from_client(client_segment(40_000, ACK, b"plain")));
-    assert_eq!(world.take_has_metadata_per_frame(), [false]);
+    assert_eq!(world.take_which_frames_had_metadata(), [false]);
     let counts = [
         PathCounter::ReceivedEnableMetadata,
         PathCounter::Forged,
@@ -101,9 +101,9 @@ fn enable_metadata_request_is_accepted_once_and_only_unmodified() {
 
 #[test]
 fn enable_metadata_request_for_another_flow_on_the_same_port_is_rejected() {
-    for has_nat in [true, false] {
+    for first_path_has_nat in [true, false] {
         let mut world = TestNetwork::new(SiteSettings {
-            has_nat,
+            first_path_has_nat,
             ..SiteSettings::default()
         });
         let seen = world.connect(40_000);
@@ -116,15 +116,15 @@ fn enable_metadata_request_for_another_flow_on_the_same_port_is_rejected() {
             port: 6_666,
             ..flow.src
         };
-        let same_ports = LinkFrame {
+        let same_ports = InterRouterFrame {
             frame: builder_with_addresses_of(&plain).udp(flow.src.port, flow.dst.port, b"junk"),
             ..plain.clone()
         };
         for junk in [with_endpoints(&plain, src, flow.dst), same_ports] {
             let _unknown = world.inject_frame(junk);
-            let (_, request) = world.hub.only_sent();
+            let (_, request) = world.hub.take_single_sent_frame();
             let ports = (to_branch.src.port, to_branch.dst.port);
-            let replayed = LinkFrame {
+            let replayed = InterRouterFrame {
                 frame: builder_with_addresses_of(&back).tcp(
                     ports,
                     ACK,
@@ -136,9 +136,9 @@ fn enable_metadata_request_for_another_flow_on_the_same_port_is_rejected() {
             };
             assert_eq!(world.inject_frame(replayed), Err(DropReason::MetadataStale));
             // The request might be genuine, so the branch sends the context, and the hub acknowledges it.
-            world.take_has_metadata_per_frame();
+            world.take_which_frames_had_metadata();
             world.deliver_all();
-            assert_eq!(world.take_has_metadata_per_frame(), [true; 2]);
+            assert_eq!(world.take_which_frames_had_metadata(), [true; 2]);
             world.run_for_ms(1_000);
         }
         let counts = [
@@ -148,7 +148,7 @@ fn enable_metadata_request_for_another_flow_on_the_same_port_is_rejected() {
         ];
         assert_eq!(counts.map(|it| path_counter(&world.branch, it)), [0, 0, 2]);
         assert!(world.connection_works(40_000, seen));
-        assert_eq!(world.take_has_metadata_per_frame(), [false; 2]);
+        assert_eq!(world.take_which_frames_had_metadata(), [false; 2]);
     }
 }
 
@@ -162,8 +162,12 @@ fn out_of_band_message_copied_to_another_source_address_is_rejected() {
         .hub
         .receive(DMZ, server_segment(seen, ACK, b"stranded"))
         .unwrap();
-    let mut sent = world.hub.take_sent().into_iter().map(|(_, frame)| frame);
-    let enable = LinkFrame {
+    let mut sent = world
+        .hub
+        .take_sent_frames()
+        .into_iter()
+        .map(|(_, frame)| frame);
+    let enable = InterRouterFrame {
         to_hub: false,
         is_on_spare_path: true,
         frame: sent.find(|it| flow_key_of(it).dst.port == 1_280).unwrap(),
@@ -171,7 +175,7 @@ fn out_of_band_message_copied_to_another_source_address_is_rejected() {
     let attacker = Endpoint::new([198, 19, 0, 66].into(), 1_280);
     let copy = with_endpoints(&enable, attacker, flow_key_of(&enable.frame).dst);
     assert_eq!(world.inject_frame(copy), Err(DropReason::UnknownPeer));
-    assert!(world.branch.take_sent().is_empty());
+    assert!(world.branch.take_sent_frames().is_empty());
     assert!(world.inject_frame(enable).is_ok());
 }
 
@@ -202,7 +206,7 @@ fn first_packet_replayed_from_another_endpoint_does_not_hijack_the_session() {
 #[test]
 fn replayed_hello_neither_keeps_a_path_up_nor_changes_its_endpoint() {
     let mut world = TestNetwork::new(SiteSettings::default());
-    let is_hello = |it: &&LinkFrame| {
+    let is_hello = |it: &&InterRouterFrame| {
         it.to_hub && !has_cookie(payload_of(&it.frame)) && flow_key_of(&it.frame).src.ip.is_ipv4()
     };
     let last = |is_spare| {
@@ -229,15 +233,18 @@ fn replayed_hello_neither_keeps_a_path_up_nor_changes_its_endpoint() {
         );
         // Inject a fresh hello of the other path on this path.
         let fresh = world.control_frames.iter().rfind(is_hello).unwrap();
-        let mut moved = LinkFrame {
+        let mut moved = InterRouterFrame {
             is_on_spare_path: false,
             ..with_endpoints(fresh, thief, flow.dst)
         };
         moved.frame[..6].copy_from_slice(&hello.frame[..6]);
         assert!(world.inject_frame(moved).is_err());
     }
-    let state = world.hub.shared.peers.load().paths[0].state;
-    assert_eq!((state.status, state.remote), (Status::Down, flow.src));
+    let state = world.hub.shared.svr_peers.load().paths[0].state;
+    assert_eq!(
+        (state.status, state.peer_endpoint),
+        (Status::Down, flow.src)
+    );
 }
 
 #[test]
@@ -252,7 +259,7 @@ fn metadata_requests_go_only_to_known_peers_and_are_rate_limited() {
             .inject_frame(with_endpoints(&plain, attacker, flow.dst))
             .is_err()
     );
-    assert!(world.hub.take_sent().is_empty());
+    assert!(world.hub.take_sent_frames().is_empty());
     for (ports, expected) in [(vec![2_000; 50], 1), ((2_001..4_000).collect(), 999)] {
         for port in ports {
             let unknown = with_endpoints(&plain, Endpoint { port, ..flow.src }, flow.dst);
@@ -261,7 +268,7 @@ fn metadata_requests_go_only_to_known_peers_and_are_rate_limited() {
                 Err(DropReason::UnknownWaypoint)
             );
         }
-        assert_eq!(world.hub.take_sent().len(), expected);
+        assert_eq!(world.hub.take_sent_frames().len(), expected);
     }
 }
 
@@ -270,7 +277,7 @@ fn wrong_key_or_clock_skew_blocks_all_peer_traffic() {
     let changes: [fn(&mut TestNetwork); 2] = [
         |world| world.hub.start_unix_ms += 5_000,
         |world| {
-            world.sites.key_ids = vec![9];
+            world.sites.metadata_key_ids = vec![9];
             world.hub.reconfigure(world.sites.hub_plan());
         },
     ];
@@ -300,7 +307,7 @@ fn wrong_key_or_clock_skew_blocks_all_peer_traffic() {
 fn metadata_signed_for_another_router_is_rejected_despite_a_shared_key() {
     let mut world = TestNetwork::new(SiteSettings::default());
     let mut plan = world.sites.hub_plan();
-    let peers = std::sync::Arc::make_mut(&mut plan.peers);
+    let peers = std::sync::Arc::make_mut(&mut plan.svr_peers);
     peers.peering_name = "other".into();
     world.hub.reconfigure(plan);
     world.run_for_ms(10);
@@ -316,12 +323,17 @@ fn metadata_signed_for_another_router_is_rejected_despite_a_shared_key() {
 #[test]
 fn nat_mapping_on_the_hello_port_does_not_capture_hellos() {
     let mut world = TestNetwork::new(SiteSettings {
-        has_nat: false,
+        first_path_has_nat: false,
         ..SiteSettings::default()
     });
-    let frame = crate::support::from_client(super::sites::HUB_IP).udp(1_280, 1_280, b"mine");
+    let frame = crate::support::frame_from_client(super::sites::HUB_IP).udp(1_280, 1_280, b"mine");
     world.branch.receive(crate::support::LAN, frame).unwrap();
-    assert_eq!(flow_key_of(&world.branch.only_sent().1).src.port, 1_280);
+    assert_eq!(
+        flow_key_of(&world.branch.take_single_sent_frame().1)
+            .src
+            .port,
+        1_280
+    );
     world.run_for_ms(1_000);
     assert_eq!(
         (
@@ -335,13 +347,13 @@ fn nat_mapping_on_the_hello_port_does_not_capture_hellos() {
 #[test]
 fn replayed_probe_gets_no_reply() {
     let mut world = TestNetwork::new(SiteSettings::default());
-    let is_probe = |it: &&LinkFrame| {
+    let is_probe = |it: &&InterRouterFrame| {
         let block = wire::svr::MetadataBlock::read(payload_of(&it.frame));
-        it.to_hub && block.is_ok_and(|it| it.header.probe.is_some())
+        it.to_hub && block.is_ok_and(|it| it.header.path_probe_request.is_some())
     };
     let probe = world.control_frames.iter().rfind(is_probe).unwrap().clone();
     let before = path_counter(&world.hub, PathCounter::Stale);
     assert_eq!(world.inject_frame(probe), Err(DropReason::MetadataStale));
-    assert!(world.hub.take_sent().is_empty());
+    assert!(world.hub.take_sent_frames().is_empty());
     assert_eq!(path_counter(&world.hub, PathCounter::Stale), before + 1);
 }

@@ -1,7 +1,7 @@
 //! Tests of packet duplication over two paths.
 
 use forwarding::PathCounter;
-use svr::Resiliency;
+use svr::PathFailoverMode;
 use types::Endpoint;
 
 use super::sites::{HUB_SPARE_PATH_IP, SiteSettings};
@@ -28,23 +28,26 @@ fn duplicated_datagrams_arrive_once_while_either_path_fails_and_recovers() {
 fn duplicated_session_is_offloaded_only_while_a_single_path_is_up() {
     let (mut world, seen) = open_duplicated_session(false);
     exchange_datagrams(&mut world, seen, 10);
-    assert!(world.branch.take_offloaded().is_empty() && world.hub.take_offloaded().is_empty());
+    assert!(
+        world.branch.take_offloaded_flows().is_empty()
+            && world.hub.take_offloaded_flows().is_empty()
+    );
     world.drop_filter = Box::new(|it| it.is_on_spare_path);
     world.run_for_ms(400);
-    world.take_has_metadata_per_frame();
+    world.take_which_frames_had_metadata();
     exchange_datagrams(&mut world, seen, 2);
-    assert_eq!(world.take_has_metadata_per_frame(), [false; 4]);
+    assert_eq!(world.take_which_frames_had_metadata(), [false; 4]);
     assert_eq!(
         [
-            world.branch.take_offloaded().len(),
-            world.hub.take_offloaded().len()
+            world.branch.take_offloaded_flows().len(),
+            world.hub.take_offloaded_flows().len()
         ],
         [2; 2]
     );
     world.drop_filter = Box::new(|_| false);
     world.run_for_ms(2_000);
     assert_eq!(
-        [&world.branch, &world.hub].map(|it| it.out.evicted_flows.len()),
+        [&world.branch, &world.hub].map(|it| it.outbox.evicted_flows.len()),
         [2; 2]
     );
 }
@@ -70,8 +73,8 @@ fn duplication_continues_after_a_takeover_or_hub_restart() {
 fn commit_enables_and_disables_duplication_for_existing_sessions() {
     let (mut world, seen) = open_duplicated_session(false);
     for (resiliency, copies) in [
-        (Resiliency::Failover, 0),
-        (Resiliency::PacketDuplication, 5),
+        (PathFailoverMode::Failover, 0),
+        (PathFailoverMode::PacketDuplication, 5),
     ] {
         world.sites.resiliency = resiliency;
         world.branch.reconfigure(world.sites.branch_plan(1));
@@ -157,10 +160,10 @@ fn datagram_replayed_after_an_idle_period_is_not_delivered_again() {
 
 /// Opens a duplicated UDP session with one packet in each direction. Also returns the client's endpoint as the server
 /// sees it.
-fn open_duplicated_session(hub_source_nat: bool) -> (TestNetwork, Endpoint) {
+fn open_duplicated_session(hub_applies_source_nat: bool) -> (TestNetwork, Endpoint) {
     let mut world = TestNetwork::new(SiteSettings {
-        resiliency: Resiliency::PacketDuplication,
-        hub_source_nat,
+        resiliency: PathFailoverMode::PacketDuplication,
+        hub_applies_source_nat,
         ..SiteSettings::default()
     });
     let seen = flow_key_of(&single_frame(

@@ -1,6 +1,6 @@
 //! Firewall rules at both ends of a session between peers.
 
-use session::policy::{Action, Condition, FirewallRule, FlowMatch, interface_key};
+use session::policy::{Action, FieldCondition, FirewallRule, FlowMatch, interface_key};
 use types::{DropReason, Giid};
 
 use super::sites::SiteSettings;
@@ -42,7 +42,7 @@ fn responder_firewall_matches_the_initiators_tenant_and_its_own_egress_interface
         let tenant = world.branch.topology.plan.interfaces[0].tenant.clone();
         world.hub.commit_firewall(drop_rule_matching(FlowMatch {
             tenants: vec![tenant.unwrap()],
-            egress: Condition::within((key, key).into()),
+            egress: FieldCondition::matching_values_in((key, key).into()),
             ..FlowMatch::default()
         }));
         assert_eq!(

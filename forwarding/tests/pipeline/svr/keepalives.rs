@@ -22,7 +22,7 @@ fn a_replayed_first_packet_is_refused_in_every_hmac_mode() {
     {
         let mut world = TestNetwork::new(SiteSettings {
             signatures_expire,
-            recovery: LostSessionDetection::Disabled,
+            lost_session_detection: LostSessionDetection::Disabled,
             ..SiteSettings::default()
         });
         for _ in 0..2 {
@@ -69,14 +69,14 @@ fn sessions_work_despite_clock_skew_when_signatures_are_not_time_based() {
 
 #[test]
 fn keepalives_refresh_a_nat_binding_but_not_the_session() {
-    for (has_nat, payload_secrets, expected) in [
+    for (first_path_has_nat, payload_secrets, expected) in [
         (true, vec![], 3),
         (false, vec!["one"], 3),
         (false, vec![], 0),
     ] {
         let keepalive_interval = Some(Duration::from_secs(2));
         let mut world = TestNetwork::new(SiteSettings {
-            has_nat,
+            first_path_has_nat,
             keepalive_interval,
             payload_secrets,
             ..SiteSettings::default()
@@ -100,7 +100,7 @@ fn keepalives_refresh_a_nat_binding_but_not_the_session() {
             expected
         );
         assert!(world.received_by_server.is_empty() && world.received_by_client.is_empty());
-        if has_nat {
+        if first_path_has_nat {
             world.run_for_ms(310_000);
             assert_eq!(
                 (world.branch.session_count(), world.hub.session_count()),
@@ -120,7 +120,7 @@ fn takeover_recovers_only_the_unreplicated_sessions_from_the_svr_peer() {
         let mut all: Vec<_> = (40_000..40_030)
             .map(|port| (port, world.connect(port)))
             .collect();
-        let _never_replicated = world.branch.take_changes();
+        let _never_replicated = world.branch.take_session_changes();
         all.extend((41_000..41_200).map(|port| (port, world.connect(port))));
         world.run_for_ms(50);
         world.replace_branch("branch", 2);

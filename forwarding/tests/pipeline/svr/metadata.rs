@@ -3,14 +3,14 @@
 use forwarding::PathCounter;
 use types::{DropReason, Protocol};
 use wire::Payload;
-use wire::svr::COOKIE;
+use wire::svr::METADATA_MAGIC_COOKIE;
 
 use super::sites::{HUB_IP, NAT_PUBLIC_IP, SiteSettings};
 use super::world::{
     ACK, SYN, TestNetwork, client_segment, client_to_server, client_to_server_v6, flow_key_of,
     from_server_to, parse_ip_packet, path_counter, payload_of, server_segment, single_frame,
 };
-use crate::support::{CLIENT, CLIENT_V6, from_client};
+use crate::support::{CLIENT, CLIENT_V6, frame_from_client};
 
 #[test]
 fn tcp_carries_metadata_only_in_syn_and_syn_ack() {
@@ -35,7 +35,7 @@ fn tcp_carries_metadata_only_in_syn_and_syn_ack() {
     );
     single_frame(world.send_from_server(server_segment(flow_key_of(&syn).src, SYN | ACK, b"")));
     single_frame(world.send_from_client(client_segment(40_000, ACK, b"")));
-    assert_eq!(world.take_has_metadata_per_frame(), [true, true, false]);
+    assert_eq!(world.take_which_frames_had_metadata(), [true, true, false]);
 
     let full = client_segment(40_000, ACK, &[7; 1_460]);
     assert_eq!(
@@ -47,9 +47,9 @@ fn tcp_carries_metadata_only_in_syn_and_syn_ack() {
         world.connection_works(40_000, flow_key_of(&syn).src)
             && world.connection_works(40_000, flow_key_of(&syn).src)
     );
-    assert_eq!(world.take_has_metadata_per_frame(), [false; 5]);
+    assert_eq!(world.take_which_frames_had_metadata(), [false; 5]);
     for bench in [&mut world.branch, &mut world.hub] {
-        let offloaded = bench.take_offloaded();
+        let offloaded = bench.take_offloaded_flows();
         let is_offloaded = |key| {
             offloaded
                 .iter()
@@ -99,14 +99,18 @@ fn udp_and_echo_of_any_size_and_address_family_arrive_unchanged() {
                         .iter()
                         .all(|it| flow_key_of(&it.frame).protocol == Protocol::UDP)
                 );
-                assert_eq!(world.take_has_metadata_per_frame(), [false; 2], "{length}");
+                assert_eq!(
+                    world.take_which_frames_had_metadata(),
+                    [false; 2],
+                    "{length}"
+                );
             }
         }
     }
     assert!(
         world
             .branch
-            .take_offloaded()
+            .take_offloaded_flows()
             .iter()
             .all(|it| it.ingress_key.protocol == it.egress_key.protocol)
     );
@@ -115,7 +119,7 @@ fn udp_and_echo_of_any_size_and_address_family_arrive_unchanged() {
 #[test]
 fn fragments_are_delivered_with_metadata_in_a_separate_packet() {
     let mut world = TestNetwork::new(SiteSettings {
-        has_nat: false,
+        first_path_has_nat: false,
         ..SiteSettings::default()
     });
     let datagram = client_to_server().udp_datagram(5_000, 53, &[3; 2_000]);
@@ -134,14 +138,14 @@ fn fragments_are_delivered_with_metadata_in_a_separate_packet() {
 #[test]
 fn datagram_that_overtakes_its_metadata_is_queued_until_a_timeout() {
     let mut world = TestNetwork::new(SiteSettings {
-        recovery: svr::LostSessionDetection::Disabled,
+        lost_session_detection: svr::LostSessionDetection::Disabled,
         ..SiteSettings::default()
     });
     let late = std::rc::Rc::new(std::cell::RefCell::new(Vec::new()));
     let kept = std::rc::Rc::clone(&late);
     world.drop_filter = Box::new(move |it| {
         let is_metadata = flow_key_of(&it.frame).dst.port > 16_384
-            && payload_of(&it.frame).starts_with(&COOKIE)
+            && payload_of(&it.frame).starts_with(&METADATA_MAGIC_COOKIE)
             && it.to_hub;
         kept.borrow_mut().extend(is_metadata.then(|| it.clone()));
         is_metadata
@@ -189,7 +193,7 @@ fn metadata_handshake_completes_for_one_way_traffic() {
     for _ in 0..12 {
         single_frame(world.send_from_client(client_to_server().udp(5_000, 514, b"log")));
     }
-    let up = world.take_has_metadata_per_frame();
+    let up = world.take_which_frames_had_metadata();
     assert_eq!(
         (up[..9] == [true; 9], up[9..] == [false; 4]),
         (true, true),
@@ -202,7 +206,7 @@ fn metadata_handshake_completes_for_one_way_traffic() {
     }
     assert!(
         world
-            .take_has_metadata_per_frame()
+            .take_which_frames_had_metadata()
             .ends_with(&[true, false, false, false, false])
     );
 }
@@ -212,7 +216,11 @@ fn payload_starting_with_the_cookie_is_not_parsed_as_metadata() {
     let mut world = TestNetwork::new(SiteSettings::default());
     world.connect(40_000);
     let captured = payload_of(&world.svr_session_frames[0].frame).to_vec();
-    for payload in [&COOKIE[..], &captured, &[COOKIE; 182].concat()] {
+    for payload in [
+        &METADATA_MAGIC_COOKIE[..],
+        &captured,
+        &[METADATA_MAGIC_COOKIE; 182].concat(),
+    ] {
         let mut stream = Vec::<u8>::new();
         for segment in world.send_from_client(client_segment(40_000, ACK, payload)) {
             let Payload::Tcp { seq, .. } = parse_ip_packet(&segment).payload else {
@@ -272,7 +280,7 @@ fn hub_enforces_its_own_access_policy() {
 #[test]
 fn icmp_errors_from_the_hub_and_the_server_reach_the_client() {
     let mut world = TestNetwork::new(SiteSettings {
-        has_nat: false,
+        first_path_has_nat: false,
         ..SiteSettings::default()
     });
     let probe = client_to_server().ttl(2).udp(5_000, 53, b"far?");
@@ -296,11 +304,11 @@ fn icmp_errors_from_the_hub_and_the_server_reach_the_client() {
 #[test]
 fn nat_sessions_to_the_peers_address_are_not_mistaken_for_svr_sessions() {
     let mut world = TestNetwork::new(SiteSettings {
-        has_nat: false,
+        first_path_has_nat: false,
         ..SiteSettings::default()
     });
     let mut plan = world.sites.branch_plan(1);
-    plan.peers = std::sync::Arc::clone(&world.branch.topology.plan.peers);
+    plan.svr_peers = std::sync::Arc::clone(&world.branch.topology.plan.svr_peers);
     world.branch.reconfigure(plan);
     // These source ports are in the range of waypoint ports.
     for port in 20_000..20_040 {
@@ -308,44 +316,49 @@ fn nat_sessions_to_the_peers_address_are_not_mistaken_for_svr_sessions() {
             .branch
             .receive(
                 crate::support::LAN,
-                from_client(HUB_IP).udp(port, 30_001, b"?"),
+                frame_from_client(HUB_IP).udp(port, 30_001, b"?"),
             )
             .unwrap();
-        let outside = flow_key_of(&world.branch.only_sent().1).src;
-        let mut back = crate::support::from_server();
+        let outside = flow_key_of(&world.branch.take_single_sent_frame().1).src;
+        let mut back = crate::support::frame_from_server();
         back.src = HUB_IP.parse().unwrap();
         world
             .branch
             .receive(crate::support::WAN, back.udp(30_001, outside.port, b"!"))
             .unwrap();
-        assert_eq!(flow_key_of(&world.branch.only_sent().1).dst.port, port);
+        assert_eq!(
+            flow_key_of(&world.branch.take_single_sent_frame().1)
+                .dst
+                .port,
+            port
+        );
     }
 }
 
 #[test]
 fn svr_sessions_keep_working_during_resharding() {
     let mut world = TestNetwork::new(SiteSettings {
-        hub_source_nat: true,
+        hub_applies_source_nat: true,
         ..SiteSettings::default()
     });
     let all: Vec<_> = (40_000..40_050)
         .map(|port| (port, world.connect(port)))
         .collect();
-    world.take_has_metadata_per_frame();
+    world.take_which_frames_had_metadata();
     world.branch.begin_resharding(5);
     world.hub.begin_resharding(2);
     assert!(
         all.iter()
             .all(|(port, seen)| world.connection_works(*port, *seen))
     );
-    assert_eq!(world.take_has_metadata_per_frame(), [false; 100]);
+    assert_eq!(world.take_which_frames_had_metadata(), [false; 100]);
 }
 
 #[test]
 fn unresolvable_server_behind_the_hub_returns_host_unreachable() {
     // The simulated NAT does not translate ICMP errors.
     let mut world = TestNetwork::new(SiteSettings {
-        has_nat: false,
+        first_path_has_nat: false,
         ..SiteSettings::default()
     });
     let mut absent = client_to_server();

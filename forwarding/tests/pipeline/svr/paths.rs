@@ -5,7 +5,7 @@ use std::time::Duration;
 use forwarding::PathCounter;
 use forwarding::stats::sessions::Modification;
 use session::table::OffloadUsage;
-use svr::{LostSessionDetection, Resiliency, Sla, Status};
+use svr::{LostSessionDetection, PathFailoverMode, Sla, Status};
 use types::{Direction, DropReason, TrafficCounts};
 use wire::svr::{PORT, is_peer_bfd_hello};
 
@@ -16,7 +16,7 @@ use super::world::{
 };
 use crate::support::CLIENT;
 
-fn network_with_resiliency(resiliency: Resiliency) -> TestNetwork {
+fn network_with_resiliency(resiliency: PathFailoverMode) -> TestNetwork {
     TestNetwork::new(SiteSettings {
         resiliency,
         ..SiteSettings::default()
@@ -25,7 +25,7 @@ fn network_with_resiliency(resiliency: Resiliency) -> TestNetwork {
 
 #[test]
 fn sessions_fail_over_from_a_dead_path_and_do_not_revert() {
-    let mut world = network_with_resiliency(Resiliency::Failover);
+    let mut world = network_with_resiliency(PathFailoverMode::Failover);
     let seen = [world.connect(40_000), world.connect(40_001)];
     single_frame(world.send_from_client(client_to_server().udp(5_000, 554, b"play")));
     single_frame(world.send_from_server(from_server_to(CLIENT).udp(554, 5_000, b"video")));
@@ -36,11 +36,10 @@ fn sessions_fail_over_from_a_dead_path_and_do_not_revert() {
         [Status::Down, Status::Down, Status::Up]
     );
     assert_eq!(path_counter(&world.branch, PathCounter::SessionMoved), 3);
-    let moves = world
-        .branch
-        .counters
-        .iter()
-        .map(|it| it.session_stats.modified_count(Modification::PathMove));
+    let moves = world.branch.counters.iter().map(|it| {
+        it.session_stats
+            .modified_session_count(Modification::PathMove)
+    });
     assert_eq!(moves.sum::<u64>(), 3);
     let [sent, received, missed, flaps] = [
         PathCounter::SentHello,
@@ -53,11 +52,11 @@ fn sessions_fail_over_from_a_dead_path_and_do_not_revert() {
         sent > received && received > 0 && (missed, flaps) == (6, 2),
         "{sent} {received} {missed} {flaps}"
     );
-    let paths = &world.branch.shared.peers.load().paths.clone();
+    let paths = &world.branch.shared.svr_peers.load().paths.clone();
     assert!(
         paths
             .iter()
-            .all(|it| it.counters.latencies.get().count() > 0)
+            .all(|it| it.counters.one_way_latency_histogram.get().count() > 0)
     );
 
     single_frame(world.send_from_server(from_server_to(CLIENT).udp(554, 5_000, b"video")));
@@ -86,10 +85,10 @@ fn sessions_fail_over_from_a_dead_path_and_do_not_revert() {
 
 #[test]
 fn fast_path_counters_are_kept_when_a_session_changes_path() {
-    let mut world = network_with_resiliency(Resiliency::Failover);
+    let mut world = network_with_resiliency(PathFailoverMode::Failover);
     let seen = world.connect(40_000);
     assert!(world.connection_works(40_000, seen) && world.connection_works(40_000, seen));
-    world.branch.out.fast_path_usage = OffloadUsage {
+    world.branch.outbox.fast_path_traffic = OffloadUsage {
         volume: TrafficCounts::single_packet(1_000_000),
         last_packet_at: Some(world.branch.now),
     };
@@ -106,7 +105,7 @@ fn fast_path_counters_are_kept_when_a_session_changes_path() {
 
 #[test]
 fn revertible_failover_moves_sessions_back_after_the_hold_down() {
-    let mut world = network_with_resiliency(Resiliency::RevertibleFailover);
+    let mut world = network_with_resiliency(PathFailoverMode::RevertibleFailover);
     let seen = world.connect(40_000);
     world.drop_filter = Box::new(|it| !it.is_on_spare_path);
     world.run_for_ms(400);
@@ -121,13 +120,13 @@ fn revertible_failover_moves_sessions_back_after_the_hold_down() {
 #[test]
 fn server_traffic_follows_a_session_that_moves_off_a_working_path() {
     // The branch notifies the hub of the move. If that message is lost, session recovery detects the move.
-    for (recovery, is_notified) in [
+    for (lost_session_detection, is_notified) in [
         (LostSessionDetection::Disabled, true),
         (LostSessionDetection::PacketBased, false),
     ] {
-        let resiliency = Resiliency::RevertibleFailover;
+        let resiliency = PathFailoverMode::RevertibleFailover;
         let mut world = TestNetwork::new(SiteSettings {
-            recovery,
+            lost_session_detection,
             resiliency,
             ..SiteSettings::default()
         });
@@ -146,7 +145,7 @@ fn server_traffic_follows_a_session_that_moves_off_a_working_path() {
 
 #[test]
 fn without_resiliency_sessions_stay_on_a_failed_path_until_it_recovers() {
-    let mut world = network_with_resiliency(Resiliency::None);
+    let mut world = network_with_resiliency(PathFailoverMode::None);
     let seen = world.connect(40_000);
     world.drop_filter = Box::new(|it| !it.is_on_spare_path);
     world.run_for_ms(400);
@@ -165,8 +164,8 @@ fn session_leaves_a_path_whose_loss_exceeds_the_sla() {
     let sla = Some(Sla {
         max_latency: Duration::from_millis(250),
         max_jitter: Duration::from_millis(100),
-        max_loss: 500,
-        is_best_effort: true,
+        max_loss_basis_points: 500,
+        allows_noncompliant_fallback: true,
     });
     let mut world = TestNetwork::new(SiteSettings {
         sla,
@@ -183,9 +182,9 @@ fn session_leaves_a_path_whose_loss_exceeds_the_sla() {
     });
     assert!(!uses_spare_path(&mut world, 40_000));
     world.run_for_ms(6_000);
-    let state = world.branch.shared.peers.load().paths[0].state;
+    let state = world.branch.shared.svr_peers.load().paths[0].state;
     assert!(
-        state.status == Status::Up && state.quality.unwrap().loss > 500,
+        state.status == Status::Up && state.quality.unwrap().loss_basis_points > 500,
         "{state:?}"
     );
     assert!(uses_spare_path(&mut world, 40_000));
@@ -193,10 +192,10 @@ fn session_leaves_a_path_whose_loss_exceeds_the_sla() {
 
 #[test]
 fn key_rotation_causes_no_outage() {
-    let mut world = network_with_resiliency(Resiliency::Failover);
+    let mut world = network_with_resiliency(PathFailoverMode::Failover);
     let mut port = 40_000;
     for keys in [vec![1, 2], vec![2, 1], vec![2]] {
-        world.sites.key_ids = keys;
+        world.sites.metadata_key_ids = keys;
         for is_hub in [true, false] {
             if is_hub {
                 world.hub.reconfigure(world.sites.hub_plan());
@@ -221,10 +220,12 @@ fn key_rotation_causes_no_outage() {
 
 #[test]
 fn removing_a_hub_adjacency_moves_sessions_without_leaking_metadata() {
-    let mut world = network_with_resiliency(Resiliency::Failover);
+    let mut world = network_with_resiliency(PathFailoverMode::Failover);
     let seen = world.connect(40_000);
     let mut plan = world.sites.hub_plan();
-    std::sync::Arc::make_mut(&mut plan.peers).paths.drain(..2);
+    std::sync::Arc::make_mut(&mut plan.svr_peers)
+        .paths
+        .drain(..2);
     world.hub.reconfigure(plan);
     world.run_for_ms(500);
     world.send_from_server(server_segment(seen, ACK, b"lost"));
@@ -233,11 +234,11 @@ fn removing_a_hub_adjacency_moves_sessions_without_leaking_metadata() {
 
 #[test]
 fn sessions_survive_removal_of_an_adjacency_added_at_runtime() {
-    let mut world = network_with_resiliency(Resiliency::Failover);
+    let mut world = network_with_resiliency(PathFailoverMode::Failover);
     let keep = |world: &mut TestNetwork, paths: core::ops::Range<usize>| {
         let plans = [world.sites.branch_plan(1), world.sites.hub_plan()];
         for (bench, mut plan) in [&mut world.branch, &mut world.hub].into_iter().zip(plans) {
-            let peers = std::sync::Arc::make_mut(&mut plan.peers);
+            let peers = std::sync::Arc::make_mut(&mut plan.svr_peers);
             peers.paths = peers.paths[paths.clone()].to_vec();
             bench.reconfigure(plan);
         }
@@ -249,17 +250,17 @@ fn sessions_survive_removal_of_an_adjacency_added_at_runtime() {
     assert!(!uses_spare_path(&mut world, 40_000));
     keep(&mut world, 2..3);
     assert!(uses_spare_path(&mut world, 40_000) && world.connection_works(40_000, seen));
-    world.take_has_metadata_per_frame();
+    world.take_which_frames_had_metadata();
     assert!(world.connection_works(40_000, seen));
-    assert_eq!(world.take_has_metadata_per_frame(), [false; 2]);
+    assert_eq!(world.take_which_frames_had_metadata(), [false; 2]);
 }
 
 #[test]
 fn session_survives_a_change_of_the_branchs_public_address() {
-    let mut world = network_with_resiliency(Resiliency::None);
+    let mut world = network_with_resiliency(PathFailoverMode::None);
     let seen = world.connect(40_000);
     // Removing the NAT also changes the branch's public address.
-    world.sites.has_nat = false;
+    world.sites.first_path_has_nat = false;
     world.drop_filter =
         Box::new(|it| flow_key_of(&it.frame).dst.ip.to_string() == super::sites::NAT_PUBLIC_IP);
     world.run_for_ms(500);
@@ -268,8 +269,8 @@ fn session_survives_a_change_of_the_branchs_public_address() {
 }
 
 #[test]
-fn session_can_move_to_a_path_that_detected_the_peers_takeover_first() {
-    let mut world = network_with_resiliency(Resiliency::Failover);
+fn session_moves_between_paths_that_detected_the_peers_takeover_at_different_times() {
+    let mut world = network_with_resiliency(PathFailoverMode::Failover);
     world.replace_branch("branch", 2);
     world.drop_filter = Box::new(|it| !it.is_on_spare_path);
     world.run_for_ms(50);
@@ -284,7 +285,7 @@ fn session_can_move_to_a_path_that_detected_the_peers_takeover_first() {
 
 #[test]
 fn connection_idle_since_a_path_move_survives_a_takeover() {
-    let mut world = network_with_resiliency(Resiliency::Failover);
+    let mut world = network_with_resiliency(PathFailoverMode::Failover);
     let seen = world.connect(40_000);
     world.drop_filter = Box::new(|it| !it.is_on_spare_path);
     world.run_for_ms(400);
@@ -301,7 +302,7 @@ fn connection_idle_since_a_path_move_survives_a_takeover() {
 #[test]
 fn unacknowledged_path_moves_are_throttled_and_retransmitted() {
     let mut world = TestNetwork::new(SiteSettings {
-        recovery: LostSessionDetection::Disabled,
+        lost_session_detection: LostSessionDetection::Disabled,
         ..SiteSettings::default()
     });
     for port in 1..=6_000 {
@@ -335,11 +336,11 @@ fn move_to_a_path_without_nat_replicates_a_single_change() {
     world.drop_filter = Box::new(|it| {
         !it.is_on_spare_path || !it.to_hub && flow_key_of(&it.frame).dst.port != PORT
     });
-    world.branch.take_changes();
+    world.branch.take_session_changes();
     while path_counter(&world.hub, PathCounter::SessionMoved) == 0 {
         world.run_for_ms(10);
     }
-    assert_eq!(world.branch.take_changes().len(), 1);
+    assert_eq!(world.branch.take_session_changes().len(), 1);
     world.drop_filter = Box::new(|it| !it.is_on_spare_path);
     world.svr_session_frames.clear();
     world.run_for_ms(1_000);
@@ -347,18 +348,22 @@ fn move_to_a_path_without_nat_replicates_a_single_change() {
         world.svr_session_frames.iter().any(|it| !it.to_hub),
         "the hub has not acknowledged it"
     );
-    assert_eq!(world.branch.take_changes(), []);
+    assert_eq!(world.branch.take_session_changes(), []);
 }
 
 #[test]
 fn flows_on_a_failed_path_are_temporarily_diverted_from_the_fast_path() {
-    let mut world = network_with_resiliency(Resiliency::None);
+    let mut world = network_with_resiliency(PathFailoverMode::None);
     let seen = world.connect(40_000);
     assert!(world.connection_works(40_000, seen) && world.connection_works(40_000, seen));
-    let waypoints = [world.branch.take_offloaded(), world.hub.take_offloaded()].map(|offloaded| {
+    let waypoints = [
+        world.branch.take_offloaded_flows(),
+        world.hub.take_offloaded_flows(),
+    ]
+    .map(|offloaded| {
         let waypoints = offloaded
             .iter()
-            .filter_map(|it| Some((it.neighbor.interface, it.waypoint?)));
+            .filter_map(|it| Some((it.neighbor.interface, it.svr_peer_address?)));
         waypoints.collect::<Vec<_>>()
     });
     assert!(waypoints.iter().all(|it| !it.is_empty()));
@@ -367,7 +372,7 @@ fn flows_on_a_failed_path_are_temporarily_diverted_from_the_fast_path() {
         both.map(|(bench, waypoints)| {
             waypoints
                 .iter()
-                .all(|it| bench.out.diverted_paths.contains(it))
+                .all(|it| bench.outbox.paths_bypassing_fast_path.contains(it))
         })
         .collect::<Vec<_>>()
     };
@@ -383,7 +388,7 @@ fn flows_on_a_failed_path_are_temporarily_diverted_from_the_fast_path() {
 
 #[test]
 fn is_hello_distinguishes_hellos_from_other_peer_messages() {
-    let mut world = network_with_resiliency(Resiliency::Failover);
+    let mut world = network_with_resiliency(PathFailoverMode::Failover);
     world.connect(40_000);
     world.control_frames.clear();
     let sent = |world: &TestNetwork| path_counter(&world.branch, PathCounter::SentHello);

@@ -13,28 +13,28 @@ use super::world::{
     payload_of, server_segment, single_frame,
 };
 
-const INACTIVITY_RECOVERY: LostSessionDetection =
+const DETECT_LOSS_BY_INACTIVITY: LostSessionDetection =
     LostSessionDetection::InactivityBased(Duration::from_secs(1));
 
 fn network_with_connections(
-    recovery: LostSessionDetection,
+    lost_session_detection: LostSessionDetection,
     count: u16,
 ) -> (TestNetwork, Vec<(u16, Endpoint)>) {
     let mut world = TestNetwork::new(SiteSettings {
-        recovery,
-        hub_source_nat: true,
+        lost_session_detection,
+        hub_applies_source_nat: true,
         ..SiteSettings::default()
     });
     let all = (40_000..40_000 + count)
         .map(|port| (port, world.connect(port)))
         .collect();
-    world.take_has_metadata_per_frame();
+    world.take_which_frames_had_metadata();
     (world, all)
 }
 
 #[test]
 fn restarted_hub_recovers_all_sessions_without_data_traffic() {
-    for recovery in [LostSessionDetection::PacketBased, INACTIVITY_RECOVERY] {
+    for recovery in [LostSessionDetection::PacketBased, DETECT_LOSS_BY_INACTIVITY] {
         let (mut world, all) = network_with_connections(recovery, 300);
         world.restart_hub();
         // The hub cannot reach a branch behind NAT until the branch sends a hello.
@@ -113,7 +113,7 @@ fn packet_based_recovery_loses_one_packet_and_takes_one_round_trip() {
     assert_eq!(numbers.collect::<Vec<_>>(), [up, down, up, down]);
     assert!(world.connection_works(all[0].0, all[0].1));
     assert_eq!(
-        world.take_has_metadata_per_frame(),
+        world.take_which_frames_had_metadata(),
         [false, true, true, true, false, false]
     );
     assert_eq!(
@@ -133,7 +133,7 @@ fn packet_based_recovery_loses_one_packet_and_takes_one_round_trip() {
 
 #[test]
 fn inactivity_based_recovery_starts_only_with_a_health_check() {
-    let (mut world, all) = network_with_connections(INACTIVITY_RECOVERY, 1);
+    let (mut world, all) = network_with_connections(DETECT_LOSS_BY_INACTIVITY, 1);
     world.clear_hub_sessions();
     let mut lost = 0;
     while world
@@ -161,7 +161,7 @@ fn inactivity_based_recovery_starts_only_with_a_health_check() {
 
 #[test]
 fn health_checks_come_from_the_sending_side_and_do_not_disrupt_a_live_session() {
-    let (mut world, all) = network_with_connections(INACTIVITY_RECOVERY, 1);
+    let (mut world, all) = network_with_connections(DETECT_LOSS_BY_INACTIVITY, 1);
     for _ in 0..30 {
         assert_eq!(
             payload_of(&single_frame(
@@ -177,7 +177,7 @@ fn health_checks_come_from_the_sending_side_and_do_not_disrupt_a_live_session() 
     );
     assert_eq!(
         world
-            .take_has_metadata_per_frame()
+            .take_which_frames_had_metadata()
             .iter()
             .filter(|it| **it)
             .count(),
@@ -191,10 +191,10 @@ fn health_checks_come_from_the_sending_side_and_do_not_disrupt_a_live_session() 
 
 #[test]
 fn fast_path_traffic_resets_the_inactivity_timer() {
-    let (mut world, all) = network_with_connections(INACTIVITY_RECOVERY, 1);
+    let (mut world, all) = network_with_connections(DETECT_LOSS_BY_INACTIVITY, 1);
     assert!(world.connection_works(all[0].0, all[0].1));
     for _ in 0..30 {
-        world.branch.out.fast_path_usage.last_packet_at = Some(world.branch.now);
+        world.branch.outbox.fast_path_traffic.last_packet_at = Some(world.branch.now);
         world.run_for_ms(100);
     }
     assert_eq!(
@@ -204,7 +204,7 @@ fn fast_path_traffic_resets_the_inactivity_timer() {
 }
 
 #[test]
-fn session_counts_as_lost_until_the_peer_acknowledges_its_context() {
+fn session_counts_as_lost_until_the_peer_acknowledges_its_resent_metadata() {
     let (mut world, _) = network_with_connections(LostSessionDetection::PacketBased, 1);
     world.clear_hub_sessions();
     world.drop_filter = Box::new(|it| it.to_hub && payload_of(&it.frame).len() > 200);
@@ -233,7 +233,7 @@ fn takeover_within_a_cluster_needs_no_session_metadata() {
     let (mut world, all) = network_with_connections(LostSessionDetection::PacketBased, 50);
     world.replace_branch("branch", 2);
     assert!(
-        world.branch.take_offloaded().len() >= 100,
+        world.branch.take_offloaded_flows().len() >= 100,
         "the standby is hot"
     );
     for _ in 0..5 {
@@ -250,7 +250,7 @@ fn takeover_within_a_cluster_needs_no_session_metadata() {
             .iter()
             .all(|it| !it.is_on_spare_path)
     );
-    assert_eq!(world.take_has_metadata_per_frame(), [false; 500]);
+    assert_eq!(world.take_which_frames_had_metadata(), [false; 500]);
     assert_eq!(path_counter(&world.hub, PathCounter::PeerRestart), 0);
     assert_eq!(
         path_counter(&world.branch, PathCounter::SessionRecovered),
@@ -269,7 +269,7 @@ fn takeover_within_a_cluster_needs_no_session_metadata() {
 #[test]
 fn node_that_takes_over_without_sessions_recovers_them_from_the_hub() {
     let (mut world, all) = network_with_connections(LostSessionDetection::PacketBased, 50);
-    let _never_replicated = world.branch.take_changes();
+    let _never_replicated = world.branch.take_session_changes();
     world.replace_branch("branch", 2);
     world.run_for_ms(100);
     assert_eq!(path_counter(&world.branch, PathCounter::SessionRebuilt), 50);
@@ -306,7 +306,7 @@ fn hole_punching_lets_a_restarted_hub_reach_a_branch_behind_nat_at_once() {
     for away in [120, 170, 450, 2_200, 50_000] {
         let (mut world, _) = network_with_connections(LostSessionDetection::PacketBased, 1);
         world.drop_filter = Box::new(|it| !it.is_on_spare_path);
-        world.sites.resiliency = svr::Resiliency::None;
+        world.sites.resiliency = svr::PathFailoverMode::None;
         world.branch.reconfigure(world.sites.branch_plan(1));
         world.run_for_ms(away);
         world.restart_hub();
@@ -323,15 +323,15 @@ fn only_a_router_behind_nat_hole_punches_and_for_a_limited_time() {
         world.run_for_ms(ms);
         path_counter(&world.branch, PathCounter::SentHello) - before
     };
-    for has_nat in [true, false] {
+    for first_path_has_nat in [true, false] {
         let mut world = TestNetwork::new(SiteSettings {
-            has_nat,
+            first_path_has_nat,
             ..SiteSettings::default()
         });
         assert!(hellos(&mut world, 1_000) <= 3 * 14);
         world.drop_filter = Box::new(|_| true);
         world.run_for_ms(1_000);
-        assert_eq!(hellos(&mut world, 1_000) >= 50, has_nat);
+        assert_eq!(hellos(&mut world, 1_000) >= 50, first_path_has_nat);
         world.run_for_ms(60_000);
         assert!(hellos(&mut world, 1_000) <= 3 * 2);
     }
@@ -339,7 +339,7 @@ fn only_a_router_behind_nat_hole_punches_and_for_a_limited_time() {
 
 #[test]
 fn replacement_branch_router_recovers_sessions_from_the_hub() {
-    for recovery in [LostSessionDetection::PacketBased, INACTIVITY_RECOVERY] {
+    for recovery in [LostSessionDetection::PacketBased, DETECT_LOSS_BY_INACTIVITY] {
         let (mut world, all) = network_with_connections(recovery, 50);
         world.replace_branch("second", 1);
         world.run_for_ms(100);
@@ -355,7 +355,7 @@ fn replacement_branch_router_recovers_sessions_from_the_hub() {
 fn midstream_packet_recovers_a_connection_known_to_the_hub_and_resets_others() {
     let (mut world, all) = network_with_connections(LostSessionDetection::PacketBased, 1);
     world.replace_branch("second", 1);
-    world.branch.take_sent();
+    world.branch.take_sent_frames();
     assert_eq!(
         flow_key_of(&single_frame(
             world.send_from_client(client_segment(40_000, ACK, b"first"))
@@ -403,7 +403,7 @@ fn nat_rebinding_loses_only_one_packet() {
 
 #[test]
 fn download_continues_after_a_nat_changes_the_branchs_ports() {
-    for recovery in [LostSessionDetection::PacketBased, INACTIVITY_RECOVERY] {
+    for recovery in [LostSessionDetection::PacketBased, DETECT_LOSS_BY_INACTIVITY] {
         let (mut world, all) = network_with_connections(recovery, 1);
         let (port, seen) = all[0];
         world.nat_port_xor = 0x8003;
@@ -415,15 +415,15 @@ fn download_continues_after_a_nat_changes_the_branchs_ports() {
         );
         assert!(world.connection_works(port, seen), "{recovery:?}");
         world.run_for_ms(300);
-        world.take_has_metadata_per_frame();
+        world.take_which_frames_had_metadata();
         assert!(world.connection_works(port, seen));
-        assert_eq!(world.take_has_metadata_per_frame(), [false; 2]);
+        assert_eq!(world.take_which_frames_had_metadata(), [false; 2]);
     }
 }
 
 #[test]
 fn unanswered_health_checks_make_the_initiator_reopen_firewall_state() {
-    let (mut world, all) = network_with_connections(INACTIVITY_RECOVERY, 1);
+    let (mut world, all) = network_with_connections(DETECT_LOSS_BY_INACTIVITY, 1);
     let (port, seen) = all[0];
     let mut is_open = false;
     world.drop_filter = Box::new(move |it| {
@@ -449,9 +449,9 @@ fn recovered_session_keeps_its_established_idle_timeout() {
     world.run_for_ms(15_000);
     world.replace_branch("second", 1);
     world.run_for_ms(15_000);
-    world.take_has_metadata_per_frame();
+    world.take_which_frames_had_metadata();
     assert!(world.connection_works(all[0].0, all[0].1));
-    assert_eq!(world.take_has_metadata_per_frame(), [false; 2]);
+    assert_eq!(world.take_which_frames_had_metadata(), [false; 2]);
 }
 
 #[test]
@@ -498,7 +498,7 @@ fn session_metadata_is_retransmitted_until_the_restarted_hub_has_a_route() {
 }
 
 #[test]
-fn reopened_tcp_connection_sends_its_context_again() {
+fn reopened_tcp_connection_resends_its_session_metadata() {
     let (mut world, _) = network_with_connections(LostSessionDetection::Disabled, 1);
     single_frame(world.send_from_client(client_segment(40_000, 0x04, b"")));
     world.clear_hub_sessions();

@@ -10,9 +10,12 @@ use std::time::Duration;
 
 use fib::{Fib, Origin, Path, Target};
 use forwarding::Plan;
-use session::policy::{AccessRule, PolicyInput, Route, Scope, ServiceInput, TransportEnforcement};
+use session::policy::{
+    AccessRule, DefaultAccess, MidFlowTcpHandling, PolicyInput, ServiceInput, ServiceRouting,
+};
 use svr::{
-    LostSessionDetection, PathPlan, PathPreference, PathTimers, Resiliency, SecurityPolicy, Sla,
+    LostSessionDetection, PathFailoverMode, PathPlan, PathPreference, PathTimers, SecurityPolicy,
+    Sla,
 };
 use types::{Giid, InterfaceAddress, Name, NodeId};
 use wire::svr::MetadataKey;
@@ -32,22 +35,22 @@ pub(super) const HUB_SPARE_PATH_IP: &str = "198.19.0.2";
 #[derive(Clone, Debug)]
 pub(super) struct SiteSettings {
     pub workers: usize,
-    pub recovery: LostSessionDetection,
-    pub resiliency: Resiliency,
+    pub lost_session_detection: LostSessionDetection,
+    pub resiliency: PathFailoverMode,
     pub sla: Option<Sla>,
     /// Whether the first path's IPv4 traffic passes through a NAT.
-    pub has_nat: bool,
+    pub first_path_has_nat: bool,
     /// Whether the hub applies source NAT towards the server.
-    pub hub_source_nat: bool,
+    pub hub_applies_source_nat: bool,
     /// The tenant that the hub's access policy allows. The client belongs to `staff`.
     pub allowed_tenant: &'static str,
     /// The branch's configured router name, which may differ from the peering name by which the hub identifies it.
     pub branch_router_name: &'static str,
     /// The IDs of the metadata keys; the first key signs.
-    pub key_ids: Vec<u32>,
+    pub metadata_key_ids: Vec<u32>,
     /// The waypoint port range of each path.
     pub waypoint_ports: core::ops::RangeInclusive<u16>,
-    pub max_waypoints: usize,
+    pub max_sessions_per_path: usize,
     pub signatures_expire: bool,
     pub keepalive_interval: Option<Duration>,
     /// The payload encryption secrets; the services are encrypted if there are any.
@@ -58,16 +61,16 @@ impl Default for SiteSettings {
     fn default() -> Self {
         Self {
             workers: 3,
-            recovery: LostSessionDetection::PacketBased,
-            resiliency: Resiliency::Failover,
+            lost_session_detection: LostSessionDetection::PacketBased,
+            resiliency: PathFailoverMode::Failover,
             sla: None,
-            has_nat: true,
-            hub_source_nat: false,
+            first_path_has_nat: true,
+            hub_applies_source_nat: false,
             allowed_tenant: "staff",
             branch_router_name: "branch",
-            key_ids: vec![1],
+            metadata_key_ids: vec![1],
             waypoint_ports: 16_384..=65_535,
-            max_waypoints: 50_000,
+            max_sessions_per_path: 50_000,
             signatures_expire: true,
             keepalive_interval: None,
             payload_secrets: Vec::new(),
@@ -92,7 +95,7 @@ impl SiteSettings {
             node,
             self.workers,
             addresses,
-            &Route::SvrPeers(preference),
+            &ServiceRouting::SvrPeers(preference),
             "staff",
         );
         plan.interfaces[0].tenant = Some("staff".into());
@@ -101,7 +104,7 @@ impl SiteSettings {
             (2, BRANCH_V6, HUB_V6),
             (3, BRANCH_SPARE_PATH_IP, HUB_SPARE_PATH_IP),
         ];
-        plan.peers = self.svr_plan(["branch", self.branch_router_name, "hub"], paths);
+        plan.svr_peers = self.svr_plan(["branch", self.branch_router_name, "hub"], paths);
         plan
     }
 
@@ -111,10 +114,16 @@ impl SiteSettings {
             &[HUB_IP, HUB_V6],
             &["198.51.100.1", "2001:db8:3::1"],
         ];
-        let mut plan = router_plan(1, self.workers, addresses, &Route::Fib, self.allowed_tenant);
+        let mut plan = router_plan(
+            1,
+            self.workers,
+            addresses,
+            &ServiceRouting::Fib,
+            self.allowed_tenant,
+        );
         plan.seed = 8;
-        plan.interfaces[2].source_nat = self.hub_source_nat;
-        let branch = if self.has_nat {
+        plan.interfaces[2].is_source_nat_enabled = self.hub_applies_source_nat;
+        let branch = if self.first_path_has_nat {
             NAT_PUBLIC_IP
         } else {
             BRANCH_IP
@@ -124,7 +133,7 @@ impl SiteSettings {
             (2, HUB_V6, BRANCH_V6),
             (1, HUB_SPARE_PATH_IP, BRANCH_SPARE_PATH_IP),
         ];
-        plan.peers = self.svr_plan(["hub", "hub", "branch"], paths);
+        plan.svr_peers = self.svr_plan(["hub", "hub", "branch"], paths);
         plan
     }
 
@@ -133,10 +142,10 @@ impl SiteSettings {
         [name, router, peer]: [&str; 3],
         paths: [(u16, &str, &str); 3],
     ) -> Arc<svr::Plan> {
-        let keys = self.key_ids.iter();
+        let keys = self.metadata_key_ids.iter();
         let security = Arc::new(SecurityPolicy {
             name: "lab".into(),
-            keys: keys
+            authentication_keys: keys
                 .map(|id| (*id, MetadataKey::derive(&format!("secret {id}"))))
                 .collect(),
             signatures_expire: self.signatures_expire,
@@ -146,13 +155,13 @@ impl SiteSettings {
             peer: peer.into(),
             interface: Giid(giid),
             interface_name: "wan".into(),
-            local: local.parse().unwrap(),
-            remote: remote.parse().unwrap(),
+            local_ip: local.parse().unwrap(),
+            remote_ip: remote.parse().unwrap(),
             gateway: None,
             path_label: Some(format!("v{giid}").into()),
             cost: 0,
             responder_ports: self.waypoint_ports.clone(),
-            max_sessions: self.max_waypoints,
+            max_sessions: self.max_sessions_per_path,
             nat_keepalive_interval: self.keepalive_interval,
             timers: PathTimers {
                 desired_min_tx: Duration::from_millis(100),
@@ -174,12 +183,12 @@ impl SiteSettings {
             .into_iter()
             .filter(|_| !secrets.is_empty());
         Arc::new(svr::Plan {
-            encrypted_services: services
+            encryption_secrets_by_service: services
                 .map(|it| (it.into(), Arc::clone(&secrets)))
                 .collect(),
             peering_name: name.into(),
             router_name: router.into(),
-            recovery: self.recovery,
+            lost_session_detection: self.lost_session_detection,
             paths: paths.map(path).map(Arc::new).into(),
         })
     }
@@ -189,7 +198,7 @@ fn router_plan(
     node: u8,
     workers: usize,
     addresses: [&[&str]; 3],
-    route: &Route,
+    route: &ServiceRouting,
     allowed_tenant: &str,
 ) -> Plan {
     let mut plan = support::plan(NodeId(node), workers);
@@ -211,9 +220,9 @@ fn router_plan(
             fib.insert_if_better(address.subnet().unwrap(), path);
         }
     }
-    let service = |name: &str, prefix: &str, route: &Route| ServiceInput {
+    let service = |name: &str, prefix: &str, route: &ServiceRouting| ServiceInput {
         name: name.into(),
-        scope: Scope::Private,
+        default_access: DefaultAccess::Private,
         prefixes: vec![prefix.parse().unwrap()],
         transports: Vec::new(),
         access: vec![AccessRule {
@@ -221,14 +230,14 @@ fn router_plan(
             prefix: None,
             allow: true,
         }],
-        source_nat: !prefix.contains(':'),
-        route: route.clone(),
-        enforcement: TransportEnforcement::Reset,
+        allows_source_nat: !prefix.contains(':'),
+        routing: route.clone(),
+        mid_flow_tcp_handling: MidFlowTcpHandling::Reset,
     };
     let services = vec![
         service("files", "198.51.100.0/24", route),
         service("files6", "2001:db8:3::/64", route),
-        service("outside", "203.0.113.0/24", &Route::Fib),
+        service("outside", "203.0.113.0/24", &ServiceRouting::Fib),
     ];
     Plan {
         policy: Arc::new(session::Policy::new(PolicyInput {

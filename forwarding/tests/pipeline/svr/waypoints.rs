@@ -27,7 +27,7 @@ fn sessions_and_their_recovery_stay_within_the_configured_port_range() {
 fn new_sessions_use_the_next_path_while_one_is_at_its_session_limit() {
     let mut world = TestNetwork::new(SiteSettings {
         workers: 1,
-        max_waypoints: 2,
+        max_sessions_per_path: 2,
         ..SiteSettings::default()
     });
     for _ in 0..2 {
@@ -52,7 +52,7 @@ fn new_sessions_use_the_next_path_while_one_is_at_its_session_limit() {
 fn failover_may_exceed_the_target_paths_session_limit() {
     let mut world = TestNetwork::new(SiteSettings {
         workers: 1,
-        max_waypoints: 1,
+        max_sessions_per_path: 1,
         ..SiteSettings::default()
     });
     let all = [1, 2].map(|port| (port, world.connect(port)));

@@ -23,12 +23,12 @@ use crate::support::{
 pub(super) const ACK: u8 = 0x10;
 pub(super) const SYN: u8 = 0x02;
 /// A test payload that must never cross between the routers unencrypted.
-pub(super) const PRIVATE_PAYLOAD: &[u8] = b"private payload";
+pub(super) const MUST_BE_ENCRYPTED_PAYLOAD: &[u8] = b"private payload";
 const TIME_STEP: Duration = Duration::from_millis(10);
 
 /// A frame between the two routers, as it arrives at the receiver.
 #[derive(Clone, Debug)]
-pub(super) struct LinkFrame {
+pub(super) struct InterRouterFrame {
     pub to_hub: bool,
     pub is_on_spare_path: bool,
     pub frame: Vec<u8>,
@@ -39,13 +39,13 @@ pub(super) struct TestNetwork {
     pub branch: TestBench,
     pub hub: TestBench,
     /// The frames delivered between session waypoints.
-    pub svr_session_frames: Vec<LinkFrame>,
+    pub svr_session_frames: Vec<InterRouterFrame>,
     /// The out-of-band frames delivered on the SVR control port, such as hellos and probes.
-    pub control_frames: Vec<LinkFrame>,
+    pub control_frames: Vec<InterRouterFrame>,
     pub received_by_client: Vec<Vec<u8>>,
     pub received_by_server: Vec<Vec<u8>>,
     /// Returns `true` for each frame that the link should drop.
-    pub drop_filter: Box<dyn FnMut(&LinkFrame) -> bool>,
+    pub drop_filter: Box<dyn FnMut(&InterRouterFrame) -> bool>,
     /// The simulated NAT translates ports by XOR with this value.
     pub nat_port_xor: u16,
 }
@@ -77,8 +77,8 @@ impl TestNetwork {
             for bench in [&mut self.branch, &mut self.hub] {
                 bench.advance(TIME_STEP);
                 for shard in &mut bench.shards {
-                    shard.expire(&mut bench.out);
-                    shard.revalidate_next_batch(&mut bench.out);
+                    shard.expire_sessions_and_frames(&mut bench.outbox);
+                    shard.revalidate_next_batch(&mut bench.outbox);
                 }
             }
             self.deliver_all();
@@ -91,18 +91,16 @@ impl TestNetwork {
 
     /// Removes the hub's sessions without a restart, so that no hello announces the loss.
     pub(super) fn clear_hub_sessions(&mut self) {
-        let ends = self
-            .hub
-            .take_changes()
-            .into_iter()
-            .map(|change| types::SessionChange::Remove {
+        let ends = self.hub.take_session_changes().into_iter().map(|change| {
+            types::SessionChange::Remove {
                 id: change.id(),
                 epoch: types::Epoch(u64::MAX),
                 version: 1,
-            });
+            }
+        });
         let ends: Vec<_> = ends.collect();
         for shard in &mut self.hub.shards {
-            shard.install(&ends, &mut self.hub.out);
+            shard.install_replicated_changes(&ends, &mut self.hub.outbox);
         }
         assert_eq!(self.hub.session_count(), 0);
     }
@@ -112,18 +110,19 @@ impl TestNetwork {
     pub(super) fn replace_branch(&mut self, router_name: &'static str, node: u8) -> TestBench {
         let is_same = router_name == self.sites.branch_router_name && node != 1;
         self.sites.branch_router_name = router_name;
-        let changes = self.branch.take_changes();
+        let changes = self.branch.take_session_changes();
         let mut next = standby_router(self.sites.branch_plan(node), Some(&self.branch));
         for change in changes.iter().filter(|_| is_same) {
             if let types::SessionChange::Put(record) = change {
                 let owner = next.shared.steering.owner_shard(
-                    &record.original_key(),
+                    &record.original_flow_key(),
                     forwarding::state::steering::SteeringMode::Inside,
                 );
-                next.shards[owner.0].install(std::slice::from_ref(change), &mut next.out);
+                next.shards[owner.0]
+                    .install_replicated_changes(std::slice::from_ref(change), &mut next.outbox);
             }
         }
-        next.become_active(EPOCH.next_for(types::NodeId(node)));
+        next.become_active(EPOCH.next_claimable_by(types::NodeId(node)));
         std::mem::replace(&mut self.branch, next)
     }
 
@@ -162,7 +161,7 @@ impl TestNetwork {
     }
 
     /// Takes the waypoint frames since the last call, and returns for each whether it carried metadata.
-    pub(super) fn take_has_metadata_per_frame(&mut self) -> Vec<bool> {
+    pub(super) fn take_which_frames_had_metadata(&mut self) -> Vec<bool> {
         let crossed = self.svr_session_frames.drain(..);
         crossed
             .map(|it| has_cookie(payload_of(&it.frame)))
@@ -171,7 +170,7 @@ impl TestNetwork {
 
     pub(super) fn inject_frame(
         &mut self,
-        crossing: LinkFrame,
+        crossing: InterRouterFrame,
     ) -> Result<forwarding::Outcome, DropReason> {
         let (bench, spare) = if crossing.to_hub {
             (&mut self.hub, LAN)
@@ -193,8 +192,8 @@ impl TestNetwork {
     pub(super) fn deliver_all(&mut self) {
         loop {
             let sent = [
-                (true, self.branch.take_sent()),
-                (false, self.hub.take_sent()),
+                (true, self.branch.take_sent_frames()),
+                (false, self.hub.take_sent_frames()),
             ];
             if sent.iter().all(|(_, frames)| frames.is_empty()) {
                 return;
@@ -221,8 +220,8 @@ impl TestNetwork {
         }
         assert!(
             frame
-                .windows(PRIVATE_PAYLOAD.len())
-                .all(|it| it != PRIVATE_PAYLOAD),
+                .windows(MUST_BE_ENCRYPTED_PAYLOAD.len())
+                .all(|it| it != MUST_BE_ENCRYPTED_PAYLOAD),
             "{ip:?}"
         );
         let (is_on_spare_path, flow) = (port != WAN, ip.flow_key());
@@ -230,7 +229,7 @@ impl TestNetwork {
         if let Some(FlowKey {
             mut src, mut dst, ..
         }) = flow
-            && self.sites.has_nat
+            && self.sites.first_path_has_nat
             && !is_on_spare_path
             && src.ip.is_ipv4()
         {
@@ -242,7 +241,7 @@ impl TestNetwork {
             *end = Endpoint::new(address.parse().unwrap(), end.port ^ self.nat_port_xor);
             rewrite::translate(&mut frame, &ip, src, dst).unwrap();
         }
-        let crossing = LinkFrame {
+        let crossing = InterRouterFrame {
             to_hub,
             is_on_spare_path,
             frame,
@@ -320,12 +319,12 @@ pub(super) fn uses_spare_path(world: &mut TestNetwork, port: u16) -> bool {
 }
 
 pub(super) fn path_statuses(bench: &TestBench) -> Vec<Status> {
-    let peers = bench.shared.peers.load();
+    let peers = bench.shared.svr_peers.load();
     peers.paths.iter().map(|path| path.state.status).collect()
 }
 
 pub(super) fn path_counter(bench: &TestBench, what: PathCounter) -> u64 {
-    let peers = bench.shared.peers.load();
+    let peers = bench.shared.svr_peers.load();
     peers.paths.iter().map(|path| path.counters.get(what)).sum()
 }
 

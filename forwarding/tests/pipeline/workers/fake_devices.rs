@@ -24,7 +24,7 @@ struct FakeDevice {
     ifindex: AtomicU32,
     mtu: AtomicU16,
     /// Whether one of the router's addresses is configured on the device in the kernel.
-    has_kernel_address: AtomicBool,
+    kernel_has_router_address: AtomicBool,
 }
 
 impl FakeDevice {
@@ -43,7 +43,7 @@ impl FakeDevices {
             wire: FakeWire::new().unwrap(),
             ifindex: AtomicU32::new(ifindex),
             mtu: AtomicU16::new(1_500),
-            has_kernel_address: AtomicBool::new(false),
+            kernel_has_router_address: AtomicBool::new(false),
         };
         Self(Arc::new(vec![
             device("fake-lan", LAN_DEVICE_MAC, 1),
@@ -67,14 +67,16 @@ impl FakeDevices {
     }
 
     /// Sets whether the kernel has one of the router's addresses on `device`.
-    pub(crate) fn set_kernel_address(&self, device: &str, has_it: bool) {
+    pub(crate) fn set_kernel_has_router_address(&self, device: &str, has_it: bool) {
         let device = self.find(device).unwrap();
-        device.has_kernel_address.store(has_it, Ordering::Relaxed);
+        device
+            .kernel_has_router_address
+            .store(has_it, Ordering::Relaxed);
     }
 
-    fn has_kernel_address(&self, device: &str) -> bool {
+    fn kernel_has_router_address(&self, device: &str) -> bool {
         let device = self.find(device);
-        device.is_some_and(|device| device.has_kernel_address.load(Ordering::Relaxed))
+        device.is_some_and(|device| device.kernel_has_router_address.load(Ordering::Relaxed))
     }
 
     fn find(&self, device: &str) -> Option<&FakeDevice> {
@@ -89,7 +91,7 @@ impl Devices for FakeDevices {
             .find(&plan.device)
             .and_then(FakeDevice::device_if_present);
         let device = device.ok_or_else(|| DeviceError::Missing { device: name() })?;
-        if self.has_kernel_address(&plan.device) {
+        if self.kernel_has_router_address(&plan.device) {
             return Err(DeviceError::KernelHasAddress {
                 device: name(),
                 address: plan.addresses[0].ip,

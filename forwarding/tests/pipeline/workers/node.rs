@@ -12,8 +12,8 @@ use types::{
 use super::fake_devices::FakeDevices;
 use crate::support::frames::FrameBuilder;
 use crate::support::{
-    CLIENT, CLIENT_MAC, EXTERNAL_IP, LAN_VIRTUAL_MAC, SERVER, SERVER_MAC, WAN_VIRTUAL_MAC,
-    from_client, from_server, plan, source_port,
+    CLIENT, CLIENT_MAC, LAN_VIRTUAL_MAC, SERVER, SERVER_MAC, SOURCE_NAT_IP, WAN_VIRTUAL_MAC,
+    frame_from_client, frame_from_server, plan, source_port,
 };
 
 /// A data plane that runs on fake devices, with its epoch fence and event mailbox.
@@ -32,7 +32,7 @@ impl Node {
     }
 
     pub(crate) fn start_on_devices(devices: FakeDevices, node: NodeId, workers: usize) -> Self {
-        let epoch_fence = EpochGate::closed();
+        let epoch_fence = EpochGate::new_closed();
         let clock = Clock::start();
         let (outlet, events) = runtime::mailbox::mailbox(1024);
         let mut subsystem = Subsystem::default();
@@ -47,7 +47,7 @@ impl Node {
         .unwrap();
         handle
             .nat_ports()
-            .grant(EXTERNAL_IP.parse().unwrap(), &[u16::from(node.0)]);
+            .grant_port_blocks(SOURCE_NAT_IP.parse().unwrap(), &[u16::from(node.0)]);
         Self {
             devices,
             handle,
@@ -119,11 +119,11 @@ impl Node {
     fn send_with_retry(&self, ingress: &str, frame: Vec<u8>) -> impl FnMut() {
         let wire = self.devices.wire(ingress);
         let mut known = self.drop_count(DropReason::QueueTimeout);
-        assert!(wire.send(frame.clone()));
+        assert!(wire.send_to_port(frame.clone()));
         move || {
             let late = self.drop_count(DropReason::QueueTimeout);
             if late > std::mem::replace(&mut known, late) {
-                assert!(wire.send(frame.clone()));
+                assert!(wire.send_to_port(frame.clone()));
             }
         }
     }
@@ -141,7 +141,7 @@ impl Node {
         let wire = self.devices.wire(device);
         self.wait_until("a frame", || {
             on_poll();
-            frames = wire.take_sent();
+            frames = wire.take_frames_sent_by_port();
             // Ignore IGMP and MLD reports.
             frames.retain(|frame| {
                 !matches!(
@@ -149,8 +149,8 @@ impl Node {
                     (0x08, _, 2) | (0x86, 0, _)
                 )
             });
-            frames.retain(|frame| match reply_to_arp_poll(frame) {
-                Some(answer) => !wire.send(answer),
+            frames.retain(|frame| match reply_to_unicast_arp_request(frame) {
+                Some(answer) => !wire.send_to_port(answer),
                 None => true,
             });
             !frames.is_empty()
@@ -196,7 +196,7 @@ impl Node {
 }
 
 /// The neighbour's ARP reply, if `frame` is a unicast ARP poll (RFC 1122 §2.3.2.1).
-fn reply_to_arp_poll(frame: &[u8]) -> Option<Vec<u8>> {
+fn reply_to_unicast_arp_request(frame: &[u8]) -> Option<Vec<u8>> {
     let is_request = frame[12..14] == [8, 6] && frame[20..22] == [0, 1];
     if !is_request || frame[..6] == MacAddr::BROADCAST.0 {
         return None;
@@ -207,14 +207,14 @@ fn reply_to_arp_poll(frame: &[u8]) -> Option<Vec<u8>> {
 }
 
 /// Forwards a UDP request and its reply through the node, and returns the external NAT port.
-pub(crate) async fn forward_udp_exchange(node: &Node, client_port: u16) -> u16 {
-    let request = from_client(SERVER).udp(client_port, 53, b"question");
+pub(crate) async fn exchange_udp_returning_nat_port(node: &Node, client_port: u16) -> u16 {
+    let request = frame_from_client(SERVER).udp(client_port, 53, b"question");
     let left = node.forward("fake-lan", request, "fake-wan").await;
     let external = source_port(&left);
-    let expected = FrameBuilder::new(WAN_VIRTUAL_MAC, SERVER_MAC, EXTERNAL_IP, SERVER).ttl(63);
+    let expected = FrameBuilder::new(WAN_VIRTUAL_MAC, SERVER_MAC, SOURCE_NAT_IP, SERVER).ttl(63);
     assert_eq!(left, expected.udp(external, 53, b"question"));
 
-    let answer = from_server().udp(53, external, b"answer");
+    let answer = frame_from_server().udp(53, external, b"answer");
     let expected = FrameBuilder::new(LAN_VIRTUAL_MAC, CLIENT_MAC, SERVER, CLIENT).ttl(63);
     assert_eq!(
         node.forward("fake-wan", answer, "fake-lan").await,

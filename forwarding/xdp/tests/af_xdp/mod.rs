@@ -10,7 +10,7 @@ use nix::sys::socket::{
 };
 use types::MacAddr;
 use wire::icmp::EchoCodec;
-use wire::svr::COOKIE;
+use wire::svr::METADATA_MAGIC_COOKIE;
 use xdp::Receiver;
 
 use crate::rig::{FastPathBench, LOOPBACK_IFINDEX, NEIGHBOR_MAC, VIRTUAL_MAC};
@@ -22,7 +22,7 @@ fn open_xsk_on_loopback() -> (FastPathBench, Receiver) {
         .args(["link", "set", "lo", "up"])
         .status();
     assert!(up.expect("iproute2 is there").success());
-    let receiver = bench.program.open_receiver(LOOPBACK_IFINDEX, 0, 2_048);
+    let receiver = bench.program.open_af_xdp_socket(LOOPBACK_IFINDEX, 0, 2_048);
     (bench, receiver.unwrap().unwrap())
 }
 
@@ -58,15 +58,20 @@ fn svr_hello_bypasses_a_full_af_xdp_queue() {
         .unwrap();
     let sender = LoopbackSender::for_protocol(SockProtocol::Udp);
     let datagram = |front: usize| {
-        let length = u16::try_from(8 + front + COOKIE.len()).unwrap();
+        let length = u16::try_from(8 + front + METADATA_MAGIC_COOKIE.len()).unwrap();
         let header = [wire::svr::PORT, wire::svr::PORT, length, 0].map(u16::to_be_bytes);
-        [header.as_flattened(), &vec![0; front], &COOKIE].concat()
+        [
+            header.as_flattened(),
+            &vec![0; front],
+            &METADATA_MAGIC_COOKIE,
+        ]
+        .concat()
     };
     (0..3_000).for_each(|_| sender.send(&datagram(0)));
     sender.send(&datagram(wire::bfd::PACKET_LEN));
     assert_eq!(
         behind.recv(&mut [0; 64]).unwrap(),
-        wire::bfd::PACKET_LEN + COOKIE.len()
+        wire::bfd::PACKET_LEN + METADATA_MAGIC_COOKIE.len()
     );
     assert_eq!(receiver.take_kernel_drop_count(), 3_000 - 2_048);
 }
@@ -117,7 +122,7 @@ fn af_xdp_socket_receives_the_frames_that_xdp_does_not_forward() {
         let dropped = receiver.take_kernel_drop_count();
         assert_eq!(dropped, 5_000 - count, "in round {round}");
     }
-    let on_missing_queue = program.open_receiver(LOOPBACK_IFINDEX, 64, 64);
+    let on_missing_queue = program.open_af_xdp_socket(LOOPBACK_IFINDEX, 64, 64);
     assert!(on_missing_queue.unwrap().is_none());
 
     // Zeros at the end change no checksum. The two headers have 34 bytes.

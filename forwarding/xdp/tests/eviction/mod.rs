@@ -7,16 +7,17 @@ use proptest::strategy::ValueTree as _;
 use types::FlowKey;
 use xdp::FlowUsage;
 
-use crate::naive::any_spec;
-use crate::rig::{FastPathBench, expected_output, proptest_runner, simplify_packet};
+use crate::naive::any_packet_spec;
+use crate::rig::{FastPathBench, bias_toward_typical_packet, expected_output, proptest_runner};
 
 /// Generates a frame and its key for each of `count` distinct flows, of both address families, that the fast path can
 /// forward.
 fn forwardable_frames(count: usize) -> Vec<(Vec<u8>, FlowKey)> {
     let (mut runner, mut seen) = (proptest_runner(1), HashSet::new());
-    let specs = std::iter::repeat_with(|| any_spec().new_tree(&mut runner).unwrap().current());
+    let specs =
+        std::iter::repeat_with(|| any_packet_spec().new_tree(&mut runner).unwrap().current());
     specs
-        .map(|spec| simplify_packet(spec, 1))
+        .map(|spec| bias_toward_typical_packet(spec, 1))
         .map(|spec| (spec.frame(), spec.key()))
         .filter(|(frame, key)| expected_output(frame, key).is_some() && seen.insert(*key))
         .take(count)

@@ -1,7 +1,7 @@
 //! Tests of a flow between two redundancy groups, of which this node is active for the first.
 
 use types::{Epoch, EpochGate, GroupId, Instant};
-use xdp::{Flow, FlowGroups};
+use xdp::{Flow, FlowRedundancyGroups};
 
 use crate::rig::{DEVICE_MAC, FastPathBench, VIRTUAL_MAC};
 use crate::sample_udp_packet;
@@ -15,7 +15,7 @@ fn flow_needs_active_ingress_and_owner_groups_and_uses_no_standby_virtual_mac(
 ) {
     let spec = sample_udp_packet();
     let (frame, key) = (spec.frame(), spec.key());
-    let other = EpochGate::closed();
+    let other = EpochGate::new_closed();
     let words = bench.control.epoch_fence(GroupId::Third, Instant::START);
     other.mirror_to_kernel(words.unwrap());
     let (active_group, standby_group) = (GroupId::First, GroupId::Third);
@@ -28,7 +28,7 @@ fn flow_needs_active_ingress_and_owner_groups_and_uses_no_standby_virtual_mac(
         ),
     ] {
         let flow = Flow {
-            redundancy_groups: FlowGroups {
+            redundancy_groups: FlowRedundancyGroups {
                 ingress,
                 session_owner,
                 egress,

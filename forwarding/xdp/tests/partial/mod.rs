@@ -16,7 +16,7 @@ pub(crate) fn set_partial_checksum(frame: &mut [u8]) {
         Protocol::UDP => 6,
         _ => return,
     };
-    let (l3, l4) = (ip.layout.l3, ip.layout.l4);
+    let (l3, l4) = (ip.layout.l3, ip.layout.l4_offset);
     let length = u32::try_from(ip.ip_len() - (l4 - l3)).unwrap();
     let sum = match (ip.src, ip.dst) {
         (IpAddr::V4(src), IpAddr::V4(dst)) => {

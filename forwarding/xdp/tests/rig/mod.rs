@@ -9,8 +9,8 @@ use types::{Endpoint, Epoch, EpochGate, FlowKey, GroupId, Instant, MacAddr, Prot
 use wire::packet::{Frame, parse};
 use wire::{IpPacket, Payload, rewrite};
 use xdp::{
-    AttachMode, Flow, FlowGroups, Flows, InterfaceSlot, NextHop, NextHopSlot, NextHops, Program,
-    SharedControlBlock,
+    AttachMode, Flow, FlowMapWriter, FlowRedundancyGroups, InterfaceSlot, NextHop, NextHopSlot,
+    NextHopTable, Program, SharedControlBlock,
 };
 
 use crate::naive::{PacketSpec, Transport};
@@ -53,11 +53,11 @@ pub(crate) use at_both_levels;
 pub(crate) struct FastPathBench {
     pub(crate) program: Program,
     pub(crate) control: SharedControlBlock,
-    pub(crate) gate: EpochGate,
-    pub(crate) next_hops: NextHops,
-    pub(crate) flows: Flows,
+    pub(crate) epoch_fence: EpochGate,
+    pub(crate) next_hops: NextHopTable,
+    pub(crate) flows: FlowMapWriter,
     pub(crate) device: InterfaceSlot,
-    pub(crate) neighbor: NextHopSlot,
+    pub(crate) next_hop_slot: NextHopSlot,
     /// The TAP device that injects frames; present only when testing TC.
     pub(crate) tap: Option<Tap>,
 }
@@ -77,25 +77,25 @@ impl FastPathBench {
         } else {
             (None, program.attach(LOOPBACK_IFINDEX, level).unwrap())
         };
-        let gate = EpochGate::closed();
-        gate.mirror_to_kernel(
+        let epoch_fence = EpochGate::new_closed();
+        epoch_fence.mirror_to_kernel(
             control
                 .epoch_fence(GroupId::First, Instant::START + FENCE_CLOCK_START)
                 .unwrap(),
         );
-        gate.open(Epoch(TEST_EPOCH));
+        epoch_fence.open(Epoch(TEST_EPOCH));
         control.set_generation(CONFIG_GENERATION);
-        let neighbor = NextHopSlot::all().nth(5).unwrap();
-        next_hops.set(neighbor, Some(next_hop_via(device, 1500)));
+        let next_hop_slot = NextHopSlot::all().nth(5).unwrap();
+        next_hops.set(next_hop_slot, Some(next_hop_via(device, 1500)));
         let flows = program.flow_writer();
         Self {
             program,
             control,
-            gate,
+            epoch_fence,
             next_hops,
             flows,
             device,
-            neighbor,
+            next_hop_slot,
             tap,
         }
     }
@@ -111,9 +111,9 @@ impl FastPathBench {
             ingress_dst_mac: MacAddr(*frame.first_chunk().unwrap()),
             ingress_key,
             egress_key,
-            next_hop: self.neighbor,
-            generation: CONFIG_GENERATION,
-            redundancy_groups: FlowGroups::default(),
+            next_hop: self.next_hop_slot,
+            config_generation: CONFIG_GENERATION,
+            redundancy_groups: FlowRedundancyGroups::default(),
         }
     }
 
@@ -138,10 +138,10 @@ impl FastPathBench {
 pub(crate) fn next_hop_via(device: InterfaceSlot, mtu: u16) -> NextHop {
     NextHop {
         egress: device,
-        xdp_cpus: u16::MAX,
-        to_peer: false,
-        dst: NEIGHBOR_MAC,
-        src: VIRTUAL_MAC,
+        xdp_redirect_cpu_limit: u16::MAX,
+        is_to_svr_peer: false,
+        dst_mac: NEIGHBOR_MAC,
+        src_mac: VIRTUAL_MAC,
         device_mac: DEVICE_MAC,
         mtu,
     }
@@ -152,10 +152,13 @@ pub(crate) fn expected_output(frame: &[u8], egress_key: &FlowKey) -> Option<Vec<
     let Ok(Frame::Ip(ip)) = parse(frame) else {
         return None;
     };
-    let plain =
-        ip.fragment.is_none() && !has_ip_options(frame, &ip) && is_data_packet(&ip) && ip.ttl > 1;
+    let plain = ip.fragment.is_none()
+        && !has_ip_options(frame, &ip)
+        && is_fast_path_packet_type(&ip)
+        && ip.ttl > 1;
     // Replies to the node's own pings must reach its kernel socket.
-    let is_ours = matches!(ip.payload, Payload::Echo { .. }) && wire::presence::is_probe_reply(&ip);
+    let is_ours = matches!(ip.payload, Payload::Echo { .. })
+        && wire::presence::is_ping_or_tcp_probe_reply(&ip);
     // BFD control packets must reach the kernel too.
     let is_ours = is_ours || wire::bfd::is_control_packet(&ip);
     if !plain || is_ours || ip.ip_len() > 1500 || partial::has_partial_checksum(frame) {
@@ -175,10 +178,10 @@ pub(crate) fn expected_output(frame: &[u8], egress_key: &FlowKey) -> Option<Vec<
 /// Whether the packet has IPv4 options or IPv6 extension headers.
 pub(crate) fn has_ip_options(frame: &[u8], ip: &IpPacket) -> bool {
     let plain = if ip.src.is_ipv4() { 20 } else { 40 };
-    ip.layout.l4 - ip.layout.l3 != plain || frame.is_empty()
+    ip.layout.l4_offset - ip.layout.l3 != plain || frame.is_empty()
 }
 
-pub(crate) fn is_data_packet(ip: &IpPacket) -> bool {
+pub(crate) fn is_fast_path_packet_type(ip: &IpPacket) -> bool {
     match ip.payload {
         Payload::Tcp { flags, .. } => flags.ack() && !(flags.fin() || flags.syn() || flags.rst()),
         Payload::Udp { .. } | Payload::Echo { .. } => true,
@@ -210,9 +213,9 @@ pub(crate) fn translated_key(key: &FlowKey, src: Endpoint, dst: Endpoint) -> Flo
 
 /// Strips IP options and TCP control flags from three of four packets, because the generator produces far more of them
 /// than real traffic has.
-pub(crate) fn simplify_packet(mut spec: PacketSpec, random: u8) -> PacketSpec {
+pub(crate) fn bias_toward_typical_packet(mut spec: PacketSpec, random: u8) -> PacketSpec {
     if !random.is_multiple_of(4) {
-        spec.extra_headers = 0;
+        spec.option_or_extension_count = 0;
         if let Transport::Tcp { flags, .. } = &mut spec.transport {
             *flags = *flags & !0x07 | 0x10;
         }

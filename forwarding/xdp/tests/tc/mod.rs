@@ -51,7 +51,7 @@ fn offload_tcp_flow(
 }
 
 /// Evicts the flow of `frame`, and returns its packets and bytes.
-fn take_usage(bench: &mut FastPathBench, frame: &[u8]) -> (u64, u64) {
+fn evict_returning_packets_and_bytes(bench: &mut FastPathBench, frame: &[u8]) -> (u64, u64) {
     let key = match parse(frame).unwrap() {
         Frame::Ip(ip) => ip.flow_key(),
         Frame::Arp(_) => None,
@@ -60,9 +60,10 @@ fn take_usage(bench: &mut FastPathBench, frame: &[u8]) -> (u64, u64) {
     (usage.packets, usage.bytes)
 }
 
-/// A TAP device cannot mark a frame as a tunnel, but the program does not see that mark either.
+/// Checks that the segment size of a GSO UDP frame that carries a tunnel includes the inner headers. A TAP device
+/// cannot mark a frame as a tunnel, which does not matter here, because the TC program never sees that mark.
 #[test]
-fn merged_udp_is_measured_with_the_headers_of_a_tunnel_inside() {
+fn segment_size_of_gso_udp_tunnel_frame_includes_the_inner_headers() {
     let mut bench = FastPathBench::with_attach_mode(AttachMode::Tc);
     let inner = PacketSpec {
         transport: Transport::Tcp {
@@ -91,7 +92,10 @@ fn merged_udp_is_measured_with_the_headers_of_a_tunnel_inside() {
         let tap = bench.tap.as_ref().unwrap();
         let (_, received) = tap.inject(header.as_flattened().try_into().unwrap(), &frame);
         assert_eq!(received, usize::from(expected.0 == 0));
-        assert_eq!(take_usage(&mut bench, &frame), expected);
+        assert_eq!(
+            evict_returning_packets_and_bytes(&mut bench, &frame),
+            expected
+        );
     }
     let traffic = bench.program.interfaces.traffic(bench.device).unwrap();
     let bytes = 3 * (42 + 116) + 8_000;
@@ -120,7 +124,7 @@ fn tc_keeps_checksum_offload_and_gso_correct_after_nat() {
     let egress = add_vlan(&mut bench, 10);
     bench
         .next_hops
-        .set(bench.neighbor, Some(next_hop_via(egress, 9000)));
+        .set(bench.next_hop_slot, Some(next_hop_via(egress, 9000)));
     for addresses in [IPV4_ADDRESSES, IPV6_ADDRESSES] {
         for (length, mss, segments) in [(1, 0, 1), (8_900, 0, 1), (60_001, 1_000, 61)] {
             let data: Vec<u8> = (0..251).cycle().take(length).collect();
@@ -128,7 +132,10 @@ fn tc_keeps_checksum_offload_and_gso_correct_after_nat() {
             let (sent, received) = bench.tap.as_ref().unwrap().inject(offloads, &frame);
             assert_eq!((sent.len(), received), (segments, 0));
             let bytes = sent.iter().map(|it| it.len() as u64 - 18).sum();
-            assert_eq!(take_usage(&mut bench, &frame), (segments as u64, bytes));
+            assert_eq!(
+                evict_returning_packets_and_bytes(&mut bench, &frame),
+                (segments as u64, bytes)
+            );
             let mut arrived = Vec::new();
             for segment in sent {
                 let untagged = [&segment[..12], &segment[16..]].concat();
@@ -148,23 +155,23 @@ fn tc_keeps_checksum_offload_and_gso_correct_after_nat() {
 #[test]
 fn oversized_segments_and_svr_cookies_to_a_peer_reach_user_space() {
     let mut bench = FastPathBench::with_attach_mode(AttachMode::Tc);
-    let data = [&[0; 2_000][..], &wire::svr::COOKIE].concat();
-    for (mss, to_peer, outcome) in [
+    let data = [&[0; 2_000][..], &wire::svr::METADATA_MAGIC_COOKIE].concat();
+    for (mss, is_to_svr_peer, outcome) in [
         (1_460, true, (2, 0)),
         (1_461, false, (0, 1)),
         (1_000, false, (3, 0)),
         (1_000, true, (0, 1)),
     ] {
         bench.next_hops.set(
-            bench.neighbor,
+            bench.next_hop_slot,
             Some(NextHop {
-                to_peer,
+                is_to_svr_peer,
                 ..next_hop_via(bench.device, 1500)
             }),
         );
         let (offloads, frame, _) = offload_tcp_flow(&mut bench, IPV4_ADDRESSES, &data, mss);
         let (sent, received) = bench.tap.as_ref().unwrap().inject(offloads, &frame);
-        assert_eq!((sent.len(), received), outcome, "{mss} {to_peer}");
+        assert_eq!((sent.len(), received), outcome, "{mss} {is_to_svr_peer}");
     }
 }
 

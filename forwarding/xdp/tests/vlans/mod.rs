@@ -6,10 +6,10 @@ use proptest::prelude::*;
 use types::VlanId;
 use xdp::{AttachMode, Flow, InterfaceSlot, NextHop};
 
-use crate::naive::spec_and_endpoints;
+use crate::naive::any_packet_and_nat_endpoints;
 use crate::rig::{
-    FastPathBench, at_both_levels, expected_output, next_hop_via, proptest_runner, simplify_packet,
-    translated_key,
+    FastPathBench, at_both_levels, bias_toward_typical_packet, expected_output, next_hop_via,
+    proptest_runner, translated_key,
 };
 use crate::sample_udp_packet;
 
@@ -48,7 +48,7 @@ fn tags_are_pushed_popped_and_rewritten(mut bench: FastPathBench) {
     let places = prop::sample::select([0, 1, 10, 4094].map(|it| add_vlan(&mut bench, it)).to_vec());
     let (bench, forwarded) = (RefCell::new(bench), Cell::new(0));
     let cases = (
-        spec_and_endpoints(),
+        any_packet_and_nat_endpoints(),
         places.clone(),
         places,
         0..16_u16,
@@ -58,13 +58,13 @@ fn tags_are_pushed_popped_and_rewritten(mut bench: FastPathBench) {
         &cases,
         |((spec, src, dst), ingress, egress, priority, trailer)| {
             let bench = &mut *bench.borrow_mut();
-            let spec = simplify_packet(spec, 1);
+            let spec = bias_toward_typical_packet(spec, 1);
             let (frame, key) = ([spec.frame(), vec![0xaa; trailer]].concat(), spec.key());
             let egress_key = translated_key(&key, src, dst);
             bench.device = ingress;
             bench
                 .next_hops
-                .set(bench.neighbor, Some(next_hop_via(egress, 1500)));
+                .set(bench.next_hop_slot, Some(next_hop_via(egress, 1500)));
             bench.install_flow(&bench.make_flow(&frame, key, egress_key));
             let sent =
                 bench.forward_frame(&with_vlan_tag(&frame, priority << 12 | ingress.vlan().0));
@@ -87,7 +87,7 @@ fn a_flow_matches_only_in_its_vlan(mut bench: FastPathBench) {
     let [native, ten, twenty] = [0, 10, 20].map(|it| add_vlan(&mut bench, it));
     bench
         .next_hops
-        .set(bench.neighbor, Some(next_hop_via(twenty, 1500)));
+        .set(bench.next_hop_slot, Some(next_hop_via(twenty, 1500)));
     for ingress in [native, ten] {
         bench.device = ingress;
         bench.install_flow(&bench.make_flow(&frame, key, key));
@@ -127,7 +127,7 @@ fn xdp_redirects_only_if_its_hook_is_enabled_and_the_cpu_is_allowed() {
         ingress,
         ..bench.make_flow(&frame, key, key)
     });
-    for (mode, xdp_cpus, is_redirected) in [
+    for (mode, xdp_redirect_cpu_limit, is_redirected) in [
         (AttachMode::Driver, u16::MAX, true),
         (AttachMode::Driver, 0, false),
         (AttachMode::Generic, 0, true),
@@ -135,20 +135,25 @@ fn xdp_redirects_only_if_its_hook_is_enabled_and_the_cpu_is_allowed() {
     ] {
         bench.program.interfaces.enable_hooks(ingress, [mode]);
         bench.next_hops.set(
-            bench.neighbor,
+            bench.next_hop_slot,
             Some(NextHop {
-                xdp_cpus,
+                xdp_redirect_cpu_limit,
                 ..next_hop_via(ingress, 1500)
             }),
         );
         assert_eq!(
             bench.forward_frame(&frame).is_some(),
             is_redirected,
-            "{mode:?} {xdp_cpus}"
+            "{mode:?} {xdp_redirect_cpu_limit}"
         );
     }
     assert_eq!(
-        bench.flows.usage(ingress, &key).unwrap().unwrap().packets,
+        bench
+            .flows
+            .flow_counters(ingress, &key)
+            .unwrap()
+            .unwrap()
+            .packets,
         2
     );
 }

@@ -15,7 +15,7 @@ use lab::topology::Side;
 
 /// Time allowed for all state to expire. A closed connection is kept for four minutes (RFC 5382 REQ-5), and its NAT
 /// port for a few more seconds.
-const EXPIRY_TIMEOUT: Duration = Duration::from_mins(6);
+const MAX_WAIT_FOR_SESSION_EXPIRY: Duration = Duration::from_mins(6);
 /// Interval between two counts of the sessions, NAT ports and XDP flows that have not expired yet.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -34,11 +34,11 @@ impl LeakCounts {
         clock: Clock,
         progress: &Progress,
     ) -> anyhow::Result<Self> {
-        let deadline = clock.now() + EXPIRY_TIMEOUT;
+        let deadline = clock.now() + MAX_WAIT_FOR_SESSION_EXPIRY;
         loop {
             testbed.cluster.check_running()?;
             let left = Self::count_remaining(testbed)?;
-            progress.show_detail(&left.to_string());
+            progress.set_spinner_message(&left.to_string());
             if left.total() == 0 || clock.now() >= deadline {
                 return Ok(left);
             }

@@ -6,7 +6,9 @@ use anyhow::{Context as _, bail};
 use serde::Serialize;
 use types::Instant;
 
-use crate::operators::{HistoryRecorder, LoadClients, POLL_INTERVAL, WAIT_TIMEOUT};
+use crate::operators::{
+    CLUSTER_WAIT_TIMEOUT, CommitAndSessionLoad, HistoryRecorder, POLL_INTERVAL,
+};
 use lab::cluster::Member;
 use lab::demo::testbed::Testbed;
 use lab::operator::Leadership;
@@ -37,7 +39,7 @@ pub(super) struct KillResult {
 /// The testbed, clients and recorder used in the election rounds.
 pub(super) struct ElectionHarness<'a> {
     pub(super) testbed: &'a mut Testbed,
-    pub(super) clients: &'a mut LoadClients,
+    pub(super) clients: &'a mut CommitAndSessionLoad,
     pub(super) recorder: &'a HistoryRecorder,
     pub(super) progress: &'a Progress,
 }
@@ -76,9 +78,9 @@ impl ElectionHarness<'_> {
     pub(super) fn wait_until_recovered(&mut self) -> anyhow::Result<Instant> {
         self.testbed.wait_until_ready(self.progress)?;
         let whole = self.testbed.clock.now();
-        let before = Side::BOTH.map(|side| self.recorder.commits_with_known_outcome(side));
+        let before = Side::BOTH.map(|side| self.recorder.known_outcome_commit_count(side));
         self.poll_until("answers to commits at both nodes", |rig| {
-            let now = Side::BOTH.map(|side| rig.recorder.commits_with_known_outcome(side));
+            let now = Side::BOTH.map(|side| rig.recorder.known_outcome_commit_count(side));
             let grown = before.iter().zip(&now).all(|(before, now)| now > before);
             Ok(grown.then_some(()))
         })?;
@@ -94,7 +96,10 @@ impl ElectionHarness<'_> {
         sides: &[Side],
     ) -> anyhow::Result<Instant> {
         self.poll_until("a commit of the new leader", |rig| {
-            let first = |side: &Side| rig.recorder.first_commit_time(*side, died, elected);
+            let first = |side: &Side| {
+                rig.recorder
+                    .first_commit_after_election(*side, died, elected)
+            };
             Ok(sides.iter().filter_map(first).min())
         })
     }
@@ -110,7 +115,7 @@ impl ElectionHarness<'_> {
     fn wait_for_agreed_leader(&mut self) -> anyhow::Result<(Side, Leadership)> {
         self.poll_until("both nodes to name one leader", |rig| {
             let [Ok(a), Ok(b)] =
-                Side::BOTH.map(|side| rig.testbed.cluster.operator(side).leadership())
+                Side::BOTH.map(|side| rig.testbed.cluster.command_client(side).leadership())
             else {
                 return Ok(None);
             };
@@ -128,7 +133,7 @@ impl ElectionHarness<'_> {
         before: u64,
         deadline: Instant,
     ) -> anyhow::Result<Option<Instant>> {
-        let operator = self.testbed.cluster.operator(survivor);
+        let operator = self.testbed.cluster.command_client(survivor);
         while self.testbed.clock.now() < deadline {
             let seen = operator
                 .leadership()
@@ -143,7 +148,7 @@ impl ElectionHarness<'_> {
 
     fn wait_for_any_leader(&mut self, before: u64) -> anyhow::Result<Instant> {
         self.poll_until("any leader", |rig| {
-            let seen = Side::BOTH.map(|side| rig.testbed.cluster.operator(side).leadership());
+            let seen = Side::BOTH.map(|side| rig.testbed.cluster.command_client(side).leadership());
             let leads = |seen: &Leadership| seen.term > before && seen.leader.is_some();
             let led = seen.iter().flatten().any(leads);
             Ok(led.then(|| rig.testbed.clock.now()))
@@ -155,14 +160,14 @@ impl ElectionHarness<'_> {
         what: &str,
         mut found: impl FnMut(&mut Self) -> anyhow::Result<Option<T>>,
     ) -> anyhow::Result<T> {
-        let deadline = self.testbed.clock.now() + WAIT_TIMEOUT;
+        let deadline = self.testbed.clock.now() + CLUSTER_WAIT_TIMEOUT;
         loop {
             if let Some(found) = found(self)? {
                 return Ok(found);
             }
             self.check_running()?;
             if self.testbed.clock.now() >= deadline {
-                bail!("still waiting after {WAIT_TIMEOUT:?} for {what}");
+                bail!("still waiting after {CLUSTER_WAIT_TIMEOUT:?} for {what}");
             }
             std::thread::sleep(POLL_INTERVAL);
         }

@@ -12,7 +12,7 @@ use clap::Args;
 use history::{HistorySummary, Violation};
 use runtime::Clock;
 
-use super::operators::{HistoryRecorder, LoadClients, check_history};
+use super::operators::{CommitAndSessionLoad, HistoryRecorder, check_history_is_linearizable};
 use kill::{ElectionHarness, KillResult};
 use lab::cluster::Member;
 use lab::demo::testbed::Testbed;
@@ -82,19 +82,19 @@ fn measure_elections(args: &ElectionsArgs, sandbox: &Sandbox) -> anyhow::Result<
     let clock = Clock::start();
     let progress = Progress::new(clock);
     let options = SiteOptions {
-        advertisement_ms: ADVERT_INTERVAL_MS,
+        vrrp_interval_ms: ADVERT_INTERVAL_MS,
         election_timeout_ms: Some(args.election_timeout),
         ..SiteOptions::default()
     };
     let mut testbed = Testbed::build(sandbox, options, clock, &progress)?;
     let active = testbed.wait_until_ready(&progress)?;
-    let first = testbed.cluster.operator(active).running_config()?;
-    progress.step(&format!(
+    let first = testbed.cluster.command_client(active).running_config()?;
+    progress.print_step(&format!(
         "{} clients commit at both nodes; {} kills",
         args.clients, args.kills
     ));
     let recorder = Arc::new(HistoryRecorder::default());
-    let mut clients = LoadClients::start(
+    let mut clients = CommitAndSessionLoad::start(
         &testbed.cluster,
         args.clients,
         &first.text,
@@ -115,20 +115,21 @@ fn measure_elections(args: &ElectionsArgs, sandbox: &Sandbox) -> anyhow::Result<
         let kill = rig
             .kill_leader()
             .with_context(|| format!("kill {number} of {}", args.kills))?;
-        progress.step(&report::progress_line(number, args.kills, &kill));
+        progress.print_step(&report::progress_line(number, args.kills, &kill));
         kills.push(kill);
         witness_peak_bytes =
             witness_peak_bytes.max(rig.testbed.cluster.memory_bytes(Member::Witness)?);
     }
-    let sessions_opened = clients.stop()?;
+    let sessions_opened = clients.stop_and_count_opened_sessions()?;
     let duration_s = (clock.now() - started).as_secs_f64();
-    progress.step("waiting until both nodes run the same revision, then checking the history");
-    let history = check_history(&recorder, &first, &mut testbed, sandbox)?;
-    progress.end();
+    progress
+        .print_step("waiting until both nodes run the same revision, then checking the history");
+    let history = check_history_is_linearizable(&recorder, &first, &mut testbed, sandbox)?;
+    progress.clear_spinner();
     Ok(ElectionResults {
         kills,
         history,
-        failed_commits: recorder.failed_commits(),
+        failed_commits: recorder.failed_commit_count(),
         sessions_opened,
         duration_s,
         witness_peak_bytes,

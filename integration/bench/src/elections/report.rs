@@ -31,12 +31,12 @@ pub(super) fn print_results(args: &ElectionsArgs, outcome: &ElectionResults) -> 
         Ok(summary) => println!(
             "the history is linearizable: {} commits acknowledged, {} rejected as stale, {} without an \
              answer (of which {} took effect), {} failed, {} reads, up to revision {}",
-            summary.committed,
-            summary.stale,
-            summary.unknown,
-            summary.unknown_but_applied,
+            summary.acknowledged_commits,
+            summary.commits_refused_as_stale,
+            summary.unknown_outcome_commits,
+            summary.applied_unacknowledged_commits,
             outcome.failed_commits,
-            summary.reads,
+            summary.read_count,
             summary.last_revision
         ),
         Err(violation) => println!("the history is NOT linearizable: {violation}"),
@@ -104,9 +104,9 @@ fn bench_cases(args: &ElectionsArgs, outcome: &ElectionResults) -> [BenchCase; 2
             details: json!({
                 "unit": "violations",
                 "violation": outcome.history.err().map(|violation| violation.to_string()),
-                "committed": summary.committed, "stale": summary.stale, "unknown": summary.unknown,
-                "unknown_done": summary.unknown_but_applied, "not_done": outcome.failed_commits,
-                "reads": summary.reads, "last_revision": summary.last_revision,
+                "committed": summary.acknowledged_commits, "stale": summary.commits_refused_as_stale, "unknown": summary.unknown_outcome_commits,
+                "unknown_done": summary.applied_unacknowledged_commits, "not_done": outcome.failed_commits,
+                "reads": summary.read_count, "last_revision": summary.last_revision,
                 "sessions": outcome.sessions_opened, "witness_bytes": outcome.witness_peak_bytes,
             }),
         },

@@ -15,7 +15,7 @@ use socket2::Socket;
 use wire::packet::{Frame, Payload};
 use wire::vrrp::{self, IpHeaderFields};
 
-use lab::host::{Host, UnknownUnicast};
+use lab::host::{Host, UnknownUnicastPolicy};
 use lab::link::PortConfig;
 use lab::netns::NamespaceError;
 use lab::sys;
@@ -51,7 +51,7 @@ impl AdvertMonitor {
     pub(super) fn listen(network: &PairNetwork) -> anyhow::Result<Self> {
         let host = Host::new("listener")?;
         let plug = PortConfig {
-            unknown_unicast: UnknownUnicast::Block,
+            unknown_unicast: UnknownUnicastPolicy::Block,
             ..PortConfig::new("lan", "lan0")
         };
         network.switch.connect(&host, plug)?;

@@ -18,14 +18,14 @@ use super::pair::start_tandem;
 use super::peer::{self, KeepalivedPair};
 use super::report::{BenchCase, json_report, median};
 use lab::failure::OutputFormat;
-use lab::host::UnknownUnicast;
+use lab::host::UnknownUnicastPolicy;
 use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox};
 use lab::topology::{PairNetwork, SiteOptions};
 
 pub use self::scenario::Scenario;
 use self::trial::{
-    RoundResult, Trial, all_tcp_survived, append_trial_results, max_value, results_table,
+    RoundResult, TrialParameters, all_tcp_survived, append_trial_results, max_value, results_table,
     run_trial, v4_outages_ms, v6_outage_in_tolerance,
 };
 use super::steal::CpuTicks;
@@ -87,16 +87,16 @@ pub struct FailoverArgs {
 }
 
 impl FailoverArgs {
-    const fn unknown_unicast(&self) -> UnknownUnicast {
+    const fn unknown_unicast(&self) -> UnknownUnicastPolicy {
         if self.flooding {
-            UnknownUnicast::Flood
+            UnknownUnicastPolicy::Flood
         } else {
-            UnknownUnicast::Block
+            UnknownUnicastPolicy::Block
         }
     }
 
     /// The largest allowed ratio of the median outages, where an option sets a stricter target.
-    fn target_ratio(&self, scenario: Scenario) -> Option<f64> {
+    fn max_outage_ratio_to_baseline(&self, scenario: Scenario) -> Option<f64> {
         if self.default_timers && !self.flooding && scenario == Scenario::Node {
             Some(0.1)
         } else {
@@ -112,13 +112,13 @@ impl FailoverArgs {
         }
     }
 
-    fn trial_for(&self, scenario: Scenario) -> Trial {
-        Trial {
+    fn trial_for(&self, scenario: Scenario) -> TrialParameters {
+        TrialParameters {
             scenario,
             rounds: self.rounds,
             connections: self.connections,
             background_sessions: 0,
-            has_large_tables: false,
+            has_large_session_tables: false,
             seed: self.seed,
             advert_interval: Duration::from_millis(self.advertisement_interval.into()),
         }
@@ -148,7 +148,7 @@ impl ScenarioResults {
         [
             (format!("{name}: Tandem"), &self.tandem_rounds),
             (
-                format!("{name}: {}", peer::BASELINE_NAME),
+                format!("{name}: {}", peer::KEEPALIVED_REPORT_LABEL),
                 &self.keepalived_rounds,
             ),
         ]
@@ -176,11 +176,11 @@ fn run_comparison(args: &FailoverArgs, sandbox: &Sandbox) -> anyhow::Result<bool
     };
     let mut outcomes: Vec<_> = args.scenarios().iter().map(empty).collect();
     if args.only != Some(Implementation::Peer) {
-        progress.step("Tandem");
+        progress.print_step("Tandem");
         let options = SiteOptions {
-            advertisement_ms: args.advertisement_interval,
-            tracks_server: true,
-            tracks_client: args.scenarios().contains(&Scenario::Halves),
+            vrrp_interval_ms: args.advertisement_interval,
+            tracks_server_reachability: true,
+            tracks_client_reachability: args.scenarios().contains(&Scenario::Halves),
             ..SiteOptions::default()
         };
         let setting = |mode| {
@@ -191,7 +191,7 @@ fn run_comparison(args: &FailoverArgs, sandbox: &Sandbox) -> anyhow::Result<bool
             .as_ref()
             .map(setting)
             .unwrap_or_default();
-        let network = PairNetwork::build_with(args.unknown_unicast())?;
+        let network = PairNetwork::build_with_unknown_unicast(args.unknown_unicast())?;
         let mut pair = start_tandem(network, sandbox, options, &more, clock)?;
         for outcome in &mut outcomes {
             let trial = args.trial_for(outcome.scenario);
@@ -200,7 +200,7 @@ fn run_comparison(args: &FailoverArgs, sandbox: &Sandbox) -> anyhow::Result<bool
         }
     }
     if args.only != Some(Implementation::Ours) {
-        progress.step(peer::BASELINE_NAME);
+        progress.print_step(peer::KEEPALIVED_REPORT_LABEL);
         let interval = args.advertisement_interval;
         let mut pair = KeepalivedPair::build(args.unknown_unicast(), sandbox, interval, 0, clock)?;
         for outcome in &mut outcomes {
@@ -212,17 +212,17 @@ fn run_comparison(args: &FailoverArgs, sandbox: &Sandbox) -> anyhow::Result<bool
             if let (Err(error), rounds @ 1..) = (&measured, outcome.keepalived_rounds.len()) {
                 let why = error.to_string();
                 let why = why.lines().next().unwrap_or_default();
-                progress.step(&format!(
+                progress.print_step(&format!(
                     "stopped measuring {} after {rounds} rounds: {why}",
-                    peer::BASELINE_NAME
+                    peer::KEEPALIVED_REPORT_LABEL
                 ));
                 break;
             }
-            measured.context(peer::BASELINE_NAME)?;
+            measured.context(peer::KEEPALIVED_REPORT_LABEL)?;
         }
     }
-    progress.end();
-    CpuTicks::warn_if_stolen_since(before, "gaps and false takeovers");
+    progress.clear_spinner();
+    CpuTicks::warn_of_steal_time_since(before, "gaps and false takeovers");
     Ok(print_report(args, &outcomes))
 }
 
@@ -270,13 +270,14 @@ fn missed_targets(args: &FailoverArgs, outcome: &ScenarioResults) -> Vec<&'stati
     };
     let interval = f64::from(args.advertisement_interval);
     let is_short = median(&v4_outages_ms(&outcome.keepalived_rounds)).is_none_or(|peer| match args
-        .target_ratio(outcome.scenario)
+        .max_outage_ratio_to_baseline(outcome.scenario)
     {
         Some(ratio) => ours <= ratio * peer,
         None => ours <= peer || ours < interval,
     });
     let both_active = max_value(rounds.iter().map(|cost| cost.both_active_ms)).unwrap_or(0.0);
-    let has_reason = outcome.scenario.allows_failover() || rounds.iter().all(|cost| !cost.moved);
+    let has_reason =
+        outcome.scenario.is_failover_acceptable() || rounds.iter().all(|cost| !cost.moved);
     let conditions = [
         (is_short, "the median outage is above the target"),
         (
@@ -312,12 +313,12 @@ fn evaluate_scenario(args: &FailoverArgs, outcome: &ScenarioResults) -> BenchCas
         name: format!("{}, {interval} ms adverts", scenario.name()),
         ours,
         peer,
-        peer_name: peer::BASELINE_NAME.to_owned(),
+        peer_name: peer::KEEPALIVED_REPORT_LABEL.to_owned(),
         ratio: compared.map(|(ours, peer)| ours / peer),
         bar: format!(
             "{} no longer over IPv6, no TCP connection dies, never two active for longer than one \
              interval, no spurious failover, gateway reachable afterwards",
-            match (peer, args.target_ratio(*scenario)) {
+            match (peer, args.max_outage_ratio_to_baseline(*scenario)) {
                 (None, _) => "median outage".to_owned(),
                 (Some(_), None) => "median outage <= the peer's or < one interval,".to_owned(),
                 (Some(_), Some(ratio)) => format!("median outage <= {ratio} x the peer's,"),

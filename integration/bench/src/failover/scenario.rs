@@ -20,7 +20,7 @@ const FLAP_DURATION: Duration = Duration::from_millis(100);
 /// Duration of a simulated switch restart.
 const SWITCH_RESTART_TIME: Duration = Duration::from_secs(2);
 /// How long a router's processes are suspended.
-const FREEZE_TIME: Duration = Duration::from_secs(2);
+const PROCESS_SUSPEND_TIME: Duration = Duration::from_secs(2);
 /// Number of CPU-bound processes started on each router in the `busy` scenario.
 const CPU_HOGS_PER_ROUTER: usize = 4;
 const CPU_LOAD_TIME: Duration = Duration::from_mins(1);
@@ -74,7 +74,7 @@ impl Scenario {
     }
 
     /// Whether a failover is legitimate in this scenario.
-    pub(super) const fn allows_failover(self) -> bool {
+    pub(super) const fn is_failover_acceptable(self) -> bool {
         match self {
             Self::Node
             | Self::Lan
@@ -108,7 +108,7 @@ impl Scenario {
         let network = pair.network();
         let (node, standby) = (network.node(active), network.node(active.other()));
         match self {
-            Self::Node => return pair.fail(active),
+            Self::Node => return pair.kill_router(active),
             Self::Lan => network.cut(active, &node.lan, LinkFault::CarrierLoss)?,
             Self::Wan => network.cut(active, &node.wan, LinkFault::CarrierLoss)?,
             Self::Silent => network.cut(active, &node.wan, LinkFault::SilentDrop)?,
@@ -133,25 +133,25 @@ impl Scenario {
                 network.cut(active.other(), &standby.lan, LinkFault::MulticastBlocked)?;
                 network.cut(active.other(), &standby.wan, LinkFault::MulticastBlocked)?;
             }
-            Self::Ha => network.cut_ha(active)?,
+            Self::Ha => network.cut_ha_links(active)?,
             Self::HaFlapping => {
                 for _ in 0..HA_LINK_FLAPS {
-                    network.cut_ha(active)?;
+                    network.cut_ha_links(active)?;
                     sleep(FLAP_DURATION);
-                    network.restore_ha(active)?;
+                    network.restore_ha_links(active)?;
                     sleep(FLAP_DURATION);
                 }
             }
-            Self::Witness => network.cut_witness()?,
+            Self::Witness => network.cut_witness_link()?,
             Self::Double => {
-                network.cut_witness()?;
+                network.cut_witness_link()?;
                 sleep(DOUBLE_FAILURE_GAP);
-                return pair.fail(active);
+                return pair.kill_router(active);
             }
             Self::Frozen => {
-                node.host.freeze()?;
-                sleep(FREEZE_TIME);
-                node.host.thaw()?;
+                node.host.suspend_all_processes()?;
+                sleep(PROCESS_SUSPEND_TIME);
+                node.host.resume_all_processes()?;
             }
             Self::Busy => {
                 let hosts = [&node.host, &standby.host].repeat(CPU_HOGS_PER_ROUTER);
@@ -186,11 +186,11 @@ impl Scenario {
                 network.restore(active.other(), &standby.lan)?;
                 network.restore(active.other(), &standby.wan)?;
             }
-            Self::Ha => network.restore_ha(active)?,
+            Self::Ha => network.restore_ha_links(active)?,
             Self::Uplink | Self::HaFlapping | Self::Frozen | Self::Busy => {}
-            Self::Witness => network.restore_witness()?,
+            Self::Witness => network.restore_witness_link()?,
             Self::Double => {
-                network.restore_witness()?;
+                network.restore_witness_link()?;
                 return pair.restart(active);
             }
             Self::Random => return FaultSequence::from_seed(seed).repair(pair, active),

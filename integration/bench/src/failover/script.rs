@@ -13,7 +13,7 @@ use lab::topology::{PairNetwork, Side};
 /// Maximum number of faults in a sequence.
 const MAX_FAULTS: u64 = 6;
 /// Maximum time between two faults.
-const MAX_PAUSE_MS: u64 = 400;
+const MAX_GAP_BETWEEN_FAULTS_MS: u64 = 400;
 /// Maximum time for which a router's processes are suspended.
 const MAX_FREEZE_MS: u64 = 1_500;
 
@@ -63,7 +63,7 @@ impl FaultSequence {
         };
         let mut faults = Vec::new();
         for _ in 0..=random.next_below(MAX_FAULTS) {
-            let pause = Duration::from_millis(random.next_below(MAX_PAUSE_MS));
+            let pause = Duration::from_millis(random.next_below(MAX_GAP_BETWEEN_FAULTS_MS));
             let fault = random.next_fault();
             faults.push((pause, fault));
             if fault == Fault::PowerLoss {
@@ -91,16 +91,16 @@ impl FaultSequence {
                 Fault::LanLinkDown => network.cut(side, &node.lan, LinkFault::CarrierLoss)?,
                 Fault::WanLinkDown => network.cut(side, &node.wan, LinkFault::CarrierLoss)?,
                 Fault::SilentWan => network.cut(side, &node.wan, LinkFault::SilentDrop)?,
-                Fault::HaLinksCut => network.cut_ha(side)?,
-                Fault::WitnessIsolated => network.cut_witness()?,
+                Fault::HaLinksCut => network.cut_ha_links(side)?,
+                Fault::WitnessIsolated => network.cut_witness_link()?,
                 Fault::Frozen(time) => {
-                    node.host.freeze()?;
+                    node.host.suspend_all_processes()?;
                     sleep(*time);
-                    node.host.thaw()?;
+                    node.host.resume_all_processes()?;
                 }
                 Fault::LinksRestored => repair_links(network, side)?,
                 Fault::PowerLoss => {
-                    pair.fail(side)?;
+                    pair.kill_router(side)?;
                 }
             }
         }
@@ -110,7 +110,7 @@ impl FaultSequence {
     /// Repairs all faults of the sequence.
     pub(super) fn repair(&self, pair: &mut impl RouterPair, active: Side) -> anyhow::Result<()> {
         let side = self.target_side(active);
-        pair.network().restore_witness()?;
+        pair.network().restore_witness_link()?;
         if self
             .faults
             .iter()
@@ -124,7 +124,7 @@ impl FaultSequence {
 
 fn repair_links(network: &PairNetwork, side: Side) -> Result<(), HostError> {
     let node = network.node(side);
-    network.restore_ha(side)?;
+    network.restore_ha_links(side)?;
     network.restore(side, &node.lan)?;
     network.restore(side, &node.wan)
 }

@@ -18,15 +18,15 @@ use lab::topology::Side;
 
 /// Tolerance between the median IPv4 and IPv6 outages. The two probes send every millisecond and compete for the same
 /// cores.
-const V6_MEDIAN_TOLERANCE_MS: f64 = 3.0;
+const MAX_EXTRA_V6_MEDIAN_OUTAGE_MS: f64 = 3.0;
 /// Tolerance between the IPv4 and IPv6 outages of a single round.
-const V6_ROUND_TOLERANCE_MS: f64 = 40.0;
+const MAX_EXTRA_V6_OUTAGE_PER_ROUND_MS: f64 = 40.0;
 /// Quiet period before each fault is injected.
-const SETTLE_TIME: Duration = Duration::from_millis(500);
+const QUIET_TIME_BEFORE_FAULT: Duration = Duration::from_millis(500);
 
 /// The parameters of one failover measurement.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Trial {
+pub(crate) struct TrialParameters {
     /// The fault scenario to run.
     pub(crate) scenario: Scenario,
     /// The number of times that the fault is injected and repaired.
@@ -37,7 +37,7 @@ pub(crate) struct Trial {
     pub(crate) background_sessions: u32,
     /// Whether the session tables are large. The router is then halted instead of killed, so that its memory is not
     /// freed during the measurement.
-    pub(crate) has_large_tables: bool,
+    pub(crate) has_large_session_tables: bool,
     /// The VRRP advertisement interval.
     pub(crate) advert_interval: Duration,
     /// The seed of the first round's random faults. Each later round adds one.
@@ -69,7 +69,7 @@ pub(crate) struct RoundResult {
 /// Runs all rounds of `trial` on `pair`, each against the router that is active at the time.
 pub(crate) fn run_trial(
     pair: &mut impl RouterPair,
-    trial: Trial,
+    trial: TrialParameters,
     clock: Clock,
     progress: &Progress,
 ) -> anyhow::Result<Vec<RoundResult>> {
@@ -83,7 +83,7 @@ pub(crate) fn run_trial(
 pub(super) fn append_trial_results(
     results: &mut Vec<RoundResult>,
     pair: &mut impl RouterPair,
-    mut trial: Trial,
+    mut trial: TrialParameters,
     clock: Clock,
     progress: &Progress,
 ) -> anyhow::Result<()> {
@@ -101,14 +101,14 @@ pub(super) fn append_trial_results(
             // Keep the TCP connections in the fast path, so that they leave the session processors' time to the
             // background sessions.
             pair.network().enable_xdp_redirect()?;
-            background_sessions.refresh(clock, progress)?;
+            background_sessions.send_keepalive_per_session(clock, progress)?;
         }
         let active = pair.wait_until_ready(copies, progress)?;
         // Accept XDP-redirected frames as a NIC would, so that established sessions stay in the kernel.
         pair.network().enable_xdp_redirect()?;
-        std::thread::sleep(SETTLE_TIME);
+        std::thread::sleep(QUIET_TIME_BEFORE_FAULT);
         if trial.scenario == Scenario::Random {
-            progress.step(&format!(
+            progress.print_step(&format!(
                 "seed {}, {}",
                 trial.seed,
                 FaultSequence::from_seed(trial.seed)
@@ -119,7 +119,7 @@ pub(super) fn append_trial_results(
         // A recovering router may take the active role late.
         cost.moved = pair.wait_until_ready(copies, progress)? != active;
         cost.both_active_ms = monitor.dual_active_ms_since(started, trial.advert_interval * 3);
-        progress.step(&format!(
+        progress.print_step(&format!(
             "round {number}, {} at router {}: {:.1} ms outage, {:.1} ms on recovery, {} of {} TCP connections survive",
             trial.scenario.name(),
             active.name(),
@@ -138,26 +138,26 @@ pub(super) fn append_trial_results(
 fn run_round(
     pair: &mut impl RouterPair,
     active: Side,
-    trial: Trial,
+    trial: TrialParameters,
     load: &TrafficLoad,
     clock: Clock,
     progress: &Progress,
 ) -> anyhow::Result<(u64, RoundResult)> {
     let before = load.tcp.report();
     load.tcp.reset_longest_stall();
-    let started = if trial.has_large_tables {
-        pair.halt(active)?
+    let started = if trial.has_large_session_tables {
+        pair.suspend_router(active)?
     } else {
         trial.scenario.inject(pair, active, trial.seed)?
     };
     load.tcp.start_liveness_check();
-    let after = load.wait_until_resumed(clock, progress, || pair.check_running())?;
-    let survivors = load.tcp.confirmed_alive().min(after.alive);
+    let after = load.wait_until_tcp_resumes(clock, progress, || pair.check_running())?;
+    let survivors = load.tcp.confirmed_alive_count().min(after.alive);
     let [(probe, _), (v6, _), ..] = load.probe_reports_since(started);
     let repaired_at = lab::traffic::unix_nanos();
     trial.scenario.repair(pair, active, trial.seed)?;
     load.tcp.start_liveness_check();
-    let whole = load.wait_until_resumed(clock, progress, || pair.check_running())?;
+    let whole = load.wait_until_tcp_resumes(clock, progress, || pair.check_running())?;
     let probes @ [(again, _), ..] = load.probe_reports_since(repaired_at);
     let cost = RoundResult {
         outage_ms: probe.longest_gap_ms,
@@ -167,7 +167,9 @@ fn run_round(
         both_active_ms: 0.0,
         lost: probe.lost,
         tcp_before: before.alive,
-        tcp_after: survivors.min(load.tcp.confirmed_alive()).min(whole.alive),
+        tcp_after: survivors
+            .min(load.tcp.confirmed_alive_count())
+            .min(whole.alive),
         tcp_stall_ms: after.longest_stall_ms,
         moved: false,
         is_found: probes.iter().all(|(_, is_answered)| *is_answered),
@@ -182,9 +184,10 @@ pub(crate) fn all_tcp_survived(results: &[RoundResult]) -> bool {
 /// Whether the IPv6 outage was no longer than the IPv4 outage, within the tolerances.
 pub(super) fn v6_outage_in_tolerance(results: &[RoundResult]) -> bool {
     let over_v4 = median(&v4_outages_ms(results));
-    let is_near = |cost: &RoundResult| cost.outage_v6_ms <= cost.outage_ms + V6_ROUND_TOLERANCE_MS;
+    let is_near =
+        |cost: &RoundResult| cost.outage_v6_ms <= cost.outage_ms + MAX_EXTRA_V6_OUTAGE_PER_ROUND_MS;
     results.iter().all(is_near)
-        && median(&v6_outages_ms(results)) <= over_v4.map(|ms| ms + V6_MEDIAN_TOLERANCE_MS)
+        && median(&v6_outages_ms(results)) <= over_v4.map(|ms| ms + MAX_EXTRA_V6_MEDIAN_OUTAGE_MS)
 }
 
 fn v6_outages_ms(results: &[RoundResult]) -> Vec<f64> {

@@ -13,7 +13,7 @@ use socket2::Socket;
 use types::{MacAddr, Protocol};
 use wire::packet::{Frame, parse};
 
-use super::datagram::{Datagram, Endpoints, inside_endpoint, payload_id_offset, udp_offset};
+use super::datagram::{Datagram, Endpoints, client_endpoint_index, payload_id_offset, udp_offset};
 use crate::forwarding::open_sampling_socket;
 use lab::host::Host;
 use lab::netns::NamespaceError;
@@ -33,7 +33,7 @@ pub(super) struct ExpectedAddresses {
 
 /// A running thread that verifies the frames at the sink.
 pub(super) struct FrameChecker {
-    stop: Arc<AtomicBool>,
+    stop_and_count_checked_and_bad: Arc<AtomicBool>,
     thread: JoinHandle<Result<(u64, u64), NamespaceError>>,
 }
 
@@ -41,16 +41,20 @@ impl FrameChecker {
     /// Starts verifying the frames that arrive on `wan0` of `host`.
     pub(super) fn start(host: &Host, expected: ExpectedAddresses) -> anyhow::Result<Self> {
         let socket = open_sampling_socket(host)?;
-        let stop = Arc::<AtomicBool>::default();
-        let flag = Arc::clone(&stop);
+        let stop_and_count_checked_and_bad = Arc::<AtomicBool>::default();
+        let flag = Arc::clone(&stop_and_count_checked_and_bad);
         let thread =
             host.spawn_thread("check", move || verify_frames(&socket, &expected, &flag))?;
-        Ok(Self { stop, thread })
+        Ok(Self {
+            stop_and_count_checked_and_bad,
+            thread,
+        })
     }
 
     /// Stops the thread, and returns the numbers of compared and of incorrect frames.
-    pub(super) fn stop(self) -> anyhow::Result<(u64, u64)> {
-        self.stop.store(true, Ordering::Relaxed);
+    pub(super) fn stop_and_count_checked_and_bad(self) -> anyhow::Result<(u64, u64)> {
+        self.stop_and_count_checked_and_bad
+            .store(true, Ordering::Relaxed);
         Ok(self.thread.join().ok().context("the checker panicked")??)
     }
 }
@@ -104,7 +108,9 @@ impl ExpectedAddresses {
             return Some(false);
         };
         let (number, port) = (u32::from_be_bytes(*label), u16::from_be_bytes(*port));
-        let known = *translated.entry(inside_endpoint(number)).or_insert(port);
+        let known = *translated
+            .entry(client_endpoint_index(number))
+            .or_insert(port);
         Some(known == port && self.expected_frame(number, port, frame.len()) == frame)
     }
 

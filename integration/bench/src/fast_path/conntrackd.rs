@@ -5,7 +5,7 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result};
 use lab::host::{Host, NetChange};
-use lab::link::Wire;
+use lab::link::DirectLink;
 use lab::process::Process;
 use lab::topology::pair_witness::ip_prefix;
 
@@ -13,7 +13,7 @@ use super::BenchContext;
 use crate::forwarding::{GENERATOR_CORE, NODE_CORE, pin_to_core};
 use crate::peer::{program_path, run_for_stdout};
 use crate::replication::conntrackd::{
-    CONNECT_DELAY, CacheMode, conntrackd_conf, ha_address, parse_external_cache_size,
+    CONNTRACKD_CONNECT_WAIT, CacheMode, conntrackd_conf, ha_address, parse_external_cache_size,
 };
 
 pub(super) const CONNTRACKD_LABEL: &str = "conntrack + NAT + conntrackd";
@@ -33,7 +33,7 @@ impl Conntrackd {
     /// Starts conntrackd on `router`, where it shares the measured core, and on a new standby host on the other core.
     pub(super) fn start(router: &Host, measurement: &BenchContext<'_>) -> Result<Self> {
         let standby = Host::new("standby")?;
-        Wire::between(router, &standby, "ha0")?;
+        DirectLink::between(router, &standby, "ha0")?;
         let home = |number: u8| {
             measurement
                 .sandbox
@@ -70,7 +70,7 @@ impl Conntrackd {
             )?;
             daemons.push(daemon);
         }
-        std::thread::sleep(CONNECT_DELAY);
+        std::thread::sleep(CONNTRACKD_CONNECT_WAIT);
         Ok(Self {
             standby,
             standby_file: file(2),

@@ -12,7 +12,8 @@ const FIRST_SOURCE_PORT: u32 = 10_000;
 const FIRST_DESTINATION_PORT: u32 = 2_000;
 const ETHERNET_HEADER_BYTES: usize = 14;
 const UDP_HEADER_BYTES: usize = 8;
-/// Size of the payload label: the session number and the checksum balancing word.
+/// Size of the data at the start of the payload: the session number, and the word that keeps the UDP checksum the same
+/// for all sessions.
 const PAYLOAD_ID_BYTES: usize = 4 + 2;
 
 /// A UDP datagram in an Ethernet frame. Its payload holds its session number.
@@ -36,12 +37,13 @@ pub(super) const fn udp_offset(end: IpAddr) -> usize {
     }
 }
 
-/// The offset of the payload label in a frame of the address family of `end`.
+/// The offset of the session number, which starts the UDP payload, in a frame of the address family of `end`.
 pub(super) const fn payload_id_offset(end: IpAddr) -> usize {
     udp_offset(end) + UDP_HEADER_BYTES
 }
 
-/// The length of the shortest frame that holds the label, without the FCS.
+/// The length of the shortest frame whose payload holds the session number and the checksum compensation word, without
+/// the FCS.
 pub(super) const fn min_frame_len(end: IpAddr) -> usize {
     payload_id_offset(end) + PAYLOAD_ID_BYTES
 }
@@ -94,7 +96,7 @@ impl Datagram {
             message.extend(saturating_u16(length).to_be_bytes());
             message.extend(checksum.to_be_bytes());
             message.extend(self.session_number.to_be_bytes());
-            message.extend(checksum_compensation(self.session_number).to_be_bytes());
+            message.extend(constant_checksum_filler_word(self.session_number).to_be_bytes());
             message.resize(length, 0);
             message
         };
@@ -149,7 +151,7 @@ fn session_ports(session: u32) -> (u16, u16) {
 
 /// A payload word that cancels the ports and the session number in the checksum, which then depends only on length and
 /// addresses.
-fn checksum_compensation(session: u32) -> u16 {
+fn constant_checksum_filler_word(session: u32) -> u16 {
     let (source, target) = session_ports(session);
     let words = Sum::new().add_bytes(&session.to_be_bytes());
     words.add_u16(source).add_u16(target).checksum()
@@ -205,7 +207,7 @@ impl Endpoints {
 
 /// The index of the inside endpoint (client and source port) of `session`. Sessions of one endpoint share a translated
 /// port.
-pub(super) const fn inside_endpoint(session: u32) -> u32 {
+pub(super) const fn client_endpoint_index(session: u32) -> u32 {
     session & 0xfff
 }
 

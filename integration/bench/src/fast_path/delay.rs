@@ -30,31 +30,31 @@ use lab::traffic::{stamped, unix_nanos};
 /// The offered load, as a fraction of the node's maximum session setup rate.
 const OFFERED_FRACTION_OF_MAX_RATE: f64 = 0.8;
 /// Number of sessions opened to find the maximum setup rate, and again at the lower rate at which latency is measured.
-const SESSIONS_PER_PHASE: u32 = 200_000;
+const SESSIONS_PER_MEASUREMENT: u32 = 200_000;
 /// The number of the first session that is opened at the fixed rate at which latency is measured.
-const FIRST_FIXED_RATE_SESSION: u32 = 2 * SESSIONS_PER_PHASE;
+const LATENCY_RUN_FIRST_SESSION: u32 = 2 * SESSIONS_PER_MEASUREMENT;
 /// One in this many packets is timed. It is prime, so that every position in a batch is sampled.
-const PACKETS_PER_SAMPLE: u16 = 13;
+const TIME_EVERY_NTH_PACKET: u16 = 13;
 /// Time for the node to finish the work of measuring the maximum rate, before latency is measured.
-const SETTLE_TIME: Duration = Duration::from_millis(1_500);
+const PAUSE_BEFORE_LATENCY_RUN: Duration = Duration::from_millis(1_500);
 /// The fraction of the target rate that the generator must reach.
-const MIN_RATE_FRACTION: f64 = 0.97;
+const MIN_FRACTION_OF_TARGET_SEND_RATE: f64 = 0.97;
 /// The sender's sleep between batches, which lets the node's other threads run.
 const SENDER_SLEEP: Duration = Duration::from_micros(100);
 /// Size of the receive buffer, which holds all sampled frames until sending has ended.
 const RECEIVE_BUFFER_BYTES: usize = 128 << 20;
 /// A different MAC address for the sink's device, so that its kernel drops the datagrams on receipt instead of
 /// answering them.
-const DISCARD_MAC: MacAddr = MacAddr([0x02, 0, 0, 0, 0xff, 0xff]);
+const SINK_MAC_TO_DISCARD_FRAMES: MacAddr = MacAddr([0x02, 0, 0, 0, 0xff, 0xff]);
 
 /// The latency and loss of first packets.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct FirstPacketLatency {
     /// The node's maximum setup rate, in sessions per second.
-    pub(super) max_rate: f64,
+    pub(super) max_setups_per_second: f64,
     /// The number of first packets sent.
-    pub(super) sent: usize,
-    pub(super) lost: usize,
+    pub(super) packets_sent: usize,
+    pub(super) packets_lost: usize,
     /// The median latency; `None` if the median falls on a lost packet.
     pub(super) median: Option<Duration>,
     pub(super) p99: Option<Duration>,
@@ -69,39 +69,43 @@ pub(super) fn measure_latency(
 ) -> anyhow::Result<FirstPacketLatency> {
     let mut node = SessionSetupRig::start(RouterVariant::TandemDedicatedCore, clock, sandbox)?;
     node.network
-        .sink
-        .apply(&[NetChange::Mac("wan0", DISCARD_MAC)])?;
+        .traffic_sink
+        .apply(&[NetChange::Mac("wan0", SINK_MAC_TO_DISCARD_FRAMES)])?;
     node.router.pin_session_processor()?;
-    let max_rate = node.measure_setup_rate(SESSIONS_PER_PHASE, 1, clock)?;
+    let max_rate = node.measure_setup_rate(SESSIONS_PER_MEASUREMENT, 1, clock)?;
     let frame = |session| {
         node.frame_source
             .endpoints
             .datagram(session)
             .to_frame(FRAME_BYTES)
     };
-    let frames: Vec<_> = (FIRST_FIXED_RATE_SESSION..FIRST_FIXED_RATE_SESSION + SESSIONS_PER_PHASE)
+    let frames: Vec<_> = (LATENCY_RUN_FIRST_SESSION
+        ..LATENCY_RUN_FIRST_SESSION + SESSIONS_PER_MEASUREMENT)
         .map(frame)
         .collect();
-    std::thread::sleep(SETTLE_TIME);
+    std::thread::sleep(PAUSE_BEFORE_LATENCY_RUN);
     node.recirculator
-        .start_sampling(PACKETS_PER_SAMPLE.into())?;
+        .start_passing_every_nth_packet(TIME_EVERY_NTH_PACKET.into())?;
     let before = node.recirculator.total_received()?;
-    let receiver = open_wan_receiver(&node.network.sink)?;
-    let sender = open_frame_sender(&node.network.generator, "lan0")?;
-    let sending = node.network.generator.spawn_thread("generator", move || {
-        pin_to_core(GENERATOR_CORE)?;
-        set_realtime_priority();
-        send_at_rate(
-            &sender,
-            &frames,
-            max_rate * OFFERED_FRACTION_OF_MAX_RATE,
-            clock,
-        )
-    })?;
+    let receiver = open_wan_receiver(&node.network.traffic_sink)?;
+    let sender = open_frame_sender(&node.network.traffic_generator, "lan0")?;
+    let sending = node
+        .network
+        .traffic_generator
+        .spawn_thread("generator", move || {
+            pin_to_core(GENERATOR_CORE)?;
+            set_realtime_priority();
+            send_at_rate(
+                &sender,
+                &frames,
+                max_rate * OFFERED_FRACTION_OF_MAX_RATE,
+                clock,
+            )
+        })?;
     let sent_at = sending.join().ok().context("the generator panicked")???;
     node.router.check_running()?;
     let paced = FixedRateRun {
-        sent: sent_at.len(),
+        packets_sent: sent_at.len(),
         arrived: usize::try_from(final_received_count(&node.recirculator)? - before)?,
         delays: read_latencies(&receiver, &sent_at),
     };
@@ -128,7 +132,7 @@ fn send_at_rate(
     }
     let reached = f64::from(u32::try_from(frames.len())?) / (clock.now() - started).as_secs_f64();
     ensure!(
-        reached >= MIN_RATE_FRACTION * rate,
+        reached >= MIN_FRACTION_OF_TARGET_SEND_RATE * rate,
         "the generator sent {reached:.0} first packets a second instead of {rate:.0}: is this machine busy?"
     );
     Ok(sent_at)
@@ -148,22 +152,25 @@ fn read_latencies(receiver: &Socket, sent_at: &[u64]) -> Vec<Duration> {
 
 /// The raw results of a run at a fixed rate.
 struct FixedRateRun {
-    sent: usize,
+    packets_sent: usize,
     arrived: usize,
-    /// The latencies of one in [`PACKETS_PER_SAMPLE`] of the packets that arrived.
+    /// The latencies of one in [`TIME_EVERY_NTH_PACKET`] of the packets that arrived.
     delays: Vec<Duration>,
 }
 
 impl FixedRateRun {
     /// Computes the percentiles. Lost packets count as the slowest.
-    fn into_percentiles(mut self, max_rate: f64) -> anyhow::Result<FirstPacketLatency> {
+    fn into_percentiles(
+        mut self,
+        max_setups_per_second: f64,
+    ) -> anyhow::Result<FirstPacketLatency> {
         self.delays.sort_unstable();
-        let timed = self.sent / usize::from(PACKETS_PER_SAMPLE);
+        let timed = self.packets_sent / usize::from(TIME_EVERY_NTH_PACKET);
         let of = |share: usize| self.delays.get(timed * share / 100).copied();
         Ok(FirstPacketLatency {
-            max_rate,
-            sent: self.sent,
-            lost: self.sent.saturating_sub(self.arrived),
+            max_setups_per_second,
+            packets_sent: self.packets_sent,
+            packets_lost: self.packets_sent.saturating_sub(self.arrived),
             median: of(50),
             p99: of(99),
             worst: *self.delays.last().context("nothing arrived")?,
@@ -192,7 +199,7 @@ fn fixed_rate_frame_index(frame: &[u8]) -> Option<usize> {
         return None;
     }
     let label = frame.get(payload_id_offset(ip.dst)..)?.first_chunk()?;
-    usize::try_from(u32::from_be_bytes(*label).checked_sub(FIRST_FIXED_RATE_SESSION)?).ok()
+    usize::try_from(u32::from_be_bytes(*label).checked_sub(LATENCY_RUN_FIRST_SESSION)?).ok()
 }
 
 #[cfg(test)]
@@ -203,7 +210,7 @@ mod tests {
     fn lost_packets_count_as_the_slowest_in_percentiles() {
         let millis = Duration::from_millis;
         let paced = |lost: usize| FixedRateRun {
-            sent: 200 * 13,
+            packets_sent: 200 * 13,
             arrived: (200 - lost) * 13,
             delays: (0..200 - lost).map(|it| millis(it as u64)).rev().collect(),
         };
@@ -213,7 +220,10 @@ mod tests {
             (Some(millis(100)), Some(millis(198)), millis(199))
         );
         let torn = paced(3).into_percentiles(1.0).unwrap();
-        assert_eq!((torn.lost, torn.p99, torn.worst), (39, None, millis(196)));
+        assert_eq!(
+            (torn.packets_lost, torn.p99, torn.worst),
+            (39, None, millis(196))
+        );
         assert!(paced(200).into_percentiles(1.0).is_err());
     }
 }

@@ -17,23 +17,23 @@ use nix::unistd::Pid;
 use runtime::Clock;
 
 use super::routers::{RouterVariant, RunningRouter};
-use crate::forwarding::{GENERATOR_CORE, NODE_CORE, check_cores, set_affinity};
+use crate::forwarding::{GENERATOR_CORE, NODE_CORE, require_two_cpu_cores, set_affinity};
 use crate::peer::{check_programs, program_path};
-use crate::report::{print_conclusion, ratio_case};
+use crate::report::{print_verdicts_and_json, ratio_to_baseline_case};
 
-const MIN_RATE_RATIO: f64 = 0.8;
+const MIN_RATE_RATIO_TO_DNSMASQ: f64 = 0.8;
 const DNS_PORT: u16 = 53;
 /// The number of different names, all of which are in the cache.
-const NAME_COUNT: u16 = 1_000;
+const CACHED_NAME_COUNT: u16 = 1_000;
 /// The number of queries that the client keeps in progress.
 const QUERIES_IN_PROGRESS: u16 = 100;
-/// The client takes its queries in progress for lost after this time without an answer.
+/// After this long without an answer, the client considers all its outstanding queries lost.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(200);
 const WARM_UP_TIMEOUT: Duration = Duration::from_secs(30);
 /// The address in every answer.
-const ANSWER: [u8; 4] = [198, 51, 100, 80];
-/// The routers and the client may each use both cores.
-const CORES: [usize; 2] = [GENERATOR_CORE, NODE_CORE];
+const ANSWER_IPV4_ADDRESS: [u8; 4] = [198, 51, 100, 80];
+/// The two CPU cores on which the routers and the client may all run.
+const CPU_CORE_IDS: [usize; 2] = [GENERATOR_CORE, NODE_CORE];
 
 /// Options of `tandem lab bench dns`.
 #[derive(Clone, Debug, clap::Args)]
@@ -64,7 +64,7 @@ pub(crate) fn run(args: &DnsArgs) -> ExitCode {
         return audience.report_error(&missing.to_string(), crate::EXIT_MISSING_PACKAGE);
     }
     sandbox::run_sandboxed(audience, |sandbox| {
-        check_cores()?;
+        require_two_cpu_cores()?;
         let clock = Clock::start();
         let progress = Progress::new(clock);
         let span = Duration::from_secs(args.seconds.into());
@@ -74,14 +74,20 @@ pub(crate) fn run(args: &DnsArgs) -> ExitCode {
                 (RouterVariant::Tandem, &mut ours),
                 (RouterVariant::Linux, &mut theirs),
             ] {
-                progress.step(&format!("round {round}: {}", router.name()));
+                progress.print_step(&format!("round {round}: {}", router.name()));
                 rates.push(measure_router(router, sandbox, span, clock)?);
             }
         }
-        progress.end();
+        progress.clear_spinner();
         let baseline = ("dnsmasq on Linux", theirs.as_slice());
-        let case = ratio_case("cached answers", &ours, baseline, MIN_RATE_RATIO);
-        Ok(print_conclusion("dns", "answers/s", &[case], args.json))
+        let case =
+            ratio_to_baseline_case("cached answers", &ours, baseline, MIN_RATE_RATIO_TO_DNSMASQ);
+        Ok(print_verdicts_and_json(
+            "dns",
+            "answers/s",
+            &[case],
+            args.json,
+        ))
     })
 }
 
@@ -93,9 +99,12 @@ fn measure_router(
     clock: Clock,
 ) -> Result<f64> {
     let network = SingleNodeNetwork::build()?;
-    set_affinity(Pid::from_raw(0), &CORES)?;
-    let zone = format!("--address=/example/{}", std::net::Ipv4Addr::from(ANSWER));
-    let resolver = start_dnsmasq(&network.sink, sandbox, &[&zone, "--local-ttl=3600"])?;
+    set_affinity(Pid::from_raw(0), &CPU_CORE_IDS)?;
+    let zone = format!(
+        "--address=/example/{}",
+        std::net::Ipv4Addr::from(ANSWER_IPV4_ADDRESS)
+    );
+    let resolver = start_dnsmasq(&network.traffic_sink, sandbox, &[&zone, "--local-ttl=3600"])?;
     let (mut running, _dnsmasq) = if router == RouterVariant::Linux {
         let running = RunningRouter::start(router, &network, sandbox)?;
         let options = [&format!("--server={SERVER}"), "--cache-size=10000"];
@@ -107,11 +116,12 @@ fn measure_router(
             "{path} dns server {SERVER}
              {path} node a device-interface lan network-interface lan dns-forwarder true\n"
         );
-        let running = RunningRouter::start_tandem_node(&network, sandbox, (&CORES, 1), &more)?;
+        let running =
+            RunningRouter::start_tandem_node(&network, sandbox, (&CPU_CORE_IDS, 1), &more)?;
         (running, None)
     };
-    set_affinity(Pid::from_raw(0), &CORES)?;
-    let client = Client::new(&network.generator)?;
+    set_affinity(Pid::from_raw(0), &CPU_CORE_IDS)?;
+    let client = Client::new(&network.traffic_generator)?;
     client.fill_cache(clock)?;
     drop(resolver);
     let rate = client.measure_rate(span, clock)?;
@@ -142,7 +152,7 @@ impl Client {
             let question = format!("\x05n{id:04}\x07example\0\0\x01\0\x01");
             [header, question.into_bytes()].concat()
         };
-        let queries = (0..NAME_COUNT).map(query).collect();
+        let queries = (0..CACHED_NAME_COUNT).map(query).collect();
         Ok(Self { socket, queries })
     }
 
@@ -151,12 +161,14 @@ impl Client {
         Ok(())
     }
 
-    /// Waits for a response, and returns its ID if it has the right address.
+    /// Waits for a response, and returns its DNS message ID if it contains the expected address.
     fn receive(&self) -> Result<Option<[u8; 2]>> {
         let mut buffer = [0; 512];
         match self.socket.recv(&mut buffer) {
             Ok(length) => {
-                let response = buffer.get(..length).filter(|it| it.ends_with(&ANSWER));
+                let response = buffer
+                    .get(..length)
+                    .filter(|it| it.ends_with(&ANSWER_IPV4_ADDRESS));
                 Ok(response.and_then(<[u8]>::first_chunk).copied())
             }
             Err(error) if error.kind() == ErrorKind::WouldBlock => Ok(None),
@@ -180,7 +192,8 @@ impl Client {
         Ok(())
     }
 
-    /// Sends a query for each answer during `span`, and returns the correct answers per second.
+    /// Keeps a fixed number of queries outstanding during `span`, by sending a new one after each answer. Returns the
+    /// correct answers per second.
     fn measure_rate(&self, span: Duration, clock: Clock) -> Result<f64> {
         let mut queries = self.queries.iter().cycle();
         let (start, mut answers, mut due) = (clock.now(), 0_u32, QUERIES_IN_PROGRESS);

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use lab::failure::OutputFormat;
-use lab::observe::Observer;
+use lab::observe::ShowClient;
 use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox};
 use lab::topology::SingleNodeNetwork;
@@ -19,16 +19,16 @@ use types::digest::splitmix64;
 
 use super::first_packets::SessionSetupRig;
 use super::routers::RunningRouter;
-use crate::forwarding::{GENERATOR_CORE, check_cores};
-use crate::report::{BenchCase, median, print_conclusion, ratio_case};
+use crate::forwarding::{GENERATOR_CORE, require_two_cpu_cores};
+use crate::report::{BenchCase, median, print_verdicts_and_json, ratio_to_baseline_case};
 
 const RULE_COUNT: u32 = 5_000;
 const PREFIX_COUNT: u32 = 500_000;
-const ACCESS_DIFF_RULE_COUNT: u32 = 1_000;
+const POLICY_DIFF_RULE_COUNT: u32 = 1_000;
 
-const MIN_SETUP_RATE_RATIO: f64 = 0.8;
+const MIN_SETUP_RATE_RATIO_WITH_RULES: f64 = 0.8;
 const MEMORY_TARGET_MIB: f64 = 64.0;
-const ACCESS_DIFF_TARGET_S: f64 = 1.0;
+const POLICY_DIFF_TIME_LIMIT_S: f64 = 1.0;
 
 const OFFICE_EXAMPLE_CONFIG: &str = include_str!("../../../../proto/config/examples/office.conf");
 
@@ -61,12 +61,12 @@ pub(crate) fn run(args: &FirewallArgs) -> ExitCode {
 }
 
 fn run_benchmark(args: &FirewallArgs, sandbox: &Sandbox) -> Result<bool> {
-    check_cores()?;
+    require_two_cpu_cores()?;
     let clock = Clock::start();
     let progress = Progress::new(clock);
     let [mut without, mut with, mut memory, mut review] = [const { Vec::new() }; 4];
     for round in 1..=args.rounds {
-        progress.step(&format!("round {round} of {}", args.rounds));
+        progress.print_step(&format!("round {round} of {}", args.rounds));
         let plain = |network: &SingleNodeNetwork| {
             RunningRouter::start_tandem_node(network, sandbox, (&[GENERATOR_CORE], 1), "")
         };
@@ -83,25 +83,25 @@ fn run_benchmark(args: &FirewallArgs, sandbox: &Sandbox) -> Result<bool> {
         memory.push(f64::from(u32::try_from(added >> 10)?) / 1024.0);
         with.push(opening.measure_setup_rate(args.sessions, 1, clock)?);
         drop(opening);
-        review.push(time_access_diff(sandbox, clock)?.as_secs_f64());
+        review.push(measure_policy_diff_time(sandbox, clock)?.as_secs_f64());
     }
-    progress.end();
+    progress.clear_spinner();
     let name = format!("new sessions with {RULE_COUNT} rules and {PREFIX_COUNT} prefixes");
     let cases = [
-        ratio_case(
+        ratio_to_baseline_case(
             &name,
             &with,
             ("without rules", &without),
-            MIN_SETUP_RATE_RATIO,
+            MIN_SETUP_RATE_RATIO_WITH_RULES,
         ),
-        upper_bound_case("added memory", &memory, (MEMORY_TARGET_MIB, "MiB"))?,
-        upper_bound_case(
-            &format!("access difference of {ACCESS_DIFF_RULE_COUNT} rules"),
+        median_below_target_case("added memory", &memory, (MEMORY_TARGET_MIB, "MiB"))?,
+        median_below_target_case(
+            &format!("access difference of {POLICY_DIFF_RULE_COUNT} rules"),
             &review,
-            (ACCESS_DIFF_TARGET_S, "s"),
+            (POLICY_DIFF_TIME_LIMIT_S, "s"),
         )?,
     ];
-    Ok(print_conclusion(
+    Ok(print_verdicts_and_json(
         "firewall",
         "sessions/s",
         &cases,
@@ -109,7 +109,11 @@ fn run_benchmark(args: &FirewallArgs, sandbox: &Sandbox) -> Result<bool> {
     ))
 }
 
-fn upper_bound_case(name: &str, values: &[f64], (target, unit): (f64, &str)) -> Result<BenchCase> {
+fn median_below_target_case(
+    name: &str,
+    values: &[f64],
+    (target, unit): (f64, &str),
+) -> Result<BenchCase> {
     let value = median(values).context("no round was measured")?;
     Ok(BenchCase {
         name: name.to_owned(),
@@ -126,7 +130,9 @@ fn upper_bound_case(name: &str, values: &[f64], (target, unit): (f64, &str)) -> 
 /// Starts a node whose firewall rules match none of the measured flows, and waits until it has downloaded its address
 /// set.
 fn start_firewall_node(network: &SingleNodeNetwork, sandbox: &Sandbox) -> Result<RunningRouter> {
-    let listener = network.generator.run(|| TcpListener::bind((CLIENT, 0)))??;
+    let listener = network
+        .traffic_generator
+        .run(|| TcpListener::bind((CLIENT, 0)))??;
     let url = format!("http://{}/", listener.local_addr()?);
     std::thread::spawn(move || serve_prefix_list(&listener));
     let mut lines = generate_rules(RULE_COUNT, Ipv4Addr::new(198, 19, 0, 0))?;
@@ -140,8 +146,8 @@ fn start_firewall_node(network: &SingleNodeNetwork, sandbox: &Sandbox) -> Result
     }
     let running =
         RunningRouter::start_tandem_node(network, sandbox, (&[GENERATOR_CORE], 1), &lines)?;
-    let observer = Observer::new(
-        sandbox.program(),
+    let observer = ShowClient::new(
+        sandbox.current_executable(),
         &sandbox.directory().join("a/tandem.sock"),
     );
     let mut set = Value::Null;
@@ -215,16 +221,16 @@ fn generate_rules(count: u32, sources: Ipv4Addr) -> Result<String> {
 }
 
 /// The wall time of `tandem validate --against`, for rules added to the office example.
-fn time_access_diff(sandbox: &Sandbox, clock: Clock) -> Result<Duration> {
+fn measure_policy_diff_time(sandbox: &Sandbox, clock: Clock) -> Result<Duration> {
     let [old, new] = ["old.conf", "new.conf"].map(|it| sandbox.directory().join(it));
     std::fs::write(&old, OFFICE_EXAMPLE_CONFIG)?;
     std::fs::write(
         &new,
         OFFICE_EXAMPLE_CONFIG.to_owned()
-            + &generate_rules(ACCESS_DIFF_RULE_COUNT, Ipv4Addr::new(192, 0, 2, 0))?,
+            + &generate_rules(POLICY_DIFF_RULE_COUNT, Ipv4Addr::new(192, 0, 2, 0))?,
     )?;
     let start = clock.now();
-    let mut command = Command::new(sandbox.program());
+    let mut command = Command::new(sandbox.current_executable());
     let output = command
         .arg("validate")
         .arg(new)

@@ -24,7 +24,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(2);
 const SESSION_OPEN_TIMEOUT: Duration = Duration::from_mins(1);
 const REPLICATION_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Replication counts as finished when the number of replicated sessions has not changed for this long.
-const STALL_TIMEOUT: Duration = Duration::from_secs(3);
+const REPLICATION_STALL_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A router with its network and traffic generator, for measuring the session setup rate.
 pub(super) struct SessionSetupRig {
@@ -53,10 +53,11 @@ impl SessionSetupRig {
         clock: Clock,
     ) -> anyhow::Result<Self> {
         let network = SingleNodeNetwork::build()?;
-        let recirculator = Recirculator::start(&network.sink, "wan0", &network.generator)?;
+        let recirculator =
+            Recirculator::start(&network.traffic_sink, "wan0", &network.traffic_generator)?;
         let mut router = start(&network)?;
         let mut frame_source = FrameSource::new(
-            &network.generator,
+            &network.traffic_generator,
             traffic_endpoints(&network)?,
             64,
             &[FRAME_BYTES],
@@ -101,9 +102,10 @@ impl SessionSetupRig {
         Ok(f64::from(u32::try_from(opened)?) / seconds)
     }
 
-    /// Opens `sessions` sessions on one core. Returns the setup rate, and the rate up to the moment when `replicated`
-    /// counts them all. Sessions that replication loses do not count towards the second.
-    pub(super) fn replicated_rate(
+    /// Opens `sessions` sessions on one core. Returns two rates in sessions per second: the setup rate, and the
+    /// replication rate, which is timed until `replicated` has counted all sessions. Sessions that replication loses do
+    /// not count towards the replication rate.
+    pub(super) fn setup_and_replication_rates(
         &mut self,
         sessions: u32,
         clock: Clock,
@@ -114,7 +116,7 @@ impl SessionSetupRig {
         // The queries must not take time from the measured core.
         pin_to_core(NODE_CORE)?;
         let (mut count, mut counted_at) = (0, clock.now());
-        while count < sessions.into() && clock.now() - counted_at < STALL_TIMEOUT {
+        while count < sessions.into() && clock.now() - counted_at < REPLICATION_STALL_TIMEOUT {
             let latest = replicated(self)?;
             if latest > count {
                 (count, counted_at) = (latest, clock.now());
@@ -136,7 +138,7 @@ impl SessionSetupRig {
 /// The addresses of the first packets in `network`.
 pub(super) fn traffic_endpoints(network: &SingleNodeNetwork) -> anyhow::Result<Endpoints> {
     Ok(Endpoints {
-        client_mac: device_mac(&network.generator, "lan0")?,
+        client_mac: device_mac(&network.traffic_generator, "lan0")?,
         router_mac: device_mac(&network.node, "lan0")?,
         client: FIRST_CLIENT.into(),
         server: SERVER.into(),

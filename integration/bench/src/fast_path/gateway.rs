@@ -9,11 +9,11 @@ use lab::sandbox::{self, Sandbox};
 use runtime::Clock;
 
 use super::routers::{GatewayFeature, RouterVariant};
-use super::{BenchContext, SMALL_SESSION_COUNT, TrafficProfile};
-use crate::forwarding::{Family, FrameSizes, check_cores};
-use crate::report::{print_conclusion, ratio_case};
+use super::{BenchContext, SESSIONS_IN_NO_ROUTER_BASELINE, TrafficProfile};
+use crate::forwarding::{Family, FrameSizes, require_two_cpu_cores};
+use crate::report::{print_verdicts_and_json, ratio_to_baseline_case};
 
-const MIN_RATE_RATIO: f64 = 0.85;
+const MIN_RATE_RATIO_TO_SOURCE_NAT: f64 = 0.85;
 
 /// Options of `tandem lab bench gateway`.
 #[derive(Clone, Debug, clap::Args)]
@@ -45,7 +45,7 @@ pub(crate) fn run(args: &GatewayArgs) -> ExitCode {
 }
 
 fn run_benchmark(args: &GatewayArgs, sandbox: &Sandbox) -> Result<bool> {
-    check_cores()?;
+    require_two_cpu_cores()?;
     let clock = Clock::start();
     let progress = Progress::new(clock);
     let measurement = BenchContext {
@@ -65,8 +65,9 @@ fn run_benchmark(args: &GatewayArgs, sandbox: &Sandbox) -> Result<bool> {
     .map(|it| (RouterVariant::Gateway(it), Vec::new()));
     for round in 1..=args.rounds {
         for (router, rates) in &mut series {
-            progress.step(&format!("round {round}: {}", router.name()));
-            let figures = measurement.measure_router(*router, SMALL_SESSION_COUNT, traffic)?;
+            progress.print_step(&format!("round {round}: {}", router.name()));
+            let figures =
+                measurement.measure_router(*router, SESSIONS_IN_NO_ROUTER_BASELINE, traffic)?;
             ensure!(
                 figures.frames_checked > 0
                     && figures.frames_wrong == 0
@@ -77,15 +78,20 @@ fn run_benchmark(args: &GatewayArgs, sandbox: &Sandbox) -> Result<bool> {
             rates.push(figures.pps);
         }
     }
-    progress.end();
+    progress.clear_spinner();
     let [(baseline, baseline_rates), others @ ..] = series;
     let cases = others.map(|(router, rates)| {
-        ratio_case(
+        ratio_to_baseline_case(
             &format!("{}, packets/s", router.name()),
             &rates,
             (baseline.name(), &baseline_rates),
-            MIN_RATE_RATIO,
+            MIN_RATE_RATIO_TO_SOURCE_NAT,
         )
     });
-    Ok(print_conclusion("gateway", "packets/s", &cases, args.json))
+    Ok(print_verdicts_and_json(
+        "gateway",
+        "packets/s",
+        &cases,
+        args.json,
+    ))
 }

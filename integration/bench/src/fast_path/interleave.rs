@@ -18,7 +18,9 @@ pub(super) fn unloaded_and_loaded_rates(slices: &[f64]) -> impl Iterator<Item = 
 /// `None` for fewer than two pairs of rates.
 ///
 /// Uses the ratio of the sums, because the mean of the per-pair ratios is biased when the rates scatter.
-pub(super) fn load_cost_percent(turns: impl Iterator<Item = [f64; 2]>) -> Option<(f64, f64)> {
+pub(super) fn slowdown_and_margin_percent(
+    turns: impl Iterator<Item = [f64; 2]>,
+) -> Option<(f64, f64)> {
     let all: Vec<_> = turns.collect();
     let count = f64::from(u32::try_from(all.len()).ok().filter(|it| *it > 1)?);
     let [baseline, disturbed] = all.iter().fold([0.0; 2], |[a, b], [c, d]| [a + c, b + d]);
@@ -37,7 +39,7 @@ mod tests {
     #[test]
     fn noisy_rates_widen_the_error_margin_without_biasing_the_measured_slowdown() {
         let turns = [[90.0, 110.0], [110.0, 90.0]].into_iter().cycle().take(400);
-        let (found, margin) = load_cost_percent(turns).unwrap();
+        let (found, margin) = slowdown_and_margin_percent(turns).unwrap();
         assert!(
             found.abs() < 1e-9 && (margin - 2.0).abs() < 0.01,
             "{found} {margin}"
@@ -56,7 +58,8 @@ mod tests {
                     }
             };
             let slices: Vec<_> = (0..42).map(rate).collect();
-            let (found, margin) = load_cost_percent(unloaded_and_loaded_rates(&slices)).unwrap();
+            let (found, margin) =
+                slowdown_and_margin_percent(unloaded_and_loaded_rates(&slices)).unwrap();
             assert!((found - 100.0 * share).abs() < 1e-9 && margin < 1e-9);
         }
     }

@@ -40,7 +40,7 @@ use check::{ExpectedAddresses, FrameChecker};
 use datagram::{Endpoints, min_frame_len};
 use lab::failure::OutputFormat;
 use lab::host::Host;
-use lab::link::Wire;
+use lab::link::DirectLink;
 use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox};
 use lab::topology::SingleNodeNetwork;
@@ -55,22 +55,22 @@ use traffic::{FrameSource, Recirculator};
 const FIRST_CLIENT: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 100);
 const FIRST_CLIENT_V6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 1, 0, 0, 0, 0, 0x1000);
 /// The rate at which first packets are sent to open sessions, per second. One session processor sustains it.
-const FIRST_PACKET_PPS: f64 = 60_000.0;
-const ESTABLISH_PPS: f64 = 100_000.0;
+const NEW_SESSIONS_PER_SECOND: f64 = 60_000.0;
+const SESSION_WARM_UP_PPS: f64 = 100_000.0;
 /// Number of packets sent after a session's first so that it becomes established, including one spare.
-const ESTABLISH_PACKETS: u32 = 3;
+const PACKETS_TO_ESTABLISH_SESSION: u32 = 3;
 /// The number of sessions used when the traffic generator is measured without a router.
-const SMALL_SESSION_COUNT: u32 = 128;
+const SESSIONS_IN_NO_ROUTER_BASELINE: u32 = 128;
 /// How long received frames are verified.
-const VERIFY_TIME: Duration = Duration::from_millis(500);
+const FRAME_VERIFICATION_TIME: Duration = Duration::from_millis(500);
 /// All packets are assumed to have arrived after this long without another.
-const DRAIN_IDLE_TIME: Duration = Duration::from_millis(100);
+const QUIET_TIME_UNTIL_ALL_RECEIVED: Duration = Duration::from_millis(100);
 /// Size of the frame check sequence that a NIC appends to each frame.
 const FCS_BYTES: usize = 4;
 /// Time allowed for a router to start and resolve its neighbours.
 const ROUTER_START_TIMEOUT: Duration = Duration::from_secs(20);
 /// The session count from which the lower benchmark targets for large tables apply.
-const LARGE_SESSION_COUNT: u32 = 100_000;
+const LARGE_TABLE_MIN_SESSIONS: u32 = 100_000;
 
 const TABLE_COLUMNS: [&str; 8] = [
     "sessions",
@@ -143,8 +143,8 @@ fn run_benchmark(args: &ForwardingArgs, sandbox: &Sandbox) -> anyhow::Result<boo
     };
     let mut ceilings = Vec::new();
     for traffic in args.traffic_profiles() {
-        progress.step(&format!("{traffic}: the generator alone"));
-        let alone = measurement.generator_only_rate(traffic)?;
+        progress.print_step(&format!("{traffic}: the generator alone"));
+        let alone = measurement.measure_pps_without_router(traffic)?;
         ceilings.push(json!({ "frames": traffic.to_string(), "pps": alone }));
         let rate = format!("{:.0} kpps", alone / 1e3);
         table.add_row(["", &traffic.to_string(), "none: the generator alone", &rate]);
@@ -155,7 +155,7 @@ fn run_benchmark(args: &ForwardingArgs, sandbox: &Sandbox) -> anyhow::Result<boo
                 (RouterVariant::Linux, sessions.min(capacity)),
             ];
             for (result, (router, sessions)) in both.iter_mut().zip(sides) {
-                progress.step(&format!(
+                progress.print_step(&format!(
                     "{traffic} of {sessions} sessions: {}",
                     router.name()
                 ));
@@ -165,7 +165,7 @@ fn run_benchmark(args: &ForwardingArgs, sandbox: &Sandbox) -> anyhow::Result<boo
             cases.push(forwarding_case(traffic, both, alone));
         }
     }
-    progress.end();
+    progress.clear_spinner();
     args.table.print(table);
     let passed = print_verdicts(&cases);
     if args.json {
@@ -189,7 +189,7 @@ fn forwarding_case(
     alone: f64,
 ) -> BenchCase {
     let sessions = ours.sessions;
-    let (gross, share) = if sessions < LARGE_SESSION_COUNT {
+    let (gross, share) = if sessions < LARGE_TABLE_MIN_SESSIONS {
         (3.0, 6.0)
     } else {
         (2.2, 3.0)
@@ -296,18 +296,22 @@ impl BenchContext<'_> {
     }
 
     /// The generator's packet rate without a router between source and sink.
-    fn generator_only_rate(&self, traffic: TrafficProfile) -> anyhow::Result<f64> {
+    fn measure_pps_without_router(&self, traffic: TrafficProfile) -> anyhow::Result<f64> {
         let [generator, sink] = [Host::new("generator")?, Host::new("sink")?];
-        let _wire = Wire::between(&generator, &sink, "lan0")?;
+        let _wire = DirectLink::between(&generator, &sink, "lan0")?;
         let mut recirculator = Recirculator::start(&sink, "lan0", &generator)?;
         let ends = traffic.endpoints(device_mac(&generator, "lan0")?, device_mac(&sink, "lan0")?);
         let mut frame_source = FrameSource::new(
             &generator,
             ends,
-            SMALL_SESSION_COUNT,
+            SESSIONS_IN_NO_ROUTER_BASELINE,
             &traffic.frame_lengths(),
         )?;
-        self.measure_pps(&mut frame_source, &mut recirculator, SMALL_SESSION_COUNT)
+        self.measure_pps(
+            &mut frame_source,
+            &mut recirculator,
+            SESSIONS_IN_NO_ROUTER_BASELINE,
+        )
     }
 
     fn measure_router(
@@ -317,15 +321,16 @@ impl BenchContext<'_> {
         traffic: TrafficProfile,
     ) -> anyhow::Result<RouterResult> {
         let network = SingleNodeNetwork::build()?;
-        let mut recirculator = Recirculator::start(&network.sink, "wan0", &network.generator)?;
+        let mut recirculator =
+            Recirculator::start(&network.traffic_sink, "wan0", &network.traffic_generator)?;
         let mut running = RunningRouter::start(router, &network, self.sandbox)?;
-        let [client, gateway] = [&network.generator, &network.node];
+        let [client, gateway] = [&network.traffic_generator, &network.node];
         let mut endpoints =
             traffic.endpoints(device_mac(client, "lan0")?, device_mac(gateway, "lan0")?);
         let mut expected = ExpectedAddresses {
             endpoints,
             router_mac: device_mac(&network.node, "wan0")?,
-            server_mac: device_mac(&network.sink, "wan0")?,
+            server_mac: device_mac(&network.traffic_sink, "wan0")?,
             nat_source: match traffic.family {
                 Family::Ipv4 => Some(WAN_ADDRESS.into()),
                 Family::Ipv6 => None,
@@ -335,7 +340,7 @@ impl BenchContext<'_> {
             (endpoints.server, expected.nat_source) = (PORT_FORWARD_ADDRESS.into(), None);
         }
         let mut frame_source = FrameSource::new(
-            &network.generator,
+            &network.traffic_generator,
             endpoints,
             sessions,
             &traffic.frame_lengths(),
@@ -354,14 +359,14 @@ impl BenchContext<'_> {
         let pps = self.measure_pps(&mut frame_source, &mut recirculator, sessions)?;
         running.check_running()?;
         // Verify after the measurement, because capturing costs CPU time, and more with one router than with the other.
-        let check = FrameChecker::start(&network.sink, expected)?;
-        let until = self.clock.now() + VERIFY_TIME;
+        let check = FrameChecker::start(&network.traffic_sink, expected)?;
+        let until = self.clock.now() + FRAME_VERIFICATION_TIME;
         while self.clock.now() < until {
             frame_source.send_batch()?;
         }
-        let (frames_checked, frames_wrong) = check.stop()?;
+        let (frames_checked, frames_wrong) = check.stop_and_count_checked_and_bad()?;
         let packet_counter_error =
-            running.packet_counter_error(final_received_count(&recirculator)?, sessions)?;
+            running.packet_counter_discrepancy(final_received_count(&recirculator)?, sessions)?;
         Ok(RouterResult {
             sessions,
             pps,
@@ -378,8 +383,12 @@ impl BenchContext<'_> {
         sessions: u32,
     ) -> anyhow::Result<()> {
         let all = sessions.max(1024);
-        frame_source.send_paced(all, FIRST_PACKET_PPS, self.clock)?;
-        frame_source.send_paced(all * ESTABLISH_PACKETS, ESTABLISH_PPS, self.clock)
+        frame_source.send_paced(all, NEW_SESSIONS_PER_SECOND, self.clock)?;
+        frame_source.send_paced(
+            all * PACKETS_TO_ESTABLISH_SESSION,
+            SESSION_WARM_UP_PPS,
+            self.clock,
+        )
     }
 }
 
@@ -392,7 +401,7 @@ fn final_received_count(recirculator: &Recirculator) -> anyhow::Result<u64> {
             return Ok(taken);
         }
         before = Some(taken);
-        std::thread::sleep(DRAIN_IDLE_TIME);
+        std::thread::sleep(QUIET_TIME_UNTIL_ALL_RECEIVED);
     }
 }
 

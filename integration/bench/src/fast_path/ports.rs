@@ -30,9 +30,9 @@ use relay::{Relay, RxMode};
 /// Number of frames that are timed, each of a new session.
 const TIMED_FRAME_COUNT: u32 = 200_000;
 /// Number of round trips timed with a single frame in flight.
-const SINGLE_FRAME_ROUNDS: u32 = 200;
+const LATENCY_ROUND_TRIPS: u32 = 200;
 /// Time for the kernel to tear down the previous measurement's network.
-const SETTLE_TIME: Duration = Duration::from_secs(1);
+const NETWORK_TEARDOWN_WAIT: Duration = Duration::from_secs(1);
 
 /// Options of `tandem lab bench ports`.
 #[derive(Clone, Debug, Args)]
@@ -54,7 +54,7 @@ pub struct PortsArgs {
 }
 
 /// The time per relayed frame, under load and with a single frame in flight.
-struct FrameTimes {
+struct RelayTimesPerFrame {
     under_load: Duration,
     single_frame: Duration,
 }
@@ -71,7 +71,7 @@ fn run_benchmark(args: &PortsArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
     let clock = Clock::start();
     let progress = Progress::new(clock);
     let peer = RouterVariant::Conntrack;
-    progress.step(peer.name());
+    progress.print_step(peer.name());
     let theirs = SessionSetupRig::start(peer, clock, sandbox)?.measure_setup_rate(
         TIMED_FRAME_COUNT,
         1,
@@ -97,7 +97,7 @@ fn run_benchmark(args: &PortsArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
     };
     let mut cases = Vec::new();
     for mode in RxMode::ALL {
-        progress.step(mode.name());
+        progress.print_step(mode.name());
         let times = measure_frame_times(mode, clock)?;
         let ours = times.under_load.as_secs_f64().recip();
         let alone_us = 1e6 * times.single_frame.as_secs_f64();
@@ -114,7 +114,7 @@ fn run_benchmark(args: &PortsArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
         });
     }
     table.add_row(row(peer.name(), theirs, String::new()));
-    progress.end();
+    progress.clear_spinner();
     args.table.print(table);
     if args.json {
         println!(
@@ -125,24 +125,25 @@ fn run_benchmark(args: &PortsArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
     Ok(true)
 }
 
-fn measure_frame_times(mode: RxMode, clock: Clock) -> anyhow::Result<FrameTimes> {
+fn measure_frame_times(mode: RxMode, clock: Clock) -> anyhow::Result<RelayTimesPerFrame> {
     let network = SingleNodeNetwork::build()?;
     let ends = traffic_endpoints(&network)?;
-    let mut carousel = Recirculator::start(&network.sink, "wan0", &network.generator)?;
+    let mut carousel =
+        Recirculator::start(&network.traffic_sink, "wan0", &network.traffic_generator)?;
     carousel.recirculate(&ends, 2 * TIMED_FRAME_COUNT, 1)?;
-    let lone = open_frame_sender(&network.generator, "lan0")?;
-    let mut offer = FrameSource::new(&network.generator, ends, 64, &[FRAME_BYTES])?;
+    let lone = open_frame_sender(&network.traffic_generator, "lan0")?;
+    let mut offer = FrameSource::new(&network.traffic_generator, ends, 64, &[FRAME_BYTES])?;
     network.node.run(|| {
         pin_to_core(GENERATOR_CORE)?;
         let mut relay = Relay::open(mode, ends.router_mac)?;
-        std::thread::sleep(SETTLE_TIME);
+        std::thread::sleep(NETWORK_TEARDOWN_WAIT);
         lone.send(&[ends.datagram(0).to_frame(FRAME_BYTES)])?;
-        let single_frame = time_per_frame(&mut relay, SINGLE_FRAME_ROUNDS, clock)?;
+        let single_frame = time_per_frame(&mut relay, LATENCY_ROUND_TRIPS, clock)?;
         for _ in 0..BATCHES_IN_FLIGHT {
             offer.send_batch()?;
         }
         let under_load = time_per_frame(&mut relay, TIMED_FRAME_COUNT, clock)?;
-        Ok(FrameTimes {
+        Ok(RelayTimesPerFrame {
             under_load,
             single_frame,
         })

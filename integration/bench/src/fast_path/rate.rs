@@ -9,9 +9,9 @@ use super::{BenchContext, final_received_count};
 use crate::forwarding::{GENERATOR_CORE, pin_to_core};
 
 /// At most one in this many packets may take the slow path, which runs on another core.
-const PACKETS_PER_SLOW_PATH_PACKET: u64 = 100;
+const MIN_PACKETS_PER_SLOW_PATH_PACKET: u64 = 100;
 /// Maximum number of attempts at one rate measurement, which restarts when packets migrate to another core.
-const MAX_ATTEMPTS: u32 = 40;
+const MAX_MEASUREMENT_ATTEMPTS: u32 = 40;
 /// Length of one time slice, after which packets are checked for migration to another core.
 const TIME_SLICE_DURATION: Duration = Duration::from_millis(100);
 /// Number of frame batches in flight: fewer than a veth device can queue, and enough to fill each NAPI poll.
@@ -27,15 +27,17 @@ impl BenchContext<'_> {
         recirculator: &mut Recirculator,
         sessions: u32,
     ) -> anyhow::Result<f64> {
-        let rates = self.rate_per_slice((frame_source, recirculator), sessions, |_| Ok(()))?;
+        let rates =
+            self.measure_pps_per_time_slice((frame_source, recirculator), sessions, |_| Ok(()))?;
         Ok(rates.iter().sum::<f64>() / f64::from(u32::try_from(rates.len())?))
     }
 
-    /// Measures the forwarding rate of each [`TIME_SLICE_DURATION`]. `prepare` is called with the slice's index before it starts.
+    /// Measures the forwarding rate of each [`TIME_SLICE_DURATION`]. `prepare` is called with the slice's index before
+    /// it starts.
     ///
-    /// A packet that takes the slow path, or that the router originates, continues on the session processor's core and
-    /// draws the others there. That slice is discarded, and the traffic restarts.
-    pub(super) fn rate_per_slice(
+    /// A packet that takes the slow path, or that the router originates, continues on the session processor's core, and
+    /// the other circulating packets then move to that core too. That slice is discarded, and the traffic restarts.
+    pub(super) fn measure_pps_per_time_slice(
         &self,
         (frame_source, recirculator): (&mut FrameSource, &mut Recirculator),
         sessions: u32,
@@ -44,7 +46,7 @@ impl BenchContext<'_> {
         pin_to_core(GENERATOR_CORE)?;
         let wanted = Duration::from_secs(self.seconds);
         let (mut rates, mut lasted) = (Vec::new(), Duration::ZERO);
-        for _ in 0..MAX_ATTEMPTS {
+        for _ in 0..MAX_MEASUREMENT_ATTEMPTS {
             recirculator.recirculate(&frame_source.endpoints, sessions, 1)?;
             for _ in 0..BATCHES_IN_FLIGHT {
                 frame_source.send_batch()?;
@@ -70,7 +72,7 @@ impl BenchContext<'_> {
             // Drain the packets in flight, which would keep the next ones on the wrong core.
             final_received_count(recirculator)?;
         }
-        bail!("packets moved to another core in each of {MAX_ATTEMPTS} tries")
+        bail!("packets moved to another core in each of {MAX_MEASUREMENT_ATTEMPTS} tries")
     }
 
     /// Counts the packets received on `GENERATOR_CORE` during one slice, and returns the count with the elapsed time. Returns
@@ -86,6 +88,9 @@ impl BenchContext<'_> {
         let cores: Vec<_> = cores.map(|(after, before)| after - before).collect();
         let taken = cores.get(GENERATOR_CORE).copied().unwrap_or_default();
         let strays = cores.iter().sum::<u64>() - taken;
-        Ok((strays * PACKETS_PER_SLOW_PATH_PACKET <= taken).then_some((taken, ended - started)))
+        Ok(
+            (strays * MIN_PACKETS_PER_SLOW_PATH_PACKET <= taken)
+                .then_some((taken, ended - started)),
+        )
     }
 }

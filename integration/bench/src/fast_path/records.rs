@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use lab::failure::OutputFormat;
-use lab::observe::Observer;
+use lab::observe::ShowClient;
 use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox};
 use lab::topology::SingleNodeNetwork;
@@ -16,10 +16,10 @@ use serde_json::Value;
 
 use super::first_packets::SessionSetupRig;
 use super::routers::RunningRouter;
-use crate::forwarding::{GENERATOR_CORE, NODE_CORE, check_cores, pin_to_core};
-use crate::report::{print_conclusion, ratio_case};
+use crate::forwarding::{GENERATOR_CORE, NODE_CORE, pin_to_core, require_two_cpu_cores};
+use crate::report::{print_verdicts_and_json, ratio_to_baseline_case};
 
-const MIN_RATE_RATIO: f64 = 0.9;
+const MIN_SETUP_RATE_RATIO_WITH_IPFIX: f64 = 0.9;
 const COLLECTOR_CONFIG: &str = "config authority ipfix-collector lab ip-address 127.0.0.1\n";
 
 /// Options of `tandem lab bench session-records`.
@@ -51,12 +51,12 @@ pub(crate) fn run(args: &SessionRecordsArgs) -> ExitCode {
 }
 
 fn run_benchmark(args: &SessionRecordsArgs, sandbox: &Sandbox) -> Result<bool> {
-    check_cores()?;
+    require_two_cpu_cores()?;
     let clock = Clock::start();
     let progress = Progress::new(clock);
     let (mut without, mut with) = (Vec::new(), Vec::new());
     for round in 1..=args.rounds {
-        progress.step(&format!("round {round} of {}", args.rounds));
+        progress.print_step(&format!("round {round} of {}", args.rounds));
         let plain = |network: &SingleNodeNetwork| {
             RunningRouter::start_tandem_node(network, sandbox, (&[GENERATOR_CORE], 1), "")
         };
@@ -72,14 +72,14 @@ fn run_benchmark(args: &SessionRecordsArgs, sandbox: &Sandbox) -> Result<bool> {
         with.push(exporting.measure_setup_rate(args.sessions, 1, clock)?);
         check_export(sandbox, args.sessions)?;
     }
-    progress.end();
-    let case = ratio_case(
+    progress.clear_spinner();
+    let case = ratio_to_baseline_case(
         "new sessions with IPFIX over TCP",
         &with,
         ("without records", &without),
-        MIN_RATE_RATIO,
+        MIN_SETUP_RATE_RATIO_WITH_IPFIX,
     );
-    Ok(print_conclusion(
+    Ok(print_verdicts_and_json(
         "session-records",
         "sessions/s",
         &[case],
@@ -101,8 +101,8 @@ fn start_exporting_node(network: &SingleNodeNetwork, sandbox: &Sandbox) -> Resul
 
 /// Fails unless the records of all `sessions` were sent, without which the measured rate is invalid.
 fn check_export(sandbox: &Sandbox, sessions: u32) -> Result<()> {
-    let observer = Observer::new(
-        sandbox.program(),
+    let observer = ShowClient::new(
+        sandbox.current_executable(),
         &sandbox.directory().join("a/tandem.sock"),
     );
     let mut reply = Value::Null;

@@ -10,10 +10,10 @@ use serde_json::Value;
 
 use crate::forwarding::{GENERATOR_CORE, NODE_CORE, XdpAttachMode, set_affinity, start_node};
 use crate::peer::{check_programs, program_path, run_to_completion};
-use crate::replication::max_connections;
+use crate::replication::read_nf_conntrack_max;
 use lab::host::{Host, NetChange};
 use lab::link::JUMBO_MTU;
-use lab::observe::Observer;
+use lab::observe::ShowClient;
 use lab::process::{Process, resident_bytes};
 use lab::sandbox::Sandbox;
 use lab::topology::SingleNodeNetwork;
@@ -107,7 +107,7 @@ const CONNTRACK_RULE: &str = "type filter hook forward priority filter
         ct state invalid drop";
 
 /// A started router: the node's process and a client to query it, or `None` for Linux.
-pub(super) struct RunningRouter(Option<(Process, Observer)>);
+pub(super) struct RunningRouter(Option<(Process, ShowClient)>);
 
 /// Conntrack entries reserved for connections other than the measured ones.
 const SPARE_CONNTRACK_ENTRIES: u32 = 1_000;
@@ -139,7 +139,7 @@ impl RunningRouter {
             ),
             RouterVariant::TandemGenericXdp => {
                 network
-                    .generator
+                    .traffic_generator
                     .apply(&[NetChange::Mtu("lan0", JUMBO_MTU)])?;
                 node(&[NODE_CORE], 1)
             }
@@ -148,12 +148,12 @@ impl RunningRouter {
                 // A veth with an XDP program needs as many queues as its peer transmits on, so configure the sink
                 // first.
                 for (host, device) in [
-                    (&network.sink, "wan0"),
+                    (&network.traffic_sink, "wan0"),
                     (&network.node, "wan0"),
                     (&network.node, "lan0"),
-                    (&network.generator, "lan0"),
+                    (&network.traffic_generator, "lan0"),
                 ] {
-                    host.set_queues(device, 2)?;
+                    host.set_queue_count(device, 2)?;
                 }
                 node(&[GENERATOR_CORE, NODE_CORE], 2)
             }
@@ -177,7 +177,7 @@ impl RunningRouter {
         let socket = sandbox.directory().join("a/tandem.sock");
         Ok(Self(Some((
             process,
-            Observer::new(sandbox.program(), &socket),
+            ShowClient::new(sandbox.current_executable(), &socket),
         ))))
     }
 
@@ -201,7 +201,7 @@ impl RunningRouter {
     }
 
     /// The number of sessions that the node has committed to its state group.
-    pub(super) fn committed_sessions(&self) -> anyhow::Result<u64> {
+    pub(super) fn sessions_committed_to_raft(&self) -> anyhow::Result<u64> {
         let (_, observer) = self
             .0
             .as_ref()
@@ -250,7 +250,7 @@ impl RunningRouter {
 
     /// The difference between the sessions' packet counters and the `taken` packets received. Returns `None` for Linux,
     /// or if there are too many sessions to list.
-    pub(super) fn packet_counter_error(
+    pub(super) fn packet_counter_discrepancy(
         &self,
         taken: u64,
         sessions: u32,
@@ -283,7 +283,7 @@ pub(super) fn check_conntrack_capacity(sessions: u32) -> anyhow::Result<()> {
 /// The number of sessions that the kernel can track. The limit is machine-wide, so the lab does not change it.
 pub(super) fn conntrack_capacity() -> anyhow::Result<u32> {
     check_programs(&[("nft", "nftables")])?;
-    let most = u32::try_from(max_connections()?).unwrap_or(u32::MAX);
+    let most = u32::try_from(read_nf_conntrack_max()?).unwrap_or(u32::MAX);
     Ok(most.saturating_sub(SPARE_CONNTRACK_ENTRIES))
 }
 

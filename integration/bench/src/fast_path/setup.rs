@@ -16,7 +16,7 @@ use super::conntrackd::{self, Conntrackd};
 use super::delay::{self, FirstPacketLatency};
 use super::first_packets::SessionSetupRig;
 use super::routers::{RouterVariant, check_conntrack_capacity};
-use crate::forwarding::check_cores;
+use crate::forwarding::require_two_cpu_cores;
 use crate::report::{BenchCase, TableFormat, json_report, print_verdicts};
 use lab::failure::OutputFormat;
 use lab::progress::Progress;
@@ -63,24 +63,24 @@ pub(crate) fn run(args: &SessionSetupArgs) -> ExitCode {
 
 fn run_benchmark(args: &SessionSetupArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
     check_conntrack_capacity(args.sessions)?;
-    check_cores()?;
+    require_two_cpu_cores()?;
     crate::peer::check_programs(&[("conntrackd", "conntrackd")])?;
     let clock = Clock::start();
     let progress = Progress::new(clock);
     let mut rounds = Vec::new();
     for number in 1..=args.rounds {
-        progress.step(&format!("round {number} of {}", args.rounds));
+        progress.print_step(&format!("round {number} of {}", args.rounds));
         rounds.push(SetupRound::measure(args.sessions, clock, sandbox)?);
     }
-    progress.end();
+    progress.clear_spinner();
     args.table.print(results_table(&rounds));
     let p99 = |round: &SetupRound| round.latency.p99.unwrap_or(Duration::MAX).as_secs_f64();
     let cases = [
-        one_core_case(
+        one_core_setup_rate_case(
             median_round(&rounds, |it| it.conntrackd_rate / it.committed_rate)?,
             args.sessions,
         ),
-        two_processor_case(
+        two_core_speedup_bench_case(
             median_round(&rounds, |it| it.one_core_rate / it.two_core_rate)?,
             args.sessions,
         ),
@@ -126,12 +126,14 @@ impl SetupRound {
                 },
             )?;
             linux
-                .replicated_rate(sessions, clock, |_| daemons.replicated_sessions())?
+                .setup_and_replication_rates(sessions, clock, |_| daemons.replicated_sessions())?
                 .1
         };
         let (one_core_rate, committed_rate) =
             SessionSetupRig::start(RouterVariant::TandemOnOneCore, clock, sandbox)?
-                .replicated_rate(sessions, clock, |it| it.router.committed_sessions())?;
+                .setup_and_replication_rates(sessions, clock, |it| {
+                    it.router.sessions_committed_to_raft()
+                })?;
         Ok(Self {
             latency: delay::measure_latency(clock, sandbox)?,
             conntrack_rate: rate(RouterVariant::Conntrack, 1)?,
@@ -186,8 +188,8 @@ fn results_table(rounds: &[SetupRound]) -> Table {
     table
 }
 
-fn one_core_case(round: SetupRound, sessions: u32) -> BenchCase {
-    let mut case = crate::report::ratio_case(
+fn one_core_setup_rate_case(round: SetupRound, sessions: u32) -> BenchCase {
+    let mut case = crate::report::ratio_to_baseline_case(
         "new sessions on one core",
         &[round.committed_rate],
         (conntrackd::CONNTRACKD_LABEL, &[round.conntrackd_rate]),
@@ -202,7 +204,7 @@ fn one_core_case(round: SetupRound, sessions: u32) -> BenchCase {
     case
 }
 
-fn two_processor_case(
+fn two_core_speedup_bench_case(
     SetupRound {
         one_core_rate,
         two_core_rate,
@@ -225,22 +227,22 @@ fn two_processor_case(
 
 fn latency_case(delays: FirstPacketLatency) -> BenchCase {
     let FirstPacketLatency {
-        max_rate,
-        sent,
-        lost,
+        max_setups_per_second,
+        packets_sent,
+        packets_lost,
         median,
         p99,
         worst,
     } = delays;
     let [median, p99] = [median, p99].map(|time| time.map(millis));
     BenchCase {
-        name: format!("first packets at four fifths of {max_rate:.0}/s"),
-        ours: Some(max_rate),
+        name: format!("first packets at four fifths of {max_setups_per_second:.0}/s"),
+        ours: Some(max_setups_per_second),
         peer: None,
         peer_name: "none".to_owned(),
         ratio: None,
         bar: format!(
-            "{} in the median, p99 {} (target {} ms), worst {:.1} ms, {lost} of {sent} lost",
+            "{} in the median, p99 {} (target {} ms), worst {:.1} ms, {packets_lost} of {packets_sent} lost",
             format_ms(median),
             format_ms(p99),
             millis(P99_LATENCY_TARGET),
@@ -248,7 +250,7 @@ fn latency_case(delays: FirstPacketLatency) -> BenchCase {
         ),
         pass: Some(p99.is_some_and(|p99| p99 < millis(P99_LATENCY_TARGET))),
         details: json!({
-            "median_ms": median, "p99_ms": p99, "worst_ms": millis(worst), "sent": sent, "lost": lost,
+            "median_ms": median, "p99_ms": p99, "worst_ms": millis(worst), "sent": packets_sent, "lost": packets_lost,
         }),
     }
 }

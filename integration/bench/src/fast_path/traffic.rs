@@ -16,7 +16,7 @@ use aya::programs::xdp::XdpMode;
 use aya::{Ebpf, include_bytes_aligned};
 use runtime::Clock;
 
-use super::datagram::{Endpoints, inside_endpoint, padded_octets};
+use super::datagram::{Endpoints, client_endpoint_index, padded_octets};
 use lab::host::Host;
 use lab::sys::{FrameSender, MAX_SEND_BATCH};
 
@@ -60,7 +60,7 @@ impl FrameSource {
     /// Reorders the frames so that the sessions of one client port are consecutive. Otherwise, a router may reuse the
     /// translated port in between.
     pub(crate) fn grouped_by_source_port(mut self, sessions: u32) -> Self {
-        let numbers = (0..).map(|number| inside_endpoint(number % sessions));
+        let numbers = (0..).map(|number| client_endpoint_index(number % sessions));
         let mut frames: Vec<_> = numbers.zip(self.frames).collect();
         frames.sort_by_key(|(inside, _)| *inside);
         self.frames = frames.into_iter().map(|(_, frame)| frame).collect();
@@ -125,12 +125,13 @@ pub(super) fn open_frame_sender(host: &Host, device: &str) -> anyhow::Result<Fra
     sender.context("the generator has no packet socket")
 }
 
-/// One in this many of the datagrams that end at the XDP program is passed up to its host.
-const PACKETS_PER_SAMPLE: u32 = 4_096;
+/// Of the datagrams that the XDP program at the sink does not reinject, one in this many is passed up to the sink's
+/// host.
+const PASS_EVERY_NTH_PACKET_TO_HOST: u32 = 4_096;
 
 /// Size of the XDP program's parameters, `struct orders`.
-const PARAMETERS_BYTES: usize = 4 + 4 + 4 + 16 + 16 + 6 + 6 + 4;
-type XdpParameters = [u8; PARAMETERS_BYTES];
+const XDP_PARAMETERS_BYTES: usize = 4 + 4 + 4 + 16 + 16 + 6 + 6 + 4;
+type XdpParameters = [u8; XDP_PARAMETERS_BYTES];
 
 /// The XDP program at the sink (`bpf/carousel.c`). It counts the arriving datagrams, and drops them or reinjects them
 /// at the generator.
@@ -192,7 +193,7 @@ impl Recirculator {
         let parts = [
             &sessions.to_ne_bytes()[..],
             &cores.to_ne_bytes(),
-            &PACKETS_PER_SAMPLE.to_ne_bytes(),
+            &PASS_EVERY_NTH_PACKET_TO_HOST.to_ne_bytes(),
             &padded_octets(ends.client),
             &padded_octets(ends.server),
             &ends.router_mac.0,
@@ -204,17 +205,17 @@ impl Recirculator {
 
     /// Stops reinjecting, so that arriving datagrams are counted and dropped.
     pub(super) fn stop_recirculating(&mut self) -> anyhow::Result<()> {
-        self.start_sampling(PACKETS_PER_SAMPLE)
+        self.start_passing_every_nth_packet(PASS_EVERY_NTH_PACKET_TO_HOST)
     }
 
     /// Stops reinjecting, and passes one in `every` datagrams up to the sink's host.
-    pub(super) fn start_sampling(&mut self, every: u32) -> anyhow::Result<()> {
+    pub(super) fn start_passing_every_nth_packet(&mut self, every: u32) -> anyhow::Result<()> {
         self.set_parameters([0, 0, every].map(u32::to_ne_bytes).as_flattened())
     }
 
     /// Sets the program's parameters to `bytes`, padded with zeros.
     fn set_parameters(&mut self, bytes: &[u8]) -> anyhow::Result<()> {
-        let mut parameters = [0; PARAMETERS_BYTES];
+        let mut parameters = [0; XDP_PARAMETERS_BYTES];
         let first = parameters
             .get_mut(..bytes.len())
             .context("the generator parameters have an unexpected size")?;

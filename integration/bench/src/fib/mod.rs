@@ -61,15 +61,16 @@ pub fn run(args: &FibArgs) -> ExitCode {
 fn run_benchmark(args: &FibArgs, sandbox: &Sandbox) -> anyhow::Result<bool> {
     let clock = Clock::start();
     let progress = Progress::new(clock);
-    progress.step("lookups: ours and those of prefix-trie");
+    progress.print_step("lookups: ours and those of prefix-trie");
     let prefixes = table::generate_prefixes(args.ipv4 as usize, args.ipv6 as usize);
     let lookups = standalone::measure_lookup_rates(&prefixes, clock)?;
-    progress.step("starting the witness and both nodes");
-    let results = pair::measure_pair((args, &prefixes), sandbox, clock, &progress)?;
+    progress.print_step("starting the witness and both nodes");
+    let results =
+        pair::measure_route_load_on_ha_pair((args, &prefixes), sandbox, clock, &progress)?;
     // Do this last: the kernel frees the routes later, on the cores of whatever runs then.
-    progress.step("loading the table into the kernel");
+    progress.print_step("loading the table into the kernel");
     let kernel = standalone::time_kernel_load(&prefixes, clock)?;
-    progress.end();
+    progress.clear_spinner();
     let cases = bench_cases(&results, lookups, kernel.as_secs_f64());
     let mut table = Table::new();
     table.set_header(["", "Tandem", "baseline", ""]);

@@ -32,7 +32,7 @@ const TABLE_INSTALL_TIMEOUT: Duration = Duration::from_mins(2);
 const FLAPPING_ROUTES: usize = 10_000;
 const FLAP_HALF_PERIOD: Duration = Duration::from_millis(50);
 /// How long the probe's baseline latency is measured, without route flaps.
-const BASELINE_TIME: Duration = Duration::from_secs(10);
+const BASELINE_LATENCY_RUN_TIME: Duration = Duration::from_secs(10);
 
 /// The results of the FIB measurements on a pair.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
@@ -63,7 +63,7 @@ struct FibBenchRun<'a> {
     progress: &'a Progress,
 }
 
-pub(super) fn measure_pair(
+pub(super) fn measure_route_load_on_ha_pair(
     (args, prefixes): (&FibArgs, &[IpNet]),
     sandbox: &Sandbox,
     clock: Clock,
@@ -88,7 +88,7 @@ pub(super) fn measure_pair(
     };
     let mut results = FibResults::default();
     let before = run.memory_mib()?;
-    progress.step("loading the table over FPM");
+    progress.print_step("loading the table over FPM");
     let ([loaded, copied], lost) = run.announce_routes(prefixes, 11)?;
     (results.loaded_s, results.copied_s) = (loaded.as_secs_f64(), copied.as_secs_f64());
     let ([active, standby], [was_active, was_standby]) = (run.memory_mib()?, before);
@@ -96,7 +96,7 @@ pub(super) fn measure_pair(
         active.saturating_sub(was_active),
         standby.saturating_sub(was_standby),
     ];
-    progress.step("changing the next hop of every route");
+    progress.print_step("changing the next hop of every route");
     let ([changed, _], lost_again) = run.announce_routes(prefixes, 12)?;
     results.updates_per_s = per_second(prefixes.len(), changed);
     results.lost_in_load = lost + lost_again;
@@ -107,7 +107,7 @@ pub(super) fn measure_pair(
 fn start_cluster(sandbox: &Sandbox, clock: Clock) -> Result<Testbed> {
     // Use a long advertisement interval: failover is not measured, and both cores will be busy.
     let options = SiteOptions {
-        advertisement_ms: 200,
+        vrrp_interval_ms: 200,
         ..SiteOptions::default()
     };
     let files = |member: Member, home: &std::path::Path| {
@@ -121,7 +121,12 @@ fn start_cluster(sandbox: &Sandbox, clock: Clock) -> Result<Testbed> {
             .collect()
     };
     let network = PairNetwork::build()?;
-    let mut cluster = Cluster::prepare(network, sandbox.program(), sandbox.directory(), files)?;
+    let mut cluster = Cluster::create_without_starting(
+        network,
+        sandbox.current_executable(),
+        sandbox.directory(),
+        files,
+    )?;
     for member in Member::ALL {
         cluster.start(member)?;
     }
@@ -129,7 +134,7 @@ fn start_cluster(sandbox: &Sandbox, clock: Clock) -> Result<Testbed> {
         cluster,
         clock,
         deployment: Deployment::DualNode,
-        last_takeover_count: 0,
+        takeovers_so_far: 0,
     })
 }
 
@@ -144,7 +149,7 @@ impl FibBenchRun<'_> {
         let (started, from) = (self.clock.now(), unix_nanos());
         self.zebra.stream.write_all(&frames)?;
         let times = self.wait_for_routes(&checksum, started)?;
-        Ok((times, self.probe_stats(from).1))
+        Ok((times, self.probe_p99_ms_and_losses(from).1))
     }
 
     fn measure_flap_storm(
@@ -153,12 +158,12 @@ impl FibBenchRun<'_> {
         time: Duration,
         results: &mut FibResults,
     ) -> Result<()> {
-        self.progress.step("probing without route flaps");
+        self.progress.print_step("probing without route flaps");
         let from = unix_nanos();
-        std::thread::sleep(BASELINE_TIME);
-        results.calm_p99_ms = self.probe_stats(from).0;
+        std::thread::sleep(BASELINE_LATENCY_RUN_TIME);
+        results.calm_p99_ms = self.probe_p99_ms_and_losses(from).0;
         self.progress
-            .step("ten thousand routes flap ten times a second");
+            .print_step("ten thousand routes flap ten times a second");
         let flapping = prefixes
             .iter()
             .step_by((prefixes.len() / FLAPPING_ROUTES).max(1));
@@ -178,7 +183,7 @@ impl FibBenchRun<'_> {
         }
         results.storm_per_s =
             per_second(flapping.len(), (self.clock.now() - started) / count.max(1));
-        (results.storm_p99_ms, results.lost_in_storm) = self.probe_stats(from);
+        (results.storm_p99_ms, results.lost_in_storm) = self.probe_p99_ms_and_losses(from);
         self.wait_for_routes(&expected_fib_checksum(prefixes, 12), self.clock.now())
             .map(drop)
     }
@@ -200,7 +205,7 @@ impl FibBenchRun<'_> {
         {
             loop {
                 self.cluster.check_running()?;
-                let fib = self.cluster.observer(side).show("fib --rows 1")?;
+                let fib = self.cluster.show_client(side).show("fib --rows 1")?;
                 *time = self.clock.now() - started;
                 if fib
                     .get("learnt_checksum")
@@ -220,7 +225,7 @@ impl FibBenchRun<'_> {
     }
 
     /// The 99th percentile of the probe's round-trip time since `from`, and the number of lost probes.
-    fn probe_stats(&self, from: u64) -> (f64, u64) {
+    fn probe_p99_ms_and_losses(&self, from: u64) -> (f64, u64) {
         let to = unix_nanos();
         // Wait for the last replies.
         std::thread::sleep(POLL_INTERVAL * 5);

@@ -47,7 +47,13 @@ pub(super) fn measure_lookup_rates(prefixes: &[IpNet], clock: Clock) -> Result<[
         learnt.set(*prefix, Some(Arc::clone(path)));
         theirs.insert(*prefix, Arc::clone(path));
     }
-    let ours = |address| Some(configured.path_in_union(&learnt, address)?.distance());
+    let ours = |address| {
+        Some(
+            configured
+                .lookup_path_in_union(&learnt, address)?
+                .distance(),
+        )
+    };
     let theirs = |address: IpAddr| Some(theirs.get_lpm(&address.into())?.1.distance());
     let mut random = Random::new(2);
     for _ in 0..VERIFIED_LOOKUPS {

@@ -30,7 +30,7 @@ const V6_PREFIX_LENGTH_SHARES: [(u8, u64); 7] = [
     (29, 30),
 ];
 /// Number of address blocks, like registry allocations, that contain the generated IPv6 prefixes.
-const IPV6_ALLOCATION_COUNT: u64 = 30_000;
+const IPV6_REGISTRY_BLOCK_COUNT: u64 = 30_000;
 
 /// Generates `v4` IPv4 and `v6` IPv6 prefixes, unsorted and identical in every run.
 pub(super) fn generate_prefixes(v4: usize, v6: usize) -> Vec<IpNet> {
@@ -61,7 +61,7 @@ pub(super) fn random_address_v4(random: &mut Random) -> IpAddr {
 
 /// A random IPv6 address in one of the address blocks that hold the generated prefixes.
 pub(super) fn random_address_v6(random: &mut Random) -> IpAddr {
-    let allocation = Random::new(random.below(IPV6_ALLOCATION_COUNT)).next_u64() >> 40;
+    let allocation = Random::new(random.below(IPV6_REGISTRY_BLOCK_COUNT)).next_u64() >> 40;
     let bits =
         0x2001_0db8 << 96 | u128::from(allocation) << 72 | u128::from(random.next_u64()) << 8;
     Ipv6Addr::from_bits(bits).into()

@@ -13,7 +13,7 @@ use lab::netns::NamespaceError;
 use lab::sys::{FrameSender, MAX_SEND_BATCH};
 
 /// Number of distinct frames per session.
-const FRAMES_PER_SESSION: u64 = 64;
+const DISTINCT_FRAMES_PER_SESSION: u64 = 64;
 
 /// A running thread that sends the benchmark frames.
 #[derive(Debug)]
@@ -26,10 +26,10 @@ pub(super) struct Generator {
 impl Generator {
     pub(super) fn start(host: &Host, sessions: &EstablishedSessions) -> anyhow::Result<Self> {
         // Neighbouring frames belong to different sessions, as they would on a real link.
-        let ring: Vec<_> = (0..FRAMES_PER_SESSION)
+        let ring: Vec<_> = (0..DISTINCT_FRAMES_PER_SESSION)
             .flat_map(|sequence| {
                 (0..)
-                    .zip(&sessions.headers)
+                    .zip(&sessions.sent_and_expected_headers)
                     .map(move |(session, (hop, _))| build_frame(hop, FrameId { session, sequence }))
             })
             .collect();

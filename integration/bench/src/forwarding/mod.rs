@@ -39,9 +39,9 @@ pub(super) use sink::open_sampling_socket;
 /// The target forwarding rate of the packet-socket path on one core.
 const TARGET_PPS: f64 = 150_000.0;
 /// The minimum ratio of offered to forwarded packets, which shows that the node was saturated.
-const MIN_OVERLOAD_RATIO: f64 = 1.1;
+const MIN_OFFERED_TO_FORWARDED_RATIO: f64 = 1.1;
 /// Maximum number of sessions with `--port`, where each session has its own socket.
-const MAX_SOCKET_SESSIONS: u32 = 4096;
+const MAX_SLOW_PATH_BENCH_SESSIONS: u32 = 4096;
 /// Initial period that is not measured, while caches warm up and queues fill.
 const WARM_UP_TIME: Duration = Duration::from_millis(500);
 /// The CPU core on which the traffic generator and the sink run.
@@ -184,10 +184,10 @@ impl ForwardingArgs {
             .sessions
             .first()
             .copied()
-            .unwrap_or(MAX_SOCKET_SESSIONS);
+            .unwrap_or(MAX_SLOW_PATH_BENCH_SESSIONS);
         ensure!(
-            first <= MAX_SOCKET_SESSIONS,
-            "--port is measured with {MAX_SOCKET_SESSIONS} sessions at most"
+            first <= MAX_SLOW_PATH_BENCH_SESSIONS,
+            "--port is measured with {MAX_SLOW_PATH_BENCH_SESSIONS} sessions at most"
         );
         Ok(u16::try_from(first)?)
     }
@@ -227,14 +227,14 @@ fn run_slow_path_bench(
     sandbox: &Sandbox,
 ) -> anyhow::Result<bool> {
     let session_count = args.slow_path_sessions()?;
-    check_cores()?;
+    require_two_cpu_cores()?;
     let clock = Clock::start();
     let progress = Progress::new(clock);
-    progress.step("building the lab: generator, one node, sink");
+    progress.print_step("building the lab: generator, one node, sink");
     let network = SingleNodeNetwork::build()?;
     let io_mode = (port.name(), "off");
     let mut node = start_node(&network.node, sandbox, (&[NODE_CORE], 1), io_mode, "")?;
-    progress.step(&format!(
+    progress.print_step(&format!(
         "opening {session_count} UDP sessions through the NAT"
     ));
     let sessions = session::establish_sessions(&network, session_count, clock, || {
@@ -242,9 +242,9 @@ fn run_slow_path_bench(
         ensure!(ended.is_none(), "the node exited: {}", node.log_tail(20));
         Ok(())
     })?;
-    progress.step(&format!("offering 64-byte frames for {} s", args.seconds));
+    progress.print_step(&format!("offering 64-byte frames for {} s", args.seconds));
     let result = measure_slow_path(&network, &sessions, args, clock)?;
-    progress.end();
+    progress.clear_spinner();
     Ok(print_report(args, port, result))
 }
 
@@ -267,7 +267,7 @@ pub(super) fn start_node(
         let more = if file.name == "site.conf" { more } else { "" };
         std::fs::write(home.join(file.name), file.text + more)?;
     }
-    let mut command = Command::new(sandbox.program());
+    let mut command = Command::new(sandbox.current_executable());
     command
         .arg("node")
         .arg("--config")
@@ -294,7 +294,7 @@ pub(super) fn set_affinity(thread: Pid, cores: &[usize]) -> anyhow::Result<()> {
 }
 
 /// Fails if the machine has fewer than two cores.
-pub(super) fn check_cores() -> anyhow::Result<()> {
+pub(super) fn require_two_cpu_cores() -> anyhow::Result<()> {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     ensure!(
         cores >= 2,
@@ -309,8 +309,8 @@ fn measure_slow_path(
     args: &ForwardingArgs,
     clock: Clock,
 ) -> anyhow::Result<SlowPathResult> {
-    let sink = Sink::start(&network.sink, sessions)?;
-    let generator = Generator::start(&network.generator, sessions)?;
+    let sink = Sink::start(&network.traffic_sink, sessions)?;
+    let generator = Generator::start(&network.traffic_generator, sessions)?;
     std::thread::sleep(WARM_UP_TIME);
     let started = clock.now();
     let (offered_before, arrived_before) = (generator.frames_sent(), sink.frames_arrived()?);
@@ -318,7 +318,7 @@ fn measure_slow_path(
     let (offered, arrived) = (generator.frames_sent(), sink.frames_arrived()?);
     let seconds = clock.now().saturating_since(started).as_secs_f64();
     generator.stop()?;
-    let (frames_checked, frames_wrong) = sink.stop()?;
+    let (frames_checked, frames_wrong) = sink.stop_and_count_checked_and_bad()?;
     let rate = |packets: u64| f64::from(u32::try_from(packets).unwrap_or(u32::MAX)) / seconds;
     Ok(SlowPathResult {
         offered_pps: rate(offered - offered_before),
@@ -336,7 +336,7 @@ fn print_report(args: &ForwardingArgs, port: IoBackend, result: SlowPathResult) 
         frames_wrong,
     } = result;
     // A node that keeps up with the offered load has not shown its maximum rate.
-    let is_saturated = offered_pps >= MIN_OVERLOAD_RATIO * forwarded_pps;
+    let is_saturated = offered_pps >= MIN_OFFERED_TO_FORWARDED_RATIO * forwarded_pps;
     let pass =
         forwarded_pps >= TARGET_PPS && frames_wrong == 0 && frames_checked > 0 && is_saturated;
     let mut table = Table::new();

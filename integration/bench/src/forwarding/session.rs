@@ -26,7 +26,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 #[derive(Debug)]
 pub(super) struct EstablishedSessions {
     /// For each session, the frame headers as sent by the generator and as expected at the sink.
-    pub(super) headers: Vec<(FrameHeaders, FrameHeaders)>,
+    pub(super) sent_and_expected_headers: Vec<(FrameHeaders, FrameHeaders)>,
     _sockets: Vec<UdpSocket>,
 }
 
@@ -37,14 +37,18 @@ pub(super) fn establish_sessions(
     clock: Clock,
     mut check: impl FnMut() -> anyhow::Result<()>,
 ) -> anyhow::Result<EstablishedSessions> {
-    let sink = bind_udp_socket(&network.sink, (SERVER, ECHO_PORT).into(), None)?;
+    let sink = bind_udp_socket(&network.traffic_sink, (SERVER, ECHO_PORT).into(), None)?;
     let target = SocketAddrV4::new(SERVER, ECHO_PORT);
     let mut sockets = vec![sink.try_clone()?];
     let mut translated = Vec::new();
     let deadline = clock.now() + FORWARDING_TIMEOUT;
     for number in 0..count {
         let source = SocketAddrV4::new(CLIENT, FIRST_SOURCE_PORT + number);
-        let client = bind_udp_socket(&network.generator, source.into(), Some(target.into()))?;
+        let client = bind_udp_socket(
+            &network.traffic_generator,
+            source.into(),
+            Some(target.into()),
+        )?;
         let seen = loop {
             check()?;
             match echo_round_trip(&client, &sink, number) {
@@ -59,15 +63,15 @@ pub(super) fn establish_sessions(
         sockets.push(client);
     }
     let at_generator = FrameHeaders {
-        source_mac: device_mac(&network.generator, "lan0")?,
-        target_mac: neighbor_mac(&network.generator, LAN_GATEWAY)?,
+        source_mac: device_mac(&network.traffic_generator, "lan0")?,
+        target_mac: neighbor_mac(&network.traffic_generator, LAN_GATEWAY)?,
         source: SocketAddrV4::new(CLIENT, 0),
         target,
         ttl: 64,
     };
     let at_sink = FrameHeaders {
-        source_mac: neighbor_mac(&network.sink, WAN_ADDRESS)?,
-        target_mac: device_mac(&network.sink, "wan0")?,
+        source_mac: neighbor_mac(&network.traffic_sink, WAN_ADDRESS)?,
+        target_mac: device_mac(&network.traffic_sink, "wan0")?,
         ttl: 63,
         ..at_generator
     };
@@ -84,7 +88,7 @@ pub(super) fn establish_sessions(
         )
     });
     Ok(EstablishedSessions {
-        headers: hops.collect(),
+        sent_and_expected_headers: hops.collect(),
         _sockets: sockets,
     })
 }

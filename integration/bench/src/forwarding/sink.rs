@@ -22,13 +22,13 @@ const RECEIVE_BUFFER_BYTES: usize = 64 << 10;
 /// Interval at which the sink reads all pending frames from its socket.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// An unannounced MAC address for the sink's device, so that its kernel counts the frames and drops them on receipt.
-const DISCARD_MAC: MacAddr = MacAddr([0x02, 0, 0, 0, 0xff, 0xff]);
+const SINK_MAC_TO_DISCARD_FRAMES: MacAddr = MacAddr([0x02, 0, 0, 0, 0xff, 0xff]);
 
 /// A running thread that verifies sampled frames at the sink host.
 #[derive(Debug)]
 pub(super) struct Sink<'a> {
     host: &'a Host,
-    stop: Arc<AtomicBool>,
+    stop_and_count_checked_and_bad: Arc<AtomicBool>,
     thread: JoinHandle<Result<(u64, u64), NamespaceError>>,
 }
 
@@ -37,12 +37,20 @@ impl<'a> Sink<'a> {
     /// on receipt, instead of processing them on the node's core.
     pub(super) fn start(host: &'a Host, sessions: &EstablishedSessions) -> anyhow::Result<Self> {
         let socket = open_sampling_socket(host)?;
-        host.apply(&[NetChange::Mac("wan0", DISCARD_MAC)])?;
-        let expected: Vec<FrameHeaders> = sessions.headers.iter().map(|(_, hop)| *hop).collect();
-        let stop = Arc::<AtomicBool>::default();
-        let flag = Arc::clone(&stop);
+        host.apply(&[NetChange::Mac("wan0", SINK_MAC_TO_DISCARD_FRAMES)])?;
+        let expected: Vec<FrameHeaders> = sessions
+            .sent_and_expected_headers
+            .iter()
+            .map(|(_, hop)| *hop)
+            .collect();
+        let stop_and_count_checked_and_bad = Arc::<AtomicBool>::default();
+        let flag = Arc::clone(&stop_and_count_checked_and_bad);
         let thread = host.spawn_thread("sink", move || verify_frames(&socket, &expected, &flag))?;
-        Ok(Self { host, stop, thread })
+        Ok(Self {
+            host,
+            stop_and_count_checked_and_bad,
+            thread,
+        })
     }
 
     /// The number of frames that have arrived at the device.
@@ -51,8 +59,9 @@ impl<'a> Sink<'a> {
     }
 
     /// Stops the thread, and returns the numbers of compared and of incorrect frames.
-    pub(super) fn stop(self) -> anyhow::Result<(u64, u64)> {
-        self.stop.store(true, Ordering::Relaxed);
+    pub(super) fn stop_and_count_checked_and_bad(self) -> anyhow::Result<(u64, u64)> {
+        self.stop_and_count_checked_and_bad
+            .store(true, Ordering::Relaxed);
         Ok(self.thread.join().ok().context("the sink panicked")??)
     }
 }

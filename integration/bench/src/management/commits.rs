@@ -12,13 +12,13 @@ use crate::report::BenchCase;
 use lab::cluster::{Cluster, Member};
 use lab::demo::Deployment;
 use lab::demo::testbed::Testbed;
-use lab::operator::{CommitOutcome, Operator};
+use lab::operator::{CommandClient, CommitOutcome};
 use lab::progress::Progress;
 use lab::sandbox::Sandbox;
 use lab::topology::{PairNetwork, Side, SiteOptions, files};
 
 const COMMIT_ROUNDS: u32 = 10;
-const APPLY_TIMEOUT: Duration = Duration::from_secs(30);
+const CONFIG_APPLY_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) fn measure_commit_times(
     lines: u32,
@@ -28,12 +28,12 @@ pub(super) fn measure_commit_times(
     progress: &Progress,
 ) -> Result<Vec<BenchCase>> {
     let testbed = start_cluster(sandbox, clock, progress)?;
-    let operators = Side::BOTH.map(|side| testbed.cluster.operator(side));
+    let operators = Side::BOTH.map(|side| testbed.cluster.command_client(side));
     let (site, file) = (
-        testbed.cluster.operator(Side::A).running_config()?,
+        testbed.cluster.command_client(Side::A).running_config()?,
         sandbox.directory().join("large.conf"),
     );
-    progress.step("validations and commits, at each node in turn");
+    progress.print_step("validations and commits, at each node in turn");
     let (mut validations, mut commits) = (Vec::new(), Vec::new());
     let since = |started| (clock.now() - started).as_secs_f64() * 1e3;
     for (round, operator) in (0..COMMIT_ROUNDS).zip(operators.iter().cycle()) {
@@ -51,16 +51,16 @@ pub(super) fn measure_commit_times(
         for node in &operators {
             while node.running_config()?.revision < revision {
                 ensure!(
-                    clock.now() - started < APPLY_TIMEOUT,
+                    clock.now() - started < CONFIG_APPLY_TIMEOUT,
                     "a node does not run revision {revision}"
                 );
             }
         }
         commits.push(since(started));
     }
-    progress.step("one-line commits from the shell");
+    progress.print_step("one-line commits from the shell");
     std::fs::write(&file, large_config(&site.text, services * 5, 0)?)?;
-    let edits = one_line_commits(&operators, &file, clock)?;
+    let edits = time_one_line_commits(&operators, &file, clock)?;
     Ok(vec![
         max_below_target_case(
             &format!("{lines} lines checked by both nodes, worst of {COMMIT_ROUNDS}, ms"),
@@ -99,15 +99,15 @@ fn large_config(site: &str, lines: u32, round: u32) -> Result<String> {
 }
 
 fn start_cluster(sandbox: &Sandbox, clock: Clock, progress: &Progress) -> Result<Testbed> {
-    progress.step("starting the witness and both nodes");
+    progress.print_step("starting the witness and both nodes");
     let options = SiteOptions {
-        advertisement_ms: 200,
+        vrrp_interval_ms: 200,
         ..SiteOptions::default()
     };
     let files = |member: Member, home: &Path| files::member_files(member, home, options);
-    let mut cluster = Cluster::prepare(
+    let mut cluster = Cluster::create_without_starting(
         PairNetwork::build()?,
-        sandbox.program(),
+        sandbox.current_executable(),
         sandbox.directory(),
         files,
     )?;
@@ -118,14 +118,18 @@ fn start_cluster(sandbox: &Sandbox, clock: Clock, progress: &Progress) -> Result
         cluster,
         clock,
         deployment: Deployment::DualNode,
-        last_takeover_count: 0,
+        takeovers_so_far: 0,
     };
     testbed.wait_until_ready(progress)?;
     Ok(testbed)
 }
 
 /// Commits `file`, then times shells that change one line each, from their start until both nodes have applied it.
-fn one_line_commits(operators: &[Operator; 2], file: &Path, clock: Clock) -> Result<Vec<f64>> {
+fn time_one_line_commits(
+    operators: &[CommandClient; 2],
+    file: &Path,
+    clock: Clock,
+) -> Result<Vec<f64>> {
     let [first, _] = operators;
     let outcome = first.commit(file, first.running_config()?.revision)?;
     let CommitOutcome::Committed { mut revision, .. } = outcome else {
@@ -143,7 +147,7 @@ fn one_line_commits(operators: &[Operator; 2], file: &Path, clock: Clock) -> Res
             while node.running_config()?.revision < revision {
                 applied = clock.now();
                 ensure!(
-                    applied - started < APPLY_TIMEOUT,
+                    applied - started < CONFIG_APPLY_TIMEOUT,
                     "a node does not run revision {revision}"
                 );
             }

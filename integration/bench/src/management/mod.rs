@@ -65,10 +65,10 @@ fn run_benchmark(args: &ManagementArgs, sandbox: &Sandbox) -> anyhow::Result<boo
         .disk
         .join(format!("tandem-history-{}", clock.unix_millis()));
     std::fs::create_dir(&directory)?;
-    let kept = retention::measure_history_cost(args.series, &directory, clock, &progress);
+    let kept = retention::measure_metrics_history_cost(args.series, &directory, clock, &progress);
     std::fs::remove_dir_all(&directory)?;
     cases.extend(kept?);
-    progress.end();
+    progress.clear_spinner();
     let mut table = Table::new();
     table.set_header(["", "Tandem", "target"]);
     for case in &cases {

@@ -22,9 +22,9 @@ use lab::progress::Progress;
 
 const SECONDS_PER_HOUR: u64 = 3_600;
 const SECONDS_PER_DAY: u64 = 24 * SECONDS_PER_HOUR;
-const END_UNIX_S: u64 = 21_000 * SECONDS_PER_DAY;
+const LAST_SAMPLE_UNIX_SECONDS: u64 = 21_000 * SECONDS_PER_DAY;
 
-pub(super) fn measure_history_cost(
+pub(super) fn measure_metrics_history_cost(
     count: u32,
     directory: &Path,
     clock: Clock,
@@ -33,7 +33,7 @@ pub(super) fn measure_history_cost(
     let tier = |tier, interval, duration| Retention {
         tier,
         interval: Duration::from_secs(interval),
-        duration: Duration::from_secs(duration),
+        keep_for: Duration::from_secs(duration),
     };
     let tiers = [
         tier(Tier::Short, 5, SECONDS_PER_HOUR),
@@ -41,34 +41,34 @@ pub(super) fn measure_history_cost(
         tier(Tier::Long, SECONDS_PER_HOUR, 180 * SECONDS_PER_DAY),
     ];
     let reading = |index| Reading {
-        series: series_at(index),
+        series: interface_packets_series(index),
         kind: MetricKind::Gauge,
         value: 0.0,
     };
     let mut readings: Vec<_> = (0..count).map(reading).collect();
     let (mut store, mut sampler) = (HistoryStore::open(directory), Sampler::default());
     let (mut ingests, mut disk) = (Vec::new(), Vec::new());
-    for now in sample_times() {
+    for now in metric_sample_times_unix_s() {
         if now.is_multiple_of(10 * SECONDS_PER_DAY) {
-            let days_left = (END_UNIX_S - now) / SECONDS_PER_DAY;
-            progress.step(&format!("history: {days_left} days to go"));
+            let days_left = (LAST_SAMPLE_UNIX_SECONDS - now) / SECONDS_PER_DAY;
+            progress.print_step(&format!("history: {days_left} days to go"));
         }
         for (index, reading) in (0..).zip(&mut readings) {
-            reading.value = sample_value(index, now);
+            reading.value = synthetic_metric_value(index, now);
         }
         let started = thread_cpu_ms()?;
         let sample = sampler.sample(now, 5, &readings);
         let series = readings.iter().map(|it| &it.series);
         store.record(&sample, series, &tiers, |_| Tier::Long)?;
-        store.expire(now, &tiers);
+        store.delete_expired_segments(now, &tiers);
         ingests.push(thread_cpu_ms()? - started);
         if now.is_multiple_of(6 * SECONDS_PER_HOUR) {
             let size_mib = u32::try_from(total_file_bytes(directory)? >> 20)?;
             disk.push(f64::from(size_mib));
         }
     }
-    progress.step("checking queries against a reference model");
-    let queries = time_cold_queries(count, directory, clock)?;
+    progress.print_step("checking queries against a reference model");
+    let queries = cold_cache_query_times_ms(count, directory, clock)?;
     Ok(vec![
         max_below_target_case(
             &format!("{count} series of 180 days on the disk, at most, MiB"),
@@ -90,14 +90,14 @@ pub(super) fn measure_history_cost(
 
 /// Reads some series from the disk with a cold cache, and checks each point against its samples. Returns each query's
 /// time in milliseconds.
-fn time_cold_queries(count: u32, directory: &Path, clock: Clock) -> Result<Vec<f64>> {
+fn cold_cache_query_times_ms(count: u32, directory: &Path, clock: Clock) -> Result<Vec<f64>> {
     let (store, mut queries) = (HistoryStore::open(directory), Vec::new());
     for index in (0..count).step_by(usize::try_from(count.div_ceil(20))?) {
         drop_page_cache(directory)?;
         let started = clock.now();
         let history = store.history(
-            &series_at(index),
-            END_UNIX_S - 180 * SECONDS_PER_DAY..END_UNIX_S,
+            &interface_packets_series(index),
+            LAST_SAMPLE_UNIX_SECONDS - 180 * SECONDS_PER_DAY..LAST_SAMPLE_UNIX_SECONDS,
             Tier::Long,
         );
         queries.push((clock.now() - started).as_secs_f64() * 1e3);
@@ -107,9 +107,9 @@ fn time_cold_queries(count: u32, directory: &Path, clock: Clock) -> Result<Vec<f
             history.0.len()
         );
         for point in history.0 {
-            let samples: Vec<_> = sample_times()
+            let samples: Vec<_> = metric_sample_times_unix_s()
                 .filter(|now| point.time.contains(&(now - 5)))
-                .map(|now| sample_value(index, now))
+                .map(|now| synthetic_metric_value(index, now))
                 .collect();
             let of = |pick: fn(f64, f64) -> f64| samples.iter().copied().reduce(pick);
             let (expected, it) = (
@@ -117,7 +117,7 @@ fn time_cold_queries(count: u32, directory: &Path, clock: Clock) -> Result<Vec<f
                 point.bucket,
             );
             ensure!(
-                [it.min, it.max, it.sum, it.last].map(Some) == expected
+                [it.min, it.max, it.sum, it.latest_value].map(Some) == expected
                     && usize::try_from(it.count) == Ok(samples.len()),
                 "series {index}: {point:?}"
             );
@@ -127,16 +127,16 @@ fn time_cold_queries(count: u32, directory: &Path, clock: Clock) -> Result<Vec<f
 }
 
 /// The sample times. They span ten days more than the retention period, so that expiry has reached a steady state.
-fn sample_times() -> impl Iterator<Item = u64> {
+fn metric_sample_times_unix_s() -> impl Iterator<Item = u64> {
     let every = |from: u64, to: u64, step: u64| {
-        (1..=(from - to) / step).map(move |index| END_UNIX_S - from + index * step)
+        (1..=(from - to) / step).map(move |index| LAST_SAMPLE_UNIX_SECONDS - from + index * step)
     };
     every(190 * SECONDS_PER_DAY, SECONDS_PER_DAY, SECONDS_PER_HOUR)
         .chain(every(SECONDS_PER_DAY, SECONDS_PER_HOUR, 300))
         .chain(every(SECONDS_PER_HOUR, 0, 5))
 }
 
-fn series_at(index: u32) -> Series {
+fn interface_packets_series(index: u32) -> Series {
     Series {
         metric: "/stats/interface/received/packets".to_owned(),
         labels: vec![format!("interface-{index}")],
@@ -144,7 +144,7 @@ fn series_at(index: u32) -> Series {
 }
 
 /// A deterministic sample value. It is below 10,000, so that an hour's sum fits in seven digits.
-fn sample_value(index: u32, now: u64) -> f64 {
+fn synthetic_metric_value(index: u32, now: u64) -> f64 {
     u32::try_from((u64::from(index) * 7_919 + now * 31) % 9_973).map_or(0.0, f64::from)
 }
 

@@ -14,25 +14,25 @@ use runtime::Clock;
 use super::recorder::{HistoryRecorder, RequestTimes, config_digest};
 use lab::cluster::{Cluster, Member};
 use lab::netns::NamespaceError;
-use lab::operator::{CommitOutcome, Operator};
+use lab::operator::{CommandClient, CommitOutcome};
 use lab::topology::pair_witness::SERVER;
 use lab::topology::{PairNetwork, Side};
 
 /// Delay before retrying a node that does not reply, because it is down or restarting.
-const RETRY_DELAY: Duration = Duration::from_millis(50);
+const UNREACHABLE_NODE_RETRY_DELAY: Duration = Duration::from_millis(50);
 /// One in this many iterations starts by reading the node's running configuration.
-const ITERATIONS_PER_READ: u64 = 3;
+const ITERATIONS_PER_CONFIG_READ: u64 = 3;
 /// Interval between two new sessions, which keeps the state group committing.
 const NEW_SESSION_INTERVAL: Duration = Duration::from_millis(20);
 /// The port of the discard service (RFC 863), which sends no replies.
 const DISCARD_PORT: u16 = 9;
 /// The line of the lab's configuration before which a new tenant is inserted.
-const TENANT_INSERT_MARKER: &str = "        service  internet\n";
+const TENANT_INSERTION_ANCHOR_LINE: &str = "        service  internet\n";
 
 /// All load generators of the cluster. They stop when this is dropped.
 #[derive(Debug)]
-pub(crate) struct LoadClients {
-    stop: Arc<AtomicBool>,
+pub(crate) struct CommitAndSessionLoad {
+    stop_and_count_opened_sessions: Arc<AtomicBool>,
     commit_threads: Vec<JoinHandle<anyhow::Result<()>>>,
     session_thread: Option<JoinHandle<Result<u64, NamespaceError>>>,
 }
@@ -42,15 +42,15 @@ pub(crate) struct LoadClients {
 struct CommitClient {
     number: u8,
     side: Side,
-    operator: Operator,
+    operator: CommandClient,
     file: PathBuf,
     base_config: String,
     clock: Clock,
     recorder: Arc<HistoryRecorder>,
-    stop: Arc<AtomicBool>,
+    stop_and_count_opened_sessions: Arc<AtomicBool>,
 }
 
-impl LoadClients {
+impl CommitAndSessionLoad {
     /// Starts `count` clients, alternating between the nodes, and the session generator.
     pub(crate) fn start(
         cluster: &Cluster,
@@ -61,7 +61,7 @@ impl LoadClients {
     ) -> anyhow::Result<Self> {
         let stop = Arc::new(AtomicBool::new(false));
         let mut clients = Self {
-            stop: Arc::clone(&stop),
+            stop_and_count_opened_sessions: Arc::clone(&stop),
             commit_threads: Vec::new(),
             session_thread: None,
         };
@@ -70,21 +70,21 @@ impl LoadClients {
             let client = CommitClient {
                 number,
                 side,
-                operator: cluster.operator(side),
+                operator: cluster.command_client(side),
                 file: cluster
                     .member_directory(member)
                     .join(format!("client-{number}.conf")),
                 base_config: text.to_owned(),
                 clock,
                 recorder: Arc::clone(recorder),
-                stop: Arc::clone(&stop),
+                stop_and_count_opened_sessions: Arc::clone(&stop),
             };
             let thread = std::thread::Builder::new().name(format!("client-{number}"));
             clients
                 .commit_threads
                 .push(thread.spawn(move || client.run())?);
         }
-        clients.session_thread = Some(open_sessions(cluster.network(), stop)?);
+        clients.session_thread = Some(spawn_session_opener(cluster.network(), stop)?);
         Ok(clients)
     }
 
@@ -100,8 +100,9 @@ impl LoadClients {
     }
 
     /// Stops all threads and waits for them. Returns the number of sessions opened.
-    pub(crate) fn stop(mut self) -> anyhow::Result<u64> {
-        self.stop.store(true, Ordering::Relaxed);
+    pub(crate) fn stop_and_count_opened_sessions(mut self) -> anyhow::Result<u64> {
+        self.stop_and_count_opened_sessions
+            .store(true, Ordering::Relaxed);
         for operator in self.commit_threads.drain(..) {
             join_client_thread(operator).context("a client failed")?;
         }
@@ -114,9 +115,10 @@ impl LoadClients {
     }
 }
 
-impl Drop for LoadClients {
+impl Drop for CommitAndSessionLoad {
     fn drop(&mut self) {
-        self.stop.store(true, Ordering::Relaxed);
+        self.stop_and_count_opened_sessions
+            .store(true, Ordering::Relaxed);
     }
 }
 
@@ -130,14 +132,14 @@ impl CommitClient {
     fn run(self) -> anyhow::Result<()> {
         let mut iteration = 0_u64;
         let mut base = None;
-        while !self.stop.load(Ordering::Relaxed) {
+        while !self.stop_and_count_opened_sessions.load(Ordering::Relaxed) {
             iteration += 1;
             // A commit reply already gives the latest revision, but the history also needs reads from the nodes.
-            if iteration.is_multiple_of(ITERATIONS_PER_READ) {
+            if iteration.is_multiple_of(ITERATIONS_PER_CONFIG_READ) {
                 base = None;
             }
             let Some(newest) = base.or_else(|| self.read_revision()) else {
-                std::thread::sleep(RETRY_DELAY);
+                std::thread::sleep(UNREACHABLE_NODE_RETRY_DELAY);
                 continue;
             };
             base = self.commit(iteration, newest)?;
@@ -175,9 +177,10 @@ impl CommitClient {
     fn unique_config_text(&self, iteration: u64) -> String {
         let name = format!("load-{}-{iteration}", self.number);
         let tenant = format!(
-            "        tenant  {name}\n            name  {name}\n        exit\n{TENANT_INSERT_MARKER}"
+            "        tenant  {name}\n            name  {name}\n        exit\n{TENANT_INSERTION_ANCHOR_LINE}"
         );
-        self.base_config.replacen(TENANT_INSERT_MARKER, &tenant, 1)
+        self.base_config
+            .replacen(TENANT_INSERTION_ANCHOR_LINE, &tenant, 1)
     }
 
     fn request_times(&self, sent_at: types::Instant) -> RequestTimes {
@@ -189,7 +192,7 @@ impl CommitClient {
 }
 
 /// Starts a thread that opens one session after another through the pair. Packets are lost while no node is active.
-fn open_sessions(
+fn spawn_session_opener(
     network: &PairNetwork,
     stop: Arc<AtomicBool>,
 ) -> anyhow::Result<JoinHandle<Result<u64, NamespaceError>>> {

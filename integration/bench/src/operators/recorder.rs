@@ -41,7 +41,7 @@ impl HistoryRecorder {
 
     /// Records a read of the running configuration at the node `side`.
     pub(crate) fn record_read(&self, side: Side, span: RequestTimes, shown: &RunningConfig) {
-        let read = read_operation(side, span, version_of(shown));
+        let read = config_read_record(side, span, version_of(shown));
         self.0.lock().reads.push(read);
     }
 
@@ -64,7 +64,7 @@ impl HistoryRecorder {
                     // The node runs this revision or an unnamed later one. Record a read of this one, which later reads
                     // at this node must not go behind.
                     let revision = *revision;
-                    let read = read_operation(side, span, Version { revision, digest });
+                    let read = config_read_record(side, span, Version { revision, digest });
                     records.reads.push(read);
                 }
                 CommitReply::Committed(*revision)
@@ -96,9 +96,10 @@ impl HistoryRecorder {
         records.commits.push((side, commit));
     }
 
-    /// The time of the first commit acknowledged by `side` that the old leader cannot have handled: sent after it
-    /// `died`, or answered after the new one was `elected`.
-    pub(crate) fn first_commit_time(
+    /// The time of the first commit that the node `side` acknowledged and that the old leader cannot have handled. Such
+    /// a commit was sent after the old leader's failure at `died`, or answered after the new leader's election at
+    /// `elected`.
+    pub(crate) fn first_commit_after_election(
         &self,
         side: Side,
         died: Instant,
@@ -115,7 +116,7 @@ impl HistoryRecorder {
     }
 
     /// The number of commits at `side` with a definite outcome, including those rejected as stale.
-    pub(crate) fn commits_with_known_outcome(&self, side: Side) -> usize {
+    pub(crate) fn known_outcome_commit_count(&self, side: Side) -> usize {
         let records = self.0.lock();
         let of_side = records.commits.iter().filter(|(asked, commit)| {
             *asked == side && !matches!(commit.outcome, CommitReply::Unknown)
@@ -124,7 +125,7 @@ impl HistoryRecorder {
     }
 
     /// The longest duration of any commit that overlapped `during`.
-    pub(crate) fn slowest_commit(&self, during: &Range<Instant>) -> Option<Duration> {
+    pub(crate) fn longest_commit_duration(&self, during: &Range<Instant>) -> Option<Duration> {
         let records = self.0.lock();
         let commits = records.commits.iter().map(|(_, commit)| commit);
         commits
@@ -137,7 +138,7 @@ impl HistoryRecorder {
     }
 
     /// The number of commits that certainly failed.
-    pub(crate) fn failed_commits(&self) -> usize {
+    pub(crate) fn failed_commit_count(&self) -> usize {
         self.0.lock().failed_commits
     }
 
@@ -145,14 +146,14 @@ impl HistoryRecorder {
     pub(crate) fn history(&self, first: &RunningConfig, last: &[(Side, RunningConfig)]) -> History {
         let records = self.0.lock();
         History {
-            initial: version_of(first),
+            initial_version: version_of(first),
             commits: records.commits.iter().map(|(_, commit)| *commit).collect(),
             reads: records
                 .reads
                 .iter()
-                .map(|read| records.with_incarnation(*read))
+                .map(|read| records.attribute_read_to_process_run(*read))
                 .collect(),
-            observed_versions: records.observed_versions.clone(),
+            other_observed_versions: records.observed_versions.clone(),
             final_versions: last
                 .iter()
                 .map(|(side, shown)| FinalVersion {
@@ -167,7 +168,7 @@ impl HistoryRecorder {
 impl RecordedOperations {
     /// Assigns `read` to the node incarnation (process run) that started last before its reply, since the previous one
     /// had been killed by then.
-    fn with_incarnation(&self, mut read: Read) -> Read {
+    fn attribute_read_to_process_run(&self, mut read: Read) -> Read {
         let began = |(side, at): &&(Side, Timestamp)| {
             side.member_id() == read.source.node && *at <= read.replied_at
         };
@@ -189,7 +190,7 @@ fn version_of(shown: &RunningConfig) -> Version {
     }
 }
 
-fn read_operation(side: Side, span: RequestTimes, version: Version) -> Read {
+fn config_read_record(side: Side, span: RequestTimes, version: Version) -> Read {
     Read {
         invoked_at: to_timestamp(span.sent_at),
         replied_at: to_timestamp(span.replied_at),
@@ -244,7 +245,7 @@ mod tests {
         // Sent before the kill at 100, and answered before the election at 200.
         record_committed(&recorder, Side::B, 90, 101, 2);
         assert_eq!(
-            recorder.first_commit_time(Side::B, at_nanos(100), at_nanos(200)),
+            recorder.first_commit_after_election(Side::B, at_nanos(100), at_nanos(200)),
             None
         );
         // Handled by the new leader, for a client that waited throughout.
@@ -253,7 +254,7 @@ mod tests {
         record_committed(&recorder, Side::B, 110, 190, 3);
         record_committed(&recorder, Side::A, 110, 150, 5);
         assert_eq!(
-            recorder.first_commit_time(Side::B, at_nanos(100), at_nanos(200)),
+            recorder.first_commit_after_election(Side::B, at_nanos(100), at_nanos(200)),
             Some(at_nanos(190))
         );
     }
@@ -291,7 +292,10 @@ mod tests {
         };
         recorder.record_commit(Side::B, span, 2, 7, &CommitOutcome::Failed(String::new()));
         let history = recorder.history(&empty_running_config(), &[]);
-        assert_eq!((history.commits.len(), recorder.failed_commits()), (1, 1));
+        assert_eq!(
+            (history.commits.len(), recorder.failed_commit_count()),
+            (1, 1)
+        );
         assert_eq!(history.reads.len(), 1);
     }
 }

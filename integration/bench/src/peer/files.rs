@@ -117,8 +117,8 @@ fn conntrackd_conf(home: &Path, side: Side, background_sessions: u32) -> String 
     let limit = (2 * background_sessions).max(131_072);
     let buckets = limit / 4;
     let (local, remote, home) = (
-        side.ha0_address(),
-        side.other().ha0_address(),
+        side.switched_ha_address(),
+        side.other().switched_ha_address(),
         home.display(),
     );
     format!(

@@ -13,7 +13,7 @@ use runtime::Clock;
 use types::Instant;
 
 use super::pair::{RouterPair, SessionCounts};
-use lab::host::{Host, NetChange, UnknownUnicast};
+use lab::host::{Host, NetChange, UnknownUnicastPolicy};
 use lab::process::Process;
 use lab::progress::Progress;
 use lab::sandbox::Sandbox;
@@ -22,7 +22,7 @@ use lab::topology::{PairNetwork, Side};
 use lab::traffic::unix_nanos;
 
 /// The label of the Linux baseline, keepalived with conntrackd, in benchmark reports.
-pub(super) const BASELINE_NAME: &str = "keepalived + conntrackd";
+pub(super) const KEEPALIVED_REPORT_LABEL: &str = "keepalived + conntrackd";
 
 /// Time allowed for the routers to elect their roles and replicate their connections.
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -31,10 +31,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Time until a started router can take over. It reports the backup state at once, but waits for its
 /// `vrrp_startup_delay` of one second.
-const STARTUP_DELAY: Duration = Duration::from_millis(1500);
+const KEEPALIVED_STARTUP_DELAY: Duration = Duration::from_millis(1500);
 
 /// The percentage of background sessions that must be replicated, because conntrackd loses events under load.
-const MIN_REPLICATED_PERCENT: u32 = 99;
+const MIN_REPLICATED_SESSIONS_PERCENT: u32 = 99;
 
 /// The required programs, each with the Debian package that provides it.
 const REQUIRED_PROGRAMS: [(&str, &str); 5] = [
@@ -98,14 +98,14 @@ pub(super) struct KeepalivedPair {
 impl KeepalivedPair {
     /// Builds the network, and starts both routers.
     pub(super) fn build(
-        unknown: UnknownUnicast,
+        unknown: UnknownUnicastPolicy,
         sandbox: &Sandbox,
         advertisement_ms: u16,
         background_sessions: u32,
         clock: Clock,
     ) -> anyhow::Result<Self> {
         let directory = sandbox.directory().join("peer");
-        let network = PairNetwork::build_with(unknown)?;
+        let network = PairNetwork::build_with_unknown_unicast(unknown)?;
         let mut peer = Self {
             network,
             directory,
@@ -129,7 +129,7 @@ impl KeepalivedPair {
         }
         std::fs::create_dir_all(&home)?;
         let host = &self.network.node(side).host;
-        prepare_kernel(host, side)?;
+        configure_router_network(host, side)?;
         files::write_config_files(&home, side, self.advertisement_ms, self.background_sessions)?;
         let rules = Command::new(program_path("nft")?);
         run_to_completion(
@@ -161,7 +161,7 @@ impl KeepalivedPair {
             ["--log-console", "--no-syslog"],
         ];
         self.launch_program(side, home, KEEPALIVED_PROGRAM, arguments.as_flattened())?;
-        self.takeover_ready_at = self.clock.now() + STARTUP_DELAY;
+        self.takeover_ready_at = self.clock.now() + KEEPALIVED_STARTUP_DELAY;
         Ok(())
     }
 
@@ -264,7 +264,7 @@ impl RouterPair for KeepalivedPair {
         wanted: SessionCounts,
         progress: &Progress,
     ) -> anyhow::Result<Side> {
-        let time_limit = wanted.add_replication_time(READY_TIMEOUT);
+        let time_limit = wanted.extend_timeout_for_replication(READY_TIMEOUT);
         let deadline = self.clock.now() + time_limit;
         loop {
             self.check_running()?;
@@ -276,7 +276,7 @@ impl RouterPair for KeepalivedPair {
             if let Some(active) = active
                 && copied.tcp_connections >= wanted.tcp_connections
                 && copied.idle_udp_sessions
-                    >= wanted.idle_udp_sessions / 100 * MIN_REPLICATED_PERCENT
+                    >= wanted.idle_udp_sessions / 100 * MIN_REPLICATED_SESSIONS_PERCENT
                 && self.clock.now() >= self.takeover_ready_at
             {
                 return Ok(active);
@@ -287,7 +287,7 @@ impl RouterPair for KeepalivedPair {
                 copied.total(),
                 wanted.total()
             );
-            progress.show_detail(&text);
+            progress.set_spinner_message(&text);
             if self.clock.now() >= deadline {
                 let logs = self.processes.iter().map(|(side, process)| {
                     let last = process.log_tail(6);
@@ -300,10 +300,10 @@ impl RouterPair for KeepalivedPair {
         }
     }
 
-    fn fail(&mut self, side: Side) -> anyhow::Result<u64> {
+    fn kill_router(&mut self, side: Side) -> anyhow::Result<u64> {
         let at = unix_nanos();
-        self.network.node(side).host.kill_all()?;
-        self.network.unplug(side)?;
+        self.network.node(side).host.kill_all_processes()?;
+        self.network.cut_all_node_links(side)?;
         self.processes.retain(|(of, _)| *of != side);
         Ok(at)
     }
@@ -324,7 +324,7 @@ impl RouterPair for KeepalivedPair {
     }
 
     fn restart(&mut self, side: Side) -> anyhow::Result<()> {
-        self.network.replace_node(side)?;
+        self.network.recreate_node_namespace(side)?;
         self.start_router(side)
     }
 
@@ -345,7 +345,7 @@ impl RouterPair for KeepalivedPair {
 
 /// Configures a router's kernel: addresses, forwarding, and no ARP replies for the virtual addresses from the parent
 /// devices of the virtual MACs.
-fn prepare_kernel(host: &Host, side: Side) -> anyhow::Result<()> {
+fn configure_router_network(host: &Host, side: Side) -> anyhow::Result<()> {
     host.set_sysctl("ipv6.conf.default.disable_ipv6", "0")?;
     for (device, address, subnet) in [
         ("lan0", side.lan_address(), 1),

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
 use raft::{
-    Cluster, ClusterPlan, Health, Limits, ListenSockets, Member, MemberKind, MemberRole, Timing,
+    Cluster, ClusterStartupConfig, Health, ListenSockets, Member, MemberKind, MemberRole,
+    RaftTiming, ReplicationLimits,
 };
 use runtime::{Clock, Subsystem};
 use types::{Name, NodeId};
@@ -15,7 +16,7 @@ use crate::credentials;
 
 const CLUSTER_NAME: &str = "bench";
 /// Time limit for the members to form a cluster.
-const FORMATION_TIMEOUT: Duration = Duration::from_secs(20);
+const CLUSTER_FORMATION_TIMEOUT: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Time limit for a member to shut down.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -51,7 +52,7 @@ impl InProcessCluster {
             subsystems: Vec::new(),
         };
         for (member, listener) in members.iter().zip(listeners) {
-            let plan = ClusterPlan {
+            let plan = ClusterStartupConfig {
                 cluster_id: CLUSTER_NAME.to_owned(),
                 local_id: member.id,
                 members: members.clone(),
@@ -60,8 +61,8 @@ impl InProcessCluster {
                 data_dir: directory.join(member.name.as_str()),
                 store: raft::StoreKind::default(),
                 tls: Some(credentials::tls_files(member.name.as_str(), directory)),
-                timing: Timing::default(),
-                limits: Limits::default(),
+                timing: RaftTiming::default(),
+                limits: ReplicationLimits::default(),
             };
             let mut subsystem = Subsystem::default();
             let cluster = raft::start_raft_groups(plan, clock, &mut subsystem)
@@ -77,11 +78,15 @@ impl InProcessCluster {
     }
 
     async fn wait_until_formed(&self, clock: Clock) -> anyhow::Result<()> {
-        let deadline = clock.now() + FORMATION_TIMEOUT;
-        while !self.nodes.iter().all(|(_, cluster)| is_formed(cluster)) {
+        let deadline = clock.now() + CLUSTER_FORMATION_TIMEOUT;
+        while !self
+            .nodes
+            .iter()
+            .all(|(_, cluster)| is_healthy_with_all_voters(cluster))
+        {
             ensure!(
                 clock.now() < deadline,
-                "the members did not form a cluster within {FORMATION_TIMEOUT:?}"
+                "the members did not form a cluster within {CLUSTER_FORMATION_TIMEOUT:?}"
             );
             clock.wait_until(Some(clock.now() + POLL_INTERVAL)).await;
         }
@@ -90,15 +95,15 @@ impl InProcessCluster {
 
     /// The node that leads the control group.
     pub(super) fn leader(&self) -> anyhow::Result<&Cluster> {
-        self.find_node(true)
+        self.find_leader_or_follower(true)
     }
 
     /// The node that is a follower in the control group.
     pub(super) fn follower(&self) -> anyhow::Result<&Cluster> {
-        self.find_node(false)
+        self.find_leader_or_follower(false)
     }
 
-    fn find_node(&self, is_leader: bool) -> anyhow::Result<&Cluster> {
+    fn find_leader_or_follower(&self, is_leader: bool) -> anyhow::Result<&Cluster> {
         let found = self
             .nodes
             .iter()
@@ -117,7 +122,7 @@ impl InProcessCluster {
     }
 }
 
-fn is_formed(cluster: &Cluster) -> bool {
+fn is_healthy_with_all_voters(cluster: &Cluster) -> bool {
     let status = cluster.control.status();
     status.health == Health::Ok
         && status.leader.is_some()

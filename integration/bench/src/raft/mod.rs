@@ -23,9 +23,9 @@ use rounds::{LatencySummary, ThroughputResult};
 /// Target for control group commits per second with concurrent proposers.
 const TARGET_COMMITS_PER_SECOND: f64 = 2_000.0;
 /// Target for the p99 commit latency at 100 proposals per second.
-const TARGET_P99_MS: f64 = 20.0;
+const TARGET_COMMIT_LATENCY_P99_MS: f64 = 20.0;
 /// A file system that reaches this many `fdatasync` calls per second is assumed to be in memory.
-const MAX_DISK_FDATASYNC_RATE: f64 = 400_000.0;
+const MIN_RAM_DISK_SYNCS_PER_SECOND: f64 = 400_000.0;
 /// Duration of the raw `fdatasync` measurement.
 const DISK_TEST_DURATION: Duration = Duration::from_secs(1);
 
@@ -64,7 +64,7 @@ struct RaftResults {
 pub fn run(args: &RaftArgs) -> ExitCode {
     match measure_raft(args) {
         Ok(results) => {
-            if print_report(args, &results) {
+            if print_and_check_targets(args, &results) {
                 ExitCode::SUCCESS
             } else {
                 ExitCode::FAILURE
@@ -81,11 +81,11 @@ fn measure_raft(args: &RaftArgs) -> anyhow::Result<RaftResults> {
     let clock = Clock::start();
     let progress = Progress::new(clock);
     let directory = disk::ScratchDirectory::create(&args.directory)?;
-    progress.step("measuring the disk itself");
+    progress.print_step("measuring the disk itself");
     let fdatasyncs_per_second =
         disk::fdatasync_rate(directory.path(), DISK_TEST_DURATION, clock).context("the disk")?;
     ensure!(
-        fdatasyncs_per_second < MAX_DISK_FDATASYNC_RATE,
+        fdatasyncs_per_second < MIN_RAM_DISK_SYNCS_PER_SECOND,
         "{} appears to be in memory ({fdatasyncs_per_second:.0} fdatasync/s): select a directory on a disk with --directory",
         args.directory.display()
     );
@@ -94,16 +94,16 @@ fn measure_raft(args: &RaftArgs) -> anyhow::Result<RaftResults> {
         .enable_all()
         .build()?;
     let results = runtime.block_on(async {
-        progress.step("starting two nodes and a witness");
+        progress.print_step("starting two nodes and a witness");
         let members = InProcessCluster::start(directory.path(), clock).await?;
         let length = Duration::from_secs(args.seconds.into());
-        progress.step(&format!(
+        progress.print_step(&format!(
             "{} proposals in flight for {} s",
             args.proposers, args.seconds
         ));
         let throughput =
             rounds::measure_throughput(&members, args.proposers, length, clock).await?;
-        progress.step(&format!("100 proposals a second for {} s", args.seconds));
+        progress.print_step(&format!("100 proposals a second for {} s", args.seconds));
         let leader_latency = rounds::measure_latency(members.leader()?, length, clock).await?;
         let follower_latency = rounds::measure_latency(members.follower()?, length, clock).await?;
         members.stop().await;
@@ -115,11 +115,11 @@ fn measure_raft(args: &RaftArgs) -> anyhow::Result<RaftResults> {
         })
     });
     runtime.shutdown_background();
-    progress.end();
+    progress.clear_spinner();
     results
 }
 
-fn print_report(args: &RaftArgs, results: &RaftResults) -> bool {
+fn print_and_check_targets(args: &RaftArgs, results: &RaftResults) -> bool {
     let RaftResults {
         fdatasyncs_per_second,
         throughput,
@@ -147,7 +147,7 @@ fn print_report(args: &RaftArgs, results: &RaftResults) -> bool {
         (
             "leader",
             leader_latency,
-            format!("p99 below {TARGET_P99_MS} ms"),
+            format!("p99 below {TARGET_COMMIT_LATENCY_P99_MS} ms"),
         ),
         ("follower", follower_latency, String::new()),
     ] {
@@ -193,9 +193,9 @@ fn bench_cases(args: &RaftArgs, results: &RaftResults) -> [BenchCase; 2] {
             ours: Some(p99),
             peer: None,
             peer_name: "none".to_owned(),
-            ratio: Some(p99 / TARGET_P99_MS),
-            bar: format!("ours < {TARGET_P99_MS}"),
-            pass: Some(p99 < TARGET_P99_MS),
+            ratio: Some(p99 / TARGET_COMMIT_LATENCY_P99_MS),
+            bar: format!("ours < {TARGET_COMMIT_LATENCY_P99_MS}"),
+            pass: Some(p99 < TARGET_COMMIT_LATENCY_P99_MS),
             details: json!({
                 "unit": "ms",
                 "at_leader": results.leader_latency,

@@ -57,7 +57,7 @@ pub(super) async fn measure_throughput(
                 if proposed_at >= end {
                     return anyhow::Ok(latencies);
                 }
-                propose_take_role(&cluster, numbers.fetch_add(1, Ordering::Relaxed)).await?;
+                commit_sample_command(&cluster, numbers.fetch_add(1, Ordering::Relaxed)).await?;
                 let done = clock.now();
                 if proposed_at >= begin && done < end {
                     latencies.push(done - proposed_at);
@@ -90,7 +90,7 @@ pub(super) async fn measure_latency(
         clock.wait_until(Some(due)).await;
         let cluster = cluster.clone();
         tasks.spawn(async move {
-            propose_take_role(&cluster, number).await?;
+            commit_sample_command(&cluster, number).await?;
             anyhow::Ok(clock.now() - due)
         });
         number += 1;
@@ -104,7 +104,7 @@ pub(super) async fn measure_latency(
 }
 
 /// Proposes a small `TakeRole` command and waits until it is committed.
-async fn propose_take_role(cluster: &Cluster, number: u64) -> anyhow::Result<()> {
+async fn commit_sample_command(cluster: &Cluster, number: u64) -> anyhow::Result<()> {
     let command = ControlCommand::TakeRole {
         group: Name::from("bench"),
         node: NodeId(1),

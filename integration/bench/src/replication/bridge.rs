@@ -6,19 +6,20 @@ use std::time::Duration;
 
 use forwarding::{Event, Handle};
 use parking_lot::Mutex;
-use raft::{ChangeStream, CommittedUpdate, StateGroup};
+use raft::{ChangeStream, CommittedUpdate, StateGroupHandle};
 use runtime::mailbox::{Mailbox, MailboxSender, mailbox};
 use runtime::{Clock, Subsystem};
 use types::{Instant, NeighborRecord, SessionChange};
 
 use super::lag::LagHistogram;
 
-/// Publishing pauses while this many changes are pending, as in a production node.
-const MAX_PENDING_CHANGES: usize = 150_000;
+/// The number of uncommitted session and neighbour changes at which the node stops publishing more to the Raft state
+/// group, as a production node does.
+const MAX_PENDING_SESSION_CHANGES: usize = 150_000;
 /// Interval between checks of the number of pending changes.
 const BACKPRESSURE_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Capacity, in batches, of the queue to the task that records lag. Installation blocks while the queue is full.
-const LAG_QUEUE_CAPACITY: usize = 64;
+const LAG_RECORDER_QUEUE_CAPACITY: usize = 64;
 /// Number of sessions from a snapshot that are installed in one call.
 const SNAPSHOT_CHUNK_SESSIONS: usize = 4096;
 
@@ -26,9 +27,13 @@ const SNAPSHOT_CHUNK_SESSIONS: usize = 4096;
 pub(super) type SharedLagHistogram = Arc<Mutex<LagHistogram>>;
 
 /// Publishes the data plane's session and neighbour changes to the state group.
-pub(super) async fn publish_changes(mut events: Mailbox<Event>, state: StateGroup, clock: Clock) {
+pub(super) async fn publish_data_plane_changes(
+    mut events: Mailbox<Event>,
+    state: StateGroupHandle,
+    clock: Clock,
+) {
     while let Some(event) = events.next().await {
-        while state.queued_change_count() >= MAX_PENDING_CHANGES {
+        while state.queued_change_count() >= MAX_PENDING_SESSION_CHANGES {
             clock
                 .wait_until(Some(clock.now() + BACKPRESSURE_POLL_INTERVAL))
                 .await;
@@ -38,26 +43,26 @@ pub(super) async fn publish_changes(mut events: Mailbox<Event>, state: StateGrou
             Event::Neighbors(records) => (Vec::new(), records),
             Event::NatBlocksLow { .. } | Event::FirstPacket { .. } => continue,
         };
-        if let Err(refused) = state.publish(sessions, neighbors) {
+        if let Err(refused) = state.queue_for_replication(sessions, neighbors) {
             eprintln!("{refused}");
         }
     }
 }
 
 /// Spawns the tasks that install committed changes in the data plane and record their lag.
-pub(super) fn spawn_install_tasks(
+pub(super) fn spawn_session_install_tasks(
     changes: ChangeStream,
     data_plane: &Handle,
     lags: &SharedLagHistogram,
     clock: Clock,
     subsystem: &mut Subsystem,
 ) {
-    let (lag_queue, installed_batches) = mailbox(LAG_QUEUE_CAPACITY);
+    let (lag_queue, installed_batches) = mailbox(LAG_RECORDER_QUEUE_CAPACITY);
     subsystem.spawn(
         "program",
-        install_changes(changes, data_plane.clone(), lag_queue, clock),
+        install_committed_changes(changes, data_plane.clone(), lag_queue, clock),
     );
-    let recorder = record_lag(
+    let recorder = record_replication_lag(
         installed_batches,
         data_plane.clone(),
         Arc::clone(lags),
@@ -66,7 +71,7 @@ pub(super) fn spawn_install_tasks(
     subsystem.spawn("note", recorder);
 }
 
-async fn install_changes(
+async fn install_committed_changes(
     mut changes: ChangeStream,
     data_plane: Handle,
     lag_queue: MailboxSender<Vec<u64>>,
@@ -83,7 +88,7 @@ async fn install_changes(
                     }
                     if data_plane
                         .replication()
-                        .install(chunk, clock.now())
+                        .install_session_changes(chunk, clock.now())
                         .await
                         .is_err()
                     {
@@ -103,7 +108,7 @@ async fn install_changes(
                 } else {
                     creation_times_ms(&sessions)
                 };
-                install_batch(&data_plane, sessions, neighbors, applied_at).await
+                try_install_in_data_plane(&data_plane, sessions, neighbors, applied_at).await
                     && (opened.is_empty() || lag_queue.send(opened).await.is_ok())
             }
         };
@@ -113,7 +118,7 @@ async fn install_changes(
     }
 }
 
-async fn install_batch(
+async fn try_install_in_data_plane(
     data_plane: &Handle,
     sessions: Vec<SessionChange>,
     neighbors: Vec<NeighborRecord>,
@@ -127,7 +132,7 @@ async fn install_batch(
             .is_ok())
         && data_plane
             .replication()
-            .install(sessions, agreed_at)
+            .install_session_changes(sessions, agreed_at)
             .await
             .is_ok()
 }
@@ -146,14 +151,18 @@ fn creation_times_ms(changes: &[SessionChange]) -> Vec<u64> {
 /// Records the replication lag of each installed session. A digest request serves as a barrier: the session processors
 /// reply only after all earlier installs. Creation times are rounded down to milliseconds, so lag is never
 /// underestimated.
-async fn record_lag(
+async fn record_replication_lag(
     mut batches: Mailbox<Vec<u64>>,
     data_plane: Handle,
     lags: SharedLagHistogram,
     clock: Clock,
 ) {
     while let Some(opened) = batches.next().await {
-        if let Ok(request) = data_plane.replication().request_digest().await {
+        if let Ok(request) = data_plane
+            .replication()
+            .request_session_table_digest()
+            .await
+        {
             let _stopped = request.wait().await;
         }
         let arrived = clock.unix_nanos(clock.now());

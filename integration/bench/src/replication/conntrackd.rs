@@ -19,15 +19,15 @@ use serde::Serialize;
 use super::super::forwarding::session::device_mac;
 use super::super::peer::{MissingPackages, check_programs, program_path, run_to_completion};
 use super::frames::{FRAME_BYTES, FrameBuilder};
-use super::tandem::{MIN_RATE_FRACTION, count_to_f64};
+use super::tandem::{MIN_ACHIEVED_TO_OFFERED_RATIO, count_to_f64};
 use lab::host::{Host, NetChange};
-use lab::link::Wire;
+use lab::link::DirectLink;
 use lab::process::Process;
 use lab::progress::Progress;
 use lab::sys::{FrameSender, MAX_SEND_BATCH};
 
 /// The label of the conntrackd baseline in benchmark reports.
-pub(super) const CONNTRACKD_NAME: &str = "conntrackd FT-FW";
+pub(super) const CONNTRACKD_REPORT_LABEL: &str = "conntrackd FT-FW";
 /// The required programs and their Debian packages.
 const REQUIRED_PROGRAMS: [(&str, &str); 3] = [
     ("conntrackd", "conntrackd"),
@@ -35,16 +35,16 @@ const REQUIRED_PROGRAMS: [(&str, &str); 3] = [
     ("nft", "nftables"),
 ];
 /// Time after the load ends by which the standby must have every connection, the same as for Tandem.
-const SYNC_GRACE_PERIOD: Duration = Duration::from_secs(1);
-/// Allowance for conntrackd's own sync flows, which the kernel also tracks.
-const CONNTRACKD_OWN_FLOWS: u64 = 4;
+const STANDBY_CATCH_UP_TIME: Duration = Duration::from_secs(1);
+/// The number of conntrack entries that may belong to conntrackd's own replication traffic instead of the test load.
+const MAX_CONNTRACKD_OWN_CONNECTIONS: u64 = 4;
 /// Time limit for conntrackd to start.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Time allowed for the two conntrackd daemons to connect.
-pub(crate) const CONNECT_DELAY: Duration = Duration::from_secs(1);
+pub(crate) const CONNTRACKD_CONNECT_WAIT: Duration = Duration::from_secs(1);
 /// How long the generator sleeps when no frame is due.
-const IDLE_SLEEP: Duration = Duration::from_millis(1);
+const GENERATOR_IDLE_SLEEP: Duration = Duration::from_millis(1);
 const WAN_ADDRESS: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 1);
 const SINK_ADDRESS: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 10);
 
@@ -83,14 +83,14 @@ pub(super) fn check_installed() -> Result<(), MissingPackages> {
 }
 
 /// The size limit of the kernel's conntrack table (`nf_conntrack_max`).
-pub(crate) fn max_connections() -> anyhow::Result<u64> {
+pub(crate) fn read_nf_conntrack_max() -> anyhow::Result<u64> {
     let text = std::fs::read_to_string("/proc/sys/net/netfilter/nf_conntrack_max")
         .context("the kernel tracks no connections")?;
     Ok(text.trim().parse()?)
 }
 
 /// Starts a fresh pair of conntrackd routers, and offers `count` new connections at `rate` per second.
-pub(super) fn measure_rate(
+pub(super) fn measure_replication_at_rate(
     home: PathBuf,
     cache_mode: CacheMode,
     (rate, count): (u64, u64),
@@ -102,11 +102,11 @@ pub(super) fn measure_rate(
     let frames = FrameBuilder::new(gateway)?;
     let seconds = routers
         .generator
-        .run(|| send_first_packets(&frames, rate, count, clock))??
+        .run(|| send_session_opening_packets(&frames, rate, count, clock))??
         .as_secs_f64();
-    std::thread::sleep(SYNC_GRACE_PERIOD);
-    let held = routers.standby_connections()?;
-    let created = kernel_connections(&routers.active)?;
+    std::thread::sleep(STANDBY_CATCH_UP_TIME);
+    let held = routers.count_standby_connections()?;
+    let created = conntrack_entry_count(&routers.active)?;
     let created_per_second = count_to_f64(count) / seconds;
     let step = ConntrackdRateResult {
         keeps: cache_mode,
@@ -115,12 +115,12 @@ pub(super) fn measure_rate(
         created,
         held_after_a_second: held,
         // Frames that the kernel dropped before tracking them do not count against conntrackd.
-        holds: created_per_second >= MIN_RATE_FRACTION * count_to_f64(rate)
-            && count_to_f64(created) >= MIN_RATE_FRACTION * count_to_f64(count)
-            && held + CONNTRACKD_OWN_FLOWS >= created,
+        holds: created_per_second >= MIN_ACHIEVED_TO_OFFERED_RATIO * count_to_f64(rate)
+            && count_to_f64(created) >= MIN_ACHIEVED_TO_OFFERED_RATIO * count_to_f64(count)
+            && held + MAX_CONNTRACKD_OWN_CONNECTIONS >= created,
     };
-    progress.step(&format!(
-        "{CONNTRACKD_NAME}, {}: {rate} sessions/s: {:.0}/s created, standby holds {held} of {count} after 1 s; {}",
+    progress.print_step(&format!(
+        "{CONNTRACKD_REPORT_LABEL}, {}: {rate} sessions/s: {:.0}/s created, standby holds {held} of {count} after 1 s; {}",
         cache_mode.description(),
         step.created_per_second,
         if step.holds { "holds" } else { "does not hold" }
@@ -129,7 +129,7 @@ pub(super) fn measure_rate(
 }
 
 /// Sends the first packets of `count` sessions at a constant rate, and returns the elapsed time.
-fn send_first_packets(
+fn send_session_opening_packets(
     frames: &FrameBuilder,
     rate: u64,
     count: u64,
@@ -143,7 +143,7 @@ fn send_first_packets(
         let elapsed = (clock.now() - started).as_nanos();
         let due = u64::try_from(elapsed * u128::from(rate) / 1_000_000_000)?.min(count);
         if due == sent {
-            std::thread::sleep(IDLE_SLEEP);
+            std::thread::sleep(GENERATOR_IDLE_SLEEP);
             continue;
         }
         batch.clear();
@@ -174,9 +174,9 @@ impl ConntrackdRouters {
             Host::new("router-2")?,
             Host::new("sink")?,
         ];
-        Wire::between(&generator, &active, "lan0")?;
-        Wire::between(&active, &sink, "wan0")?;
-        Wire::between(&standby, &active, "ha0")?;
+        DirectLink::between(&generator, &active, "lan0")?;
+        DirectLink::between(&active, &sink, "wan0")?;
+        DirectLink::between(&standby, &active, "ha0")?;
         configure_hosts(&active, &standby, &sink)?;
         let mut routers = Self {
             generator,
@@ -193,7 +193,7 @@ impl ConntrackdRouters {
             routers.launch_conntrackd(&routers.standby, 2)?,
         ];
         routers.daemons = daemons.into();
-        std::thread::sleep(CONNECT_DELAY);
+        std::thread::sleep(CONNTRACKD_CONNECT_WAIT);
         Ok(routers)
     }
 
@@ -236,13 +236,13 @@ impl ConntrackdRouters {
     }
 
     /// The number of connections on the standby. Fails if a daemon has exited.
-    fn standby_connections(&mut self) -> anyhow::Result<u64> {
+    fn count_standby_connections(&mut self) -> anyhow::Result<u64> {
         for daemon in &mut self.daemons {
             let words = daemon.log_tail(6);
             ensure!(daemon.try_wait()?.is_none(), "conntrackd exited: {words}");
         }
         match self.cache_mode {
-            CacheMode::Kernel => kernel_connections(&self.standby),
+            CacheMode::Kernel => conntrack_entry_count(&self.standby),
             CacheMode::Cache => {
                 let file = self.router_directory(2).join("conntrackd.conf");
                 let mut command = Command::new(program_path("conntrackd")?);
@@ -268,7 +268,7 @@ pub(crate) fn parse_external_cache_size(statistics: &str) -> anyhow::Result<u64>
 }
 
 /// The number of entries in a router's kernel conntrack table.
-fn kernel_connections(host: &Host) -> anyhow::Result<u64> {
+fn conntrack_entry_count(host: &Host) -> anyhow::Result<u64> {
     let mut command = Command::new(program_path("conntrack")?);
     command.arg("-C");
     Ok(command_stdout(host, command)?.trim().parse()?)

@@ -18,7 +18,7 @@ use super::frames::FrameBuilder;
 use super::site;
 
 /// Interval at which a sleeping session processor is woken under load, to imitate interrupt coalescing.
-const WAKE_INTERVAL: Duration = Duration::from_millis(1);
+const RX_COALESCING_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The state of the load generator, shared by the synthetic port and the control task that sets the rate.
 pub(super) struct LoadGenerator {
@@ -58,7 +58,7 @@ impl FrameSchedule {
     }
 
     /// The number of the first frame that is not yet due at `now`.
-    fn first_future_frame(&self, now: u64) -> u64 {
+    fn first_frame_not_yet_due(&self, now: u64) -> u64 {
         let rate = self.frames_per_second.load(Ordering::SeqCst);
         let elapsed = now.saturating_sub(self.started_ns.load(Ordering::Relaxed));
         let count = u128::from(elapsed) * u128::from(rate) / 1_000_000_000;
@@ -70,7 +70,7 @@ impl FrameSchedule {
     }
 
     /// The time at which frame `number` is due, in nanoseconds.
-    fn due_at(&self, number: u64) -> u64 {
+    fn frame_due_time_ns(&self, number: u64) -> u64 {
         let rate = self.frames_per_second.load(Ordering::Relaxed).max(1);
         let index = number.saturating_sub(self.first_frame.load(Ordering::Relaxed));
         let after = u128::from(index) * 1_000_000_000 / u128::from(rate);
@@ -100,20 +100,20 @@ impl LoadGenerator {
         self.new_sessions.start(now, new_rate, count);
         self.existing_sessions.start(now, known_rate, u64::MAX);
         let interval = if new_rate == 0 && known_rate == 0 {
-            Expiration::OneShot(WAKE_INTERVAL.into())
+            Expiration::OneShot(RX_COALESCING_INTERVAL.into())
         } else {
-            Expiration::Interval(WAKE_INTERVAL.into())
+            Expiration::Interval(RX_COALESCING_INTERVAL.into())
         };
         Ok(self.timer.set(interval, TimerSetTimeFlags::empty())?)
     }
 
     /// The number of first packets delivered to the session processor.
-    pub(super) fn first_packets_offered(&self) -> u64 {
+    pub(super) fn session_opening_packet_count(&self) -> u64 {
         self.new_sessions.next_frame.load(Ordering::Relaxed)
     }
 
-    /// The time from the start of the latest load to its last first packet.
-    pub(super) fn load_duration(&self) -> Duration {
+    /// The time from the start of the latest load until its last session-opening packet was delivered.
+    pub(super) fn latest_run_duration(&self) -> Duration {
         let started_ns = self.new_sessions.started_ns.load(Ordering::Relaxed);
         Duration::from_nanos(
             self.last_first_packet_ns
@@ -122,7 +122,7 @@ impl LoadGenerator {
         )
     }
 
-    pub(super) fn max_delay(&self) -> Duration {
+    pub(super) fn max_frame_lateness(&self) -> Duration {
         Duration::from_nanos(self.max_delay_ns.load(Ordering::Relaxed))
     }
 
@@ -244,18 +244,18 @@ impl FrameSource {
         let now = load.clock.now().as_nanos();
         let first = load.new_sessions.next_frame.load(Ordering::Relaxed);
         let mut next = first;
-        let due = load.new_sessions.first_future_frame(now);
+        let due = load.new_sessions.first_frame_not_yet_due(now);
         while next < due && batch.push(&self.frames.for_session(next)?, Offload::None) {
             next += 1;
         }
         if next > first {
             load.new_sessions.next_frame.store(next, Ordering::Relaxed);
             load.last_first_packet_ns.store(now, Ordering::Relaxed);
-            let late = now.saturating_sub(load.new_sessions.due_at(first));
+            let late = now.saturating_sub(load.new_sessions.frame_due_time_ns(first));
             load.max_delay_ns.fetch_max(late, Ordering::Relaxed);
         }
         let mut known = load.existing_sessions.next_frame.load(Ordering::Relaxed);
-        let due = load.existing_sessions.first_future_frame(now);
+        let due = load.existing_sessions.first_frame_not_yet_due(now);
         while next > 0 && known < due {
             let frame = self.frames.for_session(site::hash_number(known) % next)?;
             if !batch.push(&frame, Offload::None) {

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 /// The width of a histogram bucket: 0.1 ms.
-const BUCKET_NANOS: u64 = 100_000;
+const BUCKET_WIDTH_NANOS: u64 = 100_000;
 /// The number of histogram buckets, covering 10 s. Longer lags fall into the last bucket.
 const BUCKET_COUNT: usize = 100_000;
 
@@ -34,7 +34,7 @@ pub(super) struct LagSummary {
 
 impl LagHistogram {
     pub(super) fn add(&mut self, nanos: u64) {
-        let bucket = usize::try_from(nanos / BUCKET_NANOS).unwrap_or(BUCKET_COUNT);
+        let bucket = usize::try_from(nanos / BUCKET_WIDTH_NANOS).unwrap_or(BUCKET_COUNT);
         if let Some(count) = self.counts.get_mut(bucket.min(BUCKET_COUNT - 1)) {
             *count += 1;
             self.total += 1;

@@ -13,7 +13,8 @@ use clap::Args;
 use forwarding::Event;
 use parking_lot::Mutex;
 use raft::{
-    Cluster, ClusterPlan, Health, Limits, ListenSockets, Member, MemberKind, MemberRole, Timing,
+    Cluster, ClusterStartupConfig, Health, ListenSockets, Member, MemberKind, MemberRole,
+    RaftTiming, ReplicationLimits,
 };
 use runtime::mailbox::{Mailbox, mailbox};
 use runtime::{Clock, Subsystem};
@@ -95,11 +96,11 @@ fn serve(args: &MemberArgs) -> anyhow::Result<()> {
 /// A running benchmark member: its Raft groups and, on a node, its data plane.
 struct RunningMember {
     cluster: Cluster,
-    node: Option<NodeParts>,
+    node: Option<DataPlaneWithLoad>,
 }
 
 /// The parts of a member that only nodes have: data plane, load generator and lag histogram.
-struct NodeParts {
+struct DataPlaneWithLoad {
     data_plane: forwarding::Handle,
     load_generator: Arc<LoadGenerator>,
     lag_histogram: SharedLagHistogram,
@@ -112,7 +113,7 @@ impl RunningMember {
             .await
             .context("cannot start the Raft groups")?;
         let node = match member_kind(args.number) {
-            MemberKind::Node => Some(NodeParts::start(args, &cluster, clock, subsystem)?),
+            MemberKind::Node => Some(DataPlaneWithLoad::start(args, &cluster, clock, subsystem)?),
             MemberKind::Witness => None,
         };
         Ok(Self { cluster, node })
@@ -157,8 +158,8 @@ impl RunningMember {
         let counts = node.data_plane.status().counters();
         MemberReport {
             sessions: counts.sessions,
-            digest: counts.digest,
-            opened: counts.opened,
+            digest: counts.session_table_digest,
+            opened: counts.sessions_opened,
             dropped: counts.dropped,
             reasons: node
                 .data_plane
@@ -168,9 +169,9 @@ impl RunningMember {
                 .filter(|drop| drop.count > 0)
                 .map(|drop| (format!("{:?}", drop.reason), drop.count))
                 .collect(),
-            offered: node.load_generator.first_packets_offered(),
-            took_ms: node.load_generator.load_duration().as_secs_f64() * 1e3,
-            lateness_ms: node.load_generator.max_delay().as_secs_f64() * 1e3,
+            offered: node.load_generator.session_opening_packet_count(),
+            took_ms: node.load_generator.latest_run_duration().as_secs_f64() * 1e3,
+            lateness_ms: node.load_generator.max_frame_lateness().as_secs_f64() * 1e3,
             sent: node.load_generator.frames_sent(),
             lag: node.lag_histogram.lock().summary(),
             ..raft_status
@@ -178,7 +179,7 @@ impl RunningMember {
     }
 }
 
-impl NodeParts {
+impl DataPlaneWithLoad {
     fn start(
         args: &MemberArgs,
         cluster: &Cluster,
@@ -187,7 +188,7 @@ impl NodeParts {
     ) -> anyhow::Result<Self> {
         let id = NodeId(args.number);
         let load_generator = Arc::new(LoadGenerator::new(clock)?);
-        let gate = EpochGate::closed();
+        let gate = EpochGate::new_closed();
         let (events, event_receiver): (_, Mailbox<Event>) = mailbox(EVENT_QUEUE_CAPACITY);
         let seed = u64::from(id.0) << 32 | u64::from(cluster.state.incarnation().0);
         let data_plane = forwarding::start_on_devices(
@@ -204,12 +205,13 @@ impl NodeParts {
         );
         if id == NodeId(1) {
             site::grant_all_port_blocks(&data_plane);
-            gate.open(Epoch::NONE.next_for(id));
+            gate.open(Epoch::NONE.next_claimable_by(id));
         }
         let lag_histogram = Arc::new(Mutex::default());
-        let replicate = bridge::publish_changes(event_receiver, cluster.state.clone(), clock);
+        let replicate =
+            bridge::publish_data_plane_changes(event_receiver, cluster.state.clone(), clock);
         subsystem.spawn("replicate", replicate);
-        bridge::spawn_install_tasks(
+        bridge::spawn_session_install_tasks(
             cluster.state.subscribe_changes(),
             &data_plane,
             &lag_histogram,
@@ -239,9 +241,9 @@ async fn refresh_server_neighbors(data_plane: forwarding::Handle, clock: Clock) 
     }
 }
 
-fn cluster_plan(args: &MemberArgs) -> ClusterPlan {
+fn cluster_plan(args: &MemberArgs) -> ClusterStartupConfig {
     let reached_at = |number| SocketAddr::new(member_address(number).into(), RAFT_PORT);
-    ClusterPlan {
+    ClusterStartupConfig {
         cluster_id: CLUSTER_NAME.to_owned(),
         local_id: NodeId(args.number),
         members: (1..=3)
@@ -260,8 +262,8 @@ fn cluster_plan(args: &MemberArgs) -> ClusterPlan {
             &member_name(args.number),
             &args.identity,
         )),
-        timing: Timing::default(),
-        limits: Limits::default(),
+        timing: RaftTiming::default(),
+        limits: ReplicationLimits::default(),
     }
 }
 

@@ -10,7 +10,7 @@
 
 mod bridge;
 pub(crate) mod conntrackd;
-pub(super) use conntrackd::max_connections;
+pub(super) use conntrackd::read_nf_conntrack_max;
 mod cluster;
 mod frames;
 mod generator;
@@ -31,19 +31,19 @@ use runtime::Clock;
 
 use conntrackd::{CacheMode, ConntrackdRateResult};
 use lab::progress::Progress;
-use lab::sandbox::{self, Sandbox, SandboxSide};
+use lab::sandbox::{self, EnterOutcome, Sandbox};
 use network::MemberNetwork;
-use packets::{PacketBench, PacketRateResult};
-use tandem::{FullTableResult, NoStandbyResult, RateResult, TandemBench};
+use packets::{EndToEndBench, EndToEndRateResult};
+use tandem::{FullSessionTableResult, SessionRateResult, StandbyDownResult, TandemBench};
 
 pub use member::{MemberArgs, run as run_member};
 
-/// Duration of each rate in the end-to-end test with real packets.
-const PACKET_TEST_SECONDS: u64 = 2;
+/// How long the end-to-end test, which sends real packets, runs at each session rate.
+const END_TO_END_RUN_SECONDS: u64 = 2;
 /// New sessions per second at which the witness must meet its traffic and memory targets while the standby is down.
-const WITNESS_TEST_RATE: u64 = 100_000;
+const WITNESS_TEST_SESSIONS_PER_SECOND: u64 = 100_000;
 /// Attempts per rate before the rate counts as not sustained, to tolerate other load on the machine.
-const MAX_ATTEMPTS: usize = 2;
+const MAX_ATTEMPTS_PER_RATE: usize = 2;
 
 /// Options of `tandem lab bench replication`.
 #[derive(Clone, Debug, Args)]
@@ -96,8 +96,8 @@ pub fn run(args: &ReplicationArgs) -> ExitCode {
         return ExitCode::from(super::EXIT_MISSING_PACKAGE);
     }
     let outcome = match sandbox::enter() {
-        Ok(SandboxSide::Outside(code)) => return code,
-        Ok(SandboxSide::Inside(sandbox)) => run_benchmark(args, &sandbox),
+        Ok(EnterOutcome::Outside(code)) => return code,
+        Ok(EnterOutcome::Inside(sandbox)) => run_benchmark(args, &sandbox),
         Err(error) => Err(error.into()),
     };
     match outcome {
@@ -125,38 +125,41 @@ fn run_benchmark(args: &ReplicationArgs, sandbox: &Sandbox) -> anyhow::Result<bo
             clock,
             progress: &progress,
         };
-        results.rate_results = measure_tandem(args, &ours)?;
+        results.rate_results = measure_tandem_rates(args, &ours)?;
         let rate = args
             .rates
             .iter()
             .max()
-            .map_or(WITNESS_TEST_RATE, |most| WITNESS_TEST_RATE.min(*most));
+            .map_or(WITNESS_TEST_SESSIONS_PER_SECOND, |most| {
+                WITNESS_TEST_SESSIONS_PER_SECOND.min(*most)
+            });
         results.without_standby = Some(ours.measure_without_standby(rate, args.seconds)?);
         results.full_table = Some(ours.measure_full_table(args.sessions)?);
-        results.packet_rate_results = measure_packets(args, sandbox, clock, &progress)?;
+        results.packet_rate_results = measure_end_to_end_rates(args, sandbox, clock, &progress)?;
     }
-    progress.end();
-    Ok(report::print_results(args, &results))
+    progress.clear_spinner();
+    Ok(report::print_and_check_targets(args, &results))
 }
 
 /// The results of the replication benchmark.
 #[derive(Default)]
 struct ReplicationResults {
-    rate_results: Vec<RateResult>,
-    without_standby: Option<NoStandbyResult>,
-    full_table: Option<FullTableResult>,
-    packet_rate_results: Vec<PacketRateResult>,
+    rate_results: Vec<SessionRateResult>,
+    without_standby: Option<StandbyDownResult>,
+    full_table: Option<FullSessionTableResult>,
+    packet_rate_results: Vec<EndToEndRateResult>,
     conntrackd_results: Vec<ConntrackdRateResult>,
 }
 
-fn measure_tandem(
+fn measure_tandem_rates(
     args: &ReplicationArgs,
     ours: &TandemBench<'_>,
-) -> anyhow::Result<Vec<RateResult>> {
+) -> anyhow::Result<Vec<SessionRateResult>> {
     let mut steps = Vec::new();
-    sweep_rates(&args.rates, |rate, attempt| {
+    test_rates_until_one_fails(&args.rates, |rate, attempt| {
         let seconds = args.seconds.min(site::MAX_SESSIONS / rate);
-        let step = ours.measure_rate(&format!("rate-{rate}-{attempt}"), rate, seconds)?;
+        let step =
+            ours.measure_replication_at_rate(&format!("rate-{rate}-{attempt}"), rate, seconds)?;
         let holds = step.holds;
         steps.push(step);
         Ok(holds)
@@ -164,17 +167,17 @@ fn measure_tandem(
     Ok(steps)
 }
 
-fn measure_packets(
+fn measure_end_to_end_rates(
     args: &ReplicationArgs,
     sandbox: &Sandbox,
     clock: Clock,
     progress: &Progress,
-) -> anyhow::Result<Vec<PacketRateResult>> {
+) -> anyhow::Result<Vec<EndToEndRateResult>> {
     let mut steps = Vec::new();
-    sweep_rates(&args.packet_rates, |rate, _| {
+    test_rates_until_one_fails(&args.packet_rates, |rate, _| {
         // Use a fresh pair for each attempt, because nodes report the lag of their most recent changes.
-        let pair = PacketBench::build(rate * PACKET_TEST_SECONDS, sandbox, clock, progress)?;
-        let step = pair.measure_rate(rate, PACKET_TEST_SECONDS, progress)?;
+        let pair = EndToEndBench::build(rate * END_TO_END_RUN_SECONDS, sandbox, clock, progress)?;
+        let step = pair.measure_replication_at_rate(rate, END_TO_END_RUN_SECONDS, progress)?;
         let holds = step.holds;
         steps.push(step);
         Ok(holds)
@@ -189,15 +192,21 @@ fn measure_conntrackd(
     progress: &Progress,
 ) -> anyhow::Result<Vec<ConntrackdRateResult>> {
     // Stay below the conntrack table limit, so that it does not cap the result.
-    let most = conntrackd::max_connections()? / 10 * 9;
+    let most = conntrackd::read_nf_conntrack_max()? / 10 * 9;
     let mut steps = Vec::new();
     for cache_mode in [CacheMode::Cache, CacheMode::Kernel] {
-        sweep_rates(&args.peer_rates, |rate, attempt| {
+        test_rates_until_one_fails(&args.peer_rates, |rate, attempt| {
             let count = (rate * args.seconds).min(most);
             let home = sandbox
                 .directory()
                 .join(format!("{cache_mode:?}-{rate}-{attempt}"));
-            let step = conntrackd::measure_rate(home, cache_mode, (rate, count), clock, progress)?;
+            let step = conntrackd::measure_replication_at_rate(
+                home,
+                cache_mode,
+                (rate, count),
+                clock,
+                progress,
+            )?;
             let holds = step.holds;
             steps.push(step);
             Ok(holds)
@@ -207,13 +216,13 @@ fn measure_conntrackd(
 }
 
 /// Tests each rate in order, with retries, and stops at the first that is not sustained.
-fn sweep_rates(
+fn test_rates_until_one_fails(
     rates: &[u64],
     mut holds: impl FnMut(u64, usize) -> anyhow::Result<bool>,
 ) -> anyhow::Result<()> {
     for rate in rates {
         let mut held = false;
-        for attempt in 0..MAX_ATTEMPTS {
+        for attempt in 0..MAX_ATTEMPTS_PER_RATE {
             held = holds(*rate, attempt)?;
             if held {
                 break;

@@ -5,7 +5,7 @@ use std::os::fd::AsFd;
 use ipnet::{IpNet, Ipv4Net};
 
 use super::member::member_address;
-use lab::host::{Host, HostError, NetChange, UnknownUnicast, VethEnd};
+use lab::host::{Host, HostError, NetChange, UnknownUnicastPolicy, VethEnd};
 use lab::link::Switch;
 
 /// The name of each member's only network device.
@@ -43,7 +43,7 @@ impl MemberNetwork {
     }
 
     /// The total bytes that member `number` has sent and received, including all headers.
-    pub(super) fn link_bytes(&self, number: u8) -> anyhow::Result<u64> {
+    pub(super) fn link_traffic_bytes(&self, number: u8) -> anyhow::Result<u64> {
         let Some(host) = self.host(number) else {
             return Ok(0);
         };
@@ -72,7 +72,7 @@ fn connect_to_switch(switch: &Switch, host: &Host, number: u8) -> Result<(), Hos
         NetChange::JoinBridge {
             device: &port,
             bridge: BRIDGE_NAME,
-            unknown_unicast: UnknownUnicast::Flood,
+            unknown_unicast: UnknownUnicastPolicy::Flood,
         },
         NetChange::Up(&port),
     ])?;

@@ -8,8 +8,8 @@ use runtime::Clock;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::report::MIN_TARGET_RATE_FRACTION;
-use super::tandem::{SYNC_GRACE_PERIOD, TARGET_LAG_P99_MS};
+use super::report::PASSING_FRACTION_OF_TARGET_RATE;
+use super::tandem::{STANDBY_CATCH_UP_TIME, TARGET_LAG_P99_MS};
 use crate::background::BackgroundSessions;
 use lab::demo::testbed::Testbed;
 use lab::progress::Progress;
@@ -20,14 +20,14 @@ use lab::topology::{Side, SiteOptions};
 /// unwanted failover.
 const ADVERTISEMENT_INTERVAL_MS: u16 = 200;
 /// Pause before a measurement, in which the nodes finish earlier work.
-const SETTLE_TIME: Duration = Duration::from_secs(2);
+const PAUSE_BEFORE_MEASUREMENT: Duration = Duration::from_secs(2);
 
 /// Unmeasured sessions opened first, so that the node resolves its next hop.
 const WARM_UP_SESSIONS: u32 = 64;
 
 /// The result of opening sessions at one rate with real packets.
 #[derive(Clone, Debug, Serialize)]
-pub(super) struct PacketRateResult {
+pub(super) struct EndToEndRateResult {
     pub(super) offered_per_second: u64,
     pub(super) created_per_second: f64,
     pub(super) offered: u64,
@@ -39,14 +39,14 @@ pub(super) struct PacketRateResult {
 }
 
 /// The end-to-end replication benchmark: a forwarding HA pair and a host that opens sessions through it.
-pub(super) struct PacketBench {
+pub(super) struct EndToEndBench {
     testbed: Testbed,
     traffic: BackgroundSessions,
     active: Side,
     clock: Clock,
 }
 
-impl PacketBench {
+impl EndToEndBench {
     /// Builds the HA pair and a traffic source for `sessions` sessions.
     pub(super) fn build(
         sessions: u64,
@@ -55,7 +55,7 @@ impl PacketBench {
         progress: &Progress,
     ) -> anyhow::Result<Self> {
         let options = SiteOptions {
-            advertisement_ms: ADVERTISEMENT_INTERVAL_MS,
+            vrrp_interval_ms: ADVERTISEMENT_INTERVAL_MS,
             ..SiteOptions::default()
         };
         let mut testbed = Testbed::build(sandbox, options, clock, progress)?;
@@ -66,7 +66,7 @@ impl PacketBench {
         )?;
         let mut traffic = traffic.context("no sessions to open")?;
         traffic.bypass_switches(testbed.cluster.network(), active)?;
-        traffic.send_next(WARM_UP_SESSIONS, WARM_UP_SESSIONS.into(), clock)?;
+        traffic.send_next_datagrams(WARM_UP_SESSIONS, WARM_UP_SESSIONS.into(), clock)?;
         Ok(Self {
             testbed,
             traffic,
@@ -76,33 +76,36 @@ impl PacketBench {
     }
 
     /// Opens `rate` sessions per second for `seconds`, and measures their replication.
-    pub(super) fn measure_rate(
+    pub(super) fn measure_replication_at_rate(
         mut self,
         rate: u64,
         seconds: u64,
         progress: &Progress,
-    ) -> anyhow::Result<PacketRateResult> {
-        std::thread::sleep(SETTLE_TIME);
-        progress.step(&format!("first packets: {rate} a second"));
+    ) -> anyhow::Result<EndToEndRateResult> {
+        std::thread::sleep(PAUSE_BEFORE_MEASUREMENT);
+        progress.print_step(&format!("first packets: {rate} a second"));
         let standby = self.active.other();
-        let before = self.testbed.ha_status(self.active)?.sessions;
+        let before = self.testbed.ha_status(self.active)?.installed_session_count;
         let offered = rate * seconds;
         let started = self.clock.now();
         let sessions_per_second = f64::from(u32::try_from(rate)?);
-        self.traffic
-            .send_next(u32::try_from(offered)?, sessions_per_second, self.clock)?;
+        self.traffic.send_next_datagrams(
+            u32::try_from(offered)?,
+            sessions_per_second,
+            self.clock,
+        )?;
         let elapsed = (self.clock.now() - started).as_secs_f64();
-        std::thread::sleep(SYNC_GRACE_PERIOD);
-        let held = self.testbed.ha_status(standby)?.sessions;
+        std::thread::sleep(STANDBY_CATCH_UP_TIME);
+        let held = self.testbed.ha_status(standby)?.installed_session_count;
         // Nodes update their statistics once per second.
-        std::thread::sleep(SYNC_GRACE_PERIOD);
+        std::thread::sleep(STANDBY_CATCH_UP_TIME);
         let lag_p99_ms = self.lag_p99_ms(self.active, "to-cluster")?
             + self.lag_p99_ms(standby, "from-cluster")?;
-        let all = self.testbed.ha_status(self.active)?.sessions;
+        let all = self.testbed.ha_status(self.active)?.installed_session_count;
         let created = all.saturating_sub(before);
         let count = |sessions: u64| u32::try_from(sessions).map(f64::from);
         let created_per_second = count(created)? / elapsed;
-        Ok(PacketRateResult {
+        Ok(EndToEndRateResult {
             offered_per_second: rate,
             created_per_second,
             offered,
@@ -111,13 +114,13 @@ impl PacketBench {
             lag_p99_ms,
             holds: held >= all
                 && lag_p99_ms < TARGET_LAG_P99_MS
-                && created_per_second >= MIN_TARGET_RATE_FRACTION * count(rate)?,
+                && created_per_second >= PASSING_FRACTION_OF_TARGET_RATE * count(rate)?,
         })
     }
 
     /// The p99 lag that a node reports for one replication direction, in milliseconds.
     fn lag_p99_ms(&self, side: Side, direction: &str) -> anyhow::Result<f64> {
-        let drift = self.testbed.cluster.observer(side).show("ha drift")?;
+        let drift = self.testbed.cluster.show_client(side).show("ha drift")?;
         let rows = drift.get("directions").and_then(Value::as_array);
         let is_match = |row: &&Value| {
             let field = |name| row.get(name).and_then(Value::as_str);

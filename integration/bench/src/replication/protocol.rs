@@ -45,7 +45,7 @@ pub(super) struct MemberReport {
     pub(super) opened: u64,
     /// The number of first packets that the generator delivered to this node.
     pub(super) offered: u64,
-    /// The time from the start of the latest load to its last first packet.
+    /// The time from the start of the latest load until its last session-opening packet was delivered.
     pub(super) took_ms: f64,
     /// The longest delay between the due time of a first packet and its delivery.
     pub(super) lateness_ms: f64,

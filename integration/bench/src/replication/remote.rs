@@ -12,7 +12,7 @@ use lab::host::Host;
 use lab::process::resident_bytes;
 
 /// Clock ticks per second in `/proc/<pid>/stat`, the same on every Linux system.
-const TICKS_PER_SECOND: f64 = 100.0;
+const PROC_STAT_TICKS_PER_SECOND: f64 = 100.0;
 
 /// A running member process, which is killed on drop.
 #[derive(Debug)]
@@ -92,7 +92,7 @@ impl MemberProcess {
         let mut fields = fields.split_whitespace().skip(11);
         let mut ticks = || -> anyhow::Result<u32> { Ok(fields.next().context("short")?.parse()?) };
         let (user, system) = (ticks()?, ticks()?);
-        Ok(f64::from(user + system) / TICKS_PER_SECOND)
+        Ok(f64::from(user + system) / PROC_STAT_TICKS_PER_SECOND)
     }
 }
 

@@ -5,30 +5,32 @@ use serde_json::json;
 
 use super::super::report::{BenchCase, json_report};
 use super::conntrackd::{self, ConntrackdRateResult};
-use super::tandem::{FullTableResult, NoStandbyResult, RateResult, TARGET_LAG_P99_MS};
+use super::tandem::{
+    FullSessionTableResult, SessionRateResult, StandbyDownResult, TARGET_LAG_P99_MS,
+};
 use super::{ReplicationArgs, ReplicationResults};
 
 /// Target for new sessions per second that the standby keeps up with.
 const TARGET_SESSIONS_PER_SECOND: f64 = 100_000.0;
 /// Fraction of the target rate that still passes. The generator batches frames for 1 ms, which lengthens a one-second
 /// run by 0.1 %.
-pub(super) const MIN_TARGET_RATE_FRACTION: f64 = 0.999;
+pub(super) const PASSING_FRACTION_OF_TARGET_RATE: f64 = 0.999;
 /// Target time to resynchronise a full table to an empty standby.
 const TARGET_RESYNC_SECONDS: f64 = 20.0;
 /// Maximum packet loss on the active node during resynchronisation, in percent.
-const TARGET_LOSS_PERCENT: f64 = 1.0;
+const MAX_RESYNC_PACKET_LOSS_PERCENT: f64 = 1.0;
 /// Maximum memory per replicated session on each node.
 const TARGET_BYTES_PER_SESSION: f64 = 512.0;
 /// The memory target applies only from this many sessions. Below it, fixed costs dominate: the index is sized for a
 /// million sessions.
 const MIN_SESSIONS_FOR_MEMORY_TARGET: u64 = 1_000_000;
 /// Maximum memory use of the witness.
-const TARGET_WITNESS_MIB: f64 = 100.0;
+const MAX_WITNESS_MEMORY_MIB: f64 = 100.0;
 /// Maximum traffic of the witness, sent plus received, at the highest session rate.
 const TARGET_WITNESS_KBIT_PER_SECOND: f64 = 1_000.0;
 
 /// The result for the highest rate that Tandem sustained.
-fn best_tandem_result(results: &ReplicationResults) -> Option<&RateResult> {
+fn best_tandem_result(results: &ReplicationResults) -> Option<&SessionRateResult> {
     let held = results.rate_results.iter().filter(|step| step.holds);
     held.max_by_key(|step| step.offered_per_second)
 }
@@ -40,10 +42,13 @@ fn best_conntrackd_result(results: &ReplicationResults) -> Option<&ConntrackdRat
 }
 
 /// Prints the results, and returns whether every target is met.
-pub(super) fn print_results(args: &ReplicationArgs, results: &ReplicationResults) -> bool {
+pub(super) fn print_and_check_targets(
+    args: &ReplicationArgs,
+    results: &ReplicationResults,
+) -> bool {
     println!("\n{}", tandem_rate_table(results));
     if !results.packet_rate_results.is_empty() {
-        println!("{}", packet_table(results));
+        println!("{}", end_to_end_rate_table(results));
     }
     if !results.conntrackd_results.is_empty() {
         println!("{}", conntrackd_table(results));
@@ -105,7 +110,7 @@ fn tandem_rate_table(results: &ReplicationResults) -> Table {
     table
 }
 
-fn packet_table(results: &ReplicationResults) -> Table {
+fn end_to_end_rate_table(results: &ReplicationResults) -> Table {
     let mut table = Table::new();
     table.set_header([
         "opened by packets",
@@ -129,7 +134,7 @@ fn packet_table(results: &ReplicationResults) -> Table {
 fn conntrackd_table(results: &ReplicationResults) -> Table {
     let mut table = Table::new();
     table.set_header([
-        conntrackd::CONNTRACKD_NAME,
+        conntrackd::CONNTRACKD_REPORT_LABEL,
         "offered",
         "created",
         "held after 1 s",
@@ -151,7 +156,7 @@ fn bench_cases(results: &ReplicationResults) -> Vec<BenchCase> {
     let best = best_tandem_result(results);
     let mut cases = Vec::new();
     if !results.rate_results.is_empty() {
-        cases.push(rate_case(results, best));
+        cases.push(sustained_session_rate_case(results, best));
         let witness = best.map_or(f64::INFINITY, |step| step.witness_kbit_per_second);
         cases.push(upper_limit_case(
             "kbit/s of the witness beside the highest rate",
@@ -160,15 +165,20 @@ fn bench_cases(results: &ReplicationResults) -> Vec<BenchCase> {
             json!({}),
         ));
     }
-    cases.extend(results.full_table.iter().flat_map(full_table_cases));
+    cases.extend(results.full_table.iter().flat_map(full_session_table_cases));
     if !results.packet_rate_results.is_empty() {
-        cases.push(packet_rate_case(results));
+        cases.push(end_to_end_rate_case(results));
     }
-    cases.extend(results.without_standby.iter().flat_map(no_standby_cases));
+    cases.extend(
+        results
+            .without_standby
+            .iter()
+            .flat_map(standby_down_witness_cases),
+    );
     cases
 }
 
-fn no_standby_cases(alone: &NoStandbyResult) -> [BenchCase; 2] {
+fn standby_down_witness_cases(alone: &StandbyDownResult) -> [BenchCase; 2] {
     let rate = alone.offered_per_second;
     let suffix = if alone.keeps_up {
         ""
@@ -181,7 +191,7 @@ fn no_standby_cases(alone: &NoStandbyResult) -> [BenchCase; 2] {
             alone.witness_kbit_per_second,
             TARGET_WITNESS_KBIT_PER_SECOND,
         ),
-        ("MiB at most", alone.witness_mib, TARGET_WITNESS_MIB),
+        ("MiB at most", alone.witness_mib, MAX_WITNESS_MEMORY_MIB),
     ]
     .map(|(unit, figure, bar)| {
         let name =
@@ -192,7 +202,7 @@ fn no_standby_cases(alone: &NoStandbyResult) -> [BenchCase; 2] {
 
 /// The report case for the session rate through a full pair, where interfaces, fast path and generator share this
 /// machine's cores.
-fn packet_rate_case(results: &ReplicationResults) -> BenchCase {
+fn end_to_end_rate_case(results: &ReplicationResults) -> BenchCase {
     let held = results.packet_rate_results.iter().filter(|step| step.holds);
     let best = held.max_by_key(|step| step.offered_per_second);
     let ours = best.map_or(0.0, |step| step.created_per_second);
@@ -201,15 +211,18 @@ fn packet_rate_case(results: &ReplicationResults) -> BenchCase {
         name: "sessions/s opened by packets that the standby holds 1 s later".to_owned(),
         ours: Some(ours),
         peer,
-        peer_name: conntrackd::CONNTRACKD_NAME.to_owned(),
+        peer_name: conntrackd::CONNTRACKD_REPORT_LABEL.to_owned(),
         ratio: peer.map(|peer| ours / peer),
         bar: format!("ours >= {TARGET_SESSIONS_PER_SECOND}, lag p99 < {TARGET_LAG_P99_MS} ms"),
-        pass: Some(ours >= TARGET_SESSIONS_PER_SECOND * MIN_TARGET_RATE_FRACTION),
+        pass: Some(ours >= TARGET_SESSIONS_PER_SECOND * PASSING_FRACTION_OF_TARGET_RATE),
         details: json!({ "unit": "sessions/s", "best": best }),
     }
 }
 
-fn rate_case(results: &ReplicationResults, best: Option<&RateResult>) -> BenchCase {
+fn sustained_session_rate_case(
+    results: &ReplicationResults,
+    best: Option<&SessionRateResult>,
+) -> BenchCase {
     let ours = best.map_or(0.0, |step| step.created_per_second);
     let peer = best_conntrackd_result(results).map(|step| step.created_per_second);
     BenchCase {
@@ -217,23 +230,23 @@ fn rate_case(results: &ReplicationResults, best: Option<&RateResult>) -> BenchCa
         ours: Some(ours),
         peer,
         peer_name: best_conntrackd_result(results).map_or_else(
-            || conntrackd::CONNTRACKD_NAME.to_owned(),
+            || conntrackd::CONNTRACKD_REPORT_LABEL.to_owned(),
             |step| {
                 format!(
                     "{}, {}",
-                    conntrackd::CONNTRACKD_NAME,
+                    conntrackd::CONNTRACKD_REPORT_LABEL,
                     step.keeps.description()
                 )
             },
         ),
         ratio: peer.map(|peer| ours / peer),
         bar: format!("ours >= {TARGET_SESSIONS_PER_SECOND}, lag p99 < {TARGET_LAG_P99_MS} ms"),
-        pass: Some(ours >= TARGET_SESSIONS_PER_SECOND * MIN_TARGET_RATE_FRACTION),
+        pass: Some(ours >= TARGET_SESSIONS_PER_SECOND * PASSING_FRACTION_OF_TARGET_RATE),
         details: json!({ "unit": "sessions/s", "best": best }),
     }
 }
 
-fn full_table_cases(full: &FullTableResult) -> Vec<BenchCase> {
+fn full_session_table_cases(full: &FullSessionTableResult) -> Vec<BenchCase> {
     let [active, standby] = full.bytes_a_session;
     let mut cases = vec![
         upper_limit_case(
@@ -254,13 +267,13 @@ fn full_table_cases(full: &FullTableResult) -> Vec<BenchCase> {
         ),
         upper_limit_case(
             "percent of the active node's packets that were missing meanwhile",
-            (full.missing_percent, TARGET_LOSS_PERCENT),
+            (full.missing_percent, MAX_RESYNC_PACKET_LOSS_PERCENT),
             true,
             json!({}),
         ),
         upper_limit_case(
             "MiB of memory of the witness, at most",
-            (full.witness_mib, TARGET_WITNESS_MIB),
+            (full.witness_mib, MAX_WITNESS_MEMORY_MIB),
             true,
             json!({}),
         ),

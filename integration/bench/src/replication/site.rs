@@ -11,8 +11,8 @@ use fib::{Fib, Origin, Path, Target};
 use forwarding::{InterfacePlan, Plan, PortKind};
 use ipnet::{IpNet, Ipv4Net};
 use session::policy::{
-    AccessRule, DefaultTimeouts, PolicyInput, Route as Delivery, Scope, ServiceInput, TenantInput,
-    Timeouts, TransportEnforcement,
+    AccessRule, DefaultAccess, DefaultTimeouts, MidFlowTcpHandling, PolicyInput, ServiceInput,
+    ServiceRouting as Delivery, TenantInput, Timeouts,
 };
 use types::{Endpoint, Giid, InterfaceAddress, MacAddr, Name, NeighborRecord, NodeId};
 
@@ -53,7 +53,8 @@ pub(super) const fn hash_number(number: u64) -> u64 {
     (mixed ^ (mixed >> 29)).wrapping_mul(0xbf58_476d_1ce4_e5b9) >> 16
 }
 
-/// Address number `host` in the /28 of WAN `wan`. Each documentation prefix holds sixteen such subnets.
+/// Address number `host` in the /28 subnet of the WAN interface number `wan`. The first sixteen subnets are in
+/// 203.0.113.0/24, and the others in 198.51.100.0/24.
 fn wan_address(wan: u16, host: u16) -> Ipv4Addr {
     let last = u8::try_from(wan % 16 * 16 + host).unwrap_or(0);
     match wan / 16 {
@@ -73,12 +74,12 @@ pub(super) fn data_plane_plan(node: NodeId, seed: u64, workers: usize) -> Plan {
         seed,
         workers,
         port_kind: PortKind::Raw,
-        fast_path: None,
+        fast_path_preference: None,
         interfaces: interface_plans(),
         disabled_devices: Vec::new(),
-        policy: Arc::new(session::Policy::new(policy_input())),
+        policy: Arc::new(session::Policy::new(bench_forwarding_policy())),
         fib: Arc::new(connected_routes()),
-        peers: Arc::default(),
+        svr_peers: Arc::default(),
         limits: types::SessionLimits::with_capacity(
             usize::try_from(MAX_SESSIONS).unwrap_or(usize::MAX),
         ),
@@ -104,15 +105,15 @@ fn interface_plans() -> Vec<InterfacePlan> {
         name: Name::from(format!("wan-{wan}")),
         device: format!("bench-wan-{wan}"),
         addresses: vec![address(wan_address(wan, 1), 28)],
-        source_nat: true,
+        is_source_nat_enabled: true,
         ..InterfacePlan::default()
     });
     std::iter::once(lan).chain(wans).collect()
 }
 
-fn policy_input() -> PolicyInput {
+fn bench_forwarding_policy() -> PolicyInput {
     let timeouts = Timeouts {
-        initial_ms: SESSION_TIMEOUT_MS,
+        until_established_ms: SESSION_TIMEOUT_MS,
         established_ms: SESSION_TIMEOUT_MS,
     };
     let prefix = |first, second, third| {
@@ -124,7 +125,7 @@ fn policy_input() -> PolicyInput {
     PolicyInput {
         services: vec![ServiceInput {
             name: Name::from("internet"),
-            scope: Scope::Private,
+            default_access: DefaultAccess::Private,
             prefixes: vec![prefix(203, 0, 113), prefix(198, 51, 100)],
             transports: Vec::new(),
             access: vec![AccessRule {
@@ -132,13 +133,13 @@ fn policy_input() -> PolicyInput {
                 prefix: None,
                 allow: true,
             }],
-            source_nat: true,
-            route: Delivery::Fib,
-            enforcement: TransportEnforcement::Reset,
+            allows_source_nat: true,
+            routing: Delivery::Fib,
+            mid_flow_tcp_handling: MidFlowTcpHandling::Reset,
         }],
         tenants: vec![TenantInput {
             name: Name::from("lan"),
-            members: Vec::new(),
+            source_prefixes: Vec::new(),
         }],
         session_types: Vec::new(),
         default_timeouts: DefaultTimeouts {
@@ -183,7 +184,7 @@ pub(super) fn grant_all_port_blocks(data_plane: &forwarding::Handle) {
     for wan in 0..WAN_COUNT {
         data_plane
             .nat_ports()
-            .grant(IpAddr::V4(wan_address(wan, 1)), &blocks);
+            .grant_port_blocks(IpAddr::V4(wan_address(wan, 1)), &blocks);
     }
 }
 

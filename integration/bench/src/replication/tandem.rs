@@ -6,7 +6,7 @@ use std::time::Duration;
 use runtime::Clock;
 use serde::Serialize;
 
-use super::cluster::{ACTIVE_MEMBER, BenchCluster, STANDBY_MEMBER, WITNESS_MEMBER};
+use super::cluster::{ACTIVE_MEMBER_ID, BenchCluster, STANDBY_MEMBER_ID, WITNESS_MEMBER_ID};
 use super::lag::LagSummary;
 use super::network::MemberNetwork;
 use super::protocol::{MemberReport, OfferedLoad};
@@ -16,18 +16,20 @@ use lab::sandbox::Sandbox;
 /// Target for the p99 replication lag.
 pub(super) const TARGET_LAG_P99_MS: f64 = 50.0;
 /// Time after the load ends by which the standby must have every session.
-pub(super) const SYNC_GRACE_PERIOD: Duration = Duration::from_secs(1);
-/// Delay between cluster formation and the load. The leader treats its peer as up after two seconds of replies, and as
-/// down after two seconds without; in between, it replicates to the witness immediately.
+pub(super) const STANDBY_CATCH_UP_TIME: Duration = Duration::from_secs(1);
+/// Delay between cluster formation and the start of the load, so that the Raft leader considers the other node up.
+///
+/// The leader treats that node as up after two seconds of replies, and as down after two seconds without any. While
+/// neither applies, the leader replicates to the witness immediately.
 const WARM_UP_TIME: Duration = Duration::from_secs(3);
 /// Pause before memory use is read, in which buffers are freed.
 const MEMORY_SETTLE_TIME: Duration = Duration::from_secs(3);
 /// The fraction of the offered rate that must be reached for the rate to count as sustained.
-pub(super) const MIN_RATE_FRACTION: f64 = 0.97;
+pub(super) const MIN_ACHIEVED_TO_OFFERED_RATIO: f64 = 0.97;
 /// New sessions per second while the table is filled.
-const FILL_SESSIONS_PER_SECOND: u64 = 100_000;
+const TABLE_FILL_SESSIONS_PER_SECOND: u64 = 100_000;
 /// The load on the active node during resynchronisation.
-const RESYNC_LOAD: OfferedLoad = OfferedLoad {
+const LOAD_DURING_RESYNC: OfferedLoad = OfferedLoad {
     new_rate: 2_000,
     count: 100_000,
     known_rate: 20_000,
@@ -37,7 +39,7 @@ const RESYNC_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The result of offering one session rate to Tandem.
 #[derive(Clone, Debug, Serialize)]
-pub(super) struct RateResult {
+pub(super) struct SessionRateResult {
     pub(super) offered_per_second: u64,
     pub(super) created_per_second: f64,
     pub(super) created: u64,
@@ -51,7 +53,7 @@ pub(super) struct RateResult {
 
 /// Memory use and resynchronisation results with a full session table.
 #[derive(Clone, Debug, Serialize)]
-pub(super) struct FullTableResult {
+pub(super) struct FullSessionTableResult {
     pub(super) sessions: u64,
     /// Memory per session, in bytes, on the active node and on the standby.
     pub(super) bytes_a_session: [f64; 2],
@@ -74,7 +76,7 @@ pub(super) struct FullTableResult {
 
 /// The witness's traffic and memory use while the standby is down.
 #[derive(Clone, Copy, Debug, Serialize)]
-pub(super) struct NoStandbyResult {
+pub(super) struct StandbyDownResult {
     pub(super) offered_per_second: u64,
     pub(super) witness_kbit_per_second: f64,
     pub(super) witness_mib: f64,
@@ -92,22 +94,22 @@ pub(super) struct TandemBench<'a> {
 
 impl TandemBench<'_> {
     /// Starts a fresh cluster and offers it `rate` new sessions per second for `seconds`.
-    pub(super) fn measure_rate(
+    pub(super) fn measure_replication_at_rate(
         &self,
         name: &str,
         rate: u64,
         seconds: u64,
-    ) -> anyhow::Result<RateResult> {
+    ) -> anyhow::Result<SessionRateResult> {
         let mut cluster = BenchCluster::start(self.network, self.sandbox, name, self.clock)?;
         let count = rate * seconds;
         let used_before = cluster.cpu_seconds()?;
-        let witness_kbit_per_second = self.offer_sessions(&mut cluster, rate, seconds)?;
-        std::thread::sleep(SYNC_GRACE_PERIOD);
-        let standby = cluster.status(STANDBY_MEMBER)?;
-        let active = cluster.status(ACTIVE_MEMBER)?;
+        let witness_kbit_per_second = self.witness_kbps_under_load(&mut cluster, rate, seconds)?;
+        std::thread::sleep(STANDBY_CATCH_UP_TIME);
+        let standby = cluster.status(STANDBY_MEMBER_ID)?;
+        let active = cluster.status(ACTIVE_MEMBER_ID)?;
         let used = cluster.cpu_seconds()?;
         let created_per_second = count_to_f64(count) / (active.took_ms / 1e3);
-        let step = RateResult {
+        let step = SessionRateResult {
             offered_per_second: rate,
             created_per_second,
             created: active.opened,
@@ -119,15 +121,15 @@ impl TandemBench<'_> {
                 && standby.digest == active.digest
                 && standby.sessions == count
                 && standby.lag.p99_ms < TARGET_LAG_P99_MS
-                && created_per_second >= MIN_RATE_FRACTION * count_to_f64(rate),
+                && created_per_second >= MIN_ACHIEVED_TO_OFFERED_RATIO * count_to_f64(rate),
         };
         self.print_progress(&step, &active);
         Ok(step)
     }
 
-    fn print_progress(&self, step: &RateResult, active: &MemberReport) {
+    fn print_progress(&self, step: &SessionRateResult, active: &MemberReport) {
         let [a, b, _] = step.processor_us;
-        self.progress.step(&format!(
+        self.progress.print_step(&format!(
             "{} sessions/s: {:.0}/s created, standby holds {} of {} after 1 s, lag p50 {:.1} ms, p99 {:.1} ms, \
              worst {:.1} ms; {a:.1} + {b:.1} us of processor time a session; {}",
             step.offered_per_second,
@@ -141,7 +143,7 @@ impl TandemBench<'_> {
         ));
         if active.dropped + active.refused > 0 {
             let (dropped, refused) = (active.dropped, active.refused);
-            self.progress.step(&format!(
+            self.progress.print_step(&format!(
                 "{dropped} packets dropped, {refused} changes refused"
             ));
         }
@@ -152,30 +154,34 @@ impl TandemBench<'_> {
         &self,
         rate: u64,
         seconds: u64,
-    ) -> anyhow::Result<NoStandbyResult> {
+    ) -> anyhow::Result<StandbyDownResult> {
         self.progress
-            .step(&format!("{rate} sessions/s without a standby"));
+            .print_step(&format!("{rate} sessions/s without a standby"));
         let mut cluster = BenchCluster::start(self.network, self.sandbox, "alone", self.clock)?;
         cluster.kill_standby()?;
-        let witness_kbit_per_second = self.offer_sessions(&mut cluster, rate, seconds)?;
-        let witness_mib = bytes_to_mib(cluster.witness_peak_bytes());
+        let witness_kbit_per_second = self.witness_kbps_under_load(&mut cluster, rate, seconds)?;
+        let witness_mib = bytes_to_mib(cluster.witness_peak_memory_bytes());
         let count = rate * seconds;
         let is_agreed =
-            |cluster: &mut BenchCluster<'_>| Ok(cluster.status(ACTIVE_MEMBER)?.agreed >= count);
-        let committed =
-            cluster.wait_until("all sessions are committed", SYNC_GRACE_PERIOD, is_agreed);
-        let took = cluster.status(ACTIVE_MEMBER)?.took_ms / 1e3;
-        Ok(NoStandbyResult {
+            |cluster: &mut BenchCluster<'_>| Ok(cluster.status(ACTIVE_MEMBER_ID)?.agreed >= count);
+        let committed = cluster.wait_until(
+            "all sessions are committed",
+            STANDBY_CATCH_UP_TIME,
+            is_agreed,
+        );
+        let took = cluster.status(ACTIVE_MEMBER_ID)?.took_ms / 1e3;
+        Ok(StandbyDownResult {
             offered_per_second: rate,
             witness_kbit_per_second,
             witness_mib,
-            keeps_up: committed.is_ok() && MIN_RATE_FRACTION * took <= count_to_f64(seconds),
+            keeps_up: committed.is_ok()
+                && MIN_ACHIEVED_TO_OFFERED_RATIO * took <= count_to_f64(seconds),
         })
     }
 
     /// Offers `rate` new sessions per second for `seconds`, and returns the witness's traffic during that time in
     /// kbit/s.
-    fn offer_sessions(
+    fn witness_kbps_under_load(
         &self,
         cluster: &mut BenchCluster<'_>,
         rate: u64,
@@ -183,7 +189,10 @@ impl TandemBench<'_> {
     ) -> anyhow::Result<f64> {
         warm_up(cluster);
         let count = rate * seconds;
-        let (bytes_before, started) = (cluster.link_bytes(WITNESS_MEMBER)?, self.clock.now());
+        let (bytes_before, started) = (
+            cluster.link_traffic_bytes(WITNESS_MEMBER_ID)?,
+            self.clock.now(),
+        );
         cluster.set_load(OfferedLoad {
             new_rate: rate,
             count,
@@ -191,55 +200,59 @@ impl TandemBench<'_> {
         })?;
         let time_limit = Duration::from_secs(seconds * 3 + 5);
         let all_offered =
-            |cluster: &mut BenchCluster<'_>| Ok(cluster.status(ACTIVE_MEMBER)?.offered >= count);
+            |cluster: &mut BenchCluster<'_>| Ok(cluster.status(ACTIVE_MEMBER_ID)?.offered >= count);
         cluster.wait_until("all sessions are created", time_limit, all_offered)?;
         let elapsed = (self.clock.now() - started).as_secs_f64();
-        let witness_bytes = cluster.link_bytes(WITNESS_MEMBER)? - bytes_before;
+        let witness_bytes = cluster.link_traffic_bytes(WITNESS_MEMBER_ID)? - bytes_before;
         Ok(count_to_f64(witness_bytes) * 8.0 / 1e3 / elapsed)
     }
 
     /// Fills a cluster with `sessions` sessions, then restarts the standby while the active node keeps forwarding.
-    pub(super) fn measure_full_table(&self, sessions: u64) -> anyhow::Result<FullTableResult> {
+    pub(super) fn measure_full_table(
+        &self,
+        sessions: u64,
+    ) -> anyhow::Result<FullSessionTableResult> {
         let mut cluster = BenchCluster::start(self.network, self.sandbox, "full", self.clock)?;
         warm_up(&mut cluster);
         let empty = [
-            cluster.memory_bytes(ACTIVE_MEMBER)?,
-            cluster.memory_bytes(STANDBY_MEMBER)?,
+            cluster.memory_bytes(ACTIVE_MEMBER_ID)?,
+            cluster.memory_bytes(STANDBY_MEMBER_ID)?,
         ];
         fill_session_table(&mut cluster, sessions)?;
         std::thread::sleep(MEMORY_SETTLE_TIME);
         let full = [
-            cluster.memory_bytes(ACTIVE_MEMBER)?,
-            cluster.memory_bytes(STANDBY_MEMBER)?,
+            cluster.memory_bytes(ACTIVE_MEMBER_ID)?,
+            cluster.memory_bytes(STANDBY_MEMBER_ID)?,
         ];
-        self.progress.step(&format!(
+        self.progress.print_step(&format!(
             "{sessions} sessions on both; the standby restarts without state"
         ));
-        let before = cluster.status(ACTIVE_MEMBER)?;
-        cluster.set_load(RESYNC_LOAD)?;
+        let before = cluster.status(ACTIVE_MEMBER_ID)?;
+        cluster.set_load(LOAD_DURING_RESYNC)?;
         let started = self.clock.now();
         cluster.restart_standby()?;
         let resync =
             cluster.wait_until("the standby has caught up", RESYNC_TIMEOUT, |cluster| {
-                Ok(cluster.status(STANDBY_MEMBER)?.sessions >= sessions)
+                Ok(cluster.status(STANDBY_MEMBER_ID)?.sessions >= sessions)
             })?;
         let elapsed = (self.clock.now() - started).as_secs_f64();
-        let after_resync = cluster.status(ACTIVE_MEMBER)?;
+        let after_resync = cluster.status(ACTIVE_MEMBER_ID)?;
         let packets_per_second = count_to_f64(after_resync.sent - before.sent) / elapsed;
-        let offered_per_second = count_to_f64(RESYNC_LOAD.new_rate + RESYNC_LOAD.known_rate);
+        let offered_per_second =
+            count_to_f64(LOAD_DURING_RESYNC.new_rate + LOAD_DURING_RESYNC.known_rate);
         cluster.set_load(OfferedLoad::default())?;
-        std::thread::sleep(SYNC_GRACE_PERIOD);
+        std::thread::sleep(STANDBY_CATCH_UP_TIME);
         let (active, standby) = (
-            cluster.status(ACTIVE_MEMBER)?,
-            cluster.status(STANDBY_MEMBER)?,
+            cluster.status(ACTIVE_MEMBER_ID)?,
+            cluster.status(STANDBY_MEMBER_ID)?,
         );
         let bytes = |select: fn(&[u64; 2]) -> u64| {
             count_to_f64(select(&full).saturating_sub(select(&empty))) / count_to_f64(sessions)
         };
-        Ok(FullTableResult {
+        Ok(FullSessionTableResult {
             sessions,
             bytes_a_session: [bytes(|[a, _]| *a), bytes(|[_, b]| *b)],
-            witness_mib: bytes_to_mib(cluster.witness_peak_bytes()),
+            witness_mib: bytes_to_mib(cluster.witness_peak_memory_bytes()),
             resync_seconds: resync.as_secs_f64(),
             new_per_second: count_to_f64(after_resync.opened - before.opened) / elapsed,
             packets_per_second,
@@ -255,15 +268,15 @@ impl TandemBench<'_> {
 /// Opens sessions until both nodes have `sessions`. First packets that an overloaded machine drops are replaced by new
 /// ones.
 fn fill_session_table(cluster: &mut BenchCluster<'_>, sessions: u64) -> anyhow::Result<()> {
-    let time_limit = Duration::from_secs(20 + 5 * sessions / FILL_SESSIONS_PER_SECOND);
+    let time_limit = Duration::from_secs(20 + 5 * sessions / TABLE_FILL_SESSIONS_PER_SECOND);
     loop {
-        let held = cluster.status(ACTIVE_MEMBER)?;
+        let held = cluster.status(ACTIVE_MEMBER_ID)?;
         let lacking = sessions.saturating_sub(held.opened);
         if lacking == 0 {
             return Ok(());
         }
         cluster.set_load(OfferedLoad {
-            new_rate: FILL_SESSIONS_PER_SECOND,
+            new_rate: TABLE_FILL_SESSIONS_PER_SECOND,
             count: lacking,
             known_rate: 0,
         })?;
@@ -273,8 +286,8 @@ fn fill_session_table(cluster: &mut BenchCluster<'_>, sessions: u64) -> anyhow::
             time_limit,
             |cluster| {
                 let (active, standby) = (
-                    cluster.status(ACTIVE_MEMBER)?,
-                    cluster.status(STANDBY_MEMBER)?,
+                    cluster.status(ACTIVE_MEMBER_ID)?,
+                    cluster.status(STANDBY_MEMBER_ID)?,
                 );
                 Ok(active.offered >= all && standby.sessions == active.sessions)
             },
@@ -284,7 +297,7 @@ fn fill_session_table(cluster: &mut BenchCluster<'_>, sessions: u64) -> anyhow::
 
 fn warm_up(cluster: &mut BenchCluster<'_>) {
     std::thread::sleep(WARM_UP_TIME);
-    cluster.reset_witness_peak();
+    cluster.reset_witness_peak_memory();
 }
 
 fn bytes_to_mib(bytes: u64) -> f64 {

@@ -38,12 +38,12 @@ pub(super) fn wait_for_ctrl_c(
         let socket = testbed.cluster.api_socket(Member::Node(side));
         println!(
             "  {} show ha --socket {}",
-            sandbox.program().display(),
+            sandbox.current_executable().display(),
             socket.display()
         );
     }
     if let Some((key, more)) = page {
-        let [a, b] = Side::BOTH.map(|side| format!("https://{}", side.ha0_address()));
+        let [a, b] = Side::BOTH.map(|side| format!("https://{}", side.switched_ha_address()));
         println!(
             "The web page and the API are at {a} and {b}, for a browser or curl in this shell:"
         );
@@ -78,10 +78,10 @@ pub(super) fn enable_api(
         format!(
             "config authority router pair node {} api-address {}",
             side.name(),
-            side.ha0_address()
+            side.switched_ha_address()
         )
     };
-    let mut shell = Command::new(sandbox.program());
+    let mut shell = Command::new(sandbox.current_executable());
     shell
         .arg("shell")
         .arg("--socket")

@@ -72,7 +72,7 @@ pub enum Deployment {
 pub fn run(args: &DemoArgs) -> ExitCode {
     sandbox::run_sandboxed(
         OutputFormat::from_json_flag(args.json.is_some()),
-        |sandbox| Ok(run_in_sandbox(args, sandbox)?.is_clean()),
+        |sandbox| Ok(run_in_sandbox(args, sandbox)?.all_sessions_survived()),
     )
 }
 
@@ -80,7 +80,7 @@ fn run_in_sandbox(args: &DemoArgs, sandbox: &Sandbox) -> anyhow::Result<DemoRepo
     let clock = Clock::start();
     let progress = Progress::new(clock);
     let options = SiteOptions {
-        advertisement_ms: args.advertisement_interval,
+        vrrp_interval_ms: args.advertisement_interval,
         ..SiteOptions::default()
     };
     let mut testbed = match args.topology {
@@ -97,11 +97,11 @@ fn run_in_sandbox(args: &DemoArgs, sandbox: &Sandbox) -> anyhow::Result<DemoRepo
         rounds.push(round);
         // With `--keep`, also restore the killed node after the last round.
         if number < args.rounds || args.keep {
-            round::restore_node(&mut testbed, &mut rounds, &progress)?;
+            round::restart_killed_node(&mut testbed, &mut rounds, &progress)?;
         }
     }
     let report = DemoReport::new(args, rounds, traffic.stop()?);
-    progress.end();
+    progress.clear_spinner();
     println!("{}", report.summary_text());
     if let Some(file) = &args.json {
         write_json(&report, file)?;

@@ -28,7 +28,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The queries that show a failover, each as label, `PromQL` expression and minimum sum over both nodes.
 #[rustfmt::skip]
-const FAILOVER_QUERIES: [(&str, &str, f64); 7] = [
+const FAILOVER_PROMQL_CHECKS: [(&str, &str, f64); 7] = [
     ("Answers now", "up", 2.0),
     ("Was away", "min_over_time(up[1h]) == bool 0", 1.0),
     ("Finds the pair protected", r#"tandem_ha_verdict{state="protected"}"#, 2.0),
@@ -73,7 +73,7 @@ fn run_in_sandbox(args: &ObserveArgs, sandbox: &Sandbox) -> anyhow::Result<()> {
     let progress = Progress::new(clock);
     let mut testbed = Testbed::build(sandbox, SiteOptions::default(), clock, &progress)?;
     testbed.wait_until_ready(&progress)?;
-    progress.step("starting Prometheus, which scrapes both nodes each second");
+    progress.print_step("starting Prometheus, which scrapes both nodes each second");
     let collector = format!("http://{WITNESS_ADDRESS}:4318");
     let mut settings = vec!["system api prometheus true".to_owned()];
     settings.extend(
@@ -82,7 +82,7 @@ fn run_in_sandbox(args: &ObserveArgs, sandbox: &Sandbox) -> anyhow::Result<()> {
     );
     let key = keep::enable_api(&testbed, sandbox, &settings)?;
     let _prometheus = Prometheus::start(&testbed, &sandbox.directory().join("prometheus"), &key)?;
-    wait_for_query(&testbed, FAILOVER_QUERIES[0])?;
+    wait_until_query_sum_reached(&testbed, FAILOVER_PROMQL_CHECKS[0])?;
 
     let traffic = TrafficLoad::start(
         testbed.cluster.network(),
@@ -91,13 +91,14 @@ fn run_in_sandbox(args: &ObserveArgs, sandbox: &Sandbox) -> anyhow::Result<()> {
         &progress,
     )?;
     let mut rounds = [round::run_round(&mut testbed, &traffic, 1, &progress)?];
-    progress.step("waiting for Prometheus to mark the node down");
-    wait_for_query(&testbed, ("Is away", "up == bool 0", 1.0))?;
-    round::restore_node(&mut testbed, &mut rounds, &progress)?;
-    progress.step("querying Prometheus");
-    let answers = FAILOVER_QUERIES.map(|request| wait_for_query(&testbed, request));
+    progress.print_step("waiting for Prometheus to mark the node down");
+    wait_until_query_sum_reached(&testbed, ("Is away", "up == bool 0", 1.0))?;
+    round::restart_killed_node(&mut testbed, &mut rounds, &progress)?;
+    progress.print_step("querying Prometheus");
+    let answers =
+        FAILOVER_PROMQL_CHECKS.map(|request| wait_until_query_sum_reached(&testbed, request));
     let answers = answers.into_iter().collect::<anyhow::Result<Vec<_>>>()?;
-    progress.end();
+    progress.clear_spinner();
     print_query_results(&answers, args.json);
     if args.keep {
         let more = format!(
@@ -112,7 +113,7 @@ fn run_in_sandbox(args: &ObserveArgs, sandbox: &Sandbox) -> anyhow::Result<()> {
 }
 
 /// Repeats a query until the sum over both nodes reaches its minimum, and returns each node's value.
-fn wait_for_query(
+fn wait_until_query_sum_reached(
     testbed: &Testbed,
     (_, query, least): (&str, &str, f64),
 ) -> anyhow::Result<[f64; 2]> {
@@ -133,7 +134,7 @@ fn wait_for_query(
 }
 
 fn print_query_results(answers: &[[f64; 2]], is_json: bool) {
-    let rows = FAILOVER_QUERIES.iter().zip(answers);
+    let rows = FAILOVER_PROMQL_CHECKS.iter().zip(answers);
     if is_json {
         let rows = rows.map(|((label, query, _), [a, b])| json!({ "question": label, "query": query, "a": a, "b": b }));
         return println!("{}", json!({ "answers": rows.collect::<Vec<_>>() }));

@@ -31,12 +31,12 @@ impl DemoReport {
     }
 
     /// Whether every session survived without data corruption.
-    pub(super) fn is_clean(&self) -> bool {
-        self.failures().is_empty()
+    pub(super) fn all_sessions_survived(&self) -> bool {
+        self.failed_check_messages().is_empty()
     }
 
     /// Describes each failed check of the demo in one sentence.
-    fn failures(&self) -> Vec<String> {
+    fn failed_check_messages(&self) -> Vec<String> {
         let mut failures = Vec::new();
         let tcp = &self.final_totals.tcp;
         if tcp.opened < self.requested_connections {
@@ -94,7 +94,7 @@ impl DemoReport {
     /// The summary printed at the end of the demo.
     pub(super) fn summary_text(&self) -> String {
         let tcp = &self.final_totals.tcp;
-        let failures = self.failures();
+        let failures = self.failed_check_messages();
         let mut text = format!(
             "\nTCP   {} of {} connections alive, {} blocks exchanged, {} corrupt\n\
              UDP   {} probes sent, {} lost, longest gap {:.1} ms\n",
@@ -136,7 +136,7 @@ impl DemoReport {
                           "after": self.rounds.last().map_or(0, |round| round.sessions.after) },
             "phases_ms": first.map(|round| round.phases_ms),
             "rounds": self.rounds,
-            "failures": self.failures(),
+            "failures": self.failed_check_messages(),
         })
     }
 }
@@ -150,7 +150,7 @@ impl DemoRound {
             let _infallible = writeln!(text, "         {what:<32} {value}");
         };
         line(&format!("node {} killed", self.killed), "0.0 ms");
-        let mut phases = self.phases_ms.in_order();
+        let mut phases = self.phases_ms.labelled_phase_times_ms();
         phases.sort_by(|(_, one), (_, other)| {
             one.partial_cmp(other).unwrap_or(std::cmp::Ordering::Equal)
         });

@@ -14,7 +14,7 @@ use crate::traffic::timeline::nanos_to_millis;
 use crate::traffic::{PingReport, ProbeReport, TcpReport};
 
 /// Pause before a failure, which shows the machine's background packet loss.
-const SETTLE_TIME: Duration = Duration::from_millis(500);
+const PAUSE_BEFORE_NODE_FAILURE: Duration = Duration::from_millis(500);
 /// The measurements of one demo failover.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct DemoRound {
@@ -71,7 +71,7 @@ pub(super) fn run_round(
     let active = testbed.wait_until_ready(progress)?;
     let [a, b] = testbed.wait_for_replication(
         active,
-        traffic.required_sessions(),
+        traffic.expected_session_count(),
         READY_TIMEOUT,
         progress,
     )?;
@@ -79,22 +79,22 @@ pub(super) fn run_round(
         Side::A => (a, b),
         Side::B => (b, a),
     };
-    std::thread::sleep(SETTLE_TIME);
+    std::thread::sleep(PAUSE_BEFORE_NODE_FAILURE);
     traffic.tcp.reset_longest_stall();
-    progress.step(&format!(
+    progress.print_step(&format!(
         "round {number}: node {} is active; SIGKILL and all its links cut",
         active.name()
     ));
     let failed_at = testbed.cluster.kill_and_cut_links(active)?;
     traffic.tcp.start_liveness_check();
     let clock = testbed.clock;
-    let tcp =
-        traffic.wait_until_resumed(clock, progress, || Ok(testbed.cluster.check_running()?))?;
+    let tcp = traffic
+        .wait_until_tcp_resumes(clock, progress, || Ok(testbed.cluster.check_running()?))?;
     let survivor = active.other();
     let view = testbed
         .ha_status(survivor)
         .context("the surviving node does not answer")?;
-    let timeline = new_timeline(&view.failovers, &copies.failovers);
+    let timeline = latest_failover_if_new(&view.failovers, &copies.failovers);
     let [
         (udp, udp_answered),
         _,
@@ -106,18 +106,18 @@ pub(super) fn run_round(
         killed: active.name(),
         survivor: survivor.name(),
         tcp,
-        tcp_proven: traffic.tcp.confirmed_alive(),
+        tcp_proven: traffic.tcp.confirmed_alive_count(),
         udp,
         ping_v4,
         ping_v6,
         answered: [udp_answered, v4_answered, v6_answered],
         sessions: SessionCounts {
-            active_before: before.sessions,
-            standby_before: copies.sessions,
-            after: view.sessions,
+            active_before: before.installed_session_count,
+            standby_before: copies.installed_session_count,
+            after: view.installed_session_count,
         },
         phases_ms: timeline
-            .map(|timeline| TakeoverPhases::since(failed_at, timeline))
+            .map(|timeline| TakeoverPhases::relative_to_failure(failed_at, timeline))
             .unwrap_or_default(),
         cause: timeline
             .map(|timeline| timeline.cause.clone())
@@ -127,7 +127,7 @@ pub(super) fn run_round(
 }
 
 /// Restarts the node that the last round killed, and waits until it is ready.
-pub(super) fn restore_node(
+pub(super) fn restart_killed_node(
     testbed: &mut Testbed,
     rounds: &mut [DemoRound],
     progress: &Progress,
@@ -140,7 +140,7 @@ pub(super) fn restore_node(
     } else {
         Side::B
     };
-    progress.step(&format!(
+    progress.print_step(&format!(
         "restoring node {}: links up, process started",
         dead.name()
     ));
@@ -151,7 +151,7 @@ pub(super) fn restore_node(
     round.return_ms = Some(nanos_to_millis(
         u64::try_from(took.as_nanos()).unwrap_or(u64::MAX),
     ));
-    progress.step(&format!(
+    progress.print_step(&format!(
         "node {} is ready after {:.1} s",
         dead.name(),
         took.as_secs_f64()
@@ -160,7 +160,7 @@ pub(super) fn restore_node(
 }
 
 /// The newest failover timeline, unless it is already the last one in `before`.
-fn new_timeline<'a>(
+fn latest_failover_if_new<'a>(
     timelines: &'a [FailoverTimeline],
     before: &[FailoverTimeline],
 ) -> Option<&'a FailoverTimeline> {
@@ -169,20 +169,20 @@ fn new_timeline<'a>(
 }
 
 impl TakeoverPhases {
-    fn since(failed_at: u64, timeline: &FailoverTimeline) -> Self {
+    fn relative_to_failure(failed_at: u64, timeline: &FailoverTimeline) -> Self {
         // A phase that precedes the failure belongs to another failover, and is shown as zero.
         let since = |moment: Option<u64>| Some(nanos_to_millis(moment?.saturating_sub(failed_at)));
         Self {
-            detect: since(timeline.detected_ns),
-            decide: since(timeline.decided_ns),
-            program: since(timeline.programmed_ns),
-            announce: since(timeline.announced_ns),
+            detect: since(timeline.peer_loss_detected_ns),
+            decide: since(timeline.takeover_decided_ns),
+            program: since(timeline.data_plane_activated_ns),
+            announce: since(timeline.addresses_announced_ns),
             first_packet: since(timeline.first_packet_ns),
         }
     }
 
     /// The takeover phases in order, with their labels.
-    pub(super) fn in_order(&self) -> [(&'static str, Option<f64>); 5] {
+    pub(super) fn labelled_phase_times_ms(&self) -> [(&'static str, Option<f64>); 5] {
         [
             ("loss detected", self.detect),
             ("takeover decided, new epoch", self.decide),

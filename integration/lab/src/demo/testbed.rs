@@ -7,7 +7,7 @@ use runtime::Clock;
 
 use super::Deployment;
 use crate::cluster::{Cluster, Member};
-use crate::host::UnknownUnicast;
+use crate::host::UnknownUnicastPolicy;
 use crate::observe::HaView;
 use crate::progress::Progress;
 use crate::sandbox::Sandbox;
@@ -29,7 +29,7 @@ pub struct Testbed {
     /// Whether the testbed runs one router with two nodes, or two independent routers.
     pub deployment: Deployment,
     /// The number of takeovers, as encoded in the last epoch that both nodes reported.
-    pub last_takeover_count: u64,
+    pub takeovers_so_far: u64,
 }
 
 impl Testbed {
@@ -40,19 +40,26 @@ impl Testbed {
         clock: Clock,
         progress: &Progress,
     ) -> anyhow::Result<Self> {
-        Self::build_with(UnknownUnicast::Block, sandbox, options, clock, progress)
+        Self::build_with_unknown_unicast(
+            UnknownUnicastPolicy::Block,
+            sandbox,
+            options,
+            clock,
+            progress,
+        )
     }
 
     /// Builds the network and starts all members. `unknown` sets how the switches handle unknown unicast frames.
-    pub fn build_with(
-        unknown: UnknownUnicast,
+    pub fn build_with_unknown_unicast(
+        unknown: UnknownUnicastPolicy,
         sandbox: &Sandbox,
         options: SiteOptions,
         clock: Clock,
         progress: &Progress,
     ) -> anyhow::Result<Self> {
-        progress.step("building the lab: client, server, three switches, two nodes, a witness");
-        let network = PairNetwork::build_with(unknown)?;
+        progress
+            .print_step("building the lab: client, server, three switches, two nodes, a witness");
+        let network = PairNetwork::build_with_unknown_unicast(unknown)?;
         let files =
             |member: Member, home: &std::path::Path| files::member_files(member, home, options);
         for member in Member::ALL {
@@ -62,8 +69,13 @@ impl Testbed {
                 std::fs::remove_dir_all(data)?;
             }
         }
-        let mut cluster = Cluster::prepare(network, sandbox.program(), sandbox.directory(), files)?;
-        progress.step("starting the witness and both nodes");
+        let mut cluster = Cluster::create_without_starting(
+            network,
+            sandbox.current_executable(),
+            sandbox.directory(),
+            files,
+        )?;
+        progress.print_step("starting the witness and both nodes");
         for member in Member::ALL {
             cluster.start(member)?;
         }
@@ -71,7 +83,7 @@ impl Testbed {
             cluster,
             clock,
             deployment: Deployment::DualNode,
-            last_takeover_count: 0,
+            takeovers_so_far: 0,
         })
     }
 
@@ -82,15 +94,20 @@ impl Testbed {
         clock: Clock,
         progress: &Progress,
     ) -> anyhow::Result<Self> {
-        progress.step("building the lab: client, server, two switches, two routers");
+        progress.print_step("building the lab: client, server, two switches, two routers");
         let network = PairNetwork::build()?;
-        dual_router::add_return_route(&network)?;
+        dual_router::add_server_route_to_lan(&network)?;
         let files = |member, home: &std::path::Path| match member {
             Member::Node(side) => dual_router::router_files(side, home, options, "allow"),
             Member::Witness => Vec::new(),
         };
-        let mut cluster = Cluster::prepare(network, sandbox.program(), sandbox.directory(), files)?;
-        progress.step("starting both routers");
+        let mut cluster = Cluster::create_without_starting(
+            network,
+            sandbox.current_executable(),
+            sandbox.directory(),
+            files,
+        )?;
+        progress.print_step("starting both routers");
         for side in Side::BOTH {
             cluster.start(Member::Node(side))?;
         }
@@ -98,26 +115,26 @@ impl Testbed {
             cluster,
             clock,
             deployment: Deployment::DualRouter,
-            last_takeover_count: 0,
+            takeovers_so_far: 0,
         })
     }
 
     /// Waits until one node is active, the other is standby and the cluster tolerates the loss of any member. Returns
     /// the active side.
     pub fn wait_until_ready(&mut self, progress: &Progress) -> anyhow::Result<Side> {
-        self.wait_until_ready_for(READY_TIMEOUT, progress)
+        self.wait_until_ready_within(READY_TIMEOUT, progress)
     }
 
     /// Waits up to `time_limit` until one node is active, the other is standby and the cluster tolerates the loss of
     /// any member. Returns the active side.
-    pub fn wait_until_ready_for(
+    pub fn wait_until_ready_within(
         &mut self,
         time_limit: Duration,
         progress: &Progress,
     ) -> anyhow::Result<Side> {
         let is_whole = match self.deployment {
             Deployment::DualNode => HaView::is_fully_redundant,
-            Deployment::DualRouter => |view: &HaView| view.ready,
+            Deployment::DualRouter => |view: &HaView| view.ready_to_be_active,
         };
         self.poll_ha_status(time_limit, progress, |views| {
             let active = Side::BOTH
@@ -144,9 +161,9 @@ impl Testbed {
                 view_of_side(views, active),
                 view_of_side(views, active.other()),
             );
-            let same =
-                active.sessions >= sessions && (gets_none || standby.sessions >= active.sessions);
-            (same && standby.ready).then(|| views.clone())
+            let same = active.installed_session_count >= sessions
+                && (gets_none || standby.installed_session_count >= active.installed_session_count);
+            (same && standby.ready_to_be_active).then(|| views.clone())
         })
     }
 
@@ -158,7 +175,7 @@ impl Testbed {
         let same = |[a, b]: &[HaView; 2]| (a.epoch == b.epoch).then(|| a.epoch.clone());
         let epoch = self.poll_ha_status(READY_TIMEOUT, progress, same)?;
         let count = epoch.split('.').next().unwrap_or_default().parse()?;
-        let before = std::mem::replace(&mut self.last_takeover_count, count);
+        let before = std::mem::replace(&mut self.takeovers_so_far, count);
         anyhow::ensure!(
             count >= before,
             "the epoch decreased from {before} to {epoch}"
@@ -178,7 +195,7 @@ impl Testbed {
             self.cluster.check_running()?;
             let answers = Side::BOTH.map(|side| self.cluster.ha_status(side));
             let summary = summarize_ha_status(&answers);
-            progress.show_detail(&summary);
+            progress.set_spinner_message(&summary);
             if let [Ok(a), Ok(b)] = answers
                 && let Some(found) = wanted(&[a, b])
             {
@@ -212,7 +229,7 @@ fn summarize_ha_status(answers: &[Result<HaView, crate::observe::ObserveError>; 
     let words = Side::BOTH.into_iter().zip(answers).map(|(side, answer)| {
         let name = side.name();
         match answer {
-            Ok(view) if view.ready && !view.is_fully_redundant() => {
+            Ok(view) if view.ready_to_be_active && !view.is_fully_redundant() => {
                 format!(
                     "node {name} is {}; not ready: {}",
                     view.role,
@@ -220,7 +237,10 @@ fn summarize_ha_status(answers: &[Result<HaView, crate::observe::ObserveError>; 
                 )
             }
             Ok(view) if view.not_ready_reasons.is_empty() => {
-                format!("node {name} is {}, {} sessions", view.role, view.sessions)
+                format!(
+                    "node {name} is {}, {} sessions",
+                    view.role, view.installed_session_count
+                )
             }
             Ok(view) => format!(
                 "node {name} is {}: {}",

@@ -8,18 +8,18 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail};
 
 use super::{Case, EXIT_TESTS_FAILED};
-use crate::sandbox::{self, Sandbox, SandboxSide};
+use crate::sandbox::{self, EnterOutcome, Sandbox};
 
 /// The default time limit of one test case. The longest ones take over two minutes on two shared cores.
 const DEFAULT_CASE_TIMEOUT: Duration = Duration::from_mins(8);
 /// Name of the environment variable that overrides the time limit of every test case, in minutes.
-const TIMEOUT_VARIABLE: &str = "TANDEM_CASE_MINUTES";
+const TIMEOUT_MINUTES_ENV_VAR: &str = "TANDEM_CASE_MINUTES";
 
 /// Runs `case` in a new sandbox. A failure prints its cause and the end of each log.
 pub(super) fn run_case(case: &Case) -> ExitCode {
     match sandbox::enter() {
-        Ok(SandboxSide::Outside(code)) => return code,
-        Ok(SandboxSide::Inside(sandbox)) => {
+        Ok(EnterOutcome::Outside(code)) => return code,
+        Ok(EnterOutcome::Inside(sandbox)) => {
             let sandbox = Arc::new(sandbox);
             match run_with_timeout(case, Arc::clone(&sandbox)) {
                 Ok(()) => return ExitCode::SUCCESS,
@@ -32,9 +32,11 @@ pub(super) fn run_case(case: &Case) -> ExitCode {
 }
 
 fn run_with_timeout(case: &Case, sandbox: Arc<Sandbox>) -> Result<()> {
-    let timeout = match std::env::var(TIMEOUT_VARIABLE) {
-        Ok(text) => Duration::from_mins(text.parse::<u32>().context(TIMEOUT_VARIABLE)?.into()),
-        Err(_) => case.timeout.unwrap_or(DEFAULT_CASE_TIMEOUT),
+    let timeout = match std::env::var(TIMEOUT_MINUTES_ENV_VAR) {
+        Ok(text) => {
+            Duration::from_mins(text.parse::<u32>().context(TIMEOUT_MINUTES_ENV_VAR)?.into())
+        }
+        Err(_) => case.with_timeout.unwrap_or(DEFAULT_CASE_TIMEOUT),
     };
     let (sender, result) = sync_channel(1);
     let body = case.body;

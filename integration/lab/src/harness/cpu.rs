@@ -6,35 +6,35 @@ use nix::time::ClockId;
 use runtime::Clock;
 
 /// Duration of one CPU load measurement, which is also the minimum time between the starts of two test cases.
-const LOAD_SAMPLE_TIME: Duration = Duration::from_millis(400);
+const CPU_LOAD_SAMPLE_TIME: Duration = Duration::from_millis(400);
 /// Maximum CPU load at which another test case may start. Above it, a starting cluster makes running ones miss Raft
 /// heartbeats.
-const MAX_BUSY_PERCENT: u64 = 55;
+const MAX_CPU_PERCENT_TO_START_CASE: u64 = 55;
 /// The CPU time that [`spinning_thread_gets_half_a_core`] tries to consume, which is several scheduler time slices.
-const PROBE_CPU_TIME: Duration = Duration::from_millis(15);
+const BUSY_LOOP_PROBE_CPU_TIME: Duration = Duration::from_millis(15);
 
 /// Measures the CPU load briefly, and returns whether another test case may start. An unknown load counts as low.
 pub(super) fn has_cpu_headroom() -> bool {
     let before = read_cpu_ticks();
-    std::thread::sleep(LOAD_SAMPLE_TIME);
+    std::thread::sleep(CPU_LOAD_SAMPLE_TIME);
     before.zip(read_cpu_ticks()).is_none_or(|(before, after)| {
         let busy = after.busy.saturating_sub(before.busy);
         let spare = after.available.saturating_sub(before.available);
-        busy * 100 <= (busy + spare) * MAX_BUSY_PERCENT
+        busy * 100 <= (busy + spare) * MAX_CPU_PERCENT_TO_START_CASE
     }) && spinning_thread_gets_half_a_core()
 }
 
-/// Whether this thread gets over half a core while it spins. Niced processes in another session or cgroup do not yield
-/// to it.
+/// Runs a short busy loop, and returns whether this thread got more than half of a core. This detects load from
+/// low-priority (niced) processes in another session or cgroup, which do not yield to the tests.
 fn spinning_thread_gets_half_a_core() -> bool {
     let used = || ClockId::CLOCK_THREAD_CPUTIME_ID.now().map(Duration::from);
     let Ok(before) = used() else {
         return true;
     };
     let clock = Clock::start();
-    let deadline = clock.now() + PROBE_CPU_TIME * 7 / 4;
+    let deadline = clock.now() + BUSY_LOOP_PROBE_CPU_TIME * 7 / 4;
     while clock.now() < deadline {
-        if used().is_ok_and(|it| it >= before + PROBE_CPU_TIME) {
+        if used().is_ok_and(|it| it >= before + BUSY_LOOP_PROBE_CPU_TIME) {
             return true;
         }
     }

@@ -17,7 +17,7 @@ use crate::sandbox::Sandbox;
 use options::HarnessOptions;
 
 /// Environment variable that selects the test case that a child process runs.
-const CASE_VARIABLE: &str = "TANDEM_LAB_CASE";
+const SELECTED_CASE_ENV_VAR: &str = "TANDEM_LAB_CASE";
 /// libtest's exit code for failed tests.
 const EXIT_TESTS_FAILED: u8 = 101;
 
@@ -31,7 +31,7 @@ pub struct Case {
     body: fn(&Sandbox) -> anyhow::Result<()>,
     is_slow: bool,
     is_exclusive: bool,
-    timeout: Option<core::time::Duration>,
+    with_timeout: Option<core::time::Duration>,
 }
 
 /// Makes a [`Case`] that is named after its function.
@@ -50,27 +50,27 @@ impl Case {
             body,
             is_slow: false,
             is_exclusive: false,
-            timeout: None,
+            with_timeout: None,
         }
     }
 
     /// Marks the test case as slow, so that it runs only with `--ignored` or `--include-ignored`.
     #[must_use]
-    pub const fn slow(mut self) -> Self {
+    pub const fn mark_as_slow(mut self) -> Self {
         self.is_slow = true;
         self
     }
 
     /// Replaces the test case's default time limit with `timeout`.
     #[must_use]
-    pub const fn timeout(mut self, timeout: core::time::Duration) -> Self {
-        self.timeout = Some(timeout);
+    pub const fn with_timeout(mut self, timeout: core::time::Duration) -> Self {
+        self.with_timeout = Some(timeout);
         self
     }
 
     /// Marks the test case to run alone, for tests that saturate the CPUs or need them idle.
     #[must_use]
-    pub const fn exclusive(mut self) -> Self {
+    pub const fn run_alone(mut self) -> Self {
         self.is_exclusive = true;
         self
     }
@@ -83,16 +83,16 @@ pub fn main(suites: &[Suite]) -> ExitCode {
             .iter()
             .map(move |case| (format!("{suite}::{}", case.name), case))
     });
-    if let Ok(wanted) = std::env::var(CASE_VARIABLE) {
+    if let Ok(wanted) = std::env::var(SELECTED_CASE_ENV_VAR) {
         let Some((_, case)) = tests.find(|(name, _)| *name == wanted) else {
-            eprintln!("error: {CASE_VARIABLE} names no test: {wanted}");
+            eprintln!("error: {SELECTED_CASE_ENV_VAR} names no test: {wanted}");
             return ExitCode::from(EXIT_TESTS_FAILED);
         };
         return child::run_case(case);
     }
     let options = HarnessOptions::parse();
     let (selected, filtered_out): (Vec<_>, Vec<_>) =
-        tests.partition(|(name, case)| options.selects(name, case.is_slow));
+        tests.partition(|(name, case)| options.filters_match_test(name, case.is_slow));
     if options.list {
         for (name, _) in selected {
             println!("{name}: test");

@@ -40,7 +40,7 @@ pub(super) struct HarnessOptions {
 
 impl HarnessOptions {
     /// Whether the filters select this test.
-    pub(super) fn selects(&self, name: &str, is_slow: bool) -> bool {
+    pub(super) fn filters_match_test(&self, name: &str, is_slow: bool) -> bool {
         let matches = |pattern: &String| {
             if self.exact {
                 name == pattern
@@ -53,7 +53,7 @@ impl HarnessOptions {
     }
 
     /// Whether selected slow tests run; otherwise they are reported as ignored.
-    pub(super) const fn runs_slow(&self) -> bool {
+    pub(super) const fn should_run_slow_tests(&self) -> bool {
         self.ignored || self.include_ignored
     }
 }
@@ -70,16 +70,16 @@ mod tests {
     #[test]
     fn filter_selects_by_substring_and_skip_excludes() {
         let options = parse_options("--test-threads 1 link --skip slow --color never -q");
-        assert!(options.selects("a_link_is_cut", false));
-        assert!(!options.selects("a_slow_link", false));
-        assert!(!options.selects("tcp", false));
+        assert!(options.filters_match_test("a_link_is_cut", false));
+        assert!(!options.filters_match_test("a_slow_link", false));
+        assert!(!options.filters_match_test("tcp", false));
     }
 
     #[test]
     fn exact_flag_matches_only_the_whole_name() {
         let options = parse_options("--exact link");
-        assert!(options.selects("link", false));
-        assert!(!options.selects("a_link_is_cut", false));
+        assert!(options.filters_match_test("link", false));
+        assert!(!options.filters_match_test("a_link_is_cut", false));
     }
 
     #[test]
@@ -90,8 +90,11 @@ mod tests {
             ("--include-ignored", true, true),
         ] {
             let options = parse_options(arguments);
-            assert_eq!(options.selects("link", false), fast);
-            assert_eq!(options.selects("link", true) && options.runs_slow(), slow);
+            assert_eq!(options.filters_match_test("link", false), fast);
+            assert_eq!(
+                options.filters_match_test("link", true) && options.should_run_slow_tests(),
+                slow
+            );
         }
     }
 }

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use runtime::Clock;
 
 use super::options::HarnessOptions;
-use super::{CASE_VARIABLE, Case, EXIT_TESTS_FAILED, cpu};
+use super::{Case, EXIT_TESTS_FAILED, SELECTED_CASE_ENV_VAR, cpu};
 use crate::{sandbox, sys};
 
 /// Default number of concurrent test cases per CPU core. Cases mostly wait for timers; with more, nodes miss heartbeats
@@ -36,7 +36,7 @@ pub(super) fn run_tests(
     println!("\nrunning {} tests", tests.len());
     let (ignored, tests): (Vec<_>, Vec<_>) = tests
         .into_iter()
-        .partition(|(_, case)| case.is_slow && !options.runs_slow());
+        .partition(|(_, case)| case.is_slow && !options.should_run_slow_tests());
     for (name, _) in &ignored {
         println!("test {name} ... ignored, full tier");
     }
@@ -45,8 +45,8 @@ pub(super) fn run_tests(
     let jobs = options.test_threads.map_or(default_jobs, NonZeroUsize::get);
     let (exclusive, parallel): (Vec<_>, Vec<_>) =
         tests.iter().partition(|(_, case)| case.is_exclusive);
-    let mut failed = run_pool(&parallel, jobs, options);
-    failed.extend(run_pool(&exclusive, 1, options));
+    let mut failed = run_and_collect_failures(&parallel, jobs, options);
+    failed.extend(run_and_collect_failures(&exclusive, 1, options));
 
     let (result, code) = if failed.is_empty() {
         ("ok", ExitCode::SUCCESS)
@@ -65,7 +65,11 @@ pub(super) fn run_tests(
 }
 
 /// Runs up to `jobs` tests at a time, as the CPU load allows. Returns the names of those that failed.
-fn run_pool<'a>(tests: &[&'a NamedCase], jobs: usize, options: &HarnessOptions) -> Vec<&'a str> {
+fn run_and_collect_failures<'a>(
+    tests: &[&'a NamedCase],
+    jobs: usize,
+    options: &HarnessOptions,
+) -> Vec<&'a str> {
     let failed = Mutex::new(Vec::new());
     std::thread::scope(|scope| {
         let mut running: Vec<ScopedJoinHandle<'_, ()>> = Vec::new();
@@ -125,12 +129,12 @@ struct CaseOutcome {
 fn run_case_process(name: &str) -> io::Result<CaseOutcome> {
     /// Lock that serializes the reaping of child processes, because the kernel adds each child's CPU time to one shared
     /// total.
-    static REAP_LOCK: Mutex<()> = Mutex::new(());
+    static CHILD_CPU_ACCOUNTING_LOCK: Mutex<()> = Mutex::new(());
 
     let (mut reader, writer) = io::pipe()?;
-    let mut command = sandbox::nested_command(std::env::current_exe()?);
+    let mut command = sandbox::command_for_new_sandbox(std::env::current_exe()?);
     command
-        .env(CASE_VARIABLE, name)
+        .env(SELECTED_CASE_ENV_VAR, name)
         .stdin(Stdio::null())
         .stdout(writer.try_clone()?)
         .stderr(writer);
@@ -141,7 +145,7 @@ fn run_case_process(name: &str) -> io::Result<CaseOutcome> {
     let mut output = Vec::new();
     reader.read_to_end(&mut output)?;
 
-    let _reaping = REAP_LOCK.lock();
+    let _reaping = CHILD_CPU_ACCOUNTING_LOCK.lock();
     let before = cpu_time_of_children()?;
     let passed = child.wait()?.success();
     Ok(CaseOutcome {

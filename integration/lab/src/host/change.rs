@@ -36,7 +36,7 @@ pub enum NetChange<'a> {
         /// The name of the bridge.
         bridge: &'a str,
         /// How the port handles unknown unicast frames.
-        unknown_unicast: UnknownUnicast,
+        unknown_unicast: UnknownUnicastPolicy,
     },
     /// Removes a device from its bridge. The carrier stays up, but frames are dropped.
     LeaveBridge(&'a str),
@@ -66,7 +66,7 @@ pub enum NetChange<'a> {
 
 /// How a bridge port handles unknown unicast frames.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum UnknownUnicast {
+pub enum UnknownUnicastPolicy {
     /// Floods unknown unicast frames to the port.
     Flood,
     /// Does not send unknown unicast frames to the port.
@@ -161,7 +161,7 @@ async fn apply_change(handle: &Handle, change: &NetChange<'_>) -> Result<(), Cha
         } => {
             let port = device_index(device)?;
             set(LinkUnspec::new_with_index(port).controller(device_index(bridge)?)).await?;
-            let flood = *unknown_unicast == UnknownUnicast::Flood;
+            let flood = *unknown_unicast == UnknownUnicastPolicy::Flood;
             let message = LinkBridgePort::new(port).flood(flood).mcast_flood(true);
             execute_request(change, handle.link().set_port(message.build()).execute()).await
         }

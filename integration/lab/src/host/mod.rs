@@ -14,7 +14,7 @@ use nix::unistd::Pid;
 
 use crate::netns::{NamespaceError, NetNs};
 use crate::sys::{self, Offload, OffloadState};
-pub use change::{ChangeError, NetChange, UnknownUnicast, VethEnd};
+pub use change::{ChangeError, NetChange, UnknownUnicastPolicy, VethEnd};
 
 /// A lab host: a named network namespace.
 #[derive(Debug)]
@@ -159,22 +159,22 @@ impl Host {
     /// Sends `SIGKILL` to every process in the host's namespace, and returns their number.
     ///
     /// All are stopped first, so that no child can react to its parent's death, as in a power failure.
-    pub fn kill_all(&self) -> Result<usize, HostError> {
-        self.freeze()?;
-        self.signal_all(Signal::SIGKILL)
+    pub fn kill_all_processes(&self) -> Result<usize, HostError> {
+        self.suspend_all_processes()?;
+        self.signal_all_processes(Signal::SIGKILL)
     }
 
     /// Sends `SIGSTOP` to every process in the host's namespace. The kernel's network stack keeps running.
-    pub fn freeze(&self) -> Result<usize, HostError> {
-        self.signal_all(Signal::SIGSTOP)
+    pub fn suspend_all_processes(&self) -> Result<usize, HostError> {
+        self.signal_all_processes(Signal::SIGSTOP)
     }
 
-    /// Sends `SIGCONT` to every process in the host's namespace, which undoes [`Host::freeze`]. Returns their number.
-    pub fn thaw(&self) -> Result<usize, HostError> {
-        self.signal_all(Signal::SIGCONT)
+    /// Sends `SIGCONT` to every process in the host's namespace, which undoes [`Host::suspend_all_processes`]. Returns their number.
+    pub fn resume_all_processes(&self) -> Result<usize, HostError> {
+        self.signal_all_processes(Signal::SIGCONT)
     }
 
-    fn signal_all(&self, signal: Signal) -> Result<usize, HostError> {
+    fn signal_all_processes(&self, signal: Signal) -> Result<usize, HostError> {
         let entries = std::fs::read_dir("/proc")
             .map_err(|source| self.namespace_error(NamespaceError::Enter(source)))?;
         let own = std::process::id().cast_signed();
@@ -225,7 +225,7 @@ impl Host {
     /// Disables checksum and segmentation offloads on `device`, so that its frames have valid checksums and fit the
     /// MTU, as a user-space forwarder requires.
     pub fn disable_offloads(&self, device: &str) -> Result<(), HostError> {
-        const OFFLOADS: [Offload; 4] = [
+        const OFFLOADS_TO_DISABLE: [Offload; 4] = [
             // Segmentation first: it depends on the checksum offload.
             Offload::TcpSegmentation,
             Offload::GenericSegmentation,
@@ -234,7 +234,7 @@ impl Host {
         ];
         let switch_off = || -> io::Result<()> {
             let socket = std::net::UdpSocket::bind("127.0.0.1:0")?;
-            for offload in OFFLOADS {
+            for offload in OFFLOADS_TO_DISABLE {
                 sys::set_offload(socket.as_fd(), device, offload, OffloadState::Off)?;
             }
             Ok(())
@@ -255,10 +255,10 @@ impl Host {
     }
 
     /// Sets the number of receive and transmit queues of `device`, so that each core can have its own.
-    pub fn set_queues(&self, device: &str, queues: u32) -> Result<(), HostError> {
+    pub fn set_queue_count(&self, device: &str, queues: u32) -> Result<(), HostError> {
         let set = || -> io::Result<()> {
             let socket = std::net::UdpSocket::bind("127.0.0.1:0")?;
-            sys::set_queues(socket.as_fd(), device, queues)
+            sys::set_queue_count(socket.as_fd(), device, queues)
         };
         self.run(set)?
             .map_err(|source| self.offload_error(device, source))

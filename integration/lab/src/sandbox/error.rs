@@ -43,7 +43,7 @@ pub enum SandboxError {
 
 impl SandboxError {
     /// Builds the error for a refused user namespace, with a hint for the first sysctl that explains it.
-    pub(super) fn refused(errno: Errno) -> Self {
+    pub(super) fn user_namespace_refused(errno: Errno) -> Self {
         if errno == Errno::EINVAL {
             return Self::AlreadyMultithreaded;
         }
@@ -52,7 +52,10 @@ impl SandboxError {
             .find(|setting| {
                 read_sysctl(setting.file).is_some_and(|value| value == setting.forbidding_value)
             })
-            .map_or_else(|| NO_SYSCTL_HINT.to_owned(), UserNsSysctl::hint);
+            .map_or_else(
+                || CONTAINER_RESTRICTION_HINT.to_owned(),
+                UserNsSysctl::how_to_allow_user_namespaces,
+            );
         Self::Refused { errno, hint }
     }
 }
@@ -66,7 +69,7 @@ struct UserNsSysctl {
 }
 
 impl UserNsSysctl {
-    fn hint(&self) -> String {
+    fn how_to_allow_user_namespaces(&self) -> String {
         let Self {
             name,
             forbidding_value,
@@ -79,7 +82,7 @@ impl UserNsSysctl {
     }
 }
 
-const NO_SYSCTL_HINT: &str = "no sysctl forbids them; check the container runtime or security module (Docker: --security-opt seccomp=unconfined)";
+const CONTAINER_RESTRICTION_HINT: &str = "no sysctl forbids them; check the container runtime or security module (Docker: --security-opt seccomp=unconfined)";
 
 const USER_NS_SYSCTLS: [UserNsSysctl; 3] = [
     UserNsSysctl {
@@ -113,9 +116,12 @@ mod tests {
 
     #[test]
     fn refused_user_namespace_error_suggests_a_fix() {
-        let text = SandboxError::refused(Errno::EPERM).to_string();
+        let text = SandboxError::user_namespace_refused(Errno::EPERM).to_string();
         assert!(text.contains("as root"), "{text}");
-        let hints: Vec<_> = USER_NS_SYSCTLS.iter().map(UserNsSysctl::hint).collect();
+        let hints: Vec<_> = USER_NS_SYSCTLS
+            .iter()
+            .map(UserNsSysctl::how_to_allow_user_namespaces)
+            .collect();
         assert!(
             hints.iter().all(|hint| hint.contains("sudo sysctl -w")),
             "{hints:?}"

@@ -7,21 +7,22 @@ use std::path::{Path, PathBuf};
 use super::Sandbox;
 
 /// Path prefix of the directories that keep the logs of failed runs.
-const KEPT_LOGS_PREFIX: &str = "/tmp/tandem-logs-";
-/// Directory levels searched for logs: the run's directory, a member's, and that of a test's member.
+const FAILED_RUN_LOG_DIR_PREFIX: &str = "/tmp/tandem-logs-";
+/// The number of directory levels searched for logs: the run's directory and two below it, because a test may put its
+/// members' directories in a subdirectory.
 const LOG_SEARCH_DEPTH: u8 = 3;
 /// Number of lines from the end of each log that a failed test prints.
 const LOG_TAIL_LINES: usize = 30;
 
 impl Sandbox {
     /// Copies every log of this run to a persistent directory and returns its path, or `None` if there are no logs.
-    fn keep_logs(&self) -> io::Result<Option<PathBuf>> {
+    fn copy_logs_to_persistent_dir(&self) -> io::Result<Option<PathBuf>> {
         let mut logs = Vec::new();
         find_logs(self.directory(), LOG_SEARCH_DEPTH, &mut logs)?;
         if logs.is_empty() {
             return Ok(None);
         }
-        let directory = PathBuf::from(format!("{KEPT_LOGS_PREFIX}{}", self.outer_pid));
+        let directory = PathBuf::from(format!("{FAILED_RUN_LOG_DIR_PREFIX}{}", self.outer_pid));
         fs::create_dir_all(&directory)?;
         for log in logs {
             let name = log.strip_prefix(self.directory()).unwrap_or(&log);
@@ -49,7 +50,7 @@ impl Sandbox {
 
     /// Preserves the logs after a failure and prints their location.
     pub(super) fn report_log_location(&self) {
-        match self.keep_logs() {
+        match self.copy_logs_to_persistent_dir() {
             Ok(Some(directory)) => eprintln!("the processes' logs are in {}", directory.display()),
             Ok(None) => {}
             Err(error) => eprintln!("the processes' logs could not be kept: {error}"),

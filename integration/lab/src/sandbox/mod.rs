@@ -33,16 +33,16 @@ use supervise::supervise;
 const EXIT_FAILED: u8 = 1;
 
 const SANDBOX_STAGE_ENV_VAR: &str = "TANDEM_LAB_STAGE";
-const DIRECTORY_VARIABLE: &str = "TANDEM_LAB_DIRECTORY";
-const OUTER_PID_VARIABLE: &str = "TANDEM_LAB_OUTER";
-const USER_NS_VARIABLE: &str = "TANDEM_LAB_USERS";
+const RUN_DIRECTORY_ENV_VAR: &str = "TANDEM_LAB_DIRECTORY";
+const LAUNCHER_PID_ENV_VAR: &str = "TANDEM_LAB_OUTER";
+const USER_NAMESPACE_MODE_ENV_VAR: &str = "TANDEM_LAB_USERS";
 
 /// Subdirectory of the run's directory for namespace mounts, which are unmounted at the end.
 pub(crate) const NETNS_DIRECTORY: &str = "netns";
 
 /// Whether the process is inside or outside the sandbox after [`enter`].
 #[derive(Debug)]
-pub enum SandboxSide {
+pub enum EnterOutcome {
     /// This is the process inside the sandbox, which does the work.
     Inside(Sandbox),
     /// This is a process outside the sandbox. The inner one has finished with this exit code.
@@ -53,14 +53,14 @@ pub enum SandboxSide {
 #[derive(Debug)]
 pub struct Sandbox {
     directory: PathBuf,
-    program: PathBuf,
+    current_executable: PathBuf,
     outer_pid: String,
-    user_namespace: UserNamespace,
+    user_namespace: UserNamespaceMode,
 }
 
 /// Whether the sandbox has its own user namespace.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-enum UserNamespace {
+enum UserNamespaceMode {
     /// The sandbox shares the host's user namespace.
     Shared,
     /// The sandbox has its own user namespace, in which root maps to the calling user.
@@ -74,16 +74,16 @@ impl Sandbox {
     }
 
     /// The path of the running executable, for starting more instances of it.
-    pub fn program(&self) -> &Path {
-        &self.program
+    pub fn current_executable(&self) -> &Path {
+        &self.current_executable
     }
 
     /// The `nsenter` command that enters, from the host, the network namespace mounted at `file` in the sandbox.
     pub(crate) fn nsenter_command(&self, file: &Path) -> String {
         let (outer_pid, file) = (&self.outer_pid, file.display());
         let users = match self.user_namespace {
-            UserNamespace::Shared => "",
-            UserNamespace::Own => " -U --preserve-credentials",
+            UserNamespaceMode::Shared => "",
+            UserNamespaceMode::Own => " -U --preserve-credentials",
         };
         format!("nsenter -t {outer_pid}{users} --net=/proc/{outer_pid}/root{file}")
     }
@@ -98,8 +98,8 @@ pub fn run_sandboxed(
     work: impl FnOnce(&Sandbox) -> anyhow::Result<bool>,
 ) -> ExitCode {
     let outcome = match enter() {
-        Ok(SandboxSide::Outside(code)) => return code,
-        Ok(SandboxSide::Inside(sandbox)) => {
+        Ok(EnterOutcome::Outside(code)) => return code,
+        Ok(EnterOutcome::Inside(sandbox)) => {
             let outcome = work(&sandbox);
             if !matches!(outcome, Ok(true)) {
                 sandbox.report_log_location();
@@ -118,12 +118,12 @@ pub fn run_sandboxed(
 /// Re-executes this program with the same arguments in new namespaces.
 ///
 /// Must be called before the process has a second thread: the kernel refuses user namespaces to processes with threads.
-/// Returns in both the outer and the inner process; [`SandboxSide`] says which one this is.
-pub fn enter() -> Result<SandboxSide, SandboxError> {
+/// Returns in both the outer and the inner process; [`EnterOutcome`] says which one this is.
+pub fn enter() -> Result<EnterOutcome, SandboxError> {
     match std::env::var(SANDBOX_STAGE_ENV_VAR).as_deref() {
-        Ok("inside") => Ok(SandboxSide::Inside(sandbox_from_env()?)),
-        Ok("init") => Ok(SandboxSide::Outside(run_init()?)),
-        _ => Ok(SandboxSide::Outside(run_outer()?)),
+        Ok("inside") => Ok(EnterOutcome::Inside(sandbox_from_env()?)),
+        Ok("init") => Ok(EnterOutcome::Outside(run_as_sandbox_init()?)),
+        _ => Ok(EnterOutcome::Outside(launch_and_supervise_sandbox()?)),
     }
 }
 
@@ -134,46 +134,46 @@ pub fn is_outside_sandbox() -> bool {
 
 /// Builds a command for a `program` that calls [`enter`], so that it gets a new sandbox even if the caller is already
 /// in one.
-pub fn nested_command(program: impl AsRef<OsStr>) -> Command {
+pub fn command_for_new_sandbox(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new(program);
     command.env_remove(SANDBOX_STAGE_ENV_VAR);
     command
 }
 
 fn sandbox_from_env() -> Result<Sandbox, SandboxError> {
-    let directory = std::env::var_os(DIRECTORY_VARIABLE)
+    let directory = std::env::var_os(RUN_DIRECTORY_ENV_VAR)
         .map(PathBuf::from)
         .ok_or(SandboxError::NoDirectory)?;
-    let program = std::env::current_exe().map_err(SandboxError::LocateExecutable)?;
-    let outer_pid = std::env::var(OUTER_PID_VARIABLE).unwrap_or_default();
-    let user_namespace = match std::env::var(USER_NS_VARIABLE).as_deref() {
-        Ok("own") => UserNamespace::Own,
-        _ => UserNamespace::Shared,
+    let current_executable = std::env::current_exe().map_err(SandboxError::LocateExecutable)?;
+    let outer_pid = std::env::var(LAUNCHER_PID_ENV_VAR).unwrap_or_default();
+    let user_namespace = match std::env::var(USER_NAMESPACE_MODE_ENV_VAR).as_deref() {
+        Ok("own") => UserNamespaceMode::Own,
+        _ => UserNamespaceMode::Shared,
     };
     Ok(Sandbox {
         directory,
-        program,
+        current_executable,
         outer_pid,
         user_namespace,
     })
 }
 
-fn run_outer() -> Result<ExitCode, SandboxError> {
+fn launch_and_supervise_sandbox() -> Result<ExitCode, SandboxError> {
     let scratch = RunDirectory::create().map_err(SandboxError::CreateDirectory)?;
     // In a chroot, /proc/self/exe gives a usable path only before the mount namespace changes.
     let mut init = reexec_command("init", scratch.path())?;
-    raise_limits();
+    raise_rlimits();
     let users = match unshare_namespaces()? {
-        UserNamespace::Own => "own",
-        UserNamespace::Shared => "shared",
+        UserNamespaceMode::Own => "own",
+        UserNamespaceMode::Shared => "shared",
     };
-    init.env(USER_NS_VARIABLE, users);
-    init.env(OUTER_PID_VARIABLE, std::process::id().to_string());
+    init.env(USER_NAMESPACE_MODE_ENV_VAR, users);
+    init.env(LAUNCHER_PID_ENV_VAR, std::process::id().to_string());
     sys::die_with_parent(&mut init);
     supervise(init)
 }
 
-fn run_init() -> Result<ExitCode, SandboxError> {
+fn run_as_sandbox_init() -> Result<ExitCode, SandboxError> {
     let nothing = None::<&str>;
     nix::mount::mount(
         nothing,
@@ -190,7 +190,7 @@ fn run_init() -> Result<ExitCode, SandboxError> {
         Ok(()) | Err(Errno::EPERM) => {}
         Err(errno) => return Err(SandboxError::Mount(errno)),
     }
-    let directory = std::env::var_os(DIRECTORY_VARIABLE).ok_or(SandboxError::NoDirectory)?;
+    let directory = std::env::var_os(RUN_DIRECTORY_ENV_VAR).ok_or(SandboxError::NoDirectory)?;
     supervise(reexec_command("inside", Path::new(&directory))?)
 }
 
@@ -202,13 +202,13 @@ fn reexec_command(name: &str, directory: &Path) -> Result<Command, SandboxError>
     command
         .args(arguments)
         .env(SANDBOX_STAGE_ENV_VAR, name)
-        .env(DIRECTORY_VARIABLE, directory);
+        .env(RUN_DIRECTORY_ENV_VAR, directory);
     Ok(command)
 }
 
 /// Raises the limits on open files and real-time priority, which cannot be raised inside the sandbox. Failures are
 /// ignored.
-fn raise_limits() {
+fn raise_rlimits() {
     if let Ok((_, hard)) = getrlimit(Resource::RLIMIT_NOFILE) {
         let _kept = setrlimit(Resource::RLIMIT_NOFILE, hard, hard);
     }
@@ -217,20 +217,21 @@ fn raise_limits() {
 
 /// Creates the network, mount and PID namespaces. A user namespace is added only without root's capabilities, because
 /// it blocks real-time priorities and access to other users' files.
-fn unshare_namespaces() -> Result<UserNamespace, SandboxError> {
+fn unshare_namespaces() -> Result<UserNamespaceMode, SandboxError> {
     let namespaces = CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS | CloneFlags::CLONE_NEWPID;
     // Read the IDs first: in the new user namespace they are unmapped until the maps are written.
     let (user, group) = (nix::unistd::geteuid(), nix::unistd::getegid());
     if user.is_root() && nix::sched::unshare(namespaces).is_ok() {
-        return Ok(UserNamespace::Shared);
+        return Ok(UserNamespaceMode::Shared);
     }
-    nix::sched::unshare(namespaces | CloneFlags::CLONE_NEWUSER).map_err(SandboxError::refused)?;
-    map_identities(user.as_raw(), group.as_raw())?;
-    Ok(UserNamespace::Own)
+    nix::sched::unshare(namespaces | CloneFlags::CLONE_NEWUSER)
+        .map_err(SandboxError::user_namespace_refused)?;
+    write_uid_and_gid_maps(user.as_raw(), group.as_raw())?;
+    Ok(UserNamespaceMode::Own)
 }
 
 /// Maps root in the user namespace to the calling user and group.
-fn map_identities(user: u32, group: u32) -> Result<(), SandboxError> {
+fn write_uid_and_gid_maps(user: u32, group: u32) -> Result<(), SandboxError> {
     let write = |file: &str, text: String| {
         std::fs::write(format!("/proc/self/{file}"), text).map_err(SandboxError::IdMaps)
     };

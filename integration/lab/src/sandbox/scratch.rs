@@ -27,7 +27,7 @@ impl RunDirectory {
     /// Creates the directory in `/tmp` rather than `$TMPDIR`, because Unix socket paths must be shorter than 108 bytes.
     pub(super) fn create() -> io::Result<Self> {
         let parent = Path::new("/tmp");
-        remove_abandoned(parent);
+        remove_abandoned_directories(parent);
         // Processes in different PID namespaces may share an ID; then use the next free name.
         let mut taken = io::Error::from(io::ErrorKind::AlreadyExists);
         for attempt in 0..100 {
@@ -73,7 +73,7 @@ impl Drop for RunDirectory {
 }
 
 /// Removes the directories of killed runs. Ignores those that belong to other users.
-fn remove_abandoned(parent: &Path) {
+fn remove_abandoned_directories(parent: &Path) {
     let Ok(entries) = fs::read_dir(parent) else {
         return;
     };

@@ -21,7 +21,7 @@ pub(super) fn supervise(mut command: Command) -> Result<ExitCode, SandboxError> 
     let mut waited: SigSet = FORWARDED_SIGNALS.into_iter().collect();
     waited.add(Signal::SIGCHLD);
     // Block the signals before spawning the child, so that none is missed.
-    waited.thread_block().map_err(stage_error)?;
+    waited.thread_block().map_err(child_process_error)?;
     sys::reset_signals(&mut command);
     let child = command
         .process_group(0)
@@ -29,7 +29,7 @@ pub(super) fn supervise(mut command: Command) -> Result<ExitCode, SandboxError> 
         .map_err(SandboxError::RunStage)?;
     let child = Pid::from_raw(child.id().cast_signed());
     loop {
-        let signal = waited.wait().map_err(stage_error)?;
+        let signal = waited.wait().map_err(child_process_error)?;
         if signal != Signal::SIGCHLD {
             // If the child has just exited, the next SIGCHLD reports it.
             let _gone = kill(child, signal);
@@ -56,7 +56,7 @@ fn reap_children(watched: Pid) -> Result<Option<ExitCode>, SandboxError> {
                 | WaitStatus::PtraceSyscall(_),
             )
             | Err(Errno::EINTR) => continue,
-            Err(errno) => return Err(stage_error(errno)),
+            Err(errno) => return Err(child_process_error(errno)),
         };
         if pid == watched {
             return Ok(Some(ExitCode::from(code)));
@@ -64,6 +64,6 @@ fn reap_children(watched: Pid) -> Result<Option<ExitCode>, SandboxError> {
     }
 }
 
-fn stage_error(errno: Errno) -> SandboxError {
+fn child_process_error(errno: Errno) -> SandboxError {
     SandboxError::RunStage(errno.into())
 }

@@ -20,9 +20,9 @@ const BLOCK_BYTES: u16 = 8_192;
 const BLOCK_COUNT: u16 = 64;
 
 /// Time until the kernel hands over a partly filled block; this is the shortest that it supports.
-const BLOCK_TIMEOUT_MS: u32 = 1;
+const PARTIAL_BLOCK_TIMEOUT_MS: u32 = 1;
 /// The offset of the header in a block. The header starts with the status word.
-const HEADER_OFFSET: usize = offset_of!(tpacket_block_desc, hdr);
+const BLOCK_HEADER_OFFSET: usize = offset_of!(tpacket_block_desc, hdr);
 
 /// A `TPACKET_V3` receive ring that gets all frames arriving at a device.
 pub struct PacketRing {
@@ -48,7 +48,7 @@ impl PacketRing {
             tp_block_nr: BLOCK_COUNT.into(),
             tp_frame_size: block,
             tp_frame_nr: BLOCK_COUNT.into(),
-            tp_retire_blk_tov: BLOCK_TIMEOUT_MS,
+            tp_retire_blk_tov: PARTIAL_BLOCK_TIMEOUT_MS,
             tp_sizeof_priv: 0,
             tp_feature_req_word: 0,
         };
@@ -74,7 +74,7 @@ impl PacketRing {
                 .byte_add(usize::from(self.next_block) * self.block_bytes)
         };
         // SAFETY: the header lies within the block.
-        let status = unsafe { block.byte_add(HEADER_OFFSET) }.cast::<AtomicU32>();
+        let status = unsafe { block.byte_add(BLOCK_HEADER_OFFSET) }.cast::<AtomicU32>();
         // SAFETY: the word is aligned, lives as long as `self`, and both sides access it as a whole.
         let status = unsafe { status.as_ref() };
         if status.load(Ordering::Acquire) & libc::TP_STATUS_USER == 0 {
@@ -101,8 +101,8 @@ impl Drop for PacketRing {
 fn for_each_frame(block: &[u8], mut take: impl FnMut(&[u8])) -> Option<()> {
     let word =
         |at: usize| usize::try_from(u32::from_ne_bytes(*block.get(at..)?.first_chunk()?)).ok();
-    let mut at = word(HEADER_OFFSET + offset_of!(tpacket_hdr_v1, offset_to_first_pkt))?;
-    for _ in 0..word(HEADER_OFFSET + offset_of!(tpacket_hdr_v1, num_pkts))? {
+    let mut at = word(BLOCK_HEADER_OFFSET + offset_of!(tpacket_hdr_v1, offset_to_first_pkt))?;
+    for _ in 0..word(BLOCK_HEADER_OFFSET + offset_of!(tpacket_hdr_v1, num_pkts))? {
         let start = block.get(at + offset_of!(tpacket3_hdr, tp_mac)..)?;
         let start = at + usize::from(u16::from_ne_bytes(*start.first_chunk()?));
         let length = word(at + offset_of!(tpacket3_hdr, tp_snaplen))?;

@@ -5,12 +5,12 @@ use std::path::Path;
 
 use super::files::{SiteOptions, site_config};
 use super::pair_witness::{CLIENT, WAN_ADDRESS, ip_prefix};
-use super::{GroupLayout, PairNetwork, Side};
+use super::{PairNetwork, RedundancyGroupLayout, Side};
 use crate::cluster::MemberFile;
 use crate::host::{HostError, NetChange};
 
 /// Adds the server's return route to the LAN.
-pub fn add_return_route(network: &PairNetwork) -> Result<(), HostError> {
+pub fn add_server_route_to_lan(network: &PairNetwork) -> Result<(), HostError> {
     network.server.apply(&[NetChange::Route {
         to: ip_prefix(CLIENT, 24).trunc(),
         via: WAN_ADDRESS.into(),
@@ -56,7 +56,7 @@ pub fn router_files(
         &router,
         &[side],
         SiteOptions {
-            group_layout: GroupLayout::SingleGroup,
+            group_layout: RedundancyGroupLayout::SingleGroup,
             ..options
         },
     ) + &policy;

@@ -10,16 +10,16 @@ use std::time::Duration;
 use super::pair_witness::{
     CLIENT, LAN_GATEWAY, LAN_GATEWAY_V6, SERVER, WAN_ADDRESS, WAN_ADDRESS_V6, WITNESS_ADDRESS,
 };
-use super::{GroupLayout, Side};
+use super::{RedundancyGroupLayout, Side};
 use crate::cluster::{Member, MemberFile};
 
 /// Options that vary between lab setups.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct SiteOptions {
     /// Interval of VRRP advertisements.
-    pub advertisement_ms: u16,
+    pub vrrp_interval_ms: u16,
     /// VRRP priority of node a, or of each group's preferred node. The other node has 100.
-    pub priority_of_a: u8,
+    pub preferred_node_priority: u8,
     /// `election-timeout-ms` of every member; `None` uses the default.
     pub election_timeout_ms: Option<u16>,
     /// How quorum is handled when the nodes lose contact.
@@ -27,13 +27,13 @@ pub struct SiteOptions {
     /// The idle timeout of UDP sessions; `None` uses the default.
     pub udp_timeout: Option<Duration>,
     /// Whether the redundancy group tracks the server's IPv4 and IPv6 addresses.
-    pub tracks_server: bool,
+    pub tracks_server_reachability: bool,
     /// Whether the redundancy group tracks the client, which selects the preferred half of a split LAN.
-    pub tracks_client: bool,
+    pub tracks_client_reachability: bool,
     /// The HA links on which the nodes listen for Raft connections.
     pub raft_links: RaftListenLinks,
     /// How interfaces are assigned to redundancy groups.
-    pub group_layout: GroupLayout,
+    pub group_layout: RedundancyGroupLayout,
 }
 
 /// The HA links on which nodes listen for Raft connections. Heartbeats always use both links.
@@ -52,7 +52,7 @@ pub enum QuorumMode {
     Witness,
     /// No witness: the remaining node commits nothing until its peer returns or an operator intervenes.
     Freeze,
-    /// No witness: the remaining node forces a quorum once its peer has been silent for [`FORCE_QUORUM_HOLD_TIME`] and the client or
+    /// No witness: the remaining node forces a quorum once its peer has been silent for [`PEER_SILENCE_TO_FORCE_QUORUM`] and the client or
     /// server is reachable.
     ForceQuorum,
     /// The router has only node a, which is its own quorum.
@@ -60,7 +60,7 @@ pub enum QuorumMode {
 }
 
 /// How long the peer must be silent before a node forces a quorum under [`QuorumMode::ForceQuorum`].
-pub const FORCE_QUORUM_HOLD_TIME: Duration = Duration::from_secs(3);
+pub const PEER_SILENCE_TO_FORCE_QUORUM: Duration = Duration::from_secs(3);
 
 impl QuorumMode {
     /// The cluster members in this mode.
@@ -73,7 +73,7 @@ impl QuorumMode {
     }
 
     /// The sides that run a node in this mode.
-    pub const fn sides(self) -> &'static [Side] {
+    pub const fn deployed_nodes(self) -> &'static [Side] {
         match self {
             Self::Witness | Self::Freeze | Self::ForceQuorum => &Side::BOTH,
             Self::SingleNode => &[Side::A],
@@ -81,14 +81,14 @@ impl QuorumMode {
     }
 
     /// The `[ha]` section of every `node.toml`.
-    fn ha_section(self) -> String {
+    fn node_toml_ha_section(self) -> String {
         match self {
             Self::Witness | Self::SingleNode => String::new(),
             Self::Freeze => "\n[ha]\nwithout-quorum = \"freeze\"\n".to_owned(),
             Self::ForceQuorum => format!(
                 "\n[ha]\nwithout-quorum = \"survive\"\nhold-time = \"{}s\"\n\
                  anchors = [\"{CLIENT}\", \"{SERVER}\"]\n",
-                FORCE_QUORUM_HOLD_TIME.as_secs()
+                PEER_SILENCE_TO_FORCE_QUORUM.as_secs()
             ),
         }
     }
@@ -97,15 +97,15 @@ impl QuorumMode {
 impl Default for SiteOptions {
     fn default() -> Self {
         Self {
-            advertisement_ms: 10,
-            priority_of_a: 110,
+            vrrp_interval_ms: 10,
+            preferred_node_priority: 110,
             election_timeout_ms: None,
             quorum_mode: QuorumMode::Witness,
             udp_timeout: None,
-            tracks_server: false,
-            tracks_client: false,
+            tracks_server_reachability: false,
+            tracks_client_reachability: false,
             raft_links: RaftListenLinks::SwitchedLinkOnly,
-            group_layout: GroupLayout::SingleGroup,
+            group_layout: RedundancyGroupLayout::SingleGroup,
         }
     }
 }
@@ -124,7 +124,7 @@ pub fn member_files(member: Member, home: &Path, options: SiteOptions) -> Vec<Me
     if let Member::Node(_) = member {
         files.push(MemberFile {
             name: "site.conf",
-            text: site_config("pair", options.quorum_mode.sides(), options),
+            text: site_config("pair", options.quorum_mode.deployed_nodes(), options),
         });
     }
     files
@@ -143,9 +143,10 @@ fn node_toml(member: Member, home: &Path, options: SiteOptions) -> String {
     if let Member::Node(_) = member {
         let _infallible = writeln!(text, "configuration = \"{home}/site.conf\"");
     }
+    let node = |id, side: Side| (id, Member::Node(side), "node", side.switched_ha_address());
     for (id, voter, kind, address) in [
-        (1, Member::Node(Side::A), "node", Side::A.ha0_address()),
-        (2, Member::Node(Side::B), "node", Side::B.ha0_address()),
+        node(1, Side::A),
+        node(2, Side::B),
         (3, Member::Witness, "witness", WITNESS_ADDRESS),
     ] {
         if !options.quorum_mode.members().contains(&voter) {
@@ -154,7 +155,7 @@ fn node_toml(member: Member, home: &Path, options: SiteOptions) -> String {
         let name = voter.name();
         let direct = match (voter, options.raft_links) {
             (Member::Node(side), RaftListenLinks::OnBothLinks) => {
-                format!(", \"{}:{RAFT_PORT}\"", side.ha1_address())
+                format!(", \"{}:{RAFT_PORT}\"", side.direct_ha_address())
             }
             (Member::Witness, _) | (_, RaftListenLinks::SwitchedLinkOnly) => String::new(),
         };
@@ -169,8 +170,12 @@ fn node_toml(member: Member, home: &Path, options: SiteOptions) -> String {
     {
         let peer = side.other();
         for (name, local, remote) in [
-            ("ha0", side.ha0_address(), peer.ha0_address()),
-            ("ha1", side.ha1_address(), peer.ha1_address()),
+            (
+                "ha0",
+                side.switched_ha_address(),
+                peer.switched_ha_address(),
+            ),
+            ("ha1", side.direct_ha_address(), peer.direct_ha_address()),
         ] {
             let _infallible = write!(
                 text,
@@ -179,7 +184,7 @@ fn node_toml(member: Member, home: &Path, options: SiteOptions) -> String {
             );
         }
     }
-    text + &options.quorum_mode.ha_section()
+    text + &options.quorum_mode.node_toml_ha_section()
 }
 
 /// The configuration of a `router` that has the nodes on these `sides`.
@@ -193,10 +198,11 @@ pub(super) fn site_config(router: &str, sides: &[Side], options: SiteOptions) ->
         .map(udp_session_type_config)
         .unwrap_or_default();
     let router = format!("        router  {router}\n            name  {router}\n");
-    let groups =
-        options
-            .group_layout
-            .config_text(sides, options.tracks_server, options.tracks_client);
+    let groups = options.group_layout.config_text(
+        sides,
+        options.tracks_server_reachability,
+        options.tracks_client_reachability,
+    );
     format!(
         "{CONFIG_HEADER}{timeouts}{TENANTS_AND_SERVICES}{router}{groups}{SERVICE_ROUTES}{nodes}        exit\n    exit\nexit\n"
     )
@@ -270,7 +276,7 @@ fn node_config(side: Side, options: SiteOptions) -> String {
         network_setting: "tenant  lan",
         global_id: 1,
         v4_addresses: (LAN_GATEWAY, side.lan_address()),
-        v6_addresses: (LAN_GATEWAY_V6, utility_address(LAN_GATEWAY_V6, side)),
+        v6_addresses: (LAN_GATEWAY_V6, node_own_ipv6_address(LAN_GATEWAY_V6, side)),
     };
     let wan = VrrpInterface {
         name: "wan",
@@ -278,14 +284,14 @@ fn node_config(side: Side, options: SiteOptions) -> String {
         network_setting: "source-nat  true",
         global_id: 2,
         v4_addresses: (WAN_ADDRESS, side.wan_address()),
-        v6_addresses: (WAN_ADDRESS_V6, utility_address(WAN_ADDRESS_V6, side)),
+        v6_addresses: (WAN_ADDRESS_V6, node_own_ipv6_address(WAN_ADDRESS_V6, side)),
     };
     let [lan, wan] = [lan, wan].map(|shared| shared.config_text(side, options));
     format!("            node  {name}\n                name  {name}\n{lan}{wan}            exit\n")
 }
 
 /// The node's own IPv6 address, in the same subnet as the virtual address `shared`.
-fn utility_address(shared: Ipv6Addr, side: Side) -> Ipv6Addr {
+fn node_own_ipv6_address(shared: Ipv6Addr, side: Side) -> Ipv6Addr {
     Ipv6Addr::from_bits(shared.to_bits() + u128::from(side.member_id()))
 }
 
@@ -313,11 +319,11 @@ impl VrrpInterface {
             v6_addresses,
         } = self;
         let priority = if side == options.group_layout.preferred_node(name) {
-            options.priority_of_a
+            options.preferred_node_priority
         } else {
             100
         };
-        let interval = options.advertisement_ms;
+        let interval = options.vrrp_interval_ms;
         format!(
             "\
                 device-interface  {name}

@@ -7,21 +7,22 @@ use super::pair_witness::{CLIENT, SERVER, SERVER_V6};
 
 /// How interfaces are assigned to redundancy groups.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum GroupLayout {
+pub enum RedundancyGroupLayout {
     /// One group contains both the LAN and the WAN.
     SingleGroup,
-    /// One group per interface. The LAN prefers node a and the WAN node b, so that every session crosses the fabric.
+    /// One redundancy group per interface. The LAN prefers node a and the WAN node b, so that every session is
+    /// forwarded between the nodes over the HA links (the fabric).
     PerInterface,
 }
 
 /// Configuration that makes a group revert to its preferred node.
-const REVERT_CONFIG: &str = "                revert
+const REVERT_TO_PREFERRED_CONFIG: &str = "                revert
                     policy  when-ready
                     hold-time  1
                 exit
 ";
 
-impl GroupLayout {
+impl RedundancyGroupLayout {
     /// The node with the higher priority on an interface.
     pub(super) fn preferred_node(self, interface: &str) -> Side {
         match self {
@@ -52,8 +53,17 @@ impl GroupLayout {
         match self {
             Self::SingleGroup => group_config("pair", sides, &["lan", "wan"], &(tracked + &client)),
             Self::PerInterface => {
-                group_config("lan", sides, &["lan"], &(client + REVERT_CONFIG))
-                    + &group_config("wan", sides, &["wan"], &(tracked + REVERT_CONFIG))
+                group_config(
+                    "lan",
+                    sides,
+                    &["lan"],
+                    &(client + REVERT_TO_PREFERRED_CONFIG),
+                ) + &group_config(
+                    "wan",
+                    sides,
+                    &["wan"],
+                    &(tracked + REVERT_TO_PREFERRED_CONFIG),
+                )
             }
         }
     }

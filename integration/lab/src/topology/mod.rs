@@ -8,6 +8,6 @@ pub mod single;
 pub mod svr_peers;
 
 pub use files::{QuorumMode, SiteOptions};
-pub use groups::GroupLayout;
+pub use groups::RedundancyGroupLayout;
 pub use pair_witness::{PairNetwork, Side};
 pub use single::SingleNodeNetwork;

@@ -23,8 +23,8 @@ use ipnet::IpNet;
 use types::MacAddr;
 
 pub use self::lan_partition::SPLIT_LAN_HOST;
-use crate::host::{Host, HostError, NetChange, UnknownUnicast};
-use crate::link::{LinkFault, PortConfig, Switch, SwitchPort, Wire};
+use crate::host::{Host, HostError, NetChange, UnknownUnicastPolicy};
+use crate::link::{DirectLink, LinkFault, PortConfig, Switch, SwitchPort};
 use crate::traffic::unix_nanos;
 
 /// The LAN's virtual IPv4 address, the client's gateway.
@@ -100,12 +100,12 @@ impl Side {
     }
 
     /// The node's address on the HA network, which the witness shares.
-    pub const fn ha0_address(self) -> Ipv4Addr {
+    pub const fn switched_ha_address(self) -> Ipv4Addr {
         Ipv4Addr::new(198, 18, 0, self.member_id())
     }
 
     /// The node's address on the direct HA link.
-    pub const fn ha1_address(self) -> Ipv4Addr {
+    pub const fn direct_ha_address(self) -> Ipv4Addr {
         Ipv4Addr::new(198, 18, 1, self.member_id())
     }
 }
@@ -120,7 +120,7 @@ pub struct NodeHost {
     /// The switch port of the node's `wan0`.
     pub wan: SwitchPort,
     /// The switch port of the node's `ha0`.
-    pub ha: SwitchPort,
+    pub ha_switch_port: SwitchPort,
 }
 
 /// The lab network of two nodes and a witness between a client and a server.
@@ -137,22 +137,24 @@ pub struct PairNetwork {
     witness_link: SwitchPort,
     node_a: NodeHost,
     node_b: NodeHost,
-    direct_ha_link: Option<Wire>,
+    direct_ha_link: Option<DirectLink>,
     /// The host on the client-less half of the LAN, created at the first split.
     split_lan_host: OnceLock<Host>,
     /// How the nodes' switch ports handle unknown unicast frames.
-    unknown_unicast: UnknownUnicast,
+    unknown_unicast: UnknownUnicastPolicy,
 }
 
 impl PairNetwork {
     /// Builds the network with all links up and no process running.
     pub fn build() -> Result<Self, HostError> {
-        Self::build_with(UnknownUnicast::Block)
+        Self::build_with_unknown_unicast(UnknownUnicastPolicy::Block)
     }
 
     /// Builds the network with all links up and no process running. `unknown_unicast` sets how the nodes' switch ports
     /// handle such frames.
-    pub fn build_with(unknown_unicast: UnknownUnicast) -> Result<Self, HostError> {
+    pub fn build_with_unknown_unicast(
+        unknown_unicast: UnknownUnicastPolicy,
+    ) -> Result<Self, HostError> {
         let switch = Switch::new("switch")?;
         for bridge in ["lan", "wan", "ha"] {
             switch.add_bridge(bridge)?;
@@ -176,10 +178,12 @@ impl PairNetwork {
         witness.apply(&[NetChange::Address("ha0", ip_prefix(WITNESS_ADDRESS, 24))])?;
         let node_a = create_node_host(&switch, Side::A, unknown_unicast)?;
         let node_b = create_node_host(&switch, Side::B, unknown_unicast)?;
-        let direct = Wire::between(&node_a.host, &node_b.host, "ha1")?;
+        let direct = DirectLink::between(&node_a.host, &node_b.host, "ha1")?;
         for (side, node) in [(Side::A, &node_a), (Side::B, &node_b)] {
-            node.host
-                .apply(&[NetChange::Address("ha1", ip_prefix(side.ha1_address(), 30))])?;
+            node.host.apply(&[NetChange::Address(
+                "ha1",
+                ip_prefix(side.direct_ha_address(), 30),
+            )])?;
         }
         Ok(Self {
             switch,
@@ -224,9 +228,14 @@ impl PairNetwork {
     }
 
     /// Cuts the carrier of all links of a node. Returns the time in Unix nanoseconds.
-    pub fn unplug(&self, side: Side) -> Result<u64, HostError> {
-        let NodeHost { host, lan, wan, ha } = self.node(side);
-        self.switch.cut_carriers([lan, wan, ha])?;
+    pub fn cut_all_node_links(&self, side: Side) -> Result<u64, HostError> {
+        let NodeHost {
+            host,
+            lan,
+            wan,
+            ha_switch_port,
+        } = self.node(side);
+        self.switch.cut_carriers([lan, wan, ha_switch_port])?;
         let at = unix_nanos();
         if let Some(direct) = &self.direct_ha_link {
             direct.cut(host)?;
@@ -235,12 +244,17 @@ impl PairNetwork {
     }
 
     /// Restores all links of a node.
-    pub fn plug_in(&self, side: Side) -> Result<(), HostError> {
-        let NodeHost { host, lan, wan, ha } = self.node(side);
+    pub fn restore_all_node_links(&self, side: Side) -> Result<(), HostError> {
+        let NodeHost {
+            host,
+            lan,
+            wan,
+            ha_switch_port,
+        } = self.node(side);
         if let Some(direct) = &self.direct_ha_link {
             direct.restore(host)?;
         }
-        for port in [ha, lan, wan] {
+        for port in [ha_switch_port, lan, wan] {
             self.switch.restore(host, port)?;
         }
         Ok(())
@@ -248,7 +262,7 @@ impl PairNetwork {
 
     /// Replaces a node's host with a new one, which loses kernel state (addresses, connections) as in a power failure.
     /// The direct HA link is removed and not recreated.
-    pub fn replace_node(&mut self, side: Side) -> Result<(), HostError> {
+    pub fn recreate_node_namespace(&mut self, side: Side) -> Result<(), HostError> {
         let direct = self.direct_ha_link.take();
         let old = &self.node(side).host;
         old.apply(&["lan0", "wan0", "ha0"].map(NetChange::Delete))?;
@@ -269,31 +283,40 @@ impl PairNetwork {
     }
 
     /// Cuts both HA links of a node. The switched link drops frames silently and keeps its carrier.
-    pub fn cut_ha(&self, side: Side) -> Result<(), HostError> {
-        let NodeHost { host, ha, .. } = self.node(side);
-        self.switch.cut(host, ha, LinkFault::SilentDrop)?;
+    pub fn cut_ha_links(&self, side: Side) -> Result<(), HostError> {
+        let NodeHost {
+            host,
+            ha_switch_port,
+            ..
+        } = self.node(side);
+        self.switch
+            .cut(host, ha_switch_port, LinkFault::SilentDrop)?;
         self.direct_ha_link
             .iter()
             .try_for_each(|direct| direct.cut(host))
     }
 
-    /// Restores both HA links of the node on `side`, after [`PairNetwork::cut_ha`].
-    pub fn restore_ha(&self, side: Side) -> Result<(), HostError> {
-        let NodeHost { host, ha, .. } = self.node(side);
-        self.switch.restore(host, ha)?;
+    /// Restores both HA links of the node on `side`, after [`PairNetwork::cut_ha_links`].
+    pub fn restore_ha_links(&self, side: Side) -> Result<(), HostError> {
+        let NodeHost {
+            host,
+            ha_switch_port,
+            ..
+        } = self.node(side);
+        self.switch.restore(host, ha_switch_port)?;
         self.direct_ha_link
             .iter()
             .try_for_each(|direct| direct.restore(host))
     }
 
     /// Cuts the carrier of the witness's link.
-    pub fn cut_witness(&self) -> Result<(), HostError> {
+    pub fn cut_witness_link(&self) -> Result<(), HostError> {
         let link = &self.witness_link;
         self.switch.cut(&self.witness, link, LinkFault::CarrierLoss)
     }
 
-    /// Restores the witness's link, after [`PairNetwork::cut_witness`].
-    pub fn restore_witness(&self) -> Result<(), HostError> {
+    /// Restores the witness's link, after [`PairNetwork::cut_witness_link`].
+    pub fn restore_witness_link(&self) -> Result<(), HostError> {
         self.switch.restore(&self.witness, &self.witness_link)
     }
 
@@ -306,30 +329,39 @@ impl PairNetwork {
 fn create_node_host(
     switch: &Switch,
     side: Side,
-    unknown_unicast: UnknownUnicast,
+    unknown_unicast: UnknownUnicastPolicy,
 ) -> Result<NodeHost, HostError> {
     let host = Host::new(side.name())?;
     // Set before the devices exist, so that they never get a link-local address.
     host.set_sysctl("ipv6.conf.default.disable_ipv6", "1")?;
-    let connect = |network: u8, bridge: &str, device: &str, unknown_unicast: UnknownUnicast| {
-        let mac = Some(side.mac(network));
-        switch.connect(
-            &host,
-            PortConfig {
-                bridge,
-                device,
-                mac,
-                unknown_unicast,
-            },
-        )
-    };
+    let connect =
+        |network: u8, bridge: &str, device: &str, unknown_unicast: UnknownUnicastPolicy| {
+            let mac = Some(side.mac(network));
+            switch.connect(
+                &host,
+                PortConfig {
+                    bridge,
+                    device,
+                    mac,
+                    unknown_unicast,
+                },
+            )
+        };
     // Once the active router's port is down, a flooding switch would send its frames to the standby. A kernel router
     // forwards them even as backup (contrary to RFC 9568 §6.4.2), which would hide the outage being measured.
     let lan = connect(1, "lan", "lan0", unknown_unicast)?;
     let wan = connect(2, "wan", "wan0", unknown_unicast)?;
-    let ha = connect(3, "ha", "ha0", UnknownUnicast::Flood)?;
-    host.apply(&[NetChange::Address("ha0", ip_prefix(side.ha0_address(), 24))])?;
-    Ok(NodeHost { host, lan, wan, ha })
+    let ha_switch_port = connect(3, "ha", "ha0", UnknownUnicastPolicy::Flood)?;
+    host.apply(&[NetChange::Address(
+        "ha0",
+        ip_prefix(side.switched_ha_address(), 24),
+    )])?;
+    Ok(NodeHost {
+        host,
+        lan,
+        wan,
+        ha_switch_port,
+    })
 }
 
 fn create_end_host(
@@ -356,7 +388,7 @@ fn client_addresses() -> [IpNet; 2] {
 
 fn client_routes() -> Vec<(IpNet, IpAddr)> {
     vec![
-        (default_prefix(), LAN_GATEWAY.into()),
+        (ipv4_default_route_prefix(), LAN_GATEWAY.into()),
         (ip_prefix(Ipv6Addr::UNSPECIFIED, 0), LAN_GATEWAY_V6.into()),
     ]
 }
@@ -371,7 +403,7 @@ fn server_routes() -> Vec<(IpNet, IpAddr)> {
 }
 
 /// The IPv4 default prefix, 0.0.0.0/0.
-pub fn default_prefix() -> IpNet {
+pub fn ipv4_default_route_prefix() -> IpNet {
     ip_prefix(Ipv4Addr::UNSPECIFIED, 0)
 }
 

@@ -10,47 +10,49 @@ use std::path::Path;
 
 use crate::cluster::MemberFile;
 use crate::host::{Host, HostError, NetChange};
-use crate::link::Wire;
+use crate::link::DirectLink;
 
-use super::pair_witness::{CLIENT, LAN_GATEWAY, SERVER, SERVER_V6, default_prefix, ip_prefix};
+use super::pair_witness::{
+    CLIENT, LAN_GATEWAY, SERVER, SERVER_V6, ip_prefix, ipv4_default_route_prefix,
+};
 
 /// The hosts of the single-node topology: generator, node and sink.
 #[derive(Debug)]
 pub struct SingleNodeNetwork {
     /// The traffic generator, with `lan0`, [`CLIENT`] and a default route.
-    pub generator: Host,
+    pub traffic_generator: Host,
     /// The router's host, with `lan0` and `wan0`, both without addresses.
     pub node: Host,
     /// The traffic sink, with `wan0`, [`SERVER`] and [`SERVER_V6`].
-    pub sink: Host,
+    pub traffic_sink: Host,
 }
 
 impl SingleNodeNetwork {
     /// Builds the network with all links up and no process running.
     pub fn build() -> Result<Self, HostError> {
-        let [generator, node, sink] = [
+        let [traffic_generator, node, traffic_sink] = [
             Host::new("generator")?,
             Host::new("node")?,
             Host::new("sink")?,
         ];
         node.set_sysctl("ipv6.conf.default.disable_ipv6", "1")?;
-        Wire::between(&generator, &node, "lan0")?;
-        Wire::between(&node, &sink, "wan0")?;
-        generator.apply(&[
+        DirectLink::between(&traffic_generator, &node, "lan0")?;
+        DirectLink::between(&node, &traffic_sink, "wan0")?;
+        traffic_generator.apply(&[
             NetChange::Address("lan0", ip_prefix(CLIENT, 24)),
             NetChange::Route {
-                to: default_prefix(),
+                to: ipv4_default_route_prefix(),
                 via: LAN_GATEWAY.into(),
             },
         ])?;
-        sink.apply(&[
+        traffic_sink.apply(&[
             NetChange::Address("wan0", ip_prefix(SERVER, 24)),
             NetChange::Address("wan0", ip_prefix(SERVER_V6, 64)),
         ])?;
         Ok(Self {
-            generator,
+            traffic_generator,
             node,
-            sink,
+            traffic_sink,
         })
     }
 }
@@ -85,14 +87,14 @@ addresses = [\"127.0.0.1:7400\"]
         MemberFile {
             name: "site.conf",
             text: SITE_CONFIG.replace(
-                ONE_PROCESSOR_SETTING,
+                ONE_SESSION_PROCESSOR_CONFIG,
                 &format!("session-processor-count  {processors}"),
             ),
         },
     ]
 }
 
-const ONE_PROCESSOR_SETTING: &str = "session-processor-count  1";
+const ONE_SESSION_PROCESSOR_CONFIG: &str = "session-processor-count  1";
 
 const SITE_CONFIG: &str = "\
 config

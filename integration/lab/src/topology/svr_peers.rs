@@ -14,13 +14,13 @@ use std::process::Command;
 use anyhow::Result;
 
 use super::pair_witness::{
-    SERVER, SERVER_V6, WAN_ADDRESS, WAN_ADDRESS_V6, default_prefix, ip_prefix,
+    SERVER, SERVER_V6, WAN_ADDRESS, WAN_ADDRESS_V6, ip_prefix, ipv4_default_route_prefix,
 };
 use super::{PairNetwork, Side, SiteOptions};
 use crate::cluster::MemberFile;
 use crate::host::{Host, NetChange};
-use crate::link::Wire;
-use crate::observe::Observer;
+use crate::link::DirectLink;
+use crate::observe::ShowClient;
 use crate::process::Process;
 
 /// The IPv4 address of the file server behind the hub.
@@ -28,7 +28,7 @@ pub const FILE_SERVER: Ipv4Addr = Ipv4Addr::new(198, 19, 0, 10);
 /// The IPv6 address of the file server behind the hub.
 pub const FILE_SERVER_V6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 4, 0, 0, 0, 0, 0x10);
 /// The provider's IPv4 address on the first of the two SVR paths between branch and hub.
-pub const PROVIDER_ADDRESS: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 1);
+pub const FIRST_PATH_ISP_ADDRESS: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 1);
 /// Rules for `nft -f` that make the provider masquerade the branch router's traffic on the first SVR path.
 pub const NAT_RULES: &str = "table ip provider {\n chain out {\n  type nat hook postrouting priority 100\n  \
     oifname net0 masquerade fully-random\n }\n chain through {\n  type filter hook forward priority 0\n  ct state invalid drop\n }\n}\n";
@@ -37,13 +37,13 @@ pub const NAT_RULES: &str = "table ip provider {\n chain out {\n  type nat hook 
 #[derive(Clone, Copy, Debug)]
 pub struct SvrOptions {
     /// The value of `session-recovery-detection mode`. The timeout is one second.
-    pub recovery_mode: &'static str,
+    pub session_recovery_detection: &'static str,
     /// The address at which the hub expects the branch router on the first SVR path.
-    pub branch_address: Ipv4Addr,
+    pub branch_address_seen_by_hub: Ipv4Addr,
     /// The BFD transmit and receive interval.
-    pub bfd_ms: u32,
+    pub bfd_interval_ms: u32,
     /// The value of `session-resiliency` in the service policy.
-    pub resiliency: &'static str,
+    pub session_resiliency_mode: &'static str,
     /// Whether the service has a `security` policy, which encrypts its payload.
     pub encrypted: bool,
 }
@@ -51,10 +51,10 @@ pub struct SvrOptions {
 impl Default for SvrOptions {
     fn default() -> Self {
         Self {
-            recovery_mode: "packet-based",
-            branch_address: WAN_ADDRESS,
-            bfd_ms: 1_000,
-            resiliency: "failover",
+            session_recovery_detection: "packet-based",
+            branch_address_seen_by_hub: WAN_ADDRESS,
+            bfd_interval_ms: 1_000,
+            session_resiliency_mode: "failover",
             encrypted: false,
         }
     }
@@ -69,7 +69,7 @@ pub struct Hub {
     /// The file server, with `lan0`, [`FILE_SERVER`] and [`FILE_SERVER_V6`].
     pub server: Host,
     /// The link between hub and provider on the first SVR path.
-    pub first_path_link: Wire,
+    pub first_svr_path_link: DirectLink,
     program: PathBuf,
     home: PathBuf,
 }
@@ -85,11 +85,11 @@ impl Hub {
     ) -> Result<Self> {
         let (provider, router, server) = (&network.server, Host::new("hub")?, Host::new("files")?);
         router.set_sysctl("ipv6.conf.default.disable_ipv6", "1")?;
-        let first_path_link = Wire::between(provider, &router, "net0")?;
-        Wire::between(provider, &router, "net1")?;
-        Wire::between(&router, &server, "lan0")?;
+        let first_svr_path_link = DirectLink::between(provider, &router, "net0")?;
+        DirectLink::between(provider, &router, "net1")?;
+        DirectLink::between(&router, &server, "lan0")?;
         provider.apply(&[
-            NetChange::Address("net0", ip_prefix(PROVIDER_ADDRESS, 24)),
+            NetChange::Address("net0", ip_prefix(FIRST_PATH_ISP_ADDRESS, 24)),
             NetChange::Address("net0", ip_prefix([0x2001, 0xdb8, 3, 0, 0, 0, 0, 1], 64)),
             NetChange::Address("net1", ip_prefix([198, 19, 1, 1], 24)),
         ])?;
@@ -98,7 +98,7 @@ impl Hub {
             NetChange::Address("lan0", ip_prefix(FILE_SERVER, 24)),
             NetChange::Address("lan0", ip_prefix(FILE_SERVER_V6, 64)),
             NetChange::Route {
-                to: default_prefix(),
+                to: ipv4_default_route_prefix(),
                 via: [198, 19, 0, 1].into(),
             },
             NetChange::Route {
@@ -114,7 +114,7 @@ impl Hub {
             process: None,
             router,
             server,
-            first_path_link,
+            first_svr_path_link,
             program: program.to_owned(),
             home: home.to_owned(),
         })
@@ -144,8 +144,8 @@ impl Hub {
     }
 
     /// A read-only client for the hub's API socket.
-    pub fn observer(&self) -> Observer {
-        Observer::new(&self.program, &self.home.join("tandem.sock"))
+    pub fn observer(&self) -> ShowClient {
+        ShowClient::new(&self.program, &self.home.join("tandem.sock"))
     }
 }
 
@@ -214,7 +214,7 @@ fn hub_config(options: SvrOptions) -> String {
         (
             "net0",
             ("198.51.100.", 24),
-            options.branch_address.to_string(),
+            options.branch_address_seen_by_hub.to_string(),
         ),
         ("net0", ("2001:db8:3::", 64), WAN_ADDRESS_V6.to_string()),
         ("net1", ("198.19.1.", 24), WAN_ADDRESS.to_string()),
@@ -237,9 +237,15 @@ fn hub_config(options: SvrOptions) -> String {
 
 /// The configuration lines of the SVR adjacency at configuration path `path`: its vector (path label), BFD timers and
 /// waypoint limit.
-pub fn adjacency_config(path: &str, vector: &str, SvrOptions { bfd_ms, .. }: SvrOptions) -> String {
+pub fn adjacency_config(
+    path: &str,
+    vector: &str,
+    SvrOptions {
+        bfd_interval_ms, ..
+    }: SvrOptions,
+) -> String {
     format!(
-        "{path} vector {vector}\n{path} bfd desired-tx-interval {bfd_ms}\n{path} bfd required-min-rx-interval {bfd_ms}\n\
+        "{path} vector {vector}\n{path} bfd desired-tx-interval {bfd_interval_ms}\n{path} bfd required-min-rx-interval {bfd_interval_ms}\n\
          {path} bfd hold-down-time 1\n{path} max-way-points 1000000\n"
     )
 }
@@ -265,11 +271,14 @@ pub const SVR_KEY_SECRET: &str = "only-for-the-laboratory-0123456789";
 pub fn authority_config(options: SvrOptions) -> String {
     let lines = [
         &format!("security lab key 1 secret {SVR_KEY_SECRET}") as &str,
-        &format!("session-recovery-detection mode {}", options.recovery_mode),
+        &format!(
+            "session-recovery-detection mode {}",
+            options.session_recovery_detection
+        ),
         "session-recovery-detection inactivity-timeout 1",
         &format!(
             "service-policy resilient session-resiliency {}",
-            options.resiliency
+            options.session_resiliency_mode
         ),
         "service-policy resilient vector first priority 1",
         "service files address 198.19.0.0/24",

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bfd::{Action, Event, Session, SessionConfig};
 use runtime::Clock;
-use wire::bfd::{FIRST_SOURCE_PORT, PORT, TTL};
+use wire::bfd::{MIN_SOURCE_PORT, PORT, TTL};
 
 use super::{TrafficError, socket_error};
 use crate::host::Host;
@@ -36,7 +36,7 @@ impl BfdSpeaker {
         let open = || -> io::Result<[UdpSocket; 2]> {
             let listener = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, PORT))?;
             listener.set_read_timeout(Some(POLL_INTERVAL))?;
-            let speaker = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, FIRST_SOURCE_PORT))?;
+            let speaker = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, MIN_SOURCE_PORT))?;
             speaker.set_ttl(TTL.into())?;
             Ok([listener, speaker])
         };

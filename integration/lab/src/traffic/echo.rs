@@ -29,7 +29,7 @@ const LISTEN_BACKLOG: i32 = 2048;
 pub struct EchoServer {
     stop_tcp: watch::Sender<bool>,
     stop_udp: Arc<AtomicBool>,
-    connections: Arc<AtomicUsize>,
+    open_connection_count: Arc<AtomicUsize>,
     threads: Vec<JoinHandle<Result<(), NamespaceError>>>,
 }
 
@@ -58,8 +58,8 @@ impl EchoServer {
             .map_err(socket_error("runtime"))?;
         let (stop_tcp, stopped) = watch::channel(false);
         let stop_udp = Arc::<AtomicBool>::default();
-        let connections = Arc::<AtomicUsize>::default();
-        let (stop, count) = (Arc::clone(&stop_udp), Arc::clone(&connections));
+        let open_connection_count = Arc::<AtomicUsize>::default();
+        let (stop, count) = (Arc::clone(&stop_udp), Arc::clone(&open_connection_count));
         let tcp = host.spawn_thread("echo-tcp", move || {
             runtime.block_on(serve_tcp(stream, &count, stopped));
         })?;
@@ -67,14 +67,14 @@ impl EchoServer {
         Ok(Self {
             stop_tcp,
             stop_udp,
-            connections,
+            open_connection_count,
             threads: vec![tcp, udp],
         })
     }
 
     /// The number of TCP connections currently open at the server.
-    pub fn connections(&self) -> usize {
-        self.connections.load(Ordering::Relaxed)
+    pub fn open_connection_count(&self) -> usize {
+        self.open_connection_count.load(Ordering::Relaxed)
     }
 }
 

@@ -117,7 +117,7 @@ fn receive_echo_reply(socket: &Socket, time_limit: Duration, timeline: &ProbeTim
         .and_then(|payload| payload.try_into().ok());
     match payload.map(u64::from_be_bytes) {
         Some(sequence) => timeline.record_reply(sequence, unix_nanos()),
-        None => timeline.record_corrupt(),
+        None => timeline.record_corrupt_reply(),
     }
     true
 }

@@ -95,7 +95,7 @@ impl Receiver {
     }
 
     /// The number of datagrams that arrived after `unix_ns`.
-    pub fn count_since(&self, unix_ns: u64) -> usize {
+    pub fn datagrams_received_since(&self, unix_ns: u64) -> usize {
         self.arrivals
             .lock()
             .iter()
@@ -105,7 +105,7 @@ impl Receiver {
     }
 
     /// The number of duplicate datagrams received.
-    pub fn duplicates(&self) -> usize {
+    pub fn duplicate_datagram_count(&self) -> usize {
         let mut seen = BTreeSet::new();
         self.arrivals
             .lock()
@@ -115,7 +115,7 @@ impl Receiver {
     }
 
     /// The longest gap between two received datagrams that ended after `unix_ns` and in which a datagram was lost.
-    pub fn outage_since(&self, unix_ns: u64) -> Duration {
+    pub fn longest_outage_since(&self, unix_ns: u64) -> Duration {
         let arrivals = self.arrivals.lock();
         let pairs = arrivals.iter().zip(arrivals.iter().skip(1));
         let gaps = pairs.filter(|(before, after)| after.0 > unix_ns && after.1 > before.1 + 1);

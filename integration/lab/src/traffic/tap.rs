@@ -29,14 +29,14 @@ use crate::topology::{PairNetwork, Side};
 /// Interval between socket reads. Waking for each frame would take CPU time from the routers under test.
 const READ_INTERVAL: Duration = Duration::from_millis(1);
 /// The size of the capture buffer, larger than any probe frame.
-const CAPTURE_BYTES: usize = 128;
+const CAPTURE_BUFFER_BYTES: usize = 128;
 const UDP_HEADER_BYTES: usize = 8;
 /// A datagram counts as lost in a router once this many later ones have entered.
-const LOSS_THRESHOLD_DATAGRAMS: u64 = 2_000;
+const LOSS_DETECTION_WINDOW_DATAGRAMS: u64 = 2_000;
 
 /// Counters over all captured probe requests and replies.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq, Serialize)]
-pub struct TapCounts {
+pub struct CapturedDatagramCounts {
     /// Datagrams seen both entering and leaving a router.
     pub passed: u64,
     /// Datagrams that a router forwarded out of order, relative to the order in which they entered either router.
@@ -45,7 +45,7 @@ pub struct TapCounts {
     pub swallowed: u64,
 }
 
-impl TapCounts {
+impl CapturedDatagramCounts {
     /// The increase of the counters since the reading `earlier`.
     #[must_use]
     pub const fn since(self, earlier: Self) -> Self {
@@ -60,13 +60,13 @@ impl TapCounts {
 /// A packet capture at the routers' switch ports that counts forwarded, reordered and lost probe datagrams. Stops on
 /// drop.
 #[derive(Debug)]
-pub struct Tap {
-    counts: Arc<Mutex<TapCounts>>,
+pub struct RouterPortCapture {
+    counts: Arc<Mutex<CapturedDatagramCounts>>,
     stop: Arc<AtomicBool>,
     thread: Option<JoinHandle<Result<(), NamespaceError>>>,
 }
 
-impl Tap {
+impl RouterPortCapture {
     /// Listens for the datagrams of `probe` at the LAN and WAN ports of both routers.
     pub fn start(network: &PairNetwork, probe: &UdpProbe) -> Result<Self, TrafficError> {
         let (switch, mark) = (network.switch.host(), probe.payload_id());
@@ -82,13 +82,14 @@ impl Tap {
         };
         let (socket, ports) = switch.run(open)?.map_err(socket_error("packet socket"))?;
         let (counts, stop) = (
-            Arc::<Mutex<TapCounts>>::default(),
+            Arc::<Mutex<CapturedDatagramCounts>>::default(),
             Arc::<AtomicBool>::default(),
         );
         let (sum, flag) = (Arc::clone(&counts), Arc::clone(&stop));
         let thread = switch.spawn_thread("tap", move || {
             sys::set_realtime_priority();
-            let (mut frame, mut tracker) = ([0; CAPTURE_BYTES], TransitTracker::default());
+            let (mut frame, mut tracker) =
+                ([0; CAPTURE_BUFFER_BYTES], InTransitDatagrams::default());
             while !flag.load(Ordering::Relaxed) {
                 while let Ok((length, Some(at))) =
                     recvfrom::<LinkAddr>(socket.as_raw_fd(), &mut frame)
@@ -119,12 +120,12 @@ impl Tap {
     }
 
     /// The current counters of the capture.
-    pub fn counts(&self) -> TapCounts {
+    pub fn counts(&self) -> CapturedDatagramCounts {
         *self.counts.lock()
     }
 }
 
-impl Drop for Tap {
+impl Drop for RouterPortCapture {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
         // A panic in the thread has already been printed, and shows as uncounted datagrams.
@@ -164,33 +165,33 @@ fn probe_sequence(frame: &[u8], mark: u64) -> Option<u64> {
 }
 
 /// One direction through one router: the router's number, and true for requests or false for replies.
-type RouterDirection = (u8, bool);
+type RouterAndDirection = (u8, bool);
 
 #[derive(Debug, Default)]
-struct TransitTracker {
+struct InTransitDatagrams {
     /// Datagrams currently inside a router, by sequence number, each with its position in the order of entry.
-    in_transit: BTreeMap<(u64, RouterDirection), u64>,
+    in_transit: BTreeMap<(u64, RouterAndDirection), u64>,
     entered_count: u64,
     /// The highest position in entry order among the datagrams that have left either router, for requests (true) and
     /// replies (false).
     highest_departed: BTreeMap<bool, u64>,
-    counts: TapCounts,
+    counts: CapturedDatagramCounts,
 }
 
-impl TransitTracker {
-    fn record_ingress(&mut self, direction: RouterDirection, number: u64) {
+impl InTransitDatagrams {
+    fn record_ingress(&mut self, direction: RouterAndDirection, number: u64) {
         self.entered_count += 1;
         self.in_transit
             .insert((number, direction), self.entered_count);
         while let Some(oldest) = self.in_transit.first_entry()
-            && oldest.key().0 + LOSS_THRESHOLD_DATAGRAMS < number
+            && oldest.key().0 + LOSS_DETECTION_WINDOW_DATAGRAMS < number
         {
             oldest.remove();
             self.counts.swallowed += 1;
         }
     }
 
-    fn record_egress(&mut self, direction: RouterDirection, number: u64) {
+    fn record_egress(&mut self, direction: RouterAndDirection, number: u64) {
         let Some(position) = self.in_transit.remove(&(number, direction)) else {
             return;
         };
@@ -205,21 +206,21 @@ impl TransitTracker {
 mod tests {
     use super::*;
 
-    const VIA_OLD_ACTIVE: RouterDirection = (1, true);
-    const VIA_NEW_ACTIVE: RouterDirection = (2, true);
+    const VIA_OLD_ACTIVE: RouterAndDirection = (1, true);
+    const VIA_NEW_ACTIVE: RouterAndDirection = (2, true);
 
-    fn counts_after(
-        entered: &[(RouterDirection, u64)],
-        left: &[(RouterDirection, u64)],
+    fn passed_reordered_lost_counts(
+        entered: &[(RouterAndDirection, u64)],
+        left: &[(RouterAndDirection, u64)],
     ) -> [u64; 3] {
-        let mut tracker = TransitTracker::default();
+        let mut tracker = InTransitDatagrams::default();
         for (direction, number) in entered {
             tracker.record_ingress(*direction, *number);
         }
         for (direction, number) in left {
             tracker.record_egress(*direction, *number);
         }
-        tracker.record_ingress(VIA_NEW_ACTIVE, 10 + LOSS_THRESHOLD_DATAGRAMS);
+        tracker.record_ingress(VIA_NEW_ACTIVE, 10 + LOSS_DETECTION_WINDOW_DATAGRAMS);
         let seen = tracker.counts;
         [seen.passed, seen.reordered, seen.swallowed]
     }
@@ -230,14 +231,14 @@ mod tests {
             [(VIA_OLD_ACTIVE, 1), (VIA_OLD_ACTIVE, 2)],
             [(VIA_OLD_ACTIVE, 2), (VIA_OLD_ACTIVE, 1)],
         );
-        assert_eq!(counts_after(&sorted, &swapped), [2, 1, 0]);
-        assert_eq!(counts_after(&swapped, &swapped), [2, 0, 0]);
+        assert_eq!(passed_reordered_lost_counts(&sorted, &swapped), [2, 1, 0]);
+        assert_eq!(passed_reordered_lost_counts(&swapped, &swapped), [2, 0, 0]);
     }
 
     #[test]
     fn reordering_across_the_two_routers_is_counted() {
         assert_eq!(
-            counts_after(
+            passed_reordered_lost_counts(
                 &[(VIA_OLD_ACTIVE, 1), (VIA_NEW_ACTIVE, 2)],
                 &[(VIA_NEW_ACTIVE, 2), (VIA_OLD_ACTIVE, 1)]
             ),
@@ -248,7 +249,7 @@ mod tests {
     #[test]
     fn datagram_that_never_leaves_a_router_counts_as_lost() {
         assert_eq!(
-            counts_after(
+            passed_reordered_lost_counts(
                 &[(VIA_OLD_ACTIVE, 1), (VIA_OLD_ACTIVE, 2)],
                 &[(VIA_OLD_ACTIVE, 2)]
             ),

@@ -33,13 +33,13 @@ pub struct TcpOptions {
     /// The address of the echo server.
     pub target: SocketAddr,
     /// If set, the target of all odd-numbered connections.
-    pub alternate_target: Option<SocketAddr>,
+    pub every_other_connection_target: Option<SocketAddr>,
     /// The number of connections to open.
     pub connections: u32,
     /// Time between a connection's blocks.
-    pub interval: Duration,
+    pub send_interval: Duration,
     /// A connection counts as dead if an echo or its handshake takes longer than this.
-    pub timeout: Duration,
+    pub connect_or_echo_timeout: Duration,
 }
 
 impl TcpOptions {
@@ -47,10 +47,10 @@ impl TcpOptions {
     pub const fn new(target: SocketAddr, connections: u32) -> Self {
         Self {
             target,
-            alternate_target: None,
+            every_other_connection_target: None,
             connections,
-            interval: Duration::from_millis(100),
-            timeout: Duration::from_secs(10),
+            send_interval: Duration::from_millis(100),
+            connect_or_echo_timeout: Duration::from_secs(10),
         }
     }
 }
@@ -87,7 +87,7 @@ struct TcpCounters {
 }
 
 /// The number of failed connections by error message.
-pub type FailureCounts = BTreeMap<String, u64>;
+pub type FailureCountsByError = BTreeMap<String, u64>;
 
 /// A running set of TCP test connections.
 #[derive(Debug)]
@@ -95,7 +95,7 @@ pub struct TcpTraffic {
     counters: Arc<TcpCounters>,
     target_connections: u64,
     stop: watch::Sender<bool>,
-    thread: JoinHandle<Result<FailureCounts, NamespaceError>>,
+    thread: JoinHandle<Result<FailureCountsByError, NamespaceError>>,
 }
 
 impl TcpTraffic {
@@ -135,7 +135,7 @@ impl TcpTraffic {
         self.counters.longest_stall_ms.store(0, Ordering::Relaxed);
     }
 
-    /// Starts a liveness check: [`TcpTraffic::confirmed_alive`] then counts the connections that send a block and
+    /// Starts a liveness check: [`TcpTraffic::confirmed_alive_count`] then counts the connections that send a block and
     /// receive its echo after this call.
     pub fn start_liveness_check(&self) {
         self.counters.confirmed_alive.store(0, Ordering::SeqCst);
@@ -145,12 +145,12 @@ impl TcpTraffic {
     }
 
     /// The number of connections that have exchanged a block since the latest liveness check started.
-    pub fn confirmed_alive(&self) -> u64 {
+    pub fn confirmed_alive_count(&self) -> u64 {
         self.counters.confirmed_alive.load(Ordering::SeqCst)
     }
 
     /// Exchanges a last block on every connection, closes them all and returns the final counters.
-    pub fn stop(self) -> Result<(TcpReport, FailureCounts), TrafficError> {
+    pub fn stop(self) -> Result<(TcpReport, FailureCountsByError), TrafficError> {
         self.stop.send(true);
         let deaths = self
             .thread
@@ -183,7 +183,7 @@ async fn run_connections(
     clock: Clock,
     counters: &Arc<TcpCounters>,
     stop: watch::Receiver<bool>,
-) -> FailureCounts {
+) -> FailureCountsByError {
     let handshakes = Arc::new(Semaphore::new(MAX_CONCURRENT_HANDSHAKES));
     let mut connections = JoinSet::new();
     for number in 0..options.connections {
@@ -197,7 +197,7 @@ async fn run_connections(
         };
         connections.spawn(connection.run(handshakes));
     }
-    let mut deaths = FailureCounts::new();
+    let mut deaths = FailureCountsByError::new();
     while let Some(ended) = connections.join_next().await {
         if let Err(death) = ended.unwrap_or_else(|panic| Err(panic.to_string())) {
             *deaths.entry(death).or_default() += 1;
@@ -240,12 +240,15 @@ impl Connection {
     async fn open(&self) -> io::Result<TcpStream> {
         let other = self
             .options
-            .alternate_target
+            .every_other_connection_target
             .filter(|_| self.number % 2 == 1);
         let target = other.unwrap_or(self.options.target);
-        let stream = timeout(self.options.timeout, TcpStream::connect(target))
-            .await
-            .map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
+        let stream = timeout(
+            self.options.connect_or_echo_timeout,
+            TcpStream::connect(target),
+        )
+        .await
+        .map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
         stream.set_nodelay(true)?;
         Ok(stream)
     }
@@ -255,8 +258,8 @@ impl Connection {
         let share = f64::from(self.number) / f64::from(self.options.connections.max(1));
         let mut stop = self.stop.clone();
         let mut proven = 0;
-        tokio::time::sleep(self.options.interval.mul_f64(share)).await;
-        let mut ticks = interval(self.options.interval);
+        tokio::time::sleep(self.options.send_interval.mul_f64(share)).await;
+        let mut ticks = interval(self.options.send_interval);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         for sequence in 0.. {
             // Cancel safe: both only wait.
@@ -288,7 +291,7 @@ impl Connection {
             stream.write_all(block).await?;
             stream.read_exact(echo).await
         };
-        timeout(self.options.timeout, round_trip)
+        timeout(self.options.connect_or_echo_timeout, round_trip)
             .await
             .map_err(|_| io::Error::other("no echo within the deadline"))??;
         let stall = self.clock.now().saturating_since(started).as_millis();

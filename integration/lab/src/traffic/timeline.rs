@@ -11,11 +11,11 @@ pub struct ProbeTimeline {
     sent_at: Box<[AtomicU64]>,
     replied_at: Box<[AtomicU64]>,
     sent_count: AtomicU64,
-    duplicates: AtomicU64,
-    corrupt: AtomicU64,
+    duplicate_reply_count: AtomicU64,
+    corrupt_reply_count: AtomicU64,
     /// One more than the highest sequence number that received a reply.
     highest_reply_plus_one: AtomicU64,
-    reordered: AtomicU64,
+    reordered_reply_count: AtomicU64,
 }
 
 /// Probe statistics for a time window.
@@ -37,10 +37,10 @@ impl ProbeTimeline {
             sent_at: moments(),
             replied_at: moments(),
             sent_count: AtomicU64::new(0),
-            duplicates: AtomicU64::new(0),
-            corrupt: AtomicU64::new(0),
+            duplicate_reply_count: AtomicU64::new(0),
+            corrupt_reply_count: AtomicU64::new(0),
             highest_reply_plus_one: AtomicU64::new(0),
-            reordered: AtomicU64::new(0),
+            reordered_reply_count: AtomicU64::new(0),
         }
     }
 
@@ -64,38 +64,38 @@ impl ProbeTimeline {
                     .compare_exchange(0, at, Ordering::Relaxed, Ordering::Relaxed)
                     .is_err()
                 {
-                    self.duplicates.fetch_add(1, Ordering::Relaxed);
+                    self.duplicate_reply_count.fetch_add(1, Ordering::Relaxed);
                 }
                 if self
                     .highest_reply_plus_one
                     .fetch_max(sequence + 1, Ordering::Relaxed)
                     > sequence + 1
                 {
-                    self.reordered.fetch_add(1, Ordering::Relaxed);
+                    self.reordered_reply_count.fetch_add(1, Ordering::Relaxed);
                 }
             }
-            Some(_) | None => self.record_corrupt(),
+            Some(_) | None => self.record_corrupt_reply(),
         }
     }
 
     /// Records a malformed reply.
-    pub(super) fn record_corrupt(&self) {
-        self.corrupt.fetch_add(1, Ordering::Relaxed);
+    pub(super) fn record_corrupt_reply(&self) {
+        self.corrupt_reply_count.fetch_add(1, Ordering::Relaxed);
     }
 
     /// The number of duplicate replies.
-    pub fn duplicates(&self) -> u64 {
-        self.duplicates.load(Ordering::Relaxed)
+    pub fn duplicate_reply_count(&self) -> u64 {
+        self.duplicate_reply_count.load(Ordering::Relaxed)
     }
 
     /// The number of replies that arrived after the reply to a later probe.
-    pub fn reordered(&self) -> u64 {
-        self.reordered.load(Ordering::Relaxed)
+    pub fn reordered_reply_count(&self) -> u64 {
+        self.reordered_reply_count.load(Ordering::Relaxed)
     }
 
     /// The number of malformed replies.
-    pub fn corrupt(&self) -> u64 {
-        self.corrupt.load(Ordering::Relaxed)
+    pub fn corrupt_reply_count(&self) -> u64 {
+        self.corrupt_reply_count.load(Ordering::Relaxed)
     }
 
     /// Statistics from the first probe to the last.
@@ -112,8 +112,8 @@ impl ProbeTimeline {
         self.report_between(first, last)
     }
 
-    /// Statistics of the probes sent between the Unix nanosecond times `from` and `to`. Both ends count as replies, so
-    /// that an ongoing outage shows as a gap.
+    /// Statistics of the probes sent between the Unix nanosecond times `from` and `to`. The longest gap is computed as
+    /// if replies had also arrived at `from` and at `to`, so that it includes an ongoing outage.
     pub fn report_between(&self, from: u64, to: u64) -> ProbeReport {
         let (mut sent, mut lost) = (0, 0);
         let mut moments = vec![from, to];
@@ -151,7 +151,7 @@ impl ProbeTimeline {
     }
 
     /// The time of the first reply at or after `from`.
-    pub fn first_reply_after(&self, from: u64) -> Option<u64> {
+    pub fn first_reply_time_after(&self, from: u64) -> Option<u64> {
         self.send_and_reply_times()
             .map(|(_, answered)| answered)
             .filter(|answered| *answered >= from)
@@ -217,7 +217,13 @@ mod tests {
         let timeline = timeline_with_outage();
         timeline.record_reply(1, 200 * NANOS_PER_MS);
         timeline.record_reply(77, 200 * NANOS_PER_MS);
-        assert_eq!((timeline.duplicates(), timeline.corrupt()), (1, 1));
+        assert_eq!(
+            (
+                timeline.duplicate_reply_count(),
+                timeline.corrupt_reply_count()
+            ),
+            (1, 1)
+        );
     }
 
     #[test]
@@ -228,9 +234,9 @@ mod tests {
         }
         timeline.record_reply(0, 10);
         timeline.record_reply(2, 11);
-        assert_eq!(timeline.reordered(), 0);
+        assert_eq!(timeline.reordered_reply_count(), 0);
         timeline.record_reply(1, 12);
-        assert_eq!(timeline.reordered(), 1);
+        assert_eq!(timeline.reordered_reply_count(), 1);
     }
 
     #[test]

@@ -28,7 +28,7 @@ const PAYLOAD_ID_PREFIX: u64 = 0x7461_6e64_656d_0000;
 const PAYLOAD_BYTES: usize = 16;
 
 /// The maximum duration of a probe, which sizes its timeline.
-const MAX_DURATION: Duration = Duration::from_mins(15);
+const MAX_PROBE_RUN_TIME: Duration = Duration::from_mins(15);
 
 /// Sends numbered UDP datagrams to an echo server at a constant rate and records the replies. Stops on drop.
 #[derive(Debug)]
@@ -61,7 +61,7 @@ impl UdpProbe {
         };
         let (port, sending, receiving) = host.run(open)?.map_err(socket_error("UDP socket"))?;
         let payload_id = PAYLOAD_ID_PREFIX | u64::from(port);
-        let probes = MAX_DURATION.as_nanos() / interval.as_nanos().max(1);
+        let probes = MAX_PROBE_RUN_TIME.as_nanos() / interval.as_nanos().max(1);
         let timeline = Arc::new(ProbeTimeline::new(usize::try_from(probes).unwrap_or(0)));
         let stop = Arc::<AtomicBool>::default();
         let (table, flag) = (Arc::clone(&timeline), Arc::clone(&stop));
@@ -148,7 +148,7 @@ fn receive_replies(socket: &UdpSocket, mark: u64, timeline: &ProbeTimeline, stop
     loop {
         match receive_reply(socket, mark) {
             Ok(Some((sequence, at))) => timeline.record_reply(sequence, at),
-            Ok(None) => timeline.record_corrupt(),
+            Ok(None) => timeline.record_corrupt_reply(),
             // A timeout, or an ICMP error for a probe, which then counts as lost.
             Err(_) if stop.load(Ordering::Relaxed) => return,
             Err(_) => {}

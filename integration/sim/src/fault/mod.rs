@@ -8,7 +8,9 @@ use core::fmt;
 use types::NodeId;
 
 pub use plan::FaultPlan;
-pub(crate) use scenario::{ELECTION_TIME, LEADER_COMMIT_TIME, trigger_deadline};
+pub(crate) use scenario::{
+    TIME_FOR_LEADER_TO_COMMIT, WAIT_FOR_NEW_LEADER, fault_precondition_deadline,
+};
 
 use crate::clock::Millis;
 
@@ -71,7 +73,7 @@ pub enum Fault {
     /// A member's disk returns to normal latency and has free space again.
     RepairDisk(NodeId),
     /// A fault outside the HA links: in VRRP advertisements or in the reachability of tie-breakers.
-    Site(SiteFault),
+    Site(VrrpOrTieBreakerFault),
     /// An operator forces a quorum on a node, possibly by mistake.
     ForceQuorum(NodeId),
 }
@@ -114,7 +116,7 @@ pub enum NetworkFault {
 /// A fault, or its repair, in the signals that a node uses to decide on a forced quorum: advertisements and
 /// tie-breakers.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum SiteFault {
+pub enum VrrpOrTieBreakerFault {
     /// The nodes lose all contact, on the HA links and on the VRRP interfaces.
     SplitBrain,
     /// VRRP advertisements between the nodes are dropped.
@@ -156,8 +158,8 @@ impl Fault {
             Self::SlowDisk(node, most) => Self::SlowDisk(holder(*node), *most),
             Self::FullDisk(node) => Self::FullDisk(holder(*node)),
             Self::RepairDisk(node) => Self::RepairDisk(holder(*node)),
-            Self::Site(SiteFault::TieBreakersUnreachable(node)) => {
-                Self::Site(SiteFault::TieBreakersUnreachable(holder(*node)))
+            Self::Site(VrrpOrTieBreakerFault::TieBreakersUnreachable(node)) => {
+                Self::Site(VrrpOrTieBreakerFault::TieBreakersUnreachable(holder(*node)))
             }
             Self::ForceQuorum(node) => Self::ForceQuorum(holder(*node)),
             Self::LoseVote { .. }
@@ -214,7 +216,7 @@ impl fmt::Display for NetworkFault {
     }
 }
 
-impl fmt::Display for SiteFault {
+impl fmt::Display for VrrpOrTieBreakerFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::SplitBrain => f.write_str("all links between the nodes are down"),

@@ -2,7 +2,7 @@
 
 use types::NodeId;
 
-use super::{Fault, NetworkFault, SiteFault, scenario};
+use super::{Fault, NetworkFault, VrrpOrTieBreakerFault, scenario};
 use crate::clock::Millis;
 use crate::random::Random;
 use crate::topology::Topology;
@@ -17,20 +17,21 @@ pub struct FaultPlan {
 }
 
 /// The earliest and latest start of fault injection. In about half of the runs, it starts during cluster formation.
-const FAULT_START_MS: (u64, u64) = (200, 4_000);
+const FAULT_START_RANGE_MS: (u64, u64) = (200, 4_000);
 /// The minimum and maximum length of the period in which faults are injected.
-const FAULT_PERIOD_MS: (u64, u64) = (4_000, 10_000);
+const FAULT_PHASE_LENGTH_RANGE_MS: (u64, u64) = (4_000, 10_000);
 /// The minimum and maximum number of random faults per run.
 const FAULT_COUNT_RANGE: (u64, u64) = (3, 12);
 /// The minimum and maximum duration of a temporary fault.
-const FAULT_DURATION_MS: (u64, u64) = (50, 2_500);
+const FAULT_DURATION_RANGE_MS: (u64, u64) = (50, 2_500);
 
-/// Runs per thousand that include a targeted fault scenario.
-const SCENARIO_PERMILLE: u64 = 300;
+/// Runs per thousand that include a `LoseVote` or `LoseEntries` fault, which crashes a member before it has synced its
+/// Raft vote or log entries.
+const LOST_WRITE_SCENARIO_PERMILLE: u64 = 300;
 /// Runs per thousand in which a leader's replies are lost before it forces a quorum.
-const LOST_REPLIES_PERMILLE: u64 = 150;
+const LOST_REPLIES_SCENARIO_PERMILLE: u64 = 150;
 /// Runs per thousand in which a member shuts down cleanly.
-const CLEAN_STOP_PERMILLE: u64 = 300;
+const RUNS_WITH_CLEAN_STOP_PERMILLE: u64 = 300;
 /// Runs per thousand in which a member's disk is replaced. This happens only while the other members have all its data.
 const DISK_REPLACEMENT_PERMILLE: u64 = 150;
 
@@ -39,41 +40,41 @@ const DISK_RESTORE_PERMILLE: u64 = 200;
 /// Disk restores per thousand in which another member is down when the restored one restarts.
 const RESTORE_WITH_PEER_DOWN_PERMILLE: u64 = 600;
 
-const SPLIT_BRAIN_FAULT: Fault = Fault::Site(SiteFault::SplitBrain);
-const NETWORK_REPAIR: Fault = Fault::Network(NetworkFault::Repair);
+const SPLIT_BRAIN_FAULT: Fault = Fault::Site(VrrpOrTieBreakerFault::SplitBrain);
+const CLEAR_NETWORK_FAULTS: Fault = Fault::Network(NetworkFault::Repair);
 
 /// The share of faults, per thousand, that last long enough to trigger a forced quorum in topologies that allow one.
 const LONG_FAULT_PERMILLE: u64 = 550;
 /// The minimum and maximum duration of a fault that may trigger a forced quorum, which takes two seconds without a
 /// quorum plus the hold time.
-const LONG_FAULT_DURATION_MS: (u64, u64) = (2_500, 7_000);
+const LONG_FAULT_DURATION_RANGE_MS: (u64, u64) = (2_500, 7_000);
 
 impl FaultPlan {
     /// Generates a plan of random faults plus targeted scenarios, clean stops and disk replacements or restores.
     pub fn generate(topology: Topology, random: Random) -> Self {
-        let (mut extras, earliest) = (random.fork(1), FAULT_START_MS.0);
+        let (mut extras, earliest) = (random.fork(1), FAULT_START_RANGE_MS.0);
         let (mut disks, mut tails) = (random.fork(2), random.fork(3));
-        let mut plan = Self::generate_random_only(topology, random);
+        let mut plan = Self::generate_basic_faults_only(topology, random);
         let mut at = || Millis(extras.between(earliest, plan.faults_end_at.0));
         let (stopped, replaced, scenario_at) = (at(), at(), at());
         let node = extras.pick(topology.members()).map(|(id, _)| id);
-        let down = Millis(extras.between(FAULT_DURATION_MS.0, FAULT_DURATION_MS.1));
+        let down = Millis(extras.between(FAULT_DURATION_RANGE_MS.0, FAULT_DURATION_RANGE_MS.1));
         if let Some(node) = node {
-            if extras.chance_permille(CLEAN_STOP_PERMILLE) {
+            if extras.chance_permille(RUNS_WITH_CLEAN_STOP_PERMILLE) {
                 plan.faults.push((stopped, Fault::Stop(node, down)));
             }
             if extras.chance_permille(DISK_REPLACEMENT_PERMILLE) {
                 plan.faults.push((replaced, Fault::ReplaceDisk(node, down)));
             }
         }
-        if extras.chance_permille(SCENARIO_PERMILLE)
+        if extras.chance_permille(LOST_WRITE_SCENARIO_PERMILLE)
             && let Some((targeted, until)) =
-                scenario::random_scenario(topology, scenario_at, &mut extras)
+                scenario::lost_vote_or_entries_scenario(topology, scenario_at, &mut extras)
         {
             plan.faults_end_at = plan.faults_end_at.max(until);
             plan.faults.push((scenario_at, targeted));
         }
-        if tails.chance_permille(LOST_REPLIES_PERMILLE)
+        if tails.chance_permille(LOST_REPLIES_SCENARIO_PERMILLE)
             && let Some((targeted, until)) =
                 scenario::lost_replies_scenario(topology, scenario_at, &mut tails)
         {
@@ -83,7 +84,7 @@ impl FaultPlan {
         if disks.chance_permille(DISK_RESTORE_PERMILLE) {
             let end = plan.faults_end_at;
             plan.faults
-                .extend(backup_and_restore(topology, end, &mut disks));
+                .extend(random_backup_and_restore_faults(topology, end, &mut disks));
         }
         plan.faults.sort_by_key(|(at, _)| *at);
         plan
@@ -99,29 +100,33 @@ impl FaultPlan {
     }
 
     /// Generates a plan of independent random faults only.
-    pub fn generate_random_only(topology: Topology, mut random: Random) -> Self {
-        let begin = random.between(FAULT_START_MS.0, FAULT_START_MS.1);
-        let end = begin + random.between(FAULT_PERIOD_MS.0, FAULT_PERIOD_MS.1);
+    pub fn generate_basic_faults_only(topology: Topology, mut random: Random) -> Self {
+        let begin = random.between(FAULT_START_RANGE_MS.0, FAULT_START_RANGE_MS.1);
+        let end =
+            begin + random.between(FAULT_PHASE_LENGTH_RANGE_MS.0, FAULT_PHASE_LENGTH_RANGE_MS.1);
         let mut faults = Vec::new();
         for _ in 0..random.between(FAULT_COUNT_RANGE.0, FAULT_COUNT_RANGE.1) {
             let at = Millis(random.between(begin, end));
-            let lasts = Millis(random.between(FAULT_DURATION_MS.0, FAULT_DURATION_MS.1));
+            let lasts =
+                Millis(random.between(FAULT_DURATION_RANGE_MS.0, FAULT_DURATION_RANGE_MS.1));
             let (fault, lasts) =
                 if topology.can_force_quorum() && random.chance_permille(LONG_FAULT_PERMILLE) {
-                    let long =
-                        Millis(random.between(LONG_FAULT_DURATION_MS.0, LONG_FAULT_DURATION_MS.1));
+                    let (min_ms, max_ms) = LONG_FAULT_DURATION_RANGE_MS;
+                    let long = Millis(random.between(min_ms, max_ms));
                     (random_long_fault(topology, &mut random, long), long)
                 } else {
                     (random_fault(topology, &mut random, lasts), lasts)
                 };
             let mended = match &fault {
-                Fault::Network(fault) if *fault != NetworkFault::Repair => Some(NETWORK_REPAIR),
+                Fault::Network(fault) if *fault != NetworkFault::Repair => {
+                    Some(CLEAR_NETWORK_FAULTS)
+                }
                 Fault::SlowDisk(node, _) | Fault::FullDisk(node) => Some(Fault::RepairDisk(*node)),
                 Fault::Site(
-                    SiteFault::SplitBrain
-                    | SiteFault::DropAdvertisements
-                    | SiteFault::TieBreakersUnreachable(_),
-                ) => Some(Fault::Site(SiteFault::Repair)),
+                    VrrpOrTieBreakerFault::SplitBrain
+                    | VrrpOrTieBreakerFault::DropAdvertisements
+                    | VrrpOrTieBreakerFault::TieBreakersUnreachable(_),
+                ) => Some(Fault::Site(VrrpOrTieBreakerFault::Repair)),
                 Fault::Network(_)
                 | Fault::Crash(..)
                 | Fault::CrashUnsynced(..)
@@ -136,20 +141,20 @@ impl FaultPlan {
                 | Fault::Stall(..)
                 | Fault::ClockJump(..)
                 | Fault::RepairDisk(_)
-                | Fault::Site(SiteFault::Repair)
+                | Fault::Site(VrrpOrTieBreakerFault::Repair)
                 | Fault::ForceQuorum(_) => None,
             };
             if fault == SPLIT_BRAIN_FAULT {
-                faults.push((at + lasts, NETWORK_REPAIR));
+                faults.push((at + lasts, CLEAR_NETWORK_FAULTS));
             }
             faults.push((at, fault));
             faults.extend(mended.map(|mended| (at + lasts, mended)));
         }
         faults.sort_by_key(|(at, _)| *at);
         let longest = if topology.can_force_quorum() {
-            LONG_FAULT_DURATION_MS.1
+            LONG_FAULT_DURATION_RANGE_MS.1
         } else {
-            FAULT_DURATION_MS.1
+            FAULT_DURATION_RANGE_MS.1
         };
         let faults_end_at = Millis(end + longest);
         Self {
@@ -194,20 +199,20 @@ fn random_fault(topology: Topology, random: &mut Random, lasts: Millis) -> Fault
 }
 
 /// Generates a disk backup and a later restore of one member, both before `end`.
-fn backup_and_restore(
+fn random_backup_and_restore_faults(
     topology: Topology,
     end: Millis,
     random: &mut Random,
 ) -> [(Millis, Fault); 2] {
     let members: Vec<NodeId> = topology.members().iter().map(|(id, _)| *id).collect();
     let (node, other) = pick_two_members(&members, random);
-    let copied_at = random.between(FAULT_START_MS.0, end.0);
+    let copied_at = random.between(FAULT_START_RANGE_MS.0, end.0);
     let put_back_at = random.between(copied_at, end.0);
-    let downtime = Millis(random.between(FAULT_DURATION_MS.0, FAULT_DURATION_MS.1));
-    let lasts = Millis(random.between(FAULT_DURATION_MS.0, FAULT_DURATION_MS.1));
+    let downtime = Millis(random.between(FAULT_DURATION_RANGE_MS.0, FAULT_DURATION_RANGE_MS.1));
+    let lasts = Millis(random.between(FAULT_DURATION_RANGE_MS.0, FAULT_DURATION_RANGE_MS.1));
     // Only the peer node can detect a restored disk from a time when its node was the only voter.
-    let is_alone =
-        !topology.can_commit_alone() && random.chance_permille(RESTORE_WITH_PEER_DOWN_PERMILLE);
+    let is_alone = !topology.node_may_become_sole_voter()
+        && random.chance_permille(RESTORE_WITH_PEER_DOWN_PERMILLE);
     let other_outage = is_alone.then_some((other, lasts));
     [
         (Millis(copied_at), Fault::BackUpDisk(node)),
@@ -229,8 +234,8 @@ fn random_long_fault(topology: Topology, random: &mut Random, lasts: Millis) -> 
     match random.below(10) {
         0..=3 => SPLIT_BRAIN_FAULT,
         4..=6 => Fault::Crash(node, lasts),
-        7 => Fault::Site(SiteFault::DropAdvertisements),
-        8 => Fault::Site(SiteFault::TieBreakersUnreachable(other)),
+        7 => Fault::Site(VrrpOrTieBreakerFault::DropAdvertisements),
+        8 => Fault::Site(VrrpOrTieBreakerFault::TieBreakersUnreachable(other)),
         _ => Fault::ForceQuorum(node),
     }
 }
@@ -273,7 +278,10 @@ mod tests {
         };
         for topology in Topology::ALL {
             assert!(comes_back(topology, false));
-            assert_eq!(comes_back(topology, true), !topology.can_commit_alone());
+            assert_eq!(
+                comes_back(topology, true),
+                !topology.node_may_become_sole_voter()
+            );
         }
     }
 

@@ -9,20 +9,20 @@ use crate::random::Random;
 use crate::topology::Topology;
 
 /// Time allowed for the other node to be elected after the leader is isolated.
-pub(crate) const ELECTION_TIME: Millis = Millis(2_500);
+pub(crate) const WAIT_FOR_NEW_LEADER: Millis = Millis(2_500);
 /// Time allowed for a leader to commit entries that another member will lack.
-pub(crate) const LEADER_COMMIT_TIME: Millis = Millis(3_500);
+pub(crate) const TIME_FOR_LEADER_TO_COMMIT: Millis = Millis(3_500);
 /// How long a fault scenario waits for the leader to reach the state that triggers the fault.
-const TRIGGER_TIMEOUT: Millis = Millis(1_200);
+const FAULT_PRECONDITION_TIMEOUT: Millis = Millis(1_200);
 /// A range of sync latencies long enough to crash a member before the sync completes.
-const SLOW_SYNC_MS: (u64, u64) = (250, 900);
+const SLOW_DISK_SYNC_RANGE_MS: (u64, u64) = (250, 900);
 /// The minimum and maximum time for which a leader's messages are dropped, too short for the other members to elect a
 /// new leader.
-const REPLY_LOSS_MS: (u64, u64) = (60, 500);
+const REPLY_LOSS_DURATION_RANGE_MS: (u64, u64) = (60, 500);
 
 /// Generates a `LoseVote` or `LoseEntries` fault that starts at `at`, and returns it with its latest end time. Returns
 /// `None` if `topology` has no witness.
-pub(super) fn random_scenario(
+pub(super) fn lost_vote_or_entries_scenario(
     topology: Topology,
     at: Millis,
     random: &mut Random,
@@ -31,13 +31,14 @@ pub(super) fn random_scenario(
     let mut members = topology.members().iter();
     members.find(|(_, kind)| *kind == MemberKind::Witness)?;
     Some(if random.chance_permille(500) {
-        let max_sync_latency = Millis(random.between(SLOW_SYNC_MS.0, SLOW_SYNC_MS.1));
+        let max_sync_latency =
+            Millis(random.between(SLOW_DISK_SYNC_RANGE_MS.0, SLOW_DISK_SYNC_RANGE_MS.1));
         (
             Fault::LoseVote {
                 max_sync_latency,
                 downtime,
             },
-            at + ELECTION_TIME + LEADER_COMMIT_TIME,
+            at + WAIT_FOR_NEW_LEADER + TIME_FOR_LEADER_TO_COMMIT,
         )
     } else {
         let crash_after = Millis(random.between(60, 200));
@@ -58,16 +59,19 @@ pub(super) fn lost_replies_scenario(
     at: Millis,
     random: &mut Random,
 ) -> Option<(Fault, Millis)> {
-    let drop_duration = Millis(random.between(REPLY_LOSS_MS.0, REPLY_LOSS_MS.1));
+    let drop_duration = Millis(random.between(
+        REPLY_LOSS_DURATION_RANGE_MS.0,
+        REPLY_LOSS_DURATION_RANGE_MS.1,
+    ));
     let has_witness = topology.members().len() > 2;
-    let until = at + drop_duration + ELECTION_TIME + LEADER_COMMIT_TIME;
+    let until = at + drop_duration + WAIT_FOR_NEW_LEADER + TIME_FOR_LEADER_TO_COMMIT;
     (topology.can_force_quorum() && has_witness)
         .then_some((Fault::LoseReplies { drop_duration }, until))
 }
 
 /// The time at which a fault scenario started at `now` stops waiting for its trigger condition.
-pub(crate) fn trigger_deadline(now: Millis) -> Millis {
-    now + TRIGGER_TIMEOUT
+pub(crate) fn fault_precondition_deadline(now: Millis) -> Millis {
+    now + FAULT_PRECONDITION_TIMEOUT
 }
 
 #[cfg(test)]
@@ -77,7 +81,8 @@ mod tests {
     #[test]
     fn scenarios_are_generated_only_with_a_witness() {
         let drawn = |topology| {
-            let drawn = |seed| random_scenario(topology, Millis(100), &mut Random::new(seed));
+            let drawn =
+                |seed| lost_vote_or_entries_scenario(topology, Millis(100), &mut Random::new(seed));
             (0..50).filter_map(drawn).collect::<Vec<_>>()
         };
         let with_witness = drawn(Topology::PairWitness);

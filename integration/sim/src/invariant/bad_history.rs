@@ -8,7 +8,7 @@ mod owners;
 use raft::test_support::{AppliedContent, LogLocation};
 use raft::{GroupName, MemberKind};
 use raft_state::{
-    ClusterGeneration, ControlCommand, ControlOutcome, ControlState, Incarnation, Versioned,
+    ClusterGeneration, ControlCommand, ControlOutcome, ControlState, Incarnation, VersionedEncoding,
 };
 use types::{Epoch, Name, NodeId, Revision};
 
@@ -94,7 +94,7 @@ fn new_request(id: u64, node: NodeId, at: u64, command: ControlCommand) -> Reque
     Request {
         id,
         node,
-        at: Millis(at),
+        proposed_at: Millis(at),
         command,
     }
 }
@@ -113,35 +113,35 @@ fn committed_outcome(revision: u64) -> RequestOutcome {
     })
 }
 
-fn stale_outcome(current: u64) -> RequestOutcome {
+fn stale_base_revision_outcome(current: u64) -> RequestOutcome {
     RequestOutcome::Committed(ControlOutcome::ConfigStale {
         current: Revision(current),
         oldest: Revision(1),
     })
 }
 
-fn generation_status(wire: u64) -> ClusterGenerationStatus {
+fn cluster_generation_status(wire: u64) -> ClusterGenerationStatus {
     ClusterGenerationStatus {
         cluster_generation: ClusterGeneration::from_wire(wire),
         ..ClusterGenerationStatus::default()
     }
 }
 
-fn final_member(node: NodeId, control: &ControlState) -> FinalMember {
-    FinalMember {
+fn member_final_state(node: NodeId, control: &ControlState) -> FinalMemberState {
+    FinalMemberState {
         id: node,
         incarnation: 1,
         kind: MemberKind::Node,
-        cluster_generation: generation_status(FIRST_CLUSTER_GENERATION),
-        control: control.clone(),
-        quarantined_configs: Vec::new(),
-        state: ClusterState::default(),
-        leaders: [Some(NODE_A), Some(NODE_A)],
+        cluster_generation: cluster_generation_status(FIRST_CLUSTER_GENERATION),
+        control_group_state: control.clone(),
+        configs_lost_in_forced_quorums: Vec::new(),
+        state_group_replica: ClusterState::default(),
+        control_and_state_leaders: [Some(NODE_A), Some(NODE_A)],
         disk_has_config_text: false,
     }
 }
 
-fn applied_in_generation(wire: u64, member: NodeId, state: &ControlState) -> Observation<'_> {
+fn applied_event_in_generation(wire: u64, member: NodeId, state: &ControlState) -> Observation<'_> {
     let Observation::Applied { position, .. } =
         applied_event(member, 5, &AppliedContent::Snapshot, state)
     else {

@@ -1,19 +1,19 @@
 //! Invariant: after the faults end, both nodes have the same state and each group has a leader.
 
-use super::{FinalMember, Invariant, Observation};
+use super::{FinalMemberState, Invariant, Observation};
 
 /// Checks that the nodes' final states are equal and that both Raft groups have a leader.
 #[derive(Debug, Default)]
 pub(super) struct Convergence;
 
-fn first_difference(one: &FinalMember, other: &FinalMember) -> Option<&'static str> {
-    if one.control.checksum() != other.control.checksum() {
+fn first_difference(one: &FinalMemberState, other: &FinalMemberState) -> Option<&'static str> {
+    if one.control_group_state.checksum() != other.control_group_state.checksum() {
         return Some("the control state");
     }
-    if one.state.checksum() != other.state.checksum() {
+    if one.state_group_replica.checksum() != other.state_group_replica.checksum() {
         return Some("the sessions");
     }
-    (one.leaders != other.leaders).then_some("the leader")
+    (one.control_and_state_leaders != other.control_and_state_leaders).then_some("the leader")
 }
 
 impl Invariant for Convergence {
@@ -22,14 +22,14 @@ impl Invariant for Convergence {
     }
 
     fn observe(&mut self, observation: &Observation<'_>) -> Result<(), String> {
-        let Some(end) = observation.final_cluster() else {
+        let Some(end) = observation.as_final_cluster_state() else {
             return Ok(());
         };
         let mut nodes = end.nodes();
         let Some(first) = nodes.next() else {
             return Ok(());
         };
-        if first.leaders.contains(&None) {
+        if first.control_and_state_leaders.contains(&None) {
             return Err("a group has no leader".to_owned());
         }
         for node in nodes {

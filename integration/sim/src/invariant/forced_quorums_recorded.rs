@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use raft::MemberKind;
 use raft_state::{ClusterGeneration, ControlState};
 
-use super::{AppliedState, FinalCluster, Invariant, Observation};
+use super::{AppliedState, FinalClusterState, Invariant, Observation};
 
 /// Checks that, at the end of a run, every node has recorded each forced quorum that any node has applied.
 #[derive(Debug, Default)]
@@ -24,15 +24,18 @@ fn recorded_generations(state: &ControlState) -> impl Iterator<Item = ClusterGen
 }
 
 impl ForcedQuorumsRecorded {
-    fn check_final_state(&self, end: &FinalCluster) -> Result<(), String> {
+    fn check_final_state(&self, end: &FinalClusterState) -> Result<(), String> {
         // While quarantined configurations wait for capacity, the records queued behind them wait too.
-        if end.nodes().any(|node| !node.quarantined_configs.is_empty()) {
+        if end
+            .nodes()
+            .any(|node| !node.configs_lost_in_forced_quorums.is_empty())
+        {
             return Ok(());
         }
         // A removed member's forced quorums may be recorded only on that member.
         let is_here = |bootstrap_node| end.nodes().any(|node| node.id == bootstrap_node);
         for node in end.nodes() {
-            let known: BTreeSet<_> = recorded_generations(&node.control).collect();
+            let known: BTreeSet<_> = recorded_generations(&node.control_group_state).collect();
             let mut unknown = self.applied_generations.difference(&known);
             if let Some(cluster_generation) =
                 unknown.find(|cluster_generation| is_here(cluster_generation.bootstrap_node))

@@ -95,7 +95,7 @@ impl Invariant for Linearizable {
         };
         let operation = CompletedCommit {
             request: request.id,
-            requested_at: request.at,
+            requested_at: request.proposed_at,
             replied_at: *at,
         };
         if let ControlOutcome::ConfigSet { revision } = outcome {

@@ -73,12 +73,12 @@ pub enum Observation<'a> {
         reason: &'a str,
     },
     /// The run ended, after all faults were repaired and the cluster had time to converge.
-    Ended(&'a FinalCluster),
+    Ended(&'a FinalClusterState),
 }
 
 impl<'a> Observation<'a> {
     /// The final cluster state, if this observation is the end of the run.
-    const fn final_cluster(&self) -> Option<&'a FinalCluster> {
+    const fn as_final_cluster_state(&self) -> Option<&'a FinalClusterState> {
         match self {
             Self::Ended(end) => Some(end),
             Self::Applied { .. }
@@ -120,16 +120,16 @@ impl From<&ClusterState> for SessionSummary {
 
 /// The state of the cluster at the end of a run.
 #[derive(Clone, Debug, Default)]
-pub struct FinalCluster {
+pub struct FinalClusterState {
     /// The final state of each member.
-    pub members: Vec<FinalMember>,
+    pub members: Vec<FinalMemberState>,
     /// All sessions, open or ended, that were opened by a node process that is still running.
     pub expected_sessions: Vec<OpenedSession>,
 }
 
 /// The state of one member at the end of a run.
 #[derive(Clone, Debug)]
-pub struct FinalMember {
+pub struct FinalMemberState {
     /// The member's ID.
     pub id: NodeId,
     /// The member's current incarnation: how often its process has started.
@@ -139,21 +139,21 @@ pub struct FinalMember {
     /// The member's view of the cluster generation, which changes with each forced quorum.
     pub cluster_generation: ClusterGenerationStatus,
     /// The member's control group state.
-    pub control: ControlState,
+    pub control_group_state: ControlState,
     /// Quarantined configurations from superseded cluster generations that the member has not yet proposed as
     /// candidates (saved configurations that an operator may commit).
-    pub quarantined_configs: Vec<ConfigRecord>,
+    pub configs_lost_in_forced_quorums: Vec<ConfigRecord>,
     /// The member's replica of the state group's data, including the sessions.
-    pub state: ClusterState,
+    pub state_group_replica: ClusterState,
     /// The leaders of the control group and the state group, as seen by this member.
-    pub leaders: [Option<NodeId>; 2],
+    pub control_and_state_leaders: [Option<NodeId>; 2],
     /// Whether the member's disk contains any configuration text.
     pub disk_has_config_text: bool,
 }
 
-impl FinalCluster {
+impl FinalClusterState {
     /// The members that are nodes, not witnesses.
-    pub fn nodes(&self) -> impl Iterator<Item = &FinalMember> {
+    pub fn nodes(&self) -> impl Iterator<Item = &FinalMemberState> {
         let members = self.members.iter();
         members.filter(|member| member.kind == MemberKind::Node)
     }
@@ -170,7 +170,7 @@ pub trait Invariant: std::fmt::Debug {
 /// The invariants that apply to runs of `topology`.
 pub fn all_invariants(topology: Topology) -> Vec<Box<dyn Invariant>> {
     let mut all: Vec<Box<dyn Invariant>> = vec![
-        Box::<no_witness_payload::NoWitnessPayload>::default(),
+        Box::<no_witness_payload::WitnessNeverGetsPayload>::default(),
         Box::<convergence::Convergence>::default(),
         Box::<rejections_are_final::RejectionsAreFinal>::default(),
         Box::<keeps_running::RaftGroupsKeepRunning>::default(),
@@ -180,8 +180,8 @@ pub fn all_invariants(topology: Topology) -> Vec<Box<dyn Invariant>> {
         Box::<no_lost_session::NoLostSession>::default(),
         Box::<no_port_twice::UniquePortBlockOwner>::default(),
         Box::<no_session_rollback::NoSessionRollback>::default(),
-        Box::<one_state_generation::OneStateGeneration>::default(),
-        Box::<one_cluster_generation::OneClusterGeneration>::default(),
+        Box::<one_state_generation::StateGenerationsAreCommitted>::default(),
+        Box::<one_cluster_generation::ClusterGenerationsConverge>::default(),
         Box::<one_owner::OneOwnerPerEpoch>::default(),
     ];
     // Nodes that both force a quorum create two histories; the superseded one's commits become candidates.

@@ -10,22 +10,22 @@ use raft::MemberKind;
 use raft_state::{ClusterGeneration, ConfigHistory, ControlCommand, ControlOutcome, ControlState};
 use types::Revision;
 
-use super::{AppliedState, FinalCluster, FinalMember, Invariant, Observation};
+use super::{AppliedState, FinalClusterState, FinalMemberState, Invariant, Observation};
 use crate::workload::{RequestId, RequestOutcome};
 
 /// The configuration text of each revision in one cluster generation, including inherited revisions.
-type RevisionChain = BTreeMap<Revision, String>;
+type ConfigTextByRevision = BTreeMap<Revision, String>;
 
 /// Checks that every acknowledged commit survives, by tracking the revisions observed in each cluster generation.
 #[derive(Debug, Default)]
 pub(super) struct NoLostCommit {
     /// The configuration text of each revision, per cluster generation in its wire encoding.
-    chains: BTreeMap<u64, RevisionChain>,
+    chains: BTreeMap<u64, ConfigTextByRevision>,
     acknowledged_commits: BTreeMap<String, (Revision, RequestId)>,
 }
 
 fn record_revision(
-    chain: &mut RevisionChain,
+    chain: &mut ConfigTextByRevision,
     revision: Revision,
     text: &str,
 ) -> Result<(), String> {
@@ -44,7 +44,7 @@ impl NoLostCommit {
             return Ok(());
         };
         if !self.chains.contains_key(&generation) {
-            let mut chain = self.inherited_revisions(state);
+            let mut chain = self.revisions_from_parent_generation(state);
             if self.chains.is_empty() {
                 // Include the commits that were acknowledged before any apply was observed.
                 for (text, (revision, _)) in &self.acknowledged_commits {
@@ -59,10 +59,10 @@ impl NoLostCommit {
 
     /// The revisions that a new cluster generation starts with: the history in its first state, preceded by the evicted
     /// revisions of its parent generation.
-    fn inherited_revisions(&self, state: &ControlState) -> RevisionChain {
-        let mut chain = RevisionChain::new();
+    fn revisions_from_parent_generation(&self, state: &ControlState) -> ConfigTextByRevision {
+        let mut chain = ConfigTextByRevision::new();
         if let Some(oldest) = state.history().iter().next() {
-            let is_parent = |chain: &&RevisionChain| {
+            let is_parent = |chain: &&ConfigTextByRevision| {
                 chain
                     .get(&oldest.revision)
                     .is_some_and(|text| *text == oldest.text)
@@ -93,7 +93,7 @@ impl NoLostCommit {
         }
     }
 
-    fn revision_chain_of(&self, node: &FinalMember) -> Option<&RevisionChain> {
+    fn config_history_of(&self, node: &FinalMemberState) -> Option<&ConfigTextByRevision> {
         let generation = node
             .cluster_generation
             .cluster_generation
@@ -103,27 +103,27 @@ impl NoLostCommit {
 
     /// Whether the configuration `text` is in the history of `node`, was evicted from that history, or is a named
     /// candidate.
-    fn is_commit_retained(&self, node: &FinalMember, text: &str) -> bool {
-        let mut history = node.control.history().iter();
+    fn is_commit_retained(&self, node: &FinalMemberState, text: &str) -> bool {
+        let mut history = node.control_group_state.history().iter();
         let oldest = history.next();
         let in_history = oldest.is_some_and(|oldest| {
             oldest.text == text || {
-                let forgotten = self.revision_chain_of(node).into_iter();
+                let forgotten = self.config_history_of(node).into_iter();
                 let mut forgotten = forgotten.flat_map(|chain| chain.range(..oldest.revision));
                 forgotten.any(|(_, known)| known == text)
             }
         }) || history.any(|record| record.text == text);
-        let mut candidates = node.control.candidates().iter();
+        let mut candidates = node.control_group_state.candidates().iter();
         in_history || candidates.any(|(_, candidate)| candidate.record.text == text)
     }
 
     /// Checks that a node's history matches the applied revisions and, with only one cluster generation, has evicted
     /// none early.
-    fn check_history(&self, node: &FinalMember) -> Result<(), String> {
-        let history = node.control.history();
+    fn check_history(&self, node: &FinalMemberState) -> Result<(), String> {
+        let history = node.control_group_state.history();
         for record in history.iter() {
             let ran = self
-                .revision_chain_of(node)
+                .config_history_of(node)
                 .and_then(|chain| chain.get(&record.revision));
             if ran.is_some_and(|ran| *ran != record.text) {
                 let (revision, text) = (record.revision, &record.text);
@@ -134,7 +134,7 @@ impl NoLostCommit {
             }
         }
         let kept = history.iter().len();
-        let made = usize::try_from(node.control.revision().0).unwrap_or(usize::MAX);
+        let made = usize::try_from(node.control_group_state.revision().0).unwrap_or(usize::MAX);
         let expected = made.min(ConfigHistory::MAX_RECORDS);
         if self.chains.len() > 1 || kept == expected {
             return Ok(());
@@ -147,8 +147,10 @@ impl NoLostCommit {
 }
 
 /// Whether any node still holds the configuration `text` in quarantine at the end of the run.
-fn is_quarantined(end: &FinalCluster, text: &str) -> bool {
-    let mut aside = end.nodes().flat_map(|node| &node.quarantined_configs);
+fn is_kept_as_superseded_config(end: &FinalClusterState, text: &str) -> bool {
+    let mut aside = end
+        .nodes()
+        .flat_map(|node| &node.configs_lost_in_forced_quorums);
     aside.any(|record| record.text == text)
 }
 
@@ -179,7 +181,9 @@ impl Invariant for NoLostCommit {
                 for node in end.nodes() {
                     self.check_history(node)?;
                     for (text, (revision, request)) in &self.acknowledged_commits {
-                        if !self.is_commit_retained(node, text) && !is_quarantined(end, text) {
+                        if !self.is_commit_retained(node, text)
+                            && !is_kept_as_superseded_config(end, text)
+                        {
                             return Err(format!(
                                 "request {request} was acknowledged as revision {revision}; \
                                  node {} has it neither in its history nor as a candidate, \

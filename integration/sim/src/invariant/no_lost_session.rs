@@ -13,12 +13,13 @@ impl Invariant for NoLostSession {
     }
 
     fn observe(&mut self, observation: &Observation<'_>) -> Result<(), String> {
-        let Some(end) = observation.final_cluster() else {
+        let Some(end) = observation.as_final_cluster_state() else {
             return Ok(());
         };
         for node in end.nodes() {
             let mut living = end.expected_sessions.iter();
-            if let Some(lacking) = living.find_map(|it| it.describe_mismatch(node.id, &node.state))
+            if let Some(lacking) =
+                living.find_map(|it| it.describe_mismatch(node.id, &node.state_group_replica))
             {
                 return Err(lacking);
             }

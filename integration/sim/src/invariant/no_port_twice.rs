@@ -7,10 +7,10 @@ use std::net::IpAddr;
 
 use raft::MemberKind;
 use raft::test_support::{AppliedContent, LogLocation};
-use raft_state::{ClusterMembers, ControlCommand, ControlOutcome, PortBlocks, Versioned};
+use raft_state::{ClusterMembers, ControlCommand, ControlOutcome, PortBlocks, VersionedEncoding};
 use types::NodeId;
 
-use super::{AppliedState, FinalMember, Invariant, Observation};
+use super::{AppliedState, FinalMemberState, Invariant, Observation};
 use crate::workload::RequestOutcome;
 
 /// The owner of each port block, and the latest log index at which that owner was observed.
@@ -43,7 +43,7 @@ impl UniquePortBlockOwner {
         if position.index < *seen_at {
             return Ok(());
         }
-        if *owner == node || members.removal(*owner).is_some() {
+        if *owner == node || members.removal_record(*owner).is_some() {
             (*owner, *seen_at) = (node, position.index);
             return Ok(());
         }
@@ -55,7 +55,7 @@ impl UniquePortBlockOwner {
 
     /// Records a reply that grants the NAT port `blocks` to `node`. Fails if the grant conflicts with the owners in
     /// every cluster generation or, with only one generation, with an earlier grant.
-    fn record_grant(
+    fn check_and_record_block_grant(
         &mut self,
         node: NodeId,
         address: IpAddr,
@@ -89,8 +89,8 @@ impl UniquePortBlockOwner {
     }
 
     /// Checks that the final state of `node` contains every NAT port block that a reply granted.
-    fn check_final_state(&self, node: &FinalMember) -> Result<(), String> {
-        let owners = node.control.port_blocks();
+    fn check_final_state(&self, node: &FinalMemberState) -> Result<(), String> {
+        let owners = node.control_group_state.port_blocks();
         let owner = |(address, block): &(IpAddr, u16)| owners.get(address)?.get(block).copied();
         let mut reported = self.granted_to.iter();
         let lost = reported.find(|(block, reported)| {
@@ -108,7 +108,7 @@ impl UniquePortBlockOwner {
 
     /// Checks that a port block claim in `content` added no more blocks than it requested, comparing `after` with the
     /// previous state of `member`.
-    fn check_claim(
+    fn check_claim_size_not_exceeded(
         &self,
         member: NodeId,
         position: LogLocation,
@@ -171,9 +171,9 @@ impl Invariant for UniquePortBlockOwner {
                 let members = state.members();
                 // Include nodes without any reply yet: a stalled node may receive its first reply after its removal.
                 let known = self.granted_to.values().chain(self.last_applied.keys());
-                let removed = known.filter(|node| members.removal(**node).is_some());
+                let removed = known.filter(|node| members.removal_record(**node).is_some());
                 self.removed_nodes.extend(removed);
-                self.check_claim(*member, *position, content, after)?;
+                self.check_claim_size_not_exceeded(*member, *position, content, after)?;
                 if let Some((known, before)) = self.last_applied.get_mut(member)
                     && known.generation == position.generation
                     && before == after
@@ -194,7 +194,7 @@ impl Invariant for UniquePortBlockOwner {
                 request,
                 outcome: RequestOutcome::Committed(ControlOutcome::PortBlocks { address, blocks }),
                 ..
-            } => self.record_grant(request.node, *address, blocks),
+            } => self.check_and_record_block_grant(request.node, *address, blocks),
             Observation::Applied { .. }
             | Observation::Requested(_)
             | Observation::Replied { .. }

@@ -7,17 +7,17 @@ use std::collections::BTreeMap;
 
 use raft::MemberKind;
 use raft::test_support::AppliedContent;
-use raft_state::{NameInterner, StateCommand, Versioned};
+use raft_state::{NameInterner, StateCommand, VersionedEncoding};
 use types::{NodeId, SessionChange, SessionId};
 
-use super::{AppliedState, FinalMember, Invariant, Observation};
+use super::{AppliedState, FinalMemberState, Invariant, Observation};
 
 /// The newest change of each session.
-type NewestChanges = BTreeMap<SessionId, SessionChange>;
+type NewestChangeBySession = BTreeMap<SessionId, SessionChange>;
 
 /// Checks that no applied session change is rolled back. Holds each node's incarnation and the changes that it applied.
 #[derive(Debug, Default)]
-pub(super) struct NoSessionRollback(BTreeMap<NodeId, (u32, NewestChanges)>);
+pub(super) struct NoSessionRollback(BTreeMap<NodeId, (u32, NewestChangeBySession)>);
 
 impl NoSessionRollback {
     fn record_applied(
@@ -46,7 +46,7 @@ impl NoSessionRollback {
         Ok(())
     }
 
-    fn check_final_state(&self, node: &FinalMember) -> Result<(), String> {
+    fn check_final_state(&self, node: &FinalMemberState) -> Result<(), String> {
         let Some((_, known)) = self
             .0
             .get(&node.id)
@@ -57,8 +57,8 @@ impl NoSessionRollback {
         for (id, change) in known {
             let rank = match change {
                 // The session may have been deleted since; runs are short enough that its tombstone remains.
-                SessionChange::Put(_) => node.state.session_version(*id),
-                SessionChange::Remove { .. } => node.state.live_session_version(*id),
+                SessionChange::Put(_) => node.state_group_replica.session_version(*id),
+                SessionChange::Remove { .. } => node.state_group_replica.live_session_version(*id),
             };
             let is_there = match change {
                 SessionChange::Put(_) => rank >= Some(change.epoch_and_version()),

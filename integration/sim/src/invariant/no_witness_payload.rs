@@ -4,13 +4,13 @@ use raft::MemberKind;
 
 use super::{AppliedState, Invariant, Observation};
 use crate::disk::contains_bytes;
-use crate::workload::PAYLOAD_MARKER;
+use crate::workload::TEXT_FORBIDDEN_ON_WITNESS;
 
 /// Checks that no payload is sent to the witness, applied by it or stored on its disk.
 #[derive(Debug, Default)]
-pub(super) struct NoWitnessPayload;
+pub(super) struct WitnessNeverGetsPayload;
 
-impl Invariant for NoWitnessPayload {
+impl Invariant for WitnessNeverGetsPayload {
     fn name(&self) -> &'static str {
         "blind_witness"
     }
@@ -20,7 +20,7 @@ impl Invariant for NoWitnessPayload {
             Observation::MessageSent {
                 to: MemberKind::Witness,
                 bytes,
-            } if contains_bytes(bytes, PAYLOAD_MARKER.as_bytes()) => {
+            } if contains_bytes(bytes, TEXT_FORBIDDEN_ON_WITNESS.as_bytes()) => {
                 Err("content was sent to the witness".to_owned())
             }
             Observation::Applied {
@@ -40,7 +40,7 @@ impl Invariant for NoWitnessPayload {
                 }
             }
             Observation::Ended(end) => {
-                let has_payload = |member: &&super::FinalMember| {
+                let has_payload = |member: &&super::FinalMemberState| {
                     member.kind == MemberKind::Witness && member.disk_has_config_text
                 };
                 match end.members.iter().find(has_payload) {

@@ -13,12 +13,12 @@ use super::{Invariant, Observation};
 /// Checks that cluster generations, which forced quorums start, never decrease and finally converge. Holds each
 /// member's latest and highest generation.
 #[derive(Debug, Default)]
-pub(super) struct OneClusterGeneration {
+pub(super) struct ClusterGenerationsConverge {
     latest_by_member: BTreeMap<NodeId, ClusterGeneration>,
     highest_by_member: BTreeMap<NodeId, u64>,
 }
 
-impl Invariant for OneClusterGeneration {
+impl Invariant for ClusterGenerationsConverge {
     fn name(&self) -> &'static str {
         "one_lineage"
     }

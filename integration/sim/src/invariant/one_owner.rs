@@ -14,14 +14,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use raft::MemberKind;
 use raft::test_support::{AppliedContent, LogLocation};
-use raft_state::{ActiveRole, ControlCommand, ControlOutcome, ControlState, Versioned};
+use raft_state::{ActiveRole, ControlCommand, ControlOutcome, ControlState, VersionedEncoding};
 use types::{Epoch, Name, NodeId};
 
-use super::{AppliedState, FinalCluster, Invariant, Observation};
+use super::{AppliedState, FinalClusterState, Invariant, Observation};
 use crate::workload::{Request, RequestOutcome};
 
 /// The active node and epoch of each redundancy group.
-type Roles = BTreeMap<Name, ActiveRole>;
+type ActiveRoleByGroup = BTreeMap<Name, ActiveRole>;
 
 /// Checks that each epoch has one owner and that epochs only increase. Holds all committed owners and each member's
 /// latest roles.
@@ -31,7 +31,7 @@ pub(super) struct OneOwnerPerEpoch {
     /// The highest epoch of each redundancy group that appeared in a reply.
     highest_replied_epoch: BTreeMap<Name, Epoch>,
     cluster_generations: BTreeSet<u64>,
-    last_applied: BTreeMap<NodeId, (LogLocation, Roles)>,
+    last_applied: BTreeMap<NodeId, (LogLocation, ActiveRoleByGroup)>,
 }
 
 impl OneOwnerPerEpoch {
@@ -102,14 +102,18 @@ impl OneOwnerPerEpoch {
     }
 
     /// Checks that no node ends with a lower epoch than any reply contained.
-    fn check_final_state(&self, end: &FinalCluster) -> Result<(), String> {
+    fn check_final_state(&self, end: &FinalClusterState) -> Result<(), String> {
         if self.cluster_generations.len() > 1 {
             return Ok(());
         }
         for (group, replied) in &self.highest_replied_epoch {
             let nodes = end.members.iter();
             for node in nodes.filter(|member| member.kind == MemberKind::Node) {
-                let has = node.control.roles().get(group).map(|role| role.epoch);
+                let has = node
+                    .control_group_state
+                    .roles()
+                    .get(group)
+                    .map(|role| role.epoch);
                 if has < Some(*replied) {
                     return Err(format!(
                         "epoch {replied} of {group} was granted, but node {} ends with {has:?}",
@@ -123,7 +127,10 @@ impl OneOwnerPerEpoch {
 }
 
 /// Checks that no redundancy group loses its recorded owner, and that every change of owner raises the epoch.
-fn check_epochs_increase(before: &Roles, after: &Roles) -> Result<(), String> {
+fn check_epochs_increase(
+    before: &ActiveRoleByGroup,
+    after: &ActiveRoleByGroup,
+) -> Result<(), String> {
     for (group, had) in before {
         let has = after.get(group);
         if has.is_none_or(|has| has != had && has.epoch <= had.epoch) {
@@ -136,9 +143,9 @@ fn check_epochs_increase(before: &Roles, after: &Roles) -> Result<(), String> {
 /// Checks that a log entry changed the redundancy groups' owners only if it is a `TakeRole` with a higher epoch, and
 /// then exactly as requested.
 fn check_role_transition(
-    before: &Roles,
+    before: &ActiveRoleByGroup,
     content: &AppliedContent,
-    after: &Roles,
+    after: &ActiveRoleByGroup,
 ) -> Result<(), String> {
     let bytes = match content {
         AppliedContent::Command(bytes) => bytes,

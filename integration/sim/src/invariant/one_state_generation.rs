@@ -11,14 +11,14 @@ use super::{AppliedState, Invariant, Observation};
 /// Checks each state generation (a start of the state group with an empty log) against those that the control group has
 /// committed.
 #[derive(Debug, Default)]
-pub(super) struct OneStateGeneration {
+pub(super) struct StateGenerationsAreCommitted {
     /// The committed state generations, keyed by cluster generation and state generation number.
     committed: BTreeMap<(u64, u64), StateGeneration>,
     /// The wire encodings of all committed state generations (restarts of the state group with an empty log).
     committed_wire_values: BTreeSet<u64>,
 }
 
-impl Invariant for OneStateGeneration {
+impl Invariant for StateGenerationsAreCommitted {
     fn name(&self) -> &'static str {
         "one_generation"
     }

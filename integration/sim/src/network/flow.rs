@@ -25,7 +25,7 @@ use raft::test_support::{ReplyStream, RpcFailure, Server, describe_append_reply}
 use tokio::time::{Sleep, sleep};
 
 use super::message::{Envelope, MessageBody, decode_message, describe_request};
-use super::transport::{IDLE_TIMEOUT, Outbox};
+use super::transport::{CONNECTION_IDLE_TIMEOUT, Outbox};
 
 /// The capacity of a stream's queue of unread requests or replies.
 const STREAM_QUEUE_CAPACITY: usize = 1_024;
@@ -119,7 +119,7 @@ impl ReplyQueue {
     }
 
     /// Queues a reply for the client. Returns false if the client no longer reads the stream.
-    pub(super) fn push_reply(&mut self, number: u64, reply: ReplyResult) -> bool {
+    pub(super) fn try_queue_reply(&mut self, number: u64, reply: ReplyResult) -> bool {
         // Connection failures bypass the reorder buffer.
         let ready = match reply {
             Err(RpcFailure::NotSent(_) | RpcFailure::Broken(_)) => vec![reply],
@@ -219,7 +219,7 @@ impl ClientStream {
 
 /// A timer that expires when the stream counts as dead, or `None` if no reply is outstanding.
 fn idle_timer(flow: &ClientStream) -> Option<Pin<Box<Sleep>>> {
-    (flow.pending_replies > 0).then(|| Box::pin(sleep(IDLE_TIMEOUT)))
+    (flow.pending_replies > 0).then(|| Box::pin(sleep(CONNECTION_IDLE_TIMEOUT)))
 }
 
 async fn wait_for_idle_timeout(silence: &mut Option<Pin<Box<Sleep>>>) {
@@ -298,7 +298,10 @@ impl ServerStreams {
         let ticket = envelope.call_id;
         let Some(flow) = self.0.get_mut(&ticket) else {
             // The stream belongs to an earlier incarnation or is closed.
-            return outbox.lock().messages.push(reset_reply(envelope));
+            return outbox
+                .lock()
+                .messages
+                .push(connection_reset_reply(envelope));
         };
         for request in flow.reorder_buffer.insert_and_drain(number, bytes) {
             let queued = request.is_some_and(|bytes| flow.sender.try_send(bytes).is_ok());
@@ -311,7 +314,7 @@ impl ServerStreams {
 }
 
 /// The connection reset that a host sends for an unknown stream.
-fn reset_reply(envelope: &Envelope) -> Envelope {
+fn connection_reset_reply(envelope: &Envelope) -> Envelope {
     let reset = RpcFailure::Broken("the connection was reset".to_owned());
     Envelope {
         body: MessageBody::Stream(StreamFrame::Reply(0, Err(reset))),
@@ -337,7 +340,7 @@ async fn serve_stream(
     send(Ok(Bytes::new()));
     let mut requests = requests.map(decode_message::<Request>).boxed();
     let replies = match requests.next().await {
-        Some(Ok(first)) => server.handle_appends(first, requests),
+        Some(Ok(first)) => server.dispatch_append_stream(first, requests),
         Some(Err(failure)) => Err(failure),
         None => return,
     };

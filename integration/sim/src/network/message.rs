@@ -33,7 +33,7 @@ impl Envelope {
     }
 
     /// Whether the message is retransmitted when lost.
-    pub(crate) const fn is_retransmitted(&self) -> bool {
+    pub(crate) const fn is_retransmitted_on_loss(&self) -> bool {
         matches!(self.body, MessageBody::Stream(_))
     }
 }
@@ -58,7 +58,7 @@ pub(crate) enum EncodedRequest {
 pub(crate) type EncodedReply = Result<Bytes, RpcFailure>;
 
 impl EncodedRequest {
-    pub(crate) fn call(request: &Request) -> Self {
+    pub(crate) fn from_rpc_request(request: &Request) -> Self {
         Self::Call(request.encode_to_vec().into())
     }
 

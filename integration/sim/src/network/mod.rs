@@ -23,7 +23,7 @@ use crate::topology::Topology;
 /// The delay before a connection retransmits a lost message.
 const RETRANSMIT_DELAY: Millis = Millis(200);
 /// Maximum number of transmissions of a stream message.
-const MAX_TRANSMISSIONS: u64 = 6;
+const MAX_STREAM_SEND_ATTEMPTS: u64 = 6;
 
 /// The properties of the link from one member to another.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -35,7 +35,7 @@ pub struct Link {
     /// Duplicated messages per thousand.
     pub duplicate_permille: u64,
     /// The minimum and maximum message delay.
-    pub delay: (Millis, Millis),
+    pub delay_range: (Millis, Millis),
 }
 
 /// The simulated links between all members.
@@ -71,7 +71,7 @@ impl Network {
         let one_way = self.witness_rtt.0 / 2;
         self.members.push((id, kind));
         for (other, other_kind) in &self.members {
-            let delay = match (kind, other_kind) {
+            let delay_range = match (kind, other_kind) {
                 (Node, Node) => (Millis(0), Millis(2)),
                 (Witness, _) | (_, Witness) => (Millis(one_way / 2), Millis(one_way)),
             };
@@ -79,7 +79,7 @@ impl Network {
                 is_cut: false,
                 loss_permille: 0,
                 duplicate_permille: 0,
-                delay,
+                delay_range,
             };
             for direction in [(id, *other), (*other, id)] {
                 self.links.insert(direction, link);
@@ -102,7 +102,7 @@ impl Network {
     }
 
     /// Restores all links to their healthy state.
-    pub fn heal(&mut self) {
+    pub fn restore_all_links(&mut self) {
         self.links.clone_from(&self.healthy_links);
     }
 
@@ -117,8 +117,8 @@ impl Network {
         let Some(link) = self.links.get(&(from, to)).copied() else {
             return Vec::new();
         };
-        let tries = if envelope.is_retransmitted() {
-            MAX_TRANSMISSIONS
+        let tries = if envelope.is_retransmitted_on_loss() {
+            MAX_STREAM_SEND_ATTEMPTS
         } else {
             1
         };
@@ -133,7 +133,7 @@ impl Network {
         let twice =
             self.random.chance_permille(link.duplicate_permille) && envelope.may_be_duplicated();
         let copies = if twice { 2 } else { 1 };
-        let (least, most) = link.delay;
+        let (least, most) = link.delay_range;
         let mut arrival = || now + Millis(self.random.between(least.0, most.0));
         (0..copies).map(|_| arrival()).collect()
     }

@@ -20,7 +20,7 @@ use super::message::{EncodedReply, EncodedRequest, Envelope, MessageBody, decode
 
 /// The time without a message after which a connection is dead, whatever the caller's timeout. The real transport uses
 /// pings for this. Longer than any simulated snapshot transfer.
-pub(super) const IDLE_TIMEOUT: Duration = Duration::from_millis(1_500);
+pub(super) const CONNECTION_IDLE_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// The messages that members have sent, and the calls that await a reply. Shared by all members, which run on one
 /// thread.
@@ -62,7 +62,7 @@ impl Outbox {
     /// Delivers a reply to the client end of its stream.
     pub(crate) fn deliver_stream_reply(&mut self, call_id: u64, number: u64, reply: EncodedReply) {
         if let Some(flow) = self.open_streams.get_mut(&call_id)
-            && !flow.push_reply(number, reply)
+            && !flow.try_queue_reply(number, reply)
         {
             self.open_streams.remove(&call_id);
         }
@@ -78,7 +78,7 @@ pub(crate) struct SimTransport {
     pub(crate) local_id: NodeId,
     pub(crate) outbox: Arc<Mutex<Outbox>>,
     /// Whether log entries are replicated on streams rather than in single calls.
-    pub(crate) uses_streams: bool,
+    pub(crate) replicates_over_streams: bool,
 }
 
 impl fmt::Debug for SimTransport {
@@ -135,7 +135,7 @@ impl Transport for SimTransport {
         time_limit: Duration,
     ) -> BoxFuture<'_, Result<Reply, RpcFailure>> {
         Box::pin(async move {
-            let request = EncodedRequest::call(&request);
+            let request = EncodedRequest::from_rpc_request(&request);
             decode_reply(self.round_trip(to, request, time_limit).await?)
         })
     }
@@ -150,7 +150,7 @@ impl Transport for SimTransport {
             let chunks: Vec<_> = chunks.collect().await;
             let request = EncodedRequest::snapshot(&chunks);
             decode_reply(
-                self.round_trip(to, request, time_limit.min(IDLE_TIMEOUT))
+                self.round_trip(to, request, time_limit.min(CONNECTION_IDLE_TIMEOUT))
                     .await?,
             )
         })
@@ -168,8 +168,9 @@ impl Transport for SimTransport {
         })
     }
 
-    fn streaming(&self) -> Option<&dyn StreamingTransport> {
-        self.uses_streams.then_some(self as &dyn StreamingTransport)
+    fn as_streaming_transport(&self) -> Option<&dyn StreamingTransport> {
+        self.replicates_over_streams
+            .then_some(self as &dyn StreamingTransport)
     }
 }
 

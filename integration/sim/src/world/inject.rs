@@ -3,29 +3,31 @@
 use raft_state::ForcedQuorumReason;
 use types::NodeId;
 
-use super::{Simulation, TriggeredCrash, Violation};
+use super::{CrashOnUnsyncedWrite, Simulation, Violation};
 use crate::clock::Millis;
 use crate::disk::Disk;
-use crate::fault::{Fault, NetworkFault, SiteFault};
+use crate::fault::{Fault, NetworkFault, VrrpOrTieBreakerFault};
 use crate::member::{Member, Process};
 use crate::operator::OperatorAction;
-use crate::policy::SiteState;
+use crate::policy::LanAndTieBreakerState;
 
 impl Simulation {
     pub(super) fn inject_fault(&mut self, planned: &Fault) -> Result<(), Violation> {
         let fault = &match &self.replacement {
-            Some(exchange) => planned.map_members(|seat| exchange.replacement_id_of(seat)),
+            Some(exchange) => {
+                planned.map_members(|seat| exchange.current_id_of_initial_member(seat))
+            }
             None => planned.clone(),
         };
         self.trace.record(|| format!("fault: {fault}"));
         match fault {
             Fault::Network(fault) => self.inject_network_fault(*fault),
-            Fault::Crash(node, downtime) => self.crash(*node, *downtime),
+            Fault::Crash(node, downtime) => self.crash_member(*node, *downtime),
             Fault::CrashUnsynced(node, downtime) => {
-                self.triggered_crashes
-                    .insert(*node, TriggeredCrash::on_any_write(self.now, *downtime));
+                let crash = CrashOnUnsyncedWrite::on_any_write(self.now, *downtime);
+                self.triggered_crashes.insert(*node, crash);
             }
-            Fault::Stop(node, downtime) => self.stop(*node, *downtime),
+            Fault::Stop(node, downtime) => self.shut_down_member(*node, *downtime),
             Fault::ReplaceDisk(node, downtime) => self.replace_disk(*node, *downtime),
             Fault::BackUpDisk(node) => self.back_up_disk(*node),
             Fault::RestoreDisk {
@@ -46,7 +48,7 @@ impl Simulation {
             }
             Fault::PowerCut(downtime) => {
                 for (node, downtime) in downtime {
-                    self.crash(*node, *downtime);
+                    self.crash_member(*node, *downtime);
                 }
             }
             Fault::Stall(node, time) => {
@@ -64,10 +66,10 @@ impl Simulation {
             Fault::FullDisk(node) => {
                 self.with_disk(*node, |disk| disk.set_full(true));
             }
-            Fault::RepairDisk(node) => self.with_disk(*node, Disk::repair),
-            Fault::Site(fault) => self.inject_site_fault(*fault),
+            Fault::RepairDisk(node) => self.with_disk(*node, Disk::clear_slow_and_full_faults),
+            Fault::Site(fault) => self.inject_vrrp_or_tie_breaker_fault(*fault),
             Fault::ForceQuorum(node) => {
-                self.execute_action(OperatorAction::ForceQuorumByOperator(*node));
+                self.execute_operator_action(OperatorAction::ForceQuorumByOperator(*node));
             }
         }
         Ok(())
@@ -97,27 +99,27 @@ impl Simulation {
             ),
             NetworkFault::Delay(most) => {
                 self.network
-                    .modify_links(|_, _| true, |link| link.delay.1 = most);
+                    .modify_links(|_, _| true, |link| link.delay_range.1 = most);
             }
             NetworkFault::Duplicate(permille) => {
                 self.network
                     .modify_links(|_, _| true, |link| link.duplicate_permille = permille);
             }
-            NetworkFault::Repair => self.network.heal(),
+            NetworkFault::Repair => self.network.restore_all_links(),
         }
     }
 
-    fn inject_site_fault(&mut self, fault: SiteFault) {
+    fn inject_vrrp_or_tie_breaker_fault(&mut self, fault: VrrpOrTieBreakerFault) {
         match fault {
-            SiteFault::SplitBrain => {
-                self.site.drops_advertisements = true;
+            VrrpOrTieBreakerFault::SplitBrain => {
+                self.site.drops_vrrp_advertisements = true;
                 self.cut_links(|_, _| true);
             }
-            SiteFault::DropAdvertisements => self.site.drops_advertisements = true,
-            SiteFault::TieBreakersUnreachable(node) => {
+            VrrpOrTieBreakerFault::DropAdvertisements => self.site.drops_vrrp_advertisements = true,
+            VrrpOrTieBreakerFault::TieBreakersUnreachable(node) => {
                 self.site.cut_off_from_tie_breakers.insert(node);
             }
-            SiteFault::Repair => self.site = SiteState::default(),
+            VrrpOrTieBreakerFault::Repair => self.site = LanAndTieBreakerState::default(),
         }
     }
 
@@ -143,10 +145,10 @@ impl Simulation {
         self.member(node).and_then(Member::running_process)
     }
 
-    pub(super) fn execute_action(&mut self, order: OperatorAction) {
+    pub(super) fn execute_operator_action(&mut self, order: OperatorAction) {
         self.trace.record(|| format!("operator: {order:?}"));
         match order {
-            OperatorAction::Restart(node) => self.crash(node, Millis(0)),
+            OperatorAction::Restart(node) => self.crash_member(node, Millis(0)),
             OperatorAction::ForceQuorumByPolicy(node) => {
                 self.force_quorum(node, ForcedQuorumReason::Automatic);
             }

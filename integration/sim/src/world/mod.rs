@@ -21,14 +21,16 @@ use parking_lot::Mutex;
 use types::NodeId;
 
 use crate::clock::Millis;
-use crate::detector::{FAULT_DELAY, FailureDetectors};
+use crate::detector::{FailureDetectors, QUIET_TIME_BEFORE_FAULTS};
 use crate::disk::Disk;
 use crate::fault::{Fault, FaultPlan};
 use crate::invariant::{self, Invariant, Observation};
-use crate::member::{MAX_LOCAL_RTT, Member, MemberList, MemberSettings, raft_limits, raft_timing};
+use crate::member::{
+    MAX_RTT_FOR_DEFAULT_TIMERS, Member, MemberList, MemberSettings, raft_limits, raft_timing,
+};
 use crate::network::{Envelope, Network, Outbox};
-use crate::operator::Operator;
-use crate::policy::{QuorumLossPolicies, SiteState};
+use crate::operator::StoppedMemberRestarter;
+use crate::policy::{LanAndTieBreakerState, QuorumLossPolicies};
 use crate::random::Random;
 use crate::topology::Topology;
 use crate::trace::Trace;
@@ -37,17 +39,17 @@ use crate::workload::{Request, RequestId, RequestOutcome, Workload};
 use replacement::MemberReplacement;
 pub(crate) use run::planned_faults;
 pub use run::{RunResult, run, run_random_faults_only, run_with_faults};
-use triggered_crash::TriggeredCrash;
+use triggered_crash::CrashOnUnsyncedWrite;
 
 /// Runs per thousand with a high commit rate, in the topology where one node may force a quorum while the others keep
 /// committing.
-const BUSY_WORKLOAD_PERMILLE: u64 = 250;
+const HIGH_COMMIT_RATE_RUNS_PERMILLE: u64 = 250;
 /// Runs per thousand with a long round-trip time to the witness.
-const DISTANT_WITNESS_PERMILLE: u64 = 300;
+const HIGH_WITNESS_RTT_RUNS_PERMILLE: u64 = 300;
 /// Runs per thousand with a small session batch size.
-const SMALL_BATCH_PERMILLE: u64 = 150;
+const SMALL_BATCH_RUNS_PERMILLE: u64 = 150;
 /// Session changes per batch in runs with small batches.
-const SMALL_BATCH_SIZE: usize = 3;
+const SMALL_SESSION_BATCH_SIZE: usize = 3;
 
 /// An invariant violation found in a simulation run.
 #[derive(Clone, Debug, Eq, PartialEq, serde::Serialize, thiserror::Error)]
@@ -91,14 +93,14 @@ pub(crate) struct Simulation {
     /// Since when the preconditions for a disk replacement have held without interruption.
     replaceable_since: Option<Millis>,
     /// The pending crashes that are triggered by unsynced writes, by member.
-    triggered_crashes: BTreeMap<NodeId, TriggeredCrash>,
+    triggered_crashes: BTreeMap<NodeId, CrashOnUnsyncedWrite>,
     settings: MemberSettings,
     /// The simulated failure detector, present only in runs in which the Raft groups may become quiescent.
     detector: Option<FailureDetectors>,
-    operator: Operator,
+    operator: StoppedMemberRestarter,
     policies: QuorumLossPolicies,
     replacement: Option<MemberReplacement>,
-    site: SiteState,
+    site: LanAndTieBreakerState,
     workload: Workload,
     next_request_at: BTreeMap<NodeId, Millis>,
     /// Requests that have not received an outcome yet.
@@ -112,14 +114,14 @@ pub(crate) struct Simulation {
 
 /// Picks the round-trip time to the witness.
 fn witness_rtt(random_faults_only: bool, mut random: Random) -> Millis {
-    if !random_faults_only && random.chance_permille(DISTANT_WITNESS_PERMILLE) {
-        Millis(random.between(MAX_LOCAL_RTT.0, 100))
+    if !random_faults_only && random.chance_permille(HIGH_WITNESS_RTT_RUNS_PERMILLE) {
+        Millis(random.between(MAX_RTT_FOR_DEFAULT_TIMERS.0, 100))
     } else {
-        Millis(random.between(2, MAX_LOCAL_RTT.0))
+        Millis(random.between(2, MAX_RTT_FOR_DEFAULT_TIMERS.0))
     }
 }
 
-/// Generates the fault schedule. If `is_quiet` is set, the faults are delayed until the Raft groups are quiescent.
+/// Generates the fault schedule. If `is_idle` is set, the faults are delayed until the Raft groups are quiescent.
 fn fault_plan(
     topology: Topology,
     random: Random,
@@ -127,9 +129,13 @@ fn fault_plan(
     is_quiet: bool,
 ) -> FaultPlan {
     if random_faults_only {
-        return FaultPlan::generate_random_only(topology, random);
+        return FaultPlan::generate_basic_faults_only(topology, random);
     }
-    FaultPlan::generate(topology, random).delayed(if is_quiet { FAULT_DELAY } else { Millis(0) })
+    FaultPlan::generate(topology, random).delayed(if is_quiet {
+        QUIET_TIME_BEFORE_FAULTS
+    } else {
+        Millis(0)
+    })
 }
 
 impl Simulation {
@@ -147,18 +153,18 @@ impl Simulation {
             Member::new(*id, *kind, disk, MemberList::initial(topology))
         });
         let rtt = witness_rtt(random_faults_only, origin.fork(9));
-        let is_busy = topology == Topology::WitnessForcedQuorum
-            && origin.fork(8).chance_permille(BUSY_WORKLOAD_PERMILLE);
-        let has_small_batches = !random_faults_only
-            && !is_busy
-            && origin.fork(11).chance_permille(SMALL_BATCH_PERMILLE);
-        let batch = has_small_batches.then_some(SMALL_BATCH_SIZE);
+        let chance = |stream, permille| origin.fork(stream).chance_permille(permille);
+        let is_busy =
+            topology == Topology::WitnessForcedQuorum && chance(8, HIGH_COMMIT_RATE_RUNS_PERMILLE);
+        let has_small_batches =
+            !random_faults_only && !is_busy && chance(11, SMALL_BATCH_RUNS_PERMILLE);
+        let batch = has_small_batches.then_some(SMALL_SESSION_BATCH_SIZE);
         let settings = MemberSettings {
             topology,
             timing: raft_timing(Millis(random.between(1_000, 3_000)), rtt),
             limits: raft_limits(random.between(8, 200), batch),
             // Some runs replicate with single calls, since a transport need not support streams.
-            uses_streams: is_quiet || !random_faults_only && origin.fork(7).chance_permille(800),
+            replicates_over_streams: is_quiet || !random_faults_only && chance(7, 800),
         };
         let start = |(id, _): &(NodeId, _)| (*id, Millis(random.between(0, 400)));
         let restart_at = topology.members().iter().map(start).collect();
@@ -183,10 +189,10 @@ impl Simulation {
             triggered_crashes: BTreeMap::new(),
             settings,
             detector,
-            operator: Operator::default(),
+            operator: StoppedMemberRestarter::default(),
             policies: QuorumLossPolicies::new(topology.can_force_quorum(), origin.fork(6)),
             replacement: MemberReplacement::new(topology, origin.fork(10)),
-            site: SiteState::default(),
+            site: LanAndTieBreakerState::default(),
             workload: Workload::new(origin.fork(5), is_busy),
             next_request_at: BTreeMap::new(),
             pending_requests: BTreeMap::new(),
@@ -212,20 +218,20 @@ impl Simulation {
                 self.inject_fault(&fault)?;
             }
         }
-        self.restore_power()?;
+        self.start_or_resume_due_members()?;
         self.deliver_due_messages()?;
         if let Some(detector) = &mut self.detector {
             let may_lie = self.now < self.faults_end_at;
             detector.report_peer_liveness(self.now, (&self.members, &self.network), may_lie);
         }
         for order in self.operator.due_actions(self.now, &mut self.members) {
-            self.execute_action(order);
+            self.execute_operator_action(order);
         }
         let around = (&self.network, &self.site);
         for order in self.policies.due_actions(self.now, &self.members, around) {
-            self.execute_action(order);
+            self.execute_operator_action(order);
         }
-        self.step_replacement();
+        self.advance_replacement_if_due();
         self.make_requests()?;
         self.run_members();
         self.collect_member_output()

@@ -16,24 +16,27 @@ use crate::member::{CLUSTER_NAME, HelloReplySummary, Member};
 /// Time allowed for the members to exchange hellos before a disk is replaced.
 const HELLO_EXCHANGE_TIME: Millis = Millis(1_000);
 /// The delay before retrying a fault whose preconditions are not met.
-const RETRY_DELAY: Millis = Millis(10);
+const FAULT_INJECTION_RETRY_DELAY: Millis = Millis(10);
 
 impl Simulation {
-    /// Crashes a member and empties its disk, or retries later until another node has all its data. In a pair, both
-    /// must also have exchanged hellos, or the peer would wait for an operator.
+    /// Crashes a member and empties its disk. If no other node has all of the member's data yet, schedules a retry
+    /// instead.
+    ///
+    /// Where a node may become the only voter, the members must also have had time to exchange hello messages.
+    /// Otherwise the peer would wait for an operator.
     pub(super) fn replace_disk(&mut self, node: NodeId, down: Millis) {
         let is_safe = self.all_members_vote() && self.is_log_durable_elsewhere(node);
         let since = self.replaceable_since.filter(|_| is_safe);
         let since = since.unwrap_or(self.now);
         self.replaceable_since = Some(since).filter(|_| is_safe);
-        let have_met =
-            !self.settings.topology.can_commit_alone() || self.now >= since + HELLO_EXCHANGE_TIME;
+        let have_met = !self.settings.topology.node_may_become_sole_voter()
+            || self.now >= since + HELLO_EXCHANGE_TIME;
         if is_safe && have_met {
-            self.crash(node, down);
+            self.crash_member(node, down);
             self.with_disk(node, Disk::replace_with_empty);
             self.last_disk_replaced = Some(node);
         } else {
-            self.schedule_fault(RETRY_DELAY, Fault::ReplaceDisk(node, down));
+            self.schedule_fault(FAULT_INJECTION_RETRY_DELAY, Fault::ReplaceDisk(node, down));
         }
     }
 
@@ -43,7 +46,7 @@ impl Simulation {
         if self.cluster_has_formed {
             self.with_disk(node, Disk::take_backup);
         } else {
-            self.schedule_fault(RETRY_DELAY, Fault::BackUpDisk(node));
+            self.schedule_fault(FAULT_INJECTION_RETRY_DELAY, Fault::BackUpDisk(node));
         }
     }
 
@@ -56,12 +59,12 @@ impl Simulation {
         other_outage: Option<(NodeId, Millis)>,
     ) -> Result<(), Violation> {
         // A node restored to a time when it was the only voter could commit alone again, undetected.
-        let earlier = self.settings.topology.can_commit_alone();
+        let earlier = self.settings.topology.node_may_become_sole_voter();
         let member = self.member(node);
         let is_copied = member.is_some_and(|member| member.disk.has_backup(earlier));
         if !is_copied || !self.all_members_vote() || !self.is_log_durable_on_all_others(node) {
             self.schedule_fault(
-                RETRY_DELAY,
+                FAULT_INJECTION_RETRY_DELAY,
                 Fault::RestoreDisk {
                     node,
                     downtime,
@@ -70,7 +73,7 @@ impl Simulation {
             );
             return Ok(());
         }
-        self.crash(node, downtime);
+        self.crash_member(node, downtime);
         self.with_disk(node, Disk::restore_backup);
         self.pending_restores.insert(node);
         self.restored_members.insert(node);
@@ -81,13 +84,23 @@ impl Simulation {
     }
 
     /// Crashes a running member, and schedules its restart after `down`.
-    pub(super) fn crash(&mut self, node: NodeId, down: Millis) {
-        self.take_down_member(node, down, "has crashed", Member::crash);
+    pub(super) fn crash_member(&mut self, node: NodeId, down: Millis) {
+        self.take_down_member(
+            node,
+            down,
+            "has crashed",
+            Member::crash_and_count_lost_writes,
+        );
     }
 
     /// Shuts a running member down cleanly, and schedules its restart after `down`.
-    pub(super) fn stop(&mut self, node: NodeId, down: Millis) {
-        self.take_down_member(node, down, "was stopped", Member::stop);
+    pub(super) fn shut_down_member(&mut self, node: NodeId, down: Millis) {
+        self.take_down_member(
+            node,
+            down,
+            "was stopped",
+            Member::stop_and_count_lost_writes,
+        );
     }
 
     fn take_down_member(
@@ -97,7 +110,7 @@ impl Simulation {
         what: &str,
         end: fn(&mut Member) -> usize,
     ) {
-        if self.settings.topology.can_commit_alone()
+        if self.settings.topology.node_may_become_sole_voter()
             && self.pending_restores.iter().any(|older| *older != node)
         {
             // Only members that have kept running detect a restored disk: see `docs/operate/cluster.md`.
@@ -127,7 +140,7 @@ impl Simulation {
     }
 
     /// Starts the members whose restart is due, and resumes those whose stall has ended.
-    pub(super) fn restore_power(&mut self) -> Result<(), Violation> {
+    pub(super) fn start_or_resume_due_members(&mut self) -> Result<(), Violation> {
         let now = self.now;
         let due: Vec<NodeId> = self
             .restart_at
@@ -137,10 +150,11 @@ impl Simulation {
             .collect();
         for node in due {
             self.restart_at.remove(&node);
-            let waits =
-                self.settings.topology.can_commit_alone() && self.pending_restores.contains(&node);
-            if waits && self.startup_replies(node).is_unanswered {
-                self.restart_at.insert(node, now + RETRY_DELAY);
+            let waits = self.settings.topology.node_may_become_sole_voter()
+                && self.pending_restores.contains(&node);
+            if waits && self.collect_hello_replies(node).no_member_replied {
+                self.restart_at
+                    .insert(node, now + FAULT_INJECTION_RETRY_DELAY);
                 continue;
             }
             self.pending_restores.remove(&node);
@@ -161,15 +175,15 @@ impl Simulation {
 
     fn start_member(&mut self, node: NodeId) -> Result<(), Violation> {
         let (settings, now) = (self.settings.clone(), self.now);
-        let replies = self.startup_replies(node);
+        let replies = self.collect_hello_replies(node);
         let outbox = std::sync::Arc::clone(&self.outbox);
         let Some(member) = self.member(node) else {
             return Ok(());
         };
         // Assume that the operator frees disk space before starting a member.
-        member.disk.repair();
+        member.disk.clear_slow_and_full_faults();
         let (kind, started) = (member.kind, member.start(&settings, replies, now, &outbox));
-        let incarnation = member.incarnation_count;
+        let incarnation = member.start_count;
         self.trace
             .record(|| format!("node {node} starts incarnation {incarnation}"));
         started.map_err(|error| self.violation("keeps_running", error.to_string()))?;
@@ -181,7 +195,7 @@ impl Simulation {
     }
 
     /// Collects the hello replies that the other nodes would send to a member that is about to start.
-    fn startup_replies(&self, node: NodeId) -> HelloReplySummary {
+    fn collect_hello_replies(&self, node: NodeId) -> HelloReplySummary {
         let is_reachable_node = |member: &&Member| {
             let is_open = |from, to| self.network.is_link_up(from, to);
             member.kind == MemberKind::Node && is_open(node, member.id) && is_open(member.id, node)
@@ -202,8 +216,8 @@ impl Simulation {
         let answers: Vec<_> = answers.collect();
         let newest = answers.iter().map(|answer| answer.life_in_force).max();
         HelloReplySummary {
-            committed_incarnation: newest.filter(|process| *process > 0).map(Incarnation),
-            is_unanswered: !answers
+            last_committed_incarnation: newest.filter(|process| *process > 0).map(Incarnation),
+            no_member_replied: !answers
                 .iter()
                 .any(|answer| answer.control_formed && answer.control_member != 0),
         }

@@ -24,13 +24,13 @@ use crate::random::Random;
 use crate::topology::Topology;
 
 /// Interval between the operator's steps in a member replacement.
-const POLL_INTERVAL: Millis = Millis(100);
+const REPLACEMENT_STEP_INTERVAL: Millis = Millis(100);
 /// The range of times at which member replacements start.
-const REPLACEMENT_START_MS: (u64, u64) = (1_000, 9_000);
+const REPLACEMENT_START_RANGE_MS: (u64, u64) = (1_000, 9_000);
 /// Maximum number of member replacements per run.
-const MAX_REPLACEMENTS: u64 = 3;
+const MAX_MEMBER_REPLACEMENTS_PER_RUN: u64 = 3;
 /// Maximum time for which a removed member keeps running.
-const MAX_RUN_AFTER_REMOVAL_MS: u64 = 3_000;
+const MAX_REMOVED_MEMBER_UPTIME_MS: u64 = 3_000;
 
 /// The schedule and progress of a run's member replacements.
 #[derive(Debug)]
@@ -53,9 +53,10 @@ enum ReplacementPhase {
     /// The initial member list is being committed.
     InitializingList,
     Idle,
-    /// A member is being removed. Holds the ID of the initial member whose position it has, and its own ID.
+    /// A member is being removed. Holds the ID of the initial member that it is or has replaced, and its own ID.
     Removing(NodeId, NodeId),
-    /// A new member is joining. Holds the ID of the initial member whose position it takes, its own ID and its kind.
+    /// A new member is joining. Holds the ID of the initial member that it replaces, directly or after earlier
+    /// replacements, then its own ID and its kind.
     Joining(NodeId, NodeId, MemberKind),
 }
 
@@ -66,10 +67,12 @@ impl MemberReplacement {
             return None;
         }
         let slots: Vec<_> = topology.members().iter().map(|(id, _)| *id).collect();
-        let count = random.between(1, MAX_REPLACEMENTS);
+        let count = random.between(1, MAX_MEMBER_REPLACEMENTS_PER_RUN);
         let mut plan: Vec<_> = (0..count)
             .filter_map(|_| {
-                let at = Millis(random.between(REPLACEMENT_START_MS.0, REPLACEMENT_START_MS.1));
+                let at = Millis(
+                    random.between(REPLACEMENT_START_RANGE_MS.0, REPLACEMENT_START_RANGE_MS.1),
+                );
                 Some((at, random.pick(&slots)?))
             })
             .collect();
@@ -101,29 +104,29 @@ impl MemberReplacement {
     /// Whether the member `id` is neither removed nor being removed.
     fn remains_a_member(&self, id: NodeId) -> bool {
         let leaves = matches!(self.phase, ReplacementPhase::Removing(_, leaving) if leaving == id);
-        !leaves && !self.is_removed(id)
+        !leaves && !self.is_removed_but_running(id)
     }
 
     /// Whether the member `id` has been removed but is still running.
-    pub(super) fn is_removed(&self, id: NodeId) -> bool {
+    pub(super) fn is_removed_but_running(&self, id: NodeId) -> bool {
         self.removed_running_until.contains_key(&id)
     }
 
     /// The ID of the member that currently replaces the initial member `planned`, or `planned` if it was never
     /// replaced.
-    pub(super) fn replacement_id_of(&self, planned: NodeId) -> NodeId {
+    pub(super) fn current_id_of_initial_member(&self, planned: NodeId) -> NodeId {
         self.current_ids.get(&planned).copied().unwrap_or(planned)
     }
 }
 
 impl Simulation {
     /// Advances the member replacement, if its next step is due.
-    pub(super) fn step_replacement(&mut self) {
+    pub(super) fn advance_replacement_if_due(&mut self) {
         let Some(mut exchange) = self.replacement.take() else {
             return;
         };
         if self.now >= exchange.next_step_at {
-            exchange.next_step_at = self.now + POLL_INTERVAL;
+            exchange.next_step_at = self.now + REPLACEMENT_STEP_INTERVAL;
             self.members.iter_mut().for_each(Member::update_member_list);
             self.stop_removed_members(&mut exchange);
             self.advance_replacement(&mut exchange);
@@ -137,7 +140,7 @@ impl Simulation {
         let knows_of_removal = |member: &Member| {
             let process = member.process.as_ref();
             process.is_some_and(|process| {
-                process.with_cluster(|cluster| cluster.control.watch_removal().get().is_some())
+                process.with_cluster(|cluster| cluster.control.watch_own_removal().get().is_some())
             })
         };
         let ends = |id: NodeId, until: Millis| {
@@ -151,7 +154,7 @@ impl Simulation {
             .collect();
         for id in gone {
             exchange.removed_running_until.remove(&id);
-            self.crash(id, Millis(0));
+            self.crash_member(id, Millis(0));
             self.restart_at.remove(&id);
             self.next_request_at.remove(&id);
             self.members.retain(|member| member.id != id);
@@ -160,7 +163,7 @@ impl Simulation {
     }
 
     fn advance_replacement(&mut self, exchange: &mut MemberReplacement) {
-        let Some((via, committed)) = self.operator_node(exchange) else {
+        let Some((via, committed)) = self.node_for_admin_commands(exchange) else {
             return;
         };
         let members = committed.members();
@@ -179,11 +182,13 @@ impl Simulation {
             ReplacementPhase::Idle => {
                 let due = exchange.schedule.front().filter(|(at, _)| *at <= self.now);
                 if let Some((_, slot)) = due.copied()
-                    && !self.is_witness_joining(via, exchange.replacement_id_of(slot))
+                    && !self.is_witness_joining(via, exchange.current_id_of_initial_member(slot))
                 {
                     exchange.schedule.pop_front();
-                    exchange.phase =
-                        ReplacementPhase::Removing(slot, exchange.replacement_id_of(slot));
+                    exchange.phase = ReplacementPhase::Removing(
+                        slot,
+                        exchange.current_id_of_initial_member(slot),
+                    );
                 }
             }
             ReplacementPhase::Removing(slot, id) => {
@@ -224,11 +229,11 @@ impl Simulation {
                 );
             }
             // A node that has just joined has an empty member list.
-            None if members.removal(id).is_none() => {}
+            None if members.removal_record(id).is_none() => {}
             Some(_) => {}
             None => {
                 let kind = self.member(id).map(|member| member.kind);
-                let runs_on = Millis(exchange.random.below(MAX_RUN_AFTER_REMOVAL_MS));
+                let runs_on = Millis(exchange.random.below(MAX_REMOVED_MEMBER_UPTIME_MS));
                 exchange
                     .removed_running_until
                     .insert(id, self.now + runs_on);
@@ -277,7 +282,10 @@ impl Simulation {
 
     /// Picks a running node that is not being removed for the operator's commands, and returns its ID and control
     /// state.
-    fn operator_node(&self, exchange: &MemberReplacement) -> Option<(NodeId, ControlState)> {
+    fn node_for_admin_commands(
+        &self,
+        exchange: &MemberReplacement,
+    ) -> Option<(NodeId, ControlState)> {
         let mut nodes = self.members.iter().filter(|member| {
             member.kind == MemberKind::Node && exchange.remains_a_member(member.id)
         });

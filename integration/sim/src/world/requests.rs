@@ -30,7 +30,7 @@ impl Simulation {
             if member.kind != MemberKind::Node || !due {
                 continue;
             }
-            let (node, incarnation) = (member.id, member.incarnation_count);
+            let (node, incarnation) = (member.id, member.start_count);
             self.next_request_at
                 .insert(node, now + self.workload.next_request_delay());
             let Some(process) = member.running_process() else {
@@ -43,8 +43,9 @@ impl Simulation {
                 self.trace
                     .record(|| format!("node {node} opens session {}", opened.id));
             }
-            let changed = process
-                .with_cluster(|cluster| workload.change_sessions(node, incarnation, cluster));
+            let changed = process.with_cluster(|cluster| {
+                workload.update_or_delete_sessions(node, incarnation, cluster)
+            });
             for OpenedSession {
                 id, version, ended, ..
             } in changed

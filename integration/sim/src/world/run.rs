@@ -7,12 +7,12 @@ use types::NodeId;
 use super::{Simulation, Violation};
 use crate::clock::Millis;
 use crate::fault::Fault;
-use crate::invariant::{FinalCluster, FinalMember, Observation};
+use crate::invariant::{FinalClusterState, FinalMemberState, Observation};
 use crate::member::Member;
-use crate::policy::SiteState;
+use crate::policy::LanAndTieBreakerState;
 use crate::topology::Topology;
 use crate::trace::Trace;
-use crate::workload::{OpenedSession, PAYLOAD_MARKER, RequestOutcome};
+use crate::workload::{OpenedSession, RequestOutcome, TEXT_FORBIDDEN_ON_WITNESS};
 
 /// Time limit for recovery after the last fault. Allows for several elections, a returning node and a new state
 /// generation.
@@ -20,7 +20,7 @@ const RECOVERY_TIMEOUT: Millis = Millis(20_000);
 /// Interval between health checks during recovery.
 const POLL_INTERVAL: Millis = Millis(50);
 /// The delay before the operator forces a quorum in a cluster that cannot commit.
-const FORCE_QUORUM_DELAY: Millis = Millis(6_000);
+const DELAY_BEFORE_FORCING_QUORUM: Millis = Millis(6_000);
 /// Time limit for each node's final commit, after recovery.
 const FINAL_COMMIT_TIMEOUT: Millis = Millis(10_000);
 
@@ -34,7 +34,7 @@ pub struct RunResult {
     /// The time from the end of the faults to full recovery.
     pub recovery_time: Millis,
     /// The number of requests that received an outcome.
-    pub reply_count: u64,
+    pub answered_request_count: u64,
     /// The event trace; empty unless recording was requested.
     pub trace: Trace,
 }
@@ -72,7 +72,7 @@ fn run_simulation(mut world: Simulation) -> RunResult {
         outcome,
         simulated_time: world.now,
         recovery_time: world.recovery_time,
-        reply_count: world.reply_count,
+        answered_request_count: world.reply_count,
         trace: std::mem::take(&mut world.trace),
     }
 }
@@ -92,7 +92,7 @@ impl Simulation {
             self.step_until(
                 "all members are quiet",
                 RECOVERY_TIMEOUT,
-                Self::check_quiescent,
+                Self::check_raft_groups_idle,
             )?;
         }
         for node in self.node_ids() {
@@ -119,13 +119,13 @@ impl Simulation {
         self.trace.record(|| "calm".to_owned());
         self.scheduled_faults.clear();
         self.triggered_crashes.clear();
-        self.network.heal();
-        self.site = SiteState::default();
+        self.network.restore_all_links();
+        self.site = LanAndTieBreakerState::default();
         if let Some(exchange) = &mut self.replacement {
             exchange.cancel_remaining();
         }
         for member in &mut self.members {
-            member.disk.repair();
+            member.disk.clear_slow_and_full_faults();
             if let Some(process) = &mut member.process
                 && let Some(until) = &mut process.stalled_until
             {
@@ -137,19 +137,19 @@ impl Simulation {
         }
         // A disk from a time when its node was the only voter cannot form a quorum. The operator forces one on the
         // other node, which refuses if it already has one.
-        if self.settings.topology.can_commit_alone()
+        if self.settings.topology.node_may_become_sole_voter()
             && (self.needs_forced_quorum || !self.restored_members.is_empty())
         {
             let mut nodes = self.node_ids();
             nodes.retain(|node| !self.pending_restores.contains(node));
             if let Some(exchange) = &self.replacement {
                 // During a member replacement, pick the node with the longest log, even if it is being removed.
-                nodes.retain(|node| !exchange.is_removed(*node));
-                nodes.sort_by_key(|node| std::cmp::Reverse(self.last_index_of(*node)));
+                nodes.retain(|node| !exchange.is_removed_but_running(*node));
+                nodes.sort_by_key(|node| std::cmp::Reverse(self.last_control_log_index_of(*node)));
                 nodes.truncate(1);
             }
             for node in nodes {
-                self.schedule_fault(FORCE_QUORUM_DELAY, Fault::ForceQuorum(node));
+                self.schedule_fault(DELAY_BEFORE_FORCING_QUORUM, Fault::ForceQuorum(node));
             }
         }
     }
@@ -189,7 +189,8 @@ impl Simulation {
                 return Err(self.violation("heals_in_time", format!("node {node} is gone")));
             };
             let workload = &mut self.workload;
-            let request = process.with_cluster(|cluster| workload.final_commit(node, now, cluster));
+            let request = process
+                .with_cluster(|cluster| workload.end_of_run_commit_request(node, now, cluster));
             let id = request.id;
             self.last_outcome.remove(&node);
             self.submit_request(node, request)?;
@@ -222,13 +223,13 @@ impl Simulation {
                 return Err(format!("member {} has no power", member.id));
             };
             process.with_cluster(|cluster| {
-                if cluster.state.queued_change_count() + cluster.state.pending_republish_count() > 0
+                if cluster.state.queued_change_count() + cluster.state.changes_awaiting_resend() > 0
                 {
                     return Err(format!("node {} has changes to publish", member.id));
                 }
                 let generation = cluster.control.cluster_generation();
                 if generation.is_frozen
-                    || (generation.quarantined_generations > 0
+                    || (generation.discarded_log_count > 0
                         && !generation.is_candidate_config_list_full)
                 {
                     return Err(format!("node {} is still stepping down", member.id));
@@ -246,7 +247,7 @@ impl Simulation {
                     {
                         return Err(lacking);
                     }
-                    sums.push(groups.map(|group| (group.checksum, group.leader)));
+                    sums.push(groups.map(|group| (group.state_checksum, group.leader)));
                 }
                 Ok(())
             })?;
@@ -258,7 +259,7 @@ impl Simulation {
     }
 
     /// Checks that both Raft groups are quiescent on every member.
-    fn check_quiescent(&self) -> Result<(), String> {
+    fn check_raft_groups_idle(&self) -> Result<(), String> {
         let is_awake = |member: &&Member| {
             let mut process = member.process.iter();
             process.any(|process| !process.with_cluster(raft::test_support::are_groups_idle))
@@ -286,10 +287,10 @@ impl Simulation {
     /// held only in memory do not count, since a crash loses them.
     pub(super) fn is_log_durable_elsewhere(&self, node: NodeId) -> bool {
         let mut members = self.members.iter();
-        if !members.any(|member| member.id == node && has_no_quarantined_configs(member)) {
+        if !members.any(|member| member.id == node && has_no_superseded_configs(member)) {
             return false;
         }
-        let furthest = self.highest_log_index();
+        let furthest = self.highest_control_log_index();
         let mut others = self.members.iter().filter(|other| other.id != node);
         others.any(|other| other.kind == MemberKind::Node && has_synced_up_to(other, furthest))
     }
@@ -297,17 +298,17 @@ impl Simulation {
     /// Whether all members except `node` have synced the whole control log, and `node` has no quarantined
     /// configurations.
     pub(super) fn is_log_durable_on_all_others(&self, node: NodeId) -> bool {
-        let furthest = self.highest_log_index();
+        let furthest = self.highest_control_log_index();
         self.members.iter().all(|member| {
             if member.id == node {
-                has_no_quarantined_configs(member)
+                has_no_superseded_configs(member)
             } else {
                 has_synced_up_to(member, furthest)
             }
         })
     }
 
-    fn last_index_of(&self, node: NodeId) -> Option<u64> {
+    fn last_control_log_index_of(&self, node: NodeId) -> Option<u64> {
         let mut members = self.members.iter();
         members
             .find(|member| member.id == node)
@@ -315,7 +316,7 @@ impl Simulation {
     }
 
     /// The highest index in the control log of any running member.
-    fn highest_log_index(&self) -> Option<u64> {
+    fn highest_control_log_index(&self) -> Option<u64> {
         self.members.iter().filter_map(last_control_log_index).max()
     }
 
@@ -324,38 +325,39 @@ impl Simulation {
         let opened = self.workload.opened_sessions.iter().copied();
         let is_current = |opened: &OpenedSession| {
             let mut members = self.members.iter();
-            members.any(|member| {
-                (member.id, member.incarnation_count) == (opened.node, opened.incarnation)
-            })
+            members
+                .any(|member| (member.id, member.start_count) == (opened.node, opened.incarnation))
         };
         opened.filter(is_current).collect()
     }
 
-    fn final_state(&self) -> FinalCluster {
+    fn final_state(&self) -> FinalClusterState {
         let finals = self.members.iter().filter_map(|member| {
             let process = member.process.as_ref()?;
-            Some(
-                process.with_cluster(|cluster| FinalMember {
+            Some(process.with_cluster(|cluster| {
+                FinalMemberState {
                     id: member.id,
-                    incarnation: member.incarnation_count,
+                    incarnation: member.start_count,
                     kind: member.kind,
                     cluster_generation: cluster.control.cluster_generation(),
-                    control: (*cluster.control.state()).clone(),
+                    control_group_state: (*cluster.control.state()).clone(),
                     // An unreadable store counts as having no quarantined configurations.
-                    quarantined_configs: raft::test_support::quarantined_configurations(
+                    configs_lost_in_forced_quorums: raft::test_support::quarantined_configurations(
                         &member.disk,
                     )
                     .unwrap_or_default(),
-                    state: cluster.state.state(),
-                    leaders: [
+                    state_group_replica: cluster.state.state(),
+                    control_and_state_leaders: [
                         cluster.control.status().leader,
                         cluster.state.status().leader,
                     ],
-                    disk_has_config_text: member.disk.contains(PAYLOAD_MARKER.as_bytes()),
-                }),
-            )
+                    disk_has_config_text: member
+                        .disk
+                        .stores_byte_sequence(TEXT_FORBIDDEN_ON_WITNESS.as_bytes()),
+                }
+            }))
         });
-        FinalCluster {
+        FinalClusterState {
             members: finals.collect(),
             expected_sessions: self.expected_sessions(),
         }
@@ -371,17 +373,16 @@ fn last_control_log_index(member: &Member) -> Option<u64> {
 /// index does not count.
 fn has_synced_up_to(member: &Member, furthest: Option<u64>) -> bool {
     let applied = member.process.as_ref();
-    let applied =
-        applied.map(|process| process.with_cluster(|cluster| cluster.control.status().applied));
+    let applied = applied
+        .map(|process| process.with_cluster(|cluster| cluster.control.status().applied_index));
     applied == furthest && furthest.is_none_or(|index| member.disk.is_entry_durable(index))
 }
 
-fn has_no_quarantined_configs(member: &Member) -> bool {
+fn has_no_superseded_configs(member: &Member) -> bool {
     let mut process = member.process.iter();
     process.all(|process| {
-        process.with_cluster(|cluster| {
-            cluster.control.cluster_generation().quarantined_generations == 0
-        })
+        process
+            .with_cluster(|cluster| cluster.control.cluster_generation().discarded_log_count == 0)
     })
 }
 

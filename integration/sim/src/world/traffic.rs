@@ -6,12 +6,12 @@ use types::NodeId;
 
 use super::{Simulation, Violation};
 use crate::invariant::{AppliedState, Observation};
-use crate::member::{AppliedRecord, GroupState};
+use crate::member::{AppliedRecord, RaftGroupState};
 use crate::network::{Envelope, MessageBody, StreamFrame};
-use crate::operator::stop_reason;
+use crate::operator::raft_group_stop_reason;
 
 /// Interval between checks for stopped Raft groups.
-const STOP_CHECK_INTERVAL_MS: u64 = 100;
+const STOPPED_GROUP_CHECK_INTERVAL_MS: u64 = 100;
 
 impl Simulation {
     /// Delivers all messages whose arrival time has passed.
@@ -161,16 +161,14 @@ impl Simulation {
         for member in &self.members {
             if let Some(process) = &member.process {
                 let new = process.take_applied_records().into_iter();
-                seen.extend(
-                    new.map(|seen| ((member.id, member.incarnation_count), member.kind, seen)),
-                );
+                seen.extend(new.map(|seen| ((member.id, member.start_count), member.kind, seen)));
             }
         }
         for (member, kind, seen) in &seen {
             self.observe_applied(*member, *kind, seen)?;
         }
         self.collect_outcomes()?;
-        if self.now.0 % STOP_CHECK_INTERVAL_MS < self.step.0 {
+        if self.now.0 % STOPPED_GROUP_CHECK_INTERVAL_MS < self.step.0 {
             self.check_for_stopped_groups()?;
         }
         Ok(())
@@ -183,8 +181,8 @@ impl Simulation {
         seen: &AppliedRecord,
     ) -> Result<(), Violation> {
         let state = match &seen.state {
-            GroupState::Control(state) => AppliedState::Control(state),
-            GroupState::GroupState(sessions) => AppliedState::State(*sessions),
+            RaftGroupState::Control(state) => AppliedState::Control(state),
+            RaftGroupState::Sessions(sessions) => AppliedState::State(*sessions),
         };
         self.trace.record(|| {
             let position = seen.position;
@@ -213,7 +211,7 @@ impl Simulation {
             let id = member.id;
             if let Some(reason) = member
                 .running_process()
-                .and_then(|process| stop_reason(process))
+                .and_then(|process| raft_group_stop_reason(process))
             {
                 ends.push((id, reason));
             }

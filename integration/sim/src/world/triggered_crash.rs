@@ -6,11 +6,14 @@ use types::NodeId;
 use super::Simulation;
 use crate::clock::Millis;
 use crate::disk::Disk;
-use crate::fault::{ELECTION_TIME, Fault, LEADER_COMMIT_TIME, NetworkFault, trigger_deadline};
+use crate::fault::{
+    Fault, NetworkFault, TIME_FOR_LEADER_TO_COMMIT, WAIT_FOR_NEW_LEADER,
+    fault_precondition_deadline,
+};
 use crate::member::{Member, Process};
 
 /// How long a crash waits for unsynced writes before it is cancelled.
-const UNSYNCED_WAIT_TIMEOUT: Millis = Millis(1_000);
+const MAX_WAIT_FOR_UNSYNCED_WRITE: Millis = Millis(1_000);
 /// Time allowed for a reply to be delivered before its recipient is isolated.
 const REPLY_DELIVERY_TIME: Millis = Millis(25);
 /// A sync latency that keeps entries unsynced for a long time.
@@ -28,7 +31,7 @@ enum CrashTrigger {
 
 /// A pending crash of a member, which happens once its disk has the unsynced data of a `CrashTrigger`.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct TriggeredCrash {
+pub(super) struct CrashOnUnsyncedWrite {
     expires_at: Millis,
     downtime: Millis,
     trigger: CrashTrigger,
@@ -36,17 +39,25 @@ pub(super) struct TriggeredCrash {
     unsynced_since: Option<Millis>,
 }
 
-impl TriggeredCrash {
+impl CrashOnUnsyncedWrite {
     pub(super) fn on_any_write(now: Millis, down: Millis) -> Self {
-        Self::new(now + UNSYNCED_WAIT_TIMEOUT, down, CrashTrigger::AnyWrite)
+        Self::new(
+            now + MAX_WAIT_FOR_UNSYNCED_WRITE,
+            down,
+            CrashTrigger::AnyWrite,
+        )
     }
 
     pub(super) fn on_unsynced_vote(now: Millis, down: Millis, winner: NodeId) -> Self {
-        Self::new(now + ELECTION_TIME, down, CrashTrigger::Vote(winner))
+        Self::new(now + WAIT_FOR_NEW_LEADER, down, CrashTrigger::Vote(winner))
     }
 
     fn on_unsynced_entries(now: Millis, after: Millis, down: Millis) -> Self {
-        Self::new(trigger_deadline(now), down, CrashTrigger::Entries(after))
+        Self::new(
+            fault_precondition_deadline(now),
+            down,
+            CrashTrigger::Entries(after),
+        )
     }
 
     const fn new(expires_at: Millis, downtime: Millis, trigger: CrashTrigger) -> Self {
@@ -89,7 +100,7 @@ impl Simulation {
             }
         }
         for (node, pending) in due {
-            self.crash(node, pending.downtime);
+            self.crash_member(node, pending.downtime);
             match pending.trigger {
                 CrashTrigger::AnyWrite => {}
                 CrashTrigger::Vote(winner) => {
@@ -98,7 +109,10 @@ impl Simulation {
                         REPLY_DELIVERY_TIME,
                         Fault::Network(NetworkFault::Isolate(winner)),
                     );
-                    self.schedule_fault(LEADER_COMMIT_TIME, Fault::Network(NetworkFault::Repair));
+                    self.schedule_fault(
+                        TIME_FOR_LEADER_TO_COMMIT,
+                        Fault::Network(NetworkFault::Repair),
+                    );
                 }
                 CrashTrigger::Entries(_) => {
                     self.schedule_fault(Millis(1), Fault::Network(NetworkFault::Repair));
@@ -130,15 +144,15 @@ impl Simulation {
         self.slow_down_disk(leader, SLOW_SYNC_LATENCY);
         self.triggered_crashes.insert(
             leader,
-            TriggeredCrash::on_unsynced_entries(self.now, after, down),
+            CrashOnUnsyncedWrite::on_unsynced_entries(self.now, after, down),
         );
         // Repair the network and the disk even if the crash never triggers.
         self.schedule_fault(
-            trigger_deadline(self.now) - self.now,
+            fault_precondition_deadline(self.now) - self.now,
             Fault::Network(NetworkFault::Repair),
         );
         self.schedule_fault(
-            trigger_deadline(self.now) - self.now,
+            fault_precondition_deadline(self.now) - self.now,
             Fault::RepairDisk(leader),
         );
     }
@@ -154,9 +168,9 @@ impl Simulation {
         if let (Some(winner), Some(voter)) = (other, witness) {
             self.inject_network_fault(NetworkFault::Isolate(leader));
             self.slow_down_disk(voter, disk);
-            let pending = TriggeredCrash::on_unsynced_vote(self.now, down, winner);
+            let pending = CrashOnUnsyncedWrite::on_unsynced_vote(self.now, down, winner);
             self.triggered_crashes.insert(voter, pending);
-            self.schedule_fault(ELECTION_TIME, Fault::RepairDisk(voter));
+            self.schedule_fault(WAIT_FOR_NEW_LEADER, Fault::RepairDisk(voter));
         }
     }
 
@@ -169,9 +183,12 @@ impl Simulation {
         self.network
             .modify_links(|from, _| from == leader, |link| link.is_cut = true);
         self.schedule_fault(one_way_for, Fault::Network(NetworkFault::Isolate(leader)));
-        self.schedule_fault(one_way_for + ELECTION_TIME, Fault::ForceQuorum(leader));
         self.schedule_fault(
-            one_way_for + LEADER_COMMIT_TIME,
+            one_way_for + WAIT_FOR_NEW_LEADER,
+            Fault::ForceQuorum(leader),
+        );
+        self.schedule_fault(
+            one_way_for + TIME_FOR_LEADER_TO_COMMIT,
             Fault::Network(NetworkFault::Repair),
         );
     }

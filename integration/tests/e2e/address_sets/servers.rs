@@ -65,14 +65,14 @@ impl MockServers {
         Ok(servers)
     }
 
-    pub(super) fn serve_list(&self, body: &str) {
-        self.set_list_response(&format!(
+    pub(super) fn set_block_list_body(&self, body: &str) {
+        self.set_block_list_http_response(&format!(
             "200 OK\r\nContent-Length: {}\r\n\r\n{body}",
             body.len()
         ));
     }
 
-    pub(super) fn set_list_response(&self, response: &str) {
+    pub(super) fn set_block_list_http_response(&self, response: &str) {
         response.clone_into(&mut self.0.lock().list_response);
     }
 

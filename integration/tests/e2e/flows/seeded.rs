@@ -196,9 +196,9 @@ impl<'a> Flow<'a> {
 }
 
 /// A TCP listener and a UDP socket on each test address and port of the client and the server.
-struct Receivers(Vec<(SocketAddr, TcpListener, UdpSocket)>);
+struct DestinationSockets(Vec<(SocketAddr, TcpListener, UdpSocket)>);
 
-impl Receivers {
+impl DestinationSockets {
     fn bind(pair: &Pair) -> Result<Self> {
         let mut all = Vec::new();
         for (host, device, addresses) in [
@@ -226,7 +226,7 @@ impl Receivers {
     }
 
     /// Describes a flow that has arrived at any socket as `SOURCE -> DESTINATION`, or returns `None`.
-    fn poll_arrival(&self) -> Option<String> {
+    fn describe_next_arrived_flow(&self) -> Option<String> {
         self.0.iter().find_map(|(local, tcp, udp)| {
             let from = tcp
                 .accept()
@@ -263,13 +263,13 @@ fn predicted_outcome(flow: &Flow<'_>, trace: &Value) -> String {
 fn observed_outcome(
     pair: &Pair,
     active: Side,
-    receivers: &Receivers,
+    receivers: &DestinationSockets,
     flow: &Flow<'_>,
     reason: &str,
 ) -> Result<String> {
     let _open = flow.send_first_packet()?;
     wait::until("the packet's arrival or drop", || {
-        let arrival = receivers.poll_arrival();
+        let arrival = receivers.describe_next_arrived_flow();
         if arrival.is_some() || reason.is_empty() {
             return Ok(arrival);
         }
@@ -289,7 +289,7 @@ fn observed_outcome(
 
 pub(super) fn trace_command_agrees_with_1000_real_flows(sandbox: &Sandbox) -> Result<()> {
     let (pair, active) = Pair::start_with_settings(sandbox, TANDEM_BINARY, "")?;
-    let (receivers, mut random) = (Receivers::bind(&pair)?, Random(1));
+    let (receivers, mut random) = (DestinationSockets::bind(&pair)?, Random(1));
     let candidate = pair.running_config(active)? + &random_policy(&mut random)?;
     let flows: Vec<_> = (20_000..21_000)
         .map(|port| Flow::new(&pair, &mut random, port))
@@ -297,9 +297,9 @@ pub(super) fn trace_command_agrees_with_1000_real_flows(sandbox: &Sandbox) -> Re
     let before_commit = flows
         .iter()
         .take(20)
-        .map(|it| pair.trace(active, &it.trace_arguments(), Some(&candidate)));
+        .map(|it| pair.run_trace_command(active, &it.trace_arguments(), Some(&candidate)));
     let mut before_commit = before_commit.collect::<Result<Vec<_>>>()?.into_iter();
-    pair.wait_for_version(types::ClusterVersion::NEWEST)?;
+    pair.wait_for_cluster_version(types::ClusterVersion::NEWEST_SUPPORTED)?;
     pair.commit(active, &candidate)?
         .expect_success("is committed")?;
     wait::until_true("the commit", || {
@@ -307,7 +307,7 @@ pub(super) fn trace_command_agrees_with_1000_real_flows(sandbox: &Sandbox) -> Re
     })?;
     let (mut kinds, mut hits) = (BTreeMap::<_, u64>::new(), BTreeMap::<_, u64>::new());
     for flow in &flows {
-        let trace = pair.trace(active, &flow.trace_arguments(), None)?;
+        let trace = pair.run_trace_command(active, &flow.trace_arguments(), None)?;
         let reason = string_field(&trace, "reason");
         let real = observed_outcome(&pair, active, &receivers, flow, &reason)
             .with_context(|| trace.to_string())?;
@@ -342,7 +342,7 @@ fn check_rule_hits(
     expected: &BTreeMap<(String, String), u64>,
 ) -> Result<()> {
     pair.commit_settings(active, &["tenant unrelated"])?;
-    let services = pair.show_list(active, "service", "services")?;
+    let services = pair.show_nonempty_array(active, "service", "services")?;
     for service in &services {
         for rule in array_field(service, "rules") {
             let (key, hits) = (
@@ -361,7 +361,7 @@ fn check_rule_hits(
             );
         }
     }
-    let tenants = pair.show_list(active, "tenant", "tenants")?;
+    let tenants = pair.show_nonempty_array(active, "tenant", "tenants")?;
     for name in ["allowed", "denied"] {
         let sum = |rows: &[Value]| rows.iter().map(|it| u64_field(it, name)).sum::<u64>();
         ensure!(sum(&tenants) == sum(&services), "{name}: {tenants:?}");

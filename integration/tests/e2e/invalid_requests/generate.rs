@@ -63,10 +63,10 @@ fn random_field_value(field: &FieldDescriptor, input: &mut FuzzInput<'_>) -> Res
     if kind == Kind::Bool {
         Ok(Value::Bool(input.read_u8().is_multiple_of(2)))
     } else if kind == Kind::Uint64 {
-        Ok(Value::U64(input.read_biased_number()))
+        Ok(Value::U64(input.read_u64_favoring_edge_cases()))
     } else if kind == Kind::Uint32 {
         // Values too large for the field come from byte mutation.
-        let number = u32::try_from(input.read_biased_number());
+        let number = u32::try_from(input.read_u64_favoring_edge_cases());
         Ok(Value::U32(number.unwrap_or(u32::MAX)))
     } else if kind == Kind::String {
         Ok(Value::String(random_string(input)))

@@ -14,7 +14,7 @@ use super::{TANDEM_BINARY, run_shell, show_rows, text_at_pointer};
 
 const EXIT_REFUSED: i32 = 1;
 const EXIT_NOT_PERMITTED: i32 = 4;
-const EXIT_STALE: i32 = 6;
+const EXIT_STALE_BASE_REVISION: i32 = 6;
 
 /// Starts a shell, sends it `lines` and leaves its input open.
 fn start_shell(pair: &Pair, side: Side, lines: &str) -> Result<Child> {
@@ -33,7 +33,7 @@ fn start_shell(pair: &Pair, side: Side, lines: &str) -> Result<Child> {
     Ok(child)
 }
 
-fn finish_shell(mut child: Child, lines: &str) -> Result<CliOutput> {
+fn send_last_lines_and_wait(mut child: Child, lines: &str) -> Result<CliOutput> {
     child
         .stdin
         .take()
@@ -64,7 +64,7 @@ pub(crate) fn concurrent_commits_have_one_winner_and_the_loser_can_rebase(
     );
     let outputs = std::thread::scope(|scope| {
         [ann, bob]
-            .map(|child| scope.spawn(|| finish_shell(child, "commit\n")))
+            .map(|child| scope.spawn(|| send_last_lines_and_wait(child, "commit\n")))
             .map(|it| it.join().ok()?.ok())
     });
     let [Some(ann), Some(bob)] = outputs else {
@@ -77,7 +77,7 @@ pub(crate) fn concurrent_commits_have_one_winner_and_the_loser_can_rebase(
     };
     won.expect_success("Configuration 2 is committed")?;
     lost.expect_exit(
-        EXIT_STALE,
+        EXIT_STALE_BASE_REVISION,
         &[
             &format!("config authority tenant {winner}"),
             &format!("{loser}     {winner}"),
@@ -86,7 +86,7 @@ pub(crate) fn concurrent_commits_have_one_winner_and_the_loser_can_rebase(
     )?;
 
     pair.wait_for_same_config()?;
-    finish_shell(cay, "update mine\ncommit comment both\n")?
+    send_last_lines_and_wait(cay, "update mine\ncommit comment both\n")?
         .expect_success("Configuration 3 is committed")?;
     let text = pair.wait_for_same_config()?;
     ensure!(
@@ -212,7 +212,7 @@ pub(crate) fn commits_stay_atomic_when_a_node_is_killed_during_200_commits(
     let typing = start_shell(&pair, active, &lines(2..202))?;
     wait::until_true("half of them", || Ok(revision(&pair)? >= 50))?;
     pair.kill(Member::Node(active))?;
-    let acknowledged = finish_shell(typing, "")?
+    let acknowledged = send_last_lines_and_wait(typing, "")?
         .text
         .matches(" is committed")
         .count();
@@ -226,7 +226,7 @@ pub(crate) fn commits_stay_atomic_when_a_node_is_killed_during_200_commits(
         (acknowledged + 1..=acknowledged + 2).contains(&reached.try_into()?),
         "{acknowledged} were told, and {reached} runs"
     );
-    finish_shell(
+    send_last_lines_and_wait(
         start_shell(&pair, active.other(), "")?,
         &lines(reached + 1..202),
     )?
@@ -261,12 +261,12 @@ pub(crate) fn roles_restrict_users_and_api_keys_and_no_secret_is_exposed(
     let too_short = format!(
         "config authority password-policy minimum-length 28\nset password ann\n{CANARY_SECRET}\n"
     );
-    finish_shell(start_shell(&pair, Side::A, &too_short)?, "")?
+    send_last_lines_and_wait(start_shell(&pair, Side::A, &too_short)?, "")?
         .expect_exit(EXIT_REFUSED, &["at least 28 characters"])?;
     let forgotten = "set password ann\nconfig authority tenant guest\ncommit\n";
-    finish_shell(start_shell(&pair, Side::A, forgotten)?, "")?
+    send_last_lines_and_wait(start_shell(&pair, Side::A, forgotten)?, "")?
         .expect_exit(EXIT_REFUSED, &["passwords do not match"])?;
-    let made = finish_shell(start_shell(&pair, Side::A, &lines)?, "")?;
+    let made = send_last_lines_and_wait(start_shell(&pair, Side::A, &lines)?, "")?;
     made.expect_success("is committed")?;
     let key = made.text.lines().next().context("the key")?;
     pair.wait_for_same_config()?;

@@ -18,8 +18,8 @@ use super::monitoring::SHOW_UTILIZATION_DETAIL;
 use super::{TANDEM_BINARY, run_shell, show_rows, text_at_pointer};
 
 /// The length of both the alarm's trigger window and its clear window.
-const ALARM_WINDOW_MS: i64 = 5_000;
-const THRESHOLD_PROFILE_PATH: &str =
+const ALARM_RAISE_AND_CLEAR_DELAY_MS: i64 = 5_000;
+const ALARM_THRESHOLD_CONFIG_PATH: &str =
     "config authority router pair service-area-alarm-threshold-profile";
 
 #[expect(clippy::too_many_lines, reason = "one scenario on one pair")]
@@ -28,7 +28,7 @@ pub(crate) fn cpu_load_raises_an_alarm_on_both_nodes_that_clears_when_idle(
 ) -> Result<()> {
     // Advertise slowly: both cores will be busy, and this test is not about failover.
     let files = PairOptions {
-        advertisement_ms: 1_000,
+        vrrp_interval_ms: 1_000,
         ..PairOptions::default()
     };
     let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, files)?;
@@ -36,7 +36,7 @@ pub(crate) fn cpu_load_raises_an_alarm_on_both_nodes_that_clears_when_idle(
     let lines = [
         "config authority router pair node a session-setup-scaling false",
         "config authority router pair node b session-setup-scaling false",
-        THRESHOLD_PROFILE_PATH,
+        ALARM_THRESHOLD_CONFIG_PATH,
         "alarm-trigger-waiting-window 5",
         "alarm-clear-waiting-window 5",
         "commit",
@@ -79,18 +79,18 @@ pub(crate) fn cpu_load_raises_an_alarm_on_both_nodes_that_clears_when_idle(
     std::thread::scope(|scope| {
         scope.spawn(|| {
             // Otherwise the kernel keeps the sender and the session processor on one core, where each wakes the other.
-            pin_to_separate_cores(node)
+            isolate_session_processor_core(node)
                 .unwrap_or_else(|error| eprintln!("the load has no core of its own: {error}"));
             while !is_over.load(Ordering::Relaxed) {
                 let _or_dropped = socket.send(&[0; 16_000]);
             }
         });
-        let raised = expect_alarm_state_after_window(&pair, active, "pending-trigger", "triggered")
+        let raised = expect_delayed_alarm_transition(&pair, active, "pending-trigger", "triggered")
             .and_then(|()| acknowledge());
         is_over.store(true, Ordering::Relaxed);
         raised
     })?;
-    expect_alarm_state_after_window(&pair, active, "pending-clear", "normal")?;
+    expect_delayed_alarm_transition(&pair, active, "pending-clear", "normal")?;
     wait::until_true("its history on the other node", || {
         let events = show_rows(&pair, active.other(), "events alarm", "events")?;
         let ours = events
@@ -105,7 +105,7 @@ pub(crate) fn cpu_load_raises_an_alarm_on_both_nodes_that_clears_when_idle(
 
 /// Pins the session processors of the process `node` to the first core, and its other threads and the calling thread to
 /// the second.
-fn pin_to_separate_cores(node: u32) -> Result<()> {
+fn isolate_session_processor_core(node: u32) -> Result<()> {
     let allowed = sched_getaffinity(Pid::from_raw(0))?;
     let allowed: Vec<_> = (0..CpuSet::count())
         .filter(|core| allowed.is_set(*core) == Ok(true))
@@ -128,7 +128,7 @@ fn pin_to_separate_cores(node: u32) -> Result<()> {
 
 /// Waits for the alarm state `next`, and checks by the node's clock that it follows `pending` when the waiting window
 /// ends: not earlier, and at most half a second later.
-fn expect_alarm_state_after_window(
+fn expect_delayed_alarm_transition(
     pair: &Pair,
     side: Side,
     pending: &str,
@@ -168,9 +168,9 @@ fn expect_alarm_state_after_window(
         .map(|(at, left)| at + left)
         .min()
         .unwrap_or_default();
-    let is_whole = *longest <= ALARM_WINDOW_MS
-        && other_at.map_or(*longest > ALARM_WINDOW_MS / 2, |at| {
-            ends - ALARM_WINDOW_MS > at - 500
+    let is_whole = *longest <= ALARM_RAISE_AND_CLEAR_DELAY_MS
+        && other_at.map_or(*longest > ALARM_RAISE_AND_CLEAR_DELAY_MS / 2, |at| {
+            ends - ALARM_RAISE_AND_CLEAR_DELAY_MS > at - 500
         });
     ensure!(
         is_whole,
@@ -254,7 +254,7 @@ pub(crate) fn nat_port_exhaustion_raises_an_alarm_with_usage_by_service_and_tena
     const CLIENT_PORTS: std::ops::Range<u16> = 2_000..62_000;
     const SESSIONS_PER_BATCH: usize = 200;
     let files = PairOptions {
-        advertisement_ms: 1_000,
+        vrrp_interval_ms: 1_000,
         ..PairOptions::default()
     };
     let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, files)?;

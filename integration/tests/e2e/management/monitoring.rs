@@ -258,7 +258,7 @@ pub(crate) fn metric_history_and_events_survive_node_failure_and_resync_on_retur
         Ok(lagging(&pair)? == [true; 2])
     })?;
 
-    pair.network.plug_in(first)?;
+    pair.network.restore_all_node_links(first)?;
     pair.start(Member::Node(first))?;
     pair.wait_until_ready()?;
     wait::until_true("no lag", || Ok(lagging(&pair)? == [false; 2]))?;

@@ -62,7 +62,7 @@ pub(crate) fn switchover_is_reported_with_zero_outage_on_both_nodes(
             )
         })
     };
-    pair.wait_for_verdict(first, "protected")?;
+    pair.wait_for_ha_verdict(first, "protected")?;
     run_shell(&pair, first, &["request ha switchover"])?.expect_exit(0, &[])?;
     ensure!(outage_us(&pair, first.other())? == 0);
     wait::until_true("the peer's takeover and readiness", || {

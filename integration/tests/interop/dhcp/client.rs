@@ -4,7 +4,7 @@ use std::net::{Ipv4Addr, TcpStream};
 
 use anyhow::{Result, ensure};
 use integration::Pair;
-use integration::sockets::{tcp_pair, transfer_bulk};
+use integration::sockets::{check_two_way_bulk_transfer, connect_client_to_server};
 use lab::cluster::Member;
 use lab::process::Process;
 use lab::sandbox::Sandbox;
@@ -12,7 +12,7 @@ use lab::topology::Side;
 use lab::topology::pair_witness::LAN_GATEWAY;
 
 use super::programs::{start_dnsmasq, wait_for_dns_answer};
-use super::{expand_config, prepare_pair, start_members, start_pair, wait_for_show_text};
+use super::{base_config_with_lines, prepare_pair, start_members, start_pair, wait_for_show_text};
 use crate::gateway::run_on_host;
 
 pub(super) const DHCP_UPLINK_CONFIG: &str = "WAN dhcp v4\nLAN dns-forwarder true\n";
@@ -40,9 +40,9 @@ pub(super) fn connect_via_wan_lease(
 ) -> Result<(TcpStream, TcpStream)> {
     wait_for_show_text(pair, side, "dhcp", &format!("203.0.113.{last}/24"))?;
     wait_for_show_text(pair, side, "fib", "0.0.0.0/0")?;
-    let (mut client, mut server, _) = tcp_pair(&pair.network, REMOTE_HOST.into())?;
+    let (mut client, mut server, _) = connect_client_to_server(&pair.network, REMOTE_HOST.into())?;
     ensure!(server.peer_addr()?.ip() == Ipv4Addr::new(203, 0, 113, last));
-    transfer_bulk(&mut client, &mut server)?;
+    check_two_way_bulk_transfer(&mut client, &mut server)?;
     Ok((client, server))
 }
 
@@ -63,7 +63,7 @@ pub(super) fn the_wan_lease_survives_a_failover_and_a_cold_start(sandbox: &Sandb
     drop(provider);
 
     pair.power_off(active)?;
-    transfer_bulk(&mut client, &mut server)?;
+    check_two_way_bulk_transfer(&mut client, &mut server)?;
     pair.kill(Member::Witness)?;
     pair.kill(Member::Node(standby))?;
     pair.start(Member::Node(standby))?;
@@ -74,13 +74,13 @@ pub(super) fn the_wan_lease_survives_a_failover_and_a_cold_start(sandbox: &Sandb
     wait_for_show_text(&pair, standby, "ha", r#""config_revision":1"#)
 }
 
-pub(super) fn a_colliding_lease_is_refused_and_a_new_address_is_applied(
+pub(super) fn a_colliding_wan_lease_is_refused_and_a_new_wan_address_is_applied(
     sandbox: &Sandbox,
 ) -> Result<()> {
     let (pair, active) = start_pair(sandbox, super::server::STATIC_UPLINK_CONFIG)?;
     pair.commit(
         active,
-        &expand_config(
+        &base_config_with_lines(
             &[
                 DHCP_UPLINK_CONFIG,
                 "LAN address 203.0.113.129 prefix-length 25",
@@ -91,7 +91,7 @@ pub(super) fn a_colliding_lease_is_refused_and_a_new_address_is_applied(
     let provider = start_wan_dhcp_server(&pair, 50)?;
     wait_for_show_text(&pair, active, "dhcp", "overlaps 203.0.113.128/25")?;
     wait_for_show_text(&pair, active, "ha", "wan has no DHCP lease")?;
-    let by_next_hop = expand_config(DHCP_UPLINK_CONFIG)
+    let by_next_hop = base_config_with_lines(DHCP_UPLINK_CONFIG)
         .replace("use-learned-routes true", "next-hop a wan interface wan");
     pair.commit(active, &by_next_hop)?;
     connect_via_wan_lease(&pair, active, 50)?;

@@ -4,7 +4,7 @@ use std::fs;
 use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::sockets::transfer_bulk;
+use integration::sockets::check_two_way_bulk_transfer;
 use integration::{Pair, wait};
 use lab::cluster::Member;
 use lab::sandbox::Sandbox;
@@ -58,7 +58,7 @@ fn start_all_with_faketime(pair: &mut Pair) -> Result<Side> {
 
 /// The remaining seconds of the first lease in the array `list` of a node's `show dhcp`.
 fn lease_seconds_left(pair: &Pair, side: Side, list: &str) -> Result<i64> {
-    let leases = pair.show_list(side, "dhcp", list)?;
+    let leases = pair.show_nonempty_array(side, "dhcp", list)?;
     let ends_ms = leases
         .first()
         .and_then(|it| it.get("expires_unix_ms")?.as_i64());
@@ -118,7 +118,7 @@ pub(super) fn wall_clock_steps_do_not_change_remaining_lease_times(
         }
     }
     pair.power_off(active)?;
-    transfer_bulk(&mut client, &mut server)?;
+    check_two_way_bulk_transfer(&mut client, &mut server)?;
     for years in [11, -50, 0] {
         pair.kill(Member::Node(active.other()))?;
         start_node_with_offset(&mut pair, active.other(), years * 8_766 * SECONDS_PER_HOUR)?;
@@ -152,5 +152,5 @@ pub(super) fn sessions_survive_takeover_with_an_expired_copy_of_the_wan_lease(
     pair.power_off(active)?;
     let _provider = start_wan_dhcp_server(&pair, 50)?;
     wait_for_show_text(&pair, standby, "dhcp", r#""state":"bound""#)?;
-    transfer_bulk(&mut client, &mut server)
+    check_two_way_bulk_transfer(&mut client, &mut server)
 }

@@ -25,7 +25,7 @@ fn dhcp_fault_count(pair: &Pair, side: Side) -> Result<usize> {
     Ok(reply::array_field(&pair.show(side, "dhcp")?, "faults").len())
 }
 
-fn wait_for_upstream_name(pair: &Pair, label: &str) -> Result<()> {
+fn wait_for_forwarded_dns_answer(pair: &Pair, label: &str) -> Result<()> {
     wait_for_dns_answer(
         &pair.network.client,
         LAN_GATEWAY,
@@ -41,12 +41,12 @@ pub(super) fn a_hung_dnsmasq_restarts_and_a_dead_resolver_is_reported(
     let provider = start_wan_dhcp_server(&pair, 50)?;
     start_members(&mut pair)?;
     let active = pair.wait_until_ready()?;
-    wait_for_upstream_name(&pair, "first")?;
+    wait_for_forwarded_dns_answer(&pair, "first")?;
     drop(provider);
     pair.wait_for_alarm(active, "dns-no-resolver")?;
     ensure!(dhcp_fault_count(&pair, active)? == 1 && dhcp_fault_count(&pair, active.other())? == 0);
     // The next active node must not report `protected` before it has tested the resolver.
-    pair.wait_for_verdict(active.other(), "degraded")?;
+    pair.wait_for_ha_verdict(active.other(), "degraded")?;
     pair.wait_for_alarm(active.other(), "dns-no-resolver")?;
     pair.run_cli(active, &["request", "ha", "switchover"])?
         .expect_success("is active")?;
@@ -76,7 +76,7 @@ pub(super) fn a_hung_dnsmasq_restarts_and_a_dead_resolver_is_reported(
         })?;
     }
     ensure!(seen == 0, "one restart was reported as a fault");
-    wait_for_upstream_name(&pair, "second")?;
+    wait_for_forwarded_dns_answer(&pair, "second")?;
     add_dhcp_client(&pair, "lan", "desk")?
         .0
         .wait_for_address()?;
@@ -109,7 +109,7 @@ pub(super) fn dnsmasq_crash_loop_is_reported_as_one_continuous_fault(
     let _resolver = start_dnsmasq(&pair.network.server, pair.directory(), "")?;
     start_members(&mut pair)?;
     wait_for_show_text(&pair, Side::A, "dhcp", "DNS is not served")?;
-    wait::throughout(Duration::from_secs(10), || {
+    wait::check_repeatedly_for(Duration::from_secs(10), || {
         ensure!(dhcp_fault_count(&pair, Side::A)? > 0, "the fault cleared");
         Ok(())
     })?;
@@ -152,7 +152,7 @@ pub(super) fn dns_keeps_using_the_learned_resolver_after_the_wan_lease_expires(
         pair.kill(Member::Node(active))?;
         start_node_with_offset(&mut pair, active, 7_200)?;
         wait_for_show_text(&pair, active, "dhcp", "wan has no DHCP lease")?;
-        wait_for_upstream_name(&pair, label)?;
+        wait_for_forwarded_dns_answer(&pair, label)?;
     }
     let _first = start_wan_dhcp_server(&pair, 50)?;
     wait_for_show_text(&pair, active, "dhcp", r#""state":"bound""#)

@@ -17,7 +17,7 @@ use super::server::{
 use super::{prepare_pair, start_members, wait_for_show_text};
 use crate::gateway::run_on_host;
 
-const NAMES_CONFIG: &str = r#"router pair dns domain corp.example server 192.0.2.53
+const LOCAL_DNS_NAMES_CONFIG: &str = r#"router pair dns domain corp.example server 192.0.2.53
 router pair dns domain home.example local true
 router pair dns record nas.office.example address 192.0.2.20
 router pair dns record files.office.example alias-of nas.office.example
@@ -47,7 +47,7 @@ fn wait_for_empty_answer(host: &Host, query: &str, status: &str) -> Result<()> {
 }
 
 fn dns_metric(pair: &Pair, side: Side, metric: &str) -> Result<f64> {
-    let stats = pair.show_list(side, "stats dns", "stats")?;
+    let stats = pair.show_nonempty_array(side, "stats dns", "stats")?;
     let mut found = stats.iter();
     let found = found.find(|it| reply::string_field(it, "metric") == metric);
     Ok(found.and_then(|it| it["value"].as_f64()).unwrap_or(0.0))
@@ -60,7 +60,7 @@ pub(super) fn local_names_and_domain_servers_need_no_upstream_resolver(
         STATIC_UPLINK_CONFIG,
         POOL_CONFIG,
         DNS_FORWARDER_CONFIG,
-        NAMES_CONFIG,
+        LOCAL_DNS_NAMES_CONFIG,
     ];
     let mut pair = prepare_pair(sandbox, &lines.concat(), "")?;
     let (host, home) = (add_lan_host(&pair)?, pair.directory());
@@ -72,7 +72,7 @@ pub(super) fn local_names_and_domain_servers_need_no_upstream_resolver(
     for name in ["www.office.example", "x.nas.office.example"] {
         wait_for_dns_answer(&pair.network.client, LAN_GATEWAY, name, "203.0.113.80")?;
     }
-    pair.wait_for_verdict(active, "protected")?;
+    pair.wait_for_ha_verdict(active, "protected")?;
     drop(resolver);
     pair.power_off(active)?;
     let client = &pair.network.client;

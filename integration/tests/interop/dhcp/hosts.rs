@@ -20,15 +20,17 @@ use types::stat::{Metric, MetricFamily};
 
 use super::programs::{start_dnsmasq, wait_for_dns_answer};
 use super::server::{
-    DNS_FORWARDER_CONFIG, POOL_CONFIG, REPLICATED_JSON_FIELD, STATIC_UPLINK_CONFIG,
+    DNS_FORWARDER_CONFIG, LEASE_REPLICATED_JSON, POOL_CONFIG, STATIC_UPLINK_CONFIG,
 };
 use super::{
-    add_dhcp_client, expand_config, prepare_pair, start_members, start_pair, wait_for_show_text,
+    add_dhcp_client, base_config_with_lines, prepare_pair, start_members, start_pair,
+    wait_for_show_text,
 };
 use crate::gateway::run_on_host;
 
-/// Replaces the system's scripts of udhcpc and dhcpcd. It writes the variables of the last lease beside itself.
-const LEASE_SCRIPT: &str = r#"#!/bin/sh
+/// The hook script that udhcpc and dhcpcd run instead of the system's. It sets the leased address, and writes the
+/// variables of the latest lease to its own path with `.lease` appended.
+const DHCP_CLIENT_HOOK_SCRIPT: &str = r#"#!/bin/sh
 case "${reason:-$1}" in
 bound | renew) ip address replace "$ip/$mask" dev "$interface" ;;
 BOUND | RENEW | REBIND | REBOOT) ip=$new_ip_address router=$new_routers ;;
@@ -39,13 +41,14 @@ env >"$0.new"
 mv "$0.new" "$0.lease"
 "#;
 
-/// Starts dhcpcd with private state directories. Without its user it runs as one process, which the test can stop.
-const DHCPCD_LAUNCHER: &str = "mount -t tmpfs none /run && mount -t tmpfs none /var/lib/dhcpcd \
+/// A shell command that starts dhcpcd with private state directories. It hides `/etc/passwd`, so that dhcpcd finds no
+/// user for privilege separation and runs as one process, which the test can stop.
+const DHCPCD_START_COMMAND: &str = "mount -t tmpfs none /run && mount -t tmpfs none /var/lib/dhcpcd \
     && mount --bind /dev/null /etc/passwd && exec \"$@\"";
 const DHCPCD_CONF: &str = "ipv4only\nnodelay\nnodev\nnoarp\nnoipv4ll\nclientid\n\
     option routers, domain_name\nhostname second\nfqdn both\n";
 
-const BOOT_CONFIG: &str = "\
+const NETWORK_BOOT_CONFIG: &str = "\
 SERVER next-server 192.0.2.69
 SERVER boot-client bios boot-file pxelinux.0
 SERVER boot-client uefi-x64 boot-file grubx64.efi
@@ -65,7 +68,7 @@ impl LanHost {
         let port = PortConfig::new("lan", "lan0");
         pair.network.switch.connect(&host, port)?;
         let script = pair.directory().join(format!("script-{name}"));
-        fs::write(&script, LEASE_SCRIPT)?;
+        fs::write(&script, DHCP_CLIENT_HOOK_SCRIPT)?;
         fs::set_permissions(&script, fs::Permissions::from_mode(0o755))?;
         Ok(Self {
             host,
@@ -86,7 +89,7 @@ impl LanHost {
         let conf = self.script.with_extension("conf");
         fs::write(&conf, DHCPCD_CONF)?;
         let mut command = Command::new(packages::find_program("unshare")?);
-        command.args(["--mount", "sh", "-c", DHCPCD_LAUNCHER, "sh"]);
+        command.args(["--mount", "sh", "-c", DHCPCD_START_COMMAND, "sh"]);
         command.arg(packages::find_program("dhcpcd")?);
         command.args(["--nobackground", "--config"]).arg(conf);
         command.arg("--script").arg(&self.script).arg("lan0");
@@ -100,16 +103,16 @@ impl LanHost {
         self.forget_lease();
         let log = self.script.with_extension("log");
         self.process = Some(Process::start(&self.host, "client", command, &log)?);
-        self.wait_for("ip")
+        self.wait_for_lease_variable("ip")
     }
 
-    /// Makes [`LanHost::wait_for`] wait for the next DHCPACK.
+    /// Makes [`LanHost::wait_for_lease_variable`] wait for the next DHCPACK.
     fn forget_lease(&self) {
         let _may_be_absent = fs::remove_file(self.script.with_extension("lease"));
     }
 
     /// Waits for a lease, and returns its script variable `name`.
-    fn wait_for(&self, name: &str) -> Result<String> {
+    fn wait_for_lease_variable(&self, name: &str) -> Result<String> {
         let log = || self.process.as_ref().map(|it| it.log_tail(8));
         let text = wait::until("a lease", || {
             let text = fs::read_to_string(self.script.with_extension("lease"));
@@ -123,7 +126,7 @@ impl LanHost {
     }
 }
 
-fn wait_for_name(pair: &Pair, label: &str, address: &str) -> Result<()> {
+fn wait_until_hostname_resolves(pair: &Pair, label: &str, address: &str) -> Result<()> {
     let name = format!("{label}.office.example");
     wait_for_dns_answer(&pair.network.client, LAN_GATEWAY, &name, address)
 }
@@ -142,19 +145,19 @@ pub(super) fn dhclient_dhcpcd_and_udhcpc_keep_their_leases_and_names_in_a_failov
     let _resolver = start_dnsmasq(&pair.network.server, pair.directory(), "")?;
     start_members(&mut pair)?;
     let active = pair.wait_until_ready()?;
-    wait_for_show_text(&pair, active, "dhcp", REPLICATED_JSON_FIELD)?;
+    wait_for_show_text(&pair, active, "dhcp", LEASE_REPLICATED_JSON)?;
     let (dhclient, _host) = add_dhcp_client(&pair, "lan", "first")?;
     let (mut dhcpcd, mut udhcpc) = (LanHost::new(&pair, "h2")?, LanHost::new(&pair, "h3")?);
     let first = dhclient.wait_for_address()?;
     let second = dhcpcd.run_dhcpcd()?;
     let third = udhcpc.run_udhcpc("-x hostname:installer")?;
-    wait_for_name(&pair, "installer", &third)?;
+    wait_until_hostname_resolves(&pair, "installer", &third)?;
     ensure!(udhcpc.run_udhcpc("-F third")? == third);
     let check_names = |pair: &Pair| {
-        wait_for_name(pair, "first", &first.to_string())?;
-        wait_for_name(pair, "second", &second)?;
-        wait_for_name(pair, "third", &third)?;
-        wait_for_name(pair, "installer", "")
+        wait_until_hostname_resolves(pair, "first", &first.to_string())?;
+        wait_until_hostname_resolves(pair, "second", &second)?;
+        wait_until_hostname_resolves(pair, "third", &third)?;
+        wait_until_hostname_resolves(pair, "installer", "")
     };
     check_names(&pair)?;
 
@@ -163,11 +166,14 @@ pub(super) fn dhclient_dhcpcd_and_udhcpc_keep_their_leases_and_names_in_a_failov
     udhcpc.forget_lease();
     ensure!(dhclient.wait_for_renewal()? == first);
     for (client, address) in [(&dhcpcd, &second), (&udhcpc, &third)] {
-        ensure!(client.wait_for("ip")? == *address && client.wait_for("router")? == "192.0.2.1");
+        ensure!(
+            client.wait_for_lease_variable("ip")? == *address
+                && client.wait_for_lease_variable("router")? == "192.0.2.1"
+        );
     }
     check_names(&pair)?;
     ensure!(udhcpc.run_udhcpc("-x hostname:renamed")? == third);
-    wait_for_name(&pair, "renamed", &third)
+    wait_until_hostname_resolves(&pair, "renamed", &third)
 }
 
 pub(super) fn hosts_boot_from_the_network_and_a_cleared_lease_frees_its_reservation(
@@ -175,10 +181,16 @@ pub(super) fn hosts_boot_from_the_network_and_a_cleared_lease_frees_its_reservat
 ) -> Result<()> {
     let lines = |mac: &str| {
         let host = format!("SERVER static-assignment 192.0.2.77 link-layer-address {mac}");
-        [STATIC_UPLINK_CONFIG, POOL_CONFIG, BOOT_CONFIG, &host].concat()
+        [
+            STATIC_UPLINK_CONFIG,
+            POOL_CONFIG,
+            NETWORK_BOOT_CONFIG,
+            &host,
+        ]
+        .concat()
     };
     let (pair, active) = start_pair(sandbox, &lines("02:00:00:00:00:77"))?;
-    wait_for_show_text(&pair, active, "dhcp", REPLICATED_JSON_FIELD)?;
+    wait_for_show_text(&pair, active, "dhcp", LEASE_REPLICATED_JSON)?;
     for last in [10, 11] {
         let line = format!("ip address add 192.0.2.{last}/24 dev lan0");
         run_on_host(&pair.network.client, &line)?;
@@ -190,13 +202,19 @@ pub(super) fn hosts_boot_from_the_network_and_a_cleared_lease_frees_its_reservat
     ] {
         let address: Ipv4Addr = host.run_udhcpc(options)?.parse()?;
         ensure!(address.octets()[3] > 11, "{address} is in use");
-        ensure!(host.wait_for("siaddr")? == "192.0.2.69" && host.wait_for("boot_file")? == file);
+        ensure!(
+            host.wait_for_lease_variable("siaddr")? == "192.0.2.69"
+                && host.wait_for_lease_variable("boot_file")? == file
+        );
     }
-    ensure!(host.wait_for("bootfile")? == "grubx64.efi");
+    ensure!(host.wait_for_lease_variable("bootfile")? == "grubx64.efi");
 
     run_on_host(&host.host, "ip link set lan0 address 02:00:00:00:00:77")?;
-    ensure!(host.run_udhcpc("")? == "192.0.2.77" && host.wait_for("hostname")? == "printer");
-    pair.commit(active, &expand_config(&lines("02:00:00:00:00:78")))?
+    ensure!(
+        host.run_udhcpc("")? == "192.0.2.77"
+            && host.wait_for_lease_variable("hostname")? == "printer"
+    );
+    pair.commit(active, &base_config_with_lines(&lines("02:00:00:00:00:78")))?
         .expect_exit(0, &[])?;
     pair.wait_for_same_config()?;
     run_on_host(&host.host, "ip link set lan0 address 02:00:00:00:00:78")?;
@@ -209,13 +227,14 @@ pub(super) fn hosts_boot_from_the_network_and_a_cleared_lease_frees_its_reservat
         output.expect_exit(exit, &[text])?;
     }
     ensure!(host.run_udhcpc("")? == "192.0.2.77");
-    check_metrics(&pair, active)
+    check_dhcp_metrics(&pair, active)
 }
 
-/// Checks that every registered metric is shown, and the values that the case determines.
-fn check_metrics(pair: &Pair, side: Side) -> Result<()> {
+/// Checks that `show stats` lists every DHCP server metric, and that the pool, lease, conflict and acknowledgement
+/// counts match this test's leases.
+fn check_dhcp_metrics(pair: &Pair, side: Side) -> Result<()> {
     wait::until_true("the metrics", || {
-        let stats = pair.show_list(side, "stats dhcp/server", "stats")?;
+        let stats = pair.show_nonempty_array(side, "stats dhcp/server", "stats")?;
         let names = stats.iter().map(|it| string_field(it, "metric"));
         let known = MetricFamily::DhcpServer.metrics().map(Metric::display_name);
         ensure!(names.eq(known), "{stats:?}");

@@ -70,7 +70,7 @@ pub(super) fn dhcp_server_sends_every_option_type_without_dnsmasq(sandbox: &Sand
         desk.lease_variable("new_pop_server").is_err(),
         "an option was sent without a request"
     );
-    pair.wait_for_verdict(active, "protected")?;
+    pair.wait_for_ha_verdict(active, "protected")?;
     pair.power_off(active)?;
     ensure!(desk.wait_for_renewal()? == address);
     Ok(())

@@ -9,17 +9,17 @@ use super::programs::wait_for_dns_answer;
 use super::server::POOL_CONFIG;
 use super::{prepare_pair, start_members, wait_for_show_text};
 
-const FORWARD_ALL_PORTS: &str = "\
+const FORWARD_ALL_PORTS_CONFIG: &str = "\
 service exposed interface-address wan
 service exposed scope public
 router pair service-route exposed service-name exposed
 router pair service-route exposed nat-target 192.0.2.11
 ";
 
-pub(super) fn the_dns_forwarder_works_beside_a_forward_of_all_ports(
+pub(super) fn dns_forwarder_gets_replies_despite_port_forwarding_of_all_ports(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let config = [DHCP_UPLINK_CONFIG, POOL_CONFIG, FORWARD_ALL_PORTS].concat();
+    let config = [DHCP_UPLINK_CONFIG, POOL_CONFIG, FORWARD_ALL_PORTS_CONFIG].concat();
     let mut pair = prepare_pair(sandbox, &config, "")?;
     let _provider = start_wan_dhcp_server(&pair, 50)?;
     start_members(&mut pair)?;

@@ -11,7 +11,7 @@ use serde_json::json;
 use super::programs::start_dnsmasq;
 
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Provider {
+pub(super) enum IspDhcpServer {
     Dnsmasq,
     Dhcpd,
     Kea,
@@ -20,7 +20,7 @@ pub(super) enum Provider {
 /// The vendor class without which a provider grants no lease.
 pub(super) const VENDOR_CLASS: &str = "lab-router";
 
-impl Provider {
+impl IspDhcpServer {
     /// Starts a server for the /24 `network`, given as three octets, in which the provider's host is number 10.
     ///
     /// It leases the addresses 50 and 51 for a day, with an MTU of 1400, and names its router only in option 121. It has
@@ -65,7 +65,7 @@ impl Provider {
     }
 
     /// What the server logs when a client releases its lease.
-    pub(super) const fn release_log_text(self) -> &'static str {
+    pub(super) const fn lease_release_log_text(self) -> &'static str {
         match self {
             Self::Dnsmasq | Self::Dhcpd => "DHCPRELEASE",
             Self::Kea => "DHCP4_RELEASE",

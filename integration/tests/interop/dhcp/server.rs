@@ -5,7 +5,7 @@ use std::fs;
 use std::net::Ipv4Addr;
 
 use anyhow::{Result, ensure};
-use integration::partition::DataNetwork;
+use integration::partition::LanOrWan;
 use integration::{Pair, packages, wait};
 use lab::cluster::Member;
 use lab::host::Host;
@@ -17,8 +17,8 @@ use nix::unistd::Pid;
 
 use super::programs::{Dhclient, start_dnsmasq, wait_for_dns_answer};
 use super::{
-    add_dhcp_client, expand_config, leased_addresses, prepare_pair, start_members, start_pair,
-    wait_for_show_text,
+    add_dhcp_client, base_config_with_lines, leased_addresses, prepare_pair, start_members,
+    start_pair, wait_for_show_text,
 };
 use crate::gateway::run_on_host;
 
@@ -41,7 +41,7 @@ SERVER custom 67 value \"a,b\"
 SERVER static-assignment 192.0.2.77 link-layer-address 02:00:00:00:00:77
 SERVER static-assignment 192.0.2.77 interface-mtu 1400
 ";
-pub(super) const REPLICATED_JSON_FIELD: &str = r#""replicated":true"#;
+pub(super) const LEASE_REPLICATED_JSON: &str = r#""replicated":true"#;
 
 pub(super) fn leases_and_dns_survive_a_failover(sandbox: &Sandbox) -> Result<()> {
     let (mut pair, active) = start_pair(sandbox, STATIC_UPLINK_CONFIG)?;
@@ -53,9 +53,11 @@ pub(super) fn leases_and_dns_survive_a_failover(sandbox: &Sandbox) -> Result<()>
     )?;
     pair.commit(
         active,
-        &expand_config(&[STATIC_UPLINK_CONFIG, POOL_CONFIG, DNS_AND_OPTIONS_CONFIG].concat()),
+        &base_config_with_lines(
+            &[STATIC_UPLINK_CONFIG, POOL_CONFIG, DNS_AND_OPTIONS_CONFIG].concat(),
+        ),
     )?;
-    wait_for_show_text(&pair, active, "dhcp", REPLICATED_JSON_FIELD)?;
+    wait_for_show_text(&pair, active, "dhcp", LEASE_REPLICATED_JSON)?;
     let (desk, host) = add_dhcp_client(&pair, "lan", "desk")?;
     let address = desk.wait_for_address()?;
     ensure!(
@@ -84,13 +86,8 @@ pub(super) fn leases_and_dns_survive_a_failover(sandbox: &Sandbox) -> Result<()>
         )
     };
     resolve(&pair)?;
-    ensure!(
-        run_on_host(
-            &pair.network.server,
-            "dig -r +time=1 +tries=1 @203.0.113.1 www.example"
-        )
-        .is_err()
-    );
+    let wan_query = "dig -r +time=1 +tries=1 @203.0.113.1 www.example";
+    ensure!(run_on_host(&pair.network.server, wan_query).is_err());
 
     pair.power_off(active)?;
     ensure!(desk.wait_for_renewal()? == address);
@@ -133,10 +130,10 @@ impl DhcpClients {
 pub(super) fn dual_active_nodes_never_lease_the_same_address(sandbox: &Sandbox) -> Result<()> {
     let (mut pair, active) = start_pair(sandbox, &[STATIC_UPLINK_CONFIG, POOL_CONFIG].concat())?;
     let (other, mut hosts) = (active.other(), DhcpClients::default());
-    wait_for_show_text(&pair, active, "dhcp", REPLICATED_JSON_FIELD)?;
+    wait_for_show_text(&pair, active, "dhcp", LEASE_REPLICATED_JSON)?;
     hosts.add_clients(&pair, "lan", 2)?;
     pair.kill(Member::Witness)?;
-    pair.partition(other, &[DataNetwork::Wan])?;
+    pair.partition(other, &[LanOrWan::Wan])?;
     pair.network.split_lan(other)?;
     pair.wait_until_active(other)?;
     hosts.add_clients(&pair, "lan", 2)?;
@@ -144,7 +141,7 @@ pub(super) fn dual_active_nodes_never_lease_the_same_address(sandbox: &Sandbox) 
     let (late, _host) = add_dhcp_client(&pair, "lan", "late")?;
     pair.wait_for_alarm(active, "dhcp-pool-exhausted")?;
 
-    pair.heal_partition(other, &[DataNetwork::Lan, DataNetwork::Wan])?;
+    pair.heal_partition(other, &[LanOrWan::Lan, LanOrWan::Wan])?;
     pair.start(Member::Witness)?;
     pair.wait_until_ready()?;
     for side in Side::BOTH {
@@ -170,7 +167,7 @@ pub(super) fn outdated_or_damaged_lease_file_causes_no_duplicate_lease(
 ) -> Result<()> {
     let (mut pair, active) = start_pair(sandbox, &[STATIC_UPLINK_CONFIG, POOL_CONFIG].concat())?;
     let (stale, mut hosts) = (active.other(), DhcpClients::default());
-    wait_for_show_text(&pair, active, "dhcp", REPLICATED_JSON_FIELD)?;
+    wait_for_show_text(&pair, active, "dhcp", LEASE_REPLICATED_JSON)?;
     hosts.add_clients(&pair, "lan", 2)?;
     pair.kill(Member::Node(stale))?;
     pair.kill(Member::Witness)?;
@@ -184,7 +181,7 @@ pub(super) fn outdated_or_damaged_lease_file_causes_no_duplicate_lease(
     wait::until_true("the merged leases", || {
         Ok(leased_addresses(&pair, stale)?.len() == 5)
     })?;
-    wait_for_show_text(&pair, active, "dhcp", REPLICATED_JSON_FIELD)?;
+    wait_for_show_text(&pair, active, "dhcp", LEASE_REPLICATED_JSON)?;
 
     pair.kill(Member::Node(active))?;
     pair.kill(Member::Node(stale))?;

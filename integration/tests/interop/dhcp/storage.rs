@@ -6,7 +6,7 @@ use lab::cluster::Member;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 
-use super::server::{POOL_CONFIG, REPLICATED_JSON_FIELD, STATIC_UPLINK_CONFIG};
+use super::server::{LEASE_REPLICATED_JSON, POOL_CONFIG, STATIC_UPLINK_CONFIG};
 use super::{
     ALL_MEMBERS, add_dhcp_client, client, leased_addresses, prepare_pair, start_members,
     start_pair, wait_for_show_text,
@@ -27,7 +27,7 @@ pub(super) fn dhcp_keeps_leasing_addresses_when_both_disks_are_full(
     let (disks, provider) = ([a?, b?], client::start_wan_dhcp_server(&pair, 50)?);
     start_members(&mut pair)?;
     let active = pair.wait_until_ready()?;
-    wait_for_show_text(&pair, active, "dhcp", REPLICATED_JSON_FIELD)?;
+    wait_for_show_text(&pair, active, "dhcp", LEASE_REPLICATED_JSON)?;
     disks.iter().try_for_each(TestFileSystem::fill)?;
     let (first, _host) = add_dhcp_client(&pair, "lan", "first")?;
     let address = first.wait_for_address()?;
@@ -55,7 +55,7 @@ pub(super) fn pair_with_lost_lease_files_renews_old_leases_without_duplicates(
         ]
         .concat(),
     )?;
-    wait_for_show_text(&pair, active, "dhcp", REPLICATED_JSON_FIELD)?;
+    wait_for_show_text(&pair, active, "dhcp", LEASE_REPLICATED_JSON)?;
     let (old, _host) = add_dhcp_client(&pair, "lan", "old")?;
     let address = old.wait_for_address()?;
     for member in ALL_MEMBERS {
@@ -64,7 +64,7 @@ pub(super) fn pair_with_lost_lease_files_renews_old_leases_without_duplicates(
     }
     start_members(&mut pair)?;
     let active = pair.wait_until_ready()?;
-    wait_for_show_text(&pair, active, "dhcp", REPLICATED_JSON_FIELD)?;
+    wait_for_show_text(&pair, active, "dhcp", LEASE_REPLICATED_JSON)?;
     let (new, _host) = add_dhcp_client(&pair, "lan", "new")?;
     ensure!(
         new.wait_for_address()? != address,

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use integration::reply::string_field;
-use integration::sockets::{bind_udp, connect_udp, receive_datagram, tcp_pair, transfer_bulk};
+use integration::sockets::{
+    bind_udp, check_two_way_bulk_transfer, connect_client_to_server, connect_udp, receive_datagram,
+};
 use integration::{Pair, wait};
 use lab::host::Host;
 use lab::link::PortConfig;
@@ -15,12 +17,12 @@ use serde_json::Value;
 
 use super::client::REMOTE_HOST;
 use super::programs::start_dnsmasq;
-use super::providers::{Provider, VENDOR_CLASS};
-use super::{expand_config, prepare_pair, start_members, wait_for_show_text};
+use super::providers::{IspDhcpServer, VENDOR_CLASS};
+use super::{base_config_with_lines, prepare_pair, start_members, wait_for_show_text};
 use crate::gateway::run_on_host;
 
-const FIRST_NETWORK: &str = "203.0.113";
-const SECOND_NETWORK: &str = "198.51.100";
+const FIRST_ISP_SUBNET_PREFIX: &str = "203.0.113";
+const SECOND_ISP_SUBNET_PREFIX: &str = "198.51.100";
 
 fn uplink_config() -> String {
     format!("WAN dhcp v4\nWAN dhcp-client vendor-class {VENDOR_CLASS}\n")
@@ -28,7 +30,7 @@ fn uplink_config() -> String {
 
 /// Prepares a pair with a DHCP uplink. The provider answers no ARP request for the remote host, so that it is reachable
 /// only through a gateway.
-fn prepare_uplink(sandbox: &Sandbox) -> Result<Pair> {
+fn prepare_pair_with_dhcp_uplink(sandbox: &Sandbox) -> Result<Pair> {
     let pair = prepare_pair(sandbox, &uplink_config(), "")?;
     let server = &pair.network.server;
     server.run(|| std::fs::write("/proc/sys/net/ipv4/conf/all/arp_ignore", "1"))??;
@@ -36,8 +38,8 @@ fn prepare_uplink(sandbox: &Sandbox) -> Result<Pair> {
     Ok(pair)
 }
 
-fn client_row(pair: &Pair, side: Side) -> Result<Value> {
-    let rows = pair.show_list(side, "dhcp", "clients")?;
+fn dhcp_client_status(pair: &Pair, side: Side) -> Result<Value> {
+    let rows = pair.show_nonempty_array(side, "dhcp", "clients")?;
     rows.into_iter().next().context("no DHCP client")
 }
 
@@ -53,73 +55,91 @@ fn wait_for_public_address(pair: &Pair, source: &str) -> Result<()> {
     })
 }
 
-fn request_dhcp(pair: &Pair, side: Side, words: &[&str], expected: (i32, &str)) -> Result<()> {
+fn run_request_dhcp_command(
+    pair: &Pair,
+    side: Side,
+    words: &[&str],
+    expected: (i32, &str),
+) -> Result<()> {
     let arguments = [&["request", "dhcp"], words].concat();
     pair.run_cli(side, &arguments)?
         .expect_exit(expected.0, &[expected.1])
 }
 
 /// Obtains, renews and releases a lease, and follows the provider to another subnet without a loss of carrier.
-fn check_provider(sandbox: &Sandbox, kind: Provider) -> Result<()> {
-    let mut pair = prepare_uplink(sandbox)?;
-    let provider = kind.start(&pair, FIRST_NETWORK)?;
+fn check_dhcp_client_with_server(sandbox: &Sandbox, kind: IspDhcpServer) -> Result<()> {
+    let mut pair = prepare_pair_with_dhcp_uplink(sandbox)?;
+    let provider = kind.start(&pair, FIRST_ISP_SUBNET_PREFIX)?;
     start_members(&mut pair)?;
     let first = pair.wait_until_ready()?;
-    wait_for_public_address(&pair, FIRST_NETWORK).with_context(|| provider.log_tail(20))?;
+    wait_for_public_address(&pair, FIRST_ISP_SUBNET_PREFIX)
+        .with_context(|| provider.log_tail(20))?;
     wait_for_show_text(&pair, first.other(), "dhcp", r#""mtu":1400"#)?;
-    request_dhcp(&pair, first.other(), &["renew", "wan"], (1, "active node"))?;
-    request_dhcp(&pair, first, &["renew", "lan"], (1, "has dhcp v4"))?;
-    request_dhcp(&pair, first, &["renew", "wan"], (0, "wan has leased"))?;
-    request_dhcp(&pair, first, &["release", "wan"], (0, "Released"))?;
+    run_request_dhcp_command(&pair, first.other(), &["renew", "wan"], (1, "active node"))?;
+    run_request_dhcp_command(&pair, first, &["renew", "lan"], (1, "has dhcp v4"))?;
+    run_request_dhcp_command(&pair, first, &["renew", "wan"], (0, "wan has leased"))?;
+    run_request_dhcp_command(&pair, first, &["release", "wan"], (0, "Released"))?;
     wait::until_true("the server to see the release", || {
-        Ok(provider.log_tail(20).contains(kind.release_log_text()))
+        Ok(provider
+            .log_tail(20)
+            .contains(kind.lease_release_log_text()))
     })?;
     wait_for_show_text(&pair, first, "dhcp", "an operator released it")?;
-    request_dhcp(&pair, first, &["renew", "wan"], (0, "wan"))?;
-    wait_for_public_address(&pair, FIRST_NETWORK)?;
+    run_request_dhcp_command(&pair, first, &["renew", "wan"], (0, "wan"))?;
+    wait_for_public_address(&pair, FIRST_ISP_SUBNET_PREFIX)?;
 
     drop(provider);
     let server = &pair.network.server;
     run_on_host(server, "ip -4 address flush dev wan0")?;
-    let renumber = format!("ip address add {SECOND_NETWORK}.10/24 dev wan0");
+    let renumber = format!("ip address add {SECOND_ISP_SUBNET_PREFIX}.10/24 dev wan0");
     run_on_host(server, &renumber)?;
-    let (provider, moved_at) = (kind.start(&pair, SECOND_NETWORK)?, wait::monotonic_now());
-    wait_for_public_address(&pair, SECOND_NETWORK).with_context(|| provider.log_tail(20))?;
+    let (provider, moved_at) = (
+        kind.start(&pair, SECOND_ISP_SUBNET_PREFIX)?,
+        wait::monotonic_now(),
+    );
+    wait_for_public_address(&pair, SECOND_ISP_SUBNET_PREFIX)
+        .with_context(|| provider.log_tail(20))?;
     let outage = wait::monotonic_now().saturating_sub(moved_at);
     println!("{kind:?}: traffic returned {outage:.1?} after the change of subnet");
 
     // The server must take the other node for the same client.
     let active = pair.wait_until_ready()?;
-    let before = client_row(&pair, active)?;
+    let before = dhcp_client_status(&pair, active)?;
     let address = string_field(&before, "address");
     wait_for_show_text(&pair, active.other(), "dhcp", &address)?;
     pair.power_off(active)?;
     wait_for_show_text(&pair, active.other(), "dhcp", r#""state":"bound""#)?;
-    let after = client_row(&pair, active.other())?;
+    let after = dhcp_client_status(&pair, active.other())?;
     for field in ["address", "client_id"] {
         ensure!(
             before.get(field) == after.get(field),
             "{before} became {after}"
         );
     }
-    let (mut client, mut server, _) = tcp_pair(&pair.network, REMOTE_HOST.into())?;
-    transfer_bulk(&mut client, &mut server)
+    let (mut client, mut server, _) = connect_client_to_server(&pair.network, REMOTE_HOST.into())?;
+    check_two_way_bulk_transfer(&mut client, &mut server)
 }
 
-pub(super) fn the_client_follows_dnsmasq_to_another_subnet(sandbox: &Sandbox) -> Result<()> {
-    check_provider(sandbox, Provider::Dnsmasq)
+pub(super) fn wan_dhcp_client_follows_a_dnsmasq_server_to_another_subnet(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    check_dhcp_client_with_server(sandbox, IspDhcpServer::Dnsmasq)
 }
 
-pub(super) fn the_client_follows_isc_dhcpd_to_another_subnet(sandbox: &Sandbox) -> Result<()> {
-    check_provider(sandbox, Provider::Dhcpd)
+pub(super) fn wan_dhcp_client_follows_an_isc_dhcpd_server_to_another_subnet(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    check_dhcp_client_with_server(sandbox, IspDhcpServer::Dhcpd)
 }
 
-pub(super) fn the_client_follows_kea_to_another_subnet(sandbox: &Sandbox) -> Result<()> {
-    check_provider(sandbox, Provider::Kea)
+pub(super) fn wan_dhcp_client_follows_a_kea_server_to_another_subnet(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    check_dhcp_client_with_server(sandbox, IspDhcpServer::Kea)
 }
 
 /// Sends truncated DHCP replies to the leased `address`, and checks that each is a counted drop.
-fn check_truncated_replies(pair: &Pair, side: Side, address: Ipv4Addr) -> Result<()> {
+fn check_truncated_replies_dropped(pair: &Pair, side: Side, address: Ipv4Addr) -> Result<()> {
     let before = pair.drop_count(side, "malformed")?;
     let socket = pair.network.server.run(|| UdpSocket::bind("0.0.0.0:0"))??;
     for length in [4, 100, 239] {
@@ -132,10 +152,10 @@ fn check_truncated_replies(pair: &Pair, side: Side, address: Ipv4Addr) -> Result
     })
 }
 
-pub(super) fn the_client_declines_a_used_address_and_copes_with_unusual_leases(
+pub(super) fn wan_dhcp_client_declines_a_used_address_and_handles_unusual_leases(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    let mut pair = prepare_uplink(sandbox)?;
+    let mut pair = prepare_pair_with_dhcp_uplink(sandbox)?;
     let squatter = Host::new("squatter")?;
     let switch = &pair.network.switch;
     switch.connect(&squatter, PortConfig::new("wan", "wan0"))?;
@@ -157,23 +177,23 @@ pub(super) fn the_client_declines_a_used_address_and_copes_with_unusual_leases(
     drop(provider);
     let routes = format!("--dhcp-option=121,{REMOTE_HOST}/32,203.0.113.10,0.0.0.0/0,203.0.113.11");
     let _provider = serve(&pair, &format!("--dhcp-option=1,255.255.255.255 {routes}"))?;
-    let by_next_hop = expand_config(&uplink_config())
+    let by_next_hop = base_config_with_lines(&uplink_config())
         .replace("use-learned-routes true", "next-hop a wan interface wan");
     pair.commit(active, &by_next_hop)?.expect_exit(0, &[])?;
-    request_dhcp(&pair, active, &["renew", "wan"], (0, "wan"))?;
+    run_request_dhcp_command(&pair, active, &["renew", "wan"], (0, "wan"))?;
     wait_for_show_text(&pair, active, "dhcp", "203.0.113.51/32")?;
     wait_for_public_address(&pair, "203.0.113.51")?;
-    check_truncated_replies(&pair, active, Ipv4Addr::new(203, 0, 113, 51))?;
-    ensure!(string_field(&client_row(&pair, active)?, "address") == "203.0.113.51/32");
+    check_truncated_replies_dropped(&pair, active, Ipv4Addr::new(203, 0, 113, 51))?;
+    ensure!(string_field(&dhcp_client_status(&pair, active)?, "address") == "203.0.113.51/32");
 
     // A release outlasts the node that made it.
-    request_dhcp(&pair, active, &["release", "wan"], (0, "Released"))?;
+    run_request_dhcp_command(&pair, active, &["release", "wan"], (0, "Released"))?;
     wait::until_true("the standby to lose the lease", || {
-        let row = client_row(&pair, active.other())?;
+        let row = dhcp_client_status(&pair, active.other())?;
         Ok(row.get("address").is_none_or(Value::is_null))
     })?;
     pair.power_off(active)?;
     wait_for_show_text(&pair, active.other(), "dhcp", r#""state":"released""#)?;
-    request_dhcp(&pair, active.other(), &["renew", "wan"], (0, "wan"))?;
+    run_request_dhcp_command(&pair, active.other(), &["renew", "wan"], (0, "wan"))?;
     wait_for_public_address(&pair, "203.0.113.51")
 }

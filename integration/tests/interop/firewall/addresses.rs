@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv6Addr};
 use ipnet::IpNet;
 use lab::topology::pair_witness::ip_prefix;
 
-const HOST_NUMBERS: [u8; 8] = [15, 16, 17, 31, 32, 127, 128, 129];
+const HOST_ADDRESS_SUFFIXES: [u8; 8] = [15, 16, 17, 31, 32, 127, 128, 129];
 /// The source ports of probes. None is also a destination port, so no probe is the reply to another.
 pub(super) const SOURCE_PORTS: [u16; 8] = [
     32_767, 32_768, 32_769, 40_000, 40_001, 40_002, 49_151, 49_152,
@@ -46,12 +46,12 @@ pub(super) enum Network {
 }
 
 impl Network {
-    pub(super) const CONNECTED: [Self; 3] = [Self::Lan, Self::Dmz, Self::Wan];
+    pub(super) const DIRECTLY_CONNECTED: [Self; 3] = [Self::Lan, Self::Dmz, Self::Wan];
     pub(super) const ALL: [Self; 4] = [Self::Lan, Self::Dmz, Self::Wan, Self::Internet];
 
     /// The connected network through which the router reaches `ip`.
-    pub(super) fn of_next_hop_to(ip: IpAddr) -> Self {
-        let mut all = Self::CONNECTED.into_iter();
+    pub(super) fn egress_network_for(ip: IpAddr) -> Self {
+        let mut all = Self::DIRECTLY_CONNECTED.into_iter();
         all.find(|it| it.subnet(ip.is_ipv6()).contains(&ip))
             .unwrap_or(Self::Wan)
     }
@@ -83,13 +83,13 @@ impl Network {
         ip_prefix(self.address(is_v6, 0), if is_v6 { 64 } else { 24 })
     }
 
-    pub(super) fn host_addresses(self, is_v6: bool) -> [IpAddr; HOST_NUMBERS.len()] {
-        HOST_NUMBERS.map(|it| self.address(is_v6, it))
+    pub(super) fn host_addresses(self, is_v6: bool) -> [IpAddr; HOST_ADDRESS_SUFFIXES.len()] {
+        HOST_ADDRESS_SUFFIXES.map(|it| self.address(is_v6, it))
     }
 }
 
 pub(super) fn router_addresses(is_v6: bool) -> [IpAddr; 3] {
-    Network::CONNECTED.map(|it| it.address(is_v6, 1))
+    Network::DIRECTLY_CONNECTED.map(|it| it.address(is_v6, 1))
 }
 
 /// The hosts of all networks in ascending order.

@@ -16,7 +16,7 @@ use crate::gateway::run_on_host;
 
 /// `IPPROTO_RAW`: the sender supplies the IP header.
 const IPPROTO_RAW: u8 = 255;
-const DROP_OUTPUT_COMMAND: &str = "nft table inet mute { chain out { type filter hook output priority 0; policy drop; \
+const NFT_DROP_HOST_OUTPUT_COMMAND: &str = "nft table inet mute { chain out { type filter hook output priority 0; policy drop; \
                     mark 1 accept; icmpv6 type 135-136 accept; }; }";
 
 /// An observed result of a probe: its delivery, or a reply or error. A probe without any was dropped silently.
@@ -62,11 +62,12 @@ impl ProbeHosts {
         router.set_sysctl("ipv4.tcp_syncookies", "2")?;
         let listener = router.run(|| TcpListener::bind((Ipv6Addr::UNSPECIFIED, SSH_PORT)))??;
         let mut sockets = BTreeMap::new();
-        for (network, host) in Network::CONNECTED
-            .into_iter()
-            .zip([&lab.client, &dmz, &lab.server])
+        for (network, host) in
+            Network::DIRECTLY_CONNECTED
+                .into_iter()
+                .zip([&lab.client, &dmz, &lab.server])
         {
-            run_on_host(host, DROP_OUTPUT_COMMAND)?;
+            run_on_host(host, NFT_DROP_HOST_OUTPUT_COMMAND)?;
             for (is_v6, domain) in [(false, Domain::IPV4), (true, Domain::IPV6)] {
                 configure_host(host, network, is_v6)?;
                 for protocol in [IPPROTO_RAW, TCP, UDP, icmp_protocol(is_v6), GRE, ESP] {
@@ -89,7 +90,7 @@ impl ProbeHosts {
     pub(super) fn send(&self, probes: &[Probe]) -> Result<()> {
         for probe in probes {
             let key = (
-                Network::of_next_hop_to(probe.src.ip()),
+                Network::egress_network_for(probe.src.ip()),
                 probe.src.is_ipv6(),
                 IPPROTO_RAW,
             );
@@ -121,7 +122,7 @@ impl ProbeHosts {
     }
 
     /// Whether all `probes` were delivered or answered.
-    pub(super) fn have_all_passed(&self, probes: &[Probe]) -> bool {
+    pub(super) fn all_delivered_or_answered(&self, probes: &[Probe]) -> bool {
         let passed = |it: &ProbeOutcome| {
             matches!(it, ProbeOutcome::Delivered { .. } | ProbeOutcome::Answered)
         };

@@ -34,7 +34,7 @@ impl<'a> NftablesRouter<'a> {
         }
         host.enable_forwarding()?;
         for (is_v6, gateway) in [(false, IpAddr::from(SERVER)), (true, SERVER_V6.into())] {
-            for network in Network::CONNECTED {
+            for network in Network::DIRECTLY_CONNECTED {
                 let address = ip_prefix(
                     network.address(is_v6, 1),
                     network.subnet(is_v6).prefix_len(),

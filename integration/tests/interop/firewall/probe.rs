@@ -49,7 +49,7 @@ pub(super) struct ProbeGenerator {
 impl ProbeGenerator {
     /// Generates marker probes, which every rule list allows, from each connected network to each other one.
     pub(super) fn always_allowed_probes(&mut self) -> Vec<Probe> {
-        let hosts = Network::CONNECTED.map(|it| it.address(true, PORT_FORWARD_TARGET.0));
+        let hosts = Network::DIRECTLY_CONNECTED.map(|it| it.address(true, PORT_FORWARD_TARGET.0));
         let pairs = hosts.iter().flat_map(|src| hosts.map(|dst| (*src, dst)));
         let pairs = pairs.filter(|(src, dst)| src != dst);
         pairs
@@ -65,7 +65,7 @@ impl ProbeGenerator {
             let [lan, dmz] =
                 [Network::Lan, Network::Dmz].map(|it| it.address(is_v6, PORT_FORWARD_TARGET.0));
             for dst in all_hosts(is_v6) {
-                let src = if Network::of_next_hop_to(dst) == Network::Lan {
+                let src = if Network::egress_network_for(dst) == Network::Lan {
                     dmz
                 } else {
                     lan
@@ -81,7 +81,7 @@ impl ProbeGenerator {
         all
     }
 
-    pub(super) fn boundary_probes(
+    pub(super) fn probes_near_rule_boundaries(
         &mut self,
         random: &mut Random,
         list: &RuleList,
@@ -92,7 +92,9 @@ impl ProbeGenerator {
             let rule = random.pick(&list.rules);
             let mut attempts =
                 std::iter::repeat_with(|| probe_near_rule_boundary(random, &rule)).take(20);
-            if let Some(probe) = attempts.find(|it| it.is_routed() && self.reserve_flow(it)) {
+            if let Some(probe) =
+                attempts.find(|it| it.reaches_router() && self.claim_flow_if_unused(it))
+            {
                 self.count += 1;
                 probes.push(Probe {
                     number: self.count,
@@ -115,7 +117,7 @@ impl ProbeGenerator {
         }
     }
 
-    fn reserve_flow(&mut self, probe: &Probe) -> bool {
+    fn claim_flow_if_unused(&mut self, probe: &Probe) -> bool {
         let (src, dst) = (probe.src.ip(), probe.dst.ip());
         match probe.protocol {
             TCP | UDP => {
@@ -125,7 +127,7 @@ impl ProbeGenerator {
             GRE | ESP => {
                 // Source NAT lets one inner host use such a protocol with each remote host.
                 let is_remote =
-                    |it: &IpAddr| it.is_ipv4() && Network::of_next_hop_to(*it) == Network::Wan;
+                    |it: &IpAddr| it.is_ipv4() && Network::egress_network_for(*it) == Network::Wan;
                 let remote = [src, dst].into_iter().find(is_remote);
                 let (a, b) = remote.map_or((src.min(dst), src.max(dst)), |it| (it, it));
                 *self
@@ -148,7 +150,7 @@ fn probe_near_rule_boundary(random: &mut Random, rule: &Rule) -> Probe {
             .iter()
             .filter(|it| leaves.contains(&it.field));
         let terms = conditions.flat_map(|it| &it.terms);
-        terms.flat_map(|it| it.value.flattened()).collect()
+        terms.flat_map(|it| it.value.expand_nested_sets()).collect()
     };
     let spans = |leaves| -> Vec<_> {
         values(leaves)
@@ -264,9 +266,10 @@ impl Probe {
     }
 
     /// Whether the probe reaches the router, because it is addressed to the router or to another network.
-    fn is_routed(&self) -> bool {
+    fn reaches_router(&self) -> bool {
         router_addresses(self.dst.is_ipv6()).contains(&self.dst.ip())
-            || Network::of_next_hop_to(self.src.ip()) != Network::of_next_hop_to(self.dst.ip())
+            || Network::egress_network_for(self.src.ip())
+                != Network::egress_network_for(self.dst.ip())
     }
 
     /// Encodes the probe as an IP packet. The kernel adds the checksum of an IPv4 header.

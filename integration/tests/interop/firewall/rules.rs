@@ -11,7 +11,7 @@ use super::random::Random;
 
 const RULES_PER_LIST: u32 = 24;
 /// The number of generated sets of addresses, of source ports and of destination ports. A set may contain earlier ones.
-const SETS_PER_KIND: usize = 4;
+const NAMED_SETS_PER_MATCH_FIELD: usize = 4;
 
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub(super) enum MatchField {
@@ -108,9 +108,9 @@ impl MatchField {
 
 impl MatchValue {
     /// The value itself, or the members of a set and of the sets within it.
-    pub(super) fn flattened(&self) -> Vec<Self> {
+    pub(super) fn expand_nested_sets(&self) -> Vec<Self> {
         if let Self::Set(_, members) = self {
-            members.iter().flat_map(Self::flattened).collect()
+            members.iter().flat_map(Self::expand_nested_sets).collect()
         } else {
             vec![self.clone()]
         }
@@ -125,7 +125,7 @@ impl RuleList {
             (MatchField::SourcePort, "clients"),
             (MatchField::DestinationPort, "servers"),
         ] {
-            for number in 0..SETS_PER_KIND {
+            for number in 0..NAMED_SETS_PER_MATCH_FIELD {
                 let count = 1 + random.below(3);
                 let members = list.random_values(random, leaf, &[], count);
                 let set = MatchValue::Set(format!("{stem}{number}"), members);
@@ -211,7 +211,7 @@ fn random_literal(random: &mut Random, leaf: MatchField, leaves: &[MatchField]) 
             MatchValue::Tenant(random.pick(&["corp", "staff.corp", "servers.corp", "guest"]))
         }
         MatchField::Ingress | MatchField::Egress => {
-            MatchValue::Interface(random.pick(&Network::CONNECTED))
+            MatchValue::Interface(random.pick(&Network::DIRECTLY_CONNECTED))
         }
         MatchField::Destination if random.one_in(5) => MatchValue::Router,
         MatchField::Source | MatchField::Destination => random_address_value(random),
@@ -235,7 +235,7 @@ fn random_address_value(random: &mut Random) -> MatchValue {
     let hosts = all_hosts(is_v6);
     let (one, other) = (random.pick(&hosts), random.pick(&hosts));
     match random.below(4) {
-        0 => MatchValue::Subnets(random.pick(&Network::CONNECTED)),
+        0 => MatchValue::Subnets(random.pick(&Network::DIRECTLY_CONNECTED)),
         1 if one != other => MatchValue::Range(one.min(other), one.max(other)),
         _ => {
             let length = if is_v6 {

@@ -20,10 +20,10 @@ use super::wait_for_failed_check;
 use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] = &[
-    case!(host_that_floods_the_session_table_does_not_starve_other_hosts).exclusive(),
-    case!(an_office_opens_more_sessions_than_there_are_ports)
-        .slow()
-        .exclusive(),
+    case!(host_that_floods_the_session_table_does_not_starve_other_hosts).run_alone(),
+    case!(lan_hosts_open_more_nat_sessions_than_one_address_has_ports)
+        .mark_as_slow()
+        .run_alone(),
 ];
 
 /// The number of TCP connections, and of DNS queries, started per second.
@@ -31,7 +31,7 @@ const REQUESTS_PER_SECOND: u32 = 2_000;
 const CLIENT_THREADS: u32 = 64;
 
 /// The client and server addresses of request `number`, out of 100 clients and 20 servers.
-fn request_endpoints(number: u32) -> (Ipv4Addr, Ipv4Addr) {
+fn client_and_server_for_request(number: u32) -> (Ipv4Addr, Ipv4Addr) {
     let after = |first: [u8; 4], offset| Ipv4Addr::from_bits(u32::from_be_bytes(first) + offset);
     (
         after([192, 0, 2, 101], number % 100),
@@ -42,17 +42,17 @@ fn request_endpoints(number: u32) -> (Ipv4Addr, Ipv4Addr) {
 /// Starts a pair between 100 clients and 20 web and DNS servers. The servers run until the test process exits.
 fn start_office_network(sandbox: &Sandbox, program: &str) -> Result<(Pair, Side)> {
     let files = PairOptions {
-        advertisement_ms: 250,
+        vrrp_interval_ms: 250,
         ..PairOptions::default()
     };
     let (pair, active) = Pair::start_all(sandbox, program, files)?;
     let network = &pair.network;
     network.enable_xdp_redirect()?;
     let clients: Vec<_> = (0..100)
-        .map(|it| NetChange::Address("lan0", ip_prefix(request_endpoints(it).0, 24)))
+        .map(|it| NetChange::Address("lan0", ip_prefix(client_and_server_for_request(it).0, 24)))
         .collect();
     network.client.apply(&clients)?;
-    for (_, address) in (0..20).map(|it| request_endpoints(it * 100)) {
+    for (_, address) in (0..20).map(|it| client_and_server_for_request(it * 100)) {
         network
             .server
             .apply(&[NetChange::Address("wan0", ip_prefix(address, 24))])?;
@@ -76,8 +76,8 @@ fn start_office_network(sandbox: &Sandbox, program: &str) -> Result<(Pair, Side)
 }
 
 /// Makes one DNS query and one TCP connection. Returns how often the query was repeated after a loss.
-fn make_dns_query_and_tcp_connection(number: u32) -> Result<u32> {
-    let (client, server) = request_endpoints(number);
+fn resolve_connect_and_count_retries(number: u32) -> Result<u32> {
+    let (client, server) = client_and_server_for_request(number);
     let (resolver, mut answer) = (UdpSocket::bind((client, 0))?, [0; 4]);
     resolver.set_read_timeout(Some(Duration::from_secs(1)))?;
     let repeated = (0..5).find(|_| {
@@ -110,7 +110,7 @@ fn join_thread<T>(thread: thread::ScopedJoinHandle<'_, T>) -> T {
 
 fn host_that_floods_the_session_table_does_not_starve_other_hosts(sandbox: &Sandbox) -> Result<()> {
     let (pair, active) = start_office_network(sandbox, TANDEM_BINARY)?;
-    pair.wait_for_version(types::ClusterVersion::NEWEST)?;
+    pair.wait_for_cluster_version(types::ClusterVersion::NEWEST_SUPPORTED)?;
     pair.commit_settings(active, &["router pair sessions max-sessions 10000"])?;
     let (client, is_over, started) = (
         &pair.network.client,
@@ -122,7 +122,8 @@ fn host_that_floods_the_session_table_does_not_starve_other_hosts(sandbox: &Sand
         for number in (0..10_000_000).take_while(|_| {
             !is_over.load(Relaxed) && wait::monotonic_now() < started + wait::WAIT_TIMEOUT
         }) {
-            UdpSocket::bind((CLIENT, 0))?.send_to(b"x", (request_endpoints(0).1, 53))?;
+            UdpSocket::bind((CLIENT, 0))?
+                .send_to(b"x", (client_and_server_for_request(0).1, 53))?;
             // A faster flood overruns the socket of a debug build, and the kernel then drops any host's packets.
             if number % 6 == 0 {
                 thread::sleep(Duration::from_millis(1));
@@ -134,7 +135,7 @@ fn host_that_floods_the_session_table_does_not_starve_other_hosts(sandbox: &Sand
         let flooder = scope.spawn(|| client.run(flood));
         let result = wait_for_failed_check(&pair, "session-table").and_then(|()| {
             client.run(|| {
-                (0..20).try_for_each(|it| make_dns_query_and_tcp_connection(it).map(drop))
+                (0..20).try_for_each(|it| resolve_connect_and_count_retries(it).map(drop))
             })?
         });
         ensure!(!flooder.is_finished(), "the flood ended early: {result:?}");
@@ -151,7 +152,7 @@ fn host_that_floods_the_session_table_does_not_starve_other_hosts(sandbox: &Sand
 
 /// Checks that an office can open more short sessions than there are NAT ports. `TANDEM_SOAK_SECONDS` and
 /// `TANDEM_SOAK_PROGRAM` make it a soak test of an optimized build.
-fn an_office_opens_more_sessions_than_there_are_ports(sandbox: &Sandbox) -> Result<()> {
+fn lan_hosts_open_more_nat_sessions_than_one_address_has_ports(sandbox: &Sandbox) -> Result<()> {
     let seconds: u32 = std::env::var("TANDEM_SOAK_SECONDS").map_or(Ok(40), |it| it.parse())?;
     let (pair, active) = start_office_network(
         sandbox,
@@ -165,7 +166,7 @@ fn an_office_opens_more_sessions_than_there_are_ports(sandbox: &Sandbox) -> Resu
             .take_while(|it| *it < seconds * REQUESTS_PER_SECOND)
         {
             sleep_until(Duration::from_secs(number.into()) / REQUESTS_PER_SECOND);
-            repeated.fetch_add(make_dns_query_and_tcp_connection(number)?, Relaxed);
+            repeated.fetch_add(resolve_connect_and_count_retries(number)?, Relaxed);
         }
         Ok(())
     };
@@ -180,7 +181,10 @@ fn an_office_opens_more_sessions_than_there_are_ports(sandbox: &Sandbox) -> Resu
                     .expect_exit(0, &[])?;
             }
             let [a, b] = Side::BOTH.map(|side| resident_memory_text(&pair, side));
-            let (time, sessions) = (seconds * step / 20, pair.ha_status(active)?.sessions);
+            let (time, sessions) = (
+                seconds * step / 20,
+                pair.ha_status(active)?.installed_session_count,
+            );
             eprintln!(
                 "{time} s: {next:?} requests, {repeated:?} queries repeated, {sessions} sessions, {} and {}",
                 a?, b?

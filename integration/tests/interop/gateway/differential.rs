@@ -26,16 +26,16 @@ pub(crate) const CASES: &[Case] = &[
         "forwarding_matches_linux_conntrack_with_the_fast_path",
         |sandbox| compare_with_linux(sandbox, "auto", 1, true),
     )
-    .exclusive(),
+    .run_alone(),
     Case::new("forwarding_matches_linux_conntrack_with_xdp", |sandbox| {
         compare_with_linux(sandbox, "xdp", 9, false)
     })
-    .exclusive(),
+    .run_alone(),
     Case::new(
         "forwarding_matches_linux_conntrack_without_the_fast_path",
         |sandbox| compare_with_linux(sandbox, "off", 2, true),
     )
-    .exclusive(),
+    .run_alone(),
     Case::new(
         "forwarding_matches_linux_conntrack_for_more_seeds",
         |sandbox| {
@@ -44,24 +44,27 @@ pub(crate) const CASES: &[Case] = &[
                 .try_for_each(|(seed, mode)| compare_with_linux(sandbox, mode, seed, seed > 5))
         },
     )
-    .slow()
-    .exclusive(),
+    .mark_as_slow()
+    .run_alone(),
 ];
 
 const FLOW_COUNT: u8 = 100;
 /// A round of packets is complete when nothing has arrived for this long.
-const ROUND_IDLE_TIME: Duration = Duration::from_millis(60);
+const ROUND_RECEIVE_IDLE_TIMEOUT: Duration = Duration::from_millis(60);
 
-/// With `has_gro`, the routers' ports merge packets, and trains of packets that GRO can merge follow the flows.
+/// Sends the same random flows through a Linux router and through a Tandem pair, with a failover halfway, and checks
+/// that the same packets arrive.
+///
+/// With `has_gro`, GRO is enabled on the routers' ports, and the test ends with bursts of packets that GRO can merge.
 fn compare_with_linux(sandbox: &Sandbox, fast_path: &str, seed: u64, has_gro: bool) -> Result<()> {
     let linux = linux_router()?;
-    let mut reference = FlowHosts::new(&linux, seed)?;
-    let edit = |name: &str, text: &str| edit_file(fast_path, name, text);
+    let mut reference = TestFlowSockets::new(&linux, seed)?;
+    let edit = |name: &str, text: &str| with_fast_path_and_3_processors(fast_path, name, text);
     let (mut pair, mut active) = Pair::start_all(
         sandbox,
         TANDEM_BINARY,
         PairOptions {
-            edit_file: &edit,
+            rewrite_generated_file: &edit,
             ..PairOptions::default()
         },
     )?;
@@ -70,7 +73,7 @@ fn compare_with_linux(sandbox: &Sandbox, fast_path: &str, seed: u64, has_gro: bo
         trains::enable_gro(&linux)?;
         trains::enable_gro(&pair.network)?;
     }
-    let mut hosts = FlowHosts::new(&pair.network, seed)?;
+    let mut hosts = TestFlowSockets::new(&pair.network, seed)?;
     for round in 0..PACKETS_PER_FLOW {
         if round == PACKETS_PER_FLOW / 2 {
             pair.wait_for_replication((FLOW_COUNT / 2).into())?;
@@ -84,12 +87,12 @@ fn compare_with_linux(sandbox: &Sandbox, fast_path: &str, seed: u64, has_gro: bo
         } else {
             FLOW_COUNT / 2
         });
-        let expected = reference.run_round(round, least)?;
+        let expected = reference.exchange_one_packet_per_flow(round, least)?;
         ensure!(
             expected.len() >= least,
             "round {round}: Linux delivered only {expected:#?}"
         );
-        let arrived = hosts.run_round(round, expected.len())?;
+        let arrived = hosts.exchange_one_packet_per_flow(round, expected.len())?;
         let missing: Vec<_> = expected.iter().filter(|it| !arrived.contains(it)).collect();
         let extra: Vec<_> = arrived.iter().filter(|it| !expected.contains(it)).collect();
         ensure!(
@@ -99,14 +102,14 @@ fn compare_with_linux(sandbox: &Sandbox, fast_path: &str, seed: u64, has_gro: bo
         );
     }
     if has_gro {
-        trains::check_trains(&linux, Side::A).context("through Linux")?;
-        trains::check_trains(&pair.network, active).context("through Tandem")?;
+        trains::check_gro_merged_forwarding(&linux, Side::A).context("through Linux")?;
+        trains::check_gro_merged_forwarding(&pair.network, active).context("through Tandem")?;
     }
     Ok(())
 }
 
 /// Returns the member file `name` with the `fast_path` level and three session processors.
-fn edit_file(fast_path: &str, name: &str, text: &str) -> String {
+fn with_fast_path_and_3_processors(fast_path: &str, name: &str, text: &str) -> String {
     let mut text = with_fast_path(fast_path, name, text);
     for node in ["a", "b"].into_iter().filter(|_| name == "site.conf") {
         for setting in ["mode manual", "count 3"] {
@@ -144,13 +147,13 @@ fn linux_router() -> Result<PairNetwork> {
 }
 
 /// The client and server hosts of one lab network, with their test flows and raw sockets.
-struct FlowHosts {
+struct TestFlowSockets {
     flows: Vec<Flow>,
     /// Raw sockets, by address and protocol.
     sockets: BTreeMap<(IpAddr, u8), UdpSocket>,
 }
 
-impl FlowHosts {
+impl TestFlowSockets {
     fn new(network: &PairNetwork, seed: u64) -> Result<Self> {
         for (host, device, inside) in [
             (&network.client, "lan0", true),
@@ -207,7 +210,7 @@ impl FlowHosts {
 
     /// Sends one packet of each flow, waits for at least `least` packets, and returns a description of each that
     /// arrived.
-    fn run_round(&mut self, round: u8, least: usize) -> Result<Vec<String>> {
+    fn exchange_one_packet_per_flow(&mut self, round: u8, least: usize) -> Result<Vec<String>> {
         for flow in &mut self.flows {
             let packet = flow.packet_for_round(round);
             let socket = self
@@ -225,12 +228,12 @@ impl FlowHosts {
         while wait::monotonic_now()
             < heard_at
                 + if arrived.len() < least {
-                    ROUND_IDLE_TIME * 50
+                    ROUND_RECEIVE_IDLE_TIMEOUT * 50
                 } else {
-                    ROUND_IDLE_TIME
+                    ROUND_RECEIVE_IDLE_TIMEOUT
                 }
         {
-            std::thread::sleep(ROUND_IDLE_TIME / 6);
+            std::thread::sleep(ROUND_RECEIVE_IDLE_TIMEOUT / 6);
             for (&(dst, protocol), socket) in &self.sockets {
                 while let Ok((length, source)) = socket.recv_from(&mut buffer) {
                     let packet = Packet::from_raw_socket(

@@ -1,7 +1,7 @@
 //! The fast path with default offloads and shapers, and the settings of devices.
 
 use anyhow::{Context, Result, ensure};
-use integration::sockets::{tcp_pair, transfer_bulk};
+use integration::sockets::{check_two_way_bulk_transfer, connect_client_to_server};
 use integration::{Pair, PairOptions, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
@@ -27,7 +27,7 @@ fn sum_field(rows: &[Value], key: &str) -> u64 {
 }
 
 fn show_interfaces(pair: &Pair, side: Side) -> Result<Vec<Value>> {
-    pair.show_list(side, "interfaces", "interfaces")
+    pair.show_nonempty_array(side, "interfaces", "interfaces")
 }
 
 fn all_fields_contain(rows: &[Value], key: &str, text: &str) -> bool {
@@ -39,13 +39,14 @@ fn all_fields_contain(rows: &[Value], key: &str, text: &str) -> bool {
 }
 
 /// Whether the `show interfaces` rows report that BPF programs may not be loaded, as in a user namespace.
-fn is_unprivileged(rows: &[Value]) -> bool {
+fn is_bpf_loading_denied(rows: &[Value]) -> bool {
     all_fields_contain(rows, "fast_path_missing", "Operation not permitted")
 }
 
 /// The numbers of packets that a node has forwarded in the kernel and in user space.
-pub(super) fn forwarded_packet_counts(pair: &Pair, side: Side) -> Result<(u64, u64)> {
-    let processors = pair.show_list(side, "system utilization session-processors", "processors")?;
+pub(super) fn kernel_and_user_space_packets(pair: &Pair, side: Side) -> Result<(u64, u64)> {
+    let processors =
+        pair.show_nonempty_array(side, "system utilization session-processors", "processors")?;
     Ok((
         sum_field(&show_interfaces(pair, side)?, "fast_path_packets"),
         sum_field(&processors, "forwarded"),
@@ -61,12 +62,12 @@ pub(super) fn expect_mostly_offloaded(
     before: (u64, u64),
 ) -> Result<()> {
     let rows = show_interfaces(pair, side)?;
-    let after = forwarded_packet_counts(pair, side)?;
+    let after = kernel_and_user_space_packets(pair, side)?;
     let (fast, slow) = (after.0 - before.0, after.1 - before.1);
     println!("{fast} packets in the kernel, {slow} in user space, after {before:?}");
     let is_fast = all_fields_contain(&rows, "fast_path", level) && fast * 100 > (fast + slow) * 95;
     ensure!(
-        is_fast || is_unprivileged(&rows),
+        is_fast || is_bpf_loading_denied(&rows),
         "{fast} in the kernel, {slow} in user space: {rows:?}"
     );
     Ok(())
@@ -87,16 +88,16 @@ fn gso_frames_are_forwarded_by_the_tc_fast_path_across_a_failover(sandbox: &Sand
         }
     }
     let mut connections = [
-        tcp_pair(network, SERVER.into())?,
-        tcp_pair(network, SERVER_V6.into())?,
+        connect_client_to_server(network, SERVER.into())?,
+        connect_client_to_server(network, SERVER_V6.into())?,
     ];
     for (client, server, _) in &mut connections {
-        transfer_bulk(client, server)?;
+        check_two_way_bulk_transfer(client, server)?;
     }
     let mut transfer = |pair: &Pair, side| {
-        let before = forwarded_packet_counts(pair, side)?;
+        let before = kernel_and_user_space_packets(pair, side)?;
         for (client, server, _) in &mut connections {
-            (0..30).try_for_each(|_| transfer_bulk(client, server))?;
+            (0..30).try_for_each(|_| check_two_way_bulk_transfer(client, server))?;
         }
         let rows = show_interfaces(pair, side)?;
         ensure!(
@@ -128,11 +129,11 @@ fn gso_frames_are_forwarded_by_the_tc_fast_path_across_a_failover(sandbox: &Sand
 fn flows_received_by_xdp_pass_through_a_tc_shaper(sandbox: &Sandbox) -> Result<()> {
     const BULK_TRANSFERS: u64 = 4;
     let edit = |name: &str, text: &str| with_fast_path("xdp", name, text);
-    let mut pair = Pair::prepare(
+    let mut pair = Pair::build_without_starting(
         sandbox,
         TANDEM_BINARY,
         PairOptions {
-            edit_file: &edit,
+            rewrite_generated_file: &edit,
             ..PairOptions::default()
         },
     )?;
@@ -147,10 +148,10 @@ fn flows_received_by_xdp_pass_through_a_tc_shaper(sandbox: &Sandbox) -> Result<(
         pair.start(member)?;
     }
     let active = pair.wait_until_ready()?;
-    let (mut client, mut server, _) = tcp_pair(&pair.network, SERVER.into())?;
-    transfer_bulk(&mut client, &mut server)?;
-    let before = forwarded_packet_counts(&pair, active)?;
-    (0..BULK_TRANSFERS).try_for_each(|_| transfer_bulk(&mut client, &mut server))?;
+    let (mut client, mut server, _) = connect_client_to_server(&pair.network, SERVER.into())?;
+    check_two_way_bulk_transfer(&mut client, &mut server)?;
+    let before = kernel_and_user_space_packets(&pair, active)?;
+    (0..BULK_TRANSFERS).try_for_each(|_| check_two_way_bulk_transfer(&mut client, &mut server))?;
     let shown = run_on_host(
         &pair.network.node(active).host,
         "tc -json -stats qdisc show dev wan0 root",
@@ -185,7 +186,7 @@ fn device_settings_are_enforced_and_restored(sandbox: &Sandbox) -> Result<()> {
         sandbox,
         TANDEM_BINARY,
         PairOptions {
-            edit_file: &edit,
+            rewrite_generated_file: &edit,
             ..PairOptions::default()
         },
     )?;

@@ -4,7 +4,9 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use integration::sockets::{bind_udp, frame_sender, tcp_pair, transfer_bulk, udp_round_trip};
+use integration::sockets::{
+    bind_udp, check_two_way_bulk_transfer, connect_client_to_server, frame_sender, udp_round_trip,
+};
 use integration::{Pair, PairOptions, wait};
 use lab::harness::{Case, case};
 use lab::host::Host;
@@ -57,8 +59,8 @@ fn neighbor_discovery_works_behind_an_mld_snooping_switch(sandbox: &Sandbox) -> 
         Ok(())
     };
     wait::until("both nodes to join", || has_joined().map(Some))?;
-    wait::throughout(Duration::from_secs(4), has_joined)?;
-    pair.wait_for_verdict(active, "protected")?;
+    wait::check_repeatedly_for(Duration::from_secs(4), has_joined)?;
+    pair.wait_for_ha_verdict(active, "protected")?;
     pair.power_off(active)?;
     pair.wait_until_active(active.other())?;
     run_on_host(&pair.network.client, "ip neigh flush all")?;
@@ -82,14 +84,14 @@ fn advertisements_from_other_vlans_or_addresses_cause_no_failover(sandbox: &Sand
     let header = Header {
         vrid,
         priority: 200,
-        max_advertise_interval: 400,
+        max_advertise_interval_cs: 400,
     };
     let mut frame = Vec::new();
     for (tag, address) in [
         (20, LAN_GATEWAY),
         (PRIORITY_ONLY_TAG, Ipv4Addr::new(198, 51, 100, 1)),
     ] {
-        pair.wait_for_verdict(active, "protected")?;
+        pair.wait_for_ha_verdict(active, "protected")?;
         wire::build::vrrp_advertisement_v4(
             &mut frame,
             station.ip,
@@ -120,15 +122,15 @@ fn large_frames_leave_by_a_device_without_tso(sandbox: &Sandbox) -> Result<()> {
         sandbox,
         TANDEM_BINARY,
         PairOptions {
-            edit_file: &edit,
+            rewrite_generated_file: &edit,
             ..PairOptions::default()
         },
     )?;
     run_on_host(&pair.network.client, "ethtool -K lan0 tx on tso on gso on")?;
     run_on_host(&pair.network.server, "ethtool -K wan0 tx on tso on gso on")?;
     for address in [SERVER.into(), SERVER_V6.into()] {
-        let (mut client, mut server, _) = tcp_pair(&pair.network, address)?;
-        transfer_bulk(&mut client, &mut server)?;
+        let (mut client, mut server, _) = connect_client_to_server(&pair.network, address)?;
+        check_two_way_bulk_transfer(&mut client, &mut server)?;
         ensure!(pair.drop_count(active, "egress-full")? == 0);
     }
     Ok(())
@@ -164,7 +166,7 @@ fn two_subnets_of_one_interface_reach_each_other(sandbox: &Sandbox) -> Result<()
         integration::sockets::connect_tcp(&pair.network.client, listener.local_addr()?)?;
     let (mut server, source) = listener.accept()?;
     ensure!(source.ip() == CLIENT, "{source}");
-    transfer_bulk(&mut client, &mut server)?;
+    check_two_way_bulk_transfer(&mut client, &mut server)?;
 
     // A WAN host reaches neither subnet, nor another WAN host.
     let outside = bind_udp(&pair.network.server, SERVER.into())?;

@@ -15,7 +15,8 @@ use lab::topology::Side;
 use super::run_on_host;
 use crate::TANDEM_BINARY;
 use hooks::{
-    a_hook_with_a_user_inherits_no_privileges, hooks_run_in_order_and_never_delay_a_takeover,
+    a_hook_with_a_user_inherits_no_privileges,
+    role_change_hooks_run_in_order_and_never_delay_a_takeover,
 };
 use host_service::{
     host_service_port_is_reachable_only_if_its_access_policy_allows,
@@ -30,7 +31,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(ssh_and_https_on_the_virtual_address_follow_the_active_node),
     case!(host_service_port_is_reachable_only_if_its_access_policy_allows),
     case!(a_hook_with_a_user_inherits_no_privileges),
-    case!(hooks_run_in_order_and_never_delay_a_takeover),
+    case!(role_change_hooks_run_in_order_and_never_delay_a_takeover),
 ];
 
 /// Starts a pair whose nodes have `hooks` in `node.toml`, with `{node}` replaced by the node's name.
@@ -51,11 +52,11 @@ fn start_pair_with_hooks(sandbox: &Sandbox, hooks: &str, config: &str) -> Result
         sandbox,
         TANDEM_BINARY,
         PairOptions {
-            edit_file: &edit,
+            rewrite_generated_file: &edit,
             ..PairOptions::default()
         },
     )?;
-    pair.wait_for_version(types::ClusterVersion::NEWEST)?;
+    pair.wait_for_cluster_version(types::ClusterVersion::NEWEST_SUPPORTED)?;
     Ok((pair, active))
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use integration::sockets::expect_no_datagram;
 use integration::{Pair, PairOptions, packages, wait};
-use lab::Trunk;
+use lab::VlanTrunk;
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::host::Host;
@@ -26,7 +26,7 @@ pub(crate) const CASES: &[Case] = &[case!(
 
 /// Runs Avahi with a private `/run`, so that it meets no other instance. Its user maps to root, which is the only user
 /// in an unprivileged sandbox.
-const START_AVAHI: &str = "mount -t tmpfs tmpfs /run && mount --bind passwd /etc/passwd && mount --bind group /etc/group \
+const AVAHI_START_COMMAND: &str = "mount -t tmpfs tmpfs /run && mount --bind passwd /etc/passwd && mount --bind group /etc/group \
     && exec \"$0\" --file avahi.conf --no-drop-root --no-chroot --no-rlimits";
 
 /// An Avahi daemon on a lab host, with a message bus of its own.
@@ -50,7 +50,10 @@ impl Avahi {
         wait::until_true("the bus", || Ok(avahi.directory.join("bus").exists()))?;
         let daemon = packages::find_program("avahi-daemon")?;
         let daemon = daemon.to_string_lossy();
-        avahi.spawn("unshare", &["--mount", "sh", "-c", START_AVAHI, &daemon])?;
+        avahi.spawn(
+            "unshare",
+            &["--mount", "sh", "-c", AVAHI_START_COMMAND, &daemon],
+        )?;
         Ok(avahi)
     }
 
@@ -138,8 +141,8 @@ fn configure_vlans(pair: &Pair, active: Side) -> Result<()> {
     pair.wait_for_same_config().map(drop)
 }
 
-fn add_host(pair: &Pair, trunk: &Trunk, name: &str, (vlan, number): (u16, u8)) -> Result<Host> {
-    let host = trunk.host(&pair.network.switch, name, vlan)?;
+fn add_host(pair: &Pair, trunk: &VlanTrunk, name: &str, (vlan, number): (u16, u8)) -> Result<Host> {
+    let host = trunk.create_host_in_vlan(&pair.network.switch, name, vlan)?;
     for line in [
         format!("ip address add 198.19.{vlan}.{number}/24 dev lan0"),
         format!("ip address add 2001:db8:{vlan}::{number}/64 dev lan0"),
@@ -176,8 +179,8 @@ fn avahi_finds_a_service_in_another_vlan_before_and_after_a_node_failure(
     sandbox: &Sandbox,
 ) -> Result<()> {
     let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
-    pair.wait_for_version(types::ClusterVersion::NEWEST)?;
-    let trunk = Trunk::new(&pair.network.switch, "lan", &[10, 20, 30])?;
+    pair.wait_for_cluster_version(types::ClusterVersion::NEWEST_SUPPORTED)?;
+    let trunk = VlanTrunk::new(&pair.network.switch, "lan", &[10, 20, 30])?;
     configure_vlans(&pair, active)?;
     let outsider = add_host(&pair, &trunk, "outsider", (30, 100))?;
     let unrelayed = mdns_socket(&outsider)?;
@@ -188,7 +191,7 @@ fn avahi_finds_a_service_in_another_vlan_before_and_after_a_node_failure(
     laptop.wait_for_printer()?;
     drop(laptop);
     let sent_by = |side| -> Result<bool> {
-        let stats = pair.show_list(side, "stats mdns", "stats")?;
+        let stats = pair.show_nonempty_array(side, "stats mdns", "stats")?;
         let mut values = stats.iter().filter_map(|it| it.get("value")?.as_f64());
         Ok(values.any(|it| it > 0.0))
     };

@@ -7,7 +7,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use integration::reply::string_field;
 use integration::sockets::{
-    bind_udp, connect_tcp, listen_tcp, receive_datagram, transfer_bulk, udp_round_trip,
+    bind_udp, check_two_way_bulk_transfer, connect_tcp, listen_tcp, receive_datagram,
+    udp_round_trip,
 };
 use integration::{Pair, wait};
 use lab::cluster::Member;
@@ -67,7 +68,7 @@ fn start_multi_wan_pair(sandbox: &Sandbox, settings: &str) -> Result<(Pair, Side
 
 /// Fails unless the service path of the preferred uplink has the `expected` state and reason.
 fn expect_preferred_path(pair: &Pair, side: Side, expected: [&str; 2]) -> Result<()> {
-    let paths = pair.show_list(side, "service-path", "paths")?;
+    let paths = pair.show_nonempty_array(side, "service-path", "paths")?;
     let path = paths
         .iter()
         .find(|it| string_field(it, "service_route") == "first")
@@ -81,7 +82,7 @@ fn expect_preferred_path(pair: &Pair, side: Side, expected: [&str; 2]) -> Result
 
 /// Fails the active node, and checks that its peer keeps the preferred uplink down for `reason` and uses the second
 /// one.
-fn check_takeover_on_backup(
+fn check_takeover_keeps_backup_uplink(
     pair: &mut Pair,
     active: Side,
     second: &Host,
@@ -94,7 +95,7 @@ fn check_takeover_on_backup(
     pair.wait_for_alarm(active, "service-path-down")?;
     pair.power_off(active)?;
     pair.wait_until_active(standby)?;
-    wait::throughout(Duration::from_secs(3), || {
+    wait::check_repeatedly_for(Duration::from_secs(3), || {
         expect_preferred_path(pair, standby, ["down", reason])
     })?;
     let server = listen_tcp(second, REMOTE_HOST.into())?;
@@ -123,7 +124,7 @@ fn failed_uplink_probe_moves_traffic_to_the_backup_even_after_a_takeover(
     check_uplink_failover(&pair, &second, || {
         run_on_host(&pair.network.server, "ip address del 198.19.0.9/32 dev lo").map(drop)
     })?;
-    check_takeover_on_backup(&mut pair, active, &second, "probe-failed")?;
+    check_takeover_keeps_backup_uplink(&mut pair, active, &second, "probe-failed")?;
     run_on_host(&pair.network.server, "ip address add 198.19.0.9/32 dev lo")?;
     wait::until("the path to return", || {
         expect_preferred_path(&pair, active.other(), ["up", ""]).map(Some)
@@ -131,7 +132,7 @@ fn failed_uplink_probe_moves_traffic_to_the_backup_even_after_a_takeover(
     let server = listen_tcp(&pair.network.server, REMOTE_HOST.into())?;
     connect_tcp(&pair.network.client, server.local_addr()?)?;
     inside.set_read_timeout(Some(wait::WAIT_TIMEOUT))?;
-    transfer_bulk(&mut outside, &mut inside)
+    check_two_way_bulk_transfer(&mut outside, &mut inside)
 }
 
 fn open_flows_fail_back_from_a_metered_uplink_after_a_takeover(sandbox: &Sandbox) -> Result<()> {
@@ -150,9 +151,9 @@ fn open_flows_fail_back_from_a_metered_uplink_after_a_takeover(sandbox: &Sandbox
     let (mut accepted, _) = listener.accept()?;
     accepted.set_read_timeout(Some(wait::WAIT_TIMEOUT))?;
     pair.wait_for_replication(2)?;
-    check_takeover_on_backup(&mut pair, active, &second, "probe-failed")?;
+    check_takeover_keeps_backup_uplink(&mut pair, active, &second, "probe-failed")?;
     udp_round_trip(&client, &metered, 100, backup)?;
-    transfer_bulk(&mut connection, &mut accepted)?;
+    check_two_way_bulk_transfer(&mut connection, &mut accepted)?;
 
     let target = metered.local_addr()?;
     let preferred = pair.network.server.run(|| UdpSocket::bind(target))??;
@@ -171,7 +172,7 @@ fn open_flows_fail_back_from_a_metered_uplink_after_a_takeover(sandbox: &Sandbox
 fn unresponsive_gateway_stays_marked_down_after_a_takeover(sandbox: &Sandbox) -> Result<()> {
     let (mut pair, active, second) = start_multi_wan_pair(sandbox, SERVICE_ROUTES_CONFIG)?;
     run_on_host(&pair.network.server, "ip link set wan0 down")?;
-    check_takeover_on_backup(&mut pair, active, &second, "gateway-down")?;
+    check_takeover_keeps_backup_uplink(&mut pair, active, &second, "gateway-down")?;
     run_on_host(&pair.network.server, "ip link set wan0 up")?;
     wait::until("the path to return", || {
         expect_preferred_path(&pair, active.other(), ["up", ""]).map(Some)

@@ -12,7 +12,7 @@ use lab::host::Host;
 use lab::link::PortConfig;
 use lab::sandbox::Sandbox;
 use lab::topology::pair_witness::{CLIENT, CLIENT_V6, SERVER, SERVER_V6};
-use lab::topology::{GroupLayout, Side};
+use lab::topology::{RedundancyGroupLayout, Side};
 use lab::traffic::stream::{Receiver, Sender};
 use lab::traffic::unix_nanos;
 
@@ -22,7 +22,7 @@ use crate::TANDEM_BINARY;
 pub(crate) const CASES: &[Case] = &[
     case!(streams_survive_node_failures_and_stop_after_the_last_leave),
     case!(multicast_of_denied_senders_or_receivers_is_not_forwarded),
-    case!(igmpv2_and_mldv1_are_proxied_in_an_active_active_pair).slow(),
+    case!(igmpv2_and_mldv1_are_proxied_in_an_active_active_pair).mark_as_slow(),
 ];
 
 const MULTICAST_SETTINGS: &[&str] = &[
@@ -48,7 +48,7 @@ fn ipv6_group(range: u16, group: u16) -> SocketAddr {
 
 fn start_multicast_pair(sandbox: &Sandbox) -> Result<(Pair, Side)> {
     let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
-    pair.wait_for_version(types::ClusterVersion::NEWEST)?;
+    pair.wait_for_cluster_version(types::ClusterVersion::NEWEST_SUPPORTED)?;
     pair.commit_settings(active, MULTICAST_SETTINGS)?;
     Ok((pair, active))
 }
@@ -79,9 +79,13 @@ fn join_group(host: &Host, group: SocketAddr) -> Result<Receiver> {
     Receiver::start(host, "lan0", group, None)
 }
 
-fn wait_for_streams(pair: &Pair, side: Side, receivers: &[Receiver]) -> Result<()> {
+fn wait_until_all_receive_multicast(pair: &Pair, side: Side, receivers: &[Receiver]) -> Result<()> {
     let since = unix_nanos();
-    let counts = || receivers.iter().map(|it| it.count_since(since));
+    let counts = || {
+        receivers
+            .iter()
+            .map(|it| it.datagrams_received_since(since))
+    };
     wait::until_true("the streams", || Ok(counts().all(|it| it >= 30))).with_context(|| {
         let views =
             ["mroute", "drops"].map(|it| pair.show(side, it).unwrap_or_default().to_string());
@@ -130,7 +134,7 @@ fn wait_for_streams_to_stop(pair: &Pair) -> Result<()> {
 }
 
 /// Makes the LAN bridge flood multicast, and counts the datagrams at the client whether or not it has joined.
-fn start_lan_counter(pair: &Pair) -> Result<()> {
+fn start_counting_lan_multicast(pair: &Pair) -> Result<()> {
     run_on_host(
         pair.network.switch.host(),
         "ip link set lan type bridge mcast_snooping 0",
@@ -144,7 +148,7 @@ fn start_lan_counter(pair: &Pair) -> Result<()> {
 fn streams_survive_node_failures_and_stop_after_the_last_leave(sandbox: &Sandbox) -> Result<()> {
     let (mut pair, first) = start_multicast_pair(sandbox)?;
     start_upstream_querier(&pair, 3)?;
-    start_lan_counter(&pair)?;
+    start_counting_lan_multicast(&pair)?;
     let (client, server) = (&pair.network.client, &pair.network.server);
     let _senders = [
         start_stream(server, SERVER, ipv4_group(1))?,
@@ -156,9 +160,13 @@ fn streams_survive_node_failures_and_stop_after_the_last_leave(sandbox: &Sandbox
         Receiver::start(client, "lan0", ipv4_group(2), Some(SERVER))?,
         join_group(client, ipv6_group(0, 1))?,
     ];
-    wait_for_streams(&pair, first, &receivers)?;
+    wait_until_all_receive_multicast(&pair, first, &receivers)?;
     wait_for_upstream_joins(&pair, 2)?;
-    ensure!(receivers.iter().all(|it| it.duplicates() == 0));
+    ensure!(
+        receivers
+            .iter()
+            .all(|it| it.duplicate_datagram_count() == 0)
+    );
 
     // The client sends nothing from here on, so the restarted node can learn the memberships only from its peer.
     run_on_host(
@@ -167,14 +175,14 @@ fn streams_survive_node_failures_and_stop_after_the_last_leave(sandbox: &Sandbox
     )?;
     wait_for_mroute_count(&pair, first.other(), 3)?;
     pair.power_off(first)?;
-    wait_for_streams(&pair, first.other(), &receivers)?;
-    pair.network.plug_in(first)?;
+    wait_until_all_receive_multicast(&pair, first.other(), &receivers)?;
+    pair.network.restore_all_node_links(first)?;
     pair.start(Member::Node(first))?;
     pair.wait_until_ready()?;
     wait_for_mroute_count(&pair, first, 3)?;
     pair.kill(Member::Witness)?;
     pair.power_off(first.other())?;
-    wait_for_streams(&pair, first, &receivers)?;
+    wait_until_all_receive_multicast(&pair, first, &receivers)?;
     run_on_host(&pair.network.client, "nft delete table inet mute")?;
 
     // The rest runs without a quorum.
@@ -187,7 +195,7 @@ fn streams_survive_node_failures_and_stop_after_the_last_leave(sandbox: &Sandbox
     let remaining = [join_group(&other, ipv4_group(1))?];
     drop(receivers);
     wait_for_mroute_count(&pair, first, 1)?;
-    wait_for_streams(&pair, first, &remaining)?;
+    wait_until_all_receive_multicast(&pair, first, &remaining)?;
     drop(remaining);
     wait_for_streams_to_stop(&pair)?;
     wait_for_upstream_joins(&pair, 0)
@@ -195,8 +203,8 @@ fn streams_survive_node_failures_and_stop_after_the_last_leave(sandbox: &Sandbox
 
 fn multicast_of_denied_senders_or_receivers_is_not_forwarded(sandbox: &Sandbox) -> Result<()> {
     let (pair, active) = start_multicast_pair(sandbox)?;
-    add_denying_service(&pair, active)?;
-    start_lan_counter(&pair)?;
+    commit_multicast_deny_policy(&pair, active)?;
+    start_counting_lan_multicast(&pair)?;
     let (client, server) = (&pair.network.client, &pair.network.server);
     // The bridge delivers every stream to the router, so that only the policy can stop it.
     let switch = pair.network.switch.host();
@@ -234,7 +242,7 @@ fn multicast_of_denied_senders_or_receivers_is_not_forwarded(sandbox: &Sandbox) 
         join_group(client, ipv6_group(0, 1))?,
     ];
     wait_for_mroute_count(&pair, active, 4)?;
-    wait_for_streams(&pair, active, &allowed)?;
+    wait_until_all_receive_multicast(&pair, active, &allowed)?;
     for reason in ["access-denied", "no-service", "multicast-no-receiver"] {
         wait::until_true(reason, || Ok(pair.drop_count(active, reason)? > 100))?;
     }
@@ -247,7 +255,7 @@ fn multicast_of_denied_senders_or_receivers_is_not_forwarded(sandbox: &Sandbox) 
     wait_for_streams_to_stop(&pair)?;
     for (reason, _, receiver) in &denied {
         ensure!(
-            receiver.count_since(0) == 0,
+            receiver.datagrams_received_since(0) == 0,
             "a denied stream arrived: {reason}"
         );
     }
@@ -255,11 +263,11 @@ fn multicast_of_denied_senders_or_receivers_is_not_forwarded(sandbox: &Sandbox) 
 }
 
 fn igmpv2_and_mldv1_are_proxied_in_an_active_active_pair(sandbox: &Sandbox) -> Result<()> {
-    let mut pair = Pair::prepare(
+    let mut pair = Pair::build_without_starting(
         sandbox,
         TANDEM_BINARY,
         PairOptions {
-            group_layout: GroupLayout::PerInterface,
+            group_layout: RedundancyGroupLayout::PerInterface,
             ..PairOptions::default()
         },
     )?;
@@ -268,12 +276,12 @@ fn igmpv2_and_mldv1_are_proxied_in_an_active_active_pair(sandbox: &Sandbox) -> R
     }
     for side in Side::BOTH {
         pair.wait_until_active(side)?;
-        pair.wait_for_verdict(side, "protected")?;
+        pair.wait_for_ha_verdict(side, "protected")?;
     }
-    pair.wait_for_version(types::ClusterVersion::NEWEST)?;
+    pair.wait_for_cluster_version(types::ClusterVersion::NEWEST_SUPPORTED)?;
     pair.commit_settings(Side::A, MULTICAST_SETTINGS)?;
     start_upstream_querier(&pair, 2)?;
-    start_lan_counter(&pair)?;
+    start_counting_lan_multicast(&pair)?;
     let (client, server) = (&pair.network.client, &pair.network.server);
     client.set_sysctl("ipv4.conf.lan0.force_igmp_version", "2")?;
     client.set_sysctl("ipv6.conf.lan0.force_mld_version", "1")?;
@@ -286,14 +294,18 @@ fn igmpv2_and_mldv1_are_proxied_in_an_active_active_pair(sandbox: &Sandbox) -> R
         join_group(client, ipv6_group(0, 1))?,
     ];
     wait_for_upstream_joins(&pair, 2)?;
-    wait_for_streams(&pair, Side::A, &receivers)?;
-    ensure!(receivers.iter().all(|it| it.duplicates() == 0));
+    wait_until_all_receive_multicast(&pair, Side::A, &receivers)?;
+    ensure!(
+        receivers
+            .iter()
+            .all(|it| it.duplicate_datagram_count() == 0)
+    );
     drop(receivers);
     wait_for_streams_to_stop(&pair)?;
     wait_for_upstream_joins(&pair, 0)
 }
 
-fn add_denying_service(pair: &Pair, active: Side) -> Result<()> {
+fn commit_multicast_deny_policy(pair: &Pair, active: Side) -> Result<()> {
     pair.commit_settings(
         active,
         &[

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use integration::reply::{string_field, u64_field};
-use integration::sockets::{connect_tcp, transfer_bulk};
+use integration::sockets::{check_two_way_bulk_transfer, connect_tcp};
 use integration::{Pair, PairOptions, packages, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
@@ -21,7 +21,7 @@ use crate::TANDEM_BINARY;
 pub(crate) const CASES: &[Case] = &[
     case!(nat_connections_survive_a_failover_on_the_fast_path),
     case!(nat_connections_survive_a_failover_in_user_space),
-    case!(nat_rules_apply_as_traced_on_both_nodes),
+    case!(nat_rules_translate_as_the_trace_command_predicts_on_both_nodes),
 ];
 
 /// The configuration of port forwards, a 1:1 NAT mapping and a NAT pool. `NODE` stands for each of the two nodes.
@@ -71,7 +71,8 @@ fn open_nat_connection(
     ensure!(seen.ip().to_string() == source, "{bound} sees {seen}");
     server.set_read_timeout(Some(wait::WAIT_TIMEOUT))?;
     server.set_write_timeout(Some(wait::WAIT_TIMEOUT))?;
-    transfer_bulk(&mut client, &mut server).with_context(|| format!("{source} to {dialled}"))?;
+    check_two_way_bulk_transfer(&mut client, &mut server)
+        .with_context(|| format!("{source} to {dialled}"))?;
     Ok((client, server))
 }
 
@@ -122,7 +123,7 @@ fn check_nat_failover(sandbox: &Sandbox, fast_path: &str) -> Result<()> {
         sandbox,
         TANDEM_BINARY,
         PairOptions {
-            edit_file: &edit,
+            rewrite_generated_file: &edit,
             ..PairOptions::default()
         },
     )?;
@@ -157,7 +158,8 @@ fn check_nat_failover(sandbox: &Sandbox, fast_path: &str) -> Result<()> {
     pair.power_off(active)?;
     pair.wait_until_active(active.other())?;
     for (client, server) in &mut connections {
-        transfer_bulk(client, server).with_context(|| format!("{client:?} after the takeover"))?;
+        check_two_way_bulk_transfer(client, server)
+            .with_context(|| format!("{client:?} after the takeover"))?;
     }
     run_on_host(&pair.network.server, "ip neighbour flush all")?;
     open_each_nat_kind(&pair).map(drop)
@@ -191,7 +193,7 @@ fn check_nat_rules(pair: &Pair, active: Side) -> Result<Vec<(TcpStream, TcpStrea
         ("203.0.113.10:2526", "192.0.2.100", 20),
     ] {
         connections.push(open_nat_connection(lan, wan, [server, server, source])?);
-        let trace = pair.trace(active, &format!("192.0.2.100 {server}"), None)?;
+        let trace = pair.run_trace_command(active, &format!("192.0.2.100 {server}"), None)?;
         let translated = if rule == 10 { source } else { "" };
         ensure!(u64_field(&trace, "nat_rule") == rule, "{trace}");
         ensure!(string_field(&trace, "nat_source") == translated, "{trace}");
@@ -203,7 +205,7 @@ fn check_nat_rules(pair: &Pair, active: Side) -> Result<Vec<(TcpStream, TcpStrea
             Ok(run_on_host(lan, &line)?.trim() == "198.51.100.1")
         })?;
     }
-    let trace = pair.trace(
+    let trace = pair.run_trace_command(
         active,
         "192.0.2.100 198.51.100.53:5353 --protocol udp",
         None,
@@ -213,7 +215,9 @@ fn check_nat_rules(pair: &Pair, active: Side) -> Result<Vec<(TcpStream, TcpStrea
     Ok(connections)
 }
 
-fn nat_rules_apply_as_traced_on_both_nodes(sandbox: &Sandbox) -> Result<()> {
+fn nat_rules_translate_as_the_trace_command_predicts_on_both_nodes(
+    sandbox: &Sandbox,
+) -> Result<()> {
     let (mut pair, active) = Pair::start_with_settings(sandbox, TANDEM_BINARY, NAT_RULES)?;
     let wan = &pair.network.server;
     run_on_host(wan, "ip route replace 192.0.2.0/24 via 203.0.113.1")?;
@@ -227,7 +231,8 @@ fn nat_rules_apply_as_traced_on_both_nodes(sandbox: &Sandbox) -> Result<()> {
     pair.power_off(active)?;
     pair.wait_until_active(active.other())?;
     for (client, server) in &mut connections {
-        transfer_bulk(client, server).with_context(|| format!("{client:?} after the takeover"))?;
+        check_two_way_bulk_transfer(client, server)
+            .with_context(|| format!("{client:?} after the takeover"))?;
     }
     run_on_host(&pair.network.server, "ip neighbour flush all")?;
     check_nat_rules(&pair, active.other()).map(drop)

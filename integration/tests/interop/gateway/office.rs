@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use integration::sockets::{
-    bind_udp, connect_tcp, connect_udp, expect_no_datagram, listen_tcp, transfer_bulk,
+    bind_udp, check_two_way_bulk_transfer, connect_tcp, connect_udp, expect_no_datagram, listen_tcp,
 };
 use integration::{Pair, PairOptions, wait};
-use lab::Trunk;
+use lab::VlanTrunk;
 use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::host::Host;
-use lab::link::{PortConfig, Wire};
+use lab::link::{DirectLink, PortConfig};
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 use lab::topology::pair_witness::{SERVER_V6, WAN_ADDRESS};
@@ -31,7 +31,7 @@ pub(crate) const CASES: &[Case] = &[case!(
 const OFFICE_CONFIG: &str = include_str!("../../../../proto/config/examples/office.conf");
 /// The address of a DNS resolver, web server and client on the Internet, behind both providers.
 const INTERNET_HOST: Ipv4Addr = Ipv4Addr::new(198, 18, 200, 1);
-const CABLE_ADDRESS: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 50);
+const CABLE_UPLINK_ADDRESS: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 50);
 const CURL_COMMAND: &str = "curl -qsf -m 3 --noproxy *";
 
 /// An office host that configures itself by DHCP and SLAAC.
@@ -41,8 +41,8 @@ struct OfficeHost {
 }
 
 impl OfficeHost {
-    fn attach(pair: &Pair, trunk: &Trunk, name: &str, vlan: u16) -> Result<Self> {
-        let host = trunk.host(&pair.network.switch, name, vlan)?;
+    fn attach(pair: &Pair, trunk: &VlanTrunk, name: &str, vlan: u16) -> Result<Self> {
+        let host = trunk.create_host_in_vlan(&pair.network.switch, name, vlan)?;
         run_on_host(&host, "ip link set lan0 down")?;
         if name == "web" {
             run_on_host(&host, "ip link set lan0 address 02:00:00:00:00:80")?;
@@ -97,7 +97,7 @@ fn spawn_http_server(listener: TcpListener) {
 }
 
 /// Builds and returns the hosts of the cable provider and of the Internet. The lab's server is the fibre provider.
-fn build_providers(pair: &Pair) -> Result<(Host, Host)> {
+fn build_isp_and_internet_hosts(pair: &Pair) -> Result<(Host, Host)> {
     let (switch, fibre) = (&pair.network.switch, &pair.network.server);
     let (cable, internet) = (Host::new("cable")?, Host::new("internet")?);
     switch.add_bridge("cable")?;
@@ -118,7 +118,7 @@ fn build_providers(pair: &Pair) -> Result<(Host, Host)> {
         (201, fibre, "203.0.113", 30),
         (202, &cable, "198.51.100", 24),
     ] {
-        Wire::between(host, &internet, &format!("up{number}"))?;
+        DirectLink::between(host, &internet, &format!("up{number}"))?;
         host.set_sysctl("ipv4.ip_forward", "1")?;
         run_on_host(
             host,
@@ -142,7 +142,8 @@ fn build_providers(pair: &Pair) -> Result<(Host, Host)> {
     Ok((cable, internet))
 }
 
-/// Opens connections out through NAT and over IPv6, in through both uplinks, and by reflection. Then starts the web server.
+/// Opens outbound connections through NAT and over IPv6, inbound ones through both uplinks, and one from the office to
+/// its own public address (hairpin NAT). Then starts the web server.
 fn open_connections(
     pair: &Pair,
     staff: &Host,
@@ -159,14 +160,14 @@ fn open_connections(
         (staff, far.local_addr()?, &far),
         (staff, far6.local_addr()?, &far6),
         (internet, (WAN_ADDRESS, 80).into(), &inside),
-        (internet, (CABLE_ADDRESS, 80).into(), &inside),
+        (internet, (CABLE_UPLINK_ADDRESS, 80).into(), &inside),
         (web, (WAN_ADDRESS, 80).into(), &inside),
     ] {
         let mut client =
             connect_tcp(from, to).with_context(|| format!("{} to {to}", from.name()))?;
         let (mut server, _) = server.accept()?;
         server.set_read_timeout(Some(wait::WAIT_TIMEOUT))?;
-        transfer_bulk(&mut client, &mut server)?;
+        check_two_way_bulk_transfer(&mut client, &mut server)?;
         all.push((client, server));
     }
     spawn_http_server(inside);
@@ -223,7 +224,7 @@ fn check_gateway_services(
         "+tcp six.example",
         &INTERNET_HOST.to_string(),
     )?;
-    for public in [WAN_ADDRESS, CABLE_ADDRESS] {
+    for public in [WAN_ADDRESS, CABLE_UPLINK_ADDRESS] {
         wait_for_output(
             internet,
             &format!("{CURL_COMMAND} http://{public}/"),
@@ -254,20 +255,20 @@ fn office_example_survives_a_node_failure_and_a_provider_failure(sandbox: &Sandb
         }
         .to_owned()
     };
-    let mut pair = Pair::prepare(
+    let mut pair = Pair::build_without_starting(
         sandbox,
         TANDEM_BINARY,
         PairOptions {
-            edit_file: &edit,
+            rewrite_generated_file: &edit,
             ..PairOptions::default()
         },
     )?;
-    let trunk = Trunk::new(&pair.network.switch, "lan", &[10, 20, 30])?;
-    let (cable, internet) = build_providers(&pair)?;
+    let trunk = VlanTrunk::new(&pair.network.switch, "lan", &[10, 20, 30])?;
+    let (cable, internet) = build_isp_and_internet_hosts(&pair)?;
     let cable_dhcp = start_dnsmasq(
         &cable,
         pair.directory(),
-        &format!("--port=0 --dhcp-range={CABLE_ADDRESS},{CABLE_ADDRESS}"),
+        &format!("--port=0 --dhcp-range={CABLE_UPLINK_ADDRESS},{CABLE_UPLINK_ADDRESS}"),
     )?;
     let _resolver = start_dnsmasq(
         &internet,
@@ -277,7 +278,7 @@ fn office_example_survives_a_node_failure_and_a_provider_failure(sandbox: &Sandb
     let _sshds = start_sshds(&pair)?;
     Member::ALL.into_iter().try_for_each(|it| pair.start(it))?;
     let active = pair.wait_until_ready()?;
-    pair.wait_for_verdict(active, "protected")?;
+    pair.wait_for_ha_verdict(active, "protected")?;
 
     let desks = [
         OfficeHost::attach(&pair, &trunk, "staff", 10)?,
@@ -295,7 +296,7 @@ fn office_example_survives_a_node_failure_and_a_provider_failure(sandbox: &Sandb
     pair.power_off(active)?;
     run_on_host(pair.host(Member::Node(active)), "ip link set wan1 down")?;
     for (client, server) in &mut connections {
-        transfer_bulk(client, server).with_context(|| format!("{client:?}"))?;
+        check_two_way_bulk_transfer(client, server).with_context(|| format!("{client:?}"))?;
     }
     check_gateway_services(&pair, active.other(), &desks, &internet)
         .context("after the failure")?;
@@ -306,7 +307,7 @@ fn office_example_survives_a_node_failure_and_a_provider_failure(sandbox: &Sandb
     pair.network.server.set_sysctl("ipv4.ip_forward", "0")?;
     desks
         .iter()
-        .try_for_each(|it| it.check_internet_access("cable", CABLE_ADDRESS))?;
+        .try_for_each(|it| it.check_internet_access("cable", CABLE_UPLINK_ADDRESS))?;
     pair.wait_for_alarm(active.other(), "service-path-down")?;
     pair.network.server.set_sysctl("ipv4.ip_forward", "1")?;
     cable.set_sysctl("ipv4.ip_forward", "0")?;

@@ -5,13 +5,13 @@ use std::net::IpAddr;
 use anyhow::{Result, ensure};
 use integration::reply::string_field;
 use integration::routes::{REMOTE_HOST, REMOTE_HOST_V6};
-use integration::sockets::{tcp_pair, transfer_bulk};
+use integration::sockets::{check_two_way_bulk_transfer, connect_client_to_server};
 use integration::{Pair, PairOptions, wait};
 use lab::harness::{Case, case};
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 
-use super::fast_path::{expect_mostly_offloaded, forwarded_packet_counts};
+use super::fast_path::{expect_mostly_offloaded, kernel_and_user_space_packets};
 use super::run_on_host;
 use crate::TANDEM_BINARY;
 
@@ -21,7 +21,7 @@ pub(crate) const CASES: &[Case] = &[case!(
 
 /// The WAN's second IPv4 address, a /32, and its IPv6 address.
 const NAT_ADDRESSES: [&str; 2] = ["198.18.9.7", "2001:db8:2::1"];
-const GATEWAYS: [&str; 2] = ["198.18.8.1", "fe80::1"];
+const OUT_OF_SUBNET_GATEWAYS: [&str; 2] = ["198.18.8.1", "fe80::1"];
 
 const GATEWAY_CONFIG: &str = "\
 service far address 198.51.100.0/24
@@ -40,10 +40,11 @@ router pair redundancy-group pair track 2001:db8:7::7 gateway-ip fe80::1
 router pair redundancy-group pair track 198.18.8.1 weight 1
 ";
 
-/// Waits until both service paths have `reason`, and if that is empty, until their probes are answered.
-fn wait_for_path_states(pair: &Pair, side: Side, reason: &str) -> Result<()> {
+/// Waits until `show service-path` reports `reason` for both paths. If `reason` is empty, also waits until the probes
+/// of both paths are answered.
+fn wait_for_service_path_reason(pair: &Pair, side: Side, reason: &str) -> Result<()> {
     wait::until("the state of the service paths", || {
-        let mut paths = pair.show_list(side, "service-path", "paths")?;
+        let mut paths = pair.show_nonempty_array(side, "service-path", "paths")?;
         paths.retain(|it| string_field(it, "service_route") == "far");
         let is_expected = |path: &serde_json::Value| {
             let is_answered = path
@@ -79,25 +80,25 @@ fn gateways_outside_the_subnet_carry_traffic_and_probes_across_a_takeover(
     let text = pair.running_config(active)? + &more.collect::<String>();
     pair.commit(active, &text)?.expect_exit(0, &[])?;
     let active = pair.wait_until_ready()?;
-    wait_for_path_states(&pair, active, "")?;
-    pair.wait_for_verdict(active, "protected")?;
+    wait_for_service_path_reason(&pair, active, "")?;
+    pair.wait_for_ha_verdict(active, "protected")?;
 
     let mut connections = Vec::new();
     for (remote, expected) in [IpAddr::from(REMOTE_HOST), REMOTE_HOST_V6.into()]
         .into_iter()
         .zip(NAT_ADDRESSES)
     {
-        let (mut client, mut server, source) = tcp_pair(&pair.network, remote)?;
+        let (mut client, mut server, source) = connect_client_to_server(&pair.network, remote)?;
         ensure!(
             source.ip().to_string() == expected,
             "the server sees {source}"
         );
-        transfer_bulk(&mut client, &mut server)?;
+        check_two_way_bulk_transfer(&mut client, &mut server)?;
         connections.push((client, server));
     }
-    let before = forwarded_packet_counts(&pair, active)?;
+    let before = kernel_and_user_space_packets(&pair, active)?;
     for (client, server) in &mut connections {
-        transfer_bulk(client, server)?;
+        check_two_way_bulk_transfer(client, server)?;
     }
     wait::until("the fast path's counters", || {
         expect_mostly_offloaded(&pair, active, "", before).map(Some)
@@ -106,15 +107,15 @@ fn gateways_outside_the_subnet_carry_traffic_and_probes_across_a_takeover(
     pair.power_off(active)?;
     pair.wait_until_active(active.other())?;
     for (client, server) in &mut connections {
-        transfer_bulk(client, server)?;
+        check_two_way_bulk_transfer(client, server)?;
     }
-    wait_for_path_states(&pair, active.other(), "")?;
+    wait_for_service_path_reason(&pair, active.other(), "")?;
 
-    for gateway in GATEWAYS {
+    for gateway in OUT_OF_SUBNET_GATEWAYS {
         run_on_host(
             &pair.network.server,
             &format!("ip address flush dev wan0 to {gateway}"),
         )?;
     }
-    wait_for_path_states(&pair, active.other(), "gateway-down")
+    wait_for_service_path_reason(&pair, active.other(), "gateway-down")
 }

@@ -14,9 +14,11 @@ use socket2::{Domain, Protocol, Socket, Type};
 
 use crate::TANDEM_BINARY;
 
-pub(crate) const CASES: &[Case] = &[case!(calls_from_both_sides_have_media_across_a_failover)];
+pub(crate) const CASES: &[Case] = &[case!(
+    inbound_and_outbound_sip_calls_keep_their_audio_across_a_failover
+)];
 
-const FORWARDS: &str = "\
+const PORT_FORWARD_CONFIG: &str = "\
 service pbx interface-address wan
 service pbx scope public
 service pbx transport udp port-range 5060 end-port 5063
@@ -27,31 +29,32 @@ router pair node NODE session-processor-mode manual
 router pair node NODE session-processor-count 2
 ";
 
-/// The number of RTP packets by which a direction counts as working: 200 ms of audio.
-const MEDIA_PACKETS: usize = 10;
+/// The number of RTP packets (200 ms of audio) that must arrive for one direction of a call to count as working.
+const MIN_RTP_PACKETS_PER_DIRECTION: usize = 10;
 /// The maximum number of datagrams that are read while waiting for those of one stream.
-const MAX_DATAGRAMS: usize = 5_000;
-const HANG_UP: &[u8] = b"INFO sip:caller SIP/2.0\r\nTo: <sip:caller>\r\nCall-ID: call\r\n\
+const MAX_DATAGRAMS_SEARCHED_FOR_RTP: usize = 5_000;
+const SIP_HANG_UP_MESSAGE: &[u8] =
+    b"INFO sip:caller SIP/2.0\r\nTo: <sip:caller>\r\nCall-ID: call\r\n\
     CSeq: 1 INFO\r\nContent-Length: 0\r\n\r\n";
 
 /// One side of a call.
 #[derive(Clone, Copy)]
-struct Party {
+struct SipEndpoint {
     address: Ipv4Addr,
     /// The address that the party announces in SIP and SDP.
     public: Ipv4Addr,
 }
 
-const PBX: Party = Party {
+const PBX: SipEndpoint = SipEndpoint {
     address: CLIENT,
     public: WAN_ADDRESS,
 };
-const CARRIER: Party = Party {
+const SIP_TRUNK_PROVIDER: SipEndpoint = SipEndpoint {
     address: SERVER,
     public: SERVER,
 };
 
-impl Party {
+impl SipEndpoint {
     fn host(self, pair: &Pair) -> &Host {
         if self.address == CLIENT {
             &pair.network.client
@@ -63,23 +66,24 @@ impl Party {
 
 /// A call between two `SIPp` processes, which use the same port numbers.
 struct Call {
-    caller: Party,
-    callee: Party,
+    caller: SipEndpoint,
+    callee: SipEndpoint,
     sip_port: u16,
     media_port: u16,
     processes: Vec<Process>,
 }
 
 impl Call {
-    /// Places the call with the ports of `line`, which is below 4.
-    fn place(pair: &Pair, line: u16, caller: Party, answerer: Party) -> Result<Self> {
+    /// Places a call from `caller` to `answerer`. `line`, from 0 to 3, selects the SIP and RTP ports, so that
+    /// concurrent calls use different ones.
+    fn place(pair: &Pair, line: u16, caller: SipEndpoint, answerer: SipEndpoint) -> Result<Self> {
         let directory = pair.directory().join(format!("line-{line}"));
         std::fs::create_dir(&directory)?;
         std::fs::write(directory.join("audio.raw"), [0xd5; 8_000])?;
         let (sip_port, media_port) = (5_060 + line, 10_000 + 10 * line);
-        let start = |party: Party, role: &str, scenario: &str, more: &str| {
+        let start = |party: SipEndpoint, role: &str, scenario: &str, more: &str| {
             std::fs::write(directory.join(format!("{role}.xml")), scenario)?;
-            let Party { address, public } = party;
+            let SipEndpoint { address, public } = party;
             let arguments = format!(
                 "-sf {role}.xml -nostdin -m 1 -timeout 120 -timeout_error -ci 127.0.0.1 -i {address} \
                  -mi {address} -p {sip_port} -mp {media_port} -key public {public} {more}"
@@ -110,7 +114,7 @@ impl Call {
     fn expect_media(&self, pair: &Pair) -> Result<()> {
         for (from, to) in [(self.caller, self.callee), (self.callee, self.caller)] {
             let announced = SocketAddrV4::new(from.public, self.media_port);
-            expect_stream(to.host(pair), announced).with_context(|| {
+            expect_rtp_from(to.host(pair), announced).with_context(|| {
                 let logs = self.processes.iter().map(|it| it.log_tail(10));
                 format!("audio from {announced}: {}", logs.collect::<String>())
             })?;
@@ -121,7 +125,8 @@ impl Call {
     /// Makes the caller hang up, and checks that both parties report a successful call.
     fn hang_up(mut self, pair: &Pair) -> Result<()> {
         let (host, address) = (self.caller.host(pair), self.caller.address);
-        sockets::bind_udp(host, address.into())?.send_to(HANG_UP, (address, self.sip_port))?;
+        sockets::bind_udp(host, address.into())?
+            .send_to(SIP_HANG_UP_MESSAGE, (address, self.sip_port))?;
         for process in &mut self.processes {
             let status = wait::until("the end of the call", || Ok(process.try_wait()?))?;
             ensure!(status.success(), "{status}: {}", process.log_tail(40));
@@ -131,12 +136,12 @@ impl Call {
 }
 
 /// Waits for RTP packets on the port number of `sender`, and fails if one has another source.
-fn expect_stream(host: &Host, sender: SocketAddrV4) -> Result<()> {
+fn expect_rtp_from(host: &Host, sender: SocketAddrV4) -> Result<()> {
     // A raw socket gets a copy of each datagram, with its IP header.
     let raw = host.run(|| Socket::new(Domain::IPV4, Type::RAW, Some(Protocol::UDP)))??;
     raw.set_read_timeout(Some(wait::WAIT_TIMEOUT))?;
     let (raw, mut heard) = (UdpSocket::from(raw), 0);
-    for _ in 0..MAX_DATAGRAMS {
+    for _ in 0..MAX_DATAGRAMS_SEARCHED_FOR_RTP {
         let (packet, source) = sockets::receive_datagram(&raw)?;
         let port_at = |at: usize| Some(u16::from_be_bytes(*packet.get(at..)?.first_chunk()?));
         if port_at(22) != Some(sender.port()) {
@@ -148,19 +153,22 @@ fn expect_stream(host: &Host, sender: SocketAddrV4) -> Result<()> {
             "it comes from {source:?}"
         );
         heard += 1;
-        if heard == MEDIA_PACKETS {
+        if heard == MIN_RTP_PACKETS_PER_DIRECTION {
             return Ok(());
         }
     }
     bail!("only {heard} packets arrived")
 }
 
-fn calls_from_both_sides_have_media_across_a_failover(sandbox: &Sandbox) -> Result<()> {
-    let (mut pair, active) = Pair::start_with_settings(sandbox, TANDEM_BINARY, FORWARDS)?;
+fn inbound_and_outbound_sip_calls_keep_their_audio_across_a_failover(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    let (mut pair, active) =
+        Pair::start_with_settings(sandbox, TANDEM_BINARY, PORT_FORWARD_CONFIG)?;
     let place_calls = |pair: &Pair, line| -> Result<_> {
         let calls = [
-            Call::place(pair, line, PBX, CARRIER)?,
-            Call::place(pair, line + 1, CARRIER, PBX)?,
+            Call::place(pair, line, PBX, SIP_TRUNK_PROVIDER)?,
+            Call::place(pair, line + 1, SIP_TRUNK_PROVIDER, PBX)?,
         ];
         calls.iter().try_for_each(|it| it.expect_media(pair))?;
         Ok(calls)

@@ -6,11 +6,11 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use integration::routes::RouteProbe;
 use integration::sockets::{
-    bind_udp, connect_tcp, expect_no_datagram, frame_sender, listen_tcp, receive_datagram,
-    transfer_bulk, udp_round_trip,
+    bind_udp, check_two_way_bulk_transfer, connect_tcp, expect_no_datagram, frame_sender,
+    listen_tcp, receive_datagram, udp_round_trip,
 };
 use integration::{Pair, PairOptions, wait};
-use lab::Trunk;
+use lab::VlanTrunk;
 use lab::harness::{Case, case};
 use lab::host::Host;
 use lab::sandbox::Sandbox;
@@ -21,10 +21,10 @@ use super::run_on_host;
 use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] = &[
-    case!(vlans_are_isolated_and_survive_failover_in_user_space).exclusive(),
-    case!(vlans_are_isolated_and_survive_failover_with_tc).exclusive(),
-    case!(vlans_are_isolated_and_survive_failover_with_xdp).exclusive(),
-    case!(vlans_are_isolated_and_survive_failover_with_xdp_and_inline_tags).exclusive(),
+    case!(vlans_are_isolated_and_survive_failover_in_user_space).run_alone(),
+    case!(vlans_are_isolated_and_survive_failover_with_tc).run_alone(),
+    case!(vlans_are_isolated_and_survive_failover_with_xdp).run_alone(),
+    case!(vlans_are_isolated_and_survive_failover_with_xdp_and_inline_tags).run_alone(),
 ];
 
 fn vlans_are_isolated_and_survive_failover_in_user_space(sandbox: &Sandbox) -> Result<()> {
@@ -51,7 +51,7 @@ const fn vlan_host_address(vlan: u8) -> Ipv4Addr {
 }
 
 /// Commits a VLAN on the LAN device, and returns a host in it.
-fn add_vlan(pair: &Pair, trunk: &Trunk, vlan: u8, tenant: &str) -> Result<Host> {
+fn add_vlan(pair: &Pair, trunk: &VlanTrunk, vlan: u8, tenant: &str) -> Result<Host> {
     let settings = [
         format!("vlan {vlan}"),
         format!("tenant {tenant}"),
@@ -69,7 +69,7 @@ fn add_vlan(pair: &Pair, trunk: &Trunk, vlan: u8, tenant: &str) -> Result<Host> 
         &lines.iter().map(String::as_str).collect::<Vec<_>>(),
     )?;
     pair.wait_for_same_config()?;
-    let host = trunk.host(&pair.network.switch, &format!("v{vlan}"), vlan.into())?;
+    let host = trunk.create_host_in_vlan(&pair.network.switch, &format!("v{vlan}"), vlan.into())?;
     run_on_host(
         &host,
         &format!("ip address add {}/24 dev lan0", vlan_host_address(vlan)),
@@ -102,7 +102,7 @@ fn connect_and_check_mss(
     let mut client = connect_tcp(from, listener.local_addr()?)?;
     let (mut server, _) = listener.accept()?;
     server.set_read_timeout(Some(wait::WAIT_TIMEOUT))?;
-    transfer_bulk(&mut client, &mut server)?;
+    check_two_way_bulk_transfer(&mut client, &mut server)?;
     for end in [&client, &server] {
         let mss = socket2::SockRef::from(end).tcp_mss()?;
         ensure!((1100..=1200).contains(&mss), "MSS {mss}");
@@ -116,11 +116,11 @@ fn check_vlan_trunk(sandbox: &Sandbox, level: &str) -> Result<()> {
         sandbox,
         TANDEM_BINARY,
         PairOptions {
-            edit_file: &edit,
+            rewrite_generated_file: &edit,
             ..PairOptions::default()
         },
     )?;
-    pair.wait_for_version(types::ClusterVersion::NEWEST)?;
+    pair.wait_for_cluster_version(types::ClusterVersion::NEWEST_SUPPORTED)?;
     pair.network.enable_xdp_redirect()?;
     for side in Side::BOTH.into_iter().filter(|_| level == "untagged") {
         let port = pair.network.node(side).lan.name();
@@ -129,7 +129,7 @@ fn check_vlan_trunk(sandbox: &Sandbox, level: &str) -> Result<()> {
             &format!("ethtool -K {port} txvlan off"),
         )?;
     }
-    let trunk = Trunk::new(&pair.network.switch, "lan", &[10, 20, 30])?;
+    let trunk = VlanTrunk::new(&pair.network.switch, "lan", &[10, 20, 30])?;
 
     let probe = RouteProbe::start(&pair, SERVER.into())?;
     let since = probe.wait_for_reply()?;
@@ -137,7 +137,7 @@ fn check_vlan_trunk(sandbox: &Sandbox, level: &str) -> Result<()> {
     let servers = add_vlan(&pair, &trunk, 20, "lan")?;
     let guest = add_vlan(&pair, &trunk, 30, "guest")?;
     add_port_forward(&pair)?;
-    let lost = probe.lost_since(since)?;
+    let lost = probe.probes_lost_until_next_reply(since)?;
     ensure!(lost == 0, "the commits lost {lost} packets");
     drop(probe);
 
@@ -158,18 +158,18 @@ fn check_vlan_trunk(sandbox: &Sandbox, level: &str) -> Result<()> {
         Ok(pair.drop_count(active, "access-denied")? == 1)
     })?;
     expect_no_datagram(&inside, Duration::from_millis(200))?;
-    check_flow_bound_to_vlan(&pair, active, &staff)?;
+    check_other_vlan_cannot_use_flow(&pair, active, &staff)?;
 
-    pair.wait_for_verdict(active, "protected")?;
+    pair.wait_for_ha_verdict(active, "protected")?;
     pair.wait_for_replication(3)?;
     pair.power_off(active)?;
     connections
         .iter_mut()
-        .try_for_each(|(client, server)| transfer_bulk(client, server))
+        .try_for_each(|(client, server)| check_two_way_bulk_transfer(client, server))
 }
 
 /// Replays a frame of an established flow with other VLAN tags, and checks that only the original VLAN is forwarded.
-fn check_flow_bound_to_vlan(pair: &Pair, active: Side, staff: &Host) -> Result<()> {
+fn check_other_vlan_cannot_use_flow(pair: &Pair, active: Side, staff: &Host) -> Result<()> {
     let (client, server) = (
         bind_udp(staff, vlan_host_address(10).into())?,
         bind_udp(&pair.network.server, SERVER.into())?,

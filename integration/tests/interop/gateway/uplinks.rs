@@ -6,7 +6,10 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use integration::sockets::{bind_udp, receive_datagram, tcp_pair, transfer_bulk, udp_round_trip};
+use integration::sockets::{
+    bind_udp, check_two_way_bulk_transfer, connect_client_to_server, receive_datagram,
+    udp_round_trip,
+};
 use integration::{Pair, PairOptions, wait};
 use lab::cluster::Member;
 use lab::harness::{Case, case};
@@ -23,7 +26,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(service_route_moves_to_the_second_uplink_when_its_gateway_is_silent),
     case!(default_route_moves_to_the_second_uplink_when_its_link_is_down),
     case!(flows_move_to_the_second_uplink_when_a_tracked_remote_host_is_lost),
-    case!(uplink_fault_on_one_node_causes_failover_and_keeps_sessions).exclusive(),
+    case!(uplink_fault_on_one_node_causes_failover_and_keeps_sessions).run_alone(),
 ];
 
 /// The address of a remote host that is reachable through both providers.
@@ -83,11 +86,11 @@ pub(super) fn start_two_uplink_pair(
     }
     let edit =
         |name: &str, text: &str| [text, if name == "site.conf" { &more } else { "" }].concat();
-    let mut pair = Pair::prepare(
+    let mut pair = Pair::build_without_starting(
         sandbox,
         TANDEM_BINARY,
         PairOptions {
-            edit_file: &edit,
+            rewrite_generated_file: &edit,
             ..PairOptions::default()
         },
     )?;
@@ -111,7 +114,7 @@ pub(super) fn start_two_uplink_pair(
         pair.start(member)?;
     }
     let active = pair.wait_until_ready()?;
-    pair.wait_for_verdict(active, "protected")?;
+    pair.wait_for_ha_verdict(active, "protected")?;
     Ok((pair, active, second))
 }
 
@@ -131,7 +134,7 @@ pub(super) fn check_uplink_failover(
     let target = server.local_addr()?;
     let mirror = second.run(|| std::net::UdpSocket::bind(target))??;
     mirror.set_read_timeout(Some(Duration::from_millis(50)))?;
-    let (mut connection, _server, _) = tcp_pair(&pair.network, REMOTE_HOST.into())?;
+    let (mut connection, _server, _) = connect_client_to_server(&pair.network, REMOTE_HOST.into())?;
     fail()?;
     let (_, source) = wait::until("the flow to move", || {
         client.send_to(b"x", target)?;
@@ -156,13 +159,13 @@ fn service_route_moves_to_the_second_uplink_when_its_gateway_is_silent(
     wait_for_failed_check(&pair, "next-hop")?;
     run_on_host(&pair.network.server, "ip link set wan0 up")?;
     wait::until_true("only the second uplink to be down", || {
-        let reply = pair.wait_for_verdict(active, "degraded")?.to_string();
+        let reply = pair.wait_for_ha_verdict(active, "degraded")?.to_string();
         Ok(reply.contains("fails its probes on two") && !reply.contains("no live next hop"))
     })?;
-    let (_, _, source) = tcp_pair(&pair.network, REMOTE_HOST.into())?;
+    let (_, _, source) = connect_client_to_server(&pair.network, REMOTE_HOST.into())?;
     ensure!(source.ip() == WAN_ADDRESS, "{source}");
     run_on_host(&second, "ip link set two0 up")?;
-    pair.wait_for_verdict(active, "protected").map(drop)
+    pair.wait_for_ha_verdict(active, "protected").map(drop)
 }
 
 fn default_route_moves_to_the_second_uplink_when_its_link_is_down(sandbox: &Sandbox) -> Result<()> {
@@ -192,7 +195,7 @@ fn flows_move_to_the_second_uplink_when_a_tracked_remote_host_is_lost(
         run_on_host(&pair.network.server, "ip address flush dev lo scope global").map(drop)
     })?;
     pair.wait_for_route(active, "198.19.0.1", "static 198.51.100.10 fresh")?;
-    let routes = pair.show_list(active, "rib static", "routes")?;
+    let routes = pair.show_nonempty_array(active, "rib static", "routes")?;
     ensure!(
         routes
             .iter()
@@ -208,7 +211,7 @@ fn uplink_fault_on_one_node_causes_failover_and_keeps_sessions(sandbox: &Sandbox
         sandbox,
         &[TWO_NEXT_HOPS_CONFIG, TRACK_REMOTE_HOST_CONFIG].concat(),
     )?;
-    let (mut client, mut server, _) = tcp_pair(&pair.network, REMOTE_HOST.into())?;
+    let (mut client, mut server, _) = connect_client_to_server(&pair.network, REMOTE_HOST.into())?;
     pair.wait_for_replication(1)?;
     pair.network.cut(
         active,
@@ -216,5 +219,5 @@ fn uplink_fault_on_one_node_causes_failover_and_keeps_sessions(sandbox: &Sandbox
         LinkFault::SilentDrop,
     )?;
     pair.wait_until_active(active.other())?;
-    transfer_bulk(&mut client, &mut server)
+    check_two_way_bulk_transfer(&mut client, &mut server)
 }

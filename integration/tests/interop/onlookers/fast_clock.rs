@@ -13,7 +13,7 @@ use futures::stream::BoxStream;
 use integration::api::API_PORT;
 use lab::host::Host;
 use lab::topology::pair_witness::WITNESS_ADDRESS;
-use ops::web::{CompletedCall, WebBackend, WebServerHandle, WebSettings};
+use ops::web::{CompletedRestCall, WebBackend, WebServerHandle, WebSettings};
 use ops::{ApiError, BackendSlot, ReplyFuture};
 use recovery::{Entry, HubConfig, PeerLiveness, RecoveryAttempt};
 use runtime::{Clock, Subsystem};
@@ -24,7 +24,7 @@ use types::access::{AuthenticatedClient, Caller};
 const CLOCK_STEP: Duration = Duration::from_secs(30);
 
 /// An API server with a simulated clock, which listens on the witness's address until it is dropped.
-pub(crate) struct FastClockServer {
+pub(crate) struct SimulatedClockApiServer {
     pending_steps: PendingClockSteps,
     _subsystem: Subsystem,
 }
@@ -33,7 +33,7 @@ pub(crate) struct FastClockServer {
 #[derive(Clone)]
 struct PendingClockSteps(Arc<Semaphore>);
 
-impl FastClockServer {
+impl SimulatedClockApiServer {
     /// Starts the server on `host`, and creates its certificate in `directory`.
     pub(crate) fn start(host: &Host, directory: &Path) -> Result<Self> {
         let pending_steps = PendingClockSteps(Arc::new(Semaphore::new(0)));
@@ -70,7 +70,7 @@ impl WebBackend for PendingClockSteps {
             peer_name: None,
             allowed_origins: Vec::new(),
             extra_listen_addresses: Vec::new(),
-            requests_per_second: 1,
+            max_requests_per_second: 1,
             prometheus_enabled: false,
         })
     }
@@ -80,10 +80,10 @@ impl WebBackend for PendingClockSteps {
     }
 
     fn authenticate_bearer(&self, secret: &str) -> Option<AuthenticatedClient> {
-        self.client_by_id(secret)
+        self.client_by_credential_id(secret)
     }
 
-    fn client_by_id(&self, id: &str) -> Option<AuthenticatedClient> {
+    fn client_by_credential_id(&self, id: &str) -> Option<AuthenticatedClient> {
         Some(AuthenticatedClient {
             id: id.to_owned(),
             caller: Caller::administrator("anybody".to_owned()),
@@ -103,7 +103,7 @@ impl WebBackend for PendingClockSteps {
         PeerLiveness::Unreachable
     }
 
-    fn switched_over_at(&self) -> Option<types::Instant> {
+    fn last_switchover_at(&self) -> Option<types::Instant> {
         None
     }
 
@@ -132,7 +132,7 @@ impl WebBackend for PendingClockSteps {
         String::new()
     }
 
-    fn record_call(&self, _: CompletedCall<'_>) {}
+    fn record_rest_call(&self, _: CompletedRestCall<'_>) {}
 
-    fn record_recovery(&self, _: &RecoveryAttempt) {}
+    fn record_websocket_recovery(&self, _: &RecoveryAttempt) {}
 }

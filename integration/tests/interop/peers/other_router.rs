@@ -20,14 +20,14 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 
-use super::{TANDEM_BINARY, counter_field};
+use super::{TANDEM_BINARY, json_u64_or_zero};
 use keepalived::VrrpMode;
 
 pub(crate) use keepalived::Keepalived;
 pub(crate) use vrrpd::Vrrpd;
 
 /// How long a test checks that no router takes over: twenty advertisement intervals.
-const OBSERVATION_TIME: Duration = Duration::from_secs(2);
+const NO_TAKEOVER_CHECK_TIME: Duration = Duration::from_secs(2);
 /// The host part of the third-party router's own addresses. Tandem's nodes have 2 and 3.
 const OTHER_ROUTER_HOST_NUMBER: u8 = 4;
 /// The virtual router's link-local address.
@@ -56,9 +56,9 @@ pub(crate) fn router_stays_backup_to_tandem<R: ThirdPartyRouter>(sandbox: &Sandb
 }
 
 pub(crate) fn router_hands_over_to_tandem<R: ThirdPartyRouter>(sandbox: &Sandbox) -> Result<()> {
-    let mut pair = Pair::prepare(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let mut pair = Pair::build_without_starting(sandbox, TANDEM_BINARY, PairOptions::default())?;
     let other = R::start(&pair, 200)?;
-    check_takeover_after_resignation(&other, &mut pair).map(drop)
+    check_takeover_from_other_router(&other, &mut pair).map(drop)
 }
 
 pub(crate) fn keepalived_interoperates_by_unicast(sandbox: &Sandbox) -> Result<()> {
@@ -68,7 +68,12 @@ pub(crate) fn keepalived_interoperates_by_unicast(sandbox: &Sandbox) -> Result<(
             .into_iter()
             .filter(|_| name == "site.conf")
         {
-            for peer in [lan_addresses(half), lan_addresses(OTHER_ROUTER_HOST_NUMBER)].concat() {
+            for peer in [
+                lan_ipv4_and_ipv6_addresses(half),
+                lan_ipv4_and_ipv6_addresses(OTHER_ROUTER_HOST_NUMBER),
+            ]
+            .concat()
+            {
                 let vrrp =
                     format!("config authority router pair node {node} device-interface lan vrrp");
                 let _infallible = writeln!(text, "{vrrp} unicast-peer {peer}");
@@ -76,16 +81,16 @@ pub(crate) fn keepalived_interoperates_by_unicast(sandbox: &Sandbox) -> Result<(
         }
         text
     };
-    let mut pair = Pair::prepare(
+    let mut pair = Pair::build_without_starting(
         sandbox,
         TANDEM_BINARY,
         PairOptions {
-            edit_file: &edit,
+            rewrite_generated_file: &edit,
             ..PairOptions::default()
         },
     )?;
     let better = Keepalived::start_in_mode(VrrpMode::Unicast, &pair, 200)?;
-    let active = check_takeover_after_resignation(&better, &mut pair)?;
+    let active = check_takeover_from_other_router(&better, &mut pair)?;
     drop(better);
 
     let standby = active.other();
@@ -96,9 +101,9 @@ pub(crate) fn keepalived_interoperates_by_unicast(sandbox: &Sandbox) -> Result<(
     )?;
     // The standby counts advertisements for the other peer as invalid, as long as they are sent in broadcast frames.
     let are_broadcast = |expected: bool| {
-        let [four, six] = lan_counters(&pair, standby, "adverts_invalid")?;
-        wait_for_advertisements(&pair, standby)?;
-        let [more_four, more_six] = lan_counters(&pair, standby, "adverts_invalid")?;
+        let [four, six] = lan_vrrp_counters_v4_v6(&pair, standby, "adverts_invalid")?;
+        wait_for_vrrp_advertisements(&pair, standby)?;
+        let [more_four, more_six] = lan_vrrp_counters_v4_v6(&pair, standby, "adverts_invalid")?;
         Ok([more_four > four, more_six > six] == [expected; 2])
     };
     wait::until_true("the peer to be missed", || are_broadcast(true))?;
@@ -111,7 +116,7 @@ pub(crate) fn keepalived_interoperates_by_unicast(sandbox: &Sandbox) -> Result<(
 
 /// Checks that Tandem, as the VRRP address owner, preempts keepalived although `preempt` is not configured.
 pub(crate) fn keepalived_yields_to_the_address_owner(sandbox: &Sandbox) -> Result<()> {
-    let mut pair = Pair::prepare(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let mut pair = Pair::build_without_starting(sandbox, TANDEM_BINARY, PairOptions::default())?;
     let home = pair.member_dir(Member::Node(Side::A));
     let [bootstrap, _] = lab::topology::single::node_files(&home, "raw", "auto", 1);
     std::fs::write(home.join(bootstrap.name), bootstrap.text)?;
@@ -127,7 +132,7 @@ pub(crate) fn keepalived_yields_to_the_address_owner(sandbox: &Sandbox) -> Resul
 }
 
 /// Checks that `show ha` reports a router that uses VRRP version 2, which is keepalived's default.
-pub(crate) fn version_2_router_is_reported(sandbox: &Sandbox) -> Result<()> {
+pub(crate) fn vrrpv2_router_is_reported_by_show_ha(sandbox: &Sandbox) -> Result<()> {
     let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
     let other = Keepalived::start_in_mode(VrrpMode::VersionTwo, &pair, 50)?;
     // keepalived ignores the version 3 advertisements and becomes master.
@@ -150,24 +155,24 @@ fn check_other_stays_backup(
 ) -> Result<()> {
     other.wait_for_state("Backup")?;
     // The other router's last advertisement may not have been counted yet.
-    wait::throughout(OBSERVATION_TIME / 4, || other.expect_state("Backup"))?;
-    let received = lan_counters(pair, active, "adverts_received")?;
-    wait::throughout(OBSERVATION_TIME, || {
+    wait::check_repeatedly_for(NO_TAKEOVER_CHECK_TIME / 4, || other.expect_state("Backup"))?;
+    let received = lan_vrrp_counters_v4_v6(pair, active, "adverts_received")?;
+    wait::check_repeatedly_for(NO_TAKEOVER_CHECK_TIME, || {
         ensure!(pair.ha_status(active)?.is_active(), "we gave way");
         ensure!(
-            lan_counters(pair, active, "adverts_received")? == received,
+            lan_vrrp_counters_v4_v6(pair, active, "adverts_received")? == received,
             "it took over"
         );
         other.expect_state("Backup")
     })?;
-    expect_clean_log(other)?;
+    expect_no_errors_in_router_log(other)?;
     // Its takeover after the node is killed proves that it was receiving the advertisements.
     pair.kill(Member::Node(active))?;
     other.wait_for_state("Master")
 }
 
 /// Starts the pair while the higher-priority `other` is master, then stops `other`. Returns the node that takes over.
-fn check_takeover_after_resignation(
+fn check_takeover_from_other_router(
     other: &impl ThirdPartyRouter,
     pair: &mut Pair,
 ) -> Result<Side> {
@@ -176,20 +181,20 @@ fn check_takeover_after_resignation(
         pair.start(member)?;
     }
     for side in Side::BOTH {
-        wait_for_advertisements(pair, side)?;
+        wait_for_vrrp_advertisements(pair, side)?;
     }
-    wait::throughout(OBSERVATION_TIME, || {
+    wait::check_repeatedly_for(NO_TAKEOVER_CHECK_TIME, || {
         for side in Side::BOTH {
             ensure!(
                 !pair.ha_status(side)?.is_active(),
                 "{} took over",
                 side.name()
             );
-            ensure!(lan_counters(pair, side, "adverts_invalid")? == [0, 0]);
+            ensure!(lan_vrrp_counters_v4_v6(pair, side, "adverts_invalid")? == [0, 0]);
         }
         Ok(())
     })?;
-    expect_clean_log(other)?;
+    expect_no_errors_in_router_log(other)?;
 
     kill(
         Pid::from_raw(i32::try_from(other.process().id())?),
@@ -207,8 +212,8 @@ fn check_takeover_after_resignation(
 }
 
 /// Waits until a node has received more advertisements in both address families.
-fn wait_for_advertisements(pair: &Pair, side: Side) -> Result<()> {
-    let received = || lan_counters(pair, side, "adverts_received");
+fn wait_for_vrrp_advertisements(pair: &Pair, side: Side) -> Result<()> {
+    let received = || lan_vrrp_counters_v4_v6(pair, side, "adverts_received");
     let before = wait::until("the virtual routers", || received().map(Some))?;
     wait::until_true("advertisements", || {
         Ok(received()?
@@ -219,18 +224,20 @@ fn wait_for_advertisements(pair: &Pair, side: Side) -> Result<()> {
 }
 
 /// The value of `counter` for a node's IPv4 and IPv6 virtual routers on the LAN.
-fn lan_counters(pair: &Pair, side: Side, counter: &str) -> Result<[u64; 2]> {
+fn lan_vrrp_counters_v4_v6(pair: &Pair, side: Side, counter: &str) -> Result<[u64; 2]> {
     let reply = pair.show(side, "vrrp")?;
     let routers = reply.get("virtual_routers").and_then(Value::as_array);
     let lan = routers
         .into_iter()
         .flatten()
         .filter(|router| router.get("interface") == Some(&"lan".into()));
-    let counts: Vec<_> = lan.map(|router| counter_field(router, counter)).collect();
+    let counts: Vec<_> = lan
+        .map(|router| json_u64_or_zero(router, counter))
+        .collect();
     counts.try_into().ok().with_context(|| reply.to_string())
 }
 
-fn expect_clean_log(other: &impl ThirdPartyRouter) -> Result<()> {
+fn expect_no_errors_in_router_log(other: &impl ThirdPartyRouter) -> Result<()> {
     let log = other.process().log_tail(1_000);
     for word in [
         "nvalid", "mismatch", "ncorrect", "bogus", "checksum", "gnoring", "wrong",
@@ -241,7 +248,7 @@ fn expect_clean_log(other: &impl ThirdPartyRouter) -> Result<()> {
 }
 
 /// The IPv4 and IPv6 LAN addresses with the host part `last`.
-fn lan_addresses(last: u8) -> [IpAddr; 2] {
+fn lan_ipv4_and_ipv6_addresses(last: u8) -> [IpAddr; 2] {
     [
         Ipv4Addr::new(192, 0, 2, last).into(),
         Ipv6Addr::new(0x2001, 0xdb8, 1, 0, 0, 0, 0, last.into()).into(),
@@ -254,7 +261,7 @@ fn create_router_host(pair: &Pair, name: &str) -> Result<Host> {
     pair.network
         .switch
         .connect(&host, PortConfig::new("lan", "lan0"))?;
-    let [v4, v6] = lan_addresses(OTHER_ROUTER_HOST_NUMBER);
+    let [v4, v6] = lan_ipv4_and_ipv6_addresses(OTHER_ROUTER_HOST_NUMBER);
     host.apply(&[
         NetChange::Address("lan0", ip_prefix(v4, 24)),
         NetChange::Address("lan0", ip_prefix(v6, 64)),

@@ -9,8 +9,8 @@ use lab::topology::Side;
 
 use super::provider::{ProviderProtocols, RoutingSoftware};
 use super::{
-    FRESH_BGP_ROUTE, LAN_PREFIX, OSPF_CONFIG, expand_config, expect_frr_undisturbed,
-    start_with_provider,
+    EXPECTED_NON_STALE_BGP_ROUTE, LAN_PREFIX, OSPF_CONFIG, expand_config_abbreviations,
+    expect_no_frr_restart_or_error, start_with_provider,
 };
 
 const LOOPBACK_BGP_CONFIG: &str = "
@@ -81,7 +81,7 @@ pub(super) fn static_routes_through_on_link_gateways_are_redistributed(
     for prefix in prefixes {
         provider.wait_for_last_route_event(prefix, "Deleted")?;
     }
-    expect_frr_undisturbed(&pair, active)
+    expect_no_frr_restart_or_error(&pair, active)
 }
 
 pub(super) fn bgp_between_loopbacks_follows_policy_and_can_be_cleared(
@@ -102,10 +102,10 @@ pub(super) fn bgp_between_loopbacks_follows_policy_and_can_be_cleared(
         },
     ])?;
     provider.wait_for_route("192.0.2.0/24 via 203.0.113.1")?;
-    expect_frr_undisturbed(&pair, first)?;
+    expect_no_frr_restart_or_error(&pair, first)?;
     let log = provider.log_tail();
     ensure!(log.contains("hold=33"), "{log}");
-    pair.wait_for_route(first, "198.51.100.7", FRESH_BGP_ROUTE)?;
+    pair.wait_for_route(first, "198.51.100.7", EXPECTED_NON_STALE_BGP_ROUTE)?;
     ensure!(
         pair.fib_route(first, "198.19.1.1")?.is_empty()
             && pair.fib_route(first, "198.19.2.1")?.is_empty()
@@ -128,10 +128,10 @@ pub(super) fn bgp_between_loopbacks_follows_policy_and_can_be_cleared(
     logs("Got ROUTE-REFRESH")?;
     commit_with_text_replaced(&pair, first, "64510:666", "64510:667")?;
     pair.wait_for_route(second, "198.19.1.1", "bgp 203.0.113.10 copy")?;
-    expect_frr_undisturbed(&pair, first)?;
+    expect_no_frr_restart_or_error(&pair, first)?;
 
     pair.power_off(first)?;
-    pair.wait_for_convergence(second, 1)?;
+    pair.wait_for_routing_convergence(second, 1)?;
     ensure!(
         !provider.has_withdrawn(LAN_PREFIX),
         "{}",
@@ -175,7 +175,7 @@ I ospf ospfv2 inbound-policy some
         pair.fib_route(active, "198.19.1.1")?.is_empty()
             && !pair.running_config(active)?.contains("s3cr3t")
     );
-    let hidden = expand_config("O message-digest-key 7 secret (hidden)");
+    let hidden = expand_config_abbreviations("O message-digest-key 7 secret (hidden)");
     commit_with_text_replaced(
         &pair,
         active,
@@ -183,7 +183,7 @@ I ospf ospfv2 inbound-policy some
         &hidden.replace("(hidden)", "right-s3cr3t"),
     )?;
     provider.wait_for_route("198.18.6.0/24 ")?;
-    expect_frr_undisturbed(&pair, active)?;
+    expect_no_frr_restart_or_error(&pair, active)?;
     pair.wait_for_route(active, "198.19.1.1", "ospf 203.0.113.10 fresh")?;
     ensure!(pair.fib_route(active, "198.19.2.1")?.is_empty());
 
@@ -205,7 +205,7 @@ I ospf ospfv2 inbound-policy some
             .log_tail(Member::Node(active), 1_000)
             .contains("s3cr3t")
     );
-    expect_frr_undisturbed(&pair, active)
+    expect_no_frr_restart_or_error(&pair, active)
 }
 
 /// Commits the running configuration with the text `old` replaced by `new`.

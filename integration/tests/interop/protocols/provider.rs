@@ -36,7 +36,7 @@ pub(crate) enum ProviderProtocols {
     Custom(&'static str),
 }
 
-pub(crate) struct Provider {
+pub(crate) struct ProviderRouter {
     router: RoutingDaemon,
     /// An `ip monitor` process that logs the route changes in the provider's kernel.
     monitor: Process,
@@ -49,7 +49,7 @@ enum RoutingDaemon {
 
 const ANNOUNCED_PREFIXES: [&str; 3] = ["198.51.100.0/24", "198.19.1.0/24", "198.19.2.0/24"];
 
-impl Provider {
+impl ProviderRouter {
     pub(crate) fn start(
         pair: &Pair,
         software: RoutingSoftware,
@@ -101,7 +101,7 @@ impl Provider {
     }
 
     /// Withdraws 198.19.1.0/24 and changes the next hop of 198.19.2.0/24.
-    pub(crate) fn change_announcements(&self) -> Result<()> {
+    pub(crate) fn withdraw_and_change_routes(&self) -> Result<()> {
         match &self.router {
             RoutingDaemon::Frr(frr) => frr
                 .vtysh(&[

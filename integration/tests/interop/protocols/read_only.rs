@@ -21,12 +21,12 @@ pub(super) fn frr_restarts_with_a_read_only_data_directory(sandbox: &Sandbox) ->
         RoutingSoftware::Bird,
         ProviderProtocols::Bgp,
     )?;
-    let reply = pair.wait_for_convergence(first, 1)?;
+    let reply = pair.wait_for_routing_convergence(first, 1)?;
     let [active, standby] =
         [first, first.other()].map(|side| pair.member_dir(Member::Node(side)).join("data"));
     let _read_only = (
-        TestFileSystem::read_only(&active)?,
-        TestFileSystem::read_only(&standby)?,
+        TestFileSystem::bind_mount_read_only(&active)?,
+        TestFileSystem::bind_mount_read_only(&standby)?,
     );
 
     let bgpd = array_field(&reply, "daemons")
@@ -39,8 +39,9 @@ pub(super) fn frr_restarts_with_a_read_only_data_directory(sandbox: &Sandbox) ->
     )?;
     let socket = proto::socket_path::fallback_socket_path(&active.join("frr")).join("bgpd.vty");
     wait::until_true("bgpd to listen in /run", || Ok(socket.exists()))?;
-    pair.wait_for_convergence(first, 2)?;
+    pair.wait_for_routing_convergence(first, 2)?;
 
     pair.power_off(first)?;
-    pair.wait_for_convergence(first.other(), 1).map(drop)
+    pair.wait_for_routing_convergence(first.other(), 1)
+        .map(drop)
 }

@@ -11,10 +11,10 @@ use lab::topology::Side;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use super::provider::{Provider, ProviderProtocols, RoutingSoftware};
+use super::provider::{ProviderProtocols, ProviderRouter, RoutingSoftware};
 use super::{
-    BGP_CONFIG, BGP_V6_CONFIG, LAN_PREFIX, OSPF_LAN_CONFIG, expand_config, last_stale_route_sweep,
-    start_with_provider,
+    BGP_CONFIG, BGP_V6_CONFIG, LAN_PREFIX, OSPF_LAN_CONFIG, expand_config_abbreviations,
+    last_stale_route_removal, start_with_provider,
 };
 
 const GRACEFUL_OSPF_CONFIG: &str = "
@@ -118,8 +118,10 @@ router ospf6
  log-adjacency-changes
  default-information originate always
 ";
-    let lines = expand_config(&[GRACEFUL_OSPF_CONFIG, OSPF_LAN_CONFIG, FAST_OSPF_TIMERS].concat())
-        .replace("ospfv2", "ospfv3");
+    let lines = expand_config_abbreviations(
+        &[GRACEFUL_OSPF_CONFIG, OSPF_LAN_CONFIG, FAST_OSPF_TIMERS].concat(),
+    )
+    .replace("ospfv2", "ospfv3");
     let lab = start_with_provider(
         sandbox,
         &[&lines],
@@ -136,7 +138,7 @@ router ospf6
 }
 
 fn check_no_withdrawals(
-    (mut pair, mut active, provider): (Pair, Side, Provider),
+    (mut pair, mut active, provider): (Pair, Side, ProviderRouter),
     prefixes: &[&str],
     takeovers: &[Takeover],
 ) -> Result<()> {
@@ -152,7 +154,7 @@ fn check_no_withdrawals(
     };
     let before = withdrawals();
     for &takeover in takeovers {
-        active = take_over(&mut pair, active, takeover)?;
+        active = move_active_role(&mut pair, active, takeover)?;
         let logs = || {
             format!(
                 "{takeover:?}:\n{}\n{}",
@@ -185,14 +187,14 @@ pub(super) fn check_twenty_bgp_takeovers(
     provider.wait_for_route(LAN_PREFIX)?;
     provider.wait_for_route("2001:db8:9::/48")?;
     for (round, takeover) in (0..20).zip(TAKEOVER_KINDS.into_iter().cycle()) {
-        active = take_over(&mut pair, active, takeover)?;
+        active = move_active_role(&mut pair, active, takeover)?;
         // A stalled neighbour finds our connection and its own timer due at the same moment.
         std::thread::sleep(Duration::from_millis(round % 5 * 300));
         provider.signal(Signal::SIGSTOP)?;
         std::thread::sleep(Duration::from_millis(round % 3 * 1_500));
         provider.signal(Signal::SIGCONT)?;
         if takeover == Takeover::NodeFailure {
-            pair.network.plug_in(active.other())?;
+            pair.network.restore_all_node_links(active.other())?;
             pair.start(Member::Node(active.other()))?;
         }
         let sweep = wait_for_stale_route_removal(&pair, active)?;
@@ -208,10 +210,10 @@ pub(super) fn check_twenty_bgp_takeovers(
 }
 
 /// Moves the active role by a switchover or a node failure, once the standby is ready. Returns the new active side.
-fn take_over(pair: &mut Pair, active: Side, takeover: Takeover) -> Result<Side> {
+fn move_active_role(pair: &mut Pair, active: Side, takeover: Takeover) -> Result<Side> {
     pair.wait_for_same_routes()?;
     wait::until_true("the standby to be ready", || {
-        Ok(pair.ha_status(active.other())?.ready)
+        Ok(pair.ha_status(active.other())?.ready_to_be_active)
     })?;
     match takeover {
         Takeover::Switchover => wait::until("the switchover", || {
@@ -230,10 +232,10 @@ fn wait_for_stale_route_removal(pair: &Pair, side: Side) -> Result<Value> {
     wait::until_true("the routing stack", || {
         Ok(pair.show(side, "routing convergence")?.get("is_here") == Some(&Value::Bool(true)))
     })?;
-    let reply = (0..3).fold(pair.wait_for_convergence(side, 1), |result, _| {
-        result.or_else(|_| pair.wait_for_convergence(side, 1))
+    let reply = (0..3).fold(pair.wait_for_routing_convergence(side, 1), |result, _| {
+        result.or_else(|_| pair.wait_for_routing_convergence(side, 1))
     })?;
-    let sweep = last_stale_route_sweep(&reply)?;
+    let sweep = last_stale_route_removal(&reply)?;
     ensure!(string_field(sweep, "cause") == "converged", "{reply}");
     Ok(sweep.clone())
 }

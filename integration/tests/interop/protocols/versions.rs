@@ -8,8 +8,8 @@ use lab::cluster::Member;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
 
-use super::provider::{Provider, ProviderProtocols, RoutingSoftware};
-use super::{BGP_CONFIG, expand_config};
+use super::provider::{ProviderProtocols, ProviderRouter, RoutingSoftware};
+use super::{BGP_CONFIG, expand_config_abbreviations};
 use crate::TANDEM_BINARY;
 
 pub(super) fn an_unsupported_frr_is_refused_until_it_is_replaced(sandbox: &Sandbox) -> Result<()> {
@@ -20,13 +20,16 @@ pub(super) fn an_unsupported_frr_is_refused_until_it_is_replaced(sandbox: &Sandb
     std::fs::set_permissions(&zebra, PermissionsExt::from_mode(0o755))?;
     let edit = |name: &str, text: &str| match name {
         "node.toml" => format!("frr-directory = \"{}\"\n{text}", directory.display()),
-        _ => text.to_owned() + &expand_config(&format!("I router-id 203.0.113.1{BGP_CONFIG}")),
+        _ => {
+            text.to_owned()
+                + &expand_config_abbreviations(&format!("I router-id 203.0.113.1{BGP_CONFIG}"))
+        }
     };
     let (pair, _) = Pair::start_all(
         sandbox,
         TANDEM_BINARY,
         PairOptions {
-            edit_file: &edit,
+            rewrite_generated_file: &edit,
             ..PairOptions::default()
         },
     )?;
@@ -40,7 +43,7 @@ pub(super) fn an_unsupported_frr_is_refused_until_it_is_replaced(sandbox: &Sandb
         ensure!(!log.contains("zebra exited"), "{log}");
     }
 
-    let provider = Provider::start(&pair, RoutingSoftware::Bird, ProviderProtocols::Bgp)?;
+    let provider = ProviderRouter::start(&pair, RoutingSoftware::Bird, ProviderProtocols::Bgp)?;
     std::fs::remove_dir_all(&directory)?;
     symlink("/usr/lib/frr", &directory)?;
     provider.wait_for_route("192.0.2.0/24 ")

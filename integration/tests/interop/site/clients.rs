@@ -24,7 +24,7 @@ const MAX_RETRY_DELAY: Duration = Duration::from_millis(500);
 /// The error for a reply that no injected fault can explain, such as corrupt data. It fails the run at once.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub(super) struct WrongAnswer(String);
+pub(super) struct InvalidReplyError(String);
 
 pub(crate) struct Client {
     attempt_interval: Duration,
@@ -35,19 +35,19 @@ pub(crate) struct Client {
 
 /// The start and end time of one attempt by a client to use its service.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct AttemptSpan {
+pub(super) struct AttemptTimeRange {
     pub(super) start: Duration,
     pub(super) end: Duration,
 }
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct ClientRecord {
-    pub(super) last_success: AttemptSpan,
+pub(super) struct ClientResults {
+    pub(super) last_success: AttemptTimeRange,
     /// The time and error of the client's latest attempt, if that failed.
-    pub(super) last_failure: Option<(AttemptSpan, String)>,
+    pub(super) last_failure: Option<(AttemptTimeRange, String)>,
     /// The longest time between two successful attempts of the client.
-    pub(super) longest_gap: Duration,
-    pub(super) wrong_answer: Option<String>,
+    pub(super) longest_gap_between_successes: Duration,
+    pub(super) invalid_reply_error: Option<String>,
     is_outage_logged: bool,
 }
 
@@ -66,8 +66,8 @@ impl Client {
     }
 
     /// Runs the client in a thread on `host` until the returned record of its attempts is dropped.
-    pub(super) fn start(mut self, name: String, host: &Host) -> Result<Arc<Mutex<ClientRecord>>> {
-        let record = Arc::new(Mutex::new(ClientRecord::default()));
+    pub(super) fn start(mut self, name: String, host: &Host) -> Result<Arc<Mutex<ClientResults>>> {
+        let record = Arc::new(Mutex::new(ClientResults::default()));
         record.lock().last_success.end = wait::monotonic_now();
         let shared = Arc::downgrade(&record);
         host.spawn_thread("client", move || {
@@ -90,10 +90,10 @@ impl Client {
     }
 }
 
-impl ClientRecord {
+impl ClientResults {
     fn record_attempt(&mut self, name: &str, start: Duration, outcome: Result<()>) {
         let (span, gap) = (
-            AttemptSpan {
+            AttemptTimeRange {
                 start,
                 end: wait::monotonic_now(),
             },
@@ -103,8 +103,8 @@ impl ClientRecord {
             if gap > MIN_LOGGED_OUTAGE && !std::mem::replace(&mut self.is_outage_logged, true) {
                 log_event(format!("    down: {name}: {error:#}"));
             }
-            if error.is::<WrongAnswer>() {
-                self.wrong_answer = Some(error.to_string());
+            if error.is::<InvalidReplyError>() {
+                self.invalid_reply_error = Some(error.to_string());
             }
             self.last_failure = Some((span, format!("{error:#}")));
         } else {
@@ -112,7 +112,7 @@ impl ClientRecord {
                 log_event(format!("    up: {name}, after {gap:.1?}"));
             }
             (self.last_success, self.last_failure) = (span, None);
-            self.longest_gap = self.longest_gap.max(gap);
+            self.longest_gap_between_successes = self.longest_gap_between_successes.max(gap);
         }
     }
 }

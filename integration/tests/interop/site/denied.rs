@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use socket2::{Domain, Protocol, SockFilter, Socket, Type};
 
 use super::block_list::BLOCK_LISTED_ADDRESS;
-use super::layout::{INTERNET_HOST, INTERNET_HOST_V6, PUBLISHED_ADDRESS};
+use super::layout::{INTERNET_HOST, INTERNET_HOST_V6, LAN_SERVER_PUBLIC_IPV6};
 use super::machine::SSH_PORT;
 use super::topology::{HOST_DEVICE, LanHosts, STATIC_HOST_NUMBER, Topology};
 use crate::gateway::run_on_host;
@@ -41,7 +41,7 @@ pub(super) struct FlowToBeDenied {
 
 impl FlowToBeDenied {
     /// Whether a datagram has arrived since the last call.
-    pub(super) fn has_arrived(&self) -> bool {
+    pub(super) fn has_new_datagram(&self) -> bool {
         drain_socket(&self.receiver)
     }
 }
@@ -51,7 +51,7 @@ impl DeniedTraffic {
     pub(super) fn start(&mut self, topology: &Topology) -> Result<()> {
         let first = topology.first_lan()?.lan;
         for target in &topology.lans {
-            self.add_detectors(&target.static_host, DISCARD_PORT)?;
+            self.add_leak_detector_sockets(&target.static_host, DISCARD_PORT)?;
             let desk = target.lan.address(STATIC_HOST_NUMBER);
             let mut addresses = vec![IpAddr::from(desk)];
             for provider in &topology.providers {
@@ -83,7 +83,7 @@ impl DeniedTraffic {
         for source in topology
             .lans
             .iter()
-            .skip(topology.layout.has_host_service().into())
+            .skip(topology.layout.exposes_linux_host_service().into())
         {
             self.spawn_sender(&source.static_host, (first.address(1), SSH_PORT).into())?;
         }
@@ -98,7 +98,8 @@ impl DeniedTraffic {
         Ok(())
     }
 
-    /// Starts the traffic that the firewall rules of `extended.conf` deny, or narrowly fail to allow.
+    /// Starts traffic that the firewall rules of `extended.conf` must drop: traffic that a rule denies, and traffic
+    /// that almost matches an allow rule.
     fn start_rule_denied_traffic(&mut self, topology: &Topology) -> Result<()> {
         let (
             LanHosts {
@@ -106,7 +107,7 @@ impl DeniedTraffic {
             },
             internet,
         ) = (topology.first_lan()?, &topology.internet);
-        self.add_detectors(internet, CHARGEN_PORT)?;
+        self.add_leak_detector_sockets(internet, CHARGEN_PORT)?;
         let blocked: [IpAddr; 2] = ["198.18.220.2".parse()?, "2001:db8:999::bad".parse()?];
         for address in blocked {
             // A deprecated address is not chosen as a source.
@@ -124,11 +125,11 @@ impl DeniedTraffic {
         for node in [2, 3] {
             self.spawn_sender(static_host, (lan.address(node), SSH_PORT).into())?;
         }
-        self.spawn_sender(internet, (PUBLISHED_ADDRESS, DISCARD_PORT).into())
+        self.spawn_sender(internet, (LAN_SERVER_PUBLIC_IPV6, DISCARD_PORT).into())
     }
 
-    /// Starts the traffic that only the downloaded block list denies. Call it once the pair is protected, and so has
-    /// that list.
+    /// Starts the traffic that only the downloaded block list denies. Call it once `show ha` reports `protected`,
+    /// because both nodes then have that list.
     pub(super) fn start_block_listed_traffic(&self, topology: &Topology) -> Result<()> {
         run_on_host(
             &topology.internet,
@@ -141,7 +142,7 @@ impl DeniedTraffic {
     }
 
     /// Starts an allowed UDP flow from the first LAN to the Internet `address`, which no other flow may use.
-    pub(super) fn open_flow(
+    pub(super) fn open_allowed_flow(
         &self,
         topology: &Topology,
         address: Ipv4Addr,
@@ -165,7 +166,7 @@ impl DeniedTraffic {
     }
 
     /// Treats every later datagram of `flow` as a violation.
-    pub(super) fn forbid_flow(&mut self, flow: FlowToBeDenied) {
+    pub(super) fn expect_flow_denied(&mut self, flow: FlowToBeDenied) {
         drain_socket(&flow.receiver);
         self.detectors.push((
             format!("UDP to {}, which a commit has denied", flow.address),
@@ -174,7 +175,7 @@ impl DeniedTraffic {
     }
 
     /// Describes denied traffic that has reached its destination, or returns `None` if none has.
-    pub(super) fn detect_leak(&self) -> Option<String> {
+    pub(super) fn describe_leaked_traffic(&self) -> Option<String> {
         let detector = self
             .detectors
             .iter()
@@ -186,7 +187,7 @@ impl DeniedTraffic {
 
     /// Adds raw sockets on `host` that detect TCP and UDP packets to `port`. They see a SYN even if its reply cannot
     /// return.
-    fn add_detectors(&mut self, host: &Host, port: u16) -> Result<()> {
+    fn add_leak_detector_sockets(&mut self, host: &Host, port: u16) -> Result<()> {
         // Only an IPv4 raw socket receives the IP header.
         for (loopback, port_offset) in [
             (IpAddr::from(Ipv4Addr::LOCALHOST), 22),

@@ -2,7 +2,7 @@
 
 use lab::topology::Side;
 
-use super::layout::{HA_DEVICE, LAN_DEVICE, Layout};
+use super::layout::{HA_DEVICE, LAN_DEVICE, SiteLayout};
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum Fault {
@@ -88,18 +88,18 @@ impl NodeFault {
         )
     }
 
-    fn status_keywords(self, layout: Layout) -> Vec<&'static str> {
+    fn expected_show_ha_keywords(self, layout: SiteLayout) -> Vec<&'static str> {
         match self {
             Self::PowerCut | Self::Reboot | Self::Killed | Self::Paused | Self::Isolated => {
                 vec!["peer"]
             }
-            Self::BootWithoutHaAddress => link_keywords(layout, HA_DEVICE),
+            Self::BootWithoutHaAddress => show_ha_keywords_for_link_fault(layout, HA_DEVICE),
             Self::BootWithReadOnlyDisk | Self::DiskFull => vec!["storage", "disk", "read-only"],
             Self::BootWithDamagedStore => vec!["store"],
             Self::BootWithDamagedLeases => vec!["lease", "leases"],
             Self::ClockStep { .. } => vec!["clock", "clocks"],
             Self::DnsmasqKilled | Self::DnsmasqHung | Self::DnsmasqMissing => vec!["dnsmasq"],
-            Self::Link(device, _) => link_keywords(layout, device),
+            Self::Link(device, _) => show_ha_keywords_for_link_fault(layout, device),
             Self::DeadVlan(vlan) => {
                 let lans = layout.lans().into_iter().filter(|it| it.vlan == Some(vlan));
                 lans.map(|it| it.name).collect()
@@ -110,13 +110,15 @@ impl NodeFault {
 
 impl Fault {
     /// The keywords that identify this fault in `show ha`. The name or finding of a failed check must contain one.
-    pub(super) fn status_keywords(self, layout: Layout) -> Vec<&'static str> {
+    pub(super) fn expected_show_ha_keywords(self, layout: SiteLayout) -> Vec<&'static str> {
         match self {
-            Self::Node(_, fault) => fault.status_keywords(layout),
-            Self::Provider(device, _) => link_keywords(layout, device),
+            Self::Node(_, fault) => fault.expected_show_ha_keywords(layout),
+            Self::Provider(device, _) => show_ha_keywords_for_link_fault(layout, device),
             Self::SwitchOff { .. } => {
                 let shared = layout.devices().into_iter().filter(|it| *it != HA_DEVICE);
-                shared.flat_map(|it| link_keywords(layout, it)).collect()
+                shared
+                    .flat_map(|it| show_ha_keywords_for_link_fault(layout, it))
+                    .collect()
             }
             Self::ResolverDown => vec!["resolver", "resolvers"],
             Self::WitnessOff => vec!["witness"],
@@ -134,7 +136,7 @@ impl Fault {
 }
 
 /// Selects and expands the `faults` that affect the machine and cables of node `side`.
-pub(super) fn node_faults(faults: &[Fault], side: Side, layout: Layout) -> Vec<NodeFault> {
+pub(super) fn node_faults(faults: &[Fault], side: Side, layout: SiteLayout) -> Vec<NodeFault> {
     let links = |fault, with_ha_link: bool| {
         let devices = layout
             .devices()
@@ -155,7 +157,7 @@ pub(super) fn node_faults(faults: &[Fault], side: Side, layout: Layout) -> Vec<N
     faults.iter().flat_map(expand).collect()
 }
 
-fn link_keywords(layout: Layout, device: &'static str) -> Vec<&'static str> {
+fn show_ha_keywords_for_link_fault(layout: SiteLayout, device: &'static str) -> Vec<&'static str> {
     let mut names = vec![device];
     match device {
         HA_DEVICE => names.extend(["ha-links", "peer"]),

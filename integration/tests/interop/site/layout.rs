@@ -10,19 +10,20 @@ use super::machine::tandem_command;
 pub(super) const INTERNET_HOST: Ipv4Addr = Ipv4Addr::new(198, 18, 200, 1);
 pub(super) const INTERNET_HOST_V6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0x999, 0, 0, 0, 0, 1);
 /// An IPv6 address of the first LAN's static host, which only a firewall rule makes reachable from the Internet.
-pub(super) const PUBLISHED_ADDRESS: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0x10, 0, 0, 0, 0, 0x80);
+pub(super) const LAN_SERVER_PUBLIC_IPV6: Ipv6Addr =
+    Ipv6Addr::new(0x2001, 0xdb8, 0x10, 0, 0, 0, 0, 0x80);
 /// The name of a node's HA link device.
 pub(super) const HA_DEVICE: &str = "ha0";
 pub(super) const LAN_DEVICE: &str = "lan0";
 /// The device name of the preferred uplink, which is the only one with IPv6.
 pub(super) const WAN_DEVICE: &str = "wan0";
 
-const SETUP_ARGS: &str = "setup --output - --lan lan0 --lan-address 192.0.2.1/24 --wan wan0 --wan-address dhcp --dhcp-range 192.0.2.100-192.0.2.249";
+const TANDEM_SETUP_ARGS: &str = "setup --output - --lan lan0 --lan-address 192.0.2.1/24 --wan wan0 --wan-address dhcp --dhcp-range 192.0.2.100-192.0.2.249";
 
 /// The options from which a whole-site test builds its network and cluster.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SiteSpec {
-    pub(super) layout: Layout,
+    pub(super) layout: SiteLayout,
     pub(super) has_witness: bool,
     /// Whether the switch ports accept XDP redirects. Otherwise the nodes select the TC fast path.
     pub(super) allows_xdp: bool,
@@ -31,7 +32,7 @@ pub(super) struct SiteSpec {
 }
 
 impl SiteSpec {
-    pub(super) fn new(layout: Layout) -> Self {
+    pub(super) fn new(layout: SiteLayout) -> Self {
         Self {
             layout,
             has_witness: false,
@@ -49,7 +50,7 @@ impl SiteSpec {
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(super) enum Layout {
+pub(super) enum SiteLayout {
     /// The unchanged output of `tandem setup`.
     Setup,
     /// The output of `tandem setup`, followed by `extended.conf`.
@@ -103,14 +104,14 @@ impl Uplink {
     }
 
     /// This uplink after its provider has changed the subnet.
-    pub(super) fn with_other_subnet(self) -> Self {
+    pub(super) fn with_renumbered_subnet(self) -> Self {
         let [_, _, c] = self.subnet;
         let subnet = [198, 19, c];
         Self { subnet, ..self }
     }
 }
 
-impl Layout {
+impl SiteLayout {
     pub(super) fn configuration(self) -> Result<String> {
         let addition = match self {
             Self::Setup => "",
@@ -121,7 +122,9 @@ impl Layout {
                 );
             }
         };
-        let output = tandem_command().args(SETUP_ARGS.split(' ')).output()?;
+        let output = tandem_command()
+            .args(TANDEM_SETUP_ARGS.split(' '))
+            .output()?;
         ensure!(output.status.success(), "{output:?}");
         Ok(String::from_utf8(output.stdout)? + addition)
     }
@@ -148,7 +151,7 @@ impl Layout {
     }
 
     /// The name of the LAN that contains the target of the port forward.
-    pub(super) fn server_lan(self) -> &'static str {
+    pub(super) fn port_forward_target_lan(self) -> &'static str {
         match self {
             Self::Setup | Self::Extended => "lan",
             Self::Office => "servers",
@@ -189,7 +192,7 @@ impl Layout {
         self != Self::Setup
     }
 
-    pub(super) fn has_host_service(self) -> bool {
+    pub(super) fn exposes_linux_host_service(self) -> bool {
         self != Self::Setup
     }
 
@@ -199,12 +202,12 @@ impl Layout {
     }
 
     /// Whether this layout has the wide UDP port forward, the DNS redirect and the local DNS record of `extended.conf`.
-    pub(super) fn has_extended_services(self) -> bool {
+    pub(super) fn uses_extended_config_file(self) -> bool {
         self == Self::Extended
     }
 
     /// Whether the router probes a host beyond each provider's gateway.
-    pub(super) fn has_path_probes(self) -> bool {
+    pub(super) fn probes_hosts_beyond_gateways(self) -> bool {
         self == Self::Office
     }
 }

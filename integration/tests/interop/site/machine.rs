@@ -37,12 +37,12 @@ pub(super) struct Machine {
     site: SiteSpec,
     home: PathBuf,
     process: Option<Process>,
-    kernel: Option<RunningKernel>,
+    kernel: Option<PoweredOnState>,
     disk: TestFileSystem,
 }
 
 /// The state of a running machine that a power cut destroys: its network namespace, devices and host service.
-struct RunningKernel {
+struct PoweredOnState {
     host: Host,
     devices: Vec<&'static str>,
     _host_service: tcp::TcpEchoServer,
@@ -62,7 +62,7 @@ impl Machine {
             kernel: None,
             disk,
         };
-        machine.apply(&topology.switch, &[NodeFault::Killed])?;
+        machine.apply_faults(&topology.switch, &[NodeFault::Killed])?;
         Ok(machine)
     }
 
@@ -75,7 +75,7 @@ impl Machine {
     }
 
     /// Runs `tandem cluster` with `words`, the arguments of `init` or `join`, and starts the member.
-    pub(super) fn init_or_join(&mut self, words: &[&str]) -> Result<()> {
+    pub(super) fn init_or_join_cluster(&mut self, words: &[&str]) -> Result<()> {
         let own = ha_address(self.member);
         let mut settings = vec![format!("api-socket = \"{}\"", self.api_socket().display())];
         let mut command = tandem_command();
@@ -105,7 +105,7 @@ impl Machine {
     }
 
     /// Brings the machine into the state that `faults` describes, and repairs all other faults.
-    pub(super) fn apply(&mut self, switch: &Switch, faults: &[NodeFault]) -> Result<()> {
+    pub(super) fn apply_faults(&mut self, switch: &Switch, faults: &[NodeFault]) -> Result<()> {
         let has = |fault| faults.contains(&fault);
         if has(NodeFault::PowerCut) {
             return self.cut_power(switch);
@@ -113,13 +113,13 @@ impl Machine {
         if self.kernel.is_none() {
             self.boot(has(NodeFault::BootWithReadOnlyDisk))?;
         }
-        self.set_devices(switch, faults)?;
-        self.set_clock(faults)?;
+        self.apply_link_faults(switch, faults)?;
+        self.apply_clock_faults(faults)?;
         self.set_dnsmasq_installed(!has(NodeFault::DnsmasqMissing))?;
         if has(NodeFault::DiskFull) {
             self.fill_disk()?;
-        } else if self.filler_file_path().exists() && !has(NodeFault::BootWithReadOnlyDisk) {
-            fs::remove_file(self.filler_file_path())?;
+        } else if self.disk_filler_path().exists() && !has(NodeFault::BootWithReadOnlyDisk) {
+            fs::remove_file(self.disk_filler_path())?;
         }
         if has(NodeFault::Killed) {
             self.process = None;
@@ -175,7 +175,7 @@ impl Machine {
         let file = File::options()
             .create(true)
             .append(true)
-            .open(self.filler_file_path());
+            .open(self.disk_filler_path());
         match file.and_then(|mut it| io::copy(&mut io::repeat(1).take(1 << 27), &mut it)) {
             Err(error)
                 if matches!(
@@ -190,7 +190,7 @@ impl Machine {
     }
 
     /// Overwrites the file `name` in the data directory with garbage, or every file below it if it is a directory.
-    pub(super) fn corrupt_data(&self, name: &str) -> Result<()> {
+    pub(super) fn corrupt_data_files(&self, name: &str) -> Result<()> {
         let mut paths = vec![self.disk.path.join(name)];
         while let Some(path) = paths.pop() {
             if path.is_dir() {
@@ -230,7 +230,7 @@ impl Machine {
             Ok(Some(mount(none, &self.disk.path, none, flags, none)?))
         })?;
         let host = Host::new(self.member.name())?;
-        self.kernel = Some(RunningKernel {
+        self.kernel = Some(PoweredOnState {
             _host_service: tcp::TcpEchoServer::start(&host, SSH_PORT)?,
             host,
             devices: Vec::new(),
@@ -238,8 +238,8 @@ impl Machine {
         Ok(())
     }
 
-    fn set_devices(&mut self, switch: &Switch, faults: &[NodeFault]) -> Result<()> {
-        let RunningKernel { host, devices, .. } =
+    fn apply_link_faults(&mut self, switch: &Switch, faults: &[NodeFault]) -> Result<()> {
+        let PoweredOnState { host, devices, .. } =
             self.kernel.as_mut().context("the machine is off")?;
         let all = match self.member {
             Member::Node(_) => self.site.layout.devices(),
@@ -283,11 +283,14 @@ impl Machine {
         Ok(())
     }
 
-    fn set_clock(&self, faults: &[NodeFault]) -> Result<()> {
+    fn apply_clock_faults(&self, faults: &[NodeFault]) -> Result<()> {
         let mut offset_hours = 0;
         for fault in faults {
             if let NodeFault::ClockStep { hours } = fault {
-                ensure!(self.site.uses_faketime, "a clock step needs `steps_clocks`");
+                ensure!(
+                    self.site.uses_faketime,
+                    "a clock step needs `uses_faketime`"
+                );
                 offset_hours = *hours;
             }
         }
@@ -350,7 +353,7 @@ impl Machine {
         Ok(&self.kernel.as_ref().context("the machine is off")?.host)
     }
 
-    fn filler_file_path(&self) -> PathBuf {
+    fn disk_filler_path(&self) -> PathBuf {
         self.disk.path.join("ballast")
     }
 }

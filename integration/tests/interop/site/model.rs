@@ -3,12 +3,12 @@
 use lab::topology::Side;
 
 use super::faults::{self, Fault, LinkFault, NodeFault, ProviderFault};
-use super::layout::{HA_DEVICE, LAN_DEVICE, Lan, Layout, WAN_DEVICE};
+use super::layout::{HA_DEVICE, LAN_DEVICE, Lan, SiteLayout, WAN_DEVICE};
 
 /// Something that a network service of the test site needs, besides a running node. No service may depend on the disk,
 /// the clock or a quorum.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Dependency {
+pub(super) enum ServiceDependency {
     Lan(Lan),
     /// IPv4 connectivity to the Internet through the uplink with this device name, with its usual public address.
     Uplink(&'static str),
@@ -24,21 +24,21 @@ pub(super) enum Dependency {
 
 #[derive(Clone, Copy)]
 pub(super) struct AvailabilityModel<'a> {
-    pub(super) layout: Layout,
+    pub(super) layout: SiteLayout,
     pub(super) faults: &'a [Fault],
 }
 
 impl AvailabilityModel<'_> {
-    pub(super) fn can_provide(self, side: Side, needs: &[Dependency]) -> bool {
+    pub(super) fn can_provide_service(self, side: Side, needs: &[ServiceDependency]) -> bool {
         self.is_running(side) && needs.iter().all(|need| self.is_dependency_met(side, *need))
     }
 
     /// The nodes that may be active. A node is excluded if its peer can provide all of its services, and more.
-    pub(super) fn eligible_nodes(self, services: &[&[Dependency]]) -> Vec<Side> {
+    pub(super) fn nodes_that_may_be_active(self, services: &[&[ServiceDependency]]) -> Vec<Side> {
         let has_more = |side: Side| {
-            services
-                .iter()
-                .any(|it| self.can_provide(side, it) && !self.can_provide(side.other(), it))
+            services.iter().any(|it| {
+                self.can_provide_service(side, it) && !self.can_provide_service(side.other(), it)
+            })
         };
         Side::BOTH
             .into_iter()
@@ -47,14 +47,17 @@ impl AvailabilityModel<'_> {
     }
 
     /// The current faults that each deprive a node of one of `needs`, or of one alternative for it.
-    pub(super) fn faults_affecting(self, needs: &[Dependency]) -> Vec<Fault> {
+    pub(super) fn faults_affecting(self, needs: &[ServiceDependency]) -> Vec<Fault> {
         let mut needs = needs.to_vec();
-        if needs.iter().any(|it| matches!(it, Dependency::AnyUplink)) {
+        if needs
+            .iter()
+            .any(|it| matches!(it, ServiceDependency::AnyUplink))
+        {
             needs.extend(
                 self.layout
                     .uplinks()
                     .iter()
-                    .map(|it| Dependency::Uplink(it.device)),
+                    .map(|it| ServiceDependency::Uplink(it.device)),
             );
         }
         let is_cause = |fault: &Fault| {
@@ -64,29 +67,29 @@ impl AvailabilityModel<'_> {
             };
             Side::BOTH
                 .iter()
-                .any(|side| !alone.can_provide(*side, &needs))
+                .any(|side| !alone.can_provide_service(*side, &needs))
         };
         self.faults.iter().copied().filter(is_cause).collect()
     }
 
-    fn is_dependency_met(self, side: Side, need: Dependency) -> bool {
+    fn is_dependency_met(self, side: Side, need: ServiceDependency) -> bool {
         use ProviderFault::{
             ChangesSubnet, DhcpDown, LeaseExpires, NoTransit, Renumbers, Unreachable,
         };
         let reaches = |device, obstacles: &[ProviderFault]| {
-            self.has_link(side, device)
+            self.can_use_link(side, device)
                 && !obstacles
                     .iter()
                     .any(|it| self.faults.contains(&Fault::Provider(device, *it)))
         };
         match need {
-            Dependency::Lan(lan) => {
-                self.has_link(side, LAN_DEVICE)
+            ServiceDependency::Lan(lan) => {
+                self.can_use_link(side, LAN_DEVICE)
                     && lan
                         .vlan
-                        .is_none_or(|it| self.has_none_of(side, &[NodeFault::DeadVlan(it)]))
+                        .is_none_or(|it| self.has_none_of_faults(side, &[NodeFault::DeadVlan(it)]))
             }
-            Dependency::Uplink(device) => reaches(
+            ServiceDependency::Uplink(device) => reaches(
                 device,
                 &[
                     Unreachable,
@@ -96,25 +99,27 @@ impl AvailabilityModel<'_> {
                     ChangesSubnet,
                 ],
             ),
-            Dependency::CurrentAddress(device) => {
+            ServiceDependency::CurrentAddress(device) => {
                 reaches(device, &[Unreachable, NoTransit, LeaseExpires, Renumbers])
             }
-            Dependency::AnyUplink => self
+            ServiceDependency::AnyUplink => self
                 .layout
                 .uplinks()
                 .iter()
                 .any(|it| reaches(it.device, &[Unreachable, NoTransit, LeaseExpires])),
-            Dependency::Ipv6Uplink => reaches(WAN_DEVICE, &[Unreachable]),
-            Dependency::ProviderDhcp(device) => {
+            ServiceDependency::Ipv6Uplink => reaches(WAN_DEVICE, &[Unreachable]),
+            ServiceDependency::ProviderDhcp(device) => {
                 reaches(device, &[Unreachable, DhcpDown, LeaseExpires])
             }
-            Dependency::Resolver => !self.faults.contains(&Fault::ResolverDown),
-            Dependency::Dnsmasq => self.has_none_of(side, &[NodeFault::DnsmasqMissing]),
+            ServiceDependency::Resolver => !self.faults.contains(&Fault::ResolverDown),
+            ServiceDependency::Dnsmasq => {
+                self.has_none_of_faults(side, &[NodeFault::DnsmasqMissing])
+            }
         }
     }
 
     fn is_running(self, side: Side) -> bool {
-        self.has_none_of(
+        self.has_none_of_faults(
             side,
             &[NodeFault::PowerCut, NodeFault::Killed, NodeFault::Paused],
         )
@@ -122,15 +127,15 @@ impl AvailabilityModel<'_> {
 
     /// Whether node `side` can use `device`: by its own link or, if each node has lost a different cable, through its
     /// peer.
-    fn has_link(self, side: Side, device: &'static str) -> bool {
+    fn can_use_link(self, side: Side, device: &'static str) -> bool {
         let is_pulled = |side, device| {
-            !self.has_none_of(side, &[NodeFault::Link(device, LinkFault::Unplugged)])
+            !self.has_none_of_faults(side, &[NodeFault::Link(device, LinkFault::Unplugged)])
         };
         let peer = side.other();
-        self.has_own_link(side, device)
+        self.has_working_local_link(side, device)
             || (is_pulled(side, device)
                 && self.is_running(peer)
-                && self.has_own_link(peer, device)
+                && self.has_working_local_link(peer, device)
                 && self
                     .layout
                     .devices()
@@ -138,17 +143,17 @@ impl AvailabilityModel<'_> {
                     .any(|it| is_pulled(peer, it))
                 && Side::BOTH
                     .iter()
-                    .all(|it| self.has_own_link(*it, HA_DEVICE)))
+                    .all(|it| self.has_working_local_link(*it, HA_DEVICE)))
     }
 
-    fn has_own_link(self, side: Side, device: &str) -> bool {
+    fn has_working_local_link(self, side: Side, device: &str) -> bool {
         let faults = faults::node_faults(self.faults, side, self.layout);
         !faults
             .iter()
             .any(|it| matches!(it, NodeFault::Link(at, _) if *at == device))
     }
 
-    fn has_none_of(self, side: Side, any: &[NodeFault]) -> bool {
+    fn has_none_of_faults(self, side: Side, any: &[NodeFault]) -> bool {
         !faults::node_faults(self.faults, side, self.layout)
             .iter()
             .any(|it| any.contains(it))

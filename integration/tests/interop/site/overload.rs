@@ -23,15 +23,15 @@ const GUEST_MAC: MacAddr = MacAddr([2, 2, 0, 0, 0, 0x90]);
 const GUEST_HOST_NUMBER: u8 = 90;
 const BURSTS_PER_SECOND: u32 = 25;
 /// The time after which a load ends by itself.
-const MAX_LOAD_SECONDS: u32 = 120;
+const MAX_FLOOD_SECONDS: u32 = 120;
 /// The number of TCP connections that the guest tries to keep open.
 const MAX_IDLE_CONNECTIONS: usize = 150;
 /// The number of unused IPv6 addresses that the guest's sweep covers.
-const SWEPT_IPV6_ADDRESSES: u32 = 2_000;
-const SWEPT_PORT: u16 = 4_000;
+const SCANNED_IPV6_ADDRESS_COUNT: u32 = 2_000;
+const ADDRESS_SCAN_PORT: u16 = 4_000;
 
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Overload {
+pub(super) enum FloodKind {
     /// Queries for names whose servers do not answer.
     DnsOverUdp,
     /// Idle connections to the DNS forwarder.
@@ -44,7 +44,7 @@ pub(super) enum Overload {
     Mdns,
 }
 
-impl Overload {
+impl FloodKind {
     pub(super) const ALL: [Self; 5] = [
         Self::DnsOverUdp,
         Self::DnsOverTcp,
@@ -53,8 +53,9 @@ impl Overload {
         Self::Mdns,
     ];
 
-    /// The rate of this load. Combined with the others it is lower, because the sum must not saturate the one session
-    /// processor of an unoptimised build. It still exceeds the host's limit.
+    /// The packet rate of this flood. It is lower if all floods run together (`is_combined`), because their sum must
+    /// not saturate the single session processor of an unoptimised build. The lower rate still exceeds the router's
+    /// per-host limit.
     const fn messages_per_second(self, is_combined: bool) -> u32 {
         let (alone, combined) = match self {
             Self::DnsOverTcp => (50, 25),
@@ -68,7 +69,7 @@ impl Overload {
 }
 
 /// Sends the message with the given sequence number.
-type Sender = Box<dyn FnMut(u32) -> io::Result<()> + Send>;
+type FloodSender = Box<dyn FnMut(u32) -> io::Result<()> + Send>;
 
 pub(super) struct Guest {
     host: Host,
@@ -77,20 +78,20 @@ pub(super) struct Guest {
 }
 
 /// A load that the guest is sending. Dropping it ends the load.
-pub(super) struct RunningLoad {
+pub(super) struct RunningFlood {
     messages_per_second: u32,
     sent: Arc<AtomicU32>,
     started_at: Duration,
 }
 
-impl RunningLoad {
+impl RunningFlood {
     /// Whether the guest has sent the messages of `seconds` at the full rate.
     pub(super) fn has_sent_for(&self, seconds: u32) -> bool {
         self.sent.load(Ordering::Relaxed) >= seconds * self.messages_per_second
     }
 
     pub(super) fn has_ended(&self) -> bool {
-        elapsed_since(self.started_at).as_secs() >= MAX_LOAD_SECONDS.into()
+        elapsed_since(self.started_at).as_secs() >= MAX_FLOOD_SECONDS.into()
     }
 }
 
@@ -121,7 +122,7 @@ impl Guest {
     }
 
     /// Whether `text` contains one of the guest's addresses.
-    pub(super) fn is_named_in(&self, text: &str) -> bool {
+    pub(super) fn address_appears_in(&self, text: &str) -> bool {
         [
             self.lan.address(GUEST_HOST_NUMBER).to_string(),
             self.lan.ipv6_address(GUEST_HOST_NUMBER.into()).to_string(),
@@ -131,30 +132,30 @@ impl Guest {
         .any(|it| text.contains(it))
     }
 
-    pub(super) fn start_alone(&self, kind: Overload) -> Result<RunningLoad> {
+    pub(super) fn start_single_flood(&self, kind: FloodKind) -> Result<RunningFlood> {
         self.start(kind, kind.messages_per_second(false))
     }
 
-    pub(super) fn start_all(&self) -> Result<Vec<RunningLoad>> {
-        let start = |kind: Overload| self.start(kind, kind.messages_per_second(true));
-        Overload::ALL.into_iter().map(start).collect()
+    pub(super) fn start_all_floods(&self) -> Result<Vec<RunningFlood>> {
+        let start = |kind: FloodKind| self.start(kind, kind.messages_per_second(true));
+        FloodKind::ALL.into_iter().map(start).collect()
     }
 
-    fn start(&self, kind: Overload, rate: u32) -> Result<RunningLoad> {
+    fn start(&self, kind: FloodKind, rate: u32) -> Result<RunningFlood> {
         log_event(format!("OVERLOAD {kind:?}, {rate} a second"));
         let mut transmit = self.sender(kind)?;
-        let load = RunningLoad {
+        let load = RunningFlood {
             messages_per_second: rate,
             sent: Arc::default(),
             started_at: wait::monotonic_now(),
         };
         let (sent, start) = (Arc::downgrade(&load.sent), load.started_at);
         self.host.spawn_thread("overload", move || {
-            for number in 0..rate * MAX_LOAD_SECONDS {
+            for number in 0..rate * MAX_FLOOD_SECONDS {
                 if number.is_multiple_of(rate / BURSTS_PER_SECOND) {
                     std::thread::sleep(Duration::from_secs(1) / BURSTS_PER_SECOND);
                 }
-                let is_over = elapsed_since(start).as_secs() >= MAX_LOAD_SECONDS.into();
+                let is_over = elapsed_since(start).as_secs() >= MAX_FLOOD_SECONDS.into();
                 let Some(sent) = sent.upgrade().filter(|_| !is_over) else {
                     return;
                 };
@@ -164,21 +165,21 @@ impl Guest {
         Ok(load)
     }
 
-    fn sender(&self, kind: Overload) -> Result<Sender> {
+    fn sender(&self, kind: FloodKind) -> Result<FloodSender> {
         let forwarder = SocketAddr::from((self.lan.address(1), DNS_PORT));
         let bind = |ip: IpAddr, port| anyhow::Ok(self.host.run(|| UdpSocket::bind((ip, port)))??);
         Ok(match kind {
-            Overload::DnsOverUdp => {
+            FloodKind::DnsOverUdp => {
                 let socket = bind(Ipv4Addr::UNSPECIFIED.into(), 0)?;
                 Box::new(move |_| {
-                    let name = format!("dead.{}", dns::new_name("example"));
+                    let name = format!("dead.{}", dns::unique_uncached_name("example"));
                     socket
                         .send_to(&dns::encode_query(&name), forwarder)
                         .map(drop)
                 })
             }
-            Overload::DnsOverTcp => idle_connections(forwarder),
-            Overload::Dhcp => {
+            FloodKind::DnsOverTcp => idle_connection_flood(forwarder),
+            FloodKind::Dhcp => {
                 let socket = bind(Ipv4Addr::UNSPECIFIED.into(), 68)?;
                 socket.set_broadcast(true)?;
                 Box::new(move |number| {
@@ -187,17 +188,19 @@ impl Guest {
                         .map(drop)
                 })
             }
-            Overload::NeighborResolution => {
+            FloodKind::NeighborResolution => {
                 let (socket, lan) = (bind(Ipv6Addr::UNSPECIFIED.into(), 0)?, self.swept_lan);
                 Box::new(move |number| {
-                    let target = swept_address(lan, number);
-                    socket.send_to(b"sweep", (target, SWEPT_PORT)).map(drop)
+                    let target = scan_target_address(lan, number);
+                    socket
+                        .send_to(b"sweep", (target, ADDRESS_SCAN_PORT))
+                        .map(drop)
                 })
             }
-            Overload::Mdns => {
+            FloodKind::Mdns => {
                 let socket = dns::mdns_socket(&self.host, self.lan.address(GUEST_HOST_NUMBER))?;
                 Box::new(move |_| {
-                    let query = dns::encode_query(&dns::new_name("local"));
+                    let query = dns::encode_query(&dns::unique_uncached_name("local"));
                     socket.send_to(&query, MDNS_GROUP).map(drop)
                 })
             }
@@ -205,8 +208,9 @@ impl Guest {
     }
 }
 
-/// Opens a connection per call without waiting for it, and closes the oldest one beyond the limit.
-fn idle_connections(server: SocketAddr) -> Sender {
+/// Returns a sender that starts one TCP connection to `server` per call, without waiting for the handshake. Beyond
+/// `MAX_IDLE_CONNECTIONS`, it closes the oldest connection.
+fn idle_connection_flood(server: SocketAddr) -> FloodSender {
     let mut open = VecDeque::new();
     Box::new(move |_| {
         let socket = Socket::new(Domain::IPV4, Type::STREAM.nonblocking(), None)?;
@@ -218,13 +222,13 @@ fn idle_connections(server: SocketAddr) -> Sender {
 }
 
 /// The destination of packet `number` of a sweep of `lan`, alternately in IPv4 and IPv6.
-fn swept_address(lan: Lan, number: u32) -> Ipv6Addr {
+fn scan_target_address(lan: Lan, number: u32) -> Ipv6Addr {
     let index = number / 2;
     if number.is_multiple_of(2) {
         let host = u8::try_from(4 + index % 250).unwrap_or(u8::MAX);
         lan.address(host).to_ipv6_mapped()
     } else {
-        lan.ipv6_address(0x1000 + index % SWEPT_IPV6_ADDRESSES)
+        lan.ipv6_address(0x1000 + index % SCANNED_IPV6_ADDRESS_COUNT)
     }
 }
 

@@ -17,7 +17,7 @@ use anyhow::{Result, bail, ensure};
 use integration::wait;
 use lab::topology::Side;
 
-use super::clients::ClientRecord;
+use super::clients::ClientResults;
 use super::denied::DeniedTraffic;
 use super::faults::{Fault, NodeFault};
 use super::model::AvailabilityModel;
@@ -28,12 +28,12 @@ use super::timeline::elapsed_since;
 pub(super) const MAX_OUTAGE: Duration = Duration::from_secs(15);
 
 #[derive(Default)]
-pub(super) struct PropertyChecker {
+pub(super) struct SiteInvariantChecker {
     /// The time of the last fault or repair.
-    pub(super) last_change_at: Duration,
+    pub(super) last_fault_or_repair_at: Duration,
     /// Whether the active node was killed while its verdict was `protected`. Every service must then work, regardless
     /// of the model.
-    pub(super) killed_while_protected: bool,
+    pub(super) expects_lossless_failover: bool,
     /// The names of the services that must currently work, each with the time since when.
     required_since: BTreeMap<String, Duration>,
     /// The names of the long-lived connections that the injected faults may legitimately have ended.
@@ -42,10 +42,10 @@ pub(super) struct PropertyChecker {
     restarted_nodes: Vec<Side>,
 }
 
-impl PropertyChecker {
+impl SiteInvariantChecker {
     /// Records that `fault` was injected or repaired.
     pub(super) fn record_fault_change(&mut self, fault: Fault) {
-        self.last_change_at = wait::monotonic_now();
+        self.last_fault_or_repair_at = wait::monotonic_now();
         if let Fault::Node(side, fault) = fault
             && (fault.cuts_power() || fault == NodeFault::Killed)
         {
@@ -60,7 +60,7 @@ impl PropertyChecker {
         let excused = std::mem::take(&mut self.excused_connections);
         for service in services.iter().filter(|it| excused.contains(&it.name)) {
             if let Some(flag) = &service.may_reconnect {
-                service.record.lock().last_success.end = wait::monotonic_now();
+                service.client_results.lock().last_success.end = wait::monotonic_now();
                 flag.store(true, Ordering::Relaxed);
             }
         }
@@ -68,12 +68,16 @@ impl PropertyChecker {
     }
 
     /// Whether every required service has had a successful attempt that started after `moment`, and no failure since.
-    pub(super) fn all_work_since(&self, services: &[Service], moment: Duration) -> bool {
+    pub(super) fn required_services_work_since(
+        &self,
+        services: &[Service],
+        moment: Duration,
+    ) -> bool {
         services
             .iter()
             .filter(|it| self.required_since.contains_key(&it.name))
             .all(|service| {
-                let record = service.record.lock();
+                let record = service.client_results.lock();
                 record.last_success.start > moment && record.last_failure.is_none()
             })
     }
@@ -85,13 +89,13 @@ impl PropertyChecker {
         statuses: &[NodeStatus],
         denied: &DeniedTraffic,
     ) -> Result<()> {
-        if let Some(traffic) = denied.detect_leak() {
+        if let Some(traffic) = denied.describe_leaked_traffic() {
             bail!("property 4: denied traffic arrived: {traffic}");
         }
         self.update_required_services(model, services, statuses);
         for service in services {
-            let record = service.record.lock().clone();
-            if let Some(answer) = &record.wrong_answer {
+            let record = service.client_results.lock().clone();
+            if let Some(answer) = &record.invalid_reply_error {
                 bail!("{}: {answer}", service.name);
             }
             if elapsed_since(record.last_success.end) > MAX_OUTAGE
@@ -110,21 +114,25 @@ impl PropertyChecker {
         services: &[Service],
         statuses: &[NodeStatus],
     ) {
-        let needs: Vec<_> = services.iter().map(|it| it.needs.as_slice()).collect();
-        let best = model.eligible_nodes(&needs);
+        let needs: Vec<_> = services
+            .iter()
+            .map(|it| it.dependencies.as_slice())
+            .collect();
+        let best = model.nodes_that_may_be_active(&needs);
         let active = status::sole_active_status(statuses)
             .map(|it| it.side)
             .filter(|it| best.contains(it));
         let has_sessions = best.iter().any(|it| !self.restarted_nodes.contains(it));
         for service in services {
-            let provides = |side: &Side| model.can_provide(*side, &service.needs);
+            let provides = |side: &Side| model.can_provide_service(*side, &service.dependencies);
             let is_certain = best.iter().all(provides);
             if service.may_reconnect.is_some()
-                && !(self.killed_while_protected || (is_certain && has_sessions))
+                && !(self.expects_lossless_failover || (is_certain && has_sessions))
             {
                 self.excused_connections.insert(service.name.clone());
             }
-            let is_due = self.killed_while_protected || is_certain || active.iter().any(provides);
+            let is_due =
+                self.expects_lossless_failover || is_certain || active.iter().any(provides);
             if is_due && !self.excused_connections.contains(&service.name) {
                 self.required_since
                     .entry(service.name.clone())
@@ -135,14 +143,14 @@ impl PropertyChecker {
         }
     }
 
-    /// Fails if `service`, which has been down for [`MAX_OUTAGE`], should have recovered by now (properties 1 and 3 of
-    /// the site test).
-    fn check_service_recovery(&self, service: &Service, record: &ClientRecord) -> Result<()> {
+    /// Fails if `service`, which has been down for [`MAX_OUTAGE`], should have recovered by now: either a node can
+    /// provide it, or the active node was killed while it reported `protected`.
+    fn check_service_recovery(&self, service: &Service, record: &ClientResults) -> Result<()> {
         let name = &service.name;
         if self
             .required_since
             .get(name)
-            .is_none_or(|it| elapsed_since(self.last_change_at.max(*it)) <= MAX_OUTAGE)
+            .is_none_or(|it| elapsed_since(self.last_fault_or_repair_at.max(*it)) <= MAX_OUTAGE)
         {
             return Ok(());
         }
@@ -151,7 +159,7 @@ impl PropertyChecker {
             .as_ref()
             .map_or("no result", |(_, error)| error);
         ensure!(
-            !self.killed_while_protected,
+            !self.expects_lossless_failover,
             "property 3: the verdict was protected, but killing the active node ended '{name}': {error}"
         );
         bail!(
@@ -159,13 +167,13 @@ impl PropertyChecker {
         )
     }
 
-    /// Checks that the nodes report the cause, and not `protected`, for a `service` that has been down for
-    /// [`MAX_OUTAGE`] (property 2 of the site test).
+    /// Checks that a failed check in `show ha` names the cause, and that no node reports `protected`, for a `service`
+    /// that has been down for [`MAX_OUTAGE`].
     fn check_outage_reported(
         &self,
         model: AvailabilityModel<'_>,
         service: &Service,
-        record: &ClientRecord,
+        record: &ClientResults,
         statuses: &[NodeStatus],
     ) -> Result<()> {
         let (name, Some((attempt, error))) = (&service.name, &record.last_failure) else {
@@ -178,16 +186,18 @@ impl PropertyChecker {
         {
             // A client notices a repair only at its next attempt, so the verdict must span a whole failed one.
             ensure!(
-                status.protected_since.is_none_or(|it| it > attempt.start),
+                status
+                    .ha_status_protected_since
+                    .is_none_or(|it| it > attempt.start),
                 "property 2: '{name}' has been down for {MAX_OUTAGE:?} ({error}), but node {} says protected",
                 status.side.name()
             );
         }
-        let causes = model.faults_affecting(&service.needs);
-        let deadline = deadline.max(self.last_change_at + MAX_OUTAGE);
+        let causes = model.faults_affecting(&service.dependencies);
+        let deadline = deadline.max(self.last_fault_or_repair_at + MAX_OUTAGE);
         let running = Side::BOTH
             .iter()
-            .filter(|it| model.can_provide(**it, &[]))
+            .filter(|it| model.can_provide_service(**it, &[]))
             .count();
         let answers = statuses
             .iter()
@@ -201,10 +211,12 @@ impl PropertyChecker {
         }
         let words: Vec<_> = causes
             .iter()
-            .flat_map(|it| it.status_keywords(model.layout))
+            .flat_map(|it| it.expected_show_ha_keywords(model.layout))
             .collect();
         ensure!(
-            statuses.iter().any(|it| it.mentions_any(&words)),
+            statuses
+                .iter()
+                .any(|it| it.failed_checks_mention_any(&words)),
             "property 2: '{name}' has been down for {MAX_OUTAGE:?} because of {causes:?}, but no failed check has any of {words:?}"
         );
         Ok(())

@@ -35,7 +35,7 @@ impl SiteCluster {
             topology,
             faults: Vec::new(),
         };
-        rig.apply()?;
+        rig.apply_faults()?;
         let file = directory.join("site.conf");
         fs::write(&file, site.layout.configuration()?)?;
         let init = [
@@ -63,7 +63,7 @@ impl SiteCluster {
         Ok(rig)
     }
 
-    pub(super) fn model(&self) -> AvailabilityModel<'_> {
+    pub(super) fn availability_model(&self) -> AvailabilityModel<'_> {
         AvailabilityModel {
             layout: self.topology.layout,
             faults: &self.faults,
@@ -85,16 +85,16 @@ impl SiteCluster {
                 self.cut_power(side)?;
             }
             if fault == NodeFault::BootWithDamagedStore {
-                self.node(side)?.corrupt_data("control")?;
+                self.node(side)?.corrupt_data_files("control")?;
             } else if fault == NodeFault::BootWithDamagedLeases {
-                self.node(side)?.corrupt_data("dhcp.leases")?;
+                self.node(side)?.corrupt_data_files("dhcp.leases")?;
             } else if fault == NodeFault::DnsmasqKilled {
                 self.signal_dnsmasq(side, Signal::SIGKILL)?;
             } else if fault == NodeFault::DnsmasqHung {
                 self.signal_dnsmasq(side, Signal::SIGSTOP)?;
             }
         }
-        self.apply()
+        self.apply_faults()
     }
 
     pub(super) fn repair(&mut self, fault: Fault) -> Result<()> {
@@ -105,7 +105,7 @@ impl SiteCluster {
         } else if let Fault::Node(side, NodeFault::BootWithDamagedStore) = fault {
             self.node(side)?.delete_damaged_store()?;
         }
-        self.apply()
+        self.apply_faults()
     }
 
     /// Refills the disks that have a disk-full fault, and fails if a member's process has exited by itself.
@@ -159,7 +159,7 @@ impl SiteCluster {
         }
         println!("\nThe complete logs are in {}", directory.display());
         for side in Side::BOTH {
-            if !self.model().can_provide(side, &[]) {
+            if !self.availability_model().can_provide_service(side, &[]) {
                 println!("\nNode {} is not running.", side.name());
                 continue;
             }
@@ -175,7 +175,7 @@ impl SiteCluster {
 
     fn add_member(&mut self, member: Member, site: SiteSpec, words: &[&str]) -> Result<()> {
         let mut machine = Machine::new(member, site, &self.topology)?;
-        machine.init_or_join(words)?;
+        machine.init_or_join_cluster(words)?;
         self.machines.push(machine);
         Ok(())
     }
@@ -214,8 +214,8 @@ impl SiteCluster {
 
     /// Brings all machines, switch ports and providers into the state that `self.faults` describes, so faults combine
     /// in any order.
-    fn apply(&mut self) -> Result<()> {
-        self.apply_port_filters()?;
+    fn apply_faults(&mut self) -> Result<()> {
+        self.apply_switch_frame_drops()?;
         let Self {
             machines,
             topology,
@@ -224,7 +224,7 @@ impl SiteCluster {
         for provider in &mut topology.providers {
             let device = provider.uplink.device;
             let has = |fault| faults.contains(&Fault::Provider(device, fault));
-            provider.set_subnet(has(ProviderFault::ChangesSubnet))?;
+            provider.set_subnet_renumbered(has(ProviderFault::ChangesSubnet))?;
             provider.set_leased_address(if has(ProviderFault::Renumbers) { 3 } else { 1 })?;
             let is_down = has(ProviderFault::DhcpDown) || has(ProviderFault::LeaseExpires);
             provider
@@ -248,12 +248,12 @@ impl SiteCluster {
                 Member::Witness if faults.contains(&Fault::WitnessOff) => vec![NodeFault::PowerCut],
                 Member::Witness => Vec::new(),
             };
-            machine.apply(&topology.switch, &own)?;
+            machine.apply_faults(&topology.switch, &own)?;
         }
         Ok(())
     }
 
-    fn apply_port_filters(&self) -> Result<()> {
+    fn apply_switch_frame_drops(&self) -> Result<()> {
         let mut ports = Vec::new();
         for side in Side::BOTH {
             for fault in faults::node_faults(&self.faults, side, self.topology.layout) {

@@ -12,7 +12,7 @@ use lab::topology::Side;
 use super::denied::DeniedTraffic;
 use super::faults::{Fault, NodeFault};
 use super::layout::SiteSpec;
-use super::properties::{MAX_OUTAGE, PropertyChecker};
+use super::properties::{MAX_OUTAGE, SiteInvariantChecker};
 use super::rig::SiteCluster;
 use super::schedule::{ACTIVE_SIDE, FaultRound};
 use super::services::Services;
@@ -21,19 +21,20 @@ use super::timeline::{elapsed_since, log_event};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How long the faults of a round stay in effect: long enough for an outage to exceed [`MAX_OUTAGE`].
-const FAULT_HOLD_TIME: Duration = MAX_OUTAGE.saturating_add(Duration::from_secs(2));
-/// The time limit of waits that no tested property bounds, such as for the verdict `protected` after a repair.
+const FAULT_DURATION: Duration = MAX_OUTAGE.saturating_add(Duration::from_secs(2));
+/// The time limit for waits whose duration is not under test, such as the wait for `show ha` to report `protected`
+/// after a repair.
 pub(super) const STEP_TIMEOUT: Duration = Duration::from_secs(90);
 /// The time allowed for asynchronous work: the replication of a new session, and the revalidation of sessions after a
 /// commit.
-const SETTLE_TIME: Duration = Duration::from_secs(1);
+const SESSION_SYNC_AND_RECHECK_WAIT: Duration = Duration::from_secs(1);
 
 pub(super) struct SiteRun<'a> {
-    pub(super) rig: &'a mut SiteCluster,
+    pub(super) cluster: &'a mut SiteCluster,
     pub(super) services: Services,
     status_pollers: Vec<StatusPoller>,
     denied: DeniedTraffic,
-    properties: PropertyChecker,
+    properties: SiteInvariantChecker,
     commit_count: u8,
 }
 
@@ -54,10 +55,10 @@ impl<'a> SiteRun<'a> {
         outcome
     }
 
-    fn start(rig: &'a mut SiteCluster) -> Result<Self> {
+    fn start(cluster: &'a mut SiteCluster) -> Result<Self> {
         let mut status_pollers = Vec::new();
         for side in Side::BOTH {
-            status_pollers.push(StatusPoller::start(side, rig.node(side)?.api_socket()));
+            status_pollers.push(StatusPoller::start(side, cluster.node(side)?.api_socket()));
         }
         wait::until_true("an active node", || {
             Ok(status_pollers
@@ -65,28 +66,29 @@ impl<'a> SiteRun<'a> {
                 .filter_map(StatusPoller::latest)
                 .any(|it| it.is_active()))
         })?;
-        let services = Services::start(&rig.topology)?;
+        let services = Services::start(&cluster.topology)?;
         let mut run = Self {
-            rig,
+            cluster,
             services,
             status_pollers,
             denied: DeniedTraffic::default(),
-            properties: PropertyChecker::default(),
+            properties: SiteInvariantChecker::default(),
             commit_count: 0,
         };
-        run.await_services()?;
-        run.denied.start(&run.rig.topology)?;
-        run.check_for_duration(SETTLE_TIME)?;
-        run.await_protected()?;
-        if run.rig.topology.layout.has_firewall_rules() {
-            run.denied.start_block_listed_traffic(&run.rig.topology)?;
+        run.await_working_services()?;
+        run.denied.start(&run.cluster.topology)?;
+        run.check_invariants_for(SESSION_SYNC_AND_RECHECK_WAIT)?;
+        run.await_ha_status_protected()?;
+        if run.cluster.topology.layout.has_firewall_rules() {
+            run.denied
+                .start_block_listed_traffic(&run.cluster.topology)?;
         }
         Ok(run)
     }
 
     pub(super) fn run_round(&mut self, round: &FaultRound) -> Result<()> {
         self.commit_policy_denying_open_flows()?;
-        let is_mirrored = self.await_protected()? != ACTIVE_SIDE;
+        let is_mirrored = self.await_ha_status_protected()? != ACTIVE_SIDE;
         let mut faults: Vec<_> = round
             .faults
             .iter()
@@ -95,24 +97,28 @@ impl<'a> SiteRun<'a> {
         let (last, earlier) = faults.split_last().context("a round needs a fault")?;
         for fault in earlier {
             self.inject(*fault)?;
-            self.check_for_duration(round.fault_gap)?;
+            self.check_invariants_for(round.delay_between_faults)?;
         }
         let side = round
-            .racing_commit
+            .node_committing_during_faults
             .map(|it| if is_mirrored { it.other() } else { it });
         let commit = side.map(|it| self.start_commit(it, &[])).transpose()?;
         self.inject(*last)?;
-        self.check_for_duration(FAULT_HOLD_TIME)?;
+        self.check_invariants_for(FAULT_DURATION)?;
         if let Some(process) = commit {
             log_event(format!("the racing commit said: {}", process.log_tail(1)));
         }
-        self.await_services_since(self.properties.last_change_at + MAX_OUTAGE / 2)?;
-        if status::sole_active_status(&self.statuses()).is_some_and(NodeStatus::is_protected) {
+        self.await_services_working_since(
+            self.properties.last_fault_or_repair_at + MAX_OUTAGE / 2,
+        )?;
+        if status::sole_active_status(&self.latest_node_statuses())
+            .is_some_and(NodeStatus::is_ha_status_protected)
+        {
             self.reopen_connections()?;
-            if let Some(active) =
-                status::sole_active_status(&self.statuses()).filter(|it| it.is_protected())
+            if let Some(active) = status::sole_active_status(&self.latest_node_statuses())
+                .filter(|it| it.is_ha_status_protected())
             {
-                faults.push(self.kill_protected_node(active.side, NodeFault::PowerCut)?);
+                faults.push(self.kill_active_and_expect_no_loss(active.side, NodeFault::PowerCut)?);
             }
         }
         if round.repairs_in_reverse {
@@ -120,8 +126,8 @@ impl<'a> SiteRun<'a> {
         }
         faults.into_iter().try_for_each(|it| self.repair(it))?;
         let active = self.await_recovery()?;
-        if let Some(how) = round.final_kill {
-            let fault = self.kill_protected_node(active, how)?;
+        if let Some(how) = round.active_node_kill_after_recovery {
+            let fault = self.kill_active_and_expect_no_loss(active, how)?;
             self.repair(fault)?;
             self.await_recovery()?;
         }
@@ -129,30 +135,30 @@ impl<'a> SiteRun<'a> {
     }
 
     pub(super) fn inject(&mut self, fault: Fault) -> Result<()> {
-        self.rig.inject(fault)?;
+        self.cluster.inject(fault)?;
         self.properties.record_fault_change(fault);
-        self.check_properties()
+        self.check_invariants()
     }
 
     /// Repairs `fault`, and waits until all services that must then work do so.
     pub(super) fn repair(&mut self, fault: Fault) -> Result<()> {
-        self.rig.repair(fault)?;
+        self.cluster.repair(fault)?;
         self.properties.record_fault_change(fault);
-        self.await_services()
+        self.await_working_services()
     }
 
     /// Waits until the pair is protected and all long-lived connections are open again. Returns the active side.
     pub(super) fn await_recovery(&mut self) -> Result<Side> {
-        self.await_protected()?;
+        self.await_ha_status_protected()?;
         self.reopen_connections()?;
-        self.await_protected()
+        self.await_ha_status_protected()
     }
 
     /// Waits until both nodes report the verdict `protected`, and returns the active side.
-    pub(super) fn await_protected(&mut self) -> Result<Side> {
-        self.check_until("the verdict protected", STEP_TIMEOUT, |run| {
-            let mut statuses = run.statuses();
-            statuses.retain(NodeStatus::is_protected);
+    pub(super) fn await_ha_status_protected(&mut self) -> Result<Side> {
+        self.check_invariants_until("the verdict protected", STEP_TIMEOUT, |run| {
+            let mut statuses = run.latest_node_statuses();
+            statuses.retain(NodeStatus::is_ha_status_protected);
             status::sole_active_status(&statuses)
                 .filter(|_| statuses.len() == 2)
                 .map(|it| it.side)
@@ -160,18 +166,18 @@ impl<'a> SiteRun<'a> {
     }
 
     /// Waits until the client of every service that must work has succeeded again.
-    pub(super) fn await_services(&mut self) -> Result<()> {
-        self.await_services_since(wait::monotonic_now())
+    pub(super) fn await_working_services(&mut self) -> Result<()> {
+        self.await_services_working_since(wait::monotonic_now())
     }
 
-    pub(super) fn check_for_duration(&mut self, span: Duration) -> Result<()> {
+    pub(super) fn check_invariants_for(&mut self, span: Duration) -> Result<()> {
         let start = wait::monotonic_now();
-        self.check_until("time to pass", Duration::MAX, |_| {
+        self.check_invariants_until("time to pass", Duration::MAX, |_| {
             (elapsed_since(start) >= span).then_some(())
         })
     }
 
-    pub(super) fn check_until<T>(
+    pub(super) fn check_invariants_until<T>(
         &mut self,
         what: &str,
         limit: Duration,
@@ -179,7 +185,7 @@ impl<'a> SiteRun<'a> {
     ) -> Result<T> {
         let start = wait::monotonic_now();
         loop {
-            self.check_properties()?;
+            self.check_invariants()?;
             if let Some(found) = found(self) {
                 return Ok(found);
             }
@@ -192,29 +198,29 @@ impl<'a> SiteRun<'a> {
     }
 
     /// The status of each node that has answered since the last fault or repair.
-    pub(super) fn statuses(&self) -> Vec<NodeStatus> {
+    pub(super) fn latest_node_statuses(&self) -> Vec<NodeStatus> {
         self.status_pollers
             .iter()
             .filter_map(StatusPoller::latest)
-            .filter(|it| it.requested_at > self.properties.last_change_at)
+            .filter(|it| it.requested_at > self.properties.last_fault_or_repair_at)
             .collect()
     }
 
-    fn check_properties(&mut self) -> Result<()> {
-        self.rig.refill_disks_and_check_processes()?;
-        let statuses = self.statuses();
+    fn check_invariants(&mut self) -> Result<()> {
+        self.cluster.refill_disks_and_check_processes()?;
+        let statuses = self.latest_node_statuses();
         self.properties.check(
-            self.rig.model(),
+            self.cluster.availability_model(),
             &self.services.all,
             &statuses,
             &self.denied,
         )
     }
 
-    fn await_services_since(&mut self, moment: Duration) -> Result<()> {
-        self.check_until("all services to work at once", STEP_TIMEOUT, |run| {
+    fn await_services_working_since(&mut self, moment: Duration) -> Result<()> {
+        self.check_invariants_until("all services to work at once", STEP_TIMEOUT, |run| {
             run.properties
-                .all_work_since(&run.services.all, moment)
+                .required_services_work_since(&run.services.all, moment)
                 .then_some(())
         })
     }
@@ -225,22 +231,24 @@ impl<'a> SiteRun<'a> {
             .reopen_interrupted_connections(&self.services.all)
         {
             log_event("RECONNECT the long connections that the faults may have ended");
-            self.await_services()?;
-            self.check_for_duration(SETTLE_TIME)?;
+            self.await_working_services()?;
+            self.check_invariants_for(SESSION_SYNC_AND_RECHECK_WAIT)?;
         }
         Ok(())
     }
 
     /// Kills the `active` node of a protected pair, and checks that no connection or service is lost (property 3 of the
     /// site test). Returns the fault, which is still in effect.
-    fn kill_protected_node(&mut self, active: Side, how: NodeFault) -> Result<Fault> {
+    fn kill_active_and_expect_no_loss(&mut self, active: Side, how: NodeFault) -> Result<Fault> {
         log_event("KILL the active node, which says protected");
         let fault = Fault::Node(active, how);
-        self.properties.killed_while_protected = true;
+        self.properties.expects_lossless_failover = true;
         self.inject(fault)?;
         // A new active node resets unknown connections only after 2 s.
-        self.await_services_since(wait::monotonic_now() + 2 * SETTLE_TIME)?;
-        self.properties.killed_while_protected = false;
+        self.await_services_working_since(
+            wait::monotonic_now() + 2 * SESSION_SYNC_AND_RECHECK_WAIT,
+        )?;
+        self.properties.expects_lossless_failover = false;
         Ok(fault)
     }
 
@@ -250,13 +258,13 @@ impl<'a> SiteRun<'a> {
         let [by_service, by_rule, by_set] =
             [210, 211, 212].map(|it| Ipv4Addr::new(198, 18, it, self.commit_count));
         let service = format!("config authority service denied-{}", self.commit_count);
-        let tenant = self.rig.topology.first_lan()?.lan.name;
+        let tenant = self.cluster.topology.first_lan()?.lan.name;
         let mut addresses = vec![by_service];
         let mut lines = vec![
             format!("{service} address {by_service}/32"),
             format!("{service} access-policy {tenant} permission deny"),
         ];
-        if self.rig.topology.layout.has_firewall_rules() {
+        if self.cluster.topology.layout.has_firewall_rules() {
             addresses.extend([by_rule, by_set]);
             lines.extend([
                 format!("config authority firewall rule 20 destination {by_rule}"),
@@ -265,21 +273,23 @@ impl<'a> SiteRun<'a> {
         }
         let mut flows = Vec::new();
         for address in addresses {
-            let flow = self.denied.open_flow(&self.rig.topology, address)?;
-            self.check_until("a flow that is still allowed", MAX_OUTAGE, |_| {
-                flow.has_arrived().then_some(())
+            let flow = self
+                .denied
+                .open_allowed_flow(&self.cluster.topology, address)?;
+            self.check_invariants_until("a flow that is still allowed", MAX_OUTAGE, |_| {
+                flow.has_new_datagram().then_some(())
             })?;
             flows.push(flow);
         }
         self.commit(&lines)?;
-        self.check_for_duration(SETTLE_TIME)?;
+        self.check_invariants_for(SESSION_SYNC_AND_RECHECK_WAIT)?;
         for flow in flows {
-            self.denied.forbid_flow(flow);
+            self.denied.expect_flow_denied(flow);
         }
         Ok(())
     }
 
-    /// Commits `lines`, alternately on each node.
+    /// Commits the configuration `lines` and waits for success. Successive calls alternate between the two nodes.
     pub(super) fn commit(&mut self, lines: &[String]) -> Result<()> {
         let side = if self.commit_count.is_multiple_of(2) {
             Side::A
@@ -287,7 +297,7 @@ impl<'a> SiteRun<'a> {
             Side::B
         };
         let mut process = self.start_commit(side, lines)?;
-        let status = self.check_until("the commit", STEP_TIMEOUT, |_| {
+        let status = self.check_invariants_until("the commit", STEP_TIMEOUT, |_| {
             process.try_wait().transpose()
         })??;
         ensure!(
@@ -309,17 +319,17 @@ impl<'a> SiteRun<'a> {
             self.commit_count,
             side.name()
         ));
-        let lan = self.rig.topology.first_lan()?.lan;
+        let lan = self.cluster.topology.first_lan()?.lan;
         let domain = format!(
             "config authority router pair node a device-interface {} network-interface {} address {} \
              host-service dhcp-server domain-name commit{}.test",
-            self.rig.topology.layout.lan_interface(),
+            self.cluster.topology.layout.lan_interface(),
             lan.name,
             lan.address(1),
             self.commit_count
         );
         let mut words = vec!["shell", &domain];
         words.extend(lines.iter().map(String::as_str).chain(["commit"]));
-        self.rig.spawn_cli(side, &words)
+        self.cluster.spawn_cli(side, &words)
     }
 }

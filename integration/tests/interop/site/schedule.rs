@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result};
 use lab::topology::Side;
 
 use super::faults::{Fault, LinkFault, NodeFault, ProviderFault};
-use super::layout::{HA_DEVICE, Layout, SiteSpec};
+use super::layout::{HA_DEVICE, SiteLayout, SiteSpec};
 
 /// In a [`FaultRound`], denotes the node that is active when the round starts.
 pub(super) const ACTIVE_SIDE: Side = Side::A;
@@ -30,7 +30,7 @@ pub(super) const DATA_LOSS_FAULTS: [NodeFault; 2] = [
     NodeFault::BootWithDamagedLeases,
 ];
 
-pub(super) struct Schedule {
+pub(super) struct FaultSchedule {
     pub(super) site: SiteSpec,
     pub(super) rounds: Vec<FaultRound>,
 }
@@ -41,26 +41,26 @@ pub(super) struct Schedule {
 pub(super) struct FaultRound {
     pub(super) faults: Vec<Fault>,
     /// The time between two faults.
-    pub(super) fault_gap: Duration,
+    pub(super) delay_between_faults: Duration,
     /// The node on which another commit starts just before the last fault.
-    pub(super) racing_commit: Option<Side>,
+    pub(super) node_committing_during_faults: Option<Side>,
     pub(super) repairs_in_reverse: bool,
     /// The fault with which to kill the active node once the pair is protected again, if any.
-    pub(super) final_kill: Option<NodeFault>,
+    pub(super) active_node_kill_after_recovery: Option<NodeFault>,
 }
 
-impl Schedule {
+impl FaultSchedule {
     /// Generates a site and rounds with at least `count` faults. The kills that test a `protected` verdict are
     /// additional.
     pub(super) fn generate(seed: u64, count: usize) -> Result<Self> {
         let mut random = Random(seed);
         let mut site = SiteSpec::new(match seed % 3 {
-            0 => Layout::Setup,
-            1 => Layout::Extended,
-            _ => Layout::Office,
+            0 => SiteLayout::Setup,
+            1 => SiteLayout::Extended,
+            _ => SiteLayout::Office,
         });
         site.has_witness = seed % 2 == 1;
-        site.allows_xdp = random.one_in(2);
+        site.allows_xdp = random.true_once_in(2);
         let (mut rounds, mut drawn) = (Vec::new(), 0);
         while drawn < count {
             let faults = random.pick_related_faults(site)?;
@@ -71,10 +71,16 @@ impl Schedule {
             let kill = random.pick(&[NodeFault::PowerCut, NodeFault::Killed])?;
             rounds.push(FaultRound {
                 faults,
-                fault_gap: Duration::from_millis(random.pick(&[0, 300, 2_000, 5_000])?),
-                racing_commit: random.pick(&[None, None, Some(ACTIVE_SIDE), Some(STANDBY_SIDE)])?,
-                repairs_in_reverse: random.one_in(2),
-                final_kill: (random.one_in(3) || drawn >= count).then_some(kill),
+                delay_between_faults: Duration::from_millis(random.pick(&[0, 300, 2_000, 5_000])?),
+                node_committing_during_faults: random.pick(&[
+                    None,
+                    None,
+                    Some(ACTIVE_SIDE),
+                    Some(STANDBY_SIDE),
+                ])?,
+                repairs_in_reverse: random.true_once_in(2),
+                active_node_kill_after_recovery: (random.true_once_in(3) || drawn >= count)
+                    .then_some(kill),
             });
         }
         Ok(Self { site, rounds })
@@ -105,7 +111,7 @@ fn fault_catalogue(site: SiteSpec, target: Side) -> Vec<Vec<Fault>> {
         providers.extend(uplink.uses_dhcp.then_some(fault(ProviderFault::DhcpDown)));
         // Without probes, a failure beyond the gateway is a known issue.
         let no_transit = fault(ProviderFault::NoTransit);
-        providers.extend(layout.has_path_probes().then_some(no_transit));
+        providers.extend(layout.probes_hosts_beyond_gateways().then_some(no_transit));
     }
     let mut servers = vec![Fault::ResolverDown];
     servers.extend(site.has_witness.then_some(Fault::WitnessOff));
@@ -145,7 +151,7 @@ fn fault_catalogue(site: SiteSpec, target: Side) -> Vec<Vec<Fault>> {
 
 /// The change of subnet on the DHCP uplink. It is never combined with other faults, because the model cannot tell
 /// whether the router has had a chance to get the new lease.
-pub(super) fn subnet_change(layout: Layout) -> Result<Fault> {
+pub(super) fn uplink_subnet_change_fault(layout: SiteLayout) -> Result<Fault> {
     let uplink = layout.uplinks().into_iter().find(|it| it.uses_dhcp);
     let device = uplink.context("the layout has no DHCP uplink")?.device;
     Ok(Fault::Provider(device, ProviderFault::ChangesSubnet))
@@ -162,7 +168,7 @@ impl Random {
         mixed ^ (mixed >> 31)
     }
 
-    fn one_in(&mut self, count: u64) -> bool {
+    fn true_once_in(&mut self, count: u64) -> bool {
         self.next_u64().is_multiple_of(count)
     }
 
@@ -189,8 +195,8 @@ impl Random {
             1 => vec![Fault::Node(target.other(), NodeFault::PowerCut), fault],
             2 => vec![fault, self.pick_fault(site, target)?],
             3 | 4 => vec![fault, self.pick_fault(site, target.other())?],
-            5 if self.one_in(2) => vec![Fault::Node(target, self.pick(&DATA_LOSS_FAULTS)?)],
-            6 if self.one_in(2) => vec![subnet_change(site.layout)?],
+            5 if self.true_once_in(2) => vec![Fault::Node(target, self.pick(&DATA_LOSS_FAULTS)?)],
+            6 if self.true_once_in(2) => vec![uplink_subnet_change_fault(site.layout)?],
             _ => vec![fault],
         };
         faults.dedup();

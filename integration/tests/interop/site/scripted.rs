@@ -11,11 +11,13 @@ use lab::topology::Side;
 use super::clients::dns;
 use super::fairness::LOOKUP_TIMEOUT;
 use super::faults::{Fault, LinkFault, NodeFault, ProviderFault};
-use super::layout::{HA_DEVICE, INTERNET_HOST, LAN_DEVICE, Layout, SiteSpec, WAN_DEVICE};
+use super::layout::{HA_DEVICE, INTERNET_HOST, LAN_DEVICE, SiteLayout, SiteSpec, WAN_DEVICE};
 use super::properties::MAX_OUTAGE;
 use super::run::SiteRun;
-use super::schedule::{ACTIVE_SIDE, DATA_LOSS_FAULTS, FaultRound, STANDBY_SIDE, subnet_change};
-use super::services::UDP_FLOW_SERVICE;
+use super::schedule::{
+    ACTIVE_SIDE, DATA_LOSS_FAULTS, FaultRound, STANDBY_SIDE, uplink_subnet_change_fault,
+};
+use super::services::UDP_FLOW_SERVICE_NAME;
 use super::timeline::{elapsed_since, log_event};
 use super::{env_u64_or, status};
 
@@ -28,7 +30,7 @@ const LEASE_EXPIRY_WAIT: Duration = Duration::from_secs(140);
 pub(super) fn services_survive_a_short_fixed_fault_schedule(sandbox: &Sandbox) -> Result<()> {
     SiteRun::build_and_run(
         sandbox,
-        SiteSpec::new(Layout::Extended).with_witness(),
+        SiteSpec::new(SiteLayout::Extended).with_witness(),
         |run| {
             run.run_round(&FaultRound {
                 faults: vec![
@@ -39,8 +41,8 @@ pub(super) fn services_survive_a_short_fixed_fault_schedule(sandbox: &Sandbox) -
             })?;
             run.run_round(&FaultRound {
                 faults: vec![Fault::Provider(WAN_DEVICE, ProviderFault::Unreachable)],
-                racing_commit: Some(STANDBY_SIDE),
-                final_kill: Some(NodeFault::Killed),
+                node_committing_during_faults: Some(STANDBY_SIDE),
+                active_node_kill_after_recovery: Some(NodeFault::Killed),
                 ..FaultRound::default()
             })
         },
@@ -49,27 +51,27 @@ pub(super) fn services_survive_a_short_fixed_fault_schedule(sandbox: &Sandbox) -
 
 /// Checks that a lone node without a quorum applies the firewall rules after a takeover, and after its own reboot.
 pub(super) fn firewall_rules_hold_without_a_quorum(sandbox: &Sandbox) -> Result<()> {
-    SiteRun::build_and_run(sandbox, SiteSpec::new(Layout::Extended), |run| {
+    SiteRun::build_and_run(sandbox, SiteSpec::new(SiteLayout::Extended), |run| {
         run.commit_policy_denying_open_flows()?;
-        let active = run.await_protected()?;
+        let active = run.await_ha_status_protected()?;
         let faults = [
             Fault::Node(active, NodeFault::PowerCut),
             Fault::Node(active.other(), NodeFault::Reboot),
         ];
         for fault in faults {
             run.inject(fault)?;
-            run.check_until(
+            run.check_invariants_until(
                 "the active node to report the lost quorum",
                 MAX_OUTAGE,
                 |run| {
-                    status::sole_active_status(&run.statuses())
-                        .filter(|it| it.mentions_any(&["quorum"]))
+                    status::sole_active_status(&run.latest_node_statuses())
+                        .filter(|it| it.failed_checks_mention_any(&["quorum"]))
                         .map(drop)
                 },
             )?;
-            run.await_services()?;
+            run.await_working_services()?;
             // Every sender of denied traffic tries several times.
-            run.check_for_duration(Duration::from_secs(2))?;
+            run.check_invariants_for(Duration::from_secs(2))?;
         }
         faults.into_iter().try_for_each(|it| run.repair(it))?;
         run.await_recovery().map(drop)
@@ -81,33 +83,33 @@ pub(super) fn firewall_rules_hold_without_a_quorum(sandbox: &Sandbox) -> Result<
 pub(super) fn site_recovers_when_the_resolver_fails_during_a_switch_outage(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    SiteRun::build_and_run(sandbox, SiteSpec::new(Layout::Setup), |run| {
+    SiteRun::build_and_run(sandbox, SiteSpec::new(SiteLayout::Setup), |run| {
         let outage = Fault::SwitchOff { with_ha_link: true };
-        run.await_protected()?;
+        run.await_ha_status_protected()?;
         run.inject(outage)?;
         run.inject(Fault::ResolverDown)?;
-        run.check_for_duration(MAX_OUTAGE)?;
+        run.check_invariants_for(MAX_OUTAGE)?;
         run.repair(outage)?;
-        run.check_for_duration(MAX_OUTAGE)?;
+        run.check_invariants_for(MAX_OUTAGE)?;
         run.repair(Fault::ResolverDown)?;
         run.await_recovery().map(drop)
     })
 }
 
 pub(super) fn dead_wan_port_causes_a_failover(sandbox: &Sandbox) -> Result<()> {
-    expect_failover_for_each(sandbox, SiteSpec::new(Layout::Setup), &[DEAD_WAN_PORT])
+    expect_failover_for_each(sandbox, SiteSpec::new(SiteLayout::Setup), &[DEAD_WAN_PORT])
 }
 
 pub(super) fn link_that_cannot_receive_causes_a_failover(sandbox: &Sandbox) -> Result<()> {
     let faults = [LAN_DEVICE, WAN_DEVICE].map(|it| NodeFault::Link(it, LinkFault::CannotReceive));
-    expect_failover_for_each(sandbox, SiteSpec::new(Layout::Extended), &faults)
+    expect_failover_for_each(sandbox, SiteSpec::new(SiteLayout::Extended), &faults)
 }
 
 /// Checks that a trunk port that drops one VLAN causes a failover, although that VLAN carries no VRRP advertisements.
 pub(super) fn dead_vlan_causes_a_failover(sandbox: &Sandbox) -> Result<()> {
     expect_failover_for_each(
         sandbox,
-        SiteSpec::new(Layout::Office),
+        SiteSpec::new(SiteLayout::Office),
         &[NodeFault::DeadVlan(20)],
     )
 }
@@ -115,7 +117,7 @@ pub(super) fn dead_vlan_causes_a_failover(sandbox: &Sandbox) -> Result<()> {
 pub(super) fn missing_dnsmasq_causes_a_failover(sandbox: &Sandbox) -> Result<()> {
     expect_failover_for_each(
         sandbox,
-        SiteSpec::new(Layout::Setup).with_witness(),
+        SiteSpec::new(SiteLayout::Setup).with_witness(),
         &[NodeFault::DnsmasqMissing],
     )
 }
@@ -123,17 +125,19 @@ pub(super) fn missing_dnsmasq_causes_a_failover(sandbox: &Sandbox) -> Result<()>
 pub(super) fn a_dead_wan_port_on_the_standby_prevents_a_switchover(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    SiteRun::build_and_run(sandbox, SiteSpec::new(Layout::Setup), |run| {
+    SiteRun::build_and_run(sandbox, SiteSpec::new(SiteLayout::Setup), |run| {
         expect_same_active_node(run, |run, active| {
             let fault = Fault::Node(active.other(), DEAD_WAN_PORT);
             run.inject(fault)?;
             await_fault_report(run, fault)?;
-            let (succeeded, output) = run.rig.run_cli(active, &["request", "ha", "switchover"])?;
+            let (succeeded, output) = run
+                .cluster
+                .run_cli(active, &["request", "ha", "switchover"])?;
             ensure!(
                 !succeeded && output.contains("wan"),
                 "no refusal that names the interface: {output}"
             );
-            run.await_services()?;
+            run.await_working_services()?;
             run.repair(fault)
         })
     })
@@ -142,7 +146,7 @@ pub(super) fn a_dead_wan_port_on_the_standby_prevents_a_switchover(
 pub(super) fn services_work_through_the_peer_when_each_node_loses_a_different_link(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    SiteRun::build_and_run(sandbox, SiteSpec::new(Layout::Setup), |run| {
+    SiteRun::build_and_run(sandbox, SiteSpec::new(SiteLayout::Setup), |run| {
         expect_same_active_node(run, |run, active| {
             let faults =
                 [(active.other(), WAN_DEVICE), (active, LAN_DEVICE)].map(|(node, device)| {
@@ -152,10 +156,10 @@ pub(super) fn services_work_through_the_peer_when_each_node_loses_a_different_li
                 run.inject(fault)?;
                 await_fault_report(run, fault)?;
             }
-            run.await_services()?;
+            run.await_working_services()?;
             for fault in faults.into_iter().rev() {
                 run.repair(fault)?;
-                run.await_services()?;
+                run.await_working_services()?;
             }
             Ok(())
         })
@@ -175,10 +179,10 @@ pub(super) fn dead_resolver_causes_no_failover(sandbox: &Sandbox) -> Result<()> 
 
 pub(super) fn saturated_cpus_cause_no_failover(sandbox: &Sandbox) -> Result<()> {
     let (span, cpus) = (
-        steady_state_duration()?,
+        no_failover_observation_time()?,
         std::thread::available_parallelism()?.get(),
     );
-    SiteRun::build_and_run(sandbox, SiteSpec::new(Layout::Extended), |run| {
+    SiteRun::build_and_run(sandbox, SiteSpec::new(SiteLayout::Extended), |run| {
         expect_same_active_node(run, |run, _| {
             log_event(format!("LOAD of two busy threads on each of {cpus} CPUs"));
             let (start, has_ended) = (wait::monotonic_now(), AtomicBool::new(false));
@@ -190,7 +194,7 @@ pub(super) fn saturated_cpus_cause_no_failover(sandbox: &Sandbox) -> Result<()> 
                         }
                     });
                 }
-                let outcome = run.check_for_duration(span);
+                let outcome = run.check_invariants_for(span);
                 has_ended.store(true, Ordering::Relaxed);
                 outcome
             })
@@ -201,15 +205,15 @@ pub(super) fn saturated_cpus_cause_no_failover(sandbox: &Sandbox) -> Result<()> 
 pub(super) fn wan_dhcp_lease_survives_a_clock_step(sandbox: &Sandbox) -> Result<()> {
     let site = SiteSpec {
         uses_faketime: true,
-        ..SiteSpec::new(Layout::Setup)
+        ..SiteSpec::new(SiteLayout::Setup)
     };
-    check_failover_after_lease_time(sandbox, site, NodeFault::ClockStep { hours: -1 })
+    check_wan_lease_survives_fault(sandbox, site, NodeFault::ClockStep { hours: -1 })
 }
 
 pub(super) fn wan_dhcp_lease_survives_an_ha_link_cut(sandbox: &Sandbox) -> Result<()> {
-    check_failover_after_lease_time(
+    check_wan_lease_survives_fault(
         sandbox,
-        SiteSpec::new(Layout::Extended),
+        SiteSpec::new(SiteLayout::Extended),
         NodeFault::Link(HA_DEVICE, LinkFault::Unplugged),
     )
 }
@@ -218,10 +222,10 @@ pub(super) fn wan_dhcp_lease_survives_an_ha_link_cut(sandbox: &Sandbox) -> Resul
 pub(super) fn expired_wan_lease_moves_traffic_to_the_second_uplink(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    SiteRun::build_and_run(sandbox, SiteSpec::new(Layout::Extended), |run| {
+    SiteRun::build_and_run(sandbox, SiteSpec::new(SiteLayout::Extended), |run| {
         let fault = Fault::Provider(WAN_DEVICE, ProviderFault::LeaseExpires);
         run.inject(fault)?;
-        run.check_for_duration(LEASE_EXPIRY_WAIT)?;
+        run.check_invariants_for(LEASE_EXPIRY_WAIT)?;
         run.repair(fault)?;
         run.await_recovery().map(drop)
     })
@@ -230,22 +234,25 @@ pub(super) fn expired_wan_lease_moves_traffic_to_the_second_uplink(
 pub(super) fn services_recover_when_the_provider_renumbers_during_a_failover(
     sandbox: &Sandbox,
 ) -> Result<()> {
-    SiteRun::build_and_run(sandbox, SiteSpec::new(Layout::Setup), |run| {
-        let active = run.await_protected()?;
+    SiteRun::build_and_run(sandbox, SiteSpec::new(SiteLayout::Setup), |run| {
+        let active = run.await_ha_status_protected()?;
         run.inject(Fault::Provider(WAN_DEVICE, ProviderFault::Renumbers))?;
         run.inject(Fault::Node(active, NodeFault::PowerCut))?;
-        run.await_services()
+        run.await_working_services()
     })
 }
 
 /// Checks that a site with one uplink follows a modem that restarts with another subnet, in both directions and
 /// without a failover.
 pub(super) fn services_return_when_the_modem_changes_its_subnet(sandbox: &Sandbox) -> Result<()> {
-    SiteRun::build_and_run(sandbox, SiteSpec::new(Layout::Setup), |run| {
+    SiteRun::build_and_run(sandbox, SiteSpec::new(SiteLayout::Setup), |run| {
         expect_same_active_node(run, |run, _| {
-            let (fault, start) = (subnet_change(Layout::Setup)?, wait::monotonic_now());
+            let (fault, start) = (
+                uplink_subnet_change_fault(SiteLayout::Setup)?,
+                wait::monotonic_now(),
+            );
             run.inject(fault)?;
-            run.await_services()?;
+            run.await_working_services()?;
             log_event(format!(
                 "OUTAGE after the change: {:.1?}",
                 elapsed_since(start)
@@ -257,25 +264,28 @@ pub(super) fn services_return_when_the_modem_changes_its_subnet(sandbox: &Sandbo
 
 /// Checks that the port forwards follow a modem to its new subnet, and then survive a takeover.
 pub(super) fn port_forwards_follow_the_modem_to_another_subnet(sandbox: &Sandbox) -> Result<()> {
-    SiteRun::build_and_run(sandbox, SiteSpec::new(Layout::Extended), |run| {
+    SiteRun::build_and_run(sandbox, SiteSpec::new(SiteLayout::Extended), |run| {
         run.run_round(&FaultRound {
-            faults: vec![subnet_change(Layout::Extended)?],
+            faults: vec![uplink_subnet_change_fault(SiteLayout::Extended)?],
             ..FaultRound::default()
         })
     })
 }
 
-/// Checks that the forward of UDP ports 49152 to 65535 takes no answer from the DNS forwarder, on either node. The
-/// periodic DNS client would not notice that every other lookup fails.
-pub(super) fn a_wide_port_forward_takes_no_dns_answer(sandbox: &Sandbox) -> Result<()> {
-    fn look_up_many(run: &SiteRun<'_>) -> Result<()> {
-        let hosts = run.rig.topology.first_lan()?;
+/// Checks that a port forward of UDP ports 49152 to 65535 does not divert the upstream answers to the DNS forwarder's
+/// queries, on either node. The test makes its own lookups, because the periodic DNS client would not notice that every
+/// other lookup fails.
+pub(super) fn forwarding_a_large_port_range_does_not_divert_dns_replies(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    fn look_up_many_dns_names(run: &SiteRun<'_>) -> Result<()> {
+        let hosts = run.cluster.topology.first_lan()?;
         let server = hosts.lan.address(1);
         hosts.static_host.run(|| {
             (0..200).try_for_each(|number| {
                 dns::look_up(
                     server,
-                    &dns::new_name("example"),
+                    &dns::unique_uncached_name("example"),
                     INTERNET_HOST,
                     LOOKUP_TIMEOUT,
                 )
@@ -283,39 +293,39 @@ pub(super) fn a_wide_port_forward_takes_no_dns_answer(sandbox: &Sandbox) -> Resu
             })
         })?
     }
-    SiteRun::build_and_run(sandbox, SiteSpec::new(Layout::Extended), |run| {
-        let active = run.await_protected()?;
-        look_up_many(run)?;
+    SiteRun::build_and_run(sandbox, SiteSpec::new(SiteLayout::Extended), |run| {
+        let active = run.await_ha_status_protected()?;
+        look_up_many_dns_names(run)?;
         run.inject(Fault::Node(active, NodeFault::PowerCut))?;
-        run.await_services()?;
-        look_up_many(run)?;
-        run.await_services()
+        run.await_working_services()?;
+        look_up_many_dns_names(run)?;
+        run.await_working_services()
     })
 }
 
 pub(super) fn a_node_with_damaged_data_can_take_over_again(sandbox: &Sandbox) -> Result<()> {
-    SiteRun::build_and_run(sandbox, SiteSpec::new(Layout::Extended), |run| {
+    SiteRun::build_and_run(sandbox, SiteSpec::new(SiteLayout::Extended), |run| {
         DATA_LOSS_FAULTS.into_iter().try_for_each(|fault| {
             run.run_round(&FaultRound {
                 faults: vec![Fault::Node(ACTIVE_SIDE, fault)],
-                final_kill: Some(NodeFault::PowerCut),
+                active_node_kill_after_recovery: Some(NodeFault::PowerCut),
                 ..FaultRound::default()
             })
         })
     })
 }
 
-fn check_failover_after_lease_time(
+fn check_wan_lease_survives_fault(
     sandbox: &Sandbox,
     site: SiteSpec,
     fault: NodeFault,
 ) -> Result<()> {
     SiteRun::build_and_run(sandbox, site, |run| {
-        let active = run.await_protected()?;
+        let active = run.await_ha_status_protected()?;
         run.inject(Fault::Node(active, fault))?;
-        run.check_for_duration(LEASE_EXPIRY_WAIT)?;
+        run.check_invariants_for(LEASE_EXPIRY_WAIT)?;
         run.inject(Fault::Node(active, NodeFault::PowerCut))?;
-        run.await_services()
+        run.await_working_services()
     })
 }
 
@@ -324,26 +334,26 @@ fn check_failover_after_lease_time(
 fn expect_failover_for_each(sandbox: &Sandbox, site: SiteSpec, faults: &[NodeFault]) -> Result<()> {
     SiteRun::build_and_run(sandbox, site, |run| {
         for fault in faults {
-            let active = run.await_protected()?;
+            let active = run.await_ha_status_protected()?;
             let fault = Fault::Node(active, *fault);
             run.services
-                .find_by_name(UDP_FLOW_SERVICE)?
-                .record
+                .find_by_name(UDP_FLOW_SERVICE_NAME)?
+                .client_results
                 .lock()
-                .longest_gap = Duration::ZERO;
+                .longest_gap_between_successes = Duration::ZERO;
             run.inject(fault)?;
-            run.check_until("the role to move", MAX_OUTAGE, |run| {
-                status::sole_active_status(&run.statuses())
+            run.check_invariants_until("the role to move", MAX_OUTAGE, |run| {
+                status::sole_active_status(&run.latest_node_statuses())
                     .filter(|it| it.side != active)
                     .map(drop)
             })?;
-            run.await_services()?;
+            run.await_working_services()?;
             let outage = run
                 .services
-                .find_by_name(UDP_FLOW_SERVICE)?
-                .record
+                .find_by_name(UDP_FLOW_SERVICE_NAME)?
+                .client_results
                 .lock()
-                .longest_gap;
+                .longest_gap_between_successes;
             if fault == Fault::Node(active, DEAD_WAN_PORT) {
                 log_event(format!("OUTAGE of the UDP flow: {outage:.2?}"));
             }
@@ -356,11 +366,11 @@ fn expect_failover_for_each(sandbox: &Sandbox, site: SiteSpec, faults: &[NodeFau
 }
 
 fn expect_no_failover_for(sandbox: &Sandbox, fault: Fault) -> Result<()> {
-    let span = steady_state_duration()?;
-    SiteRun::build_and_run(sandbox, SiteSpec::new(Layout::Extended), |run| {
+    let span = no_failover_observation_time()?;
+    SiteRun::build_and_run(sandbox, SiteSpec::new(SiteLayout::Extended), |run| {
         expect_same_active_node(run, |run, _| {
             run.inject(fault)?;
-            run.check_for_duration(span)?;
+            run.check_invariants_for(span)?;
             run.repair(fault)
         })
     })
@@ -373,8 +383,9 @@ pub(super) fn expect_same_active_node(
     script: impl FnOnce(&mut SiteRun<'_>, Side) -> Result<()>,
 ) -> Result<()> {
     let role = |run: &mut SiteRun<'_>| {
-        run.check_until("one active node", MAX_OUTAGE, |run| {
-            status::sole_active_status(&run.statuses()).map(|it| (it.side, it.epoch.clone()))
+        run.check_invariants_until("one active node", MAX_OUTAGE, |run| {
+            status::sole_active_status(&run.latest_node_statuses())
+                .map(|it| (it.side, it.epoch.clone()))
         })
     };
     let before = role(run)?;
@@ -390,20 +401,20 @@ pub(super) fn expect_same_active_node(
 
 /// Waits until both nodes report `fault` and neither reports `protected`.
 fn await_fault_report(run: &mut SiteRun<'_>, fault: Fault) -> Result<()> {
-    let words = fault.status_keywords(run.rig.topology.layout);
-    run.check_until(
+    let words = fault.expected_show_ha_keywords(run.cluster.topology.layout);
+    run.check_invariants_until(
         &format!("both nodes to name one of {words:?}"),
         MAX_OUTAGE,
         |run| {
             let reports = run
-                .statuses()
+                .latest_node_statuses()
                 .into_iter()
-                .filter(|it| !it.is_protected() && it.mentions_any(&words));
+                .filter(|it| !it.is_ha_status_protected() && it.failed_checks_mention_any(&words));
             (reports.count() == 2).then_some(())
         },
     )
 }
 
-fn steady_state_duration() -> Result<Duration> {
+fn no_failover_observation_time() -> Result<Duration> {
     env_u64_or("TANDEM_SITE_STEADY_S", 600).map(Duration::from_secs)
 }

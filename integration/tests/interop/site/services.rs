@@ -10,30 +10,30 @@ use lab::traffic::EchoServer;
 use parking_lot::Mutex;
 
 use super::clients::dhcp::{self, Dhclient};
-use super::clients::{Client, ClientRecord, datagram, dns, tcp};
-use super::layout::{INTERNET_HOST, INTERNET_HOST_V6, PUBLISHED_ADDRESS, WAN_DEVICE};
+use super::clients::{Client, ClientResults, datagram, dns, tcp};
+use super::layout::{INTERNET_HOST, INTERNET_HOST_V6, LAN_SERVER_PUBLIC_IPV6, WAN_DEVICE};
 use super::machine::SSH_PORT;
-use super::model::Dependency;
+use super::model::ServiceDependency;
 use super::topology::{HOST_DEVICE, LanHosts, Provider, STATIC_HOST_NUMBER, Topology};
 use crate::gateway::run_on_host;
 
 /// The name of the service whose client, a continuous UDP flow, measures the length of outages.
-pub(super) const UDP_FLOW_SERVICE: &str = "UDP flow";
+pub(super) const UDP_FLOW_SERVICE_NAME: &str = "UDP flow";
 const ECHO_PORT: u16 = 7;
 const WEB_PORT: u16 = 80;
 /// The target port of the port forward.
 const INTERNAL_WEB_PORT: u16 = 8080;
-/// A port in the wide port forward, above those that Linux gives to clients.
+/// A port in the forwarded range of UDP ports 49152 to 65535, above Linux's ephemeral port range.
 const TURN_PORT: u16 = 65_000;
 /// An address without a host, whose DNS queries `extended.conf` redirects to the forwarder.
-const REDIRECTED_RESOLVER: Ipv4Addr = Ipv4Addr::new(198, 18, 200, 53);
+const REDIRECTED_DNS_SERVER_ADDRESS: Ipv4Addr = Ipv4Addr::new(198, 18, 200, 53);
 /// The name of the DNS record in `extended.conf`.
-const LOCAL_NAME: &str = "printer.site.test";
+const LOCAL_DNS_RECORD_NAME: &str = "printer.site.test";
 
 pub(super) struct Service {
     pub(super) name: String,
-    pub(super) needs: Vec<Dependency>,
-    pub(super) record: Arc<Mutex<ClientRecord>>,
+    pub(super) dependencies: Vec<ServiceDependency>,
+    pub(super) client_results: Arc<Mutex<ClientResults>>,
     /// If the service is one long-lived connection, a flag that makes its client open a new one.
     pub(super) may_reconnect: Option<Arc<AtomicBool>>,
 }
@@ -54,7 +54,7 @@ impl Services {
         for (hosts, number) in topology.lans.iter().zip(0..) {
             services.add_outbound_clients(topology, hosts)?;
             services.add_lan_service_clients(topology, hosts, number)?;
-            if hosts.lan.name == topology.layout.server_lan() {
+            if hosts.lan.name == topology.layout.port_forward_target_lan() {
                 services.add_inbound_clients(topology, hosts)?;
             }
         }
@@ -63,26 +63,26 @@ impl Services {
         } = topology.first_lan()?;
         let client = datagram::udp_flow_client(static_host, (INTERNET_HOST, ECHO_PORT).into())?;
         services.start_client(
-            UDP_FLOW_SERVICE,
+            UDP_FLOW_SERVICE_NAME,
             static_host,
-            &[Dependency::Lan(*lan), Dependency::AnyUplink],
+            &[ServiceDependency::Lan(*lan), ServiceDependency::AnyUplink],
             client,
         )?;
-        if topology.layout.has_host_service() {
+        if topology.layout.exposes_linux_host_service() {
             let client = tcp::new_connection_client((lan.address(1), SSH_PORT).into());
             services.start_client(
                 "host service",
                 static_host,
-                &[Dependency::Lan(*lan)],
+                &[ServiceDependency::Lan(*lan)],
                 client,
             )?;
         }
-        if topology.layout.has_extended_services() {
-            services.add_extended_clients(topology)?;
+        if topology.layout.uses_extended_config_file() {
+            services.add_clients_for_extended_conf(topology)?;
         }
         for provider in topology.providers.iter().filter(|it| it.uplink.uses_dhcp) {
-            let needs = [Dependency::ProviderDhcp(provider.uplink.device)];
-            let client = dhcp::provider_lease_client(provider.lease_file.clone());
+            let needs = [ServiceDependency::ProviderDhcp(provider.uplink.device)];
+            let client = dhcp::wan_lease_checking_client(provider.lease_file.clone());
             services.start_client("provider's lease", &provider.host, &needs, client)?;
         }
         Ok(services)
@@ -100,12 +100,15 @@ impl Services {
         let open =
             |it: &LanHosts| dns::mdns_socket(&it.static_host, it.lan.address(STATIC_HOST_NUMBER));
         let client = dns::mdns_client(open(from)?, open(to)?);
-        let needs = [Dependency::Lan(from.lan), Dependency::Lan(to.lan)];
+        let needs = [
+            ServiceDependency::Lan(from.lan),
+            ServiceDependency::Lan(to.lan),
+        ];
         self.start_client("mDNS between VLANs", &from.static_host, &needs, client)
     }
 
     /// Adds the clients of the wide port forward, the DNS redirect and the local DNS record.
-    fn add_extended_clients(&mut self, topology: &Topology) -> Result<()> {
+    fn add_clients_for_extended_conf(&mut self, topology: &Topology) -> Result<()> {
         let LanHosts {
             lan, static_host, ..
         } = topology.first_lan()?;
@@ -119,8 +122,8 @@ impl Services {
             "UDP in through the wide port forward",
             &topology.internet,
             &[
-                Dependency::Lan(*lan),
-                Dependency::CurrentAddress(WAN_DEVICE),
+                ServiceDependency::Lan(*lan),
+                ServiceDependency::CurrentAddress(WAN_DEVICE),
             ],
             datagram::new_flow_client(public_endpoint(provider, TURN_PORT)),
         )?;
@@ -129,31 +132,31 @@ impl Services {
             "redirected DNS",
             static_host,
             &[
-                Dependency::Lan(*lan),
-                Dependency::Dnsmasq,
-                Dependency::AnyUplink,
+                ServiceDependency::Lan(*lan),
+                ServiceDependency::Dnsmasq,
+                ServiceDependency::AnyUplink,
             ],
-            dns::local_name_client(REDIRECTED_RESOLVER, LOCAL_NAME, desk),
+            dns::local_name_client(REDIRECTED_DNS_SERVER_ADDRESS, LOCAL_DNS_RECORD_NAME, desk),
         )?;
         self.start_client(
             "local DNS name",
             static_host,
-            &[Dependency::Lan(*lan), Dependency::Dnsmasq],
-            dns::local_name_client(gateway, LOCAL_NAME, desk),
+            &[ServiceDependency::Lan(*lan), ServiceDependency::Dnsmasq],
+            dns::local_name_client(gateway, LOCAL_DNS_RECORD_NAME, desk),
         )
     }
 
     fn add_outbound_clients(&mut self, topology: &Topology, hosts: &LanHosts) -> Result<()> {
         let (name, lan, desk) = (
             hosts.lan.name,
-            Dependency::Lan(hosts.lan),
+            ServiceDependency::Lan(hosts.lan),
             &hosts.static_host,
         );
         let client = tcp::new_connection_client((INTERNET_HOST, WEB_PORT).into());
         self.start_client(
             &format!("new TCP from {name}"),
             desk,
-            &[lan, Dependency::AnyUplink],
+            &[lan, ServiceDependency::AnyUplink],
             client,
         )?;
         let public = IpAddr::from(topology.preferred_uplink()?.address(1));
@@ -161,14 +164,14 @@ impl Services {
         self.start_client(
             &format!("long TCP from {name}"),
             desk,
-            &[lan, Dependency::Uplink(WAN_DEVICE)],
+            &[lan, ServiceDependency::Uplink(WAN_DEVICE)],
             client,
         )?;
         if topology.layout.has_ipv6() {
             self.add_tcp_clients(
                 &format!("over IPv6 from {name}"),
                 desk,
-                &[lan, Dependency::Ipv6Uplink],
+                &[lan, ServiceDependency::Ipv6Uplink],
                 (INTERNET_HOST_V6, WEB_PORT).into(),
             )?;
         }
@@ -180,7 +183,7 @@ impl Services {
             &target.static_host,
             INTERNAL_WEB_PORT,
         )?);
-        let lan = Dependency::Lan(target.lan);
+        let lan = ServiceDependency::Lan(target.lan);
         for provider in topology
             .providers
             .iter()
@@ -190,25 +193,25 @@ impl Services {
             self.start_client(
                 &format!("new TCP in through {}", uplink.name),
                 internet,
-                &[lan, Dependency::CurrentAddress(uplink.device)],
-                tcp::moving_server_client(public_endpoint(provider, WEB_PORT)),
+                &[lan, ServiceDependency::CurrentAddress(uplink.device)],
+                tcp::client_for_changing_address(public_endpoint(provider, WEB_PORT)),
             )?;
             self.start_client(
                 &format!("long TCP in through {}", uplink.name),
                 internet,
-                &[lan, Dependency::Uplink(uplink.device)],
+                &[lan, ServiceDependency::Uplink(uplink.device)],
                 tcp::long_connection_client((uplink.address(1), WEB_PORT).into(), None),
             )?;
         }
         if topology.layout.has_firewall_rules() {
             // The desk's own connections must keep the address that it has from router advertisements.
-            let address = format!("{PUBLISHED_ADDRESS}/128 dev {HOST_DEVICE} preferred_lft 0");
+            let address = format!("{LAN_SERVER_PUBLIC_IPV6}/128 dev {HOST_DEVICE} preferred_lft 0");
             run_on_host(&target.static_host, &format!("ip address add {address}"))?;
             self.add_tcp_clients(
                 "in by a firewall rule",
                 &topology.internet,
-                &[lan, Dependency::Ipv6Uplink],
-                (PUBLISHED_ADDRESS, INTERNAL_WEB_PORT).into(),
+                &[lan, ServiceDependency::Ipv6Uplink],
+                (LAN_SERVER_PUBLIC_IPV6, INTERNAL_WEB_PORT).into(),
             )?;
         }
         let first = topology.first_lan()?;
@@ -217,7 +220,7 @@ impl Services {
             self.add_tcp_clients(
                 "between VLANs",
                 &first.static_host,
-                &[lan, Dependency::Lan(first.lan)],
+                &[lan, ServiceDependency::Lan(first.lan)],
                 server,
             )?;
         }
@@ -232,14 +235,14 @@ impl Services {
     ) -> Result<()> {
         let (name, lan, desk) = (
             hosts.lan.name,
-            Dependency::Lan(hosts.lan),
+            ServiceDependency::Lan(hosts.lan),
             &hosts.static_host,
         );
         let needs = [
             lan,
-            Dependency::Dnsmasq,
-            Dependency::AnyUplink,
-            Dependency::Resolver,
+            ServiceDependency::Dnsmasq,
+            ServiceDependency::AnyUplink,
+            ServiceDependency::Resolver,
         ];
         self.start_client(
             &format!("DNS on {name}"),
@@ -251,7 +254,7 @@ impl Services {
         self.start_client(&format!("DNS over TCP on {name}"), desk, &needs, client)?;
 
         let needs = [lan];
-        let resident = Dhclient::new(&hosts.renewing_host, &topology.directory)?;
+        let resident = Dhclient::new(&hosts.lease_renewing_host, &topology.directory)?;
         let client = Dhclient::new(&hosts.new_lease_host, &topology.directory)?
             .new_lease_client(number, resident.clone());
         self.start_client(
@@ -262,7 +265,7 @@ impl Services {
         )?;
         self.start_client(
             &format!("renewal on {name}"),
-            &hosts.renewing_host,
+            &hosts.lease_renewing_host,
             &needs,
             resident.renewing_client()?,
         )?;
@@ -278,7 +281,7 @@ impl Services {
         &mut self,
         path: &str,
         host: &Host,
-        needs: &[Dependency],
+        needs: &[ServiceDependency],
         server: SocketAddr,
     ) -> Result<()> {
         self.start_client(
@@ -299,14 +302,14 @@ impl Services {
         &mut self,
         name: &str,
         host: &Host,
-        needs: &[Dependency],
+        needs: &[ServiceDependency],
         client: Client,
     ) -> Result<()> {
         self.all.push(Service {
             name: name.to_owned(),
-            needs: needs.to_vec(),
+            dependencies: needs.to_vec(),
             may_reconnect: client.may_reconnect.clone(),
-            record: client.start(name.to_owned(), host)?,
+            client_results: client.start(name.to_owned(), host)?,
         });
         Ok(())
     }

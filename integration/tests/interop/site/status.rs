@@ -22,7 +22,7 @@ pub(super) struct NodeStatus {
     pub(super) requested_at: Duration,
     pub(super) epoch: String,
     /// Since when the node has reported the verdict `protected` without interruption, if it currently does.
-    pub(super) protected_since: Option<Duration>,
+    pub(super) ha_status_protected_since: Option<Duration>,
     role: String,
     verdict: String,
     /// The name and finding of each failed check in the node's `show ha`, as one text.
@@ -39,12 +39,12 @@ impl NodeStatus {
                 string_field(it, "found")
             )
         });
-        let earlier = previous.and_then(|it| it.protected_since);
+        let earlier = previous.and_then(|it| it.ha_status_protected_since);
         Self {
             side,
             requested_at,
             epoch: string_field(reply, "epoch"),
-            protected_since: (verdict == "protected")
+            ha_status_protected_since: (verdict == "protected")
                 .then(|| earlier.unwrap_or_else(wait::monotonic_now)),
             role: string_field(reply, "role"),
             verdict,
@@ -56,12 +56,12 @@ impl NodeStatus {
         self.role == "active"
     }
 
-    pub(super) fn is_protected(&self) -> bool {
-        self.protected_since.is_some()
+    pub(super) fn is_ha_status_protected(&self) -> bool {
+        self.ha_status_protected_since.is_some()
     }
 
     /// Whether a failed check in the node's `show ha` contains one of `words`.
-    pub(super) fn mentions_any(&self, words: &[&str]) -> bool {
+    pub(super) fn failed_checks_mention_any(&self, words: &[&str]) -> bool {
         let mut found = self
             .failed_checks
             .split(|it: char| !it.is_alphanumeric() && it != '-');
@@ -70,7 +70,7 @@ impl NodeStatus {
 
     /// The role, epoch and failed checks for detecting a change of status, without the numbers that differ in every
     /// poll.
-    fn summary(&self) -> (&str, &str, String) {
+    fn role_epoch_and_failed_checks(&self) -> (&str, &str, String) {
         (
             &self.role,
             &self.epoch,
@@ -91,8 +91,12 @@ impl StatusPoller {
                 let (asked, previous) = (wait::monotonic_now(), latest.lock().clone());
                 let reply = show_json(&socket, "ha").ok();
                 let status = reply.map(|it| NodeStatus::parse(side, asked, &it, previous.as_ref()));
-                if status.as_ref().map(NodeStatus::summary)
-                    != previous.as_ref().map(NodeStatus::summary)
+                if status
+                    .as_ref()
+                    .map(NodeStatus::role_epoch_and_failed_checks)
+                    != previous
+                        .as_ref()
+                        .map(NodeStatus::role_epoch_and_failed_checks)
                 {
                     let text = status.as_ref().map(|it| {
                         format!(

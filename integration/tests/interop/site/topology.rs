@@ -14,8 +14,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use anyhow::{Context as _, Result};
 use integration::packages;
-use lab::Trunk;
-use lab::host::{Host, NetChange, UnknownUnicast, VethEnd};
+use lab::VlanTrunk;
+use lab::host::{Host, NetChange, UnknownUnicastPolicy, VethEnd};
 use lab::link::Switch;
 use lab::process::Process;
 use lab::topology::Side;
@@ -23,17 +23,19 @@ use parking_lot::Mutex;
 use types::MacAddr;
 
 use super::block_list;
-use super::layout::{INTERNET_HOST, INTERNET_HOST_V6, LAN_DEVICE, Lan, Layout, Uplink, WAN_DEVICE};
+use super::layout::{
+    INTERNET_HOST, INTERNET_HOST_V6, LAN_DEVICE, Lan, SiteLayout, Uplink, WAN_DEVICE,
+};
 use crate::gateway::run_on_host;
 
 /// The device by which a LAN host or a provider faces the nodes.
 pub(super) const HOST_DEVICE: &str = "eth0";
 /// The host number of the statically addressed host on each LAN.
 pub(super) const STATIC_HOST_NUMBER: u8 = 80;
-const BACKBONE_BRIDGE: &str = "backbone";
+const INTERNET_BRIDGE_NAME: &str = "backbone";
 
 pub(super) struct Topology {
-    pub(super) layout: Layout,
+    pub(super) layout: SiteLayout,
     pub(super) directory: PathBuf,
     pub(super) switch: Switch,
     pub(super) lans: Vec<LanHosts>,
@@ -41,7 +43,7 @@ pub(super) struct Topology {
     pub(super) internet: Host,
     pub(super) resolver: Dnsmasq,
     _block_list: block_list::BlockListServer,
-    _trunks: Vec<Trunk>,
+    _trunks: Vec<VlanTrunk>,
 }
 
 pub(super) struct LanHosts {
@@ -49,7 +51,7 @@ pub(super) struct LanHosts {
     /// A LAN host with a static IPv4 address, which configures IPv6 from router advertisements.
     pub(super) static_host: Host,
     /// A LAN host that keeps renewing one DHCP lease.
-    pub(super) renewing_host: Arc<Host>,
+    pub(super) lease_renewing_host: Arc<Host>,
     /// A LAN host that requests each DHCP lease with a new MAC address.
     pub(super) new_lease_host: Arc<Host>,
     bridge: String,
@@ -67,14 +69,14 @@ pub(super) struct Provider {
 }
 
 impl Topology {
-    pub(super) fn build(layout: Layout, directory: &Path) -> Result<Self> {
+    pub(super) fn build(layout: SiteLayout, directory: &Path) -> Result<Self> {
         let switch = Switch::new("switch")?;
-        for bridge in layout.devices().into_iter().chain([BACKBONE_BRIDGE]) {
+        for bridge in layout.devices().into_iter().chain([INTERNET_BRIDGE_NAME]) {
             switch.add_bridge(bridge)?;
         }
         let vlans: Vec<_> = layout.lans().iter().filter_map(|it| it.vlan).collect();
         let trunks = build_trunks(&switch, &vlans)?;
-        let internet = new_host(&switch, "inet", BACKBONE_BRIDGE)?;
+        let internet = new_host(&switch, "inet", INTERNET_BRIDGE_NAME)?;
         run_on_host(
             &internet,
             &format!("ip address add {INTERNET_HOST}/24 dev {HOST_DEVICE}"),
@@ -151,7 +153,7 @@ impl Topology {
 }
 
 impl LanHosts {
-    fn build(switch: &Switch, trunk: Option<&Trunk>, lan: Lan) -> Result<Self> {
+    fn build(switch: &Switch, trunk: Option<&VlanTrunk>, lan: Lan) -> Result<Self> {
         let bridge = trunk
             .zip(lan.vlan)
             .map_or(LAN_DEVICE.to_owned(), |(trunk, vlan)| {
@@ -174,7 +176,7 @@ impl LanHosts {
         Ok(Self {
             lan,
             static_host,
-            renewing_host: Arc::new(host("resident")?),
+            lease_renewing_host: Arc::new(host("resident")?),
             new_lease_host: Arc::new(host("visitor")?),
             bridge,
         })
@@ -197,7 +199,7 @@ impl Provider {
         directory: &Path,
     ) -> Result<Self> {
         let host = new_host(switch, uplink.device, uplink.device)?;
-        let port = connect_to_bridge(switch, &host, "eth1", BACKBONE_BRIDGE, None)?;
+        let port = connect_to_bridge(switch, &host, "eth1", INTERNET_BRIDGE_NAME, None)?;
         switch.host().apply(&[NetChange::Up(&port)])?;
         host.enable_forwarding()?;
         let [leased_address, gateway] = [1, 2].map(|it| uplink.address(it));
@@ -210,7 +212,7 @@ impl Provider {
             &format!("ip address add 198.18.200.{number}/24 dev eth1"),
         )?;
         run_on_host(&host, &format!("ip route add default via {INTERNET_HOST}"))?;
-        for subnet in [uplink, uplink.with_other_subnet()].map(|it| it.address(0)) {
+        for subnet in [uplink, uplink.with_renumbered_subnet()].map(|it| it.address(0)) {
             run_on_host(
                 internet,
                 &format!("ip route add {subnet}/24 via 198.18.200.{number}"),
@@ -242,9 +244,9 @@ impl Provider {
     }
 
     /// Gives the provider its usual subnet or the other one. A change stops its DHCP server and deletes the lease.
-    pub(super) fn set_subnet(&mut self, is_other: bool) -> Result<()> {
+    pub(super) fn set_subnet_renumbered(&mut self, is_other: bool) -> Result<()> {
         let wanted = if is_other {
-            self.uplink.with_other_subnet()
+            self.uplink.with_renumbered_subnet()
         } else {
             self.uplink
         };
@@ -329,10 +331,11 @@ impl Dnsmasq {
     }
 }
 
-/// Gives each node a trunk of its own, and joins the two VLAN by VLAN.
+/// Creates a separate trunk bridge for each node, and connects the two with one veth pair per VLAN.
 ///
-/// The switch then learns addresses per VLAN. A single Linux bridge has one table, so an announcement on one VLAN would move all.
-fn build_trunks(switch: &Switch, vlans: &[u16]) -> Result<Vec<Trunk>> {
+/// The switch then learns MAC addresses per VLAN. A single Linux bridge has one forwarding table, so a gratuitous ARP
+/// on one VLAN would move the MAC address on all of them.
+fn build_trunks(switch: &Switch, vlans: &[u16]) -> Result<Vec<VlanTrunk>> {
     if vlans.is_empty() {
         return Ok(Vec::new());
     }
@@ -347,7 +350,7 @@ fn build_trunks(switch: &Switch, vlans: &[u16]) -> Result<Vec<Trunk>> {
         let bridge = trunk_bridge(node);
         switch.add_bridge(&bridge)?;
         ip_link(format!("set {bridge} type bridge ageing_time 0"))?;
-        let trunk = Trunk::new(switch, &bridge, vlans)?;
+        let trunk = VlanTrunk::new(switch, &bridge, vlans)?;
         for vlan in vlans {
             ip_link(format!(
                 "set join-{node}{vlan} master {} up",
@@ -364,7 +367,7 @@ fn trunk_bridge(node: &str) -> String {
 }
 
 /// The name of the switch bridge to which `device` of the cluster member `member` is connected.
-pub(super) fn bridge_name(layout: Layout, member: &str, device: &str) -> String {
+pub(super) fn bridge_name(layout: SiteLayout, member: &str, device: &str) -> String {
     if device == LAN_DEVICE && layout.lans().iter().any(|it| it.vlan.is_some()) {
         trunk_bridge(member)
     } else {
@@ -407,7 +410,7 @@ pub(super) fn connect_to_bridge(
         NetChange::JoinBridge {
             device: &port,
             bridge,
-            unknown_unicast: UnknownUnicast::Flood,
+            unknown_unicast: UnknownUnicastPolicy::Flood,
         },
     ])?;
     host.enable_gro(device)?;

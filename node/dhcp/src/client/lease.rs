@@ -32,13 +32,14 @@ pub struct Lease {
     pub(super) rebinds_ms: u64,
     /// The end of the lease: monotonic time in the client, and Unix time when stored or shown.
     pub expires_ms: u64,
-    /// The fields that the released format lacks. They are stored and sent in an extension.
+    /// The fields that the lease format of earlier Tandem releases lacks. They are stored and replicated in an
+    /// extension that those releases skip.
     #[serde(skip)]
     pub details: LeaseDetails,
 }
 
-/// The part of a [`Lease`] that a release neither reads nor writes. The default sorts first, so a copy with details
-/// wins against the same lease without them.
+/// The fields of a [`Lease`] that earlier Tandem releases neither read nor write. The default value sorts first, so
+/// when two copies of a lease are merged, the one with details wins.
 #[derive(Clone, Debug, Default, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
 pub struct LeaseDetails {
     /// The classless static routes, without a default route through a gateway.
@@ -149,7 +150,7 @@ impl Lease {
     }
 
     /// Marks the lease as withdrawn, so that neither node uses its address. Its DNS resolvers stay in use.
-    pub(crate) fn withdrawn(self) -> Self {
+    pub(crate) fn into_withdrawn(self) -> Self {
         Self {
             renews_ms: 0,
             rebinds_ms: 0,
@@ -158,10 +159,10 @@ impl Lease {
         }
     }
 
-    /// Withdraws the lease, and sets whether the client stays without one.
-    pub(crate) fn ended_by_operator(mut self, stays_released: bool) -> Self {
+    /// Withdraws the lease at an operator's request. If `stays_released` is set, the client does not request a new one.
+    pub(crate) fn into_withdrawn_by_operator(mut self, stays_released: bool) -> Self {
         self.details.is_released = stays_released;
-        self.withdrawn()
+        self.into_withdrawn()
     }
 
     pub(crate) fn is_withdrawn(&self) -> bool {
@@ -173,13 +174,13 @@ impl Lease {
     }
 
     /// The gateway whose state shows whether the lease still works: the default router, or else that of a route.
-    pub(crate) fn main_gateway(&self) -> Option<Ipv4Addr> {
+    pub(crate) fn gateway_to_monitor(&self) -> Option<Ipv4Addr> {
         let mut others = self.details.routes.values().flatten();
         self.gateway.or_else(|| others.next().copied())
     }
 
     /// Refuses a lease that overlaps one of `subnets`, or has its default router there.
-    pub(crate) fn check_overlap(&self, subnets: &[Ipv4Net]) -> Result<(), OfferError> {
+    pub(crate) fn check_no_subnet_overlap(&self, subnets: &[Ipv4Net]) -> Result<(), OfferError> {
         let own = self.address;
         for other in subnets {
             if other.contains(&own) || own.contains(other) {
@@ -216,7 +217,7 @@ fn leased_address(reply: &Message, held: Option<&Lease>) -> Result<Ipv4Net, Offe
         let known = known.filter(|it| it.addr() == reply.yiaddr);
         known.unwrap_or_else(|| reply.yiaddr.into())
     };
-    let is_host = is_unicast(reply.yiaddr) && !is_edge(reply.yiaddr, address);
+    let is_host = is_unicast(reply.yiaddr) && !is_network_or_broadcast(reply.yiaddr, address);
     is_host
         .then_some(address)
         .ok_or(OfferError::InvalidAddress(address))
@@ -228,7 +229,7 @@ fn default_router(reply: &Message, address: Ipv4Net) -> Result<Option<Ipv4Addr>,
         let all = reply.option_addresses(option::ROUTER);
         all.filter(|it| !it.is_unspecified())
     };
-    let usable = routers().find(|it| is_router(*it, address));
+    let usable = routers().find(|it| is_valid_router_address(*it, address));
     match (usable, routers().next()) {
         (None, Some(unusable)) => Err(OfferError::InvalidGateway(unusable, address)),
         (_, _) => Ok(usable),
@@ -244,7 +245,7 @@ fn classless_routes(reply: &Message, address: Ipv4Net) -> LeasedRoutes {
         .unwrap_or_default()
     {
         if let Ok(prefix) = Ipv4Net::new(route.network, route.prefix_len)
-            && (route.router.is_unspecified() || is_router(route.router, address))
+            && (route.router.is_unspecified() || is_valid_router_address(route.router, address))
             && !route.network.is_loopback()
             && !route.network.is_multicast()
             && (routes.len() < MAX_ROUTES || route.prefix_len == 0)
@@ -262,12 +263,11 @@ fn next_hop(router: Ipv4Addr, address: Ipv4Net) -> Option<Ipv4Addr> {
     (!router.is_unspecified() && router != address.addr()).then_some(router)
 }
 
-fn is_router(ip: Ipv4Addr, address: Ipv4Net) -> bool {
-    (is_unicast(ip) || ip.is_link_local()) && !is_edge(ip, address)
+fn is_valid_router_address(ip: Ipv4Addr, address: Ipv4Net) -> bool {
+    (is_unicast(ip) || ip.is_link_local()) && !is_network_or_broadcast(ip, address)
 }
 
-/// Whether `ip` is the network or broadcast address of `subnet`.
-fn is_edge(ip: Ipv4Addr, subnet: Ipv4Net) -> bool {
+fn is_network_or_broadcast(ip: Ipv4Addr, subnet: Ipv4Net) -> bool {
     subnet.prefix_len() < 31 && [subnet.network(), subnet.broadcast()].contains(&ip)
 }
 

@@ -18,7 +18,7 @@ pub enum UplinkHealth {
 
 impl UplinkHealth {
     /// How often a client verifies its lease while the uplink is in this state.
-    pub(super) const fn verification_interval_ms(self) -> Option<u64> {
+    pub(super) const fn lease_verify_interval_ms(self) -> Option<u64> {
         match self {
             Self::Working => None,
             Self::ProbesFail => Some(60_000),
@@ -32,7 +32,7 @@ pub trait ClientNetwork {
     /// The cluster's name, which is the same on both nodes.
     fn cluster_name(&self) -> &str;
     /// Whether the cluster version guarantees that both nodes can send an identifier with the cluster's name.
-    fn allows_cluster_identifier(&self) -> bool;
+    fn supports_cluster_client_id(&self) -> bool;
     /// The state of the uplink `interface`, whose lease names `gateway`.
     fn uplink_health(&self, interface: Giid, gateway: Option<Ipv4Addr>) -> UplinkHealth;
     /// Starts or stops collecting ARP replies.

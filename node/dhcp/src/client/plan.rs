@@ -9,10 +9,11 @@ use super::{ClientIdentity, ClientNetwork, Lease};
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct ClientPlan {
     /// Whether the interface is an uplink whose lease gives it no route.
-    pub(crate) lacks_router: bool,
+    pub(crate) is_uplink_without_route: bool,
     interface: Giid,
     settings: DhcpClient,
-    /// The identifier that every release sends. It derives from the virtual MAC address or the router's name.
+    /// The default client identifier of earlier Tandem releases. It derives from the virtual MAC address or the
+    /// router's name.
     legacy_id: Vec<u8>,
     /// Whether the virtual MAC address is configured. It is then unique, and may be that of a replaced router.
     has_configured_mac: bool,
@@ -26,7 +27,7 @@ impl ClientPlan {
     ) -> Self {
         let mac = device.virtual_mac_v4();
         Self {
-            lacks_router: router.is_uplink_without_route(interface),
+            is_uplink_without_route: router.has_source_nat_but_no_route(interface),
             interface: interface.giid,
             settings: interface.dhcp_client.clone(),
             // Both nodes must send the same identifier, even from different MAC addresses.
@@ -34,19 +35,20 @@ impl ClientPlan {
                 Some(mac) => [&[1][..], &mac.0].concat(),
                 None => format!("\0{}-{}", router.name, interface.giid.0).into_bytes(),
             },
-            has_configured_mac: mac.is_some() && device.shared_phys_address.is_some(),
+            has_configured_mac: mac.is_some() && device.custom_virtual_mac.is_some(),
         }
     }
 
-    /// The client identifier, and whether its default derives from the cluster's name. The `last` lease decides that,
-    /// so an interface keeps the identifier of its first lease.
-    pub(crate) fn identifier(
+    /// Returns the client identifier (option 61), and whether the default identifier derives from the cluster's name.
+    /// That choice is taken from the `last` lease if there is one, so an interface keeps the identifier of its first
+    /// lease.
+    pub(crate) fn select_client_id(
         &self,
         last: Option<&Lease>,
         network: &impl ClientNetwork,
     ) -> (Vec<u8>, bool) {
         let recorded = last.map(|it| it.details.has_cluster_id);
-        let has_cluster_id = recorded.unwrap_or_else(|| network.allows_cluster_identifier());
+        let has_cluster_id = recorded.unwrap_or_else(|| network.supports_cluster_client_id());
         let id = match &self.settings.identifier {
             Some(configured) => configured.clone(),
             None if has_cluster_id && !self.has_configured_mac => {
@@ -57,16 +59,16 @@ impl ClientPlan {
         (id, has_cluster_id)
     }
 
-    /// The identity of a client with the source address `mac`, and the result of [`ClientPlan::identifier`].
+    /// The identity of a client with the source address `mac`, and the result of [`ClientPlan::select_client_id`].
     pub(crate) fn identity(
         &self,
         mac: MacAddr,
-        (id, has_cluster_id): (Vec<u8>, bool),
+        (id, uses_cluster_client_id): (Vec<u8>, bool),
     ) -> ClientIdentity {
         ClientIdentity {
             mac,
             id,
-            has_cluster_id,
+            uses_cluster_client_id,
             settings: self.settings.clone(),
         }
     }
@@ -82,14 +84,15 @@ mod tests {
     use super::*;
     use crate::client::{LeaseDetails, UplinkHealth};
 
-    /// A cluster with its name, and whether it is at version 17.
+    /// A fake [`ClientNetwork`]: the cluster's name, and whether its version (17 or later) allows client identifiers
+    /// that contain this name.
     struct Cluster(&'static str, bool);
 
     impl ClientNetwork for Cluster {
         fn cluster_name(&self) -> &str {
             self.0
         }
-        fn allows_cluster_identifier(&self) -> bool {
+        fn supports_cluster_client_id(&self) -> bool {
             self.1
         }
         fn uplink_health(&self, _: Giid, _: Option<Ipv4Addr>) -> UplinkHealth {
@@ -121,22 +124,22 @@ mod tests {
     #[test]
     fn a_new_client_uses_the_cluster_name_and_an_existing_one_keeps_its_identifier() {
         let mut plan = ClientPlan {
-            lacks_router: false,
+            is_uplink_without_route: false,
             interface: Giid(2),
             settings: DhcpClient {
                 identifier: None,
                 options: BTreeMap::new(),
                 requested_options: Vec::new(),
-                checks_address: true,
-                uses_routes: true,
-                uses_mtu: true,
+                arp_probes_new_address: true,
+                uses_classless_routes: true,
+                uses_leased_mtu: true,
             },
             legacy_id: b"legacy".to_vec(),
             has_configured_mac: false,
         };
         let id = |plan: &ClientPlan, recorded: Option<bool>, cluster: Cluster| {
             let last = recorded.map(stored_lease);
-            String::from_utf8(plan.identifier(last.as_ref(), &cluster).0).unwrap()
+            String::from_utf8(plan.select_client_id(last.as_ref(), &cluster).0).unwrap()
         };
         assert_eq!(id(&plan, None, Cluster("east", true)), "\0east-2");
         assert_eq!(id(&plan, None, Cluster("west", true)), "\0west-2");

@@ -8,10 +8,10 @@ use super::lease::OfferError;
 use super::{Client, ClientState, FIRST_RETRY_MS, Lease, UplinkHealth};
 use crate::datagram::{IncomingMessage, OutgoingMessage};
 
-/// The pause after a repeated DHCPDECLINE (RFC 2131 §3.1). The first is shorter, as the site may be offline.
+/// The pause after a repeated DHCPDECLINE (RFC 2131 §3.1). The pause after the first one is shorter, because the site
+/// may be offline until the client has a lease.
 const DECLINE_PAUSE_MS: u64 = 10_000;
 
-/// The effect of a DHCP server's reply on the client.
 #[derive(Debug, Eq, PartialEq)]
 pub(crate) enum ReplyOutcome {
     Ignored,
@@ -37,7 +37,7 @@ impl Client {
         if self.attempts == 0 || reply.xid != self.xid || reply.chaddr != self.identity.mac {
             return ReplyOutcome::Ignored;
         }
-        let kind = reply.kind();
+        let kind = reply.message_type();
         let is_offer = kind == Some(MessageType::OFFER);
         let is_answer = matches!(kind, Some(MessageType::ACK | MessageType::NAK));
         let sender = reply.option_address(option::SERVER_ID);
@@ -65,10 +65,11 @@ impl Client {
             }
             return self.receive_nak(last);
         }
-        let held = last.filter(|it| !it.is_withdrawn() && it.check_overlap(subnets).is_ok());
-        let uses_routes = self.identity.settings.uses_routes;
+        let held =
+            last.filter(|it| !it.is_withdrawn() && it.check_no_subnet_overlap(subnets).is_ok());
+        let uses_routes = self.identity.settings.uses_classless_routes;
         let lease = Lease::from_reply(incoming, held, uses_routes, self.sent_ms)
-            .and_then(|it| it.check_overlap(subnets).map(|()| it));
+            .and_then(|it| it.check_no_subnet_overlap(subnets).map(|()| it));
         self.last_offer_error = lease.as_ref().err().copied();
         match lease {
             Err(error) if error.is_malformed() => ReplyOutcome::Malformed,
@@ -81,7 +82,7 @@ impl Client {
     fn receive_offer(&mut self, offer: &Lease, held: Option<&Lease>) -> ReplyOutcome {
         // A lease whose gateway works is not traded for another server's address.
         let keeps = |held: &Lease| {
-            held.main_gateway().is_some()
+            held.gateway_to_monitor().is_some()
                 && self.health != UplinkHealth::GatewayDown
                 && held.server != offer.server
                 && held.address != offer.address
@@ -97,9 +98,9 @@ impl Client {
     }
 
     fn receive_ack(&mut self, mut lease: Lease, held: Option<&Lease>) -> ReplyOutcome {
-        lease.details.has_cluster_id = self.identity.has_cluster_id;
+        lease.details.has_cluster_id = self.identity.uses_cluster_client_id;
         let is_in_use = held.is_some_and(|it| it.address.addr() == lease.address.addr());
-        if is_in_use || !self.identity.settings.checks_address {
+        if is_in_use || !self.identity.settings.arp_probes_new_address {
             self.enter_state(ClientState::Bound);
             return ReplyOutcome::Leased(lease);
         }

@@ -28,50 +28,49 @@ impl Client {
         message
             .options
             .extend(self.identity.settings.options.clone());
-        message.set(option::PARAMETER_LIST, self.parameter_list());
-        message.set(option::MAX_MESSAGE_SIZE, MAX_REPLY_BYTES.to_be_bytes());
+        message.set_option(option::PARAMETER_LIST, self.parameter_list());
+        message.set_option(option::MAX_MESSAGE_SIZE, MAX_REPLY_BYTES.to_be_bytes());
         // While the interface has an address, the data plane does not deliver a unicast reply for another one.
         let has_address = last.is_some_and(|it| !it.is_withdrawn());
         match (self.state, lease) {
             (ClientState::Renewing, Some(lease)) => {
                 message.ciaddr = lease.address.addr();
-                return addressed(message, (lease.next_hop, lease.server));
+                return outgoing_message_to(message, (lease.next_hop, lease.server));
             }
             (ClientState::Rebinding, Some(lease)) => message.ciaddr = lease.address.addr(),
             (ClientState::Requesting { address, server }, _) => {
                 message.broadcast = has_address;
-                message.set(option::REQUESTED_ADDRESS, address.octets());
-                message.set(option::SERVER_ID, server.octets());
+                message.set_option(option::REQUESTED_ADDRESS, address.octets());
+                message.set_option(option::SERVER_ID, server.octets());
             }
             (_, _) => {
                 message.broadcast = has_address && kind == MessageType::DISCOVER;
                 if let Some(last) = last.filter(|_| lease.is_some() || !self.has_declined) {
-                    message.set(option::REQUESTED_ADDRESS, last.address.addr().octets());
+                    message.set_option(option::REQUESTED_ADDRESS, last.address.addr().octets());
                 }
             }
         }
-        addressed(message, BROADCAST)
+        outgoing_message_to(message, BROADCAST)
     }
 
     /// The DHCPDECLINE for `lease`, whose address another host uses.
     pub(super) fn decline_message(&self, lease: &Lease) -> OutgoingMessage {
         let mut message = self.new_message(MessageType::DECLINE, self.xid);
-        message.set(option::REQUESTED_ADDRESS, lease.address.addr().octets());
-        message.set(option::SERVER_ID, lease.server.octets());
-        addressed(message, BROADCAST)
+        message.set_option(option::REQUESTED_ADDRESS, lease.address.addr().octets());
+        message.set_option(option::SERVER_ID, lease.server.octets());
+        outgoing_message_to(message, BROADCAST)
     }
 
-    /// The DHCPRELEASE for `lease`.
     pub(crate) fn release_message(&self, lease: &Lease, xid: u32) -> OutgoingMessage {
         let mut message = self.new_message(MessageType::RELEASE, xid);
         message.ciaddr = lease.address.addr();
-        message.set(option::SERVER_ID, lease.server.octets());
-        addressed(message, (lease.next_hop, lease.server))
+        message.set_option(option::SERVER_ID, lease.server.octets());
+        outgoing_message_to(message, (lease.next_hop, lease.server))
     }
 
     fn new_message(&self, kind: MessageType, xid: u32) -> Message {
         let mut message = Message::new(kind, xid, self.identity.mac);
-        message.set(option::CLIENT_ID, self.identity.id.clone());
+        message.set_option(option::CLIENT_ID, self.identity.id.clone());
         message
     }
 
@@ -79,7 +78,11 @@ impl Client {
     fn parameter_list(&self) -> Vec<u8> {
         let settings = &self.identity.settings;
         let mut codes = vec![option::SUBNET_MASK];
-        codes.extend(settings.uses_routes.then_some(option::CLASSLESS_ROUTES));
+        codes.extend(
+            settings
+                .uses_classless_routes
+                .then_some(option::CLASSLESS_ROUTES),
+        );
         codes.extend([option::ROUTER, option::DOMAIN_SERVER, option::INTERFACE_MTU]);
         for code in &settings.requested_options {
             if !codes.contains(code) {
@@ -90,7 +93,7 @@ impl Client {
     }
 }
 
-fn addressed(message: Message, dst: (MacAddr, Ipv4Addr)) -> OutgoingMessage {
+fn outgoing_message_to(message: Message, dst: (MacAddr, Ipv4Addr)) -> OutgoingMessage {
     OutgoingMessage {
         src: SocketAddrV4::new(message.ciaddr, CLIENT_PORT),
         dst,

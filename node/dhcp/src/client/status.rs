@@ -13,23 +13,24 @@ pub struct ClientStatus {
     pub identifier: Vec<u8>,
     /// The results of this node's exchanges.
     pub counters: ClientCounters,
-    pub(crate) refusal: Option<String>,
+    pub(crate) offer_rejection_reason: Option<String>,
     pub(crate) is_released: bool,
-    pub(crate) lacks_router: bool,
+    pub(crate) is_uplink_without_route: bool,
 }
 
 impl ClientStatus {
-    /// The alarm kind and message of the fault of a running client on the interface `name`, if it has one.
-    pub(crate) fn fault(&self, name: &str) -> Option<(&'static str, String)> {
+    pub(crate) fn alarm_kind_and_message(&self, name: &str) -> Option<(&'static str, String)> {
         self.state?;
         if self.lease.is_some() {
             let message = format!("the DHCP lease of {name} names no router");
-            return self.lacks_router.then_some(("dhcp-no-router", message));
+            return self
+                .is_uplink_without_route
+                .then_some(("dhcp-no-router", message));
         }
         let reason = if self.is_released {
             "an operator released it; 'tandem request dhcp renew' obtains a new one"
         } else {
-            let refusal = self.refusal.as_deref();
+            let refusal = self.offer_rejection_reason.as_deref();
             refusal.unwrap_or("no server has granted one")
         };
         let message = format!("{name} has no DHCP lease: {reason}");
@@ -41,13 +42,13 @@ impl ClientStatus {
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct ClientCounters {
     /// Leases obtained, extended or confirmed.
-    pub leases: u64,
+    pub accepted_leases: u64,
     /// Requests that a server refused.
     pub naks: u64,
     /// Addresses declined because another host used them.
     pub declines: u64,
     /// Replies to the client's requests that lacked a required option or had an impossible value.
-    pub malformed: u64,
+    pub malformed_replies: u64,
 }
 
 /// An operator's command for a DHCP client.

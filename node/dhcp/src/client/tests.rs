@@ -8,7 +8,7 @@ use wire::dhcp::{CLIENT_PORT, Message, MessageType, option};
 
 use super::*;
 use crate::datagram::{BROADCAST, IncomingMessage};
-use crate::table::{LeaseTable, PersistentLeases, PoolShare};
+use crate::table::{LeaseTable, OwnedPoolShare, PersistentLeases};
 use crate::time::Now;
 
 const CLIENT_MAC: MacAddr = MacAddr([2; 6]);
@@ -22,14 +22,14 @@ fn new_client(now_ms: u64) -> Client {
         identifier: None,
         options: BTreeMap::from([(60, b"modem".to_vec())]),
         requested_options: vec![3, 42],
-        checks_address: true,
-        uses_routes: true,
-        uses_mtu: true,
+        arp_probes_new_address: true,
+        uses_classless_routes: true,
+        uses_leased_mtu: true,
     };
     let identity = ClientIdentity {
         mac: CLIENT_MAC,
         id: vec![1],
-        has_cluster_id: true,
+        uses_cluster_client_id: true,
         settings,
     };
     Client::new(identity, now_ms)
@@ -41,12 +41,12 @@ fn reply_with(kind: MessageType, options: &[(u8, &[u8])]) -> IncomingMessage {
         yiaddr: LEASED_ADDRESS,
         ..Message::new(kind, XID, CLIENT_MAC)
     };
-    message.set(option::SERVER_ID, SERVER_ADDRESSES.1.octets());
-    message.set(option::ROUTER, SERVER_ADDRESSES.1.octets());
-    message.set(option::SUBNET_MASK, [255, 255, 255, 0]);
-    message.set(option::LEASE_TIME, 800_u32.to_be_bytes());
+    message.set_option(option::SERVER_ID, SERVER_ADDRESSES.1.octets());
+    message.set_option(option::ROUTER, SERVER_ADDRESSES.1.octets());
+    message.set_option(option::SUBNET_MASK, [255, 255, 255, 0]);
+    message.set_option(option::LEASE_TIME, 800_u32.to_be_bytes());
     for (code, value) in options {
-        message.set(*code, *value);
+        message.set_option(*code, *value);
     }
     IncomingMessage {
         src_mac: SERVER_ADDRESSES.0,
@@ -61,7 +61,7 @@ fn reply(kind: MessageType) -> IncomingMessage {
 }
 
 /// A reply from a server in another subnet.
-fn foreign_reply(kind: MessageType) -> IncomingMessage {
+fn reply_from_other_server(kind: MessageType) -> IncomingMessage {
     let options = [option::SERVER_ID, option::ROUTER].map(|it| (it, &OTHER_SERVER[..]));
     let mut reply = reply_with(kind, &options);
     reply.message.yiaddr = Ipv4Addr::new(198, 51, 100, 50);
@@ -72,22 +72,32 @@ fn lease_with(options: &[(u8, &[u8])]) -> Lease {
     Lease::from_reply(&reply_with(MessageType::ACK, options), None, true, 0).unwrap()
 }
 
-fn sent(client: &mut Client, last: Option<&Lease>, now_ms: u64) -> Option<OutgoingMessage> {
+fn poll_outgoing_message(
+    client: &mut Client,
+    last: Option<&Lease>,
+    now_ms: u64,
+) -> Option<OutgoingMessage> {
     match client.poll(last, now_ms, XID)? {
         Action::Send(outgoing) => Some(*outgoing),
         other @ (Action::Probe(_) | Action::Bind(_)) => panic!("{other:?}"),
     }
 }
 
-fn sent_kind(client: &mut Client, last: Option<&Lease>, now_ms: u64) -> Option<MessageType> {
-    sent(client, last, now_ms)?.message.kind()
+fn poll_outgoing_message_type(
+    client: &mut Client,
+    last: Option<&Lease>,
+    now_ms: u64,
+) -> Option<MessageType> {
+    poll_outgoing_message(client, last, now_ms)?
+        .message
+        .message_type()
 }
 
 /// A client that was granted its first lease at `now_ms`, and has not probed the address yet.
-fn checking_client(now_ms: u64) -> Client {
+fn client_before_arp_probes(now_ms: u64) -> Client {
     let mut client = new_client(0);
     for kind in [MessageType::OFFER, MessageType::ACK] {
-        assert!(sent(&mut client, None, now_ms).is_some());
+        assert!(poll_outgoing_message(&mut client, None, now_ms).is_some());
         let outcome = client.receive(&reply(kind), None, &[]);
         assert_eq!(outcome, ReplyOutcome::Accepted);
     }
@@ -95,7 +105,7 @@ fn checking_client(now_ms: u64) -> Client {
 }
 
 /// Lets the ARP probes of `client` go unanswered, and returns its lease.
-fn finish_check(client: &mut Client, last: Option<&Lease>, now_ms: u64) -> Lease {
+fn finish_arp_probes(client: &mut Client, last: Option<&Lease>, now_ms: u64) -> Lease {
     for delay_ms in [0, 150, 300] {
         let action = client.poll(last, now_ms + delay_ms, XID);
         assert!(matches!(action, Some(Action::Probe(_))), "{action:?}");
@@ -107,8 +117,8 @@ fn finish_check(client: &mut Client, last: Option<&Lease>, now_ms: u64) -> Lease
 }
 
 fn bound_client() -> (Client, Lease) {
-    let mut client = checking_client(1_000);
-    let lease = finish_check(&mut client, None, 1_000);
+    let mut client = client_before_arp_probes(1_000);
+    let lease = finish_arp_probes(&mut client, None, 1_000);
     (client, lease)
 }
 
@@ -117,7 +127,8 @@ fn client_obtains_renews_and_rebinds_a_lease_until_it_expires() {
     let (mut client, lease) = bound_client();
     assert!(lease.details.has_cluster_id);
     let mut at = |seconds: u64| {
-        sent(&mut client, Some(&lease), seconds * 1_000).map(|it| (it.message.ciaddr, it.dst))
+        poll_outgoing_message(&mut client, Some(&lease), seconds * 1_000)
+            .map(|it| (it.message.ciaddr, it.dst))
     };
     assert_eq!(at(400), None);
     assert_eq!(at(401), Some((LEASED_ADDRESS, SERVER_ADDRESSES)));
@@ -128,15 +139,28 @@ fn client_obtains_renews_and_rebinds_a_lease_until_it_expires() {
 #[test]
 fn requests_carry_the_configured_options_and_the_elapsed_seconds() {
     let mut client = new_client(0);
-    let first = sent(&mut client, None, 1_000).unwrap().message;
-    assert_eq!((first.kind(), first.secs), (Some(MessageType::DISCOVER), 0));
-    assert!(sent(&mut client, None, 2_000).is_none());
-    assert_eq!(sent(&mut client, None, 4_000).unwrap().message.secs, 3);
+    let first = poll_outgoing_message(&mut client, None, 1_000)
+        .unwrap()
+        .message;
+    assert_eq!(
+        (first.message_type(), first.secs),
+        (Some(MessageType::DISCOVER), 0)
+    );
+    assert!(poll_outgoing_message(&mut client, None, 2_000).is_none());
+    assert_eq!(
+        poll_outgoing_message(&mut client, None, 4_000)
+            .unwrap()
+            .message
+            .secs,
+        3
+    );
     let mut stale = reply(MessageType::OFFER);
     stale.message.xid += 1;
     assert_eq!(client.receive(&stale, None, &[]), ReplyOutcome::Ignored);
     client.receive(&reply(MessageType::OFFER), None, &[]);
-    let request = sent(&mut client, None, 6_000).unwrap().message;
+    let request = poll_outgoing_message(&mut client, None, 6_000)
+        .unwrap()
+        .message;
     assert_eq!((request.xid, request.secs), (XID, 3));
     for message in [first, request] {
         assert_eq!(message.get(60).unwrap(), b"modem");
@@ -148,19 +172,21 @@ fn requests_carry_the_configured_options_and_the_elapsed_seconds() {
 #[test]
 fn a_new_active_node_verifies_the_lease_by_init_reboot() {
     let (mut client, lease) = (new_client(0), lease_with(&[]));
-    let request = sent(&mut client, Some(&lease), 5).unwrap().message;
-    assert_eq!(request.kind(), Some(MessageType::REQUEST));
+    let request = poll_outgoing_message(&mut client, Some(&lease), 5)
+        .unwrap()
+        .message;
+    assert_eq!(request.message_type(), Some(MessageType::REQUEST));
     assert!(request.ciaddr.is_unspecified() && request.get(option::SERVER_ID).is_none());
     let requested = request.option_address(option::REQUESTED_ADDRESS);
     assert_eq!(requested, Some(LEASED_ADDRESS));
     // The lease's own server has one retransmission time to confirm it.
-    let nak = foreign_reply(MessageType::NAK);
+    let nak = reply_from_other_server(MessageType::NAK);
     let outcome = client.receive(&nak, Some(&lease), &[]);
     assert_eq!(outcome, ReplyOutcome::Ignored);
-    sent(&mut client, Some(&lease), 2_005).unwrap();
+    poll_outgoing_message(&mut client, Some(&lease), 2_005).unwrap();
     let outcome = client.receive(&nak, Some(&lease), &[]);
     assert_eq!(outcome, ReplyOutcome::Revoked);
-    let next = sent_kind(&mut client, Some(&lease.withdrawn()), 2_006);
+    let next = poll_outgoing_message_type(&mut client, Some(&lease.into_withdrawn()), 2_006);
     assert_eq!(next, Some(MessageType::DISCOVER));
 }
 
@@ -168,33 +194,43 @@ fn a_new_active_node_verifies_the_lease_by_init_reboot() {
 fn a_server_that_refuses_its_own_offer_causes_no_busy_loop() {
     let mut client = new_client(0);
     for kind in [MessageType::OFFER, MessageType::NAK] {
-        sent(&mut client, None, 5).unwrap();
+        poll_outgoing_message(&mut client, None, 5).unwrap();
         client.receive(&reply(kind), None, &[]);
     }
-    assert!(sent(&mut client, None, 6).is_none());
-    assert!(sent(&mut client, None, 3_000).is_some());
+    assert!(poll_outgoing_message(&mut client, None, 6).is_none());
+    assert!(poll_outgoing_message(&mut client, None, 3_000).is_some());
 }
 
 #[test]
-fn a_dead_gateway_starts_a_search_that_keeps_the_old_lease() {
+fn dead_gateway_starts_dhcp_discovery_but_keeps_the_old_lease() {
     let (mut client, old) = bound_client();
     let held = Some(&old);
-    client.set_health(UplinkHealth::GatewayDown);
+    client.set_uplink_health(UplinkHealth::GatewayDown);
     let (request, discover) = (Some(MessageType::REQUEST), Some(MessageType::DISCOVER));
     for round_ms in (5_000..700_000).step_by(4_000) {
-        assert_eq!(sent_kind(&mut client, held, round_ms), request);
-        let search = sent(&mut client, held, round_ms + 1_000).unwrap().message;
-        assert!(search.kind() == discover && search.broadcast);
+        assert_eq!(
+            poll_outgoing_message_type(&mut client, held, round_ms),
+            request
+        );
+        let search = poll_outgoing_message(&mut client, held, round_ms + 1_000)
+            .unwrap()
+            .message;
+        assert!(search.message_type() == discover && search.broadcast);
     }
     assert!(client.may_use_lease(&old, 700_000));
     for kind in [MessageType::OFFER, MessageType::ACK] {
-        let outcome = client.receive(&foreign_reply(kind), held, &[]);
+        let outcome = client.receive(&reply_from_other_server(kind), held, &[]);
         assert_eq!(outcome, ReplyOutcome::Accepted);
         if kind == MessageType::OFFER {
-            assert!(sent(&mut client, held, 700_000).unwrap().message.broadcast);
+            assert!(
+                poll_outgoing_message(&mut client, held, 700_000)
+                    .unwrap()
+                    .message
+                    .broadcast
+            );
         }
     }
-    let new = finish_check(&mut client, held, 700_000);
+    let new = finish_arp_probes(&mut client, held, 700_000);
     assert_eq!(new.gateway, Some(OTHER_SERVER.into()));
 }
 
@@ -205,25 +241,28 @@ fn a_confirmed_lease_is_verified_again_while_the_uplink_fails() {
         (UplinkHealth::ProbesFail, 60_000),
     ] {
         let (mut client, lease) = bound_client();
-        client.set_health(health);
+        client.set_uplink_health(health);
         for at_ms in [5_000, 5_000 + interval_ms] {
-            assert!(sent(&mut client, Some(&lease), at_ms).is_some());
+            assert!(poll_outgoing_message(&mut client, Some(&lease), at_ms).is_some());
             let outcome = client.receive(&reply(MessageType::ACK), Some(&lease), &[]);
             assert!(matches!(outcome, ReplyOutcome::Leased(_)));
-            assert!(sent(&mut client, Some(&lease), at_ms + interval_ms - 1).is_none());
+            assert!(
+                poll_outgoing_message(&mut client, Some(&lease), at_ms + interval_ms - 1).is_none()
+            );
         }
-        client.set_health(UplinkHealth::Working);
-        assert!(sent(&mut client, Some(&lease), 300_000).is_none());
+        client.set_uplink_health(UplinkHealth::Working);
+        assert!(poll_outgoing_message(&mut client, Some(&lease), 300_000).is_none());
     }
 }
 
 #[test]
-fn a_working_lease_is_not_traded_for_the_offer_of_another_server() {
+fn client_keeps_a_working_lease_despite_an_offer_from_another_server() {
     let (mut client, lease) = (new_client(0), lease_with(&[]));
     let held = Some(&lease);
-    let kinds = [0, 2_000, 6_000, 14_000].map(|at| sent_kind(&mut client, held, at).unwrap().0);
+    let kinds = [0, 2_000, 6_000, 14_000]
+        .map(|at| poll_outgoing_message_type(&mut client, held, at).unwrap().0);
     assert_eq!(kinds, [3, 3, 3, 1]);
-    let foreign = client.receive(&foreign_reply(MessageType::OFFER), held, &[]);
+    let foreign = client.receive(&reply_from_other_server(MessageType::OFFER), held, &[]);
     let own = client.receive(&reply(MessageType::OFFER), held, &[]);
     assert_eq!(
         (foreign, own),
@@ -233,7 +272,7 @@ fn a_working_lease_is_not_traded_for_the_offer_of_another_server() {
 
 #[test]
 fn an_address_in_use_is_declined_but_proxy_arp_is_no_conflict() {
-    let mut client = checking_client(0);
+    let mut client = client_before_arp_probes(0);
     let host = |mac, ip| HostAddresses { mac, ip };
     let other = MacAddr([6; 6]);
     for harmless in [
@@ -245,24 +284,24 @@ fn an_address_in_use_is_declined_but_proxy_arp_is_no_conflict() {
     }
     let decline = client.receive_arp(host(other, LEASED_ADDRESS), 10);
     let decline = decline.unwrap().message;
-    assert_eq!(decline.kind(), Some(MessageType::DECLINE));
+    assert_eq!(decline.message_type(), Some(MessageType::DECLINE));
     let declined = decline.option_address(option::REQUESTED_ADDRESS);
     assert_eq!(declined, Some(LEASED_ADDRESS));
-    assert!(sent(&mut client, None, 2_000).is_none());
-    let next = sent_kind(&mut client, None, 2_010);
+    assert!(poll_outgoing_message(&mut client, None, 2_000).is_none());
+    let next = poll_outgoing_message_type(&mut client, None, 2_010);
     assert_eq!(next, Some(MessageType::DISCOVER));
 }
 
 #[test]
-fn a_released_lease_silences_either_node_until_it_is_renewed() {
-    let released = lease_with(&[]).ended_by_operator(true);
+fn after_a_lease_release_neither_node_sends_requests_until_a_renew_command() {
+    let released = lease_with(&[]).into_withdrawn_by_operator(true);
     let mut client = new_client(0);
-    assert!(sent(&mut client, Some(&released), 100_000).is_none());
+    assert!(poll_outgoing_message(&mut client, Some(&released), 100_000).is_none());
     assert_eq!(client.state_name(), "released");
     assert_eq!(client.next_deadline_ms(), None);
-    let next = sent_kind(
+    let next = poll_outgoing_message_type(
         &mut client,
-        Some(&released.ended_by_operator(false)),
+        Some(&released.into_withdrawn_by_operator(false)),
         100_001,
     );
     assert_eq!(next, Some(MessageType::DISCOVER));
@@ -280,7 +319,7 @@ fn unusable_offers_are_refused_with_a_reason() {
         (option::ROUTER, [0; 4], "overlaps 203.0.113.128/25"),
     ] {
         let mut client = new_client(0);
-        sent(&mut client, None, 0).unwrap();
+        poll_outgoing_message(&mut client, None, 0).unwrap();
         let offer = reply_with(MessageType::OFFER, &[(code, &value)]);
         client.receive(&offer, None, &subnets);
         assert_eq!(client.state_name(), "selecting");
@@ -292,7 +331,7 @@ fn unusable_offers_are_refused_with_a_reason() {
 #[test]
 fn malformed_replies_leave_the_lease_and_the_exchange_intact() {
     let (mut client, lease) = bound_client();
-    sent(&mut client, Some(&lease), 401_000).unwrap();
+    poll_outgoing_message(&mut client, Some(&lease), 401_000).unwrap();
     for (kind, code, value) in [
         (MessageType::ACK, option::LEASE_TIME, &[1][..]),
         (MessageType::ACK, option::SUBNET_MASK, &[255]),
@@ -338,12 +377,12 @@ fn the_default_router_comes_from_classless_routes_or_the_router_option() {
 }
 
 #[test]
-fn lease_details_reach_the_peer_and_the_file_and_a_release_can_skip_them() {
+fn lease_routes_and_mtu_are_replicated_and_saved_and_older_versions_can_skip_them() {
     let mut lease = lease_with(&[(121, &[15, 198, 18, 0, 0, 0, 0]), (26, &[5, 120])]);
     lease.details.has_cluster_id = true;
     assert_eq!(lease.details.mtu, Some(1_400));
     let (wan, now) = (types::Giid(2), Now::at(5));
-    let [mut a, mut b] = [PoolShare::Even, PoolShare::Odd].map(|share| {
+    let [mut a, mut b] = [OwnedPoolShare::Even, OwnedPoolShare::Odd].map(|share| {
         let mut table = LeaseTable::new(PersistentLeases::default(), 0);
         table.set_pool_share(share);
         table
@@ -373,19 +412,19 @@ fn new_active_node_keeps_an_expired_address_while_requesting_it_again() {
     let (mut client, lease) = (new_client(START_MS), lease_with(&[]));
     for (after_ms, kind) in [
         (0, MessageType::REQUEST),
-        (EXPIRED_LEASE_HOLD_MS / 2, MessageType::DISCOVER),
+        (STARTUP_EXPIRED_LEASE_GRACE_MS / 2, MessageType::DISCOVER),
     ] {
-        let outgoing = sent(&mut client, Some(&lease), START_MS + after_ms);
+        let outgoing = poll_outgoing_message(&mut client, Some(&lease), START_MS + after_ms);
         let message = outgoing.unwrap().message;
         let requested = message.option_address(option::REQUESTED_ADDRESS);
         assert_eq!(
-            (message.kind(), requested),
+            (message.message_type(), requested),
             (Some(kind), Some(LEASED_ADDRESS))
         );
     }
-    assert!(client.may_use_lease(&lease, START_MS + EXPIRED_LEASE_HOLD_MS - 1));
-    assert!(!client.may_use_lease(&lease, START_MS + EXPIRED_LEASE_HOLD_MS));
-    assert!(!client.may_use_lease(&lease.withdrawn(), START_MS));
+    assert!(client.may_use_lease(&lease, START_MS + STARTUP_EXPIRED_LEASE_GRACE_MS - 1));
+    assert!(!client.may_use_lease(&lease, START_MS + STARTUP_EXPIRED_LEASE_GRACE_MS));
+    assert!(!client.may_use_lease(&lease.into_withdrawn(), START_MS));
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
-use config::valid::{DnsDomain, DnsNames, DnsRecord};
+use config::valid::{DnsDomain, DnsOverrides, DnsRecord};
 use runtime::daemon::DaemonPolicy;
 use tokio::process::Command;
 
@@ -15,16 +15,17 @@ use crate::plan::Plan;
 use crate::traffic::MAX_PENDING_QUERIES;
 
 const CONFIGURATION_PATH: &str = "/run/dnsmasq.conf";
-/// dnsmasq's own limit of queries in progress. The forwarder's limits apply first. The rest is for queries that may
-/// only use the cache, and for identical queries, which dnsmasq keeps four times as long.
-const FORWARD_MAX: usize = MAX_PENDING_QUERIES * 3 / 2;
+/// dnsmasq's own limit on concurrent queries. It is higher than `MAX_PENDING_QUERIES`, so that the forwarder's limits
+/// apply first. The margin is for queries that may only use the cache, and for duplicate queries, which dnsmasq keeps
+/// four times as long.
+const MAX_CONCURRENT_QUERIES: usize = MAX_PENDING_QUERIES * 3 / 2;
 /// The number of TCP connections that dnsmasq serves at a time, each with a process.
 const MAX_CONNECTIONS: usize = 150;
-/// The same for dnsmasq before 2.90, which has no option for it.
-const DEFAULT_MAX_CONNECTIONS: usize = 20;
-const OPTION_TEST_TIMEOUT: Duration = Duration::from_secs(1);
+/// The number of concurrent TCP connections of dnsmasq before 2.90, which has no option to change it.
+const DNSMASQ_DEFAULT_MAX_CONNECTIONS: usize = 20;
+const OPTION_SUPPORT_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 /// The beginnings of the messages of normal operation. dnsmasq writes no severity to its standard error.
-const ROUTINE_MESSAGES: [&str; 8] = [
+const NON_WARNING_LOG_PREFIXES: [&str; 8] = [
     "started, ",
     "compile time options",
     "using ",
@@ -48,7 +49,9 @@ pub(super) const SUPERVISOR_POLICY: DaemonPolicy = DaemonPolicy {
 };
 
 fn is_warning(message: &str) -> bool {
-    !ROUTINE_MESSAGES.iter().any(|it| message.starts_with(it))
+    !NON_WARNING_LOG_PREFIXES
+        .iter()
+        .any(|it| message.starts_with(it))
 }
 
 /// Renders dnsmasq's configuration file; `None` if `plan` has no DNS forwarder.
@@ -58,14 +61,17 @@ pub(super) fn configuration(plan: &Plan) -> Option<String> {
     }
     let mut lines = vec![
         "cache-size=10000".to_owned(),
-        format!("dns-forward-max={FORWARD_MAX}"),
+        format!("dns-forward-max={MAX_CONCURRENT_QUERIES}"),
         "edns-packet-max=1232".to_owned(),
         "domain-needed".to_owned(),
         "fast-dns-retry".to_owned(),
         format!("hostsdir={HOSTS_DIRECTORY}"),
     ];
     lines.extend(plan.resolvers.iter().map(|it| server_line("", *it)));
-    let (names, reverse) = (&plan.zones.names, plan.zones.local_reverse_domains.iter());
+    let (names, reverse) = (
+        &plan.dns_zones.names,
+        plan.dns_zones.local_reverse_domains.iter(),
+    );
     let local = reverse.map(|it| (it, &DnsDomain::Local));
     for (name, domain) in names.domains.iter().chain(local) {
         lines.extend(domain_lines(name, domain));
@@ -93,8 +99,10 @@ fn domain_lines(pattern: &str, domain: &DnsDomain) -> Vec<String> {
 }
 
 /// The lines that keep every query for `name` local, while those for the names below it are forwarded as before.
-fn local_name_lines(names: &DnsNames, name: &str) -> Vec<String> {
-    let domain = names.domain_of(name).unwrap_or(&DnsDomain::Upstream);
+fn local_name_lines(names: &DnsOverrides, name: &str) -> Vec<String> {
+    let domain = names
+        .longest_matching_domain(name)
+        .unwrap_or(&DnsDomain::Upstream);
     if *domain == DnsDomain::Local || names.domains.contains_key(name) {
         return Vec::new();
     }
@@ -127,8 +135,8 @@ pub(super) async fn connection_limit(program: &Path) -> usize {
     command.args(["--test", "--conf-file=/dev/null", "--max-tcp-connections=1"]);
     command.stdin(Stdio::null());
     command.stdout(Stdio::null()).stderr(Stdio::null());
-    match tokio::time::timeout(OPTION_TEST_TIMEOUT, command.status()).await {
-        Ok(Ok(status)) if !status.success() => DEFAULT_MAX_CONNECTIONS,
+    match tokio::time::timeout(OPTION_SUPPORT_CHECK_TIMEOUT, command.status()).await {
+        Ok(Ok(status)) if !status.success() => DNSMASQ_DEFAULT_MAX_CONNECTIONS,
         // The start reports a program that does not run.
         Ok(_) | Err(_) => MAX_CONNECTIONS,
     }
@@ -151,7 +159,7 @@ pub(super) fn command(
         "--no-resolv",
         "--no-hosts",
     ]);
-    if connection_limit != DEFAULT_MAX_CONNECTIONS {
+    if connection_limit != DNSMASQ_DEFAULT_MAX_CONNECTIONS {
         command.arg(format!("--max-tcp-connections={connection_limit}"));
     }
     // dnsmasq changes to the user `nobody`, which an unprivileged user namespace does not have.
@@ -207,7 +215,7 @@ mod tests {
     #[tokio::test]
     async fn dnsmasq_that_rejects_the_connection_option_keeps_its_default() {
         let limit = connection_limit(Path::new("/bin/false")).await;
-        assert_eq!(limit, DEFAULT_MAX_CONNECTIONS);
+        assert_eq!(limit, DNSMASQ_DEFAULT_MAX_CONNECTIONS);
         let limit = connection_limit(Path::new("/bin/true")).await;
         assert_eq!(limit, MAX_CONNECTIONS);
     }

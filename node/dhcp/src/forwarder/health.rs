@@ -5,11 +5,11 @@ use std::time::Duration;
 use types::Instant;
 
 /// Earlier failures of dnsmasq are forgotten once it has answered health checks for this long.
-const STABLE_PERIOD: Duration = Duration::from_secs(10);
+const HEALTHY_TIME_TO_FORGET_FAILURES: Duration = Duration::from_secs(10);
 /// The minimum time for which dnsmasq must answer health checks to clear the fault of a crash loop.
-const MIN_HEALTHY_TIME: Duration = Duration::from_secs(2);
+const HEALTHY_TIME_TO_CLEAR_FAULT: Duration = Duration::from_secs(2);
 /// Consecutive failures of dnsmasq become a fault when their weights add up to this value.
-const FAULT_THRESHOLD: u8 = 3;
+const FAILURE_SCORE_TO_RAISE_FAULT: u8 = 3;
 
 /// A kind of dnsmasq failure; the discriminant is its weight. A single exit or hang is no fault, because a restart is
 /// cheaper than a failover.
@@ -35,7 +35,7 @@ pub(super) struct DnsmasqHealth {
 impl DnsmasqHealth {
     pub(super) fn record_answer(&mut self, now: Instant) {
         let first = self.answer_times.map_or(now, |(first, _)| first);
-        if now - first >= STABLE_PERIOD {
+        if now - first >= HEALTHY_TIME_TO_FORGET_FAILURES {
             *self = Self::default();
         } else if now - first >= self.probation
             && self.fault.take().is_some()
@@ -51,13 +51,13 @@ impl DnsmasqHealth {
         let answers = self.answer_times.take();
         if self.failure_weight > 0 {
             let uptime = answers.map_or(Duration::ZERO, |(first, last)| last - first);
-            self.probation = self.probation.max(uptime * 2 + MIN_HEALTHY_TIME);
+            self.probation = self.probation.max(uptime * 2 + HEALTHY_TIME_TO_CLEAR_FAULT);
         }
         if failure == Failure::NotInstalled {
             self.probation = Duration::ZERO;
         }
         self.failure_weight = self.failure_weight.saturating_add(failure as u8);
-        if self.failure_weight >= FAULT_THRESHOLD {
+        if self.failure_weight >= FAILURE_SCORE_TO_RAISE_FAULT {
             self.fault = Some(error);
         }
     }
@@ -99,7 +99,7 @@ mod tests {
                 }
             }
             health.record_answer(at_second(200));
-            health.record_answer(at_second(200) + STABLE_PERIOD);
+            health.record_answer(at_second(200) + HEALTHY_TIME_TO_FORGET_FAILURES);
             assert!(health.fault.is_none());
         }
     }

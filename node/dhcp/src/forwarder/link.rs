@@ -16,8 +16,8 @@ use tokio::net::UdpSocket;
 use tokio::task::JoinSet;
 use types::MacAddr;
 
-use crate::dns_message::{DNS_PORT, build_query, health_question};
-use crate::network::{DnsNetwork, DnsPort};
+use crate::dns_message::{DNS_PORT, build_query, health_check_question};
+use crate::network::{DnsNetwork, DnsmasqPacketPort};
 use crate::plan::Plan;
 use crate::traffic::DnsTrafficFilter;
 
@@ -27,7 +27,7 @@ const LOOPBACK_IFINDEX: u32 = 1;
 /// The MTU of the veth pair to dnsmasq. Every path carries this size, so the forwarder needs no path MTU discovery.
 const VETH_MTU: u32 = 1_280;
 /// The number of resolver checks for which a probe's socket stays open, so that a late answer causes no ICMP error.
-const PROBE_SOCKET_LIFETIME_CHECKS: usize = 3;
+const PROBE_SOCKET_LIFETIME_ROUNDS: usize = 3;
 
 /// The source address of the forwarder's queries to `resolver`. The data plane applies source NAT to it.
 pub fn query_source_address(resolver: IpAddr) -> IpAddr {
@@ -45,13 +45,12 @@ pub(super) struct DnsmasqLink<P> {
     _connection: JoinSet<()>,
     ifindex: u32,
     hosts_file: Arc<String>,
-    /// The socket for health checks, on the loopback.
     health_socket: UdpSocket,
     /// The sockets of the most recent upstream resolver probes, grouped by check, newest first.
     probe_sockets: VecDeque<Vec<UdpSocket>>,
 }
 
-impl<P: DnsPort> DnsmasqLink<P> {
+impl<P: DnsmasqPacketPort> DnsmasqLink<P> {
     pub(super) async fn open(
         network: impl DnsNetwork<Port = P>,
         plan: watch::Receiver<Plan>,
@@ -132,13 +131,13 @@ impl<P: DnsPort> DnsmasqLink<P> {
 
     /// Sends a health check query to dnsmasq. A send error counts as an unanswered query.
     pub(super) async fn send_health_check(&mut self) {
-        let query = build_query(health_question());
+        let query = build_query(health_check_question());
         let dnsmasq = (Ipv4Addr::LOCALHOST, DNS_PORT);
         let _may_fail = self.health_socket.send_to(&query, dnsmasq).await;
     }
 
     /// Forwards packets between the data plane and dnsmasq until dnsmasq answers a health check. Cancel safe.
-    pub(super) async fn forward_until_health_answer(
+    pub(super) async fn relay_until_health_check_reply(
         &mut self,
         traffic: &mut DnsTrafficFilter,
         clock: Clock,
@@ -167,7 +166,7 @@ impl<P: DnsPort> DnsmasqLink<P> {
             }
         }
         self.probe_sockets.push_front(sockets);
-        self.probe_sockets.truncate(PROBE_SOCKET_LIFETIME_CHECKS);
+        self.probe_sockets.truncate(PROBE_SOCKET_LIFETIME_ROUNDS);
     }
 }
 

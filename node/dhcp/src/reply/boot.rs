@@ -1,6 +1,6 @@
 //! The network boot fields of a reply: the next server, and the boot file for the client's firmware.
 
-use config::valid::{BootClient, DhcpOptions};
+use config::valid::{BootClientType, DhcpOptions};
 use wire::dhcp::{Message, option};
 
 /// The vendor class by which UEFI HTTP boot clients and their servers recognize each other.
@@ -13,9 +13,9 @@ pub(super) fn add_boot_fields(reply: &mut Message, request: &Message, options: &
     }
     let user_class = request.get(option::USER_CLASS);
     let is_ipxe = matches!(user_class, Some(b"iPXE" | b"\x04iPXE"));
-    let kinds = is_ipxe.then_some(BootClient::Ipxe).into_iter();
+    let kinds = is_ipxe.then_some(BootClientType::Ipxe).into_iter();
     let mut kinds = kinds.chain(architectures(request).into_iter().filter_map(firmware));
-    let specific = kinds.find_map(|it| options.boot_files.get(&it));
+    let specific = kinds.find_map(|it| options.boot_file_by_client_type.get(&it));
     let Some(file) = specific.or(options.boot_file.as_ref()) else {
         return;
     };
@@ -25,11 +25,11 @@ pub(super) fn add_boot_fields(reply: &mut Message, request: &Message, options: &
     let requested = request.get(option::PARAMETER_LIST);
     if requested.is_some_and(|codes| codes.contains(&option::BOOT_FILE)) {
         // Some firmware reads this option up to a zero byte, whatever its length.
-        reply.set(option::BOOT_FILE, [file.as_bytes(), &[0]].concat());
+        reply.set_option(option::BOOT_FILE, [file.as_bytes(), &[0]].concat());
     }
     let vendor_class = request.get(option::VENDOR_CLASS);
     if vendor_class.is_some_and(|it| it.starts_with(HTTP_BOOT_CLASS)) {
-        reply.set(option::VENDOR_CLASS, HTTP_BOOT_CLASS);
+        reply.set_option(option::VENDOR_CLASS, HTTP_BOOT_CLASS);
     }
 }
 
@@ -46,15 +46,15 @@ fn architectures(request: &Message) -> Vec<u16> {
 }
 
 /// The firmware of an architecture type in the IANA registry.
-const fn firmware(architecture: u16) -> Option<BootClient> {
+const fn firmware(architecture: u16) -> Option<BootClientType> {
     match architecture {
-        0 => Some(BootClient::Bios),
-        6 => Some(BootClient::UefiX86),
+        0 => Some(BootClientType::Bios),
+        6 => Some(BootClientType::UefiX86),
         // RFC 4578 gave x86-64 the number 9, but most firmware sends 7.
-        7 | 9 => Some(BootClient::UefiX64),
-        11 => Some(BootClient::UefiArm64),
-        16 => Some(BootClient::UefiX64Http),
-        19 => Some(BootClient::UefiArm64Http),
+        7 | 9 => Some(BootClientType::UefiX64),
+        11 => Some(BootClientType::UefiArm64),
+        16 => Some(BootClientType::UefiX64Http),
+        19 => Some(BootClientType::UefiArm64Http),
         _ => None,
     }
 }
@@ -70,21 +70,21 @@ mod tests {
 
     fn reply_to(sent: SentOptions<'_>) -> Message {
         let files = [
-            (BootClient::Bios, "bios.0"),
-            (BootClient::UefiX64, "x64.efi"),
-            (BootClient::UefiX64Http, "http://192.0.2.9/x64.efi"),
-            (BootClient::Ipxe, "menu.ipxe"),
+            (BootClientType::Bios, "bios.0"),
+            (BootClientType::UefiX64, "x64.efi"),
+            (BootClientType::UefiX64Http, "http://192.0.2.9/x64.efi"),
+            (BootClientType::Ipxe, "menu.ipxe"),
         ];
         let options = DhcpOptions {
             next_server: Some([192, 0, 2, 9].into()),
             boot_file: Some("default".to_owned()),
-            boot_files: files.map(|(kind, file)| (kind, file.to_owned())).into(),
+            boot_file_by_client_type: files.map(|(kind, file)| (kind, file.to_owned())).into(),
             ..DhcpOptions::default()
         };
         let [mut request, mut reply] = [MessageType::DISCOVER, MessageType::OFFER]
             .map(|kind| Message::new(kind, 1, MacAddr([2; 6])));
         for (code, value) in sent {
-            request.set(*code, *value);
+            request.set_option(*code, *value);
         }
         add_boot_fields(&mut reply, &request, &options);
         reply

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use config::valid::{DhcpAssignment, DhcpHost, DhcpPool};
+use config::valid::{DhcpAssignment, DhcpClientIdentity, DhcpPool};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use types::MacAddr;
@@ -26,7 +26,7 @@ fn sample_server() -> DhcpServer {
         max_leases_per_host: None,
         name: Some("boot".into()),
         options: DhcpOptions {
-            address_lists: [
+            address_list_options: [
                 (3, vec![subnet_ip(1), subnet_ip(2)]),
                 (6, vec![]),
                 (42, vec![subnet_ip(4)]),
@@ -35,7 +35,7 @@ fn sample_server() -> DhcpServer {
             domain_name: Some("office.example".into()),
             mtu: None,
             routes: routes.map(|(net, via)| (net.parse().unwrap(), via)).into(),
-            custom: [(67, b"a,b".to_vec())].into(),
+            custom_by_code: [(67, b"a,b".to_vec())].into(),
             ..DhcpOptions::default()
         },
         pools: vec![DhcpPool {
@@ -45,7 +45,7 @@ fn sample_server() -> DhcpServer {
                 ..DhcpOptions::default()
             },
         }],
-        assignments: BTreeMap::new(),
+        static_assignments: BTreeMap::new(),
     }
 }
 
@@ -93,7 +93,7 @@ fn client_without_a_parameter_request_list_gets_every_option() {
 fn offer_ack_and_nak_carry_the_required_addresses_and_options() {
     let (mut request, none) = (sample_request(), Ipv4Addr::UNSPECIFIED);
     request.ciaddr = CLIENT_IP;
-    request.set(option::PARAMETER_LIST, [3, 6, 12, 51]);
+    request.set_option(option::PARAMETER_LIST, [3, 6, 12, 51]);
     let lease: &[u8] = &[1, 3, 28, 51, 53, 54, 58, 59, 67];
     for (decision, kind, addresses, expected) in [
         (
@@ -118,7 +118,7 @@ fn offer_ack_and_nak_carry_the_required_addresses_and_options() {
     ] {
         let reply = compose_reply(&sample_server(), &request, decision).unwrap();
         assert_eq!(
-            (reply.kind(), [reply.ciaddr, reply.yiaddr]),
+            (reply.message_type(), [reply.ciaddr, reply.yiaddr]),
             (Some(kind), addresses)
         );
         assert_eq!([reply.siaddr, reply.giaddr], [none, none]);
@@ -134,22 +134,25 @@ fn offer_ack_and_nak_carry_the_required_addresses_and_options() {
 fn reply_names_the_client_in_its_own_encoding_and_prefers_the_configured_name() {
     let (mut server, mut request) = (sample_server(), sample_request());
     let mut names = |server: &DhcpServer, fqdn: &[u8]| {
-        request.set(option::CLIENT_FQDN, fqdn);
+        request.set_option(option::CLIENT_FQDN, fqdn);
         let mut reply = compose_reply(server, &request, Decision::Ack(CLIENT_IP)).unwrap();
         [12, 81].map(|code| reply.options.remove(&code).unwrap_or_default())
     };
     assert_eq!(names(&server, b"\x01\0\0desk"), [b"", b""]);
-    server.options.address_lists.insert(6, vec![subnet_ip(1)]);
+    server
+        .options
+        .address_list_options
+        .insert(6, vec![subnet_ip(1)]);
     assert_eq!(
         names(&server, b"\0\0\0desk")[1],
         b"\0\xff\xffdesk.office.example"
     );
     let assignment = DhcpAssignment {
-        host: DhcpHost::Mac(MacAddr([2; 6])),
+        host: DhcpClientIdentity::Mac(MacAddr([2; 6])),
         host_name: Some("pc".into()),
         options: DhcpOptions::default(),
     };
-    server.assignments.insert(CLIENT_IP, assignment);
+    server.static_assignments.insert(CLIENT_IP, assignment);
     assert_eq!(
         names(&server, b"\x05\0\0\x04desk"),
         [&b"pc"[..], b"\x05\xff\xff\x02pc\x06office\x07example\0"]
@@ -191,12 +194,12 @@ fn random_replies_round_trip_through_encoding_and_fit_one_packet() {
                 .routes
                 .insert(prefix.unwrap().trunc(), subnet_ip(rng.random()));
         }
-        server.options.custom = [(43, random_bytes(rng, 398))].into();
+        server.options.custom_by_code = [(43, random_bytes(rng, 398))].into();
         (request.xid, request.broadcast) = (rng.random(), rng.random());
-        request.set(option::PARAMETER_LIST, random_bytes(rng, 300));
-        request.set(option::MAX_MESSAGE_SIZE, 1_500_u16.to_be_bytes());
-        request.set(option::CLIENT_ID, random_bytes(rng, 64));
-        request.set(option::RELAY_AGENT, random_bytes(rng, 300));
+        request.set_option(option::PARAMETER_LIST, random_bytes(rng, 300));
+        request.set_option(option::MAX_MESSAGE_SIZE, 1_500_u16.to_be_bytes());
+        request.set_option(option::CLIENT_ID, random_bytes(rng, 64));
+        request.set_option(option::RELAY_AGENT, random_bytes(rng, 300));
 
         let reply = compose_reply(&server, &request, Decision::Ack(CLIENT_IP)).unwrap();
         let (reply, _) = fit_to_client(reply, &request);
@@ -211,7 +214,7 @@ fn random_replies_round_trip_through_encoding_and_fit_one_packet() {
             assert_eq!(reply.get(code), request.get(code), "seed {seed}");
         }
         assert_eq!(
-            reply.options[&43], server.options.custom[&43],
+            reply.options[&43], server.options.custom_by_code[&43],
             "seed {seed}"
         );
         let mut expected = BTreeSet::from([3, 15, 26, 42, 121]);

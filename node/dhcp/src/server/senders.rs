@@ -12,44 +12,43 @@ use types::MacAddr;
 use super::free_addresses;
 use crate::table::{Availability, Binding, LeaseTable};
 
-/// The number of addresses that a sender gets even from a nearly full pool. Firmware, boot loader, installer and
-/// operating system may each have their own client identifier.
-const GUARANTEED_LEASES: usize = 4;
-/// The number of addresses that stay withheld for the DHCPDECLINE messages of one sender.
-const MAX_DECLINED: usize = 3;
-/// How long an address counts for its sender after it was requested from the peer. It exceeds the time of an exchange.
-const CLAIM_HOLD_MS: u64 = 5_000;
+/// The number of addresses that one source MAC address gets even from a nearly full pool. Firmware, boot loader,
+/// installer and operating system may each have their own client identifier.
+const GUARANTEED_LEASES_PER_SOURCE_MAC: usize = 4;
+/// The maximum number of addresses that stay unavailable because of DHCPDECLINE messages from one source MAC address.
+const MAX_DECLINED_PER_SOURCE_MAC: usize = 3;
+/// How long an address counts against the quota of a source MAC address after this node has asked its peer to assign
+/// it. It is longer than one exchange with the peer takes.
+const PENDING_ADDRESS_QUOTA_HOLD_MS: u64 = 5_000;
 
-struct SenderRecord {
+struct LeaseSourceMacRecord {
     chaddr: MacAddr,
     sender: MacAddr,
     claimed_until_ms: u64,
 }
 
-/// The sender that last obtained each address from this node.
+/// For each address, the Ethernet source address of the request that last obtained it from this node.
 #[derive(Default)]
-pub(crate) struct Senders(BTreeMap<Ipv4Addr, SenderRecord>);
+pub(crate) struct SenderMacsByLeasedAddress(BTreeMap<Ipv4Addr, LeaseSourceMacRecord>);
 
-impl Senders {
-    /// Records that `address` was requested from the peer for the client `chaddr`.
-    pub(crate) fn record_claim(
+impl SenderMacsByLeasedAddress {
+    pub(crate) fn record_request_to_peer(
         &mut self,
         address: Ipv4Addr,
         chaddr: MacAddr,
         sender: MacAddr,
         now_ms: u64,
     ) {
-        let record = SenderRecord {
+        let record = LeaseSourceMacRecord {
             chaddr,
             sender,
-            claimed_until_ms: now_ms + CLAIM_HOLD_MS,
+            claimed_until_ms: now_ms + PENDING_ADDRESS_QUOTA_HOLD_MS,
         };
         self.0.insert(address, record);
     }
 
-    /// Records that `address` was leased to the client `chaddr`.
     pub(crate) fn record_lease(&mut self, address: Ipv4Addr, chaddr: MacAddr, sender: MacAddr) {
-        let record = SenderRecord {
+        let record = LeaseSourceMacRecord {
             chaddr,
             sender,
             claimed_until_ms: 0,
@@ -63,27 +62,31 @@ impl Senders {
             .retain(|address, it| now_ms < it.claimed_until_ms || table.get(*address).is_some());
     }
 
-    fn sender_of(&self, address: Ipv4Addr, binding: &Binding) -> MacAddr {
+    fn source_mac_of_lease(&self, address: Ipv4Addr, binding: &Binding) -> MacAddr {
         let record = self.0.get(&address);
         let record = record.filter(|it| it.chaddr == binding.host.mac);
         record.map_or(binding.host.mac, |it| it.sender)
     }
 
-    /// Whether `mac` is the client or the sender of the `binding` of `address`.
-    pub(crate) fn belongs_to(&self, address: Ipv4Addr, binding: &Binding, mac: MacAddr) -> bool {
-        binding.host.mac == mac || self.sender_of(address, binding) == mac
+    pub(crate) fn is_chaddr_or_source_mac(
+        &self,
+        address: Ipv4Addr,
+        binding: &Binding,
+        mac: MacAddr,
+    ) -> bool {
+        binding.host.mac == mac || self.source_mac_of_lease(address, binding) == mac
     }
 
     /// Whether `sender` may get another dynamic address, for the client `id`. By default it may while it holds fewer
     /// addresses than are free, so it never takes more than half of what the other hosts have left.
-    pub(crate) fn may_take_address(
+    pub(crate) fn is_below_address_quota(
         &self,
         server: &DhcpServer,
         table: &LeaseTable,
         (sender, id): (MacAddr, &[u8]),
         now_ms: u64,
     ) -> bool {
-        let is_pending = |it: &SenderRecord| now_ms < it.claimed_until_ms;
+        let is_pending = |it: &LeaseSourceMacRecord| now_ms < it.claimed_until_ms;
         let is_claimed = |address: &Ipv4Addr| self.0.get(address).is_some_and(is_pending);
         let is_occupied = |address: Ipv4Addr, binding: &Binding| {
             if binding.is_live(now_ms) {
@@ -91,13 +94,13 @@ impl Senders {
                 !binding.is_declined && binding.host.id != id
             } else {
                 // A released address is unusable until the peer has retired it.
-                table.is_synchronized
+                table.is_peer_up_to_date
                     && table.availability(address, &[], now_ms) == Availability::Taken
             }
         };
         let bound = table.in_subnet(server.address).filter(|(address, it)| {
-            self.sender_of(*address, it) == sender
-                && server.is_dynamic(*address)
+            self.source_mac_of_lease(*address, it) == sender
+                && server.is_dynamic_address(*address)
                 && !is_claimed(address)
                 && is_occupied(*address, it)
         });
@@ -109,11 +112,11 @@ impl Senders {
             return u32::try_from(held).is_ok_and(|it| it < limit);
         }
         let mut free = free_addresses(server, table, now_ms).filter(|it| !is_claimed(it));
-        held < GUARANTEED_LEASES || free.nth(held).is_some()
+        held < GUARANTEED_LEASES_PER_SOURCE_MAC || free.nth(held).is_some()
     }
 
     /// Frees the addresses that `sender` has declined, except the latest ones. ARP probes still protect them.
-    pub(crate) fn limit_declined(
+    pub(crate) fn free_excess_declined_addresses(
         &self,
         server: &DhcpServer,
         table: &mut LeaseTable,
@@ -121,11 +124,13 @@ impl Senders {
         now_ms: u64,
     ) {
         let declined = table.in_subnet(server.address).filter(|(address, it)| {
-            it.is_declined && it.is_live(now_ms) && self.belongs_to(*address, it, sender)
+            it.is_declined
+                && it.is_live(now_ms)
+                && self.is_chaddr_or_source_mac(*address, it, sender)
         });
         let mut declined: Vec<_> = declined.map(|(ip, it)| (it.ends_ms(), ip)).collect();
         declined.sort_unstable();
-        for (_, address) in declined.into_iter().rev().skip(MAX_DECLINED) {
+        for (_, address) in declined.into_iter().rev().skip(MAX_DECLINED_PER_SOURCE_MAC) {
             table.release(address);
         }
     }

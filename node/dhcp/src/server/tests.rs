@@ -5,7 +5,7 @@ use types::Giid;
 use wire::arp::HostAddresses;
 
 use super::*;
-use crate::table::{PersistentLeases, PoolShare};
+use crate::table::{OwnedPoolShare, PersistentLeases};
 
 pub(crate) fn subnet_ip(last: u8) -> Ipv4Addr {
     Ipv4Addr::new(192, 0, 2, last)
@@ -23,21 +23,26 @@ pub(crate) fn server_with_pool(first: u8, last: u8) -> DhcpServer {
             range: subnet_ip(first)..=subnet_ip(last),
             options: DhcpOptions::default(),
         }],
-        assignments: BTreeMap::new(),
+        static_assignments: BTreeMap::new(),
     }
 }
 
 const NOW_MS: u64 = 1 << 40;
 
 /// A DHCP server with its lease table, its offers, and the simulated hosts that reply to ARP probes.
-struct ServerFixture(DhcpServer, LeaseTable, Offers, BTreeMap<Ipv4Addr, u8>);
+struct ServerFixture(
+    DhcpServer,
+    LeaseTable,
+    RecentOffersByAddress,
+    BTreeMap<Ipv4Addr, u8>,
+);
 
 impl ServerFixture {
-    fn new(share: PoolShare) -> Self {
+    fn new(share: OwnedPoolShare) -> Self {
         let server = server_with_pool(10, 11);
         let mut table = LeaseTable::new(PersistentLeases::default(), 0);
         table.set_pool_share(share);
-        Self(server, table, Offers::new(), BTreeMap::new())
+        Self(server, table, RecentOffersByAddress::new(), BTreeMap::new())
     }
 
     fn send(&mut self, kind: MessageType, host: u8, last: u8) -> Decision {
@@ -72,7 +77,7 @@ impl ServerFixture {
 
 #[test]
 fn address_found_in_use_by_arp_is_leased_only_to_the_host_that_uses_it() {
-    let mut it = ServerFixture::new(PoolShare::All);
+    let mut it = ServerFixture::new(OwnedPoolShare::All);
     it.0.pools[0].range = subnet_ip(10)..=subnet_ip(20);
     it.3.insert(subnet_ip(10), 2);
     assert_eq!(
@@ -96,7 +101,7 @@ fn address_found_in_use_by_arp_is_leased_only_to_the_host_that_uses_it() {
 
 #[test]
 fn node_without_peer_or_lease_file_renews_an_address_confirmed_by_arp() {
-    let mut it = ServerFixture::new(PoolShare::Odd);
+    let mut it = ServerFixture::new(OwnedPoolShare::Odd);
     it.3.insert(subnet_ip(10), 2);
     assert_eq!(it.send(MessageType::REQUEST, 2, 10), Decision::Ignore);
     it.1.mark_file_lost(Now::at(NOW_MS), 60_000);
@@ -117,7 +122,7 @@ fn node_without_peer_or_lease_file_renews_an_address_confirmed_by_arp() {
 
 #[test]
 fn exhausted_pool_regains_an_address_only_when_its_lease_holder_releases_it() {
-    let mut it = ServerFixture::new(PoolShare::All);
+    let mut it = ServerFixture::new(OwnedPoolShare::All);
     for (kind, host, last, expected) in [
         (MessageType::DISCOVER, 2, 0, Decision::Offer(subnet_ip(10))),
         (MessageType::DISCOVER, 4, 0, Decision::Offer(subnet_ip(11))),
@@ -140,8 +145,8 @@ fn exhausted_pool_regains_an_address_only_when_its_lease_holder_releases_it() {
 }
 
 #[test]
-fn peer_half_of_the_pool_is_offered_only_while_synchronized() {
-    let mut it = ServerFixture::new(PoolShare::Odd);
+fn addresses_owned_by_the_peer_are_offered_only_while_leases_are_synchronized() {
+    let mut it = ServerFixture::new(OwnedPoolShare::Odd);
     assert_eq!(
         it.send(MessageType::REQUEST, 2, 11),
         Decision::Ack(subnet_ip(11))
@@ -151,7 +156,7 @@ fn peer_half_of_the_pool_is_offered_only_while_synchronized() {
         it.send(MessageType::DISCOVER, 4, 0),
         Decision::PoolExhausted
     );
-    it.1.is_synchronized = true;
+    it.1.is_peer_up_to_date = true;
     assert_eq!(
         it.send(MessageType::DISCOVER, 4, 0),
         Decision::Offer(subnet_ip(10))
@@ -160,12 +165,12 @@ fn peer_half_of_the_pool_is_offered_only_while_synchronized() {
 
 #[test]
 fn new_static_assignment_applies_only_after_the_current_lease_ends() {
-    let mut it = ServerFixture::new(PoolShare::All);
+    let mut it = ServerFixture::new(OwnedPoolShare::All);
     it.send(MessageType::REQUEST, 2, 10);
-    it.0.assignments.insert(
+    it.0.static_assignments.insert(
         subnet_ip(10),
         DhcpAssignment {
-            host: DhcpHost::Mac(MacAddr([4; 6])),
+            host: DhcpClientIdentity::Mac(MacAddr([4; 6])),
             host_name: None,
             options: DhcpOptions::default(),
         },
@@ -185,14 +190,14 @@ fn new_static_assignment_applies_only_after_the_current_lease_ends() {
 
 #[test]
 fn client_that_moves_to_its_static_address_frees_its_dynamic_one() {
-    let mut it = ServerFixture::new(PoolShare::All);
+    let mut it = ServerFixture::new(OwnedPoolShare::All);
     it.send(MessageType::REQUEST, 2, 10);
     let assignment = DhcpAssignment {
-        host: DhcpHost::Mac(MacAddr([2; 6])),
+        host: DhcpClientIdentity::Mac(MacAddr([2; 6])),
         host_name: None,
         options: DhcpOptions::default(),
     };
-    it.0.assignments.insert(subnet_ip(5), assignment);
+    it.0.static_assignments.insert(subnet_ip(5), assignment);
     for (host, last) in [(2, 5), (4, 10)] {
         let decision = it.send(MessageType::REQUEST, host, last);
         assert_eq!(decision, Decision::Ack(subnet_ip(last)));

@@ -7,7 +7,8 @@ use types::Giid;
 /// The maximum number of new requests queued on one interface. It exceeds the burst that the punt path admits.
 const MAX_QUEUED_PER_INTERFACE: usize = 1_024;
 
-/// Queues that are served in turn, so that a flood on one interface delays another one's request by one request.
+/// One request queue per interface. The queues are served round-robin, so a flood on one interface delays a request on
+/// another by only one request.
 pub(super) struct Backlog<T> {
     /// The queues that are not empty.
     queues: BTreeMap<Giid, VecDeque<T>>,
@@ -38,7 +39,8 @@ impl<T> Backlog<T> {
         has_room
     }
 
-    /// Returns a request that has been served once to the front of its queue.
+    /// Puts a request that was already taken from its interface's queue back at the front, so that it is processed
+    /// again.
     pub(super) fn push_front(&mut self, interface: Giid, request: T) {
         let queue = self.queues.entry(interface).or_default();
         queue.push_front(request);

@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 use types::{Giid, MacAddr};
 
 use crate::plan::Plan;
-use crate::server::Senders;
+use crate::server::SenderMacsByLeasedAddress;
 use crate::table::LeaseTable;
 
 /// Selects the leases to clear.
@@ -32,7 +32,7 @@ pub struct ClearedLeases {
 pub(super) fn clear_leases(
     plan: &Plan,
     table: &mut LeaseTable,
-    senders: &Senders,
+    senders: &SenderMacsByLeasedAddress,
     (selector, interface): (LeaseSelector, Option<Giid>),
     now_ms: u64,
 ) -> u64 {
@@ -43,7 +43,7 @@ pub(super) fn clear_leases(
         binding.is_live(now_ms)
             && match selector {
                 LeaseSelector::Address(wanted) => *address == wanted,
-                LeaseSelector::Mac(mac) => senders.belongs_to(*address, binding, mac),
+                LeaseSelector::Mac(mac) => senders.is_chaddr_or_source_mac(*address, binding, mac),
                 LeaseSelector::All => true,
             }
     });

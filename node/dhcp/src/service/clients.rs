@@ -18,7 +18,7 @@ use crate::client::{
     Lease, ReplyOutcome,
 };
 use crate::datagram::IncomingMessage;
-use crate::handle::Leases;
+use crate::handle::ClientLeases;
 use crate::network::Network;
 
 #[derive(Default)]
@@ -32,15 +32,18 @@ pub(super) struct Clients {
 
 impl Clients {
     /// When [`Clients::poll`] must be called before the next tick.
-    pub(super) const fn deadline(&self) -> Option<Instant> {
+    pub(super) const fn next_poll_at(&self) -> Option<Instant> {
         self.poll_at
     }
 
     /// Starts, stops and advances the clients. Returns the leases in use, and the resolvers of the last leases.
-    pub(super) fn poll(&mut self, context: &mut Context<impl Network>) -> (Leases, Vec<IpAddr>) {
+    pub(super) fn poll(
+        &mut self,
+        context: &mut Context<impl Network>,
+    ) -> (ClientLeases, Vec<IpAddr>) {
         let (plan, now) = (Arc::clone(&context.plan), context.now());
         let (mut subnets, mut leases, mut resolvers) =
-            (plan.subnets.clone(), Leases::new(), Vec::new());
+            (plan.subnets.clone(), ClientLeases::new(), Vec::new());
         self.remove_unconfigured(context);
         self.read_arp_replies(context);
         context.status.clients.clear();
@@ -51,7 +54,7 @@ impl Clients {
                 .table
                 .client_lease_in_unix_time(interface, now);
             let is_released = last.as_ref().is_some_and(Lease::is_released);
-            let last = last.filter(|it| it.check_overlap(&subnets).is_ok());
+            let last = last.filter(|it| it.check_no_subnet_overlap(&subnets).is_ok());
             let servers = last.iter().flat_map(|it| &it.resolvers);
             resolvers.extend(servers.copied().map(IpAddr::V4));
             let lease = last.filter(|it| !it.is_withdrawn());
@@ -63,13 +66,14 @@ impl Clients {
                 lease,
                 identifier,
                 counters: *self.counters.entry(interface).or_default(),
-                refusal: client.and_then(|it| Some(it.last_offer_error?.to_string())),
+                offer_rejection_reason: client
+                    .and_then(|it| Some(it.last_offer_error?.to_string())),
                 is_released,
-                lacks_router: client_plan.lacks_router,
+                is_uplink_without_route: client_plan.is_uplink_without_route,
             };
             context.status.clients.insert(interface, status);
         }
-        let is_checking = self.running.values().any(Client::is_checking);
+        let is_checking = self.running.values().any(Client::is_probing_address);
         context.network.listen_for_arp(is_checking);
         let due_ms = self.running.values().filter_map(Client::next_deadline_ms);
         let delay = |at_ms: u64| Duration::from_millis(at_ms.saturating_sub(now.monotonic_ms));
@@ -77,13 +81,14 @@ impl Clients {
         (leases, resolvers)
     }
 
-    /// Forgets the interfaces that no longer have `dhcp v4`. A release ends with that setting.
+    /// Removes the clients of interfaces that no longer have `dhcp v4`. If an operator had released the lease there,
+    /// that state is cleared too.
     fn remove_unconfigured(&mut self, context: &mut Context<impl Network>) {
         let plan = Arc::clone(&context.plan);
         let is_removed = |it: &Giid, _: &mut ClientCounters| !plan.clients.contains_key(it);
         for (interface, _) in self.counters.extract_if(.., is_removed) {
             self.running.remove(&interface);
-            end_release(context, interface);
+            clear_released_flag(context, interface);
         }
     }
 
@@ -110,12 +115,12 @@ impl Clients {
         subnets: &[Ipv4Net],
     ) -> Vec<u8> {
         let mut running = self.running.remove(&interface);
-        let mac = context.serving_mac(interface);
+        let mac = context.mac_if_active_and_link_up(interface);
         if let Some(client) = running.as_mut().filter(|_| mac.is_some()) {
-            restore_last_result(context, client, interface);
+            restore_lease_replaced_by_peer(context, client, interface);
         }
         let last = context.store.table.client_lease(interface);
-        let identifier = plan.identifier(last.as_ref(), &context.network);
+        let identifier = plan.select_client_id(last.as_ref(), &context.network);
         let Some(mac) = mac else {
             return identifier.0;
         };
@@ -134,7 +139,7 @@ impl Clients {
     pub(super) fn receive(
         &mut self,
         context: &mut Context<impl Network>,
-        leases: &Leases,
+        leases: &ClientLeases,
         interface: Giid,
         reply: &IncomingMessage,
     ) {
@@ -142,26 +147,26 @@ impl Clients {
         let others = leases.iter().filter(|(other, _)| **other != interface);
         subnets.extend(others.map(|(_, it)| it.address));
         let Some(client) = self.running.get_mut(&interface) else {
-            return context.counters(interface).ignored += 1;
+            return context.counters(interface).ignored_messages += 1;
         };
         let counters = self.counters.entry(interface).or_default();
         let last = context.store.table.client_lease(interface);
         match client.receive(reply, last.as_ref(), &subnets) {
-            ReplyOutcome::Ignored => context.counters(interface).ignored += 1,
+            ReplyOutcome::Ignored => context.counters(interface).ignored_messages += 1,
             ReplyOutcome::Malformed => {
-                counters.malformed += 1;
+                counters.malformed_replies += 1;
                 context.network.count_drop(DropReason::Malformed);
             }
             ReplyOutcome::Accepted => {}
             ReplyOutcome::OfferRetracted => counters.naks += 1,
             ReplyOutcome::Leased(lease) => {
-                counters.leases += 1;
-                store_result(context, client, interface, lease);
+                counters.accepted_leases += 1;
+                store_client_lease(context, client, interface, lease);
             }
             ReplyOutcome::Revoked => {
                 counters.naks += 1;
                 if let Some(lease) = last {
-                    store_result(context, client, interface, lease.withdrawn());
+                    store_client_lease(context, client, interface, lease.into_withdrawn());
                 }
             }
         }
@@ -174,7 +179,7 @@ impl Clients {
         interface: Giid,
         command: ClientCommand,
     ) -> Result<(), ClientCommandError> {
-        if context.network.active_mac(interface).is_none() {
+        if context.network.source_mac_if_active(interface).is_none() {
             return Err(ClientCommandError::Standby);
         }
         let client = self.running.get_mut(&interface);
@@ -182,17 +187,17 @@ impl Clients {
         match command {
             ClientCommand::Renew => {
                 client
-                    .last_granted_or_refused
+                    .lease_of_last_ack_or_nak
                     .take_if(|it| it.is_released());
-                end_release(context, interface);
+                clear_released_flag(context, interface);
             }
             ClientCommand::Release { then_renew } => {
                 let lease = context.store.table.client_lease(interface);
                 let lease = lease.filter(|it| !it.is_withdrawn());
                 let lease = lease.ok_or(ClientCommandError::NoLease)?;
                 context.send(interface, &client.release_message(&lease, rand::random()));
-                let ended = lease.ended_by_operator(!then_renew);
-                store_result(context, client, interface, ended);
+                let ended = lease.into_withdrawn_by_operator(!then_renew);
+                store_client_lease(context, client, interface, ended);
             }
         }
         client.restart();
@@ -201,7 +206,7 @@ impl Clients {
 }
 
 /// Stores the lease that `client` has obtained or lost. It is used even if it cannot be saved, which raises an alarm.
-fn store_result(
+fn store_client_lease(
     context: &mut Context<impl Network>,
     client: &mut Client,
     interface: Giid,
@@ -210,31 +215,35 @@ fn store_result(
     let now = context.now();
     context.store.table.set_client_lease(interface, &lease, now);
     context.store.replicate_to_peer(None);
-    client.last_granted_or_refused = Some(lease);
+    client.lease_of_last_ack_or_nak = Some(lease);
 }
 
 /// Lets the client on `interface` request a lease again, if an operator has released its last one.
-fn end_release(context: &mut Context<impl Network>, interface: Giid) {
+fn clear_released_flag(context: &mut Context<impl Network>, interface: Giid) {
     let (now, store) = (context.now(), &mut context.store);
     if let Some(lease) = store
         .table
         .client_lease(interface)
         .filter(Lease::is_released)
     {
-        let ended = lease.ended_by_operator(false);
+        let ended = lease.into_withdrawn_by_operator(false);
         store.table.set_client_lease(interface, &ended, now);
         store.replicate_to_peer(None);
     }
 }
 
-/// Stores the last answer that `client` got again, if another record has replaced it. A returning peer's old record has
-/// a higher version if its clock was ahead.
-fn restore_last_result(context: &mut Context<impl Network>, client: &mut Client, interface: Giid) {
+/// Writes the lease that a server last granted or refused to `client` back into the lease table, if another record has
+/// replaced it. That happens when a returning peer's old record has a higher version because its clock was ahead.
+fn restore_lease_replaced_by_peer(
+    context: &mut Context<impl Network>,
+    client: &mut Client,
+    interface: Giid,
+) {
     let (now, table) = (context.now(), &mut context.store.table);
     let has_expired = |it: &mut Lease| !it.is_withdrawn() && it.expires_ms <= now.monotonic_ms;
-    client.last_granted_or_refused.take_if(has_expired);
+    client.lease_of_last_ack_or_nak.take_if(has_expired);
     let stored_end = table.client_lease(interface).map(|it| it.expires_ms);
-    if let Some(answer) = &client.last_granted_or_refused
+    if let Some(answer) = &client.lease_of_last_ack_or_nak
         && stored_end != Some(answer.expires_ms)
     {
         table.set_client_lease(interface, answer, now);
@@ -256,9 +265,9 @@ fn maintain_lease(
     {
         table.withdraw_client_lease(interface);
     }
-    let last = last.filter(|it| it.is_released() || it.check_overlap(subnets).is_ok());
-    let gateway = last.as_ref().and_then(Lease::main_gateway);
-    client.set_health(context.network.uplink_health(interface, gateway));
+    let last = last.filter(|it| it.is_released() || it.check_no_subnet_overlap(subnets).is_ok());
+    let gateway = last.as_ref().and_then(Lease::gateway_to_monitor);
+    client.set_uplink_health(context.network.uplink_health(interface, gateway));
     match client.poll(last.as_ref(), now.monotonic_ms, rand::random()) {
         None => {}
         Some(Action::Send(request)) => context.send(interface, &request),
@@ -271,8 +280,8 @@ fn maintain_lease(
             context.network.send(interface, &frame);
         }
         Some(Action::Bind(lease)) => {
-            counters.leases += 1;
-            store_result(context, client, interface, lease);
+            counters.accepted_leases += 1;
+            store_client_lease(context, client, interface, lease);
         }
     }
 }

@@ -17,11 +17,12 @@ use crate::names::qualified_name;
 use crate::network::Network;
 use crate::probe::ArpProbes;
 use crate::reply;
-use crate::server::{ClientRequest, Decision, Offers, Senders, has_free_address};
+use crate::server::{
+    ClientRequest, Decision, RecentOffersByAddress, SenderMacsByLeasedAddress, has_free_address,
+};
 use crate::table::LEASE_GRACE_MS;
 
-/// The rate of requests that the server or relay agent of an interface accepts from one Ethernet source address.
-const SENDER_RATE: Rate = Rate::per_second(20, 100);
+const REQUEST_RATE_PER_SOURCE_MAC: Rate = Rate::per_second(20, 100);
 /// The rate of log lines about address conflicts and shortened replies.
 const LOG_RATE: Rate = Rate::new(Duration::from_mins(1), 10);
 /// The maximum number of requests that wait for ARP probes. Further ones are dropped as `queue-full`.
@@ -31,17 +32,17 @@ const MAX_PROBE_WAIT_MS: u64 = 5_000;
 /// How often the server checks for ARP replies while a request waits for a probe.
 const PROBE_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// How long an exhausted pool is still reported as a fault after its last refused request.
-const POOL_EXHAUSTED_FAULT_MS: u64 = 120_000;
+const POOL_EXHAUSTED_ALARM_DURATION_MS: u64 = 120_000;
 /// An ACK delayed longer than this is dropped, because the client's lease would outlast the stored one.
 const MAX_ACK_DELAY_MS: u64 = LEASE_GRACE_MS / 2;
 
 #[derive(Default)]
 pub(super) struct Servers {
-    pub(super) senders: Senders,
+    pub(super) lease_source_macs: SenderMacsByLeasedAddress,
     limiters: BTreeMap<Giid, HostLimiter<MacAddr>>,
     backlog: Backlog<ReceivedRequest>,
     log_tokens: TokenBucket,
-    offers: Offers,
+    offers: RecentOffersByAddress,
     probes: ArpProbes,
     /// The requests that wait for an ARP probe, each with the probed address.
     awaiting_probe: Vec<(Ipv4Addr, ReceivedRequest)>,
@@ -56,26 +57,25 @@ pub(crate) struct ReceivedRequest {
     at_ms: u64,
 }
 
-/// A DHCP ACK that is held back until its lease is stored.
-pub(crate) struct HeldAck {
+pub(crate) struct AckAwaitingLeaseCommit {
     interface: Giid,
     reply: OutgoingMessage,
     granted_ms: u64,
 }
 
-impl HeldAck {
+impl AckAwaitingLeaseCommit {
     pub(super) fn send(&self, context: &mut Context<impl Network>) {
         if context.now().monotonic_ms < self.granted_ms + MAX_ACK_DELAY_MS {
             context.send(self.interface, &self.reply);
         } else {
-            context.counters(self.interface).ignored += 1;
+            context.counters(self.interface).ignored_messages += 1;
         }
     }
 }
 
 impl Servers {
     /// When [`Servers::poll_probes`] must next be called; `None` if no request waits for an ARP probe.
-    pub(super) fn deadline(&self) -> Option<Instant> {
+    pub(super) fn next_probe_poll_at(&self) -> Option<Instant> {
         (!self.awaiting_probe.is_empty()).then_some(self.poll_at)
     }
 
@@ -84,17 +84,17 @@ impl Servers {
     }
 
     /// Whether a request from `sender` is within its rate limit. Otherwise the request is counted as dropped.
-    pub(super) fn admit(
+    pub(super) fn passes_sender_rate_limit(
         &mut self,
         context: &mut Context<impl Network>,
         interface: Giid,
         sender: MacAddr,
     ) -> bool {
         let limiter = self.limiters.entry(interface).or_default();
-        let is_admitted = limiter.take(sender, SENDER_RATE, context.clock.now());
+        let is_admitted = limiter.take(sender, REQUEST_RATE_PER_SOURCE_MAC, context.clock.now());
         if !is_admitted {
             context.network.count_drop(DropReason::PuntRateLimited);
-            context.refuse(interface, Resource::DhcpMessages, sender);
+            context.count_sender_over_limit(interface, Resource::DhcpMessages, sender);
         }
         is_admitted
     }
@@ -112,7 +112,7 @@ impl Servers {
             at_ms: context.now().monotonic_ms,
         };
         if !self.backlog.push(interface, request) {
-            context.drop_excess(interface);
+            context.count_queue_full_drop(interface);
         }
     }
 
@@ -121,18 +121,21 @@ impl Servers {
         let Some(request) = self.backlog.pop() else {
             return;
         };
-        let deferred = context.store.waiters().filter_map(|it| match it {
-            DeferredMessage::Claim(request) => Some(request.interface),
-            DeferredMessage::Ack(ack) => Some(ack.interface),
-            DeferredMessage::Cleared(..)
-            | DeferredMessage::Update(..)
-            | DeferredMessage::PeerAck(..) => None,
-        });
+        let deferred = context
+            .store
+            .items_awaiting_disk_or_peer()
+            .filter_map(|it| match it {
+                DeferredMessage::Claim(request) => Some(request.interface),
+                DeferredMessage::Ack(ack) => Some(ack.interface),
+                DeferredMessage::Cleared(..)
+                | DeferredMessage::Update(..)
+                | DeferredMessage::PeerAck(..) => None,
+            });
         if has_room(deferred, request.interface, MAX_DEFERRED_REPLIES) {
             self.read_probe_replies(context);
             self.process_request(context, request, true);
         } else {
-            context.drop_excess(request.interface);
+            context.count_queue_full_drop(request.interface);
         }
     }
 
@@ -142,7 +145,7 @@ impl Servers {
         self.read_probe_replies(context);
         self.probes
             .poll(context.now().monotonic_ms, |interface, address| {
-                let is_serving = context.serving_mac(interface).is_some();
+                let is_serving = context.mac_if_active_and_link_up(interface).is_some();
                 if is_serving {
                     context.network.send_arp_probe(interface, address);
                 }
@@ -152,8 +155,8 @@ impl Servers {
         let ready = waiting.extract_if(.., |(address, _)| !self.probes.is_running(*address));
         for (address, request) in ready.collect::<Vec<_>>().into_iter().rev() {
             if self.probes.had_conflict(address, request.message.chaddr) {
-                context.counters(request.interface).conflicts += 1;
-                if self.log_tokens.take(LOG_RATE, context.clock.now()) {
+                context.counters(request.interface).address_conflicts += 1;
+                if self.log_tokens.try_take(LOG_RATE, context.clock.now()) {
                     tracing::info!(%address, "a host without a lease uses an address of a DHCP pool");
                 }
             }
@@ -162,7 +165,7 @@ impl Servers {
     }
 
     fn read_probe_replies(&mut self, context: &Context<impl Network>) {
-        for sender in context.network.probe_replies(&context.plan) {
+        for sender in context.network.take_arp_reply_senders(&context.plan) {
             self.probes.record_reply(sender, context.now().monotonic_ms);
         }
     }
@@ -171,10 +174,10 @@ impl Servers {
     pub(super) fn clear_pool_exhausted_faults(&mut self, context: &mut Context<impl Network>) {
         let (now_ms, table) = (context.now().monotonic_ms, &context.store.table);
         self.probes.prune(now_ms);
-        self.senders.prune(table, now_ms);
-        context.status.exhausted_at.retain(|giid, at_ms| {
+        self.lease_source_macs.prune(table, now_ms);
+        context.status.pool_exhausted_at_ms.retain(|giid, at_ms| {
             let server = context.plan.servers.get(giid);
-            now_ms < *at_ms + POOL_EXHAUSTED_FAULT_MS
+            now_ms < *at_ms + POOL_EXHAUSTED_ALARM_DURATION_MS
                 && server.is_some_and(|it| !has_free_address(it, table, &self.probes, now_ms))
         });
     }
@@ -192,38 +195,38 @@ impl Servers {
         };
         let (message, table) = (&received.message, &mut context.store.table);
         let Some(request) = ClientRequest::new(server, message, table, &self.probes, now) else {
-            return context.counters(interface).ignored += 1;
+            return context.counters(interface).ignored_messages += 1;
         };
-        let (senders, sender) = (&mut self.senders, received.sender);
-        if let Some(address) = request.returned_address()
+        let (senders, sender) = (&mut self.lease_source_macs, received.sender);
+        if let Some(address) = request.released_or_declined_address()
             && table
                 .get(address)
-                .is_some_and(|it| !senders.belongs_to(address, it, sender))
+                .is_some_and(|it| !senders.is_chaddr_or_source_mac(address, it, sender))
         {
-            return context.counters(interface).ignored += 1;
+            return context.counters(interface).ignored_messages += 1;
         }
         if may_claim
             && request.needs_new_address(table)
-            && !senders.may_take_address(
+            && !senders.is_below_address_quota(
                 server,
                 table,
                 (sender, request.client_id()),
                 now.monotonic_ms,
             )
         {
-            return context.refuse(interface, Resource::DhcpLeases, sender);
+            return context.count_sender_over_limit(interface, Resource::DhcpLeases, sender);
         }
-        if may_claim && let Some(claim) = request.address_needed_from_peer(table) {
-            senders.record_claim(claim.0, message.chaddr, sender, now.monotonic_ms);
+        if may_claim && let Some(claim) = request.assignment_to_request_from_peer(table) {
+            senders.record_request_to_peer(claim.0, message.chaddr, sender, now.monotonic_ms);
             let parked = DeferredMessage::Claim(Box::new(received));
             return context.store.request_address_from_peer(claim, parked);
         }
         let decision = request.decide(table, &mut self.offers);
         tracing::debug!(client = %message.chaddr, ?decision, "DHCP request");
-        self.carry_out(context, server, received, decision);
+        self.execute_decision(context, server, received, decision);
     }
 
-    fn carry_out(
+    fn execute_decision(
         &mut self,
         context: &mut Context<impl Network>,
         server: &DhcpServer,
@@ -236,17 +239,20 @@ impl Servers {
             context.now().monotonic_ms,
         );
         if decision == Decision::PoolExhausted {
-            context.status.exhausted_at.insert(interface, now_ms);
+            context
+                .status
+                .pool_exhausted_at_ms
+                .insert(interface, now_ms);
         }
         let reply = reply::compose_reply(server, message, decision).map(|mut reply| {
             // A client must keep updating its own DNS records if another server may hold its domain.
             let any_name = qualified_name(server, reply.yiaddr, "*");
-            if !any_name.is_some_and(|it| context.plan.zones.is_only_local(&it)) {
+            if !any_name.is_some_and(|it| context.plan.dns_zones.must_be_answered_locally(&it)) {
                 reply.options.remove(&option::CLIENT_FQDN);
             }
             let (reply, omitted) = reply::fit_to_client(reply, message);
-            context.counters(interface).shortened += u64::from(!omitted.is_empty());
-            if !omitted.is_empty() && self.log_tokens.take(LOG_RATE, context.clock.now()) {
+            context.counters(interface).replies_with_omitted_options += u64::from(!omitted.is_empty());
+            if !omitted.is_empty() && self.log_tokens.try_take(LOG_RATE, context.clock.now()) {
                 tracing::warn!(client = %message.chaddr, ?omitted, "DHCP options exceed the client's maximum message size");
             }
             OutgoingMessage::to_client(server.address.addr(), reply)
@@ -255,28 +261,34 @@ impl Servers {
             (Decision::Probe(address), _) => self.wait_for_probe(context, address, received),
             (Decision::Ack(address), Some(reply)) => {
                 self.probes.discard_result(address);
-                self.senders
+                self.lease_source_macs
                     .record_lease(address, message.chaddr, received.sender);
                 context
                     .store
-                    .replicate_to_peer(Some(DeferredMessage::Ack(Box::new(HeldAck {
-                        interface,
-                        reply,
-                        granted_ms: now_ms,
-                    }))));
+                    .replicate_to_peer(Some(DeferredMessage::Ack(Box::new(
+                        AckAwaitingLeaseCommit {
+                            interface,
+                            reply,
+                            granted_ms: now_ms,
+                        },
+                    ))));
             }
             (_, Some(reply)) => context.send(interface, &reply),
             (Decision::Recorded, None) => {
-                if message.kind() == Some(MessageType::DECLINE) {
+                if message.message_type() == Some(MessageType::DECLINE) {
                     let table = &mut context.store.table;
-                    self.senders
-                        .limit_declined(server, table, received.sender, now_ms);
+                    self.lease_source_macs.free_excess_declined_addresses(
+                        server,
+                        table,
+                        received.sender,
+                        now_ms,
+                    );
                     context.counters(interface).declines += 1;
                 } else {
                     context.counters(interface).releases += 1;
                 }
             }
-            (_, None) => context.counters(interface).ignored += 1,
+            (_, None) => context.counters(interface).ignored_messages += 1,
         }
     }
 
@@ -288,11 +300,13 @@ impl Servers {
     ) {
         let waiting = self.awaiting_probe.iter().map(|(_, it)| it.interface);
         if !has_room(waiting, request.interface, MAX_REQUESTS_AWAITING_PROBE) {
-            context.drop_excess(request.interface);
+            context.count_queue_full_drop(request.interface);
         } else if context.now().monotonic_ms >= request.at_ms + MAX_PROBE_WAIT_MS
-            || context.serving_mac(request.interface).is_none()
+            || context
+                .mac_if_active_and_link_up(request.interface)
+                .is_none()
         {
-            context.counters(request.interface).ignored += 1;
+            context.counters(request.interface).ignored_messages += 1;
         } else {
             self.probes.start(request.interface, address);
             self.awaiting_probe.push((address, request));
@@ -300,8 +314,9 @@ impl Servers {
     }
 }
 
-/// Whether a queue of `capacity` has room for a request of `interface`, given the interfaces of the `waiting` ones. An
-/// interface may use fewer places than are free, which leaves room for the others.
+/// Whether a queue of `capacity` has room for a request from `interface`. `waiting` yields the interface of each queued
+/// request. An interface may add a request only while it occupies fewer slots than are free, which leaves room for the
+/// others.
 fn has_room(waiting: impl Iterator<Item = Giid>, interface: Giid, capacity: usize) -> bool {
     let weights = waiting.map(|it| if it == interface { 2 } else { 1 });
     weights.sum::<usize>() < capacity

@@ -22,14 +22,14 @@ pub(super) struct FakeNetwork {
     pub(super) plan: watch::Receiver<Plan>,
     pub(super) sent: MailboxSender<Vec<u8>>,
     /// The reasons for which the actor may drop packets.
-    pub(super) drops: &'static [DropReason],
+    pub(super) allowed_drop_reasons: &'static [DropReason],
 }
 
 impl crate::ClientNetwork for FakeNetwork {
     fn cluster_name(&self) -> &'static str {
         "lab"
     }
-    fn allows_cluster_identifier(&self) -> bool {
+    fn supports_cluster_client_id(&self) -> bool {
         true
     }
     fn uplink_health(&self, _: Giid, _: Option<Ipv4Addr>) -> crate::UplinkHealth {
@@ -54,22 +54,22 @@ impl Network for FakeNetwork {
     fn rebuild_plan(&mut self, _: &[IpAddr]) -> Arc<Plan> {
         self.plan.get()
     }
-    fn active_mac(&self, _: Giid) -> Option<MacAddr> {
+    fn source_mac_if_active(&self, _: Giid) -> Option<MacAddr> {
         Some(MacAddr([4; 6]))
     }
     fn has_link(&self, _: Giid) -> bool {
         true
     }
     fn send(&self, _: Giid, frame: &[u8]) {
-        self.sent.offer(frame.to_vec()).unwrap();
+        self.sent.try_send(frame.to_vec()).unwrap();
     }
-    fn route(&self, _: &[u8]) {}
+    fn send_via_routing_table(&self, _: &[u8]) {}
     fn send_arp_probe(&mut self, _: Giid, _: Ipv4Addr) {}
-    fn probe_replies(&self, _: &Plan) -> Vec<HostAddresses> {
+    fn take_arp_reply_senders(&self, _: &Plan) -> Vec<HostAddresses> {
         Vec::new()
     }
     fn count_drop(&self, reason: DropReason) {
-        assert!(self.drops.contains(&reason), "{reason:?}");
+        assert!(self.allowed_drop_reasons.contains(&reason), "{reason:?}");
     }
 }
 
@@ -77,13 +77,13 @@ fn plan_with_server() -> Plan {
     let server = server_with_pool(10, 10);
     let mut plan = Plan::default();
     plan.servers.insert(LAN, server);
-    plan.uses_leases = true;
+    plan.needs_lease_table = true;
     plan
 }
 
 fn request_frame() -> Input {
     let mut message = wire::dhcp::Message::new(MessageType::REQUEST, 1, CLIENT_MAC);
-    message.set(option::REQUESTED_ADDRESS, POOL_ADDRESS.octets());
+    message.set_option(option::REQUESTED_ADDRESS, POOL_ADDRESS.octets());
     let request = OutgoingMessage {
         src: SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, CLIENT_PORT),
         dst: BROADCAST,
@@ -103,9 +103,9 @@ async fn dhcp_actor_is_idle_without_a_server_and_saves_a_lease_before_its_ack() 
         inputs,
         plan,
         sent,
-        drops: &[],
+        allowed_drop_reasons: &[],
     };
-    let service = DhcpActor::new(network, store, calls, Outputs::default(), clock);
+    let service = DhcpActor::new(network, store, calls, PublishedState::default(), clock);
     let mut subsystem = Subsystem::default();
     subsystem.spawn_actor("dhcp", clock, service);
     tokio::time::sleep(Duration::from_hours(1)).await;
@@ -121,7 +121,7 @@ async fn dhcp_actor_is_idle_without_a_server_and_saves_a_lease_before_its_ack() 
         .unwrap()
         .message;
     assert_eq!(
-        (reply.kind(), reply.yiaddr),
+        (reply.message_type(), reply.yiaddr),
         (Some(MessageType::ACK), POOL_ADDRESS)
     );
     let saved = LeaseTable::new(crate::file::read(&path, Now::read(clock)).unwrap(), 0);

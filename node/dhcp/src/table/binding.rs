@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use types::MacAddr;
 
-use crate::time::{ExpiryAndTimer, Now, Timer};
+use crate::time::{ExpiryAndTimer, MonotonicDeadline, Now};
 
 /// How long an address stays reserved after its lease ends, because clients start their timers after the server.
 pub(crate) const LEASE_GRACE_MS: u64 = 30_000;
@@ -27,7 +27,7 @@ pub(super) struct Grant {
     pub(super) released_ms: u64,
     /// The end of the lease in monotonic time. It may be late, but never early.
     #[serde(skip)]
-    timer: Timer,
+    timer: MonotonicDeadline,
 }
 
 impl Grant {
@@ -102,7 +102,7 @@ impl Binding {
 
     /// Makes a current lease win the merge with `other`, an older copy of the binding that this node lost with its
     /// lease file, by raising its versions. `own` is the index of this node's grant.
-    pub(super) fn take_precedence_over(&mut self, other: &Self, own: usize, now_ms: u64) {
+    pub(super) fn raise_versions_above(&mut self, other: &Self, own: usize, now_ms: u64) {
         let Some((ours, theirs)) = self.grants.get_mut(own).zip(other.grants.get(own)) else {
             return;
         };
@@ -117,8 +117,8 @@ impl Binding {
         }
     }
 
-    /// Merges `other`, a copy of this binding, commutatively and idempotently. `is_present` is false if the timers of
-    /// `other` are estimates, which may be early.
+    /// Merges `other`, a copy of this binding. The merge is commutative and idempotent. `is_measured` is false if the
+    /// timers of `other` are estimates, which may end too early.
     pub(super) fn merge(&mut self, other: &Self, is_measured: bool) {
         let mut grants = self.grants;
         for (ours, theirs) in grants.iter_mut().zip(other.grants) {

@@ -6,8 +6,8 @@ use std::net::Ipv4Addr;
 use serde::{Deserialize, Serialize};
 use types::Giid;
 
-use super::uplink::ClientDetails;
-use super::{Availability, Binding, ClientLeaseRecord, Host, LeaseTable, PoolShare};
+use super::uplink::ClientLeaseDetails;
+use super::{Availability, Binding, ClientLeaseRecord, Host, LeaseTable, OwnedPoolShare};
 use crate::time::{ExpiryAndTimer, Now, RemainingTimes};
 
 /// The maximum number of bindings in one update. It is small, because heartbeats share the HA link.
@@ -16,7 +16,7 @@ const MAX_UPDATE_BINDINGS: usize = 512;
 /// A batch of changes to a node's lease table, sent to its peer.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub struct LeaseUpdate {
-    share: PoolShare,
+    share: OwnedPoolShare,
     bindings: Vec<(Ipv4Addr, Binding)>,
     client_leases: BTreeMap<Giid, ClientLeaseRecord>,
     /// Addresses that the receiver owns, each with the host to which the sender requests it be assigned.
@@ -29,7 +29,7 @@ pub struct LeaseUpdate {
         deserialize_with = "RemainingTimes::read_extension"
     )]
     remaining_times: RemainingTimes,
-    client_details: ClientDetails,
+    client_details: ClientLeaseDetails,
 }
 
 impl LeaseUpdate {
@@ -67,14 +67,16 @@ impl LeaseTable {
     ) -> LeaseUpdate {
         let batch = self.unacknowledged.iter().take(MAX_UPDATE_BINDINGS);
         let addresses: Vec<_> = batch.copied().collect();
-        let bindings = addresses.iter().filter_map(|it| self.export_binding(*it));
+        let bindings = addresses
+            .iter()
+            .filter_map(|it| self.take_binding_for_peer_update(*it));
         let bindings = bindings.collect();
         let is_last = self.unacknowledged.len() <= MAX_UPDATE_BINDINGS;
         let mut update = LeaseUpdate {
             share: self.durable.share,
             bindings,
             client_leases: self.durable.client_leases.clone(),
-            client_details: ClientDetails::of(&self.durable.client_leases),
+            client_details: ClientLeaseDetails::of(&self.durable.client_leases),
             claims,
             completes_sync_for: self.peer_incarnation.filter(|_| is_last),
             remaining_times: RemainingTimes::default(),
@@ -91,7 +93,8 @@ impl LeaseTable {
     ) -> Option<Acknowledgement> {
         if !matches!(
             (self.durable.share, update.share),
-            (PoolShare::Even, PoolShare::Odd) | (PoolShare::Odd, PoolShare::Even)
+            (OwnedPoolShare::Even, OwnedPoolShare::Odd)
+                | (OwnedPoolShare::Odd, OwnedPoolShare::Even)
         ) {
             return None;
         }
@@ -99,23 +102,23 @@ impl LeaseTable {
         update.remaining_times.restore_timers(timed.timers(), now);
         self.merge_bindings(
             timed.bindings,
-            update.remaining_times.is_present(),
+            update.remaining_times.has_entries(),
             now.monotonic_ms,
         );
         timed.client_details.restore(&mut timed.client_leases);
         self.merge_client_leases(timed.client_leases);
         if update.completes_sync_for == Some(self.incarnation) {
-            self.record_recovery_batch(true, now.monotonic_ms);
+            self.record_lease_batch_from_peer(true, now.monotonic_ms);
             self.retire_expired_peer_bindings(now.monotonic_ms);
         } else if update.bindings.len() == MAX_UPDATE_BINDINGS {
-            self.record_recovery_batch(false, now.monotonic_ms);
+            self.record_lease_batch_from_peer(false, now.monotonic_ms);
         }
         let mut bindings = Vec::new();
         for (address, host) in &update.claims {
             if self.availability(*address, &host.id, now.monotonic_ms) == Availability::Free {
                 self.grant(*address, host, now, 0);
             }
-            bindings.extend(self.export_binding(*address));
+            bindings.extend(self.take_binding_for_peer_update(*address));
         }
         Some(Acknowledgement {
             incarnation: self.incarnation,
@@ -144,13 +147,13 @@ impl LeaseTable {
         }
         let times = answer.remaining_times;
         times.restore_timers(binding_timers(&mut answer.bindings), now);
-        self.merge_bindings(answer.bindings, times.is_present(), now.monotonic_ms);
+        self.merge_bindings(answer.bindings, times.has_entries(), now.monotonic_ms);
         let is_complete = update.completes_sync_for == Some(answer.incarnation);
-        self.is_synchronized |= is_complete;
+        self.is_peer_up_to_date |= is_complete;
         is_complete
     }
 
-    fn export_binding(&mut self, address: Ipv4Addr) -> Option<(Ipv4Addr, Binding)> {
+    fn take_binding_for_peer_update(&mut self, address: Ipv4Addr) -> Option<(Ipv4Addr, Binding)> {
         self.is_saved &= !self.durable.unreplicated.remove(&address);
         Some((address, self.get(address)?.clone()))
     }
@@ -161,13 +164,13 @@ impl LeaseTable {
         is_measured: bool,
         now_ms: u64,
     ) {
-        let own = usize::from(self.durable.share == PoolShare::Odd);
+        let own = usize::from(self.durable.share == OwnedPoolShare::Odd);
         for (address, theirs) in bindings {
             let is_known = self.get(address) == Some(&theirs);
             let entry = self.durable.bindings.entry(address);
             let ours = entry.or_insert_with(|| theirs.clone());
             if !self.recovery.unconfirmed_addresses.contains(&address) {
-                ours.take_precedence_over(&theirs, own, now_ms);
+                ours.raise_versions_above(&theirs, own, now_ms);
             }
             ours.merge(&theirs, is_measured);
             if *ours != theirs {

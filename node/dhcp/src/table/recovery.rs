@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
-use super::{Binding, LeaseTable, PersistentLeases, PoolShare};
+use super::{Binding, LeaseTable, OwnedPoolShare, PersistentLeases};
 use crate::time::Now;
 
 /// After the loss of the lease file, how long new assignments wait for the next batch of the peer's lease table.
-pub(super) const PEER_WAIT_MS: u64 = 5_000;
+pub(super) const PEER_LEASE_BATCH_WAIT_MS: u64 = 5_000;
 
 #[derive(Debug, Default)]
 pub(super) struct RecoveryState {
@@ -20,14 +20,14 @@ pub(super) struct RecoveryState {
 
 impl LeaseTable {
     /// Records that the router is new or restored, so that hosts may hold unknown leases for up to `lease_ms`.
-    pub(crate) fn mark_router_new(&mut self, now: Now, lease_ms: u64) {
+    pub(crate) fn assume_hosts_hold_unknown_leases(&mut self, now: Now, lease_ms: u64) {
         self.recovery.adopts_until_ms = now.monotonic_ms + lease_ms;
     }
 
     /// Records that the lease file may lack the latest changes. `lease_ms` is the longest lease time.
     pub(crate) fn mark_file_outdated(&mut self, now: Now, lease_ms: u64) {
         self.recovery = RecoveryState {
-            awaits_peer_until_ms: now.monotonic_ms + PEER_WAIT_MS,
+            awaits_peer_until_ms: now.monotonic_ms + PEER_LEASE_BATCH_WAIT_MS,
             adopts_until_ms: now.monotonic_ms + lease_ms,
             unconfirmed_addresses: self.durable.bindings.keys().copied().collect(),
         };
@@ -44,18 +44,16 @@ impl LeaseTable {
 
     /// Whether leases from a lost file may be valid, and the peer has not sent its table.
     pub(crate) fn is_incomplete(&self, now_ms: u64) -> bool {
-        self.durable.share != PoolShare::All && now_ms < self.durable.incomplete_timer.ends_ms
+        self.durable.share != OwnedPoolShare::All && now_ms < self.durable.incomplete_timer.ends_ms
     }
 
-    /// Whether new assignments wait for the peer's table.
     pub(crate) fn awaits_peer_table(&self, now_ms: u64) -> bool {
-        self.durable.share != PoolShare::All && now_ms < self.recovery.awaits_peer_until_ms
+        self.durable.share != OwnedPoolShare::All && now_ms < self.recovery.awaits_peer_until_ms
     }
 
-    /// Whether this node may lease an address that the peer owns to a host that already uses it.
-    pub(crate) fn may_lease_peer_addresses_in_use(&self, now_ms: u64) -> bool {
+    pub(crate) fn may_lease_used_peer_owned_address(&self, now_ms: u64) -> bool {
         (now_ms < self.recovery.adopts_until_ms || self.is_incomplete(now_ms))
-            && !self.is_synchronized
+            && !self.is_peer_up_to_date
             && !self.awaits_peer_table(now_ms)
     }
 
@@ -71,17 +69,17 @@ impl LeaseTable {
         self.unacknowledged.extend(file.bindings.keys());
         self.merge_bindings(file.bindings, false, now_ms);
         self.merge_client_leases(file.client_leases);
-        self.record_recovery_batch(true, now_ms);
+        self.record_lease_batch_from_peer(true, now_ms);
     }
 
     /// Records that a batch of the missing leases has arrived. The recovery ends if `is_last` is set.
-    pub(super) fn record_recovery_batch(&mut self, is_last: bool, now_ms: u64) {
+    pub(super) fn record_lease_batch_from_peer(&mut self, is_last: bool, now_ms: u64) {
         if is_last {
             self.is_saved &= std::mem::take(&mut self.durable.incomplete_until_ms) == 0;
             self.durable.incomplete_timer.ends_ms = 0;
             self.recovery.awaits_peer_until_ms = 0;
         } else if self.awaits_peer_table(now_ms) {
-            self.recovery.awaits_peer_until_ms = now_ms + PEER_WAIT_MS;
+            self.recovery.awaits_peer_until_ms = now_ms + PEER_LEASE_BATCH_WAIT_MS;
         }
     }
 }

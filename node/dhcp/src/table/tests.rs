@@ -25,7 +25,7 @@ fn numbered_host(number: u8) -> Host {
 }
 
 fn table_pair() -> [LeaseTable; 2] {
-    [PoolShare::Even, PoolShare::Odd].map(|share| {
+    [OwnedPoolShare::Even, OwnedPoolShare::Odd].map(|share| {
         LeaseTable::new(
             PersistentLeases {
                 share,
@@ -232,7 +232,7 @@ impl PairModel {
         if let Some(durable) = self.tables[node].unsaved_leases() {
             self.lease_files[node] = file::encode(durable, now, None).unwrap();
         }
-        self.tables[node].set_saved(true);
+        self.tables[node].set_saved_to_disk(true);
     }
 }
 
@@ -342,7 +342,7 @@ fn node_that_lost_its_lease_file_assigns_nothing_until_it_has_the_peers_table() 
     }
     synchronize_tables(&mut tables, [Now::at(START_MS); 2]);
     tables[0] = LeaseTable::new(PersistentLeases::default(), 1);
-    tables[0].set_pool_share(PoolShare::Even);
+    tables[0].set_pool_share(OwnedPoolShare::Even);
     tables[0].mark_file_lost(Now::at(START_MS), 60_000);
     for _ in 0..4 {
         assert!(addresses.clone().all(|it| !production_grant_rule(
@@ -372,7 +372,7 @@ fn lease_granted_after_file_loss_wins_over_an_old_binding_with_a_future_time() {
     synchronize_tables(&mut tables, [fast; 2]);
     let now = Now::at(START_MS + 100_000);
     tables[0] = LeaseTable::new(PersistentLeases::default(), 1);
-    tables[0].set_pool_share(PoolShare::Even);
+    tables[0].set_pool_share(OwnedPoolShare::Even);
     tables[0].grant(pool_address(0), &numbered_host(1), now, 60_000);
     synchronize_tables(&mut tables, [now; 2]);
     assert!(
@@ -386,7 +386,7 @@ fn lease_granted_after_file_loss_wins_over_an_old_binding_with_a_future_time() {
 fn lease_updates_are_compatible_with_releases_that_lack_the_timer_extension() {
     type Bindings = Vec<(Ipv4Addr, Binding)>;
     type UpdateWithoutTimers = (
-        PoolShare,
+        OwnedPoolShare,
         Bindings,
         BTreeMap<Giid, ClientLeaseRecord>,
         Vec<(Ipv4Addr, Host)>,

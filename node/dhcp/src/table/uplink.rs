@@ -7,10 +7,10 @@ use types::Giid;
 
 use super::{LeaseTable, PersistentLeases};
 use crate::client::{Lease, LeaseDetails};
-use crate::time::{ExpiryAndTimer, Now, Timer};
+use crate::time::{ExpiryAndTimer, MonotonicDeadline, Now};
 
-/// The tag of the extension with the [`ClientDetails`]. It follows the lease timers.
-const DETAILS_TAG: u8 = 2;
+/// The tag of the extension with the [`ClientLeaseDetails`]. It follows the lease timers.
+const LEASE_DETAILS_EXTENSION_TAG: u8 = 2;
 
 /// The DHCP client's last lease on one interface, in Unix time. Of two copies, the higher version wins.
 #[derive(Clone, Debug, Default, Deserialize, Eq, PartialEq, Serialize)]
@@ -18,7 +18,7 @@ pub(super) struct ClientLeaseRecord {
     version: u64,
     lease: Option<Lease>,
     #[serde(skip)]
-    timer: Timer,
+    timer: MonotonicDeadline,
 }
 
 impl ClientLeaseRecord {
@@ -28,12 +28,12 @@ impl ClientLeaseRecord {
     }
 }
 
-/// The details of the clients' leases in a peer message or the lease file. They are encoded as an extension
-/// (`types::extensions`), which the releases skip and never write.
+/// The details of the DHCP clients' leases in a peer message or the lease file. They are encoded as an extension
+/// (`types::extensions`), which earlier Tandem releases skip and never write.
 #[derive(Clone, Debug, Default)]
-pub(super) struct ClientDetails(BTreeMap<Giid, LeaseDetails>);
+pub(super) struct ClientLeaseDetails(BTreeMap<Giid, LeaseDetails>);
 
-impl ClientDetails {
+impl ClientLeaseDetails {
     pub(super) fn of(records: &BTreeMap<Giid, ClientLeaseRecord>) -> Self {
         let all = records.iter();
         let all = all.filter_map(|(giid, it)| Some((*giid, it.lease.as_ref()?.details.clone())));
@@ -49,17 +49,17 @@ impl ClientDetails {
     }
 }
 
-impl Serialize for ClientDetails {
+impl Serialize for ClientLeaseDetails {
     fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
         let value = postcard::to_extend(&self.0, Vec::new()).map_err(serde::ser::Error::custom)?;
-        (DETAILS_TAG, value).serialize(out)
+        (LEASE_DETAILS_EXTENSION_TAG, value).serialize(out)
     }
 }
 
-impl<'de> Deserialize<'de> for ClientDetails {
+impl<'de> Deserialize<'de> for ClientLeaseDetails {
     fn deserialize<D: Deserializer<'de>>(input: D) -> Result<Self, D::Error> {
         match <(u8, Vec<u8>)>::deserialize(input) {
-            Ok((DETAILS_TAG, value)) => postcard::from_bytes(&value)
+            Ok((LEASE_DETAILS_EXTENSION_TAG, value)) => postcard::from_bytes(&value)
                 .map(Self)
                 .map_err(serde::de::Error::custom),
             Ok(_) | Err(_) => Ok(Self::default()),
@@ -73,12 +73,12 @@ impl PersistentLeases {
         if self.client_leases.is_empty() {
             return Ok(bytes);
         }
-        postcard::to_extend(&ClientDetails::of(&self.client_leases), bytes)
+        postcard::to_extend(&ClientLeaseDetails::of(&self.client_leases), bytes)
     }
 
     /// Reads the details of the clients' leases from the `rest` of the lease file.
     pub(crate) fn read_client_details(&mut self, rest: &[u8]) -> postcard::Result<()> {
-        postcard::from_bytes::<ClientDetails>(rest)?.restore(&mut self.client_leases);
+        postcard::from_bytes::<ClientLeaseDetails>(rest)?.restore(&mut self.client_leases);
         Ok(())
     }
 }
@@ -95,7 +95,6 @@ impl LeaseTable {
         )
     }
 
-    /// The DHCP client's last lease on `interface`, in Unix time for display.
     pub(crate) fn client_lease_in_unix_time(&self, interface: Giid, now: Now) -> Option<Lease> {
         let uplink = self.durable.client_leases.get(&interface)?;
         let lease = uplink.lease.as_ref()?;
@@ -111,19 +110,20 @@ impl LeaseTable {
         *uplink = ClientLeaseRecord {
             version: now.unix_ms.max(uplink.version + 2),
             lease: Some(lease.shifted_to_end_at(now.to_unix_ms(lease.expires_ms))),
-            timer: Timer {
+            timer: MonotonicDeadline {
                 ends_ms: lease.expires_ms,
             },
         };
         self.is_saved = false;
     }
 
-    /// Withdraws the DHCP client's lease on `interface`, which no server has extended. The version grows by less than
-    /// for a server's reply, so a renewal by an unreachable peer prevails.
+    /// Withdraws the DHCP client's lease on `interface`, because no server has extended it. The record's version grows
+    /// by only 1, less than for a server's reply, so that a renewal by an unreachable peer wins when the records are
+    /// merged.
     pub(crate) fn withdraw_client_lease(&mut self, interface: Giid) {
         if let Some(uplink) = self.durable.client_leases.get_mut(&interface) {
             uplink.version += 1;
-            uplink.lease = uplink.lease.take().map(Lease::withdrawn);
+            uplink.lease = uplink.lease.take().map(Lease::into_withdrawn);
             self.is_saved = false;
         }
     }

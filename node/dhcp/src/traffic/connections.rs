@@ -5,10 +5,10 @@
 use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
 
-use types::{FairShares, FlowKey, Host, Instant, Sender};
+use types::{FlowKey, Host, Instant, PacketSender, SenderSlotQuotas};
 use wire::{IpPacket, Payload};
 
-use super::{GeneratedFrame, reset_for};
+use super::{GeneratedFrame, tcp_reset_for};
 
 /// A connection without an unanswered query is reset after this time (RFC 7766 §6.2.3).
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -16,7 +16,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(150);
 
 struct Connection {
-    sender: Sender,
+    sender: PacketSender,
     /// The last segment of each side, from which the resets take their sequence numbers.
     from_client: IpPacket,
     from_dnsmasq: Option<IpPacket>,
@@ -27,7 +27,7 @@ struct Connection {
 
 impl Connection {
     fn reset_for_dnsmasq(&self) -> Option<GeneratedFrame> {
-        reset_for(self.from_dnsmasq.as_ref()?).map(GeneratedFrame::ToDnsmasq)
+        tcp_reset_for(self.from_dnsmasq.as_ref()?).map(GeneratedFrame::ToDnsmasq)
     }
 
     fn expires_at(&self) -> Instant {
@@ -43,14 +43,14 @@ impl Connection {
 pub(super) struct Connections {
     /// The connections, by the flow from the client to dnsmasq.
     open: HashMap<FlowKey, Connection>,
-    shares: FairShares,
+    shares: SenderSlotQuotas,
 }
 
 impl Connections {
     pub(super) fn new(limit: usize) -> Self {
         Self {
             open: HashMap::new(),
-            shares: FairShares::new(limit),
+            shares: SenderSlotQuotas::new(limit),
         }
     }
 
@@ -60,10 +60,10 @@ impl Connections {
 
     /// Inspects a client's segment, and returns whether it opens a connection. Fails with the host that is over its
     /// limit.
-    pub(super) fn inbound(
+    pub(super) fn admit_client_segment(
         &mut self,
         ip: &IpPacket,
-        sender: Sender,
+        sender: PacketSender,
         now: Instant,
         generated: &mut VecDeque<GeneratedFrame>,
     ) -> Result<bool, Host> {
@@ -103,7 +103,7 @@ impl Connections {
     }
 
     /// Inspects a segment from dnsmasq, and returns whether the client gets it.
-    pub(super) fn outbound(
+    pub(super) fn admit_dnsmasq_segment(
         &mut self,
         ip: &IpPacket,
         now: Instant,
@@ -123,7 +123,7 @@ impl Connections {
             }
             // The client has given up its share before the handshake.
             None if flags.syn() => {
-                generated.extend(reset_for(ip).map(GeneratedFrame::ToDnsmasq));
+                generated.extend(tcp_reset_for(ip).map(GeneratedFrame::ToDnsmasq));
                 return false;
             }
             None => {}
@@ -141,7 +141,7 @@ impl Connections {
     pub(super) fn expire(&mut self, now: Instant, generated: &mut VecDeque<GeneratedFrame>) {
         for (_, connection) in self.open.extract_if(|_, it| now >= it.expires_at()) {
             generated.extend(connection.reset_for_dnsmasq());
-            generated.extend(reset_for(&connection.from_client).map(GeneratedFrame::ToClient));
+            generated.extend(tcp_reset_for(&connection.from_client).map(GeneratedFrame::ToClient));
             self.shares.release(connection.sender);
         }
     }

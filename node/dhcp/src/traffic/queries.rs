@@ -5,7 +5,7 @@ use std::collections::hash_map::Entry;
 use std::hash::{BuildHasher as _, RandomState};
 use std::time::Duration;
 
-use types::{Endpoint, FairShares, Host, Instant, Sender};
+use types::{Endpoint, Host, Instant, PacketSender, SenderSlotQuotas};
 
 use crate::dns_message::Summary;
 
@@ -14,28 +14,31 @@ pub(crate) const MAX_PENDING_QUERIES: usize = 1_536;
 /// The number of queries in progress that may use only the cache. They never fill the flow control window, so a host
 /// that floods does not delay the others.
 const MAX_CACHE_ONLY_QUERIES: usize = 96;
-/// dnsmasq retries a query for 10 s, and then no longer counts it.
+/// How long a query counts as pending. dnsmasq retries a query for 10 s, and then no longer counts it against its own
+/// limit.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(11);
 /// The timeout of a query that may use only the cache, which dnsmasq answers at once or never.
-const CACHE_ONLY_TIMEOUT: Duration = Duration::from_secs(2);
+const CACHE_ONLY_QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 
 struct PendingQuery {
-    sender: Sender,
+    sender: PacketSender,
     client: Endpoint,
     id: u16,
     /// The query's position in the flow control window.
     position: u64,
-    /// The host whose share was used up when the query arrived. Such a query may use only the cache.
+    /// The host that was over its quota of pending queries when this query arrived, if any. Such a query may be
+    /// answered only from the cache.
     over_limit: Option<Host>,
     is_forwarded: bool,
     expires_at: Instant,
 }
 
-/// The decision on a query that dnsmasq sends to another server.
-pub(super) enum Forwarding {
-    /// The query leaves. dnsmasq has read the queries up to this position.
+pub(super) enum ForwardDecision {
+    /// The query may be sent. The value is a position in the flow control window, up to which dnsmasq has read all
+    /// client queries.
     Allowed(u64),
-    /// Only hosts without a share wait for the answer. The list has those that were not reported before.
+    /// The query is not sent, because all hosts that wait for its answer are over their quota. The list has the hosts
+    /// that were not reported before.
     Refused(Vec<Host>),
 }
 
@@ -43,15 +46,15 @@ pub(super) struct PendingQueries {
     /// The queries in the order of their arrival, by the keyed hash of their question.
     by_question: HashMap<u64, Vec<PendingQuery>>,
     hasher: RandomState,
-    shares: Shares,
+    shares: PendingQueryQuotas,
 }
 
-struct Shares {
-    ordinary: FairShares,
-    cache_only: FairShares,
+struct PendingQueryQuotas {
+    ordinary: SenderSlotQuotas,
+    cache_only: SenderSlotQuotas,
 }
 
-impl Shares {
+impl PendingQueryQuotas {
     fn release(&mut self, query: &PendingQuery) {
         match query.over_limit {
             None => self.ordinary.release(query.sender),
@@ -65,22 +68,23 @@ impl PendingQueries {
         Self {
             by_question: HashMap::new(),
             hasher: RandomState::new(),
-            shares: Shares {
-                ordinary: FairShares::new(MAX_PENDING_QUERIES),
-                cache_only: FairShares::new(MAX_CACHE_ONLY_QUERIES),
+            shares: PendingQueryQuotas {
+                ordinary: SenderSlotQuotas::new(MAX_PENDING_QUERIES),
+                cache_only: SenderSlotQuotas::new(MAX_CACHE_ONLY_QUERIES),
             },
         }
     }
 
     pub(super) const fn len(&self) -> usize {
-        self.shares.ordinary.used() + self.shares.cache_only.used()
+        self.shares.ordinary.used_slots() + self.shares.cache_only.used_slots()
     }
 
-    /// Adds a client's query. Fails with the host that is over its limit, if the cache cannot help that host.
+    /// Adds a client's query. If a host is over its quota, the query is admitted only for an answer from the cache; if
+    /// that is not possible either, fails with that host.
     pub(super) fn admit(
         &mut self,
         query: &Summary,
-        (sender, client): (Sender, Endpoint),
+        (sender, client): (PacketSender, Endpoint),
         position: u64,
         now: Instant,
     ) -> Result<(), Host> {
@@ -101,18 +105,17 @@ impl PendingQueries {
             position,
             over_limit,
             is_forwarded: false,
-            expires_at: now + over_limit.map_or(QUERY_TIMEOUT, |_| CACHE_ONLY_TIMEOUT),
+            expires_at: now + over_limit.map_or(QUERY_TIMEOUT, |_| CACHE_ONLY_QUERY_TIMEOUT),
         };
         self.by_question.entry(question).or_default().push(pending);
         Ok(())
     }
 
-    /// Decides whether dnsmasq may send `query` to another server.
-    pub(super) fn forward(&mut self, query: &Summary) -> Forwarding {
+    pub(super) fn decide_forwarding(&mut self, query: &Summary) -> ForwardDecision {
         let question = self.hasher.hash_one(&query.question);
         // No client waits for a probe.
         let Some(waiting) = self.by_question.get_mut(&question) else {
-            return Forwarding::Allowed(0);
+            return ForwardDecision::Allowed(0);
         };
         let mut hosts = Vec::new();
         for pending in waiting.iter_mut().filter(|it| !it.is_forwarded) {
@@ -120,13 +123,17 @@ impl PendingQueries {
             hosts.extend(pending.over_limit);
         }
         if waiting.iter().all(|it| it.over_limit.is_some()) {
-            return Forwarding::Refused(hosts);
+            return ForwardDecision::Refused(hosts);
         }
-        Forwarding::Allowed(waiting.first().map_or(0, |it| it.position))
+        ForwardDecision::Allowed(waiting.first().map_or(0, |it| it.position))
     }
 
     /// Removes the query of `client` that `answer` belongs to. Returns its position, and whether it was forwarded.
-    pub(super) fn finish(&mut self, answer: &Summary, client: Endpoint) -> Option<(u64, bool)> {
+    pub(super) fn remove_answered_query(
+        &mut self,
+        answer: &Summary,
+        client: Endpoint,
+    ) -> Option<(u64, bool)> {
         let question = self.hasher.hash_one(&answer.question);
         let Entry::Occupied(mut entry) = self.by_question.entry(question) else {
             return None;

@@ -7,38 +7,38 @@ use rand::{RngExt as _, SeedableRng as _};
 use types::{Host, MacAddr};
 use wire::tcp::TcpFlags;
 
-use super::window::WINDOW_SIZE;
+use super::window::MAX_QUERIES_UNREAD_BY_DNSMASQ;
 use super::*;
 use crate::dns_message::{build_query, question};
 use crate::zones::tests::plan_with;
 
-type End = (MacAddr, SocketAddrV4);
+type MacAndSocketAddr = (MacAddr, SocketAddrV4);
 
 const NOW: Instant = Instant::START;
 const LAN: Giid = Giid(1);
-const GATEWAY: End = end(1, DNS_PORT);
-const RESOLVER: End = end(253, DNS_PORT);
-const QUERY_SOURCE: End = end(254, 40_000);
+const GATEWAY: MacAndSocketAddr = host_endpoint(1, DNS_PORT);
+const RESOLVER: MacAndSocketAddr = host_endpoint(253, DNS_PORT);
+const QUERY_SOURCE: MacAndSocketAddr = host_endpoint(254, 40_000);
 const CONNECTION_LIMIT: u16 = 150;
 
-const fn end(host: u8, port: u16) -> End {
+const fn host_endpoint(host: u8, port: u16) -> MacAndSocketAddr {
     let address = SocketAddrV4::new(Ipv4Addr::new(192, 0, 2, host), port);
     (MacAddr([2, 0, 0, 0, 0, host]), address)
 }
 
 fn new_traffic() -> DnsTrafficFilter {
     let mut traffic = DnsTrafficFilter::new();
-    traffic.restart(CONNECTION_LIMIT.into());
+    traffic.reset_for_new_dnsmasq(CONNECTION_LIMIT.into());
     traffic
 }
 
-fn datagram(from: End, to: End, data: &[u8]) -> Vec<u8> {
+fn datagram(from: MacAndSocketAddr, to: MacAndSocketAddr, data: &[u8]) -> Vec<u8> {
     let mut frame = Vec::new();
     wire::build::udp_v4(&mut frame, from, to, data).unwrap();
     frame
 }
 
-fn segment(from: End, to: End, flags: TcpFlags, data: &[u8]) -> Vec<u8> {
+fn segment(from: MacAndSocketAddr, to: MacAndSocketAddr, flags: TcpFlags, data: &[u8]) -> Vec<u8> {
     let (_, key) = parse_flow(&datagram(from, to, &[])).unwrap();
     let mut header = [0; 20];
     (header[12], header[13]) = (5 << 4, flags.0);
@@ -67,19 +67,31 @@ fn query_for(name: &str) -> Vec<u8> {
     build_query(question(name, RecordType::A))
 }
 
-fn ask(traffic: &mut DnsTrafficFilter, host: u8, query: &[u8]) -> Result<bool, DropReason> {
-    traffic.inbound(LAN, &datagram(end(host, 5_000), GATEWAY, query), NOW)
+fn send_client_query(
+    traffic: &mut DnsTrafficFilter,
+    host: u8,
+    query: &[u8],
+) -> Result<bool, DropReason> {
+    traffic.admit_frame_to_dnsmasq(
+        LAN,
+        &datagram(host_endpoint(host, 5_000), GATEWAY, query),
+        NOW,
+    )
 }
 
 /// Lets dnsmasq forward `query`, and returns whether it leaves.
-fn forward(traffic: &mut DnsTrafficFilter, query: &[u8]) -> bool {
-    traffic.outbound(&datagram(QUERY_SOURCE, RESOLVER, query), NOW)
+fn forward_query_upstream(traffic: &mut DnsTrafficFilter, query: &[u8]) -> bool {
+    traffic.admit_frame_from_dnsmasq(&datagram(QUERY_SOURCE, RESOLVER, query), NOW)
 }
 
-fn answer(traffic: &mut DnsTrafficFilter, host: u8, query: &[u8]) {
+fn send_answer_to_client(traffic: &mut DnsTrafficFilter, host: u8, query: &[u8]) {
     let response = Message::from_vec(query).unwrap().into_response();
-    let frame = datagram(GATEWAY, end(host, 5_000), &response.to_vec().unwrap());
-    assert!(traffic.outbound(&frame, NOW));
+    let frame = datagram(
+        GATEWAY,
+        host_endpoint(host, 5_000),
+        &response.to_vec().unwrap(),
+    );
+    assert!(traffic.admit_frame_from_dnsmasq(&frame, NOW));
 }
 
 fn message_in(frame: &[u8]) -> Message {
@@ -87,57 +99,73 @@ fn message_in(frame: &[u8]) -> Message {
 }
 
 /// Asks for new names that get no answer, until one is not forwarded. Returns how many were.
-fn use_up_share(traffic: &mut DnsTrafficFilter, host: u8) -> usize {
+fn exhaust_query_quota(traffic: &mut DnsTrafficFilter, host: u8) -> usize {
     let is_forwarded = |number: &usize| {
         let query = query_for(&format!("n{number}.h{host}.example"));
-        ask(traffic, host, &query) == Ok(true) && forward(traffic, &query)
+        send_client_query(traffic, host, &query) == Ok(true)
+            && forward_query_upstream(traffic, &query)
     };
     (0..MAX_PENDING_QUERIES).take_while(is_forwarded).count()
 }
 
 #[test]
-fn host_over_its_share_is_refused_and_named_but_keeps_the_cache() {
+fn host_over_its_query_quota_is_refused_and_reported_but_gets_cached_answers() {
     let mut traffic = new_traffic();
-    assert_eq!(use_up_share(&mut traffic, 10), 512);
-    let Some(GeneratedFrame::ToDnsmasq(refusal)) = traffic.next_generated() else {
+    assert_eq!(exhaust_query_quota(&mut traffic, 10), 512);
+    let Some(GeneratedFrame::ToDnsmasq(refusal)) = traffic.next_generated_frame() else {
         panic!("dnsmasq still waits");
     };
     assert_eq!(message_in(&refusal).response_code, ResponseCode::Refused);
-    let hits = traffic.limit_hits.recent(NOW);
+    let hits = traffic.host_limit_violations.recent_hits(NOW);
     let hosts: Vec<_> = hits.iter().map(|it| it.host).collect();
     assert_eq!(hosts, [Host::Ip([192, 0, 2, 10].into())]);
 
     let cached = query_for("cached.example");
-    assert_eq!(ask(&mut traffic, 10, &cached), Ok(true));
-    answer(&mut traffic, 10, &cached);
+    assert_eq!(send_client_query(&mut traffic, 10, &cached), Ok(true));
+    send_answer_to_client(&mut traffic, 10, &cached);
     assert_eq!(traffic.counters().local_answers, 1);
-    assert_eq!(traffic.limit_hits.total(Resource::DnsQueries), 1);
+    assert_eq!(
+        traffic
+            .host_limit_violations
+            .total_hits(Resource::DnsQueries),
+        1
+    );
 
     let other = query_for("other.example");
-    assert!(ask(&mut traffic, 11, &other) == Ok(true) && forward(&mut traffic, &other));
+    assert!(
+        send_client_query(&mut traffic, 11, &other) == Ok(true)
+            && forward_query_upstream(&mut traffic, &other)
+    );
     traffic.expire(NOW + Duration::from_secs(12));
     assert_eq!(traffic.counters().pending_queries, 0);
-    assert_eq!(use_up_share(&mut traffic, 10), 512);
+    assert_eq!(exhaust_query_quota(&mut traffic, 10), 512);
 }
 
 #[test]
-fn repeated_question_counts_against_the_share() {
+fn repeated_dns_question_counts_against_the_host_quota() {
     let (mut traffic, query) = (new_traffic(), query_for("dead.example"));
-    let results: Vec<_> = (0..600).map(|_| ask(&mut traffic, 10, &query)).collect();
+    let results: Vec<_> = (0..600)
+        .map(|_| send_client_query(&mut traffic, 10, &query))
+        .collect();
     assert_eq!(results[511..513], [Ok(true), Err(DropReason::DnsHostLimit)]);
-    assert!(forward(&mut traffic, &query));
-    answer(&mut traffic, 10, &query);
+    assert!(forward_query_upstream(&mut traffic, &query));
+    send_answer_to_client(&mut traffic, 10, &query);
     assert_eq!(traffic.counters().pending_queries, 0);
 }
 
 #[test]
-fn forged_sources_on_one_interface_leave_room_for_another() {
+fn dns_flood_from_forged_sources_leaves_query_quota_for_other_interfaces() {
     let mut traffic = new_traffic();
-    let forwarded: usize = (10..200).map(|it| use_up_share(&mut traffic, it)).sum();
+    let forwarded: usize = (10..200)
+        .map(|it| exhaust_query_quota(&mut traffic, it))
+        .sum();
     assert!(forwarded < MAX_PENDING_QUERIES);
     let query = query_for("staff.example");
-    let frame = datagram(end(200, 5_000), GATEWAY, &query);
-    assert!(traffic.inbound(Giid(2), &frame, NOW) == Ok(true) && forward(&mut traffic, &query));
+    let frame = datagram(host_endpoint(200, 5_000), GATEWAY, &query);
+    assert!(
+        traffic.admit_frame_to_dnsmasq(Giid(2), &frame, NOW) == Ok(true)
+            && forward_query_upstream(&mut traffic, &query)
+    );
 }
 
 #[test]
@@ -147,55 +175,65 @@ fn busy_host_whose_queries_are_answered_meets_no_limit() {
         let name = |number| query_for(&format!("n{number}.r{round}.example"));
         let queries: Vec<_> = (0..500).map(name).collect();
         for query in &queries {
-            assert!(ask(&mut traffic, 10, query) == Ok(true) && forward(&mut traffic, query));
-            assert_eq!(traffic.paused_until(NOW), None);
+            assert!(
+                send_client_query(&mut traffic, 10, query) == Ok(true)
+                    && forward_query_upstream(&mut traffic, query)
+            );
+            assert_eq!(traffic.input_paused_until(NOW), None);
         }
         for query in &queries {
-            answer(&mut traffic, 10, query);
+            send_answer_to_client(&mut traffic, 10, query);
         }
     }
     let counters = traffic.counters();
     assert_eq!((counters.answers, counters.local_answers), (5_000, 0));
-    assert_eq!(traffic.limit_hits.total(Resource::DnsQueries), 0);
+    assert_eq!(
+        traffic
+            .host_limit_violations
+            .total_hits(Resource::DnsQueries),
+        0
+    );
 }
 
 #[test]
-fn unread_queries_pause_the_input_until_an_answer_or_a_timeout() {
+fn queries_unread_by_dnsmasq_pause_client_input_until_an_answer_or_a_timeout() {
     let (mut traffic, query) = (new_traffic(), query_for("cached.example"));
-    for _ in 0..WINDOW_SIZE {
-        assert_eq!(traffic.paused_until(NOW), None);
-        ask(&mut traffic, 10, &query).unwrap();
+    for _ in 0..MAX_QUERIES_UNREAD_BY_DNSMASQ {
+        assert_eq!(traffic.input_paused_until(NOW), None);
+        send_client_query(&mut traffic, 10, &query).unwrap();
     }
-    assert!(traffic.paused_until(NOW).is_some());
-    answer(&mut traffic, 10, &query);
-    assert_eq!(traffic.paused_until(NOW), None);
-    ask(&mut traffic, 10, &query).unwrap();
-    let resume_at = traffic.paused_until(NOW).unwrap();
+    assert!(traffic.input_paused_until(NOW).is_some());
+    send_answer_to_client(&mut traffic, 10, &query);
+    assert_eq!(traffic.input_paused_until(NOW), None);
+    send_client_query(&mut traffic, 10, &query).unwrap();
+    let resume_at = traffic.input_paused_until(NOW).unwrap();
     let mut admitted = 0;
-    while traffic.paused_until(resume_at).is_none() {
-        let frame = datagram(end(10, 5_000), GATEWAY, &query);
-        traffic.inbound(LAN, &frame, resume_at).unwrap();
+    while traffic.input_paused_until(resume_at).is_none() {
+        let frame = datagram(host_endpoint(10, 5_000), GATEWAY, &query);
+        traffic
+            .admit_frame_to_dnsmasq(LAN, &frame, resume_at)
+            .unwrap();
         admitted += 1;
     }
     assert_eq!(admitted, 16, "a stall must not overflow dnsmasq's socket");
 }
 
 #[test]
-fn flood_beyond_the_share_does_not_pause_other_hosts() {
+fn query_flood_beyond_a_host_quota_does_not_pause_other_hosts() {
     let mut traffic = new_traffic();
-    use_up_share(&mut traffic, 10);
+    exhaust_query_quota(&mut traffic, 10);
     let flood = (0..1_000).map(|it| query_for(&format!("more{it}.example")));
-    let admitted = flood.filter(|it| ask(&mut traffic, 10, it).is_ok());
+    let admitted = flood.filter(|it| send_client_query(&mut traffic, 10, it).is_ok());
     assert_eq!(admitted.count(), 31);
-    assert_eq!(traffic.paused_until(NOW), None);
+    assert_eq!(traffic.input_paused_until(NOW), None);
 }
 
 #[test]
-fn other_address_types_of_a_dhcp_client_get_an_empty_answer() {
+fn aaaa_and_https_queries_for_a_dhcp_client_name_get_an_empty_answer() {
     let mut traffic = new_traffic();
     let hosts = "192.0.2.100 desk.office.example\n192.0.2.101 pc.corp.example\n";
     let plan = plan_with("domain corp.example server 192.0.2.53");
-    traffic.set_client_names(hosts, &plan.zones);
+    traffic.set_client_names(hosts, &plan.dns_zones);
     for (name, record_type) in [
         ("desk.office.example", RecordType::A),
         ("desk.office.example", RecordType::SOA),
@@ -204,11 +242,15 @@ fn other_address_types_of_a_dhcp_client_get_an_empty_answer() {
         ("pc.corp.example", RecordType::AAAA),
     ] {
         let query = build_query(question(name, record_type));
-        assert_eq!(ask(&mut traffic, 10, &query), Ok(true), "{name}");
+        assert_eq!(
+            send_client_query(&mut traffic, 10, &query),
+            Ok(true),
+            "{name}"
+        );
     }
     let query = build_query(question("Desk.office.example", RecordType::AAAA));
-    assert_eq!(ask(&mut traffic, 10, &query), Ok(false));
-    let Some(GeneratedFrame::ToClient(frame)) = traffic.next_generated() else {
+    assert_eq!(send_client_query(&mut traffic, 10, &query), Ok(false));
+    let Some(GeneratedFrame::ToClient(frame)) = traffic.next_generated_frame() else {
         panic!("no answer");
     };
     let (response, query) = (message_in(&frame), Message::from_vec(&query).unwrap());
@@ -223,12 +265,15 @@ fn truncated_and_misdirected_messages_are_malformed() {
     let response = response.to_vec().unwrap();
     let malformed = Err(DropReason::DnsMalformed);
     for length in 0..query.len() {
-        assert_eq!(ask(&mut traffic, 10, &query[..length]), malformed);
+        assert_eq!(
+            send_client_query(&mut traffic, 10, &query[..length]),
+            malformed
+        );
         let frame = datagram(RESOLVER, QUERY_SOURCE, &response[..length]);
-        assert_eq!(traffic.inbound(LAN, &frame, NOW), malformed);
+        assert_eq!(traffic.admit_frame_to_dnsmasq(LAN, &frame, NOW), malformed);
     }
-    assert_eq!(ask(&mut traffic, 10, &response), malformed);
-    assert_eq!(ask(&mut traffic, 10, &[0; 12]), malformed);
+    assert_eq!(send_client_query(&mut traffic, 10, &response), malformed);
+    assert_eq!(send_client_query(&mut traffic, 10, &[0; 12]), malformed);
     assert_eq!(traffic.counters(), DnsCounters::default());
 }
 
@@ -242,7 +287,7 @@ fn damaged_queries_are_either_pending_or_dropped() {
             let at = rng.random_range(0..query.len());
             query[at] = rng.random();
         }
-        match ask(&mut traffic, 10, &query) {
+        match send_client_query(&mut traffic, 10, &query) {
             Ok(_) => admitted += 1,
             Err(reason) => dropped += u32::from(reason == DropReason::DnsMalformed),
         }
@@ -252,31 +297,37 @@ fn damaged_queries_are_either_pending_or_dropped() {
 }
 
 /// Opens a connection from `client`, and returns whether it is accepted.
-fn connect(traffic: &mut DnsTrafficFilter, client: End) -> bool {
+fn connect(traffic: &mut DnsTrafficFilter, client: MacAndSocketAddr) -> bool {
     let syn = segment(client, GATEWAY, TcpFlags::SYN, &[]);
     let accept = segment(GATEWAY, client, TcpFlags::SYN.with(TcpFlags::ACK), &[]);
-    traffic.inbound(LAN, &syn, NOW).is_ok() && traffic.outbound(&accept, NOW)
+    traffic.admit_frame_to_dnsmasq(LAN, &syn, NOW).is_ok()
+        && traffic.admit_frame_from_dnsmasq(&accept, NOW)
 }
 
 #[test]
 fn host_over_its_connection_share_is_reset_until_a_connection_ends() {
     let mut traffic = new_traffic();
     let ports = 1_000..1_000 + CONNECTION_LIMIT;
-    let accepted = ports.take_while(|it| connect(&mut traffic, end(10, *it)));
+    let accepted = ports.take_while(|it| connect(&mut traffic, host_endpoint(10, *it)));
     assert_eq!(accepted.count(), 50);
-    let reset = traffic.next_generated();
+    let reset = traffic.next_generated_frame();
     assert!(matches!(reset, Some(GeneratedFrame::ToClient(_))));
-    assert_eq!(traffic.limit_hits.total(Resource::DnsConnections), 1);
-    assert!(connect(&mut traffic, end(11, 1_000)));
+    assert_eq!(
+        traffic
+            .host_limit_violations
+            .total_hits(Resource::DnsConnections),
+        1
+    );
+    assert!(connect(&mut traffic, host_endpoint(11, 1_000)));
     let close = TcpFlags::FIN.with(TcpFlags::ACK);
-    traffic.outbound(&segment(GATEWAY, end(10, 1_000), close, &[]), NOW);
-    assert!(connect(&mut traffic, end(10, 2_000)));
+    traffic.admit_frame_from_dnsmasq(&segment(GATEWAY, host_endpoint(10, 1_000), close, &[]), NOW);
+    assert!(connect(&mut traffic, host_endpoint(10, 2_000)));
 }
 
 #[test]
-fn connection_keeps_its_share_while_dnsmasq_may_work_for_it() {
+fn tcp_connection_counts_against_the_quota_while_dnsmasq_may_still_serve_it() {
     let mut traffic = new_traffic();
-    let [idle, aborted, waiting] = [1_000, 1_001, 1_002].map(|port| end(10, port));
+    let [idle, aborted, waiting] = [1_000, 1_001, 1_002].map(|port| host_endpoint(10, port));
     for client in [idle, aborted, waiting] {
         assert!(connect(&mut traffic, client));
     }
@@ -286,7 +337,7 @@ fn connection_keeps_its_share_while_dnsmasq_may_work_for_it() {
         (aborted, TcpFlags::RST, &[]),
     ] {
         let frame = segment(client, GATEWAY, flags, data);
-        assert_eq!(traffic.inbound(LAN, &frame, NOW), Ok(true));
+        assert_eq!(traffic.admit_frame_to_dnsmasq(LAN, &frame, NOW), Ok(true));
     }
     assert!(!connect(&mut traffic, waiting));
     assert_eq!(traffic.counters().open_connections, 2);

@@ -8,47 +8,54 @@ use std::time::Duration;
 
 use types::Instant;
 
-/// The number of unread queries at which the window closes. A socket buffer of the default size holds about 250.
-pub(super) const WINDOW_SIZE: u64 = 128;
-/// A closed window opens a little after this time without a reaction, because dnsmasq reacts to some queries only later.
-const STALL_TIMEOUT: Duration = Duration::from_millis(25);
-/// The number of queries that it then admits. A reaction to one of them opens it fully.
-const STALL_ALLOWANCE: u64 = 16;
+/// The number of queries that dnsmasq has not read yet at which the forwarder stops passing it more. A socket buffer of
+/// the default size holds about 250.
+pub(super) const MAX_QUERIES_UNREAD_BY_DNSMASQ: u64 = 128;
+/// How long the forwarder pauses for dnsmasq to answer or forward a query, before it passes
+/// `QUERIES_ADMITTED_AFTER_STALL` more queries anyway. dnsmasq may have read a query long before it reacts to it.
+const DNSMASQ_READ_STALL_TIMEOUT: Duration = Duration::from_millis(25);
+/// The number of further queries passed to dnsmasq after `DNSMASQ_READ_STALL_TIMEOUT`. If dnsmasq answers or forwards
+/// one of them, all earlier queries count as read.
+const QUERIES_ADMITTED_AFTER_STALL: u64 = 16;
 
-/// Counts the queries that dnsmasq has got and read. A query's position is its number, from 1.
+/// Flow control towards dnsmasq: counts the queries passed to it and those that it has read. A query's position is its
+/// sequence number, starting at 1.
 #[derive(Debug, Default)]
-pub(super) struct Window {
+pub(super) struct DnsmasqFlowControl {
     sent: u64,
     read: u64,
-    /// The last position that a stall has admitted.
+    /// The highest query position that may be passed to dnsmasq because `DNSMASQ_READ_STALL_TIMEOUT` has expired.
     allowed_by_stall: u64,
     last_change_at: Instant,
 }
 
-impl Window {
-    /// The position of the next query.
-    pub(super) const fn next(&self) -> u64 {
+impl DnsmasqFlowControl {
+    pub(super) const fn next_query_number(&self) -> u64 {
         self.sent + 1
     }
 
     pub(super) const fn record_sent(&mut self, now: Instant) {
-        (self.sent, self.last_change_at) = (self.next(), now);
+        (self.sent, self.last_change_at) = (self.next_query_number(), now);
     }
 
     /// Records that dnsmasq has answered or forwarded the query at `position`.
-    pub(super) const fn record_read(&mut self, position: u64, now: Instant) {
+    pub(super) const fn record_read_by_dnsmasq(&mut self, position: u64, now: Instant) {
         if position > self.read {
             (self.read, self.last_change_at) = (position, now);
         }
     }
 
-    pub(super) fn paused_until(&mut self, now: Instant) -> Option<Instant> {
-        let resume_at = self.last_change_at + STALL_TIMEOUT;
-        if self.sent < self.allowed_by_stall.max(self.read + WINDOW_SIZE) {
+    pub(super) fn input_paused_until(&mut self, now: Instant) -> Option<Instant> {
+        let resume_at = self.last_change_at + DNSMASQ_READ_STALL_TIMEOUT;
+        if self.sent
+            < self
+                .allowed_by_stall
+                .max(self.read + MAX_QUERIES_UNREAD_BY_DNSMASQ)
+        {
             return None;
         }
         if now >= resume_at {
-            self.allowed_by_stall = self.sent + STALL_ALLOWANCE;
+            self.allowed_by_stall = self.sent + QUERIES_ADMITTED_AFTER_STALL;
             return None;
         }
         Some(resume_at)

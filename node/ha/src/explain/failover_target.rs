@@ -4,14 +4,14 @@ use core::time::Duration;
 
 use types::Name;
 
-use super::{Component, ExplainInputs, FailurePrediction};
+use super::{Component, FailurePrediction, FailurePredictionInputs};
 use crate::readiness::NodeRole;
 use crate::verdict::NodeFacts;
 
 /// The time to detect a link loss: the polling interval of the link flags, since netlink events may be late.
-pub(super) const LINK_DETECTION_TIME: Duration = Duration::from_millis(20);
+pub(super) const LINK_LOSS_DETECTION_TIME: Duration = Duration::from_millis(20);
 /// The time that both nodes need to switch a failed link's traffic to the other node's link, over the HA links.
-pub(super) const FABRIC_SWITCH_TIME: Duration = Duration::from_millis(20);
+pub(super) const REROUTE_VIA_PEER_TIME: Duration = Duration::from_millis(20);
 
 pub(super) struct FailoverTarget {
     name: String,
@@ -20,7 +20,7 @@ pub(super) struct FailoverTarget {
     pub(super) sessions_lost: Option<u64>,
     /// The interface on which the node replies to probes, if its heartbeats are missing.
     replies_on: Option<Name>,
-    pub(super) unready_role: Option<NodeRole>,
+    pub(super) role_if_not_ready: Option<NodeRole>,
     interfaces_down: Vec<Name>,
     /// The tracked neighbours and networks that only the failover target cannot reach.
     unreachable: Vec<String>,
@@ -31,7 +31,7 @@ pub(super) struct FailoverTarget {
 impl FailoverTarget {
     pub(super) fn new(
         (name, standby): (&str, Option<&NodeFacts>),
-        site: &ExplainInputs<'_>,
+        site: &FailurePredictionInputs<'_>,
         (active_name, active): (&str, Option<&NodeFacts>),
     ) -> Self {
         let down = |node: Option<&NodeFacts>| {
@@ -40,13 +40,15 @@ impl FailoverTarget {
         let interfaces_down = down(standby);
         let has_link = interfaces_down.len() < site.interfaces.len();
         let holds_everything = standby.is_some_and(|standby| standby.has_all_state);
-        let answers_on = site.peer_reply_interface.filter(|_| standby.is_none());
+        let answers_on = site
+            .interface_where_peer_still_replies
+            .filter(|_| standby.is_none());
         // The active node's pending changes may not have reached the standby.
         let pending = active.map_or(0, |active| active.pending);
-        let unreplicated = site.sessions.map(|all| pending.min(all));
+        let unreplicated = site.session_count.map(|all| pending.min(all));
         // Heartbeats are more recent than reports: a peer that has just released the role still has all sessions.
-        let peer = site.facts.peer.as_ref();
-        let has_left = peer.is_some_and(|it| it.has_heartbeats && it.active.is_none());
+        let peer = site.pair_facts.peer.as_ref();
+        let has_left = peer.is_some_and(|it| it.has_heartbeats && it.active_epoch.is_none());
         let role = standby.map(|standby| standby.role);
         let role = if has_left && role == Some(NodeRole::Active) {
             Some(NodeRole::StandbyReady)
@@ -59,12 +61,12 @@ impl FailoverTarget {
             Some(NodeRole::StandbyNotReady) if holds_everything => (true, unreplicated),
             // Some sessions will survive, but their number is unknown, so assume that all are lost.
             Some(NodeRole::StandbyNotReady | NodeRole::Syncing | NodeRole::Isolated) => {
-                (true, site.sessions)
+                (true, site.session_count)
             }
-            Some(NodeRole::Failed) if has_link => (true, site.sessions),
-            None if answers_on.is_some() => (true, site.sessions),
+            Some(NodeRole::Failed) if has_link => (true, site.session_count),
+            None if answers_on.is_some() => (true, site.session_count),
             Some(NodeRole::Active | NodeRole::Joining | NodeRole::Failed) | None => {
-                (false, site.sessions)
+                (false, site.session_count)
             }
         };
         Self {
@@ -75,7 +77,7 @@ impl FailoverTarget {
             can_forward,
             sessions_lost,
             replies_on: answers_on.cloned(),
-            unready_role: role.filter(|role| *role != NodeRole::StandbyReady),
+            role_if_not_ready: role.filter(|role| *role != NodeRole::StandbyReady),
             interfaces_down,
             active_node: (active_name.to_owned(), down(active)),
         }
@@ -88,8 +90,8 @@ impl FailoverTarget {
             .filter(|name| !self.interfaces_down.contains(name))
     }
 
-    pub(super) fn takeover_effect(&self) -> String {
-        let taken = self.takeover_summary();
+    pub(super) fn describe_takeover_and_losses(&self) -> String {
+        let taken = self.describe_takeover();
         if self.unreachable.is_empty() {
             return taken;
         }
@@ -103,14 +105,14 @@ impl FailoverTarget {
         self.unreachable.is_empty().then_some(gap)
     }
 
-    fn takeover_summary(&self) -> String {
+    fn describe_takeover(&self) -> String {
         let name = &self.name;
         if let Some(interface) = &self.replies_on {
             return format!(
                 "node {name} takes over: it is silent on every HA link, but answers on {interface}"
             );
         }
-        match (self.unready_role, self.interfaces_down.as_slice()) {
+        match (self.role_if_not_ready, self.interfaces_down.as_slice()) {
             (None, _) => format!("node {name} takes over"),
             (Some(NodeRole::Failed), down) if !down.is_empty() => {
                 let down: Vec<_> = down.iter().map(Name::as_str).collect();
@@ -127,7 +129,7 @@ impl FailoverTarget {
     pub(super) fn predict_interface_failure(
         &self,
         interface: &Name,
-        site: &ExplainInputs<'_>,
+        site: &FailurePredictionInputs<'_>,
     ) -> FailurePrediction {
         let component = Component::Interface(interface.clone());
         let (active, down) = &self.active_node;
@@ -139,12 +141,13 @@ impl FailoverTarget {
         let lends = self.replies_on.is_none() && !self.interfaces_down.contains(interface);
         if self.can_forward && self.interfaces_down.len() < down {
             let skew = self.replies_on.as_ref().map(|_| site.timers.skew_time);
-            let detection = LINK_DETECTION_TIME + skew.unwrap_or_default();
+            let detection = LINK_LOSS_DETECTION_TIME + skew.unwrap_or_default();
             FailurePrediction {
                 component,
-                effect: self.takeover_effect(),
-                outage_time: self
-                    .outage_duration(detection.max(site.timers.dual_active_probe_delay)),
+                effect: self.describe_takeover_and_losses(),
+                outage_time: self.outage_duration(
+                    detection.max(site.timers.takeover_delay_if_only_probes_arrive),
+                ),
                 sessions_lost: self.sessions_lost,
             }
         } else if self.can_forward && lends {
@@ -152,7 +155,7 @@ impl FailoverTarget {
             FailurePrediction {
                 component,
                 effect: format!("node {active} keeps forwarding through node {name}'s link"),
-                outage_time: Some(FABRIC_SWITCH_TIME),
+                outage_time: Some(REROUTE_VIA_PEER_TIME),
                 sessions_lost: Some(0),
             }
         } else {
@@ -163,7 +166,7 @@ impl FailoverTarget {
             } else {
                 "forwarding stops until it is repaired".to_owned()
             };
-            FailurePrediction::outage(component, effect, site.sessions)
+            FailurePrediction::outage(component, effect, site.session_count)
         }
     }
 }
@@ -181,7 +184,7 @@ fn unreachable_networks(standby: &NodeFacts, active: Option<&NodeFacts>) -> Vec<
     let deaf = standby.missing_adverts_on.iter();
     let deaf = deaf.filter(|device| has_links && !standby.filtered_adverts_on.contains(device));
     let networks = deaf.map(|device| format!("the network on {device}"));
-    let vlans = standby.isolation_faults();
+    let vlans = standby.links_where_only_peer_gets_replies();
     let vlans = vlans.filter(|it| !standby.interfaces_down.contains(&it.link));
     let vlans = vlans.map(|it| format!("the network of {}", it.description));
     neighbors.cloned().chain(networks).chain(vlans).collect()

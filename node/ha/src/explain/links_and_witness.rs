@@ -2,15 +2,15 @@
 
 use types::Name;
 
-use super::{Component, ExplainInputs, FailurePrediction};
-use crate::placement::FABRIC_TIMEOUT;
+use super::{Component, FailurePrediction, FailurePredictionInputs};
+use crate::placement::MAX_HA_LINK_FORWARDING_OUTAGE;
 use crate::verdict::{NodeFacts, Quorum, WITNESS_UNREACHABLE_AFTER, WitnessFacts};
 
-impl ExplainInputs<'_> {
+impl FailurePredictionInputs<'_> {
     pub(super) fn predict_witness_failure(&self, witness: &WitnessFacts) -> FailurePrediction {
-        let peer = self.facts.peer.as_ref();
+        let peer = self.pair_facts.peer.as_ref();
         let reports = peer.and_then(|peer| peer.report.as_ref());
-        let mut nodes = core::iter::once(&self.facts.local).chain(reports);
+        let mut nodes = core::iter::once(&self.pair_facts.local).chain(reports);
         let has_stopped = |node: &&NodeFacts| {
             let is_stopped = |group: &Quorum| matches!(group, Quorum::Stopped { .. });
             is_stopped(&node.control) || is_stopped(&node.state)
@@ -32,14 +32,17 @@ impl ExplainInputs<'_> {
     }
 
     pub(super) fn predict_ha_link_failure(&self, name: &Name) -> FailurePrediction {
-        let (this, others): (Vec<_>, Vec<_>) =
-            self.facts.links.iter().partition(|link| link.name == *name);
+        let (this, others): (Vec<_>, Vec<_>) = self
+            .pair_facts
+            .links
+            .iter()
+            .partition(|link| link.name == *name);
         let mut others = others.into_iter();
         let is_last = !others
             .clone()
             .any(|link| link.up && link.peer_receives_heartbeats);
-        if is_last && self.facts.are_both_nodes_active_for_groups() {
-            return self.fabric_fails(name);
+        if is_last && self.pair_facts.is_active_active() {
+            return self.predict_last_ha_link_failure(name);
         }
         let effect = match others.find(|link| link.up && link.peer_receives_heartbeats) {
             _ if this.iter().any(|link| !link.up) => "no change: it is already down".to_owned(),
@@ -53,12 +56,12 @@ impl ExplainInputs<'_> {
     }
 
     /// Predicts the loss of the last HA link while the redundancy groups are active on different nodes.
-    fn fabric_fails(&self, name: &Name) -> FailurePrediction {
-        let ExplainInputs { timers, .. } = self;
+    fn predict_last_ha_link_failure(&self, name: &Name) -> FailurePrediction {
+        let FailurePredictionInputs { timers, .. } = self;
         FailurePrediction {
             component: Component::HaLink(name.clone()),
             effect: "traffic between groups stops until all groups move to the node that is active for the first group".to_owned(),
-            outage_time: Some(FABRIC_TIMEOUT.max(timers.advert_interval * 2) + timers.skew_time),
+            outage_time: Some(MAX_HA_LINK_FORWARDING_OUTAGE.max(timers.advert_interval * 2) + timers.skew_time),
             sessions_lost: None,
         }
     }

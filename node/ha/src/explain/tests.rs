@@ -1,12 +1,12 @@
 //! Tests of failure predictions, changing one input at a time.
 
-use super::failover_target::{FABRIC_SWITCH_TIME, LINK_DETECTION_TIME};
+use super::failover_target::{LINK_LOSS_DETECTION_TIME, REROUTE_VIA_PEER_TIME};
 use super::*;
 use crate::verdict::tests::{healthy_pair, peer_report_mut};
 
 const TIMERS: DetectionTimers = DetectionTimers {
-    detection_time: None,
-    dual_active_probe_delay: Duration::ZERO,
+    probe_or_bfd_detection_time: None,
+    takeover_delay_if_only_probes_arrive: Duration::ZERO,
     heartbeat_interval: Duration::from_millis(5),
     advert_interval: Duration::from_millis(10),
     skew_time: Duration::from_millis(6),
@@ -17,21 +17,24 @@ fn predictions(change: impl Fn(&mut PairFacts)) -> Vec<FailurePrediction> {
 }
 
 fn predictions_with_probe_reply(
-    peer_reply_interface: Option<&Name>,
+    interface_where_peer_still_replies: Option<&Name>,
     change: impl Fn(&mut PairFacts),
 ) -> Vec<FailurePrediction> {
     let mut facts = healthy_pair();
     change(&mut facts);
-    predict_failures(&ExplainInputs {
-        peer_reply_interface,
-        facts: &facts,
-        sessions: Some(1_000),
+    predict_failures(&FailurePredictionInputs {
+        interface_where_peer_still_replies,
+        pair_facts: &facts,
+        session_count: Some(1_000),
         interfaces: &[Name::from("lan"), Name::from("wan")],
         timers: TIMERS,
     })
 }
 
-fn outcome_of(reported: &[FailurePrediction], part: &Component) -> (Option<Duration>, u64, String) {
+fn outage_losses_and_effect(
+    reported: &[FailurePrediction],
+    part: &Component,
+) -> (Option<Duration>, u64, String) {
     let found = reported
         .iter()
         .find(|reported| reported.component == *part)
@@ -62,15 +65,15 @@ fn failover_of_a_healthy_pair_loses_only_unreplicated_sessions() {
             Component::Witness("w".to_owned()),
         ]
     );
-    let (gap, lost, effect) = outcome_of(&reported, &parts[0]);
+    let (gap, lost, effect) = outage_losses_and_effect(&reported, &parts[0]);
     assert_eq!((gap, lost), (Some(Duration::from_millis(21)), 10));
     assert_eq!(effect, "node b takes over");
     assert_eq!(
-        outcome_of(&reported, &parts[2]).0,
-        Some(LINK_DETECTION_TIME)
+        outage_losses_and_effect(&reported, &parts[2]).0,
+        Some(LINK_LOSS_DETECTION_TIME)
     );
     assert_eq!(
-        outcome_of(&reported, &parts[4]).2,
+        outage_losses_and_effect(&reported, &parts[4]).2,
         "no effect: ha1 carries the heartbeats"
     );
 }
@@ -79,7 +82,7 @@ fn failover_of_a_healthy_pair_loses_only_unreplicated_sessions() {
 fn outage_persists_if_only_the_standby_cannot_reach_the_upstream_neighbour() {
     let provider = || vec!["203.0.113.254 on wan0".to_owned()];
     let cut_off = predictions(|facts| peer_report_mut(facts).neighbors_lost = provider());
-    let (gap, _, effect) = outcome_of(&cut_off, &Component::Active("a".to_owned()));
+    let (gap, _, effect) = outage_losses_and_effect(&cut_off, &Component::Active("a".to_owned()));
     assert_eq!(
         (gap, &*effect),
         (
@@ -92,7 +95,7 @@ fn outage_persists_if_only_the_standby_cannot_reach_the_upstream_neighbour() {
         facts.local.neighbors_lost = vec!["203.0.113.254 on eth1".to_owned()];
     });
     assert!(
-        outcome_of(&both, &Component::Active("a".to_owned()))
+        outage_losses_and_effect(&both, &Component::Active("a".to_owned()))
             .0
             .is_some()
     );
@@ -104,10 +107,11 @@ fn failover_loses_all_sessions_if_the_standby_is_joining_or_syncing() {
         let role = NodeRole::Joining;
         let reported = predictions(|facts| peer_report_mut(facts).role = role);
         assert_eq!(
-            outcome_of(&reported, &Component::Active("a".to_owned())).0,
+            outage_losses_and_effect(&reported, &Component::Active("a".to_owned())).0,
             None
         );
-        let (gap, lost, effect) = outcome_of(&reported, &Component::Interface("lan".into()));
+        let (gap, lost, effect) =
+            outage_losses_and_effect(&reported, &Component::Interface("lan".into()));
         assert_eq!((gap, lost), (None, 1_000));
         assert!(
             effect.starts_with("node a keeps forwarding on the other interfaces"),
@@ -115,7 +119,8 @@ fn failover_loses_all_sessions_if_the_standby_is_joining_or_syncing() {
         );
     }
     let syncing = predictions(|facts| peer_report_mut(facts).role = NodeRole::Syncing);
-    let (gap, lost, effect) = outcome_of(&syncing, &Component::Active("a".to_owned()));
+    let (gap, lost, effect) =
+        outage_losses_and_effect(&syncing, &Component::Active("a".to_owned()));
     assert!(gap.is_some() && lost == 1_000);
     assert_eq!(effect, "node b takes over, though it is syncing");
 }
@@ -127,17 +132,19 @@ fn standby_with_a_link_down_takes_over_the_remaining_interfaces() {
         standby.role = NodeRole::Failed;
         standby.interfaces_down = vec!["wan".into()];
     });
-    let (gap, lost, effect) = outcome_of(&reported, &Component::Active("a".to_owned()));
+    let (gap, lost, effect) =
+        outage_losses_and_effect(&reported, &Component::Active("a".to_owned()));
     assert!(gap.is_some() && lost == 10, "it has the sessions");
     assert_eq!(
         effect,
         "node b takes over, but traffic on wan stops until it is repaired"
     );
     // Both nodes would have one link down, so the active node uses the standby's link over the fabric.
-    let (gap, lost, effect) = outcome_of(&reported, &Component::Interface("lan".into()));
-    assert_eq!((gap, lost), (Some(FABRIC_SWITCH_TIME), 0));
+    let (gap, lost, effect) =
+        outage_losses_and_effect(&reported, &Component::Interface("lan".into()));
+    assert_eq!((gap, lost), (Some(REROUTE_VIA_PEER_TIME), 0));
     assert_eq!(effect, "node a keeps forwarding through node b's link");
-    let (gap, _, effect) = outcome_of(&reported, &Component::Interface("wan".into()));
+    let (gap, _, effect) = outage_losses_and_effect(&reported, &Component::Interface("wan".into()));
     assert_eq!(gap, None);
     assert!(
         effect.starts_with("node a keeps forwarding on the other interfaces"),
@@ -158,11 +165,12 @@ fn standby_without_heartbeats_is_predicted_to_take_over_if_it_replies_to_probes(
         Component::Active("a".to_owned()),
         Component::Interface("lan".into()),
     ] {
-        let (gap, lost, effect) = outcome_of(&answers, &part);
+        let (gap, lost, effect) = outage_losses_and_effect(&answers, &part);
         assert!(gap.is_some() && lost == 1_000);
         assert!(effect.ends_with("but answers on lan"), "{effect}");
     }
-    let (gap, ..) = outcome_of(&predictions(silence), &Component::Active("a".to_owned()));
+    let (gap, ..) =
+        outage_losses_and_effect(&predictions(silence), &Component::Active("a".to_owned()));
     assert_eq!(gap, None);
 }
 
@@ -185,13 +193,13 @@ fn without_an_active_node_every_failure_is_predicted_to_change_nothing() {
 #[test]
 fn predictions_reflect_a_missing_witness_or_ha_link() {
     let alone = predictions(|facts| facts.witness = None);
-    let (_, _, effect) = outcome_of(&alone, &Component::Standby("b".to_owned()));
+    let (_, _, effect) = outage_losses_and_effect(&alone, &Component::Standby("b".to_owned()));
     assert!(effect.contains("read-only"), "{effect}");
     let one_link = predictions(|facts| facts.links.truncate(1));
-    let (_, _, effect) = outcome_of(&one_link, &Component::HaLink("ha0".into()));
+    let (_, _, effect) = outage_losses_and_effect(&one_link, &Component::HaLink("ha0".into()));
     assert!(effect.contains("only VRRP connects"), "{effect}");
     let silent = predictions(|facts| facts.links.clear());
-    let (gap, ..) = outcome_of(&silent, &Component::Active("a".to_owned()));
+    let (gap, ..) = outage_losses_and_effect(&silent, &Component::Active("a".to_owned()));
     assert_eq!(gap, Some(Duration::from_millis(36)));
 }
 
@@ -207,7 +215,7 @@ fn failure_of_a_component_that_is_already_down_changes_nothing() {
         Component::HaLink("ha0".into()),
         Component::Witness("w".to_owned()),
     ] {
-        let (_, lost, effect) = outcome_of(&reported, &part);
+        let (_, lost, effect) = outage_losses_and_effect(&reported, &part);
         assert!(effect.starts_with("no change"), "{effect}");
         assert_eq!(lost, 0);
     }
@@ -221,7 +229,8 @@ fn standby_failure_stops_traffic_if_the_active_node_uses_its_link() {
         standby.role = NodeRole::Failed;
         standby.interfaces_down = vec!["lan".into()];
     });
-    let (gap, lost, effect) = outcome_of(&reported, &Component::Standby("b".to_owned()));
+    let (gap, lost, effect) =
+        outage_losses_and_effect(&reported, &Component::Standby("b".to_owned()));
     assert_eq!((gap, lost), (None, 1_000));
     assert!(
         effect.starts_with("node a uses its link on wan"),
@@ -230,18 +239,18 @@ fn standby_failure_stops_traffic_if_the_active_node_uses_its_link() {
 }
 
 #[test]
-fn conflict_probe_hold_determines_the_gap_when_only_advertisements_are_missing() {
+fn dual_active_probe_delay_sets_the_outage_if_only_advertisements_are_missing() {
     let mut facts = healthy_pair();
     peer_report_mut(&mut facts).missing_adverts_on = vec![Name::from("lan0")];
     peer_report_mut(&mut facts).filtered_adverts_on = vec![Name::from("lan0")];
-    let dual_active_probe_delay = Duration::from_millis(3_500);
-    let reported = predict_failures(&ExplainInputs {
-        peer_reply_interface: None,
-        facts: &facts,
-        sessions: Some(1_000),
+    let takeover_delay_if_only_probes_arrive = Duration::from_millis(3_500);
+    let reported = predict_failures(&FailurePredictionInputs {
+        interface_where_peer_still_replies: None,
+        pair_facts: &facts,
+        session_count: Some(1_000),
         interfaces: &[Name::from("lan"), Name::from("wan")],
         timers: DetectionTimers {
-            dual_active_probe_delay,
+            takeover_delay_if_only_probes_arrive,
             ..TIMERS
         },
     });
@@ -250,8 +259,8 @@ fn conflict_probe_hold_determines_the_gap_when_only_advertisements_are_missing()
         Component::Interface("lan".into()),
     ] {
         assert_eq!(
-            outcome_of(&reported, &part).0,
-            Some(dual_active_probe_delay)
+            outage_losses_and_effect(&reported, &part).0,
+            Some(takeover_delay_if_only_probes_arrive)
         );
     }
 }
@@ -260,7 +269,7 @@ fn conflict_probe_hold_determines_the_gap_when_only_advertisements_are_missing()
 fn peer_with_a_stale_active_report_counts_as_a_ready_standby() {
     let reported = predictions(|facts| peer_report_mut(facts).role = NodeRole::Active);
     assert_eq!(
-        outcome_of(&reported, &Component::Active("a".to_owned())).2,
+        outage_losses_and_effect(&reported, &Component::Active("a".to_owned())).2,
         "node b takes over"
     );
 }

@@ -5,11 +5,11 @@ use core::time::Duration;
 
 use types::SwitchoverReason;
 
-use super::MAX_SWITCHOVERS;
+use super::MAX_SWITCHOVERS_PER_WINDOW;
 
 /// What the active node does next about the active role: keep it, wait, or switch over.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub enum PlacementAction {
+pub enum ActiveRoleAction {
     /// No action: the role is on the right node, or this node is not active.
     #[default]
     NoAction,
@@ -43,7 +43,7 @@ pub enum PlacementAction {
     Revert,
 }
 
-impl PlacementAction {
+impl ActiveRoleAction {
     /// The reason with which to release the role now; `None` if the role stays.
     pub fn switchover_reason(self, is_node_in_maintenance: bool) -> Option<SwitchoverReason> {
         match self {
@@ -66,7 +66,7 @@ impl PlacementAction {
     }
 
     /// Whether a switchover has just been started, or an internal timer may soon start one.
-    pub fn is_pending(self) -> bool {
+    pub fn is_switchover_imminent(self) -> bool {
         matches!(
             self,
             Self::AwaitConfirmation | Self::StayIsolated | Self::CannotJoinFirstGroup
@@ -74,7 +74,7 @@ impl PlacementAction {
     }
 
     /// The time after which a hold time or a rate limit ends.
-    pub const fn remaining_time(self) -> Option<Duration> {
+    pub const fn remaining_hold_or_rate_limit_time(self) -> Option<Duration> {
         let (Self::AwaitHoldTime(left) | Self::RateLimited(left)) = self else {
             return None;
         };
@@ -82,7 +82,7 @@ impl PlacementAction {
     }
 }
 
-impl fmt::Display for PlacementAction {
+impl fmt::Display for ActiveRoleAction {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NoAction => f.write_str("nothing to do"),
@@ -114,7 +114,7 @@ impl fmt::Display for PlacementAction {
             }
             Self::RateLimited(rest) => write!(
                 f,
-                "switched over to the peer {MAX_SWITCHOVERS} times within an hour; this node stays active for {} min",
+                "switched over to the peer {MAX_SWITCHOVERS_PER_WINDOW} times within an hour; this node stays active for {} min",
                 rest.as_secs() / 60 + 1
             ),
             Self::JoinFirstGroup => f.write_str("the fabric is down: switching over to the node that is active for the first group"),

@@ -5,32 +5,32 @@ mod operator_requests;
 
 use super::*;
 
-const HOLD_TIME: Duration = Duration::from_mins(1);
-const DETECTION_SKEW: Duration = Duration::from_millis(25);
+const FAILBACK_HOLD_TIME: Duration = Duration::from_mins(1);
+const PEER_DETECTION_DELAY: Duration = Duration::from_millis(25);
 
 /// The default test inputs: this node is active with priority 100, and the peer has priority 110 and is fully ready.
-fn default_facts() -> PlacementFacts {
-    PlacementFacts {
-        affinity: FirstGroupConnectivity::Connected,
+fn default_facts() -> SwitchoverInputs {
+    SwitchoverInputs {
+        path_to_first_redundancy_group: PathToFirstRedundancyGroup::Connected,
         active_since: Some(Instant::START),
-        local: effective_priority(100, 0),
+        local_priority: effective_priority(100, 0),
         peer: Some(effective_priority(110, 0)),
         peer_configured_priority: effective_priority(110, 0),
         peer_readiness: PeerReadiness::FullyReady,
-        peer_detection_delay: DETECTION_SKEW,
-        fault: None,
-        request: PlacementRequest::NoRequest,
+        peer_loss_detection_time: PEER_DETECTION_DELAY,
+        worst_local_fault: None,
+        operator_request: OperatorRoleRequest::NoRequest,
         peer_has_full_reachability: true,
-        in_maintenance: false,
+        is_router_in_maintenance: false,
         is_node_in_maintenance: false,
         utc_hour: 12,
     }
 }
 
-const fn effective_priority(priority: u8, penalty: u16) -> EffectivePriority {
+const fn effective_priority(priority: u8, tracking_penalty: u16) -> EffectivePriority {
     EffectivePriority {
         priority,
-        penalty,
+        tracking_penalty,
         links_down: 0,
     }
 }
@@ -45,21 +45,21 @@ const fn with_link_down(priority: u8) -> EffectivePriority {
 
 /// The instant `millis` after this node became active and received the switchover reason.
 fn after_ms(millis: u64) -> Instant {
-    Instant::START + SWITCHOVER_REASON_DELAY + Duration::from_millis(millis)
+    Instant::START + SWITCHOVER_REASON_ARRIVAL_TIME + Duration::from_millis(millis)
 }
 
 fn evaluate_at(
-    placement: &mut Placement,
+    placement: &mut SwitchoverDecider,
     policy: FailbackPolicy,
-    facts: &PlacementFacts,
+    facts: &SwitchoverInputs,
     millis: u64,
-) -> PlacementAction {
-    placement.evaluate((policy, HOLD_TIME), facts, after_ms(millis))
+) -> ActiveRoleAction {
+    placement.evaluate((policy, FAILBACK_HOLD_TIME), facts, after_ms(millis))
 }
 
 /// The action after a stable minute, followed by one second with the `changed` facts.
-fn action_after_change(changed: PlacementFacts) -> PlacementAction {
-    let mut placement = Placement::default();
+fn action_after_change(changed: SwitchoverInputs) -> ActiveRoleAction {
+    let mut placement = SwitchoverDecider::default();
     evaluate_at(
         &mut placement,
         FailbackPolicy::Never,
@@ -72,99 +72,99 @@ fn action_after_change(changed: PlacementFacts) -> PlacementAction {
 
 #[test]
 fn node_with_better_reachability_gets_the_role_regardless_of_revert_policy() {
-    let lost = |local, theirs| PlacementFacts {
-        local,
+    let lost = |local_priority, theirs| SwitchoverInputs {
+        local_priority,
         peer: Some(theirs),
         ..default_facts()
     };
-    for (local, theirs, expected) in [
+    for (local_priority, theirs, expected) in [
         (
             effective_priority(100, 50),
             effective_priority(110, 0),
-            PlacementAction::SwitchOver,
+            ActiveRoleAction::SwitchOver,
         ),
         (
             effective_priority(110, 50),
             effective_priority(100, 0),
-            PlacementAction::SwitchOver,
+            ActiveRoleAction::SwitchOver,
         ),
         // A penalty that both nodes share does not count, however large.
         (
             effective_priority(110, 100),
             effective_priority(100, 100),
-            PlacementAction::NoAction,
+            ActiveRoleAction::NoAction,
         ),
         (
             effective_priority(110, 200),
             effective_priority(100, 100),
-            PlacementAction::SwitchOver,
+            ActiveRoleAction::SwitchOver,
         ),
         (
             effective_priority(110, 3_000),
             effective_priority(100, 2_900),
-            PlacementAction::SwitchOver,
+            ActiveRoleAction::SwitchOver,
         ),
         (
             effective_priority(100, 200),
             effective_priority(110, 200),
-            PlacementAction::StayByPolicy,
+            ActiveRoleAction::StayByPolicy,
         ),
         // The penalty is smaller than the difference of the priorities.
         (
             effective_priority(200, 50),
             effective_priority(100, 0),
-            PlacementAction::NoAction,
+            ActiveRoleAction::NoAction,
         ),
     ] {
         assert_eq!(
-            action_after_change(lost(local, theirs)),
+            action_after_change(lost(local_priority, theirs)),
             expected,
-            "{local:?} {theirs:?}"
+            "{local_priority:?} {theirs:?}"
         );
     }
 }
 
 #[test]
 fn switchover_waits_for_the_peer_to_detect_the_same_loss() {
-    let mut placement = Placement::default();
+    let mut placement = SwitchoverDecider::default();
     evaluate_at(
         &mut placement,
         FailbackPolicy::Never,
         &default_facts(),
         10_000,
     );
-    let lost = PlacementFacts {
-        local: effective_priority(100, 50),
+    let lost = SwitchoverInputs {
+        local_priority: effective_priority(100, 50),
         ..default_facts()
     };
     assert_eq!(
         evaluate_at(&mut placement, FailbackPolicy::Never, &lost, 10_100),
-        PlacementAction::AwaitConfirmation
+        ActiveRoleAction::AwaitConfirmation
     );
-    let both = PlacementFacts {
+    let both = SwitchoverInputs {
         peer: Some(effective_priority(110, 50)),
         ..lost
     };
     assert_eq!(
         evaluate_at(&mut placement, FailbackPolicy::Never, &both, 10_110),
-        PlacementAction::StayByPolicy
+        ActiveRoleAction::StayByPolicy
     );
     assert_eq!(
         evaluate_at(&mut placement, FailbackPolicy::Never, &lost, 10_120),
-        PlacementAction::AwaitConfirmation
+        ActiveRoleAction::AwaitConfirmation
     );
     assert_eq!(
         evaluate_at(&mut placement, FailbackPolicy::Never, &lost, 10_150),
-        PlacementAction::SwitchOver
+        ActiveRoleAction::SwitchOver
     );
 }
 
 #[test]
-fn without_heartbeats_the_role_is_offered_once_per_reachability_loss() {
-    let mut placement = Placement::default();
-    let unheard = |lost, active_since| PlacementFacts {
+fn without_heartbeats_the_active_node_resigns_once_per_reachability_loss() {
+    let mut placement = SwitchoverDecider::default();
+    let unheard = |lost, active_since| SwitchoverInputs {
         active_since: Some(active_since),
-        local: effective_priority(100, lost),
+        local_priority: effective_priority(100, lost),
         peer: None,
         peer_readiness: PeerReadiness::Unavailable,
         ..default_facts()
@@ -178,44 +178,44 @@ fn without_heartbeats_the_role_is_offered_once_per_reachability_loss() {
         )
     };
     let first = Instant::START;
-    assert_eq!(at(0, first, 10_000), PlacementAction::NoAction);
-    assert_eq!(at(50, first, 10_100), PlacementAction::AwaitConfirmation);
+    assert_eq!(at(0, first, 10_000), ActiveRoleAction::NoAction);
+    assert_eq!(at(50, first, 10_100), ActiveRoleAction::AwaitConfirmation);
     assert_eq!(
         at(0, first, 10_500),
-        PlacementAction::NoAction,
+        ActiveRoleAction::NoAction,
         "it answers again"
     );
-    assert_eq!(at(50, first, 10_700), PlacementAction::AwaitConfirmation);
-    assert_eq!(at(50, first, 11_200), PlacementAction::OfferToSilentPeer);
+    assert_eq!(at(50, first, 10_700), ActiveRoleAction::AwaitConfirmation);
+    assert_eq!(at(50, first, 11_200), ActiveRoleAction::OfferToSilentPeer);
     // The peer did not take the role.
     let again = after_ms(12_000);
-    assert_eq!(at(50, again, 12_100), PlacementAction::NoAction);
-    assert_eq!(at(50, again, 60_000), PlacementAction::NoAction);
+    assert_eq!(at(50, again, 12_100), ActiveRoleAction::NoAction);
+    assert_eq!(at(50, again, 60_000), ActiveRoleAction::NoAction);
     // Another neighbour is lost.
-    assert_eq!(at(100, again, 61_000), PlacementAction::AwaitConfirmation);
-    assert_eq!(at(100, again, 61_500), PlacementAction::OfferToSilentPeer);
+    assert_eq!(at(100, again, 61_000), ActiveRoleAction::AwaitConfirmation);
+    assert_eq!(at(100, again, 61_500), ActiveRoleAction::OfferToSilentPeer);
     // A flapping neighbour, which recovers each time while the peer is active.
-    assert_eq!(at(0, after_ms(70_000), 70_100), PlacementAction::NoAction);
+    assert_eq!(at(0, after_ms(70_000), 70_100), ActiveRoleAction::NoAction);
     at(100, after_ms(70_000), 71_000);
     assert_eq!(
         at(100, after_ms(70_000), 71_500),
-        PlacementAction::OfferToSilentPeer
+        ActiveRoleAction::OfferToSilentPeer
     );
-    assert_eq!(at(0, after_ms(80_000), 80_100), PlacementAction::NoAction);
+    assert_eq!(at(0, after_ms(80_000), 80_100), ActiveRoleAction::NoAction);
     at(100, after_ms(80_000), 81_000);
     assert!(matches!(
         at(100, after_ms(80_000), 81_500),
-        PlacementAction::RateLimited(_)
+        ActiveRoleAction::RateLimited(_)
     ));
 }
 
 /// Checks that a small penalty does not release the role to a silent peer, which would not get it with working
 /// heartbeats either.
 #[test]
-fn role_is_not_offered_for_a_penalty_below_the_priority_difference() {
-    let mut placement = Placement::default();
-    let unheard = |lost| PlacementFacts {
-        local: effective_priority(200, lost),
+fn active_node_does_not_resign_for_a_penalty_below_the_priority_difference() {
+    let mut placement = SwitchoverDecider::default();
+    let unheard = |lost| SwitchoverInputs {
+        local_priority: effective_priority(200, lost),
         peer: None,
         ..default_facts()
     };
@@ -223,7 +223,7 @@ fn role_is_not_offered_for_a_penalty_below_the_priority_difference() {
     for millis in [11_000, 12_000, 60_000] {
         assert_eq!(
             evaluate_at(&mut placement, FailbackPolicy::Never, &unheard(50), millis),
-            PlacementAction::NoAction
+            ActiveRoleAction::NoAction
         );
     }
 }
@@ -231,12 +231,12 @@ fn role_is_not_offered_for_a_penalty_below_the_priority_difference() {
 #[test]
 fn lost_neighbour_causes_a_switchover_only_if_the_peer_is_in_sync() {
     for (peer_readiness, expected) in [
-        (PeerReadiness::Unavailable, PlacementAction::StayIsolated),
-        (PeerReadiness::CanForward, PlacementAction::StayIsolated),
-        (PeerReadiness::InSync, PlacementAction::SwitchOver),
+        (PeerReadiness::Unavailable, ActiveRoleAction::StayIsolated),
+        (PeerReadiness::CanForward, ActiveRoleAction::StayIsolated),
+        (PeerReadiness::InSync, ActiveRoleAction::SwitchOver),
     ] {
-        let lost = PlacementFacts {
-            local: effective_priority(100, 50),
+        let lost = SwitchoverInputs {
+            local_priority: effective_priority(100, 50),
             peer_readiness,
             ..default_facts()
         };
@@ -248,7 +248,7 @@ fn lost_neighbour_causes_a_switchover_only_if_the_peer_is_in_sync() {
 /// get in sync.
 #[test]
 fn peer_with_more_links_gets_the_role_after_the_sync_timeout() {
-    let mut placement = Placement::default();
+    let mut placement = SwitchoverDecider::default();
     evaluate_at(
         &mut placement,
         FailbackPolicy::Never,
@@ -256,11 +256,11 @@ fn peer_with_more_links_gets_the_role_after_the_sync_timeout() {
         10_000,
     );
     for (peer_readiness, expected) in [
-        (PeerReadiness::Unavailable, PlacementAction::StayIsolated),
-        (PeerReadiness::CanForward, PlacementAction::SwitchOver),
+        (PeerReadiness::Unavailable, ActiveRoleAction::StayIsolated),
+        (PeerReadiness::CanForward, ActiveRoleAction::SwitchOver),
     ] {
-        let lost = PlacementFacts {
-            local: EffectivePriority {
+        let lost = SwitchoverInputs {
+            local_priority: EffectivePriority {
                 links_down: 1,
                 ..effective_priority(110, 1_024)
             },
@@ -268,87 +268,87 @@ fn peer_with_more_links_gets_the_role_after_the_sync_timeout() {
             ..default_facts()
         };
         let at = |millis| evaluate_at(&mut placement.clone(), FailbackPolicy::Never, &lost, millis);
-        assert_eq!(at(10_100), PlacementAction::AwaitConfirmation);
+        assert_eq!(at(10_100), ActiveRoleAction::AwaitConfirmation);
         evaluate_at(&mut placement, FailbackPolicy::Never, &lost, 10_100);
         let at = |millis| evaluate_at(&mut placement.clone(), FailbackPolicy::Never, &lost, millis);
-        assert_eq!(at(20_000), PlacementAction::StayIsolated);
+        assert_eq!(at(20_000), ActiveRoleAction::StayIsolated);
         assert_eq!(at(20_100), expected);
     }
 }
 
 #[test]
-fn forced_switchover_holds_until_more_reachability_is_lost() {
-    let mut placement = Placement::default();
+fn forced_switchover_is_not_undone_until_more_reachability_is_lost() {
+    let mut placement = SwitchoverDecider::default();
     let came = 60_000;
-    let forced = PlacementFacts {
+    let forced = SwitchoverInputs {
         active_since: Some(after_ms(came)),
-        local: effective_priority(100, 50),
+        local_priority: effective_priority(100, 50),
         ..default_facts()
     };
     // The switchover reason arrives with the next heartbeat.
     assert_eq!(
         evaluate_at(&mut placement, FailbackPolicy::Never, &forced, came),
-        PlacementAction::AwaitConfirmation
+        ActiveRoleAction::AwaitConfirmation
     );
     assert_eq!(
         evaluate_at(&mut placement, FailbackPolicy::Never, &forced, came + 90),
-        PlacementAction::AwaitConfirmation
+        ActiveRoleAction::AwaitConfirmation
     );
-    let ordered = PlacementFacts {
-        request: PlacementRequest::Stay,
+    let ordered = SwitchoverInputs {
+        operator_request: OperatorRoleRequest::Stay,
         ..forced
     };
     let later = came + 600_000;
     assert_eq!(
         evaluate_at(&mut placement, FailbackPolicy::Never, &ordered, later),
-        PlacementAction::StayByRequest
+        ActiveRoleAction::StayByRequest
     );
-    let more = PlacementFacts {
-        local: effective_priority(100, 80),
+    let more = SwitchoverInputs {
+        local_priority: effective_priority(100, 80),
         ..ordered
     };
     assert_eq!(
         evaluate_at(&mut placement, FailbackPolicy::Never, &more, later + 100),
-        PlacementAction::SwitchOver
+        ActiveRoleAction::SwitchOver
     );
     // Without an operator's request, a node that took over from a failed peer hands the role back when that returns.
-    let mut placement = Placement::default();
+    let mut placement = SwitchoverDecider::default();
     evaluate_at(&mut placement, FailbackPolicy::Never, &forced, came);
     assert_eq!(
         evaluate_at(&mut placement, FailbackPolicy::Never, &forced, came + 100),
-        PlacementAction::SwitchOver
+        ActiveRoleAction::SwitchOver
     );
 }
 
 #[test]
-fn revert_happens_never_manually_immediately_or_when_ready_as_the_policy_says() {
-    let not_ready = PlacementFacts {
+fn failback_timing_follows_each_of_the_four_failback_policies() {
+    let not_ready = SwitchoverInputs {
         peer_readiness: PeerReadiness::InSync,
         ..default_facts()
     };
     for (policy, early, late) in [
         (
             FailbackPolicy::Never,
-            PlacementAction::StayByPolicy,
-            PlacementAction::StayByPolicy,
+            ActiveRoleAction::StayByPolicy,
+            ActiveRoleAction::StayByPolicy,
         ),
         (
             FailbackPolicy::Manual,
-            PlacementAction::AwaitReadiness,
-            PlacementAction::AwaitOperator,
+            ActiveRoleAction::AwaitReadiness,
+            ActiveRoleAction::AwaitOperator,
         ),
         (
             FailbackPolicy::Immediate,
-            PlacementAction::Revert,
-            PlacementAction::Revert,
+            ActiveRoleAction::Revert,
+            ActiveRoleAction::Revert,
         ),
         (
             FailbackPolicy::WhenReady,
-            PlacementAction::AwaitReadiness,
-            PlacementAction::Revert,
+            ActiveRoleAction::AwaitReadiness,
+            ActiveRoleAction::Revert,
         ),
     ] {
-        let mut placement = Placement::default();
+        let mut placement = SwitchoverDecider::default();
         assert_eq!(
             evaluate_at(&mut placement, policy, &not_ready, 0),
             early,
@@ -360,38 +360,38 @@ fn revert_happens_never_manually_immediately_or_when_ready_as_the_policy_says() 
             late,
             "{policy}"
         );
-        let given = PlacementFacts {
+        let given = SwitchoverInputs {
             active_since: None,
             ..default_facts()
         };
         assert_eq!(
             evaluate_at(&mut placement, policy, &given, 71_000),
-            PlacementAction::NoAction
+            ActiveRoleAction::NoAction
         );
     }
 }
 
 #[test]
-fn hold_time_restarts_when_peer_readiness_is_interrupted() {
-    let mut placement = Placement::default();
+fn failback_hold_time_restarts_when_peer_readiness_is_interrupted() {
+    let mut placement = SwitchoverDecider::default();
     let policy = FailbackPolicy::WhenReady;
-    let held = PlacementAction::AwaitHoldTime(HOLD_TIME);
+    let held = ActiveRoleAction::AwaitHoldTime(FAILBACK_HOLD_TIME);
     assert_eq!(
         evaluate_at(&mut placement, policy, &default_facts(), 0),
         held
     );
-    let rest = PlacementAction::AwaitHoldTime(Duration::from_secs(1));
+    let rest = ActiveRoleAction::AwaitHoldTime(Duration::from_secs(1));
     assert_eq!(
         evaluate_at(&mut placement, policy, &default_facts(), 59_000),
         rest
     );
-    let gap = PlacementFacts {
+    let gap = SwitchoverInputs {
         peer_readiness: PeerReadiness::InSync,
         ..default_facts()
     };
     assert_eq!(
         evaluate_at(&mut placement, policy, &gap, 59_500),
-        PlacementAction::AwaitReadiness
+        ActiveRoleAction::AwaitReadiness
     );
     assert_eq!(
         evaluate_at(&mut placement, policy, &default_facts(), 60_000),
@@ -399,82 +399,86 @@ fn hold_time_restarts_when_peer_readiness_is_interrupted() {
     );
     assert_eq!(
         evaluate_at(&mut placement, policy, &default_facts(), 120_000),
-        PlacementAction::Revert
+        ActiveRoleAction::Revert
     );
 }
 
 #[test]
-fn revert_window_may_span_midnight() {
+fn failback_time_window_may_span_midnight() {
     let hours = HourWindow {
         start_hour: 23,
         length_hours: 3,
     };
     let open: Vec<_> = (0..24).filter(|hour| hours.contains(*hour)).collect();
     assert_eq!(open, [0, 1, 23]);
-    let mut placement = Placement::default();
+    let mut placement = SwitchoverDecider::default();
     let policy = FailbackPolicy::AtWindow(hours);
     evaluate_at(&mut placement, policy, &default_facts(), 0);
     assert_eq!(
         evaluate_at(&mut placement, policy, &default_facts(), 60_000),
-        PlacementAction::AwaitWindow
+        ActiveRoleAction::AwaitWindow
     );
-    let night = PlacementFacts {
+    let night = SwitchoverInputs {
         utc_hour: 0,
         ..default_facts()
     };
     assert_eq!(
         evaluate_at(&mut placement, policy, &night, 61_000),
-        PlacementAction::Revert
+        ActiveRoleAction::Revert
     );
 }
 
 #[test]
-fn operator_switchover_and_maintenance_suppress_the_revert() {
-    for (request, in_maintenance) in [
-        (PlacementRequest::Stay, false),
-        (PlacementRequest::NoRequest, true),
+fn operator_switchover_and_maintenance_suppress_failback() {
+    for (operator_request, is_router_in_maintenance) in [
+        (OperatorRoleRequest::Stay, false),
+        (OperatorRoleRequest::NoRequest, true),
     ] {
-        let wanted = PlacementFacts {
-            request,
-            in_maintenance,
+        let wanted = SwitchoverInputs {
+            operator_request,
+            is_router_in_maintenance,
             ..default_facts()
         };
         for policy in [FailbackPolicy::Immediate, FailbackPolicy::WhenReady] {
-            let mut placement = Placement::default();
+            let mut placement = SwitchoverDecider::default();
             // The request persists although a restarted peer no longer reports it.
-            let first = placement.evaluate((policy, HOLD_TIME), &default_facts(), Instant::START);
-            assert_eq!(first, PlacementAction::AwaitConfirmation);
+            let first = placement.evaluate(
+                (policy, FAILBACK_HOLD_TIME),
+                &default_facts(),
+                Instant::START,
+            );
+            assert_eq!(first, ActiveRoleAction::AwaitConfirmation);
             assert_eq!(
                 evaluate_at(&mut placement, policy, &wanted, 0),
-                PlacementAction::StayByRequest
+                ActiveRoleAction::StayByRequest
             );
-            let again = PlacementFacts {
-                request: PlacementRequest::NoRequest,
+            let again = SwitchoverInputs {
+                operator_request: OperatorRoleRequest::NoRequest,
                 ..wanted
             };
             let later = evaluate_at(&mut placement, policy, &again, 600_000);
-            assert_eq!(later, PlacementAction::StayByRequest);
+            assert_eq!(later, ActiveRoleAction::StayByRequest);
         }
     }
 }
 
 #[test]
-fn revert_waits_until_the_peer_reaches_all_neighbours() {
-    let returning = PlacementFacts {
+fn failback_waits_until_the_peer_reaches_all_tracked_neighbours() {
+    let returning = SwitchoverInputs {
         peer_has_full_reachability: false,
         ..default_facts()
     };
     for policy in [FailbackPolicy::Immediate, FailbackPolicy::WhenReady] {
-        let mut placement = Placement::default();
+        let mut placement = SwitchoverDecider::default();
         evaluate_at(&mut placement, policy, &returning, 0);
         let later = evaluate_at(&mut placement, policy, &returning, 600_000);
-        assert_eq!(later, PlacementAction::AwaitReadiness);
+        assert_eq!(later, ActiveRoleAction::AwaitReadiness);
     }
 }
 
 #[test]
-fn reverts_are_limited_to_three_per_hour() {
-    let mut placement = Placement::default();
+fn failbacks_are_limited_to_three_per_hour() {
+    let mut placement = SwitchoverDecider::default();
     let mut after = |minutes: u64| {
         evaluate_at(
             &mut placement,
@@ -484,37 +488,37 @@ fn reverts_are_limited_to_three_per_hour() {
         )
     };
     for minute in [0, 1, 2] {
-        assert_eq!(after(minute), PlacementAction::Revert);
+        assert_eq!(after(minute), ActiveRoleAction::Revert);
     }
     assert_eq!(
         after(3),
-        PlacementAction::RateLimited(Duration::from_mins(57))
+        ActiveRoleAction::RateLimited(Duration::from_mins(57))
     );
-    assert_eq!(after(60), PlacementAction::Revert);
+    assert_eq!(after(60), ActiveRoleAction::Revert);
 }
 
 #[test]
-fn only_an_essential_service_moves_the_role_to_a_peer_that_lacks_sessions() {
+fn only_an_essential_service_fault_causes_a_switchover_to_a_peer_that_lacks_sessions() {
     for (impact, theirs, expected) in [
-        (FaultImpact::Essential, 0, PlacementAction::SwitchOver),
-        (FaultImpact::Auxiliary, 0, PlacementAction::StayIsolated),
-        (FaultImpact::Essential, 300, PlacementAction::StayByPolicy),
+        (FaultImpact::Essential, 0, ActiveRoleAction::SwitchOver),
+        (FaultImpact::Auxiliary, 0, ActiveRoleAction::StayIsolated),
+        (FaultImpact::Essential, 300, ActiveRoleAction::StayByPolicy),
     ] {
-        let mut placement = Placement::default();
+        let mut placement = SwitchoverDecider::default();
         // The fault begins just after an operator's switchover to this node.
         evaluate_at(
             &mut placement,
             FailbackPolicy::Never,
-            &PlacementFacts {
-                request: PlacementRequest::Stay,
+            &SwitchoverInputs {
+                operator_request: OperatorRoleRequest::Stay,
                 ..default_facts()
             },
             0,
         );
-        let failed = PlacementFacts {
-            local: effective_priority(100, 300),
+        let failed = SwitchoverInputs {
+            local_priority: effective_priority(100, 300),
             peer: Some(effective_priority(110, theirs)),
-            fault: Some(impact),
+            worst_local_fault: Some(impact),
             peer_readiness: PeerReadiness::CanForward,
             ..default_facts()
         };

@@ -2,7 +2,7 @@
 
 use super::*;
 
-const HOLD_TIME: Duration = Duration::from_secs(3);
+const PEER_SILENCE_BEFORE_FORCING: Duration = Duration::from_secs(3);
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
 
 fn at_ms(ms: u64) -> Instant {
@@ -46,7 +46,9 @@ impl Harness {
     }
 
     fn with_survive_policy() -> Self {
-        Self::new(QuorumLossPolicy::Survive { hold: HOLD_TIME })
+        Self::new(QuorumLossPolicy::Survive {
+            hold: PEER_SILENCE_BEFORE_FORCING,
+        })
     }
 
     fn feed_sample(&mut self, facts: &QuorumFacts) -> Vec<Action> {
@@ -55,14 +57,18 @@ impl Harness {
     }
 
     /// Feeds the same facts for `duration`, and returns the times in milliseconds at which a quorum was forced.
-    fn run_for(&mut self, facts: &QuorumFacts, duration: Duration) -> Vec<u64> {
+    fn run_and_list_forced_quorum_ms(
+        &mut self,
+        facts: &QuorumFacts,
+        duration: Duration,
+    ) -> Vec<u64> {
         let mut attempts = Vec::new();
         for _ in 0..duration.as_millis() / SAMPLE_INTERVAL.as_millis() {
             self.now_ms += 100;
             for action in self.feed_sample(facts) {
                 match action {
                     Action::ForceQuorum { silent_for } => {
-                        assert!(silent_for >= HOLD_TIME);
+                        assert!(silent_for >= PEER_SILENCE_BEFORE_FORCING);
                         attempts.push(self.now_ms);
                     }
                     Action::Report(_) => {}
@@ -84,7 +90,7 @@ impl Harness {
 fn quorum_is_forced_after_the_peer_is_silent_for_the_hold_time() {
     let mut watch = Harness::with_survive_policy();
     assert_eq!(
-        watch.run_for(&silent_peer_facts(), Duration::from_secs(4)),
+        watch.run_and_list_forced_quorum_ms(&silent_peer_facts(), Duration::from_secs(4)),
         [3100]
     );
     assert_eq!(watch.machine.decision(), &QuorumDecision::Forcing);
@@ -94,19 +100,22 @@ fn quorum_is_forced_after_the_peer_is_silent_for_the_hold_time() {
 fn forcing_a_quorum_is_retried_until_it_takes_effect() {
     let mut watch = Harness::with_survive_policy();
     assert_eq!(
-        watch.run_for(&silent_peer_facts(), Duration::from_secs(7)),
+        watch.run_and_list_forced_quorum_ms(&silent_peer_facts(), Duration::from_secs(7)),
         [3100, 5100]
     );
     let alone = QuorumFacts {
         quorum: true,
         ..silent_peer_facts()
     };
-    assert_eq!(watch.run_for(&alone, Duration::from_secs(7)), []);
+    assert_eq!(
+        watch.run_and_list_forced_quorum_ms(&alone, Duration::from_secs(7)),
+        []
+    );
     assert_eq!(watch.machine.decision(), &QuorumDecision::HasQuorum);
 }
 
 #[test]
-fn flapping_ha_link_restarts_the_hold_time() {
+fn flapping_ha_link_restarts_the_wait_before_forcing_a_quorum() {
     let mut watch = Harness::with_survive_policy();
     let flap = QuorumFacts {
         links_up: vec![Name::from("ha1")],
@@ -114,10 +123,13 @@ fn flapping_ha_link_restarts_the_hold_time() {
     };
     for _ in 0..10 {
         assert_eq!(
-            watch.run_for(&silent_peer_facts(), Duration::from_millis(2_900)),
+            watch.run_and_list_forced_quorum_ms(&silent_peer_facts(), Duration::from_millis(2_900)),
             []
         );
-        assert_eq!(watch.run_for(&flap, SAMPLE_INTERVAL), []);
+        assert_eq!(
+            watch.run_and_list_forced_quorum_ms(&flap, SAMPLE_INTERVAL),
+            []
+        );
     }
     assert_eq!(
         watch.wait_reasons(),
@@ -125,29 +137,34 @@ fn flapping_ha_link_restarts_the_hold_time() {
             WaitReason::PeerReachable {
                 on: Name::from("ha1")
             },
-            WaitReason::Hold { left: HOLD_TIME }
+            WaitReason::Hold {
+                left: PEER_SILENCE_BEFORE_FORCING
+            }
         ]
     );
 }
 
 #[test]
-fn single_advertisement_from_the_peer_restarts_the_hold_time() {
+fn single_peer_advertisement_restarts_the_wait_before_forcing_a_quorum() {
     let mut watch = Harness::with_survive_policy();
     assert_eq!(
-        watch.run_for(&silent_peer_facts(), Duration::from_millis(2_900)),
+        watch.run_and_list_forced_quorum_ms(&silent_peer_facts(), Duration::from_millis(2_900)),
         []
     );
     let advert = QuorumFacts {
         adverts_on: vec![Name::from("lan")],
         ..silent_peer_facts()
     };
-    assert_eq!(watch.run_for(&advert, SAMPLE_INTERVAL), []);
     assert_eq!(
-        watch.run_for(&silent_peer_facts(), Duration::from_secs(3)),
+        watch.run_and_list_forced_quorum_ms(&advert, SAMPLE_INTERVAL),
         []
     );
     assert_eq!(
-        watch.run_for(&silent_peer_facts(), SAMPLE_INTERVAL),
+        watch.run_and_list_forced_quorum_ms(&silent_peer_facts(), Duration::from_secs(3)),
+        []
+    );
+    assert_eq!(
+        watch.run_and_list_forced_quorum_ms(&silent_peer_facts(), SAMPLE_INTERVAL),
         [6_100]
     );
 }
@@ -159,13 +176,21 @@ fn quorum_is_not_forced_while_no_tie_breaker_replies() {
     for (_, answers) in &mut facts.tie_breakers {
         *answers = false;
     }
-    assert_eq!(watch.run_for(&facts, Duration::from_mins(1)), []);
+    assert_eq!(
+        watch.run_and_list_forced_quorum_ms(&facts, Duration::from_mins(1)),
+        []
+    );
     assert_eq!(watch.wait_reasons(), [WaitReason::NoTieBreaker]);
     facts.tie_breakers.clear();
-    assert_eq!(watch.run_for(&facts, Duration::from_mins(1)), []);
+    assert_eq!(
+        watch.run_and_list_forced_quorum_ms(&facts, Duration::from_mins(1)),
+        []
+    );
     // The peer's earlier silence still counts once a tie-breaker replies.
     assert_eq!(
-        watch.run_for(&silent_peer_facts(), SAMPLE_INTERVAL).len(),
+        watch
+            .run_and_list_forced_quorum_ms(&silent_peer_facts(), SAMPLE_INTERVAL)
+            .len(),
         1
     );
 }
@@ -177,15 +202,23 @@ fn silent_ha_links_do_not_force_a_quorum_while_the_group_has_one() {
         quorum: true,
         ..silent_peer_facts()
     };
-    assert_eq!(watch.run_for(&alone, Duration::from_mins(1)), []);
+    assert_eq!(
+        watch.run_and_list_forced_quorum_ms(&alone, Duration::from_mins(1)),
+        []
+    );
     // The links were silent for long; the quorum has only just gone.
-    assert_eq!(watch.run_for(&silent_peer_facts(), ELECTION_GRACE), []);
+    assert_eq!(
+        watch.run_and_list_forced_quorum_ms(&silent_peer_facts(), TOLERATED_QUORUM_LOSS_TIME),
+        []
+    );
     assert!(matches!(
         watch.wait_reasons(),
         [WaitReason::Election { .. }]
     ));
     assert_eq!(
-        watch.run_for(&silent_peer_facts(), SAMPLE_INTERVAL).len(),
+        watch
+            .run_and_list_forced_quorum_ms(&silent_peer_facts(), SAMPLE_INTERVAL)
+            .len(),
         1
     );
 }
@@ -194,13 +227,16 @@ fn silent_ha_links_do_not_force_a_quorum_while_the_group_has_one() {
 fn witness_and_freeze_policies_never_force_a_quorum() {
     for policy in [QuorumLossPolicy::Witness, QuorumLossPolicy::Freeze] {
         let mut watch = Harness::new(policy);
-        assert_eq!(watch.run_for(&silent_peer_facts(), ELECTION_GRACE), []);
+        assert_eq!(
+            watch.run_and_list_forced_quorum_ms(&silent_peer_facts(), TOLERATED_QUORUM_LOSS_TIME),
+            []
+        );
         assert!(matches!(
             watch.wait_reasons(),
             [WaitReason::Election { .. }]
         ));
         assert_eq!(
-            watch.run_for(&silent_peer_facts(), Duration::from_mins(10)),
+            watch.run_and_list_forced_quorum_ms(&silent_peer_facts(), Duration::from_mins(10)),
             []
         );
         assert_eq!(watch.machine.decision(), &QuorumDecision::Frozen);
@@ -211,43 +247,45 @@ fn witness_and_freeze_policies_never_force_a_quorum() {
 fn stalled_node_waits_one_second_before_forcing_a_quorum() {
     let mut watch = Harness::with_survive_policy();
     assert_eq!(
-        watch.run_for(&silent_peer_facts(), Duration::from_millis(2_900)),
+        watch.run_and_list_forced_quorum_ms(&silent_peer_facts(), Duration::from_millis(2_900)),
         []
     );
     // A stall of ten seconds, during which the peer may have been sending.
     watch.now_ms += 10_000;
     assert_eq!(
-        watch.run_for(&silent_peer_facts(), Duration::from_secs(1)),
-        []
-    );
-    assert_eq!(
-        watch.run_for(&silent_peer_facts(), SAMPLE_INTERVAL).len(),
-        1
-    );
-}
-
-#[test]
-fn local_stall_does_not_count_towards_the_hold_time() {
-    let mut watch = Harness::with_survive_policy();
-    assert_eq!(
-        watch.run_for(&silent_peer_facts(), Duration::from_secs(1)),
-        []
-    );
-    watch.now_ms += 60_000;
-    assert_eq!(
-        watch.run_for(&silent_peer_facts(), Duration::from_secs(2)),
+        watch.run_and_list_forced_quorum_ms(&silent_peer_facts(), Duration::from_secs(1)),
         []
     );
     assert_eq!(
         watch
-            .run_for(&silent_peer_facts(), Duration::from_millis(300))
+            .run_and_list_forced_quorum_ms(&silent_peer_facts(), SAMPLE_INTERVAL)
             .len(),
         1
     );
 }
 
 #[test]
-fn decision_changes_are_reported_once_ignoring_countdowns() {
+fn local_stall_does_not_count_towards_the_wait_before_forcing_a_quorum() {
+    let mut watch = Harness::with_survive_policy();
+    assert_eq!(
+        watch.run_and_list_forced_quorum_ms(&silent_peer_facts(), Duration::from_secs(1)),
+        []
+    );
+    watch.now_ms += 60_000;
+    assert_eq!(
+        watch.run_and_list_forced_quorum_ms(&silent_peer_facts(), Duration::from_secs(2)),
+        []
+    );
+    assert_eq!(
+        watch
+            .run_and_list_forced_quorum_ms(&silent_peer_facts(), Duration::from_millis(300))
+            .len(),
+        1
+    );
+}
+
+#[test]
+fn quorum_decision_is_reported_once_per_change_and_not_for_each_timer_tick() {
     let mut watch = Harness::with_survive_policy();
     let mut reports = Vec::new();
     for facts in [

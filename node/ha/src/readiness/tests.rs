@@ -1,32 +1,32 @@
 use super::*;
 
-const HEALTHY_GROUP: GroupFacts = GroupFacts {
-    stopped: None,
+const HEALTHY_GROUP: RaftGroupFacts = RaftGroupFacts {
+    stop_reason: None,
     has_leader: true,
     is_voter: true,
-    lag: Duration::ZERO,
+    apply_lag: Duration::ZERO,
 };
 
 fn ready_standby_facts() -> ReadinessFacts {
     ReadinessFacts {
-        standby_groups: 0,
+        standby_redundancy_group_count: 0,
         committed_revision: Revision(3),
         running_revision: Revision(3),
         active_epoch: None,
         is_peer_reachable: true,
-        control_group: HEALTHY_GROUP,
-        state_group: HEALTHY_GROUP,
-        is_peer_republishing: false,
+        control_raft_group: HEALTHY_GROUP,
+        session_raft_group: HEALTHY_GROUP,
+        is_peer_resending_sessions: false,
         is_active_peer_unresponsive: false,
-        remaining_startup_hold: Duration::ZERO,
+        remaining_vrrp_startup_delay: Duration::ZERO,
         interfaces_down: Vec::new(),
         local_faults: Vec::new(),
         storage_error: None,
-        committed_table: TableSummary {
+        committed_sessions: TableSummary {
             sessions: 2,
             checksum: 7,
         },
-        installed_table: TableSummary {
+        data_plane_sessions: TableSummary {
             sessions: 2,
             checksum: 7,
         },
@@ -45,7 +45,7 @@ fn standby_with_equal_installed_and_committed_sessions_is_ready() {
 #[test]
 fn standby_with_equal_session_count_but_different_checksum_is_not_ready() {
     let mut facts = ready_standby_facts();
-    facts.installed_table.checksum = 8;
+    facts.data_plane_sessions.checksum = 8;
     let verdict = assess_readiness(&facts);
     assert_eq!(verdict.role, NodeRole::StandbyNotReady);
     assert_eq!(
@@ -69,14 +69,14 @@ fn standby_is_not_ready_while_the_active_nodes_sessions_do_not_arrive() {
 #[test]
 fn node_that_is_a_state_group_learner_has_state_syncing() {
     let mut facts = ready_standby_facts();
-    facts.state_group.is_voter = false;
+    facts.session_raft_group.is_voter = false;
     assert_eq!(assess_readiness(&facts).role, NodeRole::Syncing);
 }
 
 #[test]
 fn standby_is_syncing_while_the_peer_republishes_its_sessions() {
     let mut facts = ready_standby_facts();
-    facts.is_peer_republishing = true;
+    facts.is_peer_resending_sessions = true;
     let verdict = assess_readiness(&facts);
     assert_eq!(verdict.role, NodeRole::Syncing);
     assert_eq!(verdict.reasons, [NotReadyReason::PeerRepublishing]);
@@ -100,8 +100,8 @@ fn an_active_node_without_its_peer_is_active_and_not_ready() {
 #[test]
 fn stopped_raft_group_is_reported_once_with_its_cause() {
     let mut facts = ready_standby_facts();
-    facts.control_group.has_leader = false;
-    facts.control_group.stopped = Some("no room for the store".to_owned());
+    facts.control_raft_group.has_leader = false;
+    facts.control_raft_group.stop_reason = Some("no room for the store".to_owned());
     let verdict = assess_readiness(&facts);
     assert_eq!(verdict.role, NodeRole::StandbyNotReady);
     let reasons: Vec<_> = verdict.reasons.iter().map(ToString::to_string).collect();
@@ -131,7 +131,7 @@ fn full_disk_makes_the_node_not_ready_with_an_explanation() {
 fn node_without_peer_and_leader_is_isolated() {
     let mut facts = ready_standby_facts();
     facts.is_peer_reachable = false;
-    facts.state_group.has_leader = false;
+    facts.session_raft_group.has_leader = false;
     assert_eq!(assess_readiness(&facts).role, NodeRole::Isolated);
 }
 

@@ -10,7 +10,7 @@ use super::{
     Check, CheckFailure, Maintenance, NodeFacts, OverdueFailoverDrill, PairFacts, PeerFacts,
     Quorum, Verdict,
 };
-use role::{check_links_via_peer, check_roles, check_standby, for_each_group};
+use role::{check_each_redundancy_group, check_reliance_on_peer_links, check_roles, check_standby};
 use types::Name;
 
 /// An HA link that is up but loses this percentage of heartbeats fails its check.
@@ -18,7 +18,7 @@ const LINK_LOSS_LIMIT_PERCENT: u8 = 10;
 /// The witness is considered unreachable after this long without a reply. It gets a request three times a second.
 pub(crate) const WITNESS_UNREACHABLE_AFTER: Duration = Duration::from_secs(3);
 /// The drift check fails if the tables have not been verified for this long, which is three full audits under load.
-const MAX_VERIFICATION_AGE: Duration = Duration::from_mins(3);
+const MAX_SESSION_AUDIT_AGE: Duration = Duration::from_mins(3);
 /// The storage check fails below this percentage of free disk space, where a snapshot may soon not fit.
 pub const DISK_LOW_PERCENT: u8 = 5;
 
@@ -27,18 +27,18 @@ pub(super) fn run_all_checks(facts: &PairFacts) -> Vec<CheckFailure> {
     let reports = facts.peer.iter().filter_map(|peer| peer.report.as_ref());
     let nodes: Vec<_> = core::iter::once(&facts.local).chain(reports).collect();
     for facts in &nodes {
-        node::check_traffic(facts, &mut failed);
+        node::check_traffic_drops(facts, &mut failed);
     }
     measured::check_services(&nodes, &mut failed);
     measured::check_shared_links(facts, &nodes, &mut failed);
     failed.extend(facts.maintenance.iter().map(maintenance_failure));
-    for_each_group(facts, &mut failed, check_roles);
+    check_each_redundancy_group(facts, &mut failed, check_roles);
     check_quorum(facts, &mut failed);
     match &facts.peer {
         Some(peer) => {
             check_peer_reachable(peer, &mut failed);
-            check_peer_revision(&facts.local, peer, &mut failed);
-            for_each_group(facts, &mut failed, check_standby);
+            check_peer_config_revision(&facts.local, peer, &mut failed);
+            check_each_redundancy_group(facts, &mut failed, check_standby);
             failed.extend(node::check_clocks(&facts.local, peer));
         }
         None => failed.push(CheckFailure::unprotected(
@@ -47,7 +47,7 @@ pub(super) fn run_all_checks(facts: &PairFacts) -> Vec<CheckFailure> {
             "add a second node for redundancy",
         )),
     }
-    if facts.committed_tables_match == Some(false) {
+    if facts.session_tables_match == Some(false) {
         let found = "the committed session tables of the nodes differ at the same log index";
         let advice = "the node with the corrupt table restarts automatically, at most once a day, and resyncs from \
              its peer; if this recurs, test the memory of both machines";
@@ -55,14 +55,20 @@ pub(super) fn run_all_checks(facts: &PairFacts) -> Vec<CheckFailure> {
     }
     check_ha_links(facts, &mut failed);
     check_witness(facts, &mut failed);
-    check_superseded_configs(facts, &mut failed);
-    failed.extend(facts.overdue_standby.as_ref().map(overdue_drill_failure));
+    check_configs_lost_in_partition(facts, &mut failed);
+    failed.extend(
+        facts
+            .standby_overdue_for_drill
+            .as_ref()
+            .map(overdue_drill_failure),
+    );
     failed.extend(facts.failed_drills.iter().map(drill_failure));
 
-    node::check_stopped_groups(&nodes, &mut failed);
-    for_each_group(facts, &mut failed, check_links_via_peer);
-    let has_all_links =
-        |it: &&NodeFacts| it.interfaces_down.is_empty() && it.isolation_faults().next().is_none();
+    node::check_stopped_raft_groups(&nodes, &mut failed);
+    check_each_redundancy_group(facts, &mut failed, check_reliance_on_peer_links);
+    let has_all_links = |it: &&NodeFacts| {
+        it.interfaces_down.is_empty() && it.links_where_only_peer_gets_replies().next().is_none()
+    };
     for facts in &nodes {
         node::check_node(facts, &mut failed);
         // Skip this if a link is down: that is already reported, and explains missing advertisements.
@@ -133,7 +139,7 @@ fn check_quorum(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
 
 fn check_peer_reachable(peer: &PeerFacts, failed: &mut Vec<CheckFailure>) {
     let name = &peer.name;
-    if !peer.has_heartbeats && peer.has_invalid_datagrams {
+    if !peer.has_heartbeats && peer.sends_invalid_heartbeats {
         let found = format!(
             "datagrams arrive from node {name}, but none is a valid heartbeat for this pair"
         );
@@ -161,9 +167,9 @@ fn check_peer_reachable(peer: &PeerFacts, failed: &mut Vec<CheckFailure>) {
     }
 }
 
-fn check_peer_revision(here: &NodeFacts, peer: &PeerFacts, failed: &mut Vec<CheckFailure>) {
+fn check_peer_config_revision(here: &NodeFacts, peer: &PeerFacts, failed: &mut Vec<CheckFailure>) {
     // If the peer runs the committed revision, the mismatch is reported for this node instead.
-    let differing = peer.differing_revision;
+    let differing = peer.mismatched_config_revision;
     if let Some(other) = differing.filter(|other| *other != here.revision) {
         failed.push(CheckFailure::degraded(
             Check::Configuration,
@@ -186,7 +192,7 @@ fn check_ha_links(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
     if passes {
         failed.extend(facts.groups.iter().filter_map(role::check_heartbeat_port));
     }
-    if facts.is_fabric_down {
+    if facts.is_ha_link_forwarding_down {
         let found = "heartbeats pass but the fabric is down: redundancy-groups cannot be active on different nodes";
         let advice = "allow UDP between the nodes on the HA link port plus one; if the groups have changed, restart \
              both nodes, one at a time";
@@ -249,9 +255,12 @@ fn check_witness(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
     failed.push(CheckFailure::degraded(Check::Witness, &found, &next_step));
 }
 
-/// Reports configurations that were committed during a partition and then superseded.
-fn check_superseded_configs(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
-    let names: Vec<_> = facts.candidates.iter().map(Name::as_str).collect();
+fn check_configs_lost_in_partition(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
+    let names: Vec<_> = facts
+        .superseded_config_names
+        .iter()
+        .map(Name::as_str)
+        .collect();
     let [first, ..] = names.as_slice() else {
         return;
     };

@@ -99,13 +99,14 @@ impl NodeFacts {
     }
 
     /// The failed link checks of networks on which this node is isolated: hosts there reply only to its peer.
-    pub fn isolation_faults(&self) -> impl Iterator<Item = &LinkFault> {
+    pub fn links_where_only_peer_gets_replies(&self) -> impl Iterator<Item = &LinkFault> {
         self.link_faults()
             .filter(|it| it.kind == LinkFaultKind::Isolated)
     }
 
-    pub(crate) fn is_isolated_on(&self, link: &Name) -> bool {
-        self.isolation_faults().any(|it| it.link == *link)
+    pub(crate) fn only_peer_gets_replies_on(&self, link: &Name) -> bool {
+        self.links_where_only_peer_gets_replies()
+            .any(|it| it.link == *link)
     }
 }
 
@@ -113,13 +114,13 @@ impl NodeFacts {
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct TrafficFaults {
     /// New sessions are refused because no source NAT port is free.
-    pub nat_exhausted: bool,
+    pub nat_ports_exhausted: bool,
     /// New sessions are refused because the session table is full.
-    pub table_full: bool,
+    pub session_table_full: bool,
     /// The devices on which this standby's probes of the virtual MAC address are lost.
-    pub virtual_mac_blocked: Option<String>,
+    pub devices_blocking_virtual_mac: Option<String>,
     /// The services and routes without a live next hop.
-    pub no_next_hop: Option<String>,
+    pub routes_without_next_hop: Option<String>,
     /// The IDs of dead gateways and of service paths that fail their probes. The standby copies the active node's.
     pub failed_paths: Vec<u64>,
     /// The health of services and shared links; `None` from a release that does not measure it.
@@ -139,7 +140,7 @@ pub struct StorageFacts {
 
 /// One HA link, as this node sees it.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub struct LinkFacts {
+pub struct HaLinkFacts {
     /// The HA link's name.
     pub name: Name,
     /// Whether the peer's heartbeats arrive on this link.
@@ -162,13 +163,13 @@ pub struct PeerFacts {
     /// The offset between the two wall clocks, accurate to a second or two.
     pub clock_offset: Duration,
     /// Whether datagrams that are not valid heartbeats of this pair arrive from the peer's address.
-    pub has_invalid_datagrams: bool,
+    pub sends_invalid_heartbeats: bool,
     /// The peer's epoch, if its heartbeats report it as active.
-    pub active: Option<Epoch>,
+    pub active_epoch: Option<Epoch>,
     /// The peer's latest status report, unless it is too old.
     pub report: Option<NodeFacts>,
     /// The peer's running revision, if it has differed from this node's for longer than a commit takes.
-    pub differing_revision: Option<Revision>,
+    pub mismatched_config_revision: Option<Revision>,
 }
 
 /// This node's view of the witness.
@@ -227,19 +228,20 @@ pub struct PairFacts {
     /// The witness; `None` without one.
     pub witness: Option<WitnessFacts>,
     /// The HA links.
-    pub links: Vec<LinkFacts>,
+    pub links: Vec<HaLinkFacts>,
     /// Whether both nodes' committed tables match at the same log index; `None` until they have been compared.
-    pub committed_tables_match: Option<bool>,
+    pub session_tables_match: Option<bool>,
     /// The names of configurations that were committed during a partition, then superseded and saved for review.
-    pub candidates: Vec<Name>,
+    pub superseded_config_names: Vec<Name>,
     /// The standby, if it has not been active within the drill interval.
-    pub overdue_standby: Option<OverdueFailoverDrill>,
+    pub standby_overdue_for_drill: Option<OverdueFailoverDrill>,
     /// The name of each node whose last drill failed, with the drill's finding.
     pub failed_drills: Vec<(String, String)>,
     /// The redundancy groups, if there are several. In the other fields, active then means active for any group.
     pub groups: Vec<GroupFacts>,
-    /// Whether the fabric is down. It carries traffic between redundancy groups that are active on different nodes.
-    pub is_fabric_down: bool,
+    /// Whether packet forwarding over the HA links (the fabric) is down. It carries traffic between redundancy groups
+    /// that are active on different nodes.
+    pub is_ha_link_forwarding_down: bool,
     /// Whether advertisements for the virtual addresses arrive from another VRRP router.
     pub sees_other_vrrp_router: bool,
 }

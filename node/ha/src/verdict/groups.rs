@@ -17,7 +17,7 @@ pub struct GroupFacts {
     /// The epoch in which the peer is active for the group, according to its heartbeats.
     pub peer_epoch: Option<Epoch>,
     /// The UDP port of the group's heartbeats, if they do not pass in both directions.
-    pub blocked_port: Option<u16>,
+    pub blocked_heartbeat_port: Option<u16>,
 }
 
 impl PairFacts {
@@ -25,19 +25,21 @@ impl PairFacts {
     #[must_use]
     pub fn for_group(&self, group: &GroupFacts) -> Self {
         let mut facts = self.clone();
-        facts.local.restrict_to(group, group.local_epoch);
+        facts
+            .local
+            .restrict_to_redundancy_group(group, group.local_epoch);
         if let Some(peer) = &mut facts.peer {
-            peer.active = group.peer_epoch;
-            peer.has_heartbeats &= group.blocked_port.is_none();
+            peer.active_epoch = group.peer_epoch;
+            peer.has_heartbeats &= group.blocked_heartbeat_port.is_none();
             if let Some(report) = &mut peer.report {
-                report.restrict_to(group, group.peer_epoch);
+                report.restrict_to_redundancy_group(group, group.peer_epoch);
             }
         }
         facts
     }
 
     /// Whether some groups are active on this node and others on the peer.
-    pub fn are_both_nodes_active_for_groups(&self) -> bool {
+    pub fn is_active_active(&self) -> bool {
         let groups = || self.groups.iter();
         groups().any(|group| group.local_epoch.is_some())
             && groups().any(|group| group.peer_epoch.is_some())
@@ -45,7 +47,7 @@ impl PairFacts {
 }
 
 impl NodeFacts {
-    fn restrict_to(&mut self, group: &GroupFacts, active: Option<Epoch>) {
+    fn restrict_to_redundancy_group(&mut self, group: &GroupFacts, active: Option<Epoch>) {
         self.interfaces_down
             .retain(|name| group.interfaces.contains(name));
         self.active = active;
@@ -69,7 +71,7 @@ impl NodeFacts {
 mod tests {
     use super::*;
     use crate::verdict::tests::healthy_pair;
-    use crate::verdict::{Check, Verdict, evaluate_verdict};
+    use crate::verdict::{Check, Verdict, evaluate_ha_health};
 
     const EPOCH: Option<Epoch> = Some(Epoch(0x101));
 
@@ -80,12 +82,12 @@ mod tests {
             interfaces: vec![name.into()],
             local_epoch,
             peer_epoch,
-            blocked_port: None,
+            blocked_heartbeat_port: None,
         };
         let mut facts = healthy_pair();
         facts.groups = vec![group("lan", EPOCH, None), group("wan", None, EPOCH)];
         let peer = facts.peer.as_mut().unwrap();
-        peer.active = EPOCH;
+        peer.active_epoch = EPOCH;
         for node in [&mut facts.local, peer.report.as_mut().unwrap()] {
             (node.role, node.active) = (NodeRole::Active, EPOCH);
         }
@@ -93,14 +95,14 @@ mod tests {
     }
 
     fn worst_failure(facts: &PairFacts) -> (Verdict, Check, String) {
-        let failed = evaluate_verdict(facts).failed.remove(0);
+        let failed = evaluate_ha_health(facts).failed.remove(0);
         (failed.verdict, failed.check, failed.found)
     }
 
     #[test]
     fn split_brain_requires_both_nodes_active_for_the_same_group() {
         let mut facts = active_active_pair();
-        assert_eq!(evaluate_verdict(&facts).failed, []);
+        assert_eq!(evaluate_ha_health(&facts).failed, []);
         facts.groups[1].local_epoch = EPOCH;
         let (verdict, _, found) = worst_failure(&facts);
         assert_eq!(verdict, Verdict::SplitBrain);
@@ -139,7 +141,7 @@ mod tests {
     #[test]
     fn failed_forwarding_over_the_ha_links_degrades_the_verdict() {
         let mut facts = active_active_pair();
-        facts.is_fabric_down = true;
+        facts.is_ha_link_forwarding_down = true;
         let (verdict, check, _) = worst_failure(&facts);
         assert_eq!((verdict, check), (Verdict::Degraded, Check::HaLinks));
     }
@@ -147,8 +149,11 @@ mod tests {
     #[test]
     fn blocked_heartbeat_port_is_reported_instead_of_a_missing_active_node() {
         let mut facts = active_active_pair();
-        (facts.groups[1].peer_epoch, facts.groups[1].blocked_port) = (None, Some(7403));
-        let failed = evaluate_verdict(&facts).failed;
+        (
+            facts.groups[1].peer_epoch,
+            facts.groups[1].blocked_heartbeat_port,
+        ) = (None, Some(7403));
+        let failed = evaluate_ha_health(&facts).failed;
         assert!(
             matches!(&failed[..], [only] if only.next_step.contains("7403")),
             "{failed:?}"

@@ -28,7 +28,7 @@ pub enum RoutingFault {
 
 impl RoutingFault {
     /// The advice to operators for this fault.
-    pub const fn next_step(&self) -> &'static str {
+    pub const fn operator_advice(&self) -> &'static str {
         match self {
             Self::MissingProgram(_) => {
                 "install the package frr ('apt-get install frr'), or correct frr-directory in node.toml; connected and static \
@@ -53,7 +53,7 @@ impl RoutingFault {
     }
 
     /// Whether FRR itself is missing or failing, as opposed to a protocol or replication problem.
-    pub(super) const fn is_stack_failure(&self) -> bool {
+    pub(super) const fn is_frr_failure(&self) -> bool {
         match self {
             Self::MissingProgram(_) | Self::Namespace(_) | Self::Daemon(_) => true,
             Self::Convergence { .. } | Self::ReplicaLag | Self::Neighbor(_) => false,

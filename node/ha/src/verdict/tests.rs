@@ -51,7 +51,7 @@ fn healthy_node(name: &str, role: NodeRole) -> NodeFacts {
 
 /// A healthy pair: active node a, ready standby b, a witness and two HA links.
 pub(crate) fn healthy_pair() -> PairFacts {
-    let link = |name: &str| LinkFacts {
+    let link = |name: &str| HaLinkFacts {
         name: Name::from(name),
         up: true,
         peer_receives_heartbeats: true,
@@ -60,18 +60,18 @@ pub(crate) fn healthy_pair() -> PairFacts {
     PairFacts {
         groups: Vec::new(),
         failed_drills: Vec::new(),
-        is_fabric_down: false,
+        is_ha_link_forwarding_down: false,
         sees_other_vrrp_router: false,
         maintenance: Vec::new(),
         local: healthy_node("a", NodeRole::Active),
         peer: Some(PeerFacts {
             name: "b".to_owned(),
             has_heartbeats: true,
-            has_invalid_datagrams: false,
-            differing_revision: None,
+            sends_invalid_heartbeats: false,
+            mismatched_config_revision: None,
             responds_to_raft: true,
             clock_offset: Duration::ZERO,
-            active: None,
+            active_epoch: None,
             report: Some(healthy_node("b", NodeRole::StandbyReady)),
         }),
         witness: Some(WitnessFacts {
@@ -82,9 +82,9 @@ pub(crate) fn healthy_pair() -> PairFacts {
             excessive_rtt: None,
         }),
         links: vec![link("ha0"), link("ha1")],
-        committed_tables_match: Some(true),
-        candidates: Vec::new(),
-        overdue_standby: None,
+        session_tables_match: Some(true),
+        superseded_config_names: Vec::new(),
+        standby_overdue_for_drill: None,
     }
 }
 
@@ -92,7 +92,7 @@ pub(crate) fn healthy_pair() -> PairFacts {
 fn verdict_after_change(change: impl Fn(&mut PairFacts)) -> (Verdict, Vec<Check>) {
     let mut facts = healthy_pair();
     change(&mut facts);
-    let judgement = evaluate_verdict(&facts);
+    let judgement = evaluate_ha_health(&facts);
     for failed in &judgement.failed {
         assert!(!failed.found.is_empty() && !failed.next_step.is_empty());
     }
@@ -116,8 +116,8 @@ pub(crate) fn peer_report_mut(facts: &mut PairFacts) -> &mut NodeFacts {
 fn invalid_datagrams_instead_of_heartbeats_suggest_a_key_mismatch() {
     let mut facts = healthy_pair();
     let peer = peer_mut(&mut facts);
-    (peer.has_heartbeats, peer.has_invalid_datagrams) = (false, true);
-    let judgement = evaluate_verdict(&facts);
+    (peer.has_heartbeats, peer.sends_invalid_heartbeats) = (false, true);
+    let judgement = evaluate_ha_health(&facts);
     assert_eq!(judgement.verdict, Verdict::Unprotected);
     let mut steps = judgement.failed.iter().map(|failed| &failed.next_step);
     assert!(steps.any(|step| step.contains("heartbeat.key")));
@@ -126,7 +126,7 @@ fn invalid_datagrams_instead_of_heartbeats_suggest_a_key_mismatch() {
 #[test]
 fn peer_with_a_different_revision_and_a_damaged_store_degrades_the_verdict() {
     let checks = verdict_after_change(|facts| {
-        peer_mut(facts).differing_revision = Some(Revision(6));
+        peer_mut(facts).mismatched_config_revision = Some(Revision(6));
         peer_report_mut(facts).storage.damaged = vec!["/data/control.damaged".to_owned()];
     });
     let expected = vec![Check::Configuration, Check::Storage];
@@ -173,7 +173,7 @@ fn a_healthy_pair_is_protected_seen_from_either_node() {
     let from_the_standby = verdict_after_change(|facts| {
         facts.local = healthy_node("b", NodeRole::StandbyReady);
         let peer = peer_mut(facts);
-        peer.active = Some(EPOCH);
+        peer.active_epoch = Some(EPOCH);
         peer.report = Some(healthy_node("a", NodeRole::Active));
     });
     assert_eq!(from_the_standby, (Verdict::Protected, Vec::new()));
@@ -201,7 +201,7 @@ fn severe_faults_give_unprotected_no_quorum_or_split_brain() {
         (Verdict::NoQuorum, vec![Check::Quorum])
     );
     assert_eq!(
-        verdict_after_change(|facts| peer_mut(facts).active = Some(Epoch(0x202))).0,
+        verdict_after_change(|facts| peer_mut(facts).active_epoch = Some(Epoch(0x202))).0,
         Verdict::SplitBrain
     );
     assert_eq!(
@@ -216,7 +216,7 @@ fn severe_faults_give_unprotected_no_quorum_or_split_brain() {
         (Verdict::Unprotected, vec![Check::Interfaces])
     );
     assert_eq!(
-        verdict_after_change(|facts| facts.committed_tables_match = Some(false)),
+        verdict_after_change(|facts| facts.session_tables_match = Some(false)),
         (Verdict::Unprotected, vec![Check::Drift])
     );
     assert_eq!(
@@ -360,7 +360,7 @@ fn unknown_values_do_not_fail_any_check() {
         facts.local.storage.free_percent = None;
         facts.local.verified_ago = None;
         facts.witness = None;
-        facts.committed_tables_match = None;
+        facts.session_tables_match = None;
     });
     assert_eq!(unknown, (Verdict::Protected, Vec::new()));
 }
@@ -381,7 +381,7 @@ fn failures_sort_by_severity_and_maintenance_does_not_mask_split_brain() {
     assert_eq!(checks.first(), Some(&Check::Maintenance));
     let (verdict, checks) = verdict_after_change(|facts| {
         facts.maintenance = vec![Maintenance::Router];
-        peer_mut(facts).active = Some(Epoch(0x202));
+        peer_mut(facts).active_epoch = Some(Epoch(0x202));
     });
     assert_eq!(verdict, Verdict::SplitBrain);
     assert!(checks.contains(&Check::Maintenance));
@@ -390,8 +390,8 @@ fn failures_sort_by_severity_and_maintenance_does_not_mask_split_brain() {
 #[test]
 fn superseded_configurations_are_reported_with_the_drop_command() {
     let mut facts = healthy_pair();
-    facts.candidates = vec![Name::from("a-r2"), Name::from("a-r3")];
-    let judgement = evaluate_verdict(&facts);
+    facts.superseded_config_names = vec![Name::from("a-r2"), Name::from("a-r3")];
+    let judgement = evaluate_ha_health(&facts);
     let [failed] = judgement.failed.as_slice() else {
         panic!("{judgement:?}");
     };
@@ -407,12 +407,12 @@ fn superseded_configurations_are_reported_with_the_drop_command() {
 fn overdue_standby_is_reported_with_the_drill_command() {
     for (was_never_active, expected) in [(true, "has not been active"), (false, "40 days ago")] {
         let mut facts = healthy_pair();
-        facts.overdue_standby = Some(OverdueFailoverDrill {
+        facts.standby_overdue_for_drill = Some(OverdueFailoverDrill {
             name: "b".to_owned(),
             days_inactive: 40,
             was_never_active,
         });
-        let judgement = evaluate_verdict(&facts);
+        let judgement = evaluate_ha_health(&facts);
         let [failed] = judgement.failed.as_slice() else {
             panic!("{judgement:?}");
         };
@@ -431,7 +431,7 @@ fn no_quorum_advice_names_the_required_votes_and_refers_to_show_cluster() {
         let mut facts = healthy_pair();
         facts.witness = facts.witness.filter(|_| with_witness);
         facts.local.control = Quorum::NoLeader;
-        let judgement = evaluate_verdict(&facts);
+        let judgement = evaluate_ha_health(&facts);
         judgement.failed.into_iter().next().unwrap().next_step
     };
     assert!(next_step(false).contains("both nodes are needed"));
@@ -439,7 +439,7 @@ fn no_quorum_advice_names_the_required_votes_and_refers_to_show_cluster() {
     let mut facts = healthy_pair();
     facts.local.control = Quorum::NoLeader;
     facts.witness.as_mut().unwrap().is_voter = false;
-    let judgement = evaluate_verdict(&facts);
+    let judgement = evaluate_ha_health(&facts);
     let lacking = judgement.failed.iter().find(|it| it.check == Check::Quorum);
     let found = &lacking.unwrap().next_step;
     assert!(found.contains("both nodes are needed"), "{found}");

@@ -67,7 +67,7 @@ pub(crate) async fn await_applied_locally(ctx: &NodeView, revision: Revision) ->
 
 /// Waits up to `APPLY_TIMEOUT` for `revision` to be committed locally, and returns the control state either way.
 pub(crate) async fn await_revision(ctx: &NodeView, revision: Revision) -> Arc<ControlState> {
-    let mut committed = ctx.cluster.control.watch();
+    let mut committed = ctx.cluster.control.watch_committed_state();
     let arrived = committed.wait_for(|state| state.revision() >= revision);
     // A timeout only makes the reply less detailed. Drop the watch guard before reading the state again, or a waiting
     // writer would deadlock.

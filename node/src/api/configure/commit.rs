@@ -32,10 +32,10 @@ use crate::process::format::{millis, refused};
 use crate::review::{problem_lines, review_config};
 use crate::status::NodeView;
 use crate::status::quorum::quorum_error;
-use crate::telemetry::spans::{replicate_span, validate_span};
+use crate::telemetry::spans::{config_replication_span, config_validation_span};
 
 /// The time limit for the peer to validate a configuration, before the allowance for its size.
-const PEER_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
+const PEER_VALIDATION_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Validates the configuration in `commit`, commits it through Raft, and waits until both nodes have applied it.
 pub(crate) async fn commit_config(
@@ -43,30 +43,31 @@ pub(crate) async fn commit_config(
     commit: CommitParams,
     author: String,
 ) -> Result<CommitConfigReply, ApiError> {
-    let (started, validation) = (ctx.view.clock.now(), validate_span());
-    let needs_base = commit.text.contains(SECRET_MASK) || !commit.edits.is_empty();
+    let (started, validation) = (ctx.view.clock.now(), config_validation_span());
+    let needs_base = commit.config_text.contains(SECRET_MASK) || !commit.edit_commands.is_empty();
     if let Some(base) = commit.base_revision.filter(|_| needs_base) {
         // Hidden secrets and edits refer to the base revision, which the client may just have read from the peer.
         await_revision(&ctx.view, base).await;
     }
     let (known, by) = (ctx.view.cluster.control.state(), author.clone());
     let cache = ctx.view.config_cache.clone();
-    let proposal =
-        Arc::new(run_blocking(move || CommitProposal::resolve(commit, &by, known, cache)).await?);
+    let proposal = Arc::new(
+        run_blocking(move || CommitProposal::from_request(commit, &by, known, cache)).await?,
+    );
     let reply = validate_proposal(ctx, &proposal)
         .instrument(validation)
         .await?;
     if reply.outcome == "stale" || proposal.commit.dry_run {
         return Ok(reply);
     }
-    let (base, replication) = (proposal.base_revision, replicate_span());
+    let (base, replication) = (proposal.base_revision, config_replication_span());
     let at_unix_ms = ctx.view.clock.unix_millis();
     let confirm_by_unix_ms = store_comment_and_deadline(ctx, &proposal, &author, at_unix_ms)
         .instrument(replication.clone())
         .await?;
     let command = ControlCommand::SetConfig {
         base,
-        text: proposal.text.clone(),
+        text: proposal.config_text.clone(),
         author,
         at_unix_ms,
     };
@@ -75,7 +76,7 @@ pub(crate) async fn commit_config(
         Ok(ControlOutcome::ConfigSet { revision }) => Ok(CommitConfigReply {
             outcome: "committed".to_owned(),
             revision: revision.0,
-            cut_off: peer_missing_commits(&ctx.view),
+            cut_off: name_of_peer_missing_commits(&ctx.view),
             confirm_by_unix_ms,
             ..await_applied_on_both_nodes(ctx, revision, started, reply).await
         }),
@@ -85,7 +86,7 @@ pub(crate) async fn commit_config(
                 let reason = lagging_node_message(&ctx.view, known.revision(), current);
                 return Err(ApiError::Refused { reason });
             }
-            run_blocking(move || Ok(proposal.stale_reply(&known))).await
+            run_blocking(move || Ok(proposal.outdated_base_reply(&known))).await
         }
         Ok(other) => Err(ApiError::refused(other)),
         Err(ProposeError::NoLeader { .. }) if let Some(reason) = quorum_error(&ctx.view) => {
@@ -103,31 +104,33 @@ async fn validate_proposal(
     let (view, shared) = (ctx.view.clone(), Arc::clone(proposal));
     let (local, unchecked) = tokio::join!(
         run_blocking(move || {
-            let checked = check_config(&view, &shared.text)?;
-            let reply = if shared.is_stale() {
-                Ok(shared.stale_reply(&shared.committed_state))
+            let checked = check_config(&view, &shared.config_text)?;
+            let reply = if shared.has_outdated_base_revision() {
+                Ok(shared.outdated_base_reply(&shared.committed_state))
             } else {
                 shared.preview()
             };
-            let reply =
-                reply.and_then(|reply| add_policy_review(&view, &shared, &checked.valid, reply));
-            Ok((commit_impact(&view, &checked.valid), checked, reply))
+            let reply = reply.and_then(|reply| {
+                add_policy_warnings_and_diff(&view, &shared, &checked.config, reply)
+            });
+            Ok((commit_impact(&view, &checked.config), checked, reply))
         }),
         validate_on_peer(ctx, proposal),
     );
     let (mut impact, checked, reply) = local?;
-    upgrade::check_setting_versions(&ctx.view.cluster.control, &checked.tree).await?;
+    upgrade::check_cluster_supports_settings(&ctx.view.cluster.control, &checked.parsed_tree)
+        .await?;
     if let Some(reason) = quorum_error(&ctx.view).filter(|_| !proposal.commit.dry_run) {
         return Err(ApiError::Refused { reason });
     }
     let reply = reply?;
-    if proposal.is_stale() {
+    if proposal.has_outdated_base_revision() {
         return Ok(reply);
     }
-    impact.extend(session_loss_messages(&ctx.view, &checked.valid).await);
+    impact.extend(session_loss_messages(&ctx.view, &checked.config).await);
     Ok(CommitConfigReply {
         impact,
-        after_restart: restart_reasons(&ctx.view, &checked.valid),
+        after_restart: settings_needing_restart(&ctx.view, &checked.config),
         unchecked: unchecked?,
         ..reply
     })
@@ -135,13 +138,13 @@ async fn validate_proposal(
 
 /// Adds policy warnings and the changes in allowed traffic to `reply`. Fails if `next` violates one of its configured
 /// assertions.
-fn add_policy_review(
+fn add_policy_warnings_and_diff(
     ctx: &NodeView,
     proposal: &CommitProposal,
     next: &Valid,
     reply: CommitConfigReply,
 ) -> Result<CommitConfigReply, ApiError> {
-    if proposal.is_stale() {
+    if proposal.has_outdated_base_revision() {
         return Ok(reply);
     }
     let (state, cache) = (&proposal.committed_state, &ctx.config_cache);
@@ -208,12 +211,13 @@ async fn validate_on_peer(
     ctx: &Api,
     proposal: &CommitProposal,
 ) -> Result<Option<String>, ApiError> {
-    let should_validate = !proposal.commit.skips_peer_validation && !proposal.is_stale();
+    let should_validate =
+        !proposal.commit.skips_peer_validation && !proposal.has_outdated_base_revision();
     let Some(peer) = ctx.view.identity.peer().filter(|_| should_validate) else {
         return Ok(None);
     };
-    let request = Request::ValidateConfig(proposal.text.clone());
-    let timeout = PEER_CHECK_TIMEOUT + extra_time_for_config_size(&proposal.text);
+    let request = Request::ValidateConfig(proposal.config_text.clone());
+    let timeout = PEER_VALIDATION_TIMEOUT + extra_time_for_config_size(&proposal.config_text);
     match ctx.peer.call(request, timeout).await {
         Ok(None::<String>) => Ok(None),
         Ok(Some(objection)) => Err(refused(&format!(
@@ -235,12 +239,12 @@ pub(crate) fn check_config(ctx: &NodeView, text: &str) -> Result<Arc<ValidatedCo
         let list = problem_lines(&problems);
         refused(format!("the configuration is not valid:\n{list}"))
     })?;
-    check_devices(ctx, &checked.valid)?;
+    check_devices(ctx, &checked.config)?;
     // Every node of the cluster must appear in the configuration.
     for member in ctx.cluster.control.status().members {
         if member.kind == MemberKind::Node {
             let located = plan::find_router_and_node(
-                &checked.valid,
+                &checked.config,
                 &ctx.identity.router,
                 member.name.as_str(),
             );
@@ -284,7 +288,7 @@ fn check_devices(ctx: &NodeView, next: &Valid) -> Result<(), ApiError> {
 }
 
 /// The peer's name, if it is forwarding but receives no committed changes; otherwise `None`.
-fn peer_missing_commits(ctx: &NodeView) -> Option<String> {
+fn name_of_peer_missing_commits(ctx: &NodeView) -> Option<String> {
     let verdict = ctx.health.get();
     let peer = ctx.identity.peer()?;
     let reasons = &verdict.assessment.reasons;
@@ -307,7 +311,7 @@ fn lagging_node_message(ctx: &NodeView, known: Revision, current: Revision) -> S
 }
 
 /// The settings in `next` that take effect only after this node restarts.
-fn restart_reasons(ctx: &NodeView, next: &Valid) -> Vec<String> {
+fn settings_needing_restart(ctx: &NodeView, next: &Valid) -> Vec<String> {
     let needed = restart::restart_reason(&ctx.startup_config, next, &ctx.identity);
     let what = needed.map(|_| restart::RESTART_REASON_TEXT.to_owned());
     what.into_iter().collect()
@@ -329,7 +333,7 @@ pub(crate) fn show_config_reply(
             ..config_reply(record, committed)
         });
     }
-    let record = Arc::clone(&ctx.running_config.get().record);
+    let record = Arc::clone(&ctx.running_config.get().commit_record);
     Ok(config_reply(&record, committed))
 }
 

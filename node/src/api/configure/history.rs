@@ -22,7 +22,7 @@ use crate::status::quorum::quorum_error;
 
 pub(crate) fn config_history_reply(ctx: &NodeView) -> ConfigHistoryReply {
     let committed = ctx.cluster.control.state();
-    let reverted = ctx.running_config.get().reverted_revision;
+    let reverted = ctx.running_config.get().locally_rolled_back_revision;
     let row = |record: &ConfigRecord| {
         let annotation = committed.annotations().for_commit(record);
         let is_reverted = reverted == Some(record.revision);
@@ -103,7 +103,6 @@ pub(crate) async fn confirm_config(ctx: &Api, by: Caller) -> Result<ConfirmConfi
     )))
 }
 
-/// The history record of `revision`, or an error that lists the available revisions.
 pub(crate) fn history_record(
     committed: &ControlState,
     revision: Revision,
@@ -127,7 +126,7 @@ pub(super) fn validated_revision(
 ) -> Option<Arc<Valid>> {
     let text = &committed.history().get(revision)?.text;
     // An old revision must not displace the running one from the cache.
-    let cached = cache.get(text).map(|it| Arc::clone(&it.valid));
+    let cached = cache.get(text).map(|it| Arc::clone(&it.config));
     cached.or_else(|| config::check(text).ok().map(Arc::new))
 }
 
@@ -149,7 +148,7 @@ pub(crate) fn config_change_row(change: &Change) -> ConfigChange {
 }
 
 /// Whether the newest commit still awaits confirmation or its rollback.
-pub(super) fn is_unconfirmed(known: &ControlState) -> bool {
+pub(super) fn has_unconfirmed_commit(known: &ControlState) -> bool {
     matches!(known.confirmation_state(), Some(Pending { .. } | Expired))
 }
 
@@ -160,7 +159,7 @@ pub(crate) fn check_may_confirm(
     by: &str,
     is_confined: bool,
 ) -> Result<(), ApiError> {
-    let is_restricted = is_confined && is_unconfirmed(known);
+    let is_restricted = is_confined && has_unconfirmed_commit(known);
     let name = |author: &str| author.split(' ').next().map(str::to_owned);
     let is_foreign = |record: &&ConfigRecord| name(&record.author) != name(by);
     match known.config().filter(|it| is_restricted && is_foreign(it)) {

@@ -3,26 +3,25 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use config::Valid;
-use config::valid::{Node, Router, SessionRecovery};
+use config::valid::{LostSessionDetection, Node, Router};
 use types::Name;
-use types::retention::MAX_SERIES;
+use types::retention::MAX_METRIC_SERIES;
 use types::stat::MetricFamily;
 use wire::svr::Capabilities;
 
 use crate::status::NodeView;
-use crate::status::readings::all_readings;
+use crate::status::readings::all_metric_readings;
 
-/// Maximum number of names listed in one impact message.
 const MAX_LISTED_NAMES: usize = 8;
 
 /// Describes the impact of replacing the running configuration with `next`, with one message per affected area.
 pub(crate) fn commit_impact(ctx: &NodeView, next: &Valid) -> Vec<String> {
-    let now = ctx.running_config.get().committed.clone();
+    let now = ctx.running_config.get().config_without_leases.clone();
     let name = &ctx.identity.router;
     let Some((old, new)) = now.router(name).zip(next.router(name)) else {
         return Vec::new();
     };
-    let mut sentences = session_impact(ctx, [&now, next], [old, new]);
+    let mut sentences = describe_affected_sessions(ctx, [&now, next], [old, new]);
     let devices = [old, new].map(|it| {
         it.nodes.iter().flat_map(|node| {
             let devices = node.device_interfaces.iter();
@@ -47,17 +46,17 @@ pub(crate) fn commit_impact(ctx: &NodeView, next: &Valid) -> Vec<String> {
         let note = "Routes: the routing stack is reconfigured, which may affect its neighbours.";
         sentences.push(note.to_owned());
     }
-    if (&old.monitoring.retention, &old.monitoring.profiles)
-        != (&new.monitoring.retention, &new.monitoring.profiles)
+    if (&old.monitoring.retention_tiers, &old.monitoring.profiles)
+        != (&new.monitoring.retention_tiers, &new.monitoring.profiles)
     {
-        sentences.extend(metric_disk_impact(ctx, old, new));
+        sentences.extend(describe_metric_disk_use_change(ctx, old, new));
     }
     let checks = |it: &Valid| {
         let recovery = &it.authority().session_recovery;
-        matches!(recovery, SessionRecovery::InactivityBased(_))
+        matches!(recovery, LostSessionDetection::InactivityBased(_))
     };
     if checks(next) && !checks(&now) {
-        sentences.extend(health_check_warning(ctx, new));
+        sentences.extend(svr_health_check_support_warning(ctx, new));
     }
     sentences
 }
@@ -68,9 +67,9 @@ pub(crate) fn commit_impact(ctx: &NodeView, next: &Valid) -> Vec<String> {
 fn unconfigured_devices_warning(ctx: &NodeView, old: &Router, new: &Router) -> Option<String> {
     let devices = |node: &Node| -> BTreeSet<String> {
         let ports = node.device_interfaces.iter();
-        let ports = ports.filter(|it| it.host_device.is_none());
-        let names = ports.map(|it| &it.interface_name);
-        names.chain(&node.disabled_devices).cloned().collect()
+        let ports = ports.filter(|it| it.host_veth_name.is_none());
+        let names = ports.map(|it| &it.linux_device_name);
+        names.chain(&node.disabled_linux_devices).cloned().collect()
     };
     let mut released = BTreeSet::new();
     for node in &old.nodes {
@@ -92,16 +91,16 @@ fn unconfigured_devices_warning(ctx: &NodeView, old: &Router, new: &Router) -> O
 }
 
 /// Warns about the SVR peers of `router` that have not announced support for session health checks.
-fn health_check_warning(ctx: &NodeView, router: &Router) -> Option<String> {
-    let peers = ctx.data_plane.status().peers();
+fn svr_health_check_support_warning(ctx: &NodeView, router: &Router) -> Option<String> {
+    let peers = ctx.data_plane.status().svr_peers();
     let supports_health_check = |peer: &Name| {
         let mut paths = peers.paths.iter().filter(|it| it.plan.peer == *peer);
-        paths.any(|it| it.state.capabilities.has(Capabilities::HEALTH_CHECK))
+        paths.any(|it| it.state.capabilities.has(Capabilities::TLV_HEALTH_CHECK))
     };
     let peers_of_router = router.adjacencies.iter().map(|it| &it.peer);
     let others = peers_of_router.filter(|it| !supports_health_check(it));
     let others: BTreeSet<_> = others.map(ToString::to_string).collect();
-    let next_step = match peers.active_since {
+    let next_step = match peers.node_active_since {
         Some(_) => "See 'tandem show peers', and upgrade those that are up",
         None => "This node is the standby and has no peer status: validate on the active node",
     };
@@ -114,11 +113,15 @@ fn health_check_warning(ctx: &NodeView, router: &Router) -> Option<String> {
 
 /// Describes how many sessions belong to the services and tenants that a commit changes, from counts up to a second
 /// old.
-fn session_impact(ctx: &NodeView, both: [&Valid; 2], routers: [&Router; 2]) -> Vec<String> {
-    let shares = ctx.records.traffic.cloned();
+fn describe_affected_sessions(
+    ctx: &NodeView,
+    both: [&Valid; 2],
+    routers: [&Router; 2],
+) -> Vec<String> {
+    let shares = ctx.monitoring.traffic.cloned();
     let all = shares.total.sessions;
     let sentence = |family, label: &str, names: BTreeSet<String>| {
-        let stats = shares.stats_of_family(family);
+        let stats = shares.stats_of_metric_family(family);
         let matching = stats.filter(|(name, _)| names.contains(name.as_str()));
         let affected: u64 = matching.map(|(_, it)| it.sessions).sum();
         let names = format_names(&names);
@@ -138,8 +141,8 @@ fn session_impact(ctx: &NodeView, both: [&Valid; 2], routers: [&Router; 2]) -> V
 }
 
 /// Describes the change in disk use of the metric history. Assumes that the peer has as many series as this node.
-fn metric_disk_impact(ctx: &NodeView, old: &Router, new: &Router) -> Option<String> {
-    let readings = all_readings(ctx);
+fn describe_metric_disk_use_change(ctx: &NodeView, old: &Router, new: &Router) -> Option<String> {
+    let readings = all_metric_readings(ctx);
     let [(before, _), (after, series)] = [old, new].map(|router| {
         let tiers: Vec<_> = readings
             .iter()
@@ -149,14 +152,14 @@ fn metric_disk_impact(ctx: &NodeView, old: &Router, new: &Router) -> Option<Stri
                     .retention_tier_of(*metric, &it.series.labels)
             })
             .collect();
-        let each = router.monitoring.retention.iter().map(|kept| {
+        let each = router.monitoring.retention_tiers.iter().map(|kept| {
             let series = tiers.iter().filter(|tier| **tier >= kept.tier).count();
             metrics::estimated_disk_bytes(*kept, router.nodes.len() * series)
         });
         (each.sum::<u64>().div_ceil(1 << 20), tiers.len())
     });
-    (after != before || series > MAX_SERIES).then(|| format!(
-        "Metrics: their history will take up to {after} MiB of each node's disk instead of {before} MiB, with this node's {series} series (of {MAX_SERIES} allowed)."
+    (after != before || series > MAX_METRIC_SERIES).then(|| format!(
+        "Metrics: their history will take up to {after} MiB of each node's disk instead of {before} MiB, with this node's {series} series (of {MAX_METRIC_SERIES} allowed)."
     ))
 }
 

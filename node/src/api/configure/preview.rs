@@ -3,7 +3,7 @@
 //! Revisions are read with their secrets hidden, so no reply depends on a stored secret.
 
 use config::edit::{MergeSide, diff, merge};
-use config::secrets::{fill_placeholders, mask_secrets};
+use config::secrets::{mask_secrets, replace_masks_with_dummy_secrets};
 use config::{Candidate, Problem};
 use ops::ApiError;
 use proto::ops::{ConfigProblem, PreviewConfigReply, PreviewConfigRequest};
@@ -45,9 +45,10 @@ pub(crate) fn preview_config(
         let changes = diff(&original, &candidate);
         reply.change_count = changes.len().try_into().unwrap_or(u64::MAX);
         reply.changes = config_change_rows(&changes);
-        reply.json = Some(config::json::write(&candidate).to_string());
+        reply.json = Some(config::json::config_to_json(&candidate).to_string());
     }
-    let (valid, mut problems) = config::examine(&fill_placeholders(&reply.text));
+    let (valid, mut problems) =
+        config::parse_and_validate_with_counts(&replace_masks_with_dummy_secrets(&reply.text));
     if let Some(valid) = valid {
         let is_changed = reply.change_count > 0;
         let old =
@@ -73,6 +74,6 @@ fn config_problem_row(problem: &Problem) -> ConfigProblem {
         path: problem.path.clone(),
         value: problem.value.clone(),
         reason: problem.reason.clone(),
-        next_step: problem.next_step.clone(),
+        next_step: problem.suggested_fix.clone(),
     }
 }

@@ -12,7 +12,7 @@ use raft_state::{Checksum, ControlState};
 use types::Revision;
 
 use super::history::{
-    check_comment, check_may_confirm, config_change_row, history_record, is_unconfirmed,
+    check_comment, check_may_confirm, config_change_row, has_unconfirmed_commit, history_record,
     parse_config_record,
 };
 use crate::configuration::cache::ConfigCache;
@@ -20,7 +20,6 @@ use crate::process::format::refused;
 
 /// Maximum number of changes or conflicts in a reply, and of edits in a request.
 const MAX_LISTED_CHANGES: usize = 1_000;
-/// The allowed range of a `commit confirmed` timeout.
 const CONFIRM_TIMEOUT_RANGE: std::ops::RangeInclusive<Duration> =
     Duration::from_secs(1)..=Duration::from_hours(24);
 
@@ -30,14 +29,14 @@ pub(crate) struct CommitProposal {
     pub(crate) commit: CommitParams,
     pub(crate) base_revision: Revision,
     /// The complete configuration, with hidden secrets restored.
-    pub(crate) text: String,
+    pub(crate) config_text: String,
     /// The committed control state at the time of the request.
     pub(crate) committed_state: Arc<ControlState>,
     cache: ConfigCache,
 }
 
 impl CommitProposal {
-    pub(crate) fn resolve(
+    pub(crate) fn from_request(
         mut commit: CommitParams,
         author: &str,
         committed: Arc<ControlState>,
@@ -46,21 +45,21 @@ impl CommitProposal {
         let known = &*committed;
         check_comment(&commit.comment)?;
         check_confirm_timeout(&commit, known)?;
-        check_may_confirm(known, author, commit.allowed_resources.is_some())?;
-        check_base_is_known(&commit, known)?;
+        check_may_confirm(known, author, commit.writable_config_paths.is_some())?;
+        check_base_revision_received(&commit, known)?;
         let base_revision = commit.base_revision.unwrap_or_else(|| known.revision());
-        let typed = std::mem::take(&mut commit.text);
+        let typed = std::mem::take(&mut commit.config_text);
         let sources = [
             !typed.is_empty(),
-            !commit.edits.is_empty(),
-            commit.rollback_count.is_some(),
+            !commit.edit_commands.is_empty(),
+            commit.commits_to_roll_back.is_some(),
         ];
         if sources.into_iter().filter(|is_taken| *is_taken).count() > 1 {
             return Err(refused(
                 "a commit takes a text, edits or a rollback, but only one of them",
             ));
         }
-        let text = if let Some(back) = commit.rollback_count {
+        let text = if let Some(back) = commit.commits_to_roll_back {
             let earlier = base_revision.0.checked_sub(back.into());
             let earlier = earlier.filter(|it| *it > 0);
             let too_far = || {
@@ -74,9 +73,9 @@ impl CommitProposal {
                 commit.comment = format!("rollback to revision {}", record.revision.0);
             }
             record.text.clone()
-        } else if !commit.edits.is_empty() {
+        } else if !commit.edit_commands.is_empty() {
             let base = parsed_revision(known, base_revision, &cache)?;
-            apply_edits(base, &commit.edits)?
+            apply_edits(base, &commit.edit_commands)?
         } else {
             // If the base has left the history, use the running configuration: the commit should fail as stale, not for
             // missing secrets.
@@ -86,7 +85,7 @@ impl CommitProposal {
         Ok(Self {
             commit,
             base_revision,
-            text: config::text_for_cluster_version(text, known.cluster_version()),
+            config_text: config::text_for_cluster_version(text, known.cluster_version()),
             committed_state: committed,
             cache,
         })
@@ -94,7 +93,7 @@ impl CommitProposal {
 
     /// Whether this node has a revision newer than the commit's base revision. A dry run is also stale if this node
     /// lacks its base.
-    pub(crate) fn is_stale(&self) -> bool {
+    pub(crate) fn has_outdated_base_revision(&self) -> bool {
         let known = self.committed_state.revision();
         self.base_revision < known || self.commit.dry_run && self.base_revision != known
     }
@@ -105,7 +104,7 @@ impl CommitProposal {
         let known = &self.committed_state;
         let changes = parsed_revision(known, self.base_revision, &self.cache)
             .map(|base| diff(&base, &self.parsed_config()));
-        let changes = match &self.commit.allowed_resources {
+        let changes = match &self.commit.writable_config_paths {
             None => changes.unwrap_or_default(),
             Some(resources) => {
                 let changes = changes?;
@@ -127,7 +126,7 @@ impl CommitProposal {
 
     /// Builds the reply to a commit with an outdated base revision: the changes committed since then, and the conflicts
     /// with them.
-    pub(crate) fn stale_reply(&self, known: &ControlState) -> CommitConfigReply {
+    pub(crate) fn outdated_base_reply(&self, known: &ControlState) -> CommitConfigReply {
         let trees = [self.base_revision, known.revision()]
             .map(|revision| parsed_revision(known, revision, &self.cache));
         let (changes, conflicts) = match trees {
@@ -162,8 +161,10 @@ impl CommitProposal {
 
     /// The parsed configuration, or an empty one if the text is invalid.
     fn parsed_config(&self) -> Candidate {
-        let validated = self.cache.validate(&self.text);
-        validated.map(|it| it.tree.clone()).unwrap_or_default()
+        let validated = self.cache.validate(&self.config_text);
+        validated
+            .map(|it| it.parsed_tree.clone())
+            .unwrap_or_default()
     }
 }
 
@@ -190,13 +191,18 @@ fn parsed_revision(
 ) -> Result<Candidate, ApiError> {
     let record = history_record(known, revision)?;
     let cached = cache.get(&record.text);
-    cached.map_or_else(|| parse_config_record(record), |it| Ok(it.tree.clone()))
+    cached.map_or_else(
+        || parse_config_record(record),
+        |it| Ok(it.parsed_tree.clone()),
+    )
 }
 
-/// Refuses a commit that depends on a base revision which this node has not received yet.
-fn check_base_is_known(commit: &CommitParams, known: &ControlState) -> Result<(), ApiError> {
-    let needs_base = commit.text.contains(SECRET_MASK)
-        || !commit.edits.is_empty()
+fn check_base_revision_received(
+    commit: &CommitParams,
+    known: &ControlState,
+) -> Result<(), ApiError> {
+    let needs_base = commit.config_text.contains(SECRET_MASK)
+        || !commit.edit_commands.is_empty()
         || commit.confirm_within.is_some();
     let unknown = commit.base_revision.filter(|base| *base > known.revision());
     match unknown.filter(|_| needs_base) {
@@ -217,7 +223,7 @@ fn check_confirm_timeout(commit: &CommitParams, known: &ControlState) -> Result<
             "the confirmation timeout must be between one second and one day",
         ));
     }
-    if is_unconfirmed(known) {
+    if has_unconfirmed_commit(known) {
         return Err(refused(
             "the running configuration is itself unconfirmed: confirm it or roll it back first",
         ));

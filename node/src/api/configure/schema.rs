@@ -36,7 +36,9 @@ fn leaf_value_schema(leaf: &Leaf) -> SchemaItem {
         Kind::Only(word) => (vec![word], None),
         Kind::Reference(list) => (Vec::new(), Some(list)),
         Kind::Source => (Vec::new(), Some("tenant")),
-        Kind::Condition(kind) | Kind::Member(kind) => (kind.keywords(), kind.referenced_list()),
+        Kind::Condition(kind) | Kind::Member(kind) => {
+            (kind.keywords(), kind.referenced_config_list())
+        }
         _ => (Vec::new(), None),
     };
     SchemaItem {
@@ -45,7 +47,7 @@ fn leaf_value_schema(leaf: &Leaf) -> SchemaItem {
         reference: reference.map(str::to_owned),
         default_value: leaf.default_value().map(str::to_owned),
         unit: leaf.unit.to_owned(),
-        required: matches!(leaf.presence, Presence::Required | Presence::AtLeastOne),
+        required: matches!(leaf.cardinality, Presence::Required | Presence::AtLeastOne),
         secret: leaf.kind.is_secret(),
         ..SchemaItem::default()
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config::Valid;
-use forwarding::analysis::{SessionEffect, session_effect};
+use forwarding::analysis::{SessionDisruption, predict_session_disruption};
 
 use crate::status::NodeView;
 
@@ -32,7 +32,7 @@ pub(super) async fn session_loss_messages(ctx: &NodeView, next: &Arc<Valid>) -> 
     let scan = ctx.data_plane.sessions().list(|row| {
         if row.record.peering.is_none() {
             checked += 1;
-            if let Some(effect) = session_effect(&topology, &routing, &row.record) {
+            if let Some(effect) = predict_session_disruption(&topology, &routing, &row.record) {
                 *counts.entry(effect).or_default() += 1;
             }
         }
@@ -42,11 +42,11 @@ pub(super) async fn session_loss_messages(ctx: &NodeView, next: &Arc<Valid>) -> 
     let sample = if is_complete { "" } else { "a sample of " };
     let sentence = |(effect, count)| {
         let effect = match effect {
-            SessionEffect::Denied => "will end, because policy no longer allows them",
-            SessionEffect::NatChanged => {
+            SessionDisruption::Denied => "will end, because policy no longer allows them",
+            SessionDisruption::NatChanged => {
                 "will end, because their NAT address, NAT target or uplink changes"
             }
-            SessionEffect::Stalled => {
+            SessionDisruption::Stalled => {
                 "will stall, because their service has no service-route or no route"
             }
         };

@@ -38,7 +38,6 @@ pub(super) fn parse_unicast(text: &str) -> Result<IpAddr, ApiError> {
         .ok_or_else(|| ApiError::refused(format!("'{text}' is not a routable unicast IP address")))
 }
 
-/// Parses an optional unicast address, which must be of the same IP family as `destination`.
 pub(super) fn parse_in_family_of(
     text: Option<&str>,
     destination: IpAddr,

@@ -33,7 +33,10 @@ impl Handler<SupportBundleRequest> for Api {
         _: SupportBundleRequest,
         call: &CallContext,
     ) -> Result<SupportBundleReply, ApiError> {
-        let (header, replies) = (self.reply_metadata(), call.bundle_files().await.into_iter());
+        let (header, replies) = (
+            self.reply_metadata(),
+            call.collect_support_bundle_files().await.into_iter(),
+        );
         let mut files: Vec<_> = replies
             .map(|(name, text)| file_or_error(&name, text))
             .collect();
@@ -50,7 +53,10 @@ impl Handler<SupportBundleRequest> for Api {
                 files.push(file_or_error(&format!("proc/{name}"), text));
             }
             let unix_s = header.unix_ms / 1000;
-            let name = format!("tandem-support-{}-{}-{unix_s}", header.router, header.node);
+            let name = format!(
+                "tandem-support-{}-{}-{unix_s}",
+                header.router, header.node_name
+            );
             let data = pack_tar_gz(&name, unix_s, &files)
                 .map_err(|error| ApiError::refused(format!("cannot build the archive: {error}")))?;
             Ok(SupportBundleReply {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use data_encoding::BASE64;
-use forwarding::{Capture, CaptureEnd, CaptureError, CaptureOptions};
+use forwarding::{Capture, CaptureEndReason, CaptureError, CaptureOptions};
 use ops::ApiError;
 use parking_lot::Mutex;
 use proto::ops::{CaptureReply, ReadCaptureRequest, StartCaptureRequest};
@@ -50,7 +50,7 @@ impl CurrentCapture {
             filter: filter::compile_pcap_filter(&request.filter).await?,
         };
         let mut slot = self.0.lock();
-        drop(slot.take_if(|(_, capture)| capture.idle_time() > CAPTURE_IDLE_TIMEOUT));
+        drop(slot.take_if(|(_, capture)| capture.time_since_last_read() > CAPTURE_IDLE_TIMEOUT));
         if slot.is_some() {
             return Err(ApiError::refused(CaptureError::Busy));
         }
@@ -81,7 +81,7 @@ impl CurrentCapture {
             capture.stop();
         }
         let (data, status) = capture.read(MAX_REPLY_DATA_BYTES);
-        let done = status.end.is_some() && data.len() < MAX_REPLY_DATA_BYTES;
+        let done = status.end_reason.is_some() && data.len() < MAX_REPLY_DATA_BYTES;
         if done {
             *slot = None;
         }
@@ -89,9 +89,12 @@ impl CurrentCapture {
             id: request.id.clone(),
             data: BASE64.encode(&data),
             packets: status.packets,
-            lost: status.lost,
+            lost: status.lost_packets,
             done,
-            ended_by: status.end.map_or("", CaptureEnd::as_str).to_owned(),
+            ended_by: status
+                .end_reason
+                .map_or("", CaptureEndReason::as_str)
+                .to_owned(),
             ..CaptureReply::default()
         })
     }

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use forwarding::{EchoOrigin, EchoOutcome, EchoPath, PingHandle};
+use forwarding::{EchoInjectionPoint, EchoOutcome, EchoPath, PingHandle};
 use futures::future::try_join_all;
 use ops::ApiError;
 use proto::ops::{
@@ -12,7 +12,7 @@ use proto::ops::{
 use session::PolicyIngress;
 use types::{Hop, InterfaceAddress, Name};
 use wire::build::PingOptions;
-use wire::icmp::ErrorKind;
+use wire::icmp::ReceivedErrorKind;
 
 use super::arguments::{find_interface, number_in_range, parse_in_family_of, parse_unicast};
 use crate::process::format::refused;
@@ -20,9 +20,9 @@ use crate::status::NodeView;
 
 /// The maximum time from the first echo request of a ping to the last, so that the call ends within the API's time
 /// limit.
-const MAX_SEND_DURATION: Duration = Duration::from_secs(12);
+const MAX_PING_SERIES_DURATION: Duration = Duration::from_secs(12);
 /// How many addresses per subnet are tried when choosing a tenant's source address for service-ping.
-const MAX_SOURCE_CANDIDATES: usize = 256;
+const MAX_SOURCE_ADDRESSES_TRIED: usize = 256;
 
 /// The number, timing and options of the echo requests that one ping sends.
 struct PingSeries {
@@ -43,9 +43,9 @@ impl PingSeries {
         let what = "the interval in milliseconds";
         let interval =
             Duration::from_millis(number_in_range(what, interval_ms, 1000, 10..=10_000)?);
-        if interval * (count - 1) > MAX_SEND_DURATION {
+        if interval * (count - 1) > MAX_PING_SERIES_DURATION {
             return Err(ApiError::refused(format!(
-                "all requests must start within {MAX_SEND_DURATION:?}: lower the count or the interval"
+                "all requests must start within {MAX_PING_SERIES_DURATION:?}: lower the count or the interval"
             )));
         }
         let options = PingOptions {
@@ -91,7 +91,7 @@ pub(super) async fn ping_from_router(
     })
 }
 
-pub(super) async fn service_ping(
+pub(super) async fn ping_as_tenant_host(
     view: &NodeView,
     request: ServicePingRequest,
 ) -> Result<PingReply, ApiError> {
@@ -125,7 +125,7 @@ pub(super) async fn service_ping(
     let mut probes = Vec::new();
     if decision.verdict == "forward" {
         check_interfaces_active(view, &decision)?;
-        let origin = EchoOrigin::Host(find_interface(view, &decision.ingress)?);
+        let origin = EchoInjectionPoint::Host(find_interface(view, &decision.ingress)?);
         let path = EchoPath {
             source,
             destination,
@@ -176,7 +176,7 @@ fn tenant_source_address(
                 && policy.tenant(&ingress, *address).map(Name::as_str) == Some(tenant)
         };
         let subnets = plan.addresses.iter().filter_map(InterfaceAddress::subnet);
-        let mut hosts = subnets.flat_map(|it| it.hosts().rev().take(MAX_SOURCE_CANDIDATES));
+        let mut hosts = subnets.flat_map(|it| it.hosts().rev().take(MAX_SOURCE_ADDRESSES_TRIED));
         if let Some(source) = hosts.find(fits) {
             return Ok(source);
         }
@@ -202,7 +202,7 @@ pub(super) fn route_echo_request(
     let path = EchoPath {
         source,
         destination,
-        origin: EchoOrigin::Router(hop),
+        origin: EchoInjectionPoint::Router(hop),
     };
     Ok((path, hop))
 }
@@ -228,7 +228,11 @@ pub(super) async fn send_echo_request(
         outcome: outcome.to_owned(),
         ..EchoResult::default()
     };
-    let outcome = view.data_plane.ping().echo(path, options, timeout).await;
+    let outcome = view
+        .data_plane
+        .ping()
+        .send_echo_and_wait(path, options, timeout)
+        .await;
     let (response, rtt) = match outcome.map_err(ApiError::refused)? {
         EchoOutcome::Response(response, rtt) => (response, rtt),
         EchoOutcome::Timeout => return Ok(unanswered("timeout")),
@@ -237,12 +241,12 @@ pub(super) async fn send_echo_request(
     let (outcome, mtu) = match (response.error, response.from.is_ipv4()) {
         (None, _) => ("reply", None),
         // RFC 1812 §5.2.7.1 and RFC 4443 §3.1.
-        (Some(ErrorKind::Unreachable { code: 9 | 10 | 13 }), true)
-        | (Some(ErrorKind::Unreachable { code: 1 | 5 | 6 }), false) => ("prohibited", None),
-        (Some(ErrorKind::Unreachable { .. }), _) => ("unreachable", None),
-        (Some(ErrorKind::TooBig { mtu }), _) => ("too-big", Some(mtu)),
-        (Some(ErrorKind::TimeExceeded { .. }), _) => ("time-exceeded", None),
-        (Some(ErrorKind::ParameterProblem { .. }), _) => ("parameter-problem", None),
+        (Some(ReceivedErrorKind::Unreachable { code: 9 | 10 | 13 }), true)
+        | (Some(ReceivedErrorKind::Unreachable { code: 1 | 5 | 6 }), false) => ("prohibited", None),
+        (Some(ReceivedErrorKind::Unreachable { .. }), _) => ("unreachable", None),
+        (Some(ReceivedErrorKind::TooBig { mtu }), _) => ("too-big", Some(mtu)),
+        (Some(ReceivedErrorKind::TimeExceeded { .. }), _) => ("time-exceeded", None),
+        (Some(ReceivedErrorKind::ParameterProblem { .. }), _) => ("parameter-problem", None),
     };
     Ok(EchoResult {
         outcome: outcome.to_owned(),

@@ -15,7 +15,7 @@ use super::ping::{echo_timeout, route_echo_request, send_echo_request};
 use crate::status::NodeView;
 
 const PROBES_PER_HOP: usize = 3;
-const HOP_INTERVAL: Duration = Duration::from_millis(100);
+const DELAY_BETWEEN_HOPS: Duration = Duration::from_millis(100);
 
 pub(super) async fn run_traceroute(
     view: &NodeView,
@@ -27,7 +27,7 @@ pub(super) async fn run_traceroute(
     let (path, next) = route_echo_request(view, &request.destination, overrides)?;
     let has_ended = &AtomicBool::new(false);
     let probe = |ttl: u8| async move {
-        tokio::time::sleep(HOP_INTERVAL * u32::from(ttl - 1)).await;
+        tokio::time::sleep(DELAY_BETWEEN_HOPS * u32::from(ttl - 1)).await;
         let options = PingOptions {
             ttl,
             payload_len: 32,

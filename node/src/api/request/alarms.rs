@@ -26,7 +26,7 @@ impl Handler<AcknowledgeAlarmsRequest> for Api {
                 by: call.caller.to_string(),
                 comment: comment.clone(),
             };
-            self.records.write(fact).await?;
+            self.monitoring_stores.write_journal_entry(fact).await?;
             reply.ids.push(alarm.id.clone());
         }
         Ok(reply)

@@ -20,12 +20,13 @@ impl Handler<DropCandidatesRequest> for Api {
             if names.iter().take(done).any(|before| before == name) {
                 continue;
             }
-            let (why, is_outcome_unknown) = match drop_candidate(self, name.as_str().into()).await {
-                Ok(ControlOutcome::CandidateDropped) => continue,
-                Ok(other) => (other.to_string(), false),
-                Err(error @ ProposeError::Unknown { .. }) => (error.to_string(), true),
-                Err(error) => (error.to_string(), false),
-            };
+            let (why, is_outcome_unknown) =
+                match delete_superseded_config(self, name.as_str().into()).await {
+                    Ok(ControlOutcome::CandidateDropped) => continue,
+                    Ok(other) => (other.to_string(), false),
+                    Err(error @ ProposeError::Unknown { .. }) => (error.to_string(), true),
+                    Err(error) => (error.to_string(), false),
+                };
             let reason = match names.get(..done) {
                 None | Some([]) => why,
                 Some(dropped) => format!("{why}; already dropped: {}", dropped.join(", ")),
@@ -43,7 +44,7 @@ impl Handler<DropCandidatesRequest> for Api {
     }
 }
 
-async fn drop_candidate(ctx: &Api, name: Name) -> Result<ControlOutcome, ProposeError> {
+async fn delete_superseded_config(ctx: &Api, name: Name) -> Result<ControlOutcome, ProposeError> {
     let control = &ctx.view.cluster.control;
     if control.state().candidates().get(name.as_str()).is_none() {
         // Do not write an arbitrary unknown name to every member's log.

@@ -11,7 +11,7 @@ use crate::process::format::refused;
 use crate::status::dhcp_client::client_row;
 
 /// How long a call waits for the server's answer. The client keeps asking afterwards.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+const DHCP_SERVER_REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Handler<RenewDhcpLeaseRequest> for Api {
     async fn handle(
@@ -51,24 +51,24 @@ impl Api {
                 "no network-interface of this name has dhcp v4; see 'tandem show dhcp'",
             ));
         };
-        let executed = dhcp.command_client(giid, command).await;
+        let executed = dhcp.send_dhcp_client_command(giid, command).await;
         let mut client = executed.map_err(ApiError::refused)?;
         let by = call.caller.to_string();
         tracing::info!(by, interface = name, ?command, "DHCP client command");
-        let leases_before = client.counters.leases;
+        let leases_before = client.counters.accepted_leases;
         if command != (ClientCommand::Release { then_renew: false }) {
             let has_lease = |status: &Status| {
                 let client = status.clients.get(&giid);
-                client.is_some_and(|it| it.counters.leases > leases_before)
+                client.is_some_and(|it| it.counters.accepted_leases > leases_before)
             };
             let mut status = dhcp.watch_status();
-            drop(tokio::time::timeout(ANSWER_TIMEOUT, status.wait_for(has_lease)).await);
+            drop(tokio::time::timeout(DHCP_SERVER_REPLY_TIMEOUT, status.wait_for(has_lease)).await);
             if let Some(current) = status.get().clients.get(&giid) {
                 client.clone_from(current);
             }
         }
         Ok(DhcpClientReply {
-            granted: client.counters.leases > leases_before,
+            granted: client.counters.accepted_leases > leases_before,
             client: Some(client_row(name, &client)),
             ..DhcpClientReply::default()
         })

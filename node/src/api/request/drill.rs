@@ -4,13 +4,13 @@
 use std::time::Duration;
 
 use ::ha::verdict::Check;
-use ::vrrp::{GroupStatus, SIMULATED_FAILURE_INTERVALS};
-use ops::{ApiError, CallContext, DrillKind, DrillParams, Handler};
+use ::vrrp::{GroupStatus, MAX_SIMULATED_FAILURE_ADVERT_INTERVALS};
+use ops::{ApiError, CallContext, DrillKind, FailoverDrillParams, Handler};
 use proto::ops::{DrillReply, DrillRequest};
 use tokio::sync::oneshot;
 
 use super::switchover::{
-    check_peer_keeps_role, group_names, lock_role_change, plan_switchover, selected_groups,
+    check_no_immediate_failback, group_names, lock_role_change, plan_switchover, selected_groups,
 };
 use crate::api::Api;
 use crate::process::format::{micros, millis};
@@ -21,7 +21,7 @@ use crate::status::ha::await_current_health;
 use crate::status::redundancy::group_interfaces;
 
 /// A node-failure drill is refused if the peer would need longer than this to detect the failure.
-const MAX_DETECTION_TIME: Duration = Duration::from_secs(8);
+const MAX_FAILURE_DETECTION_TIME: Duration = Duration::from_secs(8);
 
 /// Runs a failover drill, which moves the active role to the peer and back. The drill continues if the future is
 /// dropped.
@@ -31,7 +31,7 @@ impl Handler<DrillRequest> for Api {
         request: DrillRequest,
         call: &CallContext,
     ) -> Result<DrillReply, ApiError> {
-        let request = DrillParams::try_from(request).map_err(ApiError::invalid)?;
+        let request = FailoverDrillParams::try_from(request).map_err(ApiError::invalid)?;
         let role = select_drill_group(&self.view, request.group.as_deref())?;
         if role.is_temporarily_active() {
             return Err(ApiError::refused(
@@ -40,9 +40,9 @@ impl Handler<DrillRequest> for Api {
         }
         let guard = lock_role_change(self)?;
         let switchover =
-            plan_switchover(&self.view, role, false).map_err(needs_force_to_refused)?;
-        let status = role.redundancy.status();
-        check_peer_keeps_role(&status).map_err(needs_force_to_refused)?;
+            plan_switchover(&self.view, role, false).map_err(map_needs_force_to_refused)?;
+        let status = role.vrrp_handle.status();
+        check_no_immediate_failback(&status).map_err(map_needs_force_to_refused)?;
         let scenario = drill_scenario(&self.view, &request.kind, &status)?;
         let sessions_before = self.view.data_plane.status().counters().sessions;
         let request = drill::DrillRequest {
@@ -50,12 +50,12 @@ impl Handler<DrillRequest> for Api {
             target_node: switchover.target_node,
             scenario,
             loss_limit_percent: request.loss_limit_percent,
-            by: call.caller.to_string(),
+            requested_by: call.caller.to_string(),
             _role_change_guard: guard,
         };
         let (reply, ended) = oneshot::channel();
         let stopped = || ApiError::NotRunning { subsystem: "drill" };
-        let offered = self.drill_requests.offer((request, reply));
+        let offered = self.drill_requests.try_send((request, reply));
         offered.map_err(|_| stopped())?;
         let metrics = ended.await.map_err(|_| stopped())?;
         let metrics = metrics.map_err(|error| ApiError::refused(&error))?;
@@ -76,7 +76,7 @@ impl Handler<DrillRequest> for Api {
                 DrillScenario::LinkFailure(interface) => Some(self.view.interface_name(interface)),
                 DrillScenario::Switchover | DrillScenario::NodeFailure => None,
             },
-            loss_percent: metrics.loss.map(|loss| loss.percent.into()),
+            loss_percent: metrics.peak_packet_loss.map(|loss| loss.percent.into()),
             ..DrillReply::default()
         })
     }
@@ -106,13 +106,14 @@ fn drill_scenario(
     match kind {
         DrillKind::Switchover => Ok(DrillScenario::Switchover),
         DrillKind::NodeFailure
-            if status.interval * SIMULATED_FAILURE_INTERVALS > MAX_DETECTION_TIME =>
+            if status.advert_interval * MAX_SIMULATED_FAILURE_ADVERT_INTERVALS
+                > MAX_FAILURE_DETECTION_TIME =>
         {
             Err(ApiError::refused(format!(
                 "with an advertisement every {:?} failure detection takes too long: lower advertisement-interval to \
                  {:?}, or less, or try '--kind switchover'",
-                status.interval,
-                MAX_DETECTION_TIME / SIMULATED_FAILURE_INTERVALS
+                status.advert_interval,
+                MAX_FAILURE_DETECTION_TIME / MAX_SIMULATED_FAILURE_ADVERT_INTERVALS
             )))
         }
         DrillKind::NodeFailure => Ok(DrillScenario::NodeFailure),
@@ -133,7 +134,7 @@ fn drill_scenario(
 }
 
 /// Converts `NeedsForce` to `Refused`, because a drill cannot be forced.
-fn needs_force_to_refused(error: ApiError) -> ApiError {
+fn map_needs_force_to_refused(error: ApiError) -> ApiError {
     match error {
         ApiError::NeedsForce { reason } => ApiError::Refused { reason },
         other @ (ApiError::Invalid { .. }

@@ -13,7 +13,7 @@ use crate::api::Api;
 use crate::health::HealthSnapshot;
 use crate::quorum::QuorumStatus;
 use crate::status::NodeView;
-use crate::status::quorum::{describe_missing_entries, has_quorum, unreachable_witness};
+use crate::status::quorum::{describe_missing_log_entries, has_quorum, unreachable_witness};
 
 /// Maximum wait, after a forced quorum, for both Raft groups to have a leader and for the status to show that.
 const LEADER_WAIT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -169,7 +169,7 @@ fn overridden_commits_warning(ctx: &NodeView) -> Option<String> {
     });
     let behind = ctx.cluster.control.member_with_newer_log();
     let behind = behind.map(|ahead_member| {
-        let lacks = describe_missing_entries(ctx, ahead_member);
+        let lacks = describe_missing_log_entries(ctx, ahead_member);
         format!("{lacks}: the missing configuration would become a candidate")
     });
     majority.or(behind)

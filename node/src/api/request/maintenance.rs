@@ -14,8 +14,7 @@ use crate::api::error::{needs_force_error, proposal_error_to_api_error};
 use crate::roles::switchover::{SwitchoverError, switchover_target};
 use crate::status::NodeView;
 
-/// Maximum wait for a committed maintenance change to show in this node's state and status.
-const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(1);
+const MAINTENANCE_APPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Starts or ends this node's maintenance. On start, an active node hands its roles to the peer.
 impl Handler<MaintenanceRequest> for Api {
@@ -78,8 +77,9 @@ impl Handler<MaintenanceRequest> for Api {
 /// maintenance and fails, unless `force` is set.
 async fn await_vrrp_preemption(ctx: &Api, started: Instant, force: bool) -> Result<(), ApiError> {
     for role in ctx.view.roles.iter().filter(|role| role.is_active()) {
-        let timeout = (role.redundancy.status().interval * 4 + PROPAGATION_TIMEOUT * 2)
-            .min(PROPAGATION_TIMEOUT * 6);
+        let timeout = (role.vrrp_handle.status().advert_interval * 4
+            + MAINTENANCE_APPLY_TIMEOUT * 2)
+            .min(MAINTENANCE_APPLY_TIMEOUT * 6);
         role.wait_for_outcome(started, timeout, |_| role.is_active())
             .await;
     }
@@ -97,8 +97,8 @@ async fn await_vrrp_preemption(ctx: &Api, started: Instant, force: bool) -> Resu
 async fn await_maintenance_status(ctx: &NodeView, in_maintenance: bool) {
     let mut verdict = ctx.health.clone();
     let is_seen =
-        verdict.wait_for(|verdict| verdict.verdict_report.is_maintenance() == in_maintenance);
-    let _in_time = tokio::time::timeout(PROPAGATION_TIMEOUT, is_seen).await;
+        verdict.wait_for(|verdict| verdict.verdict_report.reports_maintenance() == in_maintenance);
+    let _in_time = tokio::time::timeout(MAINTENANCE_APPLY_TIMEOUT, is_seen).await;
 }
 
 /// Hands one active role to the peer for maintenance. Keeps the role if the peer is not ready or has fewer working
@@ -110,8 +110,8 @@ async fn hand_over_for_maintenance(
     reply: MaintenanceReply,
 ) -> Result<MaintenanceReply, ApiError> {
     // Lower the priority first, or with `preempt` this node would take the role straight back.
-    switchover.role.redundancy.set_maintenance(true);
-    match switchover_target(&switchover.role.redundancy.status()) {
+    switchover.role.vrrp_handle.set_maintenance(true);
+    match switchover_target(&switchover.role.vrrp_handle.status()) {
         // The lower priority may already have moved the role.
         Ok(_) | Err(SwitchoverError::NotActive) => {}
         Err(SwitchoverError::PeerUnreachable | SwitchoverError::NotReady(_)) => return Ok(reply),
@@ -161,7 +161,6 @@ fn plan_switchovers(
     Ok((switchovers, guard))
 }
 
-/// Returns `NeedsForce` if the peer is in maintenance.
 pub(crate) fn check_peer_not_in_maintenance(ctx: &NodeView) -> Result<(), ApiError> {
     let state = ctx.cluster.control.state();
     let now = ctx
@@ -184,10 +183,10 @@ async fn commit_maintenance(ctx: &Api, window: Option<MaintenanceWindow>) -> Res
     let proposal = ctx.view.cluster.control.propose(proposal).await;
     proposal.map_err(|error| proposal_error_to_api_error(&error))?;
     // Wait until the local state has the change, so that the next query shows it.
-    let mut committed = ctx.view.cluster.control.watch();
+    let mut committed = ctx.view.cluster.control.watch_committed_state();
     let now = ctx.view.clock.unix_millis();
     let is_known = committed
         .wait_for(|state| state.maintenance_windows().active_for(node, now).is_some() == begins);
-    let _in_time = tokio::time::timeout(PROPAGATION_TIMEOUT, is_known).await;
+    let _in_time = tokio::time::timeout(MAINTENANCE_APPLY_TIMEOUT, is_known).await;
     Ok(())
 }

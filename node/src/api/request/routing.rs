@@ -21,12 +21,12 @@ impl Handler<RestartRoutingRequest> for Api {
         let view = self.view.routing.cloned();
         if view.intent.protocols.is_none() {
             return Err(refused("the configuration has no routing protocol"));
-        } else if view.stack.is_none() {
+        } else if view.frr_stack.is_none() {
             return Err(refused(NOT_ACTIVE_MESSAGE));
         }
         let by = call.caller.to_string();
         tracing::info!(by, "restarting the routing stack on request");
-        let _one_waits_already = self.routing_requests.offer(RoutingCommand::Restart);
+        let _one_waits_already = self.routing_requests.try_send(RoutingCommand::Restart);
         Ok(RestartRoutingReply {
             held: view.learned_routes.len() as u64,
             ..RestartRoutingReply::default()
@@ -50,19 +50,19 @@ impl Handler<ClearBgpRequest> for Api {
         if protocols.is_none_or(|it| it.bgp.is_none()) {
             return Err(refused("BGP is not configured"));
         }
-        let stack = view.stack.ok_or_else(|| refused(NOT_ACTIVE_MESSAGE))?;
+        let stack = view.frr_stack.ok_or_else(|| refused(NOT_ACTIVE_MESSAGE))?;
         let (reset, kind) = if soft {
             (BgpResetMode::Soft, "established BGP session")
         } else {
             (BgpResetMode::Hard, "BGP neighbor")
         };
         let mut neighbors = Vec::new();
-        for session in &stack.status.observation.sessions {
+        for session in &stack.status.protocol_snapshot.sessions {
             if neighbor.is_none_or(|it| it == session.neighbor)
                 && (!soft || session.up_for.is_some())
             {
                 tracing::info!(by, neighbor = %session.neighbor, soft, "clearing a BGP session on request");
-                frr::clear_bgp(&stack.socket_directory, session.neighbor, reset)
+                frr::reset_bgp_session(&stack.socket_directory, session.neighbor, reset)
                     .await
                     .map_err(ApiError::refused)?;
                 neighbors.push(session.neighbor.to_string());

@@ -9,10 +9,9 @@ use types::SessionId;
 use crate::api::Api;
 use crate::api::error::needs_force_error;
 use crate::peer::rpc::Request;
-use crate::process::format::data_plane_stopped;
+use crate::process::format::data_plane_stopped_error;
 use crate::status::NodeView;
 
-/// The maximum number of session IDs in one delete request to the peer.
 const MAX_SESSIONS_PER_REQUEST: usize = 8_192;
 /// The time limit for the peer's reply to a delete request, and for replication to remove any of the deleted sessions.
 const DELETE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -39,8 +38,8 @@ impl Handler<DeleteSessionsRequest> for Api {
         let mut deadline = view.clock.now() + DELETE_TIMEOUT;
         while !pending.is_empty() && reply.warning.is_none() {
             let local = view.data_plane.flows().delete_sessions(&pending).await;
-            let local = local.map_err(data_plane_stopped)?;
-            reply.deleted += local.deleted;
+            let local = local.map_err(data_plane_stopped_error)?;
+            reply.deleted += local.deleted_count;
             let mut left = local.owned_by_peer;
             left.extend(delete_on_peer(self, &pending, &mut reply).await);
             left.sort_unstable();
@@ -66,7 +65,7 @@ async fn matching_sessions(
     let sessions = view.data_plane.sessions();
     let listed =
         sessions.list(|it| pending.extend(filter.matches(&it.record).then_some(it.record.id)));
-    listed.await.map_err(data_plane_stopped)?;
+    listed.await.map_err(data_plane_stopped_error)?;
     // Sessions can outlive their service's name, so only an empty result is checked.
     if pending.is_empty()
         && let Some(name) = &filter.service

@@ -23,11 +23,10 @@ use crate::status::ha::{await_current_health, failed_check_row};
 
 const NO_SHARED_ADDRESSES_MESSAGE: &str =
     "this router shares no addresses with another node: there is no role to switch over";
-const BUSY_MESSAGE: &str = "another switchover or drill is in progress: try again when 'tandem show ha' shows an active node";
+const SWITCHOVER_IN_PROGRESS_MESSAGE: &str = "another switchover or drill is in progress: try again when 'tandem show ha' shows an active node";
 const SHUTTING_DOWN_MESSAGE: &str =
     "this node is shutting down and has released the role: see 'tandem show ha'";
 
-/// A planned switchover: the redundancy group, the node that takes the active role, and the failed health checks.
 pub(crate) struct SwitchoverPlan {
     pub(crate) role: GroupRole,
     pub(crate) target_node: NodeId,
@@ -48,7 +47,7 @@ impl Handler<SwitchoverRequest> for Api {
         for role in selected_groups(&self.view, request.group.as_deref())? {
             let switchover = plan_switchover(&self.view, role, request.force)?;
             if !request.force {
-                check_peer_keeps_role(&switchover.role.redundancy.status())?;
+                check_no_immediate_failback(&switchover.role.vrrp_handle.status())?;
             }
             switchovers.push(switchover);
         }
@@ -67,7 +66,7 @@ impl Handler<SwitchoverRequest> for Api {
                     taken.map_err(|error| partial_switchover_error(error, &reply.groups))?;
                 reply.taken_after_us = reply.taken_after_us.max(Some(taken));
             }
-            let label = self.view.roles.display_label(&switchover.role);
+            let label = self.view.roles.group_name_if_several(&switchover.role);
             reply.groups.extend(label);
             reply.checks = switchover.failed_checks;
         }
@@ -99,7 +98,7 @@ pub(crate) fn selected_groups<'a>(
 /// Takes the lock that allows only one switchover or drill at a time. Fails if it is held.
 pub(crate) fn lock_role_change(ctx: &Api) -> Result<OwnedMutexGuard<()>, ApiError> {
     let guard = Arc::clone(&ctx.role_change_lock).try_lock_owned();
-    guard.map_err(|_taken| ApiError::refused(BUSY_MESSAGE))
+    guard.map_err(|_taken| ApiError::refused(SWITCHOVER_IN_PROGRESS_MESSAGE))
 }
 
 /// Checks that `role` is active here and that the peer can take it. Without `force`, also checks that no traffic or
@@ -109,7 +108,7 @@ pub(crate) fn plan_switchover(
     role: &GroupRole,
     force: bool,
 ) -> Result<SwitchoverPlan, ApiError> {
-    let status = role.redundancy.status();
+    let status = role.vrrp_handle.status();
     let peer = failover_target(&status)
         .map_err(|obstacle| ApiError::refused(switchover_error_message(ctx, obstacle, &status)))?;
     let failed = ctx.health.get().verdict_report.failed.clone();
@@ -117,7 +116,7 @@ pub(crate) fn plan_switchover(
     let is_reason_to_go = |failed: &CheckFailure| {
         failed.check == Check::Interfaces
             && peer.links_down() == 0
-            && peer.penalty <= status.penalty
+            && peer.priority_penalty <= status.priority_penalty
     };
     let would_lose =
         |failed: &CheckFailure| makes_switchover_unsafe(failed) && !is_reason_to_go(failed);
@@ -210,7 +209,7 @@ fn partial_switchover_error(error: ApiError, moved: &[String]) -> ApiError {
 
 /// Fails with `NeedsForce` if the active role would return to this node right after a switchover, because of links,
 /// tracking or `preempt`.
-pub(crate) fn check_peer_keeps_role(status: &GroupStatus) -> Result<(), ApiError> {
+pub(crate) fn check_no_immediate_failback(status: &GroupStatus) -> Result<(), ApiError> {
     let Some(peer) = peer_priority(status) else {
         return Ok(());
     };

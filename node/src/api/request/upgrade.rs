@@ -34,22 +34,26 @@ fn upgrade_reply(status: &UpgradeStatus) -> UpgradeReply {
     let member = |MemberBuild { name, kind, build }: &MemberBuild| UpgradeMember {
         name: name.to_string(),
         kind: kind.as_str().to_owned(),
-        software: build.as_ref().map(|build| build.software.clone()),
-        oldest_version: build.as_ref().map(|build| build.versions.start().0),
-        newest_version: build.as_ref().map(|build| build.versions.end().0),
+        software: build.as_ref().map(|build| build.software_version.clone()),
+        oldest_version: build
+            .as_ref()
+            .map(|build| build.supported_cluster_versions.start().0),
+        newest_version: build
+            .as_ref()
+            .map(|build| build.supported_cluster_versions.end().0),
     };
     UpgradeReply {
-        cluster_version: status.version.0,
+        cluster_version: status.cluster_version.0,
         target_version: status.target_version().0,
         can_finalize: status.can_finalize(),
-        next_step: status.next_step(),
+        next_step: status.next_operator_action(),
         members: status.members.iter().map(member).collect(),
         ..UpgradeReply::default()
     }
 }
 
 /// Refuses a setting that is newer than the cluster version, because an older build could not start with it.
-pub(crate) async fn check_setting_versions(
+pub(crate) async fn check_cluster_supports_settings(
     control: &ControlGroupHandle,
     candidate: &Candidate,
 ) -> Result<(), ApiError> {
@@ -57,7 +61,7 @@ pub(crate) async fn check_setting_versions(
     let Some((setting, required)) = candidate.first_setting_newer_than(version) else {
         return Ok(());
     };
-    let next = control.upgrade_status().await.next_step();
+    let next = control.upgrade_status().await.next_operator_action();
     Err(refused(&format!(
         "'{setting}' needs cluster version {required}, and the cluster is at {version}; nothing was changed. Next: {}",
         next.as_deref().unwrap_or("commit again")

@@ -32,7 +32,7 @@ pub(crate) fn running_config_writer(
     ConfigFileWriter {
         file: (path, files::ReadAccess::Owner),
         description: "the copy of the running configuration",
-        render: |it: &RunningConfig| it.record.text.clone(),
+        render: |it: &RunningConfig| it.commit_record.text.clone(),
         running,
         retry_at: None,
     }
@@ -51,7 +51,7 @@ impl<R: Fn(&RunningConfig) -> String + Send + 'static> Actor for ConfigFileWrite
 
     async fn handle(&mut self, _: Event<()>, now: Instant) {
         let (path, readers) = &self.file;
-        let text = (self.render)(&self.running.get_and_update());
+        let text = (self.render)(&self.running.get_and_mark_seen());
         let is_current = std::fs::read(path).is_ok_and(|bytes| bytes == text.as_bytes());
         let written = if is_current {
             Ok(())

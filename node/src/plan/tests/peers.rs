@@ -63,7 +63,7 @@ fn hub_uses_the_spokes_external_nat_address_and_spokes_do_not_peer() {
     let remotes = svr_plan_of(&valid, "hub")
         .paths
         .into_iter()
-        .map(|it| it.remote.to_string());
+        .map(|it| it.remote_ip.to_string());
     assert_eq!(remotes.collect::<Vec<_>>(), ["198.51.100.1"]);
     let text = config::render(
         &config::parse(include_str!("../../../../proto/config/examples/peers.conf")).unwrap(),
@@ -89,11 +89,20 @@ fn security_policy_signs_with_the_configured_send_key_and_secret() {
         "security sites send-key 2\nsecurity sites encrypt false\nsecurity sites hmac-mode regular",
     );
     let usual = security("y", "security sites send-key 1");
-    let marks =
-        [&plain, &usual].map(|it| (it.keys[0].0, it.encrypts_attributes, it.signatures_expire));
+    let marks = [&plain, &usual].map(|it| {
+        (
+            it.authentication_keys[0].0,
+            it.encrypts_attributes,
+            it.signatures_expire,
+        )
+    });
     assert_eq!(marks, [(2, false, false), (1, true, true)]);
     let signature = |security: &svr::SecurityPolicy, id| {
-        let (_, key) = security.keys.iter().find(|(its, _)| *its == id).unwrap();
+        let (_, key) = security
+            .authentication_keys
+            .iter()
+            .find(|(its, _)| *its == id)
+            .unwrap();
         let mut signed = b"anything".to_vec();
         key.sign(&mut signed, None);
         signed
@@ -115,15 +124,18 @@ fn service_policy_vectors_sla_limits_and_recovery_timeout_reach_the_plan() {
         P vector dsl never true";
     let valid = peering_config_with(&lines.replace("P ", "service-policy resilient "), "", "");
     let timeout = svr::LostSessionDetection::InactivityBased(Duration::from_secs(17));
-    assert_eq!(svr_plan_of(&valid, "branch").recovery, timeout);
+    assert_eq!(
+        svr_plan_of(&valid, "branch").lost_session_detection,
+        timeout
+    );
     let preference = |valid: &Valid| {
         super::super::peers::path_preference(valid.authority(), &valid.authority().services[0], &[])
     };
     let sla = svr::Sla {
         max_latency: Duration::from_millis(11),
         max_jitter: Duration::from_millis(22),
-        max_loss: 330,
-        is_best_effort: false,
+        max_loss_basis_points: 330,
+        allows_noncompliant_fallback: false,
     };
     assert_eq!(preference(&valid).sla, Some(sla));
     assert_eq!(

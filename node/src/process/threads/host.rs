@@ -14,14 +14,14 @@ pub(crate) struct HostUsage {
 }
 
 impl HostUsage {
-    pub(super) fn sample(self) -> Self {
+    pub(super) fn refreshed_from_proc(self) -> Self {
         let files = ["stat", "meminfo", "self/status"];
         let [stat, memory, status] =
             files.map(|name| std::fs::read_to_string(format!("/proc/{name}")).unwrap_or_default());
-        self.updated_from_proc(&stat, &memory, &status)
+        self.updated_from_proc_text(&stat, &memory, &status)
     }
 
-    fn updated_from_proc(self, stat: &str, memory: &str, status: &str) -> Self {
+    fn updated_from_proc_text(self, stat: &str, memory: &str, status: &str) -> Self {
         let cpu_ticks = match numbers_after_label(stat, "cpu ").as_slice() {
             [user, nice, system, idle, iowait, irq, softirq, ..] => Some((
                 idle + iowait,
@@ -59,11 +59,12 @@ mod tests {
 
     #[test]
     fn host_cpu_usage_is_available_from_the_second_sample() {
-        let first = HostUsage::default().updated_from_proc("cpu  10 0 10 70 10 0 0 5\n", "", "");
+        let first =
+            HostUsage::default().updated_from_proc_text("cpu  10 0 10 70 10 0 0 5\n", "", "");
         assert_eq!((first.cpu_percent, first.memory_percent), (None, None));
         let memory = "MemTotal: 800 kB\nMemFree: 1 kB\nMemAvailable: 400 kB\n";
         let second =
-            first.updated_from_proc("cpu  60 0 30 90 15 0 5 99\n", memory, "VmRSS:\t 2 kB\n");
+            first.updated_from_proc_text("cpu  60 0 30 90 15 0 5 99\n", memory, "VmRSS:\t 2 kB\n");
         assert_eq!(
             [
                 second.cpu_percent,

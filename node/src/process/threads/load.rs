@@ -10,35 +10,45 @@ use super::{PROCESSOR_THREAD_PREFIX, ThreadStats};
 /// alarm.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct ProcessorLoad {
-    pub(crate) average: f64,
-    pub(crate) average_alarm: Hysteresis,
+    pub(crate) average_percent: f64,
+    pub(crate) average_load_alarm: Hysteresis,
     pub(crate) busiest: f64,
-    pub(crate) busiest_alarm: Hysteresis,
+    pub(crate) busiest_thread_alarm: Hysteresis,
 }
 
 impl ProcessorLoad {
-    /// When an overload alarm's trigger or clear delay next ends.
-    pub(super) fn deadline(&self) -> Option<Instant> {
-        let alarms = [self.average_alarm, self.busiest_alarm];
-        alarms.iter().filter_map(Hysteresis::window_ends_at).min()
+    pub(super) fn next_alarm_deadline(&self) -> Option<Instant> {
+        let alarms = [self.average_load_alarm, self.busiest_thread_alarm];
+        alarms
+            .iter()
+            .filter_map(Hysteresis::next_state_change_at)
+            .min()
     }
 
     /// Updates the session processors' utilization and both overload alarms from `stats`.
     pub(super) fn update(&mut self, stats: &ThreadStats, limits: &Monitoring, now: Instant) {
         let threads = stats.threads.iter();
         let processors = threads.filter(|(name, _)| name.starts_with(PROCESSOR_THREAD_PREFIX));
-        let busy: Vec<_> = processors.map(|(_, thread)| thread.utilization()).collect();
+        let busy: Vec<_> = processors
+            .map(|(_, thread)| thread.utilization_percent())
+            .collect();
         let Ok(count @ 1..) = u32::try_from(busy.len()) else {
             return;
         };
-        self.average = busy.iter().sum::<f64>() / f64::from(count);
+        self.average_percent = busy.iter().sum::<f64>() / f64::from(count);
         self.busiest = busy.into_iter().fold(0.0, f64::max);
-        self.average_alarm
-            .measure(self.average, limits.average_load_thresholds, now);
+        self.average_load_alarm.update_from_percent(
+            self.average_percent,
+            limits.average_load_thresholds,
+            now,
+        );
         // With a single processor, the alarm on the average already covers it.
         let busiest = if count > 1 { self.busiest } else { 0.0 };
-        self.busiest_alarm
-            .measure(busiest, limits.busiest_thread_thresholds, now);
+        self.busiest_thread_alarm.update_from_percent(
+            busiest,
+            limits.busiest_thread_thresholds,
+            now,
+        );
     }
 }
 
@@ -74,7 +84,10 @@ mod tests {
                 &valid.routers()[0].monitoring,
                 Instant::START,
             );
-            [load.average_alarm.state(), load.busiest_alarm.state()]
+            [
+                load.average_load_alarm.state(),
+                load.busiest_thread_alarm.state(),
+            ]
         };
         let (pending, normal) = (HysteresisState::PendingTrigger, HysteresisState::Normal);
         assert_eq!(

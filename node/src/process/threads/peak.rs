@@ -14,7 +14,7 @@ pub(super) struct DailyPeak(VecDeque<(Instant, f64)>);
 
 impl DailyPeak {
     /// Records a value, and returns the maximum of the last 24 hours.
-    pub(super) fn record(&mut self, value: f64, now: Instant) -> f64 {
+    pub(super) fn record_and_get_peak(&mut self, value: f64, now: Instant) -> f64 {
         match self.0.back_mut() {
             Some((hour_start, highest)) if now - *hour_start < HOUR => {
                 *highest = highest.max(value);
@@ -37,10 +37,13 @@ mod tests {
     fn peak_value_expires_after_24_hours() {
         let mut peak = DailyPeak::default();
         let at = |hours: u32| Instant::START + HOUR * hours;
-        peak.record(90.0, at(0));
+        peak.record_and_get_peak(90.0, at(0));
         for hour in 1..24 {
-            assert!((peak.record(10.0, at(hour)) - 90.0).abs() < 0.01, "{hour}");
+            assert!(
+                (peak.record_and_get_peak(10.0, at(hour)) - 90.0).abs() < 0.01,
+                "{hour}"
+            );
         }
-        assert!((peak.record(10.0, at(24)) - 10.0).abs() < 0.01);
+        assert!((peak.record_and_get_peak(10.0, at(24)) - 10.0).abs() < 0.01);
     }
 }

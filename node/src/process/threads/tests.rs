@@ -23,15 +23,15 @@ fn thread_ticks_are_read_from_proc_self() {
 fn sample_at(second: u32) -> ThreadSample {
     let count = u64::from(second);
     let ticks = CpuUsage {
-        user: f64::from(second) * TICKS_PER_SECOND * 0.4,
-        system: f64::from(second) * TICKS_PER_SECOND * 0.1,
+        user: f64::from(second) * PROC_CPU_TICKS_PER_SECOND * 0.4,
+        system: f64::from(second) * PROC_CPU_TICKS_PER_SECOND * 0.1,
         iowait: 0.0,
     };
-    let totals = WorkerTotals {
+    let cumulative_counters = WorkerTotals {
         queued: count * 1000,
-        total_wait: Duration::from_micros(200) * 10 * second,
-        wait_samples: count * 10,
-        busy: Duration::from_millis(400) * second,
+        sampled_queue_time: Duration::from_micros(200) * 10 * second,
+        queue_time_sample_count: count * 10,
+        busy_time: Duration::from_millis(400) * second,
         ..WorkerTotals::default()
     };
     ThreadSample {
@@ -40,14 +40,14 @@ fn sample_at(second: u32) -> ThreadSample {
         processors: vec![ProcessorStatus {
             queue_times: types::DurationHistogram::EMPTY,
             processing_times: types::DurationHistogram::EMPTY,
-            thread: "SessionProc-00",
+            thread_name: "SessionProc-00",
             sessions: 0,
-            packets: 0,
+            frames_processed: 0,
             forwarded: 0,
-            handed_over: 0,
+            passed_to_other_workers: 0,
             queue_depth: 0,
-            awaiting_neighbor: 0,
-            totals,
+            frames_awaiting_neighbor: 0,
+            cumulative_counters,
         }],
         sessions_opened: count * 300,
     }
@@ -68,15 +68,17 @@ fn thread_statistics_are_averaged_over_the_window() {
     let thread = stats.threads["SessionProc-00"];
     let tasks = thread.queue_stats.unwrap();
     assert!(
-        near(thread.cpu_percent.usage(), 50.0) && near(thread.cpu_percent.user, 40.0),
+        near(thread.cpu_percent.user_plus_system(), 50.0) && near(thread.cpu_percent.user, 40.0),
         "{thread:?}"
     );
-    assert!(near(thread.peak_percent, 50.0) && near(thread.cpu_seconds.usage(), 9.5));
     assert!(
-        near(tasks.delay_us, 200.0) && near(tasks.execution_us, 400.0),
+        near(thread.daily_peak_percent, 50.0) && near(thread.cpu_seconds.user_plus_system(), 9.5)
+    );
+    assert!(
+        near(tasks.mean_delay_us, 200.0) && near(tasks.mean_processing_us, 400.0),
         "{tasks:?}"
     );
-    assert!(near(tasks.depth, 0.2), "{tasks:?}");
+    assert!(near(tasks.mean_depth, 0.2), "{tasks:?}");
     assert!(near(stats.new_sessions_per_s, 300.0));
     assert!(meter.samples.len() <= 7, "{}", meter.samples.len());
 }
@@ -85,13 +87,16 @@ fn thread_statistics_are_averaged_over_the_window() {
 fn saturated_processor_reports_full_utilization_at_half_a_core() {
     let starved = |second| {
         let mut look = sample_at(second);
-        look.processors[0].totals.busy = Duration::from_secs(second.into());
+        look.processors[0].cumulative_counters.busy_time = Duration::from_secs(second.into());
         look
     };
     let thread = stats_between(&starved(1), &starved(3)).threads["SessionProc-00"];
     assert!(
-        (thread.cpu_percent.usage() - 50.0).abs() < 0.01,
+        (thread.cpu_percent.user_plus_system() - 50.0).abs() < 0.01,
         "{thread:?}"
     );
-    assert!((thread.utilization() - 100.0).abs() < 0.01, "{thread:?}");
+    assert!(
+        (thread.utilization_percent() - 100.0).abs() < 0.01,
+        "{thread:?}"
+    );
 }

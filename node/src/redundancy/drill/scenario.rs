@@ -4,13 +4,12 @@
 use std::time::Duration;
 
 use types::{Giid, Instant, SwitchoverReason};
-use vrrp::{Handover, SIMULATED_FAILURE_INTERVALS, TransitionCause};
+use vrrp::{Handover, MAX_SIMULATED_FAILURE_ADVERT_INTERVALS, TransitionCause};
 
-use super::{DETECTION_TOLERANCE, DrillError};
+use super::{DrillError, PEER_ROLE_DETECTION_DELAY};
 use crate::process::format;
 use crate::roles::switchover::{GroupRole, SWITCHOVER_TIMEOUT, SwitchoverOutcome};
 
-/// The event that a failover drill simulates.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum DrillScenario {
     Switchover,
@@ -43,12 +42,12 @@ impl DrillScenario {
             }
             Self::NodeFailure => simulate_node_failure(role, started_at, to).await?,
             Self::LinkFailure(interface) => {
-                role.redundancy.simulate_link_failure(interface);
+                role.vrrp_handle.simulate_link_failure(interface);
                 role.wait_for_outcome(started_at, SWITCHOVER_TIMEOUT, |_| true)
                     .await
             }
         };
-        let is_lent = role.redundancy.status().last_step_down_cause
+        let is_lent = role.vrrp_handle.status().last_step_down_cause
             == Some(TransitionCause::Release(SwitchoverReason::Drill));
         match outcome {
             SwitchoverOutcome::Taken(_) if !is_lent => Err(DrillError::Interrupted(format!(
@@ -77,14 +76,17 @@ async fn simulate_node_failure(
     started_at: Instant,
     to: &str,
 ) -> Result<SwitchoverOutcome, DrillError> {
-    let silence = role.redundancy.status().interval * SIMULATED_FAILURE_INTERVALS;
-    let timeout = silence + DETECTION_TOLERANCE;
+    let silence =
+        role.vrrp_handle.status().advert_interval * MAX_SIMULATED_FAILURE_ADVERT_INTERVALS;
+    let timeout = silence + PEER_ROLE_DETECTION_DELAY;
     match role.simulate_node_failure(started_at, timeout).await {
         (SwitchoverOutcome::Pending, Duration::ZERO) => Err(DrillError::Interrupted(format!(
             "node {to} receives no heartbeats from this node on the HA links, or has lost a link just now. See \
              'tandem show ha links' on both nodes"
         ))),
-        (SwitchoverOutcome::Pending, silent_for) if silent_for + DETECTION_TOLERANCE < silence => {
+        (SwitchoverOutcome::Pending, silent_for)
+            if silent_for + PEER_ROLE_DETECTION_DELAY < silence =>
+        {
             Err(DrillError::Interrupted(format!(
                 "after {silent_for:.0?} node {to} stopped responding or lost a link, or another router advertised. \
                  See 'tandem show ha'. Forwarding continued"

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ha::drift::{DigestConsistency, DriftMonitor};
+use ha::drift::{DigestTiming, SessionTableDriftMonitor};
 use types::SessionTableDigest;
 
 use super::audit_state::AuditState;
@@ -12,7 +12,7 @@ use crate::peer::status_message;
 impl SessionAuditor {
     /// Compares the peer's newest report with `committed`, this node's committed table in `generation`. Returns whether
     /// the tables have just been found to differ.
-    pub(super) fn compare_with_peer(
+    pub(super) fn detect_new_mismatch_with_peer(
         &self,
         status: &mut DriftStatus,
         audit_state: &mut AuditState,
@@ -20,10 +20,10 @@ impl SessionAuditor {
         generation: u64,
     ) -> bool {
         let peer = self.site.peer();
-        if status.status_of(peer.as_ref()).is_none() {
+        if status.status_of_peer(peer.as_ref()).is_none() {
             // There is no peer, or a new one: discard the previous peer's status.
             status.peer = None;
-            audit_state.peer_monitor = DriftMonitor::default();
+            audit_state.peer_drift_monitor = SessionTableDriftMonitor::default();
         }
         let Some(peer) = peer else {
             return false;
@@ -33,16 +33,22 @@ impl SessionAuditor {
         let Some((report, received_at)) = latest else {
             return false;
         };
-        let monitor = &mut audit_state.peer_monitor;
-        let precision = DigestConsistency::InFlight;
-        let table_equality = monitor.sample(committed, &report.installed, precision, received_at);
+        let monitor = &mut audit_state.peer_drift_monitor;
+        let precision = DigestTiming::InFlight;
+        let installed_table_equality =
+            monitor.compare_digests(committed, &report.installed, precision, received_at);
         let known = status.peer.as_ref();
-        let before = known.and_then(|peer| peer.state_matches);
-        let contradicted_at = known.and_then(|peer| peer.mismatch_at);
-        let then = self.cluster.state.checksum_at(report.committed.applied);
-        let then = then.filter(|_| self.cluster.state.status().generation == generation);
+        let before = known.and_then(|peer| peer.committed_table_matches);
+        let contradicted_at = known.and_then(|peer| peer.last_table_mismatch_at);
+        let then = self
+            .cluster
+            .state
+            .state_checksum_at_index(report.committed.applied);
+        let then = then.filter(|_| self.cluster.state.status().log_generation == generation);
         let checksum = then.map(|sum| sum.0);
-        let compared = status.committed.matches(&report.committed, checksum);
+        let compared = status
+            .committed_table
+            .matches_peer_table(&report.committed, checksum);
         let is_contradicted = compared == Some(false);
         let same_table = compared.or(before);
         let is_news = is_contradicted && before != same_table;
@@ -56,9 +62,9 @@ impl SessionAuditor {
             peer,
             report: Arc::new(report),
             received_at,
-            table_equality,
-            state_matches: same_table,
-            mismatch_at: is_contradicted.then_some(received_at).or(contradicted_at),
+            installed_table_equality,
+            committed_table_matches: same_table,
+            last_table_mismatch_at: is_contradicted.then_some(received_at).or(contradicted_at),
         });
         is_news
     }

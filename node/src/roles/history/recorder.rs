@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use ha::timeline::FIRST_PACKET_TIMEOUT;
-use ha::{ActiveRoleExit, Failover, Timeline};
+use ha::timeline::MAX_TAKEOVER_TO_FIRST_PACKET;
+use ha::{ActiveRoleExit, Failover, FailoverHistory};
 use raft::ControlGroupHandle;
 use raft_state::{ControlCommand, ControlOutcome, RoleChange, RoleChanges, TakeoverPhases};
 use runtime::actor::Event;
@@ -14,27 +14,27 @@ use types::{Epoch, Instant, Name, NodeId};
 use crate::process::format::micros;
 use crate::process::inputs::{InputChanged, WatchedInputs};
 
-const EPOCH_RETRY_INTERVAL: Duration = Duration::from_millis(500);
-const HISTORY_RETRY_INTERVAL: Duration = Duration::from_secs(5);
+const EPOCH_COMMIT_RETRY_INTERVAL: Duration = Duration::from_millis(500);
+const HISTORY_COMMIT_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The actor that commits one redundancy group's active epoch and role changes to the control group, and retries while
 /// there is no quorum.
-pub(crate) struct RoleRecorder {
+pub(crate) struct RoleChangeRecorder {
     pub(crate) node: NodeId,
     pub(crate) group: Name,
     pub(crate) control: ControlGroupHandle,
     pub(crate) clock: Clock,
     /// The epoch in which this node is active; `None` on standby.
     pub(crate) active_epoch: watch::Receiver<Option<Epoch>>,
-    pub(crate) timeline: watch::Receiver<Timeline>,
+    pub(crate) failover_timeline: watch::Receiver<FailoverHistory>,
     pub(crate) inputs: WatchedInputs,
     /// The active epoch that the control group has not recorded yet, and when to propose it again.
-    pub(crate) epoch_retry: Option<(Epoch, Instant)>,
+    pub(crate) uncommitted_epoch_and_retry_at: Option<(Epoch, Instant)>,
     /// When to check the role changes again; `None` while all are recorded.
     pub(crate) history_retry_at: Option<Instant>,
 }
 
-impl Actor for RoleRecorder {
+impl Actor for RoleChangeRecorder {
     type Message = InputChanged;
 
     async fn receive(&mut self) -> Option<InputChanged> {
@@ -42,33 +42,41 @@ impl Actor for RoleRecorder {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        let retries = [self.epoch_retry.map(|(_, at)| at), self.history_retry_at];
+        let retries = [
+            self.uncommitted_epoch_and_retry_at.map(|(_, at)| at),
+            self.history_retry_at,
+        ];
         retries.into_iter().flatten().min()
     }
 
     async fn handle(&mut self, _: Event<InputChanged>, now: Instant) {
-        self.record_epoch(now).await;
-        if self.timeline.has_changed() == Ok(true)
+        self.commit_active_epoch(now).await;
+        if self.failover_timeline.has_changed() == Ok(true)
             || self.history_retry_at.is_none_or(|at| at <= now)
         {
-            self.record_history().await;
+            self.commit_role_changes().await;
         }
     }
 }
 
-impl RoleRecorder {
-    async fn record_epoch(&mut self, now: Instant) {
+impl RoleChangeRecorder {
+    async fn commit_active_epoch(&mut self, now: Instant) {
         // Propose only after catching up, because old state may lack the record. Read this flag before the state.
         let has_caught_up = self.control.has_caught_up();
-        let recorded = self.control.state().role(&self.group).map(|it| it.epoch);
+        let recorded = self
+            .control
+            .state()
+            .active_role(&self.group)
+            .map(|it| it.epoch);
         let Some(epoch) = self.active_epoch.get().filter(|it| Some(*it) > recorded) else {
-            self.epoch_retry = None;
+            self.uncommitted_epoch_and_retry_at = None;
             return;
         };
-        if matches!(self.epoch_retry, Some((proposed, at)) if proposed == epoch && now < at) {
+        if matches!(self.uncommitted_epoch_and_retry_at, Some((proposed, at)) if proposed == epoch && now < at)
+        {
             return;
         }
-        self.epoch_retry = Some((epoch, now + EPOCH_RETRY_INTERVAL));
+        self.uncommitted_epoch_and_retry_at = Some((epoch, now + EPOCH_COMMIT_RETRY_INTERVAL));
         if !has_caught_up {
             return;
         }
@@ -89,24 +97,26 @@ impl RoleRecorder {
             // The control group has stopped; the node keeps forwarding.
             Err(error) => {
                 tracing::error!(%epoch, %error, "the role cannot be recorded");
-                self.epoch_retry = None;
+                self.uncommitted_epoch_and_retry_at = None;
             }
         }
     }
 
-    async fn record_history(&mut self) {
-        let (timeline, now) = (self.timeline.get_and_update(), self.clock.now());
+    async fn commit_role_changes(&mut self) {
+        let (timeline, now) = (self.failover_timeline.get_and_mark_seen(), self.clock.now());
         let (complete, incomplete): (Vec<_>, Vec<_>) = timeline
             .failovers()
             .partition(|it| is_timeline_complete(it, now));
         let takeovers = complete.into_iter().map(|it| self.takeover_record(it));
-        let departures = timeline.role_exits().map(|it| self.departure_record(it));
+        let departures = timeline
+            .role_exits()
+            .map(|it| self.active_role_exit_record(it));
         let mut missing: Vec<_> = takeovers.chain(departures).collect();
         let state = self.control.state();
-        missing.retain(|change| !state.role_changes().is_recorded_or_expired(change));
-        let retry_at = (!missing.is_empty()).then(|| now + HISTORY_RETRY_INTERVAL);
+        missing.retain(|change| !state.role_changes().is_recorded_or_too_old(change));
+        let retry_at = (!missing.is_empty()).then(|| now + HISTORY_COMMIT_RETRY_INTERVAL);
         let incomplete = incomplete.iter();
-        let complete_at = incomplete.map(|it| it.decided + FIRST_PACKET_TIMEOUT);
+        let complete_at = incomplete.map(|it| it.decided + MAX_TAKEOVER_TO_FIRST_PACKET);
         self.history_retry_at = complete_at.chain(retry_at).min();
         for change in missing {
             let command = ControlCommand::RecordRoleChange(change);
@@ -137,7 +147,7 @@ impl RoleRecorder {
         }
     }
 
-    fn departure_record(&self, departure: &ActiveRoleExit) -> RoleChange {
+    fn active_role_exit_record(&self, departure: &ActiveRoleExit) -> RoleChange {
         RoleChange {
             group: self.group.clone(),
             epoch: departure.epoch,
@@ -155,7 +165,7 @@ impl RoleRecorder {
 
 /// Whether a takeover's timeline is final: its first packet was forwarded, or the wait for one has timed out.
 fn is_timeline_complete(takeover: &Failover, now: Instant) -> bool {
-    takeover.first_packet.is_some() || now - takeover.decided >= FIRST_PACKET_TIMEOUT
+    takeover.first_packet.is_some() || now - takeover.decided >= MAX_TAKEOVER_TO_FIRST_PACKET
 }
 
 fn truncate_cause(cause: &str) -> String {

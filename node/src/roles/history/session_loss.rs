@@ -15,15 +15,14 @@ use crate::roles::switchover::GroupRole;
 
 /// How long session loss is measured after a takeover. By then a TCP sender has tried five times, and sessions in
 /// flight have been replicated.
-pub(crate) const MEASUREMENT_PERIOD: Duration = Duration::from_secs(10);
+pub(crate) const LOSS_WINDOW_AFTER_TAKEOVER: Duration = Duration::from_secs(10);
 const RECORD_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// The interval at which a standby reads the data plane's counters, as the baseline for measuring loss at the next
 /// takeover.
-const BASELINE_INTERVAL: Duration = Duration::from_secs(1);
+const STANDBY_COUNTER_READ_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum number of session loss measurements that wait to be committed. Beyond it, the oldest is dropped.
 const MAX_PENDING_MEASUREMENTS: usize = 32;
 
-/// Measures session loss after each takeover of one group.
 pub(crate) struct SessionLossMonitor {
     pub(crate) group: GroupRole,
     pub(crate) clock: Clock,
@@ -33,11 +32,11 @@ pub(crate) struct SessionLossMonitor {
     pub(crate) active_epoch: watch::Receiver<Option<Epoch>>,
     /// Signals only changes of the active epoch, so that each wake-up ends the current measurement.
     pub(crate) inputs: WatchedInputs,
-    pub(crate) state: LossState,
+    pub(crate) state: SessionLossMonitorState,
 }
 
 #[derive(Default)]
-pub(crate) struct LossState {
+pub(crate) struct SessionLossMonitorState {
     /// The data plane's counters as last read on standby. They are read in advance, because forwarding starts before
     /// this actor is notified of a takeover.
     baseline: Option<DataPlaneCounters>,
@@ -64,7 +63,7 @@ impl Actor for SessionLossMonitor {
             Some(measurement.until)
         } else if self.state.pending_records.is_empty() {
             let is_standby = self.active_epoch.get().is_none();
-            is_standby.then(|| self.clock.next_tick(BASELINE_INTERVAL))
+            is_standby.then(|| self.clock.next_tick(STANDBY_COUNTER_READ_INTERVAL))
         } else {
             Some(self.clock.now() + RECORD_RETRY_INTERVAL)
         }
@@ -86,7 +85,7 @@ impl Actor for SessionLossMonitor {
             // A slow proposal would delay the end of the measurement.
             return;
         }
-        self.record_pending().await;
+        self.commit_pending_measurements().await;
         let counts = self.data_plane.status().counters();
         if !self.group.is_active() {
             self.state.baseline = Some(counts);
@@ -104,16 +103,16 @@ impl SessionLossMonitor {
     ) -> LossMeasurement {
         LossMeasurement {
             epoch,
-            clock_ahead_us: self.group.redundancy.status().clock_ahead_us(),
+            clock_ahead_us: self.group.vrrp_handle.status().clock_ahead_us(),
             start_counters: before.unwrap_or_else(|| self.data_plane.status().counters()),
-            until: self.clock.now() + MEASUREMENT_PERIOD,
+            until: self.clock.now() + LOSS_WINDOW_AFTER_TAKEOVER,
         }
     }
 
     fn finish_measurement(&self, measurement: &LossMeasurement) -> FailoverImpact {
         let before = &measurement.start_counters;
         let now = self.data_plane.status().counters();
-        let committed = self.cluster.state.total_digest().sessions;
+        let committed = self.cluster.state.committed_sessions_digest().sessions;
         let lacking = committed.saturating_sub(now.sessions);
         FailoverImpact {
             group: self.group.name.clone(),
@@ -121,16 +120,18 @@ impl SessionLossMonitor {
             clock_ahead_us: measurement.clock_ahead_us,
             lost_sessions: LostSessions {
                 not_replicated: now
-                    .tcp_without_session
-                    .saturating_sub(before.tcp_without_session),
-                table_full: lacking.min(now.install_failures),
-                port_collision: now.nat_collisions.saturating_sub(before.nat_collisions),
+                    .mid_flow_tcp_without_session
+                    .saturating_sub(before.mid_flow_tcp_without_session),
+                table_full: lacking.min(now.replicated_sessions_refused),
+                port_collision: now
+                    .nat_port_collisions
+                    .saturating_sub(before.nat_port_collisions),
             },
         }
     }
 
     /// Commits the pending measurements in order, and stops at the first failure.
-    async fn record_pending(&mut self) {
+    async fn commit_pending_measurements(&mut self) {
         let unrecorded = &mut self.state.pending_records;
         while let Some(first) = unrecorded.first() {
             let command = ControlCommand::RecordFailoverImpact(first.clone());

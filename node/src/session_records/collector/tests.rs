@@ -12,13 +12,13 @@ use super::*;
 const SYSLOG: RecordFormat = RecordFormat::Syslog(16);
 const IPFIX: RecordFormat = RecordFormat::Ipfix(Duration::from_mins(1));
 
-struct Rig {
+struct CollectorFixture {
     collector: Collector,
-    origin: RecordOrigin,
+    origin: ExportingNode,
     now: Instant,
 }
 
-impl Rig {
+impl CollectorFixture {
     fn new(address: SocketAddr, transport: RecordTransport, format: RecordFormat) -> Self {
         Self {
             collector: Collector::new(RecordCollector {
@@ -27,7 +27,7 @@ impl Rig {
                 transport,
                 format,
             }),
-            origin: RecordOrigin {
+            origin: ExportingNode {
                 host: "a.pair".to_owned(),
                 observation_domain: 1,
                 interface_names: BTreeMap::new(),
@@ -37,7 +37,7 @@ impl Rig {
     }
 
     /// Queues one record for each source port in `ports`.
-    fn enqueue(&mut self, ports: std::ops::Range<u16>) {
+    fn enqueue_record_per_port(&mut self, ports: std::ops::Range<u16>) {
         let record = |port| {
             let key = FlowKey {
                 src: Endpoint::new([192, 0, 2, 9].into(), port),
@@ -51,7 +51,7 @@ impl Rig {
                 last_packet_unix_ms: 1,
                 session: None,
                 key,
-                translated: key,
+                key_after_nat: key,
                 icmp_type_code: [0; 2],
                 ingress: Giid(1),
                 egress: None,
@@ -63,14 +63,14 @@ impl Rig {
         self.collector.enqueue(&records, &self.origin, 1);
     }
 
-    fn send_after(&mut self, time: Duration) {
+    fn advance_clock_and_send(&mut self, time: Duration) {
         self.now += time;
         self.collector.send(&self.origin, self.now, 1);
     }
 
     fn send_until(&mut self, is_done: impl Fn(&Collector) -> bool) {
         for _ in 0..30_000 {
-            self.send_after(Duration::ZERO);
+            self.advance_clock_and_send(Duration::ZERO);
             if is_done(&self.collector) {
                 return;
             }
@@ -95,10 +95,13 @@ impl Rig {
     }
 }
 
-fn tcp_rig(format: RecordFormat) -> (Rig, TcpListener) {
+fn tcp_fixture(format: RecordFormat) -> (CollectorFixture, TcpListener) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();
-    (Rig::new(address, RecordTransport::Tcp, format), listener)
+    (
+        CollectorFixture::new(address, RecordTransport::Tcp, format),
+        listener,
+    )
 }
 
 fn source_port(line: &str) -> u16 {
@@ -107,12 +110,12 @@ fn source_port(line: &str) -> u16 {
     port.unwrap().parse().unwrap()
 }
 
-fn read_ports(stream: &TcpStream, count: usize) -> Vec<u16> {
+fn read_tcp_record_ports(stream: &TcpStream, count: usize) -> Vec<u16> {
     let lines = BufReader::new(stream).lines().take(count);
     lines.map(|it| source_port(&it.unwrap())).collect()
 }
 
-fn receive_ports(socket: &UdpSocket, count: usize) -> Vec<u16> {
+fn receive_udp_record_ports(socket: &UdpSocket, count: usize) -> Vec<u16> {
     let limit = Some(Duration::from_secs(30));
     socket.set_read_timeout(limit).unwrap();
     let receive = |_| {
@@ -125,18 +128,18 @@ fn receive_ports(socket: &UdpSocket, count: usize) -> Vec<u16> {
 
 #[test]
 fn paused_tcp_collector_keeps_its_connection_and_gets_every_record() {
-    let (mut rig, listener) = tcp_rig(SYSLOG);
-    rig.enqueue(0..1);
+    let (mut rig, listener) = tcp_fixture(SYSLOG);
+    rig.enqueue_record_per_port(0..1);
     let stream = rig.accept(&listener);
-    rig.enqueue(1..30_000);
+    rig.enqueue_record_per_port(1..30_000);
     for _ in 0..1_000 {
         // Time passes only while nothing is in flight, so that a slow kernel does not look like a dead host.
-        rig.send_until(|it| !it.connection.as_ref().unwrap().is_waiting());
-        rig.send_after(Duration::from_secs(1));
+        rig.send_until(|it| !it.connection.as_ref().unwrap().is_awaiting_ack());
+        rig.advance_clock_and_send(Duration::from_secs(1));
     }
     let error = rig.collector.status().error;
     assert_eq!(error.as_deref(), Some("the collector does not read"));
-    let reader = std::thread::spawn(move || read_ports(&stream, 30_000));
+    let reader = std::thread::spawn(move || read_tcp_record_ports(&stream, 30_000));
     rig.send_until(|it| it.queued == 0);
     assert!(reader.join().unwrap().into_iter().eq(0..30_000));
     assert_eq!((rig.collector.sent, rig.collector.lost), (30_000, 0));
@@ -144,27 +147,27 @@ fn paused_tcp_collector_keeps_its_connection_and_gets_every_record() {
 
 #[test]
 fn syslog_records_are_repeated_only_if_the_collector_left_some_unread() {
-    let (mut rig, listener) = tcp_rig(SYSLOG);
-    rig.enqueue(0..3);
-    assert_eq!(read_ports(&rig.accept(&listener), 3), [0, 1, 2]);
+    let (mut rig, listener) = tcp_fixture(SYSLOG);
+    rig.enqueue_record_per_port(0..3);
+    assert_eq!(read_tcp_record_ports(&rig.accept(&listener), 3), [0, 1, 2]);
     rig.wait_for_failure();
 
-    rig.enqueue(3..6);
+    rig.enqueue_record_per_port(3..6);
     let unread = rig.accept(&listener);
     unread.peek(&mut [0]).unwrap();
     drop(unread);
     rig.wait_for_failure();
 
-    assert_eq!(read_ports(&rig.accept(&listener), 3), [3, 4, 5]);
+    assert_eq!(read_tcp_record_ports(&rig.accept(&listener), 3), [3, 4, 5]);
     assert_eq!((rig.collector.sent, rig.collector.lost), (6, 0));
 }
 
 #[test]
 fn ipfix_sequence_starts_at_zero_on_each_connection() {
-    let (mut rig, listener) = tcp_rig(IPFIX);
+    let (mut rig, listener) = tcp_fixture(IPFIX);
     for _ in 0..2 {
-        rig.enqueue(0..3);
-        rig.enqueue(3..5);
+        rig.enqueue_record_per_port(0..3);
+        rig.enqueue_record_per_port(3..5);
         let mut stream = rig.accept(&listener);
         let sequences = [(); 3].map(|()| {
             let mut header = [0; 16];
@@ -183,14 +186,14 @@ fn ipfix_sequence_starts_at_zero_on_each_connection() {
 fn refused_datagrams_are_sent_again_in_small_bursts() {
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
     let address = socket.local_addr().unwrap();
-    let mut rig = Rig::new(address, RecordTransport::Udp, SYSLOG);
-    rig.enqueue(0..3);
-    rig.send_after(Duration::ZERO);
-    assert_eq!(receive_ports(&socket, 3), [0, 1, 2]);
+    let mut rig = CollectorFixture::new(address, RecordTransport::Udp, SYSLOG);
+    rig.enqueue_record_per_port(0..3);
+    rig.advance_clock_and_send(Duration::ZERO);
+    assert_eq!(receive_udp_record_ports(&socket, 3), [0, 1, 2]);
 
     // A socket that is connected elsewhere refuses the datagrams, and keeps its port from other tests.
     socket.connect(address).unwrap();
-    rig.enqueue(3..1_003);
+    rig.enqueue_record_per_port(3..1_003);
     rig.wait_for_failure();
     rig.wait_for_failure();
     assert_eq!((rig.collector.sent, rig.collector.queued), (3, 1_000));
@@ -201,10 +204,13 @@ fn refused_datagrams_are_sent_again_in_small_bursts() {
     rig.collector.settings.address = address;
     let mut arrived = Vec::new();
     while rig.collector.queued > 0 {
-        rig.send_after(Duration::from_millis(10));
+        rig.advance_clock_and_send(Duration::from_millis(10));
         let burst = usize::try_from(rig.collector.sent).unwrap() - 3 - arrived.len();
-        assert!((1..=UDP_BURST).contains(&burst), "{burst}");
-        arrived.extend(receive_ports(&socket, burst));
+        assert!(
+            (1..=MAX_UDP_DATAGRAMS_PER_BURST).contains(&burst),
+            "{burst}"
+        );
+        arrived.extend(receive_udp_record_ports(&socket, burst));
     }
     assert!(arrived.into_iter().eq(3..1_003));
     assert_eq!(rig.collector.lost, 0);

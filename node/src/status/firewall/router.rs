@@ -2,15 +2,16 @@
 
 use config::valid::{HostService, HostServiceType, NetworkInterface, Node, Router};
 use proto::ops::FirewallEntry;
-use session::policy::{Access, Scope};
+use session::policy::{DefaultAccess, ServiceAccessList};
 
 use super::{
-    abbreviated_list, action_text, join_conditions, match_any_entry, source_text, transport_text,
+    action_text, join_conditions, join_with_omitted_count, row_matching_any_traffic, source_text,
+    transport_text,
 };
 use crate::plan;
 
 /// The name, source and transport of each kind of traffic that is exempt from firewall rules.
-const EXEMPT_TRAFFIC: [(&str, &str, &str); 7] = [
+const TRAFFIC_EXEMPT_FROM_RULES: [(&str, &str, &str); 7] = [
     ("arp-nd", "any", "arp, icmpv6 neighbor discovery"),
     ("dhcp", "any", "udp 67-68"),
     ("vrrp", "any", "vrrp"),
@@ -21,12 +22,12 @@ const EXEMPT_TRAFFIC: [(&str, &str, &str); 7] = [
 ];
 
 /// The `show firewall` rows for traffic to the router itself, in order of evaluation and without the default row.
-pub(super) fn policy_entries(router: &Router, node: &Node) -> Vec<FirewallEntry> {
-    let exempt = EXEMPT_TRAFFIC.map(|(name, source, transport)| FirewallEntry {
+pub(super) fn router_bound_policy_entries(router: &Router, node: &Node) -> Vec<FirewallEntry> {
+    let exempt = TRAFFIC_EXEMPT_FROM_RULES.map(|(name, source, transport)| FirewallEntry {
         source: source.to_owned(),
         transport: transport.to_owned(),
         options: vec!["exempt from rules".to_owned()],
-        ..entry_to_router("built-in", name, "allow")
+        ..router_bound_traffic_entry("built-in", name, "allow")
     });
     let mut all = Vec::from(exempt);
     let interfaces = plan::network_interfaces(node);
@@ -34,9 +35,9 @@ pub(super) fn policy_entries(router: &Router, node: &Node) -> Vec<FirewallEntry>
     let forwarders: Vec<_> = forwarders.map(|it| &it.name).collect();
     if !forwarders.is_empty() {
         all.push(FirewallEntry {
-            source: format!("interface {}", abbreviated_list(&forwarders)),
+            source: format!("interface {}", join_with_omitted_count(&forwarders)),
             transport: "udp 53, tcp 53".to_owned(),
-            ..entry_to_router("built-in", "dns-forwarder", "allow")
+            ..router_bound_traffic_entry("built-in", "dns-forwarder", "allow")
         });
     }
     for interface in interfaces {
@@ -47,22 +48,22 @@ pub(super) fn policy_entries(router: &Router, node: &Node) -> Vec<FirewallEntry>
     all.push(FirewallEntry {
         transport: "icmp; type echo-request".to_owned(),
         options: vec!["not from an uplink to an inner address".to_owned()],
-        ..entry_to_router("built-in", "ping", "allow")
+        ..router_bound_traffic_entry("built-in", "ping", "allow")
     });
     all
 }
 
-pub(super) fn default_entry() -> FirewallEntry {
+pub(super) fn default_reject_entry() -> FirewallEntry {
     FirewallEntry {
         options: vec!["drop on a NAT address, or from an uplink to an inner address".to_owned()],
-        ..entry_to_router("default", "default", "reject")
+        ..router_bound_traffic_entry("default", "default", "reject")
     }
 }
 
-fn entry_to_router(kind: &str, name: &str, action: &str) -> FirewallEntry {
+fn router_bound_traffic_entry(kind: &str, name: &str, action: &str) -> FirewallEntry {
     FirewallEntry {
         destination: "router".to_owned(),
-        ..match_any_entry(kind, name, action)
+        ..row_matching_any_traffic(kind, name, action)
     }
 }
 
@@ -87,12 +88,15 @@ fn host_service_entries(
     let addresses: Vec<_> = addresses.flatten().collect();
     let row = |allows, source| FirewallEntry {
         source: join_conditions([Some(format!("interface {}", interface.name)), source]),
-        destination: abbreviated_list(&addresses),
-        transport: abbreviated_list(&transports),
-        ..match_any_entry("host-service", name, action_text(allows))
+        destination: join_with_omitted_count(&addresses),
+        transport: join_with_omitted_count(&transports),
+        ..row_matching_any_traffic("host-service", name, action_text(allows))
     };
-    let lines = service.access.iter().map(plan::policy::compile_access_rule);
-    let access = Access::new(lines.collect(), Scope::Private);
+    let lines = service
+        .access_policies
+        .iter()
+        .map(plan::policy::compile_access_rule);
+    let access = ServiceAccessList::new(lines.collect(), DefaultAccess::Private);
     let last = if service.is_enabled {
         "default"
     } else {

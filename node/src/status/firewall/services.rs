@@ -8,10 +8,11 @@ use forwarding::stats::hits::PolicyHits;
 use ipnet::IpNet;
 use proto::ops::FirewallEntry;
 use session::Policy;
-use session::policy::Route;
+use session::policy::ServiceRouting;
 
 use super::{
-    MAX_SHOWN_VALUES, abbreviated_list, action_text, match_any_entry, source_text, transport_text,
+    MAX_VALUES_PER_CONDITION_OR_SET, action_text, join_with_omitted_count,
+    row_matching_any_traffic, source_text, transport_text,
 };
 use crate::plan;
 use crate::plan::service_routes::ServiceResolver;
@@ -25,7 +26,7 @@ pub(super) struct ServiceMatch<'a> {
 
 /// Lists the services in match order: by longest prefix, then narrowest port range, then name. A service may appear
 /// several times.
-pub(super) fn in_match_order<'a>(
+pub(super) fn services_in_match_order<'a>(
     authority: &'a Authority,
     router: &'a Router,
     node: &'a Node,
@@ -93,10 +94,10 @@ impl ServiceMatch<'_> {
             "service"
         };
         let common = FirewallEntry {
-            destination: abbreviated_list(&self.prefixes),
-            transport: abbreviated_list(&self.transports),
+            destination: join_with_omitted_count(&self.prefixes),
+            transport: join_with_omitted_count(&self.transports),
             targets: nat_targets(&running.route),
-            ..match_any_entry(kind, running.name.as_str(), "")
+            ..row_matching_any_traffic(kind, running.name.as_str(), "")
         };
         let access = running.access.rules();
         let row = |(position, rule): (usize, &session::policy::RuleLabel)| {
@@ -114,14 +115,14 @@ impl ServiceMatch<'_> {
     }
 }
 
-fn nat_targets(route: &Route) -> Vec<String> {
-    let Route::ServiceRoutes(set) = route else {
+fn nat_targets(route: &ServiceRouting) -> Vec<String> {
+    let ServiceRouting::ServiceRoutes(set) = route else {
         return Vec::new();
     };
     let targets = set.routes.iter().filter_map(|it| {
         let ip = it.target?;
         let with_port = |port| std::net::SocketAddr::new(ip, port).to_string();
-        Some(it.target_port.map_or_else(|| ip.to_string(), with_port))
+        Some(it.nat_target_port.map_or_else(|| ip.to_string(), with_port))
     });
-    targets.take(MAX_SHOWN_VALUES).collect()
+    targets.take(MAX_VALUES_PER_CONDITION_OR_SET).collect()
 }

@@ -12,10 +12,10 @@ use telemetry::{Measurement, kinds};
 use tokio::task::JoinSet;
 use types::Instant;
 
-use super::ports::PortSampler;
+use super::ports::DeviceTrafficSampler;
 use super::sensors;
 use crate::process::format::count_to_f64;
-use crate::process::threads::{TICKS_PER_SECOND, numbers_after_label};
+use crate::process::threads::{PROC_CPU_TICKS_PER_SECOND, numbers_after_label};
 use crate::status::NodeView;
 use crate::status::ha::answer_ha;
 
@@ -24,8 +24,8 @@ const HOST_POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// Reads the host metrics on a blocking thread, one sample at a time.
 #[derive(Default)]
 pub(in crate::telemetry) struct HostSampler {
-    ports: PortSampler,
-    pending_sample: JoinSet<(PortSampler, Vec<Measurement>)>,
+    ports: DeviceTrafficSampler,
+    pending_sample: JoinSet<(DeviceTrafficSampler, Vec<Measurement>)>,
     due_at: Instant,
 }
 
@@ -92,7 +92,7 @@ fn system_measures(file: impl Fn(&str) -> String) -> Vec<Measurement> {
             ("user", user), ("nice", nice), ("system", system), ("idle", idle),
             ("iowait", iowait), ("interrupt", irq + softirq), ("steal", steal),
         ];
-        let modes = modes.map(|(mode, ticks)| (mode, ticks / TICKS_PER_SECOND));
+        let modes = modes.map(|(mode, ticks)| (mode, ticks / PROC_CPU_TICKS_PER_SECOND));
         all.extend(kinds::CPU_TIME.by_attribute(&[], "cpu.mode", modes));
     }
     let vmstat = file("vmstat");

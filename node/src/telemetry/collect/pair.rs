@@ -10,7 +10,7 @@ use crate::status::NodeView;
 use crate::telemetry::micros_to_seconds;
 
 #[rustfmt::skip]
-const VERDICT_LABELS: &[&str] = &["protected", "degraded", "unprotected", "maintenance", "no_quorum", "split_brain"];
+const HA_HEALTH_STATE_LABELS: &[&str] = &["protected", "degraded", "unprotected", "maintenance", "no_quorum", "split_brain"];
 /// The VRRP states of RFC 9568 §6.4.
 const VRRP_STATES: &[&str] = &["initialize", "backup", "active"];
 
@@ -18,7 +18,7 @@ pub(super) fn ha_measures(ctx: &NodeView) -> Vec<Measurement> {
     let judgement = ctx.health.get().verdict_report.clone();
     let mut all = kinds::VERDICT.one_hot_measurements(
         &[],
-        ("state", VERDICT_LABELS),
+        ("state", HA_HEALTH_STATE_LABELS),
         judgement.verdict.as_str(),
     );
     let passes = |check: Check| judgement.failed.iter().all(|it| it.check != check);
@@ -26,7 +26,7 @@ pub(super) fn ha_measures(ctx: &NodeView) -> Vec<Measurement> {
     all.extend(kinds::READINESS.by_attribute(&[], "check", checks));
     all.extend(peer_measures(ctx));
     all.extend(raft_measures(ctx));
-    let status = ctx.roles.first_status();
+    let status = ctx.roles.first_group_status();
     let links = status.iter().flat_map(|it| &it.links);
     all.extend(links.flat_map(ha_link_measures));
     for member in ctx.roles.statuses().iter().flat_map(|it| &it.members) {
@@ -50,7 +50,10 @@ fn peer_measures(ctx: &NodeView) -> Vec<Measurement> {
         all.extend(from.map(|it| kinds::SYNC_LAG.measurement(&labels, it.pending)));
         all.extend(to.map(|it| kinds::SYNC_DELAY.measurement(&labels, it.lag.as_secs_f64())));
     }
-    let ahead_us = ctx.roles.first_status().and_then(|it| it.clock_ahead_us());
+    let ahead_us = ctx
+        .roles
+        .first_group_status()
+        .and_then(|it| it.clock_ahead_us());
     all.extend(ahead_us.map(|us| kinds::CLOCK_OFFSET.measurement(&named, micros_to_seconds(us))));
     all
 }
@@ -69,7 +72,7 @@ fn raft_measures(ctx: &NodeView) -> Vec<Measurement> {
         let role = if leads { "leader" } else { "follower" };
         let group = [("group", name.as_str())];
         let outcomes = [
-            ("success", stats.proposals),
+            ("success", stats.completed_proposals),
             ("failure", stats.failed_proposals),
         ];
         all.extend(kinds::RAFT_ROLE.one_hot_measurements(
@@ -85,8 +88,8 @@ fn raft_measures(ctx: &NodeView) -> Vec<Measurement> {
 
 fn ha_link_measures(link: &LinkStatus) -> Vec<Measurement> {
     let named = [("link", link.name.as_str())];
-    let bytes = forwarding::byte_counts_by_address(link.local.ip());
-    let mut all = bytes.map_or_else(Vec::new, |it| kinds::LINK_IO.by_direction(&named, it));
+    let bytes = forwarding::device_rx_tx_bytes_by_address(link.local.ip());
+    let mut all = bytes.map_or_else(Vec::new, |it| kinds::LINK_IO.rx_tx_measurements(&named, it));
     all.push(kinds::LINK_RTT.measurement(&named, link.rtt_histogram));
     all
 }
@@ -101,21 +104,27 @@ fn virtual_router_measures(interface: &str, it: &MemberStatus) -> Vec<Measuremen
     ];
     let errors = Invalid::ALL.iter().map(|reason| {
         let found = it.invalid_frames.iter().find(|(known, _)| known == reason);
-        (error_type(*reason), found.map_or(0, |(_, count)| *count))
+        (
+            invalid_advert_error_label(*reason),
+            found.map_or(0, |(_, count)| *count),
+        )
     });
     let errors = errors.chain([("address_list", it.address_list_mismatches)]);
-    let garp = it.announcements;
+    let garp = it.announcement_counts;
     let packets = [
-        ("burst", it.announcements_sent - garp.refreshes),
-        ("refresh", garp.refreshes),
+        (
+            "burst",
+            it.announcements_sent - garp.periodic_refresh_frames,
+        ),
+        ("refresh", garp.periodic_refresh_frames),
     ];
     let bursts = [
-        ("takeover", garp.first_bursts),
+        ("takeover", garp.initial_bursts),
         ("conflict", garp.repeated_bursts),
     ];
     let suppressed = [
-        ("rate_limit", garp.skipped_over_rate),
-        ("conflict", garp.skipped_too_soon),
+        ("rate_limit", garp.skipped_by_rate_limit),
+        ("conflict", garp.skipped_by_burst_limit),
     ];
     let steps = it.state_changes.iter().map(|(step, count)| {
         let [from, to] = [step.from, step.to].map(|state| state.to_string().to_lowercase());
@@ -130,9 +139,10 @@ fn virtual_router_measures(interface: &str, it: &MemberStatus) -> Vec<Measuremen
         ),
         steps.collect(),
         vec![kinds::VRRP_PRIORITY.measurement(router, u64::from(it.priority))],
-        kinds::VRRP_ADVERTISEMENTS.by_direction(router, [it.adverts_received, it.adverts_sent]),
+        kinds::VRRP_ADVERTISEMENTS
+            .rx_tx_measurements(router, [it.adverts_received, it.adverts_sent]),
         kinds::VRRP_PRIORITY_ZERO
-            .by_direction(router, [it.resignations_received, it.resignations_sent]),
+            .rx_tx_measurements(router, [it.priority_zero_received, it.priority_zero_sent]),
         kinds::VRRP_ERRORS.by_attribute(router, ERROR_TYPE_KEY, errors),
         kinds::GARP_PACKETS.by_attribute(router, "reason", packets),
         kinds::GARP_BURSTS.by_attribute(router, "reason", bursts),
@@ -142,7 +152,7 @@ fn virtual_router_measures(interface: &str, it: &MemberStatus) -> Vec<Measuremen
 }
 
 /// The `error.type` label of an invalid advertisement, using the metric catalogue's name where it defines one.
-const fn error_type(reason: Invalid) -> &'static str {
+const fn invalid_advert_error_label(reason: Invalid) -> &'static str {
     match reason {
         Invalid::Incomplete => "length",
         Invalid::NoInterval => "interval",

@@ -15,9 +15,9 @@ use crate::process::threads::numbers_after_label;
 
 /// Each device's received and sent byte counters at the last poll, and the time of that poll.
 #[derive(Debug, Default)]
-pub(super) struct PortSampler(BTreeMap<String, ([u64; 2], Instant)>);
+pub(super) struct DeviceTrafficSampler(BTreeMap<String, ([u64; 2], Instant)>);
 
-impl PortSampler {
+impl DeviceTrafficSampler {
     /// Reads the hardware metrics of the network device of each of `interfaces`. May block in device drivers.
     pub(super) fn sample(
         &mut self,
@@ -29,7 +29,7 @@ impl PortSampler {
         for it in interfaces {
             let drops = [it.traffic.rx_drops, it.traffic.tx_drops];
             let labels = [(INTERFACE_KEY, it.name.as_str())];
-            all.extend(kinds::NETWORK_DROPS.by_direction(&labels, drops));
+            all.extend(kinds::NETWORK_DROPS.rx_tx_measurements(&labels, drops));
             devices.entry(it.device.as_str()).or_default().push(it);
         }
         let table = read_or_empty("/proc/self/net/dev");
@@ -38,14 +38,16 @@ impl PortSampler {
             let sum = |of: fn(&Traffic) -> u64| interfaces.iter().map(|it| of(&it.traffic)).sum();
             let bytes: [u64; 2] = [sum(|it| it.rx_bytes), sum(|it| it.tx_bytes)];
             let is_up = interfaces.iter().any(|it| it.link.oper_up);
-            all.extend(kinds::PORT_IO.by_direction(named, bytes));
+            all.extend(kinds::PORT_IO.rx_tx_measurements(named, bytes));
             let packets: [u64; 2] = [sum(|it| it.rx_packets), sum(|it| it.tx_packets)];
-            all.extend(kinds::PORT_PACKETS.by_direction(named, packets));
+            all.extend(kinds::PORT_PACKETS.rx_tx_measurements(named, packets));
             all.push(kinds::PORT_UP.measurement(named, u64::from(is_up)));
             let state = if is_up { "ok" } else { "failed" };
             all.extend(hw_status_measures(named, state));
             if let Some(errors @ [rx, tx]) = parse_device_errors(&table, device) {
-                all.extend(kinds::NETWORK_ERRORS.by_direction(&[(INTERFACE_KEY, device)], errors));
+                all.extend(
+                    kinds::NETWORK_ERRORS.rx_tx_measurements(&[(INTERFACE_KEY, device)], errors),
+                );
                 all.push(kinds::HW_ERRORS.measurement(named, rx + tx));
             }
             if let Some(mbps) = forwarding::link_speed_mbps(device) {

@@ -13,7 +13,8 @@ pub(super) fn read_sensors(class: &Path) -> Vec<Measurement> {
     sensors.flatten().collect()
 }
 
-/// The `hw.status` metric, one-hot encoded for `state`.
+/// The `hw.status` metric with the attributes `named`, as one measurement per hardware state: 1 for `state` and 0 for
+/// the others.
 pub(super) fn hw_status_measures(named: &[(&'static str, &str)], state: &str) -> Vec<Measurement> {
     kinds::HW_STATUS.one_hot_measurements(named, ("hw.state", &["ok", "degraded", "failed"]), state)
 }

@@ -11,7 +11,7 @@ use types::alarm::Severity;
 
 use super::{DIRECTION_KEY, ERROR_TYPE_KEY};
 use crate::status::NodeView;
-use crate::telemetry::{JournalReader, Telemetry};
+use crate::telemetry::{JournalReader, TelemetryContext};
 
 const SEVERITY_KEY: &str = "tandem.alarm.severity";
 /// Maps the journal's name of an alarm change to the label of the resulting state.
@@ -21,23 +21,25 @@ const ALARM_STATE_LABELS: [(&str, &str); 3] = [
     ("clear", "cleared"),
 ];
 
-pub(super) fn service_measures(ctx: &NodeView) -> Vec<Measurement> {
-    let (kept, short) = (*ctx.records.store_stats.get(), [("tier", "short")]);
-    let journal = Arc::clone(&ctx.records.snapshot.get().view);
-    let (calls, dropped) = (ctx.web.calls_in_progress(), ctx.records.dropped_entries());
+pub(super) fn monitoring_and_web_measures(ctx: &NodeView) -> Vec<Measurement> {
+    let (kept, short) = (*ctx.monitoring.store_stats.get(), [("tier", "short")]);
+    let journal = Arc::clone(&ctx.monitoring.snapshot.get().view);
+    let (calls, dropped) = (
+        ctx.web.calls_in_progress(),
+        ctx.monitoring.dropped_journal_entries(),
+    );
     let mut all = vec![
-        kinds::STATS_SAMPLE_DURATION.measurement(&short, kept.write_times),
-        kinds::SAMPLES_LATE.measurement(&short, kept.late_samples),
+        kinds::STATS_SAMPLE_DURATION.measurement(&short, kept.write_durations),
+        kinds::SAMPLES_LATE.measurement(&short, kept.late_sample_count),
         kinds::HTTP_ACTIVE_REQUESTS.measurement(&[("url.scheme", "https")], calls),
         kinds::EVENTS_LOST.measurement(&[(ERROR_TYPE_KEY, "queue_full")], dropped),
     ];
-    all.extend(websocket_measures(&ctx.web.hub_stats()));
-    all.extend(journal_measures(&journal));
+    all.extend(websocket_measures(&ctx.web.websocket_stats()));
+    all.extend(event_and_alarm_measures(&journal));
     all
 }
 
-/// Records the outcome and duration of a commit request.
-pub(crate) fn count_commit(ctx: &Telemetry, outcome: &str, took: Duration) {
+pub(crate) fn record_config_commit_metrics(ctx: &TelemetryContext, outcome: &str, took: Duration) {
     let (metrics, labels) = (&ctx.accumulator, [("outcome", outcome)]);
     metrics.add(&kinds::COMMITS, &labels, 1.0);
     metrics.record_duration(&kinds::COMMIT_DURATION, &labels, took);
@@ -50,25 +52,33 @@ fn websocket_measures(now: &HubStats) -> Vec<Measurement> {
         ("claimed", now.pending_recoveries),
     ];
     let (sent, counters) = ([(DIRECTION_KEY, "transmit")], &now.counters);
-    let channels = || counters.channels().map(|(name, it)| (name.as_str(), it));
-    let events: u64 = channels().map(|(_, it)| it.messages).sum();
-    let messages = channels().map(|(name, it)| (name, it.messages));
-    let conflated = channels().map(|(name, it)| (name, it.conflated));
+    let channels = || {
+        counters
+            .per_channel_counts()
+            .map(|(name, it)| (name.as_str(), it))
+    };
+    let events: u64 = channels().map(|(_, it)| it.sequenced_messages).sum();
+    let messages = channels().map(|(name, it)| (name, it.sequenced_messages));
+    let conflated = channels().map(|(name, it)| (name, it.superseded_updates));
     [
         kinds::WS_SESSIONS.by_attribute(&[], "state", states),
         kinds::WS_MESSAGES.by_attribute(&sent, "channel", messages),
-        kinds::WS_MESSAGES.by_direction(&[], [counters.requests, counters.messages - events]),
+        kinds::WS_MESSAGES.rx_tx_measurements(
+            &[],
+            [counters.requests, counters.sequenced_messages - events],
+        ),
         kinds::WS_CONFLATED.by_attribute(&[], "channel", conflated),
         // Rate-limited attempts are rejected unprocessed, so they have no duration.
-        vec![
-            kinds::WS_RECOVERIES.measurement(&[("outcome", "rate_limited")], counters.rate_limited),
-        ],
+        vec![kinds::WS_RECOVERIES.measurement(
+            &[("outcome", "rate_limited")],
+            counters.rate_limited_recoveries,
+        )],
     ]
     .concat()
 }
 
 /// Event counts by topic, and active alarms by severity and category. Every alarm class has a series, even at zero.
-fn journal_measures(journal: &JournalView) -> Vec<Measurement> {
+fn event_and_alarm_measures(journal: &JournalView) -> Vec<Measurement> {
     let class = |it: &AlarmDefinition| (it.severity.as_str(), it.category.as_str());
     let mut alarms: BTreeMap<_, u64> = CATALOG.iter().map(|it| (class(it), 0)).collect();
     for key in journal.alarms.keys() {
@@ -92,7 +102,7 @@ fn journal_measures(journal: &JournalView) -> Vec<Measurement> {
 
 /// Registers the metric series of commits and WebSocket recoveries at zero, so that they exist before the first such
 /// event.
-pub(in crate::telemetry) fn register_zero_series(ctx: &Telemetry) {
+pub(in crate::telemetry) fn register_zero_series(ctx: &TelemetryContext) {
     ctx.accumulator.register(&kinds::WS_REPLAYED_MESSAGES, &[]);
     for kind in [&kinds::COMMITS, &kinds::COMMIT_DURATION] {
         ctx.accumulator.register(kind, &[("outcome", "committed")]);
@@ -106,7 +116,7 @@ pub(in crate::telemetry) fn register_zero_series(ctx: &Telemetry) {
 
 /// The `outcome` label of a WebSocket recovery, using the metric catalogue's name where it defines one.
 pub(in crate::telemetry) fn recovery_outcome(attempt: &RecoveryAttempt) -> String {
-    match attempt.outcome {
+    match attempt.replayed_count_or_error {
         Ok(_) if attempt.moved_from_peer => "ok_peer".to_owned(),
         Ok(_) => "ok".to_owned(),
         Err("API_KEY_VERIFICATION_FAILED") => "key".to_owned(),
@@ -118,7 +128,7 @@ pub(in crate::telemetry) fn recovery_outcome(attempt: &RecoveryAttempt) -> Strin
 pub(in crate::telemetry) struct AlarmCounter(JournalReader);
 
 impl AlarmCounter {
-    pub(in crate::telemetry) fn new(ctx: &Telemetry) -> Self {
+    pub(in crate::telemetry) fn new(ctx: &TelemetryContext) -> Self {
         for (severity, _) in Severity::KEYWORDS {
             for (_, to) in ALARM_STATE_LABELS {
                 let labels: [(_, &str); 2] = [(SEVERITY_KEY, severity), ("to", to)];
@@ -128,7 +138,7 @@ impl AlarmCounter {
         Self(JournalReader::default())
     }
 
-    pub(in crate::telemetry) fn update(&mut self, ctx: &Telemetry) {
+    pub(in crate::telemetry) fn update(&mut self, ctx: &TelemetryContext) {
         self.0.for_each_new(ctx, |event: &Event| {
             if let Some((change, key)) = &event.alarm
                 && let Some((_, to)) = ALARM_STATE_LABELS.iter().find(|(known, _)| known == change)

@@ -7,14 +7,14 @@ use types::DurationHistogram;
 use super::ERROR_TYPE_KEY;
 use crate::process::format::count_to_f64;
 use crate::status::NodeView;
-use crate::status::threads::PROCESS_LABEL;
+use crate::status::threads::SSR_PROCESS_NAME_LABEL;
 
 const TRANSPORT_KEY: &str = "network.transport";
 
 pub(super) fn thread_measures(ctx: &NodeView) -> Vec<Measurement> {
     let named = |name| {
         [
-            ("tandem.process.name", PROCESS_LABEL),
+            ("tandem.process.name", SSR_PROCESS_NAME_LABEL),
             ("thread.name", name),
         ]
     };
@@ -28,9 +28,9 @@ pub(super) fn thread_measures(ctx: &NodeView) -> Vec<Measurement> {
         ];
         all.extend(kinds::THREAD_TIME.by_attribute(&named(name.as_str()), "cpu.mode", modes));
     }
-    for it in ctx.data_plane.status().processors() {
-        all.push(kinds::QUEUE_WAIT.measurement(&named(it.thread), it.queue_times));
-        all.push(kinds::TASK_DURATION.measurement(&named(it.thread), it.processing_times));
+    for it in ctx.data_plane.status().worker_statuses() {
+        all.push(kinds::QUEUE_WAIT.measurement(&named(it.thread_name), it.queue_times));
+        all.push(kinds::TASK_DURATION.measurement(&named(it.thread_name), it.processing_times));
     }
     all
 }
@@ -49,14 +49,14 @@ pub(super) fn session_measures(ctx: &NodeView) -> Vec<Measurement> {
         kinds::SESSION_DURATION.measurement(&[], merged_histogram(ctx, SessionStats::lifetimes)),
     ];
     let errors = [
-        ("session_not_found", counts.tcp_without_session),
-        ("no_room", counts.install_failures),
-        ("port_collision", counts.nat_collisions),
+        ("session_not_found", counts.mid_flow_tcp_without_session),
+        ("no_room", counts.replicated_sessions_refused),
+        ("port_collision", counts.nat_port_collisions),
     ];
     all.extend(kinds::SESSION_ERRORS.by_attribute(&[], ERROR_TYPE_KEY, errors));
-    let lost = lost_record_counts(ctx);
+    let lost = lost_session_records_by_cause(ctx);
     all.extend(kinds::SESSION_RECORDS_LOST.by_attribute(&[], ERROR_TYPE_KEY, lost));
-    let active = ctx.records.traffic.get().sessions_by_transport;
+    let active = ctx.monitoring.traffic.get().sessions_by_transport;
     for (transport, active) in Transport::ALL.into_iter().zip(active) {
         let by = [(TRANSPORT_KEY, transport.as_str())];
         let [opened, refused] =
@@ -72,16 +72,16 @@ pub(super) fn session_measures(ctx: &NodeView) -> Vec<Measurement> {
     };
     for why in Ending::ALL {
         let error = Some((ERROR_TYPE_KEY, why.as_str())).filter(|_| why != Ending::Finished);
-        let closed = summed(&|it| it.ended_count(why));
+        let closed = summed(&|it| it.ended_session_count(why));
         all.push(kinds::SESSIONS_CLOSED.measurement(error.as_slice(), closed));
     }
     let modified =
-        Modification::ALL.map(|how| (how.as_str(), summed(&|it| it.modified_count(how))));
+        Modification::ALL.map(|how| (how.as_str(), summed(&|it| it.modified_session_count(how))));
     all.extend(kinds::SESSIONS_MODIFIED.by_attribute(&[], "reason", modified));
     all
 }
 
-fn lost_record_counts(ctx: &NodeView) -> [(&'static str, u64); 3] {
+fn lost_session_records_by_cause(ctx: &NodeView) -> [(&'static str, u64); 3] {
     let export = crate::status::flows::answer_session_records(ctx);
     let lost = export.collectors.iter().map(|it| it.lost).sum();
     [
@@ -91,7 +91,6 @@ fn lost_record_counts(ctx: &NodeView) -> [(&'static str, u64); 3] {
     ]
 }
 
-/// Merges the duration histogram that `read` selects over all session processors.
 fn merged_histogram(
     ctx: &NodeView,
     read: impl Fn(&SessionStats) -> DurationHistogram,

@@ -19,7 +19,7 @@ use super::{FRAME_HEADER_LEN, Segment, TILED_MAGIC, segment_header, to_u64};
 /// The number of series in one tile (a block of adjacent series).
 const SERIES_PER_TILE: usize = 32;
 /// The number of series converted in one step: 3 MB of a six-day file, so that sampling is not delayed for long.
-const SERIES_PER_STEP: usize = 32 * SERIES_PER_TILE;
+const SERIES_PER_CONVERSION_STEP: usize = 32 * SERIES_PER_TILE;
 
 /// The dimensions of a segment file in the tiled `TMS2` format, from which its offsets are computed.
 #[derive(Clone, Copy, Debug)]
@@ -44,7 +44,7 @@ impl TiledLayout {
 
     /// Converts the next batch of series of `segment`, from index `first`, and returns the next index. After the last
     /// batch, the tiled file replaces the old one.
-    pub(super) fn convert_batch(
+    pub(super) fn convert_next_series_batch(
         self,
         segment: &Segment,
         first: usize,
@@ -67,7 +67,7 @@ impl TiledLayout {
             ];
             std::fs::write(segment.temporary_path(), top.concat())?;
         }
-        let next = (first + SERIES_PER_STEP).min(self.series_count);
+        let next = (first + SERIES_PER_CONVERSION_STEP).min(self.series_count);
         let row = (next - first) * self.cell_len;
         let width = SERIES_PER_TILE * self.cell_len;
         let start = FRAME_HEADER_LEN + first * self.cell_len;
@@ -89,7 +89,7 @@ impl TiledLayout {
 
     /// Reads the stored values of the series with index `column`, in frame order.
     pub(super) fn read_series(self, file: &File, column: usize) -> io::Result<Vec<u8>> {
-        let (at, row) = self.tile_position(column / SERIES_PER_TILE);
+        let (at, row) = self.tile_offset_and_bytes_per_frame(column / SERIES_PER_TILE);
         let mut tile = vec![0; self.frame_count * row];
         file.read_exact_at(&mut tile, at)?;
         let cells = tile
@@ -101,18 +101,18 @@ impl TiledLayout {
     pub(super) fn read_frame(self, file: &File, index: usize, cells: &mut [u8]) -> io::Result<()> {
         let width = SERIES_PER_TILE * self.cell_len;
         for (tile, part) in cells.chunks_mut(width).enumerate() {
-            let (at, row) = self.tile_position(tile);
+            let (at, row) = self.tile_offset_and_bytes_per_frame(tile);
             file.read_exact_at(part, at + to_u64(index * row))?;
         }
         Ok(())
     }
 
-    pub(super) fn header_offset(self, index: usize) -> u64 {
+    pub(super) fn frame_header_offset(self, index: usize) -> u64 {
         to_u64(8 + 8 * self.series_count + 4) + to_u64(index) * to_u64(FRAME_HEADER_LEN)
     }
 
     pub(super) fn file_len(self) -> u64 {
-        self.header_offset(self.frame_count)
+        self.frame_header_offset(self.frame_count)
             + to_u64(self.frame_count) * to_u64(self.series_count * self.cell_len)
     }
 
@@ -125,10 +125,10 @@ impl TiledLayout {
     }
 
     /// The file offset of a tile (a block of adjacent series), and the number of bytes that it holds per frame.
-    fn tile_position(self, tile: usize) -> (u64, usize) {
+    fn tile_offset_and_bytes_per_frame(self, tile: usize) -> (u64, usize) {
         let before = to_u64(self.frame_count) * to_u64(tile * SERIES_PER_TILE * self.cell_len);
         let series = SERIES_PER_TILE.min(self.series_count - tile * SERIES_PER_TILE);
-        let offset = self.header_offset(self.frame_count) + before;
+        let offset = self.frame_header_offset(self.frame_count) + before;
         (offset, series * self.cell_len)
     }
 }

@@ -12,31 +12,36 @@ use types::retention::{Retention, Tier};
 use super::HistoryStore;
 
 /// The length in seconds above which a gap between samples may be a clock step.
-const MIN_GAP_S: u64 = 300;
+const MIN_SUSPECTED_CLOCK_STEP_S: u64 = 300;
 /// A gap between samples counts as recent until the samples after it cover this many seconds.
-const RECENT_GAP_AGE_S: u64 = 3_600;
+const CLOCK_STEP_LOOKBACK_S: u64 = 3_600;
 
 impl HistoryStore {
-    /// The time to pass to [`HistoryStore::expire`]: `now` minus the recent gaps between samples, which may be clock
-    /// steps. Just `now` unless the newest sample ends then.
-    pub fn expiry_time(&self, now: u64) -> u64 {
+    /// The time to pass to [`HistoryStore::delete_expired_segments`]: `now` minus the length of the recent gaps between
+    /// samples, which may be steps of the clock. If the newest sample does not end at `now`, returns `now` unchanged.
+    pub fn now_without_clock_steps(&self, now: u64) -> u64 {
         if self.segments_of(Tier::Short).end_time() != now {
             return now;
         }
-        now.saturating_sub(self.recent_gaps().map(|gap| gap.end - gap.start).sum())
+        now.saturating_sub(
+            self.recent_suspected_clock_steps()
+                .map(|gap| gap.end - gap.start)
+                .sum(),
+        )
     }
 
     /// Discards the frames that end after `now`, if the clock was set back into a recent gap between samples.
     pub fn discard_future_frames(&mut self, now: u64, tiers: &[Retention]) -> io::Result<()> {
-        let has_now = |gap: Range<u64>| (gap.start..gap.end - MIN_GAP_S).contains(&now);
-        if !self.recent_gaps().any(has_now) {
+        let has_now =
+            |gap: Range<u64>| (gap.start..gap.end - MIN_SUSPECTED_CLOCK_STEP_S).contains(&now);
+        if !self.recent_suspected_clock_steps().any(has_now) {
             return Ok(());
         }
         // The short tier is last, so that its gap remains after a failure.
         for (retention, stored) in tiers.iter().zip(&mut self.tier_segments).rev() {
             while let Some(segment) = stored.segments.last().filter(|_| stored.end_time() > now) {
                 let frames = segment.frames(0..now);
-                let kept: Vec<_> = frames.filter(|it| it.end() <= now).collect();
+                let kept: Vec<_> = frames.filter(|it| it.end_unix_s() <= now).collect();
                 segment.delete()?;
                 stored.segments.pop();
                 kept.iter()
@@ -46,14 +51,14 @@ impl HistoryStore {
         Ok(())
     }
 
-    fn recent_gaps(&self) -> impl Iterator<Item = Range<u64>> {
+    fn recent_suspected_clock_steps(&self) -> impl Iterator<Item = Range<u64>> {
         let times = || self.segments_of(Tier::Short).frame_times().rev();
         let pairs = times().zip(times().skip(1));
         let gaps = pairs.scan(0, |covered, (later, earlier)| {
             *covered += later.end - later.start;
-            (*covered <= RECENT_GAP_AGE_S).then_some(earlier.end..later.start)
+            (*covered <= CLOCK_STEP_LOOKBACK_S).then_some(earlier.end..later.start)
         });
-        gaps.filter(|gap| gap.end.saturating_sub(gap.start) > MIN_GAP_S)
+        gaps.filter(|gap| gap.end.saturating_sub(gap.start) > MIN_SUSPECTED_CLOCK_STEP_S)
     }
 }
 
@@ -79,7 +84,7 @@ mod tests {
         .map(|(tier, minutes, hours)| Retention {
             tier,
             interval: Duration::from_mins(minutes),
-            duration: Duration::from_hours(hours),
+            keep_for: Duration::from_hours(hours),
         });
         let series = Series {
             metric: "load".to_owned(),
@@ -95,7 +100,7 @@ mod tests {
             let sample = Sampler::default().sample(now, 60, &readings);
             let _refused_in_the_past =
                 store.record(&sample, std::iter::once(&series), &tiers, |_| Tier::Long);
-            store.expire(store.expiry_time(now), &tiers);
+            store.delete_expired_segments(store.now_without_clock_steps(now), &tiers);
         }
         Tier::ALL.map(|tier| {
             store.usage(tier).oldest_unix_s.unwrap()..store.segments_of(tier).end_time()

@@ -122,7 +122,7 @@ pub(crate) struct EchoArgs {
 }
 
 #[derive(Args, Clone, Debug)]
-pub(crate) struct PathArgs {
+pub(crate) struct SourceAndEgressArgs {
     /// Send from this router address.
     #[arg(long, alias = "source", value_name = "IP")]
     pub(crate) source_ip: Option<String>,
@@ -138,7 +138,7 @@ pub(crate) struct PathArgs {
 #[derive(Args, Clone, Debug)]
 pub struct PingArgs {
     #[command(flatten)]
-    pub(crate) path: PathArgs,
+    pub(crate) path: SourceAndEgressArgs,
     #[command(flatten)]
     pub(crate) echo: EchoArgs,
 }
@@ -174,7 +174,7 @@ pub struct TracerouteArgs {
     #[arg(short, long, value_name = "TIME", default_value = "3s", value_parser = parse_millis)]
     pub(crate) wait_time: u32,
     #[command(flatten)]
-    pub(crate) path: PathArgs,
+    pub(crate) path: SourceAndEgressArgs,
     #[command(flatten)]
     pub(crate) options: RequestOptions,
 }

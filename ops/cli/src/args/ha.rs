@@ -64,7 +64,7 @@ Examples:
 pub struct ExplainArgs {
     /// Limit the output to one failure type.
     #[arg(value_enum, requires = "event")]
-    pub what_if: Option<WhatIf>,
+    pub what_if: Option<WhatIfKeyword>,
     /// Failure type.
     #[arg(value_enum)]
     pub event: Option<FailureKind>,
@@ -78,7 +78,7 @@ pub struct ExplainArgs {
 
 /// Keyword that precedes a failure type.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
-pub enum WhatIf {
+pub enum WhatIfKeyword {
     /// Predict the effect of the failure that follows.
     WhatIf,
 }

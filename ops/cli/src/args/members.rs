@@ -131,7 +131,7 @@ pub struct MembersOptions {
 
 /// Addresses and directories of a new member.
 #[derive(Args, Clone, Debug)]
-pub struct MachineArgs {
+pub struct MemberAddressAndDirArgs {
     /// Listen address for cluster traffic. Repeat for each HA link, in order of preference.
     #[arg(
         long = "address",
@@ -171,7 +171,7 @@ pub struct InitArgs {
     pub configuration: PathBuf,
     /// Addresses and directories of this member.
     #[command(flatten)]
-    pub machine: MachineArgs,
+    pub machine: MemberAddressAndDirArgs,
 }
 
 /// Arguments of `tandem cluster join`.
@@ -193,7 +193,7 @@ pub struct JoinArgs {
     pub node: Option<String>,
     /// Addresses and directories of this member.
     #[command(flatten)]
-    pub machine: MachineArgs,
+    pub machine: MemberAddressAndDirArgs,
 }
 
 /// Arguments of `tandem cluster token`.
@@ -295,7 +295,7 @@ impl FromStr for Ttl {
         let number: u64 = number.parse().map_err(|_| help())?;
         let seconds = number.checked_mul(factor).ok_or_else(help)?;
         let ttl = Duration::from_secs(seconds);
-        if ttl.is_zero() || ttl > types::MAX_TOKEN_TTL {
+        if ttl.is_zero() || ttl > types::MAX_JOIN_TOKEN_TTL {
             return Err(help());
         }
         Ok(Self(ttl))

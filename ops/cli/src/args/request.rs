@@ -100,7 +100,7 @@ Examples:
   tandem show config --candidate b-r7 > lost.conf    save a copy first
   tandem request cluster drop-candidate b-r7
   tandem request cluster drop-candidate b-r8 b-r9 b-r10")]
-    DropCandidate(CandidateArgs),
+    DropCandidate(DropCandidateArgs),
 }
 
 impl RequestCommand {
@@ -226,7 +226,7 @@ pub struct ForceQuorumArgs {
 
 /// Arguments of `tandem request cluster drop-candidate`.
 #[derive(Args, Clone, Debug)]
-pub struct CandidateArgs {
+pub struct DropCandidateArgs {
     /// Names of the candidates to delete.
     #[arg(value_name = "NAME", required = true)]
     pub names: Vec<String>,

@@ -13,7 +13,7 @@ pub enum RowLimit {
 
 impl RowLimit {
     /// The row limit for the API, in which 0 means that the client sets no limit.
-    pub(crate) const fn api_limit(self) -> u32 {
+    pub(crate) const fn row_count_for_api(self) -> u32 {
         match self {
             Self::All => 0,
             Self::AtMost(count) => count,

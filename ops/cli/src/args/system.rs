@@ -57,7 +57,7 @@ Examples:
     SessionProcessors {
         /// Include the state of the utilization alarm.
         #[arg(value_enum)]
-        detail: Option<Detail>,
+        detail: Option<DetailKeyword>,
         /// Options common to all `show` commands.
         #[command(flatten)]
         options: ShowOptions,
@@ -66,7 +66,7 @@ Examples:
 
 /// The `detail` keyword.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, clap::ValueEnum)]
-pub enum Detail {
+pub enum DetailKeyword {
     /// Show all details.
     Detail,
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use proto::ops::{PingReply, PingRequest, ServicePingRequest, TracerouteRequest};
 
 use super::OutputMode;
-use crate::args::{EchoArgs, PathArgs, ServicePingArgs, TracerouteArgs};
+use crate::args::{EchoArgs, ServicePingArgs, SourceAndEgressArgs, TracerouteArgs};
 use crate::client::Client;
 use crate::failure::{EXIT_FAILED, Failure};
 use crate::show::{CliOutput, CommandResult, print_output};
@@ -13,11 +13,11 @@ use crate::view::{ping_heading, ping_lines, ping_summary};
 
 /// The approximate duration of one ping API call, in milliseconds. A long ping is split into several, so that it prints
 /// while it runs.
-const PING_API_CALL_DURATION_MS: u32 = 4000;
+const PING_BATCH_DURATION_MS: u32 = 4000;
 
 #[derive(Clone, Copy)]
 pub(super) enum PingSource<'a> {
-    Router(&'a PathArgs),
+    Router(&'a SourceAndEgressArgs),
     Host(&'a ServicePingArgs),
 }
 
@@ -27,7 +27,7 @@ pub(super) async fn run_ping(
     sender: PingSource<'_>,
     output: OutputMode,
 ) -> Result<CommandResult, Failure> {
-    let per_call = (PING_API_CALL_DURATION_MS / echo.interval.max(1)).clamp(1, 100);
+    let per_call = (PING_BATCH_DURATION_MS / echo.interval.max(1)).clamp(1, 100);
     let mut total = send_pings(client, echo, sender, echo.count.min(per_call)).await?;
     let mut text = ping_heading(&total) + &ping_lines(0, &total.probes);
     let mut sent = per_call;

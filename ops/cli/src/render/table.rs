@@ -56,7 +56,7 @@ impl<T: Copy> TableBuilder<T> {
     }
 
     /// Adds a column that shows `UNKNOWN_CELL` for `None`.
-    pub(crate) fn optional<C: ToString>(
+    pub(crate) fn optional_column<C: ToString>(
         self,
         title: &'static str,
         cell: impl Fn(T) -> Option<C>,

@@ -67,8 +67,8 @@ enum UplinkAddress {
 }
 
 impl SiteOptions {
-    /// Prompts for the missing options, and returns the site's settings. Optional values are prompted for only if a
-    /// device or its address is missing too.
+    /// Prompts for the missing options, and returns the site's settings. If both the LAN and the WAN device and their
+    /// addresses were given, it does not prompt for optional values.
     pub(super) fn prompt_for_missing(
         self,
         input: &mut dyn BufRead,
@@ -83,15 +83,15 @@ impl SiteOptions {
             output,
             asks_optional,
         };
-        let lan = prompt.get_or_ask(self.lan, LAN_PROMPT, None, parse_device)?;
+        let lan_device = prompt.get_or_ask(self.lan, LAN_PROMPT, None, parse_device)?;
         let lan_address = prompt.get_or_ask(self.lan_address, LAN_IP_PROMPT, None, parse_prefix)?;
         let node_ips = default_node_ips(lan_address);
         let default = node_ips.as_deref();
         let node_addresses =
             prompt.get_or_ask(self.node_addresses, NODE_IPS_PROMPT, default, parse_ip_pair)?;
-        let wan = prompt.get_or_ask(self.wan, WAN_PROMPT, None, parse_device)?;
+        let wan_device = prompt.get_or_ask(self.wan, WAN_PROMPT, None, parse_device)?;
         let uplink = prompt.get_or_ask(self.wan_address, WAN_IP_PROMPT, None, parse_uplink)?;
-        let static_uplink = match uplink {
+        let wan_address_and_gateway = match uplink {
             UplinkAddress::Static(own) => {
                 let gateway = prompt.get_or_ask(self.gateway, GATEWAY_PROMPT, None, parse_ipv4)?;
                 Some((own, gateway))
@@ -105,18 +105,18 @@ impl SiteOptions {
         let range = self.dhcp_range.map(Some);
         let dhcp_range = prompt.get_or_ask(range, DHCP_PROMPT, Some("none"), parse_dhcp_range)?;
         let mut dns = self.dns;
-        if dns.is_empty() && dhcp_range.is_some() && static_uplink.is_some() {
+        if dns.is_empty() && dhcp_range.is_some() && wan_address_and_gateway.is_some() {
             dns.push(prompt.get_or_ask(None, DNS_PROMPT, None, parse_ipv4)?);
         }
         let default = Some("198.18.0.1,198.18.0.2");
         let ha_addresses =
             prompt.get_or_ask(self.ha_addresses, HA_IPS_PROMPT, default, parse_ip_pair)?;
         Ok(SiteSettings {
-            lan,
+            lan_device,
             lan_address,
             node_addresses,
-            wan,
-            static_uplink,
+            wan_device,
+            wan_address_and_gateway,
             dhcp_range,
             dns,
             vrid: self.vrid,

@@ -12,12 +12,12 @@ use crate::failure::Failure;
 pub(super) struct IpPair(pub(super) Ipv4Addr, pub(super) Ipv4Addr);
 
 pub(super) struct SiteSettings {
-    pub(super) lan: String,
+    pub(super) lan_device: String,
     pub(super) lan_address: Ipv4Net,
     pub(super) node_addresses: IpPair,
-    pub(super) wan: String,
+    pub(super) wan_device: String,
     /// The WAN address and its gateway; `None` for DHCP.
-    pub(super) static_uplink: Option<(Ipv4Net, Ipv4Addr)>,
+    pub(super) wan_address_and_gateway: Option<(Ipv4Net, Ipv4Addr)>,
     pub(super) dhcp_range: Option<IpPair>,
     pub(super) dns: Vec<Ipv4Addr>,
     pub(super) vrid: u8,
@@ -41,8 +41,8 @@ impl SiteSettings {
             lines.push(format!("router pair dns server {server}"));
         }
         let (lan, wan) = (self.lan_settings(), self.wan_settings());
-        lines.extend(device_lines("lan", &self.lan, self.vrid, &lan));
-        lines.extend(device_lines("wan", &self.wan, self.vrid + 1, &wan));
+        lines.extend(device_lines("lan", &self.lan_device, self.vrid, &lan));
+        lines.extend(device_lines("wan", &self.wan_device, self.vrid + 1, &wan));
         lines.push("router pair node b mirror a".to_owned());
         lines.push(format!("router pair node b device-interface lan network-interface lan address {} utility-ip-address {}", self.lan_address.addr(), self.node_addresses.1));
         let text = format!("config authority\n    {}\nexit\n", lines.join("\n    "));
@@ -76,7 +76,7 @@ impl SiteSettings {
 
     fn wan_settings(&self) -> Vec<String> {
         let mut settings = vec!["source-nat true".to_owned()];
-        match self.static_uplink {
+        match self.wan_address_and_gateway {
             Some((address, gateway)) => {
                 let (ip, length) = (address.addr(), address.prefix_len());
                 settings.push(format!("address {ip} prefix-length {length}"));

@@ -15,7 +15,7 @@ use crate::configure::configure;
 use crate::diagnostics::{OutputMode, diagnose};
 use crate::flows::{delete_sessions, trace};
 use crate::request::request;
-use crate::show::{ShowCommand, show_with_status};
+use crate::show::{ShowCommand, show_with_exit_status};
 
 /// A configuration path argument.
 #[derive(clap::Args, Debug)]
@@ -40,7 +40,7 @@ pub(super) enum ShellCommand {
     Request(RequestCommand),
     /// Reset counters or protocol state.
     #[command(subcommand)]
-    Clear(ShellClear),
+    Clear(ShellClearCommand),
     #[command(flatten)]
     Diagnostic(crate::args::DiagnosticCommand),
     /// Enter configuration mode, or set one value: config authority tenant guest.
@@ -139,7 +139,7 @@ pub(super) enum ShellCommand {
 }
 
 #[derive(Debug, Subcommand)]
-pub(super) enum ShellClear {
+pub(super) enum ShellClearCommand {
     /// Delete sessions on both nodes, like delete sessions: clear sessions service web.
     Sessions(crate::args::DeleteSessionsArgs),
     #[command(flatten)]
@@ -152,7 +152,7 @@ impl Shell {
         if line.words.is_empty() {
             return success_message("");
         }
-        if let Some(outcome) = self.dispatch_path(line).await {
+        if let Some(outcome) = self.execute_if_config_path(line).await {
             return outcome;
         }
         match self.parse_command(line)? {
@@ -178,16 +178,19 @@ impl Shell {
             let block = self.block_stack.last().into_iter();
             let mut known: Vec<&str> = block.flat_map(|it| it.branch().keywords()).collect();
             known.extend(table.get_subcommands().map(Command::get_name));
-            return Err(PathError::unknown(&line.words, 0, known).into());
+            return Err(PathError::unknown_keyword(&line.words, 0, known).into());
         }
-        let mut arguments: Vec<OsString> = parsed.arguments.iter().map(Into::into).collect();
+        let mut arguments: Vec<OsString> = parsed.clap_arguments.iter().map(Into::into).collect();
         let implied = [
             ("--socket", Some(self.socket.clone().into()), true),
             ("--json", None, line.wants_json()),
             ("--rows", Some("all".into()), line.needs_all_rows()),
         ];
         for (option, value, applies) in implied {
-            if applies && !parsed.has_or_rejects_option(option) && parsed.pending_option.is_none() {
+            if applies
+                && !parsed.is_option_given_or_unknown(option)
+                && parsed.option_awaiting_value.is_none()
+            {
                 arguments.extend([option.into()].into_iter().chain(value));
             }
         }
@@ -204,9 +207,9 @@ impl Shell {
     #[expect(clippy::too_many_lines, reason = "a table with a row for each command")]
     async fn run_command(&mut self, verb: ShellCommand, line: &ShellLine) -> LineResult {
         match verb {
-            ShellCommand::Show(command) => Ok(show_with_status(&command).await?),
+            ShellCommand::Show(command) => Ok(show_with_exit_status(&command).await?),
             ShellCommand::Request(command) => Ok(request(&command).await?.into()),
-            ShellCommand::Clear(ShellClear::Request(command)) => {
+            ShellCommand::Clear(ShellClearCommand::Request(command)) => {
                 Ok(request(&command.into()).await?.into())
             }
             ShellCommand::Diagnostic(command) => {
@@ -225,7 +228,9 @@ impl Shell {
                 Ok(trace(&args, Some(draft)).await?.into())
             }
             ShellCommand::Trace(args) => Ok(trace(&args, None).await?.into()),
-            ShellCommand::Clear(ShellClear::Sessions(args)) => Ok(delete_sessions(&args).await?),
+            ShellCommand::Clear(ShellClearCommand::Sessions(args)) => {
+                Ok(delete_sessions(&args).await?)
+            }
             ShellCommand::Commit(how) => self.commit(how).await,
             ShellCommand::Confirm(options) => {
                 Ok(configure(&ConfigureCommand::Confirm(options)).await?)
@@ -242,8 +247,10 @@ impl Shell {
             ShellCommand::Export { which, file, .. } => self.export(&which, &file).await,
             ShellCommand::Import { file, .. } => self.import(&file).await,
             ShellCommand::Set { user, .. } => self.set_password(user).await,
-            ShellCommand::Create { name, .. } => self.create_key(name).await,
-            ShellCommand::OverrideGenerated(_) => self.override_generated(&line.words).await,
+            ShellCommand::Create { name, .. } => self.create_api_key(name).await,
+            ShellCommand::OverrideGenerated(_) => {
+                self.copy_generated_to_candidate(&line.words).await
+            }
             ShellCommand::Where => success_message(self.block_stack.last().map_or_else(
                 || "not in configuration mode\n".to_owned(),
                 |it| format!("{it}\n"),

@@ -5,14 +5,14 @@ use std::time::Duration;
 use clap::CommandFactory as _;
 use config::Candidate;
 use config::edit::{Path, PathEnd, ResolvedPath};
-use config::schema::{Kind, Leaf, TermKind};
+use config::schema::{ConditionValueKind, Kind, Leaf};
 use proto::ops::{ShowAlarmsRequest, ShowHaRequest, ShowStatsRequest};
 use types::stat::{Metric, MetricFamily};
 
 use super::Shell;
 use super::command::ShellCommand;
-use super::draft::Draft;
-use super::edit::{MOVE_POSITIONS, resolve_path};
+use super::draft::ConfigDraft;
+use super::edit::{MOVE_POSITION_KEYWORDS, resolve_path};
 use super::line::{PIPE_COMMANDS, ShellLine, split_segments};
 use super::parse::ParsedLine;
 use crate::client::Client;
@@ -20,10 +20,10 @@ use crate::failure::Failure;
 use crate::show::{ALL_NODES, CliOutput};
 
 /// Timeout for fetching completions from the node. It is short because the user is waiting.
-const FETCH_TIMEOUT: Duration = Duration::from_millis(500);
+const COMPLETION_FETCH_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The suffix of the completion placeholder for a value that may be negated with `!`.
-const NEGATABLE_PLACEHOLDER_SUFFIX: &str = "! negates>";
+const NEGATION_HINT_SUFFIX: &str = "! negates>";
 
 /// A completion candidate and its help text. A candidate in angle brackets is a placeholder for a value to type.
 pub(super) type Completion = (String, String);
@@ -41,7 +41,7 @@ impl Shell {
         let kept = self
             .draft
             .as_ref()
-            .filter(|draft| self.is_draft_in_use(draft));
+            .filter(|draft| self.is_draft_modified_or_in_edit(draft));
         CompletionContext {
             socket: self.socket.clone(),
             current_block: self.block_stack.last().cloned(),
@@ -82,13 +82,13 @@ impl CompletionContext {
         let is_finished = text.ends_with(char::is_whitespace);
         let prefix = words.pop_if(|_| !is_finished).unwrap_or_default();
         let mut offers = match (groups.is_empty(), words.is_empty()) {
-            (true, _) => self.next_words(&words).await,
+            (true, _) => self.next_word_completions(&words).await,
             (false, true) => PIPE_COMMANDS
                 .map(|(name, help)| (name.to_owned(), help.to_owned()))
                 .into(),
             (false, false) => Vec::new(),
         };
-        let is_negatable = |(word, _): &Completion| word.ends_with(NEGATABLE_PLACEHOLDER_SUFFIX);
+        let is_negatable = |(word, _): &Completion| word.ends_with(NEGATION_HINT_SUFFIX);
         if prefix.starts_with('!') && offers.iter().any(is_negatable) {
             let words = offers.iter_mut().map(|(word, _)| word);
             let values = words.filter(|word| !word.starts_with(['<', '!']));
@@ -98,7 +98,7 @@ impl CompletionContext {
         offers
     }
 
-    async fn next_words(&self, words: &[String]) -> Vec<Completion> {
+    async fn next_word_completions(&self, words: &[String]) -> Vec<Completion> {
         let top = Path::default();
         let here = self.current_block.clone().unwrap_or_default();
         let is_known = |word: &str| {
@@ -124,9 +124,9 @@ impl CompletionContext {
                 return Vec::new();
             };
             let moves = plain.first() == Some(&"move")
-                && matches!(found.end, PathEnd::Block)
+                && matches!(found.final_item, PathEnd::Block)
                 && !found.path.branch().keys.is_empty();
-            let positions = MOVE_POSITIONS.into_iter().filter(|_| moves);
+            let positions = MOVE_POSITION_KEYWORDS.into_iter().filter(|_| moves);
             let mut offers = with_help(positions, "New position.");
             offers.extend(self.config_completions(&found).await);
             return offers;
@@ -148,16 +148,16 @@ impl CompletionContext {
         let parsed = ParsedLine::parse(&table, words);
         let is_show = |first: &String| "show".starts_with(first.as_str());
         let is_stats = words.first().is_some_and(is_show) && parsed.command.get_name() == "stats";
-        let live = match parsed.pending_option.and_then(clap::Arg::get_long) {
+        let live = match parsed.option_awaiting_value.and_then(clap::Arg::get_long) {
             Some("node") => with_help(fetch_or_default(self.node_names()).await, "A node."),
             Some("id") => fetch_or_default(self.alarm_completions()).await,
-            Some(list @ ("service" | "tenant")) => self.entry_completions(list).await,
-            Some("group") => self.entry_completions("redundancy-group").await,
+            Some(list @ ("service" | "tenant")) => self.list_entry_name_completions(list).await,
+            Some("group") => self.list_entry_name_completions("redundancy-group").await,
             None if parsed.command.get_name() == "acknowledge" => {
                 fetch_or_default(self.alarm_completions()).await
             }
             None if is_stats => {
-                let (offers, is_whole) = self.stats_completions(&parsed.operands).await;
+                let (offers, is_whole) = self.stats_completions(&parsed.positional_values).await;
                 if !is_whole {
                     return offers;
                 }
@@ -168,8 +168,8 @@ impl CompletionContext {
         live.into_iter().chain(parsed.completions()).collect()
     }
 
-    async fn entry_completions(&self, list: &str) -> Vec<Completion> {
-        let names = self.candidate_tree().await.entry_names(list);
+    async fn list_entry_name_completions(&self, list: &str) -> Vec<Completion> {
+        let names = self.candidate_config().await.entry_names(list);
         with_help(names, "In the configuration.")
     }
 
@@ -193,7 +193,7 @@ impl CompletionContext {
         let Some(family) = MetricFamily::ALL.into_iter().find(is_typed) else {
             return (offers, false);
         };
-        let (path, labels) = (family.info().path.split('/'), family.info().labels);
+        let (path, labels) = (family.info().path.split('/'), family.info().label_names);
         let last = words.iter().skip(path.clone().count()).next_back();
         let is_last = |label: &&str| last.is_some_and(|last| last == label);
         if let Some(index) = labels.iter().position(is_last) {
@@ -213,7 +213,7 @@ impl CompletionContext {
     }
 
     async fn config_completions(&self, found: &ResolvedPath) -> Vec<Completion> {
-        match &found.end {
+        match &found.final_item {
             PathEnd::Block => child_completions(&found.path),
             PathEnd::Key(index) => {
                 let step = found.path.steps().last();
@@ -221,14 +221,14 @@ impl CompletionContext {
                 with_help(key.cloned(), "This entry.")
             }
             PathEnd::Leaf(leaf) => {
-                let tree = self.candidate_tree().await;
+                let tree = self.candidate_config().await;
                 let values = tree.values(&found.path, leaf).into_iter();
                 let typed = values.filter(|_| !leaf.kind.is_secret());
                 add_leaf_values(with_help(typed, "In the candidate."), leaf, &tree)
             }
             PathEnd::List(list, typed) => {
-                let tree = self.candidate_tree().await;
-                let entries = tree.keys(&found.path, list).into_iter();
+                let tree = self.candidate_config().await;
+                let entries = tree.list_entry_keys(&found.path, list).into_iter();
                 let entries = entries.filter(|keys| keys.starts_with(typed));
                 let next = entries.filter_map(|keys| keys.get(typed.len()).cloned());
                 let existing = with_help(next, "In the candidate.");
@@ -238,11 +238,12 @@ impl CompletionContext {
         }
     }
 
-    async fn candidate_tree(&self) -> Candidate {
+    async fn candidate_config(&self) -> Candidate {
         match &self.candidate {
             Some(candidate) => candidate.clone(),
             None => {
-                fetch_or_default(async { Ok(Draft::fetch(&self.socket).await?.candidate) }).await
+                fetch_or_default(async { Ok(ConfigDraft::fetch(&self.socket).await?.candidate) })
+                    .await
             }
         }
     }
@@ -266,9 +267,9 @@ impl CompletionContext {
     }
 }
 
-/// Awaits a call to the node for at most `FETCH_TIMEOUT`. Returns the default value on an error or timeout.
+/// Awaits a call to the node for at most `COMPLETION_FETCH_TIMEOUT`. Returns the default value on an error or timeout.
 async fn fetch_or_default<T: Default>(call: impl Future<Output = Result<T, Failure>>) -> T {
-    let reply = tokio::time::timeout(FETCH_TIMEOUT, call).await;
+    let reply = tokio::time::timeout(COMPLETION_FETCH_TIMEOUT, call).await;
     reply.ok().and_then(Result::ok).unwrap_or_default()
 }
 
@@ -284,11 +285,11 @@ fn child_completions(path: &Path) -> Vec<Completion> {
 }
 
 /// The keywords and configured names that are valid values of a firewall condition or set member.
-fn firewall_condition_values(kind: TermKind, tree: &Candidate) -> Vec<String> {
-    let list = kind.referenced_list();
+fn firewall_condition_values(kind: ConditionValueKind, tree: &Candidate) -> Vec<String> {
+    let list = kind.referenced_config_list();
     let mut all = list.map(|it| tree.entry_names(it)).unwrap_or_default();
     all.extend(kind.keywords().into_iter().map(str::to_owned));
-    if kind == TermKind::Addresses {
+    if kind == ConditionValueKind::Addresses {
         let interfaces = tree.entry_names("network-interface");
         all.extend(interfaces.iter().map(|it| format!("subnet:{it}")));
     }
@@ -325,7 +326,7 @@ fn add_leaf_values(mut offers: Vec<Completion>, leaf: &Leaf, tree: &Candidate) -
     let values = format!("{} {}", leaf.kind.describe(), leaf.unit);
     offers.push((
         format!("<{}>", values.trim_end()),
-        format!("{}{default} Impact: {}.", leaf.help, leaf.disturbs),
+        format!("{}{default} Impact: {}.", leaf.help, leaf.change_impact),
     ));
     offers
 }

@@ -13,8 +13,8 @@ use super::{LineResult, Shell, command_error, success_message};
 use crate::args::{CommitOptions, ConfigureCommand, RequestOptions, RowLimit};
 use crate::client::Client;
 use crate::configure::{
-    additional_commit_warnings, append_access_changes, commit_output, commit_request_from_options,
-    configure, preview_access, send_commit, validation_failure_output,
+    append_access_changes, commit_output, commit_request_from_options, configure,
+    format_unseen_commit_warnings, preview_access_changes, send_commit, validation_failure_output,
 };
 use crate::failure::Failure;
 use crate::regular_file::{is_json, read_configuration};
@@ -22,17 +22,17 @@ use crate::render::Table;
 use crate::validate;
 
 /// The name of the candidate in validation and commit messages.
-const CANDIDATE_NAME: &str = "the candidate";
+const CANDIDATE_LABEL_IN_MESSAGES: &str = "the candidate";
 
 /// The candidate configuration and the revision it is based on.
 #[derive(Clone, Debug)]
-pub(super) struct Draft {
+pub(super) struct ConfigDraft {
     base: u64,
     original: Candidate,
     pub(super) candidate: Candidate,
 }
 
-impl Draft {
+impl ConfigDraft {
     /// Fetches the committed configuration as an unmodified draft. It is used instead of the running one, so that a
     /// node that cannot apply the committed revision still accepts a fix.
     pub(super) async fn fetch(socket: &Path) -> Result<Self, Failure> {
@@ -103,7 +103,7 @@ impl Draft {
                 text: Some(config::render(&self.candidate.with_secrets_masked())),
                 ..PreviewConfigRequest::default()
             };
-            Box::pin(preview_access(request, options)).await
+            Box::pin(preview_access_changes(request, options)).await
         };
         Ok(append_access_changes(out.into(), access, options.json)?.into())
     }
@@ -115,18 +115,18 @@ impl Draft {
 
 impl Shell {
     /// Whether `draft` is modified or being edited, so that it must not be fetched again with other users' commits.
-    pub(super) fn is_draft_in_use(&self, draft: &Draft) -> bool {
+    pub(super) fn is_draft_modified_or_in_edit(&self, draft: &ConfigDraft) -> bool {
         draft.is_modified() || !self.block_stack.is_empty()
     }
 
-    pub(super) async fn draft(&mut self) -> Result<&mut Draft, Failure> {
+    pub(super) async fn draft(&mut self) -> Result<&mut ConfigDraft, Failure> {
         let kept = self
             .draft
             .take()
-            .filter(|draft| self.is_draft_in_use(draft));
+            .filter(|draft| self.is_draft_modified_or_in_edit(draft));
         let draft = match kept {
             Some(draft) => draft,
-            None => Draft::fetch(&self.socket).await?,
+            None => ConfigDraft::fetch(&self.socket).await?,
         };
         Ok(self.draft.insert(draft))
     }
@@ -149,7 +149,7 @@ impl Shell {
             ..it.clone()
         });
         let problems = config::Problems::from(without_positions.collect::<Vec<_>>());
-        let name = Path::new(CANDIDATE_NAME);
+        let name = Path::new(CANDIDATE_LABEL_IN_MESSAGES);
         if checked.is_err() {
             let json = how.options.json;
             return Ok(validation_failure_output(name, &problems, json)?);
@@ -158,10 +158,10 @@ impl Shell {
         (request.text, request.base) = (text, Some(draft.base));
         let reply = send_commit(request, &how).await?;
         let stale_hint = "Your changes are kept: run 'update' to merge them";
-        let mut done = commit_output(&reply, CANDIDATE_NAME, &how, stale_hint)?;
+        let mut done = commit_output(&reply, CANDIDATE_LABEL_IN_MESSAGES, &how, stale_hint)?;
         if reply.outcome == "committed" {
             let candidate = draft.candidate.with_secrets_masked();
-            *draft = Draft {
+            *draft = ConfigDraft {
                 base: reply.revision,
                 original: candidate.clone(),
                 candidate,
@@ -170,12 +170,12 @@ impl Shell {
         if problems.warning_count() > 0 {
             done.output.err += &validate::text_report(name, true, &problems);
         }
-        done.output.err += &additional_commit_warnings(&reply, problems.listed());
+        done.output.err += &format_unseen_commit_warnings(&reply, problems.listed());
         Ok(done)
     }
 
     pub(super) async fn rebase_draft(&mut self, winner: Option<&str>) -> LineResult {
-        let (socket, running) = (self.socket.clone(), Draft::fetch(&self.socket).await?);
+        let (socket, running) = (self.socket.clone(), ConfigDraft::fetch(&self.socket).await?);
         let draft = self.draft().await?;
         let secrets = draft.conflicting_secrets(&socket, running.base).await?;
         let side = if winner == Some("mine") {
@@ -209,7 +209,7 @@ impl Shell {
                 table.trim_end()
             )));
         }
-        *draft = Draft {
+        *draft = ConfigDraft {
             candidate: merged.candidate,
             ..running
         };
@@ -247,12 +247,12 @@ impl Shell {
 
     pub(super) async fn export(&mut self, which: &str, file: &Path) -> LineResult {
         let tree = if which == "running" {
-            Draft::fetch(&self.socket).await?.candidate
+            ConfigDraft::fetch(&self.socket).await?.candidate
         } else {
             self.draft().await?.candidate.with_secrets_masked()
         };
         let text = if is_json(file) {
-            format!("{:#}\n", config::json::write(&tree))
+            format!("{:#}\n", config::json::config_to_json(&tree))
         } else {
             config::render(&tree)
         };

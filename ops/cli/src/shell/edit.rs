@@ -4,17 +4,17 @@ use config::edit::{Edit, MoveTarget, Path, PathEnd, PathError, ResolvedPath};
 use config::schema::Leaf;
 use serde_json::json;
 
-use super::draft::Draft;
+use super::draft::ConfigDraft;
 use super::line::ShellLine;
 use super::{LineError, LineResult, Shell, command_error, success_message};
 
 /// The message for a path at which `show config generated` or `override-generated` finds nothing.
-const NOTHING_GENERATED_MSG: &str = "no generated configuration at this path: only adjacencies derived from neighborhoods are generated";
+const NO_GENERATED_CONFIG_MSG: &str = "no generated configuration at this path: only adjacencies derived from neighborhoods are generated";
 
 impl Shell {
     /// Executes a line that starts with a configuration path, or that shows part of a configuration. Returns `None` for
     /// other commands.
-    pub(super) async fn dispatch_path(&mut self, line: &ShellLine) -> Option<LineResult> {
+    pub(super) async fn execute_if_config_path(&mut self, line: &ShellLine) -> Option<LineResult> {
         let (here, words) = (self.block_stack.last().cloned(), &line.words);
         let is_known = |word: &str| {
             here.as_ref()
@@ -52,20 +52,26 @@ impl Shell {
     ) -> LineResult {
         let found = found?;
         expect_no_more_words(&found, &line.words, found.tokens_used)?;
-        let ResolvedPath { path, end, .. } = found;
+        let ResolvedPath {
+            path, final_item, ..
+        } = found;
         let tree = match which {
-            "running" => Draft::fetch(&self.socket).await?.candidate,
-            "generated" => self.draft().await?.candidate.generated_settings(&path),
+            "running" => ConfigDraft::fetch(&self.socket).await?.candidate,
+            "generated" => self
+                .draft()
+                .await?
+                .candidate
+                .generated_adjacency_config(&path),
             _ => self.draft().await?.candidate.with_secrets_masked(),
         };
-        match end {
+        match final_item {
             _ if which == "generated" && tree.is_empty() => {
-                success_message(format!("# {NOTHING_GENERATED_MSG}\n"))
+                success_message(format!("# {NO_GENERATED_CONFIG_MSG}\n"))
             }
             _ if line.wants_json() => {
-                let block = config::json::write_at(&tree, &path).map_err(command_error)?;
+                let block = config::json::subtree_to_json(&tree, &path).map_err(command_error)?;
                 let part = |name: &str| json!({ name: block.get(name) });
-                let object = match end {
+                let object = match final_item {
                     PathEnd::Block | PathEnd::Key(_) => block.clone(),
                     PathEnd::Leaf(leaf) => part(leaf.name),
                     PathEnd::List(list, _) => part(list.name),
@@ -79,7 +85,7 @@ impl Shell {
                 success_message(format_leaf_values(leaf, &tree.values(&path, leaf)))
             }
             PathEnd::List(list, _) => {
-                let entries = tree.keys(&path, list).into_iter();
+                let entries = tree.list_entry_keys(&path, list).into_iter();
                 let entries = entries.map(|keys| [vec![list.name.to_owned()], keys].concat());
                 let render = |words: Vec<String>| {
                     tree.render_at(&path.resolve_words(&words).ok()?.path).ok()
@@ -97,7 +103,7 @@ impl Shell {
         first: usize,
     ) -> LineResult {
         let found = resolve_path(&from, words, first)?;
-        if matches!(found.end, PathEnd::Block | PathEnd::List(..)) {
+        if matches!(found.final_item, PathEnd::Block | PathEnd::List(..)) {
             expect_block(&found, words)?;
         }
         let (path, used) = (found.path, found.tokens_used);
@@ -109,11 +115,11 @@ impl Shell {
                 "expected one value; quote a value that contains spaces",
             )),
         };
-        match found.end {
+        match found.final_item {
             PathEnd::Leaf(leaf) => {
                 let value = match words.get(used..) {
                     Some([number, unit])
-                        if let Some(value) = leaf.convert_quantity(number, unit) =>
+                        if let Some(value) = leaf.convert_to_own_unit(number, unit) =>
                     {
                         value
                     }
@@ -121,7 +127,7 @@ impl Shell {
                 };
                 // A hidden secret pasted from `show config` keeps the existing value.
                 if !(leaf.kind.is_secret() && value == config::secrets::SECRET_MASK) {
-                    PathError::check(leaf, &value, used)?;
+                    PathError::check_leaf_value(leaf, &value, used)?;
                 } else if !self.draft().await?.candidate.values(&path, leaf).is_empty() {
                     return success_message("");
                 }
@@ -149,16 +155,16 @@ impl Shell {
     }
 
     pub(super) async fn delete(&mut self, words: &[String]) -> LineResult {
-        let found = self.resolve_operand(words)?;
+        let found = self.resolve_path_operand(words)?;
         let (path, used) = (&found.path, found.tokens_used);
-        if let PathEnd::Leaf(leaf) = found.end {
+        if let PathEnd::Leaf(leaf) = found.final_item {
             expect_no_more_words(&found, words, used + 1)?;
             let value = words.get(used).cloned();
             return self.apply(&Edit::Unset(found.path, leaf, value)).await;
         }
         expect_block(&found, words)?;
         if used == 1 {
-            return Err(PathError::unknown(words, used, path.branch().keywords()).into());
+            return Err(PathError::unknown_keyword(words, used, path.branch().keywords()).into());
         }
         self.apply(&Edit::Delete(path.clone())).await?;
         // Leave any entered block that was deleted.
@@ -169,21 +175,23 @@ impl Shell {
     pub(super) async fn clone_entry(&mut self, words: &[String]) -> LineResult {
         // A new key may equal a keyword of the entry, so prefer the path that leaves exactly the new keys at the end of
         // the line.
-        let mut found = self.resolve_operand(words)?;
+        let mut found = self.resolve_path_operand(words)?;
         for keys in 1..=2 {
             let before_keys = words.get(..words.len().saturating_sub(keys));
-            let shorter = self.resolve_operand(before_keys.unwrap_or_default());
+            let shorter = self.resolve_path_operand(before_keys.unwrap_or_default());
             if let Some(resolved) = shorter.ok().filter(|it| {
                 it.path.branch().keys.len() == keys
                     && it.tokens_used + keys == words.len()
-                    && matches!(it.end, PathEnd::Block)
+                    && matches!(it.final_item, PathEnd::Block)
             }) {
                 found = resolved;
             }
         }
-        let keys = parse_sibling_keys(&found, words, found.tokens_used)?;
+        let keys = parse_keys_of_other_list_entry(&found, words, found.tokens_used)?;
         let candidate = &mut self.draft().await?.candidate;
-        candidate.copy(&found.path, keys).map_err(command_error)?;
+        candidate
+            .copy_entry(&found.path, keys)
+            .map_err(command_error)?;
         let has_secrets = candidate
             .render_at(&found.path)
             .is_ok_and(|it| it.contains(config::secrets::SECRET_MASK));
@@ -195,26 +203,32 @@ impl Shell {
     }
 
     pub(super) async fn move_entry(&mut self, words: &[String]) -> LineResult {
-        let found = self.resolve_operand(words)?;
+        let found = self.resolve_path_operand(words)?;
         let (used, is_last) = (found.tokens_used, found.tokens_used + 1 == words.len());
         let target = match words.get(used).map(|it| it.to_ascii_lowercase()).as_deref() {
             Some("first") if is_last => MoveTarget::First,
             Some("last") if is_last => MoveTarget::Last,
-            Some("before") => MoveTarget::Before(parse_sibling_keys(&found, words, used + 1)?),
-            Some("after") => MoveTarget::After(parse_sibling_keys(&found, words, used + 1)?),
-            _ => return Err(PathError::unknown(words, used, MOVE_POSITIONS).into()),
+            Some("before") => {
+                MoveTarget::Before(parse_keys_of_other_list_entry(&found, words, used + 1)?)
+            }
+            Some("after") => {
+                MoveTarget::After(parse_keys_of_other_list_entry(&found, words, used + 1)?)
+            }
+            _ => {
+                return Err(PathError::unknown_keyword(words, used, MOVE_POSITION_KEYWORDS).into());
+            }
         };
         expect_list_entry(&found)?;
         self.apply(&Edit::Move(found.path, target)).await
     }
 
-    pub(super) async fn override_generated(&mut self, words: &[String]) -> LineResult {
-        let found = self.resolve_operand(words)?;
+    pub(super) async fn copy_generated_to_candidate(&mut self, words: &[String]) -> LineResult {
+        let found = self.resolve_path_operand(words)?;
         expect_block(&found, words)?;
         let candidate = &mut self.draft().await?.candidate;
         let typed = candidate.make_adjacencies_explicit(&found.path);
         if typed.is_empty() {
-            return Err(command_error(NOTHING_GENERATED_MSG));
+            return Err(command_error(NO_GENERATED_CONFIG_MSG));
         }
         let lines = typed.iter().map(|it| format!("  {it}\n"));
         let lines = lines.collect::<Vec<_>>().concat();
@@ -242,7 +256,7 @@ impl Shell {
 
     /// Resolves the path after a command word: from the root if it starts with `config`, otherwise from the current
     /// block.
-    pub(super) fn resolve_operand(&self, words: &[String]) -> Result<ResolvedPath, PathError> {
+    pub(super) fn resolve_path_operand(&self, words: &[String]) -> Result<ResolvedPath, PathError> {
         match words.get(1).map(|it| it.to_ascii_lowercase()).as_deref() {
             Some("config") => resolve_path(&Path::default(), words, 2),
             _ => resolve_path(&self.current_path(), words, 1),
@@ -251,7 +265,7 @@ impl Shell {
 }
 
 /// The position keywords of the `move` command.
-pub(super) const MOVE_POSITIONS: [&str; 4] = ["first", "last", "before", "after"];
+pub(super) const MOVE_POSITION_KEYWORDS: [&str; 4] = ["first", "last", "before", "after"];
 
 /// Applies [`Path::resolve_words`] to `words[first..]`. Word indices in the result are relative to all of `words`.
 pub(super) fn resolve_path(
@@ -287,16 +301,16 @@ fn expect_no_more_words(
     if used >= words.len() {
         return Ok(());
     }
-    let is_block = matches!(found.end, PathEnd::Block);
+    let is_block = matches!(found.final_item, PathEnd::Block);
     let keywords = found.path.branch().keywords();
     let known: Vec<_> = keywords.filter(|_| is_block).collect();
-    Err(PathError::unknown(words, used, known))
+    Err(PathError::unknown_keyword(words, used, known))
 }
 
 /// Fails unless `words` name exactly one block, with all its keys and no trailing words.
 fn expect_block(found: &ResolvedPath, words: &[String]) -> Result<(), PathError> {
     let used = found.tokens_used;
-    match &found.end {
+    match &found.final_item {
         PathEnd::Block => expect_no_more_words(found, words, used),
         PathEnd::List(list, keys) => {
             let key = list.keys.get(keys.len()).map_or("key", |key| key.name);
@@ -320,7 +334,7 @@ fn expect_list_entry(found: &ResolvedPath) -> Result<(), PathError> {
 }
 
 /// Parses `words[first..]` as the keys of another entry in the same list as `found`.
-fn parse_sibling_keys(
+fn parse_keys_of_other_list_entry(
     found: &ResolvedPath,
     words: &[String],
     first: usize,
@@ -335,7 +349,7 @@ fn parse_sibling_keys(
     }
     let mut spelled = Vec::new();
     for ((leaf, key), index) in leaves.iter().zip(keys).zip(first..) {
-        PathError::check(leaf, key, index)?;
+        PathError::check_leaf_value(leaf, key, index)?;
         spelled.push(leaf.standard_spelling(key).into_owned());
     }
     Ok(spelled)

@@ -56,14 +56,14 @@ enum OutputPipe {
 }
 
 /// The words of a line with their columns, grouped into the segments between pipes.
-pub(super) type Segments = Vec<Vec<(String, usize)>>;
+pub(super) type PipelineSegments = Vec<Vec<(String, usize)>>;
 
 /// Splits `text` into words and pipe segments. An error includes its column.
-pub(super) fn split_segments(text: &str) -> Result<Segments, (usize, String)> {
+pub(super) fn split_segments(text: &str) -> Result<PipelineSegments, (usize, String)> {
     let wide = |column: u32| usize::try_from(column).unwrap_or(usize::MAX);
     let words = config::split_tokens(text).map_err(|it| {
         let column = it.at.map_or(1, |at| wide(at.column));
-        (column, format!("{}; {}", it.reason, it.next_step))
+        (column, format!("{}; {}", it.reason, it.suggested_fix))
     })?;
     let letters: Vec<_> = text.chars().collect();
     let (mut groups, mut group) = (Vec::new(), Vec::new());
@@ -137,7 +137,7 @@ impl ShellLine {
     }
 
     /// The 1-based start column of the word at index `word`.
-    pub(super) fn column(&self, word: usize) -> usize {
+    pub(super) fn column_of_word(&self, word: usize) -> usize {
         let column = self.columns.get(word).or(self.columns.last());
         column.copied().unwrap_or(1)
     }
@@ -254,7 +254,7 @@ impl OutputPipe {
             [name, ..] if known.contains(name) => Err(wrong(&format!(
                 "{name} takes one argument; quote it if it contains spaces"
             ))),
-            _ => Err(PathError::unknown(words, 0, known)),
+            _ => Err(PathError::unknown_keyword(words, 0, known)),
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::io::{self, IsTerminal as _};
 
 use config::edit::{Edit, Path, PathError};
-use config::schema::access::{API_KEY_SCOPE, KEY_HASH, KEY_USER, PASSWORD_HASH};
+use config::schema::access::{API_KEY_HASH, API_KEY_SCOPE, API_KEY_USER, PASSWORD_HASH};
 use crossterm::event::{KeyCode, KeyModifiers};
 
 use super::terminal::{RawModeGuard, read_key};
@@ -12,18 +12,18 @@ use crate::password;
 
 impl Shell {
     pub(super) async fn set_password(&mut self, user: String) -> LineResult {
-        let path = access_path("user", &user)?;
+        let path = access_management_entry_path("user", &user)?;
         let candidate = &self.draft().await?.candidate;
         let hash = password::hash(&password::prompt_new_password(candidate, read_hidden_line)?)?;
         self.apply(&Edit::Set(path, &PASSWORD_HASH, hash)).await?;
         success_message(format!("The password of {user} is in the candidate.\n"))
     }
 
-    pub(super) async fn create_key(&mut self, name: String) -> LineResult {
-        let path = access_path("api-key", &name)?;
+    pub(super) async fn create_api_key(&mut self, name: String) -> LineResult {
+        let path = access_management_entry_path("api-key", &name)?;
         let (key, hash) = access::new_key(&rand::random());
         let candidate = &self.draft().await?.candidate;
-        let missing = [&KEY_USER, &API_KEY_SCOPE]
+        let missing = [&API_KEY_USER, &API_KEY_SCOPE]
             .into_iter()
             .filter(|leaf| candidate.values(&path, leaf).is_empty());
         let missing: Vec<_> = missing.map(|leaf| leaf.name).collect();
@@ -33,13 +33,13 @@ impl Shell {
             format!("Set its {}, then commit:\n  {path}", missing.join(" and "))
         };
         let text = format!("{key}\nSave this key: it cannot be shown again. {next}\n");
-        self.apply(&Edit::Set(path, &KEY_HASH, hash)).await?;
+        self.apply(&Edit::Set(path, &API_KEY_HASH, hash)).await?;
         success_message(text)
     }
 }
 
 /// The path of an entry in `access-management`. An error points to the third word of the line, which is the name.
-fn access_path(list: &str, name: &str) -> Result<Path, LineError> {
+fn access_management_entry_path(list: &str, name: &str) -> Result<Path, LineError> {
     let words = ["authority", "access-management", list, name].map(str::to_owned);
     let at_name = |it| PathError {
         token_index: 2,

@@ -23,10 +23,8 @@ use crate::render::{escape_controls, fit_to_width};
 use crate::show::{CliOutput, clear_screen, print_output};
 
 const COMPLETION_MENU: &str = "completions";
-/// Maximum number of lines kept in the history file.
 const MAX_HISTORY_LINES: usize = 1_000;
 
-/// Runs the interactive read-and-execute loop until the user exits.
 #[expect(
     clippy::wildcard_enum_match_arm,
     reason = "Ctrl-C and any future editor signals"
@@ -146,7 +144,6 @@ impl Drop for RawModeGuard {
     }
 }
 
-/// Waits for the next key press on the terminal.
 pub(super) fn read_key() -> io::Result<KeyEvent> {
     loop {
         if let Event::Key(key) = event::read()? {

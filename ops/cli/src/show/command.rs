@@ -20,7 +20,7 @@ use crate::args::{
 };
 use crate::failure::Failure;
 use crate::view::{
-    self, PartialView, bgp_summary, igmp_tables, mroute_table, ospf_neighbors, pim_tables,
+    self, ReplyWithFormatter, bgp_summary, igmp_tables, mroute_table, ospf_neighbors, pim_tables,
     processes_table, system_summary,
 };
 
@@ -292,7 +292,7 @@ impl ShowCommand {
     pub(super) async fn run(&self, query: &ShowQuery<'_>) -> Result<CliOutput, Failure> {
         match self {
             Self::Stats(args) if args.since.is_some() => {
-                let since_ms = requests::ago_ms(args.since, &query.client).await?;
+                let since_ms = requests::since_as_age_ms(args.since, &query.client).await?;
                 query.show(requests::history_request(args, since_ms)).await
             }
             Self::Alarms(args) => {
@@ -313,7 +313,7 @@ impl ShowCommand {
                 } else {
                     view::events_table
                 };
-                let since_ms = requests::ago_ms(args.since, &query.client).await?;
+                let since_ms = requests::since_as_age_ms(args.since, &query.client).await?;
                 let request = requests::events_request(args, since_ms);
                 query.render(request, part).await
             }
@@ -361,7 +361,7 @@ impl ShowCommand {
                 };
                 let reply = query.client.call(ShowInterfacesRequest {}).await?;
                 let reply = view::filter_by_device(reply, args.name.as_ref())?;
-                query.format(&PartialView(reply, part))
+                query.format(&ReplyWithFormatter(reply, part))
             }
             Self::NetworkInterface(_) => {
                 query
@@ -371,14 +371,14 @@ impl ShowCommand {
             Self::Sessions(args) if let Some(id) = &args.by_id => {
                 let reply = query.client.call(requests::sessions_request(args)).await?;
                 let reply = view::require_session(reply, id)?;
-                query.format(&PartialView(reply, view::session_details))
+                query.format(&ReplyWithFormatter(reply, view::session_details))
             }
             Self::Ha(args) => match &args.view {
                 None => query.show(ShowHaRequest {}).await,
                 Some(HaView::Drift(_)) => query.show(ShowHaDriftRequest {}).await,
                 Some(HaView::Explain(args)) => {
                     let reply = query.client.call(ShowHaExplainRequest {}).await?;
-                    query.format(&view::filter_consequences(reply, args)?)
+                    query.format(&view::filter_by_what_if_failure(reply, args)?)
                 }
                 Some(HaView::History(_)) => query.show(ShowHaHistoryRequest {}).await,
                 Some(HaView::Links(_)) => query.show(ShowHaLinksRequest {}).await,
@@ -403,7 +403,7 @@ impl ShowCommand {
             Self::Sessions(args) if args.part.is_some() => {
                 let request = requests::sessions_request(args);
                 let part = if request.by_peer {
-                    view::recovery_table
+                    view::svr_session_recovery_table
                 } else {
                     view::top_sessions
                 };

@@ -12,13 +12,12 @@ use crate::args::{
 use crate::client::Client;
 use crate::failure::Failure;
 
-/// Maximum number of rows of `show sessions top bandwidth`.
 const MAX_TOP_SESSIONS: u32 = 10;
 
 pub(super) fn fib_request(args: &FibArgs) -> ShowFibRequest {
     let address = |FibView::Lookup { address, .. }: &FibView| address.to_string();
     ShowFibRequest {
-        limit: args.options.rows.api_limit(),
+        limit: args.options.rows.row_count_for_api(),
         address: args.view.as_ref().map(address),
     }
 }
@@ -32,7 +31,7 @@ pub(super) fn rib_request(args: &RibArgs) -> ShowRibRequest {
         RibPart::Summary => None,
     });
     ShowRibRequest {
-        limit: args.options.rows.api_limit(),
+        limit: args.options.rows.row_count_for_api(),
         origin: origin.map(str::to_owned),
     }
 }
@@ -44,7 +43,7 @@ pub(super) fn config_request(args: &ConfigArgs) -> ShowConfigRequest {
 
 pub(super) fn sessions_request(args: &SessionsArgs) -> ShowSessionsRequest {
     let top_bandwidth = args.part.as_deref() == Some("top");
-    let limit = args.options.rows.api_limit();
+    let limit = args.options.rows.row_count_for_api();
     ShowSessionsRequest {
         limit: if top_bandwidth && !(1..MAX_TOP_SESSIONS).contains(&limit) {
             MAX_TOP_SESSIONS
@@ -76,12 +75,12 @@ pub(super) fn events_request(args: &EventsArgs, since_ms: Option<u64>) -> ShowEv
     ShowEventsRequest {
         topic: args.topic.clone(),
         since_ms,
-        limit: args.options.rows.api_limit(),
+        limit: args.options.rows.row_count_for_api(),
     }
 }
 
 /// Converts `since` to an age in milliseconds, using the clock of the node to be queried.
-pub(super) async fn ago_ms(
+pub(super) async fn since_as_age_ms(
     since: Option<Since>,
     client: &Client<'_>,
 ) -> Result<Option<u64>, Failure> {

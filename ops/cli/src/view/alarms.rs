@@ -6,7 +6,6 @@ use crate::args::RowLimit;
 use crate::render::{TableBuilder, format_timestamp, render_table};
 use crate::view::{View, ViewOptions};
 
-/// The width at which messages in tables are wrapped.
 const MESSAGE_WIDTH: usize = 64;
 
 pub(crate) fn alarms_table(reply: &AlarmsReply, options: ViewOptions) -> String {

@@ -13,12 +13,12 @@ impl View for ClusterReply {
     fn render_body(&self, options: ViewOptions) -> String {
         let groups = TableBuilder::new(&self.groups)
             .column("Group", |it| &it.name)
-            .optional("Leader", |it| it.leader.as_ref())
-            .optional("Generation", |it| it.generation)
-            .optional("Bootstrap node", |it| it.founder.as_ref())
+            .optional_column("Leader", |it| it.leader.as_ref())
+            .optional_column("Generation", |it| it.generation)
+            .optional_column("Bootstrap node", |it| it.founder.as_ref())
             .column("Term", |it| it.term)
-            .optional("Last log", |it| it.last_log_index)
-            .optional("Applied", |it| it.applied_index)
+            .optional_column("Last log", |it| it.last_log_index)
+            .optional_column("Applied", |it| it.applied_index)
             .render(options.rows);
         let members = members_table(&self.groups, options.rows);
         let mut body = format!("{groups}\nMembers\n{members}");
@@ -30,7 +30,8 @@ impl View for ClusterReply {
             body += &forced_quorums_table(&self.survivals, options.rows);
         }
         if !self.candidates.is_empty() {
-            body = body + "\nCandidates\n" + &candidates_table(&self.candidates, options.rows);
+            body =
+                body + "\nCandidates\n" + &superseded_configs_table(&self.candidates, options.rows);
         }
         body
     }
@@ -52,10 +53,10 @@ fn members_table(groups: &[RaftGroup], rows: RowLimit) -> String {
         .column("Member", |(_, it)| format!("{} ({})", it.name, it.id))
         .column("Kind", |(_, it)| &it.kind)
         .column("Vote", |(_, it)| &it.vote)
-        .optional("Last heard", |(_, it)| {
+        .optional_column("Last heard", |(_, it)| {
             it.last_heard_ms.map(format_duration_ms)
         })
-        .optional("Match index", |(_, it)| it.matched_index)
+        .optional_column("Match index", |(_, it)| it.matched_index)
         .render(rows)
 }
 
@@ -72,7 +73,7 @@ fn forced_quorums_table(all: &[Survival], rows: RowLimit) -> String {
         .render(rows)
 }
 
-fn candidates_table(all: &[Candidate], rows: RowLimit) -> String {
+fn superseded_configs_table(all: &[Candidate], rows: RowLimit) -> String {
     TableBuilder::new(all)
         .column("Candidate", |it| &it.name)
         .column("Revision", |it| it.revision)

@@ -14,7 +14,7 @@ impl View for CommitConfigReply {
     fn render_body(&self, options: ViewOptions) -> String {
         if self.outcome == "stale" {
             return [
-                later_commits_table(self, options),
+                commits_since_base_table(self, options),
                 format_changes(self, "Changes in those commits"),
                 conflicts_table(self, options),
             ]
@@ -101,12 +101,12 @@ fn commit_preview(reply: &CommitConfigReply) -> String {
     let sentences = reply.impact.iter().chain(&reply.unchecked);
     let sentences = sentences.flat_map(|sentence| [sentence, "\n"]);
     format_changes(reply, "Changes")
-        + &access_changes(&reply.access, "")
+        + &format_access_changes(&reply.access, "")
         + &sentences.collect::<String>()
 }
 
 /// Formats the network access that a configuration change grants and revokes. Each line starts with `prefix`.
-pub(crate) fn access_changes(sentences: &[String], prefix: &str) -> String {
+pub(crate) fn format_access_changes(sentences: &[String], prefix: &str) -> String {
     if sentences.is_empty() {
         return String::new();
     }
@@ -142,7 +142,7 @@ fn conflicts_table(reply: &CommitConfigReply, options: ViewOptions) -> String {
 }
 
 /// Lists the commits made since the base revision of a stale commit.
-fn later_commits_table(reply: &CommitConfigReply, options: ViewOptions) -> String {
+fn commits_since_base_table(reply: &CommitConfigReply, options: ViewOptions) -> String {
     let Some(first) = reply.since.first() else {
         return format!("There is no configuration {} yet.\n", reply.base);
     };

@@ -8,7 +8,7 @@ use crate::render::format_date;
 use crate::view::{View, ViewOptions};
 
 impl View for ConfigReply {
-    const LOADABLE: bool = true;
+    const IS_BODY_LOADABLE_CONFIG: bool = true;
 
     fn stderr_notes(&self) -> String {
         let at = self.at_unix_ms.map(format_date).unwrap_or_default();

@@ -31,7 +31,6 @@ impl View for RibReply {
     }
 }
 
-/// Renders `show rib summary`: the route counts by origin.
 pub(crate) fn rib_summary(reply: &RibReply, options: ViewOptions) -> String {
     let table = TableBuilder::new(&reply.sources)
         .column("Route Source", |it| &it.origin)
@@ -58,10 +57,10 @@ fn routes_table(routes: &[Route]) -> String {
     TableBuilder::new(routes)
         .column("Prefix", |it| &it.prefix)
         .column("Via", via)
-        .optional("Interface", |it| it.interface.as_ref())
+        .optional_column("Interface", |it| it.interface.as_ref())
         .column("Origin", |it| &it.origin)
         .column("Distance", |it| it.distance)
-        .optional("Learnt", |it| it.since_unix_ms.map(format_timestamp))
+        .optional_column("Learnt", |it| it.since_unix_ms.map(format_timestamp))
         .column("State", |it| &it.state)
         .render(RowLimit::All)
 }

@@ -24,10 +24,10 @@ impl View for FirewallReply {
                 .column("Set", |it| &it.name)
                 .column("Type", |it| &it.kind)
                 .column("Values", format_set_values)
-                .optional("Fetched", |it| it.fetched)
-                .optional("Last Fetch", |it| it.fetched_unix_ms.map(format_timestamp))
-                .optional("Checksum", |it| it.checksum.as_ref())
-                .optional("Error", |it| it.error.as_ref());
+                .optional_column("Fetched", |it| it.fetched)
+                .optional_column("Last Fetch", |it| it.fetched_unix_ms.map(format_timestamp))
+                .optional_column("Checksum", |it| it.checksum.as_ref())
+                .optional_column("Error", |it| it.error.as_ref());
             parts.push(format!("Sets:\n{}", table.render(options.rows)));
         }
         if !self.assertions.is_empty() {
@@ -56,12 +56,12 @@ fn entries_table(title: &'static str, all: &[FirewallEntry], options: ViewOption
         .column("Source", |it| wrap_conditions(&it.source))
         .column("Destination", |it| wrap_conditions(&it.destination))
         .column("Transport", |it| wrap_conditions(&it.transport))
-        .optional("Hits", |it| it.hits)
-        .column("Options", entry_options)
+        .optional_column("Hits", |it| it.hits)
+        .column("Options", options_cell)
         .render(options.rows)
 }
 
-fn entry_options(entry: &FirewallEntry) -> String {
+fn options_cell(entry: &FirewallEntry) -> String {
     let targets = entry.targets.iter().map(|it| format!("forward to {it}"));
     let mut options: Vec<_> = targets.chain(entry.options.iter().cloned()).collect();
     options.extend(entry.rate_limited.map(|it| format!("{it} rate-limited")));

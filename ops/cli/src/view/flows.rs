@@ -57,9 +57,9 @@ impl View for RecentDropsReply {
             .column("Protocol", |it| &it.protocol)
             .column("Source", |it| &it.source)
             .column("Destination", |it| &it.destination)
-            .optional("Tenant", |it| it.tenant.as_ref())
-            .optional("Service", |it| it.service.as_ref())
-            .optional("Rule", |it| it.rule.as_ref())
+            .optional_column("Tenant", |it| it.tenant.as_ref())
+            .optional_column("Service", |it| it.service.as_ref())
+            .optional_column("Rule", |it| it.rule.as_ref())
             .render(options.rows)
     }
 }
@@ -117,7 +117,7 @@ impl View for SessionRecordsReply {
             .column("Sent", |it| it.sent)
             .column("Queued", |it| it.queued)
             .column("Lost", |it| it.lost)
-            .optional("Error", |it| it.error.as_ref());
+            .optional_column("Error", |it| it.error.as_ref());
         format!(
             "{}\nLost before export: {}\nDenials above the rate limit: {}\n",
             table.render(options.rows),

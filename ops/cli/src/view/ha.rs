@@ -13,7 +13,7 @@ use crate::view::{View, ViewOptions};
 
 impl View for HaReply {
     fn render_body(&self, options: ViewOptions) -> String {
-        let mut text = verdict_text(self);
+        let mut text = ha_health_text(self);
         text.push_str(&nodes_table(self));
         if !self.reasons.is_empty() {
             text.push_str("\nThis node is not ready because\n");
@@ -24,8 +24,8 @@ impl View for HaReply {
         if !self.groups.is_empty() {
             text.extend(["\nRedundancy groups\n", &groups_table(&self.groups)]);
         }
-        text.extend(["\nSessions", replication_state(self), "\n"]);
-        text.push_str(&sessions_table(self));
+        text.extend(["\nSessions", session_sync_label(self), "\n"]);
+        text.push_str(&session_checksums_table(self));
         if let Some(storage) = &self.storage {
             text.extend(["\nStorage\n", &storage_table(storage)]);
         }
@@ -43,7 +43,7 @@ impl View for HaReply {
 }
 
 /// Formats the overall HA state on the first line, followed by the failed checks grouped by root cause.
-fn verdict_text(reply: &HaReply) -> String {
+fn ha_health_text(reply: &HaReply) -> String {
     let state = match reply.verdict.as_str() {
         "maintenance" => "in maintenance",
         "no-quorum" => "without a quorum (no-quorum)",
@@ -133,7 +133,7 @@ fn raft_groups_led_by(leaders: Option<&Leaders>, node: &str) -> String {
 fn groups_table(groups: &[HaGroup]) -> String {
     TableBuilder::new(groups)
         .column("Group", |it| &it.name)
-        .optional("Active on", |it| {
+        .optional_column("Active on", |it| {
             (!it.active_on.is_empty()).then(|| it.active_on.join(", "))
         })
         .column("Epoch", |it| &it.epoch)
@@ -143,7 +143,7 @@ fn groups_table(groups: &[HaGroup]) -> String {
 
 /// The session sync status that follows the "Sessions" heading. Checksums often differ under traffic, so a difference
 /// is a fault only if a related health check fails.
-fn replication_state(reply: &HaReply) -> &'static str {
+fn session_sync_label(reply: &HaReply) -> &'static str {
     let is_relevant = |it: &FailedCheck| {
         matches!(
             it.name.as_str(),
@@ -167,7 +167,7 @@ fn replication_state(reply: &HaReply) -> &'static str {
     }
 }
 
-fn sessions_table(reply: &HaReply) -> String {
+fn session_checksums_table(reply: &HaReply) -> String {
     let row = |table: &str, count: String, checksum: String| [table.to_owned(), count, checksum];
     let (count, checksum) = (reply.sessions.to_string(), reply.sessions_checksum.clone());
     let mut rows = vec![row("programmed here", count, checksum)];
@@ -183,7 +183,7 @@ fn storage_table(storage: &HaStorage) -> String {
         .column("Free", |it| format_size(it.free_bytes))
         .column("Total", |it| format_size(it.total_bytes))
         .column("Minimum free", |it| format_size(it.needed_bytes))
-        .optional("Write blocked for", |it| {
+        .optional_column("Write blocked for", |it| {
             it.waiting_ms.map(format_duration_ms)
         })
         .render(RowLimit::All)
@@ -195,8 +195,8 @@ fn links_table(links: &[HaLink], rows: RowLimit) -> String {
         .column("Local", |it| &it.local)
         .column("Remote", |it| &it.remote)
         .column("State", |it| &it.state)
-        .optional("RTT", |it| it.rtt_us.map(|rtt| format!("{rtt} us")))
-        .optional("Loss", |it| {
+        .optional_column("RTT", |it| it.rtt_us.map(|rtt| format!("{rtt} us")))
+        .optional_column("Loss", |it| {
             it.loss_percent.map(|loss| format!("{loss:.1} %"))
         })
         .column("Sent", |it| it.sent)
@@ -215,14 +215,14 @@ fn failovers_table(timelines: &[Failover], rows: RowLimit) -> String {
             Some(group) => format!("{} of {group}", it.epoch),
             None => it.epoch.clone(),
         })
-        .optional("Time", |it| format_unix_ns(&it.decided_unix_ns))
+        .optional_column("Time", |it| format_unix_ns(&it.decided_unix_ns))
         .column("Cause", |it| &it.cause)
-        .optional("Outage", |it| it.outage_us.map(format_micros))
-        .optional("Detected", |it| since(it, &it.detected_unix_ns))
-        .optional("Decided", |it| since(it, &it.decided_unix_ns))
-        .optional("Programmed", |it| since(it, &it.programmed_unix_ns))
-        .optional("Announced", |it| since(it, it.announced_unix_ns.as_ref()?))
-        .optional("First packet", |it| {
+        .optional_column("Outage", |it| it.outage_us.map(format_micros))
+        .optional_column("Detected", |it| since(it, &it.detected_unix_ns))
+        .optional_column("Decided", |it| since(it, &it.decided_unix_ns))
+        .optional_column("Programmed", |it| since(it, &it.programmed_unix_ns))
+        .optional_column("Announced", |it| since(it, it.announced_unix_ns.as_ref()?))
+        .optional_column("First packet", |it| {
             since(it, it.first_packet_unix_ns.as_ref()?)
         })
         .column("Sessions", |it| it.sessions)

@@ -14,8 +14,8 @@ impl View for HaDriftReply {
             .column("Equal", |it| it.equal)
             .column("In flight", |it| it.moving)
             .column("Different", |it| it.different)
-            .optional("Sessions differing", |it| it.sessions_differing)
-            .optional("Last verified", |it| {
+            .optional_column("Sessions differing", |it| it.sessions_differing)
+            .optional_column("Last verified", |it| {
                 it.verified_unix_ms.map(format_timestamp)
             })
             .render(options.rows);

@@ -31,7 +31,7 @@ impl View for HaExplainReply {
 
 /// Keeps only the consequences of the failure that `args` selects. If the name matches none, the error lists the valid
 /// names.
-pub(crate) fn filter_consequences(
+pub(crate) fn filter_by_what_if_failure(
     mut reply: HaExplainReply,
     args: &ExplainArgs,
 ) -> Result<HaExplainReply, Failure> {

@@ -18,7 +18,7 @@ impl View for HaHistoryReply {
         let mut routing = takeovers.flat_map(|it| it.routing.iter().rev()).peekable();
         if routing.peek().is_some() {
             text.push_str("\nRouting protocols after these takeovers\n");
-            text.push_str(&super::routing::sweeps_table(routing, options));
+            text.push_str(&super::routing::stale_route_sweeps_table(routing, options));
         }
         if !self.drills.is_empty() {
             text.extend(["\nDrills\n", &drills_table(&self.drills, options.rows)]);
@@ -33,8 +33,8 @@ fn drills_table(reports: &[DrillReport], rows: RowLimit) -> String {
         .column("Target", |it| format!("{} for {}", it.name, it.group))
         .column("Kind", |it| &it.kind)
         .column("By", |it| &it.by)
-        .optional("Takeover time", |it| it.taken_after_us.map(format_micros))
-        .optional("Loss", |it| it.loss_percent.map(|loss| format!("{loss} %")))
+        .optional_column("Takeover time", |it| it.taken_after_us.map(format_micros))
+        .optional_column("Loss", |it| it.loss_percent.map(|loss| format!("{loss} %")))
         .column("Outcome", |it| match it.finding.as_str() {
             "" => it.outcome.clone(),
             finding => format!("{}: {finding}", it.outcome),
@@ -52,13 +52,13 @@ fn role_changes_table(changes: &[RoleChange], rows: RowLimit) -> String {
         .column("Change", |it| format!("{} {}", it.change, it.group))
         .column("Epoch", |it| &it.epoch)
         .column("Cause", |it| &it.cause)
-        .optional("Detected", |it| time(it, |it| Some(it.detected_us)))
-        .optional("Decided", |it| time(it, |it| Some(it.decided_us)))
-        .optional("Programmed", |it| time(it, |it| Some(it.programmed_us)))
-        .optional("Announced", |it| time(it, |it| it.announced_us))
-        .optional("First packet", |it| time(it, |it| it.first_packet_us))
-        .optional("Sessions", |it| Some(it.takeover.as_ref()?.sessions))
-        .optional("Lost", |it| {
+        .optional_column("Detected", |it| time(it, |it| Some(it.detected_us)))
+        .optional_column("Decided", |it| time(it, |it| Some(it.decided_us)))
+        .optional_column("Programmed", |it| time(it, |it| Some(it.programmed_us)))
+        .optional_column("Announced", |it| time(it, |it| it.announced_us))
+        .optional_column("First packet", |it| time(it, |it| it.first_packet_us))
+        .optional_column("Sessions", |it| Some(it.takeover.as_ref()?.sessions))
+        .optional_column("Lost", |it| {
             it.takeover.as_ref()?.lost.map(lost_sessions_text)
         })
         .render(rows)

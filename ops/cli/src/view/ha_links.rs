@@ -12,7 +12,7 @@ impl View for HaLinksReply {
             .column("Local", |it| &it.local)
             .column("Remote", |it| &it.remote)
             .column("State", |it| &it.state)
-            .optional("RTT", |it| it.rtt_us.map(|rtt| format!("{rtt} us")))
+            .optional_column("RTT", |it| it.rtt_us.map(|rtt| format!("{rtt} us")))
             .column("Loss", |it| format!("{:.1} %", it.loss_percent))
             .column("Sent", |it| it.sent)
             .column("Send errors", |it| it.send_errors)

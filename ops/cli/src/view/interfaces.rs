@@ -64,7 +64,9 @@ pub(crate) fn device_summary(reply: &InterfacesReply, options: ViewOptions) -> S
 }
 
 fn device_type(interface: &Interface) -> &'static str {
-    let is_host = interface.device.starts_with(DeviceInterface::HOST_PREFIX);
+    let is_host = interface
+        .device
+        .starts_with(DeviceInterface::DATA_PLANE_VETH_PREFIX);
     if is_host { "host" } else { "ethernet" }
 }
 
@@ -104,7 +106,7 @@ pub(crate) fn network_interfaces(reply: &InterfacesReply, options: ViewOptions) 
         .column("Type", |_| "external")
         .column("DHCP", |_| "disabled")
         .column("Address", |it| it.addresses.join("\n"))
-        .optional("Gateway", |it| {
+        .optional_column("Gateway", |it| {
             Some(it.gateways.join("\n")).filter(|it| !it.is_empty())
         })
         .column("Hostname", |_| UNKNOWN_CELL)

@@ -32,15 +32,14 @@ impl View for RevokedReply {
             return "There are no unused tokens.\n".to_owned();
         }
         let line = |token: &OpenToken| {
-            let purpose = token_purpose(token);
+            let purpose = describe_admitted_member(token);
             format!("Token {} is revoked: it was for {purpose}.\n", token.id)
         };
         self.tokens.iter().map(line).collect()
     }
 }
 
-/// Describes the member that `token` admits: its kind, and the member it replaces.
-fn token_purpose(token: &OpenToken) -> String {
+fn describe_admitted_member(token: &OpenToken) -> String {
     match &token.replaces {
         Some(name) => format!("a {} to replace {name}", token.kind),
         None => format!("a {}", token.kind),
@@ -81,9 +80,9 @@ impl View for MembersReply {
                 format!("{}{leads}", it.control)
             })
             .column("State", |it| &it.state)
-            .optional("Version", |it| it.software.as_ref())
-            .optional("Last heard", |it| it.heard_ms.map(format_duration_ms))
-            .optional("Certificate expires", |it| {
+            .optional_column("Version", |it| it.software.as_ref())
+            .optional_column("Last heard", |it| it.heard_ms.map(format_duration_ms))
+            .optional_column("Certificate expires", |it| {
                 it.valid_until_unix_ms.map(format_date)
             })
             .column("Addresses", |it| it.addresses.join("\n"))
@@ -97,7 +96,7 @@ impl View for MembersReply {
         if !self.tokens.is_empty() {
             let table = TableBuilder::new(&self.tokens)
                 .column("Token", |it| &it.id)
-                .column("For", token_purpose)
+                .column("For", describe_admitted_member)
                 .column("Expires", |it| format_date(it.expires_unix_ms))
                 .render(options.rows);
             body = body + "\nUnused tokens\n" + &table;

@@ -19,17 +19,17 @@ impl View for PeersReply {
             .column("Destination", |it| &it.destination)
             .column("Status", |it| &it.status)
             .column("Duration", |it| format_uptime(it.status_ms))
-            .optional("Vector", |it| it.vector.as_ref())
-            .optional("Latency", |it| Some(format_micros(it.quality?.latency_us)))
-            .optional("Jitter", |it| Some(format_micros(it.quality?.jitter_us)))
-            .optional("Loss", |it| Some(format!("{} %", it.quality?.loss_percent)))
-            .optional("MOS", |it| Some(format!("{:.2}", it.quality?.mos)))
-            .optional("Seen As", |it| it.seen_as.as_ref())
+            .optional_column("Vector", |it| it.vector.as_ref())
+            .optional_column("Latency", |it| Some(format_micros(it.quality?.latency_us)))
+            .optional_column("Jitter", |it| Some(format_micros(it.quality?.jitter_us)))
+            .optional_column("Loss", |it| Some(format!("{} %", it.quality?.loss_percent)))
+            .optional_column("MOS", |it| Some(format!("{:.2}", it.quality?.mos)))
+            .optional_column("Seen As", |it| it.seen_as.as_ref())
             .render(options.rows)
     }
 }
 
-pub(crate) fn recovery_table(reply: &SessionsReply, _: ViewOptions) -> String {
+pub(crate) fn svr_session_recovery_table(reply: &SessionsReply, _: ViewOptions) -> String {
     let sessions = reply.sessions.iter();
     let table = TableBuilder::new(sessions.filter_map(|it| Some((it, it.peer.as_ref()?))))
         .column("UUID", |(_, peer)| &peer.uuid)
@@ -41,7 +41,7 @@ pub(crate) fn recovery_table(reply: &SessionsReply, _: ViewOptions) -> String {
         .column("Waypoint", |(_, peer)| &peer.waypoint)
         .column("Peer Waypoint", |(_, peer)| &peer.peer_waypoint)
         .column("Moves", |(_, peer)| peer.moves)
-        .optional("Recovery", |(_, peer)| {
+        .optional_column("Recovery", |(_, peer)| {
             (!peer.state.is_empty()).then_some(&peer.state)
         })
         .column("Encryption", |(_, peer)| &peer.encryption);

@@ -12,7 +12,7 @@ impl View for ProcessorsReply {
         let mut text = TableBuilder::new(&self.processors)
             .column("Node", |_| &self.node)
             .column("Thread", |it| &it.thread)
-            .optional("Utilization", |it| {
+            .optional_column("Utilization", |it| {
                 it.utilization_percent.map(format_percent)
             })
             .column("Sessions", |it| it.sessions)
@@ -29,7 +29,7 @@ impl View for ProcessorsReply {
             let table = TableBuilder::new(&self.actors)
                 .column("Actor", |it| &it.name)
                 .column("Events", |it| it.events)
-                .optional("Stalled for", |it| {
+                .optional_column("Stalled for", |it| {
                     it.stalled_for_ms.map(format_duration_ms)
                 });
             text.extend(["\n", &table.render(options.rows)]);

@@ -20,11 +20,11 @@ impl View for RedundancyGroupsReply {
         }
         if self.groups.iter().any(|group| !group.tracked.is_empty()) {
             text.push_str("\nTracked neighbors\n");
-            text.push_str(&tracked_table(&self.groups, options.rows));
+            text.push_str(&tracked_neighbors_table(&self.groups, options.rows));
         }
         if self.groups.iter().any(|group| !group.conditions.is_empty()) {
             text.push_str("\nTracked local conditions\n");
-            text.push_str(&conditions_table(&self.groups, options.rows));
+            text.push_str(&tracked_conditions_table(&self.groups, options.rows));
         }
         text
     }
@@ -53,37 +53,37 @@ fn nodes_table(groups: &[RedundancyGroup], rows: RowLimit) -> String {
         })
         .column("Preempt", |(group, _)| yes_no(group.preempt))
         .column("Interfaces", |(group, _)| group.interfaces.join(", "))
-        .optional("Transitions", |(_, it)| it.transitions)
-        .optional("Last change", |(_, it)| {
+        .optional_column("Transitions", |(_, it)| it.transitions)
+        .optional_column("Last change", |(_, it)| {
             it.last_change_unix_ms.map(format_timestamp)
         })
-        .optional("Cause", |(_, it)| it.last_cause.as_ref())
+        .optional_column("Cause", |(_, it)| it.last_cause.as_ref())
         .render(rows)
 }
 
-fn tracked_table(groups: &[RedundancyGroup], rows: RowLimit) -> String {
+fn tracked_neighbors_table(groups: &[RedundancyGroup], rows: RowLimit) -> String {
     let neighbors = groups.iter().flat_map(|it| repeat(it).zip(&it.tracked));
     TableBuilder::new(neighbors)
         .column("Group", |(group, _)| &group.name)
         .column("Neighbor", |(_, it)| probe_target(it))
-        .optional("Via", |(_, it)| it.gateway.as_ref())
+        .optional_column("Via", |(_, it)| it.gateway.as_ref())
         .column("Device", |(_, it)| &it.device)
         .column("Weight", |(_, it)| it.weight)
         .column("State", |(_, it)| &it.state)
         .column("Probes", |(_, it)| it.asked)
         .column("Replies", |(_, it)| it.answered)
-        .optional("Last reply", |(_, it)| {
+        .optional_column("Last reply", |(_, it)| {
             it.last_answer_unix_ms.map(format_timestamp)
         })
-        .optional("BFD", |(_, it)| Some(&it.bfd.as_ref()?.state))
-        .optional("Detection", |(_, it)| {
+        .optional_column("BFD", |(_, it)| Some(&it.bfd.as_ref()?.state))
+        .optional_column("Detection", |(_, it)| {
             let ms = it.bfd.as_ref()?.detection_time_us? / 1_000;
             Some(format!("{ms} ms"))
         })
         .render(rows)
 }
 
-fn conditions_table(groups: &[RedundancyGroup], rows: RowLimit) -> String {
+fn tracked_conditions_table(groups: &[RedundancyGroup], rows: RowLimit) -> String {
     let conditions = groups.iter().flat_map(|it| repeat(it).zip(&it.conditions));
     TableBuilder::new(conditions)
         .column("Group", |(group, _)| &group.name)

@@ -11,7 +11,6 @@ use crate::view::{View, ViewOptions};
 
 /// Sparkline characters, from zero to the highest value.
 const SPARKLINE_BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
-/// Maximum number of history gaps listed per node.
 const MAX_SHOWN_GAPS: usize = 5;
 
 impl View for StatsHistoryReply {
@@ -102,7 +101,7 @@ impl View for RetentionReply {
             .column("Duration", |it| span(it.duration_ms))
             .column("Series", |it| it.series)
             .column("Disk", |it| format_size(it.disk_bytes))
-            .optional("Oldest", |it| it.since_unix_ms.map(format_timestamp))
+            .optional_column("Oldest", |it| it.since_unix_ms.map(format_timestamp))
             .render(options.rows);
         let kept = if self.kept.is_empty() {
             "No metrics-profile is in use: only the short tier is recorded.\n".to_owned()

@@ -9,7 +9,7 @@ use crate::view::{View, ViewOptions};
 
 impl View for RoutingReply {
     fn render_body(&self, options: ViewOptions) -> String {
-        let mut text = placement_summary(self);
+        let mut text = describe_where_routing_runs(self);
         if self.is_here {
             text += &TableBuilder::new(&self.protocols)
                 .column("Protocol", |it| &it.name)
@@ -17,23 +17,23 @@ impl View for RoutingReply {
                 .column("Since", |it| format_timestamp(it.since_unix_ms))
                 .column("Routes", |it| it.routes)
                 .column("Stale", |it| it.stale)
-                .optional("Hold Left", |it| it.hold_left_ms.map(format_duration_ms))
-                .optional("Waits For", |it| {
+                .optional_column("Hold Left", |it| it.hold_left_ms.map(format_duration_ms))
+                .optional_column("Waits For", |it| {
                     Some(it.awaits.join("\n")).filter(|it| !it.is_empty())
                 })
                 .render(options.rows);
             text.push('\n');
             text += &TableBuilder::new(&self.daemons)
                 .column("Daemon", |it| &it.name)
-                .optional("Process", |it| it.process_id)
-                .optional("Up", |it| it.uptime_ms.map(format_uptime))
+                .optional_column("Process", |it| it.process_id)
+                .optional_column("Up", |it| it.uptime_ms.map(format_uptime))
                 .column("Failures", |it| it.failures)
-                .optional("Last Failure", |it| it.last_failure.as_ref())
+                .optional_column("Last Failure", |it| it.last_failure.as_ref())
                 .render(options.rows);
         }
         if !self.sweeps.is_empty() {
             text.push('\n');
-            text += &sweeps_table(&self.sweeps, options);
+            text += &stale_route_sweeps_table(&self.sweeps, options);
         }
         text
     }
@@ -66,16 +66,16 @@ pub(crate) fn bgp_summary(reply: &RoutingReply, options: ViewOptions) -> String 
         .column("Neighbor", |it| &it.address)
         .column("AS", |it| it.remote_as)
         .column("State", |it| &it.state)
-        .optional("Up", |it| it.uptime_ms.map(format_uptime))
+        .optional_column("Up", |it| it.uptime_ms.map(format_uptime))
         .column("Accepted", |it| it.prefixes_accepted)
         .column("Announced", |it| it.prefixes_sent)
-        .optional("Graceful Restart", |it| {
+        .optional_column("Graceful Restart", |it| {
             it.uptime_ms.map(|_| yes_no(it.graceful_restart))
         })
-        .optional("End-of-RIB", |it| {
+        .optional_column("End-of-RIB", |it| {
             it.uptime_ms.map(|_| yes_no(it.end_of_rib))
         })
-        .optional("Last Reset", |it| {
+        .optional_column("Last Reset", |it| {
             it.last_reset.as_ref().filter(|_| it.uptime_ms.is_none())
         });
     table_if_routing_runs_here(reply, table.render(options.rows))
@@ -95,13 +95,13 @@ fn table_if_routing_runs_here(reply: &RoutingReply, table: String) -> String {
     if reply.is_here && reply.troubles.is_empty() {
         table
     } else if reply.is_here {
-        placement_summary(reply) + &table
+        describe_where_routing_runs(reply) + &table
     } else {
-        placement_summary(reply)
+        describe_where_routing_runs(reply)
     }
 }
 
-fn placement_summary(reply: &RoutingReply) -> String {
+fn describe_where_routing_runs(reply: &RoutingReply) -> String {
     let Some(placement) = &reply.placement else {
         return "The configuration has no routing protocol.\n".to_owned();
     };
@@ -124,7 +124,7 @@ fn placement_summary(reply: &RoutingReply) -> String {
 }
 
 /// Formats the removals of stale routes (sweeps) as a table, in the given order.
-pub(super) fn sweeps_table<'a>(
+pub(super) fn stale_route_sweeps_table<'a>(
     all: impl IntoIterator<Item = &'a RouteSweep>,
     options: ViewOptions,
 ) -> String {
@@ -134,11 +134,11 @@ pub(super) fn sweeps_table<'a>(
         .column("Held", |it| format_duration_ms(it.held_ms))
         .column("Swept", |it| it.swept)
         .column("Kept", |it| it.kept)
-        .column("Reason", sweep_reason)
+        .column("Reason", stale_route_sweep_reason)
         .render(options.rows)
 }
 
-fn sweep_reason(sweep: &RouteSweep) -> String {
+fn stale_route_sweep_reason(sweep: &RouteSweep) -> String {
     let awaited = sweep.awaited.iter().map(|it| format!("without {it}"));
     let lost = sweep.without_graceful_restart.iter();
     let lost = lost.map(|it| {

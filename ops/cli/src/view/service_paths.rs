@@ -13,15 +13,15 @@ impl View for ServicePathsReply {
         TableBuilder::new(&self.paths)
             .column("Service", |it| &it.service)
             .column("Route", |it| &it.service_route)
-            .optional("Interface", |it| it.interface.as_ref())
+            .optional_column("Interface", |it| it.interface.as_ref())
             .column("Destination", destination_cell)
-            .optional("Tenants", |it| {
+            .optional_column("Tenants", |it| {
                 (!it.tenants.is_empty()).then(|| it.tenants.join(", "))
             })
-            .optional("Priority", |it| it.priority)
-            .optional("Weight", |it| it.weight)
+            .optional_column("Priority", |it| it.priority)
+            .optional_column("Weight", |it| it.weight)
             .column("State", state_cell)
-            .optional("Round Trip", |it| {
+            .optional_column("Round Trip", |it| {
                 let times = it.probes.iter().filter_map(|probe| probe.round_trip_us);
                 times.min().map(format_micros)
             })

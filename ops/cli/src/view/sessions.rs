@@ -19,19 +19,19 @@ impl View for SessionsReply {
             .column("Dir", |(_, direction, _)| direction)
             .column("Service", |(it, ..)| &it.service)
             .column("Tenant", |(it, ..)| it.tenant.as_deref().unwrap_or(""))
-            .optional("Dev Name", |(.., flow)| Some(&flow?.interface))
+            .optional_column("Dev Name", |(.., flow)| Some(&flow?.interface))
             .column("Proto", |(it, ..)| &it.protocol)
-            .optional("Src IP", |(.., flow)| Some(&flow?.src_ip))
-            .optional("Src Port", |(.., flow)| Some(flow?.src_port))
-            .optional("Dest IP", |(.., flow)| Some(&flow?.dst_ip))
-            .optional("Dest Port", |(.., flow)| Some(flow?.dst_port))
-            .optional("NAT IP", |(.., flow)| flow?.nat_ip.as_ref())
-            .optional("NAT Port", |(.., flow)| flow?.nat_port)
+            .optional_column("Src IP", |(.., flow)| Some(&flow?.src_ip))
+            .optional_column("Src Port", |(.., flow)| Some(flow?.src_port))
+            .optional_column("Dest IP", |(.., flow)| Some(&flow?.dst_ip))
+            .optional_column("Dest Port", |(.., flow)| Some(flow?.dst_port))
+            .optional_column("NAT IP", |(.., flow)| flow?.nat_ip.as_ref())
+            .optional_column("NAT Port", |(.., flow)| flow?.nat_port)
             .column("State", |(it, ..)| &it.state)
             .column("Timeout", |(it, ..)| format!("{} s", it.timeout_ms / 1_000))
             .column("Uptime", |(it, ..)| format_uptime(it.uptime_ms))
-            .optional("Packets", |(.., flow)| Some(flow?.volume.as_ref()?.packets))
-            .optional("Bytes", |(.., flow)| Some(&flow?.volume.as_ref()?.bytes));
+            .optional_column("Packets", |(.., flow)| Some(flow?.volume.as_ref()?.packets))
+            .optional_column("Bytes", |(.., flow)| Some(&flow?.volume.as_ref()?.bytes));
         table.render(RowLimit::All) + &count_footer(self)
     }
 }

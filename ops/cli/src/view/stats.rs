@@ -41,7 +41,7 @@ impl View for ClearStatsReply {
 pub(crate) fn metric_catalog(json: bool) -> String {
     if json {
         let object = |it: Metric| {
-            let (row, labels) = (it.info, it.family.info().labels);
+            let (row, labels) = (it.info, it.family.info().label_names);
             json!({ "id": it.id(), "kind": row.kind.as_str(), "unit": row.unit, "labels": labels, "description": row.help })
         };
         let metrics: Vec<_> = Metric::all().map(object).collect();
@@ -49,7 +49,10 @@ pub(crate) fn metric_catalog(json: bool) -> String {
     }
     let page = |family: MetricFamily| {
         let table = family.info();
-        let labels = table.labels.iter().flat_map(|it| [" [", it, " VALUE]"]);
+        let labels = table
+            .label_names
+            .iter()
+            .flat_map(|it| [" [", it, " VALUE]"]);
         let title = format!("/stats/{}{}", table.path, labels.collect::<String>());
         let row = |it: Metric| {
             let info = it.info;

@@ -25,9 +25,9 @@ impl View for VrrpReply {
                 format!("{} / {}", it.priority_configured, it.priority_effective)
             })
             .column("Interval", |it| format!("{} ms", it.interval_ms))
-            .optional("Active router", |it| it.active_router.as_ref())
+            .optional_column("Active router", |it| it.active_router.as_ref())
             .column("Transitions", |it| it.transitions)
-            .optional("Last change", |it| {
+            .optional_column("Last change", |it| {
                 it.last_change_unix_ms.map(format_timestamp)
             })
             .column("Sent", |it| it.adverts_sent)

@@ -2,7 +2,7 @@
 //! input.
 
 use clap::Subcommand as _;
-use cli::{Shell, TopArgs, top_once};
+use cli::{Shell, TopArgs, render_one_top_screen};
 use proptest::prelude::*;
 use proptest::sample::Index;
 use proptest::test_runner::TestRunner;
@@ -333,14 +333,14 @@ async fn completion_uses_commands_schema_candidate_and_node_state() {
 /// file name.
 #[test]
 fn random_shell_lines_never_panic_and_usage_errors_change_nothing() {
-    const CHILD_ENV_VAR: &str = "TANDEM_RANDOM_SHELL_LINES";
-    if std::env::var_os(CHILD_ENV_VAR).is_some() {
+    const RUN_AS_CHILD_ENV_VAR: &str = "TANDEM_RANDOM_SHELL_LINES";
+    if std::env::var_os(RUN_AS_CHILD_ENV_VAR).is_some() {
         return execute_random_lines();
     }
     let scratch = tempfile::tempdir().unwrap();
     let output = std::process::Command::new(std::env::current_exe().unwrap())
         .arg("random_shell_lines_never_panic")
-        .env(CHILD_ENV_VAR, "1")
+        .env(RUN_AS_CHILD_ENV_VAR, "1")
         .current_dir(scratch.path())
         .output()
         .unwrap();
@@ -354,7 +354,8 @@ fn random_shell_lines_never_panic_and_usage_errors_change_nothing() {
 /// Executes shell lines made of completions and random words. No word contains a slash.
 fn execute_random_lines() {
     /// Keywords to skip, because their commands write files, read the terminal or block.
-    const SKIPPED_KEYWORDS: [&str; 6] = ["export", "import", "save", "set", "drill", "watch"];
+    const BLOCKING_OR_FILE_KEYWORDS: [&str; 6] =
+        ["export", "import", "save", "set", "drill", "watch"];
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let site = runtime.block_on(TestNode::open(SampleNode::default()));
     let odd = prop_oneof![
@@ -372,7 +373,7 @@ fn execute_random_lines() {
             let mut line = String::new();
             for (choice, odd) in words {
                 let mut offers = shell.complete(&line).await;
-                offers.retain(|word| !SKIPPED_KEYWORDS.contains(&word.as_str()));
+                offers.retain(|word| !BLOCKING_OR_FILE_KEYWORDS.contains(&word.as_str()));
                 offers.push("x".to_owned());
                 line.extend([odd.as_ref().unwrap_or(choice.get(&offers)), " "]);
             }
@@ -402,9 +403,15 @@ async fn top_fits_80_columns_by_24_rows_and_any_other_terminal() {
         once: true,
         json: false,
     };
-    assert_snapshot("top", &top_once(&args, (80, 24)).await.unwrap().out);
+    assert_snapshot(
+        "top",
+        &render_one_top_screen(&args, (80, 24)).await.unwrap().out,
+    );
     for (columns, rows) in [(160, 50), (20, 5), (1, 1)] {
-        let screen = top_once(&args, (columns, rows)).await.unwrap().out;
+        let screen = render_one_top_screen(&args, (columns, rows))
+            .await
+            .unwrap()
+            .out;
         assert_eq!(screen.lines().count(), usize::from(rows));
         assert!(
             screen

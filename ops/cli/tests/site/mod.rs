@@ -55,7 +55,7 @@ impl TestNode {
 
 /// Parser for the arguments of `tandem show`.
 #[derive(Parser)]
-pub(crate) struct ShowLine {
+pub(crate) struct ShowCommandLine {
     #[command(subcommand)]
     show: ShowCommand,
 }
@@ -64,7 +64,7 @@ pub(crate) struct ShowLine {
 pub(crate) async fn show(socket: &Path, words: &str) -> Result<CliOutput, Failure> {
     let words = ["show"].into_iter().chain(words.split(' ')).map(Into::into);
     let socket = ["--socket".into(), socket.as_os_str().to_owned()];
-    let line = ShowLine::try_parse_from(words.chain(socket)).unwrap();
+    let line = ShowCommandLine::try_parse_from(words.chain(socket)).unwrap();
     cli::show(&line.show).await
 }
 

@@ -5,28 +5,26 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-use crate::report::{NoteKind, Report};
+use crate::report::{ImportNotes, NoteKind};
 use crate::statement::{Statement, placeholder};
 
-/// The Linux interfaces that have virtual addresses, by name.
 pub(super) type Links = BTreeMap<String, Link>;
 
 /// A Linux interface with virtual addresses, which becomes a network-interface and a tenant.
 pub(super) struct Link {
     pub(super) name: String,
-    /// The name of the Tandem device-interface for this link.
     pub(super) device_interface: String,
     linux_device: String,
     pub(super) vlan: u16,
     /// The index of the first `vrrp_instance` that has an address on this interface.
-    pub(super) instance_index: usize,
+    pub(super) first_vrrp_instance_index: usize,
     pub(super) addresses: Vec<IpNet>,
     /// This machine's own address on the interface, from `static_ipaddress`.
     pub(super) static_address: Option<IpNet>,
 }
 
 impl Link {
-    fn new(linux: &str, instance_index: usize) -> Self {
+    fn new(linux: &str, first_vrrp_instance_index: usize) -> Self {
         let parts = linux.rsplit_once('.');
         let tagged = parts.and_then(|(device, tag)| Some((device, tag.parse().ok()?)));
         let (device, vlan) = tagged.unwrap_or((linux, 0));
@@ -36,7 +34,7 @@ impl Link {
             device_interface: name(device),
             linux_device: device.to_owned(),
             vlan,
-            instance_index,
+            first_vrrp_instance_index,
             addresses: Vec::new(),
             static_address: None,
         }
@@ -44,17 +42,18 @@ impl Link {
 
     /// This link's device-interface block in `node`, which is added if missing.
     pub(super) fn device_block<'a>(&self, node: &'a mut Statement) -> &'a mut Statement {
-        node.ensure_block("device-interface", &[&self.device_interface])
+        node.get_or_add_block("device-interface", &[&self.device_interface])
     }
 
-    /// This link's network-interface block in `node`, which is added if missing.
     pub(super) fn interface_block<'a>(&self, node: &'a mut Statement) -> &'a mut Statement {
         self.device_block(node)
-            .ensure_block("network-interface", &[&self.name])
+            .get_or_add_block("network-interface", &[&self.name])
     }
 
-    /// The prefix length of the subnet of `address`. Linux takes that of a /32 address from another address; `None` if
-    /// the file shows none.
+    /// The prefix length of the subnet that contains `address`. A /32 or /128 address gets that of another address of
+    /// this link whose subnet contains it, as on Linux.
+    ///
+    /// `None` if the link has only such host addresses in that IP family.
     pub(super) fn prefix_length(&self, address: IpNet) -> Option<u8> {
         let all = self.addresses.iter().chain(&self.static_address);
         let same_family = all.filter(|it| it.addr().is_ipv4() == address.addr().is_ipv4());
@@ -76,7 +75,7 @@ fn device_name_of(entry: &Statement) -> Option<&str> {
 }
 
 /// Removes the virtual addresses from `source`, and returns them grouped by Linux interface.
-pub(super) fn take_addresses_by_link(source: &mut Statement, report: &mut Report) -> Links {
+pub(super) fn take_addresses_by_link(source: &mut Statement, report: &mut ImportNotes) -> Links {
     let mut links = Links::new();
     for (position, instance) in source.find_all_mut("vrrp_instance").into_iter().enumerate() {
         let lists = ["virtual_ipaddress", "virtual_ipaddress_excluded"]

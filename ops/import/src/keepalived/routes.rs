@@ -7,9 +7,8 @@ use ipnet::IpNet;
 use super::links::{Link, Links, parse_prefix};
 use crate::statement::Statement;
 
-const ROUTE_LISTS: [&str; 2] = ["static_routes", "vrrp_instance virtual_routes"];
+const ROUTE_BLOCK_PATHS: [&str; 2] = ["static_routes", "vrrp_instance virtual_routes"];
 
-/// A parsed keepalived route.
 struct Route<'a> {
     destination: IpNet,
     gateway: Option<IpAddr>,
@@ -19,19 +18,21 @@ struct Route<'a> {
 }
 
 pub(super) fn convert_routes(source: &mut Statement, links: &Links, router: &mut Statement) {
-    let lists = ROUTE_LISTS.iter().flat_map(|path| source.find_all(path));
+    let lists = ROUTE_BLOCK_PATHS
+        .iter()
+        .flat_map(|path| source.find_all(path));
     let parsed = lists
         .flat_map(|it| &it.body)
         .filter_map(|it| parse_route(it, links));
     let on_link: Vec<_> = parsed.filter(|it| it.gateway.is_none()).collect();
-    for path in ROUTE_LISTS {
+    for path in ROUTE_BLOCK_PATHS {
         for list in source.find_all_mut(path) {
             list.body.retain(|entry| {
                 let route = parse_route(entry, links);
                 let Some(route) = route.and_then(|it| static_route(&it, links, &on_link)) else {
                     return true;
                 };
-                let routing = router.ensure_block("routing", &["default-instance"]);
+                let routing = router.get_or_add_block("routing", &["default-instance"]);
                 routing.body.push(route);
                 false
             });

@@ -1,11 +1,11 @@
 //! Reports the statements that no pass converted, with the closest Tandem feature.
 
+use crate::report::ImportNotes;
 use crate::report::NoteKind::{Dropped, Security};
-use crate::report::Report;
 use crate::statement::Statement;
 
 /// The keepalived blocks whose unconverted entries are reported one by one.
-const CONTAINER_BLOCKS: &[&str] = &[
+const BLOCKS_REPORTED_PER_ENTRY: &[&str] = &[
     "global_defs",
     "vrrp_instance",
     "vrrp_sync_group",
@@ -16,10 +16,10 @@ const CONTAINER_BLOCKS: &[&str] = &[
     "unicast_peer",
 ];
 
-pub(super) fn report_statements(block: &Statement, notes: &mut Report) {
+pub(super) fn note_unconverted_statements(block: &Statement, notes: &mut ImportNotes) {
     for statement in &block.body {
-        if statement.is_block && CONTAINER_BLOCKS.contains(&statement.name.as_str()) {
-            report_statements(statement, notes);
+        if statement.is_block && BLOCKS_REPORTED_PER_ENTRY.contains(&statement.name.as_str()) {
+            note_unconverted_statements(statement, notes);
         } else if let Some(message) = security_warning(&statement.name) {
             notes.add_note(Security, statement, message);
         } else {

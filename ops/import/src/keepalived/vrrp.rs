@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use super::links::{Link, Links, parse_prefix};
-use crate::report::{NoteKind, Report};
+use crate::report::{ImportNotes, NoteKind};
 use crate::statement::{Statement, placeholder};
 
 const UTILITY_IP_PATH: &str = "node device-interface network-interface address utility-ip-address";
@@ -13,9 +13,9 @@ pub(super) fn convert_instances(
     source: &mut Statement,
     links: &Links,
     router: &mut Statement,
-    report: &mut Report,
+    report: &mut ImportNotes,
 ) {
-    merge_groups(source, report);
+    merge_sync_groups(source, report);
     let common = shared_vrrp_settings(source, router, report);
     let is_strict = !source.find_all("global_defs vrrp_strict").is_empty();
     for link in links.values() {
@@ -29,7 +29,9 @@ pub(super) fn convert_instances(
         let vrid = vrid.unwrap_or_else(|| placeholder("the virtual_router_id"));
         let [accepts, refuses, has_vmac] =
             ["accept", "no_accept", "use_vmac"].map(|it| !instance.take(it).is_empty());
-        let addressed = links.values().filter(|it| it.instance_index == position);
+        let addressed = links
+            .values()
+            .filter(|it| it.first_vrrp_instance_index == position);
         for link in addressed.chain(own) {
             let vrrp = vrrp_block(router, "a", link);
             vrrp.set_default("vrid", &vrid);
@@ -63,13 +65,13 @@ pub(super) fn convert_instances(
             tracked.body.retain(|it| !is_shared(it));
         }
     }
-    ensure_advertising_link(links, router);
+    ensure_one_link_sends_adverts(links, router);
     take_static_addresses(source, router);
 }
 
 /// Makes sure that one link sends VRRP advertisements. If keepalived used only a dedicated link, the one with the
 /// largest subnet is chosen.
-fn ensure_advertising_link(links: &Links, router: &mut Statement) {
+fn ensure_one_link_sends_adverts(links: &Links, router: &mut Statement) {
     let shortest_prefix = |link: &Link| {
         let addresses = link.addresses.iter();
         addresses.filter_map(|it| link.prefix_length(*it)).min()
@@ -92,12 +94,12 @@ fn take_static_addresses(source: &mut Statement, router: &Statement) {
 }
 
 fn vrrp_block<'a>(router: &'a mut Statement, node: &str, link: &Link) -> &'a mut Statement {
-    link.device_block(router.ensure_block("node", &[node]))
-        .ensure_block("vrrp", &[])
+    link.device_block(router.get_or_add_block("node", &[node]))
+        .get_or_add_block("vrrp", &[])
 }
 
 /// Removes the sync groups, and reports the VRRP instances that did not fail over together with the first but now do.
-fn merge_groups(source: &mut Statement, report: &mut Report) {
+fn merge_sync_groups(source: &mut Statement, report: &mut ImportNotes) {
     let first = source.child_value("vrrp_instance");
     let first = first.unwrap_or_default().to_owned();
     let mut together = BTreeSet::new();
@@ -129,7 +131,7 @@ fn take_common_setting(source: &mut Statement, name: &str) -> Option<Statement> 
 fn shared_vrrp_settings(
     source: &mut Statement,
     router: &mut Statement,
-    report: &mut Report,
+    report: &mut ImportNotes,
 ) -> Statement {
     let mut vrrp = Statement::default();
     vrrp.set("enabled", "true");
@@ -152,8 +154,8 @@ fn shared_vrrp_settings(
     }
     if take_common_setting(source, "nopreempt").is_none() {
         take_common_setting(source, "preempt");
-        let group = router.ensure_block("redundancy-group", &["pair"]);
-        let revert = group.ensure_block("revert", &[]);
+        let group = router.get_or_add_block("redundancy-group", &["pair"]);
+        let revert = group.get_or_add_block("revert", &[]);
         revert.set("policy", "when-ready");
         let delay = take_common_setting(source, "preempt_delay");
         let delay = delay.as_ref().map_or("0", Statement::first_arg);
@@ -195,8 +197,8 @@ fn set_advertisement_addresses(instance: &mut Statement, link: &Link, router: &m
     let a = own.map_or_else(|| unknown("a"), |it| it.to_string());
     let b = peer.map_or_else(|| unknown("b"), |it| it.name);
     for (node, own, other) in [("a", &a, &b), ("b", &b, &a)] {
-        link.interface_block(router.ensure_block("node", &[node]))
-            .ensure_block("address", &[&address.addr().to_string()])
+        link.interface_block(router.get_or_add_block("node", &[node]))
+            .get_or_add_block("address", &[&address.addr().to_string()])
             .set("utility-ip-address", own);
         if is_unicast {
             vrrp_block(router, node, link).add_block("unicast-peer", &[other]);

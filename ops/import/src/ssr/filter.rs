@@ -4,14 +4,14 @@
 
 use std::collections::HashSet;
 
-use config::IMPORT_PLACEHOLDER;
+use config::MISSING_IMPORT_VALUE_PREFIX;
 use config::schema::{Branch, Item, Kind};
 
-use crate::report::{NoteKind, Report};
+use crate::report::{ImportNotes, NoteKind};
 use crate::statement::{Statement, placeholder};
 
 /// The SSR blocks in which any unknown statement may restrict access.
-const ACCESS_BLOCKS: &[&str] = &[
+const ACCESS_CONTROL_BLOCKS: &[&str] = &[
     "service",
     "tenant",
     "security",
@@ -71,18 +71,20 @@ const SECURITY_KEYWORD_SUBSTRINGS: &[&str] = &[
 ];
 
 /// Values that disable a security setting, so that it can be dropped safely.
-const DISABLING_VALUES: &[&str] = &["false", "disabled", "none", "allow", "bidirectional"];
+const SECURITY_OFF_VALUES: &[&str] = &["false", "disabled", "none", "allow", "bidirectional"];
 
-/// Removes and reports the statements of `block` that `schema` lacks. Returns the source line of a dropped security
-/// setting that no block has been marked for with `require_review`.
+/// Removes and reports the statements of `block`, at any depth, that `schema` lacks.
+///
+/// If one is security-relevant, `invalidate_until_reviewed` marks the nearest enclosing block that it can. If neither
+/// `block` nor a block inside it could be marked, returns the statement's source line.
 pub(super) fn remove_unknown_statements(
     block: &mut Statement,
     schema: &Branch,
     is_access: bool,
-    report: &mut Report,
+    report: &mut ImportNotes,
 ) -> Option<u32> {
-    let is_access = is_access || ACCESS_BLOCKS.contains(&schema.name);
-    normalize_keys(block, schema);
+    let is_access = is_access || ACCESS_CONTROL_BLOCKS.contains(&schema.name);
+    merge_key_leaves_into_args(block, schema);
     let (mut lost, mut seen) = (None, HashSet::new());
     for mut child in std::mem::take(&mut block.body) {
         match schema.item(&child.name) {
@@ -112,11 +114,11 @@ pub(super) fn remove_unknown_statements(
         }
         block.body.push(child);
     }
-    lost.filter(|line| !require_review(block, *line))
+    lost.filter(|line| !invalidate_until_reviewed(block, *line))
 }
 
 /// Removes the leaves that repeat a list key of `block`, and fills missing keys from such leaves.
-fn normalize_keys(block: &mut Statement, schema: &Branch) {
+fn merge_key_leaves_into_args(block: &mut Statement, schema: &Branch) {
     block.is_block = true;
     for (index, key) in schema.keys.iter().enumerate() {
         if let Some(value) = block.args.get(index).cloned() {
@@ -130,11 +132,15 @@ fn normalize_keys(block: &mut Statement, schema: &Branch) {
 }
 
 /// Reports a statement that Tandem does not support, and returns whether it may be security-relevant.
-pub(super) fn report_unknown(statement: &Statement, is_access: bool, report: &mut Report) -> bool {
+pub(super) fn report_unknown(
+    statement: &Statement,
+    is_access: bool,
+    report: &mut ImportNotes,
+) -> bool {
     let disables = matches!(statement.name.as_str(), "enabled" | "activate")
         && statement.first_arg() == "false";
     let is_lost = disables
-        || suppresses_covered_routes(statement)
+        || suppresses_more_specific_routes(statement)
         || is_security_relevant(statement, is_access);
     if is_lost {
         let message = "not carried over, and it may restrict access or protect traffic";
@@ -147,7 +153,7 @@ pub(super) fn report_unknown(statement: &Statement, is_access: bool, report: &mu
 }
 
 /// Whether a route summary keeps the routes that it covers from being announced.
-fn suppresses_covered_routes(statement: &Statement) -> bool {
+fn suppresses_more_specific_routes(statement: &Statement) -> bool {
     let inner = statement.body.iter().flat_map(Statement::words);
     let words: Vec<_> = statement.words().chain(inner).collect();
     let is_false = |leaf: &str| words.windows(2).any(|it| it == [leaf, "false"]);
@@ -166,7 +172,7 @@ fn is_security_relevant(statement: &Statement, is_access: bool) -> bool {
     let mut keywords = statement.words().take(statement.args.len().max(1));
     let is_off = !statement.is_block
         && statement.args.len() == 1
-        && DISABLING_VALUES.contains(&statement.first_arg());
+        && SECURITY_OFF_VALUES.contains(&statement.first_arg());
     let mut children = statement.body.iter();
     is_access
         || (!is_off
@@ -181,7 +187,7 @@ fn is_security_relevant(statement: &Statement, is_access: bool) -> bool {
 /// Puts a placeholder in `block`, so that it is invalid until the user accepts the loss of source line `line`.
 /// Disabling the block would not be safe: the traffic of a disabled service may match a wider one. Returns false if the
 /// block has no suitable leaf.
-pub(super) fn require_review(block: &mut Statement, line: u32) -> bool {
+pub(super) fn invalidate_until_reviewed(block: &mut Statement, line: u32) -> bool {
     let (leaf, on, off) = match block.name.as_str() {
         "service" | "device-interface" => ("enabled", "true", "false"),
         "neighbor" => ("shutdown", "false", "true"),
@@ -191,9 +197,9 @@ pub(super) fn require_review(block: &mut Statement, line: u32) -> bool {
             block.add_leaf("capability", &placeholder(&what));
             return true;
         }
-        "service-route" => return set_review_placeholder(block, "service-name", line),
-        "routing" => return set_review_placeholder(block, "router-id", line),
-        "routing-protocol" => return set_review_placeholder(block, "local-as", line),
+        "service-route" => return set_leaf_to_review_placeholder(block, "service-name", line),
+        "routing" => return set_leaf_to_review_placeholder(block, "router-id", line),
+        "routing-protocol" => return set_leaf_to_review_placeholder(block, "local-as", line),
         "network" | "area" => {
             block.args = vec![review_placeholder(block.first_arg(), line)];
             return true;
@@ -207,7 +213,7 @@ pub(super) fn require_review(block: &mut Statement, line: u32) -> bool {
 }
 
 /// Replaces the value of `leaf` with a placeholder, in a block that has no `enabled` leaf. Always returns true.
-fn set_review_placeholder(block: &mut Statement, leaf: &str, line: u32) -> bool {
+fn set_leaf_to_review_placeholder(block: &mut Statement, leaf: &str, line: u32) -> bool {
     let value = review_placeholder(block.child_value(leaf).unwrap_or("delete this line"), line);
     block.set(leaf, &value);
     true
@@ -215,7 +221,7 @@ fn set_review_placeholder(block: &mut Statement, leaf: &str, line: u32) -> bool 
 
 /// A placeholder that tells the user to write `value` once they accept the loss of source line `line`.
 pub(super) fn review_placeholder(value: &str, line: u32) -> String {
-    let value = value.trim_start_matches(IMPORT_PLACEHOLDER);
+    let value = value.trim_start_matches(MISSING_IMPORT_VALUE_PREFIX);
     let what = format!("{value} to use it without the protection of source line {line}");
     placeholder(&what)
 }

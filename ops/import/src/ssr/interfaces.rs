@@ -1,9 +1,9 @@
 //! Converts the device-interfaces of an SSR router.
 
-use crate::report::{NoteKind, Report};
+use crate::report::{ImportNotes, NoteKind};
 use crate::statement::{Statement, placeholder};
 
-pub(super) fn convert_devices(router: &mut Statement, report: &mut Report) {
+pub(super) fn convert_devices(router: &mut Statement, report: &mut ImportNotes) {
     for node in router.find_all_mut("node") {
         node.take_if("enabled", |it| it.first_arg() == "true");
         let links = node.take_if("device-interface", |device| {
@@ -33,7 +33,7 @@ fn is_ha_link(interface: &Statement) -> bool {
     matches!(interface.child_value("type"), Some("fabric" | "shared"))
 }
 
-fn convert_device(device: &mut Statement, report: &mut Report) {
+fn convert_device(device: &mut Statement, report: &mut ImportNotes) {
     let links = device.take_if("network-interface", is_ha_link);
     report.note_dropped(&links, HA_LINK_ADVICE);
     let disabled = device.take_if("network-interface", Statement::is_disabled);
@@ -55,7 +55,7 @@ fn convert_device(device: &mut Statement, report: &mut Report) {
         convert_interface(interface, report);
     }
     for vrrp in elections {
-        if super::redundancy::is_shared(device) {
+        if super::redundancy::has_vrrp_enabled(device) {
             report.note_dropped(&[vrrp], "all VLANs of a device follow one election");
         } else {
             let message = "this election now moves all VLANs of the device";
@@ -66,7 +66,7 @@ fn convert_device(device: &mut Statement, report: &mut Report) {
     }
 }
 
-fn convert_interface(interface: &mut Statement, report: &mut Report) {
+fn convert_interface(interface: &mut Statement, report: &mut ImportNotes) {
     interface.take_if("enabled", |it| it.first_arg() == "true");
     let removed = interface.take_if("global-id", |it| it.first_arg().parse::<u16>().is_err());
     report.note_dropped(&removed, "it has more than 16 bits, so Tandem derives one");
@@ -83,7 +83,7 @@ fn convert_interface(interface: &mut Statement, report: &mut Report) {
     }
 }
 
-fn drop_host_services(parent: &mut Statement, report: &mut Report) {
+fn drop_host_services(parent: &mut Statement, report: &mut ImportNotes) {
     let disabled = parent.take_if("host-service", Statement::is_disabled);
     report.note_dropped(&disabled, "it is disabled");
     let removed = parent.take_if("host-service", |it| {

@@ -141,7 +141,7 @@ fn parse_statement(
         None if name == "address-family" => (parent, false),
         None => (None, parent.is_some_and(is_key)),
     };
-    let keys = key_count(parent.map_or("", |it| it.name), name, schema);
+    let keys = ssr_block_key_count(parent.map_or("", |it| it.name), name, schema);
     let (own, rest) = keys
         .and_then(|keys| words.split_at_checked(keys + 1))
         .unwrap_or((words, &[]));
@@ -166,7 +166,7 @@ fn parse_statement(
 }
 
 /// The number of keys that SSR gives a block; `None` for a leaf or an unknown keyword.
-fn key_count(parent: &str, name: &str, schema: Schema) -> Option<usize> {
+fn ssr_block_key_count(parent: &str, name: &str, schema: Schema) -> Option<usize> {
     match (parent, name) {
         ("service-route", "peer") | ("user", "role") => None,
         ("neighbor", "multihop" | "neighbor-policy" | "prefix-limit")

@@ -2,31 +2,31 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::report::{NoteKind, Report};
+use crate::report::{ImportNotes, NoteKind};
 use crate::statement::{Statement, placeholder};
 
-pub(super) fn convert_redundancy(router: &mut Statement, report: &mut Report) {
+pub(super) fn convert_redundancy(router: &mut Statement, report: &mut ImportNotes) {
     enable_vrrp(router, report);
-    merge_groups(router, report);
+    merge_redundancy_groups(router, report);
     for node in router.find_all_mut("node") {
         add_vrrp_source_placeholders(node);
     }
 }
 
-pub(super) fn is_shared(device: &Statement) -> bool {
+pub(super) fn has_vrrp_enabled(device: &Statement) -> bool {
     let vrrp = device.child("vrrp");
     vrrp.and_then(|it| it.child_value("enabled")) == Some("true")
 }
 
 /// Enables VRRP on the devices that have a `shared-phys-address`, with one unused VRID per address.
-fn enable_vrrp(router: &mut Statement, report: &mut Report) {
+fn enable_vrrp(router: &mut Statement, report: &mut ImportNotes) {
     let used = router.first_args_at_path("node device-interface vrrp vrid");
     let used: BTreeSet<u8> = used.flat_map(str::parse).collect();
     let mut unused = (1..=255).rev().filter(|it| !used.contains(it));
     let mut vrids = BTreeMap::new();
     for device in router.find_all_mut("node device-interface") {
         let mac = device.child("shared-phys-address");
-        let Some(mac) = mac.filter(|_| !is_shared(device)) else {
+        let Some(mac) = mac.filter(|_| !has_vrrp_enabled(device)) else {
             continue;
         };
         let entry = vrids.entry(mac.first_arg().to_lowercase());
@@ -39,14 +39,14 @@ fn enable_vrrp(router: &mut Statement, report: &mut Report) {
             report.add_note(NoteKind::Changed, mac, &message);
             vrid
         });
-        let vrrp = device.ensure_block("vrrp", &[]);
+        let vrrp = device.get_or_add_block("vrrp", &[]);
         vrrp.set("enabled", "true");
         vrrp.set("vrid", vrid);
     }
 }
 
 /// Merges SSR's per-node redundancy groups into one. As in SSR, it fails back if their priorities (0 to 100) differ.
-fn merge_groups(router: &mut Statement, report: &mut Report) {
+fn merge_redundancy_groups(router: &mut Statement, report: &mut ImportNotes) {
     let mut priorities = BTreeMap::new();
     for mut group in router.take("redundancy-group") {
         let message = "merged into one group of all shared interfaces";
@@ -68,7 +68,7 @@ fn merge_groups(router: &mut Statement, report: &mut Report) {
         }
     }
     let devices = router.find_all("node device-interface");
-    if !devices.into_iter().any(is_shared) {
+    if !devices.into_iter().any(has_vrrp_enabled) {
         return;
     }
     if priorities.values().min() == priorities.values().max() {
@@ -85,7 +85,7 @@ fn merge_groups(router: &mut Statement, report: &mut Report) {
 /// Adds placeholders for the source addresses of VRRP advertisements: in each `vrrp vlan`, and at least one per node.
 fn add_vrrp_source_placeholders(node: &mut Statement) {
     let mut shared = node.find_all_mut("device-interface");
-    shared.retain(|it| is_shared(it) && !it.is_disabled());
+    shared.retain(|it| has_vrrp_enabled(it) && !it.is_disabled());
     for device in &mut shared {
         let vlan = device
             .child("vrrp")
@@ -102,8 +102,8 @@ fn add_vrrp_source_placeholders(node: &mut Statement) {
     add_node_address_placeholder(addresses.collect());
 }
 
-/// Adds a placeholder for the node's own address (`utility-ip-address`) to the largest subnet of `addresses`, which
-/// most likely has spare addresses, unless one has such an address.
+/// Adds a placeholder for the node's own address (`utility-ip-address`), unless one of `addresses` already has one. It
+/// goes into the largest subnet, which most likely has spare addresses.
 fn add_node_address_placeholder(addresses: Vec<&mut Statement>) {
     let has_own_ip = |it: &Statement| it.child("utility-ip-address").is_some();
     if addresses.iter().any(|it| has_own_ip(it)) {

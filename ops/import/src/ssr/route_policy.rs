@@ -4,11 +4,12 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use crate::report::{NoteKind, Report};
+use crate::report::{ImportNotes, NoteKind};
 use crate::statement::Statement;
 
-/// The maximum number of source lines that are expanded, since each policy statement gets a copy of its filters.
-const MAX_EXPANDED_LINES: usize = 200_000;
+/// The maximum total number of filter and policy lines that the conversion copies. The limit is needed because each
+/// policy statement gets its own copy of its filters.
+const MAX_COPIED_POLICY_LINES: usize = 200_000;
 
 /// The lines of one SSR filter or policy in flat form, each as the words after its name.
 type TokenizedLines = Vec<Vec<String>>;
@@ -27,12 +28,12 @@ impl RoutePolicies {
     pub(super) fn take_from(authority: &mut Statement) -> Self {
         let mut policies = Self::default();
         for routing in authority.take("routing") {
-            policies.flatten(&routing, &[]);
+            policies.store_as_flat_lines(&routing, &[]);
         }
         policies
     }
 
-    fn flatten(&mut self, statement: &Statement, above: &[&str]) {
+    fn store_as_flat_lines(&mut self, statement: &Statement, above: &[&str]) {
         let words: Vec<_> = above.iter().copied().chain(statement.words()).collect();
         if let [_, kind, name, ref rest @ ..] = *words.as_slice() {
             let entry = self.entries.entry((kind.to_owned(), name.to_owned()));
@@ -40,7 +41,7 @@ impl RoutePolicies {
             lines.push(rest.iter().map(|it| (*it).to_owned()).collect());
         }
         for child in &statement.body {
-            self.flatten(child, &words);
+            self.store_as_flat_lines(child, &words);
         }
     }
 
@@ -76,7 +77,7 @@ impl RoutePolicies {
         names
     }
 
-    pub(super) fn add_notes(&self, report: &mut Report) {
+    pub(super) fn add_notes(&self, report: &mut ImportNotes) {
         for ((keyword, name), (line, lines)) in &self.entries {
             let (kind, message) = match (keyword.as_str(), self.outcomes.get(name)) {
                 ("filter", _) if lines.iter().flatten().any(|it| it == "community") => (
@@ -96,16 +97,16 @@ impl RoutePolicies {
         }
     }
 
-    fn expand_lines(&mut self, keyword: &str, name: &str) -> Option<TokenizedLines> {
+    fn copy_lines_within_limit(&mut self, keyword: &str, name: &str) -> Option<TokenizedLines> {
         let (_, lines) = self.entries.get(&(keyword.to_owned(), name.to_owned()))?;
         self.expanded_lines += lines.len();
-        (self.expanded_lines <= MAX_EXPANDED_LINES).then(|| lines.clone())
+        (self.expanded_lines <= MAX_COPIED_POLICY_LINES).then(|| lines.clone())
     }
 
     fn convert(&mut self, name: &str, local_as: &str) -> Option<Statement> {
         let mut policy = Statement::new("policy", &[name]);
-        let source = self.expand_lines("policy", name)?;
-        for (number, lines) in (1_u32..).zip(list_entries(&source, "statement")?) {
+        let source = self.copy_lines_within_limit("policy", name)?;
+        for (number, lines) in (1_u32..).zip(group_lines_by_list_entry(&source, "statement")?) {
             let statement = policy.add_block("statement", &[&(number * 10).to_string()]);
             let additive = ["action", "set-community", "additive"];
             let is_additive = lines.iter().any(|it| it == &additive);
@@ -134,20 +135,22 @@ impl RoutePolicies {
                         filter,
                     ] => statement.body.extend(self.convert_filter(filter)?),
                     ["action", "set-local-preference", "local-preference", value] => {
-                        let set = statement.ensure_block("set", &[]);
+                        let set = statement.get_or_add_block("set", &[]);
                         set.set("local-preference", value);
                     }
                     ["action", "modify-metric", "set", value] => {
-                        statement.ensure_block("set", &[]).set("med", value);
+                        statement.get_or_add_block("set", &[]).set("med", value);
                     }
                     ["action", "modify-as-path", "prepend", path]
                         if path.split(' ').all(|it| it == local_as) =>
                     {
                         let count = path.split(' ').count().to_string();
-                        statement.ensure_block("set", &[]).set("prepend", &count);
+                        statement
+                            .get_or_add_block("set", &[])
+                            .set("prepend", &count);
                     }
                     ["action", "set-community", "community-attribute", value] if is_additive => {
-                        let set = statement.ensure_block("set", &[]);
+                        let set = statement.get_or_add_block("set", &[]);
                         set.add_leaf("community", value);
                     }
                     _ => return None,
@@ -159,8 +162,9 @@ impl RoutePolicies {
 
     /// Converts each rule of the SSR route filter `filter` to one match statement; `None` if any has no equivalent.
     fn convert_filter(&mut self, filter: &str) -> Option<Vec<Statement>> {
-        let (mut conditions, source) = (Vec::new(), self.expand_lines("filter", filter)?);
-        for mut rule in list_entries(&source, "rule")? {
+        let (mut conditions, source) =
+            (Vec::new(), self.copy_lines_within_limit("filter", filter)?);
+        for mut rule in group_lines_by_list_entry(&source, "rule")? {
             rule.retain(|it| it != &["filter", "accept"]);
             rule.sort_unstable();
             conditions.push(match *rule.concat().as_slice() {
@@ -183,7 +187,10 @@ impl RoutePolicies {
 }
 
 /// Groups the flat `lines` by entry of `list`, in source order. Returns `None` if some belong to other settings.
-fn list_entries<'a>(lines: &'a [Vec<String>], list: &str) -> Option<Vec<Vec<Vec<&'a str>>>> {
+fn group_lines_by_list_entry<'a>(
+    lines: &'a [Vec<String>],
+    list: &str,
+) -> Option<Vec<Vec<Vec<&'a str>>>> {
     let is_label = |words: &[String]| {
         let first = words.first();
         first.is_none_or(|it| ["name", "type", "description"].contains(&it.as_str()))

@@ -5,18 +5,18 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-use super::filter::require_review;
+use super::filter::invalidate_until_reviewed;
 use super::route_policy::RoutePolicies;
-use crate::report::{NoteKind, Report};
+use crate::report::{ImportNotes, NoteKind};
 use crate::statement::Statement;
 
 pub(super) fn convert_routing(
     router: &mut Statement,
     policies: &mut RoutePolicies,
-    report: &mut Report,
+    report: &mut ImportNotes,
 ) {
     convert_peers(router);
-    write_probe_defaults(router);
+    make_ssr_probe_defaults_explicit(router);
     let subnets = connected_subnets(router);
     for routing in router.find_all_mut("routing") {
         for route in routing.find_all_mut("static-route") {
@@ -57,7 +57,6 @@ pub(super) fn convert_routing(
     }
 }
 
-/// Replaces SSR's peer names with their router names, by which Tandem refers to peers.
 fn convert_peers(router: &mut Statement) {
     let mut names = BTreeMap::new();
     for peer in router.find_all_mut("peer") {
@@ -83,7 +82,7 @@ fn convert_peers(router: &mut Statement) {
 }
 
 /// Writes out SSR's probe and reachability defaults where they differ from Tandem's.
-fn write_probe_defaults(router: &mut Statement) {
+fn make_ssr_probe_defaults_explicit(router: &mut Statement) {
     for profile in router.find_all_mut("icmp-probe-profile") {
         profile.set_default("probe-interval", "10");
         profile.set_default("number-of-attempts", "4");
@@ -136,11 +135,11 @@ fn convert_prefix_limit(neighbor: &mut Statement) {
     }
 }
 
-fn convert_bgp(bgp: &mut Statement, report: &mut Report) {
-    flatten_families(bgp);
+fn convert_bgp(bgp: &mut Statement, report: &mut ImportNotes) {
+    inline_unicast_family_blocks(bgp);
     for neighbor in bgp.find_all_mut("neighbor") {
-        remove_other_families(neighbor, report);
-        flatten_families(neighbor);
+        remove_unsupported_families(neighbor, report);
+        inline_unicast_family_blocks(neighbor);
         convert_prefix_limit(neighbor);
         for mut statement in neighbor.take("multihop").into_iter().flat_map(|it| it.body) {
             statement.name.insert_str(0, "multihop-");
@@ -154,7 +153,7 @@ fn convert_bgp(bgp: &mut Statement, report: &mut Report) {
 
 /// Removes a BGP neighbor's address families other than unicast of its own IP version, the only one that Tandem
 /// exchanges. A neighbor with only other families is marked for the user's review.
-fn remove_other_families(neighbor: &mut Statement, report: &mut Report) {
+fn remove_unsupported_families(neighbor: &mut Statement, report: &mut ImportNotes) {
     let own = if neighbor.first_arg().contains(':') {
         "ipv6-unicast"
     } else {
@@ -172,12 +171,12 @@ fn remove_other_families(neighbor: &mut Statement, report: &mut Report) {
     for family in &others {
         report.add_note(NoteKind::Security, family, &message);
     }
-    require_review(neighbor, first.line.unwrap_or_default());
+    invalidate_until_reviewed(neighbor, first.line.unwrap_or_default());
 }
 
 /// Moves the settings of unicast `address-family` blocks into `parent`, because Tandem derives the family from each
 /// address.
-fn flatten_families(parent: &mut Statement) {
+fn inline_unicast_family_blocks(parent: &mut Statement) {
     for mut family in parent.take_if("address-family", |it| it.first_arg().ends_with("-unicast")) {
         family.take("afi-safi");
         parent.body.append(&mut family.body);

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use super::filter::require_review;
-use crate::report::{NoteKind, Report};
+use super::filter::invalidate_until_reviewed;
+use crate::report::{ImportNotes, NoteKind};
 use crate::statement::{Statement, placeholder};
 
-pub(super) fn convert_security(authority: &mut Statement, report: &mut Report) {
+pub(super) fn convert_security(authority: &mut Statement, report: &mut ImportNotes) {
     let path = "router node device-interface network-interface inter-router-security";
     let mut used: BTreeSet<_> = authority
         .first_args_at_path(path)
@@ -32,7 +32,7 @@ pub(super) fn convert_security(authority: &mut Statement, report: &mut Report) {
     let removed = authority.take_if("security", |it| !used.contains(it.first_arg()));
     report.note_dropped(&removed, "no interface or service uses it");
     for name in &used {
-        let policy = authority.ensure_block("security", &[name]);
+        let policy = authority.get_or_add_block("security", &[name]);
         for leaf in ["hmac-key", "encryption-key", "encryption-iv"] {
             let removed = policy.take(leaf);
             report.note_dropped(&removed, "Tandem derives its keys from a new secret");
@@ -53,12 +53,12 @@ pub(super) fn convert_security(authority: &mut Statement, report: &mut Report) {
             }
         }
         let secret = placeholder("a secret from 'openssl rand -hex 32', the same on all peers");
-        let key = policy.ensure_block("key", &["1"]);
+        let key = policy.get_or_add_block("key", &["1"]);
         key.set_default("secret", &secret);
     }
 }
 
-fn convert_payload_policies(authority: &mut Statement, has_peers: bool, report: &mut Report) {
+fn convert_payload_policies(authority: &mut Statement, has_peers: bool, report: &mut ImportNotes) {
     let is_plain = |it: &&Statement| {
         it.child_value("encrypt") == Some("false")
             && (it.child_value("hmac") == Some("false")
@@ -67,7 +67,7 @@ fn convert_payload_policies(authority: &mut Statement, has_peers: bool, report: 
     let plain = authority.find_all("security").into_iter().filter(is_plain);
     let plain: BTreeSet<_> = plain.map(|it| it.first_arg().to_owned()).collect();
     // An undefined policy counts as one that protects payload.
-    let drop_plain = |owner: &mut Statement, report: &mut Report| {
+    let drop_plain = |owner: &mut Statement, report: &mut ImportNotes| {
         let removed = owner.take_if("security", |it| plain.contains(it.first_arg()));
         report.note_dropped(&removed, "this policy neither encrypts nor signs");
     };
@@ -86,7 +86,7 @@ fn convert_payload_policies(authority: &mut Statement, has_peers: bool, report: 
         if !has_peers {
             report.note_dropped(&service.take("security"), "no interface has peers");
         } else if let Some(line) = tenant_line.filter(|_| inherits) {
-            require_review(service, line);
+            invalidate_until_reviewed(service, line);
         }
     }
 }

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use super::filter::{report_unknown, review_placeholder};
-use crate::report::{NoteKind, Report};
+use crate::report::{ImportNotes, NoteKind};
 use crate::statement::{Statement, placeholder};
 
-pub(super) fn convert_services(authority: &mut Statement, report: &mut Report) {
+pub(super) fn convert_services(authority: &mut Statement, report: &mut ImportNotes) {
     for router in authority.find_all_mut("router") {
         omit_disabled_routes(router, report);
     }
@@ -18,11 +18,11 @@ pub(super) fn convert_services(authority: &mut Statement, report: &mut Report) {
             report_unknown(restriction, true, report);
         }
         for router in authority.find_all_mut("router") {
-            convert_relay(&relay, router, report);
+            convert_dhcp_relay(&relay, router, report);
         }
     }
     for route in authority.find_all_mut("router service-route") {
-        convert_targets(route, report);
+        convert_targets_to_nat_target(route, report);
     }
     for service in authority.find_all_mut("service") {
         service.take_if("application-type", |it| it.first_arg() == "generic");
@@ -54,7 +54,7 @@ pub(super) fn convert_services(authority: &mut Statement, report: &mut Report) {
 
 /// Removes disabled service-routes, because Tandem's have no `enabled` leaf. A service without a route drops its
 /// packets.
-fn omit_disabled_routes(router: &mut Statement, report: &mut Report) {
+fn omit_disabled_routes(router: &mut Statement, report: &mut ImportNotes) {
     let disabled = router.take_if("service-route", Statement::is_disabled);
     report.note_dropped(&disabled, "it is disabled");
     for route in router.find_all_mut("service-route") {
@@ -63,7 +63,7 @@ fn omit_disabled_routes(router: &mut Statement, report: &mut Report) {
 }
 
 /// Turns `target-address` into `nat-target`, which applies to all next hops of the route.
-fn convert_targets(route: &mut Statement, report: &mut Report) {
+fn convert_targets_to_nat_target(route: &mut Statement, report: &mut ImportNotes) {
     let (mut targets, mut is_on_every_hop) = (Vec::new(), true);
     for hop in route.find_all_mut("next-hop") {
         let own = hop.take("target-address");
@@ -105,7 +105,7 @@ fn convert_transports(parent: &mut Statement) {
     }
 }
 
-fn convert_relay(relay: &Statement, router: &mut Statement, report: &mut Report) {
+fn convert_dhcp_relay(relay: &Statement, router: &mut Statement, report: &mut ImportNotes) {
     let deliveries = router.take_if("service-route", |it| {
         it.child_value("service-name") == Some(relay.first_arg())
     });

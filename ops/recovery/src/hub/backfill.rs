@@ -5,13 +5,11 @@ use std::collections::VecDeque;
 
 use super::Hub;
 use crate::session::SessionId;
-use crate::{Action, Backfill, Channel};
+use crate::{Action, Channel, MetricBackfill};
 
-/// The queue of sessions that are waiting for metric history, and the query in progress.
 #[derive(Debug, Default)]
 pub(super) struct BackfillQueue {
     queue: VecDeque<SessionId>,
-    /// The session and subscription ID of the query in progress.
     in_flight: Option<(SessionId, String)>,
 }
 
@@ -46,7 +44,7 @@ impl Hub {
         }
     }
 
-    pub(super) fn finish_backfill(&mut self, history: Option<&Backfill>) {
+    pub(super) fn finish_backfill(&mut self, history: Option<&MetricBackfill>) {
         let Some((id, name)) = self.backfills.in_flight.take() else {
             return;
         };

@@ -13,7 +13,7 @@ use crate::budget::WorkBudget;
 use crate::session::{Session, SessionId};
 
 /// The pause after a round over the backlogged sessions has spent its whole work budget.
-const BACKLOG_ROUND_PAUSE: Duration = Duration::from_millis(10);
+const PAUSE_AFTER_SPENT_WORK_BUDGET: Duration = Duration::from_millis(10);
 
 #[derive(Debug, Default)]
 pub(super) struct BacklogScheduler {
@@ -33,12 +33,12 @@ enum PauseBetweenRounds {
 
 impl BacklogScheduler {
     pub(super) fn enqueue(&mut self, session: &mut Session) {
-        if !std::mem::replace(&mut session.is_backlogged, true) {
+        if !std::mem::replace(&mut session.is_queued_for_more_work, true) {
             self.queue.push_back(session.record.id.clone());
         }
     }
 
-    pub(super) fn deadline(&self, now: Instant) -> Option<Instant> {
+    pub(super) fn next_round_at(&self, now: Instant) -> Option<Instant> {
         match self.pause {
             PauseBetweenRounds::NotPaused | PauseBetweenRounds::StartsAtNextEvent => {
                 self.queue.front().map(|_| now)
@@ -49,13 +49,13 @@ impl BacklogScheduler {
 }
 
 impl Hub {
-    /// Runs one round over the backlogged sessions and marks them as touched. Does nothing during the pause between
-    /// rounds.
-    pub(super) fn run_backlog_round(&mut self) {
+    /// Continues the work that sessions had deferred, until the work budget of one round is spent, and schedules their
+    /// output for processing. Does nothing during the pause between rounds.
+    pub(super) fn serve_backlogged_sessions(&mut self) {
         let (backlog, now) = (&mut self.backlog, self.encoder.now.at);
         backlog.pause = match backlog.pause {
             PauseBetweenRounds::StartsAtNextEvent => {
-                PauseBetweenRounds::Until(now + BACKLOG_ROUND_PAUSE)
+                PauseBetweenRounds::Until(now + PAUSE_AFTER_SPENT_WORK_BUDGET)
             }
             PauseBetweenRounds::Until(end) if now < end => PauseBetweenRounds::Until(end),
             PauseBetweenRounds::Until(_) | PauseBetweenRounds::NotPaused => {
@@ -69,8 +69,8 @@ impl Hub {
             let Some(session) = self.sessions.get_mut(&id) else {
                 continue;
             };
-            session.is_backlogged = false;
-            session.enqueue_pending(&self.feeds, &mut self.encoder, &mut budget);
+            session.is_queued_for_more_work = false;
+            session.enqueue_subscription_messages(&self.feeds, &mut self.encoder, &mut budget);
             if budget.has_deferred_work() {
                 backlog.enqueue(session);
             }

@@ -9,7 +9,6 @@ use crate::limits::{SlidingWindow, per_address_limit_key};
 use crate::session::SessionId;
 use crate::{Action, CloseReason, ConnectionId};
 
-/// Maximum number of connections from one untrusted address.
 const MAX_CONNECTIONS_PER_IP: usize = 50;
 
 #[derive(Debug)]
@@ -23,10 +22,10 @@ pub(super) struct Connection {
     /// When the credential expires, and whether the client has been warned.
     pub(super) credential_expiry: Option<(Instant, bool)>,
     /// When to redirect the client to the peer after a switchover.
-    pub(super) redirect_at: Option<Instant>,
+    pub(super) redirect_to_peer_at: Option<Instant>,
     pub(super) command_limiter: TokenBucket,
     pub(super) recent_errors: SlidingWindow<20, 60>,
-    pub(super) recent_rate_limits: SlidingWindow<100, 10>,
+    pub(super) recent_rate_limit_hits: SlidingWindow<100, 10>,
 }
 
 impl Hub {
@@ -35,7 +34,7 @@ impl Hub {
         let same = all.filter(|it| per_address_limit_key(it.address) == network);
         let limits = &self.config.limits;
         let is_over_address_limit =
-            !limits.is_trusted_address(address) && same.count() >= MAX_CONNECTIONS_PER_IP;
+            !limits.is_exempt_from_limits(address) && same.count() >= MAX_CONNECTIONS_PER_IP;
         let max = limits.max_connections;
         if !is_over_address_limit && self.connections.len() >= max {
             // Evict the oldest unauthenticated connection, so that such connections cannot lock out clients with a key.
@@ -64,10 +63,10 @@ impl Hub {
             last_seen: now,
             pinged_at: now,
             credential_expiry: None,
-            redirect_at: None,
+            redirect_to_peer_at: None,
             command_limiter: TokenBucket::default(),
             recent_errors: SlidingWindow::default(),
-            recent_rate_limits: SlidingWindow::default(),
+            recent_rate_limit_hits: SlidingWindow::default(),
         };
         self.connections.insert(id, connection);
     }
@@ -78,8 +77,8 @@ impl Hub {
         if let Some(connection) = self.connections.get_mut(&id) {
             connection.last_seen = self.encoder.now.at;
         }
-        if let Some((session, _)) = self.session_for_output(id)
-            && let Some(it) = session.attachment()
+        if let Some((session, _)) = self.session_marked_for_flush(id)
+            && let Some(it) = session.attached_connection()
             && it.flushed_seq.min(flushed_at_ping.unwrap_or(u64::MAX)) >= it.replay_end_seq
             && session.record.previous.take().is_some()
         {

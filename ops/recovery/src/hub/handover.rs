@@ -1,13 +1,13 @@
 //! Handles peer messages and moves sessions between nodes, by handover or by takeover from a failed node.
 
 use super::Hub;
-use super::recover::PreviousOwner;
+use super::recover::PreviousOwnerNode;
 use super::replica::{SessionReplica, session_update};
-use super::replicate::SESSION_LIST_INTERVAL;
+use super::replicate::SESSION_LIST_SYNC_INTERVAL;
 use crate::error::RequestError;
 use crate::peer_message::{ReplyKind, RequestKind};
 use crate::request::RecoveryParams;
-use crate::session::{AttachmentState, Session, SessionId, check_replay_possible};
+use crate::session::{ClientConnectionState, Session, SessionId, check_replay_possible};
 use crate::{Action, CloseReason, ConnectionId, HubReply, PeerLiveness, PeerRequest};
 
 impl Hub {
@@ -24,8 +24,8 @@ impl Hub {
     }
 
     pub(super) fn handle_peer_request(&mut self, number: u64, request: PeerRequest) {
-        let is_late = self.replicas.last_peer_batch.0 == request.life
-            && self.replicas.last_peer_batch.1 > request.number;
+        let is_late = self.replicas.last_peer_incarnation_and_batch.0 == request.life
+            && self.replicas.last_peer_incarnation_and_batch.1 > request.number;
         let receipt = ReplyKind::Receipt {
             lacking: Vec::new(),
             taken: Vec::new(),
@@ -33,7 +33,7 @@ impl Hub {
         let verdict = match request.matter {
             RequestKind::Claim { asked, principal } => {
                 self.set_peer_incarnation(Some(request.life));
-                self.grant_handover(&asked, &principal, request.life)
+                self.hand_session_over_to_peer(&asked, &principal, request.life)
                     .unwrap_or_else(ReplyKind::Refused)
             }
             RequestKind::Shipment { .. } if is_late => receipt,
@@ -42,12 +42,12 @@ impl Hub {
                 ended,
                 roster,
             } => {
-                self.replicas.last_peer_batch = (request.life, request.number);
+                self.replicas.last_peer_incarnation_and_batch = (request.life, request.number);
                 self.set_peer_incarnation(Some(request.life));
                 self.receive_batch(parcels, &ended, roster, request.life)
             }
             RequestKind::Farewell => {
-                self.replicas.last_peer_batch = (request.life, request.number);
+                self.replicas.last_peer_incarnation_and_batch = (request.life, request.number);
                 self.set_peer_incarnation(None);
                 receipt
             }
@@ -60,7 +60,7 @@ impl Hub {
     pub(super) fn handle_peer_reply(&mut self, number: u64, reply: Option<HubReply>) {
         let (incarnation, verdict) = reply.map(|it| (it.life, it.verdict)).unzip();
         let claim = self.pending_recoveries.iter_mut().find_map(|(id, claim)| {
-            let answered = claim.request_number.take_if(|it| *it == number);
+            let answered = claim.handover_request_number.take_if(|it| *it == number);
             answered.map(|_| *id)
         });
         let batch = self.replicas.in_flight.take_if(|it| it.number == number);
@@ -69,10 +69,10 @@ impl Hub {
                 self.handle_batch_ack(batch, &lacking, &taken);
             }
             (_, Some(batch)) => {
-                let unsent = batch.sessions.into_iter().map(|(id, _)| id);
+                let unsent = batch.sessions_with_last_seq.into_iter().map(|(id, _)| id);
                 self.replicas.dirty_sessions.extend(unsent);
                 self.replicas.ended_sessions.extend(batch.ended_sessions);
-                self.replicas.retry_at = self.encoder.now.at + SESSION_LIST_INTERVAL;
+                self.replicas.retry_at = self.encoder.now.at + SESSION_LIST_SYNC_INTERVAL;
                 self.set_in_sync(false);
             }
             // If the client has disconnected meanwhile, the session stays here, detached.
@@ -83,7 +83,7 @@ impl Hub {
                 self.replicas.peer_sessions.remove(&id);
                 let owner = self.install_replica(SessionReplica::from_update(*update, 0), true);
                 if let Some(claim) = claim {
-                    let origin = PreviousOwner {
+                    let origin = PreviousOwnerNode {
                         owner,
                         owner_stopped: true,
                     };
@@ -93,7 +93,7 @@ impl Hub {
             (Some(ReplyKind::Refused(refusal)), None) => {
                 // A restarted peer has lost all tokens, so the local replica remains valid.
                 if incarnation != self.replicas.peer_incarnation
-                    && incarnation != Some(self.replicas.last_peer_batch.0)
+                    && incarnation != Some(self.replicas.last_peer_incarnation_and_batch.0)
                 {
                     self.set_peer_incarnation(incarnation);
                 }
@@ -136,7 +136,7 @@ impl Hub {
     }
 
     /// Hands a session over to the peer. A repeated request is granted again, since the first reply may be lost.
-    fn grant_handover(
+    fn hand_session_over_to_peer(
         &mut self,
         resumption: &RecoveryParams,
         principal: &str,
@@ -147,7 +147,7 @@ impl Hub {
             return Err(RequestError::TokenInUse);
         }
         let update = if let Some(session) = self.find_local_session(resumption, principal) {
-            session.check_recovery(resumption, now)?;
+            session.validate_recovery_request(resumption, now)?;
             let id = session.record.id.clone();
             let released = self.close_handed_over_session(&id);
             let mut session = released.ok_or(RequestError::TokenUnknown)?;
@@ -157,7 +157,7 @@ impl Hub {
             let token = &resumption.token;
             let copy = self.replicas.find_by_token(token, principal, now);
             let copy = copy.ok_or(RequestError::TokenUnknown)?;
-            if copy.owner != self.config.node && copy.incarnation == incarnation {
+            if copy.owner != self.config.node && copy.owner_incarnation == incarnation {
                 return Ok(ReplyKind::Yours);
             }
             if !resumption.may_resync {
@@ -171,7 +171,7 @@ impl Hub {
 
     fn set_peer_incarnation(&mut self, incarnation: Option<u64>) {
         if std::mem::replace(&mut self.replicas.peer_incarnation, incarnation) != incarnation {
-            self.start_replica_expiry(|copy| Some(copy.incarnation) != incarnation, false);
+            self.start_replica_expiry(|copy| Some(copy.owner_incarnation) != incarnation, false);
             self.try_finish_recoveries();
         }
     }
@@ -181,7 +181,7 @@ impl Hub {
         let old = std::mem::take(&mut record.subscriptions).into_iter();
         record.subscriptions = old.map(|it| it.reset_after_handover(&self.feeds)).collect();
         let presence =
-            AttachmentState::detached(self.encoder.now.at, self.config.limits.session_ttl);
+            ClientConnectionState::detached(self.encoder.now.at, self.config.limits.session_ttl);
         let mut session = Session::new(record, replica.cache, presence);
         session.replicated_seq = is_replicated.then_some(session.cache.last_seq());
         self.backfills.enqueue(&session.record.id);
@@ -191,7 +191,7 @@ impl Hub {
 
     /// Closes and removes the local session `id`, because the peer serves it from now on.
     pub(super) fn close_handed_over_session(&mut self, id: &SessionId) -> Option<Session> {
-        self.detach_session(id, CloseReason::TAKEN_OVER);
+        self.detach_session(id, CloseReason::SESSION_TAKEN_OVER);
         self.sessions.remove(id)
     }
 
@@ -202,8 +202,9 @@ impl Hub {
     ) {
         let now = self.encoder.now.at;
         for copy in self.replicas.peer_sessions.values_mut() {
-            if is_selected(copy) && (restart_ttl || copy.ownerless_period.is_none()) {
-                copy.ownerless_period = Some((now, now + self.config.limits.session_ttl));
+            if is_selected(copy) && (restart_ttl || copy.owner_loss_and_expiry_times.is_none()) {
+                copy.owner_loss_and_expiry_times =
+                    Some((now, now + self.config.limits.session_ttl));
             }
         }
     }

@@ -14,7 +14,10 @@ impl Hub {
         let Some(updated) = updated else {
             self.replicas.remove_for_principal(principal);
             for id in affected {
-                let attachment = self.sessions.get(&id).and_then(Session::attachment);
+                let attachment = self
+                    .sessions
+                    .get(&id)
+                    .and_then(Session::attached_connection);
                 let expiry = attachment
                     .and_then(|it| self.connections.get(&it.connection)?.credential_expiry);
                 let close = match expiry {
@@ -29,7 +32,7 @@ impl Hub {
         for id in affected {
             if let Some(session) = self.sessions.get_mut(&id)
                 && session.record.role() != updated.role
-                && session.attachment().is_some()
+                && session.attached_connection().is_some()
             {
                 session.record.principal = Some(updated.clone());
                 let dropped = session.drop_forbidden_topics();

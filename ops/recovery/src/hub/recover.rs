@@ -13,16 +13,15 @@ use crate::error::RequestError;
 use crate::limits::per_address_limit_key;
 use crate::peer_message::RequestKind;
 use crate::request::{MAX_SEQ, RecoveryParams, RequestBody, RequestHeader};
-use crate::session::{AttachmentState, Session, SessionId, check_replay_possible};
+use crate::session::{ClientConnectionState, Session, SessionId, check_replay_possible};
 use crate::{Action, ConnectionId, PeerLiveness, Principal, RecoveryAttempt, Request};
 
 /// For this long after a session's owner node becomes unreachable, recoveries fail with a retryable error, because a
 /// quorum may still be forming.
-const QUORUM_FORMATION_GRACE: Duration = Duration::from_secs(5);
+const RETRY_WINDOW_AFTER_PEER_LOSS: Duration = Duration::from_secs(5);
 /// Maximum extension of a session's TTL while its client is rate-limited.
-const MAX_TTL_EXTENSION: Duration = Duration::from_mins(2);
-/// Maximum number of requests queued while a recovery is pending.
-const MAX_DEFERRED_REQUESTS: usize = 16;
+const MAX_SESSION_TTL_EXTENSION: Duration = Duration::from_mins(2);
+const MAX_REQUESTS_DURING_RECOVERY: usize = 16;
 
 /// A pending `recover_session` request that has passed the connection-level checks.
 #[derive(Debug)]
@@ -33,15 +32,19 @@ pub(super) struct PendingRecovery {
     started_at: Instant,
     pub(super) deadline: Instant,
     /// The number of the handover request sent to the session's owner node; `None` once the reply has arrived.
-    pub(super) request_number: Option<u64>,
+    pub(super) handover_request_number: Option<u64>,
     deferred_requests: Vec<(Request, Option<Principal>)>,
 }
 
 impl PendingRecovery {
     /// Queues `request` until the recovery completes. Returns `false` if the queue limit is exceeded.
-    pub(super) fn defer(&mut self, request: Request, principal: Option<Principal>) -> bool {
+    pub(super) fn queue_request_until_done(
+        &mut self,
+        request: Request,
+        principal: Option<Principal>,
+    ) -> bool {
         self.deferred_requests.push((request, principal));
-        self.deferred_requests.len() <= MAX_DEFERRED_REQUESTS
+        self.deferred_requests.len() <= MAX_REQUESTS_DURING_RECOVERY
     }
 }
 
@@ -70,8 +73,8 @@ impl Hub {
             params,
             principal,
             started_at,
-            deadline: started_at + self.config.limits.handover_timeout,
-            request_number: None,
+            deadline: started_at + self.config.limits.session_handover_timeout,
+            handover_request_number: None,
             deferred_requests: Vec::new(),
         };
         let local = self.find_local_session(&pending.params, &pending.principal.id);
@@ -87,13 +90,14 @@ impl Hub {
         if must_ask {
             let number = self.send_to_peer(request);
             let pending = self.pending_recoveries.entry(id);
-            pending.and_modify(|it| it.request_number = Some(number));
+            pending.and_modify(|it| it.handover_request_number = Some(number));
         }
         self.try_finish_recovery(id);
     }
 
-    /// Runs the protocol's recovery checks 1 to 6: rate limit, no prior authentication, subscriptions or requests,
-    /// valid payload and valid credential.
+    /// Runs the protocol's checks 1 to 6 on a `recover_session` request. The address must be within its rate limit. The
+    /// connection must not have authenticated, subscribed or sent another request. The payload and the credential must
+    /// be valid.
     fn validate_recovery_request(
         &mut self,
         id: ConnectionId,
@@ -109,23 +113,23 @@ impl Hub {
             }
         });
         if let Some(address) = self.connections.get(&id).map(|it| it.address)
-            && !self.config.limits.is_trusted_address(address)
+            && !self.config.limits.is_exempt_from_limits(address)
             && let Err(wait) = self
                 .recovery_limiters
                 .entry(per_address_limit_key(address))
                 .or_default()
-                .admit(
+                .admit_or_get_retry_delay(
                     self.config.limits.max_recoveries_per_address,
                     self.encoder.now.at,
                 )
         {
             if let (Ok(resumption), Some(principal)) = (&resumption, &principal) {
-                self.extend_ttl(resumption, &principal.id, wait);
+                self.extend_session_ttl(resumption, &principal.id, wait);
             }
             return Err(RequestError::RateLimited(wait));
         }
         match self
-            .session_for_output(id)
+            .session_marked_for_flush(id)
             .map(|(session, _)| &session.record)
         {
             Some(record) if record.principal.is_some() => Err(RequestError::AlreadyAuthorized),
@@ -155,19 +159,19 @@ impl Hub {
     }
 
     /// Extends a session's TTL by `wait`, so that the per-address rate limit does not make it expire.
-    fn extend_ttl(&mut self, resumption: &RecoveryParams, principal: &str, wait: Duration) {
+    fn extend_session_ttl(&mut self, resumption: &RecoveryParams, principal: &str, wait: Duration) {
         let (now, ttl) = (self.encoder.now.at, self.config.limits.session_ttl);
         let all = self.sessions.values_mut();
         let own = all.filter(|it| it.record.matches_token(&resumption.token, principal));
-        let detached = own.filter_map(|session| match &mut session.attachment_state {
-            AttachmentState::Detached { since, until } => Some((*since, until)),
-            AttachmentState::Attached(_) => None,
+        let detached = own.filter_map(|session| match &mut session.connection_state {
+            ClientConnectionState::Detached { since, until } => Some((*since, until)),
+            ClientConnectionState::Attached(_) => None,
         });
         let replica = self
             .replicas
-            .ownerless_period_mut(&resumption.token, principal);
+            .owner_loss_and_expiry_times_mut(&resumption.token, principal);
         for (since, until) in detached.chain(replica).filter(|(_, until)| **until > now) {
-            let latest = since + ttl + MAX_TTL_EXTENSION;
+            let latest = since + ttl + MAX_SESSION_TTL_EXTENSION;
             *until = (now + wait + ttl).min(latest).max(*until);
         }
     }
@@ -193,31 +197,32 @@ impl Hub {
         }
     }
 
-    /// Completes the pending recovery of connection `id`, if its outcome can be decided now.
     pub(super) fn try_finish_recovery(&mut self, id: ConnectionId) {
         let (Some(pending), now) = (self.pending_recoveries.get(&id), self.encoder.now.at) else {
             return;
         };
         let (resumption, is_late) = (&pending.params, now >= pending.deadline);
         if let Some(session) = self.find_local_session(resumption, &pending.principal.id) {
-            let checked = session.check_recovery(resumption, now);
+            let checked = session.validate_recovery_request(resumption, now);
             let found = checked.map(|()| (session.record.id.clone(), None));
             return self.finish_recovery(id, found);
         }
         let (token, principal) = (&resumption.token, &pending.principal.id);
         let found = match self.replicas.find_by_token(token, principal, now) {
-            Some(copy) if self.replicas.may_promote(copy) => {
+            Some(copy) if self.replicas.may_take_over_replica(copy) => {
                 match check_replay_possible(&copy.cache, resumption.last_seq) {
                     Err(refusal) if !resumption.may_resync => Err(refusal),
                     Ok(()) | Err(_) => Ok((copy.record.id.clone(), true)),
                 }
             }
-            None if pending.request_number.is_none() || is_late => Err(RequestError::TokenUnknown),
+            None if pending.handover_request_number.is_none() || is_late => {
+                Err(RequestError::TokenUnknown)
+            }
             Some(_) | None if !is_late => return,
             Some(_) | None if self.replicas.peer_liveness == PeerLiveness::Reachable => {
                 Err(RequestError::TokenInUse)
             }
-            Some(_) if now < self.replicas.unreachable_since + QUORUM_FORMATION_GRACE => {
+            Some(_) if now < self.replicas.unreachable_since + RETRY_WINDOW_AFTER_PEER_LOSS => {
                 Err(RequestError::TokenInUse)
             }
             Some(copy) if resumption.may_resync => Ok((copy.record.id.clone(), false)),
@@ -225,7 +230,7 @@ impl Hub {
         };
         let promoted = found.and_then(|(session, owner_stopped)| {
             let owner = self.promote_replica(&session);
-            let origin = PreviousOwner {
+            let origin = PreviousOwnerNode {
                 owner: owner.ok_or(RequestError::TokenUnknown)?,
                 owner_stopped,
             };
@@ -239,7 +244,7 @@ impl Hub {
     pub(super) fn finish_recovery(
         &mut self,
         id: ConnectionId,
-        found: Result<(SessionId, Option<PreviousOwner>), RequestError>,
+        found: Result<(SessionId, Option<PreviousOwnerNode>), RequestError>,
     ) {
         let Some(mut pending) = self.pending_recoveries.remove(&id) else {
             return;
@@ -249,7 +254,7 @@ impl Hub {
         let has_moved = matches!(found, Ok((_, Some(_))));
         let took = self.encoder.now.at - pending.started_at;
         let outcome = found.and_then(|(session, origin)| {
-            self.attach_recovered(id, &pending, &session, origin.as_ref())
+            self.attach_recovered_session(id, &pending, &session, origin.as_ref())
         });
         self.record_recovery_attempt(id, by, outcome.as_ref().copied(), (has_moved, took));
         if let Err(refusal) = outcome {
@@ -264,19 +269,19 @@ impl Hub {
         &mut self,
         id: ConnectionId,
         principal_name: Option<String>,
-        outcome: Result<u64, &RequestError>,
+        replayed_count_or_error: Result<u64, &RequestError>,
         (moved_from_peer, duration): (bool, Duration),
     ) {
         let Some(address) = self.connections.get(&id).map(|it| it.address) else {
             return;
         };
         let counts = &mut self.encoder.counts;
-        match outcome {
+        match replayed_count_or_error {
             Ok(_) if moved_from_peer => counts.recoveries_from_peer += 1,
             Ok(_) => counts.local_recoveries += 1,
             // Do not audit rate-limited attempts, which could flood the audit log.
             Err(RequestError::RateLimited(_)) => {
-                counts.rate_limited += 1;
+                counts.rate_limited_recoveries += 1;
                 return counts.failed_recoveries += 1;
             }
             Err(RequestError::TokenInUse) => counts.failed_recoveries += 1,
@@ -287,11 +292,12 @@ impl Hub {
                     .and_modify(|it| it.record_failure(self.encoder.now.at));
             }
         }
-        let outcome = outcome.map_err(|refusal| refusal.code_and_message().0);
+        let replayed_count_or_error =
+            replayed_count_or_error.map_err(|refusal| refusal.code_and_message().0);
         self.actions.push(Action::AuditRecovery(RecoveryAttempt {
             address,
             principal_name,
-            outcome,
+            replayed_count_or_error,
             moved_from_peer,
             duration,
         }));
@@ -300,7 +306,7 @@ impl Hub {
 
 /// The previous owner of a session that has just moved to this node.
 #[derive(Debug)]
-pub(super) struct PreviousOwner {
+pub(super) struct PreviousOwnerNode {
     pub(super) owner: String,
     /// Whether the previous owner is certain to have stopped serving the session.
     pub(super) owner_stopped: bool,

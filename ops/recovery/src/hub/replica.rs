@@ -21,17 +21,17 @@ pub(super) struct ReplicationState {
     /// The random ID that the peer's WebSocket server chose at its start, unless it has announced its shutdown.
     pub(super) peer_incarnation: Option<u64>,
     /// The sender's instance ID and the number of the peer's last batch, to detect a timed-out batch that arrives late.
-    pub(super) last_peer_batch: (u64, u64),
+    pub(super) last_peer_incarnation_and_batch: (u64, u64),
     pub(super) peer_sessions: BTreeMap<SessionId, SessionReplica>,
     /// Whether the peer has a replica of every recoverable session and acknowledges batches in time.
-    pub(super) is_in_sync: bool,
+    pub(super) is_peer_in_sync: bool,
     /// Sessions that have changed since they were last replicated.
     pub(super) dirty_sessions: BTreeSet<SessionId>,
     pub(super) ended_sessions: Vec<SessionId>,
     pub(super) in_flight: Option<InFlightBatch>,
     /// The first changed session that did not fit in the last replication batch. The next batch starts with it.
-    pub(super) next_batch_start: SessionId,
-    pub(super) next_session_list_at: Instant,
+    pub(super) next_batch_first_session: SessionId,
+    pub(super) next_session_list_sync_at: Instant,
     /// The earliest time at which the next replication batch may be sent.
     pub(super) retry_at: Instant,
     pub(super) requests_sent: u64,
@@ -42,10 +42,10 @@ pub(super) struct InFlightBatch {
     pub(super) number: u64,
     pub(super) sent_at: Instant,
     /// The sessions in the batch, each with its last sequence number.
-    pub(super) sessions: Vec<(SessionId, u64)>,
+    pub(super) sessions_with_last_seq: Vec<(SessionId, u64)>,
     pub(super) ended_sessions: Vec<SessionId>,
     /// Whether the batch has the full session list and left no changes for the next batch.
-    pub(super) is_complete: bool,
+    pub(super) brings_peer_in_sync: bool,
 }
 
 #[derive(Debug)]
@@ -53,13 +53,13 @@ pub(super) struct SessionReplica {
     pub(super) record: SessionRecord,
     pub(super) cache: ResendCache,
     pub(super) owner: String,
-    pub(super) incarnation: u64,
+    pub(super) owner_incarnation: u64,
     /// When the replica lost its owner node, and when it expires; `None` while a node is known to serve the session.
-    pub(super) ownerless_period: Option<(Instant, Instant)>,
+    pub(super) owner_loss_and_expiry_times: Option<(Instant, Instant)>,
 }
 
 impl SessionReplica {
-    pub(super) fn from_update(update: SessionUpdate, incarnation: u64) -> Self {
+    pub(super) fn from_update(update: SessionUpdate, owner_incarnation: u64) -> Self {
         let mut cache = ResendCache::starting_after(update.floor);
         for message in update.messages {
             cache.push(message);
@@ -68,13 +68,14 @@ impl SessionReplica {
             record: update.record,
             cache,
             owner: update.owner,
-            incarnation,
-            ownerless_period: None,
+            owner_incarnation,
+            owner_loss_and_expiry_times: None,
         }
     }
 
     fn is_unexpired(&self, now: Instant) -> bool {
-        self.ownerless_period.is_none_or(|(_, until)| now < until)
+        self.owner_loss_and_expiry_times
+            .is_none_or(|(_, until)| now < until)
     }
 }
 
@@ -101,20 +102,20 @@ impl ReplicationState {
             peer_liveness: PeerLiveness::Unreachable,
             unreachable_since: Instant::START,
             peer_incarnation: None,
-            last_peer_batch: (0, 0),
+            last_peer_incarnation_and_batch: (0, 0),
             peer_sessions: BTreeMap::new(),
-            is_in_sync: false,
+            is_peer_in_sync: false,
             dirty_sessions: BTreeSet::new(),
             ended_sessions: Vec::new(),
             in_flight: None,
-            next_batch_start: SessionId::default(),
-            next_session_list_at: Instant::START,
+            next_batch_first_session: SessionId::default(),
+            next_session_list_sync_at: Instant::START,
             retry_at: Instant::START,
             requests_sent: 0,
         }
     }
 
-    pub(super) fn records(&self) -> impl Iterator<Item = &SessionRecord> {
+    pub(super) fn peer_session_records(&self) -> impl Iterator<Item = &SessionRecord> {
         self.peer_sessions.values().map(|copy| &copy.record)
     }
 
@@ -132,20 +133,21 @@ impl ReplicationState {
         copies.find(|it| it.is_unexpired(now) && it.record.matches_token(token, principal))
     }
 
-    pub(super) fn ownerless_period_mut(
+    pub(super) fn owner_loss_and_expiry_times_mut(
         &mut self,
         token: &TokenDigest,
         principal: &str,
     ) -> Option<(Instant, &mut Instant)> {
         let mut copies = self.peer_sessions.values_mut();
         let copy = copies.find(|it| it.record.matches_token(token, principal))?;
-        let (since, until) = copy.ownerless_period.as_mut()?;
+        let (since, until) = copy.owner_loss_and_expiry_times.as_mut()?;
         Some((*since, until))
     }
 
     /// Whether the replica may be promoted: its owner is dead, has restarted or has shut down.
-    pub(super) fn may_promote(&self, copy: &SessionReplica) -> bool {
-        self.peer_liveness == PeerLiveness::Dead || self.peer_incarnation != Some(copy.incarnation)
+    pub(super) fn may_take_over_replica(&self, copy: &SessionReplica) -> bool {
+        self.peer_liveness == PeerLiveness::Dead
+            || self.peer_incarnation != Some(copy.owner_incarnation)
     }
 
     pub(super) fn remove_for_principal(&mut self, principal: &str) {
@@ -167,7 +169,7 @@ impl ReplicationState {
         };
         let copy = self.peer_sessions.get_mut(&update.record.id);
         let Some(copy) = copy.filter(|it| {
-            (it.incarnation, it.record.generation) == (incarnation, update.record.generation)
+            (it.owner_incarnation, it.record.generation) == (incarnation, update.record.generation)
                 && it.cache.last_seq() >= after
         }) else {
             return false;
@@ -176,8 +178,9 @@ impl ReplicationState {
         for message in update.messages.into_iter().skip(known) {
             copy.cache.push(message);
         }
-        copy.cache.evict_through(update.floor);
-        (copy.record, copy.owner, copy.ownerless_period) = (update.record, update.owner, None);
+        copy.cache.evict_up_to_seq(update.floor);
+        (copy.record, copy.owner, copy.owner_loss_and_expiry_times) =
+            (update.record, update.owner, None);
         true
     }
 }

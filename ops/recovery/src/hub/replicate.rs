@@ -16,13 +16,12 @@ use crate::session::{Session, SessionId};
 use crate::{Action, PeerLiveness, PeerRequest, ReplicationMode};
 
 /// Interval between two full session lists sent to the peer, and the retry delay after a lost batch.
-pub(super) const SESSION_LIST_INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const SESSION_LIST_SYNC_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Size in bytes after which no more sessions are added to a batch, because heartbeats share the link.
 const MAX_BATCH_BYTES: usize = 1 << 20;
 
 impl Hub {
-    /// Sends a request to the peer's hub and returns its number.
     pub(super) fn send_to_peer(&mut self, matter: RequestKind) -> u64 {
         self.replicas.requests_sent += 1;
         let number = self.replicas.requests_sent;
@@ -46,19 +45,19 @@ impl Hub {
         if !is_wanted {
             replicas.dirty_sessions.clear();
         }
-        let has_list = now >= replicas.next_session_list_at || !replicas.is_in_sync;
+        let has_list = now >= replicas.next_session_list_sync_at || !replicas.is_peer_in_sync;
         let is_unchanged = replicas.dirty_sessions.is_empty() && replicas.ended_sessions.is_empty();
         if replicas.in_flight.is_some() || now < replicas.retry_at || is_unchanged && !has_list {
             return;
         }
-        let (parcels, sessions) = self.build_batch();
+        let (parcels, sessions_with_last_seq) = self.build_batch();
         let roster = has_list.then(|| self.session_ids(|it| is_wanted && it.is_recoverable()));
         let replicas = &mut self.replicas;
         if has_list {
-            replicas.next_session_list_at = now + SESSION_LIST_INTERVAL;
+            replicas.next_session_list_sync_at = now + SESSION_LIST_SYNC_INTERVAL;
         }
         let ended_sessions = std::mem::take(&mut replicas.ended_sessions);
-        let is_complete = replicas.dirty_sessions.is_empty() && has_list;
+        let brings_peer_in_sync = replicas.dirty_sessions.is_empty() && has_list;
         let number = self.send_to_peer(RequestKind::Shipment {
             parcels,
             ended: ended_sessions.clone(),
@@ -67,9 +66,9 @@ impl Hub {
         self.replicas.in_flight = Some(InFlightBatch {
             number,
             sent_at: now,
-            sessions,
+            sessions_with_last_seq,
             ended_sessions,
-            is_complete,
+            brings_peer_in_sync,
         });
     }
 
@@ -80,13 +79,13 @@ impl Hub {
         let (mut parcels, mut sessions, mut bytes) = (Vec::new(), Vec::new(), 0);
         // Start with the sessions left over from the last batch, so that none starves.
         let mut rest = std::mem::take(&mut replicas.dirty_sessions);
-        let first = rest.split_off(&replicas.next_batch_start);
+        let first = rest.split_off(&replicas.next_batch_first_session);
         let ids = first.iter().chain(&rest);
         let changed = ids.filter_map(|id| self.sessions.get(id));
         for session in changed.filter(|it| it.is_recoverable()) {
             if bytes >= MAX_BATCH_BYTES {
                 if replicas.dirty_sessions.is_empty() {
-                    replicas.next_batch_start = session.record.id.clone();
+                    replicas.next_batch_first_session = session.record.id.clone();
                 }
                 replicas.dirty_sessions.insert(session.record.id.clone());
                 continue;
@@ -94,7 +93,7 @@ impl Hub {
             let (record, cache) = (&session.record, &session.cache);
             let update = session_update(record, cache, session.replicated_seq, &self.config.node);
             let lengths = update.messages.iter().map(|it| it.text.len());
-            bytes += record.replicated_bytes() + lengths.sum::<usize>();
+            bytes += record.estimated_serialized_bytes() + lengths.sum::<usize>();
             parcels.push(update);
             sessions.push((record.id.clone(), cache.last_seq()));
         }
@@ -105,11 +104,12 @@ impl Hub {
     pub(super) fn ack_deadline(&self) -> Option<Instant> {
         let deadline =
             self.replicas.in_flight.as_ref()?.sent_at + self.config.limits.peer_ack_timeout;
-        self.replicas.is_in_sync.then_some(deadline)
+        self.replicas.is_peer_in_sync.then_some(deadline)
     }
 
     pub(super) fn replicates_before_send(&self) -> bool {
-        self.replicas.is_in_sync && self.config.limits.replication == ReplicationMode::BeforeSend
+        self.replicas.is_peer_in_sync
+            && self.config.limits.replication == ReplicationMode::BeforeSend
     }
 
     pub(super) fn durability_label(&self) -> &'static str {
@@ -121,11 +121,12 @@ impl Hub {
     }
 
     pub(super) fn set_in_sync(&mut self, is_in_sync: bool) {
-        self.apply_and_notify_durability(|hub| hub.replicas.is_in_sync = is_in_sync);
+        self.notify_if_durability_changed_by(|hub| hub.replicas.is_peer_in_sync = is_in_sync);
     }
 
-    /// Applies `change`, and notifies all recoverable sessions if it changes their durability.
-    pub(super) fn apply_and_notify_durability(&mut self, change: impl FnOnce(&mut Self)) {
+    /// Applies `change` to the hub. If that changes whether messages are replicated to the peer before they are sent,
+    /// sends a `session.durability` event to all recoverable sessions.
+    pub(super) fn notify_if_durability_changed_by(&mut self, change: impl FnOnce(&mut Self)) {
         let before = self.replicates_before_send();
         change(self);
         if self.replicates_before_send() != before {
@@ -148,7 +149,7 @@ impl Hub {
                 self.close_handed_over_session(id);
             }
         }
-        for (id, last) in batch.sessions {
+        for (id, last) in batch.sessions_with_last_seq {
             if let Some(session) = self.sessions.get_mut(&id)
                 && session.is_recoverable()
                 && !lacking.contains(&id)
@@ -165,7 +166,7 @@ impl Hub {
             }
         }
         let is_in_time = self.encoder.now.at < batch.sent_at + self.config.limits.peer_ack_timeout;
-        if batch.is_complete
+        if batch.brings_peer_in_sync
             && lacking.is_empty()
             && is_in_time
             && self.replicas.peer_liveness == PeerLiveness::Reachable
@@ -203,8 +204,8 @@ impl Hub {
             self.start_replica_expiry(|copy| !roster.contains(&copy.record.id), false);
             for id in roster {
                 let copy = self.replicas.peer_sessions.get_mut(&id);
-                match copy.filter(|it| it.incarnation == incarnation) {
-                    Some(copy) => copy.ownerless_period = None,
+                match copy.filter(|it| it.owner_incarnation == incarnation) {
+                    Some(copy) => copy.owner_loss_and_expiry_times = None,
                     None => lacking.push(id),
                 }
             }

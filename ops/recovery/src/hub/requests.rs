@@ -11,7 +11,7 @@ use crate::error::RequestError;
 use crate::request::{
     ENABLE_RECOVERY_TYPE, RECOVER_SESSION_TYPE, RequestBody, RequestHeader, SubscriptionRequest,
 };
-use crate::session::{Attachment, AttachmentState, Session, SessionId, SessionRecord};
+use crate::session::{Attachment, ClientConnectionState, Session, SessionId, SessionRecord};
 use crate::{Channel, CloseReason, ConnectionId, PROTOCOL, Principal, Request, Role};
 
 const COMMANDS_PER_SECOND: u32 = 20;
@@ -28,7 +28,7 @@ impl Hub {
         principal: Option<Principal>,
     ) {
         if let Some(claim) = self.pending_recoveries.get_mut(&id) {
-            if !claim.defer(request, principal) {
+            if !claim.queue_request_until_done(request, principal) {
                 self.close_connection(id, CloseReason::POLICY_VIOLATION);
             }
             return;
@@ -41,16 +41,19 @@ impl Hub {
         };
         let was_used = std::mem::replace(&mut connection.has_sent_request, true);
         let now = self.encoder.now.at;
-        if let Err(wait) = connection.command_limiter.try_take(COMMAND_RATE, now) {
+        if let Err(wait) = connection
+            .command_limiter
+            .take_or_retry_after(COMMAND_RATE, now)
+        {
             return self.send_error(id, &header, &RequestError::RateLimited(wait));
         }
         if header.kind == RECOVER_SESSION_TYPE {
             return self.start_recovery(id, header, body, principal, was_used);
         }
-        let outcome = match (body, self.duplicate_response(id, &header)) {
+        let outcome = match (body, self.stored_response_if_duplicate(id, &header)) {
             (Ok(RequestBody::Ping), _) => {
                 let pong = build_response(&header, json!({ "type": "pong" }));
-                return self.send_unsequenced(id, &pong);
+                return self.send_without_seq(id, &pong);
             }
             (Ok(body @ RequestBody::Ack(_)), _) | (Ok(body), None) => {
                 self.execute_request(id, &header, body, principal)
@@ -58,9 +61,11 @@ impl Hub {
             (_, Some(fields)) => return self.respond(id, &header, fields),
             (Err(refusal), None) => Err(refusal),
         };
-        let fields = outcome.clone().unwrap_or_else(|it| Some(it.fields()));
+        let fields = outcome
+            .clone()
+            .unwrap_or_else(|it| Some(it.json_response_fields()));
         if let (Some(number), Some(fields), Some((session, _))) =
-            (header.client_seq, fields, self.session_for_output(id))
+            (header.client_seq, fields, self.session_marked_for_flush(id))
         {
             // A request with a retryable error was not executed, so its response is not stored.
             if fields.get("retryable") != Some(&Value::Bool(true))
@@ -83,15 +88,18 @@ impl Hub {
         head: &RequestHeader,
         refusal: &RequestError,
     ) {
-        self.respond(id, head, refusal.fields());
+        self.respond(id, head, refusal.json_response_fields());
         let (Some(connection), now) = (self.connections.get_mut(&id), self.encoder.now.at) else {
             return;
         };
         if matches!(refusal, RequestError::RateLimited(_)) {
-            if connection.recent_rate_limits.record_event(now) {
+            if connection
+                .recent_rate_limit_hits
+                .record_and_check_limit_reached(now)
+            {
                 self.close_connection(id, CloseReason::RATE_LIMITED);
             }
-        } else if connection.recent_errors.record_event(now) {
+        } else if connection.recent_errors.record_and_check_limit_reached(now) {
             self.close_connection(id, CloseReason::POLICY_VIOLATION);
         }
     }
@@ -99,8 +107,8 @@ impl Hub {
     /// Sends the response to the request `head`. It gets a sequence number if the connection has a session.
     pub(super) fn respond(&mut self, id: ConnectionId, head: &RequestHeader, fields: Value) {
         let body = build_response(head, fields);
-        let Some((session, encoder)) = self.session_for_output(id) else {
-            return self.send_unsequenced(id, &body);
+        let Some((session, encoder)) = self.session_marked_for_flush(id) else {
+            return self.send_without_seq(id, &body);
         };
         let (_, mut out) = session.subscriptions_and_outbox(encoder);
         if body.get("recovery_token").is_some() {
@@ -111,8 +119,12 @@ impl Hub {
     }
 
     /// The stored response, if the request's `client_seq` marks it as a duplicate.
-    fn duplicate_response(&mut self, id: ConnectionId, head: &RequestHeader) -> Option<Value> {
-        let (session, _) = self.session_for_output(id)?;
+    fn stored_response_if_duplicate(
+        &mut self,
+        id: ConnectionId,
+        head: &RequestHeader,
+    ) -> Option<Value> {
+        let (session, _) = self.session_marked_for_flush(id)?;
         let last = session.record.last_client_seq();
         let number = head.client_seq.filter(|number| *number <= last)?;
         let token = match &session.token {
@@ -121,7 +133,7 @@ impl Hub {
         };
         let fields = match session.record.answered.iter().find(|it| it.0 == number) {
             Some((_, fields)) => fields.clone(),
-            None => RequestError::Forgotten.fields(),
+            None => RequestError::Forgotten.json_response_fields(),
         };
         let fields = merge_objects(json!({ "duplicate": true }), fields);
         Some(merge_objects(fields, token))
@@ -134,7 +146,7 @@ impl Hub {
         body: RequestBody,
         principal: Option<Principal>,
     ) -> RequestOutcome {
-        let touched = self.session_for_output(id);
+        let touched = self.session_marked_for_flush(id);
         let role = touched.map_or(Role::Anonymous, |(session, _)| session.record.role());
         let is_public = |requests: &[SubscriptionRequest]| matches!(requests, [only] if only.topic.channel == Channel::System);
         match body {
@@ -153,16 +165,16 @@ impl Hub {
             RequestBody::EnableRecovery => self.enable_recovery(id),
             RequestBody::DisableRecovery => Ok(Some(self.disable_recovery(id, false))),
             RequestBody::Logout => Ok(Some(self.disable_recovery(id, true))),
-            RequestBody::ListSubscriptions => Ok(self.session_for_output(id).map(
+            RequestBody::ListSubscriptions => Ok(self.session_marked_for_flush(id).map(
                 |(session, _)| json!({ "subscriptions": subscriptions_json(&session.record.subscriptions) }),
             )),
             RequestBody::Snapshot(topic) => self.request_snapshot(id, &topic),
             RequestBody::Ack(seq) => {
-                if let Some((session, _)) = self.session_for_output(id) {
+                if let Some((session, _)) = self.session_marked_for_flush(id) {
                     // Evict only up to the flushed position: the client's ack can arrive before the driver reports the
                     // flush.
-                    let flushed = session.attachment().map_or(0, |it| it.flushed_seq);
-                    session.cache.evict_through(seq.min(flushed));
+                    let flushed = session.attached_connection().map_or(0, |it| it.flushed_seq);
+                    session.cache.evict_up_to_seq(seq.min(flushed));
                 }
                 Ok(None)
             }
@@ -172,7 +184,6 @@ impl Hub {
         }
     }
 
-    /// Creates a session for connection `id`, unless it has one.
     pub(super) fn ensure_session(&mut self, id: ConnectionId) {
         if let Some(connection) = self.connections.get_mut(&id)
             && connection.session.is_none()
@@ -180,25 +191,28 @@ impl Hub {
             let name: SessionId = format!("ws-{:016x}", self.encoder.next_random() >> 64).into();
             let (mut record, cache) = (SessionRecord::default(), ResendCache::default());
             record.id = name.clone();
-            let presence =
-                AttachmentState::Attached(Attachment::new(id, &cache, 0, self.encoder.now.at));
+            let presence = ClientConnectionState::Attached(Attachment::new(
+                id,
+                &cache,
+                0,
+                self.encoder.now.at,
+            ));
             self.sessions
                 .insert(name.clone(), Session::new(record, cache, presence));
             connection.session = Some(name);
         }
     }
 
-    /// Whether `principal` has reached its connection limit, not counting the session `except`.
     pub(super) fn is_at_connection_limit(
         &self,
         principal: &Principal,
         except: Option<&SessionId>,
     ) -> bool {
         let sessions = self.sessions.values();
-        let attached = sessions.filter(|it| it.attachment().is_some());
+        let attached = sessions.filter(|it| it.attached_connection().is_some());
         let others = attached.filter(|it| Some(&it.record.id) != except);
         let theirs = others.filter(|it| it.record.belongs_to(&principal.id));
-        theirs.count() >= self.config.limits.connections_per_key
+        theirs.count() >= self.config.limits.max_connections_per_principal
     }
 
     fn authorize(&mut self, id: ConnectionId, principal: Principal) -> RequestOutcome {
@@ -216,7 +230,7 @@ impl Hub {
             // A client without a recovery token also needs the peer's URL.
             "recovery_endpoints": self.config.endpoints,
         });
-        Ok(self.session_for_output(id).map(|(session, _)| {
+        Ok(self.session_marked_for_flush(id).map(|(session, _)| {
             session.record.principal = Some(principal);
             merge_objects(fields, json!({ "session_id": session.record.id }))
         }))
@@ -228,21 +242,26 @@ impl Hub {
         let all = || self.sessions.values().filter(|it| it.is_recoverable());
         let theirs = all().filter(|it| it.record.belongs_to(&principal.id));
         all().count() >= 2 * self.config.limits.max_connections
-            || theirs.count() >= 2 * self.config.limits.connections_per_key
+            || theirs.count() >= 2 * self.config.limits.max_connections_per_principal
     }
 
     fn enable_recovery(&mut self, id: ConnectionId) -> RequestOutcome {
-        let touched = self.session_for_output(id);
+        let touched = self.session_marked_for_flush(id);
         let principal = touched.and_then(|(it, _)| it.record.principal.clone());
         let is_full = principal.is_some_and(|it| self.is_at_session_limit(&it));
         let parameters = self.recovery_parameters();
         let is_offered = self.config.limits.offers_recovery;
-        let touched = self.session_for_output(id);
+        let touched = self.session_marked_for_flush(id);
         let (session, encoder) = touched.ok_or(RequestError::Unauthenticated)?;
-        if let Some(wait) = session.enable_recovery_limiter.retry_after(encoder.now.at) {
+        if let Some(wait) = session
+            .enable_recovery_rate_limit
+            .retry_after(encoder.now.at)
+        {
             return Err(RequestError::RateLimited(wait));
         }
-        session.enable_recovery_limiter.record_event(encoder.now.at);
+        session
+            .enable_recovery_rate_limit
+            .record_and_check_limit_reached(encoder.now.at);
         let token = match &session.token {
             Some(token) => token.clone(),
             None if !is_offered => return Err(RequestError::Disabled),
@@ -262,12 +281,12 @@ impl Hub {
     }
 
     fn disable_recovery(&mut self, id: ConnectionId, is_logout: bool) -> Value {
-        if let Some((session, _)) = self.session_for_output(id) {
+        if let Some((session, _)) = self.session_marked_for_flush(id) {
             session.token = None;
             session.record.previous = None;
             session.replicated_seq = None;
-            if let (true, AttachmentState::Attached(attachment)) =
-                (is_logout, &mut session.attachment_state)
+            if let (true, ClientConnectionState::Attached(attachment)) =
+                (is_logout, &mut session.connection_state)
             {
                 attachment.close_after_flush = true;
                 session.record.subscriptions.clear();

@@ -4,26 +4,28 @@
 use serde_json::{Value, json};
 
 use super::Hub;
-use super::recover::{PendingRecovery, PreviousOwner};
+use super::recover::{PendingRecovery, PreviousOwnerNode};
 use crate::budget::WorkBudget;
 use crate::cache::ResendCache;
 use crate::encoder::{MessageEncoder, merge_objects};
 use crate::error::RequestError;
 use crate::feed::ChannelStore;
-use crate::session::{Attachment, AttachmentState, Session, SessionId, check_replay_possible};
+use crate::session::{
+    Attachment, ClientConnectionState, Session, SessionId, check_replay_possible,
+};
 use crate::{CloseReason, ConnectionId};
 
 impl Hub {
     /// Attaches the recovered session `name` to connection `id`, and returns the number of replayed messages.
-    pub(super) fn attach_recovered(
+    pub(super) fn attach_recovered_session(
         &mut self,
         id: ConnectionId,
         pending: &PendingRecovery,
         name: &SessionId,
-        origin: Option<&PreviousOwner>,
+        origin: Option<&PreviousOwnerNode>,
     ) -> Result<u64, RequestError> {
         let (resumption, now) = (&pending.params, self.encoder.now.at);
-        self.detach_session(name, CloseReason::TAKEN_OVER);
+        self.detach_session(name, CloseReason::SESSION_TAKEN_OVER);
         let previous = origin.map_or(&self.config.node, |it| &it.owner);
         let nodes = json!({ "node": self.config.node, "previous_node": previous });
         let fields = merge_objects(self.recovery_parameters(), nodes);
@@ -43,14 +45,14 @@ impl Hub {
         } else {
             resumption.last_seq
         };
-        session.attachment_state =
-            AttachmentState::Attached(Attachment::new(id, &session.cache, from, now));
+        session.connection_state =
+            ClientConnectionState::Attached(Attachment::new(id, &session.cache, from, now));
         let (replayed, barrier) = if gap.is_some() {
             (0, from + 1)
         } else {
             enqueue_missed_messages(session, from, &self.feeds, &mut self.encoder)
         };
-        if let AttachmentState::Attached(attachment) = &mut session.attachment_state {
+        if let ClientConnectionState::Attached(attachment) = &mut session.connection_state {
             attachment.replay_end_seq = barrier;
         }
         let subscriptions = session.record.subscriptions.iter();
@@ -82,7 +84,7 @@ fn enqueue_missed_messages(
         if it.is_owed {
             it.emit_log_entries(feeds, &mut out, &mut budget);
         } else {
-            it.enqueue_pending(feeds, &mut out, &mut budget);
+            it.enqueue_pending_messages(feeds, &mut out, &mut budget);
         }
     }
     let replayed = out.next_seq() - 1 - from;

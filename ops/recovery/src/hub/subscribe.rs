@@ -13,13 +13,12 @@ use crate::request::SubscriptionRequest;
 use crate::subscription::Subscription;
 use crate::{ConnectionId, Cursor, Role};
 
-/// Maximum number of subscriptions per session.
 pub(super) const MAX_SUBSCRIPTIONS: usize = 100;
 
 /// Maximum total size of a session's queries, which are replicated to the peer with each of its updates.
 const MAX_TOTAL_QUERY_BYTES: usize = 16 << 10;
 /// Minimum interval between two snapshot requests for one subscription.
-const MIN_SNAPSHOT_INTERVAL: Duration = Duration::from_secs(5);
+const MIN_SNAPSHOT_REQUEST_INTERVAL: Duration = Duration::from_secs(5);
 
 impl Hub {
     /// Checks that `role` permits the `requests`, and that they fit within the session's subscription limits.
@@ -35,7 +34,7 @@ impl Hub {
         {
             return Err(RequestError::Forbidden(index));
         }
-        let touched = self.session_for_output(id);
+        let touched = self.session_marked_for_flush(id);
         let old = touched.map(|(session, _)| session.record.subscriptions.as_slice());
         let old = old.unwrap_or_default();
         let topics = requests.iter().map(|request| &request.topic);
@@ -50,7 +49,6 @@ impl Hub {
         Ok(())
     }
 
-    /// Adds all requested subscriptions, or none if any of them is rejected.
     pub(super) fn subscribe(
         &mut self,
         id: ConnectionId,
@@ -71,7 +69,7 @@ impl Hub {
                 None => (Cursor::default(), false),
             };
             let (session, _) = self
-                .session_for_output(id)
+                .session_marked_for_flush(id)
                 .ok_or(RequestError::NotAuthorized)?;
             let (all, channel) = (&mut session.record.subscriptions, topic.channel);
             results.push(if let Some(old) = all.iter().find(|it| it.topic == topic) {
@@ -101,7 +99,7 @@ impl Hub {
         let is_selected = |it: &mut Subscription| {
             requests.is_none_or(|requests| requests.iter().any(|request| request.topic == it.topic))
         };
-        let ended = self.session_for_output(id).map(|(session, _)| {
+        let ended = self.session_marked_for_flush(id).map(|(session, _)| {
             let all = &mut session.record.subscriptions;
             all.extract_if(.., is_selected).collect::<Vec<_>>()
         });
@@ -110,13 +108,15 @@ impl Hub {
 
     pub(super) fn request_snapshot(&mut self, id: ConnectionId, topic: &Topic) -> RequestOutcome {
         let (session, encoder) = self
-            .session_for_output(id)
+            .session_marked_for_flush(id)
             .ok_or(RequestError::NotAuthorized)?;
         let mut all = session.record.subscriptions.iter_mut();
         let found = all.find(|it| it.topic == *topic && topic.channel.has_snapshot());
         let why = "there is no such subscription with a snapshot";
         let subscription = found.ok_or_else(|| RequestError::BadSubscription(0, why.to_owned()))?;
-        if let Some(next) = subscription.asked_at.map(|at| at + MIN_SNAPSHOT_INTERVAL)
+        if let Some(next) = subscription
+            .asked_at
+            .map(|at| at + MIN_SNAPSHOT_REQUEST_INTERVAL)
             && next > encoder.now.at
         {
             return Err(RequestError::RateLimited(next - encoder.now.at));

@@ -6,30 +6,30 @@ use std::time::Duration;
 use serde_json::json;
 use types::Instant;
 
-use super::{Hub, SWEEP_INTERVAL};
+use super::{Hub, TIMER_CHECK_INTERVAL};
 use crate::limits::per_address_limit_key;
 use crate::peer_message::RequestKind;
-use crate::session::{AttachmentState, Session};
+use crate::session::{ClientConnectionState, Session};
 use crate::{Action, CloseReason, ConnectionId, PeerLiveness};
 
 /// Time allowed for a new connection to send its first message.
 const FIRST_MESSAGE_TIMEOUT: Duration = Duration::from_secs(10);
 const SESSION_SETUP_TIMEOUT: Duration = Duration::from_mins(1);
 /// How long before its credential expires a client is warned.
-const CREDENTIAL_EXPIRY_NOTICE: Duration = Duration::from_mins(1);
+const WARN_BEFORE_CREDENTIAL_EXPIRY: Duration = Duration::from_mins(1);
 /// Maximum total size of the resend caches of all local sessions.
 const MAX_TOTAL_CACHE_BYTES: usize = 256 << 20;
 /// The period over which clients are redirected to the peer after a switchover.
-const REDIRECT_WINDOW: Duration = Duration::from_secs(2);
-/// The number of clients of one address that are redirected to the peer per period, and that period. The peer allows
-/// three recoveries in ten seconds, and one may need a retry.
+const TIME_TO_REDIRECT_ALL_CLIENTS: Duration = Duration::from_secs(2);
+/// The rate at which the clients of one address are redirected to the peer, as (number of clients, period). The peer
+/// allows an address three recoveries in ten seconds, and one of them is left for a retry.
 const REDIRECT_RATE_PER_ADDRESS: (u32, Duration) = (2, Duration::from_secs(11));
 
 impl Hub {
     /// The longest time between two redirects of clients to the peer after a switchover.
     pub const MAX_REDIRECT_INTERVAL: Duration = REDIRECT_RATE_PER_ADDRESS
         .1
-        .saturating_add(REDIRECT_WINDOW.saturating_mul(2));
+        .saturating_add(TIME_TO_REDIRECT_ALL_CLIENTS.saturating_mul(2));
 
     pub(super) fn tick(&mut self) {
         let now = self.encoder.now.at;
@@ -37,7 +37,7 @@ impl Hub {
             self.set_in_sync(false);
         }
         self.try_finish_recoveries();
-        if now < self.swept_at + SWEEP_INTERVAL {
+        if now < self.swept_at + TIMER_CHECK_INTERVAL {
             return;
         }
         self.swept_at = now;
@@ -46,7 +46,7 @@ impl Hub {
                 self.close_connection(id, close);
             }
         }
-        let is_over = |it: &Session| matches!(it.attachment_state, AttachmentState::Detached { until, .. } if until <= now);
+        let is_over = |it: &Session| matches!(it.connection_state, ClientConnectionState::Detached { until, .. } if until <= now);
         for id in self.session_ids(is_over) {
             self.end_session(&id);
         }
@@ -55,7 +55,7 @@ impl Hub {
         let dirty = &mut self.replicas.dirty_sessions;
         dirty.retain(|id| self.sessions.contains_key(id));
         self.recovery_limiters.retain(|_, it| !it.is_idle(now));
-        let wanted = self.subscribed_channels().channels;
+        let wanted = self.subscribed_channels().is_table_loaded_by_channel;
         self.feeds.tables.retain(|it, _| wanted.contains_key(it));
     }
 
@@ -64,7 +64,7 @@ impl Hub {
             return Ok(());
         };
         let session = connection.session.as_ref();
-        let attachment = session.and_then(|id| self.sessions.get(id)?.attachment());
+        let attachment = session.and_then(|id| self.sessions.get(id)?.attached_connection());
         let timeout = if connection.has_sent_request {
             SESSION_SETUP_TIMEOUT
         } else {
@@ -80,9 +80,14 @@ impl Hub {
             return Err(CloseReason::PING_TIMEOUT);
         }
         // Redirect only while the peer is in sync; otherwise the client could not recover its session there.
-        if connection.redirect_at.take_if(|at| *at <= now).is_some() && self.replicas.is_in_sync {
+        if connection
+            .redirect_to_peer_at
+            .take_if(|at| *at <= now)
+            .is_some()
+            && self.replicas.is_peer_in_sync
+        {
             self.send_goaway(id, "switchover", 0);
-            return Err(CloseReason::RESTART);
+            return Err(CloseReason::SERVICE_RESTART);
         }
         if now - connection.pinged_at >= self.config.limits.ping_interval {
             connection.pinged_at = now;
@@ -91,7 +96,7 @@ impl Hub {
         }
         match &mut connection.credential_expiry {
             Some((end, _)) if *end <= now => return Err(CloseReason::CREDENTIAL_EXPIRED),
-            Some((end, was_warned @ false)) if *end <= now + CREDENTIAL_EXPIRY_NOTICE => {
+            Some((end, was_warned @ false)) if *end <= now + WARN_BEFORE_CREDENTIAL_EXPIRY => {
                 *was_warned = true;
                 self.send_goaway(id, "credential_expiry", 0);
             }
@@ -108,13 +113,13 @@ impl Hub {
             && let Some(largest) = self
                 .sessions
                 .values_mut()
-                .max_by_key(|it| (it.attachment().is_none(), it.cache.bytes()))
+                .max_by_key(|it| (it.attached_connection().is_none(), it.cache.bytes()))
         {
             let (id, before) = (largest.record.id.clone(), largest.cache.bytes());
-            if let Some(flushed) = largest.attachment().map(|it| it.flushed_seq)
+            if let Some(flushed) = largest.attached_connection().map(|it| it.flushed_seq)
                 && flushed > largest.cache.last_evicted_seq()
             {
-                largest.cache.evict_through(flushed);
+                largest.cache.evict_up_to_seq(flushed);
                 bytes -= before - largest.cache.bytes();
             } else {
                 self.detach_session(&id, CloseReason::SLOW_CONSUMER);
@@ -129,20 +134,22 @@ impl Hub {
     pub(super) fn schedule_redirects(&mut self, at: Option<Instant>) {
         let (now, mut clients_per_address) = (self.encoder.now.at, BTreeMap::<_, u32>::new());
         // Ignore an old switchover request: it did not cause this loss of the active role.
-        let at = at.filter(|at| now.saturating_since(*at) < REDIRECT_WINDOW);
+        let at = at.filter(|at| now.saturating_since(*at) < TIME_TO_REDIRECT_ALL_CLIENTS);
         for connection in self.connections.values_mut() {
             let id = connection.session.as_ref();
             let session = id.and_then(|id| self.sessions.get(id));
             let follows = at.is_some_and(|at| connection.opened_at < at)
                 && session.is_some_and(Session::is_recoverable);
-            connection.redirect_at = follows.then(|| {
+            connection.redirect_to_peer_at = follows.then(|| {
                 let key = per_address_limit_key(connection.address);
                 let before = clients_per_address.entry(key).or_default();
                 let waves = *before / REDIRECT_RATE_PER_ADDRESS.0;
-                *before += u32::from(!self.config.limits.is_trusted_address(connection.address));
-                let wait = u64::try_from(self.encoder.next_random() % REDIRECT_WINDOW.as_millis())
-                    .unwrap_or_default();
-                now + (REDIRECT_RATE_PER_ADDRESS.1 + REDIRECT_WINDOW) * waves
+                *before += u32::from(!self.config.limits.is_exempt_from_limits(connection.address));
+                let wait = u64::try_from(
+                    self.encoder.next_random() % TIME_TO_REDIRECT_ALL_CLIENTS.as_millis(),
+                )
+                .unwrap_or_default();
+                now + (REDIRECT_RATE_PER_ADDRESS.1 + TIME_TO_REDIRECT_ALL_CLIENTS) * waves
                     + Duration::from_millis(wait)
             });
         }
@@ -158,7 +165,7 @@ impl Hub {
         for id in self.connections.keys().copied().collect::<Vec<_>>() {
             let spread = self.encoder.next_random() % 250;
             self.send_goaway(id, "shutdown", spread);
-            self.close_connection(id, CloseReason::RESTART);
+            self.close_connection(id, CloseReason::SERVICE_RESTART);
         }
         self.sessions.clear();
     }
@@ -170,6 +177,6 @@ impl Hub {
             "kind": "notice", "type": "goaway", "reason": reason, "reconnect_in_ms": reconnect_in_ms,
             "recovery_endpoints": others.collect::<Vec<_>>(),
         });
-        self.send_unsequenced(id, &notice);
+        self.send_without_seq(id, &notice);
     }
 }

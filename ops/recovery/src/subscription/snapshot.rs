@@ -4,15 +4,15 @@ use std::borrow::Cow;
 
 use serde_json::{Value, json};
 
-use super::{SnapshotTiming, Subscription, series_value};
+use super::{SnapshotTiming, Subscription, metric_series_value};
 use crate::budget::WorkBudget;
 use crate::encoder::merge_objects;
 use crate::feed::{ChannelStore, ChannelTable};
 use crate::session::Outbox;
-use crate::{Backfill, Channel, Role};
+use crate::{Channel, MetricBackfill, Role};
 
 /// Maximum size of the rows in one snapshot part. A message is limited to 256 KiB.
-const MAX_PART_BYTES: usize = 64 << 10;
+const MAX_SNAPSHOT_PART_BYTES: usize = 64 << 10;
 
 impl Subscription {
     /// Appends the pending snapshot to `out`, if the channel's table is available.
@@ -25,11 +25,11 @@ impl Subscription {
         if let Some(table) = feeds.tables.get(&self.topic.channel)
             && self.is_owed
             && !self.wants_past
-            && budget.try_charge_item(self.weight)
+            && budget.try_charge_for_examined_item(self.weight)
         {
             let shown = self.emit_snapshot(table, Value::Null, None, out);
-            budget.charge_filtering(table.rows.len(), self.weight);
-            budget.charge_rows(shown, self.weight);
+            budget.charge_for_filtering_rows(table.rows.len(), self.weight);
+            budget.charge_for_sending_rows(shown, self.weight);
         }
     }
 
@@ -37,7 +37,7 @@ impl Subscription {
     /// client gets no history, which would only add to its backlog.
     pub(crate) fn emit_snapshot_with_backfill(
         &mut self,
-        history: Option<&Backfill>,
+        history: Option<&MetricBackfill>,
         feeds: &ChannelStore,
         out: &mut Outbox<'_>,
     ) {
@@ -59,7 +59,7 @@ impl Subscription {
         &mut self,
         table: &ChannelTable,
         more: Value,
-        history: Option<&Backfill>,
+        history: Option<&MetricBackfill>,
         out: &mut Outbox<'_>,
     ) -> usize {
         let rows = self.matching_rows(table);
@@ -74,7 +74,7 @@ impl Subscription {
         let id = format!("s-{}", out.next_seq());
         let mut head = merge_objects(json!({ "id": id, "parts": parts.len() }), more);
         if self.topic.channel.carries_event_log() {
-            let as_of = self.cursor.intersection(&table.as_of).last_bookmark();
+            let as_of = self.cursor.min_per_stream(&table.as_of).last_bookmark();
             head = merge_objects(head, json!({ "as_of": as_of }));
         }
         for (number, items) in (1..).zip(&parts) {
@@ -83,7 +83,9 @@ impl Subscription {
             self.snapshot_end = self.emit_event(&kind, fields, Role::Anonymous, out);
         }
         if self.topic.channel == Channel::Metrics {
-            let series = rows.iter().map(|row| (row.key.clone(), series_value(row)));
+            let series = rows
+                .iter()
+                .map(|row| (row.key.clone(), metric_series_value(row)));
             self.series = series.collect();
         }
         (self.is_owed, self.due, self.tick) = (false, SnapshotTiming::WhenBudgetAllows, None);
@@ -92,12 +94,12 @@ impl Subscription {
     }
 }
 
-/// Splits `items` into parts of about `MAX_PART_BYTES` bytes. Always returns at least one part.
+/// Splits `items` into parts of about `MAX_SNAPSHOT_PART_BYTES` bytes. Always returns at least one part.
 fn split_into_parts<'a>(items: impl Iterator<Item = Cow<'a, Value>>) -> Vec<Vec<Cow<'a, Value>>> {
     let (mut parts, mut part, mut bytes) = (Vec::new(), Vec::new(), 0);
     for item in items {
         let length = item.to_string().len();
-        if bytes + length > MAX_PART_BYTES && !part.is_empty() {
+        if bytes + length > MAX_SNAPSHOT_PART_BYTES && !part.is_empty() {
             parts.push(std::mem::take(&mut part));
             bytes = 0;
         }

@@ -5,7 +5,9 @@ use std::time::Duration;
 use recovery::{Channel, Cursor, Event};
 use serde_json::{Value, json};
 
-use crate::harness::{A, B, Harness, MESSAGES_EVICTED_ERROR, TOKEN_UNKNOWN_ERROR, test_row};
+use crate::harness::{
+    Harness, MESSAGES_EVICTED_ERROR, NODE_A, NODE_B, TOKEN_UNKNOWN_ERROR, test_row,
+};
 
 const fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)
@@ -26,21 +28,24 @@ fn c10_enabling_recovery_is_rate_limited_to_once_in_ten_seconds() {
         json!({ "type": "enable_session_recovery" }),
     );
     world.advance_time(ms(9_900));
-    assert_eq!(world.send(id, &enable)["retry_after_ms"], 100);
+    assert_eq!(world.send_request(id, &enable)["retry_after_ms"], 100);
     world.advance_time(ms(100));
-    assert_eq!(world.send(id, &enable)["recovery_token"], token);
+    assert_eq!(world.send_request(id, &enable)["recovery_token"], token);
 }
 
 #[test]
 fn c22_replayed_messages_recovery_response_and_live_events_are_numbered_consecutively() {
     let mut world = Harness::new();
     let (id, token) = world.open_session("events");
-    world.log_events(8);
+    world.append_event_log_entries(8);
     world.disconnect(id);
-    world.log_events(2);
-    let (id, response) = world.recover(A, &token, 11);
-    world.log_events(1);
-    assert_eq!(sequence_numbers(&world.received(id)), [12, 13, 14, 15]);
+    world.append_event_log_entries(2);
+    let (id, response) = world.reconnect_and_recover(NODE_A, &token, 11);
+    world.append_event_log_entries(1);
+    assert_eq!(
+        sequence_numbers(&world.received_messages(id)),
+        [12, 13, 14, 15]
+    );
     assert_eq!(
         [
             &response["last_seq_id"],
@@ -58,7 +63,10 @@ fn c25_c66_recovery_succeeds_after_an_idle_day_and_a_wall_clock_jump() {
     world.disconnect(id);
     world.now.unix_ms += 3_600_000;
     world.advance_time(ms(1_000));
-    assert_eq!(world.recover(A, &token, 3).1["success"], true);
+    assert_eq!(
+        world.reconnect_and_recover(NODE_A, &token, 3).1["success"],
+        true
+    );
 }
 
 #[test]
@@ -66,21 +74,24 @@ fn c32_c39_c46_replay_blocks_a_second_recovery_and_precedes_new_messages() {
     let mut world = Harness::new();
     let (id, token) = world.open_session("events");
     world.disconnect(id);
-    world.log_events(100);
-    let [first, second] = [world.open_connection(A, 1), world.open_connection(A, 1)];
+    world.append_event_log_entries(100);
+    let [first, second] = [
+        world.open_connection(NODE_A, 1),
+        world.open_connection(NODE_A, 1),
+    ];
     for id in [first, second] {
-        world.set_stalled(id, true);
+        world.set_socket_stalled(id, true);
     }
-    world.recover_on(first, &token, 3);
+    world.recover_on_connection(first, &token, 3);
     assert_eq!(
-        world.recover(A, &token, 3).1["error"],
+        world.reconnect_and_recover(NODE_A, &token, 3).1["error"],
         "Recovery token is already in use"
     );
     world.disconnect(first);
-    world.recover_on(second, &token, 3);
-    world.log_events(100);
-    world.set_stalled(second, false);
-    let got = world.received(second);
+    world.recover_on_connection(second, &token, 3);
+    world.append_event_log_entries(100);
+    world.set_socket_stalled(second, false);
+    let got = world.received_messages(second);
     assert_eq!(sequence_numbers(&got), (4..=205).collect::<Vec<_>>());
     assert!(
         world.sockets[&second]
@@ -100,7 +111,10 @@ fn c34_detached_session_expires_after_30_seconds() {
         let (id, token) = world.open_session("events");
         world.disconnect(id);
         world.advance_time(ms(away));
-        assert_eq!(world.recover(A, &token, 3).1["error"], error);
+        assert_eq!(
+            world.reconnect_and_recover(NODE_A, &token, 3).1["error"],
+            error
+        );
     }
 }
 
@@ -110,8 +124,11 @@ fn c36_recovery_replays_1000_missed_messages_but_fails_at_1001() {
         let mut world = Harness::new();
         let (id, token) = world.open_session("events");
         world.disconnect(id);
-        world.log_events(missed);
-        assert_eq!(world.recover(A, &token, 3).1["error"], error);
+        world.append_event_log_entries(missed);
+        assert_eq!(
+            world.reconnect_and_recover(NODE_A, &token, 3).1["error"],
+            error
+        );
     }
 }
 
@@ -128,8 +145,8 @@ fn c42_rate_limited_clients_behind_one_address_all_recover_in_order() {
     while !waiting.is_empty() {
         let ((old, token), at) = waiting.remove(0);
         world.advance_time(at.saturating_since(world.now.at));
-        let id = world.open_connection(A, 9);
-        let response = world.recover_on(id, &token, 3);
+        let id = world.open_connection(NODE_A, 9);
+        let response = world.recover_on_connection(id, &token, 3);
         if let Some(after) = response["retry_after_ms"].as_u64() {
             world.disconnect(id);
             waiting.push(((old, token), world.now.at + ms(after)));
@@ -147,14 +164,14 @@ fn c47_c48_partly_received_snapshot_is_resent_after_recovery() {
         let mut world = Harness::new();
         let (id, token) = world.open_session("routes");
         let rows = (0..10).map(|key| test_row(&key.to_string(), "x".repeat(100_000), true));
-        world.handle(
-            A,
+        world.handle_hub_event(
+            NODE_A,
             Event::ChannelState(Channel::Routes, rows.collect(), Cursor::default()),
         );
         world.disconnect(id);
-        let (id, response) = world.recover(A, &token, 3 + handled);
+        let (id, response) = world.reconnect_and_recover(NODE_A, &token, 3 + handled);
         let parts: Vec<_> = world
-            .received(id)
+            .received_messages(id)
             .iter()
             .filter_map(|it| it["snapshot"]["part"].as_u64())
             .collect();
@@ -174,8 +191,8 @@ fn c60_lagging_client_gets_latest_state_and_all_transitions_and_stalled_client_i
     let mut world = Harness::new();
     let ((slow, token), (quick, _)) = (world.open_session("vrrp"), world.open_session("vrrp"));
     let update_table = |world: &mut Harness, n: u64| {
-        world.handle(
-            A,
+        world.handle_hub_event(
+            NODE_A,
             Event::ChannelState(
                 Channel::Vrrp,
                 vec![
@@ -186,28 +203,32 @@ fn c60_lagging_client_gets_latest_state_and_all_transitions_and_stalled_client_i
             ),
         );
     };
-    world.set_stalled(slow, true);
+    world.set_socket_stalled(slow, true);
     (0..=1_000).for_each(|n| update_table(&mut world, n));
-    world.set_stalled(slow, false);
+    world.set_socket_stalled(slow, false);
     let states = |id| {
         world
-            .received(id)
+            .received_messages(id)
             .iter()
             .filter(|it| it["data"]["key"] == "state")
             .count()
     };
     assert_eq!(
-        [states(slow), states(quick), world.received(quick).len()],
+        [
+            states(slow),
+            states(quick),
+            world.received_messages(quick).len()
+        ],
         [10, 10, 1_014]
     );
     assert!(
-        world.received(slow).len() < 220
+        world.received_messages(slow).len() < 220
             && world.last_message(slow)["conflated"].as_u64() > Some(700)
     );
     assert_eq!(world.last_message(slow)["data"]["value"], 1_000);
 
     let handled = world.last_message(slow)["seq_id"].as_u64().unwrap();
-    world.set_stalled(slow, true);
+    world.set_socket_stalled(slow, true);
     update_table(&mut world, 1_001);
     world.advance_time(ms(10_000));
     assert_eq!(
@@ -218,7 +239,7 @@ fn c60_lagging_client_gets_latest_state_and_all_transitions_and_stalled_client_i
         [Some(4408), None]
     );
     assert_eq!(
-        world.recover(A, &token, handled).1["buffered_messages_count"],
+        world.reconnect_and_recover(NODE_A, &token, handled).1["buffered_messages_count"],
         1
     );
 }
@@ -230,15 +251,15 @@ fn c63_500_full_resend_caches_fit_the_memory_limit_and_are_freed_after_the_ttl()
         let (id, _) = world.open_session("events");
         world.disconnect(id);
     }
-    world.log_events(1_010);
-    world.run_deadlines(ms(5_000));
-    let full = world.hubs[A].stats();
+    world.append_event_log_entries(1_010);
+    world.run_timers_counting_messages(ms(5_000));
+    let full = world.hubs[NODE_A].stats();
     assert!(
         full.detached_sessions == 500 && (100 << 20..256 << 20).contains(&full.cached_bytes),
         "{full:?}"
     );
     world.advance_time(ms(30_000));
-    let empty = world.hubs[A].stats();
+    let empty = world.hubs[NODE_A].stats();
     assert_eq!((empty.detached_sessions, empty.cached_bytes), (0, 0));
 }
 
@@ -251,19 +272,25 @@ fn a_client_that_answers_no_ping_is_detached_after_35_seconds() {
     assert_eq!(world.sockets[&id].close_code, None);
     world.advance_time(ms(1_000));
     assert_eq!(world.sockets[&id].close_code, Some(1001));
-    assert_eq!(world.recover(A, &token, 3).1["success"], true);
+    assert_eq!(
+        world.reconnect_and_recover(NODE_A, &token, 3).1["success"],
+        true
+    );
 }
 
 #[test]
 fn client_is_warned_one_minute_before_its_credential_expires() {
     let mut world = Harness::new();
-    let id = world.open_connection(A, 1);
-    world.send(id, &json!({ "type": "auth", "api_key": "brief" }));
+    let id = world.open_connection(NODE_A, 1);
+    world.send_request(id, &json!({ "type": "auth", "api_key": "brief" }));
     world.advance_time(ms(40_000));
     assert_eq!(world.last_message(id)["reason"], "credential_expiry");
     world.advance_time(ms(60_000));
     assert_eq!(
-        (world.received(id).len(), world.sockets[&id].close_code),
+        (
+            world.received_messages(id).len(),
+            world.sockets[&id].close_code
+        ),
         (2, Some(4401))
     );
 }
@@ -272,7 +299,7 @@ fn client_is_warned_one_minute_before_its_credential_expires() {
 fn oldest_unauthenticated_connection_is_evicted_at_the_connection_limit() {
     let mut world = Harness::new();
     let (known, _) = world.open_session("events");
-    let unauthenticated: Vec<_> = (1..500).map(|_| world.open_connection(A, 1)).collect();
+    let unauthenticated: Vec<_> = (1..500).map(|_| world.open_connection(NODE_A, 1)).collect();
     let (late, token) = world.open_session("events");
     assert_eq!(
         [known, unauthenticated[0], unauthenticated[1], late]
@@ -283,26 +310,26 @@ fn oldest_unauthenticated_connection_is_evicted_at_the_connection_limit() {
 }
 
 #[test]
-fn resume_from_a_position_includes_peer_entries_that_arrived_late() {
+fn resuming_the_event_log_includes_peer_entries_that_arrived_late() {
     let mut world = Harness::new();
     let (id, _) = world.open_session("events");
-    let late = world.new_log_entry(B);
-    world.log_events(1);
+    let late = world.new_log_entry(NODE_B);
+    world.append_event_log_entries(1);
     let position = world.last_message(id)["position"].clone();
-    world.handle(A, Event::LogAppended(vec![late]));
+    world.handle_hub_event(NODE_A, Event::LogAppended(vec![late]));
     let (id, _) = world.open_session("system");
-    let event = world.send(id, &json!({ "type": "subscribe", "subscriptions": [{ "channel": "events", "since": position }] }));
+    let event = world.send_request(id, &json!({ "type": "subscribe", "subscriptions": [{ "channel": "events", "since": position }] }));
     assert_eq!(
-        (world.received(id).len(), &event["data"]["n"]),
+        (world.received_messages(id).len(), &event["data"]["n"]),
         (5, &json!(1))
     );
 }
 
 #[test]
-fn oversized_resume_position_is_rejected() {
+fn oversized_event_log_resume_position_is_rejected() {
     let mut world = Harness::new();
     let (id, _) = world.open_session("events");
-    world.log_events(1);
+    world.append_event_log_entries(1);
     let mut since = world.last_message(id)["position"].clone();
     for (beside, is_taken) in [
         (json!({ "1": 1, "2": 1, "3": 1, "4": 1 }), true),
@@ -310,7 +337,7 @@ fn oversized_resume_position_is_rejected() {
         (json!({ "n".repeat(129): 1 }), false),
     ] {
         since["beside"] = beside;
-        let response = world.send(id, &json!({ "type": "subscribe", "subscriptions": [{ "channel": "events", "since": since }] }));
+        let response = world.send_request(id, &json!({ "type": "subscribe", "subscriptions": [{ "channel": "events", "since": since }] }));
         assert_eq!(response["success"], is_taken, "{response}");
     }
 }
@@ -320,7 +347,7 @@ fn c52_duplicate_request_gets_the_stored_response_or_an_error_once_it_is_evicted
     let mut world = Harness::new();
     let (id, _) = world.open_session("events");
     let mut ask = |number: u64| {
-        world.send(id, &json!({ "type": if number == 3 { "dance" } else { "list_subscriptions" }, "client_seq": number }))
+        world.send_request(id, &json!({ "type": if number == 3 { "dance" } else { "list_subscriptions" }, "client_seq": number }))
     };
     let codes = [1, 2, 3, 4, 5, 4, 3, 1].map(|number| ask(number)["code"].clone());
     assert_eq!(

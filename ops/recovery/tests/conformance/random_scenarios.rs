@@ -6,11 +6,11 @@ use proptest::prelude::*;
 use recovery::{ConnectionId, Entry, Event, PeerLiveness, Request};
 use serde_json::{Value, json};
 
-use crate::harness::{A, B, Harness};
+use crate::harness::{Harness, NODE_A, NODE_B};
 
 #[derive(Clone, Copy, Debug)]
 enum Step {
-    /// The node with the first index logs the given number of entries, which its peer receives later.
+    /// A node logs entries, which its peer receives later. The fields are the node's index and the number of entries.
     LogEvents(usize, usize),
     /// The nodes exchange their log entries.
     ExchangeLogs,
@@ -43,7 +43,7 @@ struct Scenario {
 impl Scenario {
     fn new(mut harness: Harness) -> Self {
         let (connection, token) = harness.open_session("events");
-        harness.manual_delivery = true;
+        harness.delivers_peer_messages_manually = true;
         Self {
             harness,
             connection,
@@ -67,22 +67,25 @@ impl Scenario {
                     .map(|_| self.harness.new_log_entry(node))
                     .collect();
                 self.undelivered[1 - node].extend(entries.clone());
-                self.harness.handle(node, Event::LogAppended(entries));
+                self.harness
+                    .handle_hub_event(node, Event::LogAppended(entries));
             }
-            Step::ExchangeLogs => [A, B].into_iter().for_each(|node| {
-                self.harness.handle(
+            Step::ExchangeLogs => [NODE_A, NODE_B].into_iter().for_each(|node| {
+                self.harness.handle_hub_event(
                     node,
                     Event::LogAppended(std::mem::take(&mut self.undelivered[node])),
                 );
             }),
-            Step::DeliverPeerMessage => drop(self.harness.deliver_next(true)),
+            Step::DeliverPeerMessage => drop(self.harness.deliver_or_drop_peer_message(true)),
             Step::ReadMessages(max_count) => self.read_messages(max_count),
-            Step::SetStalled(is_stuck) => self.harness.set_stalled(self.connection, is_stuck),
+            Step::SetStalled(is_stuck) => {
+                self.harness.set_socket_stalled(self.connection, is_stuck);
+            }
             Step::SendPing => {
                 self.run_until_idle();
                 self.harness.now.at += Duration::from_millis(50);
                 self.harness
-                    .send(self.connection, &json!({ "type": "ping" }));
+                    .send_request(self.connection, &json!({ "type": "ping" }));
             }
             Step::Reconnect(node, is_noticed) => {
                 // Catch up first: a client that is silently disconnected during a recovery must wait for the ping
@@ -99,21 +102,21 @@ impl Scenario {
                 self.run_until_idle();
                 let node = self.connected_node();
                 self.apply_step(Step::LogEvents(node, 3));
-                (0..self.harness.log.len() % 4)
+                (0..self.harness.event_log.len() % 4)
                     .for_each(|_| self.apply_step(Step::DeliverPeerMessage));
-                self.read_messages(self.harness.log.len() % 3);
-                self.kill_owner(is_noticed);
+                self.read_messages(self.harness.event_log.len() % 3);
+                self.crash_session_owner_node(is_noticed);
             }
         }
     }
 
-    fn kill_owner(&mut self, is_noticed: bool) {
+    fn crash_session_owner_node(&mut self, is_noticed: bool) {
         let node = self.connected_node();
         self.harness.crash_and_restart(node);
         self.undelivered[node].clear();
         if is_noticed {
             self.harness
-                .handle(1 - node, Event::Peer(PeerLiveness::Dead));
+                .handle_hub_event(1 - node, Event::Peer(PeerLiveness::Dead));
         }
         self.reconnect_to(1 - node);
         self.harness.connect_peers();
@@ -123,7 +126,7 @@ impl Scenario {
         (self.connection, self.frames_read, self.resumed_from) =
             (self.harness.open_connection(node, 1), 0, self.last_seq);
         self.harness
-            .recover_on(self.connection, &self.token, self.last_seq);
+            .recover_on_connection(self.connection, &self.token, self.last_seq);
     }
 
     fn read_messages(&mut self, max_count: usize) {
@@ -160,23 +163,23 @@ impl Scenario {
     /// Runs until no message is in transit and the client has read everything.
     fn run_until_idle(&mut self) {
         for _ in 0..3 {
-            self.harness.set_stalled(self.connection, false);
-            while self.harness.deliver_next(true) {}
+            self.harness.set_socket_stalled(self.connection, false);
+            while self.harness.deliver_or_drop_peer_message(true) {}
             self.read_messages(usize::MAX);
-            while self.harness.deliver_next(true) {}
+            while self.harness.deliver_or_drop_peer_message(true) {}
             self.harness.advance_time(Duration::from_secs(1));
         }
-        while self.harness.deliver_next(true) {}
+        while self.harness.deliver_or_drop_peer_message(true) {}
         self.read_messages(usize::MAX);
     }
 
     /// Asserts that the client received each entry exactly once, and each node's entries in order.
-    fn assert_exactly_once(mut self) {
+    fn assert_each_event_received_once(mut self) {
         self.apply_step(Step::ExchangeLogs);
         self.run_until_idle();
         let mut all: Vec<_> = self
             .harness
-            .log
+            .event_log
             .iter()
             .map(|it| (it.position.epoch.clone(), it.position.offset))
             .collect();
@@ -243,7 +246,7 @@ proptest! {
         for step in steps {
             scenario.apply_step(step);
         }
-        scenario.assert_exactly_once();
+        scenario.assert_each_event_received_once();
     }
 }
 
@@ -256,19 +259,19 @@ proptest! {
         for step in steps {
             scenario.apply_step(step);
         }
-        scenario.assert_exactly_once();
+        scenario.assert_each_event_received_once();
     }
 
     #[test]
     fn c64_random_requests_cause_no_sequence_gap_and_no_recovery_on_a_used_connection(requests in proptest::collection::vec(request_strategy(), 0..40), text in ".*") {
         let mut world = Harness::connected_pair();
-        let id = world.open_connection(A, 1);
-        world.handle(A, Event::ClientRequest(id, Request::parse(&text), None));
+        let id = world.open_connection(NODE_A, 1);
+        world.handle_hub_event(NODE_A, Event::ClientRequest(id, Request::parse(&text), None));
         for request in &requests {
-            world.send(id, request);
-            world.log_events(1);
+            world.send_request(id, request);
+            world.append_event_log_entries(1);
         }
-        let got = world.received(id);
+        let got = world.received_messages(id);
         let numbers: Vec<_> = got.iter().filter_map(|it| it["seq_id"].as_u64()).collect();
         prop_assert!(numbers.iter().zip(1..).all(|(seq, due)| *seq == due));
         let mut recoveries = got.iter().filter(|it| it["type"] == "recover_session");
@@ -292,14 +295,14 @@ proptest! {
             (0..deliveries).for_each(|_| scenario.apply_step(Step::DeliverPeerMessage));
             scenario.read_messages(read);
             if number == fatal {
-                scenario.kill_owner(is_noticed);
+                scenario.crash_session_owner_node(is_noticed);
             }
             // Otherwise the client would soon lag by more than the cache holds.
             if number % 8 == 7 {
                 scenario.run_until_idle();
             }
         }
-        scenario.assert_exactly_once();
+        scenario.assert_each_event_received_once();
     }
 }
 
@@ -321,20 +324,20 @@ fn c64_first_failing_recovery_check_determines_the_error() {
     for failing in 1..1_u32 << codes.len() {
         let (mut world, fails) = (Harness::new(), |check: u32| failing >> check & 1 == 1);
         let (old, token) = world.open_session("events");
-        world.send(old, &json!({ "type": "ack", "last_seq_id": 2 }));
+        world.send_request(old, &json!({ "type": "ack", "last_seq_id": 2 }));
         if fails(6) {
-            let other = world.open_connection(A, 1);
-            world.set_stalled(other, true);
-            world.recover_on(other, &token, 3);
+            let other = world.open_connection(NODE_A, 1);
+            world.set_socket_stalled(other, true);
+            world.recover_on_connection(other, &token, 3);
         }
-        let id = world.open_connection(A, 1);
+        let id = world.open_connection(NODE_A, 1);
         let before = [
             json!({ "type": "auth", "api_key": "key" }),
             json!({ "type": "subscribe", "subscriptions": [{ "channel": "system" }] }),
             json!({ "type": "ping" }),
         ];
         for (request, _) in before.iter().zip(0..).filter(|(_, check)| fails(*check)) {
-            world.send(id, request);
+            world.send_request(id, request);
         }
         let request = json!({
             "type": "recover_session", "recovery_token": token, "on_gap": if fails(3) { "guess" } else { "error" },
@@ -342,7 +345,7 @@ fn c64_first_failing_recovery_check_determines_the_error() {
             "last_seq_id": if fails(7) { 99 } else if fails(8) { 1 } else { 3 },
         });
         assert_eq!(
-            world.send(id, &request)["code"],
+            world.send_request(id, &request)["code"],
             codes[failing.trailing_zeros() as usize],
             "{failing:b}"
         );

@@ -29,7 +29,7 @@ pub struct SessionFilter {
     /// Selects only the session with this ID.
     pub id: Option<SessionId>,
     /// Whether to list the sessions with the highest bandwidth instead of the oldest.
-    pub top_bandwidth: bool,
+    pub sort_by_bandwidth: bool,
 }
 
 /// Why a filter is invalid.
@@ -130,7 +130,7 @@ impl TryFrom<ShowSessionsRequest> for SessionFilter {
         Ok(Self {
             limit: row_limit(request.limit),
             svr_only: request.by_peer,
-            top_bandwidth: request.top_bandwidth,
+            sort_by_bandwidth: request.top_bandwidth,
             id: request.id.map(parse_session_id).transpose()?,
             service: request.service.map(Name::from),
             tenant: request.tenant.map(Name::from),
@@ -160,7 +160,7 @@ impl TryFrom<DeleteSessionsRequest> for SessionFilter {
 impl SessionFilter {
     /// Whether `record` matches the filter.
     pub fn matches(&self, record: &SessionRecord) -> bool {
-        let context = record.original_key();
+        let context = record.original_flow_key();
         let ends = [
             context.src,
             record.forward.src,

@@ -32,13 +32,13 @@ impl SessionCollector {
     }
 
     /// Considers one more session of the table, with its `bandwidth` in bits per second.
-    pub fn add_candidate(&mut self, record: SessionRecord, bandwidth: u64) {
+    pub fn add_if_matching(&mut self, record: SessionRecord, bandwidth: u64) {
         self.total += 1;
-        if !self.filter.matches(&record) || (self.filter.top_bandwidth && bandwidth == 0) {
+        if !self.filter.matches(&record) || (self.filter.sort_by_bandwidth && bandwidth == 0) {
             return;
         }
         self.matched += 1;
-        let rank = if self.filter.top_bandwidth {
+        let rank = if self.filter.sort_by_bandwidth {
             (u64::MAX - bandwidth, record.id)
         } else {
             (record.opened_unix_ms, record.id)
@@ -55,7 +55,7 @@ impl SessionCollector {
     }
 
     /// The IDs of the selected sessions, oldest or busiest first.
-    pub fn ids(&self) -> Vec<SessionId> {
+    pub fn selected_session_ids(&self) -> Vec<SessionId> {
         self.selected.keys().map(|(_, id)| *id).collect()
     }
 
@@ -95,7 +95,11 @@ fn session_to_proto(
     };
     let forward = Flow {
         volume: volume(Direction::Forward),
-        ..flow_to_proto(&record.forward, name(record.ingress), record.source_nat())
+        ..flow_to_proto(
+            &record.forward,
+            name(record.ingress),
+            record.translated_source(),
+        )
     };
     let is_redirected = record.peering.is_none() && record.reverse.src != record.forward.dst;
     let nat = is_redirected.then_some(record.forward.dst);
@@ -108,7 +112,7 @@ fn session_to_proto(
         id: record.id.to_string(),
         service: record.service.to_string(),
         tenant: record.tenant.as_ref().map(Name::to_string),
-        protocol: record.original_key().protocol.to_string(),
+        protocol: record.original_flow_key().protocol.to_string(),
         state: session_state_name(record).to_owned(),
         owner: u32::from(record.owner.0),
         epoch: record.epoch.to_string(),
@@ -117,12 +121,12 @@ fn session_to_proto(
         uptime_ms: now_unix_ms.saturating_sub(record.opened_unix_ms),
         forward: Some(forward),
         reverse: Some(reverse),
-        peer: peering.map(|it| peering_to_proto(record, it)),
+        peer: peering.map(|it| svr_info_to_proto(record, it)),
         ..Session::default()
     }
 }
 
-fn peering_to_proto(record: &SessionRecord, peering: &SvrSessionInfo) -> SessionPeer {
+fn svr_info_to_proto(record: &SessionRecord, peering: &SvrSessionInfo) -> SessionPeer {
     let arriving = match peering.end {
         SvrRole::Initiator => record.reverse,
         SvrRole::Responder => record.forward,
@@ -232,7 +236,7 @@ pub(super) mod tests {
         let mut selection = SessionCollector::new(filter);
         records
             .into_iter()
-            .for_each(|it| selection.add_candidate(it, 0));
+            .for_each(|it| selection.add_if_matching(it, 0));
         let volume = |id: SessionId, direction| {
             (id == SessionId(1) && direction == Direction::Forward).then_some(TrafficCounts {
                 packets: 3,
@@ -307,9 +311,12 @@ pub(super) mod tests {
             ..ShowSessionsRequest::default()
         }));
         for (id, bandwidth) in [(1, 80), (2, 0), (3, 8), (4, 800)] {
-            selection.add_candidate(test_session_record(id, 5000), bandwidth);
+            selection.add_if_matching(test_session_record(id, 5000), bandwidth);
         }
-        assert_eq!(selection.ids(), [SessionId(4), SessionId(1)]);
+        assert_eq!(
+            selection.selected_session_ids(),
+            [SessionId(4), SessionId(1)]
+        );
         let reply = selection.into_reply(0, interface_name, |_, _| None);
         assert_eq!((reply.matched, reply.sessions[0].bits_per_second), (3, 800));
     }

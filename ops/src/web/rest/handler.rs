@@ -8,7 +8,7 @@ use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName, Method, StatusCode, header};
 use axum::response::{AppendHeaders, IntoResponse as _, Response};
 use proto::call::RouteKind;
-use runtime::trace::{SPAN_TARGET, TraceContext};
+use runtime::trace::{EXPORTED_SPAN_TARGET, TraceContext};
 use serde_json::{Map, Value};
 use tonic::Code;
 use tracing::Instrument as _;
@@ -17,7 +17,7 @@ use types::access::Caller;
 
 use super::routes::{self, API_BASE_PATH, Route};
 use crate::rpc::{MAX_REQUEST_BYTES, json};
-use crate::web::port::CompletedCall;
+use crate::web::port::CompletedRestCall;
 use crate::web::problem::ProblemDetails;
 use crate::web::state::{HttpState, header_text};
 
@@ -25,7 +25,7 @@ use crate::web::state::{HttpState, header_text};
 pub(in crate::web) const DEFAULT_PAGE_ROWS: u64 = 100;
 pub(in crate::web) const MAX_PAGE_ROWS: u64 = 1_000;
 pub(in crate::web) const MAX_OFFSET: u64 = 10_000;
-const BODY_TIMEOUT: Duration = Duration::from_secs(10);
+const BODY_READ_TIMEOUT: Duration = Duration::from_secs(10);
 /// Delay before serving a page at a large offset. Such a page reads all preceding rows on the shared server thread, so
 /// other clients need time in between.
 const LARGE_OFFSET_PAGE_DELAY: Duration = Duration::from_millis(10);
@@ -46,7 +46,7 @@ pub(in crate::web) async fn handle_rest_call(
     let span = TraceContext::from_header(header_text(request.headers(), "traceparent"))
         .create_child_span(|| {
             tracing::info_span!(
-                target: SPAN_TARGET,
+                target: EXPORTED_SPAN_TARGET,
                 "http",
                 otel.name = format!("{} {path}", route.method),
                 otel.kind = "server",
@@ -66,12 +66,15 @@ pub(in crate::web) async fn handle_rest_call(
     if response.status().is_server_error() {
         span.record("otel.status_code", "error");
     }
-    state.context.node_services.record_call(CompletedCall {
-        method: route.method.as_str(),
-        route: &path,
-        status,
-        duration: state.context.clock.now() - started,
-    });
+    state
+        .context
+        .node_services
+        .record_rest_call(CompletedRestCall {
+            method: route.method.as_str(),
+            route: &path,
+            status,
+            duration: state.context.clock.now() - started,
+        });
     response
 }
 
@@ -95,7 +98,7 @@ async fn execute_idempotently(
     let summary = format!("{} {} {} {base:?}\n", holder.id, head.method, head.uri);
     let all = [summary.as_bytes(), &body].concat();
     let now = state.context.clock.now();
-    if let Some(reply) = state.idempotency.lookup_or_reserve(&key, &all, now) {
+    if let Some(reply) = state.idempotency_cache.lookup_or_reserve(&key, &all, now) {
         return Ok(reply);
     }
     let (own, request) = (Arc::clone(state), Request::from_parts(head, body.into()));
@@ -103,10 +106,12 @@ async fn execute_idempotently(
         let reply = execute_route(&own, route, caller, request)
             .await
             .into_response();
-        own.idempotency.store_reply(&key, reply).await
+        own.idempotency_cache.store_reply(&key, reply).await
     };
-    let cache = &state.idempotency;
-    let reply = cache.run_to_completion(execution.in_current_span()).await;
+    let cache = &state.idempotency_cache;
+    let reply = cache
+        .spawn_detached_request(execution.in_current_span())
+        .await;
     reply.map_err(|_| tonic::Status::internal("the request failed").into())
 }
 
@@ -126,11 +131,11 @@ async fn execute_route(
     let mut limit = DEFAULT_PAGE_ROWS;
     match route.call.kind {
         RouteKind::Pages | RouteKind::PagesBack => {
-            limit = prepare_page(state, offset, &mut fields).await?;
+            limit = extend_limit_to_page_end(state, offset, &mut fields).await?;
         }
         RouteKind::Conditional => require_base_revision(&head.headers, &mut fields)?,
         RouteKind::ToActive if node.is_none() => {
-            node = active_peer_name(state, &caller, fields.get("group")).await;
+            node = peer_name_if_active_for_group(state, &caller, fields.get("group")).await;
         }
         RouteKind::Plain | RouteKind::Tagged | RouteKind::ToActive => {}
     }
@@ -150,7 +155,7 @@ async fn execute_route(
             return Ok((StatusCode::NOT_MODIFIED, [(header::ETAG, tag)]).into_response());
         }
         RouteKind::Conditional if reply.get("outcome").is_some_and(|it| it == "stale") => {
-            return Err(stale_commit_problem(&tag, reply));
+            return Err(stale_base_revision_problem(&tag, reply));
         }
         RouteKind::Tagged | RouteKind::Conditional => Some((header::ETAG, tag)),
     };
@@ -158,7 +163,7 @@ async fn execute_route(
 }
 
 /// Returns the page size, and raises the `limit` in `fields` to cover all rows up to the end of the page.
-async fn prepare_page(
+async fn extend_limit_to_page_end(
     state: &HttpState,
     offset: u64,
     fields: &mut Map<String, Value>,
@@ -171,7 +176,7 @@ async fn prepare_page(
         ProblemDetails::invalid(&format!("limit must be a number from 1 to {MAX_PAGE_ROWS}"))
     })?;
     if offset + limit > MAX_PAGE_ROWS {
-        let _next = state.large_offset_page_lock.lock().await;
+        let _next = state.large_offset_page_throttle.lock().await;
         tokio::time::sleep(LARGE_OFFSET_PAGE_DELAY).await;
     }
     // One extra row shows whether there is another page.
@@ -180,7 +185,7 @@ async fn prepare_page(
 }
 
 /// The peer's name if only the peer is active for `group`. Otherwise `None`, and this node handles the request.
-async fn active_peer_name(
+async fn peer_name_if_active_for_group(
     state: &HttpState,
     caller: &Caller,
     group: Option<&Value>,
@@ -213,7 +218,7 @@ async fn call_route_rpc(
         reply => return Ok(reply?),
     };
     // Checked after the call, so that an authorization error takes precedence.
-    require_config_change(fields)?;
+    require_nonempty_commit(fields)?;
     if let Ok(now) =
         routes::call_by_name(slot, caller_and_node, "ShowConfigCommitted", &Map::new()).await
         && let Some(revision) = now.get("revision")
@@ -226,12 +231,12 @@ async fn call_route_rpc(
     Err(refusal.into())
 }
 
-fn stale_commit_problem(tag: &str, reply: Value) -> ProblemDetails {
+fn stale_base_revision_problem(tag: &str, reply: Value) -> ProblemDetails {
     let detail = format!(
         "the configuration is now {tag}: 'reply' lists the newer changes and their conflicts with yours"
     );
     let mut problem = ProblemDetails::new(StatusCode::PRECONDITION_FAILED, "stale", detail);
-    problem.reply = Some(Box::new(reply));
+    problem.node_reply = Some(Box::new(reply));
     problem
 }
 
@@ -279,7 +284,7 @@ fn matches_if_none_match(headers: &HeaderMap, tag: &str) -> bool {
         .any(|it| it == tag || it == "*")
 }
 
-fn require_config_change(fields: &Map<String, Value>) -> Result<(), ProblemDetails> {
+fn require_nonempty_commit(fields: &Map<String, Value>) -> Result<(), ProblemDetails> {
     let is_empty = |it: &Value| it.is_null() || it.as_array().is_some_and(Vec::is_empty);
     let is_there = |name: &&str| !fields.get(*name).is_none_or(is_empty);
     let found = ["text", "edits", "rollback"].into_iter().find(is_there);
@@ -367,7 +372,8 @@ async fn read_body(body: Body, max_bytes: usize) -> Result<Bytes, ProblemDetails
     if usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX) > max_bytes {
         return Err(too_large());
     }
-    let bytes = tokio::time::timeout(BODY_TIMEOUT, axum::body::to_bytes(body, max_bytes)).await;
+    let bytes =
+        tokio::time::timeout(BODY_READ_TIMEOUT, axum::body::to_bytes(body, max_bytes)).await;
     let bytes = bytes.map_err(|_| {
         let detail = "timed out reading the request body";
         ProblemDetails::new(StatusCode::REQUEST_TIMEOUT, "late", detail)

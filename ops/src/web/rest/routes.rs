@@ -7,10 +7,8 @@ use proto::call::{CALLS, CallSpec, Requirement};
 
 pub(in crate::web) use crate::rpc::reflect::{call_by_name, method_descriptor};
 
-/// The path prefix of all REST routes.
 pub(in crate::web) const API_BASE_PATH: &str = "/api/v1";
 
-/// A REST route and its gRPC method.
 #[derive(Debug)]
 pub(in crate::web) struct Route {
     pub(in crate::web) method: Method,

@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use identity::{Certificate, MIN_PLAUSIBLE_UNIX_S};
+use identity::{Certificate, MIN_PLAUSIBLE_CLOCK_UNIX_S};
 use runtime::files::{self, ReadAccess};
 
 const SECONDS_PER_DAY: u64 = 86_400;
@@ -16,10 +16,9 @@ const SECONDS_PER_DAY: u64 = 86_400;
 const VALIDITY_S: u64 = 800 * SECONDS_PER_DAY;
 /// Time in seconds from a self-signed certificate's start date, one day before its creation, until it is renewed.
 const RENEW_AFTER_S: u64 = 401 * SECONDS_PER_DAY;
-/// The number of replaced certificates that are kept.
 const MAX_OLD_CERTIFICATES: usize = 4;
 
-pub(super) struct SelfSignedStore {
+pub(super) struct SelfSignedCertificateStore {
     /// The path of the PEM file with the current key and certificate.
     pub(super) file: PathBuf,
     address: IpAddr,
@@ -44,7 +43,7 @@ impl StoredCertificate {
     }
 }
 
-impl SelfSignedStore {
+impl SelfSignedCertificateStore {
     pub(super) fn new(directory: &Path, address: IpAddr, common_name: String) -> Self {
         Self {
             file: directory.join(format!("api-{address}.pem")),
@@ -69,13 +68,13 @@ impl SelfSignedStore {
     pub(super) fn ensure_valid(&self, unix_s: u64) -> Result<(), Box<dyn Error>> {
         self.restore_newest_valid(unix_s)?;
         let is_usable = StoredCertificate::read(&self.file).is_some_and(|it| {
-            let from = it.certificate.validity().from;
-            unix_s < MIN_PLAUSIBLE_UNIX_S || (from..from + RENEW_AFTER_S).contains(&unix_s)
+            let from = it.certificate.validity().not_before_unix_s;
+            unix_s < MIN_PLAUSIBLE_CLOCK_UNIX_S || (from..from + RENEW_AFTER_S).contains(&unix_s)
         });
         if is_usable {
             Ok(())
         } else {
-            self.make_current(&self.generate(unix_s)?)
+            self.store_as_current_certificate(&self.generate(unix_s)?)
         }
     }
 
@@ -85,9 +84,12 @@ impl SelfSignedStore {
         let valid = stored
             .iter()
             .filter(|it| it.certificate.validity().contains(unix_s));
-        match valid.rev().max_by_key(|it| it.certificate.validity().from) {
-            Some(best) if unix_s >= MIN_PLAUSIBLE_UNIX_S && Some(best) != stored.first() => {
-                self.make_current(best)
+        match valid
+            .rev()
+            .max_by_key(|it| it.certificate.validity().not_before_unix_s)
+        {
+            Some(best) if unix_s >= MIN_PLAUSIBLE_CLOCK_UNIX_S && Some(best) != stored.first() => {
+                self.store_as_current_certificate(best)
             }
             Some(_) | None => Ok(()),
         }
@@ -95,17 +97,17 @@ impl SelfSignedStore {
 
     /// Reads the current certificate, then the replaced ones. Returns none if the current one's file has been deleted.
     fn read_all(&self) -> Vec<StoredCertificate> {
-        let files = std::iter::once(self.file.clone()).chain(self.old_files());
+        let files = std::iter::once(self.file.clone()).chain(self.old_certificate_files());
         files.map_while(|it| StoredCertificate::read(&it)).collect()
     }
 
-    fn old_files(&self) -> impl Iterator<Item = PathBuf> {
+    fn old_certificate_files(&self) -> impl Iterator<Item = PathBuf> {
         (1..=MAX_OLD_CERTIFICATES).map(|number| self.file.with_extension(format!("old{number}")))
     }
 
-    fn make_current(&self, next: &StoredCertificate) -> Result<(), Box<dyn Error>> {
+    fn store_as_current_certificate(&self, next: &StoredCertificate) -> Result<(), Box<dyn Error>> {
         let mut replaced = self.read_all().into_iter().filter(|it| it != next);
-        for file in self.old_files() {
+        for file in self.old_certificate_files() {
             match replaced.next() {
                 Some(old) => files::replace(&file, &old.pem, ReadAccess::Owner)?,
                 None if file.exists() => std::fs::remove_file(file)?,

@@ -6,7 +6,7 @@ const NOW_UNIX_S: u64 = 1_900_000_000;
 const SECONDS_PER_YEAR: u64 = 365 * 86_400;
 
 fn load_certificate_at(directory: &Path, unix_s: u64) -> ServerCertificate {
-    let own = SelfSignedStore::new(directory, [192, 0, 2, 1].into(), "a".to_owned());
+    let own = SelfSignedCertificateStore::new(directory, [192, 0, 2, 1].into(), "a".to_owned());
     let pem = own.load(unix_s).unwrap();
     assert!(pem.ends_with(&std::fs::read(own.file.with_extension("crt")).unwrap()));
     ServerCertificate {
@@ -46,7 +46,7 @@ fn certificate_from_1970_is_replaced_only_after_a_delay_once_the_clock_is_set() 
         .unwrap();
     assert_eq!(running.leaf_der, first);
     running
-        .renew_if_invalid(NOW_UNIX_S, Instant::START + INVALID_CERTIFICATE_GRACE)
+        .renew_if_invalid(NOW_UNIX_S, Instant::START + INVALID_CERT_RENEWAL_DELAY)
         .unwrap();
     assert_ne!(running.leaf_der, first);
     assert_eq!(
@@ -76,7 +76,7 @@ fn deleting_the_key_file_discards_the_replaced_keys_too() {
 #[test]
 fn operator_pem_file_is_made_readable_only_by_its_owner() {
     let directory = tempfile::tempdir().unwrap();
-    let file = directory.path().join(OPERATOR_PEM_FILE);
+    let file = directory.path().join(CUSTOM_CERT_AND_KEY_FILE);
     std::fs::write(&file, "a key").unwrap();
     std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o644)).unwrap();
     let mut running = load_certificate_at(directory.path(), NOW_UNIX_S);

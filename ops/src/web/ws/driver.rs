@@ -18,18 +18,17 @@ use types::Instant;
 use types::access::{AuthenticatedClient, Capability};
 
 use super::snapshots::SnapshotSource;
-use crate::web::context::{DriverMessage, Frame, ServerContext, ServerStatus, SocketHandle};
+use crate::web::context::{Frame, HubDriverMessage, ServerContext, ServerStatus, WebSocketHandle};
 use crate::web::port::WebSettings;
 
 /// Capacity of the driver's mailbox. When it is full, senders wait, which clients see as TCP backpressure.
 const MAILBOX_CAPACITY: usize = 256;
 /// Interval for polling the peer's liveness and the required channels while the hub has clients or sessions.
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const NODE_STATE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Interval for polling the node's state and running the hub's timers while the hub has no clients or sessions.
-const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL_WITHOUT_CLIENTS: Duration = Duration::from_secs(1);
 /// Interval for checking the clients' permissions and publishing the statistics.
-const ACCESS_CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// Time allowed at shutdown to notify the peer and the clients.
+const PERMISSION_RECHECK_INTERVAL: Duration = Duration::from_millis(500);
 const SHUTDOWN_GRACE: Duration = Duration::from_millis(500);
 
 pub(in crate::web) struct HubDriver {
@@ -37,7 +36,7 @@ pub(in crate::web) struct HubDriver {
     status: watch::Sender<ServerStatus>,
     hub: Hub,
     settings: Arc<WebSettings>,
-    sockets: BTreeMap<ConnectionId, SocketHandle>,
+    sockets: BTreeMap<ConnectionId, WebSocketHandle>,
     /// Counter that numbers the connections and the peer's requests.
     last_id: u64,
     /// Peer requests and backfill queries in progress. Each yields its result as a hub event.
@@ -52,7 +51,8 @@ pub(in crate::web) struct HubDriver {
     switched_over_at: Option<Instant>,
 }
 
-pub(in crate::web) fn driver_mailbox() -> (MailboxSender<DriverMessage>, Mailbox<DriverMessage>) {
+pub(in crate::web) fn driver_mailbox()
+-> (MailboxSender<HubDriverMessage>, Mailbox<HubDriverMessage>) {
     runtime::mailbox::mailbox(MAILBOX_CAPACITY)
 }
 
@@ -80,8 +80,12 @@ pub(in crate::web) fn to_principal(holder: AuthenticatedClient, clock: Clock) ->
     }
 }
 
-const fn is_hub_unused(stats: &HubStats) -> bool {
-    stats.connections + stats.detached_sessions + stats.pending_recoveries + stats.replicas == 0
+const fn has_no_clients_or_sessions(stats: &HubStats) -> bool {
+    stats.connections
+        + stats.detached_sessions
+        + stats.pending_recoveries
+        + stats.peer_session_replicas
+        == 0
 }
 
 fn read_clock(clock: Clock) -> ClockReading {
@@ -118,7 +122,7 @@ impl HubDriver {
     }
 
     /// Runs the event loop until the driver receives the shutdown message.
-    pub(in crate::web) async fn run(mut self, mut messages: Mailbox<DriverMessage>) {
+    pub(in crate::web) async fn run(mut self, mut messages: Mailbox<HubDriverMessage>) {
         let clock = self.context.clock;
         loop {
             let hub_deadline = self.hub.next_deadline().filter(|_| !self.is_idle);
@@ -128,18 +132,18 @@ impl HubDriver {
                 biased;
                 Some(event) = self.pending_queries.next() => self.handle_event(event),
                 () = clock.wait_until(hub_deadline) => self.handle_event(Event::Tick),
-                () = clock.wait_until(Some(self.poll_at)) => self.poll_node(),
+                () = clock.wait_until(Some(self.poll_at)) => self.run_periodic_hub_updates(),
                 message = messages.next() => match message {
-                    Some(DriverMessage::Event(event)) => self.handle_event(event),
-                    Some(DriverMessage::Opened(address, socket, name)) => self.register_socket(address, socket, name),
-                    Some(DriverMessage::PeerRequest(request, answer)) => self.handle_peer_request(&request, answer),
-                    Some(DriverMessage::Shutdown) | None => break,
+                    Some(HubDriverMessage::Event(event)) => self.handle_event(event),
+                    Some(HubDriverMessage::Opened(address, socket, name)) => self.register_socket(address, socket, name),
+                    Some(HubDriverMessage::PeerRequest(request, answer)) => self.handle_peer_request(&request, answer),
+                    Some(HubDriverMessage::Shutdown) | None => break,
                 },
             }
         }
         self.handle_event(Event::Shutdown);
         drop(messages);
-        let closed = self.context.open_sockets.closed();
+        let closed = self.context.open_websocket_tracker.closed();
         let drained = futures::future::join(self.pending_queries.count(), closed);
         let _timed_out = tokio::time::timeout(SHUTDOWN_GRACE, drained).await;
     }
@@ -147,71 +151,72 @@ impl HubDriver {
     fn register_socket(
         &mut self,
         address: IpAddr,
-        socket: SocketHandle,
+        socket: WebSocketHandle,
         name: oneshot::Sender<ConnectionId>,
     ) {
         self.last_id += 1;
         let id = ConnectionId(self.last_id);
         if name.send(id).is_ok() {
-            self.refresh_idle_hub();
+            self.sync_node_state_if_idle();
             self.sockets.insert(id, socket);
             self.handle_event(Event::Opened(id, address));
-            self.resume_polling_if_in_use();
+            self.leave_idle_mode_if_hub_in_use();
         }
     }
 
     fn handle_peer_request(&mut self, request: &[u8], answer: oneshot::Sender<Vec<u8>>) {
         if let Ok(request) = serde_json::from_slice(request) {
-            self.refresh_idle_hub();
+            self.sync_node_state_if_idle();
             self.last_id += 1;
             self.peer_replies.insert(self.last_id, answer);
             self.handle_event(Event::PeerRequestReceived(self.last_id, request));
-            self.resume_polling_if_in_use();
+            self.leave_idle_mode_if_hub_in_use();
         }
     }
 
     /// Updates an idle hub with the peer's liveness and the settings, because its copy of them can be a second old.
-    fn refresh_idle_hub(&mut self) {
+    fn sync_node_state_if_idle(&mut self) {
         if self.is_idle {
-            self.update_node_state();
+            self.sync_node_state_to_hub();
         }
     }
 
-    fn resume_polling_if_in_use(&mut self) {
-        if self.is_idle && !is_hub_unused(&self.hub.stats()) {
+    fn leave_idle_mode_if_hub_in_use(&mut self) {
+        if self.is_idle && !has_no_clients_or_sessions(&self.hub.stats()) {
             (self.is_idle, self.poll_at) = (false, Instant::START);
         }
     }
 
-    fn poll_node(&mut self) {
+    fn run_periodic_hub_updates(&mut self) {
         let clock = self.context.clock;
-        self.update_node_state();
+        self.sync_node_state_to_hub();
         if self.is_idle {
             self.handle_event(Event::Tick);
         }
         if clock.now() >= self.access_check_at {
-            self.access_check_at = clock.now() + ACCESS_CHECK_INTERVAL;
+            self.access_check_at = clock.now() + PERMISSION_RECHECK_INTERVAL;
             for id in self.hub.principal_ids() {
-                let holder = self.context.node_services.client_by_id(&id);
+                let holder = self.context.node_services.client_by_credential_id(&id);
                 let updated = holder.map(|it| to_principal(it, clock));
                 self.handle_event(Event::PrincipalUpdated(id, updated));
             }
             let stats = self.hub.stats();
-            self.is_idle = is_hub_unused(&stats);
-            self.status.send_modify(|status| status.hub_stats = stats);
+            self.is_idle = has_no_clients_or_sessions(&stats);
+            self.status
+                .send_modify(|status| status.websocket_stats = stats);
         }
         self.required_channels
             .send_if_changed(self.hub.subscribed_channels());
         self.poll_at = if self.is_idle {
-            clock.next_tick(IDLE_POLL_INTERVAL)
+            clock.next_tick(POLL_INTERVAL_WITHOUT_CLIENTS)
         } else {
-            clock.now() + POLL_INTERVAL
+            clock.now() + NODE_STATE_POLL_INTERVAL
         };
     }
 
-    fn update_node_state(&mut self) {
+    fn sync_node_state_to_hub(&mut self) {
         self.handle_event(Event::Peer(self.context.node_services.peer_liveness()));
-        let switched_over_at = self.context.node_services.switched_over_at();
+        let switched_over_at = self.context.node_services.last_switchover_at();
         if std::mem::replace(&mut self.switched_over_at, switched_over_at) != switched_over_at {
             self.handle_event(Event::SwitchedOver(switched_over_at));
         }
@@ -241,7 +246,11 @@ impl HubDriver {
             Action::Send(id, seq, text) => (id, Frame::Text(seq, text)),
             Action::Ping(id, number) => (id, Frame::Ping(number)),
             Action::Close(id, close) => {
-                let _queue_full = self.sockets.remove(&id)?.frames.offer(Frame::Close(close));
+                let _queue_full = self
+                    .sockets
+                    .remove(&id)?
+                    .frames
+                    .try_send(Frame::Close(close));
                 return None;
             }
             Action::SendPeerRequest(number, request) => {
@@ -268,11 +277,13 @@ impl HubDriver {
                 return None;
             }
             Action::AuditRecovery(attempt) => {
-                self.context.node_services.record_recovery(&attempt);
+                self.context
+                    .node_services
+                    .record_websocket_recovery(&attempt);
                 return None;
             }
         };
-        self.sockets.get(&id)?.frames.offer(frame).err()?;
+        self.sockets.get(&id)?.frames.try_send(frame).err()?;
         self.sockets.remove(&id).map(|_| id)
     }
 }

@@ -16,24 +16,24 @@ use types::access::Caller;
 use crate::web::context::ServerContext;
 use crate::web::rest::routes;
 
-/// The wait for an API call's reply, and how many such waits are allowed while the node is reachable, so that a slow
-/// node keeps its rows.
+/// How long to wait for an API call's reply, and the maximum number of such waits. Waiting continues while the called
+/// node is reachable, so that a slow node's rows do not disappear from the channel.
 const CALL_TIMEOUT_AND_ATTEMPTS: (Duration, u32) = (Duration::from_millis(250), 20);
 
-/// The event types, all called `name`, for a row whose every change is sent to clients without conflation.
-const fn unconflated_event_types(name: &'static str) -> RowEventTypes {
+/// Uses the event type `name` for added, changed and removed rows. Every change is sent, even to a lagging client.
+const fn event_types_for_every_change(name: &'static str) -> RowEventTypes {
     RowEventTypes {
         added: name,
         changed: name,
         removed: name,
-        is_conflated: false,
+        sends_only_latest_change: false,
     }
 }
 
-const fn conflated_event_types(name: &'static str) -> RowEventTypes {
+const fn event_types_for_latest_only(name: &'static str) -> RowEventTypes {
     RowEventTypes {
-        is_conflated: true,
-        ..unconflated_event_types(name)
+        sends_only_latest_change: true,
+        ..event_types_for_every_change(name)
     }
 }
 
@@ -45,8 +45,8 @@ const fn new_row(key: String, event_types: RowEventTypes, data: Value) -> Row {
     }
 }
 
-/// Reads channel state. A node that does not reply contributes no rows; a channel that has only local data then keeps
-/// its previous state.
+/// Reads the current rows of the WebSocket channels through API calls. A node that does not reply contributes no rows.
+/// If the local node does not reply, a channel that has only local data keeps its previous rows.
 pub(super) struct SnapshotSource<'a>(pub(super) &'a ServerContext);
 
 impl SnapshotSource<'_> {
@@ -101,7 +101,7 @@ impl SnapshotSource<'_> {
         for shelved in [false, true] {
             let request = json!({ "shelved": shelved });
             let reply = self.call_node(None, "ShowAlarms", &request).await?;
-            let event_types = unconflated_event_types("alarm.updated");
+            let event_types = event_types_for_every_change("alarm.updated");
             let row = |it: &Value| Row {
                 key: string_field(it, "id"),
                 event_types,
@@ -113,7 +113,7 @@ impl SnapshotSource<'_> {
     }
 
     async fn cluster_rows(&self) -> Option<Vec<Row>> {
-        const UPDATED: RowEventTypes = unconflated_event_types("cluster.updated");
+        const UPDATED: RowEventTypes = event_types_for_every_change("cluster.updated");
         let mut rows = Vec::new();
         for (node, reply) in self.call_both_nodes("ShowHa", &Value::Null).await {
             let mut add = |kind: &str, event_types, data| {
@@ -131,7 +131,7 @@ impl SnapshotSource<'_> {
             let data = select_fields(&ha, "sessions session_lag_ms links");
             add(
                 "replication",
-                conflated_event_types("cluster.replication"),
+                event_types_for_latest_only("cluster.replication"),
                 data,
             );
         }
@@ -152,7 +152,7 @@ impl SnapshotSource<'_> {
     }
 
     async fn config_rows(&self) -> Option<Vec<Row>> {
-        let event_types = unconflated_event_types("config.running");
+        let event_types = event_types_for_every_change("config.running");
         let row = |(key, reply): (String, Option<Value>)| {
             let data = select_fields(&reply?, "node config_revision");
             Some(new_row(key, event_types, data))
@@ -166,7 +166,7 @@ impl SnapshotSource<'_> {
         let version = self.call_node(None, "ShowVersion", &Value::Null).await?;
         Some(vec![Row {
             key: "node".to_owned(),
-            event_types: unconflated_event_types("system.notice"),
+            event_types: event_types_for_every_change("system.notice"),
             data: select_fields(&version, "node router version"),
         }])
     }

@@ -18,7 +18,7 @@ use tokio_tungstenite::tungstenite::Error;
 use types::{Rate, TokenBucket};
 
 use super::driver::to_principal;
-use crate::web::context::{DriverMessage, Frame, ServerContext, SocketHandle};
+use crate::web::context::{Frame, HubDriverMessage, ServerContext, WebSocketHandle};
 use crate::web::problem::ProblemDetails;
 use crate::web::state::{HttpState, client_address};
 
@@ -27,7 +27,7 @@ use crate::web::state::{HttpState, client_address};
 const FRAME_QUEUE_CAPACITY: usize = 256;
 /// Rate limit on received frames. It is well above the hub's command limit, so that the hub returns an error before
 /// reads are throttled.
-const RECEIVE_FRAME_RATE: Rate = Rate::per_second(100, 200);
+const RECEIVED_FRAME_RATE_LIMIT: Rate = Rate::per_second(100, 200);
 /// Time allowed for sending the close frame to a client that has stopped reading.
 const CLOSE_SEND_TIMEOUT: Duration = Duration::from_secs(20);
 const CLOSE_REPLY_TIMEOUT: Duration = Duration::from_secs(1);
@@ -60,16 +60,16 @@ pub(in crate::web) async fn upgrade_to_websocket(
 
 async fn serve_websocket(state: &HttpState, socket: WebSocket, address: IpAddr) -> Option<()> {
     let context = &*state.context;
-    let _counted = context.open_sockets.subscribe();
+    let _counted = context.open_websocket_tracker.subscribe();
     let (frames, queued) = mailbox(FRAME_QUEUE_CAPACITY);
     let (open, closed) = oneshot::channel();
     let (id_sender, id_receiver) = oneshot::channel();
-    let handle = SocketHandle {
+    let handle = WebSocketHandle {
         frames,
         _close_on_drop: open,
     };
-    let opened = DriverMessage::Opened(address, handle, id_sender);
-    context.hub_mailbox.send(opened).await.ok()?;
+    let opened = HubDriverMessage::Opened(address, handle, id_sender);
+    context.websocket_hub_mailbox.send(opened).await.ok()?;
     let (id, (mut sink, mut stream)) = (id_receiver.await.ok()?, socket.split());
     let close_timeout = async {
         let _dropped = closed.await;
@@ -81,7 +81,7 @@ async fn serve_websocket(state: &HttpState, socket: WebSocket, address: IpAddr) 
         close = write_frames(context, id, queued, &mut sink) => (None, close),
         () = close_timeout => (None, None),
     };
-    context.send_event(Event::Closed(id, code)).await;
+    context.send_event_to_hub(Event::Closed(id, code)).await;
     if let Some(CloseReason { code, reason }) = close {
         let reason = reason.into();
         let frame = Message::Close(Some(CloseFrame { code, reason }));
@@ -104,7 +104,9 @@ async fn read_frames(
     let mut limiter = TokenBucket::default();
     loop {
         // Control frames also cost hub time, so throttle a client that sends too many frames of any type.
-        while let Err(wait) = limiter.try_take(RECEIVE_FRAME_RATE, state.context.clock.now()) {
+        while let Err(wait) =
+            limiter.take_or_retry_after(RECEIVED_FRAME_RATE_LIMIT, state.context.clock.now())
+        {
             tokio::time::sleep(wait).await;
         }
         let event = match stream.next().await {
@@ -123,10 +125,10 @@ async fn read_frames(
             Some(Ok(Message::Ping(_))) => Event::Pong(id, 0),
             Some(Ok(Message::Binary(_))) => return fault(CloseReason::BINARY_FRAME),
             Some(Ok(Message::Close(frame))) => return (frame.map(|frame| frame.code), None),
-            Some(Err(error)) => return close_for_error(&error).map_or((None, None), fault),
+            Some(Err(error)) => return close_reason_for_error(&error).map_or((None, None), fault),
             None => return (None, None),
         };
-        if state.context.send_event(event).await.is_none() {
+        if state.context.send_event_to_hub(event).await.is_none() {
             // The driver has stopped. Let the writer finish the queued frames.
             return std::future::pending().await;
         }
@@ -134,7 +136,7 @@ async fn read_frames(
 }
 
 /// The close code for an error caused by the client; `None` for a network error.
-fn close_for_error(error: &axum::Error) -> Option<CloseReason> {
+fn close_reason_for_error(error: &axum::Error) -> Option<CloseReason> {
     use tokio_tungstenite::tungstenite::error::ProtocolError::ResetWithoutClosingHandshake;
     let error = error.source()?.downcast_ref::<Error>()?;
     if matches!(error, Error::Capacity(_)) {
@@ -170,7 +172,7 @@ async fn write_frames(
         }
         sink.flush().await.ok()?;
         if let Some(seq) = flushed {
-            context.send_event(Event::Flushed(id, seq)).await;
+            context.send_event_to_hub(Event::Flushed(id, seq)).await;
         }
     }
 }

@@ -42,7 +42,7 @@ pub fn run(data: &[u8]) {
                 bootstrap.is_witness() || bootstrap.peer().is_none()
             );
             if let Ok(site) = check(EXAMPLE_SITE_CONF) {
-                let _problems = bootstrap.check_against(&site);
+                let _problems = bootstrap.mismatches_with_config(&site);
             }
         }
         Err(problems) => {

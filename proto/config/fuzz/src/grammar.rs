@@ -4,10 +4,10 @@
 use std::sync::LazyLock;
 
 use config::schema::walk;
-use config::{Problem, examine, parse, render};
+use config::{Problem, parse, parse_and_validate_with_counts, render};
 
 /// The maximum length of a problem's path, which is bounded because each of its tokens is truncated.
-const MAX_PATH_CHARS: usize = 1_000;
+const MAX_PROBLEM_PATH_CHARS: usize = 1_000;
 
 /// Typical leaf values, and the delimiters of tokens, lines and blocks.
 const SAMPLE_TOKENS: &[&str] = &[
@@ -44,7 +44,7 @@ pub fn run(data: &[u8]) {
     } else {
         tokens_from_bytes(data)
     };
-    let (valid, problems) = examine(&text);
+    let (valid, problems) = parse_and_validate_with_counts(&text);
     assert_eq!(valid.is_none(), problems.error_count() > 0);
     if let Ok(candidate) = parse(&text) {
         let shown = render(&candidate);
@@ -52,18 +52,20 @@ pub fn run(data: &[u8]) {
         assert_eq!(candidate.validate().ok(), valid);
     }
     assert!(
-        problems.listed().len() + problems.unlisted_count()
+        problems.listed().len() + problems.omitted_problem_count()
             == problems.error_count() + problems.warning_count()
     );
     for problem in problems.listed() {
-        assert!(has_bounded_text_and_advice(problem), "{problem}");
+        assert!(is_well_formed_problem(problem), "{problem}");
     }
 }
 
-fn has_bounded_text_and_advice(problem: &Problem) -> bool {
+fn is_well_formed_problem(problem: &Problem) -> bool {
     let value = problem.value.as_deref().unwrap_or_default();
-    let is_explained = !problem.reason.is_empty() && !problem.next_step.is_empty();
-    is_explained && value.chars().count() <= 81 && problem.path.chars().count() <= MAX_PATH_CHARS
+    let is_explained = !problem.reason.is_empty() && !problem.suggested_fix.is_empty();
+    is_explained
+        && value.chars().count() <= 81
+        && problem.path.chars().count() <= MAX_PROBLEM_PATH_CHARS
 }
 
 /// Builds a configuration text in which each byte of `data` selects a schema keyword or one of `SAMPLE_TOKENS`.

@@ -8,17 +8,16 @@ use toml::de::DeTable;
 
 use super::file::{Located, SourceFile, Table};
 use super::{
-    Bootstrap, FastPathChoice, HaLink, Member, MemberKind, SocketKindChoice, StoreChoice, part,
-    policy,
+    Bootstrap, BpfFastPathSetting, HaLink, Member, MemberKind, PacketSocketSetting,
+    StorageEngineSetting, part, policy,
 };
 use crate::problem::Problem;
 use crate::schema::InvalidValue;
 use crate::text::{excerpt, strip_bom};
 
 /// The maximum length of a Unix socket path: `sun_path` without its terminating NUL.
-const MAX_SOCKET_PATH: usize = 107;
+const MAX_SOCKET_PATH_BYTES: usize = 107;
 
-/// The default directory of FRR's daemons, as in Debian's package.
 const DEFAULT_FRR_DIRECTORY: &str = "/usr/lib/frr";
 const DEFAULT_DNSMASQ_PROGRAM: &str = "/usr/sbin/dnsmasq";
 
@@ -59,47 +58,47 @@ fn document_to_bootstrap(document: &DeTable<'_>, file: &mut SourceFile<'_>) -> O
     let [configuration, api_socket, frr_directory, dnsmasq] =
         OPTIONAL_PATH_KEYS.map(|key| part::read_path(&mut root, file, key));
     let unchecked = root.read_strings(file, "unchecked-devices");
-    let store: Option<StoreChoice> = part::read_keyword(&mut root, file, "store");
-    let port: Option<SocketKindChoice> = part::read_keyword(&mut root, file, "port");
-    let fast_path: Option<FastPathChoice> = part::read_keyword(&mut root, file, "fast-path");
-    let replication_queue_len = part::read_replication_queue(&mut root, file);
-    let rtt_ms = part::read_rtt_ms(&mut root, file);
+    let store: Option<StorageEngineSetting> = part::read_keyword(&mut root, file, "store");
+    let port: Option<PacketSocketSetting> = part::read_keyword(&mut root, file, "port");
+    let fast_path: Option<BpfFastPathSetting> = part::read_keyword(&mut root, file, "fast-path");
+    let max_unreplicated_session_changes = part::read_replication_queue_len(&mut root, file);
+    let rtt_ms = part::read_max_member_rtt_ms(&mut root, file);
     let election_timeout = part::read_election_timeout(&mut root, file);
-    let security = part::read_security(&mut root, file);
+    let security = part::read_member_authentication(&mut root, file);
     let membership_version = part::read_membership_version(&mut root, file);
-    let members = root.read_each(file, "member", part::read_member);
-    let hooks = root.read_each(file, "hook", super::hook::read_hook);
-    let links = root.read_each(file, "ha-link", part::read_ha_link);
-    let without_quorum = policy::read_quorum_policy(&mut root, &members, &links, file);
+    let members = root.read_array_of_tables(file, "member", part::read_member);
+    let role_change_hooks = root.read_array_of_tables(file, "hook", super::hook::read_hook);
+    let links = root.read_array_of_tables(file, "ha-link", part::read_ha_link);
+    let without_quorum_policy = policy::read_quorum_policy(&mut root, &members, &links, file);
     check_members(&root, &members, file);
-    check_links(&links, file);
+    check_ha_links(&links, file);
     let local = node.and_then(|node| local_member(&node, &members, file));
     if let Some(local) = &local {
         check_keys_for_member_kind(&root, local, &members, file);
     }
     root.report_unknown_keys(file);
     Some(Bootstrap {
-        cluster: cluster?.value,
+        cluster_name: cluster?.value,
         router: router?.value,
         local_id: local?.id,
         api_socket: api_socket_path(api_socket, &data_directory.as_ref()?.value, file),
         data_directory: data_directory?.value,
-        configuration: configuration.map(|path| path.value),
+        initial_config_file: configuration.map(|path| path.value),
         frr_directory: frr_directory
             .map_or_else(|| DEFAULT_FRR_DIRECTORY.into(), |path| path.value),
         dnsmasq_program: dnsmasq.map_or_else(|| DEFAULT_DNSMASQ_PROGRAM.into(), |path| path.value),
-        devices_without_link_checks: unchecked.iter().map(|it| it.value.to_owned()).collect(),
+        devices_without_link_probes: unchecked.iter().map(|it| it.value.to_owned()).collect(),
         members: sorted_by_id(members),
         membership_version: membership_version.unwrap_or_default(),
         ha_links: links.into_iter().map(|link| link.value).collect(),
-        hooks,
-        without_quorum,
-        security: security?,
-        store: store.unwrap_or_default(),
-        socket_kind: port.unwrap_or_default(),
-        fast_path: fast_path.unwrap_or_default(),
-        replication_queue_len,
-        rtt_ms: rtt_ms.unwrap_or_default(),
+        role_change_hooks,
+        without_quorum_policy,
+        member_authentication: security?,
+        storage_engine: store.unwrap_or_default(),
+        packet_socket_kind: port.unwrap_or_default(),
+        bpf_fast_path: fast_path.unwrap_or_default(),
+        max_unreplicated_session_changes,
+        max_member_rtt_ms: rtt_ms.unwrap_or_default(),
         election_timeout,
     })
 }
@@ -119,9 +118,9 @@ fn api_socket_path(
         Some(given) => given.value.clone(),
         None => data_directory.join("tandem.sock"),
     };
-    if path.as_os_str().len() > MAX_SOCKET_PATH {
+    if path.as_os_str().len() > MAX_SOCKET_PATH_BYTES {
         let fault = InvalidValue::new(
-            format!("a Unix socket's path has {MAX_SOCKET_PATH} bytes at most"),
+            format!("a Unix socket's path has {MAX_SOCKET_PATH_BYTES} bytes at most"),
             "write a shorter api-socket",
         );
         let shown = Some(path.display().to_string());
@@ -176,7 +175,7 @@ fn check_members(root: &Table<'_>, members: &[Located<Member>], file: &mut Sourc
     }
 }
 
-fn check_links(links: &[Located<HaLink>], file: &mut SourceFile<'_>) {
+fn check_ha_links(links: &[Located<HaLink>], file: &mut SourceFile<'_>) {
     part::check_link_count(links, file);
     let (mut names, mut ends) = (BTreeSet::new(), BTreeSet::new());
     for link in links {

@@ -8,7 +8,7 @@ impl Bootstrap {
     /// Compares this `node.toml` with the configuration `valid`, and returns the mismatches.
     ///
     /// Member names and node names must agree, since roles, routes and sessions refer to both.
-    pub fn check_against(&self, valid: &Valid) -> Vec<Problem> {
+    pub fn mismatches_with_config(&self, valid: &Valid) -> Vec<Problem> {
         let Some(router) = valid.router(self.router.as_str()) else {
             let known = valid.routers().iter().map(|router| router.name.as_str());
             let known: Vec<_> = known.collect();

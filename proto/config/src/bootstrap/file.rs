@@ -24,7 +24,6 @@ pub(super) struct Located<T> {
 }
 
 impl<T> Located<T> {
-    /// Converts the value, keeping its path and position.
     pub(super) fn map<U>(self, to: impl FnOnce(T) -> U) -> Located<U> {
         Located {
             value: to(self.value),
@@ -84,19 +83,22 @@ impl<'a> SourceFile<'a> {
         });
     }
 
-    pub(super) fn report_value<T: ToString>(&mut self, given: &Located<T>, fault: InvalidValue) {
+    pub(super) fn report_value_error<T: ToString>(
+        &mut self,
+        given: &Located<T>,
+        fault: InvalidValue,
+    ) {
         let value = Some(given.value.to_string());
         self.report(Some(given.at), &given.path, value, fault);
     }
 
-    /// Reports the value `given` as invalid for `reason`, with the suggested fix `next_step`.
     pub(super) fn report_invalid_value<T: ToString>(
         &mut self,
         given: &Located<T>,
         reason: impl Into<String>,
         next_step: impl Into<String>,
     ) {
-        self.report_value(given, InvalidValue::new(reason, next_step));
+        self.report_value_error(given, InvalidValue::new(reason, next_step));
     }
 
     /// All reported problems, ordered by position.
@@ -109,7 +111,6 @@ impl<'a> SourceFile<'a> {
         self.problems.is_empty()
     }
 
-    /// The line and column of a byte offset.
     fn position(&self, offset: usize) -> Position {
         let before = self.text.get(..offset).unwrap_or(self.text);
         let line = before.matches('\n').count() + 1;
@@ -152,7 +153,6 @@ impl<'a> Table<'a> {
         self.entries.contains_key(key)
     }
 
-    /// The position of `key`'s value in the file.
     pub(super) fn position_of(&self, file: &SourceFile<'_>, key: &str) -> Option<Position> {
         let value = self.entries.get(key)?;
         Some(file.position(value.span().start))
@@ -179,7 +179,7 @@ impl<'a> Table<'a> {
     ) -> Option<Located<&'a str>> {
         let value = self.lookup(key)?;
         let path = self.path_of(key);
-        located_text(file, value, path)
+        expect_string(file, value, path)
     }
 
     pub(super) fn read_bool(
@@ -197,7 +197,6 @@ impl<'a> Table<'a> {
         Some(Located { value, path, at })
     }
 
-    /// Reads `key` as an integer that fits into one byte.
     pub(super) fn read_u8(
         &mut self,
         file: &mut SourceFile<'_>,
@@ -253,7 +252,7 @@ impl<'a> Table<'a> {
         };
         (1..)
             .zip(array.iter())
-            .filter_map(|(number, item)| located_text(file, item, format!("{path}[{number}]")))
+            .filter_map(|(number, item)| expect_string(file, item, format!("{path}[{number}]")))
             .collect()
     }
 
@@ -268,7 +267,7 @@ impl<'a> Table<'a> {
     }
 
     /// Reads `key` as an array of tables, and returns the values that `read` makes of the valid ones.
-    pub(super) fn read_each<T>(
+    pub(super) fn read_array_of_tables<T>(
         &mut self,
         file: &mut SourceFile<'_>,
         key: &'static str,
@@ -309,7 +308,6 @@ impl<'a> Table<'a> {
         })
     }
 
-    /// Reports every key that has not been looked up as unknown.
     pub(super) fn report_unknown_keys(&self, file: &mut SourceFile<'_>) {
         for (key, _) in self.entries {
             let name = key.get_ref().as_ref();
@@ -327,13 +325,13 @@ impl<'a> Table<'a> {
     }
 
     /// Attaches the table's own path and position to `value`, for reporting problems with the whole table.
-    pub(super) fn locate<T>(&self, value: T) -> Located<T> {
+    pub(super) fn at_table_position<T>(&self, value: T) -> Located<T> {
         let (path, at) = (self.path.clone(), self.at);
         Located { value, path, at }
     }
 }
 
-fn located_text<'a>(
+fn expect_string<'a>(
     file: &mut SourceFile<'_>,
     value: &'a Spanned<DeValue<'a>>,
     path: String,

@@ -10,7 +10,7 @@ use super::part;
 use crate::keyword::Keyword;
 use crate::schema::InvalidValue;
 
-const DEFAULT_TIMEOUT_MS: u32 = 10_000;
+const DEFAULT_HOOK_TIMEOUT_MS: u32 = 10_000;
 
 /// A program that runs after the node's role in a redundancy group changes.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -21,7 +21,7 @@ pub struct Hook {
     /// The program's arguments, which no shell interprets.
     pub arguments: Vec<String>,
     /// The new role for which the hook runs; `None` for both roles.
-    pub role: Option<HookRole>,
+    pub trigger_role: Option<HookRole>,
     /// The redundancy group for which the hook runs; `None` for all groups.
     pub group: Option<Name>,
     /// How long the program may run before it is killed.
@@ -59,7 +59,7 @@ impl Keyword for HookRole {
 
 pub(super) fn read_hook(mut table: Table<'_>, file: &mut SourceFile<'_>) -> Option<Hook> {
     let command = table.read_strings(file, "command");
-    let role = part::read_keyword(&mut table, file, "role");
+    let trigger_role = part::read_keyword(&mut table, file, "role");
     let has_group = table.has("group");
     let group = has_group.then(|| part::read_name(&mut table, file, "group"));
     let next_step = "write a number from 100 to 300000";
@@ -70,7 +70,7 @@ pub(super) fn read_hook(mut table: Table<'_>, file: &mut SourceFile<'_>) -> Opti
     let example = "write command = [\"/path/to/program\", \"argument\"]";
     let Some((program, arguments)) = command.split_first() else {
         let fault = InvalidValue::new("it names no program", example);
-        let at = table.locate(()).at;
+        let at = table.at_table_position(()).at;
         file.report(Some(at), &table.path_of("command"), None, fault);
         return None;
     };
@@ -84,9 +84,9 @@ pub(super) fn read_hook(mut table: Table<'_>, file: &mut SourceFile<'_>) -> Opti
     Some(Hook {
         program: program.value.into(),
         arguments: arguments.iter().map(|it| it.value.to_owned()).collect(),
-        role,
+        trigger_role,
         group: group.flatten().map(|it| it.value),
-        timeout: Duration::from_millis(timeout_ms.unwrap_or(DEFAULT_TIMEOUT_MS).into()),
+        timeout: Duration::from_millis(timeout_ms.unwrap_or(DEFAULT_HOOK_TIMEOUT_MS).into()),
         user,
     })
 }

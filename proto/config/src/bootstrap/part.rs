@@ -5,10 +5,10 @@ use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use types::{MAX_MEMBER_ADDRESSES, MembershipVersion, Name, NodeId};
+use types::{MAX_ADDRESSES_PER_MEMBER, MembershipVersion, Name, NodeId};
 
 use super::file::{Located, SourceFile, Table};
-use super::{HaLink, Member, MemberKind, Security};
+use super::{HaLink, Member, MemberAuthentication, MemberKind};
 use crate::keyword::{self, Keyword};
 use crate::schema::Kind;
 
@@ -25,13 +25,12 @@ pub(super) fn read_name(
         return None;
     };
     if let Err(fault) = Kind::Name.check(given.value) {
-        file.report_value(&given, fault);
+        file.report_value_error(&given, fault);
         return None;
     }
     Some(given.map(Name::from))
 }
 
-/// Reads `key` as one of the keywords of `K`.
 pub(super) fn read_keyword<K: Keyword>(
     table: &mut Table<'_>,
     file: &mut SourceFile<'_>,
@@ -39,7 +38,7 @@ pub(super) fn read_keyword<K: Keyword>(
 ) -> Option<K> {
     let given = table.read_string(file, key)?;
     if let Err(fault) = Kind::Choice(keyword::keywords::<K>).check(given.value) {
-        file.report_value(&given, fault);
+        file.report_value_error(&given, fault);
     }
     keyword::parse_keyword(given.value)
 }
@@ -58,7 +57,6 @@ pub(super) fn read_path(
     Some(given.map(PathBuf::from))
 }
 
-/// Reads `key` as an integer in `range`.
 pub(super) fn read_bounded_u32(
     table: &mut Table<'_>,
     file: &mut SourceFile<'_>,
@@ -87,8 +85,8 @@ fn parse_endpoint(file: &mut SourceFile<'_>, given: &Located<&str>) -> Option<So
     None
 }
 
-/// Reads the membership version: the position in the cluster's log at which the member list was committed. `tandem`
-/// writes it.
+/// Reads the membership version: the position in the cluster's Raft log at which the member list was committed. The
+/// `tandem` program writes this key to `node.toml`, not the operator.
 pub(super) fn read_membership_version(
     root: &mut Table<'_>,
     file: &mut SourceFile<'_>,
@@ -133,8 +131,8 @@ pub(super) fn read_member(
     if texts.is_empty() {
         table.report_if_missing(file, "addresses", "write addresses = [\"198.18.0.1:7400\"]");
     }
-    if let Some(extra) = texts.get(MAX_MEMBER_ADDRESSES) {
-        let reason = format!("a member has {MAX_MEMBER_ADDRESSES} addresses at most");
+    if let Some(extra) = texts.get(MAX_ADDRESSES_PER_MEMBER) {
+        let reason = format!("a member has {MAX_ADDRESSES_PER_MEMBER} addresses at most");
         file.report_invalid_value(extra, reason, "keep the best ones");
     }
     let member = id.zip(name).zip(kind).map(|((id, name), kind)| Member {
@@ -143,7 +141,7 @@ pub(super) fn read_member(
         kind,
         addresses,
     });
-    let given = member.map(|member| table.locate(member));
+    let given = member.map(|member| table.at_table_position(member));
     table.report_unknown_keys(file);
     given
 }
@@ -166,7 +164,7 @@ pub(super) fn read_ha_link(
     if let Some(device) = &device
         && let Err(fault) = Kind::Device.check(device.value)
     {
-        file.report_value(device, fault);
+        file.report_value_error(device, fault);
     }
     let ends = local.zip(remote);
     let link = name.zip(ends).map(|(name, (local, remote))| HaLink {
@@ -175,16 +173,18 @@ pub(super) fn read_ha_link(
         remote,
         device: device.map(|device| device.value.to_owned()),
     });
-    let link = link.map(|link| table.locate(link)).filter(|given| {
-        let link = &given.value;
-        let is_mixed_family = link.local.is_ipv4() != link.remote.is_ipv4();
-        if is_mixed_family || link.local == link.remote {
-            let reason = "local and remote are not two ends of one link";
-            let next_step = "write two different addresses of the same IP version";
-            file.report_invalid_value(&given.with_value(&given.value.name), reason, next_step);
-        }
-        !is_mixed_family
-    });
+    let link = link
+        .map(|link| table.at_table_position(link))
+        .filter(|given| {
+            let link = &given.value;
+            let is_mixed_family = link.local.is_ipv4() != link.remote.is_ipv4();
+            if is_mixed_family || link.local == link.remote {
+                let reason = "local and remote are not two ends of one link";
+                let next_step = "write two different addresses of the same IP version";
+                file.report_invalid_value(&given.with_value(&given.value.name), reason, next_step);
+            }
+            !is_mixed_family
+        });
     table.report_unknown_keys(file);
     link
 }
@@ -197,9 +197,9 @@ pub(super) fn check_link_count(links: &[Located<HaLink>], file: &mut SourceFile<
     }
 }
 
-/// Reads the capacity of the session replication queue. Fewer than 100 entries hold only one burst of packets, and ten
-/// million take some gigabytes.
-pub(super) fn read_replication_queue(
+/// Reads the capacity of the session replication queue, from 100 to ten million entries. A smaller queue would hold
+/// only one burst of packets, and the largest takes some gigabytes of memory.
+pub(super) fn read_replication_queue_len(
     root: &mut Table<'_>,
     file: &mut SourceFile<'_>,
 ) -> Option<u32> {
@@ -210,7 +210,10 @@ pub(super) fn read_replication_queue(
 
 /// Reads the round-trip time to the most distant member. The limit of 500 ms covers a satellite link; beyond it,
 /// elections would take too long.
-pub(super) fn read_rtt_ms(root: &mut Table<'_>, file: &mut SourceFile<'_>) -> Option<u32> {
+pub(super) fn read_max_member_rtt_ms(
+    root: &mut Table<'_>,
+    file: &mut SourceFile<'_>,
+) -> Option<u32> {
     let next_step =
         "write the round-trip time to the farthest member in milliseconds, the same on all members";
     read_bounded_u32(root, file, ("rtt-ms", 0..=500), next_step)
@@ -228,7 +231,10 @@ pub(super) fn read_election_timeout(
 }
 
 /// Reads the security settings: either a `[tls]` table, or an explicit `insecure-lab = true`.
-pub(super) fn read_security(root: &mut Table<'_>, file: &mut SourceFile<'_>) -> Option<Security> {
+pub(super) fn read_member_authentication(
+    root: &mut Table<'_>,
+    file: &mut SourceFile<'_>,
+) -> Option<MemberAuthentication> {
     let lab = root.read_bool(file, "insecure-lab").filter(|lab| lab.value);
     let heartbeat_key = read_path(root, file, "heartbeat-key-file");
     let tls = root.read_table(file, "tls");
@@ -248,7 +254,7 @@ pub(super) fn read_security(root: &mut Table<'_>, file: &mut SourceFile<'_>) -> 
             let (ca, certificate, key) = (needed("ca"), needed("certificate"), needed("key"));
             let authority_key = read_path(&mut tls, file, "authority-key");
             tls.report_unknown_keys(file);
-            Some(Security::Tls {
+            Some(MemberAuthentication::Tls {
                 ca: ca?,
                 certificate: certificate?,
                 key: key?,
@@ -264,7 +270,7 @@ pub(super) fn read_security(root: &mut Table<'_>, file: &mut SourceFile<'_>) -> 
                     "remove one of the two",
                 );
             }
-            Some(Security::InsecureLab)
+            Some(MemberAuthentication::InsecureLab)
         }
         (None, None) => {
             let next_step =

@@ -11,15 +11,14 @@ use crate::schema::{InvalidValue, Kind};
 
 /// The default time for which the peer must be unreachable before a node forces quorum. It is longer than the slowest
 /// takeover and any reset of a switch port.
-const DEFAULT_HOLD_TIME: Duration = Duration::from_secs(3);
+const DEFAULT_FORCE_QUORUM_DELAY: Duration = Duration::from_secs(3);
 /// The minimum time for which the peer must be unreachable before a node forces quorum. An election may take this long,
 /// so a shorter outage does not show that the peer is down.
-const MIN_HOLD_TIME: Duration = Duration::from_secs(2);
-const MAX_HOLD_TIME: Duration = Duration::from_hours(1);
+const MIN_FORCE_QUORUM_DELAY: Duration = Duration::from_secs(2);
+const MAX_FORCE_QUORUM_DELAY: Duration = Duration::from_hours(1);
 /// The maximum number of tie-breaker hosts (`anchors`), each of which is probed every second.
-const MAX_TIE_BREAKERS: usize = 8;
+const MAX_TIE_BREAKER_HOSTS: usize = 8;
 
-/// The values of the `without-quorum` key in `node.toml`.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 enum QuorumPolicyKeyword {
     Freeze,
@@ -43,7 +42,7 @@ pub(super) fn read_quorum_policy(
     };
     let choice = part::read_keyword(&mut table, file, "without-quorum");
     let hold_time = table.read_string(file, "hold-time");
-    let hold = hold_time.and_then(|text| read_hold_time(&text, file));
+    let hold = hold_time.and_then(|text| read_force_quorum_delay(&text, file));
     let texts = table.read_strings(file, "anchors");
     let tie_breakers = read_tie_breakers(&texts, members, links, file);
     let wanted = match choice {
@@ -54,21 +53,21 @@ pub(super) fn read_quorum_policy(
                 table.report_if_missing(file, "anchors", next_step);
             }
             WithoutQuorumPolicy::ForceQuorum {
-                hold_time: hold.unwrap_or(DEFAULT_HOLD_TIME),
+                hold_time: hold.unwrap_or(DEFAULT_FORCE_QUORUM_DELAY),
                 tie_breakers,
             }
         }
     };
     if choice != Some(QuorumPolicyKeyword::Survive) {
         let why = "it has no effect without without-quorum = \"survive\"";
-        report_if_present(&table, "hold-time", why, file);
-        report_if_present(&table, "anchors", why, file);
+        reject_key_if_present(&table, "hold-time", why, file);
+        reject_key_if_present(&table, "anchors", why, file);
     }
     table.report_unknown_keys(file);
     wanted
 }
 
-fn report_if_present(table: &Table<'_>, key: &str, why: &str, file: &mut SourceFile<'_>) {
+fn reject_key_if_present(table: &Table<'_>, key: &str, why: &str, file: &mut SourceFile<'_>) {
     if table.has(key) {
         let at = table.position_of(file, key);
         let fault = InvalidValue::new(why, "remove it");
@@ -76,10 +75,12 @@ fn report_if_present(table: &Table<'_>, key: &str, why: &str, file: &mut SourceF
     }
 }
 
-fn read_hold_time(given: &Located<&str>, file: &mut SourceFile<'_>) -> Option<Duration> {
+fn read_force_quorum_delay(given: &Located<&str>, file: &mut SourceFile<'_>) -> Option<Duration> {
     let next_step = "write a time from 2s to 1h, such as \"3s\"";
     let reason = match parse_duration(given.value) {
-        Some(time) if (MIN_HOLD_TIME..=MAX_HOLD_TIME).contains(&time) => return Some(time),
+        Some(time) if (MIN_FORCE_QUORUM_DELAY..=MAX_FORCE_QUORUM_DELAY).contains(&time) => {
+            return Some(time);
+        }
         Some(_) => "it is outside 2s–1h",
         None => "it is not a number followed by s, m or h",
     };
@@ -100,8 +101,8 @@ fn parse_duration(text: &str) -> Option<Duration> {
     Some(Duration::from_secs(number.saturating_mul(seconds)))
 }
 
-/// Validates the tie-breaker hosts, which must not be cluster members: a reply from one shows that this node is not the
-/// isolated one.
+/// Validates and returns the tie-breaker addresses: hosts that a node pings to confirm that it still has a network
+/// when its peer is unreachable. They must not be cluster members.
 fn read_tie_breakers(
     texts: &[Located<&str>],
     members: &[Located<Member>],
@@ -124,11 +125,11 @@ fn read_tie_breakers(
             }
         };
         if let Some(fault) = fault {
-            file.report_value(text, fault);
+            file.report_value_error(text, fault);
         }
     }
-    if let Some(extra) = texts.get(MAX_TIE_BREAKERS) {
-        let reason = format!("at most {MAX_TIE_BREAKERS} anchors are allowed");
+    if let Some(extra) = texts.get(MAX_TIE_BREAKER_HOSTS) {
+        let reason = format!("at most {MAX_TIE_BREAKER_HOSTS} anchors are allowed");
         file.report_invalid_value(extra, reason, "keep the most independent ones");
     }
     tie_breakers

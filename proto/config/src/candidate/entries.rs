@@ -12,22 +12,22 @@ use crate::schema::firewall::RULE;
 ///
 /// Clones share each block until one of them changes it, so copying and comparing a tree is cheap.
 #[derive(Clone, Debug)]
-pub(super) struct Entries {
+pub(super) struct BranchBlocks {
     branch: &'static Branch,
     blocks: Vec<Arc<Block>>,
     /// Positions by key, once the list is longer than [`MAX_LINEAR_SEARCH_LEN`].
     positions: Option<Arc<HashMap<Vec<LocatedText>, usize>>>,
 }
 
-impl PartialEq for Entries {
+impl PartialEq for BranchBlocks {
     fn eq(&self, other: &Self) -> bool {
-        self.has_branch(other.branch) && self.blocks == other.blocks
+        self.is_for_branch(other.branch) && self.blocks == other.blocks
     }
 }
 
-impl Eq for Entries {}
+impl Eq for BranchBlocks {}
 
-impl Entries {
+impl BranchBlocks {
     pub(super) const fn new(branch: &'static Branch) -> Self {
         Self {
             branch,
@@ -40,7 +40,7 @@ impl Entries {
         self.branch
     }
 
-    pub(super) fn has_branch(&self, branch: &'static Branch) -> bool {
+    pub(super) fn is_for_branch(&self, branch: &'static Branch) -> bool {
         core::ptr::eq(self.branch, branch)
     }
 
@@ -55,7 +55,7 @@ impl Entries {
     fn position(&self, keys: &[LocatedText]) -> Option<usize> {
         match &self.positions {
             Some(positions) => positions.get(keys).copied(),
-            None => self.blocks.iter().position(|it| it.keys == keys),
+            None => self.blocks.iter().position(|it| it.key_values == keys),
         }
     }
 
@@ -63,8 +63,8 @@ impl Entries {
         self.blocks.get(self.position(keys)?).map(Arc::as_ref)
     }
 
-    /// Removes and returns the block with these keys. The other keys are not rehashed, because a merge may remove every
-    /// entry.
+    /// Removes and returns the block with these keys. The index of positions is adjusted in place, not rebuilt, because
+    /// a merge may remove every entry in turn.
     pub(super) fn take(&mut self, keys: &[LocatedText]) -> Option<Arc<Block>> {
         let index = self.position(keys)?;
         if let Some(positions) = self.positions.as_mut().map(Arc::make_mut) {
@@ -75,15 +75,15 @@ impl Entries {
         Some(self.blocks.remove(index))
     }
 
-    /// Moves the block with `keys` within the list. `new_index` receives the index that the block with the keys
-    /// `beside` has without the moved block, and returns the new index.
+    /// Moves the block with `keys` within the list. The block is removed first; `new_index` then receives the index of
+    /// the block with the keys `beside`, and returns the index at which to insert the removed block.
     pub(super) fn move_entry(
         &mut self,
         keys: &[LocatedText],
         beside: &[LocatedText],
         new_index: impl FnOnce(Option<usize>) -> usize,
     ) {
-        let is_movable = keys != beside && !self.has_branch(&RULE);
+        let is_movable = keys != beside && !self.is_for_branch(&RULE);
         if let Some(block) = is_movable.then(|| self.take(keys)).flatten() {
             let index = new_index(self.position(beside));
             self.insert(index.min(self.blocks.len()), block);
@@ -96,7 +96,7 @@ impl Entries {
                 let later = positions.values_mut().filter(|it| **it >= index);
                 later.for_each(|it| *it += 1);
             }
-            positions.insert(block.keys.clone(), index);
+            positions.insert(block.key_values.clone(), index);
         }
         self.blocks.insert_mut(index, block)
     }
@@ -115,12 +115,12 @@ impl Entries {
             return Arc::make_mut(&mut self.blocks[index]);
         }
         if self.positions.is_none() && self.blocks.len() >= MAX_LINEAR_SEARCH_LEN {
-            let keys = self.iter().map(|it| it.keys.clone());
+            let keys = self.iter().map(|it| it.key_values.clone());
             self.positions = Some(Arc::new(keys.zip(0..).collect()));
         }
         let block = make(self.branch, keys);
         let number = |it: &Block| (it.key().len(), it.key().to_owned());
-        let index = if self.has_branch(&RULE) {
+        let index = if self.is_for_branch(&RULE) {
             self.blocks
                 .partition_point(|it| number(it) < number(&block))
         } else {

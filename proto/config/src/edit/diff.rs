@@ -43,7 +43,7 @@ impl DiffBuilder {
             }
         }
         if old.is_none() && self.0.len() == before {
-            self.push(Edit::Create(path.clone()), worst_impact(new));
+            self.push(Edit::Create(path.clone()), most_severe_change_impact(new));
         }
     }
 
@@ -63,14 +63,14 @@ impl DiffBuilder {
         if leaf.is_list() {
             for word in leaving {
                 let edit = Edit::Unset(path.clone(), leaf, Some(word.text.clone()));
-                self.push(edit, leaf.disturbs);
+                self.push(edit, leaf.change_impact);
             }
         } else if new.is_empty() {
-            self.push(Edit::Unset(path.clone(), leaf, None), leaf.disturbs);
+            self.push(Edit::Unset(path.clone(), leaf, None), leaf.change_impact);
         }
         for word in wanted {
             let edit = Edit::Set(path.clone(), leaf, word.text.clone());
-            self.push(edit, leaf.disturbs);
+            self.push(edit, leaf.change_impact);
         }
     }
 
@@ -81,10 +81,11 @@ impl DiffBuilder {
         new: &Block,
         path: &Path,
     ) {
-        let former = |entry: &Block| old?.entry(branch, &entry.keys);
+        let former = |entry: &Block| old?.entry(branch, &entry.key_values);
         // Usually the keys and their order are unchanged, and no entry has to be looked up.
         if let Some(old) = old
-            && (old.blocks(branch).map(|it| &it.keys)).eq(new.blocks(branch).map(|it| &it.keys))
+            && (old.blocks(branch).map(|it| &it.key_values))
+                .eq(new.blocks(branch).map(|it| &it.key_values))
         {
             let pairs = old.blocks(branch).zip(new.blocks(branch));
             for (old, new) in pairs.filter(|(old, new)| old != new) {
@@ -94,9 +95,12 @@ impl DiffBuilder {
         }
         let mut staying = Vec::new();
         for entry in old.into_iter().flat_map(|old| old.blocks(branch)) {
-            match new.entry(branch, &entry.keys) {
+            match new.entry(branch, &entry.key_values) {
                 Some(_) => staying.push(entry),
-                None => self.push(Edit::Delete(path.child(entry)), worst_impact(entry)),
+                None => self.push(
+                    Edit::Delete(path.child(entry)),
+                    most_severe_change_impact(entry),
+                ),
             }
         }
         for entry in new.blocks(branch).filter(|it| former(it) != Some(*it)) {
@@ -107,21 +111,20 @@ impl DiffBuilder {
         let mut wanted = new.blocks(branch).peekable();
         let added = new.blocks(branch).filter(|it| former(it).is_none());
         for entry in staying.into_iter().chain(added) {
-            wanted.next_if(|wanted| wanted.keys == entry.keys);
+            wanted.next_if(|wanted| wanted.key_values == entry.key_values);
         }
         for entry in wanted {
-            let worst = branch.keys.iter().map(|key| key.disturbs).max();
+            let worst = branch.keys.iter().map(|key| key.change_impact).max();
             let edit = Edit::Move(path.child(entry), MoveTarget::Last);
             self.push(edit, worst.unwrap_or(ChangeImpact::None));
         }
     }
 }
 
-/// The most severe impact of adding or removing anything in `block`.
-fn worst_impact(block: &Block) -> ChangeImpact {
+fn most_severe_change_impact(block: &Block) -> ChangeImpact {
     let set = block.branch.leaves().filter(|leaf| block.has(leaf));
     let own = set.chain(block.branch.keys.iter().copied());
-    let inner = block.children().map(worst_impact);
-    let worst = own.map(|leaf| leaf.disturbs).chain(inner).max();
+    let inner = block.children().map(most_severe_change_impact);
+    let worst = own.map(|leaf| leaf.change_impact).chain(inner).max();
     worst.unwrap_or(ChangeImpact::None)
 }

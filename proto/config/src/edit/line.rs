@@ -3,7 +3,7 @@
 use super::{Edit, MoveTarget, Path, PathEnd, PathError, ResolvedPath};
 use crate::grammar::split_tokens;
 
-const SINGLE_VALUE_MESSAGE: &str = "it takes one value; quote one that has blanks";
+const EXPECTED_ONE_VALUE_ERROR: &str = "it takes one value; quote one that has blanks";
 
 impl Edit {
     /// Parses an edit line: `authority …`, which creates a block or sets a leaf, `move authority …` or `delete
@@ -23,38 +23,41 @@ impl Edit {
         let words: Vec<_> = words.collect();
         let ResolvedPath {
             path,
-            end,
+            final_item,
             tokens_used,
         } = Path::default().resolve_words(&words)?;
         let rest = words.get(tokens_used..).unwrap_or_default();
         if moves {
             let usage = "move takes a list entry, then first, last, before KEY or after KEY";
-            return match (end, parse_move_target(rest, path.branch().keys.len())) {
+            return match (
+                final_item,
+                parse_move_target(rest, path.branch().keys.len()),
+            ) {
                 (PathEnd::Block, Some(target)) => Ok(Self::Move(path, target)),
                 _ => Err(misread(tokens_used, usage)),
             };
         }
-        match (end, rest, deletes) {
+        match (final_item, rest, deletes) {
             (PathEnd::Block, [], false) if tokens_used > 0 => Ok(Self::Create(path)),
             (PathEnd::Block, [], true) if tokens_used > 0 => Ok(Self::Delete(path)),
             (PathEnd::Block, ..) => {
                 let keywords = path.branch().keywords();
-                Err(PathError::unknown(&words, tokens_used, keywords))
+                Err(PathError::unknown_keyword(&words, tokens_used, keywords))
             }
             (PathEnd::Leaf(leaf), [value], false) => {
-                PathError::check(leaf, value, tokens_used)?;
+                PathError::check_leaf_value(leaf, value, tokens_used)?;
                 Ok(Self::Set(path, leaf, value.clone()))
             }
             (PathEnd::Leaf(leaf), [number, unit], false)
-                if let Some(value) = leaf.convert_quantity(number, unit) =>
+                if let Some(value) = leaf.convert_to_own_unit(number, unit) =>
             {
-                PathError::check(leaf, &value, tokens_used)?;
+                PathError::check_leaf_value(leaf, &value, tokens_used)?;
                 Ok(Self::Set(path, leaf, value))
             }
             (PathEnd::Leaf(leaf), rest @ ([] | [_]), true) => {
                 Ok(Self::Unset(path, leaf, rest.first().cloned()))
             }
-            (PathEnd::Leaf(_), ..) => Err(misread(tokens_used, SINGLE_VALUE_MESSAGE)),
+            (PathEnd::Leaf(_), ..) => Err(misread(tokens_used, EXPECTED_ONE_VALUE_ERROR)),
             (PathEnd::Key(_), ..) => Err(misread(
                 tokens_used,
                 "the key of an entry cannot be changed",

@@ -53,7 +53,7 @@ pub fn conflicts(base: &Candidate, ours: &Candidate, theirs: &Candidate) -> Vec<
         .collect();
     let conflict = |(name, (path, leaf))| {
         let [base, ours, theirs] =
-            [base, ours, theirs].map(|side| describe_content(side, base, &path, leaf));
+            [base, ours, theirs].map(|side| describe_side_of_conflict(side, base, &path, leaf));
         Conflict {
             path: name,
             base,
@@ -64,7 +64,7 @@ pub fn conflicts(base: &Candidate, ours: &Candidate, theirs: &Candidate) -> Vec<
     let orders = list_order_conflicts(base, ours, theirs).into_iter();
     let orders = orders.map(|(path, entry)| {
         let [base, ours, theirs] = [base, ours, theirs].map(|side| {
-            let entries = sibling_keys(side, &entry);
+            let entries = keys_of_containing_list(side, &entry);
             let entries: Vec<_> = entries.iter().map(|keys| keys.join(" ")).collect();
             entries.join(", ")
         });
@@ -89,12 +89,12 @@ fn list_order_conflicts(
             .into_iter()
             .filter(|edit| matches!(edit, Edit::Move(..)));
         moves
-            .map(|edit| (list_order_label(edit.path()), edit.path().clone()))
+            .map(|edit| (list_order_conflict_path(edit.path()), edit.path().clone()))
             .collect::<BTreeMap<_, _>>()
     };
     let (mut lists, their_lists) = (moved(ours), moved(theirs));
     lists.retain(|name, entry| {
-        let [mut one, mut other] = [ours, theirs].map(|side| sibling_keys(side, entry));
+        let [mut one, mut other] = [ours, theirs].map(|side| keys_of_containing_list(side, entry));
         one.retain(|keys| other.contains(keys));
         other.retain(|keys| one.contains(keys));
         their_lists.contains_key(name) && one != other
@@ -102,13 +102,13 @@ fn list_order_conflicts(
     lists
 }
 
-fn list_order_label(entry: &Path) -> String {
+fn list_order_conflict_path(entry: &Path) -> String {
     format!("{} {} (order)", parent_path(entry), entry.branch().name)
 }
 
 /// The keys of all entries in the list of `entry`, in their order.
-fn sibling_keys(side: &Candidate, entry: &Path) -> Vec<Vec<String>> {
-    side.keys(&parent_path(entry), entry.branch())
+fn keys_of_containing_list(side: &Candidate, entry: &Path) -> Vec<Vec<String>> {
+    side.list_entry_keys(&parent_path(entry), entry.branch())
 }
 
 fn parent_path(path: &Path) -> Path {
@@ -122,7 +122,8 @@ pub fn merge(base: &Candidate, ours: &Candidate, theirs: &Candidate, winner: Mer
     let (mut candidate, mut restored) = (theirs.clone(), BTreeSet::new());
     let orders = list_order_conflicts(base, ours, theirs);
     for edit in edits_since_base(base, ours) {
-        if matches!(&edit, Edit::Move(entry, _) if orders.contains_key(&list_order_label(entry))) {
+        if matches!(&edit, Edit::Move(entry, _) if orders.contains_key(&list_order_conflict_path(entry)))
+        {
             continue;
         }
         let conflicting = index.conflict_with(&edit);
@@ -145,9 +146,9 @@ pub fn merge(base: &Candidate, ours: &Candidate, theirs: &Candidate, winner: Mer
         }
     }
     for entry in orders.values().filter(|_| winner == MergeSide::Ours) {
-        for keys in sibling_keys(ours, entry) {
+        for keys in keys_of_containing_list(ours, entry) {
             let _done_or_gone =
-                candidate.apply(&Edit::Move(entry.with_keys(keys), MoveTarget::Last));
+                candidate.apply(&Edit::Move(entry.sibling_with_keys(keys), MoveTarget::Last));
         }
     }
     Merged {
@@ -178,7 +179,7 @@ impl<'a> EditIndex<'a> {
     fn from_edits(edits: &'a [Edit]) -> Self {
         let mut index = Self::default();
         for edit in edits {
-            index.values.extend(single_value_change(edit));
+            index.values.extend(single_leaf_path_and_value(edit));
             if let Edit::Delete(path) = edit {
                 index.deleted.insert(path.to_string());
             } else if is_create_or_set(edit) {
@@ -193,7 +194,7 @@ impl<'a> EditIndex<'a> {
     /// The block or leaf at which `edit` conflicts with the indexed edits, if any.
     fn conflict_with(&self, edit: &Edit) -> Option<(Path, Option<&'static Leaf>)> {
         let path = edit.path();
-        if let Some((leaf, value)) = single_value_change(edit)
+        if let Some((leaf, value)) = single_leaf_path_and_value(edit)
             && self.values.get(&leaf).is_some_and(|it| *it != value)
         {
             return Some((path.clone(), edit.leaf()));
@@ -207,7 +208,7 @@ impl<'a> EditIndex<'a> {
     }
 }
 
-fn single_value_change(edit: &Edit) -> Option<(String, Option<&str>)> {
+fn single_leaf_path_and_value(edit: &Edit) -> Option<(String, Option<&str>)> {
     let leaf = edit.leaf().filter(|leaf| !leaf.is_list())?;
     let value = if let Edit::Set(_, _, value) = edit {
         Some(value.as_str())
@@ -230,7 +231,7 @@ fn display_path(path: &Path, leaf: Option<&Leaf>) -> String {
 }
 
 /// A short description of what `side` has at `path`: the leaf's value, or the block's state relative to `base`.
-fn describe_content(
+fn describe_side_of_conflict(
     side: &Candidate,
     base: &Candidate,
     path: &Path,

@@ -19,37 +19,40 @@ pub struct PathStep {
     pub branch: &'static Branch,
     /// The entry's key values, one for each key of the branch.
     pub keys: Vec<String>,
-    pub(crate) suffix: Option<KeySuffix>,
+    pub(crate) key_suffix: Option<KeySuffix>,
 }
 
 impl PathStep {
     pub(crate) fn for_block(block: &Block) -> Self {
         Self {
             branch: block.branch,
-            suffix: None,
-            keys: block.keys.iter().map(|key| key.text.clone()).collect(),
+            key_suffix: None,
+            keys: block
+                .key_values
+                .iter()
+                .map(|key| key.text.clone())
+                .collect(),
         }
     }
 
     /// Finds the block that this step names in `parent`. A key suffix must match too: `80-90` does not name the range
     /// `80-95`.
     pub(super) fn find<'a>(&self, parent: &'a Block) -> Option<&'a Block> {
-        let block = parent.entry(self.branch, &self.key_words())?;
+        let block = parent.entry(self.branch, &self.keys_as_located_text())?;
         let has = |suffix: &KeySuffix| block.value_texts(suffix.leaf).any(|it| it == suffix.value);
-        self.suffix.as_ref().is_none_or(has).then_some(block)
+        self.key_suffix.as_ref().is_none_or(has).then_some(block)
     }
 
-    /// Returns the block that this step names in `parent`, and creates it if it is missing.
     pub(super) fn find_or_create<'a>(&self, parent: &'a mut Block) -> &'a mut Block {
-        let block = parent.child_or_insert(self.branch, &self.key_words(), None);
-        if let Some(suffix) = &self.suffix {
-            block.unset(suffix.leaf, |_| true);
-            block.put(suffix.leaf, suffix.value.as_str().into());
+        let block = parent.child_or_insert(self.branch, &self.keys_as_located_text(), None);
+        if let Some(suffix) = &self.key_suffix {
+            block.remove_leaf_values(suffix.leaf, |_| true);
+            block.add_value(suffix.leaf, suffix.value.as_str().into());
         }
         block
     }
 
-    pub(super) fn key_words(&self) -> Vec<LocatedText> {
+    pub(super) fn keys_as_located_text(&self) -> Vec<LocatedText> {
         self.keys.iter().map(|key| key.as_str().into()).collect()
     }
 }
@@ -60,7 +63,7 @@ pub struct ResolvedPath {
     /// The last block that the tokens name completely.
     pub path: Path,
     /// The item that the tokens name within that block.
-    pub end: PathEnd,
+    pub final_item: PathEnd,
     /// The number of tokens consumed; the rest are values or command arguments.
     pub tokens_used: usize,
 }
@@ -90,7 +93,7 @@ pub struct PathError {
 
 impl PathError {
     /// The error for the token at `index` of `words`, which is missing or is none of the keywords `known`.
-    pub fn unknown<'a>(
+    pub fn unknown_keyword<'a>(
         words: &[String],
         index: usize,
         known: impl IntoIterator<Item = &'a str>,
@@ -112,7 +115,7 @@ impl PathError {
     }
 
     /// Checks that `value`, the token at `index`, is a valid value of `leaf`.
-    pub fn check(leaf: &Leaf, value: &str, index: usize) -> Result<(), Self> {
+    pub fn check_leaf_value(leaf: &Leaf, value: &str, index: usize) -> Result<(), Self> {
         leaf.check(&leaf.standard_spelling(value))
             .map_err(|fault| Self {
                 token_index: index,
@@ -142,7 +145,7 @@ impl Path {
     #[must_use]
     pub fn without_key_suffixes(mut self) -> Self {
         for step in &mut self.0 {
-            step.suffix = None;
+            step.key_suffix = None;
         }
         self
     }
@@ -158,7 +161,7 @@ impl Path {
     /// Resolves `words` relative to this path, for as long as they name blocks. Fails if a list key is invalid.
     pub fn resolve_words(&self, words: &[String]) -> Result<ResolvedPath, PathError> {
         let (mut path, mut tokens_used) = (self.clone(), 0);
-        let end = loop {
+        let final_item = loop {
             let (here, Some(word)) = (path.branch(), words.get(tokens_used)) else {
                 break PathEnd::Block;
             };
@@ -174,14 +177,14 @@ impl Path {
                     break PathEnd::Block;
                 }
             };
-            let (mut keys, mut suffix) = (Vec::new(), None);
+            let (mut keys, mut key_suffix) = (Vec::new(), None);
             for (leaf, key) in branch.keys.iter().zip(words.iter().skip(tokens_used)) {
                 let mut key = key.as_str();
-                if let Some((start, end)) = branch.split_key_suffix(key) {
-                    PathError::check(end.leaf, &end.value, tokens_used)?;
-                    (key, suffix) = (start, Some(end));
+                if let Some((start, final_item)) = branch.split_key_suffix(key) {
+                    PathError::check_leaf_value(final_item.leaf, &final_item.value, tokens_used)?;
+                    (key, key_suffix) = (start, Some(final_item));
                 }
-                PathError::check(leaf, key, tokens_used + keys.len())?;
+                PathError::check_leaf_value(leaf, key, tokens_used + keys.len())?;
                 keys.push(leaf.standard_spelling(key).into_owned());
             }
             tokens_used += keys.len();
@@ -191,17 +194,16 @@ impl Path {
             path.0.push(PathStep {
                 branch,
                 keys,
-                suffix,
+                key_suffix,
             });
         };
         Ok(ResolvedPath {
             path,
-            end,
+            final_item,
             tokens_used,
         })
     }
 
-    /// The path of `inner`, a child of the block at this path.
     pub(crate) fn child(&self, inner: &Block) -> Self {
         self.clone().with_step(PathStep::for_block(inner))
     }
@@ -218,10 +220,10 @@ impl Path {
     }
 
     /// The path of the entry with `keys` in the same list.
-    pub(super) fn with_keys(&self, keys: Vec<String>) -> Self {
+    pub(super) fn sibling_with_keys(&self, keys: Vec<String>) -> Self {
         let mut path = self.clone();
         if let Some(last) = path.0.last_mut() {
-            (last.keys, last.suffix) = (keys, None);
+            (last.keys, last.key_suffix) = (keys, None);
         }
         path
     }
@@ -236,7 +238,7 @@ impl fmt::Display for Path {
             for key in &step.keys {
                 write!(f, " {}", quote(key))?;
             }
-            if let Some(suffix) = &step.suffix {
+            if let Some(suffix) = &step.key_suffix {
                 write!(f, "{}{}", suffix.separator, suffix.value)?;
             }
         }

@@ -5,10 +5,10 @@ use std::io::{self, Write};
 use std::net::{Ipv4Addr, Ipv6Addr};
 
 /// An inclusive range of IPv6 addresses, in which IPv4 addresses are IPv4-mapped.
-pub type Range = (u128, u128);
+pub type AddressRange = (u128, u128);
 
 /// The maximum number of address ranges in one message to the peer, and in one write to a file.
-pub const RANGES_PER_CHUNK: usize = 8_192;
+pub const MAX_RANGES_PER_MESSAGE_OR_WRITE: usize = 8_192;
 const FILE_MAGIC: &[u8] = b"TSET";
 const FORMAT_VERSION: u8 = 1;
 const FNV_OFFSET: u64 = 0xcbf2_9ce4_8422_2325;
@@ -37,8 +37,8 @@ pub enum AddressSetFileError {
 }
 
 /// The 64-bit FNV-1a hash of the encoded `ranges`.
-pub fn checksum(ranges: &[Range]) -> u64 {
-    let chunks = ranges.chunks(RANGES_PER_CHUNK);
+pub fn checksum(ranges: &[AddressRange]) -> u64 {
+    let chunks = ranges.chunks(MAX_RANGES_PER_MESSAGE_OR_WRITE);
     chunks.fold(FNV_OFFSET, |hash, it| {
         fnv1a_update(hash, &encode_ranges(it))
     })
@@ -51,7 +51,7 @@ fn fnv1a_update(hash: u64, bytes: &[u8]) -> u64 {
 }
 
 /// Encodes each range as its IP version, first address and last address.
-pub fn encode_ranges(ranges: &[Range]) -> Vec<u8> {
+pub fn encode_ranges(ranges: &[AddressRange]) -> Vec<u8> {
     let mut out = Vec::new();
     for &(first, last) in ranges {
         let (first, last) = (Ipv6Addr::from_bits(first), Ipv6Addr::from_bits(last));
@@ -70,7 +70,10 @@ pub fn encode_ranges(ranges: &[Range]) -> Vec<u8> {
 
 /// Decodes the address ranges in `bytes`, and appends them to `ranges`. They must be in ascending order, and neither
 /// overlap nor be adjacent.
-pub fn decode_ranges(mut bytes: &[u8], ranges: &mut Vec<Range>) -> Result<(), AddressSetFileError> {
+pub fn decode_ranges(
+    mut bytes: &[u8],
+    ranges: &mut Vec<AddressRange>,
+) -> Result<(), AddressSetFileError> {
     while let Ok([version]) = take_bytes(&mut bytes) {
         let mut address = || match version {
             4 => {
@@ -80,7 +83,7 @@ pub fn decode_ranges(mut bytes: &[u8], ranges: &mut Vec<Range>) -> Result<(), Ad
             _ => Err(AddressSetFileError::Damaged),
         };
         let (first, last) = (address()?, address()?);
-        let touches = |(_, end): &Range| first <= end.saturating_add(1);
+        let touches = |(_, end): &AddressRange| first <= end.saturating_add(1);
         if first > last || ranges.last().is_some_and(touches) {
             return Err(AddressSetFileError::Damaged);
         }
@@ -93,7 +96,7 @@ pub fn decode_ranges(mut bytes: &[u8], ranges: &mut Vec<Range>) -> Result<(), Ad
 pub fn write_address_set_file(
     out: &mut impl Write,
     origin: &FetchInfo,
-    ranges: &[Range],
+    ranges: &[AddressRange],
 ) -> io::Result<()> {
     let url_len = u16::try_from(origin.url.len()).map_err(io::Error::other)?;
     let header = [
@@ -104,7 +107,9 @@ pub fn write_address_set_file(
         &url_len.to_be_bytes(),
         origin.url.as_bytes(),
     ];
-    let chunks = ranges.chunks(RANGES_PER_CHUNK).map(encode_ranges);
+    let chunks = ranges
+        .chunks(MAX_RANGES_PER_MESSAGE_OR_WRITE)
+        .map(encode_ranges);
     let mut hash = FNV_OFFSET;
     for bytes in std::iter::once(header.concat()).chain(chunks) {
         hash = fnv1a_update(hash, &bytes);
@@ -114,7 +119,9 @@ pub fn write_address_set_file(
 }
 
 /// Decodes a stored address-set file into its origin and address ranges, and verifies its checksum.
-pub fn read_address_set_file(file: &[u8]) -> Result<(FetchInfo, Vec<Range>), AddressSetFileError> {
+pub fn read_address_set_file(
+    file: &[u8],
+) -> Result<(FetchInfo, Vec<AddressRange>), AddressSetFileError> {
     let (content, hash) = file
         .split_last_chunk()
         .ok_or(AddressSetFileError::Damaged)?;

@@ -5,8 +5,8 @@ use std::borrow::Cow;
 use crate::candidate::LocatedText;
 use crate::problem::{Position, Problem};
 
-/// The maximum token length in characters; no schema value is half as long. A name is repeated in the paths and
-/// messages of everything below it, so an unlimited one could inflate the output without bound.
+/// The maximum token length in characters, more than twice that of any valid value. The name of an entry is repeated
+/// in the paths and messages of everything below it, so a name of unlimited length could make the output unbounded.
 const MAX_TOKEN_CHARS: usize = 255;
 
 /// A token of the input, with its position. Only quoted tokens are copied.
@@ -21,8 +21,7 @@ impl Token<'_> {
         self.text.eq_ignore_ascii_case(keyword)
     }
 
-    /// Creates a key or value for the configuration tree, at this token's position.
-    pub(super) fn to_value(&self, text: impl Into<String>) -> LocatedText {
+    pub(super) fn to_located_text(&self, text: impl Into<String>) -> LocatedText {
         LocatedText {
             text: text.into(),
             at: self.at,
@@ -97,7 +96,6 @@ fn tokenize(text: &str, line: u32) -> Result<Vec<Token<'_>>, Problem> {
     }
 }
 
-/// A syntax error in a quoted token.
 #[derive(Clone, Copy)]
 enum QuoteError {
     Unterminated,

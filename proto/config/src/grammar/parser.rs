@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::sync::LazyLock;
 
 use super::lexer::{self, Line, Token};
-use crate::candidate::{Block, Candidate, LocatedText, PutOutcome, path_of};
+use crate::candidate::{AddValueOutcome, Block, Candidate, LocatedText, path_of};
 use crate::findings::Findings;
 use crate::problem::{Position, Problem};
 use crate::schema::{Branch, CONFIG, Item, Leaf, walk};
@@ -22,12 +22,12 @@ pub fn parse(text: &str) -> Result<Candidate, Vec<Problem>> {
 
 /// Parses `text` leniently. Returns the valid part as a candidate, and all syntax errors.
 pub(crate) fn parse_lenient(text: &str) -> (Candidate, Findings) {
-    let (candidate, findings, _) = parse_and_detect_aliases(text);
+    let (candidate, findings, _) = parse_and_detect_alt_spellings(text);
     (candidate, findings)
 }
 
 /// Like [`parse_lenient`], and also returns whether the text has a keyword or value in an alternative spelling.
-pub(crate) fn parse_and_detect_aliases(text: &str) -> (Candidate, Findings, bool) {
+pub(crate) fn parse_and_detect_alt_spellings(text: &str) -> (Candidate, Findings, bool) {
     let mut parser = Parser {
         rest: lexer::tokenize_lines(strip_bom(text)).peekable(),
         findings: Findings::default(),
@@ -71,7 +71,7 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
     fn standard_spelling(&mut self, leaf: &Leaf, token: &Token<'_>) -> LocatedText {
         let text = leaf.standard_spelling(&token.text);
         self.is_respelled |= text != token.text;
-        token.to_value(text)
+        token.to_located_text(text)
     }
 
     /// Parses the top level, where each line starts with `config`, or `configure` as in the shell.
@@ -130,10 +130,10 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
         let mut opened_at = last.at;
         loop {
             let Some((word, rest)) = words.split_first() else {
-                let is_entry = !block.path.is_empty() && starts_with_config(line);
+                let is_entry = !block.path.is_empty() && starts_with_config_keyword(line);
                 // Among lines that all start with `config`, `config authority tenant lan` is an empty entry and opens
                 // no block.
-                if is_entry && self.peek().is_none_or(starts_with_config) {
+                if is_entry && self.peek().is_none_or(starts_with_config_keyword) {
                     return;
                 }
                 return self.parse_block(block, opened_at);
@@ -141,7 +141,7 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
             self.check_keyword_case(word);
             let mut key_leaves = block.branch.keys.iter();
             if let Some(key) = key_leaves.position(|key| word.is_keyword(key.name)) {
-                return self.check_repeated_key(block, key, word, rest);
+                return self.check_leaf_matches_list_key(block, key, word, rest);
             }
             match block.branch.item(&word.text) {
                 Some(Item::Leaf(leaf)) => return self.parse_value(block, leaf, word, rest),
@@ -174,8 +174,13 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
             && let Some((key, suffix)) = branch.split_key_suffix(&token.text)
         {
             self.is_respelled = true;
-            let block = parent.child_or_insert(branch, &[token.to_value(key)], at);
-            self.set_leaf(block, suffix.leaf, token.to_value(suffix.value), token);
+            let block = parent.child_or_insert(branch, &[token.to_located_text(key)], at);
+            self.set_leaf(
+                block,
+                suffix.leaf,
+                token.to_located_text(suffix.value),
+                token,
+            );
             return block;
         }
         let keys = branch.keys.iter().zip(keys);
@@ -186,19 +191,19 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
 
     /// Checks a key that is repeated as a leaf, such as `name lan` inside `tenant lan`. `show config` prints this form;
     /// the two values must match.
-    fn check_repeated_key(
+    fn check_leaf_matches_list_key(
         &mut self,
         block: &Block,
         key: usize,
         word: &Token<'_>,
         rest: &[Token<'t>],
     ) {
-        let Some(value) = self.single_value(&block.path, word, rest) else {
+        let Some(value) = self.expect_single_value(&block.path, word, rest) else {
             return;
         };
         let leaf = block.branch.keys.get(key);
         let typed = leaf.map(|leaf| self.standard_spelling(leaf, value));
-        if let Some(own) = block.keys.get(key)
+        if let Some(own) = block.key_values.get(key)
             && Some(own) != typed.as_ref()
         {
             let own = excerpt(&own.text);
@@ -221,14 +226,16 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
                 let value = self.standard_spelling(leaf, token);
                 self.set_leaf(block, leaf, value, token);
             }
-            [number, unit] if let Some(value) = leaf.convert_quantity(&number.text, &unit.text) => {
+            [number, unit]
+                if let Some(value) = leaf.convert_to_own_unit(&number.text, &unit.text) =>
+            {
                 self.is_respelled = true;
-                self.set_leaf(block, leaf, number.to_value(value), number);
+                self.set_leaf(block, leaf, number.to_located_text(value), number);
             }
             _ => {
                 // The tokens after a secret may be part of the secret, so mask them too.
                 let masked = rest.iter().take(2).map(|it| mask_secret_token(leaf, it));
-                self.single_value(&block.path, word, &masked.collect::<Vec<_>>());
+                self.expect_single_value(&block.path, word, &masked.collect::<Vec<_>>());
             }
         }
     }
@@ -240,7 +247,7 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
         value: LocatedText,
         typed: &Token<'_>,
     ) {
-        if let PutOutcome::Conflict(first) = block.put(leaf, value) {
+        if let AddValueOutcome::Conflict(first) = block.add_value(leaf, value) {
             let place = first.at.map_or(String::new(), |at| format!(" at {at}"));
             let first = excerpt(mask_if_secret(leaf, &first.text));
             let reason = format!("it is already {first}{place}, and takes one value");
@@ -251,7 +258,7 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
     }
 
     /// Returns the single value after the keyword `word`. Reports an error if there is none or more than one.
-    fn single_value<'w>(
+    fn expect_single_value<'w>(
         &mut self,
         path: &str,
         word: &Token<'_>,
@@ -293,7 +300,7 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
     }
 
     fn report_unknown_keyword(&mut self, block: &Block, word: &Token<'_>) {
-        self.findings.error_lazy(|| {
+        self.findings.add_error_with(|| {
             let (path, next_step) = (display_path(&block.path), suggest_keyword(word, block));
             Problem::error(word.at, path, "unknown keyword", next_step).with_value(&word.text)
         });
@@ -324,7 +331,7 @@ impl<'t, I: Iterator<Item = Result<Line<'t>, Problem>>> Parser<I> {
     }
 }
 
-fn starts_with_config(line: &Line<'_>) -> bool {
+fn starts_with_config_keyword(line: &Line<'_>) -> bool {
     line.words
         .first()
         .is_some_and(|it| it.is_keyword("config") || it.is_keyword("configure"))
@@ -337,7 +344,6 @@ fn mask_secret_token(leaf: &Leaf, token: &Token<'_>) -> Token<'static> {
     }
 }
 
-/// Suggests a fix for a keyword that is not valid in `block`.
 fn suggest_keyword(word: &Token<'_>, block: &Block) -> String {
     if let Some(near) = closest_match(&word.text, block.branch.keywords()) {
         return format!("did you mean {near}?");

@@ -21,7 +21,7 @@ fn write_compact(out: &mut String, from: &Block) {
     let values = |leaf| from.leaf_values(leaf).map(move |word| (leaf, word));
     let values: Vec<_> = from.branch.leaves().flat_map(values).collect();
     out.push_str(from.branch.name);
-    for key in &from.keys {
+    for key in &from.key_values {
         out.push(' ');
         push_word(out, &key.text);
     }
@@ -55,9 +55,9 @@ pub fn quote(word: &str) -> String {
 }
 
 fn write_block(out: &mut String, from: &Block, depth: usize) {
-    let keys = from.keys.iter().map(|key| key.text.as_str());
+    let keys = from.key_values.iter().map(|key| key.text.as_str());
     write_line(out, depth, from.branch.name, keys);
-    for (leaf, word) in from.branch.keys.iter().zip(&from.keys) {
+    for (leaf, word) in from.branch.keys.iter().zip(&from.key_values) {
         write_line(out, depth + 1, leaf.name, [word.text.as_str()]);
     }
     for item in from.branch.items {

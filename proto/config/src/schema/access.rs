@@ -12,19 +12,19 @@ pub static CAPABILITY: Leaf = Leaf::new(
     Kind::Choice(keywords::<Capability>),
     "A permission in addition to reading state; repeat the line for several.",
 )
-.at_least_one();
+.with_at_least_one_value();
 
 /// Key of a `resource` entry: a configuration path.
-pub static RESOURCE_ID: Leaf = Leaf::new(
+pub static WRITABLE_SUBTREE_PATH: Leaf = Leaf::new(
     "id",
     Kind::Path,
     "A path of the configuration with slashes between its words, such as /authority/tenant, and all below it.",
 );
 
 /// A configuration subtree to which a role's write access is limited.
-pub static RESOURCE: Branch = Branch::list(
+pub static WRITABLE_CONFIG_SUBTREE: Branch = Branch::list(
     "resource",
-    &[&RESOURCE_ID],
+    &[&WRITABLE_SUBTREE_PATH],
     &[Item::Leaf(&DESCRIPTION)],
     "A part of the configuration that config-write is confined to; without any, it holds for the whole.",
 );
@@ -36,7 +36,7 @@ pub static ROLE: Branch = Branch::list(
     &[
         Item::Leaf(&DESCRIPTION),
         Item::Leaf(&CAPABILITY),
-        Item::Branch(&RESOURCE),
+        Item::Branch(&WRITABLE_CONFIG_SUBTREE),
     ],
     "A named set of permissions.",
 );
@@ -86,10 +86,10 @@ pub static API_KEY_SCOPE: Leaf = Leaf::new(
     Kind::Choice(keywords::<Capability>),
     "A permission of the key; repeat the line for several.",
 )
-.at_least_one();
+.with_at_least_one_value();
 
 /// The user on whose behalf an API key acts.
-pub static KEY_USER: Leaf = Leaf::new(
+pub static API_KEY_USER: Leaf = Leaf::new(
     "user",
     Kind::Reference("user"),
     "The user for whom it acts: it may do what both its scopes and the user's roles allow.",
@@ -97,7 +97,7 @@ pub static KEY_USER: Leaf = Leaf::new(
 .required();
 
 /// The SHA-256 hash of an API key.
-pub static KEY_HASH: Leaf = Leaf::new(
+pub static API_KEY_HASH: Leaf = Leaf::new(
     "key-hash",
     Kind::Hash("sha256:"),
     "Made by 'create api-key NAME' in the shell, which shows the key once.",
@@ -110,9 +110,9 @@ pub static API_KEY: Branch = Branch::list(
     &[&NAME],
     &[
         Item::Leaf(&DESCRIPTION),
-        Item::Leaf(&KEY_USER),
+        Item::Leaf(&API_KEY_USER),
         Item::Leaf(&API_KEY_SCOPE),
-        Item::Leaf(&KEY_HASH),
+        Item::Leaf(&API_KEY_HASH),
     ],
     "A credential for programs.",
 );
@@ -137,7 +137,7 @@ pub static LOCKOUT_ATTEMPTS: Leaf = Leaf::new(
 .default("6");
 
 /// How long a user stays locked out.
-pub static UNLOCK_TIME: Leaf = Leaf::new(
+pub static LOCKOUT_DURATION: Leaf = Leaf::new(
     "unlock-time",
     Kind::number(1, 86_400),
     "Duration of the lockout.",
@@ -157,7 +157,7 @@ pub static PASSWORD_POLICY: Branch = Branch::container(
     "password-policy",
     &[
         Item::Leaf(&LOCKOUT_ATTEMPTS),
-        Item::Leaf(&UNLOCK_TIME),
+        Item::Leaf(&LOCKOUT_DURATION),
         Item::Leaf(&MIN_PASSWORD_LENGTH),
     ],
     "Password length and lockout rules.",

@@ -5,7 +5,7 @@ use types::alarm::{Category, Severity};
 use super::authority::NAME;
 use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
 use crate::keyword::keywords;
-use crate::valid::MatchType;
+use crate::valid::MatchAllOrAny;
 
 const THRESHOLD_WINDOW_RANGE: Kind = Kind::Number {
     min: 5,
@@ -46,17 +46,17 @@ pub static CLEAR_WINDOW: Leaf = Leaf::new(
 .default_with_unit("180", "s");
 
 /// The CPU utilization at which a single session processor raises an overload alarm.
-pub static THREAD_THRESHOLD: Leaf = Leaf::new("max-thread-trigger-threshold", Kind::number(0, 100), "Utilization at which the busiest of several session processors raises its own alarm, with the same windows; an average hides one large flow.").default_with_unit("95", "%");
+pub static BUSIEST_THREAD_CPU_THRESHOLD: Leaf = Leaf::new("max-thread-trigger-threshold", Kind::number(0, 100), "Utilization at which the busiest of several session processors raises its own alarm, with the same windows; an average hides one large flow.").default_with_unit("95", "%");
 
 /// Thresholds of the session processor overload alarms.
-pub static THRESHOLD_PROFILE: Branch = Branch::container(
+pub static OVERLOAD_ALARM_THRESHOLDS: Branch = Branch::container(
     "service-area-alarm-threshold-profile",
     &[
         Item::Leaf(&TRIGGER_THRESHOLD),
         Item::Leaf(&TRIGGER_WINDOW),
         Item::Leaf(&CLEAR_THRESHOLD),
         Item::Leaf(&CLEAR_WINDOW),
-        Item::Leaf(&THREAD_THRESHOLD),
+        Item::Leaf(&BUSIEST_THREAD_CPU_THRESHOLD),
     ],
     "Thresholds of the session processor overload alarms.",
 );
@@ -104,15 +104,15 @@ pub static MESSAGE_REGEX: Leaf = Leaf::new(
 );
 
 /// Whether an alarm must match all criteria of a shelf (a rule that hides alarms) or any of them.
-pub static MATCH_TYPE: Leaf = Leaf::new(
+pub static MATCH_ALL_OR_ANY: Leaf = Leaf::new(
     "match-type",
-    Kind::Choice(keywords::<MatchType>),
+    Kind::Choice(keywords::<MatchAllOrAny>),
     "Whether an alarm must match all criteria of the shelf or any of them.",
 )
 .default("all");
 
 /// A named set of criteria for alarms to hide from the default view.
-pub static SHELF: Branch = Branch::list(
+pub static ALARM_SUPPRESSION_RULE: Branch = Branch::list(
     "shelf",
     &[&NAME],
     &[
@@ -124,14 +124,14 @@ pub static SHELF: Branch = Branch::list(
         Item::Leaf(&ROUTER_NAME),
         Item::Leaf(&ROUTER_NAME_REGEX),
         Item::Leaf(&MESSAGE_REGEX),
-        Item::Leaf(&MATCH_TYPE),
+        Item::Leaf(&MATCH_ALL_OR_ANY),
     ],
     "Alarms that only 'show alarms shelved' shows. They are raised, cleared and recorded like all others.",
 );
 
 /// The `alarm-shelving` container, which holds the rules that hide alarms.
-pub static SHELVING: Branch = Branch::container(
+pub static ALARM_SUPPRESSION: Branch = Branch::container(
     "alarm-shelving",
-    &[Item::Branch(&SHELF)],
+    &[Item::Branch(&ALARM_SUPPRESSION_RULE)],
     "Hides alarms that need no action.",
 );

@@ -6,7 +6,9 @@ use super::router::ROUTER;
 use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
 use super::{access, alarm, firewall, metrics, peer};
 use crate::keyword::keywords;
-use crate::valid::{Permission, Scope, SourceNat, TransportProtocol, TransportStateEnforcement};
+use crate::valid::{
+    DefaultAccess, Permission, SourceNatMode, TransportProtocol, TransportStateEnforcement,
+};
 
 /// Key of a `tenant` entry: the tenant's dotted name.
 pub static TENANT_NAME: Leaf = Leaf::new(
@@ -16,25 +18,25 @@ pub static TENANT_NAME: Leaf = Leaf::new(
 );
 
 /// Key of a tenant's `member` entry: a neighborhood.
-pub static MEMBER_NEIGHBORHOOD: Leaf = Leaf::affecting_sessions(
+pub static TENANT_MEMBER_NEIGHBORHOOD: Leaf = Leaf::new_affecting_sessions(
     "neighborhood",
     Kind::Reference("neighborhood"),
     "The neighborhood in which the senders are: the network-interfaces that list it.",
 );
 
 /// Source prefixes that belong to a tenant.
-pub static MEMBER_ADDRESS: Leaf = Leaf::affecting_sessions(
+pub static TENANT_SOURCE_PREFIX: Leaf = Leaf::new_affecting_sessions(
     "address",
     Kind::Prefix,
     "Prefix of the senders; repeat the line for several. The longest prefix decides among tenants.",
 )
-.at_least_one();
+.with_at_least_one_value();
 
 /// Assigns source addresses in a neighborhood to a tenant.
 pub static TENANT_MEMBER: Branch = Branch::list(
     "member",
-    &[&MEMBER_NEIGHBORHOOD],
-    &[Item::Leaf(&DESCRIPTION), Item::Leaf(&MEMBER_ADDRESS)],
+    &[&TENANT_MEMBER_NEIGHBORHOOD],
+    &[Item::Leaf(&DESCRIPTION), Item::Leaf(&TENANT_SOURCE_PREFIX)],
     "Senders that belong to the tenant where the network-interface itself names no tenant.",
 );
 
@@ -54,21 +56,21 @@ pub static AUTHORITY_NAME: Leaf =
     Leaf::new("name", Kind::Name, "Name of the administrative domain.").required();
 
 /// Key of a `transport` entry: TCP, UDP or ICMP.
-pub static PROTOCOL: Leaf = Leaf::affecting_sessions(
+pub static PROTOCOL: Leaf = Leaf::new_affecting_sessions(
     "protocol",
     Kind::Choice(keywords::<TransportProtocol>),
     "The protocol; icmp means ICMPv6 too where addresses are IPv6.",
 );
 
 /// Key of a `port-range` entry: its first port.
-pub static START_PORT: Leaf = Leaf::affecting_sessions(
+pub static START_PORT: Leaf = Leaf::new_affecting_sessions(
     "start-port",
     Kind::number(1, 65535),
     "First destination port of the range.",
 );
 
 /// The last port of a `port-range`.
-pub static END_PORT: Leaf = Leaf::affecting_sessions(
+pub static END_PORT: Leaf = Leaf::new_affecting_sessions(
     "end-port",
     Kind::number(1, 65535),
     "Last destination port of the range; if omitted, the range is one port.",
@@ -83,7 +85,7 @@ pub static PORT_RANGE: Branch = Branch::list(
 );
 
 /// A transport protocol and its destination ports, for matching traffic.
-pub static TRANSPORT: Branch = Branch::list(
+pub static PROTOCOL_AND_PORTS: Branch = Branch::list(
     "transport",
     &[&PROTOCOL],
     &[Item::Leaf(&DESCRIPTION), Item::Branch(&PORT_RANGE)],
@@ -91,12 +93,12 @@ pub static TRANSPORT: Branch = Branch::list(
 );
 
 /// Key of an `ip-protocol` entry: the IP protocol number.
-pub static PROTOCOL_NUMBER: Leaf = Leaf::affecting_sessions(
+pub static PROTOCOL_NUMBER: Leaf = Leaf::new_affecting_sessions(
     "number",
     Kind::number(1, 254),
     "The IP protocol number, such as 47 for GRE or 50 for ESP.",
 )
-.since(ClusterVersion::V15);
+.min_cluster_version(ClusterVersion::V15);
 
 /// An IP protocol other than TCP, UDP and ICMP, for matching traffic.
 pub static IP_PROTOCOL: Branch = Branch::list(
@@ -105,7 +107,7 @@ pub static IP_PROTOCOL: Branch = Branch::list(
     &[Item::Leaf(&DESCRIPTION)],
     "An IP protocol other than TCP, UDP and ICMP.",
 )
-.since(ClusterVersion::V15);
+.min_cluster_version(ClusterVersion::V15);
 
 /// The idle timeout of established sessions.
 pub static IDLE_TIMEOUT: Leaf = Leaf::new(
@@ -116,7 +118,7 @@ pub static IDLE_TIMEOUT: Leaf = Leaf::new(
 .default_with_unit("180000", "ms");
 
 /// The idle timeout of sessions that are not yet established.
-pub static INITIAL_TIMEOUT: Leaf = Leaf::new(
+pub static UNESTABLISHED_IDLE_TIMEOUT: Leaf = Leaf::new(
     "initial-timeout",
     Kind::number(1_000, 604_800_000),
     "How long a session may be idle until it is established.",
@@ -130,15 +132,15 @@ pub static SESSION_TYPE: Branch = Branch::list(
     &[
         Item::Leaf(&DESCRIPTION),
         Item::Leaf(&IDLE_TIMEOUT),
-        Item::Leaf(&INITIAL_TIMEOUT),
-        Item::Branch(&TRANSPORT),
+        Item::Leaf(&UNESTABLISHED_IDLE_TIMEOUT),
+        Item::Branch(&PROTOCOL_AND_PORTS),
         Item::Branch(&IP_PROTOCOL),
     ],
     "Idle timeouts for the transports it lists, instead of the protocol's own.",
 );
 
 /// Whether a service is enabled.
-pub static SERVICE_ENABLED: Leaf = Leaf::affecting_sessions(
+pub static SERVICE_ENABLED: Leaf = Leaf::new_affecting_sessions(
     "enabled",
     Kind::Flag,
     "Whether the service is offered; its sessions end with it.",
@@ -146,28 +148,28 @@ pub static SERVICE_ENABLED: Leaf = Leaf::affecting_sessions(
 .default("true");
 
 /// Whether a service allows or denies sources that match no access-policy.
-pub static SERVICE_SCOPE: Leaf = Leaf::affecting_sessions(
+pub static SERVICE_DEFAULT_ACCESS: Leaf = Leaf::new_affecting_sessions(
     "scope",
-    Kind::Choice(keywords::<Scope>),
+    Kind::Choice(keywords::<DefaultAccess>),
     "Default when no access-policy matches: deny (private) or allow (public).",
 )
 .default("private");
 
 /// The destination prefixes of a service.
-pub static SERVICE_ADDRESS: Leaf = Leaf::affecting_sessions(
+pub static SERVICE_ADDRESS: Leaf = Leaf::new_affecting_sessions(
     "address",
     Kind::Prefix,
-    "Destination prefix of the service; repeat the line for several. Required without interface-address.").list();
+    "Destination prefix of the service; repeat the line for several. Required without interface-address.").with_multiple_values();
 
 /// Key of an `access-policy` entry: the tenant or prefix to match.
-pub static ACCESS_SOURCE: Leaf = Leaf::affecting_sessions(
+pub static ACCESS_SOURCE: Leaf = Leaf::new_affecting_sessions(
     "source",
     Kind::Source,
     "The source to match: a tenant with its children, a prefix, or tenant@prefix.",
 );
 
 /// Whether an access-policy allows or denies its source.
-pub static PERMISSION: Leaf = Leaf::affecting_sessions(
+pub static ALLOW_OR_DENY: Leaf = Leaf::new_affecting_sessions(
     "permission",
     Kind::Choice(keywords::<Permission>),
     "Whether the source may use the service.",
@@ -178,20 +180,20 @@ pub static PERMISSION: Leaf = Leaf::affecting_sessions(
 pub static ACCESS_POLICY: Branch = Branch::list(
     "access-policy",
     &[&ACCESS_SOURCE],
-    &[Item::Leaf(&DESCRIPTION), Item::Leaf(&PERMISSION)],
+    &[Item::Leaf(&DESCRIPTION), Item::Leaf(&ALLOW_OR_DENY)],
     "Who may use the service; the entry with the most specific source decides.",
 );
 
 /// Whether source NAT applies to a service's sessions.
-pub static SERVICE_SOURCE_NAT: Leaf = Leaf::affecting_sessions(
+pub static SERVICE_SOURCE_NAT: Leaf = Leaf::new_affecting_sessions(
     "source-nat",
-    Kind::Choice(keywords::<SourceNat>),
+    Kind::Choice(keywords::<SourceNatMode>),
     "Whether its sessions get the egress network-interface's address, if that has source-nat, or never.",
 )
 .default("network-interface");
 
 /// The name of the `service-policy` that a service's sessions follow.
-pub static SERVICE_POLICY_REF: Leaf = Leaf::affecting_sessions(
+pub static SERVICE_POLICY_REF: Leaf = Leaf::new_affecting_sessions(
     "service-policy",
     Kind::Reference("service-policy"),
     "The service-policy that its sessions follow; if omitted, that policy's defaults.",
@@ -204,23 +206,23 @@ pub static SERVICE: Branch = Branch::list(
     &[
         Item::Leaf(&DESCRIPTION),
         Item::Leaf(&SERVICE_ENABLED),
-        Item::Leaf(&SERVICE_SCOPE),
+        Item::Leaf(&SERVICE_DEFAULT_ACCESS),
         Item::Leaf(&SERVICE_ADDRESS),
-        Item::Leaf(&super::nat::INTERFACE_ADDRESS),
-        Item::Branch(&TRANSPORT),
+        Item::Leaf(&super::nat::PORT_FORWARD_INTERFACE),
+        Item::Branch(&PROTOCOL_AND_PORTS),
         Item::Branch(&IP_PROTOCOL),
         Item::Branch(&ACCESS_POLICY),
-        Item::Branch(&super::multicast::SENDER_POLICY),
+        Item::Branch(&super::multicast::SENDER_ACCESS_POLICY),
         Item::Leaf(&SERVICE_SOURCE_NAT),
         Item::Leaf(&super::service_path::SOURCE_AFFINITY),
         Item::Leaf(&SERVICE_POLICY_REF),
-        Item::Leaf(&peer::SERVICE_SECURITY),
+        Item::Leaf(&peer::SERVICE_SECURITY_POLICY),
     ],
     "A destination that tenants may reach; the longest prefix decides among services.",
 );
 
 /// How to handle mid-stream TCP packets that match no session.
-pub static TRANSPORT_STATE_ENFORCEMENT: Leaf = Leaf::affecting_sessions(
+pub static MIDSTREAM_TCP_HANDLING: Leaf = Leaf::new_affecting_sessions(
     "transport-state-enforcement",
     Kind::Choice(keywords::<TransportStateEnforcement>),
     "TCP in mid-flow without a session: answer with RST (reset), drop (block), or create a session (allow).",
@@ -233,14 +235,14 @@ pub static SERVICE_POLICY: Branch = Branch::list(
     &[&NAME],
     &[
         Item::Leaf(&DESCRIPTION),
-        Item::Leaf(&TRANSPORT_STATE_ENFORCEMENT),
-        Item::Leaf(&peer::SESSION_RESILIENCY),
-        Item::Leaf(&peer::PATH_QUALITY_FILTER),
+        Item::Leaf(&MIDSTREAM_TCP_HANDLING),
+        Item::Leaf(&peer::PATH_FAILOVER_MODE),
+        Item::Leaf(&peer::AVOID_DEGRADED_PATHS),
         Item::Leaf(&peer::MAX_LATENCY),
         Item::Leaf(&peer::MAX_JITTER),
         Item::Leaf(&peer::MAX_LOSS),
-        Item::Leaf(&peer::BEST_EFFORT),
-        Item::Branch(&peer::VECTOR_COST),
+        Item::Leaf(&peer::USE_DEGRADED_PATH_AS_FALLBACK),
+        Item::Branch(&peer::PATH_LABEL_PREFERENCE),
     ],
     "A behaviour that services refer to by name.",
 );
@@ -257,14 +259,14 @@ pub static AUTHORITY: Branch = Branch::container(
         Item::Branch(&firewall::ADDRESS_SET),
         Item::Branch(&firewall::PORT_SET),
         Item::Branch(&firewall::FIREWALL),
-        Item::Branch(&peer::SECURITY),
+        Item::Branch(&peer::SECURITY_POLICY),
         Item::Branch(&peer::SESSION_RECOVERY),
         Item::Branch(&metrics::METRICS_PROFILE),
-        Item::Branch(&super::api::REPORT),
+        Item::Branch(&super::api::METRICS_REPORT),
         Item::Branch(&super::session_records::SESSION_RECORDS),
         Item::Branch(&super::session_records::IPFIX_COLLECTOR),
         Item::Branch(&super::session_records::SYSLOG_COLLECTOR),
-        Item::Branch(&alarm::SHELVING),
+        Item::Branch(&alarm::ALARM_SUPPRESSION),
         Item::Branch(&access::ACCESS),
         Item::Branch(&access::PASSWORD_POLICY),
         Item::Branch(&ROUTER),

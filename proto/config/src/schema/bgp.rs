@@ -2,17 +2,18 @@
 
 use types::ClusterVersion;
 
-use super::policy::{LOCAL_PREFERENCE, MED, PREFIX, PREPEND};
+use super::policy::{AS_PATH_PREPEND_COUNT, LOCAL_PREFERENCE, MED, PREFIX};
 use super::routing::REDISTRIBUTE;
 use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
 use crate::keyword::keywords;
-use crate::valid::RestartMode;
+use crate::valid::GracefulRestartMode;
 
 /// Key of a `routing-protocol` entry; always `bgp`.
-pub static PROTOCOL: Leaf = Leaf::affecting_sessions("type", Kind::Only("bgp"), "The protocol.");
+pub static ROUTING_PROTOCOL_TYPE: Leaf =
+    Leaf::new_affecting_sessions("type", Kind::Only("bgp"), "The protocol.");
 
 /// The local autonomous system number.
-pub static LOCAL_AS: Leaf = Leaf::affecting_sessions(
+pub static LOCAL_AS: Leaf = Leaf::new_affecting_sessions(
     "local-as",
     Kind::number(1, 4_294_967_294),
     "The number of this autonomous system.",
@@ -20,7 +21,7 @@ pub static LOCAL_AS: Leaf = Leaf::affecting_sessions(
 .required();
 
 /// The maximum number of equal-cost BGP paths.
-pub static MAXIMUM_PATHS: Leaf = Leaf::affecting_sessions(
+pub static MAXIMUM_PATHS: Leaf = Leaf::new_affecting_sessions(
     "maximum-paths",
     Kind::number(1, 64),
     "Maximum number of equal-cost paths, weighted by link bandwidth if all advertise one.",
@@ -28,7 +29,7 @@ pub static MAXIMUM_PATHS: Leaf = Leaf::affecting_sessions(
 .default("1");
 
 /// The BGP hold time (RFC 4271 §10).
-pub static HOLD_TIME: Leaf = Leaf::affecting_sessions(
+pub static HOLD_TIME: Leaf = Leaf::new_affecting_sessions(
     "hold-time",
     Kind::number(3, 65_535),
     "A neighbor is declared down after this much silence; keepalives are sent at a third of it.",
@@ -36,7 +37,7 @@ pub static HOLD_TIME: Leaf = Leaf::affecting_sessions(
 .default_with_unit("90", "s");
 
 /// The interval between BGP connection attempts (RFC 4271 §10).
-pub static CONNECT_RETRY: Leaf = Leaf::affecting_sessions(
+pub static CONNECT_RETRY: Leaf = Leaf::new_affecting_sessions(
     "connect-retry",
     Kind::number(1, 65_535),
     "Time between two attempts to connect. After a takeover most neighbors refuse the first one.",
@@ -77,7 +78,7 @@ pub static NEIGHBOR_TIMERS: Branch = Branch::container(
     ],
     "Overrides the protocol's timers, from the next session on.",
 )
-.since(ClusterVersion::V16);
+.min_cluster_version(ClusterVersion::V16);
 
 /// The default BGP timers of all neighbours.
 pub static TIMERS: Branch = Branch::container(
@@ -91,11 +92,11 @@ pub static TIMERS: Branch = Branch::container(
 );
 
 /// The BGP graceful restart mode (RFC 4724 §4).
-pub static RESTART_MODE: Leaf = Leaf::affecting_sessions("mode", Kind::Choice(keywords::<RestartMode>), "Whether the routes of a neighbor that restarts are kept (helper), and neighbors are asked to keep ours as well \
+pub static GRACEFUL_RESTART_MODE: Leaf = Leaf::new_affecting_sessions("mode", Kind::Choice(keywords::<GracefulRestartMode>), "Whether the routes of a neighbor that restarts are kept (helper), and neighbors are asked to keep ours as well \
      (enabled), which a takeover without loss needs.").default("helper");
 
 /// The restart time advertised to BGP neighbours (RFC 4724 §3).
-pub static RESTART_TIME: Leaf = Leaf::affecting_sessions(
+pub static RESTART_TIME: Leaf = Leaf::new_affecting_sessions(
     "restart-time",
     Kind::number(1, 4_095),
     "How long neighbors are asked to wait for this router.",
@@ -103,7 +104,7 @@ pub static RESTART_TIME: Leaf = Leaf::affecting_sessions(
 .default_with_unit("120", "s");
 
 /// How long stale routes of a restarted neighbour are kept without an End-of-RIB (RFC 4724 §4.2).
-pub static STALE_ROUTES_TIME: Leaf = Leaf::affecting_sessions(
+pub static STALE_ROUTES_TIME: Leaf = Leaf::new_affecting_sessions(
     "stale-routes-time",
     Kind::number(1, 4_095),
     "How long the routes of a neighbor that is back are kept without its End-of-RIB.",
@@ -114,7 +115,7 @@ pub static STALE_ROUTES_TIME: Leaf = Leaf::affecting_sessions(
 pub static GRACEFUL_RESTART: Branch = Branch::container(
     "graceful-restart",
     &[
-        Item::Leaf(&RESTART_MODE),
+        Item::Leaf(&GRACEFUL_RESTART_MODE),
         Item::Leaf(&RESTART_TIME),
         Item::Leaf(&STALE_ROUTES_TIME),
     ],
@@ -130,25 +131,25 @@ pub static NETWORK: Branch = Branch::list(
 );
 
 /// BGP path attributes that a node announces while it is not active.
-pub static STANDBY_ATTRIBUTES: Branch = Branch::container(
+pub static STANDBY_PATH_ATTRIBUTES: Branch = Branch::container(
     "standby",
     &[
         Item::Leaf(&LOCAL_PREFERENCE),
         Item::Leaf(&MED),
-        Item::Leaf(&PREPEND),
+        Item::Leaf(&AS_PATH_PREPEND_COUNT),
     ],
     "Attributes of all routes that a node announces while it is not active: with ha routing prefer both, and on each of two routers.",
 );
 
 /// Key of a BGP `neighbor` entry: the neighbour's IP address.
-pub static NEIGHBOR_ADDRESS: Leaf = Leaf::affecting_sessions(
+pub static NEIGHBOR_ADDRESS: Leaf = Leaf::new_affecting_sessions(
     "neighbor-address",
     Kind::Address,
     "The neighbor; routes of its IP version are exchanged with it. No other host can speak BGP with this router.",
 );
 
 /// The neighbour's autonomous system number.
-pub static NEIGHBOR_AS: Leaf = Leaf::affecting_sessions(
+pub static NEIGHBOR_AS: Leaf = Leaf::new_affecting_sessions(
     "neighbor-as",
     Kind::number(1, 4_294_967_294),
     "The number of its autonomous system.",
@@ -156,7 +157,7 @@ pub static NEIGHBOR_AS: Leaf = Leaf::affecting_sessions(
 .required();
 
 /// Administratively disables the session with a neighbour.
-pub static SHUTDOWN: Leaf = Leaf::affecting_sessions(
+pub static NEIGHBOR_ADMIN_SHUTDOWN: Leaf = Leaf::new_affecting_sessions(
     "shutdown",
     Kind::Flag,
     "Administratively disables the session.",
@@ -164,28 +165,28 @@ pub static SHUTDOWN: Leaf = Leaf::affecting_sessions(
 .default("false");
 
 /// The TCP MD5 password of a BGP session (RFC 2385).
-pub static PASSWORD: Leaf = Leaf::affecting_sessions(
+pub static PASSWORD: Leaf = Leaf::new_affecting_sessions(
     "auth-password",
     Kind::Password,
     "Signs the connection (TCP MD5, RFC 2385). It is never shown again.",
 );
 
 /// The TTL for a BGP neighbour that is not directly connected.
-pub static MULTIHOP_TTL: Leaf = Leaf::affecting_sessions(
+pub static MULTIHOP_TTL: Leaf = Leaf::new_affecting_sessions(
     "multihop-ttl",
     Kind::number(2, 255),
     "Maximum hop count to a neighbor that is not on a connected subnet.",
 );
 
 /// The maximum number of prefixes accepted from a neighbour (RFC 4486 §4).
-pub static MAXIMUM_PREFIXES: Leaf = Leaf::affecting_sessions(
+pub static MAXIMUM_PREFIXES: Leaf = Leaf::new_affecting_sessions(
     "maximum-prefixes",
     Kind::number(1, 4_294_967_295),
     "The session ends when it announces more.",
 );
 
 /// The percentage of a BGP neighbour's prefix limit at which a warning is logged.
-pub static PREFIXES_WARNING: Leaf = Leaf::v16_affecting_sessions(
+pub static MAX_PREFIXES_WARNING_PERCENT: Leaf = Leaf::v16_affecting_sessions(
     "maximum-prefixes-warning",
     Kind::number(1, 100),
     "Logs a warning at this share of maximum-prefixes.",
@@ -193,7 +194,7 @@ pub static PREFIXES_WARNING: Leaf = Leaf::v16_affecting_sessions(
 .default_with_unit("75", "%");
 
 /// The delay before reconnecting after the prefix limit ended the session.
-pub static PREFIXES_RESTART: Leaf = Leaf::v16_affecting_sessions("maximum-prefixes-restart", Kind::number(1, 65_535), "Reconnects this long after maximum-prefixes ended the session. Without it, the session stays down until 'clear bgp'.").unit("min");
+pub static MAX_PREFIXES_RESTART_DELAY: Leaf = Leaf::v16_affecting_sessions("maximum-prefixes-restart", Kind::number(1, 65_535), "Reconnects this long after maximum-prefixes ended the session. Without it, the session stays down until 'clear bgp'.").unit("min");
 
 /// Whether this router advertises itself as the next hop (RFC 4271 §5.1.3).
 pub static NEXT_HOP_SELF: Leaf = Leaf::v16_affecting_sessions(
@@ -211,7 +212,7 @@ pub static PASSIVE_MODE: Leaf = Leaf::v16_affecting_sessions(
 .default("false");
 
 /// The loopback interface that provides the source address of a BGP session.
-pub static ROUTING_INTERFACE: Leaf = Leaf::v16_affecting_sessions(
+pub static SOURCE_LOOPBACK_INTERFACE: Leaf = Leaf::v16_affecting_sessions(
     "routing-interface",
     Kind::Name,
     "The interface of the routing instance whose address is used.",
@@ -220,35 +221,35 @@ pub static ROUTING_INTERFACE: Leaf = Leaf::v16_affecting_sessions(
 /// The source address of a BGP session.
 pub static LOCAL_ADDRESS: Branch = Branch::container(
     "local-address",
-    &[Item::Leaf(&ROUTING_INTERFACE)],
+    &[Item::Leaf(&SOURCE_LOOPBACK_INTERFACE)],
     "The local end of the session; by default the address of the interface towards the neighbor.",
 )
-.since(ClusterVersion::V16);
+.min_cluster_version(ClusterVersion::V16);
 
 /// The TCP settings of a BGP session.
-pub static TRANSPORT: Branch = Branch::container(
+pub static NEIGHBOR_TCP_SETTINGS: Branch = Branch::container(
     "transport",
     &[Item::Leaf(&PASSIVE_MODE), Item::Branch(&LOCAL_ADDRESS)],
     "The TCP connection of the session.",
 )
-.since(ClusterVersion::V16);
+.min_cluster_version(ClusterVersion::V16);
 
 /// The policy that filters routes received from a neighbour.
-pub static INBOUND_POLICY: Leaf = Leaf::affecting_sessions(
+pub static INBOUND_POLICY: Leaf = Leaf::new_affecting_sessions(
     "inbound-policy",
     Kind::Reference("policy"),
     "Filters received routes; by default all are accepted.",
 );
 
 /// The policy that filters routes advertised to a neighbour.
-pub static OUTBOUND_POLICY: Leaf = Leaf::affecting_sessions(
+pub static OUTBOUND_POLICY: Leaf = Leaf::new_affecting_sessions(
     "outbound-policy",
     Kind::Reference("policy"),
     "Filters advertised routes; by default only those of this autonomous system are sent, so the site carries no transit traffic.",
 );
 
 /// The BFD transmit and receive interval (RFC 5880 §6.8.2).
-pub static BFD_INTERVAL: Leaf = Leaf::affecting_sessions(
+pub static BFD_INTERVAL: Leaf = Leaf::new_affecting_sessions(
     "interval",
     Kind::number(50, 60_000),
     "Time between two packets, in both directions.",
@@ -256,7 +257,7 @@ pub static BFD_INTERVAL: Leaf = Leaf::affecting_sessions(
 .default_with_unit("1000", "ms");
 
 /// The BFD detection time multiplier (RFC 5880 §6.8.4).
-pub static BFD_MULTIPLIER: Leaf = Leaf::affecting_sessions("multiplier", Kind::number(2, 255), "Packets that may be missed in a row. Together they have to outlast a takeover and the start of FRR.").default("8");
+pub static BFD_MULTIPLIER: Leaf = Leaf::new_affecting_sessions("multiplier", Kind::number(2, 255), "Packets that may be missed in a row. Together they have to outlast a takeover and the start of FRR.").default("8");
 
 /// BFD for a BGP session.
 pub static BFD: Branch = Branch::container(
@@ -272,17 +273,17 @@ pub static NEIGHBOR: Branch = Branch::list(
     &[
         Item::Leaf(&DESCRIPTION),
         Item::Leaf(&NEIGHBOR_AS),
-        Item::Leaf(&SHUTDOWN),
+        Item::Leaf(&NEIGHBOR_ADMIN_SHUTDOWN),
         Item::Leaf(&PASSWORD),
         Item::Leaf(&MULTIHOP_TTL),
         Item::Leaf(&MAXIMUM_PREFIXES),
-        Item::Leaf(&PREFIXES_WARNING),
-        Item::Leaf(&PREFIXES_RESTART),
+        Item::Leaf(&MAX_PREFIXES_WARNING_PERCENT),
+        Item::Leaf(&MAX_PREFIXES_RESTART_DELAY),
         Item::Leaf(&NEXT_HOP_SELF),
         Item::Leaf(&INBOUND_POLICY),
         Item::Leaf(&OUTBOUND_POLICY),
         Item::Branch(&NEIGHBOR_TIMERS),
-        Item::Branch(&TRANSPORT),
+        Item::Branch(&NEIGHBOR_TCP_SETTINGS),
         Item::Branch(&BFD),
     ],
     "A BGP peer.",
@@ -291,7 +292,7 @@ pub static NEIGHBOR: Branch = Branch::list(
 /// The `routing-protocol bgp` block.
 pub static BGP: Branch = Branch::list(
     "routing-protocol",
-    &[&PROTOCOL],
+    &[&ROUTING_PROTOCOL_TYPE],
     &[
         Item::Leaf(&DESCRIPTION),
         Item::Leaf(&LOCAL_AS),
@@ -300,7 +301,7 @@ pub static BGP: Branch = Branch::list(
         Item::Branch(&GRACEFUL_RESTART),
         Item::Branch(&NETWORK),
         Item::Branch(&REDISTRIBUTE),
-        Item::Branch(&STANDBY_ATTRIBUTES),
+        Item::Branch(&STANDBY_PATH_ATTRIBUTES),
         Item::Branch(&NEIGHBOR),
     ],
     "The Border Gateway Protocol (RFC 4271), for IPv4 and IPv6.",

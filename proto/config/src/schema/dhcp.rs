@@ -4,7 +4,7 @@ use types::ClusterVersion;
 
 use super::{Branch, ChangeImpact, DESCRIPTION, Item, Kind, Leaf};
 use crate::keyword::{Keyword, keywords};
-use crate::valid::BootClient;
+use crate::valid::BootClientType;
 
 /// Whether a network-interface runs a DHCP client to get its IPv4 address.
 pub static DHCP_CLIENT: Leaf = Leaf::v16(
@@ -13,7 +13,7 @@ pub static DHCP_CLIENT: Leaf = Leaf::v16(
     "Whether the interface gets its IPv4 address, gateway and resolvers by DHCP.",
 )
 .default("disabled")
-.disturbs(ChangeImpact::Interface);
+.change_impact(ChangeImpact::Interface);
 
 /// The DHCP servers to which requests from a network-interface are relayed.
 pub static DHCP_RELAY: Leaf = Leaf::v16(
@@ -21,7 +21,7 @@ pub static DHCP_RELAY: Leaf = Leaf::v16(
     Kind::Address,
     "A DHCP server to which requests from this interface are relayed.",
 )
-.list();
+.with_multiple_values();
 
 /// Whether the router answers DNS queries on a network-interface.
 pub static DNS_FORWARDER: Leaf = Leaf::v16(
@@ -37,7 +37,7 @@ pub static DNS_SERVER: Leaf = Leaf::v16(
     Kind::Address,
     "An upstream resolver; by default those of the interfaces with dhcp v4.",
 )
-.list();
+.with_multiple_values();
 
 /// The `dns` container, which lists the upstream DNS resolvers.
 pub static DNS: Branch = Branch::container(
@@ -49,7 +49,7 @@ pub static DNS: Branch = Branch::container(
     ],
     "The resolvers for the DNS forwarder and for DHCP clients, and the forwarder's own names.",
 )
-.since(ClusterVersion::V16);
+.min_cluster_version(ClusterVersion::V16);
 
 /// The server name in the `sname` field of DHCP replies.
 pub static SERVER_NAME: Leaf = Leaf::v16(
@@ -72,15 +72,15 @@ pub static MAX_LEASES_PER_HOST: Leaf = Leaf::new(
     Kind::number(1, 65_536),
     "The dynamic leases for one Ethernet source address; by default, no more than remain free.",
 )
-.since(ClusterVersion::V17);
+.min_cluster_version(ClusterVersion::V17);
 
 /// The default routers that the DHCP server offers (option 3).
-pub static ROUTERS: Leaf = Leaf::v16(
+pub static DEFAULT_ROUTERS: Leaf = Leaf::v16(
     "router",
     Kind::Address,
     "A default router for DHCP clients; by default this address.",
 )
-.list();
+.with_multiple_values();
 
 /// The DNS resolvers that the DHCP server offers (option 6).
 pub static DOMAIN_SERVER: Leaf = Leaf::v16(
@@ -88,7 +88,7 @@ pub static DOMAIN_SERVER: Leaf = Leaf::v16(
     Kind::Address,
     "A resolver for DHCP clients; by default the DNS forwarder, or else the upstream ones.",
 )
-.list();
+.with_multiple_values();
 
 /// The NTP servers that the DHCP server offers (option 42).
 pub static NTP_SERVER: Leaf = Leaf::v16(
@@ -96,7 +96,7 @@ pub static NTP_SERVER: Leaf = Leaf::v16(
     Kind::Address,
     "An NTP server for DHCP clients.",
 )
-.list();
+.with_multiple_values();
 
 /// The SMTP servers that the DHCP server offers (option 69).
 pub static SMTP_SERVER: Leaf = Leaf::v16(
@@ -104,7 +104,7 @@ pub static SMTP_SERVER: Leaf = Leaf::v16(
     Kind::Address,
     "An SMTP server for DHCP clients.",
 )
-.list();
+.with_multiple_values();
 
 /// The POP3 servers that the DHCP server offers (option 70).
 pub static POP_SERVER: Leaf = Leaf::v16(
@@ -112,11 +112,11 @@ pub static POP_SERVER: Leaf = Leaf::v16(
     Kind::Address,
     "A POP3 server for DHCP clients.",
 )
-.list();
+.with_multiple_values();
 
 /// The DHCP options whose value is a list of addresses, each with its option code.
-pub static ADDRESS_OPTIONS: [(u8, &Leaf); 5] = [
-    (3, &ROUTERS),
+pub static ADDRESS_LIST_OPTIONS: [(u8, &Leaf); 5] = [
+    (3, &DEFAULT_ROUTERS),
     (6, &DOMAIN_SERVER),
     (42, &NTP_SERVER),
     (69, &SMTP_SERVER),
@@ -156,17 +156,17 @@ pub static CLIENT_ROUTE: Branch = Branch::list(
     &[Item::Leaf(&DESCRIPTION), Item::Leaf(&ROUTE_GATEWAY)],
     "A classless static route (RFC 3442) for DHCP clients.",
 )
-.since(ClusterVersion::V16);
+.min_cluster_version(ClusterVersion::V16);
 
 /// Key of a `custom` DHCP option: the option code.
 pub static CUSTOM_OPTION_CODE: Leaf = Leaf::v16("code", Kind::number(1, 254), "The option code.");
 
 /// The value of a custom DHCP option.
 pub static CUSTOM_OPTION_VALUE: Leaf =
-    Leaf::v16("value", Kind::Text, "The value; several form an array.").at_least_one();
+    Leaf::v16("value", Kind::Text, "The value; several form an array.").with_at_least_one_value();
 
 /// The encoding of a custom DHCP option's value.
-pub static ENCODED_TYPE: Leaf = Leaf::v16(
+pub static CUSTOM_OPTION_ENCODING: Leaf = Leaf::v16(
     "encoded-type",
     Kind::Choice(|| {
         vec![
@@ -185,17 +185,17 @@ pub static ENCODED_TYPE: Leaf = Leaf::v16(
 .default("string");
 
 /// A custom DHCP option that the server sends, identified by its code.
-pub static CUSTOM: Branch = Branch::list(
+pub static CUSTOM_OPTION: Branch = Branch::list(
     "custom",
     &[&CUSTOM_OPTION_CODE],
     &[
         Item::Leaf(&DESCRIPTION),
         Item::Leaf(&CUSTOM_OPTION_VALUE),
-        Item::Leaf(&ENCODED_TYPE),
+        Item::Leaf(&CUSTOM_OPTION_ENCODING),
     ],
     "Another DHCP option, sent whether or not the client requests it.",
 )
-.since(ClusterVersion::V16);
+.min_cluster_version(ClusterVersion::V16);
 
 /// The server from which clients load their boot file (`siaddr`).
 pub static NEXT_SERVER: Leaf = Leaf::new(
@@ -203,7 +203,7 @@ pub static NEXT_SERVER: Leaf = Leaf::new(
     Kind::Address,
     "The TFTP server from which clients load their boot file.",
 )
-.since(ClusterVersion::V17);
+.min_cluster_version(ClusterVersion::V17);
 
 /// The boot file of the clients that match no `boot-client`.
 pub static BOOT_FILE: Leaf = Leaf::new(
@@ -211,9 +211,9 @@ pub static BOOT_FILE: Leaf = Leaf::new(
     Kind::Text,
     "The file name or URL for network boot, unless a boot-client matches.",
 )
-.since(ClusterVersion::V17);
+.min_cluster_version(ClusterVersion::V17);
 
-impl Keyword for BootClient {
+impl Keyword for BootClientType {
     const WORDS: &[(&str, Self)] = &[
         ("bios", Self::Bios),
         ("uefi-x86", Self::UefiX86),
@@ -228,10 +228,10 @@ impl Keyword for BootClient {
 /// Key of a `boot-client` entry: the firmware or boot loader.
 pub static BOOT_CLIENT_TYPE: Leaf = Leaf::new(
     "type",
-    Kind::Choice(keywords::<BootClient>),
+    Kind::Choice(keywords::<BootClientType>),
     "The client's firmware or boot loader.",
 )
-.since(ClusterVersion::V17);
+.min_cluster_version(ClusterVersion::V17);
 
 /// The boot file of a `boot-client` entry.
 pub static CLIENT_BOOT_FILE: Leaf = Leaf::new(
@@ -239,24 +239,24 @@ pub static CLIENT_BOOT_FILE: Leaf = Leaf::new(
     Kind::Text,
     "The file name or URL for these clients.",
 )
-.since(ClusterVersion::V17)
+.min_cluster_version(ClusterVersion::V17)
 .required();
 
 /// The boot file for one type of firmware or boot loader.
-pub static BOOT_CLIENT: Branch = Branch::list(
+pub static BOOT_FILE_BY_CLIENT_TYPE: Branch = Branch::list(
     "boot-client",
     &[&BOOT_CLIENT_TYPE],
     &[Item::Leaf(&DESCRIPTION), Item::Leaf(&CLIENT_BOOT_FILE)],
     "The network boot file for one type of client.",
 )
-.since(ClusterVersion::V17);
+.min_cluster_version(ClusterVersion::V17);
 
 /// Builds a list of schema items: the given ones, followed by those of the DHCP options.
 macro_rules! with_options {
     ($($item:expr),* $(,)?) => {
         &[
             $($item,)*
-            Item::Leaf(&$crate::schema::dhcp::ROUTERS),
+            Item::Leaf(&$crate::schema::dhcp::DEFAULT_ROUTERS),
             Item::Leaf(&$crate::schema::dhcp::DOMAIN_SERVER),
             Item::Leaf(&$crate::schema::dhcp::NTP_SERVER),
             Item::Leaf(&$crate::schema::dhcp::SMTP_SERVER),
@@ -265,9 +265,9 @@ macro_rules! with_options {
             Item::Leaf(&$crate::schema::dhcp::INTERFACE_MTU),
             Item::Leaf(&$crate::schema::dhcp::NEXT_SERVER),
             Item::Leaf(&$crate::schema::dhcp::BOOT_FILE),
-            Item::Branch(&$crate::schema::dhcp::BOOT_CLIENT),
+            Item::Branch(&$crate::schema::dhcp::BOOT_FILE_BY_CLIENT_TYPE),
             Item::Branch(&$crate::schema::dhcp::CLIENT_ROUTE),
-            Item::Branch(&$crate::schema::dhcp::CUSTOM),
+            Item::Branch(&$crate::schema::dhcp::CUSTOM_OPTION),
         ]
     };
 }
@@ -293,7 +293,7 @@ pub static ASSIGNED_HOST_NAME: Leaf = Leaf::new(
     Kind::Name,
     "The host's name in DHCP replies and in the domain-name; no client can take it.",
 )
-.since(ClusterVersion::V17);
+.min_cluster_version(ClusterVersion::V17);
 
 /// An address that the DHCP server reserves for one host.
 pub static STATIC_ASSIGNMENT: Branch = Branch::list(
@@ -307,7 +307,7 @@ pub static STATIC_ASSIGNMENT: Branch = Branch::list(
     ],
     "An address that the DHCP server reserves for one host.",
 )
-.since(ClusterVersion::V16);
+.min_cluster_version(ClusterVersion::V16);
 
 /// Key of a DHCP `address-pool` entry: its first address.
 pub static START_ADDRESS: Leaf = Leaf::v16("start-address", Kind::Address, "The first address.");
@@ -327,13 +327,13 @@ pub static ADDRESS_POOL: Branch = Branch::list(
     ],
     "A range of addresses that the DHCP server leases.",
 )
-.since(ClusterVersion::V16);
+.min_cluster_version(ClusterVersion::V16);
 
 /// The `service-type` of the DHCP server.
 pub const DHCP_SERVER: &str = "dhcp-server";
 
 /// The items of a host-service that only the DHCP server has.
-pub static SERVER_ITEMS: &[Item] = with_options![
+pub static DHCP_SERVER_SCHEMA_ITEMS: &[Item] = with_options![
     Item::Leaf(&SERVER_NAME),
     Item::Leaf(&MAX_LEASE_TIME),
     Item::Leaf(&MAX_LEASES_PER_HOST),

@@ -5,7 +5,7 @@ use types::ClusterVersion;
 use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
 
 const fn dns_leaf(name: &'static str, kind: Kind, help: &'static str) -> Leaf {
-    Leaf::new(name, kind, help).since(ClusterVersion::V17)
+    Leaf::new(name, kind, help).min_cluster_version(ClusterVersion::V17)
 }
 
 /// The key of the `dns domain` and `dns record` lists, and of the hosts that a record names.
@@ -17,10 +17,10 @@ pub static DNS_DOMAIN_SERVER: Leaf = dns_leaf(
     Kind::Address,
     "A DNS server for the domain; by default the upstream resolvers.",
 )
-.list();
+.with_multiple_values();
 
 /// Whether the DNS forwarder alone answers for a domain.
-pub static DNS_DOMAIN_LOCAL: Leaf = dns_leaf(
+pub static DNS_DOMAIN_LOCAL_ONLY: Leaf = dns_leaf(
     "local",
     Kind::Flag,
     "Whether the domain has only records and DHCP clients, so that no query for it is forwarded.",
@@ -34,11 +34,11 @@ pub static DNS_DOMAIN: Branch = Branch::list(
     &[
         Item::Leaf(&DESCRIPTION),
         Item::Leaf(&DNS_DOMAIN_SERVER),
-        Item::Leaf(&DNS_DOMAIN_LOCAL),
+        Item::Leaf(&DNS_DOMAIN_LOCAL_ONLY),
     ],
     "Where the DNS forwarder sends the queries for a domain and its subdomains.",
 )
-.since(ClusterVersion::V17);
+.min_cluster_version(ClusterVersion::V17);
 
 /// The addresses of a static DNS record.
 pub static RECORD_ADDRESS: Leaf = dns_leaf(
@@ -46,25 +46,25 @@ pub static RECORD_ADDRESS: Leaf = dns_leaf(
     Kind::Address,
     "An A or AAAA record, with its PTR record; repeat the line for several.",
 )
-.list();
+.with_multiple_values();
 
 /// The canonical name of an alias.
-pub static RECORD_ALIAS_OF: Leaf = dns_leaf(
+pub static CNAME_TARGET: Leaf = dns_leaf(
     "alias-of",
     Kind::HostName,
     "A CNAME record: the name of another record or of a DHCP client.",
 );
 
 /// The TXT records of a name.
-pub static RECORD_TEXT: Leaf = dns_leaf(
+pub static TXT_RECORD_TEXT: Leaf = dns_leaf(
     "text",
     Kind::Text,
     "A TXT record of up to 255 bytes; repeat the line for several.",
 )
-.list();
+.with_multiple_values();
 
 /// The priority of a mail exchanger or of a service's host.
-pub static RECORD_PRIORITY: Leaf = dns_leaf(
+pub static MX_OR_SRV_PRIORITY: Leaf = dns_leaf(
     "priority",
     Kind::number(0, 65_535),
     "Clients try the host with the lowest value first.",
@@ -75,13 +75,13 @@ pub static RECORD_PRIORITY: Leaf = dns_leaf(
 pub static MAIL_EXCHANGER: Branch = Branch::list(
     "mail-exchanger",
     &[&DNS_NAME],
-    &[Item::Leaf(&DESCRIPTION), Item::Leaf(&RECORD_PRIORITY)],
+    &[Item::Leaf(&DESCRIPTION), Item::Leaf(&MX_OR_SRV_PRIORITY)],
     "An MX record: a host that accepts mail for the name.",
 )
-.since(ClusterVersion::V17);
+.min_cluster_version(ClusterVersion::V17);
 
 /// The port of an SRV record.
-pub static TARGET_PORT: Leaf = dns_leaf(
+pub static SRV_PORT: Leaf = dns_leaf(
     "port",
     Kind::number(1, 65_535),
     "The port of the service on this host.",
@@ -89,7 +89,7 @@ pub static TARGET_PORT: Leaf = dns_leaf(
 .required();
 
 /// The weight of an SRV record.
-pub static TARGET_WEIGHT: Leaf = dns_leaf(
+pub static SRV_WEIGHT: Leaf = dns_leaf(
     "weight",
     Kind::number(0, 65_535),
     "The host's share among those of the same priority.",
@@ -97,18 +97,18 @@ pub static TARGET_WEIGHT: Leaf = dns_leaf(
 .default("0");
 
 /// The SRV records of a name.
-pub static SERVICE_TARGET: Branch = Branch::list(
+pub static SRV_RECORD: Branch = Branch::list(
     "service-target",
     &[&DNS_NAME],
     &[
         Item::Leaf(&DESCRIPTION),
-        Item::Leaf(&TARGET_PORT),
-        Item::Leaf(&RECORD_PRIORITY),
-        Item::Leaf(&TARGET_WEIGHT),
+        Item::Leaf(&SRV_PORT),
+        Item::Leaf(&MX_OR_SRV_PRIORITY),
+        Item::Leaf(&SRV_WEIGHT),
     ],
     "An SRV record: a host that provides the service.",
 )
-.since(ClusterVersion::V17);
+.min_cluster_version(ClusterVersion::V17);
 
 /// The static DNS records of one name.
 pub static DNS_RECORD: Branch = Branch::list(
@@ -117,11 +117,11 @@ pub static DNS_RECORD: Branch = Branch::list(
     &[
         Item::Leaf(&DESCRIPTION),
         Item::Leaf(&RECORD_ADDRESS),
-        Item::Leaf(&RECORD_ALIAS_OF),
-        Item::Leaf(&RECORD_TEXT),
+        Item::Leaf(&CNAME_TARGET),
+        Item::Leaf(&TXT_RECORD_TEXT),
         Item::Branch(&MAIL_EXCHANGER),
-        Item::Branch(&SERVICE_TARGET),
+        Item::Branch(&SRV_RECORD),
     ],
     "A name that the DNS forwarder answers itself.",
 )
-.since(ClusterVersion::V17);
+.min_cluster_version(ClusterVersion::V17);

@@ -3,18 +3,18 @@
 use types::ClusterVersion;
 
 use super::authority::NAME;
-use super::{Branch, DESCRIPTION, Item, Kind, Leaf, TermKind};
+use super::{Branch, ConditionValueKind, DESCRIPTION, Item, Kind, Leaf};
 use crate::keyword::{Keyword, keywords};
-use crate::valid::{AssertionExpectation, RateScope, RuleAction};
+use crate::valid::{AssertionExpectation, RateLimitScope, RuleAction};
 
 /// The maximum number of enabled firewall rules.
 pub const MAX_RULES: usize = 20_000;
 /// The maximum number of address-sets that have a host name or a URL.
-pub const MAX_FETCHED_SETS: usize = 64;
+pub const MAX_FETCHED_ADDRESS_SETS: usize = 64;
 /// The maximum number of host names in all address-sets together.
-pub const MAX_HOST_NAMES: usize = 1_000;
+pub const MAX_ADDRESS_SET_HOST_NAMES: usize = 1_000;
 /// The maximum nesting depth of address-sets and port-sets.
-pub const MAX_SET_DEPTH: usize = 8;
+pub const MAX_SET_NESTING_DEPTH: usize = 8;
 
 impl Keyword for RuleAction {
     const WORDS: &[(&str, Self)] = &[
@@ -24,7 +24,7 @@ impl Keyword for RuleAction {
     ];
 }
 
-impl Keyword for RateScope {
+impl Keyword for RateLimitScope {
     const WORDS: &[(&str, Self)] = &[("rule", Self::Rule), ("source", Self::Source)];
 }
 
@@ -33,44 +33,44 @@ impl Keyword for AssertionExpectation {
 }
 
 const fn firewall_leaf(name: &'static str, kind: Kind, help: &'static str) -> Leaf {
-    Leaf::affecting_sessions(name, kind, help).since(ClusterVersion::V17)
+    Leaf::new_affecting_sessions(name, kind, help).min_cluster_version(ClusterVersion::V17)
 }
 
-const fn condition_leaf(name: &'static str, kind: TermKind, help: &'static str) -> Leaf {
-    firewall_leaf(name, Kind::Condition(kind), help).list()
+const fn condition_leaf(name: &'static str, kind: ConditionValueKind, help: &'static str) -> Leaf {
+    firewall_leaf(name, Kind::Condition(kind), help).with_multiple_values()
 }
 
 /// A configured member of an address-set.
-pub static SET_ADDRESS: Leaf = firewall_leaf(
+pub static ADDRESS_SET_MEMBER: Leaf = firewall_leaf(
     "address",
-    Kind::Member(TermKind::Addresses),
+    Kind::Member(ConditionValueKind::Addresses),
     "Members of the set; repeat the line for several.",
 )
-.list();
+.with_multiple_values();
 
 /// A DNS name in an address-set.
-pub static HOST_NAME: Leaf = firewall_leaf(
+pub static ADDRESS_SET_HOST_NAME: Leaf = firewall_leaf(
     "host-name",
     Kind::HostName,
     "A DNS name whose IPv4 and IPv6 addresses are members; repeat the line for several.",
 )
-.list();
+.with_multiple_values();
 
 /// The URL from which an address-set downloads further members.
-pub static SET_URL: Leaf = firewall_leaf(
+pub static ADDRESS_SET_URL: Leaf = firewall_leaf(
     "url",
     Kind::UrlWithQuery,
     "A list of further members to download, with one address, prefix or range on each line.",
 );
 
 /// The interval between two downloads of an address-set's URL.
-pub static REFRESH_INTERVAL: Leaf = Leaf::new(
+pub static ADDRESS_SET_REFRESH_INTERVAL: Leaf = Leaf::new(
     "refresh-interval",
     Kind::number(5, 604_800),
     "The time between two downloads of the url.",
 )
 .default_with_unit("3600", "s")
-.since(ClusterVersion::V17);
+.min_cluster_version(ClusterVersion::V17);
 
 /// A named set of addresses.
 pub static ADDRESS_SET: Branch = Branch::list(
@@ -78,92 +78,92 @@ pub static ADDRESS_SET: Branch = Branch::list(
     &[&NAME],
     &[
         Item::Leaf(&DESCRIPTION),
-        Item::Leaf(&SET_ADDRESS),
-        Item::Leaf(&HOST_NAME),
-        Item::Leaf(&SET_URL),
-        Item::Leaf(&REFRESH_INTERVAL),
+        Item::Leaf(&ADDRESS_SET_MEMBER),
+        Item::Leaf(&ADDRESS_SET_HOST_NAME),
+        Item::Leaf(&ADDRESS_SET_URL),
+        Item::Leaf(&ADDRESS_SET_REFRESH_INTERVAL),
     ],
     "Addresses that firewall rules, assertions and other sets refer to by name.",
 )
-.since(ClusterVersion::V17);
+.min_cluster_version(ClusterVersion::V17);
 
 /// A member of a port-set.
-pub static SET_PORT: Leaf = firewall_leaf(
+pub static PORT_SET_MEMBER: Leaf = firewall_leaf(
     "port",
-    Kind::Member(TermKind::Ports),
+    Kind::Member(ConditionValueKind::Ports),
     "Members of the set; repeat the line for several.",
 )
-.at_least_one();
+.with_at_least_one_value();
 
 /// A named set of ports.
 pub static PORT_SET: Branch = Branch::list(
     "port-set",
     &[&NAME],
-    &[Item::Leaf(&DESCRIPTION), Item::Leaf(&SET_PORT)],
+    &[Item::Leaf(&DESCRIPTION), Item::Leaf(&PORT_SET_MEMBER)],
     "TCP or UDP ports that firewall rules, assertions and other sets refer to by name.",
 )
-.since(ClusterVersion::V17);
+.min_cluster_version(ClusterVersion::V17);
 
 /// A firewall condition that matches the sender's tenant.
 pub static TENANT: Leaf = condition_leaf(
     "tenant",
-    TermKind::Tenant,
+    ConditionValueKind::Tenant,
     "The sender's tenant, or a parent of it.",
 );
 
 /// A firewall condition that matches the network-interface on which a flow arrives.
 pub static INGRESS_INTERFACE: Leaf = condition_leaf(
     "ingress-interface",
-    TermKind::Interface,
+    ConditionValueKind::Interface,
     "The network-interface on which the flow arrives.",
 );
 
 /// A firewall condition that matches the network-interface by which a flow leaves.
 pub static EGRESS_INTERFACE: Leaf = condition_leaf(
     "egress-interface",
-    TermKind::Interface,
+    ConditionValueKind::Interface,
     "The network-interface by which the flow leaves. Flows to the router or to a peer have none.",
 );
 
 /// A firewall condition that matches the source address, before source NAT.
 pub static SOURCE: Leaf = condition_leaf(
     "source",
-    TermKind::Addresses,
+    ConditionValueKind::Addresses,
     "The source address, before source NAT.",
 );
 
 /// A firewall condition that matches the destination address.
 pub static DESTINATION: Leaf = condition_leaf(
     "destination",
-    TermKind::Addresses,
+    ConditionValueKind::Addresses,
     "The destination address; rules see it after destination NAT.",
 );
 
 /// A firewall condition that matches the IP protocol.
 pub static PROTOCOL: Leaf = condition_leaf(
     "protocol",
-    TermKind::Protocol,
+    ConditionValueKind::Protocol,
     "The IP protocol; icmp includes ICMPv6.",
 );
 
 /// A firewall condition that matches the TCP or UDP source port.
 pub static SOURCE_PORT: Leaf = condition_leaf(
     "source-port",
-    TermKind::Ports,
+    ConditionValueKind::Ports,
     "The TCP or UDP source port.",
 );
 
 /// A firewall condition that matches the TCP or UDP destination port.
 pub static DESTINATION_PORT: Leaf = condition_leaf(
     "destination-port",
-    TermKind::Ports,
+    ConditionValueKind::Ports,
     "The TCP or UDP destination port; rules see it after destination NAT.",
 );
 
 /// A firewall condition that matches the ICMP or `ICMPv6` type.
 pub static ICMP_TYPE: Leaf = condition_leaf(
     "icmp-type",
-    TermKind::IcmpType,
+    ConditionValueKind::IcmpType,
     "The ICMP or ICMPv6 type. Only echo requests open sessions; replies and errors follow their session.",
 );
 
@@ -173,7 +173,7 @@ pub static RULE_NUMBER: Leaf = Leaf::new(
     Kind::number(1, 999_999),
     "The rule's position; lower numbers are evaluated first.",
 )
-.since(ClusterVersion::V17);
+.min_cluster_version(ClusterVersion::V17);
 
 /// Whether a firewall rule is evaluated.
 pub static RULE_ENABLED: Leaf =
@@ -194,7 +194,7 @@ pub static RULE_LOG: Leaf = Leaf::new(
     "Whether the node logs each flow that the rule decides.",
 )
 .default("false")
-.since(ClusterVersion::V17);
+.min_cluster_version(ClusterVersion::V17);
 
 /// The maximum number of new sessions per second that a firewall rule admits.
 pub static RATE_LIMIT: Leaf = Leaf::new(
@@ -202,16 +202,16 @@ pub static RATE_LIMIT: Leaf = Leaf::new(
     Kind::number(1, 10_000_000),
     "New sessions per second that an allow rule admits; it drops the others.",
 )
-.since(ClusterVersion::V17);
+.min_cluster_version(ClusterVersion::V17);
 
 /// Whether a firewall rule's rate limit applies to the whole rule or to each source.
-pub static RATE_LIMIT_PER: Leaf = Leaf::new(
+pub static RATE_LIMIT_SCOPE: Leaf = Leaf::new(
     "rate-limit-per",
-    Kind::Choice(keywords::<RateScope>),
+    Kind::Choice(keywords::<RateLimitScope>),
     "Whether rate-limit applies to the whole rule, or to each IPv4 source address and IPv6 /64.",
 )
 .default("rule")
-.since(ClusterVersion::V17);
+.min_cluster_version(ClusterVersion::V17);
 
 /// A numbered firewall rule, with its conditions and action.
 pub static RULE: Branch = Branch::list(
@@ -232,11 +232,11 @@ pub static RULE: Branch = Branch::list(
         Item::Leaf(&RULE_ACTION),
         Item::Leaf(&RULE_LOG),
         Item::Leaf(&RATE_LIMIT),
-        Item::Leaf(&RATE_LIMIT_PER),
+        Item::Leaf(&RATE_LIMIT_SCOPE),
     ],
     "A rule for transit traffic, peer sessions and traffic to the router. A flow must meet all its conditions; an omitted one matches everything.",
 )
-.since(ClusterVersion::V17);
+.min_cluster_version(ClusterVersion::V17);
 
 /// Whether a firewall assertion requires that none or all of its matching flows are allowed.
 pub static ASSERTION_EXPECTATION: Leaf = Leaf::new(
@@ -245,10 +245,10 @@ pub static ASSERTION_EXPECTATION: Leaf = Leaf::new(
     "Whether the policy must allow none (never) or all (always) of the matching flows.",
 )
 .required()
-.since(ClusterVersion::V17);
+.min_cluster_version(ClusterVersion::V17);
 
 /// A firewall assertion: a requirement on which flows are allowed, which every commit must meet.
-pub static ASSERTION: Branch = Branch::list(
+pub static REACHABILITY_ASSERTION: Branch = Branch::list(
     "assertion",
     &[&NAME],
     &[
@@ -266,12 +266,12 @@ pub static ASSERTION: Branch = Branch::list(
     ],
     "A statement about who reaches what. A commit that breaks it is refused.",
 )
-.since(ClusterVersion::V17);
+.min_cluster_version(ClusterVersion::V17);
 
 /// The `firewall` container, which holds the ordered rules and the assertions.
 pub static FIREWALL: Branch = Branch::container(
     "firewall",
-    &[Item::Branch(&RULE), Item::Branch(&ASSERTION)],
+    &[Item::Branch(&RULE), Item::Branch(&REACHABILITY_ASSERTION)],
     "Ordered rules. The first match decides; without one, the access policy of the service does.",
 )
-.since(ClusterVersion::V17);
+.min_cluster_version(ClusterVersion::V17);

@@ -2,7 +2,7 @@
 
 use types::ClusterVersion;
 
-use super::authority::{ACCESS_POLICY, TRANSPORT};
+use super::authority::{ACCESS_POLICY, PROTOCOL_AND_PORTS};
 use super::{Branch, DESCRIPTION, Item, Kind, Leaf, dhcp};
 use crate::keyword::{Keyword, keywords};
 use crate::valid::HostServiceType;
@@ -36,28 +36,28 @@ pub static HOST_SERVICE: Branch = Branch::list(
     &[
         Item::Leaf(&DESCRIPTION),
         Item::Leaf(&HOST_SERVICE_ENABLED),
-        Item::Branch(&TRANSPORT),
+        Item::Branch(&PROTOCOL_AND_PORTS),
         Item::Branch(&ACCESS_POLICY),
     ],
     "A service of the node's Linux on the interface's addresses; only an access-policy opens it.",
 )
-.since(ClusterVersion::V16);
+.min_cluster_version(ClusterVersion::V16);
 
 /// Key of an address's `host-service` entry: the service type, which may also be the DHCP server.
-pub static ADDRESS_SERVICE_TYPE: Leaf = Leaf::v16(
+pub static PER_ADDRESS_SERVICE_TYPE: Leaf = Leaf::v16(
     "service-type",
     Kind::Choice(|| [keywords::<HostServiceType>(), vec![dhcp::DHCP_SERVER]].concat()),
     "A service as for the network-interface, or the DHCP server of this subnet.",
 );
 
 /// A service of the node's Linux, or a DHCP server, that is offered on one address.
-pub static ADDRESS_HOST_SERVICE: Branch = Branch::list(
+pub static PER_ADDRESS_HOST_SERVICE: Branch = Branch::list(
     "host-service",
-    &[&ADDRESS_SERVICE_TYPE],
+    &[&PER_ADDRESS_SERVICE_TYPE],
     dhcp::with_options![
         Item::Leaf(&DESCRIPTION),
         Item::Leaf(&HOST_SERVICE_ENABLED),
-        Item::Branch(&TRANSPORT),
+        Item::Branch(&PROTOCOL_AND_PORTS),
         Item::Branch(&ACCESS_POLICY),
         Item::Leaf(&dhcp::SERVER_NAME),
         Item::Leaf(&dhcp::MAX_LEASE_TIME),
@@ -67,4 +67,4 @@ pub static ADDRESS_HOST_SERVICE: Branch = Branch::list(
     ],
     "A service on this address and its utility-ip-address; it takes precedence over those of the network-interface.",
 )
-.since(ClusterVersion::V16);
+.min_cluster_version(ClusterVersion::V16);

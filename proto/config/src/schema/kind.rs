@@ -9,7 +9,7 @@ use ipnet::IpNet;
 use types::MacAddr;
 
 use crate::text;
-use term::TermKind;
+use term::ConditionValueKind;
 
 /// The value type of a configuration leaf.
 #[derive(Clone, Copy, Debug)]
@@ -55,9 +55,9 @@ pub enum Kind {
     /// A tenant, a prefix, or `tenant@prefix`.
     Source,
     /// A member of an address-set or port-set.
-    Member(TermKind),
+    Member(ConditionValueKind),
     /// A value of a firewall condition, which a leading `!` negates.
-    Condition(TermKind),
+    Condition(ConditionValueKind),
     /// A DNS name.
     HostName,
     /// The part of a URL after the host (RFC 9112 §3.2.1).
@@ -135,15 +135,15 @@ impl Kind {
             )),
             Self::Name | Self::Reference(_) => check_name(text, "_-"),
             Self::DottedName => check_name(text, "_-."),
-            Self::Device => check_device(text),
+            Self::Device => check_linux_device_name(text),
             Self::Prefix => check_prefix(text),
             Self::Address => check_address(text),
             Self::Mac => check_mac(text),
-            Self::Source => check_source(text),
+            Self::Source => check_access_source(text),
             Self::Member(kind) => kind.normalize(text).map(drop),
             Self::Condition(kind) => kind.normalize_negatable(text).map(drop),
             Self::HostName => term::check_host_name(text),
-            Self::Path => check_path(text),
+            Self::Path => check_url_path(text),
             _ if self.is_secret() && text == crate::secrets::SECRET_MASK => Err(InvalidValue::new(
                 "it is a placeholder for a secret, but the cluster has none at this path",
                 "type the secret itself",
@@ -152,12 +152,12 @@ impl Kind {
             Self::Hash(method) => management::check_hash(text, method),
             Self::Url => management::check_url(text),
             Self::UrlWithQuery => management::check_url_with_query(text),
-            Self::Credential => management::check_credential(text),
-            Self::Origin => management::check_origin(text),
+            Self::Credential => management::check_header_value(text),
+            Self::Origin => management::check_http_origin(text),
             Self::Duration => management::check_duration(text),
             Self::Metric => management::check_metric(text),
-            Self::Text => management::check_text(text),
-            Self::Pattern => management::check_pattern(text),
+            Self::Text => management::check_no_control_characters(text),
+            Self::Pattern => management::check_regex(text),
             Self::Percentage => require(
                 text::parse_percentage(text).is_some(),
                 "it is not a percentage",
@@ -215,7 +215,7 @@ fn require(is_valid: bool, reason: &str, next_step: &str) -> Result<(), InvalidV
 }
 
 /// Checks a URL path. The limit of 255 characters keeps an HTTP request within the minimum TCP segment size.
-fn check_path(text: &str) -> Result<(), InvalidValue> {
+fn check_url_path(text: &str) -> Result<(), InvalidValue> {
     let is_plain = text.bytes().all(|byte| byte.is_ascii_graphic());
     let is_valid = text.starts_with('/') && text.len() <= 255 && is_plain;
     let reason = "it is not the path of a URL";
@@ -278,7 +278,7 @@ fn check_name(text: &str, extra: &str) -> Result<(), InvalidValue> {
     require(has_levels, reason, "type levels such as staff.corp")
 }
 
-fn check_device(text: &str) -> Result<(), InvalidValue> {
+fn check_linux_device_name(text: &str) -> Result<(), InvalidValue> {
     // The kernel's own rule (IFNAMSIZ leaves 15 bytes; no slash, no white space, not a dot or two).
     let is_plain = |byte: u8| byte.is_ascii_graphic() && byte != b'/' && byte != b':';
     let good =
@@ -319,7 +319,7 @@ fn check_mac(text: &str) -> Result<(), InvalidValue> {
     Err(InvalidValue::new(reason, next_step))
 }
 
-fn check_source(text: &str) -> Result<(), InvalidValue> {
+fn check_access_source(text: &str) -> Result<(), InvalidValue> {
     if text.parse::<IpNet>().is_ok() || text.parse::<IpAddr>().is_ok() {
         return check_prefix(text);
     }

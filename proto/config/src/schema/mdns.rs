@@ -5,10 +5,10 @@ use types::ClusterVersion;
 use super::{Kind, Leaf};
 
 /// The relay groups of a network-interface.
-pub static MDNS_RELAY: Leaf = Leaf::affecting_sessions(
+pub static MDNS_RELAY: Leaf = Leaf::new_affecting_sessions(
     "mdns-relay",
     Kind::Name,
     "A name of your choice; mDNS is relayed between the interfaces that have the same one.",
 )
-.since(ClusterVersion::V17)
-.list();
+.min_cluster_version(ClusterVersion::V17)
+.with_multiple_values();

@@ -43,10 +43,10 @@ pub static FILTER_VALUE: Leaf = Leaf::new(
     Kind::Text,
     "A label value to keep; repeat the line for several.",
 )
-.at_least_one();
+.with_at_least_one_value();
 
 /// Limits a metrics profile to the series with certain label values.
-pub static FILTER: Branch = Branch::list(
+pub static SERIES_LABEL_FILTER: Branch = Branch::list(
     "filter",
     &[&FILTER_LABEL],
     &[Item::Leaf(&super::DESCRIPTION), Item::Leaf(&FILTER_VALUE)],
@@ -60,7 +60,7 @@ pub static METRICS_PROFILE: Branch = Branch::list(
     &[
         Item::Leaf(&super::DESCRIPTION),
         Item::Branch(&METRIC),
-        Item::Branch(&FILTER),
+        Item::Branch(&SERIES_LABEL_FILTER),
     ],
     "Metrics that routers may keep for longer than the others.",
 );
@@ -73,7 +73,7 @@ pub static PROFILE_NAME: Leaf = Leaf::new(
 );
 
 /// The coarsest retention tier that stores a profile's metrics.
-pub static PROFILE_RETENTION: Leaf = Leaf::new("retention", Kind::Choice(keywords::<Tier>), "The coarsest tier that has them; the finer ones have them too. All metrics are in the short one.").required();
+pub static PROFILE_RETENTION_TIER: Leaf = Leaf::new("retention", Kind::Choice(keywords::<Tier>), "The coarsest tier that has them; the finer ones have them too. All metrics are in the short one.").required();
 
 /// Applies a metrics-profile to a router.
 pub static PROFILE: Branch = Branch::list(
@@ -81,7 +81,7 @@ pub static PROFILE: Branch = Branch::list(
     &[&PROFILE_NAME],
     &[
         Item::Leaf(&super::DESCRIPTION),
-        Item::Leaf(&PROFILE_RETENTION),
+        Item::Leaf(&PROFILE_RETENTION_TIER),
     ],
     "A metrics-profile that this router keeps.",
 );
@@ -95,7 +95,7 @@ pub static TIER_ENABLED: Leaf = Leaf::new(
 .default("true");
 
 /// The sampling interval of the short retention tier.
-pub static SHORT_INTERVAL: Leaf = Leaf::new(
+pub static SHORT_TIER_INTERVAL: Leaf = Leaf::new(
     "interval",
     Kind::Duration,
     "Time between two samples, at most a minute.",
@@ -103,7 +103,7 @@ pub static SHORT_INTERVAL: Leaf = Leaf::new(
 .default("5s");
 
 /// How long the short retention tier keeps samples.
-pub static SHORT_DURATION: Leaf = Leaf::new(
+pub static SHORT_TIER_DURATION: Leaf = Leaf::new(
     "duration",
     Kind::Duration,
     "How long points are kept: at least 12 of them, at most 100 000.",
@@ -111,18 +111,18 @@ pub static SHORT_DURATION: Leaf = Leaf::new(
 .default("1h");
 
 /// The short retention tier, which stores the raw samples of all metrics.
-pub static SHORT_TIER: Branch = Branch::container(
+pub static SHORT_RETENTION_TIER: Branch = Branch::container(
     "short",
     &[
         Item::Leaf(&TIER_ENABLED),
-        Item::Leaf(&SHORT_INTERVAL),
-        Item::Leaf(&SHORT_DURATION),
+        Item::Leaf(&SHORT_TIER_INTERVAL),
+        Item::Leaf(&SHORT_TIER_DURATION),
     ],
     "The samples themselves, of all metrics.",
 );
 
 /// The aggregation interval of the intermediate retention tier.
-pub static INTERMEDIATE_INTERVAL: Leaf = Leaf::new(
+pub static INTERMEDIATE_TIER_INTERVAL: Leaf = Leaf::new(
     "interval",
     Kind::Duration,
     "Time covered by one point: a multiple of the interval of the short tier.",
@@ -130,7 +130,7 @@ pub static INTERMEDIATE_INTERVAL: Leaf = Leaf::new(
 .default("5m");
 
 /// How long the intermediate retention tier keeps points.
-pub static INTERMEDIATE_DURATION: Leaf = Leaf::new(
+pub static INTERMEDIATE_TIER_DURATION: Leaf = Leaf::new(
     "duration",
     Kind::Duration,
     "How long points are kept: at least 12 of them, at most 100 000.",
@@ -138,18 +138,18 @@ pub static INTERMEDIATE_DURATION: Leaf = Leaf::new(
 .default("1d");
 
 /// The intermediate retention tier, aggregated from the short one.
-pub static INTERMEDIATE_TIER: Branch = Branch::container(
+pub static INTERMEDIATE_RETENTION_TIER: Branch = Branch::container(
     "intermediate",
     &[
         Item::Leaf(&TIER_ENABLED),
-        Item::Leaf(&INTERMEDIATE_INTERVAL),
-        Item::Leaf(&INTERMEDIATE_DURATION),
+        Item::Leaf(&INTERMEDIATE_TIER_INTERVAL),
+        Item::Leaf(&INTERMEDIATE_TIER_DURATION),
     ],
     "Minimum, maximum, sum, count and last value, made from the short tier.",
 );
 
 /// The aggregation interval of the long retention tier.
-pub static LONG_INTERVAL: Leaf = Leaf::new(
+pub static LONG_TIER_INTERVAL: Leaf = Leaf::new(
     "interval",
     Kind::Duration,
     "Time covered by one point: a multiple of the interval of the intermediate tier.",
@@ -157,7 +157,7 @@ pub static LONG_INTERVAL: Leaf = Leaf::new(
 .default("1h");
 
 /// How long the long retention tier keeps points.
-pub static LONG_DURATION: Leaf = Leaf::new(
+pub static LONG_TIER_DURATION: Leaf = Leaf::new(
     "duration",
     Kind::Duration,
     "How long points are kept: at least 12 of them, at most 100 000.",
@@ -165,35 +165,45 @@ pub static LONG_DURATION: Leaf = Leaf::new(
 .default("180d");
 
 /// The long retention tier, aggregated from the intermediate one.
-pub static LONG_TIER: Branch = Branch::container(
+pub static LONG_RETENTION_TIER: Branch = Branch::container(
     "long",
     &[
         Item::Leaf(&TIER_ENABLED),
-        Item::Leaf(&LONG_INTERVAL),
-        Item::Leaf(&LONG_DURATION),
+        Item::Leaf(&LONG_TIER_INTERVAL),
+        Item::Leaf(&LONG_TIER_DURATION),
     ],
     "The same aggregates, computed from the intermediate tier.",
 );
 
 /// Each metric retention tier with its schema branch, and the leaves for its interval and duration.
 pub static RETENTION_TIERS: [(Tier, &Branch, &Leaf, &Leaf); 3] = [
-    (Tier::Short, &SHORT_TIER, &SHORT_INTERVAL, &SHORT_DURATION),
+    (
+        Tier::Short,
+        &SHORT_RETENTION_TIER,
+        &SHORT_TIER_INTERVAL,
+        &SHORT_TIER_DURATION,
+    ),
     (
         Tier::Intermediate,
-        &INTERMEDIATE_TIER,
-        &INTERMEDIATE_INTERVAL,
-        &INTERMEDIATE_DURATION,
+        &INTERMEDIATE_RETENTION_TIER,
+        &INTERMEDIATE_TIER_INTERVAL,
+        &INTERMEDIATE_TIER_DURATION,
     ),
-    (Tier::Long, &LONG_TIER, &LONG_INTERVAL, &LONG_DURATION),
+    (
+        Tier::Long,
+        &LONG_RETENTION_TIER,
+        &LONG_TIER_INTERVAL,
+        &LONG_TIER_DURATION,
+    ),
 ];
 
 /// The `retention` container, which holds the three metric retention tiers.
 pub static RETENTION: Branch = Branch::container(
     "retention",
     &[
-        Item::Branch(&SHORT_TIER),
-        Item::Branch(&INTERMEDIATE_TIER),
-        Item::Branch(&LONG_TIER),
+        Item::Branch(&SHORT_RETENTION_TIER),
+        Item::Branch(&INTERMEDIATE_RETENTION_TIER),
+        Item::Branch(&LONG_RETENTION_TIER),
     ],
     "How finely and for how long metrics are kept, on both nodes.",
 );

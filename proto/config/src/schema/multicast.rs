@@ -2,19 +2,19 @@
 
 use types::ClusterVersion;
 
-use super::authority::{ACCESS_SOURCE, PERMISSION};
+use super::authority::{ACCESS_SOURCE, ALLOW_OR_DENY};
 use super::router::HOP_INTERFACE;
-use super::routing::HOP_INTERFACE_NODE;
+use super::routing::EGRESS_INTERFACE_NODE;
 use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
 
 /// An access rule for senders to a service's multicast groups.
-pub static SENDER_POLICY: Branch = Branch::list(
+pub static SENDER_ACCESS_POLICY: Branch = Branch::list(
     "multicast-sender-policy",
     &[&ACCESS_SOURCE],
-    &[Item::Leaf(&DESCRIPTION), Item::Leaf(&PERMISSION)],
+    &[Item::Leaf(&DESCRIPTION), Item::Leaf(&ALLOW_OR_DENY)],
     "Who may send to the service's groups; the most specific source decides, and otherwise the scope.",
 )
-.since(ClusterVersion::V16);
+.min_cluster_version(ClusterVersion::V16);
 
 /// The IGMP version: 2 (RFC 2236) or 3 (RFC 3376).
 pub static IGMP_VERSION: Leaf = Leaf::v16_affecting_sessions(
@@ -33,7 +33,7 @@ pub static MLD_VERSION: Leaf = Leaf::v16_affecting_sessions(
 .default("2");
 
 /// Whether this is the upstream interface of the IGMP or MLD proxy (RFC 4605).
-pub static UPSTREAM: Leaf = Leaf::v16_affecting_sessions(
+pub static PROXY_UPSTREAM: Leaf = Leaf::v16_affecting_sessions(
     "upstream",
     Kind::Flag,
     "Join the other interfaces' groups here as a proxy, instead of querying.",
@@ -51,16 +51,16 @@ pub static QUERY_INTERVAL: Leaf = Leaf::v16_affecting_sessions(
 /// An `interface` entry of `igmp`: a network-interface on which IGMP runs.
 pub static IGMP_INTERFACE: Branch = Branch::list(
     "interface",
-    &[&HOP_INTERFACE_NODE, &HOP_INTERFACE],
+    &[&EGRESS_INTERFACE_NODE, &HOP_INTERFACE],
     &[
         Item::Leaf(&DESCRIPTION),
         Item::Leaf(&IGMP_VERSION),
-        Item::Leaf(&UPSTREAM),
+        Item::Leaf(&PROXY_UPSTREAM),
         Item::Leaf(&QUERY_INTERVAL),
     ],
     "A network-interface with IPv4 senders or receivers; of a shared one, name either half.",
 )
-.since(ClusterVersion::V16);
+.min_cluster_version(ClusterVersion::V16);
 
 /// The `igmp` container: the IPv4 multicast querier and proxy.
 pub static IGMP: Branch = Branch::container(
@@ -68,21 +68,21 @@ pub static IGMP: Branch = Branch::container(
     &[Item::Branch(&IGMP_INTERFACE)],
     "The querier and proxy for IPv4 multicast.",
 )
-.since(ClusterVersion::V16);
+.min_cluster_version(ClusterVersion::V16);
 
 /// An `interface` entry of `mld`: a network-interface on which MLD runs.
 pub static MLD_INTERFACE: Branch = Branch::list(
     "interface",
-    &[&HOP_INTERFACE_NODE, &HOP_INTERFACE],
+    &[&EGRESS_INTERFACE_NODE, &HOP_INTERFACE],
     &[
         Item::Leaf(&DESCRIPTION),
         Item::Leaf(&MLD_VERSION),
-        Item::Leaf(&UPSTREAM),
+        Item::Leaf(&PROXY_UPSTREAM),
         Item::Leaf(&QUERY_INTERVAL),
     ],
     "A network-interface with IPv6 senders or receivers; of a shared one, name either half.",
 )
-.since(ClusterVersion::V16);
+.min_cluster_version(ClusterVersion::V16);
 
 /// The `mld` container: the IPv6 multicast querier and proxy.
 pub static MLD: Branch = Branch::container(
@@ -90,10 +90,10 @@ pub static MLD: Branch = Branch::container(
     &[Item::Branch(&MLD_INTERFACE)],
     "The querier and proxy for IPv6 multicast.",
 )
-.since(ClusterVersion::V16);
+.min_cluster_version(ClusterVersion::V16);
 
 /// Whether the interface routes multicast without exchanging PIM messages.
-pub static PASSIVE: Leaf = Leaf::v16_affecting_sessions(
+pub static PIM_PASSIVE: Leaf = Leaf::v16_affecting_sessions(
     "passive",
     Kind::Flag,
     "Route multicast here without sending or accepting PIM messages.",
@@ -119,16 +119,16 @@ pub static DR_PRIORITY: Leaf = Leaf::v16_affecting_sessions(
 /// An `interface` entry of `pim`: a network-interface on which PIM runs.
 pub static PIM_INTERFACE: Branch = Branch::list(
     "interface",
-    &[&HOP_INTERFACE_NODE, &HOP_INTERFACE],
+    &[&EGRESS_INTERFACE_NODE, &HOP_INTERFACE],
     &[
         Item::Leaf(&DESCRIPTION),
-        Item::Leaf(&PASSIVE),
+        Item::Leaf(&PIM_PASSIVE),
         Item::Leaf(&HELLO_INTERVAL),
         Item::Leaf(&DR_PRIORITY),
     ],
     "A network-interface that PIM routes on; of a shared one, name either half.",
 )
-.since(ClusterVersion::V16);
+.min_cluster_version(ClusterVersion::V16);
 
 /// Key of an `rp` or `ssm-range` entry: a prefix of multicast groups.
 pub static GROUP_RANGE: Leaf =
@@ -149,7 +149,7 @@ pub static RENDEZVOUS_POINT: Branch = Branch::list(
     &[Item::Leaf(&DESCRIPTION), Item::Leaf(&RP_ADDRESS)],
     "The rendezvous point of a range of groups; the longest prefix decides.",
 )
-.since(ClusterVersion::V16);
+.min_cluster_version(ClusterVersion::V16);
 
 /// An additional range of source-specific multicast groups.
 pub static SSM_RANGE: Branch = Branch::list(
@@ -158,10 +158,10 @@ pub static SSM_RANGE: Branch = Branch::list(
     &[Item::Leaf(&DESCRIPTION)],
     "Groups that are source-specific, besides 232.0.0.0/8.",
 )
-.since(ClusterVersion::V16);
+.min_cluster_version(ClusterVersion::V16);
 
 /// How long stale multicast routes are kept after a takeover or a restart of pimd.
-pub static RESTART_TIME: Leaf = Leaf::v16_affecting_sessions(
+pub static STALE_ROUTE_HOLD_TIME: Leaf = Leaf::v16_affecting_sessions(
     "restart-time",
     Kind::number(0, 1_800),
     "Maximum time that multicast routes are held after a takeover or a restart of pimd.",
@@ -172,11 +172,11 @@ pub static RESTART_TIME: Leaf = Leaf::v16_affecting_sessions(
 pub static PIM: Branch = Branch::container(
     "pim",
     &[
-        Item::Leaf(&RESTART_TIME),
+        Item::Leaf(&STALE_ROUTE_HOLD_TIME),
         Item::Branch(&PIM_INTERFACE),
         Item::Branch(&RENDEZVOUS_POINT),
         Item::Branch(&SSM_RANGE),
     ],
     "Sparse-mode and source-specific PIM for IPv4 (RFC 7761). Needs FRR.",
 )
-.since(ClusterVersion::V16);
+.min_cluster_version(ClusterVersion::V16);

@@ -5,7 +5,7 @@ use types::ClusterVersion;
 use super::authority::NAME;
 use super::{Branch, DESCRIPTION, Item, Kind, Leaf, firewall};
 use crate::keyword::{Keyword, keywords};
-use crate::valid::{NatAction, PoolType, PortMode};
+use crate::valid::{NatAction, PoolPortAllocation, SourcePortMode};
 
 /// The maximum number of enabled NAT rules of a router.
 pub const MAX_NAT_RULES: usize = 1_000;
@@ -18,7 +18,7 @@ impl Keyword for NatAction {
     ];
 }
 
-impl Keyword for PortMode {
+impl Keyword for SourcePortMode {
     const WORDS: &[(&str, Self)] = &[
         ("keep", Self::Keep),
         ("static", Self::Static),
@@ -26,22 +26,22 @@ impl Keyword for PortMode {
     ];
 }
 
-impl Keyword for PoolType {
+impl Keyword for PoolPortAllocation {
     const WORDS: &[(&str, Self)] = &[("static", Self::Static), ("dynamic", Self::Dynamic)];
 }
 
 /// The interface whose addresses a port forward uses.
-pub static INTERFACE_ADDRESS: Leaf = Leaf::v16_affecting_sessions("interface-address", Kind::Reference("network-interface"), "For a port forward: the current addresses of this network-interface, including a DHCP lease; repeat the line for several.").list();
+pub static PORT_FORWARD_INTERFACE: Leaf = Leaf::v16_affecting_sessions("interface-address", Kind::Reference("network-interface"), "For a port forward: the current addresses of this network-interface, including a DHCP lease; repeat the line for several.").with_multiple_values();
 
 /// The address to which a port forward translates the destination.
-pub static NAT_TARGET: Leaf = Leaf::v16_affecting_sessions(
+pub static DNAT_ADDRESS: Leaf = Leaf::v16_affecting_sessions(
     "nat-target",
     Kind::Address,
     "Translate the destination to this address. Without a next-hop, the FIB provides the route to it.",
 );
 
 /// The port to which a port forward translates the destination port.
-pub static PORT_TARGET: Leaf = Leaf::v16_affecting_sessions(
+pub static DNAT_PORT: Leaf = Leaf::v16_affecting_sessions(
     "port-target",
     Kind::number(1, 65_535),
     "Translate every destination port of the service to this one; needs nat-target.",
@@ -52,7 +52,7 @@ pub static POOL_PREFIX: Leaf =
     Leaf::v16_affecting_sessions("address", Kind::Prefix, "The source addresses.");
 
 /// Whether a NAT pool entry keeps source ports (`static`) or allocates them (`dynamic`).
-pub static POOL_TYPE: Leaf = Leaf::v16_affecting_sessions("pool-type", Kind::Choice(keywords::<PoolType>), "Keep the source port unless it is taken (static), or allocate ports as source-nat does (dynamic).").default("static");
+pub static POOL_PORT_ALLOCATION: Leaf = Leaf::v16_affecting_sessions("pool-type", Kind::Choice(keywords::<PoolPortAllocation>), "Keep the source port unless it is taken (static), or allocate ports as source-nat does (dynamic).").default("static");
 
 /// The tenants whose sessions use a NAT pool entry.
 pub static POOL_TENANT: Leaf = Leaf::v16_affecting_sessions(
@@ -60,7 +60,7 @@ pub static POOL_TENANT: Leaf = Leaf::v16_affecting_sessions(
     Kind::DottedName,
     "A tenant that uses this entry, with its children; if omitted, all that no entry names.",
 )
-.list();
+.with_multiple_values();
 
 /// An entry of a source NAT pool, with one prefix of addresses.
 pub static ADDRESS_POOL: Branch = Branch::list(
@@ -68,12 +68,12 @@ pub static ADDRESS_POOL: Branch = Branch::list(
     &[&POOL_PREFIX],
     &[
         Item::Leaf(&DESCRIPTION),
-        Item::Leaf(&POOL_TYPE),
+        Item::Leaf(&POOL_PORT_ALLOCATION),
         Item::Leaf(&POOL_TENANT),
     ],
     "A prefix of the pool. A host always gets the same address from it.",
 )
-.since(ClusterVersion::V16);
+.min_cluster_version(ClusterVersion::V16);
 
 /// A source NAT pool.
 pub static NAT_POOL: Branch = Branch::list(
@@ -82,10 +82,10 @@ pub static NAT_POOL: Branch = Branch::list(
     &[Item::Leaf(&DESCRIPTION), Item::Branch(&ADDRESS_POOL)],
     "Source NAT addresses for a network-interface or a next-hop.",
 )
-.since(ClusterVersion::V16);
+.min_cluster_version(ClusterVersion::V16);
 
 /// The source NAT pool for sessions that leave by a network-interface.
-pub static EGRESS_POOL: Leaf = Leaf::v16_affecting_sessions(
+pub static EGRESS_NAT_POOL: Leaf = Leaf::v16_affecting_sessions(
     "egress-source-nat-pool",
     Kind::Reference("nat-pool"),
     "Sessions that leave here get an address of this pool; an alternative to source-nat.",
@@ -99,11 +99,11 @@ pub static NEXT_HOP_NAT_POOL: Leaf = Leaf::v16_affecting_sessions(
 );
 
 /// Key of a 1:1 NAT mapping: the prefix of the internal hosts.
-pub static LOCAL_IP: Leaf =
+pub static INTERNAL_PREFIX: Leaf =
     Leaf::v16_affecting_sessions("local-ip", Kind::Prefix, "The hosts behind this interface.");
 
 /// The public prefix of a 1:1 NAT mapping.
-pub static REMOTE_IP: Leaf = Leaf::v16_affecting_sessions(
+pub static PUBLIC_PREFIX: Leaf = Leaf::v16_affecting_sessions(
     "remote-ip",
     Kind::Prefix,
     "Their public addresses: a prefix of the same length.",
@@ -120,18 +120,18 @@ pub static BIDIRECTIONAL_NAT_EGRESS: Leaf = Leaf::v16_affecting_sessions(
 /// A 1:1 NAT mapping between an internal and a public prefix.
 pub static BIDIRECTIONAL_NAT: Branch = Branch::list(
     "bidirectional-nat",
-    &[&LOCAL_IP],
+    &[&INTERNAL_PREFIX],
     &[
         Item::Leaf(&DESCRIPTION),
-        Item::Leaf(&REMOTE_IP),
+        Item::Leaf(&PUBLIC_PREFIX),
         Item::Leaf(&BIDIRECTIONAL_NAT_EGRESS),
     ],
     "1:1 NAT for hosts behind this interface. Inbound sessions need a service for the local address.",
 )
-.since(ClusterVersion::V16);
+.min_cluster_version(ClusterVersion::V16);
 
 const fn rule_leaf(name: &'static str, kind: Kind, help: &'static str) -> Leaf {
-    Leaf::affecting_sessions(name, kind, help).since(ClusterVersion::V17)
+    Leaf::new_affecting_sessions(name, kind, help).min_cluster_version(ClusterVersion::V17)
 }
 
 /// What a NAT rule does with a matching flow.
@@ -143,22 +143,22 @@ pub static NAT_ACTION: Leaf = rule_leaf(
 .required();
 
 /// The source address that a `source-nat` rule gives its flows.
-pub static TO_ADDRESS: Leaf = rule_leaf(
+pub static SNAT_TO_ADDRESS: Leaf = rule_leaf(
     "to-address",
     Kind::Address,
     "For source-nat: the source address. If omitted, the one that applies without the rule, or else the egress interface's.",
 );
 
 /// How a `source-nat` rule chooses source ports.
-pub static PORT_MODE: Leaf = rule_leaf(
+pub static SOURCE_PORT_MODE: Leaf = rule_leaf(
     "port-mode",
-    Kind::Choice(keywords::<PortMode>),
+    Kind::Choice(keywords::<SourcePortMode>),
     "For source-nat: keep the source port if no other host uses it (keep), also if one uses it for another destination (static), or never (random).",
 )
 .default("keep");
 
 /// The router's port to which a `redirect` rule delivers its flows.
-pub static TO_PORT: Leaf = rule_leaf(
+pub static REDIRECT_TO_PORT: Leaf = rule_leaf(
     "to-port",
     Kind::number(1, 65_535),
     "For redirect: the port of the router's service. If omitted, the destination port.",
@@ -181,10 +181,10 @@ pub static NAT_RULE: Branch = Branch::list(
         Item::Leaf(&firewall::DESTINATION_PORT),
         Item::Leaf(&firewall::ICMP_TYPE),
         Item::Leaf(&NAT_ACTION),
-        Item::Leaf(&TO_ADDRESS),
-        Item::Leaf(&PORT_MODE),
-        Item::Leaf(&TO_PORT),
+        Item::Leaf(&SNAT_TO_ADDRESS),
+        Item::Leaf(&SOURCE_PORT_MODE),
+        Item::Leaf(&REDIRECT_TO_PORT),
     ],
     "A translation for the flows that meet all its conditions. Redirects come first, and see the original destination; then the first other match decides.",
 )
-.since(ClusterVersion::V17);
+.min_cluster_version(ClusterVersion::V17);

@@ -14,10 +14,10 @@ pub static ROLE: Leaf = Leaf::new(
     "What the node does: combo controls and forwards.",
 )
 .default("combo")
-.disturbs(ChangeImpact::Restart);
+.change_impact(ChangeImpact::Restart);
 
 /// Whether sessions are distributed over several session processors.
-pub static SESSION_SETUP_SCALING: Leaf = Leaf::new(
+pub static USE_MULTIPLE_PROCESSORS: Leaf = Leaf::new(
     "session-setup-scaling",
     Kind::Flag,
     "Whether several processors share the sessions; false means one processor. Same on both nodes.",
@@ -40,18 +40,18 @@ pub static SESSION_PROCESSOR_COUNT: Leaf = Leaf::new(
 );
 
 /// The session processor settings, which must be equal on both nodes.
-pub(crate) static PROCESSOR_SETTINGS: [&Leaf; 3] = [
-    &SESSION_SETUP_SCALING,
+pub(crate) static SESSION_PROCESSOR_LEAVES: [&Leaf; 3] = [
+    &USE_MULTIPLE_PROCESSORS,
     &SESSION_PROCESSOR_MODE,
     &SESSION_PROCESSOR_COUNT,
 ];
 
 /// The node whose shared interfaces this node copies.
-pub static MIRROR: Leaf = Leaf::affecting_interface(
+pub static MIRROR: Leaf = Leaf::new_affecting_interface(
     "mirror",
     Kind::Reference("node"),
     "Copies the other node's shared device-interfaces and session processor settings, except utility-ip-address, priority and unicast-peer. This node's own settings override the copy.",
-).since(ClusterVersion::V16);
+).min_cluster_version(ClusterVersion::V16);
 
 /// A `node` entry: one machine of a router, with its device-interfaces.
 pub static NODE: Branch = Branch::list(
@@ -61,7 +61,7 @@ pub static NODE: Branch = Branch::list(
         Item::Leaf(&DESCRIPTION),
         Item::Leaf(&MIRROR),
         Item::Leaf(&ROLE),
-        Item::Leaf(&SESSION_SETUP_SCALING),
+        Item::Leaf(&USE_MULTIPLE_PROCESSORS),
         Item::Leaf(&SESSION_PROCESSOR_MODE),
         Item::Leaf(&SESSION_PROCESSOR_COUNT),
         Item::Leaf(&super::api::API_ADDRESS),

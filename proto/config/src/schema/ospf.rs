@@ -3,20 +3,20 @@
 use types::ClusterVersion;
 
 use super::router::HOP_INTERFACE;
-use super::routing::{HOP_INTERFACE_NODE, REDISTRIBUTE};
+use super::routing::{EGRESS_INTERFACE_NODE, REDISTRIBUTE};
 use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
 use crate::keyword::{OspfAuthenticationType, keywords};
-use crate::valid::{NetworkType, OspfVersion, RestartMode};
+use crate::valid::{GracefulRestartMode, OspfNetworkType, OspfVersion};
 
 /// Key of an `ospf` instance: the OSPF version.
-pub static VERSION: Leaf = Leaf::affecting_sessions(
+pub static VERSION: Leaf = Leaf::new_affecting_sessions(
     "version",
     Kind::Choice(keywords::<OspfVersion>),
     "For IPv4 (ospfv2) or for IPv6 (ospfv3).",
 );
 
 /// Whether OSPF always originates a default route.
-pub static ADVERTISE_DEFAULT: Leaf = Leaf::affecting_sessions(
+pub static ADVERTISE_DEFAULT: Leaf = Leaf::new_affecting_sessions(
     "advertise-default",
     Kind::Flag,
     "Announce a default route, whether this router has one or not.",
@@ -24,14 +24,14 @@ pub static ADVERTISE_DEFAULT: Leaf = Leaf::affecting_sessions(
 .default("false");
 
 /// Key of an `area` entry: the area ID.
-pub static AREA_ID: Leaf = Leaf::affecting_sessions(
+pub static AREA_ID: Leaf = Leaf::new_affecting_sessions(
     "id",
     Kind::Address,
     "The area, written as an IPv4 address; the backbone is 0.0.0.0.",
 );
 
 /// The OSPF output cost of an interface (RFC 2328 §9).
-pub static COST: Leaf = Leaf::affecting_sessions(
+pub static COST: Leaf = Leaf::new_affecting_sessions(
     "cost",
     Kind::number(1, 65_535),
     "The interface's output cost.",
@@ -39,7 +39,7 @@ pub static COST: Leaf = Leaf::affecting_sessions(
 .default("10");
 
 /// The interval between OSPF hellos (RFC 2328 §9).
-pub static HELLO_INTERVAL: Leaf = Leaf::affecting_sessions(
+pub static HELLO_INTERVAL: Leaf = Leaf::new_affecting_sessions(
     "hello-interval",
     Kind::number(1, 65_535),
     "Time between two hellos; the same for all routers on the link.",
@@ -47,7 +47,7 @@ pub static HELLO_INTERVAL: Leaf = Leaf::affecting_sessions(
 .default_with_unit("10", "s");
 
 /// The time without a hello after which an OSPF neighbour is down (RFC 2328 §9).
-pub static DEAD_INTERVAL: Leaf = Leaf::affecting_sessions(
+pub static DEAD_INTERVAL: Leaf = Leaf::new_affecting_sessions(
     "dead-interval",
     Kind::number(2, 65_535),
     "A neighbor is declared down after this time without a hello; the same for all routers on the link.",
@@ -55,7 +55,7 @@ pub static DEAD_INTERVAL: Leaf = Leaf::affecting_sessions(
 .default_with_unit("40", "s");
 
 /// The priority in the OSPF designated router election (RFC 2328 §9).
-pub static PRIORITY: Leaf = Leaf::affecting_sessions(
+pub static PRIORITY: Leaf = Leaf::new_affecting_sessions(
     "priority",
     Kind::number(0, 255),
     "Priority in the designated router election; 0 makes this router ineligible.",
@@ -63,15 +63,15 @@ pub static PRIORITY: Leaf = Leaf::affecting_sessions(
 .default("1");
 
 /// The OSPF network type: broadcast or point-to-point (RFC 2328 §1.2).
-pub static NETWORK_TYPE: Leaf = Leaf::affecting_sessions(
+pub static NETWORK_TYPE: Leaf = Leaf::new_affecting_sessions(
     "network-type",
-    Kind::Choice(keywords::<NetworkType>),
+    Kind::Choice(keywords::<OspfNetworkType>),
     "Whether there may be several other routers on the link, or one.",
 )
 .default("broadcast");
 
 /// Whether OSPF announces the interface's subnets without forming adjacencies.
-pub static PASSIVE: Leaf = Leaf::affecting_sessions(
+pub static PASSIVE: Leaf = Leaf::new_affecting_sessions(
     "passive",
     Kind::Flag,
     "Announce its subnets without forming adjacencies.",
@@ -107,10 +107,10 @@ pub static MESSAGE_DIGEST_KEY: Branch = Branch::list(
     &[Item::Leaf(&DESCRIPTION), Item::Leaf(&KEY_VALUE)],
     "An MD5 key. All keys are accepted, and the one with the highest ID signs.",
 )
-.since(ClusterVersion::V16);
+.min_cluster_version(ClusterVersion::V16);
 
 /// The OSPF graceful restart mode (RFC 3623 §B).
-pub static RESTART_MODE: Leaf = Leaf::v16_affecting_sessions("mode", Kind::Choice(keywords::<RestartMode>), "Whether this router helps restarting neighbors (helper), and also asks them to keep its routes during a takeover (enabled).").default("helper");
+pub static RESTART_MODE: Leaf = Leaf::v16_affecting_sessions("mode", Kind::Choice(keywords::<GracefulRestartMode>), "Whether this router helps restarting neighbors (helper), and also asks them to keep its routes during a takeover (enabled).").default("helper");
 
 /// The grace period requested from OSPF neighbours (RFC 3623 §B.1).
 pub static RESTART_TIME: Leaf = Leaf::v16_affecting_sessions(
@@ -126,7 +126,7 @@ pub static GRACEFUL_RESTART: Branch = Branch::container(
     &[Item::Leaf(&RESTART_MODE), Item::Leaf(&RESTART_TIME)],
     "Keeps forwarding while OSPF restarts (RFC 3623, RFC 5187). Restarting OSPFv3 needs FRR 9 or later.",
 )
-.since(ClusterVersion::V16);
+.min_cluster_version(ClusterVersion::V16);
 
 /// The policy that selects which OSPF routes are installed in the FIB.
 pub static INBOUND_POLICY: Leaf = Leaf::v16_affecting_sessions(
@@ -138,7 +138,7 @@ pub static INBOUND_POLICY: Leaf = Leaf::v16_affecting_sessions(
 /// An interface in an OSPF area.
 pub static INTERFACE: Branch = Branch::list(
     "interface",
-    &[&HOP_INTERFACE_NODE, &HOP_INTERFACE],
+    &[&EGRESS_INTERFACE_NODE, &HOP_INTERFACE],
     &[
         Item::Leaf(&DESCRIPTION),
         Item::Leaf(&COST),

@@ -2,27 +2,29 @@
 
 use types::ClusterVersion;
 
-use super::alarm::THRESHOLD_PROFILE;
+use super::alarm::OVERLOAD_ALARM_THRESHOLDS;
 use super::authority::NAME;
-use super::condition::{ROUTING_WEIGHT, SESSIONS_WEIGHT, TRACK_INTERFACE, TRACK_PROCESS};
+use super::condition::{
+    ROUTING_DOWN_PENALTY, TRACK_INTERFACE, TRACK_PROCESS, UNSYNCED_SESSIONS_PENALTY,
+};
 use super::dhcp::DNS;
 use super::metrics::SYSTEM;
 use super::node::NODE;
-use super::peer::{PEERING_NAME, ROUTE_PEER};
+use super::peer::{NAME_KNOWN_TO_PEERS, SERVICE_ROUTE_PEER};
 use super::routing::{HA, ROUTING};
 use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
 use crate::keyword::keywords;
 use crate::valid::RevertPolicy;
 
 /// First key of a redundancy-group's `member` entry: the node.
-pub static MEMBER_NODE: Leaf = Leaf::causing_failover(
+pub static MEMBER_NODE: Leaf = Leaf::new_causing_failover(
     "node",
     Kind::Reference("node"),
     "The node that has the device-interface.",
 );
 
 /// Second key of a redundancy-group's `member` entry: the device-interface.
-pub static MEMBER_DEVICE: Leaf = Leaf::causing_failover(
+pub static MEMBER_DEVICE: Leaf = Leaf::new_causing_failover(
     "device-id",
     Kind::Reference("device-interface"),
     "The device-interface on that node; vrrp must be enabled on it.",
@@ -37,7 +39,7 @@ pub static MEMBER: Branch = Branch::list(
 );
 
 /// Key of a `track` entry: the address to probe.
-pub static TRACK_ADDRESS: Leaf = Leaf::causing_failover(
+pub static TRACKED_HOST_ADDRESS: Leaf = Leaf::new_causing_failover(
     "ip-address",
     Kind::Address,
     "The neighbour, in a subnet of a shared interface of the group or a gateway of one; both nodes probe it by ARP or \
@@ -45,14 +47,14 @@ pub static TRACK_ADDRESS: Leaf = Leaf::causing_failover(
 );
 
 /// The gateway to a tracked host that is not directly connected.
-pub static TRACK_GATEWAY: Leaf = Leaf::causing_failover(
+pub static TRACKED_HOST_GATEWAY: Leaf = Leaf::new_causing_failover(
     "gateway-ip",
     Kind::Address,
     "The neighbour behind which the host is. Both nodes ping the host through it once a second, each from its own address.",
 );
 
 /// The TCP port on which a tracked host must accept connections.
-pub static TRACK_TCP_PORT: Leaf = Leaf::causing_failover(
+pub static TRACKED_HOST_TCP_PORT: Leaf = Leaf::new_causing_failover(
     "tcp-port",
     Kind::number(1, 65_535),
     "A service of the tracked address: both nodes open a connection to it once a second, each from \
@@ -60,7 +62,7 @@ pub static TRACK_TCP_PORT: Leaf = Leaf::causing_failover(
 );
 
 /// The HTTP path that a tracked host must serve.
-pub static TRACK_HTTP_PATH: Leaf = Leaf::causing_failover(
+pub static TRACKED_HOST_HTTP_PATH: Leaf = Leaf::new_causing_failover(
     "http-path",
     Kind::Path,
     "A page that is asked for on that connection, by GET and without TLS. The service counts as reached while the status is 200 \
@@ -68,7 +70,7 @@ pub static TRACK_HTTP_PATH: Leaf = Leaf::causing_failover(
 );
 
 /// The priority penalty while a tracked host is unreachable.
-pub static TRACK_WEIGHT: Leaf = Leaf::causing_failover(
+pub static TRACKED_HOST_PRIORITY_PENALTY: Leaf = Leaf::new_causing_failover(
     "weight",
     Kind::number(1, 253),
     "Subtracted from a node's priority while the neighbour is unreachable. The other node becomes \
@@ -77,7 +79,7 @@ pub static TRACK_WEIGHT: Leaf = Leaf::causing_failover(
 .default("100");
 
 /// Whether the tracked neighbour is the other VRRP router for the same virtual addresses.
-pub static TRACK_IS_VRRP_PEER: Leaf = Leaf::causing_failover(
+pub static TRACKED_HOST_IS_VRRP_PEER: Leaf = Leaf::new_causing_failover(
     "other-router",
     Kind::Flag,
     "It is the one other router that has the virtual addresses on that interface, and has no weight: when its BFD falls silent, \
@@ -86,7 +88,7 @@ pub static TRACK_IS_VRRP_PEER: Leaf = Leaf::causing_failover(
 .default("false");
 
 /// Whether BFD runs with a tracked neighbour, or between the two nodes.
-pub static BFD_ENABLED: Leaf = Leaf::causing_failover(
+pub static BFD_ENABLED: Leaf = Leaf::new_causing_failover(
     "enabled",
     Kind::Flag,
     "Whether both nodes speak BFD. A tracked neighbour has to know both.",
@@ -94,7 +96,7 @@ pub static BFD_ENABLED: Leaf = Leaf::causing_failover(
 .default("true");
 
 /// The desired BFD transmit interval.
-pub static DESIRED_TX_INTERVAL: Leaf = Leaf::causing_failover(
+pub static DESIRED_TX_INTERVAL: Leaf = Leaf::new_causing_failover(
     "desired-tx-interval",
     Kind::number(10, 5_000),
     "Desired interval between BFD packets sent to the neighbour.",
@@ -102,7 +104,7 @@ pub static DESIRED_TX_INTERVAL: Leaf = Leaf::causing_failover(
 .default_with_unit("100", "ms");
 
 /// The minimum BFD receive interval.
-pub static REQUIRED_MIN_RX_INTERVAL: Leaf = Leaf::causing_failover(
+pub static REQUIRED_MIN_RX_INTERVAL: Leaf = Leaf::new_causing_failover(
     "required-min-rx-interval",
     Kind::number(10, 5_000),
     "Minimum interval between BFD packets received from the neighbour.",
@@ -110,7 +112,7 @@ pub static REQUIRED_MIN_RX_INTERVAL: Leaf = Leaf::causing_failover(
 .default_with_unit("100", "ms");
 
 /// The BFD detection time multiplier.
-pub static MULTIPLIER: Leaf = Leaf::causing_failover(
+pub static BFD_MULTIPLIER: Leaf = Leaf::new_causing_failover(
     "multiplier",
     Kind::number(2, 20),
     "Consecutive packets that the neighbour may miss; the neighbour sets the multiplier for the other direction.",
@@ -124,7 +126,7 @@ pub static BFD: Branch = Branch::container(
         Item::Leaf(&BFD_ENABLED),
         Item::Leaf(&DESIRED_TX_INTERVAL),
         Item::Leaf(&REQUIRED_MIN_RX_INTERVAL),
-        Item::Leaf(&MULTIPLIER),
+        Item::Leaf(&BFD_MULTIPLIER),
     ],
     "Bidirectional Forwarding Detection (RFC 5880), with a host behind a gateway-ip over several hops (RFC 5883): detects failures sooner, and in both directions.",
 );
@@ -136,23 +138,23 @@ pub static INTER_NODE_BFD: Branch = Branch {
 };
 
 /// A tracked host; a node's priority is reduced while it is unreachable.
-pub static TRACK: Branch = Branch::list(
+pub static TRACKED_HOST: Branch = Branch::list(
     "track",
-    &[&TRACK_ADDRESS],
+    &[&TRACKED_HOST_ADDRESS],
     &[
         Item::Leaf(&DESCRIPTION),
-        Item::Leaf(&TRACK_WEIGHT),
-        Item::Leaf(&TRACK_GATEWAY),
-        Item::Leaf(&TRACK_TCP_PORT),
-        Item::Leaf(&TRACK_HTTP_PATH),
-        Item::Leaf(&TRACK_IS_VRRP_PEER),
+        Item::Leaf(&TRACKED_HOST_PRIORITY_PENALTY),
+        Item::Leaf(&TRACKED_HOST_GATEWAY),
+        Item::Leaf(&TRACKED_HOST_TCP_PORT),
+        Item::Leaf(&TRACKED_HOST_HTTP_PATH),
+        Item::Leaf(&TRACKED_HOST_IS_VRRP_PEER),
         Item::Branch(&BFD),
     ],
     "A neighbour that the active node should reach, such as the provider's gateway, or a host behind one.",
 );
 
 /// When the active role reverts to the node with the higher priority.
-pub static REVERT_POLICY: Leaf = Leaf::causing_failover(
+pub static REVERT_POLICY: Leaf = Leaf::new_causing_failover(
     "policy",
     Kind::Choice(keywords::<RevertPolicy>),
     "When the node with the higher priority becomes active again: not automatically (never, manual), \
@@ -162,7 +164,7 @@ pub static REVERT_POLICY: Leaf = Leaf::causing_failover(
 .default("never");
 
 /// How long the higher-priority node must have been ready before the active role reverts to it.
-pub static HOLD_TIME: Leaf = Leaf::causing_failover(
+pub static REVERT_DELAY: Leaf = Leaf::new_causing_failover(
     "hold-time",
     Kind::number(0, 86_400),
     "How long it must have been ready: sessions, configuration, interfaces, tracked neighbours.",
@@ -170,7 +172,7 @@ pub static HOLD_TIME: Leaf = Leaf::causing_failover(
 .default_with_unit("60", "s");
 
 /// The hour (UTC) at which the daily revert window opens.
-pub static WINDOW_START: Leaf = Leaf::causing_failover(
+pub static REVERT_WINDOW_START_HOUR: Leaf = Leaf::new_causing_failover(
     "window-start",
     Kind::number(0, 23),
     "The first hour of the day, in UTC, for at-window.",
@@ -178,7 +180,7 @@ pub static WINDOW_START: Leaf = Leaf::causing_failover(
 .default("2");
 
 /// The length of the daily revert window, in hours.
-pub static WINDOW_HOURS: Leaf = Leaf::causing_failover(
+pub static REVERT_WINDOW_HOURS: Leaf = Leaf::new_causing_failover(
     "window-hours",
     Kind::number(1, 24),
     "How many hours the window is open, for at-window.",
@@ -186,19 +188,19 @@ pub static WINDOW_HOURS: Leaf = Leaf::causing_failover(
 .default_with_unit("2", "h");
 
 /// Settings for returning the active role to the higher-priority node after a takeover.
-pub static REVERT: Branch = Branch::container(
+pub static REVERT_SETTINGS: Branch = Branch::container(
     "revert",
     &[
         Item::Leaf(&REVERT_POLICY),
-        Item::Leaf(&HOLD_TIME),
-        Item::Leaf(&WINDOW_START),
-        Item::Leaf(&WINDOW_HOURS),
+        Item::Leaf(&REVERT_DELAY),
+        Item::Leaf(&REVERT_WINDOW_START_HOUR),
+        Item::Leaf(&REVERT_WINDOW_HOURS),
     ],
     "Whether and when the node with the higher priority gets the role back after a takeover.",
 );
 
 /// The number of days without a takeover after which a drill (a test failover) is recommended.
-pub static DRILL_INTERVAL: Leaf = Leaf::new(
+pub static FAILOVER_DRILL_INTERVAL: Leaf = Leaf::new(
     "drill-interval",
     Kind::number(1, 365),
     "If the standby has not taken over for this long, 'show ha' is degraded and recommends 'tandem \
@@ -207,13 +209,13 @@ pub static DRILL_INTERVAL: Leaf = Leaf::new(
 .unit("d");
 
 /// When the standby forwards frames that a switch floods to it.
-pub static STANDBY_FORWARDS_FLOODED: Leaf = Leaf::causing_failover(
+pub static STANDBY_FORWARDS_FLOODED_FRAMES: Leaf = Leaf::new_causing_failover(
     "forward-flooded",
     Kind::Choice(keywords::<crate::valid::StandbyFloodForwarding>),
     "When the standby forwards frames of established sessions that a switch floods to it: never, while the active node's \
      heartbeat is overdue (suspect), or always. This shortens an outage, but can duplicate packets.",
 )
-.default("never").since(ClusterVersion::V16);
+.default("never").min_cluster_version(ClusterVersion::V16);
 
 /// A group of shared interfaces that fail over together.
 pub static REDUNDANCY_GROUP: Branch = Branch::list(
@@ -221,22 +223,22 @@ pub static REDUNDANCY_GROUP: Branch = Branch::list(
     &[&NAME],
     &[
         Item::Leaf(&DESCRIPTION),
-        Item::Leaf(&DRILL_INTERVAL),
-        Item::Leaf(&STANDBY_FORWARDS_FLOODED),
-        Item::Leaf(&ROUTING_WEIGHT),
-        Item::Leaf(&SESSIONS_WEIGHT),
+        Item::Leaf(&FAILOVER_DRILL_INTERVAL),
+        Item::Leaf(&STANDBY_FORWARDS_FLOODED_FRAMES),
+        Item::Leaf(&ROUTING_DOWN_PENALTY),
+        Item::Leaf(&UNSYNCED_SESSIONS_PENALTY),
         Item::Branch(&MEMBER),
         Item::Branch(&INTER_NODE_BFD),
-        Item::Branch(&TRACK),
+        Item::Branch(&TRACKED_HOST),
         Item::Branch(&TRACK_INTERFACE),
         Item::Branch(&TRACK_PROCESS),
-        Item::Branch(&REVERT),
+        Item::Branch(&REVERT_SETTINGS),
     ],
     "Shared device-interfaces that move together: one node is active for all of them. A router has up to four groups, which may be active on different nodes. A single group without members contains all shared device-interfaces, and is the default.",
 );
 
 /// The name of the service that a service-route forwards.
-pub static SERVICE_NAME: Leaf = Leaf::affecting_sessions(
+pub static SERVICE_NAME: Leaf = Leaf::new_affecting_sessions(
     "service-name",
     Kind::Reference("service"),
     "The service that the route delivers.",
@@ -244,7 +246,7 @@ pub static SERVICE_NAME: Leaf = Leaf::affecting_sessions(
 .required();
 
 /// Whether the service-route forwards according to the FIB.
-pub static USE_LEARNED_ROUTES: Leaf = Leaf::affecting_sessions(
+pub static USE_LEARNED_ROUTES: Leaf = Leaf::new_affecting_sessions(
     "use-learned-routes",
     Kind::Flag,
     "Deliver as the FIB says: connected, static and learnt routes.",
@@ -252,21 +254,21 @@ pub static USE_LEARNED_ROUTES: Leaf = Leaf::affecting_sessions(
 .default("false");
 
 /// First key of a `next-hop` entry: the node that has the egress interface.
-pub static HOP_NODE: Leaf = Leaf::affecting_sessions(
+pub static HOP_NODE: Leaf = Leaf::new_affecting_sessions(
     "node-name",
     Kind::Reference("node"),
     "The node that has the network-interface.",
 );
 
 /// Second key of a `next-hop` entry: the egress network-interface.
-pub static HOP_INTERFACE: Leaf = Leaf::affecting_sessions(
+pub static HOP_INTERFACE: Leaf = Leaf::new_affecting_sessions(
     "interface",
     Kind::Reference("network-interface"),
     "The network-interface to leave by.",
 );
 
 /// The gateway address of a next-hop.
-pub static GATEWAY_IP: Leaf = Leaf::affecting_sessions(
+pub static GATEWAY_IP: Leaf = Leaf::new_affecting_sessions(
     "gateway-ip",
     Kind::Address,
     "The neighbour that gets the packets; if omitted, the interface's gateway or the destination itself.",
@@ -293,17 +295,17 @@ pub static SERVICE_ROUTE: Branch = Branch::list(
         Item::Leaf(&DESCRIPTION),
         Item::Leaf(&SERVICE_NAME),
         Item::Leaf(&USE_LEARNED_ROUTES),
-        Item::Leaf(&super::nat::NAT_TARGET),
-        Item::Leaf(&super::nat::PORT_TARGET),
+        Item::Leaf(&super::nat::DNAT_ADDRESS),
+        Item::Leaf(&super::nat::DNAT_PORT),
         Item::Leaf(&super::service_path::ROUTE_PRIORITY),
-        Item::Leaf(&super::service_path::ROUTE_VECTOR),
+        Item::Leaf(&super::service_path::ROUTE_PATH_LABEL),
         Item::Leaf(&super::service_path::ROUTE_WEIGHT),
         Item::Leaf(&super::service_path::ROUTE_TENANT),
         Item::Leaf(&super::service_path::FAILBACK),
         Item::Leaf(&super::service_path::FAILBACK_DELAY),
         Item::Branch(&NEXT_HOP),
-        Item::Branch(&ROUTE_PEER),
-        Item::Branch(&super::service_path::REACHABILITY),
+        Item::Branch(&SERVICE_ROUTE_PEER),
+        Item::Branch(&super::service_path::REACHABILITY_DETECTION),
     ],
     "How this router delivers a service: by next-hops, by the FIB or by peers. A service may have several routes with next-hops or a nat-target.",
 );
@@ -323,7 +325,7 @@ pub static ROUTER: Branch = Branch::list(
     &[
         Item::Leaf(&DESCRIPTION),
         Item::Leaf(&MAINTENANCE_MODE),
-        Item::Leaf(&PEERING_NAME),
+        Item::Leaf(&NAME_KNOWN_TO_PEERS),
         Item::Branch(&REDUNDANCY_GROUP),
         Item::Branch(&SERVICE_ROUTE),
         Item::Branch(&super::service_path::PROBE_PROFILE),
@@ -332,7 +334,7 @@ pub static ROUTER: Branch = Branch::list(
         Item::Branch(&super::sessions::SESSIONS),
         Item::Branch(&ROUTING),
         Item::Branch(&HA),
-        Item::Branch(&THRESHOLD_PROFILE),
+        Item::Branch(&OVERLOAD_ALARM_THRESHOLDS),
         Item::Branch(&SYSTEM),
         Item::Branch(&DNS),
         Item::Branch(&NODE),

@@ -84,7 +84,7 @@ pub static RA_DNS_SERVER: Leaf = Leaf::v16(
     Kind::Address,
     "The IPv6 address of a DNS resolver (RFC 8106); repeat the line for up to four.",
 )
-.list();
+.with_multiple_values();
 
 /// The DNS search domains in router advertisements (RFC 8106).
 pub static RA_SEARCH_DOMAIN: Leaf = Leaf::v16(
@@ -92,7 +92,7 @@ pub static RA_SEARCH_DOMAIN: Leaf = Leaf::v16(
     Kind::DottedName,
     "A DNS search domain; repeat the line for up to four.",
 )
-.list();
+.with_multiple_values();
 
 /// The container for the contents and timers of IPv6 router advertisements.
 pub static RA_OPTIONS: Branch = Branch::container(
@@ -110,4 +110,4 @@ pub static RA_OPTIONS: Branch = Branch::container(
     ],
     "The contents and timers of router advertisements.",
 )
-.since(ClusterVersion::V16);
+.min_cluster_version(ClusterVersion::V16);

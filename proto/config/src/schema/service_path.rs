@@ -5,9 +5,9 @@ use types::ClusterVersion;
 use super::authority::NAME;
 use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
 use crate::keyword::{Keyword, keywords};
-use crate::valid::FailureTrigger;
+use crate::valid::FailOnAllOrAnyHost;
 
-impl Keyword for FailureTrigger {
+impl Keyword for FailOnAllOrAnyHost {
     const WORDS: &[(&str, Self)] = &[("all", Self::All), ("any", Self::Any)];
 }
 
@@ -20,7 +20,7 @@ pub static ROUTE_PRIORITY: Leaf = Leaf::v16_affecting_sessions(
 .default("100");
 
 /// The vector of the service-policy from which a service-route takes its priority.
-pub static ROUTE_VECTOR: Leaf = Leaf::v16_affecting_sessions(
+pub static ROUTE_PATH_LABEL: Leaf = Leaf::v16_affecting_sessions(
     "vector",
     Kind::DottedName,
     "Take the priority from this vector of the service's service-policy.",
@@ -35,25 +35,25 @@ pub static ROUTE_WEIGHT: Leaf = Leaf::v16_affecting_sessions(
 .default("1");
 
 /// The tenants for which a service-route is reserved.
-pub static ROUTE_TENANT: Leaf = Leaf::v16_affecting_sessions("tenant", Kind::DottedName, "Reserve the route for this tenant and its children, which then use only routes that name them; repeat the line for several.").list();
+pub static ROUTE_TENANT: Leaf = Leaf::v16_affecting_sessions("tenant", Kind::DottedName, "Reserve the route for this tenant and its children, which then use only routes that name them; repeat the line for several.").with_multiple_values();
 
 /// Whether open sessions leave a service-route when a preferred path has returned.
-pub static FAILBACK: Leaf = Leaf::affecting_sessions(
+pub static FAILBACK: Leaf = Leaf::new_affecting_sessions(
     "failback",
     Kind::Flag,
     "End the translated sessions on this route when a preferred path is up again, so that they reopen there. For metered uplinks.",
 )
 .default("false")
-.since(ClusterVersion::V17);
+.min_cluster_version(ClusterVersion::V17);
 
 /// How long a preferred path must be up before sessions leave a service-route with `failback`.
-pub static FAILBACK_DELAY: Leaf = Leaf::affecting_sessions(
+pub static FAILBACK_DELAY: Leaf = Leaf::new_affecting_sessions(
     "failback-delay",
     Kind::number(0, 86_400),
     "With failback, how long the preferred path must have been up. New sessions do not wait.",
 )
 .default_with_unit("10", "s")
-.since(ClusterVersion::V17);
+.min_cluster_version(ClusterVersion::V17);
 
 /// Whether all sessions of one source address take the same service-route.
 pub static SOURCE_AFFINITY: Leaf = Leaf::v16_affecting_sessions(
@@ -69,7 +69,7 @@ pub static PROBE_ADDRESS: Leaf = Leaf::v16_affecting_sessions(
     Kind::Address,
     "A host to ping; repeat the line for up to 8. It tests only paths of its address family.",
 )
-.at_least_one();
+.with_at_least_one_value();
 
 /// The interval between the pings of an ICMP probe profile.
 pub static PROBE_INTERVAL: Leaf = Leaf::v16_affecting_sessions(
@@ -88,9 +88,9 @@ pub static PROBE_ATTEMPTS: Leaf = Leaf::v16_affecting_sessions(
 .default("3");
 
 /// Whether a reachability probe fails when all of its addresses are lost, or when any is.
-pub static FAILURE_TRIGGER: Leaf = Leaf::v16_affecting_sessions(
+pub static PROBE_FAILS_ON_ALL_OR_ANY: Leaf = Leaf::v16_affecting_sessions(
     "probe-failure-trigger",
-    Kind::Choice(keywords::<FailureTrigger>),
+    Kind::Choice(keywords::<FailOnAllOrAnyHost>),
     "The probe fails when all of its addresses are lost, or when any is.",
 )
 .default("all");
@@ -104,14 +104,14 @@ pub static PROBE_PROFILE: Branch = Branch::list(
         Item::Leaf(&PROBE_ADDRESS),
         Item::Leaf(&PROBE_INTERVAL),
         Item::Leaf(&PROBE_ATTEMPTS),
-        Item::Leaf(&FAILURE_TRIGGER),
+        Item::Leaf(&PROBE_FAILS_ON_ALL_OR_ANY),
     ],
     "Hosts that service-routes ping to test their paths.",
 )
-.since(ClusterVersion::V16);
+.min_cluster_version(ClusterVersion::V16);
 
 /// The name of the `icmp-probe-profile` that a reachability probe uses.
-pub static PROFILE_NAME: Leaf = Leaf::v16_affecting_sessions(
+pub static PROBE_PROFILE_NAME: Leaf = Leaf::v16_affecting_sessions(
     "icmp-probe-profile",
     Kind::Reference("icmp-probe-profile"),
     "What to ping.",
@@ -129,14 +129,14 @@ pub static PROBE: Branch = Branch::list(
     &[
         Item::Leaf(&DESCRIPTION),
         Item::Leaf(&PROBING_ENABLED),
-        Item::Leaf(&PROFILE_NAME),
+        Item::Leaf(&PROBE_PROFILE_NAME),
     ],
     "A probe through each next-hop of the route. One failed probe fails the path.",
 )
-.since(ClusterVersion::V16);
+.min_cluster_version(ClusterVersion::V16);
 
 /// Whether a path that fails its reachability probes is taken out of use, or only reported.
-pub static PROBE_ENFORCEMENT: Leaf = Leaf::v16_affecting_sessions(
+pub static DISABLE_PATH_ON_PROBE_FAILURE: Leaf = Leaf::v16_affecting_sessions(
     "enforcement",
     Kind::Flag,
     "Take a path out of use while it fails; if false, only report it.",
@@ -144,7 +144,7 @@ pub static PROBE_ENFORCEMENT: Leaf = Leaf::v16_affecting_sessions(
 .default("true");
 
 /// How long a failed path must pass its reachability probes before it is used again.
-pub static HOLD_DOWN: Leaf = Leaf::v16_affecting_sessions(
+pub static RECOVERED_PATH_HOLD_DOWN: Leaf = Leaf::v16_affecting_sessions(
     "hold-down",
     Kind::number(0, 3_600),
     "How long a failed path must pass its probes before it is used again.",
@@ -152,14 +152,14 @@ pub static HOLD_DOWN: Leaf = Leaf::v16_affecting_sessions(
 .default_with_unit("5", "s");
 
 /// The `reachability-detection` container, which holds the probes of a service-route.
-pub static REACHABILITY: Branch = Branch::container(
+pub static REACHABILITY_DETECTION: Branch = Branch::container(
     "reachability-detection",
     &[
         Item::Leaf(&PROBING_ENABLED),
-        Item::Leaf(&PROBE_ENFORCEMENT),
-        Item::Leaf(&HOLD_DOWN),
+        Item::Leaf(&DISABLE_PATH_ON_PROBE_FAILURE),
+        Item::Leaf(&RECOVERED_PATH_HOLD_DOWN),
         Item::Branch(&PROBE),
     ],
     "Detects a provider that has failed behind a live gateway, or a failed nat-target.",
 )
-.since(ClusterVersion::V16);
+.min_cluster_version(ClusterVersion::V16);

@@ -36,7 +36,7 @@ const COLLECTOR_PROTOCOL: Leaf = Leaf::v16(
 );
 
 /// The IP address of an IPFIX or syslog collector of session records.
-pub static ADDRESS: Leaf = Leaf::v16(
+pub static COLLECTOR_ADDRESS: Leaf = Leaf::v16(
     "ip-address",
     Kind::Address,
     "The collector's address, which each node's Linux must reach.",
@@ -65,14 +65,14 @@ pub static FACILITY: Leaf = Leaf::v16(
 )
 .default("local0");
 /// Whether session records are also exported when a session starts or is taken over.
-pub static INCLUDE_STARTS: Leaf = Leaf::v16(
+pub static INCLUDE_SESSION_STARTS: Leaf = Leaf::v16(
     "include-start-record",
     Kind::Flag,
     "Record the start and the takeover of a session, besides its end.",
 )
 .default("true");
 /// Whether session records are exported for first packets that a policy or limit denies.
-pub static INCLUDE_DENIALS: Leaf = Leaf::v16(
+pub static INCLUDE_DENIED_FLOWS: Leaf = Leaf::v16(
     "include-error-records",
     Kind::Flag,
     "Record first packets that policy or a limit refuses.",
@@ -92,14 +92,14 @@ pub static IPFIX_COLLECTOR: Branch = Branch::list(
     &[&NAME],
     &[
         Item::Leaf(&DESCRIPTION),
-        Item::Leaf(&ADDRESS),
+        Item::Leaf(&COLLECTOR_ADDRESS),
         Item::Leaf(&IPFIX_PORT),
         Item::Leaf(&IPFIX_PROTOCOL),
         Item::Leaf(&TEMPLATE_REFRESH),
     ],
     "Receives session records as IPFIX.",
 )
-.since(ClusterVersion::V16);
+.min_cluster_version(ClusterVersion::V16);
 
 /// A syslog server that receives session records.
 pub static SYSLOG_COLLECTOR: Branch = Branch::list(
@@ -107,23 +107,23 @@ pub static SYSLOG_COLLECTOR: Branch = Branch::list(
     &[&NAME],
     &[
         Item::Leaf(&DESCRIPTION),
-        Item::Leaf(&ADDRESS),
+        Item::Leaf(&COLLECTOR_ADDRESS),
         Item::Leaf(&SYSLOG_PORT),
         Item::Leaf(&SYSLOG_PROTOCOL),
         Item::Leaf(&FACILITY),
     ],
     "Receives session records as syslog messages.",
 )
-.since(ClusterVersion::V16);
+.min_cluster_version(ClusterVersion::V16);
 
 /// The `session-records` container, which selects the records that all collectors receive.
 pub static SESSION_RECORDS: Branch = Branch::container(
     "session-records",
     &[
-        Item::Leaf(&INCLUDE_STARTS),
-        Item::Leaf(&INCLUDE_DENIALS),
+        Item::Leaf(&INCLUDE_SESSION_STARTS),
+        Item::Leaf(&INCLUDE_DENIED_FLOWS),
         Item::Leaf(&EXPORT_AS_OTLP_LOGS),
     ],
     "Selects the session records that collectors receive.",
 )
-.since(ClusterVersion::V16);
+.min_cluster_version(ClusterVersion::V16);

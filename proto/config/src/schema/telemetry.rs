@@ -34,14 +34,14 @@ pub static TIMEOUT: Leaf = Leaf::v16(
 .default_with_unit("5", "s");
 
 /// Whether metrics are exported.
-pub static EXPORT_METRICS: Leaf = export_flag("export-metrics", "Whether to send metrics.");
+pub static EXPORT_METRICS: Leaf = signal_enabled_leaf("export-metrics", "Whether to send metrics.");
 /// Whether traces are exported.
-pub static EXPORT_TRACES: Leaf = export_flag("export-traces", "Whether to send traces.");
+pub static EXPORT_TRACES: Leaf = signal_enabled_leaf("export-traces", "Whether to send traces.");
 /// Whether events and session records are exported as logs.
 pub static EXPORT_LOGS: Leaf =
-    export_flag("export-logs", "Whether to send events and session records.");
+    signal_enabled_leaf("export-logs", "Whether to send events and session records.");
 
-const fn export_flag(name: &'static str, help: &'static str) -> Leaf {
+const fn signal_enabled_leaf(name: &'static str, help: &'static str) -> Leaf {
     Leaf::v16(name, Kind::Flag, help).default("true")
 }
 
@@ -97,7 +97,7 @@ pub static HEADER: Branch = Branch::list(
     &[Item::Leaf(&DESCRIPTION), Item::Leaf(&HEADER_SECRET)],
     "An HTTP header or gRPC metadata entry of every request.",
 )
-.since(ClusterVersion::V16);
+.min_cluster_version(ClusterVersion::V16);
 
 /// Key of a `resource-attribute` entry: the attribute name.
 pub static ATTRIBUTE_NAME: Leaf = Leaf::new(
@@ -117,7 +117,7 @@ pub static ATTRIBUTE: Branch = Branch::list(
     &[Item::Leaf(&DESCRIPTION), Item::Leaf(&ATTRIBUTE_VALUE)],
     "An attribute of all telemetry. It replaces a built-in one of the same name.",
 )
-.since(ClusterVersion::V16);
+.min_cluster_version(ClusterVersion::V16);
 
 /// The `opentelemetry` container: export to an OTLP collector.
 pub static OPENTELEMETRY: Branch = Branch::container(

@@ -40,7 +40,7 @@ pub struct Role {
     /// The permissions that the role grants.
     pub capabilities: Vec<Capability>,
     /// The configuration paths that the role may write, such as `/authority/tenant`; empty means all.
-    pub resources: Vec<String>,
+    pub writable_config_paths: Vec<String>,
 }
 
 /// An API key, with which a program authenticates instead of a password.
@@ -62,7 +62,7 @@ pub struct ApiKey {
 #[non_exhaustive]
 pub struct PasswordPolicy {
     /// The number of consecutive wrong passwords that locks a user out.
-    pub max_failures: u16,
+    pub max_failed_logins: u16,
     /// How long the user stays locked out.
-    pub unlock_time: Duration,
+    pub lockout_duration: Duration,
 }

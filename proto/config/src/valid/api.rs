@@ -19,31 +19,31 @@ pub struct Api {
     /// The maximum number of WebSocket connections per API key or login.
     pub max_connections_per_key: u16,
     /// Whether WebSocket clients get tokens for recovering their session.
-    pub is_recovery_enabled: bool,
+    pub is_websocket_recovery_enabled: bool,
     /// The maximum number of messages that a WebSocket session keeps for replay.
     pub max_replay_messages: u16,
     /// The maximum total size of the messages kept for replay, in KiB.
     pub max_replay_kib: u16,
     /// When WebSocket messages are replicated to the peer node.
-    pub replication: Replication,
+    pub websocket_replication: WebSocketReplication,
     /// How long a session recovery waits for the node that owns the session.
-    pub handover_timeout: Duration,
+    pub websocket_handover_timeout: Duration,
     /// The maximum number of session recoveries per client address in ten seconds.
-    pub recoveries_per_address: u16,
+    pub max_recoveries_per_address: u16,
     /// The interval between WebSocket pings.
     pub ping_interval: Duration,
     /// How long a client may take to answer a ping.
     pub pong_timeout: Duration,
     /// The send queue size in KiB above which a client receives only the latest state of each object.
-    pub queue_soft_kib: u16,
+    pub send_queue_soft_limit_kib: u16,
     /// The send queue size in KiB, excluding a replay, above which a client is disconnected.
-    pub queue_hard_kib: u16,
+    pub send_queue_hard_limit_kib: u16,
     /// How long a WebSocket session stays recoverable after a disconnect.
-    pub recovery_ttl: Duration,
+    pub websocket_recovery_ttl: Duration,
     /// How long a message waits for the peer node's acknowledgement before it is sent unreplicated.
     pub peer_ack_timeout: Duration,
     /// Whether `/metrics` is served.
-    pub prometheus: bool,
+    pub prometheus_enabled: bool,
     /// Client prefixes that are exempt from per-address limits.
     pub trusted_prefixes: Vec<IpNet>,
     /// Web origins that may call the API, in addition to the nodes' own.
@@ -52,7 +52,7 @@ pub struct Api {
 
 /// When the messages of a recoverable WebSocket session are replicated to the peer node.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Replication {
+pub enum WebSocketReplication {
     /// The peer node receives each message before it is sent to the client.
     BeforeSend,
     /// Messages are sent to the client without waiting for the peer node.
@@ -64,7 +64,7 @@ pub enum Replication {
 /// A named set of graphs on the web page.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
-pub struct Report {
+pub struct MetricsReport {
     /// The report's name.
     pub name: Name,
     /// The graphs, in display order.
@@ -82,5 +82,5 @@ pub struct Graph {
     /// If set, only this node's series are shown.
     pub node: Option<Name>,
     /// If set, only series with a label that matches this pattern are shown; `*` is a wildcard.
-    pub series: Option<String>,
+    pub series_label_pattern: Option<String>,
 }

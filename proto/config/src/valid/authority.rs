@@ -5,7 +5,7 @@ use core::time::Duration;
 use ipnet::IpNet;
 use types::Name;
 
-use super::{Access, AlarmShelf, PathPolicy, Security, SessionRecovery};
+use super::{Access, AlarmSuppressionRule, LostSessionDetection, PathPolicy, PeerSecurityPolicy};
 
 /// The settings common to all routers: tenants, services, policies, timeouts and management access.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -24,17 +24,17 @@ pub struct Authority {
     /// The service-policies, which services refer to by name.
     pub service_policies: Vec<ServicePolicy>,
     /// The security policies for peer routers.
-    pub security_policies: Vec<Security>,
+    pub security_policies: Vec<PeerSecurityPolicy>,
     /// How routers recover lost sessions from their peers.
-    pub session_recovery: SessionRecovery,
+    pub session_recovery: LostSessionDetection,
     /// Rules for shelving (hiding) alarms.
-    pub alarm_shelves: Vec<AlarmShelf>,
+    pub alarm_suppression_rules: Vec<AlarmSuppressionRule>,
     /// The custom reports that the web page shows.
-    pub reports: Vec<super::Report>,
+    pub metrics_reports: Vec<super::MetricsReport>,
     /// The settings for exporting session records.
     pub session_records: super::SessionRecords,
     /// Users, roles and API keys.
-    pub access: Access,
+    pub user_access: Access,
 }
 
 /// A named group of traffic sources. `staff.corp` is a child of `corp`: a policy on the parent covers it.
@@ -47,7 +47,8 @@ pub struct Tenant {
     pub members: Vec<TenantMember>,
 }
 
-/// Source prefixes in a neighborhood that belong to a tenant.
+/// The source prefixes that belong to a tenant when their packets arrive from one neighborhood (a named network
+/// segment).
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct TenantMember {
@@ -64,32 +65,32 @@ pub struct Service {
     /// The service's name.
     pub name: Name,
     /// Whether sources that match no access-policy are allowed.
-    pub scope: Scope,
+    pub default_access: DefaultAccess,
     /// Destination prefixes.
     pub addresses: Vec<IpNet>,
     /// The network-interfaces whose addresses are also destinations of the service.
-    pub interfaces: Vec<Name>,
+    pub destination_interfaces: Vec<Name>,
     /// Whether all sessions of one source address take the same service-route.
     pub source_affinity: bool,
     /// Protocols and ports; empty means all of them.
-    pub transports: Vec<Transport>,
+    pub transports: Vec<ProtocolPortMatch>,
     /// The access rules. The entry with the most specific source decides.
-    pub access: Vec<AccessPolicy>,
+    pub access_policies: Vec<AccessPolicy>,
     /// The access rules for senders to the service's multicast groups.
     pub multicast_senders: Vec<AccessPolicy>,
-    /// Whether sessions of this service may be translated.
-    pub source_nat: SourceNat,
+    /// Whether source NAT may apply to the sessions of this service.
+    pub source_nat: SourceNatMode,
     /// The name of the security policy whose keys encrypt the service's payload between peer routers.
-    pub security: Option<Name>,
+    pub security_policy: Option<Name>,
     /// The name of the service's service-policy, if any.
-    pub policy: Option<Name>,
+    pub service_policy: Option<Name>,
     /// How to handle TCP packets without a session, resolved from the service-policy.
     pub transport_state_enforcement: TransportStateEnforcement,
 }
 
 /// Whether a service allows sources that match no access-policy.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Scope {
+pub enum DefaultAccess {
     /// Sources that match no access-policy are denied.
     Private,
     /// Sources that match no access-policy are allowed.
@@ -99,7 +100,7 @@ pub enum Scope {
 /// A transport protocol with the destination ports to match.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
-pub struct Transport {
+pub struct ProtocolPortMatch {
     /// The transport protocol to match.
     pub protocol: TransportProtocol,
     /// Destination ports; empty means all of them. Always empty for ICMP.
@@ -134,7 +135,7 @@ pub struct PortRange {
 #[non_exhaustive]
 pub struct AccessPolicy {
     /// The tenant or prefix to match.
-    pub source: Source,
+    pub source: AccessSource,
     /// Whether the source is allowed or denied.
     pub permission: Permission,
 }
@@ -142,7 +143,7 @@ pub struct AccessPolicy {
 /// The traffic source that an access-policy matches: a tenant (with its children), a prefix, or both.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
-pub struct Source {
+pub struct AccessSource {
     /// The tenant; `None` means any, with or without tenant.
     pub tenant: Option<Name>,
     /// The sender's prefix; `None` means any.
@@ -158,9 +159,9 @@ pub enum Permission {
     Deny,
 }
 
-/// Whether a service's sessions are translated.
+/// Whether source NAT may apply to the sessions of a service.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum SourceNat {
+pub enum SourceNatMode {
     /// The `source-nat` setting of the egress network-interface decides.
     NetworkInterface,
     /// Sessions are never translated, regardless of the interface.
@@ -195,33 +196,33 @@ pub enum TransportStateEnforcement {
 #[non_exhaustive]
 pub struct SessionTypes {
     /// The timeouts of TCP sessions that match no session-type.
-    pub tcp: Timeouts,
+    pub tcp: IdleTimeouts,
     /// The timeouts of UDP sessions that match no session-type.
-    pub udp: Timeouts,
+    pub udp: IdleTimeouts,
     /// The timeouts of ICMP and ICMPv6 sessions that match no session-type.
-    pub icmp: Timeouts,
+    pub icmp: IdleTimeouts,
     /// The configured session-types; if two cover a port, the one with the narrower range applies.
-    pub overrides: Vec<SessionType>,
+    pub configured_types: Vec<SessionType>,
 }
 
-/// An exception to the protocol's idle timeouts.
+/// Idle timeouts for the sessions of certain protocols and ports, which override the protocol's default timeouts.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct SessionType {
     /// The session-type's name.
     pub name: Name,
     /// The idle timeouts of matching sessions.
-    pub timeouts: Timeouts,
+    pub timeouts: IdleTimeouts,
     /// The protocols and ports to match; at least one.
-    pub transports: Vec<Transport>,
+    pub transports: Vec<ProtocolPortMatch>,
 }
 
 /// The idle timeouts of a session.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[non_exhaustive]
-pub struct Timeouts {
+pub struct IdleTimeouts {
     /// The idle timeout once the session is established.
     pub idle: Duration,
     /// The idle timeout until the session is established.
-    pub initial: Duration,
+    pub unestablished_idle: Duration,
 }

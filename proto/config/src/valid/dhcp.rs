@@ -9,7 +9,7 @@ use types::{MacAddr, Name};
 
 /// The DHCP role of a network-interface.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub enum Dhcp {
+pub enum DhcpRole {
     /// The interface does not use DHCP.
     Disabled,
     /// The interface is a DHCP client. It has no IPv4 address until [`Valid::with_leases`](super::Valid::with_leases)
@@ -21,7 +21,7 @@ pub enum Dhcp {
     Server(Box<DhcpServer>),
 }
 
-impl Dhcp {
+impl DhcpRole {
     /// The DHCP server settings, if the interface runs a server.
     pub fn server(&self) -> Option<&DhcpServer> {
         match self {
@@ -47,7 +47,8 @@ pub struct DhcpServer {
     pub address: Ipv4Net,
     /// The DHCP lease time in seconds.
     pub lease_seconds: u32,
-    /// The number of dynamic leases that one Ethernet source address may hold; `None` if it depends on the free addresses.
+    /// The maximum number of dynamic leases for one Ethernet source address. With `None`, an address may hold no more
+    /// leases than remain free.
     pub max_leases_per_host: Option<u32>,
     /// The server name in the `sname` field of DHCP replies.
     pub name: Option<Name>,
@@ -56,7 +57,7 @@ pub struct DhcpServer {
     /// The address pools, which are disjoint and exclude the router's addresses.
     pub pools: Vec<DhcpPool>,
     /// Static assignments, inside or outside the pools.
-    pub assignments: BTreeMap<Ipv4Addr, DhcpAssignment>,
+    pub static_assignments: BTreeMap<Ipv4Addr, DhcpAssignment>,
 }
 
 /// A range of addresses that the DHCP server leases dynamically.
@@ -72,7 +73,7 @@ pub struct DhcpPool {
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct DhcpAssignment {
     /// The MAC address or client identifier of the host that gets the address.
-    pub host: DhcpHost,
+    pub host: DhcpClientIdentity,
     /// The host's name, which replaces the one that it sends.
     pub host_name: Option<Name>,
     /// Options that override the server's, including those of an enclosing pool.
@@ -81,7 +82,7 @@ pub struct DhcpAssignment {
 
 /// How a static DHCP assignment identifies its host.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
-pub enum DhcpHost {
+pub enum DhcpClientIdentity {
     /// The host is identified by its hardware address (`chaddr`).
     Mac(MacAddr),
     /// The host is identified by its client identifier (option 61).
@@ -90,7 +91,7 @@ pub enum DhcpHost {
 
 /// The firmware or boot loader of a client that boots from the network.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
-pub enum BootClient {
+pub enum BootClientType {
     /// PXE on a PC BIOS.
     Bios,
     /// PXE on 32-bit x86 UEFI.
@@ -111,51 +112,55 @@ pub enum BootClient {
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct DhcpOptions {
     /// The options that list addresses, such as routers and DNS servers, by option code.
-    pub address_lists: BTreeMap<u8, Vec<Ipv4Addr>>,
+    pub address_list_options: BTreeMap<u8, Vec<Ipv4Addr>>,
     /// The domain name (option 15).
     pub domain_name: Option<Name>,
     /// The interface MTU (option 26).
     pub mtu: Option<u16>,
     /// The boot server (`siaddr`).
     pub next_server: Option<Ipv4Addr>,
-    /// The boot file of the clients without an entry in `boot_files`.
+    /// The boot file of the clients without an entry in `boot_file_by_client_type`.
     pub boot_file: Option<String>,
     /// The boot file for each type of client.
-    pub boot_files: BTreeMap<BootClient, String>,
+    pub boot_file_by_client_type: BTreeMap<BootClientType, String>,
     /// The classless static routes (option 121): the gateway for each prefix.
     pub routes: BTreeMap<Ipv4Net, Ipv4Addr>,
     /// The encoded values of custom DHCP options, by option code.
-    pub custom: BTreeMap<u8, Vec<u8>>,
+    pub custom_by_code: BTreeMap<u8, Vec<u8>>,
 }
 
 impl DhcpOptions {
     pub(crate) fn overridden_by(&self, inner: &Self) -> Self {
         let (mut merged, inner) = (self.clone(), inner.clone());
-        merged.address_lists.extend(inner.address_lists);
+        merged
+            .address_list_options
+            .extend(inner.address_list_options);
         merged.domain_name = inner.domain_name.or(merged.domain_name);
         merged.mtu = inner.mtu.or(merged.mtu);
         merged.next_server = inner.next_server.or(merged.next_server);
         if inner.boot_file.is_some() {
             merged.boot_file = inner.boot_file;
-            merged.boot_files.clear();
+            merged.boot_file_by_client_type.clear();
         }
-        merged.boot_files.extend(inner.boot_files);
+        merged
+            .boot_file_by_client_type
+            .extend(inner.boot_file_by_client_type);
         merged.routes.extend(inner.routes);
-        merged.custom.extend(inner.custom);
+        merged.custom_by_code.extend(inner.custom_by_code);
         merged
     }
 }
 
 impl DhcpServer {
     /// Whether `address` is in a pool and not reserved by a static assignment, so that any client may lease it.
-    pub fn is_dynamic(&self, address: Ipv4Addr) -> bool {
-        !self.assignments.contains_key(&address)
+    pub fn is_dynamic_address(&self, address: Ipv4Addr) -> bool {
+        !self.static_assignments.contains_key(&address)
             && self.pools.iter().any(|it| it.range.contains(&address))
     }
 
     /// The options for `address`: the server's, overridden by those of its assignment or pool.
     pub fn options_for(&self, address: Ipv4Addr) -> DhcpOptions {
-        match self.inner_options(address) {
+        match self.assignment_or_pool_options(address) {
             Some(inner) => self.options.overridden_by(inner),
             None => self.options.clone(),
         }
@@ -163,29 +168,29 @@ impl DhcpServer {
 
     /// The domain name in the options for `address`.
     pub fn domain_name_for(&self, address: Ipv4Addr) -> Option<&Name> {
-        let inner = self.inner_options(address);
+        let inner = self.assignment_or_pool_options(address);
         let inner = inner.and_then(|it| it.domain_name.as_ref());
         inner.or(self.options.domain_name.as_ref())
     }
 
     /// The `host-name` of the static assignment of `address`.
     pub fn host_name_for(&self, address: Ipv4Addr) -> Option<&Name> {
-        self.assignments.get(&address)?.host_name.as_ref()
+        self.static_assignments.get(&address)?.host_name.as_ref()
     }
 
-    /// The number of addresses for which [`DhcpServer::is_dynamic`] holds.
+    /// The number of addresses for which [`DhcpServer::is_dynamic_address`] holds.
     pub fn pool_size(&self) -> u64 {
         let size = |pool: &DhcpPool| {
             let all = u64::from(pool.range.end().to_bits() - pool.range.start().to_bits()) + 1;
-            all - self.assignments.range(pool.range.clone()).count() as u64
+            all - self.static_assignments.range(pool.range.clone()).count() as u64
         };
         let pools = self.pools.iter().filter(|it| !it.range.is_empty());
         pools.map(size).sum()
     }
 
-    fn inner_options(&self, address: Ipv4Addr) -> Option<&DhcpOptions> {
+    fn assignment_or_pool_options(&self, address: Ipv4Addr) -> Option<&DhcpOptions> {
         let pool = self.pools.iter().find(|it| it.range.contains(&address));
-        let assigned = self.assignments.get(&address).map(|it| &it.options);
+        let assigned = self.static_assignments.get(&address).map(|it| &it.options);
         assigned.or(pool.map(|it| &it.options))
     }
 
@@ -194,10 +199,10 @@ impl DhcpServer {
         let pools = self.pools.iter().filter_map(|pool| {
             pool.range
                 .clone()
-                .find(|it| !self.assignments.contains_key(it))
+                .find(|it| !self.static_assignments.contains_key(it))
         });
         pools
-            .chain(self.assignments.keys().copied())
+            .chain(self.static_assignments.keys().copied())
             .chain([self.address.addr()])
             .map(|it| self.options_for(it))
     }

@@ -12,9 +12,9 @@ pub struct DhcpClient {
     /// Further codes for the parameter request list.
     pub requested_options: Vec<u8>,
     /// Whether the client probes a new address by ARP.
-    pub checks_address: bool,
+    pub arp_probes_new_address: bool,
     /// Whether the client requests and uses classless static routes.
-    pub uses_routes: bool,
+    pub uses_classless_routes: bool,
     /// Whether the MTU of a lease lowers that of the interface.
-    pub uses_mtu: bool,
+    pub uses_leased_mtu: bool,
 }

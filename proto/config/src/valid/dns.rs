@@ -3,33 +3,33 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-/// The names for which the DNS forwarder does not simply ask the upstream resolvers.
+/// The DNS forwarder's exceptions to querying the upstream resolvers: domains with their own servers or with local
+/// answers only, and static records.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
-pub struct DnsNames {
+pub struct DnsOverrides {
     /// The destination of the queries for each domain and its subdomains.
     pub domains: BTreeMap<String, DnsDomain>,
     /// The static records of each name.
     pub records: BTreeMap<String, Vec<DnsRecord>>,
 }
 
-impl DnsNames {
+impl DnsOverrides {
     /// The longest configured domain that is `name` or contains it.
-    pub fn domain_of(&self, name: &str) -> Option<&DnsDomain> {
-        self_and_parents(name).find_map(|it| self.domains.get(it))
+    pub fn longest_matching_domain(&self, name: &str) -> Option<&DnsDomain> {
+        name_and_parent_domains(name).find_map(|it| self.domains.get(it))
     }
 }
 
-/// `name`, followed by each domain that contains it.
-pub(crate) fn self_and_parents(name: &str) -> impl Iterator<Item = &str> {
+pub(crate) fn name_and_parent_domains(name: &str) -> impl Iterator<Item = &str> {
     std::iter::successors(Some(name), |it| Some(it.split_once('.')?.1))
 }
 
-/// The destination of the queries for a domain.
+/// Where the DNS forwarder gets the answers to queries for one domain.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub enum DnsDomain {
     /// The forwarder answers from its records and DHCP clients alone.
     Local,
-    /// These servers, of which there is at least one.
+    /// The forwarder queries these DNS servers; there is at least one.
     Servers(Vec<IpAddr>),
     /// The upstream resolvers.
     Upstream,

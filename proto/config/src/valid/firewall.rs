@@ -16,7 +16,7 @@ pub struct Firewall {
     /// The enabled rules, in ascending order of their numbers.
     pub rules: Vec<FirewallRule>,
     /// The assertions about allowed flows, which every commit must satisfy.
-    pub assertions: Vec<Assertion>,
+    pub assertions: Vec<ReachabilityAssertion>,
     /// Named sets of addresses. Their references have no cycle.
     pub address_sets: Vec<AddressSet>,
     /// Named sets of ports. Their references have no cycle.
@@ -38,9 +38,9 @@ pub struct FirewallRule {
     /// Whether each flow that matches the rule is logged.
     pub log: bool,
     /// New sessions per second that an `allow` rule admits.
-    pub rate_limit: Option<u32>,
-    /// Whether `rate_limit` applies to the whole rule or to each source.
-    pub rate_limit_per: RateScope,
+    pub max_new_sessions_per_second: Option<u32>,
+    /// Whether `max_new_sessions_per_second` applies to the whole rule or to each source.
+    pub rate_limit_scope: RateLimitScope,
 }
 
 /// The action that a firewall rule takes on a matching flow.
@@ -56,7 +56,7 @@ pub enum RuleAction {
 
 /// Whether a firewall rule's rate limit applies to the whole rule or to each source.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum RateScope {
+pub enum RateLimitScope {
     /// One rate limit applies to all sources together.
     Rule,
     /// The rate limit applies separately to each IPv4 source address or IPv6 /64.
@@ -66,7 +66,7 @@ pub enum RateScope {
 /// A firewall assertion: a requirement on which flows are allowed, which every commit must meet.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
-pub struct Assertion {
+pub struct ReachabilityAssertion {
     /// The assertion's name.
     pub name: Name,
     /// The operator's comment.
@@ -94,19 +94,19 @@ pub struct FlowConditions {
     /// The tenants to match, each including its children.
     pub tenants: Vec<Negatable<Name>>,
     /// The ingress network-interfaces to match.
-    pub ingress: Vec<Negatable<Name>>,
+    pub ingress_interfaces: Vec<Negatable<Name>>,
     /// The egress network-interfaces to match.
-    pub egress: Vec<Negatable<Name>>,
+    pub egress_interfaces: Vec<Negatable<Name>>,
     /// Source addresses, before source NAT.
-    pub sources: Vec<Negatable<Addresses>>,
+    pub sources: Vec<Negatable<AddressMatch>>,
     /// Destination addresses, after destination NAT.
-    pub destinations: Vec<Negatable<Addresses>>,
+    pub destinations: Vec<Negatable<AddressMatch>>,
     /// The IP protocols to match.
     pub protocols: Vec<Negatable<IpProtocol>>,
     /// Source ports. If there are any, only TCP and UDP match.
-    pub source_ports: Vec<Negatable<Ports>>,
+    pub source_ports: Vec<Negatable<PortMatch>>,
     /// Destination ports, after destination NAT. If there are any, only TCP and UDP match.
-    pub destination_ports: Vec<Negatable<Ports>>,
+    pub destination_ports: Vec<Negatable<PortMatch>>,
     /// ICMP types. If there are any, only ICMP and ICMPv6 match.
     pub icmp_types: Vec<Negatable<IcmpType>>,
 }
@@ -122,7 +122,7 @@ pub struct Negatable<T> {
 
 /// An address value in a firewall condition or address-set.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub enum Addresses {
+pub enum AddressMatch {
     /// A prefix or a single address.
     Prefix(IpNet),
     /// An inclusive range of addresses within one family.
@@ -137,7 +137,7 @@ pub enum Addresses {
 
 /// A port value in a firewall condition or port-set.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub enum Ports {
+pub enum PortMatch {
     /// One port or a range.
     Range(PortRange),
     /// The members of the port-set with this name.
@@ -169,7 +169,7 @@ pub struct AddressSet {
     /// The set's name.
     pub name: Name,
     /// The address-set's members that are listed in the configuration.
-    pub addresses: Vec<Addresses>,
+    pub addresses: Vec<AddressMatch>,
     /// DNS names whose addresses are members, in lower case and without a trailing dot.
     pub host_names: Vec<String>,
     /// The URL of an address list with further members.
@@ -185,12 +185,12 @@ pub struct PortSet {
     /// The set's name.
     pub name: Name,
     /// The set's ports, port ranges and nested port-sets.
-    pub ports: Vec<Ports>,
+    pub ports: Vec<PortMatch>,
 }
 
 impl AddressSet {
     /// Whether the address-set has members that the node obtains at run time, by DNS or download.
-    pub const fn is_fetched(&self) -> bool {
+    pub const fn has_url_or_host_names(&self) -> bool {
         self.url.is_some() || !self.host_names.is_empty()
     }
 }
@@ -232,7 +232,7 @@ impl<T: fmt::Display> fmt::Display for Negatable<T> {
     }
 }
 
-impl fmt::Display for Addresses {
+impl fmt::Display for AddressMatch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Prefix(net) if net.prefix_len() == net.max_prefix_len() => net.addr().fmt(f),
@@ -245,7 +245,7 @@ impl fmt::Display for Addresses {
     }
 }
 
-impl fmt::Display for Ports {
+impl fmt::Display for PortMatch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Range(range) if range.first == range.last => range.first.fmt(f),

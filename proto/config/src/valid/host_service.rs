@@ -4,9 +4,9 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 
-use super::{AccessPolicy, Transport};
+use super::{AccessPolicy, ProtocolPortMatch};
 
-/// A service of the node's Linux on a network-interface.
+/// A service, such as SSH, that runs in the node's Linux and is offered on a network-interface of the router.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct HostService {
@@ -18,9 +18,9 @@ pub struct HostService {
     /// interface.
     pub is_enabled: bool,
     /// The TCP and UDP ports of a custom service.
-    pub transports: Vec<Transport>,
+    pub transports: Vec<ProtocolPortMatch>,
     /// The access rules. The most specific source decides, and a sender that matches none is denied.
-    pub access: Vec<AccessPolicy>,
+    pub access_policies: Vec<AccessPolicy>,
 }
 
 impl HostService {
@@ -35,7 +35,7 @@ impl HostService {
     ];
 }
 
-/// The type of a host-service. If ports overlap, the first type decides.
+/// The type of a host-service. If the ports of two types overlap, the type that is declared first here applies.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub enum HostServiceType {
     /// SSH, on TCP port 22.

@@ -12,11 +12,11 @@ pub struct DeviceInterface {
     /// The device-interface's name.
     pub name: Name,
     /// The name of the port's Linux network device.
-    pub interface_name: String,
-    /// For `type host`, Linux's end of the veth pair. `interface_name` is then the data plane's end.
-    pub host_device: Option<String>,
+    pub linux_device_name: String,
+    /// For `type host`, Linux's end of the veth pair. `linux_device_name` is then the data plane's end.
+    pub host_veth_name: Option<String>,
     /// The virtual MAC that replaces VRRP's own; the same on both nodes.
-    pub shared_phys_address: Option<MacAddr>,
+    pub custom_virtual_mac: Option<MacAddr>,
     /// The VRRP virtual router that owns the port's addresses; `None` if the port is not shared.
     pub vrrp: Option<Vrrp>,
     /// Routers that receive VRRP advertisements by unicast, instead of by their address family's multicast group.
@@ -26,8 +26,9 @@ pub struct DeviceInterface {
 }
 
 impl DeviceInterface {
-    /// The name prefix of the data plane's end of a host interface; the global ID follows it.
-    pub const HOST_PREFIX: &str = "tandem-h";
+    /// The name prefix of the data plane's end of the veth pair of a `type host` interface. The global interface ID
+    /// completes the name.
+    pub const DATA_PLANE_VETH_PREFIX: &str = "tandem-h";
 
     /// Whether the port's addresses are virtual and fail over between the nodes.
     pub const fn is_shared(&self) -> bool {
@@ -36,7 +37,7 @@ impl DeviceInterface {
 
     /// The network-interface that carries VRRP advertisements. `None` if the device is not shared, or has no
     /// source address for them and so only follows its redundancy-group.
-    pub fn advertising_interface(&self) -> Option<&NetworkInterface> {
+    pub fn vrrp_advertising_interface(&self) -> Option<&NetworkInterface> {
         let named = self.vrrp?.vlan;
         let lowest = |can_send: fn(&Address) -> bool| {
             let interfaces = self.network_interfaces.iter();
@@ -50,17 +51,17 @@ impl DeviceInterface {
 
     /// The MAC address that IPv4 neighbours learn; `None` means the device's own.
     pub fn virtual_mac_v4(&self) -> Option<MacAddr> {
-        self.virtual_mac(MacAddr::virtual_v4)
+        self.virtual_mac(MacAddr::vrrp_v4)
     }
 
     /// The MAC address that IPv6 neighbours learn; `None` means the device's own.
     pub fn virtual_mac_v6(&self) -> Option<MacAddr> {
-        self.virtual_mac(MacAddr::virtual_v6)
+        self.virtual_mac(MacAddr::vrrp_v6)
     }
 
     fn virtual_mac(&self, usual: impl FnOnce(Vrid) -> MacAddr) -> Option<MacAddr> {
-        let vrrp = self.vrrp.filter(|vrrp| !vrrp.use_physical_address)?;
-        Some(self.shared_phys_address.unwrap_or_else(|| usual(vrrp.vrid)))
+        let vrrp = self.vrrp.filter(|vrrp| !vrrp.use_physical_mac)?;
+        Some(self.custom_virtual_mac.unwrap_or_else(|| usual(vrrp.vrid)))
     }
 }
 
@@ -80,7 +81,7 @@ pub struct Vrrp {
     /// Whether a node with a higher priority takes over from a healthy active node.
     pub preempt: bool,
     /// Whether neighbours learn the active node's own MAC address instead of a virtual one.
-    pub use_physical_address: bool,
+    pub use_physical_mac: bool,
     /// The longest interval between gratuitous ARP and unsolicited NA announcements.
     pub max_garp_interval: Duration,
     /// Whether the longer uptime decides between two active nodes of equal priority.
@@ -109,18 +110,19 @@ pub struct NetworkInterface {
     /// The largest IP packet that is sent without fragmentation.
     pub mtu: u16,
     /// Whether the interface is a DHCP client, relay or server.
-    pub dhcp: super::Dhcp,
+    pub dhcp: super::DhcpRole,
     /// The settings of the DHCP client; the defaults if the interface has none.
     pub dhcp_client: super::DhcpClient,
     /// Whether the DNS forwarder answers queries on this interface.
     pub dns_forwarder: bool,
     /// The interface's mDNS relay groups. Messages pass between interfaces that have one in common.
-    pub mdns_groups: Vec<Name>,
+    pub mdns_relay_groups: Vec<Name>,
     /// The router's DNS resolvers that come from this interface's DHCP lease.
-    pub leased_resolvers: Vec<std::net::IpAddr>,
+    pub dns_servers_from_dhcp: Vec<std::net::IpAddr>,
     /// The tenant of traffic received on this interface; `None` is the global tenant.
     pub tenant: Option<Name>,
-    /// The neighborhoods of the interface, in which tenants are identified by source address.
+    /// The neighborhoods (named network segments) that the interface belongs to. Within them, a packet's source address
+    /// identifies its tenant.
     pub neighborhoods: Vec<Name>,
     /// Services of the node's Linux. The first one that matches a packet's address and port decides.
     pub host_services: Vec<super::HostService>,
@@ -129,7 +131,7 @@ pub struct NetworkInterface {
     /// Whether source NAT gives this interface's address to sessions that leave by it.
     pub source_nat: bool,
     /// The NAT pool that provides source addresses instead of the interface's address.
-    pub egress_pool: Option<Name>,
+    pub egress_nat_pool: Option<Name>,
     /// 1:1 NAT mappings of hosts behind the interface.
     pub bidirectional_nat: Vec<super::BidirectionalNat>,
     /// The interface's IP addresses. Only a DHCP client may have none.

@@ -7,14 +7,15 @@ use ipnet::{IpNet, Ipv4Net};
 use types::{Giid, InterfaceAddress};
 
 use super::{
-    Address, Dhcp, ForwardingMethod, NetworkInterface, NodeInterface, Router, ServiceRoute,
-    StaticRoute, StaticTarget, Valid,
+    Address, DhcpRole, ForwardingMethod, NetworkInterface, NodeInterface, Router, ServiceRoute,
+    StaticRoute, StaticRouteTarget, Valid,
 };
 
 /// The administrative distance of a route from a DHCP lease, which ranks below routes of BGP and OSPF.
 const LEASED_ROUTE_DISTANCE: u8 = 210;
 
-/// The smallest MTU that a lease can set, as for the `mtu` leaf. Some cable modems name 576 by mistake.
+/// The smallest MTU that a DHCP lease can set, which is also the minimum of the `mtu` setting. Some cable modems
+/// wrongly offer an MTU of 576.
 const MIN_LEASED_MTU: u16 = 1_280;
 
 /// The classless static routes of a lease: the gateway of each prefix, or `None` if it is on the link.
@@ -43,7 +44,7 @@ impl Valid {
         let mut valid = self.clone();
         let routers = valid.routers.iter_mut();
         for router in routers.filter(|it| it.name.as_str() == router) {
-            let learns_resolvers = router.resolvers.is_empty();
+            let learns_resolvers = router.upstream_dns_servers.is_empty();
             let internal = router.configured_prefixes();
             for (giid, lease) in leases {
                 let via = router.add_leased_address(*giid, lease, learns_resolvers);
@@ -52,7 +53,7 @@ impl Valid {
                 }
                 if learns_resolvers {
                     router
-                        .resolvers
+                        .upstream_dns_servers
                         .extend(lease.resolvers.iter().copied().map(IpAddr::V4));
                 }
                 router.add_leased_routes(lease, &via, &internal);
@@ -71,17 +72,18 @@ impl Router {
             .flat_map(|device| &device.network_interfaces)
     }
 
-    /// Whether `interface` translates to its IPv4 address, but no route or gateway leads through it.
-    pub fn is_uplink_without_route(&self, interface: &NetworkInterface) -> bool {
+    /// Whether `interface` has source NAT and an IPv4 address, as an uplink does, but no static route or service-route
+    /// gateway uses it. Always false if a routing protocol is configured.
+    pub fn has_source_nat_but_no_route(&self, interface: &NetworkInterface) -> bool {
         let is_here = |via: &NodeInterface| via.giid == interface.giid;
         let is_static_route_here = |route: &StaticRoute| match &route.target {
-            StaticTarget::Gateway { via, .. } | StaticTarget::OnLink(via) => {
+            StaticRouteTarget::Gateway { via, .. } | StaticRouteTarget::OnLink(via) => {
                 via.iter().any(is_here)
             }
-            StaticTarget::Recursive(_) => true,
-            StaticTarget::Blackhole => false,
+            StaticRouteTarget::Recursive(_) => true,
+            StaticRouteTarget::Blackhole => false,
         };
-        let has_gateway_here = |route: &ServiceRoute| match &route.delivery {
+        let has_gateway_here = |route: &ServiceRoute| match &route.forwarding_method {
             ForwardingMethod::NextHops(hops) => {
                 let mut with_gateway = hops.iter().filter(|it| it.gateway_v4.is_some());
                 with_gateway.any(|it| is_here(&it.via))
@@ -109,10 +111,10 @@ impl Router {
     }
 
     /// Whether a static IPv4 default route drops its traffic, or passes it to the node's Linux, as for a tunnel.
-    fn has_internal_default_route(&self) -> bool {
+    fn has_blackhole_or_linux_default_route(&self) -> bool {
         let devices = || self.nodes.iter().flat_map(|it| &it.device_interfaces);
         let is_host_interface = |via: &NodeInterface| {
-            let hosts = devices().filter(|it| it.host_device.is_some());
+            let hosts = devices().filter(|it| it.host_veth_name.is_some());
             let mut interfaces = hosts.flat_map(|it| &it.network_interfaces);
             interfaces.any(|it| it.giid == via.giid)
         };
@@ -121,11 +123,11 @@ impl Router {
             it.prefix == IpNet::V4(Ipv4Net::default()) && it.distance < LEASED_ROUTE_DISTANCE
         });
         defaults.any(|route| match &route.target {
-            StaticTarget::Gateway { via, .. } | StaticTarget::OnLink(via) => {
+            StaticRouteTarget::Gateway { via, .. } | StaticRouteTarget::OnLink(via) => {
                 via.iter().any(is_host_interface)
             }
-            StaticTarget::Blackhole => true,
-            StaticTarget::Recursive(_) => false,
+            StaticRouteTarget::Blackhole => true,
+            StaticRouteTarget::Recursive(_) => false,
         })
     }
 
@@ -147,7 +149,8 @@ impl Router {
                 continue;
             }
             let interfaces = interfaces.into_iter();
-            for interface in interfaces.filter(|it| it.giid == giid && it.dhcp == Dhcp::Client) {
+            for interface in interfaces.filter(|it| it.giid == giid && it.dhcp == DhcpRole::Client)
+            {
                 interface.addresses.push(Address {
                     interface: InterfaceAddress {
                         ip: net.addr(),
@@ -157,12 +160,12 @@ impl Router {
                     gateway: lease.gateway.map(IpAddr::V4),
                 });
                 let mtu = lease.mtu.filter(|it| *it >= MIN_LEASED_MTU);
-                if let Some(mtu) = mtu.filter(|_| interface.dhcp_client.uses_mtu) {
+                if let Some(mtu) = mtu.filter(|_| interface.dhcp_client.uses_leased_mtu) {
                     interface.mtu = interface.mtu.min(mtu);
                 }
                 if learns_resolvers {
                     let resolvers = lease.resolvers.iter().copied();
-                    interface.leased_resolvers = resolvers.map(IpAddr::V4).collect();
+                    interface.dns_servers_from_dhcp = resolvers.map(IpAddr::V4).collect();
                 }
                 via.push(NodeInterface {
                     node: node.name.clone(),
@@ -182,16 +185,16 @@ impl Router {
         via: &[NodeInterface],
         internal: &[IpNet],
     ) {
-        let uses_routes = self
-            .all_interfaces()
-            .any(|it| it.dhcp_client.uses_routes && via.iter().any(|via| via.giid == it.giid));
+        let uses_routes = self.all_interfaces().any(|it| {
+            it.dhcp_client.uses_classless_routes && via.iter().any(|via| via.giid == it.giid)
+        });
         let mut routes = lease.routes.clone();
         routes.retain(|prefix, _| {
             let is_internal = internal.iter().any(|it| it.contains(&IpNet::V4(*prefix)));
             (uses_routes || prefix.prefix_len() == 0) && !is_internal
         });
         for route in &mut self.service_routes {
-            if let ForwardingMethod::NextHops(hops) = &mut route.delivery {
+            if let ForwardingMethod::NextHops(hops) = &mut route.forwarding_method {
                 let hops = hops.iter_mut();
                 for hop in hops.filter(|it| it.gateway_v4.is_none() && via.contains(&it.via)) {
                     hop.gateway_v4 = lease.gateway;
@@ -199,7 +202,7 @@ impl Router {
                 }
             }
         }
-        if self.has_internal_default_route() {
+        if self.has_blackhole_or_linux_default_route() {
             routes.retain(|prefix, _| prefix.prefix_len() == 0);
         }
         routes.extend(lease.gateway.map(|it| (Ipv4Net::default(), Some(it))));
@@ -209,10 +212,10 @@ impl Router {
                 prefix: prefix.into(),
                 distance: LEASED_ROUTE_DISTANCE,
                 target: match gateway.map(IpAddr::V4) {
-                    Some(gateway) => StaticTarget::Gateway { gateway, via },
-                    None => StaticTarget::OnLink(via),
+                    Some(gateway) => StaticRouteTarget::Gateway { gateway, via },
+                    None => StaticRouteTarget::OnLink(via),
                 },
-                is_tracked: false,
+                is_gateway_tracked: false,
             });
         }
     }

@@ -9,7 +9,7 @@ use types::Giid;
 /// The IGMP or MLD settings of one network-interface.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
-pub struct MembershipInterface {
+pub struct IgmpMldInterface {
     /// The global ID of the network-interface.
     pub giid: Giid,
     /// Whether the protocol is MLD rather than IGMP.
@@ -17,7 +17,7 @@ pub struct MembershipInterface {
     /// Whether IGMP version 2 or MLD version 1 is used.
     pub uses_igmpv2_or_mldv1: bool,
     /// Whether this is the proxy's upstream interface, on which it sends membership reports.
-    pub is_upstream: bool,
+    pub is_proxy_upstream: bool,
     /// The time between general queries.
     pub query_interval: Duration,
 }
@@ -33,7 +33,7 @@ pub struct Pim {
     /// Source-specific groups besides 232.0.0.0/8.
     pub ssm_ranges: Vec<IpNet>,
     /// How long stale multicast routes are kept after a takeover or a restart of pimd.
-    pub restart_time: Duration,
+    pub stale_route_hold_time: Duration,
 }
 
 /// The PIM settings of one network-interface.

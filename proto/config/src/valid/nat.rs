@@ -24,14 +24,14 @@ pub struct PoolEntry {
     /// The addresses to which sources are translated.
     pub prefix: IpNet,
     /// How the entry assigns source ports.
-    pub kind: PoolType,
+    pub port_allocation: PoolPortAllocation,
     /// The tenants that use this entry; empty means all tenants that no other entry names.
     pub tenants: Vec<Name>,
 }
 
 /// How an entry of a source NAT pool assigns source ports.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum PoolType {
+pub enum PoolPortAllocation {
     /// A session keeps its source port unless that is taken.
     Static,
     /// Ports are chosen as for the address of an interface.
@@ -43,11 +43,11 @@ pub enum PoolType {
 #[non_exhaustive]
 pub struct BidirectionalNat {
     /// The internal addresses of the mapped hosts.
-    pub local: IpNet,
+    pub internal_prefix: IpNet,
     /// The hosts' public addresses; the same size as `local`.
-    pub remote: IpNet,
+    pub public_prefix: IpNet,
     /// The network-interface on which sources are translated, if one is named.
-    pub egress: Option<Name>,
+    pub egress_interface: Option<Name>,
 }
 
 /// A numbered NAT rule, with its conditions and action.
@@ -63,7 +63,7 @@ pub struct NatRule {
     /// The source address of a `source-nat` rule, which then matches only flows of that family.
     pub to_address: Option<IpAddr>,
     /// How a `source-nat` rule chooses source ports.
-    pub port_mode: PortMode,
+    pub source_port_mode: SourcePortMode,
     /// The router's port for a `redirect` rule; `None` keeps the destination port.
     pub to_port: Option<u16>,
 }
@@ -81,7 +81,7 @@ pub enum NatAction {
 
 /// How a NAT rule chooses source ports.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum PortMode {
+pub enum SourcePortMode {
     /// The source port is kept unless another host uses it.
     Keep,
     /// The source port is kept unless another host uses it for the same destination.

@@ -9,18 +9,18 @@ use types::Name;
 
 use super::NodeInterface;
 
-/// A security policy: how SVR metadata between peer routers is signed and encrypted.
+/// A security policy: how the secure vector routing (SVR) metadata that peer routers exchange is signed and encrypted.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
-pub struct Security {
+pub struct PeerSecurityPolicy {
     /// The policy's name.
     pub name: Name,
     /// Whether the metadata attributes are encrypted.
-    pub encrypt: bool,
+    pub encrypts_metadata: bool,
     /// Whether signatures include the time, and so expire after a few seconds.
     pub has_timestamped_signatures: bool,
     /// The keys with their IDs; at least one. The first is the signing key.
-    pub keys: Vec<(u32, Secret)>,
+    pub pre_shared_keys: Vec<(u32, Secret)>,
 }
 
 /// A secret string, which `Debug` output omits.
@@ -35,7 +35,7 @@ impl fmt::Debug for Secret {
 
 /// How a peer router's loss of sessions is detected.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum SessionRecovery {
+pub enum LostSessionDetection {
     /// Lost sessions are not detected.
     Disabled,
     /// Any packet of a lost session triggers recovery.
@@ -54,30 +54,30 @@ pub struct Adjacency {
     pub peer: Name,
     /// The local waypoint: this router's address on the path.
     pub local: IpAddr,
-    /// The peer's waypoint address, of the same family as `local`.
+    /// The peer router's address on the path, of the same IP version as `local`.
     pub remote: IpAddr,
-    /// The gateway configured on the local waypoint address.
+    /// The gateway that is configured for the interface address `local`.
     pub gateway: Option<IpAddr>,
-    /// The interface's `inter-router-security`.
-    pub security: Name,
+    /// The name of the path's security policy, from the interface's `inter-router-security` setting.
+    pub security_policy: Name,
     /// The path's label, to which service-policies assign a cost.
-    pub vector: Option<Name>,
-    /// Breaks ties between paths whose vectors have equal priority; the lowest wins.
+    pub path_label: Option<Name>,
+    /// The cost that breaks ties between paths whose labels (vectors) have equal priority; the lowest wins.
     pub cost: u32,
     /// The peer's destination ports for new sessions; at least 512.
-    pub ports: RangeInclusive<u16>,
+    pub peer_port_range: RangeInclusive<u16>,
     /// The maximum number of sessions that this router opens on the path.
-    pub max_waypoints: u32,
+    pub max_sessions: u32,
     /// The interval between keepalives of the sessions on this path; zero for none.
     pub nat_keepalive: Duration,
     /// The path's BFD timers.
     pub bfd: super::Bfd,
     /// How long a recovered path is used only as a last resort.
-    pub hold_down: Duration,
-    /// The interval between link tests.
-    pub link_test_interval: Duration,
-    /// The number of probes per link test; 0 disables the tests.
-    pub probes_per_link_test: u8,
+    pub recovery_hold_down: Duration,
+    /// The interval between measurements of the path's latency, jitter and loss.
+    pub quality_test_interval: Duration,
+    /// The number of probes in one measurement of the path's quality; 0 disables the measurements.
+    pub probes_per_quality_test: u8,
 }
 
 /// The peer path selection settings of a service-policy.
@@ -85,17 +85,17 @@ pub struct Adjacency {
 #[non_exhaustive]
 pub struct PathPolicy {
     /// When sessions move to another path.
-    pub resiliency: Resiliency,
+    pub failover_mode: PathFailoverMode,
     /// The quality limits for paths; `None` if quality is ignored.
-    pub limits: Option<PathLimits>,
-    /// The cost of each vector; `None` excludes its paths.
-    pub vectors: Vec<(Name, Option<u32>)>,
+    pub quality_limits: Option<PathQualityLimits>,
+    /// The cost of the paths with each label (vector). Paths whose label has `None` are never used.
+    pub cost_by_path_label: Vec<(Name, Option<u32>)>,
 }
 
 /// The latency, jitter and loss limits of a peer path.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[non_exhaustive]
-pub struct PathLimits {
+pub struct PathQualityLimits {
     /// The maximum one-way latency.
     pub latency: Duration,
     /// The maximum variation between consecutive round-trip times.
@@ -103,12 +103,12 @@ pub struct PathLimits {
     /// The maximum packet loss, in hundredths of a percent.
     pub loss_basis_points: u16,
     /// Whether a path that exceeds the limits is used as a last resort.
-    pub best_effort: bool,
+    pub use_degraded_as_fallback: bool,
 }
 
 /// When a session moves to another peer path.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Resiliency {
+pub enum PathFailoverMode {
     /// The session stays on its path.
     None,
     /// The session moves when its path fails.

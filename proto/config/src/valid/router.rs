@@ -9,7 +9,7 @@ use types::{Giid, Name};
 use super::interface::DeviceInterface;
 use super::monitoring::Monitoring;
 use super::peer::Adjacency;
-use super::routing::Protocols;
+use super::routing::RoutingProtocols;
 
 /// One logical router: one node, or two of them acting as one.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -18,7 +18,7 @@ pub struct Router {
     /// The router's name.
     pub name: Name,
     /// The name by which peer routers refer to this router.
-    pub peering_name: Name,
+    pub name_known_to_peers: Name,
     /// The paths to peer routers, of all nodes.
     pub adjacencies: Vec<Adjacency>,
     /// Whether the router is marked as under maintenance.
@@ -26,11 +26,11 @@ pub struct Router {
     /// Limits of the session table.
     pub session_limits: types::SessionLimits,
     /// Idle timeout of DNS over UDP.
-    pub dns_timeout: core::time::Duration,
+    pub dns_session_idle_timeout: core::time::Duration,
     /// Upstream DNS resolvers.
-    pub resolvers: Vec<IpAddr>,
+    pub upstream_dns_servers: Vec<IpAddr>,
     /// The DNS forwarder's domains and static records.
-    pub dns: super::DnsNames,
+    pub dns: super::DnsOverrides,
     /// The groups of interfaces that fail over together. Every shared device-interface is in one of them.
     pub redundancy_groups: Vec<RedundancyGroup>,
     /// The service-routes, which determine where each service's sessions go; routes of disabled services are left out.
@@ -42,15 +42,15 @@ pub struct Router {
     /// The static routes.
     pub static_routes: Vec<StaticRoute>,
     /// The routing protocols; `None` if none is configured.
-    pub protocols: Option<Protocols>,
+    pub protocols: Option<RoutingProtocols>,
     /// The IGMP and MLD interfaces.
-    pub membership_interfaces: Vec<super::MembershipInterface>,
+    pub igmp_mld_interfaces: Vec<super::IgmpMldInterface>,
     /// Alarm thresholds and metric retention.
     pub monitoring: Monitoring,
     /// The HTTPS API settings.
     pub api: super::Api,
     /// The OpenTelemetry collector, if one is configured.
-    pub collector: Option<super::Collector>,
+    pub otlp_collector: Option<super::Collector>,
     /// The router's one or two nodes.
     pub nodes: Vec<Node>,
 }
@@ -69,17 +69,17 @@ pub struct RedundancyGroup {
     /// The group's name.
     pub name: Name,
     /// The group's device-interfaces, on both nodes.
-    pub members: Vec<Member>,
+    pub members: Vec<RedundancyGroupMember>,
     /// The hosts that the group's active node should be able to reach.
     pub tracked_hosts: Vec<TrackedHost>,
     /// The timers of BFD between the two nodes; `None` if it is disabled.
     pub bfd: Option<Bfd>,
     /// Tracked local conditions, each with the priority penalty (1 to 253) that applies while it is not met.
-    pub conditions: Vec<(TrackedCondition, u8)>,
+    pub tracked_condition_penalties: Vec<(TrackedCondition, u8)>,
     /// When the active role reverts to the higher-priority node; `None` for never.
     pub revert: Option<RevertSettings>,
     /// The number of days without a takeover after which a drill (a test failover) is recommended.
-    pub drill_interval: Option<u16>,
+    pub failover_drill_interval_days: Option<u16>,
     /// When the standby forwards frames for the virtual MAC address that a switch floods to it.
     pub standby_flood_forwarding: StandbyFloodForwarding,
 }
@@ -103,21 +103,21 @@ pub enum TrackedCondition {
     /// The node has all replicated sessions.
     Sessions,
     /// The link of this interface is up. Applies only to the interface's node.
-    Interface(Member),
+    Interface(RedundancyGroupMember),
     /// A process of this name runs.
     Process(Name),
 }
 
-/// Whether and when the node with the higher priority gets the role back.
+/// Whether and when the active role returns to the node with the higher priority after a takeover.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub struct RevertSettings {
     /// When the active role reverts.
     pub policy: RevertPolicy,
-    /// How long the higher-priority node must have been ready.
-    pub hold_time: Duration,
+    /// How long the higher-priority node must have been ready before the active role returns to it.
+    pub revert_delay: Duration,
     /// The hour of the day in UTC, 0 to 23, at which the daily revert window opens.
-    pub window_start: u8,
+    pub window_start_utc_hour: u8,
     /// The length of the daily revert window in hours, 1 to 24.
     pub window_hours: u8,
 }
@@ -151,7 +151,7 @@ pub struct TrackedHost {
     /// The HTTP path that the host must serve.
     pub http_path: Option<String>,
     /// The priority penalty while the host is unreachable, 1 to 253.
-    pub weight: u8,
+    pub priority_penalty: u8,
     /// The timers of BFD with the host; `None` if BFD is not used.
     pub bfd: Option<Bfd>,
     /// Whether the host is the other VRRP router for the same virtual addresses. If so, `weight` is ignored and `bfd`
@@ -174,7 +174,7 @@ pub struct Bfd {
 /// A device-interface in a redundancy-group.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
-pub struct Member {
+pub struct RedundancyGroupMember {
     /// The name of the node that has the device-interface.
     pub node: Name,
     /// The name of the device-interface on that node.
@@ -190,9 +190,9 @@ pub struct ServiceRoute {
     /// The name of the service that the route forwards.
     pub service: Name,
     /// Where the route forwards its sessions.
-    pub delivery: ForwardingMethod,
+    pub forwarding_method: ForwardingMethod,
     /// The route's priority, weight, NAT target and probes.
-    pub options: super::RouteOptions,
+    pub options: super::ServiceRouteOptions,
 }
 
 /// Where a service-route forwards its sessions.
@@ -219,7 +219,7 @@ pub struct NextHop {
     /// The IPv6 gateway, chosen like `gateway_v4`.
     pub gateway_v6: Option<Ipv6Addr>,
     /// The name of the NAT pool that replaces the interface's source NAT.
-    pub pool: Option<Name>,
+    pub nat_pool: Option<Name>,
 }
 
 /// A network-interface of one node.
@@ -243,19 +243,20 @@ pub struct StaticRoute {
     /// Administrative distance, 1 to 255; the lowest wins.
     pub distance: u8,
     /// Where the static route sends its packets.
-    pub target: StaticTarget,
+    pub target: StaticRouteTarget,
     /// Whether the route is withdrawn while its gateway, which a redundancy-group tracks, is unreachable.
-    pub is_tracked: bool,
+    pub is_gateway_tracked: bool,
 }
 
 /// Where a static route's packets go.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub enum StaticTarget {
+pub enum StaticRouteTarget {
     /// Packets go to an on-link gateway.
     Gateway {
         /// The gateway's IP address.
         gateway: IpAddr,
-        /// The interface on whose link the gateway is, for each node that has one. Its subnets need not contain the gateway.
+        /// For each node, the interface on whose link the gateway is, if the node has one. The gateway may be outside
+        /// that interface's subnets.
         via: Vec<NodeInterface>,
     },
     /// Packets go to this next hop, which is resolved through another route.
@@ -273,18 +274,18 @@ pub struct Node {
     /// The node's name.
     pub name: Name,
     /// How many session processors the node runs.
-    pub session_processors: SessionProcessors,
+    pub session_processor_count: SessionProcessorCount,
     /// The address on which the node serves the HTTPS API, if any.
     pub api_address: Option<IpAddr>,
     /// The node's ports; those with `enabled false` are left out.
     pub device_interfaces: Vec<DeviceInterface>,
     /// The Linux devices of the ports with `enabled false`, except host interfaces and devices that an enabled port uses.
-    pub disabled_devices: Vec<String>,
+    pub disabled_linux_devices: Vec<String>,
 }
 
 /// How many session processors a node runs.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum SessionProcessors {
+pub enum SessionProcessorCount {
     /// The node runs as many session processors as the machine's cores allow.
     Automatic,
     /// The node runs this many session processors; at least one.

@@ -17,9 +17,9 @@ pub struct RouterAdvertisement {
     /// The preference among default routers.
     pub preference: RouterPreference,
     /// The M flag (`AdvManagedFlag`), which indicates that DHCP assigns IPv6 addresses.
-    pub managed: bool,
+    pub managed_address_flag: bool,
     /// The O flag (`AdvOtherConfigFlag`), which indicates that DHCP provides other IPv6 settings.
-    pub other_config: bool,
+    pub other_config_flag: bool,
     /// Recursive DNS servers, in order.
     pub dns_servers: Vec<Ipv6Addr>,
     /// DNS search domains, in order.

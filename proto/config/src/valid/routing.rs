@@ -12,15 +12,15 @@ use super::authority::Permission;
 /// The dynamic routing protocols of a router, and which nodes run them.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
-pub struct Protocols {
+pub struct RoutingProtocols {
     /// The BGP and OSPF router ID.
     pub router_id: Ipv4Addr,
     /// The addresses of the loopback interfaces.
     pub loopbacks: Vec<IpAddr>,
     /// Which nodes run the protocols.
-    pub placement: RoutingPlacement,
+    pub daemon_placement: RoutingPlacement,
     /// The maximum time for which stale routes stay in the FIB while their protocol converges.
-    pub hold_fib_time: Duration,
+    pub stale_fib_hold_time: Duration,
     /// The BGP settings, if it is configured.
     pub bgp: Option<Bgp>,
     /// The OSPF instances; at most one per version.
@@ -59,7 +59,7 @@ pub struct Redistribution {
     /// The source of the redistributed routes.
     pub source: RouteSource,
     /// The route policy that selects which routes are redistributed; `None` for all.
-    pub policy: Option<Vec<Statement>>,
+    pub policy: Option<Vec<PolicyStatement>>,
 }
 
 /// The BGP settings of a router (RFC 4271).
@@ -74,7 +74,7 @@ pub struct Bgp {
     pub hold_time_s: u16,
 
     /// The graceful restart mode.
-    pub restart: RestartMode,
+    pub graceful_restart_mode: GracefulRestartMode,
     /// The restart time advertised to neighbours, in seconds.
     pub restart_time_s: u16,
     /// How long a restarted neighbour's stale routes are kept without its End-of-RIB, in seconds.
@@ -84,14 +84,14 @@ pub struct Bgp {
     /// The route sources that are redistributed into BGP.
     pub redistribute: Vec<Redistribution>,
     /// The attributes set on all routes that a node announces while it is not active.
-    pub standby_attributes: Attributes,
+    pub standby_path_attributes: BgpPathAttributes,
     /// All neighbours, including those that are shut down.
     pub neighbors: Vec<BgpNeighbor>,
 }
 
 /// The graceful restart mode (RFC 4724 §4).
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum RestartMode {
+pub enum GracefulRestartMode {
     /// Graceful restart is off.
     Disabled,
     /// Acts only as Receiving Speaker: keeps the routes of a restarting neighbour.
@@ -117,9 +117,9 @@ pub struct BgpNeighbor {
     /// The session is closed if the neighbour announces more prefixes than this.
     pub maximum_prefixes: Option<u32>,
     /// The percentage of `maximum_prefixes` at which FRR logs a warning.
-    pub prefixes_warning_percent: u8,
+    pub max_prefixes_warning_percent: u8,
     /// Minutes that the session stays down after exceeding the prefix limit; `None` means until it is cleared.
-    pub prefixes_restart_min: Option<u16>,
+    pub max_prefixes_restart_minutes: Option<u16>,
     /// The hold time in seconds: the neighbour's setting, or else the protocol's.
     pub hold_time_s: u16,
     /// The keepalive interval in seconds; at most a third of the hold time.
@@ -133,44 +133,44 @@ pub struct BgpNeighbor {
     /// The loopback address that the session uses.
     pub local_address: Option<IpAddr>,
     /// The import policy; `None` accepts all routes.
-    pub inbound: Option<Vec<Statement>>,
+    pub import_policy: Option<Vec<PolicyStatement>>,
     /// The export policy; `None` advertises only routes of the local autonomous system.
-    pub outbound: Option<Vec<Statement>>,
+    pub export_policy: Option<Vec<PolicyStatement>>,
     /// The BFD interval and multiplier, if BFD is used with this neighbour.
-    pub bfd: Option<(Duration, u8)>,
+    pub bfd_interval_and_multiplier: Option<(Duration, u8)>,
 }
 
 /// One rule of a route policy. Rules are evaluated in ascending `sequence`.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
-pub struct Statement {
+pub struct PolicyStatement {
     /// The sequence number, from 1.
     pub sequence: u16,
     /// Whether matching routes are accepted or rejected.
     pub permission: Permission,
     /// The prefixes to match, each with the maximum length of more specific prefixes that also match. Empty matches all
     /// routes.
-    pub prefixes: Vec<(IpNet, u8)>,
+    pub prefixes_with_max_len: Vec<(IpNet, u8)>,
     /// The BGP communities of which a route must have one to match; empty for no condition.
-    pub communities: Vec<String>,
+    pub matched_communities: Vec<String>,
     /// The regular expressions of which a route's AS path must match one; empty for no condition.
-    pub as_paths: Vec<String>,
+    pub as_path_regexes: Vec<String>,
     /// The BGP communities to add to matching routes.
     pub added_communities: Vec<String>,
     /// The attributes to set on matching routes.
-    pub set_attributes: Attributes,
+    pub set_attributes: BgpPathAttributes,
 }
 
 /// BGP path attributes to set on routes (RFC 4271 §5.1).
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 #[non_exhaustive]
-pub struct Attributes {
+pub struct BgpPathAttributes {
     /// The `LOCAL_PREF` value to set, if any.
     pub local_preference: Option<u32>,
     /// The `MULTI_EXIT_DISC` value to set, if any.
     pub med: Option<u32>,
     /// How many extra times the local AS number is prepended to `AS_PATH`.
-    pub prepend: u8,
+    pub as_path_prepend_count: u8,
 }
 
 /// An OSPFv2 or OSPFv3 instance.
@@ -182,9 +182,9 @@ pub struct Ospf {
     /// Whether the instance always announces a default route.
     pub advertises_default: bool,
     /// The route policy that selects which OSPF routes are installed; `None` for all.
-    pub inbound: Option<Vec<Statement>>,
+    pub import_policy: Option<Vec<PolicyStatement>>,
     /// The instance's graceful restart mode.
-    pub restart: RestartMode,
+    pub graceful_restart_mode: GracefulRestartMode,
     /// The grace period requested from neighbours for a graceful restart, in seconds.
     pub restart_time_s: u16,
     /// The route sources that are redistributed into OSPF.
@@ -219,7 +219,7 @@ pub struct OspfInterface {
     /// The priority in the designated router election.
     pub priority: u8,
     /// The interface's OSPF network type: broadcast or point-to-point.
-    pub network_type: NetworkType,
+    pub network_type: OspfNetworkType,
     /// The authentication method; always `None` in OSPFv3.
     pub authentication: OspfAuthentication,
     /// Whether the subnets are announced without forming adjacencies.
@@ -239,7 +239,7 @@ pub enum OspfAuthentication {
 
 /// The OSPF network type (RFC 2328 §1.2).
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum NetworkType {
+pub enum OspfNetworkType {
     /// A broadcast link, with a designated router.
     Broadcast,
     /// A link between exactly two routers.

@@ -8,15 +8,15 @@ use types::Name;
 /// The settings of a service-route with next-hops or a NAT target.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
-pub struct RouteOptions {
+pub struct ServiceRouteOptions {
     /// The translated destination address.
-    pub nat_target: Option<IpAddr>,
+    pub dnat_address: Option<IpAddr>,
     /// The translated destination port.
-    pub port_target: Option<u16>,
+    pub dnat_port: Option<u16>,
     /// The route's priority; the lowest value wins.
     pub priority: u32,
-    /// If set, the priority of this vector in the service-policy replaces `priority`.
-    pub vector: Option<Name>,
+    /// A path label (vector). If set, the priority that the service-policy assigns to this label replaces `priority`.
+    pub path_label: Option<Name>,
     /// The route's share of new sessions among routes of equal priority.
     pub weight: u16,
     /// The tenants that use this route; empty means all tenants that no other route of the service names.
@@ -24,17 +24,17 @@ pub struct RouteOptions {
     /// If set, translated sessions leave the route once a preferred path has been up for this long.
     pub failback_delay: Option<Duration>,
     /// The route's reachability probes, if they are enabled.
-    pub reachability: Option<Reachability>,
+    pub reachability: Option<ReachabilityDetection>,
 }
 
 /// The probes of a service-route.
 #[derive(Clone, Debug, Eq, PartialEq)]
 #[non_exhaustive]
-pub struct Reachability {
+pub struct ReachabilityDetection {
     /// Whether a path that fails its probes is taken out of use.
-    pub is_enforced: bool,
+    pub disables_failed_path: bool,
     /// How long a failed path must pass its probes before it is used again.
-    pub hold_down: Duration,
+    pub recovery_hold_down: Duration,
     /// The probes, all of which must pass.
     pub probes: Vec<ProbeProfile>,
 }
@@ -48,14 +48,14 @@ pub struct ProbeProfile {
     /// The interval between pings, in seconds.
     pub interval_s: u16,
     /// Consecutive unanswered probes after which a host is lost.
-    pub attempts: u8,
+    pub max_missed_probes: u8,
     /// Whether the probe fails when all hosts are unreachable, or when any is.
-    pub trigger: FailureTrigger,
+    pub fails_on_all_or_any: FailOnAllOrAnyHost,
 }
 
 /// How many hosts must be unreachable for a probe to fail.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum FailureTrigger {
+pub enum FailOnAllOrAnyHost {
     /// The probe fails when all hosts are unreachable.
     All,
     /// The probe fails when any host is unreachable.

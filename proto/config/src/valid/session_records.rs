@@ -9,11 +9,11 @@ use types::Name;
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub struct SessionRecords {
     /// Whether the start and the takeover of a session are recorded.
-    pub include_starts: bool,
+    pub include_session_starts: bool,
     /// Whether first packets that a policy or limit denies are recorded.
-    pub include_denials: bool,
+    pub include_denied_flows: bool,
     /// Whether the records are also sent to the OpenTelemetry collector.
-    pub otlp: bool,
+    pub export_as_otlp_logs: bool,
     /// The IPFIX and syslog collectors.
     pub collectors: Vec<RecordCollector>,
 }

@@ -17,13 +17,13 @@ pub struct Collector {
     /// The timeout of an export request.
     pub timeout: Option<Duration>,
     /// Whether to send metrics.
-    pub metrics: Option<bool>,
+    pub export_metrics: Option<bool>,
     /// Whether to send spans.
-    pub traces: Option<bool>,
+    pub export_traces: Option<bool>,
     /// Whether to send log records.
-    pub logs: Option<bool>,
+    pub export_logs: Option<bool>,
     /// The interval between metric exports.
-    pub interval: Option<Duration>,
+    pub metrics_interval: Option<Duration>,
     /// The PEM file of trusted CA certificates.
     pub ca_file: Option<String>,
     /// The PEM file of the client's certificate chain.

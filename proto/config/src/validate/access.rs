@@ -6,7 +6,8 @@ use crate::candidate::Block;
 use crate::edit::Path;
 use crate::findings::Findings;
 use crate::schema::access::{
-    ACCESS, API_KEY, KEY_USER, RESOURCE, RESOURCE_ID, ROLE, UID, USER, USER_ROLE, USER_ROLE_NAME,
+    ACCESS, API_KEY, API_KEY_USER, ROLE, UID, USER, USER_ROLE, USER_ROLE_NAME,
+    WRITABLE_CONFIG_SUBTREE, WRITABLE_SUBTREE_PATH,
 };
 
 pub(super) fn check_access(authority: &Block, findings: &mut Findings) {
@@ -31,12 +32,15 @@ pub(super) fn check_access(authority: &Block, findings: &mut Findings) {
         }
     }
     for key in access.blocks(&API_KEY) {
-        let mut owners = key.leaf_values(&KEY_USER);
+        let mut owners = key.leaf_values(&API_KEY_USER);
         if owners.any(|user| !users.contains(user.text.as_str())) {
-            findings.error(key.unknown_reference(&KEY_USER, "user", users.iter().copied()));
+            findings.error(key.unknown_reference(&API_KEY_USER, "user", users.iter().copied()));
         }
     }
-    for resource in access.blocks(&ROLE).flat_map(|role| role.blocks(&RESOURCE)) {
+    for resource in access
+        .blocks(&ROLE)
+        .flat_map(|role| role.blocks(&WRITABLE_CONFIG_SUBTREE))
+    {
         let segments = resource.key().split('/').skip(1);
         let words: Vec<_> = segments.map(str::to_owned).collect();
         let is_path = Path::default()
@@ -45,7 +49,7 @@ pub(super) fn check_access(authority: &Block, findings: &mut Findings) {
         if !is_path {
             let next_step = "type one such as /authority/tenant or /authority/router/west";
             findings.error(resource.leaf_problem(
-                &RESOURCE_ID,
+                &WRITABLE_SUBTREE_PATH,
                 "it is not a configuration path",
                 next_step,
             ));

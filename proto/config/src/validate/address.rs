@@ -7,13 +7,13 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 use types::ClusterVersion;
 
-use super::gateway::{check_on_link_gateway, is_link_local, is_single_host};
+use super::gateway::{check_on_link_gateway, is_host_prefix, is_link_local};
 use super::view::{Address, Interface, Node, Router};
 use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::schema::Leaf;
 use crate::schema::interface::{
-    GATEWAY, GATEWAY_ON_LINK, IP_ADDRESS, PREFIX_LENGTH, UTILITY_IP_ADDRESS,
+    GATEWAY, GATEWAY_ON_LINK, IP_ADDRESS, PER_NODE_IP_ADDRESS, PREFIX_LENGTH,
 };
 
 pub(super) fn check_addresses(router: &Router<'_>, findings: &mut Findings) {
@@ -26,10 +26,10 @@ pub(super) fn check_addresses(router: &Router<'_>, findings: &mut Findings) {
         for address in &interface.addresses {
             check_address(router, interface, address, findings);
         }
-        check_utility_addresses(router, interface, findings);
+        check_per_node_addresses(router, interface, findings);
     }
     for node in &router.nodes {
-        check_overlaps(node, findings);
+        check_subnet_overlaps(node, findings);
     }
     check_duplicate_addresses(router, findings);
 }
@@ -47,7 +47,7 @@ fn check_address(
         let next_step = "type a number from 1 to 32";
         findings.error(block.leaf_problem(&PREFIX_LENGTH, reason, next_step));
     }
-    if let Some(reason) = unusable_reason(ip) {
+    if let Some(reason) = unusable_address_reason(ip) {
         findings.error(block.leaf_problem(&IP_ADDRESS, reason, "type a unicast address"));
         return;
     }
@@ -56,18 +56,19 @@ fn check_address(
     if let Some(gateway) = address.gateway {
         check_gateway(router, interface, (block, subnet), gateway, findings);
     }
-    if let Some(utility) = address.utility {
-        if interface.shared {
-            check_host_address(block, &UTILITY_IP_ADDRESS, utility, subnet, findings);
+    if let Some(utility) = address.per_node_ip {
+        if interface.is_shared_by_vrrp {
+            check_host_address(block, &PER_NODE_IP_ADDRESS, utility, subnet, findings);
         } else {
             let reason = "the interface is not shared, so its address never leaves the node";
             let next_step = "enable vrrp on the device-interface, or leave the utility address out";
-            findings.error(block.leaf_problem(&UTILITY_IP_ADDRESS, reason, next_step));
+            findings.error(block.leaf_problem(&PER_NODE_IP_ADDRESS, reason, next_step));
         }
     }
 }
 
-/// Checks the `gateway` of the address in `block`. One outside `subnet` is usually a typing error, so it needs a reason.
+/// Checks the `gateway` of the address in `block`. A gateway outside `subnet` is usually a typing error, so it is
+/// accepted only if it is link-local, `subnet` is a /32 or /128, or `gateway-on-link` is set.
 fn check_gateway(
     router: &Router<'_>,
     interface: &Interface<'_>,
@@ -80,9 +81,9 @@ fn check_gateway(
         let reason = "it is an address of this interface itself";
         let next_step = "type the neighbour's address";
         findings.error(block.leaf_problem(&GATEWAY, reason, next_step));
-    } else if subnet.contains(&gateway) || !is_same_family || interface.is_host_type {
+    } else if subnet.contains(&gateway) || !is_same_family || interface.is_host_veth {
         check_host_address(block, &GATEWAY, gateway, subnet, findings);
-    } else if is_link_local(gateway) || is_single_host(subnet) || block.is_true(&GATEWAY_ON_LINK) {
+    } else if is_link_local(gateway) || is_host_prefix(subnet) || block.is_true(&GATEWAY_ON_LINK) {
         check_on_link_gateway(router, interface, (block, &GATEWAY), gateway, findings);
     } else {
         findings.error(block.leaf_problem(
@@ -93,7 +94,6 @@ fn check_gateway(
     }
 }
 
-/// Checks that `ip` is a usable host address in `subnet`.
 pub(super) fn check_host_address(
     block: &Block,
     leaf: &'static Leaf,
@@ -118,8 +118,7 @@ pub(super) fn check_host_address(
     }
 }
 
-/// Returns the reason why `ip` cannot be an interface address, if there is one.
-pub(super) fn unusable_reason(ip: IpAddr) -> Option<&'static str> {
+pub(super) fn unusable_address_reason(ip: IpAddr) -> Option<&'static str> {
     if ip.is_unspecified() {
         Some("it is the unspecified address")
     } else if ip.is_loopback() {
@@ -141,24 +140,25 @@ pub(super) fn unusable_reason(ip: IpAddr) -> Option<&'static str> {
     }
 }
 
-/// Checks that in a shared IPv4 subnet both nodes have a utility address, or neither has. A node without one sends no
-/// advertisements there (RFC 9568 §5.1.1.1), and the other would consider it dead.
-fn check_utility_addresses(
+/// Checks that in an IPv4 subnet shared by VRRP, either both nodes have their own non-virtual (utility) address or
+/// neither has. A node without one sends no VRRP advertisements there (RFC 9568 §5.1.1.1), so the other node would
+/// consider it dead.
+fn check_per_node_addresses(
     router: &Router<'_>,
     interface: &Interface<'_>,
     findings: &mut Findings,
 ) {
-    if !interface.shared {
+    if !interface.is_shared_by_vrrp {
         return;
     }
     let with_utility = |half: &Interface<'_>| -> BTreeSet<IpNet> {
         half.addresses
             .iter()
-            .filter(|it| it.block.has(&UTILITY_IP_ADDRESS))
+            .filter(|it| it.block.has(&PER_NODE_IP_ADDRESS))
             .filter_map(|it| it.subnet)
             .collect()
     };
-    let other_half = router.peer_interface(interface);
+    let other_half = router.counterpart_interface(interface);
     let of_other_half = other_half.map(with_utility).unwrap_or_default();
     let mut done = with_utility(interface);
     for address in &interface.addresses {
@@ -166,10 +166,14 @@ fn check_utility_addresses(
         let Some(subnet) = ipv4.filter(|it| done.insert(*it)) else {
             continue;
         };
-        findings.require_version(ClusterVersion::V16, address.block, "no utility-ip-address");
+        findings.require_cluster_version(
+            ClusterVersion::V16,
+            address.block,
+            "no utility-ip-address",
+        );
         if of_other_half.contains(&subnet) {
             findings.error(address.block.leaf_problem(
-                &UTILITY_IP_ADDRESS,
+                &PER_NODE_IP_ADDRESS,
                 format!(
                     "vrrp needs an address of this node in {subnet}, because the other node has one"
                 ),
@@ -180,7 +184,7 @@ fn check_utility_addresses(
 }
 
 /// Checks that each subnet of a node is on only one interface, and that no subnet contains another.
-fn check_overlaps(node: &Node<'_>, findings: &mut Findings) {
+fn check_subnet_overlaps(node: &Node<'_>, findings: &mut Findings) {
     let mut earlier: BTreeMap<IpNet, &Interface<'_>> = BTreeMap::new();
     for interface in node.interfaces() {
         for address in &interface.addresses {
@@ -231,7 +235,7 @@ fn check_duplicate_addresses(router: &Router<'_>, findings: &mut Findings) {
     for interface in router.interfaces() {
         for address in &interface.addresses {
             let virtual_ip = address.ip.map(|ip| (ip, &IP_ADDRESS));
-            let utility = address.utility.map(|ip| (ip, &UTILITY_IP_ADDRESS));
+            let utility = address.per_node_ip.map(|ip| (ip, &PER_NODE_IP_ADDRESS));
             for (ip, leaf) in virtual_ip.into_iter().chain(utility) {
                 let this = AddressUse { interface, leaf };
                 let Some(first) = seen.get(&ip) else {
@@ -261,7 +265,7 @@ impl AddressUse<'_> {
         let both_virtual = core::ptr::eq(self.leaf, &raw const IP_ADDRESS)
             && core::ptr::eq(other.leaf, &raw const IP_ADDRESS);
         both_virtual
-            && self.interface.can_be_peer_of(other.interface)
+            && self.interface.can_be_counterpart_of(other.interface)
             && self.interface.node != other.interface.node
     }
 }

@@ -34,7 +34,7 @@ pub(super) fn build_valid(
     let build_router = |router| router::build_router(authority, routers, router);
     Ok(Valid {
         authority: authority::build_authority(authority)?,
-        routers: authority::build_all(routers.iter(), build_router)?,
+        routers: authority::try_map_to_vec(routers.iter(), build_router)?,
         warnings,
     })
 }

@@ -8,14 +8,14 @@ use super::view::{Device, Interface, Node, Router};
 use crate::findings::Findings;
 use crate::schema::authority::NAME;
 use crate::schema::interface::{
-    DEVICE_INTERFACE, INTERFACE_NAME, NETWORK_INTERFACE, SHARED_PHYS_ADDRESS, USE_PHYSICAL_ADDRESS,
+    CUSTOM_VIRTUAL_MAC, DEVICE_INTERFACE, LINUX_DEVICE_NAME, NETWORK_INTERFACE, USE_PHYSICAL_MAC,
     VLAN, VRID,
 };
 
 pub(super) fn check_devices(router: &Router<'_>, findings: &mut Findings) {
     for node in &router.nodes {
         check_unique_names(node, findings);
-        require_vlan_version(node, findings);
+        require_cluster_v16_for_vlan_tags(node, findings);
         for device in &node.devices {
             check_device(device, findings);
         }
@@ -28,7 +28,7 @@ fn check_device(device: &Device<'_>, findings: &mut Findings) {
             "the port has no network-interface, so vrrp has no address to own",
             "add a network-interface with an address",
         )),
-        ([], None) => findings.warning(device.block.block_problem(
+        ([], None) => findings.add_warning(device.block.block_problem(
             "it has no network-interface, so it carries nothing",
             "add a network-interface, or remove the port",
         )),
@@ -36,16 +36,14 @@ fn check_device(device: &Device<'_>, findings: &mut Findings) {
     }
     match device.vrrp {
         Some(vrrp) if !vrrp.has(&VRID) => findings.error(vrrp.missing_leaf_problem(&VRID)),
-        Some(vrrp)
-            if vrrp.is_true(&USE_PHYSICAL_ADDRESS) && device.block.has(&SHARED_PHYS_ADDRESS) =>
-        {
+        Some(vrrp) if vrrp.is_true(&USE_PHYSICAL_MAC) && device.block.has(&CUSTOM_VIRTUAL_MAC) => {
             let reason = "the port has a shared-phys-address, which would not be used";
             let next_step = "leave one of the two out";
-            findings.error(vrrp.leaf_problem(&USE_PHYSICAL_ADDRESS, reason, next_step));
+            findings.error(vrrp.leaf_problem(&USE_PHYSICAL_MAC, reason, next_step));
         }
-        None if device.block.has(&SHARED_PHYS_ADDRESS) => {
+        None if device.block.has(&CUSTOM_VIRTUAL_MAC) => {
             findings.error(device.block.leaf_problem(
-                &SHARED_PHYS_ADDRESS,
+                &CUSTOM_VIRTUAL_MAC,
                 "nothing decides which node has the virtual MAC",
                 "set vrrp enabled true and a vrid, or leave the address out",
             ));
@@ -60,11 +58,11 @@ fn check_unique_names(node: &Node<'_>, findings: &mut Findings) {
     let mut linux: BTreeMap<&str, &str> = BTreeMap::new();
     let mut names: BTreeMap<&str, &str> = BTreeMap::new();
     for device in &node.devices {
-        if let Some(word) = device.block.first_value(&INTERFACE_NAME)
+        if let Some(word) = device.block.first_value(&LINUX_DEVICE_NAME)
             && let Some(first) = linux.insert(&word.text, device.name)
         {
             findings.error(device.block.leaf_problem(
-                &INTERFACE_NAME,
+                &LINUX_DEVICE_NAME,
                 format!("device-interface {first} has this Linux device"),
                 "name another device",
             ));
@@ -74,7 +72,7 @@ fn check_unique_names(node: &Node<'_>, findings: &mut Findings) {
             .is_some_and(|vrid| node.has_duplicate_vrid(vrid))
         {
             let feature = "one vrid on several ports";
-            findings.require_version(ClusterVersion::V16, device.block, feature);
+            findings.require_cluster_version(ClusterVersion::V16, device.block, feature);
         }
         for interface in &device.interfaces {
             if let Some(first) = names.insert(interface.name, device.name) {
@@ -87,7 +85,6 @@ fn check_unique_names(node: &Node<'_>, findings: &mut Findings) {
     }
 }
 
-/// Checks that each VLAN of a device has only one network-interface.
 fn check_vlan_tags(device: &Device<'_>, findings: &mut Findings) {
     let mut seen: BTreeMap<u16, &Interface<'_>> = BTreeMap::new();
     for interface in &device.interfaces {
@@ -103,7 +100,7 @@ fn check_vlan_tags(device: &Device<'_>, findings: &mut Findings) {
                 format!(
                     "network-interface {} has {what}{}",
                     first.name,
-                    first.block.line_number_note(&VLAN)
+                    first.block.line_number_suffix(&VLAN)
                 ),
                 format!(
                     "choose another vlan, or put its addresses into {}",
@@ -115,11 +112,11 @@ fn check_vlan_tags(device: &Device<'_>, findings: &mut Findings) {
 }
 
 /// Requires cluster version 16 for VLAN tags: older builds accept only the literal `vlan 0`, even on a disabled device.
-fn require_vlan_version(node: &Node<'_>, findings: &mut Findings) {
+fn require_cluster_v16_for_vlan_tags(node: &Node<'_>, findings: &mut Findings) {
     let devices = node.block.blocks(&DEVICE_INTERFACE);
     for interface in devices.flat_map(|it| it.blocks(&NETWORK_INTERFACE)) {
         if interface.leaf_values(&VLAN).any(|word| word.text != "0") {
-            findings.require_version(ClusterVersion::V16, interface, "VLAN tag");
+            findings.require_cluster_version(ClusterVersion::V16, interface, "VLAN tag");
         }
     }
 }
@@ -129,14 +126,14 @@ pub(super) fn check_macs(routers: &[Router<'_>], findings: &mut Findings) {
     let mut seen: BTreeMap<MacAddr, &Device<'_>> = BTreeMap::new();
     for router in routers {
         for device in router.devices() {
-            let Some(mac) = device.block.get_if_valid(&SHARED_PHYS_ADDRESS) else {
+            let Some(mac) = device.block.get_if_valid(&CUSTOM_VIRTUAL_MAC) else {
                 continue;
             };
             let first = *seen.entry(mac).or_insert(device);
-            let half = router.peer_device(device);
+            let half = router.counterpart_device(device);
             if !first.is_same_device(device) && !half.is_some_and(|it| it.is_same_device(first)) {
                 findings.error(device.block.leaf_problem(
-                    &SHARED_PHYS_ADDRESS,
+                    &CUSTOM_VIRTUAL_MAC,
                     format!("{} has this MAC address", first.block.path),
                     "give each shared interface a MAC address of its own",
                 ));

@@ -6,24 +6,23 @@ mod server;
 
 use std::net::IpAddr;
 
-use super::address::unusable_reason;
+use super::address::unusable_address_reason;
 use super::view::{Interface, Router};
 use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::problem::Problem;
-use crate::schema::authority::{ACCESS_POLICY, TRANSPORT};
+use crate::schema::authority::{ACCESS_POLICY, PROTOCOL_AND_PORTS};
 use crate::schema::dhcp::{
-    DHCP_CLIENT, DHCP_RELAY, DHCP_SERVER, DNS, DNS_FORWARDER, DNS_SERVER, SERVER_ITEMS,
+    DHCP_CLIENT, DHCP_RELAY, DHCP_SERVER, DHCP_SERVER_SCHEMA_ITEMS, DNS, DNS_FORWARDER, DNS_SERVER,
 };
-use crate::schema::host_service::{ADDRESS_HOST_SERVICE, HOST_SERVICE_ENABLED};
+use crate::schema::host_service::{HOST_SERVICE_ENABLED, PER_ADDRESS_HOST_SERVICE};
 use crate::schema::interface::{ADDRESS, IP_ADDRESS, SOURCE_NAT};
 use crate::schema::{Item, Leaf};
-use crate::valid::{Dhcp, DhcpRelay};
+use crate::valid::{DhcpRelay, DhcpRole};
 
 /// The maximum number of addresses in one list of DHCP relay targets, DNS resolvers or DHCP option values.
-const MAX_SERVERS: usize = 8;
+const MAX_SERVERS_PER_LIST: usize = 8;
 
-/// Whether a network-interface is a DHCP client (`dhcp v4`).
 pub(super) fn is_client(interface: &Block) -> bool {
     interface.value_texts(&DHCP_CLIENT).any(|it| it == "v4")
 }
@@ -32,53 +31,53 @@ pub(super) fn is_client(interface: &Block) -> bool {
 fn dhcp_server_entries(interface: &Block) -> impl Iterator<Item = (&Block, &Block)> {
     let entries = interface.blocks(&ADDRESS).flat_map(|address| {
         address
-            .blocks(&ADDRESS_HOST_SERVICE)
+            .blocks(&PER_ADDRESS_HOST_SERVICE)
             .map(move |entry| (address, entry))
     });
     entries.filter(|(_, entry)| entry.key() == DHCP_SERVER && entry.is_true(&HOST_SERVICE_ENABLED))
 }
 
-pub(super) fn build_dhcp_role(interface: &Block) -> Result<Dhcp, Problem> {
+pub(super) fn build_dhcp_role(interface: &Block) -> Result<DhcpRole, Problem> {
     if is_client(interface) {
-        return Ok(Dhcp::Client);
+        return Ok(DhcpRole::Client);
     }
     if let Some((address, entry)) = dhcp_server_entries(interface).next() {
         let server = server::build_dhcp_server(address, entry)?;
-        return Ok(Dhcp::Server(Box::new(server)));
+        return Ok(DhcpRole::Server(Box::new(server)));
     }
     let servers = interface.get_all(&DHCP_RELAY)?;
     let address = interface
         .blocks(&ADDRESS)
         .find_map(|it| it.get_if_valid(&IP_ADDRESS))
         .filter(|_| !servers.is_empty());
-    Ok(address.map_or(Dhcp::Disabled, |address| {
-        Dhcp::Relay(DhcpRelay { address, servers })
+    Ok(address.map_or(DhcpRole::Disabled, |address| {
+        DhcpRole::Relay(DhcpRelay { address, servers })
     }))
 }
 
 pub(super) fn check_dhcp_and_dns(router: &Router<'_>, findings: &mut Findings) {
     let dns = router.block.child_or_self(&DNS);
-    check_remote_servers(router, dns, &DNS_SERVER, findings);
+    check_server_addresses(router, dns, &DNS_SERVER, findings);
     let has_resolvers = dns.has(&DNS_SERVER) || router.interfaces().any(|it| is_client(it.block));
     for interface in router.interfaces() {
         let block = interface.block;
         check_single_dhcp_role(interface, findings);
         client::check_dhcp_client(block, findings);
-        check_remote_servers(router, block, &DHCP_RELAY, findings);
+        check_server_addresses(router, block, &DHCP_RELAY, findings);
         options::check_ipv4(block, &DHCP_RELAY, findings);
-        check_host_services(block, findings);
+        reject_other_service_type_settings(block, findings);
         if !block.is_true(&DNS_FORWARDER) {
             continue;
         }
         if !has_resolvers {
             let reason = "the router has no upstream resolver";
             let next_step = "add dns server to the router";
-            findings.warning(block.leaf_problem(&DNS_FORWARDER, reason, next_step));
+            findings.add_warning(block.leaf_problem(&DNS_FORWARDER, reason, next_step));
         }
         if is_client(block) || block.is_true(&SOURCE_NAT) {
             let reason = "on an uplink it is an open resolver";
             let next_step = "enable it on internal interfaces only";
-            findings.warning(block.leaf_problem(&DNS_FORWARDER, reason, next_step));
+            findings.add_warning(block.leaf_problem(&DNS_FORWARDER, reason, next_step));
         }
     }
     server::check_dhcp_servers(router, findings);
@@ -86,7 +85,7 @@ pub(super) fn check_dhcp_and_dns(router: &Router<'_>, findings: &mut Findings) {
 
 fn check_single_dhcp_role(interface: &Interface<'_>, findings: &mut Findings) {
     let block = interface.block;
-    let has_ipv4 = interface.has_address(true);
+    let has_ipv4 = interface.has_static_address_of_family(true);
     if is_client(block) && has_ipv4 {
         let reason = "the interface also has an IPv4 address";
         findings.error(block.leaf_problem(&DHCP_CLIENT, reason, "remove one of the two"));
@@ -102,7 +101,7 @@ fn check_single_dhcp_role(interface: &Interface<'_>, findings: &mut Findings) {
     }
 }
 
-pub(super) fn check_remote_servers(
+pub(super) fn check_server_addresses(
     router: &Router<'_>,
     block: &Block,
     leaf: &'static Leaf,
@@ -112,10 +111,10 @@ pub(super) fn check_remote_servers(
     for ip in block
         .get_all_if_valid::<IpAddr>(leaf)
         .into_iter()
-        .take(MAX_SERVERS)
+        .take(MAX_SERVERS_PER_LIST)
     {
         let is_link_local = matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
-        if unusable_reason(ip).is_some() || is_link_local || router.has_own_address(ip) {
+        if unusable_address_reason(ip).is_some() || is_link_local || router.has_own_address(ip) {
             let reason = format!("{ip} is not a routable address of another host");
             let next_step = "type the server's address";
             findings.error(block.leaf_problem(leaf, reason, next_step));
@@ -123,12 +122,15 @@ pub(super) fn check_remote_servers(
     }
 }
 
-fn check_host_services(interface: &Block, findings: &mut Findings) {
+fn reject_other_service_type_settings(interface: &Block, findings: &mut Findings) {
     for (_, entry) in super::host_service::host_service_entries(interface) {
         let foreign: &[Item] = if entry.key() == DHCP_SERVER {
-            &[Item::Branch(&TRANSPORT), Item::Branch(&ACCESS_POLICY)]
+            &[
+                Item::Branch(&PROTOCOL_AND_PORTS),
+                Item::Branch(&ACCESS_POLICY),
+            ]
         } else {
-            SERVER_ITEMS
+            DHCP_SERVER_SCHEMA_ITEMS
         };
         let is_set = |item: &&Item| match item {
             Item::Leaf(leaf) => entry.has(leaf),

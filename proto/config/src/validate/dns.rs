@@ -2,33 +2,33 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::dhcp::check_remote_servers;
+use super::dhcp::check_server_addresses;
 use super::view::Router;
 use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::problem::Problem;
 use crate::schema::dhcp::{DNS, DNS_FORWARDER, DOMAIN_NAME};
 use crate::schema::dns::{
-    DNS_DOMAIN, DNS_DOMAIN_LOCAL, DNS_DOMAIN_SERVER, DNS_RECORD, MAIL_EXCHANGER, RECORD_ADDRESS,
-    RECORD_ALIAS_OF, RECORD_PRIORITY, RECORD_TEXT, SERVICE_TARGET, TARGET_PORT, TARGET_WEIGHT,
+    CNAME_TARGET, DNS_DOMAIN, DNS_DOMAIN_LOCAL_ONLY, DNS_DOMAIN_SERVER, DNS_RECORD, MAIL_EXCHANGER,
+    MX_OR_SRV_PRIORITY, RECORD_ADDRESS, SRV_PORT, SRV_RECORD, SRV_WEIGHT, TXT_RECORD_TEXT,
 };
 use crate::schema::{Branch, InvalidValue};
-use crate::valid::{DnsDomain, DnsNames, DnsRecord, self_and_parents};
+use crate::valid::{DnsDomain, DnsOverrides, DnsRecord, name_and_parent_domains};
 
 const MAX_DOMAINS: usize = 256;
 const MAX_RECORD_NAMES: usize = 4_096;
 /// The size of one character string (RFC 1035 §3.3).
-const MAX_TEXT_BYTES: usize = 255;
+const MAX_TXT_STRING_BYTES: usize = 255;
 
 fn canonical_name(text: &str) -> String {
     text.trim_end_matches('.').to_ascii_lowercase()
 }
 
-pub(super) fn build_dns_names(router: &Block) -> Result<DnsNames, Problem> {
-    let (dns, mut names) = (router.child_or_self(&DNS), DnsNames::default());
+pub(super) fn build_dns_names(router: &Block) -> Result<DnsOverrides, Problem> {
+    let (dns, mut names) = (router.child_or_self(&DNS), DnsOverrides::default());
     for entry in dns.blocks(&DNS_DOMAIN) {
         let servers = entry.get_all(&DNS_DOMAIN_SERVER)?;
-        let domain = if entry.get(&DNS_DOMAIN_LOCAL)? {
+        let domain = if entry.get(&DNS_DOMAIN_LOCAL_ONLY)? {
             DnsDomain::Local
         } else if servers.is_empty() {
             DnsDomain::Upstream
@@ -47,22 +47,22 @@ pub(super) fn build_dns_names(router: &Block) -> Result<DnsNames, Problem> {
 fn build_records(entry: &Block) -> Result<Vec<DnsRecord>, Problem> {
     let addresses = entry.get_all(&RECORD_ADDRESS)?.into_iter();
     let mut records: Vec<_> = addresses.map(DnsRecord::Address).collect();
-    let target: Option<String> = entry.find(&RECORD_ALIAS_OF)?;
+    let target: Option<String> = entry.find(&CNAME_TARGET)?;
     records.extend(target.map(|it| DnsRecord::AliasOf(canonical_name(&it))));
-    let texts = entry.get_all(&RECORD_TEXT)?;
+    let texts = entry.get_all(&TXT_RECORD_TEXT)?;
     records.extend(texts.into_iter().map(DnsRecord::Text));
     for exchanger in entry.blocks(&MAIL_EXCHANGER) {
         records.push(DnsRecord::MailExchanger {
             host: canonical_name(exchanger.key()),
-            priority: exchanger.get(&RECORD_PRIORITY)?,
+            priority: exchanger.get(&MX_OR_SRV_PRIORITY)?,
         });
     }
-    for target in entry.blocks(&SERVICE_TARGET) {
+    for target in entry.blocks(&SRV_RECORD) {
         records.push(DnsRecord::Service {
             host: canonical_name(target.key()),
-            port: target.get(&TARGET_PORT)?,
-            priority: target.get(&RECORD_PRIORITY)?,
-            weight: target.get(&TARGET_WEIGHT)?,
+            port: target.get(&SRV_PORT)?,
+            priority: target.get(&MX_OR_SRV_PRIORITY)?,
+            weight: target.get(&SRV_WEIGHT)?,
         });
     }
     Ok(records)
@@ -70,15 +70,19 @@ fn build_records(entry: &Block) -> Result<Vec<DnsRecord>, Problem> {
 
 pub(super) fn check_dns_names(router: &Router<'_>, findings: &mut Findings) {
     let dns = router.block.child_or_self(&DNS);
-    let domains = entries_by_name(dns, &DNS_DOMAIN, MAX_DOMAINS, findings);
+    let domains = check_and_index_by_name(dns, &DNS_DOMAIN, MAX_DOMAINS, findings);
     for entry in domains.values() {
-        check_remote_servers(router, entry, &DNS_DOMAIN_SERVER, findings);
-        if entry.is_true(&DNS_DOMAIN_LOCAL) && entry.has(&DNS_DOMAIN_SERVER) {
+        check_server_addresses(router, entry, &DNS_DOMAIN_SERVER, findings);
+        if entry.is_true(&DNS_DOMAIN_LOCAL_ONLY) && entry.has(&DNS_DOMAIN_SERVER) {
             let reason = "the domain also has a server";
-            findings.error(entry.leaf_problem(&DNS_DOMAIN_LOCAL, reason, "remove one of the two"));
+            findings.error(entry.leaf_problem(
+                &DNS_DOMAIN_LOCAL_ONLY,
+                reason,
+                "remove one of the two",
+            ));
         }
     }
-    let records = entries_by_name(dns, &DNS_RECORD, MAX_RECORD_NAMES, findings);
+    let records = check_and_index_by_name(dns, &DNS_RECORD, MAX_RECORD_NAMES, findings);
     let Some(first) = domains.values().chain(records.values()).next() else {
         return;
     };
@@ -86,7 +90,7 @@ pub(super) fn check_dns_names(router: &Router<'_>, findings: &mut Findings) {
     if !interfaces.any(|it| it.block.is_true(&DNS_FORWARDER)) {
         let reason = "no interface has a DNS forwarder";
         let next_step = "set dns-forwarder true on a network-interface";
-        findings.warning(first.block_problem(reason, next_step));
+        findings.add_warning(first.block_problem(reason, next_step));
     }
     let mut dhcp_domains = BTreeSet::new();
     collect_dhcp_domains(router.block, &mut dhcp_domains);
@@ -97,7 +101,7 @@ pub(super) fn check_dns_names(router: &Router<'_>, findings: &mut Findings) {
 }
 
 /// The entries of `list` by their canonical name. Reports names that repeat, and entries beyond `limit`.
-fn entries_by_name<'a>(
+fn check_and_index_by_name<'a>(
     dns: &'a Block,
     list: &'static Branch,
     limit: usize,
@@ -110,7 +114,7 @@ fn entries_by_name<'a>(
     let mut entries = BTreeMap::new();
     for entry in dns.blocks(list).take(limit) {
         let name = canonical_name(entry.key());
-        if is_number(&name) {
+        if has_only_digits(&name) {
             findings.error(entry.block_problem("the name is a number", "type a DNS name"));
         }
         if entries.insert(name, entry).is_some() {
@@ -122,7 +126,7 @@ fn entries_by_name<'a>(
 }
 
 /// Whether `name` has only digits, which dnsmasq would read as a TTL.
-fn is_number(name: &str) -> bool {
+fn has_only_digits(name: &str) -> bool {
     name.bytes().all(|it| it.is_ascii_digit())
 }
 
@@ -134,21 +138,22 @@ fn collect_dhcp_domains(block: &Block, domains: &mut BTreeSet<String>) {
 }
 
 fn check_record(entry: &Block, findings: &mut Findings) {
-    let has_data =
-        entry.has(&RECORD_ADDRESS) || entry.has(&RECORD_TEXT) || entry.children().next().is_some();
-    if has_data && entry.has(&RECORD_ALIAS_OF) {
+    let has_data = entry.has(&RECORD_ADDRESS)
+        || entry.has(&TXT_RECORD_TEXT)
+        || entry.children().next().is_some();
+    if has_data && entry.has(&CNAME_TARGET) {
         let reason = "an alias can have no other record";
         let next_step = "move the other records to its target";
-        findings.error(entry.leaf_problem(&RECORD_ALIAS_OF, reason, next_step));
-    } else if !has_data && !entry.has(&RECORD_ALIAS_OF) {
+        findings.error(entry.leaf_problem(&CNAME_TARGET, reason, next_step));
+    } else if !has_data && !entry.has(&CNAME_TARGET) {
         let next_step = "add an address, alias-of, text, mail-exchanger or service-target";
         findings.error(entry.block_problem("the record is empty", next_step));
     }
-    let texts = entry.leaf_values(&RECORD_TEXT);
-    for word in texts.filter(|it| it.text.len() > MAX_TEXT_BYTES) {
-        let reason = format!("it has more than {MAX_TEXT_BYTES} bytes");
+    let texts = entry.leaf_values(&TXT_RECORD_TEXT);
+    for word in texts.filter(|it| it.text.len() > MAX_TXT_STRING_BYTES) {
+        let reason = format!("it has more than {MAX_TXT_STRING_BYTES} bytes");
         let fault = InvalidValue::new(reason, "shorten it");
-        findings.error(entry.invalid_value(&RECORD_TEXT, word, fault));
+        findings.error(entry.invalid_value_problem(&TXT_RECORD_TEXT, word, fault));
     }
 }
 
@@ -158,19 +163,21 @@ fn check_alias_target(
     dhcp_domains: &BTreeSet<String>,
     findings: &mut Findings,
 ) {
-    let Some(target) = entry.get_if_valid::<String>(&RECORD_ALIAS_OF) else {
+    let Some(target) = entry.get_if_valid::<String>(&CNAME_TARGET) else {
         return;
     };
     let target = canonical_name(&target);
     let next_step = "type the name of a record with an address, or of a DHCP client";
-    let problem = |reason: &str| entry.leaf_problem(&RECORD_ALIAS_OF, reason, next_step);
+    let problem = |reason: &str| entry.leaf_problem(&CNAME_TARGET, reason, next_step);
     let record = records.get(&target);
-    if record.is_some_and(|it| it.has(&RECORD_ALIAS_OF)) {
+    if record.is_some_and(|it| it.has(&CNAME_TARGET)) {
         findings.error(problem("the target is an alias too"));
-    } else if is_number(&target) {
+    } else if has_only_digits(&target) {
         findings.error(problem("the name is a number"));
-    } else if record.is_none() && !self_and_parents(&target).any(|it| dhcp_domains.contains(it)) {
-        findings.warning(problem(
+    } else if record.is_none()
+        && !name_and_parent_domains(&target).any(|it| dhcp_domains.contains(it))
+    {
+        findings.add_warning(problem(
             "the forwarder does not look up the target upstream",
         ));
     }

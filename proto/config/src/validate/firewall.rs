@@ -11,19 +11,22 @@ use super::view::Router;
 use crate::candidate::{Block, LocatedText};
 use crate::findings::Findings;
 use crate::schema::firewall::{
-    ADDRESS_SET, ASSERTION, ASSERTION_EXPECTATION, DESTINATION, DESTINATION_PORT, EGRESS_INTERFACE,
-    FIREWALL, HOST_NAME, ICMP_TYPE, INGRESS_INTERFACE, MAX_FETCHED_SETS, MAX_HOST_NAMES, MAX_RULES,
-    MAX_SET_DEPTH, PORT_SET, PROTOCOL, RATE_LIMIT, RATE_LIMIT_PER, RULE, RULE_ACTION, RULE_ENABLED,
-    SET_ADDRESS, SET_PORT, SET_URL, SOURCE, SOURCE_PORT, TENANT,
+    ADDRESS_SET, ADDRESS_SET_HOST_NAME, ADDRESS_SET_MEMBER, ADDRESS_SET_URL, ASSERTION_EXPECTATION,
+    DESTINATION, DESTINATION_PORT, EGRESS_INTERFACE, FIREWALL, ICMP_TYPE, INGRESS_INTERFACE,
+    MAX_ADDRESS_SET_HOST_NAMES, MAX_FETCHED_ADDRESS_SETS, MAX_RULES, MAX_SET_NESTING_DEPTH,
+    PORT_SET, PORT_SET_MEMBER, PROTOCOL, RATE_LIMIT, RATE_LIMIT_SCOPE, REACHABILITY_ASSERTION,
+    RULE, RULE_ACTION, RULE_ENABLED, SOURCE, SOURCE_PORT, TENANT,
 };
 use crate::schema::interface::{DEVICE_INTERFACE, NETWORK_INTERFACE};
 use crate::schema::kind::term::{ParseCondition, parse_set_name};
 use crate::schema::nat::NAT_RULE;
 use crate::schema::{Branch, InvalidValue, Leaf, authority};
-use crate::valid::{Addresses, AssertionExpectation, IpProtocol, Negatable, Ports, RuleAction};
+use crate::valid::{
+    AddressMatch, AssertionExpectation, IpProtocol, Negatable, PortMatch, RuleAction,
+};
 
 /// The names of the tenants, interfaces and sets that firewall conditions may refer to.
-struct KnownNames<'a> {
+struct ReferenceableNames<'a> {
     tenants: BTreeSet<&'a str>,
     interfaces: BTreeSet<&'a str>,
     address_sets: BTreeSet<&'a str>,
@@ -35,7 +38,7 @@ pub(super) fn check_firewall(authority: &Block, routers: &[Router<'_>], findings
     // The view omits disabled devices, whose interfaces a rule may still name.
     let nodes = routers.iter().flat_map(|it| &it.nodes);
     let devices = nodes.flat_map(|it| it.block.blocks(&DEVICE_INTERFACE));
-    let known = KnownNames {
+    let known = ReferenceableNames {
         tenants: keys(&authority::TENANT),
         interfaces: devices
             .flat_map(|it| it.blocks(&NETWORK_INTERFACE))
@@ -45,28 +48,31 @@ pub(super) fn check_firewall(authority: &Block, routers: &[Router<'_>], findings
         port_sets: keys(&PORT_SET),
     };
     for set in authority.blocks(&ADDRESS_SET) {
-        known.check_addresses(set, &SET_ADDRESS, findings);
+        known.check_addresses(set, &ADDRESS_SET_MEMBER, findings);
     }
     for set in authority.blocks(&PORT_SET) {
-        known.check_ports(set, &SET_PORT, findings);
+        known.check_ports(set, &PORT_SET_MEMBER, findings);
     }
-    check_sets(authority, (&ADDRESS_SET, &SET_ADDRESS), findings);
-    check_sets(authority, (&PORT_SET, &SET_PORT), findings);
-    check_fetched_set_limits(authority, findings);
+    check_set_names_and_nesting(authority, (&ADDRESS_SET, &ADDRESS_SET_MEMBER), findings);
+    check_set_names_and_nesting(authority, (&PORT_SET, &PORT_SET_MEMBER), findings);
+    check_url_and_dns_set_limits(authority, findings);
     for rule in routers.iter().flat_map(|it| it.block.blocks(&NAT_RULE)) {
         known.check_conditions(rule, findings);
-        check_transport(rule, findings);
+        check_ports_match_protocols(rule, findings);
         check_rule_number(rule, findings);
     }
     let Some(firewall) = authority.block(&FIREWALL) else {
         return;
     };
-    for block in firewall.blocks(&RULE).chain(firewall.blocks(&ASSERTION)) {
+    for block in firewall
+        .blocks(&RULE)
+        .chain(firewall.blocks(&REACHABILITY_ASSERTION))
+    {
         known.check_conditions(block, findings);
-        check_transport(block, findings);
+        check_ports_match_protocols(block, findings);
     }
     check_rules(firewall, findings);
-    for assertion in firewall.blocks(&ASSERTION) {
+    for assertion in firewall.blocks(&REACHABILITY_ASSERTION) {
         if assertion.get_if_valid(&ASSERTION_EXPECTATION) == Some(AssertionExpectation::Always)
             && assertion.has(&EGRESS_INTERFACE)
         {
@@ -77,7 +83,7 @@ pub(super) fn check_firewall(authority: &Block, routers: &[Router<'_>], findings
     }
 }
 
-impl KnownNames<'_> {
+impl ReferenceableNames<'_> {
     fn check_conditions(&self, block: &Block, findings: &mut Findings) {
         for (leaf, what, names) in [
             (&TENANT, "tenant", &self.tenants),
@@ -97,9 +103,11 @@ impl KnownNames<'_> {
     fn check_addresses(&self, block: &Block, leaf: &'static Leaf, findings: &mut Findings) {
         for (word, value) in condition_values(block, leaf) {
             let (what, name, names) = match &value {
-                Addresses::Set(name) => ("address-set", name, &self.address_sets),
-                Addresses::Subnets(name) => ("network-interface", name, &self.interfaces),
-                Addresses::Prefix(_) | Addresses::Range(..) | Addresses::Router => continue,
+                AddressMatch::Set(name) => ("address-set", name, &self.address_sets),
+                AddressMatch::Subnets(name) => ("network-interface", name, &self.interfaces),
+                AddressMatch::Prefix(_) | AddressMatch::Range(..) | AddressMatch::Router => {
+                    continue;
+                }
             };
             require_known_name((block, leaf, word), (what, name), names, findings);
         }
@@ -107,7 +115,7 @@ impl KnownNames<'_> {
 
     fn check_ports(&self, block: &Block, leaf: &'static Leaf, findings: &mut Findings) {
         for (word, value) in condition_values(block, leaf) {
-            if let Ports::Set(name) = &value {
+            if let PortMatch::Set(name) = &value {
                 let wanted = ("port-set", name);
                 require_known_name((block, leaf, word), wanted, &self.port_sets, findings);
             }
@@ -133,7 +141,7 @@ fn require_known_name(
     if known.contains(name.as_str()) {
         return;
     }
-    findings.error_lazy(|| {
+    findings.add_error_with(|| {
         let near = crate::closest_match(name.as_str(), known.iter().copied().take(1_000));
         let next_step = match near {
             _ if name.as_str() == "any" => "omit the line to match everything".to_owned(),
@@ -141,25 +149,26 @@ fn require_known_name(
             None => format!("correct the name, or add the {what}"),
         };
         let reason = format!("there is no {what} of this name");
-        block.invalid_value(leaf, word, InvalidValue::new(reason, next_step))
+        block.invalid_value_problem(leaf, word, InvalidValue::new(reason, next_step))
     });
 }
 
 /// Checks that the address-sets or port-sets in `list` have valid names, and that their references in `leaf` form no
 /// cycle and do not nest too deeply.
-fn check_sets(
+fn check_set_names_and_nesting(
     authority: &Block,
     (list, leaf): (&'static Branch, &'static Leaf),
     findings: &mut Findings,
 ) {
     // Each round resolves the sets whose members are all resolved.
     let mut pending: BTreeMap<_, _> = authority.blocks(list).map(|it| (it.key(), it)).collect();
-    for _ in 0..MAX_SET_DEPTH {
+    for _ in 0..MAX_SET_NESTING_DEPTH {
         let names: BTreeSet<_> = pending.keys().copied().collect();
         pending.retain(|_, set| set.value_texts(leaf).any(|it| names.contains(it)));
     }
     for set in pending.values() {
-        let reason = format!("its sets contain each other, or nest more than {MAX_SET_DEPTH} deep");
+        let reason =
+            format!("its sets contain each other, or nest more than {MAX_SET_NESTING_DEPTH} deep");
         findings.error(set.block_problem(reason, "remove one of the references"));
     }
     for set in authority.blocks(list) {
@@ -170,19 +179,19 @@ fn check_sets(
     }
 }
 
-fn check_fetched_set_limits(authority: &Block, findings: &mut Findings) {
+fn check_url_and_dns_set_limits(authority: &Block, findings: &mut Findings) {
     let (mut sets, mut names) = (0, 0);
     for set in authority.blocks(&ADDRESS_SET) {
-        if !set.has(&SET_URL) && !set.has(&HOST_NAME) {
+        if !set.has(&ADDRESS_SET_URL) && !set.has(&ADDRESS_SET_HOST_NAME) {
             continue;
         }
         sets += 1;
-        names += set.leaf_values(&HOST_NAME).count();
-        if sets > MAX_FETCHED_SETS || names > MAX_HOST_NAMES {
+        names += set.leaf_values(&ADDRESS_SET_HOST_NAME).count();
+        if sets > MAX_FETCHED_ADDRESS_SETS || names > MAX_ADDRESS_SET_HOST_NAMES {
             return findings.error(set.block_problem(
                 format!(
-                    "at most {MAX_FETCHED_SETS} sets may have a url or host names, with \
-                     {MAX_HOST_NAMES} host names in all"
+                    "at most {MAX_FETCHED_ADDRESS_SETS} sets may have a url or host names, with \
+                     {MAX_ADDRESS_SET_HOST_NAMES} host names in all"
                 ),
                 "merge or remove some",
             ));
@@ -191,7 +200,7 @@ fn check_fetched_set_limits(authority: &Block, findings: &mut Findings) {
 }
 
 /// Reports port or ICMP type conditions that would silently exclude a protocol that the same rule lists.
-fn check_transport(block: &Block, findings: &mut Findings) {
+fn check_ports_match_protocols(block: &Block, findings: &mut Findings) {
     let has_ports = block.has(&SOURCE_PORT) || block.has(&DESTINATION_PORT);
     let has_types = block.has(&ICMP_TYPE);
     if has_ports && has_types {
@@ -217,7 +226,7 @@ fn check_transport(block: &Block, findings: &mut Findings) {
             continue;
         };
         let fault = InvalidValue::new(reason, "use one entry for each protocol");
-        findings.error(block.invalid_value(&PROTOCOL, word, fault));
+        findings.error(block.invalid_value_problem(&PROTOCOL, word, fault));
     }
 }
 
@@ -245,9 +254,9 @@ fn check_rules(firewall: &Block, findings: &mut Findings) {
             let next_step = "use action allow, which drops the flows above the limit";
             findings.error(rule.leaf_problem(&RATE_LIMIT, reason, next_step));
         }
-        if rule.has(&RATE_LIMIT_PER) && !rule.has(&RATE_LIMIT) {
+        if rule.has(&RATE_LIMIT_SCOPE) && !rule.has(&RATE_LIMIT) {
             let reason = "it has no effect without rate-limit";
-            findings.warning(rule.leaf_problem(&RATE_LIMIT_PER, reason, "add rate-limit"));
+            findings.add_warning(rule.leaf_problem(&RATE_LIMIT_SCOPE, reason, "add rate-limit"));
         }
     }
 }

@@ -5,15 +5,15 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 use types::ClusterVersion;
 
-use super::address::unusable_reason;
-use super::service_route::has_family;
+use super::address::unusable_address_reason;
+use super::service_route::has_address_family;
 use super::view::{Interface, Node, Router};
 use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::schema::Leaf;
 use crate::schema::router::{GATEWAY_IP, HOP_INTERFACE, HOP_NODE, NEXT_HOP, SERVICE_ROUTE};
 use crate::schema::routing::{
-    HOP_INTERFACE_NODE, NEXT_HOP_INTERFACE, ROUTING, STATIC_NEXT_HOP, STATIC_ROUTE,
+    EGRESS_INTERFACE_NODE, NEXT_HOP_INTERFACE, ROUTING, STATIC_NEXT_HOP, STATIC_ROUTE,
 };
 
 pub(super) const fn is_link_local(ip: IpAddr) -> bool {
@@ -21,7 +21,7 @@ pub(super) const fn is_link_local(ip: IpAddr) -> bool {
 }
 
 /// Whether `subnet` is a /32 or /128, which has no room for a gateway.
-pub(super) fn is_single_host(subnet: IpNet) -> bool {
+pub(super) fn is_host_prefix(subnet: IpNet) -> bool {
     subnet.prefix_len() == subnet.max_prefix_len()
 }
 
@@ -33,20 +33,21 @@ pub(super) fn check_on_link_gateway(
     gateway: IpAddr,
     findings: &mut Findings,
 ) {
-    findings.require_version(ClusterVersion::V17, block, "a gateway outside the subnet");
+    findings.require_cluster_version(ClusterVersion::V17, block, "a gateway outside the subnet");
     let node = router.node(interface.node);
     let mut others = node.into_iter().flat_map(Node::interfaces);
     let holder = others.find(|it| it.name != interface.name && it.subnet_of(gateway).is_some());
-    let reason = if let Some(reason) = unusable_reason(gateway).filter(|_| !is_link_local(gateway))
+    let reason = if let Some(reason) =
+        unusable_address_reason(gateway).filter(|_| !is_link_local(gateway))
     {
         reason.to_owned()
     } else if router.has_own_address(gateway) {
         "it is an address of this router itself".to_owned()
     } else if let Some(holder) = holder {
         format!("it is in a subnet of {}", holder.name)
-    } else if interface.is_host_type {
+    } else if interface.is_host_veth {
         format!("it is in no subnet of host interface {}", interface.name)
-    } else if !has_family(interface, gateway.is_ipv4()) {
+    } else if !has_address_family(interface, gateway.is_ipv4()) {
         format!("{} has no address of its IP version", interface.name)
     } else {
         return;
@@ -68,7 +69,7 @@ pub(super) fn interface_of_gateway<'a>(router: &Router<'a>, gateway: IpAddr) -> 
         .flat_map(|routing| routing.blocks(&STATIC_ROUTE))
         .filter(|route| route.get_if_valid(&STATIC_NEXT_HOP) == Some(gateway))
         .flat_map(|route| route.blocks(&NEXT_HOP_INTERFACE))
-        .flat_map(|hop| router.named_interface(hop, &HOP_INTERFACE_NODE, &HOP_INTERFACE));
+        .flat_map(|hop| router.named_interface(hop, &EGRESS_INTERFACE_NODE, &HOP_INTERFACE));
     let of_addresses = router.interfaces().filter(has_it);
     let all = of_addresses.chain(of_services).chain(of_routes);
     let mut names = all.map(|it| it.name);

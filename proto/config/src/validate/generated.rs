@@ -10,7 +10,7 @@ use crate::edit::{Path, PathStep};
 use crate::findings::Findings;
 use crate::schema::Item;
 use crate::schema::authority::AUTHORITY;
-use crate::schema::peer::{ADJACENCY, ADJACENCY_ADDRESS, PEER_NAME, WAYPOINT_PORTS};
+use crate::schema::peer::{ADJACENCY, ADJACENCY_ADDRESS, PEER_NAME, PEER_PATH_PORT_RANGE};
 
 /// An adjacency derived from a neighborhood.
 struct GeneratedAdjacency {
@@ -26,13 +26,13 @@ struct GeneratedAdjacency {
 impl Candidate {
     /// Returns a tree with only the generated adjacencies at or below `scope` that are not overridden.
     #[must_use]
-    pub fn generated_settings(&self, scope: &Path) -> Self {
+    pub fn generated_adjacency_config(&self, scope: &Path) -> Self {
         let mut tree = Self::default();
-        let adjacencies = self.adjacencies(scope);
+        let adjacencies = self.generated_adjacencies(scope);
         for it in adjacencies.iter().filter(|it| it.configured.is_none()) {
             if let Some(place) = it.config_paths.first() {
                 let block = tree.find_or_create(place.steps());
-                fill_adjacency(block, &it.neighborhood, &it.remote_block);
+                copy_settings_into_adjacency(block, &it.neighborhood, &it.remote_block);
             }
         }
         tree
@@ -45,7 +45,7 @@ impl Candidate {
     /// shell, it is filled with the generated values.
     pub fn make_adjacencies_explicit(&mut self, scope: &Path) -> Vec<Path> {
         let mut overridden = Vec::new();
-        for it in self.adjacencies(scope) {
+        for it in self.generated_adjacencies(scope) {
             let is_entered = |configured: &Block| {
                 configured.is_empty() && core::ptr::eq(scope.branch(), &raw const ADJACENCY)
             };
@@ -58,7 +58,7 @@ impl Candidate {
                     .any(|done: &Path| done.words().eq(place.words()));
                 let block = self.find_or_create(place.steps());
                 if block.is_empty() && !is_done {
-                    fill_adjacency(block, &it.neighborhood, &it.remote_block);
+                    copy_settings_into_adjacency(block, &it.neighborhood, &it.remote_block);
                     overridden.push(place);
                 }
             }
@@ -66,7 +66,7 @@ impl Candidate {
         overridden
     }
 
-    fn adjacencies(&self, scope: &Path) -> Vec<GeneratedAdjacency> {
+    fn generated_adjacencies(&self, scope: &Path) -> Vec<GeneratedAdjacency> {
         let config = expand::with_derived_settings(&self.config, &mut Findings::default());
         let Some(authority) = config.block(&AUTHORITY) else {
             return Vec::new();
@@ -74,7 +74,7 @@ impl Candidate {
         let (routers, mut all) = (view::router_views(authority), Vec::new());
         for router in &routers {
             for interface in router.interfaces() {
-                for path in peer::generated_paths(&routers, router, interface) {
+                for path in peer::paths_from_neighborhoods(&routers, router, interface) {
                     let is_it = |it: &&Block| {
                         it.get_if_valid(&ADJACENCY_ADDRESS) == Some(path.remote)
                             && it.leaf_values(&PEER_NAME).any(|it| it.text == path.peer)
@@ -83,17 +83,19 @@ impl Candidate {
                     let step = configured.map_or_else(
                         || PathStep {
                             branch: &ADJACENCY,
-                            suffix: None,
+                            key_suffix: None,
                             keys: vec![path.remote.to_string(), path.peer.to_owned()],
                         },
                         PathStep::for_block,
                     );
                     let halves = [interface]
                         .into_iter()
-                        .chain(router.peer_interface(interface));
+                        .chain(router.counterpart_interface(interface));
                     // A mirror inherits the override.
                     let config_paths: Vec<_> = halves
-                        .filter(|it| !(it.shared && router.is_mirror_node(it.node)))
+                        .filter(|it| {
+                            !(it.is_shared_by_vrrp && router.node_copies_peer_settings(it.node))
+                        })
                         .filter_map(|it| {
                             Some(interface_path(authority, router, it)?.with_step(step.clone()))
                         })
@@ -101,8 +103,8 @@ impl Candidate {
                     if config_paths.first().is_some_and(|it| it.is_within(scope)) {
                         all.push(GeneratedAdjacency {
                             config_paths,
-                            neighborhood: path.block.clone(),
-                            remote_block: path.remote_block.clone(),
+                            neighborhood: path.defining_block.clone(),
+                            remote_block: path.peer_port_range_block.clone(),
                             configured: configured.cloned(),
                         });
                     }
@@ -133,20 +135,20 @@ fn interface_path(
 
 /// Copies into `block` the settings that its branch shares with `model`, except the port range, which comes from the
 /// peer's `remote_block`.
-fn fill_adjacency(block: &mut Block, model: &Block, remote_block: &Block) {
+fn copy_settings_into_adjacency(block: &mut Block, model: &Block, remote_block: &Block) {
     for item in block.branch.items {
         match *item {
             Item::Leaf(leaf) => {
                 for word in model.leaf_values(leaf) {
-                    block.put(leaf, word.clone());
+                    block.add_value(leaf, word.clone());
                 }
             }
             Item::Branch(branch) => {
-                let is_far = core::ptr::eq(branch, &raw const WAYPOINT_PORTS);
+                let is_far = core::ptr::eq(branch, &raw const PEER_PATH_PORT_RANGE);
                 let model = if is_far { remote_block } else { model };
                 for inner in model.blocks(branch) {
-                    let copy = block.child_or_insert(branch, &inner.keys, None);
-                    fill_adjacency(copy, inner, remote_block);
+                    let copy = block.child_or_insert(branch, &inner.key_values, None);
+                    copy_settings_into_adjacency(copy, inner, remote_block);
                 }
             }
         }

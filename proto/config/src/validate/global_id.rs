@@ -10,25 +10,25 @@ use types::ClusterVersion;
 use super::view::{self, Device, Interface, Router};
 use crate::candidate::{Block, LocatedText};
 use crate::findings::Findings;
-use crate::schema::interface::{DEVICE_INTERFACE, GLOBAL_ID, NETWORK_INTERFACE, VLAN};
+use crate::schema::interface::{DEVICE_INTERFACE, GLOBAL_INTERFACE_ID, NETWORK_INTERFACE, VLAN};
 use crate::schema::node::NODE;
 
 /// The lowest global interface ID that is derived automatically; lower IDs are left for explicit use.
-const FIRST_DERIVED_ID: u32 = 1_024;
+const MIN_DERIVED_INTERFACE_ID: u32 = 1_024;
 
 /// Derives a global interface ID from the FNV-1a hash of the device name plus the VLAN tag, so that the VLANs of one
 /// device never collide. Members that run different builds must agree on this function.
 fn derive_global_id(device: &str, vlan: u16) -> u32 {
-    let count = 65_536 - FIRST_DERIVED_ID;
+    let count = 65_536 - MIN_DERIVED_INTERFACE_ID;
     let hash = device.bytes().fold(0x811c_9dc5_u32, |hash, byte| {
         (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193)
     });
-    FIRST_DERIVED_ID + (hash % count + u32::from(vlan)) % count
+    MIN_DERIVED_INTERFACE_ID + (hash % count + u32::from(vlan)) % count
 }
 
 /// The device name from which global IDs are derived: equal on both nodes for a shared device, and unique otherwise.
-fn global_id_seed(router: &Router<'_>, device: &Device<'_>) -> String {
-    match router.peer_device(device) {
+fn device_name_for_global_id(router: &Router<'_>, device: &Device<'_>) -> String {
+    match router.counterpart_device(device) {
         Some(other) => device.name.min(other.name).to_owned(),
         None if device.vrrp.is_some() || view::is_host(device.block) => device.name.to_owned(),
         None => format!("{} {}", device.node, device.name),
@@ -42,19 +42,23 @@ pub(super) fn assign_global_ids(router: &mut Block, findings: &mut Findings) {
         .devices()
         .map(|it| {
             let names = [it.node, it.name].map(str::to_owned);
-            (names, global_id_seed(&view, it))
+            (names, device_name_for_global_id(&view, it))
         })
         .collect();
-    for node in router.blocks_mut(&NODE) {
+    for node in router.child_blocks_mut(&NODE) {
         let name = node.key().to_owned();
-        for device in node.blocks_mut(&DEVICE_INTERFACE) {
+        for device in node.child_blocks_mut(&DEVICE_INTERFACE) {
             let seed = seeds.get(&[name.clone(), device.key().to_owned()]);
-            let interfaces = device.blocks_mut(&NETWORK_INTERFACE);
-            for interface in interfaces.filter(|it| !it.has(&GLOBAL_ID)) {
-                findings.require_version(ClusterVersion::V16, interface, "derived global-id");
+            let interfaces = device.child_blocks_mut(&NETWORK_INTERFACE);
+            for interface in interfaces.filter(|it| !it.has(&GLOBAL_INTERFACE_ID)) {
+                findings.require_cluster_version(
+                    ClusterVersion::V16,
+                    interface,
+                    "derived global-id",
+                );
                 if let Some((seed, vlan)) = seed.zip(interface.get_if_valid(&VLAN)) {
                     let (text, at) = (derive_global_id(seed, vlan).to_string(), interface.at);
-                    interface.put(&GLOBAL_ID, LocatedText { text, at });
+                    interface.add_value(&GLOBAL_INTERFACE_ID, LocatedText { text, at });
                 }
             }
         }
@@ -65,7 +69,7 @@ pub(super) fn assign_global_ids(router: &mut Block, findings: &mut Findings) {
 pub(super) fn check_global_ids(router: &Router<'_>, findings: &mut Findings) {
     let mut seen: BTreeMap<u16, (&Device<'_>, &Interface<'_>)> = BTreeMap::new();
     for device in router.devices() {
-        let other_half = router.peer_device(device);
+        let other_half = router.counterpart_device(device);
         for interface in &device.interfaces {
             let Some(giid) = interface.giid else { continue };
             let (first_device, first) = *seen.entry(giid).or_insert((device, interface));
@@ -73,15 +77,15 @@ pub(super) fn check_global_ids(router: &Router<'_>, findings: &mut Findings) {
             let same_vlan = core::ptr::eq(device, first_device) && first.vlan == interface.vlan;
             if !same_vlan && !other_half.is_some_and(|other| core::ptr::eq(other, first_device)) {
                 findings.error(interface.block.leaf_problem(
-                    &GLOBAL_ID,
+                    &GLOBAL_INTERFACE_ID,
                     format!(
                         "{} of node {} has this id{}",
                         first.name,
                         first.node,
-                        first.block.line_number_note(&GLOBAL_ID)
+                        first.block.line_number_suffix(&GLOBAL_INTERFACE_ID)
                     ),
                     format!(
-                        "give the newer interface an unused global-id below {FIRST_DERIVED_ID}"
+                        "give the newer interface an unused global-id below {MIN_DERIVED_INTERFACE_ID}"
                     ),
                 ));
             }

@@ -1,30 +1,34 @@
 //! Validates redundancy-groups: both halves of each interface are members, with consistent settings.
 
-use types::MAX_GROUPS;
+use types::MAX_REDUNDANCY_GROUPS;
 
 use super::view::{Device, Router};
 use super::{revert, tracking};
 use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::schema::Leaf;
-use crate::schema::interface::{ADVERTISEMENT_INTERVAL, PREEMPT, PRIORITY, USE_UPTIME_TIEBREAKER};
-use crate::schema::router::{MEMBER, MEMBER_DEVICE, MEMBER_NODE, REDUNDANCY_GROUP, REVERT};
+use crate::schema::interface::{
+    ADVERTISEMENT_INTERVAL, PREEMPT, USE_UPTIME_TIEBREAKER, VRRP_PRIORITY,
+};
+use crate::schema::router::{
+    MEMBER, MEMBER_DEVICE, MEMBER_NODE, REDUNDANCY_GROUP, REVERT_SETTINGS,
+};
 use crate::value::has_same_value;
 
 pub(super) fn check_groups(router: &Router<'_>, findings: &mut Findings) {
     let groups: Vec<&Block> = router.block.blocks(&REDUNDANCY_GROUP).collect();
-    check_multiple_groups(router, &groups, findings);
+    check_rules_for_several_groups(router, &groups, findings);
     let mut grouped: Vec<&Device<'_>> = Vec::new();
     for group in groups {
         let members = resolve_members(router, group, findings);
         check_device_in_one_group(&members, &grouped, findings);
-        check_peer_devices_in_group(router, group, &members, findings);
-        check_consistent_settings(&members, findings);
+        check_group_covers_both_nodes(router, group, &members, findings);
+        check_same_vrrp_settings(&members, findings);
         check_vrrp_source_address(group, &members, findings);
         let devices = members.iter().map(|(_, device)| *device);
         let listed: Vec<_> = devices.clone().collect();
-        tracking::check_tracking(router, group, &listed, findings);
-        if let Some(block) = group.block(&REVERT) {
+        tracking::check_tracked_objects(router, group, &listed, findings);
+        if let Some(block) = group.block(&REVERT_SETTINGS) {
             revert::check_revert_policy(block, devices.clone(), findings);
         }
         grouped.extend(devices);
@@ -45,14 +49,16 @@ pub(super) fn check_groups(router: &Router<'_>, findings: &mut Findings) {
     }
 }
 
-/// Checks the rules for several redundancy-groups. They may be active on different nodes, so the node that owns a
-/// session needs every interface on which its packets may arrive.
-fn check_multiple_groups(router: &Router<'_>, groups: &[&Block], findings: &mut Findings) {
+/// Checks the extra rules for a router with several redundancy-groups: at most `MAX_REDUNDANCY_GROUPS` groups, two
+/// nodes, and
+/// VRRP on every port that has an interface. The groups may be active on different nodes, so the node that owns a
+/// session needs every interface on which the session's packets may arrive.
+fn check_rules_for_several_groups(router: &Router<'_>, groups: &[&Block], findings: &mut Findings) {
     let Some(second) = groups.get(1) else {
         return;
     };
-    for group in groups.iter().skip(MAX_GROUPS) {
-        let reason = format!("a router has {MAX_GROUPS} redundancy-groups at most");
+    for group in groups.iter().skip(MAX_REDUNDANCY_GROUPS) {
+        let reason = format!("a router has {MAX_REDUNDANCY_GROUPS} redundancy-groups at most");
         let next_step = "put its members into another group: two are enough to use both nodes";
         findings.error(group.block_problem(reason, next_step));
     }
@@ -78,7 +84,7 @@ fn check_vrrp_source_address(
     findings: &mut Findings,
 ) {
     let mut devices = members.iter().map(|(_, device)| device);
-    if !members.is_empty() && devices.all(|it| it.advertising_interface().is_none()) {
+    if !members.is_empty() && devices.all(|it| it.vrrp_advertising_interface().is_none()) {
         findings.error(group.block_problem(
             "no member has a source address for VRRP advertisements",
             "give one shared address, such as the LAN's, a utility-ip-address on each node",
@@ -86,7 +92,6 @@ fn check_vrrp_source_address(
     }
 }
 
-/// Checks that no member already belongs to another group.
 fn check_device_in_one_group(
     members: &[(&Block, &Device<'_>)],
     grouped: &[&Device<'_>],
@@ -109,7 +114,7 @@ fn resolve_members<'r, 'a>(
 ) -> Vec<(&'a Block, &'r Device<'a>)> {
     let mut members = Vec::new();
     for member in group.blocks(&MEMBER) {
-        match named_device(router, member, (&MEMBER_NODE, &MEMBER_DEVICE)) {
+        match resolve_device_reference(router, member, (&MEMBER_NODE, &MEMBER_DEVICE)) {
             Ok(device) if device.vrrp.is_some() => members.push((member, device)),
             Ok(device) => findings.error(member.leaf_problem(
                 &MEMBER_DEVICE,
@@ -127,12 +132,12 @@ fn resolve_members<'r, 'a>(
     members
 }
 
-pub(super) fn named_device<'r, 'a>(
+pub(super) fn resolve_device_reference<'r, 'a>(
     router: &'r Router<'a>,
     block: &Block,
     (node, device): (&'static Leaf, &'static Leaf),
 ) -> Result<&'r Device<'a>, crate::Problem> {
-    let node = router.named_node(block, node)?;
+    let node = router.resolve_node_reference(block, node)?;
     let name = block.first_value(device);
     name.and_then(|name| node.device(&name.text))
         .ok_or_else(|| {
@@ -142,14 +147,14 @@ pub(super) fn named_device<'r, 'a>(
 }
 
 /// Checks that each member's counterpart on the other node is also in the group.
-fn check_peer_devices_in_group(
+fn check_group_covers_both_nodes(
     router: &Router<'_>,
     group: &Block,
     members: &[(&Block, &Device<'_>)],
     findings: &mut Findings,
 ) {
     for (member, device) in members {
-        let Some(half) = router.peer_device(device) else {
+        let Some(half) = router.counterpart_device(device) else {
             continue; // Reported with the pair, or the only node.
         };
         if !members.iter().any(|(_, it)| it.is_same_device(half)) {
@@ -164,27 +169,27 @@ fn check_peer_devices_in_group(
 }
 
 /// Checks that a node's members have the same VRRP election settings, so that they fail over together.
-fn check_consistent_settings(members: &[(&Block, &Device<'_>)], findings: &mut Findings) {
+fn check_same_vrrp_settings(members: &[(&Block, &Device<'_>)], findings: &mut Findings) {
     for (index, (_, device)) in members.iter().enumerate() {
         let earlier = members.get(..index).unwrap_or_default();
         let on_node = earlier.iter().find(|(_, other)| other.node == device.node);
         if let Some((_, other)) = on_node {
-            check_same_vrrp_value(&PRIORITY, other, device, findings);
+            check_same_vrrp_value(&VRRP_PRIORITY, other, device, findings);
             check_same_vrrp_value(&PREEMPT, other, device, findings);
             check_same_vrrp_value(&USE_UPTIME_TIEBREAKER, other, device, findings);
-            compare_intervals(other, device, findings);
+            warn_if_vrrp_intervals_differ(other, device, findings);
         }
     }
 }
 
 /// Warns if two members of a redundancy-group have different advertisement intervals. This is not an error, because
 /// earlier releases accepted it and ignored one value.
-fn compare_intervals(first: &Device<'_>, device: &Device<'_>, findings: &mut Findings) {
+fn warn_if_vrrp_intervals_differ(first: &Device<'_>, device: &Device<'_>, findings: &mut Findings) {
     if let (Some(first_vrrp), Some(vrrp)) = (first.vrrp, device.vrrp)
         && !has_same_value(first_vrrp, vrrp, &ADVERTISEMENT_INTERVAL)
-        && (vrrp.has(&ADVERTISEMENT_INTERVAL) || device.advertising_interface().is_some())
+        && (vrrp.has(&ADVERTISEMENT_INTERVAL) || device.vrrp_advertising_interface().is_some())
     {
-        findings.warning(vrrp.leaf_problem(
+        findings.add_warning(vrrp.leaf_problem(
             &ADVERTISEMENT_INTERVAL,
             format!(
                 "{} of the same group and node has a different value, which applies to both",

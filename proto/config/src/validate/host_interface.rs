@@ -4,14 +4,14 @@ use types::ClusterVersion;
 
 use super::view::{Device, Router, is_host};
 use crate::findings::Findings;
-use crate::schema::interface::{DEVICE_INTERFACE, GATEWAY, INTERFACE_NAME, VLAN};
+use crate::schema::interface::{DEVICE_INTERFACE, GATEWAY, LINUX_DEVICE_NAME, VLAN};
 
 pub(super) fn check_host_interfaces(router: &Router<'_>, findings: &mut Findings) {
     // Older builds refuse the type on a disabled device too.
     let nodes = router.nodes.iter();
     let blocks = nodes.flat_map(|it| it.block.blocks(&DEVICE_INTERFACE));
     for block in blocks.filter(|it| is_host(it)) {
-        findings.require_version(ClusterVersion::V16, block, "type host");
+        findings.require_cluster_version(ClusterVersion::V16, block, "type host");
     }
     for device in router.devices().filter(|it| is_host(it.block)) {
         check_device(device, findings);
@@ -25,14 +25,14 @@ fn check_device(device: &Device<'_>, findings: &mut Findings) {
     }
     let name: String = device
         .block
-        .get_if_valid(&INTERFACE_NAME)
+        .get_if_valid(&LINUX_DEVICE_NAME)
         .unwrap_or_default();
     if name.starts_with("tandem-")
         || name.contains('%')
         || ["all", "default", "lo"].contains(&name.as_str())
     {
         findings.error(device.block.leaf_problem(
-            &INTERFACE_NAME,
+            &LINUX_DEVICE_NAME,
             "Tandem or Linux reserves this name",
             "use a name such as host0",
         ));

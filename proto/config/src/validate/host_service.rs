@@ -11,8 +11,8 @@ use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::keyword;
 use crate::schema::api::API_ADDRESS;
-use crate::schema::authority::{PROTOCOL, TENANT, TRANSPORT};
-use crate::schema::host_service::{ADDRESS_HOST_SERVICE, HOST_SERVICE, HOST_SERVICE_ENABLED};
+use crate::schema::authority::{PROTOCOL, PROTOCOL_AND_PORTS, TENANT};
+use crate::schema::host_service::{HOST_SERVICE, HOST_SERVICE_ENABLED, PER_ADDRESS_HOST_SERVICE};
 use crate::schema::interface::{ADDRESS, IP_ADDRESS};
 use crate::valid::{HostService, HostServiceType, TransportProtocol};
 
@@ -22,7 +22,7 @@ pub(super) fn host_service_entries(
 ) -> impl Iterator<Item = (Option<IpAddr>, &Block)> {
     let of_addresses = interface.blocks(&ADDRESS).flat_map(|address| {
         address
-            .blocks(&ADDRESS_HOST_SERVICE)
+            .blocks(&PER_ADDRESS_HOST_SERVICE)
             .map(|entry| (address.get_if_valid(&IP_ADDRESS), entry))
     });
     of_addresses.chain(interface.blocks(&HOST_SERVICE).map(|entry| (None, entry)))
@@ -36,7 +36,7 @@ fn node_host_services<'a>(node: &Node<'a>) -> impl Iterator<Item = &'a Block> {
 pub(super) fn check_host_services(authority: &Block, router: &Router<'_>, findings: &mut Findings) {
     let tenants: BTreeSet<&str> = authority.blocks(&TENANT).map(Block::key).collect();
     for node in &router.nodes {
-        check_internal_prefixes(node, findings);
+        check_reserved_prefix_overlap(node, findings);
         for entry in node_host_services(node) {
             let Some(kind) = keyword::parse_keyword(entry.key()) else {
                 continue;
@@ -49,7 +49,7 @@ pub(super) fn check_host_services(authority: &Block, router: &Router<'_>, findin
             if !is_open {
                 let reason = "no access-policy allows any source, so the service is closed";
                 let next_step = "add an access-policy with a tenant or prefix";
-                findings.warning(entry.block_problem(reason, next_step));
+                findings.add_warning(entry.block_problem(reason, next_step));
             }
             if kind == HostServiceType::Web && !node.block.has(&API_ADDRESS) {
                 let reason = format!(
@@ -66,12 +66,12 @@ pub(super) fn check_host_services(authority: &Block, router: &Router<'_>, findin
 fn check_ports(entry: &Block, kind: HostServiceType, findings: &mut Findings) {
     check_transports(entry, findings);
     let is_custom = kind == HostServiceType::Custom;
-    if is_custom && entry.block(&TRANSPORT).is_none() {
+    if is_custom && entry.block(&PROTOCOL_AND_PORTS).is_none() {
         let reason = "it has no transport";
         let next_step = "add transport tcp or udp with a port-range";
         findings.error(entry.block_problem(reason, next_step));
     }
-    for transport in entry.blocks(&TRANSPORT) {
+    for transport in entry.blocks(&PROTOCOL_AND_PORTS) {
         if !is_custom {
             let reason = format!("the ports of {} are fixed", entry.key());
             let next_step = "use host-service custom for other ports";
@@ -84,7 +84,7 @@ fn check_ports(entry: &Block, kind: HostServiceType, findings: &mut Findings) {
     }
 }
 
-fn check_internal_prefixes(node: &Node<'_>, findings: &mut Findings) {
+fn check_reserved_prefix_overlap(node: &Node<'_>, findings: &mut Findings) {
     let is_known = |it: &Block| keyword::parse_keyword::<HostServiceType>(it.key()).is_some();
     if !node_host_services(node).any(is_known) {
         return;

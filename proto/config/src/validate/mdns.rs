@@ -17,14 +17,14 @@ pub(super) fn check_mdns_relay(router: &Router<'_>, findings: &mut Findings) {
             if block.has(&MDNS_RELAY) && block.is_true(&SOURCE_NAT) {
                 let reason = "the interface is an uplink, so the provider's network would see your hosts and services";
                 let next_step = "relay mDNS only between your own networks";
-                findings.warning(block.leaf_problem(&MDNS_RELAY, reason, next_step));
+                findings.add_warning(block.leaf_problem(&MDNS_RELAY, reason, next_step));
             }
         }
         for (group, blocks) in members {
             if let [only] = blocks[..] {
                 let reason = format!("no other interface has mdns-relay {group}");
                 let next_step = "set it on each interface whose hosts should find each other";
-                findings.warning(only.leaf_problem(&MDNS_RELAY, reason, next_step));
+                findings.add_warning(only.leaf_problem(&MDNS_RELAY, reason, next_step));
             }
         }
     }

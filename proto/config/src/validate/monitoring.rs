@@ -2,24 +2,24 @@
 
 use core::time::Duration;
 
-use types::retention::{MAX_POINTS, Tier, format_duration};
+use types::retention::{MAX_POINTS_PER_SERIES, Tier, format_duration};
 use types::stat::Metric;
 
 use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::schema::Leaf;
 use crate::schema::alarm::{
-    CATEGORY, CLEAR_THRESHOLD, MESSAGE_REGEX, NODE_NAME, NODE_NAME_REGEX, ROUTER_NAME,
-    ROUTER_NAME_REGEX, SEVERITY, SHELF, SHELVING, THREAD_THRESHOLD, THRESHOLD_PROFILE,
-    TRIGGER_THRESHOLD,
+    ALARM_SUPPRESSION, ALARM_SUPPRESSION_RULE, BUSIEST_THREAD_CPU_THRESHOLD, CATEGORY,
+    CLEAR_THRESHOLD, MESSAGE_REGEX, NODE_NAME, NODE_NAME_REGEX, OVERLOAD_ALARM_THRESHOLDS,
+    ROUTER_NAME, ROUTER_NAME_REGEX, SEVERITY, TRIGGER_THRESHOLD,
 };
 use crate::schema::metrics::{
-    FILTER, FILTER_LABEL, METRIC, METRIC_ID, METRICS, METRICS_PROFILE, PROFILE, PROFILE_NAME,
-    PROFILE_RETENTION, RETENTION, RETENTION_TIERS, SYSTEM, TIER_ENABLED,
+    FILTER_LABEL, METRIC, METRIC_ID, METRICS, METRICS_PROFILE, PROFILE, PROFILE_NAME,
+    PROFILE_RETENTION_TIER, RETENTION, RETENTION_TIERS, SERIES_LABEL_FILTER, SYSTEM, TIER_ENABLED,
 };
 
 /// The minimum number of points in a retention tier.
-const MIN_POINTS_PER_TIER: u64 = 12;
+const MIN_SAMPLES_PER_RETENTION_TIER: u64 = 12;
 /// The maximum sampling interval of the short tier.
 const MAX_SAMPLE_INTERVAL: Duration = Duration::from_mins(1);
 
@@ -30,12 +30,12 @@ pub(super) fn check_authority(authority: &Block, findings: &mut Findings) {
                 profile.block_problem("it has no metric", "add one that 'tandem show stats' lists"),
             );
         }
-        for filter in profile.blocks(&FILTER) {
+        for filter in profile.blocks(&SERIES_LABEL_FILTER) {
             let mut metrics = profile
                 .blocks(&METRIC)
                 .filter_map(|it| it.get_if_valid::<Metric>(&METRIC_ID));
             if let Some(metric) =
-                metrics.find(|it| !it.family.info().labels.contains(&filter.key()))
+                metrics.find(|it| !it.family.info().label_names.contains(&filter.key()))
             {
                 let reason = format!(
                     "{} has no such label, so nothing of it would be kept",
@@ -46,7 +46,10 @@ pub(super) fn check_authority(authority: &Block, findings: &mut Findings) {
             }
         }
     }
-    for shelf in authority.child_or_self(&SHELVING).blocks(&SHELF) {
+    for shelf in authority
+        .child_or_self(&ALARM_SUPPRESSION)
+        .blocks(&ALARM_SUPPRESSION_RULE)
+    {
         let criteria = [
             &CATEGORY,
             &SEVERITY,
@@ -65,8 +68,8 @@ pub(super) fn check_authority(authority: &Block, findings: &mut Findings) {
 }
 
 pub(super) fn check_router(authority: &Block, router: &Block, findings: &mut Findings) {
-    let profile = router.child_or_self(&THRESHOLD_PROFILE);
-    for leaf in [&TRIGGER_THRESHOLD, &THREAD_THRESHOLD] {
+    let profile = router.child_or_self(&OVERLOAD_ALARM_THRESHOLDS);
+    for leaf in [&TRIGGER_THRESHOLD, &BUSIEST_THREAD_CPU_THRESHOLD] {
         if let Some(trigger) = profile.get_if_valid::<u8>(leaf)
             && let Some(clear) = profile.get_if_valid::<u8>(&CLEAR_THRESHOLD)
             && clear >= trigger
@@ -78,16 +81,16 @@ pub(super) fn check_router(authority: &Block, router: &Block, findings: &mut Fin
         }
     }
     let metrics = router.child_or_self(&SYSTEM).child_or_self(&METRICS);
-    let coarsest = check_tiers(metrics.child_or_self(&RETENTION), findings);
+    let coarsest = check_retention_tiers(metrics.child_or_self(&RETENTION), findings);
     for used in metrics.blocks(&PROFILE) {
         let names = || authority.blocks(&METRICS_PROFILE).map(Block::key);
         if !names().any(|name| name == used.key()) {
             findings.error(used.unknown_reference(&PROFILE_NAME, "metrics-profile", names()));
         }
-        if used.get_if_valid(&PROFILE_RETENTION) > coarsest {
+        if used.get_if_valid(&PROFILE_RETENTION_TIER) > coarsest {
             let reason = "that tier is not enabled, or a finer one is not";
             let next_step = "enable it, or name a finer one";
-            findings.warning(used.leaf_problem(&PROFILE_RETENTION, reason, next_step));
+            findings.add_warning(used.leaf_problem(&PROFILE_RETENTION_TIER, reason, next_step));
         }
     }
 }
@@ -102,7 +105,7 @@ struct TierSettings<'a> {
 }
 
 /// Checks the enabled retention tiers, and returns the coarsest one.
-fn check_tiers(retention: &Block, findings: &mut Findings) -> Option<Tier> {
+fn check_retention_tiers(retention: &Block, findings: &mut Findings) -> Option<Tier> {
     let mut finer = None;
     for (tier, branch, interval, duration) in RETENTION_TIERS {
         let block = retention.child_or_self(branch);
@@ -133,13 +136,13 @@ impl TierSettings<'_> {
             findings.error(self.block.leaf_problem(self.interval.0, reason, next_step));
         }
         let points = self.duration.1.as_secs() / step.as_secs();
-        if !(MIN_POINTS_PER_TIER..=MAX_POINTS).contains(&points) {
+        if !(MIN_SAMPLES_PER_RETENTION_TIER..=MAX_POINTS_PER_SERIES).contains(&points) {
             let reason = format!(
                 "the {name} tier would have {points} points of {}",
                 format_duration(step)
             );
             let next_step = format!(
-                "choose interval and duration for {MIN_POINTS_PER_TIER} to {MAX_POINTS} points"
+                "choose interval and duration for {MIN_SAMPLES_PER_RETENTION_TIER} to {MAX_POINTS_PER_SERIES} points"
             );
             findings.error(self.block.leaf_problem(self.duration.0, reason, next_step));
         }

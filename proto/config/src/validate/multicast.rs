@@ -9,17 +9,19 @@ use super::view::{Interface, Router};
 use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::schema::authority::{
-    ACCESS_POLICY, ACCESS_SOURCE, PERMISSION, SERVICE, SERVICE_ADDRESS, SERVICE_ENABLED,
-    SERVICE_SCOPE, TENANT,
+    ACCESS_POLICY, ACCESS_SOURCE, ALLOW_OR_DENY, SERVICE, SERVICE_ADDRESS, SERVICE_DEFAULT_ACCESS,
+    SERVICE_ENABLED, TENANT,
 };
 use crate::schema::multicast::{
-    GROUP_RANGE, IGMP, IGMP_INTERFACE, MLD, MLD_INTERFACE, PIM, PIM_INTERFACE, RENDEZVOUS_POINT,
-    RP_ADDRESS, SENDER_POLICY, SSM_RANGE, UPSTREAM,
+    GROUP_RANGE, IGMP, IGMP_INTERFACE, MLD, MLD_INTERFACE, PIM, PIM_INTERFACE, PROXY_UPSTREAM,
+    RENDEZVOUS_POINT, RP_ADDRESS, SENDER_ACCESS_POLICY, SSM_RANGE,
 };
 use crate::schema::router::{HOP_INTERFACE, MEMBER, MEMBER_DEVICE, MEMBER_NODE, REDUNDANCY_GROUP};
-use crate::schema::routing::{HOP_INTERFACE_NODE, ROUTER_ID, ROUTING};
+use crate::schema::routing::{EGRESS_INTERFACE_NODE, ROUTER_ID, ROUTING};
 use crate::text::parse_prefix;
-use crate::valid::{Permission, RoutingPlacement, Scope, Source, is_multicast_prefix};
+use crate::valid::{
+    AccessSource, DefaultAccess, Permission, RoutingPlacement, is_multicast_prefix,
+};
 
 /// The maximum number of PIM interfaces: Linux has 32 multicast interfaces, and pimd uses one for Register messages.
 const MAX_PIM_INTERFACES: usize = 31;
@@ -31,7 +33,7 @@ type InterfaceEntry<'a> = (&'a Block, &'a Interface<'a>);
 pub(super) fn is_multicast_service(router: &Router<'_>, service: &Block) -> bool {
     has_multicast_routing(router)
         && service.has(&SERVICE_ADDRESS)
-        && group_ranges(service).count() == service.leaf_values(&SERVICE_ADDRESS).count()
+        && multicast_prefixes(service).count() == service.leaf_values(&SERVICE_ADDRESS).count()
 }
 
 fn has_multicast_routing(router: &Router<'_>) -> bool {
@@ -40,7 +42,7 @@ fn has_multicast_routing(router: &Router<'_>) -> bool {
         .any(|it| router.block.child_or_self(&ROUTING).block(it).is_some())
 }
 
-fn group_ranges(service: &Block) -> impl Iterator<Item = IpNet> {
+fn multicast_prefixes(service: &Block) -> impl Iterator<Item = IpNet> {
     let prefixes = service
         .value_texts(&SERVICE_ADDRESS)
         .filter_map(parse_prefix);
@@ -50,16 +52,16 @@ fn group_ranges(service: &Block) -> impl Iterator<Item = IpNet> {
 pub(super) fn check_multicast(authority: &Block, routers: &[Router<'_>], findings: &mut Findings) {
     let tenants: BTreeSet<&str> = authority.blocks(&TENANT).map(Block::key).collect();
     for service in authority.blocks(&SERVICE) {
-        for rule in service.blocks(&SENDER_POLICY) {
+        for rule in service.blocks(&SENDER_ACCESS_POLICY) {
             let tenant = rule
-                .get_if_valid::<Source>(&ACCESS_SOURCE)
+                .get_if_valid::<AccessSource>(&ACCESS_SOURCE)
                 .and_then(|it| it.tenant);
             if tenant.is_some_and(|it| !tenants.contains(it.as_str())) {
-                findings.error_lazy(|| {
+                findings.add_error_with(|| {
                     rule.unknown_reference(&ACCESS_SOURCE, "tenant", tenants.iter().copied())
                 });
             }
-            if group_ranges(service).next().is_none() {
+            if multicast_prefixes(service).next().is_none() {
                 let reason = "the service has no multicast address";
                 let next_step = "add a prefix within 224.0.0.0/4 or ff00::/8, or use access-policy";
                 findings.error(rule.block_problem(reason, next_step));
@@ -78,8 +80,8 @@ fn check_services(authority: &Block, findings: &mut Findings) {
     let mut taken = BTreeMap::new();
     let services = authority.blocks(&SERVICE);
     let enabled = services.filter(|it| it.is_true(&SERVICE_ENABLED));
-    for service in enabled.filter(|it| group_ranges(it).next().is_some()) {
-        for range in group_ranges(service) {
+    for service in enabled.filter(|it| multicast_prefixes(it).next().is_some()) {
+        for range in multicast_prefixes(service) {
             let other = taken.insert(range, service.key());
             if let Some(other) = other.filter(|it| *it != service.key()) {
                 let reason = format!(
@@ -89,18 +91,18 @@ fn check_services(authority: &Block, findings: &mut Findings) {
                 findings.error(service.block_problem(reason, next_step));
             }
         }
-        if service.get_if_valid(&SERVICE_SCOPE) == Some(Scope::Private)
+        if service.get_if_valid(&SERVICE_DEFAULT_ACCESS) == Some(DefaultAccess::Private)
             && !service
-                .blocks(&SENDER_POLICY)
-                .any(|it| it.get_if_valid(&PERMISSION) == Some(Permission::Allow))
+                .blocks(&SENDER_ACCESS_POLICY)
+                .any(|it| it.get_if_valid(&ALLOW_OR_DENY) == Some(Permission::Allow))
         {
             let reason = "it is private and allows no multicast sender";
             let next_step = "add a multicast-sender-policy";
-            findings.warning(service.block_problem(reason, next_step));
+            findings.add_warning(service.block_problem(reason, next_step));
         }
         for rule in service.blocks(&ACCESS_POLICY) {
             if let Some(IpNet::V6(prefix)) = rule
-                .get_if_valid::<Source>(&ACCESS_SOURCE)
+                .get_if_valid::<AccessSource>(&ACCESS_SOURCE)
                 .and_then(|it| it.prefix)
                 && prefix.prefix_len() > 0
                 && !prefix.addr().is_unicast_link_local()
@@ -108,7 +110,7 @@ fn check_services(authority: &Block, findings: &mut Findings) {
                 let reason =
                     "it matches no receiver, because MLD reports come from link-local addresses";
                 let next_step = "name the tenant of the receivers' interface";
-                findings.warning(rule.block_problem(reason, next_step));
+                findings.add_warning(rule.block_problem(reason, next_step));
             }
         }
     }
@@ -130,8 +132,12 @@ fn check_router(router: &Router<'_>, findings: &mut Findings) {
     });
     check_upstreams(router, &igmp, findings);
     check_upstreams(router, &mld, findings);
-    for (entry, interface) in igmp.iter().filter(|(it, _)| !is_upstream(it)).chain(&pim) {
-        if !interface.has_address(true) {
+    for (entry, interface) in igmp
+        .iter()
+        .filter(|(it, _)| !is_proxy_upstream(it))
+        .chain(&pim)
+    {
+        if !interface.has_static_address_of_family(true) {
             let reason = "the interface has no static IPv4 address";
             let next_step = "add an address to the network-interface";
             findings.error(entry.block_problem(reason, next_step));
@@ -146,10 +152,10 @@ fn check_router(router: &Router<'_>, findings: &mut Findings) {
         findings.error(block.block_problem(reason, next_step));
     }
     for (entry, interface) in &igmp {
-        if is_upstream(entry) {
+        if is_proxy_upstream(entry) {
             let reason = "the IGMP proxy cannot be combined with PIM";
             let next_step = "remove this entry, or pim";
-            findings.error(entry.leaf_problem(&UPSTREAM, reason, next_step));
+            findings.error(entry.leaf_problem(&PROXY_UPSTREAM, reason, next_step));
         } else if !pim.iter().any(|(_, it)| it.giid == interface.giid) {
             let reason = "it is not a PIM interface, so it would get no routes";
             let next_step = "add it under pim, with passive true if it has no other router";
@@ -157,7 +163,7 @@ fn check_router(router: &Router<'_>, findings: &mut Findings) {
         }
     }
     check_pim_interfaces(router, block, &pim, findings);
-    check_pim_ranges(block, findings);
+    check_rp_and_ssm_ranges(block, findings);
 }
 
 fn resolve_interfaces<'a>(
@@ -167,7 +173,7 @@ fn resolve_interfaces<'a>(
 ) -> Vec<InterfaceEntry<'a>> {
     let (mut entries, mut seen) = (Vec::new(), BTreeSet::new());
     for entry in blocks {
-        match router.named_interface(entry, &HOP_INTERFACE_NODE, &HOP_INTERFACE) {
+        match router.named_interface(entry, &EGRESS_INTERFACE_NODE, &HOP_INTERFACE) {
             Ok(interface) if seen.insert(interface.giid) => entries.push((entry, interface)),
             Ok(_) => findings.error(entry.block_problem(
                 "the other node's half of this interface is listed already",
@@ -179,8 +185,8 @@ fn resolve_interfaces<'a>(
     entries
 }
 
-fn is_upstream(entry: &Block) -> bool {
-    entry.is_true(&UPSTREAM)
+fn is_proxy_upstream(entry: &Block) -> bool {
+    entry.is_true(&PROXY_UPSTREAM)
 }
 
 fn check_upstreams(router: &Router<'_>, entries: &[InterfaceEntry<'_>], findings: &mut Findings) {
@@ -188,14 +194,14 @@ fn check_upstreams(router: &Router<'_>, entries: &[InterfaceEntry<'_>], findings
         entries
             .iter()
             .filter(|(entry, interface)| {
-                is_upstream(entry) && node.interfaces().any(|it| it.giid == interface.giid)
+                is_proxy_upstream(entry) && node.interfaces().any(|it| it.giid == interface.giid)
             })
             .nth(1)
     });
     if let Some((entry, _)) = second {
         let reason = "a node can have only one upstream interface";
         let next_step = "keep one, or use PIM";
-        findings.error(entry.leaf_problem(&UPSTREAM, reason, next_step));
+        findings.error(entry.leaf_problem(&PROXY_UPSTREAM, reason, next_step));
     }
 }
 
@@ -205,7 +211,7 @@ fn check_pim_interfaces(
     entries: &[InterfaceEntry<'_>],
     findings: &mut Findings,
 ) {
-    if router.routing_placement() == Some(RoutingPlacement::Both) {
+    if router.routing_daemon_placement() == Some(RoutingPlacement::Both) {
         let reason = "PIM runs only on the active node";
         findings.error(pim.block_problem(reason, "set ha routing prefer active"));
     }
@@ -231,7 +237,7 @@ fn check_pim_interfaces(
     }
 }
 
-fn check_pim_ranges(pim: &Block, findings: &mut Findings) {
+fn check_rp_and_ssm_ranges(pim: &Block, findings: &mut Findings) {
     for entry in pim.blocks(&RENDEZVOUS_POINT).chain(pim.blocks(&SSM_RANGE)) {
         let range = entry.get_if_valid::<IpNet>(&GROUP_RANGE);
         if range.is_some_and(|it| it.addr().is_ipv6() || !is_multicast_prefix(&it)) {

@@ -12,14 +12,14 @@ use crate::findings::Findings;
 use crate::schema::authority::TENANT;
 use crate::schema::interface::SOURCE_NAT;
 use crate::schema::nat::{
-    ADDRESS_POOL, BIDIRECTIONAL_NAT, BIDIRECTIONAL_NAT_EGRESS, EGRESS_POOL, LOCAL_IP, NAT_POOL,
-    NEXT_HOP_NAT_POOL, POOL_PREFIX, POOL_TENANT, POOL_TYPE, REMOTE_IP,
+    ADDRESS_POOL, BIDIRECTIONAL_NAT, BIDIRECTIONAL_NAT_EGRESS, EGRESS_NAT_POOL, INTERNAL_PREFIX,
+    NAT_POOL, NEXT_HOP_NAT_POOL, POOL_PORT_ALLOCATION, POOL_PREFIX, POOL_TENANT, PUBLIC_PREFIX,
 };
 use crate::schema::router::{GATEWAY_IP, NEXT_HOP, SERVICE_ROUTE};
-use crate::valid::PoolType;
+use crate::valid::PoolPortAllocation;
 
 /// The maximum number of addresses in a router's dynamic NAT pools; each has its own port blocks in the control group.
-const MAX_DYNAMIC_ADDRESSES: u64 = 256;
+const MAX_DYNAMIC_POOL_ADDRESSES: u64 = 256;
 
 /// The disjoint prefixes that NAT rules use, by first address, each with its configuration entry.
 #[derive(Clone, Default)]
@@ -32,7 +32,7 @@ impl<'a> NatPrefixes<'a> {
     }
 
     /// Adds `prefix`, or reports that it is not unicast or overlaps another one.
-    fn insert_checked(&mut self, prefix: IpNet, block: &'a Block, findings: &mut Findings) {
+    fn insert_or_report(&mut self, prefix: IpNet, block: &'a Block, findings: &mut Findings) {
         if !is_unicast(prefix) {
             let reason = format!("{prefix} is not routable unicast");
             let next_step = "type addresses that hosts can have";
@@ -54,21 +54,22 @@ pub(super) fn check_nat<'a>(
     findings: &mut Findings,
 ) -> NatPrefixes<'a> {
     let (mut pooled, mut dynamic) = (NatPrefixes::default(), 0_u64);
-    let taken = taken_addresses(router);
+    let taken = addresses_in_use(router);
     for pool in router.block.blocks(&NAT_POOL) {
         check_pool_tenants(authority, pool, findings);
         for entry in pool.blocks(&ADDRESS_POOL) {
             let Some(prefix) = entry.get_if_valid::<IpNet>(&POOL_PREFIX) else {
                 continue;
             };
-            let is_dynamic = entry.get_if_valid(&POOL_TYPE) == Some(PoolType::Dynamic);
-            pooled.insert_checked(prefix, entry, findings);
+            let is_dynamic =
+                entry.get_if_valid(&POOL_PORT_ALLOCATION) == Some(PoolPortAllocation::Dynamic);
+            pooled.insert_or_report(prefix, entry, findings);
             check_prefix_is_free(&taken, (prefix, entry), is_dynamic, findings);
             if is_dynamic {
                 dynamic += 1 << (prefix.max_prefix_len() - prefix.prefix_len()).min(16);
-                if dynamic > MAX_DYNAMIC_ADDRESSES {
+                if dynamic > MAX_DYNAMIC_POOL_ADDRESSES {
                     let reason = format!(
-                        "dynamic pools have more than {MAX_DYNAMIC_ADDRESSES} addresses in all"
+                        "dynamic pools have more than {MAX_DYNAMIC_POOL_ADDRESSES} addresses in all"
                     );
                     let next_step = "type a longer prefix, or set pool-type static";
                     findings.error(entry.block_problem(reason, next_step));
@@ -83,12 +84,12 @@ pub(super) fn check_nat<'a>(
         let interfaces = node.interfaces();
         for block in interfaces.flat_map(|it| it.block.blocks(&BIDIRECTIONAL_NAT)) {
             if let Some((local, remote)) = block
-                .get_if_valid(&LOCAL_IP)
-                .zip(block.get_if_valid(&REMOTE_IP))
+                .get_if_valid(&INTERNAL_PREFIX)
+                .zip(block.get_if_valid(&PUBLIC_PREFIX))
             {
                 check_bidirectional_nat(node, block, [local, remote], findings);
-                claimed.insert_checked(local, block, findings);
-                claimed.insert_checked(remote, block, findings);
+                claimed.insert_or_report(local, block, findings);
+                claimed.insert_or_report(remote, block, findings);
                 check_prefix_is_free(&taken, (remote, block), false, findings);
                 public.0.insert(remote.network(), (remote, block));
             }
@@ -97,7 +98,8 @@ pub(super) fn check_nat<'a>(
     public
 }
 
-/// Whether the first and the last address of `prefix` can belong to hosts beyond a router.
+/// Whether the first and the last address of `prefix` are routable unicast addresses: not loopback, link-local,
+/// multicast, unspecified or IPv4-mapped.
 pub(super) fn is_unicast(prefix: IpNet) -> bool {
     [prefix.network(), prefix.broadcast()].iter().all(|ip| {
         !ip.is_loopback()
@@ -133,10 +135,10 @@ impl AddressPurpose {
     }
 }
 
-pub(super) type TakenAddresses<'a> = BTreeMap<IpAddr, (AddressPurpose, &'a Block)>;
+pub(super) type AddressesInUse<'a> = BTreeMap<IpAddr, (AddressPurpose, &'a Block)>;
 
-pub(super) fn taken_addresses<'a>(router: &Router<'a>) -> TakenAddresses<'a> {
-    let mut taken: TakenAddresses<'a> = next_hops(router)
+pub(super) fn addresses_in_use<'a>(router: &Router<'a>) -> AddressesInUse<'a> {
+    let mut taken: AddressesInUse<'a> = next_hops(router)
         .filter_map(|hop| {
             Some((
                 hop.get_if_valid(&GATEWAY_IP)?,
@@ -152,7 +154,7 @@ pub(super) fn taken_addresses<'a>(router: &Router<'a>) -> TakenAddresses<'a> {
         for (ip, usage) in [
             (address.gateway, AddressPurpose::Gateway),
             (broadcast, AddressPurpose::Broadcast),
-            (address.utility, AddressPurpose::Utility),
+            (address.per_node_ip, AddressPurpose::Utility),
             (address.ip, AddressPurpose::Interface),
         ] {
             taken.extend(ip.map(|ip| (ip, (usage, address.block))));
@@ -169,7 +171,7 @@ fn next_hops<'a>(router: &Router<'a>) -> impl Iterator<Item = &'a Block> {
 /// Checks that a NAT `prefix` contains no interface, utility, gateway or broadcast address. A dynamic pool may include
 /// an interface address.
 fn check_prefix_is_free(
-    taken: &TakenAddresses<'_>,
+    taken: &AddressesInUse<'_>,
     (prefix, block): (IpNet, &Block),
     is_dynamic: bool,
     findings: &mut Findings,
@@ -206,11 +208,11 @@ fn check_bidirectional_nat(
     if local.hostmask() != remote.hostmask() {
         let reason = format!("it differs from {local} in length or address family");
         let next_step = "type two prefixes of the same size";
-        findings.error(block.leaf_problem(&REMOTE_IP, reason, next_step));
+        findings.error(block.leaf_problem(&PUBLIC_PREFIX, reason, next_step));
     }
     let mut egress = block.value_texts(&BIDIRECTIONAL_NAT_EGRESS);
     if egress.any(|it| node.interface(it).is_none()) {
-        findings.error_lazy(|| {
+        findings.add_error_with(|| {
             let known = node.interfaces().map(|it| it.name);
             block.unknown_reference(&BIDIRECTIONAL_NAT_EGRESS, "network-interface", known)
         });
@@ -245,11 +247,11 @@ fn check_pool_tenants(authority: &Block, pool: &Block, findings: &mut Findings) 
 
 fn check_pool_references(router: &Router<'_>, findings: &mut Findings) {
     let mut used = BTreeSet::new();
-    let interfaces = router.interfaces().map(|it| (it.block, &EGRESS_POOL));
+    let interfaces = router.interfaces().map(|it| (it.block, &EGRESS_NAT_POOL));
     for (block, leaf) in interfaces.chain(next_hops(router).map(|it| (it, &NEXT_HOP_NAT_POOL))) {
         references::check_reference(block, leaf, (router.block, &NAT_POOL), findings);
         used.extend(block.value_texts(leaf));
-        if block.has(&EGRESS_POOL) && block.is_true(&SOURCE_NAT) {
+        if block.has(&EGRESS_NAT_POOL) && block.is_true(&SOURCE_NAT) {
             findings.error(block.leaf_problem(
                 leaf,
                 "the interface has source-nat already",
@@ -261,6 +263,6 @@ fn check_pool_references(router: &Router<'_>, findings: &mut Findings) {
     for pool in pools.filter(|it| !used.contains(it.key())) {
         let reason = "it has no effect: no network-interface or next-hop names it";
         let next_step = "name it in egress-source-nat-pool or source-nat-pool, or remove it";
-        findings.warning(pool.block_problem(reason, next_step));
+        findings.add_warning(pool.block_problem(reason, next_step));
     }
 }

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-use super::nat::{AddressPurpose, TakenAddresses, is_unicast, taken_addresses};
+use super::nat::{AddressPurpose, AddressesInUse, addresses_in_use, is_unicast};
 use super::references::describe_entry;
 use super::view::{Interface, Router};
 use crate::candidate::Block;
@@ -14,10 +14,10 @@ use crate::schema::firewall::{
 };
 use crate::schema::interface::SOURCE_NAT;
 use crate::schema::nat::{
-    ADDRESS_POOL, EGRESS_POOL, MAX_NAT_RULES, NAT_ACTION, NAT_POOL, NAT_RULE, POOL_PREFIX,
-    POOL_TYPE, PORT_MODE, TO_ADDRESS, TO_PORT,
+    ADDRESS_POOL, EGRESS_NAT_POOL, MAX_NAT_RULES, NAT_ACTION, NAT_POOL, NAT_RULE,
+    POOL_PORT_ALLOCATION, POOL_PREFIX, REDIRECT_TO_PORT, SNAT_TO_ADDRESS, SOURCE_PORT_MODE,
 };
-use crate::valid::{NatAction, PoolType};
+use crate::valid::{NatAction, PoolPortAllocation};
 
 pub(super) fn check_nat_rules(router: &Router<'_>, findings: &mut Findings) {
     let rules = || router.block.blocks(&NAT_RULE);
@@ -29,22 +29,23 @@ pub(super) fn check_nat_rules(router: &Router<'_>, findings: &mut Findings) {
         let next_step = "combine rules with an address-set or a port-set";
         return findings.error(rule.block_problem(reason, next_step));
     }
-    let taken = taken_addresses(router);
+    let taken = addresses_in_use(router);
     for rule in rules() {
         let Some(action) = rule.get_if_valid(&NAT_ACTION) else {
             continue;
         };
         check_action_settings(rule, action, findings);
-        if let Some(address) = rule.get_if_valid(&TO_ADDRESS)
-            && let Some((reason, next_step)) = address_fault(router, &taken, rule, address)
+        if let Some(address) = rule.get_if_valid(&SNAT_TO_ADDRESS)
+            && let Some((reason, next_step)) =
+                snat_address_error_and_fix(router, &taken, rule, address)
         {
-            findings.error(rule.leaf_problem(&TO_ADDRESS, reason, next_step));
+            findings.error(rule.leaf_problem(&SNAT_TO_ADDRESS, reason, next_step));
         }
     }
 }
 
 /// The interfaces that `rule` names as its egress, without the negated ones.
-fn egress_names(rule: &Block) -> impl Iterator<Item = &str> {
+fn egress_interface_names(rule: &Block) -> impl Iterator<Item = &str> {
     rule.value_texts(&EGRESS_INTERFACE)
         .filter(|it| !it.starts_with('!'))
 }
@@ -52,16 +53,16 @@ fn egress_names(rule: &Block) -> impl Iterator<Item = &str> {
 /// Checks that `rule` has the settings that `action` needs, and none of another action.
 fn check_action_settings(rule: &Block, action: NatAction, findings: &mut Findings) {
     for (leaf, needed, word) in [
-        (&TO_ADDRESS, NatAction::SourceNat, "source-nat"),
-        (&PORT_MODE, NatAction::SourceNat, "source-nat"),
-        (&TO_PORT, NatAction::Redirect, "redirect"),
+        (&SNAT_TO_ADDRESS, NatAction::SourceNat, "source-nat"),
+        (&SOURCE_PORT_MODE, NatAction::SourceNat, "source-nat"),
+        (&REDIRECT_TO_PORT, NatAction::Redirect, "redirect"),
     ] {
         if rule.has(leaf) && action != needed {
             let reason = format!("it applies only to action {word}");
             findings.error(rule.leaf_problem(leaf, reason, "remove it, or change the action"));
         }
     }
-    if action == NatAction::SourceNat && egress_names(rule).next().is_none() {
+    if action == NatAction::SourceNat && egress_interface_names(rule).next().is_none() {
         let reason = "source-nat must name the interfaces on which it translates";
         findings.error(rule.block_problem(reason, "add egress-interface"));
     }
@@ -74,7 +75,7 @@ fn check_action_settings(rule: &Block, action: NatAction, findings: &mut Finding
         .any(|it| rule.has(it));
     if action == NatAction::Redirect && !names_senders {
         let reason = "it also redirects flows that arrive on an uplink for an inner server";
-        findings.warning(rule.block_problem(reason, "add tenant, ingress-interface or source"));
+        findings.add_warning(rule.block_problem(reason, "add tenant, ingress-interface or source"));
     }
     if action == NatAction::Redirect && rule.has(&EGRESS_INTERFACE) {
         let reason = "a redirect applies before the flow is routed";
@@ -83,10 +84,11 @@ fn check_action_settings(rule: &Block, action: NatAction, findings: &mut Finding
     }
 }
 
-/// Why the source `address` of `rule` cannot receive replies on its egress interfaces, and the next step.
-fn address_fault(
+/// If replies to the source NAT `address` of `rule` could not arrive on the rule's egress interfaces, returns the
+/// reason and a suggested fix.
+fn snat_address_error_and_fix(
     router: &Router<'_>,
-    taken: &TakenAddresses<'_>,
+    taken: &AddressesInUse<'_>,
     rule: &Block,
     address: IpAddr,
 ) -> Option<(String, &'static str)> {
@@ -94,7 +96,7 @@ fn address_fault(
         let reason = "it is not routable unicast".to_owned();
         return Some((reason, "type an address that a host can have"));
     }
-    let is_named = |it: &&Interface<'_>| egress_names(rule).any(|name| name == it.name);
+    let is_named = |it: &&Interface<'_>| egress_interface_names(rule).any(|name| name == it.name);
     let mut egresses = router.interfaces().filter(is_named);
     match taken.get(&address) {
         Some((AddressPurpose::Interface, _)) => {
@@ -109,13 +111,13 @@ fn address_fault(
         None => {
             let pools = router.block.blocks(&NAT_POOL);
             let entry = pools.flat_map(|it| it.blocks(&ADDRESS_POOL)).find(|it| {
-                it.get_if_valid(&POOL_TYPE) == Some(PoolType::Dynamic)
+                it.get_if_valid(&POOL_PORT_ALLOCATION) == Some(PoolPortAllocation::Dynamic)
                     && it
                         .get_if_valid::<IpNet>(&POOL_PREFIX)
                         .is_some_and(|net| net.contains(&address))
             })?;
             let other = egresses
-                .find(|it| !it.block.is_true(&SOURCE_NAT) && !it.block.has(&EGRESS_POOL))?;
+                .find(|it| !it.block.is_true(&SOURCE_NAT) && !it.block.has(&EGRESS_NAT_POOL))?;
             let (entry, name) = (describe_entry(entry), other.name);
             let reason = format!("it is in the dynamic {entry}, and {name} has no source NAT");
             Some((reason, "use another address, or enable source-nat there"))

@@ -4,7 +4,8 @@ use super::view::{Node, Router};
 use crate::findings::Findings;
 use crate::keyword::ProcessorMode;
 use crate::schema::node::{
-    PROCESSOR_SETTINGS, SESSION_PROCESSOR_COUNT, SESSION_PROCESSOR_MODE, SESSION_SETUP_SCALING,
+    SESSION_PROCESSOR_COUNT, SESSION_PROCESSOR_LEAVES, SESSION_PROCESSOR_MODE,
+    USE_MULTIPLE_PROCESSORS,
 };
 use crate::value::has_same_value;
 
@@ -20,12 +21,12 @@ pub(super) fn check_nodes(router: &Router<'_>, findings: &mut Findings) {
         findings.error(node.block.block_problem(reason, next_step));
     }
     for node in &router.nodes {
-        check_processors(node, findings);
+        check_session_processor_settings(node, findings);
     }
     let [first, second, ..] = router.nodes.as_slice() else {
         return;
     };
-    for leaf in PROCESSOR_SETTINGS {
+    for leaf in SESSION_PROCESSOR_LEAVES {
         if !has_same_value(first.block, second.block, leaf) {
             let reason = format!("it differs from node {}", first.name);
             let next_step = "type the same on both nodes";
@@ -34,8 +35,8 @@ pub(super) fn check_nodes(router: &Router<'_>, findings: &mut Findings) {
     }
 }
 
-fn check_processors(node: &Node<'_>, findings: &mut Findings) {
-    let scaling: Option<bool> = node.block.get_if_valid(&SESSION_SETUP_SCALING);
+fn check_session_processor_settings(node: &Node<'_>, findings: &mut Findings) {
+    let scaling: Option<bool> = node.block.get_if_valid(&USE_MULTIPLE_PROCESSORS);
     let mode: Option<ProcessorMode> = node.block.get_if_valid(&SESSION_PROCESSOR_MODE);
     let counted = node.block.has(&SESSION_PROCESSOR_COUNT);
     match mode {

@@ -6,8 +6,8 @@ use super::view::{Device, Router};
 use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::schema::interface::{
-    ACCEPT_MODE, ADVERTISEMENT_INTERVAL, NETWORK_INTERFACE, PREEMPT, SHARED_PHYS_ADDRESS,
-    USE_PHYSICAL_ADDRESS, USE_UPTIME_TIEBREAKER, UTILITY_IP_ADDRESS, VRID, VRRP_VLAN,
+    ACCEPT_MODE, ADVERTISEMENT_INTERVAL, CUSTOM_VIRTUAL_MAC, NETWORK_INTERFACE,
+    PER_NODE_IP_ADDRESS, PREEMPT, USE_PHYSICAL_MAC, USE_UPTIME_TIEBREAKER, VRID, VRRP_VLAN,
 };
 use crate::schema::{DESCRIPTION, Item, Leaf};
 use crate::value::{canonical_keys, has_same_value};
@@ -18,7 +18,7 @@ pub(super) fn check_shared_interfaces(router: &Router<'_>, findings: &mut Findin
     };
     for device in first.devices.iter().chain(&second.devices) {
         if let Some(vrid) = device.vrid()
-            && router.peer_device(device).is_none()
+            && router.counterpart_device(device).is_none()
         {
             let other = if device.node == first.name {
                 second
@@ -38,7 +38,7 @@ pub(super) fn check_shared_interfaces(router: &Router<'_>, findings: &mut Findin
         }
     }
     for device in &first.devices {
-        if let Some(other) = router.peer_device(device) {
+        if let Some(other) = router.counterpart_device(device) {
             compare_shared_devices(device, other, findings);
         }
     }
@@ -69,21 +69,26 @@ fn compare_shared_devices(device: &Device<'_>, other: &Device<'_>, findings: &mu
         for leaf in [
             &ADVERTISEMENT_INTERVAL,
             &PREEMPT,
-            &USE_PHYSICAL_ADDRESS,
+            &USE_PHYSICAL_MAC,
             &USE_UPTIME_TIEBREAKER,
             &ACCEPT_MODE,
             &VRRP_VLAN,
         ] {
-            compare_leaf(vrrp, other_vrrp, leaf, findings);
+            check_leaf_same_on_both_nodes(vrrp, other_vrrp, leaf, findings);
         }
     }
-    compare_leaf(device.block, other.block, &SHARED_PHYS_ADDRESS, findings);
+    check_leaf_same_on_both_nodes(device.block, other.block, &CUSTOM_VIRTUAL_MAC, findings);
     let ours = device.block.blocks(&NETWORK_INTERFACE);
     let theirs: Vec<_> = other.block.blocks(&NETWORK_INTERFACE).collect();
-    compare_lists(other.block, ours.collect(), &theirs, findings);
+    check_list_same_on_both_nodes(other.block, ours.collect(), &theirs, findings);
 }
 
-fn compare_leaf(ours: &Block, theirs: &Block, leaf: &'static Leaf, findings: &mut Findings) {
+fn check_leaf_same_on_both_nodes(
+    ours: &Block,
+    theirs: &Block,
+    leaf: &'static Leaf,
+    findings: &mut Findings,
+) {
     if !has_same_value(ours, theirs, leaf) {
         let reason = match ours.value_texts(leaf).next().or(leaf.default_value()) {
             Some(value) => format!("it is {value} in the other half ({})", ours.path),
@@ -93,24 +98,29 @@ fn compare_leaf(ours: &Block, theirs: &Block, leaf: &'static Leaf, findings: &mu
     }
 }
 
-fn compare_blocks(ours: &Block, theirs: &Block, findings: &mut Findings) {
+fn check_block_same_on_both_nodes(ours: &Block, theirs: &Block, findings: &mut Findings) {
     for item in ours.branch.items {
         match item {
             // These may differ between the nodes.
             Item::Leaf(leaf)
-                if core::ptr::eq(*leaf, &raw const UTILITY_IP_ADDRESS)
+                if core::ptr::eq(*leaf, &raw const PER_NODE_IP_ADDRESS)
                     || core::ptr::eq(*leaf, &raw const DESCRIPTION) => {}
-            Item::Leaf(leaf) => compare_leaf(ours, theirs, leaf, findings),
+            Item::Leaf(leaf) => check_leaf_same_on_both_nodes(ours, theirs, leaf, findings),
             Item::Branch(branch) => {
                 let inner: Vec<_> = theirs.blocks(branch).collect();
-                compare_lists(theirs, ours.blocks(branch).collect(), &inner, findings);
+                check_list_same_on_both_nodes(
+                    theirs,
+                    ours.blocks(branch).collect(),
+                    &inner,
+                    findings,
+                );
             }
         }
     }
 }
 
 /// Compares the list entries of a shared interface on both nodes by key, and reports entries that only one node has.
-fn compare_lists<'a>(
+fn check_list_same_on_both_nodes<'a>(
     holder: &Block,
     ours: Vec<&'a Block>,
     theirs: &[&'a Block],
@@ -131,7 +141,7 @@ fn compare_lists<'a>(
     }
     for block in ours {
         match of_theirs.get(&canonical_keys(block)) {
-            Some(other) => compare_blocks(block, other, findings),
+            Some(other) => check_block_same_on_both_nodes(block, other, findings),
             None => findings.error(holder.block_problem(
                 format!("it lacks what the other half has ({})", block.path),
                 "type the same in both halves",

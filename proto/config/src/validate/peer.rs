@@ -2,17 +2,18 @@
 
 use std::net::IpAddr;
 
-use types::peering::MIN_WAYPOINT_PORTS;
+use types::peering::MIN_WAYPOINT_PORT_COUNT;
 
 use super::view::{Address, Interface, Router};
 use crate::candidate::Block;
 use crate::findings::Findings;
-use crate::keyword::Topology;
+use crate::keyword::TopologyRole;
 use crate::schema::interface::NEIGHBORHOOD;
 use crate::schema::peer::{
-    ADJACENCY, ADJACENCY_ADDRESS, EXTERNAL_NAT_ADDRESS, FIRST_WAYPOINT_PORT, INTER_ROUTER_SECURITY,
-    KEY_ID, LAST_WAYPOINT_PORT, PEER_NAME, PEERING_NAME, PRE_SHARED_KEY, ROUTE_PEER, SECRET,
-    SECURITY, SEND_KEY, SERVICE_SECURITY, TOPOLOGY, WAYPOINT_PORTS,
+    ADJACENCY, ADJACENCY_ADDRESS, EXTERNAL_NAT_ADDRESS, INTERFACE_SECURITY_POLICY, KEY_ID,
+    NAME_KNOWN_TO_PEERS, PEER_NAME, PEER_PATH_FIRST_PORT, PEER_PATH_LAST_PORT,
+    PEER_PATH_PORT_RANGE, PRE_SHARED_KEY, SECRET, SECURITY_POLICY, SERVICE_ROUTE_PEER,
+    SERVICE_SECURITY_POLICY, SIGNING_KEY_ID, TOPOLOGY_ROLE,
 };
 use crate::schema::router::{REDUNDANCY_GROUP, SERVICE_ROUTE};
 
@@ -24,9 +25,9 @@ pub(super) struct PeerPath<'a> {
     pub(super) peer: &'a str,
     pub(super) remote: IpAddr,
     /// The `adjacency` or `neighborhood` block that defines the path.
-    pub(super) block: &'a Block,
+    pub(super) defining_block: &'a Block,
     /// The block with the peer's port range: the adjacency, or the peer's own `neighborhood` entry.
-    pub(super) remote_block: &'a Block,
+    pub(super) peer_port_range_block: &'a Block,
 }
 
 impl PeerPath<'_> {
@@ -41,16 +42,19 @@ pub(super) fn peer_paths<'a>(
     router: &Router<'a>,
     interface: &Interface<'a>,
 ) -> Vec<PeerPath<'a>> {
-    let typed = interface.block.blocks(&ADJACENCY).filter_map(|block| {
-        Some(PeerPath {
-            peer: &block.first_value(&PEER_NAME)?.text,
-            remote: block.get_if_valid(&ADJACENCY_ADDRESS)?,
-            block,
-            remote_block: block,
-        })
-    });
+    let typed = interface
+        .block
+        .blocks(&ADJACENCY)
+        .filter_map(|defining_block| {
+            Some(PeerPath {
+                peer: &defining_block.first_value(&PEER_NAME)?.text,
+                remote: defining_block.get_if_valid(&ADJACENCY_ADDRESS)?,
+                defining_block,
+                peer_port_range_block: defining_block,
+            })
+        });
     let mut paths: Vec<_> = typed.collect();
-    for path in generated_paths(routers, router, interface) {
+    for path in paths_from_neighborhoods(routers, router, interface) {
         if !paths.iter().any(|it| it.has_same_peer_and_address(&path)) {
             paths.push(path);
         }
@@ -60,26 +64,26 @@ pub(super) fn peer_paths<'a>(
 
 /// The peer paths derived from an interface's neighborhoods. If several lead to the same peer address, the first is
 /// kept.
-pub(super) fn generated_paths<'a>(
+pub(super) fn paths_from_neighborhoods<'a>(
     routers: &[Router<'a>],
     router: &Router<'a>,
     interface: &Interface<'a>,
 ) -> Vec<PeerPath<'a>> {
     let mut paths: Vec<PeerPath<'a>> = Vec::new();
-    for block in neighborhoods(interface) {
+    for defining_block in neighborhoods_usable_for_peering(interface) {
         let is_other = |it: &&Router<'a>| peering_name(it) != peering_name(router);
         for other in routers.iter().filter(is_other) {
             let remotes = other
                 .interfaces()
-                .flat_map(|it| remote_waypoints(it, block));
-            for (remote, remote_block) in
-                remotes.filter(|(remote, _)| local_waypoint(interface, *remote).is_some())
+                .flat_map(|it| peer_addresses_in_neighborhood(it, defining_block));
+            for (remote, peer_port_range_block) in
+                remotes.filter(|(remote, _)| local_address_towards(interface, *remote).is_some())
             {
                 let path = PeerPath {
                     peer: peering_name(other),
                     remote,
-                    block,
-                    remote_block,
+                    defining_block,
+                    peer_port_range_block,
                 };
                 if !paths.iter().any(|it| it.has_same_peer_and_address(&path)) {
                     paths.push(path);
@@ -92,13 +96,13 @@ pub(super) fn generated_paths<'a>(
 
 /// The router's `peering-name`, or else its own name.
 pub(super) fn peering_name<'a>(router: &Router<'a>) -> &'a str {
-    let typed = router.block.first_value(&PEERING_NAME);
+    let typed = router.block.first_value(&NAME_KNOWN_TO_PEERS);
     typed.map_or(router.block.key(), |word| &word.text)
 }
 
-/// The local waypoint towards `remote`: the interface's first routable address of that family, which the peer can
-/// derive too.
-pub(super) fn local_waypoint<'i, 'a>(
+/// This router's address on a path to the peer address `remote`: the interface's first routable address of the same
+/// IP version. The peer can derive the same address.
+pub(super) fn local_address_towards<'i, 'a>(
     interface: &'i Interface<'a>,
     remote: IpAddr,
 ) -> Option<&'i Address<'a>> {
@@ -109,25 +113,32 @@ pub(super) fn local_waypoint<'i, 'a>(
 }
 
 /// The neighborhoods in which an interface can have peers; none unless it has `inter-router-security`.
-fn neighborhoods<'a>(interface: &Interface<'a>) -> impl Iterator<Item = &'a Block> {
-    let has_security = interface.block.has(&INTER_ROUTER_SECURITY);
+fn neighborhoods_usable_for_peering<'a>(
+    interface: &Interface<'a>,
+) -> impl Iterator<Item = &'a Block> {
+    let has_security = interface.block.has(&INTERFACE_SECURITY_POLICY);
     let neighborhoods = interface.block.blocks(&NEIGHBORHOOD);
     neighborhoods.filter(move |_| has_security)
 }
 
-/// The waypoint addresses at which a member of the neighborhood `ours` reaches `interface`, each with the matching
-/// `neighborhood` entry of `interface`.
-fn remote_waypoints<'a>(interface: &Interface<'a>, ours: &Block) -> Vec<(IpAddr, &'a Block)> {
-    let Some(theirs) = neighborhoods(interface).find(|it| it.key() == ours.key()) else {
+/// The addresses at which a router with the `neighborhood` entry `ours` reaches the peer's `interface`, at most one
+/// per IP version. Each comes with the `neighborhood` entry of the same name on `interface`.
+fn peer_addresses_in_neighborhood<'a>(
+    interface: &Interface<'a>,
+    ours: &Block,
+) -> Vec<(IpAddr, &'a Block)> {
+    let Some(theirs) =
+        neighborhoods_usable_for_peering(interface).find(|it| it.key() == ours.key())
+    else {
         return Vec::new();
     };
-    let topology = theirs.get_if_valid::<Topology>(&TOPOLOGY);
-    if topology == ours.get_if_valid(&TOPOLOGY) && topology != Some(Topology::Mesh) {
+    let topology = theirs.get_if_valid::<TopologyRole>(&TOPOLOGY_ROLE);
+    if topology == ours.get_if_valid(&TOPOLOGY_ROLE) && topology != Some(TopologyRole::Mesh) {
         return Vec::new();
     }
     let external: Option<IpAddr> = theirs.get_if_valid(&EXTERNAL_NAT_ADDRESS);
     let of_family = |family: IpAddr| {
-        let own = local_waypoint(interface, family)?.ip;
+        let own = local_address_towards(interface, family)?.ip;
         let external = external.filter(|it| it.is_ipv4() == family.is_ipv4());
         Some((external.or(own)?, theirs))
     };
@@ -136,23 +147,27 @@ fn remote_waypoints<'a>(interface: &Interface<'a>, ours: &Block) -> Vec<(IpAddr,
 }
 
 pub(super) fn check_security_policies(authority: &Block, findings: &mut Findings) {
-    let names = || authority.blocks(&SECURITY).map(Block::key);
+    let names = || authority.blocks(&SECURITY_POLICY).map(Block::key);
     for service in authority.blocks(&crate::schema::authority::SERVICE) {
-        let mut wanted = service.value_texts(&SERVICE_SECURITY);
+        let mut wanted = service.value_texts(&SERVICE_SECURITY_POLICY);
         if wanted.any(|word| !names().any(|name| name == word)) {
-            findings.error(service.unknown_reference(&SERVICE_SECURITY, "security", names()));
+            findings.error(service.unknown_reference(
+                &SERVICE_SECURITY_POLICY,
+                "security",
+                names(),
+            ));
         }
     }
-    for security in authority.blocks(&SECURITY) {
+    for security in authority.blocks(&SECURITY_POLICY) {
         let keys = security.blocks(&PRE_SHARED_KEY);
         let ids: Vec<u32> = keys.filter_map(|key| key.get_if_valid(&KEY_ID)).collect();
-        let send_key = security.get_if_valid(&SEND_KEY);
+        let send_key = security.get_if_valid(&SIGNING_KEY_ID);
         if security.block(&PRE_SHARED_KEY).is_none() {
             findings.error(security.block_problem("it has no key", "add key 1 with a secret"));
         } else if send_key.is_some_and(|id| !ids.contains(&id)) {
             let next_step = "add the key, or type the id of one that is there";
             findings.error(security.leaf_problem(
-                &SEND_KEY,
+                &SIGNING_KEY_ID,
                 "there is no key with this id",
                 next_step,
             ));
@@ -176,11 +191,11 @@ pub(super) fn check_peers(
     let mut peers = Vec::new();
     for interface in router.interfaces() {
         let paths = peer_paths(routers, router, interface);
-        let securities = || authority.blocks(&SECURITY).map(Block::key);
-        match interface.block.first_value(&INTER_ROUTER_SECURITY) {
+        let securities = || authority.blocks(&SECURITY_POLICY).map(Block::key);
+        match interface.block.first_value(&INTERFACE_SECURITY_POLICY) {
             Some(word) if !securities().any(|name| name == word.text) => {
                 findings.error(interface.block.unknown_reference(
-                    &INTER_ROUTER_SECURITY,
+                    &INTERFACE_SECURITY_POLICY,
                     "security",
                     securities(),
                 ));
@@ -196,7 +211,7 @@ pub(super) fn check_peers(
         }
         for list in [&ADJACENCY, &NEIGHBORHOOD] {
             for block in interface.block.blocks(list) {
-                check_waypoint_ports(block.child_or_self(&WAYPOINT_PORTS), findings);
+                check_peer_path_port_range(block.child_or_self(&PEER_PATH_PORT_RANGE), findings);
             }
         }
         peers.extend(paths.iter().map(|path| path.peer));
@@ -209,7 +224,7 @@ pub(super) fn check_peers(
         findings.error(router.block.block_problem(reason, next_step));
     }
     let deliveries = router.block.blocks(&SERVICE_ROUTE);
-    for named in deliveries.flat_map(|route| route.blocks(&ROUTE_PEER)) {
+    for named in deliveries.flat_map(|route| route.blocks(&SERVICE_ROUTE_PEER)) {
         if !peers.contains(&named.key()) {
             let reason = "no network-interface of this router has a path to this peer";
             let next_step = "add an adjacency to it, or a neighborhood that both routers are in";
@@ -218,14 +233,14 @@ pub(super) fn check_peers(
     }
 }
 
-fn check_waypoint_ports(range: &Block, findings: &mut Findings) {
+fn check_peer_path_port_range(range: &Block, findings: &mut Findings) {
     let [first, last] =
-        [&FIRST_WAYPOINT_PORT, &LAST_WAYPOINT_PORT].map(|it| range.get_if_valid::<u16>(it));
+        [&PEER_PATH_FIRST_PORT, &PEER_PATH_LAST_PORT].map(|it| range.get_if_valid::<u16>(it));
     if let Some((first, last)) = first.zip(last)
-        && (first..=last).len() < MIN_WAYPOINT_PORTS.into()
+        && (first..=last).len() < MIN_WAYPOINT_PORT_COUNT.into()
     {
         let reason =
-            format!("from {first} to {last} there are fewer than {MIN_WAYPOINT_PORTS} ports");
+            format!("from {first} to {last} there are fewer than {MIN_WAYPOINT_PORT_COUNT} ports");
         let next_step = "type a lower start-port or a higher end-port";
         findings.error(range.block_problem(reason, next_step));
     }
@@ -253,7 +268,7 @@ fn check_path(
             "no router can have this address",
             "type the other router's address",
         )
-    } else if local_waypoint(interface, remote).is_none() {
+    } else if local_address_towards(interface, remote).is_none() {
         (
             "the interface has no address of the peer's family",
             "add one, or take the peer's other address",
@@ -261,5 +276,5 @@ fn check_path(
     } else {
         return;
     };
-    findings.error(path.block.block_problem(reason, next_step));
+    findings.error(path.defining_block.block_problem(reason, next_step));
 }

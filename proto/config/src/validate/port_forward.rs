@@ -5,16 +5,16 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-use super::nat::{AddressPurpose, NatPrefixes, TakenAddresses, is_unicast, taken_addresses};
+use super::nat::{AddressPurpose, AddressesInUse, NatPrefixes, addresses_in_use, is_unicast};
 use super::references::{describe_entry, resolve_reference};
-use super::service::{ProtocolPorts, matched_ports};
-use super::service_route::has_family;
+use super::service::{ProtocolPorts, matched_protocols_and_ports};
+use super::service_route::has_address_family;
 use super::view::Router;
 use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::schema::InvalidValue;
 use crate::schema::authority::{SERVICE, SERVICE_ADDRESS, SERVICE_ENABLED};
-use crate::schema::nat::{INTERFACE_ADDRESS, NAT_TARGET, PORT_TARGET};
+use crate::schema::nat::{DNAT_ADDRESS, DNAT_PORT, PORT_FORWARD_INTERFACE};
 use crate::schema::router::{SERVICE_NAME, SERVICE_ROUTE};
 use crate::valid::TransportProtocol;
 
@@ -33,11 +33,11 @@ pub(super) fn check_port_forwards(
     mapped: &NatPrefixes<'_>,
     findings: &mut Findings,
 ) {
-    let taken = taken_addresses(router);
+    let taken = addresses_in_use(router);
     let mut services: BTreeMap<&str, (&Block, Vec<&Block>)> = BTreeMap::new();
     for route in router.block.blocks(&SERVICE_ROUTE) {
         if let Some(service) = resolve_reference(route, &SERVICE_NAME, (authority, &SERVICE)) {
-            check_nat_target(route, service, &taken, findings);
+            check_dnat_target(route, service, &taken, findings);
             let entry = services.entry(service.key());
             entry.or_insert((service, Vec::new())).1.push(route);
         }
@@ -45,10 +45,10 @@ pub(super) fn check_port_forwards(
     let mut forwarded = Vec::new();
     let services = services.values();
     for (service, routes) in services.filter(|(it, _)| it.is_true(&SERVICE_ENABLED)) {
-        let is_forward = routes.iter().any(|it| it.has(&NAT_TARGET));
-        check_outside_bidirectional_nat(service, is_forward, mapped, findings);
+        let is_forward = routes.iter().any(|it| it.has(&DNAT_ADDRESS));
+        reject_bidirectional_nat_overlap(service, is_forward, mapped, findings);
         if is_forward {
-            let transports = matched_ports(service);
+            let transports = matched_protocols_and_ports(service);
             for public in public_addresses(router, service, routes, findings) {
                 forwarded.extend(transports.iter().map(|range| (public, *range, *service)));
                 if let PublicAddress::Prefix(prefix) = public
@@ -63,21 +63,22 @@ pub(super) fn check_port_forwards(
             }
         }
     }
-    check_overlaps(forwarded, findings);
+    check_port_range_overlaps(forwarded, findings);
 }
 
-fn check_nat_target(
+fn check_dnat_target(
     route: &Block,
     service: &Block,
-    taken: &TakenAddresses<'_>,
+    taken: &AddressesInUse<'_>,
     findings: &mut Findings,
 ) {
-    if !route.has(&NAT_TARGET) && (route.has(&PORT_TARGET) || service.has(&INTERFACE_ADDRESS)) {
+    if !route.has(&DNAT_ADDRESS) && (route.has(&DNAT_PORT) || service.has(&PORT_FORWARD_INTERFACE))
+    {
         let reason = "port-target and interface-address need a nat-target";
         let next_step = "add nat-target with the server's address";
         findings.error(route.block_problem(reason, next_step));
     }
-    if let Some(target) = route.get_if_valid::<IpAddr>(&NAT_TARGET)
+    if let Some(target) = route.get_if_valid::<IpAddr>(&DNAT_ADDRESS)
         && (!is_unicast(target.into())
             || taken
                 .get(&target)
@@ -85,7 +86,7 @@ fn check_nat_target(
     {
         let reason = "it is not the address of another host";
         let next_step = "type the server's address";
-        findings.error(route.leaf_problem(&NAT_TARGET, reason, next_step));
+        findings.error(route.leaf_problem(&DNAT_ADDRESS, reason, next_step));
     }
     let has_ports = |range: &Option<ProtocolPorts>| {
         matches!(
@@ -93,19 +94,19 @@ fn check_nat_target(
             Some((TransportProtocol::Tcp | TransportProtocol::Udp, ..))
         )
     };
-    if route.has(&PORT_TARGET) && !matched_ports(service).iter().all(has_ports) {
+    if route.has(&DNAT_PORT) && !matched_protocols_and_ports(service).iter().all(has_ports) {
         let reason = format!(
             "{} includes protocols without ports",
             describe_entry(service)
         );
         let next_step = "limit the service to transport tcp or udp";
-        findings.error(route.leaf_problem(&PORT_TARGET, reason, next_step));
+        findings.error(route.leaf_problem(&DNAT_PORT, reason, next_step));
     }
 }
 
 /// Reports service addresses inside the public prefix of a 1:1 NAT mapping, which translates packets before any service
 /// can match them.
-fn check_outside_bidirectional_nat(
+fn reject_bidirectional_nat_overlap(
     service: &Block,
     is_forward: bool,
     mapped: &NatPrefixes<'_>,
@@ -125,21 +126,21 @@ fn check_outside_bidirectional_nat(
             if is_forward {
                 findings.error(problem);
             } else {
-                findings.warning(problem);
+                findings.add_warning(problem);
             }
         }
     }
 }
 
-/// Returns the public addresses of a port-forwarded service. Checks that each has a NAT target of its address family,
-/// and each target an address.
+/// Returns the public addresses of a port-forwarded service. Checks that each public address has a NAT target of the
+/// same IP version, and that each NAT target has such a public address.
 fn public_addresses<'a>(
     router: &Router<'a>,
     service: &Block,
     service_routes: &[&Block],
     findings: &mut Findings,
 ) -> BTreeSet<PublicAddress<'a>> {
-    let target = |route: &Block| route.get_if_valid::<IpAddr>(&NAT_TARGET);
+    let target = |route: &Block| route.get_if_valid::<IpAddr>(&DNAT_ADDRESS);
     let is_served = |v4| {
         service_routes
             .iter()
@@ -156,7 +157,7 @@ fn public_addresses<'a>(
             findings.error(service.block_problem(reason, next_step));
         }
     }
-    for word in service.leaf_values(&INTERFACE_ADDRESS) {
+    for word in service.leaf_values(&PORT_FORWARD_INTERFACE) {
         let nodes = router.nodes.iter();
         let halves: Vec<_> = nodes.filter_map(|it| it.interface(&word.text)).collect();
         if halves.is_empty() {
@@ -167,12 +168,13 @@ fn public_addresses<'a>(
                 ),
                 "type the name of the uplink",
             );
-            findings.error(service.invalid_value(&INTERFACE_ADDRESS, word, fault));
+            findings.error(service.invalid_value_problem(&PORT_FORWARD_INTERFACE, word, fault));
             return all;
         }
         for interface in halves {
             let addresses = interface.addresses.iter().filter_map(|it| it.ip);
-            let is_leased = has_family(interface, true) && addresses.clone().all(|ip| ip.is_ipv6());
+            let is_leased =
+                has_address_family(interface, true) && addresses.clone().all(|ip| ip.is_ipv6());
             all.extend(addresses.map(|ip| PublicAddress::Prefix(ip.into())));
             all.extend(is_leased.then_some(PublicAddress::Lease(interface.name)));
         }
@@ -182,7 +184,7 @@ fn public_addresses<'a>(
         if target(route).is_some_and(|ip| all.iter().all(|it| is_ipv4(it) != ip.is_ipv4())) {
             let reason = format!("{} has no address of this family", describe_entry(service));
             let next_step = "NAT does not translate between IPv4 and IPv6";
-            findings.error(route.leaf_problem(&NAT_TARGET, reason, next_step));
+            findings.error(route.leaf_problem(&DNAT_ADDRESS, reason, next_step));
         }
     }
     all
@@ -190,7 +192,7 @@ fn public_addresses<'a>(
 
 /// Checks that the forwarded port ranges on each public address are disjoint. A forward of all ports may coexist with
 /// them, and gets the remaining ports.
-fn check_overlaps(
+fn check_port_range_overlaps(
     mut all: Vec<(PublicAddress<'_>, Option<ProtocolPorts>, &Block)>,
     findings: &mut Findings,
 ) {

@@ -12,10 +12,10 @@ use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::schema::router::{HOP_INTERFACE, MEMBER, MEMBER_DEVICE, MEMBER_NODE, REDUNDANCY_GROUP};
 use crate::schema::routing::{
-    HOP_INTERFACE_NODE, REDISTRIBUTE, REDISTRIBUTE_SOURCE, ROUTER_ID, ROUTING,
+    EGRESS_INTERFACE_NODE, REDISTRIBUTE, REDISTRIBUTE_SOURCE, ROUTER_ID, ROUTING,
 };
 use crate::schema::{Branch, Leaf, bgp, ospf, policy};
-use crate::valid::{OspfVersion, RestartMode, RouteSource, RoutingPlacement};
+use crate::valid::{GracefulRestartMode, OspfVersion, RouteSource, RoutingPlacement};
 use crate::value::canonical_keys;
 
 /// The context for validating routing protocols: a router, and which of its nodes run the routing stack.
@@ -28,7 +28,7 @@ pub(super) fn check_protocols(router: &Router<'_>, findings: &mut Findings) {
     let Some(routing) = router.block.block(&ROUTING) else {
         return;
     };
-    let placement = router.routing_placement();
+    let placement = router.routing_daemon_placement();
     let rules = ProtocolChecker {
         router,
         placement: placement.unwrap_or(RoutingPlacement::Active),
@@ -65,20 +65,25 @@ impl ProtocolChecker<'_> {
         }
         let mode = block
             .child_or_self(&bgp::GRACEFUL_RESTART)
-            .get_if_valid(&bgp::RESTART_MODE);
+            .get_if_valid(&bgp::GRACEFUL_RESTART_MODE);
         let moves = self.placement == RoutingPlacement::Active && self.router.nodes.len() > 1;
-        if moves && mode.is_some_and(|mode: RestartMode| mode != RestartMode::Enabled) {
+        if moves
+            && mode.is_some_and(|mode: GracefulRestartMode| mode != GracefulRestartMode::Enabled)
+        {
             let reason = "at a takeover its neighbors would withdraw all that it has announced";
             let next_step = "add graceful-restart mode enabled";
-            findings.warning(block.block_problem(reason, next_step));
+            findings.add_warning(block.block_problem(reason, next_step));
         }
     }
 
     fn check_neighbor(&self, neighbor: &Block, findings: &mut Findings) {
-        for leaf in [&bgp::PREFIXES_WARNING, &bgp::PREFIXES_RESTART] {
+        for leaf in [
+            &bgp::MAX_PREFIXES_WARNING_PERCENT,
+            &bgp::MAX_PREFIXES_RESTART_DELAY,
+        ] {
             if neighbor.has(leaf) && !neighbor.has(&bgp::MAXIMUM_PREFIXES) {
                 let reason = "it has no effect without a limit";
-                findings.warning(neighbor.leaf_problem(leaf, reason, "add maximum-prefixes"));
+                findings.add_warning(neighbor.leaf_problem(leaf, reason, "add maximum-prefixes"));
             }
         }
         let Some(address) = neighbor.get_if_valid::<IpAddr>(&bgp::NEIGHBOR_ADDRESS) else {
@@ -105,7 +110,9 @@ impl ProtocolChecker<'_> {
         for interface in near {
             if self.placement == RoutingPlacement::Active {
                 self.check_in_first_redundancy_group(neighbor, interface, findings);
-            } else if interface.shared && interface.lacks_utility_address(address) {
+            } else if interface.is_shared_by_vrrp
+                && interface.lacks_per_node_ip_in_subnet_of(address)
+            {
                 let reason = format!(
                     "node {} has no address of its own on {}",
                     interface.node, interface.name
@@ -127,7 +134,7 @@ impl ProtocolChecker<'_> {
                 check_unique_keys(entry, &ospf::MESSAGE_DIGEST_KEY, findings);
                 ospf_options::check_authentication(entry, is_v6, findings);
                 let router = self.router;
-                match router.named_interface(entry, &HOP_INTERFACE_NODE, &HOP_INTERFACE) {
+                match router.named_interface(entry, &EGRESS_INTERFACE_NODE, &HOP_INTERFACE) {
                     Ok(interface) if !seen.insert(interface.giid) => {
                         let reason = "it is in an area already, itself or by its other half";
                         findings.error(entry.block_problem(reason, "keep one entry"));
@@ -146,7 +153,7 @@ impl ProtocolChecker<'_> {
         is_v6: bool,
         findings: &mut Findings,
     ) {
-        if !interface.has_address(!is_v6) {
+        if !interface.has_static_address_of_family(!is_v6) {
             let reason = "it has no address of the IP version that this OSPF is for";
             let next_step = "give it one, or take the other version";
             findings.error(entry.block_problem(reason, next_step));
@@ -165,10 +172,12 @@ impl ProtocolChecker<'_> {
                 findings.error(entry.block_problem(reason, next_step));
             }
             _ if entry.is_true(&ospf::PASSIVE) => {}
-            RoutingPlacement::Both if interface.shared => findings.error(entry.block_problem(
-                "neighbors would send packets to this router while it stands by",
-                "add passive true, or set ha routing prefer active",
-            )),
+            RoutingPlacement::Both if interface.is_shared_by_vrrp => {
+                findings.error(entry.block_problem(
+                    "neighbors would send packets to this router while it stands by",
+                    "add passive true, or set ha routing prefer active",
+                ));
+            }
             RoutingPlacement::Both => {}
             RoutingPlacement::Active => {
                 self.check_in_first_redundancy_group(entry, interface, findings);

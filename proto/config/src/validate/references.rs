@@ -26,7 +26,7 @@ pub(super) fn check_reference(
                 format!("there is no {} of this name", list.name),
                 "correct the name, or add the entry",
             );
-            findings.error(block.invalid_value(leaf, word, fault));
+            findings.error(block.invalid_value_problem(leaf, word, fault));
         }
     }
 }

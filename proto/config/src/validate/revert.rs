@@ -4,8 +4,10 @@ use super::view::Device;
 use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::schema::Leaf;
-use crate::schema::interface::{PREEMPT, PRIORITY};
-use crate::schema::router::{HOLD_TIME, REVERT_POLICY, WINDOW_HOURS, WINDOW_START};
+use crate::schema::interface::{PREEMPT, VRRP_PRIORITY};
+use crate::schema::router::{
+    REVERT_DELAY, REVERT_POLICY, REVERT_WINDOW_HOURS, REVERT_WINDOW_START_HOUR,
+};
 use crate::valid::RevertPolicy;
 
 pub(super) fn check_revert_policy<'a>(
@@ -17,10 +19,12 @@ pub(super) fn check_revert_policy<'a>(
         return;
     };
     let unread: &[&'static Leaf] = match policy {
-        RevertPolicy::Never | RevertPolicy::Manual | RevertPolicy::Immediate => {
-            &[&HOLD_TIME, &WINDOW_START, &WINDOW_HOURS]
-        }
-        RevertPolicy::WhenReady => &[&WINDOW_START, &WINDOW_HOURS],
+        RevertPolicy::Never | RevertPolicy::Manual | RevertPolicy::Immediate => &[
+            &REVERT_DELAY,
+            &REVERT_WINDOW_START_HOUR,
+            &REVERT_WINDOW_HOURS,
+        ],
+        RevertPolicy::WhenReady => &[&REVERT_WINDOW_START_HOUR, &REVERT_WINDOW_HOURS],
         RevertPolicy::AtWindow => &[],
     };
     for leaf in unread {
@@ -30,7 +34,7 @@ pub(super) fn check_revert_policy<'a>(
             findings.error(revert.leaf_problem(leaf, reason, next_step));
         }
     }
-    let priority = |device: &Device<'_>| device.vrrp?.get_if_valid::<u8>(&PRIORITY);
+    let priority = |device: &Device<'_>| device.vrrp?.get_if_valid::<u8>(&VRRP_PRIORITY);
     let mut priorities = members.clone().filter_map(priority);
     if let Some(first) = priorities.next()
         && policy != RevertPolicy::Never
@@ -38,7 +42,7 @@ pub(super) fn check_revert_policy<'a>(
     {
         let reason = "both nodes have the same priority, so neither is preferred";
         let next_step = "give the preferred node a higher priority";
-        findings.warning(revert.leaf_problem(&REVERT_POLICY, reason, next_step));
+        findings.add_warning(revert.leaf_problem(&REVERT_POLICY, reason, next_step));
     }
     let preempts = |device: &Device<'_>| device.vrrp.is_some_and(|it| it.is_true(&PREEMPT));
     if policy != RevertPolicy::Never && members.any(preempts) {

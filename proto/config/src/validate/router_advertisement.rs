@@ -12,7 +12,7 @@ use crate::schema::router_advertisement::{
     RA_SEARCH_DOMAIN, RA_VALID_LIFETIME, ROUTER_ADVERTISEMENT,
 };
 
-const MAX_DNS_ENTRIES: usize = 4;
+const MAX_DNS_SERVERS_OR_DOMAINS: usize = 4;
 
 pub(super) fn check_ra_settings(router: &Router<'_>, findings: &mut Findings) {
     for interface in router.interfaces() {
@@ -28,7 +28,7 @@ pub(super) fn check_ra_settings(router: &Router<'_>, findings: &mut Findings) {
         if !is_enabled {
             let reason = "the interface sends no router advertisements";
             let next_step = "set router-advertisement true";
-            findings.warning(options.block_problem(reason, next_step));
+            findings.add_warning(options.block_problem(reason, next_step));
         }
     }
 }
@@ -48,7 +48,7 @@ fn check_prefixes(interface: &Interface<'_>, findings: &mut Findings) {
     if addresses.all(|it| it.subnet.is_some_and(|net| net.prefix_len() != 64)) {
         let reason = "SLAAC needs a /64, so hosts will not configure an address";
         let next_step = "use prefix-length 64";
-        findings.warning(first.block.leaf_problem(&PREFIX_LENGTH, reason, next_step));
+        findings.add_warning(first.block.leaf_problem(&PREFIX_LENGTH, reason, next_step));
     }
 }
 
@@ -87,15 +87,15 @@ fn check_dns(options: &Block, findings: &mut Findings) {
             "it is not an IPv6 unicast address",
             "use the resolver's IPv6 address",
         );
-        findings.error(options.invalid_value(&RA_DNS_SERVER, word, fault));
+        findings.error(options.invalid_value_problem(&RA_DNS_SERVER, word, fault));
     }
     for leaf in [&RA_DNS_SERVER, &RA_SEARCH_DOMAIN] {
-        if let Some(extra) = options.leaf_values(leaf).nth(MAX_DNS_ENTRIES) {
+        if let Some(extra) = options.leaf_values(leaf).nth(MAX_DNS_SERVERS_OR_DOMAINS) {
             let fault = InvalidValue::new(
-                format!("the list has more than {MAX_DNS_ENTRIES} entries"),
+                format!("the list has more than {MAX_DNS_SERVERS_OR_DOMAINS} entries"),
                 "remove one",
             );
-            findings.error(options.invalid_value(leaf, extra, fault));
+            findings.error(options.invalid_value_problem(leaf, extra, fault));
         }
     }
 }

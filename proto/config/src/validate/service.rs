@@ -7,24 +7,26 @@ use ipnet::IpNet;
 use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::schema::authority::{
-    ACCESS_POLICY, ACCESS_SOURCE, END_PORT, IP_PROTOCOL, PERMISSION, PORT_RANGE, PROTOCOL,
-    PROTOCOL_NUMBER, SERVICE, SERVICE_ADDRESS, SERVICE_ENABLED, SERVICE_POLICY, SERVICE_POLICY_REF,
-    SERVICE_SCOPE, SESSION_TYPE, START_PORT, TENANT, TRANSPORT,
+    ACCESS_POLICY, ACCESS_SOURCE, ALLOW_OR_DENY, END_PORT, IP_PROTOCOL, PORT_RANGE, PROTOCOL,
+    PROTOCOL_AND_PORTS, PROTOCOL_NUMBER, SERVICE, SERVICE_ADDRESS, SERVICE_DEFAULT_ACCESS,
+    SERVICE_ENABLED, SERVICE_POLICY, SERVICE_POLICY_REF, SESSION_TYPE, START_PORT, TENANT,
 };
-use crate::valid::{Permission, Scope, Source, TransportProtocol};
+use crate::valid::{AccessSource, DefaultAccess, Permission, TransportProtocol};
 
 pub(super) fn check_services(authority: &Block, findings: &mut Findings) {
     let tenants: BTreeSet<&str> = authority.blocks(&TENANT).map(Block::key).collect();
     let policies: BTreeSet<&str> = authority.blocks(&SERVICE_POLICY).map(Block::key).collect();
     for service in authority.blocks(&SERVICE) {
         check_transports(service, findings);
-        check_access(service, &tenants, findings);
-        if !service.has(&SERVICE_ADDRESS) && !service.has(&crate::schema::nat::INTERFACE_ADDRESS) {
+        check_service_access_policies(service, &tenants, findings);
+        if !service.has(&SERVICE_ADDRESS)
+            && !service.has(&crate::schema::nat::PORT_FORWARD_INTERFACE)
+        {
             findings.error(service.missing_leaf_problem(&SERVICE_ADDRESS));
         }
         let policy = service.first_value(&SERVICE_POLICY_REF);
         if policy.is_some_and(|policy| !policies.contains(policy.text.as_str())) {
-            findings.error_lazy(|| {
+            findings.add_error_with(|| {
                 let known = policies.iter().copied();
                 service.unknown_reference(&SERVICE_POLICY_REF, "service-policy", known)
             });
@@ -37,13 +39,13 @@ pub(super) fn check_services(authority: &Block, findings: &mut Findings) {
         if !named.contains(policy.key()) {
             let reason = "it has no effect: no service names it";
             let next_step = "name it in a service, or remove it";
-            findings.warning(policy.block_problem(reason, next_step));
+            findings.add_warning(policy.block_problem(reason, next_step));
         }
     }
     check_duplicate_services(authority, findings);
     for kind in authority.blocks(&SESSION_TYPE) {
         check_transports(kind, findings);
-        if has_no_protocol(kind) {
+        if has_no_protocol_filter(kind) {
             let reason = "it has no transport, so it covers nothing";
             let next_step = "add a transport such as tcp, with or without port-range";
             findings.error(kind.block_problem(reason, next_step));
@@ -52,8 +54,8 @@ pub(super) fn check_services(authority: &Block, findings: &mut Findings) {
     check_duplicate_session_types(authority, findings);
 }
 
-fn has_no_protocol(block: &Block) -> bool {
-    block.block(&TRANSPORT).is_none() && block.block(&IP_PROTOCOL).is_none()
+fn has_no_protocol_filter(block: &Block) -> bool {
+    block.block(&PROTOCOL_AND_PORTS).is_none() && block.block(&IP_PROTOCOL).is_none()
 }
 
 pub(super) fn check_transports(block: &Block, findings: &mut Findings) {
@@ -71,7 +73,7 @@ pub(super) fn check_transports(block: &Block, findings: &mut Findings) {
         };
         findings.error(entry.block_problem(problem, fix));
     }
-    for transport in block.blocks(&TRANSPORT) {
+    for transport in block.blocks(&PROTOCOL_AND_PORTS) {
         let icmp = transport.get_if_valid(&PROTOCOL) == Some(TransportProtocol::Icmp);
         for range in transport.blocks(&PORT_RANGE) {
             if icmp {
@@ -97,14 +99,14 @@ pub(super) fn check_access_sources(
     let mut allows_any = false;
     let mut sources: BTreeMap<(Option<types::Name>, Option<IpNet>), &str> = BTreeMap::new();
     for access in service.blocks(&ACCESS_POLICY) {
-        allows_any |= access.get_if_valid(&PERMISSION) == Some(Permission::Allow);
-        let Some(source) = access.get_if_valid::<Source>(&ACCESS_SOURCE) else {
+        allows_any |= access.get_if_valid(&ALLOW_OR_DENY) == Some(Permission::Allow);
+        let Some(source) = access.get_if_valid::<AccessSource>(&ACCESS_SOURCE) else {
             continue;
         };
         if let Some(tenant) = &source.tenant
             && !tenants.contains(tenant.as_str())
         {
-            findings.error_lazy(|| {
+            findings.add_error_with(|| {
                 access.unknown_reference(&ACCESS_SOURCE, "tenant", tenants.iter().copied())
             });
         }
@@ -117,21 +119,26 @@ pub(super) fn check_access_sources(
 }
 
 /// Whether `service` exists to block traffic: it is private, and all of its access-policies deny.
-pub(super) fn is_deny_rule(service: &Block) -> bool {
-    service.get_if_valid(&SERVICE_SCOPE) == Some(Scope::Private)
+pub(super) fn is_deny_only_service(service: &Block) -> bool {
+    service.get_if_valid(&SERVICE_DEFAULT_ACCESS) == Some(DefaultAccess::Private)
         && service.block(&ACCESS_POLICY).is_some()
         && service
             .blocks(&ACCESS_POLICY)
-            .all(|it| it.get_if_valid(&PERMISSION) == Some(Permission::Deny))
+            .all(|it| it.get_if_valid(&ALLOW_OR_DENY) == Some(Permission::Deny))
 }
 
-fn check_access(service: &Block, tenants: &BTreeSet<&str>, findings: &mut Findings) {
+fn check_service_access_policies(
+    service: &Block,
+    tenants: &BTreeSet<&str>,
+    findings: &mut Findings,
+) {
     let allows_any = check_access_sources(service, tenants, findings);
-    let private = service.get_if_valid(&SERVICE_SCOPE) == Some(Scope::Private);
-    if private && !allows_any && !is_deny_rule(service) && service.is_true(&SERVICE_ENABLED) {
+    let private = service.get_if_valid(&SERVICE_DEFAULT_ACCESS) == Some(DefaultAccess::Private);
+    if private && !allows_any && !is_deny_only_service(service) && service.is_true(&SERVICE_ENABLED)
+    {
         let reason = "it is private and no access-policy allows any source, so it is unusable";
         let next_step = "add an access-policy with a tenant, or set scope public";
-        findings.warning(service.block_problem(reason, next_step));
+        findings.add_warning(service.block_problem(reason, next_step));
     }
 }
 
@@ -139,9 +146,9 @@ fn check_access(service: &Block, tenants: &BTreeSet<&str>, findings: &mut Findin
 pub(super) type ProtocolPorts = (TransportProtocol, u16, u16);
 
 /// The protocols and port ranges that a block matches; `None` stands for all traffic.
-pub(super) fn matched_ports(block: &Block) -> Vec<Option<ProtocolPorts>> {
+pub(super) fn matched_protocols_and_ports(block: &Block) -> Vec<Option<ProtocolPorts>> {
     let mut matched = Vec::new();
-    for transport in block.blocks(&TRANSPORT) {
+    for transport in block.blocks(&PROTOCOL_AND_PORTS) {
         let Some(protocol) = transport.get_if_valid(&PROTOCOL) else {
             continue;
         };
@@ -159,7 +166,7 @@ pub(super) fn matched_ports(block: &Block) -> Vec<Option<ProtocolPorts>> {
         .blocks(&IP_PROTOCOL)
         .filter_map(|it| it.get_if_valid(&PROTOCOL_NUMBER));
     matched.extend(numbers.map(|it| Some((TransportProtocol::Other(it), 0, u16::MAX))));
-    if has_no_protocol(block) {
+    if has_no_protocol_filter(block) {
         matched.push(None);
     }
     matched
@@ -173,7 +180,7 @@ fn check_duplicate_services(authority: &Block, findings: &mut Findings) {
     for service in authority.blocks(&SERVICE).filter(enabled) {
         let addresses = service.value_texts(&SERVICE_ADDRESS);
         let prefixes: BTreeSet<_> = addresses.filter_map(crate::text::parse_prefix).collect();
-        let all = matched_ports(service);
+        let all = matched_protocols_and_ports(service);
         for prefix in prefixes {
             let other = all.iter().find_map(|ports| {
                 let first = *taken.entry((prefix, *ports)).or_insert(service.key());
@@ -192,7 +199,7 @@ fn check_duplicate_services(authority: &Block, findings: &mut Findings) {
 fn check_duplicate_session_types(authority: &Block, findings: &mut Findings) {
     let mut taken: BTreeMap<ProtocolPorts, &str> = BTreeMap::new();
     for kind in authority.blocks(&SESSION_TYPE) {
-        for ports in matched_ports(kind).into_iter().flatten() {
+        for ports in matched_protocols_and_ports(kind).into_iter().flatten() {
             let first = *taken.entry(ports).or_insert(kind.key());
             if first != kind.key() {
                 let reason = format!("session-type {first} covers the same ports already");

@@ -13,11 +13,11 @@ use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::schema::InvalidValue;
 use crate::schema::authority::{SERVICE, SERVICE_ADDRESS, TENANT};
-use crate::schema::nat::NAT_TARGET;
+use crate::schema::nat::DNAT_ADDRESS;
 use crate::schema::router::{NEXT_HOP, SERVICE_NAME, SERVICE_ROUTE};
 use crate::schema::service_path::{
-    FAILBACK, PROBE, PROBE_ADDRESS, PROBE_PROFILE, PROFILE_NAME, REACHABILITY, ROUTE_PRIORITY,
-    ROUTE_TENANT, ROUTE_VECTOR, ROUTE_WEIGHT,
+    FAILBACK, PROBE, PROBE_ADDRESS, PROBE_PROFILE, PROBE_PROFILE_NAME, REACHABILITY_DETECTION,
+    ROUTE_PATH_LABEL, ROUTE_PRIORITY, ROUTE_TENANT, ROUTE_WEIGHT,
 };
 
 const MAX_PROBE_ADDRESSES: usize = 8;
@@ -30,7 +30,7 @@ pub(super) fn check_service_paths(authority: &Block, router: &Router<'_>, findin
     for route in router.block.blocks(&SERVICE_ROUTE) {
         references::check_reference(route, &ROUTE_TENANT, (authority, &TENANT), findings);
         check_route_options(route, findings);
-        let Some(detection) = route.block(&REACHABILITY) else {
+        let Some(detection) = route.block(&REACHABILITY_DETECTION) else {
             continue;
         };
         count += 1;
@@ -47,15 +47,15 @@ pub(super) fn check_service_paths(authority: &Block, router: &Router<'_>, findin
         }
         for probe in detection.blocks(&PROBE) {
             let profiles = (router.block, &PROBE_PROFILE);
-            references::check_reference(probe, &PROFILE_NAME, profiles, findings);
-            let Some(profile) = resolve_reference(probe, &PROFILE_NAME, profiles) else {
+            references::check_reference(probe, &PROBE_PROFILE_NAME, profiles, findings);
+            let Some(profile) = resolve_reference(probe, &PROBE_PROFILE_NAME, profiles) else {
                 continue;
             };
             used.insert(profile.key());
             if probes_match_route_family(authority, route, profile) == Some(false) {
                 let reason = "it has no probe-address of the route's address family";
                 let next_step = "add one to the profile";
-                findings.error(probe.leaf_problem(&PROFILE_NAME, reason, next_step));
+                findings.error(probe.leaf_problem(&PROBE_PROFILE_NAME, reason, next_step));
             }
         }
     }
@@ -64,18 +64,18 @@ pub(super) fn check_service_paths(authority: &Block, router: &Router<'_>, findin
         if !used.contains(profile.key()) {
             let reason = "it has no effect: no service-route names it";
             let next_step = "name it in reachability-detection, or remove it";
-            findings.warning(profile.block_problem(reason, next_step));
+            findings.add_warning(profile.block_problem(reason, next_step));
         }
     }
 }
 
 fn check_route_options(route: &Block, findings: &mut Findings) {
-    if route.has(&ROUTE_PRIORITY) && route.has(&ROUTE_VECTOR) {
+    if route.has(&ROUTE_PRIORITY) && route.has(&ROUTE_PATH_LABEL) {
         let reason = "the route has a priority already";
         let next_step = "keep one of the two";
-        findings.error(route.leaf_problem(&ROUTE_VECTOR, reason, next_step));
+        findings.error(route.leaf_problem(&ROUTE_PATH_LABEL, reason, next_step));
     }
-    if route.is_true(&FAILBACK) && (route.has(&NAT_TARGET) || route.block(&NEXT_HOP).is_none()) {
+    if route.is_true(&FAILBACK) && (route.has(&DNAT_ADDRESS) || route.block(&NEXT_HOP).is_none()) {
         let reason = "it needs a route with a next-hop and without a nat-target";
         let next_step = "set it on the route of the backup uplink";
         findings.error(route.leaf_problem(&FAILBACK, reason, next_step));
@@ -87,12 +87,17 @@ fn check_route_options(route: &Block, findings: &mut Findings) {
         "it needs a route with a next-hop or a nat-target",
         "remove it, or deliver the service by next-hop",
     );
-    for leaf in [&ROUTE_PRIORITY, &ROUTE_VECTOR, &ROUTE_WEIGHT, &ROUTE_TENANT] {
+    for leaf in [
+        &ROUTE_PRIORITY,
+        &ROUTE_PATH_LABEL,
+        &ROUTE_WEIGHT,
+        &ROUTE_TENANT,
+    ] {
         if route.has(leaf) {
             findings.error(route.leaf_problem(leaf, reason, fix));
         }
     }
-    if let Some(detection) = route.block(&REACHABILITY) {
+    if let Some(detection) = route.block(&REACHABILITY_DETECTION) {
         findings.error(detection.block_problem(reason, fix));
     }
 }
@@ -100,7 +105,7 @@ fn check_route_options(route: &Block, findings: &mut Findings) {
 /// Whether the probe `profile` has an address in the family of the route's destinations; `None` if a value is invalid,
 /// which is reported elsewhere.
 fn probes_match_route_family(authority: &Block, route: &Block, profile: &Block) -> Option<bool> {
-    let destinations: Vec<IpNet> = match route.get_if_valid::<IpAddr>(&NAT_TARGET) {
+    let destinations: Vec<IpNet> = match route.get_if_valid::<IpAddr>(&DNAT_ADDRESS) {
         Some(target) => vec![target.into()],
         None => resolve_reference(route, &SERVICE_NAME, (authority, &SERVICE))?
             .get_all(&SERVICE_ADDRESS)
@@ -127,7 +132,7 @@ fn check_probe_addresses(router: &Router<'_>, profile: &Block, findings: &mut Fi
                 "it is not the address of another host",
                 "type a host that answers pings",
             );
-            findings.error(profile.invalid_value(&PROBE_ADDRESS, word, fault));
+            findings.error(profile.invalid_value_problem(&PROBE_ADDRESS, word, fault));
         }
     }
 }

@@ -5,15 +5,15 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-use super::gateway::{check_on_link_gateway, is_link_local, is_single_host};
+use super::gateway::{check_on_link_gateway, is_host_prefix, is_link_local};
 use super::view::{Interface, Router};
 use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::schema::authority::{SERVICE, SERVICE_ADDRESS, SERVICE_ENABLED};
-use crate::schema::host_service::{ADDRESS_HOST_SERVICE, HOST_SERVICE};
+use crate::schema::host_service::{HOST_SERVICE, PER_ADDRESS_HOST_SERVICE};
 use crate::schema::interface::{GATEWAY, GATEWAY_ON_LINK};
-use crate::schema::nat::{BIDIRECTIONAL_NAT, NAT_TARGET, NEXT_HOP_NAT_POOL};
-use crate::schema::peer::{INTER_ROUTER_SECURITY, ROUTE_PEER};
+use crate::schema::nat::{BIDIRECTIONAL_NAT, DNAT_ADDRESS, NEXT_HOP_NAT_POOL};
+use crate::schema::peer::{INTERFACE_SECURITY_POLICY, SERVICE_ROUTE_PEER};
 use crate::schema::router::{
     GATEWAY_IP, HOP_INTERFACE, HOP_NODE, NEXT_HOP, SERVICE_NAME, SERVICE_ROUTE, USE_LEARNED_ROUTES,
 };
@@ -35,42 +35,42 @@ pub(super) fn check_service_routes(
         if let Some(word) = route.first_value(&SERVICE_NAME) {
             service = services.get(word.text.as_str()).copied();
             if service.is_none() {
-                findings.error_lazy(|| {
+                findings.add_error_with(|| {
                     let known = services.keys().copied();
                     route.unknown_reference(&SERVICE_NAME, "service", known)
                 });
             }
             delivered.entry(&word.text).or_default().push(route);
         }
-        egress_interfaces.extend(check_hops(router, route, service, findings));
+        egress_interfaces.extend(check_next_hops(router, route, service, findings));
     }
     for (name, service) in services {
         if let Some(routes) = delivered.get(name) {
-            check_multiple_routes(routes, findings);
-            check_families(router, routes, service, findings);
+            check_routes_sharing_a_service(routes, findings);
+            check_address_families(router, routes, service, findings);
         }
         let enabled = service.is_true(&SERVICE_ENABLED);
         if enabled
             && !delivered.contains_key(name)
-            && !super::service::is_deny_rule(service)
+            && !super::service::is_deny_only_service(service)
             && !super::multicast::is_multicast_service(router, service)
         {
             let reason = format!(
                 "no service-route delivers service {name}, so its packets are dropped here"
             );
             let next_step = "add a service-route with this service-name";
-            findings.warning(router.block.block_problem(reason, next_step));
+            findings.add_warning(router.block.block_problem(reason, next_step));
         }
     }
     warn_of_unused_gateways(router, &egress_interfaces, findings);
 }
 
 /// Checks that, if a service has several routes, each has next-hops or a NAT target.
-fn check_multiple_routes(routes: &[&Block], findings: &mut Findings) {
+fn check_routes_sharing_a_service(routes: &[&Block], findings: &mut Findings) {
     let [first, others @ ..] = routes else { return };
     for route in others {
         let feature = "several routes for one service";
-        findings.require_version(types::ClusterVersion::V16, route, feature);
+        findings.require_cluster_version(types::ClusterVersion::V16, route, feature);
         if !(has_next_hop_or_nat_target(first) && has_next_hop_or_nat_target(route)) {
             let reason = format!(
                 "service-route {} delivers this service already",
@@ -84,18 +84,18 @@ fn check_multiple_routes(routes: &[&Block], findings: &mut Findings) {
 
 /// Whether a service-route has next-hops or a NAT target, instead of forwarding by the FIB or to peers.
 pub(super) fn has_next_hop_or_nat_target(route: &Block) -> bool {
-    route.has(&NAT_TARGET) || route.block(&NEXT_HOP).is_some()
+    route.has(&DNAT_ADDRESS) || route.block(&NEXT_HOP).is_some()
 }
 
 fn check_single_forwarding_method(route: &Block, findings: &mut Findings) {
     let learned = route.is_true(&USE_LEARNED_ROUTES);
     let hops = route.block(&NEXT_HOP).is_some();
-    let peers = route.block(&ROUTE_PEER).is_some();
+    let peers = route.block(&SERVICE_ROUTE_PEER).is_some();
     let methods = [
         (learned, "use-learned-routes"),
         (hops, "next-hop"),
         (peers, "peer"),
-        (route.has(&NAT_TARGET) && !learned && !hops, "nat-target"),
+        (route.has(&DNAT_ADDRESS) && !learned && !hops, "nat-target"),
     ];
     let mut methods = methods
         .into_iter()
@@ -114,7 +114,7 @@ fn check_single_forwarding_method(route: &Block, findings: &mut Findings) {
 }
 
 /// Checks each next-hop of `route`, and returns the blocks of their egress interfaces.
-fn check_hops<'a>(
+fn check_next_hops<'a>(
     router: &Router<'a>,
     route: &Block,
     service: Option<&Block>,
@@ -135,7 +135,7 @@ fn check_hops<'a>(
             check_gateway_family(hop, service, findings);
             warn_of_missing_gateway(route, hop, interface, service, findings);
         }
-        if let Some(half) = router.peer_interface(interface) {
+        if let Some(half) = router.counterpart_interface(interface) {
             check_peer_node_has_next_hop(hop, half, &hops, findings);
         }
         egress_interfaces.push(interface.block);
@@ -157,7 +157,7 @@ fn check_gateway(
         let next_step = "type the neighbour's address";
         findings.error(hop.leaf_problem(&GATEWAY_IP, reason, next_step));
     } else if interface.subnet_of(gateway).is_none() {
-        if hop.is_true(&GATEWAY_ON_LINK) || is_evidently_on_link(interface, gateway) {
+        if hop.is_true(&GATEWAY_ON_LINK) || needs_no_gateway_on_link_flag(interface, gateway) {
             check_on_link_gateway(router, interface, (hop, &GATEWAY_IP), gateway, findings);
         } else {
             let reason = format!("it is in no subnet of {}", interface.name);
@@ -169,8 +169,8 @@ fn check_gateway(
 
 /// Whether a `gateway` outside the subnets of `interface` needs no `gateway-on-link`: it is link-local, it is the
 /// interface's own gateway, or the interface has a /32 or /128 address.
-fn is_evidently_on_link(interface: &Interface<'_>, gateway: IpAddr) -> bool {
-    let lacks_room = |it: IpNet| it.addr().is_ipv4() == gateway.is_ipv4() && is_single_host(it);
+fn needs_no_gateway_on_link_flag(interface: &Interface<'_>, gateway: IpAddr) -> bool {
+    let lacks_room = |it: IpNet| it.addr().is_ipv4() == gateway.is_ipv4() && is_host_prefix(it);
     let mut addresses = interface.addresses.iter();
     is_link_local(gateway)
         || addresses.any(|it| it.gateway == Some(gateway) || it.subnet.is_some_and(lacks_room))
@@ -184,10 +184,10 @@ fn warn_of_missing_gateway(
     service: &Block,
     findings: &mut Findings,
 ) {
-    if interface.is_host_type || service.get_if_valid(&SERVICE_ENABLED) == Some(false) {
+    if interface.is_host_veth || service.get_if_valid(&SERVICE_ENABLED) == Some(false) {
         return;
     }
-    let destinations: Vec<IpNet> = match route.get_if_valid::<IpAddr>(&NAT_TARGET) {
+    let destinations: Vec<IpNet> = match route.get_if_valid::<IpAddr>(&DNAT_ADDRESS) {
         Some(target) => vec![target.into()],
         None => service.get_all_if_valid(&SERVICE_ADDRESS),
     };
@@ -198,13 +198,13 @@ fn warn_of_missing_gateway(
         let mut subnets = interface.addresses.iter().filter_map(|it| it.subnet);
         let has_gateway = gateways.any(|it| it.is_ipv4() == v4)
             || (v4 && super::dhcp::is_client(interface.block));
-        has_family(interface, v4)
+        has_address_family(interface, v4)
             && !has_gateway
             && !prefix.addr().is_multicast()
             && !subnets.any(|it| it.contains(*prefix))
     };
     if let Some(prefix) = destinations.iter().find(is_unreachable) {
-        findings.warning(hop.block_problem(
+        findings.add_warning(hop.block_problem(
             format!(
                 "{} has no gateway for {prefix}, so service {} reaches only hosts on that link",
                 interface.name,
@@ -216,14 +216,14 @@ fn warn_of_missing_gateway(
 }
 
 /// Checks that each route of `service` can carry one of its address families, and that each family has a route.
-fn check_families(
+fn check_address_families(
     router: &Router<'_>,
     service_routes: &[&Block],
     service: &Block,
     findings: &mut Findings,
 ) {
     let prefixes: Vec<IpNet> = service.get_all_if_valid(&SERVICE_ADDRESS);
-    let offers = |route: &Block, v4| match route.get_if_valid::<IpAddr>(&NAT_TARGET) {
+    let offers = |route: &Block, v4| match route.get_if_valid::<IpAddr>(&DNAT_ADDRESS) {
         Some(target) => target.is_ipv4() == v4,
         None => prefixes.iter().any(|prefix| prefix.addr().is_ipv4() == v4),
     };
@@ -237,10 +237,11 @@ fn check_families(
         .collect();
     for (v4, family) in [(true, "IPv4"), (false, "IPv6")] {
         let has_route =
-            service_routes.len() > 1 && hops.iter().any(|(_, _, it)| has_family(it, v4));
+            service_routes.len() > 1 && hops.iter().any(|(_, _, it)| has_address_family(it, v4));
         for (route, hop, interface) in &hops {
-            let is_single_stack = has_route && offers(route, !v4) && has_family(interface, !v4);
-            if offers(route, v4) && !has_family(interface, v4) && !is_single_stack {
+            let is_single_stack =
+                has_route && offers(route, !v4) && has_address_family(interface, !v4);
+            if offers(route, v4) && !has_address_family(interface, v4) && !is_single_stack {
                 findings.error(hop.block_problem(
                     format!(
                         "service {} offers {family}, and {} has no {family} address",
@@ -255,8 +256,8 @@ fn check_families(
 }
 
 /// Whether the interface has an address of this family, or gets one by DHCP.
-pub(super) fn has_family(interface: &Interface<'_>, v4: bool) -> bool {
-    v4 && super::dhcp::is_client(interface.block) || interface.has_address(v4)
+pub(super) fn has_address_family(interface: &Interface<'_>, v4: bool) -> bool {
+    v4 && super::dhcp::is_client(interface.block) || interface.has_static_address_of_family(v4)
 }
 
 fn check_gateway_family(hop: &Block, service: &Block, findings: &mut Findings) {
@@ -311,27 +312,27 @@ fn warn_of_unused_gateways(
     let egress_paths: BTreeSet<&str> = egress_interfaces.iter().map(|it| &*it.path).collect();
     // Replies of inbound sessions use the gateway.
     let mut service_routes = router.block.blocks(&SERVICE_ROUTE);
-    let has_inbound_nat = service_routes.any(|it| it.has(&NAT_TARGET))
+    let has_inbound_nat = service_routes.any(|it| it.has(&DNAT_ADDRESS))
         || router
             .interfaces()
             .any(|it| it.block.block(&BIDIRECTIONAL_NAT).is_some());
     for interface in router.interfaces() {
-        let has_peers = interface.block.has(&INTER_ROUTER_SECURITY);
+        let has_peers = interface.block.has(&INTERFACE_SECURITY_POLICY);
         let used = has_peers
             || has_inbound_nat
-            || interface.is_host_type
+            || interface.is_host_veth
             || interface.block.block(&HOST_SERVICE).is_some()
             || interface
                 .addresses
                 .iter()
-                .any(|it| it.block.block(&ADDRESS_HOST_SERVICE).is_some())
+                .any(|it| it.block.block(&PER_ADDRESS_HOST_SERVICE).is_some())
             || egress_paths.contains(interface.block.path.as_str());
         for address in &interface.addresses {
             if !used && address.gateway.is_some() {
                 let reason =
                     "it has no effect: no service-route has a next-hop through this interface";
                 let next_step = "add a next-hop or a static-route, or remove the gateway";
-                findings.warning(address.block.leaf_problem(&GATEWAY, reason, next_step));
+                findings.add_warning(address.block.leaf_problem(&GATEWAY, reason, next_step));
             }
         }
     }

@@ -4,7 +4,7 @@ use core::net::{IpAddr, Ipv4Addr};
 
 use crate::candidate::Block;
 use crate::findings::Findings;
-use crate::schema::session_records::{ADDRESS, IPFIX_COLLECTOR, SYSLOG_COLLECTOR};
+use crate::schema::session_records::{COLLECTOR_ADDRESS, IPFIX_COLLECTOR, SYSLOG_COLLECTOR};
 
 /// The maximum number of IPFIX and syslog collectors; each has its own queue on each node.
 const MAX_COLLECTORS: usize = 8;
@@ -19,7 +19,7 @@ pub(super) fn check_collectors(authority: &Block, findings: &mut Findings) {
             let next_step = "delete an ipfix-collector or a syslog-collector";
             findings.error(collector.block_problem(reason, next_step));
         }
-        let address: Option<IpAddr> = collector.get_if_valid(&ADDRESS);
+        let address: Option<IpAddr> = collector.get_if_valid(&COLLECTOR_ADDRESS);
         if address
             .is_some_and(|it| it.is_unspecified() || it.is_multicast() || it == Ipv4Addr::BROADCAST)
         {

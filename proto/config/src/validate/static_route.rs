@@ -10,10 +10,10 @@ use super::gateway::{check_on_link_gateway, is_link_local};
 use super::view::{Node, Router};
 use crate::candidate::Block;
 use crate::findings::Findings;
-use crate::schema::router::{HOP_INTERFACE, REDUNDANCY_GROUP, TRACK, TRACK_ADDRESS};
+use crate::schema::router::{HOP_INTERFACE, REDUNDANCY_GROUP, TRACKED_HOST, TRACKED_HOST_ADDRESS};
 use crate::schema::routing::{
-    BLACKHOLE, DESTINATION_PREFIX, HOP_INTERFACE_NODE, NEXT_HOP_INTERFACE, NEXT_HOP_TRACKED,
-    RECURSIVE, ROUTING, STATIC_NEXT_HOP, STATIC_ROUTE,
+    BLACKHOLE, DESTINATION_PREFIX, EGRESS_INTERFACE_NODE, NEXT_HOP_INTERFACE, NEXT_HOP_TRACKED,
+    RECURSIVE_NEXT_HOP, ROUTING, STATIC_NEXT_HOP, STATIC_ROUTE,
 };
 use crate::value::canonical_keys;
 
@@ -49,7 +49,7 @@ fn check_route(router: &Router<'_>, route: &Block, findings: &mut Findings) {
     if let Some(next_hop) = route.get_if_valid(&STATIC_NEXT_HOP) {
         check_gateway(router, route, next_hop, findings);
     }
-    for leaf in [&RECURSIVE, &NEXT_HOP_TRACKED] {
+    for leaf in [&RECURSIVE_NEXT_HOP, &NEXT_HOP_TRACKED] {
         if !gateway && route.is_true(leaf) {
             let reason = "there is no next-hop";
             let next_step = "add one, or leave this out";
@@ -66,8 +66,8 @@ fn check_next_hop_is_tracked(router: &Router<'_>, route: &Block, findings: &mut 
         return;
     };
     let groups = router.block.blocks(&REDUNDANCY_GROUP);
-    let mut tracked = groups.flat_map(|group| group.blocks(&TRACK));
-    if !tracked.any(|track| track.get_if_valid(&TRACK_ADDRESS) == Some(next_hop)) {
+    let mut tracked = groups.flat_map(|group| group.blocks(&TRACKED_HOST));
+    if !tracked.any(|track| track.get_if_valid(&TRACKED_HOST_ADDRESS) == Some(next_hop)) {
         let reason = format!("{next_hop} is not tracked");
         let next_step = format!("add track {next_hop} to the redundancy-group of its interface");
         findings.error(route.leaf_problem(&NEXT_HOP_TRACKED, reason, next_step));
@@ -92,7 +92,7 @@ fn check_gateway(router: &Router<'_>, route: &Block, next_hop: IpAddr, findings:
         check_gateway_interfaces(router, route, next_hop, findings);
         return;
     }
-    if route.is_true(&RECURSIVE) {
+    if route.is_true(&RECURSIVE_NEXT_HOP) {
         return;
     }
     if is_link_local(next_hop) {
@@ -118,11 +118,11 @@ fn check_gateway(router: &Router<'_>, route: &Block, next_hop: IpAddr, findings:
             node.name
         );
         let next_step = "give both nodes an interface there, if both are to have the route";
-        findings.warning(route.leaf_problem(&STATIC_NEXT_HOP, reason, next_step));
+        findings.add_warning(route.leaf_problem(&STATIC_NEXT_HOP, reason, next_step));
     }
 }
 
-/// Checks a route that names both its gateway and the interfaces on whose link that is.
+/// Checks a static route that names both a gateway and the egress interfaces through which to reach it.
 fn check_gateway_interfaces(
     router: &Router<'_>,
     route: &Block,
@@ -130,17 +130,18 @@ fn check_gateway_interfaces(
     findings: &mut Findings,
 ) {
     let feature = "next-hop with next-hop-interface";
-    findings.require_version(ClusterVersion::V17, route, feature);
-    if route.is_true(&RECURSIVE) {
+    findings.require_cluster_version(ClusterVersion::V17, route, feature);
+    if route.is_true(&RECURSIVE_NEXT_HOP) {
         let reason = "next-hop-interface already says where the next-hop is";
-        findings.error(route.leaf_problem(&RECURSIVE, reason, "keep one of the two"));
+        findings.error(route.leaf_problem(&RECURSIVE_NEXT_HOP, reason, "keep one of the two"));
     }
     let hops = route.blocks(&NEXT_HOP_INTERFACE);
-    let named = hops.flat_map(|it| router.named_interface(it, &HOP_INTERFACE_NODE, &HOP_INTERFACE));
+    let named =
+        hops.flat_map(|it| router.named_interface(it, &EGRESS_INTERFACE_NODE, &HOP_INTERFACE));
     let mut checked = BTreeSet::new();
     for interface in named.filter(|it| it.subnet_of(next_hop).is_none()) {
         // The halves of a shared interface would report the same problem.
-        if !interface.shared || checked.insert(interface.name) {
+        if !interface.is_shared_by_vrrp || checked.insert(interface.name) {
             let place = (route, &STATIC_NEXT_HOP);
             check_on_link_gateway(router, interface, place, next_hop, findings);
         }
@@ -150,7 +151,7 @@ fn check_gateway_interfaces(
 fn check_on_link(router: &Router<'_>, route: &Block, findings: &mut Findings) {
     let mut nodes: Vec<&str> = Vec::new();
     for hop in route.blocks(&NEXT_HOP_INTERFACE) {
-        let found = router.named_interface(hop, &HOP_INTERFACE_NODE, &HOP_INTERFACE);
+        let found = router.named_interface(hop, &EGRESS_INTERFACE_NODE, &HOP_INTERFACE);
         match found {
             Ok(interface) if nodes.contains(&interface.node) => findings.error(hop.block_problem(
                 format!(
@@ -173,6 +174,6 @@ fn check_on_link(router: &Router<'_>, route: &Block, findings: &mut Findings) {
             node.name
         );
         let next_step = format!("add next-hop-interface {} with an interface", node.name);
-        findings.warning(route.block_problem(reason, next_step));
+        findings.add_warning(route.block_problem(reason, next_step));
     }
 }

@@ -52,7 +52,7 @@ pub(super) fn check_telemetry(router: &Block, findings: &mut Findings) {
 
 fn check_endpoint(block: &Block, endpoint: &str, findings: &mut Findings) {
     if Kind::Origin.check(endpoint).is_err() {
-        findings.require_version(ClusterVersion::V16, block, "a path in the endpoint");
+        findings.require_cluster_version(ClusterVersion::V16, block, "a path in the endpoint");
     }
     for suffix in ["/v1/metrics", "/v1/traces", "/v1/logs"] {
         if let Some(base) = endpoint.trim_end_matches('/').strip_suffix(suffix) {
@@ -67,7 +67,7 @@ fn check_endpoint(block: &Block, endpoint: &str, findings: &mut Findings) {
             findings.error(block.leaf_problem(&ENDPOINT, reason, "use https"));
         } else if block.block(&HEADER).is_some() {
             let reason = "the headers are sent unencrypted";
-            findings.warning(block.leaf_problem(&ENDPOINT, reason, "use https"));
+            findings.add_warning(block.leaf_problem(&ENDPOINT, reason, "use https"));
         }
     }
 }

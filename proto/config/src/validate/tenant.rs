@@ -8,9 +8,11 @@ use super::view;
 use super::view::Router;
 use crate::candidate::Block;
 use crate::findings::Findings;
-use crate::schema::authority::{MEMBER_ADDRESS, MEMBER_NEIGHBORHOOD, TENANT, TENANT_MEMBER};
+use crate::schema::authority::{
+    TENANT, TENANT_MEMBER, TENANT_MEMBER_NEIGHBORHOOD, TENANT_SOURCE_PREFIX,
+};
 use crate::schema::interface::{INTERFACE_TENANT, NEIGHBORHOOD};
-use crate::schema::peer::INTER_ROUTER_SECURITY;
+use crate::schema::peer::INTERFACE_SECURITY_POLICY;
 
 pub(super) fn check_tenants(authority: &Block, routers: &[Router<'_>], findings: &mut Findings) {
     let tenants: BTreeSet<&str> = authority.blocks(&TENANT).map(Block::key).collect();
@@ -30,20 +32,19 @@ pub(super) fn check_tenants(authority: &Block, routers: &[Router<'_>], findings:
         let reason =
             "no network-interface is in this neighborhood, so the member matches no traffic";
         let next_step = "add neighborhood to the relevant network-interfaces";
-        findings.error(member.leaf_problem(&MEMBER_NEIGHBORHOOD, reason, next_step));
+        findings.error(member.leaf_problem(&TENANT_MEMBER_NEIGHBORHOOD, reason, next_step));
     }
-    check_duplicate_members(authority, findings);
+    check_duplicate_tenant_prefixes(authority, findings);
     for interface in interfaces() {
-        check_interface(interface, &tenants, &wanted, findings);
+        check_tenant_and_neighborhoods(interface, &tenants, &wanted, findings);
     }
 }
 
-/// Checks that no prefix of a neighborhood is assigned to two tenants.
-fn check_duplicate_members(authority: &Block, findings: &mut Findings) {
+fn check_duplicate_tenant_prefixes(authority: &Block, findings: &mut Findings) {
     let mut claims: BTreeMap<(&str, IpNet), &str> = BTreeMap::new();
     for tenant in authority.blocks(&TENANT) {
         for member in tenant.blocks(&TENANT_MEMBER) {
-            for prefix in member.get_all_if_valid::<IpNet>(&MEMBER_ADDRESS) {
+            for prefix in member.get_all_if_valid::<IpNet>(&TENANT_SOURCE_PREFIX) {
                 let first = *claims.entry((member.key(), prefix)).or_insert(tenant.key());
                 if first != tenant.key() {
                     let reason = format!("{prefix} is a member of tenant {first} already");
@@ -55,7 +56,7 @@ fn check_duplicate_members(authority: &Block, findings: &mut Findings) {
     }
 }
 
-fn check_interface(
+fn check_tenant_and_neighborhoods(
     interface: &view::Interface<'_>,
     tenants: &BTreeSet<&str>,
     wanted: &BTreeSet<&str>,
@@ -65,23 +66,23 @@ fn check_interface(
     if let Some(tenant) = tenant
         && !tenants.contains(tenant.text.as_str())
     {
-        findings.error_lazy(|| {
+        findings.add_error_with(|| {
             let known = tenants.iter().copied();
             interface
                 .block
                 .unknown_reference(&INTERFACE_TENANT, "tenant", known)
         });
     }
-    let has_peers = interface.block.has(&INTER_ROUTER_SECURITY);
+    let has_peers = interface.block.has(&INTERFACE_SECURITY_POLICY);
     for neighborhood in interface.block.blocks(&NEIGHBORHOOD).filter(|_| !has_peers) {
         if tenant.is_some() {
             let reason = "it has no effect: the network-interface names its tenant itself";
             let next_step = "remove the neighborhood or the tenant";
-            findings.warning(neighborhood.block_problem(reason, next_step));
+            findings.add_warning(neighborhood.block_problem(reason, next_step));
         } else if !wanted.contains(neighborhood.key()) {
             let reason = "it has no effect: no tenant has a member in this neighborhood";
             let next_step = "add a member to a tenant, or remove the neighborhood";
-            findings.warning(neighborhood.block_problem(reason, next_step));
+            findings.add_warning(neighborhood.block_problem(reason, next_step));
         }
     }
 }

@@ -12,13 +12,13 @@ use crate::problem::Problem;
 use crate::schema::Leaf;
 use crate::schema::authority::NAME;
 use crate::schema::interface::{
-    ADDRESS, DEVICE_ENABLED, DEVICE_INTERFACE, DEVICE_TYPE, GATEWAY, GLOBAL_ID, INTERFACE_NAME,
-    IP_ADDRESS, NETWORK_INTERFACE, PREFIX_LENGTH, UTILITY_IP_ADDRESS, VLAN, VRID, VRRP,
-    VRRP_ENABLED, VRRP_VLAN,
+    ADDRESS, DEVICE_ENABLED, DEVICE_INTERFACE, DEVICE_TYPE, GATEWAY, GLOBAL_INTERFACE_ID,
+    IP_ADDRESS, LINUX_DEVICE_NAME, NETWORK_INTERFACE, PER_NODE_IP_ADDRESS, PREFIX_LENGTH, VLAN,
+    VRID, VRRP, VRRP_ENABLED, VRRP_VLAN,
 };
 use crate::schema::node::{MIRROR, NODE};
 use crate::schema::router::ROUTER;
-use crate::schema::routing::{HA, HA_ROUTING, ROUTING_PLACEMENT};
+use crate::schema::routing::{HA, HA_ROUTING, ROUTING_DAEMON_PLACEMENT};
 use crate::valid::{NodeInterface, RoutingPlacement};
 
 pub(super) struct Router<'a> {
@@ -31,12 +31,12 @@ pub(super) struct Node<'a> {
     pub(super) name: &'a str,
     /// The enabled device-interfaces.
     pub(super) devices: Vec<Device<'a>>,
-    index: NodeIndex<'a>,
+    index: NodeLookupTables<'a>,
 }
 
 /// Maps a node's device names, interface names and VRIDs to indices in [`Node::devices`] and [`Device::interfaces`].
 #[derive(Default)]
-struct NodeIndex<'a> {
+struct NodeLookupTables<'a> {
     devices: BTreeMap<&'a str, usize>,
     vrids: BTreeMap<u8, Vec<usize>>,
     interfaces: BTreeMap<&'a str, (usize, usize)>,
@@ -59,9 +59,9 @@ pub(super) struct Interface<'a> {
     /// The global interface ID (`global-id`).
     pub(super) giid: Option<u16>,
     pub(super) vlan: Option<u16>,
-    pub(super) shared: bool,
+    pub(super) is_shared_by_vrrp: bool,
     /// Whether the interface's device has `type host`.
-    pub(super) is_host_type: bool,
+    pub(super) is_host_veth: bool,
     pub(super) addresses: Vec<Address<'a>>,
 }
 
@@ -70,7 +70,7 @@ pub(super) struct Address<'a> {
     pub(super) ip: Option<IpAddr>,
     pub(super) subnet: Option<IpNet>,
     pub(super) gateway: Option<IpAddr>,
-    pub(super) utility: Option<IpAddr>,
+    pub(super) per_node_ip: Option<IpAddr>,
 }
 
 pub(super) fn router_views(authority: &Block) -> Vec<Router<'_>> {
@@ -89,7 +89,7 @@ fn node_view(block: &Block) -> Node<'_> {
         .blocks(&DEVICE_INTERFACE)
         .filter(|it| it.get_if_valid(&DEVICE_ENABLED) != Some(false));
     let devices: Vec<_> = enabled.map(|it| device_view(it, block.key())).collect();
-    let mut index = NodeIndex::default();
+    let mut index = NodeLookupTables::default();
     for (outer, device) in devices.iter().enumerate() {
         index.devices.insert(device.name, outer);
         if let Some(vrid) = device.vrid() {
@@ -111,15 +111,15 @@ fn node_view(block: &Block) -> Node<'_> {
 fn device_view<'a>(block: &'a Block, node: &'a str) -> Device<'a> {
     let enabled = |vrrp: &&Block| vrrp.is_true(&VRRP_ENABLED);
     let vrrp = block.block(&VRRP).filter(enabled);
-    let is_host_type = is_host(block);
+    let is_host_veth = is_host(block);
     let interface = |block: &'a Block| Interface {
         block,
         node,
         name: block.key(),
-        giid: block.get_if_valid(&GLOBAL_ID),
+        giid: block.get_if_valid(&GLOBAL_INTERFACE_ID),
         vlan: block.get_if_valid(&VLAN),
-        shared: vrrp.is_some(),
-        is_host_type,
+        is_shared_by_vrrp: vrrp.is_some(),
+        is_host_veth,
         addresses: block.blocks(&ADDRESS).map(address_view).collect(),
     };
     Device {
@@ -147,7 +147,7 @@ fn address_view(block: &Block) -> Address<'_> {
             .and_then(|(ip, length)| IpNet::new(ip, length).ok())
             .map(|net| net.trunc()),
         gateway: block.get_if_valid(&GATEWAY),
-        utility: block.get_if_valid(&UTILITY_IP_ADDRESS),
+        per_node_ip: block.get_if_valid(&PER_NODE_IP_ADDRESS),
     }
 }
 
@@ -166,7 +166,7 @@ impl<'a> Router<'a> {
 
     /// The counterpart of a shared `device` on the other node, which has the same VRID. If a node repeats the VRID, the
     /// name must match too.
-    pub(super) fn peer_device(&self, device: &Device<'_>) -> Option<&Device<'a>> {
+    pub(super) fn counterpart_device(&self, device: &Device<'_>) -> Option<&Device<'a>> {
         let other = self.other_node(device.node)?;
         // Host interfaces pair by name, so that their sessions survive a failover.
         if is_host(device.block) {
@@ -181,21 +181,20 @@ impl<'a> Router<'a> {
         }
     }
 
-    /// The device that `interface` is on.
     pub(super) fn device_of(&self, interface: &Interface<'_>) -> Option<&Device<'a>> {
         let is_it = |it: &Interface<'_>| core::ptr::eq(it.block, interface.block);
         self.devices().find(|it| it.interfaces.iter().any(is_it))
     }
 
     /// Whether the node `name` copies its settings from the other node with the `mirror` leaf.
-    pub(super) fn is_mirror_node(&self, name: &str) -> bool {
+    pub(super) fn node_copies_peer_settings(&self, name: &str) -> bool {
         self.node(name).is_some_and(|node| node.block.has(&MIRROR))
     }
 
     /// Which nodes run the routing protocols; `None` if the setting is invalid.
-    pub(super) fn routing_placement(&self) -> Option<RoutingPlacement> {
+    pub(super) fn routing_daemon_placement(&self) -> Option<RoutingPlacement> {
         let ha = self.block.child_or_self(&HA).child_or_self(&HA_ROUTING);
-        ha.get_if_valid(&ROUTING_PLACEMENT)
+        ha.get_if_valid(&ROUTING_DAEMON_PLACEMENT)
     }
 
     pub(super) fn has_own_address(&self, ip: IpAddr) -> bool {
@@ -214,8 +213,8 @@ impl<'a> Router<'a> {
 
 impl<'a> Node<'a> {
     /// The Linux devices that only disabled device-interfaces name, sorted. A disabled host interface has none.
-    pub(super) fn disabled_devices(&self) -> Vec<String> {
-        let name = |block: &Block| block.get_if_valid::<String>(&INTERFACE_NAME);
+    pub(super) fn disabled_linux_devices(&self) -> Vec<String> {
+        let name = |block: &Block| block.get_if_valid::<String>(&LINUX_DEVICE_NAME);
         let ports = self.block.blocks(&DEVICE_INTERFACE);
         let mut names: BTreeSet<_> = ports.filter(|it| !is_host(it)).filter_map(name).collect();
         for enabled in self.devices.iter().filter_map(|it| name(it.block)) {
@@ -237,7 +236,6 @@ impl<'a> Node<'a> {
         self.devices.get(*self.index.devices.get(name)?)
     }
 
-    /// Whether several devices of this node use `vrid`.
     pub(super) fn has_duplicate_vrid(&self, vrid: u8) -> bool {
         self.index.vrids.get(&vrid).is_some_and(|it| it.len() > 1)
     }
@@ -245,8 +243,8 @@ impl<'a> Node<'a> {
 
 impl<'a> Device<'a> {
     /// The network-interface that carries the device's VRRP advertisements, chosen as in
-    /// [`DeviceInterface::advertising_interface`](crate::valid::DeviceInterface::advertising_interface).
-    pub(super) fn advertising_interface(&self) -> Option<&Interface<'a>> {
+    /// [`DeviceInterface::vrrp_advertising_interface`](crate::valid::DeviceInterface::vrrp_advertising_interface).
+    pub(super) fn vrrp_advertising_interface(&self) -> Option<&Interface<'a>> {
         let named: Option<u16> = self.vrrp?.get_if_valid(&VRRP_VLAN);
         let lowest = |can_send: fn(&Address<'_>) -> bool| {
             let interfaces = self.interfaces.iter();
@@ -254,7 +252,7 @@ impl<'a> Device<'a> {
             let usable = allowed.filter(|it| it.addresses.iter().any(can_send));
             usable.min_by_key(|it| it.vlan)
         };
-        lowest(|it| it.block.has(&UTILITY_IP_ADDRESS))
+        lowest(|it| it.block.has(&PER_NODE_IP_ADDRESS))
             .or_else(|| lowest(|it| it.ip.is_some_and(|ip| ip.is_ipv6())))
     }
 
@@ -270,12 +268,12 @@ impl<'a> Device<'a> {
 impl Interface<'_> {
     /// Whether this interface and `other` can be counterparts on the two nodes: both are shared, or both are host
     /// interfaces.
-    pub(super) const fn can_be_peer_of(&self, other: &Interface<'_>) -> bool {
-        self.shared && other.shared || self.is_host_type && other.is_host_type
+    pub(super) const fn can_be_counterpart_of(&self, other: &Interface<'_>) -> bool {
+        self.is_shared_by_vrrp && other.is_shared_by_vrrp || self.is_host_veth && other.is_host_veth
     }
 
     /// Whether the interface has a static IPv4 address if `v4` is set, or else a static IPv6 address.
-    pub(super) fn has_address(&self, v4: bool) -> bool {
+    pub(super) fn has_static_address_of_family(&self, v4: bool) -> bool {
         let mut addresses = self.addresses.iter().filter_map(|it| it.ip);
         addresses.any(|ip| ip.is_ipv4() == v4)
     }
@@ -286,9 +284,10 @@ impl Interface<'_> {
         subnets.find(|subnet| subnet.contains(&ip))
     }
 
-    /// Whether an address of this interface in the subnet of `neighbour` is only virtual, without a utility address.
-    pub(super) fn lacks_utility_address(&self, neighbour: IpAddr) -> bool {
-        let mut virtual_only = self.addresses.iter().filter(|it| it.utility.is_none());
+    /// Whether this interface has a virtual address in the subnet of `neighbour` without a per-node (utility) address
+    /// beside it.
+    pub(super) fn lacks_per_node_ip_in_subnet_of(&self, neighbour: IpAddr) -> bool {
+        let mut virtual_only = self.addresses.iter().filter(|it| it.per_node_ip.is_none());
         virtual_only.any(|it| it.subnet.is_some_and(|subnet| subnet.contains(&neighbour)))
     }
 
@@ -296,12 +295,12 @@ impl Interface<'_> {
     pub(super) fn has_own_address(&self, ip: IpAddr) -> bool {
         self.addresses
             .iter()
-            .any(|address| address.ip == Some(ip) || address.utility == Some(ip))
+            .any(|address| address.ip == Some(ip) || address.per_node_ip == Some(ip))
     }
 
     /// The interface's node, name and global ID, by which the validated configuration refers to it.
     pub(super) fn to_node_interface(&self) -> Result<NodeInterface, Problem> {
-        let missing = || self.block.missing_leaf_problem(&GLOBAL_ID);
+        let missing = || self.block.missing_leaf_problem(&GLOBAL_INTERFACE_ID);
         Ok(NodeInterface {
             node: self.node.into(),
             interface: self.block.get_if_valid(&NAME).ok_or_else(missing)?,
@@ -311,8 +310,7 @@ impl Interface<'_> {
 }
 
 impl<'a> Router<'a> {
-    /// Resolves the node name in the `leaf` of `block`.
-    pub(super) fn named_node(
+    pub(super) fn resolve_node_reference(
         &self,
         block: &Block,
         leaf: &'static Leaf,
@@ -330,7 +328,7 @@ impl<'a> Router<'a> {
         node: &'static Leaf,
         interface: &'static Leaf,
     ) -> Result<&Interface<'a>, Problem> {
-        let node = self.named_node(block, node)?;
+        let node = self.resolve_node_reference(block, node)?;
         let name = block.first_value(interface);
         name.and_then(|name| node.interface(&name.text))
             .ok_or_else(|| {
@@ -339,9 +337,11 @@ impl<'a> Router<'a> {
             })
     }
 
-    /// The counterpart of a shared network-interface on the other node.
-    pub(super) fn peer_interface(&self, interface: &Interface<'_>) -> Option<&Interface<'a>> {
+    pub(super) fn counterpart_interface(
+        &self,
+        interface: &Interface<'_>,
+    ) -> Option<&Interface<'a>> {
         let other = self.other_node(interface.node)?.interface(interface.name)?;
-        (interface.can_be_peer_of(other) && other.giid == interface.giid).then_some(other)
+        (interface.can_be_counterpart_of(other) && other.giid == interface.giid).then_some(other)
     }
 }

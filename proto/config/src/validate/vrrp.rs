@@ -7,7 +7,7 @@ use super::view::{Device, Router};
 use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::schema::interface::{
-    ACCEPT_MODE, PEER_ADDRESS, PRIORITY, UNICAST_PEER, VRRP, VRRP_VLAN,
+    ACCEPT_MODE, UNICAST_PEER, VRRP, VRRP_PRIORITY, VRRP_UNICAST_PEER_ADDRESS, VRRP_VLAN,
 };
 use crate::schema::router::REDUNDANCY_GROUP;
 use crate::valid::Vrrp;
@@ -18,8 +18,8 @@ const MAX_UNICAST_PEERS: usize = 8;
 pub(super) fn check_vrrp(router: &Router<'_>, findings: &mut Findings) {
     for device in router.devices() {
         let Some(vrrp) = device.vrrp else { continue };
-        if vrrp.get_if_valid(&PRIORITY) == Some(Vrrp::OWNER_PRIORITY) {
-            check_address_owner(router, vrrp, findings);
+        if vrrp.get_if_valid(&VRRP_PRIORITY) == Some(Vrrp::OWNER_PRIORITY) {
+            check_owner_priority_settings(router, vrrp, findings);
         }
         check_vlan(device, vrrp, findings);
         for peer in vrrp.blocks(&UNICAST_PEER) {
@@ -30,7 +30,7 @@ pub(super) fn check_vrrp(router: &Router<'_>, findings: &mut Findings) {
             let next_step = "keep those that can take its addresses over";
             findings.error(peer.block_problem(reason, next_step));
         }
-        if let Some(half) = router.peer_device(device) {
+        if let Some(half) = router.counterpart_device(device) {
             check_unicast_peers_include_other_node(vrrp, half, findings);
             check_vrrp_matches_peer_node(router, device, half, findings);
         }
@@ -47,7 +47,7 @@ fn check_vlan(device: &Device<'_>, vrrp: &Block, findings: &mut Findings) {
             "no network-interface of the port has this vlan",
             "name one of the port's VLANs",
         )),
-        Some(interface) if device.advertising_interface().is_none() => {
+        Some(interface) if device.vrrp_advertising_interface().is_none() => {
             let reason = format!(
                 "network-interface {} has no source address for advertisements",
                 interface.name
@@ -59,7 +59,8 @@ fn check_vlan(device: &Device<'_>, vrrp: &Block, findings: &mut Findings) {
     }
 }
 
-/// Checks that both nodes advertise in the same VLAN, and that a mirror node has unicast peers if the other node does.
+/// Checks that both nodes send VRRP advertisements in the same VLAN. A node that copies the other's settings with
+/// `mirror` must also have unicast peers if the other node has any.
 fn check_vrrp_matches_peer_node(
     router: &Router<'_>,
     device: &Device<'_>,
@@ -70,8 +71,8 @@ fn check_vrrp_matches_peer_node(
         device.block.child_or_self(&VRRP),
         half.block.child_or_self(&VRRP),
     );
-    if let Some(ours) = device.advertising_interface()
-        && let Some(theirs) = half.advertising_interface()
+    if let Some(ours) = device.vrrp_advertising_interface()
+        && let Some(theirs) = half.vrrp_advertising_interface()
         && ours.name > theirs.name
         && device.interfaces.len() > 1
         && !vrrp.has(&VRRP_VLAN)
@@ -84,7 +85,7 @@ fn check_vrrp_matches_peer_node(
         let next_step = "set vrrp vlan";
         findings.error(vrrp.block_problem(reason, next_step));
     }
-    let is_mirror = router.is_mirror_node(device.node);
+    let is_mirror = router.node_copies_peer_settings(device.node);
     if is_mirror && other.block(&UNICAST_PEER).is_some() && vrrp.block(&UNICAST_PEER).is_none() {
         findings.error(vrrp.block_problem(
             "mirror does not copy unicast peers",
@@ -98,13 +99,13 @@ fn check_vrrp_matches_peer_node(
 
 /// Checks the settings of a VRRP address owner, which always has priority 255, always preempts and always accepts
 /// packets for its addresses (RFC 9568 §6.1).
-fn check_address_owner(router: &Router<'_>, vrrp: &Block, findings: &mut Findings) {
+fn check_owner_priority_settings(router: &Router<'_>, vrrp: &Block, findings: &mut Findings) {
     let mut groups = router.block.blocks(&REDUNDANCY_GROUP);
     if router.nodes.len() > 1 {
         let reason =
             "an owner takes the role as soon as it runs, before it has the other node's sessions";
         let next_step = "type 254 or less, and give the group a revert policy";
-        findings.error(vrrp.leaf_problem(&PRIORITY, reason, next_step));
+        findings.error(vrrp.leaf_problem(&VRRP_PRIORITY, reason, next_step));
     } else if groups.any(|group| {
         super::tracking::entries_with_priority_penalty(group)
             .next()
@@ -112,7 +113,7 @@ fn check_address_owner(router: &Router<'_>, vrrp: &Block, findings: &mut Finding
     }) {
         let reason = "nothing that is tracked may lower an owner's priority";
         let next_step = "type 254 or less with preempt true, or track nothing";
-        findings.error(vrrp.leaf_problem(&PRIORITY, reason, next_step));
+        findings.error(vrrp.leaf_problem(&VRRP_PRIORITY, reason, next_step));
     } else if vrrp.get_if_valid(&ACCEPT_MODE) == Some(false) {
         let reason = "an owner always answers for its addresses";
         let next_step = "remove it, or type a priority of 254 or less";
@@ -122,8 +123,10 @@ fn check_address_owner(router: &Router<'_>, vrrp: &Block, findings: &mut Finding
 
 fn check_unicast_peer(device: &Device<'_>, peer: &Block, findings: &mut Findings) {
     let (Some(address), Some(interface)) = (
-        peer.get_if_valid(&PEER_ADDRESS),
-        device.advertising_interface().or(device.interfaces.first()),
+        peer.get_if_valid(&VRRP_UNICAST_PEER_ADDRESS),
+        device
+            .vrrp_advertising_interface()
+            .or(device.interfaces.first()),
     ) else {
         return;
     };
@@ -141,13 +144,15 @@ fn check_unicast_peer(device: &Device<'_>, peer: &Block, findings: &mut Findings
             "it is an address of this port itself",
             "type the other router's own address",
         ),
-        Some(_) if interface.lacks_utility_address(address) => (
+        Some(_) if interface.lacks_per_node_ip_in_subnet_of(address) => (
             "this node has no address of its own there, to which the peer could send",
             "give the shared address of that subnet a utility-ip-address",
         ),
-        Some(subnet) => return check_host_address(peer, &PEER_ADDRESS, address, subnet, findings),
+        Some(subnet) => {
+            return check_host_address(peer, &VRRP_UNICAST_PEER_ADDRESS, address, subnet, findings);
+        }
     };
-    findings.error(peer.leaf_problem(&PEER_ADDRESS, reason, next_step));
+    findings.error(peer.leaf_problem(&VRRP_UNICAST_PEER_ADDRESS, reason, next_step));
 }
 
 /// Checks that the other node is a unicast peer in each address family that has any, since multicast is then not used.
@@ -158,11 +163,11 @@ fn check_unicast_peers_include_other_node(
 ) {
     let peers = vrrp
         .blocks(&UNICAST_PEER)
-        .filter_map(|peer| peer.get_if_valid(&PEER_ADDRESS));
+        .filter_map(|peer| peer.get_if_valid(&VRRP_UNICAST_PEER_ADDRESS));
     let (v4, v6): (Vec<IpAddr>, Vec<IpAddr>) = peers.partition(IpAddr::is_ipv4);
     for (family, peers) in [("IPv4", v4), ("IPv6", v6)] {
         let addresses = half.interfaces.iter().flat_map(|it| &it.addresses);
-        let mut own = addresses.filter_map(|address| address.utility);
+        let mut own = addresses.filter_map(|address| address.per_node_ip);
         if !peers.is_empty() && !own.any(|own| peers.contains(&own)) {
             findings.error(vrrp.block_problem(
                 format!(

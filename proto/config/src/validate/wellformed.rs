@@ -24,10 +24,10 @@ pub(super) fn check_well_formed(block: &Block, found: &mut impl FnMut(Problem)) 
 fn check_leaf(block: &Block, leaf: &'static Leaf, found: &mut impl FnMut(Problem)) {
     for word in block.leaf_values(leaf) {
         if let Err(fault) = leaf.check(&word.text) {
-            found(block.invalid_value(leaf, word, fault));
+            found(block.invalid_value_problem(leaf, word, fault));
         }
     }
-    if matches!(leaf.presence, Presence::Required | Presence::AtLeastOne) && !block.has(leaf) {
+    if matches!(leaf.cardinality, Presence::Required | Presence::AtLeastOne) && !block.has(leaf) {
         found(block.missing_leaf_problem(leaf));
     }
 }

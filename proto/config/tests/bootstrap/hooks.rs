@@ -6,7 +6,7 @@ use super::sample::{SAMPLE_NODE_TOML, assert_problems, read_valid, witness_node_
 fn a_hook_needs_an_absolute_program_and_a_bounded_timeout() {
     let hook = |keys: &str| format!("{SAMPLE_NODE_TOML}\n[[hook]]\n{keys}\n");
     assert_eq!(
-        read_valid(&hook("command = ['/bin/echo', '$HOME; x']")).hooks[0].arguments,
+        read_valid(&hook("command = ['/bin/echo', '$HOME; x']")).role_change_hooks[0].arguments,
         ["$HOME; x"]
     );
     for (keys, path, reason) in [

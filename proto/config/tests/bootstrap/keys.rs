@@ -3,10 +3,10 @@
 use std::path::Path;
 
 use config::Problem;
-use config::bootstrap::{Security, read};
+use config::bootstrap::{MemberAuthentication, read};
 
 use crate::bootstrap::sample::{
-    INSECURE_LAB_LINE, TLS_TABLE, assert_problems, read_valid, sample_with,
+    INSECURE_LAB_LINE, TLS_TABLE, assert_problems, read_valid, sample_toml_with_replacement,
 };
 
 #[test]
@@ -23,7 +23,7 @@ fn all_missing_keys_are_reported_together() {
         ],
     );
     assert_problems(
-        &sample_with(
+        &sample_toml_with_replacement(
             "id = 1\nname = \"a\"\nkind = \"node\"\naddresses = [\"198.18.0.1:7400\"]\n",
             "",
         ),
@@ -39,25 +39,25 @@ fn all_missing_keys_are_reported_together() {
 
 #[test]
 fn unknown_key_is_rejected_with_a_spelling_suggestion() {
-    let found = read(&sample_with("router =", "ruoter =")).unwrap_err();
+    let found = read(&sample_toml_with_replacement("router =", "ruoter =")).unwrap_err();
     let unknown = found
         .iter()
         .find(|problem| problem.path == "ruoter")
         .unwrap();
-    assert_eq!(unknown.next_step, "did you mean router?");
+    assert_eq!(unknown.suggested_fix, "did you mean router?");
     assert_eq!(unknown.at.unwrap().to_string(), "3:1");
     assert_problems(
-        &sample_with("id = 1", "id = 1\nweight = 5"),
+        &sample_toml_with_replacement("id = 1", "id = 1\nweight = 5"),
         &[("member[1].weight", "no such key")],
     );
     assert_problems(
-        &sample_with("name = \"ha0\"", "name = \"ha0\"\nmtu = 9000"),
+        &sample_toml_with_replacement("name = \"ha0\"", "name = \"ha0\"\nmtu = 9000"),
         &[("ha-link[1].mtu", "no such key")],
     );
 }
 
 /// Invalid edits of the sample: original text, replacement, path of the error, and part of its reason.
-const INVALID_EDITS: &[(&str, &str, &str, &str)] = &[
+const INVALID_NODE_TOML_CASES: &[(&str, &str, &str, &str)] = &[
     (
         "cluster = \"example\"",
         "cluster = 7",
@@ -143,8 +143,8 @@ const INVALID_EDITS: &[(&str, &str, &str, &str)] = &[
 
 #[test]
 fn values_of_the_wrong_type_or_range_are_refused() {
-    for (from, to, path, reason) in INVALID_EDITS {
-        let found = read(&sample_with(from, to)).unwrap_err();
+    for (from, to, path, reason) in INVALID_NODE_TOML_CASES {
+        let found = read(&sample_toml_with_replacement(from, to)).unwrap_err();
         let hit = |problem: &Problem| problem.path == *path && problem.reason.contains(reason);
         assert!(found.iter().any(hit), "{to}: {found:#?}");
     }
@@ -152,7 +152,11 @@ fn values_of_the_wrong_type_or_range_are_refused() {
 
 #[test]
 fn toml_syntax_error_is_reported_with_its_position() {
-    let found = read(&sample_with("port = \"raw\"", "port = raw")).unwrap_err();
+    let found = read(&sample_toml_with_replacement(
+        "port = \"raw\"",
+        "port = raw",
+    ))
+    .unwrap_err();
     assert_eq!(
         (found[0].path.as_str(), found[0].at.unwrap().line),
         ("node.toml", 8)
@@ -163,7 +167,7 @@ fn toml_syntax_error_is_reported_with_its_position() {
 fn overlong_unix_socket_path_is_rejected() {
     let long = format!("/{}", "d".repeat(100));
     assert_problems(
-        &sample_with("/var/lib/tandem", &long),
+        &sample_toml_with_replacement("/var/lib/tandem", &long),
         &[("api-socket", "107 bytes at most")],
     );
 }
@@ -172,21 +176,21 @@ fn overlong_unix_socket_path_is_rejected() {
 fn relative_paths_are_resolved_against_the_config_directory() {
     let text = format!(
         "{}{TLS_TABLE}",
-        sample_with(INSECURE_LAB_LINE, "heartbeat-key-file = \"h.key\"\n")
+        sample_toml_with_replacement(INSECURE_LAB_LINE, "heartbeat-key-file = \"h.key\"\n")
     );
     let text = text.replace("/var/lib/tandem", "data");
     let rooted = read_valid(&text).resolve_paths(Path::new("/etc/tandem"));
     assert_eq!(rooted.data_directory, Path::new("/etc/tandem/data"));
     assert_eq!(rooted.api_socket, Path::new("/etc/tandem/data/tandem.sock"));
     assert_eq!(
-        rooted.configuration.as_deref(),
+        rooted.initial_config_file.as_deref(),
         Some(Path::new("/etc/tandem/site.conf"))
     );
-    let Security::Tls {
+    let MemberAuthentication::Tls {
         ca,
         heartbeat_key_file,
         ..
-    } = rooted.security
+    } = rooted.member_authentication
     else {
         unreachable!("the file has a [tls] table");
     };

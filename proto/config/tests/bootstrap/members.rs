@@ -1,11 +1,11 @@
 //! Tests of members, HA links and authentication in `node.toml`.
 
-use config::bootstrap::SocketKindChoice;
+use config::bootstrap::PacketSocketSetting;
 use config::parse;
 
 use crate::bootstrap::sample::{
-    INSECURE_LAB_LINE, SAMPLE_NODE_TOML, TLS_TABLE, assert_problems, read_valid, sample_with,
-    witness_node_toml,
+    INSECURE_LAB_LINE, SAMPLE_NODE_TOML, TLS_TABLE, assert_problems, read_valid,
+    sample_toml_with_replacement, witness_node_toml,
 };
 
 #[test]
@@ -36,7 +36,7 @@ fn duplicate_or_excess_members_are_rejected() {
             "two nodes at most",
         ),
     ] {
-        assert_problems(&sample_with(from, to), &[(path, reason)]);
+        assert_problems(&sample_toml_with_replacement(from, to), &[(path, reason)]);
     }
     let second = "\n[[member]]\nid = 4\nname = \"v\"\nkind = \"witness\"\naddresses = [\"198.18.0.4:7400\"]\n";
     assert_problems(
@@ -45,7 +45,7 @@ fn duplicate_or_excess_members_are_rejected() {
     );
     let nine: Vec<_> = (1..=9).map(|port| format!("198.18.0.1:{port}")).collect();
     assert_problems(
-        &sample_with("[\"198.18.0.1:7400\"]", &format!("{nine:?}")),
+        &sample_toml_with_replacement("[\"198.18.0.1:7400\"]", &format!("{nine:?}")),
         &[("member[1].addresses[9]", "8 addresses at most")],
     );
 }
@@ -53,7 +53,7 @@ fn duplicate_or_excess_members_are_rejected() {
 #[test]
 fn local_node_must_be_a_listed_member() {
     assert_problems(
-        &sample_with("node = \"a\"", "node = \"c\""),
+        &sample_toml_with_replacement("node = \"a\"", "node = \"c\""),
         &[("node", "no member has this name")],
     );
 }
@@ -91,17 +91,17 @@ fn pair_needs_one_to_four_distinct_ha_links() {
 #[test]
 fn exactly_one_of_tls_and_insecure_lab_must_be_configured() {
     assert_problems(
-        &sample_with(INSECURE_LAB_LINE, ""),
+        &sample_toml_with_replacement(INSECURE_LAB_LINE, ""),
         &[("tls", "required and missing")],
     );
     assert_problems(
-        &sample_with("insecure-lab = true", "insecure-lab = false"),
+        &sample_toml_with_replacement("insecure-lab = true", "insecure-lab = false"),
         &[("tls", "required and missing")],
     );
     assert_problems(
         &format!(
             "{}{TLS_TABLE}",
-            sample_with(
+            sample_toml_with_replacement(
                 INSECURE_LAB_LINE,
                 "insecure-lab = true\nheartbeat-key-file = \"h\"\n"
             )
@@ -109,11 +109,14 @@ fn exactly_one_of_tls_and_insecure_lab_must_be_configured() {
         &[("insecure-lab", "there is a [tls] table as well")],
     );
     assert_problems(
-        &format!("{}{TLS_TABLE}", sample_with(INSECURE_LAB_LINE, "")),
+        &format!(
+            "{}{TLS_TABLE}",
+            sample_toml_with_replacement(INSECURE_LAB_LINE, "")
+        ),
         &[("heartbeat-key-file", "required and missing")],
     );
     assert_problems(
-        &sample_with(
+        &sample_toml_with_replacement(
             INSECURE_LAB_LINE,
             "insecure-lab = true\nheartbeat-key-file = \"h\"\n",
         ),
@@ -122,19 +125,19 @@ fn exactly_one_of_tls_and_insecure_lab_must_be_configured() {
     assert_problems(
         &format!(
             "{}\n[tls]\nca = \"ca.pem\"\n",
-            sample_with(INSECURE_LAB_LINE, "heartbeat-key-file = \"h\"\n")
+            sample_toml_with_replacement(INSECURE_LAB_LINE, "heartbeat-key-file = \"h\"\n")
         ),
         &[("tls.certificate", "required"), ("tls.key", "required")],
     );
 }
 
 #[test]
-fn witness_rejects_ha_link_configuration_and_port_keys() {
+fn node_only_keys_are_rejected_in_the_node_toml_of_a_witness() {
     let bootstrap = read_valid(&witness_node_toml());
     assert!(bootstrap.is_witness());
-    assert_eq!(bootstrap.socket_kind, SocketKindChoice::Raw);
+    assert_eq!(bootstrap.packet_socket_kind, PacketSocketSetting::Raw);
     assert_problems(
-        &sample_with("node = \"a\"", "node = \"w\""),
+        &sample_toml_with_replacement("node = \"a\"", "node = \"w\""),
         &[
             ("ha-link", "no effect on this member"),
             ("configuration", "no effect on this member"),
@@ -149,7 +152,7 @@ fn node_toml_members_must_match_the_configured_nodes() {
     let site_text = include_str!("../../examples/site.conf");
     let valid = site(site_text);
     let against = |text: &str| -> Vec<(String, String)> {
-        let problems = read_valid(text).check_against(&valid);
+        let problems = read_valid(text).mismatches_with_config(&valid);
         problems
             .into_iter()
             .map(|problem| (problem.path, problem.value.unwrap()))
@@ -157,11 +160,14 @@ fn node_toml_members_must_match_the_configured_nodes() {
     };
     assert_eq!(against(SAMPLE_NODE_TOML), []);
     assert_eq!(
-        against(&sample_with("\"pair\"", "\"pear\"")),
+        against(&sample_toml_with_replacement("\"pair\"", "\"pear\"")),
         [("router".to_owned(), "pear".to_owned())]
     );
     assert_eq!(
-        against(&sample_with("name = \"b\"", "name = \"c\"")),
+        against(&sample_toml_with_replacement(
+            "name = \"b\"",
+            "name = \"c\""
+        )),
         [
             ("member[2].name".to_owned(), "c".to_owned()),
             ("member".to_owned(), "b".to_owned())

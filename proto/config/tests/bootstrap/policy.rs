@@ -3,22 +3,22 @@
 use config::bootstrap::WithoutQuorumPolicy;
 
 use crate::bootstrap::sample::{
-    SAMPLE_NODE_TOML, assert_problems, pair_node_toml, read_valid, witness_node_toml,
+    SAMPLE_NODE_TOML, assert_problems, node_toml_without_witness, read_valid, witness_node_toml,
 };
 
 #[test]
-fn without_quorum_defaults_to_freeze_and_can_be_set_with_or_without_a_witness() {
+fn quorum_loss_policy_defaults_to_read_only_and_is_allowed_with_or_without_a_witness() {
     assert_eq!(
-        read_valid(SAMPLE_NODE_TOML).without_quorum,
+        read_valid(SAMPLE_NODE_TOML).without_quorum_policy,
         WithoutQuorumPolicy::Freeze
     );
     assert_eq!(
-        read_valid(&pair_node_toml("")).without_quorum,
+        read_valid(&node_toml_without_witness("")).without_quorum_policy,
         WithoutQuorumPolicy::Freeze
     );
     let freeze = "[ha]\nwithout-quorum = \"freeze\"";
     assert_eq!(
-        read_valid(&pair_node_toml(freeze)).without_quorum,
+        read_valid(&node_toml_without_witness(freeze)).without_quorum_policy,
         WithoutQuorumPolicy::Freeze
     );
     let survive =
@@ -31,22 +31,23 @@ fn without_quorum_defaults_to_freeze_and_can_be_set_with_or_without_a_witness() 
         tie_breakers: tie_breakers.clone(),
     };
     assert_eq!(
-        read_valid(&pair_node_toml(survive)).without_quorum,
+        read_valid(&node_toml_without_witness(survive)).without_quorum_policy,
         survives(3)
     );
     let patient = format!("{survive}\nhold-time = \"2m\"");
     assert_eq!(
-        read_valid(&pair_node_toml(&patient)).without_quorum,
+        read_valid(&node_toml_without_witness(&patient)).without_quorum_policy,
         survives(120)
     );
     let with_witness = format!("{SAMPLE_NODE_TOML}\n{survive}\n");
-    assert_eq!(read_valid(&with_witness).without_quorum, survives(3));
+    assert_eq!(read_valid(&with_witness).without_quorum_policy, survives(3));
 }
 
 #[test]
-fn survive_policy_requires_external_tie_breakers_and_a_valid_hold_time() {
-    let survive =
-        |rest: &str| pair_node_toml(&format!("[ha]\nwithout-quorum = \"survive\"\n{rest}"));
+fn running_without_quorum_requires_external_tie_breaker_hosts_and_a_valid_delay() {
+    let survive = |rest: &str| {
+        node_toml_without_witness(&format!("[ha]\nwithout-quorum = \"survive\"\n{rest}"))
+    };
     assert_problems(&survive(""), &[("ha.anchors", "required and missing")]);
     for (tie_breaker, reason) in [
         ("192.0.2", "not an IP address"),
@@ -73,15 +74,15 @@ fn survive_policy_requires_external_tie_breakers_and_a_valid_hold_time() {
         assert_problems(&survive(&rest), &[("ha.hold-time", reason)]);
     }
     assert_problems(
-        &pair_node_toml("[ha]\nwithout-quorum = \"panic\""),
+        &node_toml_without_witness("[ha]\nwithout-quorum = \"panic\""),
         &[("ha.without-quorum", "not a valid choice")],
     );
 }
 
 #[test]
-fn ha_settings_without_effect_are_rejected() {
+fn force_quorum_settings_are_rejected_where_they_have_no_effect() {
     assert_problems(
-        &pair_node_toml("[ha]\nhold-time = \"3s\"\nanchors = [\"192.0.2.1\"]"),
+        &node_toml_without_witness("[ha]\nhold-time = \"3s\"\nanchors = [\"192.0.2.1\"]"),
         &[
             ("ha.hold-time", "no effect without"),
             ("ha.anchors", "no effect without"),

@@ -11,7 +11,7 @@ pub(crate) const INSECURE_LAB_LINE: &str =
     "insecure-lab = true               # no TLS, no heartbeat key: for an isolated lab only\n";
 
 /// Returns the sample `node.toml` with the first `from` replaced by `to`. Panics if it does not contain `from`.
-pub(crate) fn sample_with(from: &str, to: &str) -> String {
+pub(crate) fn sample_toml_with_replacement(from: &str, to: &str) -> String {
     assert!(
         SAMPLE_NODE_TOML.contains(from),
         "{from:?} is not in the sample"
@@ -44,7 +44,7 @@ pub(crate) fn witness_node_toml() -> String {
 }
 
 /// The sample `node.toml` without its witness, and with `ha` appended as the `[ha]` table.
-pub(crate) fn pair_node_toml(ha: &str) -> String {
+pub(crate) fn node_toml_without_witness(ha: &str) -> String {
     let start = SAMPLE_NODE_TOML.find("[[member]]\nid = 3").unwrap();
     let end = SAMPLE_NODE_TOML.find("[[ha-link]]").unwrap();
     let (before, after) = (&SAMPLE_NODE_TOML[..start], &SAMPLE_NODE_TOML[end..]);

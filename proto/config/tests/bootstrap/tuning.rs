@@ -2,17 +2,18 @@
 
 use std::time::Duration;
 
-use config::bootstrap::StoreChoice;
+use config::bootstrap::StorageEngineSetting;
 
 use crate::bootstrap::sample::{
-    SAMPLE_NODE_TOML, assert_problems, read_valid, sample_with, witness_node_toml,
+    SAMPLE_NODE_TOML, assert_problems, read_valid, sample_toml_with_replacement, witness_node_toml,
 };
 
 #[test]
 fn rtt_ms_is_range_checked() {
-    let rtt = |value: &str| sample_with("port =", &format!("rtt-ms = {value}\nport ="));
-    assert_eq!(read_valid(SAMPLE_NODE_TOML).rtt_ms, 0);
-    assert_eq!(read_valid(&rtt("100")).rtt_ms, 100);
+    let rtt =
+        |value: &str| sample_toml_with_replacement("port =", &format!("rtt-ms = {value}\nport ="));
+    assert_eq!(read_valid(SAMPLE_NODE_TOML).max_member_rtt_ms, 0);
+    assert_eq!(read_valid(&rtt("100")).max_member_rtt_ms, 100);
     for (value, reason) in [
         ("-1", "outside 0–500"),
         ("501", "outside 0–500"),
@@ -24,10 +25,17 @@ fn rtt_ms_is_range_checked() {
 
 #[test]
 fn replication_queue_size_is_range_checked() {
-    let queue =
-        |value: &str| sample_with("port =", &format!("replication-queue = {value}\nport ="));
-    assert_eq!(read_valid(SAMPLE_NODE_TOML).replication_queue_len, None);
-    assert_eq!(read_valid(&queue("100")).replication_queue_len, Some(100));
+    let queue = |value: &str| {
+        sample_toml_with_replacement("port =", &format!("replication-queue = {value}\nport ="))
+    };
+    assert_eq!(
+        read_valid(SAMPLE_NODE_TOML).max_unreplicated_session_changes,
+        None
+    );
+    assert_eq!(
+        read_valid(&queue("100")).max_unreplicated_session_changes,
+        Some(100)
+    );
     for (value, reason) in [
         ("99", "outside 100–10000000"),
         ("10000001", "outside 100–10000000"),
@@ -38,18 +46,18 @@ fn replication_queue_size_is_range_checked() {
 }
 
 #[test]
-fn store_is_sled_or_redb_on_nodes_and_witness() {
+fn storage_engine_can_be_sled_or_redb_on_nodes_and_witness() {
     let store =
         |text: &str, value: &str| text.replace("data-dir", &format!("store = {value}\ndata-dir"));
     for text in [SAMPLE_NODE_TOML.to_owned(), witness_node_toml()] {
-        assert_eq!(read_valid(&text).store, StoreChoice::Sled);
+        assert_eq!(read_valid(&text).storage_engine, StorageEngineSetting::Sled);
         assert_eq!(
-            read_valid(&store(&text, "\"sled\"")).store,
-            StoreChoice::Sled
+            read_valid(&store(&text, "\"sled\"")).storage_engine,
+            StorageEngineSetting::Sled
         );
         assert_eq!(
-            read_valid(&store(&text, "\"redb\"")).store,
-            StoreChoice::Redb
+            read_valid(&store(&text, "\"redb\"")).storage_engine,
+            StorageEngineSetting::Redb
         );
         assert_problems(
             &store(&text, "\"paper\""),
@@ -60,8 +68,9 @@ fn store_is_sled_or_redb_on_nodes_and_witness() {
 
 #[test]
 fn election_timeout_is_range_checked_and_allowed_on_the_witness() {
-    let timeout =
-        |value: &str| sample_with("port =", &format!("election-timeout-ms = {value}\nport ="));
+    let timeout = |value: &str| {
+        sample_toml_with_replacement("port =", &format!("election-timeout-ms = {value}\nport ="))
+    };
     assert_eq!(read_valid(SAMPLE_NODE_TOML).election_timeout, None);
     for (value, milliseconds) in [("100", 100), ("150", 150), ("10000", 10_000)] {
         let read = read_valid(&timeout(value)).election_timeout;

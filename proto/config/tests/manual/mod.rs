@@ -11,26 +11,26 @@ use config::schema::{
 };
 
 /// The environment variable that makes the test rewrite the manual page instead of comparing it.
-const UPDATE_ENV_VAR: &str = "TANDEM_UPDATE_MANUAL";
+const UPDATE_MANUAL_ENV_VAR: &str = "TANDEM_UPDATE_MANUAL";
 
 #[test]
 fn committed_manual_matches_the_schema() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/operate/configuration.md");
     let page = render_manual();
-    if std::env::var_os(UPDATE_ENV_VAR).is_some() {
+    if std::env::var_os(UPDATE_MANUAL_ENV_VAR).is_some() {
         std::fs::write(&path, &page).unwrap();
     }
     let committed = std::fs::read_to_string(&path).unwrap_or_default();
     assert!(
         committed == page,
-        "docs/operate/configuration.md differs from the schema; regenerate it with {UPDATE_ENV_VAR}=1"
+        "docs/operate/configuration.md differs from the schema; regenerate it with {UPDATE_MANUAL_ENV_VAR}=1"
     );
 }
 
 fn render_manual() -> String {
     let mut out = include_str!("head.md").to_owned();
     out.push_str("## The tree\n\n```\n");
-    write_tree(&mut out, &CONFIG, 0);
+    write_schema_outline(&mut out, &CONFIG, 0);
     out.push_str("```\n\n");
     for place in walk() {
         if let Item::Branch(branch) = place.item {
@@ -47,7 +47,7 @@ fn render_manual() -> String {
     out
 }
 
-fn write_tree(out: &mut String, branch: &Branch, depth: usize) {
+fn write_schema_outline(out: &mut String, branch: &Branch, depth: usize) {
     let keys = branch.keys.iter().flat_map(|key| [" <", key.name, ">"]);
     let keys: String = keys.collect();
     let leaves: Vec<_> = branch
@@ -65,7 +65,7 @@ fn write_tree(out: &mut String, branch: &Branch, depth: usize) {
     writeln!(out, "{}{}{keys}{leaves}", "  ".repeat(depth), branch.name).unwrap();
     for item in branch.items {
         if let Item::Branch(inner) = item {
-            write_tree(out, inner, depth + 1);
+            write_schema_outline(out, inner, depth + 1);
         }
     }
 }
@@ -84,7 +84,7 @@ fn write_section(out: &mut String, place: &SchemaEntry, branch: &Branch) {
     }
     for item in branch.items {
         if let Item::Leaf(leaf) = item {
-            let default = match leaf.presence {
+            let default = match leaf.cardinality {
                 Presence::Required => "required".to_owned(),
                 Presence::Optional => "none".to_owned(),
                 Presence::Default(value) => format!("`{value}`"),
@@ -105,7 +105,7 @@ fn write_section(out: &mut String, place: &SchemaEntry, branch: &Branch) {
 }
 
 fn write_leaf_row(out: &mut String, leaf: &Leaf, default: &str) {
-    let disturbs = match (leaf.disturbs.to_string(), leaf.needs_restart()) {
+    let disturbs = match (leaf.change_impact.to_string(), leaf.needs_restart()) {
         (_, true) => "restart required".to_owned(),
         (disturbs, false) => disturbs,
     };
@@ -115,7 +115,7 @@ fn write_leaf_row(out: &mut String, leaf: &Leaf, default: &str) {
         leaf.name,
         leaf.kind.describe(),
         leaf.unit,
-        leaf.since,
+        leaf.min_cluster_version,
         leaf.help.replace('<', "\\<"),
     )
     .unwrap();
@@ -125,7 +125,7 @@ fn write_timeout_table(out: &mut String) {
     out.push_str("## Idle timeouts without a session-type\n\n");
     out.push_str("| Protocol | Established | Until established |\n| --- | --- | --- |\n");
     for of in [&TCP_TIMEOUTS, &UDP_TIMEOUTS, &ICMP_TIMEOUTS] {
-        let (idle, initial) = (of.timeout_ms, of.initial_timeout_ms);
+        let (idle, initial) = (of.established_timeout_ms, of.unestablished_timeout_ms);
         writeln!(out, "| {} | {idle} ms | {initial} ms |", of.protocol).unwrap();
     }
 }

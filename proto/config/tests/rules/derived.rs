@@ -8,10 +8,10 @@ use super::support::TestConfig;
 const EXAMPLE_PAIR_CONF: &str = include_str!("../../examples/pair.conf");
 const ROUTER_PATH: &str = "config authority router pair";
 
-fn mirrored_site() -> TestConfig {
-    TestConfig::baseline().without("B ").with("B mirror a")
-.with("B device-interface wan network-interface wan address 203.0.113.1 utility-ip-address 203.0.113.3")
-.with("B device-interface lan network-interface lan address 192.0.2.1 utility-ip-address 192.0.2.3")
+fn site_with_copied_node_settings() -> TestConfig {
+    TestConfig::baseline().without_lines_starting("B ").with_line("B mirror a")
+.with_line("B device-interface wan network-interface wan address 203.0.113.1 utility-ip-address 203.0.113.3")
+.with_line("B device-interface lan network-interface lan address 192.0.2.1 utility-ip-address 192.0.2.3")
 }
 
 fn vlan_config_lines(tags: impl Iterator<Item = u8>) -> String {
@@ -44,19 +44,25 @@ fn global_ids_by_name(text: &str) -> BTreeMap<String, u16> {
 }
 
 #[test]
-fn mirror_and_default_group_validate_like_the_explicit_configuration() {
+fn copied_node_settings_and_default_redundancy_group_equal_the_explicit_configuration() {
     let long = TestConfig::baseline().assert_valid();
-    assert_eq!(mirrored_site().assert_needs_v16("mirror"), long);
-    let ungrouped = TestConfig::baseline().without("R redundancy-group");
-    assert_eq!(ungrouped.assert_needs_v16("derived redundancy-group"), long);
+    assert_eq!(
+        site_with_copied_node_settings().assert_needs_cluster_v16("mirror"),
+        long
+    );
+    let ungrouped = TestConfig::baseline().without_lines_starting("R redundancy-group");
+    assert_eq!(
+        ungrouped.assert_needs_cluster_v16("derived redundancy-group"),
+        long
+    );
     assert_eq!(
         ungrouped
-            .with("R redundancy-group pair name pair")
+            .with_line("R redundancy-group pair name pair")
             .assert_valid(),
         long
     );
-    let valid = mirrored_site()
-        .without("R redundancy-group pair member b")
+    let valid = site_with_copied_node_settings()
+        .without_lines_starting("R redundancy-group pair member b")
         .assert_valid();
     assert_eq!(valid.routers()[0].redundancy_groups[0].members.len(), 4);
     assert_eq!(config::check(EXAMPLE_PAIR_CONF).unwrap().warnings(), []);
@@ -66,32 +72,34 @@ fn mirror_and_default_group_validate_like_the_explicit_configuration() {
 fn derived_global_ids_and_next_hops_need_cluster_version_16() {
     let id = "device-interface lan network-interface lan global-id";
     TestConfig::baseline()
-        .without(&format!("A {id}"))
-        .without(&format!("B {id}"))
-        .assert_needs_v16("derived global-id");
+        .without_lines_starting(&format!("A {id}"))
+        .without_lines_starting(&format!("B {id}"))
+        .assert_needs_cluster_v16("derived global-id");
     TestConfig::baseline()
-        .replacing(
+        .with_lines_replaced(
             "R service-route internet use",
             "R service-route internet next-hop b wan gateway-ip 203.0.113.9",
         )
-        .assert_needs_v16("implied other half");
+        .assert_needs_cluster_v16("implied other half");
 }
 
 #[test]
-fn mirror_node_keeps_its_own_per_node_settings() {
-    let valid = mirrored_site()
-        .with("A device-interface lan vrrp priority 110")
-        .with("A device-interface wan vrrp priority 110")
-        .with("A device-interface own interface-name own0")
-        .with("A device-interface own network-interface own address 198.18.0.1 prefix-length 24")
-        .with("B device-interface lan interface-name eth7")
+fn node_that_copies_its_peers_settings_keeps_its_per_node_settings() {
+    let valid = site_with_copied_node_settings()
+        .with_line("A device-interface lan vrrp priority 110")
+        .with_line("A device-interface wan vrrp priority 110")
+        .with_line("A device-interface own interface-name own0")
+        .with_line(
+            "A device-interface own network-interface own address 198.18.0.1 prefix-length 24",
+        )
+        .with_line("B device-interface lan interface-name eth7")
         .assert_valid();
     let devices = &valid.routers()[0].nodes[1].device_interfaces;
     assert_eq!(devices.len(), 2);
-    assert_eq!(devices[0].interface_name, "eth7");
+    assert_eq!(devices[0].linux_device_name, "eth7");
     assert_eq!(devices[0].vrrp.unwrap().priority, 100);
-    mirrored_site()
-        .with("A device-interface lan vrrp unicast-peer 192.0.2.3")
+    site_with_copied_node_settings()
+        .with_line("A device-interface lan vrrp unicast-peer 192.0.2.3")
         .assert_errors(&[(
             " node b device-interface lan vrrp",
             "does not copy unicast peers",
@@ -99,16 +107,16 @@ fn mirror_node_keeps_its_own_per_node_settings() {
 }
 
 #[test]
-fn mirror_of_itself_or_of_an_unknown_node_is_rejected() {
+fn copying_settings_from_the_same_or_an_unknown_node_is_rejected() {
     for (name, reason) in [("b", "a mirror itself"), ("c", "no node of this name")] {
         TestConfig::baseline()
-            .with(&format!("B mirror {name}"))
+            .with_line(&format!("B mirror {name}"))
             .assert_errors(&[(" node b mirror", reason)]);
     }
 }
 
 #[test]
-fn error_in_a_mirrored_setting_is_reported_once_at_its_line() {
+fn error_in_a_setting_copied_to_the_peer_node_is_reported_once_at_its_line() {
     let text = EXAMPLE_PAIR_CONF.to_owned() + &vlan_config_lines(1..=2);
     for (good, bad) in [
         ("lan tenant lan", "lan tenant nobody"),

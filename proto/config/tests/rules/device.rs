@@ -2,20 +2,20 @@
 
 use super::support::TestConfig;
 
-const SPARE_ADDRESS_LINE: &str =
+const NON_VRRP_PORT_ADDRESS_LINE: &str =
     "device-interface spare network-interface spare address 198.51.100.1 prefix-length 24";
 
 /// The baseline site plus an unshared port `spare` on node a, with the extra setting `line`.
-fn site_with_spare_port(line: &str) -> TestConfig {
+fn site_with_non_vrrp_port(line: &str) -> TestConfig {
     TestConfig::baseline()
-        .with(&format!("A {SPARE_ADDRESS_LINE}"))
-        .with("A device-interface spare network-interface spare global-id 3")
-        .with(&format!("A device-interface spare {line}"))
+        .with_line(&format!("A {NON_VRRP_PORT_ADDRESS_LINE}"))
+        .with_line("A device-interface spare network-interface spare global-id 3")
+        .with_line(&format!("A device-interface spare {line}"))
 }
 
 #[test]
-fn unshared_port_is_valid_and_has_no_virtual_mac() {
-    let valid = site_with_spare_port("interface-name spare0").assert_valid();
+fn port_without_vrrp_is_valid_and_has_no_virtual_mac() {
+    let valid = site_with_non_vrrp_port("interface-name spare0").assert_valid();
     let spare = &valid.router("pair").unwrap().nodes[0].device_interfaces[2];
     assert!(!spare.is_shared());
     assert_eq!(spare.virtual_mac_v4(), None);
@@ -23,7 +23,7 @@ fn unshared_port_is_valid_and_has_no_virtual_mac() {
 
 #[test]
 fn two_ports_on_one_linux_device_are_rejected() {
-    site_with_spare_port("interface-name lan0").assert_errors(&[(
+    site_with_non_vrrp_port("interface-name lan0").assert_errors(&[(
         " node a device-interface spare interface-name",
         "device-interface lan has this Linux device",
     )]);
@@ -32,8 +32,8 @@ fn two_ports_on_one_linux_device_are_rejected() {
 #[test]
 fn vrrp_needs_a_vrid() {
     TestConfig::baseline()
-        .without("A device-interface lan vrrp vrid")
-        .without("B device-interface lan vrrp vrid")
+        .without_lines_starting("A device-interface lan vrrp vrid")
+        .without_lines_starting("B device-interface lan vrrp vrid")
         .validate()
         .unwrap_err()
         .iter()
@@ -46,9 +46,11 @@ fn vrrp_needs_a_vrid() {
 
 #[test]
 fn second_untagged_interface_on_a_port_is_rejected() {
-    site_with_spare_port("interface-name spare0")
-        .with("A device-interface spare network-interface more global-id 4")
-        .with("A device-interface spare network-interface more address 198.18.0.1 prefix-length 24")
+    site_with_non_vrrp_port("interface-name spare0")
+        .with_line("A device-interface spare network-interface more global-id 4")
+        .with_line(
+            "A device-interface spare network-interface more address 198.18.0.1 prefix-length 24",
+        )
         .assert_errors(&[(
             " node a device-interface spare network-interface more vlan",
             "network-interface spare has the port's untagged traffic",
@@ -58,14 +60,14 @@ fn second_untagged_interface_on_a_port_is_rejected() {
 #[test]
 fn port_without_a_network_interface_causes_a_warning() {
     TestConfig::baseline()
-        .with("A device-interface spare interface-name spare0")
+        .with_line("A device-interface spare interface-name spare0")
         .assert_warnings(&[(" node a device-interface spare", "it carries nothing")]);
 }
 
 #[test]
 fn disabled_port_is_omitted_from_the_validated_configuration() {
-    let valid = site_with_spare_port("interface-name spare0")
-        .with("A device-interface spare enabled false")
+    let valid = site_with_non_vrrp_port("interface-name spare0")
+        .with_line("A device-interface spare enabled false")
         .assert_valid();
     assert_eq!(
         valid.router("pair").unwrap().nodes[0]
@@ -78,8 +80,8 @@ fn disabled_port_is_omitted_from_the_validated_configuration() {
 #[test]
 fn vrrp_without_an_address_is_rejected() {
     TestConfig::baseline()
-        .without("A device-interface wan network-interface")
-        .without("B device-interface wan network-interface")
+        .without_lines_starting("A device-interface wan network-interface")
+        .without_lines_starting("B device-interface wan network-interface")
         .assert_errors(&[
             (" node a device-interface wan vrrp", "no address to own"),
             (" node b device-interface wan vrrp", "no address to own"),
@@ -88,8 +90,8 @@ fn vrrp_without_an_address_is_rejected() {
 
 #[test]
 fn virtual_mac_requires_vrrp_and_must_be_unique() {
-    site_with_spare_port("interface-name spare0")
-        .with("A device-interface spare shared-phys-address 02:00:00:00:00:01")
+    site_with_non_vrrp_port("interface-name spare0")
+        .with_line("A device-interface spare shared-phys-address 02:00:00:00:00:01")
         .assert_errors(&[(
             " node a device-interface spare shared-phys-address",
             "nothing decides which node has the virtual MAC",
@@ -97,7 +99,7 @@ fn virtual_mac_requires_vrrp_and_must_be_unique() {
     let both = |site: TestConfig, device: &str| {
         ["A", "B"].iter().fold(site, |site, node| {
             let port = format!("{node} device-interface {device}");
-            site.with(&format!("{port} shared-phys-address 02:00:00:00:00:01"))
+            site.with_line(&format!("{port} shared-phys-address 02:00:00:00:00:01"))
         })
     };
     let lan = || both(TestConfig::baseline(), "lan");
@@ -109,7 +111,7 @@ fn virtual_mac_requires_vrrp_and_must_be_unique() {
     );
     let physical = |site: TestConfig| {
         ["A", "B"].iter().fold(site, |site, node| {
-            site.with(&format!(
+            site.with_line(&format!(
                 "{node} device-interface lan vrrp use-physical-address true"
             ))
         })
@@ -141,9 +143,9 @@ fn virtual_mac_requires_vrrp_and_must_be_unique() {
 #[test]
 fn duplicate_global_interface_id_is_rejected() {
     TestConfig::baseline()
-        .with(&format!("A {SPARE_ADDRESS_LINE}"))
-        .with("A device-interface spare interface-name spare0")
-        .with("A device-interface spare network-interface spare global-id 1")
+        .with_line(&format!("A {NON_VRRP_PORT_ADDRESS_LINE}"))
+        .with_line("A device-interface spare interface-name spare0")
+        .with_line("A device-interface spare network-interface spare global-id 1")
         .assert_errors(&[(
             " node a device-interface spare network-interface spare global-id",
             "lan of node a has this id",
@@ -153,9 +155,9 @@ fn duplicate_global_interface_id_is_rejected() {
 #[test]
 fn network_interface_names_must_be_unique_per_node() {
     TestConfig::baseline()
-        .with("A device-interface spare interface-name spare0")
-        .with("A device-interface spare network-interface lan global-id 3")
-        .with(
+        .with_line("A device-interface spare interface-name spare0")
+        .with_line("A device-interface spare network-interface lan global-id 3")
+        .with_line(
             "A device-interface spare network-interface lan address 198.51.100.1 prefix-length 24",
         )
         .assert_errors(&[(

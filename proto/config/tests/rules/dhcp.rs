@@ -17,7 +17,7 @@ fn dhcp_site(lines: &str) -> TestConfig {
     {
         let line = line.replace("S ", "address 192.0.2.1 host-service dhcp-server ");
         for node in ["A", "B"] {
-            site = site.with(&format!(
+            site = site.with_line(&format!(
                 "{node} device-interface lan network-interface lan {line}"
             ));
         }
@@ -91,19 +91,25 @@ fn conflicting_dhcp_settings_are_rejected_with_their_position() {
 #[test]
 fn own_address_is_rejected_as_an_upstream_resolver() {
     TestConfig::baseline()
-        .with("R dns server 192.0.2.1")
+        .with_line("R dns server 192.0.2.1")
         .assert_errors(&[(" dns server", "another host")]);
 }
 
 #[test]
-fn inner_boot_file_replaces_the_boot_clients_of_outer_blocks() {
+fn pool_boot_file_overrides_the_servers_per_client_type_boot_files() {
     let valid = dhcp_site("S next-server 192.0.2.9; S boot-client bios boot-file outer; S address-pool 192.0.2.100 boot-file inner").assert_valid();
     let mut interfaces = valid.routers()[0].all_interfaces();
     let server = interfaces.find_map(|it| it.dhcp.server()).unwrap();
     let [outer, inner] = [9, 100].map(|last| server.options_for([192, 0, 2, last].into()));
-    assert_eq!((outer.boot_file, outer.boot_files.len()), (None, 1));
     assert_eq!(
-        (inner.boot_file.as_deref(), inner.boot_files.len()),
+        (outer.boot_file, outer.boot_file_by_client_type.len()),
+        (None, 1)
+    );
+    assert_eq!(
+        (
+            inner.boot_file.as_deref(),
+            inner.boot_file_by_client_type.len()
+        ),
         (Some("inner"), 0)
     );
     assert_eq!(inner.next_server, Some([192, 0, 2, 9].into()));
@@ -125,13 +131,13 @@ fn static_assignment_inherits_options_from_pool_and_server() {
 
 #[test]
 fn lease_supplies_address_routes_and_resolvers_unless_subnets_overlap() {
-    let mut site = TestConfig::baseline().replacing(
+    let mut site = TestConfig::baseline().with_lines_replaced(
         "R service-route internet use-learned-routes",
         "R service-route internet next-hop a wan interface wan",
     );
     for node in ["A", "B"] {
         let wan = format!("{node} device-interface wan network-interface wan");
-        site = site.replacing(&format!("{wan} address"), &format!("{wan} dhcp v4"));
+        site = site.with_lines_replaced(&format!("{wan} address"), &format!("{wan} dhcp v4"));
     }
     let (valid, gateway) = (site.assert_valid(), [203, 0, 113, 10].into());
     let with = |address: &str| {
@@ -147,9 +153,9 @@ fn lease_supplies_address_routes_and_resolvers_unless_subnets_overlap() {
     let leased = with("203.0.113.50/24");
     let router = &leased.routers()[0];
     assert!(router.all_interfaces().all(|it| it.addresses.len() == 1));
-    assert_eq!(router.resolvers, [gateway]);
+    assert_eq!(router.upstream_dns_servers, [gateway]);
     assert_eq!(router.static_routes[0].prefix.to_string(), "0.0.0.0/0");
     assert!(
-        matches!(&router.service_routes[0].delivery, ForwardingMethod::NextHops(hops) if hops.iter().all(|it| it.gateway_v4 == Some(gateway)))
+        matches!(&router.service_routes[0].forwarding_method, ForwardingMethod::NextHops(hops) if hops.iter().all(|it| it.gateway_v4 == Some(gateway)))
     );
 }

@@ -3,30 +3,30 @@
 use std::collections::BTreeMap;
 
 use config::Valid;
-use config::valid::{ForwardingMethod, LeasedAddress, Router, StaticTarget};
+use config::valid::{ForwardingMethod, LeasedAddress, Router, StaticRouteTarget};
 use types::Giid;
 
 use super::support::TestConfig;
 
-const WAN: Giid = Giid(2);
+const WAN_INTERFACE_ID: Giid = Giid(2);
 
 /// The baseline site with a DHCP uplink that has the `dhcp-client` settings in `lines`.
-fn client_site(lines: &[&str]) -> TestConfig {
-    let mut site = TestConfig::baseline().replacing(
+fn site_with_dhcp_client(lines: &[&str]) -> TestConfig {
+    let mut site = TestConfig::baseline().with_lines_replaced(
         "R service-route internet use-learned-routes",
         "R service-route internet next-hop a wan interface wan",
     );
     for node in ["A", "B"] {
         let wan = format!("{node} device-interface wan network-interface wan");
-        site = site.replacing(&format!("{wan} address"), &format!("{wan} dhcp v4"));
+        site = site.with_lines_replaced(&format!("{wan} address"), &format!("{wan} dhcp v4"));
         for line in lines {
-            site = site.with(&format!("{wan} dhcp-client {line}"));
+            site = site.with_line(&format!("{wan} dhcp-client {line}"));
         }
     }
     site
 }
 
-fn with_lease(valid: &Valid, mtu: u16, prefixes: &[&str]) -> Router {
+fn router_with_wan_lease(valid: &Valid, mtu: u16, prefixes: &[&str]) -> Router {
     let routes = prefixes.iter().map(|it| (it.parse().unwrap(), None));
     let lease = LeasedAddress {
         address: "203.0.113.50/32".parse().unwrap(),
@@ -35,21 +35,21 @@ fn with_lease(valid: &Valid, mtu: u16, prefixes: &[&str]) -> Router {
         mtu: Some(mtu),
         ..LeasedAddress::default()
     };
-    let leased = valid.with_leases("pair", &BTreeMap::from([(WAN, lease)]));
+    let leased = valid.with_leases("pair", &BTreeMap::from([(WAN_INTERFACE_ID, lease)]));
     leased.routers().first().unwrap().clone()
 }
 
 fn wan_mtu(router: &Router) -> u16 {
     router
         .all_interfaces()
-        .find(|it| it.giid == WAN)
+        .find(|it| it.giid == WAN_INTERFACE_ID)
         .unwrap()
         .mtu
 }
 
 fn on_link_routes(router: &Router) -> Vec<String> {
     let statics = router.static_routes.iter();
-    let on_link = statics.filter(|it| matches!(it.target, StaticTarget::OnLink(_)));
+    let on_link = statics.filter(|it| matches!(it.target, StaticRouteTarget::OnLink(_)));
     on_link.map(|it| it.prefix.to_string()).collect()
 }
 
@@ -75,11 +75,11 @@ fn unusable_client_settings_are_rejected() {
         ),
         (&too_many, "more than 800 bytes"),
     ] {
-        assert_refused(&client_site(lines), reason);
+        assert_refused(&site_with_dhcp_client(lines), reason);
     }
     let mut site = TestConfig::baseline();
     for node in ["A", "B"] {
-        site = site.with(&format!(
+        site = site.with_line(&format!(
             "{node} device-interface wan network-interface wan dhcp-client vendor-class x"
         ));
     }
@@ -87,31 +87,34 @@ fn unusable_client_settings_are_rejected() {
 }
 
 #[test]
-fn leased_mtu_only_lowers_that_of_the_interface() {
-    let valid = client_site(&[]).assert_valid();
-    let mtus = [576, 1_400, 9_000].map(|mtu| wan_mtu(&with_lease(&valid, mtu, &[])));
+fn mtu_from_a_lease_can_lower_but_not_raise_the_interface_mtu() {
+    let valid = site_with_dhcp_client(&[]).assert_valid();
+    let mtus = [576, 1_400, 9_000].map(|mtu| wan_mtu(&router_with_wan_lease(&valid, mtu, &[])));
     assert_eq!(mtus, [1_500, 1_400, 1_500]);
-    let ignoring = client_site(&["use-mtu false"]).assert_valid();
-    assert_eq!(wan_mtu(&with_lease(&ignoring, 1_400, &[])), 1_500);
+    let ignoring = site_with_dhcp_client(&["use-mtu false"]).assert_valid();
+    assert_eq!(
+        wan_mtu(&router_with_wan_lease(&ignoring, 1_400, &[])),
+        1_500
+    );
 }
 
 #[test]
 fn leased_routes_never_take_traffic_from_internal_networks() {
     let inner = "R routing default-instance static-route 198.19.0.0/16 1 next-hop 192.0.2.9";
-    let valid = client_site(&[]).with(inner).assert_valid();
+    let valid = site_with_dhcp_client(&[]).with_line(inner).assert_valid();
     let prefixes = ["192.0.2.128/25", "198.18.7.0/24", "198.19.7.0/24"];
-    let router = with_lease(&valid, 1_500, &prefixes);
+    let router = router_with_wan_lease(&valid, 1_500, &prefixes);
     assert_eq!(on_link_routes(&router), ["198.18.7.0/24"]);
-    let ForwardingMethod::NextHops(hops) = &router.service_routes[0].delivery else {
+    let ForwardingMethod::NextHops(hops) = &router.service_routes[0].forwarding_method else {
         panic!("no next hops");
     };
     assert_eq!(hops[0].leased_routes.len(), 1);
     assert_eq!(hops[0].gateway_v4, Some([198, 51, 100, 1].into()));
 
     let closed = "R routing default-instance static-route 0.0.0.0/0 1 blackhole true";
-    let closed = client_site(&[]).with(closed).assert_valid();
-    assert!(on_link_routes(&with_lease(&closed, 1_500, &prefixes)).is_empty());
+    let closed = site_with_dhcp_client(&[]).with_line(closed).assert_valid();
+    assert!(on_link_routes(&router_with_wan_lease(&closed, 1_500, &prefixes)).is_empty());
 
-    let ignoring = client_site(&["use-routes false"]).assert_valid();
-    assert!(on_link_routes(&with_lease(&ignoring, 1_500, &prefixes)).is_empty());
+    let ignoring = site_with_dhcp_client(&["use-routes false"]).assert_valid();
+    assert!(on_link_routes(&router_with_wan_lease(&ignoring, 1_500, &prefixes)).is_empty());
 }

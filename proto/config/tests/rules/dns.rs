@@ -6,13 +6,13 @@ use super::support::TestConfig;
 
 /// The baseline site with a DNS forwarder, and `lines` below the router's `dns`.
 fn dns_site(lines: &str) -> TestConfig {
-    let mut site = TestConfig::baseline().with("R dns server 203.0.113.53");
+    let mut site = TestConfig::baseline().with_line("R dns server 203.0.113.53");
     for node in ["A", "B"] {
         let lan = "device-interface lan network-interface lan";
-        site = site.with(&format!("{node} {lan} dns-forwarder true"));
+        site = site.with_line(&format!("{node} {lan} dns-forwarder true"));
     }
     let lines = lines.split("; ");
-    lines.fold(site, |site, line| site.with(&format!("R dns {line}")))
+    lines.fold(site, |site, line| site.with_line(&format!("R dns {line}")))
 }
 
 #[test]
@@ -49,11 +49,11 @@ fn conflicting_dns_names_are_rejected() {
 }
 
 #[test]
-fn names_without_an_effect_cause_a_warning() {
+fn dns_records_and_domains_without_an_effect_cause_a_warning() {
     dns_site("record a.example alias-of b.example")
         .assert_warnings(&[(" dns record a.example alias-of", "does not look up")]);
     TestConfig::baseline()
-        .with("R dns domain a.example local true")
+        .with_line("R dns domain a.example local true")
         .assert_warnings(&[(" dns domain a.example", "no interface has a DNS forwarder")]);
 }
 
@@ -67,7 +67,13 @@ fn names_are_canonical_and_the_longest_domain_applies() {
         names.records["w.a.example"],
         [DnsRecord::AliasOf("nas.a.example".into())]
     );
-    assert_eq!(names.domain_of("x.a.example"), Some(&DnsDomain::Local));
-    assert_eq!(names.domain_of("x.b.a.example"), Some(&DnsDomain::Upstream));
-    assert_eq!(names.domain_of("xa.example"), None);
+    assert_eq!(
+        names.longest_matching_domain("x.a.example"),
+        Some(&DnsDomain::Local)
+    );
+    assert_eq!(
+        names.longest_matching_domain("x.b.a.example"),
+        Some(&DnsDomain::Upstream)
+    );
+    assert_eq!(names.longest_matching_domain("xa.example"), None);
 }

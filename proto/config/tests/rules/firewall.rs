@@ -6,7 +6,7 @@ use types::ClusterVersion;
 use super::support::TestConfig;
 
 fn site_with(lines: &[&str]) -> TestConfig {
-    let add = |site: TestConfig, line: &&str| site.with(&format!("authority {line}"));
+    let add = |site: TestConfig, line: &&str| site.with_line(&format!("authority {line}"));
     lines.iter().fold(TestConfig::baseline(), add)
 }
 
@@ -79,7 +79,7 @@ fn address_and_port_sets_may_nest_but_not_in_a_cycle() {
     ];
     site_with(&nested).assert_valid();
     site_with(&nested)
-        .with("authority address-set two address one")
+        .with_line("authority address-set two address one")
         .assert_errors(&[
             ("authority address-set one", "contain each other"),
             ("authority address-set two", "contain each other"),
@@ -95,8 +95,9 @@ fn address_and_port_sets_may_nest_but_not_in_a_cycle() {
 #[test]
 fn contradictory_firewall_rule_settings_are_rejected() {
     let rule = |lines: &[&str]| {
-        let add =
-            |site: TestConfig, line: &&str| site.with(&format!("authority firewall rule 1 {line}"));
+        let add = |site: TestConfig, line: &&str| {
+            site.with_line(&format!("authority firewall rule 1 {line}"))
+        };
         lines
             .iter()
             .fold(site_with(&["firewall rule 1 action drop"]), add)

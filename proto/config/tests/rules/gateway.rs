@@ -3,40 +3,42 @@
 use std::time::Duration;
 
 use config::Valid;
-use config::valid::{ForwardingMethod, StaticTarget};
+use config::valid::{ForwardingMethod, StaticRouteTarget};
 use types::ClusterVersion;
 
 use super::support::TestConfig;
 
-const WAN: &str = "device-interface wan network-interface wan";
-const HOP: &str = "R service-route internet next-hop a wan";
-const HOP_PATH: &str = " service-route internet next-hop a wan gateway-ip";
-const ROUTE: &str = "routing default-instance static-route";
+const WAN_INTERFACE_PATH: &str = "device-interface wan network-interface wan";
+const NEXT_HOP_LINE_PREFIX: &str = "R service-route internet next-hop a wan";
+const NEXT_HOP_GATEWAY_PATH: &str = " service-route internet next-hop a wan gateway-ip";
+const STATIC_ROUTE_PATH: &str = "routing default-instance static-route";
 
 /// The test site with an IPv6 WAN address, and a service-route through the WAN for each IP version.
 fn dual_stack_site() -> TestConfig {
     TestConfig::baseline()
-        .with_on_both_nodes(&format!("{WAN} address 2001:db8:2::1 prefix-length 64"))
-        .with("authority service six address ::/0")
-        .with("authority service six source-nat disabled")
-        .with("authority service six access-policy lan permission allow")
-        .with("R service-route six service-name six")
-        .with("R service-route six next-hop a wan node-name a")
-        .replacing(
+        .with_line_on_both_nodes(&format!(
+            "{WAN_INTERFACE_PATH} address 2001:db8:2::1 prefix-length 64"
+        ))
+        .with_line("authority service six address ::/0")
+        .with_line("authority service six source-nat disabled")
+        .with_line("authority service six access-policy lan permission allow")
+        .with_line("R service-route six service-name six")
+        .with_line("R service-route six next-hop a wan node-name a")
+        .with_lines_replaced(
             "R service-route internet use-learned-routes",
-            &format!("{HOP} node-name a"),
+            &format!("{NEXT_HOP_LINE_PREFIX} node-name a"),
         )
 }
 
 /// Adds a static route to `prefix` through `gateway` on the WAN of both nodes.
 fn with_static_route(site: TestConfig, prefix: &str, gateway: &str) -> TestConfig {
-    let route = format!("R {ROUTE} {prefix} 1");
-    site.with(&format!("{route} next-hop {gateway}"))
-        .with(&format!("{route} next-hop-interface a wan node a"))
-        .with(&format!("{route} next-hop-interface b wan node b"))
+    let route = format!("R {STATIC_ROUTE_PATH} {prefix} 1");
+    site.with_line(&format!("{route} next-hop {gateway}"))
+        .with_line(&format!("{route} next-hop-interface a wan node a"))
+        .with_line(&format!("{route} next-hop-interface b wan node b"))
 }
 
-fn assert_valid_from_v17(site: &TestConfig) -> Valid {
+fn assert_needs_cluster_v17(site: &TestConfig) -> Valid {
     let required = site
         .candidate()
         .first_setting_newer_than(ClusterVersion::V16);
@@ -47,7 +49,7 @@ fn assert_valid_from_v17(site: &TestConfig) -> Valid {
 /// Whether a next hop of a service-route has `gateway`.
 fn uses_gateway(valid: &Valid, gateway: &str) -> bool {
     let mut routes = valid.router("pair").unwrap().service_routes.iter();
-    routes.any(|route| match &route.delivery {
+    routes.any(|route| match &route.forwarding_method {
         ForwardingMethod::NextHops(hops) => hops.iter().all(|hop| {
             hop.gateway_v4.is_some_and(|it| it.to_string() == gateway)
                 || hop.gateway_v6.is_some_and(|it| it.to_string() == gateway)
@@ -66,36 +68,45 @@ fn gateway_of_an_address_may_be_link_local_or_outside_the_subnet() {
         ("2001:db8:7::7", "prefix-length 128", "2001:db8:ff::1"),
     ] {
         let site = dual_stack_site()
-            .with_on_both_nodes(&format!("{WAN} address {address} {setting}"))
-            .with_on_both_nodes(&format!("{WAN} address {address} gateway {gateway}"));
-        let valid = assert_valid_from_v17(&site);
+            .with_line_on_both_nodes(&format!("{WAN_INTERFACE_PATH} address {address} {setting}"))
+            .with_line_on_both_nodes(&format!(
+                "{WAN_INTERFACE_PATH} address {address} gateway {gateway}"
+            ));
+        let valid = assert_needs_cluster_v17(&site);
         assert!(uses_gateway(&valid, gateway), "{address} via {gateway}");
     }
 }
 
 #[test]
-fn gateway_ip_outside_the_subnet_needs_the_flag_unless_it_is_link_local() {
-    let site = dual_stack_site().with("R service-route six next-hop a wan gateway-ip fe80::1");
-    assert!(uses_gateway(&assert_valid_from_v17(&site), "fe80::1"));
-    let site = dual_stack_site().with(&format!("{HOP} gateway-ip 198.51.100.1"));
-    site.assert_errors(&[(HOP_PATH, "it is in no subnet of wan")]);
-    let site = site.with(&format!("{HOP} gateway-on-link true"));
-    assert!(uses_gateway(&assert_valid_from_v17(&site), "198.51.100.1"));
+fn gateway_outside_the_subnet_needs_gateway_on_link_unless_it_is_link_local() {
+    let site = dual_stack_site().with_line("R service-route six next-hop a wan gateway-ip fe80::1");
+    assert!(uses_gateway(&assert_needs_cluster_v17(&site), "fe80::1"));
+    let site =
+        dual_stack_site().with_line(&format!("{NEXT_HOP_LINE_PREFIX} gateway-ip 198.51.100.1"));
+    site.assert_errors(&[(NEXT_HOP_GATEWAY_PATH, "it is in no subnet of wan")]);
+    let site = site.with_line(&format!("{NEXT_HOP_LINE_PREFIX} gateway-on-link true"));
+    assert!(uses_gateway(
+        &assert_needs_cluster_v17(&site),
+        "198.51.100.1"
+    ));
 }
 
 #[test]
 fn dhcp_uplink_may_have_a_fixed_gateway() {
     let site = dual_stack_site()
-        .without(&format!("A {WAN} address 203.0.113.1"))
-        .without(&format!("B {WAN} address 203.0.113.1"))
-        .with_on_both_nodes(&format!("{WAN} dhcp v4"))
-        .with(&format!("{HOP} gateway-ip 198.51.100.1"))
-        .with(&format!("{HOP} gateway-on-link true"));
-    assert!(uses_gateway(&assert_valid_from_v17(&site), "198.51.100.1"));
+        .without_lines_starting(&format!("A {WAN_INTERFACE_PATH} address 203.0.113.1"))
+        .without_lines_starting(&format!("B {WAN_INTERFACE_PATH} address 203.0.113.1"))
+        .with_line_on_both_nodes(&format!("{WAN_INTERFACE_PATH} dhcp v4"))
+        .with_line(&format!("{NEXT_HOP_LINE_PREFIX} gateway-ip 198.51.100.1"))
+        .with_line(&format!("{NEXT_HOP_LINE_PREFIX} gateway-on-link true"));
+    assert!(uses_gateway(
+        &assert_needs_cluster_v17(&site),
+        "198.51.100.1"
+    ));
 }
 
 #[test]
-fn on_link_gateway_must_be_a_possible_neighbour() {
+fn on_link_gateway_must_be_a_unicast_host_outside_the_routers_other_subnets() {
     for (gateway, reason) in [
         ("192.0.2.9", "it is in a subnet of lan"),
         ("192.0.2.3", "it is an address of this router itself"),
@@ -104,9 +115,9 @@ fn on_link_gateway_must_be_a_possible_neighbour() {
         ("0.0.0.0", "unspecified"),
     ] {
         dual_stack_site()
-            .with(&format!("{HOP} gateway-ip {gateway}"))
-            .with(&format!("{HOP} gateway-on-link true"))
-            .assert_errors(&[(HOP_PATH, reason)]);
+            .with_line(&format!("{NEXT_HOP_LINE_PREFIX} gateway-ip {gateway}"))
+            .with_line(&format!("{NEXT_HOP_LINE_PREFIX} gateway-on-link true"))
+            .assert_errors(&[(NEXT_HOP_GATEWAY_PATH, reason)]);
     }
 }
 
@@ -117,9 +128,10 @@ fn static_route_with_an_interface_takes_any_gateway_on_its_link() {
         ("0.0.0.0/0", "198.51.100.1"),
         ("0.0.0.0/0", "203.0.113.9"),
     ] {
-        let valid = assert_valid_from_v17(&with_static_route(dual_stack_site(), prefix, next_hop));
+        let valid =
+            assert_needs_cluster_v17(&with_static_route(dual_stack_site(), prefix, next_hop));
         let routes = &valid.router("pair").unwrap().static_routes;
-        let StaticTarget::Gateway { gateway, via } = &routes.first().unwrap().target else {
+        let StaticRouteTarget::Gateway { gateway, via } = &routes.first().unwrap().target else {
             panic!("{routes:?}");
         };
         assert_eq!(gateway.to_string(), next_hop);
@@ -129,14 +141,14 @@ fn static_route_with_an_interface_takes_any_gateway_on_its_link() {
 
 #[test]
 fn link_local_static_next_hop_needs_an_ipv6_interface_and_no_recursion() {
-    let path = |leaf| format!(" {ROUTE} ::/0 1 {leaf}");
+    let path = |leaf| format!(" {STATIC_ROUTE_PATH} ::/0 1 {leaf}");
     dual_stack_site()
-        .with(&format!("R {ROUTE} ::/0 1 next-hop fe80::1"))
+        .with_line(&format!("R {STATIC_ROUTE_PATH} ::/0 1 next-hop fe80::1"))
         .assert_errors(&[(&path("next-hop"), "does not say on which interface it is")]);
     with_static_route(TestConfig::baseline(), "::/0", "fe80::1")
         .assert_errors(&[(&path("next-hop"), "wan has no address of its IP version")]);
     with_static_route(dual_stack_site(), "::/0", "fe80::1")
-        .with(&format!("R {ROUTE} ::/0 1 recursive true"))
+        .with_line(&format!("R {STATIC_ROUTE_PATH} ::/0 1 recursive true"))
         .assert_errors(&[(&path("recursive"), "already says where the next-hop is")]);
 }
 
@@ -144,18 +156,18 @@ fn link_local_static_next_hop_needs_an_ipv6_interface_and_no_recursion() {
 fn gateway_outside_the_subnet_can_be_tracked_if_one_interface_uses_it() {
     let track = "redundancy-group pair track";
     let site = || with_static_route(dual_stack_site(), "::/0", "fe80::1");
-    let tracked = || site().with(&format!("R {track} fe80::1 weight 50"));
-    assert_valid_from_v17(&tracked());
+    let tracked = || site().with_line(&format!("R {track} fe80::1 weight 50"));
+    assert_needs_cluster_v17(&tracked());
     let lan = "device-interface lan network-interface lan address 2001:db8:1::1";
     tracked()
-        .with_on_both_nodes(&format!("{lan} prefix-length 64"))
-        .with_on_both_nodes(&format!("{lan} gateway fe80::1"))
+        .with_line_on_both_nodes(&format!("{lan} prefix-length 64"))
+        .with_line_on_both_nodes(&format!("{lan} gateway fe80::1"))
         .assert_errors(&[(
             &format!(" {track} fe80::1 ip-address"),
             "does not say on which interface it is",
         )]);
     site()
-        .with(&format!("R {track} 2001:db8:9::1 gateway-ip fe80::1"))
+        .with_line(&format!("R {track} 2001:db8:9::1 gateway-ip fe80::1"))
         .assert_errors(&[(
             &format!(" {track} 2001:db8:9::1 gateway-ip"),
             "a node has no address of its own there",
@@ -165,11 +177,11 @@ fn gateway_outside_the_subnet_can_be_tracked_if_one_interface_uses_it() {
 #[test]
 fn failback_needs_a_next_hop_and_has_a_default_delay() {
     let line = "R service-route internet failback true";
-    TestConfig::baseline().with(line).assert_errors(&[(
+    TestConfig::baseline().with_line(line).assert_errors(&[(
         " service-route internet failback",
         "it needs a route with a next-hop",
     )]);
-    let valid = assert_valid_from_v17(&dual_stack_site().with(line));
+    let valid = assert_needs_cluster_v17(&dual_stack_site().with_line(line));
     let routes = valid.router("pair").unwrap().service_routes.iter();
     let delays: Vec<_> = routes.map(|it| it.options.failback_delay).collect();
     assert_eq!(delays, [Some(Duration::from_secs(10)), None]);

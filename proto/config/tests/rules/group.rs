@@ -6,7 +6,7 @@ use config::valid::TrackedCondition;
 #[test]
 fn group_must_contain_a_shared_interface_on_both_nodes() {
     TestConfig::baseline()
-        .without("R redundancy-group pair member b wan")
+        .without_lines_starting("R redundancy-group pair member b wan")
         .assert_errors(&[
             (
                 " redundancy-group pair member a wan",
@@ -23,8 +23,8 @@ fn group_must_contain_a_shared_interface_on_both_nodes() {
 fn shared_interface_outside_any_redundancy_group_is_rejected() {
     let apart = "this shared interface is in no redundancy-group";
     TestConfig::baseline()
-        .without("R redundancy-group pair member a wan")
-        .without("R redundancy-group pair member b wan")
+        .without_lines_starting("R redundancy-group pair member a wan")
+        .without_lines_starting("R redundancy-group pair member b wan")
         .assert_errors(&[
             (" node a device-interface wan vrrp", apart),
             (" node b device-interface wan vrrp", apart),
@@ -34,25 +34,29 @@ fn shared_interface_outside_any_redundancy_group_is_rejected() {
 #[test]
 fn group_members_must_exist_and_have_vrrp_enabled() {
     TestConfig::baseline()
-        .with("R redundancy-group pair member c lan node c")
+        .with_line("R redundancy-group pair member c lan node c")
         .assert_errors(&[(
             " redundancy-group pair member c lan node",
             "there is no node of this name",
         )]);
     TestConfig::baseline()
-        .with("R redundancy-group pair member a dmz node a")
+        .with_line("R redundancy-group pair member a dmz node a")
         .assert_errors(&[(
             " redundancy-group pair member a dmz device-id",
             "there is no device-interface that is enabled of this name",
         )]);
     let fixed = "vrrp is not enabled on wan, so it cannot move";
     TestConfig::baseline()
-        .without("A device-interface wan vrrp")
-        .without("B device-interface wan vrrp")
-        .without("A device-interface wan network-interface wan address 203.0.113.1 utility")
-        .without("B device-interface wan network-interface")
-        .with("B device-interface wan network-interface wan global-id 3")
-        .with("B device-interface wan network-interface wan address 198.51.100.1 prefix-length 24")
+        .without_lines_starting("A device-interface wan vrrp")
+        .without_lines_starting("B device-interface wan vrrp")
+        .without_lines_starting(
+            "A device-interface wan network-interface wan address 203.0.113.1 utility",
+        )
+        .without_lines_starting("B device-interface wan network-interface")
+        .with_line("B device-interface wan network-interface wan global-id 3")
+        .with_line(
+            "B device-interface wan network-interface wan address 198.51.100.1 prefix-length 24",
+        )
         .assert_errors(&[
             (" redundancy-group pair member a wan device-id", fixed),
             (" redundancy-group pair member b wan device-id", fixed),
@@ -62,24 +66,24 @@ fn group_members_must_exist_and_have_vrrp_enabled() {
 #[test]
 fn redundancy_group_without_members_is_rejected() {
     TestConfig::baseline()
-        .with("R redundancy-group empty name empty")
+        .with_line("R redundancy-group empty name empty")
         .assert_errors(&[(" redundancy-group empty", "it has no member")]);
 }
 
 /// The test site with the WAN interfaces in a second redundancy-group.
 fn two_group_site() -> TestConfig {
     TestConfig::baseline()
-        .without("R redundancy-group pair member a wan")
-        .without("R redundancy-group pair member b wan")
-        .with("R redundancy-group west member a wan node a")
-        .with("R redundancy-group west member b wan node b")
+        .without_lines_starting("R redundancy-group pair member a wan")
+        .without_lines_starting("R redundancy-group pair member b wan")
+        .with_line("R redundancy-group west member a wan node a")
+        .with_line("R redundancy-group west member b wan node b")
 }
 
 #[test]
 fn vrrp_priorities_may_differ_between_groups() {
     two_group_site()
-        .with("A device-interface lan vrrp priority 110")
-        .with("B device-interface wan vrrp priority 110")
+        .with_line("A device-interface lan vrrp priority 110")
+        .with_line("B device-interface wan vrrp priority 110")
         .assert_valid();
 }
 
@@ -87,34 +91,36 @@ fn vrrp_priorities_may_differ_between_groups() {
 fn with_several_groups_each_interface_must_be_in_exactly_one() {
     let twice = "it is a member of another redundancy-group already";
     two_group_site()
-        .with("R redundancy-group west member a lan node a")
-        .with("R redundancy-group west member b lan node b")
+        .with_line("R redundancy-group west member a lan node a")
+        .with_line("R redundancy-group west member b lan node b")
         .assert_errors(&[
             (" redundancy-group west member a lan", twice),
             (" redundancy-group west member b lan", twice),
         ]);
     two_group_site()
-        .with("A device-interface dmz interface-name dmz0")
-        .with("A device-interface dmz network-interface dmz global-id 3")
-        .with("A device-interface dmz network-interface dmz address 198.51.100.1 prefix-length 24")
+        .with_line("A device-interface dmz interface-name dmz0")
+        .with_line("A device-interface dmz network-interface dmz global-id 3")
+        .with_line(
+            "A device-interface dmz network-interface dmz address 198.51.100.1 prefix-length 24",
+        )
         .assert_errors(&[(" node a device-interface dmz", "it is not shared")]);
 }
 
 #[test]
 fn group_members_on_one_node_need_the_same_vrrp_settings() {
     TestConfig::baseline()
-        .with("A device-interface lan vrrp priority 110")
+        .with_line("A device-interface lan vrrp priority 110")
         .assert_errors(&[(
             " node a device-interface wan vrrp priority",
             "lan of the same group and node has a different value",
         )]);
     TestConfig::baseline()
-        .with("A device-interface lan vrrp priority 110")
-        .with("A device-interface wan vrrp priority 110")
+        .with_line("A device-interface lan vrrp priority 110")
+        .with_line("A device-interface wan vrrp priority 110")
         .assert_valid();
     TestConfig::baseline()
-        .with("A device-interface lan vrrp advertisement-interval 20")
-        .with("B device-interface lan vrrp advertisement-interval 20")
+        .with_line("A device-interface lan vrrp advertisement-interval 20")
+        .with_line("B device-interface lan vrrp advertisement-interval 20")
         .assert_warnings(&[
             (
                 " node a device-interface wan vrrp advertisement-interval",
@@ -130,13 +136,13 @@ fn group_members_on_one_node_need_the_same_vrrp_settings() {
 #[test]
 fn tracked_neighbour_must_be_another_host_on_a_shared_subnet() {
     let site = TestConfig::baseline()
-        .with("R redundancy-group pair track 203.0.113.254 weight 50")
-        .with("R redundancy-group pair track 192.0.2.250 ip-address 192.0.2.250")
+        .with_line("R redundancy-group pair track 203.0.113.254 weight 50")
+        .with_line("R redundancy-group pair track 192.0.2.250 ip-address 192.0.2.250")
         .assert_valid();
     let tracked = &site.routers()[0].redundancy_groups[0].tracked_hosts;
     let tracked: Vec<_> = tracked
         .iter()
-        .map(|one| (one.address, one.weight))
+        .map(|one| (one.address, one.priority_penalty))
         .collect();
     let expected = [("203.0.113.254", 50), ("192.0.2.250", 100)];
     assert_eq!(
@@ -144,8 +150,8 @@ fn tracked_neighbour_must_be_another_host_on_a_shared_subnet() {
         expected.map(|(text, weight)| (text.parse().unwrap(), weight))
     );
     TestConfig::baseline()
-        .with("R redundancy-group pair track 198.51.100.9 weight 50")
-        .with("R redundancy-group pair track 203.0.113.3 weight 50")
+        .with_line("R redundancy-group pair track 198.51.100.9 weight 50")
+        .with_line("R redundancy-group pair track 203.0.113.3 weight 50")
         .assert_errors(&[
             (
                 " redundancy-group pair track 198.51.100.9 ip-address",
@@ -162,13 +168,13 @@ fn tracked_neighbour_must_be_another_host_on_a_shared_subnet() {
 fn tcp_port_tracking_cannot_be_combined_with_bfd() {
     let track = "R redundancy-group pair track 203.0.113.254";
     let site = TestConfig::baseline()
-        .with(&format!("{track} tcp-port 443"))
+        .with_line(&format!("{track} tcp-port 443"))
         .assert_valid();
     let tracked = &site.routers()[0].redundancy_groups[0].tracked_hosts[0];
     assert_eq!((tracked.tcp_port, tracked.gateway), (Some(443), None));
     TestConfig::baseline()
-        .with(&format!("{track} tcp-port 443"))
-        .with(&format!("{track} bfd multiplier 3"))
+        .with_line(&format!("{track} tcp-port 443"))
+        .with_line(&format!("{track} bfd multiplier 3"))
         .assert_errors(&[(
             " redundancy-group pair track 203.0.113.254 tcp-port",
             "only BFD determines",
@@ -176,11 +182,11 @@ fn tcp_port_tracking_cannot_be_combined_with_bfd() {
 }
 
 #[test]
-fn routing_is_tracked_by_default_and_shared_interfaces_cannot_be_tracked() {
+fn group_tracks_routing_health_by_default_and_cannot_track_vrrp_interfaces() {
     let group = "R redundancy-group pair";
     let conditions = |site: TestConfig| {
         site.assert_valid().routers()[0].redundancy_groups[0]
-            .conditions
+            .tracked_condition_penalties
             .clone()
     };
     assert_eq!(
@@ -188,16 +194,16 @@ fn routing_is_tracked_by_default_and_shared_interfaces_cannot_be_tracked() {
         [(TrackedCondition::Routing, 100)]
     );
     let site = TestConfig::baseline()
-        .with(&format!("{group} routing-weight 0"))
-        .with(&format!("{group} sessions-weight 30"))
-        .with(&format!("{group} track-process dnsmasq weight 20"));
+        .with_line(&format!("{group} routing-weight 0"))
+        .with_line(&format!("{group} sessions-weight 30"))
+        .with_line(&format!("{group} track-process dnsmasq weight 20"));
     let process = TrackedCondition::Process("dnsmasq".into());
     assert_eq!(
         conditions(site),
         [(TrackedCondition::Sessions, 30), (process, 20)]
     );
     TestConfig::baseline()
-        .with(&format!("{group} track-interface a wan weight 20"))
+        .with_line(&format!("{group} track-interface a wan weight 20"))
         .assert_errors(&[(
             " redundancy-group pair track-interface a wan device-id",
             "it is shared",
@@ -207,7 +213,7 @@ fn routing_is_tracked_by_default_and_shared_interfaces_cannot_be_tracked() {
 #[test]
 fn bfd_between_the_nodes_of_a_pair_is_valid() {
     TestConfig::baseline()
-        .with("R redundancy-group pair bfd multiplier 4")
+        .with_line("R redundancy-group pair bfd multiplier 4")
         .assert_valid();
 }
 
@@ -215,21 +221,21 @@ fn bfd_between_the_nodes_of_a_pair_is_valid() {
 fn tracking_a_foreign_vrrp_router_is_rejected_on_a_two_node_router() {
     let track = " redundancy-group pair track 192.0.2.9";
     TestConfig::baseline()
-        .with(&format!("R{track} other-router true"))
+        .with_line(&format!("R{track} other-router true"))
         .assert_errors(&[(&format!("{track} other-router"), "two nodes")]);
 }
 
 #[test]
 fn http_tracking_requires_a_tcp_port_and_a_valid_path() {
     let track = "R redundancy-group pair track 203.0.113.254";
-    let page = |path| TestConfig::baseline().with(&format!("{track} http-path {path}"));
+    let page = |path| TestConfig::baseline().with_line(&format!("{track} http-path {path}"));
     let port = format!("{track} tcp-port 80");
     let leaf = " redundancy-group pair track 203.0.113.254 http-path";
-    page("/health?full=1").with(&port).assert_valid();
+    page("/health?full=1").with_line(&port).assert_valid();
     page("/").assert_errors(&[(leaf, "port of the HTTP probe")]);
     for wrong in ["health", "\"/a b\""] {
         page(wrong)
-            .with(&port)
+            .with_line(&port)
             .assert_errors(&[(leaf, "not the path of a URL")]);
     }
 }
@@ -238,13 +244,13 @@ fn http_tracking_requires_a_tcp_port_and_a_valid_path() {
 fn tracking_via_a_gateway_requires_a_remote_host_and_an_on_link_gateway() {
     let track = "R redundancy-group pair track";
     let site = TestConfig::baseline()
-        .with(&format!("{track} 198.51.100.7 gateway-ip 203.0.113.254"))
+        .with_line(&format!("{track} 198.51.100.7 gateway-ip 203.0.113.254"))
         .assert_valid();
     let tracked = &site.routers()[0].redundancy_groups[0].tracked_hosts[0];
     assert_eq!(tracked.gateway, Some("203.0.113.254".parse().unwrap()));
     let site = TestConfig::baseline()
-        .with(&format!("{track} 198.51.100.7 gateway-ip 203.0.113.254"))
-        .with(&format!("{track} 198.51.100.7 bfd multiplier 5"))
+        .with_line(&format!("{track} 198.51.100.7 gateway-ip 203.0.113.254"))
+        .with_line(&format!("{track} 198.51.100.7 bfd multiplier 5"))
         .assert_valid();
     let tracked = &site.routers()[0].redundancy_groups[0].tracked_hosts[0];
     assert_eq!(tracked.bfd.map(|bfd| bfd.multiplier), Some(5));
@@ -252,7 +258,7 @@ fn tracking_via_a_gateway_requires_a_remote_host_and_an_on_link_gateway() {
     let fails = |host: &str, more: &[&str], leaf: &str, reason: &str| {
         let lines = more.iter().map(|line| format!("{track} {host} {line}"));
         let path = format!(" redundancy-group pair track {host} {leaf}");
-        let site = lines.fold(TestConfig::baseline(), |site, line| site.with(&line));
+        let site = lines.fold(TestConfig::baseline(), |site, line| site.with_line(&line));
         site.assert_errors(&[(&path, reason)]);
     };
     for (host, reason) in [
@@ -307,7 +313,7 @@ fn broadcast_network_and_link_local_addresses_cannot_be_tracked() {
     ] {
         let path = format!(" redundancy-group pair track {address} ip-address");
         TestConfig::baseline()
-            .with(&format!(
+            .with_line(&format!(
                 "R redundancy-group pair track {address} weight 50"
             ))
             .assert_errors(&[(&path, reason)]);
@@ -317,7 +323,7 @@ fn broadcast_network_and_link_local_addresses_cannot_be_tracked() {
 #[test]
 fn group_tracks_at_most_sixteen_neighbours() {
     let many = (10..27).fold(TestConfig::baseline(), |site, host| {
-        site.with(&format!(
+        site.with_line(&format!(
             "R redundancy-group pair track 203.0.113.{host} weight 9"
         ))
     });
@@ -331,9 +337,9 @@ fn group_tracks_at_most_sixteen_neighbours() {
 fn tracking_weight_too_small_for_a_switchover_causes_a_warning() {
     let better = |weight| {
         TestConfig::baseline()
-            .with("A device-interface lan vrrp priority 150")
-            .with("A device-interface wan vrrp priority 150")
-            .with(&format!(
+            .with_line("A device-interface lan vrrp priority 150")
+            .with_line("A device-interface wan vrrp priority 150")
+            .with_line(&format!(
                 "R redundancy-group pair track 203.0.113.254 weight {weight}"
             ))
     };
@@ -354,35 +360,37 @@ fn revert_policy_is_checked_against_priorities_window_and_preempt() {
     let policy = |policy: &str| format!("R redundancy-group pair revert policy {policy}");
     let better = || {
         TestConfig::baseline()
-            .with("A device-interface lan vrrp priority 110")
-            .with("A device-interface wan vrrp priority 110")
+            .with_line("A device-interface lan vrrp priority 110")
+            .with_line("A device-interface wan vrrp priority 110")
     };
     TestConfig::baseline()
-        .with(&policy("manual"))
+        .with_line(&policy("manual"))
         .assert_warnings(&[(
             " redundancy-group pair revert policy",
             "both nodes have the same priority",
         )]);
     let valid = better()
-        .with(&policy("at-window"))
-        .with("R redundancy-group pair revert window-start 23")
+        .with_line(&policy("at-window"))
+        .with_line("R redundancy-group pair revert window-start 23")
         .assert_valid();
     let revert = valid.routers()[0].redundancy_groups[0].revert.unwrap();
-    assert_eq!((revert.window_start, revert.window_hours), (23, 2));
-    assert_eq!(revert.hold_time.as_secs(), 60);
+    assert_eq!((revert.window_start_utc_hour, revert.window_hours), (23, 2));
+    assert_eq!(revert.revert_delay.as_secs(), 60);
     better()
-        .with(&policy("when-ready"))
-        .with("R redundancy-group pair revert window-start 23")
+        .with_line(&policy("when-ready"))
+        .with_line("R redundancy-group pair revert window-start 23")
         .assert_errors(&[(
             " redundancy-group pair revert window-start",
             "the policy does not use it",
         )]);
     let preempting = ["A", "B"].iter().fold(better(), |site, node| {
-        site.with(&format!("{node} device-interface lan vrrp preempt true"))
-            .with(&format!("{node} device-interface wan vrrp preempt true"))
+        site.with_line(&format!("{node} device-interface lan vrrp preempt true"))
+            .with_line(&format!("{node} device-interface wan vrrp preempt true"))
     });
-    preempting.with(&policy("when-ready")).assert_errors(&[(
-        " redundancy-group pair revert policy",
-        "preempt is on in the group",
-    )]);
+    preempting
+        .with_line(&policy("when-ready"))
+        .assert_errors(&[(
+            " redundancy-group pair revert policy",
+            "preempt is on in the group",
+        )]);
 }

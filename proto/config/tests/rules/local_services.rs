@@ -3,11 +3,12 @@
 use super::support::TestConfig;
 
 const LAN_PATH: &str = "device-interface lan network-interface lan";
-const HOST_ADDRESS_PATH: &str = "device-interface linux network-interface linux address 198.18.9.1";
+const HOST_VETH_ADDRESS_PATH: &str =
+    "device-interface linux network-interface linux address 198.18.9.1";
 
 fn site_with_lan(lines: &[&str]) -> TestConfig {
     lines.iter().fold(TestConfig::baseline(), |site, line| {
-        site.with_on_both_nodes(&format!("{LAN_PATH} {line}"))
+        site.with_line_on_both_nodes(&format!("{LAN_PATH} {line}"))
     })
 }
 
@@ -27,12 +28,12 @@ fn host_service_of_an_address_is_listed_before_that_of_its_interface() {
         "host-service ssh access-policy lan permission allow",
         "address 192.0.2.1 host-service ssh enabled false",
     ]);
-    let valid = site.assert_needs_v16("host-service");
+    let valid = site.assert_needs_cluster_v16("host-service");
     let services =
         &valid.routers()[0].nodes[0].device_interfaces[0].network_interfaces[0].host_services;
     let shape: Vec<_> = services
         .iter()
-        .map(|it| (it.address.is_some(), it.access.len()))
+        .map(|it| (it.address.is_some(), it.access_policies.len()))
         .collect();
     assert_eq!(shape, [(true, 0), (false, 1)]);
 }
@@ -75,7 +76,7 @@ fn unusable_router_advertisements_are_refused() {
             "address 2001:db8::1 prefix-length 64",
         ])
     };
-    enabled().assert_needs_v16("router-advertisement");
+    enabled().assert_needs_cluster_v16("router-advertisement");
     for (option, reason) in [
         ("router-lifetime 30", "expire between"),
         ("valid-lifetime 3600", "exceeds valid-lifetime"),
@@ -83,8 +84,9 @@ fn unusable_router_advertisements_are_refused() {
         ("dns-search-domain a..b", "between dots"),
     ] {
         assert_rejected(
-            &enabled()
-                .with_on_both_nodes(&format!("{LAN_PATH} router-advertisement-options {option}")),
+            &enabled().with_line_on_both_nodes(&format!(
+                "{LAN_PATH} router-advertisement-options {option}"
+            )),
             reason,
         );
     }
@@ -94,25 +96,26 @@ fn unusable_router_advertisements_are_refused() {
 fn host_interfaces_with_the_same_name_must_match_on_both_nodes() {
     let bare = || {
         TestConfig::baseline()
-            .with_on_both_nodes("device-interface linux type host")
-            .with_on_both_nodes("device-interface linux interface-name host0")
-            .with_on_both_nodes(&format!("{HOST_ADDRESS_PATH} prefix-length 30"))
+            .with_line_on_both_nodes("device-interface linux type host")
+            .with_line_on_both_nodes("device-interface linux interface-name host0")
+            .with_line_on_both_nodes(&format!("{HOST_VETH_ADDRESS_PATH} prefix-length 30"))
     };
     assert_rejected(&bare(), "Linux needs an address");
-    let site = || bare().with_on_both_nodes(&format!("{HOST_ADDRESS_PATH} gateway 198.18.9.2"));
-    let valid = site().assert_needs_v16("linux");
+    let site =
+        || bare().with_line_on_both_nodes(&format!("{HOST_VETH_ADDRESS_PATH} gateway 198.18.9.2"));
+    let valid = site().assert_needs_cluster_v16("linux");
     let [a, b] = [0, 1].map(|node| &valid.routers()[0].nodes[node].device_interfaces[2]);
-    assert_eq!((a, a.host_device.as_deref()), (b, Some("host0")));
+    assert_eq!((a, a.host_veth_name.as_deref()), (b, Some("host0")));
     assert_rejected(
-        &site().with_on_both_nodes("device-interface linux vrrp enabled true"),
+        &site().with_line_on_both_nodes("device-interface linux vrrp enabled true"),
         "no link to the other node",
     );
     assert_rejected(
-        &site().with_on_both_nodes("device-interface linux network-interface linux vlan 2"),
+        &site().with_line_on_both_nodes("device-interface linux network-interface linux vlan 2"),
         "untagged",
     );
     assert_rejected(
-        &site().with("A device-interface linux network-interface linux tenant lan"),
+        &site().with_line("A device-interface linux network-interface linux tenant lan"),
         "other half",
     );
 }

@@ -4,8 +4,8 @@ use types::ClusterVersion;
 
 use super::support::TestConfig;
 
-const ON_LAN: &str = "device-interface lan network-interface lan mdns-relay home";
-const ON_WAN: &str = "device-interface wan network-interface wan mdns-relay home";
+const LAN_MDNS_RELAY_LINE: &str = "device-interface lan network-interface lan mdns-relay home";
+const WAN_MDNS_RELAY_LINE: &str = "device-interface wan network-interface wan mdns-relay home";
 
 fn assert_warning_on_both_nodes(site: &TestConfig, interface: &str, reason: &str) {
     let [a, b] = ["a", "b"].map(|node| {
@@ -18,18 +18,22 @@ fn assert_warning_on_both_nodes(site: &TestConfig, interface: &str, reason: &str
 
 #[test]
 fn mdns_relay_needs_version_17_and_the_same_groups_on_both_nodes() {
-    let site = TestConfig::baseline().with_on_both_nodes(ON_LAN);
+    let site = TestConfig::baseline().with_line_on_both_nodes(LAN_MDNS_RELAY_LINE);
     let newer = site
         .candidate()
         .first_setting_newer_than(ClusterVersion::V16);
     assert_eq!(newer.unwrap().1, ClusterVersion::V17);
-    let one_sided = TestConfig::baseline().with(&format!("A {ON_LAN}"));
+    let one_sided = TestConfig::baseline().with_line(&format!("A {LAN_MDNS_RELAY_LINE}"));
     assert!(one_sided.validate().is_err());
 }
 
 #[test]
 fn mdns_relay_on_a_single_interface_or_an_uplink_gets_a_warning() {
-    let site = TestConfig::baseline().with_on_both_nodes(ON_LAN);
+    let site = TestConfig::baseline().with_line_on_both_nodes(LAN_MDNS_RELAY_LINE);
     assert_warning_on_both_nodes(&site, "lan", "no other interface");
-    assert_warning_on_both_nodes(&site.with_on_both_nodes(ON_WAN), "wan", "uplink");
+    assert_warning_on_both_nodes(
+        &site.with_line_on_both_nodes(WAN_MDNS_RELAY_LINE),
+        "wan",
+        "uplink",
+    );
 }

@@ -51,12 +51,12 @@ fn empty_configuration_is_rejected() {
 #[test]
 fn all_errors_are_reported_together_in_file_order() {
     let site = TestConfig::baseline()
-        .without("authority name")
-        .with("A device-interface lan network-interface lan mtu 100000")
-        .with("B device-interface lan network-interface lan mtu 100000")
-        .with("B device-interface wan vrrp priority 256")
-        .with("R service-route other service-name nothing")
-        .with("R service-route other use-learned-routes true");
+        .without_lines_starting("authority name")
+        .with_line("A device-interface lan network-interface lan mtu 100000")
+        .with_line("B device-interface lan network-interface lan mtu 100000")
+        .with_line("B device-interface wan vrrp priority 256")
+        .with_line("R service-route other service-name nothing")
+        .with_line("R service-route other use-learned-routes true");
     assert_exact_errors(
         &site.validate().unwrap_err(),
         &[
@@ -83,7 +83,7 @@ fn all_errors_are_reported_together_in_file_order() {
 
 #[test]
 fn error_message_has_position_path_value_reason_and_fix() {
-    let site = TestConfig::baseline().with("A device-interface lan vrrp priority 0");
+    let site = TestConfig::baseline().with_line("A device-interface lan vrrp priority 0");
     let found = site.validate().unwrap_err();
     let text = found[0].to_string();
     let line = found[0].at.unwrap().line;

@@ -4,23 +4,24 @@ use super::support::TestConfig;
 
 fn multicast_site(lines: &str) -> TestConfig {
     let site = TestConfig::baseline()
-        .with("authority service tv address 233.252.0.0/24")
-        .with("authority service tv scope public")
-        .with("R routing default-instance router-id 192.0.2.1")
-        .with("R routing default-instance igmp interface a lan");
+        .with_line("authority service tv address 233.252.0.0/24")
+        .with_line("authority service tv scope public")
+        .with_line("R routing default-instance router-id 192.0.2.1")
+        .with_line("R routing default-instance igmp interface a lan");
     lines.split("; ").fold(site, |site, line| {
         let parent = if line.starts_with("service") {
             "authority"
         } else {
             "R routing default-instance"
         };
-        site.with(&format!("{parent} {line}"))
+        site.with_line(&format!("{parent} {line}"))
     })
 }
 
 #[test]
 fn igmp_proxy_needs_neither_a_service_route_nor_frr() {
-    let valid = multicast_site("igmp interface b wan upstream true").assert_needs_v16("igmp");
+    let valid =
+        multicast_site("igmp interface b wan upstream true").assert_needs_cluster_v16("igmp");
     assert!(valid.routers()[0].protocols.is_none());
 }
 

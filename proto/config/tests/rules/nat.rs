@@ -22,10 +22,10 @@ fn nat_site(more: &str) -> TestConfig {
         .filter(|it| !it.is_empty());
     lines.fold(TestConfig::baseline(), |site, line| {
         match line.strip_prefix("LAN ") {
-            Some(rest) => site.with_on_both_nodes(&format!(
+            Some(rest) => site.with_line_on_both_nodes(&format!(
                 "device-interface lan network-interface lan {rest}"
             )),
-            None => site.with(line),
+            None => site.with_line(line),
         }
     })
 }
@@ -97,7 +97,7 @@ fn port_forward_conflict_error_names_the_conflicting_line() {
 }
 
 #[test]
-fn nat_target_must_be_another_host_and_port_target_needs_ports() {
+fn dnat_address_must_be_another_host_and_dnat_port_needs_service_ports() {
     for target in ["192.0.2.1", "192.0.2.255", "0.0.0.0", "233.252.0.1"] {
         assert_rejected(
             &format!("R service-route x service-name web; R service-route x nat-target {target}"),
@@ -180,17 +180,17 @@ fn ineffective_route_weights_priorities_and_probes_are_rejected() {
 
 #[test]
 fn second_route_for_a_service_needs_cluster_version_16() {
-    let mut site = TestConfig::baseline().without("R service-route internet");
+    let mut site = TestConfig::baseline().without_lines_starting("R service-route internet");
     for name in ["one", "two"] {
         for line in [
             "service-name internet",
             "next-hop a wan gateway-ip 203.0.113.254",
             "next-hop b wan gateway-ip 203.0.113.254",
         ] {
-            site = site.with(&format!("R service-route {name} {line}"));
+            site = site.with_line(&format!("R service-route {name} {line}"));
         }
     }
-    site.assert_needs_v16("several routes");
+    site.assert_needs_cluster_v16("several routes");
 }
 
 #[test]

@@ -1,29 +1,29 @@
 //! Validation of nodes and session processor settings.
 
-use config::valid::SessionProcessors;
+use config::valid::SessionProcessorCount;
 
 use super::support::TestConfig;
 
 #[test]
 fn a_router_has_one_or_two_nodes() {
     TestConfig::baseline()
-        .with("R node c role combo")
+        .with_line("R node c role combo")
         .assert_errors(&[(" node c", "a router has two nodes at most")]);
     TestConfig::baseline()
-        .with("authority router empty name empty")
+        .with_line("authority router empty name empty")
         .assert_errors(&[("authority router empty", "it has no node")]);
 }
 
 #[test]
 fn session_processor_settings_must_match_on_both_nodes() {
     TestConfig::baseline()
-        .with("A session-setup-scaling false")
+        .with_line("A session-setup-scaling false")
         .assert_errors(&[(" node b session-setup-scaling", "it differs from node a")]);
     TestConfig::baseline()
-        .with("A session-processor-mode manual")
-        .with("A session-processor-count 4")
-        .with("B session-processor-mode manual")
-        .with("B session-processor-count 2")
+        .with_line("A session-processor-mode manual")
+        .with_line("A session-processor-count 4")
+        .with_line("B session-processor-mode manual")
+        .with_line("B session-processor-count 2")
         .assert_errors(&[(" node b session-processor-count", "it differs from node a")]);
 }
 
@@ -31,8 +31,8 @@ fn session_processor_settings_must_match_on_both_nodes() {
 fn processor_count_is_required_in_manual_mode_and_rejected_otherwise() {
     let both = |line: &str| {
         TestConfig::baseline()
-            .with(&format!("A {line}"))
-            .with(&format!("B {line}"))
+            .with_line(&format!("A {line}"))
+            .with_line(&format!("B {line}"))
     };
     both("session-processor-mode manual").assert_errors(&[
         (
@@ -58,15 +58,18 @@ fn processor_count_is_required_in_manual_mode_and_rejected_otherwise() {
 }
 
 #[test]
-fn disabling_session_setup_scaling_gives_one_processor() {
+fn disabling_multiple_session_processors_gives_exactly_one() {
     let off = TestConfig::baseline()
-        .with("A session-setup-scaling false")
-        .with("B session-setup-scaling false");
+        .with_line("A session-setup-scaling false")
+        .with_line("B session-setup-scaling false");
     let valid = off.assert_valid();
     let node = &valid.router("pair").unwrap().nodes[0];
-    assert_eq!(node.session_processors, SessionProcessors::Manual(1));
-    off.with("A session-processor-mode manual")
-        .with("B session-processor-mode manual")
+    assert_eq!(
+        node.session_processor_count,
+        SessionProcessorCount::Manual(1)
+    );
+    off.with_line("A session-processor-mode manual")
+        .with_line("B session-processor-mode manual")
         .assert_errors(&[
             (
                 " node a session-processor-mode",

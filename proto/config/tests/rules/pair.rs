@@ -4,7 +4,7 @@ use super::support::TestConfig;
 
 #[test]
 fn shared_interface_needs_the_same_vrid_on_both_nodes() {
-    let site = TestConfig::baseline().replacing(
+    let site = TestConfig::baseline().with_lines_replaced(
         "B device-interface lan vrrp vrid",
         "B device-interface lan vrrp vrid 11",
     );
@@ -25,7 +25,7 @@ fn shared_interface_needs_the_same_vrid_on_both_nodes() {
 
 #[test]
 fn shared_interface_disabled_on_only_one_node_is_rejected() {
-    let site = TestConfig::baseline().with("B device-interface lan enabled false");
+    let site = TestConfig::baseline().with_line("B device-interface lan enabled false");
     let found = site.validate().unwrap_err();
     assert!(found.iter().any(|problem| {
         problem.path == "authority router pair node a device-interface lan vrrp vrid"
@@ -36,8 +36,8 @@ fn shared_interface_disabled_on_only_one_node_is_rejected() {
 #[test]
 fn single_node_router_may_enable_vrrp() {
     let valid = TestConfig::baseline()
-        .without("B ")
-        .without("R redundancy-group pair member b")
+        .without_lines_starting("B ")
+        .without_lines_starting("R redundancy-group pair member b")
         .assert_valid();
     assert_eq!(valid.router("pair").unwrap().nodes.len(), 1);
 }
@@ -45,9 +45,9 @@ fn single_node_router_may_enable_vrrp() {
 #[test]
 fn inter_node_bfd_is_rejected_on_a_single_node_router() {
     TestConfig::baseline()
-        .without("B ")
-        .without("R redundancy-group pair member b")
-        .with("R redundancy-group pair bfd multiplier 4")
+        .without_lines_starting("B ")
+        .without_lines_starting("R redundancy-group pair member b")
+        .with_line("R redundancy-group pair bfd multiplier 4")
         .assert_errors(&[(" redundancy-group pair bfd", "no second node")]);
 }
 
@@ -60,7 +60,7 @@ fn advertisement_interval_must_match_on_both_nodes() {
         let site = ["lan", "wan"]
             .iter()
             .fold(TestConfig::baseline(), |site, port| {
-                site.with(&format!(
+                site.with_line(&format!(
                     "{node} device-interface {port} vrrp advertisement-interval {interval}"
                 ))
             });
@@ -83,7 +83,7 @@ fn preempt_and_virtual_mac_must_match_on_both_nodes() {
         .iter()
         .fold(TestConfig::baseline(), |site, port| {
             let (node, device) = port.split_once(' ').unwrap();
-            site.with(&format!(
+            site.with_line(&format!(
                 "{node} device-interface {device} vrrp preempt true"
             ))
         });
@@ -98,7 +98,7 @@ fn preempt_and_virtual_mac_must_match_on_both_nodes() {
         ),
     ]);
     TestConfig::baseline()
-        .with("A device-interface lan shared-phys-address 02:00:00:00:00:01")
+        .with_line("A device-interface lan shared-phys-address 02:00:00:00:00:01")
         .assert_errors(&[(
             " node b device-interface lan shared-phys-address",
             "it is 02:00:00:00:00:01 in the other half",
@@ -136,11 +136,11 @@ fn shared_network_interface_settings_must_match_on_both_nodes() {
         ),
     ] {
         TestConfig::baseline()
-            .with(&line)
+            .with_line(&line)
             .assert_errors(&[(&path, reason)]);
     }
     TestConfig::baseline()
-        .replacing(
+        .with_lines_replaced(
             &format!("B {lan} tenant"),
             "authority tenant other name other",
         )
@@ -149,7 +149,7 @@ fn shared_network_interface_settings_must_match_on_both_nodes() {
             "it is lan in the other half",
         )]);
     TestConfig::baseline()
-        .replacing(
+        .with_lines_replaced(
             &format!("B {lan} global-id"),
             &format!("B {lan} global-id 7"),
         )
@@ -163,10 +163,10 @@ fn shared_network_interface_settings_must_match_on_both_nodes() {
 fn equal_values_in_different_notation_match_across_nodes() {
     let lan = "device-interface lan network-interface lan";
     TestConfig::baseline()
-        .with(&format!("A {lan} address 2001:db8:1::1 prefix-length 64"))
-        .with(&format!(
+        .with_line(&format!("A {lan} address 2001:db8:1::1 prefix-length 64"))
+        .with_line(&format!(
             "B {lan} address 2001:DB8:1:0::1 prefix-length 064"
         ))
-        .with(&format!("A {lan} mtu 1500"))
+        .with_line(&format!("A {lan} mtu 1500"))
         .assert_valid();
 }

@@ -1,25 +1,27 @@
 //! Tests of security policies, adjacencies and neighborhoods.
 
 use config::edit::{Edit, Path, diff};
-use config::valid::{ForwardingMethod, SessionRecovery};
+use config::valid::{ForwardingMethod, LostSessionDetection};
 
 use crate::rules::support::TestConfig;
 
 const WAN_PATH: &str = "device-interface wan network-interface wan";
-const SECRET_LEAF: &str = "secret 0123456789abcdefghijklmn";
+const SAMPLE_SECRET_SETTING: &str = "secret 0123456789abcdefghijklmn";
 
 fn with_wan_line(site: TestConfig, line: &str) -> TestConfig {
-    site.with(&format!("A {WAN_PATH} {line}"))
-        .with(&format!("B {WAN_PATH} {line}"))
+    site.with_line(&format!("A {WAN_PATH} {line}"))
+        .with_line(&format!("B {WAN_PATH} {line}"))
 }
 
 fn site_with_security_policy() -> TestConfig {
-    let site = TestConfig::baseline().with(&format!("authority security lab key 1 {SECRET_LEAF}"));
+    let site = TestConfig::baseline().with_line(&format!(
+        "authority security lab key 1 {SAMPLE_SECRET_SETTING}"
+    ));
     with_wan_line(site, "inter-router-security lab")
 }
 
-fn with_hub_route(site: TestConfig) -> TestConfig {
-    with_wan_line(site, "adjacency 203.0.113.9 hub cost 5").replacing(
+fn with_route_via_hub_router(site: TestConfig) -> TestConfig {
+    with_wan_line(site, "adjacency 203.0.113.9 hub cost 5").with_lines_replaced(
         "R service-route internet use-learned",
         "R service-route internet peer hub peer hub",
     )
@@ -27,10 +29,10 @@ fn with_hub_route(site: TestConfig) -> TestConfig {
 
 #[test]
 fn peer_route_needs_an_adjacency_with_a_security_policy() {
-    let valid = with_hub_route(site_with_security_policy()).assert_valid();
+    let valid = with_route_via_hub_router(site_with_security_policy()).assert_valid();
     let router = &valid.routers()[0];
     assert_eq!(
-        router.service_routes[0].delivery,
+        router.service_routes[0].forwarding_method,
         ForwardingMethod::Peers(vec!["hub".into()])
     );
     let paths = router
@@ -43,23 +45,23 @@ fn peer_route_needs_an_adjacency_with_a_security_policy() {
     );
     assert_eq!(
         valid.authority().session_recovery,
-        SessionRecovery::PacketBased
+        LostSessionDetection::PacketBased
     );
     assert!(!format!("{valid:?}").contains("abcdefgh"));
 
     let [a, b] = ["a", "b"].map(|node| format!(" node {node} {WAN_PATH}"));
-    with_hub_route(TestConfig::baseline()).assert_errors(&[
+    with_route_via_hub_router(TestConfig::baseline()).assert_errors(&[
         (&a, "no inter-router-security"),
         (&b, "no inter-router-security"),
     ]);
-    with_hub_route(site_with_security_policy())
-        .with("R service-route internet peer other peer other")
+    with_route_via_hub_router(site_with_security_policy())
+        .with_line("R service-route internet peer other peer other")
         .assert_errors(&[(
             " service-route internet peer other",
             "has a path to this peer",
         )]);
-    with_hub_route(site_with_security_policy())
-        .with("R service-route internet use-learned-routes true")
+    with_route_via_hub_router(site_with_security_policy())
+        .with_line("R service-route internet use-learned-routes true")
         .assert_errors(&[(" service-route internet", "use-learned-routes and peer")]);
 }
 
@@ -81,20 +83,22 @@ fn adjacency_must_name_another_router_at_a_usable_address() {
 }
 
 #[test]
-fn security_policy_needs_long_keys_and_an_existing_send_key() {
+fn security_policy_needs_long_secrets_and_an_existing_signing_key() {
     let security = "authority security lab";
-    let with = |line: &str| site_with_security_policy().with(&format!("{security} {line}"));
+    let with = |line: &str| site_with_security_policy().with_line(&format!("{security} {line}"));
     with("key 2 secret short").assert_errors(&[(&format!("{security} key 2"), "fewer than 24")]);
     with("send-key 2").assert_errors(&[(&format!("{security} send-key"), "no key with this id")]);
     TestConfig::baseline()
-        .with(&format!("{security} encrypt false"))
+        .with_line(&format!("{security} encrypt false"))
         .assert_errors(&[(security, "no key")]);
-    let signs = |site: TestConfig| site.assert_valid().authority().security_policies[0].keys[0].0;
-    let two = || with(&format!("key 7 {SECRET_LEAF}"));
+    let signs = |site: TestConfig| {
+        site.assert_valid().authority().security_policies[0].pre_shared_keys[0].0
+    };
+    let two = || with(&format!("key 7 {SAMPLE_SECRET_SETTING}"));
     assert_eq!(
         [
             signs(two()),
-            signs(two().with(&format!("{security} send-key 7")))
+            signs(two().with_line(&format!("{security} send-key 7")))
         ],
         [1, 7]
     );
@@ -105,14 +109,14 @@ fn max_loss_is_a_percentage_with_up_to_two_decimals() {
     let policy = "authority service-policy voice";
     let site = |loss| {
         TestConfig::baseline()
-            .with("authority service internet service-policy voice")
-            .with(&format!("{policy} path-quality-filter true"))
-            .with(&format!("{policy} max-loss {loss}"))
+            .with_line("authority service internet service-policy voice")
+            .with_line(&format!("{policy} path-quality-filter true"))
+            .with_line(&format!("{policy} max-loss {loss}"))
     };
     let hundredths = |loss| {
         site(loss).assert_valid().authority().service_policies[0]
             .path_policy
-            .limits
+            .quality_limits
             .unwrap()
             .loss_basis_points
     };
@@ -132,7 +136,7 @@ fn a_neighborhood_gives_a_spoke_a_path_to_its_hub_and_none_to_another_spoke() {
         config::check(example).is_err(),
         "the example's secret is public"
     );
-    let example = example.replace("secret replace-me", SECRET_LEAF);
+    let example = example.replace("secret replace-me", SAMPLE_SECRET_SETTING);
     let valid = config::check(&example).unwrap();
     assert_eq!(valid.warnings(), []);
     let paths = valid
@@ -165,16 +169,16 @@ fn overridden_adjacency_applies_to_both_nodes_and_ignores_neighborhood_changes()
         "neighborhood net port-range start-port 2000",
     ];
     let site = hub.iter().fold(site, |site, line| {
-        site.with(&format!("{HUB_WAN_PATH} network-interface wan {line}"))
+        site.with_line(&format!("{HUB_WAN_PATH} network-interface wan {line}"))
     });
     let mut tree = site
-        .with(&format!("{HUB_WAN_PATH} interface-name wan0"))
+        .with_line(&format!("{HUB_WAN_PATH} interface-name wan0"))
         .candidate();
     let paths =
         |tree: &config::Candidate| tree.validate().unwrap().routers()[0].adjacencies.clone();
     let before = paths(&tree);
     let node = Edit::read("authority router pair node a").unwrap();
-    let generated = tree.generated_settings(node.path());
+    let generated = tree.generated_adjacency_config(node.path());
     let lines = diff(&config::Candidate::default(), &generated);
     let place =
         format!("config authority router pair node a {WAN_PATH} adjacency 198.51.100.2 hub");
@@ -198,10 +202,10 @@ fn overridden_adjacency_applies_to_both_nodes_and_ignores_neighborhood_changes()
     assert_eq!(tree.make_adjacencies_explicit(node.path()).len(), 2);
     assert_eq!(tree, typed);
     assert!(
-        tree.generated_settings(node.path()).is_empty()
+        tree.generated_adjacency_config(node.path()).is_empty()
             && tree.make_adjacencies_explicit(node.path()).is_empty()
     );
-    let remaining = tree.generated_settings(&Path::default());
+    let remaining = tree.generated_adjacency_config(&Path::default());
     assert!(!remaining.is_empty(), "the hub's own");
     for node in ["a", "b"] {
         let dearer =
@@ -212,16 +216,16 @@ fn overridden_adjacency_applies_to_both_nodes_and_ignores_neighborhood_changes()
 }
 
 #[test]
-fn waypoint_port_range_needs_at_least_512_ports() {
+fn peer_path_port_range_needs_at_least_512_ports() {
     const PORT_RANGE_PATH: &str = "adjacency 203.0.113.9 hub port-range";
     let site = |last: u16| {
         with_wan_line(
-            with_hub_route(site_with_security_policy()),
+            with_route_via_hub_router(site_with_security_policy()),
             &format!("{PORT_RANGE_PATH} end-port {last}"),
         )
     };
     assert_eq!(
-        site(16_895).assert_valid().routers()[0].adjacencies[0].ports,
+        site(16_895).assert_valid().routers()[0].adjacencies[0].peer_port_range,
         16_384..=16_895
     );
     let [a, b] = ["a", "b"].map(|node| format!(" node {node} {WAN_PATH} {PORT_RANGE_PATH}"));

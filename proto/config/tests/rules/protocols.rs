@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use config::valid::{RoutingPlacement, StaticTarget};
+use config::valid::{RoutingPlacement, StaticRouteTarget};
 
 use crate::rules::support::TestConfig;
 
@@ -12,10 +12,10 @@ const OSPF_WAN_PATH: &str = "ospf ospfv2 area 0.0.0.0 interface a wan";
 
 fn bgp_site() -> TestConfig {
     TestConfig::baseline()
-        .with(&format!("R{ROUTING_INSTANCE_PATH} router-id 203.0.113.1"))
-        .with(&format!("R{BGP_PATH} local-as 64500"))
-        .with(&format!("R{BGP_PATH} graceful-restart mode enabled"))
-        .with(&format!(
+        .with_line(&format!("R{ROUTING_INSTANCE_PATH} router-id 203.0.113.1"))
+        .with_line(&format!("R{BGP_PATH} local-as 64500"))
+        .with_line(&format!("R{BGP_PATH} graceful-restart mode enabled"))
+        .with_line(&format!(
             "R{BGP_PATH} neighbor 203.0.113.10 neighbor-as 64510"
         ))
 }
@@ -25,7 +25,7 @@ fn bgp_site() -> TestConfig {
 fn assert_each_line_is_rejected(site: impl Fn() -> TestConfig, cases: &[(&str, &str, &str)]) {
     for (line, path, reason) in cases {
         site()
-            .with(&format!("R{ROUTING_INSTANCE_PATH} {line}"))
+            .with_line(&format!("R{ROUTING_INSTANCE_PATH} {line}"))
             .assert_errors(&[(&format!("{ROUTING_INSTANCE_PATH} {path}"), reason)]);
     }
 }
@@ -39,7 +39,7 @@ fn leaves_of_omitted_containers_get_their_defaults() {
     let valid = bgp_site().assert_valid();
     let protocols = valid.routers()[0].protocols.as_ref().unwrap();
     assert_eq!(
-        (protocols.placement, protocols.hold_fib_time),
+        (protocols.daemon_placement, protocols.stale_fib_hold_time),
         (RoutingPlacement::Active, Duration::from_mins(2))
     );
     assert_eq!(protocols.bgp.as_ref().unwrap().hold_time_s, 90);
@@ -47,14 +47,15 @@ fn leaves_of_omitted_containers_get_their_defaults() {
 
 #[test]
 fn bgp_without_graceful_restart_on_a_pair_causes_a_warning() {
-    let site = bgp_site().without(&format!("R{BGP_PATH} graceful-restart"));
+    let site = bgp_site().without_lines_starting(&format!("R{BGP_PATH} graceful-restart"));
     site.assert_warnings(&[(BGP_PATH, "would withdraw")]);
-    site.with("R ha routing prefer both").assert_valid();
+    site.with_line("R ha routing prefer both").assert_valid();
 }
 
 #[test]
 fn bgp_requires_a_nonzero_ipv4_router_id() {
-    let nameless = || bgp_site().without(&format!("R{ROUTING_INSTANCE_PATH} router-id"));
+    let nameless =
+        || bgp_site().without_lines_starting(&format!("R{ROUTING_INSTANCE_PATH} router-id"));
     nameless().assert_errors(&[(&format!("{ROUTING_INSTANCE_PATH} router-id"), "required")]);
     let cases = [
         ("router-id 2001:db8::1", "router-id", "32 bits"),
@@ -72,22 +73,22 @@ fn bgp_neighbour_must_be_another_reachable_host() {
     ] {
         let neighbor = format!("{BGP_PATH} neighbor {address}");
         bgp_site()
-            .with(&format!("R{neighbor} neighbor-as 1"))
+            .with_line(&format!("R{neighbor} neighbor-as 1"))
             .assert_errors(&[(&neighbor, reason)]);
     }
     let remote = format!("R{BGP_PATH} neighbor 198.51.100.1");
     bgp_site()
-        .with(&format!("{remote} neighbor-as 1"))
-        .with(&format!("{remote} multihop-ttl 3"))
+        .with_line(&format!("{remote} neighbor-as 1"))
+        .with_line(&format!("{remote} multihop-ttl 3"))
         .assert_valid();
     let neighbor = format!("{BGP_PATH} neighbor 2001:db8:2::10");
     let address = "device-interface wan network-interface wan address 2001:db8:2::1";
     bgp_site()
-        .with("R ha routing prefer both")
-        .with(&format!("R{neighbor} neighbor-as 1"))
-        .with(&format!("A {address} prefix-length 64"))
-        .with(&format!("A {address} utility-ip-address 2001:db8:2::2"))
-        .with(&format!("B {address} prefix-length 64"))
+        .with_line("R ha routing prefer both")
+        .with_line(&format!("R{neighbor} neighbor-as 1"))
+        .with_line(&format!("A {address} prefix-length 64"))
+        .with_line(&format!("A {address} utility-ip-address 2001:db8:2::2"))
+        .with_line(&format!("B {address} prefix-length 64"))
         .assert_errors(&[(&neighbor, "node b has no address of its own")]);
 }
 
@@ -116,7 +117,7 @@ fn values_that_frr_would_misinterpret_are_rejected() {
 
 #[test]
 fn ospf_interface_must_be_unique_with_a_matching_address_family() {
-    let site = || bgp_site().with(&format!("R{ROUTING_INSTANCE_PATH} {OSPF_WAN_PATH} cost 5"));
+    let site = || bgp_site().with_line(&format!("R{ROUTING_INSTANCE_PATH} {OSPF_WAN_PATH} cost 5"));
     site().assert_valid();
     let (other_half, v3) = (
         OSPF_WAN_PATH.replace(" a ", " b "),
@@ -137,10 +138,12 @@ fn ospf_interface_must_be_unique_with_a_matching_address_family() {
         (&*format!("{dead} 10"), &*dead, "before the next hello"),
     ];
     assert_each_line_is_rejected(site, &cases);
-    site().with("R ha routing prefer both").assert_errors(&[(
-        &format!("{ROUTING_INSTANCE_PATH} {OSPF_WAN_PATH}"),
-        "one router-id",
-    )]);
+    site()
+        .with_line("R ha routing prefer both")
+        .assert_errors(&[(
+            &format!("{ROUTING_INSTANCE_PATH} {OSPF_WAN_PATH}"),
+            "one router-id",
+        )]);
 }
 
 #[test]
@@ -148,7 +151,7 @@ fn bgp_neighbour_outside_the_first_redundancy_group_is_rejected() {
     let mut site = bgp_site();
     for node in ["a", "b"] {
         let member = format!("member {node} wan node {node}");
-        site = site.replacing(
+        site = site.with_lines_replaced(
             &format!("R redundancy-group pair {member}"),
             &format!("R redundancy-group west {member}"),
         );
@@ -164,17 +167,17 @@ fn bgp_neighbour_outside_the_first_redundancy_group_is_rejected() {
 fn recursive_next_hop_may_be_off_link_and_tracked_route_needs_a_track_entry() {
     let route = "static-route 198.18.0.0/15 1";
     let far = TestConfig::baseline()
-        .with(&format!(
+        .with_line(&format!(
             "R{ROUTING_INSTANCE_PATH} {route} next-hop 198.51.100.1"
         ))
-        .with(&format!("R{ROUTING_INSTANCE_PATH} {route} recursive true"));
-    let target = StaticTarget::Recursive([198, 51, 100, 1].into());
+        .with_line(&format!("R{ROUTING_INSTANCE_PATH} {route} recursive true"));
+    let target = StaticRouteTarget::Recursive([198, 51, 100, 1].into());
     assert_eq!(
         far.assert_valid().routers()[0].static_routes[0].target,
         target
     );
     let near = || {
-        TestConfig::baseline().with(&format!(
+        TestConfig::baseline().with_line(&format!(
             "R{ROUTING_INSTANCE_PATH} {route} next-hop 203.0.113.10"
         ))
     };
@@ -184,8 +187,8 @@ fn recursive_next_hop_may_be_off_link_and_tracked_route_needs_a_track_entry() {
         &[(&format!("{tracked} true"), &tracked, "is not tracked")],
     );
     near()
-        .with(&format!("R{ROUTING_INSTANCE_PATH} {tracked} true"))
-        .with("R redundancy-group pair track 203.0.113.10 weight 1")
+        .with_line(&format!("R{ROUTING_INSTANCE_PATH} {tracked} true"))
+        .with_line("R redundancy-group pair track 203.0.113.10 weight 1")
         .validate()
         .unwrap();
 }
@@ -206,9 +209,11 @@ fn communities_and_as_paths_are_limited_to_what_frr_accepts() {
     ] {
         let path = format!("{ROUTING_INSTANCE_PATH} policy p statement 1 {leaf}");
         for (good, bad) in good.into_iter().zip(bad) {
-            bgp_site().with(&format!("R{path} {good}")).assert_valid();
             bgp_site()
-                .with(&format!("R{path} {bad}"))
+                .with_line(&format!("R{path} {good}"))
+                .assert_valid();
+            bgp_site()
+                .with_line(&format!("R{path} {bad}"))
                 .assert_errors(&[(&path, "it is not a")]);
         }
     }
@@ -218,10 +223,10 @@ fn communities_and_as_paths_are_limited_to_what_frr_accepts() {
 fn invalid_loopbacks_route_filters_and_ospf_keys_are_rejected() {
     let site = || {
         bgp_site()
-            .with(&format!(
+            .with_line(&format!(
                 "R{ROUTING_INSTANCE_PATH} interface six ip-address 2001:db8:9::1"
             ))
-            .with(&format!(
+            .with_line(&format!(
                 "R{ROUTING_INSTANCE_PATH} policy p statement 1 match-community 1:1"
             ))
     };
@@ -254,7 +259,7 @@ fn invalid_loopbacks_route_filters_and_ospf_keys_are_rejected() {
         &[(&format!("{password} short"), &kind, "would not be used")],
     );
     assert_each_line_is_rejected(
-        || site().with(&format!("R{ROUTING_INSTANCE_PATH} {kind} simple")),
+        || site().with_line(&format!("R{ROUTING_INSTANCE_PATH} {kind} simple")),
         &[(&format!("{password} 123456789"), &password, "more than 8")],
     );
 }

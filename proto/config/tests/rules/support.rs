@@ -60,25 +60,26 @@ impl TestConfig {
     }
 
     /// Removes every line that begins with `start`. Panics if there is none.
-    pub(crate) fn without(mut self, start: &str) -> Self {
+    pub(crate) fn without_lines_starting(mut self, start: &str) -> Self {
         let before = self.0.len();
         self.0.retain(|line| !line.starts_with(start));
         assert!(self.0.len() < before, "no line starts with {start:?}");
         self
     }
 
-    pub(crate) fn with(mut self, line: &str) -> Self {
+    pub(crate) fn with_line(mut self, line: &str) -> Self {
         self.0.push(line.to_owned());
         self
     }
 
     /// Adds `line` to the configuration of both nodes.
-    pub(crate) fn with_on_both_nodes(self, line: &str) -> Self {
-        self.with(&format!("A {line}")).with(&format!("B {line}"))
+    pub(crate) fn with_line_on_both_nodes(self, line: &str) -> Self {
+        self.with_line(&format!("A {line}"))
+            .with_line(&format!("B {line}"))
     }
 
     /// Asserts that the site is valid, and needs cluster version 16 because of `feature`.
-    pub(crate) fn assert_needs_v16(&self, feature: &str) -> Valid {
+    pub(crate) fn assert_needs_cluster_v16(&self, feature: &str) -> Valid {
         let (setting, version) = self
             .candidate()
             .first_setting_newer_than(types::ClusterVersion::V15)
@@ -89,8 +90,8 @@ impl TestConfig {
     }
 
     /// Replaces the lines that begin with `start` by `line`.
-    pub(crate) fn replacing(self, start: &str, line: &str) -> Self {
-        self.without(start).with(line)
+    pub(crate) fn with_lines_replaced(self, start: &str, line: &str) -> Self {
+        self.without_lines_starting(start).with_line(line)
     }
 
     pub(crate) fn validate(&self) -> Result<Valid, Vec<Problem>> {
@@ -144,7 +145,7 @@ fn assert_problems(found: &[Problem], expected: &[(&str, &str)]) {
     let all: Vec<_> = found.iter().map(Problem::to_string).collect();
     let mut found: Vec<_> = found.to_vec();
     for (path, reason) in expected {
-        let path = full_path(path);
+        let path = expand_router_relative_path(path);
         let index = found
             .iter()
             .position(|problem| problem.path == path && problem.reason.contains(reason));
@@ -156,7 +157,7 @@ fn assert_problems(found: &[Problem], expected: &[(&str, &str)]) {
 }
 
 /// Prefixes `path` with `authority router pair` if it starts with a space.
-pub(crate) fn full_path(path: &str) -> String {
+pub(crate) fn expand_router_relative_path(path: &str) -> String {
     match path.strip_prefix(' ') {
         Some(rest) => format!("authority router pair {rest}"),
         None => path.to_owned(),

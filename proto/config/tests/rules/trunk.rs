@@ -4,22 +4,24 @@ use types::{EnforcedMss, VlanId};
 
 use super::support::TestConfig;
 
-const GUEST_PATH: &str = "device-interface lan network-interface guest";
+const GUEST_INTERFACE_PATH: &str = "device-interface lan network-interface guest";
 
-fn guest_site() -> TestConfig {
+fn site_with_guest_interface() -> TestConfig {
     TestConfig::baseline()
-        .with_on_both_nodes(&format!("{GUEST_PATH} global-id 3"))
-        .with_on_both_nodes(&format!("{GUEST_PATH} address 198.18.0.1 prefix-length 24"))
+        .with_line_on_both_nodes(&format!("{GUEST_INTERFACE_PATH} global-id 3"))
+        .with_line_on_both_nodes(&format!(
+            "{GUEST_INTERFACE_PATH} address 198.18.0.1 prefix-length 24"
+        ))
 }
 
 fn trunk_site() -> TestConfig {
-    guest_site().with_on_both_nodes(&format!("{GUEST_PATH} vlan 30"))
+    site_with_guest_interface().with_line_on_both_nodes(&format!("{GUEST_INTERFACE_PATH} vlan 30"))
 }
 
-fn without_utility_ip(site: TestConfig, name: &str, ip: &str) -> TestConfig {
+fn without_per_node_ip(site: TestConfig, name: &str, ip: &str) -> TestConfig {
     let line = format!("device-interface {name} network-interface {name} address {ip} utility");
-    site.without(&format!("A {line}"))
-        .without(&format!("B {line}"))
+    site.without_lines_starting(&format!("A {line}"))
+        .without_lines_starting(&format!("B {line}"))
 }
 
 fn assert_error_on_both_nodes(site: &TestConfig, path: &str, reason: &str) {
@@ -30,29 +32,30 @@ fn assert_error_on_both_nodes(site: &TestConfig, path: &str, reason: &str) {
 }
 
 #[test]
-fn advertisements_use_the_named_or_lowest_usable_vlan() {
+fn vrrp_advertisements_use_the_configured_or_lowest_usable_vlan() {
     let advertised = |site: TestConfig, feature| {
-        site.assert_needs_v16(feature).routers()[0].nodes[1].device_interfaces[0]
-            .advertising_interface()
+        site.assert_needs_cluster_v16(feature).routers()[0].nodes[1].device_interfaces[0]
+            .vrrp_advertising_interface()
             .unwrap()
             .vlan
     };
-    let tagged =
-        || trunk_site().with_on_both_nodes("device-interface lan network-interface lan vlan 40");
+    let tagged = || {
+        trunk_site().with_line_on_both_nodes("device-interface lan network-interface lan vlan 40")
+    };
     let usable = || {
         tagged()
-            .with(&format!(
-                "A {GUEST_PATH} address 198.18.0.1 utility-ip-address 198.18.0.2"
+            .with_line(&format!(
+                "A {GUEST_INTERFACE_PATH} address 198.18.0.1 utility-ip-address 198.18.0.2"
             ))
-            .with(&format!(
-                "B {GUEST_PATH} address 198.18.0.1 utility-ip-address 198.18.0.3"
+            .with_line(&format!(
+                "B {GUEST_INTERFACE_PATH} address 198.18.0.1 utility-ip-address 198.18.0.3"
             ))
     };
     assert_eq!(advertised(tagged(), "VLAN tag"), VlanId(40));
     assert_eq!(advertised(usable(), "VLAN tag"), VlanId(30));
     assert_eq!(
         advertised(
-            usable().with_on_both_nodes("device-interface lan vrrp vlan 40"),
+            usable().with_line_on_both_nodes("device-interface lan vrrp vlan 40"),
             "vrrp vlan"
         ),
         VlanId(40)
@@ -60,7 +63,7 @@ fn advertisements_use_the_named_or_lowest_usable_vlan() {
     for (vlan, reason) in [(30, "no source address"), (31, "no network-interface")] {
         let path = "device-interface lan vrrp vlan";
         assert_error_on_both_nodes(
-            &trunk_site().with_on_both_nodes(&format!("{path} {vlan}")),
+            &trunk_site().with_line_on_both_nodes(&format!("{path} {vlan}")),
             path,
             reason,
         );
@@ -70,14 +73,14 @@ fn advertisements_use_the_named_or_lowest_usable_vlan() {
 #[test]
 fn duplicate_vlan_tag_error_names_the_conflicting_line() {
     trunk_site()
-        .with_on_both_nodes("device-interface lan network-interface lan vlan 30")
+        .with_line_on_both_nodes("device-interface lan network-interface lan vlan 30")
         .assert_errors(&[
             (
-                &format!(" node a {GUEST_PATH} vlan"),
+                &format!(" node a {GUEST_INTERFACE_PATH} vlan"),
                 "lan has this tag (line 45)",
             ),
             (
-                &format!(" node b {GUEST_PATH} vlan"),
+                &format!(" node b {GUEST_INTERFACE_PATH} vlan"),
                 "lan has this tag (line 46)",
             ),
         ]);
@@ -85,15 +88,15 @@ fn duplicate_vlan_tag_error_names_the_conflicting_line() {
 
 #[test]
 fn vlan_tags_must_match_on_both_nodes() {
-    guest_site()
-        .with(&format!("A {GUEST_PATH} vlan 30"))
-        .with(&format!("B {GUEST_PATH} vlan 31"))
+    site_with_guest_interface()
+        .with_line(&format!("A {GUEST_INTERFACE_PATH} vlan 30"))
+        .with_line(&format!("B {GUEST_INTERFACE_PATH} vlan 31"))
         .assert_errors(&[(
-            &format!(" node b {GUEST_PATH} vlan"),
+            &format!(" node b {GUEST_INTERFACE_PATH} vlan"),
             "30 in the other half",
         )]);
     trunk_site()
-        .with("A device-interface lan vrrp vlan 0")
+        .with_line("A device-interface lan vrrp vlan 0")
         .assert_errors(&[(
             " node b device-interface lan vrrp vlan",
             "0 in the other half",
@@ -102,46 +105,47 @@ fn vlan_tags_must_match_on_both_nodes() {
 
 #[test]
 fn group_needs_one_member_with_a_vrrp_source_address() {
-    let site = without_utility_ip(TestConfig::baseline(), "wan", "203.0.113.1");
-    let valid = site.assert_needs_v16("no utility-ip-address");
+    let site = without_per_node_ip(TestConfig::baseline(), "wan", "203.0.113.1");
+    let valid = site.assert_needs_cluster_v16("no utility-ip-address");
     assert_eq!(
-        valid.routers()[0].nodes[0].device_interfaces[1].advertising_interface(),
+        valid.routers()[0].nodes[0].device_interfaces[1].vrrp_advertising_interface(),
         None
     );
-    without_utility_ip(site, "lan", "192.0.2.1")
+    without_per_node_ip(site, "lan", "192.0.2.1")
         .assert_errors(&[(" redundancy-group pair", "no member has a source address")]);
 }
 
 #[test]
-fn virtual_address_may_be_outside_the_utility_address_subnet() {
+fn virtual_address_may_be_outside_the_subnet_of_the_per_node_address() {
     for length in [24, 30, 31, 32] {
-        TestConfig::baseline().with_on_both_nodes(&format!("device-interface wan network-interface wan address 198.51.100.1 prefix-length {length}")).assert_needs_v16("no utility-ip-address");
+        TestConfig::baseline().with_line_on_both_nodes(&format!("device-interface wan network-interface wan address 198.51.100.1 prefix-length {length}")).assert_needs_cluster_v16("no utility-ip-address");
     }
 }
 
 #[test]
 fn shared_interfaces_with_a_repeated_vrid_are_paired_by_name() {
     let vrid = "device-interface wan vrrp vrid";
-    let half = TestConfig::baseline().replacing(&format!("A {vrid}"), &format!("A {vrid} 10"));
+    let half =
+        TestConfig::baseline().with_lines_replaced(&format!("A {vrid}"), &format!("A {vrid} 10"));
     assert!(
         half.validate()
             .unwrap_err()
             .iter()
             .any(|it| it.reason.contains("none with this name and vrid"))
     );
-    half.replacing(&format!("B {vrid}"), &format!("B {vrid} 10"))
-        .assert_needs_v16("one vrid on several ports");
+    half.with_lines_replaced(&format!("B {vrid}"), &format!("B {vrid} 10"))
+        .assert_needs_cluster_v16("one vrid on several ports");
 }
 
 #[test]
 fn enforced_mss_is_a_number_or_a_keyword() {
     let path = "device-interface wan network-interface wan enforced-mss";
-    let site = |value| TestConfig::baseline().with_on_both_nodes(&format!("{path} {value}"));
+    let site = |value| TestConfig::baseline().with_line_on_both_nodes(&format!("{path} {value}"));
     for (value, mss) in [
         ("1400", EnforcedMss::Bytes(1400)),
         ("automatic", EnforcedMss::Automatic),
     ] {
-        let valid = site(value).assert_needs_v16("enforced-mss");
+        let valid = site(value).assert_needs_cluster_v16("enforced-mss");
         assert_eq!(
             valid.routers()[0].nodes[0].device_interfaces[1].network_interfaces[0].enforced_mss,
             mss

@@ -1,6 +1,6 @@
 //! Tests of individual values: type, range and presence.
 
-use super::support::{TestConfig, full_path};
+use super::support::{TestConfig, expand_router_relative_path};
 
 /// Lines with an invalid value, each with the path of the error and part of its reason.
 const INVALID_VALUE_CASES: &[(&str, &str, &str)] = &[
@@ -94,10 +94,13 @@ const INVALID_VALUE_CASES: &[(&str, &str, &str)] = &[
 #[test]
 fn invalid_values_are_rejected_with_their_path() {
     for (line, path, reason) in INVALID_VALUE_CASES {
-        let found = TestConfig::baseline().with(line).validate().unwrap_err();
+        let found = TestConfig::baseline()
+            .with_line(line)
+            .validate()
+            .unwrap_err();
         let hit = found.iter().any(|problem| {
-            let right_path = problem.path == full_path(path);
-            right_path && problem.reason.contains(reason) && !problem.next_step.is_empty()
+            let right_path = problem.path == expand_router_relative_path(path);
+            right_path && problem.reason.contains(reason) && !problem.suggested_fix.is_empty()
         });
         assert!(hit, "{line}: {found:#?}");
     }
@@ -117,7 +120,7 @@ fn vrrp_interval_must_be_whole_centiseconds_from_10_to_40950_ms() {
         let ports = ["A lan", "A wan", "B lan", "B wan"];
         let site = ports.iter().fold(TestConfig::baseline(), |site, port| {
             let (node, device) = port.split_once(' ').unwrap();
-            site.with(&format!(
+            site.with_line(&format!(
                 "{node} device-interface {device} vrrp advertisement-interval {interval}"
             ))
         });
@@ -143,7 +146,7 @@ fn missing_required_leaves_are_rejected() {
         ),
     ] {
         TestConfig::baseline()
-            .without(line)
+            .without_lines_starting(line)
             .assert_errors(&[(path, "it is required and missing")]);
     }
 }
@@ -152,8 +155,8 @@ fn missing_required_leaves_are_rejected() {
 fn an_address_needs_its_prefix_length() {
     let path = "device-interface lan network-interface lan address 192.0.2.1 prefix-length";
     TestConfig::baseline()
-        .without(&format!("A {path}"))
-        .without(&format!("B {path}"))
+        .without_lines_starting(&format!("A {path}"))
+        .without_lines_starting(&format!("B {path}"))
         .assert_errors(&[
             (&format!(" node a {path}"), "it is required and missing"),
             (&format!(" node b {path}"), "it is required and missing"),

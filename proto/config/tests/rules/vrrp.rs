@@ -8,8 +8,8 @@ const LAN_VRRP_PATH: &str = " node a device-interface lan vrrp";
 fn vrrp_owner_priority_is_allowed_only_on_a_single_node_router() {
     let owner = || {
         TestConfig::baseline()
-            .with("A device-interface lan vrrp priority 255")
-            .with("A device-interface wan vrrp priority 255")
+            .with_line("A device-interface lan vrrp priority 255")
+            .with_line("A device-interface wan vrrp priority 255")
     };
     let both = |reason| {
         [
@@ -20,23 +20,23 @@ fn vrrp_owner_priority_is_allowed_only_on_a_single_node_router() {
     owner().assert_errors(&both("before it has the other node's sessions"));
     let alone = || {
         owner()
-            .without("B ")
-            .without("R redundancy-group pair member b")
+            .without_lines_starting("B ")
+            .without_lines_starting("R redundancy-group pair member b")
     };
     alone().assert_valid();
     alone()
-        .with("R redundancy-group pair track 203.0.113.254 weight 50")
+        .with_line("R redundancy-group pair track 203.0.113.254 weight 50")
         .assert_errors(&both("nothing that is tracked"));
     alone()
-        .with("A device-interface lan vrrp accept-mode false")
+        .with_line("A device-interface lan vrrp accept-mode false")
         .assert_errors(&[(&format!("{LAN_VRRP_PATH} accept-mode"), "always answers")]);
 }
 
 #[test]
 fn unicast_peers_must_be_on_link_and_include_the_other_node() {
     let line = |peer| format!("A device-interface lan vrrp unicast-peer {peer} ip-address {peer}");
-    let pair = || TestConfig::baseline().with(&line("192.0.2.3"));
-    let valid = pair().with(&line("192.0.2.9")).assert_valid();
+    let pair = || TestConfig::baseline().with_line(&line("192.0.2.3"));
+    let valid = pair().with_line(&line("192.0.2.9")).assert_valid();
     assert_eq!(
         valid.routers()[0].nodes[0].device_interfaces[0]
             .unicast_peers
@@ -49,17 +49,19 @@ fn unicast_peers_must_be_on_link_and_include_the_other_node() {
         ("192.0.2.1", "of this port itself"),
     ] {
         let path = format!("{LAN_VRRP_PATH} unicast-peer {peer} ip-address");
-        pair().with(&line(peer)).assert_errors(&[(&path, reason)]);
+        pair()
+            .with_line(&line(peer))
+            .assert_errors(&[(&path, reason)]);
     }
     TestConfig::baseline()
-        .with(&line("192.0.2.9"))
+        .with_line(&line("192.0.2.9"))
         .assert_errors(&[(LAN_VRRP_PATH, "node b is none of its IPv4 unicast peers")]);
 }
 
 #[test]
 fn accept_mode_must_match_on_both_nodes() {
     TestConfig::baseline()
-        .with("A device-interface lan vrrp accept-mode false")
+        .with_line("A device-interface lan vrrp accept-mode false")
         .assert_errors(&[(
             " node b device-interface lan vrrp accept-mode",
             "in the other half",

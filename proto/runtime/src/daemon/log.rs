@@ -6,12 +6,11 @@ use types::{Rate, TokenBucket};
 use super::DaemonPolicy;
 use crate::{Clock, watch};
 
-/// The rate limit on the log lines of one daemon process.
-const LOG_LINE_RATE: Rate = Rate::per_second(10, 100);
+const LOG_LINE_RATE_LIMIT: Rate = Rate::per_second(10, 100);
 
 /// Logs the lines of a daemon's `output` until it ends. `last` receives the latest line that passes the filter, to
 /// explain an exit.
-pub(super) async fn log_output(
+pub(super) async fn log_daemon_output(
     name: String,
     output: impl AsyncRead + Unpin,
     policy: DaemonPolicy,
@@ -28,7 +27,7 @@ pub(super) async fn log_output(
             continue;
         };
         last.send(message.to_owned());
-        if bucket.take(LOG_LINE_RATE, clock.now()) {
+        if bucket.try_take(LOG_LINE_RATE_LIMIT, clock.now()) {
             let lines_suppressed = Some(std::mem::take(&mut suppressed)).filter(|it| *it > 0);
             if (policy.is_warning)(message) {
                 tracing::warn!(lines_suppressed, "{name}: {message}");

@@ -18,7 +18,7 @@ const JOB_QUEUE_CAPACITY: usize = 4;
 
 /// The sysctls of a daemon's network namespace. They disable forwarding, address autoconfiguration and duplicate
 /// address detection.
-const SYSCTLS: [(&str, &str); 8] = [
+const NAMESPACE_SYSCTLS: [(&str, &str); 8] = [
     ("ipv4/ip_forward", "0"),
     ("ipv6/conf/all/forwarding", "0"),
     ("ipv4/conf/all/rp_filter", "0"),
@@ -53,7 +53,9 @@ impl From<NamespaceError> for io::Error {
 }
 
 /// Returns a function that wraps an error with the name of the failed step.
-pub fn step_error<E: Into<io::Error>>(step: &'static str) -> impl Fn(E) -> NamespaceError {
+pub fn error_mapper_for_step<E: Into<io::Error>>(
+    step: &'static str,
+) -> impl Fn(E) -> NamespaceError {
     move |cause| NamespaceError {
         step,
         cause: cause.into(),
@@ -75,13 +77,14 @@ impl Namespace {
         let thread = std::thread::Builder::new().name(thread.to_owned());
         thread
             .spawn(run_jobs)
-            .map_err(step_error("start a thread"))?;
+            .map_err(error_mapper_for_step("start a thread"))?;
         let mut namespace = Self {
             jobs,
             init_process: None,
         };
-        let entered = namespace.run(|| Ok(enter_namespaces())).await;
-        namespace.init_process = Some(entered.map_err(step_error("reach the namespace thread"))??);
+        let entered = namespace.run(|| Ok(enter_new_namespaces())).await;
+        namespace.init_process =
+            Some(entered.map_err(error_mapper_for_step("reach the namespace thread"))??);
         Ok(namespace)
     }
 
@@ -107,16 +110,17 @@ pub fn mount_tmpfs(directory: &str, options: &str) -> io::Result<()> {
 }
 
 /// Moves the calling thread into new namespaces, and returns their init process.
-fn enter_namespaces() -> Result<Child, NamespaceError> {
+fn enter_new_namespaces() -> Result<Child, NamespaceError> {
     let all = CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS | CloneFlags::CLONE_NEWPID;
-    unshare(all).map_err(step_error("create namespaces (requires root)"))?;
+    unshare(all).map_err(error_mapper_for_step("create namespaces (requires root)"))?;
     let none = None::<&str>;
     mount(none, "/", none, MsFlags::MS_REC | MsFlags::MS_SLAVE, none)
-        .map_err(step_error("make the namespace's mounts private"))?;
-    for (setting, value) in SYSCTLS {
+        .map_err(error_mapper_for_step("make the namespace's mounts private"))?;
+    for (setting, value) in NAMESPACE_SYSCTLS {
         let path = Path::new("/proc/sys/net").join(setting);
         if path.exists() {
-            std::fs::write(path, value).map_err(step_error("set sysctls in the namespace"))?;
+            std::fs::write(path, value)
+                .map_err(error_mapper_for_step("set sysctls in the namespace"))?;
         }
     }
     Command::new("cat")
@@ -124,5 +128,5 @@ fn enter_namespaces() -> Result<Child, NamespaceError> {
         .stdout(Stdio::null())
         .kill_on_drop(true)
         .spawn()
-        .map_err(step_error("start 'cat' in the namespace"))
+        .map_err(error_mapper_for_step("start 'cat' in the namespace"))
 }

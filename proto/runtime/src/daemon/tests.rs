@@ -21,19 +21,19 @@ fn new_supervisor() -> Supervisor {
 fn start_script(supervisor: &mut Supervisor, script: &str) {
     let mut command = Command::new("sh");
     command.args(["-c", script]);
-    supervisor.track_process(spawn_with_pipe(command));
+    supervisor.handle_spawn_result(spawn_with_pipe(command));
 }
 
 #[tokio::test]
-async fn an_exit_is_reported_with_the_last_line_that_passed_the_filter() {
+async fn daemon_exit_is_reported_with_the_last_output_line_that_passed_the_log_filter() {
     let mut daemon = new_supervisor();
     start_script(
         &mut daemon,
         "echo first; echo cause >&2; echo; echo usage; echo more; exit 3",
     );
     assert!(daemon.state().running.is_some() && daemon.next_start_at().is_none());
-    daemon.exited().await;
-    assert!(daemon.reap() && !daemon.reap());
+    daemon.wait_for_exit().await;
+    assert!(daemon.reap_if_exited() && !daemon.reap_if_exited());
     let (at, why) = daemon.state().last_failure.clone().unwrap();
     assert_eq!(why, "exited with exit status: 3: cause");
     assert_eq!(daemon.next_start_at(), Some(at + MIN_RESTART_DELAY));
@@ -45,7 +45,7 @@ async fn restart_delay_doubles_and_resets_after_a_long_uptime() {
     let delay_ms = |daemon: &Supervisor| daemon.clock.time_until(daemon.restart_at).as_millis();
     for expected in [250, 500, 1_000, 1_000] {
         assert!(daemon.is_start_due());
-        daemon.track_process(Err(io::ErrorKind::NotFound.into()));
+        daemon.handle_spawn_result(Err(io::ErrorKind::NotFound.into()));
         assert_eq!(
             (delay_ms(&daemon), daemon.is_start_due()),
             (expected, false)
@@ -127,7 +127,7 @@ async fn daemon_output_is_rate_limited_and_suppressed_lines_are_counted() {
         input.write_all(b"a\nb\n").await.unwrap();
     };
     let (name, last) = (String::new(), watch::Sender::default());
-    let forward = log::log_output(name, output, TEST_POLICY, last, Clock::start());
+    let forward = log::log_daemon_output(name, output, TEST_POLICY, last, Clock::start());
     tokio::join!(write, forward);
     let counts = [&counter.logged, &counter.suppressed].map(|it| it.load(Ordering::Relaxed));
     assert_eq!(counts, [102, 4_900]);

@@ -1,12 +1,12 @@
 //! Metrics of the DHCP clients.
 
-use super::{FamilyInfo, counter, gauge};
+use super::{MetricFamilyInfo, counter, gauge};
 
 #[rustfmt::skip]
-pub(super) static DHCP_CLIENT: FamilyInfo = FamilyInfo {
+pub(super) static DHCP_CLIENT_METRICS: MetricFamilyInfo = MetricFamilyInfo {
     path: "dhcp-client",
     title: "DHCP Client Stats",
-    labels: &["network-interface"],
+    label_names: &["network-interface"],
     metrics: &[
         counter("declines", "times", "Addresses declined because another host used them."),
         gauge("has-lease", "0/1", "Whether the interface has a leased address."),

@@ -1,12 +1,12 @@
 //! Metrics of the DHCP servers and relay agents.
 
-use super::{FamilyInfo, counter, gauge};
+use super::{MetricFamilyInfo, counter, gauge};
 
 #[rustfmt::skip]
-pub(super) static DHCP_SERVER: FamilyInfo = FamilyInfo {
+pub(super) static DHCP_SERVER_METRICS: MetricFamilyInfo = MetricFamilyInfo {
     path: "dhcp/server",
     title: "DHCP Server Stats",
-    labels: &["network-interface"],
+    label_names: &["network-interface"],
     metrics: &[
         counter("acks", "messages", "DHCPACK messages sent."),
         counter("conflicts", "addresses", "ARP probes that found an address in use by another host."),

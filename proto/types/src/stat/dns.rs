@@ -1,12 +1,12 @@
 //! Metrics of the DNS forwarder.
 
-use super::{FamilyInfo, counter, gauge};
+use super::{MetricFamilyInfo, counter, gauge};
 
 #[rustfmt::skip]
-pub(super) static DNS: FamilyInfo = FamilyInfo {
+pub(super) static DNS_METRICS: MetricFamilyInfo = MetricFamilyInfo {
     path: "dns",
     title: "DNS Forwarder Stats",
-    labels: &[],
+    label_names: &[],
     metrics: &[
         counter("answers/failed", "answers", "UDP answers with an error other than NXDOMAIN."),
         counter("answers/local", "answers", "UDP answers from the cache, from records or for DHCP clients."),

@@ -1,12 +1,12 @@
 //! Session, packet, peer and route metrics.
 
-use super::{FamilyInfo, MetricInfo, counter, gauge, gauge_with_opt_in_history};
+use super::{MetricFamilyInfo, MetricInfo, counter, gauge, gauge_with_opt_in_history};
 
 #[rustfmt::skip]
-pub(super) static THREADS: FamilyInfo = FamilyInfo {
+pub(super) static THREAD_METRICS: MetricFamilyInfo = MetricFamilyInfo {
     path: "process/thread",
     title: "Process Thread Metrics",
-    labels: &["process-name", "thread-name"],
+    label_names: &["process-name", "thread-name"],
     metrics: &[
         gauge("cpu/iowait", "%", "Time waiting for disk I/O, as a share of one core."),
         gauge("cpu/system-usage", "%", "Kernel CPU time, as a share of one core."),
@@ -22,10 +22,10 @@ pub(super) static THREADS: FamilyInfo = FamilyInfo {
 };
 
 #[rustfmt::skip]
-pub(super) static PROCESSOR_QUEUES: FamilyInfo = FamilyInfo {
+pub(super) static SESSION_PROCESSOR_QUEUE_METRICS: MetricFamilyInfo = MetricFamilyInfo {
     path: "traffic-eng/internal-application",
     title: "Internal Application Traffic Engineering Stats",
-    labels: &["internal-application"],
+    label_names: &["internal-application"],
     metrics: &[
         counter("per-traffic-class/buffer-capacity-exceeded-packets", "packets", "Dropped because the queue was full."),
         counter("per-traffic-class/dequeue-aqm-drop-packets", "packets", "Dropped by active queue management, which is not used."),
@@ -43,10 +43,10 @@ pub(super) static PROCESSOR_QUEUES: FamilyInfo = FamilyInfo {
 };
 
 #[rustfmt::skip]
-pub(super) static SESSIONS: FamilyInfo = FamilyInfo {
+pub(super) static SESSION_METRICS: MetricFamilyInfo = MetricFamilyInfo {
     path: "aggregate-session/node",
     title: "Aggregate Session Stats",
-    labels: &[],
+    label_names: &[],
     metrics: &[
         gauge("bandwidth", "bit/s", "IP traffic forwarded by this node, both directions."),
         gauge("bandwidth-tcp", "bit/s", "TCP bandwidth."),
@@ -81,46 +81,46 @@ const PER_CATEGORY_SESSION_METRICS: &[MetricInfo] = &[
     gauge("session-departure-rate", "sessions/s", "Sessions ended on this node."),
 ];
 
-pub(super) static BY_SERVICE: FamilyInfo = FamilyInfo {
+pub(super) static SESSION_METRICS_BY_SERVICE: MetricFamilyInfo = MetricFamilyInfo {
     path: "aggregate-session/by-service",
     title: "Aggregate Session Stats by Service",
-    labels: &["service"],
+    label_names: &["service"],
     metrics: PER_CATEGORY_SESSION_METRICS,
 };
 
-pub(super) static BY_TENANT: FamilyInfo = FamilyInfo {
+pub(super) static SESSION_METRICS_BY_TENANT: MetricFamilyInfo = MetricFamilyInfo {
     path: "aggregate-session/by-tenant",
     title: "Aggregate Session Stats by Tenant",
-    labels: &["tenant"],
+    label_names: &["tenant"],
     metrics: PER_CATEGORY_SESSION_METRICS,
 };
 
-pub(super) static BY_SERVICE_ROUTE: FamilyInfo = FamilyInfo {
+pub(super) static SESSION_METRICS_BY_SERVICE_ROUTE: MetricFamilyInfo = MetricFamilyInfo {
     path: "aggregate-session/by-service-route",
     title: "Aggregate Session Stats by Service Route",
-    labels: &["service-route"],
+    label_names: &["service-route"],
     metrics: PER_CATEGORY_SESSION_METRICS,
 };
 
-pub(super) static BY_DEVICE_INTERFACE: FamilyInfo = FamilyInfo {
+pub(super) static SESSION_METRICS_BY_DEVICE_INTERFACE: MetricFamilyInfo = MetricFamilyInfo {
     path: "aggregate-session/by-device-interface",
     title: "Aggregate Session Stats by Device Interface",
-    labels: &["device-interface"],
+    label_names: &["device-interface"],
     metrics: PER_CATEGORY_SESSION_METRICS,
 };
 
-pub(super) static BY_NETWORK_INTERFACE: FamilyInfo = FamilyInfo {
+pub(super) static SESSION_METRICS_BY_NETWORK_INTERFACE: MetricFamilyInfo = MetricFamilyInfo {
     path: "aggregate-session/by-network-interface",
     title: "Aggregate Session Stats by Network Interface",
-    labels: &["network-interface"],
+    label_names: &["network-interface"],
     metrics: PER_CATEGORY_SESSION_METRICS,
 };
 
 #[rustfmt::skip]
-pub(super) static SVR_METADATA: FamilyInfo = FamilyInfo {
+pub(super) static SVR_METADATA_METRICS: MetricFamilyInfo = MetricFamilyInfo {
     path: "metadata",
     title: "Metadata Stats",
-    labels: &["peer"],
+    label_names: &["peer"],
     metrics: &[
         counter("add-false-positive-correction", "packets", "Payloads escaped because they resembled metadata."),
         counter("added", "packets", "Packets sent with metadata."),
@@ -135,10 +135,10 @@ pub(super) static SVR_METADATA: FamilyInfo = FamilyInfo {
 };
 
 #[rustfmt::skip]
-pub(super) static SESSION_RECOVERY: FamilyInfo = FamilyInfo {
+pub(super) static SESSION_RECOVERY_METRICS: MetricFamilyInfo = MetricFamilyInfo {
     path: "session-recovery",
     title: "Session Recovery Stats",
-    labels: &["peer"],
+    label_names: &["peer"],
     metrics: &[
         counter("lost", "sessions", "Sessions whose probes were not answered."),
         counter("peer-restarts", "times", "Peer restarts, and peer failovers that kept none of this router's sessions."),
@@ -158,10 +158,10 @@ pub(super) static SESSION_RECOVERY: FamilyInfo = FamilyInfo {
 };
 
 #[rustfmt::skip]
-pub(super) static PEER_PATHS: FamilyInfo = FamilyInfo {
+pub(super) static PEER_PATH_METRICS: MetricFamilyInfo = MetricFamilyInfo {
     path: "bfd/by-peer-path",
     title: "Peer Path Stats",
-    labels: &["peer", "path"],
+    label_names: &["peer", "path"],
     metrics: &[
         gauge("jitter", "us", "How much the latency varies."),
         gauge("latency", "us", "Latency measured by link tests."),
@@ -171,10 +171,10 @@ pub(super) static PEER_PATHS: FamilyInfo = FamilyInfo {
 };
 
 #[rustfmt::skip]
-pub(super) static INTERFACES: FamilyInfo = FamilyInfo {
+pub(super) static INTERFACE_METRICS: MetricFamilyInfo = MetricFamilyInfo {
     path: "interface",
     title: "Interface Stats",
-    labels: &["interface"],
+    label_names: &["interface"],
     metrics: &[
         counter("received/bytes", "bytes", "Frame bytes received."),
         counter("received/dropped", "packets", "Frames dropped before processing."),
@@ -186,30 +186,30 @@ pub(super) static INTERFACES: FamilyInfo = FamilyInfo {
 };
 
 #[rustfmt::skip]
-pub(super) static DROPS: FamilyInfo = FamilyInfo {
+pub(super) static PACKET_DROP_METRICS: MetricFamilyInfo = MetricFamilyInfo {
     path: "packet-processing",
     title: "Packet Processing Stats",
-    labels: &["reason"],
+    label_names: &["reason"],
     metrics: &[
         counter("dropped", "packets", "Packets dropped; see docs/operate/drop-reasons.md."),
     ],
 };
 
 #[rustfmt::skip]
-pub(super) static HOST_LIMITS: FamilyInfo = FamilyInfo {
+pub(super) static PER_HOST_LIMIT_METRICS: MetricFamilyInfo = MetricFamilyInfo {
     path: "host-limit",
     title: "Host Limit Stats",
-    labels: &["resource"],
+    label_names: &["resource"],
     metrics: &[
         counter("refused", "requests", "Refused because their host had used its share; the alarm host-limit names the host."),
     ],
 };
 
 #[rustfmt::skip]
-pub(super) static MDNS: FamilyInfo = FamilyInfo {
+pub(super) static MDNS_RELAY_METRICS: MetricFamilyInfo = MetricFamilyInfo {
     path: "mdns",
     title: "mDNS Relay Stats",
-    labels: &[],
+    label_names: &[],
     metrics: &[
         counter("relayed", "messages", "Messages that this node repeated on at least one interface."),
         counter("sent", "packets", "Copies of those messages."),
@@ -217,10 +217,10 @@ pub(super) static MDNS: FamilyInfo = FamilyInfo {
 };
 
 #[rustfmt::skip]
-pub(super) static FIB: FamilyInfo = FamilyInfo {
+pub(super) static FIB_METRICS: MetricFamilyInfo = MetricFamilyInfo {
     path: "fib",
     title: "FIB Stats",
-    labels: &["origin"],
+    label_names: &["origin"],
     metrics: &[
         gauge("entries", "routes", "Routes installed."),
         gauge("programming-latency", "us", "Time to install the last route update; origin 'all' only."),
@@ -229,10 +229,10 @@ pub(super) static FIB: FamilyInfo = FamilyInfo {
 };
 
 #[rustfmt::skip]
-pub(super) static RIB: FamilyInfo = FamilyInfo {
+pub(super) static RIB_METRICS: MetricFamilyInfo = MetricFamilyInfo {
     path: "rib",
     title: "RIB Stats",
-    labels: &["origin"],
+    label_names: &["origin"],
     metrics: &[
         gauge("convergence-time", "ms", "How long routes were held during the last reconvergence."),
         gauge("routes", "routes", "Routes known locally, installed or not."),
@@ -240,10 +240,10 @@ pub(super) static RIB: FamilyInfo = FamilyInfo {
 };
 
 #[rustfmt::skip]
-pub(super) static ROUTE_UPDATES: FamilyInfo = FamilyInfo {
+pub(super) static ROUTE_UPDATE_METRICS: MetricFamilyInfo = MetricFamilyInfo {
     path: "routing/route-updates",
     title: "Route Update Stats",
-    labels: &[],
+    label_names: &[],
     metrics: &[
         counter("received/add", "routes", "Routes added or changed by the local routing stack."),
         counter("received/delete", "routes", "Routes withdrawn by the local routing stack."),

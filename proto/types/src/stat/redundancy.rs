@@ -1,12 +1,12 @@
 //! Role, consensus, HA link and replication metrics.
 
-use super::{FamilyInfo, counter, gauge};
+use super::{MetricFamilyInfo, counter, gauge};
 
 #[rustfmt::skip]
-pub(super) static FAILURE_IMPACT: FamilyInfo = FamilyInfo {
+pub(super) static FAILURE_IMPACT_METRICS: MetricFamilyInfo = MetricFamilyInfo {
     path: "ha/what-if",
     title: "Cost of a Failure",
-    labels: &["part", "name"],
+    label_names: &["part", "name"],
     metrics: &[
         gauge("gap-ms", "ms", "Predicted forwarding outage."),
         gauge("sessions-lost", "sessions", "Predicted session loss."),
@@ -15,10 +15,10 @@ pub(super) static FAILURE_IMPACT: FamilyInfo = FamilyInfo {
 };
 
 #[rustfmt::skip]
-pub(super) static HA_NODE: FamilyInfo = FamilyInfo {
+pub(super) static HA_NODE_METRICS: MetricFamilyInfo = MetricFamilyInfo {
     path: "ha/node",
     title: "High Availability Stats",
-    labels: &[],
+    label_names: &[],
     metrics: &[
         gauge("active", "0/1", "Whether this node forwards for a redundancy group."),
         gauge("failed-checks", "checks", "Failed checks of 'show ha'."),
@@ -28,10 +28,10 @@ pub(super) static HA_NODE: FamilyInfo = FamilyInfo {
 };
 
 #[rustfmt::skip]
-pub(super) static FAILOVERS: FamilyInfo = FamilyInfo {
+pub(super) static FAILOVER_METRICS: MetricFamilyInfo = MetricFamilyInfo {
     path: "ha/failover",
     title: "Failover Stats",
-    labels: &["redundancy-group"],
+    label_names: &["redundancy-group"],
     metrics: &[
         counter("count", "times", "Takeovers by this node."),
         gauge("detect-time", "us", "Last failover: time from the peer's last message to detection."),
@@ -42,10 +42,10 @@ pub(super) static FAILOVERS: FamilyInfo = FamilyInfo {
 };
 
 #[rustfmt::skip]
-pub(super) static RAFT: FamilyInfo = FamilyInfo {
+pub(super) static RAFT_METRICS: MetricFamilyInfo = MetricFamilyInfo {
     path: "ha/raft",
     title: "Consensus Stats",
-    labels: &["group"],
+    label_names: &["group"],
     metrics: &[
         counter("append-failures", "times", "Appends or heartbeats from this leader that did not reach a member."),
         gauge("applied-index", "entries", "Last applied log index."),
@@ -61,10 +61,10 @@ pub(super) static RAFT: FamilyInfo = FamilyInfo {
 };
 
 #[rustfmt::skip]
-pub(super) static HA_LINKS: FamilyInfo = FamilyInfo {
+pub(super) static HA_LINK_METRICS: MetricFamilyInfo = MetricFamilyInfo {
     path: "ha/link",
     title: "HA Link Stats",
-    labels: &["link"],
+    label_names: &["link"],
     metrics: &[
         counter("bytes", "bytes", "All traffic on the link's device, both directions."),
         counter("heard", "heartbeats", "Heartbeats received."),
@@ -78,10 +78,10 @@ pub(super) static HA_LINKS: FamilyInfo = FamilyInfo {
 };
 
 #[rustfmt::skip]
-pub(super) static REPLICATION: FamilyInfo = FamilyInfo {
+pub(super) static PEER_REPLICATION_METRICS: MetricFamilyInfo = MetricFamilyInfo {
     path: "ha/replication",
     title: "Peer Replication Stats",
-    labels: &["stream"],
+    label_names: &["stream"],
     metrics: &[
         counter("exchanges", "times", "Attempts to exchange this state with the peer."),
         counter("failures", "times", "Exchanges that failed."),
@@ -90,10 +90,10 @@ pub(super) static REPLICATION: FamilyInfo = FamilyInfo {
 };
 
 #[rustfmt::skip]
-pub(super) static SESSION_SYNC: FamilyInfo = FamilyInfo {
+pub(super) static SESSION_SYNC_METRICS: MetricFamilyInfo = MetricFamilyInfo {
     path: "session-sync",
     title: "Session Replication Stats",
-    labels: &[],
+    label_names: &[],
     metrics: &[
         gauge("bulk-progress", "%", "Progress of an incoming table transfer; 100 when idle."),
         counter("bytes", "bytes", "Size of committed local changes."),
@@ -105,10 +105,10 @@ pub(super) static SESSION_SYNC: FamilyInfo = FamilyInfo {
 };
 
 #[rustfmt::skip]
-pub(super) static VRRP: FamilyInfo = FamilyInfo {
+pub(super) static VRRP_METRICS: MetricFamilyInfo = MetricFamilyInfo {
     path: "vrrp",
     title: "VRRP Stats",
-    labels: &["interface", "family"],
+    label_names: &["interface", "family"],
     metrics: &[
         gauge("active", "0/1", "Whether the virtual router is Active here."),
         counter("advertisements-received", "packets", "Advertisements received."),

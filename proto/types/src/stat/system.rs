@@ -1,12 +1,12 @@
 //! Host and management metrics.
 
-use super::{FamilyInfo, counter, gauge};
+use super::{MetricFamilyInfo, counter, gauge};
 
 #[rustfmt::skip]
-pub(super) static TABLES: FamilyInfo = FamilyInfo {
+pub(super) static TABLE_USAGE_METRICS: MetricFamilyInfo = MetricFamilyInfo {
     path: "platform/table",
     title: "Table Stats",
-    labels: &["table"],
+    label_names: &["table"],
     metrics: &[
         gauge("entries", "entries", "In use: sessions, neighbours, or ports of an address for source NAT in its busiest protocol."),
         gauge("limit", "entries", "Table capacity."),
@@ -15,10 +15,10 @@ pub(super) static TABLES: FamilyInfo = FamilyInfo {
 };
 
 #[rustfmt::skip]
-pub(super) static HOST: FamilyInfo = FamilyInfo {
+pub(super) static HOST_SYSTEM_METRICS: MetricFamilyInfo = MetricFamilyInfo {
     path: "system",
     title: "System Stats",
-    labels: &[],
+    label_names: &[],
     metrics: &[
         gauge("cpu/usage", "%", "CPU usage across all cores."),
         gauge("disk/usage", "%", "Usage of the data directory's file system."),
@@ -28,30 +28,30 @@ pub(super) static HOST: FamilyInfo = FamilyInfo {
 };
 
 #[rustfmt::skip]
-pub(super) static ALARMS: FamilyInfo = FamilyInfo {
+pub(super) static ALARM_METRICS: MetricFamilyInfo = MetricFamilyInfo {
     path: "alarm",
     title: "Alarm Stats",
-    labels: &["severity"],
+    label_names: &["severity"],
     metrics: &[
         gauge("active", "alarms", "Active alarms of the router, including shelved ones."),
     ],
 };
 
 #[rustfmt::skip]
-pub(super) static AUDIT: FamilyInfo = FamilyInfo {
+pub(super) static AUDIT_METRICS: MetricFamilyInfo = MetricFamilyInfo {
     path: "audit",
     title: "Audit Stats",
-    labels: &[],
+    label_names: &[],
     metrics: &[
         counter("events/produced", "events", "Audit events recorded by this node."),
     ],
 };
 
 #[rustfmt::skip]
-pub(super) static CONFIG: FamilyInfo = FamilyInfo {
+pub(super) static CONFIG_METRICS: MetricFamilyInfo = MetricFamilyInfo {
     path: "config",
     title: "Configuration Stats",
-    labels: &[],
+    label_names: &[],
     metrics: &[
         gauge("committed-revision", "revisions", "Newest known committed revision."),
         gauge("running-revision", "revisions", "Revision running on this node."),
@@ -59,10 +59,10 @@ pub(super) static CONFIG: FamilyInfo = FamilyInfo {
 };
 
 #[rustfmt::skip]
-pub(super) static METRIC_STORE: FamilyInfo = FamilyInfo {
+pub(super) static METRIC_STORE_METRICS: MetricFamilyInfo = MetricFamilyInfo {
     path: "metrics-store",
     title: "Metrics Store Stats",
-    labels: &[],
+    label_names: &[],
     metrics: &[
         gauge("bytes", "bytes", "Disk usage, including the other node's history."),
         gauge("compaction-time", "us", "Time to write and roll up the last sample, and to compact and expire files."),
@@ -72,10 +72,10 @@ pub(super) static METRIC_STORE: FamilyInfo = FamilyInfo {
 };
 
 #[rustfmt::skip]
-pub(super) static WEBSOCKET: FamilyInfo = FamilyInfo {
+pub(super) static WEBSOCKET_METRICS: MetricFamilyInfo = MetricFamilyInfo {
     path: "websocket",
     title: "WebSocket Stats",
-    labels: &[],
+    label_names: &[],
     metrics: &[
         gauge("cache-bytes", "bytes", "Size of the resend caches, including replicas."),
         counter("conflated", "messages", "Messages superseded while their client was behind."),
@@ -94,10 +94,10 @@ pub(super) static WEBSOCKET: FamilyInfo = FamilyInfo {
 };
 
 #[rustfmt::skip]
-pub(super) static TELEMETRY: FamilyInfo = FamilyInfo {
+pub(super) static TELEMETRY_EXPORT_METRICS: MetricFamilyInfo = MetricFamilyInfo {
     path: "telemetry",
     title: "OpenTelemetry Export Stats",
-    labels: &["signal"],
+    label_names: &["signal"],
     metrics: &[
         counter("dropped", "items", "Spans, log records or data points dropped from a full queue."),
         counter("exported", "items", "Items accepted by the collector."),

@@ -7,7 +7,7 @@ use wire::dhcp::{ClasslessRoute, option};
 pub fn run(data: &[u8]) {
     if let Some(message) = Message::parse(data) {
         let mut named = message.clone();
-        named.set(wire::dhcp::option::CLIENT_FQDN, &data[240..]);
+        named.set_option(wire::dhcp::option::CLIENT_FQDN, &data[240..]);
         for message in [&message, &named] {
             if let Some(fqdn) = message.client_fqdn() {
                 assert!(fqdn.name.len() + 3 <= message.options[&81].len());

@@ -16,7 +16,7 @@ pub fn run(data: &[u8]) {
 
     // Insert the right cluster ID, or parsing would stop there.
     let mut sample = Vec::new();
-    open.encode_link_sharing(
+    open.encode_interface_sharing(
         &wire::fabric::InterfaceSharing::default(),
         false,
         &mut sample,
@@ -40,7 +40,7 @@ pub fn run(data: &[u8]) {
         Message::InterfaceSharing {
             links,
             receives_peer,
-        } => sender.encode_link_sharing(links, *receives_peer, &mut again),
+        } => sender.encode_interface_sharing(links, *receives_peer, &mut again),
     }
     let read = signed.decode(&again).map(|(_, message)| message);
     assert_eq!(read.as_ref(), Ok(&received));

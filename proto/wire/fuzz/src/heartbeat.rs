@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::shared::take;
+use super::shared::take_array;
 use types::{Epoch, NodeId, PeerState};
 use wire::heartbeat::{Codec, HeartbeatFields, VERSION};
 
@@ -12,7 +12,7 @@ const CLUSTER_ID_OFFSET: usize = 8;
 /// Fuzzes the heartbeat codec with one input.
 pub fn run(data: &[u8]) {
     let mut data = data;
-    let Some([choice]) = take(&mut data) else {
+    let Some([choice]) = take_array(&mut data) else {
         return;
     };
     let open = Codec::new("cluster", "group", None);

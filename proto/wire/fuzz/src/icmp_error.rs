@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use super::shared::{fix_ipv4_checksum, take, take_endpoint, transport_checksum};
+use super::shared::{fix_ipv4_checksum, take_array, take_endpoint, transport_checksum};
 use types::{Endpoint, FlowKey};
 use wire::packet::{IcmpError, IpPacket, Payload, parse};
 use wire::{Frame, rewrite};
@@ -34,7 +34,7 @@ pub fn run(data: &[u8]) {
     assert_eq!(about.kind, error.kind);
     assert_eq!(
         about.quoted.key,
-        expected_key(&error, FlowKey { src, dst, ..old })
+        expected_translated_flow_key(&error, FlowKey { src, dst, ..old })
     );
     let sum = transport_checksum(
         translated.src,
@@ -62,7 +62,7 @@ fn parse_icmp_error(frame: &[u8]) -> Option<(IpPacket, IcmpError)> {
     }
 }
 
-fn expected_key(error: &IcmpError, mut key: FlowKey) -> FlowKey {
+fn expected_translated_flow_key(error: &IcmpError, mut key: FlowKey) -> FlowKey {
     if key.protocol.is_portless() {
         (key.src.port, key.dst.port) = (0, 0);
     }
@@ -76,8 +76,8 @@ fn expected_key(error: &IcmpError, mut key: FlowKey) -> FlowKey {
 
 /// Builds an ICMP error frame with valid checksums from the fuzzer's type, code and quoted packet.
 fn icmp_error_frame(data: &mut &[u8]) -> Option<Vec<u8>> {
-    let [family, kind, code] = take(data)?;
-    let rest: [u8; 4] = take(data)?;
+    let [family, kind, code] = take_array(data)?;
+    let rest: [u8; 4] = take_array(data)?;
     let mut message = [&[kind, code, 0, 0], &rest[..], data].concat();
     let length = u16::try_from(message.len()).ok()?;
     let mut frame = vec![2; 12];

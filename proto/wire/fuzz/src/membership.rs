@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use types::{DropReason, MacAddr};
-use wire::membership::{Message, MessageBuilder, ROBUSTNESS};
+use wire::membership::{Message, MessageBuilder, ROBUSTNESS_VARIABLE};
 use wire::packet::{Frame, parse};
 
 /// Fuzzes the IGMP and MLD codec with one input.
@@ -23,10 +23,11 @@ pub fn run(data: &[u8]) {
         Message::Query(query) => {
             // The builder writes one source at most, and its own timer settings.
             query.sources.truncate(1);
-            (query.max_response, query.keeps_timers) = (Duration::from_secs(1), false);
-            query.robustness = query.interval.map_or(0, |_| ROBUSTNESS);
+            (query.max_response_time, query.suppress_router_processing) =
+                (Duration::from_secs(1), false);
+            query.robustness = query.interval.map_or(0, |_| ROBUSTNESS_VARIABLE);
             let source = query.sources.first().copied();
-            sender.query(query.group, source, query.max_response, query.interval)
+            sender.query(query.group, source, query.max_response_time, query.interval)
         }
         Message::Report(records) => sender.report(records),
     };
@@ -34,7 +35,7 @@ pub fn run(data: &[u8]) {
         unreachable!("a built frame must parse");
     };
     assert_eq!(Message::parse(&frame, &packet), Ok(message));
-    frame[packet.layout.l4 + 2] ^= 1;
+    frame[packet.layout.l4_offset + 2] ^= 1;
     assert_eq!(
         Message::parse(&frame, &packet),
         Err(DropReason::BadChecksum)

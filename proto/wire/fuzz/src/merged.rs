@@ -1,10 +1,11 @@
 //! Fuzzes the splitting of merged frames: each restored packet parses, and belongs to the frame's flow.
 
 use super::shared::fix_ipv4_checksum;
-use wire::merged::MergedFrame;
+use wire::merged::GsoFrame;
 use wire::packet::{Frame, parse};
 
-/// Splits one input: the offset of the transport header, the segment size and the frame.
+/// Fuzzes the splitting of a merged frame into packets. The first byte of `data` is the offset of the transport
+/// header, the second is the segment size, and the rest is the frame.
 pub fn run(data: &[u8]) {
     let Some((&[transport, size], frame)) = data.split_first_chunk() else {
         return;
@@ -14,7 +15,7 @@ pub fn run(data: &[u8]) {
     let Ok(Frame::Ip(packet)) = parse(&frame) else {
         return;
     };
-    let Some(merged) = MergedFrame::parse(&frame, &packet, transport.into(), size.into()) else {
+    let Some(merged) = GsoFrame::parse(&frame, &packet, transport.into(), size.into()) else {
         return;
     };
     let mut out = Vec::new();
@@ -24,7 +25,7 @@ pub fn run(data: &[u8]) {
             panic!("packet {index} is refused");
         };
         assert_eq!(piece.flow_key(), packet.flow_key());
-        assert_eq!(piece.layout.end, out.len());
+        assert_eq!(piece.layout.ip_end, out.len());
     }
     assert_eq!(merged.write_packet(merged.packet_count(), &mut out), None);
 }

@@ -2,7 +2,7 @@
 
 use std::net::Ipv6Addr;
 
-use super::shared::{take, transport_checksum};
+use super::shared::{take_array, transport_checksum};
 use types::DropReason;
 use wire::Frame;
 use wire::ndp::{IpHeaderFields, Message, NdpError};
@@ -11,10 +11,10 @@ use wire::packet::{Payload, parse};
 /// Fuzzes the Neighbor Discovery parser with one input.
 pub fn run(data: &[u8]) {
     let mut data = data;
-    let Some([choice, hop_limit]) = take(&mut data) else {
+    let Some([choice, hop_limit]) = take_array(&mut data) else {
         return;
     };
-    let Some(dst) = take::<16>(&mut data) else {
+    let Some(dst) = take_array::<16>(&mut data) else {
         return;
     };
     let src = if choice & 1 == 0 { [0; 16] } else { [0x20; 16] };

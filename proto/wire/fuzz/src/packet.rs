@@ -19,21 +19,25 @@ pub fn run(data: &[u8]) {
         .unwrap_or_default();
     let mut frame = data.to_vec();
     let _verdict = parse(&frame);
-    check_control_messages(&frame);
+    check_ospf_liveness_and_link_hellos(&frame);
     fix_ipv4_checksum(&mut frame);
     let Ok(Frame::Ip(packet)) = parse(&frame) else {
         return;
     };
     let layout = packet.layout;
-    assert!(layout.l3 < layout.l4 && layout.l4 <= layout.end && layout.end <= frame.len());
-    check_built_frames(&frame, &packet);
+    assert!(
+        layout.l3 < layout.l4_offset
+            && layout.l4_offset <= layout.ip_end
+            && layout.ip_end <= frame.len()
+    );
+    check_error_and_fragment_frames_parse(&frame, &packet);
     check_http_probe(&frame, &packet);
     assert!(!wire::membership::is_query(&frame, &packet) || packet.ttl == 1);
-    check_rewrites(frame, packet, tail);
+    check_nat_round_trip(frame, packet, tail);
 }
 
 /// Translates the packet to the endpoints in `tail` and back, and checks its flow key and checksums after each rewrite.
-fn check_rewrites(mut frame: Vec<u8>, packet: IpPacket, mut tail: &[u8]) {
+fn check_nat_round_trip(mut frame: Vec<u8>, packet: IpPacket, mut tail: &[u8]) {
     let Some(src) = take_endpoint(&mut tail, packet.src) else {
         return;
     };
@@ -55,7 +59,10 @@ fn check_rewrites(mut frame: Vec<u8>, packet: IpPacket, mut tail: &[u8]) {
     };
     assert_eq!(
         translated.flow_key(),
-        Some(expected_key(&packet, FlowKey { src, dst, ..old }))
+        Some(expected_translated_flow_key(
+            &packet,
+            FlowKey { src, dst, ..old }
+        ))
     );
     if packet.fragment.is_none() {
         assert_valid_checksum(&frame);
@@ -76,7 +83,7 @@ fn check_rewrites(mut frame: Vec<u8>, packet: IpPacket, mut tail: &[u8]) {
 }
 
 /// The expected flow key after translation: no ports for portless protocols, and only the identifier for an ICMP echo.
-fn expected_key(packet: &IpPacket, mut key: FlowKey) -> FlowKey {
+fn expected_translated_flow_key(packet: &IpPacket, mut key: FlowKey) -> FlowKey {
     if key.protocol.is_portless() {
         (key.src.port, key.dst.port) = (0, 0);
     }
@@ -91,7 +98,7 @@ fn expected_key(packet: &IpPacket, mut key: FlowKey) -> FlowKey {
 }
 
 /// Checks that the ICMP error, TCP reset and fragments built from `packet` can be parsed.
-fn check_built_frames(frame: &[u8], packet: &IpPacket) {
+fn check_error_and_fragment_frames_parse(frame: &[u8], packet: &IpPacket) {
     let mut out = Vec::new();
     if build::icmp_error(
         &mut out,
@@ -112,7 +119,10 @@ fn check_built_frames(frame: &[u8], packet: &IpPacket) {
     let each = |piece: &[u8]| match parse(piece) {
         Ok(Frame::Ip(part)) => total += part.l4(piece).len(),
         // A transport header is split if it does not fit into the first fragment.
-        other => assert!(packet.layout.l4 - packet.layout.l3 + 64 > 100, "{other:?}"),
+        other => assert!(
+            packet.layout.l4_offset - packet.layout.l3 + 64 > 100,
+            "{other:?}"
+        ),
     };
     if build::fragment_ipv4(&mut out, frame, packet, 100, each).is_ok_and(|count| count == 1) {
         assert_eq!(total, packet.l4(frame).len());
@@ -144,7 +154,7 @@ fn check_http_probe(frame: &[u8], packet: &IpPacket) {
     let Payload::Tcp { src_port, seq, .. } = packet.payload else {
         return;
     };
-    let l4 = packet.layout.l4;
+    let l4 = packet.layout.l4_offset;
     let mut answer = frame.to_vec();
     answer[l4 + 2..l4 + 4].copy_from_slice(&PROBE_SOURCE_PORTS.start().to_be_bytes());
     let mut accepted = answer.clone();
@@ -175,10 +185,10 @@ fn check_vlan_round_trip(data: &[u8]) {
     assert_eq!(again, expected);
 }
 
-fn check_control_messages(frame: &[u8]) {
+fn check_ospf_liveness_and_link_hellos(frame: &[u8]) {
     if let Some((packet, trailer)) = wire::ospf::split_trailer(frame) {
         assert_eq!(packet.len() + trailer.len(), frame.len());
-        assert!(!wire::ospf::is_one_way_hello(frame) || matches!(packet.len(), 36 | 44));
+        assert!(!wire::ospf::is_hello_without_neighbors(frame) || matches!(packet.len(), 36 | 44));
     }
     if let Some((src, message)) = wire::liveness::parse(frame) {
         let mut again = Vec::new();

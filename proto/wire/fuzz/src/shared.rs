@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use types::Endpoint;
 
 /// Takes `N` bytes from the front of the input.
-pub fn take<const N: usize>(data: &mut &[u8]) -> Option<[u8; N]> {
+pub fn take_array<const N: usize>(data: &mut &[u8]) -> Option<[u8; N]> {
     let (first, rest) = data.split_first_chunk()?;
     *data = rest;
     Some(*first)
@@ -15,10 +15,10 @@ pub fn take<const N: usize>(data: &mut &[u8]) -> Option<[u8; N]> {
 /// Takes an endpoint of the same address family as `like` from the input.
 pub fn take_endpoint(data: &mut &[u8], like: IpAddr) -> Option<Endpoint> {
     let ip = match like {
-        IpAddr::V4(_) => IpAddr::from(take::<4>(data)?),
-        IpAddr::V6(_) => IpAddr::from(take::<16>(data)?),
+        IpAddr::V4(_) => IpAddr::from(take_array::<4>(data)?),
+        IpAddr::V6(_) => IpAddr::from(take_array::<16>(data)?),
     };
-    Some(Endpoint::new(ip, u16::from_be_bytes(take(data)?)))
+    Some(Endpoint::new(ip, u16::from_be_bytes(take_array(data)?)))
 }
 
 /// A naive reference implementation of the Internet checksum.

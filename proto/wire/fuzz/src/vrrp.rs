@@ -2,14 +2,14 @@
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
-use super::shared::{take, transport_checksum};
+use super::shared::{take_array, transport_checksum};
 use wire::build::{vrrp_advertisement_v4, vrrp_advertisement_v6};
 use wire::vrrp::{IpHeaderFields, parse_v2, parse_v4, parse_v6};
 
 /// Fuzzes the VRRP codec with one input.
 pub fn run(data: &[u8]) {
     let mut data = data;
-    let Some([family, ttl]) = take(&mut data) else {
+    let Some([family, ttl]) = take_array(&mut data) else {
         return;
     };
     // Use TTL 255 for most inputs, or parsing would stop at the TTL check.

@@ -43,7 +43,7 @@ fn rewrite_to_reply(frame: &mut [u8], packet: &IpPacket) -> Option<()> {
     };
     let header = ethernet::Header::parse(frame)?.0;
     rewrite::set_macs(frame, header.src, header.dst);
-    let message = frame.get_mut(packet.layout.l4..packet.layout.end)?;
+    let message = frame.get_mut(packet.layout.l4_offset..packet.layout.ip_end)?;
     let code = byte_at(message, 1)?;
     let change = ChecksumDelta::none().replace_u16(
         u16::from_be_bytes([old_kind, code]),

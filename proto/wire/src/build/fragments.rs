@@ -11,7 +11,7 @@ use crate::packet::IpPacket;
 const MIN_MTU: u16 = 68;
 const MORE_FRAGMENTS: u16 = 0x2000;
 /// The flag of IPv4 options that appear in every fragment, not only in the first (RFC 791 §3.1).
-const OPTION_COPIED: u8 = 0x80;
+const OPTION_COPIED_FLAG: u8 = 0x80;
 
 /// Why a packet was not fragmented.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, thiserror::Error)]
@@ -41,7 +41,7 @@ pub fn fragment_ipv4(
 ) -> Result<usize, FragmentError> {
     scratch.clear();
     let too_short = FragmentError::FrameTooShort;
-    let whole = frame.get(..packet.layout.end).ok_or(too_short)?;
+    let whole = frame.get(..packet.layout.ip_end).ok_or(too_short)?;
     if packet.ip_len() <= usize::from(mtu) {
         each(whole);
         return Ok(1);
@@ -53,7 +53,7 @@ pub fn fragment_ipv4(
         return Err(FragmentError::MtuTooSmall(mtu));
     }
     let mut rest = packet.l4(frame);
-    let header = whole.get(..packet.layout.l4).ok_or(too_short)?;
+    let header = whole.get(..packet.layout.l4_offset).ok_or(too_short)?;
     let mut header = HeaderTemplate::new(header, packet.layout.l3).ok_or(too_short)?;
     let mut count = 0;
     while !rest.is_empty() {
@@ -61,7 +61,9 @@ pub fn fragment_ipv4(
         let more = !following.is_empty();
         header.write(scratch, data, more).ok_or(too_short)?;
         each(scratch);
-        header.advance(data.len()).ok_or(too_short)?;
+        header
+            .advance_to_next_fragment(data.len())
+            .ok_or(too_short)?;
         rest = following;
         count += 1;
     }
@@ -113,14 +115,14 @@ impl HeaderTemplate {
     }
 
     /// Advances the offset by `length` bytes, and removes the options that only the first fragment carries.
-    fn advance(&mut self, length: usize) -> Option<()> {
+    fn advance_to_next_fragment(&mut self, length: usize) -> Option<()> {
         self.offset += length;
         let before = self.bytes;
         let options_at = self.ip_offset + ipv4::HEADER_LEN;
         let mut len = options_at;
         let options = ipv4::options(before.get(options_at..self.len)?);
         for (kind, option) in options.map_while(Result::ok) {
-            if kind & OPTION_COPIED != 0 {
+            if kind & OPTION_COPIED_FLAG != 0 {
                 let end = len + option.len();
                 self.bytes.get_mut(len..end)?.copy_from_slice(option);
                 len = end;

@@ -36,7 +36,10 @@ pub enum IcmpSuppressionReason {
 }
 
 /// Whether `packet`, parsed from `frame`, may be answered with an ICMP error.
-pub fn icmp_error_allowed(frame: &[u8], packet: &IpPacket) -> Result<(), IcmpSuppressionReason> {
+pub fn check_icmp_error_allowed(
+    frame: &[u8],
+    packet: &IpPacket,
+) -> Result<(), IcmpSuppressionReason> {
     let to_group = packet.dst_mac.is_multicast_or_broadcast()
         || packet.dst.is_multicast()
         || packet.dst == IpAddr::V4(Ipv4Addr::BROADCAST);
@@ -79,7 +82,7 @@ fn is_unicast_host(address: IpAddr) -> bool {
 /// the frame came from. `frame` must be unmodified, because the error quotes it.
 ///
 /// # Errors
-/// Fails like [`icmp_error_allowed`]; `out` is then empty.
+/// Fails like [`check_icmp_error_allowed`]; `out` is then empty.
 pub fn icmp_error(
     out: &mut Vec<u8>,
     frame: &[u8],
@@ -88,7 +91,7 @@ pub fn icmp_error(
     source: IpAddr,
 ) -> Result<(), IcmpSuppressionReason> {
     out.clear();
-    icmp_error_allowed(frame, packet)?;
+    check_icmp_error_allowed(frame, packet)?;
     let (protocol, limit, (kind, code, rest)) = match packet.src {
         IpAddr::V4(_) => (Protocol::ICMP, MAX_MESSAGE_LEN_V4, cause.to_v4()),
         IpAddr::V6(_) => (Protocol::ICMPV6, MAX_MESSAGE_LEN_V6, cause.to_v6()),
@@ -96,7 +99,7 @@ pub fn icmp_error(
     let (from, to) = ((packet.dst_mac, source), (packet.src_mac, packet.src));
     let headers = OuterHeaders::with_network_control_tos(from, to, protocol, DEFAULT_TTL);
     let whole = frame
-        .get(packet.layout.l3..packet.layout.end)
+        .get(packet.layout.l3..packet.layout.ip_end)
         .unwrap_or(&[]);
     let quoted = whole.get(..limit - icmp::HEADER_LEN).unwrap_or(whole);
     let mut write = || {

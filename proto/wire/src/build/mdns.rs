@@ -6,7 +6,7 @@ use types::{MacAddr, Protocol};
 
 use super::OuterHeaders;
 use crate::bytes::{be16, write_be16_at};
-use crate::mdns::{Message, PORT, group};
+use crate::mdns::{Message, PORT, multicast_group_addresses};
 use crate::udp;
 
 /// The TTL of mDNS packets (RFC 6762 §11).
@@ -16,7 +16,7 @@ const MDNS_TTL: u8 = 255;
 pub fn mdns_message(out: &mut Vec<u8>, source: (MacAddr, IpAddr), message: &Message) -> Option<()> {
     let headers = OuterHeaders {
         ttl: MDNS_TTL,
-        ..OuterHeaders::new(source, group(source.1), Protocol::UDP)
+        ..OuterHeaders::new(source, multicast_group_addresses(source.1), Protocol::UDP)
     };
     let length = u16::try_from(udp::HEADER_LEN + message.bytes().len()).ok()?;
     headers.write(length, out)?;
@@ -28,7 +28,7 @@ pub fn mdns_message(out: &mut Vec<u8>, source: (MacAddr, IpAddr), message: &Mess
     out.extend(message.bytes());
     headers.write_checksum(udp::CHECKSUM_OFFSET, out)?;
     // Zero means that there is no checksum (RFC 768).
-    let at = headers.message_offset() + udp::CHECKSUM_OFFSET;
+    let at = headers.l4_offset() + udp::CHECKSUM_OFFSET;
     if be16(out, at)? == 0 {
         write_be16_at(out, at, u16::MAX)?;
     }

@@ -24,14 +24,14 @@ use crate::{ipv4, ipv6};
 
 pub(crate) use arp::arp_probe;
 pub use arp::{arp_reply, arp_request, gratuitous_arp, unicast_arp_request};
-pub use bfd::{BfdEndpoints, bfd_control};
+pub use bfd::{BfdEndpoints, bfd_control_frame};
 pub use echo::echo_reply_in_place;
 pub use fragments::{FragmentError, fragment_ipv4};
-pub use icmp_error::{IcmpSuppressionReason, icmp_error, icmp_error_allowed};
+pub use icmp_error::{IcmpSuppressionReason, check_icmp_error_allowed, icmp_error};
 pub use mdns::mdns_message;
 pub(crate) use ndp::duplicate_address_probe;
 pub use ndp::{
-    neighbor_advertisement, neighbor_solicitation, neighbor_solicitation_to, unsolicited_na,
+    neighbor_advertisement, neighbor_solicitation, unicast_neighbor_solicitation, unsolicited_na,
 };
 pub use ping::{PingOptions, echo_request, echo_request_with_options};
 pub use rebuild::{FrameParts, TcpHeaderSource, rebuild_frame};
@@ -39,7 +39,9 @@ pub use router_advertisement::{PrefixInformation, RouterAdvertisement, router_ad
 pub(crate) use tcp::tcp_handshake_ack_with_data;
 pub use tcp::{tcp_reset, tcp_syn};
 pub use udp::udp_v4;
-pub use vrrp::{TooManyAddresses, vrrp_advertisement_v4, vrrp_advertisement_v6, vrrp_unicast};
+pub use vrrp::{
+    TooManyAddresses, unicast_vrrp_advertisement, vrrp_advertisement_v4, vrrp_advertisement_v6,
+};
 
 /// The TTL of locally originated packets: the common default for hosts (RFC 1812 §5.3.1).
 const DEFAULT_TTL: u8 = 64;
@@ -75,7 +77,6 @@ impl OuterHeaders {
         }
     }
 
-    /// Headers with the type of service [`TOS_NETWORK_CONTROL`].
     const fn with_network_control_tos(
         from: (MacAddr, IpAddr),
         to: (MacAddr, IpAddr),
@@ -129,7 +130,7 @@ impl OuterHeaders {
         Some(())
     }
 
-    const fn message_offset(&self) -> usize {
+    const fn l4_offset(&self) -> usize {
         ethernet::HEADER_LEN
             + match self.src {
                 IpAddr::V4(_) => ipv4::HEADER_LEN,
@@ -139,7 +140,7 @@ impl OuterHeaders {
 
     /// Computes the transport checksum and writes it at offset `at` of the message, where the field must be zero.
     fn write_checksum(&self, at: usize, out: &mut [u8]) -> Option<()> {
-        let message = out.get_mut(self.message_offset()..)?;
+        let message = out.get_mut(self.l4_offset()..)?;
         let start =
             pseudo_header_sum_if_required(self.src, self.dst, self.protocol, message.len())?;
         let checksum = start.add_bytes(message).checksum();

@@ -21,7 +21,11 @@ pub fn neighbor_solicitation(out: &mut Vec<u8>, sender: HostAddresses, target: I
 }
 
 /// Builds a unicast neighbour solicitation that checks whether a known neighbour is still reachable (RFC 4861 §7.3.3).
-pub fn neighbor_solicitation_to(out: &mut Vec<u8>, sender: HostAddresses, neighbor: HostAddresses) {
+pub fn unicast_neighbor_solicitation(
+    out: &mut Vec<u8>,
+    sender: HostAddresses,
+    neighbor: HostAddresses,
+) {
     write_solicitation(out, sender, neighbor, neighbor.ip);
 }
 
@@ -91,7 +95,7 @@ fn write_advertisement(out: &mut Vec<u8>, owner: HostAddresses, to: HostAddresse
 }
 
 /// The headers of a Neighbor Discovery message. Hop limit 255 proves that it was not routed (RFC 4861 §7.1).
-pub(super) fn outer_headers(from: HostAddresses, to: HostAddresses) -> OuterHeaders {
+pub(super) fn ethernet_and_ip_headers(from: HostAddresses, to: HostAddresses) -> OuterHeaders {
     let (from, to) = ((from.mac, from.ip.into()), (to.mac, to.ip.into()));
     OuterHeaders::with_network_control_tos(from, to, Protocol::ICMPV6, 255)
 }
@@ -110,7 +114,7 @@ fn write_message(
     to: HostAddresses,
     message: &NeighborMessage<'_>,
 ) {
-    let headers = outer_headers(from, to);
+    let headers = ethernet_and_ip_headers(from, to);
     let units = message.option.map_or(0, |(_, it)| (2 + it.len()) / 8);
     let units = u8::try_from(units).unwrap_or_default();
     // This cannot fail: both addresses are IPv6, and the message includes the checksum field.

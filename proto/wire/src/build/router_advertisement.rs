@@ -6,7 +6,7 @@ use std::net::Ipv6Addr;
 use types::MacAddr;
 
 use super::DEFAULT_TTL;
-use super::ndp::outer_headers;
+use super::ndp::ethernet_and_ip_headers;
 use crate::icmp;
 use crate::ndp::{HostAddresses, OPTION_SOURCE_MAC};
 
@@ -24,13 +24,13 @@ const MAX_MESSAGE_LEN: usize = 1_280 - 40;
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct RouterAdvertisement {
     /// The router lifetime: how long hosts may use the sender as a default router, in seconds.
-    pub lifetime_s: u16,
+    pub router_lifetime_s: u16,
     /// The default router preference (RFC 4191): `Less` is low, `Equal` medium and `Greater` high.
-    pub preference: Ordering,
+    pub router_preference: Ordering,
     /// The Managed Address Configuration (M) flag: addresses are available by DHCP.
-    pub managed: bool,
+    pub managed_address_flag: bool,
     /// The Other Configuration (O) flag: other settings are available by DHCP.
-    pub other_config: bool,
+    pub other_config_flag: bool,
     /// The MTU of the link.
     pub mtu: u16,
     /// The on-link prefixes.
@@ -49,9 +49,9 @@ pub struct PrefixInformation {
     /// The prefix length in bits.
     pub length: u8,
     /// The prefix's valid lifetime, in seconds.
-    pub valid_s: u32,
+    pub valid_lifetime_s: u32,
     /// The prefix's preferred lifetime, in seconds.
-    pub preferred_s: u32,
+    pub preferred_lifetime_s: u32,
 }
 
 /// Builds the frames of `advertisement` and passes them to `each`. There are several if the options do not fit into one
@@ -62,7 +62,7 @@ pub fn router_advertisement(
     advertisement: &RouterAdvertisement,
     mut each: impl FnMut(&[u8]),
 ) {
-    let headers = outer_headers(from, to);
+    let headers = ethernet_and_ip_headers(from, to);
     let mut emit = |message: &[u8]| {
         let mut frame = Vec::new();
         headers.write(u16::try_from(message.len()).ok()?, &mut frame)?;
@@ -86,14 +86,16 @@ pub fn router_advertisement(
 impl RouterAdvertisement {
     /// Encodes the header and the link-layer and MTU options, which every frame of the advertisement repeats.
     fn encode_header(&self, mac: MacAddr) -> Vec<u8> {
-        let preference = match self.preference {
+        let preference = match self.router_preference {
             Ordering::Less => 0x18,
             Ordering::Equal => 0,
             Ordering::Greater => 0x08,
         };
-        let flags = u8::from(self.managed) << 7 | u8::from(self.other_config) << 6 | preference;
+        let flags = u8::from(self.managed_address_flag) << 7
+            | u8::from(self.other_config_flag) << 6
+            | preference;
         let mut header = vec![ROUTER_ADVERTISEMENT, 0, 0, 0, DEFAULT_TTL, flags];
-        header.extend(self.lifetime_s.to_be_bytes());
+        header.extend(self.router_lifetime_s.to_be_bytes());
         // Reachable Time and Retrans Timer are unspecified.
         header.extend([0; 8]);
         header.extend(encode_option(OPTION_SOURCE_MAC, &[&mac.0]));
@@ -105,7 +107,10 @@ impl RouterAdvertisement {
     fn encode_options(&self) -> Vec<Vec<u8>> {
         let prefixes = self.prefixes.iter().map(|it| {
             let flags = FLAG_ON_LINK | if it.length == 64 { FLAG_AUTONOMOUS } else { 0 };
-            let (valid, preferred) = (it.valid_s.to_be_bytes(), it.preferred_s.to_be_bytes());
+            let (valid, preferred) = (
+                it.valid_lifetime_s.to_be_bytes(),
+                it.preferred_lifetime_s.to_be_bytes(),
+            );
             let (head, network) = ([it.length, flags], it.network.octets());
             let fields: [&[u8]; 5] = [&head, &valid, &preferred, &[0; 4], &network];
             encode_option(OPTION_PREFIX, &fields)
@@ -173,14 +178,14 @@ mod tests {
         let prefix = |subnet| PrefixInformation {
             network: Ipv6Addr::new(0x2001, 0xdb8, subnet, 0, 0, 0, 0, 0),
             length: 64,
-            valid_s: 2,
-            preferred_s: 1,
+            valid_lifetime_s: 2,
+            preferred_lifetime_s: 1,
         };
         let advertisement = RouterAdvertisement {
-            lifetime_s: 1_800,
-            preference: Ordering::Less,
-            managed: false,
-            other_config: true,
+            router_lifetime_s: 1_800,
+            router_preference: Ordering::Less,
+            managed_address_flag: false,
+            other_config_flag: true,
             mtu: 1_500,
             prefixes: (0..50).map(prefix).collect(),
             dns_servers: Vec::new(),

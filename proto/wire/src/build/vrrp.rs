@@ -28,7 +28,7 @@ pub fn vrrp_advertisement_v4(
     addresses: &[Ipv4Addr],
     form: ChecksumForm,
 ) -> Result<(), TooManyAddresses> {
-    let from = (MacAddr::virtual_v4(header.vrid), IpAddr::V4(src));
+    let from = (MacAddr::vrrp_v4(header.vrid), IpAddr::V4(src));
     let to = (MacAddr::multicast_v4(GROUP_V4), IpAddr::V4(GROUP_V4));
     let headers = OuterHeaders::with_network_control_tos(from, to, Protocol::VRRP, TTL);
     let octets = addresses.iter().map(Ipv4Addr::octets);
@@ -46,7 +46,7 @@ pub fn vrrp_advertisement_v6(
     header: Header,
     addresses: &[Ipv6Addr],
 ) -> Result<(), TooManyAddresses> {
-    let from = (MacAddr::virtual_v6(header.vrid), IpAddr::V6(src));
+    let from = (MacAddr::vrrp_v6(header.vrid), IpAddr::V6(src));
     let to = (MacAddr::multicast_v6(GROUP_V6), IpAddr::V6(GROUP_V6));
     let headers = OuterHeaders::with_network_control_tos(from, to, Protocol::VRRP, TTL);
     let octets = addresses.iter().map(Ipv6Addr::octets);
@@ -55,7 +55,7 @@ pub fn vrrp_advertisement_v6(
 
 /// Rewrites a multicast `advertisement` for one unicast peer, as keepalived's `unicast_peer` expects: only the
 /// destination and the checksum change. `None` if the frame is not an advertisement or is of another family.
-pub fn vrrp_unicast(
+pub fn unicast_vrrp_advertisement(
     out: &mut Vec<u8>,
     advertisement: &[u8],
     (dst_mac, dst): (MacAddr, IpAddr),
@@ -64,13 +64,13 @@ pub fn vrrp_unicast(
     let Frame::Ip(packet) = packet::parse(advertisement).ok()? else {
         return None;
     };
-    let message = advertisement.get(packet.layout.l4..packet.layout.end);
+    let message = advertisement.get(packet.layout.l4_offset..packet.layout.ip_end);
     let message = message.filter(|_| packet.payload == Payload::Vrrp)?;
     let from = (packet.src_mac, packet.src);
     let headers = OuterHeaders::with_network_control_tos(from, (dst_mac, dst), Protocol::VRRP, TTL);
     headers.write(u16::try_from(message.len()).ok()?, out)?;
     out.extend_from_slice(message);
-    write_be16_at(out, headers.message_offset() + CHECKSUM_OFFSET, 0)?;
+    write_be16_at(out, headers.l4_offset() + CHECKSUM_OFFSET, 0)?;
     write_checksum(&headers, form, out)
 }
 
@@ -79,7 +79,7 @@ fn write_checksum(headers: &OuterHeaders, form: ChecksumForm, out: &mut [u8]) ->
     if headers.src.is_ipv6() || form == ChecksumForm::PseudoHeader {
         return headers.write_checksum(CHECKSUM_OFFSET, out);
     }
-    let message = out.get_mut(headers.message_offset()..)?;
+    let message = out.get_mut(headers.l4_offset()..)?;
     let checksum = Sum::new().add_bytes(message).checksum();
     write_be16_at(message, CHECKSUM_OFFSET, checksum)
 }

@@ -89,8 +89,8 @@ impl Filter {
             next += 1;
             // The classes LD, LDX, ST, STX, ALU, JMP, RET and MISC.
             match it.code & 7 {
-                0 => a = it.load(frame, x, &memory)?,
-                1 => x = it.load(frame, x, &memory)?,
+                0 => a = it.execute_load(frame, x, &memory)?,
+                1 => x = it.execute_load(frame, x, &memory)?,
                 2 => *memory.get_mut(it.k as usize)? = a,
                 3 => *memory.get_mut(it.k as usize)? = x,
                 4 => a = it.execute_alu(a, operand)?,
@@ -129,7 +129,7 @@ impl Instruction {
             .ok_or(FilterError::Malformed)
     }
 
-    fn load(self, frame: &[u8], x: u32, memory: &[u32]) -> Option<u32> {
+    fn execute_load(self, frame: &[u8], x: u32, memory: &[u32]) -> Option<u32> {
         let size = 4_usize >> ((self.code >> 3) & 3);
         let read = |offset: u32| {
             let bytes = frame.get(offset as usize..)?.get(..size)?;

@@ -27,7 +27,7 @@ pub enum Direction {
 #[derive(Debug)]
 pub struct Packet<'a> {
     /// The index of the packet's interface among the section's Interface Description Blocks.
-    pub interface: u32,
+    pub interface_index: u32,
     /// The capture time, in nanoseconds of Unix time.
     pub unix_ns: u64,
     /// Whether the packet was received or sent on its interface.
@@ -57,7 +57,7 @@ pub fn write_interface(out: &mut Vec<u8>, name: &str, snap_length: u32) {
 /// Appends an Enhanced Packet Block. The packet's interface must already have been written.
 pub fn write_packet(out: &mut Vec<u8>, packet: &Packet<'_>) {
     let words = [
-        packet.interface,
+        packet.interface_index,
         saturating_u32(packet.unix_ns >> 32),
         saturating_u32(packet.unix_ns & 0xffff_ffff),
         saturating_u32(packet.frame.len()),

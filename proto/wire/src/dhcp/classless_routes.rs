@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn host_bits_are_cleared_and_a_long_prefix_is_refused() {
+    fn route_parsing_clears_host_bits_and_refuses_a_prefix_longer_than_32() {
         let route = ClasslessRoute {
             network: Ipv4Addr::new(198, 51, 100, 128),
             prefix_len: 25,

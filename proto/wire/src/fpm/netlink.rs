@@ -8,8 +8,8 @@ pub(super) const FPM_TYPE_NETLINK: u8 = 1;
 pub(super) const FRAME_HEADER_LEN: usize = 4;
 pub(super) const MESSAGE_HEADER_LEN: usize = 16;
 pub(super) const ROUTE_HEADER_LEN: usize = 12;
-pub(super) const OBJECT_HEADER_LEN: usize = 8;
-pub(super) const HOP_HEADER_LEN: usize = 8;
+pub(super) const NHMSG_LEN: usize = 8;
+pub(super) const RTNEXTHOP_LEN: usize = 8;
 pub(super) const ATTR_HEADER_LEN: usize = 4;
 
 pub(super) const RTM_NEWROUTE: u16 = 24;
@@ -53,7 +53,7 @@ pub(super) fn u32_at(bytes: &[u8], at: usize) -> Option<u32> {
 }
 
 /// Removes an element of `length` bytes and its padding from the front of `rest`. Returns its header and its payload.
-pub(super) fn take_element<'a, const HEADER: usize>(
+pub(super) fn take_header_and_payload<'a, const HEADER: usize>(
     rest: &mut &'a [u8],
     length: Option<usize>,
     what: &'static str,
@@ -73,7 +73,7 @@ impl<'a> Attributes<'a> {
         while !rest.is_empty() {
             let length = u16_at(rest, 0).map(usize::from);
             let (&[_, _, a, b], value) =
-                take_element::<ATTR_HEADER_LEN>(&mut rest, length, "an attribute")?;
+                take_header_and_payload::<ATTR_HEADER_LEN>(&mut rest, length, "an attribute")?;
             let kind = u16::from_ne_bytes([a, b]) & ATTRIBUTE_TYPE_MASK;
             if let Some(known) = all.0.get_mut(usize::from(kind)) {
                 *known = Some(value);

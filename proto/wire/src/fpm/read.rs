@@ -4,8 +4,8 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-use super::netlink::{self as nl, Attributes, take_element, u16_at, u32_at};
-use super::{FpmError, Hop, Message, NextHopObject, Protocol, RouteTarget};
+use super::netlink::{self as nl, Attributes, take_header_and_payload, u16_at, u32_at};
+use super::{FpmError, Hop, Message, NextHopObject, RouteNextHops, RouteProtocol};
 use crate::bytes::parse_ip;
 
 /// Decodes the FPM frame at the start of `bytes` into `messages`, and returns its length; `None` if it is incomplete.
@@ -37,7 +37,7 @@ fn read_messages(mut rest: &[u8], messages: &mut Vec<Message>) -> Result<(), Fpm
     while !rest.is_empty() {
         let length = u32_at(rest, 0).map(|length| length as usize);
         let (header, body) =
-            take_element::<{ nl::MESSAGE_HEADER_LEN }>(&mut rest, length, "a message")?;
+            take_header_and_payload::<{ nl::MESSAGE_HEADER_LEN }>(&mut rest, length, "a message")?;
         let message = match u16_at(header, 4) {
             Some(kind @ (nl::RTM_NEWROUTE | nl::RTM_DELROUTE)) => read_route(kind, body)?,
             Some(kind @ (nl::RTM_NEWNEXTHOP | nl::RTM_DELNEXTHOP)) => {
@@ -77,14 +77,14 @@ fn read_route(kind: u16, body: &[u8]) -> Result<Option<Message>, FpmError> {
         .trunc();
     let via = match (kind, what, attributes.get_u32(nl::RTA_NH_ID)?) {
         (nl::RTM_DELROUTE, ..) => return Ok(Some(Message::Withdrawal(prefix))),
-        (_, nl::RTN_BLACKHOLE..=nl::RTN_PROHIBIT, _) => RouteTarget::Blackhole,
-        (_, nl::RTN_UNICAST, Some(id)) => RouteTarget::Object(id),
-        (_, nl::RTN_UNICAST, None) => RouteTarget::Hops(read_hops(&attributes)?),
+        (_, nl::RTN_BLACKHOLE..=nl::RTN_PROHIBIT, _) => RouteNextHops::Blackhole,
+        (_, nl::RTN_UNICAST, Some(id)) => RouteNextHops::Object(id),
+        (_, nl::RTN_UNICAST, None) => RouteNextHops::Hops(read_hops(&attributes)?),
         _ => return Ok(None),
     };
     Ok(Some(Message::Route {
         prefix,
-        protocol: Protocol(protocol),
+        protocol: RouteProtocol(protocol),
         via,
     }))
 }
@@ -98,7 +98,7 @@ fn read_hops(attributes: &Attributes<'_>) -> Result<Vec<Hop>, FpmError> {
     while !rest.is_empty() {
         let length = u16_at(rest, 0).map(usize::from);
         let (header, more) =
-            take_element::<{ nl::HOP_HEADER_LEN }>(&mut rest, length, "a next hop")?;
+            take_header_and_payload::<{ nl::RTNEXTHOP_LEN }>(&mut rest, length, "a next hop")?;
         let [_, _, _, weight, device @ ..] = *header;
         let (device, weight) = (u32::from_ne_bytes(device), u16::from(weight) + 1);
         hops.extend(read_hop(&Attributes::read(more)?, device, weight)?);
@@ -125,7 +125,7 @@ fn read_hop(
 }
 
 fn read_next_hop_object(kind: u16, body: &[u8]) -> Result<Message, FpmError> {
-    let rest = body.get(nl::OBJECT_HEADER_LEN..);
+    let rest = body.get(nl::NHMSG_LEN..);
     let attributes = Attributes::read(rest.ok_or(FpmError::Length("a next-hop object"))?)?;
     let id = attributes.get_u32(nl::NHA_ID)?;
     let id = id.ok_or(FpmError::Field("a next-hop object's number"))?;

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 
 use super::netlink as nl;
-use super::{Hop, Message, NextHopObject, Protocol, RouteTarget};
+use super::{Hop, Message, NextHopObject, RouteNextHops, RouteProtocol};
 use crate::bytes::{append_ip, write_at};
 
 /// `NLM_F_REQUEST | NLM_F_REPLACE | NLM_F_CREATE`, with which the kernel would also accept the message.
@@ -27,7 +27,7 @@ pub fn write<'a>(out: &'a mut Vec<u8>, message: &Message) -> &'a [u8] {
             nl::RTM_NEWROUTE
         }
         Message::Withdrawal(prefix) => {
-            write_route_header(out, *prefix, Protocol(0), 0);
+            write_route_header(out, *prefix, RouteProtocol(0), 0);
             nl::RTM_DELROUTE
         }
         Message::NextHopUpdate(id, content) => {
@@ -45,23 +45,28 @@ pub fn write<'a>(out: &'a mut Vec<u8>, message: &Message) -> &'a [u8] {
     out.get(start..).unwrap_or_default()
 }
 
-fn write_route_header(out: &mut Vec<u8>, prefix: IpNet, Protocol(protocol): Protocol, what: u8) {
+fn write_route_header(
+    out: &mut Vec<u8>,
+    prefix: IpNet,
+    RouteProtocol(protocol): RouteProtocol,
+    what: u8,
+) {
     let (family, length) = (address_family(prefix.addr()), prefix.prefix_len());
     out.extend([family, length, 0, 0, nl::RT_TABLE_MAIN, protocol, 0, what]);
     out.extend([0; 4]);
     write_address(out, nl::RTA_DST, Some(prefix.addr()));
 }
 
-fn write_route(out: &mut Vec<u8>, prefix: IpNet, protocol: Protocol, via: &RouteTarget) {
+fn write_route(out: &mut Vec<u8>, prefix: IpNet, protocol: RouteProtocol, via: &RouteNextHops) {
     let what = match via {
-        RouteTarget::Blackhole => nl::RTN_BLACKHOLE,
-        RouteTarget::Hops(_) | RouteTarget::Object(_) => nl::RTN_UNICAST,
+        RouteNextHops::Blackhole => nl::RTN_BLACKHOLE,
+        RouteNextHops::Hops(_) | RouteNextHops::Object(_) => nl::RTN_UNICAST,
     };
     write_route_header(out, prefix, protocol, what);
     match via {
-        RouteTarget::Blackhole => {}
-        RouteTarget::Object(id) => write_u32(out, nl::RTA_NH_ID, *id),
-        RouteTarget::Hops(hops) => write_attr(out, nl::RTA_MULTIPATH, |out| {
+        RouteNextHops::Blackhole => {}
+        RouteNextHops::Object(id) => write_u32(out, nl::RTA_NH_ID, *id),
+        RouteNextHops::Hops(hops) => write_attr(out, nl::RTA_MULTIPATH, |out| {
             for hop in hops {
                 write_next_hop(out, hop);
             }
@@ -80,7 +85,7 @@ fn write_next_hop(out: &mut Vec<u8>, hop: &Hop) {
 }
 
 fn write_next_hop_object(out: &mut Vec<u8>, id: u32, object: Option<&NextHopObject>) {
-    out.extend([0; nl::OBJECT_HEADER_LEN]);
+    out.extend([0; nl::NHMSG_LEN]);
     write_u32(out, nl::NHA_ID, id);
     match object {
         None => {}

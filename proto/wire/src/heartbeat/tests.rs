@@ -90,7 +90,7 @@ fn any_heartbeat() -> impl Strategy<Value = HeartbeatFields> {
         Just(PeerState::Released),
     ];
     let echo = proptest::option::of((1..=u64::MAX, any::<u64>(), any::<u64>()));
-    let sources = proptest::collection::vec(any::<IpAddr>(), 0..=MAX_VRRP_SOURCES);
+    let sources = proptest::collection::vec(any::<IpAddr>(), 0..=MAX_VRRP_SOURCE_ADDRESSES);
     (
         (1_u8..=255, state, 1_u8..=255, any::<u64>(), 1..=u32::MAX),
         (1..=u64::MAX, any::<u64>(), any::<u64>(), echo, sources),
@@ -108,11 +108,13 @@ fn any_heartbeat() -> impl Strategy<Value = HeartbeatFields> {
                 incarnation: run.0,
                 sequence: run.1,
                 sent_at_ns: run.2,
-                echo: run.3.map(|(incarnation, sent_at_ns, echo_delay_ns)| Echo {
-                    incarnation,
-                    sent_at_ns,
-                    echo_delay_ns,
-                }),
+                echo: run
+                    .3
+                    .map(|(incarnation, sent_at_ns, echo_delay_ns)| HeartbeatEcho {
+                        incarnation,
+                        sent_at_ns,
+                        echo_delay_ns,
+                    }),
                 vrrp_sources: run.4,
             },
         )

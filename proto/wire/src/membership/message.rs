@@ -16,7 +16,7 @@ const IGMP_V3_REPORT: u8 = 0x22;
 const MLD_DONE: u8 = 132;
 const MLD_V2_REPORT: u8 = 143;
 /// The IGMP and MLD Robustness Variable: how many times a message is sent to tolerate packet loss.
-pub const ROBUSTNESS: u8 = 2;
+pub const ROBUSTNESS_VARIABLE: u8 = 2;
 
 /// A received IGMP or MLD message.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -35,13 +35,13 @@ pub struct Query {
     /// The queried sources of the group; empty unless the query is source-specific.
     pub sources: Vec<IpAddr>,
     /// The time within which hosts must answer.
-    pub max_response: Duration,
+    pub max_response_time: Duration,
     /// The querier's query interval; `None` before IGMP version 3 and MLD version 2.
     pub interval: Option<Duration>,
     /// The querier's Robustness Variable; 0 if it is not stated.
     pub robustness: u8,
     /// The Suppress Router-Side Processing flag, with which other routers keep their timers.
-    pub keeps_timers: bool,
+    pub suppress_router_processing: bool,
 }
 
 /// A group record of an IGMP or MLD membership report.
@@ -145,16 +145,17 @@ fn parse_query(bytes: &[u8], start: usize, width: usize) -> Option<Query> {
     };
     let mut query = Query {
         group: Some(group).filter(|it| !it.is_unspecified()),
-        max_response: Duration::from_millis(u64::from(code) * unit_ms),
+        max_response_time: Duration::from_millis(u64::from(code) * unit_ms),
         ..Query::default()
     };
     if !rest.is_empty() {
         let [flags, interval] = array_at(rest, 0)?;
         let sources = rest.get(4..4 + width * usize::from(be16(rest, 2)?))?;
         query.sources = sources.chunks_exact(width).filter_map(parse_ip).collect();
-        query.max_response = Duration::from_millis(decode_float(code, mantissa_bits) * unit_ms);
+        query.max_response_time =
+            Duration::from_millis(decode_exponential_time_code(code, mantissa_bits) * unit_ms);
         query.interval = Some(decode_interval(interval));
-        (query.robustness, query.keeps_timers) = (flags & 7, flags & 8 != 0);
+        (query.robustness, query.suppress_router_processing) = (flags & 7, flags & 8 != 0);
     }
     Some(query)
 }
@@ -186,11 +187,11 @@ fn ip_octets(address: IpAddr) -> Vec<u8> {
 
 /// Decodes the Querier's Query Interval Code (RFC 3376 §4.1.7).
 fn decode_interval(code: u8) -> Duration {
-    Duration::from_secs(decode_float(code.into(), 4))
+    Duration::from_secs(decode_exponential_time_code(code.into(), 4))
 }
 
 /// Decodes a time code, which has an exponent of three bits if its highest bit is set (RFC 3810 §5.1.3).
-fn decode_float(code: u16, mantissa_bits: u32) -> u64 {
+fn decode_exponential_time_code(code: u16, mantissa_bits: u32) -> u64 {
     let (code, implied_one) = (u64::from(code), 1_u64 << mantissa_bits);
     if code < implied_one << 3 {
         return code;
@@ -212,7 +213,7 @@ pub struct MessageBuilder {
 }
 
 impl MessageBuilder {
-    /// Builds a query, in IGMP version 2 or MLD version 1 if there is no `interval`. `max_response` must be under 12.8 s.
+    /// Builds a query, in IGMP version 2 or MLD version 1 if there is no `interval`. `max_response_time` must be under 12.8 s.
     pub fn query(
         self,
         group: Option<IpAddr>,
@@ -231,7 +232,7 @@ impl MessageBuilder {
             let code = (0..u8::MAX)
                 .find(|it| decode_interval(*it) >= interval)
                 .unwrap_or(u8::MAX);
-            body.extend([ROBUSTNESS, code, 0, source.is_some().into()]);
+            body.extend([ROBUSTNESS_VARIABLE, code, 0, source.is_some().into()]);
             body.extend(source.into_iter().flat_map(ip_octets));
         }
         self.build_frame(group.unwrap_or(self.link_local_group(1)), head, &body)
@@ -251,7 +252,7 @@ impl MessageBuilder {
     }
 
     /// Builds a report or a leave in IGMP version 2 or MLD version 1.
-    pub fn legacy_report(self, group: IpAddr, is_member: bool) -> Vec<u8> {
+    pub fn igmpv2_or_mldv1_report_or_leave(self, group: IpAddr, is_member: bool) -> Vec<u8> {
         let body = [vec![0; self.select_igmp_or_mld(0, 4)], ip_octets(group)].concat();
         if is_member {
             self.build_frame(

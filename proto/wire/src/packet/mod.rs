@@ -28,13 +28,13 @@ pub enum Frame {
 
 /// The offsets of a packet's headers in its frame.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct Layout {
+pub struct HeaderOffsets {
     /// The offset of the IP header in the frame.
     pub l3: usize,
     /// The offset of the transport header, after any IP options and extension headers.
-    pub l4: usize,
+    pub l4_offset: usize,
     /// The offset of the end of the IP packet; only Ethernet padding may follow.
-    pub end: usize,
+    pub ip_end: usize,
 }
 
 /// A parsed and validated IP packet, with the fields that forwarding needs.
@@ -60,7 +60,7 @@ pub struct IpPacket {
     /// Whether routers must not fragment the packet: the DF bit in IPv4, and always true in IPv6.
     pub dont_fragment: bool,
     /// The offsets of the packet's headers in the frame.
-    pub layout: Layout,
+    pub layout: HeaderOffsets,
     /// The parsed transport header.
     pub payload: Payload,
 }
@@ -120,7 +120,7 @@ pub enum Payload {
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct IcmpError {
     /// The type of the error.
-    pub kind: icmp::ErrorKind,
+    pub kind: icmp::ReceivedErrorKind,
     /// The quoted packet that caused the error.
     pub quoted: QuotedPacket,
 }
@@ -131,7 +131,7 @@ pub struct QuotedPacket {
     /// The quoted packet's flow key, whose direction is opposite to the error's.
     pub key: FlowKey,
     /// The offsets of the quoted headers in the error's frame; `end` is the end of the quotation.
-    pub layout: Layout,
+    pub layout: HeaderOffsets,
     /// For an ICMP echo, whether it is a request; `None` for other protocols.
     pub is_echo_request: Option<bool>,
 }
@@ -147,7 +147,7 @@ impl IpPacket {
             | Payload::Udp {
                 src_port, dst_port, ..
             } => (src_port, dst_port),
-            Payload::Echo { request, id } => echo_ports(request, id),
+            Payload::Echo { request, id } => flow_key_ports_for_echo(request, id),
             Payload::Other if self.protocol.is_portless() => (0, 0),
             Payload::IcmpError(_)
             | Payload::Ndp(_)
@@ -166,13 +166,15 @@ impl IpPacket {
     /// Length of the IP packet, which is what an MTU limits.
     #[inline]
     pub const fn ip_len(&self) -> usize {
-        self.layout.end.saturating_sub(self.layout.l3)
+        self.layout.ip_end.saturating_sub(self.layout.l3)
     }
 
     /// The transport header and data of this packet in `frame`, from which it was parsed.
     #[inline]
     pub fn l4<'a>(&self, frame: &'a [u8]) -> &'a [u8] {
-        frame.get(self.layout.l4..self.layout.end).unwrap_or(&[])
+        frame
+            .get(self.layout.l4_offset..self.layout.ip_end)
+            .unwrap_or(&[])
     }
 
     /// Splits the transport message in `frame` into the TCP or UDP header and its data. For other protocols, the header
@@ -223,6 +225,6 @@ impl IpPacket {
 
 /// The source and destination ports of an ICMP echo in a [`FlowKey`]: its identifier on the requester's side, and zero
 /// on the other.
-const fn echo_ports(request: bool, id: u16) -> (u16, u16) {
+const fn flow_key_ports_for_echo(request: bool, id: u16) -> (u16, u16) {
     if request { (id, 0) } else { (0, id) }
 }

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use types::{DropReason, Protocol};
 
-use super::{Fragment, Frame, IcmpError, IpPacket, Layout, Payload, quoted};
+use super::{Fragment, Frame, HeaderOffsets, IcmpError, IpPacket, Payload, quoted};
 use crate::bytes::array_at;
 use crate::ethernet::{self, EtherType};
 use crate::{arp, checksum, icmp, ipv4, ipv6, ndp, tcp, udp};
@@ -61,10 +61,10 @@ fn parse_v4(ethernet: &ethernet::Header, packet: &[u8]) -> Result<IpPacket, Drop
         protocol: header.protocol,
         fragment,
         dont_fragment: header.dont_fragment,
-        layout: Layout {
+        layout: HeaderOffsets {
             l3: ethernet::HEADER_LEN,
-            l4: upper.frame_offset,
-            end: ethernet::HEADER_LEN + header.total_len,
+            l4_offset: upper.frame_offset,
+            ip_end: ethernet::HEADER_LEN + header.total_len,
         },
         payload,
     })
@@ -99,10 +99,10 @@ fn parse_v6(ethernet: &ethernet::Header, packet: &[u8]) -> Result<IpPacket, Drop
         protocol: found.protocol,
         fragment: upper.fragment,
         dont_fragment: true,
-        layout: Layout {
+        layout: HeaderOffsets {
             l3: ethernet::HEADER_LEN,
-            l4: upper.frame_offset,
-            end: ethernet::HEADER_LEN + total_len,
+            l4_offset: upper.frame_offset,
+            ip_end: ethernet::HEADER_LEN + total_len,
         },
         payload,
     })
@@ -196,13 +196,13 @@ impl TransportBytes<'_> {
         let error = match self.src {
             // Fragmented errors are ignored, as is fragmented neighbour discovery (RFC 6980).
             _ if self.fragment.is_some() => return Ok(Payload::OtherIcmp),
-            IpAddr::V4(_) => icmp::ErrorKind::from_v4(kind, code, rest),
-            IpAddr::V6(_) => icmp::ErrorKind::from_v6(kind, code, rest),
+            IpAddr::V4(_) => icmp::ReceivedErrorKind::from_v4(kind, code, rest),
+            IpAddr::V6(_) => icmp::ReceivedErrorKind::from_v6(kind, code, rest),
         };
         error.map_or_else(|| self.parse_ndp(), |kind| self.parse_icmp_error(kind))
     }
 
-    fn parse_icmp_error(&self, kind: icmp::ErrorKind) -> Result<Payload, DropReason> {
+    fn parse_icmp_error(&self, kind: icmp::ReceivedErrorKind) -> Result<Payload, DropReason> {
         self.verify_checksum()?;
         let quotation = self.message.get(icmp::HEADER_LEN..).unwrap_or(&[]);
         let at = self.frame_offset + icmp::HEADER_LEN;

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 
 use types::{DropReason, Endpoint, FlowKey, Protocol};
 
-use super::{Layout, QuotedPacket, echo_ports};
+use super::{HeaderOffsets, QuotedPacket, flow_key_ports_for_echo};
 use crate::bytes::{array_at, be16};
 use crate::{icmp, ipv4, ipv6};
 
@@ -24,10 +24,10 @@ pub(super) fn parse_v4(quotation: &[u8], l3: usize) -> Result<Option<QuotedPacke
     let transport = quotation
         .get(header.header_len..end)
         .ok_or(DropReason::Malformed)?;
-    let layout = Layout {
+    let layout = HeaderOffsets {
         l3,
-        l4: l3 + header.header_len,
-        end: l3 + end,
+        l4_offset: l3 + header.header_len,
+        ip_end: l3 + end,
     };
     let ends = (IpAddr::V4(header.src), IpAddr::V4(header.dst));
     parse_transport(ends, header.protocol, transport, layout)
@@ -48,10 +48,10 @@ pub(super) fn parse_v6(quotation: &[u8], l3: usize) -> Result<Option<QuotedPacke
         return Ok(None);
     }
     let transport = extended.get(upper.offset..).ok_or(DropReason::Malformed)?;
-    let layout = Layout {
+    let layout = HeaderOffsets {
         l3,
-        l4: l3 + ipv6::HEADER_LEN + upper.offset,
-        end: l3 + end,
+        l4_offset: l3 + ipv6::HEADER_LEN + upper.offset,
+        ip_end: l3 + end,
     };
     let ends = (IpAddr::V6(header.src), IpAddr::V6(header.dst));
     parse_transport(ends, upper.protocol, transport, layout)
@@ -61,7 +61,7 @@ fn parse_transport(
     (src, dst): (IpAddr, IpAddr),
     protocol: Protocol,
     transport: &[u8],
-    layout: Layout,
+    layout: HeaderOffsets,
 ) -> Result<Option<QuotedPacket>, DropReason> {
     let with_ports = |(src_port, dst_port), is_echo_request| {
         let (src, dst) = (Endpoint::new(src, src_port), Endpoint::new(dst, dst_port));
@@ -86,7 +86,7 @@ fn parse_transport(
     let word = |at| be16(&first, at).ok_or(DropReason::Malformed);
     let ports = match is_echo_request {
         None => (word(0)?, word(2)?),
-        Some(request) => echo_ports(request, word(icmp::IDENTIFIER_OFFSET)?),
+        Some(request) => flow_key_ports_for_echo(request, word(icmp::IDENTIFIER_OFFSET)?),
     };
     Ok(with_ports(ports, is_echo_request))
 }

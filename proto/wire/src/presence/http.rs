@@ -9,11 +9,11 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use super::{is_probe_reply, tcp_probe_source_port_and_isn};
+use super::{is_ping_or_tcp_probe_reply, tcp_probe_source_port_and_isn};
 use crate::build;
 use crate::packet::{self, Frame, IpPacket, Payload};
 
-/// An HTTP probe that requests one path from one server, on each connection that [`tcp_probe`](super::tcp_probe) opens.
+/// An HTTP probe that requests one path from one server, on each connection that [`write_tcp_syn_probe`](super::write_tcp_syn_probe) opens.
 #[derive(Clone, Debug)]
 pub struct HttpProbe {
     local: IpAddr,
@@ -75,7 +75,8 @@ impl HttpProbe {
             return None;
         };
         let ends = (SocketAddr::new(packet.src, src_port), packet.dst);
-        if ends != (self.server, self.local) || !is_probe_reply(&packet) || flags.rst() {
+        if ends != (self.server, self.local) || !is_ping_or_tcp_probe_reply(&packet) || flags.rst()
+        {
             return None;
         }
         match &mut self.connection {
@@ -92,7 +93,7 @@ impl HttpProbe {
                 open.last_segment = packet;
                 if payload_len > 0 && seq == open.response_seq {
                     self.abort(reply);
-                    let end = packet.layout.end;
+                    let end = packet.layout.ip_end;
                     return parse_status(frame.get(end.checked_sub(payload_len.into())?..end)?);
                 }
             }
@@ -130,7 +131,7 @@ mod tests {
     use types::MacAddr;
 
     use super::*;
-    use crate::presence::tcp_probe;
+    use crate::presence::write_tcp_syn_probe;
     use crate::tcp::TcpFlags;
 
     const LOCAL_IP: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 2));
@@ -208,10 +209,9 @@ mod tests {
         (page, reply)
     }
 
-    /// Builds a TCP segment from the server.
     fn server_segment(seq: u32, data: &[u8]) -> Vec<u8> {
         let (mac, mut frame) = (MacAddr([2, 0, 0, 0, 0, 1]), Vec::new());
-        tcp_probe(&mut frame, (mac, LOCAL_IP), (mac, SERVER_IP), (80, 1)).unwrap();
+        write_tcp_syn_probe(&mut frame, (mac, LOCAL_IP), (mac, SERVER_IP), (80, 1)).unwrap();
         let Ok(Frame::Ip(request)) = packet::parse(&frame) else {
             panic!("{frame:02x?}");
         };

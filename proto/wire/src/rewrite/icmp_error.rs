@@ -32,7 +32,7 @@ pub fn translate_icmp_error(
     let inner = &error.quoted;
     let change = network::set_addresses(frame, inner.layout.l3, src.ip, dst.ip)?;
     let quoted = frame
-        .get_mut(..inner.layout.end)
+        .get_mut(..inner.layout.ip_end)
         .ok_or(RewriteError::FrameTooShort)?;
     match inner.is_echo_request {
         Some(request) => {
@@ -58,7 +58,7 @@ fn rewrite_quoted_ports(
     (src, dst): (u16, u16),
     addresses: ChecksumDelta,
 ) -> Result<(), RewriteError> {
-    let l4 = inner.layout.l4;
+    let l4 = inner.layout.l4_offset;
     let change = set_ports(quoted, l4, src, dst, addresses)?;
     if inner.key.protocol == Protocol::UDP {
         let at = l4 + udp::CHECKSUM_OFFSET;

@@ -13,7 +13,7 @@ use types::{DropReason, Endpoint, MacAddr, Protocol};
 
 use crate::bytes::{be16, byte_at, write_at, write_be16_at};
 use crate::checksum::{ChecksumDelta, pseudo_header_sum_if_required};
-use crate::packet::{IpPacket, Layout, Payload};
+use crate::packet::{HeaderOffsets, IpPacket, Payload};
 use crate::{icmp, ipv4, ipv6, tcp, udp};
 pub use icmp_error::translate_icmp_error;
 pub use mss::clamp_mss;
@@ -48,8 +48,8 @@ impl From<RewriteError> for DropReason {
     }
 }
 
-/// Rewrites the addresses and ports of a TCP, UDP or ICMP echo packet; only the addresses of non-first fragments and
-/// portless protocols.
+/// Rewrites the addresses and ports of a TCP, UDP or ICMP echo packet. In non-first fragments and protocols without
+/// ports, only the addresses are rewritten.
 ///
 /// As in flow keys, an echo request takes its identifier from `new_src`, and a reply from `new_dst`.
 ///
@@ -62,7 +62,7 @@ pub fn translate(
     new_src: Endpoint,
     new_dst: Endpoint,
 ) -> Result<(), RewriteError> {
-    let l4 = packet.layout.l4;
+    let l4 = packet.layout.l4_offset;
     match packet.payload {
         Payload::Udp { .. } => {
             let change = network::set_addresses(frame, packet.layout.l3, new_src.ip, new_dst.ip)?;
@@ -84,7 +84,7 @@ pub fn translate(
             let change = network::set_addresses(frame, packet.layout.l3, new_src.ip, new_dst.ip)?;
             let at = l4 + udp::CHECKSUM_OFFSET;
             match packet.protocol {
-                _ if at + 2 > packet.layout.end => Ok(()),
+                _ if at + 2 > packet.layout.ip_end => Ok(()),
                 DCCP => patch_checksum(frame, at, |sum| change.apply(sum)),
                 UDP_LITE => patch_checksum(frame, at, |sum| change.apply_udp(sum)),
                 _ => Ok(()),
@@ -184,7 +184,7 @@ pub fn complete_l4_checksum(frame: &mut [u8], packet: &IpPacket) -> Result<(), R
 
 /// Computes the transport checksum from scratch, and writes it at offset `at` of the message.
 fn recompute_checksum(frame: &mut [u8], packet: &IpPacket, at: usize) -> Option<()> {
-    let message = frame.get_mut(packet.layout.l4..packet.layout.end)?;
+    let message = frame.get_mut(packet.layout.l4_offset..packet.layout.ip_end)?;
     // The checksum does not cover bytes beyond the UDP length.
     let length = if let Payload::Udp { payload_len, .. } = packet.payload {
         udp::HEADER_LEN + usize::from(payload_len)
@@ -205,7 +205,7 @@ fn recompute_checksum(frame: &mut [u8], packet: &IpPacket, at: usize) -> Option<
 /// IPv6, because only ICMPv6 has a pseudo-header.
 fn set_echo_id(
     frame: &mut [u8],
-    layout: Layout,
+    layout: HeaderOffsets,
     family: IpAddr,
     id: u16,
     addresses: ChecksumDelta,
@@ -214,8 +214,13 @@ fn set_echo_id(
         IpAddr::V4(_) => ChecksumDelta::none(),
         IpAddr::V6(_) => addresses,
     };
-    let change = set_u16(frame, layout.l4 + icmp::IDENTIFIER_OFFSET, id, change)?;
-    let message = frame.get_mut(layout.l4..layout.end);
+    let change = set_u16(
+        frame,
+        layout.l4_offset + icmp::IDENTIFIER_OFFSET,
+        id,
+        change,
+    )?;
+    let message = frame.get_mut(layout.l4_offset..layout.ip_end);
     let updated = message.and_then(|message| icmp::update_checksum(message, change));
     updated.ok_or(RewriteError::FrameTooShort)
 }

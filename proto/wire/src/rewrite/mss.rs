@@ -14,7 +14,7 @@ pub fn clamp_mss(frame: &mut [u8], packet: &IpPacket, mss: u16) -> bool {
 }
 
 fn lower_mss_option(frame: &mut [u8], packet: &IpPacket, mss: u16) -> Option<()> {
-    let segment = frame.get_mut(packet.layout.l4..packet.layout.end)?;
+    let segment = frame.get_mut(packet.layout.l4_offset..packet.layout.ip_end)?;
     let header_len = tcp::Header::parse(segment)?.header_len;
     let at = tcp::mss_offset(segment.get(..header_len)?)?;
     let old = be16(segment, at)?;

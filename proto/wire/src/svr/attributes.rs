@@ -8,31 +8,31 @@ use types::{Endpoint, FlowKey, Protocol};
 pub use types::peering::WaypointPair;
 
 use super::MetadataError;
-use super::header::STOP_FORWARD_METADATA;
+use super::header::TLV_STOP_FORWARD_METADATA;
 use super::tlv::{Value, append_attribute, decode_if_unset, for_each_attribute};
 use crate::bytes::{be16, byte_at};
 
-const FORWARD_KEY_V4: u16 = 2;
-const FORWARD_KEY_V6: u16 = 3;
-const REVERSE_KEY_V4: u16 = 4;
-const REVERSE_KEY_V6: u16 = 5;
-const SESSION_UUID: u16 = 6;
-const TENANT_NAME: u16 = 7;
-const SERVICE_NAME: u16 = 10;
-const SOURCE_ROUTER: u16 = 14;
-const SECURITY_POLICY: u16 = 15;
-const PATH_NAME: u16 = 19;
-const REMAINING_IDLE_TIME: u16 = 42;
+const TLV_FORWARD_FLOW_KEY_V4: u16 = 2;
+const TLV_FORWARD_FLOW_KEY_V6: u16 = 3;
+const TLV_REVERSE_FLOW_KEY_V4: u16 = 4;
+const TLV_REVERSE_FLOW_KEY_V6: u16 = 5;
+const TLV_SESSION_UUID: u16 = 6;
+const TLV_TENANT_NAME: u16 = 7;
+const TLV_SERVICE_NAME: u16 = 10;
+const TLV_SOURCE_ROUTER: u16 = 14;
+const TLV_SECURITY_POLICY: u16 = 15;
+const TLV_PATH_NAME: u16 = 19;
+const TLV_REMAINING_IDLE_TIME: u16 = 42;
 // Tandem's private attribute types.
-const ENDPOINT_CHANGE_COUNT: u16 = 0x8003;
-const ENDPOINTS_SEEN_BY_SENDER: u16 = 0x8007;
-const ENDPOINTS_SEEN_BY_RECEIVER: u16 = 0x8008;
-const TRANSLATED_SOURCE: u16 = 0x8009;
-const DUPLICATE_PATH: u16 = 0x800b;
-/// The attribute type of an encrypted session's UUID. It replaces the plain type, so that a router without payload
-/// encryption refuses the session.
-const ENCRYPTED_UUID: u16 = 0x800c;
-const TCP_SYN_FLAG: u16 = 0x800d;
+const TLV_ENDPOINT_CHANGE_COUNT: u16 = 0x8003;
+const TLV_ENDPOINTS_SEEN_BY_SENDER: u16 = 0x8007;
+const TLV_ENDPOINTS_SEEN_BY_RECEIVER: u16 = 0x8008;
+const TLV_TRANSLATED_SOURCE: u16 = 0x8009;
+const TLV_PACKET_DUPLICATION_PATH: u16 = 0x800b;
+/// The attribute type of the UUID of a session with encrypted payloads. It is sent instead of the ordinary UUID
+/// attribute, so that a router without support for payload encryption refuses the session.
+const TLV_ENCRYPTED_SESSION_UUID: u16 = 0x800c;
+const TLV_TCP_SYN_FLAG: u16 = 0x800d;
 
 /// The SVR metadata attributes that identify a session. Fields that are `None` are not sent.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
@@ -52,12 +52,12 @@ pub struct Attributes<'a> {
     /// The sender's name for the security policy.
     pub security_policy: Option<&'a str>,
     /// The sender's name for the peer path.
-    pub path_name: Option<&'a str>,
+    pub peer_path_name: Option<&'a str>,
     /// Requests the receiver to stop sending forward metadata. It is normally a header flag, but some senders put it in
     /// this section.
     pub stop_forward_metadata: Option<()>,
     /// The session's remaining idle time in seconds. Sent only for a session that has already existed on both routers.
-    pub remaining_idle_s: Option<u32>,
+    pub session_idle_time_left_s: Option<u32>,
     /// How many times the session has changed its waypoints (its addresses and ports between the two routers).
     pub endpoint_change_count: Option<u32>,
     /// The session's waypoints (addresses and ports between the two routers) as the sender sees them.
@@ -67,11 +67,12 @@ pub struct Attributes<'a> {
     /// The endpoint to which the responder has translated the session's source.
     pub translated_source: Option<Endpoint>,
     /// The path that carries duplicates of the session's packets.
-    pub duplicate_path: Option<PathId>,
+    pub packet_duplication_path: Option<PathId>,
     /// Whether the session's packets are encrypted between the routers.
-    pub encrypted: bool,
-    /// Marks a TCP connection that is opening, which the UDP packets between the waypoints do not show.
-    pub syn: Option<()>,
+    pub is_payload_encrypted: bool,
+    /// Marks a TCP connection that is being opened. It is needed when UDP carries the session between the two routers,
+    /// because those packets have no SYN flag.
+    pub tcp_syn_flag: Option<()>,
 }
 
 impl<'a> Attributes<'a> {
@@ -80,31 +81,39 @@ impl<'a> Attributes<'a> {
         let mut it = Self::default();
         let (mut forward, mut reverse) = (None, None);
         for_each_attribute(section, |kind, value| match (kind, value.len()) {
-            (FORWARD_KEY_V4, 13) | (FORWARD_KEY_V6, 37) => decode_if_unset(&mut forward, value),
-            (REVERSE_KEY_V4, 13) | (REVERSE_KEY_V6, 37) => decode_if_unset(&mut reverse, value),
-            (FORWARD_KEY_V4..=REVERSE_KEY_V6, _) => None,
-            (SESSION_UUID, _) => decode_if_unset(&mut it.uuid, value),
-            (ENCRYPTED_UUID, _) => {
-                it.encrypted = true;
+            (TLV_FORWARD_FLOW_KEY_V4, 13) | (TLV_FORWARD_FLOW_KEY_V6, 37) => {
+                decode_if_unset(&mut forward, value)
+            }
+            (TLV_REVERSE_FLOW_KEY_V4, 13) | (TLV_REVERSE_FLOW_KEY_V6, 37) => {
+                decode_if_unset(&mut reverse, value)
+            }
+            (TLV_FORWARD_FLOW_KEY_V4..=TLV_REVERSE_FLOW_KEY_V6, _) => None,
+            (TLV_SESSION_UUID, _) => decode_if_unset(&mut it.uuid, value),
+            (TLV_ENCRYPTED_SESSION_UUID, _) => {
+                it.is_payload_encrypted = true;
                 decode_if_unset(&mut it.uuid, value)
             }
-            (TCP_SYN_FLAG, _) => decode_if_unset(&mut it.syn, value),
-            (TENANT_NAME, _) => decode_if_unset(&mut it.tenant, value),
-            (SERVICE_NAME, _) => decode_if_unset(&mut it.service, value),
-            (SOURCE_ROUTER, _) => decode_if_unset(&mut it.source_router, value),
-            (SECURITY_POLICY, _) => decode_if_unset(&mut it.security_policy, value),
-            (PATH_NAME, _) => decode_if_unset(&mut it.path_name, value),
-            (STOP_FORWARD_METADATA, _) => decode_if_unset(&mut it.stop_forward_metadata, value),
-            (REMAINING_IDLE_TIME, _) => decode_if_unset(&mut it.remaining_idle_s, value),
-            (ENDPOINT_CHANGE_COUNT, _) => decode_if_unset(&mut it.endpoint_change_count, value),
-            (ENDPOINTS_SEEN_BY_SENDER, _) => {
+            (TLV_TCP_SYN_FLAG, _) => decode_if_unset(&mut it.tcp_syn_flag, value),
+            (TLV_TENANT_NAME, _) => decode_if_unset(&mut it.tenant, value),
+            (TLV_SERVICE_NAME, _) => decode_if_unset(&mut it.service, value),
+            (TLV_SOURCE_ROUTER, _) => decode_if_unset(&mut it.source_router, value),
+            (TLV_SECURITY_POLICY, _) => decode_if_unset(&mut it.security_policy, value),
+            (TLV_PATH_NAME, _) => decode_if_unset(&mut it.peer_path_name, value),
+            (TLV_STOP_FORWARD_METADATA, _) => decode_if_unset(&mut it.stop_forward_metadata, value),
+            (TLV_REMAINING_IDLE_TIME, _) => {
+                decode_if_unset(&mut it.session_idle_time_left_s, value)
+            }
+            (TLV_ENDPOINT_CHANGE_COUNT, _) => decode_if_unset(&mut it.endpoint_change_count, value),
+            (TLV_ENDPOINTS_SEEN_BY_SENDER, _) => {
                 decode_if_unset(&mut it.endpoints_seen_by_sender, value)
             }
-            (ENDPOINTS_SEEN_BY_RECEIVER, _) => {
+            (TLV_ENDPOINTS_SEEN_BY_RECEIVER, _) => {
                 decode_if_unset(&mut it.endpoints_seen_by_receiver, value)
             }
-            (TRANSLATED_SOURCE, _) => decode_if_unset(&mut it.translated_source, value),
-            (DUPLICATE_PATH, _) => decode_if_unset(&mut it.duplicate_path, value),
+            (TLV_TRANSLATED_SOURCE, _) => decode_if_unset(&mut it.translated_source, value),
+            (TLV_PACKET_DUPLICATION_PATH, _) => {
+                decode_if_unset(&mut it.packet_duplication_path, value)
+            }
             _ => Some(()),
         })?;
         it.forward_key = forward.map(WireFlowKey::into_key);
@@ -118,32 +127,48 @@ impl<'a> Attributes<'a> {
         let reverse =
             |key: FlowKey| WireFlowKey(WireFlowKey::from_key(key.reversed()).0.reversed());
         let forward = self.forward_key.map(WireFlowKey::from_key);
-        append_attribute(out, FORWARD_KEY_V4 + is_v6(self.forward_key), forward)?;
-        let reverse = self.reverse_key.map(reverse);
-        append_attribute(out, REVERSE_KEY_V4 + is_v6(self.reverse_key), reverse)?;
-        let uuid_type = if self.encrypted {
-            ENCRYPTED_UUID
-        } else {
-            SESSION_UUID
-        };
-        append_attribute(out, uuid_type, self.uuid)?;
-        append_attribute(out, TCP_SYN_FLAG, self.syn)?;
-        append_attribute(out, TENANT_NAME, self.tenant)?;
-        append_attribute(out, SERVICE_NAME, self.service)?;
-        append_attribute(out, SOURCE_ROUTER, self.source_router)?;
-        append_attribute(out, SECURITY_POLICY, self.security_policy)?;
-        append_attribute(out, PATH_NAME, self.path_name)?;
-        append_attribute(out, STOP_FORWARD_METADATA, self.stop_forward_metadata)?;
-        append_attribute(out, REMAINING_IDLE_TIME, self.remaining_idle_s)?;
-        append_attribute(out, ENDPOINT_CHANGE_COUNT, self.endpoint_change_count)?;
-        append_attribute(out, ENDPOINTS_SEEN_BY_SENDER, self.endpoints_seen_by_sender)?;
         append_attribute(
             out,
-            ENDPOINTS_SEEN_BY_RECEIVER,
+            TLV_FORWARD_FLOW_KEY_V4 + is_v6(self.forward_key),
+            forward,
+        )?;
+        let reverse = self.reverse_key.map(reverse);
+        append_attribute(
+            out,
+            TLV_REVERSE_FLOW_KEY_V4 + is_v6(self.reverse_key),
+            reverse,
+        )?;
+        let uuid_type = if self.is_payload_encrypted {
+            TLV_ENCRYPTED_SESSION_UUID
+        } else {
+            TLV_SESSION_UUID
+        };
+        append_attribute(out, uuid_type, self.uuid)?;
+        append_attribute(out, TLV_TCP_SYN_FLAG, self.tcp_syn_flag)?;
+        append_attribute(out, TLV_TENANT_NAME, self.tenant)?;
+        append_attribute(out, TLV_SERVICE_NAME, self.service)?;
+        append_attribute(out, TLV_SOURCE_ROUTER, self.source_router)?;
+        append_attribute(out, TLV_SECURITY_POLICY, self.security_policy)?;
+        append_attribute(out, TLV_PATH_NAME, self.peer_path_name)?;
+        append_attribute(out, TLV_STOP_FORWARD_METADATA, self.stop_forward_metadata)?;
+        append_attribute(out, TLV_REMAINING_IDLE_TIME, self.session_idle_time_left_s)?;
+        append_attribute(out, TLV_ENDPOINT_CHANGE_COUNT, self.endpoint_change_count)?;
+        append_attribute(
+            out,
+            TLV_ENDPOINTS_SEEN_BY_SENDER,
+            self.endpoints_seen_by_sender,
+        )?;
+        append_attribute(
+            out,
+            TLV_ENDPOINTS_SEEN_BY_RECEIVER,
             self.endpoints_seen_by_receiver,
         )?;
-        append_attribute(out, TRANSLATED_SOURCE, self.translated_source)?;
-        append_attribute(out, DUPLICATE_PATH, self.duplicate_path)
+        append_attribute(out, TLV_TRANSLATED_SOURCE, self.translated_source)?;
+        append_attribute(
+            out,
+            TLV_PACKET_DUPLICATION_PATH,
+            self.packet_duplication_path,
+        )
     }
 }
 

@@ -6,64 +6,64 @@ use super::MetadataError;
 use super::tlv::{Value, append_attribute, decode_if_unset, for_each_attribute};
 use crate::bytes::{be32, byte_at};
 
-const SECURITY_ID: u16 = 16;
-pub(super) const STOP_FORWARD_METADATA: u16 = 18;
-const CONTROL_TYPE: u16 = 24;
-const HEALTH_CHECK: u16 = 46;
+const TLV_SIGNING_KEY_ID: u16 = 16;
+pub(super) const TLV_STOP_FORWARD_METADATA: u16 = 18;
+const TLV_CONTROL_TYPE: u16 = 24;
+const TLV_HEALTH_CHECK: u16 = 46;
 // Tandem's private attribute types.
-const CAPABILITIES: u16 = 0x8004;
-const RESPONDER_PORT: u16 = 0x8005;
-const TCP_SEQ_ACK: u16 = 0x8006;
-const DUPLICATE_SEQUENCE: u16 = 0x800a;
-const SENDER_NAME: u16 = 0x8010;
-const SEND_TIME: u16 = 0x8011;
-const OBSERVED_SOURCE: u16 = 0x8012;
-const ORIGINAL_TTL: u16 = 0x8013;
-const SENDER_ID: u16 = 0x8014;
-const PROBE_REQUEST: u16 = 0x8015;
-const PROBE_REPLY: u16 = 0x8016;
-const RECEIVER_NAME: u16 = 0x8019;
-const TIME_SINCE_RESTART: u16 = 0x801a;
+const TLV_CAPABILITIES: u16 = 0x8004;
+const TLV_RESPONDER_PORT: u16 = 0x8005;
+const TLV_TCP_SEQ_ACK: u16 = 0x8006;
+const TLV_DUPLICATED_PACKET_SEQ: u16 = 0x800a;
+const TLV_SENDER_NAME: u16 = 0x8010;
+const TLV_SEND_TIME: u16 = 0x8011;
+const TLV_OBSERVED_RECEIVER_ENDPOINT: u16 = 0x8012;
+const TLV_ORIGINAL_TTL: u16 = 0x8013;
+const TLV_SENDER_ID: u16 = 0x8014;
+const TLV_PATH_PROBE_REQUEST: u16 = 0x8015;
+const TLV_PATH_PROBE_REPLY: u16 = 0x8016;
+const TLV_RECEIVER_NAME: u16 = 0x8019;
+const TLV_TIME_SINCE_RESTART: u16 = 0x801a;
 
 /// The cleartext SVR metadata attributes. Fields that are `None` are not sent.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
 pub struct Header<'a> {
     /// The ID of the key that signed the packet.
-    pub security_id: Option<u32>,
+    pub signing_key_id: Option<u32>,
     /// Requests the receiver to stop sending forward metadata.
     pub stop_forward_metadata: Option<()>,
     /// Marks a control packet, which a router generated and which is not delivered to a host.
-    pub control: Option<ControlType>,
+    pub control_type: Option<ControlType>,
     /// Requests confirmation that the receiver has the session.
     pub health_check: Option<HealthCheck>,
     /// The features that the sender supports.
     pub capabilities: Option<Capabilities>,
-    /// The responder's waypoint port of the session. It is repeated here because the signature does not cover the
-    /// packet's ports.
+    /// The port that the responding router uses for this session between the two routers (its waypoint port). It is
+    /// repeated here because the signature does not cover the packet's ports.
     pub responder_port: Option<u16>,
     /// The session's current TCP sequence and acknowledgment numbers.
     pub tcp_seq_ack: Option<TcpSeqAck>,
     /// The sequence number of a duplicated packet, which is the same on both paths.
-    pub duplicate_sequence: Option<u64>,
+    pub duplicated_packet_seq: Option<u64>,
     /// The sending router's peering name.
     pub sender_name: Option<&'a str>,
     /// The name of the receiving router, which is needed because other routers may have the same key.
     pub receiver_name: Option<&'a str>,
     /// When the message was sent, in microseconds of Unix time; it increases with each message.
-    pub sent_us: Option<u64>,
+    pub sent_at_unix_us: Option<u64>,
     /// The source endpoint of the receiver's last message on this path, as the sender observed it.
-    pub observed_source: Option<Endpoint>,
+    pub observed_receiver_endpoint: Option<Endpoint>,
     /// The TTL that the packet would have without metadata.
-    pub ttl: Option<u8>,
+    pub original_ttl: Option<u8>,
     /// The node and process that sent the packet on the router's behalf.
     pub sender_id: Option<SenderId>,
     /// How long the sending process has been active, in milliseconds. Sent only if it took over none of the receiver's
     /// sessions.
     pub since_restart_ms: Option<u32>,
     /// A link test probe, to be echoed at once.
-    pub probe: Option<LinkTestProbe>,
+    pub path_probe_request: Option<PathQualityProbe>,
     /// The echo of a link test probe.
-    pub probe_reply: Option<LinkTestProbe>,
+    pub path_probe_reply: Option<PathQualityProbe>,
 }
 
 /// The type of a router-generated SVR control packet.
@@ -83,7 +83,7 @@ pub enum ControlType {
 
 impl ControlType {
     /// The control type of a session inventory, which lists the sessions that the sender holds after a takeover.
-    pub const SESSION_LIST: Self = Self::Other(128);
+    pub const SESSION_INVENTORY: Self = Self::Other(128);
 }
 
 /// Whether a session health check is the first attempt or a retry.
@@ -103,20 +103,20 @@ impl Capabilities {
     /// Support for metadata protection by AES-CBC with HMAC-SHA-256.
     pub const CBC_HMAC: Self = Self(1);
     /// Support for session health checks.
-    pub const HEALTH_CHECK: Self = Self(1 << 4);
+    pub const TLV_HEALTH_CHECK: Self = Self(1 << 4);
     /// Support for packet duplication over two paths.
-    pub const DUPLICATION: Self = Self(1 << 5);
+    pub const PACKET_DUPLICATION: Self = Self(1 << 5);
     /// Support for sessions with encrypted payloads.
     pub const ENCRYPTION: Self = Self(1 << 6);
     /// Support for session inventories, which list a router's sessions after a takeover.
-    pub const SESSION_LIST: Self = Self(1 << 7);
+    pub const SESSION_INVENTORY: Self = Self(1 << 7);
     /// The features that this release supports.
     pub const SUPPORTED: Self = Self(
         Self::CBC_HMAC.0
-            | Self::HEALTH_CHECK.0
-            | Self::DUPLICATION.0
+            | Self::TLV_HEALTH_CHECK.0
+            | Self::PACKET_DUPLICATION.0
             | Self::ENCRYPTION.0
-            | Self::SESSION_LIST.0,
+            | Self::SESSION_INVENTORY.0,
     );
 
     /// Whether this set includes every capability in `other`.
@@ -149,7 +149,7 @@ impl TcpSeqAck {
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct SenderId {
     /// The cluster ID, which is the same for nodes that share their sessions.
-    pub cluster: u32,
+    pub cluster_id: u32,
     /// The node's ID in its cluster.
     pub node: u8,
     /// The sender's incarnation, which changes with each process start.
@@ -158,7 +158,7 @@ pub struct SenderId {
 
 /// A probe that measures the latency and loss of an SVR peer path.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct LinkTestProbe {
+pub struct PathQualityProbe {
     /// The probe's sequence number on its path.
     pub sequence: u32,
     /// When the probe was sent, in microseconds of its sender's clock.
@@ -169,46 +169,52 @@ impl<'a> Header<'a> {
     pub(super) fn read(section: &'a [u8]) -> Result<Self, MetadataError> {
         let mut it = Self::default();
         for_each_attribute(section, |kind, value| match kind {
-            SECURITY_ID => decode_if_unset(&mut it.security_id, value),
-            STOP_FORWARD_METADATA => decode_if_unset(&mut it.stop_forward_metadata, value),
-            CONTROL_TYPE => decode_if_unset(&mut it.control, value),
-            HEALTH_CHECK => decode_if_unset(&mut it.health_check, value),
-            CAPABILITIES => decode_if_unset(&mut it.capabilities, value),
-            RESPONDER_PORT => decode_if_unset(&mut it.responder_port, value),
-            TCP_SEQ_ACK => decode_if_unset(&mut it.tcp_seq_ack, value),
-            DUPLICATE_SEQUENCE => decode_if_unset(&mut it.duplicate_sequence, value),
-            SENDER_NAME => decode_if_unset(&mut it.sender_name, value),
-            RECEIVER_NAME => decode_if_unset(&mut it.receiver_name, value),
-            SEND_TIME => decode_if_unset(&mut it.sent_us, value),
-            OBSERVED_SOURCE => decode_if_unset(&mut it.observed_source, value),
-            ORIGINAL_TTL => decode_if_unset(&mut it.ttl, value),
-            SENDER_ID => decode_if_unset(&mut it.sender_id, value),
-            TIME_SINCE_RESTART => decode_if_unset(&mut it.since_restart_ms, value),
-            PROBE_REQUEST => decode_if_unset(&mut it.probe, value),
-            PROBE_REPLY => decode_if_unset(&mut it.probe_reply, value),
+            TLV_SIGNING_KEY_ID => decode_if_unset(&mut it.signing_key_id, value),
+            TLV_STOP_FORWARD_METADATA => decode_if_unset(&mut it.stop_forward_metadata, value),
+            TLV_CONTROL_TYPE => decode_if_unset(&mut it.control_type, value),
+            TLV_HEALTH_CHECK => decode_if_unset(&mut it.health_check, value),
+            TLV_CAPABILITIES => decode_if_unset(&mut it.capabilities, value),
+            TLV_RESPONDER_PORT => decode_if_unset(&mut it.responder_port, value),
+            TLV_TCP_SEQ_ACK => decode_if_unset(&mut it.tcp_seq_ack, value),
+            TLV_DUPLICATED_PACKET_SEQ => decode_if_unset(&mut it.duplicated_packet_seq, value),
+            TLV_SENDER_NAME => decode_if_unset(&mut it.sender_name, value),
+            TLV_RECEIVER_NAME => decode_if_unset(&mut it.receiver_name, value),
+            TLV_SEND_TIME => decode_if_unset(&mut it.sent_at_unix_us, value),
+            TLV_OBSERVED_RECEIVER_ENDPOINT => {
+                decode_if_unset(&mut it.observed_receiver_endpoint, value)
+            }
+            TLV_ORIGINAL_TTL => decode_if_unset(&mut it.original_ttl, value),
+            TLV_SENDER_ID => decode_if_unset(&mut it.sender_id, value),
+            TLV_TIME_SINCE_RESTART => decode_if_unset(&mut it.since_restart_ms, value),
+            TLV_PATH_PROBE_REQUEST => decode_if_unset(&mut it.path_probe_request, value),
+            TLV_PATH_PROBE_REPLY => decode_if_unset(&mut it.path_probe_reply, value),
             _ => Some(()),
         })?;
         Ok(it)
     }
 
     pub(super) fn write(&self, out: &mut Vec<u8>) -> Result<(), MetadataError> {
-        append_attribute(out, SECURITY_ID, self.security_id)?;
-        append_attribute(out, STOP_FORWARD_METADATA, self.stop_forward_metadata)?;
-        append_attribute(out, CONTROL_TYPE, self.control)?;
-        append_attribute(out, HEALTH_CHECK, self.health_check)?;
-        append_attribute(out, CAPABILITIES, self.capabilities)?;
-        append_attribute(out, RESPONDER_PORT, self.responder_port)?;
-        append_attribute(out, TCP_SEQ_ACK, self.tcp_seq_ack)?;
-        append_attribute(out, DUPLICATE_SEQUENCE, self.duplicate_sequence)?;
-        append_attribute(out, SENDER_NAME, self.sender_name)?;
-        append_attribute(out, RECEIVER_NAME, self.receiver_name)?;
-        append_attribute(out, SEND_TIME, self.sent_us)?;
-        append_attribute(out, OBSERVED_SOURCE, self.observed_source)?;
-        append_attribute(out, ORIGINAL_TTL, self.ttl)?;
-        append_attribute(out, SENDER_ID, self.sender_id)?;
-        append_attribute(out, TIME_SINCE_RESTART, self.since_restart_ms)?;
-        append_attribute(out, PROBE_REQUEST, self.probe)?;
-        append_attribute(out, PROBE_REPLY, self.probe_reply)
+        append_attribute(out, TLV_SIGNING_KEY_ID, self.signing_key_id)?;
+        append_attribute(out, TLV_STOP_FORWARD_METADATA, self.stop_forward_metadata)?;
+        append_attribute(out, TLV_CONTROL_TYPE, self.control_type)?;
+        append_attribute(out, TLV_HEALTH_CHECK, self.health_check)?;
+        append_attribute(out, TLV_CAPABILITIES, self.capabilities)?;
+        append_attribute(out, TLV_RESPONDER_PORT, self.responder_port)?;
+        append_attribute(out, TLV_TCP_SEQ_ACK, self.tcp_seq_ack)?;
+        append_attribute(out, TLV_DUPLICATED_PACKET_SEQ, self.duplicated_packet_seq)?;
+        append_attribute(out, TLV_SENDER_NAME, self.sender_name)?;
+        append_attribute(out, TLV_RECEIVER_NAME, self.receiver_name)?;
+        append_attribute(out, TLV_SEND_TIME, self.sent_at_unix_us)?;
+        append_attribute(
+            out,
+            TLV_OBSERVED_RECEIVER_ENDPOINT,
+            self.observed_receiver_endpoint,
+        )?;
+        append_attribute(out, TLV_ORIGINAL_TTL, self.original_ttl)?;
+        append_attribute(out, TLV_SENDER_ID, self.sender_id)?;
+        append_attribute(out, TLV_TIME_SINCE_RESTART, self.since_restart_ms)?;
+        append_attribute(out, TLV_PATH_PROBE_REQUEST, self.path_probe_request)?;
+        append_attribute(out, TLV_PATH_PROBE_REPLY, self.path_probe_reply)
     }
 }
 
@@ -280,20 +286,20 @@ impl Value<'_> for TcpSeqAck {
 impl Value<'_> for SenderId {
     fn read(bytes: &[u8]) -> Option<Self> {
         Some(Self {
-            cluster: be32(bytes, 0)?,
+            cluster_id: be32(bytes, 0)?,
             node: byte_at(bytes, 4)?,
             incarnation: u64::read(bytes.get(5..)?)?,
         })
     }
 
     fn write(&self, out: &mut Vec<u8>) -> Option<()> {
-        self.cluster.write(out)?;
+        self.cluster_id.write(out)?;
         self.node.write(out)?;
         self.incarnation.write(out)
     }
 }
 
-impl Value<'_> for LinkTestProbe {
+impl Value<'_> for PathQualityProbe {
     fn read(bytes: &[u8]) -> Option<Self> {
         Some(Self {
             sequence: be32(bytes, 0)?,

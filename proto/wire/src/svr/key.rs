@@ -13,15 +13,15 @@ use super::MetadataError;
 use crate::auth::constant_time_eq;
 
 /// The length of the truncated HMAC at the end of a signed SVR packet, in bytes.
-pub const TAG_LEN: usize = 16;
+pub const HMAC_TAG_LEN: usize = 16;
 /// The length of the AES initialisation vector and block, in bytes.
 pub const IV_LEN: usize = 16;
 
 /// A two-second window of Unix time. It is signed but not sent, so a packet cannot be replayed a few seconds later.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct TimeWindow(u64);
+pub struct SignatureTimeWindow(u64);
 
-impl TimeWindow {
+impl SignatureTimeWindow {
     /// The window that contains `unix_ms`.
     pub const fn from_unix_ms(unix_ms: u64) -> Self {
         Self(unix_ms / 2_000)
@@ -63,18 +63,18 @@ impl MetadataKey {
     }
 
     /// Appends the HMAC tag over `payload` and, if given, `period`.
-    pub fn sign(&self, payload: &mut Vec<u8>, period: Option<TimeWindow>) {
-        let tag = finish_tag(self.hmac_context(payload), period);
+    pub fn sign(&self, payload: &mut Vec<u8>, period: Option<SignatureTimeWindow>) {
+        let tag = finish_hmac_tag(self.hmac_context(payload), period);
         payload.extend(tag);
     }
 
     /// Whether `payload` ends with a valid tag. If `period` is given, that window and its neighbours are accepted.
-    pub fn verify(&self, payload: &[u8], period: Option<TimeWindow>) -> bool {
-        let Some((body, sent)) = payload.split_last_chunk::<TAG_LEN>() else {
+    pub fn verify(&self, payload: &[u8], period: Option<SignatureTimeWindow>) -> bool {
+        let Some((body, sent)) = payload.split_last_chunk::<HMAC_TAG_LEN>() else {
             return false;
         };
         let digest = self.hmac_context(body);
-        let is_of = |period| constant_time_eq(&finish_tag(digest.clone(), period), sent);
+        let is_of = |period| constant_time_eq(&finish_hmac_tag(digest.clone(), period), sent);
         match period {
             Some(period) => period
                 .with_adjacent_windows()
@@ -134,8 +134,11 @@ impl fmt::Debug for MetadataKey {
     }
 }
 
-fn finish_tag(mut digest: hmac::Context, period: Option<TimeWindow>) -> [u8; TAG_LEN] {
-    if let Some(TimeWindow(period)) = period {
+fn finish_hmac_tag(
+    mut digest: hmac::Context,
+    period: Option<SignatureTimeWindow>,
+) -> [u8; HMAC_TAG_LEN] {
+    if let Some(SignatureTimeWindow(period)) = period {
         digest.update(&period.to_be_bytes());
     }
     crate::bytes::array_at(digest.sign().as_ref(), 0).unwrap_or_default()

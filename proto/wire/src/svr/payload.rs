@@ -14,7 +14,7 @@ use types::SvrRole;
 use crate::bytes::array_at;
 
 /// The first byte of an encrypted packet, which differs from the first byte of the metadata cookie.
-const PACKET_TYPE: u8 = 0xe1;
+const ENCRYPTED_PACKET_MARKER: u8 = 0xe1;
 const HEADER_LEN: usize = 24;
 /// The number of bytes that payload encryption adds to a UDP payload: header and authentication tag.
 pub const ENCRYPTION_OVERHEAD: usize = HEADER_LEN + 16;
@@ -26,9 +26,9 @@ pub type Salt = [u8; 12];
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct Header {
     /// The packet's sequence number under its key; below 2²⁴.
-    pub counter: u32,
+    pub packet_sequence: u32,
     /// The sender's Unix time in microseconds.
-    pub sent_us: u64,
+    pub sent_at_unix_us: u64,
     /// The random salt from which the packet's key is derived.
     pub salt: Salt,
 }
@@ -37,9 +37,9 @@ impl Header {
     /// Parses the header of an encrypted packet from a UDP payload, without authenticating it.
     pub fn read(sealed: &[u8]) -> Option<Self> {
         let [kind, a, b, c] = array_at(sealed, 0)?;
-        (kind == PACKET_TYPE && sealed.len() >= ENCRYPTION_OVERHEAD).then_some(Self {
-            counter: u32::from_be_bytes([0, a, b, c]),
-            sent_us: u64::from_be_bytes(array_at(sealed, 4)?),
+        (kind == ENCRYPTED_PACKET_MARKER && sealed.len() >= ENCRYPTION_OVERHEAD).then_some(Self {
+            packet_sequence: u32::from_be_bytes([0, a, b, c]),
+            sent_at_unix_us: u64::from_be_bytes(array_at(sealed, 4)?),
             salt: array_at(sealed, 12)?,
         })
     }
@@ -107,7 +107,7 @@ impl TrafficKey {
             return None;
         };
         out.clear();
-        out.extend([PACKET_TYPE, a, b, c]);
+        out.extend([ENCRYPTED_PACKET_MARKER, a, b, c]);
         out.extend(sent_us.to_be_bytes());
         out.extend(self.salt);
         out.extend_from_slice(packet);

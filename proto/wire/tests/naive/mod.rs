@@ -47,7 +47,7 @@ pub struct PacketSpec {
     pub ttl: u8,
     pub transport: Transport,
     /// The number of 4-byte IPv4 options or IPv6 extension headers.
-    pub extra_headers: usize,
+    pub option_or_extension_count: usize,
     pub data: Vec<u8>,
 }
 
@@ -174,7 +174,7 @@ impl PacketSpec {
             self.dst.ip,
             self.protocol(),
             self.ttl,
-            self.extra_headers,
+            self.option_or_extension_count,
             &self.l4_bytes(),
         )
     }
@@ -195,9 +195,9 @@ impl PacketSpec {
     /// The offset of the transport header in the frame.
     pub fn l4_offset(&self) -> usize {
         14 + if self.src.ip.is_ipv4() {
-            20 + self.extra_headers * 4
+            20 + self.option_or_extension_count * 4
         } else {
-            40 + self.extra_headers * 8
+            40 + self.option_or_extension_count * 8
         }
     }
 }
@@ -341,33 +341,39 @@ pub fn any_payload() -> impl Strategy<Value = Vec<u8>> {
     ]
 }
 
-pub fn any_spec_in_family(v6: bool) -> impl Strategy<Value = PacketSpec> {
-    let extra_headers = if v6 { 0..=4_usize } else { 0..=10_usize };
+pub fn any_packet_spec_in_family(v6: bool) -> impl Strategy<Value = PacketSpec> {
+    let option_or_extension_count = if v6 { 0..=4_usize } else { 0..=10_usize };
     (
         any_endpoint(v6),
         any_endpoint(v6),
         any::<u8>(),
         any_transport(),
-        extra_headers,
+        option_or_extension_count,
         any_payload(),
     )
         .prop_map(
-            |(src, dst, ttl, transport, extra_headers, data)| PacketSpec {
+            |(src, dst, ttl, transport, option_or_extension_count, data)| PacketSpec {
                 src,
                 dst,
                 ttl,
                 transport,
-                extra_headers,
+                option_or_extension_count,
                 data,
             },
         )
 }
 
-pub fn any_spec() -> impl Strategy<Value = PacketSpec> {
-    any::<bool>().prop_flat_map(any_spec_in_family)
+pub fn any_packet_spec() -> impl Strategy<Value = PacketSpec> {
+    any::<bool>().prop_flat_map(any_packet_spec_in_family)
 }
 
 /// Generates a test packet and two other endpoints of its address family.
-pub fn spec_and_endpoints() -> impl Strategy<Value = (PacketSpec, Endpoint, Endpoint)> {
-    any::<bool>().prop_flat_map(|v6| (any_spec_in_family(v6), any_endpoint(v6), any_endpoint(v6)))
+pub fn any_packet_and_nat_endpoints() -> impl Strategy<Value = (PacketSpec, Endpoint, Endpoint)> {
+    any::<bool>().prop_flat_map(|v6| {
+        (
+            any_packet_spec_in_family(v6),
+            any_endpoint(v6),
+            any_endpoint(v6),
+        )
+    })
 }

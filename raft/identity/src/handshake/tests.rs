@@ -12,7 +12,7 @@ use crate::{
 
 /// Issue time of the test certificates. rustls checks them against the real clock, so they need a long lifetime.
 const ISSUED_AT_UNIX_S: u64 = 1_700_000_000;
-const LONG_LIFETIME_SECS: u64 = 50 * 365 * 86_400;
+const LONG_CERT_LIFETIME_SECS: u64 = 50 * 365 * 86_400;
 
 fn label(text: &str) -> DnsLabel {
     DnsLabel::new(text).unwrap()
@@ -34,7 +34,7 @@ fn member_credentials(
     };
     let request = key.certificate_request(&subject).unwrap();
     let certificate = authority
-        .sign((&label(name), kind), &request, ISSUED_AT_UNIX_S, lifetime)
+        .issue_with_lifetime((&label(name), kind), &request, ISSUED_AT_UNIX_S, lifetime)
         .unwrap();
     let both = certificate.to_pem() + &key.to_pem();
     let ca = authority.certificate().to_pem();
@@ -101,8 +101,8 @@ fn transfer_tls_records(from: &mut Connection, to: &mut Connection) -> Result<()
 fn handshake_between_members_verifies_the_server_name() {
     let west = CertificateAuthority::generate(label("west"), ISSUED_AT_UNIX_S).unwrap();
     let (a, b) = (
-        node_credentials(&west, "a", LONG_LIFETIME_SECS),
-        node_credentials(&west, "b", LONG_LIFETIME_SECS),
+        node_credentials(&west, "a", LONG_CERT_LIFETIME_SECS),
+        node_credentials(&west, "b", LONG_CERT_LIFETIME_SECS),
     );
     let seen = run_handshake((a.client_config(), server_name_of("west", "b")), &b);
     assert_eq!(seen, Ok(Some(a.certificate().fingerprint())));
@@ -115,8 +115,8 @@ fn a_member_of_another_cluster_is_refused_even_with_the_same_names() {
     let west = CertificateAuthority::generate(label("west"), ISSUED_AT_UNIX_S).unwrap();
     let other_ca = CertificateAuthority::generate(label("west"), ISSUED_AT_UNIX_S).unwrap();
     let (a, b) = (
-        node_credentials(&west, "a", LONG_LIFETIME_SECS),
-        node_credentials(&other_ca, "b", LONG_LIFETIME_SECS),
+        node_credentials(&west, "a", LONG_CERT_LIFETIME_SECS),
+        node_credentials(&other_ca, "b", LONG_CERT_LIFETIME_SECS),
     );
     assert!(run_handshake((a.client_config(), server_name_of("west", "b")), &b).is_err());
     assert!(run_handshake((b.client_config(), server_name_of("west", "a")), &a).is_err());
@@ -126,7 +126,7 @@ fn a_member_of_another_cluster_is_refused_even_with_the_same_names() {
 fn expired_certificate_is_refused() {
     let west = CertificateAuthority::generate(label("west"), ISSUED_AT_UNIX_S).unwrap();
     let (a, old) = (
-        node_credentials(&west, "a", LONG_LIFETIME_SECS),
+        node_credentials(&west, "a", LONG_CERT_LIFETIME_SECS),
         node_credentials(&west, "b", 60),
     );
     let refused =
@@ -140,7 +140,7 @@ fn expired_certificate_is_refused() {
 #[test]
 fn joining_node_connects_without_a_client_certificate() {
     let west = CertificateAuthority::generate(label("west"), ISSUED_AT_UNIX_S).unwrap();
-    let a = node_credentials(&west, "a", LONG_LIFETIME_SECS);
+    let a = node_credentials(&west, "a", LONG_CERT_LIFETIME_SECS);
     let client = join_client_config(&join_token(&west)).unwrap();
     assert_eq!(run_handshake(client, &a), Ok(None));
 }
@@ -149,7 +149,7 @@ fn joining_node_connects_without_a_client_certificate() {
 fn joining_node_rejects_a_server_of_another_cluster() {
     let west = CertificateAuthority::generate(label("west"), ISSUED_AT_UNIX_S).unwrap();
     let other_ca = CertificateAuthority::generate(label("west"), ISSUED_AT_UNIX_S).unwrap();
-    let impostor = node_credentials(&other_ca, "a", LONG_LIFETIME_SECS);
+    let impostor = node_credentials(&other_ca, "a", LONG_CERT_LIFETIME_SECS);
     let client = join_client_config(&join_token(&west)).unwrap();
     let refused = run_handshake(client, &impostor).unwrap_err();
     assert!(
@@ -164,11 +164,11 @@ fn joining_node_rejects_a_server_of_another_cluster() {
         member: label("a"),
     };
     let forged = other_ca
-        .sign(
+        .issue_with_lifetime(
             (&label("a"), MemberKind::Node),
             &key.certificate_request(&subject).unwrap(),
             ISSUED_AT_UNIX_S,
-            LONG_LIFETIME_SECS,
+            LONG_CERT_LIFETIME_SECS,
         )
         .unwrap();
     let both = forged.to_pem() + &key.to_pem();
@@ -182,10 +182,10 @@ fn joining_node_rejects_a_server_of_another_cluster() {
 #[test]
 fn joining_node_rejects_a_witness_as_server() {
     let west = CertificateAuthority::generate(label("west"), ISSUED_AT_UNIX_S).unwrap();
-    let witness = member_credentials((&west, MemberKind::Witness), "w", LONG_LIFETIME_SECS);
+    let witness = member_credentials((&west, MemberKind::Witness), "w", LONG_CERT_LIFETIME_SECS);
     let client = join_client_config(&join_token(&west)).unwrap();
     let refused = run_handshake(client, &witness).unwrap_err();
     assert!(refused.contains("not valid for name"), "{refused}");
-    let a = node_credentials(&west, "a", LONG_LIFETIME_SECS);
+    let a = node_credentials(&west, "a", LONG_CERT_LIFETIME_SECS);
     assert!(run_handshake((a.client_config(), server_name_of("west", "w")), &witness).is_ok());
 }

@@ -11,11 +11,11 @@ use crate::network::requests::ProposeReply;
 
 /// The number of configuration commits that no other node has, if their total size has reached the limit; otherwise
 /// `None`.
-fn unreplicated_commit_count_if_at_limit<G: Group>(running: &RaftInstance<G>) -> Option<u64> {
+fn unreplicated_config_count_if_at_limit<G: Group>(running: &RaftInstance<G>) -> Option<u64> {
     let limit = running.local.limits.max_unreplicated_config_bytes;
     running.log.unreplicated_commit_count_if_over_limit(limit)?;
     // The recorded replication index may be stale: refresh it and check again.
-    running.update_replicated_index();
+    running.record_index_stored_by_peer();
     running.log.unreplicated_commit_count_if_over_limit(limit)
 }
 
@@ -25,23 +25,23 @@ pub(crate) async fn propose_locally<G: Group>(
     command: G::Command,
 ) -> ProposeReply<G::Outcome> {
     let local = &running.local;
-    let Some(_entered) = running.proposal_gate.enter() else {
+    let Some(_entered) = running.proposal_gate.try_enter() else {
         return ProposeReply::Frozen;
     };
     // Reject a late request for a new state generation from a node that was isolated: the group is healthy.
-    if G::ends_state_generation(&command) && local.state_group_healthy.load(Ordering::Relaxed) {
+    if G::restarts_state_group_log(&command) && local.state_group_healthy.load(Ordering::Relaxed) {
         return ProposeReply::Frozen;
     }
-    if G::config_size(&command).is_some()
+    if G::config_text_bytes(&command).is_some()
         && running.raft.is_leader()
-        && let Some(count) = unreplicated_commit_count_if_at_limit(running)
+        && let Some(count) = unreplicated_config_count_if_at_limit(running)
     {
-        return ProposeReply::Done(G::history_full_outcome(count));
+        return ProposeReply::Done(G::too_many_unreplicated_configs_outcome(count));
     }
-    if let Some(key) = G::commit_key(&command)
+    if let Some(key) = G::commit_trace_key(&command)
         && let Some(context) = TraceContext::current()
     {
-        local.traces.insert(key, context);
+        local.commit_traces.insert(key, context);
     }
     running.leave_idle_mode().await;
     match running.raft.client_write(command).await {

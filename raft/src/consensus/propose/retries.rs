@@ -4,13 +4,14 @@ use std::collections::BTreeSet;
 
 use crate::group::Group;
 
-/// The group generations in which an attempt to propose a command got no reply, so that a leader may have received it.
+/// The generations (successive Raft logs of a group) in which an attempt to propose a command got no reply. A leader
+/// may have received those attempts.
 #[derive(Default)]
-pub(super) struct UnansweredAttempts(pub(super) BTreeSet<u64>);
+pub(super) struct GenerationsWithUnansweredAttempt(pub(super) BTreeSet<u64>);
 
 /// What the outcome of the last attempt proves about earlier attempts of the same proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum OutcomeCertainty {
+pub(super) enum RetryOutcomeFinality {
     /// The outcome of the last attempt holds for all attempts of the proposal.
     Final,
     /// The last attempt's outcome holds for this generation's log only. Another node may still hold an earlier attempt
@@ -20,29 +21,30 @@ pub(super) enum OutcomeCertainty {
     Inconclusive,
 }
 
-impl UnansweredAttempts {
+impl GenerationsWithUnansweredAttempt {
     pub(super) fn has_any(&self) -> bool {
         !self.0.is_empty()
     }
 
     /// Determines what `outcome`, returned by a leader in `generation`, proves about all attempts of `command`.
     ///
-    /// A generation has one log. In it, an earlier attempt was applied before this one, follows it without effect, or
-    /// is absent. Another generation may have committed that attempt.
-    pub(super) fn outcome_certainty<G: Group>(
+    /// Each generation has its own Raft log. Within the same log, an earlier attempt was either applied before this
+    /// one, comes after it and has no effect, or was never appended. An attempt sent to another generation may have
+    /// been committed there.
+    pub(super) fn retry_outcome_finality<G: Group>(
         &self,
         generation: u64,
         command: &G::Command,
         outcome: &G::Outcome,
-    ) -> OutcomeCertainty {
-        if !self.has_any() || G::is_conclusive(outcome) {
-            return OutcomeCertainty::Final;
+    ) -> RetryOutcomeFinality {
+        if !self.has_any() || G::is_valid_after_earlier_attempt(outcome) {
+            return RetryOutcomeFinality::Final;
         }
         let is_same_generation = self.0.iter().all(|other| *other == generation);
         if is_same_generation && G::is_conclusive_in_same_log(command, outcome) {
-            OutcomeCertainty::FinalInThisLog
+            RetryOutcomeFinality::FinalInThisLog
         } else {
-            OutcomeCertainty::Inconclusive
+            RetryOutcomeFinality::Inconclusive
         }
     }
 }
@@ -57,11 +59,11 @@ mod tests {
 
     /// The certainty of a "stale" rejection of a commit based on revision 5, with unanswered attempts in the
     /// generations `attempted_in`. The rejecting leader has generation 7, and revisions `oldest` to `current`.
-    fn certainty_of_stale_base_rejection(
+    fn finality_of_config_stale_reply(
         attempted_in: &[u64],
         current: u64,
         oldest: u64,
-    ) -> OutcomeCertainty {
+    ) -> RetryOutcomeFinality {
         let command = ControlCommand::SetConfig {
             base: Revision(5),
             text: String::new(),
@@ -72,46 +74,46 @@ mod tests {
             current: Revision(current),
             oldest: Revision(oldest),
         };
-        UnansweredAttempts(attempted_in.iter().copied().collect())
-            .outcome_certainty::<ControlGroup>(7, &command, &outcome)
+        GenerationsWithUnansweredAttempt(attempted_in.iter().copied().collect())
+            .retry_outcome_finality::<ControlGroup>(7, &command, &outcome)
     }
 
     #[test]
-    fn stale_base_rejection_is_final_only_if_all_retries_went_to_one_raft_log() {
+    fn retried_commit_rejected_as_stale_has_surely_failed_only_if_all_tries_used_one_raft_log() {
         assert_eq!(
-            certainty_of_stale_base_rejection(&[], 6, 1),
-            OutcomeCertainty::Final,
+            finality_of_config_stale_reply(&[], 6, 1),
+            RetryOutcomeFinality::Final,
             "there was only one attempt"
         );
         assert_eq!(
-            certainty_of_stale_base_rejection(&[7], 6, 1),
-            OutcomeCertainty::FinalInThisLog
+            finality_of_config_stale_reply(&[7], 6, 1),
+            RetryOutcomeFinality::FinalInThisLog
         );
         assert_eq!(
-            certainty_of_stale_base_rejection(&[7, 7], 60, 6),
-            OutcomeCertainty::FinalInThisLog
+            finality_of_config_stale_reply(&[7, 7], 60, 6),
+            RetryOutcomeFinality::FinalInThisLog
         );
         assert_eq!(
-            certainty_of_stale_base_rejection(&[6], 6, 1),
-            OutcomeCertainty::Inconclusive
+            finality_of_config_stale_reply(&[6], 6, 1),
+            RetryOutcomeFinality::Inconclusive
         );
         assert_eq!(
-            certainty_of_stale_base_rejection(&[6, 7], 6, 1),
-            OutcomeCertainty::Inconclusive
+            finality_of_config_stale_reply(&[6, 7], 6, 1),
+            RetryOutcomeFinality::Inconclusive
         );
     }
 
     #[test]
-    fn stale_base_rejection_is_uncertain_if_the_history_lacks_the_next_revision() {
+    fn retried_commit_rejected_as_stale_may_have_applied_if_history_lacks_its_revision() {
         assert_eq!(
-            certainty_of_stale_base_rejection(&[7], 60, 7),
-            OutcomeCertainty::Inconclusive,
+            finality_of_config_stale_reply(&[7], 60, 7),
+            RetryOutcomeFinality::Inconclusive,
             "revision 6 was forgotten"
         );
         for current in [0, 4, 5] {
             assert_eq!(
-                certainty_of_stale_base_rejection(&[7], current, 0),
-                OutcomeCertainty::Inconclusive,
+                finality_of_config_stale_reply(&[7], current, 0),
+                RetryOutcomeFinality::Inconclusive,
                 "{current}"
             );
         }

@@ -6,12 +6,12 @@ use std::convert::Infallible;
 use rand::{Rng, TryRng};
 
 thread_local! {
-    static SEED: Cell<Option<u64>> = const { Cell::new(None) };
+    static THREAD_RNG_SEED: Cell<Option<u64>> = const { Cell::new(None) };
 }
 
 /// Seeds openraft's random numbers on this thread; `None` restores the system generator. Only simulations call this.
 pub fn set_thread_seed(seed: Option<u64>) {
-    SEED.set(seed);
+    THREAD_RNG_SEED.set(seed);
 }
 
 /// A random number generator that uses this thread's seed if set, and the system generator otherwise.
@@ -28,11 +28,11 @@ impl TryRng for ThreadRng {
     }
 
     fn try_next_u64(&mut self) -> Result<u64, Infallible> {
-        let Some(state) = SEED.get() else {
+        let Some(state) = THREAD_RNG_SEED.get() else {
             return Ok(rand::rng().next_u64());
         };
         let (next, drawn) = split_mix64_step(state);
-        SEED.set(Some(next));
+        THREAD_RNG_SEED.set(Some(next));
         Ok(drawn)
     }
 

@@ -17,7 +17,6 @@ use tokio::sync::{Notify, watch as channel};
 /// openraft's `Watch` implementation for a channel that wakes its receivers in FIFO order.
 pub(crate) struct FifoWatch;
 
-/// The sending half of the watch channel. Clones share one writer.
 pub(crate) struct Sender<T>(Arc<SharedSender<T>>);
 
 impl<T> Clone for Sender<T> {

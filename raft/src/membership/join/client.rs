@@ -17,7 +17,7 @@ use crate::protocol::version;
 /// The timeout of one join request, for which the receiving node commits two entries.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// The number of passes over the token's addresses while no node is reachable or has a quorum.
-const MAX_JOIN_ROUNDS: u32 = 3;
+const MAX_JOIN_TRIES_PER_ADDRESS: u32 = 3;
 
 /// The identity, credentials and cluster settings that a machine receives when it joins.
 #[derive(Debug)]
@@ -37,7 +37,7 @@ pub struct JoinResult {
     /// The timer settings to write to the new member's `node.toml`.
     pub timers: TimerSettings,
     /// The new member's certificate and private key, in PEM.
-    pub identity_pem: String,
+    pub certificate_and_key_pem: String,
     /// The CA certificate, in PEM.
     pub ca_certificate_pem: String,
     /// The CA's private key, in PEM; `None` for a witness.
@@ -115,7 +115,7 @@ async fn try_all_addresses(
     join_request: &JoinRequest,
 ) -> Result<JoinReply, JoinError> {
     let mut tried = Vec::new();
-    for _ in 0..MAX_JOIN_ROUNDS {
+    for _ in 0..MAX_JOIN_TRIES_PER_ADDRESS {
         tried.clear();
         for address in &token.addresses {
             let client = join_client_config(token).map_err(JoinError::Tls)?;
@@ -154,8 +154,8 @@ fn validate_reply(
         return Err("the certificate is for another name".to_owned());
     }
     let ca_certificate_pem = certificate(&reply.authority)?.to_pem();
-    let identity_pem = own.to_pem() + &key.to_pem();
-    let pem = identity_pem.as_bytes();
+    let certificate_and_key_pem = own.to_pem() + &key.to_pem();
+    let pem = certificate_and_key_pem.as_bytes();
     Credentials::from_pem(ca_certificate_pem.as_bytes(), pem, pem)
         .map_err(|error| error.to_string())?;
     let given = |text: String| (!text.is_empty()).then_some(text);
@@ -169,10 +169,10 @@ fn validate_reply(
         members: members.collect::<Result<_, _>>()?,
         membership_version: version.map_err(|_| "it has no membership version")?,
         timers: TimerSettings {
-            rtt_ms: reply.rtt_ms,
+            max_member_rtt_ms: reply.rtt_ms,
             election_timeout_ms: reply.election_timeout_ms,
         },
-        identity_pem,
+        certificate_and_key_pem,
         ca_certificate_pem,
         ca_key_pem: given(reply.authority_key),
         heartbeat_key: given(reply.heartbeat_key),

@@ -22,25 +22,25 @@ use types::{Fingerprint, MemberKind, Name, NodeId};
 use super::validate::ValidatedJoin;
 use crate::error::root_cause;
 use crate::handle::ControlGroupHandle;
-use crate::membership::signer::Signer;
+use crate::membership::signer::CaAndJoinSettings;
 use crate::membership::update::propose_members_command;
 use crate::network::grpc::tls::certificate_record;
 use crate::plan::{JoinApplicant, Member, TimerSettings};
 use crate::protocol::codec::{invalid_request_error, refused_request_error};
 use crate::protocol::transport::RpcFailure;
-use heartbeat_key::HeartbeatKey;
+use heartbeat_key::HeartbeatKeyFile;
 
 /// The time to wait for a newly started node to appear in the committed member list.
-const MEMBER_LIST_TIMEOUT: Duration = Duration::from_secs(5);
+const APPEAR_IN_MEMBER_LIST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time to wait for a committed change to be applied locally.
-const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
+const LOCAL_APPLY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Admits new members, and issues and renews member certificates.
 pub struct CertificateIssuer {
     control: ControlGroupHandle,
-    signer: Signer,
+    signer: CaAndJoinSettings,
     rejected_joins: AtomicU64,
-    heartbeat_key: HeartbeatKey,
+    heartbeat_key: HeartbeatKeyFile,
 }
 
 impl fmt::Debug for CertificateIssuer {
@@ -50,10 +50,10 @@ impl fmt::Debug for CertificateIssuer {
 }
 
 impl CertificateIssuer {
-    pub(crate) fn new(control: ControlGroupHandle, signer: Signer) -> Self {
+    pub(crate) fn new(control: ControlGroupHandle, signer: CaAndJoinSettings) -> Self {
         Self {
             control,
-            heartbeat_key: HeartbeatKey::new(signer.heartbeat_key_file.clone()),
+            heartbeat_key: HeartbeatKeyFile::new(signer.heartbeat_key_file.clone()),
             signer,
             rejected_joins: AtomicU64::new(0),
         }
@@ -66,12 +66,12 @@ impl CertificateIssuer {
         authority: CertificateAuthority,
         router_name: Name,
     ) -> Self {
-        let signer = Signer {
+        let signer = CaAndJoinSettings {
             authority,
             router_name,
             heartbeat_key_file: None,
-            check_applicant: |_| Ok(()),
-            timers: TimerSettings::default(),
+            check_joining_member: |_| Ok(()),
+            raft_timers: TimerSettings::default(),
         };
         Self::new(control.clone(), signer)
     }
@@ -84,9 +84,9 @@ impl CertificateIssuer {
     /// node ID.
     pub(crate) async fn wait_until_in_member_list(&self) -> Result<(), RpcFailure> {
         let local_id = self.control.local.member.id;
-        let mut committed = self.control.watch();
+        let mut committed = self.control.watch_committed_state();
         let listed = committed.wait_for(|state| state.members().get(local_id).is_some());
-        match tokio::time::timeout(MEMBER_LIST_TIMEOUT, listed).await {
+        match tokio::time::timeout(APPEAR_IN_MEMBER_LIST_TIMEOUT, listed).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(_)) | Err(_) => Err(RpcFailure::TimedOut(
                 "this node is not in the member list yet: retry when 'tandem show cluster' \
@@ -97,27 +97,31 @@ impl CertificateIssuer {
     }
 
     /// Handles a join request: redeems its token, and returns the new member's certificate and settings.
-    pub async fn join(&self, request: JoinRequest) -> Result<JoinReply, RpcFailure> {
-        let reply = self.admit(request).await;
+    pub async fn handle_join_request(&self, request: JoinRequest) -> Result<JoinReply, RpcFailure> {
+        let reply = self.validate_and_admit_member(request).await;
         if let Err(failure) = &reply {
             self.record_rejection(failure);
         }
         reply
     }
 
-    async fn admit(&self, request: JoinRequest) -> Result<JoinReply, RpcFailure> {
+    async fn validate_and_admit_member(
+        &self,
+        request: JoinRequest,
+    ) -> Result<JoinReply, RpcFailure> {
         let (local, protocol) = (&self.control.local, request.protocol);
         let validated = ValidatedJoin::validate(&local.cluster_id, request)?;
         local.check_protocol(protocol)?;
         self.wait_until_in_member_list().await?;
         let (token, joiner) = (validated.token_hash, validated.joiner);
         let kind = self.check_token(token, &joiner).await?;
-        self.check_configuration(&validated.name, kind)?;
+        self.check_config_allows_member(&validated.name, kind)?;
         if kind == MemberKind::Node {
             // Fail before the token is consumed if the key is unavailable.
             self.heartbeat_key.read(&self.control.local.member.name)?;
         }
-        let certificate = self.sign_certificate((&validated.name, kind), &validated.request)?;
+        let certificate =
+            self.sign_certificate((&validated.name, kind), &validated.certificate_request)?;
         let before = self.control.state();
         let (kind, id, mode) = self.redeem_token(token, &joiner).await?;
         // On a retry, keep the certificate issued earlier. It may have left the list if the member was replaced
@@ -130,20 +134,21 @@ impl CertificateIssuer {
             name: joiner.name,
             kind,
             addresses: joiner.addresses,
-            certificates: certificate_list(&certificate, earlier),
-            software: validated.software,
+            certificates: new_and_old_certificate_records(&certificate, earlier),
+            software: validated.software_version,
             joined_unix_s: self.now_unix_s(),
             membership_state: MembershipState::Member,
         };
         self.commit_member(record, mode).await?;
         // Rotate the key only after the commit; until then the previous peer may remain a member.
-        let heartbeat_key = self.heartbeat_key_for((id, kind), token)?;
+        let heartbeat_key = self.heartbeat_key_for_joiner((id, kind), token)?;
         tracing::info!(node = %id, name = %validated.name, %kind, "member joined the cluster");
         Ok(self.join_reply((id, kind), &certificate, heartbeat_key))
     }
 
-    /// The heartbeat key for a joining member: empty for a witness, and newly generated if this is the only other node.
-    fn heartbeat_key_for(
+    /// The heartbeat key to send to a joining member; empty for a witness. For a node, a new key is generated if the
+    /// cluster has no node other than the local and the joining one.
+    fn heartbeat_key_for_joiner(
         &self,
         (id, kind): (NodeId, MemberKind),
         token: Fingerprint,
@@ -151,7 +156,7 @@ impl CertificateIssuer {
         let local_name = &self.control.local.member.name;
         match kind {
             MemberKind::Witness => Ok(String::new()),
-            MemberKind::Node if self.is_only_node_besides(id) => {
+            MemberKind::Node if self.is_self_the_only_node_besides(id) => {
                 self.heartbeat_key.rotate(local_name, token)
             }
             MemberKind::Node => self.heartbeat_key.read(local_name),
@@ -159,7 +164,7 @@ impl CertificateIssuer {
     }
 
     /// Whether this node is the only one, apart from `id`, that is not being removed.
-    fn is_only_node_besides(&self, id: NodeId) -> bool {
+    fn is_self_the_only_node_besides(&self, id: NodeId) -> bool {
         let local_id = self.control.local.member.id;
         let state = self.control.state();
         let stays = |record: &&MemberRecord| {
@@ -171,7 +176,7 @@ impl CertificateIssuer {
     }
 
     /// Waits until this node has written a new heartbeat key. Cancel safe; supports one waiter.
-    pub(crate) async fn heartbeat_key_rotated(&self) {
+    pub(crate) async fn wait_for_heartbeat_key_rotation(&self) {
         self.heartbeat_key.wait_for_rotation().await;
     }
 
@@ -185,7 +190,7 @@ impl CertificateIssuer {
     }
 
     /// Issues a new certificate for the member `id`, which authenticated with the certificate `presented`.
-    pub async fn renew(
+    pub async fn handle_renewal_request(
         &self,
         (id, presented): (NodeId, Option<CertificateRecord>),
         renewal: RenewRequest,
@@ -211,8 +216,9 @@ impl CertificateIssuer {
         })
     }
 
-    /// Signs a certificate for a member, and commits it to the member list together with the one that is `ports_in_use`. Each
-    /// retry after a lost reply adds a certificate, so the one in use is listed again to prevent its eviction.
+    /// Signs a certificate for a member, and commits it to the member list together with `in_use`, the certificate that
+    /// the member currently presents. Each retry after a lost reply adds a certificate, so the one in use is listed
+    /// again to prevent its eviction.
     pub(crate) async fn issue_certificate(
         &self,
         (id, in_use): (NodeId, Option<CertificateRecord>),
@@ -226,7 +232,7 @@ impl CertificateIssuer {
             .map_err(|error| refused_request_error(error.to_string()))?;
         let certificate = self.sign_certificate((&name, record.kind), request)?;
         let in_use = in_use.filter(|presented| state.members().accepts_certificate(id, *presented));
-        record.certificates = certificate_list(&certificate, in_use);
+        record.certificates = new_and_old_certificate_records(&certificate, in_use);
         self.commit_member(record, CertificateUpdate::Add).await?;
         Ok(certificate)
     }
@@ -237,12 +243,17 @@ impl CertificateIssuer {
         request: &CertificateRequest,
     ) -> Result<Certificate, RpcFailure> {
         let local = &self.control.local;
-        local.check_clocks().map_err(refused_request_error)?;
+        local
+            .check_member_clock_skew()
+            .map_err(refused_request_error)?;
         let (now, lifetime) = (
             self.now_unix_s(),
-            CertificateAuthority::MEMBER_LIFETIME_SECS,
+            CertificateAuthority::MEMBER_CERT_LIFETIME_SECS,
         );
-        let signed = self.signer.authority.sign(member, request, now, lifetime);
+        let signed = self
+            .signer
+            .authority
+            .issue_with_lifetime(member, request, now, lifetime);
         signed.map_err(|error| invalid_request_error(root_cause(&error).to_string()))
     }
 
@@ -258,10 +269,10 @@ impl CertificateIssuer {
         hash: Fingerprint,
         joiner: &JoiningMember,
     ) -> Result<MemberKind, RpcFailure> {
-        let mut committed = self.control.watch();
+        let mut committed = self.control.watch_committed_state();
         let verdict = |state: &ControlState| {
             let now = self.now_unix_s();
-            state.members().check_redemption(hash, joiner, now)
+            state.members().check_token_redemption(hash, joiner, now)
         };
         // Of the refusals, only a used or expired token is permanent.
         let settled = committed.wait_for(|state| match verdict(state) {
@@ -273,7 +284,7 @@ impl CertificateIssuer {
         });
         // A timeout is not an error. Release the borrowed state before reading it again: a second borrow could deadlock
         // with a pending update.
-        drop(tokio::time::timeout(APPLY_TIMEOUT, settled).await);
+        drop(tokio::time::timeout(LOCAL_APPLY_TIMEOUT, settled).await);
         let state = self.control.state();
         let id = verdict(&state).map_err(|refusal| refused_request_error(refusal.to_string()))?;
         let record = state.members().get(id);
@@ -291,15 +302,19 @@ impl CertificateIssuer {
 
     /// Checks that the running configuration allows the joining member. A member that cannot run would still count as a
     /// voter, and could cost the quorum.
-    fn check_configuration(&self, name: &DnsLabel, kind: MemberKind) -> Result<(), RpcFailure> {
+    fn check_config_allows_member(
+        &self,
+        name: &DnsLabel,
+        kind: MemberKind,
+    ) -> Result<(), RpcFailure> {
         let state = self.control.state();
         let applicant = JoinApplicant {
             name: name.as_str(),
             kind,
             router: self.signer.router_name.as_str(),
-            configuration: state.config().map(|config| config.text.as_str()),
+            running_config_text: state.config().map(|config| config.text.as_str()),
         };
-        (self.signer.check_applicant)(&applicant).map_err(refused_request_error)
+        (self.signer.check_joining_member)(&applicant).map_err(refused_request_error)
     }
 
     async fn redeem_token(
@@ -343,12 +358,12 @@ impl CertificateIssuer {
         if outcome != MembersOutcome::MemberStored {
             return Err(refused_request_error(outcome.to_string()));
         }
-        let mut committed = self.control.watch();
+        let mut committed = self.control.watch_committed_state();
         let arrived = committed.wait_for(|state| {
             let record = state.members().get(id);
             record.is_some_and(|record| record.certificates.first().copied() == newest)
         });
-        match tokio::time::timeout(APPLY_TIMEOUT, arrived).await {
+        match tokio::time::timeout(LOCAL_APPLY_TIMEOUT, arrived).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(_)) | Err(_) => Err(RpcFailure::TimedOut(
                 "the change is committed but not yet applied on this node: retry".to_owned(),
@@ -379,13 +394,16 @@ impl CertificateIssuer {
             heartbeat_key,
             members: view.members().iter().map(to_joined_member).collect(),
             edition: view.version().to_string(),
-            rtt_ms: signer.timers.rtt_ms,
-            election_timeout_ms: signer.timers.election_timeout_ms,
+            rtt_ms: signer.raft_timers.max_member_rtt_ms,
+            election_timeout_ms: signer.raft_timers.election_timeout_ms,
         }
     }
 }
 
-fn certificate_list(new: &Certificate, old: Option<CertificateRecord>) -> Vec<CertificateRecord> {
+fn new_and_old_certificate_records(
+    new: &Certificate,
+    old: Option<CertificateRecord>,
+) -> Vec<CertificateRecord> {
     once(certificate_record(new)).chain(old).collect()
 }
 

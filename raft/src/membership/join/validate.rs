@@ -9,20 +9,20 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use identity::{CertificateRequest, DnsLabel, LabelError, Secret, fingerprint};
 use proto::raft::JoinRequest;
 use raft_state::JoiningMember;
-use types::{Fingerprint, MAX_MEMBER_ADDRESSES};
+use types::{Fingerprint, MAX_ADDRESSES_PER_MEMBER};
 
 use crate::protocol::transport::RpcFailure;
 use crate::protocol::version;
 use crate::protocol::version::ProtocolTooOld;
 
 /// The length limit of a socket address in text form. It covers an IPv6 address with scope and port.
-const MAX_ADDRESS_LEN: usize = 80;
+const MAX_ADDRESS_TEXT_LEN: usize = 80;
 /// The length limit of a member name, which is one DNS label.
 const MAX_NAME_LEN: usize = 63;
 /// The length limit of a software version such as "1.2.3-rc.4+build".
 const MAX_SOFTWARE_VERSION_LEN: usize = 64;
 /// The maximum number of characters of untrusted input that are echoed in an error or log message.
-const MAX_ECHOED_CHARS: usize = 40;
+const MAX_INPUT_CHARS_IN_ERROR: usize = 40;
 
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 pub(crate) enum InvalidJoin {
@@ -36,7 +36,7 @@ pub(crate) enum InvalidJoin {
     InvalidName(#[from] LabelError),
     #[error("the secret has an invalid length of {0} bytes")]
     BadSecretLength(usize),
-    #[error("a member has 1 to {MAX_MEMBER_ADDRESSES} addresses, not {0}")]
+    #[error("a member has 1 to {MAX_ADDRESSES_PER_MEMBER} addresses, not {0}")]
     BadAddressCount(usize),
     #[error("{0} is not an address and port")]
     NotAnAddress(String),
@@ -67,9 +67,9 @@ impl From<InvalidJoin> for RpcFailure {
 }
 
 /// Truncates untrusted `text`, and escapes it to one printable line.
-fn escape(text: &str) -> String {
+fn truncate_and_escape(text: &str) -> String {
     let mut characters = text.chars();
-    let begin: String = characters.by_ref().take(MAX_ECHOED_CHARS).collect();
+    let begin: String = characters.by_ref().take(MAX_INPUT_CHARS_IN_ERROR).collect();
     let is_cut = characters.next().is_some();
     let more = if is_cut { "…" } else { "" };
     format!("{begin:?}{more}")
@@ -78,25 +78,23 @@ fn escape(text: &str) -> String {
 /// A join request whose fields are all well-formed.
 #[derive(Debug)]
 pub(crate) struct ValidatedJoin {
-    /// The hash of the token's secret.
     pub(crate) token_hash: Fingerprint,
     pub(crate) name: DnsLabel,
     pub(crate) joiner: JoiningMember,
     /// The certificate signing request. The CA verifies its signature later.
-    pub(crate) request: CertificateRequest,
-    pub(crate) software: String,
+    pub(crate) certificate_request: CertificateRequest,
+    pub(crate) software_version: String,
 }
 
 impl ValidatedJoin {
-    /// Validates a join request received by a member of `cluster`.
     pub(crate) fn validate(cluster: &str, request: JoinRequest) -> Result<Self, InvalidJoin> {
         if request.cluster_id != cluster {
             return Err(InvalidJoin::OtherCluster {
                 local: cluster.to_owned(),
-                requested: escape(&request.cluster_id),
+                requested: truncate_and_escape(&request.cluster_id),
             });
         }
-        version::check_protocol_version(request.protocol, types::ClusterVersion::OLDEST)?;
+        version::check_protocol_version(request.protocol, types::ClusterVersion::OLDEST_SUPPORTED)?;
         if request.name.len() > MAX_NAME_LEN {
             return Err(InvalidJoin::NameTooLong(request.name.len()));
         }
@@ -106,7 +104,9 @@ impl ValidatedJoin {
         let addresses = parse_addresses(&request.addresses)?;
         let printable = |text: &str| text.chars().all(|character| character.is_ascii_graphic());
         if request.software.len() > MAX_SOFTWARE_VERSION_LEN || !printable(&request.software) {
-            return Err(InvalidJoin::BadSoftwareVersion(escape(&request.software)));
+            return Err(InvalidJoin::BadSoftwareVersion(truncate_and_escape(
+                &request.software,
+            )));
         }
         let certificate_request = CertificateRequest {
             public_key: request.public_key.to_vec(),
@@ -120,24 +120,24 @@ impl ValidatedJoin {
                 addresses,
             },
             name,
-            request: certificate_request,
-            software: request.software,
+            certificate_request,
+            software_version: request.software,
         })
     }
 }
 
 fn parse_addresses(texts: &[String]) -> Result<Vec<SocketAddr>, InvalidJoin> {
-    if !(1..=MAX_MEMBER_ADDRESSES).contains(&texts.len()) {
+    if !(1..=MAX_ADDRESSES_PER_MEMBER).contains(&texts.len()) {
         return Err(InvalidJoin::BadAddressCount(texts.len()));
     }
     let mut known = BTreeSet::new();
     texts
         .iter()
         .map(|text| {
-            let parsed = (text.len() <= MAX_ADDRESS_LEN).then(|| text.parse::<SocketAddr>());
+            let parsed = (text.len() <= MAX_ADDRESS_TEXT_LEN).then(|| text.parse::<SocketAddr>());
             let address = parsed
                 .and_then(Result::ok)
-                .ok_or_else(|| InvalidJoin::NotAnAddress(escape(text)))?;
+                .ok_or_else(|| InvalidJoin::NotAnAddress(truncate_and_escape(text)))?;
             check_address(address).map_err(|why| InvalidJoin::UnusableAddress(address, why))?;
             if !known.insert(address) {
                 return Err(InvalidJoin::DuplicateAddress(address));

@@ -29,10 +29,10 @@ pub(super) const PING_TIMEOUT: Duration = Duration::from_millis(300);
 const PING_INTERVAL: Duration = Duration::from_millis(100);
 /// The HTTP/2 ping interval to or from a witness, which forwarding does not depend on. Also the maximum extra delay of
 /// all pings while the Raft groups are idle.
-const SLOW_PING_INTERVAL: Duration = Duration::from_secs(2);
+const WITNESS_OR_IDLE_PING_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The placeholder URI scheme and authority of every gRPC request between members. The receiver ignores them.
-pub(super) fn placeholder_origin() -> Uri {
+pub(super) fn placeholder_origin_uri() -> Uri {
     Uri::from_static("http://member")
 }
 
@@ -48,14 +48,14 @@ impl Channel {
         stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
     ) -> Result<Self, hyper::Error> {
         let interval = if local.is_witness() || member.kind == MemberKind::Witness {
-            SLOW_PING_INTERVAL
+            WITNESS_OR_IDLE_PING_INTERVAL
         } else {
             PING_INTERVAL
         };
         let handshake = Builder::new(TokioExecutor::new())
             .timer(PingTimer(Arc::clone(local)))
             .keep_alive_interval(interval)
-            .keep_alive_timeout(PING_TIMEOUT + 2 * local.timing.rtt)
+            .keep_alive_timeout(PING_TIMEOUT + 2 * local.timing.max_member_rtt)
             .keep_alive_while_idle(true)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
@@ -85,15 +85,18 @@ impl tower::Service<Request<Body>> for Channel {
     }
 }
 
-/// The timer for hyper's HTTP/2 pings. While both Raft groups are idle, it fires up to `SLOW_PING_INTERVAL` late.
+/// The timer for hyper's HTTP/2 pings. While both Raft groups are idle, it fires up to `WITNESS_OR_IDLE_PING_INTERVAL` late.
 struct PingTimer(Arc<LocalState>);
 
 impl PingTimer {
-    fn extend_while_idle(&self, sleep: tokio::time::Sleep) -> Pin<Box<dyn Sleep>> {
+    fn prolong_sleep_while_raft_idle(&self, sleep: tokio::time::Sleep) -> Pin<Box<dyn Sleep>> {
         let local = Arc::clone(&self.0);
         let delayed = async move {
             sleep.await;
-            local.quiet_mode.wait_while_idle(SLOW_PING_INTERVAL).await;
+            local
+                .idle_mode
+                .wait_while_idle(WITNESS_OR_IDLE_PING_INTERVAL)
+                .await;
         };
         Box::pin(PingSleep(Mutex::new(Some(delayed.boxed()))))
     }
@@ -105,11 +108,11 @@ impl Timer for PingTimer {
     }
 
     fn sleep(&self, duration: Duration) -> Pin<Box<dyn Sleep>> {
-        self.extend_while_idle(tokio::time::sleep(duration))
+        self.prolong_sleep_while_raft_idle(tokio::time::sleep(duration))
     }
 
     fn sleep_until(&self, deadline: Instant) -> Pin<Box<dyn Sleep>> {
-        self.extend_while_idle(tokio::time::sleep_until(deadline.into()))
+        self.prolong_sleep_while_raft_idle(tokio::time::sleep_until(deadline.into()))
     }
 }
 
@@ -155,12 +158,14 @@ mod tests {
         sleep(PING_INTERVAL + PING_TIMEOUT + margin).await;
         assert!(channel.is_closed());
 
-        local.quiet_mode.extend(GroupName::Control);
-        local.quiet_mode.extend(GroupName::State);
+        local
+            .idle_mode
+            .enter_or_extend_idle_mode(GroupName::Control);
+        local.idle_mode.enter_or_extend_idle_mode(GroupName::State);
         let (channel, _silent_end) = open().await;
-        sleep(SLOW_PING_INTERVAL / 2).await;
+        sleep(WITNESS_OR_IDLE_PING_INTERVAL / 2).await;
         assert!(!channel.is_closed());
-        local.quiet_mode.end(GroupName::State);
+        local.idle_mode.end_idle_mode(GroupName::State);
         sleep(PING_TIMEOUT + margin).await;
         assert!(channel.is_closed());
     }

@@ -39,7 +39,7 @@ pub(super) async fn dial(
     address: SocketAddr,
     tls: Option<&TlsContext>,
 ) -> Result<Channel, Status> {
-    let connect = CONNECT_TIMEOUT + 2 * local.timing.rtt;
+    let connect = CONNECT_TIMEOUT + 2 * local.timing.max_member_rtt;
     let connecting = async {
         let member_ips = member.addresses.iter().map(SocketAddr::ip).collect();
         let failed = wait_for_link_failure(address.ip(), member_ips, local);
@@ -59,7 +59,7 @@ pub(super) async fn dial(
             // A TLS error (another cluster's certificate, a wrong clock, no TLS) needs an operator, and would otherwise
             // look like a member that is down.
             if let Some(reason) = tls_rejection_reason(&error) {
-                local.record_rejection(member.id, &reason);
+                local.record_rpc_rejection(member.id, &reason);
             }
             Err(unavailable_status(address, &root_cause_message(&error)))
         }
@@ -103,13 +103,13 @@ async fn connect_tcp(
     address: SocketAddr,
     address_count: usize,
 ) -> io::Result<TcpStream> {
-    let connect = CONNECT_TIMEOUT + 2 * local.timing.rtt;
+    let connect = CONNECT_TIMEOUT + 2 * local.timing.max_member_rtt;
     let stream = tokio::time::timeout(connect, TcpStream::connect(address))
         .await
         .map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
     stream.set_nodelay(true)?;
     if address_count > 1 {
-        let timeout = TCP_USER_TIMEOUT + 2 * local.timing.rtt;
+        let timeout = TCP_USER_TIMEOUT + 2 * local.timing.max_member_rtt;
         let millis = u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX);
         setsockopt(&stream, sockopt::TcpUserTimeout, &millis)?;
     }
@@ -130,7 +130,7 @@ async fn connect_tls(
     let stream = connect_tcp(local, address, member.addresses.len()).await?;
     let stream = tls.connector().connect(name, stream).await?;
     let presented = stream.get_ref().1.peer_certificates().unwrap_or_default();
-    tls.check_member(local, member, presented)
+    tls.check_member_certificate(local, member, presented)
         .map_err(|failure| io::Error::new(io::ErrorKind::PermissionDenied, failure.to_string()))?;
     Ok(stream)
 }

@@ -12,7 +12,7 @@ use tokio::sync::Mutex;
 use tonic::Status;
 use types::Instant;
 
-use super::channel::{Channel, placeholder_origin};
+use super::channel::{Channel, placeholder_origin_uri};
 use super::dial::dial;
 use super::tls::TlsContext;
 use crate::group::MAX_MESSAGE_BYTES;
@@ -24,11 +24,11 @@ pub(crate) const STREAM_WINDOW_BYTES: u32 = 4 << 20;
 pub(crate) const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
 /// The number of consecutive timeouts after which the next address is tried. A single timeout suggests a busy peer,
 /// which a reconnect would load further.
-const MAX_CONSECUTIVE_TIMEOUTS: u32 = 4;
+const RPC_TIMEOUTS_BEFORE_RECONNECT: u32 = 4;
 
 /// The gRPC connections to one other member, one per traffic class.
 #[derive(Debug)]
-pub(crate) struct Peer {
+pub(crate) struct MemberConnections {
     local: Arc<LocalState>,
     pub(super) member: Member,
     tls: Option<TlsContext>,
@@ -68,7 +68,7 @@ impl ConnectionHandle {
     }
 }
 
-impl Peer {
+impl MemberConnections {
     pub(super) fn new(local: &Arc<LocalState>, member: Member, tls: Option<&TlsContext>) -> Self {
         Self {
             local: Arc::clone(local),
@@ -90,7 +90,10 @@ impl Peer {
         let requested_at = self.local.clock.now();
         let mut connection = self.connection(class).lock().await;
         connection.channel.take_if(|channel| channel.is_closed());
-        let renewed = self.tls.as_ref().map_or(0, TlsContext::renewal_count);
+        let renewed = self
+            .tls
+            .as_ref()
+            .map_or(0, TlsContext::certificate_renewal_count);
         let channel = match &connection.channel {
             Some(channel) if connection.credentials_version == renewed => channel.clone(),
             // The credentials were renewed since this connection was opened. Running requests stay on it. New requests
@@ -102,7 +105,7 @@ impl Peer {
             }
             None => self.connect(&mut connection, renewed, requested_at).await?,
         };
-        let client = PeeringClient::with_origin(channel.clone(), placeholder_origin())
+        let client = PeeringClient::with_origin(channel.clone(), placeholder_origin_uri())
             .max_decoding_message_size(MAX_MESSAGE_BYTES)
             .max_encoding_message_size(MAX_MESSAGE_BYTES);
         Ok(ConnectionHandle {
@@ -123,7 +126,7 @@ impl Peer {
     ) {
         let timeouts = &connected.consecutive_timeouts;
         let merely_slow = status.code() == tonic::Code::DeadlineExceeded
-            && timeouts.fetch_add(1, Ordering::Relaxed) + 1 < MAX_CONSECUTIVE_TIMEOUTS;
+            && timeouts.fetch_add(1, Ordering::Relaxed) + 1 < RPC_TIMEOUTS_BEFORE_RECONNECT;
         if merely_slow || status.code() == tonic::Code::FailedPrecondition {
             return;
         }
@@ -201,7 +204,7 @@ mod tests {
             kind: MemberKind::Node,
             addresses: vec![closed.local_addr().unwrap()],
         };
-        let peer = Peer::new(&Arc::new(pair_with_witness(NodeId(1))), member, None);
+        let peer = MemberConnections::new(&Arc::new(pair_with_witness(NodeId(1))), member, None);
         let listen_after_one_attempt = async {
             let _guard = peer.bulk.lock().await;
             closed.listen(1).unwrap()

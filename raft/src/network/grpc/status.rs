@@ -46,7 +46,7 @@ mod tests {
     fn unanswered_peer_rpc_is_distinguished_from_a_broken_connection() {
         // This is the exact text that released versions send.
         let ignored = to_status(RpcFailure::Broken("it gave no answer".to_owned()));
-        assert!(from_status(&ignored).is_ignored());
-        assert!(!from_status(&Status::unknown("transport error")).is_ignored());
+        assert!(from_status(&ignored).was_ignored_by_peer());
+        assert!(!from_status(&Status::unknown("transport error")).was_ignored_by_peer());
     }
 }

@@ -20,7 +20,7 @@ use types::Name;
 
 use crate::error::StartError;
 use crate::peers::local::LocalState;
-use crate::peers::roster::RosterView;
+use crate::peers::roster::MemberListSnapshot;
 use crate::plan::{Member, TlsFiles};
 use crate::protocol::transport::RpcFailure;
 
@@ -32,7 +32,7 @@ pub(crate) struct TlsContext(Arc<SharedCredentials>);
 struct SharedCredentials {
     current: ArcSwap<Credentials>,
     /// The number of renewals, by which connections detect that their credentials are outdated.
-    renewal_count: AtomicU64,
+    certificate_renewal_count: AtomicU64,
     /// The cluster ID, if certificates include it in their name. Externally issued ones have only the member name.
     cluster: Option<DnsLabel>,
 }
@@ -49,10 +49,10 @@ impl TlsContext {
         let credentials = credentials.map_err(|source| credentials_error(files, source))?;
         let tls = Self(Arc::new(SharedCredentials {
             current: ArcSwap::from_pointee(credentials),
-            renewal_count: AtomicU64::new(0),
+            certificate_renewal_count: AtomicU64::new(0),
             cluster: named.map(|subject| subject.cluster),
         }));
-        if tls.is_valid_for(name) {
+        if tls.certificate_matches_name(name) {
             return Ok(tls);
         }
         Err(StartError::TlsFileDamaged {
@@ -65,7 +65,7 @@ impl TlsContext {
     }
 
     /// Whether the current certificate passes the name check that other members apply for `name`.
-    fn is_valid_for(&self, name: &Name) -> bool {
+    fn certificate_matches_name(&self, name: &Name) -> bool {
         let own = self.current();
         let parsed = ParsedCertificate::try_from(own.certificate().der());
         let verified = self.server_name(name).zip(parsed.ok());
@@ -78,14 +78,15 @@ impl TlsContext {
         self.0.current.load_full()
     }
 
-    pub(crate) fn renewal_count(&self) -> u64 {
-        self.0.renewal_count.load(Ordering::Acquire)
+    pub(crate) fn certificate_renewal_count(&self) -> u64 {
+        self.0.certificate_renewal_count.load(Ordering::Acquire)
     }
 
-    /// Replaces the credentials for new connections.
     pub(crate) fn replace_credentials(&self, credentials: Credentials) {
         self.0.current.store(Arc::new(credentials));
-        self.0.renewal_count.fetch_add(1, Ordering::Release);
+        self.0
+            .certificate_renewal_count
+            .fetch_add(1, Ordering::Release);
     }
 
     /// A TLS acceptor with the current credentials, for one incoming connection.
@@ -109,7 +110,7 @@ impl TlsContext {
 
     /// Checks against the member list that `member` may present the verified certificate `chain`. Returns the
     /// certificate's record.
-    pub(crate) fn check_member(
+    pub(crate) fn check_member_certificate(
         &self,
         local: &LocalState,
         member: &Member,
@@ -120,7 +121,7 @@ impl TlsContext {
         let leaf = chain.first().ok_or_else(|| refused("no certificate"))?;
         let record = certificate_record_of_chain(local, chain)
             .ok_or_else(|| refused("the certificate cannot be read"))?;
-        check_listed_certificate(&local.member_list.current(), member, record)?;
+        check_certificate_in_member_list(&local.member_list.current(), member, record)?;
         let expected = self
             .server_name(name)
             .ok_or_else(|| refused("is not a valid certificate name"))?;
@@ -133,8 +134,8 @@ impl TlsContext {
 }
 
 /// Checks that the committed member list accepts the certificate `presented` for `member`.
-pub(crate) fn check_listed_certificate(
-    view: &RosterView,
+pub(crate) fn check_certificate_in_member_list(
+    view: &MemberListSnapshot,
     member: &Member,
     presented: CertificateRecord,
 ) -> Result<(), RpcFailure> {
@@ -206,16 +207,16 @@ pub(crate) fn certificate_record_of_chain(
 
 /// Builds the record under which `presented` is looked up in the member list.
 ///
-/// A member that missed a renewal recognizes the new certificate by its later expiry. That fails while the list holds a
-/// postdated certificate, so a holder of the CA key then gets the maximum expiry. Certificates of removed members are
-/// still rejected.
+/// A member that missed a renewal recognizes the new certificate because it expires later than the listed ones. That
+/// test fails while the list holds a certificate dated in the future. In that case, the record of a sender that proves
+/// possession of the CA key gets the maximum expiry time. Certificates of removed members are still rejected.
 fn certificate_record_for_lookup(
     presented: &PresentedIdentity,
     list: &ClusterMembers,
     now_unix_s: u64,
 ) -> CertificateRecord {
     let mut record = certificate_record(&presented.certificate);
-    let latest = now_unix_s.saturating_add(CertificateAuthority::MEMBER_LIFETIME_SECS);
+    let latest = now_unix_s.saturating_add(CertificateAuthority::MEMBER_CERT_LIFETIME_SECS);
     let mut listed = list.iter().flat_map(|it| &it.certificates);
     if presented.has_ca_key_proof && listed.any(|it| it.expires_unix_s > latest) {
         record.expires_unix_s = u64::MAX;
@@ -223,11 +224,10 @@ fn certificate_record_for_lookup(
     record
 }
 
-/// The fingerprint and expiry time of `certificate`, as stored in the member list.
 pub(crate) fn certificate_record(certificate: &Certificate) -> CertificateRecord {
     CertificateRecord {
         fingerprint: certificate.fingerprint(),
-        expires_unix_s: certificate.validity().until,
+        expires_unix_s: certificate.validity().not_after_unix_s,
     }
 }
 
@@ -243,9 +243,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn future_dated_certificate_in_member_list_admits_renewals_but_not_replaced_nodes() {
+    fn renewal_of_a_future_dated_certificate_is_accepted_but_not_for_a_replaced_node() {
         const NOW_UNIX_S: u64 = 1_800_000_000;
-        const YEAR_SECS: u64 = CertificateAuthority::MEMBER_LIFETIME_SECS;
+        const YEAR_SECS: u64 = CertificateAuthority::MEMBER_CERT_LIFETIME_SECS;
         let (id, name) = (NodeId(1), Name::from("a"));
         let subject = member_subject("lab", &name).unwrap();
         let authority =
@@ -257,7 +257,7 @@ mod tests {
                     .certificate_request(&subject)
                     .unwrap();
                 authority
-                    .sign(
+                    .issue_with_lifetime(
                         (&subject.member, MemberKind::Node),
                         &request,
                         date,

@@ -22,9 +22,9 @@ use tokio_rustls::TlsConnector;
 use tonic::{Code, Response, Status};
 use types::NodeId;
 
-use super::channel::{Channel, placeholder_origin};
+use super::channel::{Channel, placeholder_origin_uri};
 use super::dial::dial_for_join;
-use super::peer::{ConnectionHandle, Peer};
+use super::peer::{ConnectionHandle, MemberConnections};
 use super::status::from_status;
 use super::tls::TlsContext;
 use crate::peers::local::LocalState;
@@ -33,7 +33,7 @@ use crate::protocol::transport::{
 };
 
 /// The timeout of a certificate renewal request, for which the signing node must commit an entry.
-const RENEWAL_TIMEOUT: Duration = Duration::from_secs(5);
+const CERTIFICATE_RENEWAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The gRPC transport to all other members. It connects on first use, and reconnects when a member's committed
 /// addresses change.
@@ -41,7 +41,7 @@ const RENEWAL_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) struct GrpcTransport {
     local: Arc<LocalState>,
     tls: Option<TlsContext>,
-    peers: Arc<Mutex<BTreeMap<NodeId, Arc<Peer>>>>,
+    peers: Arc<Mutex<BTreeMap<NodeId, Arc<MemberConnections>>>>,
 }
 
 impl GrpcTransport {
@@ -53,7 +53,7 @@ impl GrpcTransport {
         }
     }
 
-    fn peer(&self, node: NodeId) -> Result<Arc<Peer>, RpcFailure> {
+    fn connections_to(&self, node: NodeId) -> Result<Arc<MemberConnections>, RpcFailure> {
         let view = self.local.member_list.current();
         let member = view
             .get(node)
@@ -64,7 +64,7 @@ impl GrpcTransport {
         {
             return Ok(Arc::clone(peer));
         }
-        let peer = Peer::new(&self.local, member.clone(), self.tls.as_ref());
+        let peer = MemberConnections::new(&self.local, member.clone(), self.tls.as_ref());
         let peer = Arc::new(peer);
         peers.insert(node, Arc::clone(&peer));
         Ok(peer)
@@ -87,14 +87,13 @@ impl GrpcTransport {
             question,
             trace: crate::peers::traces::current_trace(),
         };
-        let peer = self.peer(node)?;
+        let peer = self.connections_to(node)?;
         let send = async move |mut client: PeeringClient<Channel>| client.consult(request).await;
         let reply = send_request(&peer, TrafficClass::Bulk, timeout, send).await?;
         Ok(reply.answer)
     }
 
-    /// Requests a new certificate for this member from `node`.
-    pub(crate) async fn request_renewal(
+    pub(crate) async fn request_certificate_renewal(
         &self,
         node: NodeId,
         request: &identity::CertificateRequest,
@@ -105,10 +104,13 @@ impl GrpcTransport {
             public_key: request.public_key.clone().into(),
             signature: request.signature.clone().into(),
         };
-        let connected = self.peer(node)?.get_or_connect(TrafficClass::Urgent).await;
+        let connected = self
+            .connections_to(node)?
+            .get_or_connect(TrafficClass::Urgent)
+            .await;
         let channel = connected.map_err(|status| from_status(&status))?.channel;
-        let mut client = AdmissionClient::with_origin(channel, placeholder_origin());
-        let reply = with_timeout(RENEWAL_TIMEOUT, client.renew(renewal)).await?;
+        let mut client = AdmissionClient::with_origin(channel, placeholder_origin_uri());
+        let reply = with_timeout(CERTIFICATE_RENEWAL_TIMEOUT, client.renew(renewal)).await?;
         Certificate::from_der(reply.certificate.to_vec())
             .map_err(|error| RpcFailure::Broken(error.to_string()))
     }
@@ -148,7 +150,7 @@ impl Transport for GrpcTransport {
         timeout: Duration,
     ) -> BoxFuture<'_, Result<Reply, RpcFailure>> {
         Box::pin(async move {
-            let peer = self.peer(to)?;
+            let peer = self.connections_to(to)?;
             let send = async move |mut client: PeeringClient<Channel>| client.call(request).await;
             send_request(&peer, class, timeout, send).await
         })
@@ -161,7 +163,7 @@ impl Transport for GrpcTransport {
         timeout: Duration,
     ) -> BoxFuture<'_, Result<Reply, RpcFailure>> {
         Box::pin(async move {
-            let peer = self.peer(to)?;
+            let peer = self.connections_to(to)?;
             let connected = peer.get_or_connect(TrafficClass::Bulk).boxed().await;
             let connected = connected.map_err(|status| from_status(&status))?;
             let mut client = connected.client.clone();
@@ -178,13 +180,13 @@ impl Transport for GrpcTransport {
         timeout: Duration,
     ) -> BoxFuture<'_, Result<HelloReply, RpcFailure>> {
         Box::pin(async move {
-            let peer = self.peer(to)?;
+            let peer = self.connections_to(to)?;
             let send = async move |mut client: PeeringClient<Channel>| client.hello(request).await;
             send_request(&peer, TrafficClass::Urgent, timeout, send).await
         })
     }
 
-    fn streaming(&self) -> Option<&dyn StreamingTransport> {
+    fn as_streaming_transport(&self) -> Option<&dyn StreamingTransport> {
         Some(self)
     }
 }
@@ -199,7 +201,7 @@ impl StreamingTransport for GrpcTransport {
         timeout: Duration,
     ) -> BoxFuture<'_, Result<ReplyStream, RpcFailure>> {
         Box::pin(async move {
-            let peer = self.peer(to)?;
+            let peer = self.connections_to(to)?;
             let connected = peer.get_or_connect(class).boxed().await;
             let connected = connected.map_err(|status| from_status(&status))?;
             let mut client = connected.client.clone();
@@ -225,7 +227,7 @@ impl StreamingTransport for GrpcTransport {
 
 /// Records a streamed `reply` as a success or failure of its connection, and converts the error.
 async fn record_stream_reply(
-    peer: &Peer,
+    peer: &MemberConnections,
     class: TrafficClass,
     connected: &ConnectionHandle,
     reply: Result<Reply, Status>,
@@ -244,7 +246,7 @@ async fn record_stream_reply(
 
 /// Sends one request within `timeout`, and records its success or failure on the connection.
 async fn send_request<T>(
-    peer: &Peer,
+    peer: &MemberConnections,
     class: TrafficClass,
     timeout: Duration,
     send: impl AsyncFnOnce(PeeringClient<Channel>) -> Result<Response<T>, Status>,
@@ -257,7 +259,7 @@ async fn send_request<T>(
 
 /// Records the result of a request on its connection, and converts the error.
 async fn finish_request<T>(
-    peer: &Peer,
+    peer: &MemberConnections,
     class: TrafficClass,
     connected: ConnectionHandle,
     timeout: Duration,

@@ -15,8 +15,8 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use types::NodeId;
 
-use crate::group::{MemberId, MemoryGroup, TypeConfig, Vote};
-use crate::network::{ClientFactory, LeadershipWatcher, Network, WitnessSendGate};
+use crate::group::{InMemoryStateGroup, MemberId, TypeConfig, Vote};
+use crate::network::{ClientFactory, GroupNetworkFactory, LeadershipWatcher, WitnessSendGate};
 use crate::peers::local::tests::pair_with_witness;
 use crate::protocol::transport::{
     ReplyStream, RpcFailure, StreamingTransport, TrafficClass, Transport,
@@ -25,14 +25,14 @@ use crate::protocol::transport::{
 const RPC_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-enum OpenBehavior {
+enum StreamOpenBehavior {
     Fails,
     Hangs,
     Succeeds,
 }
 
 struct StreamRetainingTransport {
-    opening: OpenBehavior,
+    opening: StreamOpenBehavior,
     requests: Mutex<Option<BoxStream<'static, Request>>>,
 }
 
@@ -71,7 +71,7 @@ impl Transport for StreamRetainingTransport {
         future::pending().boxed()
     }
 
-    fn streaming(&self) -> Option<&dyn StreamingTransport> {
+    fn as_streaming_transport(&self) -> Option<&dyn StreamingTransport> {
         Some(self)
     }
 }
@@ -86,11 +86,11 @@ impl StreamingTransport for StreamRetainingTransport {
     ) -> BoxFuture<'_, Result<ReplyStream, RpcFailure>> {
         *self.requests.lock() = Some(requests);
         match self.opening {
-            OpenBehavior::Fails => {
+            StreamOpenBehavior::Fails => {
                 future::err(RpcFailure::TimedOut("no headers".to_owned())).boxed()
             }
-            OpenBehavior::Hangs => future::pending().boxed(),
-            OpenBehavior::Succeeds => future::ok(stream::pending().boxed()).boxed(),
+            StreamOpenBehavior::Hangs => future::pending().boxed(),
+            StreamOpenBehavior::Succeeds => future::ok(stream::pending().boxed()).boxed(),
         }
     }
 }
@@ -102,25 +102,27 @@ const fn member_id(node: u8) -> MemberId {
     }
 }
 
-fn empty_append_request() -> AppendEntriesRequest<TypeConfig<MemoryGroup>> {
+fn empty_append_request() -> AppendEntriesRequest<TypeConfig<InMemoryStateGroup>> {
     AppendEntriesRequest {
-        vote: Vote::<MemoryGroup>::new_committed(1, 1),
+        vote: Vote::<InMemoryStateGroup>::new_committed(1, 1),
         prev_log_id: None,
         entries: Vec::new(),
         leader_commit: None,
     }
 }
 
-fn network_with_transport(transport: Arc<StreamRetainingTransport>) -> Network<MemoryGroup> {
-    let clients = ClientFactory {
+fn network_with_transport(
+    transport: Arc<StreamRetainingTransport>,
+) -> GroupNetworkFactory<InMemoryStateGroup> {
+    let client_factory = ClientFactory {
         local: Arc::new(pair_with_witness(NodeId(1))),
         transport,
-        id: member_id(1),
-        generation: 1,
+        local_id: member_id(1),
+        log_generation: 1,
         witness_send_gate: WitnessSendGate::new(None),
     };
-    Network {
-        clients,
+    GroupNetworkFactory {
+        client_factory,
         leadership: LeadershipWatcher::default(),
     }
 }
@@ -128,9 +130,9 @@ fn network_with_transport(transport: Arc<StreamRetainingTransport>) -> Network<M
 #[tokio::test(start_paused = true)]
 async fn abandoned_replication_stream_reads_no_more_log_entries() {
     for opening in [
-        OpenBehavior::Fails,
-        OpenBehavior::Hangs,
-        OpenBehavior::Succeeds,
+        StreamOpenBehavior::Fails,
+        StreamOpenBehavior::Hangs,
+        StreamOpenBehavior::Succeeds,
     ] {
         let transport = Arc::new(StreamRetainingTransport {
             opening,
@@ -147,7 +149,7 @@ async fn abandoned_replication_stream_reads_no_more_log_entries() {
         let call = client.stream_append(ReceiverStream::new(input), RPCOption::new(RPC_TIMEOUT));
         let replies = tokio::time::timeout(RPC_TIMEOUT, call).await;
         let mut retained = transport.requests.lock().take().unwrap();
-        if opening == OpenBehavior::Succeeds {
+        if opening == StreamOpenBehavior::Succeeds {
             assert!(retained.next().await.is_some());
         }
         drop(replies);
@@ -160,7 +162,7 @@ async fn abandoned_replication_stream_reads_no_more_log_entries() {
 #[tokio::test(start_paused = true)]
 async fn an_unanswered_heartbeat_fails_at_its_deadline() {
     let transport = Arc::new(StreamRetainingTransport {
-        opening: OpenBehavior::Succeeds,
+        opening: StreamOpenBehavior::Succeeds,
         requests: Mutex::default(),
     });
     let mut client = network_with_transport(transport)

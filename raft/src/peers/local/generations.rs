@@ -10,7 +10,7 @@ use super::LocalState;
 
 impl LocalState {
     /// Records the number of the cluster generation that this member is in or is joining. Forced quorums raise it.
-    pub(crate) fn set_generation(&self, generation: u64) {
+    pub(crate) fn set_cluster_generation_number(&self, generation: u64) {
         self.cluster_generation.store(generation, Ordering::Relaxed);
     }
 
@@ -25,44 +25,50 @@ impl LocalState {
         self.left_generations.lock().contains(&generation)
     }
 
-    /// Whether the cluster `generation` reported by `member` is implausibly far ahead of any known locally. A witness
-    /// may be `MAX_GENERATION_JUMP` ahead. A node may be twice that, so that the nodes still accept each other after a
-    /// witness has advanced one of them.
+    /// Whether the cluster `generation` number reported by `member` is implausibly far ahead of any known locally.
+    ///
+    /// A witness may be `MAX_GENERATIONS_PEER_IS_AHEAD` ahead, and a node twice as far. The nodes then still accept
+    /// each other after a report from a witness has raised the number of one of them.
     pub(crate) fn is_implausible_generation(&self, generation: u64, member: NodeId) -> bool {
         let committed = self.member_list.current().version().generation;
         let max_generation = match self.kind_of(member) {
             MemberKind::Node => {
                 let known = committed.max(self.cluster_generation.load(Ordering::Relaxed));
-                known.saturating_add(2 * ClusterGeneration::MAX_GENERATION_JUMP)
+                known.saturating_add(2 * ClusterGeneration::MAX_GENERATIONS_PEER_IS_AHEAD)
             }
-            MemberKind::Witness => committed.saturating_add(ClusterGeneration::MAX_GENERATION_JUMP),
+            MemberKind::Witness => {
+                committed.saturating_add(ClusterGeneration::MAX_GENERATIONS_PEER_IS_AHEAD)
+            }
         };
         generation > max_generation
     }
 
     /// Whether this node has held data of a later cluster generation than `generation`, or of a competing one
     /// with the same number, according to its disk or `node.toml`. Joining would silently lose those commits.
-    pub(crate) fn has_held_newer_generation(&self, generation: ClusterGeneration) -> bool {
-        self.latest_data_generation()
+    pub(crate) fn had_data_of_newer_generation(&self, generation: ClusterGeneration) -> bool {
+        self.last_generation_with_data()
             .is_newer_or_conflicting(generation)
     }
 
     /// The latest cluster generation for which this node has held data. Empty for a witness, which holds none.
-    pub(crate) fn latest_data_generation(&self) -> LatestDataGeneration {
+    pub(crate) fn last_generation_with_data(&self) -> LastGenerationWithData {
         if self.is_witness() {
-            return LatestDataGeneration::default();
+            return LastGenerationWithData::default();
         }
-        let full_id = *self.latest_cluster_generation.lock();
+        let generation_id = *self.latest_cluster_generation.lock();
         let listed = self.member_list.current().version().generation;
-        LatestDataGeneration {
-            generation: listed.max(full_id.map_or(0, |full_id| full_id.generation)),
-            full_id,
+        LastGenerationWithData {
+            generation: listed
+                .max(generation_id.map_or(0, |generation_id| generation_id.generation)),
+            generation_id,
         }
     }
 
-    /// Updates the latest cluster generation with data when this node moves from `from` to `to`. `from` counts only if
-    /// `held` is true, meaning that the node had data in it. `to` replaces a generation with the same number, whose
-    /// data is quarantined.
+    /// Updates the record of the latest cluster generation in which this node held data, when the node moves from
+    /// `from` to `to`.
+    ///
+    /// `from` is recorded only if `held` is true, meaning that the node had data in it. If the recorded generation has
+    /// the same number as `to`, then `to` replaces it, because its data has been set aside (quarantined).
     pub(crate) fn record_generation_change(
         &self,
         (from, held): (ClusterGeneration, bool),
@@ -80,14 +86,14 @@ impl LocalState {
 
     /// A hello reply with only the fields that report the cluster generation whose data this member has lost. They are
     /// empty if the control group is initialized.
-    pub(crate) fn lost_data_report(&self, is_initialized: bool) -> HelloReply {
+    pub(crate) fn hello_reply_reporting_lost_data(&self, is_initialized: bool) -> HelloReply {
         if is_initialized {
             return HelloReply::default();
         }
-        let reached = self.latest_data_generation();
+        let reached = self.last_generation_with_data();
         HelloReply {
             lost_generation: reached.generation,
-            lost_lineage: reached.full_id.map_or(0, ClusterGeneration::to_wire),
+            lost_lineage: reached.generation_id.map_or(0, ClusterGeneration::to_wire),
             ..HelloReply::default()
         }
     }
@@ -107,10 +113,11 @@ impl LocalState {
 
     /// For each other reachable node, the cluster generation whose data it reports as lost. Implausible reports are
     /// skipped.
-    fn generations_lost_by_peers(&self) -> impl Iterator<Item = LatestDataGeneration> {
+    fn generations_lost_by_peers(&self) -> impl Iterator<Item = LastGenerationWithData> {
         let reachable = self.other_nodes().filter(|node| self.is_reachable(*node));
         let statuses = self.peer_status.lock();
-        let lost = reachable.filter_map(|node| Some((node, statuses.get(&node)?.lost_generation)));
+        let lost =
+            reachable.filter_map(|node| Some((node, statuses.get(&node)?.generation_of_lost_data)));
         let plausible =
             lost.filter(|(node, lost)| !self.is_implausible_generation(lost.generation, *node));
         let lost: Vec<_> = plausible.map(|(_, lost)| lost).collect();
@@ -120,18 +127,18 @@ impl LocalState {
 
 /// The latest cluster generation for which a node has held data.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
-pub(crate) struct LatestDataGeneration {
+pub(crate) struct LastGenerationWithData {
     /// The highest cluster generation number for which the node has held data; 0 for none.
     pub(crate) generation: u64,
     /// The full ID of the latest cluster generation, if known.
-    pub(crate) full_id: Option<ClusterGeneration>,
+    pub(crate) generation_id: Option<ClusterGeneration>,
 }
 
-impl LatestDataGeneration {
+impl LastGenerationWithData {
     /// Whether this generation is later than `other` or competes with it, and so may have commits that it lacks.
     pub(crate) fn is_newer_or_conflicting(self, other: ClusterGeneration) -> bool {
         let is_rival =
             |held: ClusterGeneration| held.generation == other.generation && held != other;
-        self.generation > other.generation || self.full_id.is_some_and(is_rival)
+        self.generation > other.generation || self.generation_id.is_some_and(is_rival)
     }
 }

@@ -12,18 +12,18 @@ use crate::store::{KvStore, StoreContent};
 
 /// Which part of this member, its store or its incarnation, is older than the other members' record of it.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub(crate) enum OutdatedLocalState {
+pub(crate) enum OutdatedStoreOrIncarnation {
     /// The store was restored from a backup: a later incarnation has run since.
     Store,
-    /// The running incarnation is outdated: a clone of this machine has a higher number, or no member was reachable
-    /// when the number was chosen.
+    /// The number of the running incarnation (process run) is too low: a clone of this machine has a higher one, or no
+    /// member was reachable when the number was chosen.
     Incarnation,
 }
 
 impl LocalState {
     /// Adjusts the Raft vote that was read from the store before this incarnation starts; see
-    /// [`StoreContent::prepare_vote`].
-    pub(crate) fn prepare_vote(
+    /// [`StoreContent::raise_term_if_sole_voter_or_isolated`].
+    pub(crate) fn adjust_stored_vote_at_startup(
         &self,
         recovered: &mut StoreContent<ControlGroup>,
         store: &mut impl KvStore,
@@ -32,22 +32,29 @@ impl LocalState {
             node: self.member.id,
             incarnation: self.incarnation,
         };
-        recovered.prepare_vote(store, local_id, self.started_isolated && !self.is_witness())
+        recovered.raise_term_if_sole_voter_or_isolated(
+            store,
+            local_id,
+            self.store_unverified_at_startup && !self.is_witness(),
+        )
     }
 
     /// Whether the local store has no record of `last_active`, an incarnation of this member that voted or published
     /// sessions. The store then lacks that incarnation's votes and acknowledgements.
     pub(crate) fn store_predates_incarnation(&self, last_active: Incarnation) -> bool {
-        let suspected = self.suspected_rollback;
+        let suspected = self.suspected_store_rollback;
         let is_hidden = suspected.is_some_and(|range| range.contains(last_active));
-        let is_later = last_active > self.store_incarnation.unwrap_or(self.incarnation);
+        let is_later = last_active
+            > self
+                .last_incarnation_using_store
+                .unwrap_or(self.incarnation);
         last_active != self.incarnation && (is_later || is_hidden)
     }
 
     /// Whether the store has yet to be checked for a restore from backup. A new store, or a cluster of two members,
     /// needs no check.
-    pub(crate) fn needs_rollback_check(&self) -> bool {
-        self.store_incarnation.is_some()
+    pub(crate) fn needs_store_rollback_check(&self) -> bool {
+        self.last_incarnation_using_store.is_some()
             && self.member_list.current().members().len() > 2
             && !*self.rollback_checked.get()
     }
@@ -67,12 +74,12 @@ impl LocalState {
 
     /// Marks the rollback check as complete: another node has replied about this member's incarnations, or an operator
     /// has forced quorum.
-    pub(crate) fn complete_rollback_check(&self) {
+    pub(crate) fn complete_store_rollback_check(&self) {
         self.rollback_checked.send(true);
     }
 
     /// Waits until the rollback check is complete. Cancel safe.
-    pub(crate) async fn wait_for_rollback_check(&self) {
+    pub(crate) async fn wait_for_store_rollback_check(&self) {
         let mut checked = self.rollback_checked.subscribe();
         // The wait cannot fail, because `self` owns the sender.
         let _checked = checked.wait_for(|checked| *checked).await;
@@ -81,23 +88,23 @@ impl LocalState {
     /// Waits up to `timeout` for the rollback check. Returns whether the store and the incarnation are confirmed as
     /// current. Cancel safe.
     pub(crate) async fn wait_until_confirmed_up_to_date(&self, timeout: Duration) -> bool {
-        let check = self.wait_for_rollback_check();
-        let checked =
-            !self.needs_rollback_check() || tokio::time::timeout(timeout, check).await.is_ok();
+        let check = self.wait_for_store_rollback_check();
+        let checked = !self.needs_store_rollback_check()
+            || tokio::time::timeout(timeout, check).await.is_ok();
         checked && self.outdated.get().is_none()
     }
 
     /// Records that the store or the running incarnation is outdated.
-    pub(crate) fn mark_outdated(&self, what: OutdatedLocalState) {
+    pub(crate) fn mark_outdated(&self, what: OutdatedStoreOrIncarnation) {
         self.outdated.send(Some(what));
     }
 
     /// Waits until the store or the running incarnation is marked as outdated, and returns which. Cancel safe.
-    pub(crate) async fn wait_until_outdated(&self) -> OutdatedLocalState {
+    pub(crate) async fn wait_until_outdated(&self) -> OutdatedStoreOrIncarnation {
         let mut mark = self.outdated.subscribe();
         let known = mark.wait_for(Option::is_some).await;
         let known = known.ok().and_then(|mark| *mark);
-        known.unwrap_or(OutdatedLocalState::Incarnation)
+        known.unwrap_or(OutdatedStoreOrIncarnation::Incarnation)
     }
 
     /// Waits until the store is not marked as outdated. Cancel safe.
@@ -105,14 +112,14 @@ impl LocalState {
         let mut mark = self.outdated.subscribe();
         // The wait cannot fail, because `self` owns the sender.
         let _current = mark
-            .wait_for(|mark| *mark != Some(OutdatedLocalState::Store))
+            .wait_for(|mark| *mark != Some(OutdatedStoreOrIncarnation::Store))
             .await;
     }
 
     /// Clears the outdated mark of the store, after its content has been replaced.
-    pub(crate) fn clear_outdated_store(&self) {
+    pub(crate) fn clear_store_outdated_flag(&self) {
         self.outdated.send_if_modified(|mark| {
-            let was_outdated = *mark == Some(OutdatedLocalState::Store);
+            let was_outdated = *mark == Some(OutdatedStoreOrIncarnation::Store);
             *mark = mark.filter(|_| !was_outdated);
             was_outdated
         });

@@ -13,7 +13,7 @@ pub(crate) fn pair_with_witness(local_id: NodeId) -> LocalState {
         kind,
         addresses: Vec::new(),
     };
-    let plan = ClusterPlan {
+    let plan = ClusterStartupConfig {
         cluster_id: "lab".to_owned(),
         local_id,
         members: vec![
@@ -26,8 +26,8 @@ pub(crate) fn pair_with_witness(local_id: NodeId) -> LocalState {
         data_dir: "unused".into(),
         store: crate::plan::StoreKind::default(),
         tls: None,
-        timing: Timing::default(),
-        limits: Limits::default(),
+        timing: RaftTiming::default(),
+        limits: ReplicationLimits::default(),
     };
     LocalState::new(&plan, Incarnation(1), Clock::start()).unwrap()
 }
@@ -38,7 +38,7 @@ fn store_is_outdated_only_if_it_missed_a_later_incarnation() {
     local.incarnation = Incarnation(9);
     let unseen = |local: &LocalState, number| local.store_predates_incarnation(Incarnation(number));
     assert!(unseen(&local, 10) && !unseen(&local, 9) && !unseen(&local, 8));
-    local.store_incarnation = Some(Incarnation(7));
+    local.last_incarnation_using_store = Some(Incarnation(7));
     assert!(unseen(&local, 10) && unseen(&local, 8));
     assert!(!unseen(&local, 9) && !unseen(&local, 7) && !unseen(&local, 0));
 }
@@ -55,16 +55,16 @@ fn excessive_rtt_is_reported_only_after_repeated_slow_replies() {
     local.record_rtt(witness, waits / 2);
     local.record_rtt(witness, waits * 2);
     assert_eq!(
-        local.excessive_rtt(witness),
+        local.rtt_too_long_for_elections(witness),
         None,
         "one slow reply is tolerated"
     );
     for _ in 0..20 {
         local.record_rtt(witness, waits * 2);
     }
-    assert!(local.excessive_rtt(witness).is_some());
+    assert!(local.rtt_too_long_for_elections(witness).is_some());
     local.record_rtt(witness, waits / 2);
-    assert_eq!(local.excessive_rtt(witness), None);
+    assert_eq!(local.rtt_too_long_for_elections(witness), None);
 }
 
 #[tokio::test(start_paused = true)]
@@ -77,12 +77,12 @@ async fn fault_of_a_member_is_not_reported_while_it_is_unreachable() {
     };
     local.mark_seen(peer);
     local.record_peer_status(peer, &reply);
-    assert_eq!(local.fault_of(peer).as_deref(), Some("no room"));
-    tokio::time::advance(UNREACHABLE_AFTER * 2).await;
-    assert_eq!(local.fault_of(peer), None);
+    assert_eq!(local.fault_reported_by(peer).as_deref(), Some("no room"));
+    tokio::time::advance(MEMBER_UNREACHABLE_AFTER * 2).await;
+    assert_eq!(local.fault_reported_by(peer), None);
     local.mark_seen(peer);
     assert!(
-        local.fault_of(peer).is_some(),
+        local.fault_reported_by(peer).is_some(),
         "the fault is kept across an outage"
     );
 }
@@ -90,7 +90,7 @@ async fn fault_of_a_member_is_not_reported_while_it_is_unreachable() {
 #[test]
 fn member_list_without_the_local_member_or_with_duplicate_ids_is_rejected() {
     let local = pair_with_witness(NodeId(2));
-    let plan = |local_id, members| ClusterPlan {
+    let plan = |local_id, members| ClusterStartupConfig {
         cluster_id: "lab".to_owned(),
         local_id,
         members,
@@ -99,8 +99,8 @@ fn member_list_without_the_local_member_or_with_duplicate_ids_is_rejected() {
         data_dir: "unused".into(),
         store: crate::plan::StoreKind::default(),
         tls: None,
-        timing: Timing::default(),
-        limits: Limits::default(),
+        timing: RaftTiming::default(),
+        limits: ReplicationLimits::default(),
     };
     let refused = |plan| LocalState::new(&plan, Incarnation(1), Clock::start()).unwrap_err();
     let members = local.member_list.current().members().to_vec();

@@ -23,7 +23,7 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 /// Publishes the latest control state after each change. It updates the member list before it notifies subscribers.
 #[derive(Clone)]
 pub(crate) struct ControlStatePublisher {
-    pub(crate) states: Arc<watch::Sender<ControlState>>,
+    pub(crate) state_sender: Arc<watch::Sender<ControlState>>,
     pub(crate) local: Arc<LocalState>,
     pub(crate) generation: u64,
 }
@@ -34,10 +34,10 @@ impl ControlStatePublisher {
         let version = MembershipVersion { generation, index };
         local.set_cluster_version(state.cluster_version());
         local.member_list.update(state.members(), version);
-        if let Some(removal) = state.members().removal(local.member.id) {
-            local.record_removal(removal.into());
+        if let Some(removal) = state.members().removal_record(local.member.id) {
+            local.record_own_removal(removal.into());
         }
-        self.states.send(state.clone());
+        self.state_sender.send(state.clone());
     }
 }
 
@@ -57,7 +57,7 @@ impl StateObserver<ControlGroup> for ControlStatePublisher {
 
 /// A running control group instance, with the handles needed to shut it down and recover its data.
 pub(super) struct ControlInstance {
-    pub(super) running: RaftInstance<ControlGroup>,
+    pub(super) raft_instance: RaftInstance<ControlGroup>,
     pub(super) cluster_generation: ClusterGeneration,
     snapshot: SharedSnapshot<ControlGroup>,
     state_machine_dropped: watch::Sender<()>,
@@ -72,11 +72,11 @@ impl ControlInstance {
         publisher: &ControlStatePublisher,
     ) -> Result<Self, String> {
         let local = &control.local;
-        let id = MemberId {
+        let local_id = MemberId {
             node: local.member.id,
-            incarnation: recovered.owner.unwrap_or(local.incarnation),
+            incarnation: recovered.initialized_by.unwrap_or(local.incarnation),
         };
-        let started_with_data = recovered.has_data();
+        let started_with_data = recovered.has_entries_or_snapshot();
         let mut machine = StateMachine::new(
             recovered.snapshot.take(),
             Arc::<AppliedState<ControlGroup>>::default(),
@@ -87,18 +87,18 @@ impl ControlInstance {
             journal.clone(),
         )
         .with_observer(local.group_observer(ControlGroup::NAME, cluster_generation.to_wire()));
-        let (snapshot, end) = (machine.shared_snapshot(), machine.sender_closed_on_drop());
-        let log = LogStore::durable(recovered, journal.clone());
+        let (snapshot, end) = (machine.shared_snapshot(), machine.drop_notifier());
+        let log = LogStore::new_durable(recovered, journal.clone());
         let clients = ClientFactory {
             local: Arc::clone(local),
-            transport: Arc::clone(&control.peers),
-            id,
-            generation: cluster_generation.to_wire(),
-            witness_send_gate: WitnessSendGate::new(log.watch_synced()),
+            transport: Arc::clone(&control.transport),
+            local_id,
+            log_generation: cluster_generation.to_wire(),
+            witness_send_gate: WitnessSendGate::new(log.watch_synced_position()),
         };
-        let running = RaftInstance::start(clients, machine, log, started_with_data).await?;
+        let raft_instance = RaftInstance::start(clients, machine, log, started_with_data).await?;
         Ok(Self {
-            running,
+            raft_instance,
             cluster_generation,
             snapshot,
             state_machine_dropped: end,
@@ -111,7 +111,7 @@ impl ControlInstance {
         self,
         is_disk_blocked: impl Fn() -> bool,
     ) -> Result<StoppedInstanceData, String> {
-        if self.running.raft.shutdown().await.is_err() {
+        if self.raft_instance.raft.shutdown().await.is_err() {
             return Err("the Raft instance did not shut down cleanly".to_owned());
         }
         // The state machine may still be writing a snapshot.
@@ -123,6 +123,9 @@ impl ControlInstance {
             }
         }
         let snapshot = self.snapshot.lock().clone();
-        Ok(StoppedInstanceData::capture(snapshot, &self.running.log))
+        Ok(StoppedInstanceData::capture(
+            snapshot,
+            &self.raft_instance.log,
+        ))
     }
 }

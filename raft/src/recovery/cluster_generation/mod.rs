@@ -11,7 +11,7 @@
 //!        └── one write: quarantine ◄── another generation wins
 //! ```
 //!
-//! [`ControlSupervisor`] owns and replaces the Raft instance; other modules find it in the instance slot.
+//! [`ControlGroupSupervisor`] owns and replaces the Raft instance; other modules find it in the instance slot.
 //! `raft_state::step_down` decides which side steps down, and `store::StoppedInstanceData` computes the new
 //! store. This module has the tasks, messages and sequencing.
 
@@ -24,4 +24,4 @@ mod task;
 pub(crate) use instance::ControlStatePublisher;
 pub use request::{ClusterGenerationStatus, ForceQuorumError};
 pub(crate) use request::{ForceQuorumRequest, StepDownOffer};
-pub(crate) use supervisor::{ControlSupervisor, SupervisorInputs};
+pub(crate) use supervisor::{ControlGroupSupervisor, SupervisorInputs};

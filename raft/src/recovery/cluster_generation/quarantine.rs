@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use raft_state::{
-    Checksum, ControlCommand, ControlOutcome, ControlState, candidate_commands,
-    forced_quorum_commands, port_reclaim_commands,
+    Checksum, ControlCommand, ControlOutcome, ControlState, commands_to_copy_forced_quorums,
+    commands_to_reclaim_port_blocks, commands_to_save_lost_configs,
 };
 
 use runtime::watch;
@@ -16,12 +16,12 @@ use crate::group::ControlGroup;
 use crate::store::QuarantinedGeneration;
 
 /// The retry and poll interval while configurations from a discarded Raft log are proposed to the current one.
-const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+const PROPOSAL_RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// The retry interval for proposing configurations from a discarded Raft log while the review list is full.
-const LIST_FULL_RETRY_INTERVAL: Duration = Duration::from_secs(5);
+const CANDIDATE_CONFIGS_FULL_RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// The result of one attempt to commit the data kept from discarded control group logs (quarantine) to the current log.
-pub(super) enum DivergedDataOutcome {
+pub(super) enum DiscardedLogTransferOutcome {
     /// All readable quarantined data was transferred. Holds the records that this build cannot decode.
     Complete(Vec<QuarantinedGeneration>),
     /// The current generation's list of candidate configurations is full. Holds the quarantined data, with the
@@ -29,36 +29,37 @@ pub(super) enum DivergedDataOutcome {
     CandidatesFull(Vec<QuarantinedGeneration>),
 }
 
-/// Waits until `running` is a voter and has applied the log up to the committed membership entry.
 pub(super) async fn wait_until_caught_up(running: &RaftInstance<ControlGroup>) {
     while !running.has_caught_up() {
-        tokio::time::sleep(RETRY_INTERVAL).await;
+        tokio::time::sleep(PROPOSAL_RETRY_INTERVAL).await;
     }
 }
 
 /// Waits until an operator drops a candidate configuration from the `committed` state, at most for
-/// `LIST_FULL_RETRY_INTERVAL`.
-pub(super) async fn wait_for_candidate_config_slot(mut committed: watch::Receiver<ControlState>) {
-    let full = committed.get_and_update().candidates().len();
+/// `CANDIDATE_CONFIGS_FULL_RETRY_DELAY`.
+pub(super) async fn wait_for_room_in_candidate_configs(
+    mut committed: watch::Receiver<ControlState>,
+) {
+    let full = committed.get_and_mark_seen().candidates().len();
     let freed = committed.wait_for(|state| state.candidates().len() < full);
     // The handover is retried after a timeout too.
-    let _waited = tokio::time::timeout(LIST_FULL_RETRY_INTERVAL, freed).await;
+    let _waited = tokio::time::timeout(CANDIDATE_CONFIGS_FULL_RETRY_DELAY, freed).await;
 }
 
 /// Proposes all quarantined data that `winner`, the state of the current cluster generation, may lack, and retries
 /// until each proposal has an outcome. Configurations transferred earlier are not sent again, even if an operator has
 /// dropped them.
-pub(super) async fn propose_diverged_data(
+pub(super) async fn propose_data_of_discarded_logs(
     control: &Proposer<ControlGroup>,
     mut quarantine: Vec<QuarantinedGeneration>,
     winner: &ControlState,
-) -> DivergedDataOutcome {
+) -> DiscardedLogTransferOutcome {
     #[cfg(feature = "mutants")]
     if crate::mutants::is_enabled(crate::mutants::Mutant::QuarantineDropped) {
-        return DivergedDataOutcome::Complete(Vec::new());
+        return DiscardedLogTransferOutcome::Complete(Vec::new());
     }
     for lost in &mut quarantine {
-        let result = propose_diverged_generation(control, lost, winner).await;
+        let result = propose_data_of_one_discarded_log(control, lost, winner).await;
         if let Err(CandidateConfigListFull { count, bytes }) = result {
             tracing::error!(
                 count,
@@ -66,11 +67,11 @@ pub(super) async fn propose_diverged_data(
                 "the candidate list is full: configurations of a superseded cluster \
                  generation stay quarantined on this node until candidates are dropped"
             );
-            return DivergedDataOutcome::CandidatesFull(quarantine);
+            return DiscardedLogTransferOutcome::CandidatesFull(quarantine);
         }
     }
     quarantine.retain(|lost| lost.decode_state().is_none());
-    DivergedDataOutcome::Complete(quarantine)
+    DiscardedLogTransferOutcome::Complete(quarantine)
 }
 
 /// Error: the list of configurations kept for an operator's review is full, with `count` entries of `bytes` in total.
@@ -79,7 +80,7 @@ struct CandidateConfigListFull {
     bytes: u64,
 }
 
-async fn propose_diverged_generation(
+async fn propose_data_of_one_discarded_log(
     control: &Proposer<ControlGroup>,
     quarantine: &mut QuarantinedGeneration,
     winner: &ControlState,
@@ -88,11 +89,11 @@ async fn propose_diverged_generation(
     let Some(lost) = quarantine.decode_state() else {
         return Ok(());
     };
-    for command in port_reclaim_commands(&lost, member.id, winner) {
+    for command in commands_to_reclaim_port_blocks(&lost, member.id, winner) {
         propose_until_committed(control, &command).await;
     }
     let from = (member.id, &member.name, quarantine.cluster_generation);
-    for command in candidate_commands(&lost, &quarantine.evicted_configs, from, winner) {
+    for command in commands_to_save_lost_configs(&lost, &quarantine.evicted_configs, from, winner) {
         let ControlCommand::StoreCandidate { candidate, .. } = &command else {
             continue;
         };
@@ -109,7 +110,7 @@ async fn propose_diverged_generation(
     }
     // Hand over the forced-quorum records after the configurations: on a retry, their presence determines where the
     // generations diverged.
-    for command in forced_quorum_commands(&lost, winner) {
+    for command in commands_to_copy_forced_quorums(&lost, winner) {
         propose_until_committed(control, &command).await;
     }
     Ok(())
@@ -125,7 +126,7 @@ async fn propose_until_committed(
             Ok(outcome) => return outcome,
             Err(error) => {
                 tracing::debug!(%error, "candidate handover deferred");
-                tokio::time::sleep(RETRY_INTERVAL).await;
+                tokio::time::sleep(PROPOSAL_RETRY_INTERVAL).await;
             }
         }
     }

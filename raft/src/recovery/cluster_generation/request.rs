@@ -49,13 +49,13 @@ pub struct ClusterGenerationStatus {
     /// Whether the store is empty and the member is still looking for a cluster generation to join or bootstrap.
     pub has_empty_store: bool,
     /// What decides whose log survives if both nodes forced quorum; `None` unless this node is the leader.
-    pub conflict_precedence: Option<GenerationRank>,
+    pub split_brain_precedence: Option<GenerationRank>,
     /// Whether commits are refused because both nodes forced quorum, and this one may have to give up its log.
     pub is_frozen: bool,
     /// The number of control group logs that this node gave up, and whose data is not yet committed to the current log.
-    pub quarantined_generations: usize,
+    pub discarded_log_count: usize,
     /// The disk space needed to restore the data of the control group log that this node gave up last.
-    pub quarantine_bytes: usize,
+    pub last_discarded_log_bytes: usize,
     /// Whether configurations from a log that this node gave up cannot be committed for an operator's review, because
     /// the list of such candidates is full. An operator must drop some.
     pub is_candidate_config_list_full: bool,

@@ -14,7 +14,7 @@ use super::request::{
 use super::task::{ClusterGenerationTask, GenerationEnd, reported_generations};
 use crate::consensus::propose::Proposer;
 use crate::group::{ControlGroup, MemberId};
-use crate::peers::local::OutdatedLocalState;
+use crate::peers::local::OutdatedStoreOrIncarnation;
 use crate::recovery::bootstrap::{describe_join_wait, may_bootstrap};
 use crate::recovery::data_loss::DataLossReporter;
 use crate::store::{
@@ -39,18 +39,18 @@ pub(crate) struct SupervisorInputs {
 }
 
 /// Owns the control group's Raft instance, and restarts it on a new log after either node has forced quorum.
-pub(crate) struct ControlSupervisor {
+pub(crate) struct ControlGroupSupervisor {
     pub(crate) control: Proposer<ControlGroup>,
     pub(crate) journal: Journal,
     pub(crate) publisher: ControlStatePublisher,
     pub(crate) status: watch::Sender<ClusterGenerationStatus>,
-    pub(crate) storage: watch::Receiver<StorageHealth>,
+    pub(crate) storage_health: watch::Receiver<StorageHealth>,
 }
 
 /// The reply channel of a pending force-quorum request, which is answered once the next Raft instance runs.
 type ForceQuorumReplySender = Option<oneshot::Sender<Result<ClusterGeneration, ForceQuorumError>>>;
 
-impl ControlSupervisor {
+impl ControlGroupSupervisor {
     /// Runs the control group, one cluster generation after another, until dropped. Once the group has stopped
     /// permanently, rejects all force-quorum requests.
     pub(crate) async fn run(
@@ -58,7 +58,9 @@ impl ControlSupervisor {
         recovered: StoreContent<ControlGroup>,
         mut channels: SupervisorInputs,
     ) {
-        let reason = self.run_generations(recovered, &mut channels).await;
+        let reason = self
+            .run_generations_until_stopped(recovered, &mut channels)
+            .await;
         if self.control.slot.stop_reason().is_none() {
             tracing::error!(%reason, "the control group stopped on this member");
             self.control.slot.stop(reason.clone());
@@ -70,7 +72,7 @@ impl ControlSupervisor {
     }
 
     /// Runs one cluster generation after another, and returns the reason why the group stopped permanently.
-    async fn run_generations(
+    async fn run_generations_until_stopped(
         &self,
         mut recovered: StoreContent<ControlGroup>,
         channels: &mut SupervisorInputs,
@@ -88,8 +90,8 @@ impl ControlSupervisor {
             {
                 return error.to_string();
             }
-            local.set_generation(cluster_generation.generation);
-            let quarantine = std::mem::take(&mut recovered.quarantine);
+            local.set_cluster_generation_number(cluster_generation.generation);
+            let quarantine = std::mem::take(&mut recovered.quarantined_generations);
             // Only the store found at process start can be outdated.
             let is_sole_voter = recovered.is_sole_voter(local.member.id);
             let is_outdated = std::mem::take(&mut store_is_behind) && is_sole_voter;
@@ -102,11 +104,11 @@ impl ControlSupervisor {
             };
             if pending_reply.is_some() {
                 // This node is the sole voter, so start the election immediately.
-                let _ended = instance.running.raft.trigger().elect(false).await;
+                let _ended = instance.raft_instance.raft.trigger().elect(false).await;
             }
             // An outdated sole voter would accept proposals until its instance ends.
             if !is_outdated {
-                let running = instance.running.clone();
+                let running = instance.raft_instance.clone();
                 self.control.slot.set_instance(Some(running));
             }
             if let Some(done) = pending_reply.take() {
@@ -114,11 +116,11 @@ impl ControlSupervisor {
             }
             let mut task = ClusterGenerationTask::new(self, &instance, quarantine);
             let end = if is_outdated {
-                GenerationEnd::Outdated(OutdatedLocalState::Store)
+                GenerationEnd::Outdated(OutdatedStoreOrIncarnation::Store)
             } else {
                 task.run(channels).await
             };
-            let quarantine = task.into_diverged_generations();
+            let quarantine = task.into_data_of_discarded_logs();
             self.control.slot.set_instance(None);
             let transition = self.leave_generation(end, (instance, is_sole_voter), quarantine);
             match transition.await {
@@ -136,7 +138,7 @@ impl ControlSupervisor {
     ) -> Option<ClusterGeneration> {
         let before = || {
             let bootstrap_node = self.control.local.bootstrap_node()?;
-            (!recovered.is_blank()).then(|| ClusterGeneration::first(bootstrap_node))
+            (!recovered.has_no_vote_or_log()).then(|| ClusterGeneration::first(bootstrap_node))
         };
         recovered.cluster_generation.or_else(before)
     }
@@ -159,15 +161,15 @@ impl ControlSupervisor {
                 }
                 // Dropping the step-down offer closes its reply channel, which rejects it.
                 Some(_offer) = channels.step_down_offers.recv() => {}
-                () = tokio::time::sleep(crate::recovery::bootstrap::RETRY_INTERVAL) => {}
+                () = tokio::time::sleep(crate::recovery::bootstrap::JOIN_RETRY_INTERVAL) => {}
             }
-            let hello_replies = channels.hello_replies.get_and_update();
-            let data_loss = reporter.check(local, &hello_replies);
-            *local.join_wait_reason.lock() =
+            let hello_replies = channels.hello_replies.get_and_mark_seen();
+            let data_loss = reporter.detect_and_log_data_loss(local, &hello_replies);
+            *local.reason_not_yet_joined.lock() =
                 Some(data_loss.unwrap_or_else(|| describe_join_wait(local, &hello_replies)));
             let generations = reported_generations(local, &hello_replies);
             if let Some(best) = generations.into_iter().max() {
-                if local.has_held_newer_generation(best.cluster_generation) {
+                if local.had_data_of_newer_generation(best.cluster_generation) {
                     continue;
                 }
                 return best.cluster_generation;
@@ -188,7 +190,7 @@ impl ControlSupervisor {
 
     /// Stores `quarantine`, the data of superseded cluster generations that is still to be transferred. A failure is
     /// only logged, because transferring a configuration twice is harmless.
-    pub(super) fn store_diverged_data(
+    pub(super) fn store_data_of_discarded_logs(
         &self,
         quarantine: &[QuarantinedGeneration],
     ) -> impl Future<Output = ()> + Send + 'static {
@@ -220,18 +222,18 @@ impl ControlSupervisor {
             GenerationEnd::ForceQuorum(request) => {
                 return self.force_quorum(request, instance, quarantine).await;
             }
-            GenerationEnd::Outdated(OutdatedLocalState::Incarnation) => {
+            GenerationEnd::Outdated(OutdatedStoreOrIncarnation::Incarnation) => {
                 let _held = self.shut_down_instance(instance).await?;
                 return Err(SUPERSEDED_INCARNATION_MESSAGE.to_owned());
             }
-            GenerationEnd::Outdated(OutdatedLocalState::Store) => {
+            GenerationEnd::Outdated(OutdatedStoreOrIncarnation::Store) => {
                 tracing::error!(
-                    store_of = instance.running.id.incarnation.0,
+                    store_of = instance.raft_instance.id.incarnation.0,
                     life = local.incarnation.0,
                     "{OUTDATED_STORE_MESSAGE}"
                 );
                 // Quarantine only a sole voter's data; the other members have everything else.
-                let is_alone = is_sole_voter || instance.running.has_quorum_alone();
+                let is_alone = is_sole_voter || instance.raft_instance.has_quorum_alone();
                 (current, is_alone)
             }
             GenerationEnd::StepDown(to) => {
@@ -244,19 +246,21 @@ impl ControlSupervisor {
         // Use a new member ID, because the old one may have voted in the target generation.
         let member = MemberId {
             incarnation: local.incarnation,
-            ..instance.running.id
+            ..instance.raft_instance.id
         };
         let held = self.shut_down_instance(instance).await?;
         if to != current {
-            local.member_list.reset_version(to.generation);
+            local
+                .member_list
+                .reset_version_to_generation_start(to.generation);
         }
         let had_data = !held.is_empty();
         let from = (keeps_data && had_data).then_some(current);
-        let transition = held.step_down(member, from, to, quarantine);
+        let transition = held.step_down_transition(member, from, to, quarantine);
         let recovered = self.write_generation_transition(transition).await?;
         local.record_generation_change((current, had_data), to);
         // Clear the mark only now that the outdated content is replaced.
-        local.clear_outdated_store();
+        local.clear_store_outdated_flag();
         Ok((recovered, None))
     }
 
@@ -267,10 +271,10 @@ impl ControlSupervisor {
         instance: ControlInstance,
         mut quarantine: Vec<QuarantinedGeneration>,
     ) -> Result<(StoreContent<ControlGroup>, ForceQuorumReplySender), String> {
-        let (member, cluster_generation) = (instance.running.id, instance.cluster_generation);
+        let (member, cluster_generation) = (instance.raft_instance.id, instance.cluster_generation);
         // A member that never voted holds at most a prefix of the leader's log, so its quarantined data takes
         // precedence.
-        let may_have_voted = instance.running.may_have_voted();
+        let may_have_voted = instance.raft_instance.is_voter_in_newest_membership();
         let mut held = self.shut_down_instance(instance).await?;
         let last = quarantine.pop_if(|last| !may_have_voted && last.decode_state().is_some());
         if let Some(last) = last {
@@ -279,7 +283,8 @@ impl ControlSupervisor {
         }
         let forced_quorum = self.forced_quorum_record(&request, cluster_generation, &held);
         let local = &self.control.local;
-        let transition = held.force_quorum(member, local.incarnation, &forced_quorum, quarantine);
+        let transition =
+            held.forced_quorum_transition(member, local.incarnation, &forced_quorum, quarantine);
         // `None` is not expected: the request is rejected earlier if this node has no data.
         let no_data = "no data to force quorum with";
         let transition = transition.transpose().ok_or(no_data)?;
@@ -287,8 +292,8 @@ impl ControlSupervisor {
         let founded = forced_quorum.cluster_generation;
         local.record_generation_change((founded, true), founded);
         // By forcing quorum, the operator has declared the local store current.
-        local.complete_rollback_check();
-        local.clear_outdated_store();
+        local.complete_store_rollback_check();
+        local.clear_store_outdated_flag();
         // Publish now, so that no subscriber mistakes the previous generation's state for the new one's.
         let version = recovered.membership_version();
         let publisher = ControlStatePublisher {
@@ -310,9 +315,9 @@ impl ControlSupervisor {
         instance: ControlInstance,
     ) -> Result<StoppedInstanceData, String> {
         let local = &self.control.local;
-        let (cluster_generation, id) = (instance.cluster_generation, instance.running.id);
-        let was_initialized = instance.running.is_initialized();
-        let is_disk_blocked = || self.storage.get().fault(local.clock.now()).is_some();
+        let (cluster_generation, id) = (instance.cluster_generation, instance.raft_instance.id);
+        let was_initialized = instance.raft_instance.is_initialized();
+        let is_disk_blocked = || self.storage_health.get().fault(local.clock.now()).is_some();
         let held = instance.shut_down(is_disk_blocked).await?;
         // Entries may have arrived and been acknowledged just before the shutdown.
         if (was_initialized || !held.is_empty()) && id.incarnation == local.incarnation {

@@ -16,18 +16,18 @@ use types::{Instant, MembershipVersion, NodeId};
 
 use super::instance::ControlInstance;
 use super::quarantine::{
-    DivergedDataOutcome, propose_diverged_data, wait_for_candidate_config_slot,
-    wait_until_caught_up,
+    DiscardedLogTransferOutcome, propose_data_of_discarded_logs,
+    wait_for_room_in_candidate_configs, wait_until_caught_up,
 };
 use super::request::{
     ClusterGenerationStatus, ForceQuorumError, ForceQuorumRequest, StepDownOffer,
 };
-use super::supervisor::{ControlSupervisor, SupervisorInputs};
+use super::supervisor::{ControlGroupSupervisor, SupervisorInputs};
 use crate::consensus::health::Health;
 use crate::consensus::instance::RaftInstance;
 use crate::group::{ControlGroup, MemberId};
 use crate::network::send_step_down_request;
-use crate::peers::local::OutdatedLocalState;
+use crate::peers::local::OutdatedStoreOrIncarnation;
 use crate::recovery::bootstrap::join_or_bootstrap;
 use crate::store::QuarantinedGeneration;
 
@@ -36,10 +36,10 @@ mod hello_replies;
 pub(super) use hello_replies::reported_generations;
 
 /// How often the control group's commit index is polled, except while the Raft groups are idle.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const COMMIT_INDEX_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long to wait for all members listed in `node.toml`, before that list is overridden by an older one from the log.
-const MEMBER_LIST_GRACE_PERIOD: Duration = Duration::from_mins(1);
+const WAIT_FOR_LISTED_MEMBERS_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The reason why this member ends its control group instance and leaves that log (its cluster generation).
 pub(super) enum GenerationEnd {
@@ -49,10 +49,9 @@ pub(super) enum GenerationEnd {
     StepDown(ClusterGeneration),
     /// This member has no data of the cluster generation that it was joining, and joins the given generation instead.
     SwitchGeneration(ClusterGeneration),
-    /// The Raft instance has stopped, with a reason for the operator.
     Failed(String),
     /// The store or the running incarnation is outdated: other members know a later incarnation of this member.
-    Outdated(OutdatedLocalState),
+    Outdated(OutdatedStoreOrIncarnation),
 }
 
 /// An event that wakes the event loop of a cluster generation: the result of one of its pending futures.
@@ -62,16 +61,16 @@ enum Wakeup {
     HelloReplies(Vec<HelloReply>, watch::Receiver<Vec<HelloReply>>),
     ProposalsDrained(OwnedRwLockWriteGuard<()>),
     StepDownEvent(Event),
-    HandedOver(DivergedDataOutcome),
+    HandedOver(DiscardedLogTransferOutcome),
     /// Retry committing the configurations of a given-up log, because the operator's review list may have space again.
     RetryHandover,
 }
 
-type PendingWork<'a> = FuturesUnordered<BoxFuture<'a, Wakeup>>;
+type PendingWakeups<'a> = FuturesUnordered<BoxFuture<'a, Wakeup>>;
 
 /// The control group's event loop for one cluster generation, that is, until a forced quorum replaces its log.
 pub(super) struct ClusterGenerationTask<'a> {
-    supervisor: &'a ControlSupervisor,
+    supervisor: &'a ControlGroupSupervisor,
     running: RaftInstance<ControlGroup>,
     cluster_generation: ClusterGeneration,
     step_down_machine: StepDownMachine,
@@ -94,7 +93,7 @@ pub(super) struct ClusterGenerationTask<'a> {
 
 impl<'a> ClusterGenerationTask<'a> {
     pub(super) fn new(
-        supervisor: &'a ControlSupervisor,
+        supervisor: &'a ControlGroupSupervisor,
         instance: &ControlInstance,
         quarantine: Vec<QuarantinedGeneration>,
     ) -> Self {
@@ -105,7 +104,7 @@ impl<'a> ClusterGenerationTask<'a> {
             | (generation.generation & u64::from(u16::MAX)) << 16;
         Self {
             supervisor,
-            running: instance.running.clone(),
+            running: instance.raft_instance.clone(),
             cluster_generation: instance.cluster_generation,
             step_down_machine: StepDownMachine::new(name, generation, first_request_id),
             quarantine,
@@ -119,7 +118,7 @@ impl<'a> ClusterGenerationTask<'a> {
         }
     }
 
-    pub(super) fn into_diverged_generations(mut self) -> Vec<QuarantinedGeneration> {
+    pub(super) fn into_data_of_discarded_logs(mut self) -> Vec<QuarantinedGeneration> {
         self.unreadable_quarantine.append(&mut self.quarantine);
         self.unreadable_quarantine
     }
@@ -127,7 +126,7 @@ impl<'a> ClusterGenerationTask<'a> {
     /// Runs until this member must leave the cluster generation, and returns the reason.
     pub(super) async fn run(&mut self, channels: &mut SupervisorInputs) -> GenerationEnd {
         let running = self.running.clone();
-        let mut work = PendingWork::new();
+        let mut work = PendingWakeups::new();
         let (control, has_quarantine) = (&self.supervisor.control, !self.quarantine.is_empty());
         let flags = (self.is_bootstrap_node(), has_quarantine);
         let joining = join_or_bootstrap(control, self.running.clone(), flags);
@@ -145,9 +144,9 @@ impl<'a> ClusterGenerationTask<'a> {
                 reason = running.wait_until_stopped() => Some(GenerationEnd::Failed(reason)),
                 // A store initialized by this incarnation holds nothing from an earlier one, so it cannot be outdated.
                 what = control.local.wait_until_outdated() => {
-                    let is_obsolete = what == OutdatedLocalState::Store && self.has_fresh_store();
+                    let is_obsolete = what == OutdatedStoreOrIncarnation::Store && self.store_created_by_this_process();
                     if is_obsolete {
-                        control.local.clear_outdated_store();
+                        control.local.clear_store_outdated_flag();
                     }
                     (!is_obsolete).then_some(GenerationEnd::Outdated(what))
                 }
@@ -162,7 +161,7 @@ impl<'a> ClusterGenerationTask<'a> {
     }
 
     /// Whether this process initialized the store of the running Raft instance.
-    fn has_fresh_store(&self) -> bool {
+    fn store_created_by_this_process(&self) -> bool {
         self.running.id.incarnation == self.supervisor.control.local.incarnation
     }
 
@@ -173,9 +172,9 @@ impl<'a> ClusterGenerationTask<'a> {
     }
 
     fn next_tick(&self) -> BoxFuture<'a, Wakeup> {
-        let quiet = &self.supervisor.control.local.quiet_mode;
+        let quiet = &self.supervisor.control.local.idle_mode;
         Box::pin(async move {
-            quiet.sleep_between_polls(POLL_INTERVAL).await;
+            quiet.sleep_between_polls(COMMIT_INDEX_POLL_INTERVAL).await;
             Wakeup::Tick
         })
     }
@@ -187,7 +186,7 @@ impl<'a> ClusterGenerationTask<'a> {
             if replies.changed().await.is_err() {
                 return std::future::pending().await;
             }
-            let latest = replies.get_and_update().to_vec();
+            let latest = replies.get_and_mark_seen().to_vec();
             Wakeup::HelloReplies(latest, replies)
         })
     }
@@ -198,10 +197,11 @@ impl<'a> ClusterGenerationTask<'a> {
         let view = ClusterGenerationStatus {
             cluster_generation: Some(self.cluster_generation),
             has_empty_store: false,
-            conflict_precedence: self.step_down_machine.rank(),
+            split_brain_precedence: self.step_down_machine.generation_rank(),
             is_frozen: self.step_down_machine.are_proposals_blocked(),
-            quarantined_generations: self.quarantine.len(),
-            quarantine_bytes: newest.map_or(0, QuarantinedGeneration::restore_size_bytes),
+            discarded_log_count: self.quarantine.len(),
+            last_discarded_log_bytes: newest
+                .map_or(0, QuarantinedGeneration::disk_bytes_needed_to_restore),
             is_candidate_config_list_full: self.candidates_full,
             voter_with_empty_store: self.lost_voter,
         };
@@ -215,7 +215,7 @@ impl<'a> ClusterGenerationTask<'a> {
         let health = slot.health(local.clock.now(), timeout);
         let refused = if local.is_witness() {
             ForceQuorumError::IsWitness
-        } else if !self.has_data() {
+        } else if !self.has_data_to_force_quorum() {
             ForceQuorumError::NoData
         } else if health == Health::Ok
             && !self.step_down_machine.are_proposals_blocked()
@@ -235,7 +235,7 @@ impl<'a> ClusterGenerationTask<'a> {
 
     /// Whether this node has data to force quorum with: an initialized log, or the data that it quarantined when it
     /// stepped down.
-    fn has_data(&self) -> bool {
+    fn has_data_to_force_quorum(&self) -> bool {
         let newest = self.quarantine.last();
         let kept = newest.and_then(QuarantinedGeneration::decode_state);
         self.running.is_initialized() || kept.is_some()
@@ -244,7 +244,7 @@ impl<'a> ClusterGenerationTask<'a> {
     fn on_step_down_offer(
         &mut self,
         incoming: StepDownOffer,
-        work: &PendingWork<'a>,
+        work: &PendingWakeups<'a>,
     ) -> Option<GenerationEnd> {
         self.pending_offer = Some((incoming.request.request_id, incoming.reply));
         let end = self.handle_event(Event::RequestReceived(incoming.request), work);
@@ -252,17 +252,17 @@ impl<'a> ClusterGenerationTask<'a> {
         end
     }
 
-    fn on_wakeup(&mut self, wakeup: Wakeup, work: &PendingWork<'a>) -> Option<GenerationEnd> {
+    fn on_wakeup(&mut self, wakeup: Wakeup, work: &PendingWakeups<'a>) -> Option<GenerationEnd> {
         match wakeup {
             Wakeup::Joined | Wakeup::RetryHandover => {
-                self.start_proposing_diverged_data(work);
+                self.start_proposing_discarded_logs(work);
                 None
             }
             Wakeup::Tick => {
                 work.push(self.next_tick());
-                self.running.update_replicated_index();
+                self.running.record_index_stored_by_peer();
                 let committed = self.leader_commit_index();
-                committed.inspect(|committed| self.correct_membership_version(*committed));
+                committed.inspect(|committed| self.reset_member_list_if_ahead_of_log(*committed));
                 self.handle_event(Event::CommitIndex(committed), work)
                     .or_else(|| self.handle_event(Event::Tick, work))
             }
@@ -283,10 +283,10 @@ impl<'a> ClusterGenerationTask<'a> {
                 }
             }
             Wakeup::StepDownEvent(event) => self.handle_event(event, work),
-            Wakeup::HandedOver(DivergedDataOutcome::Complete(unreadable)) => {
+            Wakeup::HandedOver(DiscardedLogTransferOutcome::Complete(unreadable)) => {
                 self.candidates_full = false;
                 self.quarantine.clear();
-                let stored = self.supervisor.store_diverged_data(&unreadable);
+                let stored = self.supervisor.store_data_of_discarded_logs(&unreadable);
                 self.unreadable_quarantine = unreadable;
                 work.push(Box::pin(async move {
                     stored.await;
@@ -294,14 +294,16 @@ impl<'a> ClusterGenerationTask<'a> {
                 }));
                 None
             }
-            Wakeup::HandedOver(DivergedDataOutcome::CandidatesFull(left)) => {
+            Wakeup::HandedOver(DiscardedLogTransferOutcome::CandidatesFull(left)) => {
                 self.candidates_full = true;
                 self.quarantine = left;
-                let stored = self.supervisor.store_diverged_data(&self.quarantine);
-                let states = self.supervisor.publisher.states.subscribe();
+                let stored = self
+                    .supervisor
+                    .store_data_of_discarded_logs(&self.quarantine);
+                let states = self.supervisor.publisher.state_sender.subscribe();
                 work.push(Box::pin(async move {
                     stored.await;
-                    wait_for_candidate_config_slot(states).await;
+                    wait_for_room_in_candidate_configs(states).await;
                     Wakeup::RetryHandover
                 }));
                 None
@@ -309,17 +311,17 @@ impl<'a> ClusterGenerationTask<'a> {
         }
     }
 
-    fn start_proposing_diverged_data(&self, work: &PendingWork<'a>) {
+    fn start_proposing_discarded_logs(&self, work: &PendingWakeups<'a>) {
         if self.quarantine.is_empty() {
             return;
         }
         let (running, control) = (self.running.clone(), &self.supervisor.control);
         let quarantine = self.quarantine.clone();
-        let committed = self.supervisor.publisher.states.subscribe();
+        let committed = self.supervisor.publisher.state_sender.subscribe();
         work.push(Box::pin(async move {
             wait_until_caught_up(&running).await;
             let winner: Arc<ControlState> = committed.get();
-            Wakeup::HandedOver(propose_diverged_data(control, quarantine, &winner).await)
+            Wakeup::HandedOver(propose_data_of_discarded_logs(control, quarantine, &winner).await)
         }));
     }
 
@@ -335,14 +337,15 @@ impl<'a> ClusterGenerationTask<'a> {
         (applied.committed_leader_id().term == metrics.current_term).then(|| applied.index())
     }
 
-    /// Overrides the member list of `node.toml` if its version is beyond the leader's commit index, `committed`. All
-    /// members were then restored from an earlier backup, so the list in the log applies again. Before that, it waits
-    /// up to a minute until every listed member has been seen.
-    fn correct_membership_version(&self, committed: u64) {
+    /// Replaces the member list of `node.toml` with the one in the log, if the version in `node.toml` is beyond the
+    /// leader's commit index, `committed`. That happens when all members were restored from an earlier backup.
+    ///
+    /// During the task's first minute, this is done only once every listed member has been seen.
+    fn reset_member_list_if_ahead_of_log(&self, committed: u64) {
         let local = &self.supervisor.control.local;
         let mut others = local.other_members();
         let all_seen = others.all(|node| local.last_seen_ago(node).is_some());
-        if !all_seen && local.clock.now() - self.started_at < MEMBER_LIST_GRACE_PERIOD {
+        if !all_seen && local.clock.now() - self.started_at < WAIT_FOR_LISTED_MEMBERS_TIMEOUT {
             return;
         }
         let roster = &local.member_list;
@@ -350,7 +353,7 @@ impl<'a> ClusterGenerationTask<'a> {
         let applied = self.running.applied_index().unwrap_or_default();
         let at = |index| MembershipVersion { generation, index };
         let last = at(committed.max(applied));
-        let seed_version = roster.bootstrap_version_if_unchanged();
+        let seed_version = roster.initial_version_if_unchanged();
         let Some(reported) = seed_version.filter(|reported| *reported > last) else {
             return;
         };
@@ -360,13 +363,13 @@ impl<'a> ClusterGenerationTask<'a> {
             "ignoring the member list in node.toml: it is newer than the restored cluster \
              state"
         );
-        roster.reset_version(generation);
-        let state = self.supervisor.publisher.states.get();
+        roster.reset_version_to_generation_start(generation);
+        let state = self.supervisor.publisher.state_sender.get();
         roster.update(state.members(), at(applied));
     }
 
     /// Passes `event` to the step-down state machine, and performs the resulting actions.
-    fn handle_event(&mut self, event: Event, work: &PendingWork<'a>) -> Option<GenerationEnd> {
+    fn handle_event(&mut self, event: Event, work: &PendingWakeups<'a>) -> Option<GenerationEnd> {
         let now = self.supervisor.control.local.clock.now();
         let mut end = None;
         for action in self.step_down_machine.handle(event, now) {
@@ -399,7 +402,7 @@ impl<'a> ClusterGenerationTask<'a> {
         end
     }
 
-    fn start_step_down_request(&self, request: StepDownRequest, work: &PendingWork<'a>) {
+    fn start_step_down_request(&self, request: StepDownRequest, work: &PendingWakeups<'a>) {
         let clients = self.supervisor.control.client_factory(&self.running);
         let local = &self.supervisor.control.local;
         let Some(rival) = local.other_nodes().next() else {

@@ -12,7 +12,7 @@ use crate::peers::local::LocalState;
 /// A follower reports a healthy group whenever it sees a leader, even one without a quorum, for example after a voter
 /// has restarted or is being removed. The caller passes itself in `unhealthy_leaders`, because it calls this only while
 /// the group is unhealthy locally.
-pub(super) fn apply_leader_health(
+pub(super) fn mark_followers_of_unhealthy_leaders(
     unhealthy_leaders: impl Iterator<Item = NodeId>,
     replies: &mut [HelloReply],
 ) {
@@ -40,7 +40,7 @@ pub(super) fn is_new_generation_due(
     if replies.iter().any(|reply| reply.state_healthy) {
         return false;
     }
-    let delay = local.timing.new_generation_delay;
+    let delay = local.timing.state_group_restart_delay;
     // A later generation may exist that is not applied here yet, so wait longer. Do not wait forever: a witness may
     // remember a generation that the nodes lost in a restore. The control group rejects an outdated proposal anyway.
     let is_outdated = |reply: &HelloReply| reply.generation > generation;
@@ -88,7 +88,7 @@ mod tests {
     #[test]
     fn no_new_generation_is_due_while_a_member_reports_the_current_one_healthy() {
         let local = pair_with_witness(NodeId(2));
-        let reform = local.timing.new_generation_delay;
+        let reform = local.timing.state_group_restart_delay;
         let long = 10 * reform;
         assert!(!is_new_generation_due(
             &local,
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn leader_health_overrides_the_health_reported_by_its_followers() {
+    fn follower_reply_counts_as_unhealthy_if_its_leader_is_unhealthy() {
         let local_id = NodeId(2);
         let follows = |leader, healthy| HelloReply {
             state_leader: leader,
@@ -123,11 +123,11 @@ mod tests {
             (None, true),
         ] {
             let mut replies: Vec<_> = leader.into_iter().chain([follows(1, true)]).collect();
-            apply_leader_health([local_id].into_iter(), &mut replies);
+            mark_followers_of_unhealthy_leaders([local_id].into_iter(), &mut replies);
             assert_eq!(replies.last().unwrap().state_healthy, is_healthy);
         }
         let mut followers = [follows(2, true), follows(0, true)];
-        apply_leader_health([local_id].into_iter(), &mut followers);
+        mark_followers_of_unhealthy_leaders([local_id].into_iter(), &mut followers);
         assert_eq!(followers.map(|reply| reply.state_healthy), [false, true]);
     }
 
@@ -157,14 +157,14 @@ mod tests {
             &fresh,
             4,
             false,
-            other.timing.new_generation_delay
+            other.timing.state_group_restart_delay
         ));
     }
 
     #[test]
     fn former_voter_starts_a_new_generation_sooner_than_a_node_without_state() {
         let local = pair_with_witness(NodeId(1));
-        let reform = local.timing.new_generation_delay;
+        let reform = local.timing.state_group_restart_delay;
         let holder = [hello_reply(2, 4, false, true)];
         assert!(!is_new_generation_due(&local, &holder, 4, false, reform));
         assert!(is_new_generation_due(&local, &holder, 4, false, 2 * reform));

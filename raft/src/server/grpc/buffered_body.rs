@@ -13,7 +13,7 @@ use tokio::time::Sleep;
 use tonic::Status;
 
 /// The length of the gRPC message prefix: a compression flag and a 32-bit length.
-const PREFIX_BYTES: usize = 5;
+const GRPC_MESSAGE_PREFIX_BYTES: usize = 5;
 
 /// A request body that yields only complete messages.
 pub(super) struct BufferedBody<B> {
@@ -26,7 +26,6 @@ pub(super) struct BufferedBody<B> {
 }
 
 impl<B> BufferedBody<B> {
-    /// Wraps `inner`, and rejects any message longer than `max_bytes`.
     pub(super) fn new(inner: B, max_bytes: usize) -> Self {
         Self {
             inner,
@@ -75,14 +74,14 @@ where
                 Some(Ok(frame)) => match frame.into_data() {
                     Ok(data) => self.assembler.push(data)?,
                     Err(other) => {
-                        self.assembler.flush_partial();
+                        self.assembler.flush_partial_message();
                         self.trailers = Some(other);
                     }
                 },
                 Some(Err(status)) => return Poll::Ready(Some(Err(status))),
                 None if self.assembler.partial_message.is_empty() => return Poll::Ready(None),
                 // The body ended within a message. Pass the rest on, so that tonic reports the error.
-                None => self.assembler.flush_partial(),
+                None => self.assembler.flush_partial_message(),
             }
         }
     }
@@ -95,7 +94,6 @@ where
     }
 }
 
-/// Reassembles complete gRPC messages from arbitrary chunks of bytes.
 struct MessageAssembler {
     max_bytes: usize,
     /// The bytes of an incomplete message. They are copied, because each small chunk would otherwise keep its whole
@@ -116,29 +114,28 @@ impl MessageAssembler {
     fn push(&mut self, mut data: Bytes) -> Result<(), Status> {
         while !data.is_empty() {
             if self.partial_message.is_empty() {
-                let whole = self.complete_len(&data)?;
+                let whole = self.len_of_complete_messages(&data)?;
                 if whole > 0 {
                     self.complete_messages.push_back(data.split_to(whole));
                     continue;
                 }
             }
-            let missing = self.missing_bytes()?;
+            let missing = self.bytes_to_complete_message()?;
             let more = missing.min(data.len());
             self.partial_message
                 .extend_from_slice(data.get(..more).unwrap_or_default());
             data.advance(more);
-            if more == missing && self.missing_bytes()? == 0 {
-                self.flush_partial();
+            if more == missing && self.bytes_to_complete_message()? == 0 {
+                self.flush_partial_message();
             }
         }
         Ok(())
     }
 
-    /// The number of leading bytes of `data` that form complete messages.
-    fn complete_len(&self, data: &[u8]) -> Result<usize, Status> {
+    fn len_of_complete_messages(&self, data: &[u8]) -> Result<usize, Status> {
         let mut whole = 0;
         while let Some(length) = self.announced_length(data.get(whole..).unwrap_or_default())? {
-            let end = whole + PREFIX_BYTES + length;
+            let end = whole + GRPC_MESSAGE_PREFIX_BYTES + length;
             if end > data.len() {
                 break;
             }
@@ -148,10 +145,10 @@ impl MessageAssembler {
     }
 
     /// The number of bytes still needed to complete the prefix or, after that, the message.
-    fn missing_bytes(&self) -> Result<usize, Status> {
+    fn bytes_to_complete_message(&self) -> Result<usize, Status> {
         let expected = match self.announced_length(&self.partial_message)? {
-            None => PREFIX_BYTES,
-            Some(length) => PREFIX_BYTES + length,
+            None => GRPC_MESSAGE_PREFIX_BYTES,
+            Some(length) => GRPC_MESSAGE_PREFIX_BYTES + length,
         };
         Ok(expected - self.partial_message.len().min(expected))
     }
@@ -159,7 +156,8 @@ impl MessageAssembler {
     /// The message length announced by the prefix at the start of `bytes`; `None` if the prefix is incomplete. Fails
     /// above the size limit.
     fn announced_length(&self, bytes: &[u8]) -> Result<Option<usize>, Status> {
-        let Some([_compressed, length @ ..]) = bytes.first_chunk::<PREFIX_BYTES>() else {
+        let Some([_compressed, length @ ..]) = bytes.first_chunk::<GRPC_MESSAGE_PREFIX_BYTES>()
+        else {
             return Ok(None);
         };
         let length = usize::try_from(u32::from_be_bytes(*length)).unwrap_or(usize::MAX);
@@ -172,7 +170,7 @@ impl MessageAssembler {
         Ok(Some(length))
     }
 
-    fn flush_partial(&mut self) {
+    fn flush_partial_message(&mut self) {
         if !self.partial_message.is_empty() {
             let whole = std::mem::take(&mut self.partial_message);
             self.complete_messages.push_back(whole.freeze());
@@ -208,7 +206,7 @@ mod tests {
                     // The output so far consists of complete messages only.
                     let probe = MessageAssembler::new(MAX_TEST_MESSAGE_BYTES);
                     assert_eq!(
-                        probe.complete_len(&out).unwrap(),
+                        probe.len_of_complete_messages(&out).unwrap(),
                         out.len(),
                         "pieces of {size}"
                     );

@@ -23,7 +23,7 @@ const MAX_CONNECTIONS_PER_IP: usize = 32;
 pub(super) const MAX_ANONYMOUS_CONNECTIONS: usize = 64;
 /// The total limit of connections with a member certificate from non-member addresses: members behind NAT, or stolen
 /// certificates.
-const MAX_NON_MEMBER_ADDRESS_CONNECTIONS: usize = 64;
+const MAX_MEMBER_CONNS_FROM_OTHER_IPS: usize = 64;
 /// The delay after `accept` fails, usually for lack of file descriptors, which an immediate retry would not fix.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
@@ -157,7 +157,7 @@ impl OpenConnections {
         let pool = self.by_id.iter().filter(|(_, it)| alike(it));
         let slots: Vec<_> = pool.map(|(number, it)| (*number, it.source_ip)).collect();
         let limit = if is_authenticated {
-            MAX_NON_MEMBER_ADDRESS_CONNECTIONS
+            MAX_MEMBER_CONNS_FROM_OTHER_IPS
         } else {
             MAX_ANONYMOUS_CONNECTIONS
         };
@@ -167,8 +167,8 @@ impl OpenConnections {
         let own = source_network(from);
         let near = slots.iter().filter(|(_, ip)| source_network(*ip) == own);
         let networks = slots.iter().map(|(id, ip)| (*id, source_network(*ip)));
-        let victim = oldest_of_busiest_source(networks, own)
-            .or_else(|| oldest_of_busiest_source(near.copied(), from))
+        let victim = connection_to_evict(networks, own)
+            .or_else(|| connection_to_evict(near.copied(), from))
             .and_then(|number| self.by_id.remove(&number));
         if let Some(connection) = &victim {
             connection.evicted.notify_one();
@@ -179,10 +179,7 @@ impl OpenConnections {
 
 /// Picks a connection to evict from `slots` (ID, source): the oldest of the source with the most connections, if that
 /// source has at least two more than the source `own`.
-fn oldest_of_busiest_source(
-    slots: impl Iterator<Item = (u64, IpAddr)>,
-    own: IpAddr,
-) -> Option<u64> {
+fn connection_to_evict(slots: impl Iterator<Item = (u64, IpAddr)>, own: IpAddr) -> Option<u64> {
     let mut owners = BTreeMap::<IpAddr, Vec<u64>>::new();
     for (number, owner) in slots {
         owners.entry(owner).or_default().push(number);
@@ -243,7 +240,6 @@ impl ConnectionPermit {
         may_stay
     }
 
-    /// Completes when this slot is evicted for another connection.
     pub(super) fn wait_until_evicted(&self) -> impl Future<Output = ()> + Send + use<> {
         let evicted = Arc::clone(&self.evicted);
         async move { evicted.notified().await }
@@ -290,7 +286,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn network_with_the_most_connections_loses_one_to_a_new_client() {
+    async fn new_client_evicts_a_connection_of_the_network_that_has_the_most() {
         let limiter = ConnectionLimiter::new(BTreeSet::new);
         let mut clients: Vec<_> = (0..MAX_ANONYMOUS_CONNECTIONS)
             .map(|index| {
@@ -360,7 +356,7 @@ mod tests {
                     .filter(ConnectionPermit::mark_authenticated)
             })
             .collect();
-        assert_eq!(thieves.len(), MAX_NON_MEMBER_ADDRESS_CONNECTIONS);
+        assert_eq!(thieves.len(), MAX_MEMBER_CONNS_FROM_OTHER_IPS);
         assert!(
             thieves.iter().all(ConnectionPermit::mark_authenticated),
             "authenticating again needs no second slot"

@@ -12,7 +12,7 @@ use crate::network::grpc::tls::certificate_record_of_chain;
 use crate::peers::local::LocalState;
 
 /// The lifetime limit of a non-member's connection. It exceeds the timeout of a join request.
-const NON_MEMBER_TIMEOUT: Duration = Duration::from_secs(15);
+const NON_MEMBER_CONNECTION_LIFETIME: Duration = Duration::from_secs(15);
 
 pub(super) struct ClientIdentity {
     local: Arc<LocalState>,
@@ -34,11 +34,11 @@ impl ClientIdentity {
             .is_some_and(|presented| view.accepts_certificate(presented))
     }
 
-    /// Completes once `NON_MEMBER_TIMEOUT` has passed and the client is not a member. A joining client may become one
+    /// Completes once `NON_MEMBER_CONNECTION_LIFETIME` has passed and the client is not a member. A joining client may become one
     /// meanwhile, and a member may be removed later.
-    pub(super) async fn wait_until_expired(self) {
+    pub(super) async fn wait_until_connection_expires(self) {
         let mut roster = self.local.member_list.watch();
-        tokio::time::sleep(NON_MEMBER_TIMEOUT).await;
+        tokio::time::sleep(NON_MEMBER_CONNECTION_LIFETIME).await;
         while self.is_member() {
             if roster.changed().await.is_err() {
                 // The member list can no longer change, so the connection never expires.
@@ -59,7 +59,10 @@ mod tests {
     async fn connection_without_a_member_certificate_expires() {
         let local = Arc::new(pair_with_witness(NodeId(1)));
         let client = ClientIdentity::new(local, &[]);
-        let stay = tokio::time::timeout(NON_MEMBER_TIMEOUT * 2, client.wait_until_expired());
+        let stay = tokio::time::timeout(
+            NON_MEMBER_CONNECTION_LIFETIME * 2,
+            client.wait_until_connection_expires(),
+        );
         assert!(stay.await.is_ok());
 
         // Until a member list is committed, every certificate from the CA is accepted.
@@ -71,7 +74,10 @@ mod tests {
             }),
         };
         assert!(member.is_member());
-        let stay = tokio::time::timeout(NON_MEMBER_TIMEOUT * 2, member.wait_until_expired());
+        let stay = tokio::time::timeout(
+            NON_MEMBER_CONNECTION_LIFETIME * 2,
+            member.wait_until_connection_expires(),
+        );
         assert!(stay.await.is_err(), "a member may stay");
     }
 }

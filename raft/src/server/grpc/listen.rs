@@ -17,7 +17,7 @@ use types::NodeId;
 
 use super::connection_limits::{AdmittedStream, ConnectionLimiter, MAX_ANONYMOUS_CONNECTIONS};
 use super::deadline::ClientIdentity;
-use super::request_limits::{MAX_JOIN_BYTES, RequestLimitLayer};
+use super::request_limits::{MAX_JOIN_REQUEST_BYTES, RequestLimitLayer};
 use super::service::GrpcService;
 use crate::group::MAX_MESSAGE_BYTES;
 use crate::network::grpc::cancellable::Cancellable;
@@ -30,11 +30,10 @@ use crate::peers::local::LocalState;
 /// witness must run in little memory.
 const MAX_WITNESS_MESSAGE_BYTES: usize = 512 << 10;
 /// The limit of concurrent HTTP/2 streams per connection. Each proposal forwarded by the other node uses one.
-const MAX_STREAMS: u32 = 200;
+const MAX_STREAMS_PER_CONNECTION: u32 = 200;
 /// The limit of concurrent HTTP/2 streams per connection on a witness: heartbeats, entries, votes and snapshots of two
 /// groups.
-const MAX_WITNESS_STREAMS: u32 = 32;
-/// The time limit of a TLS handshake, after which the connection is closed.
+const MAX_WITNESS_STREAMS_PER_CONNECTION: u32 = 32;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The limit of concurrent TLS handshakes: one per unauthenticated connection, and as many again for members.
 const MAX_CONCURRENT_HANDSHAKES: usize = 2 * MAX_ANONYMOUS_CONNECTIONS;
@@ -102,11 +101,11 @@ async fn accept_tls(
     let evicted = connection.permit().wait_until_evicted();
     let accepting = tls.acceptor().accept(Cancellable::new(connection, evicted));
     let reason = match tokio::time::timeout(HANDSHAKE_TIMEOUT, accepting).await {
-        Ok(Ok(stream)) => return apply_client_limits(stream, local),
+        Ok(Ok(stream)) => return apply_connection_limits(stream, local),
         Ok(Err(error)) => {
             let member = from.and_then(|from| unique_member_with_address(&local, from.ip()));
             if let (Some(member), Some(reason)) = (member, tls_rejection_reason(&error)) {
-                local.record_rejection(member, &reason);
+                local.record_rpc_rejection(member, &reason);
             }
             error.to_string()
         }
@@ -118,7 +117,7 @@ async fn accept_tls(
 
 /// Applies the limits for an established TLS connection. A member moves to the authenticated pool, or is dropped if
 /// that is full; any other client gets a time limit.
-fn apply_client_limits(
+fn apply_connection_limits(
     stream: TlsStream<Cancellable<AdmittedStream>>,
     local: Arc<LocalState>,
 ) -> Option<TlsConnection> {
@@ -126,7 +125,7 @@ fn apply_client_limits(
     let presented = session.peer_certificates().unwrap_or_default();
     let client = ClientIdentity::new(local, presented);
     let may_stay = !client.is_member() || connection.inner().permit().mark_authenticated();
-    may_stay.then(|| Cancellable::new(stream, client.wait_until_expired()))
+    may_stay.then(|| Cancellable::new(stream, client.wait_until_connection_expires()))
 }
 
 /// The other member with the IP `address`, if exactly one has it.
@@ -146,12 +145,16 @@ where
 {
     let local = &service.server.local;
     let (max_bytes, streams) = if local.is_witness() {
-        (MAX_WITNESS_MESSAGE_BYTES, MAX_WITNESS_STREAMS)
+        (
+            MAX_WITNESS_MESSAGE_BYTES,
+            MAX_WITNESS_STREAMS_PER_CONNECTION,
+        )
     } else {
-        (MAX_MESSAGE_BYTES, MAX_STREAMS)
+        (MAX_MESSAGE_BYTES, MAX_STREAMS_PER_CONNECTION)
     };
     let limits = RequestLimitLayer::new(local, service.tls.is_some(), max_bytes);
-    let admission = AdmissionServer::new(service.clone()).max_decoding_message_size(MAX_JOIN_BYTES);
+    let admission =
+        AdmissionServer::new(service.clone()).max_decoding_message_size(MAX_JOIN_REQUEST_BYTES);
     let peering = PeeringServer::new(service)
         .max_decoding_message_size(max_bytes)
         .max_encoding_message_size(MAX_MESSAGE_BYTES);

@@ -22,20 +22,17 @@ use crate::network::grpc::tls::certificate_record_of_chain;
 use crate::peers::local::LocalState;
 
 /// The gRPC path of the join request, the only one that needs no client certificate.
-const JOIN_PATH: &str = "/tandem.raft.Admission/Join";
-/// The maximum number of concurrent join requests. A cluster has three members.
+const JOIN_RPC_PATH: &str = "/tandem.raft.Admission/Join";
+/// The maximum number of concurrent join requests. It is ample, because a cluster has only three members.
 const MAX_CONCURRENT_JOINS: usize = 16;
-/// The time limit for receiving the body of a join request.
 const JOIN_BODY_TIMEOUT: Duration = Duration::from_secs(3);
-/// The size limit of a request from a non-member.
-pub(super) const MAX_JOIN_BYTES: usize = 16 << 10;
+pub(super) const MAX_JOIN_REQUEST_BYTES: usize = 16 << 10;
 
 enum CallerKind {
     /// The sender has a current member certificate, or the cluster does not use TLS.
     Member,
     /// The sender is joining, or has a certificate that the member list lacks. The join limits apply.
     JoiningNode,
-    /// The sender presented no certificate.
     Anonymous,
 }
 
@@ -44,7 +41,6 @@ enum CallerKind {
 pub(super) struct RequestLimitLayer {
     pub(super) local: Arc<LocalState>,
     pub(super) uses_tls: bool,
-    /// The size limit of a message from a member.
     pub(super) max_message_bytes: usize,
     join_permits: Arc<Semaphore>,
 }
@@ -60,8 +56,8 @@ impl RequestLimitLayer {
     }
 
     /// Classifies the sender of `request` by the path and the client certificate.
-    fn classify<B>(&self, request: &Request<B>) -> CallerKind {
-        if request.uri().path() == JOIN_PATH {
+    fn classify_caller<B>(&self, request: &Request<B>) -> CallerKind {
+        if request.uri().path() == JOIN_RPC_PATH {
             return CallerKind::JoiningNode;
         }
         if !self.uses_tls {
@@ -86,10 +82,10 @@ impl RequestLimitLayer {
 }
 
 impl<S> Layer<S> for RequestLimitLayer {
-    type Service = RequestLimit<S>;
+    type Service = RequestLimitService<S>;
 
-    fn layer(&self, inner: S) -> RequestLimit<S> {
-        RequestLimit {
+    fn layer(&self, inner: S) -> RequestLimitService<S> {
+        RequestLimitService {
             limits: self.clone(),
             inner,
         }
@@ -98,12 +94,12 @@ impl<S> Layer<S> for RequestLimitLayer {
 
 /// A gRPC service wrapper that authorizes each request and limits its size, duration and concurrency.
 #[derive(Clone)]
-pub(super) struct RequestLimit<S> {
+pub(super) struct RequestLimitService<S> {
     limits: RequestLimitLayer,
     inner: S,
 }
 
-impl<S> Service<Request<Body>> for RequestLimit<S>
+impl<S> Service<Request<Body>> for RequestLimitService<S>
 where
     S: Service<Request<Body>, Response = Response<Body>> + Clone + Send + 'static,
     S::Future: Send + 'static,
@@ -117,7 +113,7 @@ where
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
-        match self.limits.classify(&request) {
+        match self.limits.classify_caller(&request) {
             CallerKind::Member => {
                 let max_message_bytes = self.limits.max_message_bytes;
                 let request =
@@ -132,13 +128,12 @@ where
     }
 }
 
-impl<S> RequestLimit<S>
+impl<S> RequestLimitService<S>
 where
     S: Service<Request<Body>, Response = Response<Body>>,
     S::Future: Send + 'static,
     S::Error: 'static,
 {
-    /// Serves a non-member's request under the join limits on size, duration and concurrency.
     fn handle_join(
         &mut self,
         request: Request<Body>,
@@ -150,7 +145,7 @@ where
         };
         let response = self.inner.call(request.map(|body| {
             let end = tokio::time::sleep(JOIN_BODY_TIMEOUT);
-            Body::new(BufferedBody::new(body, MAX_JOIN_BYTES).with_deadline(end))
+            Body::new(BufferedBody::new(body, MAX_JOIN_REQUEST_BYTES).with_deadline(end))
         }));
         Box::pin(async move {
             let response = response.await;

@@ -17,7 +17,7 @@ use types::NodeId;
 use crate::membership::join::issuer::CertificateIssuer;
 use crate::network::grpc::status::{from_status, to_status};
 use crate::network::grpc::tls::{
-    TlsContext, certificate_record_of_chain, check_listed_certificate, client_chain,
+    TlsContext, certificate_record_of_chain, check_certificate_in_member_list, client_chain,
 };
 use crate::peers::removal::RemovalNotice;
 use crate::plan::{Member, MemberKind};
@@ -48,16 +48,16 @@ impl GrpcService {
         header: Option<&Header>,
     ) -> Result<AuthenticatedSender, Status> {
         let sender = self.server.claimed_sender(header).map_err(to_status)?;
-        self.check_member(request, sender)
+        self.check_sender_certificate(request, sender)
     }
 
-    fn check_member<T>(
+    fn check_sender_certificate<T>(
         &self,
         request: &Request<T>,
         sender: Member,
     ) -> Result<AuthenticatedSender, Status> {
         let check = |tls: &TlsContext| {
-            tls.check_member(&self.server.local, &sender, &client_chain(request))
+            tls.check_member_certificate(&self.server.local, &sender, &client_chain(request))
         };
         let certificate = self.tls.as_ref().map(check).transpose();
         let certificate = certificate.map_err(to_status)?;
@@ -73,7 +73,7 @@ impl GrpcService {
             return Ok(());
         };
         let view = self.server.local.member_list.current();
-        check_listed_certificate(&view, &checked.sender, presented)
+        check_certificate_in_member_list(&view, &checked.sender, presented)
     }
 
     async fn serve_append_stream(
@@ -87,19 +87,19 @@ impl GrpcService {
             let message = message.map_err(|e| from_status(&e))?;
             service.recheck_certificate(&checked).map(|()| message)
         });
-        let replies = self.server.handle_appends(first, rest.boxed());
+        let replies = self.server.dispatch_append_stream(first, rest.boxed());
         let replies = replies.map_err(to_status)?;
         Ok(replies.map(|reply| reply.map_err(to_status)).boxed())
     }
 
     /// Checks that a hello request comes from the member that it names as its source.
-    fn check_hello(&self, request: &Request<HelloRequest>) -> Result<(), Status> {
+    fn check_hello_sender(&self, request: &Request<HelloRequest>) -> Result<(), Status> {
         if self.tls.is_none() {
             return Ok(());
         }
 
         let member = self.member_by_id(request.get_ref().source)?;
-        self.check_member(request, member).map(drop)
+        self.check_sender_certificate(request, member).map(drop)
     }
 
     /// How and when the sender of `request` was removed, if its certificate belongs to a removed or replaced member.
@@ -169,9 +169,11 @@ impl Peering for GrpcService {
 
     async fn hello(&self, request: Request<HelloRequest>) -> Result<Response<HelloReply>, Status> {
         if let Some(removal) = self.removal_notice_for_sender(&request) {
-            return Ok(Response::new(self.server.removal_reply(removal)));
+            return Ok(Response::new(
+                self.server.hello_reply_for_removed_member(removal),
+            ));
         }
-        self.check_hello(&request)?;
+        self.check_hello_sender(&request)?;
         let reply = self.server.handle_hello(request.get_ref());
         reply.map(Response::new).map_err(to_status)
     }
@@ -182,7 +184,7 @@ impl Peering for GrpcService {
     ) -> Result<Response<ConsultReply>, Status> {
         let local = &self.server.local;
         let AuthenticatedSender { sender, .. } =
-            self.check_member(&request, self.member_by_id(request.get_ref().source)?)?;
+            self.check_sender_certificate(&request, self.member_by_id(request.get_ref().source)?)?;
         // Peer RPCs have an operator's rights, and a witness's certificate may be easy to steal.
         let is_other_node = sender.kind == MemberKind::Node && sender.id != local.member.id;
         if !is_other_node || request.get_ref().cluster_id != local.cluster_id {
@@ -204,16 +206,21 @@ impl Peering for GrpcService {
 impl Admission for GrpcService {
     /// Handles a join request. It needs no client certificate; the token's secret is checked instead.
     async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinReply>, Status> {
-        let reply = self.issuer()?.join(request.into_inner()).await;
+        let reply = self
+            .issuer()?
+            .handle_join_request(request.into_inner())
+            .await;
         reply.map(Response::new).map_err(to_status)
     }
 
     async fn renew(&self, request: Request<RenewRequest>) -> Result<Response<RenewReply>, Status> {
         let issuer = self.issuer()?;
         let member = self.member_by_id(request.get_ref().source)?;
-        let checked = self.check_member(&request, member)?;
+        let checked = self.check_sender_certificate(&request, member)?;
         let sender = (checked.sender.id, checked.certificate);
-        let reply = issuer.renew(sender, request.into_inner()).await;
+        let reply = issuer
+            .handle_renewal_request(sender, request.into_inner())
+            .await;
         reply.map(Response::new).map_err(to_status)
     }
 }

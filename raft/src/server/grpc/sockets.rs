@@ -10,12 +10,10 @@ use tokio::net::TcpListener;
 use crate::error::StartError;
 use crate::plan::ListenSockets;
 
-/// The delay between attempts to bind an address that is in use.
 const BIND_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 const MAX_BIND_RETRIES: u32 = 100;
 const LISTEN_BACKLOG: i32 = 128;
 
-/// Binds the sockets on which this member accepts connections from other members.
 pub(crate) async fn bind_listeners(
     listen: ListenSockets,
 ) -> Result<Vec<std::net::TcpListener>, StartError> {
@@ -31,12 +29,13 @@ pub(crate) async fn bind_listeners(
     Ok(listeners)
 }
 
-/// Binds `address`, and retries while it is in use. A killed predecessor releases its data directory a moment before
-/// its sockets.
+/// Binds `address`, and retries while it is in use. A previous process that was killed releases its lock on the data
+/// directory a moment before its sockets.
 async fn bind_with_retry(address: SocketAddr) -> io::Result<std::net::TcpListener> {
     let mut retries = 0..MAX_BIND_RETRIES;
     loop {
-        match std::net::TcpListener::bind(address).or_else(|error| bind_unassigned(address, error))
+        match std::net::TcpListener::bind(address)
+            .or_else(|error| fall_back_to_freebind(address, error))
         {
             Err(error) if error.kind() == io::ErrorKind::AddrInUse && retries.next().is_some() => {
                 tokio::time::sleep(BIND_RETRY_INTERVAL).await;
@@ -50,7 +49,10 @@ async fn bind_with_retry(address: SocketAddr) -> io::Result<std::net::TcpListene
 ///
 /// A direct cable to a dead peer has no carrier, and network managers then assign no address. Connections arrive once
 /// it is assigned.
-fn bind_unassigned(address: SocketAddr, error: io::Error) -> io::Result<std::net::TcpListener> {
+fn fall_back_to_freebind(
+    address: SocketAddr,
+    error: io::Error,
+) -> io::Result<std::net::TcpListener> {
     if error.kind() != io::ErrorKind::AddrNotAvailable {
         return Err(error);
     }

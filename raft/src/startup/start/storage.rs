@@ -13,12 +13,13 @@ use super::control_store_path;
 use crate::error::{StartError, StoreError};
 use crate::group::ControlGroup;
 use crate::peers::local::LocalState;
-use crate::plan::{ClusterPlan, StoreKind};
-use crate::startup::assembly::{DeferredStoreReceiver, can_restore_from_peer};
+use crate::plan::{ClusterStartupConfig, StoreKind};
+use crate::startup::assembly::{DelayedStoreContentReceiver, can_restore_from_peer};
 use crate::store::{
     DiskStore, KvStore, ReopeningStore, StoreContent, SuspectedRollback, check_disk_writable,
-    ensure_startup_space, is_disk_fault, last_incarnation, mark_outdated, open_or_replace,
-    read_store_without_writing, record_incarnation, reserve_space, unwritable_error,
+    ensure_startup_space, is_disk_fault, last_incarnation, mark_store_outdated,
+    open_or_replace_damaged_store, read_store_without_writing, record_incarnation, reserve_space,
+    unwritable_error,
 };
 
 /// The location and settings of the control group's store.
@@ -30,7 +31,7 @@ pub(super) struct StoreOpener {
 }
 
 impl StoreOpener {
-    pub(super) fn from_plan(plan: &ClusterPlan) -> Self {
+    pub(super) fn from_plan(plan: &ClusterStartupConfig) -> Self {
         Self {
             data_dir: plan.data_dir.clone(),
             path: control_store_path(plan),
@@ -41,7 +42,7 @@ impl StoreOpener {
 
     /// Opens the control group's store, and returns it with its content. If the disk is unwritable, returns only the
     /// content, read from a copy.
-    pub(super) fn load(
+    pub(super) fn open_or_read_if_unwritable(
         &self,
         local: &LocalState,
     ) -> Result<(Option<DiskStore>, StoreContent<ControlGroup>), StartError> {
@@ -75,36 +76,36 @@ impl StoreOpener {
         };
         ensure_startup_space(&self.data_dir)?;
         check_disk_writable(path)?;
-        match local.suspected_rollback {
+        match local.suspected_store_rollback {
             Some(suspected) => suspected.save(path).map_err(unusable)?,
             None => SuspectedRollback::clear(path).map_err(unusable)?,
         }
         let (mut store, mut recovered) =
-            open_or_replace(path, self.kind, incarnation, !self.is_restorable)?;
+            open_or_replace_damaged_store(path, self.kind, incarnation, !self.is_restorable)?;
         // Once the store records this incarnation, the next start could no longer detect that it was outdated.
-        if let Some(owner) = recovered.owner
+        if let Some(owner) = recovered.initialized_by
             && local.is_store_outdated
             && recovered.is_sole_voter(local.member.id)
         {
-            mark_outdated(path, owner).map_err(unusable)?;
+            mark_store_outdated(path, owner).map_err(unusable)?;
         }
         // In this order: see `store::incarnation`.
         record_incarnation(path, incarnation)
             .and_then(|()| record_incarnation(&self.data_dir, incarnation))
             .map_err(unusable)?;
         *local.latest_cluster_generation.lock() = store.latest_cluster_generation();
-        local.prepare_vote(&mut recovered, &mut store)?;
+        local.adjust_stored_vote_at_startup(&mut recovered, &mut store)?;
         reserve_space(&self.data_dir);
         Ok((store, recovered))
     }
 
-    /// Wraps the store from [`StoreOpener::load`] so that it can be reopened. If it is not `opened`, also returns a
+    /// Wraps the store from [`StoreOpener::open_or_read_if_unwritable`] so that it can be reopened. If it is not `opened`, also returns a
     /// channel that delivers its content once the disk is writable.
     pub(super) fn into_reopening_store(
         self,
         opened: Option<DiskStore>,
         local: Arc<LocalState>,
-    ) -> (ReopeningStore, Option<DeferredStoreReceiver>) {
+    ) -> (ReopeningStore, Option<DelayedStoreContentReceiver>) {
         let (path, kind) = (self.path.clone(), self.kind);
         if let Some(store) = opened {
             return (ReopeningStore::new(path, kind, store), None);
@@ -133,6 +134,9 @@ impl StoreOpener {
             }
             Ok(store)
         };
-        (ReopeningStore::deferred(path, kind, open), Some(deferred))
+        (
+            ReopeningStore::with_deferred_open(path, kind, open),
+            Some(deferred),
+        )
     }
 }

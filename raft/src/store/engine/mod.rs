@@ -16,7 +16,7 @@ use crate::plan::StoreKind;
 
 /// One change to an engine's content: stores `value` under `key`, or deletes the key if it is `None`.
 #[derive(Clone, Debug, Eq, PartialEq)]
-pub(super) struct RawChange {
+pub(super) struct KeyValueChange {
     pub(super) key: Vec<u8>,
     pub(super) value: Option<Vec<u8>>,
 }
@@ -25,10 +25,8 @@ pub(super) type KeyValuePair = (Vec<u8>, Vec<u8>);
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum EngineError {
-    /// The engine's files are corrupt.
     #[error("{0}")]
     Damaged(String),
-    /// Another process or handle has the engine's files open.
     #[error("its files are open elsewhere")]
     InUse,
     /// An I/O error that does not indicate corruption.
@@ -59,7 +57,7 @@ impl From<io::Error> for EngineError {
 /// A key-value storage engine that keeps its files in its own directory.
 pub(super) trait Engine: Debug + Send {
     /// Applies all `changes` atomically, without syncing. Values are never empty.
-    fn apply(&mut self, changes: &[RawChange]) -> Result<(), EngineError>;
+    fn apply(&mut self, changes: &[KeyValueChange]) -> Result<(), EngineError>;
     fn sync(&mut self) -> Result<(), EngineError>;
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, EngineError>;
     /// All records, in ascending key order.
@@ -67,7 +65,7 @@ pub(super) trait Engine: Debug + Send {
 }
 
 impl StoreKind {
-    const fn data_file(self) -> &'static str {
+    const fn data_file_name(self) -> &'static str {
         match self {
             Self::Sled => sled_directory::DATA_FILE,
             Self::Redb => redb_file::DATA_FILE,
@@ -76,7 +74,7 @@ impl StoreKind {
 
     /// Detects the engine that wrote `directory`, by its data file.
     pub(super) fn detect(directory: &Path) -> Result<Self, EngineError> {
-        let exists = |kind: Self| directory.join(kind.data_file()).try_exists();
+        let exists = |kind: Self| directory.join(kind.data_file_name()).try_exists();
         match (exists(Self::Sled)?, exists(Self::Redb)?) {
             (true, false) => Ok(Self::Sled),
             (false, true) => Ok(Self::Redb),

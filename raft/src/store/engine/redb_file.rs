@@ -11,7 +11,7 @@ use redb::{
     Database, Durability, ReadableDatabase, ReadableTable, StorageBackend, TableDefinition,
 };
 
-use super::{Engine, EngineError, KeyValuePair, RawChange};
+use super::{Engine, EngineError, KeyValueChange, KeyValuePair};
 use crate::store::files;
 
 pub(super) const DATA_FILE: &str = "redb";
@@ -38,12 +38,16 @@ impl RedbEngine {
         Ok(engine)
     }
 
-    fn commit(&self, durability: Durability, changes: &[RawChange]) -> Result<(), EngineError> {
+    fn commit(
+        &self,
+        durability: Durability,
+        changes: &[KeyValueChange],
+    ) -> Result<(), EngineError> {
         let mut transaction = self.db.begin_write().map_err(from_redb)?;
         transaction.set_durability(durability).map_err(from_redb)?;
         {
             let mut table = transaction.open_table(CONTROL_TABLE).map_err(from_redb)?;
-            for RawChange { key, value } in changes {
+            for KeyValueChange { key, value } in changes {
                 let replaced = match value {
                     Some(value) => table.insert(key.as_slice(), value.as_slice()),
                     None => table.remove(key.as_slice()),
@@ -56,7 +60,7 @@ impl RedbEngine {
 }
 
 impl Engine for RedbEngine {
-    fn apply(&mut self, changes: &[RawChange]) -> Result<(), EngineError> {
+    fn apply(&mut self, changes: &[KeyValueChange]) -> Result<(), EngineError> {
         self.commit(Durability::None, changes)
     }
 

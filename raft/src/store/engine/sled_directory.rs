@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Duration;
 
-use super::{Engine, EngineError, KeyValuePair, RawChange};
+use super::{Engine, EngineError, KeyValueChange, KeyValuePair};
 use crate::store::files;
 
 pub(super) const DATA_FILE: &str = "db";
@@ -20,7 +20,7 @@ const TREE_NAME: &[u8] = b"control";
 const CACHE_BYTES: u64 = 1 << 20;
 /// The size of the chunks into which values are split before they are stored in sled. A sled leaf has up to 17 values
 /// and must stay below 128 KiB.
-const VALUE_PART_BYTES: usize = 4 << 10;
+const MAX_VALUE_PART_BYTES: usize = 4 << 10;
 /// The length of the suffix on each sled key that numbers the parts of a split value.
 const PART_NUMBER_BYTES: usize = 2;
 /// The number of attempts to open sled, which releases its file lock on a background thread some time after it is
@@ -51,13 +51,13 @@ impl SledEngine {
             path,
             part_counts: BTreeMap::new(),
         };
-        engine.part_counts = engine.count_parts()?;
+        engine.part_counts = engine.part_counts_of_split_values()?;
         // Besides the data file, sled writes its settings and replaces its snapshot file; sync those too.
         files::sync_directory_and_files(directory)?;
         Ok(engine)
     }
 
-    fn count_parts(&self) -> Result<BTreeMap<Vec<u8>, u16>, EngineError> {
+    fn part_counts_of_split_values(&self) -> Result<BTreeMap<Vec<u8>, u16>, EngineError> {
         let mut parts = BTreeMap::new();
         for key in self.tree.iter().keys() {
             let (key, number) = split_part_key(&key.map_err(from_sled)?)?;
@@ -87,17 +87,17 @@ fn open_with_retries(directory: &Path) -> Result<sled::Db, EngineError> {
 }
 
 impl Engine for SledEngine {
-    fn apply(&mut self, changes: &[RawChange]) -> Result<(), EngineError> {
+    fn apply(&mut self, changes: &[KeyValueChange]) -> Result<(), EngineError> {
         let mut batch = sled::Batch::default();
-        for RawChange { key, value } in changes {
+        for KeyValueChange { key, value } in changes {
             let mut count = 0;
-            for part in value.iter().flat_map(|it| it.chunks(VALUE_PART_BYTES)) {
-                batch.insert(part_key(key, count), part);
+            for part in value.iter().flat_map(|it| it.chunks(MAX_VALUE_PART_BYTES)) {
+                batch.insert(value_part_key(key, count), part);
                 count = count.checked_add(1).ok_or_else(value_too_large_error)?;
             }
             let before = self.part_counts.get(key).copied().unwrap_or(1);
             for stale in count..before {
-                batch.remove(part_key(key, stale));
+                batch.remove(value_part_key(key, stale));
             }
             if count > 1 {
                 self.part_counts.insert(key.clone(), count);
@@ -117,7 +117,11 @@ impl Engine for SledEngine {
         let count = self.part_counts.get(key).copied().unwrap_or(1);
         let mut value = Vec::new();
         for number in 0..count {
-            match self.tree.get(part_key(key, number)).map_err(from_sled)? {
+            match self
+                .tree
+                .get(value_part_key(key, number))
+                .map_err(from_sled)?
+            {
                 Some(part) => value.extend_from_slice(&part),
                 None if count == 1 => return Ok(None),
                 None => return Err(missing_part_error()),
@@ -145,7 +149,7 @@ impl Engine for SledEngine {
     }
 }
 
-fn part_key(key: &[u8], number: u16) -> Vec<u8> {
+fn value_part_key(key: &[u8], number: u16) -> Vec<u8> {
     [key, number.to_be_bytes().as_slice()].concat()
 }
 

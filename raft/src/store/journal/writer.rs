@@ -46,7 +46,7 @@ const TICK_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval at which free disk space is measured while the disk is healthy.
 const SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The minimum interval between checks whether to compact the store. Compaction blocks all writes.
-const COMPACTION_INTERVAL: Duration = Duration::from_mins(3);
+const MIN_COMPACTION_CHECK_INTERVAL: Duration = Duration::from_mins(3);
 
 pub(super) async fn send_ticks(ticks: mpsc::Sender<()>, mut shutdown: Shutdown) {
     loop {
@@ -106,7 +106,7 @@ impl<S: KvStore> StoreWriter<S> {
 
     /// Performs writes until every journal has been dropped.
     pub(super) async fn run(mut self) {
-        self.await_writable().await;
+        self.wait_until_disk_is_writable().await;
         self.publish_disk_space();
         loop {
             // Cancel safe: a job or tick is dequeued only when its branch is selected. Ticks come first, because the
@@ -114,7 +114,7 @@ impl<S: KvStore> StoreWriter<S> {
             tokio::select! {
                 biased;
                 Some(()) = self.ticks.recv() => {
-                    self.await_writable().await;
+                    self.wait_until_disk_is_writable().await;
                     self.sync_if_idle().await;
                     self.handle_tick();
                 }
@@ -137,43 +137,43 @@ impl<S: KvStore> StoreWriter<S> {
         {
             jobs.push(next);
         }
-        self.set_writing_since(Some(self.clock.now()));
+        self.set_current_write_started_at(Some(self.clock.now()));
         let outcome = if let Some(text) = &self.permanent_failure {
             Err(text.clone())
         } else {
             let written = self.write_jobs(&mut jobs).await;
-            written.map_err(|error| self.mark_broken(&error))
+            written.map_err(|error| self.record_permanent_failure(&error))
         };
-        self.set_writing_since(None);
+        self.set_current_write_started_at(None);
         for done in jobs.into_iter().filter_map(|job| job.on_done) {
             done(outcome.clone().map_err(io::Error::other));
         }
     }
 
-    /// Syncs unsynced writes once the queue is empty. The commit index is such a write, and after a power loss an
-    /// isolated node applies only entries up to the stored index.
+    /// Syncs the writes that no caller waits for, once the queue is empty. The commit index is written that way, and
+    /// must reach the disk: after a power loss, an isolated node applies entries only up to the stored index.
     async fn sync_if_idle(&mut self) {
         if !self.has_unsynced_writes || !self.queue.is_empty() || self.permanent_failure.is_some() {
             return;
         }
         // On a full disk the sync could fail, which would close the engine. Use the same space limit as for log
         // entries, so that a restarted node knows every entry that it applied to be committed.
-        let headroom = self.store.headroom();
+        let headroom = self.store.disk_space();
         if headroom.is_ok_and(|headroom| headroom.free_bytes < headroom.min_free_bytes) {
             return;
         }
         self.has_unsynced_writes = false;
-        self.set_writing_since(Some(self.clock.now()));
+        self.set_current_write_started_at(Some(self.clock.now()));
         let synced = self.sync().await;
-        self.set_writing_since(None);
+        self.set_current_write_started_at(None);
         if let Err(error) = synced {
             // The disk's content is unknown after a failed sync.
-            self.mark_broken(&error);
+            self.record_permanent_failure(&error);
         }
     }
 
     /// Refuses all later writes because of `error`, and returns its description.
-    fn mark_broken(&mut self, error: &StoreError) -> String {
+    fn record_permanent_failure(&mut self, error: &StoreError) -> String {
         let text = format_error_chain(error);
         tracing::error!(error = %text, "the store failed and accepts no more writes");
         self.permanent_failure = Some(text.clone());
@@ -185,7 +185,7 @@ impl<S: KvStore> StoreWriter<S> {
             .iter_mut()
             .flat_map(|job| std::mem::take(&mut job.changes))
             .collect();
-        self.retry_while_disk_refuses(|store| store.write(&changes))
+        self.retry_on_transient_error(|store| store.write(&changes))
             .await?;
         self.wrote_since_tick = true;
         let is_deletion = |change: &StoreChange| matches!(change, StoreChange::Delete(_));
@@ -200,8 +200,8 @@ impl<S: KvStore> StoreWriter<S> {
 
     async fn sync(&mut self) -> Result<(), StoreError> {
         let started = self.clock.now();
-        self.store.before_sync().await;
-        let synced = self.retry_while_disk_refuses(S::sync).await;
+        self.store.simulate_sync_latency().await;
+        let synced = self.retry_on_transient_error(S::sync).await;
         self.health.send_if_modified(|health| {
             health.sync_durations.add(self.clock.now() - started);
             false
@@ -210,7 +210,7 @@ impl<S: KvStore> StoreWriter<S> {
     }
 
     /// Repeats `call` until the disk accepts it. Fails on a permanent error, or when the member shuts down.
-    async fn retry_while_disk_refuses(
+    async fn retry_on_transient_error(
         &mut self,
         call: impl Fn(&mut S) -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
@@ -265,9 +265,9 @@ impl<S: KvStore> StoreWriter<S> {
     }
 
     /// Waits while the disk is unwritable, so that an idle member reports the fault too.
-    async fn await_writable(&mut self) {
+    async fn wait_until_disk_is_writable(&mut self) {
         if self.permanent_failure.is_none()
-            && let Err(error) = self.retry_while_disk_refuses(S::check_writable).await
+            && let Err(error) = self.retry_on_transient_error(S::check_writable).await
         {
             self.permanent_failure = Some(format_error_chain(&error));
         }
@@ -282,7 +282,7 @@ impl<S: KvStore> StoreWriter<S> {
         if self.has_deletions
             && is_idle
             && self.permanent_failure.is_none()
-            && now - self.compacted_at >= COMPACTION_INTERVAL
+            && now - self.compacted_at >= MIN_COMPACTION_CHECK_INTERVAL
         {
             self.compact();
         }
@@ -292,7 +292,7 @@ impl<S: KvStore> StoreWriter<S> {
     fn compact(&mut self) {
         self.has_deletions = false;
         self.compacted_at = self.clock.now();
-        if let Err(error) = self.store.rebuild_if_wasteful() {
+        if let Err(error) = self.store.compact_if_needed() {
             tracing::warn!(error = %format_error_chain(&error), "cannot rebuild the store");
         }
     }
@@ -305,7 +305,7 @@ impl<S: KvStore> StoreWriter<S> {
     fn publish_health(&mut self, blocked: Option<BlockedWrite>) {
         self.space_checked_at = self.clock.now();
         let log = |error: &StoreError| tracing::debug!(%error, "cannot determine free disk space");
-        let headroom = self.store.headroom().inspect_err(log).ok();
+        let headroom = self.store.disk_space().inspect_err(log).ok();
         self.health.send_modify(|health| {
             health.disk_space = headroom;
             health.blocked_write = blocked;
@@ -313,9 +313,9 @@ impl<S: KvStore> StoreWriter<S> {
     }
 
     /// Sets the start time of the write in progress, without waking subscribers, which poll it.
-    fn set_writing_since(&self, since: Option<Instant>) {
+    fn set_current_write_started_at(&self, since: Option<Instant>) {
         self.health.send_if_modified(|health| {
-            health.writing_since = since;
+            health.current_write_started_at = since;
             false
         });
     }

@@ -19,11 +19,11 @@ pub(crate) struct StoreContent<G: Group> {
     pub(super) log: Log<G>,
     pub(crate) snapshot: Option<StoredSnapshot<G>>,
     /// The incarnation that initialized the store, which is part of the member's Raft node ID; `None` in a new store.
-    pub(crate) owner: Option<Incarnation>,
+    pub(crate) initialized_by: Option<Incarnation>,
     /// The store's cluster generation; `None` in a new store, or one from a release that recorded none.
     pub(crate) cluster_generation: Option<ClusterGeneration>,
     /// The data kept from control group logs that this member gave up for another node's.
-    pub(crate) quarantine: Vec<QuarantinedGeneration>,
+    pub(crate) quarantined_generations: Vec<QuarantinedGeneration>,
 }
 
 impl<G: Group> StoreContent<G> {
@@ -31,7 +31,7 @@ impl<G: Group> StoreContent<G> {
     pub(crate) fn read(store: &impl KvStore) -> Result<Self, StoreError> {
         let value = |key| store.get(key);
         let damaged = |what: &str, error: &io::Error| decode_error(store, what, error);
-        let owner = value(StoreKey::OwnerIncarnation)?
+        let initialized_by = value(StoreKey::OwnerIncarnation)?
             .map(|bytes| decode(&bytes).map_err(|error| damaged("its founder", &error)))
             .transpose()?;
         // Read in log order: a record that raises the cluster version precedes all records in its formats.
@@ -51,12 +51,12 @@ impl<G: Group> StoreContent<G> {
         };
         let first_index = log.purged.as_ref().map_or(0, |purged| purged.index() + 1);
         let mut next = first_index;
-        for (index, bytes) in store.entries()? {
+        for (index, bytes) in store.log_entries()? {
             check_record_version(StoreKey::Entry(index), &bytes)?;
             let entry = layout::decode_entry::<G>(&bytes)
                 .map_err(|error| damaged(&format!("entry {index}"), &error))?;
             if index < first_index {
-                log.unreplicated.retain_if_needed(entry);
+                log.unreplicated.retain_if_unreplicated_config(entry);
                 continue;
             }
             if index != next || entry.index() != index {
@@ -73,9 +73,9 @@ impl<G: Group> StoreContent<G> {
         Ok(Self {
             log,
             snapshot,
-            owner,
+            initialized_by,
             cluster_generation: read_record(store, StoreKey::ClusterGeneration)?,
-            quarantine: read_record(store, StoreKey::Quarantine)?.unwrap_or_default(),
+            quarantined_generations: read_record(store, StoreKey::Quarantine)?.unwrap_or_default(),
         })
     }
 
@@ -85,31 +85,31 @@ impl<G: Group> StoreContent<G> {
         incarnation: Incarnation,
     ) -> Result<Self, StoreError> {
         let mut recovered = Self::read(store)?;
-        if recovered.owner.is_none() {
-            if !recovered.is_blank() {
+        if recovered.initialized_by.is_none() {
+            if !recovered.has_no_vote_or_log() {
                 return Err(store.damaged_error("its owner record is missing".to_owned()));
             }
             let owner =
                 encode(&incarnation).map_err(|error| store.damaged_error(error.to_string()))?;
             store.write(&[StoreChange::Put(StoreKey::OwnerIncarnation, owner)])?;
             store.sync()?;
-            recovered.owner = Some(incarnation);
+            recovered.initialized_by = Some(incarnation);
         }
         Ok(recovered)
     }
 
     /// Whether the store has any log entry or snapshot, committed or not.
-    pub(crate) fn has_data(&self) -> bool {
+    pub(crate) fn has_entries_or_snapshot(&self) -> bool {
         !self.log.entries.is_empty() || self.snapshot.is_some()
     }
 
     /// Whether the store has a vote, an entry, a snapshot or quarantined data.
     pub(crate) fn was_ever_used(&self) -> bool {
-        !self.is_blank() || !self.quarantine.is_empty()
+        !self.has_no_vote_or_log() || !self.quarantined_generations.is_empty()
     }
 
     /// Whether openraft has never written to the store: it has no vote, entry or snapshot.
-    pub(crate) fn is_blank(&self) -> bool {
+    pub(crate) fn has_no_vote_or_log(&self) -> bool {
         self.log.vote.is_none() && self.log.entries.is_empty() && self.snapshot.is_none()
     }
 }

@@ -11,11 +11,11 @@ use types::flow_key::{Endpoint, FlowKey, Protocol};
 use types::{Epoch, Giid, Hop, Name, NodeId, SessionChange, SessionId, SessionRecord};
 
 use super::*;
-use crate::group::MemoryGroup;
-use crate::plan::Limits;
+use crate::group::InMemoryStateGroup;
+use crate::plan::ReplicationLimits;
 
 /// A session record of the maximum size: IPv6 with gateways, and the longest names.
-fn largest_session(number: u64) -> SessionChange {
+fn max_size_session_change(number: u64) -> SessionChange {
     let ip = |last| IpAddr::V6(Ipv6Addr::from_bits(u128::MAX - last));
     let forward = FlowKey {
         src: Endpoint::new(ip(1), 60_001),
@@ -48,9 +48,10 @@ fn largest_session(number: u64) -> SessionChange {
     })
 }
 
-fn log_entry(index: u64, command: Option<StateCommand>) -> Entry<MemoryGroup> {
+fn log_entry(index: u64, command: Option<StateCommand>) -> Entry<InMemoryStateGroup> {
     let leader = LeaderId::<u64, u64>::new_committed(1, 1);
-    let mut entry = Entry::<MemoryGroup>::new_blank(LogId::<MemoryGroup>::new(leader, index));
+    let mut entry =
+        Entry::<InMemoryStateGroup>::new_blank(LogId::<InMemoryStateGroup>::new(leader, index));
     if let Some(command) = command {
         entry.payload = EntryPayload::Normal(command);
     }
@@ -63,12 +64,12 @@ async fn large_entries_are_split_into_messages_within_the_transport_limit() {
         proposer: NodeId(1),
         incarnation: Incarnation(1),
         sequence: 1,
-        sessions: (0..Limits::default().max_batch_changes as u64)
-            .map(largest_session)
+        sessions: (0..ReplicationLimits::default().max_changes_per_batch as u64)
+            .map(max_size_session_change)
             .collect(),
         neighbors: Vec::new(),
     });
-    let mut store = LogStore::<MemoryGroup>::in_memory();
+    let mut store = LogStore::<InMemoryStateGroup>::in_memory();
     let entries = (0..64).map(|index| (index, log_entry(index, Some(largest.clone()))));
     store.log.write().entries.extend(entries);
     let all = store.try_get_log_entries(0..64).await.unwrap();
@@ -79,7 +80,7 @@ async fn large_entries_are_split_into_messages_within_the_transport_limit() {
         let entries = store.limited_get_log_entries(next, 64).await.unwrap();
         let length = encode(&entries).unwrap().len();
         assert!(
-            length <= MAX_APPEND_BYTES + MAX_APPEND_BYTES / 8,
+            length <= MAX_APPEND_REQUEST_BYTES + MAX_APPEND_REQUEST_BYTES / 8,
             "{length}"
         );
         assert_eq!(entries.first().map(RaftEntry::index), Some(next));

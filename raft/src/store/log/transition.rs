@@ -9,14 +9,14 @@ use std::io;
 use openraft::EntryPayload;
 use raft_state::{
     ClusterGeneration, ConfigRecord, ControlCommand, ControlState, ForcedQuorum, Incarnation,
-    Versioned,
+    VersionedEncoding,
 };
 use serde::{Deserialize, Serialize};
 use types::{MembershipVersion, NodeId, Revision};
 
 use super::{
     Log, LogId, LogStore, SnapshotMeta, StoreChange, StoreContent, StoreKey, StoredSnapshot,
-    UnreplicatedCommits, delete_entry, encode, encode_snapshot, snapshot_last_log_id,
+    UnreplicatedCommits, encode, encode_snapshot, entry_deletion_change, snapshot_last_log_id,
 };
 use crate::error::StoreError;
 use crate::group::{ControlGroup, MemberId, Membership, StoredMembership, Vote};
@@ -33,8 +33,8 @@ pub(crate) struct QuarantinedGeneration {
     state: Vec<u8>,
     /// Configurations that had dropped out of the state's history but were still in the log.
     pub(crate) evicted_configs: Vec<ConfigRecord>,
-    /// The checksums of the configurations already transferred to the current cluster generation as candidates. They
-    /// are not sent again, because an operator may have dropped them.
+    /// The checksums of the configurations that were already copied to the current Raft log for an operator's review.
+    /// They are not copied again, because the operator may have deleted them.
     pub(crate) handed_over: BTreeSet<u64>,
 }
 
@@ -46,7 +46,7 @@ impl QuarantinedGeneration {
 
     /// The disk space in bytes needed to restore this quarantined data: the evicted configurations, the state, and its
     /// history again as log entries.
-    pub(crate) fn restore_size_bytes(&self) -> usize {
+    pub(crate) fn disk_bytes_needed_to_restore(&self) -> usize {
         let earlier = self.evicted_configs.iter().map(|record| record.text.len());
         earlier.sum::<usize>() + 2 * self.state.len()
     }
@@ -79,18 +79,21 @@ pub fn quarantined_configurations(store: &impl KvStore) -> Result<Vec<ConfigReco
 }
 
 impl StoreContent<ControlGroup> {
-    /// The committed control state according to the store. For a node that has stepped down and not yet caught up, this
-    /// is its quarantined state.
+    /// The committed control state according to the store. If the node has given up its Raft log for the peer's and has
+    /// not caught up yet, this is the state that it set aside (quarantined) from the old log.
     pub(crate) fn committed_state(&self) -> ControlState {
         let upto = self.log.committed.map(|committed| committed.index());
-        let lost = self.quarantine.last().filter(|_| self.snapshot.is_none());
+        let lost = self
+            .quarantined_generations
+            .last()
+            .filter(|_| self.snapshot.is_none());
         lost.and_then(QuarantinedGeneration::decode_state)
             .unwrap_or_else(|| state_at_index(self.snapshot.as_ref(), &self.log, upto))
     }
 
     /// Whether `node`, with the incarnation that initialized this store, is the sole voter of the latest membership.
     pub(crate) fn is_sole_voter(&self, node: NodeId) -> bool {
-        let Some(incarnation) = self.owner else {
+        let Some(incarnation) = self.initialized_by else {
             return false;
         };
         let local_id = MemberId { node, incarnation }.to_u64();
@@ -111,14 +114,14 @@ impl StoreContent<ControlGroup> {
     /// Terms continue from the stored vote, so a restored store could reuse the log IDs of entries committed since the
     /// backup. Such a node cannot rule that out, and its incarnation number is unique. The vote is synced before other
     /// members see it.
-    pub(crate) fn prepare_vote(
+    pub(crate) fn raise_term_if_sole_voter_or_isolated(
         &mut self,
         store: &mut impl KvStore,
         local_id: MemberId,
         isolated: bool,
     ) -> Result<(), StoreError> {
         let unsure = self.is_sole_voter(local_id.node) || isolated;
-        let (Some(vote), Some(incarnation)) = (&mut self.log.vote, self.owner) else {
+        let (Some(vote), Some(incarnation)) = (&mut self.log.vote, self.initialized_by) else {
             return Ok(());
         };
         let term = local_id.incarnation.0.into();
@@ -128,7 +131,7 @@ impl StoreContent<ControlGroup> {
         let node = local_id.node;
         *vote = Vote::<ControlGroup>::new(term, (MemberId { node, incarnation }).to_u64());
         let written = encode_vote(vote).map_err(|error| store.damaged_error(error.to_string()))?;
-        store.write_at_start(&[StoreChange::Put(StoreKey::Vote, written)])?;
+        store.write_using_reserved_space(&[StoreChange::Put(StoreKey::Vote, written)])?;
         store.sync()
     }
 
@@ -199,8 +202,9 @@ impl StoppedInstanceData {
         }
     }
 
-    /// Replaces this data with the `quarantined` data. Used to force quorum on a node that stepped down but is not yet
-    /// a voter in the winning generation. Returns `None` if that data cannot be decoded.
+    /// Replaces this log and snapshot with the data that was set aside (`quarantined`) when the node gave up its
+    /// earlier Raft log. This is needed to force quorum on a node that is not yet a voter in the log that won. Returns
+    /// `None` if the data cannot be decoded.
     pub(crate) fn restore_quarantined(self, quarantined: &QuarantinedGeneration) -> Option<Self> {
         use openraft::vote::RaftLeaderIdExt;
         let state = quarantined.decode_state()?;
@@ -233,9 +237,11 @@ impl StoppedInstanceData {
         state_at_index(self.snapshot.as_ref(), &self.log, Some(u64::MAX))
     }
 
-    /// The last revision known to be committed, which every later state of this cluster generation contains. For
-    /// restored quarantine data it is the revision at its last forced quorum, since other nodes may lack anything
-    /// later.
+    /// The last configuration revision that is known to be committed, and that every later state of this cluster
+    /// generation therefore contains.
+    ///
+    /// If the data was restored from quarantine, this is the revision at its last forced quorum, because other nodes
+    /// may lack the later ones.
     pub(crate) fn committed_revision(&self) -> Revision {
         if self.replaced_indexes.is_some() {
             let state = self.state_including_uncommitted();
@@ -258,12 +264,12 @@ impl StoppedInstanceData {
 
     /// The store changes and resulting content for a forced quorum: a new cluster generation with `member` as the sole
     /// voter. Returns `None` if there is no data to continue with.
-    pub(crate) fn force_quorum(
+    pub(crate) fn forced_quorum_transition(
         &self,
         member: MemberId,
         incarnation: Incarnation,
         forced_quorum: &ForcedQuorum,
-        quarantine: Vec<QuarantinedGeneration>,
+        quarantined_generations: Vec<QuarantinedGeneration>,
     ) -> io::Result<Option<GenerationTransition>> {
         let Some(last) = self.last_log_id() else {
             return Ok(None);
@@ -288,9 +294,9 @@ impl StoppedInstanceData {
         let mut changes = log.purge_up_to(last.index());
         log.unreplicated.mark_unreplicated_after(last.index());
         if let Some(replaced) = &self.replaced_indexes {
-            changes.extend(replaced.iter().copied().map(delete_entry));
+            changes.extend(replaced.iter().copied().map(entry_deletion_change));
             changes.extend(log.unreplicated.store_changes()?);
-            changes.push(quarantine_record_change(&quarantine)?);
+            changes.push(quarantine_record_change(&quarantined_generations)?);
         }
         let cluster_generation = encode(&forced_quorum.cluster_generation)?;
         let snapshot = encode_snapshot::<ControlGroup>(&meta, &state)?;
@@ -308,32 +314,35 @@ impl StoppedInstanceData {
                 ..Log::default()
             },
             snapshot: Some((meta, state)),
-            owner: Some(member.incarnation),
+            initialized_by: Some(member.incarnation),
             cluster_generation: Some(forced_quorum.cluster_generation),
-            quarantine,
+            quarantined_generations,
         };
         Ok(Some((changes, recovered)))
     }
 
     /// The store changes and resulting content for stepping down: an empty log for `member` in the cluster generation
     /// `to`. If `from` is set, the current data is quarantined under it.
-    pub(crate) fn step_down(
+    pub(crate) fn step_down_transition(
         &self,
         member: MemberId,
         from: Option<ClusterGeneration>,
         to: ClusterGeneration,
-        mut quarantine: Vec<QuarantinedGeneration>,
+        mut quarantined_generations: Vec<QuarantinedGeneration>,
     ) -> io::Result<GenerationTransition> {
-        let mut changes: Vec<_> = self.log.indexes().map(delete_entry).collect();
+        let mut changes: Vec<_> = self.log.indexes().map(entry_deletion_change).collect();
         if let Some(cluster_generation) = from {
             let state = self.state_including_uncommitted();
-            quarantine.push(QuarantinedGeneration {
+            quarantined_generations.push(QuarantinedGeneration {
                 cluster_generation,
-                evicted_configs: raft_state::evicted_configs(self.log.commands(), state.history()),
+                evicted_configs: raft_state::recover_evicted_configs(
+                    self.log.commands(),
+                    state.history(),
+                ),
                 handed_over: BTreeSet::new(),
                 state: state.encode().map_err(io::Error::other)?,
             });
-            changes.push(quarantine_record_change(&quarantine)?);
+            changes.push(quarantine_record_change(&quarantined_generations)?);
         }
         let owner = encode(&member.incarnation)?;
         changes.push(StoreChange::Put(StoreKey::OwnerIncarnation, owner));
@@ -348,9 +357,9 @@ impl StoppedInstanceData {
         let recovered = StoreContent {
             log: Log::default(),
             snapshot: None,
-            owner: Some(member.incarnation),
+            initialized_by: Some(member.incarnation),
             cluster_generation: Some(to),
-            quarantine,
+            quarantined_generations,
         };
         Ok((changes, recovered))
     }

@@ -14,17 +14,17 @@ use openraft::vote::RaftLeaderIdExt;
 use raft_state::{ConfigRecord, ControlCommand};
 use types::Revision;
 
-use super::{Log, StoreChange, StoreKey, delete_entry, encode_entry};
+use super::{Log, StoreChange, StoreKey, encode_entry, entry_deletion_change};
 use crate::group::{ControlGroup, Entry, Group, LogId, command_of};
 
-/// The minimum size that a configuration commit counts as towards the limit on unreplicated commits. This bounds their
-/// number, because an operator must review each one.
-const MIN_ACCOUNTED_COMMIT_BYTES: usize = 16 << 10;
+/// Each configuration commit counts as at least this many bytes towards the size limit on unreplicated commits. That
+/// also bounds the number of such commits, which matters because an operator must review each one.
+const MIN_BYTES_COUNTED_PER_COMMIT: usize = 16 << 10;
 
 /// The bytes that `entry` counts towards the limit on unreplicated commits; 0 unless it commits a configuration.
-fn accounted_commit_bytes<G: Group>(entry: &Entry<G>) -> usize {
-    let text = command_of::<G>(entry).and_then(G::config_size);
-    text.map_or(0, |bytes| bytes.max(MIN_ACCOUNTED_COMMIT_BYTES))
+fn bytes_towards_unreplicated_limit<G: Group>(entry: &Entry<G>) -> usize {
+    let text = command_of::<G>(entry).and_then(G::config_text_bytes);
+    text.map_or(0, |bytes| bytes.max(MIN_BYTES_COUNTED_PER_COMMIT))
 }
 
 /// The purged configuration entries that no other node is known to have, and the log index from which entries count as
@@ -38,13 +38,13 @@ pub(super) struct UnreplicatedCommits<G: Group> {
 impl<G: Group> UnreplicatedCommits<G> {
     /// Retains a purged `entry` if it commits a configuration that no other node is known to have. Returns whether it
     /// was retained.
-    pub(super) fn retain_if_needed(&mut self, entry: Entry<G>) -> bool {
+    pub(super) fn retain_if_unreplicated_config(&mut self, entry: Entry<G>) -> bool {
         #[cfg(feature = "mutants")]
         if crate::mutants::is_enabled(crate::mutants::Mutant::UnreplicatedCommitsPurged) {
             return false;
         }
-        let stays =
-            accounted_commit_bytes::<G>(&entry) > 0 && entry.index() >= self.first_unreplicated;
+        let stays = bytes_towards_unreplicated_limit::<G>(&entry) > 0
+            && entry.index() >= self.first_unreplicated;
         if stays {
             self.entries.insert(entry.index(), entry);
         }
@@ -116,10 +116,10 @@ impl<G: Group> Log<G> {
         let kept = self.entries.split_off(&index.saturating_add(1));
         let removed = std::mem::replace(&mut self.entries, kept);
         let replicated = self.unreplicated.drop_replicated();
-        let mut gone: Vec<_> = replicated.map(delete_entry).collect();
+        let mut gone: Vec<_> = replicated.map(entry_deletion_change).collect();
         for (index, entry) in removed {
-            if !self.unreplicated.retain_if_needed(entry) {
-                gone.push(delete_entry(index));
+            if !self.unreplicated.retain_if_unreplicated_config(entry) {
+                gone.push(entry_deletion_change(index));
             }
         }
         gone
@@ -137,14 +137,15 @@ impl<G: Group> super::LogStore<G> {
         }
     }
 
-    /// The number of configuration commits, purged or not, that no other node is known to have, if they take `limit`
-    /// bytes or more. The limit is needed because quarantine stores them all in one record.
+    /// Returns the number of configuration commits, purged or not, that no other node is known to have; `None` while
+    /// they take less than `limit` bytes. The limit is needed because a node that gives up its Raft log saves all of
+    /// them in one store record.
     pub(crate) fn unreplicated_commit_count_if_over_limit(&self, limit: usize) -> Option<u64> {
         let log = self.log.read();
         let first = log.unreplicated.first_unreplicated;
         let purged = log.unreplicated.entries.range(first..);
         let unreplicated = purged.chain(log.entries.range(first..));
-        let weights = unreplicated.map(|(_, entry)| accounted_commit_bytes::<G>(entry));
+        let weights = unreplicated.map(|(_, entry)| bytes_towards_unreplicated_limit::<G>(entry));
         let weights = weights.filter(|weight| *weight > 0);
         let (count, bytes) = weights.fold((0, 0_usize), |(count, bytes), weight| {
             (count + 1, bytes.saturating_add(weight))

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{STORE_KINDS, SeededRng, fast_temp_dir};
+use super::{STORE_KINDS, SeededRng, temp_dir_preferring_tmpfs};
 use crate::error::StoreError;
 use crate::plan::StoreKind;
 use crate::store::keyspace::{KvStore, StoreChange, StoreKey};
@@ -53,10 +53,10 @@ impl KvStore for AnyStore {
         }
     }
 
-    fn entries(&self) -> Result<Vec<(u64, Vec<u8>)>, StoreError> {
+    fn log_entries(&self) -> Result<Vec<(u64, Vec<u8>)>, StoreError> {
         match self {
-            Self::Memory(store) => store.entries(),
-            Self::Disk(store) => store.entries(),
+            Self::Memory(store) => store.log_entries(),
+            Self::Disk(store) => store.log_entries(),
         }
     }
 
@@ -74,7 +74,7 @@ fn on_each_store(test: impl Fn(&Backend)) {
     test(&Backend::Memory(MemoryStore::default()));
     for kind in STORE_KINDS {
         println!("{kind:?}");
-        test(&Backend::Disk(kind, fast_temp_dir()));
+        test(&Backend::Disk(kind, temp_dir_preferring_tmpfs()));
     }
 }
 
@@ -83,7 +83,7 @@ fn put_entry(index: u64, value: &[u8]) -> StoreChange {
 }
 
 fn entry_indexes(store: &impl KvStore) -> Vec<u64> {
-    let entries = store.entries().unwrap();
+    let entries = store.log_entries().unwrap();
     entries.into_iter().map(|(index, _)| index).collect()
 }
 
@@ -91,7 +91,7 @@ fn entry_indexes(store: &impl KvStore) -> Vec<u64> {
 fn new_store_is_empty() {
     on_each_store(|backend| {
         let store = backend.open();
-        assert_eq!(store.entries().unwrap(), []);
+        assert_eq!(store.log_entries().unwrap(), []);
         for key in [
             StoreKey::Vote,
             StoreKey::Committed,
@@ -119,7 +119,7 @@ fn writes_are_readable_immediately_and_after_sync_and_reopen() {
 
         let store = backend.open();
         assert_eq!(store.get(StoreKey::Vote).unwrap(), Some(b"for A".to_vec()));
-        assert_eq!(store.entries().unwrap(), [(1, b"one".to_vec())]);
+        assert_eq!(store.log_entries().unwrap(), [(1, b"one".to_vec())]);
     });
 }
 
@@ -142,7 +142,7 @@ fn last_change_of_a_key_in_a_batch_wins() {
         store.sync().unwrap();
         drop(store);
 
-        let entries = backend.open().entries().unwrap();
+        let entries = backend.open().log_entries().unwrap();
         assert_eq!(entries, [(1, b"last".to_vec())]);
     });
 }
@@ -210,7 +210,7 @@ fn values_of_any_size_round_trip_and_can_grow_and_shrink() {
             store = backend.open();
             let found = store.get(StoreKey::Snapshot).unwrap();
             assert!(found.as_ref() == Some(&value), "length {length}");
-            let entries = store.entries().unwrap();
+            let entries = store.log_entries().unwrap();
             let found = entries.iter().find(|(index, _)| *index == length);
             assert!(
                 found.is_some_and(|(_, held)| *held == value),
@@ -251,7 +251,7 @@ fn store_matches_a_map_model_under_random_operations() {
             let mut rng = SeededRng(seed);
             let mut map: BTreeMap<u64, Vec<u8>> = BTreeMap::new();
             let mut store = backend.open();
-            for (index, _) in store.entries().unwrap() {
+            for (index, _) in store.log_entries().unwrap() {
                 store
                     .write(&[StoreChange::Delete(StoreKey::Entry(index))])
                     .unwrap();
@@ -280,7 +280,10 @@ fn store_matches_a_map_model_under_random_operations() {
                     _ => {}
                 }
             }
-            assert!(store.entries().unwrap().into_iter().eq(map), "seed {seed}");
+            assert!(
+                store.log_entries().unwrap().into_iter().eq(map),
+                "seed {seed}"
+            );
         }
     });
 }

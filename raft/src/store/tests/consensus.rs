@@ -6,8 +6,8 @@ use openraft::StorageError;
 use openraft::testing::log::{StoreBuilder, Suite};
 use runtime::{Clock, Subsystem};
 
-use super::fast_temp_dir;
-use crate::group::{ControlGroup, Group, MemoryGroup, TypeConfig};
+use super::temp_dir_preferring_tmpfs;
+use crate::group::{ControlGroup, Group, InMemoryStateGroup, TypeConfig};
 use crate::plan::StoreKind;
 use crate::store::keyspace::KvStore;
 use crate::store::{
@@ -34,7 +34,11 @@ fn durable_storage<G: Group>(store: impl KvStore) -> (Subsystem, LogStore<G>, St
         Arc::new(NullObserver),
         journal.clone(),
     );
-    (subsystem, LogStore::durable(recovered, journal), machine)
+    (
+        subsystem,
+        LogStore::new_durable(recovered, journal),
+        machine,
+    )
 }
 
 struct DiskStoreBuilder(StoreKind);
@@ -44,27 +48,27 @@ impl
         TypeConfig<ControlGroup>,
         LogStore<ControlGroup>,
         StateMachine<ControlGroup>,
-        StoreResources,
+        StoreLifetimeGuard,
     > for DiskStoreBuilder
 {
     async fn build(
         &self,
     ) -> Result<
         (
-            StoreResources,
+            StoreLifetimeGuard,
             LogStore<ControlGroup>,
             StateMachine<ControlGroup>,
         ),
         StorageError<TypeConfig<ControlGroup>>,
     > {
-        let directory = fast_temp_dir();
+        let directory = temp_dir_preferring_tmpfs();
         let (subsystem, log, machine) =
             durable_storage(DiskStore::open(directory.path(), self.0).unwrap());
-        Ok((StoreResources(subsystem, Some(directory)), log, machine))
+        Ok((StoreLifetimeGuard(subsystem, Some(directory)), log, machine))
     }
 }
 
-struct StoreResources(
+struct StoreLifetimeGuard(
     #[expect(dead_code, reason = "lives as long as the store")] Subsystem,
     #[expect(dead_code, reason = "lives as long as the store")] Option<tempfile::TempDir>,
 );
@@ -76,37 +80,46 @@ impl
         TypeConfig<ControlGroup>,
         LogStore<ControlGroup>,
         StateMachine<ControlGroup>,
-        StoreResources,
+        StoreLifetimeGuard,
     > for MemoryStoreBuilder
 {
     async fn build(
         &self,
     ) -> Result<
         (
-            StoreResources,
+            StoreLifetimeGuard,
             LogStore<ControlGroup>,
             StateMachine<ControlGroup>,
         ),
         StorageError<TypeConfig<ControlGroup>>,
     > {
         let (subsystem, log, machine) = durable_storage(MemoryStore::default());
-        Ok((StoreResources(subsystem, None), log, machine))
+        Ok((StoreLifetimeGuard(subsystem, None), log, machine))
     }
 }
 
 /// Builds the state group's log, which is in memory only and has no store.
 struct VolatileLogBuilder;
 
-impl StoreBuilder<TypeConfig<MemoryGroup>, LogStore<MemoryGroup>, StateMachine<MemoryGroup>, ()>
-    for VolatileLogBuilder
+impl
+    StoreBuilder<
+        TypeConfig<InMemoryStateGroup>,
+        LogStore<InMemoryStateGroup>,
+        StateMachine<InMemoryStateGroup>,
+        (),
+    > for VolatileLogBuilder
 {
     async fn build(
         &self,
     ) -> Result<
-        ((), LogStore<MemoryGroup>, StateMachine<MemoryGroup>),
-        StorageError<TypeConfig<MemoryGroup>>,
+        (
+            (),
+            LogStore<InMemoryStateGroup>,
+            StateMachine<InMemoryStateGroup>,
+        ),
+        StorageError<TypeConfig<InMemoryStateGroup>>,
     > {
-        let applied = Arc::<AppliedState<MemoryGroup>>::default();
+        let applied = Arc::<AppliedState<InMemoryStateGroup>>::default();
         let machine = StateMachine::new(None, applied, Arc::new(NullObserver), Journal::Discard);
         Ok(((), LogStore::in_memory(), machine))
     }

@@ -6,24 +6,25 @@ use std::path::{Path, PathBuf};
 use raft_state::Incarnation;
 
 use super::{
-    STORE_KINDS, SeededRng, copy_dir_recursively, fast_temp_dir, list_sorted, put_blank_entry,
+    STORE_KINDS, SeededRng, copy_dir_recursively, list_sorted, put_blank_entry,
+    temp_dir_preferring_tmpfs,
 };
 use crate::error::{StartError, StoreError};
 use crate::plan::StoreKind;
 use crate::store::DiskStore;
 use crate::store::keyspace::KvStore;
-use crate::store::recovery::open_or_replace;
+use crate::store::recovery::open_or_replace_damaged_store;
 
 const INCARNATION: Incarnation = Incarnation(7);
 /// Maximum number of offsets per file at which each kind of damage is applied.
-const MAX_DAMAGE_OFFSETS: usize = 40;
+const MAX_DAMAGED_OFFSETS_PER_FILE: usize = 40;
 const PAGE_BYTES: usize = 4096;
 
 type StoredEntries = Vec<(u64, Vec<u8>)>;
 
 /// Creates a store with 150 entries at `path`, and a copy of an earlier state at `older`. Returns the entries.
 fn populate_store(path: &Path, older: &Path, kind: StoreKind) -> StoredEntries {
-    let (mut store, _) = open_or_replace(path, kind, INCARNATION, true).unwrap();
+    let (mut store, _) = open_or_replace_damaged_store(path, kind, INCARNATION, true).unwrap();
     for index in 0..150 {
         store.write(&[put_blank_entry(index)]).unwrap();
         if index % 3 == 0 {
@@ -35,7 +36,7 @@ fn populate_store(path: &Path, older: &Path, kind: StoreKind) -> StoredEntries {
         }
     }
     store.sync().unwrap();
-    store.entries().unwrap()
+    store.log_entries().unwrap()
 }
 
 /// One way to damage a file.
@@ -51,7 +52,7 @@ enum Damage {
 }
 
 impl Damage {
-    fn cases_for(bytes: &[u8], older: &Path) -> Vec<Self> {
+    fn cases_for_file(bytes: &[u8], older: &Path) -> Vec<Self> {
         // Most of a file may be zeroes, and damage there tests little.
         let pages = bytes.chunks(PAGE_BYTES).enumerate();
         let used = pages.filter(|(_, page)| page.iter().any(|byte| *byte != 0));
@@ -59,7 +60,7 @@ impl Damage {
         let length = bytes.len();
         let pages = || {
             used.iter()
-                .step_by(used.len().div_ceil(MAX_DAMAGE_OFFSETS))
+                .step_by(used.len().div_ceil(MAX_DAMAGED_OFFSETS_PER_FILE))
                 .copied()
         };
         let places = || {
@@ -74,7 +75,7 @@ impl Damage {
         all.extend(places().map(Self::FlipBit));
         // The first bytes hold the header that describes the rest of the file.
         all.extend(
-            (0..MAX_DAMAGE_OFFSETS * 8)
+            (0..MAX_DAMAGED_OFFSETS_PER_FILE * 8)
                 .filter(|at| *at < length)
                 .map(Self::FlipBit),
         );
@@ -129,10 +130,10 @@ fn describe_damage(damage: &Damage) -> String {
 /// Opens a corrupted store and returns whether it is reported as damaged. Panics unless it is either reported or has
 /// its original content.
 fn is_reported_damaged(path: &Path, kind: StoreKind, intact: &StoredEntries, what: &str) -> bool {
-    match open_or_replace(path, kind, Incarnation(8), true) {
+    match open_or_replace_damaged_store(path, kind, Incarnation(8), true) {
         Ok((store, recovered)) => {
-            assert!(store.entries().unwrap() == *intact, "{what}: accepted");
-            assert_eq!(recovered.owner, Some(INCARNATION), "{what}");
+            assert!(store.log_entries().unwrap() == *intact, "{what}: accepted");
+            assert_eq!(recovered.initialized_by, Some(INCARNATION), "{what}");
             false
         }
         Err(StartError::OnlyStoreDamaged {
@@ -140,7 +141,7 @@ fn is_reported_damaged(path: &Path, kind: StoreKind, intact: &StoredEntries, wha
             source: StoreError::Damaged { reason, .. },
         }) => {
             assert!(named == path && !reason.is_empty(), "{what}");
-            assert_reason_is_not_misleading(&reason, what);
+            assert_blames_no_version_or_bug(&reason, what);
             true
         }
         Err(other) => panic!("{what}: {other:?}"),
@@ -149,7 +150,7 @@ fn is_reported_damaged(path: &Path, kind: StoreKind, intact: &StoredEntries, wha
 
 /// Asserts that `reason` does not blame the software version or a bug, which would mislead an operator whose file was
 /// overwritten.
-fn assert_reason_is_not_misleading(reason: &str, what: &str) {
+fn assert_blames_no_version_or_bug(reason: &str, what: &str) {
     let lower = reason.to_lowercase();
     for misleading in ["version", "upgrade", "backtrace", "bug"] {
         assert!(!lower.contains(misleading), "{what}: {reason}");
@@ -157,7 +158,7 @@ fn assert_reason_is_not_misleading(reason: &str, what: &str) {
 }
 
 fn check_all_damage_kinds(kind: StoreKind) {
-    let directory = fast_temp_dir();
+    let directory = temp_dir_preferring_tmpfs();
     let (live, older) = (
         directory.path().join("live"),
         directory.path().join("older"),
@@ -168,7 +169,7 @@ fn check_all_damage_kinds(kind: StoreKind) {
     for file in list_sorted(&live).into_iter().filter(|path| path.is_file()) {
         let name = file.file_name().unwrap();
         let bytes = fs::read(&file).unwrap();
-        for damage in Damage::cases_for(&bytes, &older.join(name)) {
+        for damage in Damage::cases_for_file(&bytes, &older.join(name)) {
             let what = format!("{kind:?}: {} {}", name.display(), describe_damage(&damage));
             let copied = directory.path().join("copied");
             copy_dir_recursively(&live, &copied);
@@ -196,7 +197,7 @@ fn corruption_of_the_redb_file_is_detected_or_harmless() {
 /// like a version mismatch.
 #[test]
 fn overwritten_sled_settings_are_reported_as_damage() {
-    let directory = fast_temp_dir();
+    let directory = temp_dir_preferring_tmpfs();
     let (live, older) = (
         directory.path().join("live"),
         directory.path().join("older"),
@@ -210,22 +211,23 @@ fn overwritten_sled_settings_are_reported_as_damage() {
     other[place.unwrap() + number.len()] = b'9';
     for bytes in [other, vec![0xff; 40]] {
         fs::write(&settings, bytes).unwrap();
-        let error = open_or_replace(&live, StoreKind::Sled, INCARNATION, true).unwrap_err();
+        let error =
+            open_or_replace_damaged_store(&live, StoreKind::Sled, INCARNATION, true).unwrap_err();
         let StartError::OnlyStoreDamaged { source, .. } = error else {
             panic!("{error:?}");
         };
         let text = source.to_string();
-        assert_reason_is_not_misleading(&text, "settings");
+        assert_blames_no_version_or_bug(&text, "settings");
         assert!(text.contains("its settings are corrupt"), "{text}");
     }
     fs::write(&settings, intact).unwrap();
-    assert!(open_or_replace(&live, StoreKind::Sled, INCARNATION, true).is_ok());
+    assert!(open_or_replace_damaged_store(&live, StoreKind::Sled, INCARNATION, true).is_ok());
 }
 
 #[test]
 fn damaged_store_of_a_node_with_peers_is_quarantined_under_a_unique_name() {
     for kind in STORE_KINDS {
-        let directory = fast_temp_dir();
+        let directory = temp_dir_preferring_tmpfs();
         let path = directory.path().join("store");
         let quarantined =
             ["store.damaged", "store.damaged-2"].map(|name| directory.path().join(name));
@@ -239,10 +241,11 @@ fn damaged_store_of_a_node_with_peers_is_quarantined_under_a_unique_name() {
                 .collect();
 
             let (store, recovered) =
-                open_or_replace(&path, kind, Incarnation(incarnation), false).unwrap();
+                open_or_replace_damaged_store(&path, kind, Incarnation(incarnation), false)
+                    .unwrap();
 
-            assert_eq!(store.entries().unwrap(), []);
-            assert_eq!(recovered.owner, Some(Incarnation(incarnation)));
+            assert_eq!(store.log_entries().unwrap(), []);
+            assert_eq!(recovered.initialized_by, Some(Incarnation(incarnation)));
             let found: Vec<_> = list_sorted(quarantined)
                 .iter()
                 .map(fs::read)
@@ -259,12 +262,12 @@ fn damaged_store_of_a_node_with_peers_is_quarantined_under_a_unique_name() {
 #[test]
 fn damaged_store_of_the_only_node_is_untouched_and_the_error_names_the_remedy() {
     for kind in STORE_KINDS {
-        let directory = fast_temp_dir();
+        let directory = temp_dir_preferring_tmpfs();
         let path = directory.path().join("store");
         populate_store(&path, &directory.path().join("older"), kind);
         fs::write(path.join("watermark"), "nothing").unwrap();
 
-        let error = open_or_replace(&path, kind, INCARNATION, true).unwrap_err();
+        let error = open_or_replace_damaged_store(&path, kind, INCARNATION, true).unwrap_err();
 
         let text = error.to_string();
         assert!(
@@ -278,7 +281,7 @@ fn damaged_store_of_the_only_node_is_untouched_and_the_error_names_the_remedy() 
         assert!(
             DiskStore::open(&path, kind)
                 .unwrap()
-                .entries()
+                .log_entries()
                 .unwrap()
                 .is_empty()
         );

@@ -17,7 +17,7 @@ use crate::store::files::observer;
 type FileIdentity = (u64, std::time::SystemTime);
 
 #[derive(Default)]
-struct SyncedState {
+struct SyncedFilesAndDirectories {
     files: BTreeMap<FileIdentity, Vec<u8>>,
     directories: BTreeMap<FileIdentity, Vec<(String, FileIdentity)>>,
 }
@@ -25,7 +25,7 @@ struct SyncedState {
 /// Tracks which files and directory entries below `root` have been synced, to simulate a power loss.
 pub(super) struct DiskModel {
     root: PathBuf,
-    disk: Rc<RefCell<SyncedState>>,
+    disk: Rc<RefCell<SyncedFilesAndDirectories>>,
 }
 
 /// How much unsynced data a simulated power loss discards.
@@ -79,10 +79,10 @@ impl DiskModel {
             UnsyncedDataLoss::Everything => None,
             UnsyncedDataLoss::Random(seed) => Some(SeededRng(seed)),
         };
-        self.write_directory(&self.root, file_identity(&self.root), &mut rng, target);
+        self.write_crash_image_directory(&self.root, file_identity(&self.root), &mut rng, target);
     }
 
-    fn write_directory(
+    fn write_crash_image_directory(
         &self,
         live: &Path,
         id: FileIdentity,
@@ -108,7 +108,7 @@ impl DiskModel {
                 disk.directories.contains_key(&id) || live.is_some_and(|path| path.is_dir());
             if is_folder {
                 let gone = PathBuf::new();
-                self.write_directory(live.unwrap_or(&gone), id, rng, &target);
+                self.write_crash_image_directory(live.unwrap_or(&gone), id, rng, &target);
             } else {
                 let synced = disk.files.get(&id).cloned().unwrap_or_default();
                 let later = live.map(|path| fs::read(path).unwrap());

@@ -7,7 +7,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use super::{STORE_KINDS, SeededRng, fast_temp_dir};
+use super::{STORE_KINDS, SeededRng, temp_dir_preferring_tmpfs};
 use crate::plan::StoreKind;
 use crate::store::DiskStore;
 use crate::store::keyspace::{KvStore, StoreChange, StoreKey};
@@ -75,7 +75,7 @@ fn child_process_writes_to_the_store_until_killed() {
 
 /// Runs the child until it has printed more than `lines` progress lines, kills it, and returns the last index it
 /// acknowledged.
-fn run_child_and_kill(store_path: &Path, lines: u64) -> u64 {
+fn last_index_acked_before_kill(store_path: &Path, lines: u64) -> u64 {
     let me = std::env::current_exe().unwrap();
     let mut process = Command::new(me)
         .args(["--exact", "--nocapture", "--test-threads=1"])
@@ -109,7 +109,7 @@ fn run_child_and_kill(store_path: &Path, lines: u64) -> u64 {
 }
 
 fn check_writes_survive_kill(kind: StoreKind) {
-    let directory = fast_temp_dir();
+    let directory = temp_dir_preferring_tmpfs();
     let store_path = directory.path().join(format!("{kind:?}"));
     let mut rng = SeededRng(41);
     let mut acknowledged = 0;
@@ -120,7 +120,7 @@ fn check_writes_survive_kill(kind: StoreKind) {
         } else {
             rng.random_below(40)
         };
-        acknowledged = run_child_and_kill(&store_path, lines).max(acknowledged);
+        acknowledged = last_index_acked_before_kill(&store_path, lines).max(acknowledged);
         if round % 4 == 1 {
             continue; // Killed again before anybody has looked.
         }
@@ -133,7 +133,7 @@ fn check_writes_survive_kill(kind: StoreKind) {
         let first = found.saturating_sub(RETAINED_ENTRIES) + 1;
         let expected = (first..=found).map(|index| (index, entry_value(index)));
         assert!(
-            store.entries().unwrap().into_iter().eq(expected),
+            store.log_entries().unwrap().into_iter().eq(expected),
             "{kind:?}, round {round}"
         );
     }

@@ -28,7 +28,7 @@ use crate::plan::StoreKind;
 const STORE_KINDS: [StoreKind; 2] = [StoreKind::Sled, StoreKind::Redb];
 
 /// Creates a temporary directory, on tmpfs if possible: these tests check write ordering, not disk latency.
-fn fast_temp_dir() -> tempfile::TempDir {
+fn temp_dir_preferring_tmpfs() -> tempfile::TempDir {
     tempfile::tempdir_in("/dev/shm").unwrap_or_else(|_| tempfile::tempdir().unwrap())
 }
 

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use super::disk_model::{DiskModel, UnsyncedDataLoss};
-use super::{STORE_KINDS, SeededRng, fast_temp_dir};
+use super::{STORE_KINDS, SeededRng, temp_dir_preferring_tmpfs};
 use crate::plan::StoreKind;
 use crate::store::DiskStore;
 use crate::store::keyspace::{KvStore, StoreChange, StoreKey};
@@ -28,7 +28,7 @@ struct CrashRecorder {
 
 impl CrashRecorder {
     /// Saves two disk images: one that lost all unsynced data, and one that lost a random part.
-    fn capture(&self, disk_model: &DiskModel, into: &Path) {
+    fn save_crash_images(&self, disk_model: &DiskModel, into: &Path) {
         let mut all = self.images.borrow_mut();
         let number = all.len();
         for loss in [
@@ -63,7 +63,7 @@ impl CrashRecorder {
             );
             // Batches are atomic, so the entries must match the write number stored as the vote.
             let expected = expected_entries(found);
-            assert!(store.entries().unwrap() == expected, "{what}");
+            assert!(store.log_entries().unwrap() == expected, "{what}");
             std::fs::remove_dir_all(&cut.directory).unwrap();
         }
     }
@@ -110,7 +110,7 @@ fn write_batch(store: &mut DiskStore, number: u64) {
 
 /// Runs `workload`, simulates a power loss at each of its syncs, and then checks every resulting disk image.
 fn with_power_loss_at_each_sync(kind: StoreKind, workload: impl FnOnce(&Path, &CrashRecorder)) {
-    let directory = fast_temp_dir();
+    let directory = temp_dir_preferring_tmpfs();
     let (running, left) = (
         directory.path().join("running"),
         directory.path().join("left"),
@@ -118,7 +118,9 @@ fn with_power_loss_at_each_sync(kind: StoreKind, workload: impl FnOnce(&Path, &C
     std::fs::create_dir_all(&running).unwrap();
     let cuts = CrashRecorder::default();
     let seen = cuts.clone();
-    DiskModel::watch_syncs(&running, move |disk_model| seen.capture(disk_model, &left));
+    DiskModel::watch_syncs(&running, move |disk_model| {
+        seen.save_crash_images(disk_model, &left);
+    });
     workload(&running.join("data/store"), &cuts);
     DiskModel::stop_watching_syncs();
     cuts.verify_images(kind);

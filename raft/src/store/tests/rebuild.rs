@@ -2,17 +2,17 @@
 
 use std::path::Path;
 
-use super::{STORE_KINDS, copy_dir_recursively, fast_temp_dir, put_dummy_entry};
+use super::{STORE_KINDS, copy_dir_recursively, put_dummy_entry, temp_dir_preferring_tmpfs};
 use crate::error::StoreError;
 use crate::plan::StoreKind;
 use crate::store::DiskStore;
 use crate::store::files::disk_usage;
 use crate::store::keyspace::{KvStore, StoreChange, StoreKey};
 
-const LIVE_ENTRIES: usize = 50;
+const UNDELETED_ENTRY_COUNT: usize = 50;
 
 /// A store with fifty live entries.
-fn filled_store(path: &Path, kind: StoreKind) -> DiskStore {
+fn store_with_50_entries(path: &Path, kind: StoreKind) -> DiskStore {
     let mut store = DiskStore::open(path, kind).unwrap();
     let batch: Vec<StoreChange> = (0..50).map(put_dummy_entry).collect();
     store.write(&batch).unwrap();
@@ -23,9 +23,9 @@ fn filled_store(path: &Path, kind: StoreKind) -> DiskStore {
 #[test]
 fn rebuild_reclaims_deleted_space_and_keeps_live_entries() {
     for kind in STORE_KINDS {
-        let directory = fast_temp_dir();
+        let directory = temp_dir_preferring_tmpfs();
         let path = directory.path().join("store");
-        let mut store = filled_store(&path, kind);
+        let mut store = store_with_50_entries(&path, kind);
         for round in 0..20 {
             let index = 1_000 + round % 2;
             store
@@ -37,9 +37,9 @@ fn rebuild_reclaims_deleted_space_and_keeps_live_entries() {
         store.write(&gone).unwrap();
         let before = disk_usage(&path).unwrap();
 
-        assert!(!store.rebuild_if_wasteful().unwrap(), "{kind:?}: {before}");
-        store.min_rebuild_bytes = 1 << 20;
-        assert!(store.rebuild_if_wasteful().unwrap(), "{kind:?}: {before}");
+        assert!(!store.compact_if_needed().unwrap(), "{kind:?}: {before}");
+        store.min_bytes_for_rebuild = 1 << 20;
+        assert!(store.compact_if_needed().unwrap(), "{kind:?}: {before}");
 
         let after = disk_usage(&path).unwrap();
         assert!(after * 2 < before, "{kind:?}: {after} of {before}");
@@ -48,17 +48,20 @@ fn rebuild_reclaims_deleted_space_and_keeps_live_entries() {
         store.sync().unwrap();
         drop(store);
         let store = DiskStore::open(&path, kind).unwrap();
-        assert_eq!(store.entries().unwrap().len(), LIVE_ENTRIES + 1);
+        assert_eq!(
+            store.log_entries().unwrap().len(),
+            UNDELETED_ENTRY_COUNT + 1
+        );
     }
 }
 
 #[test]
 fn oversized_store_is_rebuilt_on_open() {
     for kind in STORE_KINDS {
-        let directory = fast_temp_dir();
+        let directory = temp_dir_preferring_tmpfs();
         let path = directory.path().join("store");
-        let mut store = filled_store(&path, kind);
-        let before = store.entries().unwrap();
+        let mut store = store_with_50_entries(&path, kind);
+        let before = store.log_entries().unwrap();
         let large = vec![1; 17 << 20];
         store
             .write(&[StoreChange::Put(StoreKey::Snapshot, large)])
@@ -76,7 +79,7 @@ fn oversized_store_is_rebuilt_on_open() {
 
         let shrunk = disk_usage(&path).unwrap();
         assert!(shrunk < 4 << 20, "{kind:?}: {shrunk}");
-        assert_eq!(store.entries().unwrap(), before);
+        assert_eq!(store.log_entries().unwrap(), before);
     }
 }
 
@@ -86,9 +89,9 @@ fn store_of_another_engine_is_refused_and_left_unchanged() {
         (StoreKind::Sled, StoreKind::Redb),
         (StoreKind::Redb, StoreKind::Sled),
     ] {
-        let directory = fast_temp_dir();
+        let directory = temp_dir_preferring_tmpfs();
         let path = directory.path().join("store");
-        let before = filled_store(&path, written).entries().unwrap();
+        let before = store_with_50_entries(&path, written).log_entries().unwrap();
         for _ in 0..2 {
             let error = DiskStore::open(&path, wanted).unwrap_err();
             assert_eq!(
@@ -103,7 +106,8 @@ fn store_of_another_engine_is_refused_and_left_unchanged() {
         let incarnation = raft_state::Incarnation(1);
         // The store is not treated as damaged, with or without peers.
         for alone in [true, false] {
-            let refused = crate::store::open_or_replace(&path, wanted, incarnation, alone);
+            let refused =
+                crate::store::open_or_replace_damaged_store(&path, wanted, incarnation, alone);
             assert!(matches!(
                 refused,
                 Err(crate::error::StartError::Store(
@@ -112,7 +116,7 @@ fn store_of_another_engine_is_refused_and_left_unchanged() {
             ));
         }
         let store = DiskStore::open(&path, written).unwrap();
-        assert_eq!(store.entries().unwrap(), before);
+        assert_eq!(store.log_entries().unwrap(), before);
     }
 }
 
@@ -120,10 +124,10 @@ fn store_of_another_engine_is_refused_and_left_unchanged() {
 #[test]
 fn interrupted_directory_replacement_is_completed_or_rolled_back() {
     for kind in STORE_KINDS {
-        let directory = fast_temp_dir();
+        let directory = temp_dir_preferring_tmpfs();
         let (one, two) = (directory.path().join("one"), directory.path().join("two"));
-        let before = filled_store(&one, kind).entries().unwrap();
-        drop(filled_store(&two, kind));
+        let before = store_with_50_entries(&one, kind).log_entries().unwrap();
+        drop(store_with_50_entries(&two, kind));
         let step = |name: &str, folders: [Option<&Path>; 3]| {
             let place = directory.path().join(name);
             for (from, suffix) in folders.into_iter().zip(["", ".new", ".old"]) {
@@ -132,7 +136,7 @@ fn interrupted_directory_replacement_is_completed_or_rolled_back() {
                 }
             }
             let path = place.join("store");
-            let found = DiskStore::open(&path, kind).unwrap().entries().unwrap();
+            let found = DiskStore::open(&path, kind).unwrap().log_entries().unwrap();
             let left: Vec<_> = super::list_sorted(&place);
             assert_eq!(left, [path.clone(), place.join("store.lock")], "{name}");
             found

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::{STORE_KINDS, copy_dir_recursively, fast_temp_dir, put_dummy_entry};
+use super::{STORE_KINDS, copy_dir_recursively, put_dummy_entry, temp_dir_preferring_tmpfs};
 use crate::error::StoreError;
 use crate::plan::StoreKind;
 use crate::store::{DiskStore, KvStore, ReopeningStore, StoreChange, StoreKey};
@@ -44,14 +44,14 @@ fn store_with_failed_disk(root: &Path, kind: StoreKind) -> (ReopeningStore, Path
 fn unsynced_writes_survive_whether_or_not_the_disk_kept_them() {
     for kind in STORE_KINDS {
         for returned in ["synced", "latest"] {
-            let root = fast_temp_dir();
+            let root = temp_dir_preferring_tmpfs();
             let (mut store, path) = store_with_failed_disk(root.path(), kind);
             fs::rename(root.path().join(returned), &path).unwrap();
             store.sync().unwrap();
             store.write(&[put_dummy_entry(4)]).unwrap();
             store.sync().unwrap();
             drop(store);
-            let entries = DiskStore::open(&path, kind).unwrap().entries().unwrap();
+            let entries = DiskStore::open(&path, kind).unwrap().log_entries().unwrap();
             let indexes: Vec<_> = entries.into_iter().map(|(index, _)| index).collect();
             assert_eq!(indexes, [1, 2, 3, 4], "{kind}, {returned}");
         }
@@ -61,7 +61,7 @@ fn unsynced_writes_survive_whether_or_not_the_disk_kept_them() {
 #[test]
 fn store_stays_closed_if_its_disk_recovers_without_the_synced_writes() {
     for kind in STORE_KINDS {
-        let root = fast_temp_dir();
+        let root = temp_dir_preferring_tmpfs();
         let (mut store, path) = store_with_failed_disk(root.path(), kind);
         fs::rename(root.path().join("older"), &path).unwrap();
         for refused in [

@@ -26,7 +26,7 @@ async fn late_snapshot_build_does_not_replace_a_newer_installed_snapshot() {
         let (store, mut subsystem) = (MemoryStore::default(), Subsystem::default());
         let read = || StoreContent::<ControlGroup>::read(&store).unwrap();
         let (journal, _) = Journal::spawn_on_task(store.clone(), Clock::start(), &mut subsystem);
-        let mut log = LogStore::durable(read(), journal.clone());
+        let mut log = LogStore::new_durable(read(), journal.clone());
         let (older, newer) = (
             Some((snapshot_meta_at(5), ControlState::default())),
             snapshot_meta_at(9),

@@ -12,14 +12,14 @@ use parking_lot::Mutex;
 use runtime::{Clock, Subsystem, watch};
 use tokio::task::JoinHandle;
 
-use super::{STORE_KINDS, fast_temp_dir, put_dummy_entry};
+use super::{STORE_KINDS, put_dummy_entry, temp_dir_preferring_tmpfs};
 use crate::error::StoreError;
 use crate::plan::StoreKind;
 use crate::store::keyspace::{DiskSpace, KvStore, StoreChange, StoreKey};
 use crate::store::{DiskStore, Journal, MemoryStore, StorageHealth};
 
 /// The timeout for any wait in the full-disk tests. The clock is paused, so it takes no real time.
-const TIMEOUT: Duration = Duration::from_hours(1);
+const WAIT_TIMEOUT: Duration = Duration::from_hours(1);
 
 /// The simulated disk's condition and the calls made to the store.
 #[derive(Debug, Default)]
@@ -67,15 +67,15 @@ impl<S: KvStore> KvStore for FaultyStore<S> {
         self.store.get(key)
     }
 
-    fn entries(&self) -> Result<Vec<(u64, Vec<u8>)>, StoreError> {
-        self.store.entries()
+    fn log_entries(&self) -> Result<Vec<(u64, Vec<u8>)>, StoreError> {
+        self.store.log_entries()
     }
 
     fn damaged_error(&self, reason: String) -> StoreError {
         self.store.damaged_error(reason)
     }
 
-    fn headroom(&self) -> Result<DiskSpace, StoreError> {
+    fn disk_space(&self) -> Result<DiskSpace, StoreError> {
         let disk = self.disk_state.lock();
         let free_bytes = if disk.is_full {
             3
@@ -89,7 +89,7 @@ impl<S: KvStore> KvStore for FaultyStore<S> {
         })
     }
 
-    fn rebuild_if_wasteful(&mut self) -> Result<bool, StoreError> {
+    fn compact_if_needed(&mut self) -> Result<bool, StoreError> {
         let mut disk_state = self.disk_state.lock();
         disk_state.rebuilds += 1;
         if std::mem::take(&mut disk_state.rebuild_frees_space) {
@@ -101,7 +101,7 @@ impl<S: KvStore> KvStore for FaultyStore<S> {
 
 /// Awaits `future` with a timeout. Periodic ticks never stop, so a hung test would otherwise run forever.
 async fn with_timeout<T>(future: impl Future<Output = T>) -> T {
-    let came = tokio::time::timeout(TIMEOUT, future).await;
+    let came = tokio::time::timeout(WAIT_TIMEOUT, future).await;
     came.expect("the future completes within an hour of simulated time")
 }
 
@@ -202,7 +202,7 @@ async fn writes_wait_in_order_until_disk_space_is_freed() {
     assert!(clock.now() - made_room <= Duration::from_secs(1));
     with_timeout(later).await.unwrap().unwrap();
     assert_eq!(memory.get(StoreKey::Vote).unwrap(), Some(vec![2]));
-    assert_eq!(memory.entries().unwrap(), []);
+    assert_eq!(memory.log_entries().unwrap(), []);
     let room = rig
         .wait_for_health(|health| health.blocked_write.is_none())
         .await
@@ -213,7 +213,7 @@ async fn writes_wait_in_order_until_disk_space_is_freed() {
 #[tokio::test(start_paused = true)]
 async fn each_engine_resumes_writing_after_disk_space_is_freed() {
     for kind in STORE_KINDS {
-        let directory = fast_temp_dir();
+        let directory = temp_dir_preferring_tmpfs();
         let path = directory.path().join("store");
         let open = |kind: StoreKind| DiskStore::open(&path, kind).unwrap();
         let rig = JournalFixture::new(open(kind));
@@ -225,8 +225,8 @@ async fn each_engine_resumes_writing_after_disk_space_is_freed() {
         rig.set_disk_full(false);
         with_timeout(waiting).await.unwrap().unwrap();
         drop(rig.journal);
-        rig.subsystem.stop(TIMEOUT).await;
-        assert_eq!(open(kind).entries().unwrap().len(), 2, "{kind:?}");
+        rig.subsystem.stop(WAIT_TIMEOUT).await;
+        assert_eq!(open(kind).log_entries().unwrap().len(), 2, "{kind:?}");
     }
 }
 
@@ -260,7 +260,7 @@ async fn waiting_write_fails_with_no_space_on_shutdown() {
     let JournalFixture {
         journal, subsystem, ..
     } = rig;
-    let stopping = tokio::spawn(subsystem.stop(TIMEOUT));
+    let stopping = tokio::spawn(subsystem.stop(WAIT_TIMEOUT));
     let reported = with_timeout(waiting).await.unwrap().unwrap_err();
     assert!(
         reported.starts_with("no room for the store (test)"),

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::{STORE_KINDS, copy_dir_recursively, fast_temp_dir, put_dummy_entry};
+use super::{STORE_KINDS, copy_dir_recursively, put_dummy_entry, temp_dir_preferring_tmpfs};
 use crate::error::StoreError;
 use crate::plan::StoreKind;
 use crate::store::DiskStore;
@@ -22,7 +22,7 @@ fn store_with_two_writes(directory: &Path, kind: StoreKind) -> DiskStore {
 #[test]
 fn store_that_lost_an_acknowledged_write_is_damaged() {
     for kind in STORE_KINDS {
-        let directory = fast_temp_dir();
+        let directory = temp_dir_preferring_tmpfs();
         let mut store = store_with_two_writes(directory.path(), kind);
         store.sync().unwrap();
         drop(store);
@@ -48,17 +48,17 @@ fn store_that_lost_an_acknowledged_write_is_damaged() {
 #[test]
 fn store_that_lost_only_unacknowledged_writes_opens_normally() {
     for kind in STORE_KINDS {
-        let directory = fast_temp_dir();
+        let directory = temp_dir_preferring_tmpfs();
         drop(store_with_two_writes(directory.path(), kind));
         let store = DiskStore::open(&directory.path().join("older"), kind).unwrap();
-        assert_eq!(store.entries().unwrap().len(), 1);
+        assert_eq!(store.log_entries().unwrap().len(), 1);
     }
 }
 
 #[test]
 fn torn_watermark_slot_falls_back_to_the_other_slot() {
     for kind in STORE_KINDS {
-        let directory = fast_temp_dir();
+        let directory = temp_dir_preferring_tmpfs();
         let path = directory.path().join("store");
         let mut store = DiskStore::open(&path, kind).unwrap();
         for index in 0..5 {
@@ -70,7 +70,7 @@ fn torn_watermark_slot_falls_back_to_the_other_slot() {
                 let mut bytes = std::fs::read(torn.join("watermark")).unwrap();
                 bytes[offset + 12..offset + 20].fill(0x77);
                 std::fs::write(torn.join("watermark"), bytes).unwrap();
-                let found = DiskStore::open(&torn, kind).unwrap().entries().unwrap();
+                let found = DiskStore::open(&torn, kind).unwrap().log_entries().unwrap();
                 assert_eq!(found.len(), usize::try_from(index).unwrap() + 1);
                 std::fs::remove_dir_all(&torn).unwrap();
             }
@@ -79,18 +79,21 @@ fn torn_watermark_slot_falls_back_to_the_other_slot() {
 }
 
 /// A function that corrupts the watermark file, and the error text expected for it.
-type DamageCase = (fn(&Path), &'static str);
+type CorruptionAndExpectedError = (fn(&Path), &'static str);
 
 #[test]
 fn unreadable_watermark_is_reported_as_damage_with_its_path() {
-    const BOTH_SLOTS_DAMAGED: &str = "cannot be read: both slots are damaged";
-    let damages: [DamageCase; 5] = [
+    const BOTH_SLOTS_DAMAGED_MESSAGE: &str = "cannot be read: both slots are damaged";
+    let damages: [CorruptionAndExpectedError; 5] = [
         (|path| std::fs::remove_file(path).unwrap(), "is missing"),
-        (|path| std::fs::write(path, []).unwrap(), BOTH_SLOTS_DAMAGED),
-        (|path| truncate_file(path, 10), BOTH_SLOTS_DAMAGED),
+        (
+            |path| std::fs::write(path, []).unwrap(),
+            BOTH_SLOTS_DAMAGED_MESSAGE,
+        ),
+        (|path| truncate_file(path, 10), BOTH_SLOTS_DAMAGED_MESSAGE),
         (
             |path| flip_bits_at(path, &[3, 4096 + 3]),
-            BOTH_SLOTS_DAMAGED,
+            BOTH_SLOTS_DAMAGED_MESSAGE,
         ),
         (
             |path| {
@@ -102,7 +105,7 @@ fn unreadable_watermark_is_reported_as_damage_with_its_path() {
     ];
     for kind in STORE_KINDS {
         for (damage, expected_text) in damages {
-            let directory = fast_temp_dir();
+            let directory = temp_dir_preferring_tmpfs();
             drop(store_with_two_writes(directory.path(), kind));
             let path = directory.path().join("live");
             let watermark = path.join("watermark");
@@ -120,7 +123,7 @@ fn unreadable_watermark_is_reported_as_damage_with_its_path() {
 #[test]
 fn watermark_with_one_corrupt_byte_still_detects_lost_writes() {
     for kind in STORE_KINDS {
-        let directory = fast_temp_dir();
+        let directory = temp_dir_preferring_tmpfs();
         let mut store = store_with_two_writes(directory.path(), kind);
         store.sync().unwrap();
         drop(store);
@@ -151,7 +154,7 @@ fn watermark_with_one_corrupt_byte_still_detects_lost_writes() {
 #[test]
 fn lost_vote_is_detected_whichever_watermark_slot_is_damaged() {
     for kind in STORE_KINDS {
-        let directory = fast_temp_dir();
+        let directory = temp_dir_preferring_tmpfs();
         let (live, older) = (
             directory.path().join("live"),
             directory.path().join("older"),
@@ -194,7 +197,7 @@ fn truncate_file(path: &Path, length: usize) {
 #[test]
 fn locked_store_is_reported_as_in_use_not_as_damaged() {
     for kind in STORE_KINDS {
-        let directory = fast_temp_dir();
+        let directory = temp_dir_preferring_tmpfs();
         let path = directory.path().join("store");
         let _first = DiskStore::open(&path, kind).unwrap();
         assert!(matches!(

@@ -8,7 +8,7 @@ use types::{NeighborRecord, NodeId};
 
 use super::packed::PackedChanges;
 use super::routes::RouteChanges;
-use crate::snapshot::Versioned;
+use crate::snapshot::VersionedEncoding;
 
 /// Identifies one run of a member's process. It increases at each start and is never reused.
 #[derive(
@@ -68,7 +68,7 @@ impl From<Batch> for StateCommand {
     }
 }
 
-impl Versioned for StateCommand {
+impl VersionedEncoding for StateCommand {
     /// The encoding version of state group commands. Version 2 has packed sessions.
     const VERSION: u8 = 2;
 }

@@ -13,18 +13,18 @@ use super::packed::PackedChange;
 
 /// The maximum number of session changes in one leaf (copy-on-write block) of the session table. That is about 10 KiB,
 /// which a write must copy if a snapshot shares the leaf.
-pub(super) const MAX_LEAF_CHANGES: usize = 128;
-/// A full vector in a session table leaf grows by 1/N of its length; doubling would waste too much memory.
-const GROWTH_DIVISOR: usize = 8;
+pub(super) const MAX_SESSIONS_PER_LEAF: usize = 128;
+/// A full vector in a session table leaf grows by its length divided by this number. Doubling it would waste too much
+/// memory.
+const CAPACITY_GROWTH_DIVISOR: usize = 8;
 /// The minimum number of unreferenced bytes for which a leaf of the session table is compacted.
-const MIN_COMPACTION_BYTES: usize = 1024;
+const MIN_UNUSED_BYTES_TO_COMPACT: usize = 1024;
 
 /// A copy-on-write block of the session table: the latest encoded change of each session in a range of adjacent IDs.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Leaf {
+pub(super) struct SessionTableLeaf {
     slots: Vec<IndexEntry>,
     bytes: Vec<u8>,
-    /// Number of bytes in `bytes` that no slot references.
     unreferenced_bytes: usize,
 }
 
@@ -43,7 +43,7 @@ impl IndexEntry {
     }
 }
 
-impl Leaf {
+impl SessionTableLeaf {
     /// Creates an empty leaf with capacity for the content of `other`, because adjacent leaves have similar sizes.
     pub(super) fn with_capacity_of(other: &Self) -> Self {
         Self {
@@ -65,7 +65,7 @@ impl Leaf {
         self.slots.last().map(IndexEntry::id)
     }
 
-    fn search_index(&self, id: SessionId) -> Result<usize, usize> {
+    fn binary_search_by_id(&self, id: SessionId) -> Result<usize, usize> {
         // A session processor allocates ascending IDs, so a new session nearly always goes at the end.
         match self.slots.last() {
             Some(last) if last.id() < id => Err(self.slots.len()),
@@ -81,7 +81,7 @@ impl Leaf {
 
     /// The latest change of session `id`, which may be a tombstone.
     pub(super) fn get(&self, id: SessionId) -> Option<PackedChange<'_>> {
-        let body = self.encoded_change(self.slots.get(self.search_index(id).ok()?)?);
+        let body = self.encoded_change(self.slots.get(self.binary_search_by_id(id).ok()?)?);
         Some(PackedChange { id, body })
     }
 
@@ -100,7 +100,7 @@ impl Leaf {
         let (Ok(len), Ok(offset)) = (len, u32::try_from(self.bytes.len())) else {
             return false;
         };
-        let found = self.search_index(change.id);
+        let found = self.binary_search_by_id(change.id);
         let known = found.ok().and_then(|at| self.slots.get_mut(at));
         if let Some(slot) = known
             && slot.len == len
@@ -134,7 +134,7 @@ impl Leaf {
     }
 
     pub(super) fn remove(&mut self, id: SessionId) {
-        if let Ok(at) = self.search_index(id) {
+        if let Ok(at) = self.binary_search_by_id(id) {
             self.unreferenced_bytes += usize::from(self.slots.remove(at).len);
             self.compact_if_needed();
         }
@@ -142,7 +142,7 @@ impl Leaf {
 
     /// Moves all changes from `id` upwards into a new leaf, and returns it.
     pub(super) fn split_off(&mut self, id: SessionId) -> Self {
-        let (Ok(at) | Err(at)) = self.search_index(id);
+        let (Ok(at) | Err(at)) = self.binary_search_by_id(id);
         let mut tail = Self {
             slots: self.slots.split_off(at),
             bytes: self.bytes.clone(),
@@ -161,7 +161,7 @@ impl Leaf {
     }
 
     fn compact_if_needed(&mut self) {
-        if self.unreferenced_bytes >= MIN_COMPACTION_BYTES.max(self.bytes.len() / 2) {
+        if self.unreferenced_bytes >= MIN_UNUSED_BYTES_TO_COMPACT.max(self.bytes.len() / 2) {
             self.compact();
         }
     }
@@ -183,6 +183,6 @@ impl Leaf {
 
 fn reserve_for_growth<T>(block: &mut Vec<T>, more: usize) {
     if block.capacity() - block.len() < more {
-        block.reserve_exact(more.max(block.len() / GROWTH_DIVISOR).max(8));
+        block.reserve_exact(more.max(block.len() / CAPACITY_GROWTH_DIVISOR).max(8));
     }
 }

@@ -40,14 +40,14 @@ impl PackedChange<'_> {
     }
 
     /// Whether the change creates or updates the session, rather than deleting it.
-    pub(super) fn is_live(&self) -> bool {
-        record::is_live(self.body)
+    pub(super) fn is_live_session(&self) -> bool {
+        record::is_live_session(self.body)
     }
 
-    /// The session's [`SessionId::fingerprint`], or zero if the change deletes the session.
-    pub(super) fn fingerprint(&self) -> u64 {
-        if self.is_live() {
-            self.id.fingerprint(self.epoch_and_version())
+    /// The session's [`SessionId::version_fingerprint`], or zero if the change deletes the session.
+    pub(super) fn live_session_fingerprint(&self) -> u64 {
+        if self.is_live_session() {
+            self.id.version_fingerprint(self.epoch_and_version())
         } else {
             0
         }

@@ -29,22 +29,22 @@ use super::names::NameInterner;
 const TAG_DELETED: u8 = 0;
 const TAG_LIVE: u8 = 1;
 /// The type of the record extension, without a value, that marks an SVR session as encrypted.
-const EXTENSION_ENCRYPTED: u8 = 10;
+const EXTENSION_SVR_ENCRYPTED: u8 = 10;
 
 // Address family flags: set for IPv6.
 const FORWARD_SRC_V6: u16 = 1;
 const FORWARD_DST_V6: u16 = 1 << 1;
 const REVERSE_SRC_V6: u16 = 1 << 2;
 const REVERSE_DST_V6: u16 = 1 << 3;
-const FORWARD_HOP_V6: u16 = 1 << 4;
-const REVERSE_HOP_V6: u16 = 1 << 5;
+const FORWARD_NEXT_HOP_V6: u16 = 1 << 4;
+const REVERSE_NEXT_HOP_V6: u16 = 1 << 5;
 // Flags for fields that are omitted because they can be derived.
-const REVERSE_SRC_IS_DST: u16 = 1 << 6;
-const REVERSE_DST_IS_SRC: u16 = 1 << 7;
-const FORWARD_HOP_IS_DST: u16 = 1 << 8;
-const REVERSE_HOP_IS_SRC: u16 = 1 << 9;
-const REVERSE_EGRESS_IS_INGRESS: u16 = 1 << 10;
-const SAME_PROTOCOL: u16 = 1 << 11;
+const REVERSE_SRC_IS_FORWARD_DST: u16 = 1 << 6;
+const REVERSE_DST_IS_FORWARD_SRC: u16 = 1 << 7;
+const FORWARD_NEXT_HOP_IS_DST: u16 = 1 << 8;
+const REVERSE_NEXT_HOP_IS_SRC: u16 = 1 << 9;
+const REVERSE_EGRESS_IS_FORWARD_INGRESS: u16 = 1 << 10;
+const REVERSE_HAS_SAME_PROTOCOL: u16 = 1 << 11;
 // Flags for the session's state and its optional fields.
 const IS_ESTABLISHED: u16 = 1 << 12;
 const HAS_TENANT: u16 = 1 << 13;
@@ -71,7 +71,7 @@ fn write_live_session(record: &SessionRecord, out: &mut Vec<u8>) {
     out.extend_from_slice(&flags.to_le_bytes());
     out.push(record.owner.0);
     out.push(record.forward.protocol.0);
-    if lacks(SAME_PROTOCOL) {
+    if lacks(REVERSE_HAS_SAME_PROTOCOL) {
         out.push(record.reverse.protocol.0);
     }
     if let Some(state) = record.tcp {
@@ -79,21 +79,21 @@ fn write_live_session(record: &SessionRecord, out: &mut Vec<u8>) {
     }
     put_varint(out, record.ingress.0.into());
     put_varint(out, record.forward_hop.interface.0.into());
-    if lacks(REVERSE_EGRESS_IS_INGRESS) {
+    if lacks(REVERSE_EGRESS_IS_FORWARD_INGRESS) {
         put_varint(out, record.reverse_hop.interface.0.into());
     }
     put_endpoint(out, record.forward.src);
     put_endpoint(out, record.forward.dst);
-    if lacks(REVERSE_SRC_IS_DST) {
+    if lacks(REVERSE_SRC_IS_FORWARD_DST) {
         put_endpoint(out, record.reverse.src);
     }
-    if lacks(REVERSE_DST_IS_SRC) {
+    if lacks(REVERSE_DST_IS_FORWARD_SRC) {
         put_endpoint(out, record.reverse.dst);
     }
-    if lacks(FORWARD_HOP_IS_DST) {
+    if lacks(FORWARD_NEXT_HOP_IS_DST) {
         put_address(out, record.forward_hop.neighbor);
     }
-    if lacks(REVERSE_HOP_IS_SRC) {
+    if lacks(REVERSE_NEXT_HOP_IS_SRC) {
         put_address(out, record.reverse_hop.neighbor);
     }
     put_varint(out, record.initial_timeout_ms.into());
@@ -104,9 +104,9 @@ fn write_live_session(record: &SessionRecord, out: &mut Vec<u8>) {
         put_text(out, tenant.as_str());
     }
     if let Some(peering) = &record.peering {
-        peering::write_peering(peering, out);
+        peering::write_svr_session_info(peering, out);
         if peering.encrypted {
-            types::extensions::write_field(out, EXTENSION_ENCRYPTED, &[]);
+            types::extensions::write_field(out, EXTENSION_SVR_ENCRYPTED, &[]);
         }
     }
 }
@@ -120,14 +120,23 @@ fn flags_of(record: &SessionRecord) -> u16 {
         (FORWARD_DST_V6, forward.dst.ip.is_ipv6()),
         (REVERSE_SRC_V6, reverse.src.ip.is_ipv6()),
         (REVERSE_DST_V6, reverse.dst.ip.is_ipv6()),
-        (FORWARD_HOP_V6, forward_hop.neighbor.is_ipv6()),
-        (REVERSE_HOP_V6, reverse_hop.neighbor.is_ipv6()),
-        (REVERSE_SRC_IS_DST, reverse.src == forward.dst),
-        (REVERSE_DST_IS_SRC, reverse.dst == forward.src),
-        (FORWARD_HOP_IS_DST, forward_hop.neighbor == forward.dst.ip),
-        (REVERSE_HOP_IS_SRC, reverse_hop.neighbor == forward.src.ip),
-        (REVERSE_EGRESS_IS_INGRESS, is_symmetric),
-        (SAME_PROTOCOL, reverse.protocol == forward.protocol),
+        (FORWARD_NEXT_HOP_V6, forward_hop.neighbor.is_ipv6()),
+        (REVERSE_NEXT_HOP_V6, reverse_hop.neighbor.is_ipv6()),
+        (REVERSE_SRC_IS_FORWARD_DST, reverse.src == forward.dst),
+        (REVERSE_DST_IS_FORWARD_SRC, reverse.dst == forward.src),
+        (
+            FORWARD_NEXT_HOP_IS_DST,
+            forward_hop.neighbor == forward.dst.ip,
+        ),
+        (
+            REVERSE_NEXT_HOP_IS_SRC,
+            reverse_hop.neighbor == forward.src.ip,
+        ),
+        (REVERSE_EGRESS_IS_FORWARD_INGRESS, is_symmetric),
+        (
+            REVERSE_HAS_SAME_PROTOCOL,
+            reverse.protocol == forward.protocol,
+        ),
         (IS_ESTABLISHED, record.established),
         (HAS_TENANT, record.tenant.is_some()),
         (HAS_TCP_STATE, record.tcp.is_some()),
@@ -143,15 +152,13 @@ fn put_endpoint(out: &mut Vec<u8>, endpoint: Endpoint) {
     out.extend_from_slice(&endpoint.port.to_be_bytes());
 }
 
-/// Reads the (epoch, version) at the start of an encoded change.
 pub(super) fn read_epoch_and_version(reader: &mut Reader<'_>) -> Option<(Epoch, u32)> {
     let epoch = Epoch(reader.read_varint()?);
     let version = u32::try_from(reader.read_varint()?).ok()?;
     Some((epoch, version))
 }
 
-/// Whether the encoded change `body` is a live session rather than a deletion.
-pub(super) fn is_live(body: &[u8]) -> bool {
+pub(super) fn is_live_session(body: &[u8]) -> bool {
     let mut reader = Reader::new(body);
     read_epoch_and_version(&mut reader).is_some() && reader.read_u8() == Some(TAG_LIVE)
 }
@@ -175,7 +182,7 @@ pub(super) fn decode_change(
     if let SessionChange::Put(record) = &mut change
         && let Some(peering) = &mut record.peering
     {
-        peering.encrypted = extensions.get(EXTENSION_ENCRYPTED).is_some();
+        peering.encrypted = extensions.get(EXTENSION_SVR_ENCRYPTED).is_some();
     }
     Some(change)
 }
@@ -190,13 +197,16 @@ fn read_live_session(
     let owner = NodeId(reader.read_u8()?);
     let protocol = Protocol(reader.read_u8()?);
     let reverse_protocol =
-        flags.read_unless_omitted(SAME_PROTOCOL, protocol, || reader.read_u8().map(Protocol))?;
+        flags.read_unless_omitted(REVERSE_HAS_SAME_PROTOCOL, protocol, || {
+            reader.read_u8().map(Protocol)
+        })?;
     let tcp = flags.read_if_set(HAS_TCP_STATE, || decode_tcp_state(reader.read_u8()?))?;
     let ingress = read_interface_id(reader)?;
     let forward_egress = read_interface_id(reader)?;
-    let reverse_egress = flags.read_unless_omitted(REVERSE_EGRESS_IS_INGRESS, ingress, || {
-        read_interface_id(reader)
-    })?;
+    let reverse_egress =
+        flags.read_unless_omitted(REVERSE_EGRESS_IS_FORWARD_INGRESS, ingress, || {
+            read_interface_id(reader)
+        })?;
     let [src, dst, reverse_src, reverse_dst] = read_endpoints(reader, flags)?;
     let [forward_neighbor, reverse_neighbor] = read_next_hops(reader, flags, [dst.ip, src.ip])?;
     Some(SessionRecord {
@@ -227,7 +237,7 @@ fn read_live_session(
         service: names.intern(reader.read_text()?),
         tenant: flags.read_if_set(HAS_TENANT, || Some(names.intern(reader.read_text()?)))?,
         peering: flags.read_if_set(HAS_SVR_STATE, || {
-            peering::read_peering(reader, names).map(Box::new)
+            peering::read_svr_session_info(reader, names).map(Box::new)
         })?,
     })
 }
@@ -273,9 +283,9 @@ fn read_endpoints(reader: &mut Reader<'_>, flags: RecordFlags) -> Option<[Endpoi
     let mut read = |family| read_endpoint(reader, flags.has(family));
     let (src, dst) = (read(FORWARD_SRC_V6)?, read(FORWARD_DST_V6)?);
     let reverse_src =
-        flags.read_unless_omitted(REVERSE_SRC_IS_DST, dst, || read(REVERSE_SRC_V6))?;
+        flags.read_unless_omitted(REVERSE_SRC_IS_FORWARD_DST, dst, || read(REVERSE_SRC_V6))?;
     let reverse_dst =
-        flags.read_unless_omitted(REVERSE_DST_IS_SRC, src, || read(REVERSE_DST_V6))?;
+        flags.read_unless_omitted(REVERSE_DST_IS_FORWARD_SRC, src, || read(REVERSE_DST_V6))?;
     Some([src, dst, reverse_src, reverse_dst])
 }
 
@@ -288,8 +298,10 @@ fn read_next_hops(
 ) -> Option<[IpAddr; 2]> {
     let [dst, src] = ends;
     let mut read = |family| reader.read_address(flags.has(family));
-    let forward = flags.read_unless_omitted(FORWARD_HOP_IS_DST, dst, || read(FORWARD_HOP_V6))?;
-    let reverse = flags.read_unless_omitted(REVERSE_HOP_IS_SRC, src, || read(REVERSE_HOP_V6))?;
+    let forward =
+        flags.read_unless_omitted(FORWARD_NEXT_HOP_IS_DST, dst, || read(FORWARD_NEXT_HOP_V6))?;
+    let reverse =
+        flags.read_unless_omitted(REVERSE_NEXT_HOP_IS_SRC, src, || read(REVERSE_NEXT_HOP_V6))?;
     Some([forward, reverse])
 }
 

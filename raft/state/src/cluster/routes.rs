@@ -33,7 +33,7 @@ impl CommittedRoutes {
 
     /// Returns the next route update that moves the committed table towards `wanted`, with about `max_routes` routes;
     /// `None` if they are equal. `iteration` must differ between calls.
-    pub fn next_update(
+    pub fn next_changes_towards(
         &self,
         wanted: &Fib,
         max_routes: usize,
@@ -41,7 +41,7 @@ impl CommittedRoutes {
     ) -> Option<RouteChanges> {
         let target_checksum = wanted.checksum();
         (!self.was_complete || self.fib.checksum() != target_checksum).then(|| RouteChanges {
-            delta: self.fib.delta_to(wanted, max_routes, iteration).0,
+            delta: self.fib.limited_delta_to(wanted, max_routes, iteration).0,
             target_checksum,
         })
     }
@@ -52,7 +52,7 @@ mod tests {
     use fib::{Origin, Path, Target};
 
     use super::*;
-    use crate::{ClusterState, StateCommand, Versioned};
+    use crate::{ClusterState, StateCommand, VersionedEncoding};
 
     fn fib_with_hosts(hosts: core::ops::Range<u8>) -> Fib {
         let mut fib = Fib::default();
@@ -66,16 +66,16 @@ mod tests {
     #[test]
     fn route_table_is_complete_only_after_all_updates_are_applied() {
         let (mut committed, wanted) = (CommittedRoutes::default(), fib_with_hosts(0..30));
-        let first = committed.next_update(&wanted, 20, 0).unwrap();
+        let first = committed.next_changes_towards(&wanted, 20, 0).unwrap();
         committed.apply(&first);
-        let last = committed.next_update(&wanted, 20, 1).unwrap();
+        let last = committed.next_changes_towards(&wanted, 20, 1).unwrap();
         assert!(!committed.was_complete);
         let mut next_generation = CommittedRoutes::default();
         next_generation.apply(&last);
         assert!(!next_generation.was_complete);
         committed.apply(&last);
         assert!(committed.was_complete && committed.fib == wanted);
-        assert_eq!(committed.next_update(&wanted, 20, 2), None);
+        assert_eq!(committed.next_changes_towards(&wanted, 20, 2), None);
     }
 
     #[test]
@@ -83,7 +83,7 @@ mod tests {
         let mut state = ClusterState::default();
         let changes = state
             .routes()
-            .next_update(&fib_with_hosts(0..30), 100, 0)
+            .next_changes_towards(&fib_with_hosts(0..30), 100, 0)
             .unwrap();
         let written = StateCommand::Routes(changes.into()).encode().unwrap();
         state.apply(&StateCommand::decode(&written).unwrap());

@@ -9,26 +9,26 @@ use std::sync::Arc;
 
 use types::{SessionId, ShardDigest};
 
-use super::leaf::{self, Leaf};
+use super::leaf::{self, SessionTableLeaf};
 use super::packed::{PackedChange, PackedChanges};
 
 /// Maximum tombstones per shard. All shards hold 65,536, which is 0.65 s at 100,000 deletions per second.
 const MAX_TOMBSTONES: usize = 64;
-/// Number of a shard's newest tombstones that a node republishes to a new state generation. This leaves space for those
-/// of other nodes and of sessions that end meanwhile.
+/// The number of a shard's newest tombstones (records of deleted sessions) that a node publishes again when the state
+/// group restarts on an empty log. The remaining capacity is for the tombstones of other nodes, and of sessions that
+/// end meanwhile.
 const MAX_REPUBLISHED_TOMBSTONES: usize = MAX_TOMBSTONES / 4;
 /// The size below which a leaf of the session table is merged with an adjacent leaf that is also small.
-const LEAF_MERGE_THRESHOLD: usize = leaf::MAX_LEAF_CHANGES / 4;
+const MERGE_LEAVES_BELOW_SESSIONS: usize = leaf::MAX_SESSIONS_PER_LEAF / 4;
 /// The key of the first leaf, so that it covers every ID below the second leaf.
 const LOWEST_ID: SessionId = SessionId(0);
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Shard {
     /// The leaves, keyed by the lowest session ID that each covers.
-    leaves: BTreeMap<SessionId, Arc<Leaf>>,
+    leaves: BTreeMap<SessionId, Arc<SessionTableLeaf>>,
     /// Ids of the tombstones, oldest first.
     tombstones: VecDeque<SessionId>,
-    /// The digest of the live sessions. Derived from the leaves.
     pub(super) digest: ShardDigest,
 }
 
@@ -38,7 +38,7 @@ impl Shard {
         self.leaf_of(id)?.get(id)
     }
 
-    pub(super) fn leaf_of(&self, id: SessionId) -> Option<&Leaf> {
+    pub(super) fn leaf_of(&self, id: SessionId) -> Option<&SessionTableLeaf> {
         let (_, leaf) = self.leaves.range(..=id).next_back()?;
         Some(leaf)
     }
@@ -53,15 +53,15 @@ impl Shard {
     pub(super) fn put(&mut self, change: PackedChange<'_>) -> bool {
         let id = change.id;
         let Some((_, leaf)) = self.leaves.range_mut(..=id).next_back() else {
-            return self.add_leaf(LOWEST_ID, Leaf::default(), change);
+            return self.add_leaf(LOWEST_ID, SessionTableLeaf::default(), change);
         };
-        if leaf.len() < leaf::MAX_LEAF_CHANGES || leaf.get(id).is_some() {
+        if leaf.len() < leaf::MAX_SESSIONS_PER_LEAF || leaf.get(id).is_some() {
             return Arc::make_mut(leaf).put(change);
         }
         // Split a full leaf at the new ID. Ascending IDs then produce full leaves, even when several processors
         // interleave.
         if leaf.last_id() < Some(id) {
-            let next = Leaf::with_capacity_of(leaf);
+            let next = SessionTableLeaf::with_capacity_of(leaf);
             return self.add_leaf(id, next, change);
         }
         let leaf = Arc::make_mut(leaf);
@@ -74,7 +74,12 @@ impl Shard {
     }
 
     /// Puts `change` into the empty `leaf`, and adds that leaf for the IDs from `lowest` upwards.
-    fn add_leaf(&mut self, lowest: SessionId, mut leaf: Leaf, change: PackedChange<'_>) -> bool {
+    fn add_leaf(
+        &mut self,
+        lowest: SessionId,
+        mut leaf: SessionTableLeaf,
+        change: PackedChange<'_>,
+    ) -> bool {
         let fits = leaf.put(change);
         if fits {
             self.leaves.insert(lowest, Arc::new(leaf));
@@ -87,7 +92,9 @@ impl Shard {
         self.tombstones.push_back(id);
         if self.tombstones.len() > MAX_TOMBSTONES
             && let Some(oldest) = self.tombstones.pop_front()
-            && self.get(oldest).is_some_and(|known| !known.is_live())
+            && self
+                .get(oldest)
+                .is_some_and(|known| !known.is_live_session())
         {
             self.remove(oldest);
         }
@@ -119,7 +126,7 @@ impl Shard {
             0 => {
                 self.leaves.remove(&lowest);
             }
-            1..LEAF_MERGE_THRESHOLD => self.merge_sparse_leaves(lowest),
+            1..MERGE_LEAVES_BELOW_SESSIONS => self.merge_sparse_leaves(lowest),
             _ => {}
         }
     }
@@ -135,7 +142,7 @@ impl Shard {
                 continue;
             };
             let len = |lowest| self.leaves.get(lowest).map_or(0, |leaf| leaf.len());
-            if len(&left) + len(&right) < 2 * LEAF_MERGE_THRESHOLD
+            if len(&left) + len(&right) < 2 * MERGE_LEAVES_BELOW_SESSIONS
                 && let Some(right) = self.leaves.remove(&right)
                 && let Some(left) = self.leaves.get_mut(&left)
             {
@@ -166,7 +173,7 @@ impl Shard {
             if !shard.put(change) {
                 return None;
             }
-            shard.digest.add(change.fingerprint());
+            shard.digest.add(change.live_session_fingerprint());
         }
         Some(shard)
     }

@@ -12,9 +12,9 @@ use types::{
 use super::command::{Batch, Incarnation, StateCommand, StateOutcome};
 use super::names::NameInterner;
 use super::routes::CommittedRoutes;
-use super::table::{PREFETCH_BATCH, ReplicatedSessions};
+use super::table::{CHANGES_PER_CPU_PREFETCH, ReplicatedSessions};
 use crate::checksum::Checksum;
-use crate::snapshot::{SnapshotError, Versioned};
+use crate::snapshot::{SnapshotError, VersionedEncoding};
 
 /// The replicated state of the state group: sessions, neighbours and learned routes. A clone is a cheap copy-on-write
 /// snapshot; see `table`.
@@ -55,10 +55,10 @@ impl ClusterState {
         let mut stale = Vec::new();
         let mut ahead = batch.sessions.iter();
         for (index, change) in batch.sessions.iter().enumerate() {
-            if index % PREFETCH_BATCH == 0 {
-                self.sessions.prefetch(&mut ahead);
+            if index % CHANGES_PER_CPU_PREFETCH == 0 {
+                self.sessions.prefetch_into_cpu_cache(&mut ahead);
             }
-            if !self.sessions.merge(change) {
+            if !self.sessions.store_if_newer(change) {
                 stale.extend(u32::try_from(index));
             }
         }
@@ -105,16 +105,16 @@ impl ClusterState {
     }
 
     /// The per-shard digests of the live sessions, which are updated with every change.
-    pub fn digest(&self) -> SessionTableDigest {
+    pub fn session_table_digest(&self) -> SessionTableDigest {
         self.sessions.digest()
     }
 
-    /// The digests of all shards, as in [`ClusterState::digest`], combined into one.
-    pub const fn total_digest(&self) -> ShardDigest {
-        self.sessions.total_digest()
+    /// The digests of all shards, as in [`ClusterState::session_table_digest`], combined into one.
+    pub const fn combined_shard_digest(&self) -> ShardDigest {
+        self.sessions.combined_shard_digest()
     }
 
-    /// The ID and (epoch, version) of each live session in the given shards ([`SessionId::shard`]).
+    /// The ID and (epoch, version) of each live session in the given shards ([`SessionId::digest_shard_index`]).
     pub fn session_versions_in_shards(
         &self,
         shards: impl IntoIterator<Item = usize>,
@@ -144,8 +144,8 @@ impl ClusterState {
     }
 
     /// Whether the state has neither sessions nor tombstones.
-    pub fn has_no_session_records(&self) -> bool {
-        self.sessions.changes().next().is_none()
+    pub fn has_no_sessions_or_tombstones(&self) -> bool {
+        self.sessions.sessions_and_tombstones().next().is_none()
     }
 
     /// The session changes that `other` lacks or has in an older version. A node republishes them when a node with
@@ -157,10 +157,10 @@ impl ClusterState {
     ) -> impl Iterator<Item = SessionChange> + use<'a> {
         let mut names = NameInterner::default();
         self.sessions
-            .changes()
+            .sessions_and_tombstones()
             .filter(|change| match other.session_version(change.id()) {
                 Some(known) => known < change.epoch_and_version(),
-                None => change.is_live() || self.sessions.has_recent_tombstone(change.id()),
+                None => change.is_live_session() || self.sessions.has_recent_tombstone(change.id()),
             })
             .filter_map(move |change| change.unpack(&mut names))
     }
@@ -177,8 +177,8 @@ impl ClusterState {
 
     /// Merges the newer session changes and all neighbours of `other` into this state.
     pub fn merge_from(&mut self, other: &Self) {
-        for change in other.sessions.changes() {
-            self.sessions.merge(change);
+        for change in other.sessions.sessions_and_tombstones() {
+            self.sessions.store_if_newer(change);
         }
         for neighbor in other.neighbors() {
             self.insert_neighbor(&neighbor);
@@ -187,9 +187,9 @@ impl ClusterState {
 
     /// Recomputes the checksums and returns whether they match the incremental ones. A mismatch, as after memory
     /// corruption, is permanent. Reads every session.
-    pub fn checksums_match(&self) -> bool {
+    pub fn recomputed_checksums_match(&self) -> bool {
         self.compute_neighbor_checksum() == self.neighbor_checksum
-            && self.sessions.checksums_match()
+            && self.sessions.recomputed_checksums_match()
     }
 
     fn compute_neighbor_checksum(&self) -> Checksum {
@@ -210,7 +210,7 @@ impl ClusterState {
     }
 }
 
-impl Versioned for ClusterState {
+impl VersionedEncoding for ClusterState {
     /// The encoding version of state group snapshots. Version 2 has packed sessions, and version 3 adds routes.
     const VERSION: u8 = 3;
 

@@ -11,8 +11,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use types::{
-    DIGEST_SHARDS as SHARDS, Epoch, SessionChange, SessionId, SessionRecord, SessionTableDigest,
-    ShardDigest,
+    DIGEST_SHARD_COUNT as SHARDS, Epoch, SessionChange, SessionId, SessionRecord,
+    SessionTableDigest, ShardDigest,
 };
 
 use super::names::NameInterner;
@@ -20,7 +20,7 @@ use super::packed::{PackedChange, PackedChanges};
 use super::shard::Shard;
 use crate::checksum::Checksum;
 
-pub(super) const PREFETCH_BATCH: usize = 16;
+pub(super) const CHANGES_PER_CPU_PREFETCH: usize = 16;
 
 /// The replicated session table: live sessions and tombstones, divided into shards.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -31,7 +31,7 @@ pub(super) struct ReplicatedSessions {
     /// The number of live sessions. Derived from the shards.
     live_count: usize,
     /// The digests (hashes of session IDs and versions) of all shards, combined.
-    total_digest: ShardDigest,
+    combined_shard_digest: ShardDigest,
 }
 
 impl Default for ReplicatedSessions {
@@ -41,16 +41,16 @@ impl Default for ReplicatedSessions {
             shards: vec![Arc::default(); SHARDS],
             checksum: Checksum::default(),
             live_count: 0,
-            total_digest: ShardDigest::default(),
+            combined_shard_digest: ShardDigest::default(),
         }
     }
 }
 
 impl ReplicatedSessions {
     /// Stores `change` unless the table has an equal or newer one for that session. Returns whether it was stored.
-    pub(super) fn merge(&mut self, change: PackedChange<'_>) -> bool {
+    pub(super) fn store_if_newer(&mut self, change: PackedChange<'_>) -> bool {
         let id = change.id();
-        let Some(shard) = self.shards.get_mut(id.shard()) else {
+        let Some(shard) = self.shards.get_mut(id.digest_shard_index()) else {
             return false;
         };
         // Check before writing, so that an unchanged leaf is not copied.
@@ -58,17 +58,19 @@ impl ReplicatedSessions {
         if known.is_some_and(|known| known.epoch_and_version() >= change.epoch_and_version()) {
             return false;
         }
-        let old = known.filter(PackedChange::is_live).map(change_checksum);
-        let outdated = known.map_or(0, |known| known.fingerprint());
+        let old = known
+            .filter(PackedChange::is_live_session)
+            .map(change_checksum);
+        let outdated = known.map_or(0, |known| known.live_session_fingerprint());
         let was_ended = known.is_some() && old.is_none();
-        let ends = !change.is_live();
+        let ends = !change.is_live_session();
         let shard = Arc::make_mut(shard);
         if !shard.put(change) {
             return false;
         }
-        for digest in [&mut shard.digest, &mut self.total_digest] {
+        for digest in [&mut shard.digest, &mut self.combined_shard_digest] {
             digest.remove(outdated);
-            digest.add(change.fingerprint());
+            digest.add(change.live_session_fingerprint());
         }
         if let Some(old) = old {
             self.checksum -= old;
@@ -86,12 +88,15 @@ impl ReplicatedSessions {
         true
     }
 
-    /// Loads the table entries of the first [`PREFETCH_BATCH`] of `changes` into the CPU cache before they are merged.
+    /// Loads the table entries of the first [`CHANGES_PER_CPU_PREFETCH`] of `changes` into the CPU cache before they are merged.
     /// Doing each lookup step for all of them together overlaps their cache misses.
-    pub(super) fn prefetch<'c>(&self, changes: impl Iterator<Item = PackedChange<'c>>) {
-        let mut leaves = [None; PREFETCH_BATCH];
+    pub(super) fn prefetch_into_cpu_cache<'c>(
+        &self,
+        changes: impl Iterator<Item = PackedChange<'c>>,
+    ) {
+        let mut leaves = [None; CHANGES_PER_CPU_PREFETCH];
         for (slot, PackedChange { id, .. }) in leaves.iter_mut().zip(changes) {
-            let shard = self.shards.get(id.shard());
+            let shard = self.shards.get(id.digest_shard_index());
             *slot = shard.and_then(|it| Some((it.leaf_of(id)?, id)));
         }
         let known = leaves.map(|it| it.and_then(|(leaf, id)| leaf.get(id)));
@@ -105,23 +110,23 @@ impl ReplicatedSessions {
     }
 
     fn latest_change(&self, id: SessionId) -> Option<PackedChange<'_>> {
-        self.shards.get(id.shard())?.get(id)
+        self.shards.get(id.digest_shard_index())?.get(id)
     }
 
     /// Every live session, in an order that is the same on all nodes.
     pub(super) fn iter(&self) -> impl Iterator<Item = SessionRecord> {
         let mut names = NameInterner::default();
-        self.changes()
+        self.sessions_and_tombstones()
             .filter_map(move |change| decode_live_session(change, &mut names))
     }
 
     /// All changes in the table, including tombstones. Merging them into an empty table reproduces this one.
-    pub(super) fn changes(&self) -> impl Iterator<Item = PackedChange<'_>> {
+    pub(super) fn sessions_and_tombstones(&self) -> impl Iterator<Item = PackedChange<'_>> {
         self.shards.iter().flat_map(|shard| shard.iter())
     }
 
     pub(super) fn has_recent_tombstone(&self, id: SessionId) -> bool {
-        let shard = self.shards.get(id.shard());
+        let shard = self.shards.get(id.digest_shard_index());
         shard.is_some_and(|shard| shard.has_recent_tombstone(id))
     }
 
@@ -133,7 +138,7 @@ impl ReplicatedSessions {
     pub(super) fn live_session_version(&self, id: SessionId) -> Option<(Epoch, u32)> {
         Some(
             self.latest_change(id)
-                .filter(PackedChange::is_live)?
+                .filter(PackedChange::is_live_session)?
                 .epoch_and_version(),
         )
     }
@@ -148,23 +153,23 @@ impl ReplicatedSessions {
 
     /// Recomputes the checksum and digest from all sessions, and returns whether they match the incremental ones.
     /// Detects memory corruption.
-    pub(super) fn checksums_match(&self) -> bool {
+    pub(super) fn recomputed_checksums_match(&self) -> bool {
         let (mut sum, mut total) = (Checksum::default(), ShardDigest::default());
-        for change in self.changes() {
-            total.add(change.fingerprint());
-            if change.is_live() {
+        for change in self.sessions_and_tombstones() {
+            total.add(change.live_session_fingerprint());
+            if change.is_live_session() {
                 sum += change_checksum(change);
             }
         }
-        (sum, total) == (self.checksum, self.total_digest)
+        (sum, total) == (self.checksum, self.combined_shard_digest)
     }
 
     pub(super) fn digest(&self) -> SessionTableDigest {
         SessionTableDigest::from_shards(self.shards.iter().map(|shard| shard.digest))
     }
 
-    pub(super) const fn total_digest(&self) -> ShardDigest {
-        self.total_digest
+    pub(super) const fn combined_shard_digest(&self) -> ShardDigest {
+        self.combined_shard_digest
     }
 
     pub(super) fn session_versions_in_shards(
@@ -174,7 +179,7 @@ impl ReplicatedSessions {
         let chosen = shards.into_iter().filter_map(|it| self.shards.get(it));
         chosen
             .flat_map(|shard| shard.iter())
-            .filter(PackedChange::is_live)
+            .filter(PackedChange::is_live_session)
             .map(|known| (known.id(), known.epoch_and_version()))
     }
 
@@ -186,22 +191,25 @@ impl ReplicatedSessions {
         let mut table = Self::default();
         for (number, (slot, (stored, ended))) in (0..).zip(table.shards.iter_mut().zip(shards)) {
             for change in stored.iter() {
-                if change.id().shard() != number {
+                if change.id().digest_shard_index() != number {
                     return None;
                 }
-                if change.is_live() {
+                if change.is_live_session() {
                     table.checksum += change_checksum(change);
                     table.live_count += 1;
                 }
             }
             if !stored.is_empty() || !ended.is_empty() {
                 let shard = Shard::from_snapshot(&stored, ended)?;
-                table.total_digest.merge(shard.digest);
+                table.combined_shard_digest.merge(shard.digest);
                 *slot = Arc::new(shard);
             }
         }
         // Reject duplicate session IDs, which the loop above counted twice.
-        let live = table.changes().filter(PackedChange::is_live).count();
+        let live = table
+            .sessions_and_tombstones()
+            .filter(PackedChange::is_live_session)
+            .count();
         (live == table.live_count).then_some(table)
     }
 }

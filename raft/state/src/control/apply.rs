@@ -29,11 +29,13 @@ impl ControlState {
                 text,
                 author,
                 at_unix_ms,
-            } => match self.unreplicated_revisions_at_risk(text.len()) {
+            } => match self.unreplicated_count_blocking_commit(text.len()) {
                 Some(count) => ControlOutcome::HistoryFull { count },
                 None => self.set_config(*base, text, author, *at_unix_ms),
             },
-            ControlCommand::TakeRole { group, node, epoch } => self.take_role(group, *node, *epoch),
+            ControlCommand::TakeRole { group, node, epoch } => {
+                self.claim_active_role(group, *node, *epoch)
+            }
             ControlCommand::ClaimPortBlocks {
                 node,
                 address,
@@ -57,9 +59,9 @@ impl ControlState {
             }
             ControlCommand::Stripped => ControlOutcome::Nothing,
             ControlCommand::StoreCandidate { name, candidate } => {
-                self.store_candidate(name, candidate)
+                self.store_candidate_config(name, candidate)
             }
-            ControlCommand::DropCandidate { name } => self.drop_candidate(name),
+            ControlCommand::DropCandidate { name } => self.drop_candidate_config(name),
             ControlCommand::RecordForcedQuorum(forced_quorum) => {
                 self.forced_quorums.record(forced_quorum);
                 ControlOutcome::ForcedQuorumRecorded
@@ -91,7 +93,7 @@ impl ControlState {
             ControlCommand::EndConfirmedCommit {
                 revision,
                 confirmed,
-            } => self.end_confirmed_commit(*revision, *confirmed),
+            } => self.confirm_or_expire_commit(*revision, *confirmed),
         }
     }
 
@@ -101,7 +103,7 @@ impl ControlState {
         ControlOutcome::CommitAnnotated
     }
 
-    fn end_confirmed_commit(&mut self, revision: Revision, confirmed: bool) -> ControlOutcome {
+    fn confirm_or_expire_commit(&mut self, revision: Revision, confirmed: bool) -> ControlOutcome {
         let end = if confirmed {
             ConfirmationState::Confirmed
         } else {
@@ -115,9 +117,10 @@ impl ControlState {
         ControlOutcome::Confirmation(state)
     }
 
-    /// If committing a configuration of `bytes` bytes would evict a revision made since the last forced quorum, which
-    /// only this node has, returns the number of such revisions.
-    fn unreplicated_revisions_at_risk(&self, bytes: usize) -> Option<u64> {
+    /// Checks whether committing a configuration of `bytes` bytes would evict a revision from the history that only
+    /// this node has, meaning one made since the last forced quorum. If so, returns the number of revisions made since
+    /// then.
+    fn unreplicated_count_blocking_commit(&self, bytes: usize) -> Option<u64> {
         let common = self.forced_quorums.iter().next_back();
         let common = common.map(|forced_quorum| forced_quorum.revision)?;
         let forgotten = self.history.newest_revision_evicted_by_adding(bytes)?;
@@ -159,7 +162,7 @@ impl ControlState {
         ControlOutcome::ConfigSet { revision }
     }
 
-    fn take_role(&mut self, group: &Name, node: NodeId, epoch: Epoch) -> ControlOutcome {
+    fn claim_active_role(&mut self, group: &Name, node: NodeId, epoch: Epoch) -> ControlOutcome {
         let wanted = ActiveRole { node, epoch };
         match self.roles.get(group) {
             Some(current) if *current != wanted && current.epoch >= epoch => {
@@ -173,7 +176,7 @@ impl ControlState {
     }
 
     fn record_role_change(&mut self, change: &RoleChange) -> ControlOutcome {
-        if !self.role_changes.is_recorded_or_expired(change) {
+        if !self.role_changes.is_recorded_or_too_old(change) {
             self.role_changes.modify(|changes| changes.record(change));
         }
         ControlOutcome::RoleChangeRecorded
@@ -204,7 +207,7 @@ impl ControlState {
     /// may be using its blocks. Other nodes keep treating the ports of their existing sessions as in use, even after a
     /// block is granted again.
     fn release_port_blocks(&mut self, node: NodeId) -> ControlOutcome {
-        if self.members.removal(node).is_none() {
+        if self.members.removal_record(node).is_none() {
             return ControlOutcome::Nothing;
         }
         self.port_blocks.retain(|_, blocks| {
@@ -216,7 +219,7 @@ impl ControlState {
         ControlOutcome::PortBlocksReleased
     }
 
-    fn store_candidate(&mut self, name: &Name, candidate: &Candidate) -> ControlOutcome {
+    fn store_candidate_config(&mut self, name: &Name, candidate: &Candidate) -> ControlOutcome {
         let revision = candidate.record.revision;
         if self.history.get(revision) == Some(&candidate.record) {
             return ControlOutcome::CandidateInHistory { revision };
@@ -230,7 +233,7 @@ impl ControlState {
         }
     }
 
-    fn drop_candidate(&mut self, name: &Name) -> ControlOutcome {
+    fn drop_candidate_config(&mut self, name: &Name) -> ControlOutcome {
         if self.candidates.remove(name.as_str()) {
             ControlOutcome::CandidateDropped
         } else {
@@ -238,7 +241,8 @@ impl ControlState {
         }
     }
 
-    /// Records a forced quorum of a cluster generation that stepped down, unless it is an ancestor of the current one.
+    /// Records a forced quorum whose Raft log was later given up for the other node's. Does nothing if that forced
+    /// quorum is one of those that led to the current log.
     fn record_superseded_forced_quorum(&mut self, forced_quorum: &ForcedQuorum) -> ControlOutcome {
         let generation = forced_quorum.cluster_generation;
         if !self.forced_quorums.contains(generation) {
@@ -247,8 +251,8 @@ impl ControlState {
         ControlOutcome::ForcedQuorumRecorded
     }
 
-    /// The current cluster generation, encoded as in RPC headers. A witness receives no forced quorum records, so the
-    /// value stored with the state generation also counts.
+    /// The current cluster generation, encoded as in RPC headers. It is the later of the last recorded forced quorum's
+    /// and the one stored with the state generation, because a witness receives no forced quorum records.
     fn encoded_cluster_generation(&self) -> u64 {
         let started = self.forced_quorums.iter().next_back();
         let started = started.map(|forced_quorum| forced_quorum.cluster_generation);

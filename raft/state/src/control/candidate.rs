@@ -32,11 +32,11 @@ pub(super) enum StoreCandidateResult {
 
 /// The configurations from Raft logs that were given up after a partition, by name. They await an operator's review.
 #[derive(Clone, Debug, Default, Eq, PartialEq, Serialize, Deserialize)]
-pub struct Candidates {
+pub struct CandidateConfigs {
     by_name: BTreeMap<Name, Hashed<Candidate>>,
 }
 
-impl Candidates {
+impl CandidateConfigs {
     /// The maximum number of candidate configurations kept for an operator's review.
     pub const MAX_COUNT: usize = 64;
     /// The maximum total size in bytes of the candidate configurations kept for an operator's review.

@@ -47,7 +47,7 @@ impl From<ClusterGeneration> for SerializedGeneration {
 
 impl From<SerializedGeneration> for ClusterGeneration {
     fn from((incarnation_and_generation, bootstrap_node): SerializedGeneration) -> Self {
-        let incarnation = u32::try_from(incarnation_and_generation >> Self::GENERATION_BITS);
+        let incarnation = u32::try_from(incarnation_and_generation >> Self::GENERATION_NUMBER_BITS);
         Self {
             generation: incarnation_and_generation & Self::MAX_GENERATION,
             incarnation: Incarnation(incarnation.unwrap_or(u32::MAX)),
@@ -57,11 +57,11 @@ impl From<SerializedGeneration> for ClusterGeneration {
 }
 
 impl ClusterGeneration {
-    const GENERATION_BITS: u32 = 24;
-    const MAX_GENERATION: u64 = (1 << Self::GENERATION_BITS) - 1;
-    /// The most by which a peer's generation number may exceed the local one. That is far more than a cluster starts
-    /// while a member is away, and accepting more could exhaust the numbers.
-    pub const MAX_GENERATION_JUMP: u64 = 1 << 16;
+    const GENERATION_NUMBER_BITS: u32 = 24;
+    const MAX_GENERATION: u64 = (1 << Self::GENERATION_NUMBER_BITS) - 1;
+    /// The maximum amount by which a peer's generation number may exceed the local one. A real cluster starts far fewer
+    /// generations while a member is offline, and accepting larger jumps could exhaust the numbers.
+    pub const MAX_GENERATIONS_PEER_IS_AHEAD: u64 = 1 << 16;
 
     /// The first generation of a cluster, which its node with the lowest ID bootstraps.
     pub const fn first(bootstrap_node: NodeId) -> Self {

@@ -20,7 +20,7 @@ use super::members::{MembersCommand, MembersOutcome};
 use super::role_change::RoleChange;
 use super::state::{ActiveRole, StateGeneration};
 use crate::cluster::Incarnation;
-use crate::snapshot::Versioned;
+use crate::snapshot::VersionedEncoding;
 
 /// A Raft command of the control group, which replicates the configuration, members, epochs and NAT port blocks.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
@@ -139,7 +139,7 @@ pub enum ControlCommand {
 
 impl ControlCommand {
     /// The bytes of configuration text in the command, which dominate its size.
-    pub fn text_len(&self) -> usize {
+    pub fn config_text_bytes(&self) -> usize {
         match self {
             Self::SetConfig { text, .. } | Self::SetConfigAlone { text, .. } => text.len(),
             Self::StoreCandidate { candidate, .. } => candidate.record.text.len(),
@@ -190,7 +190,7 @@ impl ControlCommand {
     }
 }
 
-impl Versioned for ControlCommand {
+impl VersionedEncoding for ControlCommand {
     const VERSION: u8 = 1;
 }
 

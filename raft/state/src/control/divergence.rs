@@ -12,7 +12,7 @@ use super::state::{ConfigRecord, ControlState};
 /// state of a superseded cluster generation.
 ///
 /// Grants follow a fixed order, so they yield the same blocks. A block that `winner` gave to another node stays there.
-pub fn port_reclaim_commands(
+pub fn commands_to_reclaim_port_blocks(
     lost: &ControlState,
     node: NodeId,
     winner: &ControlState,
@@ -39,7 +39,7 @@ pub fn port_reclaim_commands(
 /// `node` held `lost` as a member of the given cluster generation. Configurations from before the generations diverged
 /// are skipped, even if the winner has evicted them. If the point of divergence is unknown, all are included and the
 /// winner discards duplicates.
-pub fn candidate_commands(
+pub fn commands_to_save_lost_configs(
     lost: &ControlState,
     earlier: &[ConfigRecord],
     (node, name, cluster_generation): (NodeId, &Name, ClusterGeneration),
@@ -74,7 +74,10 @@ pub fn candidate_commands(
 
 /// Returns the commands that copy to `winner` the forced quorum records of `lost` that it lacks, so that an operator
 /// can audit them.
-pub fn forced_quorum_commands(lost: &ControlState, winner: &ControlState) -> Vec<ControlCommand> {
+pub fn commands_to_copy_forced_quorums(
+    lost: &ControlState,
+    winner: &ControlState,
+) -> Vec<ControlCommand> {
     let is_new = |forced_quorum: &&ForcedQuorum| {
         let mut known = [winner.forced_quorums(), winner.superseded_forced_quorums()].into_iter();
         !known.any(|known| known.contains(forced_quorum.cluster_generation))
@@ -86,8 +89,8 @@ pub fn forced_quorum_commands(lost: &ControlState, winner: &ControlState) -> Vec
         .collect()
 }
 
-/// The last revision known to be common to both states: the lowest one at which either forced a quorum that the other
-/// has no record of.
+/// The last configuration revision that both states are known to share. Among the forced quorums that only one of the
+/// states has recorded, it is the lowest revision at which one happened.
 fn last_common_revision(lost: &ControlState, winner: &ControlState) -> Option<Revision> {
     let only_in = |here: &ForcedQuorums, there: &ForcedQuorums| {
         let is_unknown = |it: &&ForcedQuorum| !there.contains(it.cluster_generation);
@@ -139,7 +142,7 @@ mod tests {
             incarnation: Incarnation(9),
             bootstrap_node: NODE_B,
         };
-        let commands = candidate_commands(
+        let commands = commands_to_save_lost_configs(
             lost,
             &[],
             (NODE_B, &Name::from("b"), cluster_generation),
@@ -155,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn only_commits_after_the_divergence_become_candidates() {
+    fn only_commits_after_the_logs_diverged_are_saved_as_candidate_configs() {
         let mut common = ControlState::default();
         (1..=3).for_each(|number| commit_config(&mut common, &format!("common {number}")));
         let (mut winner, mut lost) = (common.clone(), common);
@@ -169,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn different_commit_with_a_common_revision_number_becomes_a_candidate() {
+    fn conflicting_commit_with_the_same_revision_is_saved_as_a_candidate_config() {
         let mut common = ControlState::default();
         commit_config(&mut common, "common");
         let (mut winner, mut lost) = (common.clone(), common);
@@ -180,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn commit_missed_by_the_node_that_forced_quorum_becomes_a_candidate() {
+    fn commit_missed_by_the_node_that_forced_quorum_is_saved_as_a_candidate_config() {
         let mut winner = ControlState::default();
         commit_config(&mut winner, "common");
         let mut lost = winner.clone();
@@ -191,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn candidates_of_the_losing_generation_are_transferred_to_the_winner() {
+    fn candidate_configs_of_the_discarded_log_are_copied_after_a_split_brain() {
         let mut winner = ControlState::default();
         commit_config(&mut winner, "common");
         let (mut first, mut second) = (winner.clone(), winner.clone());
@@ -203,7 +206,7 @@ mod tests {
             incarnation: Incarnation(9),
             bootstrap_node: NODE_B,
         };
-        for command in candidate_commands(
+        for command in commands_to_save_lost_configs(
             &first,
             &[],
             (NODE_B, &Name::from("b"), cluster_generation),
@@ -214,7 +217,7 @@ mod tests {
         force_quorum(&mut winner, 3, NODE_A);
         assert_eq!(candidate_names(&second, &winner), ["b-r2"]);
         // Each candidate is transferred only once.
-        for command in candidate_commands(
+        for command in commands_to_save_lost_configs(
             &second,
             &[],
             (NODE_B, &Name::from("b"), cluster_generation),
@@ -226,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn losing_generation_without_commits_transfers_only_its_forced_quorum_record() {
+    fn discarded_log_without_commits_transfers_only_its_forced_quorum_record() {
         let mut winner = ControlState::default();
         commit_config(&mut winner, "common");
         let mut lost = winner.clone();
@@ -240,7 +243,7 @@ mod tests {
             founders.collect::<Vec<_>>()
         };
         for expected in [1, 0] {
-            let commands = forced_quorum_commands(&lost, &winner);
+            let commands = commands_to_copy_forced_quorums(&lost, &winner);
             assert_eq!(commands.len(), expected);
             for command in commands {
                 winner.apply(&command);
@@ -251,19 +254,19 @@ mod tests {
         // The next winner receives both records.
         let mut next = ControlState::default();
         force_quorum(&mut next, 3, NODE_B);
-        for command in forced_quorum_commands(&winner, &next) {
+        for command in commands_to_copy_forced_quorums(&winner, &next) {
             next.apply(&command);
         }
         assert_eq!(founders(next.superseded_forced_quorums()), [NODE_B, NODE_A]);
     }
 
     #[test]
-    fn ancestor_of_the_winning_generation_is_not_recorded_as_superseded() {
+    fn forced_quorum_in_the_surviving_logs_history_is_not_recorded_as_superseded() {
         let mut winner = ControlState::default();
         force_quorum(&mut winner, 2, NODE_A);
         let lost = winner.clone();
         force_quorum(&mut winner, 3, NODE_A);
-        assert_eq!(forced_quorum_commands(&lost, &winner), []);
+        assert_eq!(commands_to_copy_forced_quorums(&lost, &winner), []);
         for forced_quorum in lost.forced_quorums().iter().cloned() {
             winner.apply(&ControlCommand::RecordSupersededForcedQuorum(forced_quorum));
         }

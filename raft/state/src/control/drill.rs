@@ -54,7 +54,7 @@ pub struct DrillReport {
 
 impl DrillReport {
     /// Whether `epoch` of `group` started during this drill.
-    pub fn covers_epoch(&self, group: &Name, epoch: Epoch) -> bool {
+    pub fn epoch_began_during_drill(&self, group: &Name, epoch: Epoch) -> bool {
         let (before, after) = self.epochs;
         self.group == *group && before < epoch && epoch <= after
     }

@@ -15,20 +15,20 @@ use super::state::{ConfigRecord, ControlState};
 /// succeeded if it was based on the previous successful one, but the start of the log may be purged. So every chain of
 /// commits that leads to the oldest revision in `kept` counts. Including a refused commit is better than omitting a
 /// successful one.
-pub fn evicted_configs<'a>(
+pub fn recover_evicted_configs<'a>(
     commands: impl Iterator<Item = &'a ControlCommand>,
     kept: &ConfigHistory,
 ) -> Vec<ConfigRecord> {
     let Some(oldest) = kept.iter().next().map(|record| record.revision) else {
         return Vec::new();
     };
-    let mut steps: Vec<CommitChainLink<'_>> = Vec::new();
+    let mut steps: Vec<CommitWithPredecessors<'_>> = Vec::new();
     // `ends` maps each revision that a chain has reached to the steps that reached it. `passed` has the revisions that
     // chains have moved past.
     let mut ends = BTreeMap::<Revision, Vec<usize>>::new();
     let mut passed = BTreeSet::new();
     for commit in commands.filter_map(LoggedCommit::from_command) {
-        if kept.iter().any(|kept| commit.has_result(kept)) {
+        if kept.iter().any(|kept| commit.is_origin_of_record(kept)) {
             break;
         }
         let Some(revision) = commit.revision() else {
@@ -39,7 +39,7 @@ pub fn evicted_configs<'a>(
         if predecessors.is_some() || !passed.contains(&commit.base) {
             ends.entry(revision).or_default().push(steps.len());
             let predecessors = predecessors.unwrap_or_default();
-            steps.push(CommitChainLink {
+            steps.push(CommitWithPredecessors {
                 commit,
                 predecessors,
             });
@@ -63,7 +63,7 @@ pub fn evicted_configs<'a>(
 
 /// A logged commit in a chain where each is based on the revision of the previous one. It succeeded if its predecessors
 /// did.
-struct CommitChainLink<'a> {
+struct CommitWithPredecessors<'a> {
     commit: LoggedCommit<'a>,
     /// Indices of the commits that may have created its base. Empty if the base may predate the log.
     predecessors: Vec<usize>,
@@ -122,7 +122,7 @@ impl<'a> LoggedCommit<'a> {
     }
 
     /// Whether `record` is the result of this commit.
-    fn has_result(&self, record: &ConfigRecord) -> bool {
+    fn is_origin_of_record(&self, record: &ConfigRecord) -> bool {
         self.revision() == Some(record.revision)
             && (self.text, self.author, self.at_unix_ms)
                 == (&record.text, &record.author, record.at_unix_ms)
@@ -168,8 +168,8 @@ mod tests {
     }
 
     /// Returns the configurations that `log` committed from index `begin` and later evicted, and those that
-    /// `evicted_configs` recovers from that part of the log.
-    fn evicted_and_recovered_configs(
+    /// `recover_evicted_configs` recovers from that part of the log.
+    fn expected_and_actual_evicted_configs(
         log: &[ControlCommand],
         begin: usize,
     ) -> (Vec<ConfigRecord>, Vec<ConfigRecord>) {
@@ -183,15 +183,15 @@ mod tests {
         }
         let oldest = state.history().iter().next().unwrap().revision;
         made.retain(|record| record.revision < oldest);
-        let found = evicted_configs(log.iter().skip(begin), state.history());
+        let found = recover_evicted_configs(log.iter().skip(begin), state.history());
         (made, found)
     }
 
     #[test]
-    fn evicted_configs_are_recovered_from_any_log_suffix() {
+    fn configs_evicted_from_the_history_are_recovered_from_any_log_suffix() {
         let log = log_with_refused_commits();
         for begin in 0..log.len() {
-            let (made, found) = evicted_and_recovered_configs(&log, begin);
+            let (made, found) = expected_and_actual_evicted_configs(&log, begin);
             // Whether the first remaining commit was refused may be undecidable.
             assert!(found.ends_with(&made), "{begin}: {found:?}");
             assert!(found.len() <= made.len() + 1, "{begin}: {found:?}");
@@ -213,7 +213,7 @@ mod tests {
                 state.apply(&command);
                 log.push(command);
             }
-            let (made, found) = evicted_and_recovered_configs(&log, begin.min(log.len()));
+            let (made, found) = expected_and_actual_evicted_configs(&log, begin.min(log.len()));
             let mut rest = found.iter();
             for record in &made {
                 prop_assert!(rest.any(|found| found == record), "{record:?} of {found:?}");
@@ -228,9 +228,9 @@ mod tests {
         for command in &log {
             state.apply(command);
         }
-        assert_eq!(evicted_configs(log.iter(), state.history()), []);
+        assert_eq!(recover_evicted_configs(log.iter(), state.history()), []);
         assert_eq!(
-            evicted_configs(log.iter(), ControlState::default().history()),
+            recover_evicted_configs(log.iter(), ControlState::default().history()),
             []
         );
     }

@@ -38,7 +38,7 @@ impl ConfigHistory {
 
     /// Appends `record`, and evicts the oldest records as the limits require.
     pub(super) fn push(&mut self, record: ConfigRecord) {
-        for _ in 0..self.eviction_count(record.text.len()) {
+        for _ in 0..self.count_evicted_by_adding(record.text.len()) {
             self.records.pop_front();
         }
         self.records.push_back(Hashed::new(record));
@@ -46,12 +46,12 @@ impl ConfigHistory {
 
     /// The newest revision that adding a configuration of `bytes` bytes would evict.
     pub(super) fn newest_revision_evicted_by_adding(&self, bytes: usize) -> Option<Revision> {
-        let last = self.eviction_count(bytes).checked_sub(1)?;
+        let last = self.count_evicted_by_adding(bytes).checked_sub(1)?;
         self.iter().nth(last).map(|record| record.revision)
     }
 
     /// The number of old records that adding a configuration of `bytes` bytes would evict.
-    fn eviction_count(&self, bytes: usize) -> usize {
+    fn count_evicted_by_adding(&self, bytes: usize) -> usize {
         let mut left = bytes;
         let fits = |record: &&ConfigRecord| {
             left = left.saturating_add(record.text.len());

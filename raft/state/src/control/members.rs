@@ -80,7 +80,7 @@ pub struct TokenRecord {
 
 impl TokenRecord {
     /// Whether the token was redeemed by member `id`, or is for replacing it.
-    fn concerns_member(&self, id: NodeId) -> bool {
+    fn is_redeemed_by_or_replaces(&self, id: NodeId) -> bool {
         self.replaces == Some(id) || self.redeemed_by.as_ref().is_some_and(|used| used.id == id)
     }
 }
@@ -141,7 +141,6 @@ pub enum RemovalCause {
 pub struct ClusterMembers {
     records: BTreeMap<NodeId, MemberRecord>,
     tokens: BTreeMap<Fingerprint, TokenRecord>,
-    /// The highest member ID ever assigned.
     highest_id: u8,
     /// The most recent removals and replacements.
     removals: Vec<MemberRemoval>,
@@ -153,11 +152,11 @@ impl ClusterMembers {
     /// Maximum number of witnesses in a cluster.
     pub const MAX_WITNESSES: usize = 1;
     /// Maximum number of unexpired join tokens.
-    pub const MAX_TOKENS: usize = 32;
+    pub const MAX_JOIN_TOKENS: usize = 32;
     /// Maximum number of stored removal records.
-    pub const MAX_REMOVALS: usize = 32;
+    pub const MAX_REMOVAL_RECORDS: usize = 32;
     /// Maximum number of certificates per member: the newest, and older ones that existing connections still use.
-    pub const MAX_CERTIFICATES: usize = 4;
+    pub const MAX_CERTIFICATES_PER_MEMBER: usize = 4;
 
     /// Whether the list has no members, in which case `node.toml` defines them.
     pub fn is_empty(&self) -> bool {
@@ -198,13 +197,17 @@ impl ClusterMembers {
     pub fn accepts_certificate(&self, node: NodeId, certificate: CertificateRecord) -> bool {
         let record = self.get(node);
         record.is_some_and(|record| record.allows_certificate(certificate.fingerprint))
-            || self.may_be_unlisted_renewal(node, certificate)
+            || self.may_be_unrecorded_cert_renewal(node, certificate)
     }
 
     /// Whether `certificate`, which the CA has signed for `node`, may be a renewal that this list does not have yet: it
     /// expires no earlier than all listed ones. Without this, a member that was offline during a renewal would reject
     /// its peers. A revoked certificate is either older than the listed ones or in a removal record.
-    pub fn may_be_unlisted_renewal(&self, node: NodeId, certificate: CertificateRecord) -> bool {
+    pub fn may_be_unrecorded_cert_renewal(
+        &self,
+        node: NodeId,
+        certificate: CertificateRecord,
+    ) -> bool {
         let Some(record) = self.get(node) else {
             return false;
         };
@@ -231,11 +234,11 @@ impl ClusterMembers {
             certificates.any(|known| known.fingerprint == certificate)
         };
         let shown = self.removals.iter().rev().find(of_it);
-        shown.or_else(|| self.removal(node))
+        shown.or_else(|| self.removal_record(node))
     }
 
     /// The removal record of `node`, if it is no longer in the list.
-    pub fn removal(&self, node: NodeId) -> Option<&MemberRemoval> {
+    pub fn removal_record(&self, node: NodeId) -> Option<&MemberRemoval> {
         if self.get(node).is_some() {
             return None;
         }

@@ -19,14 +19,16 @@ mod role_change;
 mod state;
 pub mod step_down;
 
-pub use candidate::{Candidate, Candidates};
+pub use candidate::{Candidate, CandidateConfigs};
 pub use cluster_generation::{ClusterGeneration, GenerationRank};
 pub use command::{ControlCommand, ControlOutcome};
 pub use commit_annotation::{CommitAnnotation, CommitAnnotations, ConfirmationState};
 pub use convergence::{RoutingConvergence, RoutingConvergences};
-pub use divergence::{candidate_commands, forced_quorum_commands, port_reclaim_commands};
+pub use divergence::{
+    commands_to_copy_forced_quorums, commands_to_reclaim_port_blocks, commands_to_save_lost_configs,
+};
 pub use drill::{DrillOutcome, DrillReport, DrillReports};
-pub use evicted::evicted_configs;
+pub use evicted::recover_evicted_configs;
 pub use failover_impact::{FailoverImpact, FailoverImpacts, LostSessions};
 pub use forced_quorum::{ForcedQuorum, ForcedQuorumReason, ForcedQuorums};
 pub use hashed::Hashed;

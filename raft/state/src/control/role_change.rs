@@ -64,19 +64,19 @@ impl RoleChanges {
     }
 
     /// Whether `change` is already stored, or is too old for the full history.
-    pub fn is_recorded_or_expired(&self, change: &RoleChange) -> bool {
+    pub fn is_recorded_or_too_old(&self, change: &RoleChange) -> bool {
         let oldest = self.records.front();
         let is_full = self.records.len() == Self::MAX_RECORDS;
         let is_older = oldest.is_some_and(|oldest| change.sort_key() < oldest.sort_key());
-        (is_full && is_older) || self.search_index(change).is_ok()
+        (is_full && is_older) || self.binary_search(change).is_ok()
     }
 
     /// Adds `change`, unless it is a duplicate, too old, or has an oversized cause.
     pub(super) fn record(&mut self, change: &RoleChange) {
-        if self.is_recorded_or_expired(change) || change.cause.len() > Self::MAX_CAUSE_BYTES {
+        if self.is_recorded_or_too_old(change) || change.cause.len() > Self::MAX_CAUSE_BYTES {
             return;
         }
-        if let Err(index) = self.search_index(change) {
+        if let Err(index) = self.binary_search(change) {
             self.records.insert(index, change.clone());
         }
         if self.records.len() > Self::MAX_RECORDS {
@@ -84,7 +84,7 @@ impl RoleChanges {
         }
     }
 
-    fn search_index(&self, change: &RoleChange) -> Result<usize, usize> {
+    fn binary_search(&self, change: &RoleChange) -> Result<usize, usize> {
         let key = |change: &RoleChange| (change.sort_key(), change.group.clone());
         self.records.binary_search_by_key(&key(change), key)
     }
@@ -116,7 +116,7 @@ mod tests {
             role_change(2, false),
         ] {
             changes.record(&reported);
-            assert!(changes.is_recorded_or_expired(&reported));
+            assert!(changes.is_recorded_or_too_old(&reported));
         }
         let kept: Vec<_> = changes.iter().cloned().collect();
         assert_eq!(
@@ -140,10 +140,10 @@ mod tests {
         changes.record(&role_change(3, false));
         assert_eq!(changes.iter().next().cloned(), oldest);
         assert!(
-            changes.is_recorded_or_expired(&role_change(3, false)),
+            changes.is_recorded_or_too_old(&role_change(3, false)),
             "an evicted change is not proposed again"
         );
-        assert!(!changes.is_recorded_or_expired(&role_change(201, false)));
+        assert!(!changes.is_recorded_or_too_old(&role_change(201, false)));
     }
 
     #[test]

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use types::extensions::{self, Extensions};
 use types::{ClusterVersion, Epoch, Name, NodeId, Revision};
 
-use super::candidate::Candidates;
+use super::candidate::CandidateConfigs;
 use super::commit_annotation::{CommitAnnotations, ConfirmationState};
 use super::convergence::RoutingConvergences;
 use super::drill::DrillReports;
@@ -20,7 +20,7 @@ use super::members::ClusterMembers;
 use super::role_change::RoleChanges;
 use crate::checksum::Checksum;
 use crate::cluster::Incarnation;
-use crate::snapshot::{SnapshotError, Versioned};
+use crate::snapshot::{SnapshotError, VersionedEncoding};
 
 /// A committed configuration.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
@@ -65,10 +65,10 @@ impl StateGeneration {
     /// generations started by different nodes, the chance of a collision is one in four billion.
     pub const fn to_wire(self) -> u64 {
         // An odd multiplier maps distinct incarnations to distinct values.
-        const INCARNATION_MULTIPLIER: u64 = 0x9e37_79b9;
+        const INCARNATION_HASH_MULTIPLIER: u64 = 0x9e37_79b9;
         let incarnation = self.cluster_generation_wire >> u32::BITS;
         let cluster_generation_wire =
-            self.cluster_generation_wire ^ incarnation.wrapping_mul(INCARNATION_MULTIPLIER);
+            self.cluster_generation_wire ^ incarnation.wrapping_mul(INCARNATION_HASH_MULTIPLIER);
         (cluster_generation_wire << u32::BITS)
             | (self.generation << 8) & 0xffff_ff00
             | self.bootstrap_node.0 as u64
@@ -90,7 +90,7 @@ pub struct ControlState {
     pub(super) roles: BTreeMap<Name, ActiveRole>,
     pub(super) port_blocks: PortBlocks,
     pub(super) state_generation: Option<StateGeneration>,
-    pub(super) candidates: Candidates,
+    pub(super) candidates: CandidateConfigs,
     pub(super) forced_quorums: ForcedQuorums,
     pub(super) members: ClusterMembers,
     pub(super) role_changes: Hashed<RoleChanges>,
@@ -135,7 +135,7 @@ impl ControlState {
     }
 
     /// The configurations from Raft logs that were given up after a partition, which await an operator's review.
-    pub const fn candidates(&self) -> &Candidates {
+    pub const fn candidates(&self) -> &CandidateConfigs {
         &self.candidates
     }
 
@@ -185,7 +185,7 @@ impl ControlState {
     }
 
     /// The recorded active node and epoch of `group`.
-    pub fn role(&self, group: &Name) -> Option<ActiveRole> {
+    pub fn active_role(&self, group: &Name) -> Option<ActiveRole> {
         self.roles.get(group).copied()
     }
 
@@ -220,7 +220,7 @@ impl ControlState {
     pub fn removed_nodes_owning_port_blocks(&self) -> Vec<NodeId> {
         let owners = self.port_blocks.values().flat_map(|it| it.values());
         let owners: std::collections::BTreeSet<NodeId> = owners.copied().collect();
-        let removed = |node: &NodeId| self.members.removal(*node).is_some();
+        let removed = |node: &NodeId| self.members.removal_record(*node).is_some();
         owners.into_iter().filter(removed).collect()
     }
 
@@ -287,12 +287,11 @@ impl ControlState {
     }
 }
 
-/// Extension tag of the cluster version, a big-endian `u32`.
-const CLUSTER_VERSION_TAG: u8 = 1;
+const CLUSTER_VERSION_EXTENSION_TAG: u8 = 1;
 /// The snapshot format version used at cluster version 13, which has no extensions.
 const V13_SNAPSHOT_FORMAT: u8 = 9;
 
-impl Versioned for ControlState {
+impl VersionedEncoding for ControlState {
     const VERSION: u8 = 10;
 
     fn format_version(&self) -> u8 {
@@ -306,13 +305,13 @@ impl Versioned for ControlState {
     fn write_extensions(&self, out: &mut Vec<u8>) {
         if self.cluster_version >= ClusterVersion::V14 {
             let version = self.cluster_version.0.to_be_bytes();
-            extensions::write_field(out, CLUSTER_VERSION_TAG, &version);
+            extensions::write_field(out, CLUSTER_VERSION_EXTENSION_TAG, &version);
         }
     }
 
     fn read_extensions(&mut self, extensions: Extensions<'_>) -> Result<(), SnapshotError> {
         self.cluster_version = extensions
-            .get(CLUSTER_VERSION_TAG)
+            .get(CLUSTER_VERSION_EXTENSION_TAG)
             .and_then(|bytes| Some(ClusterVersion(u32::from_be_bytes(bytes.try_into().ok()?))))
             .filter(|version| *version >= ClusterVersion::V14)
             .ok_or(SnapshotError::Inconsistent("no valid cluster version"))?;

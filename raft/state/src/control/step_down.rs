@@ -31,10 +31,10 @@ use super::cluster_generation::{ClusterGeneration, GenerationRank};
 pub use messages::{Action, Event, StepDownReply, StepDownRequest};
 
 /// The interval at which an unanswered offer to give up this node's Raft log is resent.
-const RETRY_INTERVAL: Duration = Duration::from_millis(300);
+const REQUEST_RESEND_INTERVAL: Duration = Duration::from_millis(300);
 
 #[derive(Clone, Debug, Eq, PartialEq)]
-enum Phase {
+enum StepDownPhase {
     AcceptingProposals,
     DrainingProposals {
         winner: GenerationRank,
@@ -55,7 +55,7 @@ pub struct StepDownMachine {
     /// The commit index that this node reports to the peer for ranking; `None` unless it leads. It does not change
     /// while a step-down request is pending.
     commit_index: Option<u64>,
-    phase: Phase,
+    phase: StepDownPhase,
     next_request_id: u64,
 }
 
@@ -71,19 +71,19 @@ impl StepDownMachine {
             name,
             cluster_generation,
             commit_index: None,
-            phase: Phase::AcceptingProposals,
+            phase: StepDownPhase::AcceptingProposals,
             next_request_id: first_request_id,
         }
     }
 
     /// Whether proposals are refused because this node may have to give up its Raft log for the peer's.
     pub const fn are_proposals_blocked(&self) -> bool {
-        !matches!(self.phase, Phase::AcceptingProposals)
+        !matches!(self.phase, StepDownPhase::AcceptingProposals)
     }
 
     /// This node's rank against a competing cluster generation (generation, commit index, name); `None` unless it leads
     /// and has a commit index.
-    pub fn rank(&self) -> Option<GenerationRank> {
+    pub fn generation_rank(&self) -> Option<GenerationRank> {
         self.commit_index.map(|commit_index| GenerationRank {
             cluster_generation: self.cluster_generation,
             commit_index,
@@ -94,16 +94,16 @@ impl StepDownMachine {
     /// The time at which the next [`Event::Tick`] is due, if a request is outstanding.
     pub const fn next_deadline(&self) -> Option<Instant> {
         match self.phase {
-            Phase::Frozen { retry_at, .. } => Some(retry_at),
-            Phase::AcceptingProposals | Phase::DrainingProposals { .. } | Phase::SteppedDown => {
-                None
-            }
+            StepDownPhase::Frozen { retry_at, .. } => Some(retry_at),
+            StepDownPhase::AcceptingProposals
+            | StepDownPhase::DrainingProposals { .. }
+            | StepDownPhase::SteppedDown => None,
         }
     }
 
     /// Processes `event`, and returns the actions for the caller to perform.
     pub fn handle(&mut self, event: Event, now: Instant) -> Vec<Action> {
-        if self.phase == Phase::SteppedDown {
+        if self.phase == StepDownPhase::SteppedDown {
             return match event {
                 Event::GenerationChanged(generation) => self.on_generation_changed(generation),
                 Event::RequestReceived(request) => vec![retry_later_reply(request.request_id)],
@@ -129,11 +129,11 @@ impl StepDownMachine {
 
     fn on_commit_index(&mut self, committed: Option<u64>) -> Vec<Action> {
         match self.phase {
-            Phase::AcceptingProposals | Phase::DrainingProposals { .. } => {
+            StepDownPhase::AcceptingProposals | StepDownPhase::DrainingProposals { .. } => {
                 self.commit_index = committed;
             }
             // The peer may be acting on the commit index that it was sent.
-            Phase::Frozen { .. } | Phase::SteppedDown => {}
+            StepDownPhase::Frozen { .. } | StepDownPhase::SteppedDown => {}
         }
         Vec::new()
     }
@@ -144,11 +144,11 @@ impl StepDownMachine {
         self.resume_proposals()
     }
 
-    /// Accepts proposals again. This is always safe: replies still in flight carry the ID of an ended freeze and are
-    /// ignored.
+    /// Accepts proposals again. This is always safe: replies that are still in flight carry the ID of a step-down
+    /// request that has ended, and are ignored.
     fn resume_proposals(&mut self) -> Vec<Action> {
         let was_frozen = self.are_proposals_blocked();
-        self.phase = Phase::AcceptingProposals;
+        self.phase = StepDownPhase::AcceptingProposals;
         let action = was_frozen.then_some(Action::ResumeProposals);
         action.into_iter().collect()
     }
@@ -160,38 +160,40 @@ impl StepDownMachine {
         }
         let conflict = peer.generation == own.generation && peer != own;
         if conflict
-            && self.phase == Phase::AcceptingProposals
-            && self.rank().is_some_and(|local| local < peer_rank)
+            && self.phase == StepDownPhase::AcceptingProposals
+            && self
+                .generation_rank()
+                .is_some_and(|local| local < peer_rank)
         {
-            self.phase = Phase::DrainingProposals { winner: peer_rank };
+            self.phase = StepDownPhase::DrainingProposals { winner: peer_rank };
             return vec![Action::StopProposals];
         }
         Vec::new()
     }
 
     fn on_proposals_drained(&mut self, committed: u64, now: Instant) -> Vec<Action> {
-        let Phase::DrainingProposals { winner } = &self.phase else {
+        let StepDownPhase::DrainingProposals { winner } = &self.phase else {
             return Vec::new();
         };
         let winner = winner.clone();
         self.commit_index = Some(committed);
-        if self.rank().is_none_or(|local| local > winner) {
+        if self.generation_rank().is_none_or(|local| local > winner) {
             // The proposals in flight have raised this node's rank above the peer's.
-            self.phase = Phase::AcceptingProposals;
+            self.phase = StepDownPhase::AcceptingProposals;
             return vec![Action::ResumeProposals];
         }
         let request_id = self.next_request_id;
         self.next_request_id += 1;
-        self.phase = Phase::Frozen {
+        self.phase = StepDownPhase::Frozen {
             winner,
             request_id,
-            retry_at: now + RETRY_INTERVAL,
+            retry_at: now + REQUEST_RESEND_INTERVAL,
         };
         self.send_request(request_id)
     }
 
     fn tick(&mut self, now: Instant) -> Vec<Action> {
-        let Phase::Frozen {
+        let StepDownPhase::Frozen {
             request_id,
             retry_at,
             ..
@@ -202,13 +204,15 @@ impl StepDownMachine {
         if now < *retry_at {
             return Vec::new();
         }
-        *retry_at = now + RETRY_INTERVAL;
+        *retry_at = now + REQUEST_RESEND_INTERVAL;
         let request_id = *request_id;
         self.send_request(request_id)
     }
 
     fn send_request(&self, request_id: u64) -> Vec<Action> {
-        let request = self.rank().map(|rank| StepDownRequest { request_id, rank });
+        let request = self
+            .generation_rank()
+            .map(|rank| StepDownRequest { request_id, rank });
         request.map(Action::SendRequest).into_iter().collect()
     }
 
@@ -223,7 +227,7 @@ impl StepDownMachine {
             actions.extend(self.step_down(rank.cluster_generation));
             return actions;
         }
-        let reply = match self.rank() {
+        let reply = match self.generation_rank() {
             None => StepDownReply::RetryLater,
             Some(local) if local > rank => StepDownReply::Accepted,
             Some(_) => StepDownReply::Refused,
@@ -234,7 +238,7 @@ impl StepDownMachine {
     }
 
     fn on_reply(&mut self, replied_id: u64, reply: StepDownReply) -> Vec<Action> {
-        let Phase::Frozen {
+        let StepDownPhase::Frozen {
             winner, request_id, ..
         } = &self.phase
         else {
@@ -252,7 +256,7 @@ impl StepDownMachine {
     }
 
     fn step_down(&mut self, to: ClusterGeneration) -> Vec<Action> {
-        self.phase = Phase::SteppedDown;
+        self.phase = StepDownPhase::SteppedDown;
         vec![Action::StepDown { to }]
     }
 }

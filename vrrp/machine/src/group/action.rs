@@ -10,11 +10,13 @@ use types::{ConflictProbe, Epoch, Instant, NodeId, SwitchoverReason};
 use super::event::MemberId;
 use crate::advert::Priority;
 
-/// An effect that a redundancy group requests. Order matters: the epoch fence closes or starts draining before priority
-/// 0 is sent, and opens before the first advertisement and announcement.
+/// An effect that a redundancy group requests from its caller.
+///
+/// The order matters. Forwarding is disabled (the epoch fence closes) or starts draining before priority 0 is sent, and
+/// is enabled before the first advertisement and announcement.
 #[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
 pub enum Action {
-    /// Open the epoch fence, and forward under this epoch.
+    /// Enable forwarding under this epoch, by opening the epoch fence (the switch that the data plane checks).
     OpenGate(Epoch),
     /// Keep forwarding until the epoch fence closes or reopens, but stop sending from the virtual MAC addresses, so
     /// that switches do not relearn them here.

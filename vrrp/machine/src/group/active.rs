@@ -22,11 +22,16 @@ impl Group {
     ) -> Vec<Action> {
         // The peer may still advertise a new member in another group, from an address that this group has not learned.
         if self.peer.has_two_way_heartbeats()
-            && self.members.iter().any(|it| it.id == id && it.is_new)
+            && self
+                .members
+                .iter()
+                .any(|it| it.id == id && it.is_recently_added)
         {
             return Vec::new();
         }
-        if !self.peer.is_advert_source(advert.source) || advert.priority == Priority::RELEASE {
+        if !self.peer.is_advert_source(advert.source)
+            || advert.priority == Priority::RELEASE_ACTIVE_ROLE
+        {
             // A third-party router ends a simulated failure.
             let mut actions = self.end_simulated_failure();
             actions.extend(self.handle_advert_per_rfc9568(id, advert, now));
@@ -34,12 +39,12 @@ impl Group {
         }
         if let Some(silence) = self.simulated_failure {
             return if self.peer_can_take_over() {
-                self.on_drill_takeover(silence, now)
+                self.on_takeover_in_simulated_failure(silence, now)
             } else {
                 self.end_simulated_failure()
             };
         }
-        match (self.peer.current_claim(), self.peer.node()) {
+        match (self.peer.current_heartbeat(), self.peer.node()) {
             // The peer's heartbeat carries its epoch, which decides; replying to the advertisement would only cause a
             // reply loop.
             (Some(claim), _) if claim.hears_us => Vec::new(),
@@ -63,7 +68,7 @@ impl Group {
         let mut answers = member.handle_event(RouterEvent::AdvertReceived(advert), now);
         match member.router.state() {
             RouterState::Active { .. } => {
-                if advert.priority != Priority::RELEASE {
+                if advert.priority != Priority::RELEASE_ACTIVE_ROLE {
                     // The other router's advertisements have moved the virtual MAC address in the switches; move it
                     // back.
                     answers.push(Action::Announce { member: id });
@@ -92,26 +97,26 @@ impl Group {
         if claim.state == PeerState::Active {
             let verdict = election::elect_by_epoch(epoch, claim.epoch);
             let by = DetectionSource::Heartbeat;
-            match (self.compare_with_peer(&claim), verdict) {
+            match (self.compare_links_and_uptime(&claim), verdict) {
                 (Ordering::Greater, _) => {
                     self.yield_to_active_peer(TransitionCause::BetterPeer(claim.node), by, now)
                 }
                 (Ordering::Less, ElectionResult::Yield) => {
                     let mut actions = self.raise_epoch(epoch);
-                    actions.extend(self.announce_all());
+                    actions.extend(self.announce_addresses_on_up_links());
                     actions
                 }
                 (Ordering::Equal, ElectionResult::Yield) => {
                     self.yield_to_active_peer(TransitionCause::HigherEpoch(claim.epoch), by, now)
                 }
                 (Ordering::Less | Ordering::Equal, ElectionResult::Stay) => {
-                    self.defend_active_role(epoch, claim.epoch)
+                    self.on_lower_epoch_active_peer(epoch, claim.epoch)
                 }
             }
         } else {
             let mut actions = Vec::new();
-            if std::mem::take(&mut self.peer.in_conflict) {
-                actions.extend(self.announce_all());
+            if std::mem::take(&mut self.peer.in_dual_active_conflict) {
+                actions.extend(self.announce_addresses_on_up_links());
                 actions.push(Action::Report(GroupReport::ConflictOver));
             }
             if claim.epoch > epoch {
@@ -129,7 +134,7 @@ impl Group {
     /// Uptime alone never makes a node step down: the older node claims a higher epoch, and the other yields to that.
     /// So exactly one stays Active even if only one has the tie-breaker enabled, and whatever their clocks show,
     /// because both compare the same two start times.
-    fn compare_with_peer(&self, claim: &HeartbeatState) -> Ordering {
+    fn compare_links_and_uptime(&self, claim: &HeartbeatState) -> Ordering {
         let is_tie = (self.plan.priority, self.total_penalty()) == (claim.priority, claim.lost);
         let is_senior = self.plan.uptime_tiebreaker && self.plan.boot < claim.boot;
         if is_tie && is_senior && !self.is_simulating_failure() {
@@ -139,7 +144,7 @@ impl Group {
         }
     }
 
-    pub(super) fn on_cluster_epoch(
+    pub(super) fn on_epoch_recorded_in_raft(
         &mut self,
         seen: Epoch,
         is_past: bool,
@@ -153,7 +158,7 @@ impl Group {
             Vec::new()
         } else if is_past
             || seen.owner() == Some(self.plan.node)
-            || self.has_recently_won_conflict(now)
+            || self.has_recently_won_dual_active(now)
         {
             self.raise_epoch(epoch)
         } else {
@@ -164,13 +169,13 @@ impl Group {
 
     /// Handles a peer that is Active under a lower epoch, and will step down on the next heartbeat. Announces the
     /// addresses now, and again when the conflict ends, to correct switches and neighbour caches.
-    fn defend_active_role(&mut self, ours: Epoch, theirs: Epoch) -> Vec<Action> {
-        if self.peer.in_conflict {
+    fn on_lower_epoch_active_peer(&mut self, ours: Epoch, theirs: Epoch) -> Vec<Action> {
+        if self.peer.in_dual_active_conflict {
             return Vec::new();
         }
-        self.peer.in_conflict = true;
+        self.peer.in_dual_active_conflict = true;
         let mut actions = vec![Action::Heartbeat];
-        actions.extend(self.announce_all());
+        actions.extend(self.announce_addresses_on_up_links());
         actions.push(Action::Report(GroupReport::Conflict { ours, theirs }));
         actions
     }
@@ -178,15 +183,16 @@ impl Group {
     /// Makes this node Active under a new epoch above every epoch seen so far.
     pub(super) fn claim_next_epoch(&mut self) -> Epoch {
         let highest = self.highest_epoch.max(self.other_groups_epoch);
-        let epoch = highest.next_for(self.plan.node);
+        let epoch = highest.next_claimable_by(self.plan.node);
         self.highest_epoch = epoch;
         self.last_claimed_epoch = epoch;
         self.role = Role::Active { epoch };
         epoch
     }
 
-    /// Claims a new epoch while staying Active, so that local records outrank those of a higher epoch that another node
-    /// used. That node is no longer Active, or took over with fewer links while out of contact.
+    /// Claims a new epoch while staying Active, so that this node's records take precedence over those that another
+    /// node wrote under a higher epoch. The other node is either no longer Active, or took over with fewer links while
+    /// the two were out of contact.
     pub(super) fn raise_epoch(&mut self, from: Epoch) -> Vec<Action> {
         let to = self.claim_next_epoch();
         let mut actions = vec![
@@ -206,11 +212,11 @@ impl Group {
         now: Instant,
     ) -> Vec<Action> {
         if let Some(silence) = self.simulated_failure {
-            return self.on_drill_takeover(silence, now);
+            return self.on_takeover_in_simulated_failure(silence, now);
         }
         let from = self.state_name();
         let mut actions = vec![Action::CloseGate];
-        let backup = BackupState::holding_until(now);
+        let backup = BackupState::without_takeover_until(now);
         actions.extend(self.become_backup(backup, RouterEvent::Yield, now));
         self.active_last_seen_at = Some(now);
         actions.extend(self.report_dual_active(found_by, now));
@@ -218,8 +224,9 @@ impl Group {
         actions
     }
 
-    /// Builds the dual-active report. Returns `None` if contact was never lost, as with a preempting peer, or if a
-    /// stalled process detects the loss of contact and its replacement in the same instant.
+    /// Builds the report that both nodes were Active. Returns `None` if contact with the peer was never lost, as when
+    /// the peer preempts. Also returns `None` if this process was stalled, and learns in the same instant that it lost
+    /// contact and that the peer took over.
     fn report_dual_active(&self, found_by: DetectionSource, now: Instant) -> Option<Action> {
         let since = self.peer.out_of_contact_since.filter(|it| *it < now)?;
         Some(Action::Report(GroupReport::DualActive(DualActive {
@@ -231,7 +238,7 @@ impl Group {
 
     /// Releases the active role in a planned switchover. This node keeps forwarding until another one takes over, and
     /// reclaims the role after `hold_until` if none does.
-    pub(super) fn hand_over(
+    pub(super) fn hand_over_active_role(
         &mut self,
         cause: TransitionCause,
         hold_until: Instant,
@@ -249,7 +256,7 @@ impl Group {
         let backup = BackupState::after_releasing_role(reason, now, hold_until);
         actions.extend(self.become_backup(backup, RouterEvent::Withdraw, now));
         actions.push(self.report_transition(StateName::Active, cause, now, now));
-        let peer = self.peer.current_claim();
+        let peer = self.peer.current_heartbeat();
         if peer.is_some_and(|claim| claim.state == PeerState::Active) {
             actions.extend(self.on_successor_active(now));
         }
@@ -265,7 +272,7 @@ impl Group {
     ) -> Vec<Action> {
         let mut actions = self.dispatch_to_members(event, now);
         self.role = Role::Backup(backup);
-        self.peer.in_conflict = false;
+        self.peer.in_dual_active_conflict = false;
         actions.push(Action::Heartbeat);
         actions
     }

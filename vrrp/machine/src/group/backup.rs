@@ -5,14 +5,14 @@ use core::time::Duration;
 use types::{Instant, PeerState, SwitchoverReason};
 
 use super::action::{Action, GroupReport, TransitionCause};
-use super::event::{HeartbeatState, MemberId, is_stepping_down};
+use super::event::{HeartbeatState, MemberId, has_given_up_active_role};
 use super::{Group, Role};
 use crate::advert::{Advert, Priority};
 use crate::router::RouterEvent;
 
 /// Evidence that the Active router is gone, in addition to its missing advertisements.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-enum TakeoverEvidence {
+enum ActiveDownEvidence {
     None,
     /// Heartbeats of the Active peer have stopped.
     HeartbeatsStopped(Instant),
@@ -22,7 +22,7 @@ enum TakeoverEvidence {
     SteppedDown(Instant),
 }
 
-impl TakeoverEvidence {
+impl ActiveDownEvidence {
     const fn detected_at(self) -> Option<Instant> {
         match self {
             Self::None => None,
@@ -41,14 +41,14 @@ impl TakeoverEvidence {
     }
 }
 
-/// How long draining continues after another node has taken over, for frames that are still in flight. The last frames
-/// sent here may make a switch relearn this port; the new Active node's second advertisement or announcement corrects
-/// that within this time.
-const MAX_DRAIN_AFTER_TAKEOVER: Duration = Duration::from_millis(110);
+/// How long the former Active node keeps forwarding (drains) after another node has taken over, for frames that are
+/// still in flight. Its last frames may make a switch relearn its port; the new Active node's second advertisement or
+/// announcement corrects that within this time.
+const MAX_FORWARDING_AFTER_PEER_TAKEOVER: Duration = Duration::from_millis(110);
 
 /// Forwarding that continues briefly after a switchover.
 #[derive(Clone, Copy, Debug)]
-struct SwitchoverDrain {
+struct PostSwitchoverForwarding {
     started_at: Instant,
     /// When draining ends; `None` until another router is Active.
     ends_at: Option<Instant>,
@@ -59,28 +59,28 @@ pub(super) struct BackupState {
     /// The end of the hold time, before which this node does not take over.
     hold_until: Instant,
     /// The state that heartbeats report until `hold_until`: `Released` to offer the role, or else `Initialize`.
-    pub(super) reported_state: PeerState,
+    pub(super) state_sent_while_takeover_blocked: PeerState,
     /// Why this node released the active role; `None` unless it was a switchover.
     pub(super) switchover_reason: Option<SwitchoverReason>,
     /// Set while this node still forwards after a switchover.
-    drain: Option<SwitchoverDrain>,
+    drain: Option<PostSwitchoverForwarding>,
     /// The end of a takeover delay that is granted because the local thread ran late, at most once until the next
     /// advertisement.
     grace_until: Option<Instant>,
-    evidence: TakeoverEvidence,
+    evidence: ActiveDownEvidence,
     /// Whether the Active peer's missing advertisements have been reported.
     missing_adverts_reported: bool,
 }
 
 impl BackupState {
-    pub(super) const fn holding_until(hold_until: Instant) -> Self {
+    pub(super) const fn without_takeover_until(hold_until: Instant) -> Self {
         Self {
             hold_until,
-            reported_state: PeerState::Initialize,
+            state_sent_while_takeover_blocked: PeerState::Initialize,
             switchover_reason: None,
             drain: None,
             grace_until: None,
-            evidence: TakeoverEvidence::None,
+            evidence: ActiveDownEvidence::None,
             missing_adverts_reported: false,
         }
     }
@@ -93,17 +93,17 @@ impl BackupState {
         hold_until: Instant,
     ) -> Self {
         Self {
-            reported_state: if reason.is_unconditional() {
+            state_sent_while_takeover_blocked: if reason.ignores_peer_faults() {
                 PeerState::Initialize
             } else {
                 PeerState::Released
             },
             switchover_reason: Some(reason),
-            drain: Some(SwitchoverDrain {
+            drain: Some(PostSwitchoverForwarding {
                 started_at: now,
                 ends_at: None,
             }),
-            ..Self::holding_until(hold_until)
+            ..Self::without_takeover_until(hold_until)
         }
     }
 
@@ -128,7 +128,7 @@ impl BackupState {
         } else if now >= self.hold_until {
             PeerState::Fault
         } else {
-            self.reported_state
+            self.state_sent_while_takeover_blocked
         }
     }
 
@@ -146,16 +146,16 @@ impl BackupState {
     }
 
     /// Records that the Active router's heartbeats or other liveness signals have stopped.
-    pub(super) fn record_liveness_loss(&mut self, now: Instant) {
-        if self.evidence == TakeoverEvidence::None {
-            self.evidence = TakeoverEvidence::HeartbeatsStopped(now);
+    pub(super) fn record_heartbeats_stopped(&mut self, now: Instant) {
+        if self.evidence == ActiveDownEvidence::None {
+            self.evidence = ActiveDownEvidence::HeartbeatsStopped(now);
         }
     }
 
     /// Clears all evidence of failure, after an advertisement from an Active router.
     const fn clear_failure_evidence(&mut self) {
         self.grace_until = None;
-        self.evidence = TakeoverEvidence::None;
+        self.evidence = ActiveDownEvidence::None;
         self.missing_adverts_reported = false;
     }
 }
@@ -163,7 +163,11 @@ impl BackupState {
 impl Group {
     /// Records that another router is Active and has updated the switches, and schedules the end of draining.
     pub(super) fn on_successor_active(&mut self, now: Instant) -> Option<Action> {
-        let rest = self.plan.interval.duration().min(MAX_DRAIN_AFTER_TAKEOVER);
+        let rest = self
+            .plan
+            .interval
+            .duration()
+            .min(MAX_FORWARDING_AFTER_PEER_TAKEOVER);
         let Role::Backup(backup) = &mut self.role else {
             return None;
         };
@@ -206,7 +210,7 @@ impl Group {
             .iter()
             .filter(|member| member.advertises() || !has_advertising_link)
             .filter_map(|member| {
-                let mut down_at = member.active_down_at()?;
+                let mut down_at = member.active_down_timer_expires_at()?;
                 if !member.advertises() {
                     // No advertisement restarts this member's timer.
                     down_at = down_at.max(self.active_last_seen_at.unwrap_or_default());
@@ -216,31 +220,31 @@ impl Group {
                     .last_advert
                     .is_none_or(|last| self.peer.is_advert_source(last.source));
                 Some(match backup.evidence {
-                    TakeoverEvidence::SteppedDown(at) if is_peer => down_at.min(at),
-                    TakeoverEvidence::HeartbeatsStopped(at) if is_peer => member
+                    ActiveDownEvidence::SteppedDown(at) if is_peer => down_at.min(at),
+                    ActiveDownEvidence::HeartbeatsStopped(at) if is_peer => member
                         .active_down_at_after_heartbeat_loss(at)
                         .unwrap_or(down_at),
-                    TakeoverEvidence::None
-                    | TakeoverEvidence::Resigned(_)
-                    | TakeoverEvidence::SteppedDown(_)
-                    | TakeoverEvidence::HeartbeatsStopped(_) => down_at,
+                    ActiveDownEvidence::None
+                    | ActiveDownEvidence::Resigned(_)
+                    | ActiveDownEvidence::SteppedDown(_)
+                    | ActiveDownEvidence::HeartbeatsStopped(_) => down_at,
                 })
             })
             .max()?;
         // No grace period is needed if the peer has reported stepping down.
-        let has_stepped_down = matches!(backup.evidence, TakeoverEvidence::SteppedDown(_));
+        let has_stepped_down = matches!(backup.evidence, ActiveDownEvidence::SteppedDown(_));
         let grace = backup.grace_until.filter(|_| !has_stepped_down);
         let due = down_at.max(backup.hold_until);
         let due = due.max(grace.unwrap_or(Instant::START));
-        Some(due + self.election_delay(backup))
+        Some(due + self.extra_takeover_delay(backup))
     }
 
     /// The extra delay that lets a better Backup take over first, so that a simultaneous start does not produce two
     /// Active nodes. More links win, then the better priority. Without heartbeats, a node with a penalty also waits, so
     /// that other routers can take over or reclaim an offered role.
-    fn election_delay(&self, backup: &BackupState) -> Duration {
-        let has_resigned = matches!(backup.evidence, TakeoverEvidence::Resigned(_));
-        let downs = match self.peer.current_claim() {
+    fn extra_takeover_delay(&self, backup: &BackupState) -> Duration {
+        let has_resigned = matches!(backup.evidence, ActiveDownEvidence::Resigned(_));
+        let downs = match self.peer.current_heartbeat() {
             Some(claim) => u32::from(match claim.state {
                 PeerState::Backup | PeerState::Fault => {
                     claim.takeover_rank() > self.takeover_rank()
@@ -252,15 +256,15 @@ impl Group {
             None if has_resigned && self.total_penalty() > 0 => 2,
             None => u32::from(self.links_down() > 0),
         };
-        self.down_interval() * downs
+        self.active_down_interval() * downs
     }
 
     /// The peer's last heartbeat, if it reports Active and this node does not preempt it. Missing advertisements then
     /// indicate a broken path rather than a failed node, which a second Active node would not fix. A peer that has lost
     /// tracked neighbours steps down by itself.
     fn peer_heartbeat_blocking_takeover(&self) -> Option<HeartbeatState> {
-        self.peer.current_claim().filter(|claim| {
-            let preempts = self.preempts() && self.effective_priority() > claim.priority;
+        self.peer.current_heartbeat().filter(|claim| {
+            let preempts = self.may_preempt_now() && self.effective_priority() > claim.priority;
             claim.state == PeerState::Active && !preempts
         })
     }
@@ -286,16 +290,16 @@ impl Group {
         let evidence = backup.evidence;
         let is_unclaimed = backup.is_draining() && backup.drain_deadline().is_none();
         let had_no_rival = is_unclaimed || self.active_last_seen_at.is_none();
-        let cause = if evidence == TakeoverEvidence::None && had_no_rival {
+        let cause = if evidence == ActiveDownEvidence::None && had_no_rival {
             TransitionCause::NobodyElse
         } else {
-            let peer = self.peer.last_claim();
+            let peer = self.peer.last_heartbeat();
             evidence.cause(peer.and_then(|claim| claim.parting))
         };
         let from = self.state_name();
         let epoch = self.claim_next_epoch();
         self.peer.record_takeover(now);
-        self.clear_conflict();
+        self.clear_dual_active_state();
         self.update_effective_priority(now);
         let mut actions = vec![Action::OpenGate(epoch)];
         let (adverts, announcements): (Vec<_>, Vec<_>) = self
@@ -316,16 +320,16 @@ impl Group {
         advert: Advert,
         now: Instant,
     ) -> Vec<Action> {
-        let is_surpassed = advert.priority <= Priority::MIN_WITH_ALL_LINKS
+        let is_surpassed = advert.priority <= Priority::MIN_WITH_ALL_LINKS_UP
             && advert.priority < self.effective_priority()
-            && self.is_healthy_without_heartbeats();
-        let advert = self.peer.with_configured_priority(advert);
+            && self.is_healthy_but_gets_no_heartbeats();
+        let advert = self.peer.advert_with_configured_priority(advert);
         let Role::Backup(backup) = &mut self.role else {
             return Vec::new();
         };
-        if advert.priority == Priority::RELEASE {
-            if backup.evidence == TakeoverEvidence::None {
-                backup.evidence = TakeoverEvidence::Resigned(now);
+        if advert.priority == Priority::RELEASE_ACTIVE_ROLE {
+            if backup.evidence == ActiveDownEvidence::None {
+                backup.evidence = ActiveDownEvidence::Resigned(now);
             }
             self.on_priority_zero(id, advert, now);
         } else if is_surpassed {
@@ -343,15 +347,18 @@ impl Group {
 
     /// Whether this node has all links, has priority left after tracking penalties, and receives no heartbeats.
     /// Maintenance is ignored, because serving a link that no other router has takes precedence.
-    fn is_healthy_without_heartbeats(&self) -> bool {
+    fn is_healthy_but_gets_no_heartbeats(&self) -> bool {
         let penalty = self.priority_state.penalty;
         let lost = penalty.lost.saturating_add(penalty.returning);
         let tracked = self.plan.priority.with_penalty(lost);
-        self.links_down() == 0 && tracked > Priority::LOWEST && self.peer.current_claim().is_none()
+        self.links_down() == 0
+            && tracked > Priority::LOWEST
+            && self.peer.current_heartbeat().is_none()
     }
 
-    /// Handles a priority 0 advertisement. The peer's applies to all members on which the peer is Active, because its
-    /// group fails over together; a third party's applies only to the receiving member.
+    /// Handles a priority 0 advertisement. One from the peer applies to all members on which the peer is Active,
+    /// because the peer's virtual routers fail over together. One from a third-party router applies only to the member
+    /// that received it.
     fn on_priority_zero(&mut self, id: MemberId, advert: Advert, now: Instant) {
         let from_peer = self.peer.is_advert_source(advert.source);
         for member in &mut self.members {
@@ -373,10 +380,10 @@ impl Group {
             return Vec::new();
         };
         if claim.state == PeerState::Active {
-            backup.evidence = TakeoverEvidence::None;
+            backup.evidence = ActiveDownEvidence::None;
             self.on_successor_active(now).into_iter().collect()
-        } else if was_active && is_stepping_down(claim.state) {
-            backup.evidence = TakeoverEvidence::SteppedDown(now);
+        } else if was_active && has_given_up_active_role(claim.state) {
+            backup.evidence = ActiveDownEvidence::SteppedDown(now);
             self.take_over_if_due(now)
         } else {
             Vec::new()

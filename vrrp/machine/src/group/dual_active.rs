@@ -22,7 +22,7 @@ use crate::advert::Priority;
 use crate::election::{self, ElectionResult};
 
 /// The time allowed for an epoch claim to be committed in the control group, including a Raft election.
-const EPOCH_COMMIT_TIME: Duration = Duration::from_secs(2);
+const MAX_EPOCH_COMMIT_TIME: Duration = Duration::from_secs(2);
 
 /// An advertisement or conflict probe received from the other Active node.
 #[derive(Clone, Copy, Debug)]
@@ -36,11 +36,11 @@ pub(super) struct DualActiveState {
     round: Option<ConflictRound>,
     last_won_at: Option<Instant>,
     /// When to assert the active role a second time.
-    pub(super) reassert_at: Option<Instant>,
+    pub(super) reassert_active_at: Option<Instant>,
 }
 
-/// A series of messages from the other Active node, each within three intervals of the previous one. Earlier rounds are
-/// ignored, because they may concern another epoch claim.
+/// A series of messages from the other Active node, each within three intervals of the previous one. Messages of an
+/// earlier series are ignored, because they may concern another epoch claim.
 #[derive(Clone, Copy, Debug, Default)]
 struct ConflictRound {
     first_at: Instant,
@@ -55,19 +55,19 @@ struct ConflictRound {
 
 impl ConflictRound {
     /// The peer's probe, if it acknowledges a probe of this node.
-    fn peer_probe_with_ack(&self) -> Option<ConflictProbe> {
+    fn peer_probe_if_it_acks_ours(&self) -> Option<ConflictProbe> {
         self.probe.filter(|theirs| theirs.hears_us)
     }
 }
 
 impl DualActiveState {
-    /// Whether a probe from the peer has arrived in the current round.
+    /// Whether the current series of messages from the other Active node includes a conflict probe.
     pub(super) fn has_recent_peer_probe(&self, interval: Duration, now: Instant) -> bool {
-        self.current_round(interval, now)
+        self.current_exchange(interval, now)
             .is_some_and(|round| round.probe.is_some())
     }
 
-    fn current_round(&self, interval: Duration, now: Instant) -> Option<ConflictRound> {
+    fn current_exchange(&self, interval: Duration, now: Instant) -> Option<ConflictRound> {
         self.round
             .filter(|round| now - round.last_at < interval * 3)
     }
@@ -81,7 +81,7 @@ impl Group {
         now: Instant,
     ) -> Vec<Action> {
         let interval = self.plan.interval.duration();
-        let known = self.conflict.current_round(interval, now);
+        let known = self.conflict.current_exchange(interval, now);
         let mut round = known.unwrap_or(ConflictRound {
             first_at: now,
             ..ConflictRound::default()
@@ -97,16 +97,16 @@ impl Group {
         self.probing.schedule_reply(is_new, now);
         self.conflict.round = Some(round);
         let is_due = now - round.first_at >= interval * 5 / 8;
-        match self.decide_conflict(&round) {
+        match self.elect_dual_active_winner(&round) {
             None => Vec::new(),
             Some((ElectionResult::Stay, _)) => {
-                self.clear_probe_holds();
-                let mut actions = self.raise_epoch_if_outranked(&round, now);
+                self.unblock_takeover();
+                let mut actions = self.raise_epoch_above_losing_peer(&round, now);
                 actions.extend(self.reassert_active_role(id, round, now));
                 actions
             }
             Some((ElectionResult::Yield, cause)) => {
-                (self.conflict.last_won_at, self.conflict.reassert_at) = (None, None);
+                (self.conflict.last_won_at, self.conflict.reassert_active_at) = (None, None);
                 if is_due {
                     let by = round
                         .advert
@@ -114,7 +114,7 @@ impl Group {
                     return self.yield_to_active_peer(cause, by, now);
                 }
                 // Repeat the acknowledgement: if it were lost, the peer might step down too, by priority.
-                if round.peer_probe_with_ack().is_some() && !round.is_conceded {
+                if round.peer_probe_if_it_acks_ours().is_some() && !round.is_conceded {
                     self.probing
                         .schedule_extra_probe(round.first_at + interval / 2);
                     round.is_conceded = true;
@@ -125,11 +125,16 @@ impl Group {
         }
     }
 
-    /// Raises the epoch after winning by link count, because the loser's records would otherwise outrank the winner's.
-    fn raise_epoch_if_outranked(&mut self, round: &ConflictRound, now: Instant) -> Vec<Action> {
+    /// Claims a new epoch after this node has won a dual-active conflict by having more links up, if the loser's epoch
+    /// is higher. Otherwise the records written under the loser's epoch would take precedence.
+    fn raise_epoch_above_losing_peer(
+        &mut self,
+        round: &ConflictRound,
+        now: Instant,
+    ) -> Vec<Action> {
         match self.role {
             Role::Active { epoch }
-                if self.highest_epoch > epoch && round.peer_probe_with_ack().is_some() =>
+                if self.highest_epoch > epoch && round.peer_probe_if_it_acks_ours().is_some() =>
             {
                 self.probing.schedule_reply(false, now);
                 self.raise_epoch(epoch)
@@ -157,28 +162,33 @@ impl Group {
         if answered_at.is_some() {
             return self.advertise_and_announce(id);
         }
-        self.conflict.reassert_at = Some(now + interval * 3 / 4);
+        self.conflict.reassert_active_at = Some(now + interval * 3 / 4);
         vec![self.advert_action(id)]
     }
 
     /// Resets the conflict and probing state when this node becomes Active.
-    pub(super) fn clear_conflict(&mut self) {
+    pub(super) fn clear_dual_active_state(&mut self) {
         self.conflict = DualActiveState::default();
         self.probing.restart();
-        self.clear_probe_holds();
+        self.unblock_takeover();
     }
 
     /// Whether this node won a conflict so recently that a higher epoch from the control group may be the loser's.
-    pub(super) fn has_recently_won_conflict(&self, now: Instant) -> bool {
+    pub(super) fn has_recently_won_dual_active(&self, now: Instant) -> bool {
         self.conflict
             .last_won_at
-            .is_some_and(|at| now - at < EPOCH_COMMIT_TIME)
+            .is_some_and(|at| now - at < MAX_EPOCH_COMMIT_TIME)
     }
 
     /// Asserts the active role a second time, if due. It does so on all members, because the peer's last frames may
     /// have moved the virtual MAC addresses in the switches.
-    pub(super) fn reassert_if_due(&mut self, now: Instant) -> Vec<Action> {
-        if self.conflict.reassert_at.take_if(|at| *at <= now).is_none() {
+    pub(super) fn reassert_active_role_if_due(&mut self, now: Instant) -> Vec<Action> {
+        if self
+            .conflict
+            .reassert_active_at
+            .take_if(|at| *at <= now)
+            .is_none()
+        {
             return Vec::new();
         }
         self.probing.schedule_reply(true, now);
@@ -197,8 +207,13 @@ impl Group {
 
     /// Decides a dual-active conflict, and returns the result with the transition cause that applies if this node
     /// loses. Returns `None` until both nodes have the same information.
-    fn decide_conflict(&self, round: &ConflictRound) -> Option<(ElectionResult, TransitionCause)> {
-        if let (Role::Active { epoch }, Some(theirs)) = (self.role, round.peer_probe_with_ack()) {
+    fn elect_dual_active_winner(
+        &self,
+        round: &ConflictRound,
+    ) -> Option<(ElectionResult, TransitionCause)> {
+        if let (Role::Active { epoch }, Some(theirs)) =
+            (self.role, round.peer_probe_if_it_acks_ours())
+        {
             let sender = theirs.sender()?;
             let lead = theirs.epochs_ahead_of(epoch);
             let claimed = lead.map_or(Epoch::NONE, |lead| {
@@ -222,13 +237,16 @@ impl Group {
     /// arrive, even if only in that direction.
     fn decide_by_priority(&self, theirs: (Priority, NodeId)) -> ElectionResult {
         let links_down = self.links_down();
-        let peer_links_down = self.peer.current_claim().map(|claim| claim.links_down());
+        let peer_links_down = self
+            .peer
+            .current_heartbeat()
+            .map(|claim| claim.links_down());
         match peer_links_down.map_or(Ordering::Equal, |theirs| links_down.cmp(&theirs)) {
             Ordering::Less => ElectionResult::Stay,
             // The priorities already include the penalties for links that are down.
             Ordering::Equal => {
                 let ours = (self.effective_priority(), self.plan.node);
-                election::elect_by_node_id(ours, theirs)
+                election::elect_by_priority_then_node_id(ours, theirs)
             }
             Ordering::Greater => ElectionResult::Yield,
         }

@@ -21,14 +21,14 @@ use crate::tracking::{PriorityPenalty, tracking_interval};
 
 /// The delay before a tracking penalty lowers the advertised priority, so that the pair can switch over before
 /// third-party routers react.
-const PENALTY_ADVERT_DELAY: Duration = Duration::from_secs(1);
+const DELAY_BEFORE_ADVERTISING_PENALTY: Duration = Duration::from_secs(1);
 
 /// The priority penalty for each virtual router whose link is down. It exceeds that for all tracked neighbours.
 pub const LINK_DOWN_PENALTY: u16 = 1024;
 /// The penalty for maintenance, and the maximum total penalty for tracked neighbours.
 const MAX_TRACKING_PENALTY: u16 = LINK_DOWN_PENALTY - 1;
 
-/// The number of virtual routers with a link down that the total penalty `lost` of a heartbeat encodes.
+/// Extracts the number of virtual routers whose link is down from `lost`, the total priority penalty in a heartbeat.
 pub const fn links_down(lost: u16) -> u16 {
     lost / LINK_DOWN_PENALTY
 }
@@ -114,7 +114,7 @@ impl Group {
     }
 
     /// The total penalty that heartbeats report: [`LINK_DOWN_PENALTY`] for each virtual router whose link is down, plus
-    /// the weights of lost tracked neighbours. A standby also counts doubtful neighbours.
+    /// the weights of lost tracked neighbours. A standby also counts neighbours that have recently missed a probe.
     pub fn total_penalty(&self) -> u16 {
         let PriorityPenalty { lost, doubtful, .. } = self.priority_state.penalty();
         let neighbors = match self.role {
@@ -141,14 +141,15 @@ impl Group {
         }
     }
 
-    /// Recomputes the virtual routers' effective priority after each event. A Backup also counts returning neighbours
-    /// as lost, and doubtful ones if it preempts.
+    /// Recomputes the virtual routers' effective priority after each event. A Backup also counts as lost the tracked
+    /// neighbours that have only just resumed replying and, if preemption is enabled, those that have recently missed a
+    /// probe.
     pub(super) fn update_effective_priority(&mut self, now: Instant) {
         let tracked = self.priority_state.penalty();
         let (lost, doubtful, returning) = (tracked.lost, tracked.doubtful, tracked.returning);
         // Advertise no tracking penalty while the peer receives no heartbeats, or it could mistake itself for the
         // better node.
-        let is_out_of_contact = match self.peer.heartbeats {
+        let is_out_of_contact = match self.peer.heartbeat_status {
             HeartbeatStatus::NeverReceived => false,
             HeartbeatStatus::Receiving(claim) => !claim.hears_us,
             HeartbeatStatus::TimedOut(_) => true,
@@ -157,7 +158,7 @@ impl Group {
         self.priority_state.lost_since = (lost > 0).then_some(since);
         let counts = match self.role {
             Role::Active { .. } if is_out_of_contact => 0,
-            Role::Active { .. } if now >= since + PENALTY_ADVERT_DELAY => lost,
+            Role::Active { .. } if now >= since + DELAY_BEFORE_ADVERTISING_PENALTY => lost,
             Role::Active { .. } => 0,
             Role::Initialize | Role::Backup(_) if self.plan.preempt_mode => {
                 lost.saturating_add(returning).saturating_add(doubtful)
@@ -169,11 +170,11 @@ impl Group {
         let penalty = links.saturating_add(counts);
         let left = self.plan.priority.with_penalty(penalty);
         self.priority_state.priority = if links == 0 {
-            left.max(Priority::MIN_WITH_ALL_LINKS.min(self.plan.priority))
+            left.max(Priority::MIN_WITH_ALL_LINKS_UP.min(self.plan.priority))
         } else {
             left
         };
-        let preempts = self.preempts();
+        let preempts = self.may_preempt_now();
         for member in &mut self.members {
             member.router.set_preempt_mode(preempts);
             member.router.set_priority(self.priority_state.priority);

@@ -65,13 +65,13 @@ impl GroupPlan {
         if self.members.is_empty() {
             return Err(InvalidGroup::NoMembers);
         }
-        if self.priority == Priority::RELEASE {
+        if self.priority == Priority::RELEASE_ACTIVE_ROLE {
             return Err(InvalidGroup::ReservedPriority(self.priority));
         }
         if self.members.len() > usize::from(u8::MAX) {
             return Err(InvalidGroup::TooManyMembers(self.members.len()));
         }
-        self.preempt_mode |= self.priority == Priority::OWNER;
+        self.preempt_mode |= self.priority == Priority::ADDRESS_OWNER;
         Ok(self)
     }
 }
@@ -91,7 +91,7 @@ pub enum InvalidGroup {
 }
 
 /// Whether a formerly Active peer that now reports `state` has released the virtual addresses to this node.
-pub(super) const fn is_stepping_down(state: PeerState) -> bool {
+pub(super) const fn has_given_up_active_role(state: PeerState) -> bool {
     match state {
         PeerState::Initialize | PeerState::Fault | PeerState::Released => true,
         PeerState::Backup | PeerState::Active => false,

@@ -16,12 +16,12 @@ impl Group {
         if claim.node == self.plan.node {
             return Vec::new();
         }
-        let last = self.peer.last_claim();
+        let last = self.peer.last_heartbeat();
         if last.is_some_and(|last| last.boot == claim.boot && last.priority != claim.priority) {
-            self.start_settling(now);
+            self.start_config_grace_period(now);
         }
         let was_active = last.is_some_and(|last| last.state == PeerState::Active);
-        self.peer.heartbeats = HeartbeatStatus::Receiving(claim);
+        self.peer.heartbeat_status = HeartbeatStatus::Receiving(claim);
         self.record_advert_or_heartbeat();
         if claim.state == PeerState::Active {
             self.active_last_seen_at = Some(now);
@@ -40,17 +40,17 @@ impl Group {
     }
 
     pub(super) fn on_heartbeat_timeout(&mut self, now: Instant) -> Vec<Action> {
-        let Some(claim) = self.peer.current_claim() else {
+        let Some(claim) = self.peer.current_heartbeat() else {
             return Vec::new();
         };
-        self.peer.heartbeats = HeartbeatStatus::TimedOut(claim);
-        self.peer.in_conflict = false;
+        self.peer.heartbeat_status = HeartbeatStatus::TimedOut(claim);
+        self.peer.in_dual_active_conflict = false;
         self.peer.out_of_contact_since.get_or_insert(now);
         match &mut self.role {
             Role::Initialize => Vec::new(),
             Role::Backup(backup) => {
                 if claim.state == PeerState::Active {
-                    backup.record_liveness_loss(now);
+                    backup.record_heartbeats_stopped(now);
                 }
                 self.take_over_if_due(now)
             }
@@ -77,7 +77,7 @@ impl Group {
         if let (Some(member), Role::Backup(backup)) = (member, &mut self.role) {
             member.takeover_blocked_until = None;
             member.handle_event(RouterEvent::Expire, now);
-            backup.record_liveness_loss(now);
+            backup.record_heartbeats_stopped(now);
         }
         self.take_over_if_due(now)
     }

@@ -16,7 +16,7 @@ use crate::router::RouterEvent;
 impl Group {
     pub(super) fn on_link_up(&mut self, id: MemberId, now: Instant) -> Vec<Action> {
         let (role, from) = (self.role, self.state_name());
-        let Some(member) = self.member_with_link_state(id, false) else {
+        let Some(member) = self.member_if_link_state_is(id, false) else {
             return Vec::new();
         };
         member.link_up = true;
@@ -37,7 +37,7 @@ impl Group {
 
     pub(super) fn on_link_down(&mut self, id: MemberId, now: Instant) -> Vec<Action> {
         let (role, from) = (self.role, self.state_name());
-        let Some(member) = self.member_with_link_state(id, true) else {
+        let Some(member) = self.member_if_link_state_is(id, true) else {
             return Vec::new();
         };
         member.link_up = false;
@@ -48,7 +48,7 @@ impl Group {
             Role::Initialize => Vec::new(),
             Role::Backup(mut backup) => {
                 let mut actions = Vec::new();
-                if backup.is_draining() && !self.has_link() && !self.is_fault_injected {
+                if backup.is_draining() && !self.has_any_link_up() && !self.is_fault_injected {
                     backup.stop_draining();
                     self.role = Role::Backup(backup);
                     actions.push(Action::CloseGate);
@@ -57,20 +57,20 @@ impl Group {
                 actions
             }
             Role::Active { .. } if self.is_fault_injected => self.on_injected_link_down(now),
-            Role::Active { .. } if !self.has_link() => self.step_down(cause, now),
+            Role::Active { .. } if !self.has_any_link_up() => self.step_down(cause, now),
             Role::Active { .. } if self.peer_is_unready_or_has_no_more_links() => {
                 vec![Action::Heartbeat]
             }
             Role::Active { .. } => {
                 // Keep forwarding on the other links until another router takes over, if any does.
-                self.hand_over(cause, now + self.down_interval(), now)
+                self.hand_over_active_role(cause, now + self.active_down_interval(), now)
             }
         }
     }
 
     /// Whether the peer's heartbeats arrive, and show that it is not ready or has no more links than this node.
     pub(super) fn peer_is_unready_or_has_no_more_links(&self) -> bool {
-        self.peer.current_claim().is_some_and(|claim| {
+        self.peer.current_heartbeat().is_some_and(|claim| {
             let is_ready = matches!(claim.state, PeerState::Backup | PeerState::Fault);
             !is_ready || claim.links_down() >= self.links_down()
         })
@@ -80,7 +80,7 @@ impl Group {
     pub(super) fn step_down(&mut self, cause: TransitionCause, now: Instant) -> Vec<Action> {
         let from = self.state_name();
         let mut actions = vec![Action::CloseGate];
-        let backup = BackupState::holding_until(now);
+        let backup = BackupState::without_takeover_until(now);
         actions.extend(self.become_backup(backup, RouterEvent::Withdraw, now));
         actions.push(self.report_transition(from, cause, now, now));
         actions
@@ -100,12 +100,12 @@ impl Group {
         actions
     }
 
-    fn member_with_link_state(&mut self, id: MemberId, up: bool) -> Option<&mut Member> {
+    fn member_if_link_state_is(&mut self, id: MemberId, up: bool) -> Option<&mut Member> {
         let member = self.members.get_mut(usize::from(id.0))?;
         (member.link_up == up).then_some(member)
     }
 
-    pub(super) fn has_link(&self) -> bool {
+    pub(super) fn has_any_link_up(&self) -> bool {
         self.members.iter().any(|member| member.link_up)
     }
 
@@ -113,7 +113,7 @@ impl Group {
         self.members.iter().any(|it| it.link_up && it.advertises())
     }
 
-    pub(super) fn down_members(&self) -> Vec<MemberId> {
+    pub(super) fn members_with_link_down(&self) -> Vec<MemberId> {
         let down = self.members.iter().filter(|member| !member.link_up);
         down.map(|member| member.id).collect()
     }

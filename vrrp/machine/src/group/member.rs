@@ -22,7 +22,7 @@ pub(super) struct Member {
     pub(super) router: VirtualRouter,
     pub(super) link_up: bool,
     /// Whether the member was added by a configuration change that the peer may not have applied yet.
-    pub(super) is_new: bool,
+    pub(super) is_recently_added: bool,
     pub(super) last_advert: Option<LastAdvert>,
     /// Until when the member stays Backup, because a conflict probe is the only evidence that the peer is Active.
     pub(super) takeover_blocked_until: Option<Instant>,
@@ -41,7 +41,7 @@ impl Member {
                 source: plan.source,
             }),
             link_up: false,
-            is_new: false,
+            is_recently_added: false,
             last_advert: None,
             takeover_blocked_until: None,
         }
@@ -72,7 +72,7 @@ impl Member {
     }
 
     /// When the Active router is considered down on this member; `None` unless Backup.
-    pub(super) fn active_down_at(&self) -> Option<Instant> {
+    pub(super) fn active_down_timer_expires_at(&self) -> Option<Instant> {
         match self.router.state() {
             RouterState::Backup { active_down_at } => {
                 self.takeover_blocked_until.max(Some(active_down_at))
@@ -87,7 +87,7 @@ impl Member {
         &self,
         silent_at: Instant,
     ) -> Option<Instant> {
-        let down_at = self.active_down_at()?;
+        let down_at = self.active_down_timer_expires_at()?;
         let last = self.last_advert?;
         let interval = self.router.active_adver_interval();
         let missing_at = last.at + interval.duration() * 3 / 2;

@@ -7,7 +7,6 @@ use types::{Instant, NodeId};
 use super::event::HeartbeatState;
 use crate::advert::{Advert, Priority};
 
-/// Whether the peer's heartbeats arrive on at least one HA link.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(super) enum HeartbeatStatus {
     NeverReceived,
@@ -21,9 +20,9 @@ pub(super) enum HeartbeatStatus {
 pub(super) struct PeerView {
     /// The source addresses of the peer's advertisements.
     sources: Vec<IpAddr>,
-    pub(super) heartbeats: HeartbeatStatus,
+    pub(super) heartbeat_status: HeartbeatStatus,
     /// Whether both nodes are Active and this node has reported the conflict.
-    pub(super) in_conflict: bool,
+    pub(super) in_dual_active_conflict: bool,
     /// When two-way heartbeats stopped, or when this node became Active if that was later. Cleared once heartbeats pass
     /// both ways and at most one node is Active.
     pub(super) out_of_contact_since: Option<Instant>,
@@ -33,8 +32,8 @@ impl PeerView {
     pub(super) const fn new(sources: Vec<IpAddr>) -> Self {
         Self {
             sources,
-            heartbeats: HeartbeatStatus::NeverReceived,
-            in_conflict: false,
+            heartbeat_status: HeartbeatStatus::NeverReceived,
+            in_dual_active_conflict: false,
             out_of_contact_since: Some(Instant::START),
         }
     }
@@ -45,7 +44,7 @@ impl PeerView {
     }
 
     /// Adds advertisement source addresses. Old ones are kept, because a late advertisement may still use them.
-    pub(super) fn add_sources(&mut self, sources: Vec<IpAddr>) {
+    pub(super) fn add_advert_sources(&mut self, sources: Vec<IpAddr>) {
         for source in sources {
             if !self.sources.contains(&source) {
                 self.sources.push(source);
@@ -60,11 +59,11 @@ impl PeerView {
 
     /// Restores the configured priority, known from heartbeats, in an advertisement of the peer, so that its penalties
     /// do not trigger preemption.
-    pub(super) fn with_configured_priority(&self, advert: Advert) -> Advert {
-        match self.current_claim() {
+    pub(super) fn advert_with_configured_priority(&self, advert: Advert) -> Advert {
+        match self.current_heartbeat() {
             Some(HeartbeatState { priority, lost, .. })
                 if lost > 0
-                    && advert.priority != Priority::RELEASE
+                    && advert.priority != Priority::RELEASE_ACTIVE_ROLE
                     && self.is_advert_source(advert.source) =>
             {
                 Advert { priority, ..advert }
@@ -74,26 +73,26 @@ impl PeerView {
     }
 
     /// The peer's latest heartbeat; `None` unless heartbeats are arriving.
-    pub(super) const fn current_claim(&self) -> Option<HeartbeatState> {
-        match self.heartbeats {
+    pub(super) const fn current_heartbeat(&self) -> Option<HeartbeatState> {
+        match self.heartbeat_status {
             HeartbeatStatus::Receiving(claim) => Some(claim),
             HeartbeatStatus::NeverReceived | HeartbeatStatus::TimedOut(_) => None,
         }
     }
 
     pub(super) fn has_two_way_heartbeats(&self) -> bool {
-        self.current_claim().is_some_and(|claim| claim.hears_us)
+        self.current_heartbeat().is_some_and(|claim| claim.hears_us)
     }
 
     /// The peer's last heartbeat, even if heartbeats have timed out since.
-    pub(super) const fn last_claim(&self) -> Option<HeartbeatState> {
-        match self.heartbeats {
+    pub(super) const fn last_heartbeat(&self) -> Option<HeartbeatState> {
+        match self.heartbeat_status {
             HeartbeatStatus::Receiving(claim) | HeartbeatStatus::TimedOut(claim) => Some(claim),
             HeartbeatStatus::NeverReceived => None,
         }
     }
 
     pub(super) fn node(&self) -> Option<NodeId> {
-        self.last_claim().map(|claim| claim.node)
+        self.last_heartbeat().map(|claim| claim.node)
     }
 }

@@ -14,21 +14,21 @@ use super::{Group, Role};
 
 /// The time between two conflict probes while there is no reply. It is long because the peer may be down for weeks, and
 /// every host must process each probe.
-const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+const UNANSWERED_PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// The time between two probes during an unresolved dual-active conflict. Switches disable a port that sends ARP much
 /// faster.
-const CONFLICT_PROBE_INTERVAL: Duration = Duration::from_millis(200);
+const DUAL_ACTIVE_PROBE_INTERVAL: Duration = Duration::from_millis(200);
 /// How long a conflict probe keeps a Backup from taking over. This tolerates two lost probes.
-pub const PROBE_HOLD_TIME: Duration = Duration::from_millis(3_500);
-/// How far probes may advance the highest epoch's takeover count within [`PROBE_INTERVAL`]. Probes are unauthenticated,
-/// and must not be able to exhaust the epochs.
-const MAX_PROBE_EPOCH_ADVANCE: u64 = 1_000;
+pub const TAKEOVER_BLOCK_AFTER_CONFLICT_PROBE: Duration = Duration::from_millis(3_500);
+/// The most by which received conflict probes may raise the takeover count of the highest known epoch within one
+/// [`UNANSWERED_PROBE_INTERVAL`]. Probes are unauthenticated, so forged ones must not be able to exhaust the epochs.
+const MAX_EPOCH_RISE_PER_PROBE_INTERVAL: u64 = 1_000;
 
 /// The schedule of conflict probes, and whether probes are the only messages that arrive from the peer.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct ProbeSchedule {
+pub(super) struct ConflictProbeSchedule {
     /// Whether the router has a second node; see [`Event::Paired`](super::Event::Paired).
-    pub(super) is_paired: bool,
+    pub(super) has_peer_node: bool,
     sent_at: Instant,
     next_at: Instant,
     /// The end of the current rate limit window, and the highest takeover count accepted from probes in it.
@@ -40,7 +40,7 @@ pub(super) struct ProbeSchedule {
     received_advert_or_heartbeat: bool,
 }
 
-impl ProbeSchedule {
+impl ConflictProbeSchedule {
     /// Resets the schedule for a new epoch claim, so that the first probe is sent at once.
     pub(super) const fn restart(&mut self) {
         self.next_at = Instant::START;
@@ -61,7 +61,7 @@ impl ProbeSchedule {
     /// Schedules a conflict probe in reply to the other Active node: at once if `is_new`, meaning that it carries new
     /// information, or else after a short interval in case the last probe was lost.
     pub(super) fn schedule_reply(&mut self, is_new: bool, now: Instant) {
-        let repeat_at = self.sent_at + CONFLICT_PROBE_INTERVAL;
+        let repeat_at = self.sent_at + DUAL_ACTIVE_PROBE_INTERVAL;
         self.next_at = self.next_at.min(if is_new { now } else { repeat_at });
     }
 }
@@ -69,7 +69,7 @@ impl ProbeSchedule {
 impl Group {
     /// Whether this node stays Backup only because of the Active node's conflict probes, with no advertisements or
     /// heartbeats arriving.
-    pub fn is_takeover_blocked_by_probes(&self, now: Instant) -> bool {
+    pub fn conflict_probes_block_takeover(&self, now: Instant) -> bool {
         let mut holds = self
             .members
             .iter()
@@ -78,7 +78,7 @@ impl Group {
     }
 
     /// When the next conflict probe is due; `None` unless this node is Active and out of contact with its peer.
-    pub(super) fn probe_due_at(&self) -> Option<Instant> {
+    pub(super) fn conflict_probe_due_at(&self) -> Option<Instant> {
         let (next_at, extra_probe_at) = (self.probing.next_at, self.probing.extra_probe_at);
         (self.is_active() && self.has_lost_peer_contact())
             .then(|| extra_probe_at.map_or(next_at, |at| at.min(next_at)))
@@ -86,14 +86,15 @@ impl Group {
 
     /// Appends a probe to `actions` if one is due. Advertisements precede it, so that a peer that can receive them does
     /// not rely on probes alone.
-    pub(super) fn probe_if_due(&mut self, actions: &mut Vec<Action>, now: Instant) {
-        let (Role::Active { epoch }, Some(due_at)) = (self.role, self.probe_due_at()) else {
+    pub(super) fn send_conflict_probe_if_due(&mut self, actions: &mut Vec<Action>, now: Instant) {
+        let (Role::Active { epoch }, Some(due_at)) = (self.role, self.conflict_probe_due_at())
+        else {
             return;
         };
         if now < due_at {
             return;
         }
-        (self.probing.sent_at, self.probing.next_at) = (now, now + PROBE_INTERVAL);
+        (self.probing.sent_at, self.probing.next_at) = (now, now + UNANSWERED_PROBE_INTERVAL);
         self.probing.extra_probe_at.take_if(|at| *at <= now);
         let is_advert = |it: &Action| matches!(it, Action::Advertise { .. });
         if !actions.iter().any(is_advert) {
@@ -110,7 +111,7 @@ impl Group {
 
     /// Handles a received conflict probe. Probes are unauthenticated, so they count only while two-way heartbeats are
     /// unavailable.
-    pub(super) fn on_probe(
+    pub(super) fn on_conflict_probe(
         &mut self,
         id: MemberId,
         probe: ConflictProbe,
@@ -127,8 +128,8 @@ impl Group {
         // Track the probe's epoch, so that a later legitimate takeover does not lose to it.
         if let Some(lead) = probe.epochs_ahead_of(self.highest_epoch) {
             if self.probing.epoch_limit.0 <= now {
-                let limit = self.highest_epoch.takeover_count() + MAX_PROBE_EPOCH_ADVANCE;
-                self.probing.epoch_limit = (now + PROBE_INTERVAL, limit);
+                let limit = self.highest_epoch.takeover_count() + MAX_EPOCH_RISE_PER_PROBE_INTERVAL;
+                self.probing.epoch_limit = (now + UNANSWERED_PROBE_INTERVAL, limit);
             }
             let count =
                 (self.highest_epoch.takeover_count() + lead).min(self.probing.epoch_limit.1);
@@ -139,8 +140,10 @@ impl Group {
             !self.probing.received_advert_or_heartbeat || !self.has_advertising_link();
         let holds = needs_probes && u16::from(probe.links_down) <= self.links_down();
         match self.members.get_mut(usize::from(id.0)) {
-            Some(member) if holds => member.takeover_blocked_until = Some(now + PROBE_HOLD_TIME),
-            Some(_) | None => self.clear_probe_holds(),
+            Some(member) if holds => {
+                member.takeover_blocked_until = Some(now + TAKEOVER_BLOCK_AFTER_CONFLICT_PROBE);
+            }
+            Some(_) | None => self.unblock_takeover(),
         }
         match self.role {
             Role::Active { .. } => {
@@ -152,19 +155,20 @@ impl Group {
         Vec::new()
     }
 
-    /// Records that an advertisement or heartbeat arrived, so that their timers replace the probe holds.
+    /// Records that an advertisement or heartbeat arrived. Their timers decide the takeover from now on, so earlier
+    /// conflict probes no longer block it.
     pub(super) fn record_advert_or_heartbeat(&mut self) {
         self.probing.received_advert_or_heartbeat = true;
-        self.clear_probe_holds();
+        self.unblock_takeover();
     }
 
-    pub(super) fn clear_probe_holds(&mut self) {
+    pub(super) fn unblock_takeover(&mut self) {
         for member in &mut self.members {
             member.takeover_blocked_until = None;
         }
     }
 
     fn has_lost_peer_contact(&self) -> bool {
-        self.probing.is_paired && !self.peer.has_two_way_heartbeats()
+        self.probing.has_peer_node && !self.peer.has_two_way_heartbeats()
     }
 }

@@ -21,7 +21,7 @@ use crate::router::RouterEvent;
 
 /// The maximum length of a simulated node failure, in advertisement intervals. At any priority, this is twice the
 /// peer's detection time.
-pub const SIMULATED_FAILURE_INTERVALS: u32 = 8;
+pub const MAX_SIMULATED_FAILURE_ADVERT_INTERVALS: u32 = 8;
 
 /// A simulated node failure, during which the Active router forwards but sends no advertisements or heartbeats.
 #[derive(Clone, Copy, Debug)]
@@ -45,7 +45,8 @@ impl Group {
         if has_role && has_contact && self.peer_can_take_over() && !self.is_simulating_failure() {
             self.simulated_failure = Some(SimulatedFailure {
                 started_at: now,
-                ends_at: now + self.plan.interval.duration() * SIMULATED_FAILURE_INTERVALS,
+                ends_at: now
+                    + self.plan.interval.duration() * MAX_SIMULATED_FAILURE_ADVERT_INTERVALS,
             });
         }
         Vec::new()
@@ -53,7 +54,7 @@ impl Group {
 
     /// Whether the peer is running and has at least as many links, so that a simulated failure loses no traffic.
     pub(super) fn peer_can_take_over(&self) -> bool {
-        let claim = self.peer.current_claim();
+        let claim = self.peer.current_heartbeat();
         claim.is_some_and(|claim| match claim.state {
             PeerState::Backup | PeerState::Fault | PeerState::Active => {
                 claim.links_down() <= self.links_down()
@@ -68,15 +69,15 @@ impl Group {
             return vec![Action::Heartbeat];
         }
         let cause = TransitionCause::Release(SwitchoverReason::Drill);
-        let actions = self.hand_over(cause, now + self.down_interval(), now);
+        let actions = self.hand_over_active_role(cause, now + self.active_down_interval(), now);
         if let Role::Backup(backup) = &mut self.role {
-            backup.reported_state = PeerState::Released;
+            backup.state_sent_while_takeover_blocked = PeerState::Released;
         }
         actions
     }
 
     /// Notifies the peer at once that the drill is over, to request the role back.
-    pub(super) fn request_role_back(&mut self) -> Vec<Action> {
+    pub(super) fn request_active_role_back(&mut self) -> Vec<Action> {
         match &mut self.role {
             Role::Backup(backup) if backup.switchover_reason == Some(SwitchoverReason::Drill) => {
                 backup.switchover_reason = Some(SwitchoverReason::Recall);
@@ -115,12 +116,12 @@ impl Group {
         let mut actions = vec![Action::Heartbeat];
         // Advertise as well, because the HA links may have failed meanwhile.
         actions.extend(self.members_with_link_up().map(|id| self.advert_action(id)));
-        actions.extend(self.announce_all());
+        actions.extend(self.announce_addresses_on_up_links());
         actions
     }
 
     /// Handles the peer's takeover during a simulated failure: starts draining, and reports the drill in a heartbeat.
-    pub(super) fn on_drill_takeover(
+    pub(super) fn on_takeover_in_simulated_failure(
         &mut self,
         silence: SimulatedFailure,
         now: Instant,

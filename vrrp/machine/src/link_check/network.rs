@@ -7,25 +7,24 @@ use types::Giid;
 use super::TickInputs;
 
 /// The ticks between two probes of a host that replies, and between two hellos to a peer that has long been silent.
-const SLOW_PERIOD_TICKS: u32 = 5;
+const SLOW_PROBE_AND_HELLO_PERIOD_TICKS: u32 = 5;
 /// The ticks for which a host counts as reachable after its reply to a probe.
-const REPLY_LIFETIME_TICKS: u32 = 10;
-/// The ticks after a host's reply during which this node cannot count as isolated. If the host has failed, the peer
-/// stops reporting it meanwhile.
-const ISOLATION_HOLD_DOWN_TICKS: u32 = 20;
-/// The number of unanswered probes, of a host that the peer reaches, after which this node counts as isolated unless
-/// other hosts reply.
-const ISOLATED_AFTER_MISSES: u32 = 2;
-const PARTITIONED_AFTER_MISSES: u32 = 6;
-/// The grace period in ticks for the peer to apply the commit that added a network.
-const COMMIT_GRACE_TICKS: u32 = 25;
+const HOST_REACHABLE_AFTER_REPLY_TICKS: u32 = 10;
+/// For this many ticks after a host's reply, this node does not count as isolated. If the host itself has failed, that
+/// gives the peer time to stop reporting it as reachable.
+const MIN_TICKS_FROM_REPLY_TO_ISOLATION: u32 = 20;
+/// This node counts as isolated after this many unanswered probes to a host that the peer reaches, unless another host
+/// replies.
+const MISSED_PROBES_UNTIL_ISOLATED: u32 = 2;
+const MISSED_PROBES_UNTIL_PARTITIONED: u32 = 6;
+const NEW_NETWORK_GRACE_TICKS: u32 = 25;
 /// The number of unanswered probes after which the search for a live host slows down.
-const MAX_FAST_PROBES: usize = 600;
+const MAX_PROBES_BEFORE_BACKOFF: usize = 600;
 /// The ticks without two-way hellos after which a network is reported as silent or untested.
-const REPORT_AFTER_TICKS: u32 = 8;
+const TICKS_UNTIL_REPORTED_SILENT: u32 = 8;
 
 /// The maximum number of unresponsive hosts per network that are reported to the peer at a time.
-const MAX_REPORTED_HOSTS: usize = 4;
+const MAX_REPORTED_HOSTS_PER_NETWORK: usize = 4;
 const MAX_PROBE_TARGETS_FROM_PEER: usize = 32;
 
 /// This node's connectivity on a shared network, as measured by the link check.
@@ -51,7 +50,7 @@ pub enum Connectivity {
 
 impl Connectivity {
     /// Whether this node can both send and receive on the network.
-    pub const fn passes_frames(self) -> bool {
+    pub const fn can_send_and_receive(self) -> bool {
         matches!(
             self,
             Self::PeerReachable | Self::HostsReachable | Self::Partitioned
@@ -60,7 +59,7 @@ impl Connectivity {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct NetworkCheck {
+pub(super) struct NetworkConnectivityCheck {
     hosts: Vec<IpAddr>,
     /// The host that last replied to a probe of either node. It is probed first.
     preferred_host: Option<IpAddr>,
@@ -68,11 +67,11 @@ pub(super) struct NetworkCheck {
     has_carrier: bool,
     hello_age_ticks: Option<u32>,
     /// The state of host probing; `None` while hellos pass both ways.
-    probing: Option<HostProbing>,
+    probing: Option<HostProbeState>,
 }
 
 #[derive(Debug, Default)]
-struct HostProbing {
+struct HostProbeState {
     age_ticks: u32,
     ticks_since_probe: u32,
     /// The number of probes sent to known hosts since the last reply.
@@ -86,11 +85,15 @@ struct HostProbing {
     is_isolated: bool,
 }
 
-impl NetworkCheck {
+impl NetworkConnectivityCheck {
     pub(super) fn new(is_startup: bool) -> Self {
         Self {
-            grace_ticks: if is_startup { 0 } else { COMMIT_GRACE_TICKS },
-            probing: Some(HostProbing::default()),
+            grace_ticks: if is_startup {
+                0
+            } else {
+                NEW_NETWORK_GRACE_TICKS
+            },
+            probing: Some(HostProbeState::default()),
             ..Self::default()
         }
     }
@@ -137,7 +140,7 @@ impl NetworkCheck {
         let hello_age = self.hello_age_ticks.map(|it| it + 1);
         self.hello_age_ticks = hello_age.filter(|it| *it < timeout);
         if !inputs.has_carrier || (self.hello_age_ticks.is_none() && self.probing.is_none()) {
-            self.probing = Some(HostProbing::default());
+            self.probing = Some(HostProbeState::default());
         }
         let Some(probing) = &mut self.probing else {
             return;
@@ -145,14 +148,14 @@ impl NetworkCheck {
         probing.age_ticks = probing.age_ticks.saturating_add(1);
         probing.ticks_since_probe = probing.ticks_since_probe.saturating_add(1);
         let aged = probing.last_reply.map(|(host, age)| (host, age + 1));
-        probing.last_reply = aged.filter(|(_, age)| *age < ISOLATION_HOLD_DOWN_TICKS);
+        probing.last_reply = aged.filter(|(_, age)| *age < MIN_TICKS_FROM_REPLY_TO_ISOLATION);
         let reached = inputs.peer_reachable_hosts.unwrap_or_default();
         let reported = reached.iter().find(|it| it.0 == interface);
         probing.peer_host = reported.map(|&(_, host)| {
             let known = probing.peer_host.filter(|it| it.0 == host);
             known.unwrap_or((host, 0))
         });
-        if let Some((host, ISOLATED_AFTER_MISSES..)) = probing.peer_host
+        if let Some((host, MISSED_PROBES_UNTIL_ISOLATED..)) = probing.peer_host
             && probing.last_reply.is_none()
             && self.grace_ticks == 0
         {
@@ -168,26 +171,30 @@ impl NetworkCheck {
     }
 
     /// The ticks between two hellos. Hellos to an absent peer are flooded, so they are sent less often.
-    pub(super) fn hello_period(&self) -> u32 {
+    pub(super) fn hello_interval_ticks(&self) -> u32 {
         let probing = self.probing.as_ref();
         let is_absent = self.hello_age_ticks.is_none()
-            && probing.is_some_and(|it| it.age_ticks > REPORT_AFTER_TICKS);
-        if is_absent { SLOW_PERIOD_TICKS } else { 1 }
+            && probing.is_some_and(|it| it.age_ticks > TICKS_UNTIL_REPORTED_SILENT);
+        if is_absent {
+            SLOW_PROBE_AND_HELLO_PERIOD_TICKS
+        } else {
+            1
+        }
     }
 
     /// The urgency of this network's next host probe, and the ticks that it has waited; `None` if no probe is due.
-    pub(super) fn probe_priority(&self, may_search: bool) -> Option<(u8, u32)> {
+    pub(super) fn probe_urgency_and_ticks_waited(&self, may_search: bool) -> Option<(u8, u32)> {
         let probing = self.probing.as_ref().filter(|_| self.has_carrier)?;
-        let is_due = probing.ticks_since_probe >= SLOW_PERIOD_TICKS;
-        let known = self.candidate_hosts().count();
+        let is_due = probing.ticks_since_probe >= SLOW_PROBE_AND_HELLO_PERIOD_TICKS;
+        let known = self.hosts_in_probe_order().count();
         // The slow rate would take too long for more than a few hosts.
         let is_searching = probing.unanswered_probes < known
-            || (known > MAX_REPORTED_HOSTS
-                && probing.unanswered_probes < MAX_FAST_PROBES
+            || (known > MAX_REPORTED_HOSTS_PER_NETWORK
+                && probing.unanswered_probes < MAX_PROBES_BEFORE_BACKOFF
                 && !probing.is_isolated);
         let urgency = match probing.peer_host {
             // Finish one network's test first: that suffices for a dead trunk.
-            Some((_, misses @ ..ISOLATED_AFTER_MISSES)) if probing.last_reply.is_none() => {
+            Some((_, misses @ ..MISSED_PROBES_UNTIL_ISOLATED)) if probing.last_reply.is_none() => {
                 return Some((2, misses));
             }
             Some(_) if is_due => 1,
@@ -201,7 +208,7 @@ impl NetworkCheck {
 
     /// Returns the one or two hosts to probe now.
     pub(super) fn next_probe_targets(&mut self) -> Vec<IpAddr> {
-        let candidates: Vec<_> = self.candidate_hosts().collect();
+        let candidates: Vec<_> = self.hosts_in_probe_order().collect();
         let Some(probing) = &mut self.probing else {
             return Vec::new();
         };
@@ -221,7 +228,7 @@ impl NetworkCheck {
         hosts
     }
 
-    fn candidate_hosts(&self) -> impl Iterator<Item = IpAddr> {
+    fn hosts_in_probe_order(&self) -> impl Iterator<Item = IpAddr> {
         let hosts = self.hosts.iter().copied();
         let others = hosts.filter(|it| Some(*it) != self.preferred_host);
         let suggested = self.probing.iter().flat_map(|it| &it.suggested_hosts);
@@ -234,7 +241,7 @@ impl NetworkCheck {
         let probing = self.probing.as_ref().filter(|_| self.has_carrier);
         let probing = probing.filter(|it| it.last_reply.is_none() && !it.is_isolated);
         let next = probing.and_then(|it| it.unanswered_probes.checked_rem(self.hosts.len()));
-        let count = next.map_or(0, |_| self.hosts.len().min(MAX_REPORTED_HOSTS));
+        let count = next.map_or(0, |_| self.hosts.len().min(MAX_REPORTED_HOSTS_PER_NETWORK));
         let hosts = self.hosts.iter().copied().cycle();
         hosts.skip(next.unwrap_or(0)).take(count)
     }
@@ -244,7 +251,7 @@ impl NetworkCheck {
             // No host answers the peer either, so the fault is now shared.
             probing.is_isolated &= probing.peer_host.is_some();
         }
-        if self.candidate_hosts().all(|it| it != host)
+        if self.hosts_in_probe_order().all(|it| it != host)
             && let Some(probing) = &mut self.probing
             && probing.suggested_hosts.len() < MAX_PROBE_TARGETS_FROM_PEER
         {
@@ -254,7 +261,7 @@ impl NetworkCheck {
 
     pub(super) fn answering_host(&self) -> Option<IpAddr> {
         let (host, age) = self.probing.as_ref()?.last_reply?;
-        (age < REPLY_LIFETIME_TICKS).then_some(host)
+        (age < HOST_REACHABLE_AFTER_REPLY_TICKS).then_some(host)
     }
 
     pub(super) fn state(&self) -> Connectivity {
@@ -264,12 +271,12 @@ impl NetworkCheck {
         match (probing.last_reply, probing.peer_host) {
             _ if !self.has_carrier => Connectivity::NoCarrier,
             _ if probing.is_isolated => Connectivity::Isolated,
-            (Some(_), Some((_, PARTITIONED_AFTER_MISSES..))) => Connectivity::Partitioned,
+            (Some(_), Some((_, MISSED_PROBES_UNTIL_PARTITIONED..))) => Connectivity::Partitioned,
             (Some(_), _) => Connectivity::HostsReachable,
-            _ if self.grace_ticks > 0 || probing.age_ticks < REPORT_AFTER_TICKS => {
+            _ if self.grace_ticks > 0 || probing.age_ticks < TICKS_UNTIL_REPORTED_SILENT => {
                 Connectivity::Checking
             }
-            _ if self.candidate_hosts().next().is_some() => Connectivity::Silent,
+            _ if self.hosts_in_probe_order().next().is_some() => Connectivity::Silent,
             (None, _) => Connectivity::Untested,
         }
     }

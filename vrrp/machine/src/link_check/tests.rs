@@ -98,14 +98,17 @@ impl SimulatedPair {
 }
 
 #[test]
-fn a_port_that_fails_in_either_direction_is_dead_on_its_node_only() {
+fn port_failure_in_either_direction_counts_as_link_down_only_on_its_own_node() {
     for vlans in [1, 3, 200] {
         for (sends, receives) in [(false, false), (true, false), (false, true)] {
             let mut pair = SimulatedPair::new(vlans, &[2]);
             let passes = |_, from, to| (sends || from != 0) && (receives || to != 0);
             pair.run_ticks(if receives && vlans > 16 { 14 } else { 7 }, &passes);
             for _ in 0..100 {
-                assert!(pair.nodes[0].is_dead(), "{vlans} {sends} {receives}");
+                assert!(
+                    pair.nodes[0].counts_as_link_down(),
+                    "{vlans} {sends} {receives}"
+                );
                 pair.run_ticks(1, &passes);
             }
             assert_eq!(pair.run_ticks(12, &|_, _, _| true), [PeerReachable; 2]);
@@ -115,17 +118,17 @@ fn a_port_that_fails_in_either_direction_is_dead_on_its_node_only() {
 }
 
 #[test]
-fn one_dead_vlan_leaves_the_device_in_use() {
+fn one_isolated_vlan_does_not_mark_the_whole_device_down() {
     for (vlans, ticks) in [(3, 7), (200, 35)] {
         let mut pair = SimulatedPair::new(vlans, &[2]);
         let states = pair.run_ticks(ticks, &|vlan, from, to| vlan != 0 || (from != 1 && to != 1));
         assert_eq!(states, [HostsReachable, Isolated]);
-        assert!(!pair.nodes[1].is_dead());
+        assert!(!pair.nodes[1].counts_as_link_down());
     }
 }
 
 #[test]
-fn the_peer_finds_a_live_host_among_absent_ones() {
+fn link_check_detects_isolation_when_only_the_last_of_many_probed_hosts_replies() {
     let hosts: Vec<_> = (10..40).chain([2]).collect();
     assert_eq!(
         SimulatedPair::new(1, &hosts).run_ticks(23, &|_, from, to| from != 0 && to != 0),
@@ -134,7 +137,7 @@ fn the_peer_finds_a_live_host_among_absent_ones() {
 }
 
 #[test]
-fn a_failed_switch_isolates_neither_node() {
+fn link_check_reports_neither_node_isolated_when_the_shared_switch_fails() {
     let mut pair = SimulatedPair::new(3, &[2]);
     assert_eq!(pair.run_ticks(300, &|_, _, _| false), [Silent; 2]);
     assert_eq!(pair.run_ticks(6, &|_, _, _| true), [PeerReachable; 2]);
@@ -155,7 +158,7 @@ fn a_flapping_gateway_isolates_neither_node_where_hellos_are_filtered() {
 }
 
 #[test]
-fn a_network_with_hosts_on_both_sides_is_partitioned() {
+fn link_check_reports_a_partition_when_each_node_reaches_different_hosts() {
     let mut pair = SimulatedPair::new(1, &[2, 3]);
     assert_eq!(
         pair.run_ticks(40, &|_, from, to| from % 2 == to % 2),
@@ -165,7 +168,7 @@ fn a_network_with_hosts_on_both_sides_is_partitioned() {
 }
 
 #[test]
-fn each_node_is_active_once_to_test_a_device_without_known_hosts() {
+fn silent_device_without_hosts_to_probe_causes_one_test_switchover_per_node() {
     let mut pair = SimulatedPair::new(1, &[]);
     assert_eq!(pair.run_ticks(40, &|_, _, _| false), [Untested; 2]);
     assert_eq!(pair.active, 1);
@@ -185,7 +188,7 @@ fn a_standby_that_knows_no_host_probes_those_of_its_peer() {
 }
 
 #[test]
-fn of_two_dead_ports_the_first_repaired_one_is_used() {
+fn after_the_ports_of_both_nodes_fail_only_the_unrepaired_one_is_isolated() {
     let hosts: Vec<_> = (10..40).chain([2]).collect();
     for delay in 40..120 {
         let mut pair = SimulatedPair::new(1, &hosts);

@@ -16,19 +16,19 @@ use crate::two_routers::world::{
     LINK_LATENCY, MEMBER_COUNT, Node, PairSetup, Simulation, group_plan,
 };
 
-/// The time allowed for forwarding to resume after the last fault: two down intervals of a degraded node, plus the time
-/// after which an untaken role is reclaimed.
+/// The time allowed for forwarding to resume after the last fault: two down intervals of a node with a lowered
+/// priority, plus the time after which a node takes back an active role that it released and no other router took.
 const MAX_RECOVERY_TIME: Duration = Duration::from_millis(300);
 
 /// The extra recovery time allowed after advertisements have been dropped, because a conflict probe may then hold a
 /// Backup back.
-const PROBE_HOLD_ALLOWANCE: Duration = Duration::from_millis(3_500);
+const EXTRA_RECOVERY_TIME_ON_ADVERT_LOSS: Duration = Duration::from_millis(3_500);
 
 /// The time within which the peer learns that a node has become Active, if the two are in contact.
-const ROLE_PROPAGATION_TIME: Duration = Duration::from_millis(60);
+const TIME_FOR_PEER_TO_LEARN_OF_TAKEOVER: Duration = Duration::from_millis(60);
 
 /// The time that the Active node takes to detect that its peer has more links.
-const PLACEMENT_DELAY: Duration = Duration::from_millis(50);
+const TIME_TO_NOTICE_PEER_HAS_MORE_LINKS: Duration = Duration::from_millis(50);
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: ProptestConfig::default().cases.max(1_000), failure_persistence: None, ..ProptestConfig::default() })]
@@ -41,7 +41,7 @@ proptest! {
         random in 1_u64..,
         script in proptest::collection::vec((arb_pause_ms(), arb_fault()), 1..40),
     ) {
-        let mut trial = FaultTrial::new(PairSetup { priorities, preempt, uptime_tiebreaker, ..PairSetup::default() }, random);
+        let mut trial = FaultSimulation::new(PairSetup { priorities, preempt, uptime_tiebreaker, ..PairSetup::default() }, random);
         for (millis, fault) in script {
             trial.run_for(Duration::from_millis(millis))?;
             trial.inject(fault);
@@ -53,7 +53,7 @@ proptest! {
         trial.run_for(Duration::from_secs(1))?;
         let world = &trial.world;
         prop_assert_eq!(world.active_nodes().len(), 1, "one of them, when all is well");
-        prop_assert_eq!(world.outage + world.dual_active_time, Duration::ZERO);
+        prop_assert_eq!(world.outage_time + world.dual_active_time, Duration::ZERO);
         prop_assert!(world.transitions(0).is_empty() && world.transitions(1).is_empty());
     }
 }
@@ -68,7 +68,7 @@ fn dual_active_ends_quickly_when_heartbeats_have_just_stopped() {
         preempt: false,
         ..PairSetup::default()
     };
-    let mut trial = FaultTrial::new(setup, 1);
+    let mut trial = FaultSimulation::new(setup, 1);
     let sleep = Fault::StallNode {
         node: 1,
         millis: 48,
@@ -91,7 +91,7 @@ fn arb_pause_ms() -> impl Strategy<Value = u64> {
     prop_oneof![3 => 0_u64..150, 1 => 400_u64..900]
 }
 
-struct FaultTrial {
+struct FaultSimulation {
     world: Simulation,
     setup: PairSetup,
     /// The highest epoch that each node has claimed or received, as stored on its disk.
@@ -110,9 +110,9 @@ struct FaultTrial {
     misplaced_since: Option<Instant>,
 }
 
-impl FaultTrial {
+impl FaultSimulation {
     fn new(setup: PairSetup, random: u64) -> Self {
-        let mut world = Simulation::settled(&setup);
+        let mut world = Simulation::with_elected_active(&setup);
         world.rng_state = random;
         Self {
             stable_since: world.now,
@@ -159,11 +159,11 @@ impl FaultTrial {
             }
             Fault::PacketLoss(percent) => world.loss_percent = percent,
             Fault::LanFilter { adverts, probes } => {
-                (world.drops_adverts, world.drops_probes) = (adverts, probes);
+                (world.drops_adverts, world.drops_conflict_probes) = (adverts, probes);
             }
             Fault::Switchover => {
                 if let [active] = world.active_nodes()[..]
-                    && world.nodes[active].is_running()
+                    && world.nodes[active].is_alive_and_not_stalled()
                 {
                     world.dispatch(active, Event::Release(SwitchoverReason::Order));
                     self.healthy_active_since = [None; 2];
@@ -172,7 +172,7 @@ impl FaultTrial {
             }
             Fault::SimulatedFailure => {
                 if let [active] = world.active_nodes()[..]
-                    && world.nodes[active].is_running()
+                    && world.nodes[active].is_alive_and_not_stalled()
                 {
                     world.dispatch(active, Event::PlayDead);
                     self.healthy_active_since = [None; 2];
@@ -190,7 +190,7 @@ impl FaultTrial {
             rx_blocked: [false; 2],
         });
         self.inject(Fault::PacketLoss(0));
-        (self.world.drops_adverts, self.world.drops_probes) = (false, false);
+        (self.world.drops_adverts, self.world.drops_conflict_probes) = (false, false);
         for member in 0..MEMBER_COUNT {
             self.inject(Fault::BlockLan {
                 member,
@@ -236,15 +236,16 @@ impl FaultTrial {
 
     fn is_within_recovery_limit(&self, recovery: Duration) -> bool {
         recovery <= MAX_RECOVERY_TIME
-            || (self.has_lost_adverts && recovery <= MAX_RECOVERY_TIME + PROBE_HOLD_ALLOWANCE)
+            || (self.has_lost_adverts
+                && recovery <= MAX_RECOVERY_TIME + EXTRA_RECOVERY_TIME_ON_ADVERT_LOSS)
     }
 
     fn check_outage_is_bounded(&mut self, now: Instant) -> Result<(), TestCaseError> {
         let nodes = &self.world.nodes;
-        let is_outage = !nodes.iter().any(|node| node.forwards(now));
+        let is_outage = !nodes.iter().any(|node| node.is_forwarding(now));
         let could = nodes
             .iter()
-            .any(|node| node.is_running() && node.links.contains(&true));
+            .any(|node| node.is_alive_and_not_stalled() && node.has_carrier.contains(&true));
         self.outage_since = (is_outage && could).then(|| self.outage_since.unwrap_or(now));
         if let Some(since) = self.outage_since {
             let since = since.max(self.stable_since);
@@ -259,8 +260,12 @@ impl FaultTrial {
 
     fn check_dual_active_is_bounded(&mut self, now: Instant) -> Result<(), TestCaseError> {
         let world = &self.world;
-        let conflict = world.active_nodes().len() == 2 && world.nodes.iter().all(Node::is_running);
-        let whole = world.nodes.iter().all(|node| !node.links.contains(&false));
+        let conflict = world.active_nodes().len() == 2
+            && world.nodes.iter().all(Node::is_alive_and_not_stalled);
+        let whole = world
+            .nodes
+            .iter()
+            .all(|node| !node.has_carrier.contains(&false));
         let by_ha = world.loss_percent == 0 && world.ha_rx_blocked == [false; 2];
         let passes = !world.drops_adverts && !world.lan_rx_blocked.as_flattened().contains(&true);
         let by_lan = world.loss_percent == 0 && whole && passes;
@@ -281,14 +286,20 @@ impl FaultTrial {
     /// or else by a VRRP takeover.
     fn check_node_with_more_links_is_active(&mut self, now: Instant) -> Result<(), TestCaseError> {
         let world = &self.world;
-        let links = |node: usize| world.nodes[node].links.iter().filter(|up| **up).count();
+        let links = |node: usize| {
+            world.nodes[node]
+                .has_carrier
+                .iter()
+                .filter(|up| **up)
+                .count()
+        };
         let outweighed = match world.active_nodes()[..] {
             [active] if links(active) < links(1 - active) && world.loss_percent == 0 => {
                 Some(active)
             }
             _ => None,
         };
-        let both_awake = world.nodes.iter().all(Node::is_running);
+        let both_awake = world.nodes.iter().all(Node::is_alive_and_not_stalled);
         let outweighed = outweighed.filter(|_| both_awake);
         let Some(active) = outweighed else {
             self.misplaced_since = None;
@@ -296,7 +307,7 @@ impl FaultTrial {
         };
         let other = 1 - active;
         let by_ha = world.ha_rx_blocked == [false; 2];
-        let is_whole = !world.nodes[other].links.contains(&false);
+        let is_whole = !world.nodes[other].has_carrier.contains(&false);
         let by_vrrp = world.ha_rx_blocked == [true; 2] && is_whole;
         if !by_ha && !by_vrrp {
             self.misplaced_since = None;
@@ -308,7 +319,7 @@ impl FaultTrial {
             self.is_within_recovery_limit(lasts),
             "node {active} has the role with fewer links"
         );
-        if by_ha && now - since >= PLACEMENT_DELAY {
+        if by_ha && now - since >= TIME_TO_NOTICE_PEER_HAS_MORE_LINKS {
             self.world
                 .dispatch(active, Event::Release(SwitchoverReason::OutOfReach));
             self.was_active = [false; 2];
@@ -325,14 +336,17 @@ impl FaultTrial {
             let is_silent = this.group.is_simulating_failure();
             let heartbeats_arrive =
                 world.loss_percent == 0 && !world.ha_rx_blocked[1 - node] && !is_silent;
-            let is_healthy = this.is_running() && !this.links.contains(&false) && heartbeats_arrive;
-            let is_settled = since.is_some_and(|since| now - since >= ROLE_PROPAGATION_TIME);
+            let is_healthy = this.is_alive_and_not_stalled()
+                && !this.has_carrier.contains(&false)
+                && heartbeats_arrive;
+            let is_settled =
+                since.is_some_and(|since| now - since >= TIME_FOR_PEER_TO_LEARN_OF_TAKEOVER);
             if is_healthy && is_settled && !self.setup.preempt {
                 prop_assert!(this.is_active(now), "node {node} lost the role for nothing");
             }
-            let has_all = this.is_running() && !this.links.contains(&false);
+            let has_all = this.is_alive_and_not_stalled() && !this.has_carrier.contains(&false);
             if has_all && self.was_active[node] && !self.setup.preempt {
-                let lacks = other.links.contains(&false);
+                let lacks = other.has_carrier.contains(&false);
                 let is_replaced = !this.is_active(now) && other.is_active(now) && lacks;
                 prop_assert!(
                     !is_replaced,
@@ -350,7 +364,7 @@ impl FaultTrial {
 }
 
 fn change_link(world: &mut Simulation, node: usize, member: u8, up: bool) {
-    if world.nodes[node].links[usize::from(member)] != up {
+    if world.nodes[node].has_carrier[usize::from(member)] != up {
         world.set_link(node, member, up);
     }
 }

@@ -15,7 +15,7 @@ pub(crate) fn third_party_advert(member: MemberId, priority: u8) -> Event {
     Event::Heard {
         member,
         advert: Advert {
-            priority: Priority::received(priority),
+            priority: Priority::from_advert(priority),
             interval: AdvertInterval::from_centiseconds(1).unwrap(),
             source: "192.0.2.77".parse().unwrap(),
         },

@@ -13,15 +13,19 @@ const SECOND: Duration = Duration::from_secs(1);
 
 /// The times at which either node sent a conflict probe.
 fn probe_times(world: &Simulation) -> Vec<Instant> {
-    let actions = world.nodes.iter().flat_map(|node| &node.actions);
+    let actions = world.nodes.iter().flat_map(|node| &node.action_log);
     let probes = actions.filter(|(_, action)| matches!(action, Action::Probe(_)));
     probes.map(|(at, _)| *at).collect()
 }
 
 /// A fully partitioned pair in which both nodes are Active, the second under the higher epoch.
 fn partitioned_pair() -> Simulation {
-    let mut world = Simulation::settled(&PairSetup::default());
-    (world.lan_cut, world.ha_cut, world.drops_adverts) = ([true; 2], true, true);
+    let mut world = Simulation::with_elected_active(&PairSetup::default());
+    (
+        world.is_lan_partitioned,
+        world.are_ha_links_down,
+        world.drops_adverts,
+    ) = ([true; 2], true, true);
     world.run_for(SECOND);
     assert_eq!(world.active_nodes(), [0, 1]);
     world
@@ -33,7 +37,7 @@ fn probes_resolve_dual_active_by_epoch_in_one_interval_and_keep_the_loser_backup
         let mut world = partitioned_pair();
         world.run_for(SECOND * phase / 20 + ADVERT_INTERVAL / 7);
         world.reset_measurements();
-        world.lan_cut = [false, phase % 2 == 0];
+        world.is_lan_partitioned = [false, phase % 2 == 0];
         let healed = world.now;
         world.run_for(SECOND * 20);
         assert_eq!(world.active_nodes(), [1]);
@@ -48,7 +52,7 @@ fn probes_resolve_dual_active_by_epoch_in_one_interval_and_keep_the_loser_backup
             world.dual_active_time <= unnoticed + ADVERT_INTERVAL,
             "in phase {phase}"
         );
-        assert_eq!(world.outage, Duration::ZERO);
+        assert_eq!(world.outage_time, Duration::ZERO);
         assert!(matches!(
             dual_active_reports(&world)[..],
             [(DetectionSource::Probe, _)]
@@ -65,14 +69,18 @@ fn probes_resolve_dual_active_by_epoch_in_one_interval_and_keep_the_loser_backup
 fn backup_takes_over_with_a_higher_epoch_when_the_peers_conflict_probes_stop() {
     let mut world = partitioned_pair();
     world.dispatch(1, Event::SeenEpoch(Epoch((40 << 8) | 2)));
-    world.lan_cut = [false; 2];
+    world.is_lan_partitioned = [false; 2];
     world.run_for(SECOND * 5);
     let winner = world.nodes[1].forwarding_epoch.unwrap();
     world.reset_measurements();
     world.kill(1);
     world.run_for(SECOND * 5);
     assert!(world.nodes[0].forwarding_epoch > Some(winner));
-    assert!(world.outage <= SECOND * 7 / 2, "{:?}", world.outage);
+    assert!(
+        world.outage_time <= SECOND * 7 / 2,
+        "{:?}",
+        world.outage_time
+    );
 }
 
 #[test]
@@ -80,7 +88,7 @@ fn node_with_more_links_wins_dual_active_regardless_of_epoch() {
     let mut world = partitioned_pair();
     world.set_link(1, 1, false);
     world.run_for(SECOND);
-    world.lan_cut = [false; 2];
+    world.is_lan_partitioned = [false; 2];
     let lost = world.nodes[1].forwarding_epoch;
     world.run_for(SECOND * 2);
     assert!(world.nodes[0].forwarding_epoch > lost);
@@ -92,18 +100,22 @@ fn node_with_more_links_wins_dual_active_regardless_of_epoch() {
 
 #[test]
 fn probes_do_not_delay_a_takeover_when_adverts_are_delivered() {
-    let mut world = Simulation::settled(&PairSetup::default());
-    world.ha_cut = true;
+    let mut world = Simulation::with_elected_active(&PairSetup::default());
+    world.are_ha_links_down = true;
     world.run_for(SECOND * 3 / 2);
     assert_eq!(probe_times(&world).len(), 2);
     world.kill(0);
     world.run_for(SECOND);
-    assert!(world.outage <= ADVERT_INTERVAL * 4, "{:?}", world.outage);
+    assert!(
+        world.outage_time <= ADVERT_INTERVAL * 4,
+        "{:?}",
+        world.outage_time
+    );
 }
 
 #[test]
 fn nodes_with_two_way_heartbeats_neither_send_nor_accept_probes() {
-    let mut world = Simulation::settled(&PairSetup::default());
+    let mut world = Simulation::with_elected_active(&PairSetup::default());
     let probe = ConflictProbe {
         epoch: Epoch((999 << 8) | 2),
         links_down: 0,
@@ -126,7 +138,7 @@ fn nodes_with_two_way_heartbeats_neither_send_nor_accept_probes() {
 #[test]
 fn unresolved_dual_active_sends_at_most_five_probes_a_second() {
     let mut world = partitioned_pair();
-    (world.lan_cut, world.drops_adverts) = ([false; 2], false);
+    (world.is_lan_partitioned, world.drops_adverts) = ([false; 2], false);
     world.lan_rx_blocked = [[false, true]; 2];
     world.run_for(SECOND);
     world.reset_measurements();
@@ -142,7 +154,7 @@ fn unresolved_dual_active_sends_at_most_five_probes_a_second() {
 fn dual_active_is_resolved_despite_frame_loss() {
     for seed in 1..200 {
         let mut world = partitioned_pair();
-        (world.lan_cut, world.drops_adverts) = ([false; 2], seed % 2 == 0);
+        (world.is_lan_partitioned, world.drops_adverts) = ([false; 2], seed % 2 == 0);
         (world.loss_percent, world.rng_state) = (30, seed);
         world.run_for(SECOND * 2);
         world.loss_percent = 0;
@@ -150,7 +162,7 @@ fn dual_active_is_resolved_despite_frame_loss() {
         world.reset_measurements();
         world.run_for(SECOND * 4);
         assert_eq!(
-            world.dual_active_time + world.outage,
+            world.dual_active_time + world.outage_time,
             Duration::ZERO,
             "seed {seed}"
         );
@@ -158,9 +170,9 @@ fn dual_active_is_resolved_despite_frame_loss() {
 }
 
 #[test]
-fn probes_keep_a_node_backup_after_it_yields_to_a_raft_epoch_or_restarts() {
-    let mut world = Simulation::settled(&PairSetup::default());
-    (world.ha_cut, world.drops_adverts) = (true, true);
+fn conflict_probes_keep_a_node_backup_after_it_steps_down_or_restarts() {
+    let mut world = Simulation::with_elected_active(&PairSetup::default());
+    (world.are_ha_links_down, world.drops_adverts) = (true, true);
     while world.active_nodes().len() < 2 {
         world.run_for(ADVERT_INTERVAL / 10);
     }
@@ -188,10 +200,10 @@ fn probes_keep_a_node_backup_after_it_yields_to_a_raft_epoch_or_restarts() {
 #[test]
 fn bfd_failure_on_every_link_triggers_takeover_despite_recent_conflict_probes() {
     // The Backup that the probes hold back has received advertisements earlier.
-    let mut world = Simulation::settled(&PairSetup::default());
+    let mut world = Simulation::with_elected_active(&PairSetup::default());
     world.dispatch(0, Event::Release(SwitchoverReason::Order));
     world.run_for(SECOND);
-    (world.ha_cut, world.drops_adverts) = (true, true);
+    (world.are_ha_links_down, world.drops_adverts) = (true, true);
     world.run_for(SECOND * 2);
     assert_eq!(world.active_nodes(), [0]);
     world.kill(0);
@@ -207,7 +219,7 @@ fn bfd_failure_on_every_link_triggers_takeover_despite_recent_conflict_probes() 
 
 #[test]
 fn forged_probes_cannot_exhaust_the_epoch_counter() {
-    let mut world = Simulation::settled(&PairSetup::default());
+    let mut world = Simulation::with_elected_active(&PairSetup::default());
     world.kill(1);
     world.run_for(SECOND);
     for links_down in [0].into_iter().chain([9; 500]) {
@@ -221,7 +233,7 @@ fn forged_probes_cannot_exhaust_the_epoch_counter() {
         world.run_for(ADVERT_INTERVAL / 10);
     }
     assert_eq!(
-        (world.active_nodes(), world.outage),
+        (world.active_nodes(), world.outage_time),
         (vec![0], Duration::ZERO)
     );
     assert!(world.nodes[0].group.highest_epoch().takeover_count() < 1_010);
@@ -230,7 +242,7 @@ fn forged_probes_cannot_exhaust_the_epoch_counter() {
 #[test]
 fn conflict_probe_reporting_a_link_down_lets_the_backup_take_over() {
     let mut world = partitioned_pair();
-    world.lan_cut = [false; 2];
+    world.is_lan_partitioned = [false; 2];
     world.run_for(SECOND * 2);
     world.set_link(1, 1, false);
     world.run_for(SECOND + ADVERT_INTERVAL * 10);

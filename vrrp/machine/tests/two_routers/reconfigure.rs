@@ -3,22 +3,24 @@
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use vrrp_machine::MemberOrigin::{Added, Kept};
-use vrrp_machine::{Action, AdvertInterval, CONFIG_SETTLE_TIME, GroupPlan, MemberId, MemberOrigin};
+use vrrp_machine::KeptOrAddedMember::{Added, Kept};
+use vrrp_machine::{
+    Action, AdvertInterval, CONFIG_CHANGE_GRACE_PERIOD, GroupPlan, KeptOrAddedMember, MemberId,
+};
 
 use super::world::{PairSetup, Simulation, group_plan};
 
-const UNCHANGED_MEMBERS: [MemberOrigin; 2] = [Kept(MemberId(0)), Kept(MemberId(1))];
+const UNCHANGED_MEMBERS: [KeptOrAddedMember; 2] = [Kept(MemberId(0)), Kept(MemberId(1))];
 const CONFIG_APPLY_DELAY_BETWEEN_NODES: Duration = Duration::from_secs(2);
 
 /// Runs one simulation for each order in which the two nodes can apply a configuration change.
-fn apply_in_both_orders(
+fn reconfigure_in_both_node_orders(
     preempt: bool,
     changed: impl Fn(u8) -> GroupPlan,
-    origins: &[MemberOrigin],
+    origins: &[KeptOrAddedMember],
 ) -> [Simulation; 2] {
     [[1, 2], [2, 1]].map(|order| {
-        let mut world = Simulation::settled(&PairSetup {
+        let mut world = Simulation::with_elected_active(&PairSetup {
             preempt,
             ..PairSetup::default()
         });
@@ -33,7 +35,7 @@ fn apply_in_both_orders(
             );
             world.run_for(CONFIG_APPLY_DELAY_BETWEEN_NODES);
         }
-        world.run_for(CONFIG_SETTLE_TIME);
+        world.run_for(CONFIG_CHANGE_GRACE_PERIOD);
         world
     })
 }
@@ -41,7 +43,7 @@ fn apply_in_both_orders(
 #[test]
 fn priority_change_preempts_only_after_both_nodes_have_applied_it() {
     for (priorities, active) in [([250, 240], 0), ([60, 50], 0), ([50, 60], 1)] {
-        for world in apply_in_both_orders(
+        for world in reconfigure_in_both_node_orders(
             true,
             |id| group_plan(id, priorities[usize::from(id - 1)]),
             &UNCHANGED_MEMBERS,
@@ -55,7 +57,7 @@ fn priority_change_preempts_only_after_both_nodes_have_applied_it() {
 #[test]
 fn replacing_a_member_keeps_the_active_role_and_failover_still_works() {
     for link_up in [true, false] {
-        for mut world in apply_in_both_orders(
+        for mut world in reconfigure_in_both_node_orders(
             false,
             |id| group_plan(id, 100),
             &[UNCHANGED_MEMBERS[0], Added { link_up }],
@@ -65,7 +67,10 @@ fn replacing_a_member_keeps_the_active_role_and_failover_still_works() {
                 member: MemberId(1),
             };
             assert_eq!(
-                world.nodes[0].actions.iter().any(|(_, it)| *it == announce),
+                world.nodes[0]
+                    .action_log
+                    .iter()
+                    .any(|(_, it)| *it == announce),
                 link_up
             );
             world.kill(0);
@@ -77,7 +82,7 @@ fn replacing_a_member_keeps_the_active_role_and_failover_still_works() {
 
 #[test]
 fn a_new_interval_is_advertised_at_once() {
-    let mut world = Simulation::settled(&PairSetup::default());
+    let mut world = Simulation::with_elected_active(&PairSetup::default());
     world.reconfigure(
         0,
         GroupPlan {
@@ -96,7 +101,7 @@ fn a_member_without_advertisements_counts_for_link_tracking() {
         plan.members[1].source = Ipv4Addr::UNSPECIFIED.into();
         plan
     };
-    for mut world in apply_in_both_orders(
+    for mut world in reconfigure_in_both_node_orders(
         false,
         following,
         &[UNCHANGED_MEMBERS[0], Added { link_up: true }],

@@ -10,7 +10,7 @@ use crate::two_routers::world::{LINK_LATENCY, PairSetup, Simulation};
 
 /// The dual-active reports of both nodes: how each incident was detected, and its maximum duration.
 pub(crate) fn dual_active_reports(world: &Simulation) -> Vec<(DetectionSource, Duration)> {
-    let actions = world.nodes.iter().flat_map(|node| &node.actions);
+    let actions = world.nodes.iter().flat_map(|node| &node.action_log);
     let reports = actions.filter_map(|(_, action)| match action {
         Action::Report(GroupReport::DualActive(it)) => Some((it.found_by, it.at_most)),
         _ => None,
@@ -25,10 +25,10 @@ fn dual_active_incident_is_reported_once_with_its_detection_source() {
         (false, true, DetectionSource::Advertisement),
         (true, true, DetectionSource::Cluster),
     ] {
-        let mut world = Simulation::settled(&PairSetup::default());
-        (world.lan_cut, world.ha_cut) = ([true; 2], true);
+        let mut world = Simulation::with_elected_active(&PairSetup::default());
+        (world.is_lan_partitioned, world.are_ha_links_down) = ([true; 2], true);
         world.run_for(Duration::from_millis(1_500));
-        (world.lan_cut, world.ha_cut) = ([lan_cut; 2], ha_cut);
+        (world.is_lan_partitioned, world.are_ha_links_down) = ([lan_cut; 2], ha_cut);
         if expected_source == DetectionSource::Cluster {
             world.dispatch(
                 0,
@@ -49,12 +49,12 @@ fn dual_active_incident_is_reported_once_with_its_detection_source() {
 
 #[test]
 fn dual_active_winner_does_not_yield_to_the_losers_committed_epoch() {
-    let mut world = Simulation::settled(&PairSetup::default());
-    (world.lan_cut, world.ha_cut) = ([true; 2], true);
+    let mut world = Simulation::with_elected_active(&PairSetup::default());
+    (world.is_lan_partitioned, world.are_ha_links_down) = ([true; 2], true);
     world.run_for(Duration::from_secs(1));
     let lost = world.nodes[1].forwarding_epoch.unwrap();
-    world.drops_probes = true;
-    world.lan_cut = [false; 2];
+    world.drops_conflict_probes = true;
+    world.is_lan_partitioned = [false; 2];
     world.run_for(ADVERT_INTERVAL * 5);
     world.dispatch(0, Event::SeenEpoch(lost));
     assert_eq!(world.active_nodes(), [0]);
@@ -77,9 +77,9 @@ fn preemption_is_not_reported_as_dual_active() {
 
 #[test]
 fn partition_of_only_one_lan_does_not_cause_dual_active() {
-    let mut world = Simulation::settled(&PairSetup::default());
-    world.lan_cut[0] = true;
-    world.ha_cut = true;
+    let mut world = Simulation::with_elected_active(&PairSetup::default());
+    world.is_lan_partitioned[0] = true;
+    world.are_ha_links_down = true;
     world.run_for(Duration::from_secs(5));
     assert_eq!(world.active_nodes(), [0]);
     assert_eq!(world.dual_active_time, Duration::ZERO);
@@ -89,12 +89,12 @@ fn partition_of_only_one_lan_does_not_cause_dual_active() {
 /// rather than a node.
 #[test]
 fn partition_of_all_lans_is_reported_without_takeover_while_heartbeats_arrive() {
-    let mut world = Simulation::settled(&PairSetup::default());
-    world.lan_cut = [true; 2];
+    let mut world = Simulation::with_elected_active(&PairSetup::default());
+    world.is_lan_partitioned = [true; 2];
     world.run_for(Duration::from_secs(2));
     assert_eq!(world.active_nodes(), [0]);
     let reports: Vec<_> = world.nodes[1]
-        .actions
+        .action_log
         .iter()
         .map(|(_, a)| a.clone())
         .collect();
@@ -106,17 +106,17 @@ fn partition_of_all_lans_is_reported_without_takeover_while_heartbeats_arrive() 
     world.run_for(Duration::from_millis(100));
     assert_eq!(world.active_nodes(), [1]);
     assert!(
-        world.outage <= Duration::from_millis(16),
+        world.outage_time <= Duration::from_millis(16),
         "{:?}",
-        world.outage
+        world.outage_time
     );
 }
 
 #[test]
 fn dual_active_after_a_full_partition_is_resolved_by_epoch_within_one_interval() {
-    let mut world = Simulation::settled(&PairSetup::default());
-    world.lan_cut = [true; 2];
-    world.ha_cut = true;
+    let mut world = Simulation::with_elected_active(&PairSetup::default());
+    world.is_lan_partitioned = [true; 2];
+    world.are_ha_links_down = true;
     world.run_for(Duration::from_secs(1));
     assert_eq!(
         world.active_nodes(),
@@ -126,15 +126,15 @@ fn dual_active_after_a_full_partition_is_resolved_by_epoch_within_one_interval()
     let winner = world.nodes[1].forwarding_epoch.unwrap();
     assert!(winner > world.nodes[0].forwarding_epoch.unwrap());
     world.reset_measurements();
-    world.lan_cut = [false; 2];
-    world.ha_cut = false;
+    world.is_lan_partitioned = [false; 2];
+    world.are_ha_links_down = false;
     world.run_for(Duration::from_secs(1));
     assert!(
         world.dual_active_time <= ADVERT_INTERVAL,
         "{:?}",
         world.dual_active_time
     );
-    assert_eq!(world.outage, Duration::ZERO);
+    assert_eq!(world.outage_time, Duration::ZERO);
     assert_eq!(
         world.active_nodes(),
         [1],
@@ -152,7 +152,7 @@ fn dual_active_after_a_full_partition_is_resolved_by_epoch_within_one_interval()
         "the report names the epoch that ended"
     );
     let announced = world.nodes[1]
-        .actions
+        .action_log
         .iter()
         .filter(|(_, action)| matches!(action, Action::Announce { .. }))
         .count();
@@ -170,32 +170,32 @@ fn dual_active_without_ha_links_ends_within_an_interval_of_the_first_advert() {
         ([110, 100], false, 1),
     ] {
         for phase in 0..20 {
-            let mut world = Simulation::settled(&PairSetup {
+            let mut world = Simulation::with_elected_active(&PairSetup {
                 priorities,
                 ..PairSetup::default()
             });
-            world.drops_probes = drops_probes;
-            (world.lan_cut, world.ha_cut) = ([true; 2], true);
+            world.drops_conflict_probes = drops_probes;
+            (world.is_lan_partitioned, world.are_ha_links_down) = ([true; 2], true);
             world.run_for(Duration::from_secs(1) + ADVERT_INTERVAL * phase / 20);
             assert_eq!(world.active_nodes(), [0, 1]);
             world.reset_measurements();
-            world.lan_cut = [false; 2];
+            world.is_lan_partitioned = [false; 2];
             let healed = world.now;
             world.run_for(Duration::from_secs(1));
             assert_eq!(world.active_nodes(), [winner]);
-            let actions = world.nodes.iter().flat_map(|node| &node.actions);
+            let actions = world.nodes.iter().flat_map(|node| &node.action_log);
             let adverts = actions.filter(|(_, action)| matches!(action, Action::Advertise { .. }));
             let unnoticed = adverts.map(|(at, _)| *at - healed).min().unwrap() + LINK_LATENCY;
             let lasts = world.dual_active_time.saturating_sub(unnoticed);
             assert!(lasts <= ADVERT_INTERVAL, "{lasts:?} in phase {phase}");
-            assert_eq!(world.outage, Duration::ZERO);
+            assert_eq!(world.outage_time, Duration::ZERO);
         }
     }
 }
 
 #[test]
 fn higher_epoch_in_the_raft_log_makes_the_active_node_step_down() {
-    let mut world = Simulation::settled(&PairSetup::default());
+    let mut world = Simulation::with_elected_active(&PairSetup::default());
     let ours = world.nodes[0].forwarding_epoch.unwrap();
     world.dispatch(0, Event::SeenEpoch(ours));
     assert_eq!(
@@ -203,7 +203,7 @@ fn higher_epoch_in_the_raft_log_makes_the_active_node_step_down() {
         [0],
         "the node's own epoch changes nothing"
     );
-    let newer = ours.next_for(NodeId(2));
+    let newer = ours.next_claimable_by(NodeId(2));
     world.dispatch(0, Event::SeenEpoch(newer));
     assert_eq!(world.active_nodes(), Vec::<usize>::new());
     assert_eq!(
@@ -221,14 +221,14 @@ fn higher_epoch_in_the_raft_log_makes_the_active_node_step_down() {
 /// seen.
 #[test]
 fn active_node_raises_its_epoch_when_the_standby_reports_a_higher_one() {
-    let mut world = Simulation::settled(&PairSetup::default());
+    let mut world = Simulation::with_elected_active(&PairSetup::default());
     let ours = world.nodes[0].forwarding_epoch.unwrap();
     let forgotten = Epoch(ours.0 + (5 << 8));
     world.dispatch(1, Event::SeenEpoch(forgotten));
     world.run_for(Duration::from_millis(20));
     assert_eq!(world.active_nodes(), [0]);
     assert!(world.nodes[0].forwarding_epoch.unwrap() > forgotten);
-    assert_eq!(world.outage + world.dual_active_time, Duration::ZERO);
+    assert_eq!(world.outage_time + world.dual_active_time, Duration::ZERO);
 }
 
 #[test]
@@ -250,7 +250,7 @@ fn uptime_tiebreaker_keeps_the_older_node_active_at_equal_priority() {
         }
         for is_cut in [true, false] {
             world.reset_measurements();
-            (world.lan_cut, world.ha_cut) = ([is_cut; 2], is_cut);
+            (world.is_lan_partitioned, world.are_ha_links_down) = ([is_cut; 2], is_cut);
             world.run_for(Duration::from_secs(1));
         }
         assert_eq!(
@@ -263,6 +263,6 @@ fn uptime_tiebreaker_keeps_the_older_node_active_at_equal_priority() {
             "{:?}",
             world.dual_active_time
         );
-        assert_eq!(world.outage, Duration::ZERO);
+        assert_eq!(world.outage_time, Duration::ZERO);
     }
 }

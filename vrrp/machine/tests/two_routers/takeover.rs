@@ -23,7 +23,11 @@ fn simultaneous_start_elects_exactly_one_active_node() {
         let better = usize::from(priorities[1] >= priorities[0]);
         assert_eq!(world.active_nodes(), [better], "{priorities:?}");
         assert_eq!(world.dual_active_time, Duration::ZERO, "{priorities:?}");
-        assert!(world.outage <= DOWN_INTERVAL * 2, "{:?}", world.outage);
+        assert!(
+            world.outage_time <= DOWN_INTERVAL * 2,
+            "{:?}",
+            world.outage_time
+        );
     }
 }
 
@@ -39,7 +43,7 @@ fn simultaneous_start_at_equal_priority_without_ha_links_leaves_one_active() {
     world.start(1);
     // The nodes exchange heartbeats before the link fails, so each has the other's addresses.
     world.run_until(at_ms(20));
-    world.ha_cut = true;
+    world.are_ha_links_down = true;
     world.run_until(at_ms(500));
     assert_eq!(world.active_nodes(), [1]);
     assert!(
@@ -51,8 +55,8 @@ fn simultaneous_start_at_equal_priority_without_ha_links_leaves_one_active() {
 
 #[test]
 fn a_dead_node_is_replaced_within_the_down_interval_even_without_ha_links() {
-    let mut world = Simulation::settled(&PairSetup::default());
-    world.ha_cut = true;
+    let mut world = Simulation::with_elected_active(&PairSetup::default());
+    world.are_ha_links_down = true;
     world.run_for(Duration::from_millis(100));
     assert_eq!(
         world.active_nodes(),
@@ -64,9 +68,9 @@ fn a_dead_node_is_replaced_within_the_down_interval_even_without_ha_links() {
     world.run_for(Duration::from_millis(100));
     assert_eq!(world.active_nodes(), [1]);
     assert!(
-        world.outage <= Duration::from_millis(36),
+        world.outage_time <= Duration::from_millis(36),
         "{:?}",
-        world.outage
+        world.outage_time
     );
     assert_eq!(
         last_transition_cause(&world, 1),
@@ -77,14 +81,14 @@ fn a_dead_node_is_replaced_within_the_down_interval_even_without_ha_links() {
 #[test]
 fn heartbeat_timeout_speeds_up_takeover_from_a_dead_node() {
     for killed_at_us in [0, 1_300, 4_900, 7_500, 9_900] {
-        let mut world = Simulation::settled(&PairSetup::default());
+        let mut world = Simulation::with_elected_active(&PairSetup::default());
         world.run_for(Duration::from_micros(killed_at_us));
         world.kill(0);
         world.run_for(Duration::from_millis(100));
         assert_eq!(world.active_nodes(), [1]);
         // 15 ms without heartbeat or 15 ms without advert, then the skew.
         let bound = Duration::from_millis(15) + crate::two_routers::world::LINK_LATENCY + SKEW_TIME;
-        assert!(world.outage <= bound, "{:?}", world.outage);
+        assert!(world.outage_time <= bound, "{:?}", world.outage_time);
         assert_eq!(
             last_transition_cause(&world, 1),
             TransitionCause::PeerSilent
@@ -93,19 +97,19 @@ fn heartbeat_timeout_speeds_up_takeover_from_a_dead_node() {
 }
 
 #[test]
-fn takeover_raises_the_epoch_and_opens_the_fence_before_advertising() {
-    let mut world = Simulation::settled(&PairSetup::default());
+fn takeover_raises_the_epoch_and_enables_forwarding_before_advertising() {
+    let mut world = Simulation::with_elected_active(&PairSetup::default());
     let before = world.nodes[0].forwarding_epoch.unwrap();
     world.kill(0);
     world.run_for(Duration::from_millis(100));
     let epoch = world.nodes[1].forwarding_epoch.unwrap();
     assert!(epoch > before);
     assert_eq!(epoch.owner(), Some(NodeId(2)));
-    let priority = Priority::configured(110).unwrap();
+    let priority = Priority::from_config(110).unwrap();
     let advertise = |member| Action::Advertise { member, priority };
     let announce = |member| Action::Announce { member };
     let first: Vec<_> = world.nodes[1]
-        .actions
+        .action_log
         .iter()
         .take(6)
         .map(|(_, action)| action.clone())
@@ -125,15 +129,15 @@ fn takeover_raises_the_epoch_and_opens_the_fence_before_advertising() {
 
 #[test]
 fn link_loss_fails_over_the_whole_redundancy_group_at_once() {
-    let mut world = Simulation::settled(&PairSetup::default());
-    world.lan_cut[0] = true;
+    let mut world = Simulation::with_elected_active(&PairSetup::default());
+    world.is_lan_partitioned[0] = true;
     world.set_link(0, 0, false);
     world.run_for(Duration::from_millis(100));
     assert_eq!(world.active_nodes(), [1]);
     assert!(
-        world.outage <= crate::two_routers::world::LINK_LATENCY * 2,
+        world.outage_time <= crate::two_routers::world::LINK_LATENCY * 2,
         "{:?}",
-        world.outage
+        world.outage_time
     );
     assert_eq!(
         last_transition_cause(&world, 1),
@@ -148,7 +152,7 @@ fn link_loss_fails_over_the_whole_redundancy_group_at_once() {
     assert_eq!(world.nodes[0].forwarding_epoch, None);
     // The node drains on its other link until the peer is Active. It sends priority 0 only on the working link.
     let actions_taken: Vec<_> = world.nodes[0]
-        .actions
+        .action_log
         .iter()
         .map(|(_, a)| a.clone())
         .collect();
@@ -157,7 +161,7 @@ fn link_loss_fails_over_the_whole_redundancy_group_at_once() {
         actions_taken[1],
         Action::Advertise {
             member: MemberId(1),
-            priority: Priority::RELEASE
+            priority: Priority::RELEASE_ACTIVE_ROLE
         }
     );
     assert_eq!(actions_taken[2], Action::Heartbeat);
@@ -165,18 +169,18 @@ fn link_loss_fails_over_the_whole_redundancy_group_at_once() {
 
 #[test]
 fn link_loss_fails_over_by_priority_zero_when_the_ha_links_are_down_too() {
-    let mut world = Simulation::settled(&PairSetup::default());
-    world.ha_cut = true;
+    let mut world = Simulation::with_elected_active(&PairSetup::default());
+    world.are_ha_links_down = true;
     world.run_for(Duration::from_millis(50));
     world.reset_measurements();
-    world.lan_cut[0] = true;
+    world.is_lan_partitioned[0] = true;
     world.set_link(0, 0, false);
     world.run_for(Duration::from_millis(100));
     assert_eq!(world.active_nodes(), [1]);
     assert!(
-        world.outage <= SKEW_TIME + crate::two_routers::world::LINK_LATENCY,
+        world.outage_time <= SKEW_TIME + crate::two_routers::world::LINK_LATENCY,
         "{:?}",
-        world.outage
+        world.outage_time
     );
     assert_eq!(
         last_transition_cause(&world, 1),
@@ -185,8 +189,8 @@ fn link_loss_fails_over_by_priority_zero_when_the_ha_links_are_down_too() {
 }
 
 #[test]
-fn late_thread_delays_takeover_by_one_interval_only_once() {
-    let mut world = Simulation::settled(&PairSetup::default());
+fn late_thread_wakeup_delays_takeover_by_one_interval_only_once() {
+    let mut world = Simulation::with_elected_active(&PairSetup::default());
     world.kill(0);
     world.run_for(Duration::from_millis(20));
     let awake = world.now + Duration::from_millis(200);

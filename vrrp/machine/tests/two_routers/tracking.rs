@@ -25,7 +25,7 @@ fn recovering_neighbor_penalty_event(weight: u16) -> Event {
 
 /// A settled pair with preemption enabled. Node 0 has priority 200, and node 1 has 110.
 fn preempting_pair() -> Simulation {
-    Simulation::settled(&PairSetup {
+    Simulation::with_elected_active(&PairSetup {
         preempt: true,
         ..PairSetup::default()
     })
@@ -34,7 +34,7 @@ fn preempting_pair() -> Simulation {
 #[test]
 fn standby_does_not_preempt_an_active_node_that_lost_tracked_neighbors() {
     for mut world in [
-        Simulation::settled(&PairSetup::default()),
+        Simulation::with_elected_active(&PairSetup::default()),
         preempting_pair(),
     ] {
         world.dispatch(0, lost_neighbor_penalty_event(150));
@@ -45,7 +45,7 @@ fn standby_does_not_preempt_an_active_node_that_lost_tracked_neighbors() {
             "{:?}",
             world.transitions(1)
         );
-        assert_eq!(world.outage + world.dual_active_time, Duration::ZERO);
+        assert_eq!(world.outage_time + world.dual_active_time, Duration::ZERO);
     }
 }
 
@@ -53,7 +53,7 @@ fn standby_does_not_preempt_an_active_node_that_lost_tracked_neighbors() {
 #[test]
 fn neighbor_flapping_for_both_nodes_causes_no_failover_without_ha_links() {
     let mut world = preempting_pair();
-    world.ha_cut = true;
+    world.are_ha_links_down = true;
     world.run_for(SECOND);
     world.reset_measurements();
     for first in [0, 1, 0, 1] {
@@ -112,7 +112,7 @@ fn node_does_not_preempt_while_its_tracked_neighbors_are_unconfirmed() {
 /// router.
 #[test]
 fn standby_that_lost_all_tracked_neighbors_still_replaces_a_dead_node() {
-    let mut world = Simulation::settled(&PairSetup::default());
+    let mut world = Simulation::with_elected_active(&PairSetup::default());
     world.dispatch(1, lost_neighbor_penalty_event(250));
     world.kill(0);
     world.run_for(Duration::from_millis(50));
@@ -122,13 +122,13 @@ fn standby_that_lost_all_tracked_neighbors_still_replaces_a_dead_node() {
 /// The advertised priority stays unchanged for one second, so that the pair can switch over first.
 #[test]
 fn tracking_penalty_lowers_the_advertised_priority_after_one_second() {
-    let mut world = Simulation::settled(&PairSetup::default());
+    let mut world = Simulation::with_elected_active(&PairSetup::default());
     world.dispatch(0, lost_neighbor_penalty_event(150));
     world.run_for(Duration::from_millis(990));
     world.dispatch(0, third_party_advert(MemberId(0), 80));
     assert_eq!(world.active_nodes(), [0]);
     let advertised_priority = |world: &Simulation| {
-        let mut actions = world.nodes[0].actions.iter().rev();
+        let mut actions = world.nodes[0].action_log.iter().rev();
         actions.find_map(|(_, action)| match action {
             Action::Advertise { priority, .. } => Some(priority.get()),
             _ => None,

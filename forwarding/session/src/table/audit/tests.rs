@@ -8,13 +8,13 @@ use types::{
 };
 
 use super::*;
-use crate::table::OwnerStamp;
+use crate::table::OwnerAndEpoch;
 
-const STAMP_A: OwnerStamp = OwnerStamp {
+const NODE_A_AND_EPOCH: OwnerAndEpoch = OwnerAndEpoch {
     owner: NodeId(1),
     epoch: Epoch(0x101),
 };
-const STAMP_B: OwnerStamp = OwnerStamp {
+const NODE_B_AND_EPOCH: OwnerAndEpoch = OwnerAndEpoch {
     owner: NodeId(2),
     epoch: Epoch(0x202),
 };
@@ -23,63 +23,72 @@ const STAMP_B: OwnerStamp = OwnerStamp {
 fn standby_repair_installs_missing_sessions_and_removes_uncommitted_ones() {
     let mut table = standby_table();
     let mut gone = Vec::new();
-    table.install(
-        &SessionChange::Put(udp_session_record(1, STAMP_A, 1)),
+    table.apply_replicated_change(
+        &SessionChange::Put(udp_session_record(1, NODE_A_AND_EPOCH, 1)),
         at_second(0),
         &mut gone,
     );
-    table.install(
-        &SessionChange::Put(udp_session_record(2, STAMP_A, 3)),
+    table.apply_replicated_change(
+        &SessionChange::Put(udp_session_record(2, NODE_A_AND_EPOCH, 3)),
         at_second(0),
         &mut gone,
     );
 
-    let lacking = apply_repair(&mut table, 3, None, Some(udp_session_record(3, STAMP_A, 1)));
+    let lacking = apply_repair(
+        &mut table,
+        3,
+        None,
+        Some(udp_session_record(3, NODE_A_AND_EPOCH, 1)),
+    );
     assert!(matches!(lacking, RepairOutcome::Added(_)), "{lacking:?}");
-    let unknown = apply_repair(&mut table, 1, Some((STAMP_A.epoch, 1)), None);
+    let unknown = apply_repair(&mut table, 1, Some((NODE_A_AND_EPOCH.epoch, 1)), None);
     assert_eq!(unknown, RepairOutcome::Removed);
     // The local changes were never committed, so the committed record wins although it is older.
     let newer = apply_repair(
         &mut table,
         2,
-        Some((STAMP_A.epoch, 3)),
-        Some(udp_session_record(2, STAMP_A, 2)),
+        Some((NODE_A_AND_EPOCH.epoch, 3)),
+        Some(udp_session_record(2, NODE_A_AND_EPOCH, 2)),
     );
     assert!(matches!(newer, RepairOutcome::Added(_)), "{newer:?}");
 
     let committed: SessionTableDigest = [
-        &udp_session_record(2, STAMP_A, 2),
-        &udp_session_record(3, STAMP_A, 1),
+        &udp_session_record(2, NODE_A_AND_EPOCH, 2),
+        &udp_session_record(3, NODE_A_AND_EPOCH, 1),
     ]
     .into_iter()
     .collect();
     assert_eq!(*table.digest(), committed);
-    assert_eq!(table.pending_changes(), 0, "a standby publishes nothing");
+    assert_eq!(
+        table.unpublished_change_count(),
+        0,
+        "a standby publishes nothing"
+    );
 }
 
 #[test]
 fn active_node_republishes_sessions_that_the_cluster_has_missed() {
     let mut table = active_table();
     let mut gone = Vec::new();
-    table.install(
-        &SessionChange::Put(udp_session_record(1, STAMP_A, 1)),
+    table.apply_replicated_change(
+        &SessionChange::Put(udp_session_record(1, NODE_A_AND_EPOCH, 1)),
         at_second(0),
         &mut gone,
     );
-    table.install(
-        &SessionChange::Put(udp_session_record(2, STAMP_A, 2)),
+    table.apply_replicated_change(
+        &SessionChange::Put(udp_session_record(2, NODE_A_AND_EPOCH, 2)),
         at_second(0),
         &mut gone,
     );
     let first = take_changes(&mut table);
     assert_eq!(first.len(), 2, "the active node republishes both");
 
-    let unknown = apply_repair(&mut table, 1, Some((STAMP_B.epoch, 1)), None);
+    let unknown = apply_repair(&mut table, 1, Some((NODE_B_AND_EPOCH.epoch, 1)), None);
     let newer = apply_repair(
         &mut table,
         2,
-        Some((STAMP_B.epoch, 1)),
-        Some(udp_session_record(2, STAMP_A, 2)),
+        Some((NODE_B_AND_EPOCH.epoch, 1)),
+        Some(udp_session_record(2, NODE_A_AND_EPOCH, 2)),
     );
 
     assert_eq!([unknown, newer], [RepairOutcome::Republished; 2]);
@@ -88,33 +97,46 @@ fn active_node_republishes_sessions_that_the_cluster_has_missed() {
         .iter()
         .map(SessionChange::epoch_and_version)
         .collect();
-    assert_eq!(ranks, [(STAMP_B.epoch, 2), (STAMP_B.epoch, 2)]);
+    assert_eq!(
+        ranks,
+        [(NODE_B_AND_EPOCH.epoch, 2), (NODE_B_AND_EPOCH.epoch, 2)]
+    );
 }
 
 #[test]
 fn active_node_republishes_lost_removals_and_installs_missed_sessions() {
     let mut table = active_table();
     let mut gone = Vec::new();
-    table.install(
-        &SessionChange::Put(udp_session_record(1, STAMP_A, 1)),
+    table.apply_replicated_change(
+        &SessionChange::Put(udp_session_record(1, NODE_A_AND_EPOCH, 1)),
         at_second(0),
         &mut gone,
     );
     take_changes(&mut table);
 
     // Published in the current epoch but absent here, so its removal was lost.
-    let ended = apply_repair(&mut table, 7, None, Some(udp_session_record(7, STAMP_B, 4)));
+    let ended = apply_repair(
+        &mut table,
+        7,
+        None,
+        Some(udp_session_record(7, NODE_B_AND_EPOCH, 4)),
+    );
     assert_eq!(ended, RepairOutcome::RemovalRepublished);
     assert_eq!(
         take_changes(&mut table),
         [SessionChange::Remove {
             id: SessionId(7),
-            epoch: STAMP_B.epoch,
+            epoch: NODE_B_AND_EPOCH.epoch,
             version: 5
         }]
     );
 
-    let inherited = apply_repair(&mut table, 8, None, Some(udp_session_record(8, STAMP_A, 4)));
+    let inherited = apply_repair(
+        &mut table,
+        8,
+        None,
+        Some(udp_session_record(8, NODE_A_AND_EPOCH, 4)),
+    );
     assert!(
         matches!(inherited, RepairOutcome::Added(_)),
         "{inherited:?}"
@@ -125,8 +147,8 @@ fn active_node_republishes_lost_removals_and_installs_missed_sessions() {
     let newer = apply_repair(
         &mut table,
         1,
-        Some((STAMP_B.epoch, 1)),
-        Some(udp_session_record(1, STAMP_B, 6)),
+        Some((NODE_B_AND_EPOCH.epoch, 1)),
+        Some(udp_session_record(1, NODE_B_AND_EPOCH, 6)),
     );
     assert!(matches!(newer, RepairOutcome::Replaced(_)), "{newer:?}");
 }
@@ -135,8 +157,8 @@ fn active_node_republishes_lost_removals_and_installs_missed_sessions() {
 fn repair_is_skipped_if_the_session_changed_since_the_comparison() {
     let mut table = standby_table();
     let mut gone = Vec::new();
-    table.install(
-        &SessionChange::Put(udp_session_record(1, STAMP_A, 2)),
+    table.apply_replicated_change(
+        &SessionChange::Put(udp_session_record(1, NODE_A_AND_EPOCH, 2)),
         at_second(0),
         &mut gone,
     );
@@ -144,16 +166,16 @@ fn repair_is_skipped_if_the_session_changed_since_the_comparison() {
 
     for (id, held, committed) in [
         // The session was older at the comparison.
-        (1, Some((STAMP_A.epoch, 1)), None),
+        (1, Some((NODE_A_AND_EPOCH.epoch, 1)), None),
         // The session was absent at the comparison.
-        (1, None, Some(udp_session_record(1, STAMP_A, 3))),
+        (1, None, Some(udp_session_record(1, NODE_A_AND_EPOCH, 3))),
         // The session has been removed since.
-        (2, Some((STAMP_A.epoch, 1)), None),
+        (2, Some((NODE_A_AND_EPOCH.epoch, 1)), None),
         // There is no difference any more.
         (
             1,
-            Some((STAMP_A.epoch, 2)),
-            Some(udp_session_record(1, STAMP_A, 2)),
+            Some((NODE_A_AND_EPOCH.epoch, 2)),
+            Some(udp_session_record(1, NODE_A_AND_EPOCH, 2)),
         ),
     ] {
         assert_eq!(
@@ -169,13 +191,16 @@ fn chunked_audit_lists_each_session_of_the_chosen_shards_once() {
     let mut table = standby_table();
     let mut gone = Vec::new();
     for number in 0..50 {
-        table.install(
-            &SessionChange::Put(udp_session_record(number, STAMP_A, 1)),
+        table.apply_replicated_change(
+            &SessionChange::Put(udp_session_record(number, NODE_A_AND_EPOCH, 1)),
             at_second(0),
             &mut gone,
         );
     }
-    let chosen = [SessionId(3).shard(), SessionId(4).shard()];
+    let chosen = [
+        SessionId(3).digest_shard_index(),
+        SessionId(4).digest_shard_index(),
+    ];
     let set: ShardSet = chosen.into_iter().collect();
     let mut held = Vec::new();
     let mut from = Some(0);
@@ -186,7 +211,7 @@ fn chunked_audit_lists_each_session_of_the_chosen_shards_once() {
     ids.sort_unstable();
     let expected: Vec<_> = (0..50)
         .map(SessionId)
-        .filter(|id| chosen.contains(&id.shard()))
+        .filter(|id| chosen.contains(&id.digest_shard_index()))
         .collect();
     assert_eq!(ids, expected);
 }
@@ -195,17 +220,17 @@ fn chunked_audit_lists_each_session_of_the_chosen_shards_once() {
 fn session_with_unpublished_changes_is_neither_listed_nor_repaired() {
     let mut table = active_table();
     let mut gone = Vec::new();
-    table.install(
-        &SessionChange::Put(udp_session_record(1, STAMP_A, 1)),
+    table.apply_replicated_change(
+        &SessionChange::Put(udp_session_record(1, NODE_A_AND_EPOCH, 1)),
         at_second(0),
         &mut gone,
     );
-    let all: ShardSet = (0..types::DIGEST_SHARDS).collect();
+    let all: ShardSet = (0..types::DIGEST_SHARD_COUNT).collect();
     let mut held = Vec::new();
     table.list_for_audit(&all, 0, 100, &mut held);
     assert_eq!(held, []);
     assert_eq!(
-        apply_repair(&mut table, 1, Some((STAMP_A.epoch, 1)), None),
+        apply_repair(&mut table, 1, Some((NODE_A_AND_EPOCH.epoch, 1)), None),
         RepairOutcome::Outdated
     );
 }
@@ -214,19 +239,23 @@ fn apply_repair(
     table: &mut SessionTable,
     id: u128,
     local_version: Option<(Epoch, u32)>,
-    committed: Option<SessionRecord>,
+    committed_record: Option<SessionRecord>,
 ) -> RepairOutcome {
-    let repair = Repair {
+    let repair = SessionMismatch {
         id: SessionId(id),
         local_version,
-        committed,
+        committed_record,
     };
     table.repair(&repair, at_second(1), &mut Vec::new())
 }
 
 fn take_changes(table: &mut SessionTable) -> Vec<SessionChange> {
     let mut changes = Vec::new();
-    table.take_changes(&PerGroup::all(STAMP_B), usize::MAX, &mut changes);
+    table.take_changes(
+        &PerGroup::filled_with(NODE_B_AND_EPOCH),
+        usize::MAX,
+        &mut changes,
+    );
     changes
 }
 
@@ -236,7 +265,7 @@ fn standby_table() -> SessionTable {
 
 fn active_table() -> SessionTable {
     let mut table = standby_table();
-    table.activate(GroupId::First, at_second(0));
+    table.take_group_ownership(GroupId::First, at_second(0));
     table
 }
 
@@ -244,7 +273,7 @@ fn at_second(seconds: u64) -> Instant {
     Instant::START + Duration::from_secs(seconds)
 }
 
-fn udp_session_record(number: u16, stamp: OwnerStamp, version: u32) -> SessionRecord {
+fn udp_session_record(number: u16, stamp: OwnerAndEpoch, version: u32) -> SessionRecord {
     let protocol = Protocol::UDP;
     let server = Endpoint::new([198, 51, 100, 1].into(), 53);
     let source = Endpoint::new([192, 0, 2, 1].into(), 1024 + number);

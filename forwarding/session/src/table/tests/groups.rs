@@ -6,7 +6,7 @@ const GROUP_B: GroupId = GroupId::Second;
 
 fn two_active_tables() -> (SessionTable, SessionTable) {
     let mut b = SessionTable::new(1000, seeded_hasher());
-    b.activate(GROUP_B, at_second(0));
+    b.take_group_ownership(GROUP_B, at_second(0));
     (active_table(), b)
 }
 
@@ -16,7 +16,7 @@ fn with_node_b_id(new: NewSession) -> NewSession {
     NewSession {
         id: SessionId(
             new.id.0
-                | crate::SessionIdGenerator::new(STAMP_B.owner, 0, 7)
+                | crate::SessionIdGenerator::new(NODE_B_AND_EPOCH.owner, 0, 7)
                     .generate(GROUP_B)
                     .0,
         ),
@@ -26,7 +26,7 @@ fn with_node_b_id(new: NewSession) -> NewSession {
 
 fn install_all(table: &mut SessionTable, changes: &[SessionChange]) {
     for change in changes {
-        table.install(change, at_second(1), &mut Vec::new());
+        table.apply_replicated_change(change, at_second(1), &mut Vec::new());
     }
 }
 
@@ -37,10 +37,10 @@ fn redundancy_group_takeover_restarts_idle_timers_of_that_group_only() {
     let timeout = a.get(own).unwrap().idle_timeout();
     b.open(with_node_b_id(new_udp_session(2)), at_second(0))
         .unwrap();
-    install_all(&mut a, &take_changes(&mut b, STAMP_B));
+    install_all(&mut a, &take_changes(&mut b, NODE_B_AND_EPOCH));
 
     let taken_over = at_second(0) + timeout / 2;
-    a.activate(GROUP_B, taken_over);
+    a.take_group_ownership(GROUP_B, taken_over);
     let groups = |gone: Vec<SessionRecord>| gone.iter().map(|it| it.id.group()).collect::<Vec<_>>();
     let second = Duration::from_secs(1);
     assert_eq!(
@@ -61,10 +61,18 @@ fn first_redundancy_group_wins_a_flow_key_conflict_on_both_nodes() {
     a.open(new_udp_session(1), at_second(0)).unwrap();
     b.open(with_node_b_id(new_udp_session(1)), at_second(0))
         .unwrap();
-    let mut log = [take_changes(&mut b, STAMP_B), take_changes(&mut a, STAMP_A)].concat();
+    let mut log = [
+        take_changes(&mut b, NODE_B_AND_EPOCH),
+        take_changes(&mut a, NODE_A_AND_EPOCH),
+    ]
+    .concat();
     install_all(&mut a, &log);
     install_all(&mut b, &log);
-    log = [take_changes(&mut a, STAMP_A), take_changes(&mut b, STAMP_B)].concat();
+    log = [
+        take_changes(&mut a, NODE_A_AND_EPOCH),
+        take_changes(&mut b, NODE_B_AND_EPOCH),
+    ]
+    .concat();
     let ended = with_node_b_id(new_udp_session(1)).id;
     assert!(
         matches!(log[..], [SessionChange::Remove { id, .. }] if id == ended),

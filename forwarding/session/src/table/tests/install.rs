@@ -9,16 +9,22 @@ fn unpublished_removal_is_discarded_if_the_peer_refreshed_the_session() {
     for kept_alive in [false, true] {
         let mut table = active_table();
         let slot = table.open(new_udp_session(1), at_second(0)).unwrap();
-        take_changes(&mut table, STAMP_A);
+        take_changes(&mut table, NODE_A_AND_EPOCH);
         table.remove(slot);
-        table.deactivate(GroupId::First);
+        table.give_up_group_ownership(GroupId::First);
         if kept_alive {
-            table.install(&put_change(1, STAMP_B, 1), at_second(1), &mut Vec::new());
+            table.apply_replicated_change(
+                &replicated_session_put(1, NODE_B_AND_EPOCH, 1),
+                at_second(1),
+                &mut Vec::new(),
+            );
         }
-        table.activate(GroupId::First, at_second(2));
-        let again = OwnerStamp {
-            epoch: STAMP_B.epoch.next_for(STAMP_A.owner),
-            ..STAMP_A
+        table.take_group_ownership(GroupId::First, at_second(2));
+        let again = OwnerAndEpoch {
+            epoch: NODE_B_AND_EPOCH
+                .epoch
+                .next_claimable_by(NODE_A_AND_EPOCH.owner),
+            ..NODE_A_AND_EPOCH
         };
         let expected = SessionChange::Remove {
             id: SessionId(1),
@@ -36,7 +42,7 @@ fn unpublished_removal_is_discarded_if_the_peer_refreshed_the_session() {
 fn echo_of_own_update_does_not_recreate_a_removed_session() {
     let mut table = active_table();
     let slot = table.open(new_udp_session(1), at_second(0)).unwrap();
-    let echo = take_changes(&mut table, STAMP_A);
+    let echo = take_changes(&mut table, NODE_A_AND_EPOCH);
     table.remove(slot);
     let next = table
         .open(
@@ -49,7 +55,7 @@ fn echo_of_own_update_does_not_recreate_a_removed_session() {
         .unwrap();
     let mut gone = Vec::new();
     assert_eq!(
-        table.install(&echo[0], at_second(0), &mut gone),
+        table.apply_replicated_change(&echo[0], at_second(0), &mut gone),
         InstallOutcome::Stale
     );
     assert_eq!((gone.len(), table.len()), (0, 1));
@@ -64,7 +70,7 @@ fn late_record_from_previous_owner_does_not_replace_a_local_session() {
         let mut table = active_table();
         if has_published {
             table.open(new_udp_session(2), at_second(0)).unwrap();
-            take_changes(&mut table, STAMP_B);
+            take_changes(&mut table, NODE_B_AND_EPOCH);
         }
         let slot = table
             .open(
@@ -77,12 +83,16 @@ fn late_record_from_previous_owner_does_not_replace_a_local_session() {
             .unwrap();
         let mut gone = Vec::new();
         assert_eq!(
-            table.install(&put_change(1, STAMP_A, 9), at_second(0), &mut gone),
+            table.apply_replicated_change(
+                &replicated_session_put(1, NODE_A_AND_EPOCH, 9),
+                at_second(0),
+                &mut gone
+            ),
             InstallOutcome::Stale
         );
         assert!(gone.is_empty() && table.get(slot).is_some());
-        let changes = take_changes(&mut table, STAMP_B);
-        assert_eq!(changes[0], remove_change(1, STAMP_B, 1));
+        let changes = take_changes(&mut table, NODE_B_AND_EPOCH);
+        assert_eq!(changes[0], remove_change(1, NODE_B_AND_EPOCH, 1));
         assert_eq!(changes.len(), 2);
     }
 }
@@ -91,35 +101,60 @@ fn late_record_from_previous_owner_does_not_replace_a_local_session() {
 fn highest_epoch_and_version_win_and_install_is_idempotent() {
     let mut table = SessionTable::new(10, seeded_hasher());
     let mut gone = Vec::new();
-    let InstallOutcome::Added(slot) =
-        table.install(&put_change(1, STAMP_A, 2), at_second(0), &mut gone)
-    else {
+    let InstallOutcome::Added(slot) = table.apply_replicated_change(
+        &replicated_session_put(1, NODE_A_AND_EPOCH, 2),
+        at_second(0),
+        &mut gone,
+    ) else {
         panic!("a new session is added");
     };
     for (change, expected) in [
-        (put_change(1, STAMP_A, 2), InstallOutcome::Stale),
-        (put_change(1, STAMP_A, 1), InstallOutcome::Stale),
-        (remove_change(1, STAMP_A, 2), InstallOutcome::Stale),
-        (put_change(1, STAMP_A, 3), InstallOutcome::Updated(slot)),
-        (put_change(1, STAMP_B, 1), InstallOutcome::Updated(slot)),
-        (put_change(1, STAMP_A, 9), InstallOutcome::Stale),
-        (remove_change(2, STAMP_B, 9), InstallOutcome::Stale),
+        (
+            replicated_session_put(1, NODE_A_AND_EPOCH, 2),
+            InstallOutcome::Stale,
+        ),
+        (
+            replicated_session_put(1, NODE_A_AND_EPOCH, 1),
+            InstallOutcome::Stale,
+        ),
+        (remove_change(1, NODE_A_AND_EPOCH, 2), InstallOutcome::Stale),
+        (
+            replicated_session_put(1, NODE_A_AND_EPOCH, 3),
+            InstallOutcome::Updated(slot),
+        ),
+        (
+            replicated_session_put(1, NODE_B_AND_EPOCH, 1),
+            InstallOutcome::Updated(slot),
+        ),
+        (
+            replicated_session_put(1, NODE_A_AND_EPOCH, 9),
+            InstallOutcome::Stale,
+        ),
+        (remove_change(2, NODE_B_AND_EPOCH, 9), InstallOutcome::Stale),
     ] {
         assert_eq!(
-            table.install(&change, at_second(1), &mut gone),
+            table.apply_replicated_change(&change, at_second(1), &mut gone),
             expected,
             "{change:?}"
         );
         assert!(gone.is_empty());
     }
     assert_eq!(
-        table.install(&remove_change(1, STAMP_B, 2), at_second(2), &mut gone),
+        table.apply_replicated_change(
+            &remove_change(1, NODE_B_AND_EPOCH, 2),
+            at_second(2),
+            &mut gone
+        ),
         InstallOutcome::Removed
     );
     assert_eq!((gone.len(), table.len()), (1, 0));
     assert_eq!(*table.digest(), types::SessionTableDigest::default());
     assert_eq!(
-        table.install(&remove_change(1, STAMP_B, 2), at_second(2), &mut gone),
+        table.apply_replicated_change(
+            &remove_change(1, NODE_B_AND_EPOCH, 2),
+            at_second(2),
+            &mut gone
+        ),
         InstallOutcome::Stale
     );
 }
@@ -128,14 +163,19 @@ fn highest_epoch_and_version_win_and_install_is_idempotent() {
 fn update_with_new_flow_keys_removes_the_old_keys() {
     let mut table = SessionTable::new(10, seeded_hasher());
     let mut gone = Vec::new();
-    table.install(&put_change(1, STAMP_A, 1), at_second(0), &mut gone);
-    let SessionChange::Put(old) = put_change(1, STAMP_A, 1) else {
+    table.apply_replicated_change(
+        &replicated_session_put(1, NODE_A_AND_EPOCH, 1),
+        at_second(0),
+        &mut gone,
+    );
+    let SessionChange::Put(old) = replicated_session_put(1, NODE_A_AND_EPOCH, 1) else {
         unreachable!()
     };
     let mut new = old.clone();
     new.version = 2;
     new.reverse.dst.port = 9;
-    let installed = table.install(&SessionChange::Put(new.clone()), at_second(0), &mut gone);
+    let installed =
+        table.apply_replicated_change(&SessionChange::Put(new.clone()), at_second(0), &mut gone);
     assert!(matches!(installed, InstallOutcome::Added(_)));
     assert_eq!(
         gone,
@@ -151,28 +191,33 @@ fn update_with_new_flow_keys_removes_the_old_keys() {
 #[test]
 fn higher_epoch_wins_a_flow_key_conflict() {
     let mut gone = Vec::new();
-    let same_keys = |id, stamp: OwnerStamp| {
-        let SessionChange::Put(mut record) = put_change(1, stamp, 1) else {
+    let same_keys = |id, stamp: OwnerAndEpoch| {
+        let SessionChange::Put(mut record) = replicated_session_put(1, stamp, 1) else {
             unreachable!()
         };
         record.id = SessionId(id);
         SessionChange::Put(record)
     };
     let mut table = SessionTable::new(10, seeded_hasher());
-    table.install(&same_keys(50, STAMP_A), at_second(0), &mut gone);
-    let installed = table.install(&same_keys(51, STAMP_B), at_second(0), &mut gone);
+    table.apply_replicated_change(&same_keys(50, NODE_A_AND_EPOCH), at_second(0), &mut gone);
+    let installed =
+        table.apply_replicated_change(&same_keys(51, NODE_B_AND_EPOCH), at_second(0), &mut gone);
     assert!(matches!(installed, InstallOutcome::Added(_)));
     assert_eq!(
         gone.iter().map(|record| record.id).collect::<Vec<_>>(),
         [SessionId(50)]
     );
     assert_eq!(
-        table.install(&same_keys(52, STAMP_A), at_second(0), &mut gone),
+        table.apply_replicated_change(&same_keys(52, NODE_A_AND_EPOCH), at_second(0), &mut gone),
         InstallOutcome::Stale
     );
     assert_eq!((table.len(), gone.len()), (1, 1));
     assert_eq!(table.find(SessionId(50)), None);
-    assert_eq!(table.nat_collisions(), 0, "it is one conversation");
+    assert_eq!(
+        table.nat_port_collision_count(),
+        0,
+        "it is one conversation"
+    );
 
     // A different inside endpoint is translated to the same port. It counts as a collision only if it displaces the
     // installed session.
@@ -183,27 +228,36 @@ fn higher_epoch_wins_a_flow_key_conflict() {
         rival.forward.src.port += 1;
         SessionChange::Put(rival)
     };
-    let installed = table.install(&rival(53, STAMP_A), at_second(0), &mut gone);
+    let installed =
+        table.apply_replicated_change(&rival(53, NODE_A_AND_EPOCH), at_second(0), &mut gone);
     assert_eq!(
-        (installed, table.nat_collisions()),
+        (installed, table.nat_port_collision_count()),
         (InstallOutcome::Stale, 0)
     );
-    let later = OwnerStamp {
-        epoch: Epoch(STAMP_B.epoch.0 + 1),
-        ..STAMP_A
+    let later = OwnerAndEpoch {
+        epoch: Epoch(NODE_B_AND_EPOCH.epoch.0 + 1),
+        ..NODE_A_AND_EPOCH
     };
-    let installed = table.install(&rival(54, later), at_second(0), &mut gone);
+    let installed = table.apply_replicated_change(&rival(54, later), at_second(0), &mut gone);
     assert!(matches!(installed, InstallOutcome::Added(_)));
-    assert_eq!(table.nat_collisions(), 1);
+    assert_eq!(table.nat_port_collision_count(), 1);
 }
 
 #[test]
 fn replicated_session_is_refused_by_a_full_table() {
     let mut table = SessionTable::new(1, seeded_hasher());
     let mut gone = Vec::new();
-    table.install(&put_change(1, STAMP_A, 1), at_second(0), &mut gone);
+    table.apply_replicated_change(
+        &replicated_session_put(1, NODE_A_AND_EPOCH, 1),
+        at_second(0),
+        &mut gone,
+    );
     assert_eq!(
-        table.install(&put_change(2, STAMP_A, 1), at_second(0), &mut gone),
+        table.apply_replicated_change(
+            &replicated_session_put(2, NODE_A_AND_EPOCH, 1),
+            at_second(0),
+            &mut gone
+        ),
         InstallOutcome::TableFull
     );
     assert_eq!((table.len(), gone.len()), (1, 0));
@@ -214,26 +268,27 @@ fn replicated_session_is_refused_by_a_full_table() {
 fn newer_record_from_peer_discards_pending_local_changes() {
     let mut table = active_table();
     let slot = table.open(new_udp_session(1), at_second(0)).unwrap();
-    let changes = take_changes(&mut table, STAMP_A);
+    let changes = take_changes(&mut table, NODE_A_AND_EPOCH);
     table.record_packet(
         session_match(slot, Direction::Reverse),
         None,
         60,
         at_second(1),
     );
-    table.deactivate(GroupId::First);
+    table.give_up_group_ownership(GroupId::First);
     let SessionChange::Put(record) = &changes[0] else {
         panic!("{changes:?}")
     };
     let newer = SessionRecord {
-        epoch: STAMP_B.epoch,
-        owner: STAMP_B.owner,
+        epoch: NODE_B_AND_EPOCH.epoch,
+        owner: NODE_B_AND_EPOCH.owner,
         version: 1,
         ..record.clone()
     };
-    let installed = table.install(&SessionChange::Put(newer), at_second(2), &mut Vec::new());
+    let installed =
+        table.apply_replicated_change(&SessionChange::Put(newer), at_second(2), &mut Vec::new());
     assert_eq!(
-        (installed, table.pending_changes()),
+        (installed, table.unpublished_change_count()),
         (InstallOutcome::Updated(slot), 0)
     );
     table.record_packet(
@@ -243,7 +298,7 @@ fn newer_record_from_peer_discards_pending_local_changes() {
         at_second(3),
     );
     assert_eq!(
-        take_changes(&mut table, STAMP_A),
+        take_changes(&mut table, NODE_A_AND_EPOCH),
         [],
         "nothing is published under the old epoch"
     );
@@ -262,10 +317,10 @@ fn digests_match_exactly_when_replicated_sessions_match() {
         standby.digest(),
         "unpublished sessions do not count"
     );
-    let changes = take_changes(&mut active, STAMP_A);
+    let changes = take_changes(&mut active, NODE_A_AND_EPOCH);
     assert_ne!(active.digest(), standby.digest());
     for change in changes.iter().rev() {
-        standby.install(change, at_second(0), &mut gone);
+        standby.apply_replicated_change(change, at_second(0), &mut gone);
     }
     assert_eq!(active.digest(), standby.digest());
     active.record_packet(
@@ -275,9 +330,9 @@ fn digests_match_exactly_when_replicated_sessions_match() {
         at_second(1),
     );
     active.remove(slots[4]);
-    for change in take_changes(&mut active, STAMP_A) {
+    for change in take_changes(&mut active, NODE_A_AND_EPOCH) {
         assert_ne!(active.digest(), standby.digest());
-        standby.install(&change, at_second(1), &mut gone);
+        standby.apply_replicated_change(&change, at_second(1), &mut gone);
     }
     assert_eq!((active.digest(), gone.len()), (standby.digest(), 1));
 }

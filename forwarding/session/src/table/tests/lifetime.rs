@@ -24,7 +24,7 @@ fn udp_session_is_established_by_the_first_reply() {
     assert_eq!(
         touched,
         SessionTransitions {
-            established: true,
+            became_established: true,
             closed: false
         }
     );
@@ -61,11 +61,11 @@ fn udp_session_is_established_by_the_first_reply() {
 fn tcp_idle_timeout_depends_on_connection_state() {
     let (forward, reverse) = (Direction::Forward, Direction::Reverse);
     let established = SessionTransitions {
-        established: true,
+        became_established: true,
         closed: false,
     };
     let closed = SessionTransitions {
-        established: false,
+        became_established: false,
         closed: true,
     };
     let none = SessionTransitions::default();
@@ -112,7 +112,7 @@ fn midstream_tcp_session_is_established_by_the_first_reply() {
     let mut table = active_table();
     let slot = table.open(new_tcp_session(1, Ack), at_second(0)).unwrap();
     assert_eq!(
-        table.get(slot).unwrap().record().tcp,
+        table.get(slot).unwrap().to_record().tcp,
         Some(TcpState::Established)
     );
     assert_eq!(
@@ -134,7 +134,7 @@ fn midstream_tcp_session_is_established_by_the_first_reply() {
         40,
         at_second(0),
     );
-    assert!(touched.established);
+    assert!(touched.became_established);
     assert_eq!(
         table.get(slot).unwrap().idle_timeout(),
         Duration::from_secs(1900)
@@ -145,7 +145,7 @@ fn midstream_tcp_session_is_established_by_the_first_reply() {
 fn shorter_configured_timeout_also_applies_to_closing_connections() {
     let mut table = active_table();
     let timeouts = Timeouts {
-        initial_ms: 2_000,
+        until_established_ms: 2_000,
         established_ms: 5_000,
     };
     let slot = table
@@ -179,7 +179,7 @@ fn shorter_configured_timeout_also_applies_to_closing_connections() {
 #[test]
 fn replicated_unreplied_session_keeps_its_initial_timeout() {
     let timeouts = Timeouts {
-        initial_ms: 120_000,
+        until_established_ms: 120_000,
         established_ms: 180_000,
     };
     let mut owner = active_table();
@@ -188,15 +188,15 @@ fn replicated_unreplied_session_keeps_its_initial_timeout() {
         ..new_udp_session(1)
     };
     owner.open(new, at_second(0)).unwrap();
-    let changes = take_changes(&mut owner, STAMP_A);
+    let changes = take_changes(&mut owner, NODE_A_AND_EPOCH);
 
     let mut other = SessionTable::new(10, seeded_hasher());
-    let installed = other.install(&changes[0], at_second(0), &mut Vec::new());
+    let installed = other.apply_replicated_change(&changes[0], at_second(0), &mut Vec::new());
     let InstallOutcome::Added(slot) = installed else {
         panic!("{installed:?}");
     };
     let session = other.get(slot).unwrap();
-    assert!(!session.record().established);
+    assert!(!session.to_record().established);
     assert_eq!(session.idle_timeout(), Duration::from_mins(2));
 }
 
@@ -246,26 +246,31 @@ fn tcp_reset_shortens_the_idle_timeout_at_once() {
     assert_eq!(expire_all_due(&mut table, at_second(242)).len(), 1);
 }
 
-/// Invariant 4 of the design: a takeover copies nothing and touches no session.
+/// Checks that sessions do not expire on a standby, and that their idle time counts from the takeover. The takeover
+/// copies and modifies no session (invariant 4 of the design).
 #[test]
 fn standby_expires_no_sessions_and_takeover_restarts_idle_timers() {
     let mut table = SessionTable::new(200_000, seeded_hasher());
     let mut gone = Vec::new();
     for number in 0..100_000 {
-        table.install(&put_change(number, STAMP_A, 1), at_second(0), &mut gone);
+        table.apply_replicated_change(
+            &replicated_session_put(number, NODE_A_AND_EPOCH, 1),
+            at_second(0),
+            &mut gone,
+        );
     }
     assert!(
-        !table.expire(at_second(10_000), usize::MAX, &mut gone, |_| None),
+        !table.expire_idle_sessions(at_second(10_000), usize::MAX, &mut gone, |_| None),
         "timers stand still on standby"
     );
-    table.activate(GroupId::First, at_second(10_000));
+    table.take_group_ownership(GroupId::First, at_second(10_000));
     assert!(
-        !table.expire(at_second(10_000), 1000, &mut gone, |_| None),
+        !table.expire_idle_sessions(at_second(10_000), 1000, &mut gone, |_| None),
         "nothing is due at the takeover"
     );
     let mut expiry_batches = 0;
     for tick in 0..1000 {
-        while table.expire(
+        while table.expire_idle_sessions(
             at_second(10_000) + Duration::from_millis(tick * 100),
             100,
             &mut gone,
@@ -283,7 +288,7 @@ fn standby_expires_no_sessions_and_takeover_restarts_idle_timers() {
         expiry_batches < 1000,
         "timer checks are spread over the timeout: {expiry_batches} hundreds"
     );
-    while table.expire(at_second(10_181), 1000, &mut gone, |_| None) {}
+    while table.expire_idle_sessions(at_second(10_181), 1000, &mut gone, |_| None) {}
     assert_eq!((gone.len(), table.len()), (100_000, 0));
 }
 
@@ -294,8 +299,8 @@ fn expiry_processes_at_most_its_budget_of_timers() {
         table.open(new_udp_session(number), at_second(0)).unwrap();
     }
     let mut gone = Vec::new();
-    assert!(table.expire(at_second(60), 30, &mut gone, |_| None));
+    assert!(table.expire_idle_sessions(at_second(60), 30, &mut gone, |_| None));
     assert_eq!(gone.len(), 30);
-    while table.expire(at_second(60), 30, &mut gone, |_| None) {}
+    while table.expire_idle_sessions(at_second(60), 30, &mut gone, |_| None) {}
     assert_eq!((gone.len(), table.is_empty()), (100, true));
 }

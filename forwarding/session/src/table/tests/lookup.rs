@@ -20,7 +20,7 @@ fn lookup_finds_both_directions_and_outgoing_keys_are_translated() {
             Some(SessionMatch { slot, direction })
         );
         assert_eq!(
-            session.outgoing_key(direction),
+            session.translated_key(direction),
             session.key(other).reversed()
         );
     }
@@ -69,9 +69,15 @@ fn per_service_counts_report_opened_and_ended_sessions_once() {
     table.remove(second);
     table.remove(mail);
     let mut take = || {
-        let shares = table.take_breakdown().into_iter();
+        let shares = table.take_per_service_stats().into_iter();
         let mut shares: Vec<_> = shares
-            .map(|it| [it.sessions, it.opened, it.ended])
+            .map(|it| {
+                [
+                    it.sessions,
+                    it.opened_since_last_take,
+                    it.ended_since_last_take,
+                ]
+            })
             .collect();
         shares.sort_unstable();
         shares

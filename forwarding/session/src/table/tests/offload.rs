@@ -6,7 +6,7 @@ const FORWARD: Direction = Direction::Forward;
 const REVERSE: Direction = Direction::Reverse;
 
 fn evicted_flows(table: &mut SessionTable) -> Vec<FlowKey> {
-    let flows = core::iter::from_fn(|| table.next_evicted_flow());
+    let flows = core::iter::from_fn(|| table.pop_fast_path_removal());
     let mut keys: Vec<_> = flows.map(|flow| flow.key).collect();
     keys.reverse();
     keys
@@ -60,7 +60,7 @@ fn fast_path_counters_are_credited_to_the_original_session() {
     }
     assert!(table.try_mark_offloaded(session_match(slot, FORWARD), 1, 1, |_| false));
     table.record_packet(session_match(slot, REVERSE), Some(Fin), 60, at_second(1));
-    let flow = table.next_evicted_flow().unwrap();
+    let flow = table.pop_fast_path_removal().unwrap();
     let offload_usage = OffloadUsage {
         volume: TrafficCounts {
             packets: 7,
@@ -68,7 +68,7 @@ fn fast_path_counters_are_credited_to_the_original_session() {
         },
         last_packet_at: Some(at_second(5)),
     };
-    let same = table.session_of_evicted(&flow).unwrap();
+    let same = table.session_of_fast_path_flow(&flow).unwrap();
     assert_eq!(same, session_match(slot, FORWARD));
     table.add_offloaded_traffic(same, offload_usage);
     let session = table.get(slot).unwrap();
@@ -77,21 +77,21 @@ fn fast_path_counters_are_credited_to_the_original_session() {
     assert_eq!(session.last_seen(), at_second(5));
 
     table.remove(slot);
-    assert_eq!(table.session_of_evicted(&flow), None);
+    assert_eq!(table.session_of_fast_path_flow(&flow), None);
     let again = NewSession {
         id: SessionId(77),
         ..new_tcp_session(1, Syn)
     };
     table.open(again, at_second(9)).unwrap();
     assert_eq!(
-        table.session_of_evicted(&flow),
+        table.session_of_fast_path_flow(&flow),
         None,
         "another session with its keys"
     );
 }
 
 #[test]
-fn merged_frames_that_jump_over_a_checkpoint_still_cause_a_recheck() {
+fn offload_is_rechecked_even_if_gro_frames_skip_the_exact_packet_count() {
     let mut table = active_table();
     let slot = table.open(new_udp_session(1), at_second(0)).unwrap();
     let hit = session_match(slot, FORWARD);
@@ -140,7 +140,7 @@ fn packets_that_only_the_fast_path_saw_keep_a_session_alive() {
     let mut fast_path_reads = 0;
     let mut expire = |table: &mut SessionTable, now, seen| {
         let mut gone = Vec::new();
-        while table.expire(now, 10, &mut gone, |_| {
+        while table.expire_idle_sessions(now, 10, &mut gone, |_| {
             fast_path_reads += 1;
             seen
         }) {}
@@ -162,23 +162,37 @@ fn packets_that_only_the_fast_path_saw_keep_a_session_alive() {
 fn standby_offloads_replicated_sessions_and_evicts_removed_ones() {
     let mut table = SessionTable::new(1000, seeded_hasher());
     let mut gone = Vec::new();
-    let InstallOutcome::Added(slot) =
-        table.install(&put_change(1, STAMP_A, 1), at_second(0), &mut gone)
-    else {
+    let InstallOutcome::Added(slot) = table.apply_replicated_change(
+        &replicated_session_put(1, NODE_A_AND_EPOCH, 1),
+        at_second(0),
+        &mut gone,
+    ) else {
         panic!("a new session");
     };
     assert!(
-        table.offload_replicated(slot, FORWARD, 1) && table.offload_replicated(slot, REVERSE, 1)
+        table.try_mark_replicated_offloaded(slot, FORWARD, 1)
+            && table.try_mark_replicated_offloaded(slot, REVERSE, 1)
     );
-    assert!(!table.offload_replicated(slot, FORWARD, 1), "once");
-    let installed = table.install(&put_change(1, STAMP_A, 2), at_second(0), &mut gone);
+    assert!(
+        !table.try_mark_replicated_offloaded(slot, FORWARD, 1),
+        "once"
+    );
+    let installed = table.apply_replicated_change(
+        &replicated_session_put(1, NODE_A_AND_EPOCH, 2),
+        at_second(0),
+        &mut gone,
+    );
     assert_eq!(installed, InstallOutcome::Updated(slot));
     assert!(
-        !table.offload_replicated(slot, FORWARD, 1),
+        !table.try_mark_replicated_offloaded(slot, FORWARD, 1),
         "nothing has changed"
     );
     assert_eq!(evicted_flows(&mut table), []);
-    table.install(&remove_change(1, STAMP_A, 3), at_second(0), &mut gone);
+    table.apply_replicated_change(
+        &remove_change(1, NODE_A_AND_EPOCH, 3),
+        at_second(0),
+        &mut gone,
+    );
     assert_eq!(
         evicted_flows(&mut table),
         [new_udp_session(1).forward, new_udp_session(1).reverse]

@@ -6,15 +6,19 @@ const NO_TRAFFIC: (u64, u64, u64) = (0, 0, 0);
 
 /// Scans the whole table for traffic at `second`, with the fast path reporting `packets` packets of 100 bytes per flow.
 /// Returns forward bytes, reverse bytes and packets.
-fn scan_all_traffic(table: &mut SessionTable, second: u64, packets: u64) -> (u64, u64, u64) {
+fn scan_and_sum_bytes_and_packets(
+    table: &mut SessionTable,
+    second: u64,
+    packets: u64,
+) -> (u64, u64, u64) {
     let bytes = packets * 100;
     let next = table.scan_traffic(at_second(second), |_, _| TrafficCounts { packets, bytes });
     assert_eq!(next, at_second(second + 1));
     let mut sum = Traffic::default();
     table
-        .take_breakdown()
+        .take_per_service_stats()
         .iter()
-        .for_each(|it| sum.add(it.traffic.0));
+        .for_each(|it| sum.add(it.last_scan_traffic_and_duration.0));
     (sum.forward_bytes, sum.reverse_bytes, sum.packets)
 }
 
@@ -37,61 +41,85 @@ fn open_offloaded(table: &mut SessionTable, number: u32) -> Slot {
 fn scan_counts_new_traffic_from_slow_and_fast_path() {
     let mut table = active_table();
     let slot = open_offloaded(&mut table, 1);
-    assert_eq!(scan_all_traffic(&mut table, 1, 0), (200, 0, 2));
+    assert_eq!(
+        scan_and_sum_bytes_and_packets(&mut table, 1, 0),
+        (200, 0, 2)
+    );
     table.record_packet(
         session_match(slot, Direction::Reverse),
         None,
         1_000,
         at_second(1),
     );
-    assert_eq!(scan_all_traffic(&mut table, 3, 10), (1_000, 1_000, 11));
+    assert_eq!(
+        scan_and_sum_bytes_and_packets(&mut table, 3, 10),
+        (1_000, 1_000, 11)
+    );
     assert_eq!(table.bandwidth_bps(slot), 8_000);
-    assert_eq!(scan_all_traffic(&mut table, 4, 10), NO_TRAFFIC);
+    assert_eq!(
+        scan_and_sum_bytes_and_packets(&mut table, 4, 10),
+        NO_TRAFFIC
+    );
     assert_eq!(table.bandwidth_bps(slot), 0);
     assert_eq!(
-        scan_all_traffic(&mut table, 5, 0),
+        scan_and_sum_bytes_and_packets(&mut table, 5, 0),
         NO_TRAFFIC,
         "the fast path has lost the flow"
     );
-    assert_eq!(scan_all_traffic(&mut table, 6, 1), (100, 0, 1));
+    assert_eq!(
+        scan_and_sum_bytes_and_packets(&mut table, 6, 1),
+        (100, 0, 1)
+    );
 }
 
 #[test]
 fn unscanned_session_is_counted_on_removal_and_its_slot_is_reset() {
     let mut table = active_table();
     let first = open_offloaded(&mut table, 1);
-    assert_eq!(scan_all_traffic(&mut table, 1, 7), (900, 0, 9));
+    assert_eq!(
+        scan_and_sum_bytes_and_packets(&mut table, 1, 7),
+        (900, 0, 9)
+    );
     table.remove(first);
     let second = open_offloaded(&mut table, 2);
     assert_eq!(first, second);
     table.remove(second);
-    table.take_breakdown();
-    assert_eq!(scan_all_traffic(&mut table, 2, 0), (200, 0, 2));
-    assert_eq!(scan_all_traffic(&mut table, 3, 0), NO_TRAFFIC);
-    assert_eq!(table.take_breakdown(), []);
+    table.take_per_service_stats();
+    assert_eq!(
+        scan_and_sum_bytes_and_packets(&mut table, 2, 0),
+        (200, 0, 2)
+    );
+    assert_eq!(scan_and_sum_bytes_and_packets(&mut table, 3, 0), NO_TRAFFIC);
+    assert_eq!(table.take_per_service_stats(), []);
 }
 
 #[test]
 fn traffic_is_not_recounted_after_migration_or_standby_period() {
     let (mut table, mut other) = (active_table(), active_table());
     let slot = open_offloaded(&mut table, 1);
-    scan_all_traffic(&mut table, 1, 50);
-    table.deactivate(GroupId::First);
+    scan_and_sum_bytes_and_packets(&mut table, 1, 50);
+    table.give_up_group_ownership(GroupId::First);
     assert_eq!(
         (
-            scan_all_traffic(&mut table, 2, 50),
+            scan_and_sum_bytes_and_packets(&mut table, 2, 50),
             table.bandwidth_bps(slot)
         ),
         (NO_TRAFFIC, 0)
     );
-    table.activate(GroupId::First, at_second(2));
-    assert_eq!(scan_all_traffic(&mut table, 3, 51), (100, 0, 1));
+    table.take_group_ownership(GroupId::First, at_second(2));
+    assert_eq!(
+        scan_and_sum_bytes_and_packets(&mut table, 3, 51),
+        (100, 0, 1)
+    );
     other.insert_migrated(
-        table.extract_at(slot.0).unwrap(),
+        table.remove_slot_for_migration(slot.0).unwrap(),
         at_second(3),
         &mut Vec::new(),
     );
-    assert_eq!(scan_all_traffic(&mut other, 4, 52), (100, 0, 1));
+    assert_eq!(
+        scan_and_sum_bytes_and_packets(&mut other, 4, 52),
+        (100, 0, 1)
+    );
 }
 
 #[test]
@@ -119,7 +147,7 @@ fn rerouted_session_is_counted_on_its_new_egress_interface() {
     let mut hops = table.get(slot).unwrap().hops();
     hops.forward.interface = Giid(3);
     table.reroute(slot, hops, at_second(1));
-    let shares = table.take_breakdown().into_iter();
+    let shares = table.take_per_service_stats().into_iter();
     let used: Vec<_> = shares
         .filter(|it| it.sessions > 0)
         .map(|it| it.egress)

@@ -11,30 +11,30 @@ use std::thread::{Scope, ScopedJoinHandle};
 
 use anyhow::{Result, anyhow, ensure};
 
-use super::clients::{ClientMix, ClientStats, ReconnectRate};
+use super::clients::{ClientStats, ReconnectRate, WebSocketClientLoad};
 use super::elementwise_mean;
 use crate::fast_path::traffic::{FrameSource, Recirculator};
-use crate::fast_path::{BenchContext, SMALL_SESSION_COUNT, interleave};
+use crate::fast_path::{BenchContext, SESSIONS_IN_NO_ROUTER_BASELINE, interleave};
 use crate::forwarding::{GENERATOR_CORE, NODE_CORE, pin_to_core};
 use crate::steal::CpuTicks;
 use lab::sys;
 use lab::topology::SingleNodeNetwork;
 
-/// Mean measurements over consecutive bursts of API clients, each as a pair: without and with clients. The bursts share
-/// their idle time slices, so they count as one sample.
-pub(super) struct ClientBurstMeans {
+/// Mean measurements over consecutive bursts of API clients, each as a pair: without and with clients. Adjacent bursts
+/// use the same time slices without clients as their baseline, so together they count as one sample.
+pub(super) struct ApiLoadComparison {
     pub(super) burst_count: usize,
     /// The forwarding rate, in packets per second.
-    pub(super) rates_pps: [f64; 2],
+    pub(super) pps_without_and_with_clients: [f64; 2],
     /// The steal time of the forwarding core, as a fraction.
-    pub(super) cpu_steal_fractions: [f64; 2],
+    pub(super) cpu_steal_without_and_with_clients: [f64; 2],
 }
 
 /// Connects and disconnects all API clients on demand.
 struct ClientBurstController<'scope, 'env> {
     scope: &'scope Scope<'scope, 'env>,
     network: &'env SingleNodeNetwork,
-    clients: &'env ClientMix,
+    clients: &'env WebSocketClientLoad,
     reconnect_rate: ReconnectRate,
     /// The API clients' thread while they are connected, and the sender whose drop stops it.
     client_thread: Option<(
@@ -46,12 +46,12 @@ struct ClientBurstController<'scope, 'env> {
 
 impl BenchContext<'_> {
     /// Measures forwarding with and without the clients. The time spent connecting and disconnecting is excluded.
-    pub(super) fn measure_bursts(
+    pub(super) fn measure_with_and_without_clients(
         &self,
         network: &SingleNodeNetwork,
-        (clients, reconnect_rate, seen): (&ClientMix, ReconnectRate, &mut ClientStats),
+        (clients, reconnect_rate, seen): (&WebSocketClientLoad, ReconnectRate, &mut ClientStats),
         packets: (&mut FrameSource, &mut Recirculator),
-    ) -> Result<ClientBurstMeans> {
+    ) -> Result<ApiLoadComparison> {
         // Connecting and disconnecting take over a second, so steady bursts are made longer. A batch ends without
         // clients.
         let (stretch, seconds) = match reconnect_rate {
@@ -59,7 +59,7 @@ impl BenchContext<'_> {
             ReconnectRate::Storm => (1, 2),
         };
         let bench = BenchContext { seconds, ..*self };
-        let before = seen.recoveries;
+        let before = seen.resumed_websocket_sessions;
         let visit = || {
             std::thread::scope(|scope| {
                 let mut visits = ClientBurstController {
@@ -85,17 +85,19 @@ impl BenchContext<'_> {
                     since = CpuTicks::read_core(GENERATOR_CORE);
                     Ok(())
                 };
-                let slices = bench.rate_per_slice(packets, SMALL_SESSION_COUNT, |slice| {
-                    switch(interleave::is_time_slice_under_load(slice / stretch))
-                })?;
+                let slices = bench.measure_pps_per_time_slice(
+                    packets,
+                    SESSIONS_IN_NO_ROUTER_BASELINE,
+                    |slice| switch(interleave::is_time_slice_under_load(slice / stretch)),
+                )?;
                 switch(false)?;
                 let mean = |rates: &[f64]| elementwise_mean(rates.iter().map(|it| [*it; 2]))[0];
                 let slices: Vec<_> = slices.chunks_exact(stretch).map(mean).collect();
                 let turns: Vec<_> = interleave::unloaded_and_loaded_rates(&slices).collect();
-                Ok(ClientBurstMeans {
+                Ok(ApiLoadComparison {
                     burst_count: turns.len(),
-                    rates_pps: elementwise_mean(turns.iter().copied()),
-                    cpu_steal_fractions: [idle, busy].map(CpuTicks::stolen_fraction),
+                    pps_without_and_with_clients: elementwise_mean(turns.iter().copied()),
+                    cpu_steal_without_and_with_clients: [idle, busy].map(CpuTicks::stolen_fraction),
                 })
             })
         };
@@ -104,7 +106,7 @@ impl BenchContext<'_> {
             ReconnectRate::Storm => with_core_kept_busy(NODE_CORE, visit)?,
         };
         ensure!(
-            batch.is_err() || seen.recoveries > before,
+            batch.is_err() || seen.resumed_websocket_sessions > before,
             "no client has recovered"
         );
         batch
@@ -154,7 +156,7 @@ impl ClientBurstController<'_, '_> {
         let thread = self.scope.spawn(move || {
             network.node.run(move || {
                 pin_to_core(NODE_CORE)?;
-                clients.run_burst(
+                clients.run_clients_until(
                     pace,
                     || drop(coming),
                     || staying.try_recv() == Err(TryRecvError::Disconnected),

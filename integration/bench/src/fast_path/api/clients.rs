@@ -19,7 +19,7 @@ const CONCURRENT_CLIENTS: u32 = 10;
 const REQUEST_INTERVAL: Duration = Duration::from_millis(100);
 /// How long the stalled client keeps sending: enough to fill the buffers, plus the ten seconds after which the node
 /// disconnects it.
-const STALL_DURATION: Duration = Duration::from_secs(17);
+const NON_READING_CLIENT_RUN_TIME: Duration = Duration::from_secs(17);
 
 /// Number of requests with long replies that overflows the socket buffers but stays within a client's burst limit.
 const REQUESTS_TO_FILL_BUFFERS: usize = 15;
@@ -37,7 +37,7 @@ pub(super) enum ReconnectRate {
 }
 
 /// The mix of WebSocket clients that runs in each round.
-pub(super) struct ClientMix {
+pub(super) struct WebSocketClientLoad {
     pub(super) connector: Connector,
     pub(super) idle_clients: usize,
     pub(super) reconnects_per_round: u32,
@@ -49,34 +49,34 @@ pub(super) struct ClientMix {
 /// The measurements taken by the benchmark's WebSocket clients.
 #[derive(Default)]
 pub(super) struct ClientStats {
-    pub(super) recoveries: u32,
+    pub(super) resumed_websocket_sessions: u32,
     /// The total time taken by the recoveries.
-    pub(super) total_recovery_time: Duration,
+    pub(super) total_resumption_time: Duration,
     /// The longest ping round trip of the well-behaved client, including the time for which all clients are paused.
     pub(super) max_ping_round_trip: Duration,
 }
 
 impl ClientStats {
     pub(super) fn merge(&mut self, more: &Self) {
-        self.recoveries += more.recoveries;
-        self.total_recovery_time += more.total_recovery_time;
+        self.resumed_websocket_sessions += more.resumed_websocket_sessions;
+        self.total_resumption_time += more.total_resumption_time;
         self.max_ping_round_trip = self.max_ping_round_trip.max(more.max_ping_round_trip);
     }
 }
 
-impl ClientMix {
+impl WebSocketClientLoad {
     /// Runs the clients on this thread, until all recoveries are done and the stalled client has been disconnected.
     pub(super) fn run_round(&self) -> Result<ClientStats> {
         let each = self.reconnects_per_round.div_ceil(CONCURRENT_CLIENTS);
         self.with_background_clients(async {
-            let restless =
-                self.run_reconnecting(ReconnectRate::Storm, |recoveries| recoveries == each);
+            let restless = self
+                .run_reconnecting_clients(ReconnectRate::Storm, |recoveries| recoveries == each);
             Ok(tokio::try_join!(restless, self.run_non_reading_client())?.0)
         })
     }
 
     /// Runs the clients on this thread until `is_over` returns true. Calls `on_connected` once all are connected.
-    pub(super) fn run_burst(
+    pub(super) fn run_clients_until(
         &self,
         pace: ReconnectRate,
         on_connected: impl FnOnce(),
@@ -85,7 +85,7 @@ impl ClientMix {
         self.with_background_clients(async {
             let stuck = self.open_non_reading_connection().await?;
             on_connected();
-            let recovered = self.run_reconnecting(pace, |_| is_over()).await?;
+            let recovered = self.run_reconnecting_clients(pace, |_| is_over()).await?;
             stuck.drain_and_log_out().await.map(|()| recovered)
         })
     }
@@ -101,24 +101,24 @@ impl ClientMix {
             .build()?;
         runtime.block_on(async {
             let (mut good, mut max_ping_round_trip) =
-                (self.connector.open_session().await?, Duration::ZERO);
+                (self.connector.connect_and_log_in().await?, Duration::ZERO);
             // The other branches are dropped when one completes.
-            let (recoveries, total_recovery_time) = tokio::select! {
+            let (resumed_websocket_sessions, total_resumption_time) = tokio::select! {
                 done = self.with_idle_clients(others) => done?,
                 failed = self.ping_loop(&mut good, &mut max_ping_round_trip) => match failed? {},
                 failed = self.send_garbage() => match failed? {},
-                failed = self.handle_pauses() => match failed? {},
+                failed = self.block_thread_while_paused() => match failed? {},
             };
             good.log_out().await?;
             Ok(ClientStats {
-                recoveries,
-                total_recovery_time,
+                resumed_websocket_sessions,
+                total_resumption_time,
                 max_ping_round_trip,
             })
         })
     }
 
-    async fn handle_pauses(&self) -> Result<Infallible> {
+    async fn block_thread_while_paused(&self) -> Result<Infallible> {
         let mut paused = self.paused.subscribe();
         loop {
             paused.wait_for(|it| *it).await?;
@@ -130,8 +130,8 @@ impl ClientMix {
 
     /// Runs `work` while the idle clients are connected. They only read, which answers the node's pings.
     async fn with_idle_clients<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
-        let coming =
-            futures::stream::iter(0..self.idle_clients).map(|_| self.connector.open_session());
+        let coming = futures::stream::iter(0..self.idle_clients)
+            .map(|_| self.connector.connect_and_log_in());
         let mut all: Vec<Connection> = coming
             .buffered(CONCURRENT_CLIENTS as usize)
             .try_collect()
@@ -155,14 +155,14 @@ impl ClientMix {
 
     /// Runs the reconnecting clients, each until `is_enough` accepts its recovery count. Returns the total count and
     /// the elapsed time.
-    async fn run_reconnecting(
+    async fn run_reconnecting_clients(
         &self,
         pace: ReconnectRate,
         is_enough: impl Fn(u32) -> bool,
     ) -> Result<(u32, Duration)> {
         let started = self.clock.now();
         let one = async |_| {
-            let (mut connection, mut recoveries) = (self.connector.open_session().await?, 0);
+            let (mut connection, mut recoveries) = (self.connector.connect_and_log_in().await?, 0);
             let mut turns = tokio::time::interval(
                 Duration::from_secs(CONCURRENT_CLIENTS.into()) / STEADY_RECONNECTS_PER_SECOND,
             );
@@ -170,7 +170,10 @@ impl ClientMix {
                 if pace == ReconnectRate::Steady {
                     turns.tick().await;
                 }
-                connection = self.connector.recover(connection).await?;
+                connection = self
+                    .connector
+                    .reconnect_and_resume_session(connection)
+                    .await?;
                 recoveries += 1;
             }
             connection.log_out().await.map(|()| recoveries)
@@ -181,7 +184,7 @@ impl ClientMix {
 
     /// Opens a connection that has requested long replies and reads none of them.
     async fn open_non_reading_connection(&self) -> Result<Connection> {
-        let mut connection = self.connector.open_session().await?;
+        let mut connection = self.connector.connect_and_log_in().await?;
         let wide =
             |count| json!({ "channel": "events", "query": { "types": vec!["system"; count] } });
         let subscriptions: Vec<_> = (200..208).map(wide).collect();
@@ -198,7 +201,7 @@ impl ClientMix {
     async fn run_non_reading_client(&self) -> Result<()> {
         let (mut connection, until) = (
             self.open_non_reading_connection().await?,
-            self.clock.now() + STALL_DURATION,
+            self.clock.now() + NON_READING_CLIENT_RUN_TIME,
         );
         while self.clock.now() < until && connection.send(&large_reply_request()).await.is_ok() {
             tokio::time::sleep(REQUEST_INTERVAL).await;
@@ -219,7 +222,7 @@ impl ClientMix {
                 .await;
             let _or_closed = self
                 .connector
-                .open()
+                .connect_with_timeout()
                 .await?
                 .socket
                 .get_mut()

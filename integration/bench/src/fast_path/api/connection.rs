@@ -76,7 +76,7 @@ impl Connector {
     }
 
     /// Opens a connection without sending any request.
-    pub(super) async fn open(&self) -> Result<Connection> {
+    pub(super) async fn connect_with_timeout(&self) -> Result<Connection> {
         tokio::time::timeout(REQUEST_TIMEOUT, self.connect())
             .await
             .context("the node accepts no clients")?
@@ -100,8 +100,8 @@ impl Connector {
     }
 
     /// Opens a connection, authenticates and enables session recovery.
-    pub(super) async fn open_session(&self) -> Result<Connection> {
-        let mut connection = self.open().await?;
+    pub(super) async fn connect_and_log_in(&self) -> Result<Connection> {
+        let mut connection = self.connect_with_timeout().await?;
         connection
             .call(json!({ "type": "auth", "api_key": API_KEY_AND_HASH.0 }))
             .await?;
@@ -112,7 +112,7 @@ impl Connector {
     }
 
     /// Drops a connection and recovers its session on a new one.
-    pub(super) async fn recover(
+    pub(super) async fn reconnect_and_resume_session(
         &self,
         Connection {
             socket,
@@ -123,7 +123,7 @@ impl Connector {
         drop(socket);
         let mut connection = Connection {
             last_seq,
-            ..self.open().await?
+            ..self.connect_with_timeout().await?
         };
         let request = json!({ "type": "recover_session", "recovery_token": recovery_token, "last_seq_id": last_seq, "api_key": API_KEY_AND_HASH.0 });
         connection.call(request).await?;

@@ -20,12 +20,14 @@ use serde_json::json;
 use super::interleave::is_time_slice_under_load;
 use super::routers::RunningRouter;
 use super::traffic::{FrameSource, Recirculator};
-use super::{BenchContext, SMALL_SESSION_COUNT, TrafficProfile, interleave, wait_for_forwarding};
+use super::{
+    BenchContext, SESSIONS_IN_NO_ROUTER_BASELINE, TrafficProfile, interleave, wait_for_forwarding,
+};
 use crate::forwarding::session::device_mac;
-use crate::forwarding::{Family, FrameSizes, NODE_CORE, check_cores, pin_to_core};
+use crate::forwarding::{Family, FrameSizes, NODE_CORE, pin_to_core, require_two_cpu_cores};
 use crate::report::{BenchCase, TableFormat, absolute_target_case, json_report, print_verdicts};
-use bursts::ClientBurstMeans;
-use clients::{ClientMix, ClientStats, ReconnectRate};
+use bursts::ApiLoadComparison;
+use clients::{ClientStats, ReconnectRate, WebSocketClientLoad};
 use connection::Connector;
 use lab::failure::OutputFormat;
 use lab::progress::Progress;
@@ -33,7 +35,7 @@ use lab::sandbox::{self, Sandbox};
 use lab::topology::SingleNodeNetwork;
 
 /// Maximum growth of the node's memory after the second round, by which time the allocator has warmed up.
-const MAX_GROWTH_MIB: f64 = 16.0;
+const MAX_MEMORY_GROWTH_MIB: f64 = 16.0;
 
 /// Options of `tandem lab bench api`.
 #[derive(Args, Clone, Debug)]
@@ -97,8 +99,8 @@ pub(crate) fn run(args: &ApiArgs) -> ExitCode {
     })
 }
 
-fn new_client_mix(args: &ApiArgs, sandbox: &Sandbox, clock: Clock) -> Result<ClientMix> {
-    Ok(ClientMix {
+fn new_client_mix(args: &ApiArgs, sandbox: &Sandbox, clock: Clock) -> Result<WebSocketClientLoad> {
+    Ok(WebSocketClientLoad {
         connector: Connector::with_node_certificate(&sandbox.directory().join("a"))?,
         idle_clients: args.idle.into(),
         reconnects_per_round: args.reconnects.div_ceil(args.rounds),
@@ -108,7 +110,7 @@ fn new_client_mix(args: &ApiArgs, sandbox: &Sandbox, clock: Clock) -> Result<Cli
 }
 
 fn run_benchmark(args: &ApiArgs, sandbox: &Sandbox) -> Result<bool> {
-    check_cores()?;
+    require_two_cpu_cores()?;
     runtime::resident::raise_descriptor_limit();
     let clock = Clock::start();
     let progress = Progress::new(clock);
@@ -117,57 +119,68 @@ fn run_benchmark(args: &ApiArgs, sandbox: &Sandbox) -> Result<bool> {
         clock,
         seconds: 2,
     };
-    progress.step("starting the node");
+    progress.print_step("starting the node");
     let network = SingleNodeNetwork::build()?;
-    let mut carousel = Recirculator::start(&network.sink, "wan0", &network.generator)?;
+    let mut carousel =
+        Recirculator::start(&network.traffic_sink, "wan0", &network.traffic_generator)?;
     let config = connection::api_config_lines();
     let mut running =
         RunningRouter::start_tandem_node(&network, sandbox, (&[NODE_CORE], 1), &config)?;
     let mut offer = new_frame_source(&network)?;
     wait_for_forwarding(&mut offer, &carousel, &mut running, clock)?;
-    bench.establish_sessions(&mut offer, SMALL_SESSION_COUNT)?;
+    let sessions = SESSIONS_IN_NO_ROUTER_BASELINE;
+    bench.establish_sessions(&mut offer, sessions)?;
     let client_mix = new_client_mix(args, sandbox, clock)?;
     let mut rounds = Vec::new();
     for number in 1..=args.rounds {
-        progress.step(&format!("round {number} of {}", args.rounds));
+        progress.print_step(&format!("round {number} of {}", args.rounds));
         let switch = |slice| {
             client_mix.paused.send(!is_time_slice_under_load(slice));
             Ok(())
         };
         let slices =
-            || bench.rate_per_slice((&mut offer, &mut carousel), SMALL_SESSION_COUNT, switch);
-        rounds.push(run_long_round(&network, &running, &client_mix, slices)?);
+            || bench.measure_pps_per_time_slice((&mut offer, &mut carousel), sessions, switch);
+        let round = measure_under_full_client_mix(&network, &running, &client_mix, slices)?;
+        rounds.push(round);
         running.check_running()?;
     }
     let closed = running.metric("websocket", "slow-disconnects")?;
     let (mut cases, mut visited) = (Vec::new(), Vec::new());
     for pace in [ReconnectRate::Steady, ReconnectRate::Storm] {
-        let (mut batches, mut stats) = (Vec::<ClientBurstMeans>::new(), ClientStats::default());
+        let (mut batches, mut stats) = (Vec::<ApiLoadComparison>::new(), ClientStats::default());
         while let made = batches.iter().map(|it| it.burst_count).sum::<usize>()
-            && (made < args.visits.into() || stats.recoveries < args.reconnects)
+            && (made < args.visits.into() || stats.resumed_websocket_sessions < args.reconnects)
         {
-            progress.step(&burst_progress(args, pace, made, stats.recoveries));
+            let resumed = stats.resumed_websocket_sessions;
+            progress.print_step(&burst_progress_line(args, pace, made, resumed));
             let clients = (&client_mix, pace, &mut stats);
-            batches.push(bench.measure_bursts(&network, clients, (&mut offer, &mut carousel))?);
+            let traffic = (&mut offer, &mut carousel);
+            batches.push(bench.measure_with_and_without_clients(&network, clients, traffic)?);
         }
         running.check_running()?;
         let detached = bench.detached_websocket_sessions(&running)?;
-        cases.extend(burst_cases(pace, &batches, &stats, detached)?);
-        let rates = batches.iter().map(|it| it.rates_pps).collect();
-        visited.push((pace, RoundResult::new(rates, stats, &running)?));
+        let pace_cases = reconnect_load_bench_cases(pace, &batches, &stats, detached)?;
+        cases.extend(pace_cases);
+        let rates = batches.iter().map(|it| it.pps_without_and_with_clients);
+        visited.push((pace, RoundResult::new(rates.collect(), stats, &running)?));
     }
-    cases.extend(round_cases(&rounds, &visited, closed)?);
-    progress.end();
+    cases.extend(client_mix_bench_cases(&rounds, &visited, closed)?);
+    progress.clear_spinner();
     args.table.print(results_table(&rounds, &visited));
-    let passed = print_verdicts(&cases);
-    if args.json {
-        println!("{}", json_report("api", "by case", &cases, &json!(null)));
-    }
-    Ok(passed)
+    Ok(report_cases(args, &cases))
 }
 
-fn burst_progress(args: &ApiArgs, pace: ReconnectRate, made: usize, recovered: u32) -> String {
-    let (who, visits, reconnects) = (burst_label(pace), args.visits, args.reconnects);
+/// Prints the verdicts, and the JSON report if requested. Returns whether the run passed.
+fn report_cases(args: &ApiArgs, cases: &[BenchCase]) -> bool {
+    let passed = print_verdicts(cases);
+    if args.json {
+        println!("{}", json_report("api", "by case", cases, &json!(null)));
+    }
+    passed
+}
+
+fn burst_progress_line(args: &ApiArgs, pace: ReconnectRate, made: usize, recovered: u32) -> String {
+    let (who, visits, reconnects) = (reconnect_rate_label(pace), args.visits, args.reconnects);
     format!("{who}: {made} ({visits} at least) with {recovered} recoveries ({reconnects} at least)")
 }
 
@@ -177,22 +190,22 @@ fn new_frame_source(network: &SingleNodeNetwork) -> Result<FrameSource> {
         frames: FrameSizes::Fixed([64]),
     };
     let ends = traffic.endpoints(
-        device_mac(&network.generator, "lan0")?,
+        device_mac(&network.traffic_generator, "lan0")?,
         device_mac(&network.node, "lan0")?,
     );
     FrameSource::new(
-        &network.generator,
+        &network.traffic_generator,
         ends,
-        SMALL_SESSION_COUNT,
+        SESSIONS_IN_NO_ROUTER_BASELINE,
         &traffic.frame_lengths(),
     )
 }
 
 /// Runs one long round. Each call of `slices` measures the forwarding rate in a series of time slices.
-fn run_long_round(
+fn measure_under_full_client_mix(
     network: &SingleNodeNetwork,
     running: &RunningRouter,
-    client_mix: &ClientMix,
+    client_mix: &WebSocketClientLoad,
     mut slices: impl FnMut() -> Result<Vec<f64>>,
 ) -> Result<RoundResult> {
     let (rate_pairs, stats) = std::thread::scope(|scope| {
@@ -236,7 +249,7 @@ fn elementwise_mean(pairs: impl Iterator<Item = [f64; 2]>) -> [f64; 2] {
     [calm / count, busy / count]
 }
 
-const fn burst_label(pace: ReconnectRate) -> &'static str {
+const fn reconnect_rate_label(pace: ReconnectRate) -> &'static str {
     match pace {
         ReconnectRate::Steady => "steady bursts",
         ReconnectRate::Storm => "storms",
@@ -258,7 +271,7 @@ fn results_table(rounds: &[RoundResult], visits: &[(ReconnectRate, RoundResult)]
         .zip(rounds);
     let visits = visits
         .iter()
-        .map(|(pace, all)| (burst_label(*pace).to_owned(), all));
+        .map(|(pace, all)| (reconnect_rate_label(*pace).to_owned(), all));
     for (name, round) in named.chain(visits) {
         let [calm, beside] = elementwise_mean(round.rate_pairs.iter().copied()).map(|it| it / 1e3);
         table.add_row([
@@ -267,7 +280,7 @@ fn results_table(rounds: &[RoundResult], visits: &[(ReconnectRate, RoundResult)]
             format!("{beside:.0} kpps"),
             format!(
                 "{} in {:.1?}",
-                round.stats.recoveries, round.stats.total_recovery_time
+                round.stats.resumed_websocket_sessions, round.stats.total_resumption_time
             ),
             format!("{:.1?}", round.stats.max_ping_round_trip),
             format!("{:.1} MiB", round.memory_mib),
@@ -278,12 +291,13 @@ fn results_table(rounds: &[RoundResult], visits: &[(ReconnectRate, RoundResult)]
 
 /// Builds the benchmark case for the forwarding rate lost to the clients labelled `who`, from rates without and with
 /// them. `against` labels the baseline.
-fn forwarding_cost_case(
+fn forwarding_slowdown_bench_case(
     who: &str,
     rate_pairs: impl Iterator<Item = [f64; 2]>,
     against: &str,
 ) -> Result<BenchCase> {
-    let (cost, margin) = interleave::load_cost_percent(rate_pairs).context("too few samples")?;
+    let (cost, margin) =
+        interleave::slowdown_and_margin_percent(rate_pairs).context("too few samples")?;
     let name = format!("{who} cost {cost:.1} ± {margin:.1} % of forwarding, against {against}");
     Ok(absolute_target_case(
         &name,
@@ -293,14 +307,18 @@ fn forwarding_cost_case(
     ))
 }
 
-fn burst_cases(
+fn reconnect_load_bench_cases(
     pace: ReconnectRate,
-    batches: &[ClientBurstMeans],
+    batches: &[ApiLoadComparison],
     stats: &ClientStats,
     detached: f64,
 ) -> Result<[BenchCase; 2]> {
-    let [calm, busy] =
-        elementwise_mean(batches.iter().map(|it| it.cpu_steal_fractions)).map(|it| it * 100.0);
+    let [calm, busy] = elementwise_mean(
+        batches
+            .iter()
+            .map(|it| it.cpu_steal_without_and_with_clients),
+    )
+    .map(|it| it * 100.0);
     let (awake, least) = match pace {
         ReconnectRate::Steady => ("", clients::STEADY_RECONNECTS_PER_SECOND * 9 / 10),
         ReconnectRate::Storm => (
@@ -312,15 +330,19 @@ fn burst_cases(
         "a node without clients{awake} (the machine's host took {busy:.1} % beside them, {calm:.1} % without)"
     );
     let (who, visits) = (
-        burst_label(pace),
+        reconnect_rate_label(pace),
         batches.iter().map(|it| it.burst_count).sum::<usize>(),
     );
-    let recoveries = stats.recoveries;
-    let rate = f64::from(recoveries) / stats.total_recovery_time.as_secs_f64();
+    let recoveries = stats.resumed_websocket_sessions;
+    let rate = f64::from(recoveries) / stats.total_resumption_time.as_secs_f64();
     // The stalled client of the last round may still have a detached session.
     let are_real = rate >= f64::from(least) && detached < 2.0;
     Ok([
-        forwarding_cost_case(who, batches.iter().map(|it| it.rates_pps), &against)?,
+        forwarding_slowdown_bench_case(
+            who,
+            batches.iter().map(|it| it.pps_without_and_with_clients),
+            &against,
+        )?,
         absolute_target_case(
             &format!(
                 "{visits} {who} have {recoveries} recoveries, {rate:.0} a second, and leave {detached} sessions"
@@ -335,7 +357,7 @@ fn burst_cases(
     ])
 }
 
-fn round_cases(
+fn client_mix_bench_cases(
     rounds: &[RoundResult],
     visits: &[(ReconnectRate, RoundResult)],
     closed: f64,
@@ -351,12 +373,12 @@ fn round_cases(
         .unwrap_or_default();
     let has_closed = closed >= f64::from(u32::try_from(rounds.len())?);
     Ok(vec![
-        forwarding_cost_case("the rounds", all, "paused clients")?,
+        forwarding_slowdown_bench_case("the rounds", all, "paused clients")?,
         absolute_target_case(
             &format!("the node grows by {grown:.1} MiB after the second round"),
             grown,
             None,
-            ("below 16", grown < MAX_GROWTH_MIB),
+            ("below 16", grown < MAX_MEMORY_GROWTH_MIB),
         ),
         absolute_target_case(
             &format!("a good client waits {slowest:.0?} at most"),

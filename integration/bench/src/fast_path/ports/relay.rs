@@ -5,7 +5,10 @@ use forwarding::io::port::{Offload, Port as _, RawSocket, RxBatch};
 use nix::net::if_::if_nametoindex;
 use types::{Epoch, EpochGate, GroupId, Instant, MacAddr};
 use wire::packet::{Frame, parse};
-use xdp::{AttachMode, Flow, FlowGroups, Flows, InterfaceSlot, NextHopSlot, Program, Receiver};
+use xdp::{
+    AttachMode, Flow, FlowMapWriter, FlowRedundancyGroups, InterfaceSlot, NextHopSlot, Program,
+    Receiver,
+};
 
 use lab::sys::PacketRing;
 
@@ -52,7 +55,7 @@ pub(super) struct Relay {
     rx: RxSocket,
     tx: RawSocket,
     batch: RxBatch,
-    flows: Option<Flows>,
+    flows: Option<FlowMapWriter>,
     device: InterfaceSlot,
     _program: (Program, EpochGate),
 }
@@ -63,7 +66,7 @@ impl Relay {
         let lan = if_nametoindex("lan0")?;
         let (mut program, control, _next_hops) = Program::load(FLOW_CAPACITY)?;
         let device = program.attach(lan, AttachMode::Driver)?;
-        let gate = EpochGate::closed();
+        let gate = EpochGate::new_closed();
         gate.mirror_to_kernel(control.epoch_fence(GroupId::First, Instant::START)?);
         gate.open(Epoch(1));
         program.redirect_to_xsk(device, [mac; 3])?;
@@ -71,7 +74,7 @@ impl Relay {
             RxMode::PacketSocket => RxSocket::Socket(RawSocket::open(lan, None)?),
             RxMode::PacketRing => RxSocket::Ring(PacketRing::open("lan0")?),
             RxMode::AfXdp | RxMode::AfXdpWithFlowInsert => {
-                let receiver = program.open_receiver(lan, 0, RX_FRAME_CAPACITY)?;
+                let receiver = program.open_af_xdp_socket(lan, 0, RX_FRAME_CAPACITY)?;
                 RxSocket::AfXdp(receiver.context("the device has no receive queue")?)
             }
         };
@@ -128,7 +131,7 @@ fn session_flows(frame: &[u8], ingress: InterfaceSlot) -> Option<[Flow; 2]> {
         ingress_key: key,
         egress_key: key,
         next_hop,
-        generation: 0,
-        redundancy_groups: FlowGroups::default(),
+        config_generation: 0,
+        redundancy_groups: FlowRedundancyGroups::default(),
     }))
 }

@@ -16,13 +16,13 @@ use nix::unistd::Pid;
 use crate::forwarding::{GENERATOR_CORE, NODE_CORE, pin_to_core, set_affinity};
 use crate::peer::{program_path, run_to_completion};
 use lab::host::{Host, NetChange};
-use lab::link::Wire;
-use lab::observe::Observer;
+use lab::link::DirectLink;
+use lab::observe::ShowClient;
 use lab::process::Process;
 use lab::sandbox::Sandbox;
 use lab::topology::dual_router;
 use lab::topology::pair_witness::{
-    CLIENT, LAN_GATEWAY, SERVER, WAN_ADDRESS, default_prefix, ip_prefix,
+    CLIENT, LAN_GATEWAY, SERVER, WAN_ADDRESS, ip_prefix, ipv4_default_route_prefix,
 };
 use lab::topology::svr_peers::{SvrOptions, adjacency_config, authority_config};
 
@@ -33,7 +33,7 @@ const INTER_ROUTER_LINKS: [(&str, &str, &str); 2] = [
 ];
 
 /// The destination port of the UDP traffic that prefers the second link. All other traffic prefers the first.
-pub(super) const SECOND_PATH_PORT: u16 = 99;
+pub(super) const UDP_PORT_PREFERRING_SECOND_PATH: u16 = 99;
 
 /// The topology: generator, branch router, hub router and sink.
 pub(super) struct RouterChain {
@@ -41,7 +41,7 @@ pub(super) struct RouterChain {
     pub(super) hub: ChainRouter,
     pub(super) generator: Host,
     pub(super) sink: Host,
-    pub(super) first_link: Wire,
+    pub(super) first_link: DirectLink,
 }
 
 /// The branch or the hub router.
@@ -70,19 +70,19 @@ impl RouterChain {
                 host_number,
                 edge_interface,
                 directory: sandbox.directory().join(name),
-                program: sandbox.program().to_owned(),
+                program: sandbox.current_executable().to_owned(),
             })
         };
         let branch = site("branch", 1, ("lan0", LAN_GATEWAY))?;
         let hub = site("hub", 2, ("wan0", WAN_ADDRESS))?;
         let (generator, sink) = (Host::new("generator")?, Host::new("sink")?);
-        let first_link = Wire::between(&branch.host, &hub.host, "net0")?;
-        Wire::between(&branch.host, &hub.host, "net1")?;
+        let first_link = DirectLink::between(&branch.host, &hub.host, "net0")?;
+        DirectLink::between(&branch.host, &hub.host, "net1")?;
         for (host, site, address) in [(&generator, &branch, CLIENT), (&sink, &hub, SERVER)] {
             let (device, via) = site.edge_interface;
-            Wire::between(host, &site.host, device)?;
+            DirectLink::between(host, &site.host, device)?;
             let route = NetChange::Route {
-                to: default_prefix(),
+                to: ipv4_default_route_prefix(),
                 via: via.into(),
             };
             host.apply(&[NetChange::Address(device, ip_prefix(address, 24)), route])?;
@@ -189,7 +189,7 @@ impl ChainRouter {
     }
 
     /// The CPU time used by the node's session processors.
-    pub(super) fn processor_time(&self) -> Result<Duration> {
+    pub(super) fn session_processor_cpu_time(&self) -> Result<Duration> {
         let mut sum = Duration::ZERO;
         for (id, _) in self
             .thread_ids_and_names()?
@@ -216,8 +216,8 @@ impl ChainRouter {
     }
 
     /// A client that queries the router's node.
-    pub(super) fn observer(&self) -> Observer {
-        Observer::new(&self.program, &self.directory.join("tandem.sock"))
+    pub(super) fn observer(&self) -> ShowClient {
+        ShowClient::new(&self.program, &self.directory.join("tandem.sock"))
     }
 
     /// Reads one of the node's metrics with `show stats`.
@@ -226,7 +226,7 @@ impl ChainRouter {
         value.with_context(|| format!("{} has no metric {metric}", self.name))
     }
 
-    /// The number of packets that the router has forwarded in the session to [`SECOND_PATH_PORT`].
+    /// The number of packets that the router has forwarded in the session to [`UDP_PORT_PREFERRING_SECOND_PATH`].
     pub(super) fn second_path_packets(&self) -> Result<u64> {
         let reply = self.observer().show("sessions --service bystander")?;
         let packets = reply.pointer("/sessions/0/forward/volume/packets");
@@ -321,7 +321,7 @@ fn second_path_service(router: &str, delivery: &str) -> String {
     let service = "config authority service bystander";
     format!(
         "config authority service-policy second vector second priority 1\n\
-         {service} address {SERVER}/32\n{service} transport udp port-range {SECOND_PATH_PORT}\n\
+         {service} address {SERVER}/32\n{service} transport udp port-range {UDP_PORT_PREFERRING_SECOND_PATH}\n\
          {service} scope public\n{service} service-policy second\n\
          {router} service-route bystander service-name bystander\n{router} service-route bystander {delivery}\n"
     )

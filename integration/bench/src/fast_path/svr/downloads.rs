@@ -21,15 +21,17 @@ use crate::peer::{program_path, run_to_completion};
 use crate::report::{BenchCase, median};
 use lab::cluster::{Cluster, Member};
 use lab::host::Host;
-use lab::observe::Observer;
+use lab::observe::ShowClient;
 use lab::topology::pair_witness::SERVER;
-use lab::topology::svr_peers::{self, FILE_SERVER, Hub, NAT_RULES, PROVIDER_ADDRESS, SvrOptions};
+use lab::topology::svr_peers::{
+    self, FILE_SERVER, FIRST_PATH_ISP_ADDRESS, Hub, NAT_RULES, SvrOptions,
+};
 use lab::topology::{PairNetwork, Side, SiteOptions};
 
 /// How long the servers keep sending after the router has recovered all sessions.
-const POST_RECOVERY_TIME: Duration = Duration::from_secs(1);
-/// A BFD interval that is shorter than a hub restart, while three intervals are longer.
-const FAST_BFD_MS: u32 = 300;
+const SEND_TIME_AFTER_RECOVERY: Duration = Duration::from_secs(1);
+/// A BFD interval chosen so that a hub restart takes longer than one interval, but less than three.
+const FAST_BFD_INTERVAL_MS: u32 = 300;
 
 impl BenchContext<'_> {
     pub(super) fn measure_hub_restart(&self, count: u16, options: SvrOptions) -> Result<BenchCase> {
@@ -50,21 +52,22 @@ impl BenchContext<'_> {
 
     /// Measures a hub restart with the branch behind NAT, where the hub cannot initiate. The branch starts hole
     /// punching after a missed BFD hello, so the interval is shorter than the restart.
-    pub(super) fn hub_restart_behind_nat(
+    pub(super) fn measure_hub_restart_via_nat(
         &self,
         count: u16,
         options: SvrOptions,
     ) -> Result<BenchCase> {
         let options = SvrOptions {
-            bfd_ms: FAST_BFD_MS,
+            bfd_interval_ms: FAST_BFD_INTERVAL_MS,
             ..options
         };
         let (_branch, mut hub, all) = self.start_nat_downloads("restart", count, options)?;
         let lost = self.clock.now();
         hub.kill_and_delete_data()?;
         hub.start()?;
-        let what =
-            format!("the hub restarts, the branch is behind a NAT with BFD at {FAST_BFD_MS} ms");
+        let what = format!(
+            "the hub restarts, the branch is behind a NAT with BFD at {FAST_BFD_INTERVAL_MS} ms"
+        );
         self.measure_recovery((&what, options), &hub.observer(), (all, count, lost))
     }
 
@@ -74,7 +77,7 @@ impl BenchContext<'_> {
         branch.suspend_and_cut_links(Side::A)?;
         self.measure_recovery(
             ("the other router takes over behind a NAT", options),
-            &branch.observer(Side::B),
+            &branch.show_client(Side::B),
             (all, count, lost),
         )
     }
@@ -88,13 +91,15 @@ impl BenchContext<'_> {
         options: SvrOptions,
     ) -> Result<(Cluster, Hub, DownloadRunner)> {
         let options = SvrOptions {
-            branch_address: PROVIDER_ADDRESS,
+            branch_address_seen_by_hub: FIRST_PATH_ISP_ADDRESS,
             ..options
         };
-        let (tandem, directory) = (self.sandbox.program(), self.sandbox.directory());
-        let home = directory.join(name).join(options.recovery_mode);
+        let (tandem, directory) = (self.sandbox.current_executable(), self.sandbox.directory());
+        let home = directory
+            .join(name)
+            .join(options.session_recovery_detection);
         let timers = SiteOptions {
-            advertisement_ms: 100,
+            vrrp_interval_ms: 100,
             ..SiteOptions::default()
         };
         let files = |member, home: &_| match member {
@@ -102,7 +107,8 @@ impl BenchContext<'_> {
             Member::Witness => Vec::new(),
         };
         set_affinity(Pid::from_raw(0), &[GENERATOR_CORE, NODE_CORE])?;
-        let mut branch = Cluster::prepare(PairNetwork::build()?, tandem, &home, files)?;
+        let mut branch =
+            Cluster::create_without_starting(PairNetwork::build()?, tandem, &home, files)?;
         let mut hub = Hub::build(branch.network(), tandem, &home.join("hub"), options)?;
         let nft = Command::new(program_path("nft")?);
         run_to_completion(
@@ -116,7 +122,8 @@ impl BenchContext<'_> {
         for (side, wanted) in [(Side::A, "up"), (Side::B, "standby")] {
             branch.start(Member::Node(side))?;
             self.wait_until("a router", || {
-                Ok(branch.ha_status(side)?.ready && path_status(&branch.observer(side))? == wanted)
+                Ok(branch.ha_status(side)?.ready_to_be_active
+                    && path_status(&branch.show_client(side))? == wanted)
             })?;
         }
         self.shape_to_100_mbit(&hub.server, "lan0")?;
@@ -129,8 +136,9 @@ impl BenchContext<'_> {
         Ok((branch, hub, all))
     }
 
-    /// Shapes a server's device to 100 Mbit/s with a queue. Its retransmission timers all fire at once, and a veth has
-    /// no queue: it drops what exceeds its ring of 256 frames, which is not drained until the last timer has run.
+    /// Shapes a server's device to 100 Mbit/s, which gives it a queue. The queue is needed because the server's TCP
+    /// retransmission timers all fire at once. A plain veth drops whatever exceeds its ring of 256 frames, and that
+    /// ring is not drained until the last timer has run.
     fn shape_to_100_mbit(&self, server: &Host, device: &str) -> Result<()> {
         let line = format!("qdisc add dev {device} root tbf rate 100mbit burst 64kb limit 16mb");
         let words: Vec<_> = line.split(' ').collect();
@@ -143,7 +151,7 @@ impl BenchContext<'_> {
     fn measure_recovery(
         &self,
         (what, options): (&str, SvrOptions),
-        router: &Observer,
+        router: &ShowClient,
         (all, count, lost): (DownloadRunner, u16, Instant),
     ) -> Result<BenchCase> {
         let count = u32::from(count);
@@ -154,7 +162,7 @@ impl BenchContext<'_> {
                 .map(|()| self.clock.now())
         };
         let recovered = [rebuilt(count.div_ceil(2))?, rebuilt(count)?];
-        std::thread::sleep(POST_RECOVERY_TIME);
+        std::thread::sleep(SEND_TIME_AFTER_RECOVERY);
         let all = all.finish()?;
         let peers = router.show("peers")?;
         let up = peers.get("active_since_unix_ms").and_then(Value::as_u64);
@@ -176,7 +184,7 @@ impl BenchContext<'_> {
         let (middle, worst) = median(&times)
             .zip(times.last())
             .context("no download resumed")?;
-        let (bar, is_in_time) = match options.recovery_mode {
+        let (bar, is_in_time) = match options.session_recovery_detection {
             "packet-based" => ("all resume, median recovery < 50 ms", half < 50.0),
             _ => ("all resume in 1500 ms", *worst < 1_500.0),
         };
@@ -190,7 +198,10 @@ impl BenchContext<'_> {
             "outage_ms": outage, "all_recovered_ms": whole,
             "resumed": times.len(), "resumed_median_ms": middle, "resumed_worst_ms": worst,
         });
-        let name = format!("{count} downloads, {what}, {}", options.recovery_mode);
+        let name = format!(
+            "{count} downloads, {what}, {}",
+            options.session_recovery_detection
+        );
         Ok(case_without_baseline(
             name,
             half,
@@ -202,7 +213,7 @@ impl BenchContext<'_> {
 }
 
 /// The status of the first SVR path of `router`.
-fn path_status(router: &Observer) -> Result<Value> {
+fn path_status(router: &ShowClient) -> Result<Value> {
     Ok(router
         .show("peers")?
         .pointer("/paths/0/status")

@@ -17,10 +17,10 @@ use super::chain::RouterChain;
 use crate::fast_path::BenchContext;
 use crate::forwarding::{GENERATOR_CORE, NODE_CORE, set_affinity};
 use crate::peer::{check_programs, program_path, run_for_stdout};
-use crate::report::{BenchCase, ratio_case};
+use crate::report::{BenchCase, ratio_to_baseline_case};
 
 const IPERF_ROUNDS: u16 = 3;
-const MIN_THROUGHPUT_RATIO: f64 = 1.5;
+const MIN_SPEEDUP_OVER_WIREGUARD_GO: f64 = 1.5;
 
 /// A wireguard-go process. Dropping it ends the process in a way that removes its control socket.
 struct WireguardProcess {
@@ -71,11 +71,11 @@ impl BenchContext<'_> {
             "192.0.2.0/24",
         )?;
         let theirs = self.measure_iperf(&chain)?;
-        Ok(ratio_case(
+        Ok(ratio_to_baseline_case(
             "encrypted iperf3, Mbit/s",
             &ours,
             ("wireguard-go", &theirs),
-            MIN_THROUGHPUT_RATIO,
+            MIN_SPEEDUP_OVER_WIREGUARD_GO,
         ))
     }
 

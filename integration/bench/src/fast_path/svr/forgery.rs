@@ -13,8 +13,8 @@ use serde_json::{Value, json};
 use types::{Endpoint, FlowKey, MacAddr, Protocol};
 use wire::build::{FrameParts, TcpHeaderSource, rebuild_frame};
 use wire::svr::{
-    Attributes, ControlType, Header, IV_LEN, MetadataKey, TcpSeqAck, TimeWindow, WaypointPair,
-    write,
+    Attributes, ControlType, Header, IV_LEN, MetadataKey, SignatureTimeWindow, TcpSeqAck,
+    WaypointPair, write,
 };
 
 use super::chain::{ChainRouter, RouterChain};
@@ -24,7 +24,7 @@ use crate::fast_path::{BenchContext, interleave};
 use crate::forwarding::session::device_mac;
 use crate::forwarding::{NODE_CORE, pin_to_core};
 use crate::report::BenchCase;
-use lab::link::Wire;
+use lab::link::DirectLink;
 use lab::sys::{FrameSender, MAX_SEND_BATCH, set_realtime_priority};
 use lab::topology::svr_peers::SVR_KEY_SECRET;
 
@@ -35,7 +35,7 @@ const FLOOD_DURATION_MULTIPLIER: u64 = 10;
 /// Interval for checking whether the next batch of forged requests is due.
 const SEND_POLL_INTERVAL: Duration = Duration::from_micros(200);
 /// The device of a link on which no router listens, to which the flood goes during the baseline measurement.
-const UNUSED_DEVICE: &str = "aside0";
+const DEVICE_WITHOUT_ROUTER: &str = "aside0";
 /// An address on the hub's network that does not belong to the hub.
 const SPOOFED_SOURCE: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 66);
 
@@ -59,20 +59,23 @@ struct FloodStats {
 }
 
 impl BenchContext<'_> {
-    pub(super) fn measure_forgery(&self, loaded: &mut ChainWithGenerator) -> Result<BenchCase> {
+    pub(super) fn measure_forged_request_flood(
+        &self,
+        loaded: &mut ChainWithGenerator,
+    ) -> Result<BenchCase> {
         let ChainWithGenerator {
             recirculator,
             frame_source,
             chain,
         } = loaded;
         let (branch, hub) = (&chain.branch, &chain.hub.host);
-        Wire::between(hub, &chain.sink, UNUSED_DEVICE)?;
+        DirectLink::between(hub, &chain.sink, DEVICE_WITHOUT_ROUTER)?;
         let maker = ForgedRequestBuilder::for_first_session(chain)?;
         let links = [
-            open_frame_sender(hub, UNUSED_DEVICE)?,
+            open_frame_sender(hub, DEVICE_WITHOUT_ROUTER)?,
             open_frame_sender(hub, "net0")?,
         ];
-        let before = rejected_counts(branch)?;
+        let before = bad_hmac_and_stale_drop_counts(branch)?;
         let (is_on, is_over) = (AtomicBool::new(false), AtomicBool::new(false));
         let long = BenchContext {
             seconds: self.seconds * FLOOD_DURATION_MULTIPLIER,
@@ -87,8 +90,11 @@ impl BenchContext<'_> {
         };
         let (rates, spent) = std::thread::scope(|scope| {
             let flood = scope.spawn(|| self.send_flood(&maker, &links, branch, [&is_on, &is_over]));
-            let rates =
-                long.rate_per_slice((frame_source, recirculator), RATE_TEST_SESSIONS, switch);
+            let rates = long.measure_pps_per_time_slice(
+                (frame_source, recirculator),
+                RATE_TEST_SESSIONS,
+                switch,
+            );
             is_over.store(true, Ordering::Relaxed);
             anyhow::Ok((
                 rates?,
@@ -97,12 +103,13 @@ impl BenchContext<'_> {
                     .map_err(|_| anyhow!("the flood thread exited"))??,
             ))
         })?;
-        let after = rejected_counts(branch)?;
+        let after = bad_hmac_and_stale_drop_counts(branch)?;
         let accepted = branch.metric("session-recovery", "received-enable-metadata")?;
-        let slowdown = interleave::load_cost_percent(interleave::unloaded_and_loaded_rates(&rates))
-            .context("too few samples")?;
+        let slowdown =
+            interleave::slowdown_and_margin_percent(interleave::unloaded_and_loaded_rates(&rates))
+                .context("too few samples")?;
         let counted = [after[0] - before[0], after[1] - before[1], accepted];
-        Ok(forgery_case(slowdown, spent, counted))
+        Ok(forged_flood_bench_case(slowdown, spent, counted))
     }
 
     /// Sends the flood to the branch while `is_on` is set, and on the unused link otherwise, until `is_over`.
@@ -125,7 +132,8 @@ impl BenchContext<'_> {
                 (aside, &mut baseline)
             };
             let frames = maker.build_batch(self.clock.unix_millis())?;
-            let (processed, started, mut sent) = (branch.processor_time()?, self.clock.now(), 0);
+            let (processed, started, mut sent) =
+                (branch.session_processor_cpu_time()?, self.clock.now(), 0);
             while is_on.load(Ordering::Relaxed) == was_on && !is_over.load(Ordering::Relaxed) {
                 let now = self.clock.now();
                 if f64::from(sent) <= (now - started).as_secs_f64() * FLOOD_PPS {
@@ -136,7 +144,9 @@ impl BenchContext<'_> {
             }
             all.frames_sent += sent;
             all.duration += self.clock.now() - started;
-            all.processor_time += branch.processor_time()?.saturating_sub(processed);
+            all.processor_time += branch
+                .session_processor_cpu_time()?
+                .saturating_sub(processed);
         }
         Ok([baseline, flooded])
     }
@@ -144,7 +154,7 @@ impl BenchContext<'_> {
 
 /// Builds the benchmark case for the flood of forged requests. `slowdown` and its error `margin` are in percent of the
 /// other core's forwarding rate.
-fn forgery_case(
+fn forged_flood_bench_case(
     (slowdown, margin): (f64, f64),
     [baseline, flooded]: [FloodStats; 2],
     [forged, stale, accepted]: [f64; 3],
@@ -216,12 +226,12 @@ impl ForgedRequestBuilder {
         };
         let frames = kinds.map(|(secret, sent_us, src)| {
             let header = Header {
-                security_id: Some(1),
-                control: Some(ControlType::EnableMetadata),
+                signing_key_id: Some(1),
+                control_type: Some(ControlType::EnableMetadata),
                 responder_port: Some(hub.port),
                 sender_name: Some("hub"),
                 receiver_name: Some("branch"),
-                sent_us: Some(sent_us),
+                sent_at_unix_us: Some(sent_us),
                 ..Header::default()
             };
             let (mut payload, mut frame) = (Vec::new(), Vec::new());
@@ -232,7 +242,10 @@ impl ForgedRequestBuilder {
                 &attributes,
                 Some((&key, [0; IV_LEN])),
             )?;
-            key.sign(&mut payload, Some(TimeWindow::from_unix_ms(unix_ms)));
+            key.sign(
+                &mut payload,
+                Some(SignatureTimeWindow::from_unix_ms(unix_ms)),
+            );
             let remade = FrameParts {
                 dst_mac: self.macs[0],
                 src_mac: self.macs[1],
@@ -254,7 +267,7 @@ impl ForgedRequestBuilder {
 }
 
 /// The router's counts of metadata rejected for an invalid HMAC and as stale.
-fn rejected_counts(site: &ChainRouter) -> Result<[f64; 2]> {
+fn bad_hmac_and_stale_drop_counts(site: &ChainRouter) -> Result<[f64; 2]> {
     Ok([
         site.metric("metadata", "hmac invalid")?,
         site.metric("metadata", "stale")?,

@@ -21,7 +21,7 @@ use serde_json::{Value, json};
 use super::datagram::Endpoints;
 use super::traffic::{FrameSource, Recirculator};
 use super::{BenchContext, FIRST_CLIENT, final_received_count};
-use crate::forwarding::check_cores;
+use crate::forwarding::require_two_cpu_cores;
 use crate::forwarding::session::device_mac;
 use crate::peer::check_programs;
 use crate::report::{BenchCase, TableFormat, json_report, print_verdicts};
@@ -40,7 +40,7 @@ const SLOW_PATH_PPS: f64 = 20_000.0;
 /// Length of each generated frame, without the FCS.
 const FRAME_BYTES: usize = 60;
 /// The delay after which a responder acknowledges metadata if no reverse packet has done so.
-const ONE_WAY_ACK_DELAY: Duration = Duration::from_millis(600);
+const ONE_WAY_FLOW_METADATA_ACK_DELAY: Duration = Duration::from_millis(600);
 
 /// Options of `tandem lab bench svr`.
 #[derive(Args, Clone, Debug)]
@@ -89,7 +89,7 @@ pub enum SvrBenchPart {
 }
 
 /// The results of one transport: SVR, plain forwarding or a tunnel.
-struct TransportResult {
+struct ForwardingMethodResult {
     name: &'static str,
     pps: f64,
     /// The additional bytes per frame between the routers.
@@ -113,7 +113,7 @@ pub(crate) fn run(args: &SvrArgs) -> ExitCode {
 }
 
 fn run_benchmark(args: &SvrArgs, sandbox: &Sandbox) -> Result<bool> {
-    check_cores()?;
+    require_two_cpu_cores()?;
     check_programs(&[("ip", "iproute2"), ("tc", "iproute2"), ("nft", "nftables")])?;
     let clock = Clock::start();
     let progress = Progress::new(clock);
@@ -125,46 +125,46 @@ fn run_benchmark(args: &SvrArgs, sandbox: &Sandbox) -> Result<bool> {
     let wants = |part| args.part.is_empty() || args.part.contains(&part);
     let (mut cases, mut transports) = (Vec::new(), Vec::new());
     if wants(SvrBenchPart::Forwarding) {
-        progress.step("Tandem, plain forwarding");
+        progress.print_step("Tandem, plain forwarding");
         let (plain, _) = bench.measure_tandem(None)?;
-        progress.step("Linux, plain and with a tunnel");
+        progress.print_step("Linux, plain and with a tunnel");
         let [routed, tunnel] = bench.measure_linux()?;
-        progress.step("Tandem, between waypoints");
+        progress.print_step("Tandem, between waypoints");
         let (ours, _) = bench.measure_tandem(Some(SvrOptions::default()))?;
         cases.push(tunnel_comparison_case(&ours, &plain, &tunnel));
         transports.extend([ours, plain, routed, tunnel]);
     }
     if wants(SvrBenchPart::Forgery) {
-        progress.step("forged requests for metadata");
+        progress.print_step("forged requests for metadata");
         let (_, mut loaded) = bench.measure_tandem(Some(SvrOptions::default()))?;
-        cases.push(bench.measure_forgery(&mut loaded)?);
+        cases.push(bench.measure_forged_request_flood(&mut loaded)?);
     }
     if wants(SvrBenchPart::PathFailure) {
         for probe in [
             ProbeSessionPath::OnSurvivingPath,
             ProbeSessionPath::OnFailingPath,
         ] {
-            progress.step(&format!(
+            progress.print_step(&format!(
                 "a path with {} sessions fails, {}",
                 args.moved,
                 probe.as_str()
             ));
             cases.push(bench.measure_path_failure(args.moved, probe)?);
         }
-        progress.step("the same with traffic in all of them");
+        progress.print_step("the same with traffic in all of them");
         cases.push(bench.measure_path_failure_under_load(args.moved)?);
     }
     if wants(SvrBenchPart::Recovery) {
         for recovery in ["packet-based", "inactivity-based"] {
-            progress.step(&format!("a router loses its downloads, {recovery}"));
-            cases.extend(bench.measure_recoveries(args.downloads, recovery)?);
+            progress.print_step(&format!("a router loses its downloads, {recovery}"));
+            cases.extend(bench.measure_restarts_and_takeover(args.downloads, recovery)?);
         }
     }
     if args.part.contains(&SvrBenchPart::Encryption) {
-        progress.step("encrypted iperf3: Tandem, then wireguard-go");
+        progress.print_step("encrypted iperf3: Tandem, then wireguard-go");
         cases.push(bench.encrypted_throughput()?);
     }
-    progress.end();
+    progress.clear_spinner();
     if !transports.is_empty() {
         args.table.print(results_table(&transports));
     }
@@ -175,7 +175,7 @@ fn run_benchmark(args: &SvrArgs, sandbox: &Sandbox) -> Result<bool> {
     Ok(passed)
 }
 
-fn results_table(transports: &[TransportResult]) -> Table {
+fn results_table(transports: &[ForwardingMethodResult]) -> Table {
     let mut table = Table::new();
     table.set_header([
         "two routers, 64 bytes",
@@ -198,13 +198,13 @@ fn results_table(transports: &[TransportResult]) -> Table {
 }
 
 fn tunnel_comparison_case(
-    ours: &TransportResult,
-    plain: &TransportResult,
-    tunnel: &TransportResult,
+    ours: &ForwardingMethodResult,
+    plain: &ForwardingMethodResult,
+    tunnel: &ForwardingMethodResult,
 ) -> BenchCase {
     let ratio = ours.pps / tunnel.pps;
     let micros =
-        |result: &TransportResult| result.first_packet_cpu.map(|it| it.as_secs_f64() * 1e6);
+        |result: &ForwardingMethodResult| result.first_packet_cpu.map(|it| it.as_secs_f64() * 1e6);
     BenchCase {
         name: "established sessions".to_owned(),
         ours: Some(ours.pps),
@@ -244,18 +244,18 @@ fn case_without_baseline(
 }
 
 impl BenchContext<'_> {
-    fn measure_recoveries(
+    fn measure_restarts_and_takeover(
         &self,
         downloads: u16,
-        recovery_mode: &'static str,
+        session_recovery_detection: &'static str,
     ) -> Result<[BenchCase; 3]> {
         let options = SvrOptions {
-            recovery_mode,
+            session_recovery_detection,
             ..SvrOptions::default()
         };
         Ok([
             self.measure_hub_restart(downloads, options)?,
-            self.hub_restart_behind_nat(downloads, options)?,
+            self.measure_hub_restart_via_nat(downloads, options)?,
             self.measure_takeover(downloads, options)?,
         ])
     }
@@ -263,12 +263,15 @@ impl BenchContext<'_> {
     fn measure_tandem(
         &self,
         peers: Option<SvrOptions>,
-    ) -> Result<(TransportResult, ChainWithGenerator)> {
+    ) -> Result<(ForwardingMethodResult, ChainWithGenerator)> {
         let mut chain = RouterChain::build(self.sandbox)?;
         chain.start(peers)?;
         let mut loaded = self.attach_generator(chain, RATE_TEST_SESSIONS)?;
         let time = |chain: &RouterChain| {
-            anyhow::Ok(chain.branch.processor_time()? + chain.hub.processor_time()?)
+            anyhow::Ok(
+                chain.branch.session_processor_cpu_time()?
+                    + chain.hub.session_processor_cpu_time()?,
+            )
         };
         let before = time(&loaded.chain)?;
         loaded
@@ -280,9 +283,9 @@ impl BenchContext<'_> {
         loaded.chain.branch.move_threads_off_forwarding_core()?;
         loaded.chain.hub.move_threads_off_forwarding_core()?;
         let name = peers.map_or("Tandem, plain forwarding", |_| "Tandem, between waypoints");
-        let result = self.measure_transport(name, &mut loaded)?;
+        let result = self.measure_forwarding_method(name, &mut loaded)?;
         Ok((
-            TransportResult {
+            ForwardingMethodResult {
                 first_packet_cpu: Some(first),
                 ..result
             },
@@ -291,14 +294,14 @@ impl BenchContext<'_> {
     }
 
     /// Measures Linux without a tunnel, which is the upper bound for any tunnel, and with one.
-    fn measure_linux(&self) -> Result<[TransportResult; 2]> {
+    fn measure_linux(&self) -> Result<[ForwardingMethodResult; 2]> {
         let chain = RouterChain::build(self.sandbox)?;
         chain.configure_linux()?;
         let mut loaded = self.attach_generator(chain, RATE_TEST_SESSIONS)?;
-        let routed = self.measure_transport("Linux, plain forwarding", &mut loaded)?;
+        let routed = self.measure_forwarding_method("Linux, plain forwarding", &mut loaded)?;
         Ok([
             routed,
-            self.measure_transport(loaded.chain.configure_tunnel()?, &mut loaded)?,
+            self.measure_forwarding_method(loaded.chain.configure_tunnel()?, &mut loaded)?,
         ])
     }
 
@@ -332,7 +335,7 @@ impl BenchContext<'_> {
     /// Sends more packets in the opened sessions until one pass over all of them adds no SVR metadata.
     fn finish_svr_handshakes(&self, loaded: &mut ChainWithGenerator, sessions: u32) -> Result<()> {
         let (frame_source, branch) = (&mut loaded.frame_source, loaded.chain.branch.observer());
-        std::thread::sleep(ONE_WAY_ACK_DELAY);
+        std::thread::sleep(ONE_WAY_FLOW_METADATA_ACK_DELAY);
         frame_source.send_paced(sessions * 2, SLOW_PATH_PPS, self.clock)?;
         self.wait_until("sessions without metadata", || {
             let before = branch.metric("metadata", "added")?;
@@ -342,11 +345,11 @@ impl BenchContext<'_> {
         })
     }
 
-    fn measure_transport(
+    fn measure_forwarding_method(
         &self,
         name: &'static str,
         loaded: &mut ChainWithGenerator,
-    ) -> Result<TransportResult> {
+    ) -> Result<ForwardingMethodResult> {
         let ChainWithGenerator {
             recirculator,
             frame_source,
@@ -365,7 +368,7 @@ impl BenchContext<'_> {
             .zip(before)
             .map(|(now, then)| (now.0 - then.0) / (now.1 - then.1));
         let (inside, between) = sizes.next().zip(sizes.next()).unwrap_or_default();
-        Ok(TransportResult {
+        Ok(ForwardingMethodResult {
             name,
             pps,
             overhead_bytes: (between - inside).abs(),

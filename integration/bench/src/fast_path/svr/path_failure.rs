@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Result, anyhow};
 use serde_json::json;
 
-use super::chain::{RouterChain, SECOND_PATH_PORT};
+use super::chain::{RouterChain, UDP_PORT_PREFERRING_SECOND_PATH};
 use super::{ChainWithGenerator, FRAME_BYTES, SLOW_PATH_PPS, case_without_baseline};
 use crate::fast_path::{BenchContext, final_received_count};
 use crate::report::BenchCase;
@@ -17,13 +17,13 @@ use lab::topology::svr_peers::SvrOptions;
 /// The BFD interval. A path is down after three missed packets.
 const BFD_INTERVAL_MS: u32 = 100;
 /// The outage allowed for an active session, in addition to the BFD detection time.
-const EXTRA_OUTAGE_MS: u32 = 100;
+const MAX_OUTAGE_AFTER_DETECTION_MS: u32 = 100;
 /// Number of packets after which a new session no longer carries SVR metadata.
-const HANDSHAKE_PACKETS: u32 = 100;
+const PACKETS_TO_FINISH_SVR_HANDSHAKE: u32 = 100;
 /// Packets per second on the SVR path in the measurement of a path failure under load.
-const BUSY_PATH_PPS: f64 = 200_000.0;
+const LOAD_PPS_DURING_PATH_FAILURE: f64 = 200_000.0;
 /// The path failure measurement ends when no session has moved to the other path for this long.
-const STALL_TIMEOUT: Duration = Duration::from_secs(1);
+const SESSION_MOVE_STALL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Which SVR path carries the probe session, which sends a packet every millisecond while all others are idle.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -42,20 +42,24 @@ impl BenchContext<'_> {
         sessions: u32,
         probe: ProbeSessionPath,
     ) -> Result<BenchCase> {
-        let loaded = self.load_first_path(sessions)?;
+        let loaded = self.open_sessions_on_first_path(sessions)?;
         let socket = loaded
             .chain
             .generator
             .run(|| UdpSocket::bind("0.0.0.0:0"))??;
-        let port = SECOND_PATH_PORT + u16::from(probe == ProbeSessionPath::OnFailingPath);
-        self.send_probes((&socket, port), |sent| sent == HANDSHAKE_PACKETS)?;
-        let (before, is_over) = (
-            final_received_count(&loaded.recirculator)?,
-            AtomicBool::new(false),
-        );
+        let port =
+            UDP_PORT_PREFERRING_SECOND_PATH + u16::from(probe == ProbeSessionPath::OnFailingPath);
+        self.send_probes((&socket, port), |sent| {
+            sent == PACKETS_TO_FINISH_SVR_HANDSHAKE
+        })?;
+        let before = final_received_count(&loaded.recirculator)?;
+        let is_over = AtomicBool::new(false);
         let processors = || {
             let RouterChain { branch, hub, .. } = &loaded.chain;
-            anyhow::Ok([branch.processor_time()?, hub.processor_time()?])
+            anyhow::Ok([
+                branch.session_processor_cpu_time()?,
+                hub.session_processor_cpu_time()?,
+            ])
         };
         let [at_branch, at_hub] = processors()?;
         let (moves, sent) = std::thread::scope(|scope| {
@@ -73,10 +77,9 @@ impl BenchContext<'_> {
         let [branch, hub] = processors()?;
         let [branch_s, hub_s] = [(branch, at_branch), (hub, at_hub)]
             .map(|(now, then)| now.saturating_sub(then).as_secs_f64());
-        let lost = sent.saturating_sub(u32::try_from(
-            final_received_count(&loaded.recirculator)? - before,
-        )?);
-        let (whose, most) = probe.loss_target();
+        let received = final_received_count(&loaded.recirculator)? - before;
+        let lost = sent.saturating_sub(u32::try_from(received)?);
+        let (whose, most) = probe.label_and_max_lost_packets();
         let SessionMoveStats {
             sessions_moved,
             duration_s,
@@ -108,10 +111,10 @@ impl BenchContext<'_> {
             mut frame_source,
             chain,
             recirculator: _kept,
-        } = self.load_first_path(sessions)?;
+        } = self.open_sessions_on_first_path(sessions)?;
         let socket = chain.generator.run(|| UdpSocket::bind("0.0.0.0:0"))??;
-        self.send_probes((&socket, SECOND_PATH_PORT), |sent| {
-            sent == HANDSHAKE_PACKETS
+        self.send_probes((&socket, UDP_PORT_PREFERRING_SECOND_PATH), |sent| {
+            sent == PACKETS_TO_FINISH_SVR_HANDSHAKE
         })?;
         let (before, is_over) = (chain.hub.second_path_packets()?, AtomicBool::new(false));
         let (
@@ -124,12 +127,12 @@ impl BenchContext<'_> {
         ) = std::thread::scope(|scope| {
             scope.spawn(|| {
                 while !is_over.load(Ordering::Relaxed) {
-                    frame_source.send_paced(1_024, BUSY_PATH_PPS, self.clock)?;
+                    frame_source.send_paced(1_024, LOAD_PPS_DURING_PATH_FAILURE, self.clock)?;
                 }
                 anyhow::Ok(())
             });
             let probing = scope.spawn(|| {
-                self.send_probes((&socket, SECOND_PATH_PORT), |_| {
+                self.send_probes((&socket, UDP_PORT_PREFERRING_SECOND_PATH), |_| {
                     is_over.load(Ordering::Relaxed)
                 })
             });
@@ -147,17 +150,17 @@ impl BenchContext<'_> {
              (target 0)"
         );
         let name = format!(
-            "a path with {sessions} sessions fails, {BUSY_PATH_PPS} packets a second on it"
+            "a path with {sessions} sessions fails, {LOAD_PPS_DURING_PATH_FAILURE} packets a second on it"
         );
         let pass = sessions_moved >= f64::from(sessions) && duration_s < 2.0 && lost == 0;
         let details = json!({ "moved_at_the_hub": sessions_moved, "sent": sent, "lost": lost });
         Ok(case_without_baseline(name, duration_s, bar, pass, details))
     }
 
-    fn load_first_path(&self, sessions: u32) -> Result<ChainWithGenerator> {
+    fn open_sessions_on_first_path(&self, sessions: u32) -> Result<ChainWithGenerator> {
         let mut chain = RouterChain::build(self.sandbox)?;
         chain.start(Some(SvrOptions {
-            bfd_ms: BFD_INTERVAL_MS,
+            bfd_interval_ms: BFD_INTERVAL_MS,
             ..SvrOptions::default()
         }))?;
         let mut loaded = self.attach_generator(chain, sessions)?;
@@ -201,7 +204,7 @@ impl BenchContext<'_> {
         let cut = self.clock.now();
         chain.first_link.cut(&chain.hub.host)?;
         let (mut answers, mut last, mut queued) = (0.0, cut, None);
-        while answers < all && self.clock.now() < last + STALL_TIMEOUT {
+        while answers < all && self.clock.now() < last + SESSION_MOVE_STALL_TIMEOUT {
             std::thread::sleep(Duration::from_millis(10));
             let now = frames()? - silent;
             // The threshold ignores BFD packets, which are fewer.
@@ -216,7 +219,7 @@ impl BenchContext<'_> {
             }
         }
         let (mut sessions_moved, mut last) = (0.0, self.clock.now());
-        while sessions_moved < all && self.clock.now() < last + STALL_TIMEOUT {
+        while sessions_moved < all && self.clock.now() < last + SESSION_MOVE_STALL_TIMEOUT {
             let now = moved_count()? - before;
             if now > sessions_moved {
                 (sessions_moved, last) = (now, self.clock.now());
@@ -232,12 +235,12 @@ impl BenchContext<'_> {
 
 impl ProbeSessionPath {
     /// The probe session's description for the report, and the number of packets that it may lose.
-    const fn loss_target(self) -> (&'static str, u32) {
+    const fn label_and_max_lost_packets(self) -> (&'static str, u32) {
         match self {
             Self::OnSurvivingPath => ("a session that was there", 0),
             Self::OnFailingPath => (
                 "the last session in the table, one a millisecond,",
-                3 * BFD_INTERVAL_MS + EXTRA_OUTAGE_MS,
+                3 * BFD_INTERVAL_MS + MAX_OUTAGE_AFTER_DETECTION_MS,
             ),
         }
     }

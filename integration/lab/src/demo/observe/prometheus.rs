@@ -42,7 +42,7 @@ impl Prometheus {
                 .cluster
                 .member_directory(Member::Node(side))
                 .join("data");
-            data.join(format!("api-{}.crt", side.ha0_address()))
+            data.join(format!("api-{}.crt", side.switched_ha_address()))
         };
         let deadline = testbed.clock.now() + READY_TIMEOUT;
         while !Side::BOTH.iter().all(|side| certificate(*side).exists()) {
@@ -55,7 +55,7 @@ impl Prometheus {
         let job = |side: Side| {
             json!({
                 "job_name": side.name(), "scheme": "https", "authorization": { "credentials": key },
-                "tls_config": { "ca_file": certificate(side) }, "static_configs": [{ "targets": [side.ha0_address()] }],
+                "tls_config": { "ca_file": certificate(side) }, "static_configs": [{ "targets": [side.switched_ha_address()] }],
             })
         };
         // JSON is YAML.

@@ -36,7 +36,7 @@ fn generated_pair_files_pass_validation() {
             election_timeout_ms: Some(150),
             quorum_mode,
             udp_timeout: Some(Duration::from_secs(10)),
-            tracks_server: true,
+            tracks_server_reachability: true,
             ..SiteOptions::default()
         };
         for member in quorum_mode.members() {

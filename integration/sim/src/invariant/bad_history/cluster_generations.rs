@@ -5,7 +5,7 @@ use raft_state::{ForcedQuorum, ForcedQuorumReason};
 use super::*;
 
 #[test]
-fn commit_of_a_superseded_generation_must_be_kept_as_a_candidate() {
+fn commit_superseded_by_a_forced_quorum_must_be_kept_as_a_candidate_config() {
     let (mine, others) = (set_config(0, "mine"), set_config(0, "another's"));
     let commit = new_request(1, NODE_A, 0, mine.clone());
     let (lost, won) = (
@@ -14,14 +14,14 @@ fn commit_of_a_superseded_generation_must_be_kept_as_a_candidate() {
     );
     let answer = committed_outcome(1);
     let before = [
-        applied_in_generation(0x201, NODE_A, &lost),
-        applied_in_generation(0x202, NODE_B, &won),
+        applied_event_in_generation(0x201, NODE_A, &lost),
+        applied_event_in_generation(0x202, NODE_B, &won),
         reply_event(&commit, &answer, 5),
     ];
-    let ended = |control: &ControlState| FinalCluster {
-        members: vec![FinalMember {
-            cluster_generation: generation_status(0x202),
-            ..final_member(NODE_B, control)
+    let ended = |control: &ControlState| FinalClusterState {
+        members: vec![FinalMemberState {
+            cluster_generation: cluster_generation_status(0x202),
+            ..member_final_state(NODE_B, control)
         }],
         expected_sessions: Vec::new(),
     };
@@ -30,14 +30,14 @@ fn commit_of_a_superseded_generation_must_be_kept_as_a_candidate() {
     assert!(check_invariant("no_lost_commit", &history(Observation::Ended(&forgotten))).is_err());
 
     let mut waits = forgotten.clone();
-    waits.members[0].quarantined_configs = lost.history().iter().cloned().collect();
+    waits.members[0].configs_lost_in_forced_quorums = lost.history().iter().cloned().collect();
     assert_eq!(
         check_invariant("no_lost_commit", &history(Observation::Ended(&waits))),
         Ok(())
     );
 
     let mut kept = won.clone();
-    for command in raft_state::candidate_commands(
+    for command in raft_state::commands_to_save_lost_configs(
         &lost,
         &[],
         (
@@ -57,17 +57,17 @@ fn commit_of_a_superseded_generation_must_be_kept_as_a_candidate() {
 }
 
 #[test]
-fn lost_commit_of_a_superseded_generation_is_detected_after_many_later_commits() {
+fn commit_lost_in_a_forced_quorum_is_detected_after_many_later_commits() {
     let mine: Vec<_> = (0..65)
         .map(|base| set_config(base, &format!("mine {base}")))
         .collect();
     let won = state_after_commands(&[set_config(0, "another's")]);
     let commit = new_request(1, NODE_A, 0, mine[0].clone());
     let answer = committed_outcome(1);
-    let ended = FinalCluster {
-        members: vec![FinalMember {
-            cluster_generation: generation_status(0x202),
-            ..final_member(NODE_B, &won)
+    let ended = FinalClusterState {
+        members: vec![FinalMemberState {
+            cluster_generation: cluster_generation_status(0x202),
+            ..member_final_state(NODE_B, &won)
         }],
         expected_sessions: Vec::new(),
     };
@@ -77,10 +77,10 @@ fn lost_commit_of_a_superseded_generation_is_detected_after_many_later_commits()
             state_after_commands(&mine[..commits]),
         );
         let history = [
-            applied_in_generation(0x201, NODE_A, &first),
-            applied_in_generation(0x202, NODE_B, &won),
+            applied_event_in_generation(0x201, NODE_A, &first),
+            applied_event_in_generation(0x202, NODE_B, &won),
             reply_event(&commit, &answer, 5),
-            applied_in_generation(0x201, NODE_A, &last),
+            applied_event_in_generation(0x201, NODE_A, &last),
             Observation::Ended(&ended),
         ];
         assert!(
@@ -94,29 +94,29 @@ fn lost_commit_of_a_superseded_generation_is_detected_after_many_later_commits()
 fn diverged_or_regressing_cluster_generation_is_a_violation() {
     let nothing = ControlState::default();
     let back = [
-        applied_in_generation(0x201, NODE_A, &nothing),
-        applied_in_generation(0x101, NODE_A, &nothing),
+        applied_event_in_generation(0x201, NODE_A, &nothing),
+        applied_event_in_generation(0x101, NODE_A, &nothing),
     ];
     assert!(check_invariant("one_lineage", &back).is_err());
-    let both = FinalCluster {
+    let both = FinalClusterState {
         members: [0x201, 0x202]
-            .map(|wire| FinalMember {
-                cluster_generation: generation_status(wire),
-                ..final_member(NODE_A, &nothing)
+            .map(|wire| FinalMemberState {
+                cluster_generation: cluster_generation_status(wire),
+                ..member_final_state(NODE_A, &nothing)
             })
             .to_vec(),
         expected_sessions: Vec::new(),
     };
     assert!(check_invariant("one_lineage", &[Observation::Ended(&both)]).is_err());
-    let left = |members: &[NodeId]| FinalCluster {
+    let left = |members: &[NodeId]| FinalClusterState {
         members: members
             .iter()
-            .map(|id| final_member(*id, &nothing))
+            .map(|id| member_final_state(*id, &nothing))
             .collect(),
         expected_sessions: Vec::new(),
     };
     let judge = |members: &[NodeId]| {
-        let higher = applied_in_generation(0x202, NODE_B, &nothing);
+        let higher = applied_event_in_generation(0x202, NODE_B, &nothing);
         check_invariant("one_lineage", &[higher, Observation::Ended(&left(members))])
     };
     assert!(judge(&[NODE_A, NODE_B]).is_err());
@@ -143,11 +143,14 @@ fn unrecorded_forced_quorum_is_a_violation() {
         forced_quorum(NODE_B),
     ));
     let verdict_on = |control: &ControlState| {
-        let all = FinalCluster {
-            members: vec![final_member(NODE_A, control), final_member(NODE_B, control)],
+        let all = FinalClusterState {
+            members: vec![
+                member_final_state(NODE_A, control),
+                member_final_state(NODE_B, control),
+            ],
             expected_sessions: Vec::new(),
         };
-        let seen = applied_in_generation(0x202, NODE_B, &lost);
+        let seen = applied_event_in_generation(0x202, NODE_B, &lost);
         check_invariant("known_survivals", &[seen, Observation::Ended(&all)])
     };
     assert_eq!(verdict_on(&knows), Ok(()));

@@ -10,8 +10,8 @@ fn lost_acknowledged_commit_is_a_violation() {
     let other = state_after_commands(&[set_config(0, "another's")]);
     let replaced = applied_event(NODE_B, 3, &AppliedContent::RaftInternal, &other);
     assert!(check_invariant("no_lost_commit", &[ack, replaced]).is_err());
-    let nothing = FinalCluster {
-        members: vec![final_member(NODE_B, &ControlState::default())],
+    let nothing = FinalClusterState {
+        members: vec![member_final_state(NODE_B, &ControlState::default())],
         expected_sessions: Vec::new(),
     };
     assert!(check_invariant("no_lost_commit", &[ack, Observation::Ended(&nothing)]).is_err());
@@ -22,7 +22,7 @@ fn refused_commit_that_is_applied_is_a_violation() {
     let commit = new_request(1, NODE_A, 0, set_config(0, "mine"));
     let runs = state_after_commands(&[set_config(0, "mine")]);
     let ran = applied_event(NODE_B, 3, &AppliedContent::RaftInternal, &runs);
-    for answer in [RequestOutcome::NotProposed, stale_outcome(7)] {
+    for answer in [RequestOutcome::NotProposed, stale_base_revision_outcome(7)] {
         let denied = reply_event(&commit, &answer, 5);
         assert!(check_invariant("honest_answers", &[denied, ran]).is_err());
         assert!(check_invariant("honest_answers", &[ran, denied]).is_err());
@@ -43,7 +43,7 @@ fn non_linearizable_commit_order_is_a_violation() {
         new_request(2, NODE_B, 9, set_config(1, "b")),
     );
     let (one, two) = (committed_outcome(1), committed_outcome(2));
-    let ended = FinalCluster::default();
+    let ended = FinalClusterState::default();
     let fine = [
         reply_event(&first, &one, 5),
         reply_event(&second, &two, 12),
@@ -62,7 +62,7 @@ fn non_linearizable_commit_order_is_a_violation() {
     // A stale reply names a revision that was already superseded when the request was sent.
     let (reader, met) = (
         new_request(3, NODE_A, 30, set_config(0, "c")),
-        stale_outcome(1),
+        stale_base_revision_outcome(1),
     );
     let wrong = [
         reply_event(&first, &one, 5),

@@ -30,18 +30,18 @@ fn differing_final_states_or_missing_leader_are_a_violation() {
         state_after_commands(&[set_config(0, "a")]),
         state_after_commands(&[set_config(0, "b")]),
     );
-    let members = |b: FinalMember| FinalCluster {
-        members: vec![final_member(NODE_A, &one), b],
+    let members = |b: FinalMemberState| FinalClusterState {
+        members: vec![member_final_state(NODE_A, &one), b],
         expected_sessions: Vec::new(),
     };
-    let same = members(final_member(NODE_B, &one));
+    let same = members(member_final_state(NODE_B, &one));
     assert!(check_invariant("equal_in_the_end", &[Observation::Ended(&same)]).is_ok());
-    let differ = members(final_member(NODE_B, &other));
+    let differ = members(member_final_state(NODE_B, &other));
     assert!(check_invariant("equal_in_the_end", &[Observation::Ended(&differ)]).is_err());
-    let leaderless = FinalCluster {
-        members: vec![FinalMember {
-            leaders: [None, Some(NODE_A)],
-            ..final_member(NODE_A, &one)
+    let leaderless = FinalClusterState {
+        members: vec![FinalMemberState {
+            control_and_state_leaders: [None, Some(NODE_A)],
+            ..member_final_state(NODE_A, &one)
         }],
         expected_sessions: Vec::new(),
     };
@@ -70,26 +70,26 @@ const fn test_session(version: u32, ended: bool) -> OpenedSession {
 }
 
 /// The final state of node 2 after applying `command`.
-fn final_state_after(command: &StateCommand) -> FinalMember {
-    let mut state = ClusterState::default();
-    state.apply(command);
-    FinalMember {
-        state,
-        ..final_member(NODE_B, &ControlState::default())
+fn final_state_after(command: &StateCommand) -> FinalMemberState {
+    let mut state_group_replica = ClusterState::default();
+    state_group_replica.apply(command);
+    FinalMemberState {
+        state_group_replica,
+        ..member_final_state(NODE_B, &ControlState::default())
     }
 }
 
 #[test]
 fn missing_or_outdated_session_of_a_running_node_is_a_violation() {
-    let with = |state: FinalMember, session| {
-        let all = FinalCluster {
+    let with = |state: FinalMemberState, session| {
+        let all = FinalClusterState {
             members: vec![state],
             expected_sessions: vec![session],
         };
         check_invariant("no_lost_session", &[Observation::Ended(&all)])
     };
     let open_session = batch_with_change(test_session(2, false).to_session_change());
-    let nothing = || final_member(NODE_B, &ControlState::default());
+    let nothing = || member_final_state(NODE_B, &ControlState::default());
     assert_eq!(
         with(final_state_after(&open_session), test_session(2, false)),
         Ok(())
@@ -104,7 +104,7 @@ fn missing_or_outdated_session_of_a_running_node_is_a_violation() {
 fn session_rollback_within_one_incarnation_is_a_violation() {
     let command =
         |version, ended| batch_with_change(test_session(version, ended).to_session_change());
-    let ends = |applied: &StateCommand, incarnation, last: FinalMember| {
+    let ends = |applied: &StateCommand, incarnation, last: FinalMemberState| {
         let content = AppliedContent::Command(applied.encode().unwrap());
         let applied = Observation::Applied {
             member: NODE_B,
@@ -114,14 +114,14 @@ fn session_rollback_within_one_incarnation_is_a_violation() {
             content: &content,
             state: AppliedState::State(SessionSummary::default()),
         };
-        let all = FinalCluster {
+        let all = FinalClusterState {
             members: vec![last],
             expected_sessions: Vec::new(),
         };
         check_invariant("nothing_forgotten", &[applied, Observation::Ended(&all)])
     };
     let (open_session, ended) = (command(1, false), command(2, true));
-    let nothing = || final_member(NODE_B, &ControlState::default());
+    let nothing = || member_final_state(NODE_B, &ControlState::default());
     assert_eq!(
         ends(&open_session, 1, final_state_after(&open_session)),
         Ok(())

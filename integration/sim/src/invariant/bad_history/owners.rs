@@ -78,7 +78,7 @@ fn port_block_may_change_owner_only_after_its_node_is_removed() {
 }
 
 #[test]
-fn state_generation_without_exactly_one_bootstrap_node_is_a_violation() {
+fn state_group_restart_without_exactly_one_bootstrap_node_is_a_violation() {
     let form = |bootstrap_node| ControlCommand::StartStateGeneration {
         generation: 1,
         bootstrap_node,
@@ -115,7 +115,7 @@ fn take_role_command(node: NodeId, epoch: Epoch) -> ControlCommand {
 
 #[test]
 fn epoch_with_two_owners_is_a_violation_across_cluster_generations() {
-    let epoch = Epoch::NONE.next_for(NODE_A);
+    let epoch = Epoch::NONE.next_claimable_by(NODE_A);
     let (mine, stolen) = (
         state_after_commands(&[take_role_command(NODE_A, epoch)]),
         state_after_commands(&[take_role_command(NODE_B, epoch)]),
@@ -123,26 +123,26 @@ fn epoch_with_two_owners_is_a_violation_across_cluster_generations() {
     assert!(
         check_invariant(
             "one_owner",
-            &[applied_in_generation(0x201, NODE_A, &stolen)]
+            &[applied_event_in_generation(0x201, NODE_A, &stolen)]
         )
         .is_err()
     );
     let apart = [
-        applied_in_generation(0x201, NODE_A, &mine),
-        applied_in_generation(0x202, NODE_B, &stolen),
+        applied_event_in_generation(0x201, NODE_A, &mine),
+        applied_event_in_generation(0x202, NODE_B, &stolen),
     ];
     assert!(check_invariant("one_owner", &apart).is_err());
     let committed = [
-        applied_in_generation(0x201, NODE_A, &mine),
-        applied_in_generation(0x202, NODE_B, &mine),
+        applied_event_in_generation(0x201, NODE_A, &mine),
+        applied_event_in_generation(0x202, NODE_B, &mine),
     ];
     assert_eq!(check_invariant("one_owner", &committed), Ok(()));
 }
 
 #[test]
 fn role_reverting_to_an_older_epoch_is_a_violation() {
-    let first = Epoch::NONE.next_for(NODE_A);
-    let second = first.next_for(NODE_B);
+    let first = Epoch::NONE.next_claimable_by(NODE_A);
+    let second = first.next_claimable_by(NODE_B);
     let command =
         |node, epoch| AppliedContent::Command(take_role_command(node, epoch).encode().unwrap());
     let (old, new) = (
@@ -190,13 +190,13 @@ fn role_reverting_to_an_older_epoch_is_a_violation() {
 
 #[test]
 fn role_reply_inconsistent_with_the_final_state_is_a_violation() {
-    let first = Epoch::NONE.next_for(NODE_A);
-    let second = first.next_for(NODE_B);
-    let third = second.next_for(NODE_A);
+    let first = Epoch::NONE.next_claimable_by(NODE_A);
+    let second = first.next_claimable_by(NODE_B);
+    let third = second.next_claimable_by(NODE_A);
     let current = state_after_commands(&[take_role_command(NODE_B, second)]);
     let recorded = applied_event(NODE_B, 1, &AppliedContent::Snapshot, &current);
-    let all = FinalCluster {
-        members: vec![final_member(NODE_B, &current)],
+    let all = FinalClusterState {
+        members: vec![member_final_state(NODE_B, &current)],
         expected_sessions: Vec::new(),
     };
     let claim = |node, epoch| new_request(1, node, 0, take_role_command(node, epoch));

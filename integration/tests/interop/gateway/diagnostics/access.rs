@@ -34,7 +34,7 @@ fn post_expecting_status(pair: &Pair, path: &str, body: &Value, status: &str) ->
     .arg(api::certificate_path(pair, Side::A))
     .arg(format!(
         "https://{}:{}/api/v1/{path}",
-        Side::A.ha0_address(),
+        Side::A.switched_ha_address(),
         api::API_PORT
     ))
     .stdout(Stdio::piped());
@@ -58,7 +58,7 @@ pub(super) fn diagnostic_rest_calls_enforce_roles_and_support_bundle_has_no_secr
         &format!("api-key k key-hash sha256:{API_KEY_HASH}"),
     ]
     .map(|it| format!("access-management {it}"));
-    let pair = api::start_api_pair(sandbox, TANDEM_BINARY, &access)?;
+    let pair = api::start_pair_serving_api(sandbox, TANDEM_BINARY, &access)?;
     let commit = |line: &str| {
         pair.commit_settings(Side::A, &[line])
             .and_then(|()| pair.wait_for_same_config())

@@ -17,7 +17,7 @@ use lab::topology::pair_witness::{CLIENT, SERVER, WAN_ADDRESS};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use super::{DENY_SETTINGS, expect_cli_output};
+use super::{DENY_ONE_DESTINATION_CONFIG, expect_cli_output};
 use crate::TANDEM_BINARY;
 use crate::gateway::{run_on_host, with_fast_path};
 
@@ -106,11 +106,11 @@ pub(super) fn capture_contains_every_packet_of_a_flow_offloaded_to_xdp(
 
 fn check_offloaded_capture(sandbox: &Sandbox, level: &str) -> Result<()> {
     let edit = |name: &str, text: &str| with_fast_path(level, name, text);
-    let mut pair = Pair::prepare(
+    let mut pair = Pair::build_without_starting(
         sandbox,
         TANDEM_BINARY,
         PairOptions {
-            edit_file: &edit,
+            rewrite_generated_file: &edit,
             ..PairOptions::default()
         },
     )?;
@@ -132,7 +132,7 @@ fn check_offloaded_capture(sandbox: &Sandbox, level: &str) -> Result<()> {
         .interrupt()?
         .wait_for_summary("200 packets captured, 0 lost; ended by request")?;
     // A lab in a user namespace cannot load BPF programs.
-    let interfaces = pair.show_list(active, "interfaces", "interfaces")?;
+    let interfaces = pair.show_nonempty_array(active, "interfaces", "interfaces")?;
     let is_unprivileged = interfaces
         .iter()
         .any(|it| string_field(it, "fast_path_missing").contains("not permitted"));
@@ -160,7 +160,7 @@ pub(super) fn capture_records_drop_reasons_and_stops_at_its_limits(
     sandbox: &Sandbox,
 ) -> Result<()> {
     let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
-    pair.commit_settings(active, &DENY_SETTINGS)?;
+    pair.commit_settings(active, &DENY_ONE_DESTINATION_CONFIG)?;
     pair.wait_for_same_config()?;
     let client = bind_udp(&pair.network.client, CLIENT.into())?;
     let send = |host: u8| client.send_to(&[0; 500], (IpAddr::from([203, 0, 113, host]), 9));

@@ -8,7 +8,7 @@ use lab::sandbox::Sandbox;
 use lab::topology::Side;
 use lab::topology::pair_witness::{CLIENT, SERVER, WAN_ADDRESS};
 
-use super::{DENY_SETTINGS, expect_cli_output};
+use super::{DENY_ONE_DESTINATION_CONFIG, expect_cli_output};
 use crate::TANDEM_BINARY;
 use crate::gateway::run_on_host;
 
@@ -35,7 +35,7 @@ const PING_CASES: &[(&str, i32, &[&str])] = &[
     ("service-ping 203.0.113.10 --tenant guest", 1, &["no connected subnet"]),
 ];
 
-fn add_second_hop(pair: &Pair) -> Result<()> {
+fn add_hop_behind_server(pair: &Pair) -> Result<()> {
     let (server, far) = (&pair.network.server, &pair.network.witness);
     let process = pair.process_id(Member::Witness)?;
     server.set_sysctl("ipv4.ip_forward", "1")?;
@@ -57,8 +57,8 @@ pub(super) fn ping_and_traceroute_work_on_both_nodes_and_without_a_quorum(
 ) -> Result<()> {
     let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
     let standby = active.other();
-    add_second_hop(&pair)?;
-    pair.commit_settings(active, &DENY_SETTINGS)?;
+    add_hop_behind_server(&pair)?;
+    pair.commit_settings(active, &DENY_ONE_DESTINATION_CONFIG)?;
     pair.commit_settings(active, &["router pair routing default-instance static-route 198.51.100.0/24 1 next-hop 203.0.113.10"])?;
     pair.wait_for_same_config()?;
     check_ping_and_traceroute(&pair, active)?;
@@ -130,13 +130,13 @@ fn check_clear_arp(pair: &Pair, active: Side) -> Result<()> {
     Ok(())
 }
 
-fn check_long_ping(pair: &Pair, active: Side) -> Result<()> {
+fn check_ping_of_120_packets(pair: &Pair, active: Side) -> Result<()> {
     let line = "ping 192.0.2.100 -c 120 --interval 10ms --timeout 10";
     expect_cli_output(pair, active, line, 0, &["120 sent, 120 received"])
 }
 
 fn check_ping_and_traceroute(pair: &Pair, active: Side) -> Result<()> {
-    check_long_ping(pair, active)?;
+    check_ping_of_120_packets(pair, active)?;
     for (line, exit, words) in PING_CASES {
         expect_cli_output(
             pair,

@@ -122,7 +122,7 @@ impl Packet {
     }
 
     /// Builds the ICMP "destination unreachable" error with which this packet's receiver would reply.
-    fn unreachable_reply(&self) -> Self {
+    fn icmp_unreachable_reply(&self) -> Self {
         let [length, ..] = self.ip_payload.len().to_le_bytes();
         let (kind, mut header) = if self.src.is_ipv4() {
             (
@@ -199,14 +199,18 @@ impl Flow {
         }
     }
 
-    fn third_party_address(&self) -> IpAddr {
+    fn unrelated_wan_host_address(&self) -> IpAddr {
         host_address(false, self.server.0.is_ipv6(), HOSTS_PER_SIDE)
     }
 
     pub(super) fn required_sockets(&self) -> Vec<(IpAddr, u8)> {
-        [self.client.0, self.server.0, self.third_party_address()]
-            .map(|ip| [(ip, self.protocol), (ip, icmp_protocol(ip))])
-            .concat()
+        [
+            self.client.0,
+            self.server.0,
+            self.unrelated_wan_host_address(),
+        ]
+        .map(|ip| [(ip, self.protocol), (ip, icmp_protocol(ip))])
+        .concat()
     }
 
     /// Generates the flow's packet for `round`: a handshake in the first rounds, a close in the last, and random
@@ -221,7 +225,7 @@ impl Flow {
             (_, left @ (2 | 3), _) => (left == 3, FIN | ACK, 0),
             (.., 0) => {
                 return self.build_packet(
-                    (self.third_party_address(), self.server.1),
+                    (self.unrelated_wan_host_address(), self.server.1),
                     outside,
                     ACK,
                     8,
@@ -230,12 +234,12 @@ impl Flow {
             (.., 1) => {
                 return self
                     .build_packet(outside, self.server, ACK, 8)
-                    .unreachable_reply();
+                    .icmp_unreachable_reply();
             }
             (.., 2) => {
                 return self
                     .build_packet(self.server, self.client, ACK, 8)
-                    .unreachable_reply();
+                    .icmp_unreachable_reply();
             }
             (.., 3) => {
                 return Packet {

@@ -16,13 +16,13 @@ use wire::checksum::{Sum, transport_checksum};
 use super::flow::{HOSTS_PER_SIDE, host_address};
 use crate::gateway::run_on_host;
 
-const TRAIN_LENGTH: u16 = 20;
+const PACKETS_PER_GRO_BURST: u16 = 20;
 const SEGMENT_SIZE: u16 = 1_200;
 
 /// A tunnel's IP protocol and header, and whether it carries IPv6. Protocol 17 stands for plain UDP.
-type Kind = (u8, &'static [u8], bool);
+type Encapsulation = (u8, &'static [u8], bool);
 
-const KINDS: [Kind; 6] = [
+const ENCAPSULATIONS: [Encapsulation; 6] = [
     (4, &[], false),
     (41, &[], true),
     (47, &[0, 0, 8, 0], false),
@@ -49,14 +49,18 @@ pub(super) fn enable_gro(network: &PairNetwork) -> Result<()> {
     Ok(())
 }
 
-/// Sends each kind of train through the `router` in both families, until GRO has merged one, and checks what arrives.
-pub(super) fn check_trains(network: &PairNetwork, router: Side) -> Result<()> {
+/// Sends bursts of packets through the `router`, for each encapsulation and address family, until GRO has merged a
+/// burst. Checks that the packets arrive as they were sent.
+pub(super) fn check_gro_merged_forwarding(network: &PairNetwork, router: Side) -> Result<()> {
     let every_protocol = i32::from(3_u16.to_be());
     let open = || Socket::new(Domain::PACKET, Type::RAW, Some(every_protocol.into()));
     let mut tap = network.node(router).host.run(open)??;
     tap.set_nonblocking(true)?;
     let mut buffer = vec![0; 2_000];
-    for (kind, is_v6) in KINDS.into_iter().flat_map(|it| [(it, false), (it, true)]) {
+    for (kind, is_v6) in ENCAPSULATIONS
+        .into_iter()
+        .flat_map(|it| [(it, false), (it, true)])
+    {
         let [src, dst] = [true, false].map(|inside| host_address(inside, is_v6, HOSTS_PER_SIDE));
         let sender = open_socket(&network.client, src, kind.0)?;
         let receiver = open_socket(&network.server, dst, kind.0)?;
@@ -64,8 +68,10 @@ pub(super) fn check_trains(network: &PairNetwork, router: Side) -> Result<()> {
         let header_len = if is_v6 || kind.0 == 17 { 0 } else { 20 };
         let mut is_merged = false;
         // The first train is one packet, which opens the session and resolves the neighbours.
-        for length in std::iter::once(1).chain([TRAIN_LENGTH; 100]) {
-            let train: Vec<_> = (0..length).map(|it| message(kind, it)).collect();
+        for length in std::iter::once(1).chain([PACKETS_PER_GRO_BURST; 100]) {
+            let train: Vec<_> = (0..length)
+                .map(|it| encapsulated_tcp_segment(kind, it))
+                .collect();
             while tap.read(&mut buffer).is_ok() {}
             for packet in &train {
                 sender.send_to(packet, to)?;
@@ -115,8 +121,9 @@ fn receive(socket: &UdpSocket, count: usize, header_len: usize) -> Result<Vec<Ve
     Ok(arrived)
 }
 
-/// The payload of the train's packet `number`: the tunnel header and one of consecutive TCP segments.
-fn message((_, tunnel, is_v6): Kind, number: u16) -> Vec<u8> {
+/// The payload of packet `number` in a burst: the tunnel header, followed by a TCP segment that continues the previous
+/// packet's.
+fn encapsulated_tcp_segment((_, tunnel, is_v6): Encapsulation, number: u16) -> Vec<u8> {
     let [src, dst] = [true, false].map(|inside| host_address(inside, is_v6, 9));
     let seq = (u32::from(number) * u32::from(SEGMENT_SIZE)).to_be_bytes();
     let fixed = [

@@ -1,7 +1,7 @@
 //! Role-change hooks.
 
 use anyhow::{Context as _, Result, ensure};
-use integration::sockets::{tcp_pair, transfer_bulk};
+use integration::sockets::{check_two_way_bulk_transfer, connect_client_to_server};
 use integration::wait;
 use lab::cluster::Member;
 use lab::sandbox::Sandbox;
@@ -39,7 +39,9 @@ fn wait_for_hook_output(side: Side, expected: &str) -> Result<()> {
     })
 }
 
-pub(super) fn hooks_run_in_order_and_never_delay_a_takeover(sandbox: &Sandbox) -> Result<()> {
+pub(super) fn role_change_hooks_run_in_order_and_never_delay_a_takeover(
+    sandbox: &Sandbox,
+) -> Result<()> {
     mount_private_run_dir()?;
     let (mut pair, active) = start_pair_with_hooks(sandbox, HOOKS_CONFIG, "")?;
     let standby = active.other();
@@ -55,8 +57,8 @@ pub(super) fn hooks_run_in_order_and_never_delay_a_takeover(sandbox: &Sandbox) -
 
     std::fs::write("/run/hold", "")?;
     pair.power_off(active)?;
-    let (mut client, mut server, _) = tcp_pair(&pair.network, SERVER.into())?;
-    transfer_bulk(&mut client, &mut server)?;
+    let (mut client, mut server, _) = connect_client_to_server(&pair.network, SERVER.into())?;
+    check_two_way_bulk_transfer(&mut client, &mut server)?;
     wait_for_hook_output(standby, STANDBY_HOOK_OUTPUT)?;
     std::fs::remove_file("/run/hold")?;
     wait_for_hook_output(standby, ACTIVE_HOOK_OUTPUT)?;
@@ -67,7 +69,7 @@ pub(super) fn hooks_run_in_order_and_never_delay_a_takeover(sandbox: &Sandbox) -
 
 /// Hooks for `node.toml` that run as other users. The first appends its user, groups, capability sets and variable
 /// names to a file; the second's user does not exist.
-const HOOKS_WITH_USERS: &str = r#"
+const RUN_AS_USER_HOOKS_CONFIG: &str = r#"
 [[hook]]
 user = "nobody"
 role = "active"
@@ -88,7 +90,7 @@ pub(super) fn a_hook_with_a_user_inherits_no_privileges(sandbox: &Sandbox) -> Re
         // A sandbox that was started without root has only one user.
         can_change_user &= nix::unistd::chown(log.as_str(), Some(nobody.uid), None).is_ok();
     }
-    let (pair, active) = start_pair_with_hooks(sandbox, HOOKS_WITH_USERS, "")?;
+    let (pair, active) = start_pair_with_hooks(sandbox, RUN_AS_USER_HOOKS_CONFIG, "")?;
     let alarms = pair.wait_for_alarm(active, "hook-failed")?.concat();
     ensure!(alarms.contains("no user no-such-account"), "{alarms}");
     let log = std::fs::read_to_string(format!("/run/{}", active.name()))?;

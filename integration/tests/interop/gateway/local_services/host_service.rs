@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use integration::sockets::{
-    connect_tcp, connect_udp, expect_no_datagram, receive_datagram, seeded_bytes, transfer_bulk,
+    check_two_way_bulk_transfer, connect_tcp, connect_udp, expect_no_datagram, receive_datagram,
+    seeded_bytes,
 };
 use integration::{Pair, packages, wait};
 use lab::cluster::Member;
@@ -104,7 +105,7 @@ pub(super) fn ssh_and_https_on_the_virtual_address_follow_the_active_node(
     GATEWAY_AND_CLIENT_IPS
         .into_iter()
         .try_for_each(|it| check_ssh_and_https(&pair, active, it))?;
-    pair.wait_for_verdict(active, "protected")?;
+    pair.wait_for_ha_verdict(active, "protected")?;
     pair.power_off(active)?;
     GATEWAY_AND_CLIENT_IPS
         .into_iter()
@@ -201,7 +202,7 @@ fn check_tcp_and_fragments(pair: &Pair, active: Side) -> Result<()> {
             configure_lan_interface(pair, active, "lan", &["address 192.0.2.9 prefix-length 24"])?;
             run_on_host(node, "ip rule del table 7400")?;
         }
-        transfer_bulk(&mut near, &mut far)?;
+        check_two_way_bulk_transfer(&mut near, &mut far)?;
 
         let query = connect_udp(client, (gateway, 53).into())?;
         query.send(b"query")?;

@@ -3,9 +3,9 @@
 use std::process::Command;
 
 use anyhow::{Result, ensure};
-use integration::sockets::{connect_tcp, listen_tcp, transfer_bulk};
+use integration::sockets::{check_two_way_bulk_transfer, connect_tcp, listen_tcp};
 use integration::{Pair, packages, wait};
-use lab::Trunk;
+use lab::VlanTrunk;
 use lab::cluster::Member;
 use lab::host::Host;
 use lab::process::Process;
@@ -15,9 +15,9 @@ use lab::topology::pair_witness::{SERVER_V6, WAN_ADDRESS_V6};
 
 use super::{configure_lan_interface, run_on_host, start_pair_with_hooks, wait_for_output};
 
-fn add_slaac_host(pair: &Pair, trunk: &Trunk, vlan: u16) -> Result<Host> {
+fn add_slaac_host(pair: &Pair, trunk: &VlanTrunk, vlan: u16) -> Result<Host> {
     let name = format!("v{vlan}");
-    let host = trunk.host(&pair.network.switch, &name, vlan)?;
+    let host = trunk.create_host_in_vlan(&pair.network.switch, &name, vlan)?;
     host.set_sysctl("ipv6.conf.lan0.accept_ra", "1")?;
     configure_lan_interface(
         pair,
@@ -55,7 +55,7 @@ pub(super) fn slaac_hosts_on_a_trunk_keep_their_default_router_across_failovers(
     sandbox: &Sandbox,
 ) -> Result<()> {
     let (mut pair, first) = start_pair_with_hooks(sandbox, "", "")?;
-    let trunk = Trunk::new(&pair.network.switch, "lan", &[10, 20])?;
+    let trunk = VlanTrunk::new(&pair.network.switch, "lan", &[10, 20])?;
     let hosts = [
         add_slaac_host(&pair, &trunk, 10)?,
         add_slaac_host(&pair, &trunk, 20)?,
@@ -80,7 +80,7 @@ pub(super) fn slaac_hosts_on_a_trunk_keep_their_default_router_across_failovers(
     wait_for_output(guest, "ip -6 route show default", "via fe80:")?;
     for (host, (client, server)) in hosts.iter().zip(&mut connections) {
         run_on_host(host, "ip neigh flush all")?;
-        transfer_bulk(client, server)?;
+        check_two_way_bulk_transfer(client, server)?;
     }
     // The takeover causes only three advertisements, so the others are solicited.
     for _ in 0..4 {

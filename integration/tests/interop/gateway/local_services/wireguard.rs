@@ -5,7 +5,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use integration::sockets::{connect_tcp, listen_tcp, transfer_bulk};
+use integration::sockets::{check_two_way_bulk_transfer, connect_tcp, listen_tcp};
 use lab::cluster::Member;
 use lab::sandbox::Sandbox;
 use lab::topology::pair_witness::{CLIENT, WAN_ADDRESS};
@@ -13,8 +13,9 @@ use lab::topology::pair_witness::{CLIENT, WAN_ADDRESS};
 use super::{mount_private_run_dir, run_on_host, start_pair_with_hooks, wait_for_output};
 use crate::dhcp::programs::{start_dnsmasq, wait_for_dns_answer};
 
-/// The router's address on the recipe's host interface.
-const TUNNEL_RESOLVER: [u8; 4] = [198, 19, 0, 1];
+/// The address at which VPN clients reach the router's DNS forwarder. It is the router's address on the host interface
+/// that `docs/operate/wireguard.md` configures.
+const DNS_ADDRESS_FOR_VPN_CLIENTS: [u8; 4] = [198, 19, 0, 1];
 const RESOLVER_CONFIG: &str = "config authority router pair dns server 203.0.113.10\n";
 const WIREGUARD_DOC: &str = include_str!("../../../../../docs/operate/wireguard.md");
 
@@ -69,12 +70,17 @@ pub(super) fn documented_wireguard_setup_survives_a_node_failure(sandbox: &Sandb
 
     run_on_host(&pair.network.server, "wg-quick up /run/laptop.conf")?;
     let laptop = &pair.network.server;
-    wait_for_dns_answer(laptop, TUNNEL_RESOLVER, "www.example", "203.0.113.80")?;
+    wait_for_dns_answer(
+        laptop,
+        DNS_ADDRESS_FOR_VPN_CLIENTS,
+        "www.example",
+        "203.0.113.80",
+    )?;
     let listener = listen_tcp(&pair.network.client, CLIENT.into())?;
     let mut remote = connect_tcp(&pair.network.server, listener.local_addr()?)?;
     let (mut local, from) = listener.accept()?;
     ensure!(from.ip().to_string() == "198.19.1.2", "{from}");
-    transfer_bulk(&mut remote, &mut local)?;
+    check_two_way_bulk_transfer(&mut remote, &mut local)?;
     let clash = ["a", "b"].map(|it| {
         format!("config authority router pair node {it} device-interface linux interface-name ha0")
     });
@@ -84,7 +90,7 @@ pub(super) fn documented_wireguard_setup_survives_a_node_failure(sandbox: &Sandb
         "{refusal:?}"
     );
 
-    pair.wait_for_verdict(active, "protected")?;
+    pair.wait_for_ha_verdict(active, "protected")?;
     pair.wait_for_replication(1)?;
     pair.power_off(active)?;
     // The client starts a new handshake after 15 s without a reply, and TCP has backed off by then.
@@ -92,7 +98,7 @@ pub(super) fn documented_wireguard_setup_survives_a_node_failure(sandbox: &Sandb
         stream.set_read_timeout(Some(Duration::from_secs(70)))?;
         stream.set_write_timeout(Some(Duration::from_secs(70)))?;
     }
-    transfer_bulk(&mut remote, &mut local)?;
+    check_two_way_bulk_transfer(&mut remote, &mut local)?;
     let survivor = Member::Node(active.other());
     pair.terminate(survivor)?;
     let links = run_on_host(pair.host(survivor), "ip -br link")?;

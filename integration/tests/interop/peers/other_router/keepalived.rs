@@ -11,7 +11,7 @@ use lab::topology::pair_witness::{LAN_GATEWAY, LAN_GATEWAY_V6};
 
 use super::{
     OTHER_ROUTER_HOST_NUMBER, ThirdPartyRouter, VIRTUAL_LINK_LOCAL, create_router_host,
-    lan_addresses,
+    lan_ipv4_and_ipv6_addresses,
 };
 
 /// A keepalived process on its own host.
@@ -116,7 +116,7 @@ fn keepalived_config(mode: VrrpMode, priority: u8) -> String {
         VrrpMode::Multicast => (3, both("", "")),
         VrrpMode::Unicast => {
             let [[a4, a6], [b4, b6], [own4, own6]] =
-                [2, 3, OTHER_ROUTER_HOST_NUMBER].map(lan_addresses);
+                [2, 3, OTHER_ROUTER_HOST_NUMBER].map(lan_ipv4_and_ipv6_addresses);
             let peers = |own, a, b| {
                 format!("unicast_ttl 255\nunicast_src_ip {own}\nunicast_peer {{\n{a}\n{b}\n}}")
             };

@@ -14,7 +14,7 @@ use lab::process::Process;
 use lab::traffic::unix_nanos;
 use types::MacAddr;
 
-use super::{Client, WrongAnswer};
+use super::{Client, InvalidReplyError};
 use crate::site::timeline::elapsed_since;
 use crate::site::topology::HOST_DEVICE;
 
@@ -63,7 +63,7 @@ impl Dhclient {
             let first = self.await_ack(0)?;
             ensure!(
                 address == first,
-                WrongAnswer(format!("the lease changed from {first} to {address}"))
+                InvalidReplyError(format!("the lease changed from {first} to {address}"))
             );
             Ok(())
         }))
@@ -88,7 +88,7 @@ impl Dhclient {
             let address = self.await_ack(0)?;
             ensure!(
                 resident.acked_addresses()?.lines().all(|it| it != address),
-                WrongAnswer(format!("{address} was leased to two hosts"))
+                InvalidReplyError(format!("{address} was leased to two hosts"))
             );
             count = count.wrapping_add(1);
             wait::until_true("dhclient's lease file", || {
@@ -138,7 +138,7 @@ impl Dhclient {
 }
 
 /// Creates a client that succeeds while the provider's lease `file` has an unexpired lease for the router.
-pub(crate) fn provider_lease_client(file: PathBuf) -> Client {
+pub(crate) fn wan_lease_checking_client(file: PathBuf) -> Client {
     Client::new(Duration::from_secs(1), move || {
         let text = fs::read_to_string(&file)?;
         let (expiry, _) = text.split_once(' ').context("the provider has no lease")?;

@@ -20,7 +20,7 @@ const REPLY_TIMEOUT: Duration = Duration::from_millis(1_500);
 const ATTEMPT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A name in `domain` that was never asked for, so that no cache can answer.
-pub(crate) fn new_name(domain: &str) -> String {
+pub(crate) fn unique_uncached_name(domain: &str) -> String {
     format!("{:016x}.{domain}", unix_nanos())
 }
 
@@ -71,7 +71,12 @@ pub(crate) fn look_up(
 /// Creates a client that resolves a new name over UDP on each attempt.
 pub(crate) fn udp_client(server: Ipv4Addr) -> Client {
     Client::new(ATTEMPT_INTERVAL, move || {
-        look_up(server, &new_name("example"), INTERNET_HOST, REPLY_TIMEOUT)
+        look_up(
+            server,
+            &unique_uncached_name("example"),
+            INTERNET_HOST,
+            REPLY_TIMEOUT,
+        )
     })
 }
 
@@ -89,7 +94,7 @@ pub(crate) fn local_name_client(
 /// Creates a client that resolves a new name over a new TCP connection on each attempt.
 pub(crate) fn tcp_client(server: Ipv4Addr) -> Client {
     Client::new(ATTEMPT_INTERVAL, move || {
-        let query = encode_query(&new_name("example"));
+        let query = encode_query(&unique_uncached_name("example"));
         let mut stream = TcpStream::connect_timeout(&(server, DNS_PORT).into(), REPLY_TIMEOUT)?;
         stream.set_read_timeout(Some(REPLY_TIMEOUT))?;
         let mut length = u16::try_from(query.len())?.to_be_bytes();
@@ -115,7 +120,7 @@ pub(crate) fn mdns_socket(host: &Host, own: Ipv4Addr) -> Result<UdpSocket> {
 /// Creates a client that sends an mDNS query on `sender`, and expects it on `receiver` in another VLAN.
 pub(crate) fn mdns_client(sender: UdpSocket, receiver: UdpSocket) -> Client {
     Client::new(ATTEMPT_INTERVAL, move || {
-        let (query, mut buffer) = (encode_query(&new_name("local")), [0; 512]);
+        let (query, mut buffer) = (encode_query(&unique_uncached_name("local")), [0; 512]);
         // The messages of other hosts may have filled the socket's buffer.
         receiver.set_nonblocking(true)?;
         while receiver.recv(&mut buffer).is_ok() {}

@@ -10,11 +10,11 @@ use anyhow::{Context as _, Result, bail, ensure};
 use lab::host::Host;
 use socket2::SockRef;
 
-use super::{Client, WrongAnswer};
+use super::{Client, InvalidReplyError};
 
 const TCP_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// The size of an echoed block. It spans several TCP segments, so that segmentation offload and GRO apply.
-const BLOCK_BYTES: usize = 4_096;
+const ECHO_BLOCK_BYTES: usize = 4_096;
 
 /// A TCP server on IPv4 and IPv6 that sends the client's address and then echoes. Stops accepting on drop.
 pub(crate) struct TcpEchoServer(TcpListener);
@@ -71,7 +71,7 @@ impl Connection {
     fn exchange_block(&mut self) -> Result<()> {
         self.read_pending_echo()?;
         self.sequence += 1;
-        let block = self.sequence.to_be_bytes().repeat(BLOCK_BYTES / 4);
+        let block = self.sequence.to_be_bytes().repeat(ECHO_BLOCK_BYTES / 4);
         self.stream.write_all(&block)?;
         self.pending_echo = block;
         self.read_pending_echo()
@@ -88,7 +88,7 @@ impl Connection {
             }
             ensure!(
                 self.pending_echo.starts_with(&echo),
-                WrongAnswer("the echo differs".to_owned())
+                InvalidReplyError("the echo differs".to_owned())
             );
             self.pending_echo.drain(..echo.len());
         }
@@ -103,11 +103,13 @@ pub(crate) fn connect_once(server: SocketAddr) -> Result<()> {
 
 /// Creates a client that opens a new TCP connection to `server` on each attempt.
 pub(crate) fn new_connection_client(server: SocketAddr) -> Client {
-    moving_server_client(move || server)
+    client_for_changing_address(move || server)
 }
 
 /// Creates a client that opens a new TCP connection on each attempt, to the address that `server` then returns.
-pub(crate) fn moving_server_client(server: impl Fn() -> SocketAddr + Send + 'static) -> Client {
+pub(crate) fn client_for_changing_address(
+    server: impl Fn() -> SocketAddr + Send + 'static,
+) -> Client {
     Client::new(Duration::from_secs(1), move || connect_once(server()))
 }
 

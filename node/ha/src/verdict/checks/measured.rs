@@ -45,7 +45,8 @@ pub(super) fn check_shared_links(
         for fault in node.link_faults() {
             let is_explained = reported.contains(&&fault.link)
                 || nodes.iter().any(|it| {
-                    it.interfaces_down.contains(&fault.link) || it.is_isolated_on(&fault.link)
+                    it.interfaces_down.contains(&fault.link)
+                        || it.only_peer_gets_replies_on(&fault.link)
                 });
             let counts = match fault.kind {
                 LinkFaultKind::Isolated => true,
@@ -96,7 +97,7 @@ fn link_check_failure(node: &NodeFacts, fault: &LinkFault) -> CheckFailure {
 mod tests {
     use super::*;
     use crate::measured::{HealthMeasurements, ServiceFault};
-    use crate::verdict::evaluate_verdict;
+    use crate::verdict::evaluate_ha_health;
     use crate::verdict::tests::healthy_pair;
 
     fn failed_checks(
@@ -114,7 +115,7 @@ mod tests {
             .unwrap()
             .traffic
             .measurements = there;
-        evaluate_verdict(&facts).failed
+        evaluate_ha_health(&facts).failed
     }
 
     fn with_service_fault(impact: FaultImpact) -> HealthMeasurements {

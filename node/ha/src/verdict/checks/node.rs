@@ -2,8 +2,8 @@
 
 use core::time::Duration;
 
-use super::{DISK_LOW_PERCENT, MAX_VERIFICATION_AGE, format_duration};
-use crate::readiness::MAX_LAG;
+use super::{DISK_LOW_PERCENT, MAX_SESSION_AUDIT_AGE, format_duration};
+use crate::readiness::MAX_READY_REPLICATION_LAG;
 use crate::verdict::{
     Check, CheckFailure, NodeFacts, PeerFacts, Quorum, RestartReason, RoutingFault, Verdict,
 };
@@ -11,61 +11,60 @@ use crate::verdict::{
 /// The clock check fails at this offset between the nodes. Members exchange their time in whole seconds.
 const MAX_CLOCK_OFFSET: Duration = Duration::from_secs(5);
 
-/// Reports the faults that currently make `node` drop traffic.
-pub(super) fn check_traffic(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
-    if let Some(names) = &node.traffic.no_next_hop {
+pub(super) fn check_traffic_drops(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
+    if let Some(names) = &node.traffic.routes_without_next_hop {
         let found = format!("no live next hop for {names}");
         let advice = "check the uplink and its gateway with 'tandem show interfaces' and 'tandem show redundancy-groups'";
-        failed.push(node.degraded(Check::NextHop, &found, advice));
+        failed.push(node.degraded_with_node_name(Check::NextHop, &found, advice));
     }
-    if node.traffic.nat_exhausted {
+    if node.traffic.nat_ports_exhausted {
         let found = "new sessions are refused because the source NAT ports for their destination are exhausted";
         let advice = "find the source with 'tandem show sessions'; set max-sessions-per-host or a shorter timeout";
-        failed.push(node.degraded(Check::NatPorts, found, advice));
+        failed.push(node.degraded_with_node_name(Check::NatPorts, found, advice));
     }
-    if let Some(devices) = &node.traffic.virtual_mac_blocked {
+    if let Some(devices) = &node.traffic.devices_blocking_virtual_mac {
         let found =
             format!("frames to the virtual MAC address on {devices} do not reach the active node");
         let advice = "allow that address on the active node's switch port (VMware: forged transmits, and MAC learning or \
              promiscuous mode), or set 'vrrp use-physical-address true'";
-        failed.push(node.degraded(Check::VirtualMac, &found, advice));
+        failed.push(node.degraded_with_node_name(Check::VirtualMac, &found, advice));
     }
-    if node.traffic.table_full {
+    if node.traffic.session_table_full {
         let found = "new sessions are refused because the session table is full";
         let advice = "find the source with 'tandem show sessions'; raise max-sessions or set max-sessions-per-host";
-        failed.push(node.degraded(Check::SessionTable, found, advice));
+        failed.push(node.degraded_with_node_name(Check::SessionTable, found, advice));
     }
 }
 
 pub(super) fn check_node(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
     let down = node.interfaces_down.iter();
-    for interface in down.filter(|it| !node.is_isolated_on(it)) {
+    for interface in down.filter(|it| !node.only_peer_gets_replies_on(it)) {
         let found = format!("interface {interface} is down");
         let advice = "check 'tandem show interfaces' on that node, then the cable and the switch";
-        failed.push(node.degraded(Check::Interfaces, &found, advice));
+        failed.push(node.degraded_with_node_name(Check::Interfaces, &found, advice));
     }
     for neighbor in &node.neighbors_lost {
         let found = format!(
             "tracked neighbour {neighbor} does not answer, has only just recovered, or has BFD down"
         );
         let advice = "check the neighbour, the switches on the path to it, and 'tandem show redundancy-groups' on both nodes";
-        failed.push(node.degraded(Check::Neighbors, &found, advice));
+        failed.push(node.degraded_with_node_name(Check::Neighbors, &found, advice));
     }
     for condition in &node.conditions_failed {
         let found = format!("tracked {condition} is down or has only just recovered");
         let advice = "see 'tandem show redundancy-groups' on that node for the priority penalty";
-        failed.push(node.degraded(Check::Conditions, &found, advice));
+        failed.push(node.degraded_with_node_name(Check::Conditions, &found, advice));
     }
     for found in &node.address_conflicts {
         let advice = "find that MAC address in the switches' tables and readdress the host. If it is the gateway's \
              own MAC address, look for a second active router or a switching loop";
-        failed.push(node.degraded(Check::Addresses, found, advice));
+        failed.push(node.degraded_with_node_name(Check::Addresses, found, advice));
     }
     if node.has_waiting_candidates {
         let found = "configurations committed during a partition are waiting because the candidate list is full";
         let advice = "review the existing candidates and delete them with 'tandem request cluster drop-candidate NAME \
              …'; the waiting ones are then added automatically";
-        failed.push(node.degraded(Check::Candidates, found, advice));
+        failed.push(node.degraded_with_node_name(Check::Candidates, found, advice));
     }
     check_configuration(node, failed);
     check_routing(node, failed);
@@ -76,13 +75,13 @@ pub(super) fn check_node(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
 
 /// Reports routing faults. A broken stack or a missing neighbour allows a switchover, as waiting would not fix it.
 fn check_routing(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
-    let is_broken = node.routing.iter().any(RoutingFault::is_stack_failure);
+    let is_broken = node.routing.iter().any(RoutingFault::is_frr_failure);
     for fault in &node.routing {
-        let (found, next_step) = (fault.to_string(), fault.next_step());
+        let (found, next_step) = (fault.to_string(), fault.operator_advice());
         failed.push(if is_broken || matches!(fault, RoutingFault::Neighbor(_)) {
             node.degraded_on_this_node(Check::Routing, &found, next_step)
         } else {
-            node.degraded(Check::Routing, &found, next_step)
+            node.degraded_with_node_name(Check::Routing, &found, next_step)
         });
     }
 }
@@ -91,7 +90,7 @@ fn check_routing(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
 fn check_configuration(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
     for found in &node.kernel_addresses {
         let advice = "the kernel would also answer on that address and reset forwarded sessions: remove it with 'ip address delete' on that machine";
-        failed.push(node.degraded(Check::Addresses, found, advice));
+        failed.push(node.degraded_with_node_name(Check::Addresses, found, advice));
     }
     for found in &node.out_of_service {
         let found = format!("interface {found}");
@@ -131,8 +130,9 @@ fn check_configuration(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
     }
 }
 
-/// Reports Raft groups that have stopped on one of `nodes`. The verdict is milder while the other has a quorum.
-pub(super) fn check_stopped_groups(nodes: &[&NodeFacts], failed: &mut Vec<CheckFailure>) {
+/// Reports Raft groups that have stopped on one of `nodes`. The verdict is less severe than `NoQuorum` while that group
+/// still has a quorum on the other node.
+pub(super) fn check_stopped_raft_groups(nodes: &[&NodeFacts], failed: &mut Vec<CheckFailure>) {
     let control = nodes.iter().map(|node| &node.control);
     let state = nodes.iter().map(|node| &node.state);
     // A stopped state group is more severe, because it replicates the sessions.
@@ -145,7 +145,7 @@ pub(super) fn check_stopped_groups(nodes: &[&NodeFacts], failed: &mut Vec<CheckF
             if let Quorum::Stopped { why } = quorum {
                 failed.push(CheckFailure {
                     verdict: if is_up { without } else { Verdict::NoQuorum },
-                    ..node.degraded(
+                    ..node.degraded_with_node_name(
                         Check::Groups,
                         &format!("the {group} group has stopped there: {why}"),
                         "fix the cause and restart the node; forwarding continues meanwhile",
@@ -156,8 +156,9 @@ pub(super) fn check_stopped_groups(nodes: &[&NodeFacts], failed: &mut Vec<CheckF
     }
 }
 
-/// Reports links that the active node uses through its peer while that has other links down, so that both are needed.
-pub(super) fn check_links_via_peer(
+/// Reports each interface for which the active node uses its peer's link while the peer has other links down. Neither
+/// node could then carry all traffic alone.
+pub(super) fn check_reliance_on_peer_links(
     [active, other]: [&NodeFacts; 2],
     failed: &mut Vec<CheckFailure>,
 ) {
@@ -237,32 +238,32 @@ fn check_storage(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
         };
         let advice = "check the disk (SMART values, kernel log), then delete the damaged copy next to the store to \
              clear this check";
-        failed.push(node.degraded(Check::Storage, &found, advice));
+        failed.push(node.degraded_with_node_name(Check::Storage, &found, advice));
     }
     if let Some(why) = &node.storage.write_error {
         let advice = "check that the data directory's disk is writable and has free space; the node resumes automatically \
              and forwarding continues meanwhile";
-        failed.push(node.degraded(Check::Storage, why, advice));
+        failed.push(node.degraded_with_node_name(Check::Storage, why, advice));
     } else if let Some(free) = node.storage.free_percent
         && free < DISK_LOW_PERCENT
     {
         let found = format!("{free} % of the data directory's disk is free");
         let advice = "free disk space before the control group stalls";
-        failed.push(node.degraded(Check::Storage, &found, advice));
+        failed.push(node.degraded_with_node_name(Check::Storage, &found, advice));
     }
 }
 
 fn check_replication(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
-    if node.lag > MAX_LAG {
+    if node.lag > MAX_READY_REPLICATION_LAG {
         let found = format!("session replication is {} ms behind", node.lag.as_millis());
         let advice = "replication needs a quorum; if there is one, find the direction with 'tandem show ha drift', then check the load and the HA links";
-        failed.push(node.degraded(Check::Replication, &found, advice));
+        failed.push(node.degraded_with_node_name(Check::Replication, &found, advice));
     }
     if node.capacity > 0 && node.pending.saturating_mul(2) > node.capacity {
         let (pending, capacity) = (node.pending, node.capacity);
         let found = format!("{pending} session changes are queued (limit {capacity})");
         let advice = "forwarding continues, but new sessions may not be replicated: check the load and 'tandem show cluster'";
-        failed.push(node.degraded(Check::Replication, &found, advice));
+        failed.push(node.degraded_with_node_name(Check::Replication, &found, advice));
     }
     if node.republish_backlog > 0 {
         let backlog = node.republish_backlog;
@@ -271,13 +272,13 @@ fn check_replication(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
         );
         let advice =
             "no action needed: this takes seconds unless the node or the HA links are overloaded";
-        failed.push(node.degraded(Check::Replication, &found, advice));
+        failed.push(node.degraded_with_node_name(Check::Replication, &found, advice));
     }
     if node.recently_refused > 0 {
         let refused = node.recently_refused;
         let found = format!("{refused} session changes were dropped in the last minute");
         let advice = "no action needed: they are republished when the queue has room; see 'tandem show ha drift'";
-        failed.push(node.degraded(Check::Refusals, &found, advice));
+        failed.push(node.degraded_with_node_name(Check::Refusals, &found, advice));
     }
 }
 
@@ -286,16 +287,16 @@ fn check_session_drift(node: &NodeFacts, failed: &mut Vec<CheckFailure>) {
         let shards = node.shards_different;
         let found = format!("{shards} shards differ from the committed session table");
         let advice = "no action needed while there is a quorum: they are repaired within seconds; see 'tandem show ha drift'";
-        failed.push(node.degraded(Check::Drift, &found, advice));
-    } else if node.verified_ago > Some(MAX_VERIFICATION_AGE) {
+        failed.push(node.degraded_with_node_name(Check::Drift, &found, advice));
+    } else if node.verified_ago > Some(MAX_SESSION_AUDIT_AGE) {
         let found = "the session tables have not been verified for minutes";
         let advice = "check 'tandem show ha drift' and the load of the session processors";
-        failed.push(node.degraded(Check::Drift, found, advice));
+        failed.push(node.degraded_with_node_name(Check::Drift, found, advice));
     }
 }
 
 impl NodeFacts {
-    fn degraded(&self, check: Check, found: &str, next_step: &str) -> CheckFailure {
+    fn degraded_with_node_name(&self, check: Check, found: &str, next_step: &str) -> CheckFailure {
         CheckFailure::degraded(check, &format!("node {}: {found}", self.name), next_step)
     }
 
@@ -304,7 +305,7 @@ impl NodeFacts {
     fn degraded_on_this_node(&self, check: Check, found: &str, next_step: &str) -> CheckFailure {
         CheckFailure {
             allows_switchover: self.active.is_some(),
-            ..self.degraded(check, found, next_step)
+            ..self.degraded_with_node_name(check, found, next_step)
         }
     }
 }

@@ -5,7 +5,7 @@ use crate::readiness::NodeRole;
 use crate::verdict::{Check, CheckFailure, GroupFacts, PairFacts, Verdict};
 
 /// Runs `check` for each redundancy group. With several groups, each finding is prefixed with the group's name.
-pub(super) fn for_each_group(
+pub(super) fn check_each_redundancy_group(
     facts: &PairFacts,
     failed: &mut Vec<CheckFailure>,
     check: fn(&PairFacts, &mut Vec<CheckFailure>),
@@ -26,7 +26,7 @@ pub(super) fn for_each_group(
 pub(super) fn check_roles(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
     let here = facts.local.active;
     let peer = facts.peer.as_ref();
-    let there = peer.and_then(|peer| peer.active);
+    let there = peer.and_then(|peer| peer.active_epoch);
     match (here, there) {
         (Some(here), Some(there)) => failed.push(CheckFailure::new(
             Check::Roles,
@@ -72,16 +72,16 @@ pub(super) fn check_standby(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
     failed.push(failure);
 }
 
-pub(super) fn check_links_via_peer(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
+pub(super) fn check_reliance_on_peer_links(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
     if let Some(there) = facts.peer.as_ref().and_then(|peer| peer.report.as_ref()) {
-        node::check_links_via_peer([&facts.local, there], failed);
-        node::check_links_via_peer([there, &facts.local], failed);
+        node::check_reliance_on_peer_links([&facts.local, there], failed);
+        node::check_reliance_on_peer_links([there, &facts.local], failed);
     }
 }
 
 /// Returns a failure if the heartbeats of the redundancy group `group` are blocked while those of the first group pass.
 pub(super) fn check_heartbeat_port(group: &GroupFacts) -> Option<CheckFailure> {
-    let port = group.blocked_port?;
+    let port = group.blocked_heartbeat_port?;
     Some(CheckFailure::degraded(
         Check::HaLinks,
         &format!(

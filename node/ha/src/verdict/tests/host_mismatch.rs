@@ -25,8 +25,8 @@ fn switchover_is_not_allowed_to_a_peer_with_an_older_configuration() {
     let mut facts = healthy_pair();
     (facts.local.revision, facts.local.running) = (Revision(7), Revision(6));
     for (there, may_go) in [(7, true), (5, false)] {
-        peer_mut(&mut facts).differing_revision = Some(Revision(there));
-        let failed = evaluate_verdict(&facts).failed;
+        peer_mut(&mut facts).mismatched_config_revision = Some(Revision(there));
+        let failed = evaluate_ha_health(&facts).failed;
         assert_eq!(
             failed.iter().all(|failed| failed.allows_switchover),
             may_go,
@@ -62,7 +62,7 @@ fn configuration_faults_of_the_active_node_do_not_block_a_switchover() {
     for (place, (change, may_go)) in table.into_iter().enumerate() {
         let mut facts = healthy_pair();
         change(&mut facts);
-        let failed = evaluate_verdict(&facts).failed;
+        let failed = evaluate_ha_health(&facts).failed;
         assert!(!failed.is_empty(), "{place}");
         assert!(
             failed

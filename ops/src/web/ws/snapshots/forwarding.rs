@@ -4,8 +4,8 @@ use recovery::{MAX_TOP_SESSIONS, Row, RowEventTypes};
 use serde_json::{Value, json};
 
 use super::{
-    SnapshotSource, array_field, conflated_event_types, new_row, select_fields, string_field,
-    unconflated_event_types, with_field,
+    SnapshotSource, array_field, event_types_for_every_change, event_types_for_latest_only,
+    new_row, select_fields, string_field, with_field,
 };
 
 /// Maximum number of routes listed on the `routes` channel. With more, only the count is sent.
@@ -17,11 +17,12 @@ impl SnapshotSource<'_> {
         let state = "name device admin oper redundancy mac addresses";
         let rates = "name rx_packets rx_bytes tx_packets tx_bytes drops";
         let views = [
-            (unconflated_event_types("interface.updated"), state),
-            (conflated_event_types("interface.rates"), rates),
+            (event_types_for_every_change("interface.updated"), state),
+            (event_types_for_latest_only("interface.rates"), rates),
         ];
         let list = ("ShowInterfaces", "interfaces");
-        self.two_rows_per_item(list, &["name"], views).await
+        self.fetch_rows_from_both_nodes(list, &["name"], views)
+            .await
     }
 
     pub(super) async fn vrrp_rows(&self) -> Vec<Row> {
@@ -30,11 +31,11 @@ impl SnapshotSource<'_> {
         let timers =
             "interface vrid family interval_ms down_interval_us adverts_sent adverts_received";
         let views = [
-            (unconflated_event_types("vrrp.updated"), state),
-            (conflated_event_types("vrrp.timers"), timers),
+            (event_types_for_every_change("vrrp.updated"), state),
+            (event_types_for_latest_only("vrrp.timers"), timers),
         ];
         let (list, keys) = (("ShowVrrp", "virtual_routers"), ["interface", "family"]);
-        self.two_rows_per_item(list, &keys, views).await
+        self.fetch_rows_from_both_nodes(list, &keys, views).await
     }
 
     pub(super) async fn route_rows(&self) -> Option<Vec<Row>> {
@@ -42,14 +43,14 @@ impl SnapshotSource<'_> {
             added: "route.added",
             changed: "route.changed",
             removed: "route.withdrawn",
-            is_conflated: true,
+            sends_only_latest_change: true,
         };
         let mut rows = Vec::new();
         for (table, call) in [("fib", "ShowFib"), ("rib", "ShowRib")] {
-            let (total, routes) = self.list_routes(call).await?;
+            let (total, routes) = self.route_count_and_list(call).await?;
             let data =
                 json!({ "table": table, "total": total, "is_listed": total <= MAX_LISTED_ROUTES });
-            let summary = conflated_event_types("routes.summary");
+            let summary = event_types_for_latest_only("routes.summary");
             rows.push(new_row(table.to_owned(), summary, data));
             for route in routes {
                 let [prefix, origin, via] =
@@ -77,7 +78,7 @@ impl SnapshotSource<'_> {
         }
         rows.push(Row {
             key: "summary".to_owned(),
-            event_types: conflated_event_types("sessions.summary"),
+            event_types: event_types_for_latest_only("sessions.summary"),
             data: json!({ "total": total, "is_listed": is_listed }),
         });
         Some(rows)
@@ -99,7 +100,7 @@ impl SnapshotSource<'_> {
             let data = with_field(data, "node", node.as_str());
             Row {
                 key: format!("top/{rank:02}"),
-                event_types: conflated_event_types("sessions.top"),
+                event_types: event_types_for_latest_only("sessions.top"),
                 data: with_field(data, "bits_per_second", rate(it)),
             }
         };
@@ -108,7 +109,7 @@ impl SnapshotSource<'_> {
 
     /// Calls the gRPC method `call` on both nodes and builds two rows, one for each of `views`, for every item in the
     /// replies' list `name`.
-    async fn two_rows_per_item(
+    async fn fetch_rows_from_both_nodes(
         &self,
         (call, name): (&str, &str),
         keys: &[&str],
@@ -130,7 +131,7 @@ impl SnapshotSource<'_> {
     }
 
     /// Calls the gRPC method `call` and returns the number of routes, with the routes unless there are too many.
-    async fn list_routes(&self, call: &str) -> Option<(u64, Vec<Value>)> {
+    async fn route_count_and_list(&self, call: &str) -> Option<(u64, Vec<Value>)> {
         let first = self.call_node(None, call, &json!({ "limit": 1 })).await?;
         let total = first.get("total")?.as_u64()?;
         if total > MAX_LISTED_ROUTES {
@@ -147,7 +148,7 @@ fn session_row(it: &Value) -> Row {
         added: "session.created",
         changed: "session.moved",
         removed: "session.closed",
-        is_conflated: true,
+        sends_only_latest_change: true,
     };
     let data = with_field(session_summary(it), "stream", true);
     new_row(string_field(it, "id"), event_types, data)

@@ -1,7 +1,7 @@
 //! Snapshots and backfill of the `metrics` channel, for both nodes.
 
 use futures::StreamExt as _;
-use recovery::{Backfill, BackfillQuery, Row, RowEventTypes};
+use recovery::{BackfillQuery, MetricBackfill, Row, RowEventTypes};
 use serde_json::{Value, json};
 use types::stat::{Metric, MetricFamily};
 
@@ -23,8 +23,11 @@ impl SnapshotSource<'_> {
     }
 
     /// Reads the metric history for a backfill. Each point has the last value of its interval, as a live tick would.
-    pub(in crate::web) async fn read_backfill(&self, query: &BackfillQuery) -> Option<Backfill> {
-        let mut past = Backfill::new();
+    pub(in crate::web) async fn read_backfill(
+        &self,
+        query: &BackfillQuery,
+    ) -> Option<MetricBackfill> {
+        let mut past = MetricBackfill::new();
         for id in &query.metric_ids {
             let labels = query.labels.iter().flat_map(|(name, value)| [name, value]);
             let mut request = json!({
@@ -52,7 +55,7 @@ fn series_row(family: MetricFamily, node: &str, stat: &Value) -> Row {
     let table = family.info();
     let metric = string_field(stat, "metric").replace(' ', "/");
     let id = format!("/stats/{}/{metric}", table.path);
-    let labels = table.labels.iter().zip(array_field(stat, "labels"));
+    let labels = table.label_names.iter().zip(array_field(stat, "labels"));
     let labels: Value = labels.map(|(name, value)| (*name, value.clone())).collect();
     Row {
         key: format!("{id} {node} {labels}"),

@@ -30,13 +30,13 @@ pub(super) fn check_metric(text: &str) -> Result<(), InvalidValue> {
     Err(InvalidValue::new("there is no such metric", next_step))
 }
 
-pub(super) fn check_text(text: &str) -> Result<(), InvalidValue> {
+pub(super) fn check_no_control_characters(text: &str) -> Result<(), InvalidValue> {
     let is_plain = !text.contains(char::is_control);
     let reason = "it has a control character";
     require(is_plain, reason, "type one plain line")
 }
 
-pub(super) fn check_pattern(text: &str) -> Result<(), InvalidValue> {
+pub(super) fn check_regex(text: &str) -> Result<(), InvalidValue> {
     regex_lite::Regex::new(text).map(drop).map_err(|error| {
         let reason = format!("it is not a regular expression ({error})");
         InvalidValue::new(reason, "type one such as 'wan|lan'")
@@ -56,7 +56,7 @@ pub(super) fn check_hash(text: &str, method: &str) -> Result<(), InvalidValue> {
     ))
 }
 
-pub(super) fn check_origin(text: &str) -> Result<(), InvalidValue> {
+pub(super) fn check_http_origin(text: &str) -> Result<(), InvalidValue> {
     let is_origin = |rest: &str| {
         let (host, port) = match rest.rsplit_once(':') {
             Some((host, port)) if !rest.ends_with(']') => (host, port),
@@ -81,8 +81,9 @@ pub(super) fn check_origin(text: &str) -> Result<(), InvalidValue> {
 pub(super) fn check_url(text: &str) -> Result<(), InvalidValue> {
     let third_slash = text.match_indices('/').nth(2);
     let (origin, path) = text.split_at(third_slash.map_or(text.len(), |(at, _)| at));
-    let is_valid =
-        check_origin(origin).is_ok() && path.len() <= 255 && path.bytes().all(is_path_byte);
+    let is_valid = check_http_origin(origin).is_ok()
+        && path.len() <= 255
+        && path.bytes().all(is_url_path_byte);
     let reason = "it is not an http or https URL without a user name or query";
     let next_step = "type one such as https://noc.example:9090/api/v1/otlp";
     require(is_valid, reason, next_step)
@@ -90,7 +91,7 @@ pub(super) fn check_url(text: &str) -> Result<(), InvalidValue> {
 
 pub(super) fn check_url_with_query(text: &str) -> Result<(), InvalidValue> {
     let (url, query) = text.split_once('?').unwrap_or((text, ""));
-    let is_allowed = |byte| is_path_byte(byte) || b"?[]".contains(&byte);
+    let is_allowed = |byte| is_url_path_byte(byte) || b"?[]".contains(&byte);
     let is_valid = check_url(url).is_ok() && query.len() <= 1_024 && query.bytes().all(is_allowed);
     require(
         is_valid,
@@ -100,11 +101,11 @@ pub(super) fn check_url_with_query(text: &str) -> Result<(), InvalidValue> {
 }
 
 /// Whether RFC 3986 allows `byte` in a URL path.
-fn is_path_byte(byte: u8) -> bool {
+fn is_url_path_byte(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || b"/-._~%!$&'()*+,;=:@".contains(&byte)
 }
 
-pub(super) fn check_credential(text: &str) -> Result<(), InvalidValue> {
+pub(super) fn check_header_value(text: &str) -> Result<(), InvalidValue> {
     let is_printable = text.bytes().all(|it| it.is_ascii_graphic() || it == b' ');
     let is_valid = is_printable && !text.is_empty() && text.trim() == text;
     let reason = "it cannot be the value of a header";

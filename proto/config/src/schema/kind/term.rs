@@ -6,11 +6,11 @@ use types::{Name, Protocol};
 
 use super::{InvalidValue, check_name, check_prefix, require};
 use crate::text;
-use crate::valid::{Addresses, IcmpType, IpProtocol, Negatable, PortRange, Ports};
+use crate::valid::{AddressMatch, IcmpType, IpProtocol, Negatable, PortMatch, PortRange};
 
 /// The kind of value in a firewall condition or set.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum TermKind {
+pub enum ConditionValueKind {
     /// The name of a tenant.
     Tenant,
     /// The name of a network-interface.
@@ -30,9 +30,9 @@ pub(crate) trait ParseCondition: Sized {
     fn parse(text: &str) -> Result<Self, InvalidValue>;
 }
 
-impl TermKind {
+impl ConditionValueKind {
     /// The configuration list whose entry names are valid values of this kind, if any.
-    pub const fn referenced_list(self) -> Option<&'static str> {
+    pub const fn referenced_config_list(self) -> Option<&'static str> {
         match self {
             Self::Tenant => Some("tenant"),
             Self::Interface => Some("network-interface"),
@@ -57,8 +57,8 @@ impl TermKind {
         match self {
             Self::Tenant => check_name(text, "_-.").map(|()| text.to_owned()),
             Self::Interface => check_name(text, "_-").map(|()| text.to_owned()),
-            Self::Addresses => Addresses::parse(text).map(|it| it.to_string()),
-            Self::Ports => Ports::parse(text).map(|it| it.to_string()),
+            Self::Addresses => AddressMatch::parse(text).map(|it| it.to_string()),
+            Self::Ports => PortMatch::parse(text).map(|it| it.to_string()),
             Self::Protocol => IpProtocol::parse(text).map(|it| it.to_string()),
             Self::IcmpType => IcmpType::parse(text).map(|it| it.to_string()),
         }
@@ -72,7 +72,7 @@ impl TermKind {
         }
     }
 
-    fn unknown_value(self, reason: &str) -> InvalidValue {
+    fn unknown_value_error(self, reason: &str) -> InvalidValue {
         InvalidValue::new(reason, format!("type one of {}", self.describe()))
     }
 
@@ -107,7 +107,7 @@ impl ParseCondition for Name {
     }
 }
 
-impl ParseCondition for Addresses {
+impl ParseCondition for AddressMatch {
     fn parse(text: &str) -> Result<Self, InvalidValue> {
         if text.eq_ignore_ascii_case("router") {
             return Ok(Self::Router);
@@ -140,7 +140,7 @@ impl ParseCondition for Addresses {
     }
 }
 
-impl ParseCondition for Ports {
+impl ParseCondition for PortMatch {
     fn parse(text: &str) -> Result<Self, InvalidValue> {
         if let Some(name) = parse_set_name(text) {
             return Ok(Self::Set(name));
@@ -163,7 +163,9 @@ impl ParseCondition for IpProtocol {
         let numbered = parse_decimal(text).filter(|it| (1..=254).contains(it));
         let numbered = numbered.map(|it| Self::Number(Protocol(it)));
         let found = find_keyword(&Self::NAMES, text).or(numbered);
-        found.ok_or_else(|| TermKind::Protocol.unknown_value("it is not an IP protocol"))
+        found.ok_or_else(|| {
+            ConditionValueKind::Protocol.unknown_value_error("it is not an IP protocol")
+        })
     }
 }
 
@@ -171,7 +173,9 @@ impl ParseCondition for IcmpType {
     fn parse(text: &str) -> Result<Self, InvalidValue> {
         let numbered = parse_decimal(text).map(|it| Self::new(Some(it), it));
         let found = find_keyword(&Self::NAMES, text).or(numbered);
-        found.ok_or_else(|| TermKind::IcmpType.unknown_value("it is not an ICMP type"))
+        found.ok_or_else(|| {
+            ConditionValueKind::IcmpType.unknown_value_error("it is not an ICMP type")
+        })
     }
 }
 
@@ -219,17 +223,17 @@ mod tests {
     #[test]
     fn condition_values_are_normalized_to_their_standard_spelling() {
         for (kind, typed, spelt) in [
-            (TermKind::Addresses, "!192.0.2.1/32", "!192.0.2.1"),
+            (ConditionValueKind::Addresses, "!192.0.2.1/32", "!192.0.2.1"),
             (
-                TermKind::Addresses,
+                ConditionValueKind::Addresses,
                 "2001:DB8::1-2001:db8::0:9",
                 "2001:db8::1-2001:db8::9",
             ),
-            (TermKind::Addresses, "a-b", "a-b"),
-            (TermKind::Ports, "080-80", "80"),
-            (TermKind::Protocol, "6", "tcp"),
-            (TermKind::Protocol, "!ESP", "!esp"),
-            (TermKind::IcmpType, "8", "8"),
+            (ConditionValueKind::Addresses, "a-b", "a-b"),
+            (ConditionValueKind::Ports, "080-80", "80"),
+            (ConditionValueKind::Protocol, "6", "tcp"),
+            (ConditionValueKind::Protocol, "!ESP", "!esp"),
+            (ConditionValueKind::IcmpType, "8", "8"),
         ] {
             assert_eq!(kind.normalize_negatable(typed).unwrap(), spelt);
         }
@@ -238,21 +242,21 @@ mod tests {
     #[test]
     fn invalid_firewall_condition_values_are_rejected() {
         for (kind, text) in [
-            (TermKind::Addresses, "192.0.2.1/24"),
-            (TermKind::Addresses, "192.0.2.9-192.0.2.1"),
-            (TermKind::Addresses, "192.0.2.1-2001:db8::1"),
-            (TermKind::Addresses, "192.0.2.256"),
-            (TermKind::Addresses, "example.com"),
-            (TermKind::Addresses, "subnet:"),
-            (TermKind::Addresses, "!!router"),
-            (TermKind::Ports, "0"),
-            (TermKind::Ports, "+80"),
-            (TermKind::Ports, "90-80"),
-            (TermKind::Ports, "80,443"),
-            (TermKind::Ports, "65536"),
-            (TermKind::Protocol, "255"),
-            (TermKind::IcmpType, "ping"),
-            (TermKind::Tenant, "!"),
+            (ConditionValueKind::Addresses, "192.0.2.1/24"),
+            (ConditionValueKind::Addresses, "192.0.2.9-192.0.2.1"),
+            (ConditionValueKind::Addresses, "192.0.2.1-2001:db8::1"),
+            (ConditionValueKind::Addresses, "192.0.2.256"),
+            (ConditionValueKind::Addresses, "example.com"),
+            (ConditionValueKind::Addresses, "subnet:"),
+            (ConditionValueKind::Addresses, "!!router"),
+            (ConditionValueKind::Ports, "0"),
+            (ConditionValueKind::Ports, "+80"),
+            (ConditionValueKind::Ports, "90-80"),
+            (ConditionValueKind::Ports, "80,443"),
+            (ConditionValueKind::Ports, "65536"),
+            (ConditionValueKind::Protocol, "255"),
+            (ConditionValueKind::IcmpType, "ping"),
+            (ConditionValueKind::Tenant, "!"),
         ] {
             assert!(kind.normalize_negatable(text).is_err(), "{text}");
         }
@@ -269,7 +273,7 @@ mod tests {
         fn normalizing_a_condition_value_is_idempotent(
             text in "!?(subnet:|192\\.0\\.2\\.|2001:db8::)?[0-9a-f]{0,3}([-/](192\\.0\\.2\\.)?[0-9]{0,3})?|\\PC{0,8}",
         ) {
-            for kind in [TermKind::Addresses, TermKind::Ports, TermKind::Protocol, TermKind::IcmpType] {
+            for kind in [ConditionValueKind::Addresses, ConditionValueKind::Ports, ConditionValueKind::Protocol, ConditionValueKind::IcmpType] {
                 if let Ok(spelt) = kind.normalize_negatable(&text) {
                     prop_assert_eq!(kind.normalize_negatable(&spelt), Ok(spelt.clone()));
                 }

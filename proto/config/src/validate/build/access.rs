@@ -1,11 +1,12 @@
 //! Users, roles and keys.
 
-use super::authority::build_all;
+use super::authority::try_map_to_vec;
 use crate::candidate::Block;
 use crate::problem::Problem;
 use crate::schema::access::{
-    ACCESS, API_KEY, API_KEY_SCOPE, CAPABILITY, KEY_HASH, KEY_USER, LOCKOUT_ATTEMPTS,
-    PASSWORD_HASH, PASSWORD_POLICY, RESOURCE, RESOURCE_ID, ROLE, UID, UNLOCK_TIME, USER, USER_ROLE,
+    ACCESS, API_KEY, API_KEY_HASH, API_KEY_SCOPE, API_KEY_USER, CAPABILITY, LOCKOUT_ATTEMPTS,
+    LOCKOUT_DURATION, PASSWORD_HASH, PASSWORD_POLICY, ROLE, UID, USER, USER_ROLE,
+    WRITABLE_CONFIG_SUBTREE, WRITABLE_SUBTREE_PATH,
 };
 use crate::schema::authority::NAME;
 use crate::valid::{Access, ApiKey, PasswordPolicy, Role, Secret, User};
@@ -19,15 +20,15 @@ pub(super) fn build_access(authority: &Block) -> Result<Access, Problem> {
             name: user.get(&NAME)?,
             uid: user.find(&UID)?,
             password_hash: user.find(&PASSWORD_HASH)?.map(Secret),
-            roles: build_all(block.blocks(&ROLE).filter(is_had), build_role)?,
+            roles: try_map_to_vec(block.blocks(&ROLE).filter(is_had), build_role)?,
         })
     };
     Ok(Access {
         users: block.map_blocks(&USER, user)?,
         api_keys: block.map_blocks(&API_KEY, build_api_key)?,
         password_policy: PasswordPolicy {
-            max_failures: policy.get(&LOCKOUT_ATTEMPTS)?,
-            unlock_time: policy.get_seconds(&UNLOCK_TIME)?,
+            max_failed_logins: policy.get(&LOCKOUT_ATTEMPTS)?,
+            lockout_duration: policy.get_seconds(&LOCKOUT_DURATION)?,
         },
     })
 }
@@ -35,15 +36,16 @@ pub(super) fn build_access(authority: &Block) -> Result<Access, Problem> {
 fn build_role(block: &Block) -> Result<Role, Problem> {
     Ok(Role {
         capabilities: block.get_all(&CAPABILITY)?,
-        resources: block.get_each(&RESOURCE, &RESOURCE_ID)?,
+        writable_config_paths: block
+            .value_in_each_entry(&WRITABLE_CONFIG_SUBTREE, &WRITABLE_SUBTREE_PATH)?,
     })
 }
 
 fn build_api_key(block: &Block) -> Result<ApiKey, Problem> {
     Ok(ApiKey {
         name: block.get(&NAME)?,
-        user: block.get(&KEY_USER)?,
+        user: block.get(&API_KEY_USER)?,
         scopes: block.get_all(&API_KEY_SCOPE)?,
-        hash: Secret(block.get(&KEY_HASH)?),
+        hash: Secret(block.get(&API_KEY_HASH)?),
     })
 }

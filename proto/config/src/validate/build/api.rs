@@ -3,15 +3,16 @@
 use crate::candidate::Block;
 use crate::problem::Problem;
 use crate::schema::api::{
-    ALLOWED_ORIGIN, API, CONNECTIONS_PER_KEY, GRAPH, GRAPH_METRIC, GRAPH_NODE, GRAPH_SERIES,
-    HTTPS_PORT, MAX_CONNECTIONS, ORIGIN, PEER_ACK_TIMEOUT, PING_INTERVAL, PONG_TIMEOUT, PREFIX,
-    PROMETHEUS, QUEUE_HARD_LIMIT, QUEUE_SOFT_LIMIT, RECOVERIES_PER_ADDRESS,
-    RECOVERY_HANDOVER_TIMEOUT, RECOVERY_MESSAGES, RECOVERY_REPLICATION, RECOVERY_SIZE,
-    RECOVERY_TTL, REPORT, REQUESTS_PER_SECOND, TRUSTED_PREFIX, WEBSOCKET_RECOVERY,
+    ALLOWED_ORIGIN, ALLOWED_ORIGIN_URL, API, GRAPH, GRAPH_METRIC, GRAPH_NODE, GRAPH_SERIES_FILTER,
+    HTTPS_PORT, MAX_CONNECTIONS, MAX_RECOVERIES_PER_ADDRESS, MAX_REPLAY_KIB, MAX_REPLAY_MESSAGES,
+    MAX_WEBSOCKETS_PER_API_KEY, METRICS_REPORT, PING_INTERVAL, PONG_TIMEOUT, PROMETHEUS_ENABLED,
+    REQUESTS_PER_SECOND, SEND_QUEUE_HARD_LIMIT, SEND_QUEUE_SOFT_LIMIT, TRUSTED_CLIENT_PREFIX,
+    TRUSTED_PREFIX, WEBSOCKET_HANDOVER_TIMEOUT, WEBSOCKET_RECOVERY, WEBSOCKET_RECOVERY_TTL,
+    WEBSOCKET_REPLICA_ACK_TIMEOUT, WEBSOCKET_REPLICATION,
 };
 use crate::schema::authority::NAME;
 use crate::schema::metrics::SYSTEM;
-use crate::valid::{Api, Graph, Report};
+use crate::valid::{Api, Graph, MetricsReport};
 
 pub(super) fn build_api(router: &Block) -> Result<Api, Problem> {
     let block = router.child_or_self(&SYSTEM).child_or_self(&API);
@@ -19,36 +20,36 @@ pub(super) fn build_api(router: &Block) -> Result<Api, Problem> {
         port: block.get(&HTTPS_PORT)?,
         requests_per_second: block.get(&REQUESTS_PER_SECOND)?,
         max_connections: block.get(&MAX_CONNECTIONS)?,
-        max_connections_per_key: block.get(&CONNECTIONS_PER_KEY)?,
-        is_recovery_enabled: block.get(&WEBSOCKET_RECOVERY)?,
-        max_replay_messages: block.get(&RECOVERY_MESSAGES)?,
-        max_replay_kib: block.get(&RECOVERY_SIZE)?,
-        replication: block.get(&RECOVERY_REPLICATION)?,
-        handover_timeout: block.get_millis(&RECOVERY_HANDOVER_TIMEOUT)?,
-        recoveries_per_address: block.get(&RECOVERIES_PER_ADDRESS)?,
+        max_connections_per_key: block.get(&MAX_WEBSOCKETS_PER_API_KEY)?,
+        is_websocket_recovery_enabled: block.get(&WEBSOCKET_RECOVERY)?,
+        max_replay_messages: block.get(&MAX_REPLAY_MESSAGES)?,
+        max_replay_kib: block.get(&MAX_REPLAY_KIB)?,
+        websocket_replication: block.get(&WEBSOCKET_REPLICATION)?,
+        websocket_handover_timeout: block.get_millis(&WEBSOCKET_HANDOVER_TIMEOUT)?,
+        max_recoveries_per_address: block.get(&MAX_RECOVERIES_PER_ADDRESS)?,
         ping_interval: block.get_seconds(&PING_INTERVAL)?,
         pong_timeout: block.get_seconds(&PONG_TIMEOUT)?,
-        queue_soft_kib: block.get(&QUEUE_SOFT_LIMIT)?,
-        queue_hard_kib: block.get(&QUEUE_HARD_LIMIT)?,
-        recovery_ttl: block.get_seconds(&RECOVERY_TTL)?,
-        peer_ack_timeout: block.get_millis(&PEER_ACK_TIMEOUT)?,
-        prometheus: block.get(&PROMETHEUS)?,
-        trusted_prefixes: block.get_each(&TRUSTED_PREFIX, &PREFIX)?,
-        allowed_origins: block.get_each(&ALLOWED_ORIGIN, &ORIGIN)?,
+        send_queue_soft_limit_kib: block.get(&SEND_QUEUE_SOFT_LIMIT)?,
+        send_queue_hard_limit_kib: block.get(&SEND_QUEUE_HARD_LIMIT)?,
+        websocket_recovery_ttl: block.get_seconds(&WEBSOCKET_RECOVERY_TTL)?,
+        peer_ack_timeout: block.get_millis(&WEBSOCKET_REPLICA_ACK_TIMEOUT)?,
+        prometheus_enabled: block.get(&PROMETHEUS_ENABLED)?,
+        trusted_prefixes: block.value_in_each_entry(&TRUSTED_PREFIX, &TRUSTED_CLIENT_PREFIX)?,
+        allowed_origins: block.value_in_each_entry(&ALLOWED_ORIGIN, &ALLOWED_ORIGIN_URL)?,
     })
 }
 
-pub(super) fn build_reports(authority: &Block) -> Result<Vec<Report>, Problem> {
+pub(super) fn build_reports(authority: &Block) -> Result<Vec<MetricsReport>, Problem> {
     let graph = |it: &Block| {
         Ok(Graph {
             name: it.get(&NAME)?,
             metric: it.get(&GRAPH_METRIC)?,
             node: it.find(&GRAPH_NODE)?,
-            series: it.find(&GRAPH_SERIES)?,
+            series_label_pattern: it.find(&GRAPH_SERIES_FILTER)?,
         })
     };
-    authority.map_blocks(&REPORT, |it| {
-        Ok(Report {
+    authority.map_blocks(&METRICS_REPORT, |it| {
+        Ok(MetricsReport {
             name: it.get(&NAME)?,
             graphs: it.map_blocks(&GRAPH, graph)?,
         })

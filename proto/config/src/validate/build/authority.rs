@@ -6,18 +6,19 @@ use super::{access, monitoring, peer};
 use crate::candidate::Block;
 use crate::problem::Problem;
 use crate::schema::authority::{
-    ACCESS_POLICY, ACCESS_SOURCE, AUTHORITY_NAME, END_PORT, IDLE_TIMEOUT, INITIAL_TIMEOUT,
-    IP_PROTOCOL, MEMBER_ADDRESS, MEMBER_NEIGHBORHOOD, NAME, PERMISSION, PORT_RANGE, PROTOCOL,
-    PROTOCOL_NUMBER, SERVICE, SERVICE_ADDRESS, SERVICE_ENABLED, SERVICE_POLICY, SERVICE_POLICY_REF,
-    SERVICE_SCOPE, SERVICE_SOURCE_NAT, SESSION_TYPE, START_PORT, TENANT, TENANT_MEMBER,
-    TENANT_NAME, TRANSPORT, TRANSPORT_STATE_ENFORCEMENT,
+    ACCESS_POLICY, ACCESS_SOURCE, ALLOW_OR_DENY, AUTHORITY_NAME, END_PORT, IDLE_TIMEOUT,
+    IP_PROTOCOL, MIDSTREAM_TCP_HANDLING, NAME, PORT_RANGE, PROTOCOL, PROTOCOL_AND_PORTS,
+    PROTOCOL_NUMBER, SERVICE, SERVICE_ADDRESS, SERVICE_DEFAULT_ACCESS, SERVICE_ENABLED,
+    SERVICE_POLICY, SERVICE_POLICY_REF, SERVICE_SOURCE_NAT, SESSION_TYPE, START_PORT, TENANT,
+    TENANT_MEMBER, TENANT_MEMBER_NEIGHBORHOOD, TENANT_NAME, TENANT_SOURCE_PREFIX,
+    UNESTABLISHED_IDLE_TIMEOUT,
 };
-use crate::schema::multicast::SENDER_POLICY;
-use crate::schema::peer::SECURITY;
-use crate::schema::{ICMP_TIMEOUTS, ProtocolTimeouts, TCP_TIMEOUTS, UDP_TIMEOUTS};
+use crate::schema::multicast::SENDER_ACCESS_POLICY;
+use crate::schema::peer::SECURITY_POLICY;
+use crate::schema::{DefaultIdleTimeouts, ICMP_TIMEOUTS, TCP_TIMEOUTS, UDP_TIMEOUTS};
 use crate::valid::{
-    AccessPolicy, Authority, PortRange, Service, ServicePolicy, SessionType, SessionTypes, Tenant,
-    TenantMember, Timeouts, Transport, TransportProtocol, TransportStateEnforcement,
+    AccessPolicy, Authority, IdleTimeouts, PortRange, ProtocolPortMatch, Service, ServicePolicy,
+    SessionType, SessionTypes, Tenant, TenantMember, TransportProtocol, TransportStateEnforcement,
 };
 use crate::value::Value;
 
@@ -35,23 +36,23 @@ pub(super) fn build_authority(block: &Block) -> Result<Authority, Problem> {
         services,
         firewall: super::firewall::build_firewall(block)?,
         session_types: SessionTypes {
-            tcp: protocol_timeouts(&TCP_TIMEOUTS),
-            udp: protocol_timeouts(&UDP_TIMEOUTS),
-            icmp: protocol_timeouts(&ICMP_TIMEOUTS),
-            overrides: block.map_blocks(&SESSION_TYPE, build_session_type)?,
+            tcp: idle_timeouts_from_defaults(&TCP_TIMEOUTS),
+            udp: idle_timeouts_from_defaults(&UDP_TIMEOUTS),
+            icmp: idle_timeouts_from_defaults(&ICMP_TIMEOUTS),
+            configured_types: block.map_blocks(&SESSION_TYPE, build_session_type)?,
         },
         service_policies: policies,
-        security_policies: block.map_blocks(&SECURITY, peer::build_security)?,
+        security_policies: block.map_blocks(&SECURITY_POLICY, peer::build_security_policy)?,
         session_recovery: peer::build_session_recovery(block)?,
-        alarm_shelves: monitoring::build_alarm_shelves(block)?,
-        reports: super::api::build_reports(block)?,
+        alarm_suppression_rules: monitoring::build_alarm_suppression_rules(block)?,
+        metrics_reports: super::api::build_reports(block)?,
         session_records: super::session_records::session_records(block)?,
-        access: access::build_access(block)?,
+        user_access: access::build_access(block)?,
     })
 }
 
 /// Applies `build` to every item, and stops at the first error.
-pub(super) fn build_all<I, T>(
+pub(super) fn try_map_to_vec<I, T>(
     items: impl Iterator<Item = I>,
     build: impl Fn(I) -> Result<T, Problem>,
 ) -> Result<Vec<T>, Problem> {
@@ -61,8 +62,8 @@ pub(super) fn build_all<I, T>(
 fn build_tenant(block: &Block) -> Result<Tenant, Problem> {
     let member = |member: &Block| {
         Ok(TenantMember {
-            neighborhood: member.get(&MEMBER_NEIGHBORHOOD)?,
-            prefixes: member.get_all(&MEMBER_ADDRESS)?,
+            neighborhood: member.get(&TENANT_MEMBER_NEIGHBORHOOD)?,
+            prefixes: member.get_all(&TENANT_SOURCE_PREFIX)?,
         })
     };
     Ok(Tenant {
@@ -74,53 +75,52 @@ fn build_tenant(block: &Block) -> Result<Tenant, Problem> {
 fn build_service_policy(block: &Block) -> Result<ServicePolicy, Problem> {
     Ok(ServicePolicy {
         name: block.get(&NAME)?,
-        transport_state_enforcement: block.get(&TRANSPORT_STATE_ENFORCEMENT)?,
+        transport_state_enforcement: block.get(&MIDSTREAM_TCP_HANDLING)?,
         path_policy: peer::path_policy(block)?,
     })
 }
 
 fn build_service(block: &Block, policies: &[ServicePolicy]) -> Result<Service, Problem> {
-    let policy: Option<types::Name> = block.find(&SERVICE_POLICY_REF)?;
-    let enforcement = match &policy {
+    let service_policy: Option<types::Name> = block.find(&SERVICE_POLICY_REF)?;
+    let enforcement = match &service_policy {
         Some(name) => policies
             .iter()
-            .find(|policy| policy.name == *name)
-            .map(|policy| policy.transport_state_enforcement),
+            .find(|service_policy| service_policy.name == *name)
+            .map(|service_policy| service_policy.transport_state_enforcement),
         None => default_transport_state_enforcement(),
     };
     Ok(Service {
         name: block.get(&NAME)?,
-        scope: block.get(&SERVICE_SCOPE)?,
+        default_access: block.get(&SERVICE_DEFAULT_ACCESS)?,
         addresses: block.get_all(&SERVICE_ADDRESS)?,
-        interfaces: block.get_all(&crate::schema::nat::INTERFACE_ADDRESS)?,
+        destination_interfaces: block.get_all(&crate::schema::nat::PORT_FORWARD_INTERFACE)?,
         source_affinity: block.get(&crate::schema::service_path::SOURCE_AFFINITY)?,
         transports: build_transports(block)?,
-        access: block.map_blocks(&ACCESS_POLICY, build_access_policy)?,
-        multicast_senders: block.map_blocks(&SENDER_POLICY, build_access_policy)?,
+        access_policies: block.map_blocks(&ACCESS_POLICY, build_access_policy)?,
+        multicast_senders: block.map_blocks(&SENDER_ACCESS_POLICY, build_access_policy)?,
         source_nat: block.get(&SERVICE_SOURCE_NAT)?,
-        security: block.find(&crate::schema::peer::SERVICE_SECURITY)?,
+        security_policy: block.find(&crate::schema::peer::SERVICE_SECURITY_POLICY)?,
         transport_state_enforcement: enforcement
             .ok_or_else(|| block.missing_leaf_problem(&SERVICE_POLICY_REF))?,
-        policy,
+        service_policy,
     })
 }
 
 pub(super) fn build_access_policy(block: &Block) -> Result<AccessPolicy, Problem> {
     Ok(AccessPolicy {
         source: block.get(&ACCESS_SOURCE)?,
-        permission: block.get(&PERMISSION)?,
+        permission: block.get(&ALLOW_OR_DENY)?,
     })
 }
 
-/// The schema default of `transport-state-enforcement`.
 fn default_transport_state_enforcement() -> Option<TransportStateEnforcement> {
-    Value::read(TRANSPORT_STATE_ENFORCEMENT.default_value()?)
+    Value::read(MIDSTREAM_TCP_HANDLING.default_value()?)
 }
 
-pub(super) fn build_transports(block: &Block) -> Result<Vec<Transport>, Problem> {
-    let mut all = block.map_blocks(&TRANSPORT, build_transport)?;
+pub(super) fn build_transports(block: &Block) -> Result<Vec<ProtocolPortMatch>, Problem> {
+    let mut all = block.map_blocks(&PROTOCOL_AND_PORTS, build_transport)?;
     for entry in block.blocks(&IP_PROTOCOL) {
-        all.push(Transport {
+        all.push(ProtocolPortMatch {
             protocol: TransportProtocol::Other(entry.get(&PROTOCOL_NUMBER)?),
             ports: Vec::new(),
         });
@@ -128,13 +128,13 @@ pub(super) fn build_transports(block: &Block) -> Result<Vec<Transport>, Problem>
     Ok(all)
 }
 
-fn build_transport(block: &Block) -> Result<Transport, Problem> {
+fn build_transport(block: &Block) -> Result<ProtocolPortMatch, Problem> {
     let range = |range: &Block| {
         let first = range.get(&START_PORT)?;
         let last = range.find(&END_PORT)?.unwrap_or(first);
         Ok(PortRange { first, last })
     };
-    Ok(Transport {
+    Ok(ProtocolPortMatch {
         protocol: block.get(&PROTOCOL)?,
         ports: block.map_blocks(&PORT_RANGE, range)?,
     })
@@ -143,17 +143,17 @@ fn build_transport(block: &Block) -> Result<Transport, Problem> {
 fn build_session_type(block: &Block) -> Result<SessionType, Problem> {
     Ok(SessionType {
         name: block.get(&NAME)?,
-        timeouts: Timeouts {
+        timeouts: IdleTimeouts {
             idle: block.get_millis(&IDLE_TIMEOUT)?,
-            initial: block.get_millis(&INITIAL_TIMEOUT)?,
+            unestablished_idle: block.get_millis(&UNESTABLISHED_IDLE_TIMEOUT)?,
         },
         transports: build_transports(block)?,
     })
 }
 
-const fn protocol_timeouts(of: &ProtocolTimeouts) -> Timeouts {
-    Timeouts {
-        idle: Duration::from_millis(of.timeout_ms),
-        initial: Duration::from_millis(of.initial_timeout_ms),
+const fn idle_timeouts_from_defaults(of: &DefaultIdleTimeouts) -> IdleTimeouts {
+    IdleTimeouts {
+        idle: Duration::from_millis(of.established_timeout_ms),
+        unestablished_idle: Duration::from_millis(of.unestablished_timeout_ms),
     }
 }

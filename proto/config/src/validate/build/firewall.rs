@@ -5,12 +5,15 @@ use crate::problem::Problem;
 use crate::schema::DESCRIPTION;
 use crate::schema::authority::NAME;
 use crate::schema::firewall::{
-    ADDRESS_SET, ASSERTION, ASSERTION_EXPECTATION, DESTINATION, DESTINATION_PORT, EGRESS_INTERFACE,
-    FIREWALL, HOST_NAME, ICMP_TYPE, INGRESS_INTERFACE, PORT_SET, PROTOCOL, RATE_LIMIT,
-    RATE_LIMIT_PER, REFRESH_INTERVAL, RULE, RULE_ACTION, RULE_ENABLED, RULE_LOG, RULE_NUMBER,
-    SET_ADDRESS, SET_PORT, SET_URL, SOURCE, SOURCE_PORT, TENANT,
+    ADDRESS_SET, ADDRESS_SET_HOST_NAME, ADDRESS_SET_MEMBER, ADDRESS_SET_REFRESH_INTERVAL,
+    ADDRESS_SET_URL, ASSERTION_EXPECTATION, DESTINATION, DESTINATION_PORT, EGRESS_INTERFACE,
+    FIREWALL, ICMP_TYPE, INGRESS_INTERFACE, PORT_SET, PORT_SET_MEMBER, PROTOCOL, RATE_LIMIT,
+    RATE_LIMIT_SCOPE, REACHABILITY_ASSERTION, RULE, RULE_ACTION, RULE_ENABLED, RULE_LOG,
+    RULE_NUMBER, SOURCE, SOURCE_PORT, TENANT,
 };
-use crate::valid::{AddressSet, Assertion, Firewall, FirewallRule, FlowConditions, PortSet};
+use crate::valid::{
+    AddressSet, Firewall, FirewallRule, FlowConditions, PortSet, ReachabilityAssertion,
+};
 
 pub(super) fn build_firewall(authority: &Block) -> Result<Firewall, Problem> {
     let firewall = authority.child_or_self(&FIREWALL);
@@ -23,8 +26,8 @@ pub(super) fn build_firewall(authority: &Block) -> Result<Firewall, Problem> {
     rules.sort_by_key(|it| it.number);
     Ok(Firewall {
         rules,
-        assertions: firewall.map_blocks(&ASSERTION, |block| {
-            Ok(Assertion {
+        assertions: firewall.map_blocks(&REACHABILITY_ASSERTION, |block| {
+            Ok(ReachabilityAssertion {
                 name: block.get(&NAME)?,
                 description: block.find(&DESCRIPTION)?,
                 conditions: build_flow_conditions(block)?,
@@ -35,7 +38,7 @@ pub(super) fn build_firewall(authority: &Block) -> Result<Firewall, Problem> {
         port_sets: authority.map_blocks(&PORT_SET, |block| {
             Ok(PortSet {
                 name: block.get(&NAME)?,
-                ports: block.get_all(&SET_PORT)?,
+                ports: block.get_all(&PORT_SET_MEMBER)?,
             })
         })?,
     })
@@ -48,16 +51,16 @@ fn build_rule(block: &Block) -> Result<FirewallRule, Problem> {
         conditions: build_flow_conditions(block)?,
         action: block.get(&RULE_ACTION)?,
         log: block.get(&RULE_LOG)?,
-        rate_limit: block.find(&RATE_LIMIT)?,
-        rate_limit_per: block.get(&RATE_LIMIT_PER)?,
+        max_new_sessions_per_second: block.find(&RATE_LIMIT)?,
+        rate_limit_scope: block.get(&RATE_LIMIT_SCOPE)?,
     })
 }
 
 pub(super) fn build_flow_conditions(block: &Block) -> Result<FlowConditions, Problem> {
     Ok(FlowConditions {
         tenants: block.get_all(&TENANT)?,
-        ingress: block.get_all(&INGRESS_INTERFACE)?,
-        egress: block.get_all(&EGRESS_INTERFACE)?,
+        ingress_interfaces: block.get_all(&INGRESS_INTERFACE)?,
+        egress_interfaces: block.get_all(&EGRESS_INTERFACE)?,
         sources: block.get_all(&SOURCE)?,
         destinations: block.get_all(&DESTINATION)?,
         protocols: block.get_all(&PROTOCOL)?,
@@ -68,15 +71,15 @@ pub(super) fn build_flow_conditions(block: &Block) -> Result<FlowConditions, Pro
 }
 
 fn build_address_set(block: &Block) -> Result<AddressSet, Problem> {
-    let names: Vec<String> = block.get_all(&HOST_NAME)?;
+    let names: Vec<String> = block.get_all(&ADDRESS_SET_HOST_NAME)?;
     Ok(AddressSet {
         name: block.get(&NAME)?,
-        addresses: block.get_all(&SET_ADDRESS)?,
+        addresses: block.get_all(&ADDRESS_SET_MEMBER)?,
         host_names: names
             .iter()
             .map(|it| it.trim_end_matches('.').to_ascii_lowercase())
             .collect(),
-        url: block.find(&SET_URL)?,
-        refresh_interval: block.get_seconds(&REFRESH_INTERVAL)?,
+        url: block.find(&ADDRESS_SET_URL)?,
+        refresh_interval: block.get_seconds(&ADDRESS_SET_REFRESH_INTERVAL)?,
     })
 }

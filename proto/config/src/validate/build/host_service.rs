@@ -1,6 +1,6 @@
 //! Builds the host services of a network-interface.
 
-use super::authority::{build_access_policy, build_all, build_transports};
+use super::authority::{build_access_policy, build_transports, try_map_to_vec};
 use crate::candidate::Block;
 use crate::keyword;
 use crate::problem::Problem;
@@ -19,13 +19,13 @@ pub(super) fn host_services(interface: &Block) -> Result<Vec<HostService>, Probl
         // A disabled entry on an address overrides an enabled entry on the interface, so it is kept.
         if is_enabled || address.is_some() {
             let policies = block.blocks(&ACCESS_POLICY).filter(|_| is_enabled);
-            let access = build_all(policies, build_access_policy)?;
+            let access_policies = try_map_to_vec(policies, build_access_policy)?;
             services.push(HostService {
                 kind,
                 address,
                 is_enabled,
                 transports: build_transports(block)?,
-                access,
+                access_policies,
             });
         }
     }

@@ -8,13 +8,13 @@ use crate::schema::multicast::{
     self as schema, IGMP, IGMP_INTERFACE, IGMP_VERSION, MLD, MLD_INTERFACE, MLD_VERSION,
 };
 use crate::schema::router::HOP_INTERFACE;
-use crate::schema::routing::{HOP_INTERFACE_NODE, ROUTING};
-use crate::valid::{MembershipInterface, Pim, PimInterface};
+use crate::schema::routing::{EGRESS_INTERFACE_NODE, ROUTING};
+use crate::valid::{IgmpMldInterface, Pim, PimInterface};
 use crate::validate::view::Router;
 
-pub(super) fn membership_interfaces(
+pub(super) fn build_igmp_mld_interfaces(
     router: &Router<'_>,
-) -> Result<Vec<MembershipInterface>, Problem> {
+) -> Result<Vec<IgmpMldInterface>, Problem> {
     let mut all = Vec::new();
     for (protocol, list, version, is_ipv6) in [
         (&IGMP, &IGMP_INTERFACE, &IGMP_VERSION, false),
@@ -26,11 +26,11 @@ pub(super) fn membership_interfaces(
             .child_or_self(protocol)
             .blocks(list)
         {
-            all.push(MembershipInterface {
+            all.push(IgmpMldInterface {
                 giid: interface_global_id(router, entry)?,
                 is_ipv6,
                 uses_igmpv2_or_mldv1: entry.get::<u8>(version)? == if is_ipv6 { 1 } else { 2 },
-                is_upstream: entry.get(&schema::UPSTREAM)?,
+                is_proxy_upstream: entry.get(&schema::PROXY_UPSTREAM)?,
                 query_interval: entry.get_seconds(&schema::QUERY_INTERVAL)?,
             });
         }
@@ -46,7 +46,7 @@ pub(super) fn build_pim(router: &Router<'_>, routing: &Block) -> Result<Option<P
         interfaces: block.map_blocks(&schema::PIM_INTERFACE, |entry| {
             Ok(PimInterface {
                 giid: interface_global_id(router, entry)?,
-                is_passive: entry.get(&schema::PASSIVE)?,
+                is_passive: entry.get(&schema::PIM_PASSIVE)?,
                 hello_interval_s: entry.get(&schema::HELLO_INTERVAL)?,
                 dr_priority: entry.get(&schema::DR_PRIORITY)?,
             })
@@ -54,12 +54,12 @@ pub(super) fn build_pim(router: &Router<'_>, routing: &Block) -> Result<Option<P
         rendezvous_points: block.map_blocks(&schema::RENDEZVOUS_POINT, |it| {
             Ok((it.get(&schema::GROUP_RANGE)?, it.get(&schema::RP_ADDRESS)?))
         })?,
-        ssm_ranges: block.get_each(&schema::SSM_RANGE, &schema::GROUP_RANGE)?,
-        restart_time: block.get_seconds(&schema::RESTART_TIME)?,
+        ssm_ranges: block.value_in_each_entry(&schema::SSM_RANGE, &schema::GROUP_RANGE)?,
+        stale_route_hold_time: block.get_seconds(&schema::STALE_ROUTE_HOLD_TIME)?,
     }))
 }
 
 fn interface_global_id(router: &Router<'_>, entry: &Block) -> Result<Giid, Problem> {
-    let interface = router.named_interface(entry, &HOP_INTERFACE_NODE, &HOP_INTERFACE)?;
+    let interface = router.named_interface(entry, &EGRESS_INTERFACE_NODE, &HOP_INTERFACE)?;
     Ok(interface.to_node_interface()?.giid)
 }

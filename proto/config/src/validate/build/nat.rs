@@ -10,7 +10,7 @@ pub(super) fn build_nat_pools(router: &Block) -> Result<Vec<NatPool>, Problem> {
     let entry = |entry: &Block| {
         Ok(PoolEntry {
             prefix: entry.get(&schema::POOL_PREFIX)?,
-            kind: entry.get(&schema::POOL_TYPE)?,
+            port_allocation: entry.get(&schema::POOL_PORT_ALLOCATION)?,
             tenants: entry.get_all(&schema::POOL_TENANT)?,
         })
     };
@@ -25,9 +25,9 @@ pub(super) fn build_nat_pools(router: &Block) -> Result<Vec<NatPool>, Problem> {
 pub(super) fn build_nat_mappings(interface: &Block) -> Result<Vec<BidirectionalNat>, Problem> {
     interface.map_blocks(&schema::BIDIRECTIONAL_NAT, |block| {
         Ok(BidirectionalNat {
-            local: block.get(&schema::LOCAL_IP)?,
-            remote: block.get(&schema::REMOTE_IP)?,
-            egress: block.find(&schema::BIDIRECTIONAL_NAT_EGRESS)?,
+            internal_prefix: block.get(&schema::INTERNAL_PREFIX)?,
+            public_prefix: block.get(&schema::PUBLIC_PREFIX)?,
+            egress_interface: block.find(&schema::BIDIRECTIONAL_NAT_EGRESS)?,
         })
     })
 }
@@ -40,9 +40,9 @@ pub(super) fn build_nat_rules(router: &Block) -> Result<Vec<NatRule>, Problem> {
                 number: block.get(&RULE_NUMBER)?,
                 conditions: super::firewall::build_flow_conditions(block)?,
                 action: block.get(&schema::NAT_ACTION)?,
-                to_address: block.find(&schema::TO_ADDRESS)?,
-                port_mode: block.get(&schema::PORT_MODE)?,
-                to_port: block.find(&schema::TO_PORT)?,
+                to_address: block.find(&schema::SNAT_TO_ADDRESS)?,
+                source_port_mode: block.get(&schema::SOURCE_PORT_MODE)?,
+                to_port: block.find(&schema::REDIRECT_TO_PORT)?,
             });
         }
     }

@@ -3,33 +3,38 @@
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use super::authority::build_all;
+use super::authority::try_map_to_vec;
 use super::{api, interface, monitoring, peer, routing};
 use crate::candidate::Block;
 use crate::keyword::ProcessorMode;
 use crate::problem::Problem;
 use crate::schema::authority::{NAME, SERVICE, SERVICE_ENABLED};
 use crate::schema::condition::{
-    PROCESS_NAME, ROUTING_WEIGHT, SESSIONS_WEIGHT, TRACK_INTERFACE, TRACK_PROCESS, TRACKED_DEVICE,
-    TRACKED_NODE, WEIGHT,
+    PRIORITY_PENALTY, PROCESS_NAME, ROUTING_DOWN_PENALTY, TRACK_INTERFACE, TRACK_PROCESS,
+    TRACKED_DEVICE, TRACKED_NODE, UNSYNCED_SESSIONS_PENALTY,
 };
 use crate::schema::dhcp::{DNS, DNS_SERVER};
-use crate::schema::node::{SESSION_PROCESSOR_COUNT, SESSION_PROCESSOR_MODE, SESSION_SETUP_SCALING};
-use crate::schema::peer::{PEER_NAME, ROUTE_PEER};
+use crate::schema::node::{
+    SESSION_PROCESSOR_COUNT, SESSION_PROCESSOR_MODE, USE_MULTIPLE_PROCESSORS,
+};
+use crate::schema::peer::{PEER_NAME, SERVICE_ROUTE_PEER};
 use crate::schema::router::{
-    BFD, BFD_ENABLED, DESIRED_TX_INTERVAL, DRILL_INTERVAL, GATEWAY_IP, HOLD_TIME, HOP_INTERFACE,
-    HOP_NODE, INTER_NODE_BFD, MAINTENANCE_MODE, MEMBER, MEMBER_DEVICE, MEMBER_NODE, MULTIPLIER,
-    NEXT_HOP, REDUNDANCY_GROUP, REQUIRED_MIN_RX_INTERVAL, REVERT, REVERT_POLICY, SERVICE_NAME,
-    SERVICE_ROUTE, TRACK, TRACK_ADDRESS, TRACK_GATEWAY, TRACK_HTTP_PATH, TRACK_IS_VRRP_PEER,
-    TRACK_TCP_PORT, TRACK_WEIGHT, USE_LEARNED_ROUTES, WINDOW_HOURS, WINDOW_START,
+    BFD, BFD_ENABLED, BFD_MULTIPLIER, DESIRED_TX_INTERVAL, FAILOVER_DRILL_INTERVAL, GATEWAY_IP,
+    HOP_INTERFACE, HOP_NODE, INTER_NODE_BFD, MAINTENANCE_MODE, MEMBER, MEMBER_DEVICE, MEMBER_NODE,
+    NEXT_HOP, REDUNDANCY_GROUP, REQUIRED_MIN_RX_INTERVAL, REVERT_DELAY, REVERT_POLICY,
+    REVERT_SETTINGS, REVERT_WINDOW_HOURS, REVERT_WINDOW_START_HOUR, SERVICE_NAME, SERVICE_ROUTE,
+    TRACKED_HOST, TRACKED_HOST_ADDRESS, TRACKED_HOST_GATEWAY, TRACKED_HOST_HTTP_PATH,
+    TRACKED_HOST_IS_VRRP_PEER, TRACKED_HOST_PRIORITY_PENALTY, TRACKED_HOST_TCP_PORT,
+    USE_LEARNED_ROUTES,
 };
 use crate::schema::routing::{
-    BLACKHOLE, DESTINATION_PREFIX, DISTANCE, HOP_INTERFACE_NODE, NEXT_HOP_INTERFACE,
-    NEXT_HOP_TRACKED, RECURSIVE, ROUTING, STATIC_NEXT_HOP, STATIC_ROUTE,
+    BLACKHOLE, DESTINATION_PREFIX, DISTANCE, EGRESS_INTERFACE_NODE, NEXT_HOP_INTERFACE,
+    NEXT_HOP_TRACKED, RECURSIVE_NEXT_HOP, ROUTING, STATIC_NEXT_HOP, STATIC_ROUTE,
 };
 use crate::valid::{
-    Bfd, ForwardingMethod, Member, NextHop, Node, RedundancyGroup, RevertSettings, Router,
-    ServiceRoute, SessionProcessors, StaticRoute, StaticTarget, TrackedCondition, TrackedHost,
+    Bfd, ForwardingMethod, NextHop, Node, RedundancyGroup, RedundancyGroupMember, RevertSettings,
+    Router, ServiceRoute, SessionProcessorCount, StaticRoute, StaticRouteTarget, TrackedCondition,
+    TrackedHost,
 };
 use crate::validate::view;
 
@@ -56,83 +61,93 @@ pub(super) fn build_router<'a>(
         .flat_map(|routing| routing.blocks(&STATIC_ROUTE));
     Ok(Router {
         name: block.get(&NAME)?,
-        peering_name: crate::validate::peer::peering_name(view).into(),
+        name_known_to_peers: crate::validate::peer::peering_name(view).into(),
         adjacencies: peer::build_adjacencies(all, view)?,
         maintenance_mode: block.get(&MAINTENANCE_MODE)?,
         session_limits: super::sessions::build_session_limits(block)?,
-        dns_timeout: super::sessions::dns_timeout(block)?,
-        resolvers: block.child_or_self(&DNS).get_all(&DNS_SERVER)?,
+        dns_session_idle_timeout: super::sessions::dns_timeout(block)?,
+        upstream_dns_servers: block.child_or_self(&DNS).get_all(&DNS_SERVER)?,
         dns: crate::validate::dns::build_dns_names(block)?,
-        redundancy_groups: block.map_blocks(&REDUNDANCY_GROUP, build_group)?,
-        service_routes: build_all(routes, |route| service_route(view, route))?,
+        redundancy_groups: block.map_blocks(&REDUNDANCY_GROUP, build_redundancy_group)?,
+        service_routes: try_map_to_vec(routes, |route| service_route(view, route))?,
         nat_pools: super::nat::build_nat_pools(block)?,
         nat_rules: super::nat::build_nat_rules(block)?,
-        static_routes: build_all(static_routes, |route| static_route(view, route))?,
-        protocols: routing::build_protocols(view)?,
-        membership_interfaces: super::multicast::membership_interfaces(view)?,
+        static_routes: try_map_to_vec(static_routes, |route| static_route(view, route))?,
+        protocols: routing::build_routing_protocols(view)?,
+        igmp_mld_interfaces: super::multicast::build_igmp_mld_interfaces(view)?,
         monitoring: monitoring::build_monitoring(authority, block)?,
         api: api::build_api(block)?,
-        collector: super::telemetry::build_otlp_collector(block)?,
-        nodes: build_all(view.nodes.iter(), build_node)?,
+        otlp_collector: super::telemetry::build_otlp_collector(block)?,
+        nodes: try_map_to_vec(view.nodes.iter(), build_node)?,
     })
 }
 
-fn build_group(block: &Block) -> Result<RedundancyGroup, Problem> {
+fn build_redundancy_group(block: &Block) -> Result<RedundancyGroup, Problem> {
     let member = |member: &Block| {
-        Ok(Member {
+        Ok(RedundancyGroupMember {
             node: member.get(&MEMBER_NODE)?,
             device_interface: member.get(&MEMBER_DEVICE)?,
         })
     };
     let tracked = |tracked: &Block| {
         Ok(TrackedHost {
-            address: tracked.get(&TRACK_ADDRESS)?,
-            gateway: tracked.find(&TRACK_GATEWAY)?,
-            tcp_port: tracked.find(&TRACK_TCP_PORT)?,
-            http_path: tracked.find(&TRACK_HTTP_PATH)?,
-            weight: tracked.get(&TRACK_WEIGHT)?,
-            is_vrrp_peer: tracked.get(&TRACK_IS_VRRP_PEER)?,
+            address: tracked.get(&TRACKED_HOST_ADDRESS)?,
+            gateway: tracked.find(&TRACKED_HOST_GATEWAY)?,
+            tcp_port: tracked.find(&TRACKED_HOST_TCP_PORT)?,
+            http_path: tracked.find(&TRACKED_HOST_HTTP_PATH)?,
+            priority_penalty: tracked.get(&TRACKED_HOST_PRIORITY_PENALTY)?,
+            is_vrrp_peer: tracked.get(&TRACKED_HOST_IS_VRRP_PEER)?,
             bfd: build_bfd(tracked.block(&BFD))?,
         })
     };
     Ok(RedundancyGroup {
         name: block.get(&NAME)?,
         members: block.map_blocks(&MEMBER, member)?,
-        tracked_hosts: block.map_blocks(&TRACK, tracked)?,
+        tracked_hosts: block.map_blocks(&TRACKED_HOST, tracked)?,
         bfd: build_bfd(block.block(&INTER_NODE_BFD))?,
-        conditions: tracked_conditions(block)?,
-        revert: block.block(&REVERT).map(build_revert).transpose()?,
-        drill_interval: block.find(&DRILL_INTERVAL)?,
-        standby_flood_forwarding: block.get(&crate::schema::router::STANDBY_FORWARDS_FLOODED)?,
+        tracked_condition_penalties: build_condition_penalties(block)?,
+        revert: block
+            .block(&REVERT_SETTINGS)
+            .map(build_revert_settings)
+            .transpose()?,
+        failover_drill_interval_days: block.find(&FAILOVER_DRILL_INTERVAL)?,
+        standby_flood_forwarding: block
+            .get(&crate::schema::router::STANDBY_FORWARDS_FLOODED_FRAMES)?,
     })
 }
 
-fn tracked_conditions(group: &Block) -> Result<Vec<(TrackedCondition, u8)>, Problem> {
+fn build_condition_penalties(group: &Block) -> Result<Vec<(TrackedCondition, u8)>, Problem> {
     let mut all = vec![
-        (TrackedCondition::Routing, group.get(&ROUTING_WEIGHT)?),
-        (TrackedCondition::Sessions, group.get(&SESSIONS_WEIGHT)?),
+        (TrackedCondition::Routing, group.get(&ROUTING_DOWN_PENALTY)?),
+        (
+            TrackedCondition::Sessions,
+            group.get(&UNSYNCED_SESSIONS_PENALTY)?,
+        ),
     ];
     all.retain(|(_, weight)| *weight > 0);
     for block in group.blocks(&TRACK_INTERFACE) {
-        let interface = Member {
+        let interface = RedundancyGroupMember {
             node: block.get(&TRACKED_NODE)?,
             device_interface: block.get(&TRACKED_DEVICE)?,
         };
-        all.push((TrackedCondition::Interface(interface), block.get(&WEIGHT)?));
+        all.push((
+            TrackedCondition::Interface(interface),
+            block.get(&PRIORITY_PENALTY)?,
+        ));
     }
     for block in group.blocks(&TRACK_PROCESS) {
         let process = TrackedCondition::Process(block.get(&PROCESS_NAME)?);
-        all.push((process, block.get(&WEIGHT)?));
+        all.push((process, block.get(&PRIORITY_PENALTY)?));
     }
     Ok(all)
 }
 
-fn build_revert(block: &Block) -> Result<RevertSettings, Problem> {
+fn build_revert_settings(block: &Block) -> Result<RevertSettings, Problem> {
     Ok(RevertSettings {
         policy: block.get(&REVERT_POLICY)?,
-        hold_time: block.get_seconds(&HOLD_TIME)?,
-        window_start: block.get(&WINDOW_START)?,
-        window_hours: block.get(&WINDOW_HOURS)?,
+        revert_delay: block.get_seconds(&REVERT_DELAY)?,
+        window_start_utc_hour: block.get(&REVERT_WINDOW_START_HOUR)?,
+        window_hours: block.get(&REVERT_WINDOW_HOURS)?,
     })
 }
 
@@ -141,7 +156,7 @@ fn build_bfd(block: Option<&Block>) -> Result<Option<Bfd>, Problem> {
     let bfd = Bfd {
         desired_tx_interval: block.get_millis(&DESIRED_TX_INTERVAL)?,
         required_min_rx_interval: block.get_millis(&REQUIRED_MIN_RX_INTERVAL)?,
-        multiplier: block.get(&MULTIPLIER)?,
+        multiplier: block.get(&BFD_MULTIPLIER)?,
     };
     let enabled: bool = block.get(&BFD_ENABLED)?;
     Ok(enabled.then_some(bfd))
@@ -149,35 +164,37 @@ fn build_bfd(block: Option<&Block>) -> Result<Option<Bfd>, Problem> {
 
 fn build_node(view: &view::Node<'_>) -> Result<Node, Problem> {
     let block = view.block;
-    let session_processors = match block.get(&SESSION_PROCESSOR_MODE)? {
-        _ if !block.get::<bool>(&SESSION_SETUP_SCALING)? => SessionProcessors::Manual(1),
-        ProcessorMode::Automatic => SessionProcessors::Automatic,
-        ProcessorMode::Manual => SessionProcessors::Manual(block.get(&SESSION_PROCESSOR_COUNT)?),
+    let session_processor_count = match block.get(&SESSION_PROCESSOR_MODE)? {
+        _ if !block.get::<bool>(&USE_MULTIPLE_PROCESSORS)? => SessionProcessorCount::Manual(1),
+        ProcessorMode::Automatic => SessionProcessorCount::Automatic,
+        ProcessorMode::Manual => {
+            SessionProcessorCount::Manual(block.get(&SESSION_PROCESSOR_COUNT)?)
+        }
     };
     Ok(Node {
         name: block.get(&NAME)?,
-        session_processors,
+        session_processor_count,
         api_address: block.find(&crate::schema::api::API_ADDRESS)?,
-        device_interfaces: build_all(view.devices.iter(), interface::build_device)?,
-        disabled_devices: view.disabled_devices(),
+        device_interfaces: try_map_to_vec(view.devices.iter(), interface::build_device)?,
+        disabled_linux_devices: view.disabled_linux_devices(),
     })
 }
 
 fn service_route(router: &view::Router<'_>, block: &Block) -> Result<ServiceRoute, Problem> {
     let options = super::service_path::build_route_options(router.block, block)?;
-    let delivery = if block.get(&USE_LEARNED_ROUTES)?
-        || options.nat_target.is_some() && block.block(&NEXT_HOP).is_none()
+    let forwarding_method = if block.get(&USE_LEARNED_ROUTES)?
+        || options.dnat_address.is_some() && block.block(&NEXT_HOP).is_none()
     {
         ForwardingMethod::LearnedRoutes
-    } else if block.block(&ROUTE_PEER).is_some() {
-        ForwardingMethod::Peers(block.get_each(&ROUTE_PEER, &PEER_NAME)?)
+    } else if block.block(&SERVICE_ROUTE_PEER).is_some() {
+        ForwardingMethod::Peers(block.value_in_each_entry(&SERVICE_ROUTE_PEER, &PEER_NAME)?)
     } else {
         ForwardingMethod::NextHops(block.map_blocks(&NEXT_HOP, |hop| next_hop(router, hop))?)
     };
     Ok(ServiceRoute {
         name: block.get(&NAME)?,
         service: block.get(&SERVICE_NAME)?,
-        delivery,
+        forwarding_method,
         options,
     })
 }
@@ -193,7 +210,7 @@ fn next_hop(router: &view::Router<'_>, hop: &Block) -> Result<NextHop, Problem> 
         gateway_v4: gateways.iter().find_map(as_ipv4),
         leased_routes: crate::valid::LeasedRoutes::new(),
         gateway_v6: gateways.iter().find_map(as_ipv6),
-        pool: hop.find(&crate::schema::nat::NEXT_HOP_NAT_POOL)?,
+        nat_pool: hop.find(&crate::schema::nat::NEXT_HOP_NAT_POOL)?,
     })
 }
 
@@ -213,31 +230,31 @@ fn as_ipv6(ip: &IpAddr) -> Option<Ipv6Addr> {
 
 fn static_route(router: &view::Router<'_>, block: &Block) -> Result<StaticRoute, Problem> {
     let named = block.map_blocks(&NEXT_HOP_INTERFACE, |hop| {
-        let interface = router.named_interface(hop, &HOP_INTERFACE_NODE, &HOP_INTERFACE)?;
+        let interface = router.named_interface(hop, &EGRESS_INTERFACE_NODE, &HOP_INTERFACE)?;
         interface.to_node_interface()
     })?;
     let target = if block.get(&BLACKHOLE)? {
-        StaticTarget::Blackhole
-    } else if block.get(&RECURSIVE)? {
-        StaticTarget::Recursive(block.get(&STATIC_NEXT_HOP)?)
+        StaticRouteTarget::Blackhole
+    } else if block.get(&RECURSIVE_NEXT_HOP)? {
+        StaticRouteTarget::Recursive(block.get(&STATIC_NEXT_HOP)?)
     } else if let Some(gateway) = block.find(&STATIC_NEXT_HOP)? {
         let by_node = router.nodes.iter().filter_map(|node| {
             let mut interfaces = node.interfaces();
             interfaces.find(|interface| interface.subnet_of(gateway).is_some())
         });
         let via = if named.is_empty() {
-            build_all(by_node, view::Interface::to_node_interface)?
+            try_map_to_vec(by_node, view::Interface::to_node_interface)?
         } else {
             named
         };
-        StaticTarget::Gateway { gateway, via }
+        StaticRouteTarget::Gateway { gateway, via }
     } else {
-        StaticTarget::OnLink(named)
+        StaticRouteTarget::OnLink(named)
     };
     Ok(StaticRoute {
         prefix: block.get(&DESTINATION_PREFIX)?,
         distance: block.get(&DISTANCE)?,
         target,
-        is_tracked: block.get(&NEXT_HOP_TRACKED)?,
+        is_gateway_tracked: block.get(&NEXT_HOP_TRACKED)?,
     })
 }

@@ -23,8 +23,8 @@ pub(super) fn build_ra_settings(interface: &Block) -> Result<Option<RouterAdvert
         valid_lifetime_s: options.get(&RA_VALID_LIFETIME)?,
         preferred_lifetime_s: options.get(&RA_PREFERRED_LIFETIME)?,
         preference: options.get(&RA_PREFERENCE)?,
-        managed: options.get(&RA_MANAGED)?,
-        other_config: options.get(&RA_OTHER_CONFIG)?,
+        managed_address_flag: options.get(&RA_MANAGED)?,
+        other_config_flag: options.get(&RA_OTHER_CONFIG)?,
         dns_servers: options.get_all(&RA_DNS_SERVER)?,
         search_domains: options.get_all(&RA_SEARCH_DOMAIN)?,
     }))

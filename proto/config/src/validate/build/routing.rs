@@ -7,17 +7,20 @@ use crate::keyword::OspfAuthenticationType;
 use crate::problem::Problem;
 use crate::schema::router::HOP_INTERFACE;
 use crate::schema::routing::{
-    HA, HA_ROUTING, HOLD_FIB_TIME, HOP_INTERFACE_NODE, LOOPBACK, LOOPBACK_ADDRESS, REDISTRIBUTE,
-    REDISTRIBUTE_POLICY, REDISTRIBUTE_SOURCE, ROUTER_ID, ROUTING, ROUTING_PLACEMENT,
+    EGRESS_INTERFACE_NODE, HA, HA_ROUTING, LOOPBACK, LOOPBACK_ADDRESS, REDISTRIBUTE,
+    REDISTRIBUTE_POLICY, REDISTRIBUTE_SOURCE, ROUTER_ID, ROUTING, ROUTING_DAEMON_PLACEMENT,
+    STALE_FIB_HOLD_TIME,
 };
 use crate::schema::{Leaf, bgp, ospf, policy};
 use crate::valid::{
-    Attributes, Bgp, BgpNeighbor, Ospf, OspfAuthentication, OspfInterface, Protocols,
-    Redistribution, Statement,
+    Bgp, BgpNeighbor, BgpPathAttributes, Ospf, OspfAuthentication, OspfInterface, PolicyStatement,
+    Redistribution, RoutingProtocols,
 };
 use crate::validate::view::Router;
 
-pub(super) fn build_protocols(router: &Router<'_>) -> Result<Option<Protocols>, Problem> {
+pub(super) fn build_routing_protocols(
+    router: &Router<'_>,
+) -> Result<Option<RoutingProtocols>, Problem> {
     let speaks = |routing: &&Block| {
         let protocols = [&bgp::BGP, &ospf::OSPF, &crate::schema::multicast::PIM];
         protocols.iter().any(|it| routing.block(it).is_some())
@@ -29,11 +32,11 @@ pub(super) fn build_protocols(router: &Router<'_>) -> Result<Option<Protocols>, 
     let bgp = routing
         .block(&bgp::BGP)
         .map(|block| build_bgp(routing, block));
-    Ok(Some(Protocols {
+    Ok(Some(RoutingProtocols {
         router_id: routing.get(&ROUTER_ID)?,
-        loopbacks: routing.get_each(&LOOPBACK, &LOOPBACK_ADDRESS)?,
-        placement: ha.get(&ROUTING_PLACEMENT)?,
-        hold_fib_time: ha.get_seconds(&HOLD_FIB_TIME)?,
+        loopbacks: routing.value_in_each_entry(&LOOPBACK, &LOOPBACK_ADDRESS)?,
+        daemon_placement: ha.get(&ROUTING_DAEMON_PLACEMENT)?,
+        stale_fib_hold_time: ha.get_seconds(&STALE_FIB_HOLD_TIME)?,
         pim: super::multicast::build_pim(router, routing)?,
         bgp: bgp.transpose()?,
         ospf: routing.map_blocks(&ospf::OSPF, |block| build_ospf(router, block))?,
@@ -48,25 +51,27 @@ fn build_bgp(routing: &Block, block: &Block) -> Result<Bgp, Problem> {
         maximum_paths: block.get(&bgp::MAXIMUM_PATHS)?,
         hold_time_s: timers.get(&bgp::HOLD_TIME)?,
 
-        restart: restart.get(&bgp::RESTART_MODE)?,
+        graceful_restart_mode: restart.get(&bgp::GRACEFUL_RESTART_MODE)?,
         restart_time_s: restart.get(&bgp::RESTART_TIME)?,
         stale_routes_time_s: restart.get(&bgp::STALE_ROUTES_TIME)?,
-        networks: block.get_each(&bgp::NETWORK, &policy::PREFIX)?,
+        networks: block.value_in_each_entry(&bgp::NETWORK, &policy::PREFIX)?,
         redistribute: build_redistributions(routing, block)?,
-        standby_attributes: build_attributes(block.child_or_self(&bgp::STANDBY_ATTRIBUTES))?,
+        standby_path_attributes: build_bgp_path_attributes(
+            block.child_or_self(&bgp::STANDBY_PATH_ATTRIBUTES),
+        )?,
         neighbors: block.map_blocks(&bgp::NEIGHBOR, |it| build_bgp_neighbor(routing, block, it))?,
     })
 }
 
-fn named_policy(
+fn build_referenced_policy(
     routing: &Block,
     block: &Block,
     leaf: &'static Leaf,
-) -> Result<Option<Vec<Statement>>, Problem> {
+) -> Result<Option<Vec<PolicyStatement>>, Problem> {
     let name: Option<String> = block.find(leaf)?;
     let mut policies = routing.blocks(&policy::POLICY);
     let found = policies.find(|policy| Some(policy.key()) == name.as_deref());
-    found.map(build_statements).transpose()
+    found.map(build_policy_statements).transpose()
 }
 
 fn build_bgp_neighbor(
@@ -84,10 +89,10 @@ fn build_bgp_neighbor(
         .or(defaults.find(&bgp::KEEPALIVE_INTERVAL)?);
     let is_internal =
         block.get::<u32>(&bgp::NEIGHBOR_AS)? == protocol.get::<u32>(&bgp::LOCAL_AS)?;
-    let transport = block.child_or_self(&bgp::TRANSPORT);
+    let transport = block.child_or_self(&bgp::NEIGHBOR_TCP_SETTINGS);
     let source: Option<String> = transport
         .child_or_self(&bgp::LOCAL_ADDRESS)
-        .find(&bgp::ROUTING_INTERFACE)?;
+        .find(&bgp::SOURCE_LOOPBACK_INTERFACE)?;
     let loopback = routing
         .blocks(&LOOPBACK)
         .find(|it| Some(it.key()) == source.as_deref());
@@ -98,12 +103,12 @@ fn build_bgp_neighbor(
     Ok(BgpNeighbor {
         address: block.get(&bgp::NEIGHBOR_ADDRESS)?,
         remote_as: block.get(&bgp::NEIGHBOR_AS)?,
-        is_shut_down: block.get(&bgp::SHUTDOWN)?,
+        is_shut_down: block.get(&bgp::NEIGHBOR_ADMIN_SHUTDOWN)?,
         password: block.find(&bgp::PASSWORD)?,
         multihop_ttl: block.find(&bgp::MULTIHOP_TTL)?,
         maximum_prefixes: block.find(&bgp::MAXIMUM_PREFIXES)?,
-        prefixes_warning_percent: block.get(&bgp::PREFIXES_WARNING)?,
-        prefixes_restart_min: block.find(&bgp::PREFIXES_RESTART)?,
+        max_prefixes_warning_percent: block.get(&bgp::MAX_PREFIXES_WARNING_PERCENT)?,
+        max_prefixes_restart_minutes: block.find(&bgp::MAX_PREFIXES_RESTART_DELAY)?,
         hold_time_s,
         keepalive_s: keepalive_s.unwrap_or(u16::MAX).min(hold_time_s / 3),
         connect_retry_s: timers
@@ -112,40 +117,44 @@ fn build_bgp_neighbor(
         next_hop_self: block.find(&bgp::NEXT_HOP_SELF)?.unwrap_or(is_internal),
         is_passive: transport.get(&bgp::PASSIVE_MODE)?,
         local_address: loopback.map(|it| it.get(&LOOPBACK_ADDRESS)).transpose()?,
-        inbound: named_policy(routing, block, &bgp::INBOUND_POLICY)?,
-        outbound: named_policy(routing, block, &bgp::OUTBOUND_POLICY)?,
-        bfd: block.block(&bgp::BFD).map(bfd).transpose()?,
+        import_policy: build_referenced_policy(routing, block, &bgp::INBOUND_POLICY)?,
+        export_policy: build_referenced_policy(routing, block, &bgp::OUTBOUND_POLICY)?,
+        bfd_interval_and_multiplier: block.block(&bgp::BFD).map(bfd).transpose()?,
     })
 }
 
-fn build_statements(policy: &Block) -> Result<Vec<Statement>, Problem> {
+fn build_policy_statements(policy: &Block) -> Result<Vec<PolicyStatement>, Problem> {
     let matched = |block: &Block| {
         let prefix: IpNet = block.get(&policy::PREFIX)?;
-        let up_to = block.find(&policy::UP_TO_LENGTH)?;
+        let up_to = block.find(&policy::MAX_PREFIX_LENGTH)?;
         Ok((prefix, up_to.unwrap_or(prefix.prefix_len())))
     };
     let mut statements = policy.map_blocks(&policy::STATEMENT, |block| {
-        Ok(Statement {
+        Ok(PolicyStatement {
             sequence: block.get(&policy::SEQUENCE)?,
             permission: block.get(&policy::ACTION)?,
-            prefixes: block.map_blocks(&policy::MATCH, matched)?,
-            communities: block.get_all(&policy::MATCH_COMMUNITY)?,
-            as_paths: block.get_all(&policy::MATCH_AS_PATH)?,
+            prefixes_with_max_len: block.map_blocks(&policy::MATCH, matched)?,
+            matched_communities: block.get_all(&policy::MATCH_COMMUNITY)?,
+            as_path_regexes: block.get_all(&policy::MATCH_AS_PATH)?,
             added_communities: block
                 .child_or_self(&policy::SET_ATTRIBUTES)
                 .get_all(&policy::ADD_COMMUNITY)?,
-            set_attributes: build_attributes(block.child_or_self(&policy::SET_ATTRIBUTES))?,
+            set_attributes: build_bgp_path_attributes(
+                block.child_or_self(&policy::SET_ATTRIBUTES),
+            )?,
         })
     })?;
     statements.sort_by_key(|statement| statement.sequence);
     Ok(statements)
 }
 
-fn build_attributes(block: &Block) -> Result<Attributes, Problem> {
-    Ok(Attributes {
+fn build_bgp_path_attributes(block: &Block) -> Result<BgpPathAttributes, Problem> {
+    Ok(BgpPathAttributes {
         local_preference: block.find(&policy::LOCAL_PREFERENCE)?,
         med: block.find(&policy::MED)?,
-        prepend: block.find(&policy::PREPEND)?.unwrap_or_default(),
+        as_path_prepend_count: block
+            .find(&policy::AS_PATH_PREPEND_COUNT)?
+            .unwrap_or_default(),
     })
 }
 
@@ -153,7 +162,7 @@ fn build_redistributions(routing: &Block, block: &Block) -> Result<Vec<Redistrib
     block.map_blocks(&REDISTRIBUTE, |entry| {
         Ok(Redistribution {
             source: entry.get(&REDISTRIBUTE_SOURCE)?,
-            policy: named_policy(routing, entry, &REDISTRIBUTE_POLICY)?,
+            policy: build_referenced_policy(routing, entry, &REDISTRIBUTE_POLICY)?,
         })
     })
 }
@@ -180,7 +189,7 @@ fn build_ospf(router: &Router<'_>, block: &Block) -> Result<Ospf, Problem> {
     let mut interfaces = Vec::new();
     for area in block.blocks(&ospf::AREA) {
         for entry in area.blocks(&ospf::INTERFACE) {
-            let named = router.named_interface(entry, &HOP_INTERFACE_NODE, &HOP_INTERFACE)?;
+            let named = router.named_interface(entry, &EGRESS_INTERFACE_NODE, &HOP_INTERFACE)?;
             interfaces.push(OspfInterface {
                 giid: named.to_node_interface()?.giid,
                 area: area.get(&ospf::AREA_ID)?,
@@ -197,8 +206,8 @@ fn build_ospf(router: &Router<'_>, block: &Block) -> Result<Ospf, Problem> {
     Ok(Ospf {
         version: block.get(&ospf::VERSION)?,
         advertises_default: block.get(&ospf::ADVERTISE_DEFAULT)?,
-        inbound: named_policy(routing, block, &ospf::INBOUND_POLICY)?,
-        restart: restart.get(&ospf::RESTART_MODE)?,
+        import_policy: build_referenced_policy(routing, block, &ospf::INBOUND_POLICY)?,
+        graceful_restart_mode: restart.get(&ospf::RESTART_MODE)?,
         restart_time_s: restart.get(&ospf::RESTART_TIME)?,
         redistribute: build_redistributions(routing, block)?,
         interfaces,

@@ -7,9 +7,9 @@ use crate::problem::Problem;
 use crate::schema::Leaf;
 use crate::schema::authority::NAME;
 use crate::schema::session_records::{
-    ADDRESS, EXPORT_AS_OTLP_LOGS, FACILITY, Facility, INCLUDE_DENIALS, INCLUDE_STARTS,
-    IPFIX_COLLECTOR, IPFIX_PORT, IPFIX_PROTOCOL, SESSION_RECORDS, SYSLOG_COLLECTOR, SYSLOG_PORT,
-    SYSLOG_PROTOCOL, TEMPLATE_REFRESH,
+    COLLECTOR_ADDRESS, EXPORT_AS_OTLP_LOGS, FACILITY, Facility, INCLUDE_DENIED_FLOWS,
+    INCLUDE_SESSION_STARTS, IPFIX_COLLECTOR, IPFIX_PORT, IPFIX_PROTOCOL, SESSION_RECORDS,
+    SYSLOG_COLLECTOR, SYSLOG_PORT, SYSLOG_PROTOCOL, TEMPLATE_REFRESH,
 };
 use crate::valid::{RecordCollector, RecordFormat, SessionRecords};
 
@@ -26,9 +26,9 @@ pub(super) fn session_records(authority: &Block) -> Result<SessionRecords, Probl
     });
     let settings = authority.child_or_self(&SESSION_RECORDS);
     Ok(SessionRecords {
-        include_starts: settings.get(&INCLUDE_STARTS)?,
-        include_denials: settings.get(&INCLUDE_DENIALS)?,
-        otlp: settings.get(&EXPORT_AS_OTLP_LOGS)?,
+        include_session_starts: settings.get(&INCLUDE_SESSION_STARTS)?,
+        include_denied_flows: settings.get(&INCLUDE_DENIED_FLOWS)?,
+        export_as_otlp_logs: settings.get(&EXPORT_AS_OTLP_LOGS)?,
         collectors: ipfix.chain(syslog).collect::<Result<_, _>>()?,
     })
 }
@@ -40,7 +40,7 @@ fn build_collector(
 ) -> Result<RecordCollector, Problem> {
     Ok(RecordCollector {
         name: block.get(&NAME)?,
-        address: SocketAddr::new(block.get(&ADDRESS)?, block.get(port)?),
+        address: SocketAddr::new(block.get(&COLLECTOR_ADDRESS)?, block.get(port)?),
         transport: block.get(protocol)?,
         format,
     })

@@ -9,37 +9,37 @@ use crate::findings::Findings;
 use crate::problem::Problem;
 use crate::schema::dhcp::CUSTOM_OPTION_CODE;
 use crate::schema::dhcp_client::{
-    CHECK_ADDRESS, CLIENT_CUSTOM, CLIENT_SETTINGS, OWN_HOST_NAME, OWN_IDENTIFIER, OWN_VENDOR_CLASS,
-    REQUEST_OPTION, USE_MTU, USE_ROUTES,
+    ARP_PROBE_NEW_ADDRESS, CLIENT_CUSTOM_OPTION, CLIENT_SETTINGS, REQUEST_OPTION,
+    SENT_CLIENT_IDENTIFIER, SENT_HOST_NAME, SENT_VENDOR_CLASS, USE_CLASSLESS_ROUTES, USE_MTU,
 };
 use crate::valid::DhcpClient;
 
 /// The maximum encoded size of the configured options, so that a request fits into the smallest MTU.
-const MAX_OPTION_BYTES: usize = 800;
+const MAX_TOTAL_OPTION_BYTES: usize = 800;
 
 pub(in crate::validate) fn build_dhcp_client(interface: &Block) -> Result<DhcpClient, Problem> {
     let block = interface.child_or_self(&CLIENT_SETTINGS);
     let mut options = BTreeMap::new();
-    for (code, leaf) in [(12, &OWN_HOST_NAME), (60, &OWN_VENDOR_CLASS)] {
+    for (code, leaf) in [(12, &SENT_HOST_NAME), (60, &SENT_VENDOR_CLASS)] {
         let text = block.find::<String>(leaf)?;
         options.extend(text.map(|it| (code, it.into_bytes())));
     }
-    for custom in block.blocks(&CLIENT_CUSTOM) {
+    for custom in block.blocks(&CLIENT_CUSTOM_OPTION) {
         let code = custom.get(&CUSTOM_OPTION_CODE)?;
         options.insert(code, encode_custom_option(custom)?);
     }
     Ok(DhcpClient {
-        identifier: identifier_of(block),
+        identifier: client_identifier_bytes(block),
         options,
         requested_options: block.get_all(&REQUEST_OPTION)?,
-        checks_address: block.get(&CHECK_ADDRESS)?,
-        uses_routes: block.get(&USE_ROUTES)?,
-        uses_mtu: block.get(&USE_MTU)?,
+        arp_probes_new_address: block.get(&ARP_PROBE_NEW_ADDRESS)?,
+        uses_classless_routes: block.get(&USE_CLASSLESS_ROUTES)?,
+        uses_leased_mtu: block.get(&USE_MTU)?,
     })
 }
 
-fn identifier_of(block: &Block) -> Option<Vec<u8>> {
-    let text = block.value_texts(&OWN_IDENTIFIER).next()?;
+fn client_identifier_bytes(block: &Block) -> Option<Vec<u8>> {
+    let text = block.value_texts(&SENT_CLIENT_IDENTIFIER).next()?;
     let bytes = parse_hex_bytes(text).filter(|it| it.len() > 1);
     Some(bytes.unwrap_or_else(|| text.into()))
 }
@@ -52,11 +52,11 @@ pub(super) fn check_dhcp_client(interface: &Block, findings: &mut Findings) {
         let reason = "the interface is no DHCP client";
         findings.error(block.block_problem(reason, "set dhcp v4, or remove dhcp-client"));
     }
-    if identifier_of(block).is_some_and(|it| !(2..=255).contains(&it.len())) {
+    if client_identifier_bytes(block).is_some_and(|it| !(2..=255).contains(&it.len())) {
         let (reason, next_step) = ("it must have 2 to 255 bytes", "type another identifier");
-        findings.error(block.leaf_problem(&OWN_IDENTIFIER, reason, next_step));
+        findings.error(block.leaf_problem(&SENT_CLIENT_IDENTIFIER, reason, next_step));
     }
-    for custom in block.blocks(&CLIENT_CUSTOM) {
+    for custom in block.blocks(&CLIENT_CUSTOM_OPTION) {
         if let Some(12 | 50 | 52..=55 | 57 | 60 | 61) =
             custom.get_if_valid::<u8>(&CUSTOM_OPTION_CODE)
         {
@@ -67,14 +67,16 @@ pub(super) fn check_dhcp_client(interface: &Block, findings: &mut Findings) {
             findings.error(problem);
         }
     }
-    if build_dhcp_client(interface).is_ok_and(|it| encoded_size(&it) > MAX_OPTION_BYTES) {
-        let reason = format!("its options have more than {MAX_OPTION_BYTES} bytes");
+    if build_dhcp_client(interface)
+        .is_ok_and(|it| encoded_options_len(&it) > MAX_TOTAL_OPTION_BYTES)
+    {
+        let reason = format!("its options have more than {MAX_TOTAL_OPTION_BYTES} bytes");
         findings.error(block.block_problem(reason, "remove or shorten some"));
     }
 }
 
 /// The bytes that the settings add to a request, with the code and length of each option.
-fn encoded_size(client: &DhcpClient) -> usize {
+fn encoded_options_len(client: &DhcpClient) -> usize {
     let values = client.options.values().chain(&client.identifier);
     values.map(|it| 2 + it.len()).sum::<usize>() + client.requested_options.len()
 }

@@ -4,15 +4,15 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use ipnet::{IpNet, Ipv4Net};
 
-use super::MAX_SERVERS;
+use super::MAX_SERVERS_PER_LIST;
 use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::problem::Problem;
 use crate::schema::Leaf;
 use crate::schema::dhcp::{
-    ADDRESS_OPTIONS, BOOT_CLIENT, BOOT_CLIENT_TYPE, BOOT_FILE, CLIENT_BOOT_FILE, CLIENT_ROUTE,
-    CUSTOM, CUSTOM_OPTION_CODE, CUSTOM_OPTION_VALUE, DOMAIN_NAME, ENCODED_TYPE, INTERFACE_MTU,
-    NEXT_SERVER, ROUTE_DESTINATION, ROUTE_GATEWAY, ROUTERS,
+    ADDRESS_LIST_OPTIONS, BOOT_CLIENT_TYPE, BOOT_FILE, BOOT_FILE_BY_CLIENT_TYPE, CLIENT_BOOT_FILE,
+    CLIENT_ROUTE, CUSTOM_OPTION, CUSTOM_OPTION_CODE, CUSTOM_OPTION_ENCODING, CUSTOM_OPTION_VALUE,
+    DEFAULT_ROUTERS, DOMAIN_NAME, INTERFACE_MTU, NEXT_SERVER, ROUTE_DESTINATION, ROUTE_GATEWAY,
 };
 use crate::valid::DhcpOptions;
 
@@ -27,13 +27,18 @@ pub(super) fn build_dhcp_options(block: &Block) -> Result<DhcpOptions, Problem> 
         boot_file: block.find(&BOOT_FILE)?,
         ..DhcpOptions::default()
     };
-    for (code, leaf) in ADDRESS_OPTIONS.iter().filter(|(_, leaf)| block.has(leaf)) {
-        options.address_lists.insert(*code, block.get_all(leaf)?);
+    for (code, leaf) in ADDRESS_LIST_OPTIONS
+        .iter()
+        .filter(|(_, leaf)| block.has(leaf))
+    {
+        options
+            .address_list_options
+            .insert(*code, block.get_all(leaf)?);
     }
-    for client in block.blocks(&BOOT_CLIENT) {
+    for client in block.blocks(&BOOT_FILE_BY_CLIENT_TYPE) {
         let file = client.get(&CLIENT_BOOT_FILE)?;
         options
-            .boot_files
+            .boot_file_by_client_type
             .insert(client.get(&BOOT_CLIENT_TYPE)?, file);
     }
     for route in block.blocks(&CLIENT_ROUTE) {
@@ -41,22 +46,24 @@ pub(super) fn build_dhcp_options(block: &Block) -> Result<DhcpOptions, Problem> 
             options.routes.insert(prefix, route.get(&ROUTE_GATEWAY)?);
         }
     }
-    for custom in block.blocks(&CUSTOM) {
+    for custom in block.blocks(&CUSTOM_OPTION) {
         let code = custom.get(&CUSTOM_OPTION_CODE)?;
-        options.custom.insert(code, encode_custom_option(custom)?);
+        options
+            .custom_by_code
+            .insert(code, encode_custom_option(custom)?);
     }
     Ok(options)
 }
 
 pub(super) fn check_dhcp_options(block: &Block, subnet: Ipv4Net, findings: &mut Findings) {
-    for (_, leaf) in ADDRESS_OPTIONS {
+    for (_, leaf) in ADDRESS_LIST_OPTIONS {
         check_server_count(block, leaf, findings);
         check_ipv4(block, leaf, findings);
     }
-    check_on_link(block, &ROUTERS, subnet, findings);
+    check_on_link(block, &DEFAULT_ROUTERS, subnet, findings);
     check_ipv4(block, &NEXT_SERVER, findings);
     check_boot_file(block, &BOOT_FILE, findings);
-    for client in block.blocks(&BOOT_CLIENT) {
+    for client in block.blocks(&BOOT_FILE_BY_CLIENT_TYPE) {
         check_boot_file(client, &CLIENT_BOOT_FILE, findings);
     }
     for route in block.blocks(&CLIENT_ROUTE) {
@@ -66,7 +73,7 @@ pub(super) fn check_dhcp_options(block: &Block, subnet: Ipv4Net, findings: &mut 
                 .error(route.block_problem("DHCP carries only IPv4 routes", "type an IPv4 prefix"));
         }
     }
-    for custom in block.blocks(&CUSTOM) {
+    for custom in block.blocks(&CUSTOM_OPTION) {
         if let Some(1 | 3 | 6 | 15 | 26 | 42 | 50..=59 | 61 | 69 | 70 | 82 | 121) =
             custom.get_if_valid::<u8>(&CUSTOM_OPTION_CODE)
         {
@@ -90,8 +97,8 @@ fn check_boot_file(block: &Block, leaf: &'static Leaf, findings: &mut Findings) 
 }
 
 pub(super) fn check_server_count(block: &Block, leaf: &'static Leaf, findings: &mut Findings) {
-    if block.leaf_values(leaf).count() > MAX_SERVERS {
-        let reason = format!("it has more than {MAX_SERVERS} values");
+    if block.leaf_values(leaf).count() > MAX_SERVERS_PER_LIST {
+        let reason = format!("it has more than {MAX_SERVERS_PER_LIST} values");
         findings.error(block.leaf_problem(leaf, reason, "remove some"));
     }
 }
@@ -120,7 +127,9 @@ pub(super) fn check_on_link(
 }
 
 pub(super) fn encode_custom_option(custom: &Block) -> Result<Vec<u8>, Problem> {
-    let kind: String = custom.get_if_valid(&ENCODED_TYPE).unwrap_or_default();
+    let kind: String = custom
+        .get_if_valid(&CUSTOM_OPTION_ENCODING)
+        .unwrap_or_default();
     let encode_one = |text: &str| {
         Some(match kind.as_str() {
             "uint8" => vec![text.parse().ok()?],

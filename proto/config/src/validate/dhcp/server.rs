@@ -15,7 +15,7 @@ use crate::schema::dhcp::{
     STATIC_ASSIGNMENT,
 };
 use crate::schema::interface::{IP_ADDRESS, PREFIX_LENGTH};
-use crate::valid::{DhcpAssignment, DhcpHost, DhcpOptions, DhcpPool, DhcpServer};
+use crate::valid::{DhcpAssignment, DhcpClientIdentity, DhcpOptions, DhcpPool, DhcpServer};
 use crate::validate::view::Router;
 
 /// The maximum number of addresses in all DHCP pools of a node, which bounds the size of the lease file.
@@ -25,15 +25,15 @@ const MAX_CLIENT_ROUTES: usize = 24;
 const MAX_CUSTOM_OPTION_BYTES: usize = 400;
 
 pub(super) fn build_dhcp_server(address: &Block, entry: &Block) -> Result<DhcpServer, Problem> {
-    let (mut pools, mut assignments) = (Vec::new(), BTreeMap::new());
+    let (mut pools, mut static_assignments) = (Vec::new(), BTreeMap::new());
     let mut assign = |parent: &Block, inherited: &DhcpOptions| {
         for block in parent.blocks(&STATIC_ASSIGNMENT) {
             let assignment = DhcpAssignment {
-                host: assigned_host(block)?,
+                host: client_identity_of(block)?,
                 host_name: block.find(&ASSIGNED_HOST_NAME)?,
                 options: inherited.overridden_by(&options::build_dhcp_options(block)?),
             };
-            assignments.insert(block.get(&ASSIGNED_ADDRESS)?, assignment);
+            static_assignments.insert(block.get(&ASSIGNED_ADDRESS)?, assignment);
         }
         Ok::<_, Problem>(())
     };
@@ -53,7 +53,7 @@ pub(super) fn build_dhcp_server(address: &Block, entry: &Block) -> Result<DhcpSe
         name: entry.find(&SERVER_NAME)?,
         options: options::build_dhcp_options(entry)?,
         pools,
-        assignments,
+        static_assignments,
     })
 }
 
@@ -70,11 +70,11 @@ fn server_subnet(address: &Block, entry: &Block) -> Result<Ipv4Net, Problem> {
     })
 }
 
-fn assigned_host(assignment: &Block) -> Result<DhcpHost, Problem> {
+fn client_identity_of(assignment: &Block) -> Result<DhcpClientIdentity, Problem> {
     let identifier = assignment.get_if_valid::<String>(&CLIENT_IDENTIFIER);
     match (assignment.get_if_valid(&LINK_LAYER_ADDRESS), identifier) {
-        (Some(mac), None) => Ok(DhcpHost::Mac(mac)),
-        (None, Some(id)) => Ok(DhcpHost::Identifier(
+        (Some(mac), None) => Ok(DhcpClientIdentity::Mac(mac)),
+        (None, Some(id)) => Ok(DhcpClientIdentity::Identifier(
             options::parse_hex_bytes(&id)
                 .filter(|bytes| bytes.len() > 1)
                 .unwrap_or_else(|| id.into_bytes()),
@@ -89,7 +89,7 @@ fn assigned_host(assignment: &Block) -> Result<DhcpHost, Problem> {
 pub(super) fn check_dhcp_servers(router: &Router<'_>, findings: &mut Findings) {
     let addresses = router.interfaces().flat_map(|it| &it.addresses);
     let reserved: BTreeSet<IpAddr> = addresses
-        .flat_map(|it| [it.ip, it.utility, it.gateway])
+        .flat_map(|it| [it.ip, it.per_node_ip, it.gateway])
         .flatten()
         .collect();
     for node in &router.nodes {
@@ -108,9 +108,13 @@ pub(super) fn check_dhcp_servers(router: &Router<'_>, findings: &mut Findings) {
             }
             options::check_dhcp_options(entry, subnet, findings);
             check_assignments(entry, subnet, &reserved, findings);
-            total += check_pools(entry, subnet, &reserved, findings);
+            total += check_pools_and_count_addresses(entry, subnet, &reserved, findings);
             let is_too_long = |it: DhcpOptions| {
-                let custom_bytes: usize = it.custom.values().map(|value| value.len() + 2).sum();
+                let custom_bytes: usize = it
+                    .custom_by_code
+                    .values()
+                    .map(|value| value.len() + 2)
+                    .sum();
                 it.routes.len() > MAX_CLIENT_ROUTES || custom_bytes > MAX_CUSTOM_OPTION_BYTES
             };
             if build_dhcp_server(address, entry)
@@ -129,7 +133,7 @@ pub(super) fn check_dhcp_servers(router: &Router<'_>, findings: &mut Findings) {
 
 /// Checks that a DHCP server's pools are in its subnet and overlap neither each other nor `reserved`, and returns their
 /// total number of addresses.
-fn check_pools(
+fn check_pools_and_count_addresses(
     entry: &Block,
     subnet: Ipv4Net,
     reserved: &BTreeSet<IpAddr>,
@@ -183,7 +187,7 @@ fn check_assignments(
             let reason = "the router, a gateway or another assignment has this address";
             findings.error(block.block_problem(reason, "choose a free address"));
         }
-        match assigned_host(block).map(|host| hosts.insert(host, block.key())) {
+        match client_identity_of(block).map(|host| hosts.insert(host, block.key())) {
             Ok(None) => {}
             Ok(Some(other)) => findings.error(block.block_problem(
                 format!("static-assignment {other} is for the same host"),

@@ -51,15 +51,15 @@ pub(super) fn check_loopbacks(
 
 fn check_bgp_local_address(routing: &Block, neighbor: &Block, findings: &mut Findings) {
     let local = neighbor
-        .child_or_self(&bgp::TRANSPORT)
+        .child_or_self(&bgp::NEIGHBOR_TCP_SETTINGS)
         .child_or_self(&bgp::LOCAL_ADDRESS);
-    let Some(name) = local.get_if_valid::<String>(&bgp::ROUTING_INTERFACE) else {
+    let Some(name) = local.get_if_valid::<String>(&bgp::SOURCE_LOOPBACK_INTERFACE) else {
         return;
     };
     let Some(loopback) = routing.blocks(&LOOPBACK).find(|it| it.key() == name) else {
-        return findings.error_lazy(|| {
+        return findings.add_error_with(|| {
             let known = routing.blocks(&LOOPBACK).map(Block::key);
-            local.unknown_reference(&bgp::ROUTING_INTERFACE, "routing interface", known)
+            local.unknown_reference(&bgp::SOURCE_LOOPBACK_INTERFACE, "routing interface", known)
         });
     };
     let ends = loopback
@@ -67,7 +67,7 @@ fn check_bgp_local_address(routing: &Block, neighbor: &Block, findings: &mut Fin
         .zip(neighbor.get_if_valid::<IpAddr>(&bgp::NEIGHBOR_ADDRESS));
     if ends.is_some_and(|(ours, theirs)| ours.is_ipv4() != theirs.is_ipv4()) {
         findings.error(local.leaf_problem(
-            &bgp::ROUTING_INTERFACE,
+            &bgp::SOURCE_LOOPBACK_INTERFACE,
             "its address is of the other IP version",
             "name an interface of the neighbor's IP version",
         ));

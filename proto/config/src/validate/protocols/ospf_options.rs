@@ -4,8 +4,8 @@ use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::keyword::OspfAuthenticationType as Type;
 use crate::schema::ospf;
-use crate::schema::routing::{HA, HA_ROUTING, HOLD_FIB_TIME};
-use crate::valid::RestartMode;
+use crate::schema::routing::{HA, HA_ROUTING, STALE_FIB_HOLD_TIME};
+use crate::valid::GracefulRestartMode;
 
 pub(super) fn check_authentication(interface: &Block, is_v6: bool, findings: &mut Findings) {
     let keys = || interface.blocks(&ospf::MESSAGE_DIGEST_KEY);
@@ -40,7 +40,7 @@ pub(super) fn check_authentication(interface: &Block, is_v6: bool, findings: &mu
 
 pub(super) fn check_graceful_restart(router: &Block, protocol: &Block, findings: &mut Findings) {
     let restart = protocol.child_or_self(&ospf::GRACEFUL_RESTART);
-    if restart.get_if_valid(&ospf::RESTART_MODE) != Some(RestartMode::Enabled) {
+    if restart.get_if_valid(&ospf::RESTART_MODE) != Some(GracefulRestartMode::Enabled) {
         return;
     }
     let period = restart.get_if_valid::<u16>(&ospf::RESTART_TIME);
@@ -51,17 +51,17 @@ pub(super) fn check_graceful_restart(router: &Block, protocol: &Block, findings:
         >= router
             .child_or_self(&HA)
             .child_or_self(&HA_ROUTING)
-            .get_if_valid(&HOLD_FIB_TIME)
+            .get_if_valid(&STALE_FIB_HOLD_TIME)
     {
         let reason = "held routes may expire before the restart ends";
         let next_step = "make it shorter than ha routing hold-fib-time";
-        findings.warning(restart.leaf_problem(&ospf::RESTART_TIME, reason, next_step));
+        findings.add_warning(restart.leaf_problem(&ospf::RESTART_TIME, reason, next_step));
     } else if interfaces.any(|it| {
         it.get_if_valid(&ospf::PASSIVE) == Some(false)
             && period <= it.get_if_valid(&ospf::DEAD_INTERVAL)
     }) {
         let reason = "an adjacency may need a whole dead-interval to return";
         let next_step = "type at least twice the dead-interval";
-        findings.warning(restart.leaf_problem(&ospf::RESTART_TIME, reason, next_step));
+        findings.add_warning(restart.leaf_problem(&ospf::RESTART_TIME, reason, next_step));
     }
 }

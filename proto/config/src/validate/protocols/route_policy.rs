@@ -16,7 +16,8 @@ const WELL_KNOWN_COMMUNITIES: [&str; 5] = [
 ];
 /// The syntax of AS path expressions that every FRR version accepts. An expression that FRR refuses would make its
 /// statement match nothing, even a `deny`.
-const AS_PATH_SYNTAX: &str = r"^(?:[$^|(]|(?:[0-9._)]|\[\^?(?:[0-9](?:-[0-9])?)+\])[*+?]?)+$";
+const VALID_AS_PATH_PATTERN_REGEX: &str =
+    r"^(?:[$^|(]|(?:[0-9._)]|\[\^?(?:[0-9](?:-[0-9])?)+\])[*+?]?)+$";
 /// The maximum number of communities that a policy statement adds, because FRR limits the tokens of a command.
 const MAX_COMMUNITIES: usize = 32;
 
@@ -25,14 +26,14 @@ pub(super) fn check_route_policies(routing: &Block, findings: &mut Findings) {
     for statement in policies.flat_map(|it| it.blocks(&policy::STATEMENT)) {
         check_prefixes(statement, findings);
         let set = statement.child_or_self(&policy::SET_ATTRIBUTES);
-        check_values(statement, &policy::MATCH_AS_PATH, as_path_error, findings);
-        check_values(
+        check_each_value_with(statement, &policy::MATCH_AS_PATH, as_path_error, findings);
+        check_each_value_with(
             statement,
             &policy::MATCH_COMMUNITY,
             community_error,
             findings,
         );
-        check_values(set, &policy::ADD_COMMUNITY, community_error, findings);
+        check_each_value_with(set, &policy::ADD_COMMUNITY, community_error, findings);
         if set.leaf_values(&policy::ADD_COMMUNITY).count() > MAX_COMMUNITIES {
             let reason = format!("it adds more than {MAX_COMMUNITIES} communities");
             findings.error(set.block_problem(reason, "remove some"));
@@ -54,7 +55,7 @@ pub(super) fn check_route_policies(routing: &Block, findings: &mut Findings) {
     for block in routing.blocks(&ospf::OSPF) {
         let mut refused = vec![
             &policy::LOCAL_PREFERENCE,
-            &policy::PREPEND,
+            &policy::AS_PATH_PREPEND_COUNT,
             &policy::ADD_COMMUNITY,
         ];
         refused.extend(matches);
@@ -79,8 +80,9 @@ fn check_policy_reference(
     };
     let policies = || routing.blocks(&policy::POLICY);
     let Some(named) = policies().find(|it| it.key() == name.text) else {
-        return findings
-            .error_lazy(|| block.unknown_reference(leaf, "policy", policies().map(Block::key)));
+        return findings.add_error_with(|| {
+            block.unknown_reference(leaf, "policy", policies().map(Block::key))
+        });
     };
     for &setting in refused {
         let uses =
@@ -99,19 +101,20 @@ fn check_policy_reference(
 fn check_prefixes(statement: &Block, findings: &mut Findings) {
     for matched in statement.blocks(&policy::MATCH) {
         let prefix: Option<IpNet> = matched.get_if_valid(&policy::PREFIX);
-        let Some((prefix, up_to)) = prefix.zip(matched.get_if_valid(&policy::UP_TO_LENGTH)) else {
+        let Some((prefix, up_to)) = prefix.zip(matched.get_if_valid(&policy::MAX_PREFIX_LENGTH))
+        else {
             continue;
         };
         let (least, most) = (prefix.prefix_len(), prefix.max_prefix_len());
         if !(least..=most).contains(&up_to) {
             let reason = format!("no prefix within {prefix} has this length");
             let next_step = format!("type a number from {least} to {most}");
-            findings.error(matched.leaf_problem(&policy::UP_TO_LENGTH, reason, next_step));
+            findings.error(matched.leaf_problem(&policy::MAX_PREFIX_LENGTH, reason, next_step));
         }
     }
 }
 
-fn check_values(
+fn check_each_value_with(
     block: &Block,
     leaf: &'static Leaf,
     fault: fn(&str) -> Option<InvalidValue>,
@@ -120,7 +123,7 @@ fn check_values(
     let words = block.leaf_values(leaf);
     for word in words.filter(|it| leaf.kind.check(&it.text).is_ok()) {
         if let Some(fault) = fault(&word.text) {
-            findings.error(block.invalid_value(leaf, word, fault));
+            findings.error(block.invalid_value_problem(leaf, word, fault));
         }
     }
 }
@@ -142,6 +145,6 @@ fn as_path_error(text: &str) -> Option<InvalidValue> {
     // Nested repetition takes exponential memory in the C library.
     let is_valid = text.len() <= 255
         && text.matches('(').count() <= 8
-        && regex_lite::Regex::new(AS_PATH_SYNTAX).is_ok_and(|it| it.is_match(text));
+        && regex_lite::Regex::new(VALID_AS_PATH_PATTERN_REGEX).is_ok_and(|it| it.is_match(text));
     (!is_valid).then(|| InvalidValue::new("it is not an AS path expression", "type one such as _64511$: up to 255 characters and 8 groups, of digits and _^$.*+?|()[-]"))
 }

@@ -3,8 +3,8 @@
 use super::*;
 use crate::CaKeyProof;
 
-const EXPIRED_ISSUE_TIME: u64 = 0;
-const FUTURE_ISSUE_TIME: u64 = ISSUED_AT_UNIX_S + LONG_LIFETIME_SECS;
+const LONG_AGO_UNIX_S: u64 = 0;
+const FUTURE_UNIX_S: u64 = ISSUED_AT_UNIX_S + LONG_CERT_LIFETIME_SECS;
 
 fn subject(name: &str) -> Subject {
     Subject {
@@ -24,7 +24,7 @@ fn credentials_issued_at(
     let key = MemberKey::generate().unwrap();
     let request = key.certificate_request(&subject(name)).unwrap();
     let certificate = authority
-        .sign((&label(name), MemberKind::Node), &request, date, 60)
+        .issue_with_lifetime((&label(name), MemberKind::Node), &request, date, 60)
         .unwrap();
     let proof = signer.map(|it| CaKeyProof::new(it, &subject(name)).unwrap());
     let first = node_credentials(authority, name, 60)
@@ -36,7 +36,7 @@ fn credentials_issued_at(
 }
 
 /// Whether `a` connects to `b` and `b` to `a`, each identified by its member certificate.
-fn connect_both_ways(a: &Credentials, b: &Credentials) -> [bool; 2] {
+fn handshake_success_per_direction(a: &Credentials, b: &Credentials) -> [bool; 2] {
     [(a, b, "b"), (b, a, "a")].map(|(client, server, name)| {
         let seen = run_handshake(
             (client.client_config(), server_name_of("west", name)),
@@ -51,12 +51,12 @@ fn connect_both_ways(a: &Credentials, b: &Credentials) -> [bool; 2] {
 fn expired_certificate_is_accepted_only_with_a_proof_of_the_ca_key() {
     let [west, other_ca] =
         [(); 2].map(|()| CertificateAuthority::generate(label("west"), ISSUED_AT_UNIX_S).unwrap());
-    let a = credentials_issued_at(&west, "a", EXPIRED_ISSUE_TIME, Some(&west));
+    let a = credentials_issued_at(&west, "a", LONG_AGO_UNIX_S, Some(&west));
     for (signer, expected) in [(Some(&west), true), (Some(&other_ca), false), (None, false)] {
         assert_eq!(
-            connect_both_ways(
+            handshake_success_per_direction(
                 &a,
-                &credentials_issued_at(&west, "b", EXPIRED_ISSUE_TIME, signer)
+                &credentials_issued_at(&west, "b", LONG_AGO_UNIX_S, signer)
             ),
             [expected; 2]
         );
@@ -66,21 +66,24 @@ fn expired_certificate_is_accepted_only_with_a_proof_of_the_ca_key() {
 #[test]
 fn not_yet_valid_certificate_is_accepted_only_by_a_key_holder_of_the_same_ca() {
     let [west, other_ca] =
-        [(); 2].map(|()| CertificateAuthority::generate(label("west"), FUTURE_ISSUE_TIME).unwrap());
-    let node = credentials_issued_at(&west, "a", FUTURE_ISSUE_TIME, Some(&west));
-    let postdated = credentials_issued_at(&west, "b", FUTURE_ISSUE_TIME, None);
-    assert_eq!(connect_both_ways(&node, &postdated), [true; 2]);
+        [(); 2].map(|()| CertificateAuthority::generate(label("west"), FUTURE_UNIX_S).unwrap());
+    let node = credentials_issued_at(&west, "a", FUTURE_UNIX_S, Some(&west));
+    let postdated = credentials_issued_at(&west, "b", FUTURE_UNIX_S, None);
     assert_eq!(
-        connect_both_ways(
-            &node_credentials(&west, "a", LONG_LIFETIME_SECS),
+        handshake_success_per_direction(&node, &postdated),
+        [true; 2]
+    );
+    assert_eq!(
+        handshake_success_per_direction(
+            &node_credentials(&west, "a", LONG_CERT_LIFETIME_SECS),
             &postdated
         ),
         [false; 2]
     );
     assert_eq!(
-        connect_both_ways(
+        handshake_success_per_direction(
             &node,
-            &credentials_issued_at(&other_ca, "b", FUTURE_ISSUE_TIME, None)
+            &credentials_issued_at(&other_ca, "b", FUTURE_UNIX_S, None)
         ),
         [false; 2]
     );
@@ -89,7 +92,7 @@ fn not_yet_valid_certificate_is_accepted_only_by_a_key_holder_of_the_same_ca() {
 #[test]
 fn ca_key_proof_is_not_sent_to_a_client_that_does_not_request_it() {
     let west = CertificateAuthority::generate(label("west"), ISSUED_AT_UNIX_S).unwrap();
-    let node = credentials_issued_at(&west, "a", EXPIRED_ISSUE_TIME, Some(&west));
+    let node = credentials_issued_at(&west, "a", LONG_AGO_UNIX_S, Some(&west));
     let refused =
         run_handshake(join_client_config(&join_token(&west)).unwrap(), &node).unwrap_err();
     assert!(refused.contains("expired"), "{refused}");

@@ -14,7 +14,7 @@ use crate::protocol::transport::RpcFailure;
 
 /// The heartbeat key file, and the join that last rotated the key.
 #[derive(Debug)]
-pub(super) struct HeartbeatKey {
+pub(super) struct HeartbeatKeyFile {
     /// The path of the key file; `None` if `node.toml` names none.
     file: Option<PathBuf>,
     rotation_notify: Notify,
@@ -22,7 +22,7 @@ pub(super) struct HeartbeatKey {
     rotated_for_token: Mutex<Option<Fingerprint>>,
 }
 
-impl HeartbeatKey {
+impl HeartbeatKeyFile {
     pub(super) fn new(file: Option<PathBuf>) -> Self {
         Self {
             file,

@@ -6,10 +6,10 @@ use raft_state::{ClusterGeneration, ForcedQuorumReason, GenerationRank, Incarnat
 use tokio::sync::oneshot;
 use types::{Name, NodeId};
 
-use super::{ClusterGenerationTask, GenerationEnd, PendingWork};
+use super::{ClusterGenerationTask, GenerationEnd, PendingWakeups};
 use crate::group::{ControlGroup, LogId, MemberId};
 use crate::network::has_control_group_status;
-use crate::peers::local::{LocalState, OutdatedLocalState};
+use crate::peers::local::{LocalState, OutdatedStoreOrIncarnation};
 use crate::plan::MemberKind;
 use crate::recovery::cluster_generation::ForceQuorumRequest;
 
@@ -17,12 +17,13 @@ impl<'a> ClusterGenerationTask<'a> {
     pub(super) fn handle_hello_replies(
         &mut self,
         replies: &[HelloReply],
-        work: &PendingWork<'a>,
+        work: &PendingWakeups<'a>,
     ) -> Option<GenerationEnd> {
         // A permanently stopped group does not compete. One that has only paused is reported again later.
         let stopped = |reply: &HelloReply| !has_control_group_status(reply) && reply.control_formed;
         let local = &self.supervisor.control.local;
-        let is_stopped_node = |reply: &HelloReply| stopped(reply) && is_from_node(local, reply);
+        let is_stopped_node =
+            |reply: &HelloReply| stopped(reply) && is_from_non_witness(local, reply);
         if replies.iter().any(is_stopped_node)
             && let Some(end) = self.handle_event(Event::PeerStoreEmpty, work)
         {
@@ -34,15 +35,15 @@ impl<'a> ClusterGenerationTask<'a> {
             {
                 // The leader reports the index that it has synced. Use at most the applied index: if this node forced
                 // quorum, later indexes would hold different entries.
-                if is_from_node(local, reply)
+                if is_from_non_witness(local, reply)
                     && let Some(index) = reply.control_held.min(self.running.applied_index())
                 {
                     self.running.log.mark_replicated(index);
                 }
-                if is_from_node(local, reply)
+                if is_from_non_witness(local, reply)
                     && let Some(committed) = reply.control_committed
                 {
-                    self.correct_membership_version(committed);
+                    self.reset_member_list_if_ahead_of_log(committed);
                 }
                 self.seen_members.insert(MemberId {
                     node,
@@ -55,7 +56,7 @@ impl<'a> ClusterGenerationTask<'a> {
         let replies = replies.as_slice();
         let step_down_to = self
             .generation_for_witness_to_follow(replies)
-            .or_else(|| self.generation_to_join_without_quorum(replies));
+            .or_else(|| self.generation_to_join_if_voters_moved(replies));
         if let Some(to) = step_down_to {
             return Some(GenerationEnd::StepDown(to));
         }
@@ -64,11 +65,11 @@ impl<'a> ClusterGenerationTask<'a> {
             .find_map(|reply| self.handle_hello_reply(reply, work))
             .or_else(|| self.switch_generation_if_uninitialized(replies));
         // Check this last, so that an outdated store is detected first.
-        let restarted = self.peer_restarted_empty(replies);
+        let restarted = self.find_peer_with_emptied_store(replies);
         self.lost_voter = restarted.map(|(member, _)| member.node);
         end.or_else(|| {
             let (member, reply) = restarted?;
-            self.automatic_force_quorum(member, reply)
+            self.auto_force_quorum_request(member, reply)
                 .map(GenerationEnd::ForceQuorum)
         })
     }
@@ -81,7 +82,8 @@ impl<'a> ClusterGenerationTask<'a> {
         }
         let local = &self.supervisor.control.local;
         let mut reported = reported_generations(local, replies);
-        let may_join = |it| !local.has_held_newer_generation(it) && !local.has_left_generation(it);
+        let may_join =
+            |it| !local.had_data_of_newer_generation(it) && !local.has_left_generation(it);
         reported.retain(|found| may_join(found.cluster_generation));
         preferred_reported_generation(self.cluster_generation, &reported)
             .map(GenerationEnd::SwitchGeneration)
@@ -89,11 +91,11 @@ impl<'a> ClusterGenerationTask<'a> {
 
     /// Forces quorum automatically in a two-member cluster whose other node has restarted with an empty store. That
     /// node's old vote is lost, and every commit needed this node's vote, so all data is here. The other node rejoins
-    /// as a new member, unless it had committed alone (see `LocalState::has_held_newer_generation`).
+    /// as a new member, unless it had committed alone (see `LocalState::had_data_of_newer_generation`).
     ///
     /// This applies only if this task has seen the old member. After a restart the local store could itself be a
     /// restored one, so an operator must decide.
-    fn automatic_force_quorum(
+    fn auto_force_quorum_request(
         &self,
         member: MemberId,
         reply: &HelloReply,
@@ -110,7 +112,7 @@ impl<'a> ClusterGenerationTask<'a> {
     /// The old ID and the hello reply of the other voter of a two-member cluster, if it has restarted with an empty
     /// store. Requires that no member knows a later membership, and that the new incarnation sent its join request to
     /// this machine rather than to a clone.
-    fn peer_restarted_empty<'b>(
+    fn find_peer_with_emptied_store<'b>(
         &self,
         replies: &'b [HelloReply],
     ) -> Option<(MemberId, &'b HelloReply)> {
@@ -150,18 +152,18 @@ impl<'a> ClusterGenerationTask<'a> {
     fn handle_hello_reply(
         &mut self,
         reply: &HelloReply,
-        work: &PendingWork<'a>,
+        work: &PendingWakeups<'a>,
     ) -> Option<GenerationEnd> {
         let local = &self.supervisor.control.local;
-        let is_node = is_from_node(local, reply);
+        let is_node = is_from_non_witness(local, reply);
         let last_active = Incarnation(reply.life_in_force);
         // A store initialized by this incarnation has no earlier votes that it could have lost.
         let knows_no_later = reply.control_formed && !local.store_predates_incarnation(last_active);
-        if is_node && (knows_no_later || self.has_fresh_store()) {
-            local.complete_rollback_check();
+        if is_node && (knows_no_later || self.store_created_by_this_process()) {
+            local.complete_store_rollback_check();
         }
         let outdated = self.detect_outdated_local_state(reply).filter(|_| is_node);
-        if let Some(what) = outdated.or_else(|| self.detect_missing_membership(reply)) {
+        if let Some(what) = outdated.or_else(|| self.detect_missed_membership_change(reply)) {
             return Some(GenerationEnd::Outdated(what));
         }
         let Some(cluster_generation) = generation_of(reply) else {
@@ -192,11 +194,14 @@ impl<'a> ClusterGenerationTask<'a> {
 
     /// Checks whether another node's `reply` shows that the local store or incarnation is outdated, and returns which.
     /// Do not pass a witness's reply: a witness cannot restore data, and an operator may need the local copy.
-    fn detect_outdated_local_state(&self, reply: &HelloReply) -> Option<OutdatedLocalState> {
+    fn detect_outdated_local_state(
+        &self,
+        reply: &HelloReply,
+    ) -> Option<OutdatedStoreOrIncarnation> {
         let local = &self.supervisor.control.local;
         let last_active = Incarnation(reply.life_in_force);
         if last_active > local.incarnation {
-            return Some(OutdatedLocalState::Incarnation);
+            return Some(OutdatedStoreOrIncarnation::Incarnation);
         }
         let same_generation = generation_of(reply) == Some(self.cluster_generation);
         let has_successor = Incarnation(reply.control_life) > self.running.id.incarnation;
@@ -207,38 +212,44 @@ impl<'a> ClusterGenerationTask<'a> {
         let is_before = self.cluster_generation.bootstrap_node == local.member.id
             && last_active < self.cluster_generation.incarnation;
         let forgot = may_vote_twice && local.store_predates_incarnation(last_active) && !is_before;
-        let is_older = !self.has_fresh_store() && (has_successor || forgot);
-        (same_generation && is_older).then_some(OutdatedLocalState::Store)
+        let is_older = !self.store_created_by_this_process() && (has_successor || forgot);
+        (same_generation && is_older).then_some(OutdatedStoreOrIncarnation::Store)
     }
 
     /// Detects a restored store on a sole voter. A sole voter makes every membership change itself, so a later
     /// membership at another member proves that the store is outdated. A witness's reply is enough, because the data is
     /// quarantined and an operator can restore it.
-    fn detect_missing_membership(&self, reply: &HelloReply) -> Option<OutdatedLocalState> {
+    fn detect_missed_membership_change(
+        &self,
+        reply: &HelloReply,
+    ) -> Option<OutdatedStoreOrIncarnation> {
         #[cfg(feature = "mutants")]
         if crate::mutants::is_enabled(crate::mutants::Mutant::RestoredStoreTrusted) {
             return None;
         }
-        let is_alone = !self.has_fresh_store() && self.running.has_quorum_alone();
+        let is_alone = !self.store_created_by_this_process() && self.running.has_quorum_alone();
         if generation_of(reply) != Some(self.cluster_generation) || !is_alone {
             return None;
         }
         let newest = self.running.newest_membership();
         let newest = newest.log_id().as_ref().map(LogId::<ControlGroup>::index);
-        (reply.control_membership > newest).then_some(OutdatedLocalState::Store)
+        (reply.control_membership > newest).then_some(OutdatedStoreOrIncarnation::Store)
     }
 
-    /// The competing cluster generation to join, if the voters that this node needs for a quorum have moved there. This
-    /// node then has no commit index to compare, and would wait forever. It joins only a generation with a leader,
-    /// whose members never step down in return.
-    fn generation_to_join_without_quorum(
+    /// The competing cluster generation (same number, different log) to join, if the voters that this node needs for a
+    /// quorum have moved there.
+    ///
+    /// Without a quorum, this node has no commit index with which to rank the two logs, and would wait forever. It
+    /// joins only a generation that has a leader, because the members of such a generation never give up their log for
+    /// this node's.
+    fn generation_to_join_if_voters_moved(
         &self,
         replies: &[HelloReply],
     ) -> Option<ClusterGeneration> {
         let local = &self.supervisor.control.local;
         if local.is_witness()
             || !self.running.is_initialized()
-            || self.step_down_machine.rank().is_some()
+            || self.step_down_machine.generation_rank().is_some()
         {
             return None;
         }
@@ -253,13 +264,15 @@ impl<'a> ClusterGenerationTask<'a> {
             return None;
         }
         let leads = |reply: &&HelloReply| reply.control_committed.is_some();
-        let leaders = replies.iter().filter(|reply| is_from_node(local, reply));
+        let leaders = replies
+            .iter()
+            .filter(|reply| is_from_non_witness(local, reply));
         let rivals = leaders.filter(leads).filter_map(rival);
         rivals.filter(may_join).max()
     }
 
-    /// On a witness, the best cluster generation to join once every node is in another one that is not older. A witness
-    /// cannot continue a generation alone.
+    /// On a witness, the preferred cluster generation to join, once every node has moved to a generation that differs
+    /// from the witness's and is not older. A witness cannot continue a generation alone.
     fn generation_for_witness_to_follow(
         &self,
         replies: &[HelloReply],
@@ -269,7 +282,9 @@ impl<'a> ClusterGenerationTask<'a> {
             return None;
         }
         let own = self.cluster_generation;
-        let of_nodes = replies.iter().filter(|reply| is_from_node(local, reply));
+        let of_nodes = replies
+            .iter()
+            .filter(|reply| is_from_non_witness(local, reply));
         let generations: Vec<_> = of_nodes
             .filter_map(generation_of)
             .filter(|other| *other != own && other.generation >= own.generation)
@@ -280,7 +295,7 @@ impl<'a> ClusterGenerationTask<'a> {
     }
 }
 
-fn is_from_node(local: &LocalState, reply: &HelloReply) -> bool {
+fn is_from_non_witness(local: &LocalState, reply: &HelloReply) -> bool {
     sender_of(reply).is_some_and(|node| local.kind_of(node) == MemberKind::Node)
 }
 
@@ -310,7 +325,7 @@ pub(in crate::recovery::cluster_generation) fn reported_generations(
     let found = |reply: &HelloReply| {
         generation_of(reply).map(|cluster_generation| ReportedGeneration {
             generation: cluster_generation.generation,
-            has_node: is_from_node(local, reply),
+            has_node: is_from_non_witness(local, reply),
             cluster_generation,
         })
     };
@@ -345,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn all_members_choose_the_same_of_two_cluster_generations() {
+    fn members_agree_on_which_of_two_competing_cluster_generations_to_join() {
         let [first, second] =
             [1, 2].map(|bootstrap_node| ClusterGeneration::first(NodeId(bootstrap_node)));
         let later = first.next(NodeId(2), Incarnation(9));

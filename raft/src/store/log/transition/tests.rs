@@ -76,7 +76,7 @@ fn follower_store() -> MemoryStore {
     store
 }
 
-fn instance_data(store: &MemoryStore) -> StoppedInstanceData {
+fn stopped_instance_data(store: &MemoryStore) -> StoppedInstanceData {
     let recovered = StoreContent::<ControlGroup>::read(store).unwrap();
     StoppedInstanceData {
         snapshot: recovered.snapshot,
@@ -93,8 +93,8 @@ fn content_after_restart(store: &MemoryStore) -> StoreContent<ControlGroup> {
 #[test]
 fn forced_quorum_keeps_the_whole_log_including_uncommitted_entries() {
     let mut store = follower_store();
-    let (changes, started) = instance_data(&store)
-        .force_quorum(LOCAL_ID, INCARNATION, &forced_quorum(), Vec::new())
+    let (changes, started) = stopped_instance_data(&store)
+        .forced_quorum_transition(LOCAL_ID, INCARNATION, &forced_quorum(), Vec::new())
         .unwrap()
         .unwrap();
     store.write(&changes).unwrap();
@@ -104,7 +104,7 @@ fn forced_quorum_keeps_the_whole_log_including_uncommitted_entries() {
         after.cluster_generation,
         Some(forced_quorum().cluster_generation)
     );
-    assert_eq!(after.owner, Some(LOCAL_ID.incarnation));
+    assert_eq!(after.initialized_by, Some(LOCAL_ID.incarnation));
     assert!(after.log.entries.is_empty());
     assert_eq!(
         after.log.commands().count(),
@@ -144,38 +144,44 @@ fn forced_quorum_keeps_the_whole_log_including_uncommitted_entries() {
 fn stepping_down_quarantines_all_data_and_leaves_an_empty_log() {
     let mut store = follower_store();
     let to = first_generation().next(NodeId(1), INCARNATION);
-    let (changes, started) = instance_data(&store)
-        .step_down(LOCAL_ID, Some(first_generation()), to, Vec::new())
+    let (changes, started) = stopped_instance_data(&store)
+        .step_down_transition(LOCAL_ID, Some(first_generation()), to, Vec::new())
         .unwrap();
     store.write(&changes).unwrap();
 
     let after = content_after_restart(&store);
-    assert!(after.is_blank());
+    assert!(after.has_no_vote_or_log());
     assert_eq!(
         (after.cluster_generation, started.cluster_generation),
         (Some(to), Some(to))
     );
-    assert_eq!(after.quarantine, started.quarantine);
-    let [quarantine] = after.quarantine.as_slice() else {
-        panic!("{:?}", after.quarantine);
+    assert_eq!(
+        after.quarantined_generations,
+        started.quarantined_generations
+    );
+    let [quarantine] = after.quarantined_generations.as_slice() else {
+        panic!("{:?}", after.quarantined_generations);
     };
     assert_eq!(quarantine.cluster_generation, first_generation());
     assert_eq!(quarantine.decode_state().unwrap().revision(), Revision(3));
 
     // Stepping down again before the handover loses nothing.
     let again = to.next(NodeId(1), INCARNATION);
-    let (changes, _) = instance_data(&store)
-        .step_down(LOCAL_ID, Some(to), again, after.quarantine)
+    let (changes, _) = stopped_instance_data(&store)
+        .step_down_transition(LOCAL_ID, Some(to), again, after.quarantined_generations)
         .unwrap();
     store.write(&changes).unwrap();
-    assert_eq!(content_after_restart(&store).quarantine.len(), 2);
+    assert_eq!(
+        content_after_restart(&store).quarantined_generations.len(),
+        2
+    );
 }
 
 #[test]
 fn quorum_cannot_be_forced_with_an_empty_store() {
     let store = MemoryStore::default();
-    let transition = instance_data(&store)
-        .force_quorum(LOCAL_ID, INCARNATION, &forced_quorum(), Vec::new())
+    let transition = stopped_instance_data(&store)
+        .forced_quorum_transition(LOCAL_ID, INCARNATION, &forced_quorum(), Vec::new())
         .unwrap();
     assert!(transition.is_none());
 }
@@ -183,9 +189,9 @@ fn quorum_cannot_be_forced_with_an_empty_store() {
 /// Checks that a store with log entries is not reported as empty, or its member would be treated as new.
 #[test]
 fn a_store_with_a_log_is_not_empty() {
-    assert!(!instance_data(&follower_store()).is_empty());
-    assert!(content_after_restart(&follower_store()).has_data());
-    assert!(instance_data(&MemoryStore::default()).is_empty());
+    assert!(!stopped_instance_data(&follower_store()).is_empty());
+    assert!(content_after_restart(&follower_store()).has_entries_or_snapshot());
+    assert!(stopped_instance_data(&MemoryStore::default()).is_empty());
 }
 
 /// A store whose writes fail after `writes_left` writes, which simulates a power loss.
@@ -211,8 +217,8 @@ impl KvStore for FailingStore {
         self.disk.get(key)
     }
 
-    fn entries(&self) -> Result<Vec<(u64, Vec<u8>)>, StoreError> {
-        self.disk.entries()
+    fn log_entries(&self) -> Result<Vec<(u64, Vec<u8>)>, StoreError> {
+        self.disk.log_entries()
     }
 
     fn damaged_error(&self, reason: String) -> StoreError {
@@ -231,15 +237,18 @@ fn step_down_until_power_loss(disk: &MemoryStore, writes: u32) {
     let found = content_after_restart(disk);
     if found.cluster_generation != Some(to) {
         let from = found.cluster_generation;
-        let transition = instance_data(disk)
-            .step_down(LOCAL_ID, from, to, found.quarantine)
+        let transition = stopped_instance_data(disk)
+            .step_down_transition(LOCAL_ID, from, to, found.quarantined_generations)
             .unwrap();
         if store.write(&transition.0).is_err() {
             return;
         }
     }
     // At this point the winner has accepted every candidate.
-    if !content_after_restart(disk).quarantine.is_empty() {
+    if !content_after_restart(disk)
+        .quarantined_generations
+        .is_empty()
+    {
         let _power_gone = store.write(&[StoreChange::Delete(StoreKey::Quarantine)]);
     }
 }
@@ -253,17 +262,17 @@ fn step_down_interrupted_at_any_write_reaches_the_same_final_state() {
                 step_down_until_power_loss(&disk, writes);
                 let found = content_after_restart(&disk);
                 let holds = found.cluster_generation == Some(first_generation());
-                let state = instance_data(&disk).state_including_uncommitted();
+                let state = stopped_instance_data(&disk).state_including_uncommitted();
                 // At any moment the commits are in the log, quarantined or handed over.
                 assert!(
                     !holds || state.revision() == Revision(3),
                     "{first_run}, {second_run}"
                 );
-                assert!(holds || found.is_blank());
+                assert!(holds || found.has_no_vote_or_log());
             }
             step_down_until_power_loss(&disk, u32::MAX);
             let end = content_after_restart(&disk);
-            assert!(end.is_blank() && end.quarantine.is_empty());
+            assert!(end.has_no_vote_or_log() && end.quarantined_generations.is_empty());
             assert_eq!(
                 end.cluster_generation,
                 Some(first_generation().next(NodeId(1), INCARNATION))
@@ -275,29 +284,33 @@ fn step_down_interrupted_at_any_write_reaches_the_same_final_state() {
 #[test]
 fn committed_revision_excludes_the_uncommitted_log_tail() {
     let mut store = follower_store();
-    assert_eq!(instance_data(&store).committed_revision(), Revision(0));
+    assert_eq!(
+        stopped_instance_data(&store).committed_revision(),
+        Revision(0)
+    );
     let second = encode(&log_id(3, 1)).unwrap();
     store
         .write(&[StoreChange::Put(StoreKey::Committed, second)])
         .unwrap();
-    let held_now = instance_data(&store);
+    let held_now = stopped_instance_data(&store);
     assert_eq!(held_now.committed_revision(), Revision(2));
     assert_eq!(
         held_now.state_including_uncommitted().revision(),
         Revision(3)
     );
     // In restored quarantine data, only this node has the revisions after its forced quorum.
-    let started = held_now.force_quorum(LOCAL_ID, INCARNATION, &forced_quorum(), Vec::new());
+    let started =
+        held_now.forced_quorum_transition(LOCAL_ID, INCARNATION, &forced_quorum(), Vec::new());
     let (changes, started) = started.unwrap().unwrap();
     store.write(&changes).unwrap();
     let cluster_generation = started.cluster_generation.unwrap();
     let next = cluster_generation.next(NodeId(1), INCARNATION);
-    let (changes, stepped_down) = instance_data(&store)
-        .step_down(LOCAL_ID, Some(cluster_generation), next, Vec::new())
+    let (changes, stepped_down) = stopped_instance_data(&store)
+        .step_down_transition(LOCAL_ID, Some(cluster_generation), next, Vec::new())
         .unwrap();
     store.write(&changes).unwrap();
-    let back = instance_data(&store)
-        .restore_quarantined(&stepped_down.quarantine[0])
+    let back = stopped_instance_data(&store)
+        .restore_quarantined(&stepped_down.quarantined_generations[0])
         .unwrap();
     assert_eq!(back.committed_revision(), forced_quorum().revision);
 }
@@ -311,21 +324,25 @@ fn forced_quorum_after_stepping_down_restores_the_quarantined_data() {
     for sent in [vec![], vec![of_winner]] {
         let mut store = follower_store();
         let to = first_generation().next(NodeId(1), INCARNATION);
-        let stepped_down =
-            instance_data(&store).step_down(LOCAL_ID, Some(first_generation()), to, Vec::new());
+        let stepped_down = stopped_instance_data(&store).step_down_transition(
+            LOCAL_ID,
+            Some(first_generation()),
+            to,
+            Vec::new(),
+        );
         store.write(&stepped_down.unwrap().0).unwrap();
-        assert!(instance_data(&store).is_empty());
+        assert!(stopped_instance_data(&store).is_empty());
         store.write(&sent).unwrap();
-        let quarantine = content_after_restart(&store).quarantine;
+        let quarantine = content_after_restart(&store).quarantined_generations;
 
-        let back = instance_data(&store)
+        let back = stopped_instance_data(&store)
             .restore_quarantined(&quarantine[0])
             .unwrap();
         let survival = ForcedQuorum {
             cluster_generation: to.next(LOCAL_ID.node, INCARNATION),
             ..forced_quorum()
         };
-        let refounded = back.force_quorum(LOCAL_ID, INCARNATION, &survival, quarantine);
+        let refounded = back.forced_quorum_transition(LOCAL_ID, INCARNATION, &survival, quarantine);
         let (changes, recovered) = refounded.unwrap().unwrap();
         store.write(&changes).unwrap();
 
@@ -344,8 +361,11 @@ fn forced_quorum_after_stepping_down_restores_the_quarantined_data() {
             );
         }
         let kept = "the quarantine is kept";
-        assert_eq!(again.quarantine, recovered.quarantine, "{kept}");
-        assert_eq!(again.quarantine.len(), 1, "{kept}");
+        assert_eq!(
+            again.quarantined_generations, recovered.quarantined_generations,
+            "{kept}"
+        );
+        assert_eq!(again.quarantined_generations.len(), 1, "{kept}");
     }
 }
 
@@ -363,7 +383,7 @@ fn configurations_evicted_from_the_history_survive_repeated_generation_changes()
     let mut cluster_generation = first_generation();
     let mut quarantine = Vec::new();
     for round in 0..3 {
-        let held_now = instance_data(&store);
+        let held_now = stopped_instance_data(&store);
         let held_now = match quarantine.last() {
             Some(last) => held_now.restore_quarantined(last).unwrap(),
             None => held_now,
@@ -372,19 +392,20 @@ fn configurations_evicted_from_the_history_survive_repeated_generation_changes()
             cluster_generation: cluster_generation.next(LOCAL_ID.node, INCARNATION),
             ..forced_quorum()
         };
-        let started = held_now.force_quorum(LOCAL_ID, INCARNATION, &survival, Vec::new());
+        let started =
+            held_now.forced_quorum_transition(LOCAL_ID, INCARNATION, &survival, Vec::new());
         store.write(&started.unwrap().unwrap().0).unwrap();
 
         cluster_generation = survival.cluster_generation.next(NodeId(1), INCARNATION);
-        let stepped_down = instance_data(&store).step_down(
+        let stepped_down = stopped_instance_data(&store).step_down_transition(
             LOCAL_ID,
             Some(survival.cluster_generation),
             cluster_generation,
             Vec::new(),
         );
         store.write(&stepped_down.unwrap().0).unwrap();
-        assert_eq!(store.entries().unwrap(), []);
-        quarantine = content_after_restart(&store).quarantine;
+        assert_eq!(store.log_entries().unwrap(), []);
+        quarantine = content_after_restart(&store).quarantined_generations;
         let earlier = &quarantine[0].evicted_configs;
         let revisions: Vec<u64> = earlier.iter().map(|record| record.revision.0).collect();
         assert_eq!(revisions, (1..=36).collect::<Vec<_>>(), "{round}");
@@ -406,27 +427,32 @@ fn restored_configurations_are_retained_after_eviction_from_the_history() {
     };
     append(&mut store, 3, 3..100);
     let to = first_generation().next(NodeId(1), INCARNATION);
-    let stepped_down =
-        instance_data(&store).step_down(LOCAL_ID, Some(first_generation()), to, Vec::new());
+    let stepped_down = stopped_instance_data(&store).step_down_transition(
+        LOCAL_ID,
+        Some(first_generation()),
+        to,
+        Vec::new(),
+    );
     store.write(&stepped_down.unwrap().0).unwrap();
 
-    let quarantine = content_after_restart(&store).quarantine;
-    let back = instance_data(&store)
+    let quarantine = content_after_restart(&store).quarantined_generations;
+    let back = stopped_instance_data(&store)
         .restore_quarantined(&quarantine[0])
         .unwrap();
-    let started = back.force_quorum(LOCAL_ID, INCARNATION, &forced_quorum(), Vec::new());
+    let started =
+        back.forced_quorum_transition(LOCAL_ID, INCARNATION, &forced_quorum(), Vec::new());
     store.write(&started.unwrap().unwrap().0).unwrap();
     let next = content_after_restart(&store).last_index().unwrap() + 1;
     append(&mut store, next, 100..164);
 
-    let stepped_down = instance_data(&store).step_down(
+    let stepped_down = stopped_instance_data(&store).step_down_transition(
         LOCAL_ID,
         Some(forced_quorum().cluster_generation),
         to,
         Vec::new(),
     );
     store.write(&stepped_down.unwrap().0).unwrap();
-    let earlier = &content_after_restart(&store).quarantine[0].evicted_configs;
+    let earlier = &content_after_restart(&store).quarantined_generations[0].evicted_configs;
     let revisions: Vec<u64> = earlier.iter().map(|record| record.revision.0).collect();
     assert_eq!(revisions, (1..=100).collect::<Vec<_>>());
 }

@@ -47,7 +47,7 @@ fn unreplicated_commits_stay_in_the_store_after_a_purge() {
     assert_eq!(log.commands().count(), 15);
 
     let indexes: Vec<u64> = store
-        .entries()
+        .log_entries()
         .unwrap()
         .into_iter()
         .map(|(index, _)| index)
@@ -55,7 +55,7 @@ fn unreplicated_commits_stay_in_the_store_after_a_purge() {
     assert_eq!(indexes, (5..20).collect::<Vec<_>>());
 
     log.unreplicated.first_unreplicated = 8;
-    assert_eq!(log.purge_up_to(9), [5, 6, 7].map(delete_entry));
+    assert_eq!(log.purge_up_to(9), [5, 6, 7].map(entry_deletion_change));
     assert_eq!(retained_indexes(&log), [8, 9]);
     log.unreplicated.first_unreplicated = u64::MAX;
     assert_eq!(log.purge_up_to(19).len(), 2 + 10);
@@ -70,13 +70,13 @@ fn unreplicated_commits_are_counted_only_once_their_size_reaches_the_limit() {
         .write()
         .entries
         .extend((0..10).map(|index| (index, commit_entry(index))));
-    let limit = 4 * MIN_ACCOUNTED_COMMIT_BYTES;
+    let limit = 4 * MIN_BYTES_COUNTED_PER_COMMIT;
     assert_eq!(
         store.unreplicated_commit_count_if_over_limit(limit),
         Some(10)
     );
     assert_eq!(
-        store.unreplicated_commit_count_if_over_limit(10 * MIN_ACCOUNTED_COMMIT_BYTES + 1),
+        store.unreplicated_commit_count_if_over_limit(10 * MIN_BYTES_COUNTED_PER_COMMIT + 1),
         None
     );
     store.log.write().purge_up_to(3);
@@ -88,7 +88,7 @@ fn unreplicated_commits_are_counted_only_once_their_size_reaches_the_limit() {
     store.mark_replicated(6);
     assert_eq!(store.unreplicated_commit_count_if_over_limit(limit), None);
     assert_eq!(
-        store.unreplicated_commit_count_if_over_limit(3 * MIN_ACCOUNTED_COMMIT_BYTES),
+        store.unreplicated_commit_count_if_over_limit(3 * MIN_BYTES_COUNTED_PER_COMMIT),
         Some(3)
     );
     store.mark_replicated(u64::MAX);

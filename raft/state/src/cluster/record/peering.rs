@@ -6,7 +6,7 @@
 
 use core::num::NonZeroU32;
 
-use types::peering::{PathId, PeerSessionView, WaypointPair};
+use types::peering::{PathId, RemoteRouterSessionView, WaypointPair};
 use types::{FlowKey, Protocol, SvrRole, SvrSessionInfo};
 
 use super::{RecordFlags, put_endpoint, read_endpoint};
@@ -14,12 +14,12 @@ use crate::cluster::bytes::{Reader, put_text, put_varint};
 use crate::cluster::names::NameInterner;
 
 const IS_RESPONDER: u16 = 1;
-const HAS_REMOTE: u16 = 1 << 1;
-const HAS_TRANSLATED: u16 = 1 << 2;
+const HAS_PEER_SESSION_VIEW: u16 = 1 << 1;
+const HAS_TRANSLATED_ENDPOINT: u16 = 1 << 2;
 /// The flag that marks the first encoded endpoint as IPv6. The higher bits do the same for the following endpoints.
 const FIRST_ENDPOINT_V6: u16 = 1 << 3;
 
-pub(super) fn write_peering(peering: &SvrSessionInfo, out: &mut Vec<u8>) {
+pub(super) fn write_svr_session_info(peering: &SvrSessionInfo, out: &mut Vec<u8>) {
     let FlowKey { src, dst, protocol } = peering.context;
     let translated = peering.remote.and_then(|far| far.translated);
     let remote = peering.remote.iter();
@@ -29,8 +29,8 @@ pub(super) fn write_peering(peering: &SvrSessionInfo, out: &mut Vec<u8>) {
     let families = families.map(|(it, index)| (FIRST_ENDPOINT_V6 << index, it.ip.is_ipv6()));
     let flags = [
         (IS_RESPONDER, peering.end == SvrRole::Responder),
-        (HAS_REMOTE, peering.remote.is_some()),
-        (HAS_TRANSLATED, translated.is_some()),
+        (HAS_PEER_SESSION_VIEW, peering.remote.is_some()),
+        (HAS_TRANSLATED_ENDPOINT, translated.is_some()),
     ];
     let all = flags.into_iter().chain(families);
     let set = all.filter(|(_, holds)| *holds);
@@ -47,7 +47,7 @@ pub(super) fn write_peering(peering: &SvrSessionInfo, out: &mut Vec<u8>) {
     put_text(out, peering.peer.as_str());
 }
 
-pub(super) fn read_peering(
+pub(super) fn read_svr_session_info(
     reader: &mut Reader<'_>,
     names: &mut NameInterner,
 ) -> Option<SvrSessionInfo> {
@@ -59,13 +59,13 @@ pub(super) fn read_peering(
     let protocol = Protocol(reader.read_u8()?);
     let mut at = |index: u16| read_endpoint(reader, flags.has(FIRST_ENDPOINT_V6 << index));
     let (src, dst) = (at(0)?, at(1)?);
-    let remote = flags.read_if_set(HAS_REMOTE, || {
-        Some(PeerSessionView {
+    let remote = flags.read_if_set(HAS_PEER_SESSION_VIEW, || {
+        Some(RemoteRouterSessionView {
             view: WaypointPair {
                 own: at(2)?,
                 peer: at(3)?,
             },
-            translated: flags.read_if_set(HAS_TRANSLATED, || at(4))?,
+            translated: flags.read_if_set(HAS_TRANSLATED_ENDPOINT, || at(4))?,
         })
     })?;
     Some(SvrSessionInfo {

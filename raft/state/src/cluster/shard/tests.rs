@@ -8,7 +8,7 @@ use proptest::sample::Index;
 use types::SessionId;
 
 use super::{LOWEST_ID, Shard};
-use crate::cluster::leaf::MAX_LEAF_CHANGES;
+use crate::cluster::leaf::MAX_SESSIONS_PER_LEAF;
 use crate::cluster::packed::PackedChange;
 
 /// An operation on a shard in the property test.
@@ -106,7 +106,8 @@ impl ShardWithModel {
         }
         for (lowest, leaf) in &self.shard.leaves {
             assert!(
-                (1..=MAX_LEAF_CHANGES).contains(&leaf.len()) && leaf.first_id() >= Some(*lowest)
+                (1..=MAX_SESSIONS_PER_LEAF).contains(&leaf.len())
+                    && leaf.first_id() >= Some(*lowest)
             );
         }
     }
@@ -141,9 +142,12 @@ fn ascending_session_ids_produce_full_leaves() {
         .shard
         .leaves
         .values()
-        .filter(|leaf| leaf.len() == MAX_LEAF_CHANGES);
+        .filter(|leaf| leaf.len() == MAX_SESSIONS_PER_LEAF);
     let full = full.count();
-    assert!(full >= 15_000 / MAX_LEAF_CHANGES - 3, "{full} full leaves");
+    assert!(
+        full >= 15_000 / MAX_SESSIONS_PER_LEAF - 3,
+        "{full} full leaves"
+    );
     assert!(both.shard.leaves.len() <= full + 6);
 }
 
@@ -166,5 +170,5 @@ fn descending_session_ids_produce_at_least_half_full_leaves() {
     (1..=5_000).rev().for_each(|id| both.put(SessionId(id), 60));
     both.assert_matches_model();
     assert!(both.shard.leaves.contains_key(&LOWEST_ID));
-    assert!(both.shard.leaves.len() <= 2 * 5_000 / MAX_LEAF_CHANGES);
+    assert!(both.shard.leaves.len() <= 2 * 5_000 / MAX_SESSIONS_PER_LEAF);
 }

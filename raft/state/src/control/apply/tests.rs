@@ -7,15 +7,15 @@ mod ownership;
 use super::*;
 use crate::cluster::Incarnation;
 use crate::control::{
-    Candidates, CertificateUpdate, ClusterGeneration, ConfigHistory, ForcedQuorum,
+    CandidateConfigs, CertificateUpdate, ClusterGeneration, ConfigHistory, ForcedQuorum,
     ForcedQuorumReason, MemberRecord, MembersCommand, MembershipState,
 };
-use crate::snapshot::{SnapshotError, Versioned};
+use crate::snapshot::{SnapshotError, VersionedEncoding};
 
 const NODE_A: NodeId = NodeId(1);
 const NODE_B: NodeId = NodeId(2);
 
-fn set_config(base: u64, text: &str) -> ControlCommand {
+fn set_config_command(base: u64, text: &str) -> ControlCommand {
     ControlCommand::SetConfig {
         base: Revision(base),
         text: text.to_owned(),
@@ -24,7 +24,7 @@ fn set_config(base: u64, text: &str) -> ControlCommand {
     }
 }
 
-fn take_role(node: NodeId, epoch: Epoch) -> ControlCommand {
+fn take_role_command(node: NodeId, epoch: Epoch) -> ControlCommand {
     ControlCommand::TakeRole {
         group: Name::from("lan-wan"),
         node,
@@ -44,10 +44,10 @@ fn checksum_covers_every_part_of_the_control_state() {
         revision: Revision(1),
     });
     for command in [
-        set_config(0, "a"),
+        set_config_command(0, "a"),
         store_candidate_command("b", candidate_config(4, "x")),
         forced_quorum,
-        claim_port_blocks(NODE_A, 0, 1),
+        claim_port_blocks_command(NODE_A, 0, 1),
     ] {
         state.apply(&command);
         assert!(!seen.contains(&state.checksum()), "{command}");
@@ -57,7 +57,7 @@ fn checksum_covers_every_part_of_the_control_state() {
     assert_eq!(copy.checksum(), state.checksum());
 }
 
-fn claim_port_blocks(node: NodeId, known_block_count: u16, count: u16) -> ControlCommand {
+fn claim_port_blocks_command(node: NodeId, known_block_count: u16, count: u16) -> ControlCommand {
     ControlCommand::ClaimPortBlocks {
         node,
         address: "198.51.100.1".parse().unwrap(),

@@ -1,6 +1,6 @@
 //! Applies membership commands deterministically.
 
-use types::{Fingerprint, MAX_MEMBER_ADDRESSES, MemberKind, Name, NodeId};
+use types::{Fingerprint, MAX_ADDRESSES_PER_MEMBER, MemberKind, Name, NodeId};
 
 use super::{
     CertificateUpdate, ClusterMembers, JoiningMember, MemberRecord, MemberRemoval, MembersCommand,
@@ -9,7 +9,7 @@ use super::{
 
 /// Maximum time, in seconds, between a joining member's requests to the two nodes. A larger difference is attributed to
 /// clock skew.
-const CONCURRENT_JOIN_WINDOW_SECS: u64 = 60;
+const MAX_SECS_BETWEEN_JOIN_REQUESTS: u64 = 60;
 
 impl ClusterMembers {
     /// Applies `command` and returns its outcome. Never fails or panics, in any state.
@@ -32,7 +32,7 @@ impl ClusterMembers {
                 hash,
                 joining,
                 now_unix_s,
-            } => match self.redeem(*hash, joining, *now_unix_s) {
+            } => match self.redeem_token(*hash, joining, *now_unix_s) {
                 Ok((id, kind, certificate_update)) => MembersOutcome::Redeemed {
                     kind,
                     id,
@@ -45,7 +45,7 @@ impl ClusterMembers {
                 MembersOutcome::MemberStored
             }
             MembersCommand::RevokeTokens { hashes } => MembersOutcome::TokensRevoked {
-                hashes: self.revoke(hashes),
+                hashes: self.revoke_unused_tokens(hashes),
             },
             MembersCommand::SetMember {
                 record,
@@ -108,7 +108,8 @@ impl ClusterMembers {
             return MembersOutcome::NotAMember;
         };
         // Drop the member's tokens: its name is free again, and no join under it is pending.
-        self.tokens.retain(|_, token| !token.concerns_member(id));
+        self.tokens
+            .retain(|_, token| !token.is_redeemed_by_or_replaces(id));
         let removed = self.removals.iter_mut().rev();
         let mut removed = removed.filter(|known| known.cause != RemovalCause::Replaced);
         if let Some(removal) = removed.find(|known| known.id == id) {
@@ -118,7 +119,7 @@ impl ClusterMembers {
     }
 
     fn record_removal(&mut self, removal: MemberRemoval) {
-        if self.removals.len() >= Self::MAX_REMOVALS {
+        if self.removals.len() >= Self::MAX_REMOVAL_RECORDS {
             self.removals.remove(0);
         }
         self.removals.push(removal);
@@ -136,7 +137,7 @@ impl ClusterMembers {
             return Ok(());
         }
         self.tokens.retain(|_, token| token.expires_unix_s > now);
-        if self.tokens.len() >= Self::MAX_TOKENS {
+        if self.tokens.len() >= Self::MAX_JOIN_TOKENS {
             let count = u64::try_from(self.tokens.len()).unwrap_or(u64::MAX);
             return Err(TokenRefusal::TooManyTokens { count });
         }
@@ -155,7 +156,7 @@ impl ClusterMembers {
         Ok(())
     }
 
-    fn redeem(
+    fn redeem_token(
         &mut self,
         hash: Fingerprint,
         joining: &JoiningMember,
@@ -177,13 +178,13 @@ impl ClusterMembers {
             // The same machine retries, because it did not receive the reply.
             (Some(used), _) => used.id,
             (None, Some(id)) => self.check_replacement(id, joining)?,
-            (None, None) => self.check_new_member(kind, joining)?,
+            (None, None) => self.validate_join_and_pick_id(kind, joining)?,
         };
         if is_new && replaces.is_some() {
             // Drop the member's other tokens: the replaced machine could retry with its own, and several replacement
             // tokens may exist.
             self.tokens
-                .retain(|known, token| *known == hash || !token.concerns_member(id));
+                .retain(|known, token| *known == hash || !token.is_redeemed_by_or_replaces(id));
         }
         let used = TokenRedemption {
             name: joining.name.clone(),
@@ -204,13 +205,13 @@ impl ClusterMembers {
     ///
     /// This is stricter than redeeming: it also checks that the addresses of a retried request, which may have changed,
     /// belong to no other member.
-    pub fn check_redemption(
+    pub fn check_token_redemption(
         &self,
         hash: Fingerprint,
         joining: &JoiningMember,
         now: u64,
     ) -> Result<NodeId, TokenRefusal> {
-        let (id, _kind, _certificates) = self.clone().redeem(hash, joining, now)?;
+        let (id, _kind, _certificates) = self.clone().redeem_token(hash, joining, now)?;
         self.check_addresses(joining, Some(id))?;
         Ok(id)
     }
@@ -236,7 +237,7 @@ impl ClusterMembers {
     }
 
     /// Checks that `joining` may be added as a new member, and returns the next unused ID.
-    fn check_new_member(
+    fn validate_join_and_pick_id(
         &self,
         kind: MemberKind,
         joining: &JoiningMember,
@@ -275,7 +276,7 @@ impl ClusterMembers {
         except: Option<NodeId>,
     ) -> Result<(), TokenRefusal> {
         let count = joining.addresses.len();
-        if !(1..=MAX_MEMBER_ADDRESSES).contains(&count) {
+        if !(1..=MAX_ADDRESSES_PER_MEMBER).contains(&count) {
             let count = u64::try_from(count).unwrap_or(u64::MAX);
             return Err(TokenRefusal::BadAddressCount { count });
         }
@@ -314,9 +315,10 @@ impl ClusterMembers {
     /// Whether the member record `new` is stale and must be refused, because its member has since been removed or
     /// replaced.
     ///
-    /// A renewal lists the certificate that authenticated it after the new one. A joining member that sent its request
-    /// to both nodes keeps the certificate from the later request, whichever commits last.
-    fn is_stale_update(&self, new: &MemberRecord, mode: CertificateUpdate) -> bool {
+    /// In a renewal, `new` lists the new certificate first and then the one that authenticated the request, which must
+    /// still be accepted. If a joining member sent its request to both nodes, the record from the earlier request is
+    /// stale once that from the later one has committed.
+    fn is_stale_member_record(&self, new: &MemberRecord, mode: CertificateUpdate) -> bool {
         let mut shown = new.certificates.iter().skip(1);
         let is_older = match (mode, self.records.get(&new.id)) {
             (CertificateUpdate::Add, _) => {
@@ -324,14 +326,14 @@ impl ClusterMembers {
             }
             (CertificateUpdate::Replace, Some(known)) => {
                 let later = known.joined_unix_s.saturating_sub(new.joined_unix_s);
-                (1..=CONCURRENT_JOIN_WINDOW_SECS).contains(&later)
+                (1..=MAX_SECS_BETWEEN_JOIN_REQUESTS).contains(&later)
             }
             (CertificateUpdate::Replace, None) => false,
         };
-        self.removal(new.id).is_some() || is_older
+        self.removal_record(new.id).is_some() || is_older
     }
 
-    fn revoke(&mut self, hashes: &[Fingerprint]) -> Vec<Fingerprint> {
+    fn revoke_unused_tokens(&mut self, hashes: &[Fingerprint]) -> Vec<Fingerprint> {
         let is_open = |hash: &&Fingerprint| {
             let token = self.tokens.get(hash);
             token.is_some_and(|token| token.redeemed_by.is_none())
@@ -357,7 +359,7 @@ impl ClusterMembers {
         mode: CertificateUpdate,
         now: u64,
     ) -> MembersOutcome {
-        if self.is_stale_update(new, mode) {
+        if self.is_stale_member_record(new, mode) {
             return MembersOutcome::NotAMember;
         }
         let namesake = self.by_name(new.name.as_str()).map(|record| record.id);
@@ -379,7 +381,9 @@ impl ClusterMembers {
             // Renewing a certificate does not cancel a removal.
             record.membership_state = old.membership_state;
         }
-        record.certificates.truncate(Self::MAX_CERTIFICATES);
+        record
+            .certificates
+            .truncate(Self::MAX_CERTIFICATES_PER_MEMBER);
         self.highest_id = self.highest_id.max(record.id.0);
         self.records.insert(record.id, record);
         MembersOutcome::MemberStored

@@ -4,7 +4,7 @@ use core::fmt;
 use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
-use types::{Fingerprint, MAX_MEMBER_ADDRESSES, MemberKind, Name, NodeId};
+use types::{Fingerprint, MAX_ADDRESSES_PER_MEMBER, MemberKind, Name, NodeId};
 
 use super::MemberRecord;
 
@@ -218,7 +218,7 @@ pub enum TokenRefusal {
         id: NodeId,
     },
     /// The request has no address, or too many.
-    #[error("a member has 1 to {MAX_MEMBER_ADDRESSES} addresses, not {count}")]
+    #[error("a member has 1 to {MAX_ADDRESSES_PER_MEMBER} addresses, not {count}")]
     BadAddressCount {
         /// The number of addresses in the request.
         count: u64,

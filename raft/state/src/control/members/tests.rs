@@ -38,7 +38,10 @@ fn member_record(id: NodeId, name: &str, certificate: u8) -> MemberRecord {
     }
 }
 
-fn set_member(record: MemberRecord, certificate_update: CertificateUpdate) -> MembersCommand {
+fn set_member_command(
+    record: MemberRecord,
+    certificate_update: CertificateUpdate,
+) -> MembersCommand {
     MembersCommand::SetMember {
         record,
         certificate_update,
@@ -46,7 +49,7 @@ fn set_member(record: MemberRecord, certificate_update: CertificateUpdate) -> Me
     }
 }
 
-fn add_token(token: u8, kind: MemberKind, replaces: Option<&str>) -> MembersCommand {
+fn add_token_command(token: u8, kind: MemberKind, replaces: Option<&str>) -> MembersCommand {
     MembersCommand::AddToken {
         hash: test_fingerprint(token),
         kind,
@@ -88,19 +91,19 @@ fn expect_refusal(outcome: MembersOutcome) -> TokenRefusal {
 }
 
 /// A member list with node A and one unused join token for a node.
-fn members_with_open_token() -> ClusterMembers {
+fn members_with_unused_token() -> ClusterMembers {
     let mut members = ClusterMembers::default();
-    members.apply(&set_member(
+    members.apply(&set_member_command(
         member_record(NODE_A, "a", 1),
         CertificateUpdate::Add,
     ));
-    members.apply(&add_token(100, MemberKind::Node, None));
+    members.apply(&add_token_command(100, MemberKind::Node, None));
     members
 }
 
 #[test]
 fn redeemed_token_is_accepted_again_only_from_the_same_machine() {
-    let mut members = members_with_open_token();
+    let mut members = members_with_unused_token();
     let first = members.apply(&redeem_command(100, joining_member("b", 20), 20));
     assert_eq!(first, redeemed_outcome(MemberKind::Node, NODE_B));
     // A retry after a lost reply.
@@ -120,7 +123,7 @@ fn redeemed_token_is_accepted_again_only_from_the_same_machine() {
 
 #[test]
 fn expired_and_unknown_tokens_are_refused() {
-    let mut members = members_with_open_token();
+    let mut members = members_with_unused_token();
     assert_eq!(
         expect_refusal(members.apply(&redeem_command(
             100,
@@ -144,7 +147,7 @@ fn expired_and_unknown_tokens_are_refused() {
 
 #[test]
 fn join_with_a_name_or_address_in_use_is_refused() {
-    let mut members = members_with_open_token();
+    let mut members = members_with_unused_token();
     assert_eq!(
         expect_refusal(members.apply(&redeem_command(100, joining_member("a", 20), 20))),
         TokenRefusal::NameTaken {
@@ -168,7 +171,7 @@ fn join_with_a_name_or_address_in_use_is_refused() {
     );
     // The name of a member that is still joining is also reserved.
     members.apply(&redeem_command(100, joining_member("w", 20), 20));
-    members.apply(&add_token(101, MemberKind::Witness, None));
+    members.apply(&add_token_command(101, MemberKind::Witness, None));
     assert_eq!(
         expect_refusal(members.apply(&redeem_command(101, joining_member("w", 21), 20))),
         TokenRefusal::NameTaken {
@@ -180,9 +183,9 @@ fn join_with_a_name_or_address_in_use_is_refused() {
 
 #[test]
 fn cluster_is_limited_to_two_nodes_and_one_witness() {
-    let mut members = members_with_open_token();
+    let mut members = members_with_unused_token();
     members.apply(&redeem_command(100, joining_member("b", 20), 20));
-    members.apply(&add_token(101, MemberKind::Node, None));
+    members.apply(&add_token_command(101, MemberKind::Node, None));
     assert_eq!(
         expect_refusal(members.apply(&redeem_command(101, joining_member("c", 21), 20))),
         TokenRefusal::MemberLimitReached {
@@ -190,7 +193,7 @@ fn cluster_is_limited_to_two_nodes_and_one_witness() {
             limit: 2
         }
     );
-    members.apply(&add_token(102, MemberKind::Witness, None));
+    members.apply(&add_token_command(102, MemberKind::Witness, None));
     assert_eq!(
         members.apply(&redeem_command(102, joining_member("w", 22), 20)),
         redeemed_outcome(MemberKind::Witness, WITNESS)
@@ -199,9 +202,9 @@ fn cluster_is_limited_to_two_nodes_and_one_witness() {
 
 #[test]
 fn member_id_is_never_reused() {
-    let mut members = members_with_open_token();
+    let mut members = members_with_unused_token();
     members.apply(&redeem_command(100, joining_member("b", 20), 20));
-    members.apply(&set_member(
+    members.apply(&set_member_command(
         member_record(NODE_B, "b", 2),
         CertificateUpdate::Add,
     ));
@@ -209,7 +212,7 @@ fn member_id_is_never_reused() {
         members.apply(&MembersCommand::RemoveMember { id: NODE_B }),
         MembersOutcome::Removed
     );
-    members.apply(&add_token(101, MemberKind::Node, None));
+    members.apply(&add_token_command(101, MemberKind::Node, None));
     assert_eq!(
         members.apply(&redeem_command(101, joining_member("b", 21), 20)),
         redeemed_outcome(MemberKind::Node, NodeId(3))
@@ -218,18 +221,18 @@ fn member_id_is_never_reused() {
 
 #[test]
 fn replacement_inherits_id_and_name_and_invalidates_old_certificates() {
-    let mut members = members_with_open_token();
-    members.apply(&set_member(
+    let mut members = members_with_unused_token();
+    members.apply(&set_member_command(
         member_record(NODE_B, "b", 2),
         CertificateUpdate::Add,
     ));
     assert_eq!(
-        expect_refusal(members.apply(&add_token(101, MemberKind::Node, Some("c")))),
+        expect_refusal(members.apply(&add_token_command(101, MemberKind::Node, Some("c")))),
         TokenRefusal::NoMemberToReplace {
             name: Name::from("c")
         }
     );
-    members.apply(&add_token(101, MemberKind::Witness, Some("b")));
+    members.apply(&add_token_command(101, MemberKind::Witness, Some("b")));
     assert_eq!(
         expect_refusal(members.apply(&redeem_command(101, joining_member("c", 21), 20))),
         TokenRefusal::NameMismatch {
@@ -252,7 +255,7 @@ fn replacement_inherits_id_and_name_and_invalidates_old_certificates() {
         members.certificate_status(NODE_B, test_fingerprint(2)),
         CertificateStatus::Known
     );
-    members.apply(&set_member(
+    members.apply(&set_member_command(
         member_record(NODE_B, "b", 9),
         CertificateUpdate::Replace,
     ));
@@ -268,9 +271,9 @@ fn replacement_inherits_id_and_name_and_invalidates_old_certificates() {
 
 #[test]
 fn duplicate_member_name_is_refused() {
-    let mut members = members_with_open_token();
+    let mut members = members_with_unused_token();
     assert_eq!(
-        members.apply(&set_member(
+        members.apply(&set_member_command(
             member_record(NODE_B, "a", 2),
             CertificateUpdate::Add
         )),
@@ -288,7 +291,7 @@ fn certificates_are_not_checked_without_a_member_list_or_recorded_fingerprints()
     );
     let mut by_hand = member_record(NODE_B, "b", 0);
     by_hand.certificates.clear();
-    members.apply(&set_member(by_hand, CertificateUpdate::Add));
+    members.apply(&set_member_command(by_hand, CertificateUpdate::Add));
     assert_eq!(
         members.certificate_status(NODE_B, test_fingerprint(77)),
         CertificateStatus::Known
@@ -303,10 +306,10 @@ fn certificates_are_not_checked_without_a_member_list_or_recorded_fingerprints()
 #[test]
 fn witness_stores_the_member_list_but_no_join_tokens() {
     let commands = [
-        set_member(member_record(NODE_A, "a", 1), CertificateUpdate::Add),
-        add_token(100, MemberKind::Node, None),
+        set_member_command(member_record(NODE_A, "a", 1), CertificateUpdate::Add),
+        add_token_command(100, MemberKind::Node, None),
         redeem_command(100, joining_member("b", 20), 20),
-        set_member(member_record(NODE_B, "b", 2), CertificateUpdate::Add),
+        set_member_command(member_record(NODE_B, "b", 2), CertificateUpdate::Add),
         MembersCommand::MarkLeaving { id: NODE_A },
     ];
     let (mut node, mut witness) = (ControlState::default(), ControlState::default());
@@ -331,20 +334,20 @@ fn arbitrary_command() -> impl Strategy<Value = MembersCommand> {
     let name = prop_oneof![Just("a"), Just("b"), Just("c")];
     prop_oneof![
         (0..4_u8, kind, proptest::option::of(name.clone()))
-            .prop_map(|(token, kind, replaces)| add_token(token, kind, replaces)),
+            .prop_map(|(token, kind, replaces)| add_token_command(token, kind, replaces)),
         (0..4_u8, name.clone(), 10..13_u8, 0..1_200_u64).prop_map(|(token, name, key, now)| {
             redeem_command(token, joining_member(name, key), now)
         }),
-        (1..5_u8, name, 0..4_u8, any::<bool>()).prop_map(
-            |(id, name, certificate, add)| set_member(
+        (1..5_u8, name, 0..4_u8, any::<bool>()).prop_map(|(id, name, certificate, add)| {
+            set_member_command(
                 member_record(NodeId(id), name, certificate),
                 if add {
                     CertificateUpdate::Add
                 } else {
                     CertificateUpdate::Replace
-                }
+                },
             )
-        ),
+        }),
         (1..5_u8).prop_map(|id| MembersCommand::MarkLeaving { id: NodeId(id) }),
         (1..5_u8).prop_map(|id| MembersCommand::RemoveMember { id: NodeId(id) }),
     ]
@@ -378,24 +381,24 @@ proptest! {
 #[test]
 fn replaced_machine_cannot_rejoin_with_its_old_token() {
     for replaced_before in [false, true] {
-        let mut members = members_with_open_token();
+        let mut members = members_with_unused_token();
         members.apply(&redeem_command(100, joining_member("b", 20), 20));
-        members.apply(&set_member(
+        members.apply(&set_member_command(
             member_record(NODE_B, "b", 2),
             CertificateUpdate::Add,
         ));
         let (mut old, mut machine) = (100, 20);
         if replaced_before {
-            members.apply(&add_token(101, MemberKind::Node, Some("b")));
+            members.apply(&add_token_command(101, MemberKind::Node, Some("b")));
             members.apply(&redeem_command(101, joining_member("b", 21), 20));
-            members.apply(&set_member(
+            members.apply(&set_member_command(
                 member_record(NODE_B, "b", 3),
                 CertificateUpdate::Replace,
             ));
             (old, machine) = (101, 21);
         }
         for token in [102, 103] {
-            members.apply(&add_token(token, MemberKind::Node, Some("b")));
+            members.apply(&add_token_command(token, MemberKind::Node, Some("b")));
         }
         members.apply(&redeem_command(102, joining_member("b", 22), 20));
         // Unused replacement tokens for the same member are refused too.

@@ -65,7 +65,7 @@ fn lower_ranked_node_blocks_proposals_before_it_requests_to_step_down() {
         [Action::SendRequest(request.clone())]
     );
     // Without a reply, the node resends the request and stays frozen.
-    let later = NOW + RETRY_INTERVAL;
+    let later = NOW + REQUEST_RESEND_INTERVAL;
     assert_eq!(machine.next_deadline(), Some(later));
     assert_eq!(
         machine.handle(Event::Tick, later),
@@ -148,7 +148,7 @@ fn proposals_resume_on_refusal_generation_change_or_empty_peer_store() {
 fn non_leader_has_no_rank_and_replies_retry_later() {
     let mut machine = lower_ranked_node();
     machine.handle(Event::CommitIndex(None), NOW);
-    assert_eq!(machine.rank(), None);
+    assert_eq!(machine.generation_rank(), None);
     let request = StepDownRequest {
         request_id: 3,
         rank: generation_rank(2, 2, 1),

@@ -22,7 +22,7 @@ use vrrp_machine::{
 mod node;
 mod wire;
 
-use node::FENCE_LEASE;
+use node::FORWARDING_LEASE_TIME;
 pub use node::Node;
 use wire::Message;
 
@@ -38,12 +38,12 @@ pub struct Simulation {
     pub now: Instant,
     pub nodes: [Node; 2],
     /// Which LANs are cut between the nodes.
-    pub lan_cut: [bool; MEMBER_COUNT as usize],
-    pub ha_cut: bool,
+    pub is_lan_partitioned: [bool; MEMBER_COUNT as usize],
+    pub are_ha_links_down: bool,
     /// Whether the LANs drop VRRP advertisements.
     pub drops_adverts: bool,
     /// Whether the LANs drop conflict probes.
-    pub drops_probes: bool,
+    pub drops_conflict_probes: bool,
     /// For each LAN, which nodes receive nothing on it.
     pub lan_rx_blocked: [[bool; 2]; MEMBER_COUNT as usize],
     /// Which nodes receive nothing on the HA link.
@@ -58,7 +58,7 @@ pub struct Simulation {
     /// How long both nodes forwarded at the same time.
     pub dual_forwarding_time: Duration,
     /// How long neither node has forwarded since the last [`Simulation::reset_measurements`].
-    pub outage: Duration,
+    pub outage_time: Duration,
 }
 
 pub struct PairSetup {
@@ -66,7 +66,7 @@ pub struct PairSetup {
     pub preempt: bool,
     /// Which nodes use the uptime tie-breaker; the first node has run for longer.
     pub uptime_tiebreaker: [bool; 2],
-    pub start_hold: Duration,
+    pub startup_takeover_delay: Duration,
 }
 
 impl Default for PairSetup {
@@ -75,7 +75,7 @@ impl Default for PairSetup {
             priorities: [200, 110],
             preempt: false,
             uptime_tiebreaker: [false; 2],
-            start_hold: Duration::ZERO,
+            startup_takeover_delay: Duration::ZERO,
         }
     }
 }
@@ -88,7 +88,7 @@ pub fn group_plan(node: u8, priority: u8) -> GroupPlan {
     };
     GroupPlan {
         node: NodeId(node),
-        priority: Priority::configured(priority).unwrap(),
+        priority: Priority::from_config(priority).unwrap(),
         preempt_mode: false,
         uptime_tiebreaker: false,
         boot: node.into(),
@@ -113,17 +113,17 @@ impl Simulation {
             group: Group::new(GroupPlan {
                 preempt_mode: setup.preempt,
                 uptime_tiebreaker: setup.uptime_tiebreaker[usize::from(id - 1)],
-                start_hold: setup.start_hold,
+                start_hold: setup.startup_takeover_delay,
                 ..group_plan(id, priority)
             })
             .unwrap(),
             alive: false,
             forwarding_epoch: None,
             is_draining: false,
-            actions: Vec::new(),
-            links: [true; MEMBER_COUNT as usize],
+            action_log: Vec::new(),
+            has_carrier: [true; MEMBER_COUNT as usize],
             stalled_until: None,
-            fence_valid_until: Instant::START,
+            forwarding_lease_ends_at: Instant::START,
             next_heartbeat_at: Instant::FAR_FUTURE,
             peer_last_seen_at: None,
             heartbeat_grace_until: Instant::START,
@@ -132,10 +132,10 @@ impl Simulation {
         Self {
             now: Instant::START,
             nodes: [node(1, first), node(2, second)],
-            lan_cut: [false; MEMBER_COUNT as usize],
-            ha_cut: false,
+            is_lan_partitioned: [false; MEMBER_COUNT as usize],
+            are_ha_links_down: false,
             drops_adverts: false,
-            drops_probes: false,
+            drops_conflict_probes: false,
             lan_rx_blocked: [[false; 2]; MEMBER_COUNT as usize],
             ha_rx_blocked: [false; 2],
             loss_percent: 0,
@@ -143,12 +143,12 @@ impl Simulation {
             in_flight: Vec::new(),
             dual_active_time: Duration::ZERO,
             dual_forwarding_time: Duration::ZERO,
-            outage: Duration::ZERO,
+            outage_time: Duration::ZERO,
         }
     }
 
     /// Creates a pair that has run for one second, with the higher-priority node Active and the measurements reset.
-    pub fn settled(setup: &PairSetup) -> Self {
+    pub fn with_elected_active(setup: &PairSetup) -> Self {
         let mut world = Self::new(setup);
         world.start(0);
         world.start(1);
@@ -161,9 +161,9 @@ impl Simulation {
         self.nodes[node].alive = true;
         self.nodes[node].stalled_until = None;
         self.nodes[node].next_heartbeat_at = self.now;
-        self.nodes[node].fence_valid_until = self.now + FENCE_LEASE;
+        self.nodes[node].forwarding_lease_ends_at = self.now + FORWARDING_LEASE_TIME;
         for member in 0..MEMBER_COUNT {
-            if self.nodes[node].links[usize::from(member)] {
+            if self.nodes[node].has_carrier[usize::from(member)] {
                 self.dispatch(node, Event::LinkUp(MemberId(member)));
             }
         }
@@ -187,7 +187,7 @@ impl Simulation {
 
     /// Sets the carrier of one of a node's links.
     pub fn set_link(&mut self, node: usize, member: u8, up: bool) {
-        self.nodes[node].links[usize::from(member)] = up;
+        self.nodes[node].has_carrier[usize::from(member)] = up;
         let event = if up { Event::LinkUp } else { Event::LinkDown };
         if self.nodes[node].alive && self.nodes[node].stalled_until.is_none() {
             self.dispatch(node, event(MemberId(member)));
@@ -202,9 +202,9 @@ impl Simulation {
     pub fn reset_measurements(&mut self) {
         self.dual_active_time = Duration::ZERO;
         self.dual_forwarding_time = Duration::ZERO;
-        self.outage = Duration::ZERO;
+        self.outage_time = Duration::ZERO;
         for node in &mut self.nodes {
-            node.actions.clear();
+            node.action_log.clear();
         }
     }
 
@@ -216,7 +216,7 @@ impl Simulation {
 
     pub fn transitions(&self, node: usize) -> Vec<Transition> {
         self.nodes[node]
-            .actions
+            .action_log
             .iter()
             .filter_map(|(_, action)| match action {
                 Action::Report(GroupReport::Transition(transition)) => Some(*transition),
@@ -250,7 +250,7 @@ impl Simulation {
         let woken = [0, 1].map(|node| self.end_stall_if_due(node));
         self.deliver_due_messages();
         for (node, late) in woken.into_iter().enumerate() {
-            if self.nodes[node].is_running() {
+            if self.nodes[node].is_alive_and_not_stalled() {
                 self.run_timers(node, late);
             }
         }
@@ -264,7 +264,7 @@ impl Simulation {
             return Duration::ZERO;
         }
         sleeper.stalled_until = None;
-        let links = sleeper.links;
+        let links = sleeper.has_carrier;
         let late = self.now - sleeper.next_heartbeat_at;
         if sleeper.alive {
             for (member, up) in (0..).zip(links) {
@@ -278,7 +278,7 @@ impl Simulation {
     pub fn dispatch(&mut self, node: usize, event: Event) {
         let actions = self.nodes[node].group.handle(event, self.now);
         for action in actions {
-            self.nodes[node].actions.push((self.now, action.clone()));
+            self.nodes[node].action_log.push((self.now, action.clone()));
             self.perform_action(node, &action);
         }
         let active = matches!(self.nodes[node].group.state(), GroupState::Active { .. });
@@ -291,14 +291,14 @@ impl Simulation {
         &mut self,
         node: usize,
         plan: GroupPlan,
-        origins: &[vrrp_machine::MemberOrigin],
+        origins: &[vrrp_machine::KeptOrAddedMember],
     ) {
         for action in self.nodes[node]
             .group
             .reconfigure(plan, origins, self.now)
             .unwrap()
         {
-            self.nodes[node].actions.push((self.now, action.clone()));
+            self.nodes[node].action_log.push((self.now, action.clone()));
             self.perform_action(node, &action);
         }
     }
@@ -306,10 +306,10 @@ impl Simulation {
     fn advance_clock(&mut self, to: Instant) {
         let passed = to - self.now;
         let now = self.now;
-        if !self.nodes.iter().any(|node| node.forwards(now)) {
-            self.outage += passed;
+        if !self.nodes.iter().any(|node| node.is_forwarding(now)) {
+            self.outage_time += passed;
         }
-        if self.nodes.iter().all(|node| node.forwards(now)) {
+        if self.nodes.iter().all(|node| node.is_forwarding(now)) {
             self.dual_forwarding_time += passed;
         }
         if self.active_nodes().len() > 1 {
@@ -324,7 +324,9 @@ impl Simulation {
         let nodes = self.nodes.iter().filter(|node| node.alive);
         let timers = nodes.flat_map(|node| match node.stalled_until {
             Some(until) => {
-                let expires = node.forwards(self.now).then_some(node.fence_valid_until);
+                let expires = node
+                    .is_forwarding(self.now)
+                    .then_some(node.forwarding_lease_ends_at);
                 [Some(until), expires, None]
             }
             None => [
@@ -341,7 +343,7 @@ impl Simulation {
 
     /// Runs a node's timers as the driver does after draining its sockets. `late` is how late its thread woke.
     fn run_timers(&mut self, node: usize, late: Duration) {
-        self.nodes[node].fence_valid_until = self.now + FENCE_LEASE;
+        self.nodes[node].forwarding_lease_ends_at = self.now + FORWARDING_LEASE_TIME;
         if late >= HEARTBEAT_INTERVAL {
             let heard_at = self.nodes[node].peer_last_seen_at;
             // The grace period is granted only once per received heartbeat.

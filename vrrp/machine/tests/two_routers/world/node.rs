@@ -8,7 +8,7 @@ use vrrp_machine::{Action, Group};
 use super::MEMBER_COUNT;
 
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(15);
-pub(super) const FENCE_LEASE: Duration = Duration::from_millis(20);
+pub(super) const FORWARDING_LEASE_TIME: Duration = Duration::from_millis(20);
 
 pub struct Node {
     pub group: Group,
@@ -16,13 +16,13 @@ pub struct Node {
     pub forwarding_epoch: Option<Epoch>,
     /// Whether the node is draining: its epoch fence is still open after a switchover.
     pub is_draining: bool,
-    pub actions: Vec<(Instant, Action)>,
+    pub action_log: Vec<(Instant, Action)>,
     /// Which of the node's links have a carrier.
-    pub links: [bool; MEMBER_COUNT as usize],
+    pub has_carrier: [bool; MEMBER_COUNT as usize],
     /// When the node's stall ends.
     pub stalled_until: Option<Instant>,
     /// When the lease of the node's epoch fence expires.
-    pub(super) fence_valid_until: Instant,
+    pub(super) forwarding_lease_ends_at: Instant,
     pub(super) next_heartbeat_at: Instant,
     pub(super) peer_last_seen_at: Option<Instant>,
     /// The end of a grace period in which the peer's heartbeats do not time out, granted because this node's thread was
@@ -32,16 +32,16 @@ pub struct Node {
 
 impl Node {
     /// Whether the node forwards packets at `now`.
-    pub fn forwards(&self, now: Instant) -> bool {
-        self.forwarding_epoch.is_some() && now < self.fence_valid_until
+    pub fn is_forwarding(&self, now: Instant) -> bool {
+        self.forwarding_epoch.is_some() && now < self.forwarding_lease_ends_at
     }
 
     /// Whether the node has the active role and is forwarding, not draining.
     pub fn is_active(&self, now: Instant) -> bool {
-        self.forwards(now) && !self.is_draining
+        self.is_forwarding(now) && !self.is_draining
     }
 
-    pub fn is_running(&self) -> bool {
+    pub fn is_alive_and_not_stalled(&self) -> bool {
         self.alive && self.stalled_until.is_none()
     }
 

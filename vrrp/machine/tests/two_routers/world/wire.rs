@@ -24,7 +24,7 @@ impl Simulation {
             }
             match message {
                 Message::Advert(member, advert) => {
-                    if self.nodes[to].links[usize::from(member.0)] {
+                    if self.nodes[to].has_carrier[usize::from(member.0)] {
                         self.dispatch(to, Event::Heard { member, advert });
                     }
                 }
@@ -48,7 +48,7 @@ impl Simulation {
         let claim = self.nodes[node]
             .group
             .state_for_heartbeat(receives_peer, self.now);
-        if !self.ha_cut && !self.ha_rx_blocked[1 - node] && !self.roll_packet_loss() {
+        if !self.are_ha_links_down && !self.ha_rx_blocked[1 - node] && !self.roll_packet_loss() {
             let at = self.now + LINK_LATENCY;
             self.in_flight
                 .push((at, 1 - node, Message::Heartbeat(claim)));
@@ -58,8 +58,8 @@ impl Simulation {
     /// Whether a frame that `node` sends on `member`'s LAN reaches the other node.
     fn frame_reaches_peer(&mut self, node: usize, member: MemberId) -> bool {
         let index = usize::from(member.0);
-        let is_cut = self.lan_cut[index] || self.lan_rx_blocked[index][1 - node];
-        !is_cut && self.nodes[node].links[index] && !self.roll_packet_loss()
+        let is_cut = self.is_lan_partitioned[index] || self.lan_rx_blocked[index][1 - node];
+        !is_cut && self.nodes[node].has_carrier[index] && !self.roll_packet_loss()
     }
 
     /// Decides at random whether the next message is lost.
@@ -98,7 +98,7 @@ impl Simulation {
             }
             Action::Probe(probe) => {
                 for member in (0..MEMBER_COUNT).map(MemberId) {
-                    if !self.drops_probes && self.frame_reaches_peer(node, member) {
+                    if !self.drops_conflict_probes && self.frame_reaches_peer(node, member) {
                         let message = Message::Probe(member, *probe);
                         self.in_flight
                             .push((self.now + LINK_LATENCY, 1 - node, message));

@@ -6,7 +6,11 @@ const NOW_UNIX_S: u64 = 1_790_000_000;
 
 /// Starts a new incarnation on a store with a committed vote for `leader` in term 3. Returns the resulting term, and
 /// whether the vote is still committed.
-fn vote_after_start(leader: MemberId, mut store: MemoryStore, isolated: bool) -> (u64, bool) {
+fn term_and_committed_after_start(
+    leader: MemberId,
+    mut store: MemoryStore,
+    isolated: bool,
+) -> (u64, bool) {
     let mut recovered = content_after_restart(&store);
     let mut vote = Vote::<ControlGroup>::new(3, leader.to_u64());
     vote.committed = true;
@@ -17,7 +21,7 @@ fn vote_after_start(leader: MemberId, mut store: MemoryStore, isolated: bool) ->
     };
     let before = store.get(StoreKey::Vote).unwrap();
     recovered
-        .prepare_vote(&mut store, local_id, isolated)
+        .raise_term_if_sole_voter_or_isolated(&mut store, local_id, isolated)
         .unwrap();
     let prepared = recovered.log.vote.unwrap();
     let kept = store.get(StoreKey::Vote).unwrap();
@@ -40,7 +44,10 @@ fn stored_term_is_kept_if_another_node_replied_at_startup() {
         ..LOCAL_ID
     };
     for leader in [LOCAL_ID, other] {
-        assert_eq!(vote_after_start(leader, follower_store(), false), (3, true));
+        assert_eq!(
+            term_and_committed_after_start(leader, follower_store(), false),
+            (3, true)
+        );
     }
 }
 
@@ -51,11 +58,11 @@ fn isolated_node_uses_its_incarnation_number_as_the_term() {
         ..LOCAL_ID
     };
     assert_eq!(
-        vote_after_start(LOCAL_ID, follower_store(), true),
+        term_and_committed_after_start(LOCAL_ID, follower_store(), true),
         (NOW_UNIX_S, false)
     );
     assert_eq!(
-        vote_after_start(other, follower_store(), true),
+        term_and_committed_after_start(other, follower_store(), true),
         (NOW_UNIX_S, false)
     );
 }
@@ -63,8 +70,12 @@ fn isolated_node_uses_its_incarnation_number_as_the_term() {
 #[test]
 fn sole_voter_uses_its_incarnation_number_as_the_term() {
     let mut store = follower_store();
-    let transition =
-        instance_data(&store).force_quorum(LOCAL_ID, INCARNATION, &forced_quorum(), Vec::new());
+    let transition = stopped_instance_data(&store).forced_quorum_transition(
+        LOCAL_ID,
+        INCARNATION,
+        &forced_quorum(),
+        Vec::new(),
+    );
     store.write(&transition.unwrap().unwrap().0).unwrap();
     assert!(content_after_restart(&store).is_sole_voter(LOCAL_ID.node));
     assert!(
@@ -72,7 +83,7 @@ fn sole_voter_uses_its_incarnation_number_as_the_term() {
         "a different node is the sole voter"
     );
     assert_eq!(
-        vote_after_start(LOCAL_ID, store, false),
+        term_and_committed_after_start(LOCAL_ID, store, false),
         (NOW_UNIX_S, false)
     );
 }
@@ -81,8 +92,10 @@ fn sole_voter_uses_its_incarnation_number_as_the_term() {
 fn empty_store_gets_no_vote_at_startup() {
     let mut store = MemoryStore::default();
     let mut recovered = StoreContent::<ControlGroup>::read(&store).unwrap();
-    recovered.prepare_vote(&mut store, LOCAL_ID, true).unwrap();
-    assert!(recovered.is_blank());
+    recovered
+        .raise_term_if_sole_voter_or_isolated(&mut store, LOCAL_ID, true)
+        .unwrap();
+    assert!(recovered.has_no_vote_or_log());
     assert_eq!(store.get(StoreKey::Vote).unwrap(), None);
     assert_eq!(recovered.last_index(), None);
     assert_eq!(

@@ -6,13 +6,13 @@ use super::*;
 fn commit_on_an_outdated_base_revision_is_refused_without_effect() {
     let mut state = ControlState::default();
     assert_eq!(
-        state.apply(&set_config(0, "a")),
+        state.apply(&set_config_command(0, "a")),
         ControlOutcome::ConfigSet {
             revision: Revision(1)
         }
     );
     assert_eq!(
-        state.apply(&set_config(0, "b")),
+        state.apply(&set_config_command(0, "b")),
         ControlOutcome::ConfigStale {
             current: Revision(1),
             oldest: Revision(1),
@@ -24,13 +24,13 @@ fn commit_on_an_outdated_base_revision_is_refused_without_effect() {
 #[test]
 fn retried_commit_is_idempotent() {
     let mut state = ControlState::default();
-    let first = state.apply(&set_config(0, "a"));
-    assert_eq!(state.apply(&set_config(0, "a")), first);
+    let first = state.apply(&set_config_command(0, "a"));
+    assert_eq!(state.apply(&set_config_command(0, "a")), first);
     assert_eq!(state.revision(), Revision(1));
 
     // A retry after a lost reply gets the same outcome, even after later commits.
-    state.apply(&set_config(1, "b"));
-    assert_eq!(state.apply(&set_config(0, "a")), first);
+    state.apply(&set_config_command(1, "b"));
+    assert_eq!(state.apply(&set_config_command(0, "a")), first);
     assert_eq!(state.config().unwrap().text, "b");
 }
 
@@ -39,7 +39,7 @@ fn oversized_configuration_is_refused() {
     let mut state = ControlState::default();
     let long = "x".repeat(ControlState::MAX_CONFIG_BYTES + 1);
     assert_eq!(
-        state.apply(&set_config(0, &long)),
+        state.apply(&set_config_command(0, &long)),
         ControlOutcome::ConfigTooLarge { bytes: 4_194_305 }
     );
     assert_eq!(state, ControlState::default());
@@ -48,12 +48,12 @@ fn oversized_configuration_is_refused() {
 #[test]
 fn config_history_keeps_at_most_64_revisions_and_16_mib() {
     let mut state = ControlState::default();
-    (0..70).for_each(|base| drop(state.apply(&set_config(base, "small"))));
+    (0..70).for_each(|base| drop(state.apply(&set_config_command(base, "small"))));
     assert_eq!(state.history().iter().len(), ConfigHistory::MAX_RECORDS);
     assert_eq!(state.history().get(Revision(6)), None);
 
     let large = "x".repeat(ControlState::MAX_CONFIG_BYTES);
-    (70..76).for_each(|base| drop(state.apply(&set_config(base, &large))));
+    (70..76).for_each(|base| drop(state.apply(&set_config_command(base, &large))));
     let kept: Vec<_> = state
         .history()
         .iter()
@@ -64,7 +64,7 @@ fn config_history_keeps_at_most_64_revisions_and_16_mib() {
         current: Revision(76),
         oldest: Revision(73),
     };
-    assert_eq!(state.apply(&set_config(1, "late")), refused);
+    assert_eq!(state.apply(&set_config_command(1, "late")), refused);
     assert_eq!(state.config().unwrap().revision, Revision(76));
 }
 
@@ -81,7 +81,7 @@ fn set_config_without_peer_command(base: u64, text: &str) -> ControlCommand {
 #[test]
 fn commit_without_the_peer_never_evicts_unreplicated_revisions() {
     let mut state = ControlState::default();
-    (0..3).for_each(|base| drop(state.apply(&set_config(base, "common"))));
+    (0..3).for_each(|base| drop(state.apply(&set_config_command(base, "common"))));
     state.apply(&ControlCommand::RecordForcedQuorum(ForcedQuorum {
         cluster_generation: ClusterGeneration::first(NODE_A).next(NODE_B, Incarnation(9)),
         reason: ForcedQuorumReason::Automatic,
@@ -104,7 +104,7 @@ fn commit_without_the_peer_never_evicts_unreplicated_revisions() {
     assert_eq!(state.history().get(Revision(4)).unwrap().text, "alone");
     // After the peer has rejoined it has all revisions, so an ordinary commit succeeds.
     assert!(matches!(
-        state.apply(&set_config(67, "one more")),
+        state.apply(&set_config_command(67, "one more")),
         ControlOutcome::ConfigSet { .. }
     ));
 }
@@ -134,7 +134,7 @@ fn config_candidate_is_stored_once_under_an_unused_name() {
 #[test]
 fn config_already_in_the_history_is_not_stored_as_a_candidate() {
     let mut state = ControlState::default();
-    state.apply(&set_config(0, "x"));
+    state.apply(&set_config_command(0, "x"));
     assert_eq!(
         state.apply(&store_candidate_command("b-r1", candidate_config(1, "x"))),
         ControlOutcome::CandidateInHistory {
@@ -183,7 +183,7 @@ fn config_candidates_beyond_the_limit_are_refused_without_eviction() {
         }
     );
 
-    let large = "x".repeat(Candidates::MAX_BYTES);
+    let large = "x".repeat(CandidateConfigs::MAX_BYTES);
     let mut state = ControlState::default();
     state.apply(&store_candidate_command("b", candidate_config(1, &large)));
     assert!(matches!(

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn only_the_next_state_generation_can_be_started_and_only_by_one_node() {
+fn state_group_generations_start_in_sequence_and_each_by_only_one_node() {
     let mut state = ControlState::default();
     let form = |generation, bootstrap_node| ControlCommand::StartStateGeneration {
         generation,
@@ -87,8 +87,8 @@ fn witness_stores_the_state_generation_but_no_configuration_or_port_blocks() {
         incarnation: Incarnation(3),
     };
     let commands = [
-        set_config(0, "secret"),
-        claim_port_blocks(NODE_A, 0, 1),
+        set_config_command(0, "secret"),
+        claim_port_blocks_command(NODE_A, 0, 1),
         form,
     ];
     let (mut node, mut witness) = (ControlState::default(), ControlState::default());
@@ -105,8 +105,8 @@ fn witness_stores_the_state_generation_but_no_configuration_or_port_blocks() {
 #[test]
 fn snapshot_with_an_unknown_format_version_is_refused() {
     let mut state = ControlState::default();
-    state.apply(&set_config(0, "a"));
-    state.apply(&claim_port_blocks(NODE_B, 0, 3));
+    state.apply(&set_config_command(0, "a"));
+    state.apply(&claim_port_blocks_command(NODE_B, 0, 3));
     let mut bytes = state.encode().unwrap();
     assert_eq!(ControlState::decode(&bytes), Ok(state));
     for found in [8, 99] {

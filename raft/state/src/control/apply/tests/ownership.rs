@@ -36,8 +36,8 @@ fn port_blocks_are_released_only_for_a_removed_node() {
         requested_by: "uid 0".to_owned(),
         now_unix_s: 2,
     };
-    state.apply(&claim_port_blocks(NODE_A, 0, 1));
-    state.apply(&claim_port_blocks(NODE_B, 0, 110));
+    state.apply(&claim_port_blocks_command(NODE_A, 0, 1));
+    state.apply(&claim_port_blocks_command(NODE_B, 0, 110));
     let held = |state: &ControlState, node| {
         let address = "198.51.100.1".parse().unwrap();
         state.granted_port_blocks(node, address).len()
@@ -65,7 +65,7 @@ fn port_blocks_are_released_only_for_a_removed_node() {
     }
     assert_eq!(state.removed_nodes_owning_port_blocks(), []);
     assert_eq!(
-        granted_blocks(state.apply(&claim_port_blocks(NODE_A, 1, 109))).len(),
+        granted_blocks(state.apply(&claim_port_blocks_command(NODE_A, 1, 109))).len(),
         110
     );
 }
@@ -73,10 +73,10 @@ fn port_blocks_are_released_only_for_a_removed_node() {
 #[test]
 fn active_role_claim_with_a_lower_epoch_is_refused() {
     let mut state = ControlState::default();
-    let older = Epoch::NONE.next_for(NODE_A);
-    let newer = older.next_for(NODE_B);
+    let older = Epoch::NONE.next_claimable_by(NODE_A);
+    let newer = older.next_claimable_by(NODE_B);
     assert_eq!(
-        state.apply(&take_role(NODE_B, newer)),
+        state.apply(&take_role_command(NODE_B, newer)),
         ControlOutcome::RoleTaken
     );
     let current = ActiveRole {
@@ -84,14 +84,14 @@ fn active_role_claim_with_a_lower_epoch_is_refused() {
         epoch: newer,
     };
     assert_eq!(
-        state.apply(&take_role(NODE_A, older)),
+        state.apply(&take_role_command(NODE_A, older)),
         ControlOutcome::RoleRefused { current }
     );
     assert_eq!(
-        state.apply(&take_role(NODE_B, newer)),
+        state.apply(&take_role_command(NODE_B, newer)),
         ControlOutcome::RoleTaken
     );
-    assert_eq!(state.role(&Name::from("lan-wan")), Some(current));
+    assert_eq!(state.active_role(&Name::from("lan-wan")), Some(current));
     assert_eq!(state.highest_epoch(), newer);
 }
 
@@ -99,28 +99,28 @@ fn active_role_claim_with_a_lower_epoch_is_refused() {
 fn port_blocks_are_granted_by_node_parity_lowest_first_and_never_twice() {
     let mut state = ControlState::default();
     assert_eq!(
-        granted_blocks(state.apply(&claim_port_blocks(NODE_A, 0, 2))),
+        granted_blocks(state.apply(&claim_port_blocks_command(NODE_A, 0, 2))),
         [17, 19]
     );
     assert_eq!(
-        granted_blocks(state.apply(&claim_port_blocks(NODE_B, 0, 2))),
+        granted_blocks(state.apply(&claim_port_blocks_command(NODE_B, 0, 2))),
         [16, 18]
     );
     assert_eq!(
-        granted_blocks(state.apply(&claim_port_blocks(NODE_A, 2, 1))),
+        granted_blocks(state.apply(&claim_port_blocks_command(NODE_A, 2, 1))),
         [17, 19, 21]
     );
     // A retried claim, after a lost reply, is granted no further blocks.
     assert_eq!(
-        granted_blocks(state.apply(&claim_port_blocks(NODE_A, 2, 1))),
+        granted_blocks(state.apply(&claim_port_blocks_command(NODE_A, 2, 1))),
         [17, 19, 21]
     );
     assert_eq!(
-        granted_blocks(state.apply(&claim_port_blocks(NODE_A, 3, u16::MAX))).len(),
+        granted_blocks(state.apply(&claim_port_blocks_command(NODE_A, 3, u16::MAX))).len(),
         110 - 2
     );
     assert_eq!(
-        granted_blocks(state.apply(&claim_port_blocks(NODE_B, 2, 1))),
+        granted_blocks(state.apply(&claim_port_blocks_command(NODE_B, 2, 1))),
         [16, 18]
     );
 }

@@ -4,8 +4,8 @@ use super::*;
 
 #[test]
 fn old_certificate_stays_valid_after_renewal_until_it_expires() {
-    let mut members = members_with_open_token();
-    members.apply(&set_member(
+    let mut members = members_with_unused_token();
+    members.apply(&set_member_command(
         member_record(NODE_A, "a", 2),
         CertificateUpdate::Add,
     ));
@@ -37,9 +37,9 @@ fn old_certificate_stays_valid_after_renewal_until_it_expires() {
 
 #[test]
 fn only_the_four_newest_certificates_of_a_member_are_accepted() {
-    let mut members = members_with_open_token();
+    let mut members = members_with_unused_token();
     for certificate in 2..10 {
-        members.apply(&set_member(
+        members.apply(&set_member_command(
             member_record(NODE_A, "a", certificate),
             CertificateUpdate::Add,
         ));
@@ -61,13 +61,13 @@ fn only_the_four_newest_certificates_of_a_member_are_accepted() {
 
 #[test]
 fn renewal_does_not_cancel_removal_and_removed_member_is_rejected() {
-    let mut members = members_with_open_token();
-    members.apply(&set_member(
+    let mut members = members_with_unused_token();
+    members.apply(&set_member_command(
         member_record(NODE_B, "b", 2),
         CertificateUpdate::Add,
     ));
     members.apply(&MembersCommand::MarkLeaving { id: NODE_B });
-    members.apply(&set_member(
+    members.apply(&set_member_command(
         member_record(NODE_B, "b", 3),
         CertificateUpdate::Add,
     ));
@@ -94,35 +94,35 @@ fn unlisted_certificate_counts_as_renewal_only_if_newer_and_not_revoked() {
         expires_unix_s,
     };
     let mut members = ClusterMembers::default();
-    members.apply(&set_member(
+    members.apply(&set_member_command(
         member_record(NODE_B, "b", 2),
         CertificateUpdate::Add,
     ));
-    assert!(members.may_be_unlisted_renewal(NODE_B, shown(7, 10_001)));
-    assert!(!members.may_be_unlisted_renewal(NODE_B, shown(7, 9_999)));
+    assert!(members.may_be_unrecorded_cert_renewal(NODE_B, shown(7, 10_001)));
+    assert!(!members.may_be_unrecorded_cert_renewal(NODE_B, shown(7, 9_999)));
     assert!(
-        !members.may_be_unlisted_renewal(WITNESS, shown(7, 10_001)),
+        !members.may_be_unrecorded_cert_renewal(WITNESS, shown(7, 10_001)),
         "no member has that ID"
     );
     // Both machines joined in the same second, so their certificates expire together.
-    members.apply(&set_member(
+    members.apply(&set_member_command(
         member_record(NODE_B, "b", 3),
         CertificateUpdate::Replace,
     ));
     assert!(
-        !members.may_be_unlisted_renewal(NODE_B, shown(2, 10_000)),
+        !members.may_be_unrecorded_cert_renewal(NODE_B, shown(2, 10_000)),
         "the machine was replaced"
     );
 }
 
 #[test]
 fn certificate_in_use_stays_valid_across_repeated_renewals() {
-    let mut members = members_with_open_token();
+    let mut members = members_with_unused_token();
     let in_use = member_record(NODE_A, "a", 1).certificates;
     for certificate in 2..10 {
         let mut renewed = member_record(NODE_A, "a", certificate);
         renewed.certificates.extend(&in_use);
-        members.apply(&set_member(renewed, CertificateUpdate::Add));
+        members.apply(&set_member_command(renewed, CertificateUpdate::Add));
     }
     assert_eq!(
         members.certificate_status(NODE_A, test_fingerprint(1)),
@@ -138,7 +138,7 @@ fn certificate_in_use_stays_valid_across_repeated_renewals() {
 /// cluster generation that later stepped down.
 #[test]
 fn unlisted_certificate_can_be_renewed() {
-    let mut members = members_with_open_token();
+    let mut members = members_with_unused_token();
     let mut renewed = member_record(NODE_A, "a", 7);
     renewed
         .certificates
@@ -147,7 +147,7 @@ fn unlisted_certificate_can_be_renewed() {
         members.certificate_status(NODE_A, test_fingerprint(3)),
         CertificateStatus::UnlistedCertificate
     );
-    let outcome = members.apply(&set_member(renewed, CertificateUpdate::Add));
+    let outcome = members.apply(&set_member_command(renewed, CertificateUpdate::Add));
     assert_eq!(outcome, MembersOutcome::MemberStored);
     for certificate in [1, 3, 7] {
         assert_eq!(
@@ -159,8 +159,8 @@ fn unlisted_certificate_can_be_renewed() {
 
 #[test]
 fn certificate_renewal_after_removal_or_replacement_is_refused() {
-    let mut members = members_with_open_token();
-    members.apply(&set_member(
+    let mut members = members_with_unused_token();
+    members.apply(&set_member_command(
         member_record(NODE_B, "b", 2),
         CertificateUpdate::Add,
     ));
@@ -170,11 +170,11 @@ fn certificate_renewal_after_removal_or_replacement_is_refused() {
         .extend(member_record(NODE_B, "b", 2).certificates);
 
     let mut replaced = members.clone();
-    replaced.apply(&set_member(
+    replaced.apply(&set_member_command(
         member_record(NODE_B, "b", 7),
         CertificateUpdate::Replace,
     ));
-    let outcome = replaced.apply(&set_member(renewed.clone(), CertificateUpdate::Add));
+    let outcome = replaced.apply(&set_member_command(renewed.clone(), CertificateUpdate::Add));
     assert_eq!(outcome, MembersOutcome::NotAMember);
     assert_eq!(
         replaced.certificate_status(NODE_B, test_fingerprint(7)),
@@ -193,7 +193,7 @@ fn certificate_renewal_after_removal_or_replacement_is_refused() {
     });
     members.apply(&MembersCommand::RemoveMember { id: NODE_B });
     for late in [renewed, member_record(NODE_B, "b", 3)] {
-        let outcome = members.apply(&set_member(late, CertificateUpdate::Add));
+        let outcome = members.apply(&set_member_command(late, CertificateUpdate::Add));
         assert_eq!(outcome, MembersOutcome::NotAMember);
         assert_eq!(members.get(NODE_B), None);
     }

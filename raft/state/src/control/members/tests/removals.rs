@@ -5,11 +5,11 @@ use super::*;
 #[test]
 fn leaving_member_is_accepted_until_removed_and_removal_names_the_requester() {
     let mut members = ClusterMembers::default();
-    members.apply(&set_member(
+    members.apply(&set_member_command(
         member_record(NODE_A, "a", 1),
         CertificateUpdate::Add,
     ));
-    members.apply(&set_member(
+    members.apply(&set_member_command(
         member_record(NODE_B, "b", 2),
         CertificateUpdate::Add,
     ));
@@ -24,7 +24,7 @@ fn leaving_member_is_accepted_until_removed_and_removal_names_the_requester() {
         members.removal_for_certificate(NODE_B, test_fingerprint(2)),
         None
     );
-    members.apply(&set_member(
+    members.apply(&set_member_command(
         member_record(NODE_B, "b", 3),
         CertificateUpdate::Add,
     ));
@@ -51,12 +51,12 @@ fn leaving_member_is_accepted_until_removed_and_removal_names_the_requester() {
 
 #[test]
 fn concurrent_removal_of_both_nodes_keeps_the_last_node() {
-    let mut members = members_with_open_token();
-    members.apply(&set_member(
+    let mut members = members_with_unused_token();
+    members.apply(&set_member_command(
         member_record(NODE_A, "a", 1),
         CertificateUpdate::Add,
     ));
-    members.apply(&set_member(
+    members.apply(&set_member_command(
         member_record(NODE_B, "b", 2),
         CertificateUpdate::Add,
     ));
@@ -78,11 +78,11 @@ fn concurrent_removal_of_both_nodes_keeps_the_last_node() {
 #[test]
 fn replaced_machine_is_distinguished_from_its_replacement_by_certificate() {
     let mut members = ClusterMembers::default();
-    members.apply(&set_member(
+    members.apply(&set_member_command(
         member_record(NODE_B, "b", 2),
         CertificateUpdate::Add,
     ));
-    members.apply(&set_member(
+    members.apply(&set_member_command(
         member_record(NODE_B, "b", 3),
         CertificateUpdate::Replace,
     ));
@@ -94,7 +94,11 @@ fn replaced_machine_is_distinguished_from_its_replacement_by_certificate() {
         members.removal_for_certificate(NODE_B, test_fingerprint(3)),
         None
     );
-    assert_eq!(members.removal(NODE_B), None, "the ID is still in use");
+    assert_eq!(
+        members.removal_record(NODE_B),
+        None,
+        "the ID is still in use"
+    );
 }
 
 #[test]
@@ -102,9 +106,12 @@ fn oldest_removal_records_are_evicted_at_the_limit() {
     let mut members = ClusterMembers::default();
     for certificate in 1..=100 {
         let mode = CertificateUpdate::Replace;
-        members.apply(&set_member(member_record(NODE_B, "b", certificate), mode));
+        members.apply(&set_member_command(
+            member_record(NODE_B, "b", certificate),
+            mode,
+        ));
     }
-    assert_eq!(members.removals.len(), ClusterMembers::MAX_REMOVALS);
+    assert_eq!(members.removals.len(), ClusterMembers::MAX_REMOVAL_RECORDS);
     assert!(
         members
             .removal_for_certificate(NODE_B, test_fingerprint(99))

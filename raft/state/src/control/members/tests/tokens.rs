@@ -6,8 +6,8 @@ use super::*;
 /// replace the later certificate.
 #[test]
 fn joining_member_keeps_its_most_recently_issued_certificate() {
-    let mut members = members_with_open_token();
-    members.apply(&set_member(
+    let mut members = members_with_unused_token();
+    members.apply(&set_member_command(
         member_record(NODE_B, "b", 2),
         CertificateUpdate::Add,
     ));
@@ -16,7 +16,7 @@ fn joining_member_keeps_its_most_recently_issued_certificate() {
             joined_unix_s,
             ..member_record(NODE_B, "b", number)
         };
-        set_member(record, CertificateUpdate::Replace)
+        set_member_command(record, CertificateUpdate::Replace)
     };
     assert_eq!(
         members.apply(&replacement(9, 20)),
@@ -39,12 +39,12 @@ fn joining_member_keeps_its_most_recently_issued_certificate() {
 #[test]
 fn revocation_deletes_only_unredeemed_tokens() {
     let mut members = ClusterMembers::default();
-    members.apply(&set_member(
+    members.apply(&set_member_command(
         member_record(NODE_A, "a", 1),
         CertificateUpdate::Add,
     ));
     for token in [100, 101, 102] {
-        members.apply(&add_token(token, MemberKind::Node, None));
+        members.apply(&add_token_command(token, MemberKind::Node, None));
     }
     members.apply(&redeem_command(100, joining_member("b", 20), 20));
     let hashes = vec![test_fingerprint(100), test_fingerprint(101)];
@@ -70,13 +70,13 @@ fn revocation_deletes_only_unredeemed_tokens() {
 #[test]
 fn token_count_is_limited_and_expired_tokens_are_evicted() {
     let mut members = ClusterMembers::default();
-    let limit = u8::try_from(ClusterMembers::MAX_TOKENS).unwrap();
+    let limit = u8::try_from(ClusterMembers::MAX_JOIN_TOKENS).unwrap();
     for token in 0..limit {
-        let outcome = members.apply(&add_token(token, MemberKind::Node, None));
+        let outcome = members.apply(&add_token_command(token, MemberKind::Node, None));
         assert_eq!(outcome, MembersOutcome::TokenAdded);
     }
     assert_eq!(
-        expect_refusal(members.apply(&add_token(limit, MemberKind::Node, None))),
+        expect_refusal(members.apply(&add_token_command(limit, MemberKind::Node, None))),
         TokenRefusal::TooManyTokens { count: 32 }
     );
     let later = MembersCommand::AddToken {
