@@ -11,6 +11,7 @@ mod peer_failure;
 mod reconfigure;
 mod requests;
 mod snapshot;
+mod stale_epoch;
 mod tracking;
 
 use std::collections::VecDeque;
@@ -86,8 +87,7 @@ pub(crate) struct Driver {
     /// When the peer's next heartbeat or advertisement becomes overdue; `None` while it is overdue.
     peer_overdue_at: Option<Instant>,
     seen_epoch: Epoch,
-    /// When this node last stayed Active although the cluster had recorded a higher epoch.
-    past_epoch_at: Option<Instant>,
+    epoch_override: stale_epoch::EpochOverride,
     /// Pending repeats of priority 0 advertisements, with their due times.
     resign_repeats: VecDeque<(Instant, MemberId)>,
     status: Arc<ArcSwap<GroupStatus>>,
@@ -133,7 +133,7 @@ impl Driver {
         Ok(Self {
             neighbors: Neighbors::new(group.tracking_interval(), first_bfd_discriminator(boot)),
             link_checks: LinkChecks::new(&plan),
-            past_epoch_at: None,
+            epoch_override: stale_epoch::EpochOverride::None,
             neighbor_plans: Arc::default(),
             penalty: PriorityPenalty::default(),
             in_maintenance: false,

@@ -1,17 +1,11 @@
 //! Handles requests from other threads.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use types::{Epoch, Instant};
 use vrrp_machine::{Event as MachineEvent, StateName};
 
 use super::Driver;
-
-/// The minimum time between two cases in which this node stays Active although the Raft log has a higher epoch, on the
-/// assumption that the epoch is stale. A second higher epoch within this time is taken as proof that the peer is
-/// Active.
-const MIN_TIME_BETWEEN_EPOCH_OVERRIDES: Duration = Duration::from_secs(30);
 
 impl Driver {
     pub(super) fn handle_requests(&mut self, now: Instant) {
@@ -66,6 +60,9 @@ impl Driver {
     /// be down. That is needed because a starting peer joins Raft before it opens its heartbeat sockets, and its log
     /// may hold an epoch of its previous run.
     fn on_epoch_recorded_in_raft(&mut self, seen: Epoch, now: Instant) {
+        if seen == self.group.highest_epoch() && seen.owner() == Some(self.plan.node) {
+            self.epoch_override.on_own_epoch_recorded(now);
+        }
         let is_past = self.is_advertising()
             && seen > self.group.highest_epoch()
             && self.peer.is_none()
@@ -75,11 +72,8 @@ impl Driver {
                     .status()
                     .iter()
                     .all(|it| it.heartbeats_received == 0))
-            && self
-                .past_epoch_at
-                .is_none_or(|at| now - at > MIN_TIME_BETWEEN_EPOCH_OVERRIDES);
+            && self.epoch_override.try_override(now);
         if is_past {
-            self.past_epoch_at = Some(now);
             self.dispatch(MachineEvent::PastEpoch(seen), now);
         } else {
             self.dispatch(MachineEvent::SeenEpoch(seen), now);
