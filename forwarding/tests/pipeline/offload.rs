@@ -152,7 +152,7 @@ fn standby_offloads_sessions_replicated_from_the_active_node() {
 
 /// A new fast path configuration generation invalidates all flows, and with them their last-packet timestamps.
 #[test]
-fn fast_path_generation_change_restarts_the_idle_timeout() {
+fn replacing_the_fast_path_restarts_the_idle_timeout() {
     let mut bench = TestBench::active();
     offload_flow_returning_nat_port(&mut bench);
     let mut sessions_after = |seconds, generation| {

@@ -115,7 +115,7 @@ pub struct Entry {
     pub data: Value,
 }
 
-/// A row of a channel's current state.
+/// One object, such as an alarm, in the state that a WebSocket client subscribes to as a channel.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Row {
     /// Identifies the row within its channel.

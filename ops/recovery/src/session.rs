@@ -225,7 +225,7 @@ impl Outbox<'_> {
     }
 
     /// Appends a response that contains a token. Only the current connection receives it; the cache gets a placeholder.
-    pub(crate) fn enqueue_token_response(&mut self, body: &Value) {
+    pub(crate) fn enqueue_auth_token_response(&mut self, body: &Value) {
         let seq = self.next_seq();
         let stamp = self.encoder.json_envelope_prefix(Some(seq));
         if let Some(attachment) = &mut self.attachment {

@@ -62,9 +62,9 @@ impl<O: Outbox> Pipeline<'_, O> {
             && !self.peer_session(slot).is_some_and(matches_session)
     }
 
-    /// Replies with the session's context to an enable-metadata request that names another flow, without changing any
-    /// state. The flow may still be this session's: a NAT may have changed its port, or the other node may have moved
-    /// it without the peer knowing.
+    /// Sends the session's original addresses and ports to a peer router that asks for the metadata of a flow with
+    /// other ones. Changes no state. The flow may still be this session's: a NAT may have changed its port, or this
+    /// router's other node may have moved the session to another path without the peer router knowing.
     pub(super) fn reply_with_session_context(
         &mut self,
         packet: &Packet<'_>,

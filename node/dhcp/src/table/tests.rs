@@ -297,7 +297,7 @@ fn simulation_detects_duplicate_leases_under_weakened_grant_rules() {
 }
 
 #[test]
-fn isolated_node_renews_known_leases_and_reassigns_only_unreplicated_ones() {
+fn isolated_node_renews_leases_but_reassigns_only_those_its_peer_never_received() {
     let mut tables = table_pair();
     tables[0].grant(pool_address(0), &numbered_host(0), Now::at(START_MS), 1);
     synchronize_tables(&mut tables, [Now::at(START_MS); 2]);

@@ -112,7 +112,7 @@ impl Hub {
         };
         let (_, mut out) = session.subscriptions_and_outbox(encoder);
         if body.get("recovery_token").is_some() {
-            out.enqueue_token_response(&body);
+            out.enqueue_auth_token_response(&body);
         } else {
             out.enqueue(&body, Role::Anonymous);
         }

@@ -63,7 +63,7 @@ impl<'a> ClusterGenerationTask<'a> {
         let mut each = replies.iter();
         let end = each
             .find_map(|reply| self.handle_hello_reply(reply, work))
-            .or_else(|| self.switch_generation_if_uninitialized(replies));
+            .or_else(|| self.join_generation_before_raft_init(replies));
         // Check this last, so that an outdated store is detected first.
         let restarted = self.find_peer_with_emptied_store(replies);
         self.lost_voter = restarted.map(|(member, _)| member.node);
@@ -76,7 +76,7 @@ impl<'a> ClusterGenerationTask<'a> {
 
     /// While this member's control group is uninitialized, switches to a preferable cluster generation if `replies`
     /// report one. All members rank generations alike, or they could alternate forever.
-    fn switch_generation_if_uninitialized(&self, replies: &[HelloReply]) -> Option<GenerationEnd> {
+    fn join_generation_before_raft_init(&self, replies: &[HelloReply]) -> Option<GenerationEnd> {
         if self.running.is_initialized() {
             return None;
         }

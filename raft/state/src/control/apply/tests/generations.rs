@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn state_group_generations_start_in_sequence_and_each_by_only_one_node() {
+fn only_one_node_may_bootstrap_the_next_state_raft_group() {
     let mut state = ControlState::default();
     let form = |generation, bootstrap_node| ControlCommand::StartStateGeneration {
         generation,
