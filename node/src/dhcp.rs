@@ -4,6 +4,7 @@ mod arp;
 mod client;
 mod dns;
 mod network;
+mod resolver_order;
 
 use ::dhcp::Settings;
 use forwarding::PuntService;

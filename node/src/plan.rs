@@ -7,7 +7,7 @@
 //!                │     └──────────────────────────► routes::Intent ──► frr::Plan
 //!                ├─ management ───────────────────► ops::web::Settings, telemetry::Collector
 //!                └─ redundancy ───────────────────► vrrp::GroupPlan
-//! Bootstrap ─────── cluster ──────────────────────► raft::ClusterPlan
+//! Bootstrap ─────── cluster ──────────────────────► raft::ClusterStartupConfig
 //! ```
 //!
 //! A `Valid` has passed every rule, so the compilers do not validate again. The schema allows only what a
@@ -86,4 +86,4 @@ pub(crate) fn link_id_by_device_name(node: &Node, device: &str) -> Option<Giid> 
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

@@ -23,7 +23,7 @@ const MAX_LISTED_ITEMS: usize = 40;
 
 #[derive(Debug, Default)]
 pub(crate) struct ConfigReview {
-    /// The changes in allowed traffic, as one sentence per gain or loss of access.
+    /// The changes in allowed traffic, as one sentence per gain or loss of access and per change of source NAT.
     pub(crate) access_changes: Vec<String>,
     /// Errors for broken assertions, and warnings.
     pub(crate) problems: Vec<Problem>,
@@ -117,14 +117,23 @@ impl NodeConfigReviewer<'_> {
             }
         }
         let findings = analysis.findings(&reach);
-        if analysis.is_work_limit_reached() {
-            review.problems.push(messages::policy_too_large_problem());
-        } else {
+        if !analysis.is_work_limit_reached() {
             let certain = findings
                 .iter()
                 .filter(|it| self.holds_for_all_nodes_and_sets(it, &site));
-            let warnings = certain.map(messages::finding_warning);
+            let warnings = certain.map(|it| messages::finding_warning(it, &self.router.name));
             review.problems.extend(warnings.take(MAX_LISTED_ITEMS));
+        }
+        if let Some(old_site) = &old_site {
+            let changes = analysis.source_nat_changes(old_site, &site, MAX_LISTED_ITEMS + 1);
+            if !analysis.is_work_limit_reached() {
+                let sentences = formatter.describe_changes(&changes);
+                review.access_changes.extend(sentences);
+                review.access_changes.truncate(MAX_LISTED_ITEMS + 1);
+            }
+        }
+        if analysis.is_work_limit_reached() {
+            review.problems.push(messages::policy_too_large_problem());
         }
         review
     }
@@ -192,6 +201,7 @@ impl NodeConfigReviewer<'_> {
             }
             PolicyFinding::ShadowedRule { .. }
             | PolicyFinding::RuleMissesPortForward { .. }
+            | PolicyFinding::UnservedRedirect { .. }
             | PolicyFinding::ShadowedEntry { .. }
             | PolicyFinding::OverriddenDenial { .. }
             | PolicyFinding::RoutedToUplink(_)

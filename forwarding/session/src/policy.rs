@@ -62,6 +62,11 @@ static FIREWALL_PSEUDO_SERVICE_NAME: LazyLock<Name> = LazyLock::new(|| "<firewal
 /// The service name of sessions that a NAT rule redirects to the router.
 static REDIRECT_PSEUDO_SERVICE_NAME: LazyLock<Name> = LazyLock::new(|| "<redirect>".into());
 
+/// Whether `service` is the service name of sessions that a NAT rule redirects to the router.
+pub fn is_redirect_service(service: &Name) -> bool {
+    *service == *REDIRECT_PSEUDO_SERVICE_NAME
+}
+
 /// The tenant and the service of a flow.
 #[derive(Clone, Copy, Debug)]
 pub struct Classification<'a> {

@@ -14,6 +14,7 @@ use super::AnalysisInput;
 use super::assertion::Counterexample;
 use super::classes::{all_addresses_of_family, valid_protocols_and_ports};
 use super::difference::{AccessChange, ChangeKind};
+use super::source_nat::SourceTranslation;
 use super::target::{DeliveryTarget, DestinationNat};
 
 /// The maximum number of items that a sentence lists before "and N more".
@@ -60,6 +61,7 @@ impl FlowFormatter {
             let verb = match key.0 {
                 ChangeKind::Gains | ChangeKind::GainsOtherPaths => "gain",
                 ChangeKind::Loses | ChangeKind::LosesSomePaths => "lose",
+                ChangeKind::SourceNat(_) => "now send",
             };
             let ending = if who.len() == 1 { "s" } else { "" };
             let (who, what) = (join_abbreviated(who), key.1);
@@ -143,6 +145,7 @@ impl FlowFormatter {
             ChangeKind::LosesSomePaths => {
                 format!(" through {through}, but another path stays open")
             }
+            ChangeKind::SourceNat(it) => format!(" through {through} {}", describe_source_nat(it)),
         };
         format!("{what} to {to}{}{paths}", describe_destination_nat(*target))
     }
@@ -231,6 +234,14 @@ impl FlowFormatter {
             end(key.dst),
             describe_destination_nat(example.target)
         )
+    }
+}
+
+fn describe_source_nat(translation: SourceTranslation) -> String {
+    match translation {
+        SourceTranslation::None => "without source NAT".to_owned(),
+        SourceTranslation::Automatic => "with source NAT".to_owned(),
+        SourceTranslation::Fixed(address) => format!("with source address {address}"),
     }
 }
 

@@ -9,6 +9,7 @@ use super::PolicyAnalyzer;
 use super::classes::lowest_value;
 use super::diagram::{DecisionDiagrams, FlowRanges, Node};
 use super::reach::Reachability;
+use super::source_nat::SourceTranslation;
 use super::target::DeliveryTarget;
 
 /// How the access of a set of flows changes between two configurations.
@@ -22,6 +23,8 @@ pub enum ChangeKind {
     GainsOtherPaths,
     /// The flows were delivered on all paths, and are now delivered on only some.
     LosesSomePaths,
+    /// The flows are still delivered, but NAT rules now give them this source address.
+    SourceNat(SourceTranslation),
 }
 
 /// Flows of one tenant on one interface whose access changes.
@@ -39,7 +42,8 @@ pub struct AccessChange {
     pub is_tenant_on_other_interfaces: bool,
     /// Whether the flows go to the router or to a host, and their destination NAT.
     pub target: DeliveryTarget,
-    /// The egress interfaces of the paths that open or close; empty unless only some paths change.
+    /// The egress interfaces of the paths that open, close or get another source address; empty if all paths open or
+    /// close.
     pub changed_egress_interfaces: BTreeSet<Name>,
     /// The addresses and ports of the affected flows on arrival, before NAT.
     pub flows: FlowRanges,
@@ -61,7 +65,7 @@ impl AllowedAndDeniedFlows {
 }
 
 /// The source addresses of each tenant, by ingress interface.
-type TenantSources<'a> = BTreeMap<&'a Name, BTreeMap<Option<&'a Name>, RangeSet>>;
+pub(super) type TenantSources<'a> = BTreeMap<&'a Name, BTreeMap<Option<&'a Name>, RangeSet>>;
 
 impl PolicyAnalyzer {
     /// Lists the access changes from `old` to `new`: at most `limit` for each kind, interface, tenant and target.
@@ -94,35 +98,52 @@ impl PolicyAnalyzer {
                     continue;
                 }
                 let (all, denying) = match kind {
-                    ChangeKind::Gains => (&new_tenants, None),
+                    ChangeKind::Gains | ChangeKind::SourceNat(_) => (&new_tenants, None),
                     ChangeKind::Loses => (&old_tenants, None),
                     ChangeKind::GainsOtherPaths => (&new_tenants, Some(old)),
                     ChangeKind::LosesSomePaths => (&new_tenants, Some(new)),
                 };
-                for (tenant, sources) in all.get(ingress).into_iter().flatten() {
-                    let senders = diagrams.flows_from(sources);
-                    let flows = diagrams.restrict(flows, senders);
-                    let is_tenant_on_other_interfaces =
-                        all.values().filter(|it| it.contains_key(tenant)).count() > 1;
-                    for flows in diagrams.split_into_flow_ranges(flows, limit) {
-                        let egress =
-                            denying.map(|it| egresses_that_deny(diagrams, it, *key, &flows));
-                        changes.push(AccessChange {
-                            kind,
-                            ingress: (*ingress).clone(),
-                            tenant: tenant.cloned(),
-                            tenant_sources: sources.clone(),
-                            is_tenant_on_other_interfaces,
-                            target: *target,
-                            changed_egress_interfaces: egress.unwrap_or_default(),
-                            flows,
-                        });
-                    }
+                let group = (kind, *ingress, *target);
+                for mut change in changes_by_tenant(diagrams, all, group, flows, limit) {
+                    let egress =
+                        denying.map(|it| egresses_that_deny(diagrams, it, *key, &change.flows));
+                    change.changed_egress_interfaces = egress.unwrap_or_default();
+                    changes.push(change);
                 }
             }
         }
         changes
     }
+}
+
+/// Splits `flows` into at most `limit` changes for each tenant on `ingress`. The changes name no egress interface.
+pub(super) fn changes_by_tenant(
+    diagrams: &mut DecisionDiagrams,
+    tenants: &TenantSources<'_>,
+    (kind, ingress, target): (ChangeKind, &Name, DeliveryTarget),
+    flows: Node,
+    limit: usize,
+) -> Vec<AccessChange> {
+    let mut changes = Vec::new();
+    for (tenant, sources) in tenants.get(ingress).into_iter().flatten() {
+        let senders = diagrams.flows_from(sources);
+        let flows = diagrams.restrict(flows, senders);
+        let interfaces = tenants.values().filter(|it| it.contains_key(tenant));
+        let is_tenant_on_other_interfaces = interfaces.count() > 1;
+        for flows in diagrams.split_into_flow_ranges(flows, limit) {
+            changes.push(AccessChange {
+                kind,
+                ingress: ingress.clone(),
+                tenant: tenant.cloned(),
+                tenant_sources: sources.clone(),
+                is_tenant_on_other_interfaces,
+                target,
+                changed_egress_interfaces: BTreeSet::new(),
+                flows,
+            });
+        }
+    }
+    changes
 }
 
 /// The egress interfaces on which `reach` refuses the first of `flows`.
@@ -200,7 +221,7 @@ fn flows_to_comparable_destinations<'a>(
     parts.into_iter().map(union).collect()
 }
 
-fn tenant_sources_of<'a>(reach: &Reachability<'a>) -> TenantSources<'a> {
+pub(super) fn tenant_sources_of<'a>(reach: &Reachability<'a>) -> TenantSources<'a> {
     let mut all = TenantSources::new();
     for sender in &reach.senders {
         let by_tenant = all.entry(&sender.interface.plan.name).or_default();

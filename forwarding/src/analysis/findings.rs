@@ -45,6 +45,15 @@ pub enum PolicyFinding {
         /// The translated destination, which firewall rules match against.
         target: Endpoint,
     },
+    /// A NAT rule redirects flows to a port on which the router offers them no service.
+    UnservedRedirect {
+        /// The number of the NAT rule.
+        rule: u32,
+        /// One port of the router that has no service.
+        port: u16,
+        /// The ingress interfaces that lack the service, each with whether that is so for IPv4 or else for IPv6.
+        ingresses: BTreeSet<(Name, bool)>,
+    },
     /// An entry of an access policy never decides, because one with the opposite permission outranks it.
     ShadowedEntry {
         /// The service whose access policy has the entry.
@@ -189,10 +198,17 @@ fn deny_entry_positions(service: &Service) -> impl Iterator<Item = usize> {
 }
 
 impl PolicyAnalyzer {
-    /// Finds likely mistakes in the firewall rules and services of the analysed node.
+    /// Finds likely mistakes in the firewall rules, redirects and services of the analysed node.
     pub fn findings(&mut self, reach: &Reachability<'_>) -> BTreeSet<PolicyFinding> {
         let mut all = self.unused_rules(reach);
         all.extend(self.rules_that_miss_port_forwards(reach));
+        for (&(rule, port), ingresses) in &reach.unserved_redirects {
+            all.insert(PolicyFinding::UnservedRedirect {
+                rule,
+                port,
+                ingresses: ingresses.clone(),
+            });
+        }
         let mut tenants = BTreeMap::<_, RangeSet>::new();
         for sender in &reach.senders {
             let sources = tenants.entry(sender.tenant).or_default();

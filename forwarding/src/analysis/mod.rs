@@ -13,6 +13,7 @@ mod findings;
 mod nat_rules;
 mod reach;
 mod sessions;
+mod source_nat;
 mod target;
 
 use std::net::IpAddr;
@@ -31,6 +32,7 @@ pub use difference::{AccessChange, ChangeKind};
 pub use findings::PolicyFinding;
 pub use reach::Reachability;
 pub use sessions::{SessionDisruption, predict_session_disruption};
+pub use source_nat::SourceTranslation;
 pub use target::{DeliveryTarget, DestinationNat};
 
 /// The input of the access analysis: one node's interfaces, policy and routes, with the context needed to evaluate them

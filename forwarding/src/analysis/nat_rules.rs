@@ -1,13 +1,21 @@
 //! The effect of the ordered NAT rules on which flows are delivered, and where.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use session::policy::{
-    RangeSet, SourceNatAddress, interface_key, match_values_of_protocol, transport_key,
+    NatRule, RangeSet, RedirectAction, SourceNatAddress, interface_key, match_values_of_protocol,
+    transport_key,
 };
 use types::{FlowKey, Giid, Name, Protocol};
 
-use super::classes::{EquivalentSenders, all_addresses_of_family, valid_protocols_and_ports};
+use super::assertion::example_flow;
+use super::classes::{
+    EquivalentSenders, all_addresses_of_family, flow_key, protocol_and_port_of_value,
+    valid_protocols_and_ports,
+};
 use super::diagram::Node;
 use super::reach::{ReachabilityBuilder, RoutingOutcome};
+use super::source_nat::{EgressAndDefaultTranslation, SourceTranslation};
 use super::target::{DeliveryTarget, transports_before_nat};
 use crate::pipeline::ServiceAndEgress;
 
@@ -17,7 +25,29 @@ use crate::pipeline::ServiceAndEgress;
 /// address selection succeeds without a NAT rule, and whether it succeeds with a rule that names no address.
 pub(super) type SourceNatCacheKey<'a> = (Giid, Option<&'a Name>, DeliveryTarget, Giid, [bool; 2]);
 
+/// For a redirect rule's number and a port of the router: the ingress interfaces on which the rule takes flows to that
+/// port although no service is offered there, each with whether the flows are IPv4.
+pub(super) type UnservedRedirects = BTreeMap<(u32, u16), BTreeSet<(Name, bool)>>;
+
 impl<'a> ReachabilityBuilder<'a, '_> {
+    /// The egress and default source translation of the flow `key`, if the analysis keeps its path `delivery` apart.
+    pub(super) fn egress_and_default_translation(
+        &self,
+        sender: &EquivalentSenders<'a>,
+        key: &FlowKey,
+        delivery: &ServiceAndEgress<'a>,
+    ) -> Option<EgressAndDefaultTranslation> {
+        let (rule_egresses, egress) = self.rule_egresses.zip(delivery.egress)?;
+        let (decider, ingress) = (self.input.decider(), sender.interface.plan.giid);
+        let exit = &self.input.topology.by_giid(egress.hop.interface)?.plan;
+        if decider.translated_source((ingress, key), (delivery, egress), None) == Ok(None) {
+            let is_named = rule_egresses.contains(&exit.name);
+            is_named.then_some((exit.giid, SourceTranslation::None))
+        } else {
+            Some((exit.giid, SourceTranslation::Automatic))
+        }
+    }
+
     /// The flows of `sender` on the path `delivery` that are not dropped for lack of a source NAT address. `key` is a
     /// sample of these flows, which are all treated alike except that they may match different NAT rules.
     pub(super) fn flows_not_dropped_by_source_nat(
@@ -103,7 +133,9 @@ impl<'a> ReachabilityBuilder<'a, '_> {
                 on_arrival.matching_flows_diagram(self.diagrams, &rule.conditions, Node::ALL);
             let flows = self.diagrams.restrict(rest, matching);
             rest = self.diagrams.restrict_to_complement(rest, matching);
-            for (outcome, transports) in self.redirect_outcomes(sender, rule.action.port) {
+            let outcomes = self.redirect_outcomes(sender, rule.action.port);
+            self.record_unserved_redirect(sender, (rule, flows), &outcomes);
+            for (outcome, transports) in outcomes {
                 let sets = [None, Some(&transports), None, None];
                 let part = self.diagrams.diagram_for_field_sets(sets, Node::ALL);
                 all.push((outcome, self.diagrams.restrict(flows, part)));
@@ -111,6 +143,42 @@ impl<'a> ReachabilityBuilder<'a, '_> {
         }
         all.retain(|(_, flows)| *flows != Node::NO_FLOWS);
         all
+    }
+
+    /// Records a port to which `rule` redirects some of `flows`, if the router serves none of the rule's protocols there.
+    fn record_unserved_redirect(
+        &mut self,
+        sender: &EquivalentSenders<'a>,
+        (rule, flows): (&NatRule<RedirectAction>, Node),
+        outcomes: &[(RoutingOutcome, RangeSet)],
+    ) {
+        let (interface, source) = (sender.interface, sender.sample_address);
+        let key = flow_key(source, source, 0);
+        let is_spoofed = !sender.replies_need_learned_route
+            && self
+                .input
+                .decider()
+                .relaxed_rpf_hop(interface, &key)
+                .is_err();
+        // No host uses the router for a family in which the interface has no address.
+        if is_spoofed || interface.redirect_target_address(source).is_none() {
+            return;
+        }
+        let served = outcomes.iter().filter(|(it, _)| it.is_deliverable);
+        let served: RangeSet = served.flat_map(|(_, it)| it.ranges()).copied().collect();
+        let served = served.intersection(&rule.conditions.transport.to_set());
+        // A rule without a protocol names TCP and UDP, and a service such as NTP has only one of them.
+        let served = same_ports_in_tcp_and_udp(&served);
+        let sets = [None, Some(&served), None, None];
+        let served = self.diagrams.diagram_for_field_sets(sets, Node::ALL);
+        let dropped = self.diagrams.restrict_to_complement(flows, served);
+        if let Some([_, transport, ..]) = example_flow(self.diagrams, dropped) {
+            let (_, original_port) = protocol_and_port_of_value(transport);
+            let port = rule.action.port.unwrap_or(original_port);
+            let ingresses = self.unserved_redirects.entry((rule.number, port));
+            let ingress = (interface.plan.name.clone(), source.is_ipv4());
+            ingresses.or_default().insert(ingress);
+        }
     }
 
     /// The outcomes of the flows of `sender` that are redirected to `port`, each with its transports on arrival.
@@ -143,4 +211,17 @@ impl<'a> ReachabilityBuilder<'a, '_> {
         });
         all
     }
+}
+
+/// The transport keys of both TCP and UDP for every port that `transports` has in either.
+fn same_ports_in_tcp_and_udp(transports: &RangeSet) -> RangeSet {
+    let (protocols, mut ranges) = ([Protocol::TCP, Protocol::UDP], Vec::new());
+    for protocol in protocols {
+        let keys = transports.intersection(&match_values_of_protocol(protocol).into());
+        for &(first, last) in keys.ranges() {
+            let [first, last] = [first, last].map(|it| protocol_and_port_of_value(it).1);
+            ranges.extend(protocols.map(|it| (transport_key(it, first), transport_key(it, last))));
+        }
+    }
+    ranges.into_iter().collect()
 }

@@ -16,7 +16,8 @@ use super::classes::{
 };
 use super::diagram::{DecisionDiagrams, Node};
 use super::findings::ServiceFactsAndOverlaps;
-use super::nat_rules::SourceNatCacheKey;
+use super::nat_rules::{SourceNatCacheKey, UnservedRedirects};
+use super::source_nat::EgressAndDefaultTranslation;
 use super::target::{DeliveryTarget, DestinationNat};
 use super::{AnalysisInput, PolicyAnalyzer, RouterHostedService};
 use crate::model::plan::{AddressKind, OwnAddress};
@@ -34,6 +35,7 @@ pub struct Reachability<'a> {
     /// All flows, grouped by sender class and outcome. A flow with several paths is in several regions.
     pub(super) regions: Vec<FlowsWithSameOutcome>,
     pub(super) service_facts: ServiceFactsAndOverlaps<'a>,
+    pub(super) unserved_redirects: UnservedRedirects,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -54,6 +56,8 @@ pub(super) struct RoutingOutcome {
     pub(super) target: DeliveryTarget,
     /// The egress interface; `None` if there is none, or if no rule or assertion depends on it.
     pub(super) egress: Option<Giid>,
+    /// Set only by [`PolicyAnalyzer::analyze_source_nat`], for the paths on which a source may be translated.
+    pub(super) source_nat: Option<EgressAndDefaultTranslation>,
     /// Whether the flow reaches its destination if policy allows it.
     pub(super) is_deliverable: bool,
     /// The flows that are allowed if no firewall rule matches.
@@ -69,6 +73,7 @@ impl RoutingOutcome {
         Self {
             target,
             egress: None,
+            source_nat: None,
             is_deliverable: false,
             allowed_by_default: Node::NO_FLOWS,
             scope: Node::ALL,
@@ -83,6 +88,9 @@ pub(super) struct ReachabilityBuilder<'a, 'd> {
     pub(super) input: &'a AnalysisInput,
     pub(super) diagrams: &'d mut DecisionDiagrams,
     pub(super) source_nat_flow_cache: HashMap<SourceNatCacheKey<'a>, Node>,
+    /// The argument `rule_egresses` of [`PolicyAnalyzer::analyze_source_nat`].
+    pub(super) rule_egresses: Option<&'d BTreeSet<Name>>,
+    pub(super) unserved_redirects: UnservedRedirects,
     has_egress_conditions: bool,
     local_services: BTreeMap<IpAddr, Vec<&'a RouterHostedService>>,
     /// A cache of the flows that an access policy allows, keyed by a pointer to the policy and by tenant.
@@ -95,10 +103,22 @@ pub(super) struct ReachabilityBuilder<'a, 'd> {
 impl PolicyAnalyzer {
     /// Computes the outcome of every possible flow through the node `input`, and which flows are allowed.
     pub fn analyze<'a>(&mut self, input: &'a AnalysisInput) -> Reachability<'a> {
+        self.analyze_source_nat(input, None)
+    }
+
+    /// Like [`Self::analyze`]. With `rule_egresses`, it also keeps paths apart if they translate the source by default
+    /// or leave by one of these interfaces.
+    pub(super) fn analyze_source_nat<'a>(
+        &mut self,
+        input: &'a AnalysisInput,
+        rule_egresses: Option<&BTreeSet<Name>>,
+    ) -> Reachability<'a> {
         let mut rules = input.decider().policy().firewall().rules().iter();
         let mut builder = ReachabilityBuilder {
             input,
             diagrams: &mut self.diagrams,
+            rule_egresses,
+            unserved_redirects: UnservedRedirects::new(),
             has_egress_conditions: input.has_egress_interface_assertion
                 || rules.any(|it| !it.conditions.egress.is_unrestricted()),
             local_services: BTreeMap::new(),
@@ -142,6 +162,7 @@ impl PolicyAnalyzer {
             senders,
             regions,
             service_facts: builder.service_facts,
+            unserved_redirects: builder.unserved_redirects,
         }
     }
 }
@@ -210,7 +231,7 @@ impl<'a> ReachabilityBuilder<'a, '_> {
 
     /// For flows like `key`, which go to a forwarded port of a router address: those that the router may receive itself
     /// instead (see `ForwardingDecider::is_port_forwarded`). They are the flows that the service or a firewall rule
-    /// allows. `None` if every route of the sender has a NAT target.
+    /// allows. `None` if no route of the sender could forward them unchanged.
     fn flows_exempt_from_port_forward(
         &mut self,
         sender: &EquivalentSenders<'a>,
@@ -218,11 +239,7 @@ impl<'a> ReachabilityBuilder<'a, '_> {
         key: &FlowKey,
     ) -> Option<Node> {
         let decider = self.input.decider();
-        let mut routes = decider
-            .policy()
-            .service_routes_for(key)?
-            .for_tenant(sender.tenant);
-        if self.has_nat_target(sender, key) && routes.all(|it| it.target.is_some()) {
+        if !decider.can_forward_untranslated(sender.interface, selection, key) {
             return None;
         }
         let mut parts = vec![self.allowed_flows(&selection.service?.service.access, sender.tenant)];
@@ -321,27 +338,10 @@ impl<'a> ReachabilityBuilder<'a, '_> {
         if path == Err(DropReason::MartianSource) {
             return [None; 2];
         }
-        let inside = decider.key_for_service_match(key).dst;
-        let translated = delivery.egress.map_or(inside, |it| it.destination);
-        let address = if translated.ip != inside.ip {
-            DestinationNat::Fixed(translated.ip)
-        } else if let Some(it) = decider
-            .policy()
-            .nat()
-            .mapping_for_public_address(key.dst.ip)
-        {
-            DestinationNat::Mapped {
-                remote: it.public_prefix,
-                local: it.inside_prefix,
-            }
-        } else {
-            DestinationNat::None
-        };
         let service = delivery.service();
         let admitted = service.map(|it| self.allowed_flows(&it.access, sender.tenant));
         let egress = delivery.egress.map(|it| it.hop.interface);
-        let port = Some(translated.port).filter(|it| *it != inside.port);
-        let target = DeliveryTarget::Host(address, port);
+        let target = self.delivery_target(key, delivery);
         let delivered = match path.is_ok() && delivery.drop_reason.is_none() {
             true if is_routed => {
                 self.flows_not_dropped_by_source_nat(sender, (key, delivery), target)
@@ -349,8 +349,10 @@ impl<'a> ReachabilityBuilder<'a, '_> {
             true => Node::ALL,
             false => Node::NO_FLOWS,
         };
+        let source_nat = self.egress_and_default_translation(sender, key, delivery);
         let outcome = RoutingOutcome {
             egress: egress.filter(|_| self.has_egress_conditions),
+            source_nat: source_nat.filter(|_| is_routed),
             allowed_by_default: admitted.unwrap_or(Node::NO_FLOWS),
             ..RoutingOutcome::undeliverable(target)
         };
@@ -358,6 +360,26 @@ impl<'a> ReachabilityBuilder<'a, '_> {
         self.service_facts
             .record_delivery(self.input, sender, (key, delivery), is_open);
         self.split_by_deliverability(outcome, delivered)
+    }
+
+    /// The destination NAT of the flow `key` on the path `delivery`.
+    fn delivery_target(&self, key: &FlowKey, delivery: &ServiceAndEgress<'a>) -> DeliveryTarget {
+        let decider = self.input.decider();
+        let inside = decider.key_for_service_match(key).dst;
+        let translated = delivery.egress.map_or(inside, |it| it.destination);
+        let nat = decider.policy().nat();
+        let address = if translated.ip != inside.ip {
+            DestinationNat::Fixed(translated.ip)
+        } else if let Some(it) = nat.mapping_for_public_address(key.dst.ip) {
+            DestinationNat::Mapped {
+                remote: it.public_prefix,
+                local: it.inside_prefix,
+            }
+        } else {
+            DestinationNat::None
+        };
+        let port = Some(translated.port).filter(|it| *it != inside.port);
+        DeliveryTarget::Host(address, port)
     }
 
     /// Splits `outcome` into a deliverable one for the flows in `delivered` and an undeliverable one for all others. A

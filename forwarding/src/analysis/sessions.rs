@@ -26,7 +26,7 @@ pub fn predict_session_disruption(
 ) -> Option<SessionDisruption> {
     match (ForwardingDecider { topology, routing }).revalidate(&session.into()) {
         RevalidationResult::Ended => Some(SessionDisruption::Denied),
-        RevalidationResult::Aborted => Some(SessionDisruption::NatChanged),
+        RevalidationResult::Aborted(_) => Some(SessionDisruption::NatChanged),
         RevalidationResult::Rerouted(hops) if hops.forward.is_awaiting_route() => {
             Some(SessionDisruption::Stalled)
         }

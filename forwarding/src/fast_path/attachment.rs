@@ -4,7 +4,7 @@
 
 use ahash::{HashMap, HashSet};
 use types::{Giid, VlanId};
-use xdp::{AttachMode, InterfaceSlot, Program, has_shaper, xdp_features};
+use xdp::{AttachMode, InterfaceSlot, Program, ShaperCache, xdp_features};
 
 use super::level::{DeviceProperties, NO_XDP_REASON_HIDDEN_VLAN_TAGS};
 use crate::io::device::{self, Device, NO_GRO, XDP_SETTINGS, driver, strips_vlan_tags};
@@ -31,12 +31,12 @@ pub(super) struct Attachment {
 }
 
 impl Attachment {
-    pub(super) fn query_xdp_redirect_cpu_count(&self) -> u16 {
+    pub(super) fn query_xdp_redirect_cpu_count(&self, shapers: &mut ShaperCache) -> u16 {
         let ifindex = self.slot.ifindex();
         let is_target =
             self.is_native && xdp_features(ifindex).is_ok_and(|it| it.is_redirect_target);
         // XDP bypasses the qdisc.
-        if !is_target || has_shaper(ifindex).unwrap_or(false) {
+        if !is_target || shapers.has_shaper(ifindex).unwrap_or(false) {
             return 0;
         }
         let driver = driver(&self.device);

@@ -28,7 +28,7 @@ use runtime::Clock;
 use types::{Epoch, FlowKey, Giid, GroupEpochGates, GroupId, MacAddr};
 use xdp::{
     AttachMode, Flow, FlowMapWriter, FlowRedundancyGroups, InterfaceSlot, InterfaceTraffic,
-    LoadError, Program, SharedControlBlock,
+    LoadError, Program, ShaperCache, SharedControlBlock,
 };
 
 use crate::fabric::{Fabric, LinkUsage};
@@ -87,6 +87,7 @@ pub(crate) struct FastPath {
     gates: GroupEpochGates,
     next_hop_slots: Mutex<NextHopSlots>,
     attachments: ArcSwap<Attachments>,
+    shapers: Mutex<ShaperCache>,
     receive_modes: AfXdpStatusByIfindex,
     /// Whether `attachments` has changed since the next-hop map was last written.
     next_hops_outdated: AtomicBool,
@@ -118,6 +119,7 @@ impl FastPath {
             gates: gates.clone(),
             next_hop_slots: Mutex::new(NextHopSlots::new(next_hops, Arc::clone(topology))),
             attachments: ArcSwap::default(),
+            shapers: Mutex::default(),
             receive_modes: AfXdpStatusByIfindex::default(),
             next_hops_outdated: AtomicBool::new(false),
             needs_full_capacity: AtomicBool::new(false),
@@ -165,7 +167,7 @@ impl FastPath {
 
     fn attach(&self, topology: &Topology, found: &[Device], fabric: &Fabric) {
         let mut attachments = self.attacher.lock().update(topology, found);
-        update_egress_state(&mut attachments, fabric);
+        update_egress_state(&mut attachments, fabric, &mut self.shapers.lock());
         self.attachments.store(Arc::new(attachments));
         self.next_hops_outdated.store(true, Ordering::Release);
     }
@@ -216,7 +218,7 @@ impl FastPath {
     pub(crate) fn refresh_redirect_targets(&self, neighbors: &NeighborMap, fabric: &Fabric) {
         let old = self.attachments.load_full();
         let mut attachments = HashMap::clone(&old);
-        update_egress_state(&mut attachments, fabric);
+        update_egress_state(&mut attachments, fabric, &mut self.shapers.lock());
         if self.next_hops_outdated.swap(false, Ordering::Acquire) || attachments != *old {
             // A concurrent plan change may have replaced the attachments.
             let new = Arc::new(attachments);
@@ -421,13 +423,13 @@ fn flow_capacity(topology: &Topology, is_full: bool) -> u32 {
 }
 
 /// Updates whether each interface accepts XDP redirects and whether it uses the peer's link, with one query per device.
-fn update_egress_state(attachments: &mut Attachments, fabric: &Fabric) {
+fn update_egress_state(attachments: &mut Attachments, fabric: &Fabric, shapers: &mut ShaperCache) {
     let mut devices = HashMap::default();
     for (interface, attachment) in attachments {
         if let Ok(attachment) = attachment {
             let cpus = devices.entry(attachment.slot.ifindex());
             attachment.xdp_redirect_cpu_count =
-                *cpus.or_insert_with(|| attachment.query_xdp_redirect_cpu_count());
+                *cpus.or_insert_with(|| attachment.query_xdp_redirect_cpu_count(shapers));
             attachment.uses_peer_link = fabric.current_link_usage(*interface) == LinkUsage::ViaPeer;
         }
     }

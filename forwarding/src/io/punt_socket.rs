@@ -36,6 +36,12 @@ impl PuntSocket {
 
     /// Sends a frame. The device counts it as dropped if it has no carrier.
     pub fn send(&mut self, frame: &[u8], offload: Offload) {
+        self.queue(frame, offload);
+        self.flush();
+    }
+
+    /// Queues a frame for the next [`Self::flush`].
+    pub fn queue(&mut self, frame: &[u8], offload: Offload) {
         if let Offload::Segments(segments) = offload
             && let Ok(Frame::Ip(ip)) = parse(frame)
         {
@@ -47,6 +53,10 @@ impl PuntSocket {
         } else {
             self.port.queue(frame, offload);
         }
+    }
+
+    /// Sends the queued frames with one system call.
+    pub fn flush(&mut self) {
         self.port.flush();
     }
 

@@ -63,6 +63,8 @@ impl Routing {
 pub struct NextHopLiveness {
     /// The gateways that the neighbour actor probes; see [`crate::RoutesHandle::unresponsive_gateways`].
     pub probed_gateways: BTreeSet<Hop>,
+    /// The members of `probed_gateways` that are servers of port forwards, and the gateway of no route.
+    pub probed_servers: BTreeSet<Hop>,
     /// Gateways that do not reply, or through which a tracked address is unreachable.
     pub dead_gateways: BTreeSet<Hop>,
     /// Interfaces without a link.
@@ -113,6 +115,7 @@ impl NextHopLiveness {
 impl PartialEq for NextHopLiveness {
     fn eq(&self, other: &Self) -> bool {
         self.probed_gateways == other.probed_gateways
+            && self.probed_servers == other.probed_servers
             && self.dead_gateways == other.dead_gateways
             && self.links_down == other.links_down
             && self.probe_interval_s_by_target == other.probe_interval_s_by_target

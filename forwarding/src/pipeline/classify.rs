@@ -49,10 +49,13 @@ impl<O: Outbox> Pipeline<'_, O> {
             return Err(DropReason::MartianSource);
         }
         let decision = env.decider().decide(interface, key);
-        if let Ok(SessionDecision { path: Ok(path), .. }) = &decision
-            && self.try_pass_to_shard_after_dnat(packet, key, path.destination)?
-        {
-            return Ok(None);
+        if let Ok(SessionDecision { path: Ok(path), .. }) = &decision {
+            if self.try_pass_to_shard_after_dnat(packet, key, path.destination)? {
+                return Ok(None);
+            }
+            if let Some(moved) = self.find_session_that_left_uplink(interface, key, path)? {
+                return Ok(Some(moved));
+            }
         }
         let is_one_armed = decision.as_ref().is_ok_and(SessionDecision::is_one_armed);
         let must_wait = self.state.is_overloaded && packet.stage != PipelineStage::Hairpin;
@@ -112,7 +115,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         Ok(outcome.is_some())
     }
 
-    fn setup_non_svr_session(
+    pub(super) fn setup_non_svr_session(
         &mut self,
         interface: &Interface,
         key: &FlowKey,
@@ -227,7 +230,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         if matches!(segment, None | Some(SegmentKind::Syn)) {
             return Ok(());
         }
-        if self.state.aborted_connections.contains(key) {
+        if self.env.shared.aborted_connections.contains(key) {
             return self.send_tcp_reset(interface, packet);
         }
         // A node that has released the active role does not have the new active node's sessions.
@@ -252,6 +255,21 @@ impl<O: Outbox> Pipeline<'_, O> {
             (Allow, SessionSyncState::Complete | SessionSyncState::Severed) => Ok(()),
             (Block, _) => Err(DropReason::MidFlowTcp),
             (Reset, SessionSyncState::Complete) => self.send_tcp_reset(interface, packet),
+        }
+    }
+
+    /// Resets the sender of a refused TCP segment if this node has aborted its connection. The client of a removed port
+    /// forward would otherwise get no reply.
+    pub(super) fn reset_if_connection_aborted(
+        &mut self,
+        interface: &Interface,
+        (packet, key): (&Packet<'_>, &FlowKey),
+        segment: Option<SegmentKind>,
+    ) {
+        if !matches!(segment, None | Some(SegmentKind::Syn))
+            && self.env.shared.aborted_connections.contains(key)
+        {
+            let _already_refused = self.send_tcp_reset(interface, packet);
         }
     }
 

@@ -132,13 +132,50 @@ impl<'a> ForwardingDecider<'a> {
             return self.decide_redirected_flow(interface, key, redirect);
         }
         let delivery = self.select_service_and_egress(&ingress_of(interface), key, current);
-        let verdict = self.authorize(interface.plan.giid, key, &delivery, current)?;
+        self.decide_with_delivery(interface, key, &delivery, current)
+    }
+
+    /// Decides the flow `key` on the `current` path of its session, even if new sessions take another.
+    pub(super) fn decide_on_current_path(
+        self,
+        interface: &'a Interface,
+        key: &FlowKey,
+        current: CurrentPath,
+    ) -> Result<SessionDecision<'a>, Refusal<'a>> {
+        let CurrentPath { hop, destination } = current;
+        let is_current = |it: &Egress<'_>| it.hop == hop && it.destination == destination;
+        let best = self.select_service_and_egress(&ingress_of(interface), key, Some(current));
+        let Some(other) = best.egress.filter(|it| !is_current(it)) else {
+            return self.decide_with_delivery(interface, key, &best, Some(current));
+        };
+        let all = self.all_possible_egresses(best.classification, &self.key_for_service_match(key));
+        let kept = all.into_iter().find(is_current).unwrap_or(Egress {
+            service_route_name: None,
+            hop,
+            destination,
+            ..other
+        });
+        let delivery = ServiceAndEgress {
+            egress: Some(kept),
+            ..best
+        };
+        self.decide_with_delivery(interface, key, &delivery, Some(current))
+    }
+
+    fn decide_with_delivery(
+        self,
+        interface: &'a Interface,
+        key: &FlowKey,
+        delivery: &ServiceAndEgress<'a>,
+        current: Option<CurrentPath>,
+    ) -> Result<SessionDecision<'a>, Refusal<'a>> {
+        let verdict = self.authorize(interface.plan.giid, key, delivery, current)?;
         Ok(SessionDecision {
             verdict,
             service_route: delivery.egress.and_then(|it| it.service_route_name),
             group: delivery.egress.map(|it| self.group_of(it.hop)),
             is_for_router: false,
-            path: self.session_path(interface, key, &delivery),
+            path: self.session_path(interface, key, delivery),
         })
     }
 

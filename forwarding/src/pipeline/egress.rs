@@ -102,7 +102,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         if packet.offload == Offload::ChecksumMissing {
             rewrite::complete_l4_checksum(packet.frame, &packet.ip)?;
         }
-        if arrived != leaving {
+        // After a move to another uplink, a reply may still arrive for the session's former public address.
+        if arrived != leaving || packet.ip.dst != leaving.dst.ip {
             rewrite::translate(packet.frame, &packet.ip, leaving.src, leaving.dst)?;
             adjust_fragment_id(packet, mode, arrived.src.ip, leaving.src.ip)?;
         }

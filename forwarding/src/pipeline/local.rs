@@ -5,11 +5,12 @@
 //! (RFC 5382 REQ-4), which also gives scanners no response. On other addresses the sender gets an
 //! error.
 
+use session::policy::{Classification, Egress};
 use types::{DropReason, FlowKey};
 use wire::icmp::ErrorCause;
 use wire::{IpPacket, Payload, build, rewrite};
 
-use super::decision::{ForwardingDecider, ingress_of};
+use super::decision::{ForwardingDecider, ServiceAndEgress, ingress_of};
 use super::{Outcome, Packet, Pipeline};
 use crate::io::port::Offload;
 use crate::model::plan::{AddressKind, Interface, OwnAddress};
@@ -20,21 +21,20 @@ impl<'a> ForwardingDecider<'a> {
     /// Whether the flow `key`, which is addressed to the router, is handled by a port forward instead of the router's
     /// own services.
     ///
-    /// If the service-routes for the sender leave the destination unchanged, the flow stays with the router's services.
-    /// The exception is a sender that the port forward's access policy denies: the port forward handles its flow.
+    /// The router gets only the flows that the service allows and would forward unchanged. A flow that the service
+    /// drops, also for lack of a route, never reaches the router.
     pub(crate) fn is_port_forwarded(self, interface: &'a Interface, key: &FlowKey) -> bool {
         let policy = self.policy();
         if !policy.matches_port_forward(key) {
             return false;
         }
         let selection = policy.classify_flow(&ingress_of(interface), key);
-        let (tenant, routes) = (selection.tenant, policy.service_routes_for(key));
-        let routes = routes.into_iter().flat_map(|it| it.for_tenant(tenant));
-        let mut translates = routes.map(|it| it.target.is_some());
-        let has_target = translates.clone().any(|it| it);
-        if has_target && translates.all(|it| it) {
+        if !self.can_forward_untranslated(interface, selection, key) {
             return true;
         }
+        let (tenant, routes) = (selection.tenant, policy.service_routes_for(key));
+        let mut routes = routes.into_iter().flat_map(|it| it.for_tenant(tenant));
+        let has_target = routes.any(|it| it.target.is_some());
         let Ok(decision) = self.decide(interface, key) else {
             let service = selection.service.map(|it| it.service);
             let rule = service.and_then(|it| it.matching_rule(tenant, key.src.ip));
@@ -42,6 +42,41 @@ impl<'a> ForwardingDecider<'a> {
         };
         let path = decision.path;
         path.map_or(has_target, |it| it.destination != key.dst)
+    }
+
+    /// Whether a service-route of the sender leaves the destination of the flow `key`, a router address, unchanged, and
+    /// passes the checks against spoofing and relaying.
+    pub(crate) fn can_forward_untranslated(
+        self,
+        interface: &Interface,
+        classification: Classification<'a>,
+        key: &FlowKey,
+    ) -> bool {
+        let (topology, routes) = (self.topology, self.policy().service_routes_for(key));
+        let mut routes = routes
+            .into_iter()
+            .flat_map(|it| it.for_tenant(classification.tenant));
+        if routes.all(|it| it.target.is_some()) {
+            return false;
+        }
+        let own = topology.own_address(key.dst.ip);
+        let is_nat_address = own.is_some_and(|it| it.is_nat_address);
+        let is_usable = |egress: Egress<'a>| {
+            let delivery = ServiceAndEgress {
+                classification,
+                egress: Some(egress),
+                no_service_reason: None,
+                drop_reason: None,
+            };
+            // A packet for a NAT address does not leave by an interface with source NAT.
+            let exit = topology.by_giid(egress.hop.interface);
+            let is_hairpinned =
+                is_nat_address && exit.is_some_and(|it| topology.has_source_nat(it));
+            let path = self.session_path_with_nat_source(interface, key, &delivery, None);
+            egress.destination == key.dst && !is_hairpinned && path.is_ok()
+        };
+        let all = self.all_possible_egresses(classification, key);
+        all.into_iter().any(is_usable)
     }
 }
 

@@ -51,6 +51,7 @@ mod source_nat;
 mod steer;
 mod svr;
 mod trace;
+mod uplink_move;
 
 use types::DropReason;
 use wire::packet::{Frame, parse};

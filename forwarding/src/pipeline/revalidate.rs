@@ -21,9 +21,10 @@ impl<O: Outbox> Pipeline<'_, O> {
         if !self.env.roles[session.id().group()].is_forwarding() {
             return RevalidationResult::Unchanged;
         }
+        let is_routers_own = is_opened_by_router(session);
         let result = match session.svr_state() {
             Some(_) => self.revalidate_peer_session(slot),
-            None if is_opened_by_router(session) => self.env.revalidate_router_session(session),
+            None if is_routers_own => self.env.revalidate_router_session(session),
             None => self.env.decider().revalidate(&session.into()),
         };
         let modification = match result {
@@ -33,8 +34,17 @@ impl<O: Outbox> Pipeline<'_, O> {
                 self.state.table.reroute(slot, hops, self.env.now);
                 Modification::Route
             }
-            RevalidationResult::Aborted => {
-                self.end_session_and_reset_tcp(slot);
+            RevalidationResult::Aborted(reason) => {
+                let ended = self.state.table.get(slot).map(Session::to_record);
+                self.end_session_and_reset_tcp(slot, reason);
+                if let Some(ended) = ended.filter(|_| reason != Ending::Policy) {
+                    self.reopen_on_best_uplink(&ended);
+                }
+                Modification::Policy
+            }
+            // No policy applies to the router's own sessions.
+            RevalidationResult::Ended if is_routers_own => {
+                self.end_session(slot, Ending::PathDown);
                 Modification::Policy
             }
             RevalidationResult::Ended => {
@@ -73,7 +83,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             ingress.and_then(|ingress| self.env.decider().decide(ingress, &key).ok()?.path.ok());
         let leaves = wanted.is_some_and(|it| !is_dead(it.hops.forward));
         if let Some(hit) = known.filter(|_| leaves) {
-            self.end_session(hit.slot, Ending::Policy);
+            self.end_session(hit.slot, Ending::PathDown);
             self.env.counters.count_modification(Modification::Policy);
             self.state.evict_pending_fast_path_flows(self.out);
         }
@@ -84,7 +94,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     ///
     /// A valid RST needs a sequence number, which sessions do not track. So the initiator gets a SYN, replies with a challenge
     /// ACK (RFC 5961 §4), and that ACK is answered with the RST.
-    fn end_session_and_reset_tcp(&mut self, slot: Slot) {
+    fn end_session_and_reset_tcp(&mut self, slot: Slot, reason: Ending) {
         let env = self.env;
         // Evict the flow from the fast path now: the removal of an ended session is batched, and the ACK could arrive
         // first.
@@ -99,7 +109,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         {
             let key = session.key(Direction::Forward);
             let back = session.hop(Direction::Reverse);
-            self.state.aborted_connections.insert(&key);
+            env.shared.aborted_connections.insert(&key);
             let neighbor = env.neighbors.get(&back.into());
             if let Some((neighbor, interface)) = neighbor.zip(env.topology.by_giid(back.interface))
             {
@@ -111,7 +121,7 @@ impl<O: Outbox> Pipeline<'_, O> {
                 }
             }
         }
-        self.end_session(slot, Ending::Policy);
+        self.end_session(slot, reason);
     }
 
     pub(crate) fn end_session(&mut self, slot: Slot, reason: Ending) {

@@ -17,6 +17,7 @@ use types::{Direction, FlowKey, Giid, SessionRecord};
 
 use super::decision::{CurrentPath, ForwardingDecider, ingress_of};
 use crate::model::plan::Interface;
+use crate::stats::sessions::Ending;
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum RevalidationResult {
@@ -25,8 +26,8 @@ pub(crate) enum RevalidationResult {
     Rerouted(Hops),
     /// The session has moved to other SVR waypoints (the addresses and ports that carry it between the two routers).
     WaypointsChanged,
-    /// The session cannot keep its translation. It ends, and a TCP initiator gets a reset.
-    Aborted,
+    /// The session cannot keep its translation. It ends for this reason, and a TCP initiator gets a reset.
+    Aborted(Ending),
     /// The session ends, because policy no longer allows it.
     Ended,
 }
@@ -97,10 +98,18 @@ impl<'a> ForwardingDecider<'a> {
             return RevalidationResult::Ended;
         };
         let (key, current, destination) = (session.forward, session.hops, session.reverse.src);
+        if self.is_destination_nat_removed(interface, session) {
+            return RevalidationResult::Aborted(Ending::Policy);
+        }
         let Ok(decision) =
             self.decide_preferring_current_path(interface, &key, Some(session.current_path()))
         else {
             return RevalidationResult::Ended;
+        };
+        let has_failed = || self.has_hop_failed(&decision.verdict, current.forward);
+        let abort = |otherwise| {
+            let failure = has_failed().then_some(Ending::PathDown);
+            RevalidationResult::Aborted(failure.unwrap_or(otherwise))
         };
         let hops = match decision.path.ok() {
             // A new port forward does not affect existing hairpinned sessions to its address.
@@ -111,7 +120,7 @@ impl<'a> ForwardingDecider<'a> {
             {
                 current
             }
-            Some(path) if path.destination != destination => return RevalidationResult::Aborted,
+            Some(path) if path.destination != destination => return abort(Ending::Policy),
             Some(path) if path.source_nat_address == session.source_nat_address() => path.hops,
             None if destination != key.dst && decision.group.is_some()
                 || !self.is_nat_address_valid(session) =>
@@ -123,15 +132,15 @@ impl<'a> ForwardingDecider<'a> {
                     || !self.is_nat_address_valid(session)
                     || !self.may_keep_egress_interface(interface, session) =>
             {
-                return RevalidationResult::Aborted;
+                return abort(Ending::Policy);
             }
             Some(path)
                 if path.has_no_known_failure
-                    && (self.has_hop_failed(&decision.verdict, current.forward)
+                    && (has_failed()
                         || path.hops.forward != current.forward
                             && self.must_fail_back(&decision.verdict, session.current_path())) =>
             {
-                return RevalidationResult::Aborted;
+                return abort(Ending::Failback);
             }
             Some(path) => Hops {
                 forward: current.forward,
@@ -143,6 +152,27 @@ impl<'a> ForwardingDecider<'a> {
             },
         };
         RevalidationResult::reroute_if_changed(current, hops)
+    }
+
+    /// Whether the destination of `session` is translated, and no port forward, 1:1 mapping or redirect has its target
+    /// any more.
+    fn is_destination_nat_removed(
+        self,
+        interface: &'a Interface,
+        session: &ExistingSession,
+    ) -> bool {
+        let (key, target) = (&session.forward, session.reverse.src);
+        if target == key.dst {
+            return false;
+        }
+        if let Some(redirect) = self.find_redirect(interface, key) {
+            return redirect.to != Some(target);
+        }
+        let inside = self.key_for_service_match(key);
+        let set = self.policy().service_routes_for(&inside);
+        let mut routes = set.into_iter().flat_map(|it| &it.routes);
+        inside.dst != target
+            && !routes.any(|it| it.translate_destination(inside.dst) == Some(target))
     }
 
     /// Whether the service that now matches could use the session's egress interface, and policy allows that.

@@ -39,7 +39,12 @@ impl<O: Outbox> Pipeline<'_, O> {
             && !self.is_hairpin_target(interface, key)
             && !self.env.decider().is_port_forwarded(interface, key)
         {
-            return self.handle_packet_for_router(interface, packet, own);
+            let outcome = self.handle_packet_for_router(interface, packet, own);
+            // With `NoService`, the sender has got a reset already.
+            if outcome.is_err_and(|it| it != DropReason::NoService && !has_sent_reset(it)) {
+                self.reset_if_connection_aborted(interface, (packet, key), segment);
+            }
+            return outcome;
         }
         if self.would_be_owned_by_peer(interface, key) {
             return self.relay_to_owner_node(interface, packet);
@@ -51,6 +56,9 @@ impl<O: Outbox> Pipeline<'_, O> {
                 self.record_session_setup_outcome(key.protocol, false);
                 if reason == DropReason::FirewallRejected {
                     self.send_rejection(interface, packet);
+                }
+                if !has_sent_reset(reason) {
+                    self.reset_if_connection_aborted(interface, (packet, key), segment);
                 }
                 Err(reason)
             }
@@ -132,6 +140,14 @@ impl<O: Outbox> Pipeline<'_, O> {
             .relaxed_rpf_hop(interface, &key)
             .map(drop)
     }
+}
+
+/// Whether the stage that drops a TCP segment for `reason` also resets its sender, where that is allowed.
+const fn has_sent_reset(reason: DropReason) -> bool {
+    matches!(
+        reason,
+        DropReason::MidFlowTcp | DropReason::FirewallRejected
+    )
 }
 
 /// Classifies a TCP packet by its flags; `None` for other protocols and non-first fragments.

@@ -108,8 +108,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         trace.service = Some(session.service().clone());
         let (decider, current) = (self.env.decider(), CurrentPath::of_session(session));
         if hit.direction == types::Direction::Forward
-            && let Ok(decision) =
-                decider.decide_preferring_current_path(interface, &key, Some(current))
+            && let Ok(decision) = decider.decide_on_current_path(interface, &key, current)
         {
             trace.deciding_rule = Some(decision.verdict.allowing_rule.text.clone());
             trace.route = self.env.route_for_trace(&decision, &key);

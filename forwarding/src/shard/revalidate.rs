@@ -92,7 +92,7 @@ impl Shard {
             RevalidationResult::Unchanged => Duration::ZERO,
             RevalidationResult::Rerouted(_)
             | RevalidationResult::Ended
-            | RevalidationResult::Aborted => PACING_DELAY_PER_MODIFIED_SESSION,
+            | RevalidationResult::Aborted(_) => PACING_DELAY_PER_MODIFIED_SESSION,
             RevalidationResult::WaypointsChanged => PACING_DELAY_PER_SVR_PATH_MOVE,
         };
         let pause: Duration = results.map(pause).sum();

@@ -57,8 +57,6 @@ pub(crate) struct ShardState {
     pub(crate) is_overloaded: bool,
     pub(crate) session_id_generator: SessionIdGenerator,
     pub(crate) sessionless_tcp_connections: RecentConnections,
-    /// TCP connections that this shard ended because their uplink failed.
-    pub(crate) aborted_connections: RecentConnections,
     pub(crate) icmp_limiter: SenderLimiter,
     pub(crate) neighbor_message_limiter: SenderLimiter,
     pub(crate) svr: SvrState,
@@ -108,7 +106,6 @@ impl ShardState {
                 plan.seed,
             ),
             sessionless_tcp_connections: RecentConnections::new(hasher(3)),
-            aborted_connections: RecentConnections::new(hasher(4)),
             icmp_limiter: SenderLimiter::default(),
             neighbor_message_limiter: SenderLimiter::default(),
             svr: SvrState::new(plan.node, salt),

@@ -28,6 +28,7 @@ use crate::state::multicast::MulticastState;
 use crate::state::punt::PuntDispatcher;
 use crate::state::steering::Steering;
 use crate::stats::flow_records::EnabledFlowRecords;
+use crate::stats::orphans::RecentConnections;
 
 /// The data plane state that the workers, the control handle and the neighbour actor share.
 pub struct SharedState {
@@ -35,6 +36,9 @@ pub struct SharedState {
     pub nat: Mutex<Nat>,
     /// Maps each flow to its shard.
     pub steering: Steering,
+    /// TCP connections that ended because they could not keep their translation. Without its session, a forwarded
+    /// connection's segments may reach another shard.
+    pub(crate) aborted_connections: RecentConnections,
     /// The resolved neighbours, as last published by the neighbour actor.
     pub neighbors: ArcSwap<NeighborMap>,
     /// Routes and routing protocols, as the node last published them.
@@ -94,6 +98,9 @@ impl SharedState {
         Self {
             nat: Mutex::new(nat),
             steering,
+            aborted_connections: RecentConnections::new(ahash::RandomState::with_seeds(
+                seed, 4, !seed, 0x5eed,
+            )),
             neighbors: ArcSwap::default(),
             routing: ArcSwap::default(),
             multicast: MulticastState::default(),

@@ -73,6 +73,9 @@ impl FlowRecord {
             translated_source,
             ..
         } = Translation::of(&session);
+        // The source port that a redirect chooses never leaves the router.
+        let translated_source =
+            translated_source.filter(|_| !session::policy::is_redirect_service(&session.service));
         Self {
             event,
             unix_ms,
@@ -161,5 +164,51 @@ impl RecordQueue {
     /// Whether the queue is at least a quarter full, so that deferrable records should wait.
     pub(crate) const fn is_quarter_full(&self) -> bool {
         self.records.len() >= MAX_QUEUED_RECORDS / 4
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use types::{Endpoint, Epoch, Hop, NodeId};
+
+    use super::*;
+
+    #[test]
+    fn record_of_a_redirected_session_has_no_translated_source() {
+        let end = |host, port| Endpoint::new([192, 0, 2, host].into(), port);
+        let key = |src, dst| FlowKey {
+            src,
+            dst,
+            protocol: Protocol::UDP,
+        };
+        let hop = Hop {
+            interface: Giid(1),
+            neighbor: end(9, 0).ip,
+        };
+        for (service, source_port) in [("<redirect>", 40_000), ("dns", 2_000)] {
+            let session = SessionRecord {
+                id: SessionId(1),
+                owner: NodeId(1),
+                epoch: Epoch::NONE,
+                version: 1,
+                forward: key(end(9, 40_000), end(53, 53)),
+                reverse: key(end(1, 53), end(9, 2_000)),
+                ingress: Giid(1),
+                forward_hop: hop,
+                reverse_hop: hop,
+                service: service.into(),
+                tenant: None,
+                tcp: None,
+                established: true,
+                initial_timeout_ms: 1,
+                timeout_ms: 1,
+                opened_unix_ms: 0,
+                peering: None,
+            };
+            assert_eq!(
+                FlowRecord::of_session(FlowEvent::Start, session, 0).key_after_nat,
+                key(end(9, source_port), end(1, 53))
+            );
+        }
     }
 }

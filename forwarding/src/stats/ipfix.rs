@@ -192,7 +192,12 @@ fn write_record(out: &mut Vec<u8>, record: &FlowRecord) {
         out.push(match why {
             Ending::Timeout => 1,
             Ending::Finished | Ending::Reset => 3,
-            Ending::Policy | Ending::Replaced | Ending::Failover | Ending::Deleted => 4,
+            Ending::Policy
+            | Ending::Replaced
+            | Ending::Failover
+            | Ending::Deleted
+            | Ending::PathDown
+            | Ending::Failback => 4,
             Ending::Evicted => 5,
         });
         for counts in [forward, reverse, forward, reverse] {

@@ -1,6 +1,8 @@
 //! Tracks TCP connections without a session, such as those that were not replicated before a
 //! takeover.
 
+use core::sync::atomic::{AtomicU64, Ordering};
+
 use ahash::RandomState;
 use types::FlowKey;
 
@@ -10,28 +12,31 @@ const MAX_RECENT_CONNECTIONS: usize = 4_096;
 /// A fixed-size set of recently seen TCP connections, which distinguishes a first packet from its retransmissions.
 pub(crate) struct RecentConnections {
     hasher: RandomState,
-    seen: Box<[u64]>,
+    seen: Box<[AtomicU64]>,
 }
 
 impl RecentConnections {
     pub(crate) fn new(hasher: RandomState) -> Self {
         Self {
             hasher,
-            seen: vec![0; MAX_RECENT_CONNECTIONS].into(),
+            seen: (0..MAX_RECENT_CONNECTIONS)
+                .map(|_| AtomicU64::new(0))
+                .collect(),
         }
     }
 
     /// Records the connection, and returns whether it was not seen before in either direction.
-    pub(crate) fn insert(&mut self, key: &FlowKey) -> bool {
+    pub(crate) fn insert(&self, key: &FlowKey) -> bool {
         let (index, fingerprint) = self.index_and_fingerprint(key);
-        let seen = self.seen.get_mut(index);
-        seen.is_some_and(|seen| core::mem::replace(seen, fingerprint) != fingerprint)
+        let seen = self.seen.get(index);
+        seen.is_some_and(|seen| seen.swap(fingerprint, Ordering::Relaxed) != fingerprint)
     }
 
     /// Whether the connection was recently recorded by [`RecentConnections::insert`].
     pub(crate) fn contains(&self, key: &FlowKey) -> bool {
         let (index, fingerprint) = self.index_and_fingerprint(key);
-        self.seen.get(index) == Some(&fingerprint)
+        let seen = self.seen.get(index);
+        seen.is_some_and(|seen| seen.load(Ordering::Relaxed) == fingerprint)
     }
 
     fn index_and_fingerprint(&self, key: &FlowKey) -> (usize, u64) {

@@ -51,6 +51,8 @@ labels! {
         Failover "failover" "The other node had allocated its NAT port to another session.",
         Evicted "evicted" "A new session needed its slot or its port.",
         Deleted "deleted" "An operator deleted it.",
+        PathDown "path_down" "Its uplink or server failed.",
+        Failback "failback" "It left a backup uplink for a preferred one.",
     }
 }
 

@@ -43,4 +43,5 @@ mod svr;
 mod takeover;
 mod tcp;
 mod unresolved;
+mod uplink_move;
 mod workers;

@@ -344,7 +344,11 @@ fn dns_redirect_captures_queries_to_the_router_only_from_its_own_tenant() {
             "lan",
             Ok(Outcome::Consumed),
         ),
-        (dns_redirect_service(None), "lan", Ok(Outcome::Consumed)),
+        (
+            dns_redirect_service(None),
+            "lan",
+            Err(DropReason::InnerDestination),
+        ),
         (dns_redirect_service(direct), "iot", Ok(Outcome::Sent)),
         (denying, "lan", Err(DropReason::AccessDenied)),
     ] {

@@ -576,6 +576,44 @@ fn check_access_changes(plan_pair: impl Fn(&mut RandomGenerator) -> [Plan; 2]) {
 }
 
 #[test]
+fn computed_source_nat_changes_match_real_forwarding() {
+    let mut differing = 0;
+    for seed in 0..SEED_COUNT {
+        let mut random = RandomGenerator(seed << 32);
+        let [plan, _] = random.random_overlapping_plans();
+        let plans = [plan.clone(), plan].map(|it| random.with_nat_rules(it));
+        let [old, new] = plans.each_ref().map(analysis_input);
+        let changes = PolicyAnalyzer::default().source_nat_changes(&old, &new, usize::MAX);
+        let dead = (3, DMZ_HOST);
+        let mut benches = plans.each_ref().map(|it| bench_with_dead_gateway(it, dead));
+        for probe in random.random_test_flows() {
+            let sessions = benches.each_mut().map(|bench| {
+                let _outcome = bench.receive(PortIndex(probe.0), probe.frame());
+                let table = bench.shards[0].table();
+                let session = table.get(table.lookup(&probe.1)?.slot)?;
+                let is_translated = session.key(Direction::Reverse).dst.ip != probe.1.src.ip;
+                Some((egress_and_destination(session), is_translated))
+            });
+            let [Some((old_path, was)), Some((path @ (egress, to), is))] = sessions else {
+                continue;
+            };
+            // A reflected flow is translated whatever the rules say.
+            if old_path != path || usize::from(egress.0) == probe.0 + 1 {
+                continue;
+            }
+            let egress = &plans[1].interfaces[usize::from(egress.0) - 1].name;
+            let is_listed = changes.iter().any(|it| {
+                it.changed_egress_interfaces.contains(egress)
+                    && probe.translated_dst_if_in_access_change(it) == Some(to)
+            });
+            assert_eq!(is_listed, was != is, "seed {seed}: {probe:?}");
+            differing += usize::from(is_listed);
+        }
+    }
+    assert!(differing > 20, "only {differing} flows changed");
+}
+
+#[test]
 fn policy_assertion_results_match_real_forwarding() {
     let (mut holding, mut broken) = (0, 0);
     for seed in 0..SEED_COUNT {

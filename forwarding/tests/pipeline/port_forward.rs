@@ -1,11 +1,13 @@
 //! Port forwarding on four shards. The LAN host `CLIENT` is the server.
 
-use forwarding::Outcome;
-use session::policy::{DefaultAccess, NatRules, ServiceInput};
+use forwarding::{Outcome, PuntService};
+use session::policy::{DefaultAccess, NatRules, ServiceInput, ServiceRouting};
 use types::DropReason;
 
 use crate::support::frames::{FrameBuilder, UDP, icmp_error_body};
-use crate::support::rules::{UNROUTED_HOST, multi_wan_rules, port_forward_service, public_service};
+use crate::support::rules::{
+    UNROUTED_HOST, multi_wan_rules, port_forward_service, public_service, uplink_route,
+};
 use crate::support::{
     CLIENT, CLIENT_MAC, CLIENT_V6, DMZ, DMZ_DEVICE_MAC, DMZ_HOST_V6, DMZ_MAC, LAN, LAN_VIRTUAL_MAC,
     LAN_VIRTUAL_MAC_V6, SERVER, SERVER_MAC, SOURCE_NAT_IP, TestBench, WAN, WAN_VIRTUAL_MAC,
@@ -281,6 +283,74 @@ fn port_forwarded_session_keeps_its_target_host_until_that_is_unconfigured() {
         );
     }
     assert_eq!(bench.session_count(), 0);
+}
+
+/// Opens a TCP connection from each source port to `public`, commits `services`, and returns the number of frames that
+/// the commit sends and the number of resets that answer the clients' next segments.
+fn count_syns_and_resets_after_commit(public: &str, services: Vec<ServiceInput>) -> (usize, usize) {
+    let mut bench = port_forward_bench();
+    let forward = port_forward_service(public, 8080, &[CLIENT]);
+    bench.commit_policy(vec![forward], multi_wan_rules());
+    let remote = FrameBuilder::new(SERVER_MAC, WAN_VIRTUAL_MAC, UNROUTED_HOST, public);
+    let ack = |port| remote.tcp((port, 8080), 0x10, 2, 10, b"");
+    for port in SOURCE_PORTS {
+        bench.assert_forwarded(WAN, remote.tcp((port, 8080), 0x02, 1, 0, b""));
+        let syn_ack = frame_from_client(UNROUTED_HOST).tcp((80, port), 0x12, 9, 2, b"");
+        bench.assert_forwarded(LAN, syn_ack);
+        bench.assert_forwarded(WAN, ack(port));
+    }
+    bench.commit_policy(services, multi_wan_rules());
+    bench.revalidate();
+    assert_eq!(bench.session_count(), 0);
+    let syns = bench.take_sent_frames().len();
+    // The first of these ports had no connection.
+    for port in SOURCE_PORTS.start - 1..SOURCE_PORTS.end {
+        bench.receive(WAN, ack(port)).unwrap_err();
+    }
+    let replies = bench.take_sent_frames();
+    let is_reset = |(port, frame): &(_, Vec<u8>)| *port == WAN && frame[47] & 0x04 != 0;
+    assert!(replies.iter().all(is_reset));
+    (syns, replies.len())
+}
+
+#[test]
+fn removing_a_port_forward_resets_its_clients_but_denying_them_is_silent() {
+    for public in [SOURCE_NAT_IP, "203.0.113.80"] {
+        assert_eq!(
+            count_syns_and_resets_after_commit(public, Vec::new()),
+            (SOURCE_PORTS.len(), SOURCE_PORTS.len())
+        );
+        let denying = ServiceInput {
+            default_access: DefaultAccess::Private,
+            ..port_forward_service(public, 8080, &[CLIENT])
+        };
+        assert_eq!(
+            count_syns_and_resets_after_commit(public, vec![denying]),
+            (0, 0)
+        );
+    }
+}
+
+#[test]
+fn port_forward_for_one_tenant_does_not_expose_the_routers_port_to_other_senders() {
+    for others in [None, Some(uplink_route(SERVER, 1, 1))] {
+        let mut service = port_forward_service(SOURCE_NAT_IP, 8080, &[CLIENT]);
+        if let ServiceRouting::ServiceRoutes(set) = &mut service.routing {
+            set.routes[0].tenants = vec!["partner".into()];
+            set.routes.extend(others);
+        }
+        let mut bench = port_forward_bench();
+        bench.commit_policy(vec![service], multi_wan_rules());
+        let mut host = bench.shared.punt_dispatcher.subscribe(PuntService::Host);
+        host.set_filter(|candidate| candidate.is_local.into());
+        for (port, reaches_router) in [(8080, false), (8081, true)] {
+            let lan = frame_from_client(SOURCE_NAT_IP);
+            for (ingress, sender) in [(WAN, from_remote_host()), (LAN, lan)] {
+                let _any_outcome = bench.receive(ingress, sender.tcp((9, port), 0x02, 1, 0, b""));
+                assert_eq!(host.try_next().is_some(), reaches_router);
+            }
+        }
+    }
 }
 
 #[test]

@@ -42,7 +42,7 @@ fn each_ended_session_is_counted_under_one_reason() {
     let session_stats = &bench.counters[0].session_stats;
     assert_eq!(
         Ending::ALL.map(|it| session_stats.ended_session_count(it)),
-        [1, 1, 1, 0, 0, 0, 0, 0]
+        [1, 1, 1, 0, 0, 0, 0, 0, 0, 0]
     );
     assert_eq!(session_stats.lifetimes().sum, Duration::from_hours(9));
 }

@@ -93,7 +93,7 @@ fn is_shaping_qdisc_on_device(message: &[u8], ifindex: u32) -> bool {
         && find_attribute(attributes, libc::TCA_KIND).is_some_and(|it| SHAPING_QDISCS.contains(&it))
 }
 
-fn open_netlink(protocol: SockProtocol) -> io::Result<OwnedFd> {
+pub(crate) fn open_netlink(protocol: SockProtocol) -> io::Result<OwnedFd> {
     let (family, kind) = (AddressFamily::Netlink, SockType::Raw);
     let kernel = socket(family, kind, SockFlag::SOCK_CLOEXEC, protocol)?;
     setsockopt(&kernel, sockopt::ReceiveTimeout, &TimeVal::seconds(1))?;

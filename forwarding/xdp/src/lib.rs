@@ -26,6 +26,7 @@ mod layout;
 mod next_hops;
 mod program;
 mod receiver;
+mod shaper_cache;
 mod syscall;
 mod tc;
 
@@ -40,4 +41,5 @@ pub use interfaces::{InterfaceTable, InterfaceTraffic};
 pub use next_hops::{NextHop, NextHopSlot, NextHopTable};
 pub use program::Program;
 pub use receiver::Receiver;
+pub use shaper_cache::ShaperCache;
 pub use tc::remove_stale_filter;

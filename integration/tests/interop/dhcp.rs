@@ -4,6 +4,7 @@ mod client;
 mod clocks;
 mod daemons;
 mod dns;
+mod dns_changes;
 mod hosts;
 mod options;
 mod own_traffic;
@@ -25,6 +26,7 @@ use lab::topology::Side;
 
 use self::client::{
     a_colliding_wan_lease_is_refused_and_a_new_wan_address_is_applied,
+    nat_address_of_the_gateway_of_an_infinite_lease_raises_an_alarm,
     the_wan_lease_survives_a_failover_and_a_cold_start,
 };
 use self::clocks::{
@@ -40,6 +42,10 @@ use self::dns::{
     local_names_and_domain_servers_need_no_upstream_resolver,
     one_host_cannot_use_up_the_dns_forwarder,
 };
+use self::dns_changes::{
+    commits_of_records_domains_and_resolvers_lose_no_query,
+    leased_resolver_that_is_internal_or_silent_loses_no_query,
+};
 use self::hosts::{
     dhclient_dhcpcd_and_udhcpc_keep_their_leases_and_names_in_a_failover,
     hosts_boot_from_the_network_and_a_cleared_lease_frees_its_reservation,
@@ -49,6 +55,7 @@ use self::own_traffic::dns_forwarder_gets_replies_despite_port_forwarding_of_all
 use self::programs::Dhclient;
 use self::server::{
     a_missing_dnsmasq_raises_an_alarm_and_a_failed_one_restarts,
+    dhcp_relay_raises_an_alarm_until_its_server_replies,
     dhcp_relay_works_before_and_after_a_failover, dual_active_nodes_never_lease_the_same_address,
     leases_and_dns_survive_a_failover, outdated_or_damaged_lease_file_causes_no_duplicate_lease,
 };
@@ -68,6 +75,8 @@ pub(crate) const CASES: &[Case] = &[
     case!(leases_and_dns_survive_a_failover),
     case!(local_names_and_domain_servers_need_no_upstream_resolver),
     case!(one_host_cannot_use_up_the_dns_forwarder),
+    case!(commits_of_records_domains_and_resolvers_lose_no_query),
+    case!(leased_resolver_that_is_internal_or_silent_loses_no_query),
     case!(dns_forwarder_gets_replies_despite_port_forwarding_of_all_ports),
     case!(dhcp_server_sends_every_option_type_without_dnsmasq),
     case!(dhclient_dhcpcd_and_udhcpc_keep_their_leases_and_names_in_a_failover),
@@ -76,6 +85,8 @@ pub(crate) const CASES: &[Case] = &[
     case!(outdated_or_damaged_lease_file_causes_no_duplicate_lease),
     case!(a_missing_dnsmasq_raises_an_alarm_and_a_failed_one_restarts),
     case!(dhcp_relay_works_before_and_after_a_failover),
+    case!(dhcp_relay_raises_an_alarm_until_its_server_replies),
+    case!(nat_address_of_the_gateway_of_an_infinite_lease_raises_an_alarm),
     case!(the_wan_lease_survives_a_failover_and_a_cold_start),
     case!(a_colliding_wan_lease_is_refused_and_a_new_wan_address_is_applied),
     case!(wan_dhcp_client_follows_a_dnsmasq_server_to_another_subnet),

@@ -26,6 +26,7 @@ use crate::gateway::run_on_host;
 pub(crate) const CASES: &[Case] = &[
     case!(session_records_map_nat_ports_to_clients_across_a_failover),
     case!(nfdump_shows_bytes_packets_times_and_icmp_types),
+    case!(a_dead_collector_raises_an_alarm_until_it_returns_and_keeps_the_verdict),
     case!(dead_collectors_do_not_delay_traffic_and_lost_records_are_counted).mark_as_slow(),
 ];
 
@@ -279,6 +280,30 @@ fn nfdump_shows_bytes_packets_times_and_icmp_types(sandbox: &Sandbox) -> Result<
         );
         ensure!(seconds("1,8.0,2,168,2,168,")? > 0.0, "{text}");
         Ok(true)
+    })
+}
+
+fn a_dead_collector_raises_an_alarm_until_it_returns_and_keeps_the_verdict(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    const ALARM: &str = "record-collector-down";
+    let (pair, active) = Pair::start_with_settings(sandbox, TANDEM_BINARY, "")?;
+    let collector =
+        "syslog-collector lines ip-address 198.18.0.3\nsyslog-collector lines protocol tcp";
+    enable_collectors(&pair, active, collector)?;
+    let messages = wait::until("an alarm of each node", || {
+        let messages = pair.wait_for_alarm(active, ALARM)?;
+        Ok((messages.len() == 2).then_some(messages))
+    })?;
+    let cause = "syslog-collector lines: Connection refused";
+    ensure!(messages.iter().all(|it| it.contains(cause)), "{messages:?}");
+    pair.wait_for_ha_verdict(active, "protected")?;
+
+    start_collector(&pair, 514, read_syslog_line)?;
+    wait::until_true("both alarms to clear", || {
+        let reply = pair.show(active, "alarms")?;
+        let mut alarms = array_field(&reply, "alarms").iter();
+        Ok(alarms.all(|it| string_field(it, "kind") != ALARM))
     })
 }
 

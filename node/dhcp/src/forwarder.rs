@@ -10,12 +10,14 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use runtime::actor::{Actor, Event};
 use runtime::daemon::Supervisor;
 use runtime::{Clock, watch};
 use types::{Instant, LimitHits};
 
-use self::dnsmasq::SUPERVISOR_POLICY;
+use self::dnsmasq::{Configuration, SUPERVISOR_POLICY};
 use self::health::{DnsmasqHealth, Failure};
 use self::link::DnsmasqLink;
 pub use self::link::query_source_address;
@@ -31,6 +33,14 @@ const HEALTH_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// dnsmasq counts as hung after this many unanswered health queries. A stall of the whole node counts as only one.
 const MAX_UNANSWERED_HEALTH_QUERIES: u32 = 16;
 const HEALTH_QUERY_TIMEOUT: Duration = Duration::from_millis(250);
+/// After a start or a reload, clients wait until dnsmasq answers a health query. It first gets this number of queries at
+/// a short interval, which do not count as unanswered.
+const READINESS_QUERIES: u32 = 25;
+const READINESS_QUERY_INTERVAL: Duration = Duration::from_millis(10);
+/// The longest time for which a restart waits for the queries on open TCP connections.
+const CONNECTION_DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
+/// The interval at which a postponed restart or reload is tried again.
+const POSTPONED_CHANGE_INTERVAL: Duration = Duration::from_millis(50);
 
 pub(crate) enum ForwarderMessage {
     /// The DHCP and DNS settings or the hosts file have changed.
@@ -57,12 +67,17 @@ pub(crate) struct Forwarder<N: DnsNetwork> {
     resolver_check_at: Option<Instant>,
     /// Whether this node was active and dnsmasq healthy at the last check of the upstream resolvers.
     can_reach_resolvers: bool,
+    /// When a postponed restart or reload is tried again.
+    reconcile_at: Option<Instant>,
 }
 
 struct DnsmasqInstance<P> {
     link: DnsmasqLink<P>,
-    configuration: String,
+    configuration: Configuration,
+    /// When the process is replaced at the latest; `None` while it is up to date or can reload.
+    restart_by: Option<Instant>,
     has_answered: bool,
+    readiness_queries_left: u32,
     /// The number of queries sent so far in the current health check.
     health_queries: u32,
     health_check_at: Instant,
@@ -93,7 +108,8 @@ impl<N: DnsNetwork> Actor for Forwarder<N> {
     fn deadline(&self) -> Option<Instant> {
         let check_at = self.instance.as_ref().map(|it| it.health_check_at);
         let start_at = self.daemon.next_start_at();
-        let all = [Some(self.resolver_check_at?), check_at, start_at];
+        let resolver_check_at = Some(self.resolver_check_at?);
+        let all = [resolver_check_at, check_at, start_at, self.reconcile_at];
         all.into_iter().flatten().min()
     }
 
@@ -117,7 +133,7 @@ impl<N: DnsNetwork> Actor for Forwarder<N> {
                 self.kill_and_restart(Failure::Exited, format!("has lost its link: {error}"));
             }
             Event::Deadline => {
-                if self.daemon.is_start_due() {
+                if self.daemon.is_start_due() || self.reconcile_at.is_some_and(|at| now >= at) {
                     self.reconcile(&plan).await;
                 }
                 self.check_health(now).await;
@@ -150,13 +166,14 @@ impl<N: DnsNetwork> Forwarder<N> {
             hosts_file: dhcp.hosts_file.subscribe(),
             status: watch::Sender::default(),
             counters: watch::Sender::default(),
-            traffic: DnsTrafficFilter::new(),
+            traffic: DnsTrafficFilter::default(),
             daemon: Supervisor::new("dnsmasq".to_owned(), SUPERVISOR_POLICY, clock),
             instance: None,
             health: DnsmasqHealth::default(),
             monitor: DnsServerMonitors::default(),
             resolver_check_at: None,
             can_reach_resolvers: false,
+            reconcile_at: None,
         }
     }
 
@@ -164,47 +181,103 @@ impl<N: DnsNetwork> Forwarder<N> {
         self.traffic.host_limit_violations.clone()
     }
 
-    /// Starts, restarts or stops dnsmasq to match `plan`. The names of DHCP clients need no restart.
+    /// Starts, reloads, restarts or stops dnsmasq to match `plan`.
     async fn reconcile(&mut self, plan: &Plan) {
-        let (wanted, mut addresses) = (
-            dnsmasq::configuration(plan),
-            plan.all_dns_listen_addresses(),
-        );
-        addresses.extend(plan.dns_servers().into_iter().map(query_source_address));
-        let is_outdated = |it: &mut DnsmasqInstance<_>| {
-            Some(&it.configuration) != wanted.as_ref() || !it.link.addresses.is_subset(&addresses)
-        };
-        let is_replaced = self.instance.take_if(is_outdated).is_some();
-        if is_replaced {
-            self.daemon.stop();
-            self.traffic.reset_for_new_dnsmasq(0);
-        }
-        let Some(wanted) = wanted else {
+        self.reconcile_at = None;
+        let Some(wanted) = dnsmasq::configuration(plan) else {
+            if self.instance.take().is_some() {
+                self.daemon.stop();
+                self.traffic.reset();
+            }
             (self.health, self.monitor) = Default::default();
             (self.resolver_check_at, self.can_reach_resolvers) = (None, false);
             return;
         };
         self.resolver_check_at.get_or_insert(self.clock.now());
-        if is_replaced || self.daemon.is_start_due() {
-            self.start(wanted, &addresses).await;
-        }
-        let hosts = self.hosts_file.get();
-        self.traffic.set_client_names(&hosts, &plan.dns_zones);
-        if let Some(instance) = &mut self.instance
-            && let Err(error) = instance.link.update(&addresses, hosts).await
-        {
+        let mut addresses = plan.all_dns_listen_addresses();
+        addresses.extend(plan.dns_servers().into_iter().map(query_source_address));
+        self.traffic.apply_plan(plan, &self.hosts_file.get());
+        let previous_port = self.stop_if_restart_is_due(&wanted, &addresses);
+        if previous_port.is_some() || self.daemon.is_start_due() {
+            self.start(wanted, &addresses, previous_port).await;
+        } else if let Err(error) = self.update_running_process(wanted, &addresses).await {
             self.kill_and_restart(Failure::Exited, format!("cannot be configured: {error}"));
         }
     }
 
-    async fn start(&mut self, configuration: String, addresses: &BTreeSet<IpAddr>) {
+    /// Stops a dnsmasq that cannot reload the changes, once it has answered its clients over TCP. Returns its port, at
+    /// which new queries wait.
+    fn stop_if_restart_is_due(
+        &mut self,
+        wanted: &Configuration,
+        addresses: &BTreeSet<IpAddr>,
+    ) -> Option<N::Port> {
+        let (instance, now) = (self.instance.as_mut()?, self.clock.now());
+        if instance.configuration.startup_options != wanted.startup_options
+            || !instance.link.addresses.is_subset(addresses)
+        {
+            let latest = now + CONNECTION_DRAIN_TIMEOUT;
+            instance.restart_by.get_or_insert(latest);
+        }
+        if now < instance.restart_by? && self.traffic.is_any_connection_in_use(now) {
+            self.traffic.hold_new_connections();
+            self.reconcile_at = Some(now + POSTPONED_CHANGE_INTERVAL);
+            return None;
+        }
+        self.daemon.stop();
+        self.instance.take().map(|it| it.link.port)
+    }
+
+    /// Gives a running dnsmasq the new addresses and names of DHCP clients, and makes it reload changed files.
+    async fn update_running_process(
+        &mut self,
+        wanted: Configuration,
+        addresses: &BTreeSet<IpAddr>,
+    ) -> io::Result<()> {
+        let (Some(instance), Some((pid, _))) = (&mut self.instance, self.daemon.state().running)
+        else {
+            return Ok(());
+        };
+        let link = &mut instance.link;
+        link.update(addresses, self.hosts_file.get()).await?;
+        if instance.configuration == wanted || instance.restart_by.is_some() {
+            return Ok(());
+        }
+        // dnsmasq may still be reading the files, or not have its signal handler yet.
+        if self.traffic.is_input_held() {
+            self.reconcile_at = Some(self.clock.now() + POSTPONED_CHANGE_INTERVAL);
+            return Ok(());
+        }
+        instance.configuration = wanted.clone();
+        link.namespace.run(move || wanted.write_files()).await?;
+        kill(Pid::from_raw(pid.cast_signed()), Signal::SIGHUP)?;
+        // dnsmasq handles the signal before any query that follows its next answer.
+        link.replace_health_socket().await?;
+        self.traffic.hold_input();
+        instance.readiness_queries_left = READINESS_QUERIES;
+        instance.health_check_at = self.clock.now();
+        Ok(())
+    }
+
+    async fn start(
+        &mut self,
+        configuration: Configuration,
+        addresses: &BTreeSet<IpAddr>,
+        previous_port: Option<N::Port>,
+    ) {
         if !self.program.is_file() {
             let program = self.program.display();
             let why = format!("is missing at {program}: install the package dnsmasq-base");
             return self.kill_and_restart(Failure::NotInstalled, why);
         }
         let connection_limit = dnsmasq::connection_limit(&self.program).await;
-        let opening = DnsmasqLink::open(self.network.clone(), self.plan.clone(), addresses);
+        let (network, plan) = (self.network.clone(), self.plan.clone());
+        let hosts = self.hosts_file.get();
+        let opening = async move {
+            let mut link = DnsmasqLink::open(network, plan, previous_port).await?;
+            link.update(addresses, hosts).await?;
+            io::Result::Ok(link)
+        };
         let link = match opening.await {
             Ok(link) => link,
             Err(error) => {
@@ -212,19 +285,21 @@ impl<N: DnsNetwork> Forwarder<N> {
                 return self.kill_and_restart(Failure::Unresponsive, why);
             }
         };
-        let (program, text) = (self.program.clone(), configuration.clone());
-        let prepare = move || dnsmasq::command(&program, &text, connection_limit);
+        let (program, files) = (self.program.clone(), configuration.clone());
+        let prepare = move || dnsmasq::command(&program, &files, connection_limit);
         self.daemon.start(&link.namespace, prepare).await;
         if self.daemon.state().running.is_none() {
             return self.record_failure(Failure::Unresponsive);
         }
-        self.traffic.reset_for_new_dnsmasq(connection_limit);
+        self.traffic.hold_input_for_start(connection_limit);
         self.instance = Some(DnsmasqInstance {
             link,
             configuration,
+            restart_by: None,
             has_answered: false,
+            readiness_queries_left: READINESS_QUERIES,
             health_queries: 0,
-            health_check_at: self.clock.now() + HEALTH_QUERY_TIMEOUT,
+            health_check_at: self.clock.now() + READINESS_QUERY_INTERVAL,
         });
     }
 
@@ -235,7 +310,12 @@ impl<N: DnsNetwork> Forwarder<N> {
             return;
         };
         // A flood can displace the query from dnsmasq's socket, so replies to clients since the first attempt count too.
-        if self.traffic.take_client_answered_flag() && instance.health_queries > 0 {
+        let has_answered_client = self.traffic.take_client_answered_flag();
+        if instance.readiness_queries_left > 0 {
+            instance.readiness_queries_left -= 1;
+            instance.health_check_at = self.clock.now() + READINESS_QUERY_INTERVAL;
+            instance.link.send_health_check().await;
+        } else if has_answered_client && instance.health_queries > 0 {
             self.record_health_answer(now);
         } else if instance.health_queries == MAX_UNANSWERED_HEALTH_QUERIES {
             self.kill_and_restart(Failure::Unresponsive, "does not answer".to_owned());
@@ -250,7 +330,9 @@ impl<N: DnsNetwork> Forwarder<N> {
         if let Some(instance) = &mut self.instance {
             (instance.has_answered, instance.health_queries) = (true, 0);
             instance.health_check_at = self.clock.next_tick(HEALTH_CHECK_INTERVAL);
+            instance.readiness_queries_left = 0;
             self.health.record_answer(now);
+            self.traffic.resume_input(now);
         }
     }
 
@@ -280,7 +362,7 @@ impl<N: DnsNetwork> Forwarder<N> {
     /// Records the last failure of dnsmasq in its health state, and destroys its namespaces.
     fn record_failure(&mut self, failure: Failure) {
         self.instance = None;
-        self.traffic.reset_for_new_dnsmasq(0);
+        self.traffic.reset();
         if let Some((_, why)) = &self.daemon.state().last_failure {
             self.health
                 .record_failure(failure, format!("dnsmasq {why}"));

@@ -1,6 +1,6 @@
 //! The host names of DHCP clients, and the choice of those that the DNS forwarder resolves.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use config::valid::DhcpServer;
@@ -43,6 +43,9 @@ pub(crate) fn qualified_name(
 ///
 /// A name goes to the first of: a static DNS record, the `host-name` of a static assignment, a host that has a static
 /// assignment, and any other client. Among equals, the lease that ends last wins.
+///
+/// A name also resolves without its domain, unless the servers give out several domains. A client in one domain could
+/// otherwise take the name of a host in another.
 pub(crate) fn hosts_file(plan: &Plan, leases: &[GrantedLease]) -> String {
     let mut leases: Vec<_> = leases.iter().filter(|it| !it.is_declined).collect();
     leases.sort_by_key(|it| (it.is_static_assignment, it.expires_ms));
@@ -67,11 +70,28 @@ pub(crate) fn hosts_file(plan: &Plan, leases: &[GrantedLease]) -> String {
         }
     }
     let entries = configured.into_iter().chain(claimed);
-    let lines: Vec<_> = entries
-        .filter(|(name, _)| !plan.static_dns_names.contains(name))
-        .map(|(name, address)| format!("{address} {name}\n"))
-        .collect();
-    lines.concat()
+    let has_one_domain = domain_names(plan).len() == 1;
+    let is_free = |name: &str| !plan.static_dns_names.contains(name);
+    let line = |(name, address): (String, Ipv4Addr)| match name.split_once('.') {
+        Some((label, _)) if has_one_domain && is_free(label) => {
+            format!("{address} {name} {label}\n")
+        }
+        Some(_) | None => format!("{address} {name}\n"),
+    };
+    let entries = entries.filter(|(name, _)| is_free(name));
+    entries.map(line).collect()
+}
+
+/// Every `domain-name` of the DHCP servers, their pools and their static assignments.
+fn domain_names(plan: &Plan) -> BTreeSet<String> {
+    let options = plan.servers.values().flat_map(|server| {
+        let of_pools = server.pools.iter().map(|it| &it.options);
+        let of_hosts = server.static_assignments.values().map(|it| &it.options);
+        of_pools.chain(of_hosts).chain([&server.options])
+    });
+    let names = options.filter_map(|it| it.domain_name.as_ref());
+    let names = names.map(|it| it.as_str().trim_end_matches('.').to_ascii_lowercase());
+    names.collect()
 }
 
 #[cfg(test)]
@@ -172,11 +192,18 @@ mod tests {
             expires_ms: last.into(),
         });
         let expected = [
-            "192.0.2.5 printer.example",
-            "192.0.2.7 wpad.example",
+            "192.0.2.5 printer.example printer",
+            "192.0.2.7 wpad.example wpad",
             "192.0.2.15 desk.example",
-            "192.0.2.6 files.example",
+            "192.0.2.6 files.example files",
         ];
+        plan.static_dns_names.insert("desk".to_owned());
         assert!(hosts_file(&plan, &leases).lines().eq(expected));
+
+        let mut guests = server_with_pool(20, 29);
+        guests.options.domain_name = Some("guests.example".into());
+        plan.servers.insert(Giid(2), guests);
+        let hosts = hosts_file(&plan, &leases);
+        assert!(hosts.starts_with("192.0.2.5 printer.example\n"), "{hosts}");
     }
 }

@@ -52,8 +52,14 @@ pub trait DnsNetwork: Clone + Send + 'static {
 
     /// Whether this node is active on `interface`.
     fn is_active(&self, interface: Giid) -> bool;
-    /// Opens the device `ifindex` in the calling thread's namespace, for the DNS packets of `plan`.
-    fn open(&self, ifindex: u32, plan: watch::Receiver<Plan>) -> io::Result<Self::Port>;
+    /// Opens the device `ifindex` in the calling thread's namespace, for the DNS packets of `plan`. The new port takes
+    /// over the packets that wait at the `previous` one.
+    fn open(
+        &self,
+        ifindex: u32,
+        plan: watch::Receiver<Plan>,
+        previous: Option<Self::Port>,
+    ) -> io::Result<Self::Port>;
 }
 
 /// The connection between the data plane and dnsmasq's namespace.

@@ -25,6 +25,8 @@ pub struct Plan {
     pub dns_listen_addresses: BTreeMap<Giid, Vec<IpAddr>>,
     /// Upstream resolvers.
     pub resolvers: Vec<IpAddr>,
+    /// For each DHCP client, the provider's gateways and servers whose addresses are also NAT addresses.
+    pub nat_address_conflicts: BTreeMap<Giid, Vec<IpAddr>>,
     pub(crate) dns_zones: Zones,
     pub(crate) owned_pool_share: OwnedPoolShare,
     /// The names of static DNS records, in lower case and without a final dot. No DHCP client gets one of them.

@@ -1,4 +1,6 @@
-//! The relay agent (RFC 1542 §4). It has no state, so a failover copies nothing.
+//! The relay agent (RFC 1542 §4). Relaying needs no state, so a failover copies nothing.
+
+mod monitor;
 
 use std::net::{Ipv4Addr, SocketAddrV4};
 
@@ -6,6 +8,7 @@ use config::valid::DhcpRelay;
 use types::MacAddr;
 use wire::dhcp::{Message, SERVER_PORT};
 
+pub(crate) use self::monitor::ReplyMonitor;
 use crate::datagram::OutgoingMessage;
 
 const MAX_HOPS: u8 = 16;

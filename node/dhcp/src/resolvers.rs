@@ -1,12 +1,16 @@
 //! Measures whether the upstream resolvers and the domains' servers answer, from the forwarder's traffic and from probes.
 //!
-//! The monitor counts rounds of about a second instead of time, so a stall of the node is one round.
+//! The monitor of faults counts rounds of about a second instead of time, so a stall of the node is one round.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::time::Duration;
 
+use config::valid::LeasedAddress;
 use hickory_proto::op::Query;
 use hickory_proto::rr::RecordType;
+use ipnet::Ipv4Net;
+use types::Instant;
 
 use crate::dns_message::{Summary, question, root_ns_question};
 use crate::plan::Plan;
@@ -18,6 +22,67 @@ const SILENT_SECONDS_BEFORE_FAULT: u64 = 8;
 /// The number of server lists that the message of a fault names.
 const MAX_LISTED_FAULTS: usize = 3;
 
+/// How long a server may answer nothing after a query, before the other servers of its list are asked too.
+const SILENCE_BEFORE_ASKING_OTHERS: Duration = Duration::from_millis(400);
+
+/// Removes the resolvers of `lease` that cannot be the provider's: the leased address itself, and those in another of
+/// the router's `subnets`.
+pub(crate) fn remove_resolvers_of_other_subnets(lease: &mut LeasedAddress, subnets: &[Ipv4Net]) {
+    let own = lease.address;
+    lease.resolvers.retain(|resolver| {
+        *resolver != own.addr() && !subnets.iter().any(|it| *it != own && it.contains(resolver))
+    });
+}
+
+/// The resolvers of `leases` that [`remove_resolvers_of_other_subnets`] keeps, each once.
+pub(crate) fn usable_resolvers(leases: Vec<LeasedAddress>, subnets: &[Ipv4Net]) -> Vec<IpAddr> {
+    let (mut resolvers, mut seen) = (Vec::new(), BTreeSet::new());
+    for mut lease in leases {
+        remove_resolvers_of_other_subnets(&mut lease, subnets);
+        let new = lease.resolvers.into_iter().filter(|it| seen.insert(*it));
+        resolvers.extend(new.map(IpAddr::V4));
+    }
+    resolvers
+}
+
+/// Finds the servers that have stopped answering, soon enough for a client's first try to succeed at another server.
+#[derive(Debug, Default)]
+pub(crate) struct SilenceTimers {
+    servers_with_alternative: BTreeSet<IpAddr>,
+    /// When each server counts as silent, if it has been asked since its last answer.
+    silent_at: BTreeMap<IpAddr, Instant>,
+}
+
+impl SilenceTimers {
+    pub(crate) fn apply_plan(&mut self, plan: &Plan) {
+        let of_domains = plan.dns_zones.domain_servers().map(|(_, it)| it);
+        let lists = of_domains.chain([plan.resolvers.as_slice()]);
+        self.servers_with_alternative =
+            lists.filter(|it| it.len() > 1).flatten().copied().collect();
+    }
+
+    pub(crate) fn record_query(&mut self, server: IpAddr, now: Instant) {
+        if self.servers_with_alternative.contains(&server) {
+            let silent_at = now + SILENCE_BEFORE_ASKING_OTHERS;
+            self.silent_at.entry(server).or_insert(silent_at);
+        }
+    }
+
+    pub(crate) fn record_answer(&mut self, server: IpAddr) {
+        self.silent_at.remove(&server);
+    }
+
+    pub(crate) fn next_deadline(&self) -> Option<Instant> {
+        self.silent_at.values().min().copied()
+    }
+
+    /// Returns a server whose timer has expired. Its next query starts the timer again.
+    pub(crate) fn take_silent_server(&mut self, now: Instant) -> Option<IpAddr> {
+        let mut silent = self.silent_at.extract_if(.., |_, at| now >= *at);
+        silent.next().map(|(server, _)| server)
+    }
+}
+
 /// The answers received from upstream DNS resolvers between two checks.
 #[derive(Clone, Copy, Debug, Default)]
 struct ResolverAnswers {
@@ -27,7 +92,7 @@ struct ResolverAnswers {
     has_resolved_probe: bool,
 }
 
-/// The answers of each server since the last check. The punt filter admits only the configured servers.
+/// The answers of each server since the last check. The punt filter admits only current and just removed servers.
 #[derive(Debug, Default)]
 pub(crate) struct AnswerLog(BTreeMap<IpAddr, ResolverAnswers>);
 
@@ -227,6 +292,27 @@ mod tests {
             run_checks_and_count_probes(&mut it, 3, Some(ResponseCode::NoError));
             assert!(it.0.fault().is_none());
         }
+    }
+
+    #[test]
+    fn leased_resolvers_in_other_subnets_own_addresses_and_duplicates_are_left_out() {
+        let lease = |address: &str, resolvers: &str| LeasedAddress {
+            address: address.parse().unwrap(),
+            resolvers: resolvers.split(' ').map(|it| it.parse().unwrap()).collect(),
+            ..LeasedAddress::default()
+        };
+        let leases = vec![
+            lease(
+                "203.0.113.50/24",
+                "192.0.2.53 192.0.2.1 203.0.113.50 203.0.113.10 198.51.100.10 198.18.0.1",
+            ),
+            lease("198.51.100.50/24", "198.18.0.1 203.0.113.50 198.18.0.2"),
+        ];
+        let lan = "192.0.2.1/24".parse().unwrap();
+        let subnets = [lan, leases[0].address, leases[1].address];
+        let expected = ["203.0.113.10", "198.18.0.1", "198.18.0.2"];
+        let expected = expected.map(|it| it.parse::<IpAddr>().unwrap());
+        assert_eq!(usable_resolvers(leases, &subnets), expected);
     }
 
     #[test]

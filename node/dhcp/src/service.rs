@@ -6,6 +6,7 @@ mod backlog;
 mod clear;
 mod clients;
 mod context;
+mod relays;
 #[cfg(test)]
 mod server_tests;
 mod servers;
@@ -18,23 +19,24 @@ use std::time::Duration;
 use runtime::actor::{Actor, Event};
 use runtime::{Clock, Mailbox, watch};
 use tokio::sync::oneshot;
-use types::{DropReason, Giid, Instant, MacAddr};
+use types::{DropReason, Giid, Instant};
 use wire::dhcp::{CLIENT_PORT, SERVER_PORT};
 
 pub use self::clear::{ClearedLeases, LeaseSelector};
 use self::clients::Clients;
 use self::context::Context;
+use self::relays::Relays;
 use self::servers::{AckAwaitingLeaseCommit, ReceivedRequest, Servers};
 use crate::client::{ClientCommand, ClientCommandError, ClientStatus};
 use crate::datagram::IncomingMessage;
 use crate::handle::ClientLeases;
+use crate::names;
 use crate::network::{Input, Network};
 use crate::plan::Plan;
 use crate::status::{self, GrantedLease, Status};
 use crate::store::{LeaseFileIoResult, LeaseStore};
 use crate::table::{Acknowledgement, LeaseUpdate};
 use crate::time::Now;
-use crate::{names, relay};
 
 /// How often a node with a DHCP server or client checks the lease timers, the link states and the wall clock.
 const TICK_INTERVAL: Duration = Duration::from_secs(1);
@@ -92,6 +94,7 @@ pub(crate) struct DhcpActor<N> {
     context: Context<N>,
     servers: Servers,
     clients: Clients,
+    relays: Relays,
     calls: Mailbox<ActorRequest>,
     outputs: PublishedState,
     tick_at: Instant,
@@ -112,8 +115,9 @@ impl<N: Network> Actor for DhcpActor<N> {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        let has_timers =
-            self.context.plan.needs_lease_table || self.context.store.write_error.is_some();
+        let has_timers = self.context.plan.needs_lease_table
+            || self.context.store.write_error.is_some()
+            || self.relays.is_awaiting_reply();
         let tick_at = has_timers.then_some(self.tick_at);
         tick_at
             .into_iter()
@@ -178,6 +182,7 @@ impl<N: Network> DhcpActor<N> {
             },
             servers: Servers::default(),
             clients: Clients::default(),
+            relays: Relays::default(),
             calls,
             outputs,
             tick_at: Instant::START,
@@ -200,6 +205,7 @@ impl<N: Network> DhcpActor<N> {
         self.tick_at = self.context.clock.next_tick(TICK_INTERVAL);
         self.poll_clients();
         self.servers.clear_pool_exhausted_faults(&mut self.context);
+        self.relays.update_faults(&mut self.context);
         let now = self.context.now();
         let Context { plan, store, .. } = &mut self.context;
         let is_served = |ip| plan.dhcp_server_subnets.iter().any(|it| it.contains(&ip));
@@ -268,7 +274,7 @@ impl<N: Network> DhcpActor<N> {
             (SERVER_PORT, false) if context.plan.servers.contains_key(&interface) => {
                 self.servers.enqueue(context, interface, incoming);
             }
-            (SERVER_PORT, _) if relay_message(context, interface, &incoming) => {}
+            (SERVER_PORT, _) if self.relays.forward(context, interface, &incoming) => {}
             _ => context.counters(interface).ignored_messages += 1,
         }
     }
@@ -351,28 +357,4 @@ impl<N: Network> DhcpActor<N> {
             DeferredMessage::PeerAck(answer, reply) => drop(reply.send(answer)),
         }
     }
-}
-
-/// Relays a DHCP request to the servers, or a reply to the client. Returns whether the message was forwarded.
-fn relay_message(
-    context: &mut Context<impl Network>,
-    interface: Giid,
-    incoming: &IncomingMessage,
-) -> bool {
-    let (relays, message) = (&context.plan.relays, &incoming.message);
-    if message.is_reply {
-        let mut agents = relays.iter();
-        let found = agents.find_map(|(giid, it)| {
-            Some((*giid, relay::relay_to_client(it, incoming.src, message)?))
-        });
-        let relayed = found.map(|(giid, reply)| context.send(giid, &reply));
-        return relayed.is_some();
-    }
-    let agent = relays.get(&interface);
-    let requests = agent.map_or_else(Vec::new, |it| relay::relay_to_servers(it, message));
-    let mac = MacAddr::PUNT_INTERFACE;
-    for frame in requests.iter().filter_map(|it| it.to_frame(mac)) {
-        context.network.send_via_routing_table(&frame);
-    }
-    !requests.is_empty()
 }

@@ -1,6 +1,6 @@
 //! The state of the services, for `show dhcp` and alarms.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use types::{Giid, MacAddr, Name};
@@ -26,6 +26,8 @@ pub struct Status {
     pub(crate) is_lease_table_incomplete: bool,
     /// For each interface whose pool was recently exhausted, when a client last found no free address (monotonic ms).
     pub(crate) pool_exhausted_at_ms: BTreeMap<Giid, u64>,
+    /// The interfaces whose relay agent gets no reply from any server.
+    pub(crate) unanswered_relays: BTreeSet<Giid>,
 }
 
 #[derive(Default, Eq, PartialEq)]
@@ -140,10 +142,22 @@ pub(crate) fn faults(plan: &Plan, dhcp: &Status, dns: &DnsStatus) -> Vec<Fault> 
         let message = format!("a client on {name} found no free address");
         add("dhcp-pool-exhausted", &name, message);
     }
+    for interface in &dhcp.unanswered_relays {
+        let name = plan.interface_name(*interface);
+        let message = format!("no DHCP server replies to the requests relayed from {name}");
+        add("dhcp-relay-no-reply", &name, message);
+    }
     for (interface, client) in &dhcp.clients {
         let name = plan.interface_name(*interface);
         if let Some((kind, message)) = client.alarm_kind_and_message(&name) {
             add(kind, &name, message);
+        }
+        let conflicts = plan.nat_address_conflicts.get(interface);
+        let first = conflicts.and_then(|it| it.first());
+        if let Some(address) = first.filter(|_| client.state.is_some()) {
+            let message =
+                format!("NAT address {address} is a gateway or the server in the lease of {name}");
+            add("dhcp-nat-conflict", &name, message);
         }
     }
     faults

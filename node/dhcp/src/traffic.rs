@@ -2,6 +2,8 @@
 //!
 //! dnsmasq limits only its totals. A host that has used up its share of the queries in progress still gets answers from
 //! the cache: its queries reach dnsmasq, but if dnsmasq forwards one, the forwarder refuses it in the resolver's place.
+//!
+//! While dnsmasq restarts or reloads, new queries wait in the punt queue. It then gets the unanswered ones again.
 
 mod connections;
 mod queries;
@@ -10,6 +12,7 @@ mod tests;
 mod window;
 
 use std::collections::{BTreeSet, VecDeque};
+use std::time::Duration;
 
 use hickory_proto::op::{MessageType, ResponseCode};
 use types::{DropReason, FlowKey, Giid, Instant, LimitHits, PacketSender, Protocol, Resource};
@@ -21,10 +24,14 @@ pub(crate) use self::queries::MAX_PENDING_QUERIES;
 use self::queries::{ForwardDecision, PendingQueries};
 use self::window::DnsmasqFlowControl;
 use crate::dns_message::{DNS_PORT, Summary};
-use crate::resolvers::AnswerLog;
-use crate::zones::Zones;
+use crate::plan::Plan;
+use crate::resolvers::{AnswerLog, SilenceTimers};
 
 const DEFAULT_TTL: u8 = 64;
+/// The number of TCP SYNs that wait for a restart of dnsmasq. Further ones are dropped, and their senders repeat them.
+const MAX_HELD_SYNS: usize = 150;
+/// How long the port pauses at a time while the input is held. The end of the hold interrupts the pause.
+const HELD_INPUT_PAUSE: Duration = Duration::from_secs(1);
 
 /// The counters of the DNS forwarder since the node started. Those of queries and answers cover UDP.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
@@ -63,6 +70,11 @@ pub struct DnsTrafficFilter {
     queries: PendingQueries,
     accepted_tcp_connections: Connections,
     window: DnsmasqFlowControl,
+    /// Whether dnsmasq is starting or reloading, and must get no frame yet.
+    is_input_held: bool,
+    /// The clients' SYNs for the next dnsmasq process, with their interfaces; `None` unless a restart is near.
+    held_syns: Option<Vec<(Giid, Vec<u8>)>>,
+    silence_timers: SilenceTimers,
     /// The host names of the DHCP clients, limited to names that no other DNS server can resolve.
     client_names: BTreeSet<String>,
     /// The frames that the forwarder has generated and not yet sent. The
@@ -74,12 +86,15 @@ pub struct DnsTrafficFilter {
     counters: DnsCounters,
 }
 
-impl DnsTrafficFilter {
-    pub(crate) fn new() -> Self {
+impl Default for DnsTrafficFilter {
+    fn default() -> Self {
         Self {
             queries: PendingQueries::new(),
             accepted_tcp_connections: Connections::new(0),
             window: DnsmasqFlowControl::default(),
+            is_input_held: false,
+            held_syns: None,
+            silence_timers: SilenceTimers::default(),
             client_names: BTreeSet::new(),
             generated: VecDeque::new(),
             host_limit_violations: LimitHits::default(),
@@ -88,27 +103,71 @@ impl DnsTrafficFilter {
             counters: DnsCounters::default(),
         }
     }
+}
 
-    /// Forgets the queries and connections of the last dnsmasq process. The next one serves `connection_limit`.
-    pub(crate) fn reset_for_new_dnsmasq(&mut self, connection_limit: usize) {
+impl DnsTrafficFilter {
+    /// Forgets all but the counters. The queries are not kept, because one of them may have made dnsmasq fail.
+    pub(crate) fn reset(&mut self) {
         *self = Self {
-            accepted_tcp_connections: Connections::new(connection_limit),
             host_limit_violations: self.host_limit_violations.clone(),
             counters: self.counters,
-            ..Self::new()
+            ..Self::default()
         };
     }
 
-    pub(crate) fn set_client_names(&mut self, hosts: &str, zones: &Zones) {
-        let names = hosts.lines().filter_map(|line| line.split_once(' '));
-        let names = names.map(|(_, name)| name.to_ascii_lowercase());
+    /// Takes the servers of `plan`, and the names of the DHCP clients in `hosts`, which has the format of hosts(5).
+    pub fn apply_plan(&mut self, plan: &Plan, hosts: &str) {
+        let names = hosts.lines().flat_map(|line| line.split(' ').skip(1));
         self.client_names = names
-            .filter(|it| zones.must_be_answered_locally(it))
+            .map(str::to_ascii_lowercase)
+            .filter(|it| plan.dns_zones.must_be_answered_locally(it))
             .collect();
+        self.silence_timers.apply_plan(plan);
+    }
+
+    /// Keeps new TCP connections for the next dnsmasq process, until [`Self::resume_input`].
+    pub(crate) fn hold_new_connections(&mut self) {
+        self.held_syns.get_or_insert_default();
+    }
+
+    /// Whether the end of the dnsmasq process would probably lose a query over TCP.
+    pub(crate) fn is_any_connection_in_use(&self, now: Instant) -> bool {
+        self.accepted_tcp_connections.is_any_in_use(now)
+    }
+
+    /// Forgets the TCP connections of the last dnsmasq process, and holds the input for the next one, which serves
+    /// `connection_limit` connections.
+    pub fn hold_input_for_start(&mut self, connection_limit: usize) {
+        self.accepted_tcp_connections = Connections::new(connection_limit);
+        self.hold_input();
+    }
+
+    /// Passes nothing to dnsmasq until [`Self::resume_input`].
+    pub(crate) const fn hold_input(&mut self) {
+        self.is_input_held = true;
+    }
+
+    pub(crate) const fn is_input_held(&self) -> bool {
+        self.is_input_held
+    }
+
+    /// Ends a hold of the input, if there is one. dnsmasq first gets all unanswered queries again: a new process has
+    /// none of them, and a reload discards those that wait for a removed server.
+    pub fn resume_input(&mut self, now: Instant) {
+        if !std::mem::take(&mut self.is_input_held) {
+            return;
+        }
+        self.window.record_all_read();
+        self.queries.schedule_repeat_of_all();
+        for (interface, syn) in self.held_syns.take().into_iter().flatten() {
+            if self.admit_frame_to_dnsmasq(interface, &syn, now) == Ok(true) {
+                self.generated.push_back(GeneratedFrame::ToDnsmasq(syn));
+            }
+        }
     }
 
     /// Inspects a frame from `interface`. Returns `true` if it must be passed to dnsmasq, and `false` if the forwarder
-    /// has answered it itself.
+    /// has answered it itself or keeps it for later.
     pub fn admit_frame_to_dnsmasq(
         &mut self,
         interface: Giid,
@@ -124,22 +183,24 @@ impl DnsTrafficFilter {
         match (key.protocol == Protocol::UDP, key.dst.port == DNS_PORT) {
             (true, true) => {
                 let query = Summary::of_request(udp_data(frame, &ip));
-                self.admit_query(&query.ok_or(DropReason::DnsMalformed)?, &ip, sender, now)
+                let query = query.ok_or(DropReason::DnsMalformed)?;
+                self.admit_query((&query, frame), &ip, sender, now)
             }
             (true, false) => {
                 let answer = Summary::read(udp_data(frame, &ip), MessageType::Response);
                 let answer = answer.ok_or(DropReason::DnsMalformed)?;
                 self.resolver_answers.record(ip.src, &answer);
+                self.silence_timers.record_answer(ip.src);
                 Ok(true)
             }
-            (false, true) => self.admit_segment(&ip, sender, now).map(|()| true),
+            (false, true) => self.admit_segment(frame, &ip, sender, now),
             (false, false) => Ok(true),
         }
     }
 
     fn admit_query(
         &mut self,
-        query: &Summary,
+        (query, frame): (&Summary, &[u8]),
         ip: &IpPacket,
         sender: PacketSender,
         now: Instant,
@@ -155,11 +216,8 @@ impl DnsTrafficFilter {
             return Ok(false);
         }
         let client = ip.flow_key().ok_or(DropReason::Malformed)?.src;
-        let origin = (sender, client);
-        if let Err(host) = self
-            .queries
-            .admit(query, origin, self.window.next_query_number(), now)
-        {
+        let (origin, position) = ((sender, client), self.window.next_query_number());
+        if let Err(host) = self.queries.admit((query, frame), origin, position, now) {
             self.host_limit_violations
                 .record(Resource::DnsQueries, host, now);
             return Err(DropReason::DnsHostLimit);
@@ -170,10 +228,20 @@ impl DnsTrafficFilter {
 
     fn admit_segment(
         &mut self,
+        frame: &[u8],
         ip: &IpPacket,
         sender: PacketSender,
         now: Instant,
-    ) -> Result<(), DropReason> {
+    ) -> Result<bool, DropReason> {
+        if let Some(held) = &mut self.held_syns
+            && matches!(ip.payload, Payload::Tcp { flags, .. } if flags.syn())
+        {
+            if held.len() == MAX_HELD_SYNS {
+                return Err(DropReason::QueueFull);
+            }
+            held.push((sender.interface, frame.to_vec()));
+            return Ok(false);
+        }
         match self.accepted_tcp_connections.admit_client_segment(
             ip,
             sender,
@@ -182,7 +250,7 @@ impl DnsTrafficFilter {
         ) {
             Ok(is_new) => {
                 self.counters.accepted_tcp_connections += u64::from(is_new);
-                Ok(())
+                Ok(true)
             }
             Err(host) => {
                 self.host_limit_violations
@@ -228,10 +296,11 @@ impl DnsTrafficFilter {
     }
 
     fn may_forward(&mut self, query: &Summary, ip: &IpPacket, now: Instant) -> bool {
-        match self.queries.decide_forwarding(query) {
+        match self.queries.decide_forwarding(query, ip.dst) {
             ForwardDecision::Allowed(position) => {
                 self.window.record_read_by_dnsmasq(position, now);
                 self.counters.forwarded_queries += 1;
+                self.silence_timers.record_query(ip.dst, now);
                 true
             }
             ForwardDecision::Refused(hosts) => {
@@ -246,15 +315,38 @@ impl DnsTrafficFilter {
         }
     }
 
-    /// The time until which no further frame should be passed to dnsmasq, because it has too many unread queries;
-    /// `None` if frames may pass.
+    /// The time until which no further frame should be passed to dnsmasq, because it is not ready or has too many
+    /// unread queries; `None` if frames may pass.
     pub fn input_paused_until(&mut self, now: Instant) -> Option<Instant> {
+        if self.is_input_held {
+            return Some(now + HELD_INPUT_PAUSE);
+        }
         self.window.input_paused_until(now)
     }
 
-    /// Takes the next frame that the forwarder has generated.
-    pub fn next_generated_frame(&mut self) -> Option<GeneratedFrame> {
-        self.generated.pop_front()
+    /// Takes the next frame that the forwarder has generated, or the next query that it repeats.
+    pub fn next_generated_frame(&mut self, now: Instant) -> Option<GeneratedFrame> {
+        let generated = self.generated.pop_front();
+        generated.or_else(|| self.next_repeated_query(now).map(GeneratedFrame::ToDnsmasq))
+    }
+
+    fn next_repeated_query(&mut self, now: Instant) -> Option<Vec<u8>> {
+        // dnsmasq stays with a silent server until a client repeats its query. It then asks all servers.
+        while let Some(server) = self.silence_timers.take_silent_server(now) {
+            self.queries.schedule_repeat_of_queries_to(server);
+        }
+        if !self.queries.has_scheduled_repeat() || self.input_paused_until(now).is_some() {
+            return None;
+        }
+        let position = self.window.next_query_number();
+        let frame = self.queries.take_scheduled_repeat(position)?;
+        self.window.record_sent(now);
+        Some(frame)
+    }
+
+    /// When [`Self::next_generated_frame`] must be called, even if no frame has arrived.
+    pub fn next_repeat_at(&self) -> Option<Instant> {
+        self.silence_timers.next_deadline()
     }
 
     /// Forgets the queries that dnsmasq has given up, and resets idle connections.

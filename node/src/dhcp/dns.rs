@@ -1,7 +1,10 @@
 //! Carries DNS packets between the punt path and the DNS forwarder's network namespace.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use ::dhcp::{
     DnsNetwork, DnsTrafficFilter, DnsmasqPacketPort, GeneratedFrame, Plan, query_source_address,
@@ -16,6 +19,11 @@ use types::{DropReason, Endpoint, Giid, Instant, MacAddr};
 use wire::{Frame, Payload, rewrite};
 
 const DNS_PORT: u16 = 53;
+/// How long the relay may keep its thread from the node's other tasks. Each yield also wakes the other thread.
+const YIELD_INTERVAL: Duration = Duration::from_millis(1);
+/// How long the answers of a removed server are still accepted. dnsmasq's process for a TCP connection keeps the servers
+/// that it started with, and runs for this time at most.
+const REMOVED_SERVER_GRACE_TIME: Duration = Duration::from_secs(150);
 /// The punt verdict for answers from upstream DNS servers. They have their own rate limit, which queries cannot use up.
 const UPSTREAM_ANSWER_PUNT_VERDICT: PuntVerdict = PuntVerdict::AcceptClass(1);
 const DNS_FLOW_ORIGIN: LocalFlowOrigin = LocalFlowOrigin {
@@ -31,6 +39,8 @@ pub(super) struct DnsmasqPacketRelay {
     punt: PuntHandle,
     packets: Subscription,
     plan: watch::Receiver<Plan>,
+    /// The servers whose answers the punt filter accepts. A removed server has the end of its grace time.
+    accepted_servers: BTreeMap<IpAddr, Option<Instant>>,
 }
 
 impl DnsNetwork for DnsDataPlane {
@@ -44,22 +54,36 @@ impl DnsNetwork for DnsDataPlane {
         &self,
         ifindex: u32,
         mut plan: watch::Receiver<Plan>,
+        previous: Option<DnsmasqPacketRelay>,
     ) -> io::Result<DnsmasqPacketRelay> {
+        let socket = PuntSocket::open(ifindex)?;
+        if let Some(previous) = previous {
+            return Ok(DnsmasqPacketRelay { socket, ..previous });
+        }
         plan.mark_changed();
         Ok(DnsmasqPacketRelay {
-            socket: PuntSocket::open(ifindex)?,
+            socket,
             punt: self.0.clone(),
             packets: self.0.subscribe_to_local_packets(PuntService::Dns),
             plan,
+            accepted_servers: BTreeMap::new(),
         })
     }
 }
 
 impl DnsmasqPacketPort for DnsmasqPacketRelay {
     async fn forward(&mut self, traffic: &mut DnsTrafficFilter, clock: Clock) -> io::Error {
+        let mut yield_at = clock.now();
+        // The caller starts this future again after each health check.
+        let mut grace_ends = self.accepted_servers.values().flatten();
+        if grace_ends.any(|at| yield_at >= *at) {
+            self.update_punt_filter(yield_at);
+        }
         loop {
-            self.send_generated(traffic);
-            let paused_until = traffic.input_paused_until(clock.now());
+            let now = clock.now();
+            self.send_generated(traffic, now);
+            let paused_until = traffic.input_paused_until(now);
+            let deadlines = [paused_until, traffic.next_repeat_at()];
             let send = |frame: &mut [u8], offload| {
                 if traffic.admit_frame_from_dnsmasq(frame, clock.now()) {
                     self.punt
@@ -68,10 +92,11 @@ impl DnsmasqPacketPort for DnsmasqPacketRelay {
             };
             // Cancel safe: a frame is taken only when its branch wins.
             tokio::select! {
-                Ok(()) = self.plan.changed() => set_dns_punt_filter(&self.packets, self.plan.get()),
-                () = clock.wait_until(paused_until) => {}
+                Ok(()) = self.plan.changed() => self.update_punt_filter(clock.now()),
+                () = clock.wait_until(deadlines.into_iter().flatten().min()) => {}
                 first = self.packets.next(), if paused_until.is_none() => {
                     self.deliver_batch(first, traffic, clock.now());
+                    self.socket.flush();
                 }
                 received = self.socket.receive(send) => {
                     if let Err(error) = received {
@@ -79,14 +104,23 @@ impl DnsmasqPacketPort for DnsmasqPacketRelay {
                     }
                 }
             }
-            // A flood must not keep the thread from the node's other tasks.
-            tokio::task::yield_now().await;
+            if now >= yield_at {
+                tokio::task::yield_now().await;
+                yield_at = clock.now() + YIELD_INTERVAL;
+            }
         }
     }
 }
 
 impl DnsmasqPacketRelay {
-    /// Passes `first` and the frames that wait behind it to dnsmasq, as far as `traffic` admits them.
+    fn update_punt_filter(&mut self, now: Instant) {
+        let (plan, servers) = (self.plan.get(), &mut self.accepted_servers);
+        servers.retain(|_, end| now < *end.get_or_insert(now + REMOVED_SERVER_GRACE_TIME));
+        servers.extend(plan.dns_servers().into_iter().map(|it| (it, None)));
+        set_dns_punt_filter(&self.packets, plan, servers.keys().copied().collect());
+    }
+
+    /// Queues `first` and the frames that wait behind it for dnsmasq, as far as `traffic` admits them.
     fn deliver_batch(&mut self, first: PuntedFrame, traffic: &mut DnsTrafficFilter, now: Instant) {
         self.deliver_to_dnsmasq(first, traffic, now);
         for _ in 1..BATCH_SIZE {
@@ -110,14 +144,14 @@ impl DnsmasqPacketRelay {
         match rewritten
             .and_then(|()| traffic.admit_frame_to_dnsmasq(punted.interface, &punted.frame, now))
         {
-            Ok(true) => self.socket.send(&punted.frame, punted.offload),
+            Ok(true) => self.socket.queue(&punted.frame, punted.offload),
             Ok(false) => {}
             Err(reason) => self.punt.count_drop(reason),
         }
     }
 
-    fn send_generated(&mut self, traffic: &mut DnsTrafficFilter) {
-        while let Some(generated) = traffic.next_generated_frame() {
+    fn send_generated(&mut self, traffic: &mut DnsTrafficFilter, now: Instant) {
+        while let Some(generated) = traffic.next_generated_frame(now) {
             match generated {
                 GeneratedFrame::ToClient(frame) => {
                     self.punt
@@ -129,8 +163,8 @@ impl DnsmasqPacketRelay {
     }
 }
 
-fn set_dns_punt_filter(packets: &Subscription, plan: Arc<Plan>) {
-    let (addresses, servers) = (plan.all_dns_listen_addresses(), plan.dns_servers());
+fn set_dns_punt_filter(packets: &Subscription, plan: Arc<Plan>, servers: BTreeSet<IpAddr>) {
+    let addresses = plan.all_dns_listen_addresses();
     packets.set_filter(move |packet| {
         let ip = packet.ip;
         let is_whole = ip.fragment.is_none()

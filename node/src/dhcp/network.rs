@@ -12,6 +12,7 @@ use types::{DropReason, Giid, MacAddr};
 use wire::arp::HostAddresses;
 
 use super::arp::ArpSocket;
+use super::resolver_order::sort_leased_resolvers;
 use crate::configuration::running::RunningConfig;
 use crate::process::site::NodeIdentity;
 
@@ -47,7 +48,17 @@ impl Network for DhcpDataPlane {
     fn rebuild_plan(&mut self, last_resolvers: &[IpAddr]) -> Arc<Plan> {
         let running = self.running.get();
         let located = self.site.find_router_and_node(&running.valid);
-        let plan = located.map(|(router, node)| Plan::new(router, node, last_resolvers));
+        let topology = self.data_plane.punt().topology();
+        let plan = located.map(|(router, node)| {
+            let mut plan = Plan::new(router, node, last_resolvers);
+            sort_leased_resolvers(&mut plan, node, &topology.plan);
+            for giid in plan.clients.keys() {
+                let rules = topology.plan.policy.nat().interface(*giid);
+                let conflicts = rules.map(|it| (*giid, it.dhcp_provider_conflicts.clone()));
+                plan.nat_address_conflicts.extend(conflicts);
+            }
+            plan
+        });
         let plan = Arc::new(plan.unwrap_or_default());
         set_dhcp_punt_filters(&self.server_frames, &self.client_frames, &plan);
         plan

@@ -95,6 +95,7 @@ impl Actor for ServiceMonitor {
         self.add_uplink_faults();
         self.add_svr_peer_faults();
         self.add_management_faults();
+        self.add_record_collector_faults();
         let stalls = stalled_actor_faults(&self.view.actors.health(now));
         self.report.faults.extend(stalls);
         let mut report = std::mem::take(&mut self.report);
@@ -164,7 +165,7 @@ impl ServiceMonitor {
         for fault in self.view.dhcp.faults() {
             let impact = match fault.kind {
                 "dnsmasq-down" => FaultImpact::Essential,
-                "dhcp-lease-file" => FaultImpact::Warning,
+                "dhcp-lease-file" | "dhcp-relay-no-reply" => FaultImpact::Warning,
                 _ => FaultImpact::Shared,
             };
             self.add_fault(impact, fault.kind, &fault.subject, fault.message);
@@ -256,7 +257,8 @@ impl ServiceMonitor {
             FaultImpact::Warning
         };
         let dead = &next_hops.dead_gateways;
-        for hop in dead.intersection(&next_hops.probed_gateways) {
+        let silent = dead.intersection(&next_hops.probed_gateways);
+        for hop in silent.filter(|it| !next_hops.probed_servers.contains(it)) {
             let (gateway, interface) = (hop.neighbor, self.view.interface_name(hop.interface));
             let subject = format!("{gateway} on {}", hop.interface);
             let message = format!("gateway {gateway} fails its probes on {interface}");
@@ -284,6 +286,18 @@ impl ServiceMonitor {
                 let message = format!("the path to peer {peer} at {path} is {}", it.status);
                 self.add_fault(FaultImpact::Warning, "peer-path-down", &path, message);
             }
+        }
+    }
+
+    fn add_record_collector_faults(&mut self) {
+        let collectors = self.view.session_record_collectors.get();
+        // The OpenTelemetry collector has its own alarm.
+        for it in collectors.iter().filter(|it| it.format != "otlp") {
+            let Some(why) = &it.error else { continue };
+            let name = format!("{}-collector {}", it.format, it.name);
+            let message = format!("cannot export session records to {name}: {why}");
+            let kind = "record-collector-down";
+            self.add_fault(FaultImpact::Warning, kind, &name, message);
         }
     }
 

@@ -133,7 +133,7 @@ pub(super) fn interfaces_with_link_local(
         .filter(|it| it.router_advertisement.is_some())
         .map(|it| it.giid)
         .collect();
-    let mut gateways = routes::configured_gateways(router);
+    let mut gateways = router.gateways_by_interface();
     gateways.retain(|(_, it)| is_link_local(*it));
     let needs_one = |giid| {
         router.protocols.is_some()

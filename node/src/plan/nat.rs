@@ -64,11 +64,33 @@ pub(super) fn compile(
             .filter(|it| it.outside_interface == Some(interface.giid))
             .map(|it| it.public_prefix);
         let chosen = extra_source_nat_addresses(router, interface).map(IpNet::from);
-        entry.proxy_arp_and_ndp_prefixes =
-            on_link.chain(pooled).chain(mapped).chain(chosen).collect();
+        let sources: Vec<_> = pooled.chain(mapped).chain(chosen).collect();
+        // The validation of a commit cannot know the addresses in a lease.
+        let provider = &interface.dhcp_provider_addresses;
+        let is_source = |ip: &IpAddr| sources.iter().any(|it| it.contains(ip));
+        entry.dhcp_provider_conflicts = provider.iter().copied().filter(is_source).collect();
+        let proxied = on_link.chain(sources);
+        entry.proxy_arp_and_ndp_prefixes = proxied
+            .flat_map(|it| split_to_exclude_addresses(it, provider))
+            .collect();
         entry.host_service_ports = host_service_ports(interface, router.api.port);
     }
     NatRules::new(rules, &mappings)
+}
+
+/// Returns the prefixes that together cover `prefix` without the `excluded` addresses.
+fn split_to_exclude_addresses(prefix: IpNet, excluded: &BTreeSet<IpAddr>) -> Vec<IpNet> {
+    if !excluded.iter().any(|it| prefix.contains(it)) {
+        return vec![prefix];
+    }
+    // A single address has no halves.
+    let halves = prefix
+        .subnets(prefix.prefix_len() + 1)
+        .into_iter()
+        .flatten();
+    halves
+        .flat_map(|it| split_to_exclude_addresses(it, excluded))
+        .collect()
 }
 
 /// The source addresses that NAT rules use on `interface`, other than its own.

@@ -53,7 +53,7 @@ fn link_of_off_subnet_gateway(
     router: &Router,
     node: &Node,
 ) -> Option<OnLinkSource> {
-    let gateways = super::routes::configured_gateways(router);
+    let gateways = router.gateways_by_interface();
     let mut shared = node.device_interfaces.iter().filter(|it| it.is_shared());
     let (device, interface) = shared.find_map(|device| {
         let mut interfaces = device.network_interfaces.iter();

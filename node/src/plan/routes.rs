@@ -1,11 +1,10 @@
 //! Compiles a node's connected and static routes, and its routing protocol settings.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::collections::BTreeMap;
 
 use config::valid::{
-    ForwardingMethod, NetworkInterface, Node, NodeInterface, Router, RoutingPlacement,
-    RoutingProtocols, StaticRoute, StaticRouteTarget,
+    NetworkInterface, Node, NodeInterface, Router, RoutingPlacement, RoutingProtocols, StaticRoute,
+    StaticRouteTarget,
 };
 use forwarding::InterfacePlan;
 use ipnet::IpNet;
@@ -100,29 +99,6 @@ fn frr_punt_interface(
         }
     }
     punt_interface
-}
-
-/// Every gateway of an address, a service-route or a static route, with the interface on whose link it is.
-pub(super) fn configured_gateways(router: &Router) -> BTreeSet<(Giid, IpAddr)> {
-    let mut all = BTreeSet::new();
-    for interface in router.all_interfaces() {
-        let gateways = interface.addresses.iter().filter_map(|it| it.gateway);
-        all.extend(gateways.map(|it| (interface.giid, it)));
-    }
-    for route in &router.service_routes {
-        if let ForwardingMethod::NextHops(hops) = &route.forwarding_method {
-            for hop in hops {
-                all.extend(hop.gateway_v4.map(|it| (hop.via.giid, IpAddr::V4(it))));
-                all.extend(hop.gateway_v6.map(|it| (hop.via.giid, IpAddr::V6(it))));
-            }
-        }
-    }
-    for route in &router.static_routes {
-        if let StaticRouteTarget::Gateway { gateway, via } = &route.target {
-            all.extend(via.iter().map(|it| (it.giid, *gateway)));
-        }
-    }
-    all
 }
 
 /// Whether the gateway of `route` is in no subnet, and the route names an interface for it only on the other node.

@@ -1,10 +1,13 @@
 //! The texts of the review's errors and warnings.
 
+use std::collections::BTreeSet;
+
 use config::valid::{AssertionExpectation, ReachabilityAssertion};
 use config::{Problem, Severity};
 use forwarding::analysis::{Counterexample, DeliveryTarget, FlowFormatter, PolicyFinding};
+use types::Name;
 
-const MAX_SENDERS_IN_LOCKOUT_WARNING: usize = 4;
+const MAX_SENDERS_IN_WARNING: usize = 4;
 
 fn warning(path: &str, reason: impl Into<String>, next_step: impl Into<String>) -> Problem {
     Problem {
@@ -81,16 +84,36 @@ pub(super) fn policy_too_large_problem() -> Problem {
     )
 }
 
-pub(super) fn lockout_warning(service: &str, senders: &[String]) -> Problem {
+fn abbreviated_senders(senders: &[String]) -> String {
     let named: Vec<_> = senders
         .iter()
-        .take(MAX_SENDERS_IN_LOCKOUT_WARNING)
+        .take(MAX_SENDERS_IN_WARNING)
         .cloned()
         .collect();
     let mut who = named.join(", ");
-    if senders.len() > MAX_SENDERS_IN_LOCKOUT_WARNING {
+    if senders.len() > MAX_SENDERS_IN_WARNING {
         who += " and others";
     }
+    who
+}
+
+/// Formats interfaces, each with whether IPv4 or IPv6 is meant, as in `lan (IPv4), guest (IPv6)`.
+fn interfaces_with_families(interfaces: &BTreeSet<(Name, bool)>) -> String {
+    let label = |(name, is_ipv4): &(Name, bool)| {
+        let has_both = interfaces.contains(&(name.clone(), !is_ipv4));
+        match (has_both, is_ipv4) {
+            (true, _) => name.to_string(),
+            (false, true) => format!("{name} (IPv4)"),
+            (false, false) => format!("{name} (IPv6)"),
+        }
+    };
+    let mut labels: Vec<_> = interfaces.iter().map(label).collect();
+    labels.dedup();
+    abbreviated_senders(&labels)
+}
+
+pub(super) fn lockout_warning(service: &str, senders: &[String]) -> Problem {
+    let who = abbreviated_senders(senders);
     warning(
         "firewall",
         format!("this change locks {who} out of {service}"),
@@ -99,7 +122,7 @@ pub(super) fn lockout_warning(service: &str, senders: &[String]) -> Problem {
 }
 
 #[expect(clippy::too_many_lines, reason = "one text for each finding")]
-pub(super) fn finding_warning(finding: &PolicyFinding) -> Problem {
+pub(super) fn finding_warning(finding: &PolicyFinding, router: &Name) -> Problem {
     let rule = |number| format!("firewall rule {number}");
     let service = |name| format!("service {name}");
     match finding {
@@ -133,6 +156,18 @@ pub(super) fn finding_warning(finding: &PolicyFinding) -> Problem {
                 "name destination {} and destination-port {}",
                 target.ip, target.port
             ),
+        ),
+        PolicyFinding::UnservedRedirect {
+            rule: number,
+            port,
+            ingresses,
+        } => warning(
+            &format!("router {router} nat-rule {number}"),
+            format!(
+                "the router offers no service at port {port} on {}, so the redirected flows are dropped",
+                interfaces_with_families(ingresses)
+            ),
+            "set dns-forwarder or add a host-service on that interface, or narrow or delete the rule",
         ),
         PolicyFinding::ShadowedEntry {
             service: name,

@@ -105,7 +105,7 @@ fn access_changes_name_senders_ports_and_destinations() {
 
 #[test]
 fn review_lists_only_senders_that_lose_router_dns_when_one_tenant_gets_a_nat_target() {
-    let review = review_office_change(&[
+    let redirect = [
         "service dns address 192.0.2.1",
         "service dns transport udp port-range 53",
         "service dns access-policy staff permission allow",
@@ -113,9 +113,17 @@ fn review_lists_only_senders_that_lose_router_dns_when_one_tenant_gets_a_nat_tar
         "router pair service-route dns service-name dns",
         "router pair service-route dns tenant guest",
         "router pair service-route dns nat-target 198.19.20.80",
-    ]);
+    ];
     assert_eq!(
-        review.access_changes,
+        review_office_change(&redirect).access_changes,
+        ["guest, servers and staff lose UDP 53 to the router at 192.0.2.1"]
+    );
+    let direct = [
+        "router pair service-route direct service-name dns",
+        "router pair service-route direct next-hop a fibre",
+    ];
+    assert_eq!(
+        review_office_change(&[&redirect[..], &direct].concat()).access_changes,
         ["guest, servers and staff (192.0.2.128/25) lose UDP 53 to the router at 192.0.2.1"]
     );
 }
@@ -155,6 +163,83 @@ fn redirected_flows_reach_the_router_instead_of_their_destination() {
     };
     assert_eq!(asserted("reaches never").problems, []);
     assert_only_problem(&asserted("reaches always"), &["a nat-rule takes"]);
+}
+
+fn nat_rule_lines(number: u32, settings: &str) -> Vec<String> {
+    let line = |it| format!("router pair nat-rule {number} {it}");
+    settings.split(", ").map(line).collect()
+}
+
+#[test]
+fn redirect_to_a_port_without_a_service_causes_a_warning() {
+    let review = |settings: &str, guest_setting: Option<&str>| {
+        let mut lines = nat_rule_lines(10, &format!("action redirect, {settings}"));
+        let guest = "router pair node a device-interface trunk network-interface guest";
+        lines.extend(guest_setting.map(|it| format!("{guest} {it}")));
+        review_office_change(&lines)
+    };
+    let (dns, ntp) = (
+        "tenant guest, destination-port 53",
+        "tenant guest, destination-port 123",
+    );
+    let ntp_server = Some("host-service ntp access-policy guest permission allow");
+    let ipv4_ntp_server =
+        Some("address 198.19.30.1 host-service ntp access-policy guest permission allow");
+    for (settings, service) in [
+        (dns, None),
+        (ntp, ntp_server),
+        ("source 198.19.30.0/24, destination-port 123", ntp_server),
+        ("tenant guest, destination-port 5353, to-port 53", None),
+    ] {
+        assert_eq!(review(settings, service).problems, [], "{settings}");
+    }
+    let changed = |base: &str, more: &str| format!("{base}, {more}");
+    for (settings, service, place) in [
+        (ntp, None, "port 123 on guest,"),
+        (dns, Some("dns-forwarder false"), "port 53 on guest,"),
+        (&changed(dns, "to-port 54"), None, "port 54 on guest,"),
+        (&changed(dns, "destination-port 123"), None, "port 123 on"),
+        (&changed(ntp, "protocol tcp"), ntp_server, "port 123 on"),
+        (&changed(ntp, "tenant staff"), ntp_server, "123 on staff,"),
+        (ntp, ipv4_ntp_server, "port 123 on guest (IPv6),"),
+    ] {
+        let parts = ["warning", "router pair nat-rule 10", place];
+        assert_only_problem(&review(settings, service), &parts);
+    }
+}
+
+#[test]
+fn review_lists_flows_whose_source_address_a_nat_rule_changes() {
+    let changes = |old: &str, new: &str| {
+        let [old, new] = [old, new].map(|settings| {
+            let mut lines = nat_rule_lines(10, settings);
+            lines.retain(|_| !settings.is_empty());
+            office_config_with(&lines.iter().map(String::as_str).collect::<Vec<_>>())
+        });
+        review_config(Some(&old), &new, None).access_changes
+    };
+    let exempt = "destination 198.51.100.7, action no-nat";
+    let flows =
+        "guest, servers and staff now send all traffic to 198.51.100.7 through cable and fibre";
+    assert_eq!(changes("", exempt), [format!("{flows} without source NAT")]);
+    assert_eq!(changes(exempt, ""), [format!("{flows} with source NAT")]);
+    let mail = "source 192.0.2.25, destination 198.51.100.0/24, protocol tcp, destination-port 25, \
+        egress-interface fibre, action source-nat";
+    assert_eq!(
+        changes("", &format!("{mail}, to-address 203.0.113.26")),
+        [
+            "staff (192.0.2.25) now sends TCP 25 to 198.51.100.0/24 through fibre with source address 203.0.113.26"
+        ]
+    );
+    let inner = "destination 198.19.20.9, egress-interface servers, action source-nat";
+    assert_eq!(
+        changes("", inner),
+        ["staff now sends all traffic to 198.19.20.9 through servers with source NAT"]
+    );
+    let untranslated = "destination 198.19.20.9, action no-nat";
+    for (old, new) in [(exempt, exempt), ("", mail), ("", untranslated)] {
+        assert_eq!(changes(old, new), [""; 0], "{new}");
+    }
 }
 
 #[test]

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use session::policy::{ServiceRoute, ServiceRoutePathId};
 use types::Instant;
 
-use super::service_paths::PathStatus;
+use super::service_paths::{PathStatus, have_common_tenant};
 
 /// For each service path with `failback`, since when a preferred path has been up without interruption.
 #[derive(Default)]
@@ -49,9 +49,7 @@ fn is_preferred_over(other: &ServiceRoute, route: &ServiceRoute, is_earlier: boo
     if other.name == route.name {
         return is_earlier;
     }
-    let shares_tenant =
-        other.tenants == route.tenants || other.tenants.iter().any(|it| route.tenants.contains(it));
-    shares_tenant && other.priority < route.priority
+    have_common_tenant(other, route) && other.priority < route.priority
 }
 
 #[cfg(test)]
@@ -62,7 +60,7 @@ mod tests {
     use types::{Giid, Hop};
 
     use super::*;
-    use crate::routing::service_paths::{PathObservations, ServicePaths};
+    use crate::routing::service_paths::{PathFault, PathObservations, ServicePaths};
 
     const SERVICE_ROUTES_CONFIG: &str = "
 config authority service far address 198.18.0.0/15
@@ -73,6 +71,15 @@ config authority router pair service-route metered service-name far
 config authority router pair service-route metered next-hop a wan gateway-ip 203.0.113.11
 config authority router pair service-route metered failback true
 config authority router pair service-route metered failback-delay 30
+";
+
+    const PORT_FORWARD_CONFIG: &str = "
+config authority service www interface-address wan
+config authority service www transport tcp port-range 8443
+config authority service www scope public
+config authority router pair service-route main service-name www
+config authority router pair service-route main nat-target 192.0.2.80
+config authority router pair service-route main priority 10
 ";
 
     fn configured_paths(valid: &config::Valid) -> ServicePaths {
@@ -151,6 +158,53 @@ config authority router pair service-route metered failback-delay 30
                 gateway.is_none()
             );
         }
+    }
+
+    /// Evaluates a forward with the server 192.0.2.80, which answers no ARP request, and `more` service-route settings.
+    /// Returns the number of probed servers, and each route of the forward with its fault and whether it is selected.
+    fn forward_with_silent_server(more: &[&str]) -> (usize, Vec<(Option<PathFault>, bool)>) {
+        let example = include_str!("../../../proto/config/examples/site.conf");
+        let mut text = [example, PORT_FORWARD_CONFIG].concat();
+        for line in more {
+            text.extend(["config authority router pair service-route ", line, "\n"]);
+        }
+        let mut paths = configured_paths(&config::check(&text).unwrap());
+        let on_lan = |neighbor| Hop {
+            interface: Giid(1),
+            neighbor,
+        };
+        let lookup_route = |server| Some(on_lan(server));
+        let seen = PathObservations {
+            lookup_route: &lookup_route,
+            ..empty_observations_at(0)
+        };
+        let mut state = NextHopLiveness {
+            dead_gateways: [on_lan("192.0.2.80".parse().unwrap())].into(),
+            ..NextHopLiveness::default()
+        };
+        paths.update(&mut state, &seen);
+        let statuses = paths.statuses.iter();
+        let forwards = statuses.filter(|it| it.path.route.target.is_some());
+        let states = forwards.map(|it| (it.fault, it.is_selected)).collect();
+        (paths.servers_to_probe().len(), states)
+    }
+
+    #[test]
+    fn server_is_probed_and_replaced_only_if_its_tenants_have_another() {
+        let spare = [
+            "spare service-name www",
+            "spare nat-target 192.0.2.81",
+            "spare tenant lan",
+        ];
+        assert_eq!(
+            forward_with_silent_server(&spare[..2]),
+            (2, vec![(Some(PathFault::ServerDown), false), (None, true)])
+        );
+        assert_eq!(forward_with_silent_server(&[]), (0, vec![(None, true)]));
+        assert_eq!(
+            forward_with_silent_server(&spare),
+            (0, vec![(None, true); 2])
+        );
     }
 
     #[test]

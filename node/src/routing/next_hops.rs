@@ -101,10 +101,14 @@ impl NextHopMonitor {
             track_and_confirm_failures(&mut self.failing_links, down.map(|it| it.giid), now);
         let static_hops = self.static_route_hops.iter().flatten();
         let configured = self.service_paths.hops().chain(static_hops);
-        let probed_gateways: BTreeSet<_> = configured
+        let mut probed_gateways: BTreeSet<_> = configured
             .filter(|hop| !hop.is_awaiting_route() && !links_down.contains(&hop.interface))
             .copied()
             .collect();
+        let mut probed_servers = self.service_paths.servers_to_probe();
+        probed_servers
+            .retain(|hop| !probed_gateways.contains(hop) && !links_down.contains(&hop.interface));
+        probed_gateways.extend(&probed_servers);
         let statuses = ctx.roles.statuses();
         let mut dead_gateways =
             lost_gateways(statuses.iter().flat_map(|it| &it.neighbors), &interfaces);
@@ -114,6 +118,7 @@ impl NextHopMonitor {
             track_and_confirm_failures(&mut self.failing_gateways, dead_gateways.into_iter(), now);
         let mut next = NextHopLiveness {
             probed_gateways,
+            probed_servers,
             dead_gateways,
             links_down,
             live_routes: self.state.live_routes.clone(),

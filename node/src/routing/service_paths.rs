@@ -16,12 +16,16 @@ use super::reachability::{ProbeVerdict, probe_targets};
 use crate::plan::network_interfaces;
 use crate::plan::service_routes::ServiceResolver;
 
+/// The maximum number of port forward servers that get ARP requests or neighbour solicitations every second.
+const MAX_PROBED_SERVERS: usize = 256;
+
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum PathFault {
     NoRoute,
     NoAddress,
     LinkDown,
     GatewayDown,
+    ServerDown,
     ProbeFailed,
     HoldDown,
 }
@@ -33,6 +37,7 @@ impl PathFault {
             Self::NoAddress => "no-address",
             Self::LinkDown => "link-down",
             Self::GatewayDown => "gateway-down",
+            Self::ServerDown => "server-down",
             Self::ProbeFailed => "probe-failed",
             Self::HoldDown => "hold-down",
         }
@@ -51,6 +56,8 @@ pub(crate) struct ServicePath {
     hop: Option<Hop>,
     /// Whether the path should lead to the Internet, but its interface's DHCP lease names no router.
     lacks_router: bool,
+    /// Whether another route of the service could serve this route's tenants without its NAT target.
+    has_other_server: bool,
     reachability: Option<ReachabilityDetection>,
     /// If set, sessions leave the path once a preferred one has been up for this long.
     pub(super) failback_delay: Option<Duration>,
@@ -67,6 +74,16 @@ pub(crate) struct PathStatus {
     /// Whether new sessions of at least one tenant use this path.
     pub(crate) is_selected: bool,
     pub(crate) probe_results: Vec<(IpAddr, Option<ProbeResult>)>,
+}
+
+impl ServicePath {
+    /// The NAT target as a neighbour, if `hop` has no gateway and ARP or Neighbor Discovery decides whether the target
+    /// is up. A route with reachability probes is judged by those alone.
+    fn server_to_probe(&self, hop: Hop) -> Option<Hop> {
+        let neighbor = self.route.target?;
+        (self.has_other_server && self.reachability.is_none() && hop.is_awaiting_route())
+            .then_some(Hop { neighbor, ..hop })
+    }
 }
 
 /// The inputs for one evaluation of the service paths: probe results, the peer's failures and a route lookup.
@@ -126,6 +143,9 @@ impl ServicePaths {
                 for route in set.routes.iter().filter(is_usable) {
                     let mut candidates = resolver.routes_of(service).iter();
                     let configured = candidates.find(|it| it.name == route.name);
+                    let mut others = set.routes.iter().filter(is_usable);
+                    let has_other_server =
+                        others.any(|it| it.target != route.target && have_common_tenant(it, route));
                     for hop in route_next_hops(route, ip_family_marker, node) {
                         self.paths.push(Arc::new(ServicePath {
                             service: service.name.clone(),
@@ -134,6 +154,7 @@ impl ServicePaths {
                             hop,
                             lacks_router: is_default
                                 && hop.is_some_and(|it| without_router.contains(&it.interface)),
+                            has_other_server,
                             reachability: configured.and_then(|it| it.options.reachability.clone()),
                             failback_delay: configured.and_then(|it| it.options.failback_delay),
                         }));
@@ -149,6 +170,14 @@ impl ServicePaths {
 
     pub(super) fn hops(&self) -> impl Iterator<Item = &Hop> {
         self.paths.iter().filter_map(|it| it.hop.as_ref())
+    }
+
+    /// The servers of port forwards that are probed like gateways, as of the last [`ServicePaths::update`].
+    pub(super) fn servers_to_probe(&self) -> BTreeSet<Hop> {
+        let statuses = self.statuses.iter();
+        let servers = statuses.filter_map(|it| it.path.server_to_probe(it.hop?));
+        let distinct: BTreeSet<_> = servers.collect();
+        distinct.into_iter().take(MAX_PROBED_SERVERS).collect()
     }
 
     /// The IDs of the paths that do not pass their probes, for the status message to the peer.
@@ -220,7 +249,11 @@ impl ServicePaths {
                 Some(PathFault::NoAddress)
             }
             Some(_) if path.lacks_router => Some(PathFault::NoRoute),
-            Some(hop) => (!state.is_live(hop)).then_some(PathFault::GatewayDown),
+            Some(hop) if !state.is_live(hop) => Some(PathFault::GatewayDown),
+            Some(hop) => {
+                let silent = path.server_to_probe(hop).filter(|it| !state.is_live(*it));
+                silent.map(|_| PathFault::ServerDown)
+            }
         };
         PathStatus {
             path: Arc::clone(path),
@@ -231,6 +264,11 @@ impl ServicePaths {
             probe_results: Vec::new(),
         }
     }
+}
+
+/// Whether some tenant can use both service-routes.
+pub(super) fn have_common_tenant(one: &ServiceRoute, other: &ServiceRoute) -> bool {
+    one.tenants == other.tenants || one.tenants.iter().any(|it| other.tenants.contains(it))
 }
 
 /// The next hops of `route` in `family`, or a single `None` if it has none. Interfaces without an address of that

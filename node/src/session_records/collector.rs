@@ -195,7 +195,10 @@ impl Collector {
         let connection = self.connection.insert(connection);
         connection.check_for_errors(now)?;
         self.is_stalled = connection.is_stalled(now);
-        if connection.has_delivered_a_message {
+        // A standby has no records with which it could find out that a syslog collector is back.
+        if connection.has_delivered_a_message
+            || (self.queue.is_empty() && connection.is_established_but_unused(now))
+        {
             self.error = None;
         }
         if let RecordFormat::Ipfix(refresh) = self.settings.format

@@ -21,6 +21,8 @@ const MAX_COLLECTOR_READ_DELAY: Duration = Duration::from_secs(20);
 /// The time within which an ICMP error or an ARP failure for a UDP datagram is reported. After it, the datagram counts
 /// as delivered.
 const MAX_UDP_ERROR_REPORT_DELAY: Duration = Duration::from_secs(4);
+/// A connection with nothing to send counts as working once it has been open for this long.
+const UNUSED_CONNECTION_TRIAL_TIME: Duration = Duration::from_secs(2);
 /// The maximum size of the sent messages that are kept for resending. Beyond it, the oldest ones count as delivered
 /// before the usual waiting time has passed, unless TCP has not acknowledged them yet.
 const MAX_RESEND_BUFFER_BYTES: usize = 8 << 20;
@@ -51,6 +53,7 @@ pub(super) struct UnconfirmedMessages {
 pub(super) struct CollectorConnection {
     socket: Socket,
     is_stream: bool,
+    opened_at: Instant,
     /// The number of bytes of the current message that have been written to the socket.
     partial_bytes: usize,
     written_bytes: u64,
@@ -87,6 +90,7 @@ impl CollectorConnection {
             Ok(()) | Err(_) => Ok(Self {
                 socket,
                 is_stream,
+                opened_at: now,
                 partial_bytes: 0,
                 written_bytes: 0,
                 acknowledged_bytes: 0,
@@ -157,6 +161,13 @@ impl CollectorConnection {
     /// Whether the collector keeps its TCP connection, but has accepted no data for some time.
     pub(super) fn is_stalled(&self, now: Instant) -> bool {
         self.is_stream && self.progress_at + TCP_ACK_TIMEOUT <= now
+    }
+
+    /// Whether the socket is connected and has stayed open for some time, although nothing was written to it.
+    pub(super) fn is_established_but_unused(&self, now: Instant) -> bool {
+        self.written_bytes == 0
+            && self.opened_at + UNUSED_CONNECTION_TRIAL_TIME <= now
+            && self.socket.peer_addr().is_ok()
     }
 
     /// Writes a `message`, and returns whether all of it was written. After `false`, the next call must pass a message

@@ -10,7 +10,7 @@ use proto::ops::{PathProbe, ServicePath, ServicePathsReply, ShowServicePathsRequ
 use types::{Giid, Name};
 
 use super::{NodeView, Query};
-use crate::routing::service_paths::PathStatus;
+use crate::routing::service_paths::{PathFault, PathStatus};
 
 impl Query for ShowServicePathsRequest {
     async fn answer(self, ctx: &NodeView) -> Result<ServicePathsReply, ApiError> {
@@ -58,9 +58,11 @@ pub(crate) fn failed_path_alarm_texts(ctx: &NodeView) -> Vec<(String, String)> {
         Some((subject, message))
     };
     // Skip port forwards without probes: one failed link may carry a thousand of them.
-    let monitored = statuses
-        .iter()
-        .filter(|it| it.path.route.target.is_none() || !it.probe_results.is_empty());
+    let monitored = statuses.iter().filter(|it| {
+        it.path.route.target.is_none()
+            || !it.probe_results.is_empty()
+            || it.fault == Some(PathFault::ServerDown)
+    });
     monitored.filter_map(alarm).collect()
 }
 

@@ -176,6 +176,18 @@ pub static CATALOG: &[AlarmDefinition] = &[
         next_step: "See 'tandem show dhcp' for the reason, and check the provider's equipment.",
     },
     AlarmDefinition {
+        kind: "dhcp-relay-no-reply", category: Category::Interface, severity: Severity::Major, raise_and_clear_delays_s: (5, 1),
+        cause: "No server has replied to a DHCP relay agent, although clients have asked for an address for 10 s.",
+        impact: "Hosts on the interface get no address, unless the server only ignores these clients.",
+        next_step: "Check that the server runs, serves this subnet and has a route back to the interface's address.",
+    },
+    AlarmDefinition {
+        kind: "dhcp-nat-conflict", category: Category::Interface, severity: Severity::Major, raise_and_clear_delays_s: (0, 1),
+        cause: "A NAT address of an interface is a gateway or the server in its DHCP lease.",
+        impact: "The router does not answer ARP for the address, so flows that are translated to it get no replies.",
+        next_step: "Change the to-address, nat-pool or remote-ip to addresses that the provider has assigned to you.",
+    },
+    AlarmDefinition {
         kind: "dhcp-no-router", category: Category::Interface, severity: Severity::Critical, raise_and_clear_delays_s: (10, 1),
         cause: "The DHCP lease of an interface with source-nat names no router and no route.",
         impact: "The interface reaches only the hosts on its link.",
@@ -258,6 +270,12 @@ pub static CATALOG: &[AlarmDefinition] = &[
         cause: "Exports to the OpenTelemetry collector fail.",
         impact: "Telemetry is queued in memory and the oldest is dropped, failover traces last.",
         next_step: "Fix the cause given in the message; 'tandem show stats telemetry' counts what is lost.",
+    },
+    AlarmDefinition {
+        kind: "record-collector-down", category: Category::System, severity: Severity::Minor, raise_and_clear_delays_s: (10, 2),
+        cause: "An IPFIX or syslog collector refuses session records, does not answer, or reads them too slowly.",
+        impact: "Records are queued in memory, and new ones are lost when the queue is full.",
+        next_step: "Check the collector and the route to it; 'tandem show sessions records' counts what is queued and lost.",
     },
     AlarmDefinition {
         kind: "unconfirmed-commit", category: Category::System, severity: Severity::Minor, raise_and_clear_delays_s: (0, 0),

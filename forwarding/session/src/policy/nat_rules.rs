@@ -49,6 +49,8 @@ pub struct InterfaceNatRules {
     pub pools: Vec<Arc<NatPool>>,
     /// NAT addresses for which the interface answers ARP and neighbour solicitations.
     pub proxy_arp_and_ndp_prefixes: Vec<IpNet>,
+    /// NAT addresses that are not proxied, because the interface's DHCP lease names them as a gateway or the server.
+    pub dhcp_provider_conflicts: Vec<IpAddr>,
     /// Fallback gateways for replies that the FIB does not route through this interface. The first of a family is used.
     pub gateways: Vec<IpAddr>,
     /// Whether the interface is one of several uplinks, so that replies of untranslated sessions use `gateways` too.

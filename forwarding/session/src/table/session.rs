@@ -187,6 +187,11 @@ impl Session {
         }
     }
 
+    /// Whether the session has completed its TCP handshake, or else has seen a reply.
+    pub const fn is_established(&self) -> bool {
+        self.established
+    }
+
     /// Whether the session is established, and data packets in either direction leave its state unchanged.
     pub fn is_established_and_offloadable(&self) -> bool {
         self.established && self.is_offloadable()

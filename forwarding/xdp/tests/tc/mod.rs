@@ -110,12 +110,18 @@ fn shaper_below_a_multiqueue_root_is_found() {
         let status = std::process::Command::new("sh").args(["-c", line]).status();
         assert!(status.unwrap().success(), "{line}");
     };
-    let has_shaper = |name| xdp::has_shaper(nix::net::if_::if_nametoindex(name).unwrap()).unwrap();
+    let mut cache = xdp::ShaperCache::default();
+    let mut has_shaper = |name| {
+        let ifindex = nix::net::if_::if_nametoindex(name).unwrap();
+        cache.has_shaper(ifindex).unwrap()
+    };
     run("ip link add many numtxqueues 4 type veth peer name other && ip link set many up");
     run("tc qdisc add dev many root handle 1: mq");
     assert!(!has_shaper("many"));
     run("tc qdisc add dev many parent 1:3 tbf rate 1mbit burst 10kb limit 10kb");
-    assert!(has_shaper("many") && !has_shaper("other"));
+    assert!(has_shaper("many") && !has_shaper("other") && has_shaper("many"));
+    run("tc qdisc del dev many root");
+    assert!(!has_shaper("many"));
 }
 
 #[test]

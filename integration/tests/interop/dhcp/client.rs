@@ -74,6 +74,32 @@ pub(super) fn the_wan_lease_survives_a_failover_and_a_cold_start(sandbox: &Sandb
     wait_for_show_text(&pair, standby, "ha", r#""config_revision":1"#)
 }
 
+pub(super) fn nat_address_of_the_gateway_of_an_infinite_lease_raises_an_alarm(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    let rule = "router pair nat-rule 5";
+    let lines = format!(
+        "WAN dhcp v4\n{rule} egress-interface wan\n{rule} action source-nat\n{rule} to-address 203.0.113.10\n"
+    );
+    let mut pair = prepare_pair(sandbox, &lines, "")?;
+    let options = "--port=0 --dhcp-range=203.0.113.50,203.0.113.50,infinite";
+    let _provider = start_dnsmasq(&pair.network.server, pair.directory(), options)?;
+    start_members(&mut pair)?;
+    let active = pair.wait_until_ready()?;
+    pair.wait_for_alarm(active, "dhcp-nat-conflict")?;
+    wait_for_show_text(&pair, active, "ha", "NAT address 203.0.113.10 is a gateway")?;
+    pair.wait_for_ha_verdict(active, "degraded")?;
+    pair.run_cli(active, &["show", "dhcp"])?
+        .expect_exit(0, &["never"])?;
+    pair.run_cli(active, &["request", "dhcp", "renew", "wan"])?
+        .expect_exit(0, &["wan has leased 203.0.113.50/24 with no time limit"])?;
+    let corrected = lines.replace("203.0.113.10", "203.0.113.26");
+    pair.commit(active, &base_config_with_lines(&corrected))?
+        .expect_exit(0, &[])?;
+    pair.wait_for_ha_verdict(active, "protected")?;
+    Ok(())
+}
+
 pub(super) fn a_colliding_wan_lease_is_refused_and_a_new_wan_address_is_applied(
     sandbox: &Sandbox,
 ) -> Result<()> {

@@ -27,7 +27,7 @@ router pair dns record _smb._tcp.home.example service-target nas.office.example 
 "#;
 
 /// Creates a host on the LAN with the address 192.0.2.53.
-fn add_lan_host(pair: &Pair) -> Result<Host> {
+pub(super) fn add_lan_host(pair: &Pair) -> Result<Host> {
     let host = Host::new("second")?;
     let port = PortConfig::new("lan", "lan0");
     pair.network.switch.connect(&host, port)?;
@@ -72,6 +72,10 @@ pub(super) fn local_names_and_domain_servers_need_no_upstream_resolver(
     for name in ["www.office.example", "x.nas.office.example"] {
         wait_for_dns_answer(&pair.network.client, LAN_GATEWAY, name, "203.0.113.80")?;
     }
+    let line = format!("dig -r +short @{LAN_GATEWAY} desk.office.example");
+    let address = run_on_host(&pair.network.client, &line)?;
+    ensure!(address.starts_with("192.0.2.1"), "{address}");
+    wait_for_dns_answer(&pair.network.client, LAN_GATEWAY, "desk", address.trim())?;
     pair.wait_for_ha_verdict(active, "protected")?;
     drop(resolver);
     pair.power_off(active)?;
@@ -117,7 +121,7 @@ pub(super) fn one_host_cannot_use_up_the_dns_forwarder(sandbox: &Sandbox) -> Res
     let connect = || (0..60).flat_map(|_| TcpStream::connect((LAN_GATEWAY, 53)));
     let idle = greedy.run(|| connect().collect::<Vec<_>>())?;
     ensure!(idle.len() == 50, "{} connections", idle.len());
-    let line = format!("dig -r +short +tries=3 +time=3 @{LAN_GATEWAY}");
+    let line = format!("dig -r +short +tries=1 +time=10 @{LAN_GATEWAY}");
     let answer = run_on_host(&other, &format!("{line} +tcp tcp.www.example"))?;
     ensure!(answer.trim() == "203.0.113.80", "{answer}");
 
@@ -132,15 +136,21 @@ pub(super) fn one_host_cannot_use_up_the_dns_forwarder(sandbox: &Sandbox) -> Res
         }
         Ok(dns_metric(&pair, active, "answers failed")? > 0.0)
     })?;
-    for (host, name) in [(&other, "new.www.example"), (greedy, "www.example")] {
+    let check_answer = |host: &Host, name: &str| {
         let answer = run_on_host(host, &format!("{line} {name}"))?;
         ensure!(answer.trim() == "203.0.113.80", "{name}: {answer}");
-    }
-    pair.wait_for_alarm(active, "host-limit")?;
-    wait_for_show_text(&pair, active, "alarms", &CLIENT.to_string())?;
+        Ok(())
+    };
+    check_answer(&other, "during.www.example")?;
 
-    socket.send_to(b"not a query", (LAN_GATEWAY, 53))?;
+    // The flood's backlog takes its sender's share of the cache. It has passed once a later message is counted.
+    ensure!(pair.drop_count(active, "dns-malformed")? == 0);
     wait::until_true("a counted drop", || {
-        Ok(pair.drop_count(active, "dns-malformed")? == 1)
-    })
+        socket.send_to(b"not a query", (LAN_GATEWAY, 53))?;
+        Ok(pair.drop_count(active, "dns-malformed")? > 0)
+    })?;
+    check_answer(&other, "after.www.example")?;
+    check_answer(greedy, "www.example")?;
+    pair.wait_for_alarm(active, "host-limit")?;
+    wait_for_show_text(&pair, active, "alarms", &CLIENT.to_string())
 }

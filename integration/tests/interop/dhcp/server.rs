@@ -254,6 +254,24 @@ pub(super) fn dnsmasq_pid(pair: &Pair, side: Side) -> Result<Pid> {
     })
 }
 
+pub(super) fn dhcp_relay_raises_an_alarm_until_its_server_replies(sandbox: &Sandbox) -> Result<()> {
+    let lines = [STATIC_UPLINK_CONFIG, "LAN dhcp-relay 203.0.113.10"].concat();
+    let (pair, active) = start_pair(sandbox, &lines)?;
+    let server = &pair.network.server;
+    run_on_host(server, "ip route add 192.0.2.0/24 via 203.0.113.1")?;
+    let (client, _host) = add_dhcp_client(&pair, "lan", "waiting")?;
+    wait_for_show_text(&pair, active, "dhcp", "no DHCP server replies")?;
+    pair.wait_for_alarm(active, "dhcp-relay-no-reply")?;
+    pair.wait_for_ha_verdict(active, "protected")?;
+    let options = "--dhcp-range=192.0.2.10,192.0.2.15,255.255.255.0";
+    let _server = start_dnsmasq(server, pair.directory(), options)?;
+    client.wait_for_address()?;
+    wait::until_true("the end of the alarm", || {
+        let alarms = pair.show(active, "alarms")?.to_string();
+        Ok(!alarms.contains("dhcp-relay-no-reply"))
+    })
+}
+
 pub(super) fn dhcp_relay_works_before_and_after_a_failover(sandbox: &Sandbox) -> Result<()> {
     let (mut pair, active) = start_pair(
         sandbox,

@@ -25,6 +25,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(failed_uplink_probe_moves_traffic_to_the_backup_even_after_a_takeover),
     case!(unresponsive_gateway_stays_marked_down_after_a_takeover),
     case!(open_flows_fail_back_from_a_metered_uplink_after_a_takeover),
+    case!(port_forward_avoids_a_silent_server_and_resets_its_clients_when_removed),
 ];
 
 const SERVICE_ROUTES_CONFIG: &str = "\
@@ -52,6 +53,56 @@ const FAILBACK_CONFIG: &str = "\
 router pair service-route second failback true
 router pair service-route second failback-delay 1
 ";
+
+/// A forward whose preferred server does not exist at first.
+const TWO_SERVERS_CONFIG: &str = "\
+service web interface-address wan
+service web scope public
+service web transport tcp port-range 8080
+router pair service-route first service-name web
+router pair service-route first nat-target 192.0.2.80
+router pair service-route first priority 10
+router pair service-route spare service-name web
+router pair service-route spare nat-target 192.0.2.100
+";
+
+fn port_forward_avoids_a_silent_server_and_resets_its_clients_when_removed(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    let (pair, active, _second) =
+        super::uplinks::start_two_uplink_pair(sandbox, TWO_SERVERS_CONFIG)?;
+    let (lan, wan) = (&pair.network.client, &pair.network.server);
+    let listener = lan.run(|| TcpListener::bind((Ipv4Addr::UNSPECIFIED, 8080)))??;
+    let connect_expecting = |server: Ipv4Addr| {
+        let mut outside = connect_tcp(wan, (WAN_ADDRESS, 8080).into())?;
+        let (mut inside, _) = listener.accept()?;
+        ensure!(inside.local_addr()?.ip() == server, "{inside:?}");
+        inside.set_read_timeout(Some(wait::WAIT_TIMEOUT))?;
+        check_two_way_bulk_transfer(&mut outside, &mut inside)?;
+        Ok((outside, inside))
+    };
+    for side in [active, active.other()] {
+        wait::until("the server to count as down", || {
+            expect_preferred_path(&pair, side, ["down", "server-down"]).map(Some)
+        })?;
+    }
+    pair.wait_for_alarm(active, "service-path-down")?;
+    let (mut outside, mut inside) = connect_expecting(CLIENT)?;
+
+    run_on_host(lan, "ip address add 192.0.2.80/32 dev lo")?;
+    wait::until("the server to return", || {
+        expect_preferred_path(&pair, active, ["up", ""]).map(Some)
+    })?;
+    connect_expecting(Ipv4Addr::new(192, 0, 2, 80))?;
+    check_two_way_bulk_transfer(&mut outside, &mut inside)?;
+
+    let text = std::fs::read_to_string(pair.member_dir(Member::Node(active)).join("site.conf"))?;
+    let disabled = text + "config authority service web enabled false\n";
+    pair.commit(active, &disabled)?.expect_exit(0, &[])?;
+    let read = outside.read(&mut [0]).map_err(|error| error.kind());
+    ensure!(read == Err(ErrorKind::ConnectionReset), "{read:?}");
+    Ok(())
+}
 
 fn start_multi_wan_pair(sandbox: &Sandbox, settings: &str) -> Result<(Pair, Side, Host)> {
     let (mut pair, active, second) = super::uplinks::start_two_uplink_pair(sandbox, settings)?;
@@ -139,9 +190,12 @@ fn open_flows_fail_back_from_a_metered_uplink_after_a_takeover(sandbox: &Sandbox
     let settings = [SERVICE_ROUTES_CONFIG, ICMP_PROBE_CONFIG, FAILBACK_CONFIG].concat();
     let (mut pair, active, second) = start_multi_wan_pair(sandbox, &settings)?;
     run_on_host(&pair.network.server, "ip address del 198.19.0.9/32 dev lo")?;
-    wait::until("the standby to adopt the failure", || {
-        expect_preferred_path(&pair, active.other(), ["down", "probe-failed"]).map(Some)
-    })?;
+    // The standby probes by itself until it applies the commit, so its state says nothing about the active node's.
+    for side in Side::BOTH {
+        wait::until("the preferred path to fail", || {
+            expect_preferred_path(&pair, side, ["down", "probe-failed"]).map(Some)
+        })?;
+    }
     let backup = Ipv4Addr::new(198, 51, 100, 1).into();
     let client = bind_udp(&pair.network.client, CLIENT.into())?;
     let metered = bind_udp(&second, REMOTE_HOST.into())?;

@@ -193,7 +193,7 @@ impl Lease {
         Ok(())
     }
 
-    /// What the lease adds to the running configuration. A renewal does not change it.
+    /// What the lease adds to the running configuration. The lease's timers are not part of it.
     pub(crate) fn to_leased_address(&self) -> LeasedAddress {
         LeasedAddress {
             address: self.address,
@@ -201,6 +201,7 @@ impl Lease {
             resolvers: self.resolvers.clone(),
             routes: self.details.routes.clone(),
             mtu: self.details.mtu,
+            server: Some(self.server),
         }
     }
 }

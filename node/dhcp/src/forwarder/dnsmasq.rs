@@ -1,4 +1,4 @@
-//! dnsmasq's configuration file, command line and log.
+//! dnsmasq's configuration files, command line and log.
 
 use std::io;
 use std::net::IpAddr;
@@ -15,6 +15,8 @@ use crate::plan::Plan;
 use crate::traffic::MAX_PENDING_QUERIES;
 
 const CONFIGURATION_PATH: &str = "/run/dnsmasq.conf";
+const SERVERS_PATH: &str = "/run/servers";
+const ADDRESS_RECORDS_PATH: &str = "/run/records";
 /// dnsmasq's own limit on concurrent queries. It is higher than `MAX_PENDING_QUERIES`, so that the forwarder's limits
 /// apply first. The margin is for queries that may only use the cache, and for duplicate queries, which dnsmasq keeps
 /// four times as long.
@@ -38,11 +40,12 @@ const NON_WARNING_LOG_PREFIXES: [&str; 8] = [
 
 pub(super) const SUPERVISOR_POLICY: DaemonPolicy = DaemonPolicy {
     max_restart_delay: Duration::from_millis(900),
-    // dnsmasq logs each change of the hosts file.
+    // dnsmasq logs each change of the hosts file, and warns that it has no server before it reads the servers file.
     log_filter: |line| {
         let message = line.split_once(": ").map_or(line, |(_, message)| message);
         let is_hosts_change = message.contains(HOSTS_DIRECTORY) && !is_warning(message);
-        Some(if is_hosts_change { "" } else { message })
+        let is_hidden = is_hosts_change || message == "warning: no upstream servers configured";
+        Some(if is_hidden { "" } else { message })
     },
     is_warning,
     log_failure: |message, again_in| tracing::warn!(?again_in, "{message}"),
@@ -54,35 +57,65 @@ fn is_warning(message: &str) -> bool {
         .any(|it| message.starts_with(it))
 }
 
-/// Renders dnsmasq's configuration file; `None` if `plan` has no DNS forwarder.
-pub(super) fn configuration(plan: &Plan) -> Option<String> {
+/// The text of dnsmasq's configuration files.
+#[derive(Clone, Debug, Eq, PartialEq)]
+pub(super) struct Configuration {
+    /// The main file, which dnsmasq reads only when it starts.
+    pub(super) startup_options: String,
+    /// The upstream resolvers and the domains. dnsmasq reads them again on SIGHUP.
+    servers: String,
+    /// The A and AAAA records, in the format of hosts(5). dnsmasq reads them again on SIGHUP.
+    address_records: String,
+}
+
+impl Configuration {
+    /// Writes the files. Call it only in dnsmasq's namespace.
+    pub(super) fn write_files(&self) -> io::Result<()> {
+        std::fs::write(CONFIGURATION_PATH, &self.startup_options)?;
+        std::fs::write(SERVERS_PATH, &self.servers)?;
+        std::fs::write(ADDRESS_RECORDS_PATH, &self.address_records)
+    }
+}
+
+/// Renders dnsmasq's configuration files; `None` if `plan` has no DNS forwarder.
+pub(super) fn configuration(plan: &Plan) -> Option<Configuration> {
     if plan.dns_listen_addresses.is_empty() {
         return None;
     }
-    let mut lines = vec![
+    let mut options = vec![
         "cache-size=10000".to_owned(),
         format!("dns-forward-max={MAX_CONCURRENT_QUERIES}"),
         "edns-packet-max=1232".to_owned(),
         "domain-needed".to_owned(),
         "fast-dns-retry".to_owned(),
         format!("hostsdir={HOSTS_DIRECTORY}"),
+        format!("servers-file={SERVERS_PATH}"),
+        format!("addn-hosts={ADDRESS_RECORDS_PATH}"),
     ];
-    lines.extend(plan.resolvers.iter().map(|it| server_line("", *it)));
+    let (mut servers, mut address_records) = (Vec::new(), Vec::new());
+    servers.extend(plan.resolvers.iter().map(|it| server_line("", *it)));
     let (names, reverse) = (
         &plan.dns_zones.names,
         plan.dns_zones.local_reverse_domains.iter(),
     );
     let local = reverse.map(|it| (it, &DnsDomain::Local));
     for (name, domain) in names.domains.iter().chain(local) {
-        lines.extend(domain_lines(name, domain));
+        servers.extend(domain_lines(name, domain));
     }
     for (name, records) in &names.records {
-        lines.extend(records.iter().map(|it| record_line(name, it)));
-        if records.iter().any(|it| matches!(it, DnsRecord::Address(_))) {
-            lines.extend(local_name_lines(names, name));
+        let is_address = |it: &&DnsRecord| matches!(it, DnsRecord::Address(_));
+        let (addresses, others): (Vec<_>, Vec<_>) = records.iter().partition(is_address);
+        if !addresses.is_empty() {
+            servers.extend(local_name_lines(names, name));
         }
+        address_records.extend(addresses.into_iter().map(|it| record_line(name, it)));
+        options.extend(others.into_iter().map(|it| record_line(name, it)));
     }
-    Some(lines.join("\n") + "\n")
+    Some(Configuration {
+        startup_options: options.join("\n") + "\n",
+        servers: servers.join("\n") + "\n",
+        address_records: address_records.join("\n") + "\n",
+    })
 }
 
 fn server_line(scope: &str, server: IpAddr) -> String {
@@ -92,7 +125,8 @@ fn server_line(scope: &str, server: IpAddr) -> String {
 fn domain_lines(pattern: &str, domain: &DnsDomain) -> Vec<String> {
     let scope = format!("/{pattern}/");
     match domain {
-        DnsDomain::Local => vec![format!("local={scope}")],
+        // A servers file cannot use the synonym `local`.
+        DnsDomain::Local => vec![format!("server={scope}")],
         DnsDomain::Servers(servers) => servers.iter().map(|it| server_line(&scope, *it)).collect(),
         DnsDomain::Upstream => vec![format!("server={scope}#")],
     }
@@ -110,9 +144,10 @@ fn local_name_lines(names: &DnsOverrides, name: &str) -> Vec<String> {
     [domain_lines(name, &DnsDomain::Local), below].concat()
 }
 
+/// The line of a hosts file for an address record, and the option for any other.
 fn record_line(name: &str, record: &DnsRecord) -> String {
     match record {
-        DnsRecord::Address(address) => format!("host-record={name},{address}"),
+        DnsRecord::Address(address) => format!("{address} {name}"),
         DnsRecord::AliasOf(target) => format!("cname={name},{target}"),
         DnsRecord::Text(text) => {
             let escaped = text.replace('\\', "\\\\").replace('"', "\\\"");
@@ -145,10 +180,10 @@ pub(super) async fn connection_limit(program: &Path) -> usize {
 /// Writes dnsmasq's configuration in the namespace, and returns its command line.
 pub(super) fn command(
     program: &Path,
-    configuration: &str,
+    configuration: &Configuration,
     connection_limit: usize,
 ) -> io::Result<Command> {
-    std::fs::write(CONFIGURATION_PATH, configuration)?;
+    configuration.write_files()?;
     let mut command = Command::new(program);
     command.env_clear();
     command.arg(format!("--conf-file={CONFIGURATION_PATH}"));
@@ -180,16 +215,30 @@ mod tests {
             "domain corp.example server 192.0.2.53; record corp.example address 192.0.2.8; \
              record a.corp.example address 192.0.2.9; record b.example address 192.0.2.10",
         );
-        let text = configuration(&plan).unwrap();
+        let text = configuration(&plan).unwrap().servers;
         let scopes: Vec<_> = text.lines().filter(|it| it.contains("example/")).collect();
         let expected = [
             "server=/corp.example/192.0.2.53@198.19.239.253",
-            "local=/a.corp.example/",
+            "server=/a.corp.example/",
             "server=/*.a.corp.example/192.0.2.53@198.19.239.253",
-            "local=/b.example/",
+            "server=/b.example/",
             "server=/*.b.example/#",
         ];
         assert_eq!(scopes, expected);
+    }
+
+    #[test]
+    fn only_records_other_than_addresses_need_a_restart() {
+        let options = |lines| configuration(&plan_with(lines)).unwrap().startup_options;
+        let before = options("server 203.0.113.10");
+        for lines in [
+            "server 203.0.113.11",
+            "domain corp.example server 192.0.2.53; domain home.example local true",
+            "record nas.example address 192.0.2.20",
+        ] {
+            assert_eq!(options(lines), before, "{lines}");
+        }
+        assert_ne!(options("record nas.example text a"), before);
     }
 
     #[test]

@@ -40,7 +40,7 @@ pub fn query_source_address(resolver: IpAddr) -> IpAddr {
 pub(super) struct DnsmasqLink<P> {
     pub(super) namespace: Namespace,
     pub(super) addresses: BTreeSet<IpAddr>,
-    port: P,
+    pub(super) port: P,
     netlink: rtnetlink::Handle,
     _connection: JoinSet<()>,
     ifindex: u32,
@@ -51,10 +51,11 @@ pub(super) struct DnsmasqLink<P> {
 }
 
 impl<P: DnsmasqPacketPort> DnsmasqLink<P> {
+    /// Creates the namespaces. The new link takes over the packets that wait at `previous_port`.
     pub(super) async fn open(
         network: impl DnsNetwork<Port = P>,
         plan: watch::Receiver<Plan>,
-        addresses: &BTreeSet<IpAddr>,
+        previous_port: Option<P>,
     ) -> io::Result<Self> {
         let namespace = Namespace::new("dns-namespace").await?;
         let prepare = || {
@@ -81,8 +82,9 @@ impl<P: DnsmasqPacketPort> DnsmasqLink<P> {
             set.execute().await.map_err(io::Error::other)?;
         }
         let health_socket = bind_in_namespace(&namespace, Ipv4Addr::LOCALHOST.into()).await?;
-        let port = namespace.run(move || network.open(outer, plan)).await?;
-        let mut link = Self {
+        let open_port = move || network.open(outer, plan, previous_port);
+        let port = namespace.run(open_port).await?;
+        Ok(Self {
             namespace,
             addresses: BTreeSet::new(),
             port,
@@ -92,9 +94,7 @@ impl<P: DnsmasqPacketPort> DnsmasqLink<P> {
             hosts_file: Arc::default(),
             health_socket,
             probe_sockets: VecDeque::new(),
-        };
-        link.update(addresses, Arc::default()).await?;
-        Ok(link)
+        })
     }
 
     /// Adds the missing `addresses` to dnsmasq's interface, and replaces its hosts file.
@@ -126,6 +126,12 @@ impl<P: DnsmasqPacketPort> DnsmasqLink<P> {
             let write = move || std::fs::write(format!("{HOSTS_DIRECTORY}/leases"), &*hosts);
             self.namespace.run(write).await?;
         }
+        Ok(())
+    }
+
+    /// Discards the answers to all earlier health checks.
+    pub(super) async fn replace_health_socket(&mut self) -> io::Result<()> {
+        self.health_socket = bind_in_namespace(&self.namespace, Ipv4Addr::LOCALHOST.into()).await?;
         Ok(())
     }
 

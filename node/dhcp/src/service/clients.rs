@@ -20,6 +20,7 @@ use crate::client::{
 use crate::datagram::IncomingMessage;
 use crate::handle::ClientLeases;
 use crate::network::Network;
+use crate::resolvers::{remove_resolvers_of_other_subnets, usable_resolvers};
 
 #[derive(Default)]
 pub(super) struct Clients {
@@ -42,7 +43,7 @@ impl Clients {
         context: &mut Context<impl Network>,
     ) -> (ClientLeases, Vec<IpAddr>) {
         let (plan, now) = (Arc::clone(&context.plan), context.now());
-        let (mut subnets, mut leases, mut resolvers) =
+        let (mut subnets, mut leases, mut last_leases) =
             (plan.subnets.clone(), ClientLeases::new(), Vec::new());
         self.remove_unconfigured(context);
         self.read_arp_replies(context);
@@ -55,8 +56,7 @@ impl Clients {
                 .client_lease_in_unix_time(interface, now);
             let is_released = last.as_ref().is_some_and(Lease::is_released);
             let last = last.filter(|it| it.check_no_subnet_overlap(&subnets).is_ok());
-            let servers = last.iter().flat_map(|it| &it.resolvers);
-            resolvers.extend(servers.copied().map(IpAddr::V4));
+            last_leases.extend(last.as_ref().map(Lease::to_leased_address));
             let lease = last.filter(|it| !it.is_withdrawn());
             subnets.extend(lease.as_ref().map(|it| it.address));
             leases.extend(lease.as_ref().map(|it| (interface, it.to_leased_address())));
@@ -78,7 +78,10 @@ impl Clients {
         let due_ms = self.running.values().filter_map(Client::next_deadline_ms);
         let delay = |at_ms: u64| Duration::from_millis(at_ms.saturating_sub(now.monotonic_ms));
         self.poll_at = due_ms.min().map(|it| context.clock.now() + delay(it));
-        (leases, resolvers)
+        for lease in leases.values_mut() {
+            remove_resolvers_of_other_subnets(lease, &subnets);
+        }
+        (leases, usable_resolvers(last_leases, &subnets))
     }
 
     /// Removes the clients of interfaces that no longer have `dhcp v4`. If an operator had released the lease there,

@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 use config::valid::{DhcpAssignment, DhcpClientIdentity, DhcpOptions, DhcpServer};
 use runtime::mailbox::mailbox;
 use runtime::{MailboxSender, Subsystem};
-use types::Resource;
+use types::{MacAddr, Resource};
 use wire::dhcp::{Message, MessageType, option};
 
 use super::tests::FakeNetwork;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use runtime::mailbox::mailbox;
 use runtime::{MailboxSender, Subsystem};
+use types::MacAddr;
 use wire::arp::HostAddresses;
 use wire::dhcp::{MessageType, option};
 

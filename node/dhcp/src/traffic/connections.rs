@@ -14,6 +14,9 @@ use super::{GeneratedFrame, tcp_reset_for};
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The time for which dnsmasq's process may wait for another server.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(150);
+/// A connection counts as in use for this time after its SYN or its last answer, because a query or another answer is
+/// likely to follow.
+const IN_USE_AFTER_DATA: Duration = Duration::from_millis(500);
 
 struct Connection {
     sender: PacketSender,
@@ -56,6 +59,11 @@ impl Connections {
 
     pub(super) fn len(&self) -> usize {
         self.open.len()
+    }
+
+    pub(super) fn is_any_in_use(&self, now: Instant) -> bool {
+        let mut open = self.open.values();
+        open.any(|it| it.awaits_answer || now < it.last_data_at + IN_USE_AFTER_DATA)
     }
 
     /// Inspects a client's segment, and returns whether it opens a connection. Fails with the host that is over its

@@ -1,8 +1,11 @@
 //! The UDP queries that dnsmasq has not answered yet, and each host's share of them.
+//!
+//! Each query keeps its frame, so that the forwarder can repeat it in the client's place.
 
-use std::collections::HashMap;
 use std::collections::hash_map::Entry;
+use std::collections::{BTreeMap, HashMap};
 use std::hash::{BuildHasher as _, RandomState};
+use std::net::IpAddr;
 use std::time::Duration;
 
 use types::{Endpoint, Host, Instant, PacketSender, SenderSlotQuotas};
@@ -24,12 +27,15 @@ struct PendingQuery {
     sender: PacketSender,
     client: Endpoint,
     id: u16,
+    frame: Vec<u8>,
     /// The query's position in the flow control window.
     position: u64,
     /// The host that was over its quota of pending queries when this query arrived, if any. Such a query may be
     /// answered only from the cache.
     over_limit: Option<Host>,
     is_forwarded: bool,
+    /// The server that dnsmasq has asked, until it asks a second one or the query is repeated for that purpose.
+    only_asked_server: Option<IpAddr>,
     expires_at: Instant,
 }
 
@@ -47,6 +53,8 @@ pub(super) struct PendingQueries {
     by_question: HashMap<u64, Vec<PendingQuery>>,
     hasher: RandomState,
     shares: PendingQueryQuotas,
+    /// The queries that dnsmasq must get again: the hash of each one's question, by its position.
+    to_repeat: BTreeMap<u64, u64>,
 }
 
 struct PendingQueryQuotas {
@@ -72,6 +80,7 @@ impl PendingQueries {
                 ordinary: SenderSlotQuotas::new(MAX_PENDING_QUERIES),
                 cache_only: SenderSlotQuotas::new(MAX_CACHE_ONLY_QUERIES),
             },
+            to_repeat: BTreeMap::new(),
         }
     }
 
@@ -83,7 +92,7 @@ impl PendingQueries {
     /// that is not possible either, fails with that host.
     pub(super) fn admit(
         &mut self,
-        query: &Summary,
+        (query, frame): (&Summary, &[u8]),
         (sender, client): (PacketSender, Endpoint),
         position: u64,
         now: Instant,
@@ -91,9 +100,10 @@ impl PendingQueries {
         let question = self.hasher.hash_one(&query.question);
         let over_limit = self.shares.ordinary.acquire(sender).err();
         if let Some(host) = over_limit {
-            // dnsmasq would add the query to those that wait, without forwarding it.
+            // dnsmasq would add the query to those that wait, without forwarding it. An earlier query that it has not
+            // forwarded may be for a cached name.
             let mut same = self.by_question.get(&question).into_iter().flatten();
-            let would_wait = same.any(|it| it.over_limit.is_none());
+            let would_wait = same.any(|it| it.is_forwarded && it.over_limit.is_none());
             if would_wait || self.shares.cache_only.acquire(sender).is_err() {
                 return Err(host);
             }
@@ -102,25 +112,31 @@ impl PendingQueries {
             sender,
             client,
             id: query.metadata.id,
+            frame: frame.to_vec(),
             position,
             over_limit,
             is_forwarded: false,
+            only_asked_server: None,
             expires_at: now + over_limit.map_or(QUERY_TIMEOUT, |_| CACHE_ONLY_QUERY_TIMEOUT),
         };
         self.by_question.entry(question).or_default().push(pending);
         Ok(())
     }
 
-    pub(super) fn decide_forwarding(&mut self, query: &Summary) -> ForwardDecision {
+    pub(super) fn decide_forwarding(&mut self, query: &Summary, server: IpAddr) -> ForwardDecision {
         let question = self.hasher.hash_one(&query.question);
         // No client waits for a probe.
         let Some(waiting) = self.by_question.get_mut(&question) else {
             return ForwardDecision::Allowed(0);
         };
         let mut hosts = Vec::new();
-        for pending in waiting.iter_mut().filter(|it| !it.is_forwarded) {
-            pending.is_forwarded = true;
-            hosts.extend(pending.over_limit);
+        for pending in waiting.iter_mut() {
+            if pending.is_forwarded {
+                pending.only_asked_server.take_if(|it| *it != server);
+            } else {
+                (pending.is_forwarded, pending.only_asked_server) = (true, Some(server));
+                hosts.extend(pending.over_limit);
+            }
         }
         if waiting.iter().all(|it| it.over_limit.is_some()) {
             return ForwardDecision::Refused(hosts);
@@ -151,6 +167,41 @@ impl PendingQueries {
             entry.remove();
         }
         Some((position, is_forwarded))
+    }
+
+    pub(super) fn schedule_repeat_of_all(&mut self) {
+        self.schedule_repeat_if(|_| true);
+    }
+
+    /// Schedules one repeat of each query that dnsmasq has forwarded to `server` alone.
+    pub(super) fn schedule_repeat_of_queries_to(&mut self, server: IpAddr) {
+        self.schedule_repeat_if(|it| it.only_asked_server.take_if(|it| *it == server).is_some());
+    }
+
+    fn schedule_repeat_if(&mut self, mut is_due: impl FnMut(&mut PendingQuery) -> bool) {
+        for (question, waiting) in &mut self.by_question {
+            for pending in waiting {
+                if is_due(pending) {
+                    self.to_repeat.insert(pending.position, *question);
+                }
+            }
+        }
+    }
+
+    pub(super) fn has_scheduled_repeat(&self) -> bool {
+        !self.to_repeat.is_empty()
+    }
+
+    /// Returns the frame of the oldest scheduled query that is still pending, and moves that query to `new_position`.
+    pub(super) fn take_scheduled_repeat(&mut self, new_position: u64) -> Option<Vec<u8>> {
+        while let Some((position, question)) = self.to_repeat.pop_first() {
+            let mut waiting = self.by_question.get_mut(&question).into_iter().flatten();
+            if let Some(pending) = waiting.find(|it| it.position == position) {
+                pending.position = new_position;
+                return Some(pending.frame.clone());
+            }
+        }
+        None
     }
 
     pub(super) fn expire(&mut self, now: Instant) {

@@ -1,5 +1,4 @@
 use std::net::{Ipv4Addr, SocketAddrV4};
-use std::time::Duration;
 
 use hickory_proto::op::Message;
 use hickory_proto::rr::RecordType;
@@ -27,8 +26,9 @@ const fn host_endpoint(host: u8, port: u16) -> MacAndSocketAddr {
 }
 
 fn new_traffic() -> DnsTrafficFilter {
-    let mut traffic = DnsTrafficFilter::new();
-    traffic.reset_for_new_dnsmasq(CONNECTION_LIMIT.into());
+    let mut traffic = DnsTrafficFilter::default();
+    traffic.hold_input_for_start(CONNECTION_LIMIT.into());
+    traffic.resume_input(NOW);
     traffic
 }
 
@@ -112,7 +112,7 @@ fn exhaust_query_quota(traffic: &mut DnsTrafficFilter, host: u8) -> usize {
 fn host_over_its_query_quota_is_refused_and_reported_but_gets_cached_answers() {
     let mut traffic = new_traffic();
     assert_eq!(exhaust_query_quota(&mut traffic, 10), 512);
-    let Some(GeneratedFrame::ToDnsmasq(refusal)) = traffic.next_generated_frame() else {
+    let Some(GeneratedFrame::ToDnsmasq(refusal)) = traffic.next_generated_frame(NOW) else {
         panic!("dnsmasq still waits");
     };
     assert_eq!(message_in(&refusal).response_code, ResponseCode::Refused);
@@ -142,13 +142,23 @@ fn host_over_its_query_quota_is_refused_and_reported_but_gets_cached_answers() {
 }
 
 #[test]
+fn host_over_its_query_quota_gets_a_cached_name_that_another_host_has_just_asked_for() {
+    let (mut traffic, cached) = (new_traffic(), query_for("cached.example"));
+    exhaust_query_quota(&mut traffic, 10);
+    for host in [11, 10] {
+        assert_eq!(send_client_query(&mut traffic, host, &cached), Ok(true));
+    }
+}
+
+#[test]
 fn repeated_dns_question_counts_against_the_host_quota() {
     let (mut traffic, query) = (new_traffic(), query_for("dead.example"));
-    let results: Vec<_> = (0..600)
+    send_client_query(&mut traffic, 10, &query).unwrap();
+    assert!(forward_query_upstream(&mut traffic, &query));
+    let results: Vec<_> = (1..600)
         .map(|_| send_client_query(&mut traffic, 10, &query))
         .collect();
-    assert_eq!(results[511..513], [Ok(true), Err(DropReason::DnsHostLimit)]);
-    assert!(forward_query_upstream(&mut traffic, &query));
+    assert_eq!(results[510..512], [Ok(true), Err(DropReason::DnsHostLimit)]);
     send_answer_to_client(&mut traffic, 10, &query);
     assert_eq!(traffic.counters().pending_queries, 0);
 }
@@ -233,7 +243,7 @@ fn aaaa_and_https_queries_for_a_dhcp_client_name_get_an_empty_answer() {
     let mut traffic = new_traffic();
     let hosts = "192.0.2.100 desk.office.example\n192.0.2.101 pc.corp.example\n";
     let plan = plan_with("domain corp.example server 192.0.2.53");
-    traffic.set_client_names(hosts, &plan.dns_zones);
+    traffic.apply_plan(&plan, hosts);
     for (name, record_type) in [
         ("desk.office.example", RecordType::A),
         ("desk.office.example", RecordType::SOA),
@@ -250,7 +260,7 @@ fn aaaa_and_https_queries_for_a_dhcp_client_name_get_an_empty_answer() {
     }
     let query = build_query(question("Desk.office.example", RecordType::AAAA));
     assert_eq!(send_client_query(&mut traffic, 10, &query), Ok(false));
-    let Some(GeneratedFrame::ToClient(frame)) = traffic.next_generated_frame() else {
+    let Some(GeneratedFrame::ToClient(frame)) = traffic.next_generated_frame(NOW) else {
         panic!("no answer");
     };
     let (response, query) = (message_in(&frame), Message::from_vec(&query).unwrap());
@@ -296,6 +306,99 @@ fn damaged_queries_are_either_pending_or_dropped() {
     assert_eq!(traffic.counters().pending_queries, u64::from(admitted));
 }
 
+/// Takes the generated frames, and returns the first label of each question in them.
+fn repeated_labels(traffic: &mut DnsTrafficFilter, now: Instant) -> Vec<String> {
+    let label = |generated| {
+        let GeneratedFrame::ToDnsmasq(frame) = generated else {
+            panic!("a frame for a client");
+        };
+        let name = message_in(&frame).queries[0].name.to_ascii();
+        name.split('.').next().unwrap().to_owned()
+    };
+    let frames = std::iter::from_fn(|| traffic.next_generated_frame(now));
+    frames.map(label).collect()
+}
+
+#[test]
+fn restarted_dnsmasq_gets_the_unanswered_queries_in_order_and_under_flow_control() {
+    let mut traffic = new_traffic();
+    let name = |number| query_for(&format!("{number}.example"));
+    let queries: Vec<_> = (0..200).map(name).collect();
+    for query in &queries {
+        send_client_query(&mut traffic, 10, query).unwrap();
+    }
+    send_answer_to_client(&mut traffic, 10, &queries[0]);
+    traffic.hold_input_for_start(CONNECTION_LIMIT.into());
+    let later = NOW + Duration::from_secs(3);
+    assert!(traffic.input_paused_until(later).is_some());
+    assert!(repeated_labels(&mut traffic, later).is_empty());
+
+    traffic.resume_input(NOW);
+    let labels = |range: std::ops::Range<u32>| range.map(|it| it.to_string()).collect::<Vec<_>>();
+    assert_eq!(repeated_labels(&mut traffic, NOW), labels(1..129));
+    assert!(forward_query_upstream(&mut traffic, &queries[128]));
+    send_answer_to_client(&mut traffic, 10, &queries[129]);
+    assert_eq!(repeated_labels(&mut traffic, NOW), labels(130..200));
+    traffic.resume_input(NOW);
+    assert!(repeated_labels(&mut traffic, NOW).is_empty());
+    let counters = traffic.counters();
+    assert_eq!((counters.queries, counters.pending_queries), (200, 198));
+}
+
+#[test]
+fn queries_to_a_silent_server_are_repeated_once_if_it_has_an_alternative() {
+    let two_servers = "server 192.0.2.253; server 192.0.2.252";
+    for (servers, is_silent, expected) in [
+        (two_servers, true, &["waiting"][..]),
+        (two_servers, false, &[]),
+        ("server 192.0.2.253", true, &[]),
+    ] {
+        let mut traffic = new_traffic();
+        traffic.apply_plan(&plan_with(servers), "");
+        let queries = ["waiting.example", "everywhere.example"].map(query_for);
+        for query in &queries {
+            send_client_query(&mut traffic, 10, query).unwrap();
+            assert!(forward_query_upstream(&mut traffic, query));
+        }
+        let to_other = datagram(QUERY_SOURCE, host_endpoint(252, DNS_PORT), &queries[1]);
+        assert!(traffic.admit_frame_from_dnsmasq(&to_other, NOW));
+        if !is_silent {
+            let answer = Message::from_vec(&queries[1]).unwrap().into_response();
+            let frame = datagram(RESOLVER, QUERY_SOURCE, &answer.to_vec().unwrap());
+            assert_eq!(traffic.admit_frame_to_dnsmasq(LAN, &frame, NOW), Ok(true));
+        }
+        assert!(repeated_labels(&mut traffic, NOW).is_empty());
+        let later = NOW + Duration::from_millis(400);
+        assert_eq!(repeated_labels(&mut traffic, later), expected, "{servers}");
+        assert_eq!(traffic.next_repeat_at(), None);
+        if is_silent {
+            assert!(forward_query_upstream(&mut traffic, &queries[0]));
+            assert!(repeated_labels(&mut traffic, later).is_empty());
+        }
+    }
+}
+
+#[test]
+fn open_connection_delays_a_restart_and_a_new_one_waits_for_it() {
+    let (mut traffic, client) = (new_traffic(), host_endpoint(10, 1_000));
+    let later = NOW + Duration::from_secs(1);
+    assert!(connect(&mut traffic, client) && traffic.is_any_connection_in_use(NOW));
+    traffic.hold_new_connections();
+    let syn = segment(host_endpoint(11, 1_000), GATEWAY, TcpFlags::SYN, &[]);
+    assert_eq!(traffic.admit_frame_to_dnsmasq(LAN, &syn, NOW), Ok(false));
+    let query = segment(client, GATEWAY, TcpFlags::ACK, b"query");
+    assert_eq!(traffic.admit_frame_to_dnsmasq(LAN, &query, NOW), Ok(true));
+    assert!(traffic.is_any_connection_in_use(later));
+    traffic.admit_frame_from_dnsmasq(&segment(GATEWAY, client, TcpFlags::ACK, b"answer"), NOW);
+    assert!(!traffic.is_any_connection_in_use(later));
+
+    traffic.hold_input_for_start(CONNECTION_LIMIT.into());
+    traffic.resume_input(later);
+    let released = traffic.next_generated_frame(later);
+    assert_eq!(released, Some(GeneratedFrame::ToDnsmasq(syn)));
+    assert_eq!(traffic.counters().open_connections, 1);
+}
+
 /// Opens a connection from `client`, and returns whether it is accepted.
 fn connect(traffic: &mut DnsTrafficFilter, client: MacAndSocketAddr) -> bool {
     let syn = segment(client, GATEWAY, TcpFlags::SYN, &[]);
@@ -310,7 +413,7 @@ fn host_over_its_connection_share_is_reset_until_a_connection_ends() {
     let ports = 1_000..1_000 + CONNECTION_LIMIT;
     let accepted = ports.take_while(|it| connect(&mut traffic, host_endpoint(10, *it)));
     assert_eq!(accepted.count(), 50);
-    let reset = traffic.next_generated_frame();
+    let reset = traffic.next_generated_frame(NOW);
     assert!(matches!(reset, Some(GeneratedFrame::ToClient(_))));
     assert_eq!(
         traffic

@@ -45,6 +45,11 @@ impl DnsmasqFlowControl {
         }
     }
 
+    /// Empties the window, for a dnsmasq that has no unread query.
+    pub(super) const fn record_all_read(&mut self) {
+        self.read = self.sent;
+    }
+
     pub(super) fn input_paused_until(&mut self, now: Instant) -> Option<Instant> {
         let resume_at = self.last_change_at + DNSMASQ_READ_STALL_TIMEOUT;
         if self.sent

@@ -127,6 +127,18 @@ fn receive_udp_record_ports(socket: &UdpSocket, count: usize) -> Vec<u16> {
 }
 
 #[test]
+fn error_clears_without_records_once_a_tcp_collector_keeps_its_connection() {
+    let (mut fixture, listener) = tcp_fixture(SYSLOG);
+    drop(fixture.accept(&listener));
+    fixture.wait_for_failure();
+    let _stream = fixture.accept(&listener);
+    fixture.advance_clock_and_send(Duration::from_secs(1));
+    assert!(fixture.collector.status().error.is_some());
+    fixture.advance_clock_and_send(Duration::from_secs(1));
+    fixture.send_until(|it| it.status().error.is_none());
+}
+
+#[test]
 fn paused_tcp_collector_keeps_its_connection_and_gets_every_record() {
     let (mut rig, listener) = tcp_fixture(SYSLOG);
     rig.enqueue_record_per_port(0..1);

@@ -68,7 +68,12 @@ fn interfaces_table(all: &[DhcpInterface], rows: RowLimit) -> String {
 }
 
 fn clients_table(all: &[DhcpClient], rows: RowLimit) -> String {
-    let expiry = |it: &DhcpClient| it.expires_unix_ms.map(format_timestamp).unwrap_or_default();
+    let expiry = |it: &DhcpClient| {
+        if super::dhcp_client::has_infinite_lease(it) {
+            return "never".to_owned();
+        }
+        it.expires_unix_ms.map(format_timestamp).unwrap_or_default()
+    };
     TableBuilder::new(all)
         .column("Client", |it| &it.interface)
         .column("State", |it| &it.state)

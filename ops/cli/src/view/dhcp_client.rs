@@ -9,7 +9,9 @@ impl View for DhcpClientReply {
     fn render_body(&self, _: ViewOptions) -> String {
         let client = self.client.clone().unwrap_or_default();
         let (name, address) = (&client.interface, client.address());
-        if self.granted {
+        if self.granted && has_infinite_lease(&client) {
+            format!("{name} has leased {address} with no time limit.\n")
+        } else if self.granted {
             let end = format_timestamp(client.expires_unix_ms());
             format!("{name} has leased {address} until {end} UTC.\n")
         } else if client.state == "released" {
@@ -22,6 +24,12 @@ impl View for DhcpClientReply {
             )
         }
     }
+}
+
+/// Whether the client's lease never ends. Its lease time is then `u32::MAX` seconds (RFC 2131 §3.3), so its end is at
+/// least that long after 1970.
+pub(super) fn has_infinite_lease(client: &DhcpClient) -> bool {
+    client.expires_unix_ms() / 1_000 >= u64::from(u32::MAX)
 }
 
 /// The identifier, MTU and classless routes of each client, one per line.

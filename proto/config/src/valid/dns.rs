@@ -18,6 +18,11 @@ impl DnsOverrides {
     pub fn longest_matching_domain(&self, name: &str) -> Option<&DnsDomain> {
         name_and_parent_domains(name).find_map(|it| self.domains.get(it))
     }
+
+    pub(crate) fn is_domain_server(&self, address: IpAddr) -> bool {
+        let mut domains = self.domains.values();
+        domains.any(|it| matches!(it, DnsDomain::Servers(servers) if servers.contains(&address)))
+    }
 }
 
 pub(crate) fn name_and_parent_domains(name: &str) -> impl Iterator<Item = &str> {

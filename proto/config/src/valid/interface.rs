@@ -119,6 +119,8 @@ pub struct NetworkInterface {
     pub mdns_relay_groups: Vec<Name>,
     /// The router's DNS resolvers that come from this interface's DHCP lease.
     pub dns_servers_from_dhcp: Vec<std::net::IpAddr>,
+    /// The addresses of the gateways and the server in this interface's DHCP lease.
+    pub dhcp_provider_addresses: std::collections::BTreeSet<IpAddr>,
     /// The tenant of traffic received on this interface; `None` is the global tenant.
     pub tenant: Option<Name>,
     /// The neighborhoods (named network segments) that the interface belongs to. Within them, a packet's source address

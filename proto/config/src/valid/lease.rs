@@ -1,6 +1,6 @@
 //! Adds the leases of DHCP clients to a validated configuration.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
 use ipnet::{IpNet, Ipv4Net};
@@ -34,6 +34,18 @@ pub struct LeasedAddress {
     pub routes: LeasedRoutes,
     /// The interface MTU from the lease.
     pub mtu: Option<u16>,
+    /// The identifier of the server that granted the lease.
+    pub server: Option<Ipv4Addr>,
+}
+
+impl LeasedAddress {
+    /// The addresses of the provider's gateways and DHCP server.
+    fn provider_addresses(&self) -> BTreeSet<IpAddr> {
+        let gateways = self.routes.values().copied().chain([self.gateway]);
+        let all = gateways.chain([self.server]).flatten();
+        let others = all.filter(|it| *it != self.address.addr());
+        others.map(IpAddr::V4).collect()
+    }
 }
 
 impl Valid {
@@ -45,18 +57,28 @@ impl Valid {
         let routers = valid.routers.iter_mut();
         for router in routers.filter(|it| it.name.as_str() == router) {
             let learns_resolvers = router.upstream_dns_servers.is_empty();
-            let internal = router.configured_prefixes();
+            let mut added = Vec::new();
             for (giid, lease) in leases {
                 let via = router.add_leased_address(*giid, lease, learns_resolvers);
                 if via.is_empty() {
                     continue;
                 }
                 if learns_resolvers {
-                    router
-                        .upstream_dns_servers
-                        .extend(lease.resolvers.iter().copied().map(IpAddr::V4));
+                    for resolver in lease.resolvers.iter().copied().map(IpAddr::V4) {
+                        if !router.upstream_dns_servers.contains(&resolver) {
+                            router.upstream_dns_servers.push(resolver);
+                        }
+                    }
                 }
-                router.add_leased_routes(lease, &via, &internal);
+                added.push((*giid, lease, via));
+            }
+            // Each lease is checked against the addresses of all leases, and against the routes of none.
+            let permitted: Vec<_> = added
+                .iter()
+                .map(|(giid, lease, _)| router.permitted_leased_routes(*giid, lease))
+                .collect();
+            for ((_, lease, via), permitted) in added.iter().zip(permitted) {
+                router.add_leased_routes(lease, via, permitted);
             }
         }
         valid
@@ -100,14 +122,56 @@ impl Router {
             && !self.service_routes.iter().any(has_gateway_here)
     }
 
-    /// The subnets of all interfaces, and the prefixes of the static routes other than default routes.
-    fn configured_prefixes(&self) -> Vec<IpNet> {
-        let addresses = self.all_interfaces().flat_map(|it| &it.addresses);
-        let subnets = addresses.filter_map(|it| it.interface.subnet());
-        let routed = self.static_routes.iter().map(|it| it.prefix);
-        subnets
-            .chain(routed.filter(|it| it.prefix_len() > 0))
-            .collect()
+    /// Every gateway of an address, a service-route or a static route, with the interface on whose link it is.
+    pub fn gateways_by_interface(&self) -> BTreeSet<(Giid, IpAddr)> {
+        let mut all = BTreeSet::new();
+        for interface in self.all_interfaces() {
+            let gateways = interface.addresses.iter().filter_map(|it| it.gateway);
+            all.extend(gateways.map(|it| (interface.giid, it)));
+        }
+        for route in &self.service_routes {
+            if let ForwardingMethod::NextHops(hops) = &route.forwarding_method {
+                for hop in hops {
+                    all.extend(hop.gateway_v4.map(|it| (hop.via.giid, IpAddr::V4(it))));
+                    all.extend(hop.gateway_v6.map(|it| (hop.via.giid, IpAddr::V6(it))));
+                }
+            }
+        }
+        for route in &self.static_routes {
+            if let StaticRouteTarget::Gateway { gateway, via } = &route.target {
+                all.extend(via.iter().map(|it| (it.giid, *gateway)));
+            }
+        }
+        all
+    }
+
+    /// The routes of `lease` that the interface `giid` may use. A provider must not divert the traffic for another
+    /// interface's subnet, gateway or DHCP server, or for a static route other than a default route. Nor may it name a
+    /// gateway in such a subnet.
+    fn permitted_leased_routes(&self, giid: Giid, lease: &LeasedAddress) -> LeasedRoutes {
+        let others = || self.all_interfaces().filter(|it| it.giid != giid);
+        let addresses = others().flat_map(|it| &it.addresses);
+        let subnets: Vec<_> = addresses.filter_map(|it| it.interface.subnet()).collect();
+        let gateways = self.gateways_by_interface().into_iter();
+        let gateways = gateways.filter(|it| it.0 != giid).map(|it| it.1);
+        let providers = others().flat_map(|it| it.dhcp_provider_addresses.iter().copied());
+        // Two uplinks to one provider can have the same gateway.
+        let own = lease.provider_addresses();
+        let hosts = gateways.chain(providers).filter(|it| !own.contains(it));
+        let statics = self.static_routes.iter().map(|it| it.prefix);
+        let mut reserved: Vec<_> = statics.filter(|it| it.prefix_len() > 0).collect();
+        reserved.extend(hosts.map(IpNet::from).chain(subnets.iter().copied()));
+        let uses_routes = self
+            .all_interfaces()
+            .any(|it| it.giid == giid && it.dhcp_client.uses_classless_routes);
+        let is_in_other_subnet = |ip| subnets.iter().any(|it| it.contains(&IpAddr::V4(ip)));
+        let mut routes = lease.routes.clone();
+        routes.retain(|prefix, gateway| {
+            (uses_routes || prefix.prefix_len() == 0)
+                && !reserved.iter().any(|it| it.contains(&IpNet::V4(*prefix)))
+                && !gateway.is_some_and(is_in_other_subnet)
+        });
+        routes
     }
 
     /// Whether a static IPv4 default route drops its traffic, or passes it to the node's Linux, as for a tunnel.
@@ -159,13 +223,16 @@ impl Router {
                     },
                     gateway: lease.gateway.map(IpAddr::V4),
                 });
+                interface.dhcp_provider_addresses = lease.provider_addresses();
                 let mtu = lease.mtu.filter(|it| *it >= MIN_LEASED_MTU);
                 if let Some(mtu) = mtu.filter(|_| interface.dhcp_client.uses_leased_mtu) {
                     interface.mtu = interface.mtu.min(mtu);
                 }
                 if learns_resolvers {
-                    let resolvers = lease.resolvers.iter().copied();
-                    interface.dns_servers_from_dhcp = resolvers.map(IpAddr::V4).collect();
+                    // A provider must not attract the queries for a configured domain to its uplink.
+                    let resolvers = lease.resolvers.iter().copied().map(IpAddr::V4);
+                    let resolvers = resolvers.filter(|it| !self.dns.is_domain_server(*it));
+                    interface.dns_servers_from_dhcp = resolvers.collect();
                 }
                 via.push(NodeInterface {
                     node: node.name.clone(),
@@ -177,22 +244,13 @@ impl Router {
         via
     }
 
-    /// Adds the gateway and routes of `lease` on the interfaces `via`. A route into an `internal` prefix is left out, so
-    /// that a provider cannot divert that traffic.
+    /// Adds the gateway of `lease` and its permitted `routes` on the interfaces `via`.
     fn add_leased_routes(
         &mut self,
         lease: &LeasedAddress,
         via: &[NodeInterface],
-        internal: &[IpNet],
+        mut routes: LeasedRoutes,
     ) {
-        let uses_routes = self.all_interfaces().any(|it| {
-            it.dhcp_client.uses_classless_routes && via.iter().any(|via| via.giid == it.giid)
-        });
-        let mut routes = lease.routes.clone();
-        routes.retain(|prefix, _| {
-            let is_internal = internal.iter().any(|it| it.contains(&IpNet::V4(*prefix)));
-            (uses_routes || prefix.prefix_len() == 0) && !is_internal
-        });
         for route in &mut self.service_routes {
             if let ForwardingMethod::NextHops(hops) = &mut route.forwarding_method {
                 let hops = hops.iter_mut();

@@ -138,14 +138,14 @@ impl AddressPurpose {
 pub(super) type AddressesInUse<'a> = BTreeMap<IpAddr, (AddressPurpose, &'a Block)>;
 
 pub(super) fn addresses_in_use<'a>(router: &Router<'a>) -> AddressesInUse<'a> {
-    let mut taken: AddressesInUse<'a> = next_hops(router)
-        .filter_map(|hop| {
-            Some((
-                hop.get_if_valid(&GATEWAY_IP)?,
-                (AddressPurpose::Gateway, hop),
-            ))
-        })
-        .collect();
+    let mut taken = AddressesInUse::new();
+    for hop in next_hops(router) {
+        if let Some(gateway) = hop.get_if_valid(&GATEWAY_IP) {
+            // Errors name the first next hop, because a later one may be its copy for the other node.
+            let entry = taken.entry(gateway);
+            entry.or_insert((AddressPurpose::Gateway, hop));
+        }
+    }
     for address in router.interfaces().flat_map(|it| &it.addresses) {
         let broadcast = address
             .subnet

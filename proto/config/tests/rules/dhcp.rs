@@ -144,7 +144,7 @@ fn lease_supplies_address_routes_and_resolvers_unless_subnets_overlap() {
         let lease = LeasedAddress {
             address: address.parse().unwrap(),
             gateway: Some(gateway),
-            resolvers: vec![gateway],
+            resolvers: vec![gateway, gateway],
             ..LeasedAddress::default()
         };
         valid.with_leases("pair", &BTreeMap::from([(Giid(2), lease)]))

@@ -214,6 +214,16 @@ fn nat_rules_are_sorted_and_need_cluster_version_17() {
 }
 
 #[test]
+fn nat_address_that_is_a_gateway_names_the_next_hop_as_written() {
+    assert_rejected(
+        "R service-route other service-name far; R service-route other next-hop a wan gateway-ip 203.0.113.253;
+        R nat-rule 1 action source-nat;
+        R nat-rule 1 egress-interface wan; R nat-rule 1 to-address 203.0.113.253",
+        "it is a gateway: see next-hop a (line",
+    );
+}
+
+#[test]
 fn nat_rules_with_unusable_settings_are_rejected() {
     let snat = "action source-nat, egress-interface wan";
     let dns = "action redirect, destination-port 53";

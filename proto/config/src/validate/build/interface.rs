@@ -63,6 +63,7 @@ fn network_interface(block: &Block) -> Result<NetworkInterface, Problem> {
         dns_forwarder: block.get(&DNS_FORWARDER)?,
         mdns_relay_groups: block.get_all(&crate::schema::mdns::MDNS_RELAY)?,
         dns_servers_from_dhcp: Vec::new(),
+        dhcp_provider_addresses: std::collections::BTreeSet::new(),
         tenant: block.find(&INTERFACE_TENANT)?,
         host_services: super::host_service::host_services(block)?,
         router_advertisement: super::router_advertisement::build_ra_settings(block)?,
