@@ -90,7 +90,12 @@ fn kea_settings(network: &str) -> String {
     let octets = network.replace('.', ", ");
     let test = format!("option[60].text == '{VENDOR_CLASS}'");
     let settings = json!({ "Dhcp4": {
-        "interfaces-config": { "interfaces": ["wan0"] },
+        // The kernel sets IFF_RUNNING asynchronously. By default Kea tries only once, and then runs without a socket.
+        "interfaces-config": {
+            "interfaces": ["wan0"],
+            "service-sockets-max-retries": 100,
+            "service-sockets-retry-wait-time": 200,
+        },
         "lease-database": { "type": "memfile", "persist": false },
         "valid-lifetime": 86_400,
         "client-classes": [{ "name": "vendor", "test": test }],

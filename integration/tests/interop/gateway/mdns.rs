@@ -1,6 +1,7 @@
 //! The mDNS relay, between Avahi daemons in the VLANs of a trunk.
 
 use std::net::{Ipv4Addr, UdpSocket};
+use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -47,7 +48,9 @@ impl Avahi {
             processes: Vec::new(),
         };
         avahi.spawn("dbus-daemon", &["--config-file=bus.conf", "--nofork"])?;
-        wait::until_true("the bus", || Ok(avahi.directory.join("bus").exists()))?;
+        // The socket file exists before the bus listens, and Avahi exits if its one attempt to connect fails.
+        let bus = avahi.directory.join("bus");
+        wait::until("the bus", || Ok(Some(UnixStream::connect(&bus)?)))?;
         let daemon = packages::find_program("avahi-daemon")?;
         let daemon = daemon.to_string_lossy();
         avahi.spawn(

@@ -3,6 +3,7 @@
 pub(super) mod datagram;
 pub(super) mod dhcp;
 pub(super) mod dns;
+pub(super) mod network_boot;
 pub(super) mod tcp;
 
 use std::sync::Arc;

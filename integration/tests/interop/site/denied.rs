@@ -13,7 +13,9 @@ use parking_lot::Mutex;
 use socket2::{Domain, Protocol, SockFilter, Socket, Type};
 
 use super::block_list::BLOCK_LISTED_ADDRESS;
-use super::layout::{INTERNET_HOST, INTERNET_HOST_V6, LAN_SERVER_PUBLIC_IPV6};
+use super::layout::{
+    INTERNET_HOST, INTERNET_HOST_V6, LAN_SERVER_PUBLIC_IPV6, SOURCE_NAT_RULE_PUBLIC_ADDRESS,
+};
 use super::machine::SSH_PORT;
 use super::topology::{HOST_DEVICE, LanHosts, STATIC_HOST_NUMBER, Topology};
 use crate::gateway::run_on_host;
@@ -91,6 +93,11 @@ impl DeniedTraffic {
             for port in [SSH_PORT, DISCARD_PORT] {
                 self.spawn_sender(&topology.internet, (uplink.address(1), port).into())?;
             }
+        }
+        if topology.layout.uses_extended_config_file() {
+            // A NAT rule allows nothing.
+            let target = (SOURCE_NAT_RULE_PUBLIC_ADDRESS, DISCARD_PORT);
+            self.spawn_sender(&topology.internet, target.into())?;
         }
         if topology.layout.has_firewall_rules() {
             self.start_rule_denied_traffic(topology)?;

@@ -12,6 +12,14 @@ pub(super) const INTERNET_HOST_V6: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0x999
 /// An IPv6 address of the first LAN's static host, which only a firewall rule makes reachable from the Internet.
 pub(super) const LAN_SERVER_PUBLIC_IPV6: Ipv6Addr =
     Ipv6Addr::new(0x2001, 0xdb8, 0x10, 0, 0, 0, 0, 0x80);
+/// The IPv4 gateway of the second uplink in `extended.conf`, which is on the link but outside the subnet.
+pub(super) const OUT_OF_SUBNET_GATEWAY: Ipv4Addr = Ipv4Addr::new(198, 18, 8, 1);
+/// A server of the second uplink's provider, which `extended.conf` exempts from source NAT.
+pub(super) const NO_NAT_RULE_SERVER: Ipv4Addr = Ipv4Addr::new(198, 18, 201, 1);
+/// A server of the second uplink's provider, which sees LAN hosts at [`SOURCE_NAT_RULE_PUBLIC_ADDRESS`].
+pub(super) const SOURCE_NAT_RULE_SERVER: Ipv4Addr = Ipv4Addr::new(198, 18, 201, 2);
+/// The `to-address` of the `source-nat` rule in `extended.conf`.
+pub(super) const SOURCE_NAT_RULE_PUBLIC_ADDRESS: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 26);
 /// The name of a node's HA link device.
 pub(super) const HA_DEVICE: &str = "ha0";
 pub(super) const LAN_DEVICE: &str = "lan0";
@@ -201,7 +209,7 @@ impl SiteLayout {
         self == Self::Extended
     }
 
-    /// Whether this layout has the wide UDP port forward, the DNS redirect and the local DNS record of `extended.conf`.
+    /// Whether this layout has the wide UDP port forward, NAT rules, local DNS record and boot files of `extended.conf`.
     pub(super) fn uses_extended_config_file(self) -> bool {
         self == Self::Extended
     }

@@ -53,18 +53,17 @@ impl FloodKind {
         Self::Mdns,
     ];
 
-    /// The packet rate of this flood. It is lower if all floods run together (`is_combined`), because their sum must
-    /// not saturate the single session processor of an unoptimised build. The lower rate still exceeds the router's
-    /// per-host limit.
-    const fn messages_per_second(self, is_combined: bool) -> u32 {
-        let (alone, combined) = match self {
+    /// The packet rate of this flood. The sum of the reduced rates does not saturate the single session processor of
+    /// an unoptimised build, and each still exceeds the router's per-host limit.
+    const fn messages_per_second(self, is_reduced: bool) -> u32 {
+        let (full, reduced) = match self {
             Self::DnsOverTcp => (50, 25),
             Self::DnsOverUdp => (200, 75),
             Self::Mdns => (500, 250),
             Self::Dhcp => (900, 100),
             Self::NeighborResolution => (1_500, 200),
         };
-        if is_combined { combined } else { alone }
+        if is_reduced { reduced } else { full }
     }
 }
 
@@ -136,8 +135,14 @@ impl Guest {
         self.start(kind, kind.messages_per_second(false))
     }
 
+    /// Starts every kind of flood. The rates are reduced unless `TANDEM_QUIET_MACHINE` is set, which promises an
+    /// optimised build on an idle machine.
     pub(super) fn start_all_floods(&self) -> Result<Vec<RunningFlood>> {
-        let start = |kind: FloodKind| self.start(kind, kind.messages_per_second(true));
+        let is_reduced = std::env::var_os("TANDEM_QUIET_MACHINE").is_none();
+        if is_reduced {
+            println!("skipped: all floods at once at the full rates (needs TANDEM_QUIET_MACHINE)");
+        }
+        let start = |kind: FloodKind| self.start(kind, kind.messages_per_second(is_reduced));
         FloodKind::ALL.into_iter().map(start).collect()
     }
 

@@ -10,8 +10,11 @@ use lab::traffic::EchoServer;
 use parking_lot::Mutex;
 
 use super::clients::dhcp::{self, Dhclient};
-use super::clients::{Client, ClientResults, datagram, dns, tcp};
-use super::layout::{INTERNET_HOST, INTERNET_HOST_V6, LAN_SERVER_PUBLIC_IPV6, WAN_DEVICE};
+use super::clients::{Client, ClientResults, datagram, dns, network_boot, tcp};
+use super::layout::{
+    INTERNET_HOST, INTERNET_HOST_V6, LAN_SERVER_PUBLIC_IPV6, NO_NAT_RULE_SERVER,
+    SOURCE_NAT_RULE_PUBLIC_ADDRESS, SOURCE_NAT_RULE_SERVER, WAN_DEVICE,
+};
 use super::machine::SSH_PORT;
 use super::model::ServiceDependency;
 use super::topology::{HOST_DEVICE, LanHosts, Provider, STATIC_HOST_NUMBER, Topology};
@@ -42,6 +45,8 @@ pub(super) struct Services {
     pub(super) all: Vec<Service>,
     servers: Vec<tcp::TcpEchoServer>,
     echo_servers: Vec<EchoServer>,
+    /// The hosts that exist for one client only.
+    client_hosts: Vec<Host>,
 }
 
 impl Services {
@@ -50,6 +55,7 @@ impl Services {
             all: Vec::new(),
             servers: vec![tcp::TcpEchoServer::start(&topology.internet, WEB_PORT)?],
             echo_servers: vec![EchoServer::start(&topology.internet, ECHO_PORT)?],
+            client_hosts: Vec::new(),
         };
         for (hosts, number) in topology.lans.iter().zip(0..) {
             services.add_outbound_clients(topology, hosts)?;
@@ -79,6 +85,8 @@ impl Services {
         }
         if topology.layout.uses_extended_config_file() {
             services.add_clients_for_extended_conf(topology)?;
+            services.add_source_nat_rule_clients(topology)?;
+            services.add_network_boot_client(topology)?;
         }
         for provider in topology.providers.iter().filter(|it| it.uplink.uses_dhcp) {
             let needs = [ServiceDependency::ProviderDhcp(provider.uplink.device)];
@@ -144,6 +152,46 @@ impl Services {
             &[ServiceDependency::Lan(*lan), ServiceDependency::Dnsmasq],
             dns::local_name_client(gateway, LOCAL_DNS_RECORD_NAME, desk),
         )
+    }
+
+    /// Adds the clients of the `no-nat` and `source-nat` rules. Their flows use the gateway outside the subnet.
+    fn add_source_nat_rule_clients(&mut self, topology: &Topology) -> Result<()> {
+        let (hosts, provider) = (topology.first_lan()?, topology.backup_provider()?);
+        self.servers
+            .push(tcp::TcpEchoServer::start(&provider.host, WEB_PORT)?);
+        let needs = [
+            ServiceDependency::Lan(hosts.lan),
+            ServiceDependency::Uplink(provider.uplink.device),
+        ];
+        let desk = hosts.lan.address(STATIC_HOST_NUMBER);
+        for (action, server, source) in [
+            ("no-nat", NO_NAT_RULE_SERVER, desk),
+            (
+                "source-nat",
+                SOURCE_NAT_RULE_SERVER,
+                SOURCE_NAT_RULE_PUBLIC_ADDRESS,
+            ),
+        ] {
+            let (server, source) = (SocketAddr::from((server, WEB_PORT)), IpAddr::from(source));
+            for (kind, client) in [
+                ("new", tcp::source_address_checking_client(server, source)),
+                ("long", tcp::long_connection_client(server, Some(source))),
+            ] {
+                let name = format!("{kind} TCP by a {action} rule");
+                self.start_client(&name, &hosts.static_host, &needs, client)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn add_network_boot_client(&mut self, topology: &Topology) -> Result<()> {
+        let hosts = topology.first_lan()?;
+        let host = hosts.add_host(&topology.switch, "netboot")?;
+        let client = network_boot::bios_and_uefi_boot_client(&host, &topology.directory)?;
+        let needs = [ServiceDependency::Lan(hosts.lan)];
+        self.start_client("network boot", &host, &needs, client)?;
+        self.client_hosts.push(host);
+        Ok(())
     }
 
     fn add_outbound_clients(&mut self, topology: &Topology, hosts: &LanHosts) -> Result<()> {

@@ -24,7 +24,8 @@ use types::MacAddr;
 
 use super::block_list;
 use super::layout::{
-    INTERNET_HOST, INTERNET_HOST_V6, LAN_DEVICE, Lan, SiteLayout, Uplink, WAN_DEVICE,
+    INTERNET_HOST, INTERNET_HOST_V6, LAN_DEVICE, Lan, NO_NAT_RULE_SERVER, OUT_OF_SUBNET_GATEWAY,
+    SOURCE_NAT_RULE_SERVER, SiteLayout, Uplink, WAN_DEVICE,
 };
 use crate::gateway::run_on_host;
 
@@ -100,7 +101,7 @@ impl Topology {
             "nft add table ip dns; add chain ip dns input { type filter hook input priority 0; }; \
              add rule ip dns input udp dport 53 @th,160,40 0x0464656164 drop",
         )?;
-        Ok(Self {
+        let topology = Self {
             layout,
             directory: directory.to_owned(),
             lans: lans.collect::<Result<_>>()?,
@@ -114,7 +115,20 @@ impl Topology {
             switch,
             internet,
             _trunks: trunks,
-        })
+        };
+        if layout.uses_extended_config_file() {
+            topology
+                .backup_provider()?
+                .add_out_of_subnet_gateway_and_servers(topology.first_lan()?.lan)?;
+        }
+        Ok(topology)
+    }
+
+    /// The provider of the second uplink.
+    pub(super) fn backup_provider(&self) -> Result<&Provider> {
+        self.providers
+            .get(1)
+            .context("the layout has no second uplink")
     }
 
     pub(super) fn first_lan(&self) -> Result<&LanHosts> {
@@ -241,6 +255,24 @@ impl Provider {
             public_address: Arc::new(Mutex::new(leased_address)),
             current: uplink,
         })
+    }
+
+    /// Adds the addresses that `extended.conf` expects on the second uplink, and a route back to `lan` for flows
+    /// without source NAT. The Internet host has no such route.
+    fn add_out_of_subnet_gateway_and_servers(&self, lan: Lan) -> Result<()> {
+        // The provider answers no ARP request for its servers, so they are reachable only through the gateway.
+        self.host
+            .set_sysctl(&format!("ipv4.conf.{HOST_DEVICE}.arp_ignore"), "1")?;
+        let (lan_subnet, router) = (lan.address(0), self.uplink.address(1));
+        for line in [
+            format!("ip address add {OUT_OF_SUBNET_GATEWAY}/32 dev {HOST_DEVICE}"),
+            format!("ip address add {NO_NAT_RULE_SERVER}/32 dev lo"),
+            format!("ip address add {SOURCE_NAT_RULE_SERVER}/32 dev lo"),
+            format!("ip route add {lan_subnet}/24 via {router}"),
+        ] {
+            run_on_host(&self.host, &line)?;
+        }
+        Ok(())
     }
 
     /// Gives the provider its usual subnet or the other one. A change stops its DHCP server and deletes the lease.

@@ -113,6 +113,18 @@ pub(crate) fn client_for_changing_address(
     Client::new(Duration::from_secs(1), move || connect_once(server()))
 }
 
+/// Creates a client that opens a new TCP connection on each attempt, which `server` must see from `source`.
+pub(crate) fn source_address_checking_client(server: SocketAddr, source: IpAddr) -> Client {
+    Client::new(Duration::from_secs(1), move || {
+        let mut connection = Connection::open(server)?;
+        ensure!(
+            connection.source == source,
+            InvalidReplyError(format!("the server sees {}", connection.source))
+        );
+        connection.exchange_block()
+    })
+}
+
 /// Creates a client that keeps one TCP connection to `server`. If `source` is set, it retries until NAT translates it
 /// to that address.
 pub(crate) fn long_connection_client(server: SocketAddr, source: Option<IpAddr>) -> Client {
