@@ -5,11 +5,13 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, UdpSocket};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::thread::JoinHandle;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use integration::wait;
 use lab::host::{Host, NetChange};
+use lab::netns::NamespaceError;
 use socket2::{Domain, Socket, Type};
 use types::MacAddr;
 
@@ -81,6 +83,18 @@ pub(super) struct RunningFlood {
     messages_per_second: u32,
     sent: Arc<AtomicU32>,
     started_at: Duration,
+    sender_thread: Option<JoinHandle<Result<(), NamespaceError>>>,
+}
+
+impl Drop for RunningFlood {
+    /// Waits until the sender has closed its socket, because the next load may bind the same port.
+    fn drop(&mut self) {
+        // The sender ends when its counter is gone.
+        self.sent = Arc::default();
+        if let Some(thread) = self.sender_thread.take() {
+            drop(thread.join());
+        }
+    }
 }
 
 impl RunningFlood {
@@ -149,13 +163,14 @@ impl Guest {
     fn start(&self, kind: FloodKind, rate: u32) -> Result<RunningFlood> {
         log_event(format!("OVERLOAD {kind:?}, {rate} a second"));
         let mut transmit = self.sender(kind)?;
-        let load = RunningFlood {
+        let mut load = RunningFlood {
             messages_per_second: rate,
             sent: Arc::default(),
             started_at: wait::monotonic_now(),
+            sender_thread: None,
         };
         let (sent, start) = (Arc::downgrade(&load.sent), load.started_at);
-        self.host.spawn_thread("overload", move || {
+        let thread = self.host.spawn_thread("overload", move || {
             for number in 0..rate * MAX_FLOOD_SECONDS {
                 if number.is_multiple_of(rate / BURSTS_PER_SECOND) {
                     std::thread::sleep(Duration::from_secs(1) / BURSTS_PER_SECOND);
@@ -167,6 +182,7 @@ impl Guest {
                 sent.fetch_add(transmit(number).is_ok().into(), Ordering::Relaxed);
             }
         })?;
+        load.sender_thread = Some(thread);
         Ok(load)
     }
 
