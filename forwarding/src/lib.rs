@@ -59,6 +59,7 @@ pub use control::handle::Handle;
 pub use control::interfaces::InterfacesHandle;
 pub use control::nat_ports::NatPortsHandle;
 pub use control::neighbors::NeighborsHandle;
+pub use control::peer_paths::PeerPathsHandle;
 pub use control::ping::{EchoInjectionPoint, EchoOutcome, EchoPath, PingError, PingHandle};
 pub use control::punt::{PuntHandle, PuntPort};
 pub use control::reconfigure::ConfigHandle;
@@ -89,8 +90,10 @@ pub use model::routing::{FrrPacketFilter, NextHopLiveness, ProbeResult, ProbeTar
 pub use neighbors::advertiser::{Advertiser, AdvertiserPlan};
 pub use neighbors::conflicts::AddressConflict;
 pub use neighbors::table::{NeighborKey, NeighborMap};
+pub use peers::{KeyExchangeProblem, KeyExchangeStatus, PeerKeyStore};
 pub use peers::{
-    PathCounter, PathCounters, PathSnapshot, SESSION_RECOVERY_TIME_BUCKETS, SvrPeersSnapshot,
+    PathCounter, PathCounters, PathMonitorExchange, PathSnapshot, SESSION_RECOVERY_TIME_BUCKETS,
+    SvrPeersSnapshot,
 };
 pub use pipeline::{Outcome, flow_of};
 pub use shard::flows::SessionDeletion;

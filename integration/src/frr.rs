@@ -1,4 +1,4 @@
-//! Runs FRR on a lab host: zebra and one protocol daemon.
+//! Runs FRR on a lab host: zebra and its protocol daemons.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -18,6 +18,8 @@ pub struct Frr {
     home: PathBuf,
     /// The protocol daemon that runs alongside zebra.
     pub daemon: Process,
+    /// The daemons of [`Self::start_other_daemon`].
+    pub other_daemons: Vec<Process>,
     _zebra: Process,
 }
 
@@ -27,27 +29,26 @@ impl Frr {
         let home = directory.join("frr");
         std::fs::create_dir_all(&home)?;
         add_root_to_frrvty_group(&home)?;
-        let start = |name: &str, configuration: &str| -> Result<Process> {
-            let file = |kind| home.join(format!("{name}.{kind}"));
-            std::fs::write(file("conf"), configuration)?;
-            let mut command = Command::new(find_program(name)?);
-            command.args(["-u", "root", "-g", "root", "--log", "stdout"]);
-            command.arg("--vty_socket").arg(&home);
-            command.arg("-z").arg(home.join("zserv"));
-            command.arg("-i").arg(file("pid"));
-            command.arg("-f").arg(file("conf"));
-            if name == "bfdd" {
-                command.arg("--bfdctl").arg(home.join("bfdctl"));
-            }
-            Ok(Process::start(host, name, command, &file("log"))?)
-        };
-        let zebra = start("zebra", "")?;
+        let zebra = start_daemon(host, &home, "zebra", "")?;
         wait::until_true("zebra to listen", || Ok(home.join("zserv").exists()))?;
         Ok(Self {
-            daemon: start(name, configuration)?,
+            daemon: start_daemon(host, &home, name, configuration)?,
+            other_daemons: Vec::new(),
             _zebra: zebra,
             home,
         })
+    }
+
+    /// Starts the further daemon `name` on `host`, where zebra runs.
+    pub fn start_other_daemon(
+        &mut self,
+        host: &Host,
+        name: &str,
+        configuration: &str,
+    ) -> Result<()> {
+        let daemon = start_daemon(host, &self.home, name, configuration)?;
+        self.other_daemons.push(daemon);
+        Ok(())
     }
 
     /// Runs `show WHAT json` in vtysh and returns the JSON array that it prints.
@@ -66,6 +67,21 @@ impl Frr {
             .output()?;
         Ok(output.stdout)
     }
+}
+
+fn start_daemon(host: &Host, home: &Path, name: &str, configuration: &str) -> Result<Process> {
+    let file = |kind| home.join(format!("{name}.{kind}"));
+    std::fs::write(file("conf"), configuration)?;
+    let mut command = Command::new(find_program(name)?);
+    command.args(["-u", "root", "-g", "root", "--log", "stdout"]);
+    command.arg("--vty_socket").arg(home);
+    command.arg("-z").arg(home.join("zserv"));
+    command.arg("-i").arg(file("pid"));
+    command.arg("-f").arg(file("conf"));
+    if name == "bfdd" {
+        command.arg("--bfdctl").arg(home.join("bfdctl"));
+    }
+    Ok(Process::start(host, name, command, &file("log"))?)
 }
 
 /// Adds root, the sandbox's only user, to the group `frrvty`, which Debian's FRR daemons require.

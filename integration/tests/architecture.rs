@@ -94,6 +94,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
         "bench",
         &[
             "lab",
+            "svr",
             "types",
             "wire",
             "bfd",

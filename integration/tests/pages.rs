@@ -32,7 +32,7 @@ fn check_configuration(block: &str) -> Result<(), String> {
         read_example_config("site.conf"),
         read_example_config("pair.conf"),
         read_example_config("dual-router.conf"),
-        read_example_config("peers.conf"),
+        read_example_config("peers-shared-key.conf"),
     ];
     let errors = bases.map(|base| {
         match config::parse(&replace_masks_with_dummy_secrets(&mask_secrets(

@@ -122,6 +122,9 @@ pub(crate) enum Command {
     /// Change the cluster's configuration.
     #[command(subcommand)]
     Configure(cli::ConfigureCommand),
+    /// Connect sites through a hub, with encryption.
+    #[command(subcommand)]
+    Peer(cli::PeerCommand),
     /// Create a cluster and manage its members.
     #[command(subcommand)]
     Cluster(cli::ClusterCommand),

@@ -20,6 +20,7 @@ mod address_sets;
 mod api;
 mod args;
 mod bootstrap;
+mod client_networks;
 mod configuration;
 mod dhcp;
 mod doctor;
@@ -91,6 +92,7 @@ fn main() -> ExitCode {
         Command::Trace(args) => run_client_command(cli::run_trace(args)),
         Command::Delete(command) => run_client_command(cli::run_delete(command)),
         Command::Configure(command) => run_client_command(cli::run_configure(command)),
+        Command::Peer(command) => run_client_command(cli::run_peer(command)),
         Command::Cluster(command) => bootstrap::run_cluster_command(command),
         Command::Backup(args) => bootstrap::backup::run(&args),
         Command::Restore(args) => bootstrap::restore::run(&args),

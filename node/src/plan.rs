@@ -22,12 +22,14 @@ pub(crate) mod mdns;
 pub(crate) mod multicast;
 pub(crate) mod nat;
 pub(crate) mod neighbors;
+mod peer_trust;
 mod peers;
 pub(crate) mod policy;
 pub(crate) mod redundancy;
 pub(crate) mod router_advertisements;
 pub(crate) mod routes;
 pub(crate) mod service_routes;
+pub(crate) mod site_networks;
 pub(crate) mod virtual_routers;
 
 use std::net::IpAddr;

@@ -2,6 +2,7 @@
 
 pub(crate) mod drill;
 pub(crate) mod link_checks;
+pub(crate) mod path_carriers;
 pub(crate) mod placement;
 pub(crate) mod takeover;
 pub(crate) mod tracking;

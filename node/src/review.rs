@@ -4,6 +4,7 @@
 //! The review depends only on the configurations, so it gives the same result offline and on either node.
 
 mod messages;
+mod peering;
 mod sites;
 
 use config::valid::{AddressMatch, AssertionExpectation, Node, ReachabilityAssertion, Router};
@@ -48,6 +49,8 @@ pub(crate) fn review_config(
         let is_ambiguous = router.is_none() && new.routers().len() > 1;
         let prefix = is_ambiguous.then(|| format!("router {name}: "));
         let prefix = prefix.unwrap_or_default();
+        let warnings = peering::peering_warnings(&new, located).into_iter();
+        review.problems.extend(warnings.take(MAX_LISTED_ITEMS));
         for node in sites::nodes_to_analyze(located) {
             let reviewer = NodeConfigReviewer {
                 placeholders: &placeholders,
@@ -205,6 +208,7 @@ impl NodeConfigReviewer<'_> {
             | PolicyFinding::ShadowedEntry { .. }
             | PolicyFinding::OverriddenDenial { .. }
             | PolicyFinding::RoutedToUplink(_)
+            | PolicyFinding::EncryptedToWan(_)
             | PolicyFinding::JoinsTenants { .. } => true,
         }
     }

@@ -10,6 +10,7 @@
 //! At a takeover the data plane already has the routes and keeps using them. The actor has its own thread,
 //! because a full table occupies it for seconds.
 
+pub(crate) mod bfd;
 mod convergence;
 mod failback;
 mod local;
@@ -27,7 +28,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use ::routing::{Event, TrackedOrRecursiveRoute};
+use ::routing::{Event, TrackedOrRecursiveRoute, UnreachableNeighbor};
 use config::valid::RoutingPlacement;
 use fib::{Fib, Origin};
 use forwarding::Routing;
@@ -69,6 +70,8 @@ pub(crate) enum RoutingCommand {
     /// Notify the routing neighbours that this node is stopping and no peer takes over. The reply is sent once that is
     /// done.
     NotifyShutdown(oneshot::Sender<()>),
+    /// Stop using the stale routes of a neighbour whose BFD session has failed.
+    DropStaleRoutesOf(UnreachableNeighbor),
 }
 
 pub(crate) enum RoutingMessage {
@@ -165,6 +168,11 @@ impl Actor for RoutingActor {
                 if let Some(here) = &mut self.local_stack {
                     here.stop(now);
                 }
+            }
+            RoutingMessage::Command(RoutingCommand::DropStaleRoutesOf(neighbor)) => {
+                // After a takeover, only a poll loads the stale routes.
+                self.poll().await;
+                self.update_rib(Event::NeighborUnreachable(neighbor));
             }
             RoutingMessage::ReachabilityChanged => self.next_hops.poll_no_later_than(now),
             RoutingMessage::RoutesChanged(Some(event)) => self.update_rib(event),

@@ -19,6 +19,7 @@ pub(crate) mod interfaces;
 pub(crate) mod links;
 pub(crate) mod members;
 pub(crate) mod multicast;
+mod peer_keys;
 pub(crate) mod peers;
 pub(crate) mod platform;
 pub(crate) mod quorum;
@@ -89,6 +90,7 @@ pub(crate) struct NodeView {
     /// The placement status of each redundancy group, in group order.
     pub(crate) role_placements: Vec<watch::Receiver<placement::PlacementStatus>>,
     pub(crate) routing: watch::Receiver<crate::routing::RoutingSnapshot>,
+    pub(crate) routing_bfd: crate::routing::bfd::BfdHandle,
     pub(crate) tracked_conditions: watch::Receiver<Vec<TrackedConditionStatus>>,
     pub(crate) address_sets: crate::address_sets::AddressSets,
     pub(crate) dhcp: crate::dhcp::DhcpHandle,

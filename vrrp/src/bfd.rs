@@ -10,7 +10,7 @@ use std::time::Duration;
 use bfd::{Action, Event, Session, SessionConfig, Status};
 use types::bfd::{Diagnostic, State};
 use types::{Instant, MacAddr};
-use wire::bfd::{HopMode, MIN_SOURCE_PORT, parse};
+use wire::bfd::{HopMode, parse, source_port};
 use wire::build::{BfdEndpoints, bfd_control_frame};
 
 use crate::filter::Filter;
@@ -80,15 +80,13 @@ impl BfdSession {
             is_multihop: hops == HopMode::Multihop,
             seed: discriminator.get().into(),
         };
-        let ports = u32::from(u16::MAX - MIN_SOURCE_PORT) + 1;
-        let offset = u16::try_from(discriminator.get() % ports).unwrap_or(0);
         Ok(Self {
             session: Session::new(plan, now),
             port: PacketSocketPair::open(device, &Filter::bfd(endpoints.1, hops))?,
             device,
             endpoints,
             hops,
-            src_port: MIN_SOURCE_PORT + offset,
+            src_port: source_port(discriminator),
             reachability: BfdReachability::Unknown,
             is_send_suppressed: false,
             detection_time: Duration::ZERO,

@@ -5,9 +5,11 @@
 //! ```
 //!
 //! It implements asynchronous mode in the active role, without authentication or echo, and honours
-//! a neighbour's request for demand mode.
+//! a neighbour's request for demand mode. Another node can continue a session from its [`Checkpoint`].
 
+mod neighbor;
 mod session;
 mod timers;
 
-pub use session::{Action, Event, Session, SessionConfig, StateChange, Status};
+pub use neighbor::{NeighborCheckpoint, SessionKey};
+pub use session::{Action, Checkpoint, Event, Session, SessionConfig, StateChange, Status};

@@ -24,7 +24,9 @@ use serde::{Deserialize, Serialize};
 use types::Instant;
 use types::bfd::{ControlPacket, Diagnostic, State};
 
-use crate::timers::{MIN_TX_INTERVAL_WHILE_NOT_UP, apply_jitter};
+use crate::timers::{
+    MIN_DETECTION_TIME_AFTER_RESUMPTION, MIN_TX_INTERVAL_WHILE_NOT_UP, apply_jitter,
+};
 
 /// The configuration of a BFD session.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
@@ -41,6 +43,39 @@ pub struct SessionConfig {
     pub is_multihop: bool,
     /// The seed of the random generator for transmit jitter; must not be 0.
     pub seed: u64,
+}
+
+/// The state from which another node can continue a session that is Up.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
+pub struct Checkpoint {
+    /// The local discriminator and timers.
+    pub config: SessionConfig,
+    /// The remote system's discriminator (`bfd.RemoteDiscr`).
+    pub remote_discriminator: NonZeroU32,
+    /// The remote system's detection multiplier.
+    pub remote_detect_mult: u8,
+    /// The remote system's desired minimum transmit interval.
+    pub remote_desired_min_tx: Duration,
+    /// The remote system's required minimum receive interval (`bfd.RemoteMinRxInterval`).
+    pub remote_required_min_rx: Duration,
+}
+
+impl Checkpoint {
+    /// Reconstructs the session to which the remote system has sent `packet`, with the timers of `config`. `None` unless
+    /// the remote system is Up.
+    pub fn from_received_packet(packet: &ControlPacket, config: SessionConfig) -> Option<Self> {
+        let discriminator = packet.your_discriminator?;
+        (packet.state == State::Up).then_some(Self {
+            config: SessionConfig {
+                discriminator,
+                ..config
+            },
+            remote_discriminator: packet.my_discriminator,
+            remote_detect_mult: packet.detect_mult,
+            remote_desired_min_tx: packet.desired_min_tx,
+            remote_required_min_rx: packet.required_min_rx,
+        })
+    }
 }
 
 /// An input to a BFD session.
@@ -121,6 +156,10 @@ pub struct Session {
     remote: RemoteParameters,
     /// Whether a Poll Sequence is in progress: the local timers have changed, and no Final has arrived yet.
     is_polling: bool,
+    /// The transmit and receive interval before a change, until the Poll Sequence that announces it has ended.
+    intervals_before_poll: Option<(Duration, Duration)>,
+    /// Whether the session was resumed, and has received no packet since.
+    is_resumption_unconfirmed: bool,
     last_sent_at: Option<Instant>,
     next_send_at: Instant,
     /// When the detection time expires; `None` while no packet is expected.
@@ -138,12 +177,81 @@ impl Session {
             diagnostic: Diagnostic::None,
             remote: RemoteParameters::UNKNOWN,
             is_polling: false,
+            intervals_before_poll: None,
+            is_resumption_unconfirmed: false,
             last_sent_at: None,
             next_send_at: now,
             detection_deadline: None,
             rng_state: config.seed,
             missed_packets: 0,
         }
+    }
+
+    /// Continues a session in the Up state. Its first packet is due at `now`, and asks for an immediate reply.
+    pub fn resume(checkpoint: Checkpoint, now: Instant) -> Self {
+        let mut session = Self {
+            state: State::Up,
+            remote: RemoteParameters {
+                discriminator: Some(checkpoint.remote_discriminator),
+                state: State::Up,
+                demand: false,
+                detect_mult: checkpoint.remote_detect_mult,
+                desired_min_tx: checkpoint.remote_desired_min_tx,
+                required_min_rx: checkpoint.remote_required_min_rx,
+            },
+            is_polling: true,
+            is_resumption_unconfirmed: true,
+            ..Self::new(checkpoint.config, now)
+        };
+        let first_detection_time = session
+            .detection_time()
+            .max(MIN_DETECTION_TIME_AFTER_RESUMPTION);
+        session.detection_deadline = Some(now + first_detection_time);
+        session
+    }
+
+    /// The state that [`Self::resume`] needs; `None` unless the session is Up.
+    pub fn checkpoint(&self) -> Option<Checkpoint> {
+        let remote_discriminator = self.remote.discriminator?;
+        (self.state == State::Up).then_some(Checkpoint {
+            config: self.config,
+            remote_discriminator,
+            remote_detect_mult: self.remote.detect_mult,
+            remote_desired_min_tx: self.remote.desired_min_tx,
+            remote_required_min_rx: self.remote.required_min_rx,
+        })
+    }
+
+    /// The local discriminator and timers.
+    pub const fn config(&self) -> SessionConfig {
+        self.config
+    }
+
+    /// Sets the transmit and receive interval, and the multiplier. A session that is Up announces them in a Poll
+    /// Sequence, and stays Up (RFC 5880 §6.8.3).
+    pub fn set_timers(&mut self, interval: Duration, detect_mult: u8, now: Instant) {
+        let config = SessionConfig {
+            desired_min_tx: interval,
+            required_min_rx: interval,
+            detect_mult,
+            ..self.config
+        };
+        if config == self.config {
+            return;
+        }
+        if self.state == State::Up {
+            self.intervals_before_poll = Some(self.intervals_in_use());
+            self.is_polling = true;
+        }
+        self.config = config;
+        self.restart_detection_time(now);
+        self.reschedule_tx(now);
+    }
+
+    /// Gives the remote system a whole detection time from `now`, for example because the caller could not receive.
+    pub fn restart_detection_time(&mut self, now: Instant) {
+        let earliest = now + self.detection_time();
+        self.detection_deadline = self.detection_deadline.map(|at| at.max(earliest));
     }
 
     /// The local session state.
@@ -191,8 +299,13 @@ impl Session {
         let is_for_us = match control.your_discriminator {
             Some(ours) => ours == self.config.discriminator,
             // Only a packet with the local discriminator may take down a multihop session that is Up. A remote restart
-            // is detected by timeout.
-            None if self.config.is_multihop && self.state == State::Up => false,
+            // is detected by timeout. The remote system may have forgotten a session before it was resumed.
+            None if self.config.is_multihop
+                && self.state == State::Up
+                && !self.is_resumption_unconfirmed =>
+            {
+                false
+            }
             None => matches!(control.state, State::Down | State::AdminDown),
         };
         if !is_for_us || self.state == State::AdminDown {
@@ -207,7 +320,10 @@ impl Session {
             desired_min_tx: control.desired_min_tx,
             required_min_rx: control.required_min_rx,
         };
-        self.is_polling &= !control.answers_poll;
+        self.is_resumption_unconfirmed = false;
+        if control.answers_poll {
+            (self.is_polling, self.intervals_before_poll) = (false, None);
+        }
         let next = self.next_state(control.state);
         self.detection_deadline = Some(now + self.detection_time());
         let mut actions = match next {
@@ -285,6 +401,7 @@ impl Session {
         let from = self.state;
         self.state = to;
         self.diagnostic = diagnostic;
+        self.intervals_before_poll = None;
         // Poll only if the transmit interval changes (RFC 5880 §6.8.3).
         self.is_polling =
             to == State::Up && self.config.desired_min_tx != MIN_TX_INTERVAL_WHILE_NOT_UP;
@@ -336,19 +453,28 @@ impl Session {
         }
     }
 
+    /// The local transmit and receive interval. A slower transmit interval and a faster receive interval apply only
+    /// once the remote system has confirmed them (RFC 5880 §6.8.3).
+    fn intervals_in_use(&self) -> (Duration, Duration) {
+        let (tx, rx) = (self.desired_min_tx(), self.config.required_min_rx);
+        let (old_tx, old_rx) = self.intervals_before_poll.unwrap_or((tx, rx));
+        (tx.min(old_tx), rx.max(old_rx))
+    }
+
     /// The interval between periodic packets, before jitter; `None` while the remote system wants none.
     fn tx_interval(&self) -> Option<Duration> {
         let remote = &self.remote;
         let both_up = self.state == State::Up && remote.state == State::Up;
         let wants_none =
             remote.required_min_rx.is_zero() || (remote.demand && both_up && !self.is_polling);
-        (!wants_none).then(|| self.desired_min_tx().max(remote.required_min_rx))
+        let (tx, _) = self.intervals_in_use();
+        (!wants_none).then(|| tx.max(remote.required_min_rx))
     }
 
     /// The BFD detection time: the remote multiplier times the larger of the local receive and the remote transmit
     /// interval (RFC 5880 §6.8.4).
     fn detection_time(&self) -> Duration {
-        let interval = self.config.required_min_rx.max(self.remote.desired_min_tx);
-        interval * u32::from(self.remote.detect_mult)
+        let (_, rx) = self.intervals_in_use();
+        rx.max(self.remote.desired_min_tx) * u32::from(self.remote.detect_mult)
     }
 }

@@ -5,6 +5,10 @@ use core::time::Duration;
 /// The minimum transmit interval of a session that is not Up (RFC 5880 §6.8.3).
 pub(crate) const MIN_TX_INTERVAL_WHILE_NOT_UP: Duration = Duration::from_secs(1);
 
+/// The shortest detection time until a resumed session receives its first packet. A remote system that has already
+/// taken the session down sends only one packet per second, and that is not a failure of the path.
+pub(crate) const MIN_DETECTION_TIME_AFTER_RESUMPTION: Duration = Duration::from_millis(1_100);
+
 /// Reduces `interval` by a random 0 to 25%, so that sessions do not synchronize. With a multiplier of 1 the reduction
 /// is at least 10%, or one late packet would cause a failure (RFC 5880 §6.8.7).
 pub(crate) fn apply_jitter(interval: Duration, detect_mult: u8, random: &mut u64) -> Duration {

@@ -112,6 +112,47 @@ fn failure_is_detected_in_150_ms_with_50_ms_interval_and_multiplier_3() {
     assert_eq!(world.states(), [State::Up; 2]);
 }
 
+#[test]
+fn resumed_session_stays_up_and_still_detects_a_failure() {
+    let plans = [1, 2].map(|it| session_config(it, 300, 300, 3));
+    let mut world = SimulatedLink::new(plans, Duration::from_micros(200));
+    assert_eq!(world.systems[0].checkpoint(), None);
+    world.run_for(Duration::from_secs(3));
+    let checkpoint = world.systems[0].checkpoint().unwrap();
+    world.delivers[0] = false;
+    world.run_for(Duration::from_millis(590));
+    (world.systems[0], world.delivers[0]) = (Session::resume(checkpoint, world.now), true);
+    for _ in 0..1_000 {
+        world.run_for(Duration::from_millis(10));
+        assert_eq!(world.states(), [State::Up; 2]);
+    }
+    assert_eq!(world.systems[0].checkpoint(), Some(checkpoint));
+    (world.systems[0], world.delivers[1]) = (Session::resume(checkpoint, world.now), false);
+    world.run_for(Duration::from_millis(1_101));
+    assert_eq!(world.states(), [State::Down; 2]);
+}
+
+#[test]
+fn timers_change_while_the_session_stays_up() {
+    let plans = [1, 2].map(|it| session_config(it, 50, 50, 3));
+    let mut world = SimulatedLink::new(plans, Duration::from_millis(5));
+    world.run_for(Duration::from_secs(3));
+    for (interval_ms, multiplier) in [(2_000, 8), (50, 2), (700, 3)] {
+        let interval = Duration::from_millis(interval_ms);
+        world.systems[0].set_timers(interval, multiplier, world.now);
+        for _ in 0..20_000 {
+            world.run_for(Duration::from_millis(1));
+            assert_eq!(world.states(), [State::Up; 2]);
+        }
+        let detection_times = world
+            .systems
+            .each_ref()
+            .map(|it| it.status().detection_time);
+        let expected = [interval * 3, interval * u32::from(multiplier)];
+        assert_eq!(detection_times, expected.map(Some));
+    }
+}
+
 proptest! {
     #[test]
     fn sessions_with_any_timers_come_up_and_keep_the_negotiated_rate(

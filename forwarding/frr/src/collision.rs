@@ -74,6 +74,7 @@ mod tests {
         ] {
             let session = BgpSession {
                 neighbor,
+                local_address: None,
                 remote_as: 64_510,
                 state: state.to_owned(),
                 up_for: (state == "Established").then_some(Duration::ZERO),

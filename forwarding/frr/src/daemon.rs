@@ -11,7 +11,8 @@ use fib::Origin;
 use runtime::daemon::DaemonPolicy;
 use tokio::process::Command;
 
-use crate::namespace::{CONFIG_DIR, DaemonUser, PRIVATE_TMPFS_DIR};
+use crate::bfdd_link::DATA_PLANE_SOCKET_NAME;
+use crate::namespace::{CONFIG_DIR, DaemonUser, PRIVATE_TMPFS_DIR, SOCKET_DIR};
 
 pub(crate) const SUPERVISION_POLICY: DaemonPolicy = DaemonPolicy {
     max_restart_delay: Duration::from_secs(30),
@@ -31,7 +32,7 @@ pub enum Daemon {
     Zebra,
     /// staticd, the daemon for static routes.
     Static,
-    /// bfdd, the BFD daemon.
+    /// bfdd, which passes the failures that the node's BFD detects to the OSPF daemons.
     Bfd,
     /// bgpd, the BGP daemon.
     Bgp,
@@ -50,7 +51,8 @@ impl Daemon {
         let ospf = protocols.ospf.iter().map(|it| Self::for_ospf(it.version));
         let pim = protocols.pim.iter().map(|_| Self::Pim);
         let always = [Self::Zebra, Self::Static].into_iter();
-        always.chain(bgp).chain(ospf).chain(pim)
+        let bfd = has_ospf_with_bfd(protocols).then_some(Self::Bfd);
+        always.chain(bfd).chain(bgp).chain(ospf).chain(pim)
     }
 
     pub(crate) const fn for_ospf(version: OspfVersion) -> Self {
@@ -80,6 +82,11 @@ impl Daemon {
             format!("{self}.vty")
         }
     }
+}
+
+pub(crate) fn has_ospf_with_bfd(protocols: &RoutingProtocols) -> bool {
+    let mut interfaces = protocols.ospf.iter().flat_map(|it| &it.interfaces);
+    interfaces.any(|it| it.bfd_interval_and_multiplier.is_some())
 }
 
 impl fmt::Display for Daemon {
@@ -157,6 +164,10 @@ pub(crate) fn prepare_command(
     if daemon == Daemon::Zebra {
         // The netlink buffer must hold the notifications for a full table.
         command.args(["-M", "dplane_fpm_nl", "-s", "90000000"]);
+    }
+    if daemon == Daemon::Bfd {
+        let address = format!("unix:{SOCKET_DIR}/{DATA_PLANE_SOCKET_NAME}");
+        command.args(["--dplaneaddr", &address]);
     }
     Ok(command)
 }

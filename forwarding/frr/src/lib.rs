@@ -13,6 +13,7 @@
 //! forwards nothing, and FRR exits whenever the node does. Daemons are always killed, which
 //! neighbours treat as a graceful restart. For a permanent shutdown, call [`shut_down_protocols`] first.
 
+mod bfdd_link;
 mod clear;
 mod collision;
 mod daemon;
@@ -29,7 +30,8 @@ mod shutdown;
 mod stack;
 mod vty;
 
-pub use clear::{BgpResetError, BgpResetMode, reset_bgp_session};
+pub use bfdd_link::BfddLink;
+pub use clear::{BgpResetError, BgpResetMode, close_open_bgp_session, reset_bgp_session};
 pub use collision::BgpCollisionGuard;
 pub use daemon::Daemon;
 pub use installation::{Installation, MissingComponent, Version};

@@ -1,5 +1,6 @@
 //! Polls the daemons for neighbour state, and determines whether all neighbours have sent their routes.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
@@ -37,6 +38,8 @@ pub struct ProtocolSnapshot {
 pub struct BgpSession {
     /// The neighbour's address.
     pub neighbor: IpAddr,
+    /// This router's address in the session; `None` unless the session is established.
+    pub local_address: Option<IpAddr>,
     /// The neighbour's AS number.
     pub remote_as: u64,
     /// The name of the BGP state as in RFC 4271 §8, or `Shutdown`.
@@ -84,15 +87,17 @@ impl BgpSession {
 }
 
 impl ProtocolSnapshot {
-    /// Polls the daemons of `plan`. Also returns the progress of each protocol in `converging`.
+    /// Polls the daemons of `plan`. Also returns the progress of each protocol in `converging`, which does not wait for
+    /// a BGP session with `unreachable` neighbours.
     pub(crate) async fn poll_daemons(
         home: &Path,
         plan: &Plan,
         converging: &[Origin],
+        unreachable: &BTreeSet<(Origin, IpAddr)>,
     ) -> (Self, Vec<(Origin, ConvergenceProgress)>) {
         let (mut seen, mut awaited) = (Self::default(), Vec::new());
         for daemon in plan.daemons() {
-            let pending = seen.poll_daemon(home, plan, daemon).await;
+            let pending = seen.poll_daemon(home, plan, daemon, unreachable).await;
             seen.responsive_daemons
                 .extend(pending.is_ok().then_some(daemon));
             // Unicast convergence does not wait for pimd.
@@ -128,6 +133,7 @@ impl ProtocolSnapshot {
         home: &Path,
         plan: &Plan,
         daemon: Daemon,
+        unreachable: &BTreeSet<(Origin, IpAddr)>,
     ) -> Result<Vec<String>, VtyError> {
         let mut vty = Vty::open(home, daemon).await?;
         let (version, command) = match daemon {
@@ -135,8 +141,13 @@ impl ProtocolSnapshot {
             Daemon::Ospf6 => (OspfVersion::V3, "ipv6 ospf6 neighbor"),
             Daemon::Bgp => {
                 let reply = vty.show("bgp neighbors").await?;
-                let (sessions, awaited): (Vec<_>, Vec<_>) =
-                    json_members(&reply).filter_map(parse_bgp_session).unzip();
+                let parsed = json_members(&reply).filter_map(parse_bgp_session);
+                let parsed = parsed.map(|(session, awaited)| {
+                    let is_given_up = session.up_for.is_none()
+                        && unreachable.contains(&(Origin::Bgp, session.neighbor));
+                    (session, awaited.filter(|_| !is_given_up))
+                });
+                let (sessions, awaited): (Vec<_>, Vec<_>) = parsed.unzip();
                 for absent in sessions.iter().filter_map(BgpSession::describe_if_down) {
                     self.missing_neighbor_descriptions
                         .push((Origin::Bgp, absent));
@@ -188,8 +199,10 @@ fn parse_bgp_session((address, value): (&String, &Value)) -> Option<(BgpSession,
     let up_ms = value.get("bgpTimerUpMsec").and_then(Value::as_u64);
     let up_for = up_ms.map(Duration::from_millis);
     let offer = value.pointer("/neighborCapabilities/gracefulRestart");
+    let local_address = text("hostLocal").and_then(|it| it.parse().ok());
     let session = BgpSession {
         neighbor: address.parse().ok()?,
+        local_address: local_address.filter(|_| state == "Established"),
         remote_as: value.get("remoteAs")?.as_u64()?,
         up_for: up_for.filter(|_| state == "Established"),
         state: if is_shut_down {
@@ -240,17 +253,22 @@ fn parse_adjacencies(version: OspfVersion, reply: &Value) -> Vec<OspfAdjacency> 
 async fn unfinished_ospf_restarts(home: &Path, plan: &Plan) -> Vec<String> {
     let mut awaited = Vec::new();
     for (&daemon, links) in &plan.graceful_restart_links {
-        let command = if daemon == Daemon::Ospf {
-            "ip ospf database opaque-link self-originate"
-        } else {
-            "ipv6 ospf6 database self-originated"
-        };
-        let database = async { Vty::open(home, daemon).await?.show(command).await };
-        if !links.is_empty() && database.await.as_ref().map_or(true, has_grace_lsa) {
+        if !links.is_empty() && may_have_own_grace_lsa(home, daemon).await {
             awaited.push(format!("the end of {daemon}'s graceful restart"));
         }
     }
     awaited
+}
+
+/// Whether an OSPF daemon has not yet flushed its Grace-LSAs, or does not reply.
+pub(crate) async fn may_have_own_grace_lsa(home: &Path, daemon: Daemon) -> bool {
+    let command = if daemon == Daemon::Ospf {
+        "ip ospf database opaque-link self-originate"
+    } else {
+        "ipv6 ospf6 database self-originated"
+    };
+    let database = async { Vty::open(home, daemon).await?.show(command).await };
+    database.await.as_ref().map_or(true, has_grace_lsa)
 }
 
 /// Whether `database` has an unexpired Grace-LSA. Searches at any depth, as layouts vary by daemon and version.
@@ -286,7 +304,7 @@ pub(crate) fn json_members(object: &Value) -> impl Iterator<Item = (&String, &Va
     object.as_object().into_iter().flatten()
 }
 
-fn json_items(list: &Value) -> impl Iterator<Item = &Value> {
+pub(crate) fn json_items(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
 }
 

@@ -14,7 +14,7 @@ use ipnet::IpNet;
 use routing::{StaticRoute, StaticTarget};
 use types::{Giid, Name};
 
-use crate::daemon::Daemon;
+use crate::daemon::{Daemon, has_ospf_with_bfd};
 use crate::installation::Version;
 pub(crate) use ospf::GracefulRestartLink;
 pub(crate) use stanza::{Stanza, full_update_commands, minimal_update_commands, render_commands};
@@ -65,7 +65,9 @@ impl Plan {
         let mut configs = zebra_staticd_mgmtd_configs(inputs);
         if let Some(config) = &protocols.bgp {
             configs.insert(Daemon::Bgp, bgp::bgpd_config(inputs, config));
-            configs.extend(bgp::bfdd_config(inputs).map(|text| (Daemon::Bfd, text)));
+        }
+        if has_ospf_with_bfd(protocols) {
+            configs.insert(Daemon::Bfd, Vec::new());
         }
         if let Some(config) = &protocols.pim {
             configs.insert(Daemon::Pim, pim::pimd_config(inputs, config));

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
+use config::valid::OspfVersion;
 use fib::Origin;
 use routing::{ConvergenceProgress, Event};
 use runtime::daemon::{DaemonState, Namespace, NamespaceError, Supervisor};
@@ -17,7 +18,7 @@ use types::{Giid, Instant};
 use crate::daemon::{self, Daemon, SUPERVISION_POLICY};
 use crate::fpm::{FpmEvent, FpmServer};
 use crate::namespace::{self, DaemonUser};
-use crate::observation::ProtocolSnapshot;
+use crate::observation::{ProtocolSnapshot, may_have_own_grace_lsa};
 use crate::ospf_restart::GracefulRestart;
 use crate::plan::{
     Plan, PuntInterface, Stanza, full_update_commands, minimal_update_commands, render_commands,
@@ -47,6 +48,8 @@ pub struct DesiredState {
     pub links_down: BTreeSet<Giid>,
     /// The protocols whose convergence progress should be reported.
     pub converging_protocols: Vec<Origin>,
+    /// The neighbours that BFD has found unreachable while their protocol converges. No restart waits for them.
+    pub unreachable_neighbors: BTreeSet<(Origin, IpAddr)>,
 }
 
 /// The observed state of FRR's daemons and neighbours.
@@ -74,6 +77,8 @@ pub struct FrrStack {
     configs: BTreeMap<Daemon, Vec<Stanza>>,
     ospf_restarts: BTreeMap<Daemon, GracefulRestart>,
     links_down: BTreeSet<Giid>,
+    /// The unreachable neighbours at the last reconciliation.
+    unreachable_neighbors: BTreeSet<(Origin, IpAddr)>,
     /// The running poll of the daemons, if any. A daemon's exit cancels it, as its result would be outdated.
     poll_task: JoinSet<(ProtocolSnapshot, Vec<(Origin, ConvergenceProgress)>)>,
     next_poll_at: Instant,
@@ -102,6 +107,7 @@ impl FrrStack {
             configs: BTreeMap::new(),
             ospf_restarts: BTreeMap::new(),
             links_down: BTreeSet::new(),
+            unreachable_neighbors: BTreeSet::new(),
             poll_task: JoinSet::new(),
             next_poll_at: Instant::START,
             protocol_snapshot: ProtocolSnapshot::default(),
@@ -254,6 +260,8 @@ impl FrrStack {
         self.daemons.retain(|daemon, _| is_wanted(daemon));
         self.configs.retain(|daemon, _| is_wanted(daemon));
         self.ospf_restarts.retain(|daemon, _| is_wanted(daemon));
+        self.abort_ospf_restarts(&desired.unreachable_neighbors)
+            .await;
         let loopbacks = &desired.plan.loopback_addresses;
         self.punt_interfaces.set_loopbacks(loopbacks).await;
         for &daemon in desired.plan.configs.keys() {
@@ -283,9 +291,39 @@ impl FrrStack {
             self.next_poll_at = now + interval;
             let home = self.socket_dir.clone();
             self.poll_task.spawn(async move {
-                ProtocolSnapshot::poll_daemons(&home, &desired.plan, &desired.converging_protocols)
-                    .await
+                let (converging, unreachable) = (
+                    &desired.converging_protocols,
+                    &desired.unreachable_neighbors,
+                );
+                ProtocolSnapshot::poll_daemons(&home, &desired.plan, converging, unreachable).await
             });
+        }
+    }
+
+    /// Restarts an OSPF daemon normally if one of its neighbours has become `unreachable` during a graceful restart.
+    /// The daemon would wait the whole grace period for that neighbour, and compute no route around it.
+    async fn abort_ospf_restarts(&mut self, unreachable: &BTreeSet<(Origin, IpAddr)>) {
+        let known = std::mem::replace(&mut self.unreachable_neighbors, unreachable.clone());
+        let new = unreachable.difference(&known);
+        for (_, neighbor) in new.filter(|(origin, _)| *origin == Origin::Ospf) {
+            let version = match neighbor {
+                IpAddr::V4(_) => OspfVersion::V2,
+                IpAddr::V6(_) => OspfVersion::V3,
+            };
+            let (daemon, now) = (Daemon::for_ospf(version), self.clock.now());
+            let restart = self.ospf_restarts.get(&daemon);
+            let is_graceful =
+                restart.is_some_and(|it| it.links_in_grace_period(now).next().is_some());
+            // A restarting daemon learns its own Grace-LSAs from its first full adjacency.
+            let mut adjacencies = self.protocol_snapshot.adjacencies.iter();
+            let has_full = adjacencies.any(|it| it.version == version && it.state == "Full");
+            if is_graceful && (!has_full || may_have_own_grace_lsa(&self.socket_dir, daemon).await)
+            {
+                tracing::warn!(%neighbor, "ending the graceful restart of {daemon}: a neighbour is unreachable");
+                self.kill_with_dependents(daemon);
+                self.ospf_restarts
+                    .insert(daemon, GracefulRestart::default());
+            }
         }
     }
 

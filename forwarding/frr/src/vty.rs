@@ -34,10 +34,7 @@ pub(crate) struct Vty(UnixStream);
 
 impl Vty {
     pub(crate) async fn open(home: &Path, daemon: Daemon) -> Result<Self, VtyError> {
-        // A socket path is limited to 107 bytes and `home` may be longer, so connect through its descriptor.
-        let directory = File::open(home)?;
-        let path = format!("/proc/self/fd/{}/{daemon}.vty", directory.as_raw_fd());
-        let mut vty = Self(UnixStream::connect(path).await?);
+        let mut vty = Self(connect_in_directory(home, &format!("{daemon}.vty")).await?);
         vty.send_command("enable").await?;
         Ok(vty)
     }
@@ -100,6 +97,13 @@ impl Vty {
             }
         }
     }
+}
+
+/// Connects to the Unix socket `name` in `directory`.
+pub(crate) async fn connect_in_directory(directory: &Path, name: &str) -> io::Result<UnixStream> {
+    // A socket path is limited to 107 bytes and `directory` may be longer, so connect through its descriptor.
+    let directory = File::open(directory)?;
+    UnixStream::connect(format!("/proc/self/fd/{}/{name}", directory.as_raw_fd())).await
 }
 
 /// Whether a command contains a secret. If so, its reply must not be logged either, because it may quote the command.

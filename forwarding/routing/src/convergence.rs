@@ -128,7 +128,8 @@ impl Convergence {
             (ConvergenceProgress::Waiting(awaited), _) => *self = Self::Waiting { since, awaited },
             (ConvergenceProgress::Complete { routes }, &Self::Settling { quiet_since, .. }) => {
                 let quiet_for = now.saturating_since(quiet_since);
-                return arrived >= routes && quiet_for >= convergence_settling_time(origin);
+                let needed = convergence_settling_time(origin) + longest_pause_in_table(routes);
+                return arrived >= routes && quiet_for >= needed;
             }
             (ConvergenceProgress::Complete { .. }, _) => {
                 let quiet_since = now;
@@ -137,6 +138,12 @@ impl Convergence {
         }
         false
     }
+}
+
+/// How long the arrival of a table may pause once `routes` of it have arrived. After a restart, bgpd selects 10,000
+/// routes at a time. It waits a second between two batches, and searches the whole table for the next.
+pub(crate) fn longest_pause_in_table(routes: usize) -> Duration {
+    Duration::from_secs((routes / 10_000).min(10) as u64)
 }
 
 const fn convergence_settling_time(origin: Origin) -> Duration {

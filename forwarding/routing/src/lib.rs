@@ -20,4 +20,4 @@ pub use compute::{ComputedRoutes, UnresolvedReason, UnresolvedRoute, compute};
 pub use convergence::{Convergence, ConvergenceProgress, StaleRouteSweep, SweepCause};
 pub use input::{ConnectedInterface, StaticRoute, StaticTarget, TrackedOrRecursiveRoute};
 pub use overlay::add_tracked_and_recursive_routes;
-pub use rib::{Event, Rib};
+pub use rib::{Event, Rib, UnreachableNeighbor};

@@ -1,19 +1,40 @@
 //! The RIB of the node that runs FRR, with route retention during a restart.
 //!
 //! A route is *stale* from the loss of its source (the other node, zebra or its protocol daemon) until it is advertised
-//! again. Stale routes still forward. They are removed only when their protocol converges or the hold time expires.
+//! again. Stale routes still forward. They are removed when their protocol converges, the hold time expires or BFD finds
+//! their gateway unreachable.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::sync::Arc;
 
-use fib::{Fib, Origin, Path};
+use fib::{Fib, NextHop, Origin, Path, Target};
 use ipnet::IpNet;
 use types::{Giid, Instant};
 use wire::fpm::Message;
 
-use crate::convergence::{Convergence, ConvergenceProgress, StaleRouteSweep, SweepCause};
+use crate::convergence::{
+    Convergence, ConvergenceProgress, StaleRouteSweep, SweepCause, longest_pause_in_table,
+};
 use crate::selected::{RouteAttributes, ZebraSelectedRoutes, origin_of_protocol};
+
+/// A routing neighbour whose BFD session has failed.
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+pub struct UnreachableNeighbor {
+    /// The protocol whose neighbour it is.
+    pub origin: Origin,
+    /// The neighbour's address.
+    pub address: IpAddr,
+    /// The link to the neighbour; `None` if the session is multihop.
+    pub interface: Option<Giid>,
+}
+
+impl UnreachableNeighbor {
+    fn is_gateway_of(&self, hop: &NextHop) -> bool {
+        hop.gateway == Some(self.address) && self.interface.is_none_or(|it| it == hop.interface)
+    }
+}
 
 /// An input to the RIB.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -30,6 +51,8 @@ pub enum Event {
     FpmMessages(Vec<Message>, u32),
     /// A daemon of this protocol has exited.
     DaemonExited(Origin),
+    /// A neighbour is unreachable, so no stale route of its protocol may use it. FRR withdraws the other routes.
+    NeighborUnreachable(UnreachableNeighbor),
     /// The convergence progress that a protocol's daemons report.
     ProgressReported(Origin, ConvergenceProgress),
     /// A timer tick, which removes the stale routes whose hold time has expired.
@@ -48,6 +71,9 @@ pub struct Rib {
     /// The number of daemon exits per protocol. A route with a lower count came from an earlier process.
     daemon_exits: BTreeMap<Origin, u32>,
     hold_time: Duration,
+    /// When a stale route of each protocol was last advertised again.
+    last_refreshed_at: BTreeMap<Origin, Instant>,
+    unreachable_neighbors: BTreeSet<UnreachableNeighbor>,
 }
 
 impl Rib {
@@ -79,9 +105,21 @@ impl Rib {
 
     /// When the hold time of some protocol's stale routes next expires.
     pub fn next_deadline(&self) -> Option<Instant> {
-        let protocols = self.protocols.values();
-        let holds = protocols.filter_map(Convergence::stale_routes_held_since);
-        holds.min().map(|since| since + self.hold_time)
+        let origins = self.protocols.keys();
+        origins.filter_map(|it| self.hold_deadline(*it)).min()
+    }
+
+    /// The neighbours that have become unreachable during the current hold of their protocol's stale routes.
+    pub const fn unreachable_neighbors(&self) -> &BTreeSet<UnreachableNeighbor> {
+        &self.unreachable_neighbors
+    }
+
+    /// When the hold of a protocol's stale routes expires. It lasts while the routes of a large table keep arriving.
+    fn hold_deadline(&self, origin: Origin) -> Option<Instant> {
+        let usual = self.protocols.get(&origin)?.stale_routes_held_since()? + self.hold_time;
+        let pause = longest_pause_in_table(self.selected_route_count(origin));
+        let refreshed_at = self.last_refreshed_at.get(&origin);
+        Some(refreshed_at.map_or(usual, |at| usual.max(*at + pause)))
     }
 
     /// Processes one RIB event, and returns a report for each protocol whose stale routes it removes.
@@ -100,7 +138,18 @@ impl Rib {
                     self.mark_stale(origin);
                 }
             }
-            Event::InheritedRoutes(routes) => self.add_inherited_routes(&routes),
+            Event::InheritedRoutes(routes) => {
+                self.add_inherited_routes(&routes);
+                for neighbor in self.unreachable_neighbors.clone() {
+                    self.remove_gateway_from_stale_routes(neighbor);
+                }
+            }
+            Event::NeighborUnreachable(neighbor) => {
+                if self.is_retaining_stale_routes(neighbor.origin) {
+                    self.unreachable_neighbors.insert(neighbor);
+                    self.remove_gateway_from_stale_routes(neighbor);
+                }
+            }
             Event::ZebraConnected(devices) => {
                 self.mark_all_stale(Some(ZebraSelectedRoutes::new(devices)), now);
             }
@@ -157,6 +206,37 @@ impl Rib {
                 self.stale.set(route.prefix, Some(Arc::clone(route.path)));
             }
         }
+    }
+
+    /// Removes `neighbor` from the next hops of its protocol's stale routes, and removes those that have no other.
+    fn remove_gateway_from_stale_routes(&mut self, neighbor: UnreachableNeighbor) {
+        let (origin, stale) = (neighbor.origin, self.stale.clone());
+        // The routes share a few paths.
+        let mut reduced_paths = BTreeMap::new();
+        for route in stale.iter().filter(|it| it.path.origin() == origin) {
+            let (hops, distance) = (route.path.target().hops(), route.path.distance());
+            let other_hops = || hops.iter().filter(|it| !neighbor.is_gateway_of(it));
+            match other_hops().count() {
+                count if count == hops.len() => {}
+                0 => self.remove_stale_route(route.prefix, origin),
+                _ => {
+                    let path = reduced_paths.entry((hops, distance)).or_insert_with(|| {
+                        let target = Target::Hops(other_hops().copied().collect());
+                        Arc::new(Path::new(origin, distance, target))
+                    });
+                    self.stale.set(route.prefix, Some(Arc::clone(path)));
+                    self.learnt.set(route.prefix, Some(Arc::clone(path)));
+                }
+            }
+        }
+    }
+
+    /// Replaces a stale route of `origin` by the route of another protocol that it has hidden, if there is one.
+    fn remove_stale_route(&mut self, prefix: IpNet, origin: Origin) {
+        let next_best = self.selected.as_mut().and_then(|it| it.path_of(prefix));
+        self.stale.set(prefix, None);
+        let next_best = next_best.filter(|path| path.origin() != origin);
+        self.learnt.set(prefix, next_best);
     }
 
     /// Marks all routes of a protocol that is not configured as stale, so that they are swept.
@@ -236,6 +316,7 @@ impl Rib {
             && let Some(protocol) = self.protocols.get_mut(&path.origin())
         {
             protocol.on_route_refreshed(now);
+            self.last_refreshed_at.insert(path.origin(), now);
         }
         // An unchanged route keeps its age, and causes no update.
         let known = self.learnt.get(prefix);
@@ -263,9 +344,9 @@ impl Rib {
                 None => {
                     (self.stale.count_by_origin(origin) > 0).then_some(SweepCause::NotConfigured)
                 }
-                Some(protocol) => protocol
-                    .stale_routes_held_since()
-                    .filter(|since| now >= *since + self.hold_time)
+                Some(protocol) => self
+                    .hold_deadline(origin)
+                    .filter(|deadline| now >= *deadline)
                     .map(|_| SweepCause::HoldTimeExpired(protocol.unmet_conditions())),
             };
             sweeps.extend(cause.map(|cause| self.sweep_stale_routes(origin, cause, now)));
@@ -281,12 +362,9 @@ impl Rib {
     ) -> StaleRouteSweep {
         let stale = self.stale.clone();
         for route in stale.iter().filter(|route| route.path.origin() == origin) {
-            let selected = self.selected.as_mut();
-            let next_best = selected.and_then(|it| it.path_of(route.prefix));
-            self.stale.set(route.prefix, None);
-            let next_best = next_best.filter(|path| path.origin() != origin);
-            self.learnt.set(route.prefix, next_best);
+            self.remove_stale_route(route.prefix, origin);
         }
+        self.unreachable_neighbors.retain(|it| it.origin != origin);
         let protocol = self.protocols.get_mut(&origin);
         let before =
             protocol.map(|it| core::mem::replace(it, Convergence::Converged { since: now }));

@@ -8,7 +8,7 @@ use std::time::Duration;
 use fib::{Fib, Origin, Path, Target};
 use ipnet::IpNet;
 use proptest::prelude::*;
-use routing::{ConvergenceProgress, Event, Rib, StaleRouteSweep, SweepCause};
+use routing::{ConvergenceProgress, Event, Rib, StaleRouteSweep, SweepCause, UnreachableNeighbor};
 use types::{Giid, Instant};
 use wire::fpm::{Hop, Message, NextHopObject, RouteNextHops, RouteProtocol};
 
@@ -74,6 +74,49 @@ fn stale_route_sweep_waits_while_routes_are_refreshed_or_still_due_from_zebra() 
         1,
         "new routes do not delay the sweep"
     );
+}
+
+#[test]
+fn large_table_is_held_between_its_batches_and_beyond_the_hold_time() {
+    let mut node = RibFixture::with_inherited_routes(&[(1, 10), (2, 10), (3, 10)]);
+    let large_table = (0..50_000).map(|number| Message::Route {
+        prefix: std::net::IpAddr::from([0x2001, 0xdb8, 0, 0, 0, 0, 0, number]).into(),
+        protocol: RouteProtocol::BGP,
+        via: RouteNextHops::Blackhole,
+    });
+    node.handle(Event::FpmMessages(large_table.collect(), 2));
+    node.advance_seconds(118);
+    for number in [1, 2] {
+        node.receive_fpm_messages([bgp_route(number, 10)]);
+        for _ in 0..4 {
+            node.advance_seconds(1);
+            assert_eq!(node.report_convergence_complete(Origin::Bgp, 50_000), []);
+        }
+    }
+    assert_eq!(node.stale_prefix_last_octets(), [3]);
+    assert_eq!(node.advance_seconds(1).len(), 1);
+    assert!(node.rib.stale().is_empty());
+}
+
+#[test]
+fn stale_routes_lose_an_unreachable_gateway_even_if_they_are_inherited_again() {
+    let mut inherited = bgp_fib(&[(1, 10), (2, 11)]);
+    let both = [1, 2].map(|it| inherited.get(host_prefix(it)).unwrap().target().hops());
+    let multipath = Path::new(Origin::Bgp, 20, Target::Hops(both.concat()));
+    inherited.insert_if_better(host_prefix(3), multipath);
+    let mut node = RibFixture::with_inherited_routes(&[]);
+    node.handle(Event::InheritedRoutes(inherited.clone()));
+    let neighbor = UnreachableNeighbor {
+        origin: Origin::Bgp,
+        address: [203, 0, 113, 10].into(),
+        interface: Some(Giid(2)),
+    };
+    node.handle(Event::NeighborUnreachable(neighbor));
+    assert_eq!(node.prefix_and_gateway_last_octets(), [(2, 11), (3, 11)]);
+    node.handle(Event::InheritedRoutes(inherited));
+    assert_eq!(node.prefix_and_gateway_last_octets(), [(2, 11), (3, 11)]);
+    node.converge(Origin::Bgp);
+    assert!(node.rib.unreachable_neighbors().is_empty());
 }
 
 #[test]

@@ -13,6 +13,7 @@ mod flow_match;
 mod input;
 mod nat_rules;
 mod ordered_nat;
+mod peer_routes;
 mod ranges;
 mod rate_limit;
 mod routes;
@@ -21,6 +22,7 @@ mod rule_index;
 mod services;
 mod tenants;
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::LazyLock;
 
@@ -38,6 +40,7 @@ pub use nat_rules::{InterfaceNatRules, NatPool, NatRules, PoolEntry, StaticMappi
 pub use ordered_nat::{
     NatRule, NatRuleList, PortMode, RedirectAction, SourceNatAction, SourceNatAddress,
 };
+pub use peer_routes::{PeerAndLocalOrder, PeerRoutes};
 pub use ranges::{
     IPV4_MAPPED_ADDRESS_RANGE, Range, RangeSet, address_from_key, address_key, address_ranges,
     match_values_of_protocol, prefix_ranges, transport_key,
@@ -159,6 +162,13 @@ impl Policy {
     #[must_use]
     pub fn with_nat(self, nat: NatRules) -> Self {
         Self { nat, ..self }
+    }
+
+    /// Adds the peers of the services that choose them by destination, or that also have local routes.
+    #[must_use]
+    pub fn with_peer_routes(mut self, by_service: BTreeMap<Name, PeerRoutes>) -> Self {
+        self.services.set_peer_routes(by_service);
+        self
     }
 
     /// Adds the ordered NAT rules, each list in order of evaluation.
@@ -283,6 +293,7 @@ impl Policy {
         (flow, port): (&Flow<'_>, u16),
         bypass: Option<DropReason>,
     ) -> Result<AllowVerdict<'a>, Refusal<'a>> {
+        let routing = service.filter(|_| bypass.is_none()).map(|it| it.route);
         let service = service.map(|it| it.service);
         let firewall_rule = self.firewall.first_match(flow);
         let allowing_rule = if let Some(allowing_rule) = firewall_rule {
@@ -309,7 +320,7 @@ impl Policy {
             allowing_rule,
             firewall_rule,
             allows_source_nat: service.is_none_or(|it| it.allows_source_nat),
-            service_routing: service.map_or(&ServiceRouting::Fib, |it| &it.route),
+            service_routing: routing.unwrap_or(&ServiceRouting::Fib),
             timeouts: self.timeouts(flow.key.protocol, port),
             mid_flow_tcp_handling: service
                 .map(|it| it.mid_flow_tcp_handling)
@@ -357,7 +368,9 @@ impl Policy {
     pub fn svr_path_slas(&self) -> impl Iterator<Item = svr::Sla> {
         self.services().filter_map(|service| match &service.route {
             ServiceRouting::SvrPeers(preference) => preference.sla,
-            ServiceRouting::ServiceRoutes(_) | ServiceRouting::Fib => None,
+            ServiceRouting::ServiceRoutes(_) | ServiceRouting::Fib => {
+                service.peer_routes.as_ref()?.sla
+            }
         })
     }
 

@@ -24,6 +24,7 @@ mod offload;
 mod ownership;
 mod peered;
 mod prefetch;
+mod relayed;
 mod removal;
 mod session;
 mod tombstones;
@@ -47,6 +48,7 @@ pub use install::InstallOutcome;
 pub use migration::MigratingSession;
 pub use offload::{EvictedFlow, OffloadUsage};
 pub use peered::SvrSession;
+pub use relayed::relay_hop;
 pub use session::{Hops, NewSession, Session};
 pub use traffic_scan::Traffic;
 pub use translation::Translation;
@@ -311,7 +313,9 @@ impl SessionTable {
         let deadline = now + session.effective_idle_timeout(&self.limits);
         self.digest.add(session.id(), session.fingerprint());
         self.accounting.add(&session);
-        self.hosts.add(session.original_key().src.ip, 1);
+        if !session.is_onward_leg() {
+            self.hosts.add(session.original_key().src.ip, 1);
+        }
         let index = self.sessions.insert(session);
         self.key_index
             .insert(forward, pack_entry(index, Direction::Forward));

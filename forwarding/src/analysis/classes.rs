@@ -210,6 +210,9 @@ impl AnalysisInput {
             .flat_map(|it| &it.proxy_arp_and_ndp_prefixes);
         let mut prefixes: BTreeSet<_> = self.routed_prefixes().collect();
         prefixes.extend(policy.service_prefixes());
+        let peer_routes = policy.services().filter_map(|it| it.peer_routes.as_ref());
+        prefixes.extend(peer_routes.flat_map(session::policy::PeerRoutes::prefixes));
+        prefixes.extend(self.prefixes_of_encryption_checks());
         prefixes.extend(hosts.map(IpNet::from).chain(proxied.copied()));
         // Prefixes that subdivide the local side of a 1:1 NAT mapping subdivide its public side too.
         let mut public = Vec::new();
@@ -258,9 +261,7 @@ impl AnalysisInput {
             let part = match service.map(|it| it.service) {
                 Some(it) if it.is_port_forward() => first,
                 _ if unmapped.is_some() => first,
-                Some(it) if matches!(it.route, ServiceRouting::SvrPeers(_)) => {
-                    key.protocol.is_portless().into()
-                }
+                Some(it) if it.has_peers() => key.protocol.is_portless().into(),
                 Some(_) | None => 0,
             };
             let identity = (service.map(|it| (&it.service.name, it.prefix_len)), part);
@@ -311,7 +312,7 @@ pub(super) fn service_routes(service: &Service) -> &[ServiceRoute] {
 
 /// Partitions the address space by longest match among `prefixes` and both default prefixes, leaving out the `excluded`
 /// addresses.
-fn partition_by_prefix(
+pub(super) fn partition_by_prefix(
     prefixes: impl Iterator<Item = IpNet>,
     excluded: &RangeSet,
 ) -> Vec<RangeSet> {

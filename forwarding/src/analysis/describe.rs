@@ -282,7 +282,7 @@ fn covering_prefix(first: IpAddr, last: IpAddr) -> Option<IpNet> {
     Some(prefix)
 }
 
-fn subnets_in_range(first: IpAddr, last: IpAddr) -> impl Iterator<Item = IpNet> {
+pub(super) fn subnets_in_range(first: IpAddr, last: IpAddr) -> impl Iterator<Item = IpNet> {
     let subnets: Option<IpSubnets> = match (first, last) {
         (IpAddr::V4(first), IpAddr::V4(last)) => Some(Ipv4Subnets::new(first, last, 0).into()),
         (IpAddr::V6(first), IpAddr::V6(last)) => Some(Ipv6Subnets::new(first, last, 0).into()),

@@ -76,6 +76,8 @@ pub enum PolicyFinding {
     NoRoute(Name),
     /// All destinations of this service are internal networks, but its route leads to an uplink.
     RoutedToUplink(Name),
+    /// This service is encrypted, and its only routes would send it to the WAN in the clear.
+    EncryptedToWan(Name),
     /// A service that covers all destinations is routed by the FIB, and so lets one tenant reach the network of
     /// another.
     JoinsTenants {
@@ -103,6 +105,7 @@ struct ServiceReachabilityFacts<'a> {
     families: (bool, bool),
     has_route: bool,
     has_inner_destination: bool,
+    has_unencrypted_wan_route: bool,
     /// The first pair of tenants found whose networks the service connects.
     joined_tenants: Option<(&'a Name, &'a Name)>,
 }
@@ -160,7 +163,10 @@ impl<'a> ServiceFactsAndOverlaps<'a> {
         let used = self.facts_of_service(matched.service);
         used.has_inner_destination |=
             delivery.no_service_reason == Some(DropReason::InnerDestination);
+        let is_exposed = delivery.drop_reason == Some(DropReason::EncryptionRequired);
+        used.has_unencrypted_wan_route |= is_exposed;
         used.has_route |= delivery.no_service_reason.is_none()
+            && !is_exposed
             && (delivery.egress.is_some() || delivery.goes_to_svr_peer());
         if is_open
             && matched.prefix_len == 0
@@ -184,6 +190,7 @@ impl<'a> ServiceFactsAndOverlaps<'a> {
                 families: (false, false),
                 has_route: false,
                 has_inner_destination: false,
+                has_unencrypted_wan_route: false,
                 joined_tenants: None,
             })
     }
@@ -228,6 +235,8 @@ impl PolicyAnalyzer {
             } else if !used.has_route && used.service.rules.iter().any(|it| it.allows) {
                 let finding = if used.has_inner_destination {
                     PolicyFinding::RoutedToUplink
+                } else if used.has_unencrypted_wan_route {
+                    PolicyFinding::EncryptedToWan
                 } else {
                     PolicyFinding::NoRoute
                 };

@@ -9,6 +9,7 @@ mod classes;
 mod describe;
 mod diagram;
 mod difference;
+mod fail_closed;
 mod findings;
 mod nat_rules;
 mod reach;
@@ -79,8 +80,10 @@ pub struct PolicyAnalyzer {
 impl AnalysisInput {
     const fn decider(&self) -> ForwardingDecider<'_> {
         ForwardingDecider {
+            peers: crate::pipeline::PeerContext::UNKNOWN,
             topology: &self.topology,
             routing: &self.routing,
+            seen_client_networks: None,
         }
     }
 }

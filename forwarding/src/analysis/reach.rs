@@ -91,6 +91,8 @@ pub(super) struct ReachabilityBuilder<'a, 'd> {
     /// The argument `rule_egresses` of [`PolicyAnalyzer::analyze_source_nat`].
     pub(super) rule_egresses: Option<&'d BTreeSet<Name>>,
     pub(super) unserved_redirects: UnservedRedirects,
+    /// The flows that look like replies of a local server of an encrypted service.
+    pub(super) encrypted_replies: Node,
     has_egress_conditions: bool,
     local_services: BTreeMap<IpAddr, Vec<&'a RouterHostedService>>,
     /// A cache of the flows that an access policy allows, keyed by a pointer to the policy and by tenant.
@@ -116,6 +118,7 @@ impl PolicyAnalyzer {
         let mut rules = input.decider().policy().firewall().rules().iter();
         let mut builder = ReachabilityBuilder {
             input,
+            encrypted_replies: input.possible_encrypted_replies(&mut self.diagrams),
             diagrams: &mut self.diagrams,
             rule_egresses,
             unserved_redirects: UnservedRedirects::new(),
@@ -258,13 +261,24 @@ impl<'a> ReachabilityBuilder<'a, '_> {
         selection: Classification<'a>,
         key: &FlowKey,
     ) -> Vec<ServiceAndEgress<'a>> {
+        let routings = self.input.decider().possible_routings(selection, key);
+        let paths = |it| self.delivery_paths_of_routing(it, key);
+        routings.into_iter().flat_map(paths).collect()
+    }
+
+    /// Every path that the flow `key` can take once it is settled whether it goes to a peer.
+    fn delivery_paths_of_routing(
+        &self,
+        selection: Classification<'a>,
+        key: &FlowKey,
+    ) -> Vec<ServiceAndEgress<'a>> {
         let decider = self.input.decider();
         let inside = decider.key_for_service_match(key);
         let configured = decider.all_possible_egresses(selection, &inside);
         let mut egresses: Vec<_> = configured.into_iter().map(Some).collect();
         let follows_fib = selection.service.is_none_or(|it| {
             let mut routes = service_routes(it.service).iter();
-            it.service.route == ServiceRouting::Fib
+            *it.route == ServiceRouting::Fib
                 || routes.any(|it| it.next_hops.is_none() && it.target.is_none())
         });
         let may_learn = follows_fib
@@ -349,6 +363,7 @@ impl<'a> ReachabilityBuilder<'a, '_> {
             true => Node::ALL,
             false => Node::NO_FLOWS,
         };
+        let delivered = self.without_exposed_replies(delivered, sender, (key, delivery));
         let source_nat = self.egress_and_default_translation(sender, key, delivery);
         let outcome = RoutingOutcome {
             egress: egress.filter(|_| self.has_egress_conditions),

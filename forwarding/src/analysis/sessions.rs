@@ -4,7 +4,7 @@ use types::SessionRecord;
 
 use crate::model::plan::Topology;
 use crate::model::routing::Routing;
-use crate::pipeline::{ForwardingDecider, RevalidationResult};
+use crate::pipeline::{ForwardingDecider, PeerContext, RevalidationResult};
 
 /// How a new configuration disrupts an existing session.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
@@ -24,7 +24,13 @@ pub fn predict_session_disruption(
     routing: &Routing,
     session: &SessionRecord,
 ) -> Option<SessionDisruption> {
-    match (ForwardingDecider { topology, routing }).revalidate(&session.into()) {
+    let decider = ForwardingDecider {
+        topology,
+        routing,
+        peers: PeerContext::UNKNOWN,
+        seen_client_networks: None,
+    };
+    match decider.revalidate(&session.into()) {
         RevalidationResult::Ended => Some(SessionDisruption::Denied),
         RevalidationResult::Aborted(_) => Some(SessionDisruption::NatChanged),
         RevalidationResult::Rerouted(hops) if hops.forward.is_awaiting_route() => {

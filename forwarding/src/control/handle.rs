@@ -10,6 +10,7 @@ use crate::control::flows::FlowDiagnosticsHandle;
 use crate::control::interfaces::InterfacesHandle;
 use crate::control::nat_ports::NatPortsHandle;
 use crate::control::neighbors::NeighborsHandle;
+use crate::control::peer_paths::PeerPathsHandle;
 use crate::control::ping::PingHandle;
 use crate::control::punt::PuntHandle;
 use crate::control::reconfigure::ConfigHandle;
@@ -17,6 +18,7 @@ use crate::control::replication::ReplicationHandle;
 use crate::control::routes::RoutesHandle;
 use crate::control::sessions::SessionsHandle;
 use crate::control::status::StatusHandle;
+use crate::model::site_networks::SeenClientNetworks;
 
 /// The control interface of a running data plane. It is cheap to clone. Its methods return a narrower handle for each
 /// area, such as sessions or routes.
@@ -64,6 +66,11 @@ impl Handle {
         NeighborsHandle(&self.0)
     }
 
+    /// Returns the handle that reports lost carriers to the SVR paths, and replicates their state.
+    pub fn peer_paths(&self) -> PeerPathsHandle<'_> {
+        PeerPathsHandle(&self.0)
+    }
+
     /// Returns the handle that sends ICMP echo requests.
     pub fn ping(&self) -> PingHandle<'_> {
         PingHandle(&self.0)
@@ -82,6 +89,12 @@ impl Handle {
     /// Returns a receiver that wakes at each change of the running configuration or its devices.
     pub fn topology_changes(&self) -> watch::Receiver<()> {
         self.0.topology_changes.subscribe()
+    }
+
+    /// The networks from which peers without prefixes have used encrypted services. The node stores them, and restores
+    /// them before it starts to forward.
+    pub fn seen_client_networks(&self) -> &watch::Sender<SeenClientNetworks> {
+        &self.0.shared.seen_client_networks
     }
 
     /// Returns the handle through which local services receive and send packets.

@@ -10,6 +10,7 @@ pub(crate) mod handle;
 pub(crate) mod interfaces;
 pub(crate) mod nat_ports;
 pub(crate) mod neighbors;
+pub(crate) mod peer_paths;
 pub(crate) mod ping;
 mod ports;
 pub(crate) mod punt;

@@ -103,6 +103,16 @@ impl PuntHandle {
         }
     }
 
+    /// Sends the BFD control packet in `frame` and sets its MAC addresses. `interface` is the link of a single-hop
+    /// session; a multihop packet is routed. The standby drops packets from virtual and loopback addresses.
+    pub fn send_bfd_packet(&self, interface: Option<Giid>, frame: &[u8]) {
+        let any_interface = || Some(self.topology().interfaces.first()?.plan.giid);
+        if let Some(interface) = interface.or_else(any_interface) {
+            let (target, now) = ((interface, PipelineStage::Bfd), self.0.factory.clock.now());
+            self.0.inject_frame(target, (frame, Offload::None), now);
+        }
+    }
+
     /// Passes a frame to FRR, if it runs, as if it had arrived on `interface`.
     pub fn send_to_frr(&self, interface: Giid, frame: Vec<u8>) {
         let queues = self.0.shared.frr_punt_queues.load();

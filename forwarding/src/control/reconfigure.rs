@@ -32,7 +32,7 @@ impl ConfigHandle<'_> {
         if let Some((interface, why)) = found.first_interface_made_unusable(&plan, &live) {
             return Err(ReconfigureError::OutOfService { interface, why });
         }
-        self.switch_to_plan(plan, found).await
+        Box::pin(self.switch_to_plan(plan, found)).await
     }
 
     /// Reopens devices that have appeared or been recreated, and takes interfaces without a device out of service.
@@ -47,7 +47,7 @@ impl ConfigHandle<'_> {
             return Ok(false);
         }
         let found = PreparedDevices::prepare(context.devices.as_ref(), plan, Some(&live));
-        self.switch_to_plan(plan.clone(), found)
+        Box::pin(self.switch_to_plan(plan.clone(), found))
             .await
             .map(|()| true)
     }

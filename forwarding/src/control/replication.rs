@@ -89,6 +89,11 @@ impl ReplicationHandle<'_> {
         self.0.shared.set_sync_state(group, sync_state);
     }
 
+    /// Sets the committed cluster version, which limits the forms of sessions that the data plane opens.
+    pub fn set_cluster_version(self, version: types::ClusterVersion) {
+        self.0.shared.set_cluster_version(version);
+    }
+
     /// The shared flag that lets this node, as standby of `group`, forward frames of replicated sessions that a switch
     /// has flooded to it.
     pub fn standby_forwards_flooded_flag(self, group: GroupId) -> Arc<AtomicBool> {

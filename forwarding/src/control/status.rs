@@ -92,6 +92,15 @@ impl StatusHandle<'_> {
         self.0.shared.address_conflicts.lock().subscribe()
     }
 
+    /// The state of the key exchange with `peer`, which must have a key pair.
+    pub fn svr_key_exchange(
+        self,
+        peer: &types::Name,
+        now: types::Instant,
+    ) -> crate::peers::KeyExchangeStatus {
+        self.0.shared.svr_keys.status(peer, now)
+    }
+
     /// A snapshot of the SVR peer paths.
     pub fn svr_peers(self) -> Arc<SvrPeersSnapshot> {
         self.0.shared.svr_peers.load_full()

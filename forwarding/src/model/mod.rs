@@ -5,4 +5,5 @@ pub(crate) mod event;
 pub mod plan;
 pub(crate) mod routing;
 pub(crate) mod scope;
+pub mod site_networks;
 pub mod trace;

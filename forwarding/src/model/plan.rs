@@ -29,6 +29,8 @@ pub struct Plan {
     pub fib: Arc<fib::Fib>,
     /// The SVR peers and the paths to them.
     pub svr_peers: Arc<svr::Plan>,
+    /// The extent of this site and of the peers' sites, if a service is encrypted.
+    pub site_networks: Arc<super::site_networks::SiteNetworks>,
     /// Limits of the session table, over all processors.
     pub limits: types::SessionLimits,
 }
@@ -116,7 +118,7 @@ impl Default for InterfacePlan {
 }
 
 impl InterfacePlan {
-    const fn address_kind(&self) -> AddressKind {
+    pub(crate) const fn address_kind(&self) -> AddressKind {
         if self.shared {
             AddressKind::Virtual
         } else {

@@ -137,8 +137,6 @@ pub struct FrrPacketFilter {
     /// The interfaces and source addresses on which OSPF is restarting gracefully. Outgoing Hellos that list no
     /// neighbour are dropped there.
     pub restarting_ospf_links: BTreeSet<(Giid, IpAddr)>,
-    /// The BFD peers whose control packets are punted.
-    pub bfd_peers: BTreeSet<IpAddr>,
     /// The interfaces on which OSPF packets are punted.
     pub ospf_interfaces: BTreeSet<Giid>,
     /// The interfaces on which PIM packets are punted.
@@ -161,9 +159,6 @@ impl FrrPacketFilter {
                         && flags.syn()
                         && self.outgoing_only_bgp_neighbors.contains(&ip.src))
             }
-            Payload::Udp { .. } => {
-                wire::bfd::is_control_packet(ip) && self.bfd_peers.contains(&ip.src)
-            }
             Payload::Other | Payload::LaterFragment => {
                 ip.protocol == Protocol::OSPF && self.ospf_interfaces.contains(&interface)
                     || ip.protocol == Protocol::PIM && self.pim_interfaces.contains(&interface)
@@ -175,7 +170,11 @@ impl FrrPacketFilter {
                     protocol == Protocol::TCP && (src.port == BGP_PORT || dst.port == BGP_PORT);
                 is_bgp && src.ip == ip.dst && self.bgp_neighbors.contains(&dst.ip)
             }
-            Payload::Echo { .. } | Payload::Ndp(_) | Payload::OtherIcmp | Payload::Vrrp => false,
+            Payload::Udp { .. }
+            | Payload::Echo { .. }
+            | Payload::Ndp(_)
+            | Payload::OtherIcmp
+            | Payload::Vrrp => false,
         }
     }
 }

@@ -46,7 +46,8 @@ impl PeerSessionListExchange {
         let mut is_started = false;
         for path in &peers.paths {
             let peer = &path.plan.peer;
-            if path.state.capabilities.has(Capabilities::SESSION_INVENTORY)
+            if path.state.has_heard_peer
+                && path.state.capabilities.has(Capabilities::SESSION_INVENTORY)
                 && self.announced.insert(peer.clone(), since) != Some(since)
             {
                 self.unsent_session_ids

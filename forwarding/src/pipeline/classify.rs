@@ -69,6 +69,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             path,
             ..
         } = decision.map_err(|it| env.record_refusal(&ingress_of(interface), key, it))?;
+        self.check_possible_reply((packet, key), &ingress_of(interface), &verdict)?;
         // The SVR peer may still have the session, and applies the mid-flow check itself if it does not.
         let peer_decides = matches!(verdict.service_routing, ServiceRouting::SvrPeers(_))
             && env.svr_peers.is_lost_session_recovery_enabled();
@@ -88,7 +89,8 @@ impl<O: Outbox> Pipeline<'_, O> {
             let is_encrypted = self.is_encrypted_service(verdict.service);
             self.setup_peer_session(interface, key, preference, is_encrypted)?
         } else {
-            if matches!(path, Err(DropReason::NoRoute)) {
+            if matches!(path, Err(DropReason::NoRoute)) && !self.may_peer_restore_session_of(packet)
+            {
                 self.send_icmp_error(packet, ErrorCause::NoRoute);
             }
             self.setup_non_svr_session(interface, key, path?)?
@@ -170,6 +172,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             (Ok(slot), _) => {
                 let session = self.state.table.get(slot);
                 self.env.log_session_start(session, verdict);
+                self.env.remember_client_network(session, self.out);
                 self.env.counters.sessions_opened.add(1);
                 self.record_session_setup_outcome(protocol, true);
             }
@@ -254,6 +257,9 @@ impl<O: Outbox> Pipeline<'_, O> {
             // An isolated node cannot expect the session, so it opens a new one if policy allows.
             (Allow, SessionSyncState::Complete | SessionSyncState::Severed) => Ok(()),
             (Block, _) => Err(DropReason::MidFlowTcp),
+            (Reset, SessionSyncState::Complete) if self.may_peer_restore_flow(key) => {
+                Err(DropReason::SessionAwaited)
+            }
             (Reset, SessionSyncState::Complete) => self.send_tcp_reset(interface, packet),
         }
     }
@@ -299,6 +305,13 @@ impl<O: Outbox> Pipeline<'_, O> {
         let decision = env.decider().decide(interface, &key).ok();
         let decision = decision.filter(|it| is_transit && it.is_one_armed());
         let path = decision.ok_or(DropReason::UnsolicitedIcmp)?.path?;
+        if let Payload::IcmpError(error) = ip.payload
+            && env
+                .decider()
+                .exposes_quoted_packet(&error.quoted.key, path.hops.forward)
+        {
+            return Err(DropReason::EncryptionRequired);
+        }
         let mode = self.resolve_egress(packet, path.hops.forward, ip.dst)?;
         self.send(packet, mode)
     }

@@ -2,26 +2,34 @@
 //!
 //! It changes nothing, and serves new sessions, peer sessions, revalidation, `trace` and the policy analysis alike.
 //! The order is tenant, redirect, service, route, firewall rules, access policy, return path and source NAT.
+//! `fail_closed.rs` refuses the routes that would expose an encrypted service.
 
 use std::net::IpAddr;
 
 use fib::{Origin, Target};
+use runtime::watch;
 use session::policy::{
     Classification, Egress, FirewallRule, Flow, NatPool, Policy, PortMode, Refusal,
     SourceNatAddress,
 };
-use session::table::Hops;
+use session::table::{Hops, relay_hop};
 use session::{AllowVerdict, PolicyIngress, ServiceRouting};
 use types::{DropReason, Endpoint, FlowKey, Giid, GroupId, Hop};
 
+use super::fail_closed::hides_direction;
+use super::peer_choice::PeerContext;
 use crate::model::plan::{Interface, OwnAddress, Topology};
 use crate::model::routing::Routing;
+use crate::model::site_networks::SeenClientNetworks;
 use crate::state::env::BatchEnv;
 
 #[derive(Clone, Copy)]
 pub(crate) struct ForwardingDecider<'a> {
     pub(crate) topology: &'a Topology,
     pub(crate) routing: &'a Routing,
+    pub(crate) peers: PeerContext<'a>,
+    /// The client networks that the running node remembers; `None` in the analysis of a configuration.
+    pub(crate) seen_client_networks: Option<&'a watch::Sender<SeenClientNetworks>>,
 }
 
 /// The forward path that an existing session uses now. When the session is routed again, load sharing prefers this
@@ -97,6 +105,8 @@ impl BatchEnv {
         ForwardingDecider {
             topology: &self.topology,
             routing: &self.routing,
+            peers: PeerContext::new(&self.svr_peers),
+            seen_client_networks: Some(&self.shared.seen_client_networks),
         }
     }
 }
@@ -170,6 +180,7 @@ impl<'a> ForwardingDecider<'a> {
         current: Option<CurrentPath>,
     ) -> Result<SessionDecision<'a>, Refusal<'a>> {
         let verdict = self.authorize(interface.plan.giid, key, delivery, current)?;
+        self.check_remote_client_uses_peer(interface.plan.giid, key, delivery)?;
         Ok(SessionDecision {
             verdict,
             service_route: delivery.egress.and_then(|it| it.service_route_name),
@@ -187,6 +198,7 @@ impl<'a> ForwardingDecider<'a> {
         current: Option<CurrentPath>,
     ) -> Result<(AllowVerdict<'a>, ServiceAndEgress<'a>), Refusal<'a>> {
         let delivery = self.select_service_and_egress(from, key, current);
+        let delivery = self.without_exposure_of_peer_flow(delivery, key, current);
         let verdict = self.authorize(from.interface, key, &delivery, current)?;
         // Peers agree on a session by its service, so a rule alone cannot open one.
         let matched = delivery
@@ -195,6 +207,22 @@ impl<'a> ForwardingDecider<'a> {
             .ok_or(DropReason::NoService)?;
         let service = &matched.service.name;
         Ok((AllowVerdict { service, ..verdict }, delivery))
+    }
+
+    /// Refuses the `delivery` of a peer's flow `key` if it would leave on the WAN in the clear. An existing session,
+    /// which has a `current` path, waits for a route instead.
+    fn without_exposure_of_peer_flow(
+        self,
+        mut delivery: ServiceAndEgress<'a>,
+        key: &FlowKey,
+        current: Option<CurrentPath>,
+    ) -> ServiceAndEgress<'a> {
+        let refusal = Some(DropReason::EncryptionRequired);
+        if delivery.drop_reason == refusal || self.exposes_decrypted_flow(&delivery, key.dst.ip) {
+            delivery.egress = None;
+            delivery.drop_reason = refusal.filter(|_| current.is_none());
+        }
+        delivery
     }
 
     /// Applies the firewall rules to a packet for the router itself, and returns the rule that allows it. Without a
@@ -246,12 +274,14 @@ impl<'a> ForwardingDecider<'a> {
     ) -> ServiceAndEgress<'a> {
         let classified = self.key_for_service_match(key);
         let selection = self.policy().classify_flow(from, &classified);
+        let selection =
+            self.choose_between_peer_and_local(selection, (from.interface, key), current);
         let egress = self.choose_egress(selection, &classified, current);
         self.service_with_checked_egress(selection, key, egress)
     }
 
-    /// Builds the delivery of the flow `key` over `egress`, after checking that path against the FIB and the 1:1 NAT
-    /// mappings.
+    /// Builds the delivery of the flow `key` over `egress`, after checking that path against the FIB, the 1:1 NAT
+    /// mappings and the encryption of its service.
     pub(crate) fn service_with_checked_egress(
         self,
         classification: Classification<'a>,
@@ -281,6 +311,12 @@ impl<'a> ForwardingDecider<'a> {
                 delivery.drop_reason = Some(DropReason::NoService);
             }
         }
+        if self.exposes_encrypted_service(&delivery, classified.dst.ip) {
+            let reason = delivery
+                .drop_reason
+                .unwrap_or(DropReason::EncryptionRequired);
+            delivery.drop_reason = Some(reason);
+        }
         delivery
     }
 
@@ -291,14 +327,14 @@ impl<'a> ForwardingDecider<'a> {
     /// while the service would send the flow to an uplink, the service does not deliver the flow.
     fn apply_fib(self, delivery: &mut ServiceAndEgress<'a>, destination: Endpoint) {
         let egress = delivery.egress;
-        let is_unchecked = |service: &session::policy::Service| {
+        let is_unchecked = |route: &ServiceRouting| {
             matches!(
-                service.route,
+                route,
                 ServiceRouting::ServiceRoutes(_) | ServiceRouting::SvrPeers(_)
             ) && egress.is_none_or(|it| it.destination == destination)
         };
         let matched = delivery.classification.service;
-        let Some(matched) = matched.filter(|it| is_unchecked(it.service)) else {
+        let Some(matched) = matched.filter(|it| is_unchecked(it.route)) else {
             return;
         };
         let Some(route) = self.lookup_route(destination.ip) else {
@@ -348,6 +384,9 @@ impl<'a> ForwardingDecider<'a> {
         let (policy, no_service) = (self.policy(), delivery.no_service_reason);
         let verdict =
             policy.authorize(delivery.classification, (&flow, key.dst.port), no_service)?;
+        if hides_direction(key.protocol) && self.exposes_reply(key, delivery) {
+            return Err(DropReason::EncryptionRequired.into());
+        }
         let refusal = delivery.drop_reason.map(Refusal::from);
         refusal.map_or(Ok(verdict), Err)
     }
@@ -466,8 +505,8 @@ impl<'a> ServiceAndEgress<'a> {
     }
 
     pub(crate) fn goes_to_svr_peer(&self) -> bool {
-        self.service()
-            .is_some_and(|it| matches!(it.route, ServiceRouting::SvrPeers(_)))
+        let route = self.classification.service.map(|it| it.route);
+        self.no_service_reason.is_none() && matches!(route, Some(ServiceRouting::SvrPeers(_)))
     }
 }
 
@@ -479,6 +518,10 @@ impl BatchEnv {
         delivery: &ServiceAndEgress<'_>,
         key: &FlowKey,
     ) -> Result<(Hop, Option<IpAddr>), DropReason> {
+        // An older standby would take the onward leg of a relayed connection for one of its own sessions.
+        if delivery.goes_to_svr_peer() && self.shared.has_cluster_version_17() {
+            return Ok((relay_hop(key.dst.ip), None));
+        }
         let egress = delivery.egress.filter(|it| it.destination == key.dst);
         let egress = egress.ok_or(DropReason::NoRoute)?;
         let decider = self.decider();

@@ -84,6 +84,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         if is_peered && self.is_encrypted_service(session.service()) {
             return Err(DropReason::EncryptionMismatch);
         }
+        if session.relays(hit.direction) {
+            return self.relay_translated_packet(packet, hit);
+        }
         let is_ping = super::ping::is_ping_reply(&leaving);
         if is_ping && self.env.consume_ping_response(packet, &leaving, 0) {
             return Ok(Outcome::Consumed);
@@ -96,6 +99,9 @@ impl<O: Outbox> Pipeline<'_, O> {
             return Ok(Outcome::Waiting);
         }
         super::mss::enforce_mss(&self.env.topology, packet, hop.interface);
+        if is_peered {
+            self.enforce_path_mtu(packet, hit)?;
+        }
         if is_peered && self.try_send_rebuilt(packet, hit, mode)? {
             return Ok(self.finish_rebuilt_send(packet, hit, segment, mode.egress()));
         }
@@ -144,7 +150,9 @@ impl<O: Outbox> Pipeline<'_, O> {
             return Err(DropReason::TtlExceeded);
         }
         if hop.is_awaiting_route() {
-            self.send_icmp_error(packet, ErrorCause::NoRoute);
+            if !self.is_between_peers(packet) {
+                self.send_icmp_error(packet, ErrorCause::NoRoute);
+            }
             return Err(DropReason::NoRoute);
         }
         if env.topology.has_source_nat(egress)

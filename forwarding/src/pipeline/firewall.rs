@@ -126,6 +126,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         if back.is_err() || env.topology.is_broadcast(packet.ip.src) {
             return;
         }
+        if self.may_peer_restore_session_of(packet) {
+            return;
+        }
         let Payload::Tcp { flags, .. } = packet.ip.payload else {
             return self.send_icmp_error(packet, ErrorCause::Prohibited);
         };

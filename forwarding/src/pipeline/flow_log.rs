@@ -30,7 +30,8 @@ const FIREWALL_DROP_REASONS: [DropReason; 3] = [
 ];
 
 /// Besides `FIREWALL_DROP_REASONS`, the drop reasons that refuse a new flow, for which a session record is exported.
-const NON_FIREWALL_DENIAL_REASONS: [DropReason; 11] = [
+const NON_FIREWALL_DENIAL_REASONS: [DropReason; 12] = [
+    DropReason::EncryptionRequired,
     DropReason::InnerDestination,
     DropReason::AccessDenied,
     DropReason::NoService,
@@ -46,6 +47,9 @@ const NON_FIREWALL_DENIAL_REASONS: [DropReason; 11] = [
 
 impl BatchEnv {
     pub(super) fn log_session_start(&self, session: Option<&Session>, verdict: &AllowVerdict<'_>) {
+        if session.is_some_and(Session::is_onward_leg) {
+            return;
+        }
         if let Some((rule, session)) = verdict.firewall_rule.zip(session) {
             let giid = session.ingress_interface(Direction::Forward);
             self.record_rule_hit((giid, verdict.tenant), &session.original_key(), rule, None);
@@ -70,7 +74,7 @@ impl BatchEnv {
         why: Option<Ending>,
         out: &impl Outbox,
     ) {
-        if !self.enabled_flow_records.session_ends {
+        if !self.enabled_flow_records.session_ends || session.is_onward_leg() {
             return;
         }
         let mut last_packet_at = session.last_seen();

@@ -7,11 +7,15 @@ use wire::build;
 use wire::icmp::ErrorCause;
 
 use super::{Packet, Pipeline};
-use crate::state::outbox::Outbox;
+use crate::state::outbox::{Outbox, PipelineStage};
 
 impl<O: Outbox> Pipeline<'_, O> {
     /// Sends an ICMP error about the unmodified `packet`, if one is allowed.
     pub(crate) fn send_icmp_error(&mut self, packet: &Packet<'_>, cause: ErrorCause) {
+        if let PipelineStage::Relayed(key) = packet.stage {
+            self.send_icmp_error_through_leg(packet, &key, cause);
+            return;
+        }
         let env = self.env;
         let Some(interface) = env.topology.interface(packet.ingress) else {
             return;

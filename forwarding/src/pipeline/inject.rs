@@ -67,7 +67,9 @@ impl<O: Outbox> Pipeline<'_, O> {
     fn send_without_session(&mut self, packet: &mut Packet<'_>) -> Result<Outcome, DropReason> {
         let flow = flow_of(&packet.ip);
         let hop = self.env.next_hop_for_local_packet(&flow);
-        self.transmit_local_service_packet(packet, hop.ok_or(DropReason::NoRoute)?, &flow)
+        let hop = hop.ok_or(DropReason::NoRoute)?;
+        self.env.check_local_packet_stays_private(&flow, hop)?;
+        self.transmit_local_service_packet(packet, hop, &flow)
     }
 
     /// The flow key of a packet that a local service sends; `None` for a non-first fragment whose first fragment was
@@ -131,6 +133,33 @@ impl<O: Outbox> Pipeline<'_, O> {
         Ok(Outcome::Sent)
     }
 
+    /// Sends a control packet for [`crate::PuntHandle::send_bfd_packet`]: a single-hop one on `interface`, and a
+    /// multihop one by its route.
+    pub(super) fn send_bfd_packet(
+        &mut self,
+        interface: &Interface,
+        packet: &mut Packet<'_>,
+    ) -> Result<Outcome, DropReason> {
+        let (env, flow) = (self.env, flow_of(&packet.ip));
+        let hop = if flow.dst.port == wire::bfd::MULTIHOP_PORT {
+            let routed = env.next_hop_for_local_packet(&flow);
+            routed.ok_or(DropReason::NoRoute)?
+        } else {
+            Hop {
+                interface: interface.plan.giid,
+                neighbor: flow.dst.ip,
+            }
+        };
+        let egress = env.egress_interface_of(hop)?;
+        // A loopback address belongs to no interface.
+        let own = env.topology.own_address_on(egress, flow.src.ip);
+        let kind = own.map_or(egress.plan.address_kind(), |it| it.kind);
+        if kind == AddressKind::Virtual && !env.role_on(egress).is_active() {
+            return Err(DropReason::Standby);
+        }
+        self.transmit_local_service_packet(packet, hop, &flow)
+    }
+
     /// Sends a packet from FRR. A node that has lost the role sends nothing from a virtual address, so that its FRR cannot
     /// close the sessions that the other node restarts.
     pub(super) fn send_from_frr(
@@ -147,6 +176,10 @@ impl<O: Outbox> Pipeline<'_, O> {
             // The kernel sends multicast listener reports from the unspecified address.
             None => return Ok(Outcome::Consumed),
         };
+        // bfdd runs sessions of its own until the node has connected to it. They would disturb the node's.
+        if wire::bfd::is_control_packet(&packet.ip) {
+            return Ok(Outcome::Consumed);
+        }
         // Such a Hello names no designated router, so a helper would elect another one when the restart ends.
         let message = || packet.frame.get(packet.ip.layout.l4_offset..);
         if packet.ip.protocol == Protocol::OSPF

@@ -3,7 +3,7 @@
 //! Firewall rules apply first. Local services get their packets, and echo requests are answered.
 //! On a NAT address, packets that match no session are dropped silently
 //! (RFC 5382 REQ-4), which also gives scanners no response. On other addresses the sender gets an
-//! error.
+//! error, unless the packet may belong to a peer's session.
 
 use session::policy::{Classification, Egress};
 use types::{DropReason, FlowKey};
@@ -89,7 +89,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         own: OwnAddress,
     ) -> Result<Outcome, DropReason> {
         let outcome = self.punt_or_answer_local_packet(interface, packet, own);
-        if outcome == Err(DropReason::FirewallRejected) {
+        if outcome == Err(DropReason::FirewallRejected)
+            && !self.may_be_from_peer_session(interface, packet)
+        {
             self.send_rejection(interface, packet);
         }
         outcome
@@ -141,6 +143,11 @@ impl<O: Outbox> Pipeline<'_, O> {
                 if own.is_nat_address =>
             {
                 Err(DropReason::UnsolicitedInbound)
+            }
+            Payload::Tcp { .. } | Payload::Udp { .. }
+                if self.may_be_from_peer_session(interface, packet) =>
+            {
+                Err(DropReason::UnknownWaypoint)
             }
             Payload::Tcp { .. } => {
                 if build::tcp_reset(&mut self.state.frame_buffer, &packet.ip) {

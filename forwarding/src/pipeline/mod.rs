@@ -23,6 +23,7 @@ mod classify;
 mod cross_node;
 mod decision;
 mod egress;
+mod fail_closed;
 mod firewall;
 mod flooded;
 mod flow_log;
@@ -39,6 +40,7 @@ mod nat_rules;
 mod offload;
 mod outbound;
 mod outbound_path;
+mod peer_choice;
 mod ping;
 mod port_choice;
 mod punt;
@@ -66,6 +68,8 @@ use crate::state::unresolved::DeferredFrame;
 
 pub(crate) use classify::portless_key;
 pub(crate) use decision::{ForwardingDecider, ServiceAndEgress, ingress_of as policy_ingress};
+pub(crate) use fail_closed::hides_direction;
+pub(crate) use peer_choice::PeerContext;
 pub use punt::flow_of;
 pub(crate) use revalidation_rules::RevalidationResult;
 
@@ -153,6 +157,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         };
         match stage {
             PipelineStage::FromFrr => self.send_from_frr(interface, &mut packet),
+            PipelineStage::Bfd => self.send_bfd_packet(interface, &mut packet),
             PipelineStage::LocalFrame => Ok(self.send_verbatim(interface, packet.frame)),
             PipelineStage::LocalPacket => self.route_and_send_local_packet(&mut packet),
             PipelineStage::Outbound(sender) => {
@@ -162,6 +167,7 @@ impl<O: Outbox> Pipeline<'_, O> {
                 self.send_router_flow_on_owner_shard(&mut packet, sender, &key)
             }
             PipelineStage::RedirectedReply(key) => self.send_local_service_reply(&mut packet, &key),
+            PipelineStage::Relayed(key) => self.send_relayed_packet(&mut packet, &key),
             PipelineStage::Arrived => self.handle_received(interface, &mut packet),
             PipelineStage::Fragment => self.steer_fragment(interface, &mut packet),
             PipelineStage::Flow(key) => self.steer_flow(interface, &mut packet, &key),

@@ -51,6 +51,7 @@ impl BatchEnv {
             None => self.next_hop_for_router_flow(key),
         };
         let next_hop = next_hop.ok_or(DropReason::NoRoute)?;
+        self.check_router_flow_stays_private(key, next_hop)?;
         let egress = self.egress_interface_of(next_hop)?;
         let address = egress.source_via(next_hop.neighbor, key.dst.ip);
         let address = address.ok_or(DropReason::NatNoAddress)?;
@@ -143,6 +144,7 @@ impl BatchEnv {
         let best = self.next_hop_for_router_flow(&key);
         let kept = best.filter(|it| it.interface == giid);
         let kept = kept.or_else(|| self.next_hop_via_interface(giid, &key));
+        let kept = kept.filter(|it| self.check_router_flow_stays_private(&key, *it).is_ok());
         let may_stay = |hop: &Hop| {
             self.is_hop_live_and_passing_probes(*hop, &key)
                 || best.is_some_and(|it| !self.is_hop_live_and_passing_probes(it, &key))

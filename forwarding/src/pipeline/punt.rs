@@ -3,7 +3,7 @@
 use std::net::Ipv4Addr;
 
 use types::{DropReason, FlowKey, MacAddr, Protocol};
-use wire::{IpPacket, Payload, ndp, rewrite};
+use wire::{IpPacket, Payload, bfd, ndp, rewrite};
 
 use super::classify::portless_key;
 use super::decision::ingress_of;
@@ -15,7 +15,7 @@ use crate::state::outbox::Outbox;
 use crate::state::punt::{PuntCandidate, PuntService, PuntVerdict, PuntedFrame};
 
 pub(super) const DHCP_SERVER_PORT: u16 = 67;
-const DHCP_CLIENT_PORT: u16 = 68;
+pub(super) const DHCP_CLIENT_PORT: u16 = 68;
 pub(super) const DNS_PORT: u16 = 53;
 
 impl<O: Outbox> Pipeline<'_, O> {
@@ -30,6 +30,14 @@ impl<O: Outbox> Pipeline<'_, O> {
             return self.punt_to_frr(interface, packet).map(|()| true);
         }
         let service = match (&ip.payload, ip.dst.is_ipv4()) {
+            (Payload::Udp { dst_port, .. }, _)
+                if matches!(*dst_port, bfd::PORT | bfd::MULTIHOP_PORT) =>
+            {
+                // A packet of no routing neighbour may be for the heartbeat thread, or in transit.
+                return Ok(ip.fragment.is_none()
+                    && self.check_ingress(interface, ip).is_ok()
+                    && self.punt_to_service(PuntService::Bfd, interface, packet)?);
+            }
             (Payload::Udp { dst_port, .. }, true) => match *dst_port {
                 DHCP_SERVER_PORT => PuntService::DhcpServer,
                 DHCP_CLIENT_PORT => PuntService::DhcpClient,
@@ -131,6 +139,9 @@ impl<O: Outbox> Pipeline<'_, O> {
             }
             env.decider().reply_hop(interface, &flow)?;
         }
+        if service == PuntService::Bfd {
+            self.check_route_to_routing_neighbor(interface, &packet.ip)?;
+        }
         self.check_punt_rate((service, class), interface, packet)?;
         let sender = env.sender_of(packet);
         let (frame, offload) = complete_checksum_and_unpad(packet)?;
@@ -180,6 +191,16 @@ impl<O: Outbox> Pipeline<'_, O> {
         })
     }
 
+    /// The reverse path check that stops hosts on other interfaces from spoofing a routing neighbour.
+    fn check_route_to_routing_neighbor(
+        &self,
+        interface: &Interface,
+        ip: &IpPacket,
+    ) -> Result<(), DropReason> {
+        let back = self.next_hop_via(interface, (ip.dst, flow_of(ip).src.ip), ip.protocol);
+        back.map(drop).map_err(|_| DropReason::MartianSource)
+    }
+
     fn punt_to_frr(
         &mut self,
         interface: &Interface,
@@ -188,15 +209,11 @@ impl<O: Outbox> Pipeline<'_, O> {
         let flow = flow_of(&packet.ip);
         if !packet.ip.dst.is_multicast() {
             self.check_ingress(interface, &packet.ip)?;
-            // The reverse path check stops hosts on other interfaces from spoofing the neighbour.
-            let back =
-                self.next_hop_via(interface, (packet.ip.dst, flow.src.ip), packet.ip.protocol);
-            back.map_err(|_| DropReason::MartianSource)?;
+            self.check_route_to_routing_neighbor(interface, &packet.ip)?;
             rewrite::set_macs(packet.frame, MacAddr::PUNT_INTERFACE, packet.ip.src_mac);
         }
         let service = match flow.protocol {
             Protocol::TCP => PuntService::Bgp,
-            Protocol::UDP => PuntService::Bfd,
             Protocol::PIM => PuntService::Pim,
             Protocol(_) => PuntService::Ospf,
         };

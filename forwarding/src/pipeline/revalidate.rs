@@ -21,6 +21,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         if !self.env.roles[session.id().group()].is_forwarding() {
             return RevalidationResult::Unchanged;
         }
+        // A commit that encrypts the service ends the session, and its server may keep sending.
+        self.env.remember_client_network(Some(session), self.out);
         let is_routers_own = is_opened_by_router(session);
         let result = match session.svr_state() {
             Some(_) => self.revalidate_peer_session(slot),
@@ -124,7 +126,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         self.end_session(slot, reason);
     }
 
+    /// Ends a session. The other leg of a relayed connection ends too, unless a new session takes this one's place.
     pub(crate) fn end_session(&mut self, slot: Slot, reason: Ending) {
+        let other_leg = self.other_leg_of(slot);
         if let Some(session) = self.state.table.get(slot) {
             self.env.log_session_end(session, Some(reason), &*self.out);
         }
@@ -133,6 +137,9 @@ impl<O: Outbox> Pipeline<'_, O> {
             self.state.ended_sessions.push(record);
         }
         self.state.release_nat_of_ended_sessions(self.env);
+        if let Some(other) = other_leg.filter(|_| reason != Ending::Replaced) {
+            self.end_session(other, reason);
+        }
     }
 }
 

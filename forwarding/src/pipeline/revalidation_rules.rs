@@ -6,6 +6,7 @@
 //! - *Another source NAT address*: the remote host would not recognize it, so it stays while its next hop is live and its
 //!   service and the rules still permit that hop. Then it ends: the next UDP packet opens a new session, and TCP is reset.
 //!   It ends too if its service-route has `failback` and a preferred path has returned.
+//! - *Its service now sends it to an SVR peer*: it ends in the same way.
 //! - *Its destination or source NAT address is no longer in use*: it ends in the same way.
 
 use std::net::IpAddr;
@@ -33,6 +34,14 @@ pub(crate) enum RevalidationResult {
 }
 
 impl RevalidationResult {
+    const fn abort(has_path_failed: bool, otherwise: Ending) -> Self {
+        if has_path_failed {
+            Self::Aborted(Ending::PathDown)
+        } else {
+            Self::Aborted(otherwise)
+        }
+    }
+
     pub(super) fn reroute_if_changed(current: Hops, wanted: Hops) -> Self {
         if wanted == current {
             Self::Unchanged
@@ -107,11 +116,10 @@ impl<'a> ForwardingDecider<'a> {
             return RevalidationResult::Ended;
         };
         let has_failed = || self.has_hop_failed(&decision.verdict, current.forward);
-        let abort = |otherwise| {
-            let failure = has_failed().then_some(Ending::PathDown);
-            RevalidationResult::Aborted(failure.unwrap_or(otherwise))
-        };
+        let abort = |otherwise| RevalidationResult::abort(has_failed(), otherwise);
+        let routing = decision.verdict.service_routing;
         let hops = match decision.path.ok() {
+            None if matches!(routing, ServiceRouting::SvrPeers(_)) => return abort(Ending::Policy),
             // A new port forward does not affect existing hairpinned sessions to its address.
             Some(path)
                 if path.destination != destination
@@ -182,14 +190,18 @@ impl<'a> ForwardingDecider<'a> {
         session: &ExistingSession,
     ) -> bool {
         let (key, CurrentPath { hop, destination }) = (&session.forward, session.current_path());
-        let best = self.select_service_and_egress(&ingress_of(interface), key, None);
+        // The session has stayed local, even if new ones go to a peer.
+        let (from, classified) = (ingress_of(interface), self.key_for_service_match(key));
+        let selection = self.policy().classify_flow(&from, &classified);
+        let egress = self.choose_egress(selection, &classified, None);
+        let best = self.service_with_checked_egress(selection, key, egress);
         let Some(egress) = best.egress else {
             return false;
         };
         let is_offered = egress.hop.interface == hop.interface
             || match best.service().map(|it| &it.route) {
                 Some(ServiceRouting::ServiceRoutes(_)) => self
-                    .all_possible_egresses(best.classification, &self.key_for_service_match(key))
+                    .all_possible_egresses(best.classification, &classified)
                     .iter()
                     .any(|it| it.hop.interface == hop.interface),
                 // The FIB holds only the best route, so any uplink counts as a path of an Internet service.

@@ -19,7 +19,7 @@ impl<'a> ForwardingDecider<'a> {
         key: &FlowKey,
         current: Option<CurrentPath>,
     ) -> Option<Egress<'a>> {
-        match &selection.service?.service.route {
+        match selection.service?.route {
             ServiceRouting::ServiceRoutes(routes) => {
                 let is_current = |path: &Egress<'_>| {
                     current.is_some_and(|it| {
@@ -41,7 +41,7 @@ impl<'a> ForwardingDecider<'a> {
         selection: Classification<'a>,
         key: &FlowKey,
     ) -> Vec<Egress<'a>> {
-        match selection.service.map(|it| &it.service.route) {
+        match selection.service.map(|it| it.route) {
             Some(ServiceRouting::ServiceRoutes(routes)) => {
                 let mut all = Vec::new();
                 for route in routes.for_tenant(selection.tenant) {
@@ -117,8 +117,11 @@ impl<'a> ForwardingDecider<'a> {
     pub(super) fn has_hop_failed(self, verdict: &AllowVerdict<'_>, hop: Hop) -> bool {
         let state = &self.routing.next_hops;
         let fails = |route| !state.is_path_live(route, hop);
+        // After a fallback to a peer, the verdict no longer has the local routes.
+        let service = self.policy().service(verdict.service);
+        let routing = service.map(|it| &it.route);
         !state.is_live(hop)
-            || matches!(verdict.service_routing, ServiceRouting::ServiceRoutes(routes) if routes.for_tenant(verdict.tenant).any(fails))
+            || matches!(routing, Some(ServiceRouting::ServiceRoutes(routes)) if routes.for_tenant(verdict.tenant).any(fails))
     }
 
     /// Whether `current` is on a service-route of the flow that its sessions must now leave for a preferred path.

@@ -21,6 +21,9 @@ impl<O: Outbox> Pipeline<'_, O> {
             return self.forward_flooded_frame_on_standby(interface, packet, key);
         }
         if let Payload::IcmpError(error) = packet.ip.payload {
+            if let Some(done) = self.handle_path_icmp_error(interface, packet, key) {
+                return done;
+            }
             let known = self.state.table.lookup(key);
             if let Some(hit) = known.filter(|it| self.is_local_service_session(*it)) {
                 return self.handle_session_packet(interface, packet, hit, None);

@@ -196,18 +196,33 @@ impl<O: Outbox> Pipeline<'_, O> {
         error: &IcmpError,
         key: &FlowKey,
     ) -> Result<Outcome, DropReason> {
-        let Some(hit) = self.state.table.lookup(key) else {
+        let Some(hit) = self.lookup_revalidated_session(key) else {
             return self.handle_unmatched_icmp_error(interface, packet);
         };
         self.check_arrival_interface(hit, interface)?;
         if self.is_owned_by_peer(hit) {
             return self.relay_to_owner_node(interface, packet);
         }
+        self.forward_icmp_error_of_session(packet, error, hit)
+    }
+
+    /// Translates and forwards an ICMP error that travels in the direction `hit` of its session.
+    pub(super) fn forward_icmp_error_of_session(
+        &mut self,
+        packet: &mut Packet<'_>,
+        error: &IcmpError,
+        hit: session::SessionMatch,
+    ) -> Result<Outcome, DropReason> {
         let session = self.state.table.get(hit.slot);
         let session = session.ok_or(DropReason::UnsolicitedIcmp)?;
         if session.is_encrypted() {
             return self.encrypted_icmp_error(packet, hit, error.kind);
         }
+        // A commit has enabled encryption, and revalidation has not ended this session yet.
+        if session.svr_state().is_some() && self.is_encrypted_service(session.service()) {
+            return Err(DropReason::EncryptionMismatch);
+        }
+        let key = session.key(hit.direction);
         let leaving = session.translated_key(hit.direction);
         let FlowKey { src, dst, protocol } = leaving;
         // An echo is carried to an SVR peer in UDP, and an error about that UDP packet does not apply to the echo.
@@ -226,6 +241,11 @@ impl<O: Outbox> Pipeline<'_, O> {
         } else {
             packet.ip.src
         };
+        if session.relays(hit.direction) {
+            let outer = (outer_src, dst.ip);
+            rewrite::translate_icmp_error(packet.frame, &packet.ip, outer, (dst, src))?;
+            return self.relay_to_other_leg(packet, hit);
+        }
         if self.env.consume_ping_response(packet, &leaving, 0) {
             return Ok(Outcome::Consumed);
         }

@@ -22,6 +22,13 @@ impl<O: Outbox> Pipeline<'_, O> {
         packet: &mut Packet<'_>,
         key: &FlowKey,
     ) -> Result<Outcome, DropReason> {
+        if key.dst.port == wire::svr::PORT
+            && let Some(key) = self.demultiplex(interface, packet, key)?
+        {
+            // A queued packet must resume with its virtual key.
+            packet.stage = PipelineStage::Flow(key);
+            return self.steer_flow(interface, packet, &key);
+        }
         let arrival = self.steering_mode_for(interface, key);
         let owner = self.env.shared.steering.owner_shard(key, arrival);
         if let Some(elsewhere) = self.hand_to_shard(owner, packet, PipelineStage::Flow(*key))? {

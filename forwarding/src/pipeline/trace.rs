@@ -101,13 +101,18 @@ impl<O: Outbox> Pipeline<'_, O> {
         hit: SessionMatch,
         trace: &mut Trace,
     ) -> Result<(Hop, bool), DropReason> {
-        self.check_arrival_interface(hit, interface)?;
         let session = self.state.table.get(hit.slot).ok_or(DropReason::NoRoute)?;
+        if session.is_relayed() {
+            self.trace_sender_of_relayed_flow(hit, trace);
+        } else {
+            self.check_arrival_interface(hit, interface)?;
+        }
         let key = session.key(hit.direction);
         let leaving = session.translated_key(hit.direction);
         trace.service = Some(session.service().clone());
         let (decider, current) = (self.env.decider(), CurrentPath::of_session(session));
         if hit.direction == types::Direction::Forward
+            && !session.is_relayed()
             && let Ok(decision) = decider.decide_on_current_path(interface, &key, current)
         {
             trace.deciding_rule = Some(decision.verdict.allowing_rule.text.clone());
@@ -131,6 +136,21 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
         let hop = session.hop(hit.direction);
         Ok((hop, self.env.routing.next_hops.is_live(hop)))
+    }
+
+    /// Sets the tenant and the ingress interface of a flow that comes from one peer and goes to another.
+    fn trace_sender_of_relayed_flow(&self, hit: SessionMatch, trace: &mut Trace) -> Option<()> {
+        let table = &self.state.table;
+        trace.tenant = table.get(hit.slot)?.tenant().cloned();
+        trace.is_tenant_from_interface = false;
+        let other = table.get(self.other_leg_of(hit.slot)?)?;
+        let from_peer = other.svr_state()?.peering.end.direction_from_peer();
+        let ingress = self
+            .env
+            .topology
+            .by_giid(other.ingress_interface(from_peer));
+        trace.ingress = Some(ingress?.plan.name.clone());
+        Some(())
     }
 
     fn trace_redirect(

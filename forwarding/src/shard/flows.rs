@@ -91,9 +91,9 @@ impl Shard {
                 ..(scan.next_slot + TAKEOVER_FLOW_LOG_SLOTS_PER_STEP).min(table.slot_count());
             (scan.next_slot, scan.next_step_at) =
                 (slots.end, env.now + TAKEOVER_FLOW_LOG_STEP_INTERVAL);
-            for session in
-                slots.filter_map(|it| Some(table.get(table.occupied_slot_at(it)?)?.to_record()))
-            {
+            let sessions = slots.filter_map(|it| table.get(table.occupied_slot_at(it)?));
+            let sessions = sessions.filter(|it| !it.is_onward_leg());
+            for session in sessions.map(session::Session::to_record) {
                 if session.id.group() == group && session.opened_unix_ms < scan.takeover_unix_ms {
                     let record =
                         FlowRecord::of_session(FlowEvent::Takeover, session, scan.takeover_unix_ms);

@@ -105,6 +105,7 @@ impl Shard {
         }
         self.apply_shard_count();
         self.load_routes();
+        self.load_seen_client_networks();
         let neighbors = self.env.shared.neighbors.load();
         if !Arc::ptr_eq(&neighbors, &self.env.neighbors) {
             self.env.neighbors = Arc::clone(&neighbors);
@@ -278,7 +279,9 @@ impl Shard {
                 self.state.requeue_frame(held, self.env.now);
                 return;
             }
-            pipeline.send_icmp_error(&packet, ErrorCause::AddressUnreachable);
+            if !pipeline.is_between_peers(&packet) {
+                pipeline.send_icmp_error(&packet, ErrorCause::AddressUnreachable);
+            }
         }
         let (env, reason) = (&self.env, DropReason::NeighborUnreachable);
         env.counters.drops.increment(reason);

@@ -99,10 +99,8 @@ impl Shard {
     /// local session is ignored.
     pub fn install_replicated_changes(&mut self, changes: &[SessionChange], out: &mut impl Outbox) {
         if !self.env.roles[GroupId::First].is_active() {
-            self.env
-                .shared
-                .svr_peers_with_replicated_state
-                .add_peers_from_session_changes(changes);
+            let peers = &self.env.shared.svr_peers_with_replicated_state;
+            peers.add_peers_from_session_changes(changes);
         }
         let now = self.env.now;
         let collisions = self.state.table.nat_port_collision_count();
@@ -120,6 +118,8 @@ impl Shard {
             // Evict before offloading, because a new session may have the keys of one that has ended.
             self.state.evict_pending_fast_path_flows(out);
             if let InstallOutcome::Added(slot) | InstallOutcome::Updated(slot) = installed {
+                self.env
+                    .remember_client_network(self.state.table.get(slot), out);
                 if forwards {
                     unchecked.push(slot);
                 } else {
@@ -132,11 +132,9 @@ impl Shard {
                     None
                 }
                 InstallOutcome::TableFull => {
-                    self.env.counters.replicated_sessions_rejected.add(1);
-                    self.env
-                        .counters
-                        .drops
-                        .increment(DropReason::SessionTableFull);
+                    let counters = &self.env.counters;
+                    counters.replicated_sessions_rejected.add(1);
+                    counters.drops.increment(DropReason::SessionTableFull);
                     None
                 }
             };

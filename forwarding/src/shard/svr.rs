@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use types::{DropReason, Instant};
 
-use crate::peers::SvrPeersSnapshot;
+use crate::peers::{PathSnapshot, SvrPeersSnapshot, crosses_quality_limit};
 use crate::shard::Shard;
 use crate::state::outbox::Outbox;
 use crate::state::svr::SESSION_SCAN_INTERVAL;
@@ -17,13 +17,31 @@ const SESSION_SCAN_SLOTS_PER_STEP: u32 = 256;
 /// 100,000 sessions per second that a peer can open on one session processor.
 const PACING_DELAY_PER_METADATA_PACKET: Duration = Duration::from_micros(20);
 
+/// The longest time for which an idle session keeps payload keys whose negotiated secret has been forgotten.
+const OLD_PAYLOAD_KEY_SCAN_INTERVAL: Duration = Duration::from_mins(1);
+
 impl Shard {
     /// Loads the current snapshot of SVR peer paths. Shard 0 updates the snapshot before loading it.
     pub(crate) fn load_peer_paths(&mut self, out: &mut impl Outbox) {
         if self.env.shard_index.0 == 0 {
-            self.pipeline(out).update_path_state_machines();
+            let mut pipeline = self.pipeline(out);
+            // Revalidation waits for the new paths, and must find the keys of the new plan.
+            pipeline.update_key_exchanges();
+            pipeline.update_path_state_machines();
+            pipeline.track_reachable_peers();
         }
-        let peers = self.env.shared.svr_peers.load();
+        let (peers, plan) = (
+            self.env.shared.svr_peers.load(),
+            &self.env.topology.plan.svr_peers,
+        );
+        // Shard 0 has not published its first paths yet. The waypoint addresses must be known even now.
+        if peers.plan.paths.is_empty() && !plan.paths.is_empty() {
+            if !Arc::ptr_eq(&self.env.svr_peers.plan, plan) {
+                let early = SvrPeersSnapshot::without_paths(plan, peers.node_active_since);
+                self.env.svr_peers = Arc::new(early);
+            }
+            return;
+        }
         if Arc::ptr_eq(&peers, &self.env.svr_peers) {
             return;
         }
@@ -57,23 +75,25 @@ impl Shard {
     fn affects_path_selection(&self, before: &SvrPeersSnapshot) -> bool {
         let (now, policy) = (&self.env.svr_peers, &self.env.topology.plan.policy);
         if !Arc::ptr_eq(&now.plan, &before.plan) {
-            return !(now.paths.is_empty() && before.paths.is_empty());
+            return !(now.plan.paths.is_empty() && before.plan.paths.is_empty());
         }
-        now.paths.iter().zip(&before.paths).any(|(now, before)| {
-            let (now, before) = (&now.state, &before.state);
-            let is_met = |sla: svr::Sla| {
-                [now, before].map(|it| it.quality.is_none_or(|it| sla.is_met_by(it)))
-            };
-            let selection_inputs = |it: &svr::PathState| {
-                let observed = it.local_seen_by_peer.map(|it| it.ip);
-                (it.status, it.peer_endpoint.ip, observed, it.capabilities)
-            };
-            selection_inputs(now) != selection_inputs(before)
-                || policy
-                    .svr_path_slas()
-                    .map(is_met)
-                    .any(|[now, before]| now != before)
-        })
+        let selection_inputs = |path: &PathSnapshot| {
+            let it = &path.state;
+            let addresses = (it.peer_endpoint.ip, it.local_seen_by_peer.map(|it| it.ip));
+            let outbound_only = (path.is_outbound_only(), it.peer_is_outbound_only);
+            (
+                path.stable_id(),
+                it.status,
+                addresses,
+                it.capabilities,
+                outbound_only,
+            )
+        };
+        now.paths.len() != before.paths.len()
+            || now.paths.iter().zip(&before.paths).any(|(now, before)| {
+                selection_inputs(now) != selection_inputs(before)
+                    || crosses_quality_limit(policy, [&now.state, &before.state])
+            })
     }
 
     /// Runs the timers of the SVR paths, and scans the next table slots for SVR sessions that need a retransmission or
@@ -81,6 +101,9 @@ impl Shard {
     pub(crate) fn run_svr_timers(&mut self, out: &mut impl Outbox) {
         let now = self.env.now;
         self.pipeline(out).run_path_timers();
+        self.pipeline(out).run_key_exchange_timers();
+        // The worker may sleep next, and its sessions must first follow a path that has just failed.
+        self.load_peer_paths(out);
         while let Some(input) = self.state.svr.reorder_queue.pop_expired(now) {
             self.env
                 .count_timed_out_frame(&input, DropReason::UnknownWaypoint);
@@ -110,8 +133,9 @@ impl Shard {
 
     pub(crate) fn next_svr_timer_deadline(&self) -> Option<Instant> {
         let svr = &self.state.svr;
-        let machines = svr.path_state_machines.iter();
-        let paths = machines.filter_map(|(it, _)| it.next_deadline());
+        let paths = svr.paths.next_deadline().into_iter();
+        let paths = paths.chain(svr.fast_path_bypass_ends_at);
+        let paths = paths.chain(svr.key_exchanges.next_deadline);
         let monitor = svr.monitor_cursor.map(|(_, due)| due);
         let reorder = svr.reorder_queue.next_deadline();
         paths.chain(monitor).chain(reorder).min()
@@ -129,5 +153,9 @@ fn session_scan_interval_when_idle(peers: &SvrPeersSnapshot) -> Option<Duration>
     {
         return Some(SESSION_SCAN_INTERVAL);
     }
-    Some(SESSION_SCAN_INTERVAL.max(peers.min_keepalive_interval()? / 10))
+    let keepalive = peers.min_keepalive_interval();
+    let for_keepalives = keepalive.map(|it| SESSION_SCAN_INTERVAL.max(it / 10));
+    let has_keys = peers.node_active_since.is_some() && peers.plan.trust.has_key_pair_peers();
+    let for_keys = has_keys.then_some(OLD_PAYLOAD_KEY_SCAN_INTERVAL);
+    for_keepalives.into_iter().chain(for_keys).min()
 }

@@ -14,6 +14,7 @@ pub(crate) mod punt;
 mod replication;
 mod revalidation;
 pub(crate) mod router_sessions;
+mod seen_clients;
 pub mod shared;
 pub mod steering;
 pub(crate) mod svr;

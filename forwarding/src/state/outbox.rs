@@ -36,6 +36,8 @@ pub enum PipelineStage {
     FromPeer,
     /// FRR sent the frame. The frame's interface is its egress interface.
     FromFrr,
+    /// A control packet of a BFD session with a routing neighbour. A single-hop one leaves by the frame's interface.
+    Bfd,
     /// An IP packet from a local service. The FIB selects its egress interface.
     LocalPacket,
     /// A complete frame from a local service, to be sent on its interface.
@@ -46,6 +48,8 @@ pub enum PipelineStage {
     OutboundFlow(LocalFlowOrigin, FlowKey),
     /// A local service's reply in a flow that was redirected to it, handed to the shard that owns the session.
     RedirectedReply(FlowKey),
+    /// A packet of this flow that a session has received from one SVR peer, on its way into the session with another.
+    Relayed(FlowKey),
 }
 
 impl PipelineStage {
@@ -54,6 +58,7 @@ impl PipelineStage {
         matches!(
             self,
             Self::LocalPacket
+                | Self::Bfd
                 | Self::Outbound(_)
                 | Self::OutboundFlow(..)
                 | Self::RedirectedReply(_)
@@ -109,6 +114,11 @@ pub struct QueueFull;
 pub trait Outbox {
     /// Queues a finished frame for transmission on `egress`.
     fn transmit(&mut self, egress: PortIndex, frame: &[u8], offload: Offload);
+
+    /// Like [`Outbox::transmit`], for a TCP segment that may be merged with the following ones of its connection.
+    fn transmit_mergeable(&mut self, egress: PortIndex, frame: &[u8]) {
+        self.transmit(egress, frame, Offload::None);
+    }
 
     /// Hands a copy of a frame to another shard.
     fn hand_over(&mut self, to: ShardIndex, input: &InputFrame<'_>) -> Result<(), QueueFull>;

@@ -26,7 +26,7 @@ pub enum PuntService {
     Bgp,
     /// OSPF, for FRR.
     Ospf,
-    /// BFD, for FRR.
+    /// BFD, for the sessions with BGP and OSPF neighbours.
     Bfd,
     /// PIM, for FRR.
     Pim,

@@ -32,6 +32,7 @@ impl LocalFlowOrigin {
 
 pub(crate) fn is_opened_by_router(session: &Session) -> bool {
     session.ingress_interface(Direction::Forward) == Giid::LOCALLY_ORIGINATED
+        && !session.is_onward_leg()
 }
 
 pub(crate) fn originating_local_service(session: &Session) -> Option<PuntService> {

@@ -21,6 +21,7 @@ use crate::fast_path::{FastPath, FastPathState};
 use crate::io::pool::BufferPool;
 use crate::io::port::{Offload, Port};
 use crate::model::routing::Routing;
+use crate::model::site_networks::SeenClientNetworks;
 use crate::neighbors::conflicts::AddressConflicts;
 use crate::neighbors::table::NeighborMap;
 use crate::peers::{PeersWithReplicatedSessions, SvrPeersSnapshot};
@@ -48,6 +49,10 @@ pub struct SharedState {
     pub(crate) enabled_flow_records: ArcSwap<EnabledFlowRecords>,
     /// The SVR peer paths, as last published by shard 0.
     pub svr_peers: ArcSwap<SvrPeersSnapshot>,
+    /// The keys that shard 0 has negotiated with SVR peers.
+    pub svr_keys: crate::peers::PeerKeyStore,
+    /// The carriers and replicated records that the SVR paths follow, and the records that they publish.
+    pub svr_path_exchange: crate::peers::PathMonitorExchange,
     /// A random ID of this process run, by which SVR peers detect a restart.
     pub(crate) boot_id: u64,
     /// The largest offset so far of the wall clock ahead of the monotonic clock. It keeps SVR timestamps from following
@@ -55,6 +60,8 @@ pub struct SharedState {
     pub(crate) max_wall_clock_offset_ms: AtomicU64,
     /// The SVR peers whose sessions this node held before it became active.
     pub(crate) svr_peers_with_replicated_state: PeersWithReplicatedSessions,
+    /// The networks from which peers without prefixes have used encrypted services.
+    pub seen_client_networks: runtime::watch::Sender<SeenClientNetworks>,
     /// Subscribers and rate limits of local services.
     pub punt_dispatcher: Arc<PuntDispatcher>,
     /// The hosts that have reached a limit of the data plane.
@@ -83,6 +90,8 @@ pub struct SharedState {
     /// Packet sockets and `AF_XDP` ports that are no longer used, and wait to be closed.
     pub(crate) ports_awaiting_close: Mutex<Vec<Box<dyn Port>>>,
     shards_created: AtomicU16,
+    /// Whether every member supports cluster version 17, so that the other node understands its sessions.
+    is_cluster_version_17: AtomicBool,
     /// Set while the number of workers changes. Replicated sessions are not installed meanwhile.
     is_resharding: AtomicBool,
     /// For each redundancy group, whether the standby node forwards frames that a switch has flooded to it.
@@ -106,9 +115,12 @@ impl SharedState {
             multicast: MulticastState::default(),
             enabled_flow_records: ArcSwap::default(),
             svr_peers: ArcSwap::default(),
+            svr_keys: crate::peers::PeerKeyStore::default(),
+            svr_path_exchange: crate::peers::PathMonitorExchange::default(),
             boot_id: rand::random(),
             max_wall_clock_offset_ms: AtomicU64::new(0),
             svr_peers_with_replicated_state: PeersWithReplicatedSessions::default(),
+            seen_client_networks: runtime::watch::Sender::new(SeenClientNetworks::new()),
             punt_dispatcher: Arc::default(),
             hosts_at_limits: types::LimitHits::default(),
             frr_punt_queues: ArcSwap::default(),
@@ -128,10 +140,22 @@ impl SharedState {
             fabric: Arc::default(),
             ports_awaiting_close: Mutex::default(),
             shards_created: AtomicU16::new(0),
+            is_cluster_version_17: AtomicBool::new(true),
             is_resharding: AtomicBool::new(false),
             standby_forwards_flooded_frames: PerGroup::default(),
             migrations_in_flight: AtomicUsize::new(0),
         }
+    }
+
+    /// Whether the other node understands the forms of peer sessions that cluster version 17 adds.
+    pub(crate) fn has_cluster_version_17(&self) -> bool {
+        self.is_cluster_version_17.load(Ordering::Relaxed)
+    }
+
+    /// Records the committed cluster version, which limits the sessions that this node may open.
+    pub fn set_cluster_version(&self, version: types::ClusterVersion) {
+        let is_17 = version >= types::ClusterVersion::V17;
+        self.is_cluster_version_17.store(is_17, Ordering::Relaxed);
     }
 
     pub(crate) fn allocate_unique_shard_id(&self) -> u16 {

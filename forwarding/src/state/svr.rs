@@ -2,35 +2,64 @@
 
 use core::sync::atomic::Ordering;
 use core::time::Duration;
+use std::collections::BTreeSet;
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use ahash::{HashMap, RandomState};
-use svr::PeerPath;
 use svr::waypoint::InitiatorPortAllocator;
-use types::bfd::ControlPacket;
-use types::{FlowKey, Giid, Instant, Name, NodeId, Rate, TokenBucket};
+use types::peering::PeerPathRecord;
+use types::{Endpoint, FlowKey, Giid, Instant, Name, NodeId, Rate, TokenBucket};
 
 use super::env::BatchEnv;
 use super::svr_reorder::ReorderQueue;
+use crate::model::plan::Topology;
+use crate::neighbors::table::NeighborMap;
 use crate::peers::inventory::PeerSessionListExchange;
 use crate::peers::move_window::SessionPathMoveFlowControl;
+use crate::peers::table::PathTable;
 
 /// The minimum interval between two requests that an SVR peer send the metadata of one flow.
 const MIN_METADATA_REQUEST_INTERVAL: Duration = Duration::from_secs(1);
 /// The rate limit for requests that an SVR peer send session metadata, per peer.
 const METADATA_REQUEST_RATE: Rate = Rate::per_second(1_000, 1_000);
+/// The rate limit for hello requests to one source endpoint.
+const HELLO_REQUEST_RATE: Rate = Rate::per_second(10, 2);
+/// The number of rate limiters for hello requests, among which the source endpoints are hashed.
+const HELLO_REQUEST_LIMITERS: u16 = 256;
 /// The pause between two scans of the SVR sessions for due retransmissions, health checks and keepalives.
 pub(crate) const SESSION_SCAN_INTERVAL: Duration = Duration::from_millis(200);
 /// How long the periodic scan of SVR sessions continues after it last sent metadata. This exceeds the longest retry
 /// interval.
 const SESSION_SCAN_IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The versions of its inputs that the table of paths has last followed.
+#[derive(Default)]
+pub(crate) struct SeenPathInputs {
+    pub(crate) topology: Option<Arc<Topology>>,
+    pub(crate) neighbors: Option<Arc<NeighborMap>>,
+    pub(crate) interfaces_without_carrier: Option<Arc<BTreeSet<Giid>>>,
+    pub(crate) inherited_records: Option<Arc<Vec<PeerPathRecord>>>,
+}
+
+/// Makes `seen` refer to `current`, and returns whether it referred to anything else.
+pub(crate) fn replace_if_other<T>(seen: &mut Option<Arc<T>>, current: &Arc<T>) -> bool {
+    let is_other = seen.as_ref().is_none_or(|it| !Arc::ptr_eq(it, current));
+    if is_other {
+        *seen = Some(Arc::clone(current));
+    }
+    is_other
+}
+
 pub(crate) struct SvrState {
-    /// Each SVR path's state machine, with any hello that awaits neighbour resolution. Empty except on shard 0 of the
-    /// active node.
-    pub(crate) path_state_machines: Vec<(PeerPath, Option<ControlPacket>)>,
+    /// The SVR paths and their state machines. Empty except on shard 0.
+    pub(crate) paths: PathTable,
+    pub(crate) path_inputs: SeenPathInputs,
+    pub(crate) key_exchanges: crate::peers::keys::KeyExchanges,
     /// The failed SVR paths, as egress interface and waypoint, whose flows bypass the fast path.
     pub(crate) paths_bypassing_fast_path: Vec<(Giid, IpAddr)>,
+    /// When the first of those paths returns to the fast path.
+    pub(crate) fast_path_bypass_ends_at: Option<Instant>,
     pub(crate) initiator_ports: InitiatorPortAllocator,
     pub(crate) reorder_queue: ReorderQueue,
     pub(crate) move_window: SessionPathMoveFlowControl,
@@ -39,12 +68,14 @@ pub(crate) struct SvrState {
     /// The buffer for a frame before encryption or after decryption.
     pub(crate) unencrypted_frame_buffer: Vec<u8>,
     pub(crate) ciphertext_buffer: Vec<u8>,
+    pub(crate) multiplexed_datagram_buffer: Vec<u8>,
     pub(crate) inventory: PeerSessionListExchange,
     last_timestamp_us: u64,
     /// The flow hash and time of recent metadata requests, in a direct-mapped table.
     recent_requests: Vec<(u64, Instant)>,
     hasher: RandomState,
     request_limiters: HashMap<Name, TokenBucket>,
+    hello_request_limiters: Vec<TokenBucket>,
     /// The table slot and time at which the periodic scan of SVR sessions continues.
     pub(crate) monitor_cursor: Option<(u32, Instant)>,
     pub(crate) scan_sessions_until: Instant,
@@ -53,8 +84,11 @@ pub(crate) struct SvrState {
 impl SvrState {
     pub(crate) fn new(node: NodeId, seed: u64) -> Self {
         Self {
-            path_state_machines: Vec::new(),
+            paths: PathTable::default(),
+            path_inputs: SeenPathInputs::default(),
             paths_bypassing_fast_path: Vec::new(),
+            key_exchanges: crate::peers::keys::KeyExchanges::default(),
+            fast_path_bypass_ends_at: None,
             initiator_ports: InitiatorPortAllocator::new(node, seed),
             reorder_queue: ReorderQueue::default(),
             move_window: SessionPathMoveFlowControl::default(),
@@ -62,11 +96,13 @@ impl SvrState {
             decrypted_attributes_buffer: Vec::new(),
             unencrypted_frame_buffer: Vec::new(),
             ciphertext_buffer: Vec::new(),
+            multiplexed_datagram_buffer: Vec::new(),
             inventory: PeerSessionListExchange::default(),
             last_timestamp_us: 0,
             recent_requests: Vec::new(),
             hasher: RandomState::with_seeds(seed, 1, 2, 3),
             request_limiters: HashMap::default(),
+            hello_request_limiters: Vec::new(),
             monitor_cursor: None,
             scan_sessions_until: Instant::START,
         }
@@ -112,6 +148,15 @@ impl SvrState {
             *last = (hash, now);
         }
         is_allowed
+    }
+
+    /// Applies the rate limit, and returns whether a hello request may be sent to `source` now.
+    pub(crate) fn may_request_hello(&mut self, source: Endpoint, now: Instant) -> bool {
+        let limiters = &mut self.hello_request_limiters;
+        limiters.resize(HELLO_REQUEST_LIMITERS.into(), TokenBucket::default());
+        let slot = self.hasher.hash_one(source) % u64::from(HELLO_REQUEST_LIMITERS);
+        let limiter = limiters.get_mut(usize::try_from(slot).unwrap_or_default());
+        limiter.is_some_and(|it| it.try_take(HELLO_REQUEST_RATE, now))
     }
 
     /// Keeps the periodic scan of SVR sessions running for `SESSION_SCAN_IDLE_TIMEOUT`, because a session awaits a reply.

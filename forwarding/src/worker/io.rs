@@ -125,6 +125,10 @@ impl Outbox for WorkerIo {
         self.ports.queue_frame(egress, frame, offload);
     }
 
+    fn transmit_mergeable(&mut self, egress: PortIndex, frame: &[u8]) {
+        self.ports.queue_mergeable_frame(egress, frame);
+    }
+
     fn hand_over(&mut self, to: ShardIndex, input: &InputFrame<'_>) -> Result<(), QueueFull> {
         let inbox = self.worker_inboxes.get(to.0).ok_or(QueueFull)?;
         if !inbox.has_capacity(input.frame, self.now) {

@@ -12,7 +12,7 @@ use types::{DropReason, Giid, MacAddr, TrafficCounts, VlanId};
 
 use crate::diagnostics::tap::CaptureTap;
 use crate::fabric::FrameRelayToPeerNode;
-use crate::io::port::{FlushReport, Offload, Port, VlanTagger};
+use crate::io::port::{FlushReport, MergeableSegment, Offload, Port, TcpSegmentMerger, VlanTagger};
 use crate::model::plan::PortIndex;
 use crate::stats::counters::InterfaceCounters;
 
@@ -88,6 +88,10 @@ pub(crate) struct Ports {
     pub(crate) devices: Vec<DevicePort>,
     interfaces: Vec<InterfacePort>,
     tagger: VlanTagger,
+    /// Allocated on first use.
+    merger: Option<Box<TcpSegmentMerger>>,
+    /// The egress interface of the frame in `merger`; `None` if it has none.
+    merger_egress: Option<PortIndex>,
     /// The tap of the running packet capture, as loaded at the start of the batch.
     pub(crate) capture_tap: Option<Arc<CaptureTap>>,
     /// Counts of the frames since the last flush that could not be queued on any port.
@@ -161,8 +165,35 @@ impl Ports {
         Some(index)
     }
 
+    /// Queues an untagged TCP segment for the next flush, merged with the preceding ones if it continues them.
+    pub(crate) fn queue_mergeable_frame(&mut self, egress: PortIndex, frame: &[u8]) {
+        let Some(segment) = MergeableSegment::of(frame) else {
+            return self.queue_frame(egress, frame, Offload::None);
+        };
+        let merger = self.merger.get_or_insert_default();
+        if self.merger_egress != Some(egress) || !merger.try_append(frame, segment) {
+            self.queue_merged_frame();
+            self.merger.get_or_insert_default().start(frame, segment);
+            self.merger_egress = Some(egress);
+        }
+    }
+
+    fn queue_merged_frame(&mut self) {
+        if let Some(egress) = self.merger_egress.take()
+            && let Some(mut merger) = self.merger.take()
+        {
+            if let Some((frame, offload)) = merger.take() {
+                self.queue_frame(egress, frame, offload);
+            }
+            self.merger = Some(merger);
+        }
+    }
+
     /// Queues an untagged frame for the next flush.
     pub(crate) fn queue_frame(&mut self, egress: PortIndex, frame: &[u8], offload: Offload) {
+        if self.merger_egress == Some(egress) {
+            self.queue_merged_frame();
+        }
         let counts = offload.wire_counts(frame);
         let interface = self.interfaces.get_mut(egress.0);
         let found = interface.and_then(|it| Some((self.devices.get_mut(it.device_index)?, it)));
@@ -191,6 +222,7 @@ impl Ports {
 
     /// Sends all queued frames. Returns the drops since the last call.
     pub(crate) fn flush(&mut self) -> [(DropReason, u64); 2] {
+        self.queue_merged_frame();
         let mut lost = std::mem::take(&mut self.unsent_counts);
         let counters = |index: PortIndex| self.interfaces.get(index.0).map(|it| &it.counters);
         for device in &mut self.devices {

@@ -128,8 +128,24 @@ impl Cipher {
             latest_stamp: stamp,
         };
         new.check_replay(header.packet_sequence, stamp)?;
+        self.forget_receive_keys_of_other_secrets(secrets);
         self.add_receive_key(new);
         Ok(())
+    }
+
+    /// Discards the keys that were derived from other secrets than the given ones, for forward secrecy.
+    pub fn forget_keys_of_other_secrets(&mut self, sending: Option<&Secret>, receiving: &[Secret]) {
+        self.send_key
+            .take_if(|it| !sending.is_some_and(|secret| it.key.is_derived_from(secret)));
+        self.forget_receive_keys_of_other_secrets(receiving);
+    }
+
+    fn forget_receive_keys_of_other_secrets(&mut self, secrets: &[Secret]) {
+        let is_obsolete =
+            |it: &mut ReceiveKey| !secrets.iter().any(|secret| it.key.is_derived_from(secret));
+        let forgotten = self.receive_keys.extract_if(.., is_obsolete);
+        let latest = forgotten.map(|it| it.latest_stamp).max();
+        self.replay_floor = self.replay_floor.max(latest);
     }
 
     fn add_receive_key(&mut self, key: ReceiveKey) {

@@ -34,6 +34,11 @@ impl HolePunch {
         self.last_hello_sent = Some(control);
     }
 
+    /// Stops extra hellos until a restarted BFD session has sent its first packet.
+    pub(crate) const fn forget_last_hello(&mut self) {
+        self.last_hello_sent = None;
+    }
+
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
         self.schedule.map(|(next, _)| next)
     }
@@ -43,6 +48,11 @@ impl HolePunch {
     pub(crate) fn tick(&mut self, now: Instant) -> Option<ControlPacket> {
         let (_, last) = self.schedule.filter(|(next, _)| *next <= now)?;
         self.schedule = (now < last).then_some((now + HOLE_PUNCH_HELLO_INTERVAL, last));
+        self.last_hello_with_poll()
+    }
+
+    /// The last BFD packet with its Poll bit set, so that the peer replies at once.
+    pub(crate) fn last_hello_with_poll(&self) -> Option<ControlPacket> {
         self.last_hello_sent.map(|control| ControlPacket {
             poll: true,
             answers_poll: false,

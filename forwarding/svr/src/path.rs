@@ -6,20 +6,29 @@
 //!     ▲ │ time ─────────────────────────────▲
 //!     └── another node of the peer takes over: BFD restarts, and the path has not failed
 //! ```
+//!
+//! A path is also down while either end has no carrier or no address, whatever BFD says.
+
+mod mtu_probe;
+mod state;
 
 use core::num::NonZeroU32;
 use core::time::Duration;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use types::bfd::{ControlPacket, State};
+use types::bfd::{ControlPacket, Diagnostic, State};
 use types::digest::splitmix64;
-use types::{Endpoint, Instant};
+use types::peering::PeerPathFacts;
+use types::{Endpoint, Instant, Rate, TokenBucket};
 use wire::svr::{Capabilities, PORT, PathQualityProbe, SenderId};
 
 use crate::hole_punch::HolePunch;
-use crate::link_test::{LinkTest, MeasuredQuality};
+use crate::link_test::LinkTest;
 use crate::plan::PathPlan;
+use mtu_probe::MtuProber;
+
+pub use state::{PathState, Status};
 
 /// The interval between BFD packets while the session is not up (RFC 5880 §6.8.3).
 const BFD_SLOW_INTERVAL: Duration = Duration::from_secs(1);
@@ -27,56 +36,13 @@ const BFD_SLOW_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_SENDERS_IN_REPLAY_CHECK: usize = 8;
 /// The size of the replay window for the peer's probes. A probe is answered unless this many have overtaken it.
 const PROBE_REPLAY_WINDOW: usize = 32;
-
-/// The liveness status of a path to an SVR peer, which determines whether sessions may use it.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub enum Status {
-    /// BFD has not had time to come up yet. Existing sessions stay on the path.
-    Unknown,
-    /// BFD is up, and the path is usable.
-    Up,
-    /// BFD is down, and the path is not used.
-    Down,
-    /// BFD is up again, but the hold-down timer is running. The path is used only if no other path works.
-    HoldDown,
-}
-
-impl Status {
-    /// The status name in operator output.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Unknown => "init",
-            Self::Up => "up",
-            Self::Down => "down",
-            Self::HoldDown => "hold-down",
-        }
-    }
-}
-
-/// The observed state of a path to an SVR peer.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
-pub struct PathState {
-    /// The path's liveness status, which determines whether sessions may use it.
-    pub status: Status,
-    /// When the path's status last changed.
-    pub status_since: Instant,
-    /// The peer's address and port as seen here, after any NAT on the path.
-    pub peer_endpoint: Endpoint,
-    /// The local address and port as seen by the peer.
-    pub local_seen_by_peer: Option<Endpoint>,
-    /// The capabilities that the peer has announced; empty before its first hello.
-    pub capabilities: Capabilities,
-    /// When the first hello from the peer's current process was received.
-    pub peer_process_first_seen_at: Instant,
-    /// When the peer was last found to have lost its sessions.
-    pub peer_lost_sessions_at: Option<Instant>,
-    /// When the peer's other node last took over, if that node sends an inventory of its sessions.
-    pub peer_takeover_at: Option<Instant>,
-    /// When the source port of the peer's hellos last changed, which means that a NAT on the path lost its mappings.
-    pub nat_remapped_at: Option<Instant>,
-    /// The measured quality; `None` before the first link test.
-    pub quality: Option<MeasuredQuality>,
-}
+/// The rate limit of the hellos that answer a packet which anyone could have sent or copied.
+const UNSCHEDULED_HELLO_RATE: Rate = Rate::per_second(10, 2);
+/// A learned path sends no hellos after its peer has been silent for this long, because another host may have its
+/// address by then.
+const LEARNED_PATH_SEND_TIMEOUT: Duration = Duration::from_mins(1);
+/// A learned path is removed after its peer has been silent for this long.
+const LEARNED_PATH_LIFETIME: Duration = Duration::from_hours(1);
 
 /// A hello received from an SVR peer: a signed BFD control packet with the sender's identity.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -95,6 +61,8 @@ pub struct Hello {
     pub local_seen_by_peer: Option<Endpoint>,
     /// The capabilities that the sender announces.
     pub capabilities: Capabilities,
+    /// Whether the sender receives only within the flows that it has opened.
+    pub is_outbound_only: bool,
 }
 
 /// An input to the state machine of a peer path.
@@ -102,8 +70,28 @@ pub struct Hello {
 pub enum Event {
     /// A hello was received that passed [`PeerPath::accepts_hello`].
     Hello(Hello),
-    /// The reply to one of this router's link test probes was received.
+    /// The reply to one of this router's probes was received.
     ProbeReply(PathQualityProbe),
+    /// An unauthenticated packet says that the peer does not know this router's current address.
+    HelloRequested,
+    /// The peer needs a hello now, because earlier ones could not be signed.
+    SigningKeysReady,
+    /// An ICMP error says that a packet on the path was too big.
+    PacketTooBig,
+    /// The local interface has a carrier and an address. The event may be repeated.
+    LinkUp {
+        /// The interface's MTU.
+        mtu: u16,
+    },
+    /// The local interface has no carrier or no address. The event may be repeated.
+    LinkDown,
+    /// The peer has reported on another path that its end of this one has no carrier.
+    PeerLinkDown {
+        /// The peer process that sent the report.
+        sender: SenderId,
+        /// The send time in Unix microseconds, on the sender's clock.
+        sent_us: u64,
+    },
     /// A timer event. All packets that arrived earlier must have been delivered first.
     Tick,
 }
@@ -115,10 +103,20 @@ pub enum Action {
     SendHello(ControlPacket),
     /// Send this link test probe.
     SendProbe(PathQualityProbe),
+    /// Send this probe, padded to an IP packet of this length.
+    SendMtuProbe(PathQualityProbe, u16),
     /// Record a latency sample: half the round-trip time of a probe.
     LatencySample(Duration),
     /// Record that this many of the peer's hellos were missed.
     HellosMissed(u64),
+}
+
+/// Whether the interfaces at both ends of a path can send.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+enum LinkState {
+    Up,
+    Down,
+    DownAtPeer,
 }
 
 /// The state machine of one path to a peer.
@@ -130,9 +128,20 @@ pub struct PeerPath {
     discriminator: NonZeroU32,
     /// When the `Unknown` or `HoldDown` status ends.
     status_deadline: Instant,
-    /// When this node started to monitor the path.
+    /// When this node started to monitor the path or, for a learned path, its adjacency.
     started_at: Instant,
+    /// When the last hello arrived, or else when the path was created.
+    last_heard_at: Instant,
+    link: LinkState,
+    /// The MTU of the local interface, once it is known.
+    link_mtu: Option<u16>,
+    /// Whether the path is down although this node has not seen it fail, so that it needs no hold-down.
+    skips_hold_down: bool,
+    /// Whether the peer needs a hello before the next periodic one.
+    owes_hello: bool,
+    unscheduled_hellos: TokenBucket,
     link_test: Option<LinkTest>,
+    mtu_prober: Option<MtuProber>,
     hole_punch: HolePunch,
     /// Recent peer processes, the current one first, each with the timestamp of its last hello.
     recent_senders: Vec<(SenderId, u64)>,
@@ -152,7 +161,14 @@ impl PeerPath {
             discriminator,
             status_deadline: now + startup_grace_period(&plan),
             started_at: now,
+            last_heard_at: now,
+            link: LinkState::Up,
+            link_mtu: None,
+            skips_hold_down: false,
+            owes_hello: false,
+            unscheduled_hellos: TokenBucket::default(),
             link_test: None,
+            mtu_prober: None,
             hole_punch: HolePunch::default(),
             recent_senders: Vec::new(),
             recent_probe_times: BTreeSet::new(),
@@ -160,15 +176,39 @@ impl PeerPath {
         }
     }
 
+    /// Starts from the `facts` that another state machine has found for this path, usually on the other node.
+    pub fn inherit(&mut self, facts: PeerPathFacts) {
+        let state = &mut self.state;
+        state.peer_endpoint = facts.peer_endpoint;
+        state.local_seen_by_peer = facts.local_seen_by_peer;
+        state.capabilities = Capabilities(facts.capabilities);
+        state.is_behind_nat = facts.is_behind_nat;
+        state.peer_is_outbound_only = facts.peer_is_outbound_only;
+        state.probed_mtu = facts.probed_mtu;
+        // An uplink that is gone must not attract sessions again after each takeover.
+        if facts.is_down && self.plan.is_learned() {
+            (state.status, self.skips_hold_down) = (Status::Down, true);
+        }
+    }
+
+    /// Sets since when this node has been waiting for the hello from which it has learned this path.
+    pub const fn set_monitored_since(&mut self, since: Instant) {
+        self.started_at = since;
+    }
+
     /// The path's configuration.
     pub const fn plan(&self) -> &Arc<PathPlan> {
         &self.plan
     }
 
-    /// Adopts `plan` and returns `true` if it describes the same path with the same timers.
+    /// Adopts `plan` and returns `true` if it describes the same path with the same timers. The next event announces a
+    /// new local address to the peer.
     pub fn try_update_plan(&mut self, plan: &Arc<PathPlan>) -> bool {
         let follows = plan.is_same_path(&self.plan) && plan.timers == self.plan.timers;
         if follows {
+            if plan.local_ip != self.plan.local_ip {
+                (self.owes_hello, self.mtu_prober) = (true, None);
+            }
             self.plan = Arc::clone(plan);
         }
         follows
@@ -186,14 +226,47 @@ impl PeerPath {
 
     /// Whether `hello` may be accepted: it is not a replay, and does not belong to another path.
     pub fn accepts_hello(&self, hello: &Hello) -> bool {
-        let is_ours = match hello.bfd_packet.your_discriminator {
-            Some(named) if named == self.discriminator => true,
-            // A hello without the local discriminator must not change the remote endpoint of a path that is up.
-            Some(_) | None => {
-                self.state.status != Status::Up || hello.from == self.state.peer_endpoint
+        // Only a hello with the local discriminator proves that the peer has moved. An older peer gets no challenge, so
+        // its hellos need no proof until the path is up.
+        let needs_proof = match self.state.status {
+            Status::Up => true,
+            Status::Unknown | Status::HoldDown => {
+                self.state.is_peer_endpoint_confirmed()
+                    && hello.capabilities.has(Capabilities::NAMED_PATHS)
             }
+            Status::Down => false,
         };
-        is_ours && !self.is_replay(hello)
+        let is_ours = hello.from == self.state.peer_endpoint || self.is_named_by(hello);
+        (is_ours || !needs_proof) && !self.is_replay(hello)
+    }
+
+    /// Whether `hello` has this path's random discriminator, which only the peer's end of the path knows.
+    pub fn is_named_by(&self, hello: &Hello) -> bool {
+        hello.bfd_packet.your_discriminator == Some(self.discriminator)
+    }
+
+    /// The packet to send to the source of a `hello` that was not accepted from there, if the rate limit allows one.
+    /// It makes a peer that has really moved repeat its hello with the local discriminator.
+    pub fn challenge(&mut self, hello: &Hello, now: Instant) -> Option<ControlPacket> {
+        let timers = self.plan.timers;
+        let is_allowed = !self.is_replay(hello) && self.may_send_unscheduled_hello(now);
+        is_allowed.then_some(ControlPacket {
+            state: State::Down,
+            diagnostic: Diagnostic::None,
+            poll: true,
+            answers_poll: false,
+            demand: false,
+            detect_mult: timers.detect_mult,
+            my_discriminator: self.discriminator,
+            your_discriminator: Some(hello.bfd_packet.my_discriminator),
+            desired_min_tx: timers.desired_min_tx.max(BFD_SLOW_INTERVAL),
+            required_min_rx: timers.required_min_rx,
+        })
+    }
+
+    /// Whether this is a learned path whose peer has been silent for so long that it should be removed.
+    pub fn has_expired(&self, now: Instant) -> bool {
+        self.is_learned_and_silent_for(LEARNED_PATH_LIFETIME, now)
     }
 
     /// Whether this hello, or a later one from the same process, was already received on this path.
@@ -218,6 +291,7 @@ impl PeerPath {
             self.bfd.next_deadline(),
             waits.then_some(self.status_deadline),
             test,
+            self.mtu_prober.as_ref().map(MtuProber::next_deadline),
             self.hole_punch.next_deadline(),
         ];
         all.into_iter().flatten().min()
@@ -225,45 +299,138 @@ impl PeerPath {
 
     /// Processes `event`, and returns the resulting actions.
     pub fn handle(&mut self, event: Event, now: Instant) -> Vec<Action> {
-        let mut round_trip = None;
-        let of_bfd = match event {
+        let mut actions = Vec::new();
+        let mut bfd_event = None;
+        match event {
             Event::Hello(hello) => {
                 self.on_hello(&hello, now);
-                self.bfd.handle(bfd::Event::Received(hello.bfd_packet), now)
+                bfd_event = Some(bfd::Event::Received(hello.bfd_packet));
             }
-            Event::ProbeReply(probe) => {
-                let test = self.link_test.as_mut();
-                round_trip = test.and_then(|it| it.on_reply(probe, now));
-                Vec::new()
+            Event::Tick => bfd_event = Some(bfd::Event::Tick),
+            Event::ProbeReply(probe) => actions.extend(self.on_probe_reply(probe, now)),
+            Event::HelloRequested => self.owes_hello |= self.may_send_unscheduled_hello(now),
+            Event::SigningKeysReady => self.owes_hello = true,
+            Event::PacketTooBig => self.mtu_prober.iter_mut().for_each(MtuProber::check_soon),
+            Event::LinkUp { mtu } => self.on_link_up(mtu),
+            Event::LinkDown => {
+                self.skips_hold_down |= self.state.status == Status::Unknown;
+                self.link = LinkState::Down;
             }
-            Event::Tick => self.bfd.handle(bfd::Event::Tick, now),
-        };
-        self.update_status(now);
-        let hellos = of_bfd.into_iter().filter_map(|action| match action {
-            bfd::Action::Send(control) => Some(control),
-            bfd::Action::Report(_) => None,
-        });
-        let hellos = hellos.inspect(|it| self.hole_punch.on_hello_sent(*it));
-        let mut actions: Vec<_> = hellos.map(Action::SendHello).collect();
-        let probe = self.link_test.as_mut().and_then(|test| test.tick(now));
-        if let Some(test) = &self.link_test {
-            self.state.quality = test.quality().or(self.state.quality);
+            Event::PeerLinkDown { sender, sent_us } => self.on_peer_link_down(sender, sent_us),
         }
+        let of_bfd = bfd_event.map(|it| self.bfd.handle(it, now));
+        self.update_status(now);
+        actions.extend(self.due_hellos(&of_bfd.unwrap_or_default(), now));
+        self.run_probes(now, &mut actions);
         let missed = self.bfd.take_missed_packet_count();
-        let others = [
-            self.hole_punch.tick(now).map(Action::SendHello),
-            probe.map(Action::SendProbe),
-            round_trip.map(|it| Action::LatencySample(it / 2)),
-            (missed > 0).then_some(Action::HellosMissed(missed)),
-        ];
-        actions.extend(others.into_iter().flatten());
+        actions.extend((missed > 0).then_some(Action::HellosMissed(missed)));
         actions
     }
 
-    /// Updates the path state from a hello, and detects a change of the peer's process. Another node of the same
-    /// cluster has inherited the sessions, unless the hello states otherwise. A restarted node or a different cluster
-    /// has lost them.
+    /// The hellos to send: those in BFD's actions `of_bfd`, and any that is due outside its schedule.
+    fn due_hellos(&mut self, of_bfd: &[bfd::Action], now: Instant) -> Vec<Action> {
+        let mut hellos = Vec::new();
+        for action in of_bfd {
+            if let bfd::Action::Send(control) = action {
+                self.hole_punch.on_hello_sent(*control);
+                hellos.push(*control);
+            }
+        }
+        hellos.extend(self.hole_punch.tick(now));
+        if core::mem::take(&mut self.owes_hello) && hellos.is_empty() {
+            hellos.extend(self.hole_punch.last_hello_with_poll());
+        }
+        if self.link == LinkState::Down
+            || self.is_learned_and_silent_for(LEARNED_PATH_SEND_TIMEOUT, now)
+        {
+            hellos.clear();
+        }
+        hellos.into_iter().map(Action::SendHello).collect()
+    }
+
+    /// Appends the probes that are due to `actions`, and adopts the results of earlier ones.
+    fn run_probes(&mut self, now: Instant, actions: &mut Vec<Action>) {
+        if let Some(test) = &mut self.link_test {
+            actions.extend(test.tick(now).map(Action::SendProbe));
+            self.state.quality = test.quality().or(self.state.quality);
+        }
+        if let Some(prober) = &mut self.mtu_prober {
+            let probes = prober.tick(now).into_iter();
+            actions.extend(probes.map(|(probe, size)| Action::SendMtuProbe(probe, size)));
+            self.state.probed_mtu = prober.mtu();
+        }
+    }
+
+    fn on_probe_reply(&mut self, probe: PathQualityProbe, now: Instant) -> Option<Action> {
+        let test = self.link_test.as_mut();
+        let round_trip = test.and_then(|it| it.on_reply(probe, now));
+        match (&mut self.mtu_prober, round_trip) {
+            (Some(prober), Some(round_trip)) => prober.set_round_trip_time(round_trip),
+            (Some(prober), None) => prober.on_reply(probe, now),
+            (None, _) => {}
+        }
+        round_trip.map(|it| Action::LatencySample(it / 2))
+    }
+
+    fn on_link_up(&mut self, mtu: u16) {
+        if self.link == LinkState::Down {
+            (self.link, self.owes_hello) = (LinkState::Up, true);
+        }
+        if self.link_mtu.replace(mtu) != Some(mtu) {
+            self.mtu_prober = None;
+        }
+    }
+
+    /// Takes the path down until the peer's next hello, unless a later hello has already arrived.
+    fn on_peer_link_down(&mut self, sender: SenderId, sent_us: u64) {
+        if let Some((current, last_sent_us)) = self.recent_senders.first_mut()
+            && *current == sender
+            && *last_sent_us < sent_us
+            && self.link == LinkState::Up
+        {
+            // A hello that the report has overtaken then counts as a replay.
+            *last_sent_us = sent_us;
+            self.link = LinkState::DownAtPeer;
+        }
+    }
+
+    fn may_send_unscheduled_hello(&mut self, now: Instant) -> bool {
+        self.link != LinkState::Down
+            && self
+                .unscheduled_hellos
+                .try_take(UNSCHEDULED_HELLO_RATE, now)
+    }
+
+    fn is_learned_and_silent_for(&self, time: Duration, now: Instant) -> bool {
+        self.plan.is_learned()
+            && self.state.status == Status::Down
+            && self.last_heard_at + time <= now
+    }
+
     fn on_hello(&mut self, hello: &Hello, now: Instant) {
+        self.detect_new_peer_process(hello, now);
+        self.follow_peer_endpoint(hello.from, now);
+        self.follow_own_endpoint(hello.local_seen_by_peer, now);
+        self.recent_senders.retain(|(it, _)| *it != hello.sender);
+        self.recent_senders
+            .truncate(MAX_SENDERS_IN_REPLAY_CHECK - 1);
+        self.recent_senders.insert(0, (hello.sender, hello.sent_us));
+        self.state.capabilities = hello.capabilities;
+        self.state.peer_is_outbound_only = hello.is_outbound_only;
+        (self.state.has_heard_peer, self.last_heard_at) = (true, now);
+        if self.link == LinkState::DownAtPeer {
+            self.link = LinkState::Up;
+        }
+        let required_min_rx = self.plan.timers.required_min_rx;
+        let interval = required_min_rx.max(hello.bfd_packet.desired_min_tx);
+        let must_send_first = self.state.is_behind_nat || self.state.is_outbound_only(&self.plan);
+        self.hole_punch
+            .on_hello_received(must_send_first.then_some(interval), now);
+    }
+
+    /// Detects a change of the peer's process. Another node of the same cluster has inherited the sessions, unless the
+    /// hello states otherwise. A restarted node or a different cluster has lost them.
+    fn detect_new_peer_process(&mut self, hello: &Hello, now: Instant) {
         let present = self.recent_senders.first().map(|(speaker, _)| *speaker);
         if let Some(former) = present.filter(|former| *former != hello.sender) {
             self.state.peer_process_first_seen_at = now;
@@ -275,7 +442,7 @@ impl PeerPath {
             } else if hello.capabilities.has(Capabilities::SESSION_INVENTORY) {
                 self.state.peer_takeover_at = Some(now);
             }
-            self.bfd = new_bfd_session(&self.plan, self.discriminator, now);
+            self.restart_bfd(now);
             if self.state.status == Status::Up {
                 self.enter_status(Status::Unknown, now + startup_grace_period(&self.plan), now);
             }
@@ -291,39 +458,56 @@ impl PeerPath {
             self.state.peer_lost_sessions_at =
                 Some(Instant::START + now.saturating_since(Instant::START + age));
         }
-        let remote = self.state.peer_endpoint;
-        if present.is_some() && hello.from.ip == remote.ip && hello.from.port != remote.port {
-            self.state.nat_remapped_at = Some(now);
+    }
+
+    fn follow_peer_endpoint(&mut self, from: Endpoint, now: Instant) {
+        let former = std::mem::replace(&mut self.state.peer_endpoint, from);
+        if from == former {
+            return;
         }
-        // Earlier hellos went to another endpoint. Restart BFD, so that the next hello does not wait for the one-second
-        // slow interval.
-        if hello.from != self.state.peer_endpoint && self.bfd.state() == State::Down {
-            self.bfd = new_bfd_session(&self.plan, self.discriminator, now);
+        self.state.peer_endpoint_since = now;
+        if self.state.is_peer_endpoint_confirmed() {
+            if from.ip == former.ip {
+                self.state.nat_remapped_at = Some(now);
+            } else {
+                (self.state.former_peer_ip, self.mtu_prober) = (Some(former.ip), None);
+            }
         }
-        self.recent_senders.retain(|(it, _)| *it != hello.sender);
-        self.recent_senders
-            .truncate(MAX_SENDERS_IN_REPLAY_CHECK - 1);
-        self.recent_senders.insert(0, (hello.sender, hello.sent_us));
-        self.state.peer_endpoint = hello.from;
-        self.state.local_seen_by_peer = hello.local_seen_by_peer.or(self.state.local_seen_by_peer);
-        self.state.capabilities = hello.capabilities;
-        let required_min_rx = self.plan.timers.required_min_rx;
-        let interval = required_min_rx.max(hello.bfd_packet.desired_min_tx);
-        let local = Endpoint::new(self.plan.local_ip, PORT);
-        let is_behind_nat = self.state.local_seen_by_peer.is_some_and(|it| it != local);
-        self.hole_punch
-            .on_hello_received(is_behind_nat.then_some(interval), now);
+        // Earlier hellos went to another endpoint, so the next one must not wait for its interval.
+        self.owes_hello = true;
+        if self.bfd.state() == State::Down {
+            self.restart_bfd(now);
+        }
+    }
+
+    fn follow_own_endpoint(&mut self, seen_by_peer: Option<Endpoint>, now: Instant) {
+        let Some(seen) = seen_by_peer else { return };
+        let former = self.state.local_seen_by_peer.replace(seen);
+        if former.is_some_and(|it| it != seen) {
+            self.state.own_address_changed_at = Some(now);
+        }
+        let was_outbound_only = self.state.is_outbound_only(&self.plan);
+        self.state.is_behind_nat = seen != Endpoint::new(self.plan.local_ip, PORT);
+        self.owes_hello |= was_outbound_only != self.state.is_outbound_only(&self.plan);
+    }
+
+    fn restart_bfd(&mut self, now: Instant) {
+        self.bfd = new_bfd_session(&self.plan, self.discriminator, now);
+        self.hole_punch.forget_last_hello();
     }
 
     fn update_status(&mut self, now: Instant) {
         let timers = self.plan.timers;
-        let works = self.bfd.state() == State::Up;
-        match (self.state.status, works, self.status_deadline <= now) {
-            (Status::Unknown, true, _) | (Status::HoldDown, true, true) => {
-                self.enter_status(Status::Up, now, now);
-            }
-            (Status::Down, true, _) => {
+        let has_link = self.link == LinkState::Up;
+        let works = has_link && self.bfd.state() == State::Up;
+        let has_waited = self.status_deadline <= now || !has_link;
+        match (self.state.status, works, has_waited) {
+            (Status::Down, true, _) if !self.skips_hold_down => {
                 self.enter_status(Status::HoldDown, now + timers.hold_down, now);
+            }
+            (Status::Unknown | Status::Down, true, _) | (Status::HoldDown, true, true) => {
+                self.enter_status(Status::Up, now, now);
+                self.skips_hold_down = false;
             }
             (Status::Up | Status::HoldDown, false, _) | (Status::Unknown, false, true) => {
                 self.enter_status(Status::Down, now, now);
@@ -337,41 +521,17 @@ impl PeerPath {
         let first = u32::try_from(now.as_nanos() >> 10 & 0xffff_ffff).unwrap_or_default();
         let test = || LinkTest::new(timers.test_interval, timers.probes_per_test, first, now);
         self.link_test = works.then(|| self.link_test.take().unwrap_or_else(test));
+        let (is_ipv4, known) = (self.plan.local_ip.is_ipv4(), self.state.probed_mtu);
+        self.mtu_prober = self.link_mtu.filter(|_| works).map(|mtu| {
+            let prober = self.mtu_prober.take();
+            prober.unwrap_or_else(|| MtuProber::new(mtu, is_ipv4, known, now))
+        });
     }
 
     const fn enter_status(&mut self, status: Status, until: Instant, now: Instant) {
         self.state.status = status;
         self.state.status_since = now;
         self.status_deadline = until;
-    }
-}
-
-impl PathState {
-    /// Whether the peer has announced support for health checks.
-    pub fn supports_health_checks(&self) -> bool {
-        self.capabilities.has(Capabilities::TLV_HEALTH_CHECK)
-    }
-
-    /// Whether the peer supports encrypted sessions, or has sent no hello yet.
-    pub fn peer_may_support_encryption(&self) -> bool {
-        self.capabilities == Capabilities::default()
-            || self.capabilities.has(Capabilities::ENCRYPTION)
-    }
-
-    /// The initial state of a path, before any hello was received.
-    pub fn initial(plan: &PathPlan, now: Instant) -> Self {
-        Self {
-            status: Status::Unknown,
-            status_since: now,
-            peer_endpoint: Endpoint::new(plan.remote_ip, PORT),
-            local_seen_by_peer: None,
-            capabilities: Capabilities::default(),
-            peer_process_first_seen_at: now,
-            peer_lost_sessions_at: None,
-            peer_takeover_at: None,
-            nat_remapped_at: None,
-            quality: None,
-        }
     }
 }
 

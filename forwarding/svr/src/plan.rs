@@ -6,6 +6,8 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use types::digest::splitmix64;
+use types::peering::PeerConnectivity;
 use types::{Giid, Name};
 use wire::svr::payload::Secret;
 
@@ -21,10 +23,12 @@ pub struct Plan {
     pub router_name: Name,
     /// How sessions that a peer has lost are detected.
     pub lost_session_detection: LostSessionDetection,
-    /// The configured paths to SVR peers, one per adjacency.
+    /// The adjacencies. Each is one path, or the model for the paths that are learned from the peer's hellos.
     pub paths: Vec<Arc<PathPlan>>,
     /// The services whose payload is encrypted, with their secrets. The first secret encrypts.
     pub encryption_secrets_by_service: BTreeMap<Name, Arc<[Secret]>>,
+    /// The keys and permissions of the peers.
+    pub trust: crate::PeerTrust,
 }
 
 impl Default for Plan {
@@ -35,6 +39,7 @@ impl Default for Plan {
             lost_session_detection: LostSessionDetection::PacketBased,
             paths: Vec::new(),
             encryption_secrets_by_service: BTreeMap::new(),
+            trust: crate::PeerTrust::default(),
         }
     }
 }
@@ -61,7 +66,7 @@ impl LostSessionDetection {
     }
 }
 
-/// The configuration of a path from a local interface to one address of an SVR peer.
+/// The configuration of a path from a local interface to one interface of an SVR peer.
 #[derive(Clone, Debug)]
 pub struct PathPlan {
     /// The name of the peer router.
@@ -70,10 +75,16 @@ pub struct PathPlan {
     pub interface: Giid,
     /// The name of the egress interface.
     pub interface_name: Name,
-    /// The local waypoint address: this router's IP address in packets on the path.
+    /// The local waypoint address: this router's IP address in packets on the path. It is unspecified while a DHCP
+    /// client has no lease.
     pub local_ip: IpAddr,
-    /// The peer's waypoint address, used until its hellos arrive from another address.
+    /// The peer's waypoint address, used until its hellos arrive from another address. It is unspecified if only the
+    /// hellos tell it.
     pub remote_ip: IpAddr,
+    /// The name of the peer's interface. It identifies a learned path, and is only a hint for any other.
+    pub peer_interface: Option<Name>,
+    /// Whether the local end receives packets outside the flows that it has opened.
+    pub connectivity: PeerConnectivity,
     /// The next hop towards the peer; `None` if the peer is on-link or the FIB provides the route.
     pub gateway: Option<IpAddr>,
     /// The path's label (vector), to which service-policies assign a cost.
@@ -93,15 +104,55 @@ pub struct PathPlan {
 }
 
 impl PathPlan {
-    /// Whether both plans describe the same path: equal peer, interface and addresses. Other settings are ignored.
+    /// Whether the peer's address is learned from its hellos.
+    pub const fn is_learned(&self) -> bool {
+        self.remote_ip.is_unspecified()
+    }
+
+    /// Whether the interface has an address for this path.
+    pub const fn has_local_address(&self) -> bool {
+        !self.local_ip.is_unspecified()
+    }
+
+    /// The name of the peer's interface, if it is part of the path's identity.
+    pub fn learned_interface(&self) -> Option<&Name> {
+        self.peer_interface.as_ref().filter(|_| self.is_learned())
+    }
+
+    /// The path that this adjacency learns from a hello of the peer's `interface`.
+    #[must_use]
+    pub fn learned_from(&self, interface: Name) -> Self {
+        Self {
+            peer_interface: Some(interface),
+            ..self.clone()
+        }
+    }
+
+    /// Whether both plans belong to the same adjacency. The local address and all settings are ignored.
+    pub fn is_same_adjacency(&self, other: &Self) -> bool {
+        (self.interface, self.remote_ip, &self.peer)
+            == (other.interface, other.remote_ip, &other.peer)
+    }
+
+    /// Whether both plans describe the same path. The local address and all settings are ignored.
     pub fn is_same_path(&self, other: &Self) -> bool {
-        (&self.peer, self.interface, self.local_ip, self.remote_ip)
-            == (
-                &other.peer,
-                other.interface,
-                other.local_ip,
-                other.remote_ip,
-            )
+        self.is_same_adjacency(other) && self.learned_interface() == other.learned_interface()
+    }
+
+    /// A hash of what [`Self::is_same_path`] compares. Replicated sessions contain it, so the formula must not change.
+    /// The upper half depends only on the peer's name, so a peer cannot name its interface to get another peer's ID.
+    pub fn stable_id(&self) -> u64 {
+        let address = match self.remote_ip {
+            IpAddr::V4(ip) => ip.to_ipv6_mapped(),
+            IpAddr::V6(ip) => ip,
+        };
+        let (interface, address) = (self.interface.0.to_be_bytes(), address.octets());
+        let learned = self.learned_interface().map_or("", Name::as_str).as_bytes();
+        let mix = |hash: u64, byte: &u8| splitmix64(hash ^ u64::from(*byte));
+        let of_peer = self.peer.as_str().as_bytes().iter().fold(0, mix);
+        let parts: [&[u8]; 3] = [&interface, &address, learned];
+        let of_path = parts.into_iter().flatten().fold(of_peer, mix);
+        of_peer >> 32 << 32 | of_path >> 32
     }
 }
 

@@ -12,7 +12,8 @@ use wire::svr::{
 pub struct SecurityPolicy {
     /// The policy's name.
     pub name: Name,
-    /// The authentication keys with their IDs. The first key signs; all are accepted.
+    /// The authentication keys with their IDs. The first key signs; all are accepted. Empty on a path to a peer that
+    /// has a key pair.
     pub authentication_keys: Vec<(u32, MetadataKey)>,
     /// Whether signatures expire after a few seconds, which requires synchronized clocks on both routers.
     pub signatures_expire: bool,
@@ -21,6 +22,21 @@ pub struct SecurityPolicy {
 }
 
 impl SecurityPolicy {
+    /// The policy `name` on a path to a peer that has a key pair. It accepts no signature.
+    pub const fn for_key_pair(name: Name) -> Self {
+        Self {
+            name,
+            authentication_keys: Vec::new(),
+            signatures_expire: false,
+            encrypts_attributes: true,
+        }
+    }
+
+    /// Whether the path with this policy has no shared key, so that it needs keys from a [`crate::KeyExchange`].
+    pub const fn uses_key_pair(&self) -> bool {
+        self.authentication_keys.is_empty()
+    }
+
     /// Appends the SVR metadata, `data`, and an authentication tag over the whole of `out`. `iv` must be unpredictable.
     pub fn write_signed(
         &self,
@@ -74,7 +90,10 @@ impl SecurityPolicy {
     /// The send time before which a peer's messages are rejected as replays, on a node that became active at `unix_ms`
     /// and has not yet learned the peer's clock from a hello.
     pub const fn initial_replay_cutoff_us(&self, unix_ms: u64) -> u64 {
-        if self.signatures_expire {
+        if self.uses_key_pair() {
+            // No other process, and no earlier active period, has had the keys.
+            0
+        } else if self.signatures_expire {
             unix_ms.saturating_mul(1_000)
         } else {
             u64::MAX

@@ -67,6 +67,8 @@ pub enum Event {
     PeerRestarted(Instant),
     /// A NAT on the path to the peer lost its mappings, as detected at the given time.
     NatRemapped(Instant),
+    /// The peer has seen this router at another address or port since the given time. Only an initiator gets this event.
+    OwnAddressChanged(Instant),
     /// The initiator moved the session to other waypoints, or its TCP connection is reopening.
     Moved,
     /// The initiator moved a non-TCP session, whose context can be sent between the new waypoints without waiting for a
@@ -146,6 +148,10 @@ pub struct MetadataHandshake {
     /// The earliest time at which the next control packet may be generated for the session.
     next_control_packet_at: Instant,
     last_keepalive_at: Instant,
+    /// Whether a path failure has interrupted a resync, which then continues when the path is up again.
+    is_resync_interrupted: bool,
+    /// When the session began to reopen its waypoints after a change of this router's address, until the peer confirms.
+    reopening_since: Option<Instant>,
 }
 
 impl MetadataHandshake {
@@ -164,6 +170,8 @@ impl MetadataHandshake {
             consecutive_contexts: None,
             next_control_packet_at: now,
             last_keepalive_at: now,
+            is_resync_interrupted: false,
+            reopening_since: None,
         }
     }
 
@@ -234,6 +242,14 @@ impl MetadataHandshake {
                 let due = RetryState::first_attempt(now, Duration::ZERO);
                 self.enter_state(State::Probing(due), Some(HealthEvent::Probing))
             }
+            Event::OwnAddressChanged(at)
+                if at > self.confirmed_at
+                    && (self.can_start_health_check()
+                        || matches!(self.state, State::Probing(_))) =>
+            {
+                self.reopening_since = Some(now);
+                self.enter_state(State::Opening, None)
+            }
             Event::Moved => self.enter_state(State::Opening, None),
             Event::DatagramSessionMoved => {
                 let retry = RetryState::first_attempt(now, INITIAL_RETRY_INTERVAL);
@@ -241,10 +257,13 @@ impl MetadataHandshake {
             }
             Event::WaypointsAbandoned => self.enter_state(State::AwaitingMove, None),
             Event::PathDown if self.state != State::AwaitingMove => {
+                self.is_resync_interrupted |= matches!(self.state, State::Resync(_));
                 self.enter_state(State::ResponderPathDown, None)
             }
             Event::PathUp if self.state == State::ResponderPathDown => {
-                self.enter_state(State::Active, None)
+                let resync = State::Resync(RetryState::first_attempt(now, Duration::ZERO));
+                let next = self.is_resync_interrupted.then_some(resync);
+                self.enter_state(next.unwrap_or(State::Active), None)
             }
             Event::InactivityTimeout if self.is_handshake_complete() => {
                 self.enter_state(State::Suspect, Some(HealthEvent::Suspect))
@@ -252,6 +271,7 @@ impl MetadataHandshake {
             Event::Tick => self.tick(now),
             Event::PeerRestarted(_)
             | Event::NatRemapped(_)
+            | Event::OwnAddressChanged(_)
             | Event::PathDown
             | Event::PathUp
             | Event::InactivityTimeout => HandshakeOutput::default(),
@@ -329,11 +349,13 @@ impl MetadataHandshake {
 
     fn on_peer_confirmed_session(&mut self, next: State, now: Instant) -> HandshakeOutput {
         (self.last_received_at, self.confirmed_at) = (now, now);
-        let State::Resync(tries) = self.state else {
-            return self.enter_state(next, None);
-        };
-        let outage = now.saturating_since(tries.started_at);
-        self.enter_state(next, Some(HealthEvent::Recovered(outage)))
+        self.is_resync_interrupted = false;
+        let mut lost_at = self.reopening_since.take();
+        if let State::Resync(tries) = self.state {
+            lost_at = Some(tries.started_at);
+        }
+        let recovery = lost_at.map(|at| HealthEvent::Recovered(now.saturating_since(at)));
+        self.enter_state(next, recovery)
     }
 
     fn start_resync(&mut self, now: Instant) -> HandshakeOutput {

@@ -6,10 +6,10 @@
 
 use core::num::NonZeroU32;
 use core::ops::RangeInclusive;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 
 use types::digest::splitmix64;
-use types::peering::{MIN_WAYPOINT_PORT_COUNT, PathId};
+use types::peering::{MIN_WAYPOINT_PORT_COUNT, PathId, WaypointPair};
 use types::{Endpoint, FlowKey, NodeId};
 
 const FIRST_INITIATOR_PORT: u16 = 16_384;
@@ -19,6 +19,9 @@ const RESPONDER_PORT_COUNT: u16 = (LAST_RESPONDER_PORT - FIRST_RESPONDER_PORT) /
 const MIN_PORT_RANGE_START: u16 = 1_025;
 const INITIATOR_PORTS_PER_NODE: u16 = RESPONDER_PORT_COUNT / 2;
 const MAX_ALLOCATION_ATTEMPTS: u16 = 64;
+/// This router's address in virtual waypoints. It is in the discard-only prefix of RFC 6666, which no host uses.
+/// The peer's address is in the same /64, and ends with the ID of the path.
+const VIRTUAL_OWN_ADDRESS: Ipv6Addr = Ipv6Addr::new(0x100, 0, 0, 0, 0, 0, 0, 0);
 
 /// One of the 256 hash buckets by which sessions are assigned to shards. Any 512 consecutive ports contain an odd port
 /// of each bucket.
@@ -107,6 +110,30 @@ pub fn path_id(ends: [IpAddr; 2]) -> PathId {
     let [one, other] = ends.map(|ip| hash_endpoint(Endpoint::new(ip, 0)));
     let [a, b, c, d, ..] = one.wrapping_add(other).to_be_bytes();
     PathId(NonZeroU32::MIN | u32::from_be_bytes([a, b, c, d]))
+}
+
+/// The virtual waypoints of a session that is multiplexed in the UDP flow of the path with `stable_path_id`. They are
+/// never sent in an IP header, and each router has its own addresses for them.
+pub fn virtual_waypoints(stable_path_id: u64, own_port: u16, peer_port: u16) -> WaypointPair {
+    let peer = Ipv6Addr::from_bits(VIRTUAL_OWN_ADDRESS.to_bits() | u128::from(stable_path_id));
+    WaypointPair {
+        own: Endpoint::new(VIRTUAL_OWN_ADDRESS.into(), own_port),
+        peer: Endpoint::new(peer.into(), peer_port),
+    }
+}
+
+/// Whether `address` is either address of [`virtual_waypoints`].
+#[inline]
+pub fn is_virtual(address: IpAddr) -> bool {
+    address == VIRTUAL_OWN_ADDRESS || multiplexed_path_id(address).is_some()
+}
+
+/// The stable path ID in the peer's address of [`virtual_waypoints`]; `None` for any other address.
+#[inline]
+pub fn multiplexed_path_id(peer: IpAddr) -> Option<u64> {
+    let IpAddr::V6(peer) = peer else { return None };
+    let id = u64::try_from(peer.to_bits() ^ VIRTUAL_OWN_ADDRESS.to_bits());
+    id.ok().filter(|it| *it != 0)
 }
 
 /// Allocates the initiator ports of one session processor round-robin. A port is reused after about 12,000 others, and

@@ -11,6 +11,7 @@ use svr::{
     MeasuredQuality, PathFailoverMode, PathPlan, PathPreference, PathState, PathTimers, PeerPath,
     SecurityPolicy, Sla, Status,
 };
+use types::peering::PeerConnectivity;
 use types::{Endpoint, Giid, Instant};
 use wire::svr::{Capabilities, PORT, SenderId};
 
@@ -41,6 +42,31 @@ fn each_probe_is_answered_once_even_if_reordered() {
     assert_eq!(answered, [true, true, false, false]);
     assert!((100..1_000).all(|sent_us| path.record_probe_if_new(sent_us)));
     assert!((0..1_000).all(|sent_us| !path.record_probe_if_new(sent_us)));
+}
+
+#[test]
+fn stable_id_ignores_the_local_address_and_settings_and_never_changes_its_formula() {
+    let configured = path_plan("any");
+    let renumbered = PathPlan {
+        local_ip: [203, 0, 113, 50].into(),
+        peer_interface: Some("lte".into()),
+        ..path_plan("other")
+    };
+    let learning = PathPlan {
+        remote_ip: [0, 0, 0, 0].into(),
+        ..path_plan("any")
+    };
+    let [wan, lte] = ["wan", "lte"].map(|it| learning.learned_from(it.into()));
+    let ids = [configured, renumbered, wan, lte].map(|it| it.stable_id());
+    assert_eq!(
+        ids,
+        [
+            0x81ae_16e0_537f_6dcd,
+            0x81ae_16e0_537f_6dcd,
+            0x81ae_16e0_9c78_87f8,
+            0x81ae_16e0_e57d_8dc2
+        ]
+    );
 }
 
 #[test]
@@ -160,13 +186,17 @@ fn measure_quality(round_trip: impl Fn(u64) -> Option<u64>) -> MeasuredQuality {
                             sent_us,
                             local_seen_by_peer: None,
                             capabilities: Capabilities::SUPPORTED,
+                            is_outbound_only: false,
                         }),
                     )),
                     Action::SendProbe(probe) if end == 0 => {
                         replies.extend(round_trip(probes).map(|time| (now + ms(time), probe)));
                         probes += 1;
                     }
-                    Action::SendProbe(_) | Action::LatencySample(_) | Action::HellosMissed(_) => {}
+                    Action::SendProbe(_)
+                    | Action::SendMtuProbe(..)
+                    | Action::LatencySample(_)
+                    | Action::HellosMissed(_) => {}
                 }
             }
         }
@@ -211,6 +241,8 @@ fn path_plan(vector: &str) -> PathPlan {
         interface_name: "wan".into(),
         local_ip: [203, 0, 113, 1].into(),
         remote_ip: [203, 0, 113, 2].into(),
+        peer_interface: None,
+        connectivity: PeerConnectivity::Bidirectional,
         gateway: None,
         path_label: Some(vector.into()),
         responder_ports: 16_384..=65_535,

@@ -10,6 +10,7 @@
 
 mod active_active;
 mod asymmetric;
+mod bfd;
 mod capacity;
 mod fairness;
 mod firewall;

@@ -3,6 +3,7 @@
 //! Absolute results vary between machines, so comparisons use the ratio of measurements from the same run.
 
 mod background;
+mod bgp_takeover;
 pub mod churn;
 mod clients;
 mod credentials;
@@ -34,6 +35,7 @@ use clap::Subcommand;
 use lab::demo::observe::{self, ObserveArgs};
 use lab::failure::EXIT_MISSING_PACKAGE;
 
+pub use bgp_takeover::BgpTakeoverArgs;
 pub use churn::ChurnArgs;
 pub use clients::ClientsArgs;
 pub use elections::ElectionsArgs;
@@ -80,6 +82,8 @@ pub enum LabCommand {
 pub enum BenchCommand {
     /// Effect of misbehaving WebSocket clients on forwarding, memory and other clients.
     Api(ApiArgs),
+    /// Duration and memory of a takeover with a full BGP table from BIRD.
+    BgpTakeover(BgpTakeoverArgs),
     /// Resource leaks during half an hour of session churn.
     Churn(ChurnArgs),
     /// iperf3 and wrk through a pair, compared with Linux.
@@ -139,6 +143,7 @@ pub fn run(command: &LabCommand) -> ExitCode {
     }
     match command {
         LabCommand::Bench(BenchCommand::Api(args)) => fast_path::api::run(args),
+        LabCommand::Bench(BenchCommand::BgpTakeover(args)) => bgp_takeover::run(args),
         LabCommand::Bench(BenchCommand::Churn(args)) => churn::run(args),
         LabCommand::Bench(BenchCommand::Clients(args)) => clients::run(args),
         LabCommand::Bench(BenchCommand::Dns(args)) => fast_path::dns::run(args),

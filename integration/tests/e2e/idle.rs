@@ -13,7 +13,7 @@ use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] = &[case!(threads_of_unconfigured_features_sleep)];
 
-const IDLE_THREAD_NAMES: [&str; 3] = ["SessionRecords", "api", "local-services"];
+const IDLE_THREAD_NAMES: [&str; 4] = ["SessionRecords", "api", "bfd", "local-services"];
 /// How long wake-ups are counted. Longer than the intervals at which the idle threads would check devices and the API
 /// certificate.
 const SAMPLE_WINDOW: Duration = Duration::from_secs(6);

@@ -11,11 +11,15 @@ mod gateway;
 mod golden;
 mod observe;
 mod onlookers;
+mod peer_fallback;
 mod peers;
 mod protocols;
 mod session_records;
 mod site;
+mod sites;
 mod svr_encryption;
+mod svr_key_pairs;
+mod svr_paths;
 mod svr_peers;
 mod wrong_date;
 
@@ -60,11 +64,15 @@ const REQUIRED_PROGRAMS: &[(&str, &str)] = &[
 const SUITES: &[Suite] = &[
     ("onlookers", onlookers::CASES),
     ("site", site::CASES),
+    ("sites", sites::CASES),
     ("protocols", protocols::CASES),
     ("office", gateway::office::CASES),
     ("dhcp", dhcp::CASES),
     ("svr_encryption", svr_encryption::CASES),
+    ("svr_key_pairs", svr_key_pairs::CASES),
+    ("svr_paths", svr_paths::CASES),
     ("svr_peers", svr_peers::CASES),
+    ("peer_fallback", peer_fallback::CASES),
     ("peers", peers::CASES),
     ("differential", gateway::differential::CASES),
     ("firewall", firewall::CASES),

@@ -1,5 +1,6 @@
 //! BGP and OSPF with real neighbours, while nodes and daemons die.
 
+mod bfd;
 mod both;
 mod commits;
 mod options;
@@ -22,6 +23,7 @@ use lab::topology::pair_witness::SERVER;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use provider::{ProviderProtocols, ProviderRouter, RoutingSoftware};
+use restarts::Takeover;
 use serde_json::Value;
 
 use crate::TANDEM_BINARY;
@@ -70,6 +72,31 @@ pub(crate) const CASES: &[Case] = &[
     )
     .mark_as_slow()
     .with_timeout(Duration::from_mins(9)),
+    Case::new("bird_keeps_its_bfd_sessions_through_takeovers", |sandbox| {
+        let takeovers = [Takeover::Switchover, Takeover::KilledProcess];
+        bfd::check_takeovers_removal_and_failure(sandbox, RoutingSoftware::Bird, &takeovers)
+    })
+    .with_timeout(Duration::from_mins(5)),
+    Case::new("frr_keeps_its_bfd_sessions_through_takeovers", |sandbox| {
+        let takeovers = [Takeover::NodeFailure, Takeover::Switchover];
+        bfd::check_takeovers_removal_and_failure(sandbox, RoutingSoftware::Frr, &takeovers)
+    })
+    .with_timeout(Duration::from_mins(5)),
+    Case::new(
+        "ten_takeovers_with_fast_bfd_to_bird_withdraw_nothing",
+        |sandbox| bfd::check_ten_takeovers(sandbox, RoutingSoftware::Bird),
+    )
+    .run_alone()
+    .mark_as_slow()
+    .with_timeout(Duration::from_mins(9)),
+    Case::new(
+        "ten_takeovers_with_fast_bfd_to_frr_withdraw_nothing",
+        |sandbox| bfd::check_ten_takeovers(sandbox, RoutingSoftware::Frr),
+    )
+    .run_alone()
+    .mark_as_slow()
+    .with_timeout(Duration::from_mins(9)),
+    case!(bfd::ospfv3_adjacency_ends_when_bfd_fails).mark_as_slow(),
     case!(read_only::frr_restarts_with_a_read_only_data_directory),
     case!(versions::an_unsupported_frr_is_refused_until_it_is_replaced),
     case!(killing_any_frr_daemon_loses_no_packets)
@@ -133,23 +160,32 @@ fn start_with_provider(
     software: RoutingSoftware,
     protocols: ProviderProtocols,
 ) -> Result<(Pair, Side, ProviderRouter)> {
+    let mut pair = build_pair_with_routing(sandbox, lines)?;
+    let provider = ProviderRouter::start(&pair, software, protocols)?;
+    let active = start_members(&mut pair)?;
+    Ok((pair, active, provider))
+}
+
+fn build_pair_with_routing(sandbox: &Sandbox, lines: &[&str]) -> Result<Pair> {
     let more = expand_config_abbreviations(&format!("I router-id 203.0.113.1{}", lines.concat()));
     let edit =
         |name: &str, text: &str| text.to_owned() + if name == "site.conf" { &more } else { "" };
-    let mut pair = Pair::build_without_starting(
+    Pair::build_without_starting(
         sandbox,
         TANDEM_BINARY,
         PairOptions {
             rewrite_generated_file: &edit,
             ..PairOptions::default()
         },
-    )?;
-    let provider = ProviderRouter::start(&pair, software, protocols)?;
+    )
+}
+
+/// Starts the nodes and the witness, and returns the active side.
+fn start_members(pair: &mut Pair) -> Result<Side> {
     for member in Member::ALL {
         pair.start(member)?;
     }
-    let active = pair.wait_until_ready()?;
-    Ok((pair, active, provider))
+    pair.wait_until_ready()
 }
 
 fn last_stale_route_removal(reply: &Value) -> Result<&Value> {

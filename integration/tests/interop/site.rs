@@ -12,6 +12,7 @@ mod machine;
 mod model;
 mod overload;
 mod properties;
+mod remote_site;
 mod rig;
 mod run;
 mod schedule;
@@ -31,8 +32,10 @@ use fairness::{
     guest_flooding_all_router_services_does_not_affect_other_hosts,
     other_hosts_are_served_under_each_guest_flood_before_and_after_a_takeover,
 };
+pub(crate) use machine::tandem_command;
 use run::SiteRun;
 use schedule::FaultSchedule;
+pub(crate) use schedule::Random;
 use scripted::{
     a_dead_wan_port_on_the_standby_prevents_a_switchover,
     a_node_with_damaged_data_can_take_over_again, dead_provider_causes_no_failover,
@@ -48,6 +51,8 @@ use scripted::{
     site_recovers_when_the_resolver_fails_during_a_switch_outage,
     wan_dhcp_lease_survives_a_clock_step, wan_dhcp_lease_survives_an_ha_link_cut,
 };
+pub(crate) use timeline::{elapsed_since, log_event};
+pub(crate) use topology::{Dnsmasq, HOST_DEVICE, connect_to_bridge, new_host};
 
 /// The time limit of cases whose length an environment variable sets.
 const LONG_CASE_TIMEOUT: Duration = Duration::from_hours(1);
@@ -117,6 +122,6 @@ fn run_random_fault_schedule<const OFFSET: u64>(sandbox: &Sandbox) -> Result<()>
         .with_context(|| format!("seed {seed} failed (repeat it with TANDEM_SEED={seed} TANDEM_SITE_FAULTS={faults} and site::seeded_0)"))
 }
 
-fn env_u64_or(name: &'static str, default: u64) -> Result<u64> {
+pub(crate) fn env_u64_or(name: &'static str, default: u64) -> Result<u64> {
     std::env::var(name).map_or(Ok(default), |text| text.parse().context(name))
 }

@@ -24,6 +24,7 @@ use crate::svr_peers::run_program_with_argument;
 
 pub(crate) const CASES: &[Case] = &[
     case!(encrypted_svr_traffic_has_no_cleartext_and_tampering_is_counted),
+    case!(restarted_hub_keeps_a_servers_stream_out_of_its_internet_service),
     case!(encrypted_sessions_survive_failover_and_packet_based_recovery),
     case!(encrypted_sessions_survive_failover_and_inactivity_based_recovery).mark_as_slow(),
     case!(enabling_encryption_stops_cleartext_even_if_the_peer_does_not_encrypt).mark_as_slow(),
@@ -33,6 +34,9 @@ pub(crate) const CASES: &[Case] = &[
 /// The offset of the UDP payload in an Ethernet frame with IPv4.
 const UDP_PAYLOAD_OFFSET: usize = 42;
 const ENCRYPTED_PAYLOAD_MARKER: u8 = 0xe1;
+const MULTIPLEXED_PAYLOAD_MARKER: u8 = 0xe2;
+/// The bytes around a host's IPv4 datagram in a multiplexed one: prefix, header, the host's IP and UDP headers, and tag.
+const MULTIPLEXED_OVERHEAD: usize = 5 + 24 + 28 + 16;
 
 fn start_sites_behind_nat(
     sandbox: &Sandbox,
@@ -97,7 +101,7 @@ fn send_and_capture_last_datagram(
     sockets::udp_round_trip(near, far, 777, CLIENT.into())?;
     wait::until("the last datagram in the capture", || {
         Ok(capture.frames()?.into_iter().rfind(|it| {
-            it.len() == UDP_PAYLOAD_OFFSET + 68 + 777
+            it.len() == UDP_PAYLOAD_OFFSET + MULTIPLEXED_OVERHEAD + 777
                 && it.get(26..30) == Some(&FIRST_PATH_ISP_ADDRESS.octets()[..])
         }))
     })
@@ -198,6 +202,56 @@ fn encrypted_svr_traffic_has_no_cleartext_and_tampering_is_counted(
     sockets::expect_no_datagram(&ends.1, Duration::from_millis(100))
 }
 
+/// The hub knows the branch only as an adjacency, and cannot reach it after the restart.
+fn restarted_hub_keeps_a_servers_stream_out_of_its_internet_service(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    const CUT_RULES: &str = "table inet cut {\n chain through {\n  type filter hook forward priority 0; policy drop\n }\n}\n";
+    let mut peers = start_sites_behind_nat(sandbox, "packet-based", true)?;
+    let capture = capture_wan(&peers)?;
+    let ends = bind_udp_endpoints(&peers, CLIENT.into(), FILE_SERVER.into())?;
+    let (near, far) = &ends;
+    sockets::udp_round_trip(near, far, 500, CLIENT.into())?;
+    let stored = peers
+        .branch
+        .directory()
+        .join("hub/data/client-networks.json");
+    wait::until_true("the stored client network", || Ok(stored.exists()))?;
+
+    run_program_with_argument(&peers.branch.network.server, "nft", CUT_RULES)?;
+    peers.hub.kill()?;
+    peers.hub.start()?;
+    let datagram = sockets::seeded_bytes(2, 500);
+    wait::until_true("a refused datagram", || {
+        far.send_to(&datagram, near.local_addr()?)?;
+        let drops = peers.hub.observer().show("drops")?;
+        Ok(array_field(&drops, "drops").iter().any(|it| {
+            string_field(it, "reason") == "encryption-required"
+                && it.get("count").and_then(serde_json::Value::as_u64) > Some(0)
+        }))
+    })?;
+
+    run_program_with_argument(&peers.branch.network.server, "nft", "delete table inet cut")?;
+    near.set_read_timeout(Some(Duration::from_millis(100)))?;
+    wait::until_true("the stream to resume", || {
+        far.send_to(&datagram, near.local_addr()?)?;
+        Ok(near.recv(&mut [0; 500]).is_ok())
+    })?;
+    peers.wait_for_path_states(["up"; 3])?;
+    let last = bind_udp_endpoints(&peers, CLIENT.into(), FILE_SERVER.into())?;
+    let marker = sockets::seeded_bytes(99, 333);
+    wait::until_true("a datagram of the server's own in the capture", || {
+        last.1
+            .send_to(&marker, (std::net::Ipv4Addr::new(198, 18, 200, 9), 53))?;
+        Ok(capture.frames()?.iter().any(|it| it.ends_with(&marker)))
+    })?;
+    ensure!(
+        count_cleartext_frames(&capture.frames()?) == 0,
+        "the WAN has carried cleartext"
+    );
+    Ok(())
+}
+
 fn encrypted_sessions_survive_failover_and_packet_based_recovery(sandbox: &Sandbox) -> Result<()> {
     check_failover_and_hub_restart(start_sites_behind_nat(sandbox, "packet-based", true)?)
 }
@@ -252,7 +306,10 @@ fn check_failover_and_hub_restart(mut peers: SvrSites) -> Result<()> {
     let payloads = frames
         .iter()
         .filter(is_udp_v4)
-        .filter_map(|it| it.get(UDP_PAYLOAD_OFFSET..));
+        .filter_map(|it| it.get(UDP_PAYLOAD_OFFSET..))
+        .map(|it| match it {
+            [MULTIPLEXED_PAYLOAD_MARKER, _, _, _, _, sealed @ ..] | sealed => sealed,
+        });
     let mut used = BTreeSet::new();
     for sealed in payloads.filter(|it| it.first() == Some(&ENCRYPTED_PAYLOAD_MARKER)) {
         ensure!(
@@ -283,7 +340,7 @@ fn enabling_encryption_stops_cleartext_even_if_the_peer_does_not_encrypt(
         Ok(capture
             .frames()?
             .iter()
-            .any(|it| it.len() == UDP_PAYLOAD_OFFSET + 68 + 500))
+            .any(|it| it.len() == UDP_PAYLOAD_OFFSET + MULTIPLEXED_OVERHEAD + 500))
     })?;
     wait_for_drop_counted_at_hub(&peers, "encryption-mismatch")?;
     ensure!(
@@ -300,7 +357,9 @@ fn tcp_survives_a_small_path_mtu_and_a_short_nat_timeout(sandbox: &Sandbox) -> R
         provider.set_sysctl(&format!("netfilter.nf_conntrack_udp_{timeout}"), "4")?;
     }
     let lines = ["a", "b"].map(|node| {
-        format!("config authority router pair node {node} device-interface wan network-interface wan adjacency 198.51.100.2 hub nat-keepalive-interval 1\n")
+        // Multiplexed sessions would need no keepalives.
+        let adjacency = format!("config authority router pair node {node} device-interface wan network-interface wan adjacency 198.51.100.2 hub");
+        format!("{adjacency} nat-keepalive-interval 1\n{adjacency} peer-connectivity bidirectional\n")
     });
     commit_on_branch(&peers, &lines.concat())?;
     provider.apply(&[NetChange::Mtu("net0", 1_400)])?;

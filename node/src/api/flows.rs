@@ -105,7 +105,7 @@ pub(crate) fn compile_forwarding_state(
         ..DataPlaneProcessSettings::FOR_OFFLINE_ANALYSIS
     };
     let grouping = GroupAssignment::of(router, node);
-    let policy = (valid.authority(), &*fetched);
+    let policy = (valid, &*fetched);
     let (plan, _) = plan::forwarding::compile((process, &grouping), policy, router, node);
     let macs = vec![MacAddr::PUNT_INTERFACE; plan.interfaces.len()];
     let (now, intent) = (ctx.routing.cloned(), ConfiguredRouting::of(router, node));

@@ -102,6 +102,15 @@ async fn handle_request(ctx: &Api, request: Request, node_slot: &BackendSlot) ->
             ctx.view.multicast.install_peer_snapshot(snapshot);
             encode_peer_message(())
         }
+        Request::BfdSessions(sessions) => {
+            ctx.view.routing_bfd.install_peer_sessions(sessions);
+            encode_peer_message(())
+        }
+        Request::PeerPaths(records) => {
+            let paths = ctx.view.data_plane.peer_paths();
+            paths.install_replicated_records(records);
+            encode_peer_message(())
+        }
         Request::DeleteSessions(ids) => {
             let flows = ctx.view.data_plane.flows();
             let result = flows.delete_sessions(&ids).await.ok()?;

@@ -149,6 +149,9 @@ impl Reconciler {
             role.vrrp_handle
                 .set_expected_peer(self.site.peer().map(|peer| peer.id));
         }
+        self.data_plane
+            .replication()
+            .set_cluster_version(state.cluster_version());
         self.roles.send_epochs_to_heartbeat_threads(state);
         self.apply_committed(state, has_caught_up, is_overdue).await;
         self.apply_leases_and_address_sets().await;
@@ -260,7 +263,7 @@ impl Reconciler {
         let grouping = self
             .redundancy_group_assignment
             .with_updated_config(router, node);
-        let policy = (next.valid.authority(), &*next.fetched_addresses);
+        let policy = (&*next.valid, &*next.fetched_addresses);
         let (plan, unresolved) =
             plan::forwarding::compile((self.process_params, &grouping), policy, router, node);
         for route in unresolved {

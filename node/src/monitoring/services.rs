@@ -278,7 +278,13 @@ impl ServiceMonitor {
         for (peer, paths) in by_peer {
             if paths.iter().all(|it| it.status != "up") {
                 let message = format!("peer {peer} is not reachable");
-                self.add_fault(FaultImpact::Shared, "peer-unreachable", peer, message);
+                // A hub works without a branch that calls in, so its absence does not change the verdict.
+                let impact = if paths.iter().any(|it| it.learned) {
+                    FaultImpact::Warning
+                } else {
+                    FaultImpact::Shared
+                };
+                self.add_fault(impact, "peer-unreachable", peer, message);
                 continue;
             }
             for it in paths.iter().filter(|it| it.status != "up") {

@@ -46,6 +46,10 @@ pub(crate) enum Request {
     AddressSetIndex(u64),
     /// Fetches a chunk of the address set with `checksum`, starting at range number `first`. Reply: `Option<Bytes>`.
     AddressSetRanges { checksum: u64, first: usize },
+    /// Replicates what the active node knows about its paths to peer routers. Reply: `()`.
+    PeerPaths(Vec<types::peering::PeerPathRecord>),
+    /// Replicates the sender's BFD sessions with routing neighbours. Reply: `()`.
+    BfdSessions(Vec<bfd::NeighborCheckpoint>),
 }
 
 impl Request {

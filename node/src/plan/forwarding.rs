@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use config::bootstrap::{BpfFastPathSetting, PacketSocketSetting};
 use config::valid::{
-    Address, Authority, DeviceInterface, NetworkInterface, Node, Router, SessionProcessorCount,
+    Address, DeviceInterface, NetworkInterface, Node, Router, SessionProcessorCount, Valid,
 };
 use forwarding::{FastPathPreference, InterfacePlan, Plan, PortKind};
 use routing::UnresolvedRoute;
@@ -48,10 +48,11 @@ impl DataPlaneProcessSettings {
 /// Compiles the data-plane plan. Also returns the static routes that could not be resolved into its FIB.
 pub(crate) fn compile(
     (process, grouping): (DataPlaneProcessSettings, &GroupAssignment),
-    (authority, fetched): (&Authority, &FetchedAddresses),
+    (valid, fetched): (&Valid, &FetchedAddresses),
     router: &Router,
     node: &Node,
 ) -> (Plan, Vec<UnresolvedRoute>) {
+    let authority = valid.authority();
     let computed = routes::ConfiguredRouting::of(router, node).connected_and_static_fib;
     let mut plan = Plan {
         node: process.node,
@@ -73,6 +74,7 @@ pub(crate) fn compile(
         policy: Arc::new(policy::compile((authority, fetched), router, node)),
         fib: Arc::new(computed.fib),
         svr_peers: Arc::new(peers::compile(authority, router, node)),
+        site_networks: Arc::new(super::site_networks::compile(valid, router)),
         limits: router.session_limits,
     };
     super::nat::set_announced_addresses(&mut plan.interfaces, plan.policy.nat());

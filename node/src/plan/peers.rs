@@ -20,7 +20,8 @@ pub(super) fn compile(authority: &Authority, router: &Router, node: &Node) -> sv
         let security = securities
             .iter()
             .find(|it| it.name == from.security_policy)?;
-        Some(Arc::new(path_plan(from, Arc::clone(security))))
+        let security = super::peer_trust::path_security(router, &from.peer, security);
+        Some(Arc::new(path_plan(from, security)))
     };
     let secrets = |it: &Service| {
         let secrets = payload_encryption_secrets(authority, it.security_policy.as_ref()?);
@@ -38,6 +39,7 @@ pub(super) fn compile(authority: &Authority, router: &Router, node: &Node) -> sv
         },
         paths: adjacencies.filter_map(path).collect(),
         encryption_secrets_by_service: authority.services.iter().filter_map(secrets).collect(),
+        trust: super::peer_trust::compile(authority, router),
     }
 }
 
@@ -72,7 +74,7 @@ pub(super) fn path_preference(
     }
 }
 
-/// The payload encryption secrets of the security `policy`. An undefined policy has none, which blocks its services.
+/// The payload encryption secrets of the security `policy`. Without any, its services use the keys of their path.
 fn payload_encryption_secrets(authority: &Authority, policy: &Name) -> Arc<[Secret]> {
     let policies = authority.security_policies.iter();
     let named = policies.filter(|it| it.name == *policy);
@@ -98,6 +100,8 @@ fn path_plan(from: &Adjacency, security: Arc<svr::SecurityPolicy>) -> svr::PathP
         interface_name: from.via.interface.clone(),
         local_ip: from.local,
         remote_ip: from.remote,
+        peer_interface: from.peer_interface.clone(),
+        connectivity: from.connectivity,
         gateway: from.gateway,
         path_label: from.path_label.clone(),
         cost: from.cost,

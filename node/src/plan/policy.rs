@@ -35,6 +35,7 @@ pub(crate) fn compile(
     let (source_rules, redirects) =
         super::nat::compile_snat_and_redirect_rules(&compiler, &router.nat_rules);
     policy
+        .with_peer_routes(resolver.compile_peer_routes())
         .with_nat(nat)
         .with_source_nat_and_redirects(source_rules, redirects)
         .with_firewall(compiler.compile_rules(rules))

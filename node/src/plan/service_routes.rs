@@ -24,6 +24,7 @@ pub(crate) struct ServiceResolver<'a> {
     pub(super) nat_pools: BTreeMap<&'a Name, Arc<to::NatPool>>,
     node: &'a Name,
     routes_by_service: BTreeMap<&'a Name, Vec<&'a ServiceRoute>>,
+    prefixes_by_peer: BTreeMap<&'a Name, &'a [IpNet]>,
 }
 
 impl<'a> ServiceResolver<'a> {
@@ -40,8 +41,10 @@ impl<'a> ServiceResolver<'a> {
             });
             (&pool.name, Arc::new(to::NatPool(entries.collect())))
         });
+        let peers = router.peers.iter();
         Self {
             authority,
+            prefixes_by_peer: peers.map(|it| (&it.name, it.prefixes.as_slice())).collect(),
             interfaces: super::network_interfaces(node)
                 .map(|it| (&it.name, it))
                 .collect(),
@@ -72,25 +75,60 @@ impl<'a> ServiceResolver<'a> {
     }
 
     /// Compiles how this node forwards traffic of `service`: by learned routes, to SVR peers or to configured next
-    /// hops.
+    /// hops. For a service with both peers and local routes, these are the local ones.
     pub(crate) fn compile_route(&self, service: &Service) -> to::ServiceRouting {
         let routes = self.routes_of(service);
-        let compiled = routes
-            .iter()
-            .filter_map(|it| self.service_route(service, it));
-        match routes
-            .first()
-            .map(|it| (&it.forwarding_method, it.options.dnat_address))
-        {
+        let local = routes.iter().filter(|it| peers_of(it).is_empty());
+        let first = local.clone().next();
+        match first.map(|it| (&it.forwarding_method, it.options.dnat_address)) {
             Some((ForwardingMethod::LearnedRoutes, None)) => to::ServiceRouting::Fib,
-            Some((ForwardingMethod::Peers(peers), _)) => to::ServiceRouting::SvrPeers(
-                super::peers::path_preference(self.authority, service, peers),
-            ),
+            None if !routes.is_empty() => {
+                to::ServiceRouting::SvrPeers(self.path_preference(service))
+            }
             Some(_) | None => to::ServiceRouting::ServiceRoutes(to::ServiceRouteSet {
-                routes: compiled.collect(),
+                routes: local
+                    .filter_map(|it| self.service_route(service, it))
+                    .collect(),
                 keeps_host_on_one_path: service.source_affinity,
             }),
         }
+    }
+
+    /// Compiles the peers of each service that chooses among them by prefix, or that also has local routes.
+    pub(super) fn compile_peer_routes(&self) -> BTreeMap<Name, to::PeerRoutes> {
+        let services = self.authority.services.iter();
+        services
+            .filter_map(|it| Some((it.name.clone(), self.peer_routes(it)?)))
+            .collect()
+    }
+
+    fn peer_routes(&self, service: &Service) -> Option<to::PeerRoutes> {
+        let routes = self.routes_of(service).iter();
+        let (local, by_peers): (Vec<&ServiceRoute>, Vec<&ServiceRoute>) =
+            routes.copied().partition(|it| peers_of(it).is_empty());
+        let with_failback = local
+            .iter()
+            .filter(|it| it.options.failback_delay.is_some());
+        let order = to::PeerAndLocalOrder {
+            peer_priority: by_peers.first()?.options.priority,
+            fib_priority: local.first().map_or(0, |it| it.options.priority),
+            routes_with_failback: with_failback.map(|it| it.name.clone()).collect(),
+        };
+        let preference = self.path_preference(service);
+        let prefixes_of = |peer: &Name| {
+            let prefixes = self.prefixes_by_peer.get(peer);
+            prefixes.copied().unwrap_or_default()
+        };
+        let mut peers = preference.peers.iter();
+        let has_choice = !local.is_empty() || peers.any(|it| !prefixes_of(it).is_empty());
+        has_choice.then(|| to::PeerRoutes::new(&preference, prefixes_of, order))
+    }
+
+    /// The choice among the paths to all peers of `service`.
+    fn path_preference(&self, service: &Service) -> svr::PathPreference {
+        let routes = self.routes_of(service).iter();
+        let peers: Vec<_> = routes.flat_map(|it| peers_of(it)).cloned().collect();
+        super::peers::path_preference(self.authority, service, &peers)
     }
 
     /// Compiles one route of `service`; `None` if the service-policy forbids the route's vector.
@@ -143,6 +181,13 @@ impl<'a> ServiceResolver<'a> {
             gateway_v6: hop.gateway_v6.filter(|_| needs_gateway),
             pool: pool.cloned(),
         })
+    }
+}
+
+fn peers_of(route: &ServiceRoute) -> &[Name] {
+    match &route.forwarding_method {
+        ForwardingMethod::Peers(peers) => peers,
+        ForwardingMethod::LearnedRoutes | ForwardingMethod::NextHops(_) => &[],
     }
 }
 

@@ -9,7 +9,11 @@ use types::Name;
 
 const MAX_SENDERS_IN_WARNING: usize = 4;
 
-fn warning(path: &str, reason: impl Into<String>, next_step: impl Into<String>) -> Problem {
+pub(super) fn warning(
+    path: &str,
+    reason: impl Into<String>,
+    next_step: impl Into<String>,
+) -> Problem {
     Problem {
         severity: Severity::Warning,
         at: None,
@@ -200,6 +204,13 @@ pub(super) fn finding_warning(finding: &PolicyFinding, router: &Name) -> Problem
             &service(name),
             "its destinations are in an inner network but its route leads to an uplink, so its traffic is dropped",
             "set use-learned-routes true on its service-route, in place of the next-hop",
+        ),
+        PolicyFinding::EncryptedToWan(name) => warning(
+            &service(name),
+            format!(
+                "it is encrypted, and router {router} has only routes that would send it to the WAN in the clear, so its traffic is dropped"
+            ),
+            "route it to a peer or into the site; if it is meant for the Internet, give its service-route a next-hop",
         ),
         PolicyFinding::JoinsTenants {
             service: name,

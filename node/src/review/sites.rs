@@ -132,7 +132,7 @@ impl AddressPlaceholders {
             DataPlaneProcessSettings::FOR_OFFLINE_ANALYSIS,
             &GroupAssignment::of(router, node),
         );
-        let policy = (valid.authority(), &self.for_fetched_address_sets(valid));
+        let policy = (valid, &self.for_fetched_address_sets(valid));
         let (plan, _) = plan::forwarding::compile(process, policy, router, node);
         let intent = ConfiguredRouting::of(router, node);
         let dependent: Vec<_> = intent

@@ -52,7 +52,7 @@ fn review_of_unchanged_example_configs_finds_no_problem_or_access_change() {
         include_str!("../../../proto/config/examples/site.conf"),
         include_str!("../../../proto/config/examples/pair.conf"),
         include_str!("../../../proto/config/examples/dual-router.conf"),
-        include_str!("../../../proto/config/examples/peers.conf"),
+        include_str!("../../../proto/config/examples/peers-shared-key.conf"),
     ] {
         let valid = config::check(&config::secrets::replace_masks_with_dummy_secrets(
             &config::secrets::mask_secrets(text),
@@ -63,6 +63,26 @@ fn review_of_unchanged_example_configs_finds_no_problem_or_access_change() {
             problems,
         } = review_config(Some(&valid), &valid, None);
         assert_eq!((access_changes, problems), (Vec::new(), Vec::new()));
+    }
+}
+
+#[test]
+fn peers_example_needs_new_keys_and_then_has_no_problem_on_any_router() {
+    let example = include_str!("../../../proto/config/examples/peers.conf");
+    assert!(config::check(example).is_err());
+    let keys = [("hub", 1), ("north", 2), ("south", 3)]
+        .map(|(name, byte)| (name, config::key_pair::PrivateKey::from_bytes([byte; 32])));
+    let mut example = example.to_owned();
+    for (name, key) in &keys {
+        let placeholder = format!("{}-PUBLIC-KEY", name.to_uppercase());
+        example = example.replace(&placeholder, &key.public_key().to_string());
+    }
+    for (name, key) in &keys {
+        let key = key.to_base64();
+        let text = format!("{example}config authority router {name} private-key {key}\n");
+        let valid = config::check(&text).unwrap();
+        assert_eq!(valid.warnings(), []);
+        assert_eq!(review_config(None, &valid, None).problems, []);
     }
 }
 

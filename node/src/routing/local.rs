@@ -185,11 +185,13 @@ impl LocalRoutingStack {
         let protocols = self.rib.protocols().iter();
         let holding =
             protocols.filter(|(_, protocol)| protocol.stale_routes_held_since().is_some());
+        let unreachable = self.rib.unreachable_neighbors().iter();
         run.desired.send_if_changed(DesiredState {
             plan: Arc::clone(&run.desired.get().plan),
             may_start_daemons: version.is_some(),
             links_down,
             converging_protocols: holding.map(|(origin, _)| *origin).collect(),
+            unreachable_neighbors: unreachable.map(|it| (it.origin, it.address)).collect(),
         });
         self.filter_graceful_restart_packets(&intent, now);
     }
@@ -330,16 +332,14 @@ impl RunningFrrStack {
             is_standby: self.inputs.is_standby,
             version: self.version,
         };
-        let neighbors = || setting.reachable_bgp_neighbors();
-        let with_bfd = neighbors().filter(|it| it.bfd_interval_and_multiplier.is_some());
+        let neighbors = setting.reachable_bgp_neighbors();
         let pim = protocols.pim.iter().flat_map(|it| &it.interfaces);
         self.punt_filter = Arc::new(FrrPacketFilter {
             pim_interfaces: pim.filter(|it| !it.is_passive).map(|it| it.giid).collect(),
-            bgp_neighbors: neighbors().map(|it| it.address).collect(),
+            bgp_neighbors: neighbors.map(|it| it.address).collect(),
             outgoing_only_bgp_neighbors: BTreeSet::new(),
             loopbacks: protocols.loopbacks.iter().copied().collect(),
             restarting_ospf_links: BTreeSet::new(),
-            bfd_peers: with_bfd.map(|it| it.address).collect(),
             ospf_interfaces: setting.active_ospf_interfaces().map(|it| it.1).collect(),
         });
         let plan = Arc::new(Plan::new(setting));

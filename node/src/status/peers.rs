@@ -1,10 +1,12 @@
 //! `show peers`, and the metrics of SVR metadata and session recovery.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use forwarding::{PathCounter, PathSnapshot, SESSION_RECOVERY_TIME_BUCKETS};
 use ops::ApiError;
 use proto::ops::{PathQuality, PeerPath, PeersReply, ShowPeersRequest, Stat};
+use types::{Endpoint, Instant};
 
 use super::{NodeView, Query};
 use crate::process::format::{count_to_f64, micros};
@@ -44,32 +46,84 @@ impl Query for ShowPeersRequest {
 
 pub(crate) fn answer_peers(ctx: &NodeView) -> PeersReply {
     let (peers, now) = (ctx.data_plane.status().svr_peers(), ctx.clock.now());
-    let path = |PathSnapshot { plan, state, .. }: &PathSnapshot| {
-        let active_since = peers.node_active_since;
-        let status = active_since.map_or("standby", |_| state.status.as_str());
-        let seen_as = state
-            .local_seen_by_peer
-            .filter(|it| (it.ip, it.port) != (plan.local_ip, wire::svr::PORT));
-        PeerPath {
-            peer: plan.peer.to_string(),
-            interface: plan.interface_name.to_string(),
-            destination: state.peer_endpoint.to_string(),
-            status: status.to_owned(),
-            status_ms: micros(now.saturating_since(state.status_since)) / 1_000,
-            seen_as: seen_as.map(|it| it.to_string()),
-            vector: plan.path_label.as_ref().map(ToString::to_string),
-            quality: state.quality.map(|quality| PathQuality {
-                latency_us: micros(quality.latency),
-                jitter_us: micros(quality.jitter),
-                loss_percent: f64::from(quality.loss_basis_points) / 100.0,
-                mos: quality.mean_opinion_score(),
-            }),
-        }
-    };
+    let active_since = peers.node_active_since;
+    let mut paths: Vec<_> = peers.paths.iter().collect();
+    // Learned paths are listed in the order in which they appeared, which differs after each restart.
+    paths.sort_by_key(|it| {
+        it.plan
+            .learned_interface()
+            .map(|name| (&it.plan.peer, name, it.plan.interface))
+    });
+    let mut paths: Vec<_> = paths.into_iter().map(|it| describe_path(it, now)).collect();
+    let mut listed = BTreeSet::new();
+    let adjacencies = peers.plan.paths.iter();
+    let waiting = adjacencies
+        .filter(|it| peers.paths_to(it.peer.as_str()).next().is_none() && listed.insert(&it.peer));
+    paths
+        .extend(waiting.map(|it| {
+            describe_waiting_peer(it, now.saturating_since(active_since.unwrap_or(now)))
+        }));
+    for path in paths.iter_mut().filter(|_| active_since.is_none()) {
+        "standby".clone_into(&mut path.status);
+    }
     PeersReply {
-        paths: peers.paths.iter().map(path).collect(),
+        paths,
         active_since_unix_ms: peers.node_active_since.map(|it| ctx.unix_ms(it)),
-        ..PeersReply::default()
+        ..super::peer_keys::reply_with_authentication(ctx)
+    }
+}
+
+/// The name of a path among those to its peer, for metrics. That of a learned path does not change with its address.
+pub(crate) fn path_name(path: &PathSnapshot) -> String {
+    let (plan, interface) = (&path.plan, &path.plan.interface_name);
+    match plan.learned_interface() {
+        Some(learned) if plan.remote_ip.is_ipv4() => format!("{interface}/{learned}"),
+        Some(learned) => format!("{interface}/{learned}/ipv6"),
+        None => format!("{interface}/{}", path.state.peer_endpoint),
+    }
+}
+
+fn describe_path(path: &PathSnapshot, now: Instant) -> PeerPath {
+    let (plan, state) = (&path.plan, &path.state);
+    let seen_as = state.local_seen_by_peer.filter(|_| state.is_behind_nat);
+    let mtu = path
+        .known_mtu(now)
+        .filter(|_| state.status != svr::Status::Down);
+    PeerPath {
+        peer: plan.peer.to_string(),
+        interface: plan.interface_name.to_string(),
+        destination: state.peer_endpoint.to_string(),
+        status: state.status.as_str().to_owned(),
+        status_ms: micros(now.saturating_since(state.status_since)) / 1_000,
+        seen_as: seen_as.map(|it| it.to_string()),
+        vector: plan.path_label.as_ref().map(ToString::to_string),
+        quality: state.quality.map(|quality| PathQuality {
+            latency_us: micros(quality.latency),
+            jitter_us: micros(quality.jitter),
+            loss_percent: f64::from(quality.loss_basis_points) / 100.0,
+            mos: quality.mean_opinion_score(),
+        }),
+        mtu: mtu.map(u32::from),
+        peer_interface: path.peer_interface.as_ref().map(ToString::to_string),
+        learned: plan.is_learned(),
+        outbound_only: path.is_outbound_only(),
+        peer_outbound_only: state.peer_is_outbound_only,
+        name: path_name(path),
+    }
+}
+
+/// The row of a peer from which `adjacency` has not learned a path, after waiting for `waited`.
+fn describe_waiting_peer(adjacency: &svr::PathPlan, waited: Duration) -> PeerPath {
+    PeerPath {
+        peer: adjacency.peer.to_string(),
+        interface: adjacency.interface_name.to_string(),
+        destination: Endpoint::new(adjacency.remote_ip, wire::svr::PORT).to_string(),
+        status: "waiting".to_owned(),
+        status_ms: micros(waited) / 1_000,
+        vector: adjacency.path_label.as_ref().map(ToString::to_string),
+        learned: adjacency.is_learned(),
+        name: adjacency.interface_name.to_string(),
+        ..PeerPath::default()
     }
 }
 

@@ -126,7 +126,7 @@ fn effective_priority(priority: u8, penalty: u16) -> u32 {
     u32::from(priority).saturating_sub(penalty.into()).max(1)
 }
 
-fn bfd_session_row(status: BfdStatus) -> BfdSession {
+pub(super) fn bfd_session_row(status: BfdStatus) -> BfdSession {
     BfdSession {
         state: status.state.to_string(),
         remote_state: status.remote_state.to_string(),

@@ -6,8 +6,8 @@ use config::valid::{OspfVersion, RoutingPlacement};
 use ha::verdict::RoutingFault;
 use ops::ApiError;
 use proto::ops::{
-    Absence, BgpNeighbor, OspfNeighbor, RouteSweep, RoutingDaemon, RoutingProtocol, RoutingReply,
-    ShowRoutingRequest,
+    Absence, BgpNeighbor, OspfNeighbor, RouteSweep, RoutingBfdSession, RoutingDaemon,
+    RoutingProtocol, RoutingReply, ShowRoutingRequest,
 };
 use routing::{Convergence, SweepCause};
 
@@ -59,8 +59,24 @@ pub(crate) fn answer_routing(ctx: &NodeView) -> RoutingReply {
         daemons: daemon_rows(ctx, stack),
         bgp_neighbors: seen.sessions.iter().map(bgp_neighbor_row).collect(),
         ospf_neighbors: adjacencies.map(|it| ospf_neighbor_row(ctx, it)).collect(),
+        bfd_sessions: bfd_session_rows(ctx),
         ..elsewhere
     }
+}
+
+fn bfd_session_rows(ctx: &NodeView) -> Vec<RoutingBfdSession> {
+    let sessions = ctx.routing_bfd.session_statuses();
+    let rows = sessions.iter().map(|session| {
+        let protocols = session.protocols.iter();
+        RoutingBfdSession {
+            neighbor: session.key.neighbor.to_string(),
+            local_address: session.local_address.to_string(),
+            interface: session.key.interface.map(|it| ctx.interface_name(it)),
+            protocols: protocols.map(|it| it.as_str().to_owned()).collect(),
+            session: Some(super::redundancy::bfd_session_row(session.status)),
+        }
+    });
+    rows.collect()
 }
 
 fn protocol_rows(

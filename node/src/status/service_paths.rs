@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use config::valid::{ForwardingMethod, Router};
+use config::valid::{ForwardingMethod, Router, ServiceRoute};
 use ops::ApiError;
 use proto::ops::{PathProbe, ServicePath, ServicePathsReply, ShowServicePathsRequest};
 use types::{Giid, Name};
@@ -20,7 +20,14 @@ impl Query for ShowServicePathsRequest {
         let mut paths: Vec<_> = rows.collect();
         let valid = ctx.valid_config();
         let router = valid.router(&ctx.identity.router);
-        for route in router.iter().flat_map(|it| &it.service_routes) {
+        let configured = || router.iter().flat_map(|it| &it.service_routes);
+        let is_ordered = |route: &ServiceRoute| {
+            configured()
+                .filter(|it| it.service == route.service)
+                .count()
+                > 1
+        };
+        for route in configured() {
             let delivery = match route.forwarding_method {
                 ForwardingMethod::LearnedRoutes if route.options.dnat_address.is_none() => {
                     "learned-routes"
@@ -32,6 +39,7 @@ impl Query for ShowServicePathsRequest {
                 service: route.service.to_string(),
                 service_route: route.name.to_string(),
                 delivery: delivery.to_owned(),
+                priority: is_ordered(route).then_some(route.options.priority),
                 state: "unmonitored".to_owned(),
                 selected: true,
                 ..ServicePath::default()

@@ -293,10 +293,10 @@ fn peer_path_stats(path: &PeerPath) -> Vec<Stat> {
         ("jitter", quality.map(|it| count_to_f64(it.jitter_us))),
         ("latency", quality.map(|it| count_to_f64(it.latency_us))),
         ("loss", quality.map(|it| it.loss_percent)),
+        ("mtu", path.mtu.map(f64::from)),
         ("up", bool_value(path.status == "up")),
     ];
-    let name = format!("{}/{}", path.interface, path.destination);
-    labeled_stats(&[&path.peer, &name], values)
+    labeled_stats(&[&path.peer, &path.name], values)
 }
 
 fn predicted_failure_impact_stats(failure: &HaConsequence) -> Vec<Stat> {

@@ -156,6 +156,7 @@ fn explain_drop(ctx: &NodeView, trace: &Trace, key: &FlowKey, reason: DropReason
         DropReason::FirewallRejected => format!(
             "The first matching rule is '{rule}'. The sender gets a TCP reset or an ICMP error."
         ),
+        DropReason::EncryptionRequired => explain_unencrypted_wan_drop(key),
         DropReason::InnerDestination => explain_internal_to_uplink_drop(ctx, trace, dst.ip),
         DropReason::UnsolicitedInbound if trace.is_for_router && protocol.is_icmp() => format!(
             "{} is an inner address of the router. It answers on the uplink {ingress} only if a firewall rule allows that.",
@@ -194,6 +195,14 @@ fn explain_drop(ctx: &NodeView, trace: &Trace, key: &FlowKey, reason: DropReason
         ),
         _ => reason.help().to_owned(),
     }
+}
+
+fn explain_unencrypted_wan_drop(key: &FlowKey) -> String {
+    format!(
+        "The packet would cross the WAN in the clear, and it goes to an encrypted service or may be the reply of one.\n\
+         Route {} to a peer or into the site. An encrypted service that is meant for the Internet needs a next-hop.",
+        key.dst.ip
+    )
 }
 
 fn explain_closed_port(trace: &Trace, FlowKey { dst, protocol, .. }: &FlowKey) -> String {

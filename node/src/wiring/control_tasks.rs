@@ -26,6 +26,7 @@ use crate::process::threads::{ThreadMonitor, ThreadStats};
 use crate::quorum::{self, QuorumMonitor};
 use crate::redundancy::drill::DrillRunner;
 use crate::redundancy::link_checks::{LinkCheckCache, LinkCheckPlanner};
+use crate::redundancy::path_carriers::PathCarrierWatcher;
 use crate::redundancy::placement::PlacementTask;
 use crate::redundancy::tracking::ConditionTracker;
 use crate::redundancy::{drill, placement};
@@ -50,7 +51,7 @@ pub(super) fn start(
     let (verdict_sender, health) = watch::channel(HealthSnapshot::default());
     let links = LinkWatcher::start(parts.clock, subsystem).context("cannot follow link events")?;
     let session_drift = start_session_installer(parts, traces, subsystem);
-    let (routing, routing_requests) =
+    let (routing, routing_requests, routing_bfd) =
         super::routing::start(parts, running_config.clone(), links.clone(), subsystem)?;
     let service_fault_report = watch::Sender::default();
     let tracked_conditions = start_link_and_condition_checks(
@@ -89,6 +90,7 @@ pub(super) fn start(
         timelines,
         role_placements,
         routing,
+        routing_bfd,
         tracked_conditions,
         monitoring: parts.records.reader(),
         multicast: crate::multicast::MulticastHandle::default(),
@@ -197,6 +199,10 @@ fn start_link_and_condition_checks(
     subsystem: &mut Subsystem,
 ) -> watch::Receiver<Vec<TrackedConditionStatus>> {
     start_link_checks(parts, running.clone(), subsystem);
+    let link_events = WatchedInputs::default().with(links.clone());
+    let carriers =
+        PathCarrierWatcher::new(parts.data_plane.clone(), parts.roles.clone(), link_events);
+    subsystem.spawn_actor("path-carriers", parts.clock, carriers);
     let (condition_statuses, shown) = watch::channel(Vec::new());
     let tracker = ConditionTracker {
         site: parts.identity.clone(),

@@ -6,6 +6,7 @@ use super::SharedHandles;
 use crate::address_sets;
 use crate::multicast;
 use crate::peer::leases::DhcpLeaseReplication;
+use crate::peer::paths::PeerPathReplication;
 use crate::peer::rpc::PeerClient;
 use crate::status::NodeView;
 
@@ -24,6 +25,10 @@ pub(super) fn start_replicated_services(
     let replicator = &view.peer_replicator;
     let leases = DhcpLeaseReplication::new(view.dhcp.clone(), peer_client(parts));
     replicator.spawn_stream(leases, subsystem);
+    let paths = PeerPathReplication::new(parts.data_plane.clone(), peer_client(parts));
+    replicator.spawn_stream(paths, subsystem);
+    let bfd_sessions = view.routing_bfd.replication_stream(peer_client(parts));
+    replicator.spawn_stream(bfd_sessions, subsystem);
     let ctx = multicast::MulticastContext {
         clock: parts.clock,
         data_plane: parts.data_plane.clone(),

@@ -1,4 +1,4 @@
-//! Starts the routing actor on its own thread.
+//! Starts the routing actor and the BFD actor, each on its own thread.
 
 use anyhow::Context as _;
 use runtime::mailbox::mailbox;
@@ -6,10 +6,11 @@ use runtime::{MailboxSender, Subsystem, watch};
 
 use super::SharedHandles;
 use crate::configuration::running::RunningConfig;
+use crate::routing::bfd::{BfdActor, BfdContext, BfdHandle};
 use crate::routing::{RoutingActor, RoutingCommand, RoutingContext, RoutingSnapshot};
 
-/// Starts the routing actor, and returns the receiver of its snapshots and the sender of its commands. The queue holds
-/// only one command, because a second queued request to restart FRR would be redundant.
+/// Starts both actors. Returns the receiver of the routing snapshots, the sender of routing commands and the handle to
+/// BFD. The queue holds only one command, because a second queued request to restart FRR would be redundant.
 pub(super) fn start(
     parts: &SharedHandles,
     running: watch::Receiver<RunningConfig>,
@@ -18,6 +19,7 @@ pub(super) fn start(
 ) -> anyhow::Result<(
     watch::Receiver<RoutingSnapshot>,
     MailboxSender<RoutingCommand>,
+    BfdHandle,
 )> {
     let (snapshot, shown) = watch::channel(RoutingSnapshot::default());
     let (order_sender, orders) = mailbox(1);
@@ -31,10 +33,32 @@ pub(super) fn start(
         default_socket_directory: parts.data_directory.join("frr"),
         snapshot,
     };
-    let actor = RoutingActor::new(context, &parts.cluster, running, links, orders);
+    let actor = RoutingActor::new(context, &parts.cluster, running.clone(), links, orders);
     let run = (subsystem.actors()).run("routing", parts.clock, actor, subsystem.shutdown());
     let runtime = tokio::runtime::Handle::current();
     let started = subsystem.spawn_thread("routing", move |_| runtime.block_on(run));
     started.context("cannot start the routing thread")?;
-    Ok((shown, order_sender))
+    let bfd = BfdHandle::default();
+    let context = BfdContext {
+        site: parts.identity.clone(),
+        clock: parts.clock,
+        punt: parts.data_plane.punt(),
+        roles: parts.roles.clone(),
+        running,
+        routing: shown.clone(),
+        routing_commands: order_sender.clone(),
+        handle: bfd.clone(),
+    };
+    start_bfd(context, subsystem).context("cannot start the BFD thread")?;
+    Ok((shown, order_sender, bfd))
+}
+
+/// Starts the BFD actor in a runtime of its own, so that no other task can delay its timers.
+fn start_bfd(context: BfdContext, subsystem: &mut Subsystem) -> std::io::Result<()> {
+    let (actors, clock) = (subsystem.actors(), context.clock);
+    let run = actors.run("bfd", clock, BfdActor::new(context), subsystem.shutdown());
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?;
+    subsystem.spawn_thread("bfd", move |_| runtime.block_on(run))
 }

@@ -16,6 +16,7 @@ mod flows;
 mod ha;
 mod members;
 mod monitoring;
+mod peer;
 mod request;
 mod routing;
 mod rows;
@@ -38,6 +39,7 @@ pub use members::{
     MembersOptions, RemoveArgs, ReplaceArgs, RevokeArgs, TokenArgs, Ttl, UpgradeCommand,
 };
 pub use monitoring::{AlarmsArgs, AlarmsRequest, EventsArgs, MetricsView, StatsArgs, StatsRequest};
+pub use peer::{InvitePeerArgs, JoinPeerArgs, PeerCommand, RemovePeerArgs};
 pub use request::{
     ClusterRequest, DropCandidateArgs, ForceQuorumArgs, HaRequest, MaintenanceArgs, RequestCommand,
     RequestOptions, SwitchoverArgs,

@@ -20,6 +20,7 @@ mod flows;
 mod import;
 mod members;
 mod password;
+mod peer;
 mod regular_file;
 mod render;
 mod request;
@@ -45,6 +46,7 @@ pub use args::{
     SwitchoverArgs, SystemArgs, TokenArgs, TraceArgs, TracerouteArgs, Ttl, UpgradeCommand,
     ValidateArgs, WhatIfKeyword,
 };
+pub use args::{InvitePeerArgs, JoinPeerArgs, PeerCommand, RemovePeerArgs};
 pub use configure::{configure, run_configure};
 pub use diagnostics::run_diagnostic;
 pub use failure::{
@@ -54,6 +56,7 @@ pub use failure::{
 pub use flows::{run_delete, run_trace, trace};
 pub use import::{ImportArgs, run_import};
 pub use members::{MembersAction, call_members_api, run_members};
+pub use peer::run_peer;
 pub use regular_file::{configuration_text, read_regular_file};
 pub use render::format_date;
 pub use request::{request, run_request};

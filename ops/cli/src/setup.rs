@@ -91,3 +91,15 @@ For the web page, run 'tandem create-admin --interface lan'.
 To add a witness, start with 'tandem cluster token --kind witness'.
 ")
 }
+
+/// The configuration that `tandem setup` writes for the complete `options`.
+#[cfg(test)]
+pub(crate) fn configuration_for_options(options: &str) -> String {
+    use clap::FromArgMatches as _;
+
+    let command = SiteOptions::augment_args(clap::Command::new("setup").no_binary_name(true));
+    let matches = command.try_get_matches_from(options.split(' ')).unwrap();
+    let answers = SiteOptions::from_arg_matches(&matches).unwrap();
+    let site = answers.prompt_for_missing(&mut io::empty(), &mut io::sink());
+    site.unwrap().configuration().unwrap()
+}

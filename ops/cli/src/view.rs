@@ -20,6 +20,7 @@ mod interfaces;
 mod members;
 mod multicast;
 mod neighbors;
+mod peer_keys;
 mod peers;
 mod platform;
 mod processors;

@@ -118,6 +118,7 @@ const METRIC_TO_INSTRUMENT_TABLE: &[(&str, &str, &str, &str)] = &[
     ("fib/stale-entries", "tandem.fib.stale", "", ""),
     ("bfd/by-peer-path/jitter", "tandem.peer_path.jitter", "", ""),
     ("bfd/by-peer-path/loss", "tandem.peer_path.loss", "", ""),
+    ("bfd/by-peer-path/mtu", "tandem.peer_path.mtu", "", ""),
     ("bfd/by-peer-path/up", "tandem.peer_path.up", "", ""),
     ("interface/received/bytes", "system.network.io", "", "network.io.direction=receive"),
     ("interface/sent/bytes", "system.network.io", "", "network.io.direction=transmit"),
@@ -162,8 +163,8 @@ impl Instrument {
             None => (default_instrument_name(&path), "", ""),
         };
         let (usual, divisor) = base_unit_and_divisor(metric.info.unit);
-        let is_amount =
-            path != "ha/raft/snapshot-bytes" && SUMMABLE_GAUGE_UNITS.contains(&metric.info.unit);
+        let is_size = ["ha/raft/snapshot-bytes", "bfd/by-peer-path/mtu"].contains(&path.as_str());
+        let is_amount = !is_size && SUMMABLE_GAUGE_UNITS.contains(&metric.info.unit);
         let unit = if unit.is_empty() { &usual } else { unit };
         Some(Self {
             name,

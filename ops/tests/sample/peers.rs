@@ -18,6 +18,11 @@ pub(crate) fn peers_reply() -> PeersReply {
             loss_percent: 1.0,
             mos: 4.297,
         }),
+        mtu: Some(1_492),
+        peer_interface: Some("wan".to_owned()),
+        outbound_only: true,
+        name: "wan/198.51.100.2:1280".to_owned(),
+        ..PeerPath::default()
     };
     let down = PeerPath {
         interface: "lte".to_owned(),
@@ -26,6 +31,8 @@ pub(crate) fn peers_reply() -> PeersReply {
         seen_as: None,
         vector: None,
         quality: None,
+        mtu: None,
+        name: "lte/198.51.100.2:1280".to_owned(),
         ..up.clone()
     };
     PeersReply {

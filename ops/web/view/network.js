@@ -23,7 +23,11 @@ export function network(view) {
       const [fib, routing, { paths }] = await Promise.all([get("/routing/fib"), get("/routing"), get("/peers")]);
       const bgp = { Neighbour: "address", AS: "remote_as", State: (it) => badge(it.state), Prefixes: "prefixes_accepted" };
       const ospf = { Neighbour: "router_id", Interface: "interface", State: "state" };
-      const path = { Peer: "peer", Interface: "interface", Destination: "destination", State: (it) => badge(it.status), Latency: (it) => millis(it.quality?.latency_us) };
+      const path = {
+        Peer: "peer", Interface: "interface", Destination: "destination", State: (it) => badge(it.status),
+        Latency: (it) => millis(it.quality?.latency_us), Jitter: (it) => millis(it.quality?.jitter_us),
+        Loss: (it) => (it.quality ? `${it.quality.loss_percent} %` : undefined), MTU: "mtu",
+      };
       const route = { Prefix: "prefix", Via: "via", Interface: "interface", Origin: "origin", State: "state" };
       return [
         routing.bgp_neighbors.length > 0 && card("BGP", table(bgp, routing.bgp_neighbors)),

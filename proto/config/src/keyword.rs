@@ -102,6 +102,14 @@ impl Keyword for TopologyRole {
     ];
 }
 
+impl Keyword for types::peering::PeerConnectivity {
+    const WORDS: &[(&str, Self)] = &[
+        ("auto", Self::Auto),
+        ("bidirectional", Self::Bidirectional),
+        ("outbound-only", Self::OutboundOnly),
+    ];
+}
+
 impl Keyword for PathFailoverMode {
     const WORDS: &[(&str, Self)] = &[
         ("none", Self::None),

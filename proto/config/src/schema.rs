@@ -32,6 +32,7 @@ pub mod nat;
 pub mod node;
 pub mod ospf;
 pub mod peer;
+pub mod peer_keys;
 pub mod policy;
 pub mod router;
 pub mod router_advertisement;

@@ -16,7 +16,8 @@ pub const SECRET_MASK: &str = "(hidden)";
 /// Whether `text`, which may be any shell input, might contain a secret.
 pub fn may_contain_secret(text: &str) -> bool {
     let text = text.to_ascii_lowercase();
-    SECRET_KEYWORDS.iter().any(|word| text.contains(word))
+    text.contains(crate::invitation::TOKEN_PREFIX)
+        || SECRET_KEYWORDS.iter().any(|word| text.contains(word))
 }
 
 fn is_secret_keyword(keyword: &str) -> bool {
@@ -116,6 +117,9 @@ pub fn replace_masks_with_dummy_secrets(text: &str) -> String {
 }
 
 pub(crate) fn dummy_secret(leaf: &Leaf) -> String {
+    if matches!(leaf.kind, Kind::PrivateKey) {
+        return crate::key_pair::PrivateKey::from_bytes([0; 32]).to_base64();
+    }
     let method = if let Kind::Hash(method) = leaf.kind {
         method
     } else {
@@ -133,7 +137,13 @@ pub(crate) const fn mask_if_secret<'a>(leaf: &Leaf, value: &'a str) -> &'a str {
 }
 
 /// The names of all secret leaves. Text without any of them need not be parsed.
-const SECRET_KEYWORDS: [&str; 4] = ["secret", "auth-password", "password-hash", "key-hash"];
+const SECRET_KEYWORDS: [&str; 5] = [
+    "secret",
+    "auth-password",
+    "password-hash",
+    "key-hash",
+    "private-key",
+];
 
 struct SecretValue {
     path: Path,

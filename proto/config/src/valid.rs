@@ -18,6 +18,7 @@ mod monitoring;
 mod multicast;
 mod nat;
 mod peer;
+mod peer_keys;
 mod router;
 mod router_advertisement;
 mod routing;
@@ -58,6 +59,7 @@ pub use peer::{
     Adjacency, LostSessionDetection, PathFailoverMode, PathPolicy, PathQualityLimits,
     PeerSecurityPolicy, Secret,
 };
+pub use peer_keys::Peer;
 pub use router::{
     Bfd, ForwardingMethod, NextHop, Node, NodeInterface, RedundancyGroup, RedundancyGroupMember,
     RevertPolicy, RevertSettings, Router, ServiceRoute, SessionProcessorCount,

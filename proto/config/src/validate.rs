@@ -25,6 +25,7 @@ mod nat_rule;
 mod node;
 mod pair;
 mod peer;
+mod peer_keys;
 mod port_forward;
 mod protocols;
 mod references;
@@ -135,6 +136,7 @@ fn check_cross_field_constraints(
     firewall::check_firewall(authority, routers, findings);
     multicast::check_multicast(authority, routers, findings);
     peer::check_security_policies(authority, findings);
+    peer_keys::check_peer_keys(authority, routers, findings);
     access::check_access(authority, findings);
     monitoring::check_authority(authority, findings);
     for router in routers {

@@ -252,6 +252,8 @@ fn canonical_form(leaf: &Leaf, text: &str) -> String {
         | Kind::Credential
         | Kind::Path
         | Kind::Password
+        | Kind::PrivateKey
+        | Kind::PublicKey
         | Kind::Source => None,
     };
     parsed.unwrap_or_else(|| text.to_owned())

@@ -9,6 +9,8 @@ mod bootstrap;
 mod fetched;
 #[path = "../fuzz/src/grammar.rs"]
 mod grammar;
+#[path = "../fuzz/src/invitation.rs"]
+mod invitation;
 #[path = "../../wire/fuzz/src/mutation.rs"]
 mod mutation;
 
@@ -17,6 +19,11 @@ const MUTATION_COUNT: usize = 3_000;
 #[test]
 fn grammar_fuzz_target_passes_on_mutated_seeds() {
     mutation::run_on_mutated_seeds("grammar", MUTATION_COUNT, grammar::run);
+}
+
+#[test]
+fn invitation_fuzz_target_passes_on_mutated_seeds() {
+    mutation::run_on_mutated_seeds("invitation", MUTATION_COUNT, invitation::run);
 }
 
 #[test]

@@ -12,7 +12,7 @@ use config::{Candidate, Valid, parse};
 use types::stat::Metric;
 
 const EXAMPLE_SITE_CONF: &str = include_str!("../examples/site.conf");
-const EXAMPLE_PEERS_CONF: &str = include_str!("../examples/peers.conf");
+const EXAMPLE_PEERS_CONF: &str = include_str!("../examples/peers-shared-key.conf");
 const EXAMPLE_CONFIGS: [&str; 3] = [
     EXAMPLE_SITE_CONF,
     include_str!("../examples/dual-router.conf"),
@@ -222,6 +222,9 @@ fn values_to_try(tree: &Candidate, blocks: &[Path], leaf: &'static Leaf) -> Vec<
         Kind::Path => owned(&["/other"]),
         Kind::Password | Kind::Credential => vec!["o".repeat(32), "other".to_owned()],
         Kind::Hash(method) => vec![format!("{method}{}", "o".repeat(64))],
+        Kind::PrivateKey | Kind::PublicKey => {
+            owned(&["XasIfmJKikt54X+Lg4AO5m87sSkmGLb9HC+LJ/+I4Gs="])
+        }
         Kind::Percentage => owned(&["7"]),
         Kind::Duration => owned(&["10s", "10m", "2h", "2d"]),
         Kind::Metric => Metric::all().map(Metric::id).take(1).collect(),

@@ -5,6 +5,7 @@ mod edit;
 mod fetched;
 mod fuzz_bodies;
 mod grammar;
+mod invitation;
 mod leaves;
 mod limits;
 mod manual;

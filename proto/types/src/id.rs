@@ -82,7 +82,8 @@ impl fmt::Display for Name {
 pub struct Giid(pub u16);
 
 impl Giid {
-    /// The ingress interface of a session that the router itself opens. No configured interface has this ID.
+    /// The ingress interface of a session that the router itself opens, and the interface between the two sessions of a
+    /// connection that it relays from one peer to another. No configured interface has this ID.
     pub const LOCALLY_ORIGINATED: Self = Self(0);
 }
 

@@ -1,11 +1,12 @@
 //! Additional state of a session that uses secure vector routing.
 
 use core::num::NonZeroU32;
+use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
 use crate::flow_key::{Endpoint, FlowKey, Protocol};
-use crate::id::Name;
+use crate::id::{Giid, Name};
 use crate::session::Direction;
 
 /// The minimum number of destination ports that a responding router offers for sessions from a peer router. A
@@ -50,6 +51,53 @@ impl SvrSessionInfo {
 /// A peer path's identifier, the same on both routers.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq, Serialize, Deserialize)]
 pub struct PathId(pub NonZeroU32);
+
+/// The `peer-connectivity` setting: whether a peer can open flows to this router's end of a path.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum PeerConnectivity {
+    /// The end is outbound-only if the peer sees it behind a NAT.
+    Auto,
+    /// The peer can reach all waypoint ports.
+    Bidirectional,
+    /// The end receives only within the flows that it has opened.
+    OutboundOnly,
+}
+
+/// A peer path as the active node knows it, for the other node of the router.
+#[derive(Clone, Debug, Eq, PartialEq, Serialize, Deserialize)]
+pub struct PeerPathRecord {
+    /// The peer router's name.
+    pub peer: Name,
+    /// The local interface.
+    pub interface: Giid,
+    /// The address in the path's adjacency; unspecified for a learned path.
+    pub configured_address: IpAddr,
+    /// The peer's interface from whose hello the path was learned; `None` for a configured path.
+    pub learned_interface: Option<Name>,
+    /// The interface that the peer's last hello named.
+    pub peer_interface: Option<Name>,
+    /// What hellos and probes have shown.
+    pub facts: PeerPathFacts,
+}
+
+/// What hellos and probes have shown about a peer path.
+#[derive(Clone, Copy, Debug, Eq, PartialEq, Serialize, Deserialize)]
+pub struct PeerPathFacts {
+    /// The source of the peer's hellos.
+    pub peer_endpoint: Endpoint,
+    /// The local address and port as seen by the peer.
+    pub local_seen_by_peer: Option<Endpoint>,
+    /// The capability bits that the peer has announced.
+    pub capabilities: u32,
+    /// Whether the peer sees this router behind a NAT.
+    pub is_behind_nat: bool,
+    /// Whether the peer's end is outbound-only.
+    pub peer_is_outbound_only: bool,
+    /// Whether the path is down.
+    pub is_down: bool,
+    /// The longest IP packet that reaches the peer, if it has been probed.
+    pub probed_mtu: Option<u16>,
+}
 
 /// A router's role in a secure vector routing session.
 #[derive(Clone, Copy, Debug, Eq, Hash, PartialEq, Serialize, Deserialize)]

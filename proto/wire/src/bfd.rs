@@ -26,6 +26,12 @@ pub const TTL: u8 = 255;
 /// The length of a control packet without authentication.
 pub const PACKET_LEN: usize = 24;
 
+/// The UDP source port of the session with the local `discriminator`. A node that continues the session uses the same.
+pub fn source_port(discriminator: NonZeroU32) -> u16 {
+    let [.., high, low] = discriminator.get().to_be_bytes();
+    MIN_SOURCE_PORT | u16::from_be_bytes([high, low])
+}
+
 /// Whether a BFD session is single-hop or multihop.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum HopMode {

@@ -9,6 +9,8 @@
 mod attributes;
 mod header;
 mod key;
+pub mod key_exchange;
+pub mod multiplex;
 pub mod payload;
 mod tlv;
 
@@ -32,6 +34,8 @@ pub const EMPTY_METADATA: [u8; BASE_HEADER_LEN] = [
 ];
 /// The UDP port of path monitoring and session control messages between peer routers.
 pub const PORT: u16 = 1280;
+/// The whole payload of a hello request, by which a router says that it does not know the source of a datagram.
+pub const HELLO_REQUEST: [u8; 1] = [0xe3];
 
 const BASE_HEADER_LEN: usize = 12;
 const VERSION: u16 = 1;

@@ -1,4 +1,4 @@
-//! Generates the bgpd configuration and the bfdd configuration that it needs.
+//! Generates the bgpd configuration. It has no BFD, which the node runs itself.
 
 use config::valid::{Bgp, BgpNeighbor, GracefulRestartMode};
 
@@ -41,23 +41,6 @@ pub(super) fn bgpd_config(inputs: PlanInputs<'_>, bgp: &Bgp) -> Vec<Stanza> {
     let head = format!("router bgp {}", bgp.local_as);
     text.push(Stanza::block(head, router));
     text
-}
-
-/// The bfdd configuration, with a profile for each BGP neighbour that uses BFD; `None` if none does.
-pub(super) fn bfdd_config(inputs: PlanInputs<'_>) -> Option<Vec<Stanza>> {
-    let profiles = inputs.reachable_bgp_neighbors().filter_map(|neighbor| {
-        let (interval, multiplier) = neighbor.bfd_interval_and_multiplier?;
-        let inner = [
-            format!("transmit-interval {}", interval.as_millis()),
-            format!("receive-interval {}", interval.as_millis()),
-            format!("detect-multiplier {multiplier}"),
-        ];
-        let name = format!("profile {}", neighbor.address);
-        let inner = inner.map(|it| Stanza::line(it).overwritten_without_removal());
-        Some(Stanza::block(name, inner))
-    });
-    let profiles: Vec<_> = profiles.collect();
-    (!profiles.is_empty()).then(|| vec![Stanza::block("bfd", profiles)])
 }
 
 fn global_settings(inputs: PlanInputs<'_>, bgp: &Bgp) -> Vec<Stanza> {
@@ -116,12 +99,6 @@ fn neighbor_settings(bgp: &Bgp, neighbor: &BgpNeighbor) -> impl Iterator<Item = 
         source.map(|it| format!("update-source {it}")),
         password.map(|it| format!("password {it}")),
         hops.map(|hops| format!("ebgp-multihop {hops}")),
-        neighbor
-            .bfd_interval_and_multiplier
-            .map(|_| "bfd".to_owned()),
-        neighbor
-            .bfd_interval_and_multiplier
-            .map(|_| format!("bfd profile {address}")),
         neighbor.is_shut_down.then(|| "shutdown".to_owned()),
     ];
     let settings = settings.into_iter().flatten();

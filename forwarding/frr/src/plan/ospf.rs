@@ -150,6 +150,10 @@ fn interface_settings(interface: &OspfInterface) -> Vec<String> {
     if interface.is_passive {
         settings.push("passive".to_owned());
     }
+    // The daemon only names its neighbours to bfdd. The node runs their sessions, and has the timers.
+    if interface.bfd_interval_and_multiplier.is_some() {
+        settings.push("bfd".to_owned());
+    }
     // The area comes last, because setting it triggers the first hello.
     settings.push(format!("area {}", interface.area));
     settings

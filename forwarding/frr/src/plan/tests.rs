@@ -162,8 +162,10 @@ fn each_configuration_leaf_generates_its_frr_command() {
             "N maximum-prefixes 99",
             "neighbor 203.0.113.10 maximum-prefix 99 75",
         ),
-        ("N bfd interval 70", "transmit-interval 70"),
-        ("N bfd multiplier 9", "detect-multiplier 9"),
+        (
+            "I ospf ospfv2 area 0.0.0.0 interface a wan bfd interval 70",
+            "ip ospf bfd",
+        ),
         (
             "I policy some statement 20 set local-preference 222",
             "set local-preference 222",

@@ -13,6 +13,7 @@ use types::{Endpoint, Name, Protocol};
 
 use super::access::ServiceAccessList;
 use super::input::{MidFlowTcpHandling, ServiceInput, ServiceRouting, Transport};
+use super::peer_routes::PeerRoutes;
 use super::rule::RuleLabel;
 
 /// A compiled service.
@@ -26,8 +27,10 @@ pub struct Service {
     pub rules: Vec<RuleLabel>,
     /// Whether the service's sessions may be source-translated.
     pub allows_source_nat: bool,
-    /// How the service's sessions are routed.
+    /// How the service's sessions are routed. If it has both peers and local routes, these are the local ones.
     pub route: ServiceRouting,
+    /// The service's peers by destination, if they have prefixes or the service also has local routes.
+    pub peer_routes: Option<PeerRoutes>,
     /// How a mid-flow TCP packet without a session is handled.
     pub mid_flow_tcp_handling: MidFlowTcpHandling,
 }
@@ -41,6 +44,8 @@ pub struct ServiceMatch<'a> {
     pub prefix_len: u8,
     /// The matching transport; `None` if the service covers all transports.
     pub transport: Option<&'a Transport>,
+    /// How the flow is routed: [`Service::route`], until the caller has chosen among [`Service::peer_routes`].
+    pub route: &'a ServiceRouting,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -80,6 +85,11 @@ impl Service {
     pub fn matching_rule(&self, tenant: Option<&Name>, source: IpAddr) -> Option<&RuleLabel> {
         let index = self.access.first_match_index(tenant, source);
         self.rules.get(index)
+    }
+
+    /// Whether the service routes at least some flows to SVR peers.
+    pub const fn has_peers(&self) -> bool {
+        self.peer_routes.is_some() || matches!(self.route, ServiceRouting::SvrPeers(_))
     }
 
     /// Whether the service is a port forward, which translates the destination.
@@ -122,6 +132,12 @@ impl Services {
         self.entries.iter()
     }
 
+    pub(crate) fn set_peer_routes(&mut self, mut by_service: BTreeMap<Name, PeerRoutes>) {
+        for service in &mut self.entries {
+            service.peer_routes = by_service.remove(&service.name);
+        }
+    }
+
     pub(crate) fn by_name(&self, name: &Name) -> Option<&Service> {
         self.entries
             .get(self.entries.binary_search_by(|it| it.name.cmp(name)).ok()?)
@@ -153,8 +169,10 @@ impl Services {
     }
 
     fn to_service_match<'a>(&'a self, candidate: &'a ServiceCandidate) -> Option<ServiceMatch<'a>> {
+        let service = self.entries.get(candidate.service_index)?;
         Some(ServiceMatch {
-            service: self.entries.get(candidate.service_index)?,
+            service,
+            route: &service.route,
             prefix_len: candidate.prefix_len,
             transport: candidate.transport.as_ref(),
         })
@@ -267,6 +285,7 @@ fn compile_service(input: ServiceInput) -> Service {
         access,
         allows_source_nat: input.allows_source_nat,
         route: input.routing,
+        peer_routes: None,
         mid_flow_tcp_handling: input.mid_flow_tcp_handling,
     }
 }

@@ -186,7 +186,9 @@ impl SessionTable {
 fn eviction_frees_resource(session: &Session, key: &FlowKey, shortage: Shortage) -> bool {
     match shortage {
         Shortage::TableFull => true,
-        Shortage::HostLimit => session.original_key().src.ip == key.src.ip,
+        Shortage::HostLimit => {
+            session.original_key().src.ip == key.src.ip && !session.is_onward_leg()
+        }
         Shortage::NatPorts(external) => {
             let reply = session.key(Direction::Reverse);
             (reply.src, reply.dst.ip, reply.protocol) == (key.dst, external, key.protocol)

@@ -72,11 +72,13 @@ impl Session {
         self.svr_state().is_some_and(|it| it.peering.encrypted)
     }
 
-    /// Whether the session needs only header rewriting: no metadata, encryption, duplication or echo encapsulation.
+    /// Whether the session needs only header rewriting: no metadata, encryption, duplication, echo encapsulation or
+    /// relay.
     pub(super) fn needs_only_header_rewrite(&self) -> bool {
         let peered = self.svr_state();
         peered.is_none_or(|it| {
             it.handshake.is_handshake_complete()
+                && !self.is_relayed()
                 && !it.peering.encrypted
                 && it.peering.duplicate_path.is_none()
                 && !it.peering.context.protocol.is_icmp()

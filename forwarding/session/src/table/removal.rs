@@ -103,7 +103,9 @@ impl SessionTable {
         let session = self.sessions.remove(index)?;
         self.digest.remove(session.id(), session.fingerprint());
         self.accounting.remove(&session);
-        self.hosts.add(session.original_key().src.ip, -1);
+        if !session.is_onward_leg() {
+            self.hosts.add(session.original_key().src.ip, -1);
+        }
         for direction in [Direction::Forward, Direction::Reverse] {
             let key = self.hash_key(&session.key(direction));
             self.key_index.remove(key, pack_entry(index, direction));

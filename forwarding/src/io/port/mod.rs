@@ -8,6 +8,7 @@
 mod af_xdp;
 mod batch;
 mod fake;
+mod merge;
 mod no_port;
 mod packet_socket;
 mod pnet_port;
@@ -26,6 +27,7 @@ pub use crate::model::plan::PortKind;
 pub(crate) use af_xdp::AfXdpPort;
 pub use batch::{RxBatch, TxQueue};
 pub use fake::{FakePort, FakeWire};
+pub(crate) use merge::{MergeableSegment, TcpSegmentMerger};
 pub(crate) use no_port::DiscardingPort;
 pub use packet_socket::Fanout;
 pub use pnet_port::PnetPort;

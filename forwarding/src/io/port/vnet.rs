@@ -13,6 +13,8 @@ use super::Offload;
 /// Flag: the checksum field covers the pseudo-header only.
 const NEEDS_CSUM: u8 = 1;
 const GSO_NONE: u8 = 0;
+const GSO_TCP_V4: u8 = 1;
+const GSO_TCP_V6: u8 = 4;
 /// The `gso_type` of merged UDP datagrams.
 const GSO_UDP_L4: u8 = 5;
 const TCP_CHECKSUM_OFFSET: u16 = 16;
@@ -34,6 +36,23 @@ pub struct VnetHeader {
 pub struct GsoParameters(VnetHeader);
 
 impl GsoParameters {
+    /// The parameters of a TCP frame whose TCP header starts at `checksum_start` and whose data starts at `header_len`.
+    pub(super) const fn tcp(
+        is_ipv4: bool,
+        segment_size: u16,
+        checksum_start: u16,
+        header_len: u16,
+    ) -> Self {
+        Self(VnetHeader {
+            flags: NEEDS_CSUM,
+            gso_type: if is_ipv4 { GSO_TCP_V4 } else { GSO_TCP_V6 },
+            header_len,
+            segment_size,
+            checksum_start,
+            checksum_offset: TCP_CHECKSUM_OFFSET,
+        })
+    }
+
     /// Payload bytes of each segment but the last.
     pub const fn segment_payload_bytes(self) -> u16 {
         self.0.segment_size
@@ -77,14 +96,7 @@ impl GsoParameters {
     /// The parameters of a TCP/IPv4 GSO frame with segments of `size` bytes and the TCP header at `checksum_start`.
     #[cfg(test)]
     pub(crate) const fn tcp_v4(size: u16, checksum_start: u16, header_len: u16) -> Self {
-        Self(VnetHeader {
-            flags: NEEDS_CSUM,
-            gso_type: 1,
-            header_len,
-            segment_size: size,
-            checksum_start,
-            checksum_offset: 16,
-        })
+        Self::tcp(true, size, checksum_start, header_len)
     }
 }
 

@@ -5,7 +5,7 @@
 use session::policy::{AllowVerdict, MidFlowTcpHandling, PolicyIngress, ServiceRouting};
 use session::table::{Hops, Session, Slot};
 use svr::session_handshake::MetadataMessage;
-use svr::waypoint::{HashBucket, WaypointPort};
+use svr::waypoint::{HashBucket, WaypointPort, is_virtual};
 use types::peering::WaypointPair;
 use types::{
     Direction, DropReason, Endpoint, FlowKey, Hop, Name, Protocol, SvrRole, SvrSessionInfo,
@@ -17,8 +17,9 @@ use super::send::tcp_numbers;
 use crate::model::plan::Interface;
 use crate::peers::PathCounter;
 use crate::pipeline::classify::{SessionSetup, reply_key};
-use crate::pipeline::decision::{ServiceAndEgress, ingress_of};
+use crate::pipeline::decision::ServiceAndEgress;
 use crate::pipeline::ingress::check_addresses;
+use crate::pipeline::peer_choice::SessionPeers;
 use crate::pipeline::session_lookup::classify_tcp_segment;
 use crate::pipeline::{Packet, Pipeline};
 use crate::state::outbox::Outbox;
@@ -43,6 +44,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         matched: Option<Slot>,
     ) -> Result<Option<Slot>, DropReason> {
         let described = self.parse_peer_session(metadata)?;
+        self.check_peer_claims(metadata, &described.peering)?;
         let identity = |it: &SvrSessionInfo| (it.uuid, it.end, it.context, it.encrypted);
         let wanted = identity(&described.peering);
         let is_same = |slot: &Slot| self.svr_session_info(*slot).map(identity) == Some(wanted);
@@ -111,7 +113,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         metadata: &VerifiedMetadata<'_>,
     ) -> Result<SessionDescribedByPeer, DropReason> {
         // Otherwise an eavesdropper could replay a first packet to open its session from another address.
-        if !metadata.path.has_remote_address(metadata.key.src.ip) {
+        if !metadata.path.is_source_of(&metadata.key) {
             return Err(DropReason::UnknownPeer);
         }
         let parts = || {
@@ -138,10 +140,15 @@ impl<O: Outbox> Pipeline<'_, O> {
                 } else {
                     Protocol::ICMPV6
                 });
+            let is_on_path = if is_virtual(waypoints.own.ip) {
+                peering.encrypted && self.env.shared.has_cluster_version_17()
+            } else {
+                waypoints.own.ip == metadata.path.plan.local_ip
+                    && waypoints.own.ip.is_ipv4() == context.src.ip.is_ipv4()
+            };
             let fits = is_carried
+                && is_on_path
                 && (metadata.is_out_of_band() || arriving == metadata.key)
-                && waypoints.own.ip == metadata.path.plan.local_ip
-                && waypoints.own.ip.is_ipv4() == context.src.ip.is_ipv4()
                 && WaypointPort::new(waypoints.responder_port(end)).map(WaypointPort::hash_bucket)
                     == Some(HashBucket::for_flow(&context))
                 && WaypointPort::of_arriving_packet(&arriving).map(WaypointPort::get)
@@ -228,7 +235,12 @@ impl<O: Outbox> Pipeline<'_, O> {
             interface: interface.plan.giid,
             tenant: tenant.as_ref(),
         };
-        let (verdict, delivery) = self.authorize_peer_session(metadata, &from, &context)?;
+        let peers = SessionPeers {
+            origin: Some(&metadata.path.plan.peer),
+            goes_to_peer: false,
+        };
+        let (verdict, delivery) =
+            self.authorize_peer_session(metadata, (&from, peers), &context)?;
         let (forward, external) = env.egress_for_flow_from_svr_peer(&delivery, &context)?;
         if env.topology.is_broadcast(forward.neighbor) {
             return Err(DropReason::NoRoute);
@@ -244,10 +256,10 @@ impl<O: Outbox> Pipeline<'_, O> {
         let source = self.choose_source_toward_server(metadata, &context, external)?;
         let reverse = reply_key(&context, source);
         let first = initial_tcp_segment(metadata, packet, &context)?;
-        let holder = self.state.table.lookup(&reverse);
-        let holder = holder.and_then(|hit| self.svr_session_info(hit.slot));
-        let has_same_context = holder.is_some_and(|it| it.context == context);
-        let permitted = if has_same_context || metadata.claims_session_established() {
+        // The next peer may still have a relayed connection, and applies the mid-flow check itself if it does not.
+        let may_exist = metadata.claims_session_established()
+            || delivery.goes_to_svr_peer() && self.peers().is_lost_session_recovery_enabled();
+        let permitted = if may_exist || self.has_peer_session_for(&context, &reverse) {
             Ok(())
         } else {
             self.check_new_session((interface, packet), metadata, first, (&verdict, forward))
@@ -269,6 +281,16 @@ impl<O: Outbox> Pipeline<'_, O> {
             svr_info: Some(Box::new(described.peering)),
         };
         self.insert_session(setup, &verdict, first).map(Some)
+    }
+
+    /// Whether a peer session already carries the connection `context`, whose replies have the key `reverse` here. A
+    /// peer that has lost the session opens a new one in the direction of its host's next packet, which may be either.
+    fn has_peer_session_for(&self, context: &FlowKey, reverse: &FlowKey) -> bool {
+        [*reverse, context.reversed()].iter().any(|key| {
+            let holder = self.state.table.lookup(key);
+            let holder = holder.and_then(|hit| self.svr_session_info(hit.slot));
+            holder.is_some_and(|it| it.context == *context || it.context == context.reversed())
+        })
     }
 
     /// Applies `transport-state-enforcement` to the first packet of an SVR session that is new to both routers.
@@ -300,12 +322,11 @@ impl<O: Outbox> Pipeline<'_, O> {
         metadata: &VerifiedMetadata<'_>,
         described: SessionDescribedByPeer,
     ) -> Result<Slot, DropReason> {
-        let (env, context) = (self.env, described.peering.context);
-        let is_ours = |giid| env.topology.by_giid(giid).is_some();
-        let reverse = env.decider().route(context.src.ip, &context, is_ours);
-        let home = reverse.and_then(|hop| env.topology.by_giid(hop.interface));
-        let (reverse, home) = reverse.zip(home).ok_or(DropReason::NoRoute)?;
-        let (verdict, _) = self.authorize_peer_session(metadata, &ingress_of(home), &context)?;
+        let context = described.peering.context;
+        let origin = self.origin_of_lost_session(&context, &described.peering.peer)?;
+        let (from, reverse) = (origin.ingress(), origin.reverse);
+        let (verdict, _) =
+            self.authorize_peer_session(metadata, (&from, origin.peers()), &context)?;
         // Otherwise a peer could open connections into the site by claiming that this router initiated them.
         if !matches!(verdict.service_routing, ServiceRouting::SvrPeers(it) if it.allows_path(&metadata.path.plan))
         {
@@ -329,7 +350,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     fn authorize_peer_session<'v>(
         &self,
         metadata: &VerifiedMetadata<'_>,
-        from: &PolicyIngress<'v>,
+        (from, peers): (&PolicyIngress<'v>, SessionPeers<'v>),
         context: &FlowKey,
     ) -> Result<(AllowVerdict<'v>, ServiceAndEgress<'v>), DropReason>
     where
@@ -341,7 +362,10 @@ impl<O: Outbox> Pipeline<'_, O> {
             return Err(DropReason::MartianSource);
         }
         let env = self.env;
-        let decision = env.decider().decide_svr_flow(from, context, None);
+        let decision = env
+            .decider()
+            .for_session(peers)
+            .decide_svr_flow(from, context, None);
         let (verdict, delivery) = decision.map_err(|refusal| {
             let reason = env.record_refusal(from, context, refusal);
             env.log_drop(from, context, reason);
@@ -352,17 +376,30 @@ impl<O: Outbox> Pipeline<'_, O> {
                 reason
             }
         })?;
-        let is_same_service = metadata.attributes.service == Some(verdict.service.as_str());
-        if is_same_service
-            && self.is_encrypted_service(verdict.service)
-                != metadata.attributes.is_payload_encrypted
-        {
-            return Err(DropReason::EncryptionMismatch);
-        }
+        self.check_same_service(metadata, verdict.service)?;
         let is_transit = !topology.is_router_address(context.dst.ip);
-        (is_same_service && is_transit)
+        (is_transit || self.may_peer_reach_router(metadata, context))
             .then_some((verdict, delivery))
             .ok_or(DropReason::NoService)
+    }
+
+    /// Checks the service in a peer's `metadata` against the local `service` of the same flow. With shared keys the
+    /// service selects the payload key, so both routers must agree on it. With key pairs the local one decides.
+    fn check_same_service(
+        &self,
+        metadata: &VerifiedMetadata<'_>,
+        service: &Name,
+    ) -> Result<(), DropReason> {
+        let (attributes, is_required) = (&metadata.attributes, self.is_encrypted_service(service));
+        let is_encrypted = attributes.is_payload_encrypted;
+        let agrees = if self.is_key_pair_peer(&metadata.path.plan.peer) {
+            is_encrypted || !is_required
+        } else if attributes.service == Some(service.as_str()) {
+            is_required == (is_encrypted && attributes.tunnelled_flag.is_none())
+        } else {
+            return Err(DropReason::NoService);
+        };
+        agrees.then_some(()).ok_or(DropReason::EncryptionMismatch)
     }
 
     /// Chooses the source endpoint with which the responder sends a peer's session to the server. With source NAT,

@@ -11,7 +11,7 @@ use svr::session_handshake::{Event, MessageTimestamp};
 use types::{Direction, DropReason, FlowKey, Hop, SvrSessionInfo};
 use wire::icmp::ErrorCause;
 use wire::packet::parse;
-use wire::svr::PORT;
+use wire::svr::{PORT, has_cookie};
 use wire::{Frame, Payload, build, ethernet, rewrite};
 
 use super::encrypt::clamp_mss;
@@ -30,6 +30,9 @@ struct DecryptedPacketRoute<'p> {
     path: &'p PathSnapshot,
     hop: Hop,
     egress_key: FlowKey,
+    is_relayed: bool,
+    /// Whether the session is a ping of the router itself.
+    is_for_router: bool,
 }
 
 impl<O: Outbox> Pipeline<'_, O> {
@@ -44,12 +47,17 @@ impl<O: Outbox> Pipeline<'_, O> {
         let hop = session.hop(hit.direction);
         let egress_key = session.translated_key(hit.direction);
         let path = self.path_of_session(hit.slot).ok_or(DropReason::PeerDown)?;
-        if hop.is_awaiting_route() {
+        let is_relayed = session.relays(hit.direction);
+        if hop.is_awaiting_route() && !is_relayed {
             return Err(DropReason::NoRoute);
         }
         let neighbor = NeighborKey::from(hop);
         // The source address of a service-ping need not exist.
-        if self.env.neighbors.get(&neighbor).is_none() && !is_ping_reply(&egress_key) {
+        let is_for_router = egress_key.protocol.is_icmp()
+            && hit.direction == Direction::Forward
+            && self.env.topology.is_router_address(egress_key.dst.ip);
+        let needs_neighbor = !is_relayed && !is_for_router && !is_ping_reply(&egress_key);
+        if needs_neighbor && self.env.neighbors.get(&neighbor).is_none() {
             return self.queue_for_neighbor(neighbor, packet);
         }
         let target = DecryptedPacketRoute {
@@ -57,6 +65,8 @@ impl<O: Outbox> Pipeline<'_, O> {
             path,
             hop,
             egress_key,
+            is_relayed,
+            is_for_router,
         };
         let (_, payload) = packet.ip.split_l4(packet.frame);
         let payload = payload.get(data).ok_or(DropReason::Malformed)?;
@@ -77,19 +87,27 @@ impl<O: Outbox> Pipeline<'_, O> {
         frame: &mut Vec<u8>,
     ) -> Result<Outcome, DropReason> {
         let slot = to.hit.slot;
-        let secrets = self.encryption_secrets(slot)?;
+        let negotiated = self.env.shared.svr_keys.load();
+        let secrets = self.encryption_secrets((slot, to.path), &negotiated)?;
         let horizon = MessageTimestamp {
             peer_process_seen_at: to.path.state.peer_process_first_seen_at,
             sent_us: self.oldest_accepted_timestamp_us(to.path),
         };
         frame.clear();
-        frame.extend_from_slice(outer.frame.get(..ethernet::HEADER_LEN).unwrap_or_default());
+        inner_ethernet_header(outer, &to.egress_key).write(frame);
         let cipher = self
             .state
             .table
             .svr_cipher(slot)
             .ok_or(DropReason::NoRoute)?;
-        let opened = cipher.decrypt(secrets, horizon, sealed, frame);
+        let opened = cipher.decrypt(secrets.receiving, horizon, sealed, frame);
+        if opened == Err(DropReason::PayloadForged) {
+            // The peer may use keys that it has negotiated with the other node.
+            self.ask_for_keys_of_session(slot, to.path);
+            if secrets.sending.is_none() {
+                return Err(DropReason::PeerKeysMissing);
+            }
+        }
         let is_duplicated = |it: &SvrSessionInfo| it.duplicate_path.is_some();
         if opened == Err(DropReason::PayloadReplayed)
             && self.svr_session_info(slot).is_some_and(is_duplicated)
@@ -99,7 +117,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         }
         opened?;
         // An out-of-band duplicate does not prove that the session's waypoints work.
-        if !matches!(outer.ip.payload, Payload::Udp { dst_port: PORT, .. }) {
+        let is_out_of_band = matches!(outer.ip.payload, Payload::Udp { dst_port: PORT, .. })
+            && has_cookie(outer.ip.split_l4(outer.frame).1);
+        if !is_out_of_band {
             self.step_handshake(slot, Event::PlainPacket);
         }
         let Frame::Ip(ip) = parse(frame)? else {
@@ -121,6 +141,16 @@ impl<O: Outbox> Pipeline<'_, O> {
         to: &DecryptedPacketRoute<'_>,
     ) -> Result<Outcome, DropReason> {
         let env = self.env;
+        self.check_responder_opens_no_connection(packet, to.hit)?;
+        if to.is_for_router {
+            return self.answer_ping_from_peer(packet, to.hit);
+        }
+        if to.is_relayed {
+            clamp_mss(packet, self.inner_mtu_of(to.hit.slot, to.path));
+            let size = MtuCheckResult::Fits;
+            rewrite_to_session_endpoints(packet, &to.egress_key, to.hit.direction, size)?;
+            return self.relay_to_other_leg(packet, to.hit);
+        }
         if env.consume_ping_response(packet, &to.egress_key, 0) {
             return Ok(Outcome::Consumed);
         }
@@ -139,8 +169,15 @@ impl<O: Outbox> Pipeline<'_, O> {
             return Err(DropReason::TooBig);
         }
         mss::enforce_mss(&env.topology, packet, egress.plan.giid);
-        clamp_mss(packet, self.inner_mtu(to.path));
+        clamp_mss(packet, self.inner_mtu_of(to.hit.slot, to.path));
         rewrite_to_session_endpoints(packet, &route.key, to.hit.direction, size)?;
+        if size == MtuCheckResult::Fits && matches!(packet.ip.payload, Payload::Tcp { .. }) {
+            rewrite::decrement_ttl(packet.frame, &packet.ip)?;
+            rewrite::set_macs(packet.frame, route.dst_mac, route.src_mac);
+            self.out
+                .transmit_mergeable(route.egress, packet.frame_without_padding()?);
+            return Ok(self.finish_rebuilt_send(packet, to.hit, segment, Some(route.egress)));
+        }
         if !matches!(packet.ip.payload, Payload::IcmpError(_)) {
             self.record_packet(packet, to.hit, segment);
         }
@@ -167,6 +204,19 @@ impl<O: Outbox> Pipeline<'_, O> {
         build::icmp_error(&mut error, packet.frame, &packet.ip, cause, source).ok()?;
         self.encrypt_and_send_generated_frame(to.hit.slot, &error)
             .ok()
+    }
+}
+
+/// The Ethernet header for the content of the encrypted packet `outer`. The hosts' flow `key` may have another IP family
+/// than the path.
+const fn inner_ethernet_header(outer: &Packet<'_>, key: &FlowKey) -> ethernet::Header {
+    ethernet::Header {
+        dst: outer.ip.dst_mac,
+        src: outer.ip.src_mac,
+        ether_type: match key.dst.ip {
+            IpAddr::V4(_) => ethernet::EtherType::IPV4,
+            IpAddr::V6(_) => ethernet::EtherType::IPV6,
+        },
     }
 }
 

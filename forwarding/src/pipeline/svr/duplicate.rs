@@ -32,6 +32,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         }
         let is_candidate = |it: &PathSnapshot| {
             it.plan.peer == first.plan.peer
+                && it.plan.local_ip.is_ipv4() == first.plan.local_ip.is_ipv4()
                 && !it.plan.is_same_path(&first.plan)
                 && it.state.capabilities.has(Capabilities::PACKET_DUPLICATION)
         };

@@ -22,7 +22,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         path: &PathSnapshot,
     ) {
         let (now, svr) = (self.env.now, &mut self.state.svr);
-        let route = EgressAndHeaders::reply_to(packet.ingress, &packet.ip);
+        let route = EgressAndHeaders::reply_to(packet, key);
         let Some(route) = route.filter(|_| svr.may_request_metadata(&path.plan.peer, key, now))
         else {
             return;
@@ -76,7 +76,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         };
         if self.peers().is_lost_session_recovery_enabled()
             && self.peer_session(slot).is_some_and(may_match)
-            && let Some(route) = EgressAndHeaders::reply_to(packet.ingress, &packet.ip)
+            && let Some(route) = EgressAndHeaders::reply_to(packet, &metadata.key)
             && self.may_request_metadata(&metadata.path.plan.peer, &metadata.key)
         {
             self.send_metadata((slot, metadata.path), MetadataMessage::Context, &route);

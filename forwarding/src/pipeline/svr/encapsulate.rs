@@ -122,6 +122,9 @@ impl<O: Outbox> Pipeline<'_, O> {
     ) -> Result<Outcome, DropReason> {
         let segment = crate::pipeline::session_lookup::classify_tcp_segment(&packet.ip)?;
         let session = self.state.table.get(hit.slot).ok_or(DropReason::NoRoute)?;
+        if session.relays(hit.direction) {
+            return self.relay_payload(packet, hit, data);
+        }
         let leaving = session.translated_key(hit.direction);
         if self.env.consume_ping_response(packet, &leaving, data.start) {
             return Ok(Outcome::Consumed);
@@ -130,6 +133,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         if matches!(mode, EgressAction::AwaitingNeighbor) {
             return Ok(Outcome::Waiting);
         }
+        self.enforce_path_mtu(packet, hit)?;
         let via = egress_route(packet, mode, leaving)?;
         let (_, payload) = packet.ip.split_l4(packet.frame);
         let data = payload.get(data).ok_or(DropReason::Malformed)?;
@@ -334,7 +338,7 @@ pub(super) fn egress_route(
     }
 }
 
-fn original_tcp_header<'p>(packet: &'p Packet<'_>) -> TcpHeaderSource<'p> {
+pub(super) fn original_tcp_header<'p>(packet: &'p Packet<'_>) -> TcpHeaderSource<'p> {
     TcpHeaderSource::Original {
         header: packet.ip.split_l4(packet.frame).0,
         data_offset: 0,
@@ -358,7 +362,7 @@ pub(super) fn segment_size(packet: &Packet<'_>, data: &[u8]) -> usize {
 }
 
 /// Verifies the transport checksum before a packet is rebuilt, because the new checksum would hide corruption.
-fn verify_checksum(packet: &Packet<'_>) -> Result<(), DropReason> {
+pub(super) fn verify_checksum(packet: &Packet<'_>) -> Result<(), DropReason> {
     let is_offloaded = packet.offload != Offload::None;
     let is_intact = is_offloaded || packet.ip.has_valid_checksum(packet.frame);
     is_intact.then_some(()).ok_or(DropReason::BadChecksum)

@@ -8,14 +8,17 @@ use svr::session_handshake::MetadataMessage;
 use types::{DropReason, Name, SvrRole};
 use wire::build::{self, FrameParts, TcpHeaderSource, rebuild_frame};
 use wire::icmp::{ErrorCause, ReceivedErrorKind};
+use wire::svr::multiplex::PREFIX_LEN;
 use wire::svr::payload::{ENCRYPTION_OVERHEAD, Secret};
 use wire::svr::{ControlType, Header, TcpSeqAck};
 use wire::{Payload, ethernet, ipv4, ipv6, rewrite, udp};
 
+use super::carriage::is_multiplexed_session;
 use super::encapsulate::{egress_route, segment_size};
 use super::message::VerifiedMetadata;
 use super::send::{EgressAndHeaders, tcp_numbers};
 use crate::io::port::Offload;
+use crate::peers::keys::{KeysByPeer, PayloadSecrets};
 use crate::peers::{PathCounter, PathSnapshot};
 use crate::pipeline::egress::{EgressAction, MtuCheckResult, check_mtu};
 use crate::pipeline::{Outcome, Packet, Pipeline, mss};
@@ -28,8 +31,9 @@ const DSCP_MASK: u8 = 0xfc;
 /// The maximum length of an encrypted packet that is duplicated; it leaves space for the duplicate's metadata.
 const MAX_PACKET_LEN_TO_DUPLICATE: usize = 1_000;
 
-struct EncryptedPacketRoute {
+struct EncryptedPacketRoute<'k> {
     slot: Slot,
+    secret: &'k Secret,
     /// The route on the session's own path; `None` if only the duplicate on a second path can be sent.
     primary: Option<EgressAndHeaders>,
     tos: u8,
@@ -46,12 +50,34 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         services.contains_key(service)
     }
 
-    /// The encryption secrets of the service of the session in `slot`. The first one is used for sending.
-    pub(super) fn encryption_secrets(&self, slot: Slot) -> Result<&'a [Secret], DropReason> {
+    /// The encryption secrets of the session in `slot` on `path`, given the `negotiated` keys.
+    pub(super) fn encryption_secrets<'k>(
+        &self,
+        (slot, path): (Slot, &PathSnapshot),
+        negotiated: &'k KeysByPeer,
+    ) -> Result<PayloadSecrets<'k>, DropReason>
+    where
+        'a: 'k,
+    {
         let (env, session) = (self.env, self.state.table.get(slot));
-        let services = &env.topology.plan.svr_peers.encryption_secrets_by_service;
-        let secrets = session.and_then(|it| services.get(it.service()));
-        Ok(&**secrets.ok_or(DropReason::EncryptionMismatch)?)
+        let service = session.ok_or(DropReason::NoRoute)?.service();
+        Ok(negotiated.payload_secrets(&env.topology.plan.svr_peers, &path.plan, service))
+    }
+
+    /// The secret that encrypts the packets of the session in `slot`. If there is none yet, asks for a key exchange.
+    fn sending_secret<'k>(
+        &mut self,
+        (slot, path): (Slot, &PathSnapshot),
+        negotiated: &'k KeysByPeer,
+    ) -> Result<&'k Secret, DropReason>
+    where
+        'a: 'k,
+    {
+        let secrets = self.encryption_secrets((slot, path), negotiated)?;
+        secrets.sending.ok_or_else(|| {
+            self.ask_for_keys_of_session(slot, path);
+            DropReason::PeerKeysMissing
+        })
     }
 
     /// Encrypts a host's packet or ICMP error, and sends it to the peer.
@@ -68,13 +94,15 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         let hop = session.hop(hit.direction);
         let leaving = session.translated_key(hit.direction);
         let path = self.path_of_session(slot).ok_or(DropReason::PeerDown)?;
-        let mtu = self.inner_mtu(path);
+        let mtu = self.inner_mtu_of(slot, path);
         if check_mtu(packet, mtu) == MtuCheckResult::TooBig {
             self.send_icmp_error(packet, ErrorCause::TooBig { mtu });
             return Err(DropReason::TooBig);
         }
+        let negotiated = self.env.shared.svr_keys.load();
         let mut route = EncryptedPacketRoute {
             slot,
+            secret: self.sending_secret((slot, path), &negotiated)?,
             primary: None,
             tos: packet.ip.tos & DSCP_MASK,
         };
@@ -84,7 +112,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             && (hop.is_awaiting_route()
                 || self.in_band_route(slot, TcpSeqAck::default()).is_none());
         if !only_copy {
-            let mode = self.resolve_egress(packet, hop, leaving.dst.ip)?;
+            let mode = self.resolve_egress(packet, hop, path.state.peer_endpoint.ip)?;
             if matches!(mode, EgressAction::AwaitingNeighbor) {
                 return Ok(Outcome::Waiting);
             }
@@ -142,7 +170,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
     fn encrypt_segments(
         &mut self,
         packet: &mut Packet<'_>,
-        route: &EncryptedPacketRoute,
+        route: &EncryptedPacketRoute<'_>,
         mtu: u16,
         buffer: &mut Vec<u8>,
     ) -> Result<(), DropReason> {
@@ -190,8 +218,11 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         frame: &[u8],
     ) -> Result<(), DropReason> {
         let primary = self.in_band_route(slot, TcpSeqAck::default());
+        let path = self.path_of_session(slot).ok_or(DropReason::PeerDown)?;
+        let negotiated = self.env.shared.svr_keys.load();
         let route = EncryptedPacketRoute {
             slot,
+            secret: self.sending_secret((slot, path), &negotiated)?,
             primary,
             tos: 0,
         };
@@ -200,11 +231,9 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
 
     fn encrypt_and_send(
         &mut self,
-        route: &EncryptedPacketRoute,
+        route: &EncryptedPacketRoute<'_>,
         frame: &[u8],
     ) -> Result<(), DropReason> {
-        let secrets = self.encryption_secrets(route.slot)?;
-        let secret = secrets.first().ok_or(DropReason::EncryptionMismatch)?;
         let inner = frame.get(ethernet::HEADER_LEN..);
         let inner = inner.ok_or(DropReason::Malformed)?;
         let sent_us = self.state.svr.next_timestamp_us(self.env);
@@ -212,11 +241,11 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         let cipher = self.state.table.svr_cipher(route.slot);
         cipher
             .ok_or(DropReason::NoRoute)?
-            .encrypt(secret, sent_us, rand::random, inner, &mut sealed)
+            .encrypt(route.secret, sent_us, rand::random, inner, &mut sealed)
             .ok_or(DropReason::Malformed)?;
         if let Some(via) = &route.primary {
             let segment = TcpHeaderSource::Generated(via.tcp_numbers);
-            self.build_and_send_frame(via, OUTER_TTL, segment, &sealed)?;
+            self.transmit_to_peer(via, OUTER_TTL, segment, &sealed)?;
         }
         if let Some(second) = self.duplicate_path_of(route.slot) {
             self.send_encrypted_copy(route, second, &sealed)?;
@@ -229,7 +258,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
     /// number, because the receiver's replay window discards the later copy.
     fn send_encrypted_copy(
         &mut self,
-        route: &EncryptedPacketRoute,
+        route: &EncryptedPacketRoute<'_>,
         second: &PathSnapshot,
         sealed: &[u8],
     ) -> Result<(), DropReason> {
@@ -261,9 +290,10 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         /// The data offset byte of a TCP header without options.
         const TCP_DATA_OFFSET: u8 = 5 << 4;
         let env = self.env;
-        let services = &env.topology.plan.svr_peers.encryption_secrets_by_service;
-        let secret = services.get(service)?.first()?;
-        let via = EgressAndHeaders::reply_to(packet.ingress, &packet.ip)?;
+        let (negotiated, plan) = (env.shared.svr_keys.load(), &env.topology.plan.svr_peers);
+        let secrets = negotiated.payload_secrets(plan, &metadata.path.plan, service);
+        let secret = secrets.sending?;
+        let via = EgressAndHeaders::reply_to(packet, &metadata.key)?;
         let ack = metadata.header.tcp_seq_ack?.ack.to_be_bytes();
         let flags = [TCP_DATA_OFFSET, TCP_RST_FLAG, 0, 0];
         // The TCP header's words: ports, sequence number, acknowledgement, flags and window, checksum.
@@ -284,7 +314,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         let mut cipher = Cipher::new(metadata.attributes.uuid?, SvrRole::Responder);
         cipher.encrypt(secret, sent_us, rand::random, inner, &mut sealed)?;
         let segment = TcpHeaderSource::Generated(via.tcp_numbers);
-        self.build_and_send_frame(&via, OUTER_TTL, segment, &sealed)
+        self.transmit_to_peer(&via, OUTER_TTL, segment, &sealed)
             .ok()
     }
 
@@ -317,7 +347,19 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         Ok(Outcome::Consumed)
     }
 
-    /// The longest IP packet that `path` carries encrypted.
+    /// The longest IP packet that the encrypted session in `slot` can send on its `path`.
+    pub(super) fn inner_mtu_of(&self, slot: Slot, path: &PathSnapshot) -> u16 {
+        let is_multiplexed = self
+            .state
+            .table
+            .get(slot)
+            .is_some_and(is_multiplexed_session);
+        let prefix = if is_multiplexed { PREFIX_LEN } else { 0 };
+        self.inner_mtu(path)
+            .saturating_sub(u16::try_from(prefix).unwrap_or_default())
+    }
+
+    /// The longest IP packet that `path` carries encrypted, without multiplexing.
     pub(super) fn inner_mtu(&self, path: &PathSnapshot) -> u16 {
         let interface = self.env.topology.by_giid(path.plan.interface);
         let link = interface.map_or(0, |it| it.plan.mtu);

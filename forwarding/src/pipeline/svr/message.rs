@@ -1,6 +1,7 @@
 //! Authenticated metadata from a peer.
 
 use svr::session_handshake::{Event, MessageTimestamp};
+use svr::waypoint::{is_virtual, virtual_waypoints};
 use types::peering::{PathId, RemoteRouterSessionView, WaypointPair};
 use types::{Endpoint, FlowKey, Protocol, SvrRole};
 use wire::svr::{Attributes, ControlType, Header, PORT};
@@ -54,6 +55,10 @@ impl VerifiedMetadata<'_> {
             return Some(WaypointPair::from_inbound_key(&self.key));
         }
         let peer_view = self.attributes.endpoints_seen_by_sender?;
+        if self.describes_multiplexed_session() {
+            let (own, peer) = (peer_view.peer.port, peer_view.own.port);
+            return Some(virtual_waypoints(self.path.stable_id(), own, peer));
+        }
         let mirrored = WaypointPair {
             own: Endpoint::new(self.path.plan.local_ip, peer_view.peer.port),
             peer: Endpoint::new(self.key.src.ip, peer_view.own.port),
@@ -64,7 +69,15 @@ impl VerifiedMetadata<'_> {
     /// Whether [`VerifiedMetadata::waypoints`] is inferred from the waypoints that the peer sees, which is wrong if
     /// there is a NAT on the path.
     pub(super) fn are_waypoints_from_peers_view(&self) -> bool {
-        self.is_out_of_band() && self.waypoints_echoed_by_peer().is_none()
+        self.is_out_of_band()
+            && !self.describes_multiplexed_session()
+            && self.waypoints_echoed_by_peer().is_none()
+    }
+
+    /// Whether the sender's waypoints for the session are virtual.
+    fn describes_multiplexed_session(&self) -> bool {
+        let view = self.attributes.endpoints_seen_by_sender;
+        view.is_some_and(|it| is_virtual(it.own.ip))
     }
 
     /// This router's earlier view of the waypoints, as echoed by the peer, unless the session has since moved to

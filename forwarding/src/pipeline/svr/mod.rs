@@ -5,32 +5,42 @@
 //!                                                      └─► duplicate (on a second path)
 //!  from a peer:  session_lookup ─► receive ─► accept ─► encapsulate
 //!                                    ├─► enable_metadata (packets without a session)
-//!                                    └─► paths (hellos and probes)
+//!                                    └─► path_messages (hellos and probes) ─► paths
 //!  background:   revalidate ─► select_path      monitor (silence, peer restart) ─► send
 //! ```
 //!
 //! A packet of a known session without metadata skips these stages and is translated like any
 //! other. Packets of encrypted sessions pass `encrypt` and `decrypt` instead of `encapsulate`.
+//! `relay` joins two sessions with different peers.
+//! `carriage` decides which sessions are encrypted, and which of those `multiplex` carries.
 
 mod accept;
+mod carriage;
+mod claims;
 mod decrypt;
 mod duplicate;
 mod enable_metadata;
 mod encapsulate;
 mod encrypt;
 mod inventory;
+mod key_exchange;
 mod message;
 mod monitor;
+mod multiplex;
+mod origin;
+mod path_messages;
+mod path_mtu;
 mod paths;
 mod receive;
+mod relay;
+mod router_ping;
 mod select_path;
 mod send;
-
-use core::time::Duration;
+mod silence;
 
 use session::table::{Session, Slot};
 use svr::session_handshake::{Event, MetadataMessage, State};
-use svr::waypoint::{HashBucket, WaypointPort};
+use svr::waypoint::{HashBucket, WaypointPort, is_virtual};
 use types::{FlowKey, Hop, Name, SvrSessionInfo};
 use wire::svr::Header;
 
@@ -38,9 +48,6 @@ use super::Pipeline;
 use crate::model::plan::Interface;
 use crate::peers::{PathSnapshot, SvrPeersSnapshot};
 use crate::state::outbox::Outbox;
-
-/// For this long after becoming active, a router expects its peers to resend sessions that it lacks.
-const PEER_SESSION_RESEND_WINDOW: Duration = Duration::from_secs(5);
 
 /// The tenant name in the metadata of sessions without a tenant.
 const GLOBAL_TENANT: &str = "<global>";
@@ -52,24 +59,16 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         interface: &Interface,
         key: &FlowKey,
     ) -> Option<HashBucket> {
-        let paths = self
-            .env
-            .svr_peers
-            .paths_with_local_address(interface.plan.giid, key.dst.ip);
-        let mut paths = paths.peekable();
-        paths.peek()?;
+        if is_virtual(key.dst.ip) {
+            return WaypointPort::of_arriving_packet(key).map(WaypointPort::hash_bucket);
+        }
+        let (peers, giid) = (self.peers(), interface.plan.giid);
+        peers.is_waypoint_address(giid, key.dst.ip).then_some(())?;
         let bucket = WaypointPort::of_arriving_packet(key)?.hash_bucket();
         // Source NAT uses the same address and port range as waypoints.
         let is_free = || self.env.shared.steering.inside_endpoint_of(key).is_none();
-        (paths.any(|path| path.has_remote_address(key.src.ip)) || is_free()).then_some(bucket)
-    }
-
-    /// Whether a peer may still resend the session of a connection that has none here.
-    pub(super) fn may_peers_resend_sessions(&self) -> bool {
-        let peers = &self.env.svr_peers;
-        let since = peers.node_active_since;
-        let is_new = since.is_none_or(|since| self.env.now < since + PEER_SESSION_RESEND_WINDOW);
-        is_new && peers.is_lost_session_recovery_enabled() && !peers.paths.is_empty()
+        let path = peers.path_with_remote_address(giid, key.dst.ip, key.src.ip);
+        (path.is_some() || is_free()).then_some(bucket)
     }
 
     fn peers(&self) -> &'a SvrPeersSnapshot {
@@ -97,6 +96,12 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             .filter(|_| header.receiver_name == Some(name))
     }
 
+    /// Whether `peer` is authenticated by its public key, and not by a shared key.
+    fn is_key_pair_peer(&self, peer: &Name) -> bool {
+        let trusted = self.env.topology.plan.svr_peers.trust.peers.get(peer);
+        trusted.is_some_and(|it| !it.keys.is_empty())
+    }
+
     fn peer_session(&self, slot: Slot) -> Option<(&Session, &SvrSessionInfo)> {
         let session = self.state.table.get(slot)?;
         Some((session, &session.svr_state()?.peering))
@@ -115,12 +120,19 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
     fn path_of_session(&self, slot: Slot) -> Option<&'a PathSnapshot> {
         let (session, peering) = self.peer_session(slot)?;
         let view = session.svr_waypoints(peering.end);
+        if is_virtual(view.own.ip) {
+            let path = self.multiplexed_path(view.peer.ip);
+            return path.filter(|it| it.plan.peer == peering.peer);
+        }
         let interface = session.ingress_interface(peering.end.direction_from_peer());
         let remote = (peering.peer.as_str(), view.peer.ip);
         self.peers().path_between((interface, view.own.ip), remote)
     }
 
     fn next_hop_on_path(&self, path: &PathSnapshot, key: &FlowKey) -> Option<Hop> {
+        if is_virtual(key.dst.ip) && !is_virtual(path.state.peer_endpoint.ip) {
+            return self.next_hop_on_path(path, &path.control_flow_key());
+        }
         let (giid, remote) = (path.plan.interface, key.dst.ip);
         let interface = self.env.topology.by_giid(giid)?;
         let subnet = interface.source_for(remote).and_then(|it| it.subnet());
@@ -146,7 +158,10 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         let state = self.state.table.handshake_mut(slot).map(|it| it.state());
         if matches!(
             (event, state),
-            (Event::EnableMetadata, Some(State::Resync(_))) | (Event::DatagramSessionMoved, _)
+            (
+                Event::EnableMetadata | Event::PathUp,
+                Some(State::Resync(_))
+            ) | (Event::DatagramSessionMoved, _)
         ) {
             self.state.svr.extend_session_monitoring(self.env.now);
         }

@@ -5,6 +5,7 @@ use svr::session_handshake::{Event, MetadataMessage, State};
 use types::{Instant, Protocol, SvrRole};
 use wire::svr::{HealthCheck, TcpSeqAck};
 
+use super::carriage::is_multiplexed_session;
 use crate::peers::PathSnapshot;
 use crate::pipeline::Pipeline;
 use crate::state::offload::fast_path_traffic;
@@ -21,15 +22,11 @@ impl<O: Outbox> Pipeline<'_, O> {
             return false;
         };
         self.add_to_session_list_for_peer(slot);
+        self.forget_old_payload_keys(slot, path);
         if self.is_session_inactive(slot, path) {
             self.step_handshake(slot, Event::InactivityTimeout);
         }
-        if let Some(at) = path.state.nat_remapped_at
-            && path.state.supports_health_checks()
-            && peers.is_lost_session_recovery_enabled()
-        {
-            self.step_handshake(slot, Event::NatRemapped(at));
-        }
+        self.follow_nat_changes(slot, path);
         // A session that the peer has never acknowledged still sends its context with its packets.
         let was_known = self
             .svr_session_info(slot)
@@ -52,6 +49,26 @@ impl<O: Outbox> Pipeline<'_, O> {
         route.is_some_and(|route| self.send_metadata((slot, path), message, &route))
     }
 
+    /// Starts the recovery of a session whose waypoints a NAT on its path may have changed.
+    fn follow_nat_changes(&mut self, slot: Slot, path: &PathSnapshot) {
+        let session = self.peer_session(slot);
+        let Some((_, peering)) = session.filter(|(it, _)| !is_multiplexed_session(it)) else {
+            return;
+        };
+        if !self.peers().is_lost_session_recovery_enabled() {
+            return;
+        }
+        let is_initiator = peering.end == SvrRole::Initiator;
+        if let Some(at) = path.state.own_address_changed_at.filter(|_| is_initiator) {
+            self.step_handshake(slot, Event::OwnAddressChanged(at));
+        }
+        if let Some(at) = path.state.nat_remapped_at
+            && path.state.supports_health_checks()
+        {
+            self.step_handshake(slot, Event::NatRemapped(at));
+        }
+    }
+
     /// The time of the peer's takeover, if its new active node has not listed this session.
     fn peer_takeover_time_if_session_lost(
         &self,
@@ -71,6 +88,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         let is_needed = peering.end == SvrRole::Initiator
             && peering.tunnel_protocol() == Protocol::UDP
             && peering.remote.is_some()
+            && !is_multiplexed_session(session)
             && !session.is_closed();
         let interval = path.keepalive_interval(peering.encrypted);
         let interval = interval.filter(|_| is_needed)?;

@@ -3,11 +3,12 @@
 use session::table::{SessionMatch, Slot};
 use svr::LostSessionDetection;
 use svr::session_handshake::{Event, MessageTimestamp, MetadataMessage};
-use svr::waypoint::WaypointPort;
+use svr::waypoint::{WaypointPort, is_virtual};
 use types::{DropReason, FlowKey, Protocol, SvrRole};
 use wire::svr::{ControlType, EMPTY_METADATA, Header, MetadataBlock, PORT, has_cookie};
 
 use super::message::VerifiedMetadata;
+use super::multiplex::{is_multiplexed, prefix_len, session_payload};
 use super::send::EgressAndHeaders;
 use crate::model::plan::Interface;
 use crate::peers::replay::{ReplayGuard, TimestampAndSessionId};
@@ -26,13 +27,16 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         key: &FlowKey,
         known: Option<SessionMatch>,
     ) -> Option<Result<Outcome, DropReason>> {
+        if is_virtual(key.dst.ip) {
+            return Some(self.handle_multiplexed_packet(interface, packet, key, known));
+        }
         if let Some(hit) = known.filter(|hit| self.peer_session(hit.slot).is_some()) {
             return self.handle_peer_session_packet(interface, packet, key, hit);
         }
         let peers = self.peers();
         peers
-            .paths_with_local_address(interface.plan.giid, key.dst.ip)
-            .next()?;
+            .is_waypoint_address(interface.plan.giid, key.dst.ip)
+            .then_some(())?;
         let is_whole = packet.ip.fragment.is_none();
         // The SVR control port takes precedence, even if source NAT has allocated the same port.
         if (key.protocol, key.dst.port) == (Protocol::UDP, PORT) && is_whole {
@@ -49,9 +53,33 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         if is_whole && has_cookie(payload) && !payload.starts_with(&EMPTY_METADATA) {
             return Some(self.receive_session_metadata(interface, packet, key, None));
         }
-        let mut paths = peers.paths_with_local_address(interface.plan.giid, key.dst.ip);
-        let path = paths.find(|path| path.has_remote_address(key.src.ip))?;
-        Some(self.handle_sessionless_peer_packet(packet, key, path))
+        let path = peers.path_with_remote_address(interface.plan.giid, key.dst.ip, key.src.ip);
+        if path.is_none() {
+            self.ask_unknown_source_for_keys(packet, key);
+        }
+        Some(self.handle_sessionless_peer_packet(packet, key, path?))
+    }
+
+    /// Handles a packet whose flow key is virtual.
+    fn handle_multiplexed_packet(
+        &mut self,
+        interface: &Interface,
+        packet: &mut Packet<'_>,
+        key: &FlowKey,
+        known: Option<SessionMatch>,
+    ) -> Result<Outcome, DropReason> {
+        if !is_multiplexed(packet, key) {
+            return Err(DropReason::MartianDestination);
+        }
+        if has_cookie(session_payload(packet, key)) {
+            return self.receive_session_metadata(interface, packet, key, known.map(|it| it.slot));
+        }
+        if let Some(hit) = known {
+            let (_, payload) = packet.ip.split_l4(packet.frame);
+            return self.receive_encrypted(packet, hit, prefix_len(key)..payload.len());
+        }
+        let path = self.multiplexed_path(key.src.ip);
+        self.handle_sessionless_peer_packet(packet, key, path.ok_or(DropReason::UnknownPeer)?)
     }
 
     /// Handles a packet of an SVR session. Returns `None` if it travels towards the peer, or needs only normal
@@ -75,6 +103,9 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         if self.state.table.get(hit.slot)?.is_encrypted() {
             return Some(self.receive_encrypted(packet, hit, 0..payload.len()));
         }
+        if let Err(reason) = self.check_responder_opens_no_connection(packet, hit) {
+            return Some(Err(reason));
+        }
         self.step_handshake(hit.slot, Event::PlainPacket);
         let data = EMPTY_METADATA.len()..payload.len();
         is_marked.then(|| self.forward_data_after_metadata(packet, hit, data))
@@ -88,6 +119,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         key: &FlowKey,
         path: &PathSnapshot,
     ) -> Result<Outcome, DropReason> {
+        self.ask_for_keys_if_missing((packet, key), path);
         if self.peers().plan.lost_session_detection == LostSessionDetection::PacketBased {
             self.request_metadata(packet, key, path);
         }
@@ -123,6 +155,9 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         packet: &mut Packet<'_>,
         key: &FlowKey,
     ) -> Option<Result<Outcome, DropReason>> {
+        if let Some(outcome) = self.intercept_key_exchange(packet, key) {
+            return Some(outcome);
+        }
         let (_, payload) = packet.ip.split_l4(packet.frame);
         let block = MetadataBlock::read(payload).ok();
         let Some(port) = block.and_then(|it| WaypointPort::new(it.header.responder_port?)) else {
@@ -167,10 +202,11 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
                 data,
             } => {
                 packet.ip.ttl = ttl;
-                match sequence {
+                let checked = self.check_responder_opens_no_connection(packet, hit);
+                checked.and_then(|()| match sequence {
                     Some(sequence) => self.forward_unless_duplicate(packet, hit, sequence, data),
                     None => self.forward_data_after_metadata(packet, hit, data),
-                }
+                })
             }
             MetadataOutcome::Done(outcome) => Ok(outcome),
         };
@@ -192,7 +228,12 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
     ) -> Result<&'a PathSnapshot, DropReason> {
         let sender = self.sender_name(header).ok_or(DropReason::UnknownPeer)?;
         let local = (interface.plan.giid, key.dst.ip);
-        let path = self.peers().path_between(local, (sender, key.src.ip));
+        let path = if is_virtual(key.dst.ip) {
+            let path = self.multiplexed_path(key.src.ip);
+            path.filter(|it| it.plan.peer.as_str() == sender)
+        } else {
+            self.peers().path_between(local, (sender, key.src.ip))
+        };
         let path = path.ok_or(DropReason::UnknownPeer)?;
         // The cheapest check comes first, because it stops a flood of forged requests.
         if header.control_type == Some(ControlType::EnableMetadata)
@@ -203,7 +244,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             return Err(DropReason::MetadataStale);
         }
         // Otherwise an eavesdropper could deliver a copy first, or open the session from another address.
-        if matched.is_none() && !path.has_remote_address(key.src.ip) {
+        if matched.is_none() && !path.is_source_of(key) {
             path.increment_counter(PathCounter::Stale);
             return Err(DropReason::UnknownPeer);
         }
@@ -217,12 +258,14 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         matched: Option<Slot>,
         plaintext: &mut Vec<u8>,
     ) -> Result<(MetadataOutcome, Option<PendingReplayGuardEntry<'a>>), DropReason> {
-        let (_, payload) = packet.ip.split_l4(packet.frame);
+        let payload = session_payload(packet, key);
         let block = MetadataBlock::read(payload).map_err(|_| DropReason::MetadataMalformed)?;
         let header = block.header;
+        self.check_for_key_request(&header, matched)?;
         let path = self.path_of_sender(interface, &header, key, matched)?;
-        let security = &path.plan.security;
-        let opened = security.verify_and_read(payload, &block, self.env.unix_ms, plaintext);
+        self.check_key_is_known(packet, key, &header)?;
+        let env = self.env;
+        let opened = env.verify_peer_metadata(&path.plan, payload, &block, plaintext);
         let (attributes, data) =
             opened.inspect_err(|_| path.increment_counter(PathCounter::Forged))?;
         let metadata = VerifiedMetadata {
@@ -257,7 +300,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
         let end = self.svr_session_info(slot).map(|it| it.end);
         let carries = header.control_type.is_none()
             && (!metadata.is_out_of_band() || metadata.has_sequence_number());
-        let begin = payload.len() - block.following_bytes.len();
+        let begin = prefix_len(key) + payload.len() - block.following_bytes.len();
         let step = match end.zip(header.original_ttl).filter(|_| carries) {
             Some((end, ttl)) => {
                 let direction = end.direction_from_peer();
@@ -403,7 +446,7 @@ impl<'a, O: Outbox> Pipeline<'a, O> {
             Some(numbers) => self
                 .path_of_session(slot)
                 .zip(self.in_band_route(slot, numbers.reversed())),
-            None => Some(metadata.path).zip(EgressAndHeaders::reply_to(packet.ingress, &packet.ip)),
+            None => Some(metadata.path).zip(EgressAndHeaders::reply_to(packet, &metadata.key)),
         };
         if let Some((path, route)) = reply_route {
             self.send_metadata((slot, path), message, &route);

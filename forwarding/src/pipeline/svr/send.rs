@@ -4,18 +4,21 @@
 //! UDP, and for TCP when sequence numbers are available. Otherwise it goes out of band, to the
 //! peer's hello port.
 
-use session::table::Slot;
+use session::table::{Session, Slot};
 use svr::session_handshake::MetadataMessage;
-use types::{DropReason, Endpoint, FlowKey, Hop, MacAddr, Protocol, SvrRole};
+use svr::waypoint::is_virtual;
+use types::{DropReason, FlowKey, Hop, MacAddr, SvrRole};
 use wire::build::{FrameParts, TcpHeaderSource, rebuild_frame};
-use wire::svr::{Attributes, ControlType, Header, PORT, TcpSeqAck};
+use wire::svr::multiplex::MultiplexedPorts;
+use wire::svr::{Attributes, ControlType, Header, TcpSeqAck};
 use wire::{IpPacket, Payload};
 
 use super::GLOBAL_TENANT;
+use super::carriage::EncryptionReason;
 use crate::io::port::Offload;
 use crate::model::plan::PortIndex;
 use crate::peers::{PathCounter, PathSnapshot};
-use crate::pipeline::Pipeline;
+use crate::pipeline::{Packet, Pipeline};
 use crate::state::env::BatchEnv;
 use crate::state::outbox::Outbox;
 use crate::state::svr::SvrState;
@@ -38,14 +41,15 @@ pub(super) struct EgressAndHeaders {
 }
 
 impl EgressAndHeaders {
-    /// The headers and egress of a reply to the packet `ip`. `None` for a TCP SYN or RST, which has no usable sequence
-    /// numbers, and for a non-first fragment.
-    pub(super) fn reply_to(ingress: PortIndex, ip: &IpPacket) -> Option<Self> {
+    /// The headers and egress of a reply to `packet`, whose real or virtual flow key is `key`. `None` for a TCP SYN or
+    /// RST, which has no usable sequence numbers, and for a non-first fragment.
+    pub(super) fn reply_to(packet: &Packet<'_>, key: &FlowKey) -> Option<Self> {
+        let ip = &packet.ip;
         Some(Self {
-            egress: ingress,
+            egress: packet.ingress,
             dst_mac: ip.src_mac,
             src_mac: ip.dst_mac,
-            key: ip.flow_key()?.reversed(),
+            key: key.reversed(),
             tcp_numbers: tcp_numbers(ip)?.reversed(),
             tos: ip.tos,
         })
@@ -82,6 +86,12 @@ pub(super) fn tcp_numbers(ip: &IpPacket) -> Option<TcpSeqAck> {
     (!ip.is_later_fragment()).then(TcpSeqAck::default)
 }
 
+/// The idle timeout of `session` in seconds, if both routers have known the session.
+fn idle_timeout_s_if_confirmed(session: &Session) -> Option<u32> {
+    let seconds = u32::try_from(session.idle_timeout().as_secs()).ok();
+    seconds.filter(|_| session.is_confirmed_by_peer())
+}
+
 impl SvrState {
     /// Appends signed SVR metadata, followed by `data`, to the outgoing payload buffer.
     pub(super) fn append_signed_metadata(
@@ -96,10 +106,8 @@ impl SvrState {
             sent_at_unix_us: Some(self.next_timestamp_us(env)),
             ..header
         };
-        let (security, parts) = (&path.plan.security, (&header, attributes));
         let buffer = &mut self.payload_buffer;
-        let sealed = security.write_signed(buffer, parts, data, env.unix_ms, rand::random());
-        sealed.map_err(|_| DropReason::MetadataMalformed)
+        env.sign_for_peer(&path.plan, buffer, (&header, attributes), data)
     }
 }
 
@@ -143,12 +151,13 @@ impl<O: Outbox> Pipeline<'_, O> {
                     Some(self.env.topology.plan.svr_peers.peering_name.as_str());
                 attributes.security_policy = Some(path.plan.security.name.as_str());
                 attributes.peer_path_name = Some(path.plan.interface_name.as_str());
-                let idle = u32::try_from(session.idle_timeout().as_secs()).ok();
-                attributes.session_idle_time_left_s =
-                    idle.filter(|_| session.is_confirmed_by_peer());
+                attributes.session_idle_time_left_s = idle_timeout_s_if_confirmed(session);
                 attributes.packet_duplication_path = peering.duplicate_path;
                 let is_opening = session.tcp_state() == Some(types::TcpState::SynSent);
                 attributes.tcp_syn_flag = (peering.encrypted && is_opening).then_some(());
+                attributes.tunnelled_flag = (self.encryption_reason(session)
+                    == Some(EncryptionReason::Tunnel))
+                .then_some(());
             }
             MetadataMessage::Acknowledgement => {
                 header.control_type = Some(ControlType::DisableMetadata);
@@ -197,24 +206,45 @@ impl<O: Outbox> Pipeline<'_, O> {
     /// Sends the payload buffer, which holds signed SVR metadata, in a new frame. Returns whether the frame could be
     /// built.
     pub(super) fn send_signed_metadata(&mut self, route: &EgressAndHeaders) -> bool {
-        let state = &mut *self.state;
+        let payload = std::mem::take(&mut self.state.svr.payload_buffer);
         let segment = TcpHeaderSource::Generated(route.tcp_numbers);
-        let frame = route.frame_parts(SIGNED_METADATA_TTL, segment, &state.svr.payload_buffer);
-        let is_built = rebuild_frame(&mut state.frame_buffer, &frame).is_some();
-        if is_built {
-            self.out
-                .transmit(route.egress, &state.frame_buffer, Offload::None);
+        let sent = self.transmit_to_peer(route, SIGNED_METADATA_TTL, segment, &payload);
+        self.state.svr.payload_buffer = payload;
+        sent.is_ok()
+    }
+
+    /// Builds and sends a frame to a peer. A datagram between virtual waypoints goes into the UDP flow of their path.
+    pub(super) fn transmit_to_peer(
+        &mut self,
+        route: &EgressAndHeaders,
+        ttl: u8,
+        segment: TcpHeaderSource<'_>,
+        data: &[u8],
+    ) -> Result<(), DropReason> {
+        let mut frame = route.frame_parts(ttl, segment, data);
+        let path = is_virtual(route.key.dst.ip).then(|| self.multiplexed_path(route.key.dst.ip));
+        let state = &mut *self.state;
+        if let Some(path) = path {
+            let ports = MultiplexedPorts {
+                source: route.key.src.port,
+                destination: route.key.dst.port,
+            };
+            let datagram = &mut state.svr.multiplexed_datagram_buffer;
+            datagram.clear();
+            datagram.extend(ports.to_prefix());
+            datagram.extend_from_slice(data);
+            frame.key = path.ok_or(DropReason::PeerDown)?.control_flow_key();
+            frame.data = datagram;
         }
-        is_built
+        rebuild_frame(&mut state.frame_buffer, &frame).ok_or(DropReason::Malformed)?;
+        self.out
+            .transmit(route.egress, &state.frame_buffer, Offload::None);
+        Ok(())
     }
 
     /// The out-of-band route of a path, between the two routers' SVR control ports.
     pub(super) fn out_of_band_route(&mut self, path: &PathSnapshot) -> Option<EgressAndHeaders> {
-        let key = FlowKey {
-            src: Endpoint::new(path.plan.local_ip, PORT),
-            dst: path.state.peer_endpoint,
-            protocol: Protocol::UDP,
-        };
+        let key = path.control_flow_key();
         let mut route = self.resolve_route(self.next_hop_on_path(path, &key)?, key)?;
         route.tos = TOS_NETWORK_CONTROL;
         Some(route)

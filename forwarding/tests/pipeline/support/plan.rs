@@ -36,6 +36,7 @@ pub(crate) fn plan_with_enforcement(
         policy: Arc::new(default_policy(enforcement)),
         fib: Arc::new(fib_with_routes(&[])),
         svr_peers: Arc::default(),
+        site_networks: Arc::default(),
         limits: types::SessionLimits::with_capacity(1000),
     }
 }

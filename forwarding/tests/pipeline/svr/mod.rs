@@ -2,13 +2,24 @@
 //! them.
 
 mod attacks;
+mod changing_paths;
+mod claims;
 mod duplication;
 mod encryption;
+mod fail_closed;
+mod fallback;
 mod firewall;
 mod keepalives;
+mod key_pairs;
+mod key_settings;
 mod metadata;
+mod multiplexing;
+mod path_mtu;
 mod paths;
 mod recovery;
+mod relay;
+mod silence;
 mod sites;
+mod three_routers;
 mod waypoints;
 mod world;

@@ -17,10 +17,12 @@ use svr::{
     LostSessionDetection, PathFailoverMode, PathPlan, PathPreference, PathTimers, SecurityPolicy,
     Sla,
 };
+use types::peering::PeerConnectivity;
 use types::{Giid, InterfaceAddress, Name, NodeId};
 use wire::svr::MetadataKey;
 use wire::svr::payload::Secret;
 
+use super::key_settings::TrustSettings;
 use crate::support;
 
 pub(super) const BRANCH_IP: &str = "203.0.113.1";
@@ -33,6 +35,10 @@ pub(super) const HUB_SPARE_PATH_IP: &str = "198.19.0.2";
 
 /// The settings of the branch and the hub that vary between tests.
 #[derive(Clone, Debug)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "the settings are independent"
+)]
 pub(super) struct SiteSettings {
     pub workers: usize,
     pub lost_session_detection: LostSessionDetection,
@@ -40,6 +46,8 @@ pub(super) struct SiteSettings {
     pub sla: Option<Sla>,
     /// Whether the first path's IPv4 traffic passes through a NAT.
     pub first_path_has_nat: bool,
+    /// The `peer-connectivity` of both routers. With `Auto`, the branch is outbound-only behind the NAT.
+    pub connectivity: PeerConnectivity,
     /// Whether the hub applies source NAT towards the server.
     pub hub_applies_source_nat: bool,
     /// The tenant that the hub's access policy allows. The client belongs to `staff`.
@@ -55,6 +63,10 @@ pub(super) struct SiteSettings {
     pub keepalive_interval: Option<Duration>,
     /// The payload encryption secrets; the services are encrypted if there are any.
     pub payload_secrets: Vec<&'static str>,
+    /// Whether the hub's hosts may also open connections to the branch's IPv4 network.
+    pub has_service_at_branch: bool,
+    pub branch_trust: TrustSettings,
+    pub hub_trust: TrustSettings,
 }
 
 impl Default for SiteSettings {
@@ -65,6 +77,7 @@ impl Default for SiteSettings {
             resiliency: PathFailoverMode::Failover,
             sla: None,
             first_path_has_nat: true,
+            connectivity: PeerConnectivity::Bidirectional,
             hub_applies_source_nat: false,
             allowed_tenant: "staff",
             branch_router_name: "branch",
@@ -74,6 +87,9 @@ impl Default for SiteSettings {
             signatures_expire: true,
             keepalive_interval: None,
             payload_secrets: Vec::new(),
+            has_service_at_branch: false,
+            branch_trust: TrustSettings::default(),
+            hub_trust: TrustSettings::default(),
         }
     }
 }
@@ -96,6 +112,7 @@ impl SiteSettings {
             self.workers,
             addresses,
             &ServiceRouting::SvrPeers(preference),
+            self.has_service_at_branch.then_some(&ServiceRouting::Fib),
             "staff",
         );
         plan.interfaces[0].tenant = Some("staff".into());
@@ -105,6 +122,7 @@ impl SiteSettings {
             (3, BRANCH_SPARE_PATH_IP, HUB_SPARE_PATH_IP),
         ];
         plan.svr_peers = self.svr_plan(["branch", self.branch_router_name, "hub"], paths);
+        self.branch_trust.apply_to(&mut plan);
         plan
     }
 
@@ -114,13 +132,20 @@ impl SiteSettings {
             &[HUB_IP, HUB_V6],
             &["198.51.100.1", "2001:db8:3::1"],
         ];
+        let to_branch = ServiceRouting::SvrPeers(PathPreference {
+            peers: vec!["branch".into()],
+            resiliency: self.resiliency,
+            ..PathPreference::default()
+        });
         let mut plan = router_plan(
             1,
             self.workers,
             addresses,
             &ServiceRouting::Fib,
+            self.has_service_at_branch.then_some(&to_branch),
             self.allowed_tenant,
         );
+        plan.interfaces[2].tenant = self.has_service_at_branch.then(|| "staff".into());
         plan.seed = 8;
         plan.interfaces[2].is_source_nat_enabled = self.hub_applies_source_nat;
         let branch = if self.first_path_has_nat {
@@ -134,6 +159,7 @@ impl SiteSettings {
             (1, HUB_SPARE_PATH_IP, BRANCH_SPARE_PATH_IP),
         ];
         plan.svr_peers = self.svr_plan(["hub", "hub", "branch"], paths);
+        self.hub_trust.apply_to(&mut plan);
         plan
     }
 
@@ -154,9 +180,11 @@ impl SiteSettings {
         let path = |(giid, local, remote): (u16, &str, &str)| PathPlan {
             peer: peer.into(),
             interface: Giid(giid),
-            interface_name: "wan".into(),
+            interface_name: format!("if{giid}").into(),
             local_ip: local.parse().unwrap(),
             remote_ip: remote.parse().unwrap(),
+            peer_interface: None,
+            connectivity: self.connectivity,
             gateway: None,
             path_label: Some(format!("v{giid}").into()),
             cost: 0,
@@ -181,12 +209,18 @@ impl SiteSettings {
             .collect();
         let services = ["files", "files6"]
             .into_iter()
+            .chain(self.has_service_at_branch.then_some("desks"))
             .filter(|_| !secrets.is_empty());
         Arc::new(svr::Plan {
             encryption_secrets_by_service: services
                 .map(|it| (it.into(), Arc::clone(&secrets)))
                 .collect(),
             peering_name: name.into(),
+            trust: svr::PeerTrust {
+                payload_secrets_by_policy: [("lab".into(), [Secret::new("secret 1")].into())]
+                    .into(),
+                ..svr::PeerTrust::default()
+            },
             router_name: router.into(),
             lost_session_detection: self.lost_session_detection,
             paths: paths.map(path).map(Arc::new).into(),
@@ -199,6 +233,7 @@ fn router_plan(
     workers: usize,
     addresses: [&[&str]; 3],
     route: &ServiceRouting,
+    route_to_branch: Option<&ServiceRouting>,
     allowed_tenant: &str,
 ) -> Plan {
     let mut plan = support::plan(NodeId(node), workers);
@@ -234,11 +269,12 @@ fn router_plan(
         routing: route.clone(),
         mid_flow_tcp_handling: MidFlowTcpHandling::Reset,
     };
-    let services = vec![
+    let mut services = vec![
         service("files", "198.51.100.0/24", route),
         service("files6", "2001:db8:3::/64", route),
         service("outside", "203.0.113.0/24", &ServiceRouting::Fib),
     ];
+    services.extend(route_to_branch.map(|route| service("desks", "192.0.2.0/24", route)));
     Plan {
         policy: Arc::new(session::Policy::new(PolicyInput {
             services,

@@ -31,17 +31,21 @@ fn new_sessions_use_the_next_path_while_one_is_at_its_session_limit() {
         ..SiteSettings::default()
     });
     for _ in 0..2 {
-        let paths_taken = [1, 2, 3, 4, 5].map(|port| {
-            world.send_from_client(client_segment(port, SYN, b""));
-            world
-                .svr_session_frames
-                .drain(..)
-                .next()
-                .map(|it| it.is_on_spare_path)
+        let paths_taken = [1, 2, 3, 4, 5, 6, 7].map(|port| {
+            let delivered = world.send_from_client(client_segment(port, SYN, b""));
+            let crossed = world.svr_session_frames.drain(..).next();
+            match (delivered.len(), crossed.map(|it| it.is_on_spare_path)) {
+                (0, _) => "none",
+                (_, Some(false)) => "first",
+                (_, Some(true)) => "spare",
+                (_, None) => "tunnel",
+            }
         });
         assert_eq!(
             paths_taken,
-            [Some(false), Some(false), Some(true), Some(true), None]
+            [
+                "first", "first", "spare", "spare", "tunnel", "tunnel", "none"
+            ]
         );
         world.run_for_ms(15_000);
     }

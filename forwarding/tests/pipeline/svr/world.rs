@@ -267,7 +267,7 @@ fn active_router(plan: Plan, former: Option<&TestBench>) -> TestBench {
     bench
 }
 
-fn standby_router(plan: Plan, former: Option<&TestBench>) -> TestBench {
+pub(super) fn standby_router(plan: Plan, former: Option<&TestBench>) -> TestBench {
     let mut bench = TestBench::with_plan(plan.clone());
     bench.reconfigure(plan);
     bench.now = former.map_or(bench.now, |former| former.now + TIME_STEP);

@@ -46,6 +46,8 @@ pub struct SvrOptions {
     pub session_resiliency_mode: &'static str,
     /// Whether the service has a `security` policy, which encrypts its payload.
     pub encrypted: bool,
+    /// Whether the routers authenticate with key pairs instead of the shared key.
+    pub uses_key_pairs: bool,
 }
 
 impl Default for SvrOptions {
@@ -56,6 +58,7 @@ impl Default for SvrOptions {
             bfd_interval_ms: 1_000,
             session_resiliency_mode: "failover",
             encrypted: false,
+            uses_key_pairs: false,
         }
     }
 }
@@ -120,6 +123,11 @@ impl Hub {
         })
     }
 
+    /// Selects the binary for the next start.
+    pub fn set_program(&mut self, program: PathBuf) {
+        self.program = program;
+    }
+
     /// Starts the hub's node process.
     pub fn start(&mut self) -> Result<()> {
         let mut command = Command::new(&self.program);
@@ -135,11 +143,17 @@ impl Hub {
         Ok(())
     }
 
-    /// Kills the hub's process and deletes its data directory.
-    pub fn kill_and_delete_data(&mut self) -> Result<()> {
+    /// Kills the hub's process.
+    pub fn kill(&mut self) -> Result<()> {
         if let Some(mut process) = self.process.take() {
             process.kill()?;
         }
+        Ok(())
+    }
+
+    /// Kills the hub's process and deletes its data directory.
+    pub fn kill_and_delete_data(&mut self) -> Result<()> {
+        self.kill()?;
         Ok(std::fs::remove_dir_all(self.home.join("data"))?)
     }
 
@@ -153,6 +167,7 @@ impl Hub {
 pub fn branch_config(router: &str, sides: &[Side], options: SvrOptions) -> String {
     let mut text = authority_config(options);
     let router = format!("config authority router {router}");
+    text += &key_pair_config(&router, "hub", options);
     let _infallible = writeln!(
         text,
         "{router} peering-name branch\n\
@@ -184,6 +199,7 @@ pub fn branch_config(router: &str, sides: &[Side], options: SvrOptions) -> Strin
 fn hub_config(options: SvrOptions) -> String {
     let mut text = authority_config(options);
     let router = "config authority router hub";
+    text += &key_pair_config(router, "branch", options);
     // Traffic from the server has its own service, under which a connection without a session would be reset.
     let _infallible = writeln!(
         text,
@@ -262,6 +278,40 @@ pub fn dual_router_branch_files(
         file.text += &branch_config(&format!("edge-{}", side.name()), &[side], options);
     }
     files
+}
+
+/// An X25519 key pair in base64.
+#[derive(Clone, Copy, Debug)]
+pub struct KeyPair {
+    /// The private key.
+    pub private: &'static str,
+    /// The public key.
+    pub public: &'static str,
+}
+
+/// The branch's key pair: Alice's in RFC 7748 §6.1.
+pub const BRANCH_KEY_PAIR: KeyPair = KeyPair {
+    private: "dwdtCnMYpX08FsFyUbJmRd9ML4frwJkqsXf7pR25LCo=",
+    public: "hSDwCYkwp1R0i33ctD73Wg2/Og0mOBr066SpjqqbTmo=",
+};
+/// The hub's key pair: Bob's in RFC 7748 §6.1.
+pub const HUB_KEY_PAIR: KeyPair = KeyPair {
+    private: "XasIfmJKikt54X+Lg4AO5m87sSkmGLb9HC+LJ/+I4Os=",
+    public: "3p7bfXt9wbTTW2HC7OQ1Nz+DQ8hbeGdNrfx+FG+IK08=",
+};
+
+/// The key settings of the router at the configuration path `router`, whose `peer` is `hub` or `branch`. They are empty
+/// unless `options` selects key pairs.
+pub fn key_pair_config(router: &str, peer: &str, options: SvrOptions) -> String {
+    if !options.uses_key_pairs {
+        return String::new();
+    }
+    let (private, public) = if peer == "hub" {
+        (BRANCH_KEY_PAIR.private, HUB_KEY_PAIR.public)
+    } else {
+        (HUB_KEY_PAIR.private, BRANCH_KEY_PAIR.public)
+    };
+    format!("{router} private-key {private}\n{router} peer {peer} public-key {public}\n")
 }
 
 /// The secret of the SVR key that the branch and the hub share.

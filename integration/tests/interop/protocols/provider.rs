@@ -56,9 +56,7 @@ impl ProviderRouter {
         protocols: ProviderProtocols,
     ) -> Result<Self> {
         let (host, directory) = (&pair.network.server, pair.directory());
-        let mut monitor = Command::new(find_program("ip")?);
-        monitor.args(["monitor", "route"]);
-        let monitor = Process::start(host, "ip", monitor, &directory.join("monitor.log"))?;
+        let monitor = start_route_monitor(pair)?;
         let router = match (software, protocols) {
             (RoutingSoftware::Frr, ProviderProtocols::Ospf) => {
                 RoutingDaemon::Frr(Frr::start(host, directory, "ospfd", FRR_OSPF_CONFIG)?)
@@ -88,6 +86,21 @@ impl ProviderRouter {
                 )
             }
         };
+        Ok(Self { router, monitor })
+    }
+
+    /// Starts FRR with bgpd and the `others` daemons, each given by its name and configuration.
+    pub(crate) fn start_frr_daemons(
+        pair: &Pair,
+        bgpd_config: &str,
+        others: &[(&str, &str)],
+    ) -> Result<Self> {
+        let (host, monitor) = (&pair.network.server, start_route_monitor(pair)?);
+        let mut frr = Frr::start(host, pair.directory(), "bgpd", bgpd_config)?;
+        for (name, configuration) in others {
+            frr.start_other_daemon(host, name, configuration)?;
+        }
+        let router = RoutingDaemon::Frr(frr);
         Ok(Self { router, monitor })
     }
 
@@ -151,9 +164,12 @@ impl ProviderRouter {
         )
     }
 
-    /// Sends `signal` to the provider's routing daemon. Its kernel keeps forwarding.
+    /// Sends `signal` to the provider's routing daemons. Its kernel keeps forwarding.
     pub(crate) fn signal(&self, signal: Signal) -> Result<()> {
-        Ok(kill(Pid::from_raw(self.daemon().id().try_into()?), signal)?)
+        for daemon in self.daemons() {
+            kill(Pid::from_raw(daemon.id().try_into()?), signal)?;
+        }
+        Ok(())
     }
 
     /// Waits until the provider's kernel has installed a route whose text contains `expected`.
@@ -183,9 +199,24 @@ impl ProviderRouter {
             .count()
     }
 
-    /// The last lines of the routing daemon's log.
+    /// How often a BFD session of the provider has left the Up state. The daemon must log its BFD events.
+    pub(crate) fn bfd_failure_count(&self) -> usize {
+        let logs: String = self.daemons().map(|it| it.log_tail(10_000)).collect();
+        logs.matches("changed state from Up").count() + logs.matches("] up -> ").count()
+    }
+
+    /// The last lines of the routing daemons' logs.
     pub(crate) fn log_tail(&self) -> String {
-        self.daemon().log_tail(60)
+        let tails: Vec<_> = self.daemons().map(|it| it.log_tail(60)).collect();
+        tails.join("\n")
+    }
+
+    fn daemons(&self) -> impl Iterator<Item = &Process> {
+        let others = match &self.router {
+            RoutingDaemon::Frr(frr) => frr.other_daemons.as_slice(),
+            RoutingDaemon::Bird(..) => &[],
+        };
+        [self.daemon()].into_iter().chain(others)
     }
 
     const fn daemon(&self) -> &Process {
@@ -194,6 +225,13 @@ impl ProviderRouter {
             RoutingDaemon::Bird(bird, _) => bird,
         }
     }
+}
+
+fn start_route_monitor(pair: &Pair) -> Result<Process> {
+    let mut monitor = Command::new(find_program("ip")?);
+    monitor.args(["monitor", "route"]);
+    let log = pair.directory().join("monitor.log");
+    Ok(Process::start(&pair.network.server, "ip", monitor, &log)?)
 }
 
 const FRR_OSPF_CONFIG: &str = "\

@@ -28,8 +28,9 @@ const OSPF_MD5_CONFIG: &str = "O authentication-type md5\nO message-digest-key 7
 const ANNOUNCED_PREFIXES: [&str; 2] = [LAN_PREFIX, "198.18.7.0/24"];
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
-enum Takeover {
+pub(super) enum Takeover {
     Switchover,
+    KilledProcess,
     NodeFailure,
 }
 
@@ -209,8 +210,8 @@ pub(super) fn check_twenty_bgp_takeovers(
     Ok(())
 }
 
-/// Moves the active role by a switchover or a node failure, once the standby is ready. Returns the new active side.
-fn move_active_role(pair: &mut Pair, active: Side, takeover: Takeover) -> Result<Side> {
+/// Moves the active role by `takeover`, once the standby is ready. Returns the new active side.
+pub(super) fn move_active_role(pair: &mut Pair, active: Side, takeover: Takeover) -> Result<Side> {
     pair.wait_for_same_routes()?;
     wait::until_true("the standby to be ready", || {
         Ok(pair.ha_status(active.other())?.ready_to_be_active)
@@ -221,6 +222,7 @@ fn move_active_role(pair: &mut Pair, active: Side, takeover: Takeover) -> Result
                 .expect_exit(0, &["is active"])?;
             Ok(Some(()))
         })?,
+        Takeover::KilledProcess => pair.kill(Member::Node(active))?,
         Takeover::NodeFailure => pair.power_off(active)?,
     }
     Ok(active.other())
@@ -228,7 +230,7 @@ fn move_active_role(pair: &mut Pair, active: Side, takeover: Takeover) -> Result
 
 /// Waits for up to a grace period until `side` runs FRR and has converged. Returns the record of its last sweep of
 /// stale routes.
-fn wait_for_stale_route_removal(pair: &Pair, side: Side) -> Result<Value> {
+pub(super) fn wait_for_stale_route_removal(pair: &Pair, side: Side) -> Result<Value> {
     wait::until_true("the routing stack", || {
         Ok(pair.show(side, "routing convergence")?.get("is_here") == Some(&Value::Bool(true)))
     })?;

@@ -28,7 +28,7 @@ use crate::gateway::run_on_host;
 pub(super) const SSH_PORT: u16 = 22;
 
 /// A command that runs the `tandem` binary under test.
-pub(super) fn tandem_command() -> Command {
+pub(crate) fn tandem_command() -> Command {
     Command::new(std::env::var_os("TANDEM_PROGRAM").unwrap_or_else(|| crate::TANDEM_BINARY.into()))
 }
 

@@ -53,7 +53,7 @@ impl FaultSchedule {
     /// Generates a site and rounds with at least `count` faults. The kills that test a `protected` verdict are
     /// additional.
     pub(super) fn generate(seed: u64, count: usize) -> Result<Self> {
-        let mut random = Random(seed);
+        let mut random = Random::new(seed);
         let mut site = SiteSpec::new(match seed % 3 {
             0 => SiteLayout::Setup,
             1 => SiteLayout::Extended,
@@ -158,10 +158,14 @@ pub(super) fn uplink_subnet_change_fault(layout: SiteLayout) -> Result<Fault> {
 }
 
 /// The `SplitMix64` generator.
-struct Random(u64);
+pub(crate) struct Random(u64);
 
 impl Random {
-    fn next_u64(&mut self) -> u64 {
+    pub(crate) fn new(seed: u64) -> Self {
+        Self(seed)
+    }
+
+    pub(crate) fn next_u64(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -172,7 +176,7 @@ impl Random {
         self.next_u64().is_multiple_of(count)
     }
 
-    fn pick<T: Clone>(&mut self, choices: &[T]) -> Result<T> {
+    pub(crate) fn pick<T: Clone>(&mut self, choices: &[T]) -> Result<T> {
         let index = usize::try_from(self.next_u64() >> 32)?.checked_rem(choices.len());
         index
             .and_then(|it| choices.get(it))

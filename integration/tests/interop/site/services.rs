@@ -17,6 +17,7 @@ use super::layout::{
 };
 use super::machine::SSH_PORT;
 use super::model::ServiceDependency;
+use super::remote_site::REMOTE_SITE_HOST;
 use super::topology::{HOST_DEVICE, LanHosts, Provider, STATIC_HOST_NUMBER, Topology};
 use crate::gateway::run_on_host;
 
@@ -87,6 +88,7 @@ impl Services {
             services.add_clients_for_extended_conf(topology)?;
             services.add_source_nat_rule_clients(topology)?;
             services.add_network_boot_client(topology)?;
+            services.add_remote_site_clients(topology)?;
         }
         for provider in topology.providers.iter().filter(|it| it.uplink.uses_dhcp) {
             let needs = [ServiceDependency::ProviderDhcp(provider.uplink.device)];
@@ -182,6 +184,23 @@ impl Services {
             }
         }
         Ok(())
+    }
+
+    /// Adds the clients of the encrypted service behind the peer. Their sessions outlast a change of the WAN address.
+    fn add_remote_site_clients(&mut self, topology: &Topology) -> Result<()> {
+        let (hosts, remote) = (topology.first_lan()?, topology.remote_site.as_ref());
+        let server = &remote.context("the layout has no peer")?.host;
+        self.servers
+            .push(tcp::TcpEchoServer::start(server, WEB_PORT)?);
+        self.add_tcp_clients(
+            "through the peer",
+            &hosts.static_host,
+            &[
+                ServiceDependency::Lan(hosts.lan),
+                ServiceDependency::CurrentAddress(WAN_DEVICE),
+            ],
+            (REMOTE_SITE_HOST, WEB_PORT).into(),
+        )
     }
 
     fn add_network_boot_client(&mut self, topology: &Topology) -> Result<()> {

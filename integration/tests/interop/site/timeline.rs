@@ -10,7 +10,7 @@ use lab::traffic::unix_nanos;
 static FIRST_EVENT_TIME: LazyLock<Duration> = LazyLock::new(wait::monotonic_now);
 
 /// Prints an event with the time of day, as in the nodes' logs, and the seconds since the first event.
-pub(super) fn log_event(event: impl Display) {
+pub(crate) fn log_event(event: impl Display) {
     let date = UNIX_EPOCH + Duration::from_nanos(unix_nanos());
     let date = humantime::format_rfc3339_millis(date).to_string();
     let time = date.split('T').next_back().unwrap_or_default();
@@ -21,6 +21,6 @@ pub(super) fn log_event(event: impl Display) {
 }
 
 /// The time that has passed since `moment`, a value of [`wait::monotonic_now`].
-pub(super) fn elapsed_since(moment: Duration) -> Duration {
+pub(crate) fn elapsed_since(moment: Duration) -> Duration {
     wait::monotonic_now().saturating_sub(moment)
 }

@@ -27,10 +27,11 @@ use super::layout::{
     INTERNET_HOST, INTERNET_HOST_V6, LAN_DEVICE, Lan, NO_NAT_RULE_SERVER, OUT_OF_SUBNET_GATEWAY,
     SOURCE_NAT_RULE_SERVER, SiteLayout, Uplink, WAN_DEVICE,
 };
+use super::remote_site::RemoteSite;
 use crate::gateway::run_on_host;
 
 /// The device by which a LAN host or a provider faces the nodes.
-pub(super) const HOST_DEVICE: &str = "eth0";
+pub(crate) const HOST_DEVICE: &str = "eth0";
 /// The host number of the statically addressed host on each LAN.
 pub(super) const STATIC_HOST_NUMBER: u8 = 80;
 const INTERNET_BRIDGE_NAME: &str = "backbone";
@@ -43,6 +44,8 @@ pub(super) struct Topology {
     pub(super) providers: Vec<Provider>,
     pub(super) internet: Host,
     pub(super) resolver: Dnsmasq,
+    /// The peer of the router, if the layout has one.
+    pub(super) remote_site: Option<RemoteSite>,
     _block_list: block_list::BlockListServer,
     _trunks: Vec<VlanTrunk>,
 }
@@ -101,7 +104,7 @@ impl Topology {
             "nft add table ip dns; add chain ip dns input { type filter hook input priority 0; }; \
              add rule ip dns input udp dport 53 @th,160,40 0x0464656164 drop",
         )?;
-        let topology = Self {
+        let mut topology = Self {
             layout,
             directory: directory.to_owned(),
             lans: lans.collect::<Result<_>>()?,
@@ -111,6 +114,7 @@ impl Topology {
                 format!("--address=/example/{INTERNET_HOST} --address=/#/"),
                 directory.join("resolver.out"),
             ),
+            remote_site: None,
             _block_list: block_list::BlockListServer::start(&internet)?,
             switch,
             internet,
@@ -120,6 +124,8 @@ impl Topology {
             topology
                 .backup_provider()?
                 .add_out_of_subnet_gateway_and_servers(topology.first_lan()?.lan)?;
+            let remote_site = RemoteSite::start(&topology.switch, INTERNET_BRIDGE_NAME, directory)?;
+            topology.remote_site = Some(remote_site);
         }
         Ok(topology)
     }
@@ -332,14 +338,14 @@ fn dhcp_options(public: Ipv4Addr, lease_file: &Path) -> String {
 }
 
 /// A dnsmasq process that can be stopped and started: a provider's DHCP server, or the upstream resolver.
-pub(super) struct Dnsmasq {
+pub(crate) struct Dnsmasq {
     options: String,
     log: PathBuf,
     process: Option<Process>,
 }
 
 impl Dnsmasq {
-    fn new(options: String, log: PathBuf) -> Self {
+    pub(crate) fn new(options: String, log: PathBuf) -> Self {
         Self {
             options,
             log,
@@ -347,7 +353,7 @@ impl Dnsmasq {
         }
     }
 
-    pub(super) fn set_running(&mut self, host: &Host, runs: bool) -> Result<()> {
+    pub(crate) fn set_running(&mut self, host: &Host, runs: bool) -> Result<()> {
         if !runs {
             self.process = None;
         } else if self.process.is_none() {
@@ -413,7 +419,7 @@ pub(super) fn switch_port_name(host: &str, device: &str) -> String {
 }
 
 /// Connects `device` to `bridge`. Returns the switch port, which is still down.
-pub(super) fn connect_to_bridge(
+pub(crate) fn connect_to_bridge(
     switch: &Switch,
     host: &Host,
     device: &str,
@@ -450,7 +456,8 @@ pub(super) fn connect_to_bridge(
     Ok(port)
 }
 
-fn new_host(switch: &Switch, name: &str, bridge: &str) -> Result<Host> {
+/// Creates a host whose device [`HOST_DEVICE`] is on `bridge`, without addresses.
+pub(crate) fn new_host(switch: &Switch, name: &str, bridge: &str) -> Result<Host> {
     let host = Host::new(name)?;
     // TCP's backoff would otherwise add to each outage. The setting needs Linux 6.15.
     if host.set_sysctl("ipv4.tcp_rto_max_ms", "1000").is_ok() {

@@ -240,6 +240,13 @@ pub(crate) fn check_config(ctx: &NodeView, text: &str) -> Result<Arc<ValidatedCo
         refused(format!("the configuration is not valid:\n{list}"))
     })?;
     check_devices(ctx, &checked.config)?;
+    let router = checked.config.router(&ctx.identity.router);
+    if router.is_some_and(|it| it.lacks_needed_private_key(checked.config.authority())) {
+        return Err(refused(format!(
+            "router {} has peers without a shared key, and the configuration lacks its private-key: add it",
+            ctx.identity.router
+        )));
+    }
     // Every node of the cluster must appear in the configuration.
     for member in ctx.cluster.control.status().members {
         if member.kind == MemberKind::Node {

@@ -68,7 +68,7 @@ pub(crate) fn two_uplinks_with_leases(
 pub(crate) fn compile_first_node(valid: &Valid) -> forwarding::Plan {
     let (router, node) = super::first_node(valid);
     let process = DataPlaneProcessSettings::FOR_OFFLINE_ANALYSIS;
-    let policy = (valid.authority(), &FetchedAddresses::new());
+    let policy = (valid, &FetchedAddresses::new());
     compile((process, &GroupAssignment::default()), policy, router, node).0
 }
 

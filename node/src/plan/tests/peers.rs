@@ -7,7 +7,7 @@ const BRANCH_WAN_PATH: &str = "router branch node a device-interface wan network
 /// Validates the peering example with extra settings: `lines` below the authority, and the lines of `path` below
 /// `block` of the branch router's WAN interface.
 fn peering_config_with(lines: &str, block: &str, path: &str) -> Valid {
-    let example = include_str!("../../../../proto/config/examples/peers.conf")
+    let example = include_str!("../../../../proto/config/examples/peers-shared-key.conf")
         .replace("replace-me", &"k".repeat(32));
     let path = path
         .lines()
@@ -66,7 +66,10 @@ fn hub_uses_the_spokes_external_nat_address_and_spokes_do_not_peer() {
         .map(|it| it.remote_ip.to_string());
     assert_eq!(remotes.collect::<Vec<_>>(), ["198.51.100.1"]);
     let text = config::render(
-        &config::parse(include_str!("../../../../proto/config/examples/peers.conf")).unwrap(),
+        &config::parse(include_str!(
+            "../../../../proto/config/examples/peers-shared-key.conf"
+        ))
+        .unwrap(),
     );
     let spokes = text
         .replace("replace-me", &"k".repeat(32))

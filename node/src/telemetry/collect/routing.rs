@@ -44,8 +44,8 @@ pub(super) fn routing_measures(ctx: &NodeView) -> Vec<Measurement> {
 
 /// BFD and latency metrics of one peer path, with the same labels as in the metric registry.
 fn peer_path_measures(snapshot: &PathSnapshot) -> Vec<Measurement> {
-    let (plan, state, counters) = (&snapshot.plan, &snapshot.state, &snapshot.counters);
-    let name = format!("{}/{}", plan.interface_name, state.peer_endpoint);
+    let (plan, counters) = (&snapshot.plan, &snapshot.counters);
+    let name = crate::status::peers::path_name(snapshot);
     let path = &[("peer", plan.peer.as_str()), ("path", &name)];
     let hellos = [PathCounter::ReceivedHello, PathCounter::SentHello].map(|it| counters.get(it));
     let mut all = kinds::BFD_PACKETS.rx_tx_measurements(path, hellos);

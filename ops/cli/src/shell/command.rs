@@ -14,6 +14,7 @@ use crate::args::{ClearCommand, CommitOptions, ConfigureCommand, RequestCommand,
 use crate::configure::configure;
 use crate::diagnostics::{OutputMode, diagnose};
 use crate::flows::{delete_sessions, trace};
+use crate::peer::change_peer;
 use crate::request::request;
 use crate::show::{ShowCommand, show_with_exit_status};
 
@@ -43,6 +44,9 @@ pub(super) enum ShellCommand {
     Clear(ShellClearCommand),
     #[command(flatten)]
     Diagnostic(crate::args::DiagnosticCommand),
+    /// Connect sites through a hub, with a commit of its own.
+    #[command(subcommand)]
+    Peer(crate::args::PeerCommand),
     /// Enter configuration mode, or set one value: config authority tenant guest.
     #[command(alias = "configure")]
     Config(ConfigPathArgs),
@@ -215,6 +219,7 @@ impl Shell {
             ShellCommand::Diagnostic(command) => {
                 Ok(diagnose(&command, OutputMode::Buffered).await?)
             }
+            ShellCommand::Peer(command) => Ok(Box::pin(change_peer(&command)).await?),
             ShellCommand::Config(_) => self.enter_or_set(Path::default(), &line.words, 1).await,
             ShellCommand::Delete(_) => self.delete(&line.words).await,
             ShellCommand::Clone(_) => self.clone_entry(&line.words).await,

@@ -4,12 +4,16 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use config::edit::PathError;
+use config::invitation::TOKEN_PREFIX;
 use regex_lite::RegexBuilder;
 use serde_json::json;
 
 use super::LineResult;
 use crate::failure::Failure;
 use crate::show::CommandResult;
+
+/// The length of the longest name in a configuration. A token of `peer join` is always longer.
+const MAX_NAME_CHARS: usize = 63;
 
 /// The pipe commands that may follow `|`, each with its help text.
 pub(super) const PIPE_COMMANDS: [(&str, &str); 11] = [
@@ -61,7 +65,20 @@ pub(super) type PipelineSegments = Vec<Vec<(String, usize)>>;
 /// Splits `text` into words and pipe segments. An error includes its column.
 pub(super) fn split_segments(text: &str) -> Result<PipelineSegments, (usize, String)> {
     let wide = |column: u32| usize::try_from(column).unwrap_or(usize::MAX);
-    let words = config::split_tokens(text).map_err(|it| {
+    // A token of `peer join` is longer than any word of a configuration, so the lexer sees only its prefix.
+    let token = text
+        .split(|it: char| !it.is_ascii_alphanumeric())
+        .find(|it| it.starts_with(TOKEN_PREFIX) && it.len() > MAX_NAME_CHARS);
+    let shortened = token.map(|token| {
+        let quoted = format!("\"{token}\"");
+        let typed = if text.contains(&quoted) {
+            &quoted
+        } else {
+            token
+        };
+        text.replacen(typed, &format!("{TOKEN_PREFIX:0$}", typed.len()), 1)
+    });
+    let words = config::split_tokens(shortened.as_deref().unwrap_or(text)).map_err(|it| {
         let column = it.at.map_or(1, |at| wide(at.column));
         (column, format!("{}; {}", it.reason, it.suggested_fix))
     })?;
@@ -69,6 +86,9 @@ pub(super) fn split_segments(text: &str) -> Result<PipelineSegments, (usize, Str
     let (mut groups, mut group) = (Vec::new(), Vec::new());
     for (word, column) in words {
         let column = wide(column);
+        let word = token
+            .filter(|_| word == TOKEN_PREFIX)
+            .map_or(word, str::to_owned);
         // A quoted `|` is an ordinary word.
         let is_unquoted = |_: &&str| letters.get(column - 1) == Some(&'|');
         match word.strip_prefix('|').filter(is_unquoted) {
@@ -255,6 +275,21 @@ impl OutputPipe {
                 "{name} takes one argument; quote it if it contains spaces"
             ))),
             _ => Err(PathError::unknown_keyword(words, 0, known)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn peer_token_is_one_word_of_any_length() {
+        let token = format!("{TOKEN_PREFIX}1{}", "a".repeat(2_000));
+        for typed in [token.clone(), format!("\"{token}\"")] {
+            let line = ShellLine::parse(&format!("peer join {typed} dry-run | json")).unwrap();
+            assert_eq!(line.words, ["peer", "join", &token, "dry-run"]);
+            assert!(line.wants_json());
         }
     }
 }

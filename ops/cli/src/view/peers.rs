@@ -9,9 +9,11 @@ use crate::view::{View, ViewOptions};
 
 impl View for PeersReply {
     fn render_body(&self, options: ViewOptions) -> String {
+        let authentication = super::peer_keys::authentication_section(self, options);
         if self.paths.is_empty() {
-            return "This node has no peers: none of its network-interfaces has an adjacency.\n"
-                .to_owned();
+            return format!(
+                "This node has no peers: none of its network-interfaces has an adjacency.\n{authentication}"
+            );
         }
         TableBuilder::new(&self.paths)
             .column("Peer", |it| &it.peer)
@@ -23,9 +25,12 @@ impl View for PeersReply {
             .optional_column("Latency", |it| Some(format_micros(it.quality?.latency_us)))
             .optional_column("Jitter", |it| Some(format_micros(it.quality?.jitter_us)))
             .optional_column("Loss", |it| Some(format!("{} %", it.quality?.loss_percent)))
+            .optional_column("MTU", |it| it.mtu)
             .optional_column("MOS", |it| Some(format!("{:.2}", it.quality?.mos)))
             .optional_column("Seen As", |it| it.seen_as.as_ref())
+            .optional_column("Peer Interface", |it| it.peer_interface.as_ref())
             .render(options.rows)
+            + &authentication
     }
 }
 

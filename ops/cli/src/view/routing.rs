@@ -78,7 +78,8 @@ pub(crate) fn bgp_summary(reply: &RoutingReply, options: ViewOptions) -> String 
         .optional_column("Last Reset", |it| {
             it.last_reset.as_ref().filter(|_| it.uptime_ms.is_none())
         });
-    table_if_routing_runs_here(reply, table.render(options.rows))
+    let bfd = bfd_session_table(reply, "bgp", options);
+    table_if_routing_runs_here(reply, table.render(options.rows) + &bfd)
 }
 
 /// Renders `show ospf neighbors`: one row per OSPF neighbor.
@@ -88,7 +89,32 @@ pub(crate) fn ospf_neighbors(reply: &RoutingReply, options: ViewOptions) -> Stri
         .column("Protocol", |it| format!("ospfv{}", it.version))
         .column("Interface", |it| &it.interface)
         .column("State", |it| &it.state);
-    table_if_routing_runs_here(reply, table.render(options.rows))
+    let bfd = bfd_session_table(reply, "ospf", options);
+    table_if_routing_runs_here(reply, table.render(options.rows) + &bfd)
+}
+
+/// Renders the BFD sessions of `protocol`, and those whose setting was deleted. Empty if there are none.
+fn bfd_session_table(reply: &RoutingReply, protocol: &str, options: ViewOptions) -> String {
+    let mut sessions = reply.bfd_sessions.clone();
+    sessions.retain(|it| it.protocols.is_empty() || it.protocols.iter().any(|it| it == protocol));
+    if sessions.is_empty() {
+        return String::new();
+    }
+    let table = TableBuilder::new(&sessions)
+        .column("BFD Neighbor", |it| &it.neighbor)
+        .column("Local Address", |it| &it.local_address)
+        .column("Interface", |it| {
+            it.interface.as_deref().unwrap_or("multihop")
+        })
+        .optional_column("State", |it| Some(&it.session.as_ref()?.state))
+        .optional_column("Detection", |it| {
+            let ms = it.session.as_ref()?.detection_time_us? / 1_000;
+            Some(format!("{ms} ms"))
+        })
+        .optional_column("Used By", |it| {
+            Some(it.protocols.join(", ")).filter(|it| !it.is_empty())
+        });
+    format!("\n{}", table.render(options.rows))
 }
 
 fn table_if_routing_runs_here(reply: &RoutingReply, table: String) -> String {

@@ -100,7 +100,7 @@ async fn candidate_navigation_edits_and_compare_match_transcript() {
 #[tokio::test]
 async fn generated_configuration_can_be_shown_and_overridden() {
     let lines = "
-        import config ../../proto/config/examples/peers.conf
+        import config ../../proto/config/examples/peers-shared-key.conf
         config authority router hub node a device-interface wan network-interface wan
         neighborhood internet cost 7
         show config generated authority router hub node a device-interface wan
@@ -113,6 +113,15 @@ async fn generated_configuration_can_be_shown_and_overridden() {
         override-generated authority router branch
         show config generated";
     assert_transcript("shell_generated", lines).await;
+}
+
+#[tokio::test]
+async fn peer_join_names_the_fault_of_a_token() {
+    let lines = "
+        peer join tandem1abc
+        peer join tandempeer1abc dry-run
+        peer join tandempeer2abc";
+    assert_transcript("shell_peer", lines).await;
 }
 
 #[tokio::test]

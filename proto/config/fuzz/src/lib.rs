@@ -3,3 +3,4 @@
 pub mod bootstrap;
 pub mod fetched;
 pub mod grammar;
+pub mod invitation;

@@ -257,7 +257,7 @@ pub static BFD_INTERVAL: Leaf = Leaf::new_affecting_sessions(
 .default_with_unit("1000", "ms");
 
 /// The BFD detection time multiplier (RFC 5880 §6.8.4).
-pub static BFD_MULTIPLIER: Leaf = Leaf::new_affecting_sessions("multiplier", Kind::number(2, 255), "Packets that may be missed in a row. Together they have to outlast a takeover and the start of FRR.").default("8");
+pub static BFD_MULTIPLIER: Leaf = Leaf::new_affecting_sessions("multiplier", Kind::number(2, 255), "Packets that may be missed in a row. On a pair, all but one of them together must outlast the detection of a failed node.").default("8");
 
 /// BFD for a BGP session.
 pub static BFD: Branch = Branch::container(

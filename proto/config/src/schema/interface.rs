@@ -291,6 +291,7 @@ pub static NEIGHBORHOOD: Branch = Branch::list(
         Item::Leaf(&PEER_PATH_COST),
         Item::Leaf(&MAX_SESSIONS_PER_PATH),
         Item::Leaf(&super::peer::NAT_KEEPALIVE),
+        Item::Leaf(&super::peer::PEER_CONNECTIVITY),
         Item::Branch(&PEER_PATH_PORT_RANGE),
         Item::Branch(&PATH_BFD),
     ],

@@ -72,6 +72,10 @@ pub enum Kind {
     Credential,
     /// A shared secret, such as a BGP password or a pre-shared key.
     Password,
+    /// An X25519 private key in base64.
+    PrivateKey,
+    /// An X25519 public key in base64.
+    PublicKey,
     /// A percentage from 0 to 100, with up to two decimals.
     Percentage,
     /// A whole number of seconds, minutes, hours or days, such as `5m`.
@@ -149,6 +153,8 @@ impl Kind {
                 "type the secret itself",
             )),
             Self::Password => check_password(text),
+            Self::PrivateKey => check_private_key(text),
+            Self::PublicKey => check_public_key(text),
             Self::Hash(method) => management::check_hash(text, method),
             Self::Url => management::check_url(text),
             Self::UrlWithQuery => management::check_url_with_query(text),
@@ -191,6 +197,8 @@ impl Kind {
             Self::Credential => "secret text".to_owned(),
             Self::Origin => "URL without a path".to_owned(),
             Self::Password => "password".to_owned(),
+            Self::PrivateKey => "private key in base64".to_owned(),
+            Self::PublicKey => "public key in base64".to_owned(),
             Self::Percentage => "0–100, two decimals".to_owned(),
             Self::Duration => "time: 5s, 10m, 24h, 180d".to_owned(),
             Self::Metric => "path of a metric".to_owned(),
@@ -202,7 +210,10 @@ impl Kind {
 
     /// Whether values of this type are secrets, which are never displayed.
     pub const fn is_secret(&self) -> bool {
-        matches!(self, Self::Password | Self::Credential | Self::Hash(_))
+        matches!(
+            self,
+            Self::Password | Self::PrivateKey | Self::Credential | Self::Hash(_)
+        )
     }
 }
 
@@ -231,6 +242,18 @@ fn check_password(text: &str) -> Result<(), InvalidValue> {
     let reason = "it cannot be a password";
     let next_step = "type up to 80 characters of ASCII, without space, '?' and '|'";
     require(is_valid, reason, next_step)
+}
+
+fn check_private_key(text: &str) -> Result<(), InvalidValue> {
+    let is_valid = crate::key_pair::PrivateKey::parse(text).is_some();
+    let next_step = "type 44 characters of base64, from: wg genkey, or: openssl rand -base64 32";
+    require(is_valid, "it is not a private key", next_step)
+}
+
+fn check_public_key(text: &str) -> Result<(), InvalidValue> {
+    let is_valid = crate::key_pair::PublicKey::parse(text).is_some();
+    let next_step = "type the 44 characters that 'show peers' prints on the peer";
+    require(is_valid, "it is not a public key", next_step)
 }
 
 fn check_number(text: &str, min: u64, max: u64, step: u64) -> Result<(), InvalidValue> {

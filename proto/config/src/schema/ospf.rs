@@ -2,6 +2,7 @@
 
 use types::ClusterVersion;
 
+use super::bgp::{BFD_INTERVAL, BFD_MULTIPLIER};
 use super::router::HOP_INTERFACE;
 use super::routing::{EGRESS_INTERFACE_NODE, REDISTRIBUTE};
 use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
@@ -135,6 +136,14 @@ pub static INBOUND_POLICY: Leaf = Leaf::v16_affecting_sessions(
     "Selects the OSPF routes that this router installs. All LSAs are still flooded.",
 );
 
+/// BFD for the OSPF neighbours on an interface.
+pub static BFD: Branch = Branch::container(
+    "bfd",
+    &[Item::Leaf(&BFD_INTERVAL), Item::Leaf(&BFD_MULTIPLIER)],
+    "An adjacency ends as soon as Bidirectional Forwarding Detection (RFC 5880) declares the neighbor down.",
+)
+.min_cluster_version(ClusterVersion::V17);
+
 /// An interface in an OSPF area.
 pub static INTERFACE: Branch = Branch::list(
     "interface",
@@ -150,6 +159,7 @@ pub static INTERFACE: Branch = Branch::list(
         Item::Leaf(&AUTHENTICATION_TYPE),
         Item::Leaf(&PASSWORD),
         Item::Branch(&MESSAGE_DIGEST_KEY),
+        Item::Branch(&BFD),
     ],
     "A network-interface in the area; of a shared one, name either half.",
 );

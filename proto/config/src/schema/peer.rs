@@ -1,5 +1,8 @@
 //! Schema of secure vector routing: peers, security and path selection.
 
+use types::ClusterVersion;
+use types::peering::PeerConnectivity;
+
 use super::authority::NAME;
 use super::{Branch, DESCRIPTION, Item, Kind, Leaf};
 use crate::keyword::{HmacMode, SessionRecoveryMode, TopologyRole, keywords};
@@ -62,14 +65,14 @@ pub static SECURITY_POLICY: Branch = Branch::list(
         Item::Leaf(&SIGNING_KEY_ID),
         Item::Branch(&PRE_SHARED_KEY),
     ],
-    "Keys for the metadata between peers (HMAC-SHA-256-128), and for the payload of services.",
+    "Keys for the metadata between peers (HMAC-SHA-256-128), and for the payload of services. It needs no key if all its peers have a public-key.",
 );
 
 /// The security policy whose keys encrypt a service's payload between peer routers.
 pub static SERVICE_SECURITY_POLICY: Leaf = Leaf::v16_affecting_sessions(
     "security",
     Kind::Reference("security"),
-    "Encrypts the service between peers (AES-256-GCM) with this policy's keys. Set it on both routers; adding or removing it ends the service's peer sessions.",
+    "Encrypts the service between peers (AES-256-GCM) with this policy's keys, or the negotiated ones of a peer with a public-key. Set it on both routers; adding or removing it ends the service's peer sessions.",
 );
 
 /// The interval between keepalives of encrypted peer sessions, and of UDP peer sessions behind a NAT.
@@ -331,8 +334,18 @@ pub static MAX_SESSIONS_PER_PATH: Leaf = Leaf::new_affecting_sessions(
 pub static ADJACENCY_ADDRESS: Leaf = Leaf::new_affecting_sessions(
     "ip-address",
     Kind::Address,
-    "The peer's waypoint; of one behind a NAT, the NAT's address.",
+    "The peer's waypoint; 0.0.0.0 or :: learns it from the peer's hellos, with one path for each uplink of the peer.",
 );
+
+/// Whether a peer router can open flows to this interface.
+pub static PEER_CONNECTIVITY: Leaf = Leaf::new_affecting_sessions(
+    "peer-connectivity",
+    Kind::Choice(keywords::<PeerConnectivity>),
+    "Whether the peer reaches all waypoint ports of this interface (bidirectional), or only answers (outbound-only). \
+     auto is outbound-only behind a NAT, except with topology hub.",
+)
+.min_cluster_version(ClusterVersion::V17)
+.default("auto");
 
 /// An explicitly configured path to a peer router.
 pub static ADJACENCY: Branch = Branch::list(
@@ -344,6 +357,7 @@ pub static ADJACENCY: Branch = Branch::list(
         Item::Leaf(&PEER_PATH_COST),
         Item::Leaf(&MAX_SESSIONS_PER_PATH),
         Item::Leaf(&NAT_KEEPALIVE),
+        Item::Leaf(&PEER_CONNECTIVITY),
         Item::Branch(&PEER_PATH_PORT_RANGE),
         Item::Branch(&PATH_BFD),
     ],
@@ -362,5 +376,5 @@ pub static TOPOLOGY_ROLE: Leaf = Leaf::new_affecting_sessions(
 pub static EXTERNAL_NAT_ADDRESS: Leaf = Leaf::new_affecting_sessions(
     "external-nat-address",
     Kind::Address,
-    "The address at which the others of the neighborhood see this interface.",
+    "The address at which the others of the neighborhood see this interface. Without it, they learn it from the interface's hellos.",
 );

@@ -307,7 +307,7 @@ pub static SERVICE_ROUTE: Branch = Branch::list(
         Item::Branch(&SERVICE_ROUTE_PEER),
         Item::Branch(&super::service_path::REACHABILITY_DETECTION),
     ],
-    "How this router delivers a service: by next-hops, by the FIB or by peers. A service may have several routes with next-hops or a nat-target.",
+    "How this router delivers a service: by next-hops, by the FIB or by peers. A service may have several routes with next-hops or a nat-target, or peers beside next-hops or the FIB.",
 );
 
 /// Whether the router is under maintenance, which shelves its alarms.
@@ -326,6 +326,8 @@ pub static ROUTER: Branch = Branch::list(
         Item::Leaf(&DESCRIPTION),
         Item::Leaf(&MAINTENANCE_MODE),
         Item::Leaf(&NAME_KNOWN_TO_PEERS),
+        Item::Leaf(&super::peer_keys::PRIVATE_KEY),
+        Item::Branch(&super::peer_keys::PEER),
         Item::Branch(&REDUNDANCY_GROUP),
         Item::Branch(&SERVICE_ROUTE),
         Item::Branch(&super::service_path::PROBE_PROFILE),

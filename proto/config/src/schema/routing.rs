@@ -156,7 +156,7 @@ pub static ROUTING_DAEMON_PLACEMENT: Leaf = Leaf::new_affecting_sessions("prefer
  own, from its utility addresses (both).").default("active");
 
 /// How long stale learned routes stay in the FIB while their protocol converges.
-pub static STALE_FIB_HOLD_TIME: Leaf = Leaf::new("hold-fib-time", Kind::number(5, 3_600), "Maximum time that learnt routes are held after a takeover or daemon exit, while their protocol converges.").default_with_unit("120", "s");
+pub static STALE_FIB_HOLD_TIME: Leaf = Leaf::new("hold-fib-time", Kind::number(5, 3_600), "Maximum time that learnt routes are held after a takeover or daemon exit, while their protocol converges. It is extended while the routes of a large table keep arriving.").default_with_unit("120", "s");
 
 /// How routing protocols behave when a node fails.
 pub static HA_ROUTING: Branch = Branch::container(

@@ -48,6 +48,13 @@ impl LeasedAddress {
     }
 }
 
+impl StaticRoute {
+    /// Whether the route has the distance that [`Valid::with_leases`] gives to the routes of a DHCP lease.
+    pub const fn has_lease_distance(&self) -> bool {
+        self.distance == LEASED_ROUTE_DISTANCE
+    }
+}
+
 impl Valid {
     /// Returns a copy of the configuration in which the DHCP clients of `router` have their leased addresses, gateways,
     /// routes, MTUs and resolvers. A lease that overlaps another subnet of its node is left out.
@@ -63,6 +70,7 @@ impl Valid {
                 if via.is_empty() {
                     continue;
                 }
+                router.add_lease_to_adjacencies(lease, &via);
                 if learns_resolvers {
                     for resolver in lease.resolvers.iter().copied().map(IpAddr::V4) {
                         if !router.upstream_dns_servers.contains(&resolver) {
@@ -242,6 +250,17 @@ impl Router {
             }
         }
         via
+    }
+
+    /// Makes the leased address the local waypoint of the IPv4 adjacencies on the interfaces `via`.
+    fn add_lease_to_adjacencies(&mut self, lease: &LeasedAddress, via: &[NodeInterface]) {
+        let adjacencies = self.adjacencies.iter_mut();
+        for adjacency in
+            adjacencies.filter(|it| it.local == Ipv4Addr::UNSPECIFIED && via.contains(&it.via))
+        {
+            adjacency.local = lease.address.addr().into();
+            adjacency.gateway = lease.gateway.map(IpAddr::V4);
+        }
     }
 
     /// Adds the gateway of `lease` and its permitted `routes` on the interfaces `via`.

@@ -6,6 +6,7 @@ use core::time::Duration;
 use std::net::IpAddr;
 
 use types::Name;
+use types::peering::PeerConnectivity;
 
 use super::NodeInterface;
 
@@ -19,7 +20,7 @@ pub struct PeerSecurityPolicy {
     pub encrypts_metadata: bool,
     /// Whether signatures include the time, and so expire after a few seconds.
     pub has_timestamped_signatures: bool,
-    /// The keys with their IDs; at least one. The first is the signing key.
+    /// The keys with their IDs; none if all peers have key pairs. The first is the signing key.
     pub pre_shared_keys: Vec<(u32, Secret)>,
 }
 
@@ -52,10 +53,15 @@ pub struct Adjacency {
     pub via: NodeInterface,
     /// The peer router's name.
     pub peer: Name,
-    /// The local waypoint: this router's address on the path.
+    /// The local waypoint: this router's address on the path. It is unspecified while a DHCP client has no lease.
     pub local: IpAddr,
-    /// The peer router's address on the path, of the same IP version as `local`.
+    /// The peer router's address on the path, of the same IP version as `local`. It is unspecified if it is learned
+    /// from the peer's hellos.
     pub remote: IpAddr,
+    /// The peer's network-interface that has the address `remote`, if a neighborhood tells it.
+    pub peer_interface: Option<Name>,
+    /// Whether the peer can open flows to this end. For `topology hub`, `auto` has become `bidirectional`.
+    pub connectivity: PeerConnectivity,
     /// The gateway that is configured for the interface address `local`.
     pub gateway: Option<IpAddr>,
     /// The name of the path's security policy, from the interface's `inter-router-security` setting.

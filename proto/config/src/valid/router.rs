@@ -19,6 +19,10 @@ pub struct Router {
     pub name: Name,
     /// The name by which peer routers refer to this router.
     pub name_known_to_peers: Name,
+    /// The key with which this router authenticates to peers; `None` if this configuration lacks it.
+    pub private_key: Option<crate::key_pair::PrivateKey>,
+    /// The public keys and permissions of peer routers.
+    pub peers: Vec<super::Peer>,
     /// The paths to peer routers, of all nodes.
     pub adjacencies: Vec<Adjacency>,
     /// Whether the router is marked as under maintenance.

@@ -222,6 +222,8 @@ pub struct OspfInterface {
     pub network_type: OspfNetworkType,
     /// The authentication method; always `None` in OSPFv3.
     pub authentication: OspfAuthentication,
+    /// The BFD interval and multiplier, if BFD is used with the neighbours on this interface.
+    pub bfd_interval_and_multiplier: Option<(Duration, u8)>,
     /// Whether the subnets are announced without forming adjacencies.
     pub is_passive: bool,
 }

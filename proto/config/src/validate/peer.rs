@@ -1,10 +1,12 @@
 //! Validates configured and generated adjacencies.
 
-use std::net::IpAddr;
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr};
 
+use types::ClusterVersion;
 use types::peering::MIN_WAYPOINT_PORT_COUNT;
 
-use super::view::{Address, Interface, Router};
+use super::view::{Interface, Router};
 use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::keyword::TopologyRole;
@@ -23,7 +25,10 @@ const MIN_SECRET_LEN: usize = 24;
 /// An SVR path to a peer router, from a configured adjacency or a neighborhood.
 pub(super) struct PeerPath<'a> {
     pub(super) peer: &'a str,
+    /// The peer's address; unspecified if it is learned from the peer's hellos.
     pub(super) remote: IpAddr,
+    /// The peer's interface that has the address `remote`, if a neighborhood tells it.
+    pub(super) peer_interface: Option<&'a str>,
     /// The `adjacency` or `neighborhood` block that defines the path.
     pub(super) defining_block: &'a Block,
     /// The block with the peer's port range: the adjacency, or the peer's own `neighborhood` entry.
@@ -31,6 +36,12 @@ pub(super) struct PeerPath<'a> {
 }
 
 impl PeerPath<'_> {
+    /// Whether the peer's address is learned, or that of the local `interface` is leased.
+    fn has_changing_address(&self, interface: &Interface<'_>) -> bool {
+        let local = local_address_and_gateway(interface, self.remote);
+        self.remote.is_unspecified() || local.is_some_and(|(it, _)| it.is_unspecified())
+    }
+
     fn has_same_peer_and_address(&self, other: &Self) -> bool {
         (self.peer, self.remote) == (other.peer, other.remote)
     }
@@ -49,14 +60,17 @@ pub(super) fn peer_paths<'a>(
             Some(PeerPath {
                 peer: &defining_block.first_value(&PEER_NAME)?.text,
                 remote: defining_block.get_if_valid(&ADJACENCY_ADDRESS)?,
+                peer_interface: None,
                 defining_block,
                 peer_port_range_block: defining_block,
             })
         });
     let mut paths: Vec<_> = typed.collect();
     for path in paths_from_neighborhoods(routers, router, interface) {
-        if !paths.iter().any(|it| it.has_same_peer_and_address(&path)) {
-            paths.push(path);
+        let mut configured = paths.iter_mut();
+        match configured.find(|it| it.has_same_peer_and_address(&path)) {
+            Some(configured) => configured.peer_interface = path.peer_interface,
+            None => paths.push(path),
         }
     }
     paths
@@ -73,15 +87,29 @@ pub(super) fn paths_from_neighborhoods<'a>(
     for defining_block in neighborhoods_usable_for_peering(interface) {
         let is_other = |it: &&Router<'a>| peering_name(it) != peering_name(router);
         for other in routers.iter().filter(is_other) {
-            let remotes = other
-                .interfaces()
-                .flat_map(|it| peer_addresses_in_neighborhood(it, defining_block));
-            for (remote, peer_port_range_block) in
-                remotes.filter(|(remote, _)| local_address_towards(interface, *remote).is_some())
-            {
+            // Paths of a DHCP client must not invalidate a router that can have no peers.
+            let allows_dhcp = !has_several_groups(router) && !has_several_groups(other);
+            let remotes = other.interfaces().flat_map(|theirs| {
+                let addresses = peer_addresses_in_neighborhood(theirs, defining_block);
+                addresses
+                    .into_iter()
+                    .filter(move |(remote, _)| allows_dhcp || has_static_address(theirs, *remote))
+                    .map(|(remote, block)| (remote, theirs.name, block))
+            });
+            for (remote, peer_interface, peer_port_range_block) in remotes {
+                let Some((local, _)) = local_address_and_gateway(interface, remote) else {
+                    continue;
+                };
+                let external = external_nat_address(defining_block, remote);
+                let has_fixed_end =
+                    !remote.is_unspecified() || !external.unwrap_or(local).is_unspecified();
+                if !has_fixed_end || local.is_unspecified() && !allows_dhcp {
+                    continue;
+                }
                 let path = PeerPath {
                     peer: peering_name(other),
                     remote,
+                    peer_interface: (!remote.is_unspecified()).then_some(peer_interface),
                     defining_block,
                     peer_port_range_block,
                 };
@@ -100,16 +128,33 @@ pub(super) fn peering_name<'a>(router: &Router<'a>) -> &'a str {
     typed.map_or(router.block.key(), |word| &word.text)
 }
 
-/// This router's address on a path to the peer address `remote`: the interface's first routable address of the same
-/// IP version. The peer can derive the same address.
-pub(super) fn local_address_towards<'i, 'a>(
-    interface: &'i Interface<'a>,
+/// This router's address on a path to the peer address `remote`, with its gateway: the interface's first routable
+/// address of the same IP version. The peer can derive the same address. That of a DHCP client is unspecified.
+pub(super) fn local_address_and_gateway(
+    interface: &Interface<'_>,
     remote: IpAddr,
-) -> Option<&'i Address<'a>> {
+) -> Option<(IpAddr, Option<IpAddr>)> {
     let is_routed = |ip| !matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
-    let suits = |ip: IpAddr| ip.is_ipv4() == remote.is_ipv4() && is_routed(ip);
+    let suits = |ip: &IpAddr| ip.is_ipv4() == remote.is_ipv4() && is_routed(*ip);
     let mut addresses = interface.addresses.iter();
-    addresses.find(|it| it.ip.is_some_and(suits))
+    let fixed = addresses.find_map(|it| Some((it.ip.filter(suits)?, it.gateway)));
+    let is_leased = remote.is_ipv4() && super::dhcp::is_client(interface.block);
+    fixed.or(is_leased.then_some((Ipv4Addr::UNSPECIFIED.into(), None)))
+}
+
+/// The `external-nat-address` of a `neighborhood` entry, if it has the IP version of `family`.
+fn external_nat_address(neighborhood: &Block, family: IpAddr) -> Option<IpAddr> {
+    let external: Option<IpAddr> = neighborhood.get_if_valid(&EXTERNAL_NAT_ADDRESS);
+    external.filter(|it| it.is_ipv4() == family.is_ipv4())
+}
+
+/// Whether `interface` has a configured address of the IP version of `family`.
+fn has_static_address(interface: &Interface<'_>, family: IpAddr) -> bool {
+    local_address_and_gateway(interface, family).is_some_and(|(it, _)| !it.is_unspecified())
+}
+
+fn has_several_groups(router: &Router<'_>) -> bool {
+    router.block.blocks(&REDUNDANCY_GROUP).count() > 1
 }
 
 /// The neighborhoods in which an interface can have peers; none unless it has `inter-router-security`.
@@ -136,11 +181,9 @@ fn peer_addresses_in_neighborhood<'a>(
     if topology == ours.get_if_valid(&TOPOLOGY_ROLE) && topology != Some(TopologyRole::Mesh) {
         return Vec::new();
     }
-    let external: Option<IpAddr> = theirs.get_if_valid(&EXTERNAL_NAT_ADDRESS);
     let of_family = |family: IpAddr| {
-        let own = local_address_towards(interface, family)?.ip;
-        let external = external.filter(|it| it.is_ipv4() == family.is_ipv4());
-        Some((external.or(own)?, theirs))
+        let (own, _) = local_address_and_gateway(interface, family)?;
+        Some((external_nat_address(theirs, family).unwrap_or(own), theirs))
     };
     let families = [IpAddr::from([0_u8; 4]), IpAddr::from([0_u8; 16])];
     families.into_iter().filter_map(of_family).collect()
@@ -162,9 +205,7 @@ pub(super) fn check_security_policies(authority: &Block, findings: &mut Findings
         let keys = security.blocks(&PRE_SHARED_KEY);
         let ids: Vec<u32> = keys.filter_map(|key| key.get_if_valid(&KEY_ID)).collect();
         let send_key = security.get_if_valid(&SIGNING_KEY_ID);
-        if security.block(&PRE_SHARED_KEY).is_none() {
-            findings.error(security.block_problem("it has no key", "add key 1 with a secret"));
-        } else if send_key.is_some_and(|id| !ids.contains(&id)) {
+        if send_key.is_some_and(|id| !ids.contains(&id)) {
             let next_step = "add the key, or type the id of one that is there";
             findings.error(security.leaf_problem(
                 &SIGNING_KEY_ID,
@@ -189,6 +230,8 @@ pub(super) fn check_peers(
     findings: &mut Findings,
 ) {
     let mut peers = Vec::new();
+    // For each peer, whether all its paths have a learned or leased address.
+    let mut paths_needing_version_17 = BTreeMap::new();
     for interface in router.interfaces() {
         let paths = peer_paths(routers, router, interface);
         let securities = || authority.blocks(&SECURITY_POLICY).map(Block::key);
@@ -208,6 +251,8 @@ pub(super) fn check_peers(
         }
         for path in &paths {
             check_path(router, interface, path, findings);
+            *paths_needing_version_17.entry(path.peer).or_insert(true) &=
+                path.has_changing_address(interface);
         }
         for list in [&ADJACENCY, &NEIGHBORHOOD] {
             for block in interface.block.blocks(list) {
@@ -218,13 +263,17 @@ pub(super) fn check_peers(
     }
     peers.sort_unstable();
     peers.dedup();
-    if !peers.is_empty() && router.block.blocks(&REDUNDANCY_GROUP).count() > 1 {
+    if !peers.is_empty() && has_several_groups(router) {
         let reason = "it has peers and several redundancy-groups, and in this release one node has all peer paths";
         let next_step = "put all shared device-interfaces into one redundancy-group";
         findings.error(router.block.block_problem(reason, next_step));
     }
     let deliveries = router.block.blocks(&SERVICE_ROUTE);
     for named in deliveries.flat_map(|route| route.blocks(&SERVICE_ROUTE_PEER)) {
+        if paths_needing_version_17.get(named.key()) == Some(&true) {
+            let feature = "a peer without a path between fixed addresses";
+            findings.require_cluster_version(ClusterVersion::V17, named, feature);
+        }
         if !peers.contains(&named.key()) {
             let reason = "no network-interface of this router has a path to this peer";
             let next_step = "add an adjacency to it, or a neighborhood that both routers are in";
@@ -253,6 +302,12 @@ fn check_path(
     findings: &mut Findings,
 ) {
     let remote = path.remote;
+    // An older node refuses such an adjacency, but merely derives no such path from a neighborhood.
+    let is_configured = core::ptr::eq(path.defining_block.branch, &raw const ADJACENCY);
+    if is_configured && path.has_changing_address(interface) {
+        let feature = "a learned or leased address";
+        findings.require_cluster_version(ClusterVersion::V17, path.defining_block, feature);
+    }
     let (reason, next_step) = if path.peer == peering_name(router) {
         (
             "it names this router itself",
@@ -263,12 +318,12 @@ fn check_path(
             "the peer's address is one of this router",
             "type the other router's address",
         )
-    } else if remote.is_multicast() || remote.is_unspecified() || remote.is_loopback() {
+    } else if remote.is_multicast() || remote.is_loopback() {
         (
             "no router can have this address",
             "type the other router's address",
         )
-    } else if local_address_towards(interface, remote).is_none() {
+    } else if local_address_and_gateway(interface, remote).is_none() {
         (
             "the interface has no address of the peer's family",
             "add one, or take the peer's other address",

@@ -7,7 +7,7 @@ use ipnet::IpNet;
 
 use super::nat::is_unicast;
 use super::references::{self, resolve_reference};
-use super::service_route::has_next_hop_or_nat_target;
+use super::service_route::{has_next_hop_or_nat_target, has_peers_and_local_route};
 use super::view::Router;
 use crate::candidate::Block;
 use crate::findings::Findings;
@@ -29,7 +29,7 @@ pub(super) fn check_service_paths(authority: &Block, router: &Router<'_>, findin
     let (mut used, mut count) = (BTreeSet::new(), 0);
     for route in router.block.blocks(&SERVICE_ROUTE) {
         references::check_reference(route, &ROUTE_TENANT, (authority, &TENANT), findings);
-        check_route_options(route, findings);
+        check_route_options(router, route, findings);
         let Some(detection) = route.block(&REACHABILITY_DETECTION) else {
             continue;
         };
@@ -69,7 +69,7 @@ pub(super) fn check_service_paths(authority: &Block, router: &Router<'_>, findin
     }
 }
 
-fn check_route_options(route: &Block, findings: &mut Findings) {
+fn check_route_options(router: &Router<'_>, route: &Block, findings: &mut Findings) {
     if route.has(&ROUTE_PRIORITY) && route.has(&ROUTE_PATH_LABEL) {
         let reason = "the route has a priority already";
         let next_step = "keep one of the two";
@@ -87,12 +87,10 @@ fn check_route_options(route: &Block, findings: &mut Findings) {
         "it needs a route with a next-hop or a nat-target",
         "remove it, or deliver the service by next-hop",
     );
-    for leaf in [
-        &ROUTE_PRIORITY,
-        &ROUTE_PATH_LABEL,
-        &ROUTE_WEIGHT,
-        &ROUTE_TENANT,
-    ] {
+    if route.has(&ROUTE_PRIORITY) && !has_peers_and_local_route(router, route) {
+        findings.error(route.leaf_problem(&ROUTE_PRIORITY, reason, fix));
+    }
+    for leaf in [&ROUTE_PATH_LABEL, &ROUTE_WEIGHT, &ROUTE_TENANT] {
         if route.has(leaf) {
             findings.error(route.leaf_problem(leaf, reason, fix));
         }

@@ -1,4 +1,5 @@
-//! Validates that each service-route has one delivery method that works on both nodes.
+//! Validates that each service-route has a delivery method that works on both nodes, and that those of a service fit
+//! together.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -17,6 +18,7 @@ use crate::schema::peer::{INTERFACE_SECURITY_POLICY, SERVICE_ROUTE_PEER};
 use crate::schema::router::{
     GATEWAY_IP, HOP_INTERFACE, HOP_NODE, NEXT_HOP, SERVICE_NAME, SERVICE_ROUTE, USE_LEARNED_ROUTES,
 };
+use crate::schema::service_path::{ROUTE_PATH_LABEL, ROUTE_PRIORITY, ROUTE_TENANT};
 
 pub(super) fn check_service_routes(
     authority: &Block,
@@ -46,6 +48,7 @@ pub(super) fn check_service_routes(
     }
     for (name, service) in services {
         if let Some(routes) = delivered.get(name) {
+            check_peers_beside_other_routes(routes, findings);
             check_routes_sharing_a_service(routes, findings);
             check_address_families(router, routes, service, findings);
         }
@@ -65,10 +68,63 @@ pub(super) fn check_service_routes(
     warn_of_unused_gateways(router, &egress_interfaces, findings);
 }
 
-/// Checks that, if a service has several routes, each has next-hops or a NAT target.
+/// Checks a service that has a route with peers and another way of delivery.
+fn check_peers_beside_other_routes(routes: &[&Block], findings: &mut Findings) {
+    let mut with_peers = routes.iter().filter(|it| has_peers(it));
+    let first = with_peers.next();
+    let Some(first) = first.filter(|it| routes.len() > 1 || delivers_locally(it)) else {
+        return;
+    };
+    let feature = "a peer beside another route of its service";
+    findings.require_cluster_version(types::ClusterVersion::V17, first, feature);
+    let priority = |route: &Block| route.get_if_valid::<u32>(&ROUTE_PRIORITY);
+    for route in with_peers.filter(|it| priority(it) != priority(first)) {
+        let reason = format!(
+            "service-route {} delivers this service by peers, with another priority",
+            first.key()
+        );
+        let next_step = "list the peers in one route, the preferred one first";
+        findings.error(route.block_problem(reason, next_step));
+    }
+    for route in routes.iter().filter(|it| delivers_locally(it)) {
+        if route.has(&DNAT_ADDRESS) {
+            let reason = "a service with peers cannot translate its destination";
+            let next_step = "use a separate service for the nat-target";
+            findings.error(route.leaf_problem(&DNAT_ADDRESS, reason, next_step));
+        }
+        for leaf in [&ROUTE_TENANT, &ROUTE_PATH_LABEL] {
+            if route.has(leaf) && has_peers(route) && has_next_hop_or_nat_target(route) {
+                let next_step = "move the peers to a service-route of their own";
+                findings.error(route.leaf_problem(leaf, "it does not apply to peers", next_step));
+            }
+        }
+    }
+}
+
+/// Whether the service of `route` has both peers and a local route on this router, which priorities then order.
+pub(super) fn has_peers_and_local_route(router: &Router<'_>, route: &Block) -> bool {
+    let service = route.first_value(&SERVICE_NAME).map(|it| &it.text);
+    let of_service = || {
+        let all = router.block.blocks(&SERVICE_ROUTE);
+        all.filter(|it| it.first_value(&SERVICE_NAME).map(|it| &it.text) == service)
+    };
+    of_service().any(has_peers) && of_service().any(delivers_locally)
+}
+
+fn has_peers(route: &Block) -> bool {
+    route.block(&SERVICE_ROUTE_PEER).is_some()
+}
+
+/// Whether a service-route delivers by other means than peers, which it may have as well.
+fn delivers_locally(route: &Block) -> bool {
+    !has_peers(route) || route.is_true(&USE_LEARNED_ROUTES) || route.block(&NEXT_HOP).is_some()
+}
+
+/// Checks that, if a service has several local routes, each has next-hops or a NAT target.
 fn check_routes_sharing_a_service(routes: &[&Block], findings: &mut Findings) {
-    let [first, others @ ..] = routes else { return };
-    for route in others {
+    let mut local = routes.iter().filter(|it| delivers_locally(it));
+    let Some(first) = local.next() else { return };
+    for route in local {
         let feature = "several routes for one service";
         findings.require_cluster_version(types::ClusterVersion::V16, route, feature);
         if !(has_next_hop_or_nat_target(first) && has_next_hop_or_nat_target(route)) {
@@ -90,11 +146,10 @@ pub(super) fn has_next_hop_or_nat_target(route: &Block) -> bool {
 fn check_single_forwarding_method(route: &Block, findings: &mut Findings) {
     let learned = route.is_true(&USE_LEARNED_ROUTES);
     let hops = route.block(&NEXT_HOP).is_some();
-    let peers = route.block(&SERVICE_ROUTE_PEER).is_some();
     let methods = [
         (learned, "use-learned-routes"),
         (hops, "next-hop"),
-        (peers, "peer"),
+        (!delivers_locally(route), "peer"),
         (route.has(&DNAT_ADDRESS) && !learned && !hops, "nat-target"),
     ];
     let mut methods = methods

@@ -62,7 +62,7 @@ fn peer_route_needs_an_adjacency_with_a_security_policy() {
         )]);
     with_route_via_hub_router(site_with_security_policy())
         .with_line("R service-route internet use-learned-routes true")
-        .assert_errors(&[(" service-route internet", "use-learned-routes and peer")]);
+        .assert_valid();
 }
 
 #[test]
@@ -90,7 +90,7 @@ fn security_policy_needs_long_secrets_and_an_existing_signing_key() {
     with("send-key 2").assert_errors(&[(&format!("{security} send-key"), "no key with this id")]);
     TestConfig::baseline()
         .with_line(&format!("{security} encrypt false"))
-        .assert_errors(&[(security, "no key")]);
+        .assert_valid();
     let signs = |site: TestConfig| {
         site.assert_valid().authority().security_policies[0].pre_shared_keys[0].0
     };
@@ -131,7 +131,7 @@ fn max_loss_is_a_percentage_with_up_to_two_decimals() {
 
 #[test]
 fn a_neighborhood_gives_a_spoke_a_path_to_its_hub_and_none_to_another_spoke() {
-    let example = include_str!("../../examples/peers.conf");
+    let example = include_str!("../../examples/peers-shared-key.conf");
     assert!(
         config::check(example).is_err(),
         "the example's secret is public"

@@ -166,6 +166,7 @@ pub(super) static PEER_PATH_METRICS: MetricFamilyInfo = MetricFamilyInfo {
         gauge("jitter", "us", "How much the latency varies."),
         gauge("latency", "us", "Latency measured by link tests."),
         gauge("loss", "%", "Link test packets lost."),
+        gauge("mtu", "bytes", "The longest IP packet that reaches the peer."),
         gauge("up", "0/1", "Whether the path is usable."),
     ],
 };

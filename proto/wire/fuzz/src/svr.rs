@@ -6,6 +6,10 @@ use wire::svr::{Attributes, MetadataBlock, MetadataKey, write};
 /// Fuzzes the SVR metadata codec with one input.
 pub fn run(data: &[u8]) {
     check_encryption(data);
+    check_key_exchange(data);
+    if let Some(ports) = wire::svr::multiplex::MultiplexedPorts::read(data) {
+        assert!(data.starts_with(&ports.to_prefix()));
+    }
     let Ok(block) = MetadataBlock::read(data) else {
         return;
     };
@@ -40,6 +44,18 @@ pub fn run(data: &[u8]) {
     .unwrap();
     let sealed = MetadataBlock::read(&sealed).unwrap().attributes;
     assert_eq!(key.decrypt(sealed, &mut buffer), Ok(again.attributes));
+}
+
+/// Checks that the input has no valid tag as a key exchange datagram, and that its header round-trips.
+fn check_key_exchange(data: &[u8]) {
+    let Some(datagram) = wire::svr::key_exchange::Datagram::read(data) else {
+        return;
+    };
+    assert_eq!(
+        datagram.body_tagged_with(&MetadataKey::derive("fuzz")),
+        None
+    );
+    assert!(data.starts_with(&datagram.header.write([]).unwrap()));
 }
 
 /// Checks that the input fails authentication as an encrypted packet, and that it round-trips as a payload.

@@ -33,6 +33,7 @@ const TLV_PACKET_DUPLICATION_PATH: u16 = 0x800b;
 /// attribute, so that a router without support for payload encryption refuses the session.
 const TLV_ENCRYPTED_SESSION_UUID: u16 = 0x800c;
 const TLV_TCP_SYN_FLAG: u16 = 0x800d;
+const TLV_TUNNELLED_FLAG: u16 = 0x800e;
 
 /// The SVR metadata attributes that identify a session. Fields that are `None` are not sent.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
@@ -73,6 +74,8 @@ pub struct Attributes<'a> {
     /// Marks a TCP connection that is being opened. It is needed when UDP carries the session between the two routers,
     /// because those packets have no SYN flag.
     pub tcp_syn_flag: Option<()>,
+    /// Marks a session that is encrypted only because its path cannot translate it, and not because of its service.
+    pub tunnelled_flag: Option<()>,
 }
 
 impl<'a> Attributes<'a> {
@@ -94,6 +97,7 @@ impl<'a> Attributes<'a> {
                 decode_if_unset(&mut it.uuid, value)
             }
             (TLV_TCP_SYN_FLAG, _) => decode_if_unset(&mut it.tcp_syn_flag, value),
+            (TLV_TUNNELLED_FLAG, _) => decode_if_unset(&mut it.tunnelled_flag, value),
             (TLV_TENANT_NAME, _) => decode_if_unset(&mut it.tenant, value),
             (TLV_SERVICE_NAME, _) => decode_if_unset(&mut it.service, value),
             (TLV_SOURCE_ROUTER, _) => decode_if_unset(&mut it.source_router, value),
@@ -145,6 +149,7 @@ impl<'a> Attributes<'a> {
         };
         append_attribute(out, uuid_type, self.uuid)?;
         append_attribute(out, TLV_TCP_SYN_FLAG, self.tcp_syn_flag)?;
+        append_attribute(out, TLV_TUNNELLED_FLAG, self.tunnelled_flag)?;
         append_attribute(out, TLV_TENANT_NAME, self.tenant)?;
         append_attribute(out, TLV_SERVICE_NAME, self.service)?;
         append_attribute(out, TLV_SOURCE_ROUTER, self.source_router)?;

@@ -24,6 +24,9 @@ const TLV_PATH_PROBE_REQUEST: u16 = 0x8015;
 const TLV_PATH_PROBE_REPLY: u16 = 0x8016;
 const TLV_RECEIVER_NAME: u16 = 0x8019;
 const TLV_TIME_SINCE_RESTART: u16 = 0x801a;
+const TLV_SENDER_INTERFACE: u16 = 0x8020;
+const TLV_OUTBOUND_ONLY: u16 = 0x8021;
+const TLV_CARRIER_LOST: u16 = 0x8022;
 
 /// The cleartext SVR metadata attributes. Fields that are `None` are not sent.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
@@ -60,9 +63,16 @@ pub struct Header<'a> {
     /// How long the sending process has been active, in milliseconds. Sent only if it took over none of the receiver's
     /// sessions.
     pub since_restart_ms: Option<u32>,
-    /// A link test probe, to be echoed at once.
+    /// The name of the sender's interface: its end of the path in a hello, and the failed one in a report of a lost
+    /// carrier.
+    pub sender_interface: Option<&'a str>,
+    /// Marks the hello of a router that receives only within the flows that it has opened.
+    pub outbound_only_flag: Option<()>,
+    /// Marks the report that `sender_interface` has lost its carrier.
+    pub carrier_lost_flag: Option<()>,
+    /// A link test or MTU probe, to be echoed at once.
     pub path_probe_request: Option<PathQualityProbe>,
-    /// The echo of a link test probe.
+    /// The echo of a probe.
     pub path_probe_reply: Option<PathQualityProbe>,
 }
 
@@ -110,12 +120,17 @@ impl Capabilities {
     pub const ENCRYPTION: Self = Self(1 << 6);
     /// Support for session inventories, which list a router's sessions after a takeover.
     pub const SESSION_INVENTORY: Self = Self(1 << 7);
+    /// Support for sessions inside the UDP flow of a path. It is announced only from cluster version 17.
+    pub const MULTIPLEXING: Self = Self(1 << 8);
+    /// Support for hellos that name the sender's interface, and for reports of a lost carrier.
+    pub const NAMED_PATHS: Self = Self(1 << 9);
     /// The features that this release supports.
     pub const SUPPORTED: Self = Self(
         Self::CBC_HMAC.0
             | Self::TLV_HEALTH_CHECK.0
             | Self::PACKET_DUPLICATION.0
             | Self::ENCRYPTION.0
+            | Self::NAMED_PATHS.0
             | Self::SESSION_INVENTORY.0,
     );
 
@@ -156,7 +171,7 @@ pub struct SenderId {
     pub incarnation: u64,
 }
 
-/// A probe that measures the latency and loss of an SVR peer path.
+/// A probe that measures the latency, loss or MTU of an SVR peer path. Its receiver only echoes it.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub struct PathQualityProbe {
     /// The probe's sequence number on its path.
@@ -186,6 +201,9 @@ impl<'a> Header<'a> {
             TLV_ORIGINAL_TTL => decode_if_unset(&mut it.original_ttl, value),
             TLV_SENDER_ID => decode_if_unset(&mut it.sender_id, value),
             TLV_TIME_SINCE_RESTART => decode_if_unset(&mut it.since_restart_ms, value),
+            TLV_SENDER_INTERFACE => decode_if_unset(&mut it.sender_interface, value),
+            TLV_OUTBOUND_ONLY => decode_if_unset(&mut it.outbound_only_flag, value),
+            TLV_CARRIER_LOST => decode_if_unset(&mut it.carrier_lost_flag, value),
             TLV_PATH_PROBE_REQUEST => decode_if_unset(&mut it.path_probe_request, value),
             TLV_PATH_PROBE_REPLY => decode_if_unset(&mut it.path_probe_reply, value),
             _ => Some(()),
@@ -213,6 +231,9 @@ impl<'a> Header<'a> {
         append_attribute(out, TLV_ORIGINAL_TTL, self.original_ttl)?;
         append_attribute(out, TLV_SENDER_ID, self.sender_id)?;
         append_attribute(out, TLV_TIME_SINCE_RESTART, self.since_restart_ms)?;
+        append_attribute(out, TLV_SENDER_INTERFACE, self.sender_interface)?;
+        append_attribute(out, TLV_OUTBOUND_ONLY, self.outbound_only_flag)?;
+        append_attribute(out, TLV_CARRIER_LOST, self.carrier_lost_flag)?;
         append_attribute(out, TLV_PATH_PROBE_REQUEST, self.path_probe_request)?;
         append_attribute(out, TLV_PATH_PROBE_REPLY, self.path_probe_reply)
     }

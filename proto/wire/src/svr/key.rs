@@ -33,7 +33,7 @@ impl SignatureTimeWindow {
     }
 }
 
-/// The signing and encryption keys derived from one pre-shared secret.
+/// The signing and encryption keys derived from one pre-shared or negotiated secret.
 #[derive(Clone)]
 pub struct MetadataKey {
     signing: hmac::Key,
@@ -52,8 +52,18 @@ impl MetadataKey {
 
     /// Derives the keys from a high-entropy secret with HKDF-SHA-256 (RFC 5869).
     pub fn derive(secret: &str) -> Self {
-        let salt = hmac::Key::new(hmac::HMAC_SHA256, b"tandem svr 1");
-        let extracted = hmac::sign(&salt, secret.as_bytes());
+        Self::derive_from_bytes(secret.as_bytes())
+    }
+
+    /// Like [`MetadataKey::derive`], for a secret that is not text.
+    pub fn derive_from_bytes(secret: &[u8]) -> Self {
+        Self::derive_with_salt(b"tandem svr 1", secret)
+    }
+
+    /// Derives keys for another purpose than metadata, which the HKDF `salt` names.
+    pub fn derive_with_salt(salt: &[u8], secret: &[u8]) -> Self {
+        let salt = hmac::Key::new(hmac::HMAC_SHA256, salt);
+        let extracted = hmac::sign(&salt, secret);
         let extracted = hmac::Key::new(hmac::HMAC_SHA256, extracted.as_ref());
         let expand = |info: &[u8]| {
             let block = hmac::sign(&extracted, &[info, &[1]].concat());

@@ -45,7 +45,7 @@ impl Header {
     }
 }
 
-/// A pre-shared secret, prepared for deriving payload keys.
+/// A pre-shared or negotiated secret, prepared for deriving payload keys.
 #[derive(Clone)]
 pub struct Secret {
     extracted: hkdf::Prk,
@@ -55,11 +55,15 @@ pub struct Secret {
 impl Secret {
     /// Applies the extract step of HKDF-SHA-256 (RFC 5869).
     pub fn new(text: &str) -> Self {
+        Self::from_bytes(text.as_bytes())
+    }
+
+    /// Like [`Secret::new`], for a secret that is not text.
+    pub fn from_bytes(secret: &[u8]) -> Self {
         let key = hmac::Key::new(hmac::HMAC_SHA256, b"fingerprint");
-        let digest = hmac::sign(&key, text.as_bytes());
+        let digest = hmac::sign(&key, secret);
         Self {
-            extracted: hkdf::Salt::new(hkdf::HKDF_SHA256, b"tandem svr payload 1")
-                .extract(text.as_bytes()),
+            extracted: hkdf::Salt::new(hkdf::HKDF_SHA256, b"tandem svr payload 1").extract(secret),
             fingerprint: array_at(digest.as_ref(), 0).unwrap_or_default(),
         }
     }

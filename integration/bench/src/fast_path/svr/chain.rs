@@ -24,7 +24,7 @@ use lab::topology::dual_router;
 use lab::topology::pair_witness::{
     CLIENT, LAN_GATEWAY, SERVER, WAN_ADDRESS, ip_prefix, ipv4_default_route_prefix,
 };
-use lab::topology::svr_peers::{SvrOptions, adjacency_config, authority_config};
+use lab::topology::svr_peers::{SvrOptions, adjacency_config, authority_config, key_pair_config};
 
 /// The links between the routers: device, network and vector name. The branch has host address .1 and the hub .2.
 const INTER_ROUTER_LINKS: [(&str, &str, &str); 2] = [
@@ -155,6 +155,15 @@ impl RouterChain {
 impl ChainRouter {
     /// Starts the router's node with an empty data directory.
     pub(super) fn start(&mut self, peers: Option<SvrOptions>) -> Result<()> {
+        self.start_with_extra_config(peers, "")
+    }
+
+    /// Starts the router's node with an empty data directory, and with `lines` added to its configuration.
+    pub(super) fn start_with_extra_config(
+        &mut self,
+        peers: Option<SvrOptions>,
+        lines: &str,
+    ) -> Result<()> {
         if self.directory.exists() {
             std::fs::remove_dir_all(&self.directory)?;
         }
@@ -165,7 +174,10 @@ impl ChainRouter {
             &bootstrap,
             format!("fast-path = \"untagged\"\n{}", file.text),
         )?;
-        std::fs::write(self.directory.join("site.conf"), self.configuration(peers))?;
+        std::fs::write(
+            self.directory.join("site.conf"),
+            self.configuration(peers) + lines,
+        )?;
         let mut command = Command::new(&self.program);
         command.args(["node", "--config"]).arg(bootstrap);
         set_affinity(Pid::from_raw(0), &[GENERATOR_CORE, NODE_CORE])?;
@@ -190,11 +202,16 @@ impl ChainRouter {
 
     /// The CPU time used by the node's session processors.
     pub(super) fn session_processor_cpu_time(&self) -> Result<Duration> {
+        self.cpu_time_of_threads("SessionProc")
+    }
+
+    /// The CPU time used by the node's threads whose names start with `prefix`.
+    pub(super) fn cpu_time_of_threads(&self, prefix: &str) -> Result<Duration> {
         let mut sum = Duration::ZERO;
         for (id, _) in self
             .thread_ids_and_names()?
             .iter()
-            .filter(|(_, name)| name.starts_with("SessionProc"))
+            .filter(|(_, name)| name.starts_with(prefix))
         {
             let fields = std::fs::read_to_string(format!("/proc/{id}/schedstat"))?;
             sum += Duration::from_nanos(fields.split(' ').next().unwrap_or_default().parse()?);
@@ -281,6 +298,7 @@ impl ChainRouter {
         };
         let mut text =
             authority_config(peers.unwrap_or_default()) + &second_path_service(&router, delivery);
+        text += &key_pair_config(&router, other, peers.unwrap_or_default());
         let _infallible = writeln!(
             text,
             "config authority name lab\nconfig authority tenant lan name lan\n\

@@ -1,4 +1,4 @@
-//! iperf3 through two routers that encrypt: Tandem peers, then Linux with wireguard-go. Both use the same two cores.
+//! iperf3 through two routers that encrypt: Tandem peers with key pairs, then Linux with wireguard-go. Both use the same two cores.
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::path::Path;
@@ -20,7 +20,7 @@ use crate::peer::{check_programs, program_path, run_for_stdout};
 use crate::report::{BenchCase, ratio_to_baseline_case};
 
 const IPERF_ROUNDS: u16 = 3;
-const MIN_SPEEDUP_OVER_WIREGUARD_GO: f64 = 1.5;
+const MIN_SPEEDUP_OVER_WIREGUARD_GO: f64 = 2.0;
 
 /// A wireguard-go process. Dropping it ends the process in a way that removes its control socket.
 struct WireguardProcess {
@@ -35,7 +35,8 @@ impl Drop for WireguardProcess {
 }
 
 impl BenchContext<'_> {
-    pub(super) fn encrypted_throughput(&self) -> Result<BenchCase> {
+    /// `has_router_tso` gives the hub's device towards the server the segmentation offload that most NICs have.
+    pub(super) fn encrypted_throughput(&self, has_router_tso: bool) -> Result<BenchCase> {
         check_programs(&[
             ("ethtool", "ethtool"),
             ("iperf3", "iperf3"),
@@ -46,10 +47,11 @@ impl BenchContext<'_> {
             let mut chain = RouterChain::build(self.sandbox)?;
             chain.start(Some(SvrOptions {
                 encrypted: true,
+                uses_key_pairs: true,
                 ..SvrOptions::default()
             }))?;
             set_affinity(Pid::from_raw(0), &[GENERATOR_CORE, NODE_CORE])?;
-            self.measure_iperf(&chain)?
+            self.measure_iperf(&chain, has_router_tso)?
         };
         let chain = RouterChain::build(self.sandbox)?;
         chain.configure_linux()?;
@@ -70,9 +72,14 @@ impl BenchContext<'_> {
             "198.51.100.1:51820",
             "192.0.2.0/24",
         )?;
-        let theirs = self.measure_iperf(&chain)?;
+        let theirs = self.measure_iperf(&chain, has_router_tso)?;
+        let variant = if has_router_tso {
+            ", TSO at the hub"
+        } else {
+            ""
+        };
         Ok(ratio_to_baseline_case(
-            "encrypted iperf3, Mbit/s",
+            &format!("encrypted iperf3{variant}, Mbit/s"),
             &ours,
             ("wireguard-go", &theirs),
             MIN_SPEEDUP_OVER_WIREGUARD_GO,
@@ -112,8 +119,10 @@ impl BenchContext<'_> {
 
     /// Runs iperf3 through `chain`, between hosts with the default offloads of a veth, and returns each round's rate in
     /// Mbit/s.
-    fn measure_iperf(&self, chain: &RouterChain) -> Result<Vec<f64>> {
-        for (host, device) in [(&chain.generator, "lan0"), (&chain.sink, "wan0")] {
+    fn measure_iperf(&self, chain: &RouterChain, has_router_tso: bool) -> Result<Vec<f64>> {
+        let hosts = [(&chain.generator, "lan0"), (&chain.sink, "wan0")];
+        let router = has_router_tso.then_some((&chain.hub.host, "wan0"));
+        for (host, device) in hosts.into_iter().chain(router) {
             run_for_stdout(
                 host,
                 "ethtool",

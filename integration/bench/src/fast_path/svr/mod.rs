@@ -2,10 +2,12 @@
 //! routers, on one core shared with the generator. Also measures the cost of forged requests, path failover
 //! time and download recovery after a router loses its state.
 
+mod carrier_loss;
 mod chain;
 mod downloads;
 mod encryption;
 mod forgery;
+mod idle_peers;
 mod path_failure;
 mod streams;
 
@@ -65,6 +67,9 @@ pub struct SvrArgs {
     /// TCP downloads through a router that loses its state.
     #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u16).range(1..=10_000))]
     pub downloads: u16,
+    /// Peers of the idle hub.
+    #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u16).range(1..=900))]
+    pub peers: u16,
     /// Table format.
     #[arg(long, value_enum, default_value_t)]
     pub table: TableFormat,
@@ -82,6 +87,10 @@ pub enum SvrBenchPart {
     Forgery,
     /// Time to move all sessions off a failed path.
     PathFailure,
+    /// Interruption of a busy session whose path loses its carrier.
+    CarrierLoss,
+    /// CPU time of a hub with many idle peers, which are simulated.
+    IdlePeers,
     /// Time for downloads to resume after a router loses its state.
     Recovery,
     /// Encrypted iperf3, compared with wireguard-go. Runs only if named.
@@ -140,19 +149,15 @@ fn run_benchmark(args: &SvrArgs, sandbox: &Sandbox) -> Result<bool> {
         cases.push(bench.measure_forged_request_flood(&mut loaded)?);
     }
     if wants(SvrBenchPart::PathFailure) {
-        for probe in [
-            ProbeSessionPath::OnSurvivingPath,
-            ProbeSessionPath::OnFailingPath,
-        ] {
-            progress.print_step(&format!(
-                "a path with {} sessions fails, {}",
-                args.moved,
-                probe.as_str()
-            ));
-            cases.push(bench.measure_path_failure(args.moved, probe)?);
-        }
-        progress.print_step("the same with traffic in all of them");
-        cases.push(bench.measure_path_failure_under_load(args.moved)?);
+        cases.extend(bench.measure_path_failures(args.moved, &progress)?);
+    }
+    if wants(SvrBenchPart::CarrierLoss) {
+        progress.print_step("a path loses its carrier");
+        cases.push(bench.measure_carrier_loss()?);
+    }
+    if wants(SvrBenchPart::IdlePeers) {
+        progress.print_step(&format!("a hub with {} idle peers", args.peers));
+        cases.push(bench.measure_idle_peers(args.peers)?);
     }
     if wants(SvrBenchPart::Recovery) {
         for recovery in ["packet-based", "inactivity-based"] {
@@ -162,7 +167,9 @@ fn run_benchmark(args: &SvrArgs, sandbox: &Sandbox) -> Result<bool> {
     }
     if args.part.contains(&SvrBenchPart::Encryption) {
         progress.print_step("encrypted iperf3: Tandem, then wireguard-go");
-        cases.push(bench.encrypted_throughput()?);
+        for has_router_tso in [false, true] {
+            cases.push(bench.encrypted_throughput(has_router_tso)?);
+        }
     }
     progress.clear_spinner();
     if !transports.is_empty() {
@@ -244,6 +251,21 @@ fn case_without_baseline(
 }
 
 impl BenchContext<'_> {
+    fn measure_path_failures(&self, sessions: u32, progress: &Progress) -> Result<Vec<BenchCase>> {
+        let mut cases = Vec::new();
+        for probe in [
+            ProbeSessionPath::OnSurvivingPath,
+            ProbeSessionPath::OnFailingPath,
+        ] {
+            let load = probe.as_str();
+            progress.print_step(&format!("a path with {sessions} sessions fails, {load}"));
+            cases.push(self.measure_path_failure(sessions, probe)?);
+        }
+        progress.print_step("the same with traffic in all of them");
+        cases.push(self.measure_path_failure_under_load(sessions)?);
+        Ok(cases)
+    }
+
     fn measure_restarts_and_takeover(
         &self,
         downloads: u16,

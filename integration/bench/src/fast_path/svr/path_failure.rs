@@ -157,7 +157,7 @@ impl BenchContext<'_> {
         Ok(case_without_baseline(name, duration_s, bar, pass, details))
     }
 
-    fn open_sessions_on_first_path(&self, sessions: u32) -> Result<ChainWithGenerator> {
+    pub(super) fn open_sessions_on_first_path(&self, sessions: u32) -> Result<ChainWithGenerator> {
         let mut chain = RouterChain::build(self.sandbox)?;
         chain.start(Some(SvrOptions {
             bfd_interval_ms: BFD_INTERVAL_MS,
@@ -172,7 +172,7 @@ impl BenchContext<'_> {
     }
 
     /// Sends one packet per millisecond until `is_enough` accepts the count, and returns the count.
-    fn send_probes(
+    pub(super) fn send_probes(
         &self,
         (socket, port): (&UdpSocket, u16),
         is_enough: impl Fn(u32) -> bool,

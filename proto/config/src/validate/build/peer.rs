@@ -1,10 +1,12 @@
 //! Builds security policies, adjacencies and path policies.
 
+use types::peering::PeerConnectivity;
+
 use crate::candidate::Block;
-use crate::keyword::{HmacMode, SessionRecoveryMode};
+use crate::keyword::{HmacMode, SessionRecoveryMode, TopologyRole};
 use crate::problem::Problem;
 use crate::schema::authority::NAME;
-use crate::schema::interface::IP_ADDRESS;
+use crate::schema::interface::{IP_ADDRESS, NEIGHBORHOOD};
 use crate::schema::peer as schema;
 use crate::valid::{
     Adjacency, Bfd, LostSessionDetection, PathPolicy, PathQualityLimits, PeerSecurityPolicy, Secret,
@@ -77,18 +79,29 @@ fn build_adjacency(
     interface: &view::Interface<'_>,
     path: &peer::PeerPath<'_>,
 ) -> Result<Adjacency, Problem> {
-    let local = peer::local_address_towards(interface, path.remote)
+    let (local, gateway) = peer::local_address_and_gateway(interface, path.remote)
         .ok_or_else(|| interface.block.missing_leaf_problem(&IP_ADDRESS))?;
     let bfd = path.defining_block.child_or_self(&schema::PATH_BFD);
     let ports = path
         .peer_port_range_block
         .child_or_self(&schema::PEER_PATH_PORT_RANGE);
+    // An adjacency that overrides a generated one is still that of a hub.
+    let mut neighborhoods = interface.block.blocks(&NEIGHBORHOOD);
+    let is_hub =
+        neighborhoods.any(|it| it.get_if_valid(&schema::TOPOLOGY_ROLE) == Some(TopologyRole::Hub));
     Ok(Adjacency {
         via: interface.to_node_interface()?,
         peer: path.peer.into(),
-        local: local.block.get(&IP_ADDRESS)?,
+        local,
         remote: path.remote,
-        gateway: local.gateway,
+        peer_interface: path.peer_interface.map(Into::into),
+        connectivity: match path.defining_block.get(&schema::PEER_CONNECTIVITY)? {
+            PeerConnectivity::Auto if is_hub => PeerConnectivity::Bidirectional,
+            configured @ (PeerConnectivity::Auto
+            | PeerConnectivity::Bidirectional
+            | PeerConnectivity::OutboundOnly) => configured,
+        },
+        gateway,
         security_policy: interface.block.get(&schema::INTERFACE_SECURITY_POLICY)?,
         path_label: path.defining_block.find(&schema::PATH_LABEL)?,
         cost: path.defining_block.get(&schema::PEER_PATH_COST)?,

@@ -62,6 +62,8 @@ pub(super) fn build_router<'a>(
     Ok(Router {
         name: block.get(&NAME)?,
         name_known_to_peers: crate::validate::peer::peering_name(view).into(),
+        private_key: block.find(&crate::schema::peer_keys::PRIVATE_KEY)?,
+        peers: crate::validate::peer_keys::build_peers(block)?,
         adjacencies: peer::build_adjacencies(all, view)?,
         maintenance_mode: block.get(&MAINTENANCE_MODE)?,
         session_limits: super::sessions::build_session_limits(block)?,
@@ -69,7 +71,7 @@ pub(super) fn build_router<'a>(
         upstream_dns_servers: block.child_or_self(&DNS).get_all(&DNS_SERVER)?,
         dns: crate::validate::dns::build_dns_names(block)?,
         redundancy_groups: block.map_blocks(&REDUNDANCY_GROUP, build_redundancy_group)?,
-        service_routes: try_map_to_vec(routes, |route| service_route(view, route))?,
+        service_routes: try_map_to_vec(routes, |route| service_routes(view, route))?.concat(),
         nat_pools: super::nat::build_nat_pools(block)?,
         nat_rules: super::nat::build_nat_rules(block)?,
         static_routes: try_map_to_vec(static_routes, |route| static_route(view, route))?,
@@ -180,23 +182,31 @@ fn build_node(view: &view::Node<'_>) -> Result<Node, Problem> {
     })
 }
 
-fn service_route(router: &view::Router<'_>, block: &Block) -> Result<ServiceRoute, Problem> {
+/// Builds one route for the local delivery method of a `service-route` block, and one for its peers.
+fn service_routes(router: &view::Router<'_>, block: &Block) -> Result<Vec<ServiceRoute>, Problem> {
     let options = super::service_path::build_route_options(router.block, block)?;
-    let forwarding_method = if block.get(&USE_LEARNED_ROUTES)?
+    let mut methods = Vec::new();
+    if block.get(&USE_LEARNED_ROUTES)?
         || options.dnat_address.is_some() && block.block(&NEXT_HOP).is_none()
     {
-        ForwardingMethod::LearnedRoutes
-    } else if block.block(&SERVICE_ROUTE_PEER).is_some() {
-        ForwardingMethod::Peers(block.value_in_each_entry(&SERVICE_ROUTE_PEER, &PEER_NAME)?)
-    } else {
-        ForwardingMethod::NextHops(block.map_blocks(&NEXT_HOP, |hop| next_hop(router, hop))?)
+        methods.push(ForwardingMethod::LearnedRoutes);
+    } else if block.block(&NEXT_HOP).is_some() {
+        let hops = block.map_blocks(&NEXT_HOP, |hop| next_hop(router, hop))?;
+        methods.push(ForwardingMethod::NextHops(hops));
+    }
+    if block.block(&SERVICE_ROUTE_PEER).is_some() {
+        let peers = block.value_in_each_entry(&SERVICE_ROUTE_PEER, &PEER_NAME)?;
+        methods.push(ForwardingMethod::Peers(peers));
+    }
+    let route = |forwarding_method| {
+        Ok(ServiceRoute {
+            name: block.get(&NAME)?,
+            service: block.get(&SERVICE_NAME)?,
+            forwarding_method,
+            options: options.clone(),
+        })
     };
-    Ok(ServiceRoute {
-        name: block.get(&NAME)?,
-        service: block.get(&SERVICE_NAME)?,
-        forwarding_method,
-        options,
-    })
+    methods.into_iter().map(route).collect()
 }
 
 /// Builds a next hop. Its gateway for each IP version is `gateway-ip`, or else the interface's first gateway.

@@ -1,5 +1,7 @@
 //! Routing protocols.
 
+use core::time::Duration;
+
 use ipnet::IpNet;
 
 use crate::candidate::Block;
@@ -96,10 +98,6 @@ fn build_bgp_neighbor(
     let loopback = routing
         .blocks(&LOOPBACK)
         .find(|it| Some(it.key()) == source.as_deref());
-    let bfd = |bfd: &Block| -> Result<_, Problem> {
-        let interval = bfd.get_millis(&bgp::BFD_INTERVAL)?;
-        Ok((interval, bfd.get(&bgp::BFD_MULTIPLIER)?))
-    };
     Ok(BgpNeighbor {
         address: block.get(&bgp::NEIGHBOR_ADDRESS)?,
         remote_as: block.get(&bgp::NEIGHBOR_AS)?,
@@ -119,8 +117,13 @@ fn build_bgp_neighbor(
         local_address: loopback.map(|it| it.get(&LOOPBACK_ADDRESS)).transpose()?,
         import_policy: build_referenced_policy(routing, block, &bgp::INBOUND_POLICY)?,
         export_policy: build_referenced_policy(routing, block, &bgp::OUTBOUND_POLICY)?,
-        bfd_interval_and_multiplier: block.block(&bgp::BFD).map(bfd).transpose()?,
+        bfd_interval_and_multiplier: block.block(&bgp::BFD).map(bfd_timers).transpose()?,
     })
+}
+
+fn bfd_timers(bfd: &Block) -> Result<(Duration, u8), Problem> {
+    let interval = bfd.get_millis(&bgp::BFD_INTERVAL)?;
+    Ok((interval, bfd.get(&bgp::BFD_MULTIPLIER)?))
 }
 
 fn build_policy_statements(policy: &Block) -> Result<Vec<PolicyStatement>, Problem> {
@@ -199,6 +202,7 @@ fn build_ospf(router: &Router<'_>, block: &Block) -> Result<Ospf, Problem> {
                 priority: entry.get(&ospf::PRIORITY)?,
                 network_type: entry.get(&ospf::NETWORK_TYPE)?,
                 authentication: ospf_authentication(entry)?,
+                bfd_interval_and_multiplier: entry.block(&ospf::BFD).map(bfd_timers).transpose()?,
                 is_passive: entry.get(&ospf::PASSIVE)?,
             });
         }

@@ -1,0 +1,94 @@
+//! The flows that are refused because they could expose the replies of an encrypted service on the WAN.
+
+use ipnet::IpNet;
+use session::policy::{RangeSet, ServiceMatch, address_from_key, match_values_of_protocol};
+use types::{FlowKey, Protocol};
+
+use super::AnalysisInput;
+use super::classes::{EquivalentSenders, lowest_value, partition_by_prefix};
+use super::describe::subnets_in_range;
+use super::diagram::{DecisionDiagrams, Node};
+use super::reach::ReachabilityBuilder;
+use crate::model::site_networks::{PRIVATE_PREFIXES, PROVIDER_PREFIXES};
+use crate::pipeline::{ServiceAndEgress, hides_direction};
+
+impl AnalysisInput {
+    /// The prefixes, besides those of services and routes, at which the checks for encrypted services change their
+    /// result.
+    pub(super) fn prefixes_of_encryption_checks(&self) -> Vec<IpNet> {
+        let decider = self.decider();
+        if !decider.has_encrypted_services() {
+            return Vec::new();
+        }
+        let ranges = decider.site_networks().remote_addresses.ranges().iter();
+        let bounds =
+            ranges.map(|(first, last)| (address_from_key(*first), address_from_key(*last)));
+        let remote = bounds.flat_map(|(first, last)| subnets_in_range(first, last));
+        let special = PRIVATE_PREFIXES.iter().chain(PROVIDER_PREFIXES.iter());
+        remote.chain(special.copied()).collect()
+    }
+
+    /// The flows that look like replies of a local server of an encrypted service.
+    pub(super) fn possible_encrypted_replies(&self, diagrams: &mut DecisionDiagrams) -> Node {
+        let (decider, mut nodes) = (self.decider(), Vec::new());
+        if !decider.has_encrypted_services() {
+            return Node::NO_FLOWS;
+        }
+        let policy = decider.policy();
+        let classes = partition_by_prefix(policy.service_prefixes(), &RangeSet::default());
+        let sampled = classes
+            .iter()
+            .filter_map(|it| Some((address_from_key(lowest_value(it)?), it)));
+        for (sample, sources) in sampled {
+            for matched in policy.services_covering(sample) {
+                let leaf = Node::rule_leaf(0, decider.serves_encrypted(matched.service));
+                let (protocols, source_ports) = reply_protocols_and_ports(&matched);
+                let sets = [None, Some(&protocols), Some(sources), source_ports.as_ref()];
+                nodes.push(diagrams.diagram_for_field_sets(sets, leaf));
+            }
+        }
+        let narrowest = diagrams.combine_by_first_match(&nodes);
+        diagrams.allowed_flows(narrowest, Node::NO_FLOWS)
+    }
+}
+
+/// The transport keys and, if they are limited, the source ports of those replies of the service `matched` that look
+/// like first packets.
+fn reply_protocols_and_ports(matched: &ServiceMatch<'_>) -> (RangeSet, Option<RangeSet>) {
+    let protocols = (0..=u8::MAX).map(Protocol).filter(|protocol| {
+        hides_direction(*protocol) && matched.transport.is_none_or(|it| it.protocol == *protocol)
+    });
+    let udp = matched.transport.filter(|it| it.protocol == Protocol::UDP);
+    let ports =
+        udp.map(|it| RangeSet::from((u128::from(*it.ports.start()), u128::from(*it.ports.end()))));
+    (protocols.map(match_values_of_protocol).collect(), ports)
+}
+
+impl<'a> ReachabilityBuilder<'a, '_> {
+    /// Removes from `flows` those that are refused to protect the replies of an encrypted service. `key` is a sample
+    /// of the flows of `sender` on the path `delivery`.
+    pub(super) fn without_exposed_replies(
+        &mut self,
+        mut flows: Node,
+        sender: &EquivalentSenders<'a>,
+        (key, delivery): (&FlowKey, &ServiceAndEgress<'a>),
+    ) -> Node {
+        let decider = self.input.decider();
+        if self.encrypted_replies != Node::NO_FLOWS
+            && decider.sends_to_remote_client_in_clear(delivery)
+        {
+            flows = self
+                .diagrams
+                .restrict_to_complement(flows, self.encrypted_replies);
+        }
+        if decider
+            .enters_encrypted_service_from_wan((sender.interface.plan.giid, key.src.ip), delivery)
+        {
+            let remote = self
+                .diagrams
+                .flows_from(&decider.site_networks().remote_addresses);
+            flows = self.diagrams.restrict_to_complement(flows, remote);
+        }
+        flows
+    }
+}

@@ -1,0 +1,93 @@
+//! Decides in which form a path carries a session.
+
+use session::table::Session;
+use svr::waypoint::is_virtual;
+use types::FlowKey;
+use wire::svr::Capabilities;
+
+use crate::peers::PathSnapshot;
+use crate::pipeline::Pipeline;
+use crate::state::outbox::Outbox;
+
+/// The form in which a session's packets travel between two routers.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) enum Carriage {
+    /// Each packet is only translated to the session's waypoints.
+    Translated,
+    /// Each packet is encrypted, and sent in UDP between the session's waypoints.
+    Encrypted,
+    /// Each packet is encrypted, and sent in the UDP flow of the path's hellos.
+    Multiplexed,
+}
+
+/// Why a session must be encrypted.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) enum EncryptionReason {
+    /// Its service has a `security`.
+    Service,
+    /// It has been on a path that could not translate it. A session never returns to translation.
+    Tunnel,
+}
+
+impl<O: Outbox> Pipeline<'_, O> {
+    /// The form in which `path` carries a session whose hosts have the flow key `context`; `None` if it cannot.
+    pub(super) fn carriage_on_path(
+        &self,
+        path: &PathSnapshot,
+        context: &FlowKey,
+        encryption: Option<EncryptionReason>,
+    ) -> Option<Carriage> {
+        // The datagrams may be replies of an encrypted session that this router has lost.
+        let may_be_secret = encryption.is_none()
+            && context.protocol == types::Protocol::UDP
+            && self.env.decider().is_from_encrypted_server(context);
+        let needs_multiplexing = encryption == Some(EncryptionReason::Tunnel)
+            || may_be_secret && self.may_peers_resend_sessions()
+            || may_be_secret && path.state.capabilities == Capabilities::default()
+            || path.plan.local_ip.is_ipv4() != context.dst.ip.is_ipv4();
+        // A NAT in front of the initiator passes translated sessions, which can use the fast path.
+        let prefers_multiplexing =
+            path.state.peer_is_outbound_only || encryption.is_some() && path.is_outbound_only();
+        if (needs_multiplexing || prefers_multiplexing || may_be_secret)
+            && path.state.capabilities.has(Capabilities::MULTIPLEXING)
+            && self.env.shared.has_cluster_version_17()
+        {
+            Some(Carriage::Multiplexed)
+        } else if needs_multiplexing {
+            None
+        } else if encryption.is_some() {
+            let is_supported = path.state.peer_may_support_encryption();
+            is_supported.then_some(Carriage::Encrypted)
+        } else {
+            Some(Carriage::Translated)
+        }
+    }
+
+    /// Why `session` must be encrypted; `None` if it need not be.
+    pub(super) fn encryption_reason(&self, session: &Session) -> Option<EncryptionReason> {
+        if self.is_encrypted_service(session.service()) {
+            Some(EncryptionReason::Service)
+        } else {
+            session.is_encrypted().then_some(EncryptionReason::Tunnel)
+        }
+    }
+
+    /// Whether `session` needs new waypoints on its own `path`, because of what the peer has announced since the session
+    /// chose its form.
+    pub(super) fn needs_other_carriage(&self, session: &Session, path: &PathSnapshot) -> bool {
+        let capabilities = path.state.capabilities;
+        if is_multiplexed_session(session) {
+            return capabilities != Capabilities::default()
+                && !capabilities.has(Capabilities::MULTIPLEXING);
+        }
+        let encryption = self.encryption_reason(session);
+        self.carriage_on_path(path, &session.original_key(), encryption)
+            == Some(Carriage::Multiplexed)
+    }
+}
+
+/// Whether `session` is a peer session that travels in the UDP flow of its path's hellos.
+pub(super) fn is_multiplexed_session(session: &Session) -> bool {
+    let state = session.svr_state();
+    state.is_some_and(|it| is_virtual(session.svr_waypoints(it.peering.end).own.ip))
+}

@@ -1,0 +1,225 @@
+//! `tandem lab bench bgp-takeover`: fails the active node of a pair that has a full table from BIRD, and measures the
+//! graceful restart and the memory of both nodes.
+
+use std::fmt::Write as _;
+use std::path::Path;
+use std::process::{Command, ExitCode};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use clap::Args;
+use lab::cluster::{Cluster, Member, MemberFile};
+use lab::demo::Deployment;
+use lab::demo::testbed::Testbed;
+use lab::failure::OutputFormat;
+use lab::process::{Process, resident_bytes};
+use lab::progress::Progress;
+use lab::sandbox::{self, Sandbox};
+use lab::topology::{PairNetwork, Side, SiteOptions, files};
+use runtime::Clock;
+use serde_json::Value;
+
+use crate::peer::{check_programs, program_path};
+use crate::report::{BenchCase, absolute_target_case, print_verdicts_and_json};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const STEP_TIMEOUT: Duration = Duration::from_mins(15);
+/// The number of prefixes with one AS path, about as on the Internet.
+const PREFIXES_PER_AS_PATH: u32 = 10;
+const ROUTING_CONFIG: [&str; 6] = [
+    "router-id 203.0.113.1",
+    "routing-protocol bgp local-as 64500",
+    "routing-protocol bgp graceful-restart mode enabled",
+    "routing-protocol bgp network 2001:db8:9::/48 prefix 2001:db8:9::/48",
+    "routing-protocol bgp neighbor 2001:db8:2::10 neighbor-as 64510",
+    "routing-protocol bgp neighbor 2001:db8:2::10 bfd interval 1000",
+];
+const BIRD_CONFIG: &str = r#"log stderr all; router id 203.0.113.10;
+protocol device { }
+protocol bfd { interface "*" { interval 1 s; multiplier 8; }; }
+protocol bgp { local as 64510; neighbor 2001:db8:2::1 as 64500; bfd on; debug { states };
+  ipv6 { import all; export where source = RTS_STATIC; }; }
+"#;
+
+/// Options of `tandem lab bench bgp-takeover`.
+#[derive(Clone, Debug, Args)]
+#[command(
+    after_help = "Needs BIRD 2 and FRR. A million routes take about six minutes and 4 GiB.
+
+Exit status:
+  0 neither side lost a route   1 one did, or the lab failed
+
+Examples:
+  tandem lab bench bgp-takeover
+  tandem lab bench bgp-takeover --routes 100000 --json"
+)]
+pub struct BgpTakeoverArgs {
+    /// Number of IPv6 routes.
+    #[arg(long, value_name = "N", default_value_t = 1_000_000, value_parser = clap::value_parser!(u32).range(1..=2_000_000))]
+    pub routes: u32,
+    /// Print the results as one JSON object on the last line.
+    #[arg(long)]
+    pub json: bool,
+}
+
+/// Runs the benchmark. The process must not have started a thread.
+pub(crate) fn run(args: &BgpTakeoverArgs) -> ExitCode {
+    let audience = OutputFormat::from_json_flag(args.json);
+    if let Err(missing) = check_programs(&[("bird", "bird2"), ("vtysh", "frr")]) {
+        return audience.report_error(&missing.to_string(), crate::EXIT_MISSING_PACKAGE);
+    }
+    sandbox::run_sandboxed(audience, |sandbox| {
+        let (cases, unit) = (measure(args.routes, sandbox)?, "as each case says");
+        Ok(print_verdicts_and_json(
+            "bgp-takeover",
+            unit,
+            &cases,
+            args.json,
+        ))
+    })
+}
+
+fn measure(routes: u32, sandbox: &Sandbox) -> Result<Vec<BenchCase>> {
+    let clock = Clock::start();
+    let progress = Progress::new(clock);
+    progress.print_step("loading the table from BIRD");
+    let (mut testbed, bird) = start_bird_and_pair(routes, sandbox, clock)?;
+    let kernel_before = kernel_memory_mib()?;
+    let first = testbed.wait_until_ready_within(STEP_TIMEOUT, &progress)?;
+    let (cluster, second) = (&mut testbed.cluster, first.other());
+    wait_for_reply(cluster, clock, (second, "fib --rows 1"), |fib| {
+        fib.get("total").and_then(Value::as_u64) > Some(routes.into())
+    })?;
+    let tandem_mib = |side| cluster.memory_bytes(Member::Node(side)).map(to_mib);
+    let memory = [
+        ("Tandem on the active node", tandem_mib(first)?),
+        ("FRR on the active node", frr_memory_mib(cluster, first)?),
+        ("kernel", kernel_memory_mib()? - kernel_before),
+        ("Tandem on the standby", tandem_mib(second)?),
+    ];
+
+    progress.print_step("failing the active node");
+    let failed_at = clock.now();
+    cluster.kill_and_cut_links(first)?;
+    let converged = wait_for_reply(cluster, clock, (second, "routing convergence"), |it| {
+        it.pointer("/sweeps/0").is_some()
+    })?;
+    let converged_s = (clock.now() - failed_at).as_secs_f64();
+    progress.clear_spinner();
+    let swept = converged.pointer("/sweeps/0/swept").and_then(Value::as_f64);
+    let swept = swept.context("the sweep has no count")?;
+    let log = bird.log_tail(1_000);
+    let is_graceful = log.contains("graceful restart done") && !log.contains("changed to down");
+    let figure = |name: &str, value: f64| {
+        absolute_target_case(name, value, None, (&format!("{value:.0}"), true))
+    };
+    let mut cases = Vec::from(memory.map(|(name, mib)| figure(&format!("{name}, MiB"), mib)));
+    cases.push(figure("until converged, s", converged_s));
+    let verdict = format!("{swept:.0} (target 0, and a graceful restart at BIRD)");
+    let is_lossless = swept < 1.0 && is_graceful;
+    cases.push(absolute_target_case(
+        "routes lost",
+        swept,
+        None,
+        (&verdict, is_lossless),
+    ));
+    Ok(cases)
+}
+
+fn start_bird_and_pair(routes: u32, sandbox: &Sandbox, clock: Clock) -> Result<(Testbed, Process)> {
+    // Use a long advertisement interval: failover is not measured, and both cores will be busy.
+    let options = SiteOptions {
+        vrrp_interval_ms: 200,
+        ..SiteOptions::default()
+    };
+    let routing = ROUTING_CONFIG
+        .map(|line| format!("config authority router pair routing default-instance {line}\n"));
+    let files = |member: Member, home: &Path| -> Vec<MemberFile> {
+        let mut all = files::member_files(member, home, options);
+        for file in all.iter_mut().filter(|it| it.name == "site.conf") {
+            file.text += &routing.concat();
+        }
+        all
+    };
+    let (network, directory) = (PairNetwork::build()?, sandbox.directory());
+    let bird = start_bird(&network, directory, routes)?;
+    let program = sandbox.current_executable();
+    let mut cluster = Cluster::create_without_starting(network, program, directory, files)?;
+    for member in Member::ALL {
+        cluster.start(member)?;
+    }
+    let testbed = Testbed {
+        cluster,
+        clock,
+        deployment: Deployment::DualNode,
+        takeovers_so_far: 0,
+    };
+    Ok((testbed, bird))
+}
+
+/// Starts BIRD on the server's host, with `routes` prefixes of length 56 from `2001:db8:8000::/33`.
+fn start_bird(network: &PairNetwork, directory: &Path, routes: u32) -> Result<Process> {
+    let mut text = format!("{BIRD_CONFIG}protocol static {{ ipv6;\n");
+    for number in 0..routes {
+        let (high, low) = (0x8000 + number / 64, (number % 64) << 10);
+        let origin_as = 4_200_000_000 + number / PREFIXES_PER_AS_PATH;
+        let path = format!("bgp_path.prepend({origin_as});");
+        writeln!(
+            text,
+            "route 2001:db8:{high:x}:{low:x}::/56 blackhole {{ {path} }};"
+        )?;
+    }
+    let (file, socket) = (directory.join("bird.conf"), directory.join("bird.ctl"));
+    std::fs::write(&file, text + "}\n")?;
+    let mut bird = Command::new(program_path("bird")?);
+    bird.args(["-f", "-c"]).arg(file).arg("-s").arg(socket);
+    let log = directory.join("bird.log");
+    Ok(Process::start(&network.server, "bird", bird, &log)?)
+}
+
+/// Repeats a `show` command on a node until `is_done` accepts the reply, and returns that reply.
+fn wait_for_reply(
+    cluster: &mut Cluster,
+    clock: Clock,
+    (side, command): (Side, &str),
+    is_done: impl Fn(&Value) -> bool,
+) -> Result<Value> {
+    let deadline = clock.now() + STEP_TIMEOUT;
+    loop {
+        cluster.check_running()?;
+        let reply = cluster.show_client(side).show(command)?;
+        if is_done(&reply) {
+            return Ok(reply);
+        }
+        ensure!(
+            clock.now() < deadline,
+            "'show {command}' still gives {reply}"
+        );
+        std::thread::sleep(POLL_INTERVAL);
+    }
+}
+
+fn frr_memory_mib(cluster: &Cluster, side: Side) -> Result<f64> {
+    let reply = cluster.show_client(side).show("routing convergence")?;
+    let daemons = reply.get("daemons").and_then(Value::as_array);
+    let mut bytes = 0;
+    for daemon in daemons.into_iter().flatten() {
+        let id = daemon.get("process_id").and_then(Value::as_u64);
+        bytes += resident_bytes(id.context("an FRR daemon has exited")?.try_into()?)?;
+    }
+    Ok(to_mib(bytes))
+}
+
+/// The machine's unreclaimable slab and per-CPU memory, which includes the routes that zebra has installed.
+fn kernel_memory_mib() -> Result<f64> {
+    let text = std::fs::read_to_string("/proc/meminfo")?;
+    let lines = text.lines();
+    let kib = lines
+        .filter(|line| line.starts_with("SUnreclaim:") || line.starts_with("Percpu:"))
+        .filter_map(|line| line.split_whitespace().nth(1)?.parse::<u64>().ok());
+    Ok(to_mib(kib.sum::<u64>() << 10))
+}
+
+fn to_mib(bytes: u64) -> f64 {
+    f64::from(u32::try_from(bytes >> 20).unwrap_or(u32::MAX))
+}

@@ -1,0 +1,84 @@
+//! `tandem peer remove`: deletes one joined peer and, with the last one, everything that the peers needed.
+
+use config::schema::interface::NEIGHBORHOOD;
+use config::schema::peer::{ADJACENCY, INTERFACE_SECURITY_POLICY, NAME_KNOWN_TO_PEERS};
+use config::schema::peer_keys::PRIVATE_KEY;
+use types::Name;
+
+use super::editor::Editor;
+use super::invite::{branch_sources, is_generated_hub_name};
+use super::service::{
+    POLICY_PATH, SECURITY_PATH, SERVICE_PATH, SITES, delete_marked_access_policies,
+    delete_unused_tenants, route_path, set_adjacencies,
+};
+use super::site::Site;
+use super::{PeerChange, comma_list};
+use crate::failure::Failure;
+
+pub(super) fn remove_peer(site: &Site, name: &Name) -> Result<PeerChange, Failure> {
+    let Some(peer) = site.joined_peer(name)? else {
+        let known = Some(comma_list(site.peer_names())).filter(|it| !it.is_empty());
+        let known = known.unwrap_or_else(|| "none".to_owned());
+        return Err(Failure::command(format!(
+            "there is no peer {name}, and nothing was changed. This router's peers: {known}"
+        )));
+    };
+    let editor = &mut Editor(site.candidate.clone());
+    editor.delete(&format!("{} peer {name}", site.router_path()))?;
+    editor.delete(&format!("{} peer {name}", route_path(site)))?;
+    set_adjacencies(editor, site, name, (&[], &[]))?;
+    // The service keeps its addresses, so that traffic to the peer's prefixes cannot fall back to an uplink.
+    if site.is_branch(name) {
+        for (_, source) in branch_sources(&peer.tenants, &peer.prefixes) {
+            editor.delete(&format!("{SERVICE_PATH} access-policy {source}"))?;
+        }
+    } else {
+        let tenants = site.tenants_of_hubs_except(name);
+        delete_marked_access_policies(editor, |source| {
+            let tenant = source.split_once('@').map_or(source, |(tenant, _)| tenant);
+            tenants.iter().any(|it| it.as_str() == tenant)
+        })?;
+    }
+    if site.joined_peers().all(|it| it.name == *name) {
+        delete_service(editor, site)?;
+    }
+    if site.peer_names() == [name] {
+        delete_own_identity(editor, site, name)?;
+    }
+    delete_unused_tenants(editor)?;
+    Ok(PeerChange {
+        peer: name.clone(),
+        candidate: std::mem::take(&mut editor.0),
+        token_and_branch_key: None,
+        notes: Vec::new(),
+        next_step: String::new(),
+    })
+}
+
+/// Deletes the service with its route, policy and security, as far as `tandem peer` has created them.
+fn delete_service(editor: &mut Editor, site: &Site) -> Result<(), Failure> {
+    for path in [route_path(site).as_str(), SERVICE_PATH, POLICY_PATH] {
+        editor.delete_if_marked_and_unused(path)?;
+    }
+    if !editor.is_marked(SECURITY_PATH)? {
+        return Ok(());
+    }
+    for path in site.interfaces.iter().map(|it| &it.path) {
+        if editor.values(path, &INTERFACE_SECURITY_POLICY)? == [SITES]
+            && editor.entry_keys(path, &ADJACENCY)?.is_empty()
+            && editor.entry_keys(path, &NEIGHBORHOOD)?.is_empty()
+        {
+            editor.unset(path, &INTERFACE_SECURITY_POLICY)?;
+        }
+    }
+    editor.delete_if_marked_and_unused(SECURITY_PATH)
+}
+
+/// Deletes the router's key, which only its `last` peer knew, and a peering-name that an invitation gave it.
+fn delete_own_identity(editor: &mut Editor, site: &Site, last: &Name) -> Result<(), Failure> {
+    let path = site.router_path();
+    if !site.is_branch(last) || is_generated_hub_name(site.router.name_known_to_peers.as_str()) {
+        editor.unset(&path, &NAME_KNOWN_TO_PEERS)?;
+    }
+    editor.unset(&path, &PRIVATE_KEY)
+}
