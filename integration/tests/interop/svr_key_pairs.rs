@@ -121,7 +121,8 @@ fn second_release_is_a_peer_with_a_shared_key(sandbox: &Sandbox) -> Result<()> {
     let private_key = format!("router pair private-key {}", BRANCH_KEY_PAIR.private);
     let other_peer = format!("router pair peer other public-key {}", HUB_KEY_PAIR.public);
     let limit = "router pair peer hub prefix 198.19.0.0/24";
-    let settings = [private_key.as_str(), &other_peer, limit];
+    let limit_v6 = "router pair peer hub prefix 2001:db8:4::/64";
+    let settings = [private_key.as_str(), &other_peer, limit, limit_v6];
     sites
         .branch
         .commit_settings(sites.active_branch_node, &settings)?;
