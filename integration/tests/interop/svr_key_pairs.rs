@@ -117,7 +117,7 @@ fn second_release_is_a_peer_with_a_shared_key(sandbox: &Sandbox) -> Result<()> {
         Ok(paths.len() == 3 && paths.iter().all(|it| string_field(it, "status") == "up"))
     })?;
     sites.wait_for_path_states(["up"; 3])?;
-    // A key pair for other peers, and limits on this one, leave its shared key in force.
+    // This peer still uses its shared key, although it has a prefix list and another peer has a key pair.
     let private_key = format!("router pair private-key {}", BRANCH_KEY_PAIR.private);
     let other_peer = format!("router pair peer other public-key {}", HUB_KEY_PAIR.public);
     let limit = "router pair peer hub prefix 198.19.0.0/24";

@@ -91,7 +91,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     }
 
     /// Passes a packet from the leg `hit` to the other leg. Its frame must have the hosts' addresses again, and is parsed
-    /// anew. Only the other leg decrements the TTL.
+    /// again. Only the other leg decrements the TTL.
     pub(in crate::pipeline) fn relay_to_other_leg(
         &mut self,
         packet: &mut Packet<'_>,

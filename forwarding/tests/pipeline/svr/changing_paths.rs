@@ -288,11 +288,13 @@ fn first_multiplexed_packet_from_a_new_endpoint_moves_the_path() {
 #[test]
 fn hello_requests_and_their_answers_are_short_and_rate_limited() {
     let mut world = TestNetwork::new(SiteSettings::default());
-    let stranger = FrameBuilder::new(SERVER_MAC, WAN_VIRTUAL_MAC, "203.0.113.66", HUB_IP);
+    let unknown_host = FrameBuilder::new(SERVER_MAC, WAN_VIRTUAL_MAC, "203.0.113.66", HUB_IP);
     let request = FrameBuilder::new(SERVER_MAC, WAN_VIRTUAL_MAC, HUB_IP, BRANCH_IP);
     for _ in 0..100 {
         for payload in [&[0xe2; 60][..], &HELLO_REQUEST] {
-            let result = world.hub.receive(WAN, stranger.udp(6_666, PORT, payload));
+            let result = world
+                .hub
+                .receive(WAN, unknown_host.udp(6_666, PORT, payload));
             assert_eq!(result, Err(DropReason::UnknownPeer));
         }
         world

@@ -56,8 +56,8 @@ fn waypoint_ports_are_silent_for_a_source_that_the_router_does_not_know() {
 fn a_new_connection_to_a_waypoint_address_is_still_refused() {
     let mut world = TestNetwork::new(SiteSettings::default());
     disable_source_nat_at_hub(&mut world);
-    let stranger = NAT_PUBLIC_IP.replace(".7", ".99");
-    let syn = FrameBuilder::new(CLIENT_MAC, WAN_VIRTUAL_MAC, &stranger, HUB_IP).tcp(
+    let unknown_host = NAT_PUBLIC_IP.replace(".7", ".99");
+    let syn = FrameBuilder::new(CLIENT_MAC, WAN_VIRTUAL_MAC, &unknown_host, HUB_IP).tcp(
         (40_000, 20_001),
         SYN,
         1,
