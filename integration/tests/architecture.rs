@@ -74,6 +74,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "runtime",
         ],
     ),
+    ("tunnel", &["types", "wire", "config", "runtime", "xdp"]),
     ("dhcp", &["types", "wire", "config", "runtime"]),
     (
         "ops",

@@ -29,6 +29,7 @@ mod session_records;
 mod shaping;
 mod subnet_reference;
 mod telemetry;
+mod tunnel;
 mod uplink;
 
 use crate::problem::Problem;
@@ -80,6 +81,9 @@ pub use shaping::Shaping;
 pub use subnet_reference::SubnetReference;
 pub(crate) use subnet_reference::as_slaac_subnet;
 pub use telemetry::{Collector, OtlpCompression, OtlpProtocol};
+pub use tunnel::{
+    Der, Ipsec, IpsecAuthentication, Tunnel, TunnelHost, TunnelProtocol, WireGuard, WireGuardPeer,
+};
 pub use uplink::{Ipv6AddressMode, Ipv6Client, Ipv6Lease, Pppoe, PppoeSession, UplinkLeases};
 
 pub use routing::{
