@@ -28,7 +28,10 @@ impl BoundedProblems {
     fn push(&mut self, copies: &mut DuplicateFilter, problem: impl FnOnce() -> Problem) {
         if self.listed.len() < Problems::MAX_LISTED {
             let problem = problem();
-            if copies.is_duplicate(&problem) {
+            // Blocks that are derived from a tunnel have its path, and repeat its problems exactly.
+            if copies.is_duplicate(&problem)
+                || copies.has_shared_path(&problem) && self.listed.contains(&problem)
+            {
                 return;
             }
             self.listed.push(problem);
@@ -46,9 +49,17 @@ struct DuplicateFilter {
     /// The path at which each problem was first reported. The key is the problem's path in the original block, its
     /// offending value, and whether it is an error.
     reported: HashMap<(String, Option<String>, bool), String>,
+    /// The paths that several blocks have.
+    shared_paths: Vec<String>,
 }
 
 impl DuplicateFilter {
+    fn has_shared_path(&self, problem: &Problem) -> bool {
+        self.shared_paths
+            .iter()
+            .any(|it| problem.path.starts_with(it))
+    }
+
     fn is_duplicate(&mut self, problem: &Problem) -> bool {
         let path = &problem.path;
         let spaces = path.match_indices(' ').map(|(end, _)| end);
@@ -69,6 +80,11 @@ impl Findings {
         self.copies
             .originals
             .insert(copy.path.clone(), original.path.clone());
+    }
+
+    /// Records that derived blocks have the path of `original`, so that a problem of all is reported once.
+    pub(crate) fn record_shared_path(&mut self, original: &Block) {
+        self.copies.shared_paths.push(original.path.clone());
     }
 
     /// Records that builds older than `version` refuse `block` because of `feature`, although they know its keywords.

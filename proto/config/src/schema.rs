@@ -43,6 +43,7 @@ pub mod session_records;
 pub mod sessions;
 pub mod shaping;
 pub mod telemetry;
+pub mod tunnel;
 pub mod uplink;
 
 pub use kind::term::ConditionValueKind;

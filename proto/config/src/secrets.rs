@@ -120,6 +120,9 @@ pub(crate) fn dummy_secret(leaf: &Leaf) -> String {
     if matches!(leaf.kind, Kind::PrivateKey) {
         return crate::key_pair::PrivateKey::from_bytes([0; 32]).to_base64();
     }
+    if matches!(leaf.kind, Kind::CertificateKey) {
+        return crate::schema::kind::tunnel::DUMMY_CERTIFICATE_KEY.to_owned();
+    }
     let method = if let Kind::Hash(method) = leaf.kind {
         method
     } else {
@@ -137,13 +140,14 @@ pub(crate) const fn mask_if_secret<'a>(leaf: &Leaf, value: &'a str) -> &'a str {
 }
 
 /// The names of all secret leaves. Text without any of them need not be parsed.
-const SECRET_KEYWORDS: [&str; 6] = [
+const SECRET_KEYWORDS: &[&str] = &[
     "secret",
     "password",
     "auth-password",
     "password-hash",
     "key-hash",
     "private-key",
+    "pre-shared-key",
 ];
 
 struct SecretValue {

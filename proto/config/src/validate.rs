@@ -42,6 +42,7 @@ mod subnet_reference;
 mod telemetry;
 mod tenant;
 mod tracking;
+mod tunnel;
 mod uplink;
 mod view;
 mod vrrp;
@@ -154,6 +155,7 @@ fn check_cross_field_constraints(
         global_id::check_global_ids(router, findings);
         address::check_addresses(router, findings);
         dhcp::check_dhcp_and_dns(router, findings);
+        tunnel::check_tunnels(router, findings);
         uplink::check_uplinks(router, findings);
         delegation::check_delegated_subnets(router, findings);
         dns::check_dns_names(router, findings);

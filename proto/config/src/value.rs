@@ -252,7 +252,9 @@ fn canonical_form(leaf: &Leaf, text: &str) -> String {
         Kind::Duration => parse_duration(text).map(format_duration),
         Kind::Metric => Metric::find(text).map(Metric::id),
         Kind::Member(kind) | Kind::Condition(kind) => kind.normalize_negatable(text).ok(),
-        Kind::HostName => Some(text.trim_end_matches('.').to_ascii_lowercase()),
+        Kind::HostName | Kind::AddressOrHostName => {
+            Some(text.trim_end_matches('.').to_ascii_lowercase())
+        }
         Kind::Flag
         | Kind::Text
         | Kind::Pattern
@@ -271,6 +273,9 @@ fn canonical_form(leaf: &Leaf, text: &str) -> String {
         | Kind::Password
         | Kind::PrivateKey
         | Kind::PublicKey
+        | Kind::Certificate
+        | Kind::CertificateKey
+        | Kind::Proposal
         | Kind::Source => None,
     };
     parsed.unwrap_or_else(|| text.to_owned())

@@ -3,6 +3,7 @@
 pub(crate) mod bit_rate;
 mod management;
 pub(crate) mod term;
+pub(crate) mod tunnel;
 
 use std::net::IpAddr;
 
@@ -82,6 +83,14 @@ pub enum Kind {
     PrivateKey,
     /// An X25519 public key in base64.
     PublicKey,
+    /// A unicast IP address or a DNS name.
+    AddressOrHostName,
+    /// An X.509 certificate in PEM or base64.
+    Certificate,
+    /// The private key of a certificate in PEM or base64.
+    CertificateKey,
+    /// The algorithms of an IKE or ESP proposal, in strongSwan's notation.
+    Proposal,
     /// A percentage from 0 to 100, with up to two decimals.
     Percentage,
     /// A number of bits per second with a unit, such as `20mbit`.
@@ -168,6 +177,10 @@ impl Kind {
             Self::Password => check_password(text),
             Self::PrivateKey => check_private_key(text),
             Self::PublicKey => check_public_key(text),
+            Self::AddressOrHostName => tunnel::check_address_or_host_name(text),
+            Self::Certificate => tunnel::check_certificate(text),
+            Self::CertificateKey => tunnel::check_certificate_key(text),
+            Self::Proposal => tunnel::parse_proposal(text).map(drop),
             Self::Hash(method) => management::check_hash(text, method),
             Self::Url => management::check_url(text),
             Self::UrlWithQuery => management::check_url_with_query(text),
@@ -178,11 +191,7 @@ impl Kind {
             Self::Text => management::check_no_control_characters(text),
             Self::Pattern => management::check_regex(text),
             Self::BitRate => bit_rate::check_bit_rate(text),
-            Self::Percentage => require(
-                text::parse_percentage(text).is_some(),
-                "it is not a percentage",
-                "type a number from 0 to 100, such as 0.5",
-            ),
+            Self::Percentage => check_percentage(text),
         }
     }
 
@@ -213,7 +222,10 @@ impl Kind {
             Self::Credential => "secret text".to_owned(),
             Self::Origin => "URL without a path".to_owned(),
             Self::Password => "password".to_owned(),
-            Self::PrivateKey => "private key in base64".to_owned(),
+            Self::PrivateKey | Self::CertificateKey => "private key in base64".to_owned(),
+            Self::AddressOrHostName => "IP address, DNS name".to_owned(),
+            Self::Certificate => "certificate in base64".to_owned(),
+            Self::Proposal => "algorithms, joined by -".to_owned(),
             Self::PublicKey => "public key in base64".to_owned(),
             Self::BitRate => "rate: 800kbit, 20mbit, 1.5gbit".to_owned(),
             Self::Percentage => "0–100, two decimals".to_owned(),
@@ -229,7 +241,11 @@ impl Kind {
     pub const fn is_secret(&self) -> bool {
         matches!(
             self,
-            Self::Password | Self::PrivateKey | Self::Credential | Self::Hash(_)
+            Self::Password
+                | Self::PrivateKey
+                | Self::CertificateKey
+                | Self::Credential
+                | Self::Hash(_)
         )
     }
 }
@@ -261,6 +277,12 @@ fn check_password(text: &str) -> Result<(), InvalidValue> {
     require(is_valid, reason, next_step)
 }
 
+fn check_percentage(text: &str) -> Result<(), InvalidValue> {
+    let is_valid = text::parse_percentage(text).is_some();
+    let next_step = "type a number from 0 to 100, such as 0.5";
+    require(is_valid, "it is not a percentage", next_step)
+}
+
 fn check_private_key(text: &str) -> Result<(), InvalidValue> {
     let is_valid = crate::key_pair::PrivateKey::parse(text).is_some();
     let next_step = "type 44 characters of base64, from: wg genkey, or: openssl rand -base64 32";
@@ -269,7 +291,7 @@ fn check_private_key(text: &str) -> Result<(), InvalidValue> {
 
 fn check_public_key(text: &str) -> Result<(), InvalidValue> {
     let is_valid = crate::key_pair::PublicKey::parse(text).is_some();
-    let next_step = "type the 44 characters that 'show peers' prints on the peer";
+    let next_step = "type the 44 characters that 'show peers' or 'wg show' prints on the peer";
     require(is_valid, "it is not a public key", next_step)
 }
 

@@ -339,6 +339,7 @@ pub static ROUTER: Branch = Branch::list(
         Item::Branch(&OVERLOAD_ALARM_THRESHOLDS),
         Item::Branch(&SYSTEM),
         Item::Branch(&DNS),
+        Item::Branch(&super::tunnel::TUNNEL),
         Item::Branch(&NODE),
     ],
     "One logical router: one node, or two that act as one.",

@@ -15,6 +15,8 @@ pub struct DeviceInterface {
     pub linux_device_name: String,
     /// For `type host`, Linux's end of the veth pair. `linux_device_name` is then the data plane's end.
     pub host_veth_name: Option<String>,
+    /// Whether the device is derived from the [`super::Tunnel`] of the same name.
+    pub is_tunnel: bool,
     /// The virtual MAC that replaces VRRP's own; the same on both nodes.
     pub custom_virtual_mac: Option<MacAddr>,
     /// The VRRP virtual router that owns the port's addresses; `None` if the port is not shared.

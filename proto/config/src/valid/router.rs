@@ -43,6 +43,8 @@ pub struct Router {
     pub nat_pools: Vec<super::NatPool>,
     /// The enabled NAT rules, in ascending order of their numbers.
     pub nat_rules: Vec<super::NatRule>,
+    /// The VPN tunnels, including disabled ones.
+    pub tunnels: Vec<super::Tunnel>,
     /// The static routes.
     pub static_routes: Vec<StaticRoute>,
     /// The routing protocols; `None` if none is configured.

@@ -17,6 +17,8 @@ use crate::key_pair::{PrivateKey, PublicKey};
 pub struct Tunnel {
     /// The tunnel's name.
     pub name: Name,
+    /// Whether the tunnel connects. A disabled one keeps its interface and routes, and is down.
+    pub is_enabled: bool,
     /// The global ID of the interface that carries the decrypted packets.
     pub giid: Giid,
     /// The global ID of the link that carries the encrypted packets. It is not a network-interface.
@@ -74,7 +76,9 @@ impl Tunnel {
     /// `allowed_ips`, where it only lets a routing protocol decide.
     pub fn routed_networks(&self) -> impl Iterator<Item = IpNet> {
         let wireguard = self.wireguard().filter(|it| it.routes_allowed_ips);
-        let peers = wireguard.into_iter().flat_map(|it| &it.peers);
+        let peers = wireguard
+            .into_iter()
+            .flat_map(|it| it.peers.iter().chain(&it.disabled_peers));
         let allowed = peers.flat_map(|it| &it.allowed_ips);
         let allowed = allowed.filter(|it| is_routable(it));
         self.remote_networks.iter().chain(allowed).copied()
@@ -127,6 +131,8 @@ pub struct WireGuard {
     pub routes_allowed_ips: bool,
     /// The enabled peers.
     pub peers: Vec<WireGuardPeer>,
+    /// The disabled peers, whose addresses stay reserved and routed into the tunnel.
+    pub disabled_peers: Vec<WireGuardPeer>,
 }
 
 /// A remote site or user of a WireGuard tunnel.

@@ -20,6 +20,7 @@ mod session_records;
 mod sessions;
 mod shaping;
 mod telemetry;
+mod tunnel;
 
 use super::view;
 use crate::candidate::Block;

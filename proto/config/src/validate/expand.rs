@@ -6,7 +6,7 @@ use std::collections::HashMap;
 
 use types::ClusterVersion;
 
-use super::{global_id, view};
+use super::{global_id, tunnel, view};
 use crate::candidate::{Block, LocatedText};
 use crate::findings::Findings;
 use crate::schema::authority::AUTHORITY;
@@ -16,6 +16,7 @@ use crate::schema::interface::{
 use crate::schema::node::{MIRROR, NODE, SESSION_PROCESSOR_LEAVES};
 use crate::schema::router::{MEMBER, NEXT_HOP, REDUNDANCY_GROUP, ROUTER, SERVICE_ROUTE};
 use crate::schema::routing::{NEXT_HOP_INTERFACE, ROUTING, STATIC_ROUTE};
+use crate::schema::tunnel::TUNNEL;
 use crate::schema::{Branch, Item, Leaf};
 use crate::value::canonical_keys;
 
@@ -28,9 +29,10 @@ pub(super) fn with_derived_settings(config: &Block, findings: &mut Findings) -> 
     let authorities = config.child_blocks_mut(&AUTHORITY);
     for router in authorities.flat_map(|it| it.child_blocks_mut(&ROUTER)) {
         let is_mirrored = copy_settings_between_nodes(router, findings);
+        tunnel::add_tunnel_interfaces(router, findings);
         global_id::assign_global_ids(router, findings);
         add_default_redundancy_group(router, findings);
-        let (devices, interfaces) = counterpart_interface_maps(&view::router_view(router));
+        let (devices, mut interfaces) = counterpart_interface_maps(&view::router_view(router));
         // Entering a block copies it, so routes without a next hop are skipped.
         let routes = router
             .blocks(&SERVICE_ROUTE)
@@ -39,15 +41,18 @@ pub(super) fn with_derived_settings(config: &Block, findings: &mut Findings) -> 
             let route = router.child_or_insert(&SERVICE_ROUTE, &keys, None);
             copy_entries_for_peer_node(route, &NEXT_HOP, &interfaces, findings);
         }
-        // Without `mirror`, a static route through one half exists on that node only.
+        // Without `mirror`, a static route through one half of a port exists on that node only.
         if is_mirrored {
             for group in router.child_blocks_mut(&REDUNDANCY_GROUP) {
                 copy_entries_for_peer_node(group, &MEMBER, &devices, findings);
             }
-            let instances = router.child_blocks_mut(&ROUTING);
-            for route in instances.flat_map(|it| it.child_blocks_mut(&STATIC_ROUTE)) {
-                copy_entries_for_peer_node(route, &NEXT_HOP_INTERFACE, &interfaces, findings);
-            }
+        } else {
+            let is_tunnel = |name: &[LocatedText]| router.entry(&TUNNEL, name).is_some();
+            interfaces.retain(|keys, _| keys.get(1..).is_some_and(is_tunnel));
+        }
+        let instances = router.child_blocks_mut(&ROUTING);
+        for route in instances.flat_map(|it| it.child_blocks_mut(&STATIC_ROUTE)) {
+            copy_entries_for_peer_node(route, &NEXT_HOP_INTERFACE, &interfaces, findings);
         }
     }
     config
@@ -104,7 +109,7 @@ fn is_copied_between_nodes(item: &Item) -> bool {
 }
 
 /// Writes the selected items of `source` over `target`, recursively.
-fn overlay_block(target: &mut Block, source: &Block, select: fn(&Item) -> bool) {
+pub(super) fn overlay_block(target: &mut Block, source: &Block, select: fn(&Item) -> bool) {
     for item in source.branch.items.iter().filter(|item| select(item)) {
         match *item {
             Item::Leaf(leaf) => overlay_leaf(target, source, leaf),

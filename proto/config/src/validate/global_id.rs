@@ -18,7 +18,7 @@ const MIN_DERIVED_INTERFACE_ID: u32 = 1_024;
 
 /// Derives a global interface ID from the FNV-1a hash of the device name plus the VLAN tag, so that the VLANs of one
 /// device never collide. Members that run different builds must agree on this function.
-fn derive_global_id(device: &str, vlan: u16) -> u32 {
+pub(super) fn derive_global_id(device: &str, vlan: u16) -> u32 {
     let count = 65_536 - MIN_DERIVED_INTERFACE_ID;
     let hash = device.bytes().fold(0x811c_9dc5_u32, |hash, byte| {
         (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193)

@@ -62,6 +62,8 @@ pub(super) struct Interface<'a> {
     pub(super) is_shared_by_vrrp: bool,
     /// Whether the interface's device has `type host`.
     pub(super) is_host_veth: bool,
+    /// Whether the interface is derived from a `tunnel` entry.
+    pub(super) is_tunnel: bool,
     pub(super) addresses: Vec<Address<'a>>,
 }
 
@@ -111,7 +113,7 @@ fn node_view(block: &Block) -> Node<'_> {
 fn device_view<'a>(block: &'a Block, node: &'a str) -> Device<'a> {
     let enabled = |vrrp: &&Block| vrrp.is_true(&VRRP_ENABLED);
     let vrrp = block.block(&VRRP).filter(enabled);
-    let is_host_veth = is_host(block);
+    let (is_host_veth, is_tunnel) = (is_host(block), is_tunnel(block));
     let interface = |block: &'a Block| Interface {
         block,
         node,
@@ -120,6 +122,7 @@ fn device_view<'a>(block: &'a Block, node: &'a str) -> Device<'a> {
         vlan: block.get_if_valid(&VLAN),
         is_shared_by_vrrp: vrrp.is_some(),
         is_host_veth,
+        is_tunnel,
         addresses: block.blocks(&ADDRESS).map(address_view).collect(),
     };
     Device {
@@ -134,6 +137,11 @@ fn device_view<'a>(block: &'a Block, node: &'a str) -> Device<'a> {
 /// Whether a device-interface has `type host`.
 pub(super) fn is_host(device: &Block) -> bool {
     device.value_texts(&DEVICE_TYPE).any(|it| it == "host")
+}
+
+/// Whether a device-interface is derived from a `tunnel` entry.
+pub(super) fn is_tunnel(device: &Block) -> bool {
+    device.has(&crate::schema::tunnel::DERIVED_FROM_TUNNEL)
 }
 
 fn address_view(block: &Block) -> Address<'_> {
@@ -171,6 +179,9 @@ impl<'a> Router<'a> {
         // Host interfaces pair by name, so that their sessions survive a failover.
         if is_host(device.block) {
             return other.device(device.name).filter(|it| is_host(it.block));
+        }
+        if is_tunnel(device.block) {
+            return other.device(device.name);
         }
         let vrid = device.vrid()?;
         match other.index.vrids.get(&vrid)?.as_slice() {
@@ -274,10 +285,12 @@ impl<'a> Device<'a> {
 }
 
 impl Interface<'_> {
-    /// Whether this interface and `other` can be counterparts on the two nodes: both are shared, or both are host
-    /// interfaces.
+    /// Whether this interface and `other` can be counterparts on the two nodes: both are shared, host
+    /// interfaces or tunnels.
     pub(super) const fn can_be_counterpart_of(&self, other: &Interface<'_>) -> bool {
-        self.is_shared_by_vrrp && other.is_shared_by_vrrp || self.is_host_veth && other.is_host_veth
+        self.is_shared_by_vrrp && other.is_shared_by_vrrp
+            || self.is_host_veth && other.is_host_veth
+            || self.is_tunnel && other.is_tunnel
     }
 
     /// Whether the interface has a static IPv4 address if `v4` is set, or else a static IPv6 address.

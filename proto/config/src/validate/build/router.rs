@@ -74,6 +74,7 @@ pub(super) fn build_router<'a>(
         service_routes: try_map_to_vec(routes, |route| service_routes(view, route))?.concat(),
         nat_pools: super::nat::build_nat_pools(block)?,
         nat_rules: super::nat::build_nat_rules(block)?,
+        tunnels: super::tunnel::build_tunnels(block)?,
         static_routes: try_map_to_vec(static_routes, |route| static_route(view, route))?,
         protocols: routing::build_routing_protocols(view)?,
         igmp_mld_interfaces: super::multicast::build_igmp_mld_interfaces(view)?,
