@@ -24,7 +24,13 @@ impl Candidate {
 /// has spellings that an older member cannot read; then it is rendered again, without its comments.
 pub fn text_for_cluster_version(text: String, version: ClusterVersion) -> String {
     let fits = text.len() <= types::MAX_CONFIGURATION_BYTES;
-    if fits && version >= ClusterVersion::V16 {
+    let has_respelled_mac = || {
+        let mut words = text.split(|it: char| it.is_whitespace() || it == '"');
+        words.any(|it| crate::spelling::mac_with_colons(it).is_some())
+    };
+    let reads_all_spellings =
+        version >= ClusterVersion::V17 || version == ClusterVersion::V16 && !has_respelled_mac();
+    if fits && reads_all_spellings {
         return text;
     }
     let (candidate, findings, is_respelled) = crate::grammar::parse_and_detect_alt_spellings(&text);
@@ -92,6 +98,39 @@ mod tests {
             candidate.first_setting_newer_than(ClusterVersion::V14),
             Some(("feature knob".to_owned(), V15_LEAF.min_cluster_version))
         );
+    }
+
+    #[test]
+    fn mac_addresses_take_other_notations_and_are_stored_with_colons_for_older_members() {
+        let with = |mac: &str| {
+            let setting =
+                "config authority router pair node a device-interface wan shared-phys-address";
+            format!("{}{setting} {mac}\n", include_str!("../examples/pair.conf"))
+        };
+        let standard = with("02:00:00:00:00:2a");
+        let stored = |text| text_for_cluster_version(text, ClusterVersion::V16);
+        assert_eq!(stored(standard.clone()), standard);
+        for mac in [
+            "02-00-00-00-00-2A",
+            "\"0200.0000.002a\"",
+            "0200-0000-002a",
+            "020000-00002a",
+        ] {
+            assert_eq!(
+                crate::parse(&with(mac)).unwrap(),
+                crate::parse(&standard).unwrap()
+            );
+            assert!(stored(with(mac)).contains("02:00:00:00:00:2a"), "{mac}");
+        }
+        assert!(crate::check(&standard).is_ok());
+        for mac in [
+            "02-00:00-00-00-2a",
+            "0200.0000.2a",
+            "0100.5e00.0001",
+            "02-00-00-00-00-2a-",
+        ] {
+            assert!(crate::check(&with(mac)).is_err(), "{mac}");
+        }
     }
 
     #[test]

@@ -58,6 +58,9 @@ impl Leaf {
         if let Some(keyword) = self.matching_keyword(text) {
             return keyword.into();
         }
+        if matches!(self.kind, Kind::Mac) {
+            return mac_with_colons(text).map_or(text.into(), Cow::Owned);
+        }
         let unit_start = text
             .find(|it: char| !it.is_ascii_digit() && it != '.')
             .filter(|it| *it > 0);
@@ -121,6 +124,12 @@ impl Leaf {
             fault
         })
     }
+}
+
+/// The standard spelling of a MAC address that is written with hyphens or dots.
+pub(crate) fn mac_with_colons(text: &str) -> Option<String> {
+    let mac = text.parse::<types::MacAddr>().ok()?;
+    (!text.contains(':')).then(|| mac.to_string())
 }
 
 /// Converts a decimal `number` between units. `None` unless the result is a whole number.

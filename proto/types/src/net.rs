@@ -68,7 +68,7 @@ impl fmt::Display for MacAddr {
     }
 }
 
-/// The text is not six colon-separated hexadecimal bytes.
+/// The text is not six hexadecimal bytes in a usual notation.
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 #[error("'{0}' is not a MAC address such as 00:00:5e:00:01:0a")]
 pub struct InvalidMac(pub String);
@@ -78,20 +78,20 @@ impl FromStr for MacAddr {
 
     fn from_str(text: &str) -> Result<Self, InvalidMac> {
         let invalid = || InvalidMac(text.to_owned());
-        let mut bytes = [0; 6];
-        let mut parts = text.split(':');
-        for byte in &mut bytes {
-            let part = parts
-                .next()
-                .filter(|it| it.len() == 2)
-                .ok_or_else(invalid)?;
-            *byte = u8::from_str_radix(part, 16).map_err(|_| invalid())?;
+        // The separator and the digits per group, as Linux, Windows, Cisco, Huawei and HP print them.
+        let notations = [(':', 2), ('-', 2), ('.', 4), ('-', 4), ('-', 6)];
+        let is_used = |(separator, width): (char, usize)| {
+            let is_group =
+                |it: &str| it.len() == width && it.bytes().all(|it| it.is_ascii_hexdigit());
+            text.split(separator).all(is_group)
+        };
+        let digits: String = text.chars().filter(char::is_ascii_hexdigit).collect();
+        if digits.len() != 12 || !notations.into_iter().any(is_used) {
+            return Err(invalid());
         }
-        if parts.next().is_some() {
-            Err(invalid())
-        } else {
-            Ok(Self(bytes))
-        }
+        let number = u64::from_str_radix(&digits, 16).map_err(|_| invalid())?;
+        let [_, _, bytes @ ..] = number.to_be_bytes();
+        Ok(Self(bytes))
     }
 }
 
