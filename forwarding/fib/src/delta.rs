@@ -30,6 +30,13 @@ impl Delta {
         self.routes.is_empty()
     }
 
+    /// The routes that are added or replaced.
+    pub fn new_routes(&self) -> impl Iterator<Item = (IpNet, &Path)> {
+        self.routes.iter().filter_map(|(prefix, number)| {
+            Some((*prefix, self.paths.get(number.checked_sub(1)?)?.as_ref()))
+        })
+    }
+
     /// An upper bound on the encoded size in bytes.
     pub fn max_encoded_len(&self) -> usize {
         let hops = self.paths.iter().map(|path| path.target().hops().len() + 1);

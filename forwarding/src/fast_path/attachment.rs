@@ -178,7 +178,7 @@ impl BpfProgramAttacher {
         };
         self.slots.insert(key, slot);
         let slot = match plan.encapsulation {
-            Encapsulation::Ethernet => slot,
+            Encapsulation::Ethernet | Encapsulation::PointToPoint => slot,
             Encapsulation::Pppoe(session) => interfaces
                 .use_pppoe(slot, session.map(|it| (it.id, it.concentrator)))
                 .map_err(|error| error_chain(&error))?,

@@ -9,7 +9,7 @@ use xdp::{NextHop, NextHopSlot, NextHopTable};
 
 use super::attachment::Attachments;
 use super::slot_pool::NextHopSlotPool;
-use crate::model::plan::{Encapsulation, Interface, Topology};
+use crate::model::plan::{Interface, Topology};
 use crate::neighbors::table::{Neighbor, NeighborKey, NeighborMap};
 
 /// Allocates the slots of the next-hop map. A slot is reused only when no offloaded flow refers to it, so a flow never
@@ -86,9 +86,9 @@ impl NextHopSlots {
         neighbors: &NeighborMap,
         attachments: &Attachments,
     ) -> Option<NextHopSlot> {
-        // All addresses on a PPPoE interface have the same next hop, so they share a slot.
+        // All addresses on a PPPoE line or a tunnel have the same next hop, so they share a slot.
         let interface = self.topology.by_giid(neighbor.interface);
-        if interface.is_some_and(|it| it.plan.encapsulation.is_pppoe()) {
+        if interface.is_some_and(|it| !it.plan.encapsulation.is_ethernet()) {
             neighbor.ip = Ipv4Addr::UNSPECIFIED.into();
         }
         if let Some((slot, _)) = self.slots.get(&neighbor).and_then(|it| it.get(&waypoint)) {
@@ -152,9 +152,10 @@ impl NextHopSlots {
         }
         let interface = self.topology.by_giid(neighbor.interface)?;
         let attachment = attachments.get(&neighbor.interface)?.as_ref().ok()?;
-        let dst_mac = match interface.plan.encapsulation {
-            Encapsulation::Ethernet => neighbors.get(neighbor)?.mac(),
-            Encapsulation::Pppoe(session) => session?.concentrator,
+        let dst_mac = if interface.plan.encapsulation.is_ethernet() {
+            neighbors.get(neighbor)?.mac()
+        } else {
+            interface.plan.encapsulation.remote_mac()?
         };
         (!attachment.uses_peer_link).then(|| NextHop {
             egress: attachment.slot,

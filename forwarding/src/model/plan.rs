@@ -57,6 +57,9 @@ pub enum Encapsulation {
     Ethernet,
     /// In a PPPoE session; `None` while none is established.
     Pppoe(Option<wire::pppoe::Session>),
+    /// In Ethernet frames on a veth to a tunnel's namespace. Every neighbour has [`MacAddr::PUNT_INTERFACE`], and
+    /// received frames may have any destination MAC address.
+    PointToPoint,
 }
 
 impl Encapsulation {
@@ -65,10 +68,29 @@ impl Encapsulation {
         matches!(self, Self::Pppoe(_))
     }
 
+    /// Whether the link has ARP and Neighbor Discovery.
+    pub const fn is_ethernet(self) -> bool {
+        matches!(self, Self::Ethernet)
+    }
+
+    /// Whether the link is a veth to a tunnel's namespace.
+    pub const fn is_point_to_point(self) -> bool {
+        matches!(self, Self::PointToPoint)
+    }
+
+    /// The MAC address of all next hops, on a link that has only one other end.
+    pub fn remote_mac(self) -> Option<MacAddr> {
+        match self {
+            Self::Ethernet => None,
+            Self::Pppoe(session) => session.map(|it| it.concentrator),
+            Self::PointToPoint => Some(MacAddr::PUNT_INTERFACE),
+        }
+    }
+
     /// The established PPPoE session.
     pub const fn pppoe_session(self) -> Option<wire::pppoe::Session> {
         match self {
-            Self::Ethernet => None,
+            Self::Ethernet | Self::PointToPoint => None,
             Self::Pppoe(session) => session,
         }
     }
@@ -76,7 +98,7 @@ impl Encapsulation {
     /// The bytes of the device's MTU that are not available to IP.
     pub const fn overhead_bytes(self) -> u16 {
         match self {
-            Self::Ethernet => 0,
+            Self::Ethernet | Self::PointToPoint => 0,
             Self::Pppoe(_) => wire::pppoe::OVERHEAD,
         }
     }
@@ -97,8 +119,10 @@ pub struct InterfacePlan {
     pub device: String,
     /// The VLAN ID, unique on the device.
     pub vlan: VlanId,
-    /// Whether IP packets travel in a PPPoE session.
+    /// How the link carries IP packets.
     pub encapsulation: Encapsulation,
+    /// Whether the interface carries the decrypted packets of a VPN tunnel.
+    pub is_tunnel: bool,
     /// The limit for the MSS option of TCP connections that enter or leave here.
     pub enforced_mss: EnforcedMss,
     /// The rate limits, if the interface is a shaped uplink.
@@ -147,6 +171,7 @@ impl Default for InterfacePlan {
             device: String::new(),
             vlan: VlanId::UNTAGGED,
             encapsulation: Encapsulation::Ethernet,
+            is_tunnel: false,
             enforced_mss: EnforcedMss::Disabled,
             shaping: None,
             shared: false,
@@ -298,11 +323,11 @@ impl Topology {
         self
     }
 
-    /// The interfaces that have ARP, Neighbor Discovery and multicast reports: all but those with PPPoE.
+    /// The interfaces that have ARP, Neighbor Discovery and multicast reports.
     pub(crate) fn ethernet_interfaces(&self) -> impl Iterator<Item = &Interface> {
         self.interfaces
             .iter()
-            .filter(|it| !it.plan.encapsulation.is_pppoe())
+            .filter(|it| it.plan.encapsulation.is_ethernet())
     }
 
     /// The interface at `port`.

@@ -49,8 +49,8 @@ impl Neighbor {
 #[derive(Debug, Default)]
 pub struct NeighborMap {
     resolved: HashMap<NeighborKey, Arc<Neighbor>>,
-    /// The access concentrator of each PPPoE interface, which is the neighbour for every address there.
-    concentrators: HashMap<Giid, Neighbor>,
+    /// The other end of each PPPoE line and tunnel link, which is the neighbour for every address there.
+    remote_ends: HashMap<Giid, Neighbor>,
 }
 
 impl NeighborMap {
@@ -67,17 +67,19 @@ impl NeighborMap {
         });
         Self {
             resolved: entries.collect(),
-            concentrators: HashMap::default(),
+            remote_ends: HashMap::default(),
         }
     }
 
-    /// Resolves all addresses on the PPPoE interfaces among `interfaces`. Without a session the MAC address is zero,
-    /// and the port drops the packets.
-    pub(crate) fn with_concentrators(mut self, interfaces: &[InterfacePlan]) -> Self {
-        for plan in interfaces.iter().filter(|it| it.encapsulation.is_pppoe()) {
-            let session = plan.encapsulation.pppoe_session();
-            let mac = session.map_or(MacAddr::ZERO, |it| it.concentrator);
-            self.concentrators.insert(plan.giid, Neighbor::new(mac));
+    /// Resolves all addresses on the PPPoE lines and tunnel links among `interfaces`. Without a PPPoE session the MAC
+    /// address is zero, and the port drops the packets.
+    pub(crate) fn with_remote_ends(mut self, interfaces: &[InterfacePlan]) -> Self {
+        for plan in interfaces
+            .iter()
+            .filter(|it| !it.encapsulation.is_ethernet())
+        {
+            let mac = plan.encapsulation.remote_mac().unwrap_or(MacAddr::ZERO);
+            self.remote_ends.insert(plan.giid, Neighbor::new(mac));
             self.resolved.retain(|key, _| key.interface != plan.giid);
         }
         self
@@ -86,7 +88,7 @@ impl NeighborMap {
     /// Looks up a resolved neighbour.
     pub fn get(&self, key: &NeighborKey) -> Option<&Neighbor> {
         let resolved = self.resolved.get(key).map(Arc::as_ref);
-        resolved.or_else(|| self.concentrators.get(&key.interface))
+        resolved.or_else(|| self.remote_ends.get(&key.interface))
     }
 
     /// Iterates over all neighbours.

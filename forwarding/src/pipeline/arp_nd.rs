@@ -19,6 +19,9 @@ use crate::state::outbox::Outbox;
 impl<O: Outbox> Pipeline<'_, O> {
     /// Handles an ARP packet: learns the sender, and replies to requests for the router's addresses.
     pub(super) fn handle_arp(&mut self, interface: &Interface, packet: arp::Packet) -> Outcome {
+        if interface.plan.encapsulation.is_point_to_point() {
+            return Outcome::Consumed;
+        }
         let (sender, sender_ip) = (packet.sender, IpAddr::V4(packet.sender.ip));
         self.check_address_conflict(interface, sender_ip, sender.mac);
         // An ARP probe has no sender address (RFC 5227), and a host that claims a router address is not learned.
@@ -62,6 +65,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         ip: &IpPacket,
         message: Message,
     ) -> Outcome {
+        if interface.plan.encapsulation.is_point_to_point() {
+            return Outcome::Consumed;
+        }
         match message {
             Message::NeighborSolicitation { target, source_mac } => {
                 self.handle_solicitation(interface, ip, target, source_mac)

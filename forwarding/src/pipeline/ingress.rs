@@ -20,6 +20,10 @@ impl<O: Outbox> Pipeline<'_, O> {
         if ip.dst_mac.is_multicast_or_broadcast() {
             return check_multicast_frame(ip);
         }
+        if interface.plan.encapsulation.is_point_to_point() {
+            let is_forwarding = self.env.roles.is_any_forwarding();
+            return is_forwarding.then_some(()).ok_or(DropReason::Standby);
+        }
         if ip.dst_mac == interface.mac {
             return Ok(());
         }

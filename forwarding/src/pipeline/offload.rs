@@ -23,7 +23,11 @@ impl<O: Outbox> Pipeline<'_, O> {
             FlowEntry {
                 ingress,
                 ingress_destination_mac: expected.map_or(packet.ip.dst_mac, |it| {
-                    it.source_mac_for_forwarding(packet.ip.dst)
+                    if it.plan.encapsulation.is_point_to_point() {
+                        types::MacAddr::PUNT_INTERFACE
+                    } else {
+                        it.source_mac_for_forwarding(packet.ip.dst)
+                    }
                 }),
                 ingress_key: session.key(hit.direction),
                 egress_key: session.translated_key(hit.direction),

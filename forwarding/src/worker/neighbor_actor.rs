@@ -268,14 +268,17 @@ impl NeighborActor {
         }
         let mut responsive = self.state.probes.responsive_gateways();
         let mut unresponsive = self.state.probes.record_probes_sent(&probed, now);
-        // LCP echoes test a PPPoE session, so its gateways are live for as long as it exists.
+        // LCP echoes test a PPPoE session, so its gateways are live for as long as it exists. The node reports a
+        // failed tunnel as a link that is down.
         for &hop in &routing.next_hops.probed_gateways {
             match self
                 .topology
                 .by_giid(hop.interface)
                 .map(|it| it.plan.encapsulation)
             {
-                Some(Encapsulation::Pppoe(Some(_))) => responsive.insert(hop),
+                Some(Encapsulation::Pppoe(Some(_)) | Encapsulation::PointToPoint) => {
+                    responsive.insert(hop)
+                }
                 Some(Encapsulation::Pppoe(None)) => unresponsive.insert(hop),
                 Some(Encapsulation::Ethernet) | None => continue,
             };
@@ -288,7 +291,7 @@ impl NeighborActor {
         if std::mem::take(&mut self.state.is_table_changed) {
             let old = self.shared.neighbors.load_full();
             let new = NeighborMap::new(self.neighbor_cache.iter(), &old);
-            let new = Arc::new(new.with_concentrators(&self.topology.plan.interfaces));
+            let new = Arc::new(new.with_remote_ends(&self.topology.plan.interfaces));
             self.shared.neighbors.store(Arc::clone(&new));
             if let Some(fast_path) = self.shared.fast_path() {
                 fast_path.update_next_hops(&new);
@@ -318,7 +321,7 @@ impl NeighborActor {
     }
 
     fn update_subnets(&mut self) {
-        // The table includes the concentrators of PPPoE interfaces.
+        // The table includes the other ends of PPPoE lines and tunnel links.
         self.state.is_table_changed = true;
         for interface in &self.topology.interfaces {
             let addresses = interface.plan.addresses.iter();
@@ -371,7 +374,7 @@ impl NeighborActor {
         interface: &Interface,
         peer: IpAddr,
     ) -> Option<(IpAddr, MacAddr)> {
-        if interface.plan.encapsulation.is_pppoe() {
+        if !interface.plan.encapsulation.is_ethernet() {
             return None;
         }
         let address = interface.source_for(peer)?;

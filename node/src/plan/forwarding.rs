@@ -183,10 +183,15 @@ fn interface_plan(
         name: network.name.clone(),
         device: device.linux_device_name.clone(),
         vlan: network.vlan,
-        encapsulation: encapsulation_of(network),
+        encapsulation: if device.is_tunnel {
+            Encapsulation::PointToPoint
+        } else {
+            encapsulation_of(network)
+        },
+        is_tunnel: device.is_tunnel,
         enforced_mss: network.enforced_mss,
         shaping: super::shaping::shaping_plan(network),
-        shared: device.is_shared(),
+        shared: device.is_shared() || device.is_tunnel,
         group,
         vrrp_accept_mode: device.vrrp.is_none_or(|vrrp| vrrp.accept_mode),
         virtual_mac_v4: device.virtual_mac_v4(),

@@ -108,7 +108,7 @@ drop_reasons! {
     DnsHostLimit "dns-host-limit" "The sender has used up its share of the DNS forwarder's pending queries or TCP connections.",
     MdnsMalformed "mdns-malformed" "An mDNS message is truncated or empty, or has an invalid name, opcode or checksum.",
     MdnsDuplicate "mdns-duplicate" "The other interfaces of the mDNS relay have just carried the same message.",
-    EncryptionRequired "encryption-required" "The packet may belong to an encrypted service, and would cross the WAN in the clear.",
+    EncryptionRequired "encryption-required" "The packet may belong to an encrypted service or a tunnel, and would cross the WAN in the clear.",
     PeerKeysMissing "peer-keys-missing" "The key exchange with the peer has not completed, or the packet was made with keys that this node does not have.",
     PeerHandshakeRefused "peer-handshake-refused" "A key exchange message is malformed, was not made with the configured key pairs, or exceeds the rate limit.",
     PeerClaimDenied "peer-claim-denied" "A peer's session has a tenant or an address that is not among that peer's tenants and prefixes.",

@@ -38,16 +38,9 @@ impl NeighborActor {
     }
 
     fn next_hop_mac(&self, hop: Hop) -> Option<MacAddr> {
-        match self
-            .topology
-            .by_giid(hop.interface)?
-            .plan
-            .encapsulation
-            .pppoe_session()
-        {
-            Some(session) => Some(session.concentrator),
-            None => self.neighbor_cache.lookup(hop.interface, hop.neighbor),
-        }
+        let link = self.topology.by_giid(hop.interface)?.plan.encapsulation;
+        link.remote_mac()
+            .or_else(|| self.neighbor_cache.lookup(hop.interface, hop.neighbor))
     }
 
     fn send_probe(
