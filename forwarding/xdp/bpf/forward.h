@@ -110,7 +110,7 @@ __noinline int count_forwarded(__u32 ingress, __u32 egress, __u32 groups, __u32 
 	return 0;
 }
 
-/* What translation adds to the transport checksum. Both are 0 only without translation. */
+/* What translation adds to the transport checksum. Both are 0 only without translation, or for ESP, which has none. */
 struct change {
 	__u32 pseudo_header, ports;
 };
@@ -142,6 +142,8 @@ static __always_inline struct change rewrite(void *l3, const struct packet *pack
 		__builtin_memcpy((word *)(l3 + ADDRESSES_AT(is_v6)), decision->addresses, ADDRESS_WORDS(is_v6) * 4);
 		if (key->protocol == IPPROTO_TCP || key->protocol == IPPROTO_UDP)
 			*(word *)l4 = *(word *)decision->ports;
+		else if (key->protocol == IPPROTO_ESP)
+			change.pseudo_header = change.ports = 0;
 		else
 			l4[2] = packet->is_request ? decision->ports[0] : decision->ports[1];
 	}

@@ -93,6 +93,10 @@ static __always_inline __u32 parse_transport(void *l4, void *end, __u32 length, 
 		out->sum = halves[3];
 		return 8;
 	}
+	if (out->key.protocol == IPPROTO_ESP) {
+		out->key.ports[0] = out->key.ports[1] = 0;
+		return 8;
+	}
 	if (out->key.protocol != (is_v6 ? IPPROTO_ICMPV6 : IPPROTO_ICMP) || bytes[1])
 		return 0;
 	/* The identifier is the source port of a request, and the destination port of a reply. */
@@ -110,8 +114,8 @@ static __always_inline __u32 parse_transport(void *l4, void *end, __u32 length, 
 }
 
 /*
- * Returns 0 unless this is a valid, unfragmented TCP, UDP or echo packet without options, whose TTL does not expire here.
- * The frame has `available` bytes from `l3` on, and is readable up to `end`.
+ * Returns 0 unless this is a valid, unfragmented TCP, UDP, ESP or echo packet without options, whose TTL does not expire
+ * here. The frame has `available` bytes from `l3` on, and is readable up to `end`.
  */
 static __always_inline int parse(void *l3, void *end, __u32 available, struct packet *out, int is_v6)
 {

@@ -19,6 +19,8 @@ impl Protocol {
     pub const TCP: Self = Self(6);
     /// UDP (RFC 768).
     pub const UDP: Self = Self(17);
+    /// The Encapsulating Security Payload of IPsec (RFC 4303).
+    pub const ESP: Self = Self(50);
     /// ICMP for IPv6 (RFC 4443).
     pub const ICMPV6: Self = Self(58);
     /// OSPF, version 2 or 3.

@@ -212,8 +212,11 @@ impl Session {
             return false;
         }
         match self.tcp {
-            // The fast path does not parse protocols without ports.
-            None => !self.key(Direction::Forward).protocol.is_portless(),
+            // Of the protocols without ports, the fast path parses only ESP.
+            None => {
+                let protocol = self.key(Direction::Forward).protocol;
+                !protocol.is_portless() || protocol == types::Protocol::ESP
+            }
             Some(TcpState::Established) => self.established,
             Some(
                 TcpState::SynSent
@@ -288,6 +291,11 @@ impl Session {
     /// The time of the last packet on this node, or the time at which the replicated record was installed.
     pub const fn last_seen(&self) -> Instant {
         self.last_seen
+    }
+
+    /// When the session was opened, in milliseconds of Unix time.
+    pub const fn opened_unix_ms(&self) -> u64 {
+        self.opened_unix_ms
     }
 
     /// The idle timeout for the session's current state.
