@@ -20,6 +20,7 @@ pub mod pppoe;
 pub mod process;
 pub mod progress;
 pub mod sandbox;
+pub mod strongswan;
 pub mod sys;
 pub mod topology;
 pub mod traffic;
