@@ -66,7 +66,13 @@ impl<'a> SourceFile<'a> {
             }
             Some(_) | None => "use TOML syntax: key = \"value\", [table], [[list]]",
         };
-        let fault = InvalidValue::new(error.message().to_owned(), next_step);
+        // The parser's own message would blame the key or a quote.
+        let unquoted = line.and_then(|(line, _)| line.split(['"', '\'', '#']).next());
+        let reason = match unquoted {
+            Some(text) if text.contains('\u{a0}') => "TOML does not allow a no-break space here",
+            Some(_) | None => error.message(),
+        };
+        let fault = InvalidValue::new(reason, next_step);
         self.report(at, "node.toml", None, fault);
     }
 

@@ -391,6 +391,15 @@ fn check_access_source(text: &str) -> Result<(), InvalidValue> {
     if text.parse::<IpNet>().is_ok() || text.parse::<IpAddr>().is_ok() {
         return check_prefix(text);
     }
+    let addresses = text.rsplit('@').next().and_then(|it| it.split_once('-'));
+    if addresses
+        .is_some_and(|(first, last)| [first, last].iter().all(|it| it.parse::<IpAddr>().is_ok()))
+    {
+        return Err(InvalidValue::new(
+            "an address range is not allowed here",
+            "type prefixes, or use the range as the source of a firewall rule",
+        ));
+    }
     match text.split_once('@') {
         Some((tenant, prefix)) => check_name(tenant, "_-.").and_then(|()| check_prefix(prefix)),
         None => check_name(text, "_-."),

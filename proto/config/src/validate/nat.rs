@@ -88,6 +88,15 @@ pub(super) fn check_nat<'a>(
                 .zip(block.get_if_valid(&PUBLIC_PREFIX))
             {
                 check_bidirectional_nat(node, block, [local, remote], findings);
+                if local == remote {
+                    let next_step = "type the public address, or use a nat-rule with 'action no-nat' to exempt these hosts from NAT";
+                    findings.error(block.leaf_problem(
+                        &PUBLIC_PREFIX,
+                        "it equals the local address",
+                        next_step,
+                    ));
+                    continue;
+                }
                 claimed.insert_or_report(local, block, findings);
                 claimed.insert_or_report(remote, block, findings);
                 check_prefix_is_free(&taken, (remote, block), false, findings);
