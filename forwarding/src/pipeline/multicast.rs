@@ -31,8 +31,9 @@ impl<O: Outbox> Pipeline<'_, O> {
             if is_query && self.may_send_to_neighbor_actor(self.env.sender_of(packet)) {
                 self.out.report_multicast_query(interface.plan.giid);
             }
-            let is_taken = self.punt_to_service(PuntService::Membership, interface, packet)?;
-            return Ok((is_query || is_taken).then_some(Outcome::Consumed));
+            self.punt_to_service(PuntService::Membership, interface, packet)?;
+            // Without multicast routing, the reports of hosts and of the other node are for the switch. They are no drops.
+            return Ok(Some(Outcome::Consumed));
         }
         if wire::mdns::is_multicast_dns(&packet.ip) {
             let is_taken = self.punt_to_service(PuntService::Mdns, interface, packet)?;
