@@ -1,10 +1,11 @@
-//! Sorts the records of a capture by time, attaches drop reasons, and writes pcapng within the capture's limits.
+//! Sorts the records of a capture by time, attaches drop reasons, and writes pcapng or text within the capture's limits.
 
 use std::collections::VecDeque;
 
 use types::Giid;
 use wire::capture::pcapng::{self, Direction};
 
+use super::summary::packet_line;
 use super::tap::{
     CaptureOptions, CapturedFrame, FrameAnnotation, MAX_QUEUED_BYTES, MAX_QUEUED_FRAMES,
 };
@@ -61,8 +62,10 @@ impl CaptureFile {
         (first, name): (Giid, &str),
     ) -> Self {
         let mut output = Vec::new();
-        pcapng::write_section(&mut output);
-        pcapng::write_interface(&mut output, name, options.snap_length);
+        if !options.as_text {
+            pcapng::write_section(&mut output);
+            pcapng::write_interface(&mut output, name, options.snap_length);
+        }
         Self {
             options,
             unix_offset_ns,
@@ -133,8 +136,10 @@ impl CaptureFile {
         let mut described = self.interfaces.iter();
         let known = described.position(|it| *it == record.interface);
         let interface = known.unwrap_or_else(|| {
-            let name = name(record.interface);
-            pcapng::write_interface(&mut self.output, &name, self.options.snap_length);
+            if !self.options.as_text {
+                let name = name(record.interface);
+                pcapng::write_interface(&mut self.output, &name, self.options.snap_length);
+            }
             self.interfaces.push(record.interface);
             self.interfaces.len() - 1
         });
@@ -151,7 +156,12 @@ impl CaptureFile {
             original_len: record.original_length,
             comment: &comment,
         };
-        pcapng::write_packet(&mut self.output, &packet);
+        if self.options.as_text {
+            self.output
+                .extend(packet_line(&packet, &name(record.interface)).bytes());
+        } else {
+            pcapng::write_packet(&mut self.output, &packet);
+        }
         if self.flushed_bytes + self.output.len() > self.options.max_bytes {
             self.output.truncate(start);
             self.end_reason = Some(CaptureEndReason::SizeLimit);
@@ -180,6 +190,7 @@ mod tests {
             filter: Filter::default(),
             interface: None,
             only_dropped: false,
+            as_text: false,
             snap_length: 1500,
             max_packets: u64::MAX,
             max_bytes: usize::MAX,

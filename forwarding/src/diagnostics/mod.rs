@@ -2,4 +2,5 @@
 
 pub(crate) mod capture_file;
 pub(crate) mod echo;
+mod summary;
 pub(crate) mod tap;

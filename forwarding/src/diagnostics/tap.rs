@@ -22,6 +22,8 @@ pub struct CaptureOptions {
     pub interface: Option<Giid>,
     /// Whether only dropped frames are captured.
     pub only_dropped: bool,
+    /// Whether the output is one line of text per frame instead of pcapng.
+    pub as_text: bool,
     /// Bytes kept of each frame.
     pub snap_length: u32,
     /// The number of packets after which the capture ends.

@@ -16,6 +16,8 @@ use crate::show::{CommandResult, print_result};
 pub(crate) enum OutputMode {
     /// The command may write to standard output while it runs.
     Stream,
+    /// Like `Stream`, in the interactive shell. The command handles Ctrl-C, but no other signal.
+    Interactive,
     /// The command returns its whole output at the end, for the shell's pipes and pager.
     Buffered,
 }

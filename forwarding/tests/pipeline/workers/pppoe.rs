@@ -295,6 +295,7 @@ async fn capture_omits_the_pap_password() {
         filter: wire::capture::Filter::default(),
         interface: Some(WAN),
         only_dropped: false,
+        as_text: false,
         snap_length: 2_000,
         max_packets: 2,
         max_bytes: 10_000,

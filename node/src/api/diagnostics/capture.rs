@@ -37,9 +37,10 @@ impl CurrentCapture {
         let options = CaptureOptions {
             interface: giid.transpose()?,
             only_dropped: request.dropped,
+            as_text: request.text,
             snap_length: number_in_range(
                 "the snap length",
-                request.snap_length,
+                request.snap_length.filter(|_| !request.text),
                 MAX_SNAP_LENGTH,
                 14..=MAX_SNAP_LENGTH,
             )?,

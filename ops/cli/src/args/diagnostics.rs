@@ -10,8 +10,9 @@ use super::RequestOptions;
 /// The diagnostic commands, which are the same in the shell and on the command line.
 #[derive(Clone, Debug, Subcommand)]
 pub enum DiagnosticCommand {
-    /// Capture packets as pcapng, including those of the fast path and the reasons for drops.
+    /// Print or save packets, including those of the fast path and the reasons for drops.
     #[command(after_help = "Examples:
+  tandem capture --interface lan host 192.0.2.10
   tandem capture -w dns.pcapng 'udp port 53'
   tandem capture --interface wan --count 100 | tshark -r -
   tandem capture --dropped --duration 5m -w drops.pcapng host 192.0.2.10")]
@@ -21,6 +22,7 @@ pub enum DiagnosticCommand {
 
 Examples:
   tandem ping 203.0.113.10
+  tandem ping nas.office.example
   tandem ping 198.51.100.7 --egress-interface wan2 --size 1472 --set-df-bit")]
     Ping(PingArgs),
     /// Send echo requests as a host, through access policy, routing and NAT.
@@ -72,6 +74,9 @@ pub enum SaveCommand {
 pub struct CaptureArgs {
     /// A pcap-filter(7) expression. The node needs tcpdump to compile it.
     pub(crate) filter: Vec<String>,
+    /// Print one line per packet instead of pcapng. This is the default at a terminal and in the shell.
+    #[arg(long)]
+    pub(crate) text: bool,
     /// Write to this file instead of standard output.
     #[arg(short, long, visible_alias = "output", value_name = "FILE")]
     pub(crate) write: Option<PathBuf>,
@@ -99,8 +104,8 @@ pub struct CaptureArgs {
 
 #[derive(Args, Clone, Debug)]
 pub(crate) struct EchoArgs {
-    /// Destination address.
-    #[arg(value_name = "IP")]
+    /// Destination address or host name.
+    #[arg(value_name = "HOST")]
     pub(crate) destination: String,
     /// Number of requests.
     #[arg(short, long, value_name = "N", default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=1000))]
@@ -164,8 +169,8 @@ pub struct ServicePingArgs {
 /// Arguments of `tandem traceroute`.
 #[derive(Args, Clone, Debug)]
 pub struct TracerouteArgs {
-    /// Destination address.
-    #[arg(value_name = "IP")]
+    /// Destination address or host name.
+    #[arg(value_name = "HOST")]
     pub(crate) destination: String,
     /// Highest TTL.
     #[arg(short, long, value_name = "N", default_value_t = 30)]

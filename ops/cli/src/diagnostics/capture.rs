@@ -1,7 +1,6 @@
 //! `tandem capture`: starts a capture and copies it to a file or standard output.
 
 use std::io::{self, IsTerminal as _, Write};
-use std::path::Path;
 use std::pin::pin;
 
 use proto::ops::{CaptureReply, ReadCaptureRequest, StartCaptureRequest};
@@ -20,11 +19,13 @@ pub(super) async fn run_capture(
     output: OutputMode,
 ) -> Result<CliOutput, Failure> {
     let path = args.write.as_deref().filter(|it| it.as_os_str() != "-");
-    let expects_text = output == OutputMode::Buffered || args.options.json;
-    if path.is_none() && (expects_text || io::stdout().is_terminal()) {
-        let why = "a capture is binary: add '--write FILE', or run 'tandem capture | tshark -r -'";
-        return Err(Failure::command(why));
+    if path.is_none() && args.options.json {
+        return Err(Failure::command(
+            "--json prints only the totals: add '--write FILE' for the packets",
+        ));
     }
+    let is_read_by_user = output != OutputMode::Stream || io::stdout().is_terminal();
+    let text = args.text || path.is_none() && is_read_by_user;
     let request = StartCaptureRequest {
         filter: args.filter.join(" "),
         interface: args.interface.clone(),
@@ -33,9 +34,19 @@ pub(super) async fn run_capture(
         duration_s: args.duration.map(|ms| ms.div_ceil(1000)),
         max_bytes: args.max_bytes,
         snap_length: args.snap_length,
+        text,
     };
     let started = client.call(request).await?;
-    let copied = stream_capture(client, &started, path, output).await;
+    let mut buffer = Vec::new();
+    let copy = async {
+        let sink: Box<dyn Write + Send> = match path {
+            Some(path) => Box::new(create_output_file(path)?),
+            None if output == OutputMode::Buffered => Box::new(&mut buffer),
+            None => Box::new(io::stdout()),
+        };
+        stream_capture(client, &started, sink, text, output).await
+    };
+    let copied = copy.await;
     if matches!(copied, Err(Failure::Output(_) | Failure::CommandFailed(_))) {
         // Stop and drain the capture, so that the node can start the next one.
         let drain = || read_capture(client, &started.id, true);
@@ -48,36 +59,32 @@ pub(super) async fn run_capture(
     if args.options.json {
         return Ok((serde_json::to_string(&last)? + "\n").into());
     }
-    Ok(CliOutput::stderr(format!(
-        "{} packets captured, {} lost; ended by {}.\n",
-        last.packets, last.lost, last.ended_by
-    )))
+    Ok(CliOutput {
+        out: String::from_utf8_lossy(&buffer).into_owned(),
+        err: format!(
+            "{} packets captured, {} lost; ended by {}.\n",
+            last.packets, last.lost, last.ended_by
+        ),
+    })
 }
 
-/// Copies a running capture to `path` or standard output until it ends, and returns the last reply.
+/// Copies a running capture to `sink` until it ends, and returns the last reply.
 async fn stream_capture(
     client: &Client<'_>,
     started: &CaptureReply,
-    path: Option<&Path>,
+    mut sink: Box<dyn Write + Send + '_>,
+    expects_text: bool,
     output: OutputMode,
 ) -> Result<CaptureReply, Failure> {
-    let mut sink: Box<dyn Write + Send> = match path {
-        Some(path) => Box::new(create_output_file(path)?),
-        None => Box::new(io::stdout()),
-    };
-    // A signal handler stays for the life of the process, so none is installed in the shell.
-    let mut signals = match output {
-        OutputMode::Stream => Some((
-            signal(SignalKind::interrupt())?,
-            signal(SignalKind::terminate())?,
-        )),
-        OutputMode::Buffered => None,
-    };
+    // A signal handler stays for the life of the process, and the interactive shell has one only for SIGINT.
+    let listen = |kind, applies: bool| applies.then(|| signal(kind)).transpose();
+    let interrupt = listen(SignalKind::interrupt(), output != OutputMode::Buffered)?;
+    let terminate = listen(SignalKind::terminate(), output == OutputMode::Stream)?;
     let mut interrupted = pin!(async {
-        let (interrupt, terminate) = signals.as_mut()?;
         tokio::select! {
-            it = interrupt.recv() => it,
-            it = terminate.recv() => it,
+            Some(()) = async { interrupt?.recv().await } => {}
+            Some(()) = async { terminate?.recv().await } => {}
+            else => std::future::pending().await,
         }
     });
     let node = &started.node;
@@ -88,12 +95,17 @@ async fn stream_capture(
         // A cancelled read would lose its data, so it is always completed.
         let reply = tokio::select! {
             reply = &mut reading => reply?,
-            _ = &mut interrupted, if !stop && output == OutputMode::Stream => {
+            () = &mut interrupted, if !stop => {
                 stop = true;
                 reading.await?
             }
         };
-        sink.write_all(&decode_base64(&reply.data)?)?;
+        let data = decode_base64(&reply.data)?;
+        if expects_text && data.contains(&0) {
+            let why = "the node runs an older build that captures only pcapng: use '--write FILE'";
+            return Err(Failure::command(why));
+        }
+        sink.write_all(&data)?;
         sink.flush()?;
         if reply.done {
             return Ok(reply);
