@@ -10,6 +10,7 @@ mod dhcp_server_stats;
 pub(crate) mod dns;
 pub(crate) mod drift;
 mod explain;
+pub(crate) mod faults;
 pub(crate) mod firewall;
 pub(crate) mod flows;
 pub(crate) mod ha;

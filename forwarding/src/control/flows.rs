@@ -14,6 +14,7 @@ use crate::stats::flow_records::{EnabledFlowRecords, FlowRecord, RecordLosses};
 use crate::stats::hits::PolicyHits;
 use crate::stats::recent_drops::RecentDrop;
 use crate::stats::rule_log::RuleLog;
+use crate::stats::unknown_vlans::UnknownVlan;
 use crate::worker::command::Command;
 
 /// The maximum number of sessions deleted by one worker command, so that packets wait for less than a millisecond.
@@ -110,6 +111,26 @@ impl FlowDiagnosticsHandle<'_> {
             let is_same = older.drop_key() == newest.drop_key();
             if is_same {
                 newest.packets += older.packets;
+            }
+            is_same
+        });
+        all.sort_by_key(|it| Reverse(it.unix_ms));
+        all
+    }
+
+    /// The VLANs without an interface in which any worker has received frames, newest first.
+    pub fn unknown_vlans(self) -> Vec<UnknownVlan> {
+        let pool = self.0.worker_pool.load();
+        let lists = pool
+            .counters()
+            .map(|it| it.flow_log.lock().unknown_vlans.list());
+        let mut all: Vec<_> = lists.flatten().collect();
+        all.sort_by_key(|it| (it.interface, it.vlan, it.address.is_none()));
+        all.dedup_by(|other, kept| {
+            let is_same = (other.interface, other.vlan) == (kept.interface, kept.vlan);
+            if is_same {
+                kept.frames += other.frames;
+                kept.unix_ms = kept.unix_ms.max(other.unix_ms);
             }
             is_same
         });

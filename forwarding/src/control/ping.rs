@@ -198,7 +198,8 @@ impl PingHandle<'_> {
         build::fragment_ipv4(&mut Vec::new(), frame, &ip, interface.plan.mtu, inject).ok()
     }
 
-    async fn resolve_mac(self, hop: Hop) -> MacAddr {
+    /// Returns the MAC address of `hop`, and requests it if it is unknown. Never returns for a silent neighbour. Cancel safe.
+    pub async fn resolve_mac(self, hop: Hop) -> MacAddr {
         let (interface, ip) = (hop.interface, hop.neighbor);
         let mut is_requested = false;
         loop {

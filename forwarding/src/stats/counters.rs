@@ -99,6 +99,7 @@ pub struct InterfaceCounters {
 pub(crate) struct FlowLog {
     pub(crate) policy_hits: PolicyHits,
     pub(crate) drops: RecentDrops,
+    pub(crate) unknown_vlans: super::unknown_vlans::UnknownVlans,
     pub(crate) record_queue: RecordQueue,
     pub(crate) firewall_rule_log: super::rule_log::RuleLog,
 }

@@ -8,3 +8,4 @@ pub(crate) mod orphans;
 pub mod recent_drops;
 pub mod rule_log;
 pub mod sessions;
+pub mod unknown_vlans;

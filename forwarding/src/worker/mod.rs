@@ -321,6 +321,13 @@ impl Worker {
             let Some(port) = ports.on_frame_received((device, vlan), frame, offload) else {
                 self.io.counters.frames_processed.add(1);
                 self.io.counters.drops.increment(DropReason::UnknownVlan);
+                // An overloaded worker only counts.
+                if count < BATCH_SIZE
+                    && let Some(giid) = self.io.ports.first_interface_of(device)
+                {
+                    let unknown = &mut self.io.counters.flow_log.lock().unknown_vlans;
+                    unknown.add(giid, vlan, frame, self.shard.env.unix_ms);
+                }
                 continue;
             };
             let Some((range, offload)) = self.io.decapsulate(port, frame, offload) else {

@@ -147,6 +147,12 @@ impl Ports {
         self.interfaces.get(index.0)
     }
 
+    /// The interface with the lowest VLAN on `device`.
+    pub(crate) fn first_interface_of(&self, device: usize) -> Option<Giid> {
+        let (_, index) = self.devices.get(device)?.interfaces.first()?;
+        Some(self.interface(*index)?.giid)
+    }
+
     /// Finds the interface of a received frame, and counts the frame. Also relays it to the other node if that node
     /// uses this node's link.
     pub(crate) fn on_frame_received(

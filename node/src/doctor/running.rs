@@ -1,4 +1,4 @@
-//! Queries a running node for its fast path state, its HA checks and its probes of the virtual MAC addresses.
+//! Queries a running node for its fast path state, its HA checks, network faults and its probes of the virtual MAC addresses.
 
 use std::ffi::OsStr;
 use std::io::ErrorKind;
@@ -63,6 +63,7 @@ pub(super) async fn check_running_node(
     } else {
         check_fast_path(&interfaces, &mut check);
     }
+    check_network(socket, &ha, &mut report.start_check("network")).await;
     for failed in json_array(&ha, "checks") {
         let [found, fix] = ["found", "next_step"].map(|key| json_string(failed, key));
         match json_string(failed, "name") {
@@ -83,6 +84,26 @@ pub(super) async fn check_running_node(
         check.ok_if_no_finding("the standby reports no unreachable virtual MAC address");
     } else {
         report_virtual_mac_probe_skipped(site, &mut check).await;
+    }
+}
+
+/// Reports the findings of `show faults`, except those that a failed check of `ha` has too.
+async fn check_network(socket: &Path, ha: &Value, check: &mut Check<'_>) {
+    let reply = match run_show_as_json(socket, "faults").await {
+        Ok(reply) => reply,
+        Err(error) => return check.skip(error.to_string()),
+    };
+    for fault in json_array(&reply, "faults") {
+        let [found, fix] = ["found", "next_step"].map(|key| json_string(fault, key));
+        if !json_array(ha, "checks").any(|it| json_string(it, "found").contains(found)) {
+            check.warn(found, fix);
+        }
+    }
+    for note in json_array(&reply, "notes").filter_map(Value::as_str) {
+        check.skip(note);
+    }
+    if json_array(&reply, "faults").len() == 0 {
+        check.ok_if_no_finding("no fault of a gateway, port forward, VLAN tag or resolver");
     }
 }
 

@@ -19,6 +19,7 @@ use crate::health::measured::ServiceHealthReport;
 use crate::process::inputs::WatchedInputs;
 use crate::routing::RoutingSnapshot;
 use crate::status::NodeView;
+use crate::status::faults::gateways::missing_gateways;
 use crate::status::peers::answer_peers;
 use crate::status::service_paths::failed_path_alarm_texts;
 
@@ -299,6 +300,16 @@ impl ServiceMonitor {
         }
         for (subject, message) in failed_path_alarm_texts(&self.view) {
             self.add_fault(impact, "service-path-down", &subject, message);
+        }
+        for it in missing_gateways(&self.view) {
+            // A provider with proxy ARP needs no gateway, so only lost packets prove the fault.
+            if it.has_dropped_packets(&self.view) {
+                let subject = format!("no gateway on {}", it.interface);
+                let mut fault =
+                    new_service_fault(impact, "service-path-down", &subject, it.message());
+                fault.next_step = it.next_step();
+                self.report.faults.push(fault);
+            }
         }
     }
 

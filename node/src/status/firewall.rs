@@ -1,5 +1,6 @@
 //! `show firewall`: the rules, assertions and sets, and the policy that applies if no rule matches.
 
+mod nat;
 mod router;
 mod services;
 

@@ -186,6 +186,9 @@ impl Query for ShowDropsRequest {
     async fn answer(self, ctx: &NodeView) -> Result<DropsReply, ApiError> {
         let drops = ctx.data_plane.status().drops().into_iter();
         let counts = drops.map(|it| (it.reason, it.count));
-        Ok(ops::view::drops_reply(counts))
+        Ok(DropsReply {
+            unknown_vlans: super::faults::vlans::unknown_vlan_rows(ctx),
+            ..ops::view::drops_reply(counts)
+        })
     }
 }

@@ -180,10 +180,7 @@ fn explain_drop(ctx: &NodeView, trace: &Trace, key: &FlowKey, reason: DropReason
             }
             _ => format!("The FIB has no route to {}.", dst.ip),
         },
-        DropReason::NeighborUnreachable => format!(
-            "Next hop {} on {egress} does not answer ARP or neighbour solicitations.",
-            text_or_empty(trace.next_hop.map(|(ip, _)| ip))
-        ),
+        DropReason::NeighborUnreachable => explain_silent_next_hop(ctx, trace, &egress),
         DropReason::EgressDown => format!("The link of {egress} is down."),
         DropReason::NatExhausted => format!(
             "Source NAT address {} has no free port for {protocol} {dst}.",
@@ -195,6 +192,17 @@ fn explain_drop(ctx: &NodeView, trace: &Trace, key: &FlowKey, reason: DropReason
         ),
         _ => reason.help().to_owned(),
     }
+}
+
+fn explain_silent_next_hop(ctx: &NodeView, trace: &Trace, egress: &str) -> String {
+    let next_hop = trace.next_hop.map(|(ip, _)| ip);
+    let mut missing = super::faults::gateways::missing_gateways(ctx).into_iter();
+    let cause = missing.find(|it| next_hop.is_some_and(|ip| it.affects(egress, ip)));
+    format!(
+        "Next hop {} on {egress} does not answer ARP or neighbour solicitations.{}",
+        text_or_empty(next_hop),
+        text_or_empty(cause.map(|it| format!("\nInterface {}.", it.message())))
+    )
 }
 
 fn explain_unencrypted_wan_drop(key: &FlowKey) -> String {

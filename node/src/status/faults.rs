@@ -1,0 +1,121 @@
+//! `show faults`: the failed services, and the mistakes in addresses and tags that only the network can reveal.
+
+pub(crate) mod gateways;
+pub(super) mod vlans;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures::future::join_all;
+use ops::ApiError;
+use proto::ops::{FaultsReply, NetworkFault, ShowFaultsRequest};
+use types::{Hop, Name};
+
+use super::{NodeView, Query};
+use crate::plan::network_interfaces;
+
+/// How long the server of a port forward has to answer ARP or Neighbor Discovery.
+const SERVER_TIMEOUT: Duration = Duration::from_secs(3);
+const MAX_TESTED_SERVERS: usize = 256;
+
+impl Query for ShowFaultsRequest {
+    async fn answer(self, ctx: &NodeView) -> Result<FaultsReply, ApiError> {
+        let valid = ctx.valid_config();
+        let (router, node) = ctx
+            .identity
+            .find_router_and_node(&valid)
+            .map_err(ApiError::refused)?;
+        let mut reply = FaultsReply::default();
+        if network_interfaces(node).any(|it| !ctx.data_plane.punt().is_active(it.giid)) {
+            let peer = router.nodes.iter().find(|it| it.name != node.name);
+            reply.active_peer = peer.map(|it| it.name.to_string());
+        }
+        for missing in gateways::missing_gateways(ctx) {
+            let fault = new_fault("no-gateway", missing.message(), &missing.next_step());
+            reply.faults.push(fault);
+        }
+        reply.faults.extend(vlans::wrong_vlan_faults(ctx, node));
+        add_nat_target_faults(ctx, &mut reply).await;
+        for it in &ctx.service_fault_report.get().faults {
+            if reply.faults.iter().all(|known| known.found != it.message) {
+                reply
+                    .faults
+                    .push(new_fault(&it.kind, it.message.clone(), &it.next_step));
+            }
+        }
+        Ok(reply)
+    }
+}
+
+fn new_fault(kind: &str, found: String, next_step: &str) -> NetworkFault {
+    NetworkFault {
+        kind: kind.to_owned(),
+        found,
+        next_step: next_step.to_owned(),
+    }
+}
+
+/// Reports each port forward whose server has no route, or is in a connected subnet and does not answer.
+async fn add_nat_target_faults(ctx: &NodeView, reply: &mut FaultsReply) {
+    let fault = |found| {
+        let next_step = "start the server, or correct the nat-target; 'tandem show neighbors' lists the hosts that answer";
+        new_fault("nat-target-down", found, next_step)
+    };
+    let (routing, punt) = (ctx.routing.get(), ctx.data_plane.punt());
+    let (topology, valid) = (punt.topology(), ctx.valid_config());
+    let mut servers = BTreeMap::<Hop, &Name>::new();
+    for status in routing.service_paths.iter() {
+        let route = &status.path.route.name;
+        let Some(target) = status.path.route.target.filter(|it| !it.is_unspecified()) else {
+            continue;
+        };
+        let Some(hop) = status.hop else {
+            reply.faults.push(fault(format!(
+                "no route leads to nat-target {target} of service-route {route}"
+            )));
+            continue;
+        };
+        let egress = topology
+            .by_giid(hop.interface)
+            .filter(|_| punt.is_active(hop.interface));
+        let Some(egress) = egress else { continue };
+        let mut services = valid.authority().services.iter();
+        let name = &egress.plan.name;
+        if hop.is_awaiting_route() {
+            servers
+                .entry(Hop {
+                    neighbor: target,
+                    ..hop
+                })
+                .or_insert(route);
+        } else if services
+            .any(|it| it.name == status.path.service && it.destination_interfaces.contains(name))
+        {
+            reply.faults.push(fault(format!(
+                "nat-target {target} of service-route {route} is in no inner network, so requests leave by {name} again"
+            )));
+        }
+    }
+    if servers.len() > MAX_TESTED_SERVERS {
+        let note = format!(
+            "Only {MAX_TESTED_SERVERS} of {} servers of port forwards were tested.",
+            servers.len()
+        );
+        reply.notes.push(note);
+    }
+    let mut tests = Vec::new();
+    for &hop in servers.keys().take(MAX_TESTED_SERVERS) {
+        tests.push(tokio::time::timeout(
+            SERVER_TIMEOUT,
+            ctx.data_plane.ping().resolve_mac(hop),
+        ));
+    }
+    for (result, (hop, route)) in join_all(tests).await.into_iter().zip(servers) {
+        if result.is_err() {
+            let (target, interface) = (hop.neighbor, ctx.interface_name(hop.interface));
+            reply.faults.push(fault(format!(
+                "nat-target {target} of service-route {route} does not answer on {interface}"
+            )));
+        }
+    }
+}
