@@ -12,6 +12,7 @@ mod download;
 mod fetcher;
 mod files;
 mod health;
+mod lookups;
 mod merge;
 mod replica;
 mod resolver;
@@ -67,6 +68,7 @@ pub(crate) struct AddressSets {
     fetched: watch::Sender<FetchedAddresses>,
     /// The hash of the peer's [`AddressListIndex`], as sent in its last request.
     peer_index_digest: watch::Sender<u64>,
+    lookups: watch::Sender<lookups::PendingLookups>,
 }
 
 impl AddressSets {
@@ -84,6 +86,7 @@ impl AddressSets {
             fetched: watch::Sender::new(merged.ranges_by_set()),
             merged: watch::Sender::new(merged),
             peer_index_digest: watch::Sender::default(),
+            lookups: watch::Sender::default(),
         }
     }
 
@@ -117,6 +120,7 @@ impl AddressSets {
             ctx,
             state: AddressSetState::clone(&self.state.get()),
             published: self.clone(),
+            lookups: self.lookups.subscribe(),
             mailbox,
             sender,
             fetcher: None,
@@ -141,6 +145,8 @@ pub(crate) struct AddressSetContext {
 enum AddressSetMessage {
     /// The configuration, the DNS servers or a redundancy group's role has changed.
     Reconfigure,
+    /// A lookup of a single name has started or ended.
+    LookupsChanged,
     /// The addresses that this node has fetched for a list or host name. The reply is an error if they exceed the total
     /// range limit.
     Fetched(
@@ -164,6 +170,7 @@ struct AddressSetActor {
     ctx: AddressSetContext,
     state: AddressSetState,
     published: AddressSets,
+    lookups: watch::Receiver<lookups::PendingLookups>,
     mailbox: Mailbox<AddressSetMessage>,
     sender: MailboxSender<AddressSetMessage>,
     role_changes: watch::Receiver<()>,
@@ -183,6 +190,7 @@ impl Actor for AddressSetActor {
         tokio::select! {
             message = self.mailbox.next() => message,
             Some(result) = ended => Some(AddressSetMessage::FetcherEnded(result)),
+            Ok(()) = self.lookups.changed() => Some(AddressSetMessage::LookupsChanged),
             Ok(()) = self.ctx.running_config.changed() => Some(AddressSetMessage::Reconfigure),
             Ok(()) = self.ctx.dhcp_learned_resolvers.changed(), if has_sources => Some(AddressSetMessage::Reconfigure),
             Ok(()) = self.role_changes.changed(), if has_sources => Some(AddressSetMessage::Reconfigure),
@@ -207,7 +215,8 @@ impl Actor for AddressSetActor {
             self.handle_message(message, now);
         }
         self.fetcher_restart_at.take_if(|at| now >= *at);
-        let should_fetch = self.ctx.roles.is_active() && !self.state.source_settings.is_empty();
+        let has_work = !self.state.source_settings.is_empty() || !self.lookups.get().is_empty();
+        let should_fetch = self.ctx.roles.is_active() && has_work;
         if !should_fetch {
             self.state.fetch_results.clear();
             self.fetcher.iter_mut().for_each(FetcherThread::stop);
@@ -218,7 +227,12 @@ impl Actor for AddressSetActor {
         }
         if should_fetch && self.fetcher.is_none() && self.fetcher_restart_at.is_none() {
             let state = self.published.state.subscribe();
-            self.fetcher = Some(FetcherThread::start(&self.ctx, state, self.sender.clone()));
+            self.fetcher = Some(FetcherThread::start(
+                &self.ctx,
+                state,
+                self.lookups.clone(),
+                self.sender.clone(),
+            ));
         }
         if self.merge_at.take_if(|at| now >= *at).is_some() {
             self.merge_and_publish().await;
@@ -231,6 +245,7 @@ impl AddressSetActor {
         let state = &mut self.state;
         match message {
             AddressSetMessage::Reconfigure => self.apply_running_config(),
+            AddressSetMessage::LookupsChanged => {}
             AddressSetMessage::Fetched(key, copy, reply) => {
                 drop(reply.send(state.store_fetched(&key, copy)));
             }

@@ -41,6 +41,7 @@ pub use client::{
 };
 pub use forwarder::query_source_address;
 pub use handle::{ClientLeases, Handle, Settings, start};
+pub use names::client_address;
 pub use network::{DnsNetwork, DnsmasqPacketPort, Input, Network};
 pub use plan::Plan;
 pub use service::{ClearedLeases, LeaseSelector};

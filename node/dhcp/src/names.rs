@@ -82,8 +82,30 @@ pub(crate) fn hosts_file(plan: &Plan, leases: &[GrantedLease]) -> String {
     entries.map(line).collect()
 }
 
+/// The address of the DHCP client `name`: the one that the DNS forwarder gives, or else that of the latest lease with
+/// this host name.
+pub fn client_address(plan: &Plan, leases: &[GrantedLease], name: &str) -> Option<Ipv4Addr> {
+    let served = hosts_file(plan, leases).lines().find_map(|line| {
+        let (address, names) = line.split_once(' ')?;
+        address
+            .parse()
+            .ok()
+            .filter(|_| names.split(' ').any(|it| it == name))
+    });
+    let named = leases
+        .iter()
+        .filter(|it| !it.is_declined && it.host_name == name);
+    served.or_else(|| {
+        Some(
+            named
+                .max_by_key(|it| (it.is_static_assignment, it.expires_ms))?
+                .address,
+        )
+    })
+}
+
 /// Every `domain-name` of the DHCP servers, their pools and their static assignments.
-fn domain_names(plan: &Plan) -> BTreeSet<String> {
+pub(crate) fn domain_names(plan: &Plan) -> BTreeSet<String> {
     let options = plan.servers.values().flat_map(|server| {
         let of_pools = server.pools.iter().map(|it| &it.options);
         let of_hosts = server.static_assignments.values().map(|it| &it.options);

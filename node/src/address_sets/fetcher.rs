@@ -15,6 +15,7 @@ use tokio::task::JoinSet;
 use types::Instant;
 
 use super::download::download_list;
+use super::lookups::{PendingLookups, serve_lookups};
 use super::resolver::Resolver;
 use super::state::{AddressSetState, FetchedAddressList, SourceKey, SourceSettings};
 use super::{AddressSetContext, AddressSetMessage};
@@ -42,11 +43,16 @@ impl FetcherThread {
     pub(super) fn start(
         ctx: &AddressSetContext,
         state: watch::Receiver<AddressSetState>,
+        lookups: watch::Receiver<PendingLookups>,
         owner: MailboxSender<AddressSetMessage>,
     ) -> Self {
         let ((stop, stopped), (done, ended)) = (oneshot::channel(), oneshot::channel());
         let (punt, clock) = (ctx.punt.clone(), ctx.clock);
-        let body = move || drop(done.send(run_fetcher_thread(punt, state, owner, clock, stopped)));
+        let body = move || {
+            drop(done.send(run_fetcher_thread(
+                punt, state, lookups, owner, clock, stopped,
+            )))
+        };
         let thread = std::thread::Builder::new().name("address-sets".to_owned());
         if let Err(error) = thread.spawn(body) {
             tracing::warn!(%error, "cannot start the thread that fetches address-sets");
@@ -68,6 +74,7 @@ impl FetcherThread {
 fn run_fetcher_thread(
     punt: PuntHandle,
     state: watch::Receiver<AddressSetState>,
+    lookups: watch::Receiver<PendingLookups>,
     actor_mailbox: MailboxSender<AddressSetMessage>,
     clock: Clock,
     stopped: oneshot::Receiver<()>,
@@ -77,6 +84,7 @@ fn run_fetcher_thread(
         .build()?;
     runtime.block_on(async {
         let (connector, carry) = DataPlaneConnector::enter_namespace(punt).await?;
+        let lookups = serve_lookups(connector.clone(), lookups);
         let servers = Vec::new();
         let fetcher = Fetcher {
             resolver: Resolver { connector, servers },
@@ -89,6 +97,7 @@ fn run_fetcher_thread(
         tokio::select! {
             error = carry => Err(error.into()),
             () = fetcher.run_refresh_tasks() => Ok(()),
+            () = lookups => Ok(()),
             _ = stopped => Ok(()),
         }
     })

@@ -4,6 +4,7 @@ mod arguments;
 mod bundle;
 pub(super) mod capture;
 mod filter;
+mod host_name;
 mod ping;
 mod traceroute;
 

@@ -14,7 +14,8 @@ use types::{Hop, InterfaceAddress, Name};
 use wire::build::PingOptions;
 use wire::icmp::ReceivedErrorKind;
 
-use super::arguments::{find_interface, number_in_range, parse_in_family_of, parse_unicast};
+use super::arguments::{find_interface, number_in_range, parse_in_family_of};
+use super::host_name::resolve_destination;
 use crate::process::format::refused;
 use crate::status::NodeView;
 
@@ -81,8 +82,10 @@ pub(super) async fn ping_from_router(
 ) -> Result<PingReply, ApiError> {
     let timing = [request.timeout_ms, request.interval_ms];
     let series = PingSeries::new(request.count, request.size, timing, request.dont_fragment)?;
+    let destination =
+        resolve_destination(view, &request.destination, request.source.as_deref()).await?;
     let overrides = [request.source, request.interface, request.gateway];
-    let (path, hop) = route_echo_request(view, &request.destination, overrides)?;
+    let (path, hop) = route_echo_request(view, destination, overrides)?;
     let probes = series.run(view, path).await?;
     Ok(PingReply {
         interface: view.interface_name(hop.interface),
@@ -97,7 +100,8 @@ pub(super) async fn ping_as_tenant_host(
 ) -> Result<PingReply, ApiError> {
     let timing = [request.timeout_ms, request.interval_ms];
     let series = PingSeries::new(request.count, request.size, timing, request.dont_fragment)?;
-    let destination = parse_unicast(&request.destination)?;
+    let destination =
+        resolve_destination(view, &request.destination, request.source.as_deref()).await?;
     let source = parse_in_family_of(request.source.as_deref(), destination)?;
     let source = match (source, &request.tenant) {
         (Some(source), _) => source,
@@ -189,10 +193,9 @@ fn tenant_source_address(
 /// Finds the source address and next hop for echo requests from the router to `destination`, with optional overrides.
 pub(super) fn route_echo_request(
     view: &NodeView,
-    destination: &str,
+    destination: IpAddr,
     [source, egress, gateway]: [Option<String>; 3],
 ) -> Result<(EchoPath, Hop), ApiError> {
-    let destination = parse_unicast(destination)?;
     let egress = egress.map(|it| find_interface(view, &it)).transpose()?;
     let via = (egress, parse_in_family_of(gateway.as_deref(), destination)?);
     let source = parse_in_family_of(source.as_deref(), destination)?;

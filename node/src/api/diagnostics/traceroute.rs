@@ -11,6 +11,7 @@ use proto::ops::{EchoResult, TracerouteHop, TracerouteReply, TracerouteRequest};
 use wire::build::PingOptions;
 
 use super::arguments::number_in_range;
+use super::host_name::resolve_destination;
 use super::ping::{echo_timeout, route_echo_request, send_echo_request};
 use crate::status::NodeView;
 
@@ -23,8 +24,10 @@ pub(super) async fn run_traceroute(
 ) -> Result<TracerouteReply, ApiError> {
     let max_hops: u8 = number_in_range("the hop limit", request.max_hops, 30, 1..=64)?;
     let timeout = echo_timeout(request.timeout_ms, 3000)?;
+    let destination =
+        resolve_destination(view, &request.destination, request.source.as_deref()).await?;
     let overrides = [request.source, request.interface, request.gateway];
-    let (path, next) = route_echo_request(view, &request.destination, overrides)?;
+    let (path, next) = route_echo_request(view, destination, overrides)?;
     let has_ended = &AtomicBool::new(false);
     let probe = |ttl: u8| async move {
         tokio::time::sleep(DELAY_BETWEEN_HOPS * u32::from(ttl - 1)).await;

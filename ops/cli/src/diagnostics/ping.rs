@@ -31,6 +31,11 @@ pub(super) async fn run_ping(
     let mut total = send_pings(client, echo, sender, echo.count.min(per_call)).await?;
     let mut text = ping_heading(&total) + &ping_lines(0, &total.probes);
     let mut sent = per_call;
+    // A name may resolve differently each time.
+    let echo = &EchoArgs {
+        destination: total.destination.clone(),
+        ..echo.clone()
+    };
     while sent < echo.count && !total.probes.is_empty() {
         if output == OutputMode::Stream && !echo.options.json {
             print_output(&std::mem::take(&mut text).into())?;
