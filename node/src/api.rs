@@ -12,6 +12,7 @@ mod flows;
 mod management;
 mod members;
 pub(crate) mod peer_rpc;
+mod reachability;
 pub(crate) mod request;
 mod retention;
 pub(crate) mod startup;
@@ -46,6 +47,7 @@ pub(crate) struct Api {
     pub(crate) local_and_remote_authenticators: [Arc<tokio::sync::Mutex<access::Authenticator>>; 2],
     pub(crate) shared_hmac_key: wire::SharedHmacKey,
     pub(crate) packet_capture: CurrentCapture,
+    pub(crate) reachability: reachability::ReachabilityCache,
 }
 
 impl<C: Query> Handler<C> for Api {

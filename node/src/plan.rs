@@ -13,6 +13,7 @@
 //! A `Valid` has passed every rule, so the compilers do not validate again. The schema allows only what a
 //! plan can express.
 
+pub(crate) mod clients;
 pub(crate) mod cluster;
 mod delegation;
 pub(crate) mod firewall;

@@ -1,5 +1,6 @@
 //! Handles to the event journal, the metric store and the traffic totals, which the monitoring tasks fill.
 
+pub(crate) mod clients;
 pub(crate) mod role_events;
 pub(crate) mod traffic;
 pub(crate) mod writer;

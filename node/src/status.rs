@@ -3,6 +3,7 @@
 //! Replies are built from snapshots, so a query cannot block the node.
 
 pub(crate) mod alarms;
+mod clients;
 pub(crate) mod cluster;
 pub(crate) mod dhcp;
 pub(crate) mod dhcp_client;

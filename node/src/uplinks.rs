@@ -19,6 +19,7 @@ pub(crate) mod status;
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::time::Duration;
 
 use config::valid::UplinkLeases;
 use runtime::mailbox::mailbox;
@@ -61,6 +62,7 @@ struct Snapshots {
     leases: watch::Sender<UplinkLeases>,
     lifetimes: watch::Sender<BTreeMap<Giid, PrefixLifetimes>>,
     statuses: watch::Sender<BTreeMap<Giid, UplinkStatus>>,
+    pppoe_round_trips: watch::Sender<BTreeMap<Giid, Duration>>,
 }
 
 /// Reads the state of the PPPoE and IPv6 uplinks, and sends commands to their actor.
@@ -110,6 +112,15 @@ impl UplinksHandle {
     /// The status of each PPPoE or IPv6 uplink of the router. A standby has the active node's last report.
     pub(crate) fn watch_statuses(&self) -> watch::Receiver<BTreeMap<Giid, UplinkStatus>> {
         self.snapshots.statuses.subscribe()
+    }
+
+    /// The round-trip time of the last LCP echo on `interface`, if this node runs its PPPoE client.
+    pub(crate) fn pppoe_round_trip(&self, interface: Giid) -> Option<Duration> {
+        self.snapshots
+            .pppoe_round_trips
+            .get()
+            .get(&interface)
+            .copied()
     }
 
     /// Why the state file cannot be written, if it cannot.

@@ -14,6 +14,7 @@
 mod accounting;
 mod audit;
 mod changes;
+mod client_traffic;
 mod eviction;
 mod flows;
 mod group_transfer;
@@ -43,6 +44,7 @@ use crate::tcp_state::{self, SegmentKind};
 
 pub use accounting::PerServiceSessionStats;
 pub use audit::{AuditEntry, RepairOutcome, SessionMismatch};
+pub use client_traffic::{ClientCounts, ClientKey, ClientSample, ClientScope};
 pub use eviction::{InitiatorNetwork, Shortage};
 pub use install::InstallOutcome;
 pub use migration::MigratingSession;
@@ -116,6 +118,7 @@ pub struct SessionTable {
     ownerships: PerGroup<RedundancyGroupOwnership>,
     digest: SessionTableDigest,
     accounting: Accounting,
+    clients: client_traffic::ClientAccounting,
     traffic_scan: TrafficScan,
     /// Flows that are still to be removed from the XDP and TC maps.
     evicted_flows: Vec<EvictedFlow>,
@@ -136,6 +139,7 @@ impl SessionTable {
             changes: ChangeQueue::new(limit),
             tombstones: Tombstones::new(hasher.clone()),
             accounting: Accounting::new(hasher.clone()),
+            clients: client_traffic::ClientAccounting::default(),
             traffic_scan: TrafficScan::new(),
             hosts: hosts::HostSessionCounts::new(hasher.clone()),
             cursors: eviction::EvictionCursors::default(),

@@ -130,7 +130,7 @@ impl AnalysisInput {
         inner.flat_map(RangeSet::ranges).copied().collect()
     }
 
-    fn routed_prefixes(&self) -> impl Iterator<Item = IpNet> {
+    pub(super) fn routed_prefixes(&self) -> impl Iterator<Item = IpNet> {
         let routes = self.topology.plan.fib.iter_union(&self.routing.fib);
         routes.map(|it| it.prefix)
     }

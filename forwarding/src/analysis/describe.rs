@@ -98,7 +98,7 @@ impl FlowFormatter {
     }
 
     /// Formats the traffic that `change` affects, such as `TCP 22 to 192.0.2.0/24`.
-    fn describe_traffic(&self, change: &AccessChange) -> String {
+    pub(super) fn describe_traffic(&self, change: &AccessChange) -> String {
         let AccessChange { flows, target, .. } = change;
         let is_ipv4 = flows
             .destinations

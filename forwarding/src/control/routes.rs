@@ -39,6 +39,16 @@ impl RoutesHandle<'_> {
         self.0.shared.responsive_gateways.lock().clone()
     }
 
+    /// How long `gateway` took to answer its last ARP request or neighbour solicitation; `None` if it did not answer.
+    pub fn gateway_round_trip(self, gateway: Hop) -> Option<std::time::Duration> {
+        self.0
+            .shared
+            .gateway_round_trips
+            .lock()
+            .get(&gateway)
+            .copied()
+    }
+
     /// The latest result for each path probe target that this node can ping in its current role.
     pub fn probe_results(self) -> BTreeMap<ProbeTarget, ProbeResult> {
         self.0.shared.path_probes.lock().results()

@@ -1,6 +1,9 @@
 //! Lists sessions and their traffic, in pieces small enough not to delay packets.
 
+use std::sync::Arc;
+
 use session::PerServiceSessionStats;
+use session::table::{ClientSample, ClientScope};
 use types::SessionId;
 
 use crate::control::context::DataPlaneContext;
@@ -37,15 +40,21 @@ impl SessionsHandle<'_> {
         Ok(())
     }
 
-    /// Collects each worker's session and traffic counts by service, tenant and interface. The call resets the counts
-    /// of opened and ended sessions, so there must be only one caller.
-    pub async fn take_per_service_stats(self) -> Result<Vec<PerServiceSessionStats>, Stopped> {
+    /// Collects each worker's session and traffic counts by service, tenant and interface, and its new sample of the
+    /// hosts in `scope`. The call resets counts, so there must be only one caller.
+    pub async fn take_traffic_samples(
+        self,
+        scope: &Arc<ClientScope>,
+    ) -> Result<(Vec<PerServiceSessionStats>, Vec<Option<ClientSample>>), Stopped> {
         let _reshard_guard = self.0.reshard_lock.read().await;
-        let mut shares = Vec::new();
+        let (mut shares, mut clients) = (Vec::new(), Vec::new());
         for worker in &self.0.worker_pool.load_full().workers {
-            shares.extend(worker.request(Command::SessionBreakdown).await?);
+            let command = |reply| Command::SessionBreakdown(Arc::clone(scope), reply);
+            let (by_service, by_client) = worker.request(command).await?;
+            shares.extend(by_service);
+            clients.push(by_client);
         }
-        Ok(shares)
+        Ok((shares, clients))
     }
 
     /// The traffic that this node has counted for `sessions`. Sessions that have ended are omitted.

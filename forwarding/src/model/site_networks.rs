@@ -10,7 +10,7 @@ use session::policy::RangeSet;
 use types::{Giid, Name};
 
 /// The private address ranges of RFC 1918 and RFC 4193.
-pub(crate) static PRIVATE_PREFIXES: LazyLock<Vec<IpNet>> = LazyLock::new(|| {
+pub static PRIVATE_PREFIXES: LazyLock<Vec<IpNet>> = LazyLock::new(|| {
     parse_prefixes(&["10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "fc00::/7"])
 });
 /// The ranges of RFC 6598 and RFC 2544. The Internet does not route them, but providers use them behind an uplink.

@@ -3,6 +3,7 @@
 //! Neighbour unreachability detection takes up to 36 s and stops when traffic moves away, so gateways have their own probes.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use types::{Hop, Instant, Prober};
 
@@ -23,6 +24,14 @@ impl GatewayProbes {
     pub(crate) fn responsive_gateways(&self) -> BTreeSet<Hop> {
         let answering = self.0.iter().filter(|(_, it)| !it.has_pending_probe());
         answering.map(|(hop, _)| *hop).collect()
+    }
+
+    /// The round-trip time of each gateway that answered the last round of probes.
+    pub(crate) fn round_trips(&self) -> BTreeMap<Hop, Duration> {
+        let answering = self.0.iter().filter(|(_, it)| !it.has_pending_probe());
+        answering
+            .filter_map(|(hop, it)| Some((*hop, it.stats().round_trip?)))
+            .collect()
     }
 
     /// Whether `gateway` answered its last probe.

@@ -71,6 +71,8 @@ pub struct SharedState {
     /// [`crate::FabricHandle::set_interfaces_working_on_peer`].
     pub interfaces_verified_on_standby: Mutex<Vec<Giid>>,
     pub(crate) unresponsive_gateways: Mutex<std::collections::BTreeSet<types::Hop>>,
+    pub(crate) gateway_round_trips:
+        Mutex<std::collections::BTreeMap<types::Hop, std::time::Duration>>,
     /// Probed gateways that answered their last probe.
     pub(crate) responsive_gateways: Mutex<std::collections::BTreeSet<types::Hop>>,
     pub(crate) path_probes: Mutex<crate::neighbors::path_probes::PathProbes>,
@@ -128,6 +130,7 @@ impl SharedState {
             buffer_pool: BufferPool::default(),
             address_conflicts: Mutex::default(),
             unresponsive_gateways: Mutex::default(),
+            gateway_round_trips: Mutex::default(),
             responsive_gateways: Mutex::default(),
             path_probes: Mutex::default(),
             unanswered_pings: Mutex::default(),

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use session::table::{AuditEntry, PerServiceSessionStats, SessionMismatch};
+use session::table::{
+    AuditEntry, ClientSample, ClientScope, PerServiceSessionStats, SessionMismatch,
+};
 use tokio::sync::oneshot;
 use types::{Instant, SessionChange, SessionId, ShardSet};
 
@@ -36,7 +38,10 @@ pub(crate) enum Command {
         Vec<SessionId>,
         oneshot::Sender<Vec<(SessionId, SessionTraffic)>>,
     ),
-    SessionBreakdown(oneshot::Sender<Vec<PerServiceSessionStats>>),
+    SessionBreakdown(
+        std::sync::Arc<ClientScope>,
+        oneshot::Sender<(Vec<PerServiceSessionStats>, Option<ClientSample>)>,
+    ),
     /// Requests the session table's digest and replication counters.
     Digest(oneshot::Sender<SessionTableReport>),
     /// Requests one chunk of the sessions in these digest shards, starting at this table slot, for a consistency audit.

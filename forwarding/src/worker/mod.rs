@@ -200,8 +200,10 @@ impl Worker {
                         .session_traffic(&sessions, &self.io),
                 );
             }
-            Command::SessionBreakdown(reply) => {
-                let _unwanted = reply.send(self.shard.state.table.take_per_service_stats());
+            Command::SessionBreakdown(scope, reply) => {
+                let table = &mut self.shard.state.table;
+                let clients = table.take_client_sample(scope);
+                let _unwanted = reply.send((table.take_per_service_stats(), clients));
             }
             Command::Digest(reply) => {
                 let mut report = self.shard.table_reader().report();

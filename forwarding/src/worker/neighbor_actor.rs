@@ -266,6 +266,7 @@ impl NeighborActor {
             let unicast = known.filter(|_| self.state.probes.is_answering(hop));
             self.send_solicitation(hop.into(), unicast);
         }
+        *self.shared.gateway_round_trips.lock() = self.state.probes.round_trips();
         let mut responsive = self.state.probes.responsive_gateways();
         let mut unresponsive = self.state.probes.record_probes_sent(&probed, now);
         // LCP echoes test a PPPoE session, so its gateways are live for as long as it exists. The node reports a

@@ -130,6 +130,14 @@ impl Client {
         }
     }
 
+    /// The round-trip time of the last LCP echo, if the provider answered it.
+    pub fn round_trip(&self) -> Option<Duration> {
+        match &self.stage {
+            Stage::Session(session) => session.round_trip(),
+            Stage::Waiting { .. } | Stage::Discovery(_) | Stage::Closed => None,
+        }
+    }
+
     /// The session, while it can carry IP packets.
     pub fn checkpoint(&self) -> Option<Checkpoint> {
         match &self.stage {

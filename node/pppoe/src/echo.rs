@@ -20,6 +20,9 @@ pub(crate) struct Echo {
     magic_number: Option<u32>,
     request_at: Instant,
     unanswered: u8,
+    last_sent_at: Instant,
+    /// The time from the last request to its reply; `None` after a lost request.
+    pub(crate) round_trip: Option<Duration>,
     /// Whether the provider has yet to show that it still has the session.
     pub(crate) is_confirming: bool,
     /// The MTU that the line is known to carry.
@@ -40,6 +43,8 @@ impl Echo {
             magic_number,
             request_at: cx.now + cx.settings.echo_interval,
             unanswered: 0,
+            last_sent_at: cx.now,
+            round_trip: None,
             is_confirming: false,
             mtu,
             mtu_probe: None,
@@ -85,6 +90,8 @@ impl Echo {
             return Err(Error::EchoTimeout);
         };
         cx.send_with_new_id(protocol::LCP, code::ECHO_REQUEST, &self.magic_field());
+        self.round_trip = self.round_trip.filter(|_| self.unanswered == 0);
+        self.last_sent_at = cx.now;
         self.unanswered += 1;
         self.request_at = cx.now + timeout;
         Ok(())
@@ -108,6 +115,8 @@ impl Echo {
         }
         if let Some(probe) = self.mtu_probe.take_if(|_| packet.id == MTU_PROBE_ID) {
             self.mtu = probe.mtu;
+        } else if self.unanswered == 1 {
+            self.round_trip = Some(cx.now - self.last_sent_at);
         }
         self.unanswered = 0;
         if self.is_confirming {

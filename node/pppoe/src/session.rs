@@ -81,6 +81,10 @@ impl Session {
         self.link.as_ref()?.network.as_ref()
     }
 
+    pub(crate) fn round_trip(&self) -> Option<core::time::Duration> {
+        self.link.as_ref()?.echo.round_trip
+    }
+
     pub(crate) fn state(&self) -> State {
         match (&self.link, self.network()) {
             (None, _) => State::Negotiating,

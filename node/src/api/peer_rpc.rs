@@ -123,6 +123,9 @@ async fn handle_request(ctx: &Api, request: Request, node_slot: &BackendSlot) ->
             encode_peer_message(ctx.monitoring_stores.journal_entries_for_peer(known))
         }
         Request::ShowUplinks => encode_peer_message(local_uplinks_reply(&ctx.view).encode_to_vec()),
+        Request::ClientTraffic => {
+            encode_peer_message(ctx.view.monitoring.traffic.get().clients.clone())
+        }
         Request::Reserved => None,
         Request::Metrics(wanted) => {
             let node = ctx.view.identity.node.clone();

@@ -52,6 +52,8 @@ pub(super) fn start(
         summary: ends.traffic,
         samples: std::collections::VecDeque::new(),
         sampled_at: view.clock.now(),
+        clients: crate::records::clients::ClientMeter::default(),
+        client_scope_inputs: Default::default(),
     };
     subsystem.spawn_actor("traffic meter", view.clock, meter);
     let recorder = MetricRecorder {

@@ -54,6 +54,8 @@ pub(crate) enum Request {
     Uplinks(bytes::Bytes),
     /// Fetches the peer's own view of its uplinks. Reply: `Vec<u8>`, an encoded [`proto::ops::UplinksReply`].
     ShowUplinks,
+    /// Fetches the traffic per client that the peer has forwarded. Reply: `ClientTrafficTable`.
+    ClientTraffic,
 }
 
 impl Request {

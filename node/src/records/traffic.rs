@@ -1,9 +1,11 @@
 //! Aggregates session counts, rates and bandwidth by service, tenant, service-route and interface.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use config::valid::{Authority, Node, Router};
+use forwarding::model::plan::Topology;
 use forwarding::stats::sessions::Transport;
 use runtime::actor::{Actor, Event};
 use runtime::{Clock, watch};
@@ -11,7 +13,9 @@ use session::PerServiceSessionStats;
 use types::stat::MetricFamily;
 use types::{Giid, Instant, Name, Protocol};
 
+use super::clients::{ClientMeter, ClientTrafficTable};
 use crate::configuration::running::RunningConfig;
+use crate::plan::clients::client_scope;
 use crate::process::format::count_to_f64;
 use crate::process::site::NodeIdentity;
 
@@ -194,6 +198,7 @@ pub(crate) struct TrafficSummary {
     pub(crate) total: TrafficStats,
     pub(crate) sessions_by_transport: [u64; Transport::ALL.len()],
     by_key: BTreeMap<AggregateKey, TrafficStats>,
+    pub(crate) clients: Arc<ClientTrafficTable>,
 }
 
 impl TrafficSummary {
@@ -224,6 +229,7 @@ impl TrafficSummary {
                 meant.map(|it| it.sessions).sum()
             }),
             by_key: staying.collect(),
+            clients: Arc::clone(&self.clients),
         };
         let whole: Duration = samples.iter().map(|(time, _)| *time).sum();
         let total_seconds = whole.max(COUNTER_POLL_INTERVAL).as_secs_f64();
@@ -254,6 +260,25 @@ pub(crate) struct TrafficMeter {
     pub(crate) summary: watch::Sender<TrafficSummary>,
     pub(crate) samples: VecDeque<(Duration, Vec<PerServiceSessionStats>)>,
     pub(crate) sampled_at: Instant,
+    pub(crate) clients: ClientMeter,
+    /// The configuration and topology from which the scope of `clients` was computed.
+    pub(crate) client_scope_inputs: (Weak<config::Valid>, Weak<Topology>),
+}
+
+impl TrafficMeter {
+    fn update_client_scope(&mut self) {
+        let (valid, topology) = (&self.running.get().valid, self.data_plane.punt().topology());
+        let (known, current) = (
+            &self.client_scope_inputs,
+            (Arc::downgrade(valid), Arc::downgrade(&topology)),
+        );
+        if !(known.0.ptr_eq(&current.0) && known.1.ptr_eq(&current.1))
+            && let Some(router) = valid.router(&self.site.router)
+        {
+            self.clients.scope = Arc::new(client_scope(router, &topology.plan.fib));
+            self.client_scope_inputs = current;
+        }
+    }
 }
 
 impl Actor for TrafficMeter {
@@ -268,8 +293,11 @@ impl Actor for TrafficMeter {
     }
 
     async fn handle(&mut self, event: Event<()>, _: Instant) {
+        self.update_client_scope();
+        let sessions = self.data_plane.sessions();
         if event == Event::Deadline
-            && let Ok(sample) = self.data_plane.sessions().take_per_service_stats().await
+            && let Ok((sample, by_client)) =
+                sessions.take_traffic_samples(&self.clients.scope).await
         {
             let (now, samples) = (self.clock.now(), &mut self.samples);
             samples.push_back((now - std::mem::replace(&mut self.sampled_at, now), sample));
@@ -280,7 +308,8 @@ impl Actor for TrafficMeter {
                 .map(|(router, node)| RouteAndInterfaceNames::of(valid.authority(), router, node));
             let names = names.unwrap_or_default();
             let next = self.summary.get().updated_from_samples(samples, &names);
-            self.summary.send(next);
+            let clients = Arc::new(self.clients.update(by_client));
+            self.summary.send(TrafficSummary { clients, ..next });
         }
     }
 }

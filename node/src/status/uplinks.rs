@@ -10,13 +10,15 @@ use forwarding::InterfaceRole;
 use ops::ApiError;
 use prost::Message as _;
 use proto::ops::{Ipv6Client, PppoeClient, ShowUplinksRequest, Stat, Uplink, UplinksReply};
-use types::{Giid, Instant};
+use types::stat::MetricFamily;
+use types::{Giid, Hop, Instant};
 
 use super::dhcp_client::client_row;
 use super::shaping::shaping_queues;
 use super::stats::{bool_value, labeled_stats};
 use super::{NodeView, Query};
 use crate::peer::rpc::{PeerClient, Request};
+use crate::plan::clients::has_uplink_settings;
 use crate::routing::default_paths::{DefaultPath, IpFamily, delegated_prefix};
 use crate::uplinks::status::{ClientReport, UplinkStatus};
 
@@ -110,15 +112,6 @@ pub(crate) fn local_uplinks(ctx: &NodeView) -> Vec<(Giid, Uplink)> {
         rows.push((giid, uplink.row(in_use.contains(&Some(giid)))));
     }
     rows
-}
-
-fn has_uplink_settings(interface: &NetworkInterface) -> bool {
-    let leads_outside = interface.source_nat
-        || interface.egress_nat_pool.is_some()
-        || interface.addresses.iter().any(|it| it.gateway.is_some());
-    interface.is_leased_uplink()
-        || interface.shaping.is_some()
-        || leads_outside && interface.tenant.is_none()
 }
 
 /// What this node knows about one uplink.
@@ -245,10 +238,43 @@ fn remaining_lifetime_s(end: Instant, now: Instant) -> u32 {
     i32::try_from(end.saturating_since(now).as_secs()).map_or(u32::MAX, i32::cast_unsigned)
 }
 
+/// The shortest round-trip time to the probe targets of an uplink that this node runs, or else the one to its gateway.
+fn uplink_latency(ctx: &NodeView, interface: Giid, uplink: &Uplink) -> Option<Duration> {
+    uplink.active_node.as_ref()?;
+    let routes = ctx.data_plane.routes();
+    let mut probes = routes.probe_results();
+    probes.retain(|target, _| target.hop.interface == interface);
+    if !probes.is_empty() {
+        return probes
+            .values()
+            .filter(|it| it.misses == 0)
+            .filter_map(|it| it.round_trip)
+            .min();
+    }
+    let gateways = uplink.gateway.iter().chain(&uplink.ipv6_gateway);
+    gateways
+        .filter_map(|it| it.parse().ok())
+        .find_map(|neighbor| {
+            routes.gateway_round_trip(Hop {
+                interface,
+                neighbor,
+            })
+        })
+        .or_else(|| ctx.uplinks.pppoe_round_trip(interface))
+}
+
 pub(super) fn uplink_stats(ctx: &NodeView) -> Vec<Stat> {
     let mut all = Vec::new();
-    for (_, uplink) in local_uplinks(ctx) {
+    let summary = ctx.monitoring.traffic.get();
+    for (giid, uplink) in local_uplinks(ctx) {
+        let mut by_interface = summary.stats_of_metric_family(MetricFamily::ByNetworkInterface);
+        let traffic = by_interface
+            .find_map(|(name, it)| (name.as_str() == uplink.name).then_some(*it))
+            .unwrap_or_default();
+        let latency = uplink_latency(ctx, giid, &uplink);
         let values = [
+            ("bandwidth-received", Some(traffic.received.total.round())),
+            ("bandwidth-sent", Some(traffic.transmitted.total.round())),
             (
                 "has-pppoe-session",
                 uplink
@@ -256,6 +282,10 @@ pub(super) fn uplink_stats(ctx: &NodeView) -> Vec<Stat> {
                     .and_then(|it| bool_value(it.session_id.is_some())),
             ),
             ("in-use", bool_value(uplink.in_use)),
+            (
+                "latency",
+                latency.map(|it| (it.as_secs_f64() * 1e6).round()),
+            ),
             (
                 "prefix-remaining",
                 uplink.ipv6.map(|it| it.valid_lifetime_s().into()),

@@ -102,6 +102,13 @@ impl Actor for UplinksActor {
         if self.snapshots.records.send_if_changed(self.records.clone()) {
             self.publish();
         }
+        let round_trips = self
+            .active
+            .iter()
+            .filter_map(|(giid, it)| Some((*giid, it.clients.pppoe_round_trip()?)));
+        self.snapshots
+            .pppoe_round_trips
+            .send_if_changed(round_trips.collect());
     }
 }
 

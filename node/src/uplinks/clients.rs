@@ -86,6 +86,10 @@ impl UplinkClients {
         })
     }
 
+    pub(super) fn pppoe_round_trip(&self) -> Option<Duration> {
+        self.pppoe.as_ref()?.round_trip()
+    }
+
     fn pppoe_session(&self) -> Option<pppoe::Checkpoint> {
         self.pppoe.as_ref()?.checkpoint()
     }

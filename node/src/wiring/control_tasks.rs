@@ -122,6 +122,7 @@ fn start_api(
         peer: super::peer::peer_client(parts),
         drill_requests: start_drill_runner(parts, subsystem),
         routing_requests,
+        reachability: Arc::default(),
         role_change_lock: Arc::default(),
         local_and_remote_authenticators: Default::default(),
         packet_capture: crate::api::CurrentCapture::default(),

@@ -21,6 +21,7 @@ mod request;
 mod routing;
 mod rows;
 mod since;
+mod site;
 mod system;
 mod uplink;
 
@@ -52,6 +53,7 @@ pub use routing::{
 };
 pub use rows::RowLimit;
 pub use since::Since;
+pub use site::{CertificateArgs, ClientsArgs};
 pub use system::{DetailKeyword, DeviceInterfaceArgs, SystemArgs};
 pub(crate) use system::{SystemView, UtilizationView};
 pub use uplink::UplinkRequest;

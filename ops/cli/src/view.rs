@@ -1,6 +1,8 @@
 //! Text views of API replies. `--json` prints the reply itself instead.
 
 mod alarms;
+mod certificate;
+mod clients;
 mod cluster;
 mod commit;
 mod config;
@@ -24,6 +26,7 @@ mod peer_keys;
 mod peers;
 mod platform;
 mod processors;
+mod reachability;
 mod redundancy_groups;
 mod request;
 mod retention;
@@ -44,6 +47,7 @@ use serde::{Serialize, Serializer};
 use crate::args::RowLimit;
 use crate::render::format_date;
 pub(crate) use alarms::{alarm_details, alarm_events_table, alarms_table, events_table};
+pub(crate) use certificate::certificate_to_trust;
 pub(crate) use commit::format_access_changes;
 pub(crate) use config::config_version;
 pub(crate) use diagnostics::{ping_heading, ping_lines, ping_summary};
@@ -78,6 +82,11 @@ impl ViewOptions {
 pub(crate) fn reply_heading(stamp: ReplyHeader<'_>) -> String {
     let date = format_date(stamp.unix_ms);
     format!("{date}\nAnswered by {}.{}\n", stamp.node, stamp.router)
+}
+
+/// One line for each of a reply's notes.
+fn note_lines(notes: &[String]) -> String {
+    notes.iter().flat_map(|it| ["Note: ", it, "\n"]).collect()
 }
 
 /// An API reply that can be formatted as text.

@@ -94,6 +94,7 @@ impl SessionTable {
         let snapshot = self.traffic_scan.take_counter_snapshot(index);
         let rest = snapshot.traffic_since_last_scan(&session);
         self.accounting.add_traffic(&session, rest);
+        self.clients.add_ended_session(&session, rest);
         offload::queue_fast_path_session_removal(&mut session, &mut self.evicted_flows);
         Some(session.to_record())
     }

@@ -153,6 +153,7 @@ impl SessionTable {
             return now + DELAY_BETWEEN_SCAN_BATCHES;
         }
         self.accounting.finish_traffic_scan(span);
+        self.clients.finish_scan(span);
         self.traffic_scan.next_slot = 0;
         self.traffic_scan.last_round_ended = now;
         (self.traffic_scan.round_started + MIN_SCAN_INTERVAL).max(now + DELAY_BETWEEN_SCAN_BATCHES)
@@ -181,6 +182,7 @@ impl SessionTable {
             u32::try_from(bytes * 1_000 / span.as_millis()).unwrap_or(u32::MAX);
         self.traffic_scan.put_snapshot(index, snapshot);
         self.accounting.add_traffic(session, traffic);
+        self.clients.add_open_session(session, traffic);
     }
 
     /// The session's rate between its last two scans, in bits per second; 0 if the peer node owns the session.

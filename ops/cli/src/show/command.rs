@@ -2,21 +2,22 @@
 
 use clap::Subcommand;
 use proto::ops::{
-    ShowAlarmsRequest, ShowClusterRequest, ShowConfigHistoryRequest, ShowDhcpRequest,
-    ShowDropsRequest, ShowFirewallRequest, ShowHaDriftRequest, ShowHaExplainRequest,
-    ShowHaHistoryRequest, ShowHaLinksRequest, ShowHaRequest, ShowInterfacesRequest,
-    ShowMulticastRequest, ShowNeighborsRequest, ShowPeersRequest, ShowPlatformRequest,
-    ShowProcessorsRequest, ShowRecentDropsRequest, ShowRedundancyGroupsRequest,
-    ShowRetentionRequest, ShowRoutingRequest, ShowServicePathsRequest, ShowServicesRequest,
-    ShowSessionRecordsRequest, ShowStatsRequest, ShowTenantsRequest, ShowUplinksRequest,
-    ShowVersionRequest, ShowVrrpRequest,
+    ShowAlarmsRequest, ShowCertificateRequest, ShowClientsRequest, ShowClusterRequest,
+    ShowConfigHistoryRequest, ShowDhcpRequest, ShowDropsRequest, ShowFirewallRequest,
+    ShowHaDriftRequest, ShowHaExplainRequest, ShowHaHistoryRequest, ShowHaLinksRequest,
+    ShowHaRequest, ShowInterfacesRequest, ShowMulticastRequest, ShowNeighborsRequest,
+    ShowPeersRequest, ShowPlatformRequest, ShowProcessorsRequest, ShowReachabilityRequest,
+    ShowRecentDropsRequest, ShowRedundancyGroupsRequest, ShowRetentionRequest, ShowRoutingRequest,
+    ShowServicePathsRequest, ShowServicesRequest, ShowSessionRecordsRequest, ShowStatsRequest,
+    ShowTenantsRequest, ShowUplinksRequest, ShowVersionRequest, ShowVrrpRequest,
 };
 
 use super::{CliOutput, ShowQuery, requests};
 use crate::args::{
-    AlarmsArgs, BgpView, ConfigArgs, DeviceInterfaceArgs, DropsArgs, EventsArgs, FibArgs, HaArgs,
-    HaView, MetricsView, NamedArgs, OspfView, RibArgs, RibPart, RoutingView, SessionsArgs,
-    ShowOptions, StatsArgs, SystemArgs, SystemView, UtilizationView, VrrpArgs,
+    AlarmsArgs, BgpView, CertificateArgs, ClientsArgs, ConfigArgs, DeviceInterfaceArgs, DropsArgs,
+    EventsArgs, FibArgs, HaArgs, HaView, MetricsView, NamedArgs, OspfView, RibArgs, RibPart,
+    RoutingView, SessionsArgs, ShowOptions, StatsArgs, SystemArgs, SystemView, UtilizationView,
+    VrrpArgs,
 };
 use crate::failure::Failure;
 use crate::view::{
@@ -153,6 +154,25 @@ Examples:
   tandem show dhcp --rows all
   tandem show dhcp --json | jq '.leases[] | {address, host_name}'")]
     Dhcp(ShowOptions),
+    /// Show the hosts of the inner networks with their traffic, busiest first.
+    #[command(after_help = "\
+Examples:
+  tandem show clients --rows 10
+  tandem show clients printer
+  tandem show clients --interface lan --watch 2")]
+    Clients(ClientsArgs),
+    /// Show which network may open connections to which.
+    #[command(after_help = "\
+Examples:
+  tandem show reachability
+  tandem show reachability --json | jq '.cells[] | select(.source == \"guest\")'")]
+    Reachability(ShowOptions),
+    /// Show the HTTPS certificates, or print the one that clients must trust.
+    #[command(after_help = "\
+Examples:
+  tandem show certificate
+  tandem show certificate --pem > tandem.crt")]
+    Certificate(CertificateArgs),
     /// Show IGMP and MLD interfaces and group memberships.
     #[command(
         visible_alias = "mld",
@@ -271,6 +291,7 @@ impl ShowCommand {
             | Self::Neighbors(options)
             | Self::Uplinks(options)
             | Self::Dhcp(options)
+            | Self::Reachability(options)
             | Self::Igmp(options)
             | Self::Pim(options)
             | Self::Mroute(options)
@@ -281,6 +302,8 @@ impl ShowCommand {
             | Self::Processors(options)
             | Self::Version(options) => options,
             Self::Fib(args) => args.options(),
+            Self::Clients(args) => &args.options,
+            Self::Certificate(args) => &args.options,
             Self::Rib(args) => &args.options,
             Self::Sessions(args) => &args.options,
             Self::Service(args) | Self::Tenant(args) => &args.options,
@@ -439,6 +462,22 @@ impl ShowCommand {
             Self::Config(args) => query.show(requests::config_request(args)).await,
             Self::Uplinks(_) => query.show(ShowUplinksRequest {}).await,
             Self::Dhcp(_) => query.show(ShowDhcpRequest {}).await,
+            Self::Clients(args) => {
+                let (interface, search) = (args.interface.clone(), args.search.clone());
+                query
+                    .show(ShowClientsRequest {
+                        limit: 0,
+                        interface,
+                        search,
+                    })
+                    .await
+            }
+            Self::Reachability(_) => query.show(ShowReachabilityRequest {}).await,
+            Self::Certificate(args) if args.pem => {
+                let reply = query.client.call(ShowCertificateRequest {}).await?;
+                view::certificate_to_trust(reply).map(CliOutput::from)
+            }
+            Self::Certificate(_) => query.show(ShowCertificateRequest {}).await,
             Self::Igmp(_) => query.render(ShowMulticastRequest {}, igmp_tables).await,
             Self::Pim(_) => query.render(ShowMulticastRequest {}, pim_tables).await,
             Self::Mroute(_) => query.render(ShowMulticastRequest {}, mroute_table).await,

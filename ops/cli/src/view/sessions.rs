@@ -65,7 +65,7 @@ pub(crate) fn top_sessions(reply: &SessionsReply, _: ViewOptions) -> String {
 }
 
 /// Formats bits per second with an SI prefix: `640.0 kbit/s`.
-fn format_bit_rate(bits: u64) -> String {
+pub(super) fn format_bit_rate(bits: u64) -> String {
     let units = [
         (1_000_000_000, "Gbit/s"),
         (1_000_000, "Mbit/s"),

@@ -154,3 +154,38 @@ fn rerouted_session_is_counted_on_its_new_egress_interface() {
         .collect();
     assert_eq!(used, [Giid(3)]);
 }
+
+#[test]
+fn client_sample_has_offloaded_uncollected_and_final_traffic_exactly_once() {
+    let (mut table, new) = (active_table(), new_udp_session(1));
+    let scope = std::sync::Arc::new(ClientScope {
+        interfaces: [new.ingress].into(),
+        addresses: crate::policy::RangeSet::all(),
+    });
+    let take = |table: &mut SessionTable| {
+        let sample = table.take_client_sample(scope.clone())?;
+        assert_eq!(sample.clients.len(), 1, "the server is not a client");
+        let counts = sample.clients[&(new.ingress, new.forward.src.ip)];
+        Some((
+            counts.sessions,
+            counts.upload_bytes,
+            counts.download_bytes,
+            sample.duration.as_secs(),
+        ))
+    };
+    assert_eq!(take(&mut table), None);
+    let slot = open_offloaded(&mut table, 1);
+    scan_and_sum_bytes_and_packets(&mut table, 1, 3);
+    scan_and_sum_bytes_and_packets(&mut table, 2, 10);
+    assert_eq!(take(&mut table), Some((1, 1_200, 0, 2)));
+    assert_eq!(take(&mut table), None);
+    table.record_packet(
+        session_match(slot, Direction::Reverse),
+        None,
+        700,
+        at_second(2),
+    );
+    table.remove(slot);
+    scan_and_sum_bytes_and_packets(&mut table, 3, 0);
+    assert_eq!(take(&mut table), Some((0, 0, 700, 1)));
+}

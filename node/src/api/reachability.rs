@@ -1,0 +1,43 @@
+//! `show reachability`.
+
+use std::sync::{Arc, Weak};
+
+use config::Valid;
+use ops::{ApiError, CallContext, Handler};
+use proto::ops::{ReachabilityReply, ShowReachabilityRequest};
+use tokio::sync::Mutex;
+
+use super::Api;
+use super::configure::commit::run_blocking;
+use crate::process::format::refused;
+use crate::review::matrix::reachability_matrix;
+
+/// The last analysed configuration and its result. The lock also allows only one analysis at a time.
+pub(crate) type ReachabilityCache = Arc<Mutex<(Weak<Valid>, Option<ReachabilityReply>)>>;
+
+impl Handler<ShowReachabilityRequest> for Api {
+    async fn handle(
+        &self,
+        _: ShowReachabilityRequest,
+        _: &CallContext,
+    ) -> Result<ReachabilityReply, ApiError> {
+        let mut cache = Arc::clone(&self.reachability).lock_owned().await;
+        let (valid, identity) = (self.view.valid_config(), self.view.identity.clone());
+        run_blocking(move || {
+            let (analyzed, reply) = &mut *cache;
+            if !analyzed.ptr_eq(&Arc::downgrade(&valid)) {
+                let (router, node) = identity
+                    .find_router_and_node(&valid)
+                    .map_err(|why| refused(&why.to_string()))?;
+                *reply = reachability_matrix(&valid, router, node);
+                *analyzed = Arc::downgrade(&valid);
+            }
+            reply.clone().ok_or_else(|| {
+                refused(
+                    "the policy is too large to analyse: check single flows with 'tandem trace'",
+                )
+            })
+        })
+        .await
+    }
+}
