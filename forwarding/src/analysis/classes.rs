@@ -166,7 +166,8 @@ impl AnalysisInput {
     pub(super) fn sender_classes(&self) -> Vec<EquivalentSenders<'_>> {
         let (decider, policy) = (self.decider(), self.decider().policy());
         let (sampled, mut senders) = (self.source_address_classes(), BTreeMap::new());
-        for interface in &self.topology.interfaces {
+        let interfaces = self.topology.interfaces.iter();
+        for interface in interfaces.filter(|it| it.plan.outer_link_of.is_none()) {
             let is_learning = self.dynamic_route_interfaces.contains(&interface.plan.giid);
             for (sample, mapping, sources) in &sampled {
                 let key = flow_key(*sample, *sample, 0);

@@ -17,6 +17,7 @@ mod reach;
 mod sessions;
 mod source_nat;
 mod target;
+mod tunnels;
 
 use std::net::IpAddr;
 

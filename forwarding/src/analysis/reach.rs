@@ -68,6 +68,15 @@ pub(super) struct RoutingOutcome {
 }
 
 impl RoutingOutcome {
+    /// The outcome of flows to the router. `default` has those that need no firewall rule; `None` is a closed port.
+    pub(super) fn for_router(default: Option<Node>) -> Self {
+        Self {
+            is_deliverable: default.is_some(),
+            allowed_by_default: default.unwrap_or(Node::NO_FLOWS),
+            ..Self::undeliverable(DeliveryTarget::Router)
+        }
+    }
+
     /// The outcome of flows to `target` that are dropped even if policy allows them.
     pub(super) const fn undeliverable(target: DeliveryTarget) -> Self {
         Self {
@@ -422,11 +431,7 @@ impl<'a> ReachabilityBuilder<'a, '_> {
         mut transports: RangeSet,
         mut add: impl FnMut(RoutingOutcome, &RangeSet),
     ) {
-        let outcome = |default: Option<Node>| RoutingOutcome {
-            is_deliverable: default.is_some(),
-            allowed_by_default: default.unwrap_or(Node::NO_FLOWS),
-            ..RoutingOutcome::undeliverable(DeliveryTarget::Router)
-        };
+        let outcome = RoutingOutcome::for_router;
         let ingress = interface_key(Some(sender.interface.plan.giid));
         let services = self.local_services.get(&address).cloned();
         for service in services.unwrap_or_default() {
@@ -489,6 +494,12 @@ impl<'a> ReachabilityBuilder<'a, '_> {
                 outcome,
                 self.diagrams.restrict_to_complement(flows, redirected),
             ));
+        }
+        if let Some((outcome, received)) = self.tunnel_flows(sender) {
+            for (_, flows) in &mut by_outcome {
+                *flows = self.diagrams.restrict_to_complement(*flows, received);
+            }
+            by_outcome.push((outcome, received));
         }
         let paths: BTreeSet<_> = by_outcome
             .iter()

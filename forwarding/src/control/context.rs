@@ -32,6 +32,8 @@ pub(crate) struct DataPlaneContext {
     pub(crate) running_plan: ArcSwap<RunningDataPlaneConfig>,
     /// Notifies subscribers of each change of `running_plan`.
     pub(crate) topology_changes: watch::Sender<()>,
+    /// Notifies subscribers of each change of the dynamic routing state.
+    pub(crate) routing_changes: watch::Sender<()>,
     /// Serializes reconfigurations. It is a tokio mutex because it is held across awaits.
     pub(crate) reconfigure_lock: Mutex<()>,
     /// Held for reading while sending session commands to workers, and for writing while moving sessions between

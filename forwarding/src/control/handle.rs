@@ -91,6 +91,11 @@ impl Handle {
         self.0.topology_changes.subscribe()
     }
 
+    /// Returns a receiver that wakes at each change of the dynamic routes or of the state of next hops.
+    pub fn routing_changes(&self) -> watch::Receiver<()> {
+        self.0.routing_changes.subscribe()
+    }
+
     /// The networks from which peers without prefixes have used encrypted services. The node stores them, and restores
     /// them before it starts to forward.
     pub fn seen_client_networks(&self) -> &watch::Sender<SeenClientNetworks> {

@@ -39,6 +39,7 @@ impl InterfacesHandle<'_> {
         let fast_path = self.0.shared.fast_path();
         let interfaces = live.topology.interfaces.iter().zip(&live.counters);
         interfaces
+            .filter(|(it, _)| it.plan.outer_link_of.is_none())
             .map(|(interface, counters)| {
                 let plan = &interface.plan;
                 let (receive_backend, af_xdp_fallback_reason) =

@@ -24,5 +24,6 @@ pub(crate) mod sessions;
 mod shaper;
 pub(crate) mod start;
 pub(crate) mod status;
+mod tunnels;
 mod workers;
 mod xdp_monitor;

@@ -19,6 +19,7 @@ impl RoutesHandle<'_> {
     pub fn publish(self, routing: Routing) -> Arc<Routing> {
         let before = self.0.shared.routing.swap(Arc::new(routing));
         self.0.wake_workers();
+        self.0.routing_changes.send(());
         before
     }
 

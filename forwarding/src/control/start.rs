@@ -110,6 +110,7 @@ pub fn start_on_devices(
         devices,
         running_plan: ArcSwap::from_pointee(live),
         topology_changes: runtime::watch::Sender::new(()),
+        routing_changes: runtime::watch::Sender::new(()),
         reconfigure_lock: Mutex::new(()),
         reshard_lock: RwLock::new(()),
     });

@@ -8,3 +8,4 @@ pub(crate) mod scope;
 pub(crate) mod shaping;
 pub mod site_networks;
 pub mod trace;
+pub mod tunnel;

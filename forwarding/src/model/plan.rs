@@ -123,6 +123,9 @@ pub struct InterfacePlan {
     pub encapsulation: Encapsulation,
     /// Whether the interface carries the decrypted packets of a VPN tunnel.
     pub is_tunnel: bool,
+    /// The tunnel whose encrypted packets the interface carries. Such an outer link is hidden from operators, policy and
+    /// routing. It has its tunnel's name, and must follow the inner interface in the plan.
+    pub outer_link_of: Option<Arc<super::tunnel::TunnelPlan>>,
     /// The limit for the MSS option of TCP connections that enter or leave here.
     pub enforced_mss: EnforcedMss,
     /// The rate limits, if the interface is a shaped uplink.
@@ -172,6 +175,7 @@ impl Default for InterfacePlan {
             vlan: VlanId::UNTAGGED,
             encapsulation: Encapsulation::Ethernet,
             is_tunnel: false,
+            outer_link_of: None,
             enforced_mss: EnforcedMss::Disabled,
             shaping: None,
             shared: false,
@@ -276,6 +280,7 @@ pub struct Topology {
     by_giid: HashMap<Giid, PortIndex>,
     addresses: HashMap<IpAddr, OwnAddress>,
     broadcasts: HashSet<Ipv4Addr>,
+    pub(super) outer_links: Vec<PortIndex>,
     /// Whether any uplink is shaped, or any firewall rule sets a priority or DSCP.
     pub(crate) has_shaping_or_marking: bool,
 }
@@ -302,7 +307,11 @@ impl Topology {
             });
         }
         let has_shaping = plan.interfaces.iter().any(|it| it.shaping.is_some());
+        let outer_links = interfaces
+            .iter()
+            .filter(|it| it.plan.outer_link_of.is_some());
         Self {
+            outer_links: outer_links.map(|it| it.port).collect(),
             has_shaping_or_marking: has_shaping || plan.policy.firewall().has_markings(),
             plan,
             interfaces,

@@ -59,6 +59,8 @@ pub struct Trace {
     pub drop_reason: Option<DropReason>,
     /// Whether the destination is the router itself.
     pub is_for_router: bool,
+    /// The tunnel whose port the packet addresses.
+    pub receiving_tunnel: Option<Name>,
     /// Whether this node is standby for the flow, so that the peer handles it.
     pub is_standby: bool,
     /// The ingress interface; `None` if the query names an unknown interface, or no route leads to the source.

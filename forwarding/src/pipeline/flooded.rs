@@ -41,6 +41,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             && session.is_established_and_offloadable()
             && session.svr_state().is_none()
             && !self.is_local_service_session(hit)
+            && !self.is_tunnel_session(hit)
             && session.ingress_interface(hit.direction) == interface.plan.giid;
         match classify_tcp_segment(&packet.ip) {
             Ok(segment @ (None | Some(SegmentKind::Ack))) if passes => {

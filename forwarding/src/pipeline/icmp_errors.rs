@@ -20,14 +20,16 @@ impl<O: Outbox> Pipeline<'_, O> {
         let Some(interface) = env.topology.interface(packet.ingress) else {
             return;
         };
+        let is_from_vpn_program = interface.plan.outer_link_of.is_some();
         // A hairpinned packet has a router address as its source, so there is no host to notify.
-        let is_suppressed = env.topology.is_router_address(packet.ip.src)
+        let is_suppressed = env.topology.is_router_address(packet.ip.src) && !is_from_vpn_program
             || packet.stage.is_from_local_service()
             || build::check_icmp_error_allowed(packet.frame, &packet.ip).is_err();
         if is_suppressed {
             return;
         }
-        let source = if env.topology.is_router_address(packet.ip.dst) {
+        // An outer link has no address, and Linux ignores an error from one of its own.
+        let source = if is_from_vpn_program || env.topology.is_router_address(packet.ip.dst) {
             Some(packet.ip.dst)
         } else {
             interface.source_for(packet.ip.src).map(|it| it.ip)

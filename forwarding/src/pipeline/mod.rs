@@ -5,6 +5,7 @@
 //!                       ├─► punt (routing protocols, DHCP, router solicitations)
 //!                       ├─► multicast (IGMP, MLD, routable groups)
 //!                       ├─► steer, migrate (find the owning shard)
+//!                       ├─► tunnel (encrypted packets of VPN tunnels)
 //!                       ├─► session_lookup ── hit ─────────────────────┐ (revalidate, cross_node)
 //!                       │        │ miss                                │
 //!                       ├─► svr (packets from peers) ──────────────────┤
@@ -56,6 +57,8 @@ mod stale_prefix;
 mod steer;
 mod svr;
 mod trace;
+mod tunnel;
+mod tunnel_path;
 mod uplink_move;
 
 use types::DropReason;
@@ -173,6 +176,9 @@ impl<O: Outbox> Pipeline<'_, O> {
             }
             PipelineStage::RedirectedReply(key) => self.send_local_service_reply(&mut packet, &key),
             PipelineStage::Relayed(key) => self.send_relayed_packet(&mut packet, &key),
+            PipelineStage::Arrived if interface.plan.outer_link_of.is_some() => {
+                self.handle_outer_link_frame(interface, &mut packet)
+            }
             PipelineStage::Arrived => self.handle_received(interface, &mut packet),
             PipelineStage::Fragment => self.steer_fragment(interface, &mut packet),
             PipelineStage::Flow(key) => self.steer_flow(interface, &mut packet, &key),
@@ -276,7 +282,14 @@ impl<O: Outbox> Pipeline<'_, O> {
         interface: &Interface,
         packet: &mut Packet<'_>,
     ) -> Result<Outcome, DropReason> {
-        match self.env.topology.own_address(packet.ip.dst) {
+        let topology = &self.env.topology;
+        if topology
+            .tunnel_receiving(interface, &flow_of(&packet.ip))
+            .is_some()
+        {
+            return Err(DropReason::Standby);
+        }
+        match topology.own_address(packet.ip.dst) {
             Some(own) if self.is_active_for_router_address(own) => {
                 self.handle_packet_for_router(interface, packet, own)
             }

@@ -158,8 +158,14 @@ impl<O: Outbox> Pipeline<'_, O> {
             opened_unix_ms: env.unix_ms,
             svr_info: None,
         };
+        self.insert_router_session(new)
+    }
+
+    /// Inserts a session that no policy has decided. On failure, releases its translation.
+    pub(super) fn insert_router_session(&mut self, new: NewSession) -> Result<Slot, DropReason> {
+        let (env, forward, reverse) = (self.env, new.forward, new.reverse);
         let opened = self.state.table.open(new, env.now);
-        let slot = opened.inspect_err(|_| self.release_translation(*key, reverse))?;
+        let slot = opened.inspect_err(|_| self.release_translation(forward, reverse))?;
         env.counters.sessions_opened.add(1);
         if let Some(session) = self
             .state
@@ -174,7 +180,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     }
 
     /// Evicts a session if the table is full. The limit per host does not apply, because the router serves all hosts.
-    fn evict_session_if_table_full(&mut self, key: &FlowKey) -> Result<(), DropReason> {
+    pub(super) fn evict_session_if_table_full(&mut self, key: &FlowKey) -> Result<(), DropReason> {
         let (table, now) = (&mut self.state.table, self.env.now);
         // Above a lowered limit, one eviction would not free a slot.
         if table.len() == table.max_sessions() {
@@ -219,7 +225,7 @@ impl<O: Outbox> Pipeline<'_, O> {
     }
 }
 
-const fn forward_direction_match(slot: Slot) -> SessionMatch {
+pub(super) const fn forward_direction_match(slot: Slot) -> SessionMatch {
     let direction = Direction::Forward;
     SessionMatch { slot, direction }
 }

@@ -37,6 +37,13 @@ impl<'a> ForwardingDecider<'a> {
         let routes = Some(self.policy().service_routes_for(key)?).filter(is_plain);
         routes.or_else(|| wider().filter(is_plain))
     }
+
+    /// Whether `hop` is live, and passes the probes of the service-routes of `key`.
+    pub(super) fn is_hop_live_and_passing_probes(self, hop: Hop, key: &FlowKey) -> bool {
+        let (state, routes) = (&self.routing.next_hops, self.routes_for_router_flow(key));
+        let mut routes = routes.into_iter().flat_map(|it| it.for_tenant(None));
+        state.is_live(hop) && routes.all(|it| state.is_path_live(it, hop))
+    }
 }
 
 impl BatchEnv {
@@ -90,7 +97,7 @@ impl BatchEnv {
         }
         let working_hop = |interface: &Interface| {
             let hop = self.next_hop_via_interface(interface.plan.giid, key);
-            hop.filter(|it| self.is_hop_live_and_passing_probes(*it, key))
+            hop.filter(|it| self.decider().is_hop_live_and_passing_probes(*it, key))
         };
         let is_other = |hop: &Hop| preferred.is_none_or(|it| it.interface != hop.interface);
         let own = self.uplinks_of_resolver(key).filter_map(working_hop);
@@ -108,7 +115,7 @@ impl BatchEnv {
             let dst = Endpoint::new(*resolver, DNS_PORT);
             let key = FlowKey { dst, ..*key };
             let hop = self.next_hop_via_interface(interface.plan.giid, &key);
-            hop.is_some_and(|it| self.is_hop_live_and_passing_probes(it, &key))
+            hop.is_some_and(|it| self.decider().is_hop_live_and_passing_probes(it, &key))
         })
     }
 
@@ -117,16 +124,6 @@ impl BatchEnv {
         let interface = self.topology.by_giid(giid)?;
         let hop = self.decider().reply_hop(interface, &key.reversed());
         hop.ok().filter(|it| it.interface == giid)
-    }
-
-    /// Whether `hop` is live, and passes the probes of the service-routes of `key`.
-    fn is_hop_live_and_passing_probes(&self, hop: Hop, key: &FlowKey) -> bool {
-        let (state, routes) = (
-            &self.routing.next_hops,
-            self.decider().routes_for_router_flow(key),
-        );
-        let mut routes = routes.into_iter().flat_map(|it| it.for_tenant(None));
-        state.is_live(hop) && routes.all(|it| state.is_path_live(it, hop))
     }
 
     pub(super) fn egress_still_has_source_ip(&self, session: &Session) -> bool {
@@ -146,8 +143,8 @@ impl BatchEnv {
         let kept = kept.or_else(|| self.next_hop_via_interface(giid, &key));
         let kept = kept.filter(|it| self.check_router_flow_stays_private(&key, *it).is_ok());
         let may_stay = |hop: &Hop| {
-            self.is_hop_live_and_passing_probes(*hop, &key)
-                || best.is_some_and(|it| !self.is_hop_live_and_passing_probes(it, &key))
+            self.decider().is_hop_live_and_passing_probes(*hop, &key)
+                || best.is_some_and(|it| !self.decider().is_hop_live_and_passing_probes(it, &key))
         };
         match kept.filter(|it| self.egress_still_has_source_ip(session) && may_stay(it)) {
             Some(forward) => {

@@ -56,8 +56,10 @@ impl<'a> SourcePortChoice<'a> {
     pub(super) fn port_forwarded_to_source(self) -> Option<u16> {
         let (policy, FlowKey { src, protocol, .. }) = (&self.env.topology.plan.policy, *self.key);
         let port = policy.public_port_forwarded_to(protocol, src, self.external)?;
-        (self.mode != PortMode::Random && !CONTROL_PROTOCOL_PORTS.contains(&(protocol, port)))
-            .then_some(port)
+        (self.mode != PortMode::Random
+            && !CONTROL_PROTOCOL_PORTS.contains(&(protocol, port))
+            && !self.is_tunnel_port(port))
+        .then_some(port)
     }
 
     /// The endpoint that the session takes even if other hosts use it for other destinations: its forwarded port, or a
@@ -89,24 +91,34 @@ impl<'a> SourcePortChoice<'a> {
         let rules = topology.plan.policy.nat().interface(home.plan.giid);
         CONTROL_PROTOCOL_PORTS.contains(&(protocol, port))
             || port == DNS_PORT
+            || self.is_tunnel_port(port)
             || rules.is_some_and(|it| {
                 it.host_service_ports
                     .contains(transport_key(protocol, port))
             })
     }
 
-    /// Whether `port` is free for this session: the flow key that its replies would have is not yet in the alias table
-    /// of translated sessions.
+    fn is_tunnel_port(self, port: u16) -> bool {
+        let reply = reply_key(self.key, self.public_endpoint(port));
+        self.env.topology.is_reserved_for_tunnel(&reply)
+    }
+
+    /// Whether `port` is free for this session: the flow key that its replies would have is not a tunnel's, and not yet
+    /// in the alias table of translated sessions.
     pub(super) fn is_unused_port(self, port: u16) -> bool {
         let aliases = &self.env.shared.steering.flow_key_aliases;
         aliases
             .get(&reply_key(self.key, self.public_endpoint(port)))
             .is_none()
+            && !self.is_tunnel_port(port)
     }
 
     /// Checks that the session would get a port without an eviction. The address must have port blocks.
     pub(super) fn check_port_available(self) -> Result<(), DropReason> {
         let (key, now, own) = (self.key, self.env.now, self.key.src.port);
+        if key.protocol.is_portless() && self.is_tunnel_port(own) {
+            return Err(DropReason::NatConflict);
+        }
         let wants_own = self.source_port_policy() == SourcePort::Keep
             && !self.is_reserved_port(own)
             && self.is_unused_port(own);

@@ -85,6 +85,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             return false;
         }
         let ingress = self.env.topology.interface(packet.ingress);
+        let ingress = ingress.filter(|it| it.plan.outer_link_of.is_none());
         let wanted =
             ingress.and_then(|ingress| self.env.decider().decide(ingress, &key).ok()?.path.ok());
         let leaves = wanted.is_some_and(|it| !is_dead(it.hops.forward));

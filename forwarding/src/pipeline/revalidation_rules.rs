@@ -18,6 +18,7 @@ use types::{Direction, FlowKey, Giid, SessionRecord};
 
 use super::decision::{CurrentPath, ForwardingDecider, ingress_of};
 use crate::model::plan::Interface;
+use crate::model::tunnel::Tunnel;
 use crate::stats::sessions::Ending;
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -107,7 +108,13 @@ impl<'a> ForwardingDecider<'a> {
             return RevalidationResult::Ended;
         };
         let (key, current, destination) = (session.forward, session.hops, session.reverse.src);
-        if self.has_stale_address(&key) || self.is_destination_nat_removed(interface, session) {
+        if let Some(tunnel) = Tunnel::of_link(interface) {
+            return self.revalidate_tunnel_session(tunnel, (&key, &session.reverse), current);
+        }
+        if self.has_stale_address(&key)
+            || self.takes_packets_of_tunnel(interface, session)
+            || self.is_destination_nat_removed(interface, session)
+        {
             return RevalidationResult::Aborted(Ending::Policy);
         }
         let Ok(decision) =
@@ -160,6 +167,17 @@ impl<'a> ForwardingDecider<'a> {
             },
         };
         RevalidationResult::reroute_if_changed(current, hops)
+    }
+
+    /// Whether a host's `session` predates a tunnel that now needs one of its keys.
+    fn takes_packets_of_tunnel(self, ingress: &Interface, session: &ExistingSession) -> bool {
+        let (topology, reply) = (self.topology, &session.reverse);
+        let is_received = |interface, key| topology.tunnel_receiving(interface, key).is_some();
+        is_received(ingress, &session.forward)
+            || topology.is_reserved_for_tunnel(reply)
+                && topology
+                    .by_giid(session.hops.forward.interface)
+                    .is_some_and(|it| is_received(it, reply))
     }
 
     /// Whether the destination of `session` is translated, and no port forward, 1:1 mapping or redirect has its target

@@ -20,6 +20,11 @@ impl<O: Outbox> Pipeline<'_, O> {
         if !self.env.roles.is_any_forwarding() {
             return self.forward_flooded_frame_on_standby(interface, packet, key);
         }
+        if self.env.topology.has_tunnels()
+            && let Some(done) = self.handle_tunnel_packet(interface, packet, key)
+        {
+            return done;
+        }
         if let Payload::IcmpError(error) = packet.ip.payload {
             if let Some(done) = self.handle_path_icmp_error(interface, packet, key) {
                 return done;
@@ -122,6 +127,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         !self.env.topology.has_source_nat(interface)
             && matches!(key.protocol, Protocol::TCP | Protocol::UDP)
             && self.env.shared.steering.is_destination_nat_mapped(key)
+            && !self.env.topology.is_reserved_for_tunnel(key)
     }
 
     /// Refuses a session's packet that arrives on an unexpected interface, unless it passes the reverse path check
@@ -136,7 +142,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         if session.ingress_interface(hit.direction) == interface.plan.giid {
             return Ok(());
         }
-        if session.svr_state().is_some() {
+        if session.svr_state().is_some() || self.is_tunnel_session(hit) {
             return Err(DropReason::MartianSource);
         }
         let key = session.key(hit.direction);

@@ -14,6 +14,7 @@ use super::nat_rules::Redirect;
 use super::port_choice::SourcePortChoice;
 use crate::model::plan::{AddressKind, Interface, OwnAddress, Topology};
 use crate::model::trace::{NextHopState, Trace, TraceQuery, TraceRoute};
+use crate::model::tunnel::Tunnel;
 use crate::state::env::BatchEnv;
 use crate::state::outbox::Outbox;
 use crate::state::punt::{PuntCandidate, PuntService, PuntVerdict};
@@ -43,6 +44,14 @@ impl<O: Outbox> Pipeline<'_, O> {
             session: known.and_then(|hit| Some(self.state.table.get(hit.slot)?.id())),
             ..Trace::default()
         };
+        if let Some(tunnel) = env.topology.tunnel_receiving(interface, key)
+            && known.is_none_or(|it| self.is_tunnel_session(it))
+        {
+            trace.drop_reason = env
+                .trace_flow_to_tunnel(tunnel, interface, key, &mut trace)
+                .err();
+            return Some(trace);
+        }
         let is_reply = known.is_some_and(|hit| hit.direction == types::Direction::Reverse);
         if let Some(redirect) = env
             .decider()
@@ -340,6 +349,25 @@ impl BatchEnv {
             }
             ServiceRouting::SvrPeers(_) => None,
         }
+    }
+
+    fn trace_flow_to_tunnel(
+        &self,
+        tunnel: Tunnel<'_>,
+        interface: &Interface,
+        key: &FlowKey,
+        trace: &mut Trace,
+    ) -> Result<(), DropReason> {
+        let decider = self.decider();
+        trace.is_for_router = true;
+        trace.is_standby = !self.role_on(tunnel.link).is_forwarding();
+        trace.receiving_tunnel = Some(tunnel.link.plan.name.clone());
+        decider.check_remote_end(interface, key)?;
+        let default = decider.default_tunnel_access(tunnel.plan, interface, key.dst.ip);
+        let decision = decider.authorize_flow_to_router(interface, key, default);
+        let rule = decision.unwrap_or_else(|it| it.rule);
+        trace.deciding_rule = rule.map(|it| it.label.text.clone());
+        decision.map(drop).map_err(DropReason::from)
     }
 
     /// Predicts the result of [`Pipeline::handle_packet_for_router`] on the active node for a flow to one of the router's own

@@ -22,7 +22,10 @@ impl<O: Outbox> Pipeline<'_, O> {
     /// Returns `None` if it opened no session.
     pub(super) fn reopen_on_best_uplink(&mut self, ended: &SessionRecord) -> Option<()> {
         let (env, key) = (self.env, &ended.forward);
-        if !can_either_end_open_session(key.protocol) || ended.reverse.src != key.dst {
+        if !can_either_end_open_session(key.protocol)
+            || ended.reverse.src != key.dst
+            || env.topology.is_outer_link(ended.ingress)
+        {
             return None;
         }
         let old_uplink = env.topology.by_giid(ended.forward_hop.interface)?;

@@ -10,7 +10,7 @@ use types::{Direction, FlowKey};
 
 use crate::model::plan::Topology;
 use crate::state::local::ShardState;
-use crate::state::router_sessions::is_opened_by_router;
+use crate::state::router_sessions::{is_opened_by_router, tunnel_of_session};
 
 impl ShardState {
     /// Evaluates the marking of the session in `slot` under the current rules, and stores it in the session.
@@ -26,7 +26,10 @@ impl ShardState {
 
 fn marking_of_matching_rule(topology: &Topology, session: &Session) -> Option<Marking> {
     let policy = &topology.plan.policy;
-    if !policy.firewall().has_markings() || is_opened_by_router(session) {
+    if !policy.firewall().has_markings()
+        || is_opened_by_router(session)
+        || tunnel_of_session(topology, session).is_some()
+    {
         return None;
     }
     let (ingress, key) = (

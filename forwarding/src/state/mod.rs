@@ -20,4 +20,5 @@ pub mod shared;
 pub mod steering;
 pub(crate) mod svr;
 mod svr_reorder;
+pub(crate) mod tunnel_arrivals;
 pub(crate) mod unresolved;

@@ -11,7 +11,7 @@ use crate::fast_path::FlowEntry;
 use crate::state::env::BatchEnv;
 use crate::state::local::ShardState;
 use crate::state::outbox::Outbox;
-use crate::state::router_sessions::is_redirected;
+use crate::state::router_sessions::{is_redirected, tunnel_of_session};
 
 impl ShardState {
     /// Offloads a replicated session, so that the fast path forwards it from the first packet after a takeover.
@@ -32,8 +32,17 @@ impl ShardState {
             let Some(interface) = env.topology.by_giid(ingress) else {
                 continue;
             };
+            let is_tunnel = tunnel_of_session(&env.topology, session).is_some();
+            // The session is on an unshared uplink of the other node.
+            if is_tunnel
+                && !env
+                    .topology
+                    .is_router_address(session.key(Direction::Reverse).dst.ip)
+            {
+                return;
+            }
             // A router address as the destination means hairpinning, which only a session processor can do.
-            let is_hairpin = env.topology.is_router_address(egress_key.dst.ip);
+            let is_hairpin = !is_tunnel && env.topology.is_router_address(egress_key.dst.ip);
             if is_hairpin || hop.is_awaiting_route() || is_redirected(&env.topology, session) {
                 continue;
             }

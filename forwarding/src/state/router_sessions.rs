@@ -4,6 +4,7 @@ use session::Session;
 use types::{Direction, Giid, Name};
 
 use crate::model::plan::Topology;
+use crate::model::tunnel::Tunnel;
 use crate::state::punt::PuntService;
 
 /// The local services that open flows, each with the service name that its sessions get. The angle brackets keep these
@@ -13,6 +14,9 @@ const SESSION_NAMES: [(PuntService, &str); 3] = [
     (PuntService::OutboundClient, "<router>"),
     (PuntService::Hook, "<router-hook>"),
 ];
+
+/// The service name of the sessions of encrypted tunnel packets.
+pub(crate) const TUNNEL_SESSION_NAME: &str = "<router-tunnel>";
 
 /// The sender of a flow that the router itself opens.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
@@ -34,6 +38,14 @@ impl LocalFlowOrigin {
 pub(crate) fn is_opened_by_router(session: &Session) -> bool {
     session.ingress_interface(Direction::Forward) == Giid::LOCALLY_ORIGINATED
         && !session.is_onward_leg()
+}
+
+/// The tunnel whose encrypted packets `session` carries.
+pub(crate) fn tunnel_of_session<'a>(
+    topology: &'a Topology,
+    session: &Session,
+) -> Option<Tunnel<'a>> {
+    topology.tunnel_with_outer_link(session.ingress_interface(Direction::Forward))
 }
 
 pub(crate) fn originating_local_service(session: &Session) -> Option<PuntService> {

@@ -91,6 +91,9 @@ pub(crate) fn compile(
                 .push(types::MacAddr::MULTICAST_WILDCARD);
         }
     }
+    let outer_link = |it| super::tunnels::outer_link(it, node, grouping, fetched);
+    plan.interfaces
+        .extend(router.tunnels.iter().map(outer_link));
     (plan, computed.unresolved)
 }
 
@@ -189,6 +192,7 @@ fn interface_plan(
             encapsulation_of(network)
         },
         is_tunnel: device.is_tunnel,
+        outer_link_of: None,
         enforced_mss: network.enforced_mss,
         shaping: super::shaping::shaping_plan(network),
         shared: device.is_shared() || device.is_tunnel,

@@ -35,8 +35,9 @@ impl Query for ShowSessionsRequest {
             })
         };
         let interfaces = ctx.data_plane.interfaces().list();
+        let topology = ctx.data_plane.punt().topology();
         let name = |giid: Giid| {
-            if giid == Giid::LOCALLY_ORIGINATED {
+            if giid == Giid::LOCALLY_ORIGINATED || topology.is_outer_link(giid) {
                 return "router".to_owned();
             }
             let found = interfaces.iter().find(|interface| interface.giid == giid);

@@ -123,6 +123,10 @@ fn explain_delivery(trace: &Trace) -> String {
             "The packet is redirected to the router, which accepts it at {}.",
             text_or_empty(trace.destination_after_nat)
         ),
+        None if trace.receiving_tunnel.is_some() => format!(
+            "Tunnel {} receives the packet, and checks its keys.",
+            text_or_empty(trace.receiving_tunnel.as_ref())
+        ),
         None if trace.is_for_router => "The router itself accepts the packet.".to_owned(),
         None => format!(
             "The packet is translated, and then evaluated again as if it had arrived on {egress}."
@@ -158,10 +162,14 @@ fn explain_drop(ctx: &NodeView, trace: &Trace, key: &FlowKey, reason: DropReason
         ),
         DropReason::EncryptionRequired => explain_unencrypted_wan_drop(key),
         DropReason::InnerDestination => explain_internal_to_uplink_drop(ctx, trace, dst.ip),
-        DropReason::UnsolicitedInbound if trace.is_for_router && protocol.is_icmp() => format!(
-            "{} is an inner address of the router. It answers on the uplink {ingress} only if a firewall rule allows that.",
-            dst.ip
-        ),
+        DropReason::UnsolicitedInbound
+            if trace.is_for_router && (protocol.is_icmp() || trace.receiving_tunnel.is_some()) =>
+        {
+            format!(
+                "{} is an inner address of the router. It answers on the uplink {ingress} only if a firewall rule allows that.",
+                dst.ip
+            )
+        }
         DropReason::NoService | DropReason::UnsolicitedInbound if trace.is_for_router => {
             explain_closed_port(trace, key)
         }
@@ -286,7 +294,7 @@ fn trace_notes(ctx: &NodeView, trace: &Trace, is_candidate: bool) -> Vec<String>
             "This node is standby for the flow. Ask the active node about NAT ports and next hops.",
         ),
         (
-            is_candidate && trace.is_for_router,
+            is_candidate && trace.is_for_router && trace.receiving_tunnel.is_none(),
             "Local services were evaluated with the running configuration.",
         ),
         (

@@ -43,6 +43,7 @@ mod telemetry;
 mod tenant;
 mod tracking;
 mod tunnel;
+mod tunnel_ports;
 mod uplink;
 mod view;
 mod vrrp;

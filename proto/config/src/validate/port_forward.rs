@@ -20,7 +20,7 @@ use crate::valid::TransportProtocol;
 
 /// The public address on which a port forward receives packets.
 #[derive(Clone, Copy, Eq, Ord, PartialEq, PartialOrd)]
-enum PublicAddress<'a> {
+pub(super) enum PublicAddress<'a> {
     Prefix(IpNet),
     /// The address that the interface with this name gets from a provider.
     Lease {
@@ -66,6 +66,7 @@ pub(super) fn check_port_forwards(
             }
         }
     }
+    super::tunnel_ports::check_tunnel_ports(router, &forwarded, findings);
     check_port_range_overlaps(forwarded, findings);
 }
 
