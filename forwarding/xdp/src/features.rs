@@ -52,6 +52,14 @@ pub fn xdp_features(ifindex: u32) -> io::Result<XdpFeatures> {
     })
 }
 
+/// Whether the kernel has the generic netlink family `name`. The query loads the family's module.
+pub fn has_netlink_family(name: &std::ffi::CStr) -> bool {
+    let command = (GENL_ID_CTRL, CTRL_CMD_GETFAMILY);
+    let name = (CTRL_ATTR_FAMILY_NAME, name.to_bytes_with_nul());
+    open_netlink(SockProtocol::NetlinkGeneric)
+        .is_ok_and(|kernel| query_attribute(&kernel, command, name, CTRL_ATTR_FAMILY_ID).is_ok())
+}
+
 pub(crate) fn open_netlink(protocol: SockProtocol) -> io::Result<OwnedFd> {
     let (family, kind) = (AddressFamily::Netlink, SockType::Raw);
     let kernel = socket(family, kind, SockFlag::SOCK_CLOEXEC, protocol)?;

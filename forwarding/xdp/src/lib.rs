@@ -22,6 +22,7 @@ mod flow;
 mod flow_table;
 mod flows;
 mod interfaces;
+mod ip_socket;
 mod layout;
 mod next_hops;
 mod program;
@@ -31,15 +32,17 @@ mod segmenter;
 mod shaper_cache;
 mod syscall;
 mod tc;
+mod tunnel_join;
 
 pub use capture::{Capture, CapturedFrame};
 pub use control::{SharedControlBlock, monotonic_ns};
 pub use device::{AttachMode, InterfaceSlot};
 pub use error::LoadError;
-pub use features::{XdpFeatures, xdp_features};
+pub use features::{XdpFeatures, has_netlink_family, xdp_features};
 pub use flow::{Flow, FlowRedundancyGroups, FlowUsage};
 pub use flows::{FlowMapWriter, FlowWriteError};
 pub use interfaces::{InterfaceTable, InterfaceTraffic};
+pub use ip_socket::IpPacketSocket;
 pub use next_hops::{NextHop, NextHopSlot, NextHopTable};
 pub use program::Program;
 pub use qdiscs::{
@@ -48,3 +51,4 @@ pub use qdiscs::{
 pub use receiver::Receiver;
 pub use shaper_cache::ShaperCache;
 pub use tc::remove_stale_filter;
+pub use tunnel_join::join_vpn_device;

@@ -394,7 +394,17 @@ fn device_request(name: &str, ifr_ifru: libc::__c_anonymous_ifr_ifru) -> libc::i
 /// Turns off a device's transmit checksum offload. `socket` may be of any kind.
 pub(crate) fn disable_checksum_offload(socket: BorrowedFd<'_>, name: &str) -> io::Result<()> {
     const ETHTOOL_STXCSUM: u32 = 0x17;
-    let mut command = [ETHTOOL_STXCSUM, 0];
+    disable_feature(socket, name, ETHTOOL_STXCSUM)
+}
+
+/// Stops a device from merging the packets that it receives.
+pub(crate) fn disable_gro(socket: BorrowedFd<'_>, name: &str) -> io::Result<()> {
+    const ETHTOOL_SGRO: u32 = 0x2c;
+    disable_feature(socket, name, ETHTOOL_SGRO)
+}
+
+fn disable_feature(socket: BorrowedFd<'_>, name: &str, ethtool_command: u32) -> io::Result<()> {
+    let mut command = [ethtool_command, 0];
     let ifru_data = command.as_mut_ptr().cast();
     let mut request = device_request(name, libc::__c_anonymous_ifr_ifru { ifru_data });
     // SAFETY: the kernel accesses only `request` and `command`, a `struct ethtool_value`, which outlive the call.
@@ -402,6 +412,25 @@ pub(crate) fn disable_checksum_offload(socket: BorrowedFd<'_>, name: &str) -> io
         0 => Ok(()),
         _ => Err(io::Error::last_os_error()),
     }
+}
+
+/// Builds the address of a packet socket.
+pub(crate) fn link_address(
+    ifindex: u32,
+    ether_type: u16,
+    [a, b, c, d, e, f]: [u8; 6],
+) -> Option<nix::sys::socket::LinkAddr> {
+    let address = libc::sockaddr_ll {
+        sll_family: libc::AF_PACKET.try_into().ok()?,
+        sll_protocol: ether_type.to_be(),
+        sll_ifindex: ifindex.cast_signed(),
+        sll_hatype: 0,
+        sll_pkttype: 0,
+        sll_halen: 6,
+        sll_addr: [a, b, c, d, e, f, 0, 0],
+    };
+    // SAFETY: the pointer refers to an initialised `sockaddr_ll`, which the call copies.
+    unsafe { nix::sys::socket::SockaddrLike::from_raw((&raw const address).cast(), None) }
 }
 
 /// Whether a device exists and is administratively up. `socket` may be of any kind.

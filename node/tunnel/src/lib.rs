@@ -7,7 +7,10 @@
 //! `docs/design/tunnels.md` gives the reasons.
 
 mod context;
+mod links;
+mod programs;
 mod status;
+pub mod wireguard;
 
 pub use self::context::{Desired, TunnelContext};
 pub use self::status::{DownReason, NodeFault, PeerStatus, TunnelStatus};
