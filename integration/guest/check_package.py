@@ -60,8 +60,8 @@ def wireguard(pair: Pair) -> None:
     gateway_key, gateway_public, client_key, client_public = network.shell(
         'for _ in 1 2; do key=$(wg genkey); echo "$key"; wg pubkey <<<"$key"; done'
     ).split()
-    manual = (CHECKOUT / "docs/operate/wireguard.md").read_text()
-    blocks = dict(re.findall(r"```(\w*)\n(.*?)```", manual, re.DOTALL))
+    recipe = (CHECKOUT / "integration/tests/interop/gateway/local_services/wireguard_hook.md").read_text()
+    blocks = dict(re.findall(r"```(\w*)\n(.*?)```", recipe, re.DOTALL))
     tunnel = blocks["ini"].replace("GATEWAY_PRIVATE_KEY", gateway_key).replace("CLIENT_PUBLIC_KEY", client_public)
     for name, text in (("wg0.conf", tunnel), ("wireguard-hook", blocks["sh"]), ("hook.toml", blocks["toml"])):
         (pair.guest.share / name).write_text(text)

@@ -25,6 +25,7 @@ pub mod sys;
 pub mod topology;
 pub mod traffic;
 pub mod trunk;
+pub mod wireguard;
 pub mod zebra;
 
 pub use trunk::VlanTrunk;

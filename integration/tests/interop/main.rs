@@ -27,6 +27,7 @@ mod svr_encryption;
 mod svr_key_pairs;
 mod svr_paths;
 mod svr_peers;
+mod tunnels;
 mod wrong_date;
 
 use std::process::ExitCode;
@@ -66,6 +67,7 @@ const REQUIRED_PROGRAMS: &[(&str, &str)] = &[
     ("sshd", "openssh-server"),
     ("wg-quick", "wireguard-tools"),
     ("wireguard-go", "wireguard-go"),
+    ("zbarimg", "zbar-tools"),
     ("zebra", "frr"),
 ];
 
@@ -75,6 +77,7 @@ const SUITES: &[Suite] = &[
     ("site", site::CASES),
     ("sites", sites::CASES),
     ("protocols", protocols::CASES),
+    ("tunnels", tunnels::wireguard::CASES),
     ("office", gateway::office::CASES),
     ("dhcp", dhcp::CASES),
     ("ipv6_uplink", ipv6_uplink::CASES),

@@ -1,4 +1,4 @@
-//! The recipe of `docs/operate/wireguard.md`, read from that page.
+//! WireGuard in the node's Linux, started by a role hook with the files of `wireguard_hook.md`.
 
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
@@ -14,10 +14,10 @@ use super::{mount_private_run_dir, run_on_host, start_pair_with_hooks, wait_for_
 use crate::dhcp::programs::{start_dnsmasq, wait_for_dns_answer};
 
 /// The address at which VPN clients reach the router's DNS forwarder. It is the router's address on the host interface
-/// that `docs/operate/wireguard.md` configures.
+/// that `wireguard_hook.md` configures.
 const DNS_ADDRESS_FOR_VPN_CLIENTS: [u8; 4] = [198, 19, 0, 1];
 const RESOLVER_CONFIG: &str = "config authority router pair dns server 203.0.113.10\n";
-const WIREGUARD_DOC: &str = include_str!("../../../../../docs/operate/wireguard.md");
+const WIREGUARD_DOC: &str = include_str!("wireguard_hook.md");
 
 fn doc_code_block(language: &str) -> Result<&'static str> {
     let (_, rest) = WIREGUARD_DOC

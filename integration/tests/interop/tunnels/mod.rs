@@ -1,0 +1,4 @@
+//! WireGuard and IPsec tunnels against stock `wireguard-go` and strongSwan peers.
+
+mod topology;
+pub(crate) mod wireguard;

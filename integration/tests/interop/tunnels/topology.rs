@@ -1,0 +1,229 @@
+//! A pair with remote sites behind its provider, which is the lab's server.
+//!
+//! ```text
+//! client ── pair ── provider ─┬─ remote 1   198.51.100.6, 2001:db8:3:1::2
+//!                             └─ remote N   198.51.100.(4N + 2), 2001:db8:3:N::2
+//! ```
+//!
+//! The tenant `vpn` may reach the LAN. The LAN may reach everything, so a route is all that a tunnel needs.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use integration::reply::{array_field, string_field};
+use integration::sockets::{check_two_way_bulk_transfer, connect_tcp, listen_tcp};
+use integration::{Pair, wait};
+use lab::cluster::Member;
+use lab::host::{Host, NetChange};
+use lab::link::DirectLink;
+use lab::sandbox::Sandbox;
+use lab::topology::Side;
+use lab::topology::pair_witness::ip_prefix;
+use lab::traffic::{EchoServer, TcpOptions, TcpTraffic};
+use runtime::Clock;
+use serde_json::Value;
+
+pub(super) use crate::gateway::local_services::run_on_host;
+
+/// The port of the TCP and UDP echo servers on the client and on each remote host.
+pub(super) const ECHO_PORT: u16 = 7;
+
+const COMMON_SETTINGS: &str = "\
+tenant vpn name vpn
+service office address 192.0.2.0/24
+service office address 2001:db8:1::/64
+service office access-policy vpn permission allow
+service office access-policy lan permission allow
+router pair service-route office service-name office
+router pair service-route office use-learned-routes true
+router pair node NODE device-interface wan network-interface wan address 203.0.113.1 gateway 203.0.113.10
+router pair node NODE device-interface wan network-interface wan address 2001:db8:2::1 gateway 2001:db8:2::10
+";
+
+pub(super) struct Site {
+    _echo: EchoServer,
+    pub(super) pair: Pair,
+    pub(super) active: Side,
+}
+
+/// A host behind the provider. Both ends of its link are named `remoteN`.
+pub(super) struct Remote {
+    _echo: EchoServer,
+    pub(super) host: Host,
+    pub(super) address: Ipv4Addr,
+}
+
+pub(super) const fn remote_address(number: u8) -> Ipv4Addr {
+    Ipv4Addr::new(198, 51, 100, 4 * number + 2)
+}
+
+pub(super) fn remote_address_v6(number: u8) -> Ipv6Addr {
+    Ipv6Addr::new(0x2001, 0xdb8, 3, number.into(), 0, 0, 0, 2)
+}
+
+impl Site {
+    /// Starts the pair with more `settings`, one per line below `config authority`. `NODE` stands for both nodes.
+    pub(super) fn start(sandbox: &Sandbox, settings: &str) -> Result<Self> {
+        let settings = [COMMON_SETTINGS, settings].concat();
+        let (pair, active) = Pair::start_with_settings(sandbox, &program(), &settings)?;
+        pair.network.server.enable_forwarding()?;
+        Ok(Self {
+            _echo: EchoServer::start(&pair.network.client, ECHO_PORT)?,
+            pair,
+            active,
+        })
+    }
+
+    pub(super) const fn client(&self) -> &Host {
+        &self.pair.network.client
+    }
+
+    pub(super) const fn provider(&self) -> &Host {
+        &self.pair.network.server
+    }
+
+    /// Adds the remote host `number`, from 1 to 63.
+    pub(super) fn add_remote(&self, number: u8) -> Result<Remote> {
+        let name = format!("remote{number}");
+        let host = Host::new(&name)?;
+        DirectLink::between(&host, self.provider(), &name)?;
+        let (address, v6) = (remote_address(number), remote_address_v6(number));
+        let subnets: [(IpAddr, IpAddr, u8); 2] = [
+            (
+                address.into(),
+                Ipv4Addr::from_bits(address.to_bits() - 1).into(),
+                30,
+            ),
+            (v6.into(), Ipv6Addr::from_bits(v6.to_bits() - 1).into(), 64),
+        ];
+        for (own, via, length) in subnets {
+            self.provider()
+                .apply(&[NetChange::Address(&name, ip_prefix(via, length))])?;
+            let to = ip_prefix(own, 0).trunc();
+            host.apply(&[
+                NetChange::Address(&name, ip_prefix(own, length)),
+                NetChange::Route { to, via },
+            ])?;
+        }
+        Ok(Remote {
+            _echo: EchoServer::start(&host, ECHO_PORT)?,
+            host,
+            address,
+        })
+    }
+
+    /// Makes the provider translate the IPv4 packets of `remote` to 203.0.113.10, with random ports.
+    pub(super) fn put_behind_nat(&self, remote: &Remote) -> Result<()> {
+        let command = format!(
+            "nft add table ip nat ; add chain ip nat out {{ type nat hook postrouting priority 100 ; }} ; \
+             add rule ip nat out ip saddr {} masquerade random",
+            remote.address
+        );
+        run_on_host(self.provider(), &command).map(drop)
+    }
+
+    /// Commits `settings`, one per line below `config authority`.
+    pub(super) fn commit(&self, settings: &str) -> Result<()> {
+        self.pair
+            .commit_settings(self.active, &settings.lines().collect::<Vec<_>>())
+    }
+
+    /// Waits until the standby could take over with all sessions.
+    pub(super) fn wait_until_standby_is_ready(&mut self) -> Result<()> {
+        self.active = self.pair.wait_until_ready()?;
+        self.pair.wait_for_replication(1).map(drop)
+    }
+
+    /// Powers the active node off, and waits for the takeover.
+    pub(super) fn fail_active_node(&mut self) -> Result<()> {
+        self.wait_until_standby_is_ready()?;
+        self.pair.power_off(self.active)?;
+        self.active = self.active.other();
+        self.pair.wait_until_active(self.active).map(drop)
+    }
+
+    /// Starts the node that [`Site::fail_active_node`] has powered off.
+    pub(super) fn restart_failed_node(&mut self) -> Result<()> {
+        self.pair
+            .network
+            .restore_all_node_links(self.active.other())?;
+        self.pair.start(Member::Node(self.active.other()))?;
+        self.wait_until_standby_is_ready()
+    }
+
+    pub(super) fn switch_over(&mut self) -> Result<()> {
+        self.wait_until_standby_is_ready()?;
+        let socket = self.pair.api_socket(self.active);
+        lab::operator::CommandClient::new(program().as_ref(), &socket).switch_over()?;
+        self.active = self.active.other();
+        self.pair.wait_until_active(self.active).map(drop)
+    }
+
+    /// Waits until `show tunnels` on the active node has `state` as the peer's state or as its reason, and returns the
+    /// peer. The peer of an IPsec tunnel has the tunnel's name.
+    pub(super) fn wait_for_peer(&self, name: &str, state: &str) -> Result<Value> {
+        wait::until(&format!("peer {name} to be '{state}'"), || {
+            let reply = self.pair.show(self.active, "tunnels")?;
+            let mut peers = array_field(&reply, "tunnels")
+                .iter()
+                .flat_map(|it| array_field(it, "peers"));
+            let peer = peers
+                .find(|it| string_field(it, "name") == name)
+                .with_context(|| reply.to_string())?;
+            ensure!(
+                ["state", "reason"]
+                    .iter()
+                    .any(|it| string_field(peer, it) == state),
+                "{peer}"
+            );
+            Ok(Some(peer.clone()))
+        })
+    }
+}
+
+pub(super) fn program() -> String {
+    std::env::var("TANDEM_PROGRAM").unwrap_or_else(|_| crate::TANDEM_BINARY.to_owned())
+}
+
+/// Waits until `from` can connect to `address` on `to`, and checks a bulk transfer in both directions.
+pub(super) fn check_transfer(from: &Host, to: &Host, address: IpAddr) -> Result<()> {
+    let listener = listen_tcp(to, address)?;
+    let mut client = wait::until(&format!("a connection to {address}"), || {
+        connect_tcp(from, listener.local_addr()?).map(Some)
+    })?;
+    check_two_way_bulk_transfer(&mut client, &mut listener.accept()?.0)
+}
+
+/// TCP connections that keep exchanging verified data with an echo server.
+pub(super) struct Connections(TcpTraffic);
+
+impl Connections {
+    const COUNT: u32 = 3;
+
+    pub(super) fn open(from: &Host, to: IpAddr) -> Result<Self> {
+        let options = TcpOptions {
+            connect_or_echo_timeout: Duration::from_secs(30),
+            ..TcpOptions::new(SocketAddr::new(to, ECHO_PORT), Self::COUNT)
+        };
+        let connections = Self(TcpTraffic::start(from, options, Clock::start())?);
+        connections.check_alive()?;
+        Ok(connections)
+    }
+
+    /// Waits until each connection has exchanged new data. Returns the longest stall since the last call.
+    pub(super) fn check_alive(&self) -> Result<Duration> {
+        self.0.start_liveness_check();
+        wait::until_true("data on all TCP connections", || {
+            let (alive, report) = (self.0.confirmed_alive_count(), self.0.report());
+            ensure!(
+                alive == u64::from(Self::COUNT) && report.corrupt == 0,
+                "{report:?}"
+            );
+            Ok(true)
+        })?;
+        let stall = Duration::from_millis(self.0.report().longest_stall_ms);
+        self.0.reset_longest_stall();
+        Ok(stall)
+    }
+}

@@ -1,0 +1,3 @@
+//! WireGuard tunnels.
+
+pub(crate) const CASES: &[lab::harness::Case] = &[];
