@@ -63,7 +63,7 @@ pub(crate) fn missing_default_route_message(
     let unbound = network_interfaces(node).find(|it| {
         it.dhcp == config::valid::DhcpRole::Client && !running.leases.dhcp.contains_key(&it.giid)
     })?;
-    let has_uplink = network_interfaces(node).any(|interface| {
+    let has_uplink = crate::plan::interfaces_without_tunnels(node).any(|interface| {
         let mut addresses = interface.addresses.iter();
         addresses
             .any(|it| it.interface.ip.is_ipv4() && (interface.source_nat || it.gateway.is_some()))

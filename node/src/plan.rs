@@ -33,6 +33,7 @@ pub(crate) mod routes;
 pub(crate) mod service_routes;
 mod shaping;
 pub(crate) mod site_networks;
+mod tunnel_routes;
 mod tunnels;
 pub(crate) mod virtual_routers;
 
@@ -71,6 +72,14 @@ pub(crate) fn other_node<'a>(router: &'a Router, here: &Node) -> Option<&'a Node
 
 pub(crate) fn network_interfaces(node: &Node) -> impl Iterator<Item = &NetworkInterface> + Clone {
     let devices = node.device_interfaces.iter();
+    devices.flat_map(|it| &it.network_interfaces)
+}
+
+/// The network-interfaces of `node` that are not tunnels.
+pub(crate) fn interfaces_without_tunnels(
+    node: &Node,
+) -> impl Iterator<Item = &NetworkInterface> + Clone {
+    let devices = node.device_interfaces.iter().filter(|it| !it.is_tunnel);
     devices.flat_map(|it| &it.network_interfaces)
 }
 

@@ -98,8 +98,8 @@ const fn unspecified_address_for(target: IpAddr) -> IpAddr {
 
 /// Finds the data-plane interface of `node` whose subnet contains `address`.
 pub(crate) fn find_on_link_source(address: IpAddr, node: &Node) -> Option<OnLinkSource> {
-    for device in &node.device_interfaces {
-        // A PPPoE line has neither ARP nor Neighbor Discovery.
+    for device in node.device_interfaces.iter().filter(|it| !it.is_tunnel) {
+        // Like a tunnel, a PPPoE line has neither ARP nor Neighbor Discovery.
         for interface in device
             .network_interfaces
             .iter()

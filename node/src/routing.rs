@@ -21,6 +21,7 @@ mod reachability;
 mod replica;
 pub(crate) mod service_paths;
 mod socket_directory;
+pub(crate) mod tunnel_networks;
 mod updates;
 mod uplink_health;
 mod view;
@@ -39,7 +40,7 @@ use runtime::mailbox::mailbox;
 use runtime::{Clock, Mailbox, MailboxSender, watch};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
-use types::Instant;
+use types::{Giid, Instant};
 use vrrp::NeighborReachability;
 
 use crate::configuration::running::RunningConfig;
@@ -48,6 +49,7 @@ use crate::process::inputs::WatchedInputs;
 use crate::process::site::NodeIdentity;
 use crate::roles::GroupRoles;
 use local::{FrrStackInputs, LocalRoutingStack};
+use tunnel_networks::{LearnedTunnelNetworks, TunnelRouteRecorder};
 use updates::RouteUpdateStats;
 
 pub(crate) use view::{FrrStackSnapshot, RoutingSnapshot, StaleRouteSweepRecord};
@@ -64,6 +66,8 @@ pub(crate) struct RoutingContext {
     pub(crate) frr_directory: PathBuf,
     pub(crate) default_socket_directory: PathBuf,
     pub(crate) snapshot: watch::Sender<RoutingSnapshot>,
+    pub(crate) tunnel_networks: watch::Sender<LearnedTunnelNetworks>,
+    pub(crate) down_tunnels: watch::Receiver<BTreeSet<Giid>>,
 }
 
 pub(crate) enum RoutingCommand {
@@ -93,7 +97,8 @@ pub(crate) struct RoutingActor {
     role_changes: watch::Receiver<()>,
     link_changes: WatchedInputs,
     status_changes: watch::Receiver<()>,
-    route_changes: watch::Receiver<()>,
+    route_changes: WatchedInputs,
+    tunnel_route_recorder: TunnelRouteRecorder,
     /// The learned routes to replicate through the state group; `None` while this node must not write them.
     replicated_routes: watch::Sender<Option<Fib>>,
     convergence_records: MailboxSender<raft_state::RoutingConvergence>,
@@ -138,7 +143,7 @@ impl Actor for RoutingActor {
             Ok(()) = self.role_changes.changed() => Some(RoutingMessage::ReachabilityChanged),
             _ = self.link_changes.changed(), if !self.next_hops.has_nothing_to_monitor() => Some(RoutingMessage::ReachabilityChanged),
             Ok(()) = self.status_changes.changed(), if follows_status => Some(RoutingMessage::ReachabilityChanged),
-            Ok(()) = self.route_changes.changed() => Some(RoutingMessage::RoutesChanged(None)),
+            _ = self.route_changes.changed() => Some(RoutingMessage::RoutesChanged(None)),
             event = next_frr_event(self.local_stack.as_mut()) => Some(RoutingMessage::RoutesChanged(event)),
             _ended = self.proposal_tasks.join_next() => None,
         }
@@ -211,9 +216,13 @@ impl RoutingActor {
             role_changes: ctx.roles.subscribe_to_changes(),
             link_changes: WatchedInputs::default()
                 .with(links)
+                .with(ctx.down_tunnels.clone())
                 .with(ctx.data_plane.topology_changes()),
             status_changes: ctx.state_group.status_changes(),
-            route_changes: ctx.state_group.route_changes(),
+            route_changes: WatchedInputs::default()
+                .with(ctx.state_group.route_changes())
+                .with(ctx.tunnel_networks.subscribe()),
+            tunnel_route_recorder: TunnelRouteRecorder::default(),
             replicated_routes,
             convergence_records,
             proposal_tasks,
@@ -432,15 +441,19 @@ impl RoutingActor {
             self.replicated_routes.send(shared);
         }
         let mut view = RoutingSnapshot::of(self, learnt);
+        view.routing.learned_tunnel_networks = self.tunnel_route_recorder.record(
+            &self.ctx.tunnel_networks,
+            &view.routing.fib,
+            &self.intent.tunnel_names,
+        );
         let dependent = &self.dependent_routes;
         view.unreachable_services_and_routes = self
             .next_hops
             .unreachable_service_and_route_names(&view.routing, dependent);
         let before = self.ctx.snapshot.get().routing.clone();
         let is_new = before.fib.checksum() != view.routing.fib.checksum();
-        if !is_new
+        if before.has_same_routes(&view.routing)
             && before.frr_packet_filter == view.routing.frr_packet_filter
-            && before.next_hops == view.routing.next_hops
         {
             view.routing = before;
         } else {

@@ -95,6 +95,8 @@ pub(crate) struct NodeView {
     pub(crate) role_placements: Vec<watch::Receiver<placement::PlacementStatus>>,
     pub(crate) routing: watch::Receiver<crate::routing::RoutingSnapshot>,
     pub(crate) routing_bfd: crate::routing::bfd::BfdHandle,
+    pub(crate) tunnel_networks:
+        watch::Sender<crate::routing::tunnel_networks::LearnedTunnelNetworks>,
     pub(crate) tracked_conditions: watch::Receiver<Vec<TrackedConditionStatus>>,
     pub(crate) address_sets: crate::address_sets::AddressSets,
     pub(crate) dhcp: crate::dhcp::DhcpHandle,

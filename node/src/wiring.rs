@@ -24,7 +24,6 @@ use crate::api::{Api, peer_rpc, startup};
 use crate::bootstrap::heartbeat_key::KeyReloader;
 use crate::bootstrap::removed::RemovalWatch;
 use crate::bootstrap::{MemberListWriter, heartbeat_key};
-use crate::client_networks::ClientNetworkFile;
 use crate::configuration::cache::ConfigCache;
 use crate::configuration::running::RunningConfig;
 use crate::configuration::{boot_sysctls, reconcile, running};
@@ -38,7 +37,9 @@ use crate::records::{MonitoringStoreChannels, MonitoringStores};
 use crate::replication::divergence::DivergenceMonitor;
 use crate::replication::{latency, publish};
 use crate::roles::{GroupRoles, recorded_epoch_for};
+use crate::routing::tunnel_networks::LearnedTunnelNetworks;
 use crate::shutdown::{self, ShutdownSteps};
+use crate::state_file::StateFile;
 use crate::telemetry;
 
 /// Runs a node until it receives a stop signal or one of its tasks exits.
@@ -157,6 +158,7 @@ struct SharedHandles {
     pair_key: SharedHmacKey,
     records: MonitoringStores,
     address_sets: AddressSets,
+    tunnel_networks: runtime::watch::Sender<LearnedTunnelNetworks>,
 }
 
 fn start_subsystems(
@@ -178,8 +180,8 @@ fn start_subsystems(
     let policy = (&*running.valid, &*running.fetched_addresses);
     let planned = plan::forwarding::compile((process, &group_assignment), policy, router, node);
     let data_plane = local::start_data_plane(planned, &gates, clock, packets, subsystem)?;
-    let clients = ClientNetworkFile::restore(&bootstrap.data_directory, &data_plane);
-    subsystem.spawn_actor("client networks", clock, clients);
+    let tunnel_networks =
+        restore_learned_networks(&bootstrap.data_directory, &data_plane, clock, subsystem);
     let members = identity.node_ids();
     reconcile::apply_preassigned_nat_port_blocks(&data_plane, &members, &identity, &running);
     local::warn_if_no_spare_core(node, process.cores);
@@ -222,12 +224,30 @@ fn start_subsystems(
         pair_key: heartbeat_key.clone(),
         records,
         address_sets,
+        tunnel_networks,
     };
     let (traces, followed) = mailbox(latency::MAX_TRACED_CHANGES);
     let timelines = publishers::start(&parts, (packet_events, traces), role_events, subsystem);
     let without_quorum = quorum::quorum_loss_policy(&bootstrap.without_quorum_policy);
     let receivers = (timelines, followed);
     control_tasks::start(&parts, running, receivers, without_quorum, subsystem)
+}
+
+/// Gives the stored networks of peers and tunnels to `data_plane`, which must not forward yet.
+fn restore_learned_networks(
+    directory: &Path,
+    data_plane: &forwarding::Handle,
+    clock: Clock,
+    subsystem: &mut Subsystem,
+) -> runtime::watch::Sender<LearnedTunnelNetworks> {
+    let clients = StateFile::restore(
+        directory.join("client-networks.json"),
+        data_plane.seen_client_networks(),
+    );
+    subsystem.spawn_actor("client networks", clock, clients);
+    let (tunnel_networks, file) = LearnedTunnelNetworks::restore(directory, data_plane);
+    subsystem.spawn_actor("tunnel networks", clock, file);
+    tunnel_networks
 }
 
 fn data_plane_process_params(bootstrap: &Bootstrap, cluster: &Cluster) -> DataPlaneProcessSettings {

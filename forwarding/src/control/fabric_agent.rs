@@ -16,7 +16,7 @@ use wire::{arp, build, ndp};
 
 use crate::control::context::DataPlaneContext;
 use crate::control::devices::RunningDataPlaneConfig;
-use crate::control::pppoe_relay::RelayedPppoeFrames;
+use crate::control::relayed_frames::RelayedFrames;
 use crate::fabric::link_selection::LinkSelector;
 use crate::fabric::negotiation::{
     GroupActivity, LinkSharingInputs, LocalLinkState, PEER_KEEPALIVE_TIMEOUT,
@@ -60,7 +60,7 @@ pub(super) struct FabricThread {
     serving_peer: HashMap<Giid, (u32, VlanId)>,
     /// The send ports of the devices that carry frames for the peer, by device index.
     send_ports: HashMap<u32, PortForRelayedFrames>,
-    pppoe_frames: RelayedPppoeFrames,
+    relayed_frames: RelayedFrames,
     tagger: VlanTagger,
     datagram: Vec<u8>,
 }
@@ -84,7 +84,7 @@ impl FabricThread {
             polls_via_peer: HashMap::default(),
             serving_peer: HashMap::default(),
             send_ports: HashMap::default(),
-            pppoe_frames: RelayedPppoeFrames::default(),
+            relayed_frames: RelayedFrames::default(),
             tagger: VlanTagger::default(),
             datagram: Vec::new(),
         }
@@ -130,7 +130,7 @@ impl FabricThread {
             }
             self.flush_send_ports();
             let now = self.now();
-            self.pppoe_frames.send_ready(&self.context, now);
+            self.relayed_frames.send_ready(&self.context, now);
         }
     }
 
@@ -140,7 +140,7 @@ impl FabricThread {
 
     fn wait_for_input(&self, channel: &PeerChannel) {
         let rest = self.next_poll_at.saturating_since(self.now());
-        let rest = rest.min(self.pppoe_frames.poll_interval());
+        let rest = rest.min(self.relayed_frames.poll_interval());
         let sockets = channel.links.iter().map(|link| link.socket.as_fd());
         let has_work = || channel.needs_recheck.load(Ordering::Acquire);
         channel.fabric_thread_waker.sleep(sockets, rest, has_work);
@@ -186,14 +186,15 @@ impl FabricThread {
         (frame, offload): (&[u8], [u8; OFFLOAD_HEADER_LEN]),
         now: Instant,
     ) {
-        if !self.serving_peer.contains_key(&interface)
-            && let Some(queued) = self
-                .pppoe_frames
-                .offer(&self.context, interface, frame, now)
+        let offload = VnetHeader::decode_from_peer(offload).offload();
+        if !matches!(reason, RelayReason::SessionOwner)
+            && !self.serving_peer.contains_key(&interface)
+            && let Some(queued) =
+                self.relayed_frames
+                    .offer(&self.context, interface, (frame, offload), now)
         {
             return queued.unwrap_or_else(|reason| self.count_drops(reason, 1));
         }
-        let offload = VnetHeader::decode_from_peer(offload).offload();
         let mark = match reason {
             RelayReason::ShapedLink(mark) => mark,
             RelayReason::SharedLink | RelayReason::SessionOwner => QueueMark::NONE,
@@ -314,7 +315,8 @@ impl FabricThread {
         let (mut sharing, mut carriers) = (InterfaceSharing::default(), HashMap::default());
         for (interface, device) in live.topology.interfaces.iter().zip(&live.prepared.devices) {
             let id = interface.plan.giid;
-            if !interface.plan.shared {
+            // The other node's end of a tunnel has no traffic keys.
+            if !interface.plan.shared || interface.plan.is_tunnel {
                 continue;
             }
             let peer_requests_our_link = peer_links.requested_from_peer.contains(&id);

@@ -124,7 +124,7 @@ impl PingHandle<'_> {
         }
         let interface = topology.by_giid(hop.interface);
         let interface = interface.ok_or(PingError::NoRoute(target))?;
-        let address = interface.source_via(hop.neighbor, destination);
+        let address = topology.router_source(interface, hop.neighbor, destination);
         let is_active = !interface.plan.shared || env.role_on(interface).is_active();
         let source = address.and_then(|it| if is_active { Some(it.ip) } else { it.utility });
         let source = source.ok_or_else(|| PingError::NoSource(interface.plan.name.clone()))?;

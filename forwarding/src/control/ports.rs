@@ -83,6 +83,7 @@ fn interface_ports(links: &[DeviceInterfaces<'_>], fabric: &Arc<Fabric>) -> Vec<
                 device_index,
                 vlan: plan.vlan,
                 pppoe: PppoeLine::of(interface),
+                tunnel_group: plan.is_tunnel.then_some(plan.group),
                 counters: Arc::default(),
                 peer_node_link_relay: plan
                     .shared

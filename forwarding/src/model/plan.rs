@@ -29,7 +29,7 @@ pub struct Plan {
     pub fib: Arc<fib::Fib>,
     /// The SVR peers and the paths to them.
     pub svr_peers: Arc<svr::Plan>,
-    /// The extent of this site and of the peers' sites, if a service is encrypted.
+    /// The extent of this site and of the peers' sites, if a service is encrypted or a tunnel exists.
     pub site_networks: Arc<super::site_networks::SiteNetworks>,
     /// Limits of the session table, over all processors.
     pub limits: types::SessionLimits,
@@ -283,6 +283,7 @@ pub struct Topology {
     pub(super) outer_links: Vec<PortIndex>,
     /// Whether any uplink is shaped, or any firewall rule sets a priority or DSCP.
     pub(crate) has_shaping_or_marking: bool,
+    pub(crate) has_tunnels: bool,
 }
 
 impl Topology {
@@ -313,6 +314,7 @@ impl Topology {
         Self {
             outer_links: outer_links.map(|it| it.port).collect(),
             has_shaping_or_marking: has_shaping || plan.policy.firewall().has_markings(),
+            has_tunnels: plan.interfaces.iter().any(|it| it.is_tunnel),
             plan,
             interfaces,
             by_giid,
@@ -465,6 +467,15 @@ impl Interface {
     /// The source MAC address of packets forwarded out of this interface.
     pub fn source_mac_for_forwarding(&self, family: IpAddr) -> MacAddr {
         self.mac_for(self.plan.address_kind(), family)
+    }
+
+    /// The destination MAC address of the frames that arrive here for forwarding.
+    pub(crate) fn ingress_mac(&self, family: IpAddr) -> MacAddr {
+        if self.plan.encapsulation.is_point_to_point() {
+            MacAddr::PUNT_INTERFACE
+        } else {
+            self.source_mac_for_forwarding(family)
+        }
     }
 
     /// The source address for packets to `destination` through the next hop `neighbor`. A link-local gateway does not

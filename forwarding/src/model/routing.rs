@@ -18,6 +18,9 @@ const BGP_PORT: u16 = 179;
 pub struct Routing {
     /// The dynamic routes. They compete with the configured routes by longest prefix, then by lowest distance.
     pub fib: Fib,
+    /// A blackhole route for each prefix that a dynamic route has led through a tunnel. It applies where the best route
+    /// would bypass the tunnel.
+    pub learned_tunnel_networks: Fib,
     /// The filter for packets punted to FRR; `None` while FRR does not run on this node.
     pub frr_packet_filter: Option<Arc<FrrPacketFilter>>,
     /// Which next hops are usable.
@@ -25,6 +28,13 @@ pub struct Routing {
 }
 
 impl Routing {
+    /// Whether both snapshots give every flow the same next hop.
+    pub fn has_same_routes(&self, other: &Self) -> bool {
+        self.fib.checksum() == other.fib.checksum()
+            && self.learned_tunnel_networks.checksum() == other.learned_tunnel_networks.checksum()
+            && self.next_hops == other.next_hops
+    }
+
     /// The next hop of the flow `key` towards `destination`, on an interface for which `is_allowed` is true.
     ///
     /// A dead next hop is replaced by a live one of the same prefix, never of a shorter prefix: traffic for a private
@@ -67,7 +77,7 @@ pub struct NextHopLiveness {
     pub probed_servers: BTreeSet<Hop>,
     /// Gateways that do not reply, or through which a tracked address is unreachable.
     pub dead_gateways: BTreeSet<Hop>,
-    /// Interfaces without a link.
+    /// Interfaces without a link, and tunnels that are down.
     pub links_down: BTreeSet<Giid>,
     /// The configured routes whose next hops are live.
     pub live_routes: Fib,

@@ -1,5 +1,5 @@
 //! What a router knows about the extent of its own site and of its peers' sites. It keeps the traffic of encrypted
-//! services off the WAN.
+//! services and tunnels off the WAN.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -21,7 +21,7 @@ pub(crate) static PROVIDER_PREFIXES: LazyLock<Vec<IpNet>> =
 pub type SeenClientNetworks = BTreeMap<IpNet, Name>;
 
 /// The interfaces and addresses that are inside this router's site, on its WAN, and behind its peers. Everything is
-/// empty if no service is encrypted.
+/// empty if no service is encrypted and no tunnel exists.
 #[derive(Clone, Debug, Default)]
 pub struct SiteNetworks {
     /// The interfaces that lead to peers or to the Internet.
@@ -36,6 +36,10 @@ pub struct SiteNetworks {
     pub encrypted_addresses: RangeSet,
     /// The prefixes of the configured static routes. The routes of a DHCP lease are not among them.
     pub static_route_prefixes: BTreeSet<IpNet>,
+    /// The prefixes that the configuration routes through tunnels, each with its next hops of all distances.
+    pub tunnel_routes: fib::Fib,
+    /// The interfaces with a static or leased default route.
+    pub default_route_interfaces: BTreeSet<Giid>,
     /// The peers that may claim any source address. The router remembers the networks of their clients.
     pub peers_without_prefixes: BTreeSet<Name>,
     /// The members of `peers_without_prefixes` about whose networks the configuration says nothing at all.

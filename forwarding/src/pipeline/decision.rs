@@ -2,7 +2,8 @@
 //!
 //! It changes nothing, and serves new sessions, peer sessions, revalidation, `trace` and the policy analysis alike.
 //! The order is tenant, redirect, service, route, firewall rules, access policy, return path and source NAT.
-//! `fail_closed.rs` refuses the routes that would expose an encrypted service.
+//! `fail_closed.rs` refuses the routes that would expose an encrypted service, and `tunnel_routes.rs` those that would
+//! bypass a tunnel.
 
 use std::net::IpAddr;
 
@@ -116,10 +117,11 @@ impl<'a> ForwardingDecider<'a> {
         &self.topology.plan.policy
     }
 
-    /// The most specific configured or dynamic route to `address`.
+    /// The most specific configured or dynamic route to `address` that bypasses no tunnel.
     pub(crate) fn lookup_route(self, address: IpAddr) -> Option<fib::Route<'a>> {
         let configured = &self.topology.plan.fib;
-        configured.lookup_in_union(&self.routing.fib, address)
+        self.tunnel_route(address)
+            .or_else(|| configured.lookup_in_union(&self.routing.fib, address))
     }
 
     /// Decides policy, route and NAT for the new flow `key`, which arrives on `interface`.
@@ -259,8 +261,8 @@ impl<'a> ForwardingDecider<'a> {
         own: OwnAddress,
     ) -> Result<(), DropReason> {
         let home = self.topology.interface(own.port);
-        let is_inner = home.is_some_and(|it| !self.is_uplink(it.plan.giid));
-        if is_inner && self.is_uplink(interface.plan.giid) {
+        let is_inner = home.is_some_and(|it| !self.leads_outside(it.plan.giid));
+        if is_inner && self.leads_outside(interface.plan.giid) {
             return Err(DropReason::UnsolicitedInbound);
         }
         Ok(())
@@ -300,7 +302,11 @@ impl<'a> ForwardingDecider<'a> {
                 .then_some(DropReason::NoService),
             drop_reason: None,
         };
-        self.apply_fib(&mut delivery, classified.dst);
+        if self.bypasses_tunnel(&delivery, classified.dst) {
+            delivery.no_service_reason = Some(DropReason::InnerDestination);
+        } else {
+            self.apply_fib(&mut delivery, classified.dst);
+        }
         if delivery.no_service_reason.is_some() {
             delivery.egress = self.best_fib_egress(&classified);
         }
@@ -353,7 +359,8 @@ impl<'a> ForwardingDecider<'a> {
                 let is_inner = |giid| Some(giid) != exit && !self.is_uplink(giid);
                 // The next hop of a default service is an uplink even without NAT.
                 let leaves_site = exit.is_some_and(|it| self.is_uplink(it))
-                    || is_connected && matched.prefix_len == 0;
+                    || matched.prefix_len == 0
+                        && (is_connected || exit.is_some_and(|it| self.is_tunnel(it)));
                 if leaves_site && hops.iter().all(|it| is_inner(it.interface)) {
                     delivery.no_service_reason = Some(DropReason::InnerDestination);
                 }
@@ -444,7 +451,9 @@ impl<'a> ForwardingDecider<'a> {
         }
         let is_pinned =
             is_redirected || self.is_multi_wan(ingress) && !self.is_uplink(forward.interface);
-        let reverse = if is_pinned {
+        let reverse = if let Some(hop) = self.return_hop_after_tunnel_failure(interface, key) {
+            hop
+        } else if is_pinned {
             self.reply_hop(interface, key)?
         } else {
             self.relaxed_rpf_hop(interface, key)?

@@ -32,7 +32,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         let source = if is_from_vpn_program || env.topology.is_router_address(packet.ip.dst) {
             Some(packet.ip.dst)
         } else {
-            interface.source_for(packet.ip.src).map(|it| it.ip)
+            env.topology
+                .router_source(interface, packet.ip.src, packet.ip.src)
+                .map(|it| it.ip)
         };
         let Some(source) = source else { return };
         if !self.may_send_icmp_error(packet) {

@@ -30,6 +30,19 @@ impl<O: Outbox> Pipeline<'_, O> {
         Outcome::Sent
     }
 
+    /// Sends a finished frame into `tunnel`. The other node may have relayed it, so it must not be relayed back.
+    pub(super) fn send_into_tunnel(
+        &mut self,
+        tunnel: &Interface,
+        packet: &Packet<'_>,
+    ) -> Result<Outcome, DropReason> {
+        if !self.env.role_on(tunnel).is_active() {
+            return Err(DropReason::Standby);
+        }
+        self.out.transmit(tunnel.port, packet.frame, packet.offload);
+        Ok(Outcome::Sent)
+    }
+
     /// Routes and sends a local service's packet from a router address, for [`crate::PuntHandle::route_and_send`].
     pub(super) fn route_and_send_local_packet(
         &mut self,
@@ -253,7 +266,7 @@ impl BatchEnv {
             let uplinks = topology
                 .interfaces
                 .iter()
-                .filter(|it| it.plan.is_source_nat_enabled);
+                .filter(|it| it.plan.is_source_nat_enabled && !it.plan.is_tunnel);
             let preferred = decider
                 .uplink_hop_for_router_flow(flow)
                 .into_iter()

@@ -14,7 +14,7 @@ use super::decision::{ForwardingDecider, ServiceAndEgress, ingress_of};
 use super::{Outcome, Packet, Pipeline};
 use crate::io::port::Offload;
 use crate::model::plan::{AddressKind, Interface, OwnAddress};
-use crate::model::scope::is_link_local_v6;
+use crate::model::scope::{is_link_local_v4, is_link_local_v6};
 use crate::state::outbox::Outbox;
 
 impl<'a> ForwardingDecider<'a> {
@@ -115,7 +115,15 @@ impl<O: Outbox> Pipeline<'_, O> {
         if self.punt_packet_for_router(interface, packet)? {
             return Ok(Outcome::Consumed);
         }
+        self.env
+            .decider()
+            .check_source_uses_its_tunnel(interface, packet.ip.src)?;
         let home = self.env.topology.interface(own.port);
+        let is_on_other_tunnel =
+            own.port != interface.port && home.is_some_and(|it| it.plan.is_tunnel);
+        if is_on_other_tunnel && is_link_local_v4(packet.ip.dst) {
+            return Err(DropReason::MartianDestination);
+        }
         if own.kind == AddressKind::Virtual && home.is_some_and(|home| !home.plan.vrrp_accept_mode)
         {
             // RFC 9568 §6.4.3.
@@ -171,7 +179,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         packet: &mut Packet<'_>,
         own: OwnAddress,
     ) -> Result<Outcome, DropReason> {
-        if !(is_link_local_v6(packet.ip.src) && is_link_local_v6(packet.ip.dst)) {
+        if !(interface.is_link_scoped(packet.ip.src) && interface.is_link_scoped(packet.ip.dst)) {
             super::ingress::check_martian(&packet.ip)?;
         }
         if self.env.topology.is_own_on(interface, packet.ip.src) {

@@ -59,6 +59,7 @@ mod svr;
 mod trace;
 mod tunnel;
 mod tunnel_path;
+mod tunnel_routes;
 mod uplink_move;
 
 use types::DropReason;
@@ -166,6 +167,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         match stage {
             PipelineStage::FromFrr => self.send_from_frr(interface, &mut packet),
             PipelineStage::Bfd => self.send_bfd_packet(interface, &mut packet),
+            PipelineStage::LocalFrame if interface.plan.is_tunnel => {
+                self.send_into_tunnel(interface, &packet)
+            }
             PipelineStage::LocalFrame => Ok(self.send_verbatim(interface, packet.frame)),
             PipelineStage::LocalPacket => self.route_and_send_local_packet(&mut packet),
             PipelineStage::Outbound(sender) => {

@@ -22,13 +22,8 @@ impl<O: Outbox> Pipeline<'_, O> {
             let expected = expected.filter(|it| it.port != packet.ingress);
             FlowEntry {
                 ingress,
-                ingress_destination_mac: expected.map_or(packet.ip.dst_mac, |it| {
-                    if it.plan.encapsulation.is_point_to_point() {
-                        types::MacAddr::PUNT_INTERFACE
-                    } else {
-                        it.source_mac_for_forwarding(packet.ip.dst)
-                    }
-                }),
+                ingress_destination_mac: expected
+                    .map_or(packet.ip.dst_mac, |it| it.ingress_mac(packet.ip.dst)),
                 ingress_key: session.key(hit.direction),
                 egress_key: session.translated_key(hit.direction),
                 svr_peer_address: peer_waypoint_address(session, hit.direction),

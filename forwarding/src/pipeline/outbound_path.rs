@@ -60,7 +60,9 @@ impl BatchEnv {
         let next_hop = next_hop.ok_or(DropReason::NoRoute)?;
         self.check_router_flow_stays_private(key, next_hop)?;
         let egress = self.egress_interface_of(next_hop)?;
-        let address = egress.source_via(next_hop.neighbor, key.dst.ip);
+        let address = self
+            .topology
+            .router_source(egress, next_hop.neighbor, key.dst.ip);
         let address = address.ok_or(DropReason::NatNoAddress)?;
         let is_forwarding = |group: &GroupId| self.roles[*group].is_forwarding();
         let source_ip = if egress.plan.shared && !is_forwarding(&egress.plan.group) {
@@ -129,7 +131,9 @@ impl BatchEnv {
     pub(super) fn egress_still_has_source_ip(&self, session: &Session) -> bool {
         let source = session.key(Direction::Reverse).dst.ip;
         let home = self.topology.interface_with_address(source);
-        home.is_some_and(|it| it.plan.giid == session.hop(Direction::Forward).interface)
+        let egress = session.hop(Direction::Forward).interface;
+        // A tunnel may use the address of a LAN.
+        home.is_some_and(|it| it.plan.giid == egress || self.decider().is_tunnel(egress))
     }
 
     /// Revalidates a session that the router opened. The session ends if its uplink loses the session's source address,

@@ -16,6 +16,9 @@ impl ForwardingDecider<'_> {
         key: &FlowKey,
         is_allowed: impl Fn(types::Giid) -> bool,
     ) -> Option<Hop> {
+        if let Some(route) = self.tunnel_route(destination) {
+            return self.next_hop_behind_tunnel(route, (destination, key), is_allowed);
+        }
         self.routing
             .next_hop(&self.topology.plan.fib, destination, key, is_allowed)
     }
@@ -33,6 +36,7 @@ impl ForwardingDecider<'_> {
     /// The gateway of `interface`, unless the source belongs to an internal or a blackholed network.
     fn ingress_gateway_for_replies(self, interface: &Interface, key: &FlowKey) -> Option<Hop> {
         let (plan, source) = (&self.topology.plan, key.src.ip);
+        self.check_source_uses_its_tunnel(interface, source).ok()?;
         let gateways = &plan.policy.nat().interface(interface.plan.giid)?.gateways;
         let is_of_family = |it: &&IpAddr| it.is_ipv4() == source.is_ipv4();
         let neighbor = *gateways.iter().find(is_of_family)?;
@@ -53,14 +57,23 @@ impl ForwardingDecider<'_> {
     /// Whether `interface` is one of several uplinks of a service.
     pub(super) fn is_multi_wan(self, interface: types::Giid) -> bool {
         let rules = self.policy().nat().interface(interface);
-        rules.is_some_and(|it| it.is_multi_wan)
+        rules.is_some_and(|it| it.is_multi_wan) && !self.is_tunnel(interface)
     }
 
-    /// Whether `interface` has source NAT, is an IPv6 client or is one of several uplinks.
+    /// Whether `interface` has source NAT or is an IPv6 client.
+    pub(super) fn faces_provider(self, interface: types::Giid) -> bool {
+        let found = self.topology.by_giid(interface);
+        found.is_some_and(|it| it.plan.is_ipv6_client || self.topology.has_source_nat(it))
+    }
+
+    /// Whether `interface` is an uplink, or a tunnel with source NAT.
+    pub(super) fn leads_outside(self, interface: types::Giid) -> bool {
+        self.is_multi_wan(interface) || self.faces_provider(interface)
+    }
+
+    /// Whether `interface` has source NAT, is an IPv6 client or is one of several uplinks. A tunnel is never an uplink.
     pub(crate) fn is_uplink(self, interface: types::Giid) -> bool {
-        let faces_provider =
-            |it: &Interface| it.plan.is_ipv6_client || self.topology.has_source_nat(it);
-        self.is_multi_wan(interface) || self.topology.by_giid(interface).is_some_and(faces_provider)
+        self.leads_outside(interface) && !self.is_tunnel(interface)
     }
 
     /// The route back to the source through the ingress interface: the strict reverse path check of RFC 3704.
@@ -70,7 +83,8 @@ impl ForwardingDecider<'_> {
         key: &FlowKey,
     ) -> Result<Hop, DropReason> {
         let hop = self.route(key.src.ip, key, |giid| giid == interface.plan.giid);
-        hop.ok_or(DropReason::MartianSource)
+        hop.or_else(|| self.return_hop_on_backup_tunnel(interface, key))
+            .ok_or(DropReason::MartianSource)
     }
 
     /// The route back to the source, through the ingress interface or an equivalent one.
@@ -80,6 +94,7 @@ impl ForwardingDecider<'_> {
         key: &FlowKey,
     ) -> Result<Hop, DropReason> {
         self.strict_rpf_hop(interface, key).or_else(|reason| {
+            self.check_source_uses_its_tunnel(interface, key.src.ip)?;
             let is_equivalent = |giid| {
                 let other = self.topology.by_giid(giid);
                 other.is_some_and(|it| self.have_same_tenant_and_nat(interface, it, key.src.ip))

@@ -154,7 +154,7 @@ impl<'a> ForwardingDecider<'a> {
     }
 
     /// The egress path through the next hop `next` of `route`; `None` if its interface has no address of the
-    /// destination's family, or has learned no IPv6 router that leads there.
+    /// destination's family, or has learned no IPv6 router that leads there. A tunnel needs no address.
     fn egress_via_next_hop(
         self,
         route: &'a ServiceRoute,
@@ -162,8 +162,14 @@ impl<'a> ForwardingDecider<'a> {
         destination: Endpoint,
     ) -> Option<Egress<'a>> {
         let interface = self.topology.by_giid(next.interface)?;
-        let source = interface.source_for(destination.ip)?;
-        if interface.plan.is_ipv6_client && destination.ip.is_ipv6() {
+        let source = interface.source_for(destination.ip);
+        if source.is_none() && !interface.plan.is_tunnel {
+            return None;
+        }
+        if let Some(source) = source
+            && interface.plan.is_ipv6_client
+            && destination.ip.is_ipv6()
+        {
             let is_on_link = source
                 .subnet()
                 .is_some_and(|it| it.contains(&destination.ip));

@@ -37,8 +37,7 @@ impl Shard {
             return;
         }
         let before = std::mem::replace(&mut self.env.routing, Arc::clone(&routing));
-        if before.fib.checksum() == routing.fib.checksum() && before.next_hops == routing.next_hops
-        {
+        if before.has_same_routes(&routing) {
             return;
         }
         self.revalidate_after_running_pass();

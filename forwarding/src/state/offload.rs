@@ -53,8 +53,7 @@ impl ShardState {
                 self.evict_pending_fast_path_flows(out);
                 out.offload_flow(&FlowEntry {
                     ingress,
-                    ingress_destination_mac: interface
-                        .source_mac_for_forwarding(ingress_key.dst.ip),
+                    ingress_destination_mac: interface.ingress_mac(ingress_key.dst.ip),
                     ingress_key,
                     egress_key,
                     svr_peer_address,
@@ -112,9 +111,21 @@ pub(crate) fn required_redundancy_groups(
         let found = env.topology.by_giid(interface);
         found.map_or(GroupId::First, |found| found.plan.group)
     };
+    let (session_owner, exit) = (session.id().group(), session.hop(direction).interface);
+    let (mut ingress, egress) = (of(session.ingress_interface(direction)), of(exit));
+    // The fast path requires only the first two groups, but only the active node of a tunnel can send into it.
+    if ingress != egress
+        && ingress == session_owner
+        && env
+            .topology
+            .by_giid(exit)
+            .is_some_and(|it| it.plan.is_tunnel)
+    {
+        ingress = egress;
+    }
     FlowRedundancyGroups {
-        ingress: of(session.ingress_interface(direction)),
-        session_owner: session.id().group(),
-        egress: of(session.hop(direction).interface),
+        ingress,
+        session_owner,
+        egress,
     }
 }

@@ -73,6 +73,8 @@ pub(crate) struct InterfacePort {
     pub(crate) device_index: usize,
     pub(crate) vlan: VlanId,
     pub(crate) pppoe: Option<PppoeLine>,
+    /// For a tunnel: the redundancy group whose active node has its traffic keys.
+    pub(crate) tunnel_group: Option<types::GroupId>,
     pub(crate) counters: Arc<InterfaceCounters>,
     /// Relays frames over the fabric when one node uses the other's link. Present only on an interface that both nodes
     /// share.
@@ -103,7 +105,7 @@ pub(crate) struct Ports {
     /// This node's roles, as loaded at the start of the batch.
     pub(crate) roles: PerGroup<ForwardingState>,
     pppoe_buffers: PppoeBuffers,
-    /// The packets since the last flush that could not be sent on a PPPoE line.
+    /// The packets since the last flush that could not be sent on a PPPoE line or into a tunnel.
     pppoe_drops: Vec<(DropReason, u64)>,
 }
 
@@ -234,11 +236,17 @@ impl Ports {
         if let Some((tap, interface)) = self.capture_tap.as_ref().zip(interface) {
             tap.record_sent(interface.giid, frame);
         }
+        if interface
+            .and_then(|it| it.tunnel_group)
+            .is_some_and(|it| !self.roles[it].is_active())
+        {
+            return self.relay_to_active_node(egress, frame, offload);
+        }
         let Some(line) = interface.and_then(|it| it.pppoe) else {
             return self.queue_on_link(egress, frame, offload);
         };
         if let Err(reason) = self.queue_on_pppoe_line(egress, line, frame, offload) {
-            self.count_pppoe_drop(egress, reason, offload.wire_counts(frame));
+            self.count_egress_drop(egress, reason, offload.wire_counts(frame));
         }
     }
 
@@ -260,24 +268,25 @@ impl Ports {
             if may_send {
                 self.queue_on_link(egress, frame, Offload::None);
             } else {
-                self.relay_to_active_node(egress, frame);
+                self.relay_to_active_node(egress, frame, Offload::None);
             }
         });
         self.pppoe_buffers = buffers;
         result
     }
 
-    /// Lets the other node send a PPPoE frame, because this one is draining or is active only for another group.
-    fn relay_to_active_node(&mut self, egress: PortIndex, frame: &[u8]) {
+    /// Lets the other node send a frame on a PPPoE line or into a tunnel, because this one is draining or is active only
+    /// for another group.
+    fn relay_to_active_node(&mut self, egress: PortIndex, frame: &[u8], offload: Offload) {
         let interface = self.interfaces.get_mut(egress.0);
         let relay = interface.and_then(|it| it.peer_node_link_relay.as_mut());
-        if !relay.is_some_and(|it| it.send_to_peer(frame, Offload::None)) {
-            let counts = TrafficCounts::single_packet(frame.len());
-            self.count_pppoe_drop(egress, DropReason::FabricDown, counts);
+        if !relay.is_some_and(|it| it.send_to_peer(frame, offload)) {
+            let counts = offload.wire_counts(frame);
+            self.count_egress_drop(egress, DropReason::FabricDown, counts);
         }
     }
 
-    fn count_pppoe_drop(&mut self, egress: PortIndex, reason: DropReason, counts: TrafficCounts) {
+    fn count_egress_drop(&mut self, egress: PortIndex, reason: DropReason, counts: TrafficCounts) {
         self.pppoe_drops.push((reason, counts.packets));
         if let Some(interface) = self.interface(egress) {
             count_tx_frame(&interface.counters, counts, false);

@@ -69,7 +69,7 @@ impl Plan {
         for device in &node.device_interfaces {
             for interface in &device.network_interfaces {
                 plan.add_interface(interface);
-                if interface.dns_forwarder && device.is_shared() {
+                if interface.dns_forwarder && (device.is_shared() || device.is_tunnel) {
                     plan.dns_interfaces_that_fail_over.push(interface.giid);
                 }
                 if interface.dhcp == DhcpRole::Client {

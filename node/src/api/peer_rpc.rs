@@ -104,6 +104,16 @@ async fn handle_request(ctx: &Api, request: Request, node_slot: &BackendSlot) ->
             ctx.view.multicast.install_peer_snapshot(snapshot);
             encode_peer_message(())
         }
+        Request::TunnelNetworks(encoded) => {
+            let (theirs, routing) = (
+                serde_json::from_slice(&encoded).ok()?,
+                ctx.view.routing.get(),
+            );
+            ctx.view
+                .tunnel_networks
+                .send_if_modified(|it| it.merge(&theirs, &routing.intent.tunnel_names));
+            encode_peer_message(())
+        }
         Request::BfdSessions(sessions) => {
             ctx.view.routing_bfd.install_peer_sessions(sessions);
             encode_peer_message(())

@@ -45,11 +45,11 @@ pub(crate) fn sysctl_file_writer(
     }
 }
 
-/// The Linux devices of `node` on which the kernel's IP stack is disabled at boot. Host interfaces are omitted, because
-/// they exist only while the node runs.
+/// The Linux devices of `node` on which the kernel's IP stack is disabled at boot. Host interfaces and tunnels are
+/// omitted, because they exist only while the node runs.
 pub(crate) fn data_plane_devices(node: &Node) -> impl Iterator<Item = &str> {
     let enabled = node.device_interfaces.iter();
-    let enabled = enabled.filter(|it| it.host_veth_name.is_none());
+    let enabled = enabled.filter(|it| !it.is_created_by_node());
     let disabled = node.disabled_linux_devices.iter();
     enabled
         .map(|it| &it.linux_device_name)

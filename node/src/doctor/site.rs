@@ -85,7 +85,7 @@ impl MachineConfig {
         let name = bootstrap.local_member().map_or("", |it| it.name.as_str());
         match crate::plan::find_router_and_node(&valid, bootstrap.router.as_str(), name) {
             Ok((router, node)) => {
-                let devices = node.device_interfaces.iter();
+                let devices = node.device_interfaces.iter().filter(|it| !it.is_tunnel);
                 let names = devices.map(|it| it.linux_device_name.clone());
                 self.data_plane_devices.extend(names);
                 (self.router, self.node) = (Some(router.clone()), Some(node.clone()));

@@ -56,6 +56,8 @@ pub(crate) enum Request {
     ShowUplinks,
     /// Fetches the traffic per client that the peer has forwarded. Reply: `ClientTrafficTable`.
     ClientTraffic,
+    /// The prefixes that the sender has learned through tunnels, as JSON. Reply: `()`.
+    TunnelNetworks(bytes::Bytes),
 }
 
 impl Request {

@@ -34,14 +34,21 @@ pub(crate) struct GroupAssignment {
 
 impl GroupAssignment {
     pub(crate) fn of(router: &Router, node: &Node) -> Self {
-        Self::new(router.redundancy_groups.clone(), node)
+        Self::new(router.redundancy_groups.clone(), router, node)
     }
 
-    fn new(groups: Vec<RedundancyGroup>, node: &Node) -> Self {
+    fn new(groups: Vec<RedundancyGroup>, router: &Router, node: &Node) -> Self {
         let mut interfaces = BTreeMap::new();
         for (id, group) in GroupId::ALL.into_iter().zip(&groups) {
             let members = member_devices(group, node).flat_map(|device| &device.network_interfaces);
             interfaces.extend(members.map(|interface| (interface.giid, id)));
+        }
+        for tunnel in &router.tunnels {
+            let uplink =
+                super::network_interfaces(node).find(|it| tunnel.uplinks.first() == Some(&it.name));
+            if let Some(&group) = uplink.and_then(|it| interfaces.get(&it.giid)) {
+                interfaces.extend([(tunnel.giid, group), (tunnel.outer_giid, group)]);
+            }
         }
         Self { groups, interfaces }
     }
@@ -71,7 +78,7 @@ impl GroupAssignment {
                 }
             }
         }
-        Self::new(groups, node)
+        Self::new(groups, router, node)
     }
 
     /// The redundancy groups, in the order of their IDs.
@@ -79,7 +86,8 @@ impl GroupAssignment {
         &self.groups
     }
 
-    /// The redundancy group of `interface`. An interface that is not shared belongs to the first group.
+    /// The redundancy group of `interface`. An interface that is not shared belongs to the first group, and a tunnel
+    /// to the group of its first `uplink`.
     pub(crate) fn group_of(&self, interface: Giid) -> GroupId {
         self.interfaces.get(&interface).copied().unwrap_or_default()
     }

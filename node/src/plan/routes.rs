@@ -24,6 +24,7 @@ pub(crate) struct ConfiguredRouting {
     pub(crate) interface_names: BTreeMap<Giid, Name>,
     pub(crate) connected_interfaces: Vec<ConnectedInterface>,
     pub(crate) peer_only_interfaces: Vec<Giid>,
+    pub(crate) tunnel_names: BTreeMap<Giid, Name>,
     /// Static routes that depend on neither gateway tracking nor recursive resolution.
     pub(crate) plain_static_routes: Vec<routing::StaticRoute>,
     /// Recursive and tracked static routes, each with whether its gateway is tracked.
@@ -44,6 +45,7 @@ impl ConfiguredRouting {
             .filter(|it| recursive_or_tracked_route(it, node).is_none());
         let plain_static_routes: Vec<_> = fixed
             .filter_map(|it| static_route(it, &node.name))
+            .chain(super::tunnel_routes::remote_network_routes(router))
             .collect();
         let dependent = statics
             .filter_map(|it| Some((recursive_or_tracked_route(it, node)?, it.is_gateway_tracked)));
@@ -65,6 +67,11 @@ impl ConfiguredRouting {
             connected_and_static_fib: routing::compute(&connected, &plain_static_routes),
             connected_interfaces: connected,
             peer_only_interfaces,
+            tunnel_names: router
+                .tunnels
+                .iter()
+                .map(|it| (it.giid, it.name.clone()))
+                .collect(),
             plain_static_routes,
             recursive_and_tracked_routes: dependent.collect(),
         }
@@ -101,7 +108,11 @@ fn frr_punt_interface(
         let (ip, utility) = (address.ip, address.utility);
         let net = |ip| IpNet::new(ip, address.prefix_len).ok();
         // If routing runs on both nodes, FRR uses the utility address, and the shared address is only a BGP next hop.
-        if placement == RoutingPlacement::Active || !interface.shared || super::is_link_local(ip) {
+        if placement == RoutingPlacement::Active
+            || !interface.shared
+            || interface.is_tunnel
+            || super::is_link_local(ip)
+        {
             punt_interface.addresses.extend(net(ip));
         } else {
             punt_interface.addresses.extend(utility.and_then(net));

@@ -10,12 +10,16 @@ use ipnet::IpNet;
 use session::policy::RangeSet;
 use types::{Giid, Name};
 
-/// Compiles the site networks of `router`. They are empty if no service is encrypted.
+/// Compiles the site networks of `router`. They are empty if no service is encrypted and no tunnel exists.
 pub(crate) fn compile(valid: &Valid, router: &Router) -> SiteNetworks {
     let services = valid.authority().services.iter();
     let encrypted: Vec<_> = services.filter(|it| it.security_policy.is_some()).collect();
-    if encrypted.is_empty() {
+    if encrypted.is_empty() && router.tunnels.is_empty() {
         return SiteNetworks::default();
+    }
+    let routes = configured_routes(router);
+    if encrypted.is_empty() {
+        return routes;
     }
     let is_other_site = |it: &&Router| {
         it.name_known_to_peers != router.name_known_to_peers && !it.adjacencies.is_empty()
@@ -37,10 +41,6 @@ pub(crate) fn compile(valid: &Valid, router: &Router) -> SiteNetworks {
         peers.filter(|it| !has_prefixes(it)).cloned().collect();
     let unknown = peers_without_prefixes.iter();
     let unknown = unknown.filter(|it| !is_site_described(valid, router, it, &encrypted));
-    let statics = router
-        .static_routes
-        .iter()
-        .filter(|it| !it.has_lease_distance());
     SiteNetworks {
         wan_interfaces: wan_interfaces(valid, router),
         local_addresses: local_addresses(inner_prefixes(valid, router), &encrypted),
@@ -50,9 +50,22 @@ pub(crate) fn compile(valid: &Valid, router: &Router) -> SiteNetworks {
                 .iter()
                 .flat_map(|it| router.prefixes_of_service(it)),
         ),
-        static_route_prefixes: statics.map(|it| it.prefix.trunc()).collect(),
         peers_with_unknown_networks: unknown.cloned().collect(),
         peers_without_prefixes,
+        ..routes
+    }
+}
+
+/// The part of the site networks that describes the routes of `router`.
+fn configured_routes(router: &Router) -> SiteNetworks {
+    let statics = router.static_routes.iter();
+    let defaults = statics.clone().filter(|it| it.prefix.prefix_len() == 0);
+    let configured = statics.filter(|it| !it.has_lease_distance());
+    SiteNetworks {
+        static_route_prefixes: configured.map(|it| it.prefix.trunc()).collect(),
+        tunnel_routes: super::tunnel_routes::all_routes(router),
+        default_route_interfaces: defaults.flat_map(interfaces_of_route).collect(),
+        ..SiteNetworks::default()
     }
 }
 

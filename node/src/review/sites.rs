@@ -127,6 +127,7 @@ impl AddressPlaceholders {
                 &dependent,
             )
             .fib,
+            learned_tunnel_networks: fib::Fib::default(),
             frr_packet_filter: None,
             next_hops: Arc::new(NextHopLiveness {
                 live_routes: floating_static_route_fib(&intent),
@@ -156,7 +157,7 @@ fn address_set_identity(set: &AddressSet) -> AddressSetIdentity {
 pub(super) fn nodes_to_analyze(router: &Router) -> impl Iterator<Item = &Node> {
     let has_own = |node: &Node| {
         let mut devices = node.device_interfaces.iter();
-        devices.any(|it| !it.is_shared() && it.host_veth_name.is_none())
+        devices.any(|it| !it.is_shared() && !it.is_created_by_node())
     };
     let differ = router.nodes.iter().any(has_own);
     let count = if differ { usize::MAX } else { 1 };

@@ -10,7 +10,7 @@ use types::Hop;
 
 use super::RoutingSnapshot;
 use super::service_paths::PathStatus;
-use crate::plan::network_interfaces;
+use crate::plan::interfaces_without_tunnels;
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub(crate) enum IpFamily {
@@ -114,11 +114,11 @@ impl RoutingSnapshot {
     ) -> Option<&'a NetworkInterface> {
         let mut paths = self.default_paths(authority, family);
         paths.sort_by_key(|it| !it.is_up);
-        let routed = paths
-            .iter()
-            .filter_map(|path| network_interfaces(node).find(|it| it.giid == path.hop.interface));
+        let routed = paths.iter().filter_map(|path| {
+            interfaces_without_tunnels(node).find(|it| it.giid == path.hop.interface)
+        });
         let translating =
-            network_interfaces(node).filter(|it| it.source_nat && it.tenant.is_none());
+            interfaces_without_tunnels(node).filter(|it| it.source_nat && it.tenant.is_none());
         routed
             .chain(translating)
             .find(|it| has_address_or_prefix(it, family))

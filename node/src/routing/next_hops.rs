@@ -97,8 +97,8 @@ impl NextHopMonitor {
         let down = interfaces
             .iter()
             .filter(|it| !it.link.oper_up && it.role != InterfaceRole::ViaPeer);
-        let links_down =
-            track_and_confirm_failures(&mut self.failing_links, down.map(|it| it.giid), now);
+        let down = down.map(|it| it.giid).chain(ctx.down_tunnels.cloned());
+        let links_down = track_and_confirm_failures(&mut self.failing_links, down, now);
         let static_hops = self.static_route_hops.iter().flatten();
         let configured = self.service_paths.hops().chain(static_hops);
         let mut probed_gateways: BTreeSet<_> = configured
@@ -140,7 +140,10 @@ impl NextHopMonitor {
     fn are_links_and_probes_healthy(&self, ctx: &RoutingContext) -> bool {
         let responsive = ctx.data_plane.routes().responsive_gateways();
         let mut silent = self.state.probed_gateways.difference(&responsive);
-        self.failing_links.is_empty()
+        // A tunnel reports its own recovery.
+        let is_down_tunnel =
+            |it| self.intent.tunnel_names.contains_key(it) && self.state.links_down.contains(it);
+        self.failing_links.keys().all(is_down_tunnel)
             && self.failing_gateways.is_empty()
             && silent.all(|hop| self.standby_interfaces.contains(&hop.interface))
             && self
@@ -218,7 +221,9 @@ impl NextHopMonitor {
             .plain_static_routes
             .iter()
             .zip(&self.static_route_hops);
-        let fixed = fixed.filter(|(_, hop)| !hop.iter().all(is_live));
+        // A tunnel that is down has its own alarm.
+        let is_tunnel = |hop: &Hop| self.intent.tunnel_names.contains_key(&hop.interface);
+        let fixed = fixed.filter(|(_, hop)| hop.is_some_and(|it| !is_live(&it) && !is_tunnel(&it)));
         let lost = dependent.iter().filter(|it| it.is_gateway_down);
         let lost = lost.map(|it| it.prefix);
         let prefixes = fixed.map(|(route, _)| route.prefix).chain(lost);

@@ -119,6 +119,7 @@ impl RoutingSnapshot {
             learned_routes,
             routing: Routing {
                 fib: computed.fib,
+                learned_tunnel_networks: Fib::default(),
                 frr_packet_filter: here.and_then(LocalRoutingStack::punt_filter),
                 next_hops: Arc::clone(&router.next_hops.state),
             },
@@ -143,6 +144,7 @@ impl RoutingSnapshot {
             || self.tracked_and_recursive_routes != before.tracked_and_recursive_routes
             || self.learned_routes.checksum() != before.learned_routes.checksum()
             || !Arc::ptr_eq(&self.routing.next_hops, &before.routing.next_hops)
+            || !self.routing.has_same_routes(&before.routing)
             || self.faults != before.faults
             || self.service_paths != before.service_paths
             || self.failed_gateway_and_path_ids != before.failed_gateway_and_path_ids

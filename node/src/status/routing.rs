@@ -7,7 +7,7 @@ use ha::verdict::RoutingFault;
 use ops::ApiError;
 use proto::ops::{
     Absence, BgpNeighbor, OspfNeighbor, RouteSweep, RoutingBfdSession, RoutingDaemon,
-    RoutingProtocol, RoutingReply, ShowRoutingRequest,
+    RoutingProtocol, RoutingReply, ShowRoutingRequest, WithdrawnTunnelRoute,
 };
 use routing::{Convergence, SweepCause};
 
@@ -37,9 +37,13 @@ pub(crate) fn answer_routing(ctx: &NodeView) -> RoutingReply {
     let faults = view.faults.iter();
     let faults = faults.filter(|it| !matches!(it, RoutingFault::Convergence { .. }));
     let troubles = faults.map(|fault| format!("{fault}; {}", fault.operator_advice()));
+    let (networks, tunnels) = (ctx.tunnel_networks.get(), &view.intent.tunnel_names);
     let elsewhere = RoutingReply {
         placement,
-        troubles: troubles.collect(),
+        troubles: troubles.chain(networks.limit_warnings(tunnels)).collect(),
+        withdrawn_tunnel_routes: withdrawn_route_rows(
+            &networks.withdrawn(&view.routing.fib, tunnels),
+        ),
         sweeps: view
             .stale_route_sweeps
             .iter()
@@ -62,6 +66,16 @@ pub(crate) fn answer_routing(ctx: &NodeView) -> RoutingReply {
         bfd_sessions: bfd_session_rows(ctx),
         ..elsewhere
     }
+}
+
+pub(crate) fn withdrawn_route_rows(
+    routes: &[(types::Name, ipnet::IpNet)],
+) -> Vec<WithdrawnTunnelRoute> {
+    let rows = routes.iter().map(|(tunnel, prefix)| WithdrawnTunnelRoute {
+        prefix: prefix.to_string(),
+        tunnel: tunnel.to_string(),
+    });
+    rows.collect()
 }
 
 fn bfd_session_rows(ctx: &NodeView) -> Vec<RoutingBfdSession> {

@@ -90,7 +90,7 @@ pub(crate) fn local_uplinks(ctx: &NodeView) -> Vec<(Giid, Uplink)> {
     let devices = node
         .device_interfaces
         .iter()
-        .filter(|it| it.host_veth_name.is_none());
+        .filter(|it| !it.is_created_by_node());
     let mut rows = Vec::new();
     for interface in devices.flat_map(|it| &it.network_interfaces) {
         let giid = interface.giid;

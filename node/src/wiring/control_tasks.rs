@@ -91,6 +91,7 @@ pub(super) fn start(
         role_placements,
         routing,
         routing_bfd,
+        tunnel_networks: parts.tunnel_networks.clone(),
         tracked_conditions,
         monitoring: parts.records.reader(),
         multicast: crate::multicast::MulticastHandle::default(),

@@ -8,6 +8,7 @@ use crate::multicast;
 use crate::peer::leases::DhcpLeaseReplication;
 use crate::peer::paths::PeerPathReplication;
 use crate::peer::rpc::PeerClient;
+use crate::routing::tunnel_networks::TunnelNetworkReplication;
 use crate::status::NodeView;
 
 pub(super) fn peer_client(parts: &SharedHandles) -> PeerClient {
@@ -33,6 +34,8 @@ pub(super) fn start_replicated_services(
     replicator.spawn_stream(paths, subsystem);
     let bfd_sessions = view.routing_bfd.replication_stream(peer_client(parts));
     replicator.spawn_stream(bfd_sessions, subsystem);
+    let (networks, peer) = (parts.tunnel_networks.subscribe(), peer_client(parts));
+    replicator.spawn_stream(TunnelNetworkReplication { networks, peer }, subsystem);
     let ctx = multicast::MulticastContext {
         clock: parts.clock,
         data_plane: parts.data_plane.clone(),

@@ -21,7 +21,10 @@ pub(super) fn start(
     MailboxSender<RoutingCommand>,
     BfdHandle,
 )> {
-    let (snapshot, shown) = watch::channel(RoutingSnapshot::default());
+    let (snapshot, shown) = watch::channel(RoutingSnapshot {
+        routing: parts.tunnel_networks.get().initial_routing(),
+        ..RoutingSnapshot::default()
+    });
     let (order_sender, orders) = mailbox(1);
     let context = RoutingContext {
         site: parts.identity.clone(),
@@ -32,6 +35,8 @@ pub(super) fn start(
         frr_directory: parts.frr_directory.clone(),
         default_socket_directory: parts.data_directory.join("frr"),
         snapshot,
+        tunnel_networks: parts.tunnel_networks.clone(),
+        down_tunnels: parts.tunnels.watch_down_tunnels(),
     };
     let actor = RoutingActor::new(context, &parts.cluster, running.clone(), links, orders);
     let run = (subsystem.actors()).run("routing", parts.clock, actor, subsystem.shutdown());

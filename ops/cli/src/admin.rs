@@ -141,10 +141,19 @@ impl AdminSetup {
                 let interfaces = device.network_interfaces.iter();
                 let named = interfaces.filter(|it| it.name.as_str() == name);
                 for address in named.flat_map(|it| &it.addresses) {
-                    let policy = format!(
-                        "{at} device-interface {} network-interface {name} host-service web access-policy",
-                        device.name
-                    );
+                    let interface = if device.is_tunnel {
+                        config_path_below_authority(&format!(
+                            "router {} tunnel {name}",
+                            router.name
+                        ))?
+                        .to_string()
+                    } else {
+                        format!(
+                            "{at} device-interface {} network-interface {name}",
+                            device.name
+                        )
+                    };
+                    let policy = format!("{interface} host-service web access-policy");
                     let subnet = address.interface.subnet();
                     self.edits
                         .extend(subnet.map(|it| format!("{policy} {}", it.trunc())));

@@ -48,8 +48,8 @@ pub use request::{
 };
 pub(crate) use request::{DrillArgs, DrillKind};
 pub use routing::{
-    BgpView, ClearBgpArgs, FibArgs, FibView, OspfView, RibArgs, RibPart, RoutingRequest,
-    RoutingView,
+    BgpView, ClearBgpArgs, ClearTunnelRoutesArgs, FibArgs, FibView, OspfView, RibArgs, RibPart,
+    RoutingRequest, RoutingView,
 };
 pub use rows::RowLimit;
 pub use since::Since;

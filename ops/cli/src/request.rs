@@ -8,8 +8,9 @@ use std::time::Duration;
 use proto::call::Call;
 use proto::ops::{
     AcknowledgeAlarmsRequest, ClearBgpRequest, ClearNeighborsRequest, ClearStatsRequest,
-    DrillRequest, DropCandidatesRequest, MaintenanceRequest, ReconnectUplinkRequest,
-    RestartRoutingRequest, SurviveClusterRequest, SwitchoverRequest, ThawClusterRequest,
+    ClearTunnelRoutesRequest, DrillRequest, DropCandidatesRequest, MaintenanceRequest,
+    ReconnectUplinkRequest, RestartRoutingRequest, SurviveClusterRequest, SwitchoverRequest,
+    ThawClusterRequest,
 };
 use proto::ops::{ClearDhcpLeasesRequest, ReleaseDhcpLeaseRequest, RenewDhcpLeaseRequest};
 
@@ -81,6 +82,10 @@ pub async fn request(command: &RequestCommand) -> Result<CliOutput, Failure> {
                 soft: args.soft,
             };
             send_request(command, request).await
+        }
+        RequestCommand::Routing(RoutingRequest::ClearTunnelRoutes(args)) => {
+            let prefix = args.prefix.clone();
+            send_request(command, ClearTunnelRoutesRequest { prefix }).await
         }
         RequestCommand::Routing(RoutingRequest::Restart(_)) => {
             send_request(command, RestartRoutingRequest {}).await

@@ -191,6 +191,9 @@ fn add_query_handlers(calls: &mut MockHandlers, node: &SampleNode) {
 }
 
 fn add_mutation_handlers(calls: &mut MockHandlers) {
+    calls.register(|_: proto::ops::ClearTunnelRoutesRequest, _| {
+        Ok(routing::clear_tunnel_routes_reply())
+    });
     calls.register(|it: ClearBgpRequest, _| Ok(clear_bgp_reply(it)));
     dhcp::add_request_handlers(calls);
     uplinks::add_handlers(calls);

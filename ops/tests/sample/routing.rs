@@ -2,8 +2,9 @@
 
 use ops::FibFilter;
 use proto::ops::{
-    BgpNeighbor, FibReply, OspfNeighbor, RestartRoutingReply, RibReply, Route, RouteSource,
-    RouteSweep, RoutingDaemon, RoutingProtocol, RoutingReply,
+    BgpNeighbor, ClearTunnelRoutesReply, FibReply, OspfNeighbor, RestartRoutingReply, RibReply,
+    Route, RouteSource, RouteSweep, RoutingDaemon, RoutingProtocol, RoutingReply,
+    WithdrawnTunnelRoute,
 };
 
 const BGP_LEARNED_UNIX_MS: u64 = 1_795_257_000_000;
@@ -88,6 +89,16 @@ pub(super) fn routing_reply() -> RoutingReply {
             state: "Full".to_owned(),
         }],
         ..RoutingReply::default()
+    }
+}
+
+pub(super) fn clear_tunnel_routes_reply() -> ClearTunnelRoutesReply {
+    ClearTunnelRoutesReply {
+        routes: vec![WithdrawnTunnelRoute {
+            prefix: "198.18.5.0/24".to_owned(),
+            tunnel: "cloud".to_owned(),
+        }],
+        ..ClearTunnelRoutesReply::default()
     }
 }
 

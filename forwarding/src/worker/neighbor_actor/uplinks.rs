@@ -49,7 +49,10 @@ impl NeighborActor {
         sequence: u16,
     ) -> Option<()> {
         let interface = self.topology.by_giid(hop.interface)?;
-        let source = interface.source_via(hop.neighbor, address)?.ip;
+        let source = self
+            .topology
+            .router_source(interface, hop.neighbor, address)?
+            .ip;
         let from = (interface.source_mac_for_forwarding(address), source);
         let to = (self.next_hop_mac(hop)?, address);
         wire::build::echo_request(&mut self.state.scratch, from, to, (PROBE_ECHO_ID, sequence))?;

@@ -100,7 +100,7 @@ fn describe_pppoe_redials(old: &Router, new: &Router) -> Option<String> {
 fn unconfigured_devices_warning(ctx: &NodeView, old: &Router, new: &Router) -> Option<String> {
     let devices = |node: &Node| -> BTreeSet<String> {
         let ports = node.device_interfaces.iter();
-        let ports = ports.filter(|it| it.host_veth_name.is_none());
+        let ports = ports.filter(|it| !it.is_created_by_node());
         let names = ports.map(|it| &it.linux_device_name);
         names.chain(&node.disabled_linux_devices).cloned().collect()
     };

@@ -1,14 +1,18 @@
-//! Restarts the routing stack and clears BGP sessions on request.
+//! Restarts the routing stack, and clears BGP sessions and withdrawn tunnel routes on request.
 
 use std::net::IpAddr;
 
 use frr::BgpResetMode;
 use ops::{ApiError, CallContext, Handler};
-use proto::ops::{ClearBgpReply, ClearBgpRequest, RestartRoutingReply, RestartRoutingRequest};
+use proto::ops::{
+    ClearBgpReply, ClearBgpRequest, ClearTunnelRoutesReply, ClearTunnelRoutesRequest,
+    RestartRoutingReply, RestartRoutingRequest,
+};
 
 use crate::api::Api;
 use crate::process::format::refused;
 use crate::routing::RoutingCommand;
+use crate::status::routing::withdrawn_route_rows;
 
 const NOT_ACTIVE_MESSAGE: &str = "the routing stack runs on the active node: run the command there";
 
@@ -30,6 +34,36 @@ impl Handler<RestartRoutingRequest> for Api {
         Ok(RestartRoutingReply {
             held: view.learned_routes.len() as u64,
             ..RestartRoutingReply::default()
+        })
+    }
+}
+
+impl Handler<ClearTunnelRoutesRequest> for Api {
+    async fn handle(
+        &self,
+        request: ClearTunnelRoutesRequest,
+        call: &CallContext,
+    ) -> Result<ClearTunnelRoutesReply, ApiError> {
+        let is_all = request.prefix.eq_ignore_ascii_case("all");
+        let within = (!is_all).then(|| request.prefix.parse::<ipnet::IpNet>());
+        let invalid =
+            |_| ApiError::invalid("prefix must be an IP prefix, such as 198.18.5.0/24, or 'all'");
+        let within = within.transpose().map_err(invalid)?;
+        let (view, networks) = (self.view.routing.get(), &self.view.tunnel_networks);
+        let mut routes = networks
+            .get()
+            .withdrawn(&view.routing.fib, &view.intent.tunnel_names);
+        routes.retain(|(_, prefix)| within.is_none_or(|it| it.contains(prefix)));
+        if routes.is_empty() {
+            return Err(refused(
+                "no withdrawn tunnel route matches; see 'tandem show routing convergence'",
+            ));
+        }
+        tracing::info!(by = %call.caller, count = routes.len(), "forgetting withdrawn tunnel routes on request");
+        networks.send_modify(|it| it.forget(&routes));
+        Ok(ClearTunnelRoutesReply {
+            routes: withdrawn_route_rows(&routes),
+            ..ClearTunnelRoutesReply::default()
         })
     }
 }

@@ -3,8 +3,8 @@
 use clap::Subcommand;
 
 use super::{
-    ClearArpArgs, ClearBgpArgs, ClearLeaseArgs, DhcpRequest, RequestCommand, RequestOptions,
-    RoutingRequest, StatsRequest,
+    ClearArpArgs, ClearBgpArgs, ClearLeaseArgs, ClearTunnelRoutesArgs, DhcpRequest, RequestCommand,
+    RequestOptions, RoutingRequest, StatsRequest,
 };
 
 /// Reset counters or protocol state.
@@ -30,6 +30,11 @@ pub enum ClearCommand {
         after_help = "Examples:\n  tandem clear dhcp-lease 192.0.2.100\n  tandem clear dhcp-lease all --interface guest"
     )]
     DhcpLease(ClearLeaseArgs),
+    /// Forget withdrawn routes of tunnels on both nodes. Their traffic may then leave unencrypted.
+    #[command(
+        after_help = "Examples:\n  tandem clear tunnel-routes 198.18.5.0/24\n  tandem clear tunnel-routes all"
+    )]
+    TunnelRoutes(ClearTunnelRoutesArgs),
 }
 
 impl From<ClearCommand> for RequestCommand {
@@ -38,6 +43,9 @@ impl From<ClearCommand> for RequestCommand {
             ClearCommand::Stats(options) => Self::Stats(StatsRequest::Clear(options)),
             ClearCommand::Arp(args) => Self::Routing(RoutingRequest::ClearArp(args)),
             ClearCommand::Bgp(args) => Self::Routing(RoutingRequest::ClearBgp(args)),
+            ClearCommand::TunnelRoutes(args) => {
+                Self::Routing(RoutingRequest::ClearTunnelRoutes(args))
+            }
             ClearCommand::DhcpLease(args) => Self::Dhcp(DhcpRequest::ClearLease(args)),
         }
     }

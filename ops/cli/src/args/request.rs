@@ -116,6 +116,7 @@ impl RequestCommand {
             Self::Ha(HaRequest::Maintenance(args)) => &args.options,
             Self::Cluster(ClusterRequest::ForceQuorum(args)) => &args.options,
             Self::Routing(RoutingRequest::ClearArp(args)) => &args.options,
+            Self::Routing(RoutingRequest::ClearTunnelRoutes(args)) => &args.options,
             Self::Routing(RoutingRequest::ClearBgp(args)) => &args.options,
             Self::Ha(HaRequest::Drill(args)) => &args.options,
             Self::Dhcp(DhcpRequest::ClearLease(args)) => &args.options,

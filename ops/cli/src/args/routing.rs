@@ -109,6 +109,20 @@ Examples:
     /// Remove neighbor entries; the same as `tandem clear arp`.
     #[command(after_help = "Examples:\n  tandem request routing clear-arp --interface wan")]
     ClearArp(super::ClearArpArgs),
+    /// Forget withdrawn routes of tunnels; the same as `tandem clear tunnel-routes`.
+    #[command(after_help = "Examples:\n  tandem request routing clear-tunnel-routes all")]
+    ClearTunnelRoutes(ClearTunnelRoutesArgs),
+}
+
+/// Arguments of `tandem clear tunnel-routes`.
+#[derive(Args, Clone, Debug)]
+pub struct ClearTunnelRoutesArgs {
+    /// A prefix that contains the routes, or 'all'.
+    #[arg(value_name = "PREFIX")]
+    pub prefix: String,
+    /// Options common to all requests.
+    #[command(flatten)]
+    pub options: RequestOptions,
 }
 
 /// Arguments of `tandem clear bgp`.

@@ -107,7 +107,7 @@ impl Site {
             let is_mirror = !editor.values(&node_path, &MIRROR)?.is_empty();
             for device in &node.device_interfaces {
                 let is_host = device.host_veth_name.is_some();
-                if is_mirror && (device.is_shared() || is_host) {
+                if device.is_tunnel || is_mirror && (device.is_shared() || is_host) {
                     continue;
                 }
                 for it in &device.network_interfaces {

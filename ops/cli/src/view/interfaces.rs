@@ -67,7 +67,16 @@ fn device_type(interface: &Interface) -> &'static str {
     let is_host = interface
         .device
         .starts_with(DeviceInterface::DATA_PLANE_VETH_PREFIX);
-    if is_host { "host" } else { "ethernet" }
+    if is_host {
+        "host"
+    } else if interface
+        .device
+        .starts_with(config::valid::Tunnel::INNER_DEVICE_PREFIX)
+    {
+        "tunnel"
+    } else {
+        "ethernet"
+    }
 }
 
 pub(crate) fn device_details(reply: &InterfacesReply, _: ViewOptions) -> String {

@@ -2,7 +2,10 @@
 
 use core::fmt::Write as _;
 
-use proto::ops::{ClearBgpReply, RestartRoutingReply, RouteSweep, RoutingReply};
+use proto::ops::{
+    ClearBgpReply, ClearTunnelRoutesReply, RestartRoutingReply, RouteSweep, RoutingReply,
+    WithdrawnTunnelRoute,
+};
 
 use crate::render::{TableBuilder, format_duration_ms, format_timestamp, format_uptime, yes_no};
 use crate::view::{View, ViewOptions};
@@ -35,8 +38,26 @@ impl View for RoutingReply {
             text.push('\n');
             text += &stale_route_sweeps_table(&self.sweeps, options);
         }
+        if !self.withdrawn_tunnel_routes.is_empty() {
+            text += "\nThese withdrawn routes stay blocked on the uplinks until 'tandem clear tunnel-routes':\n";
+            text += &withdrawn_routes_table(&self.withdrawn_tunnel_routes, options);
+        }
         text
     }
+}
+
+impl View for ClearTunnelRoutesReply {
+    fn render_body(&self, options: ViewOptions) -> String {
+        let table = withdrawn_routes_table(&self.routes, options);
+        format!("Traffic to these prefixes now follows the remaining routes:\n{table}")
+    }
+}
+
+fn withdrawn_routes_table(routes: &[WithdrawnTunnelRoute], options: ViewOptions) -> String {
+    TableBuilder::new(routes)
+        .column("Prefix", |it| &it.prefix)
+        .column("Tunnel", |it| &it.tunnel)
+        .render(options.rows)
 }
 
 impl View for ClearBgpReply {

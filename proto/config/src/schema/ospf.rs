@@ -67,7 +67,7 @@ pub static PRIORITY: Leaf = Leaf::new_affecting_sessions(
 pub static NETWORK_TYPE: Leaf = Leaf::new_affecting_sessions(
     "network-type",
     Kind::Choice(keywords::<OspfNetworkType>),
-    "Whether there may be several other routers on the link, or one.",
+    "Whether there may be several other routers on the link, or one. A tunnel is point-to-point unless this is set.",
 )
 .default("broadcast");
 

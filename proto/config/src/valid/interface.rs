@@ -37,6 +37,11 @@ impl DeviceInterface {
         self.vrrp.is_some()
     }
 
+    /// Whether the node creates the Linux device itself, as it does for host interfaces and tunnels.
+    pub const fn is_created_by_node(&self) -> bool {
+        self.host_veth_name.is_some() || self.is_tunnel
+    }
+
     /// The network-interface that carries VRRP advertisements. `None` if the device is not shared, or has no
     /// source address for them and so only follows its redundancy-group.
     pub fn vrrp_advertising_interface(&self) -> Option<&NetworkInterface> {

@@ -129,6 +129,7 @@ impl Router {
         let mut statics = statics.filter(|it| it.prefix.addr().is_ipv4());
         let mut addresses = interface.addresses.iter();
         interface.source_nat
+            && !self.is_tunnel(interface.giid)
             && self.protocols.is_none()
             && addresses.any(|it| it.interface.ip.is_ipv4())
             && !statics.any(is_static_route_here)

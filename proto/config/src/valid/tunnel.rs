@@ -85,6 +85,13 @@ impl Tunnel {
     }
 }
 
+impl super::Router {
+    /// Whether `interface` carries the decrypted packets of a tunnel.
+    pub fn is_tunnel(&self, interface: Giid) -> bool {
+        self.tunnels.iter().any(|it| it.giid == interface)
+    }
+}
+
 fn is_routable(prefix: &IpNet) -> bool {
     let is_link_local = matches!(prefix.addr(), IpAddr::V6(ip) if ip.is_unicast_link_local());
     prefix.prefix_len() > 0 && !prefix.addr().is_multicast() && !is_link_local

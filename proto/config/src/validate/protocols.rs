@@ -14,6 +14,7 @@ use crate::schema::router::{HOP_INTERFACE, MEMBER, MEMBER_DEVICE, MEMBER_NODE, R
 use crate::schema::routing::{
     EGRESS_INTERFACE_NODE, REDISTRIBUTE, REDISTRIBUTE_SOURCE, ROUTER_ID, ROUTING,
 };
+use crate::schema::tunnel::{TUNNEL, TUNNEL_UPLINK};
 use crate::schema::{Branch, Leaf, bgp, ospf, policy};
 use crate::valid::{GracefulRestartMode, OspfVersion, RouteSource, RoutingPlacement};
 use crate::value::canonical_keys;
@@ -110,6 +111,10 @@ impl ProtocolChecker<'_> {
         for interface in near {
             if self.placement == RoutingPlacement::Active {
                 self.check_in_first_redundancy_group(neighbor, interface, findings);
+            } else if interface.is_tunnel && self.router.nodes.len() > 1 {
+                let reason = format!("only the active node can use tunnel {}", interface.name);
+                return findings
+                    .error(neighbor.block_problem(reason, "set ha routing prefer active"));
             } else if interface.is_shared_by_vrrp
                 && interface.lacks_per_node_ip_in_subnet_of(address)
             {
@@ -193,7 +198,15 @@ impl ProtocolChecker<'_> {
         interface: &Interface<'_>,
         findings: &mut Findings,
     ) {
-        let Some(device) = self.router.device_of(interface) else {
+        // A tunnel moves with its first uplink.
+        let mut tunnels = self.router.block.blocks(&TUNNEL);
+        let tunnel = tunnels.find(|it| it.key() == interface.name);
+        let uplink = tunnel.and_then(|it| it.value_texts(&TUNNEL_UPLINK).next());
+        let uplink = self
+            .router
+            .interfaces()
+            .find(|it| it.node == interface.node && Some(it.name) == uplink);
+        let Some(device) = self.router.device_of(uplink.unwrap_or(interface)) else {
             return;
         };
         let is_its = |member: &Block| {

@@ -240,7 +240,10 @@ fn warn_of_missing_gateway(
     service: &Block,
     findings: &mut Findings,
 ) {
-    if interface.is_host_veth || service.get_if_valid(&SERVICE_ENABLED) == Some(false) {
+    if interface.is_host_veth
+        || interface.is_tunnel
+        || service.get_if_valid(&SERVICE_ENABLED) == Some(false)
+    {
         return;
     }
     let destinations: Vec<IpNet> = match dnat_target(route) {
@@ -293,12 +296,18 @@ fn check_address_families(
         })
         .collect();
     for (v4, family) in [(true, "IPv4"), (false, "IPv6")] {
-        let has_route =
-            service_routes.len() > 1 && hops.iter().any(|(_, _, it)| has_address_family(it, v4));
+        let has_route = service_routes.len() > 1
+            && hops
+                .iter()
+                .any(|(_, _, it)| it.is_tunnel || has_address_family(it, v4));
         for (route, hop, interface) in &hops {
             let is_single_stack =
                 has_route && offers(route, !v4) && has_address_family(interface, !v4);
-            if offers(route, v4) && !has_address_family(interface, v4) && !is_single_stack {
+            if offers(route, v4)
+                && !interface.is_tunnel
+                && !has_address_family(interface, v4)
+                && !is_single_stack
+            {
                 findings.error(hop.block_problem(
                     format!(
                         "service {} offers {family}, and {} has no {family} address",
@@ -380,6 +389,7 @@ fn warn_of_unused_gateways(
         let used = has_peers
             || has_inbound_nat
             || interface.is_host_veth
+            || interface.is_tunnel
             || interface.block.block(&HOST_SERVICE).is_some()
             || interface
                 .addresses

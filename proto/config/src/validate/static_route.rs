@@ -141,7 +141,7 @@ fn check_gateway_interfaces(
     let mut checked = BTreeSet::new();
     for interface in named.filter(|it| it.subnet_of(next_hop).is_none()) {
         // The halves of a shared interface would report the same problem.
-        if !interface.is_shared_by_vrrp || checked.insert(interface.name) {
+        if !(interface.is_shared_by_vrrp || interface.is_tunnel) || checked.insert(interface.name) {
             let place = (route, &STATIC_NEXT_HOP);
             check_on_link_gateway(router, interface, place, next_hop, findings);
         }

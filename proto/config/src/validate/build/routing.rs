@@ -200,7 +200,11 @@ fn build_ospf(router: &Router<'_>, block: &Block) -> Result<Ospf, Problem> {
                 hello_interval_s: entry.get(&ospf::HELLO_INTERVAL)?,
                 dead_interval_s: entry.get(&ospf::DEAD_INTERVAL)?,
                 priority: entry.get(&ospf::PRIORITY)?,
-                network_type: entry.get(&ospf::NETWORK_TYPE)?,
+                network_type: if named.is_tunnel && !entry.has(&ospf::NETWORK_TYPE) {
+                    crate::valid::OspfNetworkType::PointToPoint
+                } else {
+                    entry.get(&ospf::NETWORK_TYPE)?
+                },
                 authentication: ospf_authentication(entry)?,
                 bfd_interval_and_multiplier: entry.block(&ospf::BFD).map(bfd_timers).transpose()?,
                 is_passive: entry.get(&ospf::PASSIVE)?,

@@ -1,4 +1,4 @@
-//! Sends the PPPoE frames of the other node, which may not use the line unless it is active there.
+//! Sends the other node's frames for a PPPoE line or a tunnel, which only the active node may use.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -18,43 +18,45 @@ const MAX_WAITING_FRAMES: usize = 1_024;
 
 /// The frames from the other node that have not been sent yet, each with its interface and time of arrival.
 #[derive(Default)]
-pub(super) struct RelayedPppoeFrames(VecDeque<(Giid, Instant, Vec<u8>)>);
+pub(super) struct RelayedFrames(VecDeque<(Giid, Instant, Vec<u8>, Offload)>);
 
-impl RelayedPppoeFrames {
-    /// Queues `frame`. Returns `None` unless it carries an IP packet to the concentrator of `interface`.
+impl RelayedFrames {
+    /// Queues `frame`. Returns `None` unless `interface` is a tunnel, or the frame is IP for its concentrator.
     pub(super) fn offer(
         &mut self,
         context: &DataPlaneContext,
         interface: Giid,
-        frame: &[u8],
+        (frame, offload): (&[u8], Offload),
         now: Instant,
     ) -> Option<Result<(), DropReason>> {
-        pppoe::carries_ip(frame).then_some(())?;
         let live = context.running_plan.load();
         let egress = live.topology.by_giid(interface)?;
-        let session = egress.plan.encapsulation.pppoe_session()?;
-        frame.starts_with(&session.concentrator.0).then_some(())?;
+        if !egress.plan.is_tunnel {
+            let session = egress.plan.encapsulation.pppoe_session()?;
+            (pppoe::carries_ip(frame) && frame.starts_with(&session.concentrator.0))
+                .then_some(())?;
+        }
         if self.0.len() >= MAX_WAITING_FRAMES {
             return Some(Err(DropReason::QueueFull));
         }
         let mut frame = frame.to_vec();
         // Without a virtual MAC address, the other node has written that of its own device.
         rewrite::set_source_mac(&mut frame, egress.pppoe_mac());
-        self.0.push_back((interface, now, frame));
+        self.0.push_back((interface, now, frame, offload));
         Some(Ok(()))
     }
 
-    /// Passes on the frames whose interface is active, and those that have waited too long, which the port drops.
+    /// Passes on the frames whose interface is active, and those that have waited too long, which are then dropped.
     pub(super) fn send_ready(&mut self, context: &DataPlaneContext, now: Instant) {
         let roles = context.epoch_gates.forwarding_states();
-        self.0.retain(|(interface, arrived_at, frame)| {
+        self.0.retain(|(interface, arrived_at, frame, offload)| {
             let live = context.running_plan.load();
             let egress = live.topology.by_giid(*interface);
             let waits = egress.is_some_and(|it| !roles[it.plan.group].is_active())
                 && now < *arrived_at + MAX_WAIT;
             if !waits {
                 let target = (*interface, PipelineStage::LocalFrame);
-                context.inject_frame(target, (frame, Offload::None), now);
+                context.inject_frame(target, (frame, *offload), now);
             }
             waits
         });
