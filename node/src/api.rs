@@ -16,6 +16,7 @@ mod reachability;
 pub(crate) mod request;
 mod retention;
 pub(crate) mod startup;
+mod tunnel_user;
 mod web;
 
 use std::sync::Arc;

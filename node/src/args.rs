@@ -125,6 +125,9 @@ pub(crate) enum Command {
     /// Connect sites through a hub, with encryption.
     #[command(subcommand)]
     Peer(cli::PeerCommand),
+    /// Add and remove the users of a WireGuard tunnel.
+    #[command(subcommand)]
+    Tunnel(cli::TunnelCommand),
     /// Create a cluster and manage its members.
     #[command(subcommand)]
     Cluster(cli::ClusterCommand),

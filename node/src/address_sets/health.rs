@@ -7,6 +7,7 @@ use types::{Instant, Name};
 
 use super::state::{AddressSetState, SourceKey};
 use super::{AddressSetStatus, AddressSets};
+use crate::plan::tunnel_hosts::is_hidden_set;
 
 /// How long the nodes may have different addresses for a set before that is a fault.
 const MAX_REPLICATION_DELAY: Duration = Duration::from_secs(5);
@@ -54,7 +55,12 @@ fn fetch_error_summary(state: &AddressSetState, keys: &[SourceKey]) -> Option<St
 
 fn collect_faults(state: &AddressSetState, now: Instant) -> Vec<AddressSetFault> {
     let mut faults = Vec::new();
-    for (name, keys) in &state.sources_by_set {
+    // A tunnel reports its own unresolved host names.
+    for (name, keys) in state
+        .sources_by_set
+        .iter()
+        .filter(|it| !is_hidden_set(it.0))
+    {
         let mut add = |impact, kind, what: &str| {
             faults.push(AddressSetFault {
                 impact,

@@ -126,6 +126,11 @@ impl AddressSetState {
                 sources.insert(key, source);
             }
         }
+        for (set, host) in crate::plan::tunnel_hosts::hidden_sets(valid) {
+            let key = SourceKey::Host(host.clone());
+            sets.insert(set, vec![key.clone()]);
+            sources.insert(key, SourceSettings::default());
+        }
         let is_used = |key: &SourceKey| sources.contains_key(key);
         self.copies.retain(|key, _| is_used(key));
         self.fetch_results.retain(|key, _| is_used(key));

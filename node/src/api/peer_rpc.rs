@@ -136,6 +136,7 @@ async fn handle_request(ctx: &Api, request: Request, node_slot: &BackendSlot) ->
         Request::ClientTraffic => {
             encode_peer_message(ctx.view.monitoring.traffic.get().clients.clone())
         }
+        Request::Tunnels(bytes) => encode_peer_message(ctx.view.tunnels.answer_peer(&bytes)?),
         Request::Reserved => None,
         Request::Metrics(wanted) => {
             let node = ctx.view.identity.node.clone();

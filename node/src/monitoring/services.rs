@@ -26,7 +26,8 @@ use crate::status::service_paths::failed_path_alarm_texts;
 /// The interval for polling the service faults that have no change notification.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The alarm kinds that apply to the whole router. All others apply to the reporting node.
-pub(super) const ROUTER_WIDE_ALARMS: [&str; 6] = [
+pub(super) const ROUTER_WIDE_ALARMS: [&str; 7] = [
+    "tunnel-down",
     "address-set-fetch-failed",
     "address-set-missing",
     "service-path-down",
@@ -95,6 +96,7 @@ impl Actor for ServiceMonitor {
         self.add_address_set_faults(now);
         self.add_uplink_client_faults();
         self.add_uplink_faults();
+        self.add_tunnel_faults();
         self.add_delegated_subnet_faults();
         self.add_shaping_faults();
         self.add_svr_peer_faults();
@@ -148,6 +150,8 @@ impl ServiceMonitor {
                 .with(view.roles.subscribe_to_changes())
                 .with(view.dhcp.dns_status_changes())
                 .with(view.uplinks.watch_statuses())
+                .with(view.tunnels.watch_readiness())
+                .with(view.tunnels.watch_down_tunnels())
                 .with(view.local_services.clone()),
             routing: view.routing.clone(),
             next_hops: Arc::default(),
@@ -243,6 +247,20 @@ impl ServiceMonitor {
                 let message = format!("no program listens for host-service {name}");
                 self.add_fault(impact, "host-service-down", &name, message);
             }
+        }
+    }
+
+    fn add_tunnel_faults(&mut self) {
+        for (name, message) in crate::status::tunnels::node_faults(&self.view) {
+            self.add_fault(
+                FaultImpact::Auxiliary,
+                "tunnel-failed",
+                name.as_str(),
+                message,
+            );
+        }
+        for (name, message) in crate::status::tunnels::site_faults(&self.view) {
+            self.add_fault(FaultImpact::Shared, "tunnel-down", name.as_str(), message);
         }
     }
 

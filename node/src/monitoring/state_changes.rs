@@ -121,6 +121,16 @@ fn routing_states(ctx: &NodeView) -> Vec<TopicObjectAndState> {
         );
         all.push((Topic::Routing, object, format!("is {}", it.state)));
     }
+    for it in crate::status::tunnels::tunnel_states(ctx) {
+        // During a takeover, the state is unknown.
+        if it.active_node.is_some() {
+            all.push((
+                Topic::Routing,
+                format!("tunnel {}", it.name),
+                format!("is {}", it.state),
+            ));
+        }
+    }
     for it in answer_peers(ctx).paths {
         let object = format!(
             "{PEER_PATH_EVENT_PREFIX} {} at {} by {}",

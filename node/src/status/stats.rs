@@ -49,6 +49,7 @@ pub(crate) fn answer_stats(ctx: &NodeView, family: MetricFamily) -> Vec<Stat> {
         }
         MetricFamily::Config => config_stats(ctx),
         MetricFamily::DhcpClient => super::dhcp_client::dhcp_client_stats(ctx),
+        MetricFamily::Tunnels => super::tunnels::tunnel_stats(ctx),
         MetricFamily::Uplinks => super::uplinks::uplink_stats(ctx),
         MetricFamily::Metadata => svr_metadata_stats(ctx),
         MetricFamily::SessionRecovery => svr_session_recovery_stats(ctx),

@@ -194,6 +194,18 @@ pub static CATALOG: &[AlarmDefinition] = &[
         next_step: "See 'tandem show uplinks' for the reason, and check what the provider offers.",
     },
     AlarmDefinition {
+        kind: "tunnel-down", category: Category::Interface, severity: Severity::Major, raise_and_clear_delays_s: (5, 1),
+        cause: "The handshake with an IPsec peer, or with a WireGuard peer that has an endpoint, fails.",
+        impact: "Traffic for that site is dropped, unless another tunnel has a route to it.",
+        next_step: "See 'tandem show tunnels' for the reason, and compare the settings of both ends.",
+    },
+    AlarmDefinition {
+        kind: "tunnel-failed", category: Category::Interface, severity: Severity::Major, raise_and_clear_delays_s: (5, 1),
+        cause: "The node lacks a VPN program, or cannot start it.",
+        impact: "The node cannot run the tunnel, and is not ready.",
+        next_step: "Install the package that the message names, or see the node's log.",
+    },
+    AlarmDefinition {
         kind: "uplink-state-file", category: Category::Interface, severity: Severity::Minor, raise_and_clear_delays_s: (5, 1),
         cause: "The node cannot write the file with its PPPoE sessions and IPv6 leases.",
         impact: "If it restarts without the other node, it must ask the provider again.",

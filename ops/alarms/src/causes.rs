@@ -17,6 +17,7 @@ const POSSIBLE_CAUSES_BY_ALARM_KIND: &[(&str, &[&str])] = &[
     ("neighbors", &["interfaces"]),
     ("uplink-state-file", &["storage"]),
     ("ipv6-uplink-down", &["pppoe-down"]),
+    ("tunnel-down", &["dhcp-no-lease", "pppoe-down", "gateway-down"]),
     ("gateway-down", &["pppoe-down"]),
     ("service-path-down", &["dhcp-no-lease", "pppoe-down", "ipv6-uplink-down", "gateway-down"]),
     ("next-hop", &["dhcp-no-lease", "pppoe-down", "ipv6-uplink-down", "gateway-down", "interfaces", "service-path-down"]),

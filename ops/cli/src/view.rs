@@ -35,6 +35,7 @@ mod service_paths;
 mod sessions;
 mod stats;
 mod system;
+mod tunnels;
 mod upgrade;
 mod uplinks;
 mod utilization;

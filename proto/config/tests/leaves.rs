@@ -214,7 +214,10 @@ fn values_to_try(tree: &Candidate, blocks: &[Path], leaf: &'static Leaf) -> Vec<
         Kind::Member(_) | Kind::Condition(_) => {
             owned(&["192.0.2.99", "99", "!lan", "echo-request"])
         }
-        Kind::HostName => owned(&["other.example"]),
+        Kind::Certificate => owned(&["MAQwADAA"]),
+        Kind::CertificateKey => owned(&["MAMCAQE="]),
+        Kind::Proposal => owned(&["aes128-sha256-ecp256"]),
+        Kind::HostName | Kind::AddressOrHostName => owned(&["other.example"]),
         Kind::Prefix | Kind::PrefixOrSubnet => owned(&["10.9.0.0/16"]),
         Kind::Address | Kind::AddressOrHost => {
             owned(&["192.0.2.99", "203.0.113.99", "198.18.0.99"])

@@ -14,6 +14,7 @@ mod dns;
 mod forwarding;
 mod redundancy;
 mod system;
+mod tunnel;
 mod uplink;
 
 /// A group of metrics that are sampled together and have the same labels.
@@ -73,6 +74,8 @@ pub enum MetricFamily {
     DhcpClient,
     /// Uplink metrics: `uplink`.
     Uplinks,
+    /// VPN metrics: `tunnel`.
+    Tunnels,
     /// Data plane table metrics: `platform/table`.
     Tables,
     /// DNS forwarder metrics: `dns`.
@@ -99,7 +102,7 @@ pub enum MetricFamily {
 
 impl MetricFamily {
     /// All metric families.
-    pub const ALL: [Self; 38] = [
+    pub const ALL: [Self; 39] = [
         Self::Threads,
         Self::InternalApplication,
         Self::Sessions,
@@ -127,6 +130,7 @@ impl MetricFamily {
         Self::DhcpClient,
         Self::DhcpServer,
         Self::Uplinks,
+        Self::Tunnels,
         Self::Tables,
         Self::HostLimits,
         Self::Mdns,
@@ -169,6 +173,7 @@ impl MetricFamily {
             Self::RouteUpdates => &forwarding::ROUTE_UPDATE_METRICS,
             Self::DhcpClient => &dhcp_client::DHCP_CLIENT_METRICS,
             Self::DhcpServer => &dhcp_server::DHCP_SERVER_METRICS,
+            Self::Tunnels => &tunnel::TUNNEL_METRICS,
             Self::Uplinks => &uplink::UPLINK_METRICS,
             Self::Tables => &system::TABLE_USAGE_METRICS,
             Self::HostLimits => &forwarding::PER_HOST_LIMIT_METRICS,

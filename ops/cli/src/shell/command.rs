@@ -17,6 +17,7 @@ use crate::flows::{delete_sessions, trace};
 use crate::peer::change_peer;
 use crate::request::request;
 use crate::show::{ShowCommand, show_with_exit_status};
+use crate::tunnel::change_user;
 
 /// A configuration path argument.
 #[derive(clap::Args, Debug)]
@@ -47,6 +48,9 @@ pub(super) enum ShellCommand {
     /// Connect sites through a hub, with a commit of its own.
     #[command(subcommand)]
     Peer(crate::args::PeerCommand),
+    /// Add or remove a WireGuard user, with a commit of its own.
+    #[command(subcommand)]
+    Tunnel(crate::tunnel::TunnelCommand),
     /// Enter configuration mode, or set one value: config authority tenant guest.
     #[command(alias = "configure")]
     Config(ConfigPathArgs),
@@ -219,6 +223,7 @@ impl Shell {
             ShellCommand::Diagnostic(command) => {
                 Ok(diagnose(&command, OutputMode::Buffered).await?)
             }
+            ShellCommand::Tunnel(command) => Ok(Box::pin(change_user(&command)).await?),
             ShellCommand::Peer(command) => Ok(Box::pin(change_peer(&command)).await?),
             ShellCommand::Config(_) => self.enter_or_set(Path::default(), &line.words, 1).await,
             ShellCommand::Delete(_) => self.delete(&line.words).await,

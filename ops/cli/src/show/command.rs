@@ -9,7 +9,8 @@ use proto::ops::{
     ShowPeersRequest, ShowPlatformRequest, ShowProcessorsRequest, ShowReachabilityRequest,
     ShowRecentDropsRequest, ShowRedundancyGroupsRequest, ShowRetentionRequest, ShowRoutingRequest,
     ShowServicePathsRequest, ShowServicesRequest, ShowSessionRecordsRequest, ShowStatsRequest,
-    ShowTenantsRequest, ShowUplinksRequest, ShowVersionRequest, ShowVrrpRequest,
+    ShowTenantsRequest, ShowTunnelsRequest, ShowUplinksRequest, ShowVersionRequest,
+    ShowVrrpRequest,
 };
 
 use super::{CliOutput, ShowQuery, requests};
@@ -148,6 +149,12 @@ Examples:
   tandem show uplinks
   tandem show uplinks --json | jq '.uplinks[] | {name, state, last_error}'")]
     Uplinks(ShowOptions),
+    /// WireGuard and IPsec tunnels: their peers, handshakes and traffic, and why one is down.
+    #[command(after_help = "\
+Examples:
+  tandem show tunnels
+  tandem show tunnels --json | jq '.tunnels[].peers[] | {name, state, reason}'")]
+    Tunnels(ShowOptions),
     /// Show DHCP servers, relay agents, clients and leases.
     #[command(after_help = "\
 Examples:
@@ -290,6 +297,7 @@ impl ShowCommand {
             | Self::Metrics(MetricsView::Retention(options))
             | Self::Neighbors(options)
             | Self::Uplinks(options)
+            | Self::Tunnels(options)
             | Self::Dhcp(options)
             | Self::Reachability(options)
             | Self::Igmp(options)
@@ -460,6 +468,7 @@ impl ShowCommand {
             }
             Self::Drops(_) => query.show(ShowDropsRequest {}).await,
             Self::Config(args) => query.show(requests::config_request(args)).await,
+            Self::Tunnels(_) => query.show(ShowTunnelsRequest {}).await,
             Self::Uplinks(_) => query.show(ShowUplinksRequest {}).await,
             Self::Dhcp(_) => query.show(ShowDhcpRequest {}).await,
             Self::Clients(args) => {

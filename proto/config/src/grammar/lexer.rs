@@ -5,9 +5,12 @@ use std::borrow::Cow;
 use crate::candidate::LocatedText;
 use crate::problem::{Position, Problem};
 
-/// The maximum token length in characters, more than twice that of any valid value. The name of an entry is repeated
+/// The maximum token length in characters, except for certificates and their keys. The name of an entry is repeated
 /// in the paths and messages of everything below it, so a name of unlimited length could make the output unbounded.
 const MAX_TOKEN_CHARS: usize = 255;
+/// The maximum length of a certificate or its key.
+const MAX_PEM_CHARS: usize = 16_384;
+const PEM_KEYWORDS: [&str; 3] = ["certificate", "ca-certificate", "private-key"];
 
 /// A token of the input, with its position. Only quoted tokens are copied.
 #[derive(Clone, Debug)]
@@ -84,8 +87,15 @@ fn tokenize(text: &str, line: u32) -> Result<Vec<Token<'_>>, Problem> {
             length = rest.find(char::is_whitespace).unwrap_or(rest.len());
             Cow::Borrowed(rest.split_at(length).0)
         };
-        if word.len() > MAX_TOKEN_CHARS && word.chars().nth(MAX_TOKEN_CHARS).is_some() {
-            let reason = format!("a word has {MAX_TOKEN_CHARS} characters at most");
+        let is_pem_leaf = |leaf: &Token<'_>| PEM_KEYWORDS.iter().any(|it| leaf.is_keyword(it));
+        let is_pem = word.len() > MAX_TOKEN_CHARS && words.last().is_some_and(is_pem_leaf);
+        let limit = if is_pem {
+            MAX_PEM_CHARS
+        } else {
+            MAX_TOKEN_CHARS
+        };
+        if word.len() > limit && word.chars().nth(limit).is_some() {
+            let reason = format!("a word has {limit} characters at most");
             let next_step = "shorten it; is a quote or a line break missing?";
             let problem = Problem::error(Some(at), "word", reason, next_step);
             if crate::secrets::may_contain_secret(text) {

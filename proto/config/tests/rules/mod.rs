@@ -36,6 +36,7 @@ mod route;
 mod shaping;
 mod support;
 mod trunk;
+mod tunnel;
 mod uplink;
 mod value;
 mod vrrp;

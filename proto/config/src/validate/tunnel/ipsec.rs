@@ -13,9 +13,6 @@ use crate::schema::tunnel::{
 use crate::valid::TunnelHost;
 use crate::validate::view::Router;
 
-/// The longest identity or pre-shared key, in bytes.
-const MAX_TEXT_LEN: usize = 1_024;
-
 pub(super) fn check_ipsec(router: &Router<'_>, findings: &mut Findings) {
     let mut earlier: Vec<(&Block, &Block)> = Vec::new();
     for tunnel in router.block.blocks(&TUNNEL) {
@@ -61,15 +58,15 @@ fn check_credentials(ipsec: &Block, findings: &mut Findings) {
             "set remote-address, or remote-id if its address changes",
         ));
     }
-    for leaf in [&LOCAL_ID, &REMOTE_ID, &IPSEC_PRE_SHARED_KEY] {
+    for leaf in [&LOCAL_ID, &REMOTE_ID] {
         if ipsec
             .value_texts(leaf)
-            .any(|it| !(1..=MAX_TEXT_LEN).contains(&it.len()))
+            .any(|it| it.is_empty() || !it.is_ascii())
         {
             findings.error(ipsec.leaf_problem(
                 leaf,
-                "it is empty or too long",
-                format!("type 1 to {MAX_TEXT_LEN} characters"),
+                "it is empty or not ASCII",
+                "type an identity such as vpn.example.com",
             ));
         }
     }
