@@ -48,8 +48,8 @@ pub use request::{
 };
 pub(crate) use request::{DrillArgs, DrillKind};
 pub use routing::{
-    BgpView, ClearBgpArgs, ClearTunnelRoutesArgs, FibArgs, FibView, OspfView, RibArgs, RibPart,
-    RoutingRequest, RoutingView,
+    BgpView, ClearBgpArgs, ClearTunnelRoutesArgs, FibArgs, FibView, IpView, OspfView, RibArgs,
+    RibPart, RoutingRequest, RoutingView,
 };
 pub use rows::RowLimit;
 pub use since::Since;
@@ -136,8 +136,8 @@ fn address_or_prefix(text: &str) -> Result<String, &'static str> {
 /// Arguments of `tandem show config`.
 #[derive(Args, Clone, Debug)]
 pub struct ConfigArgs {
-    /// `history`: retained commits. `version`: the running revision.
-    #[arg(value_parser = ["history", "version"], conflicts_with = "candidate")]
+    /// `history`: retained commits. `version`: the running revision. `flat`: one line per value. `commands`: the same as `set` commands.
+    #[arg(value_parser = ["history", "version", "flat", "commands"], conflicts_with = "candidate")]
     pub part: Option<String>,
     /// Show this candidate (see `tandem show cluster`) instead of the running configuration.
     #[arg(long, value_name = "NAME")]
@@ -152,6 +152,31 @@ pub struct ConfigArgs {
 pub struct NamedArgs {
     /// Only the entry of this name.
     pub name: Option<String>,
+    /// Options common to all `show` commands.
+    #[command(flatten)]
+    pub options: ShowOptions,
+}
+
+/// Arguments of `tandem show dhcp`.
+#[derive(Args, Clone, Debug)]
+pub struct DhcpArgs {
+    /// `leases` or `server leases`: only the leases of the DHCP servers.
+    #[arg(value_name = "leases", value_parser = ["server", "leases"], hide_possible_values = true)]
+    pub part: Vec<String>,
+    /// Options common to all `show` commands.
+    #[command(flatten)]
+    pub options: ShowOptions,
+}
+
+/// Arguments of `tandem show nat`.
+#[derive(Args, Clone, Debug)]
+pub struct NatArgs {
+    /// Only the translations of this address.
+    #[arg(value_parser = ["source", "destination"])]
+    pub part: Option<String>,
+    /// Has no effect.
+    #[arg(value_name = "rules", value_parser = ["rules"], hide_possible_values = true)]
+    pub rules: Option<String>,
     /// Options common to all `show` commands.
     #[command(flatten)]
     pub options: ShowOptions,

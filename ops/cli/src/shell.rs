@@ -74,6 +74,7 @@ pub struct Shell {
     draft: Option<ConfigDraft>,
     /// The stack of entered configuration blocks, innermost last. Empty outside configuration mode.
     block_stack: Vec<Path>,
+    is_interactive: bool,
     should_exit: bool,
 }
 
@@ -149,6 +150,7 @@ impl Shell {
             identity,
             draft: None,
             block_stack: Vec::new(),
+            is_interactive: false,
             should_exit: false,
         })
     }

@@ -1,5 +1,6 @@
 //! `tandem show`: queries a node once or repeatedly and prints text or JSON.
 
+mod combined;
 mod command;
 mod requests;
 
@@ -173,6 +174,15 @@ impl ShowQuery<'_> {
     }
 
     fn format<V: View>(&self, reply: &V) -> Result<CliOutput, Failure> {
+        self.format_with_appendix(reply, "")
+    }
+
+    /// Formats `reply`. The text form has `appendix` after its body.
+    fn format_with_appendix<V: View>(
+        &self,
+        reply: &V,
+        appendix: &str,
+    ) -> Result<CliOutput, Failure> {
         let command = self.command;
         if command.options().json {
             return CliOutput::from_reply(reply, true);
@@ -183,7 +193,7 @@ impl ShowQuery<'_> {
                 || matches!(command, ShowCommand::Vrrp(args) if args.detail.is_some()),
         };
         let top = reply_heading(reply.stamp());
-        let body = reply.render_body(view_options);
+        let body = reply.render_body(view_options) + appendix;
         let seconds = self.stopwatch.elapsed().as_secs_f64();
         let end = format!("Completed in {seconds:.2} seconds\n");
         Ok(if V::IS_BODY_LOADABLE_CONFIG {

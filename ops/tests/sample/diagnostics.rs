@@ -1,9 +1,10 @@
 //! The sample node's diagnostics: every probe gets one reply, and every file holds "abc".
 
 use proto::ops::{
-    CaptureReply, ClearNeighborsReply, ClearNeighborsRequest, EchoResult, PingReply, PingRequest,
-    ReadCaptureRequest, ServicePingRequest, StartCaptureRequest, SupportBundleReply,
-    SupportBundleRequest, TracerouteHop, TracerouteReply, TracerouteRequest,
+    CaptureReply, ClearNeighborsReply, ClearNeighborsRequest, EchoResult, FaultsReply,
+    NetworkFault, PingReply, PingRequest, ReadCaptureRequest, ServicePingRequest,
+    ShowFaultsRequest, StartCaptureRequest, SupportBundleReply, SupportBundleRequest,
+    TracerouteHop, TracerouteReply, TracerouteRequest,
 };
 
 use super::MockHandlers;
@@ -34,8 +35,21 @@ pub(super) fn add_handlers(calls: &mut MockHandlers) {
     calls.register(|it: PingRequest, _| Ok(successful_ping(it.destination)));
     calls.register(|it: ServicePingRequest, _| Ok(successful_ping(it.destination)));
     calls.register(|it: TracerouteRequest, _| Ok(traceroute_reply(it)));
+    calls.register(|_: ShowFaultsRequest, _| Ok(faults_reply()));
     calls.register(|_: ClearNeighborsRequest, _| Ok(clear_neighbors_reply()));
     calls.register(|_: SupportBundleRequest, _| Ok(support_bundle_reply()));
+}
+
+fn faults_reply() -> FaultsReply {
+    let fault = NetworkFault {
+        kind: "nat-target-down".to_owned(),
+        found: "nat-target 192.0.2.80 of service-route web does not answer on lan".to_owned(),
+        next_step: "start the server".to_owned(),
+    };
+    FaultsReply {
+        faults: vec![fault],
+        ..FaultsReply::default()
+    }
 }
 
 fn capture_reply() -> CaptureReply {

@@ -3,9 +3,10 @@
 use ops::{ApiError, TracedFlow};
 use proto::ops::{
     DeleteSessionsReply, DeleteSessionsRequest, FirewallEntry, FirewallReply, FirewallSet,
-    RecentDropsReply, RuleHits, ServiceHits, ServicesReply, SessionRecordsReply,
-    ShowFirewallRequest, ShowRecentDropsRequest, ShowServicesRequest, ShowSessionRecordsRequest,
-    ShowTenantsRequest, TenantHits, TenantsReply, TraceReply, TraceRequest,
+    NatEntry, NatReply, RecentDropsReply, RuleHits, ServiceHits, ServicesReply,
+    SessionRecordsReply, ShowFirewallRequest, ShowNatRequest, ShowRecentDropsRequest,
+    ShowServicesRequest, ShowSessionRecordsRequest, ShowTenantsRequest, TenantHits, TenantsReply,
+    TraceReply, TraceRequest,
 };
 
 use super::MockHandlers;
@@ -31,6 +32,7 @@ pub(super) fn add_handlers(calls: &mut MockHandlers) {
     calls.register(|_: ShowRecentDropsRequest, _| Ok(RecentDropsReply::default()));
     calls.register(|_: ShowServicesRequest, _| Ok(services_reply()));
     calls.register(|_: ShowFirewallRequest, _| Ok(firewall_reply()));
+    calls.register(|_: ShowNatRequest, _| Ok(nat_reply()));
     calls.register(|_: ShowTenantsRequest, _| Ok(tenants_reply()));
     calls.register(|_: ShowSessionRecordsRequest, _| Ok(SessionRecordsReply::default()));
     calls.register(|_: DeleteSessionsRequest, _| Ok(DeleteSessionsReply::default()));
@@ -69,6 +71,21 @@ fn services_reply() -> ServicesReply {
         services: vec![web],
         total: 1,
         ..ServicesReply::default()
+    }
+}
+
+fn nat_reply() -> NatReply {
+    let forward = NatEntry {
+        kind: "port-forward".to_owned(),
+        name: "web".to_owned(),
+        source: "any".to_owned(),
+        destination: "203.0.113.1/32".to_owned(),
+        transport: "tcp 443".to_owned(),
+        translation: "192.0.2.80:8443".to_owned(),
+    };
+    NatReply {
+        destination_nat: vec![forward],
+        ..NatReply::default()
     }
 }
 

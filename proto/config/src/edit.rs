@@ -10,6 +10,8 @@ mod diff;
 mod line;
 mod merge;
 mod path;
+mod set_line;
+mod short_path;
 
 use core::fmt;
 
@@ -21,6 +23,7 @@ use crate::secrets::{SECRET_MASK, mask_if_secret};
 pub use diff::{Change, diff};
 pub use merge::{Conflict, MergeSide, Merged, conflicts, merge};
 pub use path::{Path, PathEnd, PathError, PathStep, ResolvedPath};
+pub use set_line::SetLine;
 
 /// One change to a candidate. It is displayed as the equivalent shell line, with secrets hidden.
 #[derive(Clone, Debug)]
@@ -179,6 +182,18 @@ impl Candidate {
     /// Renders the block at `path` as configuration text, including its secrets.
     pub fn render_at(&self, path: &Path) -> Result<String, EditError> {
         self.find(path).map(render_block)
+    }
+
+    /// Renders the block at `path` as one line per value, with secrets hidden. Each line has the whole path and starts
+    /// with `verb`, which is `config` or `set`.
+    pub fn render_flat_at(&self, path: &Path, verb: &str) -> Result<String, EditError> {
+        let mut text = String::new();
+        for change in diff::changes_to_create(self.find(path)?, path) {
+            if let Some((_, rest)) = change.edit.to_string().split_once(' ') {
+                text.extend([verb, " ", rest, "\n"]);
+            }
+        }
+        Ok(text)
     }
 
     /// The explicitly set values of `leaf` in the block at `path`, with secrets hidden.

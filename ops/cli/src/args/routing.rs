@@ -41,6 +41,22 @@ impl FibArgs {
     }
 }
 
+/// Subcommands of `tandem show ip`.
+#[derive(Clone, Debug, Subcommand)]
+pub enum IpView {
+    /// Show the forwarding table and the service-routes, for IPv4 and IPv6.
+    #[command(
+        after_help = "Examples:\n  tandem show ip route\n  tandem show ip route 198.51.100.7"
+    )]
+    Route {
+        /// Only the table's route to this address.
+        address: Option<IpAddr>,
+        /// Options common to all `show` commands.
+        #[command(flatten)]
+        options: ShowOptions,
+    },
+}
+
 /// Arguments of `tandem show rib`.
 #[derive(Args, Clone, Debug)]
 pub struct RibArgs {

@@ -92,6 +92,7 @@ pub(super) enum ShellCommand {
         winner: Option<String>,
     },
     /// Discard uncommitted changes: restore config running.
+    #[command(alias = "discard")]
     Restore {
         #[arg(value_parser = ["config", "running"])]
         words: Vec<String>,
@@ -112,13 +113,8 @@ pub(super) enum ShellCommand {
         /// JSON if it ends in .json.
         file: PathBuf,
     },
-    /// Prompt for a user's password and store its hash in the candidate: set password ann.
-    Set {
-        #[arg(value_parser = ["password"])]
-        what: String,
-        /// User name.
-        user: String,
-    },
+    /// Set values in the candidate: set firewall rule 10 source 192.0.2.50 action drop, or set password ann.
+    Set(ConfigPathArgs),
     /// Create an API key, show it once and store its hash in the candidate: create api-key backup.
     Create {
         #[arg(value_parser = ["api-key"])]
@@ -167,6 +163,13 @@ impl Shell {
             Ok(verb) => Box::pin(self.run_command(verb, line)).await,
             Err(help) => success_message(help),
         }
+    }
+
+    /// Whether `line` is a capture that prints while it runs, and that handles Ctrl-C itself.
+    pub(super) fn is_live_capture(&self, line: &ShellLine) -> bool {
+        let is_capture =
+            |word: &String| word.len() > 1 && "capture".starts_with(&word.to_ascii_lowercase());
+        self.is_interactive && !line.has_pipes() && line.words.first().is_some_and(is_capture)
     }
 
     /// Parses `line` as a command. The inner `Err` is the help text, if the line requests help.
@@ -221,7 +224,12 @@ impl Shell {
                 Ok(request(&command.into()).await?.into())
             }
             ShellCommand::Diagnostic(command) => {
-                Ok(diagnose(&command, OutputMode::Buffered).await?)
+                let output = if self.is_live_capture(line) {
+                    OutputMode::Interactive
+                } else {
+                    OutputMode::Buffered
+                };
+                Ok(diagnose(&command, output).await?)
             }
             ShellCommand::Tunnel(command) => Ok(Box::pin(change_user(&command)).await?),
             ShellCommand::Peer(command) => Ok(Box::pin(change_peer(&command)).await?),
@@ -256,7 +264,7 @@ impl Shell {
             }
             ShellCommand::Export { which, file, .. } => self.export(&which, &file).await,
             ShellCommand::Import { file, .. } => self.import(&file).await,
-            ShellCommand::Set { user, .. } => self.set_password(user).await,
+            ShellCommand::Set(_) => self.set(&line.words).await,
             ShellCommand::Create { name, .. } => self.create_api_key(name).await,
             ShellCommand::OverrideGenerated(_) => {
                 self.copy_generated_to_candidate(&line.words).await

@@ -12,7 +12,7 @@ use types::stat::{Metric, MetricFamily};
 use super::Shell;
 use super::command::ShellCommand;
 use super::draft::ConfigDraft;
-use super::edit::{MOVE_POSITION_KEYWORDS, resolve_path};
+use super::edit::{MOVE_POSITION_KEYWORDS, path_operand_start};
 use super::line::{PIPE_COMMANDS, ShellLine, split_segments};
 use super::parse::ParsedLine;
 use crate::client::Client;
@@ -105,21 +105,28 @@ impl CompletionContext {
             self.current_block.is_some() && here.branch().keywords().any(|known| known == word)
         };
         let plain: Vec<_> = words.iter().map(String::as_str).collect();
+        let (operand_from, operand_first) = path_operand_start(here.clone(), words);
         let path = match plain.as_slice() {
             [word, ..] if is_known(word) => Some((&here, 0)),
+            ["set", ..] => {
+                return self
+                    .set_completions(&operand_from, words, operand_first)
+                    .await;
+            }
             ["config" | "configure", ..] => Some((&top, 1)),
-            [
-                "delete" | "clone" | "move" | "override-generated",
-                "config",
-                ..,
-            ] => Some((&top, 2)),
-            ["delete" | "clone" | "move" | "override-generated", ..] => Some((&here, 1)),
+            ["delete" | "clone" | "move" | "override-generated", ..] => {
+                Some((&operand_from, operand_first))
+            }
             ["show", "config", "running" | "candidate" | "generated", ..] => Some((&top, 3)),
             ["show", word, ..] if is_known(word) => Some((&here, 1)),
             _ => None,
         };
         if let Some((from, first)) = path {
-            let found = resolve_path(from, words, first).ok();
+            let found = self
+                .candidate_config()
+                .await
+                .resolve_short_path(from, words, first)
+                .ok();
             let Some(found) = found.filter(|it| it.tokens_used == words.len()) else {
                 return Vec::new();
             };
@@ -140,6 +147,33 @@ impl CompletionContext {
             _ => Vec::new(),
         };
         offers.extend(self.command_completions(words).await);
+        offers
+    }
+
+    async fn set_completions(
+        &self,
+        from: &Path,
+        words: &[String],
+        first: usize,
+    ) -> Vec<Completion> {
+        let Ok(line) = self
+            .candidate_config()
+            .await
+            .parse_set_line(from, words, first)
+        else {
+            return Vec::new();
+        };
+        let mut offers = self.config_completions(&line.end).await;
+        if matches!(line.end.final_item, PathEnd::Block) {
+            let below = line.end.path.short_path_keywords().into_iter();
+            offers.extend(below.map(|it| (it.name.to_owned(), it.help.to_owned())));
+        }
+        if words.len() == 1 && from.branch().item("password").is_none() {
+            offers.extend(with_help(
+                ["password"],
+                "Prompt for a user's password, and store its hash.",
+            ));
+        }
         offers
     }
 

@@ -7,6 +7,7 @@ use serde_json::json;
 use super::draft::ConfigDraft;
 use super::line::ShellLine;
 use super::{LineError, LineResult, Shell, command_error, success_message};
+use crate::view::verb_of_flat_form;
 
 /// The message for a path at which `show config generated` or `override-generated` finds nothing.
 const NO_GENERATED_CONFIG_MSG: &str = "no generated configuration at this path: only adjacencies derived from neighborhoods are generated";
@@ -23,6 +24,10 @@ impl Shell {
         let keywords: Vec<_> = words.iter().map(|it| it.to_ascii_lowercase()).collect();
         let plain: Vec<_> = keywords.iter().map(String::as_str).collect();
         let (from, first, which) = match plain.as_slice() {
+            // A statement of a routing policy has a block named `set`.
+            ["set", word, ..] if !is_known("set") || is_known(word) || *word == "authority" => {
+                return Some(self.set(words).await);
+            }
             [word, ..] if is_known(word) => {
                 return Some(self.enter_or_set(self.current_path(), words, 0).await);
             }
@@ -31,38 +36,48 @@ impl Shell {
             }
             [
                 "show",
-                "config",
+                "config" | "configuration",
                 which @ ("running" | "candidate" | "generated"),
                 ..,
             ] => (Path::default(), 3, *which),
-            ["show"] => (here?, 1, "candidate"),
+            ["show"] | ["show", "flat" | "commands"] => (here?, 1, "candidate"),
             ["show", word, ..] if is_known(word) => (self.current_path(), 1, "candidate"),
             _ => return None,
         };
-        let found = resolve_path(&from, words, first);
-        Some(self.show_subtree(which, found, line).await)
+        Some(self.show_subtree(which, (&from, first), line).await)
     }
 
-    /// Prints the subtree at `found` of the configuration `which`: running, candidate or generated.
+    /// Prints a subtree of the configuration `which`: running, candidate or generated.
     async fn show_subtree(
         &mut self,
         which: &str,
-        found: Result<ResolvedPath, PathError>,
+        (from, first): (&Path, usize),
         line: &ShellLine,
     ) -> LineResult {
-        let found = found?;
-        expect_no_more_words(&found, &line.words, found.tokens_used)?;
+        let mut tree = match which {
+            "running" => ConfigDraft::fetch(&self.socket).await?.candidate,
+            "generated" => self.draft().await?.candidate.clone(),
+            _ => self.draft().await?.candidate.with_secrets_masked(),
+        };
+        let found = tree.resolve_short_path(from, &line.words, first)?;
+        let verb = line
+            .words
+            .get(found.tokens_used)
+            .and_then(|it| verb_of_flat_form(it));
+        expect_no_more_words(
+            &found,
+            &line.words,
+            found.tokens_used + usize::from(verb.is_some()),
+        )?;
         let ResolvedPath {
             path, final_item, ..
         } = found;
-        let tree = match which {
-            "running" => ConfigDraft::fetch(&self.socket).await?.candidate,
-            "generated" => self
-                .draft()
-                .await?
-                .candidate
-                .generated_adjacency_config(&path),
-            _ => self.draft().await?.candidate.with_secrets_masked(),
+        if which == "generated" {
+            tree = tree.generated_adjacency_config(&path);
+        }
+        let render_at = |path: &Path| match verb {
+            Some(verb) => tree.render_flat_at(path, verb),
+            None => tree.render_at(path),
         };
         match final_item {
             _ if which == "generated" && tree.is_empty() => {
@@ -79,7 +94,7 @@ impl Shell {
                 success_message(format!("{object}\n"))
             }
             PathEnd::Block | PathEnd::Key(_) => {
-                success_message(tree.render_at(&path).map_err(command_error)?)
+                success_message(render_at(&path).map_err(command_error)?)
             }
             PathEnd::Leaf(leaf) => {
                 success_message(format_leaf_values(leaf, &tree.values(&path, leaf)))
@@ -87,9 +102,8 @@ impl Shell {
             PathEnd::List(list, _) => {
                 let entries = tree.list_entry_keys(&path, list).into_iter();
                 let entries = entries.map(|keys| [vec![list.name.to_owned()], keys].concat());
-                let render = |words: Vec<String>| {
-                    tree.render_at(&path.resolve_words(&words).ok()?.path).ok()
-                };
+                let render =
+                    |words: Vec<String>| render_at(&path.resolve_words(&words).ok()?.path).ok();
                 success_message(entries.filter_map(render).collect::<String>())
             }
         }
@@ -102,7 +116,7 @@ impl Shell {
         words: &[String],
         first: usize,
     ) -> LineResult {
-        let found = resolve_path(&from, words, first)?;
+        let found = from.resolve_words_from(words, first)?;
         if matches!(found.final_item, PathEnd::Block | PathEnd::List(..)) {
             expect_block(&found, words)?;
         }
@@ -154,8 +168,47 @@ impl Shell {
         }
     }
 
+    /// Applies all settings of a `set` line, or none.
+    pub(super) async fn set(&mut self, words: &[String]) -> LineResult {
+        let (from, first) = path_operand_start(self.current_path(), words);
+        if let [_, word, rest @ ..] = words
+            && word.eq_ignore_ascii_case("password")
+            && from.branch().item(word).is_none()
+        {
+            return match rest {
+                [user] => self.set_password(user.clone()).await,
+                _ => Err(error_at(
+                    2,
+                    "expected only a user name; the shell asks for the password",
+                )
+                .into()),
+            };
+        }
+        if words.len() <= first {
+            return Err(error_at(
+                first,
+                "expected a path and its settings; 'set ?' lists them",
+            )
+            .into());
+        }
+        let candidate = &mut self.draft().await?.candidate;
+        let line = candidate.parse_set_line(&from, words, first)?;
+        if let PathEnd::Leaf(leaf) = line.end.final_item {
+            return Err(error_at(
+                words.len(),
+                format!("missing value: {}", leaf.kind.describe()),
+            )
+            .into());
+        }
+        expect_block(&line.end, words)?;
+        for edit in &line.edits {
+            candidate.apply(edit).map_err(command_error)?;
+        }
+        success_message("")
+    }
+
     pub(super) async fn delete(&mut self, words: &[String]) -> LineResult {
-        let found = self.resolve_path_operand(words)?;
+        let found = self.resolve_path_operand(words).await?;
         let (path, used) = (&found.path, found.tokens_used);
         if let PathEnd::Leaf(leaf) = found.final_item {
             expect_no_more_words(&found, words, used + 1)?;
@@ -175,18 +228,21 @@ impl Shell {
     pub(super) async fn clone_entry(&mut self, words: &[String]) -> LineResult {
         // A new key may equal a keyword of the entry, so prefer the path that leaves exactly the new keys at the end of
         // the line.
-        let mut found = self.resolve_path_operand(words)?;
+        let mut found = self.resolve_path_operand(words).await;
         for keys in 1..=2 {
             let before_keys = words.get(..words.len().saturating_sub(keys));
-            let shorter = self.resolve_path_operand(before_keys.unwrap_or_default());
+            let shorter = self
+                .resolve_path_operand(before_keys.unwrap_or_default())
+                .await;
             if let Some(resolved) = shorter.ok().filter(|it| {
                 it.path.branch().keys.len() == keys
                     && it.tokens_used + keys == words.len()
                     && matches!(it.final_item, PathEnd::Block)
             }) {
-                found = resolved;
+                found = Ok(resolved);
             }
         }
+        let found = found?;
         let keys = parse_keys_of_other_list_entry(&found, words, found.tokens_used)?;
         let candidate = &mut self.draft().await?.candidate;
         candidate
@@ -203,7 +259,7 @@ impl Shell {
     }
 
     pub(super) async fn move_entry(&mut self, words: &[String]) -> LineResult {
-        let found = self.resolve_path_operand(words)?;
+        let found = self.resolve_path_operand(words).await?;
         let (used, is_last) = (found.tokens_used, found.tokens_used + 1 == words.len());
         let target = match words.get(used).map(|it| it.to_ascii_lowercase()).as_deref() {
             Some("first") if is_last => MoveTarget::First,
@@ -223,7 +279,7 @@ impl Shell {
     }
 
     pub(super) async fn copy_generated_to_candidate(&mut self, words: &[String]) -> LineResult {
-        let found = self.resolve_path_operand(words)?;
+        let found = self.resolve_path_operand(words).await?;
         expect_block(&found, words)?;
         let candidate = &mut self.draft().await?.candidate;
         let typed = candidate.make_adjacencies_explicit(&found.path);
@@ -254,34 +310,26 @@ impl Shell {
         success_message("")
     }
 
-    /// Resolves the path after a command word: from the root if it starts with `config`, otherwise from the current
-    /// block.
-    pub(super) fn resolve_path_operand(&self, words: &[String]) -> Result<ResolvedPath, PathError> {
-        match words.get(1).map(|it| it.to_ascii_lowercase()).as_deref() {
-            Some("config") => resolve_path(&Path::default(), words, 2),
-            _ => resolve_path(&self.current_path(), words, 1),
-        }
+    /// Resolves the path after a command word, which may omit blocks.
+    async fn resolve_path_operand(&mut self, words: &[String]) -> Result<ResolvedPath, LineError> {
+        let (from, first) = path_operand_start(self.current_path(), words);
+        Ok(self
+            .draft()
+            .await?
+            .candidate
+            .resolve_short_path(&from, words, first)?)
     }
 }
 
 /// The position keywords of the `move` command.
 pub(super) const MOVE_POSITION_KEYWORDS: [&str; 4] = ["first", "last", "before", "after"];
 
-/// Applies [`Path::resolve_words`] to `words[first..]`. Word indices in the result are relative to all of `words`.
-pub(super) fn resolve_path(
-    from: &Path,
-    words: &[String],
-    first: usize,
-) -> Result<ResolvedPath, PathError> {
-    match from.resolve_words(words.get(first..).unwrap_or_default()) {
-        Ok(resolved) => Ok(ResolvedPath {
-            tokens_used: resolved.tokens_used + first,
-            ..resolved
-        }),
-        Err(error) => Err(PathError {
-            token_index: error.token_index + first,
-            ..error
-        }),
+/// The block and the index at which the path after a command word starts: the root for `config` and `authority`, or else `here`.
+pub(super) fn path_operand_start(here: Path, words: &[String]) -> (Path, usize) {
+    match words.get(1).map(|it| it.to_ascii_lowercase()).as_deref() {
+        Some("config") => (Path::default(), 2),
+        Some("authority") => (Path::default(), 1),
+        _ => (here, 1),
     }
 }
 

@@ -117,6 +117,11 @@ impl ShellLine {
         let mut groups = split_segments(text)?.into_iter();
         let (mut words, mut columns): (Vec<_>, Vec<_>) =
             groups.next().into_iter().flatten().unzip();
+        // VyOS needs this prefix for other commands in configuration mode.
+        if words.len() > 1 && words.first().is_some_and(|it| it == "run") {
+            words.remove(0);
+            columns.remove(0);
+        }
         let end = text.chars().count() + 2;
         let mut pipes = Vec::new();
         for group in groups {
@@ -160,6 +165,10 @@ impl ShellLine {
     pub(super) fn column_of_word(&self, word: usize) -> usize {
         let column = self.columns.get(word).or(self.columns.last());
         column.copied().unwrap_or(1)
+    }
+
+    pub(super) const fn has_pipes(&self) -> bool {
+        !self.pipes.is_empty()
     }
 
     pub(super) fn wants_json(&self) -> bool {

@@ -36,6 +36,7 @@ pub(super) async fn run_interactive(shell: &mut Shell) -> Result<(), Failure> {
         let item = HistoryItem::from_command_line(line);
         let _best_effort = editor.history_mut().save(item);
     }
+    shell.is_interactive = true;
     while !shell.should_exit {
         editor = editor.with_completer(Box::new(shell.completion_context()));
         let text = match editor.read_line(&PlainPrompt(shell.prompt()))? {
@@ -44,10 +45,11 @@ pub(super) async fn run_interactive(shell: &mut Shell) -> Result<(), Failure> {
             _ => continue,
         };
         history.add(&text);
+        let handles_interrupt = shell.is_live_capture(&ShellLine::parse(&text).unwrap_or_default());
         // Cancel safe: edits do not await midway, and the user is warned that a sent request may still complete.
         tokio::select! {
             shown = execute_and_print(shell, &text) => shown?,
-            _ = tokio::signal::ctrl_c() => {
+            _ = tokio::signal::ctrl_c(), if !handles_interrupt => {
                 let is_show = text.trim_start().starts_with("show");
                 eprintln!("{}", if is_show { "" } else { "\nInterrupted. A request that was already sent may still complete." });
             }

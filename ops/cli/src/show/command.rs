@@ -5,20 +5,20 @@ use proto::ops::{
     ShowAlarmsRequest, ShowCertificateRequest, ShowClientsRequest, ShowClusterRequest,
     ShowConfigHistoryRequest, ShowDhcpRequest, ShowDropsRequest, ShowFirewallRequest,
     ShowHaDriftRequest, ShowHaExplainRequest, ShowHaHistoryRequest, ShowHaLinksRequest,
-    ShowHaRequest, ShowInterfacesRequest, ShowMulticastRequest, ShowNeighborsRequest,
-    ShowPeersRequest, ShowPlatformRequest, ShowProcessorsRequest, ShowReachabilityRequest,
-    ShowRecentDropsRequest, ShowRedundancyGroupsRequest, ShowRetentionRequest, ShowRoutingRequest,
-    ShowServicePathsRequest, ShowServicesRequest, ShowSessionRecordsRequest, ShowStatsRequest,
-    ShowTenantsRequest, ShowTunnelsRequest, ShowUplinksRequest, ShowVersionRequest,
-    ShowVrrpRequest,
+    ShowHaRequest, ShowInterfacesRequest, ShowMulticastRequest, ShowNatRequest,
+    ShowNeighborsRequest, ShowPeersRequest, ShowPlatformRequest, ShowProcessorsRequest,
+    ShowReachabilityRequest, ShowRecentDropsRequest, ShowRedundancyGroupsRequest,
+    ShowRetentionRequest, ShowRoutingRequest, ShowServicePathsRequest, ShowServicesRequest,
+    ShowSessionRecordsRequest, ShowStatsRequest, ShowTenantsRequest, ShowTunnelsRequest,
+    ShowUplinksRequest, ShowVersionRequest, ShowVrrpRequest,
 };
 
-use super::{CliOutput, ShowQuery, requests};
+use super::{CliOutput, ShowQuery, combined, requests};
 use crate::args::{
-    AlarmsArgs, BgpView, CertificateArgs, ClientsArgs, ConfigArgs, DeviceInterfaceArgs, DropsArgs,
-    EventsArgs, FibArgs, HaArgs, HaView, MetricsView, NamedArgs, OspfView, RibArgs, RibPart,
-    RoutingView, SessionsArgs, ShowOptions, StatsArgs, SystemArgs, SystemView, UtilizationView,
-    VrrpArgs,
+    AlarmsArgs, BgpView, CertificateArgs, ClientsArgs, ConfigArgs, DeviceInterfaceArgs, DhcpArgs,
+    DropsArgs, EventsArgs, FibArgs, HaArgs, HaView, IpView, MetricsView, NamedArgs, NatArgs,
+    OspfView, RibArgs, RibPart, RoutingView, SessionsArgs, ShowOptions, StatsArgs, SystemArgs,
+    SystemView, UtilizationView, VrrpArgs,
 };
 use crate::failure::Failure;
 use crate::view::{
@@ -98,6 +98,19 @@ Examples:
   tandem show fib --rows all
   tandem show fib lookup 198.51.100.7")]
     Fib(FibArgs),
+    /// Show IP routes.
+    #[command(
+        subcommand,
+        visible_alias = "ipv6",
+        after_help = "Examples:\n  tandem show ip route"
+    )]
+    Ip(IpView),
+    /// Show port forwards, NAT rules and source NAT.
+    #[command(after_help = "Examples:\n  tandem show nat\n  tandem show nat destination")]
+    Nat(NatArgs),
+    /// Look for faults of gateways, port forwards, VLAN tags, resolvers and other services.
+    #[command(after_help = "Examples:\n  tandem show faults")]
+    Faults(ShowOptions),
     /// Show the local routing table (RIB), including routes that are not selected.
     #[command(after_help = "Examples:
   tandem show rib summary
@@ -124,12 +137,14 @@ Examples:
     Drops(DropsArgs),
     /// Show the running configuration in loadable form.
     #[command(
+        visible_alias = "configuration",
         after_help = "The text goes to standard output, everything else to standard error. Secrets are shown as (hidden); committing
 that placeholder keeps the existing secret.
 
 Examples:
   tandem show config > site.conf
   tandem show config --candidate b-r7 > lost.conf
+  tandem show config flat | grep wan
   tandem show config history
   tandem validate site.conf"
     )]
@@ -159,8 +174,9 @@ Examples:
     #[command(after_help = "\
 Examples:
   tandem show dhcp --rows all
+  tandem show dhcp leases
   tandem show dhcp --json | jq '.leases[] | {address, host_name}'")]
-    Dhcp(ShowOptions),
+    Dhcp(DhcpArgs),
     /// Show the hosts of the inner networks with their traffic, busiest first.
     #[command(after_help = "\
 Examples:
@@ -259,11 +275,14 @@ Examples:
   tandem show alarms shelved")]
     Alarms(AlarmsArgs),
     /// Show the merged event and audit log of both nodes.
-    #[command(after_help = "\
+    #[command(
+        visible_alias = "log",
+        after_help = "\
 Examples:
   tandem show events --since 1h
   tandem show events alarm         the history of alarms
-  tandem show events audit --rows all --json")]
+  tandem show events audit --rows all --json"
+    )]
     Events(EventsArgs),
     /// Show how metric history is stored.
     #[command(subcommand, after_help = "Examples:\n  tandem show metrics retention")]
@@ -298,7 +317,8 @@ impl ShowCommand {
             | Self::Neighbors(options)
             | Self::Uplinks(options)
             | Self::Tunnels(options)
-            | Self::Dhcp(options)
+            | Self::Faults(options)
+            | Self::Ip(IpView::Route { options, .. })
             | Self::Reachability(options)
             | Self::Igmp(options)
             | Self::Pim(options)
@@ -313,6 +333,8 @@ impl ShowCommand {
             Self::Clients(args) => &args.options,
             Self::Certificate(args) => &args.options,
             Self::Rib(args) => &args.options,
+            Self::Dhcp(args) => &args.options,
+            Self::Nat(args) => &args.options,
             Self::Sessions(args) => &args.options,
             Self::Service(args) | Self::Tenant(args) => &args.options,
             Self::Drops(args) => &args.options,
@@ -359,6 +381,12 @@ impl ShowCommand {
             Self::Config(args) if args.part.as_deref() == Some("version") => {
                 let request = requests::config_request(args);
                 query.render(request, view::config_version).await
+            }
+            Self::Config(args)
+                if let Some(verb) = args.part.as_deref().and_then(view::verb_of_flat_form) =>
+            {
+                let reply = query.client.call(requests::config_request(args)).await?;
+                query.format(&view::flatten_config(reply, verb)?)
             }
             Self::Config(args) if args.part.is_some() => {
                 query.show(ShowConfigHistoryRequest {}).await
@@ -470,6 +498,16 @@ impl ShowCommand {
             Self::Config(args) => query.show(requests::config_request(args)).await,
             Self::Tunnels(_) => query.show(ShowTunnelsRequest {}).await,
             Self::Uplinks(_) => query.show(ShowUplinksRequest {}).await,
+            Self::Ip(IpView::Route { address, .. }) => combined::ip_routes(query, *address).await,
+            Self::Faults(_) => combined::faults(query).await,
+            Self::Nat(args) => match args.part.as_deref() {
+                None => query.show(ShowNatRequest {}).await,
+                Some("source") => query.render(ShowNatRequest {}, view::source_nat).await,
+                Some(_) => query.render(ShowNatRequest {}, view::destination_nat).await,
+            },
+            Self::Dhcp(args) if !args.part.is_empty() => {
+                query.render(ShowDhcpRequest {}, view::dhcp_leases).await
+            }
             Self::Dhcp(_) => query.show(ShowDhcpRequest {}).await,
             Self::Clients(args) => {
                 let (interface, search) = (args.interface.clone(), args.search.clone());

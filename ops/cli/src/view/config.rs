@@ -4,6 +4,7 @@ use core::fmt::Write as _;
 
 use proto::ops::ConfigReply;
 
+use crate::failure::Failure;
 use crate::render::format_date;
 use crate::view::{View, ViewOptions};
 
@@ -34,6 +35,25 @@ impl View for ConfigReply {
         let end = if is_terminated { "" } else { "\n" };
         format!("{}{end}", self.text)
     }
+}
+
+/// The first word of each line of `show config FORM`, if that form has one line per value.
+pub(crate) fn verb_of_flat_form(form: &str) -> Option<&'static str> {
+    match form.to_ascii_lowercase().as_str() {
+        "flat" => Some("config"),
+        "commands" => Some("set"),
+        _ => None,
+    }
+}
+
+pub(crate) fn flatten_config(reply: ConfigReply, verb: &str) -> Result<ConfigReply, Failure> {
+    let why =
+        "the configuration has settings that this build does not support; 'show config' prints it";
+    let tree = config::parse(&reply.text).map_err(|_| Failure::command(why))?;
+    let text = tree
+        .render_flat_at(&config::edit::Path::default(), verb)
+        .map_err(Failure::command)?;
+    Ok(ConfigReply { text, ..reply })
 }
 
 pub(crate) fn config_version(reply: &ConfigReply, _: ViewOptions) -> String {

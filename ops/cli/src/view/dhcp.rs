@@ -52,6 +52,13 @@ impl View for ClearDhcpLeasesReply {
     }
 }
 
+pub(crate) fn dhcp_leases(reply: &DhcpReply, options: ViewOptions) -> String {
+    if reply.leases.is_empty() {
+        return "No client has a lease.\n".to_owned();
+    }
+    leases_table(&reply.leases, options.rows)
+}
+
 fn interfaces_table(all: &[DhcpInterface], rows: RowLimit) -> String {
     let pool_use = |it: &DhcpInterface| match it.pool_used.zip(it.pool_size) {
         Some((used, size)) => format!("{used} of {size}"),

@@ -4,7 +4,7 @@ use core::fmt::Write as _;
 
 use proto::ops::{Drop as DropLine, DropsReply};
 
-use crate::render::TableBuilder;
+use crate::render::{TableBuilder, format_timestamp};
 use crate::view::{View, ViewOptions};
 
 impl View for DropsReply {
@@ -23,6 +23,17 @@ impl View for DropsReply {
                 "{idle} of {} reasons have no drops: use --all to list them",
                 self.drops.len()
             );
+        }
+        if !self.unknown_vlans.is_empty() {
+            text += "\nUnknown VLANs:\n";
+            text += &TableBuilder::new(&self.unknown_vlans)
+                .column("Device", |it| &it.device)
+                .column("VLAN", |it| it.vlan)
+                .column("Frames", |it| it.frames)
+                .column("MAC Address", |it| &it.mac)
+                .optional_column("Address", |it| it.address.as_ref())
+                .column("Last (UTC)", |it| format_timestamp(it.last_unix_ms))
+                .render(options.rows);
         }
         text
     }

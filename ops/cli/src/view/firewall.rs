@@ -70,7 +70,7 @@ fn options_cell(entry: &FirewallEntry) -> String {
 }
 
 /// Puts each `;`-separated firewall condition, and each value of a long one, on its own line.
-fn wrap_conditions(conditions: &str) -> String {
+pub(super) fn wrap_conditions(conditions: &str) -> String {
     const MAX_CELL_WIDTH: usize = 32;
     let parts = conditions.split("; ").map(|it| {
         if it.len() > MAX_CELL_WIDTH {

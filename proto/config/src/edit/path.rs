@@ -204,6 +204,24 @@ impl Path {
         })
     }
 
+    /// Applies [`Self::resolve_words`] to `words[first..]`. The indices in the result refer to `words`.
+    pub fn resolve_words_from(
+        &self,
+        words: &[String],
+        first: usize,
+    ) -> Result<ResolvedPath, PathError> {
+        match self.resolve_words(words.get(first..).unwrap_or_default()) {
+            Ok(resolved) => Ok(ResolvedPath {
+                tokens_used: resolved.tokens_used + first,
+                ..resolved
+            }),
+            Err(error) => Err(PathError {
+                token_index: error.token_index + first,
+                ..error
+            }),
+        }
+    }
+
     pub(crate) fn child(&self, inner: &Block) -> Self {
         self.clone().with_step(PathStep::for_block(inner))
     }

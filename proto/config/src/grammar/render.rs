@@ -93,10 +93,12 @@ fn write_line<'a>(
     out.push('\n');
 }
 
-/// Appends `word` to `out`, quoted and escaped if the lexer would otherwise misread it.
+/// Appends `word` to `out`, quoted and escaped if the lexer or the shell would otherwise misread it.
 fn push_word(out: &mut String, word: &str) {
     let plain = !word.is_empty()
-        && !word.starts_with(['#', '"'])
+        && !word.starts_with(['#', '"', '|'])
+        && !word.ends_with('?')
+        && word != "--json"
         && !word.contains(|c: char| c.is_whitespace() || c.is_control());
     if plain {
         out.push_str(word);
