@@ -1,11 +1,13 @@
 //! The `tandem cluster` commands that call a running node.
 
+use std::path::Path;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use proto::call::Call;
 use proto::ops::{
     FinalizeUpgradeRequest, InviteRequest, RemoveRequest, ReplaceRequest, RevokeRequest,
-    RotateRequest, ShowMembersRequest, ShowUpgradeRequest,
+    RotateRequest, ShowHaRequest, ShowMembersRequest, ShowUpgradeRequest, ShowVersionRequest,
 };
 
 use crate::args::{MembersOptions, RemoveArgs, ReplaceArgs, RevokeArgs, TokenArgs, UpgradeCommand};
@@ -13,6 +15,8 @@ use crate::client::Client;
 use crate::failure::Failure;
 use crate::show::{CliOutput, print_result};
 use crate::view::View;
+
+const START_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A membership request to a running node.
 #[derive(Clone, Debug)]
@@ -58,6 +62,7 @@ pub async fn run_members(action: MembersAction) -> ExitCode {
 pub async fn call_members_api(action: &MembersAction) -> Result<CliOutput, Failure> {
     match action {
         MembersAction::Token(args) => {
+            wait_for_start(&args.options.socket, Duration::from_secs(args.wait.into())).await;
             let (kind, life_s) = (args.kind.as_str().to_owned(), args.life.0.as_secs());
             send_request(action, InviteRequest { kind, life_s }).await
         }
@@ -86,6 +91,43 @@ pub async fn call_members_api(action: &MembersAction) -> Result<CliOutput, Failu
             send_request(action, FinalizeUpgradeRequest {}).await
         }
     }
+}
+
+/// Waits for at most `limit` while the node may be starting. The request that follows reports any remaining fault.
+async fn wait_for_start(socket: &Path, limit: Duration) {
+    if limit.is_zero() || !may_be_starting(socket, limit).await {
+        return;
+    }
+    eprintln!(
+        "Waiting up to {} s for the node at {} to start.",
+        limit.as_secs(),
+        socket.display()
+    );
+    let started = async {
+        while may_be_starting(socket, limit).await {
+            tokio::time::sleep(START_POLL_INTERVAL).await;
+        }
+    };
+    let _late = tokio::time::timeout(limit, Box::pin(started)).await;
+}
+
+/// Whether the node does not answer yet, or has run for less than `limit` and has no leader.
+async fn may_be_starting(socket: &Path, limit: Duration) -> bool {
+    let awaits_leader = async {
+        let client = Client::connect(socket, None).await?;
+        let uptime = Duration::from_millis(client.call(ShowVersionRequest {}).await?.uptime_ms);
+        let leaders = client.call(ShowHaRequest {}).await?.leaders;
+        Ok(uptime < limit && leaders.and_then(|it| it.control).is_none())
+    };
+    awaits_leader.await.unwrap_or_else(|failure| {
+        matches!(
+            failure,
+            Failure::NoSocket { .. }
+                | Failure::ConnectionRefused { .. }
+                | Failure::ConnectionLost { .. }
+                | Failure::NodeError { .. }
+        )
+    })
 }
 
 async fn send_request<C: Call<Reply: View>>(

@@ -205,6 +205,9 @@ pub struct TokenArgs {
     /// Token lifetime.
     #[arg(long, visible_alias = "ttl", value_name = "TIME", default_value = "1h")]
     pub life: Ttl,
+    /// Wait this long for a node that is starting.
+    #[arg(long, value_name = "SECONDS", default_value_t = 30)]
+    pub wait: u32,
     /// Common options.
     #[command(flatten)]
     pub options: MembersOptions,
