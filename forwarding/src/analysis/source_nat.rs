@@ -91,7 +91,7 @@ impl AnalysisInput {
             })
         };
         let interfaces = self.topology.interfaces.iter().map(|it| &it.plan);
-        let named = interfaces.filter(|it| is_named(it.giid));
+        let named = interfaces.filter(|it| it.outer_link_of.is_none() && is_named(it.giid));
         named.map(|it| it.name.clone()).collect()
     }
 }

@@ -12,11 +12,12 @@ use crate::model::plan::{InterfacePlan, Plan, Topology};
 use crate::stats::counters::InterfaceCounters;
 
 /// The network devices of all configured interfaces, and why any of them are unusable.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct PreparedDevices {
     /// The device of each interface, in plan order; [`Device::NONE`] for an interface that is out of service.
     pub(crate) devices: Vec<Device>,
-    /// The reason why each out-of-service interface is unusable.
+    /// The reason why each out-of-service interface is unusable. The links of tunnels are never listed: the node
+    /// creates their devices after it has applied the plan, and reports its own faults.
     pub(crate) errors: HashMap<Giid, String>,
 }
 
@@ -38,6 +39,12 @@ impl PreparedDevices {
             devices.raise_mtu_for_pppoe(interface);
         }
         for interface in &plan.interfaces {
+            if interface.encapsulation.is_point_to_point() {
+                // At startup, such a device is left from an earlier process, and about to be deleted.
+                let device = before.and_then(|_| devices.prepare(interface).ok());
+                found.devices.push(device.unwrap_or(Device::NONE));
+                continue;
+            }
             // A trunk is prepared once, but each VLAN has addresses to check.
             let checked = match prepared.get(&interface.device) {
                 Some(device) => devices
@@ -88,7 +95,7 @@ impl PreparedDevices {
             let needed = interface
                 .mtu
                 .saturating_add(interface.encapsulation.overhead_bytes());
-            if device.mtu < needed && !is_known {
+            if device.mtu < needed && !is_known && !interface.encapsulation.is_point_to_point() {
                 tracing::warn!(
                     interface = %interface.name,
                     device = device.mtu,
@@ -111,6 +118,13 @@ impl PreparedDevices {
         }
     }
 
+    /// Treats the device `name` as absent if it is a tunnel's. Returns whether that changed anything.
+    pub(crate) fn omit_tunnel_device(&mut self, plan: &Plan, name: &str) -> bool {
+        let mut all = plan.interfaces.iter().zip(&mut self.devices);
+        let found = all.find(|(it, _)| it.device == name && it.encapsulation.is_point_to_point());
+        found.is_some_and(|(_, device)| core::mem::replace(device, Device::NONE) != Device::NONE)
+    }
+
     pub(crate) fn macs(&self) -> Vec<MacAddr> {
         self.devices.iter().map(|device| device.mac).collect()
     }
@@ -123,6 +137,9 @@ impl PreparedDevices {
             if let Some(why) = self.errors.get(&interface.giid) {
                 let now = devices.prepare(interface);
                 return now.is_err_and(|error| error.to_string() == *why);
+            }
+            if *device == Device::NONE {
+                return devices.prepare(interface).is_err();
             }
             let entry = seen.entry(&interface.device);
             *entry.or_insert_with(|| devices.lookup(interface)) == Some(*device)

@@ -73,7 +73,7 @@ impl InterfacesHandle<'_> {
         let live = self.0.running_plan.load();
         let running = live.topology.interfaces.iter().zip(&live.prepared.devices);
         running
-            .filter(|(_, device)| **device != Device::NONE)
+            .filter(|(it, device)| **device != Device::NONE && it.plan.outer_link_of.is_none())
             .map(|(interface, device)| (interface.plan.giid, *device))
             .collect()
     }

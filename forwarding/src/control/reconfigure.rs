@@ -28,11 +28,18 @@ impl ConfigHandle<'_> {
         let context = self.0;
         let _one_at_a_time = context.reconfigure_lock.lock().await;
         let live = context.running_plan.load_full();
-        let found = PreparedDevices::prepare(context.devices.as_ref(), &plan, Some(&live));
+        let mut found = PreparedDevices::prepare(context.devices.as_ref(), &plan, Some(&live));
         if let Some((interface, why)) = found.first_interface_made_unusable(&plan, &live) {
             return Err(ReconfigureError::OutOfService { interface, why });
         }
-        Box::pin(self.switch_to_plan(plan, found)).await
+        loop {
+            match Box::pin(self.switch_to_plan(plan.clone(), found.clone())).await {
+                // A tunnel's device may be deleted at any moment.
+                Err(ReconfigureError::Start(StartError::Port { device, .. }))
+                    if found.omit_tunnel_device(&plan, &device) => {}
+                result => return result,
+            }
+        }
     }
 
     /// Reopens devices that have appeared or been recreated, and takes interfaces without a device out of service.

@@ -38,7 +38,7 @@ fn count_flows_on_wan(bench: &mut TestBench) -> usize {
         .count()
 }
 
-fn mark_paths_failed(bench: &mut TestBench, paths: &[(u16, &str)]) {
+pub(crate) fn mark_paths_failed(bench: &mut TestBench, paths: &[(u16, &str)]) {
     let id = |(giid, gateway): &(u16, &str)| {
         uplink_route(gateway, 1, 1).path_id(Hop {
             interface: Giid(*giid),

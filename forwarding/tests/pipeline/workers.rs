@@ -169,6 +169,41 @@ async fn new_plan_is_applied_without_losing_sessions() {
 }
 
 #[tokio::test]
+async fn devices_of_a_tunnel_may_come_and_go_without_failing_a_commit() {
+    use crate::tunnel_uplinks::{INNER, add_tunnel, wireguard};
+
+    let mut plan = plan(NodeId(1), 1);
+    add_tunnel(&mut plan, wireguard(&[]), None);
+    let node = Node::start_with_plan(FakeDevices::new(), plan.clone());
+    let (handle, config) = (&node.handle, node.handle.config());
+    assert_eq!(
+        handle.interfaces().list().len(),
+        4,
+        "the outer link is hidden"
+    );
+    assert_eq!(
+        handle.tunnel_source_address(INNER, SERVER.parse().unwrap()),
+        crate::support::SOURCE_NAT_IP.parse().ok()
+    );
+    assert!(!config.refresh_devices().await.unwrap());
+    for (device, ifindex, are_open) in [
+        ("fake-inner", 8, false),
+        ("fake-outer", 9, true),
+        ("fake-outer", 10, true),
+    ] {
+        node.devices.set_ifindex(device, ifindex);
+        assert!(handle.awaits_tunnel_devices());
+        assert!(config.refresh_devices().await.unwrap());
+        assert_eq!(handle.are_tunnel_ports_open(INNER), are_open);
+    }
+    node.devices.set_ifindex("fake-inner", 0);
+    config.apply(plan).await.unwrap();
+    assert!(!handle.are_tunnel_ports_open(INNER));
+    assert_eq!(out_of_service_reasons(&node), [""; 0]);
+    node.stop().await;
+}
+
+#[tokio::test]
 async fn topology_watch_fires_only_for_a_new_configuration_or_a_device_change() {
     let node = Node::start(NodeId(1), 1);
     let (config, mut changes) = (node.handle.config(), node.handle.topology_changes());

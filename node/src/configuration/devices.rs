@@ -21,6 +21,8 @@ use crate::roles::GroupRoles;
 /// device, so checks continue for `FAST_POLLING_DURATION`.
 const FAST_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const FAST_POLLING_DURATION: Duration = Duration::from_secs(2);
+/// The delay from a link event to the device check while a tunnel waits for the data plane to open its devices.
+const TUNNEL_CHECK_DELAY: Duration = Duration::from_millis(5);
 /// The interval between device checks without recent events. They detect changes of settings that the kernel does not
 /// report.
 const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -41,6 +43,10 @@ pub(crate) fn device_errors(configuration: &Valid, site: &NodeIdentity) -> Vec<D
 }
 
 fn interface_device_error(node: &Node, interface: InterfacePlan) -> Option<DeviceError> {
+    // The device of a tunnel is created after the commit.
+    if interface.is_tunnel {
+        return None;
+    }
     let mut devices = node.device_interfaces.iter();
     let owner = devices.find(|it| it.linux_device_name == interface.device);
     let Some(device) = owner.and_then(|it| it.host_veth_name.clone()) else {
@@ -105,6 +111,12 @@ impl Actor for DeviceWatcher {
 
     async fn handle(&mut self, event: Event<InputChanged>, now: Instant) {
         if event != Event::Deadline {
+            if self.schedule.backoff <= FAST_POLL_INTERVAL
+                && self.data_plane.awaits_tunnel_devices()
+            {
+                let earliest = &mut self.schedule.earliest_check_at;
+                *earliest = (now + TUNNEL_CHECK_DELAY).min(*earliest);
+            }
             self.schedule.next_check_at = self.schedule.earliest_check_at;
             self.schedule.fast_polling_until = now + FAST_POLLING_DURATION;
             self.schedule.vrrp_refresh_at = now;

@@ -57,6 +57,13 @@ pub(crate) const DMZ_HOST_V6: &str = "2001:db8:3::9";
 
 pub(crate) const EPOCH: Epoch = Epoch(0x101);
 
+/// Indexes `plan`. Its interfaces after the DMZ are the links of tunnels.
+fn topology_of(plan: Plan) -> Topology {
+    let mut macs = vec![LAN_DEVICE_MAC, WAN_DEVICE_MAC, DMZ_DEVICE_MAC];
+    macs.resize(plan.interfaces.len(), MacAddr::PUNT_INTERFACE);
+    Topology::new(plan, &macs)
+}
+
 /// A test node: its shards, with a simulated clock and recorded output.
 pub(crate) struct TestBench {
     pub shards: Vec<Shard>,
@@ -86,10 +93,7 @@ impl TestBench {
     }
 
     pub(crate) fn with_plan(plan: Plan) -> Self {
-        let topology = Arc::new(Topology::new(
-            plan,
-            &[LAN_DEVICE_MAC, WAN_DEVICE_MAC, DMZ_DEVICE_MAC],
-        ));
+        let topology = Arc::new(topology_of(plan));
         let plan = &topology.plan;
         let addresses: Vec<_> = topology.source_nat_addresses().collect();
         let mut nat = Nat::new(nat::Settings::with_seed(plan.seed), &addresses);
@@ -236,8 +240,7 @@ impl TestBench {
     /// Applies a new configuration `plan` to all shards, keeping the same devices.
     pub(crate) fn reconfigure(&mut self, plan: Plan) {
         let node = u16::from(plan.node.0);
-        let macs = [LAN_DEVICE_MAC, WAN_DEVICE_MAC, DMZ_DEVICE_MAC];
-        self.topology = Arc::new(Topology::new(plan, &macs));
+        self.topology = Arc::new(topology_of(plan));
         let addresses: Vec<_> = self.topology.source_nat_addresses().collect();
         let mut nat = self.shared.nat.lock();
         nat.set_addresses(&addresses);

@@ -49,6 +49,8 @@ impl FakeDevices {
             device("fake-lan", LAN_DEVICE_MAC, 1),
             device("fake-wan", WAN_DEVICE_MAC, 2),
             device("fake-dmz", DMZ_DEVICE_MAC, 3),
+            device("fake-inner", MacAddr::PUNT_INTERFACE, 0),
+            device("fake-outer", MacAddr::PUNT_INTERFACE, 0),
         ]))
     }
 

@@ -101,7 +101,6 @@ impl<'a> TunnelPorts<'a> {
         let is_listed = || {
             self.tunnel
                 .leaf_values(&TUNNEL_UPLINK)
-                .iter()
                 .any(|it| it.text == interface.name)
         };
         !interface.is_tunnel && (!self.tunnel.has(&TUNNEL_UPLINK) || is_listed())
