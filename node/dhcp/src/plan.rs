@@ -78,6 +78,9 @@ impl Plan {
                 }
             }
         }
+        let domains = crate::names::domain_names(&plan);
+        plan.dns_zones
+            .keep_private_domains_local(domains, &plan.resolvers);
         plan
     }
 

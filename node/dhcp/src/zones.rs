@@ -20,12 +20,25 @@ const PREFIXES_WITHOUT_PUBLIC_RDNS: [&str; 10] = [
     "fc00::/7",
 ];
 
+/// The domains that do not exist on the Internet (RFC 8375, and RFC 6762 with its appendix G), and `localdomain`.
+const PRIVATE_DOMAINS: [&str; 9] = [
+    "corp",
+    "home",
+    "home.arpa",
+    "internal",
+    "intranet",
+    "lan",
+    "local",
+    "localdomain",
+    "private",
+];
+
 /// The DNS forwarder's domains and records, both configured and implied.
 #[derive(Clone, Debug, Default, Eq, PartialEq)]
 pub(crate) struct Zones {
     pub(crate) names: DnsOverrides,
-    /// The reverse zones of the served subnets, for which no other server can have an answer.
-    pub(crate) local_reverse_domains: BTreeSet<String>,
+    /// The reverse zones of the served subnets and the private DHCP domains, for which no other server can have an answer.
+    pub(crate) implied_local_domains: BTreeSet<String>,
     /// Whether an upstream resolver is inside the site. Such a resolver, for example a directory server, knows more
     /// about local names than the forwarder does.
     has_site_resolver: bool,
@@ -35,7 +48,7 @@ impl Zones {
     pub(crate) fn new(router: &Router) -> Self {
         let mut zones = Self {
             names: router.dns.clone(),
-            local_reverse_domains: BTreeSet::new(),
+            implied_local_domains: BTreeSet::new(),
             has_site_resolver: router
                 .upstream_dns_servers
                 .iter()
@@ -49,10 +62,28 @@ impl Zones {
             .filter(is_served)
             .flat_map(subnets_of);
         let reverse = subnets.filter(is_undelegated).flat_map(reverse_zones);
-        zones.local_reverse_domains = reverse
+        zones.implied_local_domains = reverse
             .filter(|it| zones.must_be_answered_locally(it))
             .collect();
         zones
+    }
+
+    /// Stops forwarding for those DHCP `domains` that no public resolver can know. A resolver with a private address,
+    /// such as the router in front of this one, may serve the same domain.
+    pub(crate) fn keep_private_domains_local(
+        &mut self,
+        domains: BTreeSet<String>,
+        resolvers: &[IpAddr],
+    ) {
+        if resolvers.iter().copied().any(is_private) {
+            return;
+        }
+        for domain in domains {
+            let is_below = |parent: &&str| format!(".{domain}").ends_with(&format!(".{parent}"));
+            if PRIVATE_DOMAINS.iter().any(is_below) && self.must_be_answered_locally(&domain) {
+                self.implied_local_domains.insert(domain);
+            }
+        }
     }
 
     /// Whether no other server can know `name`, which belongs to a DHCP client or to a served subnet.
@@ -88,14 +119,17 @@ fn is_internal_resolver(router: &Router, resolver: IpAddr) -> bool {
     if let Some(interface) = router.all_interfaces().find(is_behind) {
         return !is_uplink(interface);
     }
-    let is_private = match resolver {
-        IpAddr::V4(ip) => ip.is_private(),
-        IpAddr::V6(ip) => ip.is_unique_local(),
-    };
     let mut prefixes = router.static_routes.iter().map(|it| it.prefix);
     let has_route = prefixes.any(|it| it.prefix_len() > 0 && it.contains(&resolver));
     let has_uplink = router.all_interfaces().any(is_uplink);
-    is_private && (has_route || router.protocols.is_some() || !has_uplink)
+    is_private(resolver) && (has_route || router.protocols.is_some() || !has_uplink)
+}
+
+const fn is_private(address: IpAddr) -> bool {
+    match address {
+        IpAddr::V4(ip) => ip.is_private(),
+        IpAddr::V6(ip) => ip.is_unique_local(),
+    }
 }
 
 fn is_undelegated(subnet: &IpNet) -> bool {
@@ -169,6 +203,31 @@ router r routing default-instance static-route 10.0.0.0/8 1 next-hop 192.0.2.9";
     }
 
     #[test]
+    fn private_dhcp_domain_is_local_unless_another_server_may_know_it() {
+        for (domain, lines, is_local) in [
+            ("lan", "server 198.51.100.53", true),
+            ("office.home.arpa", "server 198.51.100.53", true),
+            ("milan", "server 198.51.100.53", false),
+            ("office.example", "server 198.51.100.53", false),
+            ("lan", "server 192.168.1.1", false),
+            ("lan", "server 192.0.2.53", false),
+            ("lan", "domain lan local false", false),
+        ] {
+            let Plan {
+                mut dns_zones,
+                resolvers,
+                ..
+            } = plan_with(lines);
+            dns_zones.keep_private_domains_local([domain.to_owned()].into(), &resolvers);
+            assert_eq!(
+                dns_zones.implied_local_domains.contains(domain),
+                is_local,
+                "{domain}: {lines}"
+            );
+        }
+    }
+
+    #[test]
     fn local_names_are_forwarded_if_an_internal_dns_server_is_configured() {
         for (lines, is_name_local, is_reverse_local) in [
             ("server 203.0.113.10", true, true),
@@ -184,7 +243,7 @@ router r routing default-instance static-route 10.0.0.0/8 1 next-hop 192.0.2.9";
             assert_eq!(found, is_name_local, "{lines}");
             let expected = is_reverse_local.then(|| "2.0.192.in-addr.arpa".to_owned());
             let expected: BTreeSet<_> = expected.into_iter().collect();
-            assert_eq!(zones.local_reverse_domains, expected, "{lines}");
+            assert_eq!(zones.implied_local_domains, expected, "{lines}");
         }
     }
 }

@@ -96,7 +96,7 @@ pub(super) fn configuration(plan: &Plan) -> Option<Configuration> {
     servers.extend(plan.resolvers.iter().map(|it| server_line("", *it)));
     let (names, reverse) = (
         &plan.dns_zones.names,
-        plan.dns_zones.local_reverse_domains.iter(),
+        plan.dns_zones.implied_local_domains.iter(),
     );
     let local = reverse.map(|it| (it, &DnsDomain::Local));
     for (name, domain) in names.domains.iter().chain(local) {
