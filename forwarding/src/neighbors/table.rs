@@ -73,7 +73,8 @@ impl NeighborMap {
 
     /// Resolves all addresses on the PPPoE lines and tunnel links among `interfaces`. Without a PPPoE session the MAC
     /// address is zero, and the port drops the packets.
-    pub(crate) fn with_remote_ends(mut self, interfaces: &[InterfacePlan]) -> Self {
+    #[must_use]
+    pub fn with_remote_ends(mut self, interfaces: &[InterfacePlan]) -> Self {
         for plan in interfaces
             .iter()
             .filter(|it| !it.encapsulation.is_ethernet())

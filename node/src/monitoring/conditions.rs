@@ -283,7 +283,12 @@ impl ConditionList<'_> {
     }
 
     fn check_interfaces(&mut self) {
-        for it in answer_interfaces(self.ctx).interfaces {
+        let interfaces = answer_interfaces(self.ctx).interfaces.into_iter();
+        // A tunnel has its own alarms, and gets its device only after the commit.
+        for it in interfaces.filter(|it| {
+            !it.device
+                .starts_with(config::valid::Tunnel::INNER_DEVICE_PREFIX)
+        }) {
             if it.admin != "up" {
                 let message = format!("interface {} is administratively down", it.name);
                 self.add_node_alarm("interface-disabled", &it.name, message);

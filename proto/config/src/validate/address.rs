@@ -12,13 +12,17 @@ use super::view::{Address, Interface, Node, Router};
 use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::schema::Leaf;
+use crate::schema::dhcp::DNS_FORWARDER;
+use crate::schema::host_service::HOST_SERVICE;
 use crate::schema::interface::{
-    GATEWAY, GATEWAY_ON_LINK, IP_ADDRESS, PER_NODE_IP_ADDRESS, PREFIX_LENGTH,
+    GATEWAY, GATEWAY_ON_LINK, IP_ADDRESS, PER_NODE_IP_ADDRESS, PREFIX_LENGTH, SOURCE_NAT,
 };
 
 pub(super) fn check_addresses(router: &Router<'_>, findings: &mut Findings) {
     for interface in router.interfaces() {
-        if interface.addresses.is_empty()
+        if interface.is_tunnel {
+            check_tunnel_addresses(interface, findings);
+        } else if interface.addresses.is_empty()
             && !interface.has_delegated_address()
             && !super::uplink::leases_any_address(interface.block)
         {
@@ -35,6 +39,23 @@ pub(super) fn check_addresses(router: &Router<'_>, findings: &mut Findings) {
         check_subnet_overlaps(node, findings);
     }
     check_duplicate_addresses(router, findings);
+}
+
+/// Checks the settings of a tunnel that need an address. Forwarding needs none.
+fn check_tunnel_addresses(tunnel: &Interface<'_>, findings: &mut Findings) {
+    let (block, mut ips) = (tunnel.block, tunnel.addresses.iter().filter_map(|it| it.ip));
+    let is_unroutable = |ip| matches!(ip, IpAddr::V4(ip) if ip.is_link_local());
+    let has_nat = block.is_true(&SOURCE_NAT);
+    let has_services = block.is_true(&DNS_FORWARDER) || block.block(&HOST_SERVICE).is_some();
+    if has_nat && ips.clone().any(is_unroutable) {
+        let reason = "hosts beyond the tunnel cannot reply to an address in 169.254.0.0/16";
+        findings.error(block.leaf_problem(&SOURCE_NAT, reason, "use a nat-rule with a to-address"));
+    } else if (has_nat || has_services) && ips.all(is_unroutable) {
+        findings.error(block.block_problem(
+            "source-nat, dns-forwarder and host-service need an address outside 169.254.0.0/16",
+            "add an address with its prefix-length",
+        ));
+    }
 }
 
 fn check_address(

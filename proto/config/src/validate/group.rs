@@ -68,7 +68,7 @@ fn check_rules_for_several_groups(router: &Router<'_>, groups: &[&Block], findin
         findings.error(second.block_problem(reason, next_step));
     }
     let unshared = router.devices().filter(|device| device.vrrp.is_none());
-    for device in unshared.filter(|device| !device.interfaces.is_empty()) {
+    for device in unshared.filter(|device| device.interfaces.iter().any(|it| !it.is_tunnel)) {
         findings.error(device.block.block_problem(
             "it is not shared, and with several redundancy-groups every interface has to be in one",
             "enable vrrp on it and its other half and make them members, or keep to one group",
