@@ -45,6 +45,7 @@ mod shutdown;
 mod state_file;
 mod status;
 mod telemetry;
+mod tunnels;
 mod uplinks;
 mod wiring;
 mod witness;
@@ -93,6 +94,7 @@ fn main() -> ExitCode {
         Command::Trace(args) => run_client_command(cli::run_trace(args)),
         Command::Delete(command) => run_client_command(cli::run_delete(command)),
         Command::Configure(command) => run_client_command(cli::run_configure(command)),
+        Command::Tunnel(command) => run_client_command(cli::run_tunnel(command)),
         Command::Peer(command) => run_client_command(cli::run_peer(command)),
         Command::Cluster(command) => bootstrap::run_cluster_command(command),
         Command::Backup(args) => bootstrap::backup::run(&args),

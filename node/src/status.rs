@@ -36,6 +36,7 @@ pub(crate) mod stats;
 pub(crate) mod tables;
 pub(crate) mod threads;
 pub(crate) mod trace;
+pub(crate) mod tunnels;
 pub(crate) mod uplinks;
 pub(crate) mod vrrp;
 
@@ -100,6 +101,7 @@ pub(crate) struct NodeView {
     pub(crate) tracked_conditions: watch::Receiver<Vec<TrackedConditionStatus>>,
     pub(crate) address_sets: crate::address_sets::AddressSets,
     pub(crate) dhcp: crate::dhcp::DhcpHandle,
+    pub(crate) tunnels: crate::tunnels::TunnelsHandle,
     pub(crate) uplinks: crate::uplinks::UplinksHandle,
     pub(crate) multicast: crate::multicast::MulticastHandle,
     pub(crate) peer_replicator: crate::peer::replicator::Replicator,

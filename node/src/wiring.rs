@@ -41,6 +41,7 @@ use crate::routing::tunnel_networks::LearnedTunnelNetworks;
 use crate::shutdown::{self, ShutdownSteps};
 use crate::state_file::StateFile;
 use crate::telemetry;
+use crate::tunnels::TunnelsHandle;
 
 /// Runs a node until it receives a stop signal or one of its tasks exits.
 pub(crate) async fn run(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<()> {
@@ -158,6 +159,7 @@ struct SharedHandles {
     pair_key: SharedHmacKey,
     records: MonitoringStores,
     address_sets: AddressSets,
+    tunnels: TunnelsHandle,
     tunnel_networks: runtime::watch::Sender<LearnedTunnelNetworks>,
 }
 

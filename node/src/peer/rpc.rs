@@ -54,6 +54,8 @@ pub(crate) enum Request {
     Uplinks(bytes::Bytes),
     /// Fetches the peer's own view of its uplinks. Reply: `Vec<u8>`, an encoded [`proto::ops::UplinksReply`].
     ShowUplinks,
+    /// The sender's encoded records of the tunnels. Reply: `Bytes`, the peer's records.
+    Tunnels(bytes::Bytes),
     /// Fetches the traffic per client that the peer has forwarded. Reply: `ClientTrafficTable`.
     ClientTraffic,
     /// The prefixes that the sender has learned through tunnels, as JSON. Reply: `()`.

@@ -6,7 +6,7 @@ use proto::ops::{ShowTunnelsRequest, Stat, Tunnel, TunnelPeer, TunnelsReply};
 use tunnel::DownReason;
 use types::Name;
 
-use super::readings::{bool_value, count_value, labeled_stats};
+use super::stats::{bool_value, count_value, labeled_stats};
 use super::{NodeView, Query};
 use crate::tunnels::records::{ActiveNode, PeerRecord};
 

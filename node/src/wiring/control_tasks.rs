@@ -100,6 +100,7 @@ pub(super) fn start(
         address_sets: parts.address_sets.clone(),
         dhcp,
         uplinks,
+        tunnels: parts.tunnels.clone(),
         service_fault_report,
         web: ops::web::WebServerHandle::default(),
         exporter: crate::telemetry::subscriber::EXPORTER.clone(),

@@ -30,6 +30,16 @@ pub(super) fn start_replicated_services(
         view.uplinks.replication_stream(peer_client(parts)),
         subsystem,
     );
+    let ctx = crate::tunnels::TunnelsContext {
+        site: parts.identity.clone(),
+        clock: parts.clock,
+        data_plane: parts.data_plane.clone(),
+        roles: parts.roles.clone(),
+        running: view.running_config.clone(),
+    };
+    view.tunnels.start(ctx, subsystem);
+    let tunnels = view.tunnels.replication_stream(peer_client(parts));
+    replicator.spawn_stream(tunnels, subsystem);
     let paths = PeerPathReplication::new(parts.data_plane.clone(), peer_client(parts));
     replicator.spawn_stream(paths, subsystem);
     let bfd_sessions = view.routing_bfd.replication_stream(peer_client(parts));

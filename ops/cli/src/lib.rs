@@ -29,6 +29,7 @@ mod shell;
 mod show;
 mod stopwatch;
 mod top;
+mod tunnel;
 mod validate;
 mod view;
 
@@ -64,4 +65,5 @@ pub use setup::{SetupArgs, run_setup};
 pub use shell::{SHELL_EXAMPLES, Shell, ShellArgs, add_option_dashes, run_shell};
 pub use show::{CliOutput, CommandResult, ShowCommand, run_show, show};
 pub use top::{TopArgs, render_one_top_screen, run_top};
+pub use tunnel::{AddUserArgs, TunnelCommand, UserArgs, run_tunnel};
 pub use validate::{NodeTomlCheckFn, PolicyReviewFn, ValidationResult, run_validate, validate};
