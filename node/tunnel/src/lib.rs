@@ -7,6 +7,7 @@
 //! `docs/design/tunnels.md` gives the reasons.
 
 mod context;
+pub mod ipsec;
 mod links;
 mod programs;
 mod status;

@@ -1,0 +1,257 @@
+//! A route-based IKEv2 tunnel, negotiated by its own strongSwan daemon, charon.
+//!
+//! charon runs and has its credentials on both nodes, but its namespace has addresses only on the active one. SAs are
+//! not replicated: a node that becomes active negotiates new ones, and `INITIAL_CONTACT` tells the peer to discard the
+//! old ones (RFC 7296, section 2.4).
+
+mod charon;
+mod client;
+mod connection;
+pub mod diagnosis;
+mod kernel;
+mod negotiation;
+mod program;
+pub mod sa;
+pub mod vici;
+
+use std::collections::BTreeSet;
+use std::io;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use runtime::actor::{Actor, Event};
+use runtime::daemon::Supervisor;
+use types::Instant;
+
+use self::charon::Charon;
+use self::client::Client;
+use self::diagnosis::Finding;
+use self::kernel::Backend;
+pub use self::program::missing_program;
+use crate::links::Links;
+use crate::{Desired, NodeFault, TunnelContext, TunnelStatus};
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The delay before a check while charon starts, or after it has reported an event. Events share one check.
+const SHORT_CHECK_DELAY: Duration = Duration::from_millis(50);
+/// How long charon may take to open its socket.
+const START_TIMEOUT: Duration = Duration::from_secs(20);
+/// The most narrowed local traffic selectors with `kernel-libipsec`.
+const MAX_SELECTOR_ADDRESSES: usize = 64;
+
+/// Runs one IPsec tunnel on this node.
+pub struct IpsecActor {
+    context: TunnelContext,
+    links: Option<Links>,
+    backend: Option<Backend>,
+    supervisor: Supervisor,
+    /// `Some` once the running daemon has answered.
+    charon: Option<Charon>,
+    /// The addresses that were added for [`Finding::MissingLocalAddress`].
+    selector_addresses: BTreeSet<IpAddr>,
+    check_at: Instant,
+}
+
+/// A reason for [`IpsecActor`] to run.
+pub enum Input {
+    /// The desired state has changed, or charon has exited.
+    Changed,
+    /// An SA has gone up or down, or a negotiation has failed.
+    Negotiated(Option<Finding>),
+}
+
+impl IpsecActor {
+    /// Creates the actor, which does nothing until it is spawned.
+    pub fn new(context: TunnelContext) -> Self {
+        let name = format!("charon of tunnel {}", context.desired.get().tunnel.name);
+        Self {
+            supervisor: Supervisor::new(name, program::POLICY, context.clock),
+            context,
+            links: None,
+            backend: None,
+            charon: None,
+            selector_addresses: BTreeSet::new(),
+            check_at: Instant::START,
+        }
+    }
+
+    async fn reconcile(&mut self, desired: &Desired) -> Result<(), NodeFault> {
+        let mut links = match self.links.take() {
+            Some(links) => links,
+            None => Links::create(&desired.tunnel)
+                .await
+                .map_err(failed("create the links"))?,
+        };
+        // Without an address, the standby's charon can neither receive nor send, even when it deletes its SAs.
+        let addresses = desired
+            .activation
+            .map_or(&[][..], |_| &desired.local_addresses);
+        let linked = links.reconcile(desired.tunnel.mtu, addresses).await;
+        let supervised = self.supervise(&mut links, desired).await;
+        self.links = Some(links);
+        supervised.and(linked.map_err(failed("configure the links")))
+    }
+
+    /// Starts, configures and checks charon.
+    async fn supervise(&mut self, links: &mut Links, desired: &Desired) -> Result<(), NodeFault> {
+        let backend = match self.backend {
+            Some(backend) => backend,
+            None => *self.backend.insert(Backend::select(links).await),
+        };
+        if self.supervisor.is_start_due() {
+            program::missing_for(backend).map_or(Ok(()), Err)?;
+            backend
+                .create_device(links)
+                .await
+                .map_err(failed("create the XFRM interface"))?;
+            self.supervisor
+                .start(links.namespace(), move || program::prepare(backend))
+                .await;
+        }
+        let controlled = self.control(links, backend, desired).await;
+        if !self.supervisor.reap_if_exited()
+            && let Err(why) = controlled
+        {
+            self.supervisor.kill_and_schedule_restart(why);
+        }
+        if self.supervisor.state().running.is_none() {
+            self.charon = None;
+            backend
+                .flush(links)
+                .await
+                .map_err(failed("delete the kernel's SAs"))?;
+        }
+        match &self.supervisor.state().last_failure {
+            Some((_, why)) if self.charon.is_none() => {
+                Err(NodeFault::Failed(format!("charon {why}")))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Applies `desired` to charon, if it runs. An error says why it must be restarted.
+    async fn control(
+        &mut self,
+        links: &mut Links,
+        backend: Backend,
+        desired: &Desired,
+    ) -> Result<(), String> {
+        let Some((_, started_at)) = self.supervisor.state().running else {
+            return Ok(());
+        };
+        let clock = self.context.clock;
+        let no_answer = |error| format!("does not answer: {error}");
+        if self.charon.is_none() {
+            let connect = || Client::connect(links.namespace());
+            let (commands, events) = match tokio::try_join!(connect(), connect()) {
+                Ok(clients) => clients,
+                Err(_) if clock.now() < started_at + START_TIMEOUT => return Ok(()),
+                Err(error) => return Err(no_answer(error)),
+            };
+            self.charon = Some(
+                Charon::new(backend, commands, events)
+                    .await
+                    .map_err(no_answer)?,
+            );
+        }
+        let joined = links.join(backend.device()).await;
+        joined.map_err(|error| format!("has no usable device: {error}"))?;
+        if let Some(charon) = &mut self.charon {
+            charon.reconcile(desired, clock).await.map_err(no_answer)?;
+        }
+        self.supervisor.record_health_response();
+        Ok(())
+    }
+
+    async fn handle_finding(&mut self, finding: Finding, now: Instant) {
+        let (Some(charon), Some(links)) = (&mut self.charon, &self.links) else {
+            return;
+        };
+        match finding {
+            Finding::Refusal(reason, detail) => {
+                charon.negotiation.record_refusal(reason, detail, now)
+            }
+            Finding::MissingLocalAddress(address) => {
+                if self.selector_addresses.len() < MAX_SELECTOR_ADDRESSES
+                    && self.selector_addresses.insert(address)
+                {
+                    match kernel::add_loopback_address(links, address).await {
+                        Ok(()) => charon.negotiation.retry_now(),
+                        Err(error) => {
+                            tracing::warn!(%address, %error, "cannot install a traffic selector")
+                        }
+                    }
+                }
+            }
+        }
+    }
+
+    async fn check(&mut self) {
+        let desired = self.context.desired.get_and_mark_seen();
+        let fault = self.reconcile(&desired).await.err();
+        let peer = self
+            .charon
+            .as_ref()
+            .and_then(|it| it.peer_status(&desired.tunnel.name));
+        self.context.status.send_if_changed(TunnelStatus {
+            activation: desired.activation,
+            is_ready: fault.is_none() && self.charon.is_some(),
+            implementation: self.backend.map_or("", Backend::name),
+            fault,
+            peers: peer.into_iter().collect(),
+        });
+        let clock = self.context.clock;
+        let (now, tick) = (clock.now(), clock.next_tick(CHECK_INTERVAL));
+        self.check_at = match self.supervisor.next_start_at() {
+            Some(start_at) if start_at > now => start_at.min(tick),
+            None if self.charon.is_none() => now + SHORT_CHECK_DELAY,
+            _ => tick,
+        };
+    }
+}
+
+impl Actor for IpsecActor {
+    type Message = Input;
+
+    async fn receive(&mut self) -> Option<Input> {
+        let event = async {
+            if let Some(charon) = &mut self.charon
+                && let Ok(finding) = charon.next_event().await
+            {
+                return finding;
+            }
+            // A closed socket is followed by the daemon's exit, or by a failed check.
+            std::future::pending().await
+        };
+        tokio::select! {
+            changed = self.context.desired.changed() => changed.ok().map(|()| Input::Changed),
+            () = self.supervisor.wait_for_exit() => Some(Input::Changed),
+            finding = event => Some(Input::Negotiated(finding)),
+        }
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        Some(self.check_at)
+    }
+
+    async fn handle(&mut self, event: Event<Input>, now: Instant) {
+        let Event::Message(Input::Negotiated(finding)) = event else {
+            return self.check().await;
+        };
+        if let Some(finding) = finding {
+            self.handle_finding(finding, now).await;
+        }
+        self.check_at = self.check_at.min(now + SHORT_CHECK_DELAY);
+    }
+
+    async fn stop(mut self) {
+        self.supervisor.stop();
+        if let Some(links) = self.links {
+            links.delete().await;
+        }
+    }
+}
+
+fn failed(step: &'static str) -> impl Fn(io::Error) -> NodeFault {
+    move |error| NodeFault::Failed(format!("cannot {step}: {error}"))
+}

@@ -1,0 +1,162 @@
+//! Builds the VICI messages that give charon a tunnel's connection and credentials.
+
+use config::valid::{Ipsec, IpsecAuthentication};
+
+use super::kernel::{Backend, XFRM_INTERFACE_ID};
+use super::negotiation::{IKE_PORT, NAT_T_PORT, Path};
+use super::vici::Message;
+
+/// The name of each charon's only connection.
+pub(super) const CONNECTION_NAME: &str = "tunnel";
+
+const AEAD_CIPHERS: &str = "aes256gcm16-aes128gcm16";
+const PRFS: &str = "prfsha256-prfsha384-prfsha512";
+const CBC_CIPHERS: &str = "aes256-aes128-sha256-sha384-sha512";
+const GROUPS: &str = "ecp256-x25519-ecp384-ecp521-modp2048-modp3072-modp4096";
+
+/// The traffic selectors that the router proposes for a child SA.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(super) enum Selectors {
+    All,
+    Ipv4,
+    Ipv6,
+}
+
+impl Selectors {
+    pub(super) const fn child_name(self) -> &'static str {
+        match self {
+            Self::All => "all",
+            Self::Ipv4 => "ipv4",
+            Self::Ipv6 => "ipv6",
+        }
+    }
+
+    const fn prefixes(self) -> &'static [&'static str] {
+        match self {
+            Self::All => &["0.0.0.0/0", "::/0"],
+            Self::Ipv4 => &["0.0.0.0/0"],
+            Self::Ipv6 => &["::/0"],
+        }
+    }
+}
+
+/// The commands that load the credentials, with their arguments.
+pub(super) fn credentials(settings: &Ipsec) -> Vec<(&'static str, Message)> {
+    let typed = |kind, data: &[u8]| Message::default().with("type", kind).with("data", data);
+    match &settings.authentication {
+        IpsecAuthentication::PreSharedKey(key) => {
+            vec![("load-shared", typed("ike", key.0.as_bytes()))]
+        }
+        IpsecAuthentication::Certificates {
+            certificate,
+            private_key,
+            authorities,
+        } => (authorities.iter())
+            .chain([certificate])
+            .map(|it| ("load-cert", typed("x509", &it.0)))
+            .chain([("load-key", typed("any", &private_key.0))])
+            .collect(),
+    }
+}
+
+/// The arguments of `load-conn`. charon initiates on `path`, and responds to any address that the data plane admits.
+pub(super) fn connection(settings: &Ipsec, backend: Backend, path: Option<Path>) -> Message {
+    let mut connection = Message::default();
+    if let Some(Path { local, remote }) = path {
+        let local_port = if remote.port() == IKE_PORT {
+            IKE_PORT
+        } else {
+            NAT_T_PORT
+        };
+        connection = connection
+            .with_list("local_addrs", [&local.to_string(), "0.0.0.0/0", "::/0"])
+            .with_list(
+                "remote_addrs",
+                [&remote.ip().to_string(), "0.0.0.0/0", "::/0"],
+            )
+            .with("local_port", local_port.to_string())
+            .with("remote_port", remote.port().to_string());
+    }
+    let defaults = [
+        format!("{AEAD_CIPHERS}-{PRFS}-{GROUPS}"),
+        format!("{CBC_CIPHERS}-{GROUPS}"),
+    ];
+    let mut children = Message::default();
+    for selectors in [Selectors::All, Selectors::Ipv4, Selectors::Ipv6] {
+        children =
+            children.with_section(selectors.child_name(), child(settings, backend, selectors));
+    }
+    let (local, remote) = authentication(settings);
+    let connection = connection
+        .with("version", "2")
+        .with_list("proposals", or_defaults(&settings.ike_proposals, &defaults))
+        .with("rekey_time", settings.ike_lifetime.as_secs().to_string())
+        .with("dpd_delay", settings.dpd_interval.as_secs().to_string())
+        .with("encap", settings.forces_udp_encapsulation.to_string())
+        .with("send_cert", "always")
+        // The node chooses the addresses.
+        .with("mobike", "no")
+        // Only INITIAL_CONTACT replaces an SA. Deleting duplicates would loop with a peer that restores deleted SAs.
+        .with("unique", "no")
+        .with_section("local", local)
+        .with_section("remote", remote)
+        .with_section("children", children);
+    Message::default().with_section(CONNECTION_NAME, connection)
+}
+
+/// The sections for the local and the remote end.
+fn authentication(settings: &Ipsec) -> (Message, Message) {
+    let method = |name| Message::default().with("auth", name);
+    let (mut local, mut remote) = match &settings.authentication {
+        IpsecAuthentication::PreSharedKey(_) => (method("psk"), method("psk")),
+        IpsecAuthentication::Certificates { certificate, .. } => (
+            method("pubkey").with_list("certs", [&certificate.0]),
+            method("pubkey"),
+        ),
+    };
+    if let Some(id) = &settings.local_id {
+        local = local.with("id", id);
+    }
+    let address = settings.remote_address.as_ref().map(ToString::to_string);
+    if let Some(id) = settings.remote_id.as_ref().or(address.as_ref()) {
+        remote = remote.with("id", id);
+    }
+    (local, remote)
+}
+
+fn child(settings: &Ipsec, backend: Backend, selectors: Selectors) -> Message {
+    // The last two are for peers that rekey without a key exchange, as strongSwan does by default.
+    let defaults = [
+        format!("{AEAD_CIPHERS}-{GROUPS}"),
+        format!("{CBC_CIPHERS}-{GROUPS}"),
+        AEAD_CIPHERS.to_owned(),
+        CBC_CIPHERS.to_owned(),
+    ];
+    let child = Message::default()
+        .with_list("local_ts", selectors.prefixes())
+        .with_list("remote_ts", selectors.prefixes())
+        .with_list(
+            "esp_proposals",
+            or_defaults(&settings.esp_proposals, &defaults),
+        )
+        .with("rekey_time", settings.esp_lifetime.as_secs().to_string())
+        // A busy SA is replaced before its 32-bit sequence numbers run out.
+        .with("rekey_packets", "3000000000")
+        // Packets are reordered when a flow moves to the fast path, and by the peer's priority queues.
+        .with("replay_window", "1024")
+        // An ESP packet that exceeds the path's MTU is fragmented, because no ICMP error would reach the inner sender.
+        .with("copy_df", "no");
+    let id = XFRM_INTERFACE_ID.to_string();
+    match backend {
+        Backend::Xfrm => child.with("if_id_in", &id).with("if_id_out", &id),
+        Backend::Libipsec => child,
+    }
+}
+
+const fn or_defaults<'a>(configured: &'a [String], defaults: &'a [String]) -> &'a [String] {
+    if configured.is_empty() {
+        defaults
+    } else {
+        configured
+    }
+}
