@@ -23,8 +23,10 @@ KEY = "key-of-admin"
 # Bars in milliseconds hold on a machine that does nothing else, with a release build.
 IS_QUIET = "TANDEM_QUIET_MACHINE" in os.environ
 
-Path("nodes.crt").write_text("".join(Path(f"{node}/data/api-{ip}.crt").read_text() for node, ip in ADDRESS.items()))
-TLS = ssl.create_default_context(cafile="nodes.crt")
+# A pair from `tandem setup` serves no API at these addresses.
+_certificates = [it for node, ip in ADDRESS.items() if (it := Path(f"{node}/data/api-{ip}.crt")).exists()]
+Path("nodes.crt").write_text("".join(it.read_text() for it in _certificates))
+TLS = ssl.create_default_context(cafile="nodes.crt" if _certificates else None)
 
 _orders = socket.socket(socket.AF_UNIX)
 _orders.connect("orders")
