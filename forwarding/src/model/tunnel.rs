@@ -110,17 +110,13 @@ impl<'a> Tunnel<'a> {
 }
 
 impl Topology {
-    pub(crate) const fn has_tunnels(&self) -> bool {
-        !self.outer_links.is_empty()
-    }
-
     pub(crate) fn tunnels(&self) -> impl Iterator<Item = Tunnel<'_>> {
         let links = self.outer_links.iter();
         links.filter_map(|it| Tunnel::of_link(self.interface(*it)?))
     }
 
     pub(crate) fn tunnel_with_outer_link(&self, link: Giid) -> Option<Tunnel<'_>> {
-        self.has_tunnels()
+        self.has_tunnels
             .then(|| Tunnel::of_link(self.by_giid(link)?))?
     }
 

@@ -140,7 +140,11 @@ impl<'a> ForwardingDecider<'a> {
 
     /// The egress path through the first live next hop of the service-route `route`, or through its first one if all
     /// are dead.
-    fn resolve_service_route(self, route: &'a ServiceRoute, key: &FlowKey) -> Option<Egress<'a>> {
+    pub(super) fn resolve_service_route(
+        self,
+        route: &'a ServiceRoute,
+        key: &FlowKey,
+    ) -> Option<Egress<'a>> {
         let dst = route.translate_destination(key.dst)?;
         let Some(next_hops) = &route.next_hops else {
             let hop = self.next_hop_from_fib(&FlowKey { dst, ..*key })?;

@@ -20,7 +20,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         if !self.env.roles.is_any_forwarding() {
             return self.forward_flooded_frame_on_standby(interface, packet, key);
         }
-        if self.env.topology.has_tunnels()
+        if self.env.topology.has_tunnels
             && let Some(done) = self.handle_tunnel_packet(interface, packet, key)
         {
             return done;

@@ -85,7 +85,7 @@ impl<'a> ForwardingDecider<'a> {
             return connected.chain(uplinks.iter().copied()).collect();
         }
         let chosen = [
-            self.uplink_hop_for_router_flow(&key),
+            self.service_hop_outside_tunnels(remote),
             self.next_hop_from_fib(&key),
         ];
         let chosen = chosen.into_iter().flatten().map(|it| it.interface);
@@ -120,7 +120,7 @@ impl<'a> ForwardingDecider<'a> {
     fn hop_outside_tunnels(self, interface: Giid, remote: IpAddr) -> Option<Hop> {
         let (key, is_wanted) = (routing_key(remote), |it| it == interface);
         let by_service = self
-            .uplink_hop_for_router_flow(&key)
+            .service_hop_outside_tunnels(remote)
             .filter(|it| is_wanted(it.interface));
         if let Some(hop) = by_service.or_else(|| self.route(remote, &key, is_wanted)) {
             return Some(hop);
@@ -142,19 +142,28 @@ impl<'a> ForwardingDecider<'a> {
         })
     }
 
+    /// The best next hop of the service-routes for `remote`, unless it has a route that is more specific than the default.
+    fn service_hop_outside_tunnels(self, remote: IpAddr) -> Option<Hop> {
+        let (key, route) = (routing_key(remote), self.route_outside_tunnels(remote));
+        let is_unrouted = route.is_none_or(|(prefix, _)| prefix.prefix_len() == 0);
+        let routes = self.routes_for_router_flow(&key).filter(|_| is_unrouted)?;
+        let resolve = |route| {
+            self.resolve_service_route(route, &key)
+                .filter(|it| !self.is_tunnel(it.hop.interface))
+        };
+        Some(routes.choose_egress((None, &key), resolve, |_| false)?.hop)
+    }
+
     /// The most specific route to `remote`, apart from those that lead only into tunnels.
     fn route_outside_tunnels(self, remote: IpAddr) -> Option<(IpNet, &'a fib::Path)> {
-        let is_tunnel = |giid| {
-            self.topology
-                .by_giid(giid)
-                .is_some_and(|it| it.plan.is_tunnel)
-        };
         let is_outside = |path: &&fib::Path| {
             let hops = path.target().hops();
-            hops.is_empty() || !hops.iter().all(|it| is_tunnel(it.interface))
+            hops.is_empty() || !hops.iter().all(|it| self.is_tunnel(it.interface))
         };
-        let tables = [&*self.topology.plan.fib, &self.routing.fib];
-        let longest = self.lookup_route(remote).map(|it| it.prefix);
+        let tables @ [configured, dynamic] = [&*self.topology.plan.fib, &self.routing.fib];
+        let longest = configured
+            .lookup_in_union(dynamic, remote)
+            .map(|it| it.prefix);
         core::iter::successors(longest, IpNet::supernet).find_map(|prefix| {
             let paths = tables.into_iter().filter_map(|it| Some(&**it.get(prefix)?));
             Some((

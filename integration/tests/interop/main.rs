@@ -77,6 +77,7 @@ const SUITES: &[Suite] = &[
     ("site", site::CASES),
     ("sites", sites::CASES),
     ("protocols", protocols::CASES),
+    ("tunnels", tunnels::uplinks::CASES),
     ("tunnels", tunnels::wireguard::CASES),
     ("office", gateway::office::CASES),
     ("dhcp", dhcp::CASES),

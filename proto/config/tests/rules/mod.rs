@@ -37,6 +37,7 @@ mod shaping;
 mod support;
 mod trunk;
 mod tunnel;
+mod tunnel_ports;
 mod uplink;
 mod value;
 mod vrrp;
