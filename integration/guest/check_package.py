@@ -56,7 +56,7 @@ def dhcp(pair: Pair) -> None:
 
 
 def wireguard(pair: Pair) -> None:
-    """The manual's WireGuard recipe works with the kernel's driver: a role hook, a host service and a host interface."""
+    """The WireGuard hook recipe works with the kernel's driver: a role hook, a host service and a host interface."""
     gateway_key, gateway_public, client_key, client_public = network.shell(
         'for _ in 1 2; do key=$(wg genkey); echo "$key"; wg pubkey <<<"$key"; done'
     ).split()

@@ -55,7 +55,11 @@ pub(super) struct Remote {
 }
 
 pub(super) const fn remote_address(number: u8) -> Ipv4Addr {
-    Ipv4Addr::new(198, 51, 100, 4 * number + 2)
+    if number < 64 {
+        Ipv4Addr::new(198, 51, 100, 4 * number + 2)
+    } else {
+        Ipv4Addr::new(198, 18, number, 2)
+    }
 }
 
 pub(super) fn remote_address_v6(number: u8) -> Ipv6Addr {
@@ -83,7 +87,7 @@ impl Site {
         &self.pair.network.server
     }
 
-    /// Adds the remote host `number`, from 1 to 63.
+    /// Adds the remote host `number`.
     pub(super) fn add_remote(&self, number: u8) -> Result<Remote> {
         let name = format!("remote{number}");
         let host = Host::new(&name)?;
