@@ -5,10 +5,17 @@
 
 #[path = "../../../proto/wire/fuzz/src/mutation.rs"]
 mod mutation;
+#[path = "../fuzz/src/vici.rs"]
+mod vici;
 #[path = "../fuzz/src/wg_dump.rs"]
 mod wg_dump;
 
 #[test]
 fn wg_dump_fuzz_target_passes_on_mutated_seeds() {
     mutation::run_on_mutated_seeds("wg_dump", 10_000, wg_dump::run);
+}
+
+#[test]
+fn vici_fuzz_target_passes_on_mutated_seeds() {
+    mutation::run_on_mutated_seeds("vici", 10_000, vici::run);
 }
