@@ -78,6 +78,7 @@ const SUITES: &[Suite] = &[
     ("sites", sites::CASES),
     ("protocols", protocols::CASES),
     ("tunnels", tunnels::uplinks::CASES),
+    ("tunnels", tunnels::ipsec::CASES),
     ("tunnels", tunnels::wireguard::CASES),
     ("office", gateway::office::CASES),
     ("dhcp", dhcp::CASES),

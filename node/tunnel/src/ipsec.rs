@@ -171,12 +171,13 @@ impl IpsecActor {
             Finding::Refusal(reason, detail) => {
                 charon.negotiation.record_refusal(reason, detail, now)
             }
+            Finding::Timeout(sa) => charon.negotiation.record_timeout(sa),
             Finding::MissingLocalAddress(address) => {
                 if self.selector_addresses.len() < MAX_SELECTOR_ADDRESSES
                     && self.selector_addresses.insert(address)
                 {
                     match kernel::add_loopback_address(links, address).await {
-                        Ok(()) => charon.negotiation.retry_now(),
+                        Ok(()) => charon.negotiation.reconnect(),
                         Err(error) => {
                             tracing::warn!(%address, %error, "cannot install a traffic selector")
                         }

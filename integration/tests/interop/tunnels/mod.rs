@@ -1,5 +1,6 @@
 //! WireGuard and IPsec tunnels against stock `wireguard-go` and strongSwan peers.
 
+pub(crate) mod ipsec;
 mod topology;
 pub(crate) mod uplinks;
 pub(crate) mod wireguard;

@@ -39,6 +39,8 @@ const REFUSALS: &[(&str, DownReason, &str)] = &[
 pub enum Finding {
     /// One end has refused the other, with an explanation for the operator.
     Refusal(DownReason, String),
+    /// The peer has not answered a request of the IKE SA with this ID, such as a liveness check.
+    Timeout(u32),
     /// `kernel-libipsec` has failed to install a narrowed traffic selector, because it requires a local address in it.
     MissingLocalAddress(IpAddr),
 }
@@ -55,6 +57,9 @@ pub struct Diagnosis {
 impl Diagnosis {
     /// Reads one message about the IKE SA with the ID `sa`.
     pub fn read(&mut self, sa: u32, message: &str) -> Option<Finding> {
+        if message.starts_with("giving up after ") {
+            return Some(Finding::Timeout(sa));
+        }
         if let Some(policy) = message.strip_prefix("error installing route with policy ") {
             let first = policy.split(['/', '[', ' ']).next()?.split("..").next()?;
             return first.parse().ok().map(Finding::MissingLocalAddress);

@@ -95,6 +95,8 @@ pub(super) struct Negotiation {
     retry_at: Instant,
     refusal: Option<(DownReason, String, Instant)>,
     has_timed_out: bool,
+    /// Whether the next update replaces all SAs.
+    must_reconnect: bool,
 }
 
 impl Negotiation {
@@ -111,8 +113,13 @@ impl Negotiation {
             self.addresses = addresses;
             self.retry_now();
         }
+        let must_reconnect = std::mem::take(&mut self.must_reconnect);
+        if must_reconnect && let Some(sa) = sas.iter().find(|it| it.phase == Phase::Established) {
+            self.last_endpoint = Some(sa.remote);
+        }
         let is_outdated = |sa: &mut IkeSa| {
-            !self.addresses.local.contains(&sa.local)
+            must_reconnect
+                || !self.addresses.local.contains(&sa.local)
                 || !self.addresses.allows_remote(sa.remote.ip())
         };
         let outdated = sas.extract_if(.., is_outdated);
@@ -172,8 +179,19 @@ impl Negotiation {
         self.retry_at = now + self.retry_interval;
     }
 
+    /// Records that the peer has stopped answering the requests of the IKE SA `id`.
+    pub(super) fn record_timeout(&mut self, id: u32) {
+        self.has_timed_out |= self.current.as_ref().is_some_and(|it| it.id == id);
+    }
+
+    /// Replaces all SAs at the next update, because a child SA that has failed can now be installed.
+    pub(super) fn reconnect(&mut self) {
+        self.must_reconnect = true;
+        self.retry_now();
+    }
+
     /// Starts again with the first path, because the cause of a failure may have gone.
-    pub(super) fn retry_now(&mut self) {
+    fn retry_now(&mut self) {
         (self.attempt_count, self.retry_interval) = (0, Duration::ZERO);
         self.retry_at = Instant::START;
     }
