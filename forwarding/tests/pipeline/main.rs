@@ -45,6 +45,7 @@ mod support;
 mod svr;
 mod takeover;
 mod tcp;
+mod tunnel_routes;
 mod tunnel_uplinks;
 mod unresolved;
 mod uplink_move;

@@ -79,6 +79,7 @@ const SUITES: &[Suite] = &[
     ("protocols", protocols::CASES),
     ("tunnels", tunnels::uplinks::CASES),
     ("tunnels", tunnels::ipsec::CASES),
+    ("tunnels", tunnels::routing::CASES),
     ("tunnels", tunnels::wireguard::CASES),
     ("office", gateway::office::CASES),
     ("dhcp", dhcp::CASES),

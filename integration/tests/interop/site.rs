@@ -22,6 +22,7 @@ mod services;
 mod status;
 mod timeline;
 mod topology;
+mod tunnel_peers;
 mod web_server;
 
 use std::time::Duration;

@@ -103,7 +103,27 @@ impl DeniedTraffic {
         if topology.layout.has_firewall_rules() {
             self.start_rule_denied_traffic(topology)?;
         }
+        self.start_tunnel_traffic(topology)?;
         self.start_traffic_to_delegated_prefixes(topology)
+    }
+
+    /// Starts traffic from each tunnel that no rule allows, and traffic into it that must not leave in the clear.
+    fn start_tunnel_traffic(&self, topology: &Topology) -> Result<()> {
+        let LanHosts {
+            lan, static_host, ..
+        } = topology.first_lan()?;
+        for peer in topology.tunnel_peers() {
+            for (host, port) in [(STATIC_HOST_NUMBER, DISCARD_PORT), (1, SSH_PORT)] {
+                self.spawn_sender(&peer.host, (lan.address(host), port).into())?;
+            }
+            // With this address, the detectors of the Internet host see what an uplink has carried.
+            run_on_host(
+                &topology.internet,
+                &format!("ip address add {}/32 dev lo", peer.inner_address),
+            )?;
+            self.spawn_sender(static_host, (peer.inner_address, CHARGEN_PORT).into())?;
+        }
+        Ok(())
     }
 
     /// Starts traffic from the Internet and the other LANs to the first LAN's host and to the router, in every prefix

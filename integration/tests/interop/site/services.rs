@@ -89,6 +89,7 @@ impl Services {
             services.add_clients_for_extended_conf(topology)?;
             services.add_source_nat_rule_clients(topology)?;
             services.add_network_boot_client(topology)?;
+            services.add_tunnel_clients(topology)?;
         }
         if topology.layout.has_peer() {
             services.add_remote_site_clients(topology)?;
@@ -209,6 +210,29 @@ impl Services {
             &[ServiceDependency::Lan(hosts.lan), uplink],
             (REMOTE_SITE_HOST, WEB_PORT).into(),
         )
+    }
+
+    /// Adds clients at both ends of each tunnel. Their connections outlast a change of the uplink or its address.
+    fn add_tunnel_clients(&mut self, topology: &Topology) -> Result<()> {
+        let hosts = topology.first_lan()?;
+        let needs = [
+            ServiceDependency::Lan(hosts.lan),
+            ServiceDependency::AnyUplink,
+        ];
+        let desk = (hosts.lan.address(STATIC_HOST_NUMBER), INTERNAL_WEB_PORT).into();
+        for peer in topology.tunnel_peers() {
+            self.servers
+                .push(tcp::TcpEchoServer::start(&peer.host, WEB_PORT)?);
+            let (protocol, server) = (peer.protocol, (peer.inner_address, WEB_PORT).into());
+            self.add_tcp_clients(
+                &format!("out through {protocol}"),
+                &hosts.static_host,
+                &needs,
+                server,
+            )?;
+            self.add_tcp_clients(&format!("in through {protocol}"), &peer.host, &needs, desk)?;
+        }
+        Ok(())
     }
 
     fn add_network_boot_client(&mut self, topology: &Topology) -> Result<()> {

@@ -32,6 +32,7 @@ use super::layout::{
     SOURCE_NAT_RULE_SERVER, SiteLayout, Uplink, WAN_DEVICE,
 };
 use super::remote_site::RemoteSite;
+use super::tunnel_peers::{TunnelPeer, TunnelPeers};
 use super::web_server::WebServer;
 use crate::gateway::run_on_host;
 
@@ -39,7 +40,7 @@ use crate::gateway::run_on_host;
 pub(crate) const HOST_DEVICE: &str = "eth0";
 /// The host number of the statically addressed host on each LAN.
 pub(super) const STATIC_HOST_NUMBER: u8 = 80;
-const INTERNET_BRIDGE_NAME: &str = "backbone";
+pub(super) const INTERNET_BRIDGE_NAME: &str = "backbone";
 
 pub(super) struct Topology {
     pub(super) layout: SiteLayout,
@@ -51,6 +52,7 @@ pub(super) struct Topology {
     pub(super) resolver: Dnsmasq,
     /// The peer of the router, if the layout has one.
     pub(super) remote_site: Option<RemoteSite>,
+    tunnel_peers: Option<TunnelPeers>,
     pub(super) dynamic_dns: DynamicDns,
     _block_list: WebServer,
     _trunks: Vec<VlanTrunk>,
@@ -125,6 +127,7 @@ impl Topology {
                 directory.join("resolver.out"),
             ),
             remote_site: None,
+            tunnel_peers: None,
             dynamic_dns: DynamicDns::start(&internet)?,
             _block_list: block_list::start_server(&internet)?,
             switch,
@@ -135,12 +138,17 @@ impl Topology {
             topology
                 .backup_provider()?
                 .add_out_of_subnet_gateway_and_servers(topology.first_lan()?.lan)?;
+            topology.tunnel_peers = Some(TunnelPeers::start(&topology)?);
         }
         if layout.has_peer() {
             let remote_site = RemoteSite::start(&topology.switch, INTERNET_BRIDGE_NAME, directory)?;
             topology.remote_site = Some(remote_site);
         }
         Ok(topology)
+    }
+
+    pub(super) fn tunnel_peers(&self) -> impl Iterator<Item = &TunnelPeer> {
+        self.tunnel_peers.iter().flat_map(|it| &it.all)
     }
 
     /// The provider of the second uplink.

@@ -38,6 +38,7 @@ mod support;
 mod trunk;
 mod tunnel;
 mod tunnel_ports;
+mod tunnel_routes;
 mod uplink;
 mod value;
 mod vrrp;
