@@ -1,6 +1,6 @@
 //! `tandem lab bench clients`: runs iperf3 and wrk through a Tandem pair, one Linux router and a Linux pair.
 
-mod workload;
+pub(crate) mod workload;
 
 use std::process::ExitCode;
 
@@ -20,7 +20,7 @@ use crate::peer::{self, KeepalivedPair, run_for_stdout};
 use crate::report::{BenchCase, print_verdicts_and_json, ratio_to_baseline_case};
 use workload::{Servers, Workload};
 
-const LINUX_ROUTER_LABEL: &str = "one Linux router";
+pub(crate) const LINUX_ROUTER_LABEL: &str = "one Linux router";
 const REQUIRED_PROGRAMS: [(&str, &str); 4] = [
     ("ethtool", "ethtool"),
     ("iperf3", "iperf3"),
@@ -54,7 +54,7 @@ pub struct ClientsArgs {
 }
 
 #[derive(Clone, Copy, Debug, Eq, PartialEq, clap::ValueEnum)]
-enum LinkOffloadMode {
+pub(crate) enum LinkOffloadMode {
     /// Every veth has its default offloads, as between containers.
     Offloads,
     /// Hosts and switches send MTU-sized frames with complete checksums, as on a cable.
@@ -64,7 +64,7 @@ enum LinkOffloadMode {
 impl LinkOffloadMode {
     /// Configures the offloads of all devices in `network` for this link setup. The lab creates its hosts' devices with
     /// transmit offloads off.
-    fn apply(self, network: &PairNetwork) -> Result<()> {
+    pub(crate) fn apply(self, network: &PairNetwork) -> Result<()> {
         let offloads = |host: &Host, device: &str, state: &str| {
             run_for_stdout(
                 host,
@@ -174,7 +174,7 @@ fn compare_routers(
 }
 
 /// Builds the HA pair's lab network, with node a configured as a masquerading Linux router.
-fn build_linux_router() -> Result<PairNetwork> {
+pub(crate) fn build_linux_router() -> Result<PairNetwork> {
     let network = PairNetwork::build()?;
     let host = &network.node(Side::A).host;
     host.apply(&[

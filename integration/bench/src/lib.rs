@@ -28,6 +28,7 @@ pub mod sim;
 mod steal;
 pub mod switchover;
 pub mod takeover;
+mod tunnels;
 
 use std::process::ExitCode;
 
@@ -65,6 +66,7 @@ pub use report::TableFormat;
 pub use sim::SimArgs;
 pub use switchover::SwitchoverArgs;
 pub use takeover::TakeoverArgs;
+pub use tunnels::TunnelsArgs;
 
 /// Subcommands of `tandem lab`.
 #[derive(Clone, Debug, Subcommand)]
@@ -138,6 +140,8 @@ pub enum BenchCommand {
     Switchover(SwitchoverArgs),
     /// Failover with a full session table, compared with a small table and with keepalived and conntrackd.
     TakeoverAtScale(TakeoverArgs),
+    /// WireGuard and IPsec: throughput compared with a Linux router, and outage after a node failure.
+    Tunnels(TunnelsArgs),
 }
 
 /// Runs a `tandem lab` command. Must be called before the process starts any thread.
@@ -169,6 +173,7 @@ pub fn run(command: &LabCommand) -> ExitCode {
         LabCommand::Bench(BenchCommand::Multicast(args)) => multicast::run(args),
         LabCommand::Bench(BenchCommand::Ports(args)) => fast_path::ports::run(args),
         LabCommand::Bench(BenchCommand::PppoeFailover(args)) => pppoe_failover::run(args),
+        LabCommand::Bench(BenchCommand::Tunnels(args)) => tunnels::run(args),
         LabCommand::Bench(BenchCommand::Raft(args)) => raft::run(args),
         LabCommand::Bench(BenchCommand::Replication(args)) => replication::run(args),
         LabCommand::Bench(BenchCommand::SessionRecords(args)) => fast_path::records::run(args),

@@ -125,6 +125,23 @@ pub(super) fn start_tandem_with_config(
     })
 }
 
+/// Polls `condition` until it holds, for at most [`READY_TIMEOUT`].
+pub(super) fn wait_until(
+    clock: Clock,
+    what: &str,
+    condition: impl Fn() -> bool,
+) -> anyhow::Result<()> {
+    let deadline = clock.now() + READY_TIMEOUT;
+    while !condition() {
+        anyhow::ensure!(
+            clock.now() < deadline,
+            "still waiting after {READY_TIMEOUT:?} for {what}"
+        );
+        std::thread::sleep(Duration::from_millis(50));
+    }
+    Ok(())
+}
+
 impl RouterPair for Testbed {
     fn network(&self) -> &PairNetwork {
         Cluster::network(&self.cluster)

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use lab::demo::testbed::{READY_TIMEOUT, Testbed};
+use lab::demo::testbed::Testbed;
 use lab::failure::OutputFormat;
 use lab::load::ECHO_PORT;
 use lab::progress::Progress;
@@ -18,6 +18,7 @@ use serde_json::json;
 
 use crate::pair::{
     DEFAULT_ADVERT_INTERVAL_MS, RouterPair, SessionCounts, start_tandem, start_tandem_with_config,
+    wait_until,
 };
 use crate::report::{BenchCase, absolute_target_case, median, print_verdicts_and_json};
 
@@ -141,16 +142,4 @@ fn measure_outages_ms(mut pair: Testbed, rounds: u8, progress: &Progress) -> Res
         pair.restart(active)?;
     }
     Ok(outages)
-}
-
-fn wait_until(clock: Clock, what: &str, condition: impl Fn() -> bool) -> Result<()> {
-    let deadline = clock.now() + READY_TIMEOUT;
-    while !condition() {
-        ensure!(
-            clock.now() < deadline,
-            "still waiting after {READY_TIMEOUT:?} for {what}"
-        );
-        std::thread::sleep(Duration::from_millis(50));
-    }
-    Ok(())
 }

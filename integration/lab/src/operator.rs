@@ -91,6 +91,18 @@ impl CommandClient {
         Ok(parse_leadership(&self.show_client().show("cluster")?))
     }
 
+    /// Reads what encrypts the packets of the first tunnel with `show tunnels`.
+    pub fn tunnel_implementation(&self) -> Result<String, ObserveError> {
+        let object = self.show_client().show("tunnels")?;
+        let name = object
+            .pointer("/tunnels/0/implementation")
+            .and_then(Value::as_str);
+        name.map(str::to_owned)
+            .ok_or_else(|| ObserveError::NotJson {
+                line: object.to_string(),
+            })
+    }
+
     /// Commits `file` with `configure commit`, based on revision `base`.
     pub fn commit(&self, file: &Path, base: u64) -> Result<CommitOutcome, ObserveError> {
         let output = Command::new(&self.program)

@@ -1,11 +1,12 @@
 //! Runs iperf3, wrk and their servers on the lab's hosts.
 
-use std::net::TcpStream;
+use std::net::{Ipv4Addr, TcpStream};
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use lab::host::Host;
 use lab::process::Process;
 use lab::topology::PairNetwork;
 use lab::topology::pair_witness::SERVER;
@@ -64,6 +65,27 @@ impl Servers {
     }
 }
 
+/// Runs iperf3 on `client` with further `options`, and returns the received rate in Mbit/s.
+pub(crate) fn iperf_mbps(
+    client: &Host,
+    server: Ipv4Addr,
+    seconds: u8,
+    options: &[&str],
+) -> Result<f64> {
+    let [server, duration, limit] = [
+        server.to_string(),
+        seconds.to_string(),
+        (u16::from(seconds) + 20).to_string(),
+    ];
+    let arguments = [limit.as_str(), "iperf3", "-Jc", &server, "-t", &duration];
+    let text = run_for_stdout(client, "timeout", &[&arguments, options].concat())?;
+    let report: Value = serde_json::from_str(&text)?;
+    let rate = report
+        .pointer("/end/sum_received/bits_per_second")
+        .and_then(Value::as_f64);
+    Ok(rate.with_context(|| format!("iperf3 reported no rate: {text}"))? / 1e6)
+}
+
 #[derive(Clone, Copy)]
 pub(super) enum Workload {
     Bulk,
@@ -89,18 +111,7 @@ impl Workload {
             (u16::from(seconds) + 20).to_string(),
         ];
         let header = match self {
-            Self::Bulk => {
-                let text = run_for_stdout(
-                    &network.client,
-                    "timeout",
-                    &[&limit, "iperf3", "-Jc", &server, "-t", &duration],
-                )?;
-                let report: Value = serde_json::from_str(&text)?;
-                let rate = report
-                    .pointer("/end/sum_received/bits_per_second")
-                    .and_then(Value::as_f64);
-                return Ok(rate.with_context(|| format!("iperf3 reported no rate: {text}"))? / 1e6);
-            }
+            Self::Bulk => return iperf_mbps(&network.client, SERVER, seconds, &[]),
             Self::KeepAlive => "Connection: keep-alive",
             Self::NewConnections => "Connection: close",
         };

@@ -1,0 +1,291 @@
+//! `tandem lab bench tunnels`: measures the throughput of WireGuard and IPsec, and their outage at a node failure.
+
+mod vpn;
+
+use std::process::{Command, ExitCode};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use lab::demo::testbed::Testbed;
+use lab::failure::OutputFormat;
+use lab::load::ECHO_PORT;
+use lab::process::Process;
+use lab::progress::Progress;
+use lab::sandbox::{self, Sandbox};
+use lab::topology::{PairNetwork, Side};
+use lab::traffic::{UdpProbe, unix_nanos};
+use runtime::Clock;
+use serde_json::json;
+
+use crate::clients::workload::iperf_mbps;
+use crate::clients::{LINUX_ROUTER_LABEL, LinkOffloadMode, build_linux_router};
+use crate::pair::{RouterPair, SessionCounts, default_vrrp_site_options, start_tandem, wait_until};
+use crate::peer::{check_programs, program_path};
+use crate::report::{
+    BenchCase, absolute_target_case, median, print_verdicts_and_json, ratio_to_baseline_case,
+};
+use vpn::{Protocol, Remote, Vpn};
+
+const MIN_THROUGHPUT_RATIO: f64 = 0.85;
+/// The time between two probes, over all peers. A peer's interval is the most by which its outage is overstated.
+const PROBE_SPACING: Duration = Duration::from_micros(250);
+const MIN_PROBE_INTERVAL: Duration = Duration::from_millis(5);
+/// The time for which the probes run before a failure, and at least after it.
+const STEADY_TRAFFIC_TIME: Duration = Duration::from_secs(1);
+const REQUIRED_PROGRAMS: [(&str, &str); 6] = [
+    ("ethtool", "ethtool"),
+    ("iperf3", "iperf3"),
+    ("nft", "nftables"),
+    (
+        "swanctl",
+        "strongswan-swanctl strongswan-charon libcharon-extra-plugins",
+    ),
+    ("wg", "wireguard-tools"),
+    ("wireguard-go", "wireguard-go"),
+];
+
+/// Options of `tandem lab bench tunnels`.
+#[derive(Clone, Debug, clap::Args)]
+#[command(after_help = "Exit status:
+  0 every target was met   1 a target was missed, or the lab failed   2 a package is missing
+
+Needs root.
+
+Examples:
+  tandem lab bench tunnels
+  tandem lab bench tunnels --protocols wireguard --measure outage --peers 50 --json")]
+pub struct TunnelsArgs {
+    /// VPN protocols to measure.
+    #[arg(long, value_enum, value_delimiter = ',', default_values_t = [Protocol::Wireguard, Protocol::Ipsec])]
+    protocols: Vec<Protocol>,
+    /// What to measure.
+    #[arg(long, value_enum, value_delimiter = ',', default_values_t = [Measurement::Throughput, Measurement::Outage])]
+    measure: Vec<Measurement>,
+    /// WireGuard peers during the node failures.
+    #[arg(long, value_name = "N", default_value_t = 200, value_parser = clap::value_parser!(u8).range(1..=250))]
+    pub peers: u8,
+    /// Duration of each transfer.
+    #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=60))]
+    pub seconds: u8,
+    /// Transfers per direction and router, and node failures. Each target applies to the median.
+    #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..=25))]
+    pub rounds: u8,
+    /// Print the results as one JSON object on the last line.
+    #[arg(long)]
+    pub json: bool,
+}
+
+#[derive(Clone, Copy, Debug, Eq, PartialEq, clap::ValueEnum)]
+enum Measurement {
+    /// One TCP stream in each direction, compared with a Linux router.
+    Throughput,
+    /// The longest pause of any peer when the active node fails.
+    Outage,
+}
+
+/// Runs the benchmark. The process must not have started a thread.
+pub(crate) fn run(args: &TunnelsArgs) -> ExitCode {
+    let audience = OutputFormat::from_json_flag(args.json);
+    if let Err(missing) = check_programs(&REQUIRED_PROGRAMS) {
+        return audience.report_error(&missing.to_string(), crate::EXIT_MISSING_PACKAGE);
+    }
+    sandbox::run_sandboxed(audience, |sandbox| {
+        let clock = Clock::start();
+        let bench = Bench {
+            args,
+            sandbox,
+            clock,
+            progress: Progress::new(clock),
+        };
+        let mut cases = Vec::new();
+        for &protocol in &args.protocols {
+            for measurement in &args.measure {
+                match measurement {
+                    Measurement::Throughput => cases.extend(bench.compare_throughput(protocol)?),
+                    Measurement::Outage => cases.push(bench.measure_outage(protocol)?),
+                }
+            }
+        }
+        bench.progress.clear_spinner();
+        Ok(print_verdicts_and_json(
+            "tunnels",
+            "Mbit/s or ms",
+            &cases,
+            args.json,
+        ))
+    })
+}
+
+struct Bench<'a> {
+    args: &'a TunnelsArgs,
+    sandbox: &'a Sandbox,
+    clock: Clock,
+    progress: Progress,
+}
+
+impl Bench<'_> {
+    fn start_pair(&self, vpn: &Vpn) -> Result<Testbed> {
+        let network = PairNetwork::build()?;
+        LinkOffloadMode::Offloads.apply(&network)?;
+        let mut pair = start_tandem(
+            network,
+            self.sandbox,
+            default_vrrp_site_options(),
+            &vpn.tandem_config(),
+            self.clock,
+        )?;
+        pair.wait_until_ready(&self.progress)?;
+        Ok(pair)
+    }
+
+    fn compare_throughput(&self, protocol: Protocol) -> Result<Vec<BenchCase>> {
+        let (vpn, name) = (Vpn::new(protocol, 1)?, protocol.name());
+        self.progress.print_step(&format!("{name} through Tandem"));
+        let pair = self.start_pair(&vpn)?;
+        let ours = self.measure_rates(&vpn, pair.network())?;
+        let implementation = pair
+            .cluster
+            .command_client(Side::A)
+            .tunnel_implementation()?;
+        drop(pair);
+        if !implementation.contains(protocol.user_space_program()) {
+            println!(
+                "skipped: {name} throughput, because Tandem uses {implementation} and the baseline {}",
+                protocol.user_space_program()
+            );
+            return Ok(Vec::new());
+        }
+        self.progress
+            .print_step(&format!("{name} through {LINUX_ROUTER_LABEL}"));
+        let network = build_linux_router()?;
+        LinkOffloadMode::Offloads.apply(&network)?;
+        let _daemon =
+            vpn.start_on_linux_router(&network.node(Side::A).host, self.sandbox.directory())?;
+        let rates = ours.into_iter().zip(self.measure_rates(&vpn, &network)?);
+        let cases = rates
+            .zip(["upload", "download"])
+            .map(|((ours, linux), direction)| {
+                ratio_to_baseline_case(
+                    &format!("{name} {direction}, Mbit/s"),
+                    &ours,
+                    (LINUX_ROUTER_LABEL, &linux),
+                    MIN_THROUGHPUT_RATIO,
+                )
+            });
+        Ok(cases.collect())
+    }
+
+    /// The rates of each round from the LAN to the peer, and those of the other direction.
+    fn measure_rates(&self, vpn: &Vpn, network: &PairNetwork) -> Result<[Vec<f64>; 2]> {
+        let remotes = vpn.start_remotes(&network.server, self.sandbox.directory())?;
+        drop(self.start_probes(network, &remotes)?);
+        let remote = remotes.first().context("no peer")?;
+        let log = self.sandbox.directory().join("iperf3.log");
+        std::fs::write(&log, "")?;
+        let mut command = Command::new(program_path("iperf3")?);
+        command.args(["--server", "--forceflush"]);
+        let server = Process::start(&remote.host, "iperf3", command, &log)?;
+        let [mut upload, mut download] = [Vec::new(), Vec::new()];
+        for _ in 0..self.args.rounds {
+            for (rates, options) in [
+                (&mut upload, [].as_slice()),
+                (&mut download, &["--reverse"]),
+            ] {
+                wait_until(self.clock, "iperf3 to listen", || {
+                    server.log_tail(2).contains("listening")
+                })?;
+                rates.push(iperf_mbps(
+                    &network.client,
+                    remote.inner_address,
+                    self.args.seconds,
+                    options,
+                )?);
+            }
+        }
+        Ok([upload, download])
+    }
+
+    /// Starts a probe from the LAN to each peer, and waits until all are answered.
+    fn start_probes(&self, network: &PairNetwork, remotes: &[Remote]) -> Result<Vec<UdpProbe>> {
+        let interval = MIN_PROBE_INTERVAL.max(PROBE_SPACING * u32::try_from(remotes.len())?);
+        let start = |it: &Remote| {
+            UdpProbe::start(
+                &network.client,
+                (it.inner_address, ECHO_PORT).into(),
+                interval,
+            )
+        };
+        let probes = remotes.iter().map(start).collect::<Result<Vec<_>, _>>()?;
+        self.wait_for_new_replies(&probes)?;
+        Ok(probes)
+    }
+
+    fn wait_for_new_replies(&self, probes: &[UdpProbe]) -> Result<()> {
+        let since = unix_nanos();
+        probes.iter().try_for_each(|probe| {
+            wait_until(self.clock, "a reply from every peer", || {
+                probe.timeline().first_reply_time_after(since).is_some()
+            })
+        })
+    }
+
+    fn measure_outage(&self, protocol: Protocol) -> Result<BenchCase> {
+        let (peers, target_ms) = match protocol {
+            Protocol::Wireguard => (self.args.peers, 500.0),
+            Protocol::Ipsec => (1, 2_000.0),
+        };
+        let name = format!("{} outage, {peers} connected", protocol.name());
+        self.progress.print_step(&name);
+        let vpn = Vpn::new(protocol, peers)?;
+        let mut pair = self.start_pair(&vpn)?;
+        let remotes = vpn.start_remotes(&pair.network().server, self.sandbox.directory())?;
+        let mut outages = Vec::new();
+        for round in 1..=self.args.rounds {
+            let outage_ms = self.fail_active_node(&mut pair, &remotes)?;
+            self.progress
+                .print_step(&format!("failure {round}: {outage_ms:.0} ms"));
+            outages.push(outage_ms);
+        }
+        drop_in_parallel(remotes);
+        let ours = median(&outages).context("no round was measured")?;
+        let target = format!("{ours:.0} ms (target under {target_ms})");
+        Ok(BenchCase {
+            details: json!({ "ours": outages }),
+            ..absolute_target_case(&name, ours, None, (&target, ours < target_ms))
+        })
+    }
+
+    /// Fails and restarts the active node. Returns the longest gap between two replies of any peer, in milliseconds.
+    fn fail_active_node(&self, pair: &mut Testbed, remotes: &[Remote]) -> Result<f64> {
+        let sessions = SessionCounts {
+            tcp_connections: 0,
+            idle_udp_sessions: u32::try_from(remotes.len())?,
+        };
+        let active = RouterPair::wait_until_ready(pair, sessions, &self.progress)?;
+        let probes = self.start_probes(pair.network(), remotes)?;
+        std::thread::sleep(STEADY_TRAFFIC_TIME);
+        let failed_at = pair.kill_router(active)?;
+        // Replies that had already passed the node arrive during this pause.
+        std::thread::sleep(STEADY_TRAFFIC_TIME);
+        self.wait_for_new_replies(&probes)?;
+        let until = unix_nanos();
+        let gaps = probes.iter().map(|it| {
+            it.timeline()
+                .report_between(failed_at, until)
+                .longest_gap_ms
+        });
+        let longest = gaps.fold(0.0, f64::max);
+        drop_in_parallel(probes);
+        pair.restart(active)?;
+        Ok(longest)
+    }
+}
+
+/// Drops values that each wait for their threads to stop.
+fn drop_in_parallel<T: Send>(values: Vec<T>) {
+    std::thread::scope(|scope| {
+        for value in values {
+            scope.spawn(|| drop(value));
+        }
+    });
+}
