@@ -129,7 +129,8 @@ impl Topology {
     pub(crate) fn is_tunnel_address(&self, tunnel: &TunnelPlan, address: IpAddr) -> bool {
         let home = self.interface_with_address(address).map(|it| &it.plan);
         home.is_some_and(|home| {
-            let only = tunnel.local_address();
+            let has_uplink = tunnel.uplinks.as_ref().is_none_or(|it| !it.is_empty());
+            let only = tunnel.local_address().filter(|_| has_uplink);
             only.map_or_else(|| tunnel.may_use(home), |it| it == address)
                 && home.addresses.iter().any(|it| it.ip == address)
                 && !is_link_local_v6(address)

@@ -33,7 +33,12 @@ pub(super) fn outer_link(
         mtu: u16::MAX,
         outer_link_of: Some(Arc::new(TunnelPlan {
             inner: tunnel.giid,
-            uplinks: (!tunnel.uplinks.is_empty()).then(|| uplinks.collect()),
+            uplinks: if tunnel.is_enabled {
+                (!tunnel.uplinks.is_empty()).then(|| uplinks.collect())
+            } else {
+                // Without an uplink, the tunnel's ports are closed.
+                Some(Vec::new())
+            },
             transport: transport_of(&tunnel.protocol, fetched),
         })),
         ..InterfacePlan::default()

@@ -127,6 +127,40 @@ fn access_changes_name_senders_ports_and_destinations() {
 }
 
 #[test]
+fn review_lists_the_ports_that_a_tunnel_opens_unless_a_rule_drops_them() {
+    let tunnel = [
+        "uplink fibre",
+        "ipsec remote-address 198.18.7.7",
+        "ipsec pre-shared-key correct-horse-battery-staple",
+    ];
+    let lines = tunnel
+        .map(|it| format!("router pair tunnel vpn {it}"))
+        .to_vec();
+    let changes_with = |more: Vec<String>| {
+        review_office_change(&[lines.clone(), more].concat())
+            .access_changes
+            .join("\n")
+    };
+    let opened = changes_with(Vec::new());
+    assert!(
+        ["fibre", "198.18.7.7", "gains", "500, 4500"]
+            .iter()
+            .all(|it| opened.contains(it)),
+        "{opened}"
+    );
+    for closing in [
+        firewall_rule_lines(
+            1,
+            &["source 198.18.7.7", "destination router", "action drop"],
+        ),
+        vec!["router pair tunnel vpn enabled false".to_owned()],
+    ] {
+        let changes = changes_with(closing);
+        assert!(!changes.contains("4500"), "{changes}");
+    }
+}
+
+#[test]
 fn review_lists_only_senders_that_lose_router_dns_when_one_tenant_gets_a_nat_target() {
     let redirect = [
         "service dns address 192.0.2.1",

@@ -8,9 +8,8 @@ use integration::flows::authority_config;
 use integration::reply::{array_field, string_field};
 use integration::sockets::{bind_udp, connect_udp, receive_datagram, udp_round_trip};
 use integration::{Pair, PairOptions, wait};
-use lab::case;
 use lab::cluster::Member;
-use lab::harness::Case;
+use lab::harness::{Case, case};
 use lab::host::Host;
 use lab::link::{DirectLink, PortConfig};
 use lab::sandbox::Sandbox;
@@ -162,8 +161,7 @@ impl Rig {
     }
 
     fn expect_trace(&self, source: Ipv4Addr, port: u16, text: &str) -> Result<()> {
-        let query =
-            format!("--source {source} --destination {WAN_ADDRESS} --protocol udp --port {port}");
+        let query = format!("{source} {WAN_ADDRESS} --protocol udp --port {port}");
         let trace = self.pair.run_trace_command(self.active, &query, None)?;
         ensure!(trace.to_string().contains(text), "{trace}");
         Ok(())
@@ -215,7 +213,6 @@ fn both_tunnels_move_to_a_dhcp_uplink_and_back(sandbox: &Sandbox) -> Result<()> 
          {second} network-interface wan2 global-id 3
          {second} network-interface wan2 source-nat true
          {second} network-interface wan2 dhcp v4
-         router pair redundancy-group pair member NODE wan2 node NODE
          service far address 198.51.100.0/24
          service far access-policy lan permission allow
          router pair icmp-probe-profile far probe-address {REMOTE}

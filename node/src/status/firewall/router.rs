@@ -1,12 +1,12 @@
 //! Lists the policy for traffic to the router itself.
 
-use config::valid::{HostService, HostServiceType, NetworkInterface, Node, Router};
+use config::valid::{HostService, HostServiceType, NetworkInterface, Node, Router, Tunnel};
 use proto::ops::FirewallEntry;
 use session::policy::{DefaultAccess, ServiceAccessList};
 
 use super::{
-    action_text, join_conditions, join_with_omitted_count, row_matching_any_traffic, source_text,
-    transport_text,
+    action_text, condition_text, join_conditions, join_with_omitted_count,
+    row_matching_any_traffic, source_text, transport_text,
 };
 use crate::plan;
 
@@ -30,6 +30,13 @@ pub(super) fn router_bound_policy_entries(router: &Router, node: &Node) -> Vec<F
         ..router_bound_traffic_entry("built-in", name, "allow")
     });
     let mut all = Vec::from(exempt);
+    all.extend(
+        router
+            .tunnels
+            .iter()
+            .filter(|it| it.is_enabled)
+            .map(tunnel_entry),
+    );
     let interfaces = plan::network_interfaces(node);
     let forwarders = interfaces.clone().filter(|it| it.dns_forwarder);
     let forwarders: Vec<_> = forwarders.map(|it| &it.name).collect();
@@ -64,6 +71,24 @@ fn router_bound_traffic_entry(kind: &str, name: &str, action: &str) -> FirewallE
     FirewallEntry {
         destination: "router".to_owned(),
         ..row_matching_any_traffic(kind, name, action)
+    }
+}
+
+fn tunnel_entry(tunnel: &Tunnel) -> FirewallEntry {
+    let entry = router_bound_traffic_entry("tunnel", tunnel.name.as_str(), "allow");
+    let remote = tunnel.ipsec().and_then(|it| it.remote_address.as_ref());
+    let local = tunnel.ipsec().and_then(|it| it.local_address);
+    FirewallEntry {
+        source: join_conditions([
+            condition_text("interface ", &tunnel.uplinks),
+            remote.map(ToString::to_string),
+        ]),
+        destination: local.map_or(entry.destination, |it| it.to_string()),
+        transport: tunnel.wireguard().map_or_else(
+            || "udp 500, udp 4500, esp".to_owned(),
+            |it| format!("udp {}", it.listen_port),
+        ),
+        ..entry
     }
 }
 
