@@ -41,6 +41,16 @@ pub struct SetupArgs {
     json: bool,
 }
 
+impl SetupArgs {
+    /// The configuration for these options, without writing it. `input` has the missing answers, one per line.
+    pub fn configuration(&self, input: &str) -> Result<String, Failure> {
+        let answers = self.answers.clone();
+        answers
+            .prompt_for_missing(&mut input.as_bytes(), &mut io::sink(), false)?
+            .configuration()
+    }
+}
+
 /// Runs `tandem setup`.
 pub fn run_setup(args: &SetupArgs) -> ExitCode {
     exit_status(write_site_config(args), args.json)
