@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use config::schema::Kind;
 use config::valid::{DhcpRole, DnsDomain, DnsOverrides, NetworkInterface, Router};
 use ipnet::IpNet;
 
@@ -80,7 +81,10 @@ impl Zones {
         }
         for domain in domains {
             let is_below = |parent: &&str| format!(".{domain}").ends_with(&format!(".{parent}"));
-            if PRIVATE_DOMAINS.iter().any(is_below) && self.must_be_answered_locally(&domain) {
+            if Kind::HostName.check(&domain).is_ok()
+                && PRIVATE_DOMAINS.iter().any(is_below)
+                && self.must_be_answered_locally(&domain)
+            {
                 self.implied_local_domains.insert(domain);
             }
         }

@@ -94,11 +94,11 @@ pub(super) fn configuration(plan: &Plan) -> Option<Configuration> {
     ];
     let (mut servers, mut address_records) = (Vec::new(), Vec::new());
     servers.extend(plan.resolvers.iter().map(|it| server_line("", *it)));
-    let (names, reverse) = (
+    let (names, implied) = (
         &plan.dns_zones.names,
         plan.dns_zones.implied_local_domains.iter(),
     );
-    let local = reverse.map(|it| (it, &DnsDomain::Local));
+    let local = implied.map(|it| (it, &DnsDomain::Local));
     for (name, domain) in names.domains.iter().chain(local) {
         servers.extend(domain_lines(name, domain));
     }
