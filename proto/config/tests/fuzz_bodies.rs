@@ -13,8 +13,15 @@ mod grammar;
 mod invitation;
 #[path = "../../wire/fuzz/src/mutation.rs"]
 mod mutation;
+#[path = "../fuzz/src/set_line.rs"]
+mod set_line;
 
 const MUTATION_COUNT: usize = 3_000;
+
+#[test]
+fn set_line_fuzz_target_passes_on_mutated_seeds() {
+    mutation::run_on_mutated_seeds("set_line", MUTATION_COUNT, set_line::run);
+}
 
 #[test]
 fn grammar_fuzz_target_passes_on_mutated_seeds() {

@@ -174,3 +174,15 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn address_range_in_an_access_policy_is_not_taken_for_a_tenant() {
+    for range in ["192.0.2.10-192.0.2.20", "lan@2001:db8::1-2001:db8::9"] {
+        let text = format!("{SITE_CONF}config authority service internet access-policy {range}\n");
+        let problems = format!("{:?}", config::check(&text).unwrap_err());
+        assert!(
+            problems.contains("address range") && !problems.contains("no tenant"),
+            "{problems}"
+        );
+    }
+}

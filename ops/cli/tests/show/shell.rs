@@ -98,6 +98,88 @@ async fn candidate_navigation_edits_and_compare_match_transcript() {
 }
 
 #[tokio::test]
+async fn vyos_commands_match_transcript() {
+    let lines = "
+        show configuration
+        show configuration commands
+        show config flat
+        show ip route
+        show dhcp server leases
+        run show nat
+        show nat source rules
+        show log | count
+        show faults";
+    assert_transcript("shell_vyos", lines).await;
+}
+
+#[tokio::test]
+async fn set_takes_short_paths_and_several_settings_and_refuses_ambiguity() {
+    let lines = "
+        import config ../../proto/config/examples/pair.conf
+        set service web transport tcp port-range 80-90 scope public address [ 192.0.2.8 192.0.2.9 ]
+        set service web scope private transport sctp
+        set service web scope private tenant guest
+        set service web scope [ private ]
+        set service web address [ ]
+        set service web address [ 192.0.2.7
+        set service web scope
+        set service
+        delete service web address 192.0.2.8
+        show config candidate service web flat
+        set network-interface guest vlan 30
+        set static-route 198.51.100.0/24 1 blackhole true
+        set static-assignment 192.0.2.20 host-name nas
+        set firewal rule 1
+        set security s key 1 secret 0123456789abcdef0123456789 more
+        set password ann swordfish
+        set network-interface wan mtu 1492
+        set node b device-interface wan vrrp advertisement-interval 1 s
+        show config candidate commands | grep 1492|1000
+        config authority service web
+        set description \"why?\"
+        set tenant guest
+        set authority tenant guest
+        show commands | grep why
+        discard";
+    assert_transcript("shell_set", lines).await;
+}
+
+#[tokio::test]
+async fn both_flat_forms_can_be_pasted_back() {
+    let site = TestNode::open(SampleNode::default()).await;
+    let mut shell = Shell::open(site.socket()).await.unwrap();
+    let mut run = async |line: &str| {
+        let done = shell.execute(line).await;
+        assert_eq!(done.exit, 0, "{line}: {done:?}");
+        done.output.out
+    };
+    for (file, form) in [
+        ("office", "flat"),
+        ("office", "commands"),
+        ("peers-shared-key", "commands"),
+    ] {
+        run(&format!(
+            "import config ../../proto/config/examples/{file}.conf"
+        ))
+        .await;
+        for (number, text) in ["why?", "|x", "--json", "[", "a # b", "flat"]
+            .iter()
+            .enumerate()
+        {
+            run(&format!("set tenant t{number} description \"{text}\"")).await;
+        }
+        let expected = run("show config candidate").await;
+        let flat = run(&format!("show config candidate {form}")).await;
+        run("delete authority").await;
+        for line in flat.lines() {
+            run(line).await;
+        }
+        assert_eq!(run("show config candidate").await, expected);
+    }
+    site.close().await;
+}
+
+#[tokio::test]
 async fn generated_configuration_can_be_shown_and_overridden() {
     let lines = "
         import config ../../proto/config/examples/peers-shared-key.conf
@@ -212,8 +294,7 @@ async fn every_command_has_an_output_snapshot_and_an_example_that_gives_json() {
             .any(|end| pages.contains(&format!("# {words}{end}")));
         is_typed || directory.join(name + ".txt").exists()
     };
-    // `set` reads a password from standard input, so the lab's user test covers it instead.
-    for verb in shell.complete("").await.iter().filter(|it| *it != "set") {
+    for verb in &shell.complete("").await {
         assert!(has_page(verb), "{verb}");
     }
     let show =
@@ -312,6 +393,9 @@ async fn completion_uses_commands_schema_candidate_and_node_state() {
     }
     for (text, expected) in [
         ("show pro", "processors"),
+        ("set firew", "firewall"),
+        ("set service web scope public service-policy ", "gold"),
+        ("delete service ", "web"),
         ("sh system util sess", "session-processors"),
         ("show sessions service ", "web"),
         ("show version node ", "b a all"),

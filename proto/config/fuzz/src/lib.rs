@@ -4,3 +4,4 @@ pub mod bootstrap;
 pub mod fetched;
 pub mod grammar;
 pub mod invitation;
+pub mod set_line;

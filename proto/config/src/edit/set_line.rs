@@ -64,7 +64,11 @@ impl Candidate {
             let named = (outermost..=path.steps().len())
                 .rev()
                 .map(|it| path.prefix(it));
-            let block = match named.clone().find(|it| it.branch().item(word).is_some()) {
+            let block = match named.clone().find(|it| {
+                it.branch()
+                    .keywords()
+                    .any(|it| it.eq_ignore_ascii_case(word))
+            }) {
                 Some(block) => block,
                 // The word may be the rest of the secret.
                 None if is_secret => {

@@ -130,6 +130,10 @@ fn overlapping_nat_pools_and_mappings_are_rejected() {
         "more than 256 addresses",
     );
     assert_rejected(
+        "LAN bidirectional-nat 192.0.2.77 remote-ip 192.0.2.77",
+        "equals the local address",
+    );
+    assert_rejected(
         "R nat-pool x address-pool 0.0.0.0/0",
         "not routable unicast",
     );
