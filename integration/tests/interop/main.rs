@@ -6,6 +6,7 @@ mod delegation;
 mod dhcp;
 mod doctor;
 mod dynamic_dns;
+mod everyday;
 mod firewall;
 mod flows_api;
 mod frr;
@@ -82,6 +83,7 @@ const SUITES: &[Suite] = &[
     ("tunnels", tunnels::routing::CASES),
     ("tunnels", tunnels::wireguard::CASES),
     ("office", gateway::office::CASES),
+    ("everyday", everyday::CASES),
     ("dhcp", dhcp::CASES),
     ("ipv6_uplink", ipv6_uplink::CASES),
     ("delegation", delegation::CASES),
