@@ -33,6 +33,7 @@ pub(crate) mod routes;
 pub(crate) mod service_routes;
 mod shaping;
 pub(crate) mod site_networks;
+pub(crate) mod tunnel_hosts;
 mod tunnel_routes;
 mod tunnels;
 pub(crate) mod virtual_routers;

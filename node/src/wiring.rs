@@ -226,6 +226,7 @@ fn start_subsystems(
         pair_key: heartbeat_key.clone(),
         records,
         address_sets,
+        tunnels: TunnelsHandle::default(),
         tunnel_networks,
     };
     let (traces, followed) = mailbox(latency::MAX_TRACED_CHANGES);

@@ -135,7 +135,7 @@ fn sequence_content(der: &[u8]) -> Option<&[u8]> {
             (u16::from_be_bytes([*high, *low]), content)
         }
         [DER_SEQUENCE_TAG, 0x81, length, content @ ..]
-        | [DER_SEQUENCE_TAG, length @ ..0x80, content @ ..] => (u16::from(*length), content),
+        | [DER_SEQUENCE_TAG, length @ ..=0x7f, content @ ..] => (u16::from(*length), content),
         _ => return None,
     };
     (content.len() == usize::from(length)).then_some(content)
