@@ -66,6 +66,7 @@ pub(crate) async fn run_doctor(args: DoctorArgs) -> ExitCode {
         daemons::check_frr(&site, &mut report.start_check("frr"));
         daemons::check_dnsmasq(&mut report.start_check("dnsmasq")).await;
         daemons::check_vpn_programs(&site, &mut report.start_check("tunnels"));
+        daemons::check_snmpd(&site, &mut report.start_check("snmpd"));
         daemons::check_tcpdump(&mut report.start_check("tcpdump")).await;
         shaping::check_shaping(&site, &mut report.start_check("shaping")).await;
         hooks::check_hooks(&site, &mut report.start_check("hooks"));

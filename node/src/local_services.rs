@@ -25,6 +25,7 @@ use runtime::{Subsystem, watch};
 pub(crate) use client_link::DataPlaneConnector;
 pub(crate) use context::{LocalServicesContext, LocalServicesStatus};
 pub(crate) use host::recreate_links_to_linux;
+pub(crate) use service_link::VETH_LINUX_END;
 
 pub(crate) fn start(
     context: LocalServicesContext,

@@ -5,7 +5,7 @@
 //! ```text
 //! wiring witness args doctor   startup, and checks of the machine
 //! api shutdown bootstrap       operator requests, process exit, node.toml and certificates
-//! monitoring telemetry         alarms, events, metric history, OpenTelemetry
+//! monitoring telemetry snmp    alarms, events, metric history, OpenTelemetry, SNMP
 //! session_records rule_log     export as IPFIX, syslog and OTLP logs; the firewall log
 //! status                       read-only queries over `NodeView`
 //! redundancy quorum health     role placement, quorum loss, readiness
@@ -42,6 +42,7 @@ mod routing;
 mod rule_log;
 mod session_records;
 mod shutdown;
+mod snmp;
 mod state_file;
 mod status;
 mod telemetry;

@@ -1,5 +1,6 @@
 //! Messages between the two nodes of a pair, outside the Raft logs.
 
+pub(crate) mod certificates;
 pub(crate) mod leases;
 pub(crate) mod paths;
 pub(crate) mod replicator;

@@ -3,6 +3,7 @@
 //! Replies are built from snapshots, so a query cannot block the node.
 
 pub(crate) mod alarms;
+pub(crate) mod certificate;
 mod clients;
 pub(crate) mod cluster;
 pub(crate) mod dhcp;
@@ -111,6 +112,8 @@ pub(crate) struct NodeView {
     /// The status of each session record collector, written by the export thread.
     pub(crate) session_record_collectors: watch::Sender<Vec<proto::ops::RecordCollector>>,
     pub(crate) service_fault_report: watch::Sender<crate::health::measured::ServiceHealthReport>,
+    /// Why SNMP does not work although it is configured, written by the SNMP actor.
+    pub(crate) snmp_fault: watch::Sender<Option<String>>,
     pub(crate) exporter: telemetry::Exporter,
 }
 
@@ -149,7 +152,9 @@ impl NodeView {
         let valid = self.valid_config();
         let router = valid.router(&self.identity.router)?;
         let mut settings = plan::management::api_settings(router, &self.identity.node, peer)?;
-        settings.extra_listen_addresses = self.local_services.get().web_endpoints(settings.listen);
+        let services = self.local_services.get();
+        settings.certificates.router_address_by_internal = services.web_addresses.clone();
+        settings.extra_listen_addresses = services.web_endpoints(settings.listen);
         Some(settings)
     }
 }

@@ -96,8 +96,7 @@ pub(crate) async fn run(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<()
     let sysctl_file = boot_sysctls::sysctl_file_path(file);
     let sysctls = boot_sysctls::sysctl_file_writer(sysctl_file, site, running);
     subsystem.spawn_actor("node.sysctl", parts.view.clock, sysctls);
-    let directory = bootstrap.data_directory.clone();
-    start_monitoring_and_web_api(&parts, ends, &operators, directory, &mut subsystem)?;
+    start_monitoring_and_web_api(&parts, ends, &operators, bootstrap, &mut subsystem)?;
     let (divergence, departure) = (divergence_monitor(&parts), shutdown_steps(&parts));
     operators.install(parts);
     // Tasks stop when their command channels close, so no clone of the API backend may remain here.
@@ -110,9 +109,10 @@ fn start_monitoring_and_web_api(
     api: &Api,
     ends: MonitoringStoreChannels,
     operators: &BackendSlot,
-    directory: PathBuf,
+    bootstrap: &Bootstrap,
     subsystem: &mut Subsystem,
 ) -> anyhow::Result<()> {
+    let directory = bootstrap.data_directory.clone();
     let monitor = MonitoringContext {
         view: api.view.clone(),
         stores: api.monitoring_stores.clone(),
@@ -128,6 +128,8 @@ fn start_monitoring_and_web_api(
         write_at: None,
     };
     subsystem.spawn_actor("firewall log", api.view.clock, rule_log);
+    let snmp = crate::snmp::SnmpAgent::new(api.view.clone(), bootstrap);
+    subsystem.spawn_actor("snmp", api.view.clock, snmp);
     crate::session_records::start(&api.view, subsystem)
         .context("cannot start the export of session records")?;
     let (web, clock) = (&api.view.web, api.view.clock);
@@ -145,6 +147,7 @@ struct SharedHandles {
     data_directory: PathBuf,
     frr_directory: PathBuf,
     dnsmasq_program: PathBuf,
+    authority_key_file: Option<PathBuf>,
     cluster_name: String,
     unchecked_devices: Vec<String>,
     data_plane_process_params: DataPlaneProcessSettings,
@@ -212,6 +215,7 @@ fn start_subsystems(
         data_directory: bootstrap.data_directory.clone(),
         frr_directory: bootstrap.frr_directory.clone(),
         dnsmasq_program: bootstrap.dnsmasq_program.clone(),
+        authority_key_file: bootstrap.member_authentication.authority_key_file(),
         cluster_name: bootstrap.cluster_name.to_string(),
         unchecked_devices: bootstrap.devices_without_link_probes.clone(),
         data_plane_process_params: process,

@@ -34,37 +34,66 @@ use tokio::sync::oneshot;
 
 use crate::backend::slot::BackendSlot;
 use context::{HubDriverMessage, InProgressCallCounter, ServerContext, ServerStatus};
-pub use port::{CompletedRestCall, WebBackend, WebSettings};
+pub use port::{CertificateSettings, CompletedRestCall, WebBackend, WebSettings};
 pub use rest::openapi::openapi_document;
+use tls::selector::CertificateSelector;
+pub use tls::selector::{CertificateChannels, CertificateSource, CertificateStatus};
+pub use tls::shared::CertificateRecords;
 use ws::{driver, feeder};
 
 const LISTEN_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The node's handle to the HTTPS server. Clones share state.
 #[derive(Clone, Debug, Default)]
-pub struct WebServerHandle(watch::Sender<ServerStatus>);
+pub struct WebServerHandle {
+    status: watch::Sender<ServerStatus>,
+    certificates: CertificateChannels,
+}
 
 impl WebServerHandle {
+    /// Creates the handle of a server that signs its certificates with the cluster CA's key, if there is one.
+    pub fn new(authority_key_file: Option<PathBuf>) -> Self {
+        let certificates = CertificateChannels {
+            authority_key_file,
+            ..CertificateChannels::default()
+        };
+        Self {
+            status: watch::Sender::default(),
+            certificates,
+        }
+    }
+
+    /// The server's certificates.
+    pub const fn certificates(&self) -> &CertificateChannels {
+        &self.certificates
+    }
+
+    /// Accepts the peer's generated certificates, and returns this node's.
+    pub fn swap_certificates(&self, of_peer: CertificateRecords) -> CertificateRecords {
+        self.certificates.peer_records.send_if_changed(of_peer);
+        self.certificates.own_records.cloned()
+    }
+
     /// Recent statistics of the WebSocket sessions.
     pub fn websocket_stats(&self) -> HubStats {
-        self.0.get().websocket_stats
+        self.status.get().websocket_stats
     }
 
     /// The number of REST calls in progress.
     pub fn calls_in_progress(&self) -> usize {
-        self.0.get().calls_in_progress.receiver_count()
+        self.status.get().calls_in_progress.receiver_count()
     }
 
     /// The reason why the server is not listening although it is configured to.
     pub fn listen_error(&self) -> Option<String> {
-        self.0.get().listen_error.clone()
+        self.status.get().listen_error.clone()
     }
 
     /// Passes a `message` from the peer's hub to the local hub and returns the reply. Returns `None` if the message is
     /// invalid or the server is not running.
     pub async fn handle_peer_message(&self, message: Vec<u8>) -> Option<Vec<u8>> {
         let (driver, (answer, answered)) = (
-            self.0.get().websocket_hub_mailbox.clone()?,
+            self.status.get().websocket_hub_mailbox.clone()?,
             oneshot::channel(),
         );
         let request = HubDriverMessage::PeerRequest(message, answer);
@@ -128,7 +157,7 @@ impl ServerSupervisor {
             {
                 tracing::warn!(why, "HTTPS API unavailable");
             }
-            self.web.0.send(ServerStatus {
+            self.web.status.send(ServerStatus {
                 listen_error,
                 ..ServerStatus::default()
             });
@@ -147,6 +176,18 @@ impl ServerSupervisor {
         }
     }
 
+    fn load_certificates(&self, settings: &WebSettings) -> Result<CertificateSelector, String> {
+        let channels = self.web.certificates.clone();
+        let loaded = CertificateSelector::load(
+            &self.directory,
+            Arc::new(settings.clone()),
+            channels,
+            self.clock,
+        )?;
+        tracing::info!(listen = %settings.listen, sha256 = loaded.fingerprint(), "HTTPS API listening");
+        Ok(loaded)
+    }
+
     /// Serves until the node stops or the listen address changes.
     async fn serve(&mut self, settings: WebSettings, mut shutdown: Shutdown) -> Result<(), String> {
         let listen = settings.listen;
@@ -154,21 +195,22 @@ impl ServerSupervisor {
         let listener =
             listener::bind_with_freebind(listen, !settings.extra_listen_addresses.is_empty())
                 .map_err(|error| format!("cannot listen on {listen}: {error}"))?;
-        let certificate = tls::ServerCertificate::load(&self.directory, &settings, self.clock)?;
-        tracing::info!(%listen, sha256 = certificate.fingerprint(), "HTTPS API listening");
+        let certificate = self.load_certificates(&settings)?;
         let ((configured, settings), (websocket_hub_mailbox, messages)) =
             (watch::channel(settings), driver::driver_mailbox());
         let context = Arc::new(ServerContext {
             node_services: Arc::clone(&self.port),
             backend_slot: self.slot.clone(),
             clock: self.clock,
+            certificates: self.web.certificates.clone(),
             settings,
             websocket_hub_mailbox,
             open_websocket_tracker: watch::Sender::new(()),
             calls_in_progress: InProgressCallCounter::default(),
         });
-        let (websocket_hub_mailbox, wanted) = driver::HubDriver::new(&context, self.web.0.clone())?;
-        self.web.0.send(ServerStatus {
+        let (websocket_hub_mailbox, wanted) =
+            driver::HubDriver::new(&context, self.web.status.clone())?;
+        self.web.status.send(ServerStatus {
             websocket_hub_mailbox: Some(context.websocket_hub_mailbox.clone()),
             calls_in_progress: context.calls_in_progress.clone(),
             listen_error: listener::unassigned_address_error(listen),
@@ -184,7 +226,7 @@ impl ServerSupervisor {
                 };
                 configured.send_if_changed(now);
                 if self.web.listen_error().is_some() {
-                    self.web.0.send_modify(|status| {
+                    self.web.status.send_modify(|status| {
                         status.listen_error = listener::unassigned_address_error(listen);
                     });
                 }

@@ -131,7 +131,7 @@ impl Client {
     }
 
     /// The round-trip time of the last LCP echo, if the provider answered it.
-    pub fn round_trip(&self) -> Option<Duration> {
+    pub fn round_trip(&self) -> Option<core::time::Duration> {
         match &self.stage {
             Stage::Session(session) => session.round_trip(),
             Stage::Waiting { .. } | Stage::Discovery(_) | Stage::Closed => None,

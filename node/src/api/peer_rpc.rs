@@ -137,6 +137,7 @@ async fn handle_request(ctx: &Api, request: Request, node_slot: &BackendSlot) ->
             encode_peer_message(ctx.view.monitoring.traffic.get().clients.clone())
         }
         Request::Tunnels(bytes) => encode_peer_message(ctx.view.tunnels.answer_peer(&bytes)?),
+        Request::WebCertificates(it) => encode_peer_message(ctx.view.web.swap_certificates(it)),
         Request::Reserved => None,
         Request::Metrics(wanted) => {
             let node = ctx.view.identity.node.clone();

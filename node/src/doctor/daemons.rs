@@ -61,6 +61,23 @@ pub(super) fn check_vpn_programs(site: &MachineConfig, check: &mut Check<'_>) {
     check.ok_if_no_finding("the VPN programs are installed");
 }
 
+pub(super) fn check_snmpd(site: &MachineConfig, check: &mut Check<'_>) {
+    let mut nodes = site.router.iter().flat_map(|it| &it.nodes);
+    match site
+        .bootstrap
+        .as_ref()
+        .filter(|_| nodes.any(crate::snmp::is_offered))
+        .map(|it| &it.snmpd_program)
+    {
+        Some(program) if program.is_file() => check.ok_if_no_finding(program.display().to_string()),
+        Some(program) => check.error(
+            format!("SNMP is configured, but {} is missing", program.display()),
+            "install the package snmpd, or correct snmpd-program in node.toml",
+        ),
+        None => check.skip("no interface offers SNMP"),
+    }
+}
+
 pub(super) async fn check_tcpdump(check: &mut Check<'_>) {
     let banner = command_output("tcpdump", &["--version"]).await;
     match banner.unwrap_or_default().lines().next() {

@@ -48,8 +48,10 @@ pub(crate) struct LocalServicesStatus {
     pub(crate) device_errors: BTreeMap<String, String>,
     /// The hook failures at the last role change by redundancy group, and the failure of each address hook.
     pub(crate) hook_errors: BTreeMap<String, String>,
-    /// The internal addresses of `host-service web`.
-    pub(super) web_addresses: Vec<IpAddr>,
+    /// The router addresses with `host-service web`, by their internal address.
+    pub(crate) web_addresses: BTreeMap<IpAddr, IpAddr>,
+    /// The internal addresses of `host-service snmp`.
+    pub(crate) snmp_addresses: Vec<IpAddr>,
 }
 
 impl LocalServicesStatus {
@@ -57,7 +59,7 @@ impl LocalServicesStatus {
     pub(crate) fn web_endpoints(&self, main: SocketAddr) -> Vec<SocketAddr> {
         let is_covered =
             |ip: &IpAddr| main.ip().is_unspecified() && (main.is_ipv6() || ip.is_ipv4());
-        let others = self.web_addresses.iter().filter(|ip| !is_covered(ip));
+        let others = self.web_addresses.keys().filter(|ip| !is_covered(ip));
         others.map(|ip| SocketAddr::new(*ip, main.port())).collect()
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config::Valid;
-use config::valid::Node;
+use config::valid::{HostServiceType, Node};
 use forwarding::{PuntService, Subscription};
 use runtime::actor::{Actor, Event};
 use runtime::watch;
@@ -138,12 +138,16 @@ impl LinuxLinkActor {
             || self.link.services.addresses().next().is_some()
             || devices.any(|it| it.host_veth_name.is_some());
         self.repair_at = is_used.then(|| self.context.clock.next_tick(LINUX_LINK_CHECK_INTERVAL));
-        let web_addresses = self.link.web_addresses();
         self.status.send_if_modified(|status| {
             let new = LocalServicesStatus {
                 listeners,
                 device_errors: errors,
-                web_addresses,
+                web_addresses: self.link.addresses_of(HostServiceType::Web),
+                snmp_addresses: self
+                    .link
+                    .addresses_of(HostServiceType::Snmp)
+                    .into_keys()
+                    .collect(),
                 ..status.clone()
             };
             std::mem::replace(status, new) != *status

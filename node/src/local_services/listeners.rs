@@ -20,7 +20,7 @@ const TCP_LISTEN_STATE: &str = "0A";
 const UDP_UNCONNECTED_STATE: &str = "07";
 
 /// Finds out whether a program listens for each host service that has a single TCP or UDP port. The node's own web
-/// server is checked elsewhere.
+/// server and SNMP agent are checked elsewhere.
 pub(super) fn check_listeners(
     services: &HostServices,
     has_hooks: bool,
@@ -33,7 +33,7 @@ pub(super) fn check_listeners(
             _ => continue,
         };
         let name = match kind {
-            HostServiceType::Web => continue,
+            HostServiceType::Web | HostServiceType::Snmp => continue,
             HostServiceType::Ssh => "ssh",
             HostServiceType::Dns => "dns",
             HostServiceType::Ntp => "ntp",

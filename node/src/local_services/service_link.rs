@@ -1,10 +1,11 @@
 //! Carries the packets of host services over a veth pair. Only the router address is translated, so daemons see the client's.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
-use config::valid::HostService;
+use config::valid::{HostService, HostServiceType};
 use forwarding::{PuntHandle, PuntSocket, PuntedFrame, flow_of};
 use ipnet::IpNet;
 use nix::net::if_::if_nametoindex;
@@ -16,7 +17,7 @@ use super::address_map::HostServiceAddressMap;
 use super::netlink::{Netlink, Veth};
 use crate::plan::host_services::HostServices;
 
-pub(super) const VETH_LINUX_END: &str = "tandem-local";
+pub(crate) const VETH_LINUX_END: &str = "tandem-local";
 const VETH_DATA_PLANE_END: &str = "tandem-punt";
 /// The MTU of the host services' veth pair: the largest of any interface. The route's MTU limits what Linux sends.
 const SERVICE_LINK_MTU: u16 = 9_216;
@@ -65,9 +66,10 @@ impl HostServiceVeth {
         Ok(())
     }
 
-    pub(super) fn web_addresses(&self) -> Vec<IpAddr> {
-        let internal = |ip: IpAddr| self.address_map.internal_ip_by_router_ip.get(&ip).copied();
-        self.services.web_addresses().filter_map(internal).collect()
+    /// The router addresses that have a host service of `kind`, by their internal address.
+    pub(super) fn addresses_of(&self, kind: HostServiceType) -> BTreeMap<IpAddr, IpAddr> {
+        let entry = |ip| Some((*self.address_map.internal_ip_by_router_ip.get(&ip)?, ip));
+        self.services.addresses_of(kind).filter_map(entry).collect()
     }
 
     pub(super) fn deliver_to_host_service(

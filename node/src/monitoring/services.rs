@@ -405,6 +405,16 @@ impl ServiceMonitor {
             let message = format!("the API is not served on node {node}: {why}");
             self.add_fault(FaultImpact::Shared, "api-unavailable", "", message);
         }
+        if let Some(message) = crate::status::certificate::expiry_warning(&self.view) {
+            self.add_fault(FaultImpact::Warning, "api-certificate", "", message);
+        }
+        if let Some(why) = self.view.snmp_fault.cloned() {
+            let message = format!(
+                "SNMP is not served on node {}: {why}",
+                self.view.identity.node
+            );
+            self.add_fault(FaultImpact::Shared, "snmp-down", "", message);
+        }
         if let Some(why) = self.view.exporter.current_export_error() {
             let message = format!("cannot export telemetry to the collector: {why}");
             self.add_fault(FaultImpact::Warning, "collector-unreachable", "", message);

@@ -60,6 +60,8 @@ pub(crate) enum Request {
     ClientTraffic,
     /// The prefixes that the sender has learned through tunnels, as JSON. Reply: `()`.
     TunnelNetworks(bytes::Bytes),
+    /// The sender's generated HTTPS certificates. Reply: those of the peer.
+    WebCertificates(ops::web::CertificateRecords),
 }
 
 impl Request {

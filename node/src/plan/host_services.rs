@@ -68,10 +68,9 @@ impl HostServices {
         self.by_address.keys().copied()
     }
 
-    pub(crate) fn web_addresses(&self) -> impl Iterator<Item = IpAddr> {
-        let is_web = |it: &CompiledHostService| it.kind == HostServiceType::Web;
+    pub(crate) fn addresses_of(&self, kind: HostServiceType) -> impl Iterator<Item = IpAddr> {
         self.addresses()
-            .filter(move |ip| self.services_on(*ip).any(is_web))
+            .filter(move |ip| self.services_on(*ip).any(|it| it.kind == kind))
     }
 
     /// The type, protocol and port of each host service transport that has exactly one port, once for each address.
@@ -149,6 +148,7 @@ pub(crate) fn service_transports(service: &HostService, web_port: u16) -> Vec<Tr
         HostServiceType::Web => vec![one(Protocol::TCP, web_port)],
         HostServiceType::Dns => vec![one(Protocol::UDP, 53), one(Protocol::TCP, 53)],
         HostServiceType::Ntp => vec![one(Protocol::UDP, 123)],
+        HostServiceType::Snmp => vec![one(Protocol::UDP, config::valid::Snmp::PORT)],
         HostServiceType::Custom => policy::compile_transports(&service.transports),
     }
 }

@@ -1,10 +1,13 @@
 //! Compiles the settings of the HTTPS API, the reports and the telemetry collector.
 
-use std::net::SocketAddr;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
 
 use config::valid;
-use config::valid::{Api, Authority, Graph, OtlpCompression, OtlpProtocol, Router};
-use ops::web::WebSettings;
+use config::valid::{
+    Api, Authority, Graph, HostServiceType, Node, OtlpCompression, OtlpProtocol, Router,
+};
+use ops::web::{CertificateSettings, WebSettings};
 use proto::ops::{Report, ReportGraph};
 use recovery::{BufferLimits, HubConfig, Limits, ReplicationMode};
 use telemetry::{Endpoint, ExportOptions, Signal};
@@ -22,10 +25,12 @@ pub(crate) fn api_settings(
     // Browsers omit the default port from the origin.
     let hosts: Vec<_> = addresses
         .filter(|it| !it.ip().is_unspecified())
-        .map(|it| it.to_string().trim_end_matches(":443").to_owned())
+        .map(|it| (it.ip(), it.to_string().trim_end_matches(":443").to_owned()))
         .collect();
-    let endpoints = hosts.iter().map(|host| format!("wss://{host}/api/v1/ws"));
-    let origins = hosts.iter().map(|host| format!("https://{host}"));
+    // For a client on another host, a loopback address leads to that host itself.
+    let remote = hosts.iter().filter(|(ip, _)| !ip.is_loopback());
+    let endpoints = remote.map(|(_, host)| format!("wss://{host}/api/v1/ws"));
+    let origins = hosts.iter().map(|(_, host)| format!("https://{host}"));
     Some(WebSettings {
         listen,
         hub: HubConfig {
@@ -39,7 +44,31 @@ pub(crate) fn api_settings(
         extra_listen_addresses: Vec::new(),
         max_requests_per_second: api.requests_per_second.into(),
         prometheus_enabled: api.prometheus_enabled,
+        certificates: CertificateSettings {
+            node_addresses: web_addresses(router.node(node)?),
+            router_addresses: router.nodes.iter().flat_map(web_addresses).collect(),
+            router_address_by_internal: BTreeMap::new(),
+            keeps_node_certificate: api.keeps_node_certificate,
+        },
     })
+}
+
+/// The api-address of `node`, and each of its addresses that has `host-service web`.
+fn web_addresses(node: &Node) -> BTreeSet<IpAddr> {
+    let mut all = BTreeSet::from_iter(node.api_address);
+    for interface in super::network_interfaces(node) {
+        for service in interface
+            .host_services
+            .iter()
+            .filter(|it| it.kind == HostServiceType::Web)
+        {
+            let addresses = interface.addresses.iter().map(|it| it.interface);
+            let served = addresses.filter(|it| service.address.is_none_or(|only| only == it.ip));
+            let ips = served.flat_map(|it| [Some(it.ip), it.utility]).flatten();
+            all.extend(ips.filter(|it| !super::is_link_local(*it)));
+        }
+    }
+    all
 }
 
 fn websocket_limits(api: &Api) -> Limits {

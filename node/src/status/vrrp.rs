@@ -62,7 +62,7 @@ fn virtual_router_row(ctx: &NodeView, configured: u8, member: &MemberStatus) -> 
     }
 }
 
-const fn virtual_mac(member: &MemberStatus) -> MacAddr {
+pub(crate) const fn virtual_mac(member: &MemberStatus) -> MacAddr {
     match member.family {
         Family::V4 => MacAddr::vrrp_v4(member.vrid),
         Family::V6 => MacAddr::vrrp_v6(member.vrid),

@@ -102,7 +102,8 @@ pub(super) fn start(
         uplinks,
         tunnels: parts.tunnels.clone(),
         service_fault_report,
-        web: ops::web::WebServerHandle::default(),
+        web: ops::web::WebServerHandle::new(parts.authority_key_file.clone()),
+        snmp_fault: watch::Sender::default(),
         exporter: crate::telemetry::subscriber::EXPORTER.clone(),
     };
     start_health_monitor(parts, &view, kernel_addresses, verdict_sender, subsystem);

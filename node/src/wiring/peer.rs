@@ -5,6 +5,7 @@ use runtime::Subsystem;
 use super::SharedHandles;
 use crate::address_sets;
 use crate::multicast;
+use crate::peer::certificates::CertificateReplication;
 use crate::peer::leases::DhcpLeaseReplication;
 use crate::peer::paths::PeerPathReplication;
 use crate::peer::rpc::PeerClient;
@@ -42,6 +43,8 @@ pub(super) fn start_replicated_services(
     replicator.spawn_stream(tunnels, subsystem);
     let paths = PeerPathReplication::new(parts.data_plane.clone(), peer_client(parts));
     replicator.spawn_stream(paths, subsystem);
+    let certificates = CertificateReplication::new(view.web.certificates(), peer_client(parts));
+    replicator.spawn_stream(certificates, subsystem);
     let bfd_sessions = view.routing_bfd.replication_stream(peer_client(parts));
     replicator.spawn_stream(bfd_sessions, subsystem);
     let (networks, peer) = (parts.tunnel_networks.subscribe(), peer_client(parts));

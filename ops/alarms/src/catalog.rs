@@ -302,6 +302,18 @@ pub static CATALOG: &[AlarmDefinition] = &[
         next_step: "Fix the cause given in the message; the node retries automatically.",
     },
     AlarmDefinition {
+        kind: "api-certificate", category: Category::System, severity: Severity::Major, raise_and_clear_delays_s: (5, 0),
+        cause: "A node's HTTPS certificate has expired, or will within two weeks and a quarter of its lifetime.",
+        impact: "After expiry, browsers and programs refuse the web page and the API.",
+        next_step: "Check the node's date and 'tandem show certificate'. Replace api.pem if you supplied it.",
+    },
+    AlarmDefinition {
+        kind: "snmp-down", category: Category::Process, severity: Severity::Minor, raise_and_clear_delays_s: (5, 0),
+        cause: "snmpd is missing, has exited or does not answer, or another program has UDP port 161.",
+        impact: "Pollers get no answer from this node. Traffic is not affected.",
+        next_step: "Install the package snmpd, or fix the cause given in the message; the node retries automatically.",
+    },
+    AlarmDefinition {
         kind: "api-sessions-unreplicated", category: Category::Redundancy, severity: Severity::Minor, raise_and_clear_delays_s: (10, 5),
         cause: "The other node does not acknowledge messages of recoverable WebSocket sessions within peer-ack-timeout.",
         impact: "If this node fails, their clients have to open new sessions.",

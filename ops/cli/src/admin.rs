@@ -9,7 +9,7 @@ use config::schema::access::{CAPABILITY, PASSWORD_HASH, WRITABLE_CONFIG_SUBTREE}
 use config::schema::node::MIRROR;
 use config::valid::Router;
 use config::{Candidate, quote};
-use proto::ops::{CommitConfigRequest, ShowConfigCommittedRequest};
+use proto::ops::{CommitConfigRequest, ShowCertificateRequest, ShowConfigCommittedRequest};
 
 use crate::args::DEFAULT_SOCKET;
 use crate::client::Client;
@@ -103,6 +103,8 @@ async fn create_admin(args: &AdminArgs) -> Result<CliOutput, Failure> {
         let why = "another commit came first, and nothing was changed: run the command again";
         return Err(Failure::command(why));
     }
+    // The password must be printed even if this call fails.
+    let certificate = client.call(ShowCertificateRequest {}).await;
     if args.json {
         let object = serde_json::json!({ "user": args.name, "password": password, "urls": urls, "revision": reply.revision });
         return Ok(CliOutput::from(format!("{object}\n")));
@@ -115,6 +117,7 @@ async fn create_admin(args: &AdminArgs) -> Result<CliOutput, Failure> {
     if plan.addresses.iter().all(IpAddr::is_loopback) {
         lines.push("Only the node itself can open this URL. For other hosts, repeat the command with --interface or --address.".to_owned());
     }
+    lines.extend(certificate.unwrap_or_default().notes);
     Ok(CliOutput::from(lines.join("\n") + "\n"))
 }
 

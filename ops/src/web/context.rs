@@ -26,6 +26,7 @@ pub(super) struct ServerContext {
     pub(super) node_services: Arc<dyn WebBackend>,
     pub(super) backend_slot: BackendSlot,
     pub(super) clock: Clock,
+    pub(super) certificates: super::CertificateChannels,
     pub(super) settings: watch::Receiver<WebSettings>,
     pub(super) websocket_hub_mailbox: MailboxSender<HubDriverMessage>,
     /// Each open WebSocket holds a receiver of this channel, so that shutdown can wait for the last one to close.

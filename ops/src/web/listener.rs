@@ -23,7 +23,7 @@ use tower::Layer as _;
 use super::context::ServerContext;
 use super::router;
 use super::state::ClientAddress;
-use super::tls::ServerCertificate;
+use super::tls::selector::CertificateSelector;
 
 /// Number of HTTP connections allowed in addition to the configured WebSocket limit.
 const HTTP_CONNECTION_ALLOWANCE: usize = 128;
@@ -143,7 +143,7 @@ impl ExtraAddressListeners {
 /// Accepts and serves connections forever. Cancelling closes all connections except the WebSockets.
 pub(super) async fn accept_loop(
     listener: TcpListener,
-    mut certificate: ServerCertificate,
+    mut certificates: CertificateSelector,
     context: &Arc<ServerContext>,
 ) {
     let router = router::build_router(context);
@@ -155,12 +155,14 @@ pub(super) async fn accept_loop(
     let mut retry = tokio::time::interval(super::LISTEN_RETRY_INTERVAL);
     retry.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut refresh = tokio::time::interval(CERTIFICATE_REFRESH_INTERVAL);
+    let mut peer_certificates = context.certificates.peer_records.subscribe();
     loop {
         // Cancel safe: no branch consumes anything until it completes.
         let accepted = tokio::select! {
             accepted = listener.accept() => accepted,
             accepted = extra.accept() => accepted,
             Ok(()) = configured.changed() => {
+                certificates.refresh(context.settings(), context.clock);
                 extra.sync_with(&context.settings().extra_listen_addresses);
                 continue;
             }
@@ -169,8 +171,12 @@ pub(super) async fn accept_loop(
                 continue;
             }
             Some(_) = connections.join_next() => continue,
+            Ok(()) = peer_certificates.changed() => {
+                refresh.reset_immediately();
+                continue;
+            }
             _ = refresh.tick() => {
-                certificate.reload_or_renew(context.clock);
+                certificates.refresh(context.settings(), context.clock);
                 continue;
             }
         };
@@ -180,8 +186,11 @@ pub(super) async fn accept_loop(
         };
         let (address, settings) = (from.ip().to_canonical(), context.settings());
         let limits = &settings.hub.limits;
-        if let Some(slot) = ConnectionSlot::try_acquire(&counts, address, limits, descriptors) {
-            let (client, acceptor) = (ClientAddress(address), certificate.acceptor.clone());
+        if let Some(slot) = ConnectionSlot::try_acquire(&counts, address, limits, descriptors)
+            && let Ok(local) = stream.local_addr()
+            && let Some(acceptor) = certificates.acceptor(local.ip().to_canonical())
+        {
+            let client = ClientAddress(address);
             let serving = serve_connection(stream, (slot, client), acceptor, router.clone());
             connections.spawn(serving);
         }

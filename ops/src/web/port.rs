@@ -1,5 +1,6 @@
 //! The HTTPS server's interface to the node, and its configuration.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
@@ -56,6 +57,21 @@ pub struct WebSettings {
     pub max_requests_per_second: u32,
     /// Whether the `/metrics` endpoint is enabled.
     pub prometheus_enabled: bool,
+    /// What the generated certificates must cover.
+    pub certificates: CertificateSettings,
+}
+
+/// The addresses that the generated certificates cover, besides the one on which the node listens.
+#[derive(Clone, Debug, Default, Eq, PartialEq)]
+pub struct CertificateSettings {
+    /// The addresses at which clients reach this node.
+    pub node_addresses: BTreeSet<IpAddr>,
+    /// The addresses at which clients reach either node.
+    pub router_addresses: BTreeSet<IpAddr>,
+    /// For each internal address of a host service, the address that the client has used.
+    pub router_address_by_internal: BTreeMap<IpAddr, IpAddr>,
+    /// Whether a node that has a self-signed certificate of its own keeps serving it.
+    pub keeps_node_certificate: bool,
 }
 
 /// A completed REST call, for telemetry.

@@ -43,6 +43,7 @@ pub(super) fn build_router(context: &Arc<ServerContext>) -> Router {
         .route("/api/v1/login", post(handle_login))
         .route("/api/v1/ws/ticket", post(issue_ws_ticket))
         .route("/api/v1/ws", get(socket::upgrade_to_websocket))
+        .route("/tandem.crt", get(serve_trust_anchors))
         .route("/metrics", get(serve_prometheus))
         .method_not_allowed_fallback(async || {
             let detail = "method not allowed for this path: see the Allow header";
@@ -150,6 +151,20 @@ async fn issue_ws_ticket(
     tickets.insert(ticket.clone(), (holder.id, now + WEBSOCKET_TICKET_TTL));
     let reply = json!({ "ticket": ticket, "ttl_seconds": WEBSOCKET_TICKET_TTL.as_secs() });
     Ok(json_response(&reply))
+}
+
+/// Needs no login, because a client must trust the server before it sends a password.
+async fn serve_trust_anchors(
+    State(state): State<Arc<HttpState>>,
+) -> Result<Response, ProblemDetails> {
+    let status = state.context.certificates.status.get();
+    let pem = Option::as_ref(&status)
+        .map(super::CertificateStatus::trust_pem)
+        .filter(|it| !it.is_empty());
+    let pem = pem.ok_or_else(|| {
+        ProblemDetails::not_found("this node serves the operator's certificate: trust its issuer")
+    })?;
+    Ok(([(header::CONTENT_TYPE, "application/x-x509-ca-cert")], pem).into_response())
 }
 
 async fn serve_prometheus(

@@ -1,6 +1,10 @@
-//! Loads the operator's HTTPS certificate, or generates a self-signed one if there is none.
+//! The HTTPS certificates. This file loads those that belong to one node: the operator's, or a self-signed one that
+//! the node already has. Without either, `selector` uses the ones that the nodes share.
 
+mod issuer;
+pub(super) mod selector;
 mod self_signed;
+pub(super) mod shared;
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
@@ -22,8 +26,8 @@ const CUSTOM_CERT_AND_KEY_FILE: &str = "api.pem";
 /// How long a running node keeps a self-signed certificate outside its validity period, in case the clock is wrong.
 const INVALID_CERT_RENEWAL_DELAY: Duration = Duration::from_mins(10);
 
-pub(super) struct ServerCertificate {
-    pub(super) acceptor: TlsAcceptor,
+struct ServerCertificate {
+    acceptor: TlsAcceptor,
     leaf_der: Vec<u8>,
     /// The path of the operator's PEM file, and its content when last read.
     operator_pem: (PathBuf, Vec<u8>),
@@ -34,11 +38,7 @@ pub(super) struct ServerCertificate {
 }
 
 impl ServerCertificate {
-    pub(super) fn load(
-        directory: &Path,
-        settings: &WebSettings,
-        clock: Clock,
-    ) -> Result<Self, String> {
+    fn load(directory: &Path, settings: &WebSettings, clock: Clock) -> Result<Self, String> {
         let operator_pem = directory.join(CUSTOM_CERT_AND_KEY_FILE);
         restrict_to_owner(&operator_pem);
         let name = format!("Tandem node {}.{}", settings.hub.node, settings.hub.router);
@@ -66,19 +66,12 @@ impl ServerCertificate {
         pem: &[u8],
         operator_pem: (PathBuf, Vec<u8>),
     ) -> Result<Self, Box<dyn std::error::Error>> {
-        let chain = CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>()?;
-        let leaf = chain.first().ok_or("the file contains no certificate")?;
+        let leaf = CertificateDer::pem_slice_iter(pem)
+            .next()
+            .ok_or("the file contains no certificate")??;
         let leaf_der = leaf.to_vec();
-        let key =
-            PrivateKeyDer::from_pem_slice(pem).map_err(|_| "the file contains no private key")?;
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let mut config = rustls::ServerConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()?
-            .with_no_client_auth()
-            .with_single_cert(chain, key)?;
-        config.alpn_protocols = vec![b"http/1.1".to_vec()];
         Ok(Self {
-            acceptor: Arc::new(config).into(),
+            acceptor: acceptor_for(pem)?,
             leaf_der,
             operator_pem,
             self_signed: None,
@@ -87,7 +80,7 @@ impl ServerCertificate {
     }
 
     /// Reloads the operator's file if it has changed, and replaces a self-signed certificate that is no longer valid.
-    pub(super) fn reload_or_renew(&mut self, clock: Clock) {
+    fn reload_or_renew(&mut self, clock: Clock) {
         self.reload_if_changed();
         if let Err(error) = self.renew_if_invalid(clock.unix_millis() / 1_000, clock.now()) {
             tracing::debug!(%error, "cannot replace the self-signed API certificate");
@@ -138,9 +131,22 @@ impl ServerCertificate {
     }
 
     /// The SHA-256 fingerprint of the leaf certificate, in hexadecimal.
-    pub(super) fn fingerprint(&self) -> String {
+    fn fingerprint(&self) -> String {
         HEXLOWER.encode(ring::digest::digest(&ring::digest::SHA256, &self.leaf_der).as_ref())
     }
+}
+
+/// The TLS configuration for the key and certificate chain in `pem`.
+fn acceptor_for(pem: &[u8]) -> Result<TlsAcceptor, Box<dyn std::error::Error>> {
+    let chain = CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>()?;
+    let key = PrivateKeyDer::from_pem_slice(pem).map_err(|_| "the file contains no private key")?;
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let mut config = rustls::ServerConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()?
+        .with_no_client_auth()
+        .with_single_cert(chain, key)?;
+    config.alpn_protocols = vec![b"http/1.1".to_vec()];
+    Ok(Arc::new(config).into())
 }
 
 /// Makes the key `file` accessible only to its owner, because members of the API socket's group may enter the data
@@ -158,5 +164,7 @@ fn restrict_to_owner(file: &Path) {
     }
 }
 
+#[cfg(test)]
+mod shared_tests;
 #[cfg(test)]
 mod tests;

@@ -1,4 +1,4 @@
-//! Exports metrics, spans and log records to OpenTelemetry collectors and Prometheus.
+//! Exports metrics, spans and log records to OpenTelemetry collectors and Prometheus, and objects to SNMP.
 //!
 //! ```text
 //! metrics ─► names ─┬─► prometheus ─► text for /metrics
@@ -20,6 +20,7 @@ mod prometheus;
 mod propagation;
 mod queue;
 mod response;
+pub mod snmp;
 mod tls;
 mod trace;
 mod transport;

@@ -44,6 +44,8 @@ pub struct Bootstrap {
     pub frr_directory: PathBuf,
     /// The dnsmasq executable.
     pub dnsmasq_program: PathBuf,
+    /// The snmpd executable.
+    pub snmpd_program: PathBuf,
     /// The Linux devices on which the node sends no link hellos or host probes.
     pub devices_without_link_probes: Vec<String>,
     /// The HA links on which heartbeats travel to the peer; empty on the witness and on a single node.
@@ -88,6 +90,7 @@ impl Bootstrap {
             api_socket: root(self.api_socket),
             frr_directory: root(self.frr_directory),
             dnsmasq_program: root(self.dnsmasq_program),
+            snmpd_program: root(self.snmpd_program),
             member_authentication: match self.member_authentication {
                 MemberAuthentication::Tls {
                     ca,
@@ -191,6 +194,16 @@ pub enum MemberAuthentication {
     },
     /// No authentication, for a lab whose network is isolated.
     InsecureLab,
+}
+
+impl MemberAuthentication {
+    /// The file with the CA's private key, if this member has it.
+    pub fn authority_key_file(&self) -> Option<PathBuf> {
+        match self {
+            Self::Tls { authority_key, .. } => authority_key.clone(),
+            Self::InsecureLab => None,
+        }
+    }
 }
 
 /// The storage engine for the data of the control group, the Raft group that holds the cluster's configuration.

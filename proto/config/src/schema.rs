@@ -42,6 +42,7 @@ pub mod service_path;
 pub mod session_records;
 pub mod sessions;
 pub mod shaping;
+pub mod snmp;
 pub mod telemetry;
 pub mod tunnel;
 pub mod uplink;

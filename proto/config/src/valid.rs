@@ -27,6 +27,7 @@ mod routing;
 mod service_path;
 mod session_records;
 mod shaping;
+mod snmp;
 mod subnet_reference;
 mod telemetry;
 mod tunnel;
@@ -78,6 +79,7 @@ pub use service_path::{
 };
 pub use session_records::{RecordCollector, RecordFormat, RecordTransport, SessionRecords};
 pub use shaping::Shaping;
+pub use snmp::{Snmp, SnmpAuthentication, SnmpUser};
 pub use subnet_reference::SubnetReference;
 pub(crate) use subnet_reference::as_slaac_subnet;
 pub use telemetry::{Collector, OtlpCompression, OtlpProtocol};

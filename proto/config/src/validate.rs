@@ -37,6 +37,7 @@ mod service_path;
 mod service_route;
 mod session_records;
 mod shaping;
+mod snmp;
 mod static_route;
 mod subnet_reference;
 mod telemetry;
@@ -164,6 +165,7 @@ fn check_cross_field_constraints(
         host_interface::check_host_interfaces(router, findings);
         host_service::check_host_services(authority, router, findings);
         router_advertisement::check_ra_settings(router, findings);
+        snmp::check_snmp(router, findings);
         mdns::check_mdns_relay(router, findings);
         vrrp::check_vrrp(router, findings);
         group::check_groups(router, findings);

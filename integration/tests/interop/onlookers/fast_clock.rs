@@ -72,6 +72,7 @@ impl WebBackend for PendingClockSteps {
             extra_listen_addresses: Vec::new(),
             max_requests_per_second: 1,
             prometheus_enabled: false,
+            certificates: ops::web::CertificateSettings::default(),
         })
     }
 

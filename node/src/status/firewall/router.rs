@@ -103,6 +103,7 @@ fn host_service_entries(
         HostServiceType::Web => "web",
         HostServiceType::Dns => "dns",
         HostServiceType::Ntp => "ntp",
+        HostServiceType::Snmp => "snmp",
         HostServiceType::Custom => "custom",
     };
     let transports = plan::host_services::service_transports(service, web_port);

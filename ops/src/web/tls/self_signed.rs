@@ -11,9 +11,9 @@ use std::time::Duration;
 use identity::{Certificate, MIN_PLAUSIBLE_CLOCK_UNIX_S};
 use runtime::files::{self, ReadAccess};
 
-const SECONDS_PER_DAY: u64 = 86_400;
-/// Validity period of a self-signed certificate, in seconds. Apple's systems refuse more than 825 days.
-const VALIDITY_S: u64 = 800 * SECONDS_PER_DAY;
+pub(super) const SECONDS_PER_DAY: u64 = 86_400;
+/// Validity period of a generated server certificate, in seconds. Apple's systems refuse more than 825 days.
+pub(super) const VALIDITY_S: u64 = 800 * SECONDS_PER_DAY;
 /// Time in seconds from a self-signed certificate's start date, one day before its creation, until it is renewed.
 const RENEW_AFTER_S: u64 = 401 * SECONDS_PER_DAY;
 const MAX_OLD_CERTIFICATES: usize = 4;

@@ -20,12 +20,14 @@ const MAX_SOCKET_PATH_BYTES: usize = 107;
 
 const DEFAULT_FRR_DIRECTORY: &str = "/usr/lib/frr";
 const DEFAULT_DNSMASQ_PROGRAM: &str = "/usr/sbin/dnsmasq";
+const DEFAULT_SNMPD_PROGRAM: &str = "/usr/sbin/snmpd";
 
-const OPTIONAL_PATH_KEYS: [&str; 4] = [
+const OPTIONAL_PATH_KEYS: [&str; 5] = [
     "configuration",
     "api-socket",
     "frr-directory",
     "dnsmasq-program",
+    "snmpd-program",
 ];
 
 /// Parses and validates the text of a `node.toml`. Relative paths are kept; [`Bootstrap::resolve_paths`] resolves them.
@@ -55,7 +57,7 @@ fn document_to_bootstrap(document: &DeTable<'_>, file: &mut SourceFile<'_>) -> O
     if data_directory.is_none() {
         root.report_if_missing(file, "data-directory", "write data-directory = \"PATH\"");
     }
-    let [configuration, api_socket, frr_directory, dnsmasq] =
+    let [configuration, api_socket, frr_directory, dnsmasq, snmpd] =
         OPTIONAL_PATH_KEYS.map(|key| part::read_path(&mut root, file, key));
     let unchecked = root.read_strings(file, "unchecked-devices");
     let store: Option<StorageEngineSetting> = part::read_keyword(&mut root, file, "store");
@@ -86,6 +88,7 @@ fn document_to_bootstrap(document: &DeTable<'_>, file: &mut SourceFile<'_>) -> O
         initial_config_file: configuration.map(|path| path.value),
         frr_directory: frr_directory
             .map_or_else(|| DEFAULT_FRR_DIRECTORY.into(), |path| path.value),
+        snmpd_program: snmpd.map_or_else(|| DEFAULT_SNMPD_PROGRAM.into(), |path| path.value),
         dnsmasq_program: dnsmasq.map_or_else(|| DEFAULT_DNSMASQ_PROGRAM.into(), |path| path.value),
         devices_without_link_probes: unchecked.iter().map(|it| it.value.to_owned()).collect(),
         members: sorted_by_id(members),

@@ -13,6 +13,7 @@ impl Keyword for HostServiceType {
         ("web", Self::Web),
         ("dns", Self::Dns),
         ("ntp", Self::Ntp),
+        ("snmp", Self::Snmp),
         ("custom", Self::Custom),
     ];
 }

@@ -222,6 +222,7 @@ pub static SYSTEM: Branch = Branch::container(
         Item::Branch(&METRICS),
         Item::Branch(&API),
         Item::Branch(&OPENTELEMETRY),
+        Item::Branch(&super::snmp::SNMP),
     ],
     "Monitoring and management settings of the router.",
 );

@@ -46,6 +46,8 @@ pub enum HostServiceType {
     Dns,
     /// NTP, on UDP port 123.
     Ntp,
+    /// The node's SNMP agent, on UDP port 161.
+    Snmp,
     /// A service on the ports that its `transport` entries list.
     Custom,
 }

@@ -55,6 +55,8 @@ pub struct Router {
     pub monitoring: Monitoring,
     /// The HTTPS API settings.
     pub api: super::Api,
+    /// The settings of the SNMP agent.
+    pub snmp: super::Snmp,
     /// The OpenTelemetry collector, if one is configured.
     pub otlp_collector: Option<super::Collector>,
     /// The router's one or two nodes.

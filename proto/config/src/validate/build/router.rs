@@ -80,6 +80,7 @@ pub(super) fn build_router<'a>(
         igmp_mld_interfaces: super::multicast::build_igmp_mld_interfaces(view)?,
         monitoring: monitoring::build_monitoring(authority, block)?,
         api: api::build_api(block)?,
+        snmp: crate::validate::snmp::build_snmp(block)?,
         otlp_collector: super::telemetry::build_otlp_collector(block)?,
         nodes: try_map_to_vec(view.nodes.iter(), build_node)?,
     })

@@ -1,0 +1,128 @@
+//! `show certificate`, and the warning about an expiring HTTPS certificate.
+
+use std::time::Duration;
+
+use data_encoding::HEXLOWER;
+use identity::{Certificate, Validity};
+use ops::ApiError;
+use ops::web::{CertificateSource, CertificateStatus};
+use proto::ops::{CertificateReply, ServedCertificate, ShowCertificateRequest};
+
+use super::{NodeView, Query};
+
+/// How long a query waits for the HTTPS server to apply a commit.
+const SETTINGS_TIMEOUT: Duration = Duration::from_secs(2);
+const EXPIRY_WARNING: Duration = Duration::from_hours(14 * 24);
+
+impl Query for ShowCertificateRequest {
+    async fn answer(self, ctx: &NodeView) -> Result<CertificateReply, ApiError> {
+        let mut status = ctx.web.certificates().status.subscribe();
+        let current = status
+            .wait_for(|it| it.as_ref().map(|it| &*it.settings) == ctx.api_settings().as_ref());
+        let _may_be_outdated = tokio::time::timeout(SETTINGS_TIMEOUT, current).await;
+        if let Some(status) = &*status.get() {
+            return Ok(certificate_reply(status, &ctx.identity.router));
+        }
+        let why = ctx
+            .web
+            .listen_error()
+            .unwrap_or_else(|| "run 'tandem create-admin'".to_owned());
+        Ok(CertificateReply {
+            source: "none".to_owned(),
+            notes: vec![format!("This node has no HTTPS server: {why}.")],
+            ..CertificateReply::default()
+        })
+    }
+}
+
+fn certificate_reply(status: &CertificateStatus, router: &str) -> CertificateReply {
+    const SAVE: &str =
+        "To avoid certificate warnings, run 'tandem show certificate --pem > tandem.crt'";
+    let (source, advice) = match status.source {
+        CertificateSource::Authority => (
+            "shared",
+            format!(
+                "{SAVE} and import that file into the browser as an authority. It covers both nodes, and only this router's addresses."
+            ),
+        ),
+        CertificateSource::SelfSigned => (
+            "shared",
+            format!(
+                "{SAVE} and trust the self-signed certificates in that file. Those of shared addresses cover both nodes."
+            ),
+        ),
+        CertificateSource::Node => (
+            "node",
+            format!(
+                "This node keeps its own certificate, so a browser warns again after a failover. Unless a program has pinned it, commit 'config authority router {router} system api keep-node-certificate false'."
+            ),
+        ),
+        CertificateSource::Custom => (
+            "custom",
+            "This node serves api.pem. Give both nodes the same file, and trust its issuer."
+                .to_owned(),
+        ),
+    };
+    let sha256 = |it: &Certificate| HEXLOWER.encode(&it.fingerprint().0);
+    let rows = status.served.iter().map(|(address, it)| ServedCertificate {
+        address: address.to_string(),
+        sha256: sha256(it),
+        expires_unix_ms: it.validity().not_after_unix_s * 1_000,
+    });
+    CertificateReply {
+        source: source.to_owned(),
+        trust_pem: status.trust_pem(),
+        trust_sha256: status.trust_anchors.first().map(sha256),
+        certificates: rows.collect(),
+        notes: std::iter::once(advice)
+            .chain(status.error.clone())
+            .collect(),
+        ..CertificateReply::default()
+    }
+}
+
+/// The alarm's message, if one of this node's HTTPS certificates has expired or soon will.
+pub(crate) fn expiry_warning(ctx: &NodeView) -> Option<String> {
+    let (status, unix_s) = (
+        ctx.web.certificates().status.get(),
+        ctx.clock.unix_millis() / 1_000,
+    );
+    let mut validities = Option::as_ref(&status)?
+        .served
+        .values()
+        .map(Certificate::validity);
+    let until = validities
+        .find(|it| expires_soon(*it, unix_s))?
+        .not_after_unix_s;
+    Some(format!(
+        "the HTTPS certificate of node {} is valid until {}",
+        ctx.identity.node,
+        cli::format_date(until * 1_000)
+    ))
+}
+
+/// A short-lived certificate is normally renewed after two thirds of its life, so only its last quarter counts.
+fn expires_soon(validity: Validity, unix_s: u64) -> bool {
+    let lifetime_s = validity
+        .not_after_unix_s
+        .saturating_sub(validity.not_before_unix_s);
+    unix_s + EXPIRY_WARNING.as_secs().min(lifetime_s / 4) > validity.not_after_unix_s
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_warning_starts_two_weeks_or_a_quarter_of_the_lifetime_before_expiry() {
+        const DAY: u64 = 86_400;
+        let first_warning_day = |days| {
+            let validity = Validity {
+                not_before_unix_s: 0,
+                not_after_unix_s: days * DAY,
+            };
+            (0..1_000).find(|day| expires_soon(validity, day * DAY + 1))
+        };
+        assert_eq!([800, 8].map(first_warning_day), [Some(786), Some(6)]);
+    }
+}
