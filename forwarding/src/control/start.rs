@@ -93,11 +93,7 @@ pub fn start_on_devices(
     let (worker_spawn_requests, wanted) = runtime::mailbox::mailbox(SPAWN_QUEUE_CAPACITY);
     let supervisor = threads.run(wanted, subsystem.shutdown());
     subsystem.spawn("session-processors", supervisor);
-    if let Some(monitor) = XdpMonitor::new(&shared, clock) {
-        subsystem
-            .spawn_thread("fast-path", move |shutdown| monitor.run(&shutdown))
-            .map_err(StartError::Thread)?;
-    }
+    start_fast_path_monitor(&shared, clock, subsystem).map_err(StartError::Thread)?;
     subsystem.spawn("neighbor", actor.run(subsystem.shutdown()));
     let context = Arc::new(DataPlaneContext {
         shaper: Arc::new(Shaper::new(devices.are_in_kernel())),
@@ -116,6 +112,17 @@ pub fn start_on_devices(
     });
     start_shaper(&context, subsystem);
     Ok(Handle(context))
+}
+
+fn start_fast_path_monitor(
+    shared: &Arc<SharedState>,
+    clock: Clock,
+    subsystem: &mut Subsystem,
+) -> io::Result<()> {
+    if let Some(monitor) = XdpMonitor::new(shared, clock) {
+        subsystem.spawn_thread("fast-path", move |shutdown| monitor.run(&shutdown))?;
+    }
+    Ok(())
 }
 
 /// Installs the shaping queues of the initial plan, and starts the task that maintains them.

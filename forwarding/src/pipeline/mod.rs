@@ -164,39 +164,46 @@ impl<O: Outbox> Pipeline<'_, O> {
             offload,
             stage,
         };
-        match stage {
-            PipelineStage::FromFrr => self.send_from_frr(interface, &mut packet),
-            PipelineStage::Bfd => self.send_bfd_packet(interface, &mut packet),
+        self.resume_at_stage(interface, &mut packet)
+    }
+
+    #[inline]
+    fn resume_at_stage(
+        &mut self,
+        interface: &Interface,
+        packet: &mut Packet<'_>,
+    ) -> Result<Outcome, DropReason> {
+        match packet.stage {
+            PipelineStage::FromFrr => self.send_from_frr(interface, packet),
+            PipelineStage::Bfd => self.send_bfd_packet(interface, packet),
             PipelineStage::LocalFrame if interface.plan.is_tunnel => {
                 self.send_into_tunnel(interface, &packet)
             }
             PipelineStage::LocalFrame => Ok(self.send_verbatim(interface, packet.frame)),
-            PipelineStage::LocalPacket => self.route_and_send_local_packet(&mut packet),
-            PipelineStage::Outbound(sender) => {
-                self.send_router_originated_packet(&mut packet, sender)
-            }
+            PipelineStage::LocalPacket => self.route_and_send_local_packet(packet),
+            PipelineStage::Outbound(sender) => self.send_router_originated_packet(packet, sender),
             PipelineStage::OutboundFlow(sender, key) => {
-                self.send_router_flow_on_owner_shard(&mut packet, sender, &key)
+                self.send_router_flow_on_owner_shard(packet, sender, &key)
             }
-            PipelineStage::RedirectedReply(key) => self.send_local_service_reply(&mut packet, &key),
-            PipelineStage::Relayed(key) => self.send_relayed_packet(&mut packet, &key),
+            PipelineStage::RedirectedReply(key) => self.send_local_service_reply(packet, &key),
+            PipelineStage::Relayed(key) => self.send_relayed_packet(packet, &key),
             PipelineStage::Arrived if interface.plan.outer_link_of.is_some() => {
-                self.handle_outer_link_frame(interface, &mut packet)
+                self.handle_outer_link_frame(interface, packet)
             }
-            PipelineStage::Arrived => self.handle_received(interface, &mut packet),
-            PipelineStage::Fragment => self.steer_fragment(interface, &mut packet),
-            PipelineStage::Flow(key) => self.steer_flow(interface, &mut packet, &key),
+            PipelineStage::Arrived => self.handle_received(interface, packet),
+            PipelineStage::Fragment => self.steer_fragment(interface, packet),
+            PipelineStage::Flow(key) => self.steer_flow(interface, packet, &key),
             // If the packet gets queued, it must be steered again when it resumes, because its owner may have changed.
             PipelineStage::FetchingSession(key) => {
                 packet.stage = PipelineStage::Flow(key);
-                self.release_session_to_owner(interface, &mut packet, &key)
+                self.release_session_to_owner(interface, packet, &key)
             }
             PipelineStage::AtOwner(key) => {
                 packet.stage = PipelineStage::Flow(key);
-                self.process_flow(interface, &mut packet, &key)
+                self.process_flow(interface, packet, &key)
             }
             PipelineStage::Hairpin | PipelineStage::FromPeer => {
-                self.handle_unicast(interface, &mut packet)
+                self.handle_unicast(interface, packet)
             }
         }
     }

@@ -107,10 +107,22 @@ impl<'a> ForwardingDecider<'a> {
         let Some(interface) = self.topology.by_giid(session.ingress) else {
             return RevalidationResult::Ended;
         };
-        let (key, current, destination) = (session.forward, session.hops, session.reverse.src);
         if let Some(tunnel) = Tunnel::of_link(interface) {
-            return self.revalidate_tunnel_session(tunnel, (&key, &session.reverse), current);
+            return self.revalidate_tunnel_session(
+                tunnel,
+                (&session.forward, &session.reverse),
+                session.hops,
+            );
         }
+        self.revalidate_host_session(interface, session)
+    }
+
+    fn revalidate_host_session(
+        self,
+        interface: &'a Interface,
+        session: &ExistingSession,
+    ) -> RevalidationResult {
+        let (key, current, destination) = (session.forward, session.hops, session.reverse.src);
         if self.has_stale_address(&key)
             || self.takes_packets_of_tunnel(interface, session)
             || self.is_destination_nat_removed(interface, session)

@@ -47,9 +47,8 @@ impl<O: Outbox> Pipeline<'_, O> {
         if let Some(tunnel) = env.topology.tunnel_receiving(interface, key)
             && known.is_none_or(|it| self.is_tunnel_session(it))
         {
-            trace.drop_reason = env
-                .trace_flow_to_tunnel(tunnel, interface, key, &mut trace)
-                .err();
+            let result = env.trace_flow_to_tunnel(tunnel, interface, key, &mut trace);
+            trace.drop_reason = result.err();
             return Some(trace);
         }
         let is_reply = known.is_some_and(|hit| hit.direction == types::Direction::Reverse);
@@ -77,9 +76,8 @@ impl<O: Outbox> Pipeline<'_, O> {
                 if !self.is_hairpin_target(interface, key)
                     && !env.decider().is_port_forwarded(interface, key) =>
             {
-                trace.drop_reason = env
-                    .trace_flow_to_router(interface, key, own, &mut trace)
-                    .err();
+                let result = env.trace_flow_to_router(interface, key, own, &mut trace);
+                trace.drop_reason = result.err();
                 trace.is_for_router = true;
                 return Some(trace);
             }

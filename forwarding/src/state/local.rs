@@ -63,7 +63,7 @@ pub(crate) struct ShardState {
     pub(crate) sessionless_tcp_connections: RecentConnections,
     pub(crate) icmp_limiter: SenderLimiter,
     pub(crate) neighbor_message_limiter: SenderLimiter,
-    pub(crate) tunnel_arrivals: TunnelArrivals,
+    pub(crate) tunnel_arrivals: Box<TunnelArrivals>,
     pub(crate) svr: SvrState,
     pub(crate) frame_buffer: Vec<u8>,
     /// Frames to be run through the pipeline after the current one.
@@ -114,7 +114,7 @@ impl ShardState {
             sessionless_tcp_connections: RecentConnections::new(hasher(3)),
             icmp_limiter: SenderLimiter::default(),
             neighbor_message_limiter: SenderLimiter::default(),
-            tunnel_arrivals: TunnelArrivals::default(),
+            tunnel_arrivals: Box::default(),
             svr: SvrState::new(plan.node, salt),
             frame_buffer: Vec::with_capacity(2048),
             requeued_frames: VecDeque::new(),

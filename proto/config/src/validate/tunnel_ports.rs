@@ -158,6 +158,7 @@ fn udp_ports_of(host_service: &Block) -> Vec<ProtocolPorts> {
     match parse_keyword(host_service.key()) {
         Some(HostServiceType::Dns) => vec![DNS],
         Some(HostServiceType::Ntp) => vec![(Udp, 123, 123)],
+        Some(HostServiceType::Snmp) => vec![(Udp, 161, 161)],
         Some(HostServiceType::Custom) => matched_protocols_and_ports(host_service)
             .into_iter()
             .flatten()
