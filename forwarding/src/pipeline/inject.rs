@@ -30,16 +30,20 @@ impl<O: Outbox> Pipeline<'_, O> {
         Outcome::Sent
     }
 
-    /// Sends a finished frame into `tunnel`. The other node may have relayed it, so it must not be relayed back.
-    pub(super) fn send_into_tunnel(
+    /// Sends `packet` unmodified. One for a tunnel may come from the other node, so it must not be relayed back.
+    pub(super) fn send_finished_packet(
         &mut self,
-        tunnel: &Interface,
+        interface: &Interface,
         packet: &Packet<'_>,
     ) -> Result<Outcome, DropReason> {
-        if !self.env.role_on(tunnel).is_active() {
+        if !interface.plan.is_tunnel {
+            return Ok(self.send_verbatim(interface, packet.frame));
+        }
+        if !self.env.role_on(interface).is_active() {
             return Err(DropReason::Standby);
         }
-        self.out.transmit(tunnel.port, packet.frame, packet.offload);
+        self.out
+            .transmit(interface.port, packet.frame, packet.offload);
         Ok(Outcome::Sent)
     }
 

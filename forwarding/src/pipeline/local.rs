@@ -115,20 +115,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         if self.punt_packet_for_router(interface, packet)? {
             return Ok(Outcome::Consumed);
         }
-        self.env
-            .decider()
-            .check_source_uses_its_tunnel(interface, packet.ip.src)?;
-        let home = self.env.topology.interface(own.port);
-        let is_on_other_tunnel =
-            own.port != interface.port && home.is_some_and(|it| it.plan.is_tunnel);
-        if is_on_other_tunnel && is_link_local_v4(packet.ip.dst) {
-            return Err(DropReason::MartianDestination);
-        }
-        if own.kind == AddressKind::Virtual && home.is_some_and(|home| !home.plan.vrrp_accept_mode)
-        {
-            // RFC 9568 §6.4.3.
-            return Err(DropReason::NotAccepted);
-        }
+        self.check_router_address_accepts(interface, &packet.ip, own)?;
         if is_for_heartbeat_thread(&packet.ip, own) {
             return Ok(Outcome::Consumed);
         }
@@ -170,6 +157,30 @@ impl<O: Outbox> Pipeline<'_, O> {
             Payload::LaterFragment => Err(DropReason::NoService),
             Payload::Other => Err(DropReason::UnsupportedProtocol),
         }
+    }
+
+    /// Checks that the router address `own` accepts a packet from `interface` that no local service has taken.
+    fn check_router_address_accepts(
+        &self,
+        interface: &Interface,
+        ip: &IpPacket,
+        own: OwnAddress,
+    ) -> Result<(), DropReason> {
+        self.env
+            .decider()
+            .check_source_uses_its_tunnel(interface, ip.src)?;
+        let home = self.env.topology.interface(own.port);
+        let is_on_other_tunnel =
+            own.port != interface.port && home.is_some_and(|it| it.plan.is_tunnel);
+        if is_on_other_tunnel && is_link_local_v4(ip.dst) {
+            return Err(DropReason::MartianDestination);
+        }
+        if own.kind == AddressKind::Virtual && home.is_some_and(|home| !home.plan.vrrp_accept_mode)
+        {
+            // RFC 9568 §6.4.3.
+            return Err(DropReason::NotAccepted);
+        }
+        Ok(())
     }
 
     /// Replies to an echo request at the sender's MAC address, without a route lookup.
