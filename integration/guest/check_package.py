@@ -55,6 +55,18 @@ def dhcp(pair: Pair) -> None:
         require(f"lease of {address[:-1]}" in output, f"no lease from the pool: {output}")
 
 
+def snmp(pair: Pair) -> None:
+    """Tandem's snmpd runs under the unit without privileges, beside the one that Debian's package starts."""
+    service = "device-interface virtio network-interface virtio host-service snmp access-policy 0.0.0.0/0 permission allow"
+    lines = ["system snmp community guest-test", *(f"node {node} {service}" for node in "ab")]
+    walk = f"snmpbulkwalk -v2c -c guest-test -t 10 {VIRTIO.address(4, 1)} .1.3.6.1.2.1.31.1.1.1.6"
+    pair.a.shell("systemctl unmask snmpd; systemctl start snmpd")
+    with pair.configured("".join(f"config authority router pair {it}\n" for it in lines)):
+        wait_for("the interface counters", lambda: "Counter64" in network.shell(walk, *pair.chroot(VIRTIO.host)))
+        require("snmpd" in pair.a.shell("ps -u nobody -o comm="), "snmpd has kept its privileges")
+    pair.a.shell("systemctl stop snmpd")
+
+
 def wireguard(pair: Pair) -> None:
     """The WireGuard hook recipe works with the kernel's driver: a role hook, a host service and a host interface."""
     gateway_key, gateway_public, client_key, client_public = network.shell(

@@ -13,6 +13,7 @@ mod frr;
 mod gateway;
 mod golden;
 mod ipv6_uplink;
+mod management;
 mod observe;
 mod onlookers;
 mod peer_fallback;
@@ -65,6 +66,9 @@ const REQUIRED_PROGRAMS: &[(&str, &str)] = &[
     ("curl", "curl"),
     ("rdisc6", "ndisc6"),
     ("sipp", "sip-tester"),
+    ("snmpd", "snmpd"),
+    ("snmpwalk", "snmp"),
+    ("openssl", "openssl"),
     ("sshd", "openssh-server"),
     ("wg-quick", "wireguard-tools"),
     ("wireguard-go", "wireguard-go"),
@@ -84,6 +88,7 @@ const SUITES: &[Suite] = &[
     ("tunnels", tunnels::wireguard::CASES),
     ("office", gateway::office::CASES),
     ("everyday", everyday::CASES),
+    ("management", management::CASES),
     ("dhcp", dhcp::CASES),
     ("ipv6_uplink", ipv6_uplink::CASES),
     ("delegation", delegation::CASES),

@@ -170,3 +170,13 @@ fn only_unanswered_echoes_in_a_row_end_the_session() {
     assert_eq!(line.run_until(State::Waiting).as_secs(), 10);
     assert_eq!(line.error(), "the provider stopped answering echo requests");
 }
+
+#[test]
+fn an_echo_measures_the_round_trip_until_one_is_lost() {
+    let mut line = Line::connected();
+    line.advance_ms(10_012);
+    line.receive(LCP, ECHO_REPLY, 1, PROVIDER_MAGIC);
+    assert_eq!(line.client.round_trip().map(|it| it.as_millis()), Some(12));
+    line.advance_ms(20_000);
+    assert_eq!(line.client.round_trip(), None);
+}

@@ -1,6 +1,7 @@
 //! Reviews of changes to the example configurations.
 
 mod delegation;
+mod matrix;
 
 use super::*;
 

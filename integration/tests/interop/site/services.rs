@@ -124,7 +124,7 @@ impl Services {
         self.start_client("mDNS between VLANs", &from.static_host, &needs, client)
     }
 
-    /// Adds the clients of the wide port forward, the DNS redirect and the local DNS record.
+    /// Adds the clients of the wide port forward, SNMP, the DNS redirect and the local DNS record.
     fn add_clients_for_extended_conf(&mut self, topology: &Topology) -> Result<()> {
         let LanHosts {
             lan, static_host, ..
@@ -145,6 +145,8 @@ impl Services {
             datagram::new_flow_client(public_endpoint(provider, TURN_PORT)),
         )?;
         let (gateway, desk) = (lan.address(1), lan.address(STATIC_HOST_NUMBER));
+        let poller = datagram::snmp_client(gateway, topology.directory.join("poller"));
+        self.start_client("SNMP", static_host, &[ServiceDependency::Lan(*lan)], poller)?;
         self.start_client(
             "redirected DNS",
             static_host,

@@ -34,6 +34,7 @@ mod peer_route;
 mod protocols;
 mod route;
 mod shaping;
+mod snmp;
 mod support;
 mod trunk;
 mod tunnel;

@@ -1,6 +1,7 @@
-//! Clients of router discovery and UDP echo.
+//! Clients of router discovery, SNMP and UDP echo.
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
@@ -20,6 +21,22 @@ pub(crate) fn router_discovery_client(subnet: impl Fn() -> Ipv6Addr + Send + 'st
         ensure!(
             String::from_utf8(output.stdout)?.contains(&format!("{}/64", subnet())),
             "no advertisement of the prefix"
+        );
+        Ok(())
+    })
+}
+
+/// Creates a client that reads the interface names from `agent`, with the community of `extended.conf`.
+pub(crate) fn snmp_client(agent: Ipv4Addr, state_directory: PathBuf) -> Client {
+    const IF_NAME: &str = ".1.3.6.1.2.1.31.1.1.1.1";
+    Client::new(Duration::from_secs(2), move || {
+        let output = Command::new(packages::find_program("snmpbulkwalk")?)
+            .env("SNMP_PERSISTENT_DIR", &state_directory)
+            .args(["-v2c", "-csite-test", "-r1", &agent.to_string(), IF_NAME])
+            .output()?;
+        ensure!(
+            String::from_utf8(output.stdout)?.contains("wan2"),
+            "no list of interfaces"
         );
         Ok(())
     })

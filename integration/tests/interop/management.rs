@@ -1,0 +1,51 @@
+//! Clients, HTTPS certificates and SNMP, on a pair from `tandem setup`, `cluster init` and `cluster join`.
+
+mod certificates;
+mod clients;
+mod snmp;
+
+use std::process::Command;
+
+use anyhow::{Result, ensure};
+use integration::Pair;
+use lab::harness::{Case, case};
+use lab::sandbox::Sandbox;
+use lab::topology::Side;
+
+use self::certificates::{
+    a_pinned_or_supplied_certificate_is_served_and_its_expiry_raises_an_alarm,
+    one_trusted_file_and_one_login_survive_commits_a_failover_and_a_lone_start,
+};
+use self::clients::a_host_with_many_small_flows_ranks_first_on_both_nodes;
+use self::snmp::{
+    a_missing_killed_or_hung_snmpd_is_reported_and_restarted,
+    snmp_serves_each_node_read_only_to_allowed_pollers,
+};
+use crate::TANDEM_BINARY;
+
+pub(crate) const CASES: &[Case] = &[
+    case!(a_host_with_many_small_flows_ranks_first_on_both_nodes),
+    case!(one_trusted_file_and_one_login_survive_commits_a_failover_and_a_lone_start),
+    case!(a_pinned_or_supplied_certificate_is_served_and_its_expiry_raises_an_alarm).mark_as_slow(),
+    case!(snmp_serves_each_node_read_only_to_allowed_pollers),
+    case!(a_missing_killed_or_hung_snmpd_is_reported_and_restarted).mark_as_slow(),
+];
+
+const SETUP: &str = "setup --lan lan0 --lan-address 192.0.2.1/24 --dhcp-range 192.0.2.100-192.0.2.199 \
+    --wan wan0 --wan-address 203.0.113.1/24 --gateway 203.0.113.10 --output -";
+const LAN: &str = "router pair node a device-interface lan network-interface lan";
+
+/// Starts a protected pair, and returns it with its active side.
+fn start_pair(sandbox: &Sandbox) -> Result<(Pair, Side)> {
+    let output = Command::new(TANDEM_BINARY)
+        .args(SETUP.split(' '))
+        .output()?;
+    ensure!(output.status.success(), "{output:?}");
+    // The slower timer keeps the role in place on a loaded machine.
+    let site = String::from_utf8(output.stdout)?.replace("interval 100", "interval 500");
+    let edit = |name: &str, text: &str| if name == "site.conf" { &site } else { text }.to_owned();
+    let mut pair = Pair::bootstrap_with_edited_files(sandbox, TANDEM_BINARY, &edit)?;
+    pair.join_second_node()?;
+    let active = pair.wait_until_ready()?;
+    Ok((pair, active))
+}
