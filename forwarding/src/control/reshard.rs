@@ -78,7 +78,7 @@ impl WorkerPoolResizer<'_> {
         let (start_result_sender, reply_rx) = oneshot::channel();
         let spawn = SpawnRequest {
             thread_name: handle.thread_name,
-            worker,
+            worker: Box::new(worker),
             start_result_sender,
         };
         let sent = context.worker_spawn_requests.send(spawn).await;

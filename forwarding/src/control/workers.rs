@@ -57,7 +57,7 @@ pub(crate) struct WorkerFactory {
 
 pub(crate) struct SpawnRequest {
     pub(crate) thread_name: &'static str,
-    pub(crate) worker: Worker,
+    pub(crate) worker: Box<Worker>,
     pub(crate) start_result_sender: oneshot::Sender<io::Result<()>>,
 }
 
@@ -198,7 +198,7 @@ impl WorkerThreads {
                 spawn = spawn_requests.next(), if accepts_requests => match spawn {
                     Some(SpawnRequest { thread_name, worker, start_result_sender }) => {
                         // The requester may have been cancelled. The worker then runs like the others.
-                        let _requester_gone = start_result_sender.send(self.start(thread_name, worker));
+                        let _requester_gone = start_result_sender.send(self.start(thread_name, *worker));
                     }
                     None => accepts_requests = false,
                 },

@@ -176,7 +176,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         match packet.stage {
             PipelineStage::FromFrr => self.send_from_frr(interface, packet),
             PipelineStage::Bfd => self.send_bfd_packet(interface, packet),
-            PipelineStage::LocalFrame => self.send_finished_packet(interface, &packet),
+            PipelineStage::LocalFrame => self.send_finished_packet(interface, packet),
             PipelineStage::LocalPacket => self.route_and_send_local_packet(packet),
             PipelineStage::Outbound(sender) => self.send_router_originated_packet(packet, sender),
             PipelineStage::OutboundFlow(sender, key) => {

@@ -41,6 +41,7 @@ use xdp::Flow;
 crate::rig::at_both_levels!(
     fast_path_output_matches_the_session_processors,
     corrupted_packet_is_forwarded_only_if_the_slow_path_would_forward_it,
+    esp_is_translated_without_a_change_to_its_payload,
     replies_to_the_nodes_own_pings_are_not_forwarded,
     payload_starting_with_the_svr_cookie_takes_the_slow_path,
     flow_is_forwarded_only_while_fence_generation_and_next_hop_are_valid,
@@ -107,6 +108,62 @@ fn corrupted_packet_is_forwarded_only_if_the_slow_path_would_forward_it(bench: F
     };
     let damage = (any_packet_spec(), any::<usize>(), any::<u8>());
     proptest_runner(4_000).run(&damage, case).unwrap();
+}
+
+fn esp_is_translated_without_a_change_to_its_payload(mut bench: FastPathBench) {
+    for addresses in [tc::IPV4_ADDRESSES, tc::IPV6_ADDRESSES] {
+        let [src, dst, outside] = addresses.map(|it| Endpoint::new(it.parse().unwrap(), 0));
+        let key = FlowKey {
+            src,
+            dst,
+            protocol: Protocol::ESP,
+        };
+        let frame = esp_frame(&key, 64);
+        for egress_key in [
+            key,
+            FlowKey {
+                src: outside,
+                ..key
+            },
+        ] {
+            bench.install_flow(&bench.make_flow(&frame, key, egress_key));
+            assert_eq!(
+                bench.forward_frame(&frame).unwrap()[12..],
+                esp_frame(&egress_key, 63)[12..]
+            );
+            bench.evict_flow(&key);
+            assert_eq!(bench.forward_frame(&frame), None);
+        }
+    }
+}
+
+fn esp_frame(key: &FlowKey, ttl: u8) -> Vec<u8> {
+    let octets = |it: Endpoint| match it.ip {
+        std::net::IpAddr::V4(ip) => ip.octets().to_vec(),
+        std::net::IpAddr::V6(ip) => ip.octets().to_vec(),
+    };
+    let addresses = [key.src, key.dst].map(octets).concat();
+    let header = if key.src.ip.is_ipv4() {
+        let mut header = [
+            &[8, 0, 0x45, 0, 0, 60, 0, 1, 0, 0, ttl, 50, 0, 0],
+            &addresses[..],
+        ]
+        .concat();
+        let sum: u32 = header[2..]
+            .chunks(2)
+            .map(|it| u32::from(u16::from_be_bytes([it[0], it[1]])))
+            .sum();
+        header[12..14].copy_from_slice(&(!(sum % 0xffff)).to_be_bytes()[2..]);
+        header
+    } else {
+        [&[0x86, 0xdd, 0x60, 0, 0, 0, 0, 40, 50, ttl], &addresses[..]].concat()
+    };
+    [
+        sample_udp_packet().frame()[..12].to_vec(),
+        header,
+        (1..=40).collect(),
+    ]
+    .concat()
 }
 
 /// An echo reply with the identifier of the node's own pings is not forwarded, even if a session uses that identifier
