@@ -17,9 +17,9 @@ pub(crate) fn compile(valid: &Valid, router: &Router) -> SiteNetworks {
     if encrypted.is_empty() && router.tunnels.is_empty() {
         return SiteNetworks::default();
     }
-    let routes = configured_routes(router);
+    let configured = configured_routes(router);
     if encrypted.is_empty() {
-        return routes;
+        return configured;
     }
     let is_other_site = |it: &&Router| {
         it.name_known_to_peers != router.name_known_to_peers && !it.adjacencies.is_empty()
@@ -52,7 +52,7 @@ pub(crate) fn compile(valid: &Valid, router: &Router) -> SiteNetworks {
         ),
         peers_with_unknown_networks: unknown.cloned().collect(),
         peers_without_prefixes,
-        ..routes
+        ..configured
     }
 }
 

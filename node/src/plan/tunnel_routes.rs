@@ -59,14 +59,14 @@ pub(super) fn all_routes(router: &Router) -> Fib {
             add(route.prefix, tunnel.giid, gateway);
         }
     }
-    let mut routes = Fib::default();
+    let mut table = Fib::default();
     for (prefix, hops) in hops_by_prefix {
-        routes.insert_if_better(
+        table.insert_if_better(
             prefix,
             Path::new(Origin::Static, DISTANCE, Target::Hops(hops)),
         );
     }
-    routes
+    table
 }
 
 fn subnets_of(router: &Router, tunnel: &Tunnel) -> BTreeSet<IpNet> {

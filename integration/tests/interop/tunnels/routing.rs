@@ -6,11 +6,12 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 use integration::capture::Capture;
+use integration::flows::authority_config;
 use integration::packages::find_program;
 use integration::reply::{array_field, string_field};
 use integration::sockets::{connect_tcp, connect_udp, listen_tcp};
-use integration::wait;
-use lab::cluster::Member;
+use integration::{Pair, PairOptions, wait};
+use lab::cluster::{Member, RedundancyGroupLayout};
 use lab::harness::{Case, case};
 use lab::process::Process;
 use lab::sandbox::Sandbox;
@@ -19,7 +20,7 @@ use lab::topology::Side;
 use lab::wireguard::{KeyPair, WireGuardGo};
 
 use super::topology::{
-    Connections, ECHO_PORT, Remote, Site, check_transfer, remote_address, run_on_host,
+    Connections, ECHO_PORT, Remote, Site, check_transfer, program, remote_address, run_on_host,
 };
 
 pub(crate) const CASES: &[Case] = &[
@@ -28,6 +29,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(withdrawn_route_stays_off_the_uplink_until_it_is_cleared).mark_as_slow(),
     case!(backup_tunnel_takes_over_and_no_packet_leaves_in_the_clear),
     case!(rules_nat_and_diagnostics_apply_to_a_tunnel),
+    case!(tunnel_carries_the_traffic_of_a_lan_on_the_other_node).mark_as_slow(),
 ];
 
 const CLIENT: IpAddr = IpAddr::V4(lab::topology::pair_witness::CLIENT);
@@ -254,9 +256,9 @@ fn run_birdc(site: &Site, remote: &Remote, command: &str) -> Result<()> {
     .map(drop)
 }
 
-fn wait_for_withdrawn_routes(site: &Site, side: Side, count: usize) -> Result<()> {
+fn wait_for_withdrawn_routes(site: &Site, node: Side, count: usize) -> Result<()> {
     wait::until_true(&format!("{count} withdrawn routes"), || {
-        let reply = site.pair.show(side, "routing convergence")?;
+        let reply = site.pair.show(node, "routing convergence")?;
         Ok(array_field(&reply, "withdrawn_tunnel_routes").len() == count)
     })
 }
@@ -276,11 +278,11 @@ fn ospf_over_wireguard_survives_a_failover(sandbox: &Sandbox) -> Result<()> {
     let (mut site, remote) = start_sites(sandbox, &[&tunnel, &common, &v2, &v3])?;
     let _peer = WireGuardGo::start(&remote.host, site.pair.directory(), &peer)?;
     let _bird = start_bird(&site, &remote, BIRD_OSPF)?;
-    let wait_for_routes = |site: &Site, side, state: &str| {
+    let wait_for_routes = |site: &Site, node, state: &str| {
         site.pair
-            .wait_for_route(side, "198.18.5.10", &format!("ospf 198.18.9.2 {state}"))?;
+            .wait_for_route(node, "198.18.5.10", &format!("ospf 198.18.9.2 {state}"))?;
         site.pair
-            .wait_for_route(side, "2001:db8:5::10", &format!("ospf fe80 {state}"))?;
+            .wait_for_route(node, "2001:db8:5::10", &format!("ospf fe80 {state}"))?;
         wait_for_route_to_lan(&remote, "ip route show 192.0.2.0/24")?;
         wait_for_route_to_lan(&remote, "ip -6 route show 2001:db8:1::/64")?;
         wait_for_bfd(site)
@@ -325,8 +327,8 @@ fn withdrawn_route_stays_off_the_uplink_until_it_is_cleared(sandbox: &Sandbox) -
 
     expect_output(&site, "clear tunnel-routes 198.18.0.0/16", "198.18.5.0/24")?;
     site.restart_failed_node()?;
-    for side in Side::BOTH {
-        wait_for_withdrawn_routes(&site, side, 0)?;
+    for node in Side::BOTH {
+        wait_for_withdrawn_routes(&site, node, 0)?;
     }
     let error = leaks.check(&site).err().map(|it| it.to_string());
     ensure!(
@@ -378,6 +380,40 @@ router pair routing default-instance static-route 198.18.5.0/24 20 next-hop 203.
         }
     }
     leaks.check(&site)
+}
+
+fn tunnel_carries_the_traffic_of_a_lan_on_the_other_node(sandbox: &Sandbox) -> Result<()> {
+    let (tunnel, peer) = wireguard_settings()?;
+    let more = "tenant vpn name vpn\nrouter pair tunnel branch uplink wan\nfirewall rule 10 ingress-interface branch\nfirewall rule 10 action allow\n";
+    let settings = authority_config(&[DEFAULT_ROUTES, &tunnel, more].concat());
+    let edit =
+        |name: &str, text: &str| [text, if name == "site.conf" { &settings } else { "" }].concat();
+    let options = PairOptions {
+        vrrp_interval_ms: 250,
+        group_layout: RedundancyGroupLayout::PerInterface,
+        rewrite_generated_file: &edit,
+        ..PairOptions::default()
+    };
+    let mut pair = Pair::build_without_starting(sandbox, &program(), options)?;
+    for member in Member::ALL {
+        pair.start(member)?;
+    }
+    let (client, server) = (&pair.network.client, &pair.network.server);
+    run_on_host(
+        server,
+        &format!("ip address add {} dev lo", remote_address(1)),
+    )?;
+    let _peer = WireGuardGo::start(server, pair.directory(), &peer)?;
+    run_on_host(server, "ip route replace 192.0.2.0/24 dev wg0")?;
+    wait::until_true("each node to have one group", || {
+        let reply = pair.show(Side::A, "ha")?;
+        let groups = array_field(&reply, "groups").iter();
+        Ok(groups
+            .flat_map(|it| array_field(it, "active_on"))
+            .eq(["a", "b"]))
+    })?;
+    check_transfer(client, server, [198, 18, 9, 2].into())?;
+    check_transfer(server, client, CLIENT)
 }
 
 /// The source address with which the client's connections reach the remote network, and their MSS.
