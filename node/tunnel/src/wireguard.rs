@@ -176,6 +176,7 @@ impl Actor for WireGuardActor {
     }
 
     async fn handle(&mut self, event: Event<Wakeup>, now: Instant) {
+        let previous = Arc::clone(&self.desired);
         if let Err(error) = self.step(&event, now).await {
             // The device may still admit a removed peer, so it is replaced.
             (self.device, self.fault) = (None, Some(fault_for(&error)));
@@ -185,13 +186,16 @@ impl Actor for WireGuardActor {
         }
         self.schedule(&event);
         let device = self.device.as_ref();
-        self.context.status.send_if_changed(TunnelStatus {
+        let status = TunnelStatus {
             activation: self.desired.activation,
             is_ready: device.is_some() && self.fault.is_none(),
             implementation: device.map_or("", |_| self.backend.name()),
             fault: self.fault.clone(),
             peers: device.map(|it| it.peers.status()).unwrap_or_default(),
-        });
+        };
+        if previous.tunnel != self.desired.tunnel || *self.context.status.get() != status {
+            self.context.status.send(status);
+        }
     }
 
     async fn stop(self) {

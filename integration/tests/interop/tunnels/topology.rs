@@ -24,7 +24,7 @@ use lab::traffic::{EchoServer, TcpOptions, TcpTraffic};
 use runtime::Clock;
 use serde_json::Value;
 
-pub(super) use crate::gateway::local_services::run_on_host;
+pub(super) use crate::gateway::run_on_host;
 
 /// The port of the TCP and UDP echo servers on the client and on each remote host.
 pub(super) const ECHO_PORT: u16 = 7;

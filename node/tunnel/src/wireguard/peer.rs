@@ -266,7 +266,7 @@ impl Peer {
             }
             State::Up { .. } | State::Idle if is_unanswered => self.handle_no_reply(now),
             State::Up { handshake_at } if now - handshake_at >= KEY_LIFETIME => {
-                self.state = State::Idle
+                self.state = State::Idle;
             }
             State::Down { retry_at } if retry_at <= now => self.handle_no_reply(now),
             State::Standby
