@@ -68,13 +68,13 @@ impl PolicyAnalyzer {
         {
             let flows = self.ingress_flows(reach, source.plan.giid);
             for (&network, allowed) in &flows.allowed {
-                let addresses = match network {
+                let targets = match network {
                     DestinationNetwork::Interface(giid) if giid == source.plan.giid => continue,
                     DestinationNetwork::Interface(giid) => hosts.get(&giid),
                     DestinationNetwork::Peers | DestinationNetwork::Router => None,
                 };
                 let diagrams = &mut self.diagrams;
-                let addressed = addresses.map_or(Node::NO_FLOWS, |it| diagrams.flows_to(it));
+                let addressed = targets.map_or(Node::NO_FLOWS, |it| diagrams.flows_to(it));
                 let addressed = diagrams.restrict(flows.all, addressed);
                 let addressed = diagrams.restrict_to_complement(addressed, flows.diverted);
                 let direct = allowed

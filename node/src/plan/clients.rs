@@ -11,11 +11,11 @@ pub(crate) fn client_scope(router: &Router, configured: &Fib) -> ClientScope {
     let inner = router
         .all_interfaces()
         .filter(|it| !has_uplink_settings(it));
-    let routed = configured
+    let prefixes = configured
         .iter()
         .map(|it| it.prefix)
         .filter(|it| !is_internet_wide(*it));
-    let addresses = RangeSet::of_prefixes(routed.chain(PRIVATE_PREFIXES.iter().copied()));
+    let addresses = RangeSet::of_prefixes(prefixes.chain(PRIVATE_PREFIXES.iter().copied()));
     ClientScope {
         interfaces: inner.map(|it| it.giid).collect(),
         addresses: addresses.difference(&super::firewall::own_addresses(router)),

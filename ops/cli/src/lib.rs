@@ -35,17 +35,17 @@ mod view;
 
 pub use admin::{AdminArgs, run_create_admin};
 pub use args::{
-    AlarmsArgs, AlarmsRequest, BgpView, BundleArgs, CaptureArgs, ClearArpArgs, ClearBgpArgs,
-    ClearCommand, ClearLeaseArgs, ClearTunnelRoutesArgs, ClusterCommand, ClusterRequest,
-    CommitArgs, CommitOptions, ConfigArgs, ConfigureCommand, DeleteCommand, DeleteSessionsArgs,
-    DetailKeyword, DeviceInterfaceArgs, DhcpRequest, DiagnosticCommand, DropCandidateArgs,
-    DropsArgs, EventsArgs, ExplainArgs, FailureKind, FibArgs, FibView, ForceQuorumArgs, HaArgs,
-    HaLinkArg, HaRequest, HaView, InitArgs, JoinArgs, MaintenanceArgs, MemberAddressAndDirArgs,
-    MemberKindArg, MembersOptions, MetricsView, OspfView, PingArgs, RemoveArgs, ReplaceArgs,
-    RequestCommand, RequestOptions, RevokeArgs, RibArgs, RibPart, RoutingRequest, RoutingView,
-    RowLimit, SaveCommand, ServicePingArgs, SessionsArgs, ShowOptions, Since, StatsArgs,
-    StatsRequest, SwitchoverArgs, SystemArgs, TokenArgs, TraceArgs, TracerouteArgs, Ttl,
-    UpgradeCommand, UplinkRequest, ValidateArgs, WhatIfKeyword,
+    AlarmsArgs, AlarmsRequest, BgpView, BundleArgs, CaptureArgs, CertificateArgs, ClearArpArgs,
+    ClearBgpArgs, ClearCommand, ClearLeaseArgs, ClearTunnelRoutesArgs, ClientsArgs, ClusterCommand,
+    ClusterRequest, CommitArgs, CommitOptions, ConfigArgs, ConfigureCommand, DeleteCommand,
+    DeleteSessionsArgs, DetailKeyword, DeviceInterfaceArgs, DhcpRequest, DiagnosticCommand,
+    DropCandidateArgs, DropsArgs, EventsArgs, ExplainArgs, FailureKind, FibArgs, FibView,
+    ForceQuorumArgs, HaArgs, HaLinkArg, HaRequest, HaView, InitArgs, JoinArgs, MaintenanceArgs,
+    MemberAddressAndDirArgs, MemberKindArg, MembersOptions, MetricsView, OspfView, PingArgs,
+    RemoveArgs, ReplaceArgs, RequestCommand, RequestOptions, RevokeArgs, RibArgs, RibPart,
+    RoutingRequest, RoutingView, RowLimit, SaveCommand, ServicePingArgs, SessionsArgs, ShowOptions,
+    Since, StatsArgs, StatsRequest, SwitchoverArgs, SystemArgs, TokenArgs, TraceArgs,
+    TracerouteArgs, Ttl, UpgradeCommand, UplinkRequest, ValidateArgs, WhatIfKeyword,
 };
 pub use args::{InvitePeerArgs, JoinPeerArgs, PeerCommand, RemovePeerArgs};
 pub use configure::{configure, run_configure};

@@ -158,7 +158,12 @@ impl WebSocketSession {
         let tls = rustls::ClientConfig::builder()
             .with_root_certificates(roots)
             .with_no_client_auth();
-        let client = client::Client::new("wss://192.0.2.1/api/v1/ws", token, json!([]), tls);
+        let client = client::Client::new(
+            "wss://192.0.2.1/api/v1/ws",
+            token,
+            json!([{ "channel": "alarms" }]),
+            tls,
+        );
         Ok(Self(
             client,
             tokio::runtime::Builder::new_current_thread()

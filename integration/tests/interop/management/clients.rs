@@ -40,8 +40,9 @@ impl Downloads {
 
     /// Waits until both nodes list exactly the two hosts, with exactly their bytes.
     fn expect_totals(&self, pair: &Pair) -> Result<()> {
-        let bytes =
-            |flows, length| (self.rounds * flows * (length + IP_AND_UDP_HEADER_BYTES)).to_string();
+        let bytes = |flows: u64, length: u64| {
+            (self.rounds * flows * (length + IP_AND_UDP_HEADER_BYTES)).to_string()
+        };
         let expected = json!([
             [
                 "laptop",
@@ -104,7 +105,7 @@ pub(super) fn a_host_with_many_small_flows_ranks_first_on_both_nodes(
     let (laptop, switch) = (&pair.network.client, &pair.network.switch);
     let trunk = VlanTrunk::new(switch, "lan", &[30])?;
     let tv = trunk.create_host_in_vlan(switch, "tv", 30)?;
-    run_on_host(&tv, "ip address add 198.19.30.9/24 dev eth0")?;
+    run_on_host(&tv, "ip address add 198.19.30.9/24 dev lan0")?;
     run_on_host(&tv, "ip route add default via 198.19.30.1")?;
     run_on_host(
         laptop,
