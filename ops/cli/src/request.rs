@@ -69,27 +69,7 @@ pub async fn request(command: &RequestCommand) -> Result<CliOutput, Failure> {
         RequestCommand::Cluster(ClusterRequest::ForceQuorum(args)) => {
             send_request(command, SurviveClusterRequest { force: args.force }).await
         }
-        RequestCommand::Routing(RoutingRequest::ClearArp(args)) => {
-            let request = ClearNeighborsRequest {
-                interface: args.interface.clone(),
-                address: args.ip.clone(),
-            };
-            send_request(command, request).await
-        }
-        RequestCommand::Routing(RoutingRequest::ClearBgp(args)) => {
-            let request = ClearBgpRequest {
-                neighbor: args.neighbor.clone(),
-                soft: args.soft,
-            };
-            send_request(command, request).await
-        }
-        RequestCommand::Routing(RoutingRequest::ClearTunnelRoutes(args)) => {
-            let prefix = args.prefix.clone();
-            send_request(command, ClearTunnelRoutesRequest { prefix }).await
-        }
-        RequestCommand::Routing(RoutingRequest::Restart(_)) => {
-            send_request(command, RestartRoutingRequest {}).await
-        }
+        RequestCommand::Routing(routing) => send_routing_request(command, routing).await,
         RequestCommand::Cluster(ClusterRequest::Unfreeze(_)) => {
             send_request(command, ThawClusterRequest {}).await
         }
@@ -97,6 +77,33 @@ pub async fn request(command: &RequestCommand) -> Result<CliOutput, Failure> {
             let names = args.names.clone();
             send_request(command, DropCandidatesRequest { names }).await
         }
+    }
+}
+
+async fn send_routing_request(
+    command: &RequestCommand,
+    request: &RoutingRequest,
+) -> Result<CliOutput, Failure> {
+    match request {
+        RoutingRequest::ClearArp(args) => {
+            let request = ClearNeighborsRequest {
+                interface: args.interface.clone(),
+                address: args.ip.clone(),
+            };
+            send_request(command, request).await
+        }
+        RoutingRequest::ClearBgp(args) => {
+            let request = ClearBgpRequest {
+                neighbor: args.neighbor.clone(),
+                soft: args.soft,
+            };
+            send_request(command, request).await
+        }
+        RoutingRequest::ClearTunnelRoutes(args) => {
+            let prefix = args.prefix.clone();
+            send_request(command, ClearTunnelRoutesRequest { prefix }).await
+        }
+        RoutingRequest::Restart(_) => send_request(command, RestartRoutingRequest {}).await,
     }
 }
 

@@ -11,12 +11,12 @@ use integration::packages::find_program;
 use integration::reply::{array_field, string_field};
 use integration::sockets::{connect_tcp, connect_udp, listen_tcp};
 use integration::{Pair, PairOptions, wait};
-use lab::cluster::{Member, RedundancyGroupLayout};
+use lab::cluster::Member;
 use lab::harness::{Case, case};
 use lab::process::Process;
 use lab::sandbox::Sandbox;
 use lab::strongswan::{Connection, StrongSwan};
-use lab::topology::Side;
+use lab::topology::{RedundancyGroupLayout, Side};
 use lab::wireguard::{KeyPair, WireGuardGo};
 
 use super::topology::{
