@@ -138,14 +138,14 @@ impl Site<'_> {
             .iter()
             .map(ToString::to_string)
             .collect();
-        let routes = if request.all_traffic {
+        let allowed = if request.all_traffic {
             "0.0.0.0/0, ::/0".to_owned()
         } else {
             networks.join(", ")
         };
         let endpoint = self.endpoint((tunnel, wireguard), request, &mut reply.notes)?;
         reply.client_config = format!(
-            "{}\n[Peer]\nPublicKey = {}\nEndpoint = {endpoint}\nAllowedIPs = {routes}\nPersistentKeepalive = {CLIENT_KEEPALIVE_SECONDS}\n",
+            "{}\n[Peer]\nPublicKey = {}\nEndpoint = {endpoint}\nAllowedIPs = {allowed}\nPersistentKeepalive = {CLIENT_KEEPALIVE_SECONDS}\n",
             interface_section(&key, &reply.addresses, interface),
             self.public_key(tunnel, wireguard)?,
         );

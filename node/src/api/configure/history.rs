@@ -119,7 +119,7 @@ pub(crate) fn history_record(
 }
 
 /// The validated configuration of `revision`. `None` if it has left the history, or is not valid for this build.
-pub(super) fn validated_revision(
+pub(crate) fn validated_revision(
     committed: &ControlState,
     revision: Revision,
     cache: &ConfigCache,

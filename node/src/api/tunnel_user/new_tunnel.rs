@@ -128,12 +128,12 @@ fn last_rule_number(candidate: &Candidate) -> Option<u32> {
 }
 
 fn free_subnet(router: &Router) -> Option<IpNet> {
-    let routed = router.tunnels.iter().flat_map(Tunnel::routed_networks);
-    let routed = routed.chain(router.static_routes.iter().map(|it| it.prefix));
+    let remote = router.tunnels.iter().flat_map(Tunnel::routed_networks);
+    let remote = remote.chain(router.static_routes.iter().map(|it| it.prefix));
     let used: Vec<_> = router
         .all_interfaces()
         .flat_map(subnets_of)
-        .chain(routed)
+        .chain(remote)
         .filter(|it| it.prefix_len() > 0)
         .collect();
     let mut subnets = (0..=u8::MAX)
