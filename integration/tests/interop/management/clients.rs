@@ -148,6 +148,10 @@ pub(super) fn a_host_with_many_small_flows_ranks_first_on_both_nodes(
         .expect_success("")?;
     downloads.run(10)?;
     downloads.expect_totals(&pair)?;
+    expect_filters_and_matrix(&pair, active)
+}
+
+fn expect_filters_and_matrix(pair: &Pair, active: Side) -> Result<()> {
     for filter in ["clients LAPT", "clients --interface guest"] {
         ensure!(
             u64_field(&pair.show(active, filter)?, "total") == 1,
@@ -165,7 +169,7 @@ fn expect_uplink_history(pair: &Pair, side: Side) -> Result<()> {
             .iter()
             .flat_map(|it| array_field(it, "points"));
         ensure!(
-            points.any(|it| it.get("value").and_then(Value::as_f64) > Some(0.0)),
+            points.any(|it| it.get("max").and_then(Value::as_f64) > Some(0.0)),
             "{reply}"
         );
     }

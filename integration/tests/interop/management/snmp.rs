@@ -137,13 +137,16 @@ pub(super) fn snmp_serves_each_node_read_only_to_allowed_pollers(sandbox: &Sandb
         })?;
     }
     expect_counters_follow_traffic(&pair, active)?;
+    expect_access_control(&pair, active)
+}
 
-    let read =
-        |credentials: &[&str]| poll(&pair, "snmpget", credentials, LAN_GATEWAY, SYS_LOCATION);
+/// Tries writes and wrong credentials, and then closes the service step by step.
+fn expect_access_control(pair: &Pair, active: Side) -> Result<()> {
+    let read = |credentials: &[&str]| poll(pair, "snmpget", credentials, LAN_GATEWAY, SYS_LOCATION);
     for credentials in [V2C, &v3("sha", "authPriv", SECRET)] {
         expect("noAccess", || {
             poll(
-                &pair,
+                pair,
                 "snmpset",
                 credentials,
                 LAN_GATEWAY,
@@ -165,7 +168,7 @@ pub(super) fn snmp_serves_each_node_read_only_to_allowed_pollers(sandbox: &Sandb
     pair.commit_settings(active, &["router pair system snmp community changed"])?;
     let changed = ["-v2c", "-c", "changed"];
     expect("cellar", || read(&changed))?;
-    let process = snmpd_process(&pair, active)?.context("no snmpd")?;
+    let process = snmpd_process(pair, active)?.context("no snmpd")?;
     pair.commit_settings(
         active,
         &[&format!(
@@ -175,11 +178,11 @@ pub(super) fn snmp_serves_each_node_read_only_to_allowed_pollers(sandbox: &Sandb
     expect("Timeout", || read(&changed))?;
     ensure!(
         pair.drop_count(active, "host-service-denied")? > 0
-            && snmpd_process(&pair, active)? == Some(process)
+            && snmpd_process(pair, active)? == Some(process)
     );
     pair.commit_settings(active, &[&format!("{LAN} host-service snmp enabled false")])?;
     wait::until_true("snmpd to stop", || {
-        Ok(snmpd_process(&pair, active)?.is_none())
+        Ok(snmpd_process(pair, active)?.is_none())
     })
 }
 
