@@ -40,11 +40,11 @@ pub use args::{
     ClusterRequest, CommitArgs, CommitOptions, ConfigArgs, ConfigureCommand, DeleteCommand,
     DeleteSessionsArgs, DetailKeyword, DeviceInterfaceArgs, DhcpRequest, DiagnosticCommand,
     DropCandidateArgs, DropsArgs, EventsArgs, ExplainArgs, FailureKind, FibArgs, FibView,
-    ForceQuorumArgs, HaArgs, HaLinkArg, HaRequest, HaView, InitArgs, JoinArgs, MaintenanceArgs,
-    MemberAddressAndDirArgs, MemberKindArg, MembersOptions, MetricsView, OspfView, PingArgs,
-    RemoveArgs, ReplaceArgs, RequestCommand, RequestOptions, RevokeArgs, RibArgs, RibPart,
-    RoutingRequest, RoutingView, RowLimit, SaveCommand, ServicePingArgs, SessionsArgs, ShowOptions,
-    Since, StatsArgs, StatsRequest, SwitchoverArgs, SystemArgs, TokenArgs, TraceArgs,
+    ForceQuorumArgs, HaArgs, HaLinkArg, HaRequest, HaView, InitArgs, IpView, JoinArgs,
+    MaintenanceArgs, MemberAddressAndDirArgs, MemberKindArg, MembersOptions, MetricsView, OspfView,
+    PingArgs, RemoveArgs, ReplaceArgs, RequestCommand, RequestOptions, RevokeArgs, RibArgs,
+    RibPart, RoutingRequest, RoutingView, RowLimit, SaveCommand, ServicePingArgs, SessionsArgs,
+    ShowOptions, Since, StatsArgs, StatsRequest, SwitchoverArgs, SystemArgs, TokenArgs, TraceArgs,
     TracerouteArgs, Ttl, UpgradeCommand, UplinkRequest, ValidateArgs, WhatIfKeyword,
 };
 pub use args::{InvitePeerArgs, JoinPeerArgs, PeerCommand, RemovePeerArgs};
