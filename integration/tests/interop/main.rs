@@ -12,6 +12,7 @@ mod flows_api;
 mod frr;
 mod gateway;
 mod golden;
+mod imports;
 mod ipv6_uplink;
 mod management;
 mod observe;
@@ -103,6 +104,7 @@ const SUITES: &[Suite] = &[
     ("peers", peers::CASES),
     ("differential", gateway::differential::CASES),
     ("firewall", firewall::CASES),
+    ("imports", imports::CASES),
     ("fast_path", gateway::fast_path::CASES),
     ("diagnostics", gateway::diagnostics::CASES),
     ("capacity", gateway::capacity::CASES),

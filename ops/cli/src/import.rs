@@ -19,6 +19,8 @@ use crate::show::exit_status;
 Standard error lists each statement that is not carried over, and each value that you must supply.
 
 Examples:
+  tandem import opnsense config.xml > site.conf
+  tandem import vyos config.boot > site.conf
   tandem import ssr running.txt > site.conf
   tandem import keepalived /etc/keepalived/keepalived.conf > site.conf")]
 pub struct ImportArgs {
@@ -34,6 +36,12 @@ pub struct ImportArgs {
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum ImportFormat {
+    /// The config.xml of OPNsense.
+    Opnsense,
+    /// The config.xml of pfSense.
+    Pfsense,
+    /// The config.boot of VyOS 1.3 or 1.4, or the output of 'show configuration commands'.
+    Vyos,
     /// The output of 'show config running' on a Session Smart Router.
     Ssr,
     /// The keepalived.conf of one machine of a pair.
@@ -49,6 +57,10 @@ fn convert_and_print(args: &ImportArgs) -> Result<(), Failure> {
     let text = read_regular_file(&args.file, types::MAX_CONFIGURATION_BYTES)
         .map_err(|cause| Failure::unreadable(&args.file, cause))?;
     let result = match args.format {
+        ImportFormat::Opnsense => import::convert_opnsense(&text),
+        ImportFormat::Pfsense => import::convert_pfsense(&text),
+        ImportFormat::Vyos => import::convert_vyos(&text),
+
         ImportFormat::Ssr => import::convert_ssr(&text),
         ImportFormat::Keepalived => import::convert_keepalived(&text),
     };

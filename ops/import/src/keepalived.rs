@@ -9,6 +9,7 @@ mod unconverted;
 mod vrrp;
 
 use crate::report::{ImportError, ImportNotes, ImportResult, NoteKind};
+use crate::source::normalize_text;
 use crate::statement::Statement;
 
 /// A commented-out example service that is appended to the output. Its route names the uplink, because
@@ -24,8 +25,9 @@ const COMMENTED_EXAMPLE_SERVICE: &str = "
 
 /// Converts the text of a `keepalived.conf` to a Tandem configuration.
 pub fn convert_keepalived(text: &str) -> Result<ImportResult, ImportError> {
-    let mut source = parse::parse(text)?;
+    let mut source = parse::parse(&normalize_text(text)?)?;
     let mut report = ImportNotes::default();
+    links::resolve_vmac_devices(&mut source);
     let links = links::take_addresses_by_link(&mut source, &mut report);
     if links.is_empty() {
         return Err(ImportError::Missing(
@@ -44,7 +46,7 @@ pub fn convert_keepalived(text: &str) -> Result<ImportResult, ImportError> {
     links::write_interfaces(&links, router.add_block("node", &["a"]));
     router.add_block("node", &["b"]).set("mirror", "a");
     vrrp::convert_instances(&mut source, &links, router, &mut report);
-    routes::convert_routes(&mut source, &links, router);
+    routes::convert_routes(&mut source, &links, router, &mut report);
     unconverted::note_unconverted_statements(&source, &mut report);
     report.add_note(NoteKind::Security, &Statement::new("firewall", &[]), "keepalived.conf shows no firewall rules, NAT or kernel routes, and nftables does not see Tandem's traffic; nothing is forwarded until you add services");
     let mut import = report.finish(&authority);

@@ -1,8 +1,10 @@
 //! The result of an import: a configuration, and notes on how it differs from the source.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
-use crate::statement::Statement;
+use crate::source::{Node, Origin, is_unprintable, shorten};
+use crate::statement::{Statement, placeholder};
 
 /// Substrings that mark a keyword as secret. An import note omits the words after such a keyword.
 const SECRET_KEYWORD_SUBSTRINGS: [&str; 8] = [
@@ -26,6 +28,9 @@ pub enum ImportError {
     /// The file has nothing to convert.
     #[error("it contains no {0}")]
     Missing(&'static str),
+    /// The file exceeds a limit.
+    #[error("it has more than {0}")]
+    TooLarge(&'static str),
 }
 
 /// The result of an import: the converted configuration and its notes.
@@ -96,16 +101,97 @@ impl fmt::Display for Note {
         if let Some(line) = self.output_line {
             write!(f, "output line {line}: ")?;
         }
-        f.write_str(&format!("{}: {}", self.subject, self.message).replace(char::is_control, "?"))
+        f.write_str(&format!("{}: {}", self.subject, self.message).replace(is_unprintable, "?"))
     }
 }
 
 #[derive(Default)]
 pub(crate) struct ImportNotes {
     notes: Vec<Note>,
+    /// The lost restrictions that the user must accept, by source line.
+    decisions: BTreeSet<(Option<u32>, String)>,
 }
 
 impl ImportNotes {
+    pub(crate) fn dropped(&mut self, origin: &Origin, message: &str) {
+        self.add_note(NoteKind::Dropped, &statement_at(origin), message);
+    }
+
+    pub(crate) fn changed(&mut self, origin: &Origin, message: &str) {
+        self.add_note(NoteKind::Changed, &statement_at(origin), message);
+    }
+
+    pub(crate) fn note_unauthenticated_vrrp(&mut self, origin: &Origin) {
+        self.add_note(
+            NoteKind::Security,
+            &statement_at(origin),
+            "VRRPv3 has no password, so filter IP protocol 112 on the switch ports of hosts",
+        );
+    }
+
+    /// Reports `node` as dropped, with everything below it.
+    pub(crate) fn drop_node(&mut self, node: &Node, message: &str) {
+        node.mark_read();
+        self.dropped(&node.origin, message);
+    }
+
+    /// Reports a lost restriction, and makes the output invalid until the user accepts `consequence`.
+    pub(crate) fn require_decision(&mut self, origin: &Origin, consequence: &str) {
+        let statement = statement_at(origin);
+        self.add_note(NoteKind::Security, &statement, consequence);
+        let (subject, line) = (redacted_subject(&statement), origin.line.unwrap_or(1));
+        self.decisions.insert((
+            origin.line,
+            format!(
+                "delete this line to accept that {consequence} (source line {line}: {subject})"
+            ),
+        ));
+    }
+
+    /// Requires a decision on each of `nodes`, which are dropped with everything below them.
+    pub(crate) fn drop_restrictions<'a>(
+        &mut self,
+        nodes: impl IntoIterator<Item = &'a Node>,
+        consequence: &str,
+    ) {
+        for node in nodes {
+            node.mark_read();
+            self.require_decision(&node.origin, consequence);
+        }
+    }
+
+    /// Requires a decision on each unread setting of `sections`, in which any setting may be a restriction.
+    pub(crate) fn drop_unread_restrictions(&mut self, sections: Vec<&Node>) {
+        self.drop_restrictions(
+            sections.into_iter().flat_map(Node::take_unread),
+            "this setting is not carried over",
+        );
+    }
+
+    /// Lists the unread settings below `node`, in one note for each block. The notes have keywords but no values.
+    pub(crate) fn list_unread(&mut self, node: &Node) {
+        let (read, unread): (Vec<_>, Vec<_>) = node.children.iter().partition(|it| it.is_read());
+        if node.origin.line.is_none() {
+            for section in unread {
+                self.dropped(&section.origin, "not carried over");
+            }
+        } else if !unread.is_empty() {
+            let path = node.origin.path();
+            let words: BTreeSet<_> = unread.iter().map(|it| shorten(it.word())).collect();
+            let list = if unread.iter().any(|it| it.is_text)
+                || path.iter().any(|it| is_secret_keyword(it))
+            {
+                "some of its values".to_owned()
+            } else {
+                Vec::from_iter(words).join(", ")
+            };
+            self.dropped(&node.origin, &format!("not carried over: {list}"));
+        }
+        for child in read {
+            self.list_unread(child);
+        }
+    }
+
     pub(crate) fn add_note(&mut self, kind: NoteKind, statement: &Statement, message: &str) {
         self.notes.push(Note {
             kind,
@@ -127,6 +213,20 @@ impl ImportNotes {
     pub(crate) fn finish(mut self, authority: &Statement) -> ImportResult {
         let mut configuration = "config ".to_owned();
         authority.render(&mut configuration, 0);
+        // The set exists only as long as one of these lines does.
+        for (_, decision) in &self.decisions {
+            Statement::new(
+                "config",
+                &[
+                    "authority",
+                    "address-set",
+                    "undecided",
+                    "address",
+                    &placeholder(decision),
+                ],
+            )
+            .render(&mut configuration, 0);
+        }
         let (_, problems) = config::parse_and_validate_with_counts(&configuration);
         let lines: Vec<_> = configuration.lines().collect();
         for problem in problems.listed() {
@@ -163,7 +263,8 @@ impl ImportNotes {
         }
         self.notes
             .sort_by_key(|it| (it.kind, it.source_line, it.output_line));
-        self.notes.dedup();
+        let mut seen = BTreeSet::new();
+        self.notes.retain(|it| seen.insert(it.to_string()));
         ImportResult {
             configuration,
             notes: self.notes,
@@ -171,15 +272,25 @@ impl ImportNotes {
     }
 }
 
+fn statement_at(origin: &Origin) -> Statement {
+    Statement {
+        line: origin.line,
+        ..Statement::from_words(&origin.path(), 0)
+    }
+}
+
+fn is_secret_keyword(word: &str) -> bool {
+    let lower = word.to_lowercase();
+    SECRET_KEYWORD_SUBSTRINGS
+        .iter()
+        .any(|it| lower.contains(it))
+}
+
 /// The first line of a statement, without secrets.
 fn redacted_subject(statement: &Statement) -> String {
     let mut words = Vec::new();
     for word in statement.words() {
-        let lower = word.to_lowercase();
-        if SECRET_KEYWORD_SUBSTRINGS
-            .iter()
-            .any(|it| lower.contains(it))
-        {
+        if is_secret_keyword(word) {
             words.extend(word.split(['=', ' ']).next());
             break;
         }

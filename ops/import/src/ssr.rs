@@ -16,11 +16,12 @@ mod uplinks;
 use config::schema::authority::AUTHORITY;
 
 use crate::report::{ImportError, ImportNotes, ImportResult, NoteKind};
+use crate::source::normalize_text;
 use crate::statement::Statement;
 
 /// Converts the output of SSR's `show config running` to a Tandem configuration.
 pub fn convert_ssr(text: &str) -> Result<ImportResult, ImportError> {
-    let mut config = parse::parse(text)?;
+    let mut config = parse::parse(&normalize_text(text)?)?;
     let authority = config.take("authority").pop();
     let mut authority = authority.ok_or(ImportError::Missing("'config authority' statement"))?;
     let mut report = ImportNotes::default();
@@ -46,6 +47,7 @@ pub fn convert_ssr(text: &str) -> Result<ImportResult, ImportError> {
     }
     policies.add_notes(&mut report);
     services::convert_services(&mut authority, &mut report);
+    services::define_internal_tenant(&mut authority, &mut report);
     security::convert_security(&mut authority, &mut report);
     filter::remove_unknown_statements(&mut authority, &AUTHORITY, false, &mut report);
     Ok(report.finish(&authority))

@@ -1,5 +1,6 @@
 //! A tree of statements without a schema, for both the source and the output.
 
+use std::collections::HashMap;
 use std::fmt::Write;
 
 use config::MISSING_IMPORT_VALUE_PREFIX;
@@ -29,6 +30,13 @@ impl Statement {
             name: name.to_owned(),
             args: args.iter().map(|it| (*it).to_owned()).collect(),
             ..Self::default()
+        }
+    }
+
+    pub(crate) fn block(name: &str, keys: &[&str]) -> Self {
+        Self {
+            is_block: true,
+            ..Self::new(name, keys)
         }
     }
 
@@ -111,6 +119,27 @@ impl Statement {
         self.body.push(Self::new(name, &[value]));
     }
 
+    /// Sets the description, unless `text` is blank.
+    pub(crate) fn describe(&mut self, text: &str) {
+        if !text.trim().is_empty() {
+            self.set("description", text);
+        }
+    }
+
+    /// Joins the blocks that have the same keyword and keys, and removes repeated leaves, at every level.
+    pub(crate) fn merge_repeated(&mut self) {
+        let mut positions = HashMap::new();
+        for child in std::mem::take(&mut self.body) {
+            let key = (child.name.clone(), child.args.clone());
+            let position = *positions.entry(key).or_insert(self.body.len());
+            match self.body.get_mut(position) {
+                Some(first) => first.body.extend(child.body),
+                None => self.body.push(child),
+            }
+        }
+        self.body.iter_mut().for_each(Self::merge_repeated);
+    }
+
     pub(crate) fn set_default(&mut self, name: &str, value: &str) {
         if self.child(name).is_none() {
             self.set(name, value);
@@ -118,10 +147,7 @@ impl Statement {
     }
 
     pub(crate) fn add_block(&mut self, name: &str, keys: &[&str]) -> &mut Self {
-        self.body.push_mut(Self {
-            is_block: true,
-            ..Self::new(name, keys)
-        })
+        self.body.push_mut(Self::block(name, keys))
     }
 
     /// The child block with this name and keys, which is appended if it is missing.

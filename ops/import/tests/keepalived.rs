@@ -119,3 +119,31 @@ fn gateways_outside_the_subnet_keep_their_interface() {
         ],
     );
 }
+
+/// A unicast instance on eth0, whose nodes have the addresses 2 and 3 after `network`.
+fn instance(network: &str, addresses: &str, settings: &str) -> String {
+    format!(
+        "vrrp_instance one {{\ninterface eth0\nvirtual_router_id 5\nunicast_src_ip {network}2\nunicast_peer {{ {network}3 }}\n\
+             virtual_ipaddress {{ {addresses} }}\n{settings}\n}}\n"
+    )
+}
+
+#[test]
+fn common_idioms_keep_their_meaning() {
+    let plain = |settings| instance("192.0.2.", "192.0.2.1/24", settings);
+    for (text, expected) in [
+        (plain("use_vmac vmac0\nvirtual_routes { default via 192.0.2.10 dev vmac0 }"), "next-hop 192.0.2.10"),
+        (plain("use_vmac\nvirtual_routes { default via 192.0.2.10 dev vrrp.5 }"), "next-hop 192.0.2.10"),
+        (instance("192.0.2.", "198.51.100.1/24\n192.0.2.1/24", ""), "192.0.2.1 prefix-length 24 utility-ip-address 192.0.2.2"),
+        (plain("virtual_routes { default via 192.0.2.10 metric 500\ndefault via 192.0.2.11 metric 1000 }"), "253 next-hop 192.0.2.10 exit static-route 0.0.0.0/0 254 next-hop 192.0.2.11"),
+        (plain("") + &instance("2001:db8::", "2001:db8::1/64", ""), "unicast-peer 192.0.2.3 exit unicast-peer 2001:db8::3"),
+        (plain("state MASTER\nnopreempt"), "revert policy when-ready"),
+        (plain("state MASTER\npriority 50"), "mirror a device-interface eth0 vrrp priority 40"),
+        ("vrrp_instance one {\ninterface eth0\nvirtual_router_id 5\nvirtual_ipaddress { 2001:db8::1/64 }\n\
+          virtual_ipaddress_excluded { 192.0.2.1/29 }\n}".to_owned(), "192.0.2.1 prefix-length 29 exit"),
+    ] {
+        let import = import::convert_keepalived(&text).unwrap();
+        fill_placeholders(&import, &[]);
+        assert_contains(&import, &[expected]);
+    }
+}

@@ -3,9 +3,11 @@
 #![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 mod keepalived;
+mod pf;
 mod properties;
 mod ssr;
 mod ssr_routing;
+mod vyos;
 
 use import::{ImportResult, NoteKind};
 

@@ -309,3 +309,14 @@ fn pppoe_prefix_delegation_and_transmit_cap_need_only_the_password() {
         import::convert_ssr(&source.replace("(removed)", &"swordfish".repeat(40))).unwrap();
     assert!(!too_long.is_valid() && !format!("{:?}", too_long.notes).contains("swordfish"));
 }
+
+#[test]
+fn built_in_tenant_is_defined_where_it_is_used() {
+    let import = import_with(&["service out access-policy _internal_ permission allow"]);
+    assert_contains(&import, &["tenant _internal_ exit"]);
+    assert!(
+        note_subjects(&import, import::NoteKind::NeedsValue)
+            .iter()
+            .all(|it| !it.contains("_internal_"))
+    );
+}

@@ -22,6 +22,39 @@ pub fn keepalived(data: &[u8]) {
     }
 }
 
+/// Fuzzes the OPNsense importer with `data`.
+pub fn opnsense(data: &[u8]) {
+    import::convert_opnsense(&String::from_utf8_lossy(data))
+        .iter()
+        .for_each(assert_firewall_invariants);
+}
+
+/// Fuzzes the pfSense importer with `data`.
+pub fn pfsense(data: &[u8]) {
+    import::convert_pfsense(&String::from_utf8_lossy(data))
+        .iter()
+        .for_each(assert_firewall_invariants);
+}
+
+/// Fuzzes the VyOS importer with `data`.
+pub fn vyos(data: &[u8]) {
+    import::convert_vyos(&String::from_utf8_lossy(data))
+        .iter()
+        .for_each(assert_firewall_invariants);
+}
+
+/// Also asserts that the configuration is plain text, and that its rules end with a denial.
+fn assert_firewall_invariants(import: &ImportResult) {
+    assert_import_invariants(import);
+    let text = &import.configuration;
+    assert!(!text.contains(|c: char| c.is_control() && c != '\n'));
+    let mut last_rule = text
+        .lines()
+        .map(str::trim)
+        .skip_while(|it| *it != "rule 999999");
+    assert_eq!(last_rule.nth(2), Some("action drop"));
+}
+
 /// Asserts that the imported configuration is valid unless a note asks for a value, and that the notes are safe to
 /// print.
 fn assert_import_invariants(import: &ImportResult) {

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 
 use crate::report::{ImportNotes, NoteKind};
+use crate::site::parse_prefix;
 use crate::statement::{Statement, placeholder};
 
 pub(super) type Links = BTreeMap<String, Link>;
@@ -19,6 +20,8 @@ pub(super) struct Link {
     /// The index of the first `vrrp_instance` that has an address on this interface.
     pub(super) first_vrrp_instance_index: usize,
     pub(super) addresses: Vec<IpNet>,
+    /// Whether an instance advertises an IPv4 address here, which it does not for an excluded one.
+    pub(super) advertises_ipv4: bool,
     /// This machine's own address on the interface, from `static_ipaddress`.
     pub(super) static_address: Option<IpNet>,
 }
@@ -36,6 +39,7 @@ impl Link {
             vlan,
             first_vrrp_instance_index,
             addresses: Vec::new(),
+            advertises_ipv4: false,
             static_address: None,
         }
     }
@@ -48,6 +52,11 @@ impl Link {
     pub(super) fn interface_block<'a>(&self, node: &'a mut Statement) -> &'a mut Statement {
         self.device_block(node)
             .get_or_add_block("network-interface", &[&self.name])
+    }
+
+    /// Whether the link sends only IPv6 advertisements, which need no utility address.
+    pub(super) fn advertises_only_ipv6(&self) -> bool {
+        !self.advertises_ipv4 && self.addresses.iter().any(|it| it.addr().is_ipv6())
     }
 
     /// The prefix length of the subnet that contains `address`. A /32 or /128 address gets that of another address of
@@ -65,9 +74,41 @@ impl Link {
     }
 }
 
-pub(super) fn parse_prefix(text: &str) -> Option<IpNet> {
-    let host = || text.parse::<IpAddr>().ok().map(IpNet::from);
-    text.parse().ok().or_else(host)
+/// Replaces each `dev` that names a `use_vmac` device with the interface of its instance.
+pub(super) fn resolve_vmac_devices(source: &mut Statement) {
+    let mut parents = BTreeMap::new();
+    for instance in source.find_all("vrrp_instance") {
+        if let Some((name, parent)) = instance
+            .child_value("use_vmac")
+            .zip(instance.child_value("interface"))
+        {
+            let vrid = instance
+                .child_value("virtual_router_id")
+                .unwrap_or_default();
+            let name = if name.is_empty() {
+                format!("vrrp.{vrid}")
+            } else {
+                name.to_owned()
+            };
+            parents.entry(name).or_insert_with(|| parent.to_owned());
+        }
+    }
+    rename_devices(source, &parents);
+}
+
+fn rename_devices(statement: &mut Statement, names: &BTreeMap<String, String>) {
+    if let Some(device) = statement
+        .args
+        .iter_mut()
+        .skip_while(|it| *it != "dev")
+        .nth(1)
+        && let Some(name) = names.get(device)
+    {
+        device.clone_from(name);
+    }
+    for child in &mut statement.body {
+        rename_devices(child, names);
+    }
 }
 
 fn device_name_of(entry: &Statement) -> Option<&str> {
@@ -80,7 +121,11 @@ pub(super) fn take_addresses_by_link(source: &mut Statement, report: &mut Import
     for (position, instance) in source.find_all_mut("vrrp_instance").into_iter().enumerate() {
         let lists = ["virtual_ipaddress", "virtual_ipaddress_excluded"]
             .map(|name| instance.take_if(name, |it| it.is_block));
-        for entry in lists.iter().flatten().flat_map(|it| &it.body) {
+        let entries = lists
+            .iter()
+            .flatten()
+            .flat_map(|list| list.body.iter().map(move |it| (list, it)));
+        for (list, entry) in entries {
             let device = device_name_of(entry).or(instance.child_value("interface"));
             let Some((address, linux)) = parse_prefix(&entry.name).zip(device) else {
                 let message = "it is not a literal address on a named interface";
@@ -98,6 +143,7 @@ pub(super) fn take_addresses_by_link(source: &mut Statement, report: &mut Import
             }
             let link = links.entry(linux.to_owned());
             let link = link.or_insert_with(|| Link::new(linux, position));
+            link.advertises_ipv4 |= address.addr().is_ipv4() && list.name == "virtual_ipaddress";
             link.addresses.push(address);
         }
     }

@@ -12,7 +12,7 @@ enum Token {
 /// Parses a `keepalived.conf` into a block that holds its top-level statements.
 pub(super) fn parse(text: &str) -> Result<Statement, ImportError> {
     let (mut current, mut outer) = (Statement::default(), Vec::new());
-    for (line, text) in (1..).zip(text.trim_start_matches('\u{feff}').lines()) {
+    for (line, text) in (1..).zip(text.lines()) {
         let error = |message: &str| ImportError::Syntax(line, message.to_owned());
         for token in tokenize(text) {
             match token {

@@ -1,10 +1,13 @@
 //! Converts `virtual_routes` and `static_routes`.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-use super::links::{Link, Links, parse_prefix};
+use super::links::{Link, Links};
+use crate::report::{ImportNotes, NoteKind};
+use crate::site::parse_prefix;
 use crate::statement::Statement;
 
 const ROUTE_BLOCK_PATHS: [&str; 2] = ["static_routes", "vrrp_instance virtual_routes"];
@@ -17,27 +20,62 @@ struct Route<'a> {
     is_blackhole: bool,
 }
 
-pub(super) fn convert_routes(source: &mut Statement, links: &Links, router: &mut Statement) {
+pub(super) fn convert_routes(
+    source: &mut Statement,
+    links: &Links,
+    router: &mut Statement,
+    report: &mut ImportNotes,
+) {
     let lists = ROUTE_BLOCK_PATHS
         .iter()
         .flat_map(|path| source.find_all(path));
     let parsed = lists
         .flat_map(|it| &it.body)
         .filter_map(|it| parse_route(it, links));
-    let on_link: Vec<_> = parsed.filter(|it| it.gateway.is_none()).collect();
+    let mut on_link: Vec<_> = parsed.collect();
+    let distances = distances_of(&on_link);
+    on_link.retain(|it| it.gateway.is_none());
     for path in ROUTE_BLOCK_PATHS {
         for list in source.find_all_mut(path) {
             list.body.retain(|entry| {
-                let route = parse_route(entry, links);
-                let Some(route) = route.and_then(|it| static_route(&it, links, &on_link)) else {
+                let Some(from) = parse_route(entry, links) else {
                     return true;
                 };
+                let distance = distances
+                    .get(&(from.destination.trunc(), from.metric))
+                    .copied()
+                    .unwrap_or(1);
+                let Some(route) = static_route(&from, distance, links, &on_link) else {
+                    return true;
+                };
+                if distance - 1 != from.metric {
+                    report.add_note(
+                        NoteKind::Changed,
+                        entry,
+                        &format!("its distance is {distance}"),
+                    );
+                }
                 let routing = router.get_or_add_block("routing", &["default-instance"]);
                 routing.body.push(route);
                 false
             });
         }
     }
+}
+
+/// The distance for each destination and metric: the metric plus 1, lowered to fit below 255 in the same order.
+fn distances_of(routes: &[Route<'_>]) -> BTreeMap<(IpNet, u32), u32> {
+    let keys: BTreeSet<_> = routes
+        .iter()
+        .map(|it| (it.destination.trunc(), it.metric))
+        .collect();
+    let mut lowest = BTreeMap::new();
+    let distance = |(destination, metric): (IpNet, u32)| {
+        let lowest = lowest.entry(destination).or_insert(255_u32);
+        *lowest = metric.saturating_add(1).min(*lowest - 1).max(1);
+        ((destination, metric), *lowest)
+    };
+    keys.into_iter().rev().map(distance).collect()
 }
 
 /// Parses one keepalived route. `None` if it has an option that Tandem lacks, such as `table`, or leaves by an
@@ -80,8 +118,13 @@ fn parse_route<'a>(entry: &Statement, links: &'a Links) -> Option<Route<'a>> {
 }
 
 /// Converts `from` to a static route. `on_link` are the file's routes without a gateway, which may lead to its gateway.
-fn static_route(from: &Route<'_>, links: &Links, on_link: &[Route<'_>]) -> Option<Statement> {
-    let distance = from.metric.saturating_add(1).min(254).to_string();
+fn static_route(
+    from: &Route<'_>,
+    distance: u32,
+    links: &Links,
+    on_link: &[Route<'_>],
+) -> Option<Statement> {
+    let distance = distance.to_string();
     let destination = from.destination.trunc().to_string();
     let mut route = Statement::new("static-route", &[&destination, &distance]);
     route.is_block = true;

@@ -1,10 +1,13 @@
 //! Converts VRRP instances to one redundancy-group, with the priority and timers of the first instance.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use super::links::{Link, Links, parse_prefix};
+use ipnet::IpNet;
+
+use super::links::{Link, Links};
 use crate::report::{ImportNotes, NoteKind};
+use crate::site::parse_prefix;
 use crate::statement::{Statement, placeholder};
 
 const UTILITY_IP_PATH: &str = "node device-interface network-interface address utility-ip-address";
@@ -16,12 +19,9 @@ pub(super) fn convert_instances(
     report: &mut ImportNotes,
 ) {
     merge_sync_groups(source, report);
-    let common = shared_vrrp_settings(source, router, report);
+    write_shared_settings(source, links, router, report);
     let is_strict = !source.find_all("global_defs vrrp_strict").is_empty();
-    for link in links.values() {
-        vrrp_block(router, "a", link).body.clone_from(&common.body);
-    }
-    let mut advertising = BTreeSet::new();
+    let mut advertising = BTreeMap::new();
     for (position, instance) in source.find_all_mut("vrrp_instance").into_iter().enumerate() {
         let interface = instance.child_value("interface");
         let own = interface.and_then(|it| links.get(it));
@@ -43,11 +43,15 @@ pub(super) fn convert_instances(
             }
         }
         match own {
-            Some(link) if advertising.insert(&link.device_interface) => {
+            Some(link) if !advertising.contains_key(&link.device_interface) => {
+                advertising.insert(&link.device_interface, link.vlan);
                 vrrp_block(router, "a", link).set("vrid", &vrid);
                 set_advertisement_addresses(instance, link, router);
             }
             Some(link) => {
+                if advertising.get(&link.device_interface) == Some(&link.vlan) {
+                    set_advertisement_addresses(instance, link, router);
+                }
                 let message = format!(
                     "{} has one virtual router, so these addresses use the virtual_router_id of an earlier instance",
                     link.device_interface
@@ -77,6 +81,7 @@ fn ensure_one_link_sends_adverts(links: &Links, router: &mut Statement) {
         addresses.filter_map(|it| link.prefix_length(*it)).min()
     };
     if router.find_all(UTILITY_IP_PATH).is_empty()
+        && !links.values().any(Link::advertises_only_ipv6)
         && let Some(largest) = links.values().min_by_key(|it| shortest_prefix(it))
     {
         set_advertisement_addresses(&mut Statement::default(), largest, router);
@@ -126,13 +131,18 @@ fn take_common_setting(source: &mut Statement, name: &str) -> Option<Statement> 
     Some(first)
 }
 
-/// Builds the `vrrp` settings that all devices share, from the first instance. Preemption becomes the redundancy
+/// Writes the `vrrp` settings that all devices share, from the first instance. Preemption becomes the redundancy
 /// group's `revert`.
-fn shared_vrrp_settings(
+fn write_shared_settings(
     source: &mut Statement,
+    links: &Links,
     router: &mut Statement,
     report: &mut ImportNotes,
-) -> Statement {
+) {
+    let state = source
+        .child("vrrp_instance")
+        .and_then(|it| it.child_value("state"));
+    let is_master = state == Some("MASTER");
     let mut vrrp = Statement::default();
     vrrp.set("enabled", "true");
     if let Some(priority) = take_common_setting(source, "priority") {
@@ -140,8 +150,15 @@ fn shared_vrrp_settings(
         let given = priority.first_arg();
         let value = if given == "255" { "254" } else { given };
         vrrp.set("priority", value);
+        let other = match value.parse::<u8>() {
+            Ok(own @ ..=100) if is_master => own.saturating_sub(10).max(1),
+            _ => 100,
+        };
+        for link in links.values().filter(|_| other != 100) {
+            vrrp_block(router, "b", link).set("priority", &other.to_string());
+        }
         let message = format!(
-            "node a has priority {value} and node b 100; compare with the other machine's file"
+            "node a has priority {value} and node b {other}; compare with the other machine's file"
         );
         report.add_note(NoteKind::Changed, &priority, &message);
     }
@@ -152,7 +169,15 @@ fn shared_vrrp_settings(
         );
         vrrp.set("advertisement-interval", &ms);
     }
-    if take_common_setting(source, "nopreempt").is_none() {
+    let nopreempt = take_common_setting(source, "nopreempt");
+    if let Some(ignored) = nopreempt.as_ref().filter(|_| is_master) {
+        report.add_note(
+            NoteKind::Dropped,
+            ignored,
+            "keepalived ignores it with 'state MASTER', so the pair fails back",
+        );
+    }
+    if nopreempt.is_none() || is_master {
         take_common_setting(source, "preempt");
         let group = router.get_or_add_block("redundancy-group", &["pair"]);
         let revert = group.get_or_add_block("revert", &[]);
@@ -161,7 +186,41 @@ fn shared_vrrp_settings(
         let delay = delay.as_ref().map_or("0", Statement::first_arg);
         revert.set("hold-time", delay);
     }
-    vrrp
+    for link in links.values() {
+        vrrp_block(router, "a", link).body.clone_from(&vrrp.body);
+    }
+}
+
+/// The virtual address of `link` in whose subnet the nodes get their own addresses. `known` is the own address of
+/// either node. `None` if no subnet has room, or an earlier instance has the same IP version.
+fn advertising_address(
+    link: &Link,
+    known: Option<IpAddr>,
+    router: &mut Statement,
+) -> Option<IpNet> {
+    let is_v4 = known.is_none_or(|it| it.is_ipv4());
+    let written = link
+        .interface_block(router.get_or_add_block("node", &["a"]))
+        .find_all("address");
+    let is_taken = written.iter().any(|it| {
+        it.child("utility-ip-address").is_some() && it.first_arg().contains(':') != is_v4
+    });
+    if is_taken || is_v4 && link.advertises_only_ipv6() {
+        return None;
+    }
+    let has_room = |it: &IpNet| !is_v4 || link.prefix_length(*it).is_none_or(|length| length < 30);
+    let is_in_other_subnet = |it: &IpNet| {
+        let subnet = link
+            .prefix_length(*it)
+            .and_then(|length| IpNet::new(it.addr(), length).ok());
+        subnet
+            .zip(known)
+            .is_none_or(|(subnet, ip)| !subnet.contains(&ip))
+    };
+    let addresses = link.addresses.iter().copied();
+    addresses
+        .filter(|it| it.addr().is_ipv4() == is_v4 && has_room(it))
+        .min_by_key(is_in_other_subnet)
 }
 
 /// Configures both nodes' source addresses and unicast peers for VRRP advertisements on `link`.
@@ -169,15 +228,15 @@ fn set_advertisement_addresses(instance: &mut Statement, link: &Link, router: &m
     let source = instance
         .child_value("unicast_src_ip")
         .or(instance.child_value("mcast_src_ip"));
-    let own: Option<IpAddr> = source
-        .and_then(|it| it.parse().ok())
-        .or(link.static_address.map(|it| it.addr()));
-    let is_v4 = own.is_none_or(|it| it.is_ipv4());
-    let has_room = |length: u8| !is_v4 || length < 30;
-    let mut addresses = link.addresses.iter();
-    let Some(address) = addresses
-        .find(|it| it.addr().is_ipv4() == is_v4 && link.prefix_length(**it).is_none_or(has_room))
-    else {
+    let mut peers = instance
+        .find_all("unicast_peer")
+        .into_iter()
+        .flat_map(|it| &it.body);
+    let peer = peers.find_map(|it| it.name.parse::<IpAddr>().ok());
+    let configured = link.static_address.map(|it| it.addr());
+    let configured = configured.filter(|own| peer.is_none_or(|it| it.is_ipv4() == own.is_ipv4()));
+    let own = source.and_then(|it| it.parse().ok()).or(configured);
+    let Some(address) = advertising_address(link, own.or(peer), router) else {
         return;
     };
     for name in ["unicast_src_ip", "mcast_src_ip"] {

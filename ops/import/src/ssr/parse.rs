@@ -3,7 +3,6 @@
 //! The grammar does not mark the start of a block. The schema decides for the keywords that Tandem has, and
 //! indentation decides for all others.
 
-use std::collections::HashMap;
 use std::iter::Peekable;
 
 use config::schema::{Branch, CONFIG, Item};
@@ -54,7 +53,7 @@ pub(super) fn parse(text: &str) -> Result<Statement, ImportError> {
             config.body.push(statement);
         }
     }
-    merge_repeated_blocks(&mut config);
+    config.merge_repeated();
     Ok(config)
 }
 
@@ -62,7 +61,7 @@ pub(super) fn parse(text: &str) -> Result<Statement, ImportError> {
 fn tokenize_lines(text: &str) -> Result<Vec<SourceLine>, ImportError> {
     let mut lines = Vec::new();
     let mut open: Option<String> = None;
-    for (number, text) in (1..).zip(text.trim_start_matches('\u{feff}').lines()) {
+    for (number, text) in (1..).zip(text.lines()) {
         if open.is_none() {
             lines.push(SourceLine {
                 number,
@@ -177,17 +176,4 @@ fn ssr_block_key_count(parent: &str, name: &str, schema: Schema) -> Option<usize
         | (_, "port-range") => Some(1),
         _ => schema.map(|it| it.keys.len()),
     }
-}
-
-fn merge_repeated_blocks(parent: &mut Statement) {
-    let mut positions = HashMap::new();
-    for child in std::mem::take(&mut parent.body) {
-        let key = (child.name.clone(), child.args.clone());
-        let position = *positions.entry(key).or_insert(parent.body.len());
-        match parent.body.get_mut(position) {
-            Some(first) => first.body.extend(child.body),
-            None => parent.body.push(child),
-        }
-    }
-    parent.body.iter_mut().for_each(merge_repeated_blocks);
 }

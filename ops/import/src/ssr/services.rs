@@ -52,6 +52,22 @@ pub(super) fn convert_services(authority: &mut Statement, report: &mut ImportNot
     }
 }
 
+/// Defines SSR's built-in tenant, if the file uses it.
+pub(super) fn define_internal_tenant(authority: &mut Statement, report: &mut ImportNotes) {
+    const NAME: &str = "_internal_";
+    fn is_used(statement: &Statement) -> bool {
+        statement.first_arg().split('@').next() == Some(NAME) || statement.body.iter().any(is_used)
+    }
+    if is_used(authority) && authority.first_args_at_path("tenant").all(|it| it != NAME) {
+        let message = "it is now an ordinary tenant; the router's own traffic needs no service";
+        report.add_note(
+            NoteKind::Changed,
+            authority.add_block("tenant", &[NAME]),
+            message,
+        );
+    }
+}
+
 /// Removes disabled service-routes, because Tandem's have no `enabled` leaf. A service without a route drops its
 /// packets.
 fn omit_disabled_routes(router: &mut Statement, report: &mut ImportNotes) {

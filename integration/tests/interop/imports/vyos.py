@@ -1,0 +1,183 @@
+"""Evaluates a VyOS configuration for one flow, by walking its chains as netfilter does."""
+
+import re
+import shlex
+from fnmatch import fnmatch
+from ipaddress import ip_address, ip_network
+
+from firewall import Firewall, has_address, has_port
+
+# A rule with one of these may or may not match. The comparison assumes the answer that allows less.
+UNDECIDABLE = {"limit", "recent", "time", "tcp", "ipsec", "connection-status"}
+
+
+def parse(text):
+    stack = [{}]
+    for line in re.sub(r"/\*.*?\*/|^//[^\n]*", "", text, flags=re.DOTALL | re.MULTILINE).splitlines():
+        node = stack[-1]
+        for word in shlex.split(line.removeprefix("set ")):
+            if word == "{":
+                stack.append(node)
+            elif word == "}":
+                stack.pop()
+            else:
+                node = node.setdefault(word, {})
+    return stack[0]
+
+
+def at(node, *paths):
+    """The children of the first of `paths` that has any."""
+    for path in paths:
+        found = node
+        for word in path.split():
+            found = found.get(word, {})
+        if found:
+            return found
+    return {}
+
+
+def value(node, *paths):
+    return next(iter(at(node, *paths)), "")
+
+
+def holds(text, test):
+    return not text or any(test(it) for it in text.lstrip("!").split(",")) != text.startswith("!")
+
+
+def rules_of(node):
+    return [rule for _, rule in sorted(at(node, "rule").items(), key=lambda it: int(it[0])) if "disable" not in rule]
+
+
+class Vyos(Firewall):
+    format = "vyos"
+
+    def __init__(self, text):
+        super().__init__()
+        self.root = parse(text)
+        self.nodes = {}
+        for kind, interfaces in self.root["interfaces"].items():
+            for name, node in interfaces.items():
+                self.add_interface(kind, name, node)
+                for tag, vif in at(node, "vif").items():
+                    self.add_interface(kind, f"{name}.{tag}", vif)
+        for group in at(self.root, "high-availability vrrp group").values():
+            for address in at(group, "address", "virtual-address"):
+                self.add_address(value(group, "interface"), address)
+        for kind in ("route", "route6", "interface-route", "interface-route6"):
+            for prefix, route in at(self.root, f"protocols static {kind}").items():
+                gateway, interface = value(route, "next-hop"), value(route, "interface", "next-hop-interface")
+                egress = self.route(ip_address(gateway)) if gateway else interface
+                self.routes.append((ip_network(prefix), egress or None))
+
+    def add_interface(self, kind, name, node):
+        self.nodes[name] = node
+        if kind not in ("loopback", "dummy"):
+            self.names[name] = name.replace(".", "_")
+        for address in at(node, "address"):
+            if "/" in address:
+                self.add_address(name, address)
+        if kind == "pppoe" or "dhcp" in at(node, "address"):
+            self.add_lease(name, 4)
+        for delegation in at(node, "dhcpv6-options pd").values():
+            self.add_lease(name, 6)
+            for lan in at(delegation, "interface"):
+                self.add_lease(lan, 6, is_uplink=False)
+
+    def members(self, kind, name):
+        group = at(self.root, f"firewall group {kind} {name}")
+        nested = [it for other in at(group, "include") for it in self.members(kind, other)]
+        return [*at(group, "address", "network", "port", "interface"), *nested]
+
+    def in_group(self, kind, name, test):
+        return holds(name, lambda it: any(map(test, self.members(kind, it))))
+
+    def matches_end(self, end, address, port):
+        prefix = "ipv6-" if address.version == 6 else ""
+        return (
+            holds(value(end, "address"), lambda it: has_address(it, address))
+            and holds(value(end, "port"), lambda it: has_port(it, port))
+            and self.in_group("port-group", value(end, "group port-group"), lambda it: has_port(it, port))
+            and all(
+                self.in_group(prefix + kind, value(end, f"group {kind}"), lambda it: has_address(it, address))
+                for kind in ("address-group", "network-group")
+            )
+        )
+
+    def matches_interface(self, condition, name):
+        if "group" in condition:
+            return self.in_group("interface-group", value(condition, "group"), lambda it: fnmatch(name, it))
+        return holds(value(condition, "name", ""), lambda it: it == "any" or fnmatch(name, it))
+
+    def matches(self, rule, flow):
+        is_ipv4 = flow.source.version == 4
+        protocol = "icmpv6" if flow.protocol == "icmp" and not is_ipv4 else flow.protocol
+        wanted = value(rule, "protocol").replace("_", ",").replace("ipv6-icmp", "icmpv6")
+        states = [name for name, switch in at(rule, "state").items() if "disable" not in switch]
+        icmp = value(at(rule, "icmp", "icmpv6"), "type", "type-name")
+        return (
+            (not states or "new" in states)
+            and holds(wanted, lambda it: it in ("all", protocol))
+            and holds(icmp, lambda it: flow.protocol == "icmp" and it in ("echo-request", "8" if is_ipv4 else "128"))
+            and self.matches_interface(at(rule, "inbound-interface"), flow.ingress)
+            and self.matches_interface(at(rule, "outbound-interface"), flow.egress or "")
+            and self.matches_end(at(rule, "source"), flow.source, flow.source_port)
+            and self.matches_end(at(rule, "destination"), flow.destination, flow.destination_port)
+        )
+
+    def translate(self, flow):
+        for rule in rules_of(at(self.root, "nat destination")):
+            if flow.source.version == 4 and self.matches(rule, flow):
+                port = int(value(rule, "translation port") or 0) or flow.destination_port
+                return flow._replace(destination=ip_address(value(rule, "translation address")), destination_port=port)
+        return flow
+
+    def walk(self, chain, flow, default):
+        for rule in rules_of(chain):
+            action = value(rule, "action")
+            if not self.matches(rule, flow) or (action in ("accept", "return") and UNDECIDABLE & set(rule)):
+                continue
+            if action == "jump":
+                result = self.call(value(rule, "jump-target"), flow)
+                if result[0] != "return":
+                    return result
+            elif action not in ("continue", "offload"):
+                return action, id(rule)
+        return value(chain, "default-action") or default, id(chain) if chain else None
+
+    def call(self, name, flow):
+        lists = ("name", "ipv4 name") if flow.source.version == 4 else ("ipv6-name", "ipv6 name")
+        return self.walk(at(self.root["firewall"], *lists)[name], flow, "drop")
+
+    def verdicts(self, flow):
+        """Yields the verdict of each hook that the flow passes."""
+        keyword = "name" if flow.source.version == 4 else "ipv6-name"
+        clients = at(self.root, "service dns forwarding allow-from")
+        is_query = not flow.egress and flow.destination_port == 53
+        if is_query and clients and not any(has_address(it, flow.source) for it in clients):
+            yield "drop", id(clients)
+        hook = "forward" if flow.egress else "input"
+        yield self.walk(at(self.root, f"firewall ipv{flow.source.version} {hook} filter"), flow, "accept")
+        attached = [(flow.ingress, "in"), (flow.egress, "out")] if flow.egress else [(flow.ingress, "local")]
+        for interface, direction in attached:
+            if name := value(self.nodes[interface], f"firewall {direction} {keyword}"):
+                yield self.call(name, flow)
+        zones = at(self.root, "firewall zone", "zone-policy zone")
+        zone_of = {it: name for name, zone in zones.items() for it in at(zone, "interface") or [None]}
+        if flow.egress not in zone_of:
+            return
+        zone, origin = zones[zone_of[flow.egress]], zone_of.get(flow.ingress)
+        if origin == zone_of[flow.egress]:
+            name = value(zone, f"intra-zone-filtering firewall {keyword}")
+            yield self.call(name, flow) if name else (value(zone, "intra-zone-filtering action"), origin)
+        elif name := value(zone, f"from {origin} firewall {keyword}"):
+            yield self.call(name, flow)
+        else:
+            yield value(zone, "default-action") or "drop", id(zone)
+
+    def filter(self, flow):
+        rules = ()
+        for action, rule in self.verdicts(flow):
+            rules += (rule,)
+            if action in ("drop", "reject"):
+                return action, rules
+        return "allow", rules

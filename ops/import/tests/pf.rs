@@ -1,0 +1,169 @@
+//! Tests of the OPNsense and pfSense importers. The interop suite `imports` compares their rules with `trace`.
+
+use import::NoteKind::{Dropped, NeedsValue};
+use import::{ImportResult, convert_opnsense, convert_pfsense};
+
+use crate::{assert_contains, fill_placeholders, note_subjects};
+
+pub(crate) const OFFICE: &str = include_str!("../fuzz/seeds/pfsense/office");
+pub(crate) const OFFICE_DEVICES: [&str; 3] = ["eth0", "eth1", "eth2"];
+pub(crate) const BROADBAND: &str = include_str!("../fuzz/seeds/opnsense/broadband");
+pub(crate) const LAN_RULE: &str = "<descr>LAN</descr>";
+
+pub(crate) fn office_with(old: &str, new: &str) -> ImportResult {
+    assert!(OFFICE.contains(old), "{old}");
+    convert_pfsense(&OFFICE.replacen(old, new, 1)).unwrap()
+}
+
+#[test]
+fn pfsense_pair_needs_only_its_device_names() {
+    let import = convert_pfsense(OFFICE).unwrap();
+    fill_placeholders(&import, &OFFICE_DEVICES);
+    assert_contains(
+        &import,
+        &[
+            "vrid 7",
+            "tenant servers vlan 20",
+            "address 198.18.1.1 prefix-length 24 utility-ip-address 198.18.1.2",
+            "address 198.18.1.1 utility-ip-address 198.18.1.3",
+            "address-pool 198.18.1.100 end-address 198.18.1.199",
+            "static-assignment 198.18.1.9 link-layer-address 02:00:00:00:00:09 host-name printer",
+            "record www.office.example address 198.18.20.80",
+            "domain corp.example server 198.18.20.53",
+            "internet-via-cable priority 2",
+            "probe-address 198.19.53.53",
+            "to-address 203.0.113.80 port-mode static",
+            "bidirectional-nat 198.18.20.25/32 remote-ip 203.0.113.25/32",
+            "ike-proposal aes256-sha256-modp2048 esp-proposal aes128gcm128-ecp256",
+            "listen-port 51821 route-allowed-ips false peer laptop",
+            "\"Sales & support\"",
+        ],
+    );
+    assert!(note_subjects(&import, Dropped).contains(&"snmpd"));
+    let notes = format!("{:?}", import.notes);
+    assert!(notes.contains("dnssec") && !notes.contains("swordfish"));
+}
+
+#[test]
+fn single_opnsense_machine_becomes_a_pair() {
+    let import = convert_opnsense(BROADBAND).unwrap();
+    fill_placeholders(
+        &import,
+        &[
+            "240.0.0.0/4",
+            "false",
+            "eth0",
+            "eth1",
+            "198.18.1.2",
+            "198.18.1.3",
+        ],
+    );
+    assert_contains(
+        &import,
+        &[
+            "vlan 7 pppoe user-name line password swordfish",
+            "prefix-length-hint 56",
+            "delegated-subnet wan subnet-id 3",
+            "interface-address wan transport udp port-range 5000 end-port 5009",
+            "address-pool 198.18.1.100 end-address 198.18.1.199",
+            "static-assignment 198.18.1.9",
+            "address-pool 198.18.2.100",
+            "peer phone",
+            "local-id home.example remote-id work.example pre-shared-key swordfish",
+            "address 169.254.10.1 prefix-length 30",
+        ],
+    );
+}
+
+#[test]
+fn restrictions_that_tandem_lacks_need_a_decision() {
+    for (old, new) in [
+        (LAN_RULE, "<sched>evenings</sched>"),
+        (LAN_RULE, "<gateway>OPENVPN</gateway>"),
+        (LAN_RULE, "<protocol>tcp</protocol><gateway>CABLE</gateway>"),
+        (LAN_RULE, "<type>block</type>"),
+        (LAN_RULE, "<protocol>skip</protocol>"),
+        (LAN_RULE, "<statetype>none</statetype>"),
+        (LAN_RULE, "<prio>0</prio>"),
+        ("<max/>", "<max>5</max>"),
+        ("<address>site</address>", "<address>undefined</address>"),
+        ("admins 198.19.7.0/24", "admins trusted"),
+        ("admins 198.19.7.0/24", "admins !198.18.1.11"),
+        ("<local-port>8000</local-port>", "<nordr/>"),
+        ("<local-port>8000</local-port>", "<tagged>web</tagged>"),
+        ("<port>2222</port>", "<port>2222-2229</port>"),
+        ("<mode>vti</mode>", "<mode>tunnel</mode>"),
+        ("<range>", "<staticarp/><range>"),
+        ("<filter>", "<filter><layer7>deny</layer7>"),
+        (
+            "<snmpd>",
+            "<captiveportal><guests><enable/></guests></captiveportal><snmpd>",
+        ),
+    ] {
+        let import = office_with(old, new);
+        assert!(
+            import.configuration.matches("SUPPLY").count() > OFFICE_DEVICES.len(),
+            "{new}"
+        );
+        assert!(
+            note_subjects(&import, NeedsValue).len() > OFFICE_DEVICES.len(),
+            "{new}"
+        );
+    }
+}
+
+#[test]
+fn gateway_of_a_whole_interface_becomes_a_route_for_its_tenant() {
+    let import = office_with(
+        "<interface>opt2</interface>",
+        "<interface>opt2</interface><gateway>CABLE</gateway>",
+    );
+    fill_placeholders(&import, &OFFICE_DEVICES);
+    assert_contains(
+        &import,
+        &[
+            "tenant guests next-hop a cable gateway-ip 198.51.100.254",
+            "ingress-interface guests egress-interface cable",
+        ],
+    );
+}
+
+#[test]
+fn server_that_denies_unknown_clients_has_no_pool() {
+    let import = office_with("<range>", "<denyunknown/><range>");
+    fill_placeholders(&import, &OFFICE_DEVICES);
+    assert!(!import.configuration.contains("address-pool"));
+}
+
+#[test]
+fn xml_beyond_the_limits_is_refused_with_the_cause() {
+    let wrap = |body: &str| format!("<pfsense>{body}</pfsense>");
+    for (text, cause) in [
+        (
+            format!("<!DOCTYPE pfsense [<!ENTITY a 'b'>]>{}", wrap("&a;")),
+            "DOCTYPE",
+        ),
+        (
+            format!(
+                "<!DOCTYPE pfsense [<!ENTITY a SYSTEM 'other.xml'>]>{}",
+                wrap("&a;")
+            ),
+            "DOCTYPE",
+        ),
+        (wrap("&a;"), "entity"),
+        (
+            wrap(&["<a>".repeat(100_000), "</a>".repeat(100_000)].concat()),
+            "nested too deeply",
+        ),
+        (wrap(&"<a/>".repeat(500_000)), "XML nodes"),
+        (wrap(&" ".repeat(4 << 20)), "4 MiB"),
+        (format!("<pfsense{}/>", " a='1'".repeat(300)), "attributes"),
+        (OFFICE.replace("</pfsense>", ""), "ends inside"),
+        (BROADBAND.to_owned(), "<opnsense>"),
+        ("---- BEGIN config.xml ----".to_owned(), "encrypted"),
+        (wrap(""), "no enabled Ethernet interface"),
+    ] {
+        let error = convert_pfsense(&text).unwrap_err().to_string();
+        assert!(error.contains(cause), "{cause}: {error}");
+    }
+}

@@ -1,0 +1,128 @@
+//! Tests of the VyOS importer. The interop suite `imports` compares its rules with `trace`.
+
+use import::{ImportError, ImportResult, convert_vyos};
+
+use crate::{assert_contains, fill_placeholders};
+
+pub(crate) const ZONES: &str = include_str!("../fuzz/seeds/vyos/zones");
+pub(crate) const INTERFACE_CHAINS: &str = include_str!("../fuzz/seeds/vyos/interface-chains");
+
+pub(crate) fn zones_with(paths: &[&str]) -> ImportResult {
+    convert_vyos(&format!("{ZONES}set {}", paths.join("\nset "))).unwrap()
+}
+
+#[test]
+fn commands_of_a_vrrp_pair_import_as_valid() {
+    let import = convert_vyos(ZONES).unwrap();
+    fill_placeholders(&import, &[]);
+    assert_contains(
+        &import,
+        &[
+            "dhcp v4 tenant eth0 source-nat true",
+            "vrid 7 unicast-peer 198.18.1.3",
+            "end-address 198.18.1.149 exit address-pool 198.18.1.151",
+            "dns-forwarder true",
+            "allowed-ip 198.18.40.2/32",
+            "nat-target 198.18.20.80 port-target 8000 tenant eth0",
+            "egress-interface eth0 source 198.18.0.0/16 action source-nat",
+            "egress-interface eth0 action no-nat",
+        ],
+    );
+    assert!(!format!("{import:?}").contains("swordfish"));
+}
+
+#[test]
+fn config_boot_of_version_1_3_keeps_its_tunnel_and_route_filter() {
+    let import = convert_vyos(INTERFACE_CHAINS).unwrap();
+    fill_placeholders(&import, &["true", "true", "198.18.1.2", "198.18.1.3"]);
+    assert_contains(
+        &import,
+        &[
+            "remote-address 198.19.9.9 local-address 203.0.113.2 pre-shared-key swordfish",
+            "ike-proposal aes128-sha256-modp2048 esp-proposal aes256-sha256-modp2048",
+            "neighbor-as 64501 inbound-policy CLOUD",
+            "match 198.19.64.0/20 up-to 24",
+            "partners {all}",
+        ],
+    );
+}
+
+#[test]
+fn restrictions_that_tandem_lacks_need_a_decision() {
+    for path in [
+        "firewall ipv4 name PUBLIC rule 1 time weekdays Mon",
+        "firewall ipv4 name PUBLIC rule 1 source mac-address 02:00:00:00:00:01",
+        "firewall ipv4 name PUBLIC rule 1 source group address-group UNDEFINED",
+        "firewall ipv4 name PUBLIC rule 1 destination address 198.18.20.81",
+        "firewall ipv4 name PUBLIC rule 1 destination address-mask 0.0.0.255",
+        "firewall ipv4 name PUBLIC rule 3 action queue",
+        "firewall ipv4 prerouting raw rule 1 action drop",
+        "firewall ipv4 output filter default-action drop",
+        "firewall group port-group WEB port unknown-service",
+        "firewall zone LAN from WAN firewall name UNDEFINED",
+        "firewall global-options state-policy related action drop",
+        "interfaces ethernet eth1 ip disable-forwarding",
+        "interfaces ethernet eth1 vrf red",
+        "nat destination rule 1 source port 99",
+        "policy route VPN rule 1 set table 9",
+        "vpn ipsec site-to-site peer work tunnel 1 remote prefix 198.19.0.0/24",
+    ] {
+        let import = zones_with(&[path]);
+        assert!(
+            !import.is_valid() && import.configuration.contains("SUPPLY"),
+            "{path}"
+        );
+    }
+}
+
+#[test]
+fn rules_that_drop_replies_need_a_decision_whose_line_can_be_deleted() {
+    let import =
+        convert_vyos(&ZONES.replace("state-policy established", "state-policy related")).unwrap();
+    let (decisions, rest): (Vec<_>, Vec<_>) = import
+        .configuration
+        .lines()
+        .partition(|it| it.contains("SUPPLY"));
+    assert!(!import.is_valid() && decisions.iter().all(|it| it.contains("replies")));
+    config::check(&rest.join("\n")).unwrap();
+}
+
+#[test]
+fn wan_failover_prefers_the_greater_weight() {
+    let import = zones_with(&[
+        "interfaces ethernet eth2 address 198.51.100.2/24",
+        "load-balancing wan interface-health eth0 nexthop dhcp",
+        "load-balancing wan interface-health eth2 nexthop 198.51.100.254",
+        "load-balancing wan rule 1 failover",
+        "load-balancing wan rule 1 inbound-interface eth1",
+        "load-balancing wan rule 1 interface eth0",
+        "load-balancing wan rule 1 interface eth2 weight 10",
+    ]);
+    fill_placeholders(&import, &[]);
+    assert_contains(
+        &import,
+        &["eth1-via-eth0 priority 255", "eth1-via-eth2 priority 246"],
+    );
+}
+
+#[test]
+fn syntax_errors_and_jump_loops_are_refused() {
+    for text in [
+        "}",
+        "{",
+        "firewall {\n",
+        "/* a",
+        "delete firewall",
+        "set a 'b\nset c 'd'",
+        "set a \"b\nset c d\"",
+        &"a { ".repeat(10_000),
+    ] {
+        assert!(
+            matches!(convert_vyos(text), Err(ImportError::Syntax(1, _))),
+            "{text}"
+        );
+    }
+    let jump = "set firewall ipv4 name ALL rule 1";
+    let text = format!("{ZONES}{jump} action jump\n{jump} jump-target ALL");
+    assert!(matches!(convert_vyos(&text), Err(ImportError::TooLarge(_))));
+}
