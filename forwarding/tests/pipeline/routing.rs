@@ -150,7 +150,7 @@ pub(crate) fn bench_with_bgp_and_ospf() -> TestBench {
         ..FrrPacketFilter::default()
     };
     bench.shared.routing.store(Arc::new(Routing {
-        learned_tunnel_networks: fib::Fib::default(),
+        learned_tunnel_networks: Fib::default(),
         next_hops: Arc::default(),
         fib: Fib::default(),
         frr_packet_filter: Some(Arc::new(speaker)),
@@ -177,7 +177,7 @@ fn set_learned_routes(bench: &mut TestBench, prefixes: &[&str]) {
         fib.insert_if_better(prefix.parse().unwrap(), Path::new(Origin::Bgp, 20, target));
     }
     bench.shared.routing.store(Arc::new(Routing {
-        learned_tunnel_networks: fib::Fib::default(),
+        learned_tunnel_networks: Fib::default(),
         next_hops: Arc::default(),
         fib,
         frr_packet_filter: None,
