@@ -26,7 +26,10 @@ fn run_task(rig: &Rig, heading: &str) -> Result<String> {
     let lines: Vec<_> = block.lines().skip(1).collect();
     ensure!((1..=4).contains(&lines.len()), "{lines:?}");
     let output = rig.shell(&lines)?;
-    ensure!(!output.contains("warning"), "{output}");
+    ensure!(
+        !output.contains("warning") && !output.contains("move config"),
+        "{output}"
+    );
     Ok(output)
 }
 
@@ -136,7 +139,7 @@ fn check_policy_tasks(rig: &Rig, leased: &str) -> Result<()> {
 fn check_uplink_tasks(rig: &Rig) -> Result<()> {
     let network = &rig.pair.network;
     let listener = listen_tcp(&network.server, SERVER.into())?;
-    let mut client = connect_tcp(&network.client, listener.local_addr()?)?;
+    let mut client = connect_tcp(&rig.guest, listener.local_addr()?)?;
     let (mut server, _) = listener.accept()?;
     wait::until_true("the busy host to be first", || {
         check_two_way_bulk_transfer(&mut client, &mut server)?;
@@ -144,7 +147,7 @@ fn check_uplink_tasks(rig: &Rig) -> Result<()> {
         let first = table
             .lines()
             .find(|it| it.contains("192.0.2.") || it.contains("198.18.30."));
-        Ok(first.is_some_and(|it| it.contains("192.0.2.100")))
+        Ok(first.is_some_and(|it| it.contains("guest")))
     })?;
 
     let listener = listen_tcp(&network.server, [198, 51, 100, 7].into())?;

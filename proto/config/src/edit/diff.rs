@@ -2,6 +2,7 @@
 
 use super::{Edit, MoveTarget, Path};
 use crate::candidate::{Block, Candidate, LocatedText};
+use crate::schema::firewall::RULE;
 use crate::schema::{Branch, ChangeImpact, Item, Leaf};
 
 /// One difference between two candidates, with its impact.
@@ -105,6 +106,10 @@ impl DiffBuilder {
         }
         for entry in new.blocks(branch).filter(|it| former(it) != Some(*it)) {
             self.diff_block(former(entry), entry, &path.child(entry));
+        }
+        // Firewall rules are always in numeric order.
+        if core::ptr::eq(branch, &raw const RULE) {
+            return;
         }
         // New entries are now at the end. Keep the longest prefix of the wanted order that is already in sequence, and
         // move the rest to the end.
