@@ -43,6 +43,11 @@ impl Query for ShowFaultsRequest {
                     .push(new_fault(&it.kind, it.message.clone(), &it.next_step));
             }
         }
+        // These two also follow from a failed gateway or uplink, which should be read first.
+        let may_be_consequence = |it: &NetworkFault| {
+            ["service-path-down", "dns-no-resolver"].contains(&it.kind.as_str())
+        };
+        reply.faults.sort_by_key(may_be_consequence);
         Ok(reply)
     }
 }

@@ -70,7 +70,7 @@ pub(super) fn show_faults_and_doctor_name_each_planted_fault(sandbox: &Sandbox) 
 
     for (lines, kind, text) in MISTAKES {
         rig.shell(&[lines, &["commit"]].concat())?;
-        wait_for_finding(&rig, &[kind, text])?;
+        wait_for_finding(&rig, &[&format!(" 1. {kind}"), text])?;
         let report = run_doctor(&rig)?;
         ensure!(report.contains(text), "{report}");
         if kind == "no-gateway" {

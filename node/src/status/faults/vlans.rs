@@ -72,18 +72,18 @@ pub(super) fn wrong_vlan_faults(ctx: &NodeView, node: &Node) -> Vec<NetworkFault
             .address
             .map_or_else(|| seen.mac.to_string(), |ip| format!("{ip} ({})", seen.mac));
         let (name, linux) = (&meant.name, &device.linux_device_name);
-        let emptiness = if inhabited.contains(&meant.giid) {
-            ""
+        let (emptiness, next_step) = if inhabited.contains(&meant.giid) {
+            ("", "correct the VLAN of that host's switch port".to_owned())
         } else {
-            " and has no hosts"
+            let command = format!("set network-interface {name} vlan {}", seen.vlan.0);
+            (
+                " and has no hosts",
+                format!("correct the switch port, or the tag in the shell: {command}"),
+            )
         };
         let [sent, expected] = [seen.vlan, meant.vlan].map(tag_text);
         let found = format!(
             "{sender} sends with {sent} on {linux}, but {name} expects {expected}{emptiness}"
-        );
-        let next_step = format!(
-            "correct the switch port, or the tag in the shell: set network-interface {name} vlan {}",
-            seen.vlan.0
         );
         let applies = seen.unix_ms >= since && ctx.data_plane.punt().is_active(meant.giid);
         applies.then(|| new_fault("wrong-vlan", found, &next_step))
