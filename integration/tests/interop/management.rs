@@ -31,7 +31,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(a_missing_killed_or_hung_snmpd_is_reported_and_restarted).mark_as_slow(),
 ];
 
-const SETUP: &str = "setup --lan lan0 --lan-address 192.0.2.1/24 --dhcp-range 192.0.2.100-192.0.2.199 \
+const SETUP: &str = "setup --lan lan0 --lan-address 192.0.2.1/24 \
     --wan wan0 --wan-address 203.0.113.1/24 --gateway 203.0.113.10 --output -";
 const LAN: &str = "router pair node a device-interface lan network-interface lan";
 

@@ -8,9 +8,7 @@ use session::table::ClientScope;
 
 /// A client is behind an interface that is not an uplink, and has a private address or one with a `configured` route.
 pub(crate) fn client_scope(router: &Router, configured: &Fib) -> ClientScope {
-    let inner = router
-        .all_interfaces()
-        .filter(|it| !has_uplink_settings(it));
+    let inner = router.all_interfaces().filter(|it| !leads_to_provider(it));
     let prefixes = configured
         .iter()
         .map(|it| it.prefix)
@@ -22,6 +20,17 @@ pub(crate) fn client_scope(router: &Router, configured: &Fib) -> ClientScope {
     }
 }
 
+/// Whether `interface` is an uplink. One with a tenant is an inner network even if it is shaped, unless it has a lease,
+/// or both source NAT and a gateway.
+pub(crate) fn leads_to_provider(interface: &NetworkInterface) -> bool {
+    if interface.tenant.is_none() {
+        return has_uplink_settings(interface);
+    }
+    let has_gateway = interface.addresses.iter().any(|it| it.gateway.is_some());
+    interface.is_leased_uplink() || interface.source_nat && has_gateway
+}
+
+/// Whether `show uplinks` lists `interface` even without a default route.
 pub(crate) fn has_uplink_settings(interface: &NetworkInterface) -> bool {
     let leads_outside = interface.source_nat
         || interface.egress_nat_pool.is_some()

@@ -9,7 +9,7 @@ use proto::ops::{ReachabilityCell, ReachabilityNetwork, ReachabilityReply};
 use types::Giid;
 
 use super::sites::AddressPlaceholders;
-use crate::plan::clients::has_uplink_settings;
+use crate::plan::clients::leads_to_provider;
 
 /// The most network-interfaces in the table, whose size is the square of their number.
 const MAX_NETWORKS: usize = 64;
@@ -90,7 +90,7 @@ fn interface_networks(node: &Node) -> Vec<(Giid, ReachabilityNetwork)> {
         for interface in &device.network_interfaces {
             let kind = if device.is_tunnel {
                 "tunnel"
-            } else if device.host_veth_name.is_none() && has_uplink_settings(interface) {
+            } else if device.host_veth_name.is_none() && leads_to_provider(interface) {
                 "uplink"
             } else {
                 "network"

@@ -12,10 +12,11 @@ use lab::topology::Side;
 use lab::topology::pair_witness::SERVER;
 use serde_json::{Value, json};
 
-use super::start_pair;
+use super::{LAN, start_pair};
 use crate::gateway::run_on_host;
 
 const GUEST: &str = "router pair node a device-interface lan network-interface guest";
+const POOL: &str = "address-pool 192.0.2.100 end-address 192.0.2.199";
 const SMALL_FLOWS: u64 = 30;
 const IP_AND_UDP_HEADER_BYTES: u64 = 28;
 
@@ -101,7 +102,8 @@ pub(super) fn a_host_with_many_small_flows_ranks_first_on_both_nodes(
     ]
     .map(|it| format!("{GUEST} {it}"));
     let record = "router pair dns record tv.site.test address 198.19.30.9";
-    pair.commit_settings(active, &[&vlan, &tenant, &address, record])?;
+    let pool = format!("{LAN} address 192.0.2.1 host-service dhcp-server {POOL}");
+    pair.commit_settings(active, &[&pool, &vlan, &tenant, &address, record])?;
     let (laptop, switch) = (&pair.network.client, &pair.network.switch);
     let trunk = VlanTrunk::new(switch, "lan", &[30])?;
     let tv = trunk.create_host_in_vlan(switch, "tv", 30)?;
