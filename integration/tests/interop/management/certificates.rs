@@ -119,7 +119,8 @@ pub(super) fn one_trusted_file_and_one_login_survive_commits_a_failover_and_a_lo
 /// Signs certificates with the lab pair's CA key. Only the one for the router's address may verify.
 fn expect_no_other_site_verifies(pair: &Pair, trusted: &Path) -> Result<()> {
     let paths = [
-        pair.member_dir(Member::Node(Side::A)).join("ca-key.pem"),
+        pair.member_dir(Member::Node(Side::A))
+            .join("identity/ca-key.pem"),
         pair.directory().join("signed.pem"),
     ];
     let ([key, file], trusted, host) = (
