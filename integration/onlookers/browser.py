@@ -1,7 +1,6 @@
 """Drives the page's forms in headless Chromium, with TCP listeners on the WAN and in VLAN 30."""
 
 import os
-import re
 import shutil
 import subprocess
 import sys
@@ -38,9 +37,10 @@ def shoot(page, name):
 
 def visit(page, *links):
     for name in links:
-        link = page.get_by_role("link", name=name, exact=True)
+        link = page.get_by_role("navigation").get_by_role("link", name=name, exact=True)
         link.click()
         expect(link).to_have_attribute("aria-current", "page")
+        expect(page.locator("main")).not_to_have_attribute("inert", "")
 
 
 def press(scope, name):
@@ -76,10 +76,23 @@ def add(page, noun, values):
     close(page)
 
 
+def candidate(page):
+    """The bar of uncommitted changes, unfolded."""
+    bar = section(page, "Candidate")
+    if bar.locator("details").get_attribute("open") is None:
+        bar.locator("summary").click()
+    return bar
+
+
+def expect_no_candidate(page):
+    expect(page.locator("#pending > *")).to_have_count(0)
+    expect(page.locator("main")).not_to_have_attribute("inert", "")
+
+
 def commit(page):
     press(page, "Check and commit…")
     close(page, "Commit")
-    expect(section(page, "Candidate")).to_contain_text(re.compile(r"(?<!\d)0 uncommitted"))
+    expect_no_candidate(page)
     revision = max(lab.get(it, "/config")["revision"] for it in "ab")
     lab.until("both nodes", lambda: all(lab.get(it, "/ha")["config_revision"] == revision for it in "ab"))
 
@@ -87,7 +100,7 @@ def commit(page):
 def discard(page):
     press(page, "Discard…")
     close(page, "Discard")
-    expect(section(page, "Candidate")).to_contain_text(re.compile(r"(?<!\d)0 uncommitted"))
+    expect_no_candidate(page)
 
 
 def run_steps(*steps):

@@ -8,13 +8,13 @@ from browser import (
     SERVER_IP,
     WAN_IP,
     add,
+    candidate,
     close,
     commit,
     fill,
     press,
     row,
     run_steps,
-    section,
     shoot,
     source_seen,
     visit,
@@ -25,11 +25,11 @@ MARKUP = '<b>"guests"</b> \\ # Zürich'
 
 
 def vlan(page):
-    visit(page, "Settings", "Rules")
+    visit(page, "Firewall", "Services")
     add(page, "tenant", {"name": "guest", "description": MARKUP})
     expect(row(page, "Tenants", MARKUP)).to_be_visible()
-    visit(page, "Interfaces")
-    press(page, "Add VLAN…")
+    visit(page, "Network", "Interfaces")
+    press(page, "Add custom interface…")
     fill(page, {"device": "lan", "name": "lan", "vlan": "5000", "tenant": "guest", "ip-address": "198.19.30.1", "prefix-length (bits)": "24"})
     for error, correction in [("already exists", {"name": "guest"}), ("vlan: it is outside", {"vlan": "30"})]:
         press(page, "Save to candidate")
@@ -37,7 +37,7 @@ def vlan(page):
         fill(page, correction)
     shoot(page, "add-vlan")
     close(page)
-    expect(section(page, "Candidate")).to_contain_text("node b device-interface lan network-interface guest vlan 30")
+    expect(candidate(page)).to_contain_text("node b device-interface lan network-interface guest vlan 30")
     shoot(page, "interfaces")
     commit(page)
 
@@ -49,12 +49,15 @@ def vlan(page):
 
 
 def rule(page):
-    visit(page, "Rules")
+    visit(page, "Firewall")
     expect(row(page, "Rules", "tenant lan").first).to_contain_text("allow")
+    visit(page, "Services")
     add(page, "access policy", {"service": "internet", "source": "guest", "permission": "allow"})
-    expect(section(page, "Candidate")).to_contain_text("guest gains")
+    expect(candidate(page)).to_contain_text("guest gains")
+    visit(page, "Sets")
     add(page, "port set", {"name": "mail", "port": "25, 465"})
-    add(page, "firewall rule", {"number": "10", "destination-port": "mail", "protocol": "tcp", "action": "reject"})
+    visit(page, "Rules")
+    add(page, "rule", {"Port": "mail", "Protocol": "TCP", "Action": "reject"})
     shoot(page, "rules")
     commit(page)
     expect(row(page, "Rules", "port mail")).to_contain_text("reject")
@@ -63,7 +66,7 @@ def rule(page):
 
 def port_forward(page):
     assert not source_seen(SERVER, WAN_IP, 80)
-    visit(page, "NAT")
+    visit(page, "Firewall", "NAT")
     add(page, "port forward", {"Name": "web", "Public port": "80", "Server address": GUEST_IP, "Server port": "8080"})
     shoot(page, "nat")
     commit(page)
@@ -71,8 +74,8 @@ def port_forward(page):
 
 
 def pppoe_uplink(page):
-    visit(page, "Interfaces")
-    press(page, "Add VLAN…")
+    visit(page, "Network", "Interfaces")
+    press(page, "Add custom interface…")
     dialog = page.get_by_role("dialog")
     fill(page, {"device": "wan", "name": "dsl", "vlan": "7"})
     for button in ["Remove", "Add pppoe", "Add ipv6-client"]:
@@ -80,7 +83,7 @@ def pppoe_uplink(page):
     fill(page, {"user-name": "site@isp.example", "password": "swordfish"})
     close(page)
     expect(row(page, "Network interfaces", "dsl")).to_contain_text("PPPoE, IPv6 client")
-    expect(section(page, "Candidate")).not_to_contain_text("swordfish")
+    expect(candidate(page)).not_to_contain_text("swordfish")
     commit(page)
     assert "swordfish" not in str(lab.get("a", "/config"))
     row(page, "Network interfaces", "dsl").get_by_role("button", name="Edit").click()
@@ -89,7 +92,7 @@ def pppoe_uplink(page):
     expect(password).to_have_value("new")
     close(page)
     commit(page)
-    visit(page, "Network")
+    visit(page, "Network", "Status")
     expect(page.get_by_role("row").filter(has_text="pppoe")).to_contain_text("down")
 
 

@@ -106,7 +106,7 @@ def overview(page, active):
     expect(page.locator("#what-if")).to_contain_text(f"If node {active} failed now: node {lab.other(active)} takes over")
     expect(page.get_by_role("heading", name=f"Node {lab.other(active)}")).to_contain_text("standby")
     expect(page.locator("svg.topology")).to_contain_text("the witness is reachable")
-    expect(page.locator(".chart canvas")).to_have_count(2)
+    expect(page.locator(".chart", has_text="Session").locator("canvas")).to_have_count(2)
     shoot(page, "overview")
 
 
@@ -168,6 +168,7 @@ def configuration(page):
     page.get_by_label("Reason").fill("<b>for visitors</b>")
     shoot(page, "commit")
     commit(page, "authority tenant guests")
+    go(page, "h", "history")
     expect(page.get_by_role("cell", name="<b>for visitors</b>")).to_be_visible()
     shoot(page, "configuration")
 
@@ -237,7 +238,7 @@ def o25_death(page):
     expect(page.locator(".verdict h1")).to_have_text("unprotected")
     expect(page.get_by_role("heading", name=f"Node {active}")).to_contain_text("silent")
     expect(page.locator("#what-if")).to_contain_text(f"If node {lab.other(active)} failed now: forwarding stops")
-    expect(page.locator(".chart canvas")).to_have_count(2)
+    expect(page.locator(".chart", has_text="Session").locator("canvas")).to_have_count(2)
     shoot(page, "overview-after-failover")
     go(page, "a", "alarms")
     press(page, "Acknowledge…")

@@ -13,9 +13,11 @@ from browser import (
     SERVER_IP,
     WAN_IP,
     add,
+    candidate,
     close,
     commit,
     discard,
+    expect_no_candidate,
     fill,
     press,
     row,
@@ -46,13 +48,13 @@ def changed_forward(page):
     lab.until("the new port", lambda: source_seen(SERVER, WAN_IP, 81) == SERVER_IP)
     assert not source_seen(SERVER, WAN_IP, 80)
     press(row(page, "Port forwards", "web"), "Delete")
-    expect(section(page, "Candidate")).to_contain_text("delete config authority service web")
+    expect(candidate(page)).to_contain_text("delete config authority service web")
     commit(page)
     assert not source_seen(SERVER, WAN_IP, 81)
 
 
 def device(page):
-    visit(page, "Interfaces")
+    visit(page, "Network", "Interfaces")
     press(page, "Add device…")
     for name in page.get_by_role("dialog").get_by_label("name", exact=True).all():
         name.fill("dmz")
@@ -61,10 +63,10 @@ def device(page):
     shoot(page, "add-device")
     close(page)
     expect(row(page, "Devices", "dmz")).to_contain_text("a, b")
-    expect(section(page, "Candidate")).to_contain_text("node b device-interface dmz interface-name dmz1")
+    expect(candidate(page)).to_contain_text("node b device-interface dmz interface-name dmz1")
     press(row(page, "Devices", "dmz"), "Delete")
     expect(row(page, "Candidate", "dmz")).to_have_count(0)
-    visit(page, "Services")
+    visit(page, "Firewall", "Services")
     press(row(page, "Services", "0.0.0.0/0"), "Edit…")
     press(page, "Move up")
     close(page)
@@ -73,7 +75,7 @@ def device(page):
 
 
 def dhcp(page):
-    visit(page, "DHCP")
+    visit(page, "Network", "DHCP")
     add(page, "server", {"subnet": "guest 198.19.30.1/24", "start-address": "198.19.30.110", "end-address": "198.19.30.199"})
     add(page, "reservation", {"address": "198.19.30.20", "link-layer-address": "02:00:00:00:00:20"})
     shoot(page, "dhcp")
@@ -82,16 +84,14 @@ def dhcp(page):
 
 
 def warnings(page):
-    visit(page, "Services")
+    visit(page, "Firewall", "Services")
     add(page, "service", {"name": "printer", "address": "192.0.2.9"})
     expect(row(page, "Service routes", "printer")).to_contain_text("routing table")
     add(page, "service", {"name": "partner", "address": "198.51.100.0/25, 198.51.100.128/26"})
-    visit(page, "Rules")
     add(page, "access policy", {"service": "partner", "source": "lan"})
-    visit(page, "Services")
-    expect(section(page, "Candidate")).not_to_contain_text("no service-route")
+    expect(candidate(page)).not_to_contain_text("no service-route")
     press(row(page, "Service routes", "partner"), "Delete")
-    expect(section(page, "Candidate")).to_contain_text("no service-route")
+    expect(candidate(page)).to_contain_text("no service-route")
     shoot(page, "services")
     press(page, "Check and commit…")
     expect(page.get_by_role("dialog")).to_contain_text("no service-route")
@@ -101,14 +101,14 @@ def warnings(page):
 
 
 def editor(page):
-    visit(page, "Configuration")
+    visit(page, "System", "Configuration")
     area = page.get_by_label("Configuration")
     original = area.input_value()
     misspelt = "prefix-lenght".join(original.rsplit("prefix-length", 1))
     area.fill(misspelt)
-    visit(page, "Network")
+    visit(page, "Network", "Status")
     page.reload()
-    visit(page, "Configuration")
+    visit(page, "System", "Configuration")
     expect(area).to_have_value(misspelt)
     press(page, "Check and commit…")
     expect(area).to_be_focused()
@@ -124,28 +124,63 @@ def editor(page):
     assert re.search("description +mine.*tenant +other", lab.get("b", "/config")["text"], re.DOTALL)
 
 
+def lost_reply(page):
+    """The page repeats a commit whose reply is lost, and recognises that it has applied."""
+    revision = lab.get("a", "/config")["revision"]
+    visit(page, "Firewall")
+    press(row(page, "Rules", "port mail"), "Edit…")
+    fill(page, {"Action": "drop"})
+    press(page, "Review and commit…")
+    expect(page.get_by_role("dialog", name="Commit on revision")).to_contain_text("1 configuration change")
+
+    def lose(route):
+        route.fetch()
+        route.abort()
+
+    page.route("**/api/v1/config", lose, times=1)
+    close(page, "Commit")
+    expect_no_candidate(page)
+    expect(row(page, "Rules", "port mail")).to_contain_text("drop")
+    assert lab.get("a", "/config")["revision"] == revision + 1
+
+
+def dual_stack_network_and_site_tunnel(page):
+    visit(page, "System", "Configuration")
+    area = page.get_by_label("Configuration")
+    lines = ["wan network-interface isp " + it for it in ["vlan 7", "ipv6-client enabled true"]] + ["lan network-interface guest delegated-subnet isp subnet-id 0"]
+    area.fill(area.input_value() + "".join(f"config authority router pair node {node} device-interface {it}\n" for node in "ab" for it in lines))
+    visit(page, "Network")
+    add(page, "network", {"Name": "lab", "VLAN": "40", "Router address": "198.19.40.0"})
+    expect(row(page, "Network interfaces", "lab")).to_contain_text("subnet 1 of isp, 198.19.40.1/24")
+    visit(page, "VPN")
+    add(page, "IPsec tunnel", {"name": "branch", "remote-address": SERVER_IP, "pre-shared-key": "a long and random secret", "remote-network": "198.19.60.0/24"})
+    expect(row(page, "Users and sites", "branch")).to_contain_text("198.19.60.0/24")
+    expect(candidate(page)).not_to_contain_text("error")
+    discard(page)
+
+
 def mirrored_node(page):
     """Forms write only per-node settings to a node that mirrors the other."""
     node = "authority router pair node b"
     lab.edit(f"{node} mirror a", f"delete {node} device-interface lan network-interface guest")
-    visit(page, "Settings", "Interfaces")
+    visit(page, "Network", "Interfaces")
     press(row(page, "Devices", "lan0"), "Edit…")
     close(page)
     press(row(page, "Network interfaces", "guest"), "Edit…")
     fill(page, {"vlan": "31", "utility-ip-address on node a": "198.19.30.2", "utility-ip-address on node b": "198.19.30.3"})
     close(page)
-    expect(section(page, "Candidate")).to_contain_text("3 uncommitted")
-    expect(section(page, "Candidate")).not_to_contain_text("error")
+    expect(candidate(page)).to_contain_text("3 uncommitted")
+    expect(candidate(page)).not_to_contain_text("error")
     expect(row(page, "Candidate", "node b")).to_contain_text("utility-ip-address 198.19.30.3")
     discard(page)
 
 
 def troubleshooting(page):
-    visit(page, "Rules")
+    visit(page, "Firewall", "Services")
     press(row(page, "Access policies", "guest"), "Edit…")
     fill(page, {"permission": "deny"})
     close(page)
-    visit(page, "Troubleshoot")
+    visit(page, "Monitor", "Troubleshoot")
     expect(page.get_by_role("row").filter(has_text=GUEST_IP).filter(has_text="access-denied").first).to_be_visible()
     trace(page, "running", "forward")
     trace(page, "candidate", "drop (access-denied)")
@@ -168,7 +203,7 @@ def troubleshooting(page):
         press(page, "Download support bundle")
     assert tarfile.is_tarfile(download.value.path())
     shoot(page, "troubleshoot")
-    visit(page, "Sessions")
+    visit(page, "Clients", "Sessions")
     expect(page.get_by_role("button", name="Delete…").first).to_be_visible()
     with page.expect_response("**/sessions/delete") as response:
         press(page, "Delete…")
@@ -185,14 +220,15 @@ def node_failure(page):
     expect(page.locator("#link")).to_contain_text(f"from node {survivor}")
     lab.until("a quorum", lambda: lab.get(survivor, "/ha")["leaders"]["control"] == survivor)
     lab.until("the takeover", lambda: source_seen(GUEST, SERVER_IP))
-    visit(page, "Settings")
+    visit(page, "Firewall")
     press(page, "Check and commit…")
     close(page, "Commit")
     lab.until("the rule", lambda: not source_seen(GUEST, SERVER_IP))
 
 
 def each_tool_works():
-    run_steps(forms.vlan, forms.rule, forms.port_forward, changed_forward, device, dhcp, warnings, editor, mirrored_node, troubleshooting, node_failure)
+    editing = [changed_forward, device, dhcp, warnings, editor, lost_reply, dual_stack_network_and_site_tunnel, mirrored_node]
+    run_steps(forms.vlan, forms.rule, forms.port_forward, *editing, troubleshooting, node_failure)
 
 
 lab.run(each_tool_works)

@@ -9,9 +9,13 @@ const SUBSCRIPTIONS = [
   { channel: "metrics", query: { ids: [CPU, ARRIVALS] } },
 ];
 const EVENTS = 500;
+const [RETRY_FOR_MS, RETRY_PAUSE_MS] = [15_000, 500];
 
 let base = location.origin;
 let key = null;
+let servingNode = null;
+/** Aborted when another node starts to serve the page. */
+let serving = new AbortController();
 const tables = new Map();
 
 /** Says "change" when anything is different, and "tick" with each sample of metrics. */
@@ -21,18 +25,34 @@ export const live = Object.assign(new EventTarget(), { link: { state: "connectin
 export const rows = (channel, prefix = "") => [...(tables.get(channel)?.values() ?? [])].filter((row) => row.key.startsWith(prefix));
 export const row = (channel, name) => tables.get(channel)?.get(name);
 
-export async function call(method, path, body, headers = {}) {
+async function send(method, path, body, headers, signals) {
+  const unanswered = (error) => {
+    throw new Error(`No reply from ${base} (${error.message}).`);
+  };
+  const isQuick = method === "GET" && !/^\/(config|firewall)/.test(path);
   const response = await fetch(`${base}/api/v1${path}`, {
     method,
     headers: { ...(key && { authorization: `Bearer ${key}` }), ...(body && { "content-type": "application/json" }), ...headers },
     body: body && JSON.stringify(body),
-    signal: AbortSignal.timeout(method === "GET" && !path.startsWith("/config") ? 6000 : 35_000),
-  }).catch((error) => {
-    throw new Error(`No reply from ${base} (${error.message}).`);
-  });
-  const reply = await response.json();
+    signal: AbortSignal.any([AbortSignal.timeout(isQuick ? 6000 : 35_000), ...signals]),
+  }).catch(unanswered);
+  const reply = await response.json().catch(unanswered);
   if (!response.ok) throw Object.assign(new Error(reply.detail), reply);
   return reply;
+}
+
+/** Sends a request that is safe to repeat, and repeats it while no node answers, as during a failover. */
+export async function call(method, path, body, headers = {}) {
+  const deadline = performance.now() + RETRY_FOR_MS;
+  for (;;) {
+    const { signal } = serving;
+    try {
+      return await send(method, path, body, headers, [signal]);
+    } catch (error) {
+      if ((error.status && error.status !== 429) || (performance.now() > deadline && !signal.aborted)) throw error;
+      await new Promise((done) => setTimeout(done, RETRY_PAUSE_MS));
+    }
+  }
 }
 
 /** A list stands for a parameter that is repeated; what is empty is left out. */
@@ -41,7 +61,8 @@ export function get(path, query = {}) {
   return call("GET", `${path}?${new URLSearchParams(pairs.filter(([, value]) => value != null && value !== ""))}`);
 }
 
-export const post = (path, body = {}) => call("POST", path, body);
+/** Sends an order exactly once. */
+export const post = (path, body = {}) => send("POST", path, body, {}, []);
 
 export function connect(secret) {
   key = secret;
@@ -57,6 +78,10 @@ export function connect(secret) {
     },
     onState(link) {
       if (link.url) base = `https://${new URL(link.url).host}`;
+      if (link.node && link.node !== servingNode) {
+        serving.abort();
+        [servingNode, serving] = [link.node, new AbortController()];
+      }
       if (link.state === "resynced") live.events = [];
       live.link = link;
       live.dispatchEvent(new Event("change"));
@@ -88,4 +113,5 @@ export function verdict() {
 }
 
 export const nodes = () => rows("cluster", "node/").sort((one, other) => one.node.localeCompare(other.node));
+export const activeNode = () => nodes().find((it) => it.answers && it.role === "active")?.node;
 export const routerName = () => row("system", "node")?.router;

@@ -1,35 +1,11 @@
 // The frame: login, the header that says how the pair is in every view, the keys, and which view is shown.
 
 import { connect, live, post, routerName, rows, verdict } from "./api.js";
-import { discard, draft } from "./config/candidate.js";
+import { discard } from "./config/candidate.js";
+import { pendingBar } from "./config/review.js";
 import { badge, button, card, doing, facts, field, fill, h, tell } from "./dom.js";
-import { alarms } from "./view/alarms.js";
-import { config } from "./view/config.js";
-import { events } from "./view/events.js";
-import { failovers } from "./view/failovers.js";
-import { network } from "./view/network.js";
-import { overview } from "./view/overview.js";
-import { processing, reports } from "./view/reports.js";
-import { retention } from "./view/retention.js";
-import { sessions } from "./view/sessions.js";
-import { settings } from "./view/settings.js";
-import { troubleshoot } from "./view/troubleshoot.js";
+import { drawNavigation, findScreen, SCREENS } from "./navigation.js";
 
-// Each with the letter that follows "g".
-const VIEWS = {
-  overview: ["Overview", "o", overview],
-  alarms: ["Alarms", "a", alarms],
-  failovers: ["Failovers", "f", failovers],
-  processing: ["Session processing", "p", processing],
-  sessions: ["Sessions", "s", sessions],
-  network: ["Network", "n", network],
-  troubleshoot: ["Troubleshoot", "t", troubleshoot],
-  events: ["Events", "e", events],
-  reports: ["Custom reports", "r", reports],
-  retention: ["Retention", "m", retention],
-  settings: ["Settings", "i", settings],
-  config: ["Configuration", "c", config],
-};
 const OLD_MS = 15_000;
 const main = document.querySelector("main");
 let shown = new AbortController();
@@ -50,9 +26,14 @@ function scope(signal, argument) {
       paint();
       return element;
     },
-    /** Runs `work` now, and with each sample; while the node is away it waits. */
+    /** Runs `work` now, and with each sample; while the node is away or the last run is unfinished, it waits. */
     poll(work) {
-      const run = () => live.link.url && work();
+      let isBusy = false;
+      const run = () => {
+        if (!live.link.url || isBusy) return;
+        isBusy = true;
+        work().finally(() => (isBusy = false));
+      };
       on("tick", run);
       run();
     },
@@ -68,22 +49,22 @@ function scope(signal, argument) {
 }
 
 async function route() {
-  const [name, argument] = location.hash.slice(1).split("/");
-  const chosen = Object.hasOwn(VIEWS, name) ? name : "overview";
-  const link = ([it, [title]]) => h("a", { href: `#${it}`, "aria-current": it === chosen && "page" }, title);
-  fill(document.querySelector("nav"), Object.entries(VIEWS).map(link));
-  document.querySelector("nav [aria-current]").scrollIntoView({ block: "nearest", inline: "center" });
+  const { screen, argument } = findScreen(location.hash.slice(1));
+  drawNavigation(screen);
+  main.inert = true;
   shown.abort();
   const { signal } = (shown = new AbortController());
   let content;
   try {
-    content = await VIEWS[chosen][2](scope(signal, argument));
+    content = await screen.draw(scope(signal, argument));
   } catch (error) {
-    content = card(VIEWS[chosen][0], h("p.bad", error.message), button("Retry", route));
+    content = card(screen.title, h("p.bad", error.message), button("Retry", route));
   }
   if (signal.aborted) return;
   main.replaceChildren(...[content].flat().filter(Boolean));
-  main.dataset.view = chosen;
+  if (main.dataset.view !== screen.path) scrollTo(0, 0);
+  main.dataset.view = screen.path;
+  main.inert = false;
   main.focus({ preventScroll: true });
 }
 
@@ -93,7 +74,10 @@ function header() {
   const [judged, age] = [verdict(), Date.now() - live.heardAt];
   const isOld = state === "recovering" || age > OLD_MS;
   const active = rows("alarms").filter((it) => !it.shelved);
-  const count = (severity) => `${active.filter((it) => it.severity === severity).length} ${severity}`;
+  const counts = ["critical", "major", "minor"].flatMap((severity) => {
+    const { length } = active.filter((it) => it.severity === severity);
+    return length ? `${length} ${severity}` : [];
+  });
   const about = isOld
     ? `data is ${Math.round(age / 1000)} s old`
     : [node && `from node ${node}`, replayed !== undefined && `recovered, ${replayed} replayed`, state === "resynced" && "events may be missing"];
@@ -101,8 +85,7 @@ function header() {
     document.querySelector("#summary"),
     h("strong", routerName()),
     judged && h("span.live", badge(isOld ? "unknown" : judged.verdict)),
-    h("a", { href: "#alarms" }, ["critical", "major", "minor"].map(count).join(", ")),
-    draft && h("a.warn", { href: "#settings" }, "uncommitted changes"),
+    h(counts.length ? "a.bad" : "a.faint", { href: "#alarms" }, counts.length ? `Alarms: ${counts.join(", ")}` : "No alarms"),
     h("span", { id: "link", role: "status" }, badge(state), " ", h("span.faint", [about].flat().filter(Boolean).join("; "))),
     h("button.small", { onclick: () => logOut() }, "Log out"),
   );
@@ -117,10 +100,10 @@ function keys() {
   let before = "";
   addEventListener("keydown", (event) => {
     if (event.target.closest("input, textarea, select, dialog") || event.ctrlKey || event.metaKey || event.altKey) return;
-    const named = before === "g" && Object.keys(VIEWS).find((name) => VIEWS[name][1] === event.key);
+    const named = before === "g" && SCREENS.find((it) => it.key === event.key)?.path;
     before = event.key;
     if (named) location.hash = named;
-    if (event.key === "?") tell("Keys", facts([...Object.values(VIEWS).map(([title, key]) => [`g ${key}`, title]), ["/", "Search"]]));
+    if (event.key === "?") tell("Keys", facts([...SCREENS.map(({ title, key }) => [`g ${key}`, title]), ["/", "Search"]]));
     if (event.key !== "/") return;
     event.preventDefault();
     const search = main.querySelector("[type=search]");
@@ -140,6 +123,7 @@ function enter(key) {
     live.removeEventListener("change", begin);
     addEventListener("hashchange", route);
     keys();
+    pendingBar(document.querySelector("#pending"), route);
     route();
   };
   live.addEventListener("change", begin);
@@ -166,8 +150,9 @@ function login() {
     field("User", h("input", { name: "user", autocomplete: "username", autofocus: true })),
     field("Password, or an API key without a user", h("input", { name: "password", type: "password", autocomplete: "current-password", required: true })),
   ];
+  const trust = h("p", h("small", "If the browser warned you, import the ", h("a", { href: "tandem.crt" }, "router's certificate"), ". Compare its fingerprint with ", h("code", "tandem show certificate"), " first."));
   sessionStorage.removeItem("reason");
-  main.replaceChildren(h("div.narrow", card("Log in", h("form", { onsubmit: doing(submit) }, fields, h("button.primary", "Log in")), trouble)));
+  main.replaceChildren(h("div.narrow", card("Log in", h("form", { onsubmit: doing(submit) }, fields, h("button.primary", "Log in")), trouble, trust)));
 }
 
 const remembered = sessionStorage.getItem("key");

@@ -5,26 +5,35 @@ import { button, download, fill, h, number, utc } from "./dom.js";
 
 // Okabe and Ito's, which most colour-blind people tell apart.
 const COLOURS = ["#0072b2", "#e69f00", "#009e73", "#cc79a7", "#56b4e9", "#d55e00", "#999933", "#888888"];
-const HEIGHT = 190;
+const HEIGHT = 160;
 // Between two marks of the time axis, in seconds: none is finer than its label.
 const STEPS = [[1, 5, 15, 30], [1, 5, 15, 30].map((it) => it * 60), [1, 3, 6, 12].map((it) => it * 3600), [1, 2, 7, 14, 28, 91, 364].map((it) => it * 86_400)].flat();
 
 const like = (pattern) => new RegExp(`^${pattern.split("*").map((part) => part.replace(/\W/g, "\\$&")).join(".*")}$`);
 const label = (series) => [series.node, ...series.labels.filter((it) => it !== "highway")].join(" ");
 
-/** `graph` is {name, metric, node_name, series, advice}; `range()` gives {since_ms, shows}, where that is "avg" or "max". */
+/** The series of a graph's metric, and the retention tier that they come from. */
+export async function history(graph, since_ms) {
+  const { series, tier } = await get("/stats/query", { words: graph.metric, since_ms, points: 360, of_node: graph.node_name });
+  const isNamed = (it) => graph.metric.endsWith(`/${it.metric.replaceAll(" ", "/")}`);
+  return { tier, series: series.filter((it) => isNamed(it) && (!graph.series || it.labels.some((value) => like(graph.series).test(value)))) };
+}
+
+/**
+ * `graph` is {name, metric, node_name, series, advice}, or has its own `load` in place of `history`.
+ * `range()` gives {since_ms, shows}, where that is "avg" or "max".
+ */
 export function chart(view, graph, range, ...tools) {
   const [box, note] = [h("div.plot"), h("span.faint")];
   let [plot, shape, all, drawn] = [null, "", [], []];
   async function draw() {
     const { since_ms, shows } = range();
-    const reply = await get("/stats/query", { words: graph.metric, since_ms, points: 360, of_node: graph.node_name });
-    const isNamed = (it) => graph.metric.endsWith(`/${it.metric.replaceAll(" ", "/")}`);
-    all = reply.series.filter((it) => isNamed(it) && (!graph.series || it.labels.some((value) => like(graph.series).test(value))));
+    const reply = await (graph.load ?? history)(graph, since_ms);
+    all = reply.series;
     if (view.signal.aborted) return;
     drawn = highest(all);
     const rest = drawn.length < all.length ? `, the highest ${drawn.length} of ${all.length}` : "";
-    fill(note, all.length ? `${all[0].unit}, ${reply.tier} tier${rest}` : "no data yet");
+    fill(note, all.length ? `${all[0].unit}${reply.tier ? `, ${reply.tier} tier` : ""}${rest}` : "no data yet");
     const now = JSON.stringify(drawn.map(label));
     if (now !== shape) {
       plot?.destroy();
@@ -66,7 +75,7 @@ function columns(all, shows) {
 function options(all, box, advice) {
   const style = getComputedStyle(document.body);
   const axis = { stroke: style.color, grid: { stroke: "#8883", width: 1 }, ticks: { show: false }, font: "12px system-ui, sans-serif" };
-  const line = (series, index) => ({ label: label(series), stroke: COLOURS[index % COLOURS.length], width: 1.5, value: (_, it) => number(it, 2) });
+  const line = (series, index) => ({ label: label(series), stroke: COLOURS[index % COLOURS.length], fill: series.isFilled ? `${COLOURS[index]}22` : undefined, width: 1.5, value: (_, it) => number(it, 2) });
   const clock = (_, times, ...[, , step]) => times.map((it) => utc(it * 1000).slice(...(step < 60 ? [11] : step < 86_400 ? [11, 16] : [5, 10])));
   return {
     width: box.clientWidth || 300,
@@ -79,7 +88,7 @@ function options(all, box, advice) {
     },
     axes: [
       { ...axis, size: 28, space: 80, incrs: STEPS, values: clock },
-      { ...axis, size: 48, values: (_, all) => all.map((it) => it.toLocaleString("en", { notation: "compact" })) },
+      { ...axis, size: 48, values: (_, all) => all.map((it) => it.toLocaleString("en", { notation: "compact" }).replace("B", "G")) },
     ],
     series: [{ label: "UTC", value: (_, it) => (it ? utc(it * 1000) : "–") }, ...all.map(line)],
     hooks: { draw: advice ? [(plot) => mark(plot, advice)] : [] },

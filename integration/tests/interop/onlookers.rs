@@ -1,6 +1,6 @@
 //! Runs the scripts of `integration/onlookers`, which test the API, web page and telemetry with third-party clients.
 //!
-//! Each script has its own router, runs on the witness's host, and requests node failures over a socket.
+//! Each script has its own router, runs on the witness's host or in the LAN, and requests node failures over a socket.
 
 mod fast_clock;
 
@@ -19,6 +19,11 @@ use lab::topology::{QuorumMode, Side};
 use nix::sys::signal::Signal;
 
 use crate::TANDEM_BINARY;
+
+/// The scripts that run in the LAN of the pair that `tandem setup` writes, and enable the API themselves.
+const SETUP_SCRIPTS: [&str; 2] = ["page_tasks", "page_scale"];
+const SETUP_ARGUMENTS: &str = "setup --output - --lan lan0 --lan-address 192.0.2.1/24 --wan wan0 \
+    --wan-address 203.0.113.1/24 --gateway 203.0.113.10 --dhcp-range 192.0.2.110-192.0.2.199 --dns 203.0.113.10";
 
 pub(crate) const CASES: &[Case] = &[
     Case::new(
@@ -83,6 +88,15 @@ pub(crate) const CASES: &[Case] = &[
         |it| run_api_client_script(it, "page_tools"),
     )
     .mark_as_slow(),
+    Case::new("web_page_does_everyday_tasks_through_a_failover", |it| {
+        run_api_client_script(it, "page_tasks")
+    })
+    .run_alone(),
+    Case::new("web_page_tables_hold_5000_rows", |it| {
+        run_api_client_script(it, "page_scale")
+    })
+    .mark_as_slow()
+    .run_alone(),
     Case::new("one_cli_command_enables_the_first_web_login", |it| {
         run_api_client_script(it, "first_login")
     }),
@@ -124,7 +138,8 @@ fn run_script_in_quorum_mode(
         start_pair_for_script(sandbox, script, quorum_mode, &lines)?,
         None,
     );
-    let vlan = matches!(script, "forms" | "page_tools")
+    let is_in_lan = SETUP_SCRIPTS.contains(&script);
+    let vlan = (is_in_lan || matches!(script, "forms" | "page_tools"))
         .then(|| add_vlan_host(&pair))
         .transpose()?;
     let listener = UnixListener::bind(pair.directory().join("orders"))?;
@@ -141,7 +156,12 @@ fn run_script_in_quorum_mode(
         vlan.iter()
             .map(|(_, host)| ("TANDEM_VLAN_HOST", host.netns().path())),
     );
-    let mut child = pair.network.witness.spawn(command)?;
+    let host = if is_in_lan {
+        &pair.network.client
+    } else {
+        &pair.network.witness
+    };
+    let mut child = host.spawn(command)?;
     let (requests, _) = wait::until("the script to begin", || Ok(Some(listener.accept()?)))?;
     for request in BufReader::new(&requests).lines() {
         let answer = execute_command_from_script(&mut pair, &mut fast_clock, &request?)
@@ -166,12 +186,32 @@ fn add_vlan_host(pair: &Pair) -> Result<(lab::VlanTrunk, lab::host::Host)> {
     Ok((trunk, host))
 }
 
+fn start_pair_from_setup(sandbox: &Sandbox) -> Result<Pair> {
+    packages::check_installed(&[("certutil", "libnss3-tools"), ("zbarimg", "zbar-tools")])?;
+    let program = tandem_binary_path();
+    let output = Command::new(&program)
+        .args(SETUP_ARGUMENTS.split_whitespace())
+        .output()?;
+    ensure!(output.status.success(), "tandem setup failed: {output:?}");
+    let site = String::from_utf8(output.stdout)?;
+    let rewrite = |name: &str, text: &str| match name {
+        "site.conf" => site.clone(),
+        _ => text.to_owned(),
+    };
+    let mut pair = Pair::bootstrap_with_edited_files(sandbox, &program, &rewrite)?;
+    pair.join_second_node()?;
+    Ok(pair)
+}
+
 fn start_pair_for_script(
     sandbox: &Sandbox,
     script: &str,
     quorum_mode: QuorumMode,
     lines: &[String],
 ) -> Result<Pair> {
+    if SETUP_SCRIPTS.contains(&script) {
+        return start_pair_from_setup(sandbox);
+    }
     if script != "skew" {
         return api::start_api_pair_in_quorum_mode(
             sandbox,

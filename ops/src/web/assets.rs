@@ -16,14 +16,19 @@ macro_rules! files {
 }
 
 static UI_FILES: &[(&str, &str)] = files! {
-    "index.html" "icon.svg" "style.css" "app.js" "api.js" "chart.js" "commit.js" "dom.js" "tandem-client.js" "words.js"
-    "view/alarms.js" "view/config.js" "view/events.js" "view/failovers.js" "view/network.js" "view/overview.js"
-    "view/reports.js" "view/retention.js" "view/sessions.js" "view/settings.js" "view/topology.js" "view/troubleshoot.js"
-    "config/candidate.js" "config/dhcp.js" "config/editor.js" "config/field.js" "config/form.js" "config/interfaces.js"
-    "config/list.js" "config/nat.js" "config/policy.js"
-    "config/firewall.js" "config/prefix.js" "config/review.js" "config/tree.js" "metric-picker.js"
+    "api.js" "app.js" "chart.js" "commit.js" "dom.js" "icon.svg" "index.html" "metric-picker.js" "navigation.js"
+    "paged-table.js" "style.css" "tandem-client.js" "words.js"
+    "config/candidate.js" "config/context.js" "config/dhcp.js" "config/dns.js" "config/editor.js" "config/field.js"
+    "config/firewall.js" "config/form.js" "config/interfaces.js" "config/list.js" "config/nat.js" "config/networks.js"
+    "config/policy.js" "config/prefix.js" "config/review.js" "config/rule-order.js" "config/sets.js" "config/tree.js"
+    "config/vpn.js"
+    "tasks/block-list.js" "tasks/client.js" "tasks/controls.js" "tasks/dns.js" "tasks/forward.js" "tasks/network.js"
+    "tasks/rule.js" "tasks/uplink.js" "tasks/vpn-user.js"
     "troubleshoot/capture.js" "troubleshoot/ping.js" "troubleshoot/tool.js" "troubleshoot/trace.js"
     "vendor/uPlot.iife.min.js" "vendor/uPlot.min.css"
+    "view/alarms.js" "view/clients.js" "view/config.js" "view/events.js" "view/failovers.js" "view/network.js"
+    "view/overview.js" "view/reach.js" "view/reports.js" "view/retention.js" "view/sessions.js" "view/site.js"
+    "view/topology.js" "view/troubleshoot.js" "view/uplink-charts.js"
 };
 
 /// The factor by which the rate limit is raised for web UI files, because loading the page takes dozens of requests.

@@ -1,10 +1,11 @@
 // @ts-check
 // The tables of DHCP servers, reservations, relays and clients.
 
-import { interfaceName, withLength } from "./interfaces.js";
+import { interfaceName } from "./interfaces.js";
 import { addButton, listCard } from "./list.js";
+import { reservationsOf, withLength } from "./networks.js";
 
-/** @import { Context } from "./list.js" */
+/** @import { Context } from "./context.js" */
 /** @import { Entry } from "./tree.js" */
 
 /** @param {Entry} entry */
@@ -35,8 +36,8 @@ export function dhcp(context) {
     }),
     listCard(context, {
       title: "Reservations",
-      rows: servers.flatMap((it) => [...it.all("static-assignment"), ...it.all("address-pool static-assignment")]),
-      columns: { Address: "address", Interface: interfaceName, MAC: "link-layer-address", "Client ID": "client-identifier", Description: "description" },
+      rows: servers.flatMap(reservationsOf),
+      columns: { Address: "address", Name: "host-name", Interface: interfaceName, MAC: "link-layer-address", "Client ID": "client-identifier", Description: "description" },
       add: addButton(context, "reservation", { parents: servers, list: "static-assignment", choice: ["DHCP server", subnet] }),
     }),
     listCard(context, {

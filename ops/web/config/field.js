@@ -20,7 +20,8 @@ export function leafField(context, leaf, values = [], label = leaf.name) {
   // Free text can contain commas, so its lists have one value per line.
   const isMultiline = isList && leaf.format === "text";
   const attributes = { id, required: leaf.required, "aria-describedby": `${id}-help` };
-  const names = leaf.reference ? (context.up("authority")?.names(leaf.reference) ?? []) : [];
+  const lists = leaf.reference === "network-interface" ? [leaf.reference, "tunnel"] : [leaf.reference ?? []].flat();
+  const names = lists.flatMap((it) => context.up("authority")?.names(it) ?? []);
   const suggestions = [...names, ...(isList ? leaf.choices : [])];
   let input;
   if (isMultiline) {

@@ -1,78 +1,143 @@
 // @ts-check
-// The effective policy, and the tables of firewall rules, sets and assertions.
+// The effective policy in order of evaluation: the candidate's rules, and then the running defaults.
 
-import { get } from "../api.js";
-import { h, number, table } from "../dom.js";
-import { addButton, listCard } from "./list.js";
+import { activeNode, get } from "../api.js";
+import { badge, button, doing, fill, h, number, panel, table } from "../dom.js";
+import { PagedTable } from "../paged-table.js";
+import { blockList } from "../tasks/block-list.js";
+import { ruleForm } from "../tasks/rule.js";
+import { editable } from "./context.js";
+import { problemLine } from "./review.js";
+import { orderedRules, placeRules } from "./rule-order.js";
+import { members } from "./tree.js";
 
-/** @import { Context } from "./list.js" */
+/** @import { Column } from "../paged-table.js" */
+/** @import { Context } from "./context.js" */
 /** @import { Data, Entry } from "./tree.js" */
+/** @typedef {(row: Data, position: number, label?: string) => Promise<void>} Move */
 
-/** Entries of each list. */
-const LIMIT = 200;
+/** The most entries of each list that the API returns. */
+const LIMIT = 5000;
+const EXEMPT = "exempt from rules";
+/** @type {Record<string, string>} The screen that edits each kind of entry. */
+const EDITORS = { service: "#settings", "port-forward": "#settings/nat", "host-service": "#settings/interfaces" };
 
-/** The policy of the running configuration, as `show firewall` prints it. */
-export function effectivePolicy() {
-  const columns = {
-    Type: "kind",
-    Name: "name",
-    Action: "action",
-    Source: "source",
-    Destination: "destination",
-    Transport: "transport",
-    Hits: (/** @type {Data} */ it) => number(it.hits),
-    Options: (/** @type {Data} */ it) => [it.targets.length > 0 && `forward to ${it.targets.join(", ")}`, ...it.options].filter(Boolean).join(", "),
+/** @param {Entry} rule Formats its conditions as `show firewall` does. */
+export function conditionsOf({ data }) {
+  const join = (/** @type {Record<string, string>} */ labels) =>
+    Object.entries(labels).flatMap(([leaf, label]) => (data?.[leaf] ? label + members(data, leaf).join(", ") : [])).join("; ") || "any";
+  return {
+    source: join({ tenant: "tenant ", "ingress-interface": "interface ", source: "", "source-port": "port " }),
+    destination: join({ "egress-interface": "interface ", destination: "" }),
+    transport: join({ protocol: "", "destination-port": "port ", "icmp-type": "type " }),
   };
-  const body = h("div");
-  const draw = (/** @type {Data} */ it) => [
-    table(columns, [...it.rules, ...it.router_policy, ...it.service_policy]),
-    it.omitted > 0 && h("p.faint", `${number(it.omitted)} entries are omitted; see 'tandem show firewall'.`),
-  ];
-  get("/firewall", { limit: LIMIT })
-    .then(draw, (error) => h("p.bad", error.message))
-    .then((content) => body.replaceChildren(h("div", content)));
-  const note = h("p.faint", "The running policy, without the candidate's changes. The first match decides.");
-  return h("section.card", { "aria-label": "Rules" }, h("h2", "Rules"), note, body);
 }
 
-/** @type {(...leaves: string[]) => (entry: Entry) => string} */
-const conditions = (...leaves) => (entry) => leaves.filter((it) => entry.text(it)).map((it) => `${it} ${entry.text(it)}`).join("; ") || "any";
+/** @type {(context: Context) => Data[]} */
+function ruleRows({ authority, candidate }) {
+  const changed = new Set(candidate.changes.map((it) => it.line.match(/^(?:delete )?config authority firewall rule (\d+)/)?.[1]));
+  // The list of changes may be cut short. Hits could then belong to another rule of the same number.
+  const areChangesKnown = candidate.changes.length === candidate.change_count && candidate.base === candidate.revision;
+  return orderedRules(authority).map((rule, index) => {
+    const { name, data = {} } = rule;
+    const isOff = data.enabled === false;
+    const options = [isOff && "disabled", data.log && "log", ...["rate-limit", "priority", "dscp"].map((it) => it in data && `${it} ${data[it]}`)].filter(Boolean);
+    const state = { isOff, isChanged: changed.has(name), hasHits: areChangesKnown && !changed.has(name) };
+    return { rule, index, name, key: name, group: "Rules: the first match decides", action: data.action, description: data.description, options, ...state, ...conditionsOf(rule) };
+  });
+}
 
-const FLOWS = {
-  From: conditions("tenant", "ingress-interface", "source", "source-port"),
-  To: conditions("egress-interface", "destination"),
-  Transport: conditions("protocol", "destination-port", "icmp-type"),
-};
+/** @type {(entries: Data[], group: string) => Data[]} */
+const defaultRows = (entries, group) =>
+  entries.filter((it) => !it.options.includes(EXEMPT)).map((it, index) => ({
+    ...it,
+    group,
+    key: `${group} ${index}`,
+    options: [it.targets.length > 0 && `forward to ${it.targets.join(", ")}`, ...it.options].filter(Boolean),
+  }));
 
-/** @param {Context} context */
-export function firewall(context) {
-  const { authority } = context;
-  const parents = [authority.child("firewall", [])];
-  return [
-    listCard(context, {
-      title: "Firewall rules",
-      note: "These apply before the access policies, in order of their numbers.",
-      rows: authority.all("firewall rule").sort((one, other) => Number(one.name) - Number(other.name)),
-      columns: { Number: "number", Action: "action", ...FLOWS, Enabled: "enabled", Description: "description" },
-      add: addButton(context, "firewall rule", { parents, list: "rule" }),
-    }),
-    listCard(context, {
-      title: "Address sets",
-      rows: authority.all("address-set"),
-      columns: { Name: "name", Addresses: "address", "Host names": "host-name", URL: "url" },
-      add: addButton(context, "address set", { parents: [authority], list: "address-set" }),
-    }),
-    listCard(context, {
-      title: "Port sets",
-      rows: authority.all("port-set"),
-      columns: { Name: "name", Ports: "port" },
-      add: addButton(context, "port set", { parents: [authority], list: "port-set" }),
-    }),
-    listCard(context, {
-      title: "Assertions",
-      rows: authority.all("firewall assertion"),
-      columns: { Name: "name", Reaches: "reaches", ...FLOWS },
-      add: addButton(context, "assertion", { parents, list: "assertion" }),
-    }),
+/** @type {(context: Context, count: number, move: Move) => Column<Data>[]} */
+function columns(context, count, move) {
+  /** @type {(row: Data, symbol: string, label: string, to: number) => HTMLElement} */
+  const arrow = (row, symbol, label, to) =>
+    Object.assign(button(symbol, () => move(row, to, label), ".small"), { ariaLabel: label, title: label, disabled: to < 0 || to >= count });
+  const tools = (/** @type {Data} */ it) => it.rule && h(
+    "span.tools",
+    arrow(it, "↑", "Move up", it.index - 1),
+    arrow(it, "↓", "Move down", it.index + 1),
+    button("Edit…", () => ruleForm(context, it.rule), ".small"),
+    button("Delete", () => context.apply(it.rule.deletion()), ".small"),
+  );
+  const name = (/** @type {Data} */ it) => [
+    EDITORS[it.kind] ? h("a", { href: EDITORS[it.kind], title: it.kind }, it.name) : h(it.rule ? "strong" : "span", it.name),
+    it.description && [" ", h("bdi", it.description)],
+    it.options.length > 0 && h("small.line", it.options.join(", ")),
   ];
+  return [
+    { title: "Rule", value: (it) => [it.name, it.kind, it.description, ...it.options].join(" "), draw: name },
+    { title: "Action", value: (it) => it.action, draw: (it) => badge(it.action) },
+    { title: "From", value: (it) => it.source.replaceAll("!", "not ") },
+    { title: "To", value: (it) => it.destination.replaceAll("!", "not ") },
+    { title: "Traffic", value: (it) => it.transport.replaceAll("!", "not ") },
+    { title: "Hits", draw: (it) => (it.isChanged ? h("span.tag.warn", "uncommitted") : it.hits != null && number(it.hits)) },
+    { title: "", draw: tools },
+  ];
+}
+
+/** @type {(move: Move) => (row: Data) => object} The attributes that let the user drag one rule to the place of another. */
+function dragging(move) {
+  /** @type {Data | undefined} */
+  let dragged;
+  return (row) => row.rule && {
+    class: row.isOff && "off",
+    draggable: "true",
+    ondragstart: () => (dragged = row),
+    ondragend: () => (dragged = undefined),
+    ondragover: (/** @type {Event} */ event) => dragged && dragged !== row && event.preventDefault(),
+    ondrop: doing(() => dragged && move(dragged, row.index)),
+  };
+}
+
+/** @param {import("../navigation.js").View} view */
+export async function rules(view) {
+  /** @type {Data} */
+  let running = { rules: [], service_policy: [], router_policy: [] };
+  /** @type {PagedTable<Data> | undefined} */
+  let list;
+  /** @type {Data[]} */
+  let own = [];
+  const exempt = h("div");
+  const show = () => {
+    const hits = new Map(running.rules.map((/** @type {Data} */ it) => [it.name, it.hits]));
+    for (const it of own) it.hits = it.hasHits ? hits.get(it.name) : undefined;
+    list?.show([
+      ...own,
+      ...defaultRows(running.service_policy, "If no rule matches: port forwards and services, as committed"),
+      ...defaultRows(running.router_policy, "If no rule matches: traffic to the router, as committed"),
+    ]);
+    fill(exempt, table({ Name: "name", From: "source", Traffic: "transport" }, running.router_policy.filter((/** @type {Data} */ it) => it.options.includes(EXEMPT))));
+  };
+  const note = view.asked(async () => {
+    running = await get("/firewall", { limit: LIMIT, node: activeNode() });
+    show();
+    return h("p.faint", `Hits are those of node ${running.node}.`, running.omitted > 0 && ` It omits ${number(running.omitted)} entries beyond the first ${number(LIMIT)} of a list.`);
+  });
+  return editable((context) => {
+    /** @type {Move} */
+    const move = async ({ rule }, position, label) => {
+      const placed = placeRules(context.authority, [rule.data], position, rule);
+      await context.apply(placed.edits);
+      const buttons = [...(list?.reveal(String(placed.number))?.querySelectorAll("button") ?? [])].filter((it) => !it.disabled);
+      (buttons.find((it) => it.ariaLabel === label) ?? buttons[0])?.focus();
+    };
+    own = ruleRows(context);
+    list = new PagedTable("Rules", columns(context, own.length, move), { key: (it) => it.key, group: (it) => it.group, attributes: dragging(move) });
+    show();
+    const tools = [list.filter, button("Block a list…", () => blockList(context)), button("Add rule…", () => ruleForm(context), ".primary")];
+    const { problems } = context.candidate;
+    return [
+      panel("Rules", tools, list.element, note, h("details", h("summary", "Traffic that rules never block"), exempt)),
+      problems.length > 0 && panel("Problems", [], h("div.bounded", problems.map((it) => problemLine(it)))),
+    ];
+  })(view);
 }

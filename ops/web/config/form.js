@@ -7,6 +7,7 @@ import { leafField } from "./field.js";
 import { Entry, isBlock, members } from "./tree.js";
 
 /** @import { Data, Item } from "./tree.js" */
+/** @import { Context } from "./context.js" */
 /** @typedef {{element: HTMLElement | HTMLElement[], edits: (target: Entry) => string[], read?: () => string[]}} Part */
 
 const PER_NODE = ["utility-ip-address", "priority", "interface-name", "unicast-peer"];
@@ -26,11 +27,19 @@ const PROMINENT = {
   "static-assignment": ["description", "link-layer-address"],
   "redundancy-group": ["member"],
   address: ["gateway", "utility-ip-address"],
+  transport: ["port-range"],
+  "port-range": ["end-port"],
+  "access-policy": ["permission"],
+  record: ["address", "alias-of", "description"],
+  dns: ["server"],
+  tunnel: ["description", "tenant", "address", "uplink", "remote-network"],
+  wireguard: ["listen-port", "peer"],
+  ipsec: ["remote-address", "pre-shared-key", "local-id", "remote-id"],
   vrrp: ["enabled", "vrid", "priority"],
 };
 
 /** @type {(target: Entry, leaf: Item, values: string[]) => string[]} */
-function setLeaf(target, leaf, values) {
+export function setLeaf(target, leaf, values) {
   const path = `${target.path} ${leaf.name}`;
   // Values can only be appended, so the old ones that stay must form the start of the new list.
   let kept = 0;
@@ -163,22 +172,54 @@ function assertNew(entry) {
   if (entry.data) throw new Error(`${entry.item.name} ${entry.name} already exists.`);
 }
 
-/** @type {(title: string, save: () => Promise<void>, ...content: unknown[]) => void} Stays open, with the error, if `save` fails. */
-export function formDialog(title, save, ...content) {
+/** @type {(path: string, item: Item, data: Data) => string[]} */
+function blockLines(path, item, data) {
+  const own = [path, item.name, ...new Entry(item, data).keys.map(quote)].join(" ");
+  const lines = item.items.filter((it) => it.kind !== "key").flatMap((child) =>
+    members(data, child.name).flatMap((it) => (isBlock(child) ? blockLines(own, child, it) : `${own} ${child.name} ${quote(String(it))}`)));
+  return lines.length > 0 ? lines : [own];
+}
+
+/** @type {(parent: Entry, list: string, data: Data) => string[]} The edits that write an entry, on both halves of a shared interface. */
+export const entryLines = (parent, list, data) => written(parent).flatMap((it) => blockLines(it.path, parent.schema(list), data));
+
+/** @type {typeof entryLines} The same for an entry that must not exist yet. */
+export function creation(parent, list, data) {
+  assertNew(parent.child(list, new Entry(parent.schema(list), data).keys));
+  return entryLines(parent, list, data);
+}
+
+/**
+ * A form that saves its edits to the candidate, or goes on to commit them. It stays open, with the error, if they fail.
+ * @param {Context} context
+ * @param {string} title
+ * @param {() => string[] | Promise<string[]>} edits
+ * @param {unknown[]} content
+ * @returns {HTMLDialogElement} Dispatches "saved" when the candidate has the edits.
+ */
+export function formDialog(context, title, edits, ...content) {
   const error = h("p.bad", { role: "alert" });
-  const onsubmit = doing(async () => {
+  const [now, later] = [h("button.primary", "Review and commit…"), h("button", "Save to candidate")];
+  const onsubmit = doing(async (/** @type {unknown} */ _, /** @type {SubmitEvent} */ { submitter }) => {
     try {
-      await save();
-      box.close();
+      await context.apply(await edits(), submitter === now);
     } catch (cause) {
       error.textContent = /** @type {Error} */ (cause).message.replace(/^edit \d+: /, "");
+      return;
+    }
+    try {
+      if (submitter === now) await context.commit();
+    } finally {
+      box.close();
+      box.dispatchEvent(new Event("saved"));
     }
   });
-  const form = h("form", { onsubmit, oninput: () => error.replaceChildren() }, content, h("footer", error, h("div.row", h("button.primary", "Save to candidate"), closer("Cancel"))));
+  const form = h("form", { onsubmit, oninput: () => error.replaceChildren() }, content, h("footer", error, h("div.row", now, later, closer("Cancel"))));
   // The browser cannot point at a missing value in a folded section.
   form.addEventListener("invalid", (/** @type {Event} */ event) => {
     for (const section of form.querySelectorAll("details")) section.open ||= section.contains(event.target);
   }, true);
   const box = dialog(title, form);
   box.classList.add("wide");
+  return box;
 }

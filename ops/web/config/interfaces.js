@@ -1,10 +1,14 @@
 // @ts-check
 // The tables of network interfaces, devices and redundancy groups.
 
+import { button } from "../dom.js";
+import { addNetwork } from "../tasks/network.js";
+import { changeUplinkAddress } from "../tasks/uplink.js";
 import { addButton, listCard } from "./list.js";
+import { ipv4Address, isUplink, withLength } from "./networks.js";
 import { isPrimary, otherNode } from "./tree.js";
 
-/** @import { Context } from "./list.js" */
+/** @import { Context } from "./context.js" */
 /** @import { Entry } from "./tree.js" */
 
 /** @param {Entry} entry */
@@ -15,9 +19,6 @@ export function interfaceName(entry) {
   const { name } = entry.up("network-interface") ?? entry;
   return entry.half ? name : `${name} (node ${nodeNames(entry)})`;
 }
-
-/** @param {Entry} address */
-export const withLength = (address) => `${address.name}/${address.text("prefix-length")}`;
 
 /** @param {Entry} entry Names the ways in which a network-interface gets addresses from a provider. */
 const addressSources = (entry) => [
@@ -45,7 +46,11 @@ export function interfaces(context) {
         Tenant: "tenant",
         Description: "description",
       },
-      add: addButton(context, "VLAN", { parents: devices, list: "network-interface", choice: ["device", interfaceName], initial: () => ({ address: [{}] }) }),
+      add: [
+        addButton(context, "custom interface", { parents: devices, list: "network-interface", choice: ["device", interfaceName], initial: () => ({ address: [{}] }) }),
+        button("Add network…", () => addNetwork(context), ".primary"),
+      ],
+      tools: (it) => isUplink(it) && ipv4Address(it) && button("Change address…", () => changeUplinkAddress(context, it), ".small"),
     }),
     listCard(context, {
       title: "Devices",

@@ -2,13 +2,13 @@
 // The tables of services, service routes, access rules and tenants.
 
 import { button, field, select } from "../dom.js";
-import { effectivePolicy, firewall } from "./firewall.js";
 import { BlockForm, formDialog } from "./form.js";
 import { addButton, listCard } from "./list.js";
+import { allNetworks, isUplink } from "./networks.js";
 import { bits } from "./prefix.js";
 import { members } from "./tree.js";
 
-/** @import { Context } from "./list.js" */
+/** @import { Context } from "./context.js" */
 /** @import { Data, Entry } from "./tree.js" */
 
 /** @param {Entry} service */
@@ -49,7 +49,7 @@ const LEARNED = "routing table";
 function deriveDelivery({ authority, router }, addresses) {
   const parse = (/** @type {string[]} */ texts) => texts.flatMap((it) => bits(it) ?? []);
   const isSpecific = (/** @type {string} */ prefix) => prefix.length > 1;
-  const inner = router.all("node device-interface network-interface").filter((it) => !it.data?.["source-nat"]);
+  const inner = allNetworks(router).filter((it) => !isUplink(it));
   const subnets = inner.flatMap((it) => it.all("address")).map((it) => `${it.name}/${it.text("prefix-length")}`);
   const known = parse([...subnets, ...router.all("routing static-route").map((it) => it.keys[0])]).filter(isSpecific);
   const wanted = parse(addresses);
@@ -65,7 +65,7 @@ function deriveDelivery({ authority, router }, addresses) {
 
 /** @param {Context} context A service without a route drops its traffic, so this form adds both. */
 function addService(context) {
-  const { authority, router, apply } = context;
+  const { authority, router } = context;
   const form = new BlockForm(authority.blank("service"));
   /** @type {Map<string, Data | undefined>} */
   const routes = new Map();
@@ -78,17 +78,19 @@ function addService(context) {
     const { name } = form.target(authority);
     const data = routes.get(route.value === AUTOMATIC ? deriveDelivery(context, form.values("address")) : route.value);
     const routeEdits = data ? new BlockForm(router.blank("service-route"), { ...data, name, "service-name": name }).edits(router) : [];
-    return apply([...form.edits(authority), ...routeEdits]);
+    return [...form.edits(authority), ...routeEdits];
   };
-  formDialog("Add service", save, field("Route", route), form.element);
+  formDialog(context, "Add service", save, field("Route", route), form.element);
 }
 
 /** @param {Context} context */
 export function services(context) {
   const { authority, router } = context;
+  const interfaces = allNetworks(router);
   return [
     listCard(context, {
       title: "Services",
+      note: "A service names destinations, and gives their traffic a route. Its access policy decides if no firewall rule matches.",
       rows: authority.all("service"),
       columns: { Name: "name", Destinations: destinations, Ports: transports, Access: access, Enabled: "enabled", Description: "description" },
       add: button("Add service…", () => addService(context)),
@@ -100,16 +102,6 @@ export function services(context) {
       columns: { Name: "name", Service: "service-name", Delivery: delivery, Description: "description" },
       add: addButton(context, "route", { parents: [router], list: "service-route" }),
     }),
-  ];
-}
-
-/** @param {Context} context */
-export function rules(context) {
-  const { authority, router } = context;
-  const interfaces = router.all("node device-interface network-interface");
-  return [
-    effectivePolicy(),
-    ...firewall(context),
     listCard(context, {
       title: "Access policies",
       note: "The most specific service for the destination applies, and then its entry with the most specific source.",
@@ -126,6 +118,7 @@ export function rules(context) {
     }),
     listCard(context, {
       title: "Tenants",
+      note: "A tenant names a group of senders, usually the hosts of one network.",
       rows: authority.all("tenant"),
       columns: {
         Name: "name",

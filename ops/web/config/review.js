@@ -1,9 +1,9 @@
 // @ts-check
 // Shows the candidate's changes and problems, and commits, merges or discards it.
 
-import { accessChanges, changes, commit } from "../commit.js";
-import { button, card, closer, dialog, download, h, number, table } from "../dom.js";
-import { discard, draft, keep, preview } from "./candidate.js";
+import { accessChanges, changes, commit, counted } from "../commit.js";
+import { button, card, closer, dialog, download, fill, h, table, tell } from "../dom.js";
+import { current, discard, draft, errorsOf, keep, latest, preview, updates } from "./candidate.js";
 
 /** @import { Preview, Problem } from "./candidate.js" */
 
@@ -25,12 +25,12 @@ function discardButton(reload) {
   return button("Discard…", () => confirmDialog("Discard the candidate", "Discard", work, h("p", "All uncommitted changes in this tab are lost.")));
 }
 
-/** @param {() => void} reload */
-async function merge(reload) {
+/** @param {() => void} next */
+async function merge(next) {
   const merged = await preview({ rebase: true });
   const work = () => {
-    keep(merged);
-    reload();
+    keep(merged.change_count > 0 ? merged : null, merged);
+    next();
   };
   confirmDialog(
     `Revision ${merged.base} is newer than the candidate`,
@@ -42,7 +42,7 @@ async function merge(reload) {
 }
 
 /** @type {(problem: Problem, locate?: (problem: Problem) => void) => HTMLElement} */
-function problemLine(problem, locate) {
+export function problemLine(problem, locate) {
   const { severity, line, path, value, reason, next_step } = problem;
   return h(
     "p",
@@ -53,39 +53,83 @@ function problemLine(problem, locate) {
   );
 }
 
+/** @param {Preview} it */
+const summaryOf = (it) => (it.json ? `${counted(it.change_count, "uncommitted change")} to revision ${it.base}` : "The text has syntax errors");
+
+/** @type {(it: Preview, reload: () => void, locate?: (problem: Problem) => void) => unknown[]} */
+const findings = (it, reload, locate) => [
+  it.base < it.revision && h("p.warn", `Revision ${it.revision} has been committed since. `, button("Merge…", () => merge(reload), ".small")),
+  h("div.bounded", { role: "status" }, it.problems.map((problem) => problemLine(problem, locate))),
+  accessChanges(it.access),
+  it.change_count > 0 && h("div.bounded", changes(it.changes)),
+];
+
 /**
+ * Opens the commit dialog for the candidate, after a merge if one is needed.
+ * @param {() => void} reload Redraws the view.
+ * @returns {Promise<void>}
+ */
+export async function commitCandidate(reload) {
+  const candidate = await current();
+  const errors = errorsOf(candidate);
+  if (errors.length > 0) return void tell("Correct the errors before you commit", errors.map((it) => problemLine(it)));
+  if (candidate.base < candidate.revision) return merge(reload);
+  return commit(candidate.base, { text: (draft ?? candidate).text }, () => {
+    discard();
+    reload();
+  });
+}
+
+/**
+ * Shows the uncommitted changes below every screen.
+ * @param {HTMLElement} place
+ * @param {() => void} reload
+ */
+export function pendingBar(place, reload) {
+  const [summary, body] = [h("summary"), h("div")];
+  const details = h("details", summary, body);
+  const tools = h("span.row", button("Check and commit…", () => commitCandidate(reload), ".primary"), discardButton(reload));
+  const bar = h("section", { "aria-label": "Candidate" }, details, tools);
+  const draw = () => {
+    if (!draft) {
+      details.open = false;
+      return bar.remove();
+    }
+    const errors = latest ? errorsOf(latest).length : 0;
+    const warnings = (latest?.problems.length ?? 0) - errors;
+    fill(summary, latest ? summaryOf(latest) : "Uncommitted changes", errors > 0 && h("span.bad", `, ${counted(errors, "error")}`), warnings > 0 && h("span.warn", `, ${counted(warnings, "warning")}`));
+    fill(body, latest && details.open && findings(latest, reload));
+    if (!bar.isConnected) place.append(bar);
+  };
+  details.addEventListener("toggle", () => {
+    draw();
+    if (details.open) current().catch((error) => fill(body, h("p.bad", error.message)));
+  });
+  updates.addEventListener("change", draw);
+  draw();
+}
+
+/**
+ * The review above the text editor.
  * @param {Preview} initial
  * @param {() => void} reload Redraws the view.
- * @param {{element: HTMLElement, locate: (problem: Problem) => void}} [editor] The text editor, if the view has one.
+ * @param {{element: HTMLElement, locate: (problem: Problem) => void}} editor
  */
-export function reviewCard(initial, reload, editor) {
-  const locate = editor?.locate;
+export function reviewCard(initial, reload, { element, locate }) {
   const body = h("div");
   const summary = h("p.faint");
-  editor?.element.addEventListener("input", () => (summary.textContent = "The text has changed since the last check."));
+  element.addEventListener("input", () => (summary.textContent = "The text has changed since the last check."));
   const show = (/** @type {Preview} */ it) => {
-    summary.textContent = it.json ? `${number(it.change_count)} uncommitted change${it.change_count === 1 ? "" : "s"} to revision ${it.base}.` : "The text has syntax errors.";
-    body.replaceChildren(h(
-      "div",
-      it.base < it.revision && h("p.warn", `Revision ${it.revision} has been committed since. `, button("Merge…", () => merge(reload), ".small")),
-      h("div.bounded", { role: "status" }, it.problems.map((problem) => problemLine(problem, locate))),
-      accessChanges(it.access),
-      it.change_count > 0 && h("div.bounded", changes(it.changes)),
-    ));
+    summary.textContent = `${summaryOf(it)}.`;
+    body.replaceChildren(h("div", findings(it, reload, locate)));
   };
   const check = async () => {
-    const current = await preview();
-    show(current);
-    const errors = current.problems.filter((it) => it.severity === "error");
-    if (errors.length > 0) {
-      body.prepend(h("p.bad", { role: "alert" }, "Correct the errors before you commit."));
-      return locate?.(errors.find((it) => it.line) ?? errors[0]);
-    }
-    if (current.base < current.revision) return merge(reload);
-    return commit(current.base, { text: current.text }, () => {
-      discard();
-      reload();
-    });
+    const candidate = await current();
+    show(candidate);
+    const errors = errorsOf(candidate);
+    if (errors.length === 0) return commitCandidate(reload);
+    body.prepend(h("p.bad", { role: "alert" }, "Correct the errors before you commit."));
+    return locate(errors.find((it) => it.line) ?? errors[0]);
   };
   show(initial);
   const tools = h("span.row", button("Check and commit…", check, ".primary"), discardButton(reload));
@@ -98,7 +142,7 @@ export function reviewCard(initial, reload, editor) {
  * @param {(preview: Preview) => unknown} draw
  */
 export function withCandidate(reload, draw) {
-  return preview().then(draw, (error) => {
+  return current().then(draw, (error) => {
     if (!draft) throw error;
     const { text } = draft;
     const tools = [button("Retry", reload), button("Download", () => download("candidate.conf", new Blob([text]))), discardButton(reload)];

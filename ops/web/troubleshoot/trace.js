@@ -28,13 +28,13 @@ export function decision(it) {
   ];
 }
 
-/** @param {import("./tool.js").Post} post */
-export const traceCard = (post) => toolCard(
+/** @param {import("./tool.js").Post} post @param {string} [source] */
+export const traceCard = (post, source) => toolCard(
   "Trace a flow",
   async ({ port, configuration, ...flow }) =>
     decision(await post("/trace", { ...flow, port: port && Number(port), candidate: configuration === "candidate" ? draft?.text : undefined })),
-  inputField("Source", "source", { required: true }),
-  inputField("Destination", "destination", { required: true }),
+  inputField("Source", "source", { required: true, value: source }),
+  inputField("Destination", "destination", { required: true, autofocus: Boolean(source) }),
   field("Protocol", select({ name: "protocol" }, [["", "automatic"], "tcp", "udp", "icmp", [47, "gre"], [50, "esp"]])),
   inputField("Port", "port", { type: "number", min: 1, max: 65535 }),
   interfaceField("Ingress", "automatic"),

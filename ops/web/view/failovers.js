@@ -1,6 +1,6 @@
 // The film of each takeover, and the buttons that cause one.
 
-import { get, nodes, post } from "../api.js";
+import { get, live, nodes, post } from "../api.js";
 import { badge, button, card, closer, dialog, facts, field, form, h, millis, number, select, table, tell, time } from "../dom.js";
 
 export function failovers(view) {
@@ -76,11 +76,26 @@ export function drill(done = () => {}) {
   });
 }
 
+/** Resolves if the page moves from `node` to the other, active node. At a shared address, the order's reply is then lost. */
+function pageMoved(node, signal) {
+  const wasServing = live.link.node === node;
+  return new Promise((resolve) => {
+    const check = () => {
+      const next = nodes().find((it) => it.node === live.link.node && it.node !== node && it.role === "active");
+      if (wasServing && next) setTimeout(resolve, 1000, { to: next.node, checks: [] });
+    };
+    live.addEventListener("change", check, { signal });
+  });
+}
+
 function switchover(done) {
   return button("Switch over…", () => {
     const run = async (where) => {
-      const reply = await order("/ha/switchover", where).finally(() => box.close());
-      tell(`Node ${reply.to} is active`, h("p", `It took over after ${millis(reply.taken_after_us)}, with ${number(reply.sessions)} sessions.`), checks(reply));
+      const moved = pageMoved(where.node, AbortSignal.timeout(35_000));
+      const unanswered = (error) => new Promise((_, reject) => setTimeout(reject, error.status ? 0 : 10_000, error));
+      const reply = await Promise.race([order("/ha/switchover", where).catch(unanswered), moved]).finally(() => box.close());
+      const timing = reply.taken_after_us != null && h("p", `It took over after ${millis(reply.taken_after_us)}, with ${number(reply.sessions)} sessions.`);
+      tell(`Node ${reply.to} is active`, timing, checks(reply));
       done();
     };
     const note = h("p", "The peer becomes active and stays active. The switchover is refused if it might cause loss.");

@@ -1,13 +1,17 @@
 // Interfaces and virtual routers of both nodes, routes, routing protocols, paths to peers.
 
-import { get, row, rows } from "../api.js";
+import { get, live, nodes, row, rows } from "../api.js";
 import { badge, card, millis, number, table } from "../dom.js";
 
 export function network(view) {
   const counted = (name) => (it) => number(row("interfaces", `interface.rates/${it.node}/${it.name}`)?.[name]);
+  const settings = new Map();
+  const setting = (it) => settings.get(`${it.node}/${it.name}`);
   const addresses = (it) => it.addresses.join(", ");
   const interfaces = {
-    Node: "node", Name: "name", Device: "device", Link: (it) => badge(it.oper), Role: (it) => badge(it.redundancy.replace("vrrp-", "")), Addresses: addresses,
+    Node: "node", Name: "name", Device: "device", VLAN: (it) => setting(it) && (setting(it).vlan || "untagged"),
+    Link: (it) => badge(it.oper), Role: (it) => badge(it.redundancy.replace("vrrp-", "")),
+    Addresses: (it) => [addresses(it), setting(it)?.dhcp_client && " (DHCP)"],
     "Packets in": counted("rx_packets"), "Packets out": counted("tx_packets"), Dropped: counted("drops"),
   };
   const routers = {
@@ -21,6 +25,9 @@ export function network(view) {
     ]),
     view.asked(async () => {
       const [fib, routing, { paths }, { uplinks }] = await Promise.all([get("/routing/fib"), get("/routing"), get("/peers"), get("/uplinks")]);
+      const replies = await Promise.allSettled(nodes().filter((it) => it.answers).map(({ node }) => get("/interfaces", { node })));
+      for (const { value } of replies) value?.interfaces.forEach((it) => settings.set(`${value.node}/${it.name}`, it));
+      live.dispatchEvent(new Event("change"));
       const uplink = {
         Name: "name", Kind: "kind", State: (it) => badge(it.state), "In use": (it) => (it.in_use ? "yes" : "no"), Addresses: addresses,
         "Delegated prefix": "delegated_prefix", "Last error": "last_error",

@@ -1,11 +1,13 @@
-// The first glance: the verdict, what would happen if the active node died now, and both nodes.
+// The first glance: the verdict, what would happen if the active node died now, the site's traffic, and both nodes.
 
 import { ARRIVALS, CPU, get, nodes, row, rows, verdict } from "../api.js";
 import { chart } from "../chart.js";
 import { badge, card, facts, fill, h, millis, number, table, time, tone } from "../dom.js";
 import { drill } from "./failovers.js";
 import { GRAPHS } from "./reports.js";
+import { shortcuts, siteCards } from "./site.js";
 import { topology } from "./topology.js";
+import { uplinkCharts } from "./uplink-charts.js";
 
 export function overview(view) {
   let [consequences, members] = [[], []];
@@ -24,6 +26,9 @@ export function overview(view) {
   const hour = () => ({ since_ms: 3_600_000, shows: "avg" });
   return [
     view.live(drawTop, top),
+    shortcuts(view),
+    siteCards(view),
+    uplinkCharts(view),
     view.live(() => nodes().map(node), h("div.grid")),
     h("div.grid", card("Topology", view.live(drawMap, map)), others),
     h("div.grid", [GRAPHS[0], GRAPHS[4]].map((graph) => chart(view, graph, hour))),

@@ -7,8 +7,11 @@ const PAGE = 50;
 const end = (ip, port) => `${ip.includes(":") ? `[${ip}]` : ip}:${port}`;
 const [source, destination] = [(flow) => end(flow.src_ip, flow.src_port), (flow) => end(flow.dst_ip, flow.dst_port)];
 const translated = (flow) => flow.nat_ip && end(flow.nat_ip, flow.nat_port);
+// The replies of a forwarded session come from its server, and get the public address as their source.
+const translations = ({ forward, reverse }) => [forward.nat_ip && `from ${translated(forward)}`, reverse.nat_ip && `to ${source(reverse)}`].filter(Boolean).join(", ");
 
-export function sessions() {
+/** The view's argument is an address to search for. */
+export function sessions({ argument: address = "" }) {
   const found = h("div");
   let asked = 0;
   const search = async (query, offset = 0) => {
@@ -21,7 +24,7 @@ export function sessions() {
       Protocol: "protocol",
       Source: (it) => source(it.forward),
       Destination: (it) => destination(it.forward),
-      NAT: (it) => translated(it.forward),
+      NAT: (it) => translations(it) || null,
       State: (it) => badge(it.state),
       Bytes: (it) => it.forward.volume && number(Number(it.forward.volume.bytes) + Number(it.reverse.volume.bytes)),
       Age: (it) => h("span.whole", `${number(it.uptime_ms / 1000)} s`),
@@ -35,9 +38,9 @@ export function sessions() {
     ));
   };
   const answering = nodes().filter((it) => it.answers).sort((one, other) => (other.role === "active") - (one.role === "active"));
-  search({ node: answering[0]?.node }).catch((error) => fill(found, h("p.bad", error.message)));
+  search({ address, node: answering[0]?.node }).catch((error) => fill(found, h("p.bad", error.message)));
   const fields = [
-    field("Address or prefix", h("input", { name: "address", type: "search" })),
+    field("Address or prefix", h("input", { name: "address", type: "search", value: address })),
     field("Port", h("input", { name: "port", type: "number", min: 0, max: 65535 })),
     field("Protocol", select({ name: "protocol" }, [["", "any"], [6, "TCP"], [17, "UDP"], [1, "ICMP"], [58, "ICMPv6"], [47, "GRE"], [50, "ESP"]])),
     field("Service", h("input", { name: "service", size: 10 })),
@@ -66,8 +69,9 @@ async function explain({ id }, node) {
   tell(`Session ${it.id}`, facts([
     ["Ingress", `on ${forward.interface}, from ${source(forward)} to ${destination(forward)}, ${it.protocol}`],
     ["Tenant", it.tenant ? `its source belongs to tenant ${it.tenant}` : "its source belongs to no tenant"],
-    ["Service", `its destination is service ${it.service}, whose policy allowed it`],
-    ["Egress", `by ${reverse.interface}${translated(forward) ? `, translated to ${translated(forward)}` : ", untranslated"}`],
+    ["Service", it.service === "<firewall>" ? "none; a firewall rule allowed it" : `its destination is service ${it.service}`],
+    reverse.nat_ip && ["Destination NAT", `forwarded to ${source(reverse)}`],
+    ["Egress", `by ${reverse.interface}${translated(forward) ? `, translated to ${translated(forward)}` : ", with its own source address"}`],
     peer && ["Peer", `${peer.name}, between ${peer.waypoint} and ${peer.peer_waypoint}; moved ${peer.moves} times`],
     ["Current route", routes.map((route) => `${route.prefix} ${route.via} (${route.origin})`).join("; ") || "there is no route"],
     ["State", `${it.state}, and ${number(it.uptime_ms / 1000)} s old`],

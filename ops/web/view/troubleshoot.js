@@ -5,7 +5,7 @@ import { get, nodes, post } from "../api.js";
 import { button, card, download, field, h, number, select, table, time } from "../dom.js";
 import { captureCard } from "../troubleshoot/capture.js";
 import { pingCard } from "../troubleshoot/ping.js";
-import { decode } from "../troubleshoot/tool.js";
+import { decode, toolCard } from "../troubleshoot/tool.js";
 import { traceCard } from "../troubleshoot/trace.js";
 
 /** @typedef {Record<string, any>} Row */
@@ -46,6 +46,15 @@ async function serviceHits(node) {
   return limited("Service hits", { Service: "name", "Sessions allowed": "allowed", "Packets denied": "denied", Rules: (it) => it.rules.map(hits) }, services, total);
 }
 
+/** @param {string} node */
+function faultsCard(node) {
+  const run = async () => {
+    const { faults, notes } = await get("/faults", { node });
+    return [table({ Fault: "found", "Next step": "next_step" }, faults, "No fault found."), notes.map((/** @type {string} */ it) => h("p.faint", it))];
+  };
+  return toolCard("Find common faults", run, h("button.primary", "Check"), h("p.faint", "Tests gateways, port forwards, VLAN tags and services."));
+}
+
 /** @param {() => Promise<unknown>} draw Stops polling after a refusal, because each one is audited. */
 function whilePermitted(draw) {
   let isPermitted = true;
@@ -79,6 +88,7 @@ export function troubleshoot(view) {
   const filter = h("input", { type: "search", onchange });
   return [
     h("div.row.spread", h("h1", "Troubleshoot"), h("span.row.bottom", field("Node", selector), button("Download support bundle", bundle))),
+    faultsCard(node),
     traceCard(call),
     pingCard(call),
     captureCard(call, view.signal),

@@ -1,0 +1,397 @@
+"""Ten everyday tasks on the pair that `tandem setup` writes. Each starts at the overview, and is checked with traffic."""
+
+import functools
+import re
+import secrets
+import subprocess
+from pathlib import Path
+
+import lab
+from browser import (
+    GUEST,
+    LISTEN,
+    SERVER,
+    SERVER_IP,
+    WAN_IP,
+    candidate,
+    close,
+    discard,
+    expect_no_candidate,
+    fill,
+    press,
+    row,
+    section,
+    source_seen,
+    visit,
+)
+from playwright.sync_api import expect
+from setup_site import DESKTOP, PHONE, cleanup, run, run_steps, shoot, start
+
+MAX_CLICKS = 6
+LAN, LAN_IP = [], "192.0.2.100"
+RESERVED_IP, LISTED_IP, NEW_WAN_IP = "198.19.30.20", "203.0.113.66", "203.0.113.7"
+MARKUP = '<img/src=x><b>"tv"</b>'
+LEASE_HOOK = """#!/bin/sh
+[ "$1" = bound ] || exit 0
+ip -4 address flush dev lan0 && ip address add "$ip/$mask" dev lan0 && ip route replace default via "$router" && echo "$ip"
+"""
+SINK = 'import socket\nsink = socket.socket(type=socket.SOCK_DGRAM)\nsink.bind(("", 9))\nwhile True: sink.sendto(bytes(1200), sink.recvfrom(2000)[1])'
+# Each of FLOWS sockets sends PACKETS requests, five times a second for ten minutes.
+LOAD = """
+import socket, sys, time
+address, flows, packets = sys.argv[1], *map(int, sys.argv[2:])
+ends = [socket.socket(type=socket.SOCK_DGRAM) for _ in range(flows)]
+for _ in range(3000):
+    for end in ends * packets:
+        end.sendto(bytes(200), (address, 9))
+    time.sleep(0.2)
+"""
+
+
+def task(work):
+    """Counts the clicks that the browser sees. Filling a field is not a click."""
+
+    @functools.wraps(work)
+    def counted(page):
+        visit(page, "Overview")
+        page.evaluate("() => { sessionStorage.clicks = 0; document.onpointerdown = () => void sessionStorage.clicks++; }")
+        work(page)
+        clicks = int(page.evaluate("sessionStorage.clicks"))
+        print(f"  {work.__name__}: {clicks} clicks")
+        assert 0 < clicks <= MAX_CLICKS
+
+    return counted
+
+
+def shoot_both(page, name):
+    shoot(page, name)
+    page.set_viewport_size(PHONE)
+    lab.until("the graphs to shrink", lambda: page.evaluate("document.documentElement.scrollWidth <= innerWidth"))
+    shoot(page, f"phone-{name}")
+    page.set_viewport_size(DESKTOP)
+
+
+def submit(page, name, values, gained=None, lost=None):
+    fill(page, values)
+    shoot_both(page, f"form-{name}")
+    press(page, "Review and commit…")
+    expect(page.get_by_role("dialog", name="Commit on revision")).to_be_visible()
+    for title, text in {"Access gained": gained, "Access lost": lost}.items():
+        if text:
+            expect(section(page.get_by_role("dialog"), title)).to_contain_text(text)
+    shoot(page, f"commit-{name}")
+    close(page, "Commit")
+    expect_no_candidate(page)
+
+
+def commit(page):
+    press(page, "Check and commit…")
+    close(page, "Commit")
+    expect_no_candidate(page)
+
+
+def lease():
+    return run(GUEST, f"busybox udhcpc -i lan0 -f -q -n -t 3 -T 2 -s ./lease-hook -x hostname:{MARKUP}").strip()
+
+
+def serving_node(page):
+    expect(page.locator("#link")).to_contain_text("from node")
+    return re.search(r"from node (\w)", page.locator("#link").inner_text())[1]
+
+
+def hosts(_page):
+    Path("lease-hook").write_text(LEASE_HOOK)
+    Path("lease-hook").chmod(0o755)
+    run(SERVER, f"ip address add {LISTED_IP}/24 dev wan0")
+    for host in [LAN, GUEST, SERVER]:
+        start(host, LISTEN)
+    start(GUEST, LISTEN.replace("8080", "631"))
+    start(SERVER, SINK)
+    start(LAN, LOAD, SERVER_IP, 1, 15)
+
+
+@task
+def add_a_vlan(page):
+    press(page, "Add network…")
+    submit(page, "network", {"Name": "guest", "VLAN": "30", "Router address": "198.19.30.1/24"}, gained="guest")
+    address = lab.until("a lease", lease)
+    lab.until("the Internet", lambda: source_seen(GUEST, SERVER_IP) == WAN_IP)
+    assert not source_seen(GUEST, LAN_IP) and not source_seen(LAN, address)
+
+
+@task
+def reserve_a_lease(page):
+    visit(page, "Clients")
+    expect(row(page, "Clients", "VLAN 30")).to_contain_text("unnamed")
+    press(row(page, "Clients", "VLAN 30"), "Reserve…")
+    submit(page, "reserve", {"Address": RESERVED_IP, "Host name": "printer", "Description": MARKUP})
+    lab.until("the reserved address", lambda: lease() == RESERVED_IP)
+
+
+@task
+def find_the_bandwidth_user(page):
+    """The guest has two thirds of the traffic, in flows that are each much smaller than the LAN host's one."""
+    start(GUEST, LOAD, SERVER_IP, 30, 1)
+    expect(section(page, "Busiest hosts").locator("tbody tr").first).to_contain_text("printer")
+    visit(page, "Clients")
+    expect(section(page, "Clients").locator("tbody tr").first).to_contain_text(re.compile(rf"{RESERVED_IP}.*↓ 1(\.\d)?\sMbit/s"))
+
+
+@task
+def forward_a_port(page):
+    assert not source_seen(SERVER, WAN_IP, 80)
+    press(page, "Add port forward…")
+    submit(page, "forward", {"Name": "web", "Public port": "80", "Server address": RESERVED_IP, "Server port": "8080"}, gained="anyone on wan")
+    lab.until("the port forward", lambda: source_seen(SERVER, WAN_IP, 80) == SERVER_IP)
+
+
+def sessions_show_the_forward(page):
+    start(SERVER, f"import socket, time; held = socket.create_connection(('{WAN_IP}', 80)); time.sleep(60)")
+    visit(page, "Clients", "Sessions")
+    page.get_by_label("Service").fill("web")
+    press(page, "Search")
+    expect(page.locator("td[data-name=NAT]").first).to_have_text(f"to {RESERVED_IP}:8080")
+
+
+@task
+def allow_one_host_to_one_port(page):
+    assert not source_seen(LAN, RESERVED_IP, 631)
+    press(page, "Add rule…")
+    submit(page, "rule", {"From address": LAN_IP, "To address": RESERVED_IP, "Protocol": "TCP", "Port": "631", "Description": MARKUP}, gained=f"TCP 631 to {RESERVED_IP}")
+    lab.until("the rule", lambda: source_seen(LAN, RESERVED_IP, 631) == LAN_IP)
+    assert not source_seen(LAN, RESERVED_IP)
+
+
+@task
+def block_a_host(page):
+    visit(page, "Clients")
+    press(row(page, "Clients", RESERVED_IP), "Block…")
+    submit(page, "block", {}, lost=RESERVED_IP)
+    lab.until("the block", lambda: not source_seen(GUEST, SERVER_IP))
+    lab.until("other hosts", lambda: source_seen(LAN, SERVER_IP))
+
+
+def trace_and_unblock(page):
+    host = row(page, "Clients", RESERVED_IP)
+    expect(host).to_contain_text("blocked")
+    press(host, "Trace…")
+    page.keyboard.type(SERVER_IP + "\n")
+    expect(page.get_by_role("dialog")).to_contain_text("drop (firewall-rejected)")
+    shoot_both(page, "form-trace")
+    close(page, "Close")
+    press(host, "Unblock…")
+    submit(page, "unblock", {}, gained=RESERVED_IP)
+    lab.until("the Internet", lambda: source_seen(GUEST, SERVER_IP))
+
+
+@task
+def block_a_list(page):
+    lab.until("the listed host", lambda: source_seen(LAN, LISTED_IP))
+    visit(page, "Firewall")
+    press(page, "Block a list…")
+    addresses = ["# a comment", *(f"198.18.{100 + it // 100}.{it % 100 * 2}" for it in range(1499)), f"{LISTED_IP} ; the last"]
+    # Typing each line would take Chromium many seconds.
+    page.get_by_label("Addresses", exact=True).evaluate("(it, text) => void (it.value = text)", "\n".join(addresses))
+    submit(page, "list", {"Name": "unwanted"}, lost="lan")
+    lab.until("the block", lambda: not source_seen(LAN, LISTED_IP))
+    lab.until("other hosts", lambda: source_seen(LAN, SERVER_IP))
+    forward = [*SERVER, "curl", "--silent", "--noproxy", "*", "--http0.9", "--max-time", "2", WAN_IP, "--interface"]
+    seen = [subprocess.run([*forward, it], capture_output=True, text=True, check=False).stdout for it in [SERVER_IP, LISTED_IP]]
+    assert seen == [SERVER_IP, ""], seen
+
+
+@task
+def change_the_wan_address(page):
+    visit(page, "Network")
+    press(page, "Change address…")
+    submit(page, "uplink", {"Address": f"{NEW_WAN_IP}/24"})
+    lab.until("the new address", lambda: source_seen(LAN, SERVER_IP) == NEW_WAN_IP)
+    lab.until("the port forward", lambda: source_seen(SERVER, NEW_WAN_IP, 80))
+
+
+@task
+def roll_back(page):
+    visit(page, "System")
+    press(page, "Roll back to…")
+    close(page, "Commit")
+    lab.until("the old address", lambda: source_seen(LAN, SERVER_IP) == WAN_IP)
+
+
+def reorder_by_keyboard(page):
+    def tab_to(control):
+        expect(control).to_be_visible()
+        lab.until("the focus", lambda: page.keyboard.press("Tab") or control.evaluate("it => it === document.activeElement"))
+
+    page.keyboard.type("gu")
+    tab_to(page.get_by_role("button", name="Add rule…"))
+    page.keyboard.press("Enter")
+    for label, text in {"From address": LAN_IP, "To address": LISTED_IP, "Description": "exception"}.items():
+        tab_to(page.get_by_label(label, exact=True))
+        page.keyboard.type(text)
+    tab_to(page.get_by_role("button", name="Save to candidate"))
+    page.keyboard.press("Enter")
+    expect(page.get_by_role("button", name="Add rule…")).to_be_focused()
+    rules, up = page.locator("tr[draggable]"), row(page, "Rules", "exception").get_by_role("button", name="Move up")
+    tab_to(up)
+    for place in [2, 1]:
+        page.keyboard.press("Enter")
+        expect(rules.nth(place)).to_contain_text("exception")
+        expect(up).to_be_focused()
+    shoot_both(page, "rules-uncommitted")
+    tab_to(page.get_by_role("button", name="Check and commit…"))
+    page.keyboard.press("Enter")
+    expect(page.get_by_label("Reason")).to_be_focused()
+    page.keyboard.type(MARKUP + "\n")
+    expect_no_candidate(page)
+    lab.until("the exception", lambda: source_seen(LAN, LISTED_IP))
+    expect(rules.nth(1).locator("[data-name=Hits]")).to_have_text(re.compile("^[1-9]"))
+    rules.nth(1).drag_to(rules.nth(3))
+    expect(rules.nth(3)).to_contain_text("exception")
+    expect(section(candidate(page), "Access lost")).to_contain_text(LISTED_IP)
+    discard(page)
+
+
+def host_names_stay_text(page):
+    """The DHCP server discards a name with markup, so this step puts one into the API's replies."""
+    page.evaluate("""(name) => {
+      const { json } = Response.prototype;
+      Response.prototype.json = async function () {
+        const reply = await json.call(this);
+        for (const it of [...(reply.clients ?? []), ...(reply.leases ?? [])]) it.name = it.host_name = name;
+        return reply;
+      };
+    }""", MARKUP)
+    for links in [["Overview"], ["Monitor", "Troubleshoot"], ["Clients"]]:
+        visit(page, *links)
+        expect(page.locator("main")).to_contain_text(MARKUP)
+    press(page, "Block…")
+    expect(page.get_by_role("dialog").get_by_role("heading")).to_contain_text(MARKUP)
+    close(page)
+    expect(section(page, "Clients")).to_contain_text("block uncommitted")
+    page.reload()
+    visit(page, "Firewall")
+    expect(row(page, "Rules", f"Block {MARKUP}")).to_be_visible()
+    discard(page)
+
+
+def numbering_keeps_the_order(page):
+    cases = {((), 0): [1000], ((10, 20), 1): [10, 15, 20], ((1, 2, 9), 0): [1, 2, 3, 9], ((5, 6, 7, 8), 1): [4, 5, 6, 7, 8], ((999_999,), 1): [999_998, 999_999]}
+    for (numbers, index), wanted in cases.items():
+        assert page.evaluate("async (it) => (await import('/config/rule-order.js')).insertNumber(...it)", [list(numbers), index]) == wanted
+
+
+def bad_input_stays_in_the_form(page):
+    visit(page, "Network")
+    press(page, "Add network…")
+    for values, error in [({"Name": "lab", "VLAN": "30", "Router address": "198.19.400.1"}, "not an IPv4 address"), ({"Router address": "198.19.40.1"}, "vlan")]:
+        fill(page, values)
+        press(page, "Review and commit…")
+        expect(page.get_by_role("dialog").get_by_role("alert")).to_contain_text(error, ignore_case=True)
+    shoot(page, "form-error")
+    close(page, "Cancel")
+    expect_no_candidate(page)
+
+
+@task
+def add_a_vpn_user(page):
+    press(page, "Add VPN user…")
+    page.get_by_text("More settings").click()
+    fill(page, {"Name": "anna", "Subnet of a new tunnel": "198.19.50.0/24"})
+    shoot_both(page, "form-vpn")
+    press(page, "Review and commit…")
+    press(page, "Commit")
+    page.get_by_role("img", name="QR code").screenshot(path="code.png")
+    shoot_both(page, "form-vpn-code")
+    with page.expect_download() as download:
+        press(page, "Download")
+    text = Path(download.value.path()).read_text()
+    assert run(LAN, "zbarimg --quiet --raw --nodbus code.png").strip() == text.strip()
+    settings = dict(re.findall(r"(\w+) = (.*)", text))
+    assert settings["PrivateKey"] not in page.evaluate("JSON.stringify(sessionStorage)")
+    close(page, "Close")
+    device = f"wg{secrets.token_hex(4)}"
+    cleanup.callback(subprocess.Popen([*SERVER, "wireguard-go", "--foreground", device], stderr=subprocess.DEVNULL).terminate)
+    lab.until("the client", lambda: run(SERVER, f"wg setconf {device} /dev/stdin", re.sub(r"(?m)^(Address|DNS|MTU) .*", "", text)) == "")
+    for command in [f"address add {settings['Address']} dev", "link set up dev", f"route add {LAN_IP} dev"]:
+        run(SERVER, f"ip {command} {device}")
+    lab.until("the LAN", lambda: source_seen(SERVER, LAN_IP) == settings["Address"].split("/")[0])
+    expect(section(page, "Tunnels")).to_contain_text("1 of 1")
+
+
+def every_screen(page):
+    contents = {"Rules": MARKUP, "DHCP": MARKUP, "History": MARKUP, "Overview": "wan round trip"}
+    for name in page.locator("#sections a").all_inner_texts():
+        visit(page, name)
+        for screen in page.locator("#screens a").all_inner_texts() or [name]:
+            visit(page, screen)
+            expect(page.locator("main")).not_to_contain_text(re.compile("Loading…|Retry|undefined|NaN"))
+            expect(page.locator("main")).to_contain_text(contents.get(screen, ""))
+            shoot_both(page, screen.lower().replace(" ", "-"))
+    visit(page, "Firewall", "Reach")
+    expect(page.get_by_role("button", name="guest to lan: none")).to_be_visible()
+    press(page, "lan to guest: some")
+    expect(page.get_by_role("dialog")).to_contain_text("631")
+    shoot(page, "form-reach")
+    close(page, "Close")
+    visit(page, "Network", "Status")
+    expect(page.locator("td[data-name=VLAN]", has_text="30")).to_have_count(2)
+
+
+def switch_over(page):
+    standby = lab.other(lab.order("ready a"))
+    expect(page.locator("#summary")).to_contain_text(" protected")
+    visit(page, "System", "Failovers")
+    press(page, "Switch over…")
+    press(page, "Switch over")
+    expect(page.get_by_role("dialog")).to_contain_text(f"Node {standby} is active")
+    close(page, "Close")
+    expect(page.locator("#link")).to_contain_text(f"from node {standby}")
+
+
+@task
+def add_a_dns_name_while_the_active_node_dies(page):
+    """One name is in the candidate, and another in an open form that is submitted before the page has noticed."""
+    active = lab.order("ready a")
+    assert serving_node(page) == active
+    press(page, "Add DNS name…")
+    fill(page, {"Name": "nas.office.example", "Address": RESERVED_IP})
+    shoot_both(page, "form-dns")
+    close(page)
+    press(page, "Add DNS name…")
+    fill(page, {"Name": "files.office.example", "Address": "nas.office.example"})
+    lab.order(f"power-off {active}")
+    close(page)
+    expect(page.locator("#link")).to_contain_text(f"from node {lab.other(active)}")
+    tab = page.context.new_page()
+    assert tab.goto(page.url).ok
+    tab.close()
+    shoot(page, "after-failover")
+    # A pair without a witness needs both nodes for a commit.
+    for order in ["plug-in", "start", "ready"]:
+        lab.order(f"{order} {active}")
+    commit(page)
+    lab.until("the name", lambda: RESERVED_IP in run(LAN, "dig +short +time=1 +tries=1 @192.0.2.1 files.office.example"))
+
+
+run_steps(
+    hosts,
+    add_a_vlan,
+    reserve_a_lease,
+    find_the_bandwidth_user,
+    forward_a_port,
+    sessions_show_the_forward,
+    allow_one_host_to_one_port,
+    block_a_host,
+    trace_and_unblock,
+    block_a_list,
+    change_the_wan_address,
+    roll_back,
+    reorder_by_keyboard,
+    host_names_stay_text,
+    numbering_keeps_the_order,
+    bad_input_stays_in_the_form,
+    switch_over,
+    add_a_dns_name_while_the_active_node_dies,
+    add_a_vpn_user,
+    every_screen,
+)

@@ -1,0 +1,91 @@
+"""Opens the page of a pair from `tandem setup` at its LAN address, in a Chromium that checks certificates."""
+
+import json
+import os
+import shutil
+import subprocess
+import sys
+import time
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+
+import lab
+from browser import FLAGS, SERVER, SHOTS, press
+from playwright.sync_api import expect, sync_playwright
+
+DESKTOP, PHONE = {"width": 1366, "height": 850}, {"width": 380, "height": 800}
+# The provider's resolver: no name has records.
+RESOLVER = """
+import socket
+server = socket.socket(type=socket.SOCK_DGRAM)
+server.bind(("", 53))
+while True:
+    query, client = server.recvfrom(2000)
+    server.sendto(query[:2] + bytes([0x81, 0x80]) + query[4:], client)
+"""
+cleanup = ExitStack()
+
+
+def run(host, command, typed=None):
+    done = subprocess.run([*host, *command.split()], input=typed, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done
+    return done.stdout
+
+
+def tandem(command, node="a"):
+    return json.loads(run([os.environ["TANDEM_PROGRAM"]], f"{command} --json --socket {node}/tandem.sock"))
+
+
+def start(host, script, *arguments):
+    """Runs Python in a host's namespace until the test ends."""
+    process = subprocess.Popen([*host, sys.executable, "-c", script, *map(str, arguments)])
+    cleanup.callback(process.kill)
+
+
+def shoot(page, name):
+    page.screenshot(path=SHOTS / f"site-{name}.png", full_page=page.get_by_role("dialog").count() == 0)
+    assert page.evaluate("document.documentElement.scrollWidth <= innerWidth"), f"{name} is wider than its window"
+    assert page.evaluate("[...document.querySelectorAll('.scroll, dialog')].every((it) => it.scrollWidth <= it.clientWidth)"), f"{name} hides columns"
+    assert page.locator("img, b").count() == 0, f"{name} has read text as markup"
+
+
+def trusting_home():
+    """A home directory whose certificate store has only the certificate that node a names."""
+    store = Path("home/.pki/nssdb").absolute()
+    store.mkdir(parents=True)
+    Path("tandem.crt").write_text(lab.until("the certificate", lambda: tandem("show certificate")["trust_pem"]))
+    run([], f"certutil -d sql:{store} -N --empty-password")
+    run([], f"certutil -d sql:{store} -A -t C,, -n tandem -i tandem.crt")
+    return str(store.parent.parent)
+
+
+@contextmanager
+def logged_in_page():
+    start(SERVER, RESOLVER)
+    admin = tandem("create-admin --interface lan")
+    [url], home, errors = admin["urls"], trusting_home(), []
+    lab.until("the page", lambda: run([], f"curl --silent --show-error --noproxy * --max-time 5 --cacert tandem.crt {url}"))
+    with sync_playwright() as playwright:
+        browser = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=FLAGS, env={"HOME": home, "PATH": os.environ["PATH"]})
+        page = browser.new_context(viewport=DESKTOP).new_page()
+        page.on("pageerror", lambda it: errors.append(it.stack))
+        try:
+            page.goto(url)
+            page.get_by_label("User", exact=True).fill("admin")
+            page.get_by_label("Password").fill(admin["password"])
+            press(page, "Log in")
+            expect(page.locator("main")).to_have_attribute("data-view", "overview")
+            yield page
+            assert errors == []
+        except Exception:
+            print(errors)
+            page.screenshot(path=SHOTS / "site-failure.png")
+            raise
+
+
+def run_steps(*steps):
+    with cleanup, logged_in_page() as page:
+        for step in steps:
+            begun = time.monotonic()
+            step(page)
+            print(f"  {step.__name__} ... ok ({time.monotonic() - begun:.0f} s)")
