@@ -1,6 +1,7 @@
 //! A stock `wireguard-go` peer. It needs the packages `wireguard-go`, `wireguard-tools` and `iproute2`.
 
 use std::io::Write as _;
+use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -86,8 +87,10 @@ impl WireGuardGo {
     }
 
     fn wait_until_listening(&self) -> Result<()> {
+        // `wg` would delete a socket that exists but does not listen yet.
+        let socket = self.run_directory.join(format!("wireguard/{DEVICE}.sock"));
         for _ in 0..1_000 {
-            if self.wg(&["show", DEVICE]).is_ok() {
+            if UnixStream::connect(&socket).is_ok() {
                 return Ok(());
             }
             std::thread::sleep(Duration::from_millis(20));

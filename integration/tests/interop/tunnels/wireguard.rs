@@ -52,6 +52,11 @@ pub(crate) const CASES: &[Case] = &[
 ];
 
 const TUNNEL: &str = "router pair tunnel vpn";
+/// With these routes, a packet that missed the tunnel would leave by the uplink.
+const DEFAULT_ROUTES: &str = "\
+router pair routing default-instance static-route 0.0.0.0/0 1 next-hop 203.0.113.10
+router pair routing default-instance static-route ::/0 1 next-hop 2001:db8:2::10
+";
 
 /// A pair with one WireGuard tunnel, at first without peers.
 struct Vpn {
@@ -71,7 +76,7 @@ impl Vpn {
     fn start(sandbox: &Sandbox) -> Result<Self> {
         let keys = KeyPair::generate()?;
         let settings = format!(
-            "{TUNNEL} tenant vpn\n{TUNNEL} address 198.19.1.1 prefix-length 24\n\
+            "{DEFAULT_ROUTES}{TUNNEL} tenant vpn\n{TUNNEL} address 198.19.1.1 prefix-length 24\n\
              {TUNNEL} address 2001:db8:5::1 prefix-length 64\n{TUNNEL} wireguard private-key {}\n",
             keys.private
         );

@@ -1,7 +1,7 @@
 //! Creates and removes the WireGuard device, in the kernel or by running `wireguard-go`.
 
 use std::io;
-use std::path::Path;
+use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
 use rtnetlink::LinkWireguard;
@@ -79,10 +79,11 @@ impl Backend {
                 .await;
         }
         self.daemon.start(links.namespace(), daemon_command).await;
+        // `wg` would delete a socket that exists but does not listen yet.
         let listening = async {
             while !links
                 .namespace()
-                .run(|| Path::new(CONTROL_SOCKET).try_exists())
+                .run(|| Ok(UnixStream::connect(CONTROL_SOCKET).is_ok()))
                 .await?
             {
                 self.check_running()?;

@@ -70,6 +70,41 @@ pub(super) fn wireguard_shows_why_a_peer_is_down(sandbox: &Sandbox) -> Result<()
     let first_handshake = quiet.daemon.wg(&["show", "wg0", "latest-handshakes"])?;
     dying.daemon.process.suspend()?;
 
+    check_reasons_of_misconfigured_peers(&vpn)?;
+    // A dead site without traffic is noticed after about 40 s, which is longer than one wait.
+    std::thread::sleep(Duration::from_secs(15));
+    site.wait_for_peer(dying.name(), "no reply")?;
+    let shown = site.wait_for_peer(quiet.name(), "up")?;
+    ensure!(
+        ["received_bytes", "sent_bytes"]
+            .iter()
+            .all(|it| u64_field(&shown, it) > 0),
+        "{shown}"
+    );
+    ensure!(quiet.daemon.wg(&["show", "wg0", "latest-handshakes"])? == first_handshake);
+
+    let capture = Capture::start(site.provider(), "wan0", "udp", site.pair.directory())?;
+    let _probes = (dying.inner_addresses.iter())
+        .map(|it| {
+            UdpProbe::start(
+                site.client(),
+                (*it, ECHO_PORT).into(),
+                Duration::from_millis(20),
+            )
+        })
+        .collect::<Result<Vec<_>, _>>()?;
+    std::thread::sleep(Duration::from_secs(1));
+    capture.wait_for(&[("a handshake", "udp.port == 51820")])?;
+    let clear = capture
+        .stop()?
+        .matching_frame_summaries(&format!("udp.port == {ECHO_PORT}"))?;
+    ensure!(clear.is_empty(), "packets left in the clear: {clear}");
+    dying.remote.host.resume_all_processes()?;
+    site.wait_for_peer(dying.name(), "up").map(drop)
+}
+
+fn check_reasons_of_misconfigured_peers(vpn: &Vpn) -> Result<()> {
+    let site = &vpn.site;
     let other = KeyPair::generate()?;
     let initiates = format!("Endpoint = {WAN_ADDRESS}:51820\nPersistentKeepalive = 1");
     let wrong_secret = format!("PresharedKey = {}", other.private);
@@ -110,36 +145,7 @@ pub(super) fn wireguard_shows_why_a_peer_is_down(sandbox: &Sandbox) -> Result<()
     for (peer, _, reason) in &cases {
         site.wait_for_peer(peer.name(), reason)?;
     }
-    // A dead site without traffic is noticed after about 40 s, which is longer than one wait.
-    std::thread::sleep(Duration::from_secs(15));
-    site.wait_for_peer(dying.name(), "no reply")?;
-    let shown = site.wait_for_peer(quiet.name(), "up")?;
-    ensure!(
-        ["received_bytes", "sent_bytes"]
-            .iter()
-            .all(|it| u64_field(&shown, it) > 0),
-        "{shown}"
-    );
-    ensure!(quiet.daemon.wg(&["show", "wg0", "latest-handshakes"])? == first_handshake);
-
-    let capture = Capture::start(site.provider(), "wan0", "udp", site.pair.directory())?;
-    let _probes = (dying.inner_addresses.iter())
-        .map(|it| {
-            UdpProbe::start(
-                site.client(),
-                (*it, ECHO_PORT).into(),
-                Duration::from_millis(20),
-            )
-        })
-        .collect::<Result<Vec<_>, _>>()?;
-    std::thread::sleep(Duration::from_secs(1));
-    capture.wait_for(&[("a handshake", "udp.port == 51820")])?;
-    let clear = capture
-        .stop()?
-        .matching_frame_summaries(&format!("udp.port == {ECHO_PORT}"))?;
-    ensure!(clear.is_empty(), "packets left in the clear: {clear}");
-    dying.remote.host.resume_all_processes()?;
-    site.wait_for_peer(dying.name(), "up").map(drop)
+    Ok(())
 }
 
 pub(super) fn wireguard_daemon_and_links_are_repaired(sandbox: &Sandbox) -> Result<()> {
