@@ -7,6 +7,7 @@ use types::MacAddr;
 
 pub(crate) const UDP: u8 = 17;
 pub(crate) const TCP: u8 = 6;
+const IPV6_FRAGMENT: u8 = 44;
 
 /// A builder for test frames, with the defaults of an ordinary host.
 #[derive(Clone, Debug)]
@@ -142,6 +143,21 @@ impl FrameBuilder {
                 frame.extend(header);
             }
             (IpAddr::V6(src), IpAddr::V6(dst)) => {
+                if let Some((offset, more)) = self.fragment {
+                    let header = [
+                        u16::from(protocol) << 8,
+                        offset | u16::from(more),
+                        0,
+                        self.id,
+                    ]
+                    .map(u16::to_be_bytes);
+                    let whole = Self {
+                        fragment: None,
+                        ..*self
+                    };
+                    return whole
+                        .ip_frame(IPV6_FRAGMENT, &[header.as_flattened(), message].concat());
+                }
                 frame.extend([0x86, 0xdd, 0x60 | self.tos >> 4, self.tos << 4, 0, 0]);
                 frame.extend(u16::try_from(message.len()).unwrap().to_be_bytes());
                 frame.extend([protocol, self.ttl]);
