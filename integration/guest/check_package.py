@@ -58,7 +58,7 @@ def dhcp(pair: Pair) -> None:
 def snmp(pair: Pair) -> None:
     """Tandem's snmpd runs under the unit without privileges, beside the one that Debian's package starts."""
     service = "device-interface virtio network-interface virtio host-service snmp access-policy 0.0.0.0/0 permission allow"
-    lines = ["system snmp community guest-test", *(f"node {node} {service}" for node in "ab")]
+    lines = ["system snmp v2c-community guest-test", *(f"node {node} {service}" for node in "ab")]
     walk = f"snmpbulkwalk -v2c -c guest-test -t 10 {VIRTIO.address(4, 1)} .1.3.6.1.2.1.31.1.1.1.6"
     pair.a.shell("systemctl unmask snmpd; systemctl start snmpd")
     with pair.configured("".join(f"config authority router pair {it}\n" for it in lines)):

@@ -88,7 +88,7 @@ impl Actor for SnmpAgent {
                 return;
             }
             Event::Message(Message::SessionEnded(error)) => {
-                self.record_failure(format!("does not work: {error}")).await
+                self.record_failure(format!("does not work: {error}")).await;
             }
             Event::Started | Event::Message(Message::InputChanged) => self.read_settings(),
             Event::Deadline => {}

@@ -202,15 +202,8 @@ fn start_subsystems(
     let alone = state.highest_epoch().next_claimable_by(process.node);
     let (roles, role_events) =
         local::start_redundancy(planned, alone, gates, &data_plane, clock, subsystem)?;
-    if let Some(first) = roles.first() {
-        let incarnation = cluster.state.incarnation().0;
-        let group = &first.name;
-        let fabric =
-            plan::redundancy::ha_link_forwarding_plan(bootstrap, group, heartbeat_key, incarnation);
-        if let Err(error) = data_plane.fabric().start(&fabric, subsystem) {
-            tracing::warn!(%error, "cannot start the fabric; neither node can use the other's links");
-        }
-    }
+    let pair = (&cluster, &roles, heartbeat_key);
+    start_fabric(bootstrap, pair, &data_plane, subsystem);
     let parts = SharedHandles {
         data_directory: bootstrap.data_directory.clone(),
         frr_directory: bootstrap.frr_directory.clone(),
@@ -255,6 +248,23 @@ fn restore_learned_networks(
     let (tunnel_networks, file) = LearnedTunnelNetworks::restore(directory, data_plane);
     subsystem.spawn_actor("tunnel networks", clock, file);
     tunnel_networks
+}
+
+fn start_fabric(
+    bootstrap: &Bootstrap,
+    (cluster, roles, heartbeat_key): (&Cluster, &GroupRoles, &SharedHmacKey),
+    data_plane: &forwarding::Handle,
+    subsystem: &mut Subsystem,
+) {
+    if let Some(first) = roles.first() {
+        let incarnation = cluster.state.incarnation().0;
+        let group = &first.name;
+        let fabric =
+            plan::redundancy::ha_link_forwarding_plan(bootstrap, group, heartbeat_key, incarnation);
+        if let Err(error) = data_plane.fabric().start(&fabric, subsystem) {
+            tracing::warn!(%error, "cannot start the fabric; neither node can use the other's links");
+        }
+    }
 }
 
 fn data_plane_process_params(bootstrap: &Bootstrap, cluster: &Cluster) -> DataPlaneProcessSettings {

@@ -74,6 +74,7 @@ impl Actor for PeerRpcServer {
     }
 }
 
+#[expect(clippy::too_many_lines, reason = "a table with a row for each request")]
 async fn handle_request(ctx: &Api, request: Request, node_slot: &BackendSlot) -> Option<Vec<u8>> {
     match request {
         Request::Relay(call) => encode_peer_message(call.execute(node_slot).await),

@@ -65,22 +65,31 @@ pub(crate) fn reachability_matrix(
             .iter()
             .filter(|(to, _)| *to != DestinationNetwork::Interface(*from))
         {
-            let (access, allowed, denied) = match matrix.remove(&(*from, *to)) {
-                Some(NetworkAccess::Full) => ("all", Vec::new(), Vec::new()),
-                Some(NetworkAccess::Partial { allowed, denied }) => ("some", allowed, denied),
-                None => ("none", Vec::new(), Vec::new()),
-            };
-            reply.cells.push(ReachabilityCell {
-                source: source.name.clone(),
-                destination: destination.name.clone(),
-                access: access.to_owned(),
-                allowed,
-                denied,
-            });
+            let access = matrix.remove(&(*from, *to));
+            reply.cells.push(cell(source, destination, access));
         }
     }
     reply.networks = columns.into_iter().map(|(_, it)| it).collect();
     Some(reply)
+}
+
+fn cell(
+    source: &ReachabilityNetwork,
+    destination: &ReachabilityNetwork,
+    access: Option<NetworkAccess>,
+) -> ReachabilityCell {
+    let (access, allowed, denied) = match access {
+        Some(NetworkAccess::Full) => ("all", Vec::new(), Vec::new()),
+        Some(NetworkAccess::Partial { allowed, denied }) => ("some", allowed, denied),
+        None => ("none", Vec::new(), Vec::new()),
+    };
+    ReachabilityCell {
+        source: source.name.clone(),
+        destination: destination.name.clone(),
+        access: access.to_owned(),
+        allowed,
+        denied,
+    }
 }
 
 /// The network-interfaces of `node`: inner networks, then tunnels, then uplinks.

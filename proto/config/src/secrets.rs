@@ -148,6 +148,9 @@ const SECRET_KEYWORDS: &[&str] = &[
     "key-hash",
     "private-key",
     "pre-shared-key",
+    "v2c-community",
+    "authentication-password",
+    "privacy-password",
 ];
 
 struct SecretValue {

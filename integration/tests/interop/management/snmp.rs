@@ -79,7 +79,7 @@ fn expect(expected: &str, attempt: impl Fn() -> Result<String>) -> Result<String
 fn enable_snmp(pair: &Pair) -> Result<()> {
     let secret = config::quote(SECRET);
     let mut lines = vec![
-        format!("router pair system snmp community {secret}"),
+        format!("router pair system snmp v2c-community {secret}"),
         "router pair system snmp location cellar".to_owned(),
         format!("{LAN} address 2001:db8:1::1 prefix-length 64"),
         format!("{LAN} host-service snmp access-policy lan permission allow"),
@@ -165,7 +165,7 @@ fn expect_access_control(pair: &Pair, active: Side) -> Result<()> {
     let shown = pair.running_config(active)? + &pair.log_tail(Member::Node(active), 10_000);
     ensure!(!shown.contains("lab-privacy") && !shown.contains("#c'"));
 
-    pair.commit_settings(active, &["router pair system snmp community changed"])?;
+    pair.commit_settings(active, &["router pair system snmp v2c-community changed"])?;
     let changed = ["-v2c", "-c", "changed"];
     expect("cellar", || read(&changed))?;
     let process = snmpd_process(pair, active)?.context("no snmpd")?;

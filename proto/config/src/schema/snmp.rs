@@ -21,7 +21,7 @@ const fn snmp_leaf(name: &'static str, kind: Kind, help: &'static str) -> Leaf {
 
 /// The SNMPv2c community.
 pub static COMMUNITY: Leaf = snmp_leaf(
-    "community",
+    "v2c-community",
     Kind::Credential,
     "The SNMPv2c community, which pollers send unencrypted; without it, only SNMPv3 works.",
 );

@@ -61,7 +61,7 @@ pub(super) fn check_snmp(router: &Router<'_>, findings: &mut Findings) {
     ) {
         (Some(entry), None) => findings.error(entry.block_problem(
             "SNMP has neither a community nor a user",
-            "add one below the router's 'system snmp'",
+            "add a user or a v2c-community below the router's 'system snmp'",
         )),
         (None, Some(block)) => findings.add_warning(block.block_problem(
             "no interface offers SNMP, so it is off",

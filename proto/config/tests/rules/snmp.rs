@@ -4,7 +4,7 @@ use types::ClusterVersion;
 
 use super::support::TestConfig;
 
-const COMMUNITY_LINE: &str = "R system snmp community lab-community";
+const COMMUNITY_LINE: &str = "R system snmp v2c-community lab-community";
 
 fn with_host_service() -> TestConfig {
     TestConfig::baseline().with_line_on_both_nodes("device-interface lan network-interface lan host-service snmp access-policy 192.0.2.0/24 permission allow")
@@ -34,11 +34,14 @@ fn values_that_snmpd_would_misread_are_refused_without_showing_them() {
             .all(|it| community.check(it).is_err())
     );
     let site = with_host_service()
-        .with_line(&format!("R system snmp community {}", "hush".repeat(32)))
+        .with_line(&format!(
+            "R system snmp v2c-community {}",
+            "hush".repeat(32)
+        ))
         .with_line("R system snmp user poller authentication-password hush")
         .with_line("R system snmp user poller privacy-password long-enough");
     site.assert_errors(&[
-        (" system snmp community", "length"),
+        (" system snmp v2c-community", "length"),
         (" system snmp user poller authentication-password", "length"),
     ]);
     assert!(!format!("{:?}", site.validate().unwrap_err()).contains("hush"));
