@@ -169,7 +169,7 @@ impl IpsecActor {
         };
         match finding {
             Finding::Refusal(reason, detail) => {
-                charon.negotiation.record_refusal(reason, detail, now)
+                charon.negotiation.record_refusal(reason, detail, now);
             }
             Finding::Timeout(sa) => charon.negotiation.record_timeout(sa),
             Finding::MissingLocalAddress(address) => {
@@ -179,7 +179,7 @@ impl IpsecActor {
                     match kernel::add_loopback_address(links, address).await {
                         Ok(()) => charon.negotiation.reconnect(),
                         Err(error) => {
-                            tracing::warn!(%address, %error, "cannot install a traffic selector")
+                            tracing::warn!(%address, %error, "cannot install a traffic selector");
                         }
                     }
                 }

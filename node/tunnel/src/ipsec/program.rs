@@ -68,8 +68,8 @@ fn settings(backend: Backend) -> String {
     };
     format!(
         "charon {{
-    load = aesni random nonce x509 constraints pubkey pkcs1 pkcs8 pem openssl! xcbc hmac kdf gcm \
-        {libipsec} kernel-netlink! socket-default! vici!
+    load = aesni random nonce x509 constraints pubkey pkcs1 pkcs8 pem openssl xcbc hmac kdf gcm \
+        {libipsec} kernel-netlink socket-default! vici!
     # A packet lost at a takeover is repeated soon. A request fails after 18 s.
     retransmit_timeout = 0.25
     retransmit_base = 1.6

@@ -72,11 +72,11 @@ pub(super) fn start(
 }
 
 /// The process IDs of a node's charons. Fails if there is none.
-pub(super) fn daemons(site: &Site, side: Side) -> Result<Vec<String>> {
-    let node = site.pair.process_id(Member::Node(side))?;
+pub(super) fn daemons(site: &Site, node: Side) -> Result<Vec<String>> {
+    let parent = site.pair.process_id(Member::Node(node))?;
     let ids = run_on_host(
         site.client(),
-        &format!("pgrep --exact --parent {node} charon"),
+        &format!("pgrep --exact --parent {parent} charon"),
     )?;
     Ok(ids.lines().map(str::to_owned).collect())
 }

@@ -36,15 +36,22 @@ pub(super) fn ipsec_tunnels_are_isolated_from_each_other_and_the_node(
         2,
         &Connection::new(WAN_ADDRESS.into(), "another key"),
     )?;
-    site.commit(&default_tunnel(2))?;
-    site.wait_for_peer("branch2", "wrong key")?;
-    // The provider would receive a packet that followed the default route.
+    site.commit(&format!(
+        "router pair routing default-instance static-route 0.0.0.0/0 1 next-hop {SERVER}"
+    ))?;
     run_on_host(site.provider(), "ip address add 198.19.2.9/32 dev lo")?;
     let (provider, client) = (
         bind_udp(site.provider(), ANY)?,
         bind_udp(site.client(), CLIENT.into())?,
     );
-    client.send_to(b"private", ("198.19.2.9", provider.local_addr()?.port()))?;
+    let target = ("198.19.2.9", provider.local_addr()?.port());
+    wait::until("a datagram by the default route", || {
+        client.send_to(b"public", target)?;
+        receive_datagram(&provider).map(Some)
+    })?;
+    site.commit(&default_tunnel(2))?;
+    site.wait_for_peer("branch2", "wrong key")?;
+    client.send_to(b"private", target)?;
     expect_no_datagram(&provider, SILENCE)?;
 
     second.charon.load(&stock_connection())?;
@@ -84,13 +91,13 @@ fn check_node_is_unreachable(site: &Site, branch: &Branch) -> Result<()> {
     run_on_host(host, &format!("ip rule add from {source} table 7"))?;
     run_on_host(host, &format!("ip route add default dev {DEVICE} table 7"))?;
     let sender = bind_udp(host, source)?;
-    let (transfer, side) = (Ipv4Addr::new(169, 254, 10, 5), site.active);
+    let (transfer, node) = (Ipv4Addr::new(169, 254, 10, 5), site.active);
     for address in [
         transfer,
         LAN_GATEWAY,
         WAN_ADDRESS,
-        side.lan_address(),
-        side.switched_ha_address(),
+        node.lan_address(),
+        node.switched_ha_address(),
     ] {
         sender.send_to(b"probe", (address, PORT))?;
     }
