@@ -165,7 +165,12 @@ impl Vpn {
                 "ip",
                 &["route", "add", LAN, "dev", strongswan::DEVICE],
             )?;
-            daemon.initiate()?;
+            // The request fails if Tandem has initiated first.
+            if let Err(error) = daemon.initiate()
+                && daemon.child_sa_count()? == 0
+            {
+                return Err(error);
+            }
             return Ok(Box::new(daemon));
         }
         let config = format!(

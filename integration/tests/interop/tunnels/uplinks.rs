@@ -213,6 +213,7 @@ fn both_tunnels_move_to_a_dhcp_uplink_and_back(sandbox: &Sandbox) -> Result<()> 
          {second} network-interface wan2 global-id 3
          {second} network-interface wan2 source-nat true
          {second} network-interface wan2 dhcp v4
+         router pair redundancy-group pair member NODE wan2 node NODE
          service far address 198.51.100.0/24
          service far access-policy lan permission allow
          router pair icmp-probe-profile far probe-address {REMOTE}
@@ -291,7 +292,7 @@ fn tunnel_ports_coexist_with_forwards_and_pass_through_and_survive_a_flood(
     sandbox: &Sandbox,
 ) -> Result<()> {
     let settings = format!(
-        "{WAN} address {WAN_ADDRESS} gateway {SERVER}
+        "router pair routing default-instance static-route 0.0.0.0/0 1 next-hop {SERVER}
          service exposed interface-address wan
          service exposed transport udp protocol udp
          service exposed scope public
