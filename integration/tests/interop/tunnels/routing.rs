@@ -168,7 +168,10 @@ fn wait_for_bfd(site: &Site) -> Result<()> {
         let sessions =
             site.pair
                 .show_nonempty_array(site.active, "routing convergence", "bfd_sessions")?;
-        Ok(sessions.iter().all(|it| string_field(it, "state") == "up"))
+        Ok(sessions.iter().all(|it| {
+            it.pointer("/session/state")
+                .is_some_and(|state| state == "up")
+        }))
     })
 }
 
@@ -341,7 +344,6 @@ fn withdrawn_route_stays_off_the_uplink_until_it_is_cleared(sandbox: &Sandbox) -
 fn backup_tunnel_takes_over_and_no_packet_leaves_in_the_clear(sandbox: &Sandbox) -> Result<()> {
     let (branch, peer) = wireguard_settings()?;
     let routes = "\
-router pair tunnel cloud ipsec dpd-interval 2
 router pair routing default-instance static-route 198.18.5.0/24 1 next-hop 169.254.10.1
 router pair routing default-instance static-route 198.18.5.0/24 10 next-hop-interface a branch node a
 router pair routing default-instance static-route 198.18.5.0/24 20 next-hop 203.0.113.10
@@ -359,7 +361,8 @@ router pair routing default-instance static-route 198.18.5.0/24 20 next-hop 203.
     let trace = format!("trace {CLIENT} {FAR_HOST} --port 80");
     expect_output(&site, &trace, "cloud")?;
 
-    drop(primary);
+    primary.load(&Connection::new([203, 0, 113, 1].into(), "another-key"))?;
+    primary.swanctl(&["--terminate", "--ike", "lab"])?;
     route_lan_through(&remote, "wg0")?;
     expect_output(&site, &trace, "branch")?;
     for open in &connections {
