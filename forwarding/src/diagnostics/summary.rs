@@ -55,8 +55,7 @@ fn describe_frame(frame: &[u8]) -> String {
                 EtherType::PPPOE_DISCOVERY => "PPPoE discovery".to_owned(),
                 EtherType::PPPOE_SESSION => "PPPoE session".to_owned(),
                 EtherType::IPV4 | EtherType::IPV6 => format!("IP, {reason}"),
-                // The local experimental EtherType of IEEE 802.
-                EtherType(0x88b5) => "link check between the nodes".to_owned(),
+                wire::liveness::ETHER_TYPE => "link check between the nodes".to_owned(),
                 EtherType(other) => format!("EtherType {other:#06x}"),
             };
             format!("{} > {} {kind}, length {length}", header.src, header.dst)
