@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use integration::reply::{string_field, u64_field};
+use integration::reply::string_field;
 use integration::wait;
 use lab::cluster::Member;
 use lab::host::NetChange;
@@ -52,7 +52,6 @@ pub(super) fn wireguard_peers_and_tunnel_are_removed_under_traffic(
 
     let _echo = EchoServer::start(vpn.site.provider(), ECHO_PORT)?;
     let internet = Connections::open(vpn.site.client(), SERVER.into())?;
-    let with_tunnel = u64_field(&vpn.site.pair.show(vpn.site.active, "config")?, "revision");
     delete(&vpn, TUNNEL)?;
     expect_no_more_replies(&steady)?;
     for side in Side::BOTH {
@@ -68,10 +67,7 @@ pub(super) fn wireguard_peers_and_tunnel_are_removed_under_traffic(
         .wait_for_ha_verdict(vpn.site.active, "protected")?;
     vpn.site
         .pair
-        .run_cli(
-            vpn.site.active,
-            &["shell", &format!("rollback {with_tunnel}")],
-        )?
+        .run_cli(vpn.site.active, &["shell", "rollback 1"])?
         .expect_success("committed")?;
     wait_for_reply(&steady)?;
     internet.check_alive()?;
