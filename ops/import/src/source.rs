@@ -231,11 +231,11 @@ impl Node {
 
     /// Marks the children with one of these `names` as read if they are empty or 0.
     pub(crate) fn ignore_unset(&self, names: &str) {
-        let named = self
+        let fields = self
             .children
             .iter()
             .filter(|node| names.split('|').any(|it| it == node.word()));
-        named
+        fields
             .filter(|it| it.children.iter().all(|it| it.word() == "0"))
             .for_each(Self::mark_read);
     }

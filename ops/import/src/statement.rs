@@ -10,7 +10,13 @@ pub(crate) const MAX_DEPTH: usize = 32;
 
 /// A placeholder value that fails validation until the user replaces it with the value that `what` describes.
 pub(crate) fn placeholder(what: &str) -> String {
-    format!("{MISSING_IMPORT_VALUE_PREFIX}{what}")
+    truncate_to_word(&format!("{MISSING_IMPORT_VALUE_PREFIX}{what}"))
+}
+
+/// Cuts `text` to the length that Tandem's grammar allows for one value.
+pub(crate) fn truncate_to_word(text: &str) -> String {
+    const MAX_CHARS: usize = 255;
+    text.chars().take(MAX_CHARS).collect()
 }
 
 /// A configuration statement: a keyword with its arguments and, for a block, its body.
@@ -122,7 +128,7 @@ impl Statement {
     /// Sets the description, unless `text` is blank.
     pub(crate) fn describe(&mut self, text: &str) {
         if !text.trim().is_empty() {
-            self.set("description", text);
+            self.set("description", &truncate_to_word(text));
         }
     }
 

@@ -23,6 +23,7 @@ fn pfsense_pair_needs_only_its_device_names() {
         &import,
         &[
             "vrid 7",
+            "source 198.19.9.9 destination router protocol udp destination-port 500",
             "tenant servers vlan 20",
             "address 198.18.1.1 prefix-length 24 utility-ip-address 198.18.1.2",
             "address 198.18.1.1 utility-ip-address 198.18.1.3",
@@ -85,6 +86,7 @@ fn restrictions_that_tandem_lacks_need_a_decision() {
         (LAN_RULE, "<protocol>skip</protocol>"),
         (LAN_RULE, "<statetype>none</statetype>"),
         (LAN_RULE, "<prio>0</prio>"),
+        ("<address>site</address><not/>", "<address/>"),
         ("<max/>", "<max>5</max>"),
         ("<address>site</address>", "<address>undefined</address>"),
         ("admins 198.19.7.0/24", "admins trusted"),

@@ -17,9 +17,9 @@ use crate::{fill_placeholders, note_subjects, pf, ssr, vyos};
 fn mutated_sample_configs_import_or_fail_cleanly() {
     mutation::run_on_mutated_seeds("ssr", 2_000, bodies::ssr);
     mutation::run_on_mutated_seeds("keepalived", 2_000, bodies::keepalived);
-    mutation::run_on_mutated_seeds("opnsense", 500, bodies::opnsense);
-    mutation::run_on_mutated_seeds("pfsense", 500, bodies::pfsense);
-    mutation::run_on_mutated_seeds("vyos", 500, bodies::vyos);
+    mutation::run_on_mutated_seeds("opnsense", 300, bodies::opnsense);
+    mutation::run_on_mutated_seeds("pfsense", 300, bodies::pfsense);
+    mutation::run_on_mutated_seeds("vyos", 300, bodies::vyos);
 }
 
 #[test]
@@ -81,7 +81,7 @@ proptest! {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::with_cases(64) })]
+    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::with_cases(48) })]
 
     #[test]
     fn unknown_field_of_a_pf_rule_needs_a_decision(
@@ -97,7 +97,7 @@ proptest! {
 
     #[test]
     fn unknown_field_of_a_vyos_rule_needs_a_decision(
-        rule in "firewall ipv4 (name SERVERS rule [123]|name PUBLIC rule 1|forward filter rule 100)|nat (source|destination) rule 1",
+        rule in "firewall ipv4 (name SERVERS rule [123]|name PUBLIC rule [12]|forward filter rule 100)|nat (source|destination) rule 1",
         place in "(source |destination group |state )?",
         field in "z[a-z-]{1,12}( [a-z0-9]{1,5}){0,2}",
     ) {

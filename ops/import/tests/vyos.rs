@@ -88,6 +88,41 @@ fn rules_that_drop_replies_need_a_decision_whose_line_can_be_deleted() {
 }
 
 #[test]
+fn hairpin_rule_shares_the_service_of_its_forward() {
+    let rule = |number, interface| {
+        [
+            "protocol tcp",
+            "destination port 80",
+            "translation address 198.18.20.80",
+            interface,
+        ]
+        .map(|it| format!("set nat destination rule {number} {it}\n"))
+        .concat()
+    };
+    let text = [
+        INTERFACE_CHAINS,
+        &rule(1, "inbound-interface eth0"),
+        &rule(2, "inbound-interface eth1"),
+        "set nat destination rule 2 destination address 203.0.113.2",
+    ]
+    .concat();
+    let import = convert_vyos(&text).unwrap();
+    fill_placeholders(&import, &["true", "true", "198.18.1.2", "198.18.1.3"]);
+    assert_contains(&import, &["tenant eth0 service-name forward-1 tenant eth1"]);
+}
+
+#[test]
+fn long_description_is_cut() {
+    assert!(
+        zones_with(&[&format!(
+            "interfaces ethernet eth1 description {}",
+            "é".repeat(999)
+        )])
+        .is_valid()
+    );
+}
+
+#[test]
 fn wan_failover_prefers_the_greater_weight() {
     let import = zones_with(&[
         "interfaces ethernet eth2 address 198.51.100.2/24",

@@ -1,6 +1,6 @@
 """compare.py TANDEM FLOWS FILE...: imports each file, and compares `tandem trace` with the file's own rules.
 
-TANDEM_SOCKET names a running node, and TANDEM_SEED selects the flows.
+TANDEM_SOCKET names a running node a, and TANDEM_SEED selects the flows.
 """
 
 import itertools
@@ -32,7 +32,7 @@ def tandem(*arguments):
 
 
 def supply(configuration, source):
-    """Replaces each placeholder as a careful user would. Returns the text and the addresses that the nodes got."""
+    """Replaces each placeholder as a careful user would."""
     taken = set()
 
     def answer(match):
@@ -48,7 +48,7 @@ def supply(configuration, source):
         return next((it for key, it in answers.items() if key in match[1]), match[0])
 
     configuration = re.sub(r'.*"SUPPLY: delete this line.*\n', "", configuration)
-    return re.sub(r'"SUPPLY: (.*)"', answer, configuration), taken
+    return re.sub(r'"SUPPLY: (.*)"', answer, configuration)
 
 
 def with_leases(configuration, firewall):
@@ -104,8 +104,18 @@ def endpoint(address, port):
 
 
 def judge(firewall, flow, trace):
-    """Names the outcome, or returns None if the trace differs from the source."""
-    action, _, result = firewall.decide(flow)
+    """Names the outcome, or returns None if the trace differs from the source in a way that the manual does not list."""
+    if outcome := agreement(firewall, flow, firewall.decide(flow), trace):
+        return outcome
+    if agreement(firewall, flow, firewall.decide(flow, with_tandem_nat=True), trace):
+        return "listed difference: scope of destination NAT"
+    if trace.get("reason") == "firewall-dropped" and firewall.is_excluded_by_forward(flow):
+        return "listed difference: dropped for a forward's sources"
+    return None
+
+
+def agreement(firewall, flow, decision, trace):
+    action, _, result = decision
     reason = trace.get("reason")
     if action == "no-route":
         return action if trace["verdict"] == "drop" else None
@@ -116,6 +126,9 @@ def judge(firewall, flow, trace):
     if result.egress is None:
         # Whether a service listens is not a matter of the rules.
         return "allow to the router" if trace["verdict"] != "forward" else None
+    uplinks = {interface for prefix, interface in firewall.routes if prefix.prefixlen == 0}
+    if reason == "relay-denied" and flow.ingress == result.egress and flow.ingress in uplinks:
+        return "allow, but not sent back out of the uplink"
     if trace["verdict"] != "forward" or trace["egress"] != firewall.names[result.egress]:
         return None
     if result.destination == flow.destination:
@@ -127,10 +140,14 @@ def judge(firewall, flow, trace):
 def compare(path, count, candidate):
     text = path.read_text()
     firewall = Pf(text) if text.startswith("<") else Vyos(text)
-    configuration, taken = supply(tandem("import", firewall.format, path), text)
+    configuration = supply(tandem("import", firewall.format, path), text)
     candidate.write_text(configuration)
-    tandem("validate", candidate)
+    if subprocess.run([TANDEM, "validate", candidate], check=False, timeout=60).returncode:
+        return False
     candidate.write_text(with_leases(configuration, firewall))
+    # The source does not treat these addresses as its own, and the pair does.
+    added = map(ip_address, re.findall(r"(?:utility-ip|to)-address (\S+)", configuration))
+    taken = {it for it in added if not firewall.is_own(it)}
     outcomes = Counter()
     for flow in choose_flows(firewall, text, count, taken):
         ends = endpoint(flow.source, flow.source_port), endpoint(flow.destination, flow.destination_port)

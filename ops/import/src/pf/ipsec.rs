@@ -1,13 +1,16 @@
 //! Reads route-based IKEv2 tunnels, from phase 1 and 2 entries and from OPNsense's connections.
 
 use std::net::IpAddr;
+use std::rc::Rc;
 
 use ipnet::IpNet;
 
 use super::{Reader, description};
 use crate::report::ImportError;
+use crate::site::condition::{Condition, Term};
 use crate::site::interface::{Interface, UNSUPPORTED_IPSEC, request_certificates, secret};
 use crate::site::names::proposal;
+use crate::site::rule::{Action, Match, Rule};
 use crate::source::Node;
 use crate::statement::Statement;
 
@@ -37,6 +40,55 @@ impl Reader<'_> {
             self.add_ipsec_tunnel(connection, tunnel)?;
         }
         Ok(())
+    }
+
+    /// The rules by which both products admit the peer of each phase 1 entry.
+    pub(super) fn automatic_ipsec_rules(&mut self) -> Vec<Rule> {
+        if self.root.flag("system disablevpnrules")
+            || self.root.flag("OPNsense IPsec general disablevpnrules")
+        {
+            return Vec::new();
+        }
+        let mut rules = Vec::new();
+        for ike in self.root.blocks("ipsec phase1") {
+            if !self
+                .site
+                .interfaces
+                .iter()
+                .any(|it| Rc::ptr_eq(&it.origin, &ike.origin))
+            {
+                continue;
+            }
+            let Some(peer) = Term::address(ike.text("remote-gateway")) else {
+                self.site.notes.changed(
+                    &ike.origin,
+                    "add a rule that allows UDP 500, UDP 4500 and ESP from its peer to the router",
+                );
+                continue;
+            };
+            let id = self
+                .virtual_address_called(ike.text("interface"))
+                .unwrap_or(ike)
+                .text("interface");
+            let ike_ports = Condition::any_of(["500", "4500"].into_iter().filter_map(Term::port));
+            for (protocol, destination_port) in [("udp", ike_ports), ("esp", Condition::default())]
+            {
+                let matching = Match {
+                    ingress: Some(self.site.interface_names(|it| it.id == id)),
+                    source: Condition::any_of([peer.clone()]),
+                    protocol: Condition::protocol(protocol).unwrap_or_default(),
+                    destination_port,
+                    ..Match::to_router()
+                };
+                rules.push(Rule::new(
+                    &ike.origin,
+                    "IPsec peer",
+                    matching,
+                    Action::Allow,
+                ));
+            }
+        }
+        rules
     }
 
     /// Whether pf filters a tunnel's packets on its own interface, instead of `enc0`.
@@ -102,14 +154,7 @@ impl Reader<'_> {
             ],
         );
         esp.copy(ipsec, &[("lifetime", "esp-lifetime")]);
-        for (kind, data, leaf) in [
-            ("myid_type", "myid_data", "local-id"),
-            ("peerid_type", "peerid_data", "remote-id"),
-        ] {
-            if !matches!(ike.text(kind), "myaddress" | "peeraddress") {
-                ike.copy(ipsec, &[(data, leaf)]);
-            }
-        }
+        read_identities(ike, ipsec);
         if let Some(address) = self.virtual_address_called(ike.text("interface")) {
             address.copy(ipsec, &[("subnet", "local-address")]);
         }
@@ -241,5 +286,16 @@ fn read_proposals(node: &Node, leaf: &str, ipsec: &mut Statement) {
             &hashes
         };
         ipsec.add_leaf(leaf, &proposal(&cipher, hashes, &groups.join("-")));
+    }
+}
+
+fn read_identities(ike: &Node, ipsec: &mut Statement) {
+    for (kind, data, leaf) in [
+        ("myid_type", "myid_data", "local-id"),
+        ("peerid_type", "peerid_data", "remote-id"),
+    ] {
+        if !matches!(ike.text(kind), "myaddress" | "peeraddress") {
+            ike.copy(ipsec, &[(data, leaf)]);
+        }
     }
 }

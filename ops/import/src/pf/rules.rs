@@ -88,6 +88,7 @@ impl Reader<'_> {
                 inbound.add(self.with_gateway(rule, gateway), is_quick);
             }
         }
+        inbound.add(self.automatic_ipsec_rules(), false);
         let mut outbound = outbound.first_match_order();
         while outbound
             .pop_if(|it| !it.action.denies() && it.omissions.is_empty())
@@ -161,6 +162,7 @@ impl Reader<'_> {
         {
             rule.omit_setting("interface, on which pf may not apply the rule,");
         }
+        require_both_addresses(node, &mut rule);
         // Unlike the other restrictions, a priority of 0 is a condition.
         if node.value("prio|vlanprio").is_some() {
             rule.omit_setting("VLAN priority");
@@ -370,5 +372,15 @@ fn read_icmp_types(node: &Node, rule: &mut Rule) {
             .any(|it| matches!(*it, "any" | "echoreq" | "128"))
     {
         rule.matching.protocol = Condition::any_of([]);
+    }
+}
+
+/// In the old format, an end with neither `any` nor an address is an error, and does not mean any.
+fn require_both_addresses(node: &Node, rule: &mut Rule) {
+    for end in ["source", "destination"] {
+        let has_address = node.value(&format!("{end} address|network")).is_some();
+        if !node.has("action") && has_address == node.flag(&format!("{end} any")) {
+            rule.omit_setting(&format!("missing or ambiguous {end}"));
+        }
     }
 }

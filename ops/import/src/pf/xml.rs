@@ -131,6 +131,10 @@ impl TreeBuilder {
             .attribute("uuid")
             .filter(|_| !node.children.is_empty())
         {
+            // In OPNsense's newer entries, an empty flag is not set. Rules of both ages have a `uuid`.
+            if node.word() != "rule" {
+                node.children.retain(|it| !it.children.is_empty());
+            }
             node.push("uuid", line).push(uuid, line);
             node.ignore("uuid");
         }

@@ -7,12 +7,12 @@ use super::Domain;
 use super::condition::Condition;
 use crate::report::ImportError;
 use crate::source::{Node, Origin};
+use crate::statement::truncate_to_word;
 
 /// Tandem's limit for firewall rules.
 pub(crate) const MAX_RULES: usize = 20_000;
 const MAX_COMBINATIONS: usize = 2_000_000;
 const MAX_LISTED_OMISSIONS: usize = 8;
-const MAX_DESCRIPTION_CHARS: usize = 255;
 
 /// Names of interfaces; `None` matches any.
 pub(crate) type Interfaces = Option<BTreeSet<String>>;
@@ -139,7 +139,7 @@ impl Rule {
         matching: Match,
         action: Action,
     ) -> Self {
-        let description = description.chars().take(MAX_DESCRIPTION_CHARS).collect();
+        let description = truncate_to_word(description);
         Self {
             origin: Rc::clone(origin),
             description,
@@ -275,7 +275,7 @@ impl Combiner {
                     .map(String::as_str)
                     .collect::<Vec<_>>()
                     .join(", then ");
-                rule.description = joined.chars().take(MAX_DESCRIPTION_CHARS).collect();
+                rule.description = truncate_to_word(&joined);
                 result.push(rule);
             }
             if inner.decides_all(&outer.matching) {

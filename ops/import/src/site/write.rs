@@ -28,10 +28,17 @@ impl Site {
         routes::write_static_routes(&mut self);
         routes::write_uplink_groups(&mut self, &mut authority);
         forwards::write_forwards(&mut self, &mut authority);
+        for service in authority.find_all_mut("service") {
+            let policy = service.add_block("access-policy", &["0.0.0.0/0"]);
+            policy.describe("only firewall rules allow this service");
+            policy.set("permission", "deny");
+        }
         nat::write_nat(&mut self);
         std::mem::take(&mut self.sets).write(&mut authority, &mut self.notes);
         rules::write_rules(&mut self, authority.add_block("firewall", &[]));
         let router = authority.add_block("router", &["pair"]);
+        router.add_block("node", &["a"]);
+        router.add_block("node", &["b"]).set("mirror", "a");
         interfaces::write_interfaces(&mut self, router);
         router.body.extend(
             self.router

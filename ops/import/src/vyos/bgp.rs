@@ -31,25 +31,10 @@ impl Reader<'_> {
             node.value("system-as|local-as").unwrap_or(node.word()),
         );
         read_timers(node, &mut bgp);
-        for (keyword, path) in [
-            ("network", "network *"),
-            ("redistribute", "redistribute connected|static"),
-        ] {
-            for announced in node.all(&format!("{FAMILIES} {path}")) {
-                if announced.has("route-map") {
-                    self.site.notes.drop_node(
-                        announced,
-                        "it is not announced, because route-maps are not converted",
-                    );
-                } else {
-                    bgp.add_block(keyword, &[announced.word()]);
-                }
-            }
-        }
-        self.site.notes.drop_restrictions(
-            node.all(&format!("{FAMILIES} aggregate-address * summary-only")),
-            "the more specific routes are announced",
-        );
+        // Without it, neighbors withdraw the routes at every takeover.
+        bgp.add_block("graceful-restart", &[])
+            .set("mode", "enabled");
+        self.read_announcements(node, &mut bgp);
         for neighbor in node.all("neighbor *") {
             let Ok(address) = neighbor.word().parse() else {
                 self.site
@@ -85,37 +70,43 @@ impl Reader<'_> {
         self.site.routing().body.push(bgp);
     }
 
+    fn read_announcements(&mut self, node: &Node, bgp: &mut Statement) {
+        for (keyword, path) in [
+            ("network", "network *"),
+            ("redistribute", "redistribute connected|static"),
+        ] {
+            for announced in node.all(&format!("{FAMILIES} {path}")) {
+                if announced.has("route-map") {
+                    self.site.notes.drop_node(
+                        announced,
+                        "it is not announced, because route-maps are not converted",
+                    );
+                } else {
+                    bgp.add_block(keyword, &[announced.word()]);
+                }
+            }
+        }
+        self.site.notes.drop_restrictions(
+            node.all(&format!("{FAMILIES} aggregate-address * summary-only")),
+            "the more specific routes are announced",
+        );
+    }
+
     fn read_neighbor(&mut self, node: &Node, address: IpAddr, block: &mut Statement) {
         node.copy(
             block,
             &[
-                ("description", "description"),
                 ("remote-as", "neighbor-as"),
                 ("password", "auth-password"),
                 ("ebgp-multihop", "multihop-ttl"),
             ],
         );
+        block.describe(node.text("description"));
         read_timers(node, block);
         if node.has("shutdown") {
             block.set("shutdown", "true");
         }
-        if let Some(source) = node.get("update-source") {
-            let loopbacks = self.root.all("interfaces loopback|dummy *");
-            let mut addresses = loopbacks.iter().flat_map(|it| {
-                it.parse_all::<IpNet>("address")
-                    .into_iter()
-                    .map(|prefix| (it.word(), prefix.addr()))
-            });
-            if let Some((_, own)) = addresses.find(|(name, own)| {
-                own.is_ipv4() == address.is_ipv4()
-                    && (source.has(name) || source.has(&own.to_string()))
-            }) {
-                block
-                    .get_or_add_block("transport", &[])
-                    .get_or_add_block("local-address", &[])
-                    .set("routing-interface", &loopback_name(own));
-            }
-        }
+        self.read_update_source(node, address, block);
         let lost = "the BGP session works without this restriction";
         self.site.notes.drop_restrictions(
             node.all(
@@ -153,6 +144,28 @@ impl Reader<'_> {
                         ))
                     }),
                 );
+            }
+        }
+    }
+
+    fn read_update_source(&mut self, node: &Node, address: IpAddr, block: &mut Statement) {
+        if let Some(source) = node.get("update-source") {
+            let loopbacks = self.root.all("interfaces loopback|dummy *");
+            let mut addresses = loopbacks.iter().flat_map(|it| {
+                it.parse_all::<IpNet>("address")
+                    .into_iter()
+                    .map(|prefix| (it.word(), prefix.addr()))
+            });
+            if let Some((_, own)) = addresses.find(|(name, own)| {
+                own.is_ipv4() == address.is_ipv4()
+                    && (source.has(name) || source.has(&own.to_string()))
+            }) {
+                block
+                    .get_or_add_block("transport", &[])
+                    .get_or_add_block("local-address", &[])
+                    .set("routing-interface", &loopback_name(own));
+            } else {
+                self.site.notes.drop_node(source, "the session uses the address of the interface towards the neighbor; give a tunnel without one an address");
             }
         }
     }

@@ -68,38 +68,7 @@ impl<'a> Reader<'a> {
                 .into_iter()
                 .filter_map(|it| self.read_chain_rule(it, &name, family))
                 .collect();
-            let mut rule = Rule::new(
-                &node.origin,
-                &format!("{name} default"),
-                Match::default(),
-                Action::Drop,
-            );
-            rule.is_logged = !node.all("default-log|enable-default-log").is_empty();
-            let action = node.value("default-action").unwrap_or(default);
-            let jump_target = set_action(
-                &mut rule,
-                if action == "continue" {
-                    "return"
-                } else {
-                    action
-                },
-                node.value("default-jump-target"),
-            );
-            let end = jump_target.map(|_| Rule {
-                action: Action::Return,
-                ..Rule::allow_all()
-            });
-            for (rule, jump_target) in [(rule, jump_target)]
-                .into_iter()
-                .chain(end.map(|it| (it, None)))
-            {
-                rules.push(ChainRule {
-                    rule,
-                    jump_target,
-                    matches_new: true,
-                    matches_established: true,
-                });
-            }
+            add_default_action(node, &name, default, &mut rules);
             node.ignore("description");
             if chains.insert(name, (node, rules)).is_some() {
                 return Err(ImportError::Syntax(
@@ -124,14 +93,15 @@ impl<'a> Reader<'a> {
             return None;
         }
         let mut rule = self.read_conditions(node, family);
-        rule.description = format!(
+        // The finished list gets the family. Without one, a rule can be seen to decide all flows of its chain.
+        rule.matching.family = None;
+        let description = format!(
             "{} {} {}",
             crate::source::shorten(chain),
             node.word(),
             rule.description
-        )
-        .trim_end()
-        .to_owned();
+        );
+        description.trim_end().clone_into(&mut rule.description);
         let jump_target = set_action(&mut rule, node.text("action"), node.value("jump-target"));
         let mut states = node.all("state new|established|related|invalid");
         states.retain(|it| it.has("enable") || !it.has("disable"));
@@ -142,7 +112,12 @@ impl<'a> Reader<'a> {
             .is_some_and(|it| it.children.iter().any(|it| !it.is_read()));
         rule.omit_unread(node);
         let matches_new = opens_sessions && (matches("new") || has_unknown_state);
-        if !opens_sessions {
+        if !matches_new && rule.is_enabled && !rule.omissions.is_empty() {
+            self.site.notes.require_decision(
+                &node.origin,
+                "packets of open sessions pass without the conditions of this rule",
+            );
+        } else if !opens_sessions {
             self.site.notes.dropped(
                 &node.origin,
                 "only echo requests open ICMP sessions; replies and errors follow their session",
@@ -268,14 +243,14 @@ impl<'a> Flattener<'a> {
                 rest.push_front(entry.rule.clone());
                 continue;
             };
-            let mut called = self.flatten(&entry.rule, target, depth + 1)?;
-            while called
+            let mut inlined = self.flatten(&entry.rule, target, depth + 1)?;
+            while inlined
                 .pop_if(|it| it.action == Action::Return && it.omissions.is_empty())
                 .is_some()
             {}
             for rule in self
                 .combiner
-                .continue_with(called, Action::Return, &rest)?
+                .continue_with(inlined, Action::Return, &rest)?
                 .into_iter()
                 .rev()
             {
@@ -283,5 +258,45 @@ impl<'a> Flattener<'a> {
             }
         }
         self.combiner.restrict(caller, &rest)
+    }
+}
+
+fn add_default_action<'a>(
+    node: &'a Node,
+    name: &str,
+    default: &str,
+    rules: &mut Vec<ChainRule<'a>>,
+) {
+    let mut rule = Rule::new(
+        &node.origin,
+        &format!("{name} default"),
+        Match::default(),
+        Action::Drop,
+    );
+    rule.is_logged = !node.all("default-log|enable-default-log").is_empty();
+    let action = node.value("default-action").unwrap_or(default);
+    let jump_target = set_action(
+        &mut rule,
+        if action == "continue" {
+            "return"
+        } else {
+            action
+        },
+        node.value("default-jump-target"),
+    );
+    let end = jump_target.map(|_| Rule {
+        action: Action::Return,
+        ..Rule::allow_all()
+    });
+    for (rule, jump_target) in [(rule, jump_target)]
+        .into_iter()
+        .chain(end.map(|it| (it, None)))
+    {
+        rules.push(ChainRule {
+            rule,
+            jump_target,
+            matches_new: true,
+            matches_established: true,
+        });
     }
 }

@@ -132,7 +132,7 @@ impl Reader<'_> {
         family: Domain,
         established: &mut Flattener<'_>,
     ) -> Result<(), ImportError> {
-        let replies = self.rules_of(Hook::Forward, family, established)?;
+        let stages = self.stages_of(Hook::Forward, family, established)?;
         let denials: Vec<_> = forward
             .iter()
             .enumerate()
@@ -147,9 +147,11 @@ impl Reader<'_> {
                 matching: rule.matching.clone().reversed(),
                 ..rule.clone()
             };
-            for reply in established
-                .combiner
-                .restrict(&reversed, &replies)?
+            let mut replies = Vec::new();
+            for stage in &stages {
+                replies.extend(established.combiner.restrict(&reversed, stage)?);
+            }
+            for reply in replies
                 .into_iter()
                 .filter(|it| it.is_enabled && it.action.denies())
             {
@@ -167,30 +169,38 @@ impl Reader<'_> {
         Ok(())
     }
 
-    fn rules_of(
+    fn stages_of(
         &self,
         hook: Hook,
         family: Domain,
         chains: &mut Flattener<'_>,
-    ) -> Result<Vec<Rule>, ImportError> {
-        let (base, directions, scope): (_, &[_], _) = match hook {
-            Hook::Input => ("input filter", &["local"], Match::to_router()),
-            Hook::Forward => ("forward filter", &["in", "out"], Match::default()),
-            Hook::Output => ("output filter", &[], Match::default()),
+    ) -> Result<Vec<Vec<Rule>>, ImportError> {
+        let (base, directions): (_, &[_]) = match hook {
+            Hook::Input => ("input filter", &["local"]),
+            Hook::Forward => ("forward filter", &["in", "out"]),
+            Hook::Output => ("output filter", &[]),
         };
         let mut stages = vec![chains.base_chain(base)?];
         for direction in directions {
             stages.push(self.interface_stage(direction, family, chains)?);
         }
         stages.push(self.zone_stage(hook, family, chains)?);
-        let mut rules = vec![Rule {
-            matching: Match {
-                family: Some(family),
-                ..scope
-            },
-            ..Rule::allow_all()
-        }];
-        for stage in stages {
+        Ok(stages)
+    }
+
+    fn rules_of(
+        &self,
+        hook: Hook,
+        family: Domain,
+        chains: &mut Flattener<'_>,
+    ) -> Result<Vec<Rule>, ImportError> {
+        let mut all = Rule::allow_all();
+        if hook == Hook::Input {
+            all.matching = Match::to_router();
+        }
+        all.matching.family = Some(family);
+        let mut rules = vec![all];
+        for stage in self.stages_of(hook, family, chains)? {
             rules = chains
                 .combiner
                 .continue_with(rules, Action::Allow, &stage)?;
@@ -274,23 +284,10 @@ impl Reader<'_> {
             let egress = self.members_of(zone);
             unzoned.retain(|name| egress.as_ref().is_none_or(|it| !it.contains(name)));
             if hook == Hook::Forward {
-                let action = if zone
-                    .value("intra-zone-filtering action")
-                    .is_none_or(|it| it == "accept")
-                {
-                    Action::Allow
-                } else {
-                    Action::Drop
-                };
-                let within = Rule::new(
-                    &zone.origin,
-                    &format!("within zone {}", zone.word()),
-                    Match::between(egress.clone(), egress.clone()),
-                    action,
-                );
+                let within = within_zone(zone, egress.clone());
                 match zone
                     .value(&format!("intra-zone-filtering {path}"))
-                    .filter(|_| action == Action::Allow)
+                    .filter(|_| within.action == Action::Allow)
                 {
                     Some(name) => rules.extend(chains.attached_chain(&within, name)?),
                     None => rules.push(within),
@@ -344,4 +341,21 @@ fn zone_default(zone: &Node, egress: Interfaces) -> Rule {
     );
     rule.is_logged = !zone.all("default-log|enable-default-log").is_empty();
     rule
+}
+
+fn within_zone(zone: &Node, egress: Interfaces) -> Rule {
+    let action = if zone
+        .value("intra-zone-filtering action")
+        .is_none_or(|it| it == "accept")
+    {
+        Action::Allow
+    } else {
+        Action::Drop
+    };
+    Rule::new(
+        &zone.origin,
+        &format!("within zone {}", zone.word()),
+        Match::between(egress.clone(), egress),
+        action,
+    )
 }

@@ -151,11 +151,9 @@ impl<'a> Reader<'a> {
         node: &'a Node,
         mut interface: Interface,
     ) -> Result<(), ImportError> {
+        interface.settings.describe(node.text("description"));
         interface.addresses = node.parse_all("address");
-        node.copy(
-            &mut interface.settings,
-            &[("description", "description"), ("mtu", "mtu")],
-        );
+        node.copy(&mut interface.settings, &[("mtu", "mtu")]);
         let old = self.root.list(&format!(
             "firewall options interface {} adjust-mss|adjust-mss6",
             interface.id

@@ -134,6 +134,13 @@ impl Reader<'_> {
                     ("interval max", "max-interval"),
                 ],
             );
+            for leaf in options
+                .body
+                .iter_mut()
+                .filter(|it| it.first_arg() == "infinity")
+            {
+                leaf.args = vec![u32::MAX.to_string()];
+            }
             node.copy_lists(
                 options,
                 &[

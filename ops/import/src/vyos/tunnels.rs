@@ -120,6 +120,7 @@ impl Reader<'_> {
 }
 
 fn read_wireguard_peer(node: &Node, peer: &mut Statement) {
+    peer.describe(node.text("description"));
     peer.set(
         "public-key",
         &wireguard_key(node.text("pubkey|public-key"), "public key"),
@@ -133,7 +134,6 @@ fn read_wireguard_peer(node: &Node, peer: &mut Statement) {
     node.copy(
         peer,
         &[
-            ("description", "description"),
             ("address|host-name", "endpoint"),
             ("port", "endpoint-port"),
             ("persistent-keepalive", "persistent-keepalive"),

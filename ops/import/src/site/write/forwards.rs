@@ -3,7 +3,7 @@
 //! A service selects flows by destination only. The tenant of its route stands for the ingress interface, and a
 //! firewall rule drops the sources that the forward excludes.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use super::nat::shared_in_place_of;
 use crate::site::condition::{Condition, Term};
@@ -12,7 +12,7 @@ use crate::site::{Domain, NatRule, PortForward, Site};
 use crate::statement::{Statement, placeholder};
 
 pub(super) fn write_forwards(site: &mut Site, authority: &mut Statement) {
-    let (mut seen, mut written) = (BTreeSet::new(), Vec::new());
+    let (mut names, mut written) = (BTreeMap::new(), Vec::new());
     for forward in std::mem::take(&mut site.forwards) {
         let rule = &forward.rule;
         if !rule.is_enabled || rule.matching.is_empty() {
@@ -29,14 +29,26 @@ pub(super) fn write_forwards(site: &mut Site, authority: &mut Statement) {
             add_redirect(site, forward);
         } else if let Some(mut service) = service_of(site, &forward) {
             let mut route = route_of(&forward);
-            // Forwards that differ only in their sources share a service.
-            if seen.insert(format!("{service:?}{route:?}")) {
-                let name = format!("forward-{}", seen.len());
-                service.describe(&rule.description);
-                route.set("service-name", &name);
-                authority.add_block("service", &[&name]).body = service.body;
-                site.router.add_block("service-route", &[&name]).body = route.body;
+            // Forwards that differ only in their sources or ingress interfaces share a service.
+            let mut key = format!(
+                "{} {:?} {}",
+                forward.target,
+                forward.target_port,
+                route.child("tenant").is_some()
+            );
+            for statement in &service.body {
+                statement.render(&mut key, 0);
             }
+            let number = names.len() + 1;
+            let name: &String = names.entry(key).or_insert_with(|| {
+                service.describe(&rule.description);
+                format!("forward-{number}")
+            });
+            route.set("service-name", name);
+            authority.add_block("service", &[name.as_str()]).body = service.body;
+            site.router
+                .add_block("service-route", &[name.as_str()])
+                .body = route.body;
             written.push((translated_flows(&forward), forward));
         } else {
             site.notes.require_decision(&rule.origin, "the forward is left out, because it needs a fixed list of public addresses, protocols and ports");
@@ -144,7 +156,16 @@ fn write_public_addresses(
             .as_ref()
             .filter(|it| it.is_subset(&uplinks))?
         {
-            service.add_leaf("interface-address", name);
+            let interface = site.interfaces.iter().find(|it| it.name == *name)?;
+            if interface.is_dynamic(Domain::of(forward.target)) {
+                service.add_leaf("interface-address", name);
+                continue;
+            }
+            for (address, _) in interface.shared_addresses() {
+                if address.addr().is_ipv4() == forward.target.is_ipv4() {
+                    service.add_leaf("address", &address.addr().to_string());
+                }
+            }
         }
         site.notes.changed(
             origin,

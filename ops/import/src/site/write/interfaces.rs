@@ -31,8 +31,6 @@ pub(super) fn write_tenants(site: &mut Site, authority: &mut Statement) {
 }
 
 pub(super) fn write_interfaces(site: &mut Site, router: &mut Statement) {
-    router.add_block("node", &["a"]);
-    router.add_block("node", &["b"]).set("mirror", "a");
     let mut servers = std::mem::take(&mut site.dhcp_servers);
     let mut devices: BTreeMap<&str, Vec<&Interface>> = BTreeMap::new();
     for interface in &site.interfaces {
@@ -40,7 +38,7 @@ pub(super) fn write_interfaces(site: &mut Site, router: &mut Statement) {
             Some((device, _)) => devices.entry(device).or_default().push(interface),
             None => {
                 router.add_block("tunnel", &[&interface.name]).body =
-                    settings_of(site, interface, &mut Vec::new()).body
+                    settings_of(site, interface, &mut Vec::new()).body;
             }
         }
     }
@@ -51,15 +49,7 @@ pub(super) fn write_interfaces(site: &mut Site, router: &mut Statement) {
     for (device, interfaces) in devices {
         let name = names.allocate(device);
         let block = device_block(router, "a", &name);
-        let linux_name = if site.has_linux_devices {
-            device.to_owned()
-        } else {
-            placeholder(&format!("the Linux device that replaces {device}"))
-        };
-        block.set("interface-name", &linux_name);
-        if let Some(address) = interfaces.iter().find_map(|it| it.mac_address.as_ref()) {
-            block.set("shared-phys-address", address);
-        }
+        write_device(site, device, &interfaces, block);
         // Tandem holds one election per device, in the lowest VLAN that has a utility address.
         let electing = interfaces
             .iter()
@@ -69,9 +59,7 @@ pub(super) fn write_interfaces(site: &mut Site, router: &mut Statement) {
             .and_then(|it| it.vrid)
             .or_else(|| free_vrids.next())
             .unwrap_or(1);
-        let vrrp = block.add_block("vrrp", &[]);
-        vrrp.set("enabled", "true");
-        vrrp.set("vrid", &vrid.to_string());
+        enable_vrrp(block, vrid);
         for interface in &interfaces {
             device_block(router, "a", &name)
                 .add_block("network-interface", &[&interface.name])
@@ -181,7 +169,21 @@ fn settings_of(site: &Site, interface: &Interface, servers: &mut Vec<DhcpServer>
             ))];
         }
     }
-    let mut gateways = interface.gateways.clone();
+    let is_link_local = |it: IpNet| matches!(it.addr(), IpAddr::V4(ip) if ip.is_link_local());
+    if interface.device.is_none() && interface.all_addresses().all(is_link_local) {
+        settings.take("dns-forwarder");
+    }
+    // Static routes carry outbound traffic. The gateway is for the replies to translated inbound flows.
+    let has_inbound_nat = !site.router.find_all("service-route nat-target").is_empty()
+        || site
+            .interfaces
+            .iter()
+            .any(|it| it.has_setting("bidirectional-nat"));
+    let mut gateways = if has_inbound_nat {
+        interface.gateways.clone()
+    } else {
+        Vec::new()
+    };
     for (address, _) in interface.shared_addresses() {
         let block = settings.add_block("address", &[&address.addr().to_string()]);
         block.set("prefix-length", &address.prefix_len().to_string());
@@ -204,4 +206,22 @@ fn settings_of(site: &Site, interface: &Interface, servers: &mut Vec<DhcpServer>
         }
     }
     settings
+}
+
+fn write_device(site: &Site, device: &str, interfaces: &[&Interface], block: &mut Statement) {
+    let linux_name = if site.has_linux_devices {
+        device.to_owned()
+    } else {
+        placeholder(&format!("the Linux device that replaces {device}"))
+    };
+    block.set("interface-name", &linux_name);
+    if let Some(address) = interfaces.iter().find_map(|it| it.mac_address.as_ref()) {
+        block.set("shared-phys-address", address);
+    }
+}
+
+fn enable_vrrp(block: &mut Statement, vrid: u8) {
+    let vrrp = block.add_block("vrrp", &[]);
+    vrrp.set("enabled", "true");
+    vrrp.set("vrid", &vrid.to_string());
 }
