@@ -48,6 +48,8 @@ pub(crate) struct Links {
     inner: VethPair,
     outer: VethPair,
     mtu: u32,
+    /// Both XFRM interfaces and `kernel-libipsec` need IPv6 routes through the VPN device.
+    needs_ipv6_route: bool,
     joined: Option<JoinedDevice>,
 }
 
@@ -87,6 +89,7 @@ impl Links {
                 data_plane_device: tunnel.outer_device_name(),
             },
             mtu: tunnel.mtu.into(),
+            needs_ipv6_route: tunnel.ipsec().is_some(),
             joined: None,
         };
         links.inside.set_up("lo", u16::MAX.into()).await?;
@@ -168,7 +171,7 @@ impl Links {
             self.joined = Some(JoinedDevice {
                 name: device.to_owned(),
                 ifindexes,
-                _relay: self.attach_or_relay(device, vpn.is_xfrm).await?,
+                _relay: self.attach_or_relay(device).await?,
             });
         }
         self.inside.set_up(device, self.mtu).await?;
@@ -184,10 +187,10 @@ impl Links {
     }
 
     /// Attaches the BPF programs, or else starts a relay.
-    async fn attach_or_relay(&self, device: &str, is_xfrm: bool) -> io::Result<Option<Relay>> {
-        let name = device.to_owned();
+    async fn attach_or_relay(&self, device: &str) -> io::Result<Option<Relay>> {
+        let (name, needs_ipv6_route) = (device.to_owned(), self.needs_ipv6_route);
         let attach = move || {
-            refuse_ip_input(&name, is_xfrm)?;
+            refuse_ip_input(&name, needs_ipv6_route)?;
             Ok(xdp::join_vpn_device(INNER_DEVICE, &name))
         };
         let Err(error) = self.namespace.run(attach).await? else {

@@ -31,6 +31,7 @@ const REFUSALS: &[(&str, DownReason, &str)] = &[
     ("received SINGLE_PAIR_REQUIRED notify, no CHILD_SA built", SelectorsRefused, "the peer requires an SA for each pair of hosts"),
     ("received FAILED_CP_REQUIRED notify, no CHILD_SA built", SelectorsRefused, "the peer expects a remote-access client"),
     ("configuration payload negotiation failed, no CHILD_SA built", SelectorsRefused, "the peer requests a virtual address"),
+    ("unable to install IPsec policies (SPD) in kernel", SelectorsRefused, "the node cannot install the negotiated selectors"),
     ("traffic selectors ", SelectorsRefused, "traffic selectors "),
 ];
 
@@ -61,6 +62,7 @@ impl Diagnosis {
             return Some(Finding::Timeout(sa));
         }
         if let Some(policy) = message.strip_prefix("error installing route with policy ") {
+            self.refused_sa = Some(sa);
             let first = policy.split(['/', '[', ' ']).next()?.split("..").next()?;
             return first.parse().ok().map(Finding::MissingLocalAddress);
         }

@@ -119,7 +119,7 @@ pub(super) fn ipsec_authenticates_with_certificates(sandbox: &Sandbox) -> Result
         leaf("ca-certificate", &intermediate),
     ];
     site.commit(&tunnel_settings(1, &ipsec.concat()))?;
-    wait_for_detail(&site, "wrong key", "no trusted RSA public key")?;
+    wait_for_detail(&site, "wrong key", "no ca-certificate has signed")?;
     site.commit(&ipsec_settings(1, &leaf("ca-certificate", &other_root)))?;
     branch.check_transfers(&site)?;
     for algorithm in ["ed25519", ECDSA] {

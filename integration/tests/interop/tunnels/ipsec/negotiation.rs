@@ -161,7 +161,7 @@ pub(super) fn ipsec_detects_a_dead_peer_and_connects_again(sandbox: &Sandbox) ->
     branch.check_transfers(&site)?;
     run_on_host(
         site.provider(),
-        "nft add table ip cut ; add chain ip cut all { type filter hook forward priority 0 ; policy drop ; }",
+        "nft add table ip cut ; add chain ip cut transit { type filter hook forward priority 0 ; policy drop ; }",
     )?;
     site.wait_for_peer("branch1", "no reply")?;
     run_on_host(site.provider(), "nft delete table ip cut")?;
