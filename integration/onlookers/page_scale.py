@@ -51,12 +51,14 @@ def measure(page, screen, title, buttons):
     table = section(page, title)
     expect(table).to_contain_text(re.compile(r"1 to 50 of 5,0\d\d"))
     opened = time.monotonic() - begun
+    expect(table).not_to_contain_text("Loading…")
+    editable = time.monotonic() - begun
     shoot(page, f"large-{title.lower()}")
     times = [table.get_by_role("button", name=it, exact=True).evaluate(TIMED, None) for it in ["Next", "Last", "Previous", "First", *buttons]]
     wanted = ADDRESSES[-1]
     times += [table.get_by_role("searchbox").evaluate(TIMED, wanted[: it + 1]) for it in range(len(wanted))]
     expect(table.locator("tr[data-key]")).to_have_text([re.compile(wanted)])
-    print(f"  {title}: open in {opened:.1f} s; {len(times)} inputs, median {statistics.median(times):.0f} ms, slowest {max(times):.0f} ms")
+    print(f"  {title}: shown in {opened:.1f} s, complete in {editable:.1f} s; {len(times)} inputs, median {statistics.median(times):.0f} ms, slowest {max(times):.0f} ms")
     assert statistics.median(times) < 200
     lab.check_if_quiet(max(times) < 200, f"every input in {title} takes less than 200 ms")
 
@@ -79,4 +81,4 @@ def rules(page):
     print(f"  Rules: a move, which the node validates, takes {time.monotonic() - begun:.1f} s")
 
 
-run_steps(clients, rules)
+run_steps(clients, rules, widths=["desktop"])

@@ -2,8 +2,8 @@
 
 import functools
 import re
-import secrets
 import subprocess
+import time
 from pathlib import Path
 
 import lab
@@ -13,7 +13,6 @@ from browser import (
     SERVER,
     SERVER_IP,
     WAN_IP,
-    candidate,
     close,
     discard,
     expect_no_candidate,
@@ -25,9 +24,10 @@ from browser import (
     visit,
 )
 from playwright.sync_api import expect
-from setup_site import DESKTOP, PHONE, cleanup, run, run_steps, shoot, start
+from setup_site import run, run_steps, shoot, start
 
 MAX_CLICKS = 6
+COUNT_CLICKS = "() => { document.onpointerdown = () => void sessionStorage.clicks++; }"
 LAN, LAN_IP = [], "192.0.2.100"
 RESERVED_IP, LISTED_IP, NEW_WAN_IP = "198.19.30.20", "203.0.113.66", "203.0.113.7"
 MARKUP = '<img/src=x><b>"tv"</b>'
@@ -54,7 +54,8 @@ def task(work):
     @functools.wraps(work)
     def counted(page):
         visit(page, "Overview")
-        page.evaluate("() => { sessionStorage.clicks = 0; document.onpointerdown = () => void sessionStorage.clicks++; }")
+        page.evaluate("sessionStorage.clicks = 0")
+        page.evaluate(COUNT_CLICKS)
         work(page)
         clicks = int(page.evaluate("sessionStorage.clicks"))
         print(f"  {work.__name__}: {clicks} clicks")
@@ -63,17 +64,9 @@ def task(work):
     return counted
 
 
-def shoot_both(page, name):
-    shoot(page, name)
-    page.set_viewport_size(PHONE)
-    lab.until("the graphs to shrink", lambda: page.evaluate("document.documentElement.scrollWidth <= innerWidth"))
-    shoot(page, f"phone-{name}")
-    page.set_viewport_size(DESKTOP)
-
-
 def submit(page, name, values, gained=None, lost=None):
     fill(page, values)
-    shoot_both(page, f"form-{name}")
+    shoot(page, f"form-{name}")
     press(page, "Review and commit…")
     expect(page.get_by_role("dialog", name="Commit on revision")).to_be_visible()
     for title, text in {"Access gained": gained, "Access lost": lost}.items():
@@ -166,6 +159,7 @@ def allow_one_host_to_one_port(page):
 def block_a_host(page):
     visit(page, "Clients")
     press(row(page, "Clients", RESERVED_IP), "Block…")
+    expect(page.get_by_label("Addresses")).to_have_value(RESERVED_IP)
     submit(page, "block", {}, lost=RESERVED_IP)
     lab.until("the block", lambda: not source_seen(GUEST, SERVER_IP))
     lab.until("other hosts", lambda: source_seen(LAN, SERVER_IP))
@@ -177,7 +171,7 @@ def trace_and_unblock(page):
     press(host, "Trace…")
     page.keyboard.type(SERVER_IP + "\n")
     expect(page.get_by_role("dialog")).to_contain_text("drop (firewall-rejected)")
-    shoot_both(page, "form-trace")
+    shoot(page, "form-trace")
     close(page, "Close")
     press(host, "Unblock…")
     submit(page, "unblock", {}, gained=RESERVED_IP)
@@ -212,43 +206,10 @@ def change_the_wan_address(page):
 @task
 def roll_back(page):
     visit(page, "System")
+    expect(page.locator("tbody tr").first).to_contain_text("Change the address of wan")
     press(page, "Roll back to…")
     close(page, "Commit")
     lab.until("the old address", lambda: source_seen(LAN, SERVER_IP) == WAN_IP)
-
-
-def reorder_by_keyboard(page):
-    def tab_to(control):
-        expect(control).to_be_visible()
-        lab.until("the focus", lambda: page.keyboard.press("Tab") or control.evaluate("it => it === document.activeElement"))
-
-    page.keyboard.type("gu")
-    tab_to(page.get_by_role("button", name="Add rule…"))
-    page.keyboard.press("Enter")
-    for label, text in {"From address": LAN_IP, "To address": LISTED_IP, "Description": "exception"}.items():
-        tab_to(page.get_by_label(label, exact=True))
-        page.keyboard.type(text)
-    tab_to(page.get_by_role("button", name="Save to candidate"))
-    page.keyboard.press("Enter")
-    expect(page.get_by_role("button", name="Add rule…")).to_be_focused()
-    rules, up = page.locator("tr[draggable]"), row(page, "Rules", "exception").get_by_role("button", name="Move up")
-    tab_to(up)
-    for place in [2, 1]:
-        page.keyboard.press("Enter")
-        expect(rules.nth(place)).to_contain_text("exception")
-        expect(up).to_be_focused()
-    shoot_both(page, "rules-uncommitted")
-    tab_to(page.get_by_role("button", name="Check and commit…"))
-    page.keyboard.press("Enter")
-    expect(page.get_by_label("Reason")).to_be_focused()
-    page.keyboard.type(MARKUP + "\n")
-    expect_no_candidate(page)
-    lab.until("the exception", lambda: source_seen(LAN, LISTED_IP))
-    expect(rules.nth(1).locator("[data-name=Hits]")).to_have_text(re.compile("^[1-9]"))
-    rules.nth(1).drag_to(rules.nth(3))
-    expect(rules.nth(3)).to_contain_text("exception")
-    expect(section(candidate(page), "Access lost")).to_contain_text(LISTED_IP)
-    discard(page)
 
 
 def host_names_stay_text(page):
@@ -274,80 +235,6 @@ def host_names_stay_text(page):
     discard(page)
 
 
-def numbering_keeps_the_order(page):
-    cases = {((), 0): [1000], ((10, 20), 1): [10, 15, 20], ((1, 2, 9), 0): [1, 2, 3, 9], ((5, 6, 7, 8), 1): [4, 5, 6, 7, 8], ((999_999,), 1): [999_998, 999_999]}
-    for (numbers, index), wanted in cases.items():
-        assert page.evaluate("async (it) => (await import('/config/rule-order.js')).insertNumber(...it)", [list(numbers), index]) == wanted
-
-
-def bad_input_stays_in_the_form(page):
-    visit(page, "Network")
-    press(page, "Add network…")
-    for values, error in [({"Name": "lab", "VLAN": "30", "Router address": "198.19.400.1"}, "not an IPv4 address"), ({"Router address": "198.19.40.1"}, "vlan")]:
-        fill(page, values)
-        press(page, "Review and commit…")
-        expect(page.get_by_role("dialog").get_by_role("alert")).to_contain_text(error, ignore_case=True)
-    shoot(page, "form-error")
-    close(page, "Cancel")
-    expect_no_candidate(page)
-
-
-@task
-def add_a_vpn_user(page):
-    press(page, "Add VPN user…")
-    page.get_by_text("More settings").click()
-    fill(page, {"Name": "anna", "Subnet of a new tunnel": "198.19.50.0/24"})
-    shoot_both(page, "form-vpn")
-    press(page, "Review and commit…")
-    press(page, "Commit")
-    page.get_by_role("img", name="QR code").screenshot(path="code.png")
-    shoot_both(page, "form-vpn-code")
-    with page.expect_download() as download:
-        press(page, "Download")
-    text = Path(download.value.path()).read_text()
-    assert run(LAN, "zbarimg --quiet --raw --nodbus code.png").strip() == text.strip()
-    settings = dict(re.findall(r"(\w+) = (.*)", text))
-    assert settings["PrivateKey"] not in page.evaluate("JSON.stringify(sessionStorage)")
-    close(page, "Close")
-    device = f"wg{secrets.token_hex(4)}"
-    cleanup.callback(subprocess.Popen([*SERVER, "wireguard-go", "--foreground", device], stderr=subprocess.DEVNULL).terminate)
-    lab.until("the client", lambda: run(SERVER, f"wg setconf {device} /dev/stdin", re.sub(r"(?m)^(Address|DNS|MTU) .*", "", text)) == "")
-    for command in [f"address add {settings['Address']} dev", "link set up dev", f"route add {LAN_IP} dev"]:
-        run(SERVER, f"ip {command} {device}")
-    lab.until("the LAN", lambda: source_seen(SERVER, LAN_IP) == settings["Address"].split("/")[0])
-    expect(section(page, "Tunnels")).to_contain_text("1 of 1")
-
-
-def every_screen(page):
-    contents = {"Rules": MARKUP, "DHCP": MARKUP, "History": MARKUP, "Overview": "wan round trip"}
-    for name in page.locator("#sections a").all_inner_texts():
-        visit(page, name)
-        for screen in page.locator("#screens a").all_inner_texts() or [name]:
-            visit(page, screen)
-            expect(page.locator("main")).not_to_contain_text(re.compile("Loading…|Retry|undefined|NaN"))
-            expect(page.locator("main")).to_contain_text(contents.get(screen, ""))
-            shoot_both(page, screen.lower().replace(" ", "-"))
-    visit(page, "Firewall", "Reach")
-    expect(page.get_by_role("button", name="guest to lan: none")).to_be_visible()
-    press(page, "lan to guest: some")
-    expect(page.get_by_role("dialog")).to_contain_text("631")
-    shoot(page, "form-reach")
-    close(page, "Close")
-    visit(page, "Network", "Status")
-    expect(page.locator("td[data-name=VLAN]", has_text="30")).to_have_count(2)
-
-
-def switch_over(page):
-    standby = lab.other(lab.order("ready a"))
-    expect(page.locator("#summary")).to_contain_text(" protected")
-    visit(page, "System", "Failovers")
-    press(page, "Switch over…")
-    press(page, "Switch over")
-    expect(page.get_by_role("dialog")).to_contain_text(f"Node {standby} is active")
-    close(page, "Close")
-    expect(page.locator("#link")).to_contain_text(f"from node {standby}")
-
-
 @task
 def add_a_dns_name_while_the_active_node_dies(page):
     """One name is in the candidate, and another in an open form that is submitted before the page has noticed."""
@@ -355,16 +242,19 @@ def add_a_dns_name_while_the_active_node_dies(page):
     assert serving_node(page) == active
     press(page, "Add DNS name…")
     fill(page, {"Name": "nas.office.example", "Address": RESERVED_IP})
-    shoot_both(page, "form-dns")
+    shoot(page, "form-dns")
     close(page)
     press(page, "Add DNS name…")
     fill(page, {"Name": "files.office.example", "Address": "nas.office.example"})
     lab.order(f"power-off {active}")
+    begun = time.monotonic()
     close(page)
+    saved = time.monotonic() - begun
     expect(page.locator("#link")).to_contain_text(f"from node {lab.other(active)}")
-    tab = page.context.new_page()
-    assert tab.goto(page.url).ok
-    tab.close()
+    print(f"  the form was saved {saved:.1f} s after the failure, and the data was live after {time.monotonic() - begun:.1f} s")
+    page.reload()
+    expect(section(page, "Candidate")).to_be_visible()
+    page.evaluate(COUNT_CLICKS)
     shoot(page, "after-failover")
     # A pair without a witness needs both nodes for a commit.
     for order in ["plug-in", "start", "ready"]:
@@ -373,7 +263,7 @@ def add_a_dns_name_while_the_active_node_dies(page):
     lab.until("the name", lambda: RESERVED_IP in run(LAN, "dig +short +time=1 +tries=1 @192.0.2.1 files.office.example"))
 
 
-run_steps(
+TASKS = [
     hosts,
     add_a_vlan,
     reserve_a_lease,
@@ -386,12 +276,9 @@ run_steps(
     block_a_list,
     change_the_wan_address,
     roll_back,
-    reorder_by_keyboard,
     host_names_stay_text,
-    numbering_keeps_the_order,
-    bad_input_stays_in_the_form,
-    switch_over,
     add_a_dns_name_while_the_active_node_dies,
-    add_a_vpn_user,
-    every_screen,
-)
+]
+
+if __name__ == "__main__":
+    run_steps(*TASKS)

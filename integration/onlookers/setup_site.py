@@ -13,7 +13,9 @@ import lab
 from browser import FLAGS, SERVER, SHOTS, press
 from playwright.sync_api import expect, sync_playwright
 
-DESKTOP, PHONE = {"width": 1366, "height": 850}, {"width": 380, "height": 800}
+VIEWPORTS = {"desktop": {"width": 1366, "height": 850}, "phone": {"width": 380, "height": 800}}
+# Keeps Chromium from sending its own DNS queries through the pair.
+NO_LOOKUPS = "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 192.0.2.1"
 # The provider's resolver: no name has records.
 RESOLVER = """
 import socket
@@ -24,6 +26,7 @@ while True:
     server.sendto(query[:2] + bytes([0x81, 0x80]) + query[4:], client)
 """
 cleanup = ExitStack()
+screenshot_widths = []
 
 
 def run(host, command, typed=None):
@@ -43,9 +46,11 @@ def start(host, script, *arguments):
 
 
 def shoot(page, name):
-    page.screenshot(path=SHOTS / f"site-{name}.png", full_page=page.get_by_role("dialog").count() == 0)
-    assert page.evaluate("document.documentElement.scrollWidth <= innerWidth"), f"{name} is wider than its window"
-    assert page.evaluate("[...document.querySelectorAll('.scroll, dialog')].every((it) => it.scrollWidth <= it.clientWidth)"), f"{name} hides columns"
+    for width in screenshot_widths:
+        page.set_viewport_size(VIEWPORTS[width])
+        lab.until(f"{name} to fit its window", lambda: page.evaluate("scrollTo(0, 0), document.documentElement.scrollWidth <= innerWidth"))
+        page.screenshot(path=SHOTS / f"{width}-{name}.png", full_page=page.get_by_role("dialog").count() == 0)
+        assert page.evaluate("[...document.querySelectorAll('.scroll, dialog')].every((it) => it.scrollWidth <= it.clientWidth)"), f"{name} hides columns"
     assert page.locator("img, b").count() == 0, f"{name} has read text as markup"
 
 
@@ -66,8 +71,8 @@ def logged_in_page():
     [url], home, errors = admin["urls"], trusting_home(), []
     lab.until("the page", lambda: run([], f"curl --silent --show-error --noproxy * --max-time 5 --cacert tandem.crt {url}"))
     with sync_playwright() as playwright:
-        browser = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=FLAGS, env={"HOME": home, "PATH": os.environ["PATH"]})
-        page = browser.new_context(viewport=DESKTOP).new_page()
+        browser = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=[*FLAGS, NO_LOOKUPS], env={"HOME": home, "PATH": os.environ["PATH"]})
+        page = browser.new_context(viewport=VIEWPORTS["desktop"]).new_page()
         page.on("pageerror", lambda it: errors.append(it.stack))
         try:
             page.goto(url)
@@ -83,7 +88,8 @@ def logged_in_page():
             raise
 
 
-def run_steps(*steps):
+def run_steps(*steps, widths=()):
+    screenshot_widths.extend(widths)
     with cleanup, logged_in_page() as page:
         for step in steps:
             begun = time.monotonic()

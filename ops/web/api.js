@@ -70,6 +70,8 @@ export function connect(secret) {
     url: `wss://${location.host}/api/v1/ws`,
     key,
     subscriptions: SUBSCRIPTIONS,
+    // After a failover, current data matters more than the missed events.
+    maxRetryAfterMs: 3000,
     onEvent(event) {
       apply(event);
       live.heardAt = Date.now();

@@ -51,6 +51,8 @@ function scope(signal, argument) {
 async function route() {
   const { screen, argument } = findScreen(location.hash.slice(1));
   drawNavigation(screen);
+  // A screen loads all of its data when it opens.
+  if (live.link.state === "resynced") live.link = { ...live.link, state: "live" };
   main.inert = true;
   shown.abort();
   const { signal } = (shown = new AbortController());
@@ -90,7 +92,7 @@ function header() {
     h("button.small", { onclick: () => logOut() }, "Log out"),
   );
   const isGrave = ["split-brain", "no-quorum"].includes(judged?.verdict);
-  const urgent = judged?.checks.filter((it) => isGrave || ["next-hop", "nat-ports", "session-table", "virtual-mac", "services"].includes(it.name)) ?? [];
+  const urgent = judged?.checks.filter((it) => isGrave ? !Number.isInteger(it.caused_by) : ["next-hop", "nat-ports", "session-table", "virtual-mac", "services"].includes(it.name)) ?? [];
   fill(document.querySelector("#banner"), (isGrave || urgent.length > 0) && `${judged.verdict}: ${urgent.map((it) => it.found).join("; ")}`);
   main.classList.toggle("old", isOld);
   document.title = [judged?.verdict, routerName(), "Tandem"].filter(Boolean).join(" · ");

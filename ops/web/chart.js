@@ -1,13 +1,13 @@
 // One metric over time, of both nodes. What is not known is a gap, never a zero and never a line.
 
 import { get } from "./api.js";
-import { button, download, fill, h, number, utc } from "./dom.js";
+import { button, download, fill, h, number, scaled, utc } from "./dom.js";
 
 // Okabe and Ito's, which most colour-blind people tell apart.
 const COLOURS = ["#0072b2", "#e69f00", "#009e73", "#cc79a7", "#56b4e9", "#d55e00", "#999933", "#888888"];
 const HEIGHT = 160;
 // Between two marks of the time axis, in seconds: none is finer than its label.
-const STEPS = [[1, 5, 15, 30], [1, 5, 15, 30].map((it) => it * 60), [1, 3, 6, 12].map((it) => it * 3600), [1, 2, 7, 14, 28, 91, 364].map((it) => it * 86_400)].flat();
+const STEPS = [[1, 5, 15, 30], [1, 2, 5, 15, 30].map((it) => it * 60), [1, 3, 6, 12].map((it) => it * 3600), [1, 2, 7, 14, 28, 91, 364].map((it) => it * 86_400)].flat();
 
 const like = (pattern) => new RegExp(`^${pattern.split("*").map((part) => part.replace(/\W/g, "\\$&")).join(".*")}$`);
 const label = (series) => [series.node, ...series.labels.filter((it) => it !== "highway")].join(" ");
@@ -24,7 +24,7 @@ export async function history(graph, since_ms) {
  * `range()` gives {since_ms, shows}, where that is "avg" or "max".
  */
 export function chart(view, graph, range, ...tools) {
-  const [box, note] = [h("div.plot"), h("span.faint")];
+  const [box, note] = [h("div.plot"), h("span.faint", "Loading…")];
   let [plot, shape, all, drawn] = [null, "", [], []];
   async function draw() {
     const { since_ms, shows } = range();
@@ -75,7 +75,12 @@ function columns(all, shows) {
 function options(all, box, advice) {
   const style = getComputedStyle(document.body);
   const axis = { stroke: style.color, grid: { stroke: "#8883", width: 1 }, ticks: { show: false }, font: "12px system-ui, sans-serif" };
-  const line = (series, index) => ({ label: label(series), stroke: COLOURS[index % COLOURS.length], fill: series.isFilled ? `${COLOURS[index]}22` : undefined, width: 1.5, value: (_, it) => number(it, 2) });
+  // Without a cursor, the legend has the newest values.
+  const value = ({ data }, it, series, cursor) => {
+    const shown = cursor == null ? data?.[series]?.findLast((one) => one !== undefined) : it;
+    return all[0].unit === "bit/s" ? scaled(shown, "bit/s") : number(shown, 2);
+  };
+  const line = (series, index) => ({ label: label(series), stroke: COLOURS[index % COLOURS.length], fill: series.isFilled ? `${COLOURS[index]}22` : undefined, width: 1.5, value });
   const clock = (_, times, ...[, , step]) => times.map((it) => utc(it * 1000).slice(...(step < 60 ? [11] : step < 86_400 ? [11, 16] : [5, 10])));
   return {
     width: box.clientWidth || 300,
@@ -90,7 +95,7 @@ function options(all, box, advice) {
       { ...axis, size: 28, space: 80, incrs: STEPS, values: clock },
       { ...axis, size: 48, values: (_, all) => all.map((it) => it.toLocaleString("en", { notation: "compact" }).replace("B", "G")) },
     ],
-    series: [{ label: "UTC", value: (_, it) => (it ? utc(it * 1000) : "–") }, ...all.map(line)],
+    series: [{ label: "UTC", value: (_, it) => (it ? utc(it * 1000) : "latest") }, ...all.map(line)],
     hooks: { draw: advice ? [(plot) => mark(plot, advice)] : [] },
   };
 }

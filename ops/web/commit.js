@@ -23,7 +23,7 @@ async function isCommitted(base, change) {
 }
 
 /** `change` is {text}, {edits} or {rollback}, made from the revision `base`; `done` is called when it is committed. */
-export async function commit(base, change, done) {
+export async function commit(base, change, done, reason = "") {
   // The base revision makes a repeated request harmless.
   const send = async (more) => {
     try {
@@ -48,13 +48,13 @@ export async function commit(base, change, done) {
   const warnings = [...(preview.warnings ?? []), ...preview.after_restart, preview.unchecked].filter(Boolean);
   const box = dialog(
     `Commit on revision ${base}`,
-    preview.access?.length === 0 && warnings.length === 0 ? h("p.faint", "Nobody gains or loses access.") : accessChanges(preview.access),
     notice("warn", "Warnings", warnings.map((it) => it.replace(/^(\d+:\d+: )?warning: (authority )?/, ""))),
     preview.impact.map((it) => h("p", it)),
+    preview.access?.length === 0 && warnings.length === 0 ? h("p.faint", "Nobody gains or loses access.") : accessChanges(preview.access),
     h("details", { open: preview.change_count <= MAX_UNFOLDED_CHANGES }, h("summary", counted(preview.change_count, "configuration change")), h("div.bounded", changes(preview.changes))),
     h("footer", form(
       go,
-      field("Reason", h("input", { name: "comment", autofocus: true })),
+      field("Reason", h("input", { name: "comment", autofocus: !matchMedia("(pointer: coarse)").matches, value: reason, onfocus: (event) => event.target.select() })),
       field("Roll back unless confirmed in (min)", h("input", { name: "minutes", type: "number", min: 1, max: 1440 })),
       h("span.row", h("button.primary", "Commit"), closer("Cancel")),
     )),

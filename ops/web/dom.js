@@ -49,7 +49,7 @@ export function table(columns, rows, empty = "None.") {
 const MARKS = { good: "●", warn: "▲", bad: "■", faint: "○" };
 const TONES = {
   good: ["protected", "active", "up", "live", "ready", "passed", "established", "allow", "connected"],
-  warn: ["degraded", "maintenance", "minor", "recovering", "resynced", "not ready", "stale", "partial", "connecting"],
+  warn: ["degraded", "maintenance", "minor", "recovering", "resynced", "not ready", "stale", "partial", "connecting", "partly blocked"],
   bad: ["unprotected", "no-quorum", "split-brain", "critical", "major", "down", "silent", "failed", "ended", "drop", "reject", "blocked"],
 };
 export const tone = (word) => Object.keys(TONES).find((name) => TONES[name].includes(word.toLowerCase())) ?? "faint";

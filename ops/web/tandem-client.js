@@ -25,6 +25,7 @@ export class TandemClient {
    * @param {string} options.key            an API key, or the token of a login
    * @param {object[]} options.subscriptions
    * @param {Storage} [options.storage]     `sessionStorage` lets the session outlive a reload: what was missed comes, and no snapshot
+   * @param {number} [options.maxRetryAfterMs]  starts a new session if the node asks for a longer wait before a recovery
    * @param {(event: object) => void} options.onEvent  each event once and in order; a snapshot when all its parts have come
    * @param {(state: object) => void} options.onState  {state, url, node, replayed, reason}, where state is "live", "recovering",
    *   "resynced" (live, but something may have been missed: forget what was derived) or "ended"
@@ -133,7 +134,7 @@ export class TandemClient {
       const isBare = success && !response.recovered_subscriptions.length && !response.dropped_subscriptions.length;
       if (isBare) this.#send({ type: "subscribe", subscriptions: this.#options.subscriptions });
       if (success) return this.#live("live", { node, replayed: response.buffered_messages_count });
-      if (!response.retryable) return this.#begin();
+      if (!response.retryable || response.retry_after_ms > (this.#options.maxRetryAfterMs ?? Infinity)) return this.#begin();
       this.#pause = response.retry_after_ms;
       this.#retry(response.error, false);
     } else if (type === "auth" && success) {

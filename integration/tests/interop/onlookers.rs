@@ -21,7 +21,7 @@ use nix::sys::signal::Signal;
 use crate::TANDEM_BINARY;
 
 /// The scripts that run in the LAN of the pair that `tandem setup` writes, and enable the API themselves.
-const SETUP_SCRIPTS: [&str; 2] = ["page_tasks", "page_scale"];
+const SETUP_SCRIPTS: [&str; 3] = ["page_tasks", "page_screens", "page_scale"];
 const SETUP_ARGUMENTS: &str = "setup --output - --lan lan0 --lan-address 192.0.2.1/24 --wan wan0 \
     --wan-address 203.0.113.1/24 --gateway 203.0.113.10 --dhcp-range 192.0.2.110-192.0.2.199 --dns 203.0.113.10";
 
@@ -91,6 +91,11 @@ pub(crate) const CASES: &[Case] = &[
     Case::new("web_page_does_everyday_tasks_through_a_failover", |it| {
         run_api_client_script(it, "page_tasks")
     })
+    .run_alone(),
+    Case::new("web_page_works_at_both_widths_and_by_keyboard", |it| {
+        run_api_client_script(it, "page_screens")
+    })
+    .mark_as_slow()
     .run_alone(),
     Case::new("web_page_tables_hold_5000_rows", |it| {
         run_api_client_script(it, "page_scale")

@@ -17,13 +17,13 @@ import { Entry, loadSchema } from "./tree.js";
  * @property {Entry} authority
  * @property {Entry} router
  * @property {(edits: string[], mustBeValid?: boolean) => Promise<void>} apply
- * @property {() => Promise<void>} commit Opens the commit dialog.
+ * @property {(reason?: string) => Promise<void>} commit Opens the commit dialog.
  */
 
 /** @type {(view: View, schema: Item, candidate: Preview, apply: Context["apply"]) => Context} */
 function contextOf(view, schema, candidate, apply) {
   const authority = new Entry(schema, JSON.parse(candidate.json ?? "{}").authority);
-  return { candidate, authority, router: authority.child("router", [routerName()]), apply, commit: () => commitCandidate(view.again) };
+  return { candidate, authority, router: authority.child("router", [routerName()]), apply, commit: (reason) => commitCandidate(view.again, reason) };
 }
 
 /** @param {View} view Returns the context for one form on a screen that does not show the candidate. */

@@ -30,6 +30,8 @@ const PROMINENT = {
   transport: ["port-range"],
   "port-range": ["end-port"],
   "access-policy": ["permission"],
+  "nat-rule": ["source", "destination", "egress-interface", "to-address", "description"],
+  assertion: ["ingress-interface", "source", "destination", "protocol", "destination-port"],
   record: ["address", "alias-of", "description"],
   dns: ["server"],
   tunnel: ["description", "tenant", "address", "uplink", "remote-network"],
@@ -204,11 +206,12 @@ export function formDialog(context, title, edits, ...content) {
     try {
       await context.apply(await edits(), submitter === now);
     } catch (cause) {
-      error.textContent = /** @type {Error} */ (cause).message.replace(/^edit \d+: /, "");
+      error.textContent = /** @type {Error} */ (cause).message.replace(/^edit \d+: | \(line \d+\)/g, "");
       return;
     }
     try {
-      if (submitter === now) await context.commit();
+      const subject = title.startsWith("Add ") ? ` ${form.querySelector("input[required]:not([type=password])")?.value ?? ""}` : "";
+      if (submitter === now) await context.commit(context.candidate.change_count === 0 ? (title + subject).trim() : "");
     } finally {
       box.close();
       box.dispatchEvent(new Event("saved"));

@@ -8,6 +8,9 @@ import { BlockForm, formDialog } from "./form.js";
 /** @import { Data, Entry } from "./tree.js" */
 /** @import { Context } from "./context.js" */
 
+/** @param {?string} value */
+const inWords = (value) => (value === "true" ? "yes" : value === "false" ? "no" : value);
+
 /**
  * @param {Context} context
  * @param {object} list
@@ -20,7 +23,7 @@ import { BlockForm, formDialog } from "./form.js";
  * @param {(entry: Entry) => unknown} [list.tools] More buttons for a row.
  */
 export function listCard(context, { title, rows, columns, add, note, tools, deletion = (it) => it.deletion() }) {
-  const cells = Object.entries(columns).map(([title, column]) => ({ title, value: (/** @type {Entry} */ it) => (typeof column === "string" ? it.text(column) : column(it)) || null }));
+  const cells = Object.entries(columns).map(([title, column]) => ({ title, value: (/** @type {Entry} */ it) => (typeof column === "string" ? inWords(it.text(column)) : column(it)) || null }));
   const buttons = (/** @type {Entry} */ it) =>
     h("span.tools", tools?.(it), editButton(context, it), add && button("Delete", () => context.apply(deletion(it)), ".small"));
   const list = new PagedTable(title, [...cells, { title: "", draw: buttons }], { key: (it) => it.path });

@@ -1,8 +1,9 @@
 // @ts-check
-// The tables of port forwards, source NAT, 1:1 NAT and NAT pools.
+// The tables of port forwards, source NAT, NAT rules, 1:1 NAT and NAT pools.
 
 import { button } from "../dom.js";
 import { addPortForward } from "../tasks/forward.js";
+import { CONDITION_COLUMNS } from "./firewall.js";
 import { interfaceName } from "./interfaces.js";
 import { addButton, editButton, listCard } from "./list.js";
 import { access, destinations, routesOf, transports } from "./policy.js";
@@ -37,6 +38,13 @@ export function nat(context) {
       title: "Source NAT",
       rows: interfaces,
       columns: { "Egress interface": interfaceName, "To its address": "source-nat", "To a pool": "egress-source-nat-pool" },
+    }),
+    listCard(context, {
+      title: "NAT rules",
+      note: "Exceptions to source NAT, and redirects to the router, in order of their numbers.",
+      rows: router.all("nat-rule").sort((one, other) => Number(one.name) - Number(other.name)),
+      columns: { Number: "number", Action: "action", ...CONDITION_COLUMNS, "New source": "to-address", Enabled: "enabled", Description: "description" },
+      add: addButton(context, "NAT rule", { parents: [router], list: "nat-rule" }),
     }),
     listCard(context, {
       title: "1:1 NAT",

@@ -67,9 +67,10 @@ const findings = (it, reload, locate) => [
 /**
  * Opens the commit dialog for the candidate, after a merge if one is needed.
  * @param {() => void} reload Redraws the view.
+ * @param {string} [reason] The suggested comment.
  * @returns {Promise<void>}
  */
-export async function commitCandidate(reload) {
+export async function commitCandidate(reload, reason) {
   const candidate = await current();
   const errors = errorsOf(candidate);
   if (errors.length > 0) return void tell("Correct the errors before you commit", errors.map((it) => problemLine(it)));
@@ -77,7 +78,7 @@ export async function commitCandidate(reload) {
   return commit(candidate.base, { text: (draft ?? candidate).text }, () => {
     discard();
     reload();
-  });
+  }, reason);
 }
 
 /**

@@ -1,7 +1,7 @@
 // @ts-check
 // The tables of address sets, port sets and assertions.
 
-import { conditionsOf } from "./firewall.js";
+import { CONDITION_COLUMNS } from "./firewall.js";
 import { addButton, listCard } from "./list.js";
 
 /** @param {import("./context.js").Context} context */
@@ -25,7 +25,7 @@ export function sets(context) {
       title: "Assertions",
       note: "A commit that breaks an assertion is refused.",
       rows: authority.all("firewall assertion"),
-      columns: { Name: "name", Reaches: "reaches", From: (it) => conditionsOf(it).source, To: (it) => conditionsOf(it).destination, Traffic: (it) => conditionsOf(it).transport },
+      columns: { Name: "name", Reaches: "reaches", ...CONDITION_COLUMNS },
       add: addButton(context, "assertion", { parents: [authority.child("firewall", [])], list: "assertion" }),
     }),
   ];

@@ -14,8 +14,8 @@ import { check, shortForm, text } from "./controls.js";
 const NOT_THE_ROUTER = "!router";
 const BLOCK_LEAVES = ["number", "description", "source", "destination", "action", "log"];
 
-/** @type {(client: Data) => string[]} */
-export const addressesOf = (client) => [client.address, ...client.other_addresses];
+/** @type {(client: Data) => string[]} Another IPv4 address of a DHCP client is usually a former lease, which the next host may get. */
+const addressesOf = ({ address, other_addresses, assignment }) => [address, ...other_addresses.filter((/** @type {string} */ it) => assignment === "none" || it.includes(":"))];
 
 /** @param {Data} client */
 export const labelOf = ({ name, address }) => (name ? `${address} (${name})` : address);
@@ -60,7 +60,7 @@ export function block(context, client) {
 
 /** @param {Context} context @param {Data} client */
 export function unblock(context, client) {
-  const own = addressesOf(client);
+  const own = [client.address, ...client.other_addresses];
   const rules = blockingRules(context.authority).filter((rule) => members(rule.data, "source").some((it) => own.includes(it)));
   const note = `Removes the host from rule ${rules.map((it) => it.name).join(", ")}.`;
   shortForm(context, `Unblock ${labelOf(client)}`, { note, fields: [] }, () => rules.flatMap((rule) => {

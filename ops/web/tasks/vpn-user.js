@@ -30,7 +30,8 @@ function showConfiguration(name, user) {
   dialog(
     `VPN access for ${name}`,
     h("p", "Scan the code with the WireGuard app, or download the file. ", h("strong", "This is the only copy of the user's private key.")),
-    [draft && "It works after you commit the candidate.", ...user.notes].map((it) => it && h("p.warn", it)),
+    draft && h("p.warn", "It works after you commit the candidate."),
+    user.notes.map((it) => h("p.faint", it)),
     user.qr_rows.length > 0 && qrCode(user.qr_rows),
     h("details", h("summary", "Show as text"), h("pre", user.client_config)),
     h("footer", h("div.row", button("Download", save, ".primary"), closer())),

@@ -8,7 +8,7 @@ import { bits } from "../config/prefix.js";
 import { Entry, loadSchema, members } from "../config/tree.js";
 import { badge, button, h, number, panel, scaled, tell } from "../dom.js";
 import { PagedTable } from "../paged-table.js";
-import { addressesOf, block, blockingRules, labelOf, reserve, unblock } from "../tasks/client.js";
+import { block, blockingRules, labelOf, reserve, unblock } from "../tasks/client.js";
 import { traceCard } from "../troubleshoot/trace.js";
 
 /** @import { Data } from "../config/tree.js" */
@@ -47,8 +47,8 @@ export function clients(view) {
     blocked.has(it.address) ? action("Unblock…", unblock, it) : action("Block…", block, it),
     button("Trace…", () => trace(it), ".small"),
   );
-  /** @type {(host: Data) => string | undefined} A host can take a new IPv6 address after it was blocked. */
-  const state = (it) => blocked.get(it.address) && (addressesOf(it).every((one) => blocked.has(one)) ? blocked.get(it.address) : "partly blocked");
+  /** @type {(host: Data) => string | undefined} A host can take another address after it was blocked. */
+  const state = (it) => (blocked.get(it.address) === "blocked" && it.other_addresses.some((/** @type {string} */ one) => !blocked.has(one)) ? "partly blocked" : blocked.get(it.address));
   const details = (/** @type {Data} */ it) => [it.assignment !== "none" && it.assignment, it.other_addresses.length > 0 && `${it.other_addresses.length} more`].filter(Boolean).join(", ");
   /** @type {import("../paged-table.js").Column<Data>[]} */
   const columns = [
@@ -60,7 +60,7 @@ export function clients(view) {
     },
     {
       title: "Address",
-      value: (it) => [...addressesOf(it), details(it)].join(" "),
+      value: (it) => [it.address, ...it.other_addresses, details(it)].join(" "),
       order: (it) => bits(it.address) ?? "",
       draw: (it) => [it.address, h("small.line", { title: it.other_addresses.join("\n") }, details(it))],
     },

@@ -20,7 +20,7 @@ export function network(view) {
   };
   return [
     view.live(() => [
-      card("Interfaces", table(interfaces, rows("interfaces", "interface.updated/"))),
+      card("Interfaces", table(interfaces, rows("interfaces", "interface.updated/").sort((one, other) => one.key.localeCompare(other.key)))),
       card("VRRP", table(routers, rows("vrrp", "vrrp.updated/"))),
     ]),
     view.asked(async () => {

@@ -27,8 +27,8 @@ export function overview(view) {
   return [
     view.live(drawTop, top),
     shortcuts(view),
-    siteCards(view),
     uplinkCharts(view),
+    siteCards(view),
     view.live(() => nodes().map(node), h("div.grid")),
     h("div.grid", card("Topology", view.live(drawMap, map)), others),
     h("div.grid", [GRAPHS[0], GRAPHS[4]].map((graph) => chart(view, graph, hour))),
@@ -45,10 +45,11 @@ function judgement(consequences) {
   const isActive = (it) => nodes().some((node) => node.node === it.name && node.role === "active");
   const sentence = (it) => [
     `If node ${it.name} failed now${it.group ? ` (${it.group})` : ""}: `,
-    h("strong", it.effect),
+    h("strong", it.effect.split("; ")[0]),
     it.gap_ms != null && `, in about ${number(it.gap_ms)} ms`,
     it.sessions_lost != null && (it.sessions_lost ? `; at most ${number(it.sessions_lost)} sessions are lost` : "; no session is lost"),
     ".",
+    it.effect.split("; ").slice(1).map((rest) => h("small.line", `After such a failure, ${rest}.`)),
   ];
   return h(
     `section.card.verdict.${tone(judged.verdict)}`,

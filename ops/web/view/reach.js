@@ -42,7 +42,7 @@ export async function reach(view) {
     const it = byPair.get(`${from.name} ${to.name}`);
     if (!it) return h("td.faint", "·");
     const attributes = { "aria-label": `${nameOf(from)} to ${nameOf(to)}: ${it.access}`, onclick: () => explain(view, from, to, it) };
-    return h(`td.${ACCESS[it.access].tone}`, h("button", attributes, it.access));
+    return h(`td.${ACCESS[it.access].tone}`, h("button", attributes, it.access, h("small", it.allowed[0]?.replace(`${from.name}: `, ""))));
   };
   const rows = networks.filter((it) => it.kind !== "router").map((from) => h("tr", heading(from, "row"), networks.map((to) => cell(from, to))));
   return panel(

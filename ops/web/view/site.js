@@ -77,5 +77,5 @@ export function siteCards(view) {
     card("Tunnels", get("/tunnels"), tunnelsCard),
     card("Peers", ofActiveNode("/peers"), peersCard),
   ]);
-  return view.asked(draw, h("div.grid", h("p.faint", "Loading…")));
+  return view.asked(draw, h("div.grid.site", h("p.faint", "Loading…")));
 }

@@ -11,7 +11,7 @@ import { h } from "../dom.js";
 const sum = (values) => values.reduce((one, other) => one + other);
 
 /**
- * Joins the nodes' series. They sample at different times, so a value counts until its node's next one is overdue.
+ * Joins the nodes' series. They sample at different times, so a value counts until its node's next one is due.
  * @param {Data[]} all
  * @param {(values: number[]) => number} combine
  */
@@ -19,9 +19,10 @@ function joinNodes(all, combine) {
   /** @type {Map<string, Data>} */
   const newest = new Map();
   const samples = all.flatMap(({ node, points }) => points.map((/** @type {Data} */ it) => ({ ...it, node }))).sort((one, other) => one.to_unix_ms - other.to_unix_ms);
-  const points = samples.map((sample) => {
+  const points = samples.flatMap((sample, index) => {
     newest.set(sample.node, sample);
-    const valid = [...newest.values()].filter((it) => sample.to_unix_ms - it.to_unix_ms <= 1.5 * (it.to_unix_ms - it.from_unix_ms));
+    if (samples[index + 1]?.to_unix_ms === sample.to_unix_ms) return [];
+    const valid = [...newest.values()].filter((it) => it === sample || sample.to_unix_ms - it.to_unix_ms < it.to_unix_ms - it.from_unix_ms);
     const value = combine(valid.map((it) => it.sum / it.count));
     return { to_unix_ms: sample.to_unix_ms, min: value, max: value, sum: value, count: 1 };
   });
