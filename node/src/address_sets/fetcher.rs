@@ -49,9 +49,8 @@ impl FetcherThread {
         let ((stop, stopped), (done, ended)) = (oneshot::channel(), oneshot::channel());
         let (punt, clock) = (ctx.punt.clone(), ctx.clock);
         let body = move || {
-            drop(done.send(run_fetcher_thread(
-                punt, state, lookups, owner, clock, stopped,
-            )))
+            let result = run_fetcher_thread(punt, state, lookups, owner, clock, stopped);
+            drop(done.send(result));
         };
         let thread = std::thread::Builder::new().name("address-sets".to_owned());
         if let Err(error) = thread.spawn(body) {

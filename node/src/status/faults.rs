@@ -60,12 +60,13 @@ fn new_fault(kind: &str, found: String, next_step: &str) -> NetworkFault {
     }
 }
 
+fn nat_target_fault(found: String) -> NetworkFault {
+    let next_step = "start the server, or correct the nat-target; 'tandem show neighbors' lists the hosts that answer";
+    new_fault("nat-target-down", found, next_step)
+}
+
 /// Reports each port forward whose server has no route, or is in a connected subnet and does not answer.
 async fn add_nat_target_faults(ctx: &NodeView, reply: &mut FaultsReply) {
-    let fault = |found| {
-        let next_step = "start the server, or correct the nat-target; 'tandem show neighbors' lists the hosts that answer";
-        new_fault("nat-target-down", found, next_step)
-    };
     let (routing, punt) = (ctx.routing.get(), ctx.data_plane.punt());
     let (topology, valid) = (punt.topology(), ctx.valid_config());
     let mut servers = BTreeMap::<Hop, &Name>::new();
@@ -75,7 +76,7 @@ async fn add_nat_target_faults(ctx: &NodeView, reply: &mut FaultsReply) {
             continue;
         };
         let Some(hop) = status.hop else {
-            reply.faults.push(fault(format!(
+            reply.faults.push(nat_target_fault(format!(
                 "no route leads to nat-target {target} of service-route {route}"
             )));
             continue;
@@ -96,11 +97,20 @@ async fn add_nat_target_faults(ctx: &NodeView, reply: &mut FaultsReply) {
         } else if services
             .any(|it| it.name == status.path.service && it.destination_interfaces.contains(name))
         {
-            reply.faults.push(fault(format!(
+            reply.faults.push(nat_target_fault(format!(
                 "nat-target {target} of service-route {route} is in no inner network, so requests leave by {name} again"
             )));
         }
     }
+    add_silent_server_faults(ctx, servers, reply).await;
+}
+
+/// Resolves all `servers` at once. Each has the name of one of its service-routes.
+async fn add_silent_server_faults(
+    ctx: &NodeView,
+    servers: BTreeMap<Hop, &Name>,
+    reply: &mut FaultsReply,
+) {
     if servers.len() > MAX_TESTED_SERVERS {
         let note = format!(
             "Only {MAX_TESTED_SERVERS} of {} servers of port forwards were tested.",
@@ -118,7 +128,7 @@ async fn add_nat_target_faults(ctx: &NodeView, reply: &mut FaultsReply) {
     for (result, (hop, route)) in join_all(tests).await.into_iter().zip(servers) {
         if result.is_err() {
             let (target, interface) = (hop.neighbor, ctx.interface_name(hop.interface));
-            reply.faults.push(fault(format!(
+            reply.faults.push(nat_target_fault(format!(
                 "nat-target {target} of service-route {route} does not answer on {interface}"
             )));
         }
