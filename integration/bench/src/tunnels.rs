@@ -2,18 +2,21 @@
 
 mod vpn;
 
+use std::collections::BTreeSet;
+use std::net::{SocketAddr, UdpSocket};
 use std::process::{Command, ExitCode};
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
-use lab::demo::testbed::Testbed;
+use anyhow::{Context as _, Result, ensure};
+use lab::demo::testbed::{READY_TIMEOUT, Testbed};
 use lab::failure::OutputFormat;
 use lab::load::ECHO_PORT;
 use lab::process::Process;
 use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox};
+use lab::topology::pair_witness::CLIENT;
 use lab::topology::{PairNetwork, Side};
-use lab::traffic::{UdpProbe, unix_nanos};
+use lab::traffic::unix_nanos;
 use runtime::Clock;
 use serde_json::json;
 
@@ -27,11 +30,10 @@ use crate::report::{
 use vpn::{Protocol, Remote, Vpn};
 
 const MIN_THROUGHPUT_RATIO: f64 = 0.85;
-/// The time between two probes, over all peers. A peer's interval is the most by which its outage is overstated.
-const PROBE_SPACING: Duration = Duration::from_micros(250);
-const MIN_PROBE_INTERVAL: Duration = Duration::from_millis(5);
-/// The time for which the probes run before a failure, and at least after it.
-const STEADY_TRAFFIC_TIME: Duration = Duration::from_secs(1);
+/// The time between two probes of a peer that has not answered yet.
+const PROBE_INTERVAL: Duration = Duration::from_millis(25);
+/// The time in which the sessions of the last probes reach the standby.
+const PAUSE_BEFORE_FAILURE: Duration = Duration::from_secs(1);
 const REQUIRED_PROGRAMS: [(&str, &str); 6] = [
     ("ethtool", "ethtool"),
     ("iperf3", "iperf3"),
@@ -178,7 +180,7 @@ impl Bench<'_> {
     /// The rates of each round from the LAN to the peer, and those of the other direction.
     fn measure_rates(&self, vpn: &Vpn, network: &PairNetwork) -> Result<[Vec<f64>; 2]> {
         let remotes = vpn.start_remotes(&network.server, self.sandbox.directory())?;
-        drop(self.start_probes(network, &remotes)?);
+        self.probe_until_all_answer(&probe_socket(network)?, &remotes)?;
         let remote = remotes.first().context("no peer")?;
         let log = self.sandbox.directory().join("iperf3.log");
         std::fs::write(&log, "")?;
@@ -205,28 +207,30 @@ impl Bench<'_> {
         Ok([upload, download])
     }
 
-    /// Starts a probe from the LAN to each peer, and waits until all are answered.
-    fn start_probes(&self, network: &PairNetwork, remotes: &[Remote]) -> Result<Vec<UdpProbe>> {
-        let interval = MIN_PROBE_INTERVAL.max(PROBE_SPACING * u32::try_from(remotes.len())?);
-        let start = |it: &Remote| {
-            UdpProbe::start(
-                &network.client,
-                (it.inner_address, ECHO_PORT).into(),
-                interval,
-            )
-        };
-        let probes = remotes.iter().map(start).collect::<Result<Vec<_>, _>>()?;
-        self.wait_for_new_replies(&probes)?;
-        Ok(probes)
-    }
-
-    fn wait_for_new_replies(&self, probes: &[UdpProbe]) -> Result<()> {
-        let since = unix_nanos();
-        probes.iter().try_for_each(|probe| {
-            wait_until(self.clock, "a reply from every peer", || {
-                probe.timeline().first_reply_time_after(since).is_some()
-            })
-        })
+    /// Probes each peer until it answers. Steady probes of hundreds of peers would load the cores that the pair needs.
+    fn probe_until_all_answer(&self, socket: &UdpSocket, remotes: &[Remote]) -> Result<()> {
+        let mut silent: BTreeSet<SocketAddr> = remotes
+            .iter()
+            .map(|it| (it.inner_address, ECHO_PORT).into())
+            .collect();
+        // The payload tells the replies from those of an earlier call.
+        let (payload, mut reply) = (unix_nanos().to_be_bytes(), [0; 8]);
+        let (mut send_at, deadline) = (self.clock.now(), self.clock.now() + READY_TIMEOUT);
+        while !silent.is_empty() {
+            if self.clock.now() >= send_at {
+                ensure!(send_at < deadline, "{} peers do not answer", silent.len());
+                for peer in &silent {
+                    socket.send_to(&payload, peer)?;
+                }
+                send_at = self.clock.now() + PROBE_INTERVAL;
+            }
+            if let Ok((_, peer)) = socket.recv_from(&mut reply)
+                && reply == payload
+            {
+                silent.remove(&peer);
+            }
+        }
+        Ok(())
     }
 
     fn measure_outage(&self, protocol: Protocol) -> Result<BenchCase> {
@@ -255,30 +259,28 @@ impl Bench<'_> {
         })
     }
 
-    /// Fails and restarts the active node. Returns the longest gap between two replies of any peer, in milliseconds.
+    /// Fails and restarts the active node. Returns the milliseconds until the last peer has answered again.
     fn fail_active_node(&self, pair: &mut Testbed, remotes: &[Remote]) -> Result<f64> {
         let sessions = SessionCounts {
             tcp_connections: 0,
             idle_udp_sessions: u32::try_from(remotes.len())?,
         };
         let active = RouterPair::wait_until_ready(pair, sessions, &self.progress)?;
-        let probes = self.start_probes(pair.network(), remotes)?;
-        std::thread::sleep(STEADY_TRAFFIC_TIME);
+        let socket = probe_socket(pair.network())?;
+        self.probe_until_all_answer(&socket, remotes)?;
+        std::thread::sleep(PAUSE_BEFORE_FAILURE);
         let failed_at = pair.kill_router(active)?;
-        // Replies that had already passed the node arrive during this pause.
-        std::thread::sleep(STEADY_TRAFFIC_TIME);
-        self.wait_for_new_replies(&probes)?;
-        let until = unix_nanos();
-        let gaps = probes.iter().map(|it| {
-            it.timeline()
-                .report_between(failed_at, until)
-                .longest_gap_ms
-        });
-        let longest = gaps.fold(0.0, f64::max);
-        drop_in_parallel(probes);
+        self.probe_until_all_answer(&socket, remotes)?;
+        let outage = Duration::from_nanos(unix_nanos().saturating_sub(failed_at));
         pair.restart(active)?;
-        Ok(longest)
+        Ok(outage.as_secs_f64() * 1e3)
     }
+}
+
+fn probe_socket(network: &PairNetwork) -> Result<UdpSocket> {
+    let socket = network.client.run(|| UdpSocket::bind((CLIENT, 0)))??;
+    socket.set_read_timeout(Some(Duration::from_millis(2)))?;
+    Ok(socket)
 }
 
 /// Drops values that each wait for their threads to stop.
