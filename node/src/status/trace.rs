@@ -148,6 +148,7 @@ fn explain_drop(ctx: &NodeView, trace: &Trace, key: &FlowKey, reason: DropReason
     .map(|it| text_or_empty(it.as_ref()));
     let (tenant, FlowKey { src, dst, protocol }) =
         (trace.tenant.as_ref().map_or("<global>", Name::as_str), key);
+    let has_listener = protocol.is_icmp() || trace.receiving_tunnel.is_some();
     match reason {
         DropReason::AccessDenied => format!(
             "Service {service} refuses {} in tenant {tenant} by the rule '{rule}'.\nRules that admit other sources: {}.",
@@ -162,14 +163,10 @@ fn explain_drop(ctx: &NodeView, trace: &Trace, key: &FlowKey, reason: DropReason
         ),
         DropReason::EncryptionRequired => explain_unencrypted_wan_drop(key),
         DropReason::InnerDestination => explain_internal_to_uplink_drop(ctx, trace, dst.ip),
-        DropReason::UnsolicitedInbound
-            if trace.is_for_router && (protocol.is_icmp() || trace.receiving_tunnel.is_some()) =>
-        {
-            format!(
-                "{} is an inner address of the router. It answers on the uplink {ingress} only if a firewall rule allows that.",
-                dst.ip
-            )
-        }
+        DropReason::UnsolicitedInbound if trace.is_for_router && has_listener => format!(
+            "{} is an inner address of the router. It answers on the uplink {ingress} only if a firewall rule allows that.",
+            dst.ip
+        ),
         DropReason::NoService | DropReason::UnsolicitedInbound if trace.is_for_router => {
             explain_closed_port(trace, key)
         }

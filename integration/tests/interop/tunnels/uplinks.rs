@@ -214,6 +214,7 @@ fn both_tunnels_move_to_a_dhcp_uplink_and_back(sandbox: &Sandbox) -> Result<()> 
          {second} network-interface wan2 source-nat true
          {second} network-interface wan2 dhcp v4
          router pair redundancy-group pair member NODE wan2 node NODE
+         router pair node a device-interface wan2 vrrp priority 110
          service far address 198.51.100.0/24
          service far access-policy lan permission allow
          router pair icmp-probe-profile far probe-address {REMOTE}
