@@ -429,6 +429,40 @@ fn source_and_mss_at_far_host(site: &Site, remote: &Remote) -> Result<(IpAddr, u
     ))
 }
 
+/// Gives the far end the Internet, the DNS forwarder and a host service, and uses each.
+fn check_internet_and_router_services(site: &Site, remote: &Remote) -> Result<()> {
+    site.commit(
+        "service wide access-policy vpn permission allow\n\
+         router pair dns server 203.0.113.10\n\
+         router pair dns record printer.site.test address 192.0.2.80\n\
+         router pair tunnel branch dns-forwarder true\n\
+         router pair tunnel branch host-service ssh access-policy vpn permission allow",
+    )?;
+    let internet_host = LeakDetector::CONTROL_HOST;
+    run_on_host(
+        site.provider(),
+        &format!("ip address add {internet_host} dev lo"),
+    )?;
+    run_on_host(
+        &remote.host,
+        &format!("ip route add {internet_host} dev wg0"),
+    )?;
+    check_transfer(&remote.host, site.provider(), internet_host.into())?;
+    wait::until_true("a DNS answer", || {
+        Ok(run_on_host(
+            &remote.host,
+            "dig +short +time=1 @198.18.9.1 printer.site.test",
+        )?
+        .contains("192.0.2.80"))
+    })?;
+    let node = site.pair.host(Member::Node(site.active));
+    let _ssh = node.run(|| std::net::TcpListener::bind((Ipv4Addr::UNSPECIFIED, 22)))??;
+    wait::until("the host service", || {
+        connect_tcp(&remote.host, ([198, 18, 9, 1], 22).into()).map(Some)
+    })?;
+    Ok(())
+}
+
 fn rules_nat_and_diagnostics_apply_to_a_tunnel(sandbox: &Sandbox) -> Result<()> {
     let (tunnel, peer) = wireguard_settings()?;
     let more = "\
@@ -471,35 +505,7 @@ firewall rule 10 action reject
         "3 packets",
     )?;
 
-    site.commit(
-        "service wide access-policy vpn permission allow\n\
-         router pair dns server 203.0.113.10\n\
-         router pair dns record printer.site.test address 192.0.2.80\n\
-         router pair tunnel branch dns-forwarder true\n\
-         router pair tunnel branch host-service ssh access-policy vpn permission allow",
-    )?;
-    let internet_host = LeakDetector::CONTROL_HOST;
-    run_on_host(
-        site.provider(),
-        &format!("ip address add {internet_host} dev lo"),
-    )?;
-    run_on_host(
-        &remote.host,
-        &format!("ip route add {internet_host} dev wg0"),
-    )?;
-    check_transfer(&remote.host, site.provider(), internet_host.into())?;
-    wait::until_true("a DNS answer", || {
-        Ok(run_on_host(
-            &remote.host,
-            "dig +short +time=1 @198.18.9.1 printer.site.test",
-        )?
-        .contains("192.0.2.80"))
-    })?;
-    let node = site.pair.host(Member::Node(site.active));
-    let _ssh = node.run(|| std::net::TcpListener::bind((Ipv4Addr::UNSPECIFIED, 22)))??;
-    wait::until("the host service", || {
-        connect_tcp(&remote.host, ([198, 18, 9, 1], 22).into()).map(Some)
-    })?;
+    check_internet_and_router_services(&site, &remote)?;
 
     site.commit("router pair tunnel branch source-nat true")?;
     let (source, _) = source_and_mss_at_far_host(&site, &remote)?;
