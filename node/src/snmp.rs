@@ -28,7 +28,8 @@ use crate::status::NodeView;
 
 /// The interval at which sockets that could not be opened, or have lost their device, are opened again.
 const SOCKET_CHECK_INTERVAL: Duration = Duration::from_secs(3);
-const START_TIMEOUT: Duration = Duration::from_secs(8);
+/// snmpd loads many libraries, which takes long on a busy machine. The limit is below that of a stalled actor.
+const START_TIMEOUT: Duration = Duration::from_secs(25);
 /// How long to wait for the exit status of an snmpd that has closed its socket.
 const EXIT_TIMEOUT: Duration = Duration::from_millis(200);
 

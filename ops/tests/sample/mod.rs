@@ -13,6 +13,7 @@ mod peers;
 mod redundancy;
 mod routing;
 mod service_paths;
+mod site;
 mod tunnels;
 mod uplinks;
 
@@ -198,6 +199,7 @@ fn add_mutation_handlers(calls: &mut MockHandlers) {
     calls.register(|it: ClearBgpRequest, _| Ok(clear_bgp_reply(it)));
     dhcp::add_request_handlers(calls);
     tunnels::add_handlers(calls);
+    site::add_handlers(calls);
     uplinks::add_handlers(calls);
     calls.register(|_: RestartRoutingRequest, _| Ok(routing::restart_routing_reply()));
     calls.register(|it: CommitConfigRequest, call| {

@@ -187,3 +187,10 @@ async fn service_paths_show_their_state_and_probes() {
 async fn show_uplinks_has_one_block_per_uplink_and_keeps_provider_text_on_its_line() {
     assert_show_output("uplinks", "uplinks").await;
 }
+
+#[tokio::test]
+async fn clients_reachability_and_certificate_match_their_snapshots() {
+    for view in ["clients", "reachability", "certificate"] {
+        assert_show_output(view, view).await;
+    }
+}

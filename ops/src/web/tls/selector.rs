@@ -74,7 +74,7 @@ pub(in crate::web) struct CertificateSelector {
     /// The operator's certificate or the node's own, which replaces the shared ones at all addresses.
     from_file: Option<ServerCertificate>,
     shared: SharedCertificates,
-    /// The records that were on disk at the start. A leased address may become known only later.
+    /// The contents of the records file, which include the certificates of former addresses.
     stored: CertificateRecords,
     /// When all shared certificates were last valid; `None` before the first check.
     last_valid_at: Option<Instant>,
@@ -193,6 +193,9 @@ impl CertificateSelector {
             .last_valid_at
             .is_none_or(|at| now - at >= INVALID_CERT_RENEWAL_DELAY);
         let renewed = self.shared.choose_and_renew(unix_s, is_clock_trusted);
+        self.stored = self
+            .shared
+            .records_with_unused(std::mem::take(&mut self.stored));
         if self.shared.are_all_valid(unix_s) {
             self.last_valid_at = Some(now);
         }
@@ -253,8 +256,7 @@ impl CertificateSelector {
             return Ok(());
         }
         if self.from_file.is_none() {
-            let records =
-                serde_json::to_string(&self.shared.records()).map_err(|error| error.to_string())?;
+            let records = serde_json::to_string(&self.stored).map_err(|error| error.to_string())?;
             write_if_changed(
                 &self.directory.join(RECORDS_FILE),
                 &records,

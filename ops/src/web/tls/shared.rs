@@ -17,6 +17,8 @@ use super::self_signed::SECONDS_PER_DAY;
 const RENEW_BEFORE_EXPIRY_S: u64 = 60 * SECONDS_PER_DAY;
 /// Replaced certificates are kept, so that the right one returns when a wrong date is corrected.
 const MAX_CERTIFICATES_PER_SUBJECT: usize = 5;
+/// The certificates of removed addresses are kept, so that a rollback or a returning lease restores them.
+const MAX_UNUSED_RECORDS: usize = 32;
 
 /// Generated certificates with their keys, as a node stores them and sends them to its peer.
 #[derive(Clone, Default, Deserialize, Eq, PartialEq, Serialize)]
@@ -177,6 +179,17 @@ impl SharedCertificates {
             it.record.authority_name.is_none() || matches!(it.record.subject, Subject::Authority(_))
         });
         anchors.map(|it| it.certificate.clone()).collect()
+    }
+
+    /// The records in use, followed by the first of `earlier` whose subjects are not.
+    pub(super) fn records_with_unused(&self, earlier: CertificateRecords) -> CertificateRecords {
+        let unused = earlier
+            .0
+            .into_iter()
+            .filter(|it| !self.by_subject.contains_key(&it.subject));
+        let mut records = self.records();
+        records.0.extend(unused.take(MAX_UNUSED_RECORDS));
+        records
     }
 
     pub(super) fn records(&self) -> CertificateRecords {

@@ -250,3 +250,13 @@ fn a_pinned_node_certificate_stays_until_the_operator_gives_it_up() {
     running.refresh(settings(&[SHARED], false), clock_on_day(1));
     assert_eq!(node.status().source, CertificateSource::Custom);
 }
+
+#[test]
+fn an_address_that_returns_gets_its_certificate_back() {
+    let node = TestNode::new(None);
+    let mut running = node.start(clock_on_day(0));
+    let first = node.status();
+    running.refresh(settings(&[], true), clock_on_day(1));
+    drop(running);
+    assert_eq!(node.status_after_start(clock_on_day(2)), first);
+}
