@@ -94,6 +94,7 @@ impl Packet {
 pub struct Message(Vec<(String, Element)>);
 
 #[derive(Clone, Eq, PartialEq)]
+#[cfg_attr(test, derive(Debug))]
 enum Element {
     Value(Vec<u8>),
     List(Vec<Vec<u8>>),

@@ -15,7 +15,7 @@ use crate::tunnels::topology::{Remote, Site, check_transfer, remote_address, run
 
 pub(super) const KEY: &str = "a-key-for-the-ipsec-tests";
 
-/// Branch N has the tunnel `branchN` and the networks 198.19.N.0/24 and 2001:db8:4:N::/64.
+/// Branch N has the tunnel `branchN` and the networks `198.19.N.0/24` and `2001:db8:4:N::/64`.
 pub(super) struct Branch {
     pub(super) charon: StrongSwan,
     pub(super) remote: Remote,
