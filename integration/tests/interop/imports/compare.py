@@ -12,6 +12,7 @@ import subprocess
 import sys
 import tempfile
 from collections import Counter, defaultdict
+from concurrent.futures import ThreadPoolExecutor
 from ipaddress import ip_address, ip_interface, ip_network
 from pathlib import Path
 
@@ -148,17 +149,20 @@ def compare(path, count, candidate):
     # The source does not treat these addresses as its own, and the pair does.
     added = map(ip_address, re.findall(r"(?:utility-ip|to)-address (\S+)", configuration))
     taken = {it for it in added if not firewall.is_own(it)}
-    outcomes = Counter()
-    for flow in choose_flows(firewall, text, count, taken):
+
+    def check(flow):
         ends = endpoint(flow.source, flow.source_port), endpoint(flow.destination, flow.destination_port)
         arguments = [*ends, "--protocol", flow.protocol, "--interface", firewall.names[flow.ingress]]
         trace = json.loads(tandem("trace", "--json", "--config", candidate, *arguments))
         outcome = judge(firewall, flow, trace)
-        outcomes[outcome or "DIFFERENT"] += 1
         if not outcome:
             action, _, result = firewall.decide(flow)
             actual = [trace.get(it) for it in ("verdict", "reason", "rule", "egress", "nat_destination")]
-            print(*arguments, f"source: {action} to {result.destination} on {result.egress}; trace:", *actual)
+            print(*arguments, f"source: {action} to {result.destination} on {result.egress}; trace:", *actual, flush=True)
+        return outcome or "DIFFERENT"
+
+    with ThreadPoolExecutor(4) as pool:
+        outcomes = Counter(pool.map(check, choose_flows(firewall, text, count, taken)))
     print(f"{path.name}: {dict(sorted(outcomes.items()))}", flush=True)
     return outcomes.total() == count and not outcomes["DIFFERENT"]
 

@@ -54,9 +54,14 @@ pub(super) fn write_forwards(site: &mut Site, authority: &mut Statement) {
             site.notes.require_decision(&rule.origin, "the forward is left out, because it needs a fixed list of public addresses, protocols and ports");
         }
     }
+    add_rules(site, &written);
+}
+
+/// Puts the rules that the `written` forwards imply before all others.
+fn add_rules(site: &mut Site, written: &[(Match, PortForward)]) {
     let mut rules = Vec::new();
-    for (flows, forward) in &written {
-        if let Some(rule) = source_restriction(forward, flows, &written) {
+    for (flows, forward) in written {
+        if let Some(rule) = source_restriction(forward, flows, written) {
             site.notes.changed(&rule.origin, "a firewall rule now drops the other sources, also if they address the server directly");
             rules.push(rule);
         }
