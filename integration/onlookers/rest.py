@@ -18,7 +18,8 @@ EVERYBODY = READ | ORDER | {"viewer"}
 ONLY = {
     **{("GET", f"/config{it}"): READ for it in ["", "/compare", "/history", "/running", "/schema"]},
     ("POST", "/config/preview"): READ,
-    **{("GET", it): READ for it in ["/faults", "/nat"]},
+    ("POST", "/tunnels/prepare-user"): READ,
+    **{("GET", it): READ for it in ["/faults", "/nat", "/firewall/reachability"]},
     **{("POST", it): {"admin"} for it in ["/capture", "/capture/read", "/service-ping"]},
     ("POST", "/system/support-bundle"): READ,
     **{it: READ for it in [("POST", "/trace"), ("GET", "/firewall"), ("GET", "/services"), ("GET", "/tenants")]},
