@@ -142,12 +142,9 @@ fn review_lists_the_ports_that_a_tunnel_opens_unless_a_rule_drops_them() {
             .access_changes
             .join("\n")
     };
-    let opened = changes_with(Vec::new());
-    assert!(
-        ["fibre", "198.18.7.7", "gains", "500, 4500"]
-            .iter()
-            .all(|it| opened.contains(it)),
-        "{opened}"
+    assert_eq!(
+        changes_with(Vec::new()),
+        "anyone on fibre (198.18.7.7) gains UDP 500, UDP 4500 and protocol 50 to the router at 203.0.113.1"
     );
     for closing in [
         firewall_rule_lines(

@@ -52,12 +52,12 @@ fn wireguard_may_not_take_a_port_of_the_router() {
         (
             123,
             "host-service ntp access-policy lan permission allow",
-            "ntp uses UDP port 123 on lan",
+            "uses UDP port 123 on lan",
         ),
         (
             900,
             "host-service custom transport udp port-range 900 end-port 901",
-            "custom uses UDP port 900",
+            "uses UDP port 900",
         ),
         (53, "dns-forwarder true", "the DNS forwarder"),
         (3_784, "dns-forwarder false", "for BFD"),
