@@ -269,7 +269,8 @@ impl Bench<'_> {
         let socket = probe_socket(pair.network())?;
         self.probe_until_all_answer(&socket, remotes)?;
         std::thread::sleep(PAUSE_BEFORE_FAILURE);
-        let failed_at = pair.kill_router(active)?;
+        // Killing the node would delay the first probe until its process has exited.
+        let failed_at = pair.suspend_router(active)?;
         self.probe_until_all_answer(&socket, remotes)?;
         let outage = Duration::from_nanos(unix_nanos().saturating_sub(failed_at));
         pair.restart(active)?;
