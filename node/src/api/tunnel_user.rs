@@ -102,34 +102,7 @@ impl Site<'_> {
         let found = find_wireguard(&router, &reply.tunnel);
         let (tunnel, wireguard, interface) =
             found.ok_or_else(|| format!("tunnel {} does not use WireGuard", reply.tunnel))?;
-        if wireguard
-            .peers
-            .iter()
-            .chain(&wireguard.disabled_peers)
-            .any(|it| it.name.as_str() == request.name)
-        {
-            return Err(format!(
-                "tunnel {} already has a peer {}; remove it first to replace its key",
-                tunnel.name, request.name
-            ));
-        }
-        let key = random_key();
-        reply.public_key = key.public_key().to_string();
-        reply.addresses = free_addresses(interface, wireguard)?;
-        let peer = format!(
-            "authority router {} tunnel {} wireguard peer {}",
-            router.name, tunnel.name, request.name
-        );
-        reply
-            .edits
-            .push(format!("{peer} public-key {}", reply.public_key));
-        reply.edits.extend(
-            reply
-                .addresses
-                .iter()
-                .map(|it| format!("{peer} allowed-ip {it}")),
-        );
-
+        let key = add_peer_edits(&router, (tunnel, wireguard, interface), request, &mut reply)?;
         if networks.is_empty() {
             networks.extend(self.inner_interfaces(&router).flat_map(subnets_of));
         }
@@ -235,6 +208,43 @@ impl Site<'_> {
             |ip| SocketAddr::new(ip, port).to_string(),
         ))
     }
+}
+
+/// Adds the edits for the new peer to `reply`, and returns its private key.
+fn add_peer_edits(
+    router: &Router,
+    (tunnel, wireguard, interface): (&Tunnel, &WireGuard, &NetworkInterface),
+    request: &PrepareTunnelUserRequest,
+    reply: &mut PrepareTunnelUserReply,
+) -> Result<PrivateKey, String> {
+    if wireguard
+        .peers
+        .iter()
+        .chain(&wireguard.disabled_peers)
+        .any(|it| it.name.as_str() == request.name)
+    {
+        return Err(format!(
+            "tunnel {} already has a peer {}; remove it first to replace its key",
+            tunnel.name, request.name
+        ));
+    }
+    let key = random_key();
+    reply.public_key = key.public_key().to_string();
+    reply.addresses = free_addresses(interface, wireguard)?;
+    let peer = format!(
+        "authority router {} tunnel {} wireguard peer {}",
+        router.name, tunnel.name, request.name
+    );
+    reply
+        .edits
+        .push(format!("{peer} public-key {}", reply.public_key));
+    reply.edits.extend(
+        reply
+            .addresses
+            .iter()
+            .map(|it| format!("{peer} allowed-ip {it}")),
+    );
+    Ok(key)
 }
 
 /// Checks every text that goes into an edit or into the client's file, and returns the requested networks.

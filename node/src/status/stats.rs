@@ -59,14 +59,7 @@ pub(crate) fn answer_stats(ctx: &NodeView, family: MetricFamily) -> Vec<Stat> {
             predicted_failure_impact_stats,
         ),
         MetricFamily::HaNode => ha_pair_stats(ctx),
-        MetricFamily::Raft => {
-            let (control, state) = (&ctx.cluster.control, &ctx.cluster.state);
-            [
-                raft_group_stats(ctx, &control.status(), &control.stats()),
-                raft_group_stats(ctx, &state.status(), &state.stats()),
-            ]
-            .concat()
-        }
+        MetricFamily::Raft => raft_stats(ctx),
         MetricFamily::HaLinks => link_stats(ctx),
         MetricFamily::Replication => replicator_stats(ctx),
         MetricFamily::SessionSync => session_sync_stats(ctx),
@@ -89,6 +82,15 @@ pub(crate) fn answer_stats(ctx: &NodeView, family: MetricFamily) -> Vec<Stat> {
             .collect(),
         MetricFamily::MetricStore => metric_store_stats(ctx),
     }
+}
+
+fn raft_stats(ctx: &NodeView) -> Vec<Stat> {
+    let (control, state) = (&ctx.cluster.control, &ctx.cluster.state);
+    [
+        raft_group_stats(ctx, &control.status(), &control.stats()),
+        raft_group_stats(ctx, &state.status(), &state.stats()),
+    ]
+    .concat()
 }
 
 fn stats_per_row<T>(rows: &[T], of: fn(&T) -> Vec<Stat>) -> Vec<Stat> {

@@ -82,7 +82,7 @@ fn describe_tunnel(ctx: &NodeView, router: &Router, tunnel: &valid::Tunnel) -> T
         state: state.to_owned(),
         active_node: match active_node {
             ActiveNode::Unknown => None,
-            ActiveNode::Local => Some(ctx.identity.node.to_string()),
+            ActiveNode::Local => Some(ctx.identity.node.clone()),
             ActiveNode::Peer => ctx.identity.peer().map(|it| it.name.to_string()),
         },
         addresses: addresses

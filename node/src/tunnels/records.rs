@@ -88,8 +88,8 @@ impl Record {
             };
             match status.down {
                 None => {
-                    (peer.failure, peer.last_endpoint) =
-                        (None, status.endpoint.or(peer.last_endpoint))
+                    peer.failure = None;
+                    peer.last_endpoint = status.endpoint.or(peer.last_endpoint);
                 }
                 Some(DownReason::Connecting) => {}
                 Some(DownReason::Idle) if connects_on_demand => peer.failure = None,

@@ -56,17 +56,15 @@ pub(super) fn start(
     let service_fault_report = watch::Sender::default();
     let tracked_conditions = start_link_and_condition_checks(
         parts,
-        &running_config,
+        (&running_config, &links),
         &health,
         &routing,
         &service_fault_report,
-        &links,
         subsystem,
     );
     let place = |role| start_role_placement(parts, role, &running_config, &health, subsystem);
     let role_placements = parts.roles.iter().map(place).collect();
     let kernel_addresses = start_device_watcher(parts, &running_config, links, subsystem);
-    start_session_sync_monitor(parts, subsystem);
     let dhcp = super::dhcp::start(parts, &running_config, routing.clone(), subsystem);
     let (uplinks, channels) = super::uplinks::start(parts, &running_config, &routing, subsystem);
     let leases = (dhcp.client_leases(), channels);
@@ -196,11 +194,10 @@ fn start_thread_monitor(
 /// conditions' status.
 fn start_link_and_condition_checks(
     parts: &SharedHandles,
-    running: &watch::Receiver<RunningConfig>,
+    (running, links): (&watch::Receiver<RunningConfig>, &watch::Receiver<()>),
     verdict: &watch::Receiver<HealthSnapshot>,
     routing: &watch::Receiver<crate::routing::RoutingSnapshot>,
     services: &watch::Sender<ServiceHealthReport>,
-    links: &watch::Receiver<()>,
     subsystem: &mut Subsystem,
 ) -> watch::Receiver<Vec<TrackedConditionStatus>> {
     start_link_checks(parts, running.clone(), subsystem);
@@ -386,7 +383,7 @@ fn start_role_placement(
     shown
 }
 
-/// Starts the installer of committed sessions and the drift auditor. Returns the audit status.
+/// Starts the installer of committed sessions, the drift auditor and the sync monitor. Returns the audit status.
 fn start_session_installer(
     parts: &SharedHandles,
     latency_trace_events: Mailbox<TraceEvent>,
@@ -417,6 +414,7 @@ fn start_session_installer(
         state: AuditState::default(),
     };
     subsystem.spawn_actor("session-audit", parts.clock, auditor);
+    start_session_sync_monitor(parts, subsystem);
     drift
 }
 

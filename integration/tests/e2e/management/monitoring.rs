@@ -126,6 +126,7 @@ fn check_metrics_match_the_registry(pair: &Pair, side: Side) -> Result<()> {
         MetricFamily::DhcpServer,
         MetricFamily::PeerPaths,
         MetricFamily::DhcpClient,
+        MetricFamily::Tunnels,
         MetricFamily::Uplinks,
     ];
     for family in MetricFamily::ALL

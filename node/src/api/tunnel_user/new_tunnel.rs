@@ -48,16 +48,7 @@ impl Site<'_> {
             .hosts()
             .find(|it| *it != subnet.network())
             .ok_or("the subnet is too small")?;
-        let is_free = |port: &u16| {
-            router
-                .tunnels
-                .iter()
-                .filter_map(Tunnel::wireguard)
-                .all(|it| it.listen_port != *port)
-        };
-        let port = (FIRST_LISTEN_PORT..u16::MAX)
-            .find(is_free)
-            .unwrap_or(FIRST_LISTEN_PORT);
+        let port = free_port(router);
         let mut settings = vec![
             format!("tenant {name}"),
             format!("address {address} prefix-length {}", subnet.prefix_len()),
@@ -85,7 +76,18 @@ impl Site<'_> {
         reply.notes.push(format!(
             "The tunnel {name} is new, with the subnet {subnet} and UDP port {port}."
         ));
+        self.add_rule_edits(candidate, request, networks, reply);
+        Ok(())
+    }
 
+    fn add_rule_edits(
+        &self,
+        candidate: &Candidate,
+        request: &PrepareTunnelUserRequest,
+        networks: &[IpNet],
+        reply: &mut PrepareTunnelUserReply,
+    ) {
+        let name = &reply.tunnel;
         let mut number = last_rule_number(candidate).unwrap_or(0);
         let uplinks = self.uplinks.iter().filter(|_| request.all_traffic);
         let permissions: [(_, Vec<_>); 2] = [
@@ -116,7 +118,6 @@ impl Site<'_> {
                 values.join(", ")
             ));
         }
-        Ok(())
     }
 }
 
@@ -125,6 +126,19 @@ fn last_rule_number(candidate: &Candidate) -> Option<u32> {
     let firewall = Edit::read("authority firewall").ok()?;
     let keys = candidate.list_entry_keys(firewall.path(), &config::schema::firewall::RULE);
     keys.iter().flatten().filter_map(|it| it.parse().ok()).max()
+}
+
+fn free_port(router: &Router) -> u16 {
+    let is_free = |port: &u16| {
+        router
+            .tunnels
+            .iter()
+            .filter_map(Tunnel::wireguard)
+            .all(|it| it.listen_port != *port)
+    };
+    (FIRST_LISTEN_PORT..u16::MAX)
+        .find(is_free)
+        .unwrap_or(FIRST_LISTEN_PORT)
 }
 
 fn free_subnet(router: &Router) -> Option<IpNet> {

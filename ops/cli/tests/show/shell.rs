@@ -207,6 +207,14 @@ async fn peer_join_names_the_fault_of_a_token() {
 }
 
 #[tokio::test]
+async fn tunnel_commands_match_transcript() {
+    let lines = "
+        show tunnels
+        tunnel add-user vpn";
+    assert_transcript("shell_tunnel", lines).await;
+}
+
+#[tokio::test]
 async fn ssr_compatible_commands_match_transcript() {
     let lines = "
         show system
