@@ -3,6 +3,7 @@
 import os
 import re
 import statistics
+import subprocess
 import time
 from pathlib import Path
 
@@ -12,6 +13,7 @@ from playwright.sync_api import expect
 from setup_site import run, run_steps, shoot, start, tandem
 
 ROWS = 5000
+OUTCOME_UNKNOWN = 7
 ADDRESSES = [f"198.19.{64 + it // 250}.{1 + it % 250}" for it in range(ROWS)]
 # The hosts are behind a router in VLAN 30.
 NETWORK = """
@@ -41,8 +43,12 @@ TIMED = """(control, text) => {
 
 
 def extend(lines):
-    Path("large.conf").write_text(tandem("show config")["text"] + lines)
-    run([os.environ["TANDEM_PROGRAM"]], "configure commit large.conf --socket a/tandem.sock")
+    before = tandem("show config")
+    Path("large.conf").write_text(before["text"] + lines)
+    done = subprocess.run([os.environ["TANDEM_PROGRAM"], "configure", "commit", "large.conf", "--socket", "a/tandem.sock"], capture_output=True, check=False)
+    # On a busy machine, a dev build can take longer for this commit than the command waits.
+    assert done.returncode in (0, OUTCOME_UNKNOWN), done
+    lab.until("the commit", lambda: tandem("show config")["revision"] > before["revision"], patience=60)
 
 
 def measure(page, screen, title, buttons):
@@ -67,9 +73,11 @@ def clients(page):
     extend(NETWORK)
     for command in ["address add 198.19.30.2/24 dev lan0", "route add default via 198.19.30.1", "route add local 198.19.64.0/19 dev lo"]:
         run(GUEST, f"ip {command}")
-    start(GUEST, SENDERS, SERVER_IP, *ADDRESSES)
+    senders = start(GUEST, SENDERS, SERVER_IP, *ADDRESSES)
     expect(section(page, "Busiest hosts")).to_contain_text("All clients (5,0", timeout=120_000)
     measure(page, "Clients", "Clients", ["Address", "Address", "Name", "Total", "Traffic"])
+    senders.kill()
+    visit(page, "System")
 
 
 def rules(page):

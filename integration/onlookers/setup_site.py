@@ -43,6 +43,7 @@ def start(host, script, *arguments):
     """Runs Python in a host's namespace until the test ends."""
     process = subprocess.Popen([*host, sys.executable, "-c", script, *map(str, arguments)])
     cleanup.callback(process.kill)
+    return process
 
 
 def shoot(page, name):
