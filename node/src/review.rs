@@ -8,6 +8,7 @@ pub(crate) mod matrix;
 mod messages;
 mod peering;
 mod sites;
+mod tunnels;
 
 use config::valid::{AddressMatch, AssertionExpectation, Node, ReachabilityAssertion, Router};
 use config::{Problem, Valid};
@@ -53,6 +54,12 @@ pub(crate) fn review_config(
         let prefix = prefix.unwrap_or_default();
         let warnings = peering::peering_warnings(&new, located).into_iter();
         review.problems.extend(warnings.take(MAX_LISTED_ITEMS));
+        if let Some(old) = old.as_deref().and_then(|it| it.router(name)) {
+            let exposed = tunnels::exposed_networks(old, located).into_iter();
+            review
+                .access_changes
+                .extend(exposed.map(|it| format!("{prefix}{it}")));
+        }
         for node in sites::nodes_to_analyze(located) {
             let reviewer = NodeConfigReviewer {
                 placeholders: &placeholders,

@@ -24,6 +24,9 @@ use crate::configuration::running::RunningConfig;
 use crate::process::site::NodeIdentity;
 use crate::roles::GroupRoles;
 
+/// The fault of a tunnel whose actor has not reported that it is ready.
+pub(crate) const NOT_STARTED: &str = "it has not started yet";
+
 /// What the tunnels actor reads from the rest of the node.
 pub(crate) struct TunnelsContext {
     pub(crate) site: NodeIdentity,

@@ -92,7 +92,9 @@ function header() {
     h("button.small", { onclick: () => logOut() }, "Log out"),
   );
   const isGrave = ["split-brain", "no-quorum"].includes(judged?.verdict);
-  const urgent = judged?.checks.filter((it) => isGrave ? !Number.isInteger(it.caused_by) : ["next-hop", "nat-ports", "session-table", "virtual-mac", "services"].includes(it.name)) ?? [];
+  const affectsHosts = (it) => ["next-hop", "nat-ports", "session-table", "virtual-mac", "services"].includes(it.name);
+  const checks = isGrave || judged?.checks.some(affectsHosts) ? judged.checks : [];
+  const urgent = checks.filter((it) => !Number.isInteger(it.caused_by) || (!isGrave && affectsHosts(it)));
   fill(document.querySelector("#banner"), (isGrave || urgent.length > 0) && `${judged.verdict}: ${urgent.map((it) => it.found).join("; ")}`);
   main.classList.toggle("old", isOld);
   document.title = [judged?.verdict, routerName(), "Tandem"].filter(Boolean).join(" · ");

@@ -353,6 +353,9 @@ fn range_text((first, last): Range) -> String {
 /// Joins `items` into an English list, such as `a, b and c` or `a, b, c, d and 7 more`.
 fn join_abbreviated(items: &[String]) -> String {
     match items.split_at_checked(MAX_LISTED_ITEMS) {
+        Some((first, _)) if items.len() >= MAX_DESCRIBED_RANGES => {
+            format!("{} and many more", first.join(", "))
+        }
         Some((first, rest @ [_, _, ..])) => format!("{} and {} more", first.join(", "), rest.len()),
         _ => match items {
             [first @ .., last] if !first.is_empty() => format!("{} and {last}", first.join(", ")),

@@ -261,7 +261,8 @@ impl<'a> ForwardingDecider<'a> {
         own: OwnAddress,
     ) -> Result<(), DropReason> {
         let home = self.topology.interface(own.port);
-        let is_inner = home.is_some_and(|it| !self.leads_outside(it.plan.giid));
+        let is_inner =
+            home.is_some_and(|it| it.port != interface.port && !self.is_uplink(it.plan.giid));
         if is_inner && self.leads_outside(interface.plan.giid) {
             return Err(DropReason::UnsolicitedInbound);
         }

@@ -64,7 +64,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         };
         translate_packet(packet, &leaving)?;
         let is_taken = match service {
-            Some(service) => self.punt_to_service(service, interface, packet)?,
+            Some(service) => self.punt_reply_to_service(service, interface, packet)?,
             None => self.punt_packet_for_router(interface, packet)?,
         };
         if !is_taken {

@@ -102,6 +102,27 @@ impl<O: Outbox> Pipeline<'_, O> {
         interface: &Interface,
         packet: &mut Packet<'_>,
     ) -> Result<bool, DropReason> {
+        self.punt_with_checks(service, interface, packet, true)
+    }
+
+    /// Passes on a reply in a session that `service` has opened. A service-route can choose a tunnel that has no route
+    /// to the server, so there the session replaces the reverse path check.
+    pub(super) fn punt_reply_to_service(
+        &self,
+        service: PuntService,
+        interface: &Interface,
+        packet: &mut Packet<'_>,
+    ) -> Result<bool, DropReason> {
+        self.punt_with_checks(service, interface, packet, !interface.plan.is_tunnel)
+    }
+
+    fn punt_with_checks(
+        &self,
+        service: PuntService,
+        interface: &Interface,
+        packet: &mut Packet<'_>,
+        checks_reverse_path: bool,
+    ) -> Result<bool, DropReason> {
         let (env, plan, punt) = (self.env, &interface.plan, &self.env.shared.punt_dispatcher);
         let subscribers = punt.subscribers.load();
         let Some(subscriber) = subscribers.get(&service).filter(|it| !it.queue.is_closed()) else {
@@ -141,7 +162,9 @@ impl<O: Outbox> Pipeline<'_, O> {
             {
                 return Err(DropReason::MartianSource);
             }
-            env.decider().reply_hop(interface, &flow)?;
+            if checks_reverse_path {
+                env.decider().reply_hop(interface, &flow)?;
+            }
         }
         if service == PuntService::Bfd {
             self.check_route_to_routing_neighbor(interface, &packet.ip)?;

@@ -98,6 +98,7 @@ impl ForwardingDecider<'_> {
             let is_equivalent = |giid| {
                 let other = self.topology.by_giid(giid);
                 other.is_some_and(|it| self.have_same_tenant_and_nat(interface, it, key.src.ip))
+                    && !self.are_tunnel_and_uplink(interface.plan.giid, giid)
             };
             let hop = self.route(key.src.ip, key, is_equivalent);
             // A host of a connected subnet cannot be behind another interface.

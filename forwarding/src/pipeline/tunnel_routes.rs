@@ -36,6 +36,12 @@ impl<'a> ForwardingDecider<'a> {
         !self.is_tunnel(interface) && (has_default_route || self.faces_provider(interface))
     }
 
+    /// Whether one of two interfaces is a tunnel and the other an uplink, so that no session may use both for one host.
+    pub(super) fn are_tunnel_and_uplink(self, one: Giid, other: Giid) -> bool {
+        self.is_tunnel(one) && self.is_internet_uplink(other)
+            || self.is_tunnel(other) && self.is_internet_uplink(one)
+    }
+
     /// The route to `address`, if that is behind a tunnel. It is a blackhole if the dynamic route was withdrawn, and no
     /// other leads through a tunnel.
     #[inline]

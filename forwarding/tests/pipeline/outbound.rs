@@ -45,7 +45,7 @@ fn bench_with_dns_forwarder(mut services: Vec<ServiceInput>) -> (TestBench, Subs
     (bench, forwarder)
 }
 
-fn subscribe_dns_forwarder(bench: &TestBench) -> Subscription {
+pub(crate) fn subscribe_dns_forwarder(bench: &TestBench) -> Subscription {
     let forwarder = bench.shared.punt_dispatcher.subscribe(PuntService::Dns);
     forwarder.set_filter(|candidate| candidate.is_local.into());
     forwarder
@@ -97,7 +97,11 @@ fn send_router_packet(
 
 /// Sends a DNS query from `port`, and returns its egress interface and frame.
 #[track_caller]
-fn send_dns_query(bench: &mut TestBench, port: u16, server: &str) -> (PortIndex, Vec<u8>) {
+pub(crate) fn send_dns_query(
+    bench: &mut TestBench,
+    port: u16,
+    server: &str,
+) -> (PortIndex, Vec<u8>) {
     let frame = from_local_service(server).udp(port, 53, b"q");
     assert_eq!(
         send_router_packet(bench, DNS_FORWARDER_FLOW_ORIGIN, frame),

@@ -219,6 +219,67 @@ fn tunnel_accepts_only_the_sources_that_it_has_a_route_for() {
     assert_eq!(send(&mut bench, 1), Ok(BACKUP));
 }
 
+/// A router whose primary tunnel has the address 198.18.9.1 and, like the uplink, source NAT and no tenant.
+fn router_with_translating_tunnel() -> TestBench {
+    let [internet, _] = internet_services();
+    let mut bench = router(internet, &[PRIMARY]);
+    let mut plan = bench.topology.plan.clone();
+    plan.interfaces[WAN.0].tenant = None;
+    plan.interfaces[PRIMARY.0].is_source_nat_enabled = true;
+    plan.interfaces[PRIMARY.0].addresses[0].ip = "198.18.9.1".parse().unwrap();
+    bench.reconfigure(plan);
+    bench
+}
+
+#[test]
+fn tunnel_with_source_nat_refuses_a_source_whose_replies_would_take_the_uplink() {
+    let mut bench = router_with_translating_tunnel();
+    assert_eq!(receive(&mut bench, PRIMARY, 1), Ok(LAN));
+    let request = from_tunnel(UNROUTED_HOST, CLIENT).udp(7, 7, b"");
+    assert_eq!(
+        bench.receive(PRIMARY, request),
+        Err(DropReason::MartianSource)
+    );
+}
+
+#[test]
+fn tunnel_with_source_nat_hides_its_address_from_the_uplink() {
+    let mut bench = router_with_translating_tunnel();
+    let inside = from_tunnel(FAR_HOST, "198.18.9.1").echo(true, 1, b"");
+    assert_eq!(egress_of(&mut bench, PRIMARY, inside), Ok(PRIMARY));
+    let outside =
+        FrameBuilder::new(SERVER_MAC, WAN_VIRTUAL_MAC, SERVER, "198.18.9.1").echo(true, 1, b"");
+    assert_eq!(
+        bench.receive(WAN, outside),
+        Err(DropReason::UnsolicitedInbound)
+    );
+}
+
+#[test]
+fn forwarder_gets_its_replies_through_a_tunnel_that_only_a_service_route_selects() {
+    let mut route = uplink_route(SERVER, 1, 1);
+    let hop = &mut route.next_hops.as_mut().unwrap()[0];
+    (hop.interface, hop.gateway_v4) = (giid(PRIMARY), None);
+    let mut bench = router(public_service("0.0.0.0/0", vec![route]), &[PRIMARY]);
+    let mut plan = bench.topology.plan.clone();
+    plan.interfaces[PRIMARY.0].addresses[0].ip = "198.18.9.1".parse().unwrap();
+    bench.reconfigure(plan);
+    let _forwarder = crate::outbound::subscribe_dns_forwarder(&bench);
+    let reply = |port| from_tunnel(UNROUTED_HOST, "198.18.9.1").udp(53, port, b"");
+    for port in 50_000..50_008 {
+        let (egress, query) = crate::outbound::send_dns_query(&mut bench, port, UNROUTED_HOST);
+        assert_eq!(egress, PRIMARY);
+        assert_eq!(
+            bench.receive(PRIMARY, reply(crate::support::source_port(&query))),
+            Ok(Outcome::Consumed)
+        );
+    }
+    assert_eq!(
+        bench.receive(PRIMARY, reply(7)),
+        Err(DropReason::MartianSource)
+    );
+}
+
 #[test]
 fn withdrawn_network_is_dropped_and_its_sessions_resume_with_the_route() {
     for internet in internet_services() {

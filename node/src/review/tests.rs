@@ -128,6 +128,29 @@ fn access_changes_name_senders_ports_and_destinations() {
 }
 
 #[test]
+fn review_says_that_a_network_without_its_tunnel_can_leave_unencrypted() {
+    let lines = [
+        "router pair tunnel vpn ipsec remote-address 198.18.7.7",
+        "router pair tunnel vpn ipsec pre-shared-key example",
+        "router pair tunnel vpn remote-network 198.18.5.0/24",
+        "router pair tunnel vpn enabled false",
+    ];
+    let exposed = |count: usize| {
+        let (old, new) = (
+            office_config_with(&lines[..3]),
+            office_config_with(&lines[..count]),
+        );
+        review_config(Some(&old), &new, None)
+            .access_changes
+            .into_iter()
+            .find(|it| it.contains("unencrypted"))
+    };
+    assert!(exposed(0).unwrap().contains("the deleted tunnel vpn"));
+    assert!(exposed(2).unwrap().contains("198.18.5.0/24"));
+    assert_eq!(exposed(4), None);
+}
+
+#[test]
 fn review_lists_the_ports_that_a_tunnel_opens_unless_a_rule_drops_them() {
     let tunnel = [
         "uplink fibre",

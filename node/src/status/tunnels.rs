@@ -140,7 +140,11 @@ const fn reason_text(reason: DownReason) -> &'static str {
 pub(crate) fn node_faults(ctx: &NodeView) -> Vec<(Name, String)> {
     let readiness = ctx.tunnels.watch_readiness().get();
     map_tunnels(ctx, |_, tunnel| {
-        let fault = readiness.get(&tunnel.giid)?.fault.as_ref()?;
+        let fault = match readiness.get(&tunnel.giid) {
+            Some(state) => state.fault.as_deref()?,
+            None if tunnel.is_enabled && !ctx.roles.is_active() => crate::tunnels::NOT_STARTED,
+            None => return None,
+        };
         Some((
             tunnel.name.clone(),
             format!("tunnel {}: {fault}", tunnel.name),

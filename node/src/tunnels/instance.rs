@@ -134,7 +134,7 @@ impl Instance {
             Some("its task is stalled".to_owned())
         } else {
             let may_be_starting = epoch.is_some() && now < self.last_ready_at + START_TIMEOUT;
-            (!is_ready && !may_be_starting).then(|| "it has not started yet".to_owned())
+            (!is_ready && !may_be_starting).then(|| super::NOT_STARTED.to_owned())
         };
         Readiness {
             implementation: status.implementation,

@@ -418,7 +418,7 @@ fn warn_of_unused_gateways(
         let used = has_peers
             || has_inbound_nat
             || interface.is_host_veth
-            || interface.is_tunnel
+            || router.block.block(&crate::schema::tunnel::TUNNEL).is_some()
             || interface.block.block(&HOST_SERVICE).is_some()
             || interface
                 .addresses
