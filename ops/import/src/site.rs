@@ -20,6 +20,7 @@ use ipnet::IpNet;
 use crate::report::{ImportError, ImportNotes};
 use crate::source::Origin;
 use crate::statement::{Statement, placeholder};
+use condition::{Condition, Term};
 use dhcp::DhcpServer;
 use interface::Interface;
 use rule::{Match, Rule};
@@ -36,6 +37,8 @@ pub(crate) struct Site {
     pub(crate) sets: sets::Sets,
     /// The firewall rules in first-match order. A flow that matches none is dropped.
     pub(crate) rules: Vec<Rule>,
+    /// pf's outbound rules. `rules` includes them, and they also apply to the forwards that bypass `rules`.
+    pub(crate) outbound_rules: Vec<Rule>,
     pub(crate) nat_rules: Vec<NatRule>,
     pub(crate) forwards: Vec<PortForward>,
     pub(crate) mappings: Vec<NatMapping>,
@@ -65,6 +68,21 @@ pub(crate) struct PortForward {
     pub(crate) is_reflected: bool,
     /// Whether forwarded flows are allowed without a firewall rule.
     pub(crate) bypasses_rules: bool,
+}
+
+impl PortForward {
+    /// The flows of the forward's service as firewall rules see them, from any source.
+    pub(crate) fn translated_flows(&self) -> Match {
+        let own = self.rule.matching.clone();
+        let port = self.target_port.and_then(|it| Term::port(&it.to_string()));
+        Match {
+            ingress: own.ingress.filter(|_| !self.is_reflected),
+            destination: Condition::any_of([Term::prefix(self.target)]),
+            protocol: own.protocol,
+            destination_port: port.map_or(own.destination_port, |it| Condition::any_of([it])),
+            ..Match::default()
+        }
+    }
 }
 
 /// A 1:1 NAT mapping.

@@ -36,8 +36,8 @@ pub fn convert_vyos(text: &str) -> Result<ImportResult, ImportError> {
     reader.read_bgp();
     reader.read_groups();
     reader.read_services();
-    reader.read_firewall()?;
     reader.read_nat();
+    reader.read_firewall()?;
     reader.read_load_balancing();
     let notes = &mut reader.site.notes;
     notes.drop_restrictions(root.all("vrf"), "all interfaces share one routing table");

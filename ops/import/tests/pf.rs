@@ -169,3 +169,31 @@ fn xml_beyond_the_limits_is_refused_with_the_cause() {
         assert!(error.contains(cause), "{cause}: {error}");
     }
 }
+
+#[test]
+fn outbound_denial_on_an_uplink_loses_its_translated_source() {
+    let import = office_with(
+        "<direction>out</direction><interface>opt1",
+        "<direction>out</direction><interface>wan",
+    );
+    assert_contains(
+        &import,
+        &[
+            "ingress-interface lan egress-interface wan source subnet:lan source !::/0 protocol tcp destination-port 22 action drop",
+        ],
+    );
+}
+
+#[test]
+fn forward_that_bypasses_inbound_rules_meets_the_outbound_ones() {
+    let import = office_with(
+        "<local-port>8000</local-port>",
+        "<local-port>22</local-port><associated-rule-id>pass</associated-rule-id>",
+    );
+    assert_contains(
+        &import,
+        &[
+            "rule 10 ingress-interface wan egress-interface servers source !trusted destination 198.18.20.80 protocol tcp destination-port 22 action drop",
+        ],
+    );
+}

@@ -161,3 +161,21 @@ fn syntax_errors_and_jump_loops_are_refused() {
     let text = format!("{ZONES}{jump} action jump\n{jump} jump-target ALL");
     assert!(matches!(convert_vyos(&text), Err(ImportError::TooLarge(_))));
 }
+
+#[test]
+fn rule_for_destination_nat_allows_only_the_forwarded_ports() {
+    let import =
+        zones_with(&["firewall ipv4 name PUBLIC rule 1 connection-status nat destination"]);
+    fill_placeholders(&import, &[]);
+    assert_contains(
+        &import,
+        &["destination 198.18.20.80 protocol tcp destination-port 8000 action allow"],
+    );
+}
+
+#[test]
+fn loopback_address_stays_an_address_of_the_router() {
+    let import = zones_with(&["interfaces dummy dum0 address 198.18.99.1/32"]);
+    fill_placeholders(&import, &[]);
+    assert_contains(&import, &["address 198.18.99.1 prefix-length 32"]);
+}

@@ -101,6 +101,7 @@ impl Reader<'_> {
             .partition(|it| it.matching.is_empty());
         self.site.rules = combiner.continue_with(inbound, Action::Allow, &outbound)?;
         self.site.rules.extend(unmatched);
+        self.site.outbound_rules = outbound;
         Ok(())
     }
 
@@ -213,6 +214,8 @@ impl Reader<'_> {
         });
         let mut translated = rule.clone();
         translated.matching.egress = Some(&egress & &translating);
+        translated.matching.source = Condition::default();
+        translated.matching.source_port = Condition::default();
         translated.omit_setting("source, which pf checks after NAT,");
         rule.matching.egress = Some(&egress - &translating);
         [rule, translated]

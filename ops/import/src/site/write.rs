@@ -27,7 +27,7 @@ impl Site {
         interfaces::write_tenants(&mut self, &mut authority);
         routes::write_static_routes(&mut self);
         routes::write_uplink_groups(&mut self, &mut authority);
-        forwards::write_forwards(&mut self, &mut authority);
+        forwards::write_forwards(&mut self, &mut authority)?;
         for service in authority.find_all_mut("service") {
             let policy = service.add_block("access-policy", &["0.0.0.0/0"]);
             policy.describe("only firewall rules allow this service");

@@ -66,7 +66,7 @@ impl<'a> Reader<'a> {
         for (name, node, default) in named.chain(base) {
             let mut rules: Vec<_> = numbered(node, "rule")
                 .into_iter()
-                .filter_map(|it| self.read_chain_rule(it, &name, family))
+                .flat_map(|it| self.read_and_expand_rule(it, &name, family))
                 .collect();
             add_default_action(node, &name, default, &mut rules);
             node.ignore("description");
@@ -78,6 +78,35 @@ impl<'a> Reader<'a> {
             }
         }
         Ok(Chains(chains))
+    }
+
+    /// A rule that accepts the flows of destination NAT becomes one rule for each port forward.
+    fn read_and_expand_rule(
+        &mut self,
+        node: &'a Node,
+        chain: &str,
+        family: Domain,
+    ) -> Vec<ChainRule<'a>> {
+        let accepts_forwards = matches!(node.text("action"), "accept" | "return")
+            && node.has("connection-status nat destination");
+        let Some(entry) = self.read_chain_rule(node, chain, family) else {
+            return Vec::new();
+        };
+        if !accepts_forwards {
+            return vec![entry];
+        }
+        self.site.notes.changed(&node.origin, "it matches the server ports of the imported forwards, also if a flow addresses them directly");
+        let rules = self.site.forwards.iter().filter_map(|forward| {
+            let mut rule = entry.rule.within(&Match {
+                source: forward.rule.matching.source.clone(),
+                source_port: forward.rule.matching.source_port.clone(),
+                ..forward.translated_flows()
+            })?;
+            rule.omissions
+                .extend(forward.rule.omissions.iter().cloned());
+            Some(ChainRule { rule, ..entry })
+        });
+        rules.collect()
     }
 
     fn read_chain_rule(

@@ -7,7 +7,7 @@ use ipnet::IpNet;
 use super::Reader;
 use crate::report::ImportError;
 use crate::site::interface::{Interface, secret};
-use crate::site::{Route, parse_prefix};
+use crate::site::{Domain, Route, parse_prefix};
 use crate::source::Node;
 use crate::statement::Statement;
 
@@ -46,15 +46,46 @@ impl<'a> Reader<'a> {
         );
         for node in self.root.all("interfaces loopback|dummy *") {
             for address in node.parse_all::<IpNet>("address") {
-                let loopback = self
-                    .site
-                    .routing()
-                    .add_block("interface", &[&loopback_name(address.addr())]);
-                loopback.set("ip-address", &address.addr().to_string());
+                self.add_loopback_address(node, address);
             }
         }
         self.drop_other_interfaces();
         Ok(())
+    }
+
+    /// A loopback address of Tandem serves only BGP, so any other becomes a further address of an inner interface.
+    fn add_loopback_address(&mut self, node: &Node, address: IpNet) {
+        let (ip, family) = (address.addr(), Domain::of(address.addr()));
+        if self.site.interfaces.iter().any(|it| it.has_address(ip)) {
+            return;
+        }
+        let gateways: Vec<IpAddr> = self
+            .root
+            .parse_all("protocols static route|route6 0.0.0.0/0|::/0 next-hop");
+        let is_inner = |it: &&mut Interface| {
+            it.device.is_some()
+                && it.has_family(family)
+                && !it.is_uplink()
+                && !gateways.iter().any(|gateway| it.is_on_link(*gateway))
+        };
+        if !self.root.has("protocols bgp")
+            && let Some(inner) = self.site.interfaces.iter_mut().find(is_inner)
+        {
+            inner.addresses.push(ip.into());
+            let message = format!(
+                "{ip} is now an address of {}; only ping reaches it from other interfaces",
+                inner.name
+            );
+            return self.site.notes.changed(&node.origin, &message);
+        }
+        self.site
+            .notes
+            .changed(&node.origin, "its addresses serve only BGP");
+        let loopback = self
+            .site
+            .routing()
+            .add_block("interface", &[&loopback_name(address.addr())]);
+        loopback.set("ip-address", &address.addr().to_string());
     }
 
     /// Blackholes the subnets of the interfaces that are not imported, so that their traffic stays off the uplinks.

@@ -6,12 +6,16 @@
 use std::collections::BTreeMap;
 
 use super::nat::shared_in_place_of;
-use crate::site::condition::{Condition, Term};
-use crate::site::rule::{Action, Match, Rule};
+use crate::report::ImportError;
+use crate::site::condition::Condition;
+use crate::site::rule::{Action, Combiner, Match, Rule};
 use crate::site::{Domain, NatRule, PortForward, Site};
 use crate::statement::{Statement, placeholder};
 
-pub(super) fn write_forwards(site: &mut Site, authority: &mut Statement) {
+pub(super) fn write_forwards(
+    site: &mut Site,
+    authority: &mut Statement,
+) -> Result<(), ImportError> {
     let (mut names, mut written) = (BTreeMap::new(), Vec::new());
     for forward in std::mem::take(&mut site.forwards) {
         let rule = &forward.rule;
@@ -49,16 +53,16 @@ pub(super) fn write_forwards(site: &mut Site, authority: &mut Statement) {
             site.router
                 .add_block("service-route", &[name.as_str()])
                 .body = route.body;
-            written.push((translated_flows(&forward), forward));
+            written.push((forward.translated_flows(), forward));
         } else {
             site.notes.require_decision(&rule.origin, "the forward is left out, because it needs a fixed list of public addresses, protocols and ports");
         }
     }
-    add_rules(site, &written);
+    add_rules(site, &written)
 }
 
 /// Puts the rules that the `written` forwards imply before all others.
-fn add_rules(site: &mut Site, written: &[(Match, PortForward)]) {
+fn add_rules(site: &mut Site, written: &[(Match, PortForward)]) -> Result<(), ImportError> {
     let mut rules = Vec::new();
     for (flows, forward) in written {
         if let Some(rule) = source_restriction(forward, flows, written) {
@@ -81,7 +85,9 @@ fn add_rules(site: &mut Site, written: &[(Match, PortForward)]) {
             ..forward.rule.clone()
         });
     }
+    let rules = Combiner::default().continue_with(rules, Action::Allow, &site.outbound_rules)?;
     site.rules.splice(..0, rules);
+    Ok(())
 }
 
 fn add_redirect(site: &mut Site, forward: PortForward) {
@@ -199,25 +205,10 @@ fn route_of(forward: &PortForward) -> Statement {
     if let Some(port) = forward.target_port {
         route.set("port-target", &port.to_string());
     }
-    for tenant in translated_flows(forward).ingress.iter().flatten() {
+    for tenant in forward.translated_flows().ingress.iter().flatten() {
         route.add_leaf("tenant", tenant);
     }
     route
-}
-
-/// The flows of the forward's service as firewall rules see them, from any source.
-fn translated_flows(forward: &PortForward) -> Match {
-    let own = forward.rule.matching.clone();
-    let port = forward
-        .target_port
-        .and_then(|it| Term::port(&it.to_string()));
-    Match {
-        ingress: own.ingress.filter(|_| !forward.is_reflected),
-        destination: Condition::any_of([Term::prefix(forward.target)]),
-        protocol: own.protocol,
-        destination_port: port.map_or(own.destination_port, |it| Condition::any_of([it])),
-        ..Match::default()
-    }
 }
 
 /// The rule that drops the `flows` of `forward` from the sources that no forward to the same server and port admits.
