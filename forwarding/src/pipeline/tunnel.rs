@@ -86,6 +86,9 @@ impl<O: Outbox> Pipeline<'_, O> {
         if let Some(hit) = self.find_tunnel_session(tunnel, key)? {
             return self.forward(packet, hit, None);
         }
+        if let Some(path) = env.decider().path_for_ike_delete(tunnel.plan, key) {
+            return self.transmit_local_service_packet(packet, path.hop, key);
+        }
         let used = self.state.tunnel_arrivals.get(key, env.now);
         let path = env.decider().path_for_tunnel_flow(tunnel, key, used)?;
         if let Some(hit) = self.open_tunnel_session(tunnel, key, path) {

@@ -199,6 +199,31 @@ impl<'a> ForwardingDecider<'a> {
             .map(|()| path)
     }
 
+    /// The path on which an IPsec tunnel tells its peer to delete the SAs of an address that it may no longer use, as when
+    /// it is disabled. Its ports are closed there, so the flow gets no session.
+    pub(super) fn path_for_ike_delete(
+        self,
+        tunnel: &TunnelPlan,
+        key: &FlowKey,
+    ) -> Option<TunnelPath> {
+        let is_allowed = !self.topology.is_tunnel_address(tunnel, key.src.ip)
+            && matches!(tunnel.transport, TunnelTransport::Ipsec { .. })
+            && key.protocol == Protocol::UDP
+            && tunnel.has_port(key.protocol, key.src.port)
+            && tunnel
+                .remote_addresses()
+                .is_none_or(|it| it.contains(&key.dst.ip));
+        let unrestricted = is_allowed.then_some(TunnelPlan {
+            inner: tunnel.inner,
+            uplinks: None,
+            transport: TunnelTransport::Ipsec {
+                local_address: None,
+                remote_addresses: None,
+            },
+        })?;
+        self.preferred_tunnel_path_from(&unrestricted, Some(key.src.ip), key.dst.ip)
+    }
+
     /// Checks that `tunnel` would receive the replies to `key`. The firewall rules apply even if the router sends first,
     /// because a VPN program also contacts the clients that it has last heard from.
     fn check_replies_reach_tunnel(

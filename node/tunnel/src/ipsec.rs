@@ -14,7 +14,7 @@ mod program;
 pub mod sa;
 pub mod vici;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::IpAddr;
 use std::time::Duration;
@@ -36,6 +36,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const SHORT_CHECK_DELAY: Duration = Duration::from_millis(50);
 /// How long charon may take to open its socket.
 const START_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long the namespace keeps an address that is no longer used, so that charon can send the deletion of its SAs.
+const ADDRESS_HOLD_TIME: Duration = Duration::from_millis(500);
 /// The most narrowed local traffic selectors with `kernel-libipsec`.
 const MAX_SELECTOR_ADDRESSES: usize = 64;
 
@@ -49,6 +51,8 @@ pub struct IpsecActor {
     charon: Option<Charon>,
     /// The addresses that were added for [`Finding::MissingLocalAddress`].
     selector_addresses: BTreeSet<IpAddr>,
+    /// The addresses of the outer link, each with its time of removal if it is no longer used.
+    outer_addresses: BTreeMap<IpAddr, Option<Instant>>,
     check_at: Instant,
 }
 
@@ -71,6 +75,7 @@ impl IpsecActor {
             backend: None,
             charon: None,
             selector_addresses: BTreeSet::new(),
+            outer_addresses: BTreeMap::new(),
             check_at: Instant::START,
         }
     }
@@ -82,14 +87,23 @@ impl IpsecActor {
                 .await
                 .map_err(failed("create the links"))?,
         };
-        // Without an address, the standby's charon can neither receive nor send, even when it deletes its SAs.
-        let addresses = desired
-            .activation
-            .map_or(&[][..], |_| &desired.local_addresses);
-        let linked = links.reconcile(desired.tunnel.mtu, addresses).await;
+        let addresses = self.update_outer_addresses(desired);
+        let linked = links.reconcile(desired.tunnel.mtu, &addresses).await;
         let supervised = self.supervise(&mut links, desired).await;
         self.links = Some(links);
         supervised.and(linked.map_err(failed("configure the links")))
+    }
+
+    fn update_outer_addresses(&mut self, desired: &Desired) -> Vec<IpAddr> {
+        let (addresses, now) = (&mut self.outer_addresses, self.context.clock.now());
+        addresses.retain(|_, until| now < *until.get_or_insert(now + ADDRESS_HOLD_TIME));
+        if desired.activation.is_some() {
+            addresses.extend(desired.local_addresses.iter().map(|it| (*it, None)));
+        } else if desired.tunnel.is_enabled {
+            // Without an address, the standby's charon can neither receive nor send, even when it deletes its SAs.
+            addresses.clear();
+        }
+        addresses.keys().copied().collect()
     }
 
     /// Starts, configures and checks charon.

@@ -19,7 +19,8 @@ use negotiation::{
     ipsec_reports_refusals_as_responder, ipsec_supports_each_kind_of_algorithm,
 };
 use operation::{
-    ipsec_daemon_is_replaced_when_it_fails, ipsec_follows_a_host_name,
+    ipsec_daemon_is_replaced_when_it_fails,
+    ipsec_deletes_the_peers_sas_when_it_moves_or_is_disabled, ipsec_follows_a_host_name,
     ipsec_tunnels_are_isolated_from_each_other_and_the_node,
 };
 
@@ -34,6 +35,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(ipsec_reports_refusals_as_responder).mark_as_slow(),
     case!(ipsec_authenticates_with_certificates).mark_as_slow(),
     case!(ipsec_survives_a_node_failure_and_a_switchover),
+    case!(ipsec_deletes_the_peers_sas_when_it_moves_or_is_disabled),
     case!(ipsec_reports_refusals_as_initiator),
     case!(ipsec_keeps_keys_and_identities_as_text),
     case!(ipsec_tunnels_are_isolated_from_each_other_and_the_node),

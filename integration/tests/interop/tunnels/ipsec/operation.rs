@@ -146,6 +146,33 @@ pub(super) fn ipsec_daemon_is_replaced_when_it_fails(sandbox: &Sandbox) -> Resul
     connections.check_alive().map(drop)
 }
 
+pub(super) fn ipsec_deletes_the_peers_sas_when_it_moves_or_is_disabled(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    let second_address = "router pair node NODE device-interface wan network-interface wan address 203.0.113.5 prefix-length 24\n";
+    let site = Site::start(sandbox, second_address)?;
+    let connection = Connection {
+        remote_address: "%any".to_owned(),
+        ..stock_connection()
+    };
+    let branch = Branch::add(&site, 1, &connection)?;
+    site.commit(&default_tunnel(1))?;
+    site.wait_for_peer("branch1", "up")?;
+    // The identity changes with the address, so INITIAL_CONTACT does not remove the old SA.
+    for (setting, deletions, child_sas) in [
+        ("ipsec local-address 203.0.113.5", 1, 1),
+        ("enabled false", 2, 0),
+        ("enabled true", 2, 1),
+    ] {
+        site.commit(&format!("router pair tunnel branch1 {setting}"))?;
+        wait::until_true(setting, || {
+            Ok(branch.count_in_log("received DELETE for IKE_SA") >= deletions)
+        })?;
+        branch.wait_for_child_sas(child_sas)?;
+    }
+    branch.check_transfers(&site)
+}
+
 pub(super) fn ipsec_follows_a_host_name(sandbox: &Sandbox) -> Result<()> {
     const NAME: &str = "branch.example.net";
     let settings = tunnel_settings(1, &format!("remote-address {NAME}\npre-shared-key {KEY}"));
