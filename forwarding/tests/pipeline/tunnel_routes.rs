@@ -245,6 +245,7 @@ fn tunnel_with_source_nat_refuses_a_source_whose_replies_would_take_the_uplink()
 #[test]
 fn tunnel_with_source_nat_hides_its_address_from_the_uplink() {
     let mut bench = router_with_translating_tunnel();
+    bench.commit_firewall(Vec::new());
     let inside = from_tunnel(FAR_HOST, "198.18.9.1").echo(true, 1, b"");
     assert_eq!(egress_of(&mut bench, PRIMARY, inside), Ok(PRIMARY));
     let outside =
