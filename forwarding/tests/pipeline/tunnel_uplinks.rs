@@ -199,7 +199,7 @@ fn encrypted_packets_ignore_routes_into_tunnels() {
     for prefix in ["0.0.0.0/0", "128.0.0.0/1", "198.19.0.7/32"] {
         let mut bench = router_with(wireguard(&[]), None);
         commit(&mut bench, |plan| {
-            plan.fib = Arc::new(fib_with_routes(&[(prefix, INNER.0, "169.254.10.1")]))
+            plan.fib = Arc::new(fib_with_routes(&[(prefix, INNER.0, "169.254.10.1")]));
         });
         assert_eq!(program_sends(&mut bench, 4_000), Ok(WAN), "{prefix}");
         assert_eq!(client_sends(&mut bench, WAN, 4_001), Ok(OUTER), "{prefix}");
@@ -234,7 +234,7 @@ fn port_is_open_only_on_the_listed_uplinks_and_not_to_forged_sources() {
         assert_eq!(bench.receive(WAN, frame), Err(reason));
     }
     commit(&mut bench, |plan| {
-        plan.fib = Arc::new(fib_with_routes(&[("0.0.0.0/0", 2, SERVER)]))
+        plan.fib = Arc::new(fib_with_routes(&[("0.0.0.0/0", 2, SERVER)]));
     });
     let forged = FrameBuilder::new(SERVER_MAC, WAN_VIRTUAL_MAC, PROGRAM, REMOTE);
     assert_eq!(
@@ -320,7 +320,7 @@ fn standby_sends_nothing_even_on_an_unshared_uplink() {
 fn packets_go_to_the_node_that_is_active_for_the_tunnel() {
     let mut bench = router_with(wireguard(&[]), None);
     commit(&mut bench, |plan| {
-        plan.interfaces[OUTER.0].group = GroupId::Second
+        plan.interfaces[OUTER.0].group = GroupId::Second;
     });
     bench.roles[GroupId::Second] = ForwardingState::default();
     bench.start_batch();
@@ -390,7 +390,7 @@ fn new_tunnel_takes_its_ports_from_the_sessions_of_hosts() {
     let host = frame_from_client(REMOTE).ip_frame(ESP, b"outbound");
     bench.assert_forwarded(LAN, host.clone());
     commit(&mut bench, |plan| {
-        add_tunnel(plan, ipsec(Some(REMOTE)), None)
+        add_tunnel(plan, ipsec(Some(REMOTE)), None);
     });
     assert_eq!(bench.receive(LAN, host), Err(DropReason::NatConflict));
 }

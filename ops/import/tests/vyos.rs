@@ -166,7 +166,10 @@ fn syntax_errors_and_jump_loops_are_refused() {
 fn rule_for_destination_nat_allows_only_the_forwarded_ports() {
     let import =
         zones_with(&["firewall ipv4 name PUBLIC rule 1 connection-status nat destination"]);
-    fill_placeholders(&import, &[]);
+    assert_contains(
+        &import,
+        &["delete this line to accept that the rule matches the server ports"],
+    );
     assert_contains(
         &import,
         &["destination 198.18.20.80 protocol tcp destination-port 8000 action allow"],

@@ -95,7 +95,7 @@ impl<'a> Reader<'a> {
         if !accepts_forwards {
             return vec![entry];
         }
-        self.site.notes.changed(&node.origin, "it matches the server ports of the imported forwards, also if a flow addresses them directly");
+        self.site.notes.require_decision(&node.origin, "the rule matches the server ports of the imported forwards, also if a flow addresses them directly");
         let rules = self.site.forwards.iter().filter_map(|forward| {
             let mut rule = entry.rule.within(&Match {
                 source: forward.rule.matching.source.clone(),

@@ -47,11 +47,25 @@ fn tunnel_is_the_same_interface_on_both_nodes() {
     }
 }
 
+fn second_peer(key: &str, prefix: &str) -> String {
+    format!("vpn wireguard peer b public-key {key}\nvpn wireguard peer b allowed-ip {prefix}")
+}
+
+fn assert_one_error(lines: &str, reason: &str) {
+    let problems = config::check(&pair_with(lines)).err().unwrap_or_default();
+    let found: Vec<_> = problems
+        .iter()
+        .filter(|it| it.reason.contains(reason))
+        .collect();
+    assert_eq!(found.len(), 1, "{lines}: {problems:#?}");
+    assert!(
+        found[0].path.starts_with("authority router pair tunnel ") && found[0].at.is_some(),
+        "{found:#?}"
+    );
+}
+
 #[test]
 fn each_mistake_is_reported_once_at_the_tunnel() {
-    let second_peer = |key, prefix| {
-        format!("vpn wireguard peer b public-key {key}\nvpn wireguard peer b allowed-ip {prefix}")
-    };
     let second_ipsec =
         |name: &str, line: &str| format!("{name} ipsec pre-shared-key x\n{name} ipsec {line}");
     for (lines, reason) in [
@@ -109,16 +123,7 @@ fn each_mistake_is_reported_once_at_the_tunnel() {
             "has this name",
         ),
     ] {
-        let problems = config::check(&pair_with(lines)).map(drop).expect_err(lines);
-        let found: Vec<_> = problems
-            .iter()
-            .filter(|it| it.reason.contains(reason))
-            .collect();
-        assert_eq!(found.len(), 1, "{lines}: {problems:#?}");
-        assert!(
-            found[0].path.starts_with("authority router pair tunnel ") && found[0].at.is_some(),
-            "{found:#?}"
-        );
+        assert_one_error(lines, reason);
     }
 }
 

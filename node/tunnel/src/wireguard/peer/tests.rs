@@ -80,7 +80,7 @@ impl Model {
     fn apply(&mut self, change: &Change) {
         match *change {
             Change::Remove => {
-                (self.device, self.keepalive_s, self.last_initiation_at) = Default::default()
+                (self.device, self.keepalive_s, self.last_initiation_at) = Default::default();
             }
             Change::Add { endpoint, .. } => self.device.endpoint = endpoint,
             Change::Endpoint(endpoint) => self.device.endpoint = Some(endpoint),

@@ -71,9 +71,9 @@ fn add_rules(site: &mut Site, written: &[(Match, PortForward)]) -> Result<(), Im
         }
     }
     for (flows, forward) in written.iter().filter(|it| it.1.bypasses_rules) {
-        site.notes.changed(
+        site.notes.require_decision(
             &forward.rule.origin,
-            "a firewall rule now allows its flows, also if they address the server directly",
+            "a firewall rule allows the forward's flows, also if they address the server directly",
         );
         let own = forward.rule.matching.clone();
         rules.push(Rule {
