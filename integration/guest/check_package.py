@@ -75,6 +75,8 @@ def wireguard(pair: Pair) -> None:
     recipe = (CHECKOUT / "integration/tests/interop/gateway/local_services/wireguard_hook.md").read_text()
     blocks = dict(re.findall(r"```(\w*)\n(.*?)```", recipe, re.DOTALL))
     tunnel = blocks["ini"].replace("GATEWAY_PRIVATE_KEY", gateway_key).replace("CLIENT_PUBLIC_KEY", client_public)
+    # On an emulated CPU, wg-quick can take longer than a hook's default limit.
+    blocks["toml"] += "timeout-ms = 60000\n"
     for name, text in (("wg0.conf", tunnel), ("wireguard-hook", blocks["sh"]), ("hook.toml", blocks["toml"])):
         (pair.guest.share / name).write_text(text)
     router = blocks["conf"].replace("192.0.2.0", VIRTIO.address(4, 0))

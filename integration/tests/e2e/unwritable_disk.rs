@@ -183,7 +183,7 @@ fn node_on_a_read_only_disk_serves_its_apis_and_keeps_its_store(sandbox: &Sandbo
     pair.kill(NODE_B)?;
     std::fs::remove_file(pair.api_socket(Side::B))?;
     std::os::unix::fs::symlink(&socket, pair.api_socket(Side::B))?;
-    std::fs::remove_file(api::certificate_path(&pair, Side::B).with_extension("pem"))?;
+    std::fs::remove_file(data_dir(&pair, Side::B).join("api-certificates.json"))?;
     let read_only = TestFileSystem::bind_mount_read_only(&data_dir(&pair, Side::B))?;
 
     // The first start writes nothing to the disk. The second start must not therefore treat the store as restored from

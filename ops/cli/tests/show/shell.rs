@@ -210,6 +210,7 @@ async fn peer_join_names_the_fault_of_a_token() {
 async fn tunnel_commands_match_transcript() {
     let lines = "
         show tunnels
+        request routing clear-tunnel-routes 198.18.5.0/24
         tunnel add-user vpn";
     assert_transcript("shell_tunnel", lines).await;
 }
