@@ -134,6 +134,9 @@ impl Site {
             ensure!(source == host_in(prefix, subnet_id), "{source}");
             all.push(connection);
         }
+        // The router resets an idle connection by provoking a challenge ACK. Linux sends none for 500 ms after it has
+        // answered a reordered ACK (`tcp_invalid_ratelimit`), which the transfers above can cause.
+        std::thread::sleep(std::time::Duration::from_millis(600));
         Ok(all)
     }
 }

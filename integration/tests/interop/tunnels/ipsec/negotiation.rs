@@ -63,12 +63,12 @@ pub(super) fn ipsec_reports_refusals_as_responder(sandbox: &Sandbox) -> Result<(
     let ipsec = format!("remote-id {}\npre-shared-key {KEY}", remote_address(1));
     let (site, branch) = start(sandbox, &stock_connection(), &tunnel_settings(1, &ipsec))?;
     site.wait_for_peer("branch1", "not connected")?;
-    let stranger = Connection {
-        local_id: "stranger".to_owned(),
+    let unknown = Connection {
+        local_id: "unknown".to_owned(),
         ..stock_connection()
     };
-    let stranger = (stranger, "wrong key", "[stranger]");
-    for (connection, reason, words) in mismatches().into_iter().chain([stranger]) {
+    let unknown = (unknown, "wrong key", "[unknown]");
+    for (connection, reason, words) in mismatches().into_iter().chain([unknown]) {
         branch.reconfigure(&connection)?;
         ensure!(
             branch.charon.initiate().is_err(),
