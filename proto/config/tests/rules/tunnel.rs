@@ -59,7 +59,9 @@ fn assert_one_error(lines: &str, reason: &str) {
         .collect();
     assert_eq!(found.len(), 1, "{lines}: {problems:#?}");
     assert!(
-        found[0].path.starts_with("authority router pair tunnel ") && found[0].at.is_some(),
+        found
+            .iter()
+            .all(|it| it.path.starts_with("authority router pair tunnel ") && it.at.is_some()),
         "{found:#?}"
     );
 }
