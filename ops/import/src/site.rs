@@ -1,4 +1,4 @@
-//! The model of a firewall that the OPNsense, pfSense and VyOS readers fill, and that [`write`] renders.
+//! The model of a firewall that the OPNsense, pfSense and VyOS readers fill, and that [`mod@write`] renders.
 //!
 //! Settings that need no further processing are held as statements in Tandem's grammar.
 
