@@ -8,7 +8,7 @@ use crate::bootstrap;
 
 /// Two Linux machines, one gateway: a highly available, session-aware router.
 #[derive(Debug, Parser)]
-#[command(name = "tandem", version, propagate_version = true, args_conflicts_with_subcommands = true, after_help = HELP_EXAMPLES)]
+#[command(name = "tandem", version = env!("TANDEM_VERSION"), propagate_version = true, args_conflicts_with_subcommands = true, after_help = HELP_EXAMPLES)]
 pub(crate) struct Arguments {
     /// The command to run; without one, the shell opens.
     #[command(subcommand)]
