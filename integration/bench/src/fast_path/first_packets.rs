@@ -102,22 +102,21 @@ impl SessionSetupRig {
         Ok(f64::from(u32::try_from(opened)?) / seconds)
     }
 
-    /// Opens `sessions` sessions on one core. Returns two rates in sessions per second: the setup rate, and the
-    /// replication rate, which is timed until `replicated` has counted all sessions. Sessions that replication loses do
-    /// not count towards the replication rate.
-    pub(super) fn setup_and_replication_rates(
+    /// Opens `sessions` sessions on one core. Returns their rate per second, timed until `replicated` has counted all
+    /// of them. Sessions that replication loses do not count.
+    pub(super) fn measure_replicated_rate(
         &mut self,
         sessions: u32,
         clock: Clock,
-        replicated: impl Fn(&Self) -> anyhow::Result<u64>,
-    ) -> anyhow::Result<(f64, f64)> {
+        replicated: impl Fn() -> anyhow::Result<u64>,
+    ) -> anyhow::Result<f64> {
         let start = clock.now();
-        let forwarded = self.measure_setup_rate(sessions, 1, clock)?;
+        self.measure_setup_rate(sessions, 1, clock)?;
         // The queries must not take time from the measured core.
         pin_to_core(NODE_CORE)?;
         let (mut count, mut counted_at) = (0, clock.now());
         while count < sessions.into() && clock.now() - counted_at < REPLICATION_STALL_TIMEOUT {
-            let latest = replicated(self)?;
+            let latest = replicated()?;
             if latest > count {
                 (count, counted_at) = (latest, clock.now());
             }
@@ -128,10 +127,7 @@ impl SessionSetupRig {
         if count < sessions.into() {
             eprintln!("only {count} of {sessions} sessions were replicated");
         }
-        Ok((
-            forwarded,
-            f64::from(u32::try_from(count)?) / (counted_at - start).as_secs_f64(),
-        ))
+        Ok(f64::from(u32::try_from(count)?) / (counted_at - start).as_secs_f64())
     }
 }
 

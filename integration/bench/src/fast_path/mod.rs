@@ -20,6 +20,7 @@ pub(super) mod records;
 mod routers;
 pub(super) mod setup;
 pub(super) mod shaping;
+mod standby;
 pub(super) mod svr;
 pub(super) mod traffic;
 

@@ -133,7 +133,7 @@ const CONNTRACK_RULE: &str = "type filter hook forward priority filter
         ct state invalid drop";
 
 /// A started router: the node's process and a client to query it, or `None` for Linux.
-pub(super) struct RunningRouter(Option<(Process, ShowClient)>);
+pub(super) struct RunningRouter(pub(super) Option<(Process, ShowClient)>);
 
 /// Conntrack entries reserved for connections other than the measured ones.
 const SPARE_CONNTRACK_ENTRIES: u32 = 1_000;
@@ -239,19 +239,6 @@ impl RunningRouter {
         observer
             .metric(family, metric)?
             .with_context(|| format!("the node has no metric {metric}"))
-    }
-
-    /// The number of sessions that the node has committed to its state group.
-    pub(super) fn sessions_committed_to_raft(&self) -> anyhow::Result<u64> {
-        let (_, observer) = self
-            .0
-            .as_ref()
-            .context("the Linux router has no state group")?;
-        let count = observer
-            .show("ha")?
-            .get("sessions_agreed")
-            .and_then(Value::as_u64);
-        count.context("the node does not report its committed sessions")
     }
 
     /// Fails if the node's process has exited.

@@ -1,5 +1,5 @@
 //! `tandem lab bench session-setup`: compares Tandem's session setup (policy, FIB, source NAT, session table
-//! and replication record) with conntrack, NAT and conntrackd on one core. Also measures scaling to two session processors
+//! and replication to a standby) with conntrack, NAT and conntrackd on one core. Also measures scaling to two session processors
 //! and first-packet latency.
 
 use std::process::ExitCode;
@@ -16,14 +16,16 @@ use super::conntrackd::{self, Conntrackd};
 use super::delay::{self, FirstPacketLatency};
 use super::first_packets::SessionSetupRig;
 use super::routers::{RouterVariant, check_conntrack_capacity};
+use super::standby::Standby;
 use crate::forwarding::require_two_cpu_cores;
 use crate::report::{BenchCase, TableFormat, json_report, print_verdicts};
 use lab::failure::OutputFormat;
 use lab::progress::Progress;
 use lab::sandbox::{self, Sandbox};
+use lab::topology::SingleNodeNetwork;
 
 /// The target setup rate of two session processors, relative to one.
-const TWO_PROCESSOR_SPEEDUP_TARGET: f64 = 1.7;
+const TWO_PROCESSOR_SPEEDUP_TARGET: f64 = 1.8;
 /// The target setup rate on one core, relative to conntrackd.
 const CONNTRACKD_RATE_RATIO_TARGET: f64 = 1.5;
 /// The target for the 99th percentile of first-packet latency, at 80 % of the maximum setup rate.
@@ -77,7 +79,7 @@ fn run_benchmark(args: &SessionSetupArgs, sandbox: &Sandbox) -> anyhow::Result<b
     let p99 = |round: &SetupRound| round.latency.p99.unwrap_or(Duration::MAX).as_secs_f64();
     let cases = [
         one_core_setup_rate_case(
-            median_round(&rounds, |it| it.conntrackd_rate / it.committed_rate)?,
+            median_round(&rounds, |it| it.conntrackd_rate / it.replicated_rate)?,
             args.sessions,
         ),
         two_core_speedup_bench_case(
@@ -103,8 +105,8 @@ struct SetupRound {
     latency: FirstPacketLatency,
     conntrack_rate: f64,
     conntrackd_rate: f64,
-    /// Tandem's rate on one core, including the time to commit the sessions.
-    committed_rate: f64,
+    /// Tandem's rate on one core, timed until its standby has installed the sessions.
+    replicated_rate: f64,
     one_core_rate: f64,
     two_core_rate: f64,
 }
@@ -115,31 +117,33 @@ impl SetupRound {
             SessionSetupRig::start(router, clock, sandbox)?
                 .measure_setup_rate(sessions, cores, clock)
         };
+        let context = BenchContext {
+            sandbox,
+            clock,
+            seconds: 0,
+        };
         let conntrackd_rate = {
             let mut linux = SessionSetupRig::start(RouterVariant::Linux, clock, sandbox)?;
-            let daemons = Conntrackd::start(
-                &linux.network.node,
-                &BenchContext {
-                    sandbox,
-                    clock,
-                    seconds: 0,
-                },
-            )?;
-            linux
-                .setup_and_replication_rates(sessions, clock, |_| daemons.replicated_sessions())?
-                .1
+            let daemons = Conntrackd::start(&linux.network.node, &context)?;
+            linux.measure_replicated_rate(sessions, clock, || daemons.replicated_sessions())?
         };
-        let (one_core_rate, committed_rate) =
-            SessionSetupRig::start(RouterVariant::TandemOnOneCore, clock, sandbox)?
-                .setup_and_replication_rates(sessions, clock, |it| {
-                    it.router.sessions_committed_to_raft()
-                })?;
+        let replicated_rate = {
+            let mut standby = None;
+            let start = |network: &SingleNodeNetwork| {
+                let (active, started) = Standby::start_pair(&network.node, &context)?;
+                standby = Some(started);
+                Ok(active)
+            };
+            let mut pair = SessionSetupRig::start_with(start, clock)?;
+            let standby = standby.context("the standby was not started")?;
+            pair.measure_replicated_rate(sessions, clock, || standby.installed_sessions())?
+        };
         Ok(Self {
             latency: delay::measure_latency(clock, sandbox)?,
             conntrack_rate: rate(RouterVariant::Conntrack, 1)?,
             conntrackd_rate,
-            committed_rate,
-            one_core_rate,
+            replicated_rate,
+            one_core_rate: rate(RouterVariant::TandemOnOneCore, 1)?,
             two_core_rate: rate(RouterVariant::TandemOnTwoCores, 2)?,
         })
     }
@@ -167,7 +171,7 @@ fn results_table(rounds: &[SetupRound]) -> Table {
     ];
     table.set_header(routers.map(RouterVariant::name).into_iter().chain([
         conntrackd::CONNTRACKD_LABEL,
-        "Tandem, committed",
+        "Tandem with standby",
         "p99 of a first packet",
     ]));
     for round in rounds {
@@ -176,7 +180,7 @@ fn results_table(rounds: &[SetupRound]) -> Table {
             round.one_core_rate,
             round.two_core_rate,
             round.conntrackd_rate,
-            round.committed_rate,
+            round.replicated_rate,
         ]
         .map(|rate| format!("{rate:.0}/s"));
         table.add_row(
@@ -191,14 +195,14 @@ fn results_table(rounds: &[SetupRound]) -> Table {
 fn one_core_setup_rate_case(round: SetupRound, sessions: u32) -> BenchCase {
     let mut case = crate::report::ratio_to_baseline_case(
         "new sessions on one core",
-        &[round.committed_rate],
+        &[round.replicated_rate],
         (conntrackd::CONNTRACKD_LABEL, &[round.conntrackd_rate]),
         CONNTRACKD_RATE_RATIO_TARGET,
     );
     case.bar = format!(
         "{}, {:.2} x bare conntrack",
         case.bar,
-        round.committed_rate / round.conntrack_rate
+        round.replicated_rate / round.conntrack_rate
     );
     case.details = json!({ "sessions": sessions, "bare_conntrack": round.conntrack_rate });
     case
