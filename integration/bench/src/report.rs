@@ -105,6 +105,7 @@ pub(super) fn print_verdicts_and_json(
 pub(super) fn json_report(bench: &str, unit: &str, cases: &[BenchCase], ceiling: &Value) -> Value {
     json!({
         "bench": bench, "unit": unit, "cases": cases, "machine": read_machine_info(), "ceiling": ceiling,
+        "profile": env!("TANDEM_PROFILE"),
         "pass": cases.iter().map(|case| case.pass).collect::<Option<Vec<_>>>().map(|all| all.iter().all(|pass| *pass)),
     })
 }
