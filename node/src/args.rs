@@ -145,7 +145,7 @@ pub(crate) enum Command {
     Setup(cli::SetupArgs),
     /// Create an administrator, enable the web page and print its URL.
     CreateAdmin(cli::AdminArgs),
-    /// Convert an SSR or keepalived configuration.
+    /// Convert an OPNsense, pfSense, VyOS, SSR or keepalived configuration.
     Import(cli::ImportArgs),
     /// Check a configuration file, or a node.toml, without applying it.
     Validate(cli::ValidateArgs),
