@@ -201,6 +201,7 @@ impl Shard {
         }
         self.apply_per_shard_limits();
         self.state.periodic_wakeups_until = self.env.now + expiry::POLL_AFTER_ROLE_OR_CONFIG_CHANGE;
+        self.state.names.clear();
         self.state.revalidation.mark_config_changed();
         self.revalidate_all();
     }

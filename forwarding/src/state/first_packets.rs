@@ -19,10 +19,12 @@ const FAIR_SHARE_ABOVE_QUEUE_LEN: usize = 16_384;
 /// A queued first packet is dropped after this long, when its sender will have retransmitted it (RFC 6298 §2.1).
 pub(crate) const QUEUE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The key of a first-packet queue: the tenant (`None` is the global one), and whether the sender is a
+/// The key of a first-packet queue: a hash of the tenant (`None` is the global one) and of whether the sender is a
 /// [heavy](session::SessionTable::is_host_with_many_sessions) host. Heavy hosts have a separate queue, so that a flood
 /// does not delay the other hosts of its tenant.
-type QueueKey = (Option<Name>, bool);
+///
+/// The hash has secret seeds. Cloning the name instead would write a reference count that all workers share.
+type QueueKey = u64;
 
 /// Queues the packets that would open new sessions, per tenant, and serves the tenants round robin.
 #[derive(Debug, Default)]
@@ -43,13 +45,17 @@ impl FirstPacketQueue {
         let Some(tenants) = NonZero::new(self.round_robin_order.len()) else {
             return true;
         };
-        let of_tenant = self.tenant_queues.get(&(tenant.cloned(), is_heavy));
+        let of_tenant = self.tenant_queues.get(&self.key_of(tenant, is_heavy));
         of_tenant.map_or(0, VecDeque::len) < FAIR_SHARE_ABOVE_QUEUE_LEN / tenants
     }
 
+    fn key_of(&self, tenant: Option<&Name>, is_heavy: bool) -> QueueKey {
+        self.tenant_queues.hasher().hash_one((tenant, is_heavy))
+    }
+
     pub(crate) fn push(&mut self, tenant: Option<&Name>, is_heavy: bool, input: QueuedFrame) {
-        let tenant = (tenant.cloned(), is_heavy);
-        let queue = self.tenant_queues.entry(tenant.clone()).or_default();
+        let tenant = self.key_of(tenant, is_heavy);
+        let queue = self.tenant_queues.entry(tenant).or_default();
         if queue.is_empty() {
             self.round_robin_order.push_back(tenant);
         }

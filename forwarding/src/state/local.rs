@@ -15,6 +15,7 @@ use crate::state::env::BatchEnv;
 use crate::state::first_packets::FirstPacketQueue;
 use crate::state::fragments::HeldFragments;
 use crate::state::migration::Migration;
+use crate::state::names::ShardNames;
 use crate::state::outbox::{Outbox, QueuedFrame};
 use crate::state::replication::Replication;
 use crate::state::revalidation::Revalidation;
@@ -60,6 +61,7 @@ pub(crate) struct ShardState {
     /// Whether the shard is overloaded, so that first packets are queued.
     pub(crate) is_overloaded: bool,
     pub(crate) session_id_generator: SessionIdGenerator,
+    pub(crate) names: ShardNames,
     pub(crate) sessionless_tcp_connections: RecentConnections,
     pub(crate) icmp_limiter: SenderLimiter,
     pub(crate) neighbor_message_limiter: SenderLimiter,
@@ -111,6 +113,7 @@ impl ShardState {
                 shared.allocate_unique_shard_id(),
                 plan.seed,
             ),
+            names: ShardNames::default(),
             sessionless_tcp_connections: RecentConnections::new(hasher(3)),
             icmp_limiter: SenderLimiter::default(),
             neighbor_message_limiter: SenderLimiter::default(),

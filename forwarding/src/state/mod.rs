@@ -8,6 +8,7 @@ pub(crate) mod local;
 mod marking;
 mod migration;
 pub mod multicast;
+pub(crate) mod names;
 pub(crate) mod nat_batch;
 pub(crate) mod offload;
 pub mod outbox;
