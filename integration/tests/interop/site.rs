@@ -19,10 +19,12 @@ mod run;
 mod schedule;
 mod scripted;
 mod services;
+mod soak;
 mod status;
 mod timeline;
 mod topology;
 mod tunnel_peers;
+mod upgrade;
 mod web_server;
 
 use std::time::Duration;
@@ -64,13 +66,22 @@ use scripted::{
     site_recovers_when_the_resolver_fails_during_a_switch_outage,
     wan_dhcp_lease_survives_a_clock_step, wan_dhcp_lease_survives_an_ha_link_cut,
 };
+use soak::{soak_of_the_broadband_site, soak_of_the_extended_site};
 pub(crate) use timeline::{elapsed_since, log_event};
 pub(crate) use topology::{Dnsmasq, HOST_DEVICE, connect_to_bridge, new_host};
+use upgrade::upgrade_from_dae33d6f_keeps_connections_and_leases;
 
 /// The time limit of cases whose length an environment variable sets.
 const LONG_CASE_TIMEOUT: Duration = Duration::from_hours(1);
 
 pub(crate) const CASES: &[Case] = &[
+    case!(soak_of_the_extended_site)
+        .mark_as_slow()
+        .with_timeout(LONG_CASE_TIMEOUT.saturating_mul(2)),
+    case!(soak_of_the_broadband_site)
+        .mark_as_slow()
+        .with_timeout(LONG_CASE_TIMEOUT.saturating_mul(2)),
+    case!(upgrade_from_dae33d6f_keeps_connections_and_leases).mark_as_slow(),
     case!(dead_provider_causes_no_failover)
         .mark_as_slow()
         .with_timeout(LONG_CASE_TIMEOUT),

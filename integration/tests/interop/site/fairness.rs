@@ -63,15 +63,8 @@ fn run_site_with_guest_host(
     script: impl FnOnce(&mut SiteRun<'_>, &Guest) -> Result<()>,
 ) -> Result<()> {
     SiteRun::build_and_run(sandbox, SiteSpec::new(SiteLayout::Office), |run| {
-        let trunk = "config authority router pair node a device-interface trunk";
-        run.commit(
-            &["staff", "guest"]
-                .map(|it| format!("{trunk} network-interface {it} mdns-relay office")),
-        )?;
-        let topology = &run.cluster.topology;
-        let last = topology.lans.last().context("the layout has no LAN")?;
-        run.services.add_mdns_client(topology.first_lan()?, last)?;
-        let guest = Guest::connect(topology)?;
+        run.enable_mdns_relay()?;
+        let guest = Guest::connect(&run.cluster.topology)?;
         run.await_working_services()?;
         script(run, &guest)
     })

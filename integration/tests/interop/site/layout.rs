@@ -2,8 +2,10 @@
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::path::Path;
+use std::process::Command;
 
 use anyhow::{Result, ensure};
+use integration::release::Release;
 
 use super::broadband;
 use super::machine::tandem_command;
@@ -41,6 +43,8 @@ pub(super) struct SiteSpec {
     pub(super) allows_xdp: bool,
     /// Whether the nodes run under libfaketime, so that their wall clocks can be stepped.
     pub(super) uses_faketime: bool,
+    /// The release that runs until a member is upgraded to the binary under test.
+    pub(super) release: Option<Release>,
 }
 
 impl SiteSpec {
@@ -50,7 +54,14 @@ impl SiteSpec {
             has_witness: false,
             allows_xdp: false,
             uses_faketime: false,
+            release: None,
         }
+    }
+
+    /// A command that runs the site's `tandem` binary.
+    pub(super) fn command(self) -> Result<Command> {
+        let path = self.release.map(Release::binary_path).transpose()?;
+        Ok(path.map_or_else(tandem_command, Command::new))
     }
 
     pub(super) fn with_witness(self) -> Self {
@@ -123,7 +134,7 @@ impl Uplink {
 }
 
 impl SiteLayout {
-    pub(super) fn configuration(self, directory: &Path) -> Result<String> {
+    pub(super) fn configuration(self, mut tandem: Command, directory: &Path) -> Result<String> {
         let addition = match self {
             Self::Setup => "",
             Self::Extended => include_str!("extended.conf"),
@@ -134,7 +145,7 @@ impl SiteLayout {
                 );
             }
         };
-        let output = tandem_command()
+        let output = tandem
             .args(SETUP_ARGS.split(' '))
             .args(["--wan-address", "dhcp", "--output", "-"])
             .output()?;

@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 use std::io::{self, Read as _};
 use std::os::unix::fs::{PermissionsExt as _, symlink};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -75,11 +75,28 @@ impl Machine {
         self.home.join("log")
     }
 
+    pub(super) fn data_directory(&self) -> &Path {
+        &self.disk.path
+    }
+
+    pub(super) fn process_id(&self) -> Result<u32> {
+        Ok(self.process.as_ref().context("the member is stopped")?.id())
+    }
+
+    /// Stops the member as systemd does, and starts it with the binary under test.
+    pub(super) fn upgrade(&mut self) -> Result<()> {
+        let mut process = self.process.take().context("the member is stopped")?;
+        process.terminate()?;
+        wait::until("the member to exit", || Ok(process.try_wait()?))?;
+        self.site.release = None;
+        self.start()
+    }
+
     /// Runs `tandem cluster` with `words`, the arguments of `init` or `join`, and starts the member.
     pub(super) fn init_or_join_cluster(&mut self, words: &[&str]) -> Result<()> {
         let own = ha_address(self.member);
         let mut settings = vec![format!("api-socket = \"{}\"", self.api_socket().display())];
-        let mut command = tandem_command();
+        let mut command = self.site.command()?;
         command.arg("cluster").args(words);
         command.args([
             "--node",
@@ -315,7 +332,7 @@ impl Machine {
     }
 
     fn start(&mut self) -> Result<()> {
-        let mut command = tandem_command();
+        let mut command = self.site.command()?;
         command.arg(match self.member {
             Member::Node(_) => "node",
             Member::Witness => "witness",

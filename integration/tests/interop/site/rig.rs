@@ -20,7 +20,7 @@ use super::timeline::log_event;
 use super::topology::{HOST_DEVICE, Topology, switch_port_name};
 
 pub(super) struct SiteCluster {
-    machines: Vec<Machine>,
+    pub(super) machines: Vec<Machine>,
     pub(super) topology: Topology,
     /// The faults in effect, oldest first.
     pub(super) faults: Vec<Fault>,
@@ -37,7 +37,10 @@ impl SiteCluster {
         };
         rig.apply_faults()?;
         let file = directory.join("site.conf");
-        fs::write(&file, site.layout.configuration(directory)?)?;
+        fs::write(
+            &file,
+            site.layout.configuration(site.command()?, directory)?,
+        )?;
         let init = [
             "init",
             "--cluster",

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use integration::wait;
+use lab::cluster::Member;
 use lab::process::Process;
 use lab::sandbox::Sandbox;
 use lab::topology::Side;
@@ -145,6 +146,59 @@ impl<'a> SiteRun<'a> {
         self.cluster.repair(fault)?;
         self.properties.record_fault_change(fault);
         self.await_working_services()
+    }
+
+    /// Requests a switchover of the protected pair, and returns the new active side once every service works there.
+    pub(super) fn switch_over(&mut self) -> Result<Side> {
+        let active = self.await_ha_status_protected()?;
+        log_event(format!("SWITCHOVER from node {}", active.name()));
+        let (succeeded, output) = self
+            .cluster
+            .run_cli(active, &["request", "ha", "switchover"])?;
+        ensure!(succeeded, "a protected pair refused a switchover: {output}");
+        self.await_active(active.other())?;
+        self.await_working_services()?;
+        self.await_ha_status_protected()
+    }
+
+    /// Restarts `member` with the binary under test, and waits until the pair is protected again.
+    pub(super) fn upgrade(&mut self, member: Member) -> Result<()> {
+        log_event(format!("UPGRADE {}", member.name()));
+        let machine = self
+            .cluster
+            .machines
+            .iter_mut()
+            .find(|it| it.member == member);
+        machine.context("no such member")?.upgrade()?;
+        self.properties.last_fault_or_repair_at = wait::monotonic_now();
+        self.await_working_services()?;
+        self.await_ha_status_protected().map(drop)
+    }
+
+    /// Commits an mDNS relay between the first and the last LAN, and adds a client of it.
+    pub(super) fn enable_mdns_relay(&mut self) -> Result<()> {
+        let layout = self.cluster.topology.layout;
+        let device = format!(
+            "config authority router pair node a device-interface {}",
+            layout.lan_interface()
+        );
+        let lans = layout.lans();
+        let ends = lans.first().into_iter().chain(lans.last());
+        let lines =
+            ends.map(|it| format!("{device} network-interface {} mdns-relay office", it.name));
+        self.commit(&lines.collect::<Vec<_>>())?;
+        let topology = &self.cluster.topology;
+        let last = topology.lans.last().context("the layout has no LAN")?;
+        self.services.add_mdns_client(topology.first_lan()?, last)
+    }
+
+    /// Waits until `side` is the only active node.
+    pub(super) fn await_active(&mut self, side: Side) -> Result<()> {
+        self.check_invariants_until("the role to move", STEP_TIMEOUT, |run| {
+            status::sole_active_status(&run.latest_node_statuses())
+                .filter(|it| it.side == side)
+                .map(drop)
+        })
     }
 
     /// Waits until the pair is protected and all long-lived connections are open again. Returns the active side.

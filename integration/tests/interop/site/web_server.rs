@@ -1,14 +1,12 @@
-//! A minimal HTTP server on the Internet host.
+//! A minimal HTTP server.
 
 use std::io::{self, BufRead as _, BufReader, Write as _};
-use std::net::{Shutdown, TcpListener, TcpStream};
+use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream};
 use std::time::Duration;
 
 use anyhow::Result;
 use lab::host::Host;
 use socket2::SockRef;
-
-use super::layout::INTERNET_HOST;
 
 /// Serves requests until it is dropped.
 pub(crate) struct WebServer(TcpListener);
@@ -20,7 +18,7 @@ impl WebServer {
         port: u16,
         respond: impl Fn(&str) -> String + Clone + Send + 'static,
     ) -> Result<Self> {
-        let listener = host.run(|| TcpListener::bind((INTERNET_HOST, port)))??;
+        let listener = host.run(|| TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)))??;
         let server = Self(listener.try_clone()?);
         std::thread::spawn(move || {
             while let Ok((stream, _)) = listener.accept() {
@@ -51,6 +49,9 @@ fn serve(mut stream: &TcpStream, respond: impl Fn(&str) -> String) -> io::Result
     let length = body.len();
     write!(
         stream,
-        "HTTP/1.1 200 OK\r\nContent-Length: {length}\r\n\r\n{body}"
-    )
+        "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: {length}\r\n\r\n{body}"
+    )?;
+    // Closing with an unread request body would reset the connection.
+    stream.shutdown(Shutdown::Write)?;
+    io::copy(&mut stream, &mut io::sink()).map(drop)
 }

@@ -1,4 +1,4 @@
-//! Clients of router discovery, SNMP and UDP echo.
+//! Clients of router discovery, SNMP, multicast and UDP echo.
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::path::PathBuf;
@@ -64,6 +64,25 @@ pub(crate) fn new_flow_client(server: impl Fn() -> SocketAddr + Send + 'static) 
         socket.recv(&mut [0; 4]).ok().context("no echo")?;
         Ok(())
     })
+}
+
+/// Creates a client that sends one multicast datagram per attempt, which the receiving host must get.
+pub(crate) fn multicast_client(
+    (sender, source): (&Host, Ipv4Addr),
+    (receiver, member): (&Host, Ipv4Addr),
+) -> Result<Client> {
+    let group = (Ipv4Addr::new(233, 252, 0, 1), 5004);
+    // Linux sends multicast by the device that has the bound address.
+    let sender = sender.run(|| UdpSocket::bind((source, 0)))??;
+    sender.set_multicast_ttl_v4(8)?;
+    let receiver = receiver.run(|| UdpSocket::bind(group))??;
+    receiver.join_multicast_v4(&group.0, &member)?;
+    receiver.set_read_timeout(Some(Duration::from_secs(1)))?;
+    Ok(Client::new(Duration::from_millis(200), move || {
+        sender.send_to(b"frame", group)?;
+        receiver.recv(&mut [0; 5]).ok().context("no datagram")?;
+        Ok(())
+    }))
 }
 
 pub(crate) fn connect_with_timeout(server: SocketAddr, timeout: Duration) -> Result<UdpSocket> {

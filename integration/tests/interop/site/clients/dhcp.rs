@@ -50,6 +50,12 @@ impl Dhclient {
         })
     }
 
+    /// Obtains a lease that is neither renewed nor released, and returns its address.
+    pub(crate) fn obtain_one_lease(&self) -> Result<String> {
+        let _process = self.spawn("-d")?;
+        wait::until("a lease", || self.await_ack(0).map(Some))
+    }
+
     /// Creates a client that keeps renewing one lease, and fails if its address changes.
     pub(crate) fn renewing_client(self) -> Result<Client> {
         let mut process = self.spawn("-d")?;
