@@ -1,7 +1,9 @@
-//! `tandem lab bench clients`: runs iperf3 and wrk through a Tandem pair, one Linux router and a Linux pair.
+//! `tandem lab bench clients`: runs iperf3, wrk and single connections through a Tandem pair, one Linux router and a Linux pair.
 
+mod short_connection;
 pub(crate) mod workload;
 
+use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use anyhow::Result;
@@ -18,7 +20,7 @@ use crate::pair::{
 };
 use crate::peer::{self, KeepalivedPair, run_for_stdout};
 use crate::report::{BenchCase, print_verdicts_and_json, ratio_to_baseline_case};
-use workload::{Servers, Workload};
+use workload::{Samples, Servers, Workload};
 
 pub(crate) const LINUX_ROUTER_LABEL: &str = "one Linux router";
 const REQUIRED_PROGRAMS: [(&str, &str); 4] = [
@@ -37,11 +39,15 @@ Needs root.
 
 Examples:
   tandem lab bench clients
-  tandem lab bench clients --links offloads --seconds 5 --json")]
+  tandem lab bench clients --links offloads --seconds 5 --json
+  tandem lab bench clients --workloads new-connections,short-connection")]
 pub struct ClientsArgs {
     /// Link setups to measure.
     #[arg(long, value_enum, value_delimiter = ',', default_values_t = [LinkOffloadMode::Offloads, LinkOffloadMode::Mtu])]
     links: Vec<LinkOffloadMode>,
+    /// Workloads to measure.
+    #[arg(long, value_enum, value_delimiter = ',', default_values_t = Workload::ALL)]
+    workloads: Vec<Workload>,
     /// Duration of each run.
     #[arg(long, value_name = "N", default_value_t = 2, value_parser = clap::value_parser!(u8).range(1..=60))]
     pub seconds: u8,
@@ -102,7 +108,7 @@ pub(crate) fn run(args: &ClientsArgs) -> ExitCode {
         }
         Ok(print_verdicts_and_json(
             "clients",
-            "Mbit/s or requests/s",
+            "Mbit/s, requests/s or µs",
             &cases,
             args.json,
         ))
@@ -113,64 +119,97 @@ fn compare_routers(
     args: &ClientsArgs,
     links: LinkOffloadMode,
     sandbox: &Sandbox,
-) -> Result<[BenchCase; 3]> {
+) -> Result<Vec<BenchCase>> {
     let clock = Clock::start();
     let progress = Progress::new(clock);
     let (setup, bulk_target) = match links {
-        LinkOffloadMode::Offloads => ("default offloads", 1.0),
-        LinkOffloadMode::Mtu => ("MTU-sized frames", 1.5),
+        LinkOffloadMode::Offloads => ("default offloads", 1.1),
+        LinkOffloadMode::Mtu => ("MTU-sized frames", 1.8),
     };
-    let measure = |router: &str, network: &PairNetwork, workload: Workload| -> Result<Vec<f64>> {
+    let measure = |router: &str, network: &PairNetwork, workload: Workload| -> Result<Samples> {
         progress.print_step(&format!("{setup}, {router}: {}", workload.name()));
         let _servers = Servers::start(network, sandbox.directory(), clock)?;
-        (0..args.rounds)
-            .map(|_| workload.run(network, args.seconds))
-            .collect()
+        workload.measure(network, args.rounds, args.seconds)
     };
+    let measure_all =
+        |router: &str, network: &PairNetwork| -> Result<BTreeMap<Workload, Samples>> {
+            let workloads = args.workloads.iter();
+            workloads
+                .map(|it| Ok((*it, measure(router, network, *it)?)))
+                .collect()
+        };
     // Each lab is removed before the next one starts, so that the routers do not compete for CPU time.
-    let [bulk, requests, connections] = {
+    let tandem = {
         let network = PairNetwork::build()?;
         links.apply(&network)?;
         let mut pair = start_tandem(network, sandbox, default_vrrp_site_options(), "", clock)?;
         pair.wait_until_ready(&progress)?;
-        let (bulk, requests) = (Workload::Bulk, Workload::KeepAlive);
-        [bulk, requests, Workload::NewConnections].map(|it| measure("Tandem", pair.network(), it))
+        measure_all("Tandem", pair.network())?
     };
-    let [linux_bulk, linux_requests] = {
+    let linux = {
         let network = build_linux_router()?;
         links.apply(&network)?;
-        [Workload::Bulk, Workload::KeepAlive].map(|it| measure(LINUX_ROUTER_LABEL, &network, it))
+        measure_all(LINUX_ROUTER_LABEL, &network)?
     };
-    let mut pair = start_linux_pair(links, sandbox, clock, &progress)?;
-    let baseline = peer::KEEPALIVED_REPORT_LABEL;
-    let pair_connections = measure(baseline, pair.network(), Workload::NewConnections)?;
-    pair.check_running()?;
-    for side in Side::BOTH {
-        pair.kill_router(side)?;
+    let mut cases = Vec::new();
+    for ((workload, ours), linux) in tandem.iter().zip(linux.values()) {
+        let name = format!("{setup}, {}", workload.name());
+        let against_linux = |name: &str, target| {
+            ratio_to_baseline_case(
+                name,
+                &ours.values,
+                (LINUX_ROUTER_LABEL, &linux.values),
+                target,
+            )
+        };
+        match workload {
+            Workload::Bulk => cases.push(against_linux(&name, bulk_target)),
+            Workload::KeepAlive => cases.push(against_linux(&name, 1.0)),
+            Workload::NewConnections => {
+                let mut pair = start_linux_pair(links, sandbox, clock, &progress)?;
+                let baseline = peer::KEEPALIVED_REPORT_LABEL;
+                let rates = measure(baseline, pair.network(), *workload)?.values;
+                pair.check_running()?;
+                for side in Side::BOTH {
+                    pair.kill_router(side)?;
+                }
+                cases.push(ratio_to_baseline_case(
+                    &name,
+                    &ours.values,
+                    (baseline, &rates),
+                    1.2,
+                ));
+                let name = format!("{setup}, wrk new connections against one router, requests/s");
+                cases.push(against_linux(&name, 1.1));
+            }
+            Workload::ShortConnection => cases.extend([
+                time_case(
+                    &format!("{name}, median µs"),
+                    &ours.values,
+                    (LINUX_ROUTER_LABEL, &linux.values),
+                    1.1,
+                ),
+                time_case(
+                    &format!("{name}, p99 µs"),
+                    &ours.p99_us,
+                    (LINUX_ROUTER_LABEL, &linux.p99_us),
+                    1.5,
+                ),
+            ]),
+        }
     }
     progress.clear_spinner();
+    Ok(cases)
+}
 
-    let name = |workload: Workload| format!("{setup}, {}", workload.name());
-    Ok([
-        ratio_to_baseline_case(
-            &name(Workload::Bulk),
-            &bulk?,
-            (LINUX_ROUTER_LABEL, &linux_bulk?),
-            bulk_target,
-        ),
-        ratio_to_baseline_case(
-            &name(Workload::KeepAlive),
-            &requests?,
-            (LINUX_ROUTER_LABEL, &linux_requests?),
-            1.0,
-        ),
-        ratio_to_baseline_case(
-            &name(Workload::NewConnections),
-            &connections?,
-            (baseline, &pair_connections),
-            1.2,
-        ),
-    ])
+/// Builds a case that compares two series of times. Tandem's median must not exceed `limit` times the baseline's.
+fn time_case(name: &str, ours: &[f64], baseline: (&str, &[f64]), limit: f64) -> BenchCase {
+    let case = ratio_to_baseline_case(name, ours, baseline, limit);
+    BenchCase {
+        bar: format!("{}, lower is better", case.bar),
+        pass: case.ratio.map(|it| it <= limit),
+        ..case
+    }
 }
 
 /// Builds the HA pair's lab network, with node a configured as a masquerading Linux router.

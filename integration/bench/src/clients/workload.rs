@@ -13,6 +13,7 @@ use lab::topology::pair_witness::SERVER;
 use runtime::Clock;
 use serde_json::Value;
 
+use super::short_connection;
 use crate::peer::{program_path, run_for_stdout};
 
 const SERVER_START_TIMEOUT: Duration = Duration::from_secs(20);
@@ -86,49 +87,87 @@ pub(crate) fn iperf_mbps(
     Ok(rate.with_context(|| format!("iperf3 reported no rate: {text}"))? / 1e6)
 }
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd, clap::ValueEnum)]
 pub(super) enum Workload {
+    /// One iperf3 stream.
     Bulk,
+    /// wrk with 32 persistent connections.
     KeepAlive,
+    /// wrk with 32 connections at a time, and one request on each.
     NewConnections,
+    /// The time of a connection with one request, while no other is open.
+    ShortConnection,
+}
+
+/// The results of one workload, with one element per round.
+#[derive(Default)]
+pub(super) struct Samples {
+    /// The rates, or the median times in microseconds.
+    pub(super) values: Vec<f64>,
+    /// The 99th percentiles of the times; empty for a rate.
+    pub(super) p99_us: Vec<f64>,
 }
 
 impl Workload {
+    /// All workloads. The one that leaves the most sessions behind is last.
+    pub(super) const ALL: [Self; 4] = [
+        Self::Bulk,
+        Self::KeepAlive,
+        Self::ShortConnection,
+        Self::NewConnections,
+    ];
+
     pub(super) const fn name(self) -> &'static str {
         match self {
             Self::Bulk => "iperf3, Mbit/s",
             Self::KeepAlive => "wrk keep-alive, requests/s",
             Self::NewConnections => "wrk new connections, requests/s",
+            Self::ShortConnection => "one short connection",
         }
     }
 
-    /// Runs the client once, and returns its rate in the unit of [`Self::name`].
-    pub(super) fn run(self, network: &PairNetwork, seconds: u8) -> Result<f64> {
-        std::thread::sleep(PAUSE_BEFORE_RUN);
-        let [server, duration, limit] = [
-            SERVER.to_string(),
-            seconds.to_string(),
-            (u16::from(seconds) + 20).to_string(),
-        ];
-        let header = match self {
-            Self::Bulk => return iperf_mbps(&network.client, SERVER, seconds, &[]),
-            Self::KeepAlive => "Connection: keep-alive",
-            Self::NewConnections => "Connection: close",
-        };
-        let url = format!("http://{server}/");
-        let text = run_for_stdout(
-            &network.client,
-            "timeout",
-            &[
-                &limit, "wrk", "-t1", "-c32", "-d", &duration, "-H", header, &url,
-            ],
-        )?;
-        for line in text.lines().filter(|line| line.contains("Socket errors")) {
-            eprintln!("wrk: {}", line.trim());
+    /// Runs the client `rounds` times.
+    pub(super) fn measure(self, network: &PairNetwork, rounds: u8, seconds: u8) -> Result<Samples> {
+        let mut samples = Samples::default();
+        for _ in 0..rounds {
+            std::thread::sleep(PAUSE_BEFORE_RUN);
+            samples.values.push(match self {
+                Self::Bulk => iperf_mbps(&network.client, SERVER, seconds, &[])?,
+                Self::KeepAlive => wrk_rate(network, seconds, "Connection: keep-alive")?,
+                Self::NewConnections => wrk_rate(network, seconds, "Connection: close")?,
+                Self::ShortConnection => {
+                    let (median, p99) = network
+                        .client
+                        .run(|| short_connection::median_and_p99_us(seconds))??;
+                    samples.p99_us.push(p99);
+                    median
+                }
+            });
         }
-        let rate = text
-            .lines()
-            .find_map(|line| line.strip_prefix("Requests/sec:")?.trim().parse().ok());
-        rate.with_context(|| format!("wrk reported no rate: {text}"))
+        Ok(samples)
     }
+}
+
+/// Runs wrk with an HTTP `header`, and returns the requests per second.
+fn wrk_rate(network: &PairNetwork, seconds: u8, header: &str) -> Result<f64> {
+    let [server, duration, limit] = [
+        SERVER.to_string(),
+        seconds.to_string(),
+        (u16::from(seconds) + 20).to_string(),
+    ];
+    let url = format!("http://{server}/");
+    let text = run_for_stdout(
+        &network.client,
+        "timeout",
+        &[
+            &limit, "wrk", "-t1", "-c32", "-d", &duration, "-H", header, &url,
+        ],
+    )?;
+    for line in text.lines().filter(|line| line.contains("Socket errors")) {
+        eprintln!("wrk: {}", line.trim());
+    }
+    let rate = text
+        .lines()
+        .find_map(|line| line.strip_prefix("Requests/sec:")?.trim().parse().ok());
+    rate.with_context(|| format!("wrk reported no rate: {text}"))
 }
