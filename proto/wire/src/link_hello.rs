@@ -52,6 +52,7 @@ impl Codec {
             is_reply: false,
             request_was_broadcast: false,
             is_ipv6: false,
+            is_realtime: false,
             vrid: 0,
             incarnation: self.0.cluster_id(),
         }

@@ -19,13 +19,16 @@ const MIN_FRAME_LEN: usize = 60;
 /// A request or reply of a liveness probe, with which the standby checks over a shared link whether the active node is
 /// running.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[expect(clippy::struct_excessive_bools, reason = "flags of the wire format")]
 pub struct Message {
-    /// Whether the message is a reply (flag 1). A reply repeats the other fields of its request.
+    /// Whether the message is a reply (flag 1). A reply repeats its request, except for flags 1 and 8.
     pub is_reply: bool,
     /// Whether the probe request was broadcast (flag 2).
     pub request_was_broadcast: bool,
     /// Whether the probed virtual router is the IPv6 one (flag 4).
     pub is_ipv6: bool,
+    /// Whether the thread that replies has real-time priority (flag 8). A request does not set it.
+    pub is_realtime: bool,
     /// The VRID of the probed virtual router.
     pub vrid: u8,
     /// The incarnation (start time) of the probed process, as sent in its heartbeats.
@@ -36,7 +39,8 @@ pub struct Message {
 pub fn write(out: &mut Vec<u8>, dst: MacAddr, src: MacAddr, message: Message) {
     let flags = u8::from(message.is_reply)
         | u8::from(message.request_was_broadcast) << 1
-        | u8::from(message.is_ipv6) << 2;
+        | u8::from(message.is_ipv6) << 2
+        | u8::from(message.is_realtime) << 3;
     out.clear();
     out.extend(dst.0);
     out.extend(src.0);
@@ -56,6 +60,7 @@ pub fn parse(frame: &[u8]) -> Option<(MacAddr, Message)> {
         is_reply: flags & 1 != 0,
         request_was_broadcast: flags & 2 != 0,
         is_ipv6: flags & 4 != 0,
+        is_realtime: flags & 8 != 0,
         vrid,
         incarnation: u64::from_be_bytes(boot),
     };
@@ -74,6 +79,7 @@ mod tests {
                 is_reply: vrid & 4 != 0,
                 request_was_broadcast: vrid & 1 != 0,
                 is_ipv6: vrid & 2 != 0,
+                is_realtime: vrid & 8 != 0,
                 vrid,
                 incarnation: u64::from(vrid).wrapping_mul(0x9e37_79b9_7f4a_7c15),
             };
