@@ -23,6 +23,8 @@ pub(super) trait RouterPair {
     ) -> anyhow::Result<Side>;
     /// Kills the router `side`, and returns the time in Unix nanoseconds.
     fn kill_router(&mut self, side: Side) -> anyhow::Result<u64>;
+    /// Kills the processes of the router `side` and leaves its links up. Returns the time in Unix nanoseconds.
+    fn kill_processes(&mut self, side: Side) -> anyhow::Result<u64>;
     /// Stops the router `side` as a failure would, but without freeing its memory, which would load the measured cores.
     /// Returns the time in Unix nanoseconds.
     fn suspend_router(&mut self, side: Side) -> anyhow::Result<u64> {
@@ -163,6 +165,10 @@ impl RouterPair for Testbed {
 
     fn kill_router(&mut self, side: Side) -> anyhow::Result<u64> {
         Ok(self.cluster.kill_and_cut_links(side)?)
+    }
+
+    fn kill_processes(&mut self, side: Side) -> anyhow::Result<u64> {
+        Ok(self.cluster.kill(Member::Node(side))?)
     }
 
     fn suspend_router(&mut self, side: Side) -> anyhow::Result<u64> {

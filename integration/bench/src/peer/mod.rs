@@ -308,6 +308,13 @@ impl RouterPair for KeepalivedPair {
         Ok(at)
     }
 
+    fn kill_processes(&mut self, side: Side) -> anyhow::Result<u64> {
+        let at = unix_nanos();
+        self.network.node(side).host.kill_all_processes()?;
+        self.processes.retain(|(of, _)| *of != side);
+        Ok(at)
+    }
+
     fn switch_over(&mut self, side: Side) -> anyhow::Result<()> {
         let mut processes = self.processes.iter();
         let place =
