@@ -238,7 +238,7 @@ impl SessionTable {
         if before == after {
             return SessionTransitions::default();
         }
-        if !session.is_offloadable() {
+        if session.offloaded.is_any_offloaded() && !session.is_offloadable() {
             offload::queue_fast_path_session_removal(session, &mut self.evicted_flows);
         }
         let deadline = now + session.effective_idle_timeout(&self.limits);

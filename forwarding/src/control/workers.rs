@@ -147,7 +147,7 @@ impl WorkerFactory {
                 now: self.clock.now(),
                 epoch_first_packet_tracker: EpochFirstPacketTracker::default(),
                 fabric_buffer: Vec::new(),
-                flow_installer: FlowInstaller::new(&self.shared),
+                flow_installer: FlowInstaller::new(&self.shared, index),
             },
             rx_batch: RxBatch::default(),
             commands: mailbox,

@@ -312,6 +312,10 @@ impl FastPath {
         self.attacher.lock().program.flow_writer()
     }
 
+    pub(crate) fn open_report_ring(&self, worker: usize) -> Result<xdp::ReportRing, LoadError> {
+        self.attacher.lock().program.open_report_ring(worker)
+    }
+
     pub(crate) fn capture(&self) -> Result<xdp::Capture, LoadError> {
         self.attacher.lock().program.capture()
     }

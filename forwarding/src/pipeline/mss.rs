@@ -11,6 +11,13 @@ pub(super) fn enforce_mss(topology: &Topology, packet: &mut Packet<'_>, egress: 
     if !matches!(packet.ip.payload, Payload::Tcp { flags, .. } if flags.syn()) {
         return;
     }
+    if let Some(limit) = mss_limit(topology, packet, egress) {
+        rewrite::clamp_mss(packet.frame, &packet.ip, limit);
+    }
+}
+
+/// The smaller MSS limit of a packet's two interfaces; `None` if neither has one.
+pub(super) fn mss_limit(topology: &Topology, packet: &Packet<'_>, egress: Giid) -> Option<u16> {
     let headers = if packet.ip.src.is_ipv4() { 40 } else { 60 };
     let limit = |interface: &Interface| match interface.plan.enforced_mss {
         EnforcedMss::Disabled => None,
@@ -18,7 +25,5 @@ pub(super) fn enforce_mss(topology: &Topology, packet: &mut Packet<'_>, egress: 
         EnforcedMss::Bytes(bytes) => Some(bytes),
     };
     let both = [topology.interface(packet.ingress), topology.by_giid(egress)];
-    if let Some(limit) = both.into_iter().flatten().filter_map(limit).min() {
-        rewrite::clamp_mss(packet.frame, &packet.ip, limit);
-    }
+    both.into_iter().flatten().filter_map(limit).min()
 }

@@ -1,7 +1,11 @@
 //! Installs a flow in the fast path's maps after egress.
 
 use session::table::{Session, SessionMatch};
+use types::Direction;
+use wire::Payload;
+use xdp::SynAckPath;
 
+use super::mss::mss_limit;
 use super::{Packet, Pipeline};
 use crate::fast_path::FlowEntry;
 use crate::state::offload::{peer_waypoint_address, required_redundancy_groups};
@@ -14,6 +18,11 @@ impl<O: Outbox> Pipeline<'_, O> {
             return;
         };
         let plain = packet.ip.fragment.is_none() && packet.stage != PipelineStage::Hairpin;
+        if plain
+            && matches!(packet.ip.payload, Payload::Tcp { flags, .. } if flags.syn() && !flags.ack())
+        {
+            return self.offload_new_connection(packet, hit);
+        }
         let env = self.env;
         let entry = |session: &Session| {
             let ingress = session.ingress_interface(hit.direction);
@@ -43,5 +52,23 @@ impl<O: Outbox> Pipeline<'_, O> {
         if let Some(session) = self.state.table.get(hit.slot) {
             self.out.offload_flow(&entry(session));
         }
+    }
+
+    /// Offloads both directions of a connection at its SYN, as reporting flows.
+    fn offload_new_connection(&mut self, syn: &Packet<'_>, hit: SessionMatch) {
+        let Some(session) = self.state.table.get(hit.slot) else {
+            return;
+        };
+        // On an asymmetric path, the SYN-ACK leaves by another interface than the SYN's ingress.
+        let is_clamped = [Direction::Forward, Direction::Reverse]
+            .into_iter()
+            .any(|it| mss_limit(&self.env.topology, syn, session.hop(it).interface).is_some());
+        let syn_ack = if is_clamped {
+            SynAckPath::UserSpace
+        } else {
+            SynAckPath::FastPath
+        };
+        self.state
+            .start_reporting(self.env, hit.slot, syn_ack, self.out);
     }
 }

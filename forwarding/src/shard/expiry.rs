@@ -55,6 +55,7 @@ impl Shard {
         }
         self.process_requeued_frames(out);
         self.retry_neighbor_resolution(out);
+        self.state.expire_reporting_flows(&self.env, out);
         self.expire_fragments();
         self.log_taken_over_flows();
         self.run_svr_timers(out);
@@ -105,6 +106,7 @@ impl Shard {
         let Self { env, state } = self;
         env.now < state.periodic_wakeups_until
             || !state.frames_awaiting_neighbor.is_empty()
+            || !state.reporting_connections.is_empty()
             || !state.addresses_low_on_ports.is_empty()
             || state.takeover_flow_log_scans.0.iter().any(Option::is_some)
             || env.shared.steering.is_migrating()

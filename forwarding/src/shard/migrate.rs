@@ -23,11 +23,12 @@ use crate::state::steering::ShardIndex;
 
 impl Shard {
     /// If the shard count has changed, starts a new table and marks the old one for migration.
-    pub(crate) fn apply_shard_count(&mut self) {
+    pub(crate) fn apply_shard_count(&mut self, out: &mut impl Outbox) {
         let shards = self.env.shared.steering.shard_count();
         if shards == self.state.shard_count {
             return;
         }
+        self.state.stop_all_reporting(&self.env, out);
         self.state.shard_count = shards;
         let limit = per_shard_limit(self.env.topology.plan.limits.max_sessions, shards);
         let epochs = PerGroup(self.env.roles.0.map(ForwardingState::epoch));

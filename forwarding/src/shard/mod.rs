@@ -100,10 +100,12 @@ impl Shard {
             self.env.fast_path_generation = context.fast_path_generation;
             self.state.offload_counters_reset_at = context.now;
         }
+        // The reported segments were forwarded in the previous roles.
+        self.state.apply_segment_reports(&self.env, out);
         if context.roles != self.env.roles {
             self.change_roles(context.roles);
         }
-        self.apply_shard_count();
+        self.apply_shard_count(out);
         self.load_routes();
         self.load_seen_client_networks();
         let neighbors = self.env.shared.neighbors.load();

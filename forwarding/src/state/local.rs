@@ -18,6 +18,7 @@ use crate::state::migration::Migration;
 use crate::state::names::ShardNames;
 use crate::state::outbox::{Outbox, QueuedFrame};
 use crate::state::replication::Replication;
+use crate::state::reporting::ReportingConnection;
 use crate::state::revalidation::Revalidation;
 use crate::state::shared::SharedState;
 use crate::state::steering::ShardIndex;
@@ -78,6 +79,8 @@ pub(crate) struct ShardState {
     pub(crate) neighbor_request_retry_at: Instant,
     /// When the shard stops the periodic polling that follows a change of role or configuration.
     pub(crate) periodic_wakeups_until: Instant,
+    pub(crate) reporting_connections: Vec<ReportingConnection>,
+    pub(crate) next_reporting_expiry: Instant,
     /// A reusable buffer of ended sessions whose NAT mappings are still to be released.
     pub(crate) ended_sessions: Vec<SessionRecord>,
 }
@@ -126,6 +129,8 @@ impl ShardState {
             addresses_low_on_ports: Vec::new(),
             neighbor_request_retry_at: Instant::START,
             periodic_wakeups_until: Instant::START,
+            reporting_connections: Vec::new(),
+            next_reporting_expiry: Instant::START,
             ended_sessions: Vec::new(),
         }
     }

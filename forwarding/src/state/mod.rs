@@ -14,6 +14,7 @@ pub(crate) mod offload;
 pub mod outbox;
 pub(crate) mod punt;
 mod replication;
+pub(crate) mod reporting;
 mod revalidation;
 pub(crate) mod router_sessions;
 mod seen_clients;

@@ -4,6 +4,7 @@
 use std::net::IpAddr;
 
 use session::table::{OffloadUsage, Session, Slot};
+use types::shaping::Marking;
 use types::{Direction, Giid, GroupId};
 use xdp::FlowRedundancyGroups;
 
@@ -14,7 +15,8 @@ use crate::state::outbox::Outbox;
 use crate::state::router_sessions::{is_redirected, tunnel_of_session};
 
 impl ShardState {
-    /// Offloads a replicated session, so that the fast path forwards it from the first packet after a takeover.
+    /// Offloads a session without waiting for a packet. The fast path then forwards a replicated session from the first
+    /// packet after a takeover.
     pub(crate) fn offload_replicated(&mut self, env: &BatchEnv, slot: Slot, out: &mut impl Outbox) {
         let Some(generation) = env.fast_path_generation else {
             return;
@@ -24,43 +26,15 @@ impl ShardState {
             let Some(session) = self.table.get(slot) else {
                 return;
             };
-            let (ingress, hop) = (session.ingress_interface(direction), session.hop(direction));
-            let (ingress_key, egress_key) =
-                (session.key(direction), session.translated_key(direction));
-            let required_active_groups = required_redundancy_groups(env, session, direction);
-            let svr_peer_address = peer_waypoint_address(session, direction);
-            let Some(interface) = env.topology.by_giid(ingress) else {
+            let Some(entry) = expected_flow_entry(env, session, direction, marking) else {
                 continue;
             };
-            let is_tunnel = tunnel_of_session(&env.topology, session).is_some();
-            // The session is on an unshared uplink of the other node.
-            if is_tunnel
-                && !env
-                    .topology
-                    .is_router_address(session.key(Direction::Reverse).dst.ip)
-            {
-                return;
-            }
-            // A router address as the destination means hairpinning, which only a session processor can do.
-            let is_hairpin = !is_tunnel && env.topology.is_router_address(egress_key.dst.ip);
-            if is_hairpin || hop.is_awaiting_route() || is_redirected(&env.topology, session) {
-                continue;
-            }
             if self
                 .table
                 .try_mark_replicated_offloaded(slot, direction, generation)
             {
                 self.evict_pending_fast_path_flows(out);
-                out.offload_flow(&FlowEntry {
-                    ingress,
-                    ingress_destination_mac: interface.ingress_mac(ingress_key.dst.ip),
-                    ingress_key,
-                    egress_key,
-                    svr_peer_address,
-                    required_active_groups,
-                    neighbor: hop.into(),
-                    marking,
-                });
+                out.offload_flow(&entry);
             }
         }
     }
@@ -84,6 +58,40 @@ impl ShardState {
             }
         });
     }
+}
+
+/// The entry for one direction of a session, before any packet has arrived in it; `None` if the fast path cannot
+/// forward that direction.
+pub(crate) fn expected_flow_entry(
+    env: &BatchEnv,
+    session: &Session,
+    direction: Direction,
+    marking: Marking,
+) -> Option<FlowEntry> {
+    let topology = &env.topology;
+    let (ingress, hop) = (session.ingress_interface(direction), session.hop(direction));
+    let (ingress_key, egress_key) = (session.key(direction), session.translated_key(direction));
+    let interface = topology.by_giid(ingress)?;
+    let is_tunnel = tunnel_of_session(topology, session).is_some();
+    // The session is on an unshared uplink of the other node.
+    if is_tunnel && !topology.is_router_address(session.key(Direction::Reverse).dst.ip) {
+        return None;
+    }
+    // A router address as the destination means hairpinning, which only a session processor can do.
+    let is_hairpin = !is_tunnel && topology.is_router_address(egress_key.dst.ip);
+    if is_hairpin || hop.is_awaiting_route() || is_redirected(topology, session) {
+        return None;
+    }
+    Some(FlowEntry {
+        ingress,
+        ingress_destination_mac: interface.ingress_mac(ingress_key.dst.ip),
+        ingress_key,
+        egress_key,
+        svr_peer_address: peer_waypoint_address(session, direction),
+        required_active_groups: required_redundancy_groups(env, session, direction),
+        neighbor: hop.into(),
+        marking,
+    })
 }
 
 /// The traffic counters and last packet time that the fast path holds for one direction of a session.

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use session::table::{EvictedFlow, MigratingSession, OffloadUsage};
 use types::shaping::QueueMark;
 use types::{Epoch, FlowKey, Giid, GroupId, Instant};
+use xdp::{SegmentReport, SynAckPath};
 
 use crate::fast_path::FlowEntry;
 use crate::io::port::Offload;
@@ -165,6 +166,16 @@ pub trait Outbox {
 
     /// Offloads a flow to the fast path. Called only if there is a fast path.
     fn offload_flow(&mut self, entry: &FlowEntry);
+
+    /// Offloads both directions of a TCP connection at once, as flows that report each segment. Returns `false` if
+    /// neither flow can have been installed.
+    fn offload_reporting_flows(&mut self, entries: &[FlowEntry; 2], syn_ack: SynAckPath) -> bool;
+
+    /// Takes the oldest report of this shard's reporting flows.
+    fn pop_segment_report(&mut self) -> Option<SegmentReport>;
+
+    /// Writes the queued changes of the fast path's flows, without waiting for the end of the batch.
+    fn flush_flow_changes(&mut self);
 
     /// Whether exactly `entry` is in the fast path's flow map, or is queued for insertion at the end of the batch.
     fn is_offloaded(&self, entry: &FlowEntry) -> bool;

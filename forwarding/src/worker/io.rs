@@ -12,6 +12,7 @@ use session::table::{EvictedFlow, MigratingSession, OffloadUsage};
 use types::shaping::QueueMark;
 use types::{DropReason, Epoch, FlowKey, Giid, GroupId, Instant};
 use wire::fabric::RelayReason;
+use xdp::{SegmentReport, SynAckPath};
 
 use crate::fast_path::{FastPath, FlowEntry};
 use crate::io::port::{Offload, RxBatch};
@@ -71,9 +72,7 @@ impl WorkerIo {
             }
         }
         // Offload after transmitting, so that packets from the fast path cannot overtake the queued ones.
-        if let Some(installer) = &mut self.flow_installer {
-            installer.flush();
-        }
+        self.flush_flow_changes();
         for (inbox, wanted) in self.worker_inboxes.iter().zip(&mut self.workers_to_wake) {
             if std::mem::take(wanted) {
                 inbox.waker.wake();
@@ -202,9 +201,7 @@ impl Outbox for WorkerIo {
         sessions: Vec<MigratingSession>,
     ) -> Result<(), Vec<MigratingSession>> {
         // Flush first, so that the new owner's updates to these flows are applied after this worker's.
-        if let Some(installer) = &mut self.flow_installer {
-            installer.flush();
-        }
+        self.flush_flow_changes();
         let Some(inbox) = self.worker_inboxes.get(to.0) else {
             return Err(sessions);
         };
@@ -253,6 +250,21 @@ impl Outbox for WorkerIo {
     fn offload_flow(&mut self, entry: &FlowEntry) {
         if let Some(installer) = &mut self.flow_installer {
             installer.offload_flow(entry);
+        }
+    }
+
+    fn offload_reporting_flows(&mut self, entries: &[FlowEntry; 2], syn_ack: SynAckPath) -> bool {
+        let installer = self.flow_installer.as_mut();
+        installer.is_some_and(|it| it.offload_reporting_flows(entries, syn_ack, self.now))
+    }
+
+    fn pop_segment_report(&mut self) -> Option<SegmentReport> {
+        self.flow_installer.as_mut()?.pop_segment_report(self.now)
+    }
+
+    fn flush_flow_changes(&mut self) {
+        if let Some(installer) = &mut self.flow_installer {
+            installer.flush();
         }
     }
 

@@ -424,7 +424,10 @@ impl Worker {
     /// Blocks until a frame or message arrives, or a timer is due.
     fn sleep(&mut self) {
         let (timeout, mut command) = (self.sleep_time(), None);
-        self.waker.sleep(self.io.ports.poll_fds(), timeout, || {
+        let installer = self.io.flow_installer.as_ref();
+        let reports = installer.and_then(|it| it.enable_report_wakeup(self.io.now));
+        let sources = self.io.ports.poll_fds().into_iter().chain(reports);
+        self.waker.sleep(sources, timeout, || {
             command = self.commands.try_next();
             command.is_some() || !self.hand_over_queue.is_empty()
         });
@@ -441,7 +444,9 @@ impl Worker {
             || shard.needs_periodic_wakeup();
         let expiry = needs_tick.then_some(Instant::START);
         let expiry = expiry.or_else(|| shard.table().next_idle_timer_deadline(MAX_SLEEP));
+        let installer = self.io.flow_installer.as_ref();
         let deadlines = [
+            installer.and_then(|it| it.next_report_poll(self.io.now)),
             timers.session_expiry.deadline(expiry),
             timers.kernel_drop_poll.deadline(None),
             (!shard.table().is_empty()).then_some(timers.next_traffic_sample),

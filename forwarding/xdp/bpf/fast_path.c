@@ -2,8 +2,8 @@
 /*
  * The fast path applies a session processor's decision to the later packets of a flow, in XDP or at TC ingress.
  *
- * Everything else reaches a session processor unmodified: unknown flows, SYN, FIN, RST, fragments, IP options, expiring
- * TTLs, oversized packets and inconsistent headers.
+ * Everything else reaches a session processor unmodified: unknown flows, SYN, fragments, IP options, expiring TTLs,
+ * oversized packets and inconsistent headers. So do SYN-ACK, FIN and RST, unless their flow reports its segments.
  */
 #include "tc.h"
 #include "xdp.h"

@@ -38,6 +38,8 @@ struct key {
 #define PRIORITY(groups) ((groups) >> 6 & 3)
 #define DSCP(groups) ((groups) >> 8 & 0x3f)
 #define SETS_DSCP(groups) ((groups) & 1 << 14)
+/* The flow reports each TCP segment instead of counting it; see reports.h. */
+#define IS_REPORTING(groups) ((groups) & 1 << 15)
 
 /* The part of a flow that only the node writes. */
 struct decision {
@@ -54,8 +56,19 @@ struct decision {
 struct flow {
 	__u64 packets;
 	__u64 bytes; /* of IP packets */
-	__u32 seen; /* the last packet: monotonic nanoseconds >> 20 */
+	__u32 seen; /* the last packet: monotonic nanoseconds >> 20. In a reporting flow: its ring and PASS_SYN_ACK. */
 	struct decision decision;
+};
+
+/* One ring buffer per session processor. */
+#define REPORT_RINGS 64
+/* User space must see the SYN-ACK, to clamp its MSS option. */
+#define PASS_SYN_ACK 0x80000000
+
+/* A TCP segment, or a GSO frame, that a reporting flow has forwarded. */
+struct report {
+	struct key key;
+	__u32 packets, bytes, tcp_flags;
 };
 
 /* Flows that one run of `recall` removes. */

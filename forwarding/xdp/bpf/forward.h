@@ -4,6 +4,7 @@
 
 #include "gates.h"
 #include "parse.h"
+#include "reports.h"
 
 /* Validated copies of the map entries for one packet. */
 struct route {
@@ -46,7 +47,7 @@ static __always_inline struct flow *find_route(const struct packet *packet, cons
 	struct flow *flow;
 	__u16 check;
 
-	if (packet->changes_state)
+	if (packet->changes_state && !is_reportable(packet))
 		return NULL;
 	flow = find_flow(is_v6 ? (void *)&tables6 : (void *)&tables4, &packet->key);
 	if (!flow)
@@ -56,6 +57,8 @@ static __always_inline struct flow *find_route(const struct packet *packet, cons
 	check = decision->check;
 	decision->check = 0;
 	if (digest(digest(0, &packet->key, key_words), decision, decision_words) >> 16 != check)
+		return NULL;
+	if (packet->changes_state && !IS_REPORTING(decision->groups))
 		return NULL;
 	if (decision->generation != (__u16)now->generation || !same_mac(mac, decision->mac))
 		return NULL;
@@ -79,12 +82,21 @@ static __always_inline struct flow *find_route(const struct packet *packet, cons
 	return flow;
 }
 
-static __always_inline void count_flow(struct flow *flow, __u32 packets, __u32 bytes, __u64 time)
+/* Counts or reports a packet that is about to be forwarded. Returns 0 if user space must handle it instead. */
+static __always_inline int count_flow(struct flow *flow, struct packet *packet, const struct decision *decision,
+				      __u32 packets, __u32 bytes, __u64 time, int is_v6)
 {
+	if (IS_REPORTING(decision->groups)) {
+		/* Linux 6.1 passes only initialised memory to a global function. */
+		if (!is_v6)
+			__builtin_memset(packet->key.addresses + ADDRESS_WORDS(0), 0, sizeof(struct key) - IPV4_SIZE(struct key));
+		return report_segment(packet, flow->seen, packets, bytes);
+	}
 	/* Packets of one flow may arrive on several CPUs. */
 	__sync_fetch_and_add(&flow->packets, packets);
 	__sync_fetch_and_add(&flow->bytes, bytes);
 	flow->seen = time >> 20;
+	return 1;
 }
 
 /* The verifier checks a global function once, not on every path that calls it. */

@@ -28,8 +28,12 @@
 #define ICMPV6_ECHO 128
 #define ICMPV6_ECHO_REPLY 129
 
-#define TCP_FIN_SYN_RST 0x07
+#define TCP_FIN 0x01
+#define TCP_SYN 0x02
+#define TCP_RST 0x04
 #define TCP_ACK 0x10
+/* The payload may be SVR metadata. */
+#define HAS_COOKIE 0x80
 
 struct packet {
 	struct key key;
@@ -37,7 +41,7 @@ struct packet {
 	__u32 headers; /* bytes of IP and transport header */
 	__u16 sum; /* the TCP or UDP checksum */
 	__u8 is_request; /* an echo request */
-	__u8 changes_state; /* it opens or closes a connection, or may carry SVR metadata */
+	__u8 changes_state; /* HAS_COOKIE, and those of FIN, SYN, RST and ACK that differ from a data segment's */
 };
 
 /* What a sender with checksum offload writes into the TCP or UDP checksum. */
@@ -76,7 +80,9 @@ static __always_inline __u32 parse_transport(void *l4, void *end, __u32 length, 
 		header = (bytes[12] >> 4) * 4;
 		if (header < 20 || header > length)
 			return 0;
-		out->changes_state = (bytes[13] & (TCP_FIN_SYN_RST | TCP_ACK)) != TCP_ACK || has_cookie(l4 + header, end);
+		out->changes_state = (bytes[13] & (TCP_FIN | TCP_SYN | TCP_RST | TCP_ACK)) ^ TCP_ACK;
+		if (has_cookie(l4 + header, end))
+			out->changes_state = HAS_COOKIE;
 		out->sum = halves[8];
 		return header;
 	}
@@ -89,7 +95,7 @@ static __always_inline __u32 parse_transport(void *l4, void *end, __u32 length, 
 		/* Hellos avoid the AF_XDP queue, so that an overrun there takes no path down. */
 		if (halves[1] == bpf_htons(PEERS) && has_cookie(l4 + 8 + BFD_LEN, end))
 			return 0;
-		out->changes_state = has_cookie(l4 + 8, end);
+		out->changes_state = has_cookie(l4 + 8, end) ? HAS_COOKIE : 0;
 		out->sum = halves[3];
 		return 8;
 	}

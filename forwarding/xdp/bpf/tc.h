@@ -90,7 +90,8 @@ static __always_inline int try_claim(struct __sk_buff *skb, struct claim *claim,
 		return 0;
 	if (claim->route.to.is_pppoe && !segmenter_ifindex())
 		return 0;
-	count_flow(flow, claim->wire.packets, claim->wire.bytes, time);
+	if (!count_flow(flow, packet, &claim->route.decision, claim->wire.packets, claim->wire.bytes, time, is_v6))
+		return 0;
 	claim->frame_length = skb->len;
 	claim->pppoe_length = skipped;
 	return 1;

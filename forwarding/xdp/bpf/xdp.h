@@ -118,6 +118,7 @@ static __always_inline int xdp_ip(struct xdp_md *ctx, __u32 l2, __u16 vlan, int 
 	__u64 time = bpf_ktime_get_coarse_ns();
 	__u32 available = end - l3;
 	struct packet packet;
+	struct pppoe *header;
 	struct change change;
 	struct route route;
 	struct flow *flow;
@@ -137,14 +138,13 @@ static __always_inline int xdp_ip(struct xdp_md *ctx, __u32 l2, __u16 vlan, int 
 	}
 	if (!may_redirect(&route))
 		return XDP_PASS;
-	if (vlan & KEY_PPPOE) {
-		struct pppoe *header = l3 - sizeof(*header);
-
-		if (!is_in_session(header, frame + ETH_ALEN, route.decision.interface, packet.length, available))
-			return XDP_PASS;
+	header = l3 - sizeof(*header);
+	if ((vlan & KEY_PPPOE) && !is_in_session(header, frame + ETH_ALEN, route.decision.interface, packet.length, available))
+		return XDP_PASS;
+	if (!count_flow(flow, &packet, &route.decision, 1, packet.length, time, is_v6))
+		return XDP_PASS;
+	if (vlan & KEY_PPPOE)
 		header->protocol = ip_ether_type(is_v6);
-	}
-	count_flow(flow, 1, packet.length, time);
 	if (is_capturing())
 		capture_xdp(ctx, l2 - ETH_HLEN, route.decision.interface, 0);
 

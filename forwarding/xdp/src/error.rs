@@ -27,6 +27,9 @@ pub enum LoadError {
     /// A flow table could not be created.
     #[error("cannot create a BPF map for flows")]
     FlowTable(#[source] io::Error),
+    /// A ring buffer for the reports of TCP segments could not be created.
+    #[error("cannot create a BPF ring buffer")]
+    ReportRing(#[source] io::Error),
     /// `BPF_PROG_TEST_RUN` failed.
     #[error("test run of the XDP program failed")]
     TestRun(#[source] io::Error),

@@ -98,6 +98,12 @@ const fn encode_ports(key: &FlowKey) -> [[u8; 2]; 2] {
 impl Flow {
     /// Encodes the flow for its map; `None` if the translation would change the address family.
     pub(crate) fn encode(&self) -> Option<EncodedFlow> {
+        self.encode_with_report_target(None)
+    }
+
+    /// Like [`Flow::encode`]. With a `target`, the flow reports its segments there instead of counting them.
+    pub(crate) fn encode_with_report_target(&self, target: Option<u32>) -> Option<EncodedFlow> {
+        let reporting = u8::from(target.is_some()) << 7;
         let groups = self.redundancy_groups;
         let groups = groups.ingress.ordinal()
             | groups.session_owner.ordinal() << 2
@@ -105,7 +111,8 @@ impl Flow {
         let priority = (self.marking.priority() as u8) << 6;
         let dscp = self.marking.dscp().map_or(0, |it| it | 1 << 6);
         let head = FlowHeader {
-            packed_groups_and_marking: u16::from_be_bytes([dscp, priority | groups]),
+            last_packet_tick: target.unwrap_or(0),
+            packed_groups_and_marking: u16::from_be_bytes([reporting | dscp, priority | groups]),
             next_hop: self.next_hop.0,
             generation: self.config_generation,
             ingress_dst_mac: self.ingress_dst_mac.0,

@@ -14,6 +14,7 @@ use crate::flow_table::FlowTable;
 use crate::layout::{
     EVICT_BATCH_SIZE, EvictRequest, Flow4, Flow6, FlowHeader, Key4, Key6, PlainData,
 };
+use crate::reports::{ReportRing, SynAckPath};
 use crate::syscall::test_run_with_in_place_data;
 
 /// Pending map changes are written without waiting for a flush once there are this many.
@@ -77,6 +78,26 @@ impl FlowMapWriter {
             Some(EncodedFlow::V4(key, value)) => self.ipv4.put(key, value),
             Some(EncodedFlow::V6(key, value)) => self.ipv6.put(key, value),
             None => {}
+        }
+    }
+
+    /// Adds both flows of a TCP connection immediately. They report each segment to `ring` instead of counting it, and
+    /// also forward SYN-ACK, FIN and RST. [`FlowMapWriter::put`] can replace them without a gap. The next
+    /// [`FlowMapWriter::flush`] returns any error.
+    pub fn put_reporting(&mut self, flows: &[Flow; 2], ring: &ReportRing, syn_ack: SynAckPath) {
+        use EncodedFlow::{V4, V6};
+        let target = Some(ring.target(syn_ack));
+        match flows
+            .each_ref()
+            .map(|it| it.encode_with_report_target(target))
+        {
+            [Some(V4(key, value)), Some(V4(reply_key, reply_value))] => {
+                self.ipv4.put_now(&[key, reply_key], &[value, reply_value]);
+            }
+            [Some(V6(key, value)), Some(V6(reply_key, reply_value))] => {
+                self.ipv6.put_now(&[key, reply_key], &[value, reply_value]);
+            }
+            _ => {}
         }
     }
 
@@ -266,12 +287,34 @@ impl<K: PlainData + PartialEq, V: PlainData> FlowMap<K, V> {
         }
     }
 
-    fn take(&mut self, key: &K) -> io::Result<Option<V>> {
-        // Write pending changes to this key first, to keep their order.
+    /// Writes the pending changes if one of them is for `key`, so that an immediate change comes after it.
+    fn write_pending_for(&mut self, key: &K) {
         if self.pending_puts.0.contains(key) || self.pending_removals.contains(key) {
             self.write_pending();
         }
+    }
+
+    fn take(&mut self, key: &K) -> io::Result<Option<V>> {
+        self.write_pending_for(key);
         self.table.take(key)
+    }
+
+    fn put_now(&mut self, keys: &[K], values: &[V]) {
+        for key in keys {
+            self.write_pending_for(key);
+        }
+        self.record_update(keys.len(), self.table.update(keys, values));
+    }
+
+    /// Keeps the error of an update of `count` flows for the next flush.
+    fn record_update(&mut self, count: usize, (done, result): (usize, io::Result<()>)) {
+        if let Err(cause) = result {
+            let before = self.write_error.take().map_or(0, |it| it.unwritten_flows);
+            self.write_error = Some(FlowWriteError {
+                unwritten_flows: before + count.saturating_sub(done),
+                cause,
+            });
+        }
     }
 
     fn put(&mut self, key: K, value: V) {
@@ -303,18 +346,7 @@ impl<K: PlainData + PartialEq, V: PlainData> FlowMap<K, V> {
     fn write_pending(&mut self) {
         let (keys, values) = &self.pending_puts;
         if !keys.is_empty() {
-            let (done, result) = self.table.update(keys, values);
-            if let Err(cause) = result {
-                let before = self
-                    .write_error
-                    .take()
-                    .map_or(0, |error| error.unwritten_flows);
-                let unwritten_flows = before + keys.len().saturating_sub(done);
-                self.write_error = Some(FlowWriteError {
-                    unwritten_flows,
-                    cause,
-                });
-            }
+            self.record_update(keys.len(), self.table.update(keys, values));
         }
         if !self.pending_removals.is_empty() {
             self.table.delete(&self.pending_removals);

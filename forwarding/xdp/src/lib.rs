@@ -28,6 +28,7 @@ mod next_hops;
 mod program;
 mod qdiscs;
 mod receiver;
+mod reports;
 mod segmenter;
 mod shaper_cache;
 mod syscall;
@@ -49,6 +50,7 @@ pub use qdiscs::{
     FilterParent, Qdisc, QdiscCounters, has_shaper, list_filter_priorities, list_qdiscs,
 };
 pub use receiver::Receiver;
+pub use reports::{ReportRing, SegmentReport, SynAckPath};
 pub use shaper_cache::ShaperCache;
 pub use tc::remove_stale_filter;
 pub use tunnel_join::join_vpn_device;

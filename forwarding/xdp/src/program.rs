@@ -22,6 +22,7 @@ use crate::layout::{
 };
 use crate::next_hops::NextHopTable;
 use crate::receiver::Receiver;
+use crate::reports::{ReportRing, ReportRings};
 use crate::segmenter::Segmenter;
 use crate::syscall::{duplicate_to_high_number, test_run};
 use crate::tc;
@@ -40,6 +41,7 @@ pub struct Program {
     pub interfaces: InterfaceTable,
     ebpf: Ebpf,
     flows: FlowMapWriter,
+    report_rings: ReportRings,
     xdp_links: BTreeMap<u32, XdpLinkId>,
     tc_links: BTreeMap<u32, SchedClassifierLinkId>,
     xsk_sockets: XskMap<MapData>,
@@ -99,6 +101,7 @@ impl Program {
             segmenter: None,
             segmenter_ifindex: take_map(&mut ebpf, "segmenter")?,
             flows,
+            report_rings: ReportRings::new(&ebpf)?,
             xdp_links: BTreeMap::new(),
             tc_links: BTreeMap::new(),
             ebpf,
@@ -114,6 +117,11 @@ impl Program {
     /// Creates a writer for the flow maps, for use by one session processor.
     pub fn flow_writer(&self) -> FlowMapWriter {
         self.flows.clone_with_empty_buffer()
+    }
+
+    /// Creates the ring buffer of the session processor with `index`, in place of any earlier one.
+    pub fn open_report_ring(&self, index: usize) -> Result<ReportRing, LoadError> {
+        self.report_rings.open(index)
     }
 
     /// Attaches one hook to a device, and adds an untagged interface that uses it.

@@ -21,6 +21,7 @@ const BPF_MAP_LOOKUP_BATCH: libc::c_long = 24;
 const BPF_MAP_UPDATE_BATCH: libc::c_long = 26;
 const BPF_MAP_DELETE_BATCH: libc::c_long = 27;
 const BPF_MAP_TYPE_HASH: u32 = 1;
+const BPF_MAP_TYPE_RINGBUF: u32 = 27;
 const BPF_F_NO_PREALLOC: u32 = 1;
 const BPF_NOEXIST: u64 = 1;
 
@@ -66,15 +67,35 @@ pub(crate) fn create_hash_map<K: PlainData, V: PlainData>(
     name: &str,
     capacity: u32,
 ) -> io::Result<OwnedFd> {
-    let mut attr = CreateAttr {
+    create_map(CreateAttr {
         map_type: BPF_MAP_TYPE_HASH,
         key_size: u32::try_from(size_of::<K>()).map_err(io::Error::other)?,
         value_size: u32::try_from(size_of::<V>()).map_err(io::Error::other)?,
         max_entries: capacity,
         flags: BPF_F_NO_PREALLOC,
         _unused: [0; 2],
-        name: std::array::from_fn(|at| name.as_bytes().get(at).copied().unwrap_or(0)),
-    };
+        name: map_name(name),
+    })
+}
+
+/// Creates a ring buffer of `bytes`, which must be a power of two and a multiple of the page size.
+pub(crate) fn create_ring_buffer(name: &str, bytes: u32) -> io::Result<OwnedFd> {
+    create_map(CreateAttr {
+        map_type: BPF_MAP_TYPE_RINGBUF,
+        key_size: 0,
+        value_size: 0,
+        max_entries: bytes,
+        flags: 0,
+        _unused: [0; 2],
+        name: map_name(name),
+    })
+}
+
+fn map_name(name: &str) -> [u8; 16] {
+    std::array::from_fn(|at| name.as_bytes().get(at).copied().unwrap_or(0))
+}
+
+fn create_map(mut attr: CreateAttr) -> io::Result<OwnedFd> {
     // SAFETY: the attribute holds no address.
     let descriptor = unsafe { sys_bpf(BPF_MAP_CREATE, &mut attr) }?;
     // SAFETY: the descriptor was just opened, and has no other owner.

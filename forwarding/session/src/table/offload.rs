@@ -2,6 +2,9 @@
 //!
 //! A direction is offloaded once the session state is stable and a second packet has arrived, so a single request and
 //! reply pay no offload cost. After that the table sees only packets that XDP passes on, such as FINs and fragments.
+//!
+//! A TCP connection may get *reporting* flows at its SYN. They report every segment and keep no counters, so they suit
+//! every TCP state, and the session does not count as offloaded.
 
 use core::num::NonZeroU8;
 
@@ -15,7 +18,7 @@ const MIN_PACKETS_TO_OFFLOAD: u64 = 2;
 const PACKETS_BETWEEN_BPF_ENTRY_CHECKS: u64 = 1_024;
 
 /// For each direction of a session, the configuration generation (a counter of changes) in which it was offloaded,
-/// reduced to one of 255 values; `None` if it is not offloaded.
+/// reduced to one of 254 values; [`REPORTING`] for a reporting flow; `None` if it has no flow.
 ///
 /// Two generations may share a value. The flow is then offloaded again a few packets later.
 #[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
@@ -26,27 +29,41 @@ pub(super) struct OffloadedDirections {
 
 type ConfigGenerationTag = NonZeroU8;
 
+const REPORTING: ConfigGenerationTag = NonZeroU8::MAX;
+
 fn config_generation_tag(generation: u16) -> Option<ConfigGenerationTag> {
-    let number = generation % u16::from(u8::MAX);
+    let number = generation % u16::from(REPORTING.get() - 1);
     ConfigGenerationTag::MIN.checked_add(u8::try_from(number).ok()?)
 }
 
 impl OffloadedDirections {
     pub(super) const fn is_any_offloaded(self) -> bool {
-        self.forward.is_some() || self.reverse.is_some()
+        self.for_direction(Direction::Forward).is_some()
+            || self.for_direction(Direction::Reverse).is_some()
     }
 
     pub(super) const fn for_direction(self, direction: Direction) -> Option<ConfigGenerationTag> {
+        match self.tag(direction) {
+            Some(REPORTING) => None,
+            generation => generation,
+        }
+    }
+
+    const fn is_reporting(self, direction: Direction) -> bool {
+        matches!(self.tag(direction), Some(REPORTING))
+    }
+
+    const fn tag(self, direction: Direction) -> Option<ConfigGenerationTag> {
         match direction {
             Direction::Forward => self.forward,
             Direction::Reverse => self.reverse,
         }
     }
 
-    fn set(&mut self, direction: Direction, generation: u16) {
+    const fn set(&mut self, direction: Direction, tag: Option<ConfigGenerationTag>) {
         match direction {
-            Direction::Forward => self.forward = config_generation_tag(generation),
-            Direction::Reverse => self.reverse = config_generation_tag(generation),
+            Direction::Forward => self.forward = tag,
+            Direction::Reverse => self.reverse = tag,
         }
     }
 }
@@ -58,7 +75,8 @@ pub struct EvictedFlow {
     pub ingress: Giid,
     /// The flow's ingress key.
     pub key: FlowKey,
-    session: SessionId,
+    /// The session that gets the flow's counters; `None` for a reporting flow, which has none.
+    session: Option<SessionId>,
     direction: Direction,
 }
 
@@ -71,7 +89,45 @@ pub struct OffloadUsage {
     pub last_packet_at: Option<Instant>,
 }
 
+impl Session {
+    /// Whether a direction has a reporting flow.
+    pub const fn has_reporting_flow(&self) -> bool {
+        self.offloaded.is_reporting(Direction::Forward)
+            || self.offloaded.is_reporting(Direction::Reverse)
+    }
+
+    /// Whether the session waits for a SYN-ACK, has no flows yet, and does not run through an SVR peer.
+    pub fn can_get_reporting_flows(&self) -> bool {
+        self.tcp_state() == Some(types::TcpState::SynSent)
+            && self.offloaded == OffloadedDirections::default()
+            && self.svr_state.is_none()
+    }
+}
+
 impl SessionTable {
+    /// Records that both directions have got reporting flows; see [`Session::can_get_reporting_flows`].
+    pub fn mark_reporting(&mut self, slot: Slot) {
+        if let Some(session) = self.sessions.get_mut(slot.0) {
+            session.offloaded = OffloadedDirections {
+                forward: Some(REPORTING),
+                reverse: Some(REPORTING),
+            };
+        }
+    }
+
+    /// Queues a session's reporting flows for eviction. Its other flows stay.
+    pub fn evict_reporting_flows(&mut self, slot: Slot) {
+        let Some(session) = self.sessions.get_mut(slot.0) else {
+            return;
+        };
+        for direction in [Direction::Forward, Direction::Reverse] {
+            if session.offloaded.is_reporting(direction) {
+                queue_fast_path_flow_removal(session, direction, &mut self.evicted_flows);
+                session.offloaded.set(direction, None);
+            }
+        }
+    }
+
     /// Decides whether to offload the direction of `hit` to the fast path now, and if so marks it as offloaded. Call
     /// this after counting a frame of `added` packets; the caller evicts the previous entry first.
     ///
@@ -148,7 +204,7 @@ impl SessionTable {
     /// so it is found even if its SVR waypoints, and thus its keys, have changed.
     pub fn session_of_fast_path_flow(&self, flow: &EvictedFlow) -> Option<SessionMatch> {
         Some(SessionMatch {
-            slot: self.find(flow.session)?,
+            slot: self.find(flow.session?)?,
             direction: flow.direction,
         })
     }
@@ -161,15 +217,20 @@ impl SessionTable {
     }
 }
 
-/// Marks a direction as offloaded, and queues its former entry for eviction.
+/// Marks a direction as offloaded, and queues its former entry for eviction. A reporting flow is overwritten instead,
+/// so that no packet takes the slow path in between and is reordered.
 fn mark_offloaded(
     session: &mut Session,
     direction: Direction,
     generation: u16,
     evicted_flows: &mut Vec<EvictedFlow>,
 ) {
-    queue_fast_path_flow_removal(session, direction, evicted_flows);
-    session.offloaded.set(direction, generation);
+    if session.is_offloaded(direction) {
+        queue_fast_path_flow_removal(session, direction, evicted_flows);
+    }
+    session
+        .offloaded
+        .set(direction, config_generation_tag(generation));
 }
 
 fn queue_fast_path_flow_removal(
@@ -177,11 +238,11 @@ fn queue_fast_path_flow_removal(
     direction: Direction,
     evicted_flows: &mut Vec<EvictedFlow>,
 ) {
-    if session.is_offloaded(direction) {
+    if session.offloaded.tag(direction).is_some() {
         evicted_flows.push(EvictedFlow {
             ingress: session.ingress_interface(direction),
             key: session.key(direction),
-            session: session.id(),
+            session: session.is_offloaded(direction).then(|| session.id()),
             direction,
         });
     }

@@ -10,6 +10,7 @@ use forwarding::{AddressConflict, FlowEntry};
 use session::table::{EvictedFlow, MigratingSession, OffloadUsage};
 use types::shaping::QueueMark;
 use types::{Epoch, FlowKey, Giid, GroupId, Instant};
+use xdp::{SegmentReport, SynAckPath};
 
 /// A frame or a batch of sessions that one shard hands over to another.
 pub(crate) enum HandOver {
@@ -37,6 +38,9 @@ pub(crate) struct FakeOutbox {
     pub now: Instant,
     /// The flow entries offloaded to the fake fast path.
     pub offloaded_flows: Vec<FlowEntry>,
+    /// The connections that have got reporting flows; `None` stands for a worker without a ring buffer.
+    pub reporting_flows: Option<Vec<([FlowEntry; 2], SynAckPath)>>,
+    pub segment_reports: VecDeque<SegmentReport>,
     pub evicted_flows: Vec<FlowKey>,
     pub paths_bypassing_fast_path: Vec<(Giid, std::net::IpAddr)>,
     /// The counters that the fake fast path reports for every flow.
@@ -122,6 +126,17 @@ impl Outbox for FakeOutbox {
     fn offload_flow(&mut self, entry: &FlowEntry) {
         self.offloaded_flows.push(*entry);
     }
+
+    fn offload_reporting_flows(&mut self, entries: &[FlowEntry; 2], syn_ack: SynAckPath) -> bool {
+        let flows = self.reporting_flows.as_mut();
+        flows.map(|it| it.push((*entries, syn_ack))).is_some()
+    }
+
+    fn pop_segment_report(&mut self) -> Option<SegmentReport> {
+        self.segment_reports.pop_front()
+    }
+
+    fn flush_flow_changes(&mut self) {}
 
     fn is_offloaded(&self, entry: &FlowEntry) -> bool {
         self.offloaded_flows.contains(entry)
