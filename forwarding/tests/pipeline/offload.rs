@@ -1,5 +1,7 @@
 //! Tests of which flows are offloaded to the fast path.
 
+mod reporting;
+
 use std::time::Duration;
 
 use forwarding::io::port::Offload;

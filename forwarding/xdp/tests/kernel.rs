@@ -18,6 +18,7 @@ mod naive;
 mod owner;
 mod partial;
 mod pppoe;
+mod reports;
 mod reuse;
 mod rig;
 mod shaping;
