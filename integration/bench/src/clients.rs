@@ -15,6 +15,7 @@ use lab::topology::pair_witness::{LAN_GATEWAY, WAN_ADDRESS, ip_prefix};
 use lab::topology::{PairNetwork, Side};
 use runtime::Clock;
 
+use crate::flowtable;
 use crate::pair::{
     DEFAULT_ADVERT_INTERVAL_MS, RouterPair, SessionCounts, default_vrrp_site_options, start_tandem,
 };
@@ -198,8 +199,46 @@ fn compare_routers(
             ]),
         }
     }
+    cases.extend(compare_with_flowtable((setup, links), &tandem, measure)?);
     progress.clear_spinner();
     Ok(cases)
+}
+
+/// Repeats Tandem's workloads through a Linux router with a flowtable, if the kernel has flowtables.
+fn compare_with_flowtable(
+    (setup, links): (&str, LinkOffloadMode),
+    tandem: &BTreeMap<Workload, Samples>,
+    measure: impl Fn(&str, &PairNetwork, Workload) -> Result<Samples>,
+) -> Result<Vec<BenchCase>> {
+    if !flowtable::probe()? {
+        return Ok(Vec::new());
+    }
+    let network = build_linux_router()?;
+    links.apply(&network)?;
+    let router = &network.node(Side::A).host;
+    flowtable::enable(router)?;
+    let compare = |(&workload, ours): (&Workload, &Samples)| {
+        // A flowtable forwards neither the handshake nor the close.
+        let min_share = match workload {
+            Workload::Bulk | Workload::KeepAlive => flowtable::MIN_OFFLOADED_SHARE,
+            Workload::NewConnections | Workload::ShortConnection => 0.0,
+        };
+        let (theirs, share) = flowtable::with_offloaded_share(router, min_share, || {
+            measure(flowtable::LABEL, &network, workload)
+        })?;
+        let name = format!("{setup}, {}", workload.name());
+        let (peer, target) = (
+            (flowtable::LABEL, theirs.values.as_slice()),
+            flowtable::TARGET_RATIO,
+        );
+        let case = if workload == Workload::ShortConnection {
+            time_case(&format!("{name}, median µs"), &ours.values, peer, target)
+        } else {
+            ratio_to_baseline_case(&name, &ours.values, peer, target)
+        };
+        Ok(flowtable::mark_case(case, share))
+    };
+    tandem.iter().map(compare).collect()
 }
 
 /// Builds a case that compares two series of times. Tandem's median must not exceed `limit` times the baseline's.

@@ -35,9 +35,11 @@ use runtime::Clock;
 use serde_json::json;
 use types::MacAddr;
 
+use super::device_counters::DeviceCounter;
+use super::flowtable;
 use super::forwarding::session::device_mac;
 use super::forwarding::{Family, ForwardingArgs, FrameSizes};
-use super::report::{BenchCase, json_report, print_verdicts};
+use super::report::{BenchCase, json_report, print_verdicts, ratio_to_baseline_case};
 use check::{ExpectedAddresses, FrameChecker};
 use datagram::{Endpoints, min_frame_len};
 use lab::failure::OutputFormat;
@@ -92,11 +94,19 @@ struct RouterResult {
     pps: f64,
     frames_checked: u64,
     frames_wrong: u64,
-    /// The difference between the sessions' packet counters and the packets received.
+    /// The difference between the sessions' packet counters and the packets that the router sent.
     packet_counter_error: Option<u64>,
+    /// The share of packets that took the router's flowtable; 0 without one.
+    flowtable_share: f64,
 }
 
 impl RouterResult {
+    fn is_correct(self) -> bool {
+        self.frames_wrong == 0
+            && self.frames_checked > 0
+            && self.packet_counter_error.unwrap_or(0) == 0
+    }
+
     /// Formats the result as a table row. `alone` is the generator's packet rate without a router.
     fn table_row(
         self,
@@ -143,6 +153,7 @@ fn run_benchmark(args: &ForwardingArgs, sandbox: &Sandbox) -> anyhow::Result<boo
         clock,
         seconds: args.seconds.into(),
     };
+    let has_flowtables = flowtable::probe()?;
     let mut ceilings = Vec::new();
     for traffic in args.traffic_profiles() {
         progress.print_step(&format!("{traffic}: the generator alone"));
@@ -151,20 +162,22 @@ fn run_benchmark(args: &ForwardingArgs, sandbox: &Sandbox) -> anyhow::Result<boo
         let rate = format!("{:.0} kpps", alone / 1e3);
         table.add_row(["", &traffic.to_string(), "none: the generator alone", &rate]);
         for sessions in args.session_counts() {
-            let mut both = [RouterResult::default(); 2];
-            let sides = [
-                (args.xdp.into(), sessions),
-                (RouterVariant::Linux, sessions.min(capacity)),
-            ];
-            for (result, (router, sessions)) in both.iter_mut().zip(sides) {
+            let mut measure = |router: RouterVariant, sessions| {
                 progress.print_step(&format!(
                     "{traffic} of {sessions} sessions: {}",
                     router.name()
                 ));
-                *result = measurement.measure_router(router, sessions, traffic)?;
+                let result = measurement.measure_router(router, sessions, traffic)?;
                 table.add_row(result.table_row(router, traffic, alone));
+                anyhow::Ok(result)
+            };
+            let ours = measure(args.xdp.into(), sessions)?;
+            let linux = measure(RouterVariant::Linux, sessions.min(capacity))?;
+            cases.push(forwarding_case(traffic, [ours, linux], alone));
+            if has_flowtables {
+                let theirs = measure(RouterVariant::Flowtable, linux.sessions)?;
+                cases.push(flowtable_case(traffic, [ours, theirs]));
             }
-            cases.push(forwarding_case(traffic, both, alone));
         }
     }
     progress.clear_spinner();
@@ -192,18 +205,13 @@ fn forwarding_case(
 ) -> BenchCase {
     let sessions = ours.sessions;
     let (gross, share) = if sessions < LARGE_TABLE_MIN_SESSIONS {
-        (3.0, 6.0)
+        (6.0, 6.0)
     } else {
-        (2.2, 3.0)
+        (4.5, 3.0)
     };
     let ratio = ours.pps / theirs.pps;
     let [own, others] = [ours, theirs].map(|result| router_ns_per_packet(result.pps, alone));
     let costs = others / own;
-    let right = |result: RouterResult| {
-        result.frames_wrong == 0
-            && result.frames_checked > 0
-            && result.packet_counter_error.unwrap_or(0) == 0
-    };
     BenchCase {
         name: format!("{traffic}, {sessions} sessions"),
         ours: Some(ours.pps),
@@ -213,12 +221,24 @@ fn forwarding_case(
         bar: format!(
             "{ratio:.2} x as many packets (target {gross}), each for 1/{costs:.1} of the time (target 1/{share:.0})"
         ),
-        pass: Some(ratio >= gross && costs >= share && right(ours) && right(theirs)),
+        pass: Some(ratio >= gross && costs >= share && ours.is_correct() && theirs.is_correct()),
         details: json!({
             "net_ns": own, "peer_net_ns": others, "peer_sessions": theirs.sessions,
             "compared": ours.frames_checked, "wrong": ours.frames_wrong, "miscounted": ours.packet_counter_error,
         }),
     }
+}
+
+fn flowtable_case(traffic: TrafficProfile, [ours, theirs]: [RouterResult; 2]) -> BenchCase {
+    let name = format!("{traffic}, {} sessions", ours.sessions);
+    let mut case = ratio_to_baseline_case(
+        &name,
+        &[ours.pps],
+        (flowtable::LABEL, &[theirs.pps]),
+        flowtable::TARGET_RATIO,
+    );
+    case.pass = case.pass.map(|it| it && theirs.is_correct());
+    flowtable::mark_case(case, theirs.flowtable_share)
 }
 
 /// The address family and frame sizes of the measured traffic.
@@ -359,7 +379,14 @@ impl BenchContext<'_> {
         }
         self.establish_sessions(&mut frame_source, sessions)?;
         running.check_running()?;
-        let pps = self.measure_pps(&mut frame_source, &mut recirculator, sessions)?;
+        // Packets that still wait for the session processor would join the circulating ones, and overflow a veth's queue.
+        final_received_count(&recirculator)?;
+        let mut measure = || self.measure_pps(&mut frame_source, &mut recirculator, sessions);
+        let (pps, flowtable_share) = if router == RouterVariant::Flowtable {
+            flowtable::with_offloaded_share(&network.node, flowtable::MIN_OFFLOADED_SHARE, measure)?
+        } else {
+            (measure()?, 0.0)
+        };
         running.check_running()?;
         // Verify after the measurement, because capturing costs CPU time, and more with one router than with the other.
         let check = FrameChecker::start(&network.traffic_sink, expected)?;
@@ -368,14 +395,18 @@ impl BenchContext<'_> {
             frame_source.send_batch()?;
         }
         let (frames_checked, frames_wrong) = check.stop_and_count_checked_and_bad()?;
+        let received = final_received_count(&recirculator)?;
+        // A session also counts a packet that the device then drops. The device counts each attempt to send it.
+        let dropped = DeviceCounter::TxDropped.read(&network.node, "wan0")?;
         let packet_counter_error =
-            running.packet_counter_discrepancy(final_received_count(&recirculator)?, sessions)?;
+            running.packet_counter_discrepancy(received..=received + dropped, sessions)?;
         Ok(RouterResult {
             sessions,
             pps,
             frames_checked,
             frames_wrong,
             packet_counter_error,
+            flowtable_share,
         })
     }
 

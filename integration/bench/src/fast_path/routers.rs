@@ -1,6 +1,7 @@
 //! Starts and queries the routers under test: a Tandem node and Linux.
 
 use std::net::Ipv4Addr;
+use std::ops::RangeInclusive;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
@@ -9,6 +10,7 @@ use anyhow::{Context as _, ensure};
 use nix::unistd::Pid;
 use serde_json::Value;
 
+use crate::flowtable;
 use crate::forwarding::{
     GENERATOR_CORE, NODE_CORE, XdpAttachMode, set_affinity, start_node_with_config,
 };
@@ -42,6 +44,8 @@ pub(super) enum RouterVariant {
     /// Tandem with native XDP and one gateway feature, and another core for its own threads.
     Gateway(GatewayFeature),
     Linux,
+    /// Linux with NAT and an nftables flowtable.
+    Flowtable,
     /// Linux with connection tracking, but without NAT.
     Conntrack,
 }
@@ -114,6 +118,7 @@ impl RouterVariant {
             Self::Gateway(GatewayFeature::Pppoe) => "PPPoE with source NAT",
             Self::TandemGenericXdp => "Tandem, generic XDP",
             Self::Linux => "Linux, nf_conntrack + nftables",
+            Self::Flowtable => flowtable::LABEL,
             Self::Conntrack => "Linux, nf_conntrack",
         }
     }
@@ -193,6 +198,10 @@ impl RunningRouter {
                 "type nat hook postrouting priority srcnat
         oifname \"wan0\" snat to {WAN_ADDRESS}"
             )),
+            RouterVariant::Flowtable => {
+                flowtable::enable(&network.node)?;
+                Self::start(RouterVariant::Linux, network, sandbox)
+            }
             RouterVariant::Conntrack => linux(CONNTRACK_RULE),
         }
     }
@@ -276,11 +285,11 @@ impl RunningRouter {
         Ok(())
     }
 
-    /// The difference between the sessions' packet counters and the `taken` packets received. Returns `None` for Linux,
-    /// or if there are too many sessions to list.
+    /// The number of packets by which the sessions' counters lie outside the range of packets `sent`. Returns `None` for
+    /// Linux, or if there are too many sessions to list.
     pub(super) fn packet_counter_discrepancy(
         &self,
-        taken: u64,
+        sent: RangeInclusive<u64>,
         sessions: u32,
     ) -> anyhow::Result<Option<u64>> {
         let Some((_, observer)) = self.0.as_ref().filter(|_| sessions <= MAX_LISTED_SESSIONS)
@@ -293,7 +302,9 @@ impl RunningRouter {
         let packets = |session: &Value| session.pointer("/forward/volume/packets")?.as_u64();
         let counted: Option<u64> = sessions.iter().map(packets).sum();
         let counted = counted.context("a session has no packet counter")?;
-        Ok(Some(counted.abs_diff(taken)))
+        Ok(Some(
+            counted.abs_diff(counted.clamp(*sent.start(), *sent.end())),
+        ))
     }
 }
 

@@ -55,7 +55,7 @@ impl<'a> Sink<'a> {
 
     /// The number of frames that have arrived at the device.
     pub(super) fn frames_arrived(&self) -> anyhow::Result<u64> {
-        rx_frame_count(self.host, "wan0")
+        DeviceCounter::RxPackets.read(self.host, "wan0")
     }
 
     /// Stops the thread, and returns the numbers of compared and of incorrect frames.
@@ -75,15 +75,6 @@ pub(crate) fn open_sampling_socket(host: &Host) -> anyhow::Result<Socket> {
         Ok(socket)
     };
     host.run(open)?.context("the sink has no packet socket")
-}
-
-/// The number of frames that `device` of `host` has received.
-fn rx_frame_count(host: &Host, device: &str) -> anyhow::Result<u64> {
-    let table = host.run(|| std::fs::read_to_string("/proc/thread-self/net/dev"))??;
-    let mut lines = table.lines().filter_map(|line| line.trim().split_once(':'));
-    let line = lines.find(|(name, _)| *name == device);
-    let packets = line.and_then(|(_, fields)| fields.split_whitespace().nth(1));
-    Ok(packets.context("the device has no counters")?.parse()?)
 }
 
 fn verify_frames(socket: &Socket, expected: &[FrameHeaders], stop: &AtomicBool) -> (u64, u64) {
