@@ -12,6 +12,7 @@ use types::MacAddr;
 
 use super::frame::{FrameHeaders, FrameId, build_frame};
 use super::session::EstablishedSessions;
+use crate::device_counters::DeviceCounter;
 use lab::host::{Host, NetChange};
 use lab::netns::NamespaceError;
 use lab::sys::open_frame_receiver;
