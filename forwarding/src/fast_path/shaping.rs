@@ -13,7 +13,7 @@ impl FastPath {
             let marks = [LinkDirection::Upload, LinkDirection::Download]
                 .map(|it| plan.queue_mark(it).unwrap_or_default());
             if let Some(slot) = self.device_slot(plan.giid)
-                && let Err(error) = program.set_queue_marks(slot, marks)
+                && let Err(error) = program.interfaces.set_queue_marks(slot, marks)
             {
                 tracing::warn!(interface = %plan.name, error = %error_chain(&error), "cannot set the fast path's shaping queues");
             }

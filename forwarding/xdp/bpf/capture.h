@@ -6,11 +6,9 @@
 
 #include "classic.h"
 
-static __always_inline int is_capturing(void)
+static __always_inline int is_capturing(const struct control *now)
 {
-	struct capture *settings = element(&capture, 0);
-
-	return __builtin_expect(settings && settings->snap_length, 0);
+	return unlikely(now->features & FEATURE_CAPTURE);
 }
 
 /* Copies up to `room` bytes of a frame, and skips the `tag` bytes after the MAC addresses. Returns 0 on success. */

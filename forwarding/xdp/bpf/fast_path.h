@@ -35,6 +35,7 @@ struct key {
 #define INGRESS_GROUP(groups) ((groups) & 3)
 #define OWNER_GROUP(groups) ((groups) >> 2 & 3)
 #define EGRESS_GROUP(groups) ((groups) >> 4 & 3)
+#define HAS_ONE_GROUP(groups) (!(((groups) ^ (groups) >> 2) & 15))
 #define PRIORITY(groups) ((groups) >> 6 & 3)
 #define DSCP(groups) ((groups) >> 8 & 0x3f)
 #define SETS_DSCP(groups) ((groups) & 1 << 14)
@@ -43,7 +44,7 @@ struct key {
 
 /* The part of a flow that only the node writes. */
 struct decision {
-	__u16 check; /* the upper half of the digest of the key and this structure, taken with 0 here */
+	__u16 check; /* the top of the digest of the key and this structure, taken with 0 here */
 	__u16 groups; /* redundancy groups, priority and DSCP */
 	__u16 next_hop; /* index into `next_hops` */
 	__u16 generation; /* of the configuration */
@@ -82,19 +83,19 @@ struct recall {
 };
 
 struct next_hop {
-	__u32 check; /* the digest of the fields from `ifindex` to `is_pppoe` */
 	__u32 ifindex;
-	__u16 mtu; /* 0: unresolved */
 	__u8 dst[6];
 	__u8 src[6]; /* the virtual MAC address, if there is one */
 	__u8 own[6]; /* the device's MAC address */
+	__u16 mtu; /* 0: unresolved */
 	__u16 interface;
 	__u16 vlan;
 	__u16 xdp_cpus; /* native XDP may redirect here from CPUs below this number */
 	__u8 to_peer; /* it leads to an SVR waypoint */
 	__u8 is_pppoe; /* `pppoe_sessions` has the session of `interface` */
+	__u32 check; /* the upper half of the digest of the fields above */
 	__u32 used; /* set by packets, cleared by the node */
-};
+} __attribute__((aligned(8)));
 
 #define HOOK_NATIVE 1
 #define HOOK_GENERIC 2
@@ -124,9 +125,15 @@ struct gate {
 	__u64 first_at; /* the time of that epoch's first packet */
 };
 
+/* The programs read the maps of these features only while the node sets their flag. */
+#define FEATURE_CAPTURE 1
+#define FEATURE_SHAPING 2
+
 struct control {
 	__u64 generation;
+	__u64 features;
 	struct gate gates[GROUPS];
+	__u64 time, time_check; /* see `recent_time` */
 };
 
 struct row_key {

@@ -8,6 +8,7 @@
 
 /* Validated copies of the map entries for one packet. */
 struct route {
+	__u32 unused; /* aligns `decision` as in a flow */
 	struct decision decision;
 	struct next_hop to;
 };
@@ -19,16 +20,38 @@ static __always_inline int same_mac(const void *one, const void *other)
 	return a[0] == b[0] && a[1] == b[1] && a[2] == b[2];
 }
 
+static __always_inline void write_macs(void *frame, const struct next_hop *to)
+{
+	/* `src` follows `dst`. */
+	__builtin_memcpy((word *)frame, (const word *)to->dst, 2 * ETH_ALEN);
+}
+
 /* Copies the next hop in `slot` to `out`. Returns the original, or NULL if the node is rewriting it. */
 static __always_inline struct next_hop *copy_next_hop(__u32 slot, struct next_hop *out)
 {
 	struct next_hop *to = element(&next_hops, slot);
 
-	if (!to)
+	if (unlikely(!to || copy_and_digest(0, out, to, 4) >> 32 != to->check))
 		return NULL;
-	*out = *to;
-	barrier();
-	return digest(0, (word *)out + 1, 8) == out->check ? to : NULL;
+	/* Fields are cheaper to load from the copy than to extract from registers. */
+	barrier_data(out);
+	return to;
+}
+
+/* Copies the decision of `flow` to `out`. Returns 0 if the element no longer belongs to `key`. */
+static __always_inline int copy_decision(const struct flow *flow, const struct key *key, struct decision *out, int is_v6)
+{
+	int address_quads = ADDRESS_WORDS(is_v6) / 2;
+	__u64 sum = 0;
+
+	UNROLL
+	for (int i = 0; i <= address_quads; i++)
+		sum = digest(sum, ((const quad *)key)[i]);
+	sum = digest(sum, key->addresses[ADDRESS_WORDS(is_v6) - 1]);
+	out->groups = *(const volatile __u16 *)&flow->decision.groups;
+	sum = copy_and_digest(digest(sum, out->groups), &out->next_hop, &flow->decision.next_hop, 2 + address_quads);
+	barrier_data(out);
+	return sum >> 48 == flow->decision.check;
 }
 
 /*
@@ -41,37 +64,34 @@ static __always_inline struct flow *find_route(const struct packet *packet, cons
 					       const struct control *now, __u64 time, struct route *out, int is_v6)
 {
 	struct decision *decision = &out->decision;
-	int key_words = 3 + ADDRESS_WORDS(is_v6), decision_words = 5 + ADDRESS_WORDS(is_v6);
-	const struct gate *egress;
+	const struct gate *ingress, *egress;
 	struct next_hop *to;
 	struct flow *flow;
-	__u16 check;
 
-	if (packet->changes_state && !is_reportable(packet))
+	if (unlikely(packet->changes_state) && !is_reportable(packet))
 		return NULL;
 	flow = find_flow(is_v6 ? (void *)&tables6 : (void *)&tables4, &packet->key);
-	if (!flow)
+	if (unlikely(!flow || !copy_decision(flow, &packet->key, decision, is_v6)))
 		return NULL;
-	__builtin_memcpy(decision, &flow->decision, decision_words * 4);
-	barrier();
-	check = decision->check;
-	decision->check = 0;
-	if (digest(digest(0, &packet->key, key_words), decision, decision_words) >> 16 != check)
+	if (unlikely(packet->changes_state) && !IS_REPORTING(decision->groups))
 		return NULL;
-	if (packet->changes_state && !IS_REPORTING(decision->groups))
+	if (unlikely(decision->generation != (__u16)now->generation || !same_mac(mac, decision->mac)))
 		return NULL;
-	if (decision->generation != (__u16)now->generation || !same_mac(mac, decision->mac))
-		return NULL;
-	if (!is_open(&now->gates[INGRESS_GROUP(decision->groups)], time) ||
-	    !is_open(&now->gates[OWNER_GROUP(decision->groups)], time))
+	ingress = &now->gates[INGRESS_GROUP(decision->groups)];
+	if (unlikely(!is_open(ingress, time)))
 		return NULL;
 
 	to = copy_next_hop(decision->next_hop, &out->to);
-	if (!to || size > out->to.mtu)
+	if (unlikely(!to || size > out->to.mtu))
 		return NULL;
 	/* The test keeps the cache line shared between CPUs. */
-	if (!out->to.used)
+	if (unlikely(!to->used))
 		to->used = 1;
+	if (likely(HAS_ONE_GROUP(decision->groups) && !ingress->lingers))
+		return flow;
+
+	if (!is_open(&now->gates[OWNER_GROUP(decision->groups)], time))
+		return NULL;
 	egress = &now->gates[EGRESS_GROUP(decision->groups)];
 	if (egress->lingers || !is_open(egress, time)) {
 		/* A PPPoE session has only one MAC address, so user space relays the frame to the active node. */
@@ -86,7 +106,7 @@ static __always_inline struct flow *find_route(const struct packet *packet, cons
 static __always_inline int count_flow(struct flow *flow, struct packet *packet, const struct decision *decision,
 				      __u32 packets, __u32 bytes, __u64 time, int is_v6)
 {
-	if (IS_REPORTING(decision->groups)) {
+	if (unlikely(IS_REPORTING(decision->groups))) {
 		/* Linux 6.1 passes only initialised memory to a global function. */
 		if (!is_v6)
 			__builtin_memset(packet->key.addresses + ADDRESS_WORDS(0), 0, sizeof(struct key) - IPV4_SIZE(struct key));
@@ -99,32 +119,26 @@ static __always_inline int count_flow(struct flow *flow, struct packet *packet, 
 	return 1;
 }
 
-/* The verifier checks a global function once, not on every path that calls it. */
-__noinline int count_forwarded(__u32 ingress, __u32 egress, __u32 groups, __u32 packets, __u32 bytes)
+static __always_inline void count_forwarded(struct control *now, const struct route *route, __u64 packets, __u64 bytes)
 {
-	struct traffic *in = element(&traffic, ingress), *out;
-	struct control *now;
+	struct traffic *in = element(&traffic, route->decision.interface), *out;
 
 	if (in) {
 		in->rx_packets += packets;
 		in->rx_bytes += packets * ETH_HLEN + bytes;
 	}
-	out = element(&traffic, egress);
+	out = element(&traffic, route->to.interface);
 	if (out) {
 		out->tx_packets += packets;
 		out->tx_bytes += packets * ETH_HLEN + bytes;
 	}
-	now = element(&control, 0);
-	if (now) {
-		note_first(&now->gates[INGRESS_GROUP(groups)]);
-		note_first(&now->gates[EGRESS_GROUP(groups)]);
-	}
-	return 0;
+	note_first(&now->gates[INGRESS_GROUP(route->decision.groups)]);
+	note_first(&now->gates[EGRESS_GROUP(route->decision.groups)]);
 }
 
-/* What translation adds to the transport checksum. Both are 0 only without translation, or for ESP, which has none. */
+/* The unfolded sums that translation adds to the transport checksum. Both are 0 only without translation, or for ESP. */
 struct change {
-	__u32 pseudo_header, ports;
+	__u64 pseudo_header, ports;
 };
 
 /* Replaces the DSCP, and returns what that adds to an IPv4 header checksum. */
@@ -144,7 +158,7 @@ static __always_inline struct change rewrite(void *l3, const struct packet *pack
 	const struct key *key = &packet->key;
 	half *l4 = l3 + IP_HLEN(is_v6);
 	struct change change = {};
-	__u32 addresses = 0, dscp = 0;
+	__u64 addresses = 0, dscp = 0;
 
 	/* The addresses follow the ports in both structures. */
 	if (differs(key->ports, decision->ports, 1 + ADDRESS_WORDS(is_v6))) {
@@ -159,7 +173,7 @@ static __always_inline struct change rewrite(void *l3, const struct packet *pack
 		else
 			l4[2] = packet->is_request ? decision->ports[0] : decision->ports[1];
 	}
-	if (SETS_DSCP(decision->groups))
+	if (unlikely(SETS_DSCP(decision->groups)))
 		dscp = set_dscp(l3, DSCP(decision->groups), is_v6);
 	if (is_v6) {
 		((struct ipv6hdr *)l3)->hop_limit -= 1;

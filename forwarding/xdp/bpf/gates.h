@@ -3,6 +3,23 @@
 #pragma once
 
 #include "maps.h"
+#include "sums.h"
+
+/*
+ * The monotonic time of a packet in the current kernel tick, which is at least as recent as the coarse clock and needs no
+ * call. The check also fails if another CPU has written only one of the two fields.
+ */
+static __always_inline __u64 recent_time(volatile struct control *now)
+{
+	__u64 tick = digest(0, bpf_jiffies64()), time = now->time;
+
+	if (unlikely((time ^ tick) != now->time_check)) {
+		time = bpf_ktime_get_ns();
+		now->time = time;
+		now->time_check = time ^ tick;
+	}
+	return time;
+}
 
 /* A stopped process cannot close its fence, so an epoch is a lease. */
 static __always_inline int is_open(const struct gate *gate, __u64 time)
@@ -24,7 +41,7 @@ static __always_inline void note_first(struct gate *gate)
 {
 	__u64 epoch = gate->epoch;
 
-	if (gate->first_epoch != epoch) {
+	if (unlikely(gate->first_epoch != epoch)) {
 		gate->first_at = bpf_ktime_get_ns();
 		/* The exchange orders the two stores on every architecture. */
 		__sync_lock_test_and_set(&gate->first_epoch, epoch);

@@ -5,6 +5,7 @@
 #include <linux/bpf.h>
 #include <bpf/bpf_helpers.h>
 
+#include "compiler.h"
 #include "fast_path.h"
 
 #define MAP(name, kind, entries, flags, key_bytes, value_bytes) \
@@ -65,7 +66,7 @@ static __always_inline struct flow *find_flow(void *tables, const struct key *ke
 	void *table = element(tables, CURRENT);
 	struct flow *flow = table ? bpf_map_lookup_elem(table, key) : NULL;
 
-	if (flow)
+	if (likely(flow))
 		return flow;
 	table = element(tables, PREVIOUS);
 	return table ? bpf_map_lookup_elem(table, key) : NULL;

@@ -12,6 +12,8 @@
 #include "sums.h"
 
 #define VLAN_ID_MASK 0x0fff
+/* The version and the header length. */
+#define IPV4_WITHOUT_OPTIONS 0x45
 #define IP_HLEN(is_v6) ((is_v6) ? 40U : 20U)
 #define ADDRESSES_AT(is_v6) ((is_v6) ? 8 : 12)
 
@@ -42,7 +44,7 @@ struct packet {
 	__u16 sum; /* the TCP or UDP checksum */
 	__u8 is_request; /* an echo request */
 	__u8 changes_state; /* HAS_COOKIE, and those of FIN, SYN, RST and ACK that differ from a data segment's */
-};
+} __attribute__((aligned(8)));
 
 /* What a sender with checksum offload writes into the TCP or UDP checksum. */
 static __always_inline __u32 pseudo_header_sum(const struct packet *packet, int is_v6)
@@ -70,8 +72,7 @@ static __always_inline __u32 parse_transport(void *l4, void *end, __u32 length, 
 
 	if (l4 + 8 > end || length < 8)
 		return 0;
-	out->key.ports[0] = halves[0];
-	out->key.ports[1] = halves[1];
+	*(word *)out->key.ports = *(word *)l4;
 	if (out->key.protocol == IPPROTO_TCP) {
 		__u32 header;
 
@@ -140,7 +141,7 @@ static __always_inline int parse(void *l3, void *end, __u32 available, struct pa
 	} else {
 		struct iphdr *ip = l3;
 
-		if (ip->version != 4 || ip->ihl != 5 || ip->ttl <= 1)
+		if (*(__u8 *)ip != IPV4_WITHOUT_OPTIONS || ip->ttl <= 1)
 			return 0;
 		if ((ip->frag_off & bpf_htons(0x3fff)) || fold(add(ip, 5)) != 0xffff)
 			return 0;

@@ -23,10 +23,13 @@ struct queues {
 MAP(queues, ARRAY, INTERFACES, 0, 4, sizeof(struct queues));
 
 /* The mark of the queue that a route's frames must pass, or 0. */
-static __always_inline __u32 queue_of(const struct route *route)
+static __always_inline __u32 queue_of(const struct control *now, const struct route *route)
 {
-	const struct queues *found = element(&queues, route->to.interface);
+	const struct queues *found;
 
+	if (likely(!(now->features & FEATURE_SHAPING)))
+		return 0;
+	found = element(&queues, route->to.interface);
 	if (found && found->upload)
 		return found->upload;
 	found = element(&queues, route->decision.interface);
@@ -40,10 +43,11 @@ static __always_inline __u32 host_hash(const __be32 *address, int is_v6)
 	return (((folded >> 8) * 0x9e3779b1 >> 22) + (folded & 0xff)) & MARK_HOST_MASK;
 }
 
-static __always_inline void mark_for_queue(struct __sk_buff *skb, const struct key *key, const struct route *route)
+static __always_inline void mark_for_queue(struct __sk_buff *skb, const struct control *now, const struct key *key,
+					   const struct route *route)
 {
 	const struct decision *decision = &route->decision;
-	__u32 mark = queue_of(route);
+	__u32 mark = queue_of(now, route);
 
 	if (!mark)
 		return;

@@ -5,36 +5,40 @@
 #include <linux/bpf.h>
 #include <bpf/bpf_helpers.h>
 
+#include "compiler.h"
+
 /* For reading structures and headers word by word. */
+typedef __u64 __attribute__((may_alias)) quad;
 typedef __u32 __attribute__((may_alias)) word;
 typedef __u16 __attribute__((may_alias)) half;
 
+/*
+ * Reduces a sum below 2^48 to 16 bits. The factor is (2^64 - 1) / 0xffff, so the top of the product is the sum modulo
+ * 0xffff, with 0xffff for a positive multiple.
+ */
 static __always_inline __u32 fold(__u64 sum)
 {
-	sum = (__u32)sum + (sum >> 32);
-	sum = (sum & 0xffff) + (sum >> 16);
-	sum = (sum & 0xffff) + (sum >> 16);
-	return (sum & 0xffff) + (sum >> 16);
+	return sum * 0x0001000100010001 >> 48;
 }
 
 static __always_inline __u64 add(const void *data, int words)
 {
 	__u64 sum = 0;
 
-#pragma unroll
+	UNROLL
 	for (int i = 0; i < words; i++)
 		sum += ((const word *)data)[i];
 	return sum;
 }
 
-/* RFC 1624's ~m + m' over all words. */
-static __always_inline __u32 difference(const void *old, const void *new, int words)
+/* RFC 1624's ~m + m' over all words, not folded. */
+static __always_inline __u64 difference(const void *old, const void *new, int words)
 {
-	return fold(words * 0xffffffffULL - add(old, words) + add(new, words));
+	return words * 0xffffffffULL - add(old, words) + add(new, words);
 }
 
 /* RFC 1624, equation 3. */
-static __always_inline __u16 changed(__u16 checksum, __u32 change)
+static __always_inline __u16 changed(__u16 checksum, __u64 change)
 {
 	return ~fold((__u16)~checksum + change);
 }
@@ -43,7 +47,7 @@ static __always_inline __u32 differs(const void *one, const void *other, int wor
 {
 	__u32 bits = 0;
 
-#pragma unroll
+	UNROLL
 	for (int i = 0; i < words; i++)
 		bits |= ((const word *)one)[i] ^ ((const word *)other)[i];
 	/* Without this the compiler makes one branch per word. */
@@ -51,11 +55,21 @@ static __always_inline __u32 differs(const void *one, const void *other, int wor
 	return bits;
 }
 
-/* Continues the digest `sum` over `data`; src/layout.rs has the same function. */
-static __always_inline __u32 digest(__u32 sum, const void *data, int words)
+/* Continues the digest `sum`; src/layout.rs has the same function. Only the upper bits depend on all of the input. */
+static __always_inline __u64 digest(__u64 sum, __u64 value)
 {
-#pragma unroll
-	for (int i = 0; i < words; i++)
-		sum = (sum + ((const word *)data)[i]) * 0x9e3779b1;
+	return (sum + value) * 0x9e3779b97f4a7c15;
+}
+
+/* Copies memory that may change meanwhile, and continues the digest `sum` over the copy. */
+static __always_inline __u64 copy_and_digest(__u64 sum, void *to, const void *from, int quads)
+{
+	UNROLL
+	for (int i = 0; i < quads; i++) {
+		__u64 value = ((const volatile quad *)from)[i];
+
+		((quad *)to)[i] = value;
+		sum = digest(sum, value);
+	}
 	return sum;
 }

@@ -56,7 +56,7 @@ static __always_inline int try_claim(struct __sk_buff *skb, struct claim *claim,
 	__u32 skipped = pppoe ? PPPOE_HLEN : 0, l2 = ETH_HLEN + skipped;
 	struct control *now = element(&control, 0);
 	struct packet *packet = &claim->packet;
-	__u64 time = bpf_ktime_get_coarse_ns(), copied = skb->len - skipped;
+	__u64 time, copied = skb->len - skipped;
 	__u32 available = skb->len - l2;
 	struct interface *in;
 	struct flow *flow;
@@ -78,6 +78,7 @@ static __always_inline int try_claim(struct __sk_buff *skb, struct claim *claim,
 	if (skb->gso_size && packet->length != available)
 		return 0;
 	claim->wire = on_the_wire(skb, packet, l2);
+	time = recent_time(now);
 	flow = find_route(packet, claim->frame, claim->wire.longest, now, time, &claim->route, is_v6);
 	if (!flow)
 		return 0;
@@ -155,16 +156,15 @@ static __always_inline int tc_rewrite(struct __sk_buff *skb, struct claim *claim
 	void *l3 = claim->frame + ETH_HLEN;
 	struct change change = rewrite(l3, &claim->packet, &claim->route.decision, is_v6);
 
-	__builtin_memcpy(claim->frame, claim->route.to.dst, ETH_ALEN);
-	__builtin_memcpy(claim->frame + ETH_ALEN, claim->route.to.src, ETH_ALEN);
+	write_macs(claim->frame, &claim->route.to);
 	/* An IPv6 header has no checksum that keeps the skb's CHECKSUM_COMPLETE value right. */
 	if (is_v6 && bpf_skb_store_bytes(skb, ETH_HLEN, l3, IP_HLEN(is_v6), BPF_F_RECOMPUTE_CSUM))
 		return -1;
 	if (bpf_skb_store_bytes(skb, 0, claim->frame, l4 + 8, 0))
 		return -1;
-	if (change.pseudo_header && bpf_l4_csum_replace(skb, sum, 0, change.pseudo_header, flags | BPF_F_PSEUDO_HDR))
+	if (change.pseudo_header && bpf_l4_csum_replace(skb, sum, 0, fold(change.pseudo_header), flags | BPF_F_PSEUDO_HDR))
 		return -1;
-	return change.ports && bpf_l4_csum_replace(skb, sum, 0, change.ports, flags);
+	return change.ports && bpf_l4_csum_replace(skb, sum, 0, fold(change.ports), flags);
 }
 
 /* Guards against a claim that was left for another frame. */
@@ -181,11 +181,12 @@ SEC("classifier")
 int tandem_tc(struct __sk_buff *skb)
 {
 	struct claim *claim = element(&claims, 0);
+	struct control *now = element(&control, 0);
 	const struct route *route;
 	struct interface *in;
 	__u32 excess;
 
-	if (!claim || !is_claimed(skb, claim))
+	if (!claim || !now || !is_claimed(skb, claim))
 		return TC_ACT_UNSPEC;
 	claim->frame_length = 0;
 	route = &claim->route;
@@ -194,7 +195,7 @@ int tandem_tc(struct __sk_buff *skb)
 		in->missed = 0;
 	if (claim->pppoe_length && tc_remove_pppoe(skb, claim->packet.key.is_v6))
 		return TC_ACT_SHOT;
-	if (is_capturing())
+	if (is_capturing(now))
 		capture_tc(skb, route->decision.interface, 0);
 
 	/* These helpers fail only when the kernel is out of memory. */
@@ -207,10 +208,9 @@ int tandem_tc(struct __sk_buff *skb)
 		return TC_ACT_SHOT;
 	if (route->to.vlan && bpf_skb_vlan_push(skb, bpf_htons(ETH_P_8021Q), route->to.vlan))
 		return TC_ACT_SHOT;
-	mark_for_queue(skb, &claim->packet.key, route);
-	count_forwarded(route->decision.interface, route->to.interface, route->decision.groups, claim->wire.packets,
-			claim->wire.bytes);
-	if (is_capturing())
+	mark_for_queue(skb, now, &claim->packet.key, route);
+	count_forwarded(now, route, claim->wire.packets, claim->wire.bytes);
+	if (is_capturing(now))
 		capture_tc(skb, route->to.interface, SAMPLE_OUTBOUND);
 	if (route->to.is_pppoe)
 		return tc_send_pppoe(skb, route, &claim->packet);

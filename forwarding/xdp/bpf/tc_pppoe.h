@@ -103,7 +103,7 @@ int tandem_pppoe(struct __sk_buff *skb)
 	struct segmenter_queue *queue = element(&segmenter_queues, 0);
 	struct control *now = element(&control, 0);
 	struct segmenter_label label;
-	struct next_hop to;
+	struct next_hop to = {};
 
 	if (!queue || !now || bpf_skb_load_bytes(skb, 0, &label, sizeof(label)))
 		return TC_ACT_SHOT;

@@ -42,7 +42,7 @@ static __always_inline int lacks_sum(struct xdp_md *ctx, const struct packet *pa
 	__u32 length = packet->length - IP_HLEN(is_v6);
 	__u32 pseudo = pseudo_header_sum(packet, is_v6);
 
-	return packet->sum == pseudo && !adds_up(ctx, l2 + IP_HLEN(is_v6), length, pseudo);
+	return unlikely(packet->sum == pseudo) && !adds_up(ctx, l2 + IP_HLEN(is_v6), length, pseudo);
 }
 
 /* Gives a frame for one of the node's interfaces to the queue's AF_XDP socket, preceded by its arrival time. */
@@ -72,14 +72,13 @@ __noinline int to_processor(struct xdp_md *ctx, __u32 vlan)
  * Replaces the `l2` bytes before the IP packet of `length` bytes, which end with its EtherType. Then cuts `excess` bytes
  * from the end, and redirects the frame.
  */
-__noinline int xdp_send(struct xdp_md *ctx, const struct next_hop *to, __u32 l2, __u32 length, __u32 excess)
+static __always_inline int xdp_send(struct xdp_md *ctx, const struct control *now, const struct next_hop *to, __u32 l2,
+				    __u32 length, __u32 excess)
 {
 	__u32 inserted;
 	half *frame;
 	int shift;
 
-	if (!to)
-		return XDP_DROP;
 	inserted = (to->vlan ? VLAN_HLEN : 0) + (to->is_pppoe ? PPPOE_HLEN : 0);
 	shift = l2 - ETH_HLEN - inserted;
 	if ((excess && bpf_xdp_adjust_tail(ctx, -(int)excess)) || (shift && bpf_xdp_adjust_head(ctx, shift)))
@@ -87,26 +86,25 @@ __noinline int xdp_send(struct xdp_md *ctx, const struct next_hop *to, __u32 l2,
 	frame = (void *)(long)ctx->data;
 	if ((void *)frame + ETH_HLEN + VLAN_HLEN + PPPOE_HLEN > (void *)(long)ctx->data_end)
 		return XDP_DROP;
-	__builtin_memcpy(frame, to->dst, ETH_ALEN);
-	__builtin_memcpy(frame + 3, to->src, ETH_ALEN);
+	write_macs(frame, to);
 	if (to->vlan) {
 		frame[6] = bpf_htons(ETH_P_8021Q);
 		frame[7] = bpf_htons(to->vlan);
 	}
-	if (is_capturing())
+	if (is_capturing(now))
 		capture_xdp(ctx, inserted, to->interface, SAMPLE_OUTBOUND);
 	if (to->is_pppoe && write_pppoe((void *)(frame + (to->vlan ? 8 : 6)), to->interface, length))
 		return XDP_DROP;
 	return bpf_redirect(to->ifindex, 0);
 }
 
-static __always_inline int may_redirect(const struct route *route)
+static __always_inline int may_redirect(const struct control *now, const struct route *route)
 {
 	struct interface *in = element(&interfaces, route->decision.interface);
 	__u32 hooks = in ? in->hooks : 0;
 
 	/* XDP bypasses every qdisc. */
-	if (queue_of(route))
+	if (queue_of(now, route))
 		return 0;
 	return (hooks & HOOK_GENERIC) || ((hooks & HOOK_NATIVE) && bpf_get_smp_processor_id() < route->to.xdp_cpus);
 }
@@ -115,28 +113,31 @@ static __always_inline int xdp_ip(struct xdp_md *ctx, __u32 l2, __u16 vlan, int 
 {
 	void *frame = (void *)(long)ctx->data, *end = (void *)(long)ctx->data_end, *l3 = frame + l2;
 	struct control *now = element(&control, 0);
-	__u64 time = bpf_ktime_get_coarse_ns();
-	__u32 available = end - l3;
+	__u32 available = end - l3, excess;
 	struct packet packet;
 	struct pppoe *header;
 	struct change change;
 	struct route route;
 	struct flow *flow;
+	__u64 time;
 
-	if (!now || !any_is_open(now, time))
+	if (!now)
 		return XDP_PASS;
 	packet.key.ifindex = ctx->ingress_ifindex;
 	packet.key.vlan = vlan;
 	if (!parse(l3, end, available, &packet, is_v6) || lacks_sum(ctx, &packet, l2, is_v6))
 		return XDP_PASS;
+	time = recent_time(now);
 	flow = find_route(&packet, frame, packet.length, now, time, &route, is_v6);
-	if (!flow) {
+	if (unlikely(!flow)) {
+		if (!any_is_open(now, time))
+			return XDP_PASS;
 		/* The node's own connections use a separate packet socket. */
 		if (packet.key.protocol == IPPROTO_TCP && (bpf_ntohs(packet.key.ports[1]) & CALLERS_MASK) == CALLERS)
 			return XDP_PASS;
 		return to_processor(ctx, vlan & VLAN_ID_MASK);
 	}
-	if (!may_redirect(&route))
+	if (unlikely(!may_redirect(now, &route)))
 		return XDP_PASS;
 	header = l3 - sizeof(*header);
 	if ((vlan & KEY_PPPOE) && !is_in_session(header, frame + ETH_ALEN, route.decision.interface, packet.length, available))
@@ -145,7 +146,7 @@ static __always_inline int xdp_ip(struct xdp_md *ctx, __u32 l2, __u16 vlan, int 
 		return XDP_PASS;
 	if (vlan & KEY_PPPOE)
 		header->protocol = ip_ether_type(is_v6);
-	if (is_capturing())
+	if (is_capturing(now))
 		capture_xdp(ctx, l2 - ETH_HLEN, route.decision.interface, 0);
 
 	change = rewrite(l3, &packet, &route.decision, is_v6);
@@ -162,8 +163,12 @@ static __always_inline int xdp_ip(struct xdp_md *ctx, __u32 l2, __u16 vlan, int 
 		else if (*sum)
 			*sum = new ? new : 0xffff;
 	}
-	count_forwarded(route.decision.interface, route.to.interface, route.decision.groups, 1, packet.length);
-	return xdp_send(ctx, &route.to, l2, packet.length, trailer(available, packet.length));
+	count_forwarded(now, &route, 1, packet.length);
+	excess = trailer(available, packet.length);
+	if (l2 != ETH_HLEN || route.to.vlan || route.to.is_pppoe || excess || is_capturing(now))
+		return xdp_send(ctx, now, &route.to, l2, packet.length, excess);
+	write_macs(frame, &route.to);
+	return bpf_redirect(route.to.ifindex, 0);
 }
 
 SEC("xdp")
@@ -176,6 +181,9 @@ int fast_path(struct xdp_md *ctx)
 	if ((void *)frame + ETH_HLEN + VLAN_HLEN + PPPOE_HLEN > (void *)(long)ctx->data_end)
 		return XDP_PASS;
 	type = frame[6];
+	/* The commonest frames get a copy of the code without VLAN and PPPoE. */
+	if (type == bpf_htons(ETH_P_IP))
+		return xdp_ip(ctx, ETH_HLEN, 0, 0);
 	if (type == bpf_htons(ETH_P_8021Q)) {
 		vlan = bpf_ntohs(frame[7]) & VLAN_ID_MASK;
 		type = frame[8];

@@ -5,6 +5,7 @@ use std::os::fd::{AsFd, OwnedFd};
 use aya::Ebpf;
 use aya::maps::{Array, Map, MapData, RingBuf};
 
+use crate::control::{Feature, SharedControlBlock};
 use crate::{InterfaceSlot, LoadError};
 
 const RING_BYTES: usize = 4 << 20;
@@ -19,6 +20,7 @@ type CaptureSettings = [[u8; 8]; 1 + MAX_FILTER_LENGTH];
 
 /// A handle to packet capture in the BPF programs. Only one may exist at a time; dropping it ends the capture.
 pub struct Capture {
+    control: SharedControlBlock,
     settings: Array<MapData, CaptureSettings>,
     lost: Array<MapData, u64>,
     samples: RingBuf<MapData>,
@@ -45,7 +47,7 @@ pub struct CapturedFrame<'a> {
 }
 
 impl Capture {
-    pub(crate) fn open(ebpf: &Ebpf) -> Result<Self, LoadError> {
+    pub(crate) fn open(ebpf: &Ebpf, control: SharedControlBlock) -> Result<Self, LoadError> {
         let map = |name| -> Result<Map, LoadError> {
             let Some(Map::Array(data) | Map::RingBuf(data)) = ebpf.map(name) else {
                 return Err(LoadError::MissingFromObject(name));
@@ -55,6 +57,7 @@ impl Capture {
             Ok(Map::from_map_data(MapData::from_fd(fd)?)?)
         };
         let mut capture = Self {
+            control,
             settings: map("capture")?.try_into()?,
             lost: map("samples_lost")?.try_into()?,
             samples: map("samples")?.try_into()?,
@@ -83,6 +86,7 @@ impl Capture {
             settings[0] = [a, b, c, d, e, f, g, h];
             self.settings.set(0, settings, 0)?;
         }
+        self.control.set_in_use(Feature::Capture, snap_length > 0);
         Ok(())
     }
 

@@ -11,23 +11,41 @@ use types::{Epoch, GroupId, Instant, KernelEpochGate, PerGroup};
 use crate::layout::{CONTROL_BLOCK_U64_COUNT, EPOCH_FENCE_U64_COUNT};
 use crate::syscall::mmap_atomic_u64;
 
+/// A feature whose maps the programs read only while it is in use. The values are the BPF `FEATURE_` flags.
+#[derive(Clone, Copy)]
+pub(crate) enum Feature {
+    Capture = 1,
+    Shaping = 2,
+}
+
 /// The memory that the XDP program reads for every flow: each group's epoch fence, which enables forwarding, and the
 /// configuration generation, a counter that invalidates older flows. Clones share it.
 #[derive(Clone, Copy, Debug)]
 pub struct SharedControlBlock {
     generation: &'static AtomicU64,
+    features: &'static AtomicU64,
     gates: PerGroup<&'static [AtomicU64; EPOCH_FENCE_U64_COUNT]>,
 }
 
 impl SharedControlBlock {
     pub(crate) fn from_map(map: BorrowedFd<'_>) -> io::Result<Self> {
-        let words = mmap_atomic_u64(map, CONTROL_BLOCK_U64_COUNT)?.split_first();
-        match words.map(|(generation, gates)| (generation, gates.as_chunks().0)) {
-            Some((generation, [first, second, third, fourth])) => Ok(Self {
+        let words = mmap_atomic_u64(map, CONTROL_BLOCK_U64_COUNT)?.split_first_chunk();
+        match words.map(|(head, gates)| (head, gates.as_chunks().0)) {
+            Some(([generation, features], [first, second, third, fourth])) => Ok(Self {
                 generation,
+                features,
                 gates: PerGroup([first, second, third, fourth]),
             }),
             Some(_) | None => Err(io::ErrorKind::InvalidData.into()),
+        }
+    }
+
+    pub(crate) fn set_in_use(&self, feature: Feature, is_in_use: bool) {
+        if is_in_use {
+            self.features.fetch_or(feature as u64, Ordering::Release);
+        } else {
+            self.features
+                .fetch_and(!(feature as u64), Ordering::Release);
         }
     }
 

@@ -1,12 +1,14 @@
-//! The per-interface maps: enabled hooks, PPPoE sessions and traffic counters.
+//! The per-interface maps: enabled hooks, PPPoE sessions, shaping queues and traffic counters.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::os::fd::AsFd;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use aya::maps::{Array, HashMap, IterableMap, MapData, PerCpuArray, PerCpuValues};
+use types::shaping::QueueMark;
 use types::{MacAddr, VlanId};
 
+use crate::control::{Feature, SharedControlBlock};
 use crate::device::{AttachMode, InterfaceSlot};
 use crate::error::LoadError;
 use crate::layout::{
@@ -35,6 +37,9 @@ pub struct InterfaceTable {
     traffic: PerCpuArray<MapData, [u64; 4]>,
     trunks: HashMap<MapData, u32, u32>,
     pppoe_sessions: Array<MapData, [u8; 8]>,
+    queue_marks: Array<MapData, [u32; 2]>,
+    control: SharedControlBlock,
+    shaped_slots: BTreeSet<u16>,
     free_slots: VecDeque<u16>,
 }
 
@@ -44,6 +49,8 @@ impl InterfaceTable {
         traffic: PerCpuArray<MapData, [u64; 4]>,
         trunks: HashMap<MapData, u32, u32>,
         pppoe_sessions: Array<MapData, [u8; 8]>,
+        queue_marks: Array<MapData, [u32; 2]>,
+        control: SharedControlBlock,
     ) -> Result<Self, LoadError> {
         let words = mmap_atomic_u32(states.map().fd().as_fd(), 2 * usize::from(MAX_INTERFACES));
         Ok(Self {
@@ -51,6 +58,9 @@ impl InterfaceTable {
             traffic,
             trunks,
             pppoe_sessions,
+            queue_marks,
+            control,
+            shaped_slots: BTreeSet::new(),
             free_slots: (0..MAX_INTERFACES).collect(),
         })
     }
@@ -87,9 +97,28 @@ impl InterfaceTable {
         })
     }
 
+    /// Sets the marks of an interface's upload and download queue. Its offloaded flows follow at once.
+    pub fn set_queue_marks(
+        &mut self,
+        interface: InterfaceSlot,
+        marks: [QueueMark; 2],
+    ) -> Result<(), LoadError> {
+        self.queue_marks
+            .set(interface.slot.into(), marks.map(|it| it.0), 0)?;
+        if marks == [QueueMark::NONE; 2] {
+            self.shaped_slots.remove(&interface.slot);
+        } else {
+            self.shaped_slots.insert(interface.slot);
+        }
+        self.control
+            .set_in_use(Feature::Shaping, !self.shaped_slots.is_empty());
+        Ok(())
+    }
+
     /// Frees an interface's slot. The caller must start a new configuration generation.
     pub fn remove(&mut self, interface: InterfaceSlot) {
         self.enable_hooks(interface, []);
+        let _cannot_fail_on_an_array = self.set_queue_marks(interface, [QueueMark::NONE; 2]);
         self.free_slots.push_back(interface.slot);
     }
 

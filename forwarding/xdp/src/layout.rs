@@ -13,7 +13,7 @@ pub(crate) const NEXT_HOP_U32_COUNT: usize = 10;
 pub(crate) const EPOCH_FENCE_U64_COUNT: usize = 5;
 /// The size of the BPF `struct control` in 64-bit words.
 pub(crate) const CONTROL_BLOCK_U64_COUNT: usize =
-    1 + types::MAX_REDUNDANCY_GROUPS * EPOCH_FENCE_U64_COUNT;
+    2 + types::MAX_REDUNDANCY_GROUPS * EPOCH_FENCE_U64_COUNT + 2;
 
 /// Set in the VLAN field of a key whose frames arrive in a PPPoE session.
 pub(crate) const KEY_FLAG_PPPOE: u16 = 0x1000;
@@ -69,14 +69,18 @@ where
     Self: PlainData,
     RawKey<A>: PlainData,
 {
-    /// Builds the map value for `key`, and computes its digest. `header.entry_digest` must be 0.
+    /// Builds the map value for `key`, and computes its digest.
     pub(crate) fn new(key: &RawKey<A>, header: FlowHeader, addresses: [A; 2]) -> Self {
         let mut flow = Self { header, addresses };
         let decision = flow
             .bytes()
-            .get(std::mem::offset_of!(FlowHeader, entry_digest)..);
-        let sum = digest(digest(0, key.bytes()), decision.unwrap_or_default());
-        flow.header.entry_digest = (sum >> 16) as u16;
+            .get(std::mem::offset_of!(FlowHeader, next_hop)..);
+        let sum = digest(
+            digest(0, key.bytes()),
+            &header.packed_groups_and_marking.to_le_bytes(),
+        );
+        let sum = digest(sum, decision.unwrap_or_default());
+        flow.header.entry_digest = (sum >> 48) as u16;
         flow
     }
 
@@ -91,21 +95,27 @@ where
     }
 }
 
-/// Continues the digest `sum` over `bytes`, as `digest` in `bpf/sums.h` does.
-pub(crate) fn digest(sum: u32, bytes: &[u8]) -> u32 {
-    bytes.as_chunks().0.iter().fold(sum, |sum, word| {
-        sum.wrapping_add(u32::from_ne_bytes(*word))
-            .wrapping_mul(0x9e37_79b1)
+/// Continues the digest `sum` over `bytes`, padded with zeros to 64-bit words, as `digest` in `bpf/sums.h` does.
+pub(crate) fn digest(sum: u64, bytes: &[u8]) -> u64 {
+    let (words, rest) = bytes.as_chunks();
+    let last = rest
+        .iter()
+        .rev()
+        .map(|it| u64::from(*it))
+        .reduce(|word, byte| word << 8 | byte);
+    let words = words.iter().map(|it| u64::from_le_bytes(*it)).chain(last);
+    words.fold(sum, |sum, word| {
+        sum.wrapping_add(word).wrapping_mul(0x9e37_79b9_7f4a_7c15)
     })
 }
 
-/// An entry of the next-hop map: the BPF `struct next_hop` without its leading digest and trailing used flag.
+/// An entry of the next-hop map: the BPF `struct next_hop` without its trailing digest and used flag.
 #[derive(Clone, Copy, Debug, Default)]
 #[repr(C)]
 pub(crate) struct RawNextHop {
     pub(crate) ifindex: u32,
-    pub(crate) mtu: u16,
     pub(crate) macs: [[u8; 6]; 3],
+    pub(crate) mtu: u16,
     pub(crate) egress_slot: u16,
     pub(crate) vlan: u16,
     pub(crate) xdp_redirect_cpu_limit: u16,

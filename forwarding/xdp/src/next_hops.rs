@@ -55,14 +55,14 @@ impl NextHopTable {
 
     /// Writes a slot. With `None`, and during the write, its packets go to the session processors.
     pub fn set(&mut self, slot: NextHopSlot, next_hop: Option<NextHop>) {
-        let Some([check, words @ ..]) = self.entry(slot) else {
+        let Some([words @ .., check, _used]) = self.entry(slot) else {
             return;
         };
         let raw = next_hop.map(encode_next_hop).unwrap_or_default();
         for (word, value) in words.iter().zip(raw.bytes().as_chunks().0) {
             word.store(u32::from_ne_bytes(*value), Ordering::Relaxed);
         }
-        check.store(digest(0, raw.bytes()), Ordering::Release);
+        check.store((digest(0, raw.bytes()) >> 32) as u32, Ordering::Release);
     }
 
     /// Whether the fast path has forwarded packets to this next hop since the last call.

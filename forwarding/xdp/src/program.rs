@@ -8,7 +8,6 @@ use aya::programs::tc::SchedClassifierLinkId;
 use aya::programs::xdp::{XdpLinkId, XdpMode};
 use aya::programs::{ProgramError, SchedClassifier, SocketFilter, Xdp};
 use aya::{Ebpf, EbpfLoader, VerifierLogLevel, include_bytes_aligned};
-use types::shaping::QueueMark;
 use types::{MacAddr, VlanId};
 
 use crate::capture::Capture;
@@ -40,6 +39,7 @@ pub struct Program {
     /// The interfaces that flows and next hops refer to.
     pub interfaces: InterfaceTable,
     ebpf: Ebpf,
+    control: SharedControlBlock,
     flows: FlowMapWriter,
     report_rings: ReportRings,
     xdp_links: BTreeMap<u32, XdpLinkId>,
@@ -48,7 +48,6 @@ pub struct Program {
     /// The index of each device's first socket in `xsk_sockets`, by ifindex.
     first_sockets: BTreeMap<u32, u32>,
     xsk_redirects: HashMap<MapData, [u32; 2], XskRedirect>,
-    queue_marks: Array<MapData, [u32; 2]>,
     /// The program array by which the queue fence sees that this process runs; `None` until a fence is attached.
     liveness: Option<OwnedFd>,
     segmenter: Option<(Segmenter, SchedClassifierLinkId)>,
@@ -92,11 +91,13 @@ impl Program {
                 take_map(&mut ebpf, "traffic")?,
                 take_map(&mut ebpf, "trunks")?,
                 take_map(&mut ebpf, "pppoe_sessions")?,
+                take_map(&mut ebpf, "queues")?,
+                control,
             )?,
             xsk_sockets: take_map(&mut ebpf, "processors")?,
             first_sockets: BTreeMap::new(),
             xsk_redirects: take_map(&mut ebpf, "rows")?,
-            queue_marks: take_map(&mut ebpf, "queues")?,
+            control,
             liveness: None,
             segmenter: None,
             segmenter_ifindex: take_map(&mut ebpf, "segmenter")?,
@@ -111,7 +112,7 @@ impl Program {
 
     /// Opens the handle to packet capture in the BPF programs.
     pub fn capture(&self) -> Result<Capture, LoadError> {
-        Capture::open(&self.ebpf)
+        Capture::open(&self.ebpf, self.control)
     }
 
     /// Creates a writer for the flow maps, for use by one session processor.
@@ -177,19 +178,8 @@ impl Program {
             .is_some_and(|(it, _)| !it.is_intact())
     }
 
-    /// Sets the marks of an interface's upload and download queue. Its offloaded flows follow at once.
-    pub fn set_queue_marks(
-        &mut self,
-        interface: InterfaceSlot,
-        marks: [QueueMark; 2],
-    ) -> Result<(), LoadError> {
-        Ok(self
-            .queue_marks
-            .set(interface.slot.into(), marks.map(|it| it.0), 0)?)
-    }
-
-    /// Adds the egress filter that applies [`QueueMark::with_fence`] to the `clsact` qdisc of `device`. The filter stays
-    /// until the caller deletes it.
+    /// Adds the egress filter that applies [`types::shaping::QueueMark::with_fence`] to the `clsact` qdisc of `device`.
+    /// The filter stays until the caller deletes it.
     pub fn attach_queue_fence(&mut self, device: &str, priority: u16) -> Result<(), LoadError> {
         if self.liveness.is_none() {
             self.liveness = Some(self.fill_liveness_array()?);

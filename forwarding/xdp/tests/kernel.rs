@@ -300,6 +300,18 @@ fn forwarding_stops_when_the_epoch_fence_lease_expires(mut bench: FastPathBench)
         .epoch_fence
         .renew_lease(Instant::START + FENCE_CLOCK_START + Duration::from_hours(1));
     assert!(bench.forward_frame(&frame).is_some(), "it goes on");
+
+    // The programs must not keep the time of an earlier packet.
+    let fence = bench
+        .control
+        .epoch_fence(types::GroupId::First, Instant::START)
+        .unwrap();
+    fence.lease_expiry_ns.store(
+        xdp::monotonic_ns().unwrap(),
+        std::sync::atomic::Ordering::SeqCst,
+    );
+    std::thread::sleep(Duration::from_millis(100));
+    assert_eq!(bench.forward_frame(&frame), None);
 }
 
 /// XDP passes on a packet with a partial checksum, because an incremental update cannot make that checksum correct.

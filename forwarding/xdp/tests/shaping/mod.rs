@@ -44,7 +44,11 @@ fn dscp_is_set_as_by_a_session_processor(bench: FastPathBench) {
 fn shape(bench: &mut FastPathBench, direction: LinkDirection) -> QueueMark {
     let mut marks = [QueueMark::NONE; 2];
     marks[direction as usize] = QueueMark::of_queue(21, direction);
-    bench.program.set_queue_marks(bench.device, marks).unwrap();
+    bench
+        .program
+        .interfaces
+        .set_queue_marks(bench.device, marks)
+        .unwrap();
     marks[direction as usize]
 }
 
@@ -70,6 +74,38 @@ fn xdp_passes_on_an_offloaded_flow_once_it_is_shaped() {
         shape(&mut bench, direction);
         assert_eq!(bench.forward_frame(&frame), None);
     }
+}
+
+#[test]
+fn shaping_and_capture_start_and_stop_independently() {
+    let mut bench = FastPathBench::new();
+    let spec = sample_udp_packet();
+    let (frame, key) = (spec.frame(), spec.key());
+    bench.install_flow(&bench.make_flow(&frame, key, key));
+    let mark = shape(&mut bench, LinkDirection::Upload);
+    let interfaces = &mut bench.program.interfaces;
+    let other = interfaces
+        .add(bench.device.ifindex(), types::VlanId(7))
+        .unwrap();
+    interfaces.set_queue_marks(other, [mark; 2]).unwrap();
+    interfaces.remove(other);
+    let mut capture = bench.program.capture().unwrap();
+    capture.stop();
+    assert_eq!(bench.forward_frame(&frame), None);
+
+    let accept_all = [6, 0, 0, 0, 255, 255, 0, 0];
+    capture.start(&[accept_all], None, 128).unwrap();
+    bench
+        .program
+        .interfaces
+        .set_queue_marks(bench.device, [QueueMark::NONE; 2])
+        .unwrap();
+    assert!(bench.forward_frame(&frame).is_some());
+    capture.stop();
+    assert!(bench.forward_frame(&frame).is_some());
+    let mut directions = Vec::new();
+    capture.read(|it| directions.push(it.is_outbound));
+    assert_eq!(directions, [false, true]);
 }
 
 #[test]
@@ -129,6 +165,7 @@ fn tc_sets_the_same_mark_as_a_session_processor() {
         }
         bench
             .program
+            .interfaces
             .set_queue_marks(bench.device, [QueueMark::NONE; 2])
             .unwrap();
         assert!(bench.forward_frame(&frame).is_some());
