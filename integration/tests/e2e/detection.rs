@@ -32,7 +32,7 @@ pub(crate) const CASES: &[Case] = &[
 /// `TANDEM_CASE_MINUTES` too.
 const CPU_LOAD_SECONDS_ENV_VAR: &str = "TANDEM_LOAD_SECONDS";
 
-fn one_second_vrrp_options() -> PairOptions<'static> {
+pub(crate) fn one_second_vrrp_options() -> PairOptions<'static> {
     PairOptions {
         vrrp_interval_ms: 1_000,
         ..PairOptions::default()
@@ -49,7 +49,7 @@ fn start_pair_under_load(sandbox: &Sandbox) -> Result<(Pair, Side, TrafficLoad)>
 
 /// Waits until the standby's liveness probes of the active node work. `show ha explain` then predicts an outage shorter
 /// than the advertisement interval.
-fn wait_for_liveness_probes(pair: &Pair, standby: Side) -> Result<()> {
+pub(crate) fn wait_for_liveness_probes(pair: &Pair, standby: Side) -> Result<()> {
     wait::until("liveness probes to pass", || {
         let reply = pair.show(standby, "ha explain")?;
         let gap = reply
@@ -60,7 +60,7 @@ fn wait_for_liveness_probes(pair: &Pair, standby: Side) -> Result<()> {
     })
 }
 
-fn expect_no_takeover(pair: &Pair, standby: Side) -> Result<()> {
+pub(crate) fn expect_no_takeover(pair: &Pair, standby: Side) -> Result<()> {
     let view = pair.ha_status(standby)?;
     ensure!(!view.is_active() && view.failovers.is_empty(), "{view:?}");
     Ok(())

@@ -15,6 +15,7 @@ mod dual_router;
 mod elections;
 mod fabric;
 mod failover;
+mod fast_detection;
 mod firewall_review;
 mod flows;
 mod forwarding;
@@ -71,6 +72,7 @@ const SUITES: &[Suite] = &[
     ("elections", elections::CASES),
     ("fabric", fabric::CASES),
     ("failover", failover::CASES),
+    ("fast_detection", fast_detection::CASES),
     ("timeline", timeline::CASES),
     ("firewall_review", firewall_review::CASES),
     ("flows", flows::CASES),

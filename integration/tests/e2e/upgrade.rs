@@ -16,6 +16,7 @@ use serde_json::Value;
 use types::ClusterVersion;
 
 use crate::TANDEM_BINARY;
+use crate::fast_detection::check_ha_link_flaps_with_release;
 use crate::support::{API_USER_SETTINGS, ECHO_PORT, TrafficLoad};
 
 pub(crate) const CASES: &[Case] = &[
@@ -45,6 +46,14 @@ pub(crate) const CASES: &[Case] = &[
     )
     .mark_as_slow()
     .run_alone(),
+    Case::new("ha_link_flaps_cause_no_failover_beside_3e872bf7", |it| {
+        check_ha_link_flaps_with_release(it, &FIRST_RELEASE.binary_path()?)
+    })
+    .mark_as_slow(),
+    Case::new("ha_link_flaps_cause_no_failover_beside_dae33d6f", |it| {
+        check_ha_link_flaps_with_release(it, &SECOND_RELEASE.binary_path()?)
+    })
+    .mark_as_slow(),
     Case::new("certificates_rotate_during_upgrade_from_3e872bf7", |it| {
         check_certificate_rotation(it, FIRST_RELEASE)
     })

@@ -21,6 +21,8 @@ pub(super) enum Fault {
 pub(super) enum NodeFault {
     /// The machine loses power, and keeps only its disk.
     PowerCut,
+    /// A power cut that also takes the carrier from the peer's HA link, as with a direct cable.
+    PowerCutWithDirectHaCable,
     /// A power cut after which the machine boots at once.
     Reboot,
     /// The node's process is killed with `SIGKILL`.
@@ -88,6 +90,7 @@ impl NodeFault {
         matches!(
             self,
             Self::PowerCut
+                | Self::PowerCutWithDirectHaCable
                 | Self::Reboot
                 | Self::BootWithoutHaAddress
                 | Self::BootWithReadOnlyDisk
@@ -98,7 +101,12 @@ impl NodeFault {
 
     fn expected_show_ha_keywords(self, layout: SiteLayout) -> Vec<&'static str> {
         match self {
-            Self::PowerCut | Self::Reboot | Self::Killed | Self::Paused | Self::Isolated => {
+            Self::PowerCut
+            | Self::PowerCutWithDirectHaCable
+            | Self::Reboot
+            | Self::Killed
+            | Self::Paused
+            | Self::Isolated => {
                 vec!["peer"]
             }
             Self::BootWithoutHaAddress => show_ha_keywords_for_link_fault(layout, HA_DEVICE),
@@ -155,6 +163,12 @@ pub(super) fn node_faults(faults: &[Fault], side: Side, layout: SiteLayout) -> V
     let expand = |fault: &Fault| match *fault {
         Fault::Node(at, NodeFault::Isolated) if at == side => {
             links(LinkFault::DropsAllFrames, true)
+        }
+        Fault::Node(at, NodeFault::PowerCutWithDirectHaCable) if at == side => {
+            vec![NodeFault::PowerCut]
+        }
+        Fault::Node(_, NodeFault::PowerCutWithDirectHaCable) => {
+            vec![NodeFault::Link(HA_DEVICE, LinkFault::Unplugged)]
         }
         Fault::Node(at, fault) if at == side => vec![fault],
         Fault::SwitchOff { with_ha_link } => links(LinkFault::Unplugged, with_ha_link),

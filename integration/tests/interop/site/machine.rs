@@ -363,14 +363,14 @@ impl Machine {
         Ok(())
     }
 
-    fn signal(&self, signal: Signal) -> Result<()> {
+    pub(super) fn signal(&self, signal: Signal) -> Result<()> {
         if let Some(process) = &self.process {
             kill(Pid::from_raw(process.id().cast_signed()), signal)?;
         }
         Ok(())
     }
 
-    fn host(&self) -> Result<&Host> {
+    pub(super) fn host(&self) -> Result<&Host> {
         Ok(&self.kernel.as_ref().context("the machine is off")?.host)
     }
 

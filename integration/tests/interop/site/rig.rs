@@ -7,13 +7,14 @@ use anyhow::{Context as _, Result, ensure};
 use integration::reply::string_field;
 use integration::wait;
 use lab::cluster::Member;
+use lab::host::NetChange;
 use lab::process::Process;
 use lab::topology::Side;
 use lab::traffic::unix_nanos;
 use nix::sys::signal::Signal;
 
 use super::faults::{self, Fault, LinkFault, NodeFault, ProviderFault};
-use super::layout::{LAN_DEVICE, SiteSpec};
+use super::layout::{HA_DEVICE, LAN_DEVICE, SiteSpec};
 use super::machine::{Machine, tandem_command};
 use super::model::AvailabilityModel;
 use super::timeline::log_event;
@@ -84,6 +85,12 @@ impl SiteCluster {
         log_event(format!("INJECT {fault:?}"));
         self.faults.push(fault);
         if let Fault::Node(side, fault) = fault {
+            if fault == NodeFault::PowerCutWithDirectHaCable {
+                self.node(side)?.signal(Signal::SIGSTOP)?;
+                let port = switch_port_name(side.other().name(), HA_DEVICE);
+                // The carrier must go before the heartbeats time out. Another fault may have removed the port.
+                let _missing = self.topology.switch.host().apply(&[NetChange::Down(&port)]);
+            }
             if fault.cuts_power() {
                 self.cut_power(side)?;
             }

@@ -69,7 +69,11 @@ impl FaultSchedule {
             site.uses_faketime |= faults
                 .iter()
                 .any(|it| matches!(it, Fault::Node(_, NodeFault::ClockStep { .. })));
-            let kill = random.pick(&[NodeFault::PowerCut, NodeFault::Killed])?;
+            let kill = random.pick(&[
+                NodeFault::PowerCut,
+                NodeFault::PowerCutWithDirectHaCable,
+                NodeFault::Killed,
+            ])?;
             rounds.push(FaultRound {
                 faults,
                 delay_between_faults: Duration::from_millis(random.pick(&[0, 300, 2_000, 5_000])?),
@@ -118,7 +122,11 @@ fn fault_catalogue(site: SiteSpec, target: Side) -> Vec<Vec<Fault>> {
     servers.extend(site.has_witness.then_some(Fault::WitnessOff));
     let switch_off = [false, true].map(|with_ha_link| Fault::SwitchOff { with_ha_link });
     let mut groups: Vec<Vec<Fault>> = vec![
-        node(&[NodeFault::PowerCut, NodeFault::Reboot]),
+        node(&[
+            NodeFault::PowerCut,
+            NodeFault::PowerCutWithDirectHaCable,
+            NodeFault::Reboot,
+        ]),
         node(&[NodeFault::Killed, NodeFault::Paused]),
         node(&[NodeFault::BootWithoutHaAddress, NodeFault::Isolated]),
         node(&[NodeFault::DiskFull, NodeFault::BootWithReadOnlyDisk]),

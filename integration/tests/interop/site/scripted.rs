@@ -20,6 +20,7 @@ use super::schedule::{
 use super::services::UDP_FLOW_SERVICE_NAME;
 use super::timeline::{elapsed_since, log_event};
 use super::{env_u64_or, status};
+use crate::gateway::run_on_host;
 
 const DEAD_WAN_PORT: NodeFault = NodeFault::Link(WAN_DEVICE, LinkFault::DropsAllFrames);
 /// A wait longer than the provider's lease time, plus the time for an expired lease to fail the test.
@@ -92,6 +93,38 @@ pub(super) fn site_recovers_when_the_resolver_fails_during_a_switch_outage(
         run.repair(outage)?;
         run.check_invariants_for(MAX_OUTAGE)?;
         run.repair(Fault::ResolverDown)?;
+        run.await_recovery().map(drop)
+    })
+}
+
+/// Checks that the role stays if a running node resets connections and refuses heartbeats, or the HA cable is pulled,
+/// and that a power cut with the same loss of carrier ends no connection.
+pub(super) fn only_a_failed_node_is_replaced_after_a_refusal_or_carrier_loss(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    SiteRun::build_and_run(sandbox, SiteSpec::new(SiteLayout::Setup), |run| {
+        expect_same_active_node(run, |run, active| {
+            let rule = format!("add rule inet refuse input iifname {HA_DEVICE} meta l4proto");
+            let refuse = format!(
+                "nft add table inet refuse; add chain inet refuse input {{ type filter hook input priority 0; }}; \
+                 {rule} tcp reject with tcp reset; {rule} udp reject"
+            );
+            for command in [&refuse, "nft delete table inet refuse"] {
+                run_on_host(run.cluster.node(active)?.host()?, command)?;
+                run.check_invariants_for(Duration::from_secs(3))?;
+            }
+            let pulled = Fault::Node(
+                active.other(),
+                NodeFault::Link(HA_DEVICE, LinkFault::Unplugged),
+            );
+            run.inject(pulled)?;
+            run.check_invariants_for(Duration::from_secs(1))?;
+            run.repair(pulled)
+        })?;
+        let active = run.await_recovery()?;
+        let fault =
+            run.kill_active_and_expect_no_loss(active, NodeFault::PowerCutWithDirectHaCable)?;
+        run.repair(fault)?;
         run.await_recovery().map(drop)
     })
 }
