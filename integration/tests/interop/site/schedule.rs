@@ -95,6 +95,7 @@ impl FaultSchedule {
 /// The faults that apply to `site`, in groups that are equally likely.
 fn fault_catalogue(site: SiteSpec, target: Side) -> Vec<Vec<Fault>> {
     use LinkFault::{CannotReceive, CannotSend, DeviceRemoved, DropsAllFrames, Unplugged};
+    use NodeFault::{PowerCut, PowerCutWithDirectHaCable, Reboot};
     let layout = site.layout;
     let node = |faults: &[NodeFault]| faults.iter().map(|it| Fault::Node(target, *it)).collect();
     let links = |devices: &[&'static str], faults: &[LinkFault]| {
@@ -122,11 +123,7 @@ fn fault_catalogue(site: SiteSpec, target: Side) -> Vec<Vec<Fault>> {
     servers.extend(site.has_witness.then_some(Fault::WitnessOff));
     let switch_off = [false, true].map(|with_ha_link| Fault::SwitchOff { with_ha_link });
     let mut groups: Vec<Vec<Fault>> = vec![
-        node(&[
-            NodeFault::PowerCut,
-            NodeFault::PowerCutWithDirectHaCable,
-            NodeFault::Reboot,
-        ]),
+        node(&[PowerCut, PowerCutWithDirectHaCable, Reboot]),
         node(&[NodeFault::Killed, NodeFault::Paused]),
         node(&[NodeFault::BootWithoutHaAddress, NodeFault::Isolated]),
         node(&[NodeFault::DiskFull, NodeFault::BootWithReadOnlyDisk]),
