@@ -73,6 +73,10 @@ impl WorkerIo {
         }
         // Offload after transmitting, so that packets from the fast path cannot overtake the queued ones.
         self.flush_flow_changes();
+        self.wake_receivers_of_hand_overs();
+    }
+
+    pub(crate) fn wake_receivers_of_hand_overs(&mut self) {
         for (inbox, wanted) in self.worker_inboxes.iter().zip(&mut self.workers_to_wake) {
             if std::mem::take(wanted) {
                 inbox.waker.wake();
