@@ -154,54 +154,49 @@ fn compare_routers(
     };
     let mut cases = Vec::new();
     for ((workload, ours), linux) in tandem.iter().zip(linux.values()) {
-        let name = format!("{setup}, {}", workload.name());
-        let against_linux = |name: &str, target| {
-            ratio_to_baseline_case(
-                name,
-                &ours.values,
-                (LINUX_ROUTER_LABEL, &linux.values),
-                target,
-            )
-        };
-        match workload {
-            Workload::Bulk => cases.push(against_linux(&name, bulk_target)),
-            Workload::KeepAlive => cases.push(against_linux(&name, 1.0)),
-            Workload::NewConnections => {
-                let mut pair = start_linux_pair(links, sandbox, clock, &progress)?;
-                let baseline = peer::KEEPALIVED_REPORT_LABEL;
-                let rates = measure(baseline, pair.network(), *workload)?.values;
-                pair.check_running()?;
-                for side in Side::BOTH {
-                    pair.kill_router(side)?;
-                }
-                cases.push(ratio_to_baseline_case(
-                    &name,
-                    &ours.values,
-                    (baseline, &rates),
-                    1.2,
-                ));
-                let name = format!("{setup}, wrk new connections against one router, requests/s");
-                cases.push(against_linux(&name, 1.1));
+        if *workload == Workload::NewConnections {
+            let mut pair = start_linux_pair(links, sandbox, clock, &progress)?;
+            let label = peer::KEEPALIVED_REPORT_LABEL;
+            let rates = measure(label, pair.network(), *workload)?.values;
+            pair.check_running()?;
+            for side in Side::BOTH {
+                pair.kill_router(side)?;
             }
-            Workload::ShortConnection => cases.extend([
-                time_case(
-                    &format!("{name}, median µs"),
-                    &ours.values,
-                    (LINUX_ROUTER_LABEL, &linux.values),
-                    1.1,
-                ),
-                time_case(
-                    &format!("{name}, p99 µs"),
-                    &ours.p99_us,
-                    (LINUX_ROUTER_LABEL, &linux.p99_us),
-                    1.5,
-                ),
-            ]),
+            let (name, baseline) = (format!("{setup}, {}", workload.name()), (label, &*rates));
+            cases.push(ratio_to_baseline_case(&name, &ours.values, baseline, 1.2));
         }
+        cases.extend(one_router_cases(setup, bulk_target, *workload, ours, linux));
     }
     cases.extend(compare_with_flowtable((setup, links), &tandem, measure)?);
     progress.clear_spinner();
     Ok(cases)
+}
+
+/// Compares the results of one workload with those of one Linux router.
+fn one_router_cases(
+    setup: &str,
+    bulk_target: f64,
+    workload: Workload,
+    ours: &Samples,
+    linux: &Samples,
+) -> Vec<BenchCase> {
+    let name = format!("{setup}, {}", workload.name());
+    let [baseline, p99] =
+        [&linux.values, &linux.p99_us].map(|it| (LINUX_ROUTER_LABEL, it.as_slice()));
+    let rate =
+        |name: &str, target| vec![ratio_to_baseline_case(name, &ours.values, baseline, target)];
+    match workload {
+        Workload::Bulk => rate(&name, bulk_target),
+        Workload::KeepAlive => rate(&name, 1.0),
+        Workload::NewConnections => {
+            let name = format!("{setup}, wrk new connections against one router, requests/s");
+            rate(&name, 1.1)
+        }
+        Workload::ShortConnection => vec![
+            time_case(&format!("{name}, median µs"), &ours.values, baseline, 1.1),
+            time_case(&format!("{name}, p99 µs"), &ours.p99_us, p99, 1.5),
+        ],
+    }
 }
 
 /// Repeats Tandem's workloads through a Linux router with a flowtable, if the kernel has flowtables.
