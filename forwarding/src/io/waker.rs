@@ -65,15 +65,20 @@ impl Waker {
     ) {
         self.0.asleep.store(true, Ordering::Relaxed);
         fence(Ordering::SeqCst);
+        let mut may_be_signalled = true;
         if !has_work() {
             let all = sockets.into_iter().chain([self.0.event.as_fd()]);
             let mut all: Vec<_> = all.map(|fd| PollFd::new(fd, PollFlags::POLLIN)).collect();
             // An error such as `EINTR` only shortens the sleep.
             let _readable = ppoll(&mut all, Some(timeout.into()), None);
+            // A later signal stays pending, and ends the next sleep at once.
+            may_be_signalled = all.last().and_then(PollFd::any) != Some(false);
         }
         self.0.asleep.store(false, Ordering::Relaxed);
-        // Fails only if no wake-up was signalled.
-        let _not_woken = self.0.event.read();
+        if may_be_signalled {
+            // Fails only if no wake-up was signalled.
+            let _not_woken = self.0.event.read();
+        }
     }
 }
 
