@@ -8,7 +8,6 @@ use xdp::{Flow, ReportRing, SegmentReport, SynAckPath};
 
 use crate::naive::{PacketSpec, Transport};
 use crate::rig::{FastPathBench, NEIGHBOR_MAC, VIRTUAL_MAC};
-use crate::sample_udp_packet;
 use crate::tc::{IPV4_ADDRESSES, IPV6_ADDRESSES};
 
 const ACK: u8 = 0x10;
@@ -34,7 +33,8 @@ fn segment([src, dst, _]: [&str; 3], flags: u8) -> PacketSpec {
             options: Vec::new(),
         },
         data: vec![7; 20],
-        ..sample_udp_packet()
+        ttl: 64,
+        option_or_extension_count: 0,
     }
 }
 
