@@ -26,6 +26,7 @@ pub(super) mod traffic;
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::ops::RangeInclusive;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -395,17 +396,13 @@ impl BenchContext<'_> {
             frame_source.send_batch()?;
         }
         let (frames_checked, frames_wrong) = check.stop_and_count_checked_and_bad()?;
-        let received = final_received_count(&recirculator)?;
-        // A session also counts a packet that the device then drops. The device counts each attempt to send it.
-        let dropped = DeviceCounter::TxDropped.read(&network.node, "wan0")?;
-        let packet_counter_error =
-            running.packet_counter_discrepancy(received..=received + dropped, sessions)?;
+        let sent = packets_sent_by_router(&network, &recirculator)?;
         Ok(RouterResult {
             sessions,
             pps,
             frames_checked,
             frames_wrong,
-            packet_counter_error,
+            packet_counter_error: running.packet_counter_discrepancy(sent, sessions)?,
             flowtable_share,
         })
     }
@@ -424,6 +421,16 @@ impl BenchContext<'_> {
             self.clock,
         )
     }
+}
+
+/// Bounds the number of packets that the router has given to its WAN device. It is exact unless the device has dropped
+/// some, because the device counts each attempt to send a packet.
+fn packets_sent_by_router(
+    network: &SingleNodeNetwork,
+    recirculator: &Recirculator,
+) -> anyhow::Result<RangeInclusive<u64>> {
+    let received = final_received_count(recirculator)?;
+    Ok(received..=received + DeviceCounter::TxDropped.read(&network.node, "wan0")?)
 }
 
 /// Waits until no more packets arrive, and returns the total received.
