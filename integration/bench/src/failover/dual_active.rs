@@ -85,6 +85,16 @@ impl AdvertMonitor {
         })
     }
 
+    /// The milliseconds from `from` to the next advertisement of `side`, if there is one.
+    pub(super) fn first_advert_ms_since(&self, from: u64, side: Side) -> Option<f64> {
+        let received = self.received.lock();
+        let mut own = received
+            .iter()
+            .filter(|it| it.sender == side && !it.is_priority_zero);
+        own.find_map(|it| it.received_unix_ns.checked_sub(from))
+            .map(nanos_to_millis)
+    }
+
     /// The milliseconds since `from` during which both routers advertised as active. A router stops counting as active
     /// after a gap longer than `time_limit`.
     pub(super) fn dual_active_ms_since(&self, from: u64, time_limit: Duration) -> f64 {

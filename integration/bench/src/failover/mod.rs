@@ -25,10 +25,16 @@ use lab::topology::{PairNetwork, SiteOptions};
 
 pub use self::scenario::Scenario;
 use self::trial::{
-    RoundResult, TrialParameters, all_tcp_survived, append_trial_results, max_value, results_table,
-    run_trial, v4_outages_ms, v6_outage_in_tolerance,
+    RoundResult, TrialParameters, all_tcp_survived, append_trial_results, max_value,
+    median_return_delay_ms, median_takeover_ms, results_table, run_trial, v4_outages_ms,
+    v6_outage_in_tolerance,
 };
 use super::steal::CpuTicks;
+
+/// The target for the median outage and takeover time after a node failure at default timers.
+const MAX_NODE_FAILURE_MS: f64 = 50.0;
+/// The target for the median delay of traffic while a failed node returns.
+const MAX_RETURN_DELAY_MS: f64 = 5.0;
 
 /// Options of `tandem lab bench failover`.
 #[derive(Clone, Debug, Args)]
@@ -38,13 +44,15 @@ use super::steal::CpuTicks;
 Exit status:
   0 in each scenario: Tandem's median outage is not above the peer's, or below one advertisement
     interval, and over IPv6 no longer; every TCP connection survives; no two routers are active for
-    longer than an interval; there is no spurious failover, and hosts reach the gateway afterwards
+    longer than an interval; there is no spurious failover, and hosts reach the gateway afterwards;
+    in a comparison, a returning node delays traffic by at most 5 ms
   1 a check failed, or the lab failed
   2 a package is missing
 
 Examples:
   tandem lab bench failover
   tandem lab bench failover --scenario lan --scenario wan --rounds 20
+  tandem lab bench failover --default-timers --scenario crash --scenario power
   tandem lab bench failover --every-scenario --advertisement-interval 100 --json
   tandem lab bench failover --scenario random --rounds 100 --seed 7"
 )]
@@ -77,8 +85,8 @@ pub struct FailoverArgs {
     /// Set Tandem's forward-flooded, with --flooding. Its outage must then not exceed the peer's.
     #[arg(long, value_name = "MODE", requires = "flooding", value_parser = ["suspect", "always"])]
     pub forward_flooded: Option<String>,
-    /// Use the default advertisement interval of both implementations, 1 s. Tandem's outage after a node failure must
-    /// then be at most a tenth of the peer's.
+    /// Use the default advertisement interval of both implementations, 1 s. Tandem's outage and takeover after a node
+    /// failure must then take at most 50 ms.
     #[arg(long, conflicts_with = "advertisement_interval")]
     pub default_timers: bool,
     /// Measure one implementation only, without comparing outages.
@@ -100,8 +108,14 @@ impl FailoverArgs {
         if self.default_timers && !self.flooding && scenario == Scenario::Node {
             Some(0.1)
         } else {
-            self.forward_flooded.is_some().then_some(1.0)
+            let is_flooded = self.flooding && matches!(scenario, Scenario::Node | Scenario::Power);
+            (is_flooded || self.forward_flooded.is_some()).then_some(1.0)
         }
+    }
+
+    /// The limit on the median outage and takeover time that applies whatever the peer achieves.
+    fn max_outage_ms(&self, scenario: Scenario) -> Option<f64> {
+        (self.default_timers && scenario.is_node_failure()).then_some(MAX_NODE_FAILURE_MS)
     }
 
     fn scenarios(&self) -> &[Scenario] {
@@ -237,7 +251,7 @@ fn print_report(args: &FailoverArgs, outcomes: &[ScenarioResults]) -> bool {
                 .collect::<Vec<_>>()
         )
     );
-    let cases: Vec<_> = outcomes
+    let mut cases: Vec<_> = outcomes
         .iter()
         .map(|outcome| evaluate_scenario(args, outcome))
         .collect();
@@ -251,6 +265,13 @@ fn print_report(args: &FailoverArgs, outcomes: &[ScenarioResults]) -> bool {
             ),
             None => {}
         }
+    }
+    for case in outcomes.iter().filter_map(evaluate_return_delay) {
+        if let Some(pass) = case.pass {
+            let verdict = if pass { "passed" } else { "MISSED" };
+            println!("{}: {}: {verdict}", case.name, case.bar);
+        }
+        cases.push(case);
     }
     if args.json {
         let ceiling = json!({
@@ -278,8 +299,18 @@ fn missed_targets(args: &FailoverArgs, outcome: &ScenarioResults) -> Vec<&'stati
     let both_active = max_value(rounds.iter().map(|cost| cost.both_active_ms)).unwrap_or(0.0);
     let has_reason =
         outcome.scenario.is_failover_acceptable() || rounds.iter().all(|cost| !cost.moved);
+    let limit = args.max_outage_ms(outcome.scenario);
+    let is_within_limit = |ms: f64| limit.is_none_or(|limit| ms <= limit);
+    let takeover = median_takeover_ms(rounds).unwrap_or(f64::INFINITY);
     let conditions = [
-        (is_short, "the median outage is above the target"),
+        (
+            is_short && is_within_limit(ours),
+            "the median outage is above the target",
+        ),
+        (
+            is_within_limit(takeover),
+            "the median takeover time is above the target",
+        ),
         (
             v6_outage_in_tolerance(rounds),
             "the outage is longer over IPv6 than over IPv4",
@@ -308,6 +339,10 @@ fn evaluate_scenario(args: &FailoverArgs, outcome: &ScenarioResults) -> BenchCas
     let [ours, peer] = [our_rounds, peer_rounds].map(|costs| median(&v4_outages_ms(costs)));
     let interval = f64::from(args.advertisement_interval);
     let missed = missed_targets(args, outcome);
+    let limit = args.max_outage_ms(*scenario);
+    let limit = limit.map_or_else(String::new, |ms| {
+        format!("median outage and takeover <= {ms} ms, ")
+    });
     let compared = ours.zip(peer);
     BenchCase {
         name: format!("{}, {interval} ms adverts", scenario.name()),
@@ -316,7 +351,7 @@ fn evaluate_scenario(args: &FailoverArgs, outcome: &ScenarioResults) -> BenchCas
         peer_name: peer::KEEPALIVED_REPORT_LABEL.to_owned(),
         ratio: compared.map(|(ours, peer)| ours / peer),
         bar: format!(
-            "{} no longer over IPv6, no TCP connection dies, never two active for longer than one \
+            "{limit}{} no longer over IPv6, no TCP connection dies, never two active for longer than one \
              interval, no spurious failover, gateway reachable afterwards",
             match (peer, args.max_outage_ratio_to_baseline(*scenario)) {
                 (None, _) => "median outage".to_owned(),
@@ -329,11 +364,29 @@ fn evaluate_scenario(args: &FailoverArgs, outcome: &ScenarioResults) -> BenchCas
             "statistic": "median outage",
             "switch": if args.flooding { "floods unknown unicast to routers" } else { "keeps unknown unicast from routers" },
             "missed": missed,
+            "takeover_ms": { "ours": median_takeover_ms(our_rounds), "peer": median_takeover_ms(peer_rounds) },
             "forward_flooded": args.forward_flooded,
             "ours": our_rounds,
             "peer": peer_rounds,
         }),
     }
+}
+
+/// The delay of traffic while the failed router returns, for the `node` scenario. It has a verdict only in a comparison,
+/// where the peer's figure shows how much of the delay is due to the machine.
+fn evaluate_return_delay(outcome: &ScenarioResults) -> Option<BenchCase> {
+    let ours = median_return_delay_ms(&outcome.tandem_rounds);
+    let peer = median_return_delay_ms(&outcome.keepalived_rounds);
+    (outcome.scenario == Scenario::Node).then(|| BenchCase {
+        name: "delay when a node returns".to_owned(),
+        ours,
+        peer,
+        peer_name: peer::KEEPALIVED_REPORT_LABEL.to_owned(),
+        ratio: ours.zip(peer).map(|(ours, peer)| ours / peer),
+        bar: format!("median <= {MAX_RETURN_DELAY_MS} ms"),
+        pass: peer.and(ours).map(|ms| ms <= MAX_RETURN_DELAY_MS),
+        details: json!({ "statistic": "median of the longest gap between the restart and readiness" }),
+    })
 }
 
 #[cfg(test)]
@@ -403,6 +456,23 @@ mod tests {
         };
         assert_eq!(passes_targets(v6(22.0), slow), Some(true));
         assert_eq!(passes_targets(v6(24.0), slow), Some(false));
+    }
+
+    #[test]
+    fn slow_takeover_after_a_crash_fails_even_without_an_outage() {
+        let args = TestCommandLine::parse_from(["failover", "--default-timers"]).args;
+        for (takeover_ms, passes) in [(Some(49.0), true), (Some(51.0), false), (None, false)] {
+            let outcome = ScenarioResults {
+                scenario: Scenario::Crash,
+                tandem_rounds: vec![RoundResult {
+                    takeover_ms,
+                    is_found: true,
+                    ..RoundResult::default()
+                }],
+                keepalived_rounds: Vec::new(),
+            };
+            assert_eq!(evaluate_scenario(&args, &outcome).pass, Some(passes));
+        }
     }
 
     #[test]

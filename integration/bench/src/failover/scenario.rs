@@ -32,6 +32,11 @@ const DOUBLE_FAILURE_GAP: Duration = Duration::from_secs(1);
 pub enum Scenario {
     /// The active router dies with all its links.
     Node,
+    /// The active router's processes are killed. Its kernel and its links stay up.
+    Crash,
+    /// The active router loses power: it closes no socket, and all its links lose their carrier, including the direct
+    /// HA cable.
+    Power,
     /// The active router's link to the LAN loses its carrier.
     Lan,
     /// The active router's link to the WAN loses its carrier.
@@ -73,10 +78,17 @@ impl Scenario {
         value.map_or_else(String::new, |value| value.get_name().to_owned())
     }
 
+    /// Whether the only fault is that the active router stops.
+    pub(super) const fn is_node_failure(self) -> bool {
+        matches!(self, Self::Node | Self::Crash | Self::Power)
+    }
+
     /// Whether a failover is legitimate in this scenario.
     pub(super) const fn is_failover_acceptable(self) -> bool {
         match self {
             Self::Node
+            | Self::Crash
+            | Self::Power
             | Self::Lan
             | Self::Wan
             | Self::Silent
@@ -109,6 +121,8 @@ impl Scenario {
         let (node, standby) = (network.node(active), network.node(active.other()));
         match self {
             Self::Node => return pair.kill_router(active),
+            Self::Crash => return pair.kill_processes(active),
+            Self::Power => return pair.suspend_router(active),
             Self::Lan => network.cut(active, &node.lan, LinkFault::CarrierLoss)?,
             Self::Wan => network.cut(active, &node.wan, LinkFault::CarrierLoss)?,
             Self::Silent => network.cut(active, &node.wan, LinkFault::SilentDrop)?,
@@ -174,7 +188,7 @@ impl Scenario {
         let network = pair.network();
         let (node, standby) = (network.node(active), network.node(active.other()));
         match self {
-            Self::Node => return pair.restart(active),
+            Self::Node | Self::Crash | Self::Power => return pair.restart(active),
             Self::Lan | Self::Halves => network.restore(active, &node.lan)?,
             Self::Wan | Self::Silent => network.restore(active, &node.wan)?,
             Self::Crossed => {

@@ -10,7 +10,7 @@ use super::dual_active::AdvertMonitor;
 use super::scenario::Scenario;
 use super::script::FaultSequence;
 use crate::background::BackgroundSessions;
-use crate::pair::{RouterPair, SessionCounts};
+use crate::pair::{RouterPair, SessionCounts, wait_until};
 use crate::report::median;
 use lab::load::TrafficLoad;
 use lab::progress::Progress;
@@ -53,6 +53,11 @@ pub(crate) struct RoundResult {
     pub(crate) outage_v6_ms: f64,
     /// The longest gap in probe replies after the fault was repaired, in milliseconds.
     pub(crate) mending_ms: f64,
+    /// The longest gap in probe replies from the repair until both routers are ready again.
+    pub(crate) return_delay_ms: f64,
+    /// The time from the fault to the other router's first advertisement, if it took over. A kernel can forward
+    /// established sessions after a crash, so this may exceed the outage.
+    pub(crate) takeover_ms: Option<f64>,
     /// How long both routers advertised as active.
     pub(crate) both_active_ms: f64,
     pub(crate) lost: u64,
@@ -114,17 +119,20 @@ pub(super) fn append_trial_results(
                 FaultSequence::from_seed(trial.seed)
             ));
         }
-        let (started, mut cost) = run_round(pair, active, trial, &load, clock, progress)?;
+        let ([started, repaired_at], mut cost) =
+            run_round(pair, active, trial, &load, &monitor, clock, progress)?;
         trial.seed += 1;
         // A recovering router may take the active role late.
         cost.moved = pair.wait_until_ready(copies, progress)? != active;
+        let [(since_repair, _), ..] = load.probe_reports_since(repaired_at);
+        cost.return_delay_ms = since_repair.longest_gap_ms;
         cost.both_active_ms = monitor.dual_active_ms_since(started, trial.advert_interval * 3);
         progress.print_step(&format!(
             "round {number}, {} at router {}: {:.1} ms outage, {:.1} ms on recovery, {} of {} TCP connections survive",
             trial.scenario.name(),
             active.name(),
             cost.outage_ms,
-            cost.mending_ms,
+            cost.return_delay_ms,
             cost.tcp_after,
             cost.tcp_before
         ));
@@ -133,16 +141,17 @@ pub(super) fn append_trial_results(
     Ok(())
 }
 
-/// Runs one round: injects the fault, measures, repairs it and measures again. Also returns the fault's start time in
-/// Unix nanoseconds.
+/// Runs one round: injects the fault, measures, repairs it and measures again. Also returns the times of the fault
+/// and of the repair in Unix nanoseconds.
 fn run_round(
     pair: &mut impl RouterPair,
     active: Side,
     trial: TrialParameters,
     load: &TrafficLoad,
+    monitor: &AdvertMonitor,
     clock: Clock,
     progress: &Progress,
-) -> anyhow::Result<(u64, RoundResult)> {
+) -> anyhow::Result<([u64; 2], RoundResult)> {
     let before = load.tcp.report();
     load.tcp.reset_longest_stall();
     let started = if trial.has_large_session_tables {
@@ -150,6 +159,10 @@ fn run_round(
     } else {
         trial.scenario.inject(pair, active, trial.seed)?
     };
+    let takeover_ms = || monitor.first_advert_ms_since(started, active.other());
+    if trial.scenario == Scenario::Crash {
+        wait_until(clock, "the takeover", || takeover_ms().is_some())?;
+    }
     load.tcp.start_liveness_check();
     let after = load.wait_until_tcp_resumes(clock, progress, || pair.check_running())?;
     let survivors = load.tcp.confirmed_alive_count().min(after.alive);
@@ -163,7 +176,9 @@ fn run_round(
         outage_ms: probe.longest_gap_ms,
         outage_v6_ms: v6.longest_gap_ms,
         mending_ms: again.longest_gap_ms,
+        takeover_ms: takeover_ms(),
         // Filled in by the caller once both routers are ready again.
+        return_delay_ms: 0.0,
         both_active_ms: 0.0,
         lost: probe.lost,
         tcp_before: before.alive,
@@ -174,7 +189,7 @@ fn run_round(
         moved: false,
         is_found: probes.iter().all(|(_, is_answered)| *is_answered),
     };
-    Ok((started, cost))
+    Ok(([started, repaired_at], cost))
 }
 
 pub(crate) fn all_tcp_survived(results: &[RoundResult]) -> bool {
@@ -198,6 +213,24 @@ pub(crate) fn v4_outages_ms(results: &[RoundResult]) -> Vec<f64> {
     results.iter().map(|cost| cost.outage_ms).collect()
 }
 
+pub(super) fn median_takeover_ms(results: &[RoundResult]) -> Option<f64> {
+    median(
+        &results
+            .iter()
+            .filter_map(|it| it.takeover_ms)
+            .collect::<Vec<_>>(),
+    )
+}
+
+pub(super) fn median_return_delay_ms(results: &[RoundResult]) -> Option<f64> {
+    median(
+        &results
+            .iter()
+            .map(|it| it.return_delay_ms)
+            .collect::<Vec<_>>(),
+    )
+}
+
 /// The maximum of `values`, or `None` if there are none.
 pub(crate) fn max_value(values: impl IntoIterator<Item = f64>) -> Option<f64> {
     values.into_iter().reduce(f64::max)
@@ -211,7 +244,9 @@ pub(crate) fn results_table(rows: &[(String, &Vec<RoundResult>)]) -> Table {
         "worst",
         "IPv6 median",
         "worst",
-        "on recovery, worst",
+        "takeover median",
+        "on recovery, median",
+        "worst",
         "both active, worst",
         "probes lost, worst",
         "TCP survivors",
@@ -230,7 +265,9 @@ pub(crate) fn results_table(rows: &[(String, &Vec<RoundResult>)]) -> Table {
             of(|cost| cost.outage_ms),
             ms(median(&v6_outages_ms(results))),
             of(|cost| cost.outage_v6_ms),
-            of(|cost| cost.mending_ms),
+            ms(median_takeover_ms(results)),
+            ms(median_return_delay_ms(results)),
+            of(|cost| cost.return_delay_ms),
             of(|cost| cost.both_active_ms),
             most(|cost| cost.lost).to_string(),
             format!(
