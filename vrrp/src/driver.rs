@@ -27,6 +27,7 @@ use nix::sys::time::TimeSpec;
 use runtime::scheduling::{set_min_time_slice, set_realtime_priority};
 use runtime::{Clock, MailboxSender, Shutdown};
 use types::{Epoch, EpochGate, Instant};
+use vrrp_machine::fast_detection::{self, Evidence};
 use vrrp_machine::{
     DualActive, Event as MachineEvent, Group, HeartbeatState, MemberId, PriorityPenalty,
     TransitionCause,
@@ -233,6 +234,7 @@ impl Driver {
         self.record_late_wakeup(late, now);
         self.check_ha_links(now);
         self.send_liveness_probes_if_due(now);
+        self.run_fast_detection(now);
         if self.group.next_deadline().is_some_and(|due| due <= now) {
             self.dispatch(MachineEvent::Tick, now);
         }
@@ -267,6 +269,7 @@ impl Driver {
             Some(self.next_fence_renewal_at),
             Some(self.watch.next_at),
             Some(self.link_checks.next_tick_at),
+            self.watch.fast_detector.next_deadline(),
             self.peer_overdue_at,
             self.peer_alive_until,
             self.group.next_deadline(),
@@ -320,6 +323,7 @@ impl Driver {
                         if self.peer.is_none() {
                             self.reset_peer_overdue_deadline(advert.interval.duration(), now);
                         }
+                        self.dispatch_to_fast_detector(fast_detection::Event::OtherMessage, now);
                         self.dispatch(MachineEvent::Heard { member: id, advert }, now);
                     }
                     member::AdvertReadResult::Invalid => {}
@@ -355,7 +359,8 @@ impl Driver {
                             self.next_status_at = now;
                         }
                         self.peer = Some(fresh.peer_state);
-                        self.reset_peer_overdue_deadline(self.links.send_interval(), now);
+                        self.reset_peer_overdue_deadline(self.links.peer_send_interval(), now);
+                        self.dispatch_to_fast_detector(fast_detection::Event::Heartbeat, now);
                         self.dispatch(MachineEvent::PeerHeartbeat(fresh.peer_state), now);
                     }
                     ha_links::HeartbeatReadResult::Consumed => {}
@@ -391,6 +396,9 @@ impl Driver {
         let (is_receiving, changes) = self.links.check_timeouts(now);
         if !is_receiving && self.peer.take().is_some() {
             self.dispatch(MachineEvent::PeerSilent, now);
+            if self.links.is_peer_port_unreachable() {
+                self.suspect_peer(Evidence::PortUnreachable, now);
+            }
         }
         for change in changes {
             self.emit_event(change);

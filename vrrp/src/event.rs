@@ -1,7 +1,7 @@
 //! Events that the heartbeat thread sends to the node.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use types::{Epoch, Instant, Name, NodeId};
@@ -40,6 +40,16 @@ pub enum Event {
     AdvertsMissing {
         /// The peer's node ID.
         peer: NodeId,
+    },
+    /// Sending on an HA link has begun to fail. The heartbeat thread does not log this itself, because the log can block
+    /// just when the peer expects replies to its probes.
+    HeartbeatSendFailed {
+        /// The link's name.
+        link: Name,
+        /// The link's local endpoint.
+        local: SocketAddr,
+        /// The system's error message.
+        error: String,
     },
     /// A member's device gained or lost its link.
     LinkState {

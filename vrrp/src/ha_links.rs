@@ -21,6 +21,9 @@ use crate::status::LinkStatus;
 use failure_detection::FailureDetector;
 use one_link::{HaLink, SocketRead};
 
+/// The longest time between two heartbeats. Fast failure detection waits for two of them.
+const MAX_SEND_INTERVAL: Duration = Duration::from_millis(20);
+
 /// A received heartbeat that is newer than all earlier ones on any link.
 #[derive(Debug)]
 pub(crate) struct NewHeartbeat {
@@ -107,9 +110,14 @@ impl HaLinks {
         self.peer.is_some() && !self.links.is_empty()
     }
 
-    /// The time between two heartbeats. With several links it may be shorter than the announced interval, which detects
-    /// a failed link sooner without changing the peer's node timeout.
-    pub(crate) fn send_interval(&self) -> Duration {
+    /// The time between two heartbeats. It may be shorter than the announced interval, which detects a failed link or a
+    /// closed socket sooner without changing the peer's node timeout.
+    fn send_interval(&self) -> Duration {
+        self.peer_send_interval().min(MAX_SEND_INTERVAL)
+    }
+
+    /// The longest time between two heartbeats of a peer of any release.
+    pub(crate) fn peer_send_interval(&self) -> Duration {
         if self.links.len() > 1 {
             self.interval
                 .min(failure_detection::MAX_MULTILINK_HEARTBEAT_INTERVAL)
@@ -235,9 +243,37 @@ impl HaLinks {
             link.tracker.tolerate_peer_stalls(self.stall_interval);
             let (up, change) = link.check_timeout(now);
             any |= up;
+            changes.extend(link.unreported_send_failure.take());
             changes.extend(change);
         }
         (any, changes)
+    }
+
+    /// Marks all links down without waiting for their timeouts.
+    pub(crate) fn time_out(&mut self) {
+        for link in &mut self.links {
+            link.tracker.time_out();
+        }
+    }
+
+    pub(crate) fn is_up(&self, index: usize) -> bool {
+        self.links.get(index).is_some_and(|it| it.tracker.is_up())
+    }
+
+    /// Pings the peer's kernel on every link that is up.
+    pub(crate) fn ping_peer(&mut self) {
+        for link in self.links.iter_mut().filter(|it| it.tracker.is_up()) {
+            link.repeat_ping();
+        }
+    }
+
+    /// Whether the peer's kernel has answered a ping since the last call, on a link that is up.
+    pub(crate) fn take_ping_reply(&mut self) -> bool {
+        let mut any = false;
+        for link in &mut self.links {
+            any |= std::mem::take(&mut link.has_new_ping_reply) && link.tracker.is_up();
+        }
+        any
     }
 
     /// The peer's addresses on links that have failed while others work; `None` if that set is unchanged.

@@ -17,7 +17,7 @@ use crate::link_checks::LinkCheckPlan;
 use crate::member::Member;
 use crate::monitor::LinkMonitor;
 use crate::plan::{GroupPlan, GroupSettings, MemberPlan, StartError, TrackedNeighborPlan};
-use crate::socket::LinkStateQuery;
+use crate::socket::{LinkEvents, LinkStateQuery};
 use crate::status::GroupStatus;
 
 /// The heartbeat thread's name for each group. Each group has its own thread, sockets and heartbeats, so that none can
@@ -62,6 +62,8 @@ pub(crate) struct DriverRequests {
     pub(crate) active_role_requested_back: AtomicBool,
     /// The devices that [`crate::carrier`] has found without a carrier.
     pub(crate) devices_without_carrier: ArcSwap<Vec<String>>,
+    /// For each HA link, whether [`crate::carrier`] has found a carrier loss that the thread has not handled yet.
+    pub(crate) lost_ha_carriers: Vec<AtomicBool>,
     pub(crate) link_check_plan: ArcSwap<LinkCheckPlan>,
     pub(crate) wake_fd: EventFd,
 }
@@ -84,6 +86,7 @@ impl DriverRequests {
             injected_fault: AtomicU32::new(u32::MAX),
             active_role_requested_back: AtomicBool::new(false),
             devices_without_carrier: ArcSwap::default(),
+            lost_ha_carriers: plan.links.iter().map(|_| AtomicBool::new(false)).collect(),
             link_check_plan: ArcSwap::default(),
             wake_fd: EventFd::from_value_and_flags(0, flags)?,
         })
@@ -330,16 +333,24 @@ pub fn start(
     };
     let name = THREAD_NAMES[plan.group_id];
     let shared = Arc::clone(&requests);
+    let ha_links = plan.links.clone();
     let driver = Driver::new(plan, group, members, monitor, shared, outputs)?;
     let status = driver.status();
     subsystem
         .spawn_thread(name, move |shutdown| driver.run(&shutdown))
         .map_err(StartError::Thread)?;
     let probe = LinkStateQuery::open().map_err(StartError::Thread)?;
+    let link_events = LinkEvents::open().map_err(StartError::Thread)?;
     let carrier_requests = Arc::clone(&requests);
     subsystem
         .spawn_thread("carrier", move |shutdown| {
-            crate::carrier::poll_carriers(&probe, &carrier_requests, &shutdown);
+            crate::carrier::poll_carriers(
+                &probe,
+                &link_events,
+                &ha_links,
+                &carrier_requests,
+                &shutdown,
+            );
         })
         .map_err(StartError::Thread)?;
     Ok(VrrpGroupHandle { requests, status })

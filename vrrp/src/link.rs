@@ -148,6 +148,11 @@ impl LinkTracker {
         self.is_peer_port_unreachable = true;
     }
 
+    /// Marks the link down until the next heartbeat.
+    pub(crate) const fn time_out(&mut self) {
+        self.up = false;
+    }
+
     /// Whether a port unreachable error has arrived since the last heartbeat.
     pub const fn is_peer_port_unreachable(&self) -> bool {
         self.is_peer_port_unreachable

@@ -41,6 +41,9 @@ pub(crate) struct ProbeResults {
     unicast_misses: u8,
     /// The number of replies to broadcast probes since the last reply to a unicast probe.
     broadcast_replies: u8,
+    /// Whether all replies came from a real-time thread; `None` before the first. Replies are unsigned, so one that
+    /// claims real-time priority does not override one that does not.
+    is_peer_realtime: Option<bool>,
 }
 
 impl ProbeResults {
@@ -52,6 +55,11 @@ impl ProbeResults {
             Some(_) if is_blocked => LivenessPathState::VirtualMacBlocked,
             Some(_) => LivenessPathState::Verified,
         }
+    }
+
+    /// Whether the peer answers probes on this link, and CPU load cannot delay its replies.
+    pub(crate) fn expects_prompt_replies(self) -> bool {
+        self.last_message.is_some() && self.is_peer_realtime == Some(true)
     }
 
     /// Ages the last received message by one probe interval, and discards it once it is too old.
@@ -80,6 +88,7 @@ impl LivenessProber {
                 is_reply: false,
                 request_was_broadcast: dst.is_multicast_or_broadcast(),
                 is_ipv6,
+                is_realtime: false,
                 vrid,
                 incarnation,
             };
@@ -88,12 +97,14 @@ impl LivenessProber {
     }
 
     /// Replies to liveness probes for the local process `local_boot`, and returns whether the peer's process
-    /// `peer_boot` has replied. Other frames, such as link hellos, go to `on_other_frame`.
+    /// `peer_boot` has replied. Other frames, such as link hellos, go to `on_other_frame`. `is_realtime` is whether
+    /// this thread has real-time priority.
     pub(crate) fn receive(
         &mut self,
         plan: &MemberPlan,
         local_boot: Option<u64>,
         peer_boot: Option<u64>,
+        is_realtime: bool,
         buffer: &mut [u8],
         mut on_other_frame: impl FnMut(&[u8]),
     ) -> bool {
@@ -116,14 +127,17 @@ impl LivenessProber {
                 return on_other_frame(frame);
             }
             path.last_message = Some((src, 0));
-            has_replied |= message.is_reply;
             if !message.is_reply {
                 let reply = Message {
                     is_reply: true,
+                    is_realtime,
                     ..message
                 };
-                send_message(Some(port), plan, src, reply);
-            } else if message.request_was_broadcast {
+                return send_message(Some(port), plan, src, reply);
+            }
+            has_replied = true;
+            *path.is_peer_realtime.get_or_insert(true) &= message.is_realtime;
+            if message.request_was_broadcast {
                 let step = u8::from(plan.mac.is_some());
                 path.broadcast_replies = path.broadcast_replies.saturating_add(step);
             } else {

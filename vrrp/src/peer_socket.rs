@@ -9,7 +9,7 @@ use std::os::fd::{AsFd, BorrowedFd};
 use socket2::{Domain, Protocol, SockAddr, Socket, Type};
 
 use crate::plan::HaLinkPlan;
-use crate::socket::{SO_PRIORITY_CONTROL, receive_nonblocking};
+use crate::socket::{SO_PRIORITY_CONTROL, close_first_on_exit, receive_nonblocking};
 
 /// The IP TOS byte of heartbeats: DSCP CS6, which routing protocols use.
 const TOS_CONTROL: u32 = 0xc0;
@@ -29,7 +29,9 @@ pub(crate) struct PeerSocket {
 impl PeerSocket {
     /// Opens the UDP socket for heartbeats, and binds it to the local address, which need not be configured yet.
     pub(crate) fn open_heartbeat(link: &HaLinkPlan) -> io::Result<Self> {
-        let peer = Self::open(link, Type::DGRAM, Protocol::UDP)?;
+        let mut peer = Self::open(link, Type::DGRAM, Protocol::UDP)?;
+        // The other node detects a crash by the closed port.
+        peer.socket = close_first_on_exit(peer.socket);
         if link.local.is_ipv4() {
             peer.socket.set_freebind_v4(true)?;
             peer.socket.set_tos_v4(TOS_CONTROL)?;

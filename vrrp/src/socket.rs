@@ -4,9 +4,10 @@
 #![expect(unsafe_code, reason = "system calls without a safe wrapper")]
 
 use std::io;
-use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd as _, OwnedFd};
 
 use nix::errno::Errno;
+use nix::fcntl::{FcntlArg, fcntl};
 use nix::sys::socket::{
     AddressFamily, MsgFlags, NetlinkAddr, SockFlag, SockProtocol, SockType, recv,
 };
@@ -126,6 +127,19 @@ pub(crate) fn close_in_background(sockets: impl Send + 'static) {
     let closing = std::thread::Builder::new().name("retire".to_owned());
     if let Err(error) = closing.spawn(move || drop(sockets)) {
         tracing::warn!(%error, "sockets were closed by the heartbeat thread");
+    }
+}
+
+/// Moves `socket` to a high descriptor number if the limit on open files allows it, so that it closes early in a crash.
+/// Linux releases the files of an exiting process from the highest number down, and each packet socket takes about 15 ms.
+pub(crate) fn close_first_on_exit(socket: Socket) -> Socket {
+    // The second number is below the usual limit of 1,024 open files.
+    const LOWEST_DESCRIPTORS: [libc::c_int; 2] = [4_000, 960];
+    let duplicate = |lowest| fcntl(&socket, FcntlArg::F_DUPFD_CLOEXEC(lowest)).ok();
+    match LOWEST_DESCRIPTORS.into_iter().find_map(duplicate) {
+        // SAFETY: the descriptor is a new one for the same socket, and has no other owner.
+        Some(descriptor) => unsafe { Socket::from_raw_fd(descriptor) },
+        None => socket,
     }
 }
 

@@ -104,6 +104,9 @@ impl RoleEventHandler {
                 tracing::info!("dual-active conflict resolved");
                 self.event_log.record_dual_active(true);
             }
+            Event::HeartbeatSendFailed { link, local, error } => {
+                tracing::warn!(%link, %local, %error, "cannot send heartbeats on this HA link");
+            }
             Event::AdvertsMissing { peer } => {
                 tracing::warn!(%peer, "the peer is active but its adverts reach no interface");
             }

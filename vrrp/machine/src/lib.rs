@@ -13,6 +13,7 @@
 
 pub mod advert;
 pub mod election;
+pub mod fast_detection;
 pub mod group;
 pub mod link_check;
 pub mod router;

@@ -19,7 +19,9 @@ impl Driver {
         self.peer_overdue_at.take_if(|at| *at <= now);
         let is_wanted = match self.plan.settings.flooded_frame_forwarding {
             FloodedFrameForwarding::Never => false,
-            FloodedFrameForwarding::Suspect => self.peer_overdue_at.is_none(),
+            FloodedFrameForwarding::Suspect => {
+                self.peer_overdue_at.is_none() || self.watch.fast_detector.is_confirming()
+            }
             FloodedFrameForwarding::Always => true,
         };
         // A peer that lacks a link may get the same frames over the fabric.

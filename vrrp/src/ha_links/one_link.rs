@@ -17,16 +17,19 @@ use crate::status::LinkStatus;
 const MAX_ICMP_READS_PER_CALL: usize = 16;
 
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 pub(super) struct HaLink {
     plan: HaLinkPlan,
     port: PeerSocket,
     pub(super) tracker: LinkTracker,
     /// Pings the peer's kernel. `None` if no raw socket is available; a stalled peer process then counts as dead.
     pinger: Option<PeerPinger>,
+    pub(super) has_new_ping_reply: bool,
     sent: u64,
     send_errors: u64,
-    /// Whether the last heartbeat could not be sent, which has been logged.
+    /// Whether the last heartbeat could not be sent.
     send_failed: bool,
+    pub(super) unreported_send_failure: Option<Event>,
     /// The number of datagrams that failed authentication or came from a node other than the peer.
     pub(super) rejected_datagrams: u64,
     /// Whether a port unreachable error is pending. It takes effect once all earlier heartbeats have been read.
@@ -69,9 +72,11 @@ impl HaLink {
             pinger: PeerPinger::open(plan, boot),
             plan: plan.clone(),
             tracker: LinkTracker::new(boot),
+            has_new_ping_reply: false,
             sent: 0,
             send_errors: 0,
             send_failed: false,
+            unreported_send_failure: None,
             rejected_datagrams: 0,
             refusal_pending: false,
             reported_up: false,
@@ -97,8 +102,11 @@ impl HaLink {
             Err(error) => {
                 self.send_errors += 1;
                 if !std::mem::replace(&mut self.send_failed, true) {
-                    let (link, local) = (&self.plan.name, self.plan.local);
-                    tracing::warn!(%link, %local, %error, "cannot send heartbeats on this HA link");
+                    self.unreported_send_failure = Some(Event::HeartbeatSendFailed {
+                        link: self.plan.name.clone(),
+                        local: self.plan.local,
+                        error: error.to_string(),
+                    });
                 }
             }
         }
@@ -161,6 +169,13 @@ impl HaLink {
         {
             self.tracker.on_ping_sent(now);
             kernel.sequence = kernel.sequence.wrapping_add(1);
+            self.repeat_ping();
+        }
+    }
+
+    /// Sends a ping with the current sequence number, so that a late reply to an earlier copy still counts.
+    pub(super) fn repeat_ping(&mut self) {
+        if let Some(kernel) = &mut self.pinger {
             // A failed send counts as an unanswered ping.
             let _unsent = kernel.port.send(&kernel.echo.request(kernel.sequence));
         }
@@ -178,6 +193,7 @@ impl HaLink {
             let packet = buffer.get(..length).unwrap_or(&[]);
             if kernel.echo.is_reply(packet, kernel.sequence) {
                 self.tracker.on_ping_reply();
+                self.has_new_ping_reply = true;
             }
         }
     }

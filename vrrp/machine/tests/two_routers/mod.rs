@@ -8,6 +8,7 @@
 )]
 
 mod drill;
+mod fast_detection;
 mod faults;
 mod fixtures;
 mod handover;

@@ -14,6 +14,7 @@
 use std::time::Duration;
 
 use types::{Epoch, Instant, NodeId, Vrid};
+use vrrp_machine::fast_detection::{self, Evidence, FastDetector};
 use vrrp_machine::{
     Action, AdvertInterval, Event, Family, Group, GroupPlan, GroupReport, GroupState, MemberId,
     MemberPlan, Priority, Transition,
@@ -52,6 +53,7 @@ pub struct Simulation {
     pub loss_percent: u64,
     /// The xorshift state that selects the lost packets.
     pub rng_state: u64,
+    advert_interval: AdvertInterval,
     in_flight: Vec<(Instant, usize, Message)>,
     /// How long both nodes have had the active role at the same time.
     pub dual_active_time: Duration,
@@ -63,6 +65,7 @@ pub struct Simulation {
 
 pub struct PairSetup {
     pub priorities: [u8; 2],
+    pub advert_interval: AdvertInterval,
     pub preempt: bool,
     /// Which nodes use the uptime tie-breaker; the first node has run for longer.
     pub uptime_tiebreaker: [bool; 2],
@@ -73,6 +76,7 @@ impl Default for PairSetup {
     fn default() -> Self {
         Self {
             priorities: [200, 110],
+            advert_interval: AdvertInterval::from_centiseconds(1).unwrap(),
             preempt: false,
             uptime_tiebreaker: [false; 2],
             startup_takeover_delay: Duration::ZERO,
@@ -112,11 +116,13 @@ impl Simulation {
         let node = |id: u8, priority| Node {
             group: Group::new(GroupPlan {
                 preempt_mode: setup.preempt,
+                interval: setup.advert_interval,
                 uptime_tiebreaker: setup.uptime_tiebreaker[usize::from(id - 1)],
                 start_hold: setup.startup_takeover_delay,
                 ..group_plan(id, priority)
             })
             .unwrap(),
+            fast_detector: FastDetector::default(),
             alive: false,
             forwarding_epoch: None,
             is_draining: false,
@@ -140,6 +146,7 @@ impl Simulation {
             ha_rx_blocked: [false; 2],
             loss_percent: 0,
             rng_state: 1,
+            advert_interval: setup.advert_interval,
             in_flight: Vec::new(),
             dual_active_time: Duration::ZERO,
             dual_forwarding_time: Duration::ZERO,
@@ -286,6 +293,33 @@ impl Simulation {
         assert_eq!(has_gate, active, "gate open iff Active");
     }
 
+    /// Gives a node evidence that its peer has failed.
+    pub fn suspect_peer(&mut self, node: usize, evidence: Evidence) {
+        self.dispatch_to_fast_detector(node, fast_detection::Event::Suspected(evidence));
+    }
+
+    pub fn send_routine_liveness_probe(&mut self, node: usize) {
+        self.dispatch_to_fast_detector(node, fast_detection::Event::RoutineProbeSent);
+        self.send_liveness_probes(node);
+    }
+
+    fn dispatch_to_fast_detector(&mut self, node: usize, event: fast_detection::Event) {
+        match self.nodes[node].fast_detector.handle(event, self.now) {
+            Some(fast_detection::Action::Probe) => self.send_liveness_probes(node),
+            Some(fast_detection::Action::PeerFailed) => {
+                self.nodes[node].peer_last_seen_at = None;
+                self.dispatch(node, Event::PeerSilent);
+                for member in (0..MEMBER_COUNT).map(MemberId) {
+                    self.dispatch(
+                        node,
+                        Event::RouterSilent(member, fast_detection::PROBE_INTERVAL * 2),
+                    );
+                }
+            }
+            None => {}
+        }
+    }
+
     /// Applies a new group configuration on one node.
     pub fn reconfigure(
         &mut self,
@@ -327,12 +361,13 @@ impl Simulation {
                 let expires = node
                     .is_forwarding(self.now)
                     .then_some(node.forwarding_lease_ends_at);
-                [Some(until), expires, None]
+                [Some(until), expires, None, None]
             }
             None => [
                 Some(node.next_heartbeat_at),
                 node.group.next_deadline(),
                 node.heartbeat_timeout_at(),
+                node.fast_detector.next_deadline(),
             ],
         });
         wire.map(|(at, ..)| *at)
@@ -363,6 +398,7 @@ impl Simulation {
             self.nodes[node].next_heartbeat_at = self.now + HEARTBEAT_INTERVAL;
             self.send_heartbeat(node);
         }
+        self.dispatch_to_fast_detector(node, fast_detection::Event::Tick);
         let due = self.nodes[node].group.next_deadline();
         if due.is_some_and(|due| due <= self.now) {
             self.dispatch(node, Event::Tick);

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use types::{Epoch, Instant};
+use vrrp_machine::fast_detection::FastDetector;
 use vrrp_machine::{Action, Group};
 
 use super::MEMBER_COUNT;
@@ -12,6 +13,7 @@ pub(super) const FORWARDING_LEASE_TIME: Duration = Duration::from_millis(20);
 
 pub struct Node {
     pub group: Group,
+    pub(super) fast_detector: FastDetector,
     pub alive: bool,
     pub forwarding_epoch: Option<Epoch>,
     /// Whether the node is draining: its epoch fence is still open after a switchover.

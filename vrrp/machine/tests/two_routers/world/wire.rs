@@ -1,7 +1,7 @@
 //! Delivers simulated messages and performs a node's actions.
 
 use types::ConflictProbe;
-use vrrp_machine::{Action, Advert, AdvertInterval, Event, HeartbeatState, MemberId};
+use vrrp_machine::{Action, Advert, Event, HeartbeatState, MemberId, StateName, fast_detection};
 
 use super::{LINK_LATENCY, MEMBER_COUNT, Simulation, group_plan};
 
@@ -9,6 +9,8 @@ pub(super) enum Message {
     Advert(MemberId, Advert),
     Probe(MemberId, ConflictProbe),
     Heartbeat(HeartbeatState),
+    LivenessProbe(MemberId),
+    LivenessReply,
 }
 
 impl Simulation {
@@ -25,11 +27,24 @@ impl Simulation {
             match message {
                 Message::Advert(member, advert) => {
                     if self.nodes[to].has_carrier[usize::from(member.0)] {
+                        self.dispatch_to_fast_detector(to, fast_detection::Event::OtherMessage);
                         self.dispatch(to, Event::Heard { member, advert });
                     }
                 }
                 Message::Probe(member, probe) => self.dispatch(to, Event::Probed { member, probe }),
+                Message::LivenessProbe(member) => {
+                    if self.nodes[to].group.state_name() == StateName::Active
+                        && self.frame_reaches_peer(to, member)
+                    {
+                        self.in_flight
+                            .push((now + LINK_LATENCY, 1 - to, Message::LivenessReply));
+                    }
+                }
+                Message::LivenessReply => {
+                    self.dispatch_to_fast_detector(to, fast_detection::Event::ProbeReply);
+                }
                 Message::Heartbeat(claim) => {
+                    self.dispatch_to_fast_detector(to, fast_detection::Event::Heartbeat);
                     self.nodes[to].peer_last_seen_at = Some(now);
                     let sources = group_plan(claim.node.0, 100).members;
                     let sources = sources.iter().map(|member| member.source).collect();
@@ -52,6 +67,18 @@ impl Simulation {
             let at = self.now + LINK_LATENCY;
             self.in_flight
                 .push((at, 1 - node, Message::Heartbeat(claim)));
+        }
+    }
+
+    pub(super) fn send_liveness_probes(&mut self, node: usize) {
+        for member in (0..MEMBER_COUNT).map(MemberId) {
+            if self.frame_reaches_peer(node, member) {
+                self.in_flight.push((
+                    self.now + LINK_LATENCY,
+                    1 - node,
+                    Message::LivenessProbe(member),
+                ));
+            }
         }
     }
 
@@ -88,7 +115,7 @@ impl Simulation {
                 if !self.drops_adverts && self.frame_reaches_peer(node, *member) {
                     let advert = Advert {
                         priority: *priority,
-                        interval: AdvertInterval::from_centiseconds(1).unwrap(),
+                        interval: self.advert_interval,
                         source: group_plan(id, 100).members[index].source,
                     };
                     let at = self.now + LINK_LATENCY;
