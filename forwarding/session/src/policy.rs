@@ -38,7 +38,8 @@ pub use input::{
 };
 pub use nat_rules::{InterfaceNatRules, NatPool, NatRules, PoolEntry, StaticMapping, addresses_of};
 pub use ordered_nat::{
-    NatRule, NatRuleList, PortMode, RedirectAction, SourceNatAction, SourceNatAddress,
+    DestinationNatAction, NatRule, NatRuleList, PortMode, RedirectAction, SourceNatAction,
+    SourceNatAddress,
 };
 pub use peer_routes::{PeerAndLocalOrder, PeerRoutes};
 pub use ranges::{
@@ -140,6 +141,7 @@ pub struct Policy {
     nat: NatRules,
     source_nat_rules: NatRuleList<SourceNatAction>,
     redirect_rules: NatRuleList<RedirectAction>,
+    destination_nat_rules: NatRuleList<DestinationNatAction>,
     firewall: Firewall,
     stale_addresses: RangeSet,
 }
@@ -155,6 +157,7 @@ impl Policy {
             nat: NatRules::default(),
             source_nat_rules: NatRuleList::default(),
             redirect_rules: NatRuleList::default(),
+            destination_nat_rules: NatRuleList::default(),
             firewall: Firewall::default(),
             stale_addresses: RangeSet::default(),
         }
@@ -195,6 +198,20 @@ impl Policy {
     /// The `redirect` rules.
     pub const fn redirect_rules(&self) -> &NatRuleList<RedirectAction> {
         &self.redirect_rules
+    }
+
+    /// Adds the `destination-nat` rules, in order of evaluation.
+    #[must_use]
+    pub fn with_destination_nat(self, rules: Vec<NatRule<DestinationNatAction>>) -> Self {
+        Self {
+            destination_nat_rules: NatRuleList::new(rules),
+            ..self
+        }
+    }
+
+    /// The `destination-nat` rules.
+    pub const fn destination_nat_rules(&self) -> &NatRuleList<DestinationNatAction> {
+        &self.destination_nat_rules
     }
 
     /// Adds the ordered firewall rules.

@@ -130,7 +130,10 @@ fn build_counterexample(
     let policy = decider.policy();
     let from = crate::pipeline::policy_ingress(sender.interface);
     let selection = policy.classify_flow(&from, &decider.key_for_service_match(&key));
-    let service = selection.service.filter(|_| !target.is_router());
+    let is_translated = decider.find_destination_nat(&from, &key).is_some();
+    let service = selection
+        .service
+        .filter(|_| !target.is_router() && !is_translated);
     let rule = rule.and_then(|it| policy.firewall().rules().get(it));
     Counterexample {
         ingress: sender.interface.plan.name.clone(),

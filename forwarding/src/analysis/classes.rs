@@ -5,8 +5,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use session::policy::{
-    Classification, IPV4_MAPPED_ADDRESS_RANGE, RangeSet, Service, ServiceMatch, ServiceRoute,
-    address_from_key, address_key, match_values_of_protocol, transport_key,
+    Classification, Egress, IPV4_MAPPED_ADDRESS_RANGE, RangeSet, Service, ServiceMatch,
+    ServiceRoute, address_from_key, address_key, match_values_of_protocol, transport_key,
 };
 use session::{PolicyIngress, ServiceRouting};
 use types::{Endpoint, FlowKey, Giid, Hop, Name, Protocol};
@@ -113,6 +113,28 @@ impl AnalysisInput {
     pub(super) fn has_no_specific_route(&self, address: IpAddr) -> bool {
         let route = self.decider().lookup_route(address);
         route.is_none_or(|it| it.prefix.prefix_len() == 0)
+    }
+
+    /// The paths to `destination` that a routing protocol may add.
+    pub(super) fn learnable_egresses(
+        &self,
+        destination: Endpoint,
+    ) -> impl Iterator<Item = Egress<'_>> + Clone {
+        let interfaces = &self.dynamic_route_interfaces;
+        let may_learn = !interfaces.is_empty() && self.has_no_specific_route(destination.ip);
+        interfaces
+            .iter()
+            .filter(move |_| may_learn)
+            .map(move |&interface| Egress {
+                service_route_name: None,
+                hop: Hop {
+                    interface,
+                    neighbor: destination.ip,
+                },
+                destination,
+                pool: None,
+                has_no_known_failure: true,
+            })
     }
 
     /// The addresses in internal networks: their route has next hops, is not a default route and uses no uplink.

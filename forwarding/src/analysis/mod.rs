@@ -7,6 +7,7 @@
 mod assertion;
 mod classes;
 mod describe;
+mod destination_nat;
 mod diagram;
 mod difference;
 mod fail_closed;

@@ -6,10 +6,10 @@ use std::net::IpAddr;
 use ahash::HashMap;
 use session::ServiceRouting;
 use session::policy::{
-    Action, Classification, Egress, Range, RangeSet, ServiceAccessList, SourceNatAddress,
-    interface_key, match_values_of_protocol,
+    Action, Classification, Range, RangeSet, ServiceAccessList, SourceNatAddress, interface_key,
+    match_values_of_protocol,
 };
-use types::{DropReason, FlowKey, Giid, Hop, Name, Protocol};
+use types::{DropReason, FlowKey, Giid, Name, Protocol};
 
 use super::classes::{
     EquivalentDestinations, EquivalentSenders, flow_key, lowest_value, service_routes,
@@ -64,7 +64,7 @@ pub(super) struct RoutingOutcome {
     allowed_by_default: Node,
     /// The flows, within a class of equivalent flows, to which this outcome applies. NAT rules can give the rest of the
     /// class a different outcome.
-    scope: Node,
+    pub(super) scope: Node,
 }
 
 impl RoutingOutcome {
@@ -290,21 +290,10 @@ impl<'a> ReachabilityBuilder<'a, '_> {
             *it.route == ServiceRouting::Fib
                 || routes.any(|it| it.next_hops.is_none() && it.target.is_none())
         });
-        let may_learn = follows_fib
-            && !self.input.dynamic_route_interfaces.is_empty()
-            && self.input.has_no_specific_route(inside.dst.ip);
-        let learning = self.input.dynamic_route_interfaces.iter();
-        let learning = learning.filter(|_| may_learn);
-        let learned = learning.map(|&interface| Egress {
-            service_route_name: None,
-            hop: Hop {
-                interface,
-                neighbor: inside.dst.ip,
-            },
-            destination: inside.dst,
-            pool: None,
-            has_no_known_failure: true,
-        });
+        let learned = self
+            .input
+            .learnable_egresses(inside.dst)
+            .filter(|_| follows_fib);
         if selection.service.is_some() {
             egresses.extend(learned.clone().map(Some));
         }
@@ -331,7 +320,7 @@ impl<'a> ReachabilityBuilder<'a, '_> {
 
     /// The routing outcomes of the class of the flow `key` on the path `delivery`: for the flows that are delivered, and
     /// for the others. There is none if `sender` fails the reverse path check.
-    fn routing_outcomes(
+    pub(super) fn routing_outcomes(
         &mut self,
         sender: &EquivalentSenders<'a>,
         key: &FlowKey,
@@ -478,8 +467,7 @@ impl<'a> ReachabilityBuilder<'a, '_> {
     ) {
         let ports = RangeSet::from((1, u16::MAX.into()));
         let mut by_outcome = self.redirected_flows(sender);
-        let redirected: Vec<_> = by_outcome.iter().map(|(_, flows)| *flows).collect();
-        let redirected = self.diagrams.combine_by_first_match(&redirected);
+        let translated = self.add_translated_flows(sender, &mut by_outcome);
         for (outcome, by_transport) in cells {
             let boxes = by_transport.into_iter().map(|(transports, destinations)| {
                 let destinations: RangeSet = destinations.into_iter().collect();
@@ -492,7 +480,7 @@ impl<'a> ReachabilityBuilder<'a, '_> {
             let flows = self.diagrams.restrict(flows, outcome.scope);
             by_outcome.push((
                 outcome,
-                self.diagrams.restrict_to_complement(flows, redirected),
+                self.diagrams.restrict_to_complement(flows, translated),
             ));
         }
         if let Some((outcome, received)) = self.tunnel_flows(sender) {

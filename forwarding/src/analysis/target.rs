@@ -73,7 +73,7 @@ impl DeliveryTarget {
 
 impl DestinationNat {
     /// The destination addresses before NAT that this translation maps into the set `translated`.
-    fn addresses_before_nat(self, translated: RangeSet) -> RangeSet {
+    pub(super) fn addresses_before_nat(self, translated: RangeSet) -> RangeSet {
         match self {
             Self::None => translated,
             Self::Fixed(address) if translated.contains(address_key(address)) => RangeSet::all(),

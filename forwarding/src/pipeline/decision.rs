@@ -1,7 +1,8 @@
 //! The policy, route and NAT decision for a flow.
 //!
 //! It changes nothing, and serves new sessions, peer sessions, revalidation, `trace` and the policy analysis alike.
-//! The order is tenant, redirect, service, route, firewall rules, access policy, return path and source NAT.
+//! The order is tenant, redirect, destination NAT rule or service, route, firewall rules, access policy, return path and
+//! source NAT.
 //! `fail_closed.rs` refuses the routes that would expose an encrypted service, and `tunnel_routes.rs` those that would
 //! bypass a tunnel.
 
@@ -143,7 +144,7 @@ impl<'a> ForwardingDecider<'a> {
         if let Some(redirect) = self.find_redirect(interface, key) {
             return self.decide_redirected_flow(interface, key, redirect);
         }
-        let delivery = self.select_service_and_egress(&ingress_of(interface), key, current);
+        let delivery = self.select_delivery(&ingress_of(interface), key, current);
         self.decide_with_delivery(interface, key, &delivery, current)
     }
 
@@ -156,7 +157,7 @@ impl<'a> ForwardingDecider<'a> {
     ) -> Result<SessionDecision<'a>, Refusal<'a>> {
         let CurrentPath { hop, destination } = current;
         let is_current = |it: &Egress<'_>| it.hop == hop && it.destination == destination;
-        let best = self.select_service_and_egress(&ingress_of(interface), key, Some(current));
+        let best = self.select_delivery(&ingress_of(interface), key, Some(current));
         let Some(other) = best.egress.filter(|it| !is_current(it)) else {
             return self.decide_with_delivery(interface, key, &best, Some(current));
         };

@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use fib::Origin;
 use ipnet::IpNet;
 use session::policy::{
-    Classification, RangeSet, Service, ServiceMatch, address_key, is_redirect_service,
+    Classification, Egress, RangeSet, Service, ServiceMatch, address_key, is_redirect_service,
 };
 use session::{AllowVerdict, PolicyIngress, ServiceRouting};
 use types::{DropReason, FlowKey, Giid, Hop, Name, Protocol};
@@ -75,6 +75,17 @@ impl<'a> ForwardingDecider<'a> {
         let encrypted = &self.site_networks().encrypted_addresses;
         encrypted.contains(address_key(destination))
             && self.is_unintended_wan_egress(delivery, destination)
+    }
+
+    /// Whether a `destination-nat` rule would send the flow `key` to the WAN over `egress`, although its old or new
+    /// destination is an address of an encrypted service.
+    pub(super) fn exposes_translated_flow(self, key: &FlowKey, egress: Egress<'_>) -> bool {
+        let (encrypted, target) = (
+            &self.site_networks().encrypted_addresses,
+            egress.destination.ip,
+        );
+        let is_encrypted = |address| encrypted.contains(address_key(address));
+        (is_encrypted(key.dst.ip) || is_encrypted(target)) && self.leaves_site(egress.hop, target)
     }
 
     fn is_unintended_wan_egress(
@@ -362,7 +373,7 @@ impl<O: Outbox> Pipeline<'_, O> {
                 .then_some(())
                 .ok_or(DropReason::EncryptionRequired);
         }
-        let delivery = decider.select_service_and_egress(from, key, None);
+        let delivery = decider.select_delivery(from, key, None);
         if decider.sends_to_remote_client_in_clear(&delivery) {
             return Err(DropReason::EncryptionRequired);
         }

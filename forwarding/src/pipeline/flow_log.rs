@@ -135,11 +135,16 @@ impl BatchEnv {
         reason: DropReason,
     ) {
         let policy = &self.topology.plan.policy;
-        let is_transit =
-            !self.topology.is_router_address(key.dst.ip) || policy.matches_port_forward(key);
+        let is_translated = self.decider().find_destination_nat(from, key).is_some();
+        let is_transit = is_translated
+            || !self.topology.is_router_address(key.dst.ip)
+            || policy.matches_port_forward(key);
         let selection = policy.classify_flow(from, &self.decider().key_for_service_match(key));
         let tenant = selection.tenant;
-        let service = selection.service.map(|it| it.service);
+        let service = selection
+            .service
+            .filter(|_| !is_translated)
+            .map(|it| it.service);
         let is_denied = reason == DropReason::AccessDenied;
         // A rule that contradicts the reason was never consulted, as for a reply.
         let is_consulted =
@@ -190,7 +195,7 @@ impl BatchEnv {
         let redirect = interface.and_then(|it| decider.find_redirect(it, key)?.to);
         let key = &redirect.map_or(*key, |dst| FlowKey { dst, ..*key });
         let rule = if is_transit && redirect.is_none() {
-            let delivery = decider.select_service_and_egress(from, key, None);
+            let delivery = decider.select_delivery(from, key, None);
             let decision = decider.authorize(from.interface, key, &delivery, None);
             decision.map_or_else(|it| it.rule, |it| it.firewall_rule)
         } else {

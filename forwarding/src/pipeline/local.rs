@@ -24,6 +24,12 @@ impl<'a> ForwardingDecider<'a> {
     /// The router gets only the flows that the service allows and would forward unchanged. A flow that the service
     /// drops, also for lack of a route, never reaches the router.
     pub(crate) fn is_port_forwarded(self, interface: &'a Interface, key: &FlowKey) -> bool {
+        if self
+            .find_destination_nat(&ingress_of(interface), key)
+            .is_some()
+        {
+            return true;
+        }
         let policy = self.policy();
         if !policy.matches_port_forward(key) {
             return false;

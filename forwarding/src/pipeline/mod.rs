@@ -23,6 +23,7 @@ mod arp_nd;
 mod classify;
 mod cross_node;
 mod decision;
+mod destination_nat;
 mod egress;
 mod fail_closed;
 mod firewall;

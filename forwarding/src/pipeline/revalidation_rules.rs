@@ -192,7 +192,7 @@ impl<'a> ForwardingDecider<'a> {
                     .is_some_and(|it| is_received(it, reply))
     }
 
-    /// Whether the destination of `session` is translated, and no port forward, 1:1 mapping or redirect has its target
+    /// Whether the destination of `session` is translated, and no port forward, 1:1 mapping or NAT rule has its target
     /// any more.
     fn is_destination_nat_removed(
         self,
@@ -205,6 +205,9 @@ impl<'a> ForwardingDecider<'a> {
         }
         if let Some(redirect) = self.find_redirect(interface, key) {
             return redirect.to != Some(target);
+        }
+        if let Some(found) = self.find_destination_nat(&ingress_of(interface), key) {
+            return found.to != target;
         }
         let inside = self.key_for_service_match(key);
         let set = self.policy().service_routes_for(&inside);
@@ -222,6 +225,11 @@ impl<'a> ForwardingDecider<'a> {
         let (key, CurrentPath { hop, destination }) = (&session.forward, session.current_path());
         // The session has stayed local, even if new ones go to a peer.
         let (from, classified) = (ingress_of(interface), self.key_for_service_match(key));
+        if let Some(best) = self.delivery_by_destination_nat(&from, key) {
+            return best
+                .egress
+                .is_some_and(|it| it.hop.interface == hop.interface);
+        }
         let selection = self.policy().classify_flow(&from, &classified);
         let egress = self.choose_egress(selection, &classified, None);
         let best = self.service_with_checked_egress(selection, key, egress);

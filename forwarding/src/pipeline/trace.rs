@@ -123,14 +123,19 @@ impl<O: Outbox> Pipeline<'_, O> {
             && let Ok(decision) = decider.decide_on_current_path(interface, &key, current)
         {
             trace.deciding_rule = Some(decision.verdict.allowing_rule.text.clone());
-            trace.route = self.env.route_for_trace(&decision, &key);
+            let translation = self.env.trace_destination_nat(interface, &key, trace);
+            trace.route = self
+                .env
+                .route_for_trace(&decision, &translation.unwrap_or(key));
             // A session keeps its translation when a later rule would give it another.
             let address = session.source_nat_mapping().map(|(_, outside)| outside.ip);
             let path = decision
                 .path
                 .ok()
                 .filter(|it| it.source_nat_address == address);
-            trace.nat_rule_number = path.and_then(|it| it.nat_rule_number);
+            trace.nat_rule_number = trace
+                .nat_rule_number
+                .or(path.and_then(|it| it.nat_rule_number));
         }
         if let Some(peered) = session.svr_state() {
             trace.route = Some(TraceRoute::Peer {
@@ -206,7 +211,11 @@ impl<O: Outbox> Pipeline<'_, O> {
             &ingress_of(interface),
             &env.decider().key_for_service_match(key),
         );
-        let service = selection.service.map(|it| it.service);
+        let translation = env.trace_destination_nat(interface, key, trace);
+        let service = selection
+            .service
+            .filter(|_| translation.is_none())
+            .map(|it| it.service);
         trace.service = service.map(|it| it.name.clone());
         let rules = service.into_iter().flat_map(|it| &it.rules);
         let allowing = rules
@@ -236,9 +245,9 @@ impl<O: Outbox> Pipeline<'_, O> {
             });
             return Ok((setup.hops.forward, true));
         }
-        trace.route = env.route_for_trace(&decision, key);
+        trace.route = env.route_for_trace(&decision, &translation.unwrap_or(*key));
         let path = decision.path?;
-        trace.nat_rule_number = path.nat_rule_number;
+        trace.nat_rule_number = trace.nat_rule_number.or(path.nat_rule_number);
         trace.source_after_nat = path.source_nat_address;
         trace.destination_after_nat = Some(path.destination).filter(|it| *it != key.dst);
         if trace.session.is_none() {
@@ -332,6 +341,24 @@ impl BatchEnv {
         let back = self.decider().route(key.src.ip, key, |_| true);
         back.and_then(|hop| self.topology.by_giid(hop.interface))
             .or_else(|| all.find(|it| self.decider().is_uplink(it.plan.giid)))
+    }
+
+    /// Records the `destination-nat` rule of the flow `key` in `trace`, and returns the translated flow.
+    fn trace_destination_nat(
+        &self,
+        interface: &Interface,
+        key: &FlowKey,
+        trace: &mut Trace,
+    ) -> Option<FlowKey> {
+        let found = self
+            .decider()
+            .find_destination_nat(&ingress_of(interface), key)?;
+        trace.nat_rule_number = Some(found.rule_number);
+        trace.destination_after_nat = Some(found.to);
+        Some(FlowKey {
+            dst: found.to,
+            ..*key
+        })
     }
 
     fn route_for_trace(&self, decision: &SessionDecision<'_>, key: &FlowKey) -> Option<TraceRoute> {

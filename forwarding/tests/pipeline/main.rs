@@ -13,6 +13,7 @@ mod asymmetric;
 mod bfd;
 mod capacity;
 mod delegation;
+mod destination_nat;
 mod fairness;
 mod firewall;
 mod first_packets;

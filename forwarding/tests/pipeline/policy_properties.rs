@@ -11,10 +11,10 @@ use forwarding::analysis::{
 use forwarding::model::plan::{PortIndex, Topology};
 use forwarding::{NextHopLiveness, Outcome, Plan, Routing};
 use session::policy::{
-    AccessRule, Action, DefaultAccess, FieldCondition, Firewall, FirewallRule, FlowMatch,
-    InterfaceNatRules, NatPool, NatRule, NatRules, Policy, PolicyInput, PoolEntry, PortMode,
-    RangeSet, RedirectAction, ServiceInput, SourceNatAction, SourceNatAddress, StaticMapping,
-    TenantInput, TenantPrefixInput, Transport, address_key, interface_key,
+    AccessRule, Action, DefaultAccess, DestinationNatAction, FieldCondition, Firewall,
+    FirewallRule, FlowMatch, InterfaceNatRules, NatPool, NatRule, NatRules, Policy, PolicyInput,
+    PoolEntry, PortMode, RangeSet, RedirectAction, ServiceInput, SourceNatAction, SourceNatAddress,
+    StaticMapping, TenantInput, TenantPrefixInput, Transport, address_key, interface_key,
     match_values_of_protocol, transport_key,
 };
 use types::digest::splitmix64;
@@ -284,6 +284,31 @@ impl RandomGenerator {
         plan
     }
 
+    fn with_destination_nat(&mut self, mut plan: Plan) -> Plan {
+        let rules = (0..3).map(|number| {
+            let address = self
+                .pick(&["192.0.2.6", "192.0.2.10", "198.51.100.10", "198.19.0.8"])
+                .parse()
+                .unwrap();
+            let (port, mut conditions) = (self.pick(&[None, Some(80)]), self.flow_match());
+            conditions.egress = FieldCondition::default();
+            conditions
+                .source
+                .exclude
+                .push(Arc::new(RangeSet::of_prefixes(["2000::/3"
+                    .parse()
+                    .unwrap()])));
+            if port.is_some() {
+                conditions.transport = FieldCondition::matching_values_in(
+                    match_values_of_protocol(Protocol::UDP).into(),
+                );
+            }
+            NatRule::new(number, conditions, DestinationNatAction { address, port })
+        });
+        plan.policy = Arc::new(Policy::clone(&plan.policy).with_destination_nat(rules.collect()));
+        plan
+    }
+
     fn random_test_flows(&mut self) -> BTreeSet<TestFlow> {
         let mut probes = BTreeSet::new();
         while probes.len() < TEST_FLOWS_PER_SEED {
@@ -534,6 +559,16 @@ fn computed_access_changes_with_nat_rules_match_real_forwarding() {
         random
             .random_overlapping_plans()
             .map(|it| random.with_nat_rules(it))
+    });
+}
+
+#[test]
+fn computed_access_changes_with_destination_nat_match_real_forwarding() {
+    check_access_changes(|random| {
+        let plans = random
+            .random_overlapping_plans()
+            .map(|it| random.with_nat_rules(it));
+        plans.map(|it| random.with_destination_nat(it))
     });
 }
 

@@ -5,14 +5,14 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use config::valid::{
-    self, NatAction, NetworkInterface, PoolPortAllocation, Router, StaticRouteTarget,
+    self, AddressMatch, NatAction, NetworkInterface, PoolPortAllocation, Router, StaticRouteTarget,
 };
 use forwarding::InterfacePlan;
 use ipnet::IpNet;
 use session::policy::{
-    IPV4_MAPPED_ADDRESS_RANGE, InterfaceNatRules, NatRule, NatRules, PortMode, RangeSet,
-    RedirectAction, ServiceInput, ServiceRouting, SourceNatAction, SourceNatAddress, StaticMapping,
-    addresses_of,
+    DestinationNatAction, FlowMatch, IPV4_MAPPED_ADDRESS_RANGE, InterfaceNatRules, NatRule,
+    NatRules, PortMode, RangeSet, RedirectAction, ServiceInput, ServiceRouting, SourceNatAction,
+    SourceNatAddress, StaticMapping, addresses_of,
 };
 use types::Giid;
 
@@ -56,7 +56,10 @@ pub(super) fn compile(
             .filter(|(length, ..)| *length == 0 || interface.source_nat);
         entry.gateways.extend(upstream.map(|(.., ip)| ip));
         let is_router = |ip| entry.gateways.contains(&ip) || routers.clone().any(|it| it.2 == ip);
-        let prefixes = public.iter().copied();
+        let prefixes = public
+            .iter()
+            .copied()
+            .chain(public_addresses_of_rules(router, interface));
         let on_link = prefixes.filter(|it| is_on_link(interface, *it) && !is_router(it.addr()));
         let pooled = entry.pools.iter().flat_map(|it| &it.0).map(|it| it.prefix);
         let mapped = mappings
@@ -108,6 +111,29 @@ fn extra_source_nat_addresses(
     addresses.filter(|ip| interface.addresses.iter().all(|it| it.interface.ip != *ip))
 }
 
+/// The single destination addresses of the `destination-nat` rules that apply on `interface`.
+fn public_addresses_of_rules(
+    router: &Router,
+    interface: &NetworkInterface,
+) -> impl Iterator<Item = IpNet> {
+    let rules = router.nat_rules.iter().filter(|rule| {
+        let ingress = &rule.conditions.ingress_interfaces;
+        let named = ingress.iter().find(|it| it.value == interface.name);
+        rule.action == NatAction::DestinationNat
+            && named.map_or_else(
+                || ingress.iter().all(|it| it.is_negated),
+                |it| !it.is_negated,
+            )
+    });
+    let destinations = rules.flat_map(|it| &it.conditions.destinations);
+    destinations.filter_map(|it| {
+        let AddressMatch::Prefix(prefix) = it.value else {
+            return None;
+        };
+        (!it.is_negated && prefix.network() == prefix.broadcast()).then_some(prefix)
+    })
+}
+
 fn host_service_ports(interface: &NetworkInterface, web_port: u16) -> RangeSet {
     let enabled = interface.host_services.iter().filter(|it| it.is_enabled);
     let transports = enabled.flat_map(|it| service_transports(it, web_port));
@@ -128,16 +154,11 @@ pub(super) fn compile_snat_and_redirect_rules(
                 redirects.push(NatRule::new(rule.number, conditions, action));
                 continue;
             }
+            (NatAction::DestinationNat, _) => continue,
             (NatAction::NoNat, _) => SourceNatAddress::Original,
             (NatAction::SourceNat, None) => SourceNatAddress::Egress,
             (NatAction::SourceNat, Some(address)) => {
-                let ipv4 = RangeSet::from(IPV4_MAPPED_ADDRESS_RANGE);
-                let other_family = if address.is_ipv4() {
-                    ipv4.complement()
-                } else {
-                    ipv4
-                };
-                conditions.source.exclude.push(Arc::new(other_family));
+                exclude_other_family(&mut conditions, address);
                 SourceNatAddress::Fixed(address)
             }
         };
@@ -150,6 +171,37 @@ pub(super) fn compile_snat_and_redirect_rules(
         source_rules.push(NatRule::new(rule.number, conditions, action));
     }
     (source_rules, redirects)
+}
+
+pub(super) fn compile_destination_nat_rules(
+    compiler: &FirewallCompiler<'_>,
+    rules: &[valid::NatRule],
+) -> Vec<NatRule<DestinationNatAction>> {
+    let compile = |rule: &valid::NatRule| {
+        let (address, port) = (rule.to_address?, rule.to_port);
+        let mut conditions = compiler.flow_match(&rule.conditions);
+        exclude_other_family(&mut conditions, address);
+        Some(NatRule::new(
+            rule.number,
+            conditions,
+            DestinationNatAction { address, port },
+        ))
+    };
+    rules
+        .iter()
+        .filter(|it| it.action == NatAction::DestinationNat)
+        .filter_map(compile)
+        .collect()
+}
+
+fn exclude_other_family(conditions: &mut FlowMatch, address: IpAddr) {
+    let ipv4 = RangeSet::from(IPV4_MAPPED_ADDRESS_RANGE);
+    let other = if address.is_ipv4() {
+        ipv4.complement()
+    } else {
+        ipv4
+    };
+    conditions.source.exclude.push(Arc::new(other));
 }
 
 /// Builds each interface's NAT rules from the pools and uplinks in service-routes, and adds those routes' gateways to

@@ -39,6 +39,10 @@ pub(crate) fn compile(
         .with_nat(nat)
         .with_stale_addresses(super::delegation::stale_addresses(router))
         .with_source_nat_and_redirects(source_rules, redirects)
+        .with_destination_nat(super::nat::compile_destination_nat_rules(
+            &compiler,
+            &router.nat_rules,
+        ))
         .with_firewall(compiler.compile_rules(rules))
 }
 

@@ -109,6 +109,17 @@ const fn next_hop_text(state: NextHopState) -> &'static str {
     }
 }
 
+fn explain_missing_service(trace: &Trace, FlowKey { dst, protocol, .. }: &FlowKey) -> String {
+    match (&trace.service, trace.destination_after_nat) {
+        (Some(service), _) => format!(
+            "Service {service} does not lead to the host behind the 1:1 mapping of {}.",
+            dst.ip
+        ),
+        (None, Some(target)) => format!("No firewall rule allows the translated flow to {target}."),
+        (None, None) => format!("No service covers {protocol} {dst}."),
+    }
+}
+
 fn explain_delivery(trace: &Trace) -> String {
     let egress = text_or_empty(trace.egress.as_ref());
     match trace.next_hop {
@@ -170,11 +181,7 @@ fn explain_drop(ctx: &NodeView, trace: &Trace, key: &FlowKey, reason: DropReason
         DropReason::NoService | DropReason::UnsolicitedInbound if trace.is_for_router => {
             explain_closed_port(trace, key)
         }
-        DropReason::NoService if trace.service.is_some() => format!(
-            "Service {service} does not lead to the host behind the 1:1 mapping of {}.",
-            dst.ip
-        ),
-        DropReason::NoService => format!("No service covers {protocol} {dst}."),
+        DropReason::NoService => explain_missing_service(trace, key),
         DropReason::NoRoute => match &trace.route {
             Some(TraceRoute::NoServiceRoute) => format!(
                 "Service {service} has no usable service-route to {} for tenant {tenant}.",
@@ -183,7 +190,10 @@ fn explain_drop(ctx: &NodeView, trace: &Trace, key: &FlowKey, reason: DropReason
             Some(TraceRoute::Fib(prefix, _)) => {
                 format!("The route {prefix} is a blackhole, or has no next hop on this node.")
             }
-            _ => format!("The FIB has no route to {}.", dst.ip),
+            _ => format!(
+                "The FIB has no route to {}.",
+                trace.destination_after_nat.unwrap_or(*dst).ip
+            ),
         },
         DropReason::NeighborUnreachable => explain_silent_next_hop(ctx, trace, &egress),
         DropReason::EgressDown => format!("The link of {egress} is down."),

@@ -41,9 +41,9 @@ export function nat(context) {
     }),
     listCard(context, {
       title: "NAT rules",
-      note: "Exceptions to source NAT, and redirects to the router, in order of their numbers.",
+      note: "Exceptions to source NAT, forwards with conditions, and redirects to the router.",
       rows: router.all("nat-rule").sort((one, other) => Number(one.name) - Number(other.name)),
-      columns: { Number: "number", Action: "action", ...CONDITION_COLUMNS, "New source": "to-address", Enabled: "enabled", Description: "description" },
+      columns: { Number: "number", Action: "action", ...CONDITION_COLUMNS, "New address": "to-address", "New port": "to-port", Enabled: "enabled", Description: "description" },
       add: addButton(context, "NAT rule", { parents: [router], list: "nat-rule" }),
     }),
     listCard(context, {

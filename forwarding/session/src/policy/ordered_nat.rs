@@ -46,6 +46,15 @@ pub struct RedirectAction {
     pub port: Option<u16>,
 }
 
+/// What a `destination-nat` rule does: it sends a flow to another host.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub struct DestinationNatAction {
+    /// The host. The rule's conditions must exclude the other address family.
+    pub address: IpAddr,
+    /// The host's port; `None` keeps the destination port. With a port, the rule must match only TCP and UDP.
+    pub port: Option<u16>,
+}
+
 /// One compiled NAT rule.
 #[derive(Clone, Debug)]
 pub struct NatRule<A> {

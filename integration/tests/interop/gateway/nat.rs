@@ -178,6 +178,14 @@ router pair nat-rule 30 tenant lan
 router pair nat-rule 30 destination-port 53
 router pair nat-rule 30 destination-port 5353
 router pair nat-rule 30 to-port 53
+router pair nat-rule 40 action destination-nat
+router pair nat-rule 40 destination 203.0.113.1
+router pair nat-rule 40 destination 203.0.113.40
+router pair nat-rule 40 destination-port 2222
+router pair nat-rule 40 to-address 192.0.2.100
+router pair nat-rule 40 to-port 8022
+firewall rule 10 destination-port 8022
+firewall rule 10 action allow
 router pair dns server 203.0.113.10
 router pair node NODE device-interface lan network-interface lan dns-forwarder true
 router pair node NODE session-processor-mode manual
@@ -198,6 +206,20 @@ fn check_nat_rules(pair: &Pair, active: Side) -> Result<Vec<(TcpStream, TcpStrea
         ensure!(u64_field(&trace, "nat_rule") == rule, "{trace}");
         ensure!(string_field(&trace, "nat_source") == translated, "{trace}");
     }
+    for (client, public, source) in [
+        (wan, "203.0.113.1:2222", "203.0.113.10"),
+        (wan, "203.0.113.40:2222", "203.0.113.10"),
+        (lan, "203.0.113.1:2222", "203.0.113.1"),
+        (lan, "203.0.113.40:2222", "203.0.113.40"),
+    ] {
+        connections.push(open_nat_connection(
+            client,
+            lan,
+            [public, "192.0.2.100:8022", source],
+        )?);
+    }
+    let trace = pair.run_trace_command(active, "203.0.113.10 203.0.113.1:2222", None)?;
+    ensure!(u64_field(&trace, "nat_rule") == 40, "{trace}");
     // No host has the address that the client asks.
     for options in ["+notcp", "+tcp", "-p 5353"] {
         let line = format!("dig +short +time=1 +tries=1 {options} @198.51.100.53 host.example.net");
@@ -227,7 +249,7 @@ fn nat_rules_translate_as_the_trace_command_predicts_on_both_nodes(
     let log = pair.directory().join("resolver.log");
     let _resolver = Process::start(wan, "resolver", resolver, &log)?;
     let mut connections = check_nat_rules(&pair, active)?;
-    pair.wait_for_replication(2)?;
+    pair.wait_for_replication(6)?;
     pair.power_off(active)?;
     pair.wait_until_active(active.other())?;
     for (client, server) in &mut connections {

@@ -26,7 +26,9 @@ impl Query for ShowNatRequest {
         let mut reply = NatReply::default();
         for rule in &router.nat_rules {
             match rule.action {
-                NatAction::Redirect => reply.destination_nat.push(rule_entry(rule)),
+                NatAction::Redirect | NatAction::DestinationNat => {
+                    reply.destination_nat.push(rule_entry(rule));
+                }
                 NatAction::NoNat | NatAction::SourceNat => reply.source_nat.push(rule_entry(rule)),
             }
         }
@@ -72,9 +74,11 @@ fn rule_entry(rule: &NatRule) -> NatEntry {
         SourcePortMode::Random => "; random ports",
     };
     let translation = match (rule.action, rule.to_address, rule.to_port) {
-        (NatAction::NoNat, ..) => "none".to_owned(),
+        (NatAction::NoNat, ..) | (NatAction::DestinationNat, None, _) => "none".to_owned(),
         (NatAction::SourceNat, Some(address), _) => format!("{address}{ports}"),
         (NatAction::SourceNat, None, _) => format!("address of the egress{ports}"),
+        (NatAction::DestinationNat, Some(address), Some(port)) => format!("{address}, port {port}"),
+        (NatAction::DestinationNat, Some(address), None) => address.to_string(),
         (NatAction::Redirect, _, Some(port)) => format!("router, port {port}"),
         (NatAction::Redirect, _, None) => "router".to_owned(),
     };

@@ -14,6 +14,7 @@ impl Keyword for NatAction {
     const WORDS: &[(&str, Self)] = &[
         ("no-nat", Self::NoNat),
         ("source-nat", Self::SourceNat),
+        ("destination-nat", Self::DestinationNat),
         ("redirect", Self::Redirect),
     ];
 }
@@ -138,15 +139,15 @@ const fn rule_leaf(name: &'static str, kind: Kind, help: &'static str) -> Leaf {
 pub static NAT_ACTION: Leaf = rule_leaf(
     "action",
     Kind::Choice(keywords::<NatAction>),
-    "Leave the source as it is (no-nat), translate it (source-nat), or deliver the flow to the router's own service (redirect).",
+    "Leave the source as it is (no-nat), translate it (source-nat), send the flow to another host (destination-nat), or deliver it to the router's own service (redirect).",
 )
 .required();
 
-/// The source address that a `source-nat` rule gives its flows.
-pub static SNAT_TO_ADDRESS: Leaf = rule_leaf(
+/// The address that a `source-nat` or `destination-nat` rule gives its flows.
+pub static NAT_TO_ADDRESS: Leaf = rule_leaf(
     "to-address",
     Kind::Address,
-    "For source-nat: the source address. If omitted, the one that applies without the rule, or else the egress interface's.",
+    "For destination-nat: the host. For source-nat: the source address; if omitted, the one that applies without the rule, or else the egress interface's.",
 );
 
 /// How a `source-nat` rule chooses source ports.
@@ -157,11 +158,11 @@ pub static SOURCE_PORT_MODE: Leaf = rule_leaf(
 )
 .default("keep");
 
-/// The router's port to which a `redirect` rule delivers its flows.
-pub static REDIRECT_TO_PORT: Leaf = rule_leaf(
+/// The port to which a `redirect` or `destination-nat` rule delivers its flows.
+pub static NAT_TO_PORT: Leaf = rule_leaf(
     "to-port",
     Kind::number(1, 65_535),
-    "For redirect: the port of the router's service. If omitted, the destination port.",
+    "For destination-nat and redirect: the new destination port. If omitted, the port is unchanged.",
 );
 
 /// A numbered NAT rule, with its conditions and action.
@@ -181,10 +182,10 @@ pub static NAT_RULE: Branch = Branch::list(
         Item::Leaf(&firewall::DESTINATION_PORT),
         Item::Leaf(&firewall::ICMP_TYPE),
         Item::Leaf(&NAT_ACTION),
-        Item::Leaf(&SNAT_TO_ADDRESS),
+        Item::Leaf(&NAT_TO_ADDRESS),
         Item::Leaf(&SOURCE_PORT_MODE),
-        Item::Leaf(&REDIRECT_TO_PORT),
+        Item::Leaf(&NAT_TO_PORT),
     ],
-    "A translation for the flows that meet all its conditions. Redirects come first, and see the original destination; then the first other match decides.",
+    "A translation for the flows that meet all its conditions. Redirects come first, then destination-nat; both see the original destination. The first other match decides the source.",
 )
 .min_cluster_version(ClusterVersion::V17);

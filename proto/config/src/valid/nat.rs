@@ -56,15 +56,15 @@ pub struct BidirectionalNat {
 pub struct NatRule {
     /// The rule's number; rules with lower numbers are evaluated first.
     pub number: u32,
-    /// The conditions that a flow must meet. A redirect matches the destination before translation.
+    /// The conditions that a flow must meet. `redirect` and `destination-nat` match the original destination.
     pub conditions: FlowConditions,
     /// What the rule does with a matching flow.
     pub action: NatAction,
-    /// The source address of a `source-nat` rule, which then matches only flows of that family.
+    /// The new address of a `source-nat` or `destination-nat` rule, which then matches only flows of that family.
     pub to_address: Option<IpAddr>,
     /// How a `source-nat` rule chooses source ports.
     pub source_port_mode: SourcePortMode,
-    /// The router's port for a `redirect` rule; `None` keeps the destination port.
+    /// The new port of a `redirect` or `destination-nat` rule; `None` keeps the destination port.
     pub to_port: Option<u16>,
 }
 
@@ -77,6 +77,8 @@ pub enum NatAction {
     SourceNat,
     /// The flow is delivered to the router itself. The rule names its destination ports.
     Redirect,
+    /// The destination is translated. The rule names the new address.
+    DestinationNat,
 }
 
 /// How a NAT rule chooses source ports.

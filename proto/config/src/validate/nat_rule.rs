@@ -10,12 +10,13 @@ use super::view::{Interface, Router};
 use crate::candidate::Block;
 use crate::findings::Findings;
 use crate::schema::firewall::{
-    DESTINATION_PORT, EGRESS_INTERFACE, INGRESS_INTERFACE, RULE_ENABLED, SOURCE, TENANT,
+    DESTINATION, DESTINATION_PORT, EGRESS_INTERFACE, INGRESS_INTERFACE, RULE_ENABLED, SOURCE,
+    TENANT,
 };
 use crate::schema::interface::SOURCE_NAT;
 use crate::schema::nat::{
-    ADDRESS_POOL, EGRESS_NAT_POOL, MAX_NAT_RULES, NAT_ACTION, NAT_POOL, NAT_RULE,
-    POOL_PORT_ALLOCATION, POOL_PREFIX, REDIRECT_TO_PORT, SNAT_TO_ADDRESS, SOURCE_PORT_MODE,
+    ADDRESS_POOL, EGRESS_NAT_POOL, MAX_NAT_RULES, NAT_ACTION, NAT_POOL, NAT_RULE, NAT_TO_ADDRESS,
+    NAT_TO_PORT, POOL_PORT_ALLOCATION, POOL_PREFIX, SOURCE_PORT_MODE,
 };
 use crate::valid::{NatAction, PoolPortAllocation};
 
@@ -35,11 +36,13 @@ pub(super) fn check_nat_rules(router: &Router<'_>, findings: &mut Findings) {
             continue;
         };
         check_action_settings(rule, action, findings);
-        if let Some(address) = rule.get_if_valid(&SNAT_TO_ADDRESS)
+        if action == NatAction::DestinationNat {
+            check_destination_nat(&taken, rule, findings);
+        } else if let Some(address) = rule.get_if_valid(&NAT_TO_ADDRESS)
             && let Some((reason, next_step)) =
                 snat_address_error_and_fix(router, &taken, rule, address)
         {
-            findings.error(rule.leaf_problem(&SNAT_TO_ADDRESS, reason, next_step));
+            findings.error(rule.leaf_problem(&NAT_TO_ADDRESS, reason, next_step));
         }
     }
 }
@@ -52,17 +55,27 @@ fn egress_interface_names(rule: &Block) -> impl Iterator<Item = &str> {
 
 /// Checks that `rule` has the settings that `action` needs, and none of another action.
 fn check_action_settings(rule: &Block, action: NatAction, findings: &mut Findings) {
-    for (leaf, needed, word) in [
-        (&SNAT_TO_ADDRESS, NatAction::SourceNat, "source-nat"),
-        (&SOURCE_PORT_MODE, NatAction::SourceNat, "source-nat"),
-        (&REDIRECT_TO_PORT, NatAction::Redirect, "redirect"),
+    let is_source_nat = action == NatAction::SourceNat;
+    let changes_destination = matches!(action, NatAction::Redirect | NatAction::DestinationNat);
+    for (leaf, applies, word) in [
+        (
+            &NAT_TO_ADDRESS,
+            is_source_nat || action == NatAction::DestinationNat,
+            "source-nat or destination-nat",
+        ),
+        (&SOURCE_PORT_MODE, is_source_nat, "source-nat"),
+        (
+            &NAT_TO_PORT,
+            changes_destination,
+            "redirect or destination-nat",
+        ),
     ] {
-        if rule.has(leaf) && action != needed {
+        if rule.has(leaf) && !applies {
             let reason = format!("it applies only to action {word}");
             findings.error(rule.leaf_problem(leaf, reason, "remove it, or change the action"));
         }
     }
-    if action == NatAction::SourceNat && egress_interface_names(rule).next().is_none() {
+    if is_source_nat && egress_interface_names(rule).next().is_none() {
         let reason = "source-nat must name the interfaces on which it translates";
         findings.error(rule.block_problem(reason, "add egress-interface"));
     }
@@ -77,11 +90,45 @@ fn check_action_settings(rule: &Block, action: NatAction, findings: &mut Finding
         let reason = "it also redirects flows that arrive on an uplink for an inner server";
         findings.add_warning(rule.block_problem(reason, "add tenant, ingress-interface or source"));
     }
-    if action == NatAction::Redirect && rule.has(&EGRESS_INTERFACE) {
-        let reason = "a redirect applies before the flow is routed";
+    if changes_destination && rule.has(&EGRESS_INTERFACE) {
+        let reason = "this action applies before the flow is routed";
         let next_step = "name the ingress-interface or the destination instead";
         findings.error(rule.leaf_problem(&EGRESS_INTERFACE, reason, next_step));
     }
+}
+
+fn check_destination_nat(taken: &AddressesInUse<'_>, rule: &Block, findings: &mut Findings) {
+    if !rule.has(&NAT_TO_ADDRESS) {
+        findings.error(rule.block_problem("destination-nat must name a host", "add to-address"));
+    }
+    if rule.has(&NAT_TO_PORT) && !rule.has(&DESTINATION_PORT) {
+        let reason = "the rule must name the ports that it translates";
+        findings.error(rule.leaf_problem(&NAT_TO_PORT, reason, "add destination-port"));
+    }
+    if ![&TENANT, &INGRESS_INTERFACE, &SOURCE, &DESTINATION]
+        .iter()
+        .any(|it| rule.has(it))
+    {
+        let reason = "it also translates the flows of inner hosts to the Internet";
+        findings.add_warning(rule.block_problem(reason, "add ingress-interface or destination"));
+    }
+    let Some(address) = rule.get_if_valid::<IpAddr>(&NAT_TO_ADDRESS) else {
+        return;
+    };
+    let (reason, next_step) = if !is_unicast(address.into()) {
+        (
+            "it is not routable unicast",
+            "type an address that a host can have",
+        )
+    } else if matches!(
+        taken.get(&address),
+        Some((AddressPurpose::Interface | AddressPurpose::Utility, _))
+    ) {
+        ("it is the router's address", "use action redirect")
+    } else {
+        return;
+    };
+    findings.error(rule.leaf_problem(&NAT_TO_ADDRESS, reason, next_step));
 }
 
 /// If replies to the source NAT `address` of `rule` could not arrive on the rule's egress interfaces, returns the

@@ -230,6 +230,7 @@ fn nat_address_that_is_a_gateway_names_the_next_hop_as_written() {
 #[test]
 fn nat_rules_with_unusable_settings_are_rejected() {
     let snat = "action source-nat, egress-interface wan";
+    let dnat = "action destination-nat, ingress-interface wan";
     let dns = "action redirect, destination-port 53";
     for (base, more, reason) in [
         (
@@ -246,6 +247,14 @@ fn nat_rules_with_unusable_settings_are_rejected() {
         (dns, "egress-interface wan", "before the flow is routed"),
         (dns, "to-address 192.0.2.1", "only to action source-nat"),
         (dns, "protocol gre", "only tcp and udp"),
+        (dnat, "protocol tcp", "must name a host"),
+        (dnat, "to-address 192.0.2.1", "the router's address"),
+        (dnat, "to-address 224.0.0.1", "not routable"),
+        (
+            "action destination-nat, to-address 192.0.2.80",
+            "to-port 80",
+            "must name the ports",
+        ),
         (snat, "to-port 53", "only to action redirect"),
         (snat, "source missing", "no address-set"),
         (snat, "to-address 224.0.0.1", "not routable"),

@@ -40,9 +40,9 @@ pub(super) fn build_nat_rules(router: &Block) -> Result<Vec<NatRule>, Problem> {
                 number: block.get(&RULE_NUMBER)?,
                 conditions: super::firewall::build_flow_conditions(block)?,
                 action: block.get(&schema::NAT_ACTION)?,
-                to_address: block.find(&schema::SNAT_TO_ADDRESS)?,
+                to_address: block.find(&schema::NAT_TO_ADDRESS)?,
                 source_port_mode: block.get(&schema::SOURCE_PORT_MODE)?,
-                to_port: block.find(&schema::REDIRECT_TO_PORT)?,
+                to_port: block.find(&schema::NAT_TO_PORT)?,
             });
         }
     }

@@ -1,0 +1,125 @@
+//! `destination-nat` rules, on four shards and on both nodes.
+
+use std::sync::Arc;
+
+use forwarding::Plan;
+use session::policy::{
+    Action, DestinationNatAction, FieldCondition, Firewall, FirewallRule, FlowMatch, NatRule,
+    Policy, RangeSet,
+};
+use types::DropReason;
+
+use crate::support::frames::FrameBuilder;
+use crate::support::plan::fib_with_routes;
+use crate::support::{
+    CLIENT, CLIENT_MAC, DMZ_HOST, LAN, LAN_VIRTUAL_MAC, SERVER, SERVER_MAC, SOURCE_NAT_IP,
+    TestBench, WAN, WAN_VIRTUAL_MAC, frame_from_client,
+};
+
+/// The source ports of the test flows: enough to spread them over every shard.
+const SOURCE_PORTS: core::ops::Range<u16> = 40_000..40_016;
+
+fn host(address: &str) -> RangeSet {
+    RangeSet::of_prefixes([format!("{address}/32").parse().unwrap()])
+}
+
+/// Sends all flows of `source` to port 80 of `target`, and allows the flows to `allowed`.
+fn translate(plan: &mut Plan, (source, target): (&str, &str), allowed: &str) {
+    let [source, destination] =
+        [source, allowed].map(|it| FieldCondition::matching_values_in(host(it)));
+    let action = DestinationNatAction {
+        address: target.parse().unwrap(),
+        port: Some(80),
+    };
+    let rule = NatRule::new(
+        10,
+        FlowMatch {
+            source,
+            ..FlowMatch::default()
+        },
+        action,
+    );
+    let allow = FirewallRule::new(
+        1,
+        Action::Allow,
+        FlowMatch {
+            destination,
+            ..FlowMatch::default()
+        },
+        allowed,
+    );
+    let policy = Policy::clone(&plan.policy).with_destination_nat(vec![rule]);
+    plan.policy = Arc::new(policy.with_firewall(Firewall::new(vec![allow])));
+}
+
+fn request(public: &str, port: u16) -> Vec<u8> {
+    FrameBuilder::new(SERVER_MAC, WAN_VIRTUAL_MAC, SERVER, public).udp(port, 8080, b"q")
+}
+
+#[track_caller]
+fn assert_round_trips(bench: &mut TestBench, public: &str) {
+    for port in SOURCE_PORTS {
+        let inside = FrameBuilder::new(LAN_VIRTUAL_MAC, CLIENT_MAC, SERVER, CLIENT).ttl(63);
+        assert_eq!(
+            bench.assert_forwarded(WAN, request(public, port)),
+            inside.udp(port, 80, b"q")
+        );
+        let outside = FrameBuilder::new(WAN_VIRTUAL_MAC, SERVER_MAC, public, SERVER).ttl(63);
+        let reply = frame_from_client(SERVER).udp(80, port, b"a");
+        assert_eq!(
+            bench.assert_forwarded(LAN, reply),
+            outside.udp(8080, port, b"a")
+        );
+    }
+}
+
+#[test]
+fn sessions_survive_a_takeover_and_a_commit_and_end_with_their_rule() {
+    for public in [SOURCE_NAT_IP, DMZ_HOST, CLIENT] {
+        let mut first =
+            TestBench::with_edited_plan(4, |it| translate(it, (SERVER, CLIENT), CLIENT));
+        assert_round_trips(&mut first, public);
+        let mut bench = first.peer_after_takeover();
+        for (source, sessions) in [(SERVER, SOURCE_PORTS.len()), (DMZ_HOST, 0)] {
+            assert_eq!(bench.session_count(), SOURCE_PORTS.len());
+            assert_round_trips(&mut bench, public);
+            let mut plan = bench.topology.plan.clone();
+            translate(&mut plan, (source, CLIENT), CLIENT);
+            bench.reconfigure(plan);
+            bench.revalidate();
+            assert_eq!(bench.session_count(), sessions, "{public}");
+        }
+    }
+}
+
+#[test]
+fn translated_flow_needs_a_firewall_rule_for_its_target() {
+    let mut bench =
+        TestBench::with_edited_plan(1, |it| translate(it, (SERVER, CLIENT), SOURCE_NAT_IP));
+    assert_eq!(
+        bench.receive(WAN, request(SOURCE_NAT_IP, 40_000)),
+        Err(DropReason::NoService)
+    );
+}
+
+#[test]
+fn rule_sends_no_flow_of_an_encrypted_service_to_the_wan() {
+    for (encrypted, is_refused) in [
+        ("198.18.0.1", true),
+        ("198.19.0.1", true),
+        (DMZ_HOST, false),
+    ] {
+        let mut bench = TestBench::with_edited_plan(1, |plan| {
+            translate(plan, (CLIENT, "198.19.0.1"), "198.19.0.1");
+            plan.fib = Arc::new(fib_with_routes(&[("0.0.0.0/0", 2, SERVER)]));
+            let networks = Arc::make_mut(&mut plan.site_networks);
+            networks.wan_interfaces.insert(types::Giid(2));
+            networks.encrypted_addresses = host(encrypted);
+        });
+        let outcome = bench.receive(LAN, frame_from_client("198.18.0.1").udp(40_000, 7, b"q"));
+        assert_eq!(
+            outcome.err(),
+            is_refused.then_some(DropReason::EncryptionRequired)
+        );
+    }
+}
