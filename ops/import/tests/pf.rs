@@ -185,6 +185,25 @@ fn outbound_denial_on_an_uplink_loses_its_translated_source() {
 }
 
 #[test]
+fn forward_for_some_sources_is_a_nat_rule_that_keeps_its_position() {
+    let restricted =
+        "destination-port 2222 action destination-nat to-address 198.18.20.80 to-port 22";
+    assert_contains(
+        &convert_pfsense(OFFICE).unwrap(),
+        &["port-target 8000", restricted],
+    );
+    let overlapping = office_with(
+        "<port>443</port></destination><target>",
+        "<port>2222</port></destination><target>",
+    );
+    fill_placeholders(&overlapping, &OFFICE_DEVICES);
+    assert_contains(
+        &overlapping,
+        &["to-address 198.18.20.80 to-port 8000 nat-rule", restricted],
+    );
+}
+
+#[test]
 fn forward_that_bypasses_inbound_rules_meets_the_outbound_ones() {
     let import = office_with(
         "<local-port>8000</local-port>",

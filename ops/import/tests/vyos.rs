@@ -88,7 +88,7 @@ fn rules_that_drop_replies_need_a_decision_whose_line_can_be_deleted() {
 }
 
 #[test]
-fn hairpin_rule_shares_the_service_of_its_forward() {
+fn forward_without_a_destination_and_its_hairpin_rule_become_nat_rules() {
     let rule = |number, interface| {
         [
             "protocol tcp",
@@ -108,7 +108,13 @@ fn hairpin_rule_shares_the_service_of_its_forward() {
     .concat();
     let import = convert_vyos(&text).unwrap();
     fill_placeholders(&import, &["true", "true", "198.18.1.2", "198.18.1.3"]);
-    assert_contains(&import, &["tenant eth0 service-name forward-1 tenant eth1"]);
+    assert_contains(
+        &import,
+        &[
+            "ingress-interface eth0 protocol tcp destination-port 80 action destination-nat to-address 198.18.20.80",
+            "ingress-interface eth1 destination 203.0.113.2 protocol tcp destination-port 80 action destination-nat",
+        ],
+    );
 }
 
 #[test]

@@ -108,10 +108,8 @@ def judge(firewall, flow, trace):
     """Names the outcome, or returns None if the trace differs from the source in a way that the manual does not list."""
     if outcome := agreement(firewall, flow, firewall.decide(flow), trace):
         return outcome
-    if agreement(firewall, flow, firewall.decide(flow, with_tandem_nat=True), trace):
-        return "listed difference: scope of destination NAT"
-    if trace.get("reason") == "firewall-dropped" and firewall.is_excluded_by_forward(flow):
-        return "listed difference: dropped for a forward's sources"
+    if agreement(firewall, flow, firewall.decide(flow, reflects_one_to_one=True), trace):
+        return "listed difference: a 1:1 address works from inside"
     return None
 
 
@@ -125,11 +123,14 @@ def agreement(firewall, flow, decision, trace):
     if not trace.get("rule") or reason in ("firewall-dropped", "firewall-rejected"):
         return None
     if result.egress is None:
+        if reason == "no-route" and (trace.get("service") or "").startswith("forward-"):
+            return "listed difference: a forwarded port does not reach the router"
         # Whether a service listens is not a matter of the rules.
         return "allow to the router" if trace["verdict"] != "forward" else None
     uplinks = {interface for prefix, interface in firewall.routes if prefix.prefixlen == 0}
     if reason == "relay-denied" and flow.ingress == result.egress and flow.ingress in uplinks:
-        return "allow, but not sent back out of the uplink"
+        # The firewall verdicts agree. Tandem's routing then refuses to send the flow back out of its uplink.
+        return "allow, then not relayed" if result.destination == flow.destination else None
     if trace["verdict"] != "forward" or trace["egress"] != firewall.names[result.egress]:
         return None
     if result.destination == flow.destination:

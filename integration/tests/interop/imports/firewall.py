@@ -53,16 +53,12 @@ class Firewall:
         routes = [it for it in self.routes if address in it[0]]
         return max(routes, key=lambda it: it[0].prefixlen)[1] if routes else None
 
-    def is_excluded_by_forward(self, _flow):
-        """Whether the flow goes to the public or private end of a port forward that is not for its source."""
-        return False
-
-    def decide(self, flow, with_tandem_nat=False):
+    def decide(self, flow, reflects_one_to_one=False):
         """Returns allow, drop, reject or no-route, the deciding rule, and the flow after destination NAT.
 
-        `with_tandem_nat` applies destination NAT to the flows that the manual's list of differences names.
+        `reflects_one_to_one` applies 1:1 NAT on all interfaces, as Tandem does.
         """
-        flow = self.translate(flow, with_tandem_nat)
+        flow = self.translate(flow, reflects_one_to_one)
         if not self.is_own(flow.destination):
             flow = flow._replace(egress=self.route(flow.destination))
             if flow.egress is None:

@@ -96,28 +96,17 @@ class Pf(Firewall):
             and all(self.matches_end(rule, end, flow) for end in ("source", "destination"))
         )
 
-    def is_excluded_by_forward(self, flow):
-        for rule in self.root.findall("nat/rule"):
-            if flow.ingress != value(rule, "interface") or self.matches_end(rule, "source", flow):
-                continue
-            target, shift = self.target_of(rule)
-            public_port = flow.destination_port and flow.destination_port - shift
-            is_direct = flow.destination == target and has_port(value(rule, "destination/port"), public_port)
-            if is_direct or (self.matches_end(rule, "destination", flow) and self.translate(flow, False) == flow):
-                return True
-        return False
-
     def target_of(self, rule):
         shift = int(value(rule, "local-port")) - int(value(rule, "destination/port").split("-")[0])
         return ip_address(self.expand(value(rule, "target"))[0]), shift
 
-    def translate(self, flow, with_tandem_nat):
+    def translate(self, flow, reflects_one_to_one):
         for rule in self.root.findall("nat/rule"):
             if self.matches(rule, flow.ingress, flow):
                 target, shift = self.target_of(rule)
                 return flow._replace(destination=target, destination_port=flow.destination_port + shift)
         for rule in self.root.findall("nat/onetoone"):
-            applies = with_tandem_nat or flow.ingress == value(rule, "interface")
+            applies = reflects_one_to_one or flow.ingress == value(rule, "interface")
             if applies and str(flow.destination) == value(rule, "external"):
                 return flow._replace(destination=ip_address(value(rule, "source/address")))
         return flow

@@ -124,11 +124,8 @@ class Vyos(Firewall):
             and self.matches_end(at(rule, "destination"), flow.destination, flow.destination_port)
         )
 
-    def translate(self, flow, with_tandem_nat):
-        is_for_ingress = any(it == flow.ingress and own.ip == flow.destination for it, own in self.addresses)
+    def translate(self, flow, _reflects_one_to_one):
         for rule in rules_of(at(self.root, "nat destination")):
-            if with_tandem_nat and not is_for_ingress and not at(rule, "destination address"):
-                continue
             if flow.source.version == 4 and self.matches(rule, flow):
                 port = int(value(rule, "translation port") or 0) or flow.destination_port
                 return flow._replace(destination=ip_address(value(rule, "translation address")), destination_port=port)

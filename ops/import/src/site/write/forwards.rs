@@ -1,13 +1,14 @@
-//! Writes port forwards as services.
+//! Writes port forwards as services or NAT rules.
 //!
-//! A service selects flows by destination only. The tenant of its route stands for the ingress interface, and a
-//! firewall rule drops the sources that the forward excludes.
+//! A service selects flows by destination only, and the tenant of its route stands for the ingress interface. A forward
+//! with other conditions becomes a `destination-nat` rule.
 
 use std::collections::BTreeMap;
 
 use super::nat::shared_in_place_of;
 use crate::report::ImportError;
-use crate::site::condition::Condition;
+use crate::site::condition::{Condition, Term};
+use crate::site::interface::Interface;
 use crate::site::rule::{Action, Combiner, Match, Rule};
 use crate::site::{Domain, NatRule, PortForward, Site};
 use crate::statement::{Statement, placeholder};
@@ -16,24 +17,12 @@ pub(super) fn write_forwards(
     site: &mut Site,
     authority: &mut Statement,
 ) -> Result<(), ImportError> {
-    let (mut names, mut written) = (BTreeMap::new(), Vec::new());
-    for forward in std::mem::take(&mut site.forwards) {
-        let rule = &forward.rule;
-        if !rule.is_enabled || rule.matching.is_empty() {
-            site.notes.dropped(
-                &rule.origin,
-                "it is disabled, or matches no flow of an imported interface",
-            );
-        } else if forward.target.is_loopback()
-            || site
-                .interfaces
-                .iter()
-                .any(|it| it.has_address(forward.target))
-        {
-            add_redirect(site, forward);
-        } else if let Some(mut service) = service_of(site, &forward) {
-            let mut route = route_of(&forward);
-            // Forwards that differ only in their sources or ingress interfaces share a service.
+    let forwards = take_forwards_to_hosts(site)?;
+    let mut names = BTreeMap::new();
+    for (forward, service) in forwards.iter().zip(services_of(site, &forwards)?) {
+        if let Some(mut service) = service {
+            let mut route = route_of(forward);
+            // Forwards that differ only in their ingress interfaces share a service.
             let mut key = format!(
                 "{} {:?} {}",
                 forward.target,
@@ -45,7 +34,7 @@ pub(super) fn write_forwards(
             }
             let number = names.len() + 1;
             let name: &String = names.entry(key).or_insert_with(|| {
-                service.describe(&rule.description);
+                service.describe(&forward.rule.description);
                 format!("forward-{number}")
             });
             route.set("service-name", name);
@@ -53,24 +42,121 @@ pub(super) fn write_forwards(
             site.router
                 .add_block("service-route", &[name.as_str()])
                 .body = route.body;
-            written.push((forward.translated_flows(), forward));
         } else {
-            site.notes.require_decision(&rule.origin, "the forward is left out, because it needs a fixed list of public addresses, protocols and ports");
+            add_destination_nat(site, forward);
         }
     }
-    add_rules(site, &written)
+    add_rules(site, &forwards)
 }
 
-/// Puts the rules that the `written` forwards imply before all others.
-fn add_rules(site: &mut Site, written: &[(Match, PortForward)]) -> Result<(), ImportError> {
-    let mut rules = Vec::new();
-    for (flows, forward) in written {
-        if let Some(rule) = source_restriction(forward, flows, written) {
-            site.notes.changed(&rule.origin, "a firewall rule now drops the other sources, also if they address the server directly");
-            rules.push(rule);
+/// Returns the enabled forwards that lead to a host, and converts those that lead to the router.
+fn take_forwards_to_hosts(site: &mut Site) -> Result<Vec<PortForward>, ImportError> {
+    let (mut to_hosts, mut work) = (Vec::<PortForward>::new(), Combiner::default());
+    for mut forward in std::mem::take(&mut site.forwards) {
+        let (rule, target) = (&forward.rule, forward.target);
+        if !rule.is_enabled || rule.matching.is_empty() {
+            site.notes.dropped(
+                &rule.origin,
+                "it is disabled, or matches no flow of an imported interface",
+            );
+        } else if target.is_loopback() || site.interfaces.iter().any(|it| it.has_address(target)) {
+            work.count(to_hosts.len(), 0)?;
+            if to_hosts
+                .iter()
+                .any(|it| it.rule.within(&rule.matching).is_some())
+            {
+                site.notes.require_decision(
+                    &rule.origin,
+                    "the redirect comes before an earlier forward of the same flows",
+                );
+            }
+            add_redirect(site, forward);
+        } else {
+            resolve_public_addresses(site, &mut forward);
+            to_hosts.push(forward);
         }
     }
-    for (flows, forward) in written.iter().filter(|it| it.1.bypasses_rules) {
+    Ok(to_hosts)
+}
+
+/// Lists the fixed public addresses of `forward`, with shared ones in place of those that stay with node a.
+fn resolve_public_addresses(site: &mut Site, forward: &mut PortForward) {
+    let Rule {
+        matching, origin, ..
+    } = &mut forward.rule;
+    if let Some(mut addresses) = matching.destination.literals() {
+        for address in &mut addresses {
+            if let Some(shared) = shared_in_place_of(site, address) {
+                site.notes.changed(
+                    origin,
+                    &format!("it forwards the shared address {shared} in place of {address}"),
+                );
+                *address = shared.to_string();
+            }
+        }
+        matching.destination =
+            Condition::any_of(addresses.iter().filter_map(|it| Term::address(it)));
+    } else if forward.is_reflected && forward.public_interface.is_none() {
+        // On the inner interfaces, it would intercept traffic to the Internet.
+        forward.is_reflected = false;
+        site.notes.changed(origin, "it has no fixed public address, so it applies only on its own interface, without reflection");
+    }
+}
+
+/// The service of each of `forwards`, or `None` for one that needs a NAT rule. Rules come before services, so that
+/// includes a forward that overlaps a later rule.
+fn services_of(
+    site: &Site,
+    forwards: &[PortForward],
+) -> Result<Vec<Option<Statement>>, ImportError> {
+    let uplinks = site.interface_names(Interface::is_uplink);
+    let (mut services, mut later_rules, mut work) = (Vec::new(), Vec::new(), Combiner::default());
+    for forward in forwards.iter().rev() {
+        work.count(later_rules.len(), 0)?;
+        let (rule, ingress) = (
+            rule_with_reflection(forward),
+            &forward.rule.matching.ingress,
+        );
+        let service = service_of(forward).filter(|_| {
+            ingress.as_ref().is_none_or(|it| it.is_subset(&uplinks))
+                && later_rules.iter().all(|it| rule.within(it).is_none())
+        });
+        if service.is_none() {
+            later_rules.push(rule.matching);
+        }
+        services.push(service);
+    }
+    services.reverse();
+    Ok(services)
+}
+
+fn rule_with_reflection(forward: &PortForward) -> Rule {
+    let mut rule = forward.rule.clone();
+    rule.matching.ingress.take_if(|_| forward.is_reflected);
+    rule
+}
+
+fn add_destination_nat(site: &mut Site, forward: &PortForward) {
+    let (mut rule, mut translation) = (rule_with_reflection(forward), Statement::default());
+    // `to-address` selects the family.
+    rule.matching
+        .family
+        .take_if(|it| *it == Domain::of(forward.target));
+    translation.set("action", "destination-nat");
+    translation.set("to-address", &forward.target.to_string());
+    if let Some(port) = forward.target_port {
+        translation.set("to-port", &port.to_string());
+        if rule.matching.destination_port.is_any() {
+            rule.matching.destination_port = Condition::any_of(Term::port("1-65535"));
+        }
+    }
+    site.nat_rules.push(NatRule { rule, translation });
+}
+
+/// Puts the firewall rules that `forwards` imply before all others.
+fn add_rules(site: &mut Site, forwards: &[PortForward]) -> Result<(), ImportError> {
+    let mut rules = Vec::new();
+    for forward in forwards.iter().filter(|it| it.bypasses_rules) {
         site.notes.require_decision(
             &forward.rule.origin,
             "a firewall rule allows the forward's flows, also if they address the server directly",
@@ -80,7 +166,8 @@ fn add_rules(site: &mut Site, written: &[(Match, PortForward)]) -> Result<(), Im
             matching: Match {
                 source: own.source,
                 ingress: own.ingress,
-                ..flows.clone()
+                source_port: own.source_port,
+                ..forward.translated_flows()
             },
             ..forward.rule.clone()
         });
@@ -110,11 +197,11 @@ fn add_redirect(site: &mut Site, forward: PortForward) {
     site.nat_rules.push(NatRule { rule, translation });
 }
 
-fn service_of(site: &mut Site, forward: &PortForward) -> Option<Statement> {
-    let mut service = Statement::default();
-    let mut rule = forward.rule.clone();
-    if !rule.matching.source_port.is_any() {
-        rule.omit_setting("source port");
+/// The service of `forward`; `None` unless it takes fixed addresses and ports from all sources.
+fn service_of(forward: &PortForward) -> Option<Statement> {
+    let (mut service, rule) = (Statement::default(), &forward.rule);
+    if !rule.matching.source.is_any() || !rule.matching.source_port.is_any() {
+        return None;
     }
     if !rule.omissions.is_empty() {
         let choice = format!(
@@ -123,7 +210,15 @@ fn service_of(site: &mut Site, forward: &PortForward) -> Option<Statement> {
         );
         service.set("enabled", &placeholder(&choice));
     }
-    write_public_addresses(site, forward, &mut service)?;
+    if let Some(interface) = &forward.public_interface {
+        service.set("interface-address", interface);
+    } else {
+        for address in rule.matching.destination.literals()? {
+            if address.contains(':') == forward.target.is_ipv6() {
+                service.add_leaf("address", &address);
+            }
+        }
+    }
     let listed = |it: &Condition| {
         if it.is_any() {
             Some(Vec::new())
@@ -148,57 +243,6 @@ fn service_of(site: &mut Site, forward: &PortForward) -> Option<Statement> {
     Some(service)
 }
 
-fn write_public_addresses(
-    site: &mut Site,
-    forward: &PortForward,
-    service: &mut Statement,
-) -> Option<()> {
-    let Rule {
-        matching, origin, ..
-    } = &forward.rule;
-    if let Some(interface) = &forward.public_interface {
-        service.set("interface-address", interface);
-    } else if matching.destination.is_any() {
-        // On an inner interface, such a rule intercepts traffic to the Internet.
-        let uplinks =
-            site.interface_names(|it| it.is_uplink() && it.has_family(Domain::of(forward.target)));
-        for name in matching
-            .ingress
-            .as_ref()
-            .filter(|it| it.is_subset(&uplinks))?
-        {
-            let interface = site.interfaces.iter().find(|it| it.name == *name)?;
-            if interface.is_dynamic(Domain::of(forward.target)) {
-                service.add_leaf("interface-address", name);
-                continue;
-            }
-            for (address, _) in interface.shared_addresses() {
-                if address.addr().is_ipv4() == forward.target.is_ipv4() {
-                    service.add_leaf("address", &address.addr().to_string());
-                }
-            }
-        }
-        site.notes.changed(
-            origin,
-            "it names no destination, and now forwards only the addresses of its interface",
-        );
-    } else {
-        for mut address in matching.destination.literals()? {
-            if let Some(shared) = shared_in_place_of(site, &address) {
-                site.notes.changed(
-                    origin,
-                    &format!("it forwards the shared address {shared} in place of {address}"),
-                );
-                address = shared.to_string();
-            }
-            if address.contains(':') == forward.target.is_ipv6() {
-                service.add_leaf("address", &address);
-            }
-        }
-    }
-    Some(())
-}
-
 fn route_of(forward: &PortForward) -> Statement {
     let mut route = Statement::default();
     route.set("nat-target", &forward.target.to_string());
@@ -209,37 +253,4 @@ fn route_of(forward: &PortForward) -> Statement {
         route.add_leaf("tenant", tenant);
     }
     route
-}
-
-/// The rule that drops the `flows` of `forward` from the sources that no forward to the same server and port admits.
-fn source_restriction(
-    forward: &PortForward,
-    flows: &Match,
-    all: &[(Match, PortForward)],
-) -> Option<Rule> {
-    let mut rule = Rule::new(
-        &forward.rule.origin,
-        "sources that a port forward excludes",
-        flows.clone(),
-        Action::Drop,
-    );
-    // Inner hosts may reach the server directly, and the other rules decide that.
-    rule.matching
-        .ingress
-        .clone_from(&forward.rule.matching.ingress);
-    let excluded = |it: &PortForward| it.rule.matching.source.clone().negated_if(true);
-    rule.matching.source = rule.or_omit(excluded(forward), "source");
-    for (other_flows, other) in all {
-        if rule.matching.source.is_empty() {
-            break;
-        }
-        if other.target == forward.target
-            && other.rule.omissions.is_empty()
-            && other_flows.covers(flows)
-            && let Some(both) = excluded(other).and_then(|it| it.and(&rule.matching.source))
-        {
-            rule.matching.source = both;
-        }
-    }
-    (!rule.matching.is_empty()).then_some(rule)
 }
