@@ -222,11 +222,13 @@ pub(crate) fn session_bandwidth_is_reported_per_session_and_in_every_aggregate(
                 "{whose}: {stats:?}"
             );
         }
-        let top = show_rows(&pair, active, "sessions top bandwidth", "sessions")?;
-        ensure!(
-            matches!(&top[..], [it] if is_near(text_at_pointer(it, "/bits_per_second"))),
-            "{top:?}"
-        );
+        for side in [active, active.other()] {
+            let top = show_rows(&pair, side, "sessions top bandwidth", "sessions")?;
+            ensure!(
+                matches!(&top[..], [it] if is_near(text_at_pointer(it, "/bits_per_second"))),
+                "{top:?}"
+            );
+        }
         Ok(true)
     };
     std::thread::scope(|scope| {
@@ -242,7 +244,8 @@ pub(crate) fn session_bandwidth_is_reported_per_session_and_in_every_aggregate(
         is_over.store(true, Ordering::Relaxed);
         outcome
     })?;
-    ensure!(show_rows(&pair, active.other(), "sessions top bandwidth", "sessions")?.is_empty());
+    let of_standby = format!("sessions top bandwidth --node {}", active.other().name());
+    ensure!(show_rows(&pair, active, &of_standby, "sessions")?.is_empty());
     pair.check_running()
 }
 

@@ -468,12 +468,13 @@ impl ShowCommand {
             }
             Self::Sessions(args) if args.part.is_some() => {
                 let request = requests::sessions_request(args);
-                let part = if request.by_peer {
-                    view::svr_session_recovery_table
+                if request.by_peer {
+                    query
+                        .render(request, view::svr_session_recovery_table)
+                        .await
                 } else {
-                    view::top_sessions
-                };
-                query.render(request, part).await
+                    combined::top_sessions(query, request).await
+                }
             }
             Self::Sessions(args) => query.show(requests::sessions_request(args)).await,
             Self::Cluster(_) => query.show(ShowClusterRequest {}).await,

@@ -59,8 +59,8 @@ pub(crate) fn top_sessions(reply: &SessionsReply, _: ViewOptions) -> String {
         .column("Tenant", |it| it.tenant.as_deref().unwrap_or(""))
         .render(RowLimit::All);
     format!(
-        "{table}{} of {} sessions match and carry traffic on node {}; a standby forwards none\n",
-        reply.matched, reply.total, reply.node
+        "{table}{} of {} sessions match and carry traffic\n",
+        reply.matched, reply.total
     )
 }
 
