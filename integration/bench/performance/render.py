@@ -1,0 +1,106 @@
+"""Formats raw results as Markdown tables."""
+
+import math
+from collections import Counter
+from statistics import median
+
+from model import Benchmark, Json, Results, Row
+
+# The README names no winner if the medians are closer than this.
+TIE_TOLERANCE = 0.05
+
+
+def format_number(value: float) -> str:
+    """Rounds to three significant digits."""
+    rounded = float(f"{value:.3g}")
+    return f"{rounded:,.0f}" if abs(rounded) >= 100 else f"{rounded:g}"
+
+
+def format_samples(samples: list[float]) -> str:
+    spread = f"{format_number(min(samples))} to {format_number(max(samples))}, " if len(samples) > 1 else ""
+    return f"{format_number(median(samples))} ({spread}n={len(samples)})"
+
+
+def misses_target(row: Row, ours: list[float], peer: list[float]) -> bool:
+    if not row.target:
+        return False
+    operator, bound = row.target.split()
+    limit = float(bound.rstrip("×").replace(",", "")) * (median(peer) if bound.endswith("×") else 1)
+    return {"≥": median(ours) < limit, "≤": median(ours) > limit}[operator]
+
+
+def format_ratio(ours: list[float], peer: list[float]) -> str:
+    return f"{format_number(median(ours) / median(peer))}×" if peer and median(peer) > 0 else ""
+
+
+def format_grid(header: list[str], rows: list[list[str]]) -> str:
+    """Formats a table without its empty columns."""
+    used = [column for column in range(len(header)) if any(row[column] for row in rows)]
+    lines = [header, ["---"] * len(header), *rows]
+    return "\n".join("| " + " | ".join(line[column] for column in used) + " |" for line in lines)
+
+
+def describe_build_and_machine(benchmark: Benchmark, results: Results) -> str:
+    report = results.reports[benchmark.command][0]
+    machine = report["machine"]
+    kernel = machine["kernel"].split("-")[0]
+    return f"`{results.version}`, profile `{report['profile']}`, on {machine['cores']} cores of {machine['cpu']} with Linux {kernel}."
+
+
+def list_failed_checks(reports: list[Json], bold_rows: list[Row]) -> list[str]:
+    """Lists the failed checks of a benchmark that a bold figure may not explain, such as a lost connection."""
+    failures: Counter[str] = Counter()
+    for report in reports:
+        for case in report["cases"]:
+            details = case["details"] or {}
+            reasons = list(details.get("missed", []))
+            if details.get("wrong") or details.get("miscounted"):
+                reasons.append("a frame or a session counter was wrong")
+            if case["pass"] is False and not reasons and not any(row.matches(case) for row in bold_rows):
+                reasons.append("the benchmark's own check failed")
+            failures.update(f"`{case['case']}`: {reason}" for reason in reasons)
+    return [f"- {failure} in {count} of {len(reports)} runs." for failure, count in failures.items()]
+
+
+def format_table(benchmarks: list[Benchmark], results: Results) -> str:
+    """Formats one table of the performance page, with its commands and its origin."""
+    commands, lines, notes = [], [], []
+    for benchmark in benchmarks:
+        reports = results.reports[benchmark.command]
+        commands.append(f"tandem lab bench {benchmark.command}" + (f"    # {len(reports)} runs" if len(reports) > 1 else ""))
+        bold_rows = []
+        for row in benchmark.rows:
+            ours, peer = row.samples(reports)
+            if not ours:
+                notes.append(f"- Comparisons that this kernel does not allow are omitted: {row.baseline}.")
+                continue
+            figure = format_samples(ours)
+            if misses_target(row, ours, peer):
+                bold_rows.append(row)
+                figure = f"**{figure}**"
+            baseline = f"{row.baseline}: {format_samples(peer)}" if peer else ""
+            lines.append([row.label, figure, baseline, format_ratio(ours, peer), row.target])
+        notes += list_failed_checks(reports, bold_rows)
+        if errors := results.errors.get(benchmark.command):
+            notes.append(f"- Further runs of `{benchmark.command}` that ended with an error: {len(errors)}.")
+    parts = [
+        "\n".join(["```", *commands, "```"]),
+        format_grid(["Measurement", "Tandem", "Baseline", "Ratio", "Target"], lines),
+        describe_build_and_machine(benchmarks[0], results),
+        "\n".join(dict.fromkeys(notes)),
+    ]
+    return "\n\n".join(filter(None, parts))
+
+
+def format_headlines(benchmarks: list[Benchmark], results: Results) -> str:
+    """Formats the README's table."""
+    lines = []
+    for benchmark in benchmarks:
+        for row in filter(lambda row: row.headline, benchmark.rows):
+            ours, peer = map(median, row.samples(results.reports[benchmark.command]))
+            outcome = "Win" if (ours > peer) != row.target.startswith("≤") else "**Loss**"
+            if math.isclose(ours, peer, rel_tol=TIE_TOLERANCE):
+                outcome = f"Within {TIE_TOLERANCE:.0%}"
+            lines.append([row.headline, format_number(ours), f"{row.baseline}: {format_number(peer)}", outcome])
+    grid = format_grid(["Median", "Tandem", "Baseline", "Result"], lines)
+    return f"{grid}\n\n{describe_build_and_machine(benchmarks[0], results)}"
