@@ -8,6 +8,7 @@ pub(crate) mod matrix;
 mod messages;
 mod peering;
 mod sites;
+mod tunnel_bypass;
 mod tunnels;
 
 use config::valid::{AddressMatch, AssertionExpectation, Node, ReachabilityAssertion, Router};
@@ -52,7 +53,9 @@ pub(crate) fn review_config(
         let is_ambiguous = router.is_none() && new.routers().len() > 1;
         let prefix = is_ambiguous.then(|| format!("router {name}: "));
         let prefix = prefix.unwrap_or_default();
-        let warnings = peering::peering_warnings(&new, located).into_iter();
+        let warnings = peering::peering_warnings(&new, located)
+            .into_iter()
+            .chain(tunnel_bypass::bypass_warnings(&new, located));
         review.problems.extend(warnings.take(MAX_LISTED_ITEMS));
         if let Some(old) = old.as_deref().and_then(|it| it.router(name)) {
             let exposed = tunnels::exposed_networks(old, located).into_iter();

@@ -71,7 +71,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         if segment.is_some_and(|it| it != SegmentKind::Syn) && env.shared.steering.is_migrating() {
             return Err(DropReason::SessionAwaited);
         }
-        let path = env.path_for_router_flow(key, sender.uplink);
+        let path = env.path_for_router_flow(key, sender);
         let path =
             path.inspect_err(|_| self.reset_connection_to_resolver(sender, &packet.ip, key))?;
         check_addresses(path.source_ip, key.dst.ip)?;

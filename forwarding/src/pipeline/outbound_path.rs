@@ -1,7 +1,7 @@
 //! Chooses the next hop and source address of a flow that the router itself opens.
 //!
-//! The order is the sender's own choice of uplink, the uplink that leased a DNS resolver, a route more specific than
-//! the default, the service-routes of the destination, and any uplink.
+//! The order is the sender's own choice of uplink, the DNS forwarder's tunnel, the uplink that leased a DNS resolver, a
+//! route more specific than the default, the service-routes of the destination, and any uplink.
 
 use std::net::IpAddr;
 
@@ -14,6 +14,8 @@ use super::decision::ForwardingDecider;
 use super::punt::DNS_PORT;
 use crate::model::plan::Interface;
 use crate::state::env::BatchEnv;
+use crate::state::punt::PuntService;
+use crate::state::router_sessions::{LocalFlowOrigin, originating_local_service};
 
 #[derive(Clone, Copy)]
 pub(super) struct RouterOriginatedPath {
@@ -38,6 +40,19 @@ impl<'a> ForwardingDecider<'a> {
         routes.or_else(|| wider().filter(is_plain))
     }
 
+    /// The tunnel to which the routes send the flow `key` of the DNS forwarder, even if that tunnel is down.
+    ///
+    /// The forwarder sends the hosts' queries, which must not bypass the tunnel. The other local services may use an
+    /// uplink instead, because a tunnel can need them to resolve its peer's name or to publish the router's address.
+    fn required_tunnel_hop(self, service: PuntService, key: &FlowKey) -> Option<Hop> {
+        if service != PuntService::Dns || !self.topology.has_tunnels {
+            return None;
+        }
+        self.uplink_hop_for_router_flow(key)
+            .or_else(|| self.next_hop_from_fib(key))
+            .filter(|it| self.is_tunnel(it.interface))
+    }
+
     /// Whether `hop` is live, and passes the probes of the service-routes of `key`.
     pub(super) fn is_hop_live_and_passing_probes(self, hop: Hop, key: &FlowKey) -> bool {
         let (state, routes) = (&self.routing.next_hops, self.routes_for_router_flow(key));
@@ -47,15 +62,18 @@ impl<'a> ForwardingDecider<'a> {
 }
 
 impl BatchEnv {
-    /// The path of the new flow `key`, which is bound to `uplink` if there is one.
+    /// The path of the new flow `key` of `sender`.
     pub(super) fn path_for_router_flow(
         &self,
         key: &FlowKey,
-        uplink: Option<Giid>,
+        sender: LocalFlowOrigin,
     ) -> Result<RouterOriginatedPath, DropReason> {
-        let next_hop = match uplink {
+        let next_hop = match sender.uplink {
             Some(giid) => self.next_hop_via_interface(giid, key),
-            None => self.next_hop_for_router_flow(key),
+            None => self
+                .decider()
+                .required_tunnel_hop(sender.service, key)
+                .or_else(|| self.next_hop_for_router_flow(key)),
         };
         let next_hop = next_hop.ok_or(DropReason::NoRoute)?;
         self.check_router_flow_stays_private(key, next_hop)?;
@@ -137,12 +155,17 @@ impl BatchEnv {
     }
 
     /// Revalidates a session that the router opened. The session ends if its uplink loses the session's source address,
-    /// or fails while there is another choice; otherwise it keeps its uplink. After it ends, the local service's next
-    /// packet opens a new session.
+    /// fails while there is another choice, or is replaced by a required tunnel; otherwise it keeps its uplink. After it
+    /// ends, the local service's next packet opens a new session.
     pub(super) fn revalidate_router_session(&self, session: &Session) -> RevalidationResult {
         let (key, current) = (session.key(Direction::Forward), session.hops());
         let giid = current.forward.interface;
-        let best = self.next_hop_for_router_flow(&key);
+        let tunnel = originating_local_service(session)
+            .and_then(|it| self.decider().required_tunnel_hop(it, &key));
+        if tunnel.is_some_and(|it| it.interface != giid) {
+            return RevalidationResult::Ended;
+        }
+        let best = tunnel.or_else(|| self.next_hop_for_router_flow(&key));
         let kept = best.filter(|it| it.interface == giid);
         let kept = kept.or_else(|| self.next_hop_via_interface(giid, &key));
         let kept = kept.filter(|it| self.check_router_flow_stays_private(&key, *it).is_ok());

@@ -51,7 +51,7 @@ pub(crate) fn subscribe_dns_forwarder(bench: &TestBench) -> Subscription {
     forwarder
 }
 
-fn set_dhcp_leased_resolvers(bench: &mut TestBench, leases: &[(PortIndex, &str)]) {
+pub(crate) fn set_dhcp_leased_resolvers(bench: &mut TestBench, leases: &[(PortIndex, &str)]) {
     let mut plan = bench.topology.plan.clone();
     for (uplink, resolver) in leases {
         plan.interfaces[uplink.0].dhcp_dns_resolvers = vec![resolver.parse().unwrap()];
@@ -75,12 +75,12 @@ fn fail_wan_probes(bench: &mut TestBench) {
     bench.start_batch();
 }
 
-fn from_local_service(dst: &str) -> FrameBuilder {
+pub(crate) fn from_local_service(dst: &str) -> FrameBuilder {
     let mac = MacAddr::PUNT_INTERFACE;
     FrameBuilder::new(mac, mac, LOCAL_SERVICE_SOURCE_IP, dst)
 }
 
-fn send_router_packet(
+pub(crate) fn send_router_packet(
     bench: &mut TestBench,
     sender: LocalFlowOrigin,
     mut frame: Vec<u8>,

@@ -5,10 +5,16 @@ use std::sync::Arc;
 use fib::{Fib, NextHop, Origin, Path, Target};
 use forwarding::model::plan::PortIndex;
 use forwarding::model::site_networks::SiteNetworks;
-use forwarding::{Encapsulation, InterfacePlan, NeighborMap, NextHopLiveness, Outcome, Routing};
+use forwarding::{
+    Encapsulation, InterfacePlan, LocalFlowOrigin, NeighborMap, NextHopLiveness, Outcome,
+    PuntService, Routing,
+};
 use session::policy::{Action, FirewallRule, FlowMatch, NatRules, ServiceInput};
 use types::{DropReason, Giid, InterfaceAddress, MacAddr};
 
+use crate::outbound::{
+    from_local_service, send_dns_query, send_router_packet, set_dhcp_leased_resolvers,
+};
 use crate::support::frames::{FrameBuilder, arp_frame, neighbor_solicitation};
 use crate::support::plan::fib_with_routes;
 use crate::support::rules::{UNROUTED_HOST, port_forward_service, public_service, uplink_route};
@@ -204,6 +210,43 @@ fn only_another_tunnel_replaces_one_that_is_down() {
                 [Ok(expected); 3]
             );
         }
+    }
+}
+
+#[test]
+fn dns_forwarder_never_bypasses_the_tunnel_of_the_internet_service() {
+    let mut route = uplink_route(FAR_END, 1, 1);
+    route.next_hops.as_mut().unwrap()[0].interface = giid(PRIMARY);
+    for leases in [&[][..], &[(WAN, UNROUTED_HOST)]] {
+        let [direct, _] = internet_services();
+        let mut bench = router(direct, &[PRIMARY]);
+        set_dhcp_leased_resolvers(&mut bench, leases);
+        assert_eq!(send_dns_query(&mut bench, 50_000, UNROUTED_HOST).0, WAN);
+
+        bench.commit_policy(
+            vec![public_service("0.0.0.0/0", vec![route.clone()])],
+            NatRules::default(),
+        );
+        bench.start_batch();
+        for port in [50_000, 50_001] {
+            assert_eq!(send_dns_query(&mut bench, port, UNROUTED_HOST).0, PRIMARY);
+        }
+        fail_primary(&mut bench, WAN);
+        for port in [50_001, 50_002] {
+            assert_eq!(send_dns_query(&mut bench, port, UNROUTED_HOST).0, PRIMARY);
+        }
+
+        // The router must still resolve the name of the tunnel's peer.
+        let sender = LocalFlowOrigin {
+            service: PuntService::OutboundClient,
+            uplink: None,
+        };
+        let lookup = from_local_service(UNROUTED_HOST).udp(50_003, 53, b"q");
+        assert_eq!(
+            send_router_packet(&mut bench, sender, lookup),
+            Ok(Outcome::Sent)
+        );
+        assert_eq!(bench.take_single_sent_frame().0, WAN);
     }
 }
 

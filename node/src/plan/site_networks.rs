@@ -170,7 +170,7 @@ fn inner_prefixes(valid: &Valid, router: &Router) -> Vec<IpNet> {
     all
 }
 
-fn interfaces_of_route(route: &StaticRoute) -> impl Iterator<Item = Giid> {
+pub(crate) fn interfaces_of_route(route: &StaticRoute) -> impl Iterator<Item = Giid> {
     let via = match &route.target {
         StaticRouteTarget::Gateway { via, .. } | StaticRouteTarget::OnLink(via) => via.as_slice(),
         StaticRouteTarget::Recursive(_) | StaticRouteTarget::Blackhole => &[],

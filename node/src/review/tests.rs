@@ -2,6 +2,7 @@
 
 mod delegation;
 mod matrix;
+mod tunnel_bypass;
 
 use super::*;
 

@@ -20,7 +20,7 @@ use crate::schema::router::{
     GATEWAY_IP, HOP_INTERFACE, HOP_NODE, NEXT_HOP, SERVICE_NAME, SERVICE_ROUTE, USE_LEARNED_ROUTES,
 };
 use crate::schema::service_path::{ROUTE_PATH_LABEL, ROUTE_PRIORITY, ROUTE_TENANT};
-use crate::schema::tunnel::{REMOTE_NETWORK, TUNNEL};
+use crate::schema::tunnel::TUNNEL;
 
 pub(super) fn check_service_routes(
     authority: &Block,
@@ -190,7 +190,6 @@ fn check_next_hops<'a>(
         check_gateway(router, hop, interface, findings);
         if let Some(service) = service {
             check_gateway_family(hop, service, findings);
-            warn_of_bypassed_tunnel(router, hop, interface, service, findings);
             warn_of_missing_gateway(route, hop, interface, service, findings);
         }
         if let Some(half) = router.counterpart_interface(interface) {
@@ -232,33 +231,6 @@ fn needs_no_gateway_on_link_flag(interface: &Interface<'_>, gateway: IpAddr) -> 
     let mut addresses = interface.addresses.iter();
     is_link_local(gateway)
         || addresses.any(|it| it.gateway == Some(gateway) || it.subnet.is_some_and(lacks_room))
-}
-
-/// Warns if a tunnel has a default route that the next-hop of a service for all addresses does not follow.
-fn warn_of_bypassed_tunnel(
-    router: &Router<'_>,
-    hop: &Block,
-    interface: &Interface<'_>,
-    service: &Block,
-    findings: &mut Findings,
-) {
-    for tunnel in router
-        .block
-        .blocks(&TUNNEL)
-        .filter(|_| !interface.is_tunnel)
-    {
-        let networks: Vec<IpNet> = tunnel.get_all_if_valid(&REMOTE_NETWORK);
-        let addresses: Vec<IpNet> = service.get_all_if_valid(&SERVICE_ADDRESS);
-        if let Some(default) = networks
-            .iter()
-            .find(|it| it.prefix_len() == 0 && addresses.contains(it))
-        {
-            findings.add_warning(hop.block_problem(
-                format!("service {} leaves unencrypted, although tunnel {} has remote-network {default}", service.key(), tunnel.key()),
-                "make the tunnel the next-hop, or set use-learned-routes true",
-            ));
-        }
-    }
 }
 
 /// Warns if a next-hop has no gateway although the service has destinations beyond its link.
@@ -418,7 +390,7 @@ fn warn_of_unused_gateways(
         let used = has_peers
             || has_inbound_nat
             || interface.is_host_veth
-            || router.block.block(&crate::schema::tunnel::TUNNEL).is_some()
+            || router.block.block(&TUNNEL).is_some()
             || interface.block.block(&HOST_SERVICE).is_some()
             || interface
                 .addresses

@@ -72,20 +72,3 @@ fn standby_cannot_have_a_bgp_session_through_a_tunnel() {
         "only the active node",
     )]);
 }
-
-#[test]
-fn default_service_that_ignores_the_default_route_of_a_tunnel_gets_a_warning() {
-    let routed = site(&["R tunnel cloud remote-network 0.0.0.0/0"]);
-    routed.assert_valid();
-    let fixed = routed.with_lines_replaced(
-        "R service-route internet use-learned-routes",
-        "R service-route internet next-hop a wan gateway-ip 203.0.113.10",
-    );
-    let valid = fixed.validate().unwrap();
-    assert!(
-        valid
-            .warnings()
-            .iter()
-            .any(|it| it.to_string().contains("leaves unencrypted"))
-    );
-}
