@@ -32,9 +32,10 @@ impl ReplicationHandle<'_> {
     /// would be lost at takeover. Installation lag is measured from `committed_at`.
     pub async fn install_session_changes(
         self,
-        changes: Vec<SessionChange>,
+        changes: impl IntoIterator<Item = SessionChange, IntoIter: ExactSizeIterator>,
         committed_at: Instant,
     ) -> Result<(), Stopped> {
+        let changes = changes.into_iter();
         let install = |changes| Command::InstallSessions(changes, committed_at);
         let _reshard_guard = self.0.reshard_lock.read().await;
         let pool = self.0.worker_pool.load_full();

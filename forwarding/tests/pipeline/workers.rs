@@ -56,7 +56,7 @@ async fn replicated_session_is_forwarded_by_the_peer_after_a_takeover() {
 
     let mut second = Node::start(NodeId(2), 3);
     second.install_test_neighbors().await;
-    let changes = records.into_iter().map(SessionChange::Put).collect();
+    let changes = records.into_iter().map(SessionChange::Put);
     second
         .handle
         .replication()
@@ -423,7 +423,7 @@ async fn session_digest_listing_and_repair_cover_all_workers() {
         asked.wait().await.unwrap().digest
     };
     let changes = records.iter().cloned().map(SessionChange::Put).collect();
-    let install = |changes| replication.install_session_changes(changes, Instant::START);
+    let install = |changes: Vec<_>| replication.install_session_changes(changes, Instant::START);
     install(changes).await.unwrap();
     assert_eq!(
         digest().await,

@@ -123,7 +123,7 @@ impl SessionInstaller {
             }
             // This node's own changes are installed too, which marks them as committed in the session table.
             CommittedUpdate::Batch {
-                sessions,
+                mut sessions,
                 neighbors,
                 is_local,
                 applied_at,
@@ -137,8 +137,10 @@ impl SessionInstaller {
                 self.install_neighbors(neighbors).await?;
                 let replication = self.data_plane.replication();
                 replication
-                    .install_session_changes(sessions, applied_at)
-                    .await
+                    .install_session_changes(sessions.drain(..), applied_at)
+                    .await?;
+                self.committed_changes.recycle(sessions);
+                Ok(())
             }
         }
     }

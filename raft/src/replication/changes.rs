@@ -16,6 +16,9 @@ use super::checksums::ChecksumHistory;
 use crate::group::InMemoryStateGroup;
 use crate::store::{AppliedState, StateObserver};
 
+/// The capacity that a consumer's buffer keeps between batches: about 2 MiB.
+const MAX_RECYCLED_CHANGES: usize = 8_192;
+
 /// One committed update of the state group: a full snapshot, or a batch of changes.
 #[derive(Clone, Debug)]
 pub enum CommittedUpdate {
@@ -64,6 +67,8 @@ pub struct ChangeStream {
     local_id: NodeId,
     queue: mpsc::Receiver<AppliedBatch>,
     names: NameInterner,
+    /// An empty vector for the session changes of the next batch.
+    buffer: Vec<SessionChange>,
     lag: Arc<ConsumerLagFlag>,
     applied: Arc<AppliedState<InMemoryStateGroup>>,
 }
@@ -78,17 +83,22 @@ struct AppliedBatch {
 }
 
 impl AppliedBatch {
-    fn unpack(self, local_id: NodeId, names: &mut NameInterner) -> CommittedUpdate {
+    fn unpack(
+        self,
+        local_id: NodeId,
+        names: &mut NameInterner,
+        mut sessions: Vec<SessionChange>,
+    ) -> CommittedUpdate {
         let batch = self.batch;
         let is_stale = |index: u32| self.stale_indexes.binary_search(&index).is_ok();
         let changes = (0..).zip(batch.sessions.iter());
+        let current = changes.filter(|(index, _)| !is_stale(*index));
+        sessions.reserve(batch.sessions.len());
+        sessions.extend(current.filter_map(|(_, change)| change.unpack(names)));
         CommittedUpdate::Batch {
             proposer: batch.proposer,
             is_local: batch.proposer == local_id,
-            sessions: changes
-                .filter(|(index, _)| !is_stale(*index))
-                .filter_map(|(_, change)| change.unpack(names))
-                .collect(),
+            sessions,
             neighbors: batch.neighbors.clone(),
             applied_at: self.applied_at,
         }
@@ -120,8 +130,16 @@ impl ChangeStream {
             let waiting: Vec<_> = std::iter::from_fn(|| self.queue.try_recv().ok()).collect();
             Some((waiting, query(state, index)))
         })?;
-        let unpack = |batch: AppliedBatch| batch.unpack(self.local_id, &mut self.names);
+        let unpack = |batch: AppliedBatch| batch.unpack(self.local_id, &mut self.names, Vec::new());
         Some((waiting.into_iter().map(unpack).collect(), result))
+    }
+
+    /// Lets the next batch reuse the allocation of `sessions`. A large batch would otherwise get a new memory mapping,
+    /// with its page faults and TLB flushes.
+    pub fn recycle(&mut self, mut sessions: Vec<SessionChange>) {
+        sessions.clear();
+        sessions.shrink_to(MAX_RECYCLED_CHANGES);
+        self.buffer = sessions;
     }
 
     /// The next update; `None` once the group has stopped permanently. Cancel safe.
@@ -138,7 +156,8 @@ impl ChangeStream {
                 biased;
                 () = self.lag.notify.notified() => {}
                 next = self.queue.recv() => {
-                    return Some(next?.unpack(self.local_id, &mut self.names));
+                    let buffer = std::mem::take(&mut self.buffer);
+                    return Some(next?.unpack(self.local_id, &mut self.names, buffer));
                 }
             }
         }
@@ -210,6 +229,7 @@ impl ChangeBroadcaster {
             local_id: self.local_id,
             queue: receiver,
             names: NameInterner::default(),
+            buffer: Vec::new(),
             lag,
             applied: Arc::clone(&self.applied),
         }

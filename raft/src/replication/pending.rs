@@ -157,8 +157,15 @@ impl PendingChanges {
         queue.len() == 0 && queue.republish_backlog.is_empty()
     }
 
-    /// Dequeues one batch: up to `limit` session changes, oldest first, and all neighbours.
-    pub(crate) fn take_batch(&self, limit: usize) -> (Vec<SessionChange>, Vec<NeighborRecord>) {
+    /// Dequeues one batch: up to `limit` session changes, oldest first, and all neighbours. The changes are returned in
+    /// the allocation of `buffer`.
+    pub(crate) fn take_batch(
+        &self,
+        limit: usize,
+        buffer: Vec<SessionChange>,
+    ) -> (Vec<SessionChange>, Vec<NeighborRecord>) {
+        let mut sessions = buffer;
+        sessions.clear();
         let mut queue = self.queue.lock();
         if queue.republish_backlog.is_empty() && queue.expected_backlog == 0 {
             queue.tombstones.clear();
@@ -167,7 +174,7 @@ impl PendingChanges {
         let neighbors: Vec<_> = std::mem::take(&mut queue.neighbors).into_values().collect();
         let kept_free = (limit / RESEND_SHARE_OF_BATCH_DIVISOR).min(queue.republish_backlog.len());
         let count = (limit - kept_free).min(queue.sessions.len());
-        let mut sessions: Vec<_> = queue.sessions.drain(..count).collect();
+        sessions.extend(queue.sessions.drain(..count));
         for change in &sessions {
             queue.positions.remove(&change.id());
             queue.record_session_removal(change);
@@ -249,7 +256,7 @@ mod tests {
             )
             .unwrap();
         assert_eq!(
-            pending.take_batch(10).0,
+            pending.take_batch(10, Vec::new()).0,
             [session_removal(1, 3), session_removal(2, 1)]
         );
         assert_eq!(pending.len(), 0);
@@ -275,8 +282,8 @@ mod tests {
             })
         );
         assert_eq!(pending.refused_change_count(), 1);
-        assert_eq!(pending.take_batch(1).0, [session_removal(1, 1)]);
-        assert_eq!(pending.take_batch(1).0, [session_removal(2, 2)]);
+        assert_eq!(pending.take_batch(1, Vec::new()).0, [session_removal(1, 1)]);
+        assert_eq!(pending.take_batch(1, Vec::new()).0, [session_removal(2, 2)]);
     }
 
     #[test]
@@ -294,7 +301,7 @@ mod tests {
             vec![session_removal(1, 1), session_removal(3, 1)],
             vec![neighbor(1)],
         );
-        let (sessions, neighbors) = pending.take_batch(4);
+        let (sessions, neighbors) = pending.take_batch(4, Vec::new());
         assert_eq!(sessions, [session_removal(1, 2), session_removal(3, 1)]);
         assert_eq!(neighbors, [neighbor(2)]);
         assert!(pending.is_empty());
@@ -306,10 +313,10 @@ mod tests {
         pending.requeue(vec![session_removal(7, 1), session_removal(8, 1)], vec![]);
         pending.add(vec![session_removal(1, 1)], vec![]).unwrap();
         assert_eq!(
-            pending.take_batch(2).0,
+            pending.take_batch(2, Vec::new()).0,
             [session_removal(1, 1), session_removal(7, 1)]
         );
-        assert_eq!(pending.take_batch(2).0, [session_removal(8, 1)]);
+        assert_eq!(pending.take_batch(2, Vec::new()).0, [session_removal(8, 1)]);
     }
 
     #[test]
@@ -321,7 +328,7 @@ mod tests {
             .unwrap();
         let mut sent = Vec::new();
         while !pending.is_empty() {
-            sent.extend(pending.take_batch(8).0);
+            sent.extend(pending.take_batch(8, Vec::new()).0);
         }
         assert!(sent.contains(&session_removal(15, 2)) && !sent.contains(&session_removal(15, 1)));
         assert!(sent.contains(&session_removal(16, 1)), "it is newer");
@@ -333,17 +340,26 @@ mod tests {
     fn removal_in_the_last_batch_suppresses_older_requeued_changes() {
         let pending = PendingChanges::new(100);
         pending.add(vec![session_removal(15, 2)], vec![]).unwrap();
-        assert_eq!(pending.take_batch(8).0, [session_removal(15, 2)]);
+        assert_eq!(
+            pending.take_batch(8, Vec::new()).0,
+            [session_removal(15, 2)]
+        );
         pending.set_expected_resend_backlog(2);
         pending.requeue(vec![session_removal(15, 1), session_removal(16, 1)], vec![]);
         pending.set_expected_resend_backlog(0);
-        assert_eq!(pending.take_batch(8).0, [session_removal(16, 1)]);
+        assert_eq!(
+            pending.take_batch(8, Vec::new()).0,
+            [session_removal(16, 1)]
+        );
         assert_eq!((pending.changes_awaiting_resend(), pending.len()), (1, 0));
         pending.mark_batch_committed();
         assert_eq!(pending.changes_awaiting_resend(), 0);
         // The removal itself is sent again, because the new generation never received it.
         pending.requeue(vec![session_removal(15, 2)], vec![]);
-        assert_eq!(pending.take_batch(8).0, [session_removal(15, 2)]);
+        assert_eq!(
+            pending.take_batch(8, Vec::new()).0,
+            [session_removal(15, 2)]
+        );
     }
 
     #[test]
@@ -355,7 +371,7 @@ mod tests {
         pending.add(many(0..40), vec![]).unwrap();
         let mut batches = 0;
         while pending.changes_awaiting_resend() > 0 {
-            let (sessions, _) = pending.take_batch(16);
+            let (sessions, _) = pending.take_batch(16, Vec::new());
             assert_eq!(sessions.len(), 16);
             pending.mark_batch_committed();
             batches += 1;

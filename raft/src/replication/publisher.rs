@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use raft_state::{Batch, Incarnation, NameInterner, StateCommand};
+use raft_state::{Batch, Incarnation, NameInterner, PackedChanges, StateCommand};
 
 use super::changes::ChangeBroadcaster;
 use super::pending::PendingChanges;
@@ -45,6 +45,8 @@ impl BatchPublisher {
         let mut unapplied = UnappliedBatches::default();
         let mut sequence = 0;
         let mut logged_alone = 0;
+        // A large batch would otherwise get a new memory mapping, with its page faults and TLB flushes.
+        let mut buffer = Vec::new();
         loop {
             self.wait_for_changes(&mut unapplied).await;
             if self.pending_changes.len() < local.limits.max_changes_per_batch {
@@ -57,7 +59,11 @@ impl BatchPublisher {
                 } else {
                     1
                 };
-            let (sessions, neighbors) = self.pending_changes.take_batch(max_changes);
+            let (changes, neighbors) = self.pending_changes.take_batch(max_changes, buffer);
+            buffer = changes;
+            let sessions: PackedChanges = buffer.iter().collect();
+            buffer.clear();
+            buffer.shrink_to(local.limits.max_changes_per_batch);
             if sessions.is_empty() && neighbors.is_empty() {
                 continue;
             }
@@ -66,14 +72,14 @@ impl BatchPublisher {
                 proposer: local.member.id,
                 incarnation: local.incarnation,
                 sequence,
-                sessions: sessions.iter().collect(),
+                sessions,
                 neighbors,
             });
             // Read the generation before proposing: a later generation may not have the batch.
             let generation = self.state_group_generation();
             self.propose(&StateCommand::Batch(Arc::clone(&batch))).await;
             self.pending_changes.mark_batch_committed();
-            logged_alone += if is_alone { sessions.len() } else { 0 };
+            logged_alone += if is_alone { batch.sessions.len() } else { 0 };
             if logged_alone
                 >= local.limits.max_changes_per_batch * BATCHES_PER_COMPACTION_WITHOUT_PEER
             {
@@ -193,7 +199,6 @@ impl UnappliedBatches {
 
 #[cfg(test)]
 mod tests {
-    use raft_state::PackedChanges;
     use types::NodeId;
 
     use super::*;
