@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::ensure;
+use anyhow::{anyhow, ensure};
 use runtime::Clock;
 
 use super::datagram::Endpoints;
@@ -79,27 +79,38 @@ impl SessionSetupRig {
         cores: u8,
         clock: Clock,
     ) -> anyhow::Result<f64> {
-        pin_to_core(GENERATOR_CORE)?;
+        // Linux forwards in softirqs, which can keep a thread on that core from stopping the generator until the
+        // conntrack table has overflowed.
+        let is_linux = self.router.0.is_none();
+        pin_to_core(if is_linux { NODE_CORE } else { GENERATOR_CORE })?;
         // Every recirculated packet opens a new session, until the session numbers wrap.
         self.recirculator
             .recirculate(&self.frame_source.endpoints, sessions * 2, cores.into())?;
         let (started, before) = (clock.now(), self.recirculator.total_received()?);
-        for _ in 0..BATCHES_IN_FLIGHT * usize::from(cores) {
-            self.frame_source.send_batch()?;
-        }
-        let mut opened = 0;
-        while opened < u64::from(sessions) {
-            self.router.check_running()?;
-            ensure!(
-                clock.now() - started < SESSION_OPEN_TIMEOUT,
-                "only {opened} sessions were opened within {SESSION_OPEN_TIMEOUT:?}"
-            );
-            std::thread::sleep(POLL_INTERVAL);
-            opened = self.recirculator.total_received()? - before;
-        }
-        let seconds = (clock.now() - started).as_secs_f64();
-        self.recirculator.stop_recirculating()?;
-        Ok(f64::from(u32::try_from(opened)?) / seconds)
+        std::thread::scope(|scope| {
+            let sender = scope.spawn(|| {
+                pin_to_core(GENERATOR_CORE)?;
+                (0..BATCHES_IN_FLIGHT * usize::from(cores))
+                    .try_for_each(|_| self.frame_source.send_batch().map(drop))
+            });
+            let mut opened = 0;
+            while opened < u64::from(sessions) {
+                self.router.check_running()?;
+                ensure!(
+                    clock.now() - started < SESSION_OPEN_TIMEOUT,
+                    "only {opened} sessions were opened within {SESSION_OPEN_TIMEOUT:?}"
+                );
+                std::thread::sleep(POLL_INTERVAL);
+                opened = self.recirculator.total_received()? - before;
+            }
+            let seconds = (clock.now() - started).as_secs_f64();
+            self.recirculator.stop_recirculating()?;
+            sender
+                .join()
+                .map_err(|_| anyhow!("the generator panicked"))??;
+            pin_to_core(GENERATOR_CORE)?;
+            Ok(f64::from(u32::try_from(opened)?) / seconds)
+        })
     }
 
     /// Opens `sessions` sessions on one core. Returns their rate per second, timed until `replicated` has counted all

@@ -41,15 +41,18 @@ impl Standby {
         for device in ["ha0", "ha1"] {
             DirectLink::between(router, &network.node, device)?;
         }
+        // Node b gets no advertisements, so with a carrier it could become active first.
+        network
+            .traffic_generator
+            .apply(&[NetChange::Down("lan0")])?;
+        network.traffic_sink.apply(&[NetChange::Down("wan0")])?;
         let (process, client) = start_node(&network.node, Side::B, NODE_CORE, context.sandbox)?;
         let active = start_node(router, Side::A, GENERATOR_CORE, context.sandbox)?;
-        context.wait_until("node a to be active and to lead the state group", || {
-            let status = active.1.show("ha")?;
-            let text = |field| status.pointer(field).and_then(Value::as_str);
-            Ok(text("/role") == Some("active")
-                && text("/leaders/state") == Some(Side::A.name())
-                && !client.ha_status()?.is_active())
+        context.wait_until("node a to be the only active node", || {
+            Ok(active.1.ha_status()?.is_active() && !client.ha_status()?.is_active())
         })?;
+        network.traffic_generator.apply(&[NetChange::Up("lan0")])?;
+        network.traffic_sink.apply(&[NetChange::Up("wan0")])?;
         let standby = Self {
             client,
             _process: process,
