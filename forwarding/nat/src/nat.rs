@@ -64,7 +64,10 @@ pub enum SourcePort {
 }
 
 /// The NAT mappings of a node. The session processors share one instance, locked only when a session starts or ends.
+///
+/// The alignment gives that lock a cache line of its own, apart from the data that every packet reads.
 #[derive(Debug)]
+#[repr(align(128))]
 pub struct Nat {
     settings: Settings,
     addresses: Vec<ExternalAddress>,
@@ -382,10 +385,10 @@ impl ExternalAddress {
         linger: Duration,
         limit: usize,
     ) {
-        let directory = Arc::clone(&self.directory);
-        let unmap = |port| directory.write(kind, port, None);
-        self.port_space(kind)
-            .reclaim_expired(now, linger, limit, unmap);
+        let unmap = |port| self.directory.write(kind, port, None);
+        if let Some(space) = self.port_spaces.get_mut(kind.index()) {
+            space.reclaim_expired(now, linger, limit, unmap);
+        }
     }
 }
 

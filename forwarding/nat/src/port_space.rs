@@ -139,11 +139,13 @@ impl PortSpace {
         let granted =
             PortBlock::block_and_offset_of(port).is_some_and(|(block, _)| self.grants.has(block));
         let holder = self.holders.get_mut(port)?;
-        // An idle port in a block that is not granted here may be reallocated by the block's owner.
-        if holder.session_count == 0 && !granted {
-            return None;
+        if holder.session_count == 0 {
+            // An idle port in a block that is not granted here may be reallocated by the block's owner.
+            if !granted {
+                return None;
+            }
+            self.ports_in_use += 1;
         }
-        self.ports_in_use += u32::from(holder.session_count == 0);
         holder.session_count += 1;
         Some(port)
     }

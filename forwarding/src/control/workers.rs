@@ -152,6 +152,7 @@ impl WorkerFactory {
             rx_batch: RxBatch::default(),
             commands: mailbox,
             hand_over_queue: Arc::clone(&inbox.queue),
+            inbox_batch: Vec::new(),
             waker: inbox.waker.clone(),
             epoch_fences: self.gates.clone(),
             clock: self.clock,

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use session::Translation;
 use session::table::{InstallOutcome, RepairOutcome, SessionMismatch, Slot};
 use types::{DropReason, GroupId, SessionChange, SessionTableDigest};
 
 use crate::shard::Shard;
-use crate::state::nat_batch::NatUpdateBatch;
+use crate::state::nat_batch::{NatUpdate, NatUpdateBatch};
 use crate::state::outbox::Outbox;
 use crate::stats::sessions::Ending;
 
@@ -105,7 +106,8 @@ impl Shard {
         let now = self.env.now;
         let collisions = self.state.table.nat_port_collision_count();
         let moves_in = self.state.table.sessions_transferred_from_peer();
-        let mut nat = NatUpdateBatch::new(&self.env.shared, now);
+        // The NAT lock is taken afterwards, so that shards update their tables and the BPF maps in parallel.
+        let mut nat_updates = Vec::new();
         let (forwards, mut unchecked) = (self.env.roles.is_any_forwarding(), Vec::new());
         let mut ahead = changes.chunks(SESSION_PREFETCH_BATCH_SIZE);
         for (number, change) in changes.iter().enumerate() {
@@ -138,12 +140,11 @@ impl Shard {
                     None
                 }
             };
-            nat.release_all(&mut self.state.ended_sessions);
-            if let Some(session) = added {
-                nat.reserve(&session.translation());
-            }
+            let ended = self.state.ended_sessions.drain(..);
+            nat_updates.extend(ended.map(|it| NatUpdate::Release(Translation::of(&it))));
+            nat_updates.extend(added.map(|it| NatUpdate::Reserve(it.translation())));
         }
-        drop(nat);
+        NatUpdateBatch::new(&self.env.shared, now).apply(&nat_updates);
         for slot in unchecked {
             self.revalidate_and_offload(slot, out);
         }

@@ -6,15 +6,21 @@
 use ahash::HashSet;
 use types::Name;
 
+/// The maximum number of copies. An SVR peer can send tenant names that are not in the plan.
+const MAX_NAMES: usize = 4_096;
+
 /// The names that a shard has used since the last commit.
 #[derive(Debug, Default)]
 pub(crate) struct ShardNames(HashSet<Name>);
 
 impl ShardNames {
-    /// This shard's copy of `name`, which must be from the plan, so that the set is bounded.
+    /// This shard's copy of `name`, or a clone if there is no room for a copy.
     pub(crate) fn copy_of(&mut self, name: &Name) -> Name {
         if let Some(copy) = self.0.get(name) {
             return copy.clone();
+        }
+        if self.0.len() >= MAX_NAMES {
+            return name.clone();
         }
         let copy = Name::from(name.as_str());
         self.0.insert(copy.clone());
@@ -29,6 +35,15 @@ impl ShardNames {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn names_beyond_the_limit_are_returned_but_not_stored() {
+        let mut names = ShardNames::default();
+        for name in (0..=MAX_NAMES).map(|it| Name::from(it.to_string())) {
+            assert_eq!(names.copy_of(&name), name);
+        }
+        assert_eq!(names.0.len(), MAX_NAMES);
+    }
 
     #[test]
     fn copies_share_one_allocation_that_is_not_the_original() {

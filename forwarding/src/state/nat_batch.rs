@@ -7,6 +7,12 @@ use types::{Instant, SessionRecord};
 
 use super::shared::SharedState;
 
+/// The start or end of a replicated session's translation.
+pub(crate) enum NatUpdate {
+    Reserve(Translation),
+    Release(Translation),
+}
+
 /// A batch of updates to NAT mappings and steering aliases. It takes the NAT lock on first use, and holds it until
 /// dropped.
 pub(crate) struct NatUpdateBatch<'a> {
@@ -21,6 +27,16 @@ impl<'a> NatUpdateBatch<'a> {
             shared,
             nat: None,
             now,
+        }
+    }
+
+    /// Applies `updates` in order, and releases the NAT lock.
+    pub(crate) fn apply(mut self, updates: &[NatUpdate]) {
+        for update in updates {
+            match update {
+                NatUpdate::Reserve(session) => self.reserve(session),
+                NatUpdate::Release(session) => self.release(session),
+            }
         }
     }
 

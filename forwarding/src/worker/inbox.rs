@@ -36,6 +36,15 @@ pub(crate) enum InboxItem {
     Sessions(Vec<MigratingSession>),
 }
 
+impl InboxItem {
+    pub(crate) fn frame(&self) -> Option<&[u8]> {
+        match self {
+            Self::Frame(_, input) | Self::Injected(_, input) => Some(&input.frame),
+            Self::Sessions(_) => None,
+        }
+    }
+}
+
 /// The hand-over queue and waker of a worker.
 #[derive(Clone)]
 pub(crate) struct WorkerInbox {

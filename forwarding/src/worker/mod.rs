@@ -77,6 +77,8 @@ pub(crate) struct Worker {
     pub(crate) rx_batch: RxBatch,
     pub(crate) commands: Mailbox<Command>,
     pub(crate) hand_over_queue: Arc<ArrayQueue<InboxItem>>,
+    /// A reusable buffer for the items taken from the hand-over queue; empty between iterations.
+    pub(crate) inbox_batch: Vec<InboxItem>,
     pub(crate) waker: Waker,
     pub(crate) epoch_fences: GroupEpochGates,
     pub(crate) clock: Clock,
@@ -116,6 +118,8 @@ impl Worker {
         for device in 0..self.io.ports.devices.len() {
             frames += self.process_rx_batch(device);
         }
+        // The other workers need not wait for this one's session setups and system calls.
+        self.io.wake_receivers_of_hand_overs();
         let newly_queued = self.shard.queued_first_packets().saturating_sub(before);
         let left = BATCH_SIZE.saturating_sub(frames.saturating_sub(newly_queued));
         busy |= frames > 0;
@@ -236,16 +240,22 @@ impl Worker {
         }
         self.refresh_batch_context();
         self.shard.set_overloaded(waiting >= BATCH_SIZE);
-        let mut taken = 0;
-        while taken < waiting.min(INBOX_ITEMS_PER_ITERATION)
-            && let Some(handed_over) = self.hand_over_queue.pop()
-        {
+        // Taking the items together moves the queue's cache lines to this CPU once, instead of once per item.
+        let mut items = std::mem::take(&mut self.inbox_batch);
+        let queued = std::iter::from_fn(|| self.hand_over_queue.pop());
+        items.extend(queued.take(waiting.min(INBOX_ITEMS_PER_ITERATION)));
+        self.shard
+            .prefetch(items.iter().filter_map(InboxItem::frame));
+        let taken = items.len();
+        for handed_over in items.drain(..) {
             // The sender may already use a new plan, which is then pending in this worker's command queue.
             self.process_commands();
             match handed_over {
-                InboxItem::Frame(interface, input) => self.process_queued_frame(interface, input),
+                InboxItem::Frame(interface, input) => {
+                    self.process_queued_frame(interface, input, waiting)
+                }
                 InboxItem::Injected(interface, input) => {
-                    self.process_injected_frame(interface, input);
+                    self.process_injected_frame(interface, input, waiting);
                 }
                 InboxItem::Sessions(sessions) => {
                     self.shard.accept_migrated(sessions, &mut self.io);
@@ -253,13 +263,13 @@ impl Worker {
                     in_flight.fetch_sub(1, Ordering::SeqCst);
                 }
             }
-            taken += 1;
         }
+        self.inbox_batch = items;
         taken
     }
 
     /// Processes a frame from the fabric or from a local service.
-    fn process_injected_frame(&mut self, interface: Giid, mut input: QueuedFrame) {
+    fn process_injected_frame(&mut self, interface: Giid, mut input: QueuedFrame, backlog: usize) {
         if let Some(tap) = &self.io.ports.capture_tap
             && input.stage == PipelineStage::FromPeer
         {
@@ -279,10 +289,10 @@ impl Worker {
             input.frame.drain(..range.start);
             input.offload = offload;
         }
-        self.process_queued_frame(interface, input);
+        self.process_queued_frame(interface, input, backlog);
     }
 
-    fn process_queued_frame(&mut self, interface: Giid, mut input: QueuedFrame) {
+    fn process_queued_frame(&mut self, interface: Giid, mut input: QueuedFrame, backlog: usize) {
         let Some(ingress) = self.shard.port_index_of(interface) else {
             self.io.counters.drops.increment(DropReason::NotForUs);
             return self.io.recycle_buffer(input.frame);
@@ -290,7 +300,7 @@ impl Worker {
         input.ingress = ingress;
         let waited = self.io.now.saturating_since(input.queued_at);
         self.io.counters.record_queue_wait(1, waited);
-        let (backlog, io) = (self.hand_over_queue.len(), &mut self.io);
+        let io = &mut self.io;
         let result = self
             .shard
             .process_frame_from_other_shard(&mut input, backlog, io);
