@@ -100,6 +100,7 @@ def add_a_vpn_user(page):
         run(SERVER, f"ip {command} {device}")
     lab.until("the LAN", lambda: source_seen(SERVER, LAN_IP) == settings["Address"].split("/")[0])
     expect(section(page, "Tunnels")).to_contain_text("1 of 1")
+    expect(section(page, "Busiest hosts")).to_contain_text("anna")
 
 
 def every_screen(page):

@@ -30,6 +30,7 @@ MAX_CLICKS = 6
 COUNT_CLICKS = "() => { document.onpointerdown = () => void sessionStorage.clicks++; }"
 LAN, LAN_IP = [], "192.0.2.100"
 RESERVED_IP, LISTED_IP, NEW_WAN_IP = "198.19.30.20", "203.0.113.66", "203.0.113.7"
+SECOND_IP = "198.19.30.21"
 MARKUP = '<img/src=x><b>"tv"</b>'
 LEASE_HOOK = """#!/bin/sh
 [ "$1" = bound ] || exit 0
@@ -157,11 +158,16 @@ def allow_one_host_to_one_port(page):
 
 @task
 def block_a_host(page):
+    run(GUEST, f"ip address add {SECOND_IP}/24 dev lan0")
+    run(GUEST, f"ip route add {LISTED_IP} via 198.19.30.1 src {SECOND_IP}")
+    lab.until("the second address", lambda: source_seen(GUEST, LISTED_IP))
     visit(page, "Clients")
+    expect(row(page, "Clients", RESERVED_IP).get_by_title(SECOND_IP)).to_be_visible()
     press(row(page, "Clients", RESERVED_IP), "Block…")
-    expect(page.get_by_label("Addresses")).to_have_value(RESERVED_IP)
+    expect(page.get_by_label("Addresses")).to_have_value(f"{RESERVED_IP}, {SECOND_IP}")
     submit(page, "block", {}, lost=RESERVED_IP)
-    lab.until("the block", lambda: not source_seen(GUEST, SERVER_IP))
+    lab.until("the block", lambda: not source_seen(GUEST, SERVER_IP) and not source_seen(GUEST, LISTED_IP))
+    run(GUEST, f"ip address delete {SECOND_IP}/24 dev lan0")
     lab.until("other hosts", lambda: source_seen(LAN, SERVER_IP))
 
 

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use config::valid::{DhcpClientIdentity, DnsRecord, NetworkInterface, Router};
+use config::valid::{DhcpClientIdentity, DnsRecord, NetworkInterface, Router, TunnelProtocol};
 use ops::ApiError;
 use proto::ops::{ClientHost, ClientsReply, ShowClientsRequest};
 use session::table::ClientKey;
-use types::{Giid, MacAddr};
+use types::{Giid, MacAddr, Name};
 
 use super::{NodeView, Query};
 use crate::peer::rpc::{PeerClient, Request};
@@ -39,6 +39,7 @@ impl Query for ShowClientsRequest {
         }
         let mut addresses = known_addresses(ctx, router).await;
         let notes = add_traffic(ctx, &mut addresses).await;
+        add_vpn_user_names(router, &mut addresses);
         add_dns_names(router, &mut addresses);
         let search = self.search().to_lowercase();
         let mut hosts = group_by_host(addresses);
@@ -62,6 +63,7 @@ impl Query for ShowClientsRequest {
 struct ClientFacts {
     name: Option<String>,
     mac: Option<MacAddr>,
+    vpn_peer: Option<Name>,
     is_reserved: bool,
     lease_expires_unix_ms: Option<u64>,
     traffic: ClientTraffic,
@@ -136,6 +138,27 @@ async fn add_traffic(ctx: &NodeView, all: &mut FactsByAddress) -> Vec<String> {
     notes
 }
 
+/// Lists each `WireGuard` peer by name, at its first single address of each family. Its other addresses are hosts behind it.
+fn add_vpn_user_names(router: &Router, all: &mut FactsByAddress) {
+    for tunnel in &router.tunnels {
+        let TunnelProtocol::WireGuard(wireguard) = &tunnel.protocol else {
+            continue;
+        };
+        for peer in &wireguard.peers {
+            let hosts = peer
+                .allowed_ips
+                .iter()
+                .filter(|it| it.prefix_len() == it.max_prefix_len());
+            let first = |is_ipv4| hosts.clone().find(|it| it.addr().is_ipv4() == is_ipv4);
+            for host in [true, false].into_iter().filter_map(first) {
+                let facts = all.entry((tunnel.giid, host.addr())).or_default();
+                facts.name = Some(peer.name.to_string());
+                facts.vpn_peer = Some(peer.name.clone());
+            }
+        }
+    }
+}
+
 /// Gives each address without a name that of a static DNS record.
 fn add_dns_names(router: &Router, all: &mut FactsByAddress) {
     let mut names = BTreeMap::new();
@@ -159,13 +182,19 @@ struct Host {
     facts: ClientFacts,
 }
 
-/// Merges the addresses that have the same interface and MAC address.
+/// Merges the addresses that have the same interface, and the same MAC address or VPN peer.
 fn group_by_host(addresses: FactsByAddress) -> Vec<Host> {
     let mut preferred_first: Vec<_> = addresses.into_iter().collect();
     preferred_first.sort_by_key(|(_, it)| (it.lease_expires_unix_ms.is_none(), !it.is_reserved));
     let mut hosts = BTreeMap::<_, Host>::new();
     for ((interface, address), facts) in preferred_first {
-        let identity = (interface, facts.mac, facts.mac.is_none().then_some(address));
+        let is_alone = facts.mac.is_none() && facts.vpn_peer.is_none();
+        let identity = (
+            interface,
+            facts.mac,
+            facts.vpn_peer.clone(),
+            is_alone.then_some(address),
+        );
         if let Some(host) = hosts.get_mut(&identity) {
             host.other_addresses.push(address);
             host.facts.traffic.add(facts.traffic);

@@ -44,7 +44,8 @@ export function clients(view) {
   const tools = (/** @type {Data} */ it) => mayEdit && h(
     "span.tools",
     it.mac && it.assignment !== "reservation" && !it.address.includes(":") && action("Reserve…", reserve, it),
-    blocked.has(it.address) ? action("Unblock…", unblock, it) : action("Block…", block, it),
+    [it.address, ...it.other_addresses].some((one) => !blocked.has(one)) && action("Block…", block, it),
+    [it.address, ...it.other_addresses].some((one) => blocked.has(one)) && action("Unblock…", unblock, it),
     button("Trace…", () => trace(it), ".small"),
   );
   /** @type {(host: Data) => string | undefined} A host can take another address after it was blocked. */

@@ -43,6 +43,7 @@ function judgement(consequences) {
   if (!judged) return h("p.faint", "Loading…");
   const [last] = rows("cluster", "failover/").sort((one, other) => other.at_unix_ms - one.at_unix_ms);
   const isActive = (it) => nodes().some((node) => node.node === it.name && node.role === "active");
+  const successor = last && !isActive(last) && nodes().find((it) => it.role === "active");
   const sentence = (it) => [
     `If node ${it.name} failed now${it.group ? ` (${it.group})` : ""}: `,
     h("strong", it.effect.split("; ")[0]),
@@ -61,7 +62,8 @@ function judgement(consequences) {
       const effects = judged.checks.filter((it) => it.caused_by === index);
       return h("div", h("p", line(cause)), effects.length > 0 && h("ul", effects.map((it) => h("li", line(it)))));
     }),
-    last && h("p", h("span.faint", "Last takeover ", time(last.at_unix_ms), ` by node ${last.name}: ${last.cause}. `), h("a", { href: "#failovers" }, "Timeline")),
+    successor && h("p.faint", `Node ${successor.node} has taken over. The timeline shows this once a quorum has recorded it.`),
+    last && !successor && h("p", h("span.faint", "Last takeover ", time(last.at_unix_ms), ` by node ${last.name}: ${last.cause}. `), h("a", { href: "#failovers" }, "Timeline")),
   );
 }
 
