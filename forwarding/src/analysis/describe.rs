@@ -44,15 +44,26 @@ impl FlowFormatter {
     /// Formats one sentence for each access change, gains first. Senders with the same change share a sentence.
     pub fn describe_changes(&self, changes: &[AccessChange]) -> Vec<String> {
         let (mut order, mut subjects) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
+        // Each port forward is a change on every interface, and formatting is slow, so each text is formatted once.
+        let (mut traffic_texts, mut sender_texts) = (BTreeMap::new(), BTreeMap::new());
         for change in changes {
-            let key = (change.kind, self.describe_traffic(change));
+            let (flows, egresses) = (&change.flows, &change.changed_egress_interfaces);
+            let fields = [&flows.destinations, &flows.transports, &flows.source_ports];
+            let traffic = traffic_texts
+                .entry((change.kind, change.target, fields, egresses))
+                .or_insert_with(|| self.describe_traffic(change));
+            let key = (change.kind, traffic.clone());
             let who = subjects.entry(key.clone()).or_insert_with(|| {
                 order.push(key);
                 Vec::new()
             });
-            let subject = self.describe_senders(change);
-            if !who.contains(&subject) {
-                who.push(subject);
+            let tenant = (&change.tenant, change.is_tenant_on_other_interfaces);
+            let sources = [&flows.sources, &change.tenant_sources];
+            let subject = sender_texts
+                .entry((&change.ingress, tenant, sources))
+                .or_insert_with(|| self.describe_senders(change));
+            if !who.contains(&*subject) {
+                who.push(subject.clone());
             }
         }
         order.sort_by_key(|(kind, _)| *kind);

@@ -129,7 +129,7 @@ pub(super) fn changes_by_tenant(
         let senders = diagrams.flows_from(sources);
         let flows = diagrams.restrict(flows, senders);
         let interfaces = tenants.values().filter(|it| it.contains_key(tenant));
-        let is_tenant_on_other_interfaces = interfaces.count() > 1;
+        let is_tenant_on_other_interfaces = interfaces.take(2).count() > 1;
         for flows in diagrams.split_into_flow_ranges(flows, limit) {
             changes.push(AccessChange {
                 kind,
