@@ -24,7 +24,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(killed_process_with_links_up_resets_no_connection),
     case!(sigterm_hands_the_active_role_to_the_peer),
     case!(loss_of_all_ha_links_causes_no_failover_while_the_lan_works).mark_as_slow(),
-    case!(standby_with_a_stopped_raft_control_group_takes_over_and_keeps_running).mark_as_slow(),
+    case!(standby_whose_store_was_removed_takes_over_and_keeps_running).mark_as_slow(),
 ];
 
 /// The number of TCP connections in each test.
@@ -248,10 +248,8 @@ fn loss_of_all_ha_links_causes_no_failover_while_the_lan_works(sandbox: &Sandbox
     load.stop_and_verify()
 }
 
-/// Checks that a standby whose control group stopped, because its store was removed, still takes over and forwards.
-fn standby_with_a_stopped_raft_control_group_takes_over_and_keeps_running(
-    sandbox: &Sandbox,
-) -> Result<()> {
+/// Checks that a standby whose control store was removed still takes over and forwards.
+fn standby_whose_store_was_removed_takes_over_and_keeps_running(sandbox: &Sandbox) -> Result<()> {
     let (mut pair, active, load) = start_default_under_load(sandbox)?;
     let standby = active.other();
     let store = pair.member_dir(Member::Node(standby)).join("data/control");
@@ -259,11 +257,11 @@ fn standby_with_a_stopped_raft_control_group_takes_over_and_keeps_running(
     let text = pair.config_with_tenant("news")?;
     pair.commit(active, &text)?.expect_success("is committed")?;
     for side in Side::BOTH {
-        wait::until_true("either node to say that the group has ended there", || {
+        wait::until_true("either node to say that the store is missing there", || {
             let checks = pair.show(side, "ha")?.pointer("/checks").cloned();
             let checks = checks.unwrap_or_default().to_string();
-            let found = format!("node {}: the control group has stopped", standby.name());
-            Ok(checks.contains(&found))
+            let found = format!("node {}: the store ", standby.name());
+            Ok(checks.contains(&found) && checks.contains("its directory is missing"))
         })?;
     }
 
