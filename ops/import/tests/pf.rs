@@ -199,7 +199,10 @@ fn forward_for_some_sources_is_a_nat_rule_that_keeps_its_position() {
     fill_placeholders(&overlapping, &OFFICE_DEVICES);
     assert_contains(
         &overlapping,
-        &["to-address 198.18.20.80 to-port 8000 nat-rule", restricted],
+        &[
+            "to-address 198.18.20.80 to-port 8000 exit nat-rule",
+            restricted,
+        ],
     );
 }
 

@@ -23,7 +23,7 @@ fn commands_of_a_vrrp_pair_import_as_valid() {
             "end-address 198.18.1.149 exit address-pool 198.18.1.151",
             "dns-forwarder true",
             "allowed-ip 198.18.40.2/32",
-            "nat-target 198.18.20.80 port-target 8000 tenant eth0",
+            "destination-port 444 action destination-nat to-address 198.18.20.80 to-port 8000",
             "egress-interface eth0 source 198.18.0.0/16 action source-nat",
             "egress-interface eth0 action no-nat",
         ],
@@ -63,7 +63,7 @@ fn restrictions_that_tandem_lacks_need_a_decision() {
         "firewall global-options state-policy related action drop",
         "interfaces ethernet eth1 ip disable-forwarding",
         "interfaces ethernet eth1 vrf red",
-        "nat destination rule 1 source port 99",
+        "nat destination rule 1 packet-type host",
         "policy route VPN rule 1 set table 9",
         "vpn ipsec site-to-site peer work tunnel 1 remote prefix 198.19.0.0/24",
     ] {
@@ -114,6 +114,15 @@ fn forward_without_a_destination_and_its_hairpin_rule_become_nat_rules() {
             "ingress-interface eth0 protocol tcp destination-port 80 action destination-nat to-address 198.18.20.80",
             "ingress-interface eth1 destination 203.0.113.2 protocol tcp destination-port 80 action destination-nat",
         ],
+    );
+}
+
+#[test]
+fn forward_keeps_its_source_port() {
+    let import = zones_with(&["nat destination rule 1 source port 99"]);
+    assert_contains(
+        &import,
+        &["source-port 99 destination-port 444 action destination-nat"],
     );
 }
 
