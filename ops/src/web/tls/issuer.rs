@@ -132,3 +132,143 @@ fn set_validity(params: &mut CertificateParams, from_unix_s: u64, until_unix_s: 
     params.not_before = epoch + Duration::from_secs(from_unix_s);
     params.not_after = epoch + Duration::from_secs(until_unix_s);
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use identity::{Certificate, Credentials, DnsLabel, MemberKey};
+    use rustls::pki_types::ServerName;
+    use tokio_rustls::{TlsAcceptor, TlsConnector};
+
+    use super::*;
+
+    const ADDRESSES: [&str; 2] = ["192.0.2.1", "2001:db8::1"];
+
+    /// Both CAs of a cluster, and a member's key and certificate, in PEM.
+    struct Cluster {
+        issuer: Issuer,
+        cluster_ca: String,
+        web_ca: String,
+        member: String,
+        member_name: String,
+    }
+
+    impl Cluster {
+        fn new() -> Self {
+            let now = rustls::pki_types::UnixTime::now().as_secs();
+            let [cluster, member] = ["west", "a"].map(|it| DnsLabel::new(it).unwrap());
+            let authority = CertificateAuthority::generate(cluster.clone(), now).unwrap();
+            let (subject, key) = (
+                identity::Subject { cluster, member },
+                MemberKey::generate().unwrap(),
+            );
+            let request = key.certificate_request(&subject).unwrap();
+            let certificate = authority.issue_with_lifetime(
+                (&subject.member, types::MemberKind::Node),
+                &request,
+                now,
+                SECONDS_PER_DAY,
+            );
+            let issuer = Issuer::new("west", Some(&authority.key_pem())).unwrap();
+            let permitted = Subject::Authority(ADDRESSES.map(|it| it.parse().unwrap()).into());
+            Self {
+                cluster_ca: authority.certificate().to_pem(),
+                web_ca: issuer.issue(&permitted, now).unwrap(),
+                member: key.to_pem() + &certificate.unwrap().to_pem(),
+                member_name: subject.dns_name(),
+                issuer,
+            }
+        }
+
+        /// A key and a certificate of the web CA for any `name` and purpose, which [`Issuer::issue`] does not offer.
+        fn signed_by_web_ca(&self, name: &str) -> String {
+            let params = self
+                .issuer
+                .common_params(&self.issuer.authority_name().unwrap())
+                .unwrap();
+            let signer = rcgen::Issuer::new(params, self.issuer.authority_key.as_ref().unwrap());
+            let key = KeyPair::generate().unwrap();
+            let certificate = CertificateParams::new([name.to_owned()])
+                .unwrap()
+                .signed_by(&key, &signer);
+            key.serialize_pem() + &certificate.unwrap().pem()
+        }
+
+        /// A member's TLS settings that present `pem`, followed by both CAs.
+        fn presenting(&self, pem: &str) -> Credentials {
+            let chain = format!("{pem}{}", self.web_ca);
+            Credentials::from_pem(self.cluster_ca.as_bytes(), chain.as_bytes(), pem.as_bytes())
+                .unwrap()
+        }
+    }
+
+    async fn connects(client: Arc<rustls::ClientConfig>, server: &Credentials, name: &str) -> bool {
+        let (near, far) = tokio::io::duplex(65_536);
+        let connecting = TlsConnector::from(client)
+            .connect(ServerName::try_from(name.to_owned()).unwrap(), near);
+        let (client, server) = tokio::join!(
+            connecting,
+            TlsAcceptor::from(server.server_config()).accept(far)
+        );
+        client.is_ok() && server.is_ok()
+    }
+
+    #[tokio::test]
+    async fn members_refuse_web_certificates_even_with_a_members_name() {
+        let cluster = Cluster::new();
+        let (member, name) = (cluster.presenting(&cluster.member), &cluster.member_name);
+        assert!(connects(member.client_config(), &member, name).await);
+        let now = rustls::pki_types::UnixTime::now().as_secs();
+        let served = cluster
+            .issuer
+            .issue(&Subject::Server(ADDRESSES[0].parse().unwrap()), now)
+            .unwrap();
+        for (pem, own_name) in [
+            (served, ADDRESSES[0]),
+            (cluster.signed_by_web_ca(name), name),
+        ] {
+            let web = cluster.presenting(&pem);
+            assert!(!connects(web.client_config(), &member, name).await);
+            assert!(!connects(member.client_config(), &web, own_name).await);
+        }
+    }
+
+    #[tokio::test]
+    async fn client_of_the_web_ca_trusts_no_member_host_name_or_other_address() {
+        let cluster = Cluster::new();
+        let roots =
+            identity::root_store(&Certificate::all_from_pem(cluster.web_ca.as_bytes()).unwrap())
+                .unwrap();
+        let builder = rustls::ClientConfig::builder_with_provider(
+            rustls::crypto::ring::default_provider().into(),
+        );
+        let browser = Arc::new(
+            builder
+                .with_safe_default_protocol_versions()
+                .unwrap()
+                .with_root_certificates(roots)
+                .with_no_client_auth(),
+        );
+        for name in
+            ADDRESSES
+                .into_iter()
+                .chain(["192.0.2.0", "2001:db8::", "example.com", "localhost"])
+        {
+            let server = cluster.presenting(&cluster.signed_by_web_ca(name));
+            assert_eq!(
+                connects(Arc::clone(&browser), &server, name).await,
+                ADDRESSES.contains(&name),
+                "{name}"
+            );
+        }
+        assert!(
+            !connects(
+                browser,
+                &cluster.presenting(&cluster.member),
+                &cluster.member_name
+            )
+            .await
+        );
+    }
+}
