@@ -23,6 +23,11 @@ use crate::forwarding::{GENERATOR_CORE, NODE_CORE, pin_to_core};
 
 /// The default interval of VRRP advertisements.
 const VRRP_INTERVAL_MS: u16 = 1_000;
+/// Native XDP, as on the benchmark's single node. Link checks would move the active role, because the nodes share no
+/// link.
+const NODE_SETTINGS: &str = r#"fast-path = "untagged"
+unchecked-devices = ["lan0", "wan0"]
+"#;
 
 /// Node b, which is killed on drop.
 pub(super) struct Standby {
@@ -94,8 +99,7 @@ fn start_node(
     };
     for mut file in member_files(Member::Node(side), &home, options) {
         if file.name == "node.toml" {
-            // Native XDP, as on the benchmark's single node.
-            file.text.insert_str(0, "fast-path = \"untagged\"\n");
+            file.text.insert_str(0, NODE_SETTINGS);
         }
         std::fs::write(home.join(file.name), file.text)?;
     }
