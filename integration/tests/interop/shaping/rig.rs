@@ -75,7 +75,12 @@ fn run_shell_and_commit(pair: &Pair, side: Side, lines: &str) -> Result<()> {
         .chain(lines.lines())
         .chain(["commit"])
         .collect();
-    pair.run_cli(side, &words)?.expect_success("is committed")
+    pair.run_cli(side, &words)?.expect_success("is committed")?;
+    // A commit waits only 2 s for the nodes, and a loaded machine can take longer to create the queues.
+    wait::until_true("both nodes to apply the commit", || {
+        let [a, b] = Side::BOTH.map(|side| pair.show(side, "ha"));
+        Ok(!format!("{}{}", a?, b?).contains(" is committed, "))
+    })
 }
 
 /// Gives the client a further address, which counts as another host.
