@@ -21,7 +21,8 @@ fn count_warnings(lines: &[&str], text: &str) -> usize {
 
 #[test]
 fn each_uplink_that_overrides_a_default_route_through_a_tunnel_gets_a_warning() {
-    let static_route = "router pair routing default-instance static-route 0.0.0.0/0 1 next-hop-interface a vpn node a";
+    let static_route =
+        "router pair routing default-instance static-route 0.0.0.0/0 1 next-hop-interface a vpn";
     for (lines, expected) in [
         (&[][..], 2),
         (&[DEFAULT_ROUTE], 2),
@@ -47,7 +48,7 @@ fn each_uplink_that_overrides_a_default_route_through_a_tunnel_gets_a_warning() 
 fn leased_resolvers_get_a_warning_if_the_internet_service_prefers_a_tunnel() {
     let route = [
         "router pair service-route vpn service-name internet",
-        "router pair service-route vpn next-hop a vpn interface vpn",
+        "router pair service-route vpn next-hop a vpn",
     ];
     let (preferred, leased) = (
         "router pair service-route vpn priority 1",
