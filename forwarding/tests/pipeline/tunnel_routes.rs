@@ -215,11 +215,10 @@ fn only_another_tunnel_replaces_one_that_is_down() {
 
 #[test]
 fn dns_forwarder_never_bypasses_the_tunnel_of_the_internet_service() {
-    let mut route = uplink_route(FAR_END, 1, 1);
+    let mut route = uplink_route("198.18.9.2", 1, 1);
     route.next_hops.as_mut().unwrap()[0].interface = giid(PRIMARY);
     for leases in [&[][..], &[(WAN, UNROUTED_HOST)]] {
-        let [direct, _] = internet_services();
-        let mut bench = router(direct, &[PRIMARY]);
+        let mut bench = router_with_translating_tunnel();
         set_dhcp_leased_resolvers(&mut bench, leases);
         assert_eq!(send_dns_query(&mut bench, 50_000, UNROUTED_HOST).0, WAN);
 
