@@ -159,6 +159,7 @@ fn syn_flood_gets_a_bounded_number_of_flows_for_a_bounded_time() {
 fn syn_from_an_unresolved_host_gets_no_flows() {
     let mut bench = TestBench::active();
     bench.set_neighbors(&[(2, SERVER, SERVER_MAC)]);
+    bench.start_batch();
     assert_eq!(send_syn(&mut bench, 40_000), None);
 }
 

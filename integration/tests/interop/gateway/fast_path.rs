@@ -16,6 +16,7 @@ use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] = &[
     case!(gso_frames_are_forwarded_by_the_tc_fast_path_across_a_failover),
+    case!(short_connections_stay_in_the_kernel_and_their_close_is_replicated),
     case!(flows_received_by_xdp_pass_through_a_tc_shaper),
     case!(disabled_interface_keeps_kernel_arp_and_ipv6_turned_off),
     case!(device_settings_are_enforced_and_restored),
@@ -124,6 +125,35 @@ fn gso_frames_are_forwarded_by_the_tc_fast_path_across_a_failover(sandbox: &Sand
     pair.wait_for_replication(2)?;
     pair.power_off(active)?;
     transfer(&pair, active.other())
+}
+
+fn short_connections_stay_in_the_kernel_and_their_close_is_replicated(
+    sandbox: &Sandbox,
+) -> Result<()> {
+    const CONNECTIONS: usize = 20;
+    let (pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, PairOptions::default())?;
+    let (_, before) = kernel_and_user_space_packets(&pair, active)?;
+    for server in [SERVER.into(), SERVER_V6.into()].repeat(CONNECTIONS / 2) {
+        drop(connect_client_to_server(&pair.network, server)?);
+    }
+    for side in Side::BOTH {
+        wait::until_true("all connections to be in time-wait", || {
+            let reply = pair.show(side, "sessions")?;
+            let sessions = reply.get("sessions").and_then(Value::as_array);
+            let states = sessions
+                .into_iter()
+                .flatten()
+                .filter_map(|it| it.get("state"));
+            Ok(states.filter(|it| *it == "time-wait").count() >= CONNECTIONS)
+        })?;
+    }
+    // A connection has at least six segments. The first of each family may precede neighbour resolution.
+    let slow = kernel_and_user_space_packets(&pair, active)?.1 - before;
+    ensure!(
+        slow < 3 * CONNECTIONS as u64 || is_bpf_loading_denied(&show_interfaces(&pair, active)?),
+        "{slow} packets in user space"
+    );
+    Ok(())
 }
 
 fn flows_received_by_xdp_pass_through_a_tc_shaper(sandbox: &Sandbox) -> Result<()> {
