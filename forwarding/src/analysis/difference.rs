@@ -68,7 +68,8 @@ impl AllowedAndDeniedFlows {
 pub(super) type TenantSources<'a> = BTreeMap<&'a Name, BTreeMap<Option<&'a Name>, RangeSet>>;
 
 impl PolicyAnalyzer {
-    /// Lists the access changes from `old` to `new`: at most `limit` for each kind, interface, tenant and target.
+    /// Lists the access changes from `old` to `new`: at most `limit` for each kind, interface, tenant and target, and
+    /// for each kind only those of the first `limit` translated targets.
     pub fn access_changes(
         &mut self,
         old: &Reachability<'_>,
@@ -86,12 +87,21 @@ impl PolicyAnalyzer {
         let non_hosts = old.input.non_host_addresses();
         let hostless = diagrams.flows_from(&non_hosts.union(&new.input.non_host_addresses()));
         let moved = diagrams.combine_by_first_match(&[moved, hostless]);
-        let mut changes = Vec::new();
+        let mut uplinks: BTreeSet<_> = new_tenants.keys().copied().collect();
+        uplinks.retain(|it| is_uplink(old, it) && is_uplink(new, it));
+        let (mut changes, mut listed_targets) = (Vec::new(), BTreeMap::<_, BTreeSet<_>>::new());
         for key @ (ingress, target) in before.keys().chain(after.keys()).collect::<BTreeSet<_>>() {
             let [was, is] = [&before, &after]
                 .map(|it| it.get(key).copied().unwrap_or(AllowedAndDeniedFlows::NONE));
-            let is_uplink = is_uplink(old, ingress) && is_uplink(new, ingress);
+            let is_uplink = uplinks.contains(ingress);
+            let is_translated =
+                ![DeliveryTarget::Router, DeliveryTarget::UNTRANSLATED].contains(target);
             for (kind, flows) in flows_by_change_kind(diagrams, was, is) {
+                // Each port forward is a target on every interface, so a large site has too many to list.
+                let listed = listed_targets.entry(kind).or_default();
+                if is_translated && listed.len() >= limit && !listed.contains(target) {
+                    continue;
+                }
                 let flows = diagrams
                     .restrict_to_complement(flows, if is_uplink { moved } else { hostless });
                 if flows == Node::NO_FLOWS {
@@ -108,6 +118,7 @@ impl PolicyAnalyzer {
                     let egress =
                         denying.map(|it| egresses_that_deny(diagrams, it, *key, &change.flows));
                     change.changed_egress_interfaces = egress.unwrap_or_default();
+                    listed.extend(is_translated.then_some(*target));
                     changes.push(change);
                 }
             }

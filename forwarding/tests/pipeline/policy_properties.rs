@@ -586,6 +586,11 @@ fn check_access_changes(plan_pair: impl Fn(&mut RandomGenerator) -> [Plan; 2]) {
         let [old, new] = sites.each_ref().map(|it| analysis.analyze(it));
         let changes = analysis.access_changes(&old, &new, usize::MAX);
         assert_eq!(analysis.access_changes(&new, &new, usize::MAX), []);
+        let limited = analysis.access_changes(&old, &new, 1);
+        for kind in changes.iter().map(|it| it.kind) {
+            let [all, few] = [&changes, &limited].map(|it| it.iter().find(|it| it.kind == kind));
+            assert_eq!(all, few);
+        }
         let mut observers = plans.each_ref().map(DeliveryObserver::new);
         for probe in random.random_test_flows() {
             let [before, after] = observers.each_mut().map(|it| it.destinations(probe));
