@@ -24,6 +24,7 @@ use crate::report::{BenchCase, absolute_target_case, print_verdicts_and_json};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const STEP_TIMEOUT: Duration = Duration::from_mins(15);
+const END_OF_RIB_TIMEOUT: Duration = Duration::from_mins(1);
 /// The number of prefixes with one AS path, about as on the Internet.
 const PREFIXES_PER_AS_PATH: u32 = 10;
 const ROUTING_CONFIG: [&str; 6] = [
@@ -37,7 +38,7 @@ const ROUTING_CONFIG: [&str; 6] = [
 const BIRD_CONFIG: &str = r#"log stderr all; router id 203.0.113.10;
 protocol device { }
 protocol bfd { interface "*" { interval 1 s; multiplier 8; }; }
-protocol bgp { local as 64510; neighbor 2001:db8:2::1 as 64500; bfd on; debug { states };
+protocol bgp { local as 64510; neighbor 2001:db8:2::1 as 64500; bfd on; debug { states, events };
   ipv6 { import all; export where source = RTS_STATIC; }; }
 "#;
 
@@ -108,8 +109,7 @@ fn measure(routes: u32, sandbox: &Sandbox) -> Result<Vec<BenchCase>> {
     progress.clear_spinner();
     let swept = converged.pointer("/sweeps/0/swept").and_then(Value::as_f64);
     let swept = swept.context("the sweep has no count")?;
-    let log = bird.log_tail(1_000);
-    let is_graceful = log.contains("graceful restart done") && !log.contains("changed to down");
+    let is_graceful = wait_for_graceful_restart(&bird, clock);
     let figure = |name: &str, value: f64| {
         absolute_target_case(name, value, None, (&format!("{value:.0}"), true))
     };
@@ -197,6 +197,19 @@ fn wait_for_reply(
         );
         std::thread::sleep(POLL_INTERVAL);
     }
+}
+
+/// Waits until BIRD has the new active node's End-of-RIB, and returns whether it kept the pair's routes until then.
+fn wait_for_graceful_restart(bird: &Process, clock: Clock) -> bool {
+    let deadline = clock.now() + END_OF_RIB_TIMEOUT;
+    while clock.now() < deadline {
+        let log = bird.log_tail(1_000);
+        if log.contains("graceful restart done") {
+            return !log.contains("changed to down");
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
+    false
 }
 
 fn frr_memory_mib(cluster: &Cluster, side: Side) -> Result<f64> {
