@@ -216,6 +216,7 @@ impl NodeConfigReviewer<'_> {
             }
             PolicyFinding::ShadowedRule { .. }
             | PolicyFinding::RuleMissesPortForward { .. }
+            | PolicyFinding::UnallowedDestinationNat(_)
             | PolicyFinding::UnservedRedirect { .. }
             | PolicyFinding::ShadowedEntry { .. }
             | PolicyFinding::OverriddenDenial { .. }

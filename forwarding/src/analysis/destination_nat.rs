@@ -8,9 +8,44 @@ use super::classes::{
     EquivalentSenders, all_addresses_of_family, flow_key, valid_protocols_and_ports,
 };
 use super::diagram::Node;
-use super::reach::{ReachabilityBuilder, RoutingOutcome};
-use super::target::{DeliveryTarget, DestinationNat};
+use super::reach::{Reachability, ReachabilityBuilder, RoutingOutcome};
+use super::target::{DeliveryTarget, DestinationNat, transports_before_nat};
+use super::{PolicyAnalyzer, PolicyFinding};
 use crate::pipeline::policy_ingress;
+
+impl PolicyAnalyzer {
+    /// Finds the rules that translate flows to their address, of which none is allowed.
+    pub(super) fn unallowed_destination_nat(
+        &mut self,
+        reach: &Reachability<'_>,
+    ) -> Vec<PolicyFinding> {
+        let mut findings = Vec::new();
+        for rule in reach
+            .input
+            .decider()
+            .policy()
+            .destination_nat_rules()
+            .rules()
+        {
+            let (mut is_used, mut is_allowed) = (false, false);
+            for (sender, region) in reach.regions() {
+                if matches!(region.outcome.target, DeliveryTarget::Host(DestinationNat::Fixed(it), _) if it == rule.action.address)
+                {
+                    let conditions = (&rule.conditions, DeliveryTarget::UNTRANSLATED);
+                    let flows =
+                        region.matching_flows_diagram(&mut self.diagrams, sender, conditions);
+                    is_used |= flows != Node::NO_FLOWS;
+                    is_allowed |=
+                        self.diagrams.restrict(flows, region.allowed_flows) != Node::NO_FLOWS;
+                }
+            }
+            if is_used && !is_allowed {
+                findings.push(PolicyFinding::UnallowedDestinationNat(rule.number));
+            }
+        }
+        findings
+    }
+}
 
 impl<'a> ReachabilityBuilder<'a, '_> {
     /// Adds the flows of `sender` that `destination-nat` rules translate to `by_outcome`, which has the redirected ones.
@@ -73,7 +108,7 @@ impl<'a> ReachabilityBuilder<'a, '_> {
     }
 
     /// Divides the `flows` of a rule by whether they already have its address, that host's 1:1 address or its port, and
-    /// by whether they address an encrypted service.
+    /// by their services.
     fn classes_of_translated_flows(
         &mut self,
         flows: Node,
@@ -102,10 +137,21 @@ impl<'a> ReachabilityBuilder<'a, '_> {
             .collect();
         let encrypted = &decider.site_networks().encrypted_addresses;
         let by_address = [&target, &mapped, encrypted].map(|it| [Some(it), None, None, None]);
+        let services = decider.policy().services_covering(action.address);
+        let served = services
+            .iter()
+            .filter_map(|it| Some(it.transport?.to_range_set()));
+        let before_nat = |keys: RangeSet| {
+            action
+                .port
+                .map(|it| transports_before_nat(&keys, it))
+                .unwrap_or(keys)
+        };
+        let transports: Vec<_> = served.map(before_nat).chain([ports]).collect();
         let mut classes = vec![flows];
         for sets in by_address
             .into_iter()
-            .chain([[None, Some(&ports), None, None]])
+            .chain(transports.iter().map(|it| [None, Some(it), None, None]))
         {
             let part = self.diagrams.diagram_for_field_sets(sets, Node::ALL);
             let split = |it| {
@@ -141,13 +187,9 @@ impl<'a> ReachabilityBuilder<'a, '_> {
         let routed = decider
             .all_fib_egresses(target)
             .chain(self.input.learnable_egresses(target));
-        let mut egresses: Vec<_> = routed.map(Some).collect();
-        if egresses.is_empty() {
-            egresses.push(None);
-        }
-        let deliveries = egresses
-            .into_iter()
-            .map(|it| decider.translated_delivery(&from, &key, it));
+        let deliveries = decider
+            .all_translated_deliveries(&from, (&key, target), routed)
+            .into_iter();
         Some(
             deliveries
                 .flat_map(|it| self.routing_outcomes(sender, &key, &it))

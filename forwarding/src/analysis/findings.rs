@@ -22,6 +22,8 @@ use super::{AnalysisInput, PolicyAnalyzer};
 use crate::pipeline::ServiceAndEgress;
 
 const MAX_UNUSED_RULES_DIAGNOSED: usize = 100;
+/// The highest rule number. A denial there is a default for future networks, so it may be unused.
+const LAST_RULE_NUMBER: u32 = 999_999;
 
 /// A likely mistake in a policy.
 #[derive(Clone, Debug, Eq, Ord, PartialEq, PartialOrd)]
@@ -45,6 +47,8 @@ pub enum PolicyFinding {
         /// The translated destination, which firewall rules match against.
         target: Endpoint,
     },
+    /// No flow that the `destination-nat` rule with this number translates is allowed.
+    UnallowedDestinationNat(u32),
     /// A NAT rule redirects flows to a port on which the router offers them no service.
     UnservedRedirect {
         /// The number of the NAT rule.
@@ -209,6 +213,7 @@ impl PolicyAnalyzer {
     pub fn findings(&mut self, reach: &Reachability<'_>) -> BTreeSet<PolicyFinding> {
         let mut all = self.unused_rules(reach);
         all.extend(self.rules_that_miss_port_forwards(reach));
+        all.extend(self.unallowed_destination_nat(reach));
         for (&(rule, port), ingresses) in &reach.unserved_redirects {
             all.insert(PolicyFinding::UnservedRedirect {
                 rule,
@@ -266,7 +271,9 @@ impl PolicyAnalyzer {
         });
         let mut findings = BTreeSet::new();
         for (position, rule) in rules.iter().enumerate() {
-            if findings.len() == MAX_UNUSED_RULES_DIAGNOSED {
+            if findings.len() == MAX_UNUSED_RULES_DIAGNOSED
+                || rule.number == LAST_RULE_NUMBER && rule.action != Action::Allow
+            {
                 break;
             } else if !deciding.contains(&position) {
                 let shadow = self.find_shadowing_rule(reach, rule);

@@ -225,10 +225,18 @@ impl<'a> ForwardingDecider<'a> {
         let (key, CurrentPath { hop, destination }) = (&session.forward, session.current_path());
         // The session has stayed local, even if new ones go to a peer.
         let (from, classified) = (ingress_of(interface), self.key_for_service_match(key));
-        if let Some(best) = self.delivery_by_destination_nat(&from, key) {
-            return best
-                .egress
-                .is_some_and(|it| it.hop.interface == hop.interface);
+        if let Some(found) = self.find_destination_nat(&from, key) {
+            let all = self.all_translated_deliveries(
+                &from,
+                (key, found.to),
+                self.all_fib_egresses(found.to),
+            );
+            return all.iter().any(|delivery| {
+                delivery
+                    .egress
+                    .is_some_and(|it| it.hop.interface == hop.interface)
+                    && self.authorize(session.ingress, key, delivery, None).is_ok()
+            });
         }
         let selection = self.policy().classify_flow(&from, &classified);
         let egress = self.choose_egress(selection, &classified, None);

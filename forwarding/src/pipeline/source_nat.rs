@@ -52,7 +52,14 @@ impl<O: Outbox> Pipeline<'_, O> {
         let is_redirected = inside != *key;
         let source = match path.source_nat_address {
             Some(external) if steering.has_nat_port_blocks(external) => {
-                self.allocate_nat_port_with_mode(&inside, external, path.port_mode)?
+                // A direct session between the same endpoints has no alias that would mark its port as used.
+                let direct = is_redirected
+                    .then(|| self.state.table.lookup(&inside))
+                    .flatten();
+                let direct =
+                    direct.and_then(|it| self.state.table.get(it.slot)?.source_nat_mapping());
+                let taken = direct.map(|(_, outside)| outside);
+                self.allocate_nat_port_except(&inside, (external, taken), path.port_mode)?
             }
             Some(external) => {
                 self.claim_port_without_port_blocks((key, &inside), external, path.port_mode)?
@@ -121,28 +128,29 @@ impl<O: Outbox> Pipeline<'_, O> {
         key: &FlowKey,
         external: IpAddr,
     ) -> Result<Endpoint, DropReason> {
-        self.allocate_nat_port_with_mode(key, external, PortMode::Keep)
+        self.allocate_nat_port_except(key, (external, None), PortMode::Keep)
     }
 
     /// Allocates a port of `external` for `key.src`. The ports of the router's services, and those that are forwarded to
-    /// other hosts, are used only if no other is left.
-    pub(super) fn allocate_nat_port_with_mode(
+    /// other hosts, are used only if no other is left. The endpoint `taken` is never used.
+    fn allocate_nat_port_except(
         &mut self,
         key: &FlowKey,
-        external: IpAddr,
+        (external, taken): (IpAddr, Option<Endpoint>),
         mode: PortMode,
     ) -> Result<Endpoint, DropReason> {
         let env = self.env;
         let choice = SourcePortChoice::new(env, key, external, mode);
         let (pinned, has_skipped) = (choice.forwarded_or_static_endpoint(), Cell::new(false));
-        let is_unused = |port| choice.is_unused_port(port);
+        let is_unused =
+            |port| taken != Some(Endpoint::new(external, port)) && choice.is_unused_port(port);
         let is_preferred = |port| {
             let is_reserved = choice.is_reserved_port(port);
             has_skipped.set(has_skipped.get() || is_reserved);
             !is_reserved && is_unused(port)
         };
         let mut nat = env.shared.nat.lock();
-        if let Some(outside) = pinned
+        if let Some(outside) = pinned.filter(|it| taken != Some(*it))
             && nat.try_map_flow_to_shared_port(key, outside)
         {
             return Ok(outside);

@@ -11,9 +11,10 @@ use types::DropReason;
 
 use crate::support::frames::FrameBuilder;
 use crate::support::plan::fib_with_routes;
+use crate::support::rules::{UNROUTED_HOST, multi_wan_rules, public_service, uplink_route};
 use crate::support::{
-    CLIENT, CLIENT_MAC, DMZ_HOST, LAN, LAN_VIRTUAL_MAC, SERVER, SERVER_MAC, SOURCE_NAT_IP,
-    TestBench, WAN, WAN_VIRTUAL_MAC, frame_from_client,
+    CLIENT, CLIENT_MAC, DMZ_HOST, DMZ_MAC, LAN, LAN_VIRTUAL_MAC, SERVER, SERVER_MAC, SOURCE_NAT_IP,
+    TestBench, WAN, WAN_VIRTUAL_MAC, frame_from_client, source_port,
 };
 
 /// The source ports of the test flows: enough to spread them over every shard.
@@ -89,6 +90,43 @@ fn sessions_survive_a_takeover_and_a_commit_and_end_with_their_rule() {
             bench.revalidate();
             assert_eq!(bench.session_count(), sessions, "{public}");
         }
+    }
+}
+
+#[test]
+fn translated_and_direct_flow_of_one_socket_both_get_their_replies() {
+    for destinations in [[SERVER, UNROUTED_HOST], [UNROUTED_HOST, SERVER]] {
+        let mut bench =
+            TestBench::with_edited_plan(4, |it| translate(it, (CLIENT, SERVER), SERVER));
+        let ports = destinations.map(|it| {
+            source_port(&bench.assert_forwarded(LAN, frame_from_client(it).udp(40_000, 80, b"q")))
+        });
+        for mut node in [bench.peer_after_takeover(), bench] {
+            for (destination, port) in destinations.into_iter().zip(ports) {
+                let reply = FrameBuilder::new(SERVER_MAC, WAN_VIRTUAL_MAC, SERVER, SOURCE_NAT_IP);
+                let expected =
+                    FrameBuilder::new(LAN_VIRTUAL_MAC, CLIENT_MAC, destination, CLIENT).ttl(63);
+                assert_eq!(
+                    node.assert_forwarded(WAN, reply.udp(80, port, b"a")),
+                    expected.udp(80, 40_000, b"a")
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn translated_flow_takes_the_uplink_that_the_service_of_its_target_prefers() {
+    for (first, second, gateway) in [(SERVER, DMZ_HOST, SERVER_MAC), (DMZ_HOST, SERVER, DMZ_MAC)] {
+        let routes = vec![uplink_route(first, 1, 1), uplink_route(second, 2, 1)];
+        let mut bench =
+            TestBench::with_rules(vec![public_service("0.0.0.0/0", routes)], multi_wan_rules());
+        let mut plan = bench.topology.plan.clone();
+        translate(&mut plan, (CLIENT, UNROUTED_HOST), UNROUTED_HOST);
+        bench.reconfigure(plan);
+        let sent =
+            bench.assert_forwarded(LAN, frame_from_client("198.18.0.1").udp(40_000, 7, b"q"));
+        assert_eq!(sent[..6], gateway.0);
     }
 }
 

@@ -161,6 +161,11 @@ pub(super) fn finding_warning(finding: &PolicyFinding, router: &Name) -> Problem
                 target.ip, target.port
             ),
         ),
+        PolicyFinding::UnallowedDestinationNat(number) => warning(
+            &format!("router {router} nat-rule {number}"),
+            "all flows that it translates are dropped",
+            "add a firewall rule that allows its to-address and port",
+        ),
         PolicyFinding::UnservedRedirect {
             rule: number,
             port,
