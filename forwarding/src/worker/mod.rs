@@ -252,7 +252,7 @@ impl Worker {
             self.process_commands();
             match handed_over {
                 InboxItem::Frame(interface, input) => {
-                    self.process_queued_frame(interface, input, waiting)
+                    self.process_queued_frame(interface, input, waiting);
                 }
                 InboxItem::Injected(interface, input) => {
                     self.process_injected_frame(interface, input, waiting);

@@ -169,7 +169,7 @@ fn mss_limit_on_either_interface_keeps_the_syn_ack_in_user_space() {
     assert_eq!(path(TestBench::active()), SynAckPath::FastPath);
     for port in [LAN, WAN] {
         let bench = TestBench::with_edited_plan(1, |plan| {
-            plan.interfaces[port.0].enforced_mss = EnforcedMss::Automatic
+            plan.interfaces[port.0].enforced_mss = EnforcedMss::Automatic;
         });
         assert_eq!(path(bench), SynAckPath::UserSpace);
     }

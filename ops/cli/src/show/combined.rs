@@ -80,7 +80,7 @@ pub(super) async fn top_sessions(
                 note = format!(
                     "Node {} does not answer, so the traffic that it forwards is missing.\n",
                     peer.name
-                )
+                );
             }
         }
     }

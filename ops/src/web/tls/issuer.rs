@@ -148,7 +148,7 @@ mod tests {
     /// Both CAs of a cluster, and a member's key and certificate, in PEM.
     struct Cluster {
         issuer: Issuer,
-        cluster_ca: String,
+        member_ca: String,
         web_ca: String,
         member: String,
         member_name: String,
@@ -173,7 +173,7 @@ mod tests {
             let issuer = Issuer::new("west", Some(&authority.key_pem())).unwrap();
             let permitted = Subject::Authority(ADDRESSES.map(|it| it.parse().unwrap()).into());
             Self {
-                cluster_ca: authority.certificate().to_pem(),
+                member_ca: authority.certificate().to_pem(),
                 web_ca: issuer.issue(&permitted, now).unwrap(),
                 member: key.to_pem() + &certificate.unwrap().to_pem(),
                 member_name: subject.dns_name(),
@@ -198,7 +198,7 @@ mod tests {
         /// A member's TLS settings that present `pem`, followed by both CAs.
         fn presenting(&self, pem: &str) -> Credentials {
             let chain = format!("{pem}{}", self.web_ca);
-            Credentials::from_pem(self.cluster_ca.as_bytes(), chain.as_bytes(), pem.as_bytes())
+            Credentials::from_pem(self.member_ca.as_bytes(), chain.as_bytes(), pem.as_bytes())
                 .unwrap()
         }
     }
