@@ -65,7 +65,7 @@ impl<O: Outbox> Pipeline<'_, O> {
                 self.claim_port_without_port_blocks((key, &inside), external, path.port_mode)?
             }
             // The two hosts have another session between these ports. Like Linux, give this one another source port.
-            None if is_redirected && self.state.table.lookup(&inside.reversed()).is_some() => {
+            None if self.needs_other_source_port(&inside, is_redirected) => {
                 self.claim_port_without_port_blocks((key, &inside), key.src.ip, PortMode::Keep)?
             }
             None => key.src,
@@ -78,6 +78,16 @@ impl<O: Outbox> Pipeline<'_, O> {
             }
         }
         Ok(reply)
+    }
+
+    /// Whether another session has the key of the replies to `inside`, and another source port may resolve that. A flow
+    /// without destination NAT qualifies only if its own host has opened that session.
+    fn needs_other_source_port(&self, inside: &FlowKey, is_redirected: bool) -> bool {
+        let table = &self.state.table;
+        let other = table
+            .lookup(&inside.reversed())
+            .and_then(|it| table.get(it.slot));
+        other.is_some_and(|it| is_redirected || it.key(Direction::Forward).src.ip == inside.src.ip)
     }
 
     /// Releases the translation of a session that was not opened.

@@ -116,6 +116,34 @@ fn translated_and_direct_flow_of_one_socket_both_get_their_replies() {
 }
 
 #[test]
+fn translated_and_direct_flow_of_one_socket_need_no_source_nat() {
+    let (public, direct) = ((SOURCE_NAT_IP, 8080), (CLIENT, 80));
+    for (source, destinations) in
+        SOURCE_PORTS.zip([[public, direct], [direct, public]].into_iter().cycle())
+    {
+        let mut bench =
+            TestBench::with_edited_plan(4, |it| translate(it, (SERVER, CLIENT), CLIENT));
+        let ports = destinations.map(|(address, port)| {
+            let request = FrameBuilder::new(SERVER_MAC, WAN_VIRTUAL_MAC, SERVER, address);
+            source_port(&bench.assert_forwarded(WAN, request.udp(source, port, b"q")))
+        });
+        for mut node in [bench.peer_after_takeover(), bench] {
+            node.reconfigure(node.topology.plan.clone());
+            node.revalidate();
+            for ((address, port), seen) in destinations.into_iter().zip(ports) {
+                let expected =
+                    FrameBuilder::new(WAN_VIRTUAL_MAC, SERVER_MAC, address, SERVER).ttl(63);
+                let reply = frame_from_client(SERVER).udp(80, seen, b"a");
+                assert_eq!(
+                    node.assert_forwarded(LAN, reply),
+                    expected.udp(port, source, b"a")
+                );
+            }
+        }
+    }
+}
+
+#[test]
 fn translated_flow_takes_the_uplink_that_the_service_of_its_target_prefers() {
     for (first, second, gateway) in [(SERVER, DMZ_HOST, SERVER_MAC), (DMZ_HOST, SERVER, DMZ_MAC)] {
         let routes = vec![uplink_route(first, 1, 1), uplink_route(second, 2, 1)];

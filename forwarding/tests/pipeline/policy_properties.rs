@@ -505,10 +505,8 @@ impl DeliveryObserver {
                 // The test router has no service that could take a redirected flow.
                 .filter(|it| it.service().as_str() != "<redirect>")
                 .map(egress_and_destination);
-            // Two hosts cannot share a portless mapping, nor two translated flows their reply key, so an empty policy
-            // ends the session.
-            let rules = bench.topology.plan.policy.destination_nat_rules().rules();
-            if session.is_some() && (probe.1.protocol.is_portless() || !rules.is_empty()) {
+            // Two hosts cannot share a portless mapping, so an empty policy ends the session.
+            if session.is_some() && probe.1.protocol.is_portless() {
                 let plan = bench.topology.plan.clone();
                 bench.reconfigure(Plan {
                     policy: Arc::default(),

@@ -78,7 +78,7 @@ fn median_of_quarter(samples: &[u64], index: usize) -> Result<u64> {
     let mut quarter = samples.get(range).unwrap_or_default().to_vec();
     quarter.sort_unstable();
     let median = quarter.get(quarter.len() / 2).copied();
-    median.context("the run was too short for four samples")
+    median.context("the run was too short to compare its quarters")
 }
 
 /// The directories in `/proc` of the process `id` and of its descendants.
