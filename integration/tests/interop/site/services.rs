@@ -147,6 +147,13 @@ impl Services {
         let (gateway, desk) = (lan.address(1), lan.address(STATIC_HOST_NUMBER));
         let poller = datagram::snmp_client(gateway, topology.directory.join("poller"));
         self.start_client("SNMP", static_host, &[ServiceDependency::Lan(*lan)], poller)?;
+        // No host has this address, so only the NAT rule can lead to a server.
+        self.start_client(
+            "new TCP by a destination-nat rule",
+            static_host,
+            &[ServiceDependency::Lan(*lan), ServiceDependency::AnyUplink],
+            tcp::new_connection_client(([198, 18, 200, 54], WEB_PORT).into()),
+        )?;
         self.start_client(
             "redirected DNS",
             static_host,
