@@ -104,9 +104,7 @@ impl SessionTable {
                 gone.push(record);
             }
         }
-        let since = self.ownership(session.id()).active_since;
-        let deadline =
-            session.last_seen().max(since) + session.effective_idle_timeout(&self.limits);
+        let deadline = self.idle_since(&session) + session.effective_idle_timeout(&self.limits);
         let slot = self.insert(session, now);
         self.traffic_scan.put_snapshot(slot.0, traffic_snapshot);
         self.timer_wheel.arm(slot.0, deadline, now);

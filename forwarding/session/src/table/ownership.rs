@@ -1,22 +1,22 @@
 //! Tracks the redundancy groups for which this node is active and may write sessions.
 
-use types::{Epoch, GroupId, Instant, SessionId};
+use types::{Epoch, GroupId, Instant, SessionId, TcpState};
 
-use super::SessionTable;
+use super::{Session, SessionTable};
 
 /// Whether, since when and in which epoch this node is active for a group.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct RedundancyGroupOwnership {
     pub(super) is_active: bool,
-    /// When this node became active. No session of the group counts as idle before this time.
+    /// When this node became active.
     pub(super) active_since: Instant,
     /// The epoch with which session changes are stamped since this node became active; `None` before the first.
     pub(super) epoch: Option<Epoch>,
 }
 
 impl SessionTable {
-    /// Makes this node the owner of the sessions of `group`: their timers run, and none counts as idle before `now`.
-    /// Takes constant time.
+    /// Makes this node the owner of the sessions of `group`: their timers run, and only closed connections count as
+    /// idle before `now`. Takes constant time.
     pub fn take_group_ownership(&mut self, group: GroupId, now: Instant) {
         if !self.owns_any_group() {
             self.timer_wheel.resume(now);
@@ -40,6 +40,16 @@ impl SessionTable {
 
     pub(super) fn ownership(&self, id: SessionId) -> RedundancyGroupOwnership {
         self.ownerships[id.group()]
+    }
+
+    /// The start of the idle time of a session that this node owns. Packets are not replicated, so a takeover restarts
+    /// it. TIME-WAIT is the exception, because a connection carries no more data until a replicated change of state.
+    pub(super) fn idle_since(&self, session: &Session) -> Instant {
+        if session.tcp_state() == Some(TcpState::TimeWait) {
+            return session.last_seen();
+        }
+        let takeover = self.ownership(session.id()).active_since;
+        session.last_seen().max(takeover)
     }
 
     /// Whether this node is active for the session's group, and so may change or end it.

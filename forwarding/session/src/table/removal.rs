@@ -51,12 +51,11 @@ impl SessionTable {
                 continue;
             };
             let ownership = self.ownership(session.id());
-            let since = if ownership.is_active {
-                ownership.active_since
+            let last = if ownership.is_active {
+                self.idle_since(session)
             } else {
                 now
             };
-            let last = session.last_seen().max(since);
             let timeout = session.effective_idle_timeout(&self.limits);
             let deadline = if last + timeout <= now && session.offloaded.is_any_offloaded() {
                 seen(session).unwrap_or_default().max(last) + timeout
@@ -81,11 +80,9 @@ impl SessionTable {
     /// When `session` expires unless a packet arrives; `None` on a standby. `offloaded` is the time of its last packet
     /// in the fast path.
     pub fn expiry_time(&self, session: &Session, offloaded: Option<Instant>) -> Option<Instant> {
-        let ownership = self.ownership(session.id());
-        let last = session.last_seen().max(offloaded.unwrap_or_default());
+        let last = self.idle_since(session).max(offloaded.unwrap_or_default());
         let timeout = session.effective_idle_timeout(&self.limits);
-        let expiry = || last.max(ownership.active_since) + timeout;
-        ownership.is_active.then(expiry)
+        self.owns(session.id()).then(|| last + timeout)
     }
 
     /// Removes a session and evicts its offloaded flows, without publishing the removal.

@@ -293,6 +293,30 @@ fn standby_expires_no_sessions_and_takeover_restarts_idle_timers() {
 }
 
 #[test]
+fn repeated_takeovers_do_not_keep_a_closed_connection() {
+    let mut table = SessionTable::new(10, seeded_hasher());
+    let mut gone = Vec::new();
+    for (number, state) in [(1, TcpState::TimeWait), (2, TcpState::Reset)] {
+        let change = SessionChange::Put(SessionRecord {
+            epoch: NODE_A_AND_EPOCH.epoch,
+            tcp: Some(state),
+            established: true,
+            ..Session::open(new_tcp_session(number, Syn), at_second(0)).to_record()
+        });
+        table.apply_replicated_change(&change, at_second(0), &mut gone);
+    }
+    for second in [0, 200, 400, 600] {
+        table.take_group_ownership(GroupId::First, at_second(second));
+        gone.extend(expire_all_due(&mut table, at_second(second + 100)));
+        table.give_up_group_ownership(GroupId::First);
+        assert!(second > 0 || gone.is_empty(), "TIME-WAIT lasts 120 s");
+    }
+    // The hosts may have ignored the RST.
+    let states: Vec<_> = gone.iter().map(|it| it.tcp).collect();
+    assert_eq!(states, [Some(TcpState::TimeWait)]);
+}
+
+#[test]
 fn expiry_processes_at_most_its_budget_of_timers() {
     let mut table = active_table();
     for number in 0..100 {
