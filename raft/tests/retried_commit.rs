@@ -1,13 +1,14 @@
-//! Tests a retried commit whose first attempt is in an isolated leader's log, and whose base revision is outdated by
-//! the time of the retry.
+//! Tests when a commit is retried, and which outcome it then reports.
 
 use std::pin::{Pin, pin};
+use std::time::Duration;
 
-use raft::ProposeError;
+use raft::{ProposeError, RaftTiming};
 use raft_state::{ControlCommand, ControlOutcome};
 use types::Revision;
 
 use crate::disk_fixture::{DiskFixture, Topology};
+use crate::memory::{A, B, MemoryCluster, W};
 
 type ProposeResult = Result<ControlOutcome, ProposeError>;
 
@@ -84,4 +85,26 @@ async fn retried_commit_is_reported_stale_once_both_nodes_follow_one_leader() {
             "{result:?}"
         );
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn large_commit_that_replicates_slowly_is_appended_once() {
+    let rtt = Duration::from_millis(1_200);
+    let mut trio = MemoryCluster::new();
+    trio.timing = RaftTiming::default().with_rtt(rtt);
+    let trio = trio.start_and_wait_until_all_are_voters().await;
+    let leader = trio.cluster(A).control.status().leader.unwrap();
+    for member in [A, B, W].into_iter().filter(|it| *it != leader) {
+        trio.network.set_latency(member, rtt / 2);
+    }
+    let control = &trio.cluster(leader).control;
+    let before = control.status().last_log_index;
+    let commit = config_commit(control.state().revision(), &"#".repeat(1_000_000));
+    let result = control.propose(commit).await;
+    assert!(
+        matches!(result, Ok(ControlOutcome::ConfigSet { .. })),
+        "{result:?}"
+    );
+    tokio::time::sleep(rtt).await;
+    assert_eq!(control.status().last_log_index, before + 1);
 }

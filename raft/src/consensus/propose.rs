@@ -31,6 +31,9 @@ const PROPOSAL_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 /// The timeout of one proposal attempt. Retrying while an earlier attempt is in flight is safe, because each command
 /// names the state that it is based on.
 const PROPOSAL_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
+/// The extra time of an attempt, two seconds per megabyte. Each attempt appends the command again, so retries would add
+/// to the load of a disk or link that is still busy with the first.
+const ATTEMPT_TIME_PER_CONFIG_BYTE: Duration = Duration::from_micros(2);
 
 /// Submits commands to the leader of one Raft group, local or remote.
 #[derive(Clone)]
@@ -159,7 +162,9 @@ impl<G: Group> Proposer<G> {
         command: &G::Command,
         time_left: Duration,
     ) -> ProposeReply<G::Outcome> {
-        let timeout = time_left.min(PROPOSAL_ATTEMPT_TIMEOUT);
+        let bytes = G::config_text_bytes(command).unwrap_or_default();
+        let extra = ATTEMPT_TIME_PER_CONFIG_BYTE * u32::try_from(bytes).unwrap_or(u32::MAX);
+        let timeout = time_left.min(PROPOSAL_ATTEMPT_TIMEOUT + extra);
         let reply = if leader == running.id {
             let proposal = propose_locally(running, command.clone());
             let reply = tokio::time::timeout(timeout, proposal).await;
