@@ -113,6 +113,8 @@ pub(crate) struct ThreadMonitor<F> {
     stats: watch::Sender<ThreadStats>,
     sampler: ThreadSampler,
     sample_at: Instant,
+    /// The time for which the alarms were last updated. A waiting window can end while a sample is being taken.
+    updated_at: Instant,
 }
 
 impl<F> ThreadMonitor<F> {
@@ -129,6 +131,7 @@ impl<F> ThreadMonitor<F> {
             stats,
             sampler: ThreadSampler::default(),
             sample_at: Instant::START,
+            updated_at: Instant::START,
         }
     }
 }
@@ -142,7 +145,7 @@ impl<F: Fn() -> Option<Monitoring> + Send + 'static> Actor for ThreadMonitor<F> 
 
     fn deadline(&self) -> Option<Instant> {
         let window_end = self.stats.get().load.next_alarm_deadline();
-        let window_end = window_end.filter(|at| *at > self.clock.now());
+        let window_end = window_end.filter(|at| *at > self.updated_at);
         window_end.into_iter().chain([self.sample_at]).min()
     }
 
@@ -163,6 +166,7 @@ impl<F: Fn() -> Option<Monitoring> + Send + 'static> Actor for ThreadMonitor<F> 
         if let Some(limits) = (self.alarm_thresholds)() {
             load.update(&stats, &limits, now);
         }
+        self.updated_at = now;
         self.stats.send(ThreadStats { load, ..stats });
     }
 }
