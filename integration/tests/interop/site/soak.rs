@@ -17,8 +17,10 @@ use super::timeline::elapsed_since;
 use features::FurtherFeatures;
 use usage::UsageHistory;
 
-/// How long the clients run undisturbed after each role change.
-const STEADY_TIME: Duration = Duration::from_secs(45);
+/// How long the clients run undisturbed after the switchover.
+const SHORT_STEADY_TIME: Duration = Duration::from_secs(10);
+/// The same after the failover. A takeover restarts idle timeouts, so this exceeds those of UDP and of reset connections.
+const LONG_STEADY_TIME: Duration = Duration::from_secs(245);
 
 pub(super) fn soak_of_the_extended_site(sandbox: &Sandbox) -> Result<()> {
     soak(sandbox, SiteSpec::new(SiteLayout::Extended).with_witness())
@@ -38,7 +40,7 @@ fn soak(sandbox: &Sandbox, site: SiteSpec) -> Result<()> {
         while elapsed_since(start) < span {
             run.commit(&[])?;
             let active = run.switch_over()?;
-            run.check_invariants_for(STEADY_TIME)?;
+            run.check_invariants_for(SHORT_STEADY_TIME)?;
             features.await_working(run)?;
 
             let fault = Fault::Node(active, NodeFault::Link(LAN_DEVICE, LinkFault::Unplugged));
@@ -46,7 +48,7 @@ fn soak(sandbox: &Sandbox, site: SiteSpec) -> Result<()> {
             run.await_active(active.other())?;
             run.repair(fault)?;
             run.await_recovery()?;
-            run.check_invariants_for(STEADY_TIME)?;
+            run.check_invariants_for(LONG_STEADY_TIME)?;
             features.await_working(run)?;
             usage.sample(&run.cluster.machines)?;
         }
