@@ -29,7 +29,8 @@ pub(crate) const CASES: &[Case] = &[
     Case::new(
         "otlp_collector_receives_one_trace_with_spans_of_both_nodes",
         |it| run_api_client_script(it, "collector"),
-    ),
+    )
+    .mark_as_slow(),
     Case::new("otlp_authenticates_retries_and_traces_commits", |it| {
         run_api_client_script(it, "otlp")
     }),
@@ -45,6 +46,10 @@ pub(crate) const CASES: &[Case] = &[
         "rest_api_matches_its_description_and_enforces_roles",
         |it| run_api_client_script(it, "rest"),
     ),
+    Case::new("rest_api_handles_generated_requests", |it| {
+        run_api_client_script(it, "rest_fuzz")
+    })
+    .mark_as_slow(),
     Case::new(
         "websocket_protocol_conformance_passes_on_a_single_node",
         |it| run_script_in_quorum_mode(it, "conformance", QuorumMode::SingleNode),
@@ -91,6 +96,7 @@ pub(crate) const CASES: &[Case] = &[
     Case::new("web_page_does_everyday_tasks_through_a_failover", |it| {
         run_api_client_script(it, "page_tasks")
     })
+    .mark_as_slow()
     .run_alone(),
     Case::new("web_page_works_at_both_widths_and_by_keyboard", |it| {
         run_api_client_script(it, "page_screens")

@@ -145,7 +145,7 @@ pub(crate) const CASES: &[Case] = &[
     case!(firewall_rules_hold_without_a_quorum),
     case!(dead_wan_port_causes_a_failover),
     case!(a_dead_wan_port_on_the_standby_prevents_a_switchover),
-    case!(link_that_cannot_receive_causes_a_failover),
+    case!(link_that_cannot_receive_causes_a_failover).mark_as_slow(),
     case!(dead_vlan_causes_a_failover),
     case!(missing_dnsmasq_causes_a_failover),
 ];
