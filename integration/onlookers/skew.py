@@ -10,6 +10,11 @@ from talk import MARKS, Talk, made
 STATES = [{"channel": "vrrp", "query": {}}, {"channel": "alarms", "query": {}}]
 
 
+def events(node):
+    """The node's events without `revision`, a key that the first release lacks."""
+    return [{key: value for key, value in it.items() if key != "revision"} for it in lab.get(node, "/events")["events"]]
+
+
 async def c65_sessions_and_the_log_pass_between_two_versions():
     await to_thread(lambda: (order("stop b"), order("start-previous b"), whole()))
     talk, marks = await Talk.session(MARKS, *STATES, node="a"), []
@@ -25,7 +30,7 @@ async def c65_sessions_and_the_log_pass_between_two_versions():
         if how != "given":
             await to_thread(lambda: (order(f"{how} {here}"), whole()))
     assert sorted(talk.marks()) == marks
-    await to_thread(lab.until, "one log", lambda: lab.get("a", "/events")["events"] == lab.get("b", "/events")["events"])
+    await to_thread(lab.until, "one log", lambda: events("a") == events("b"))
 
 
 async def c65_a_session_of_the_earlier_version_does_not_get_the_past_as_news():

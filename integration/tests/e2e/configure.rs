@@ -16,7 +16,9 @@ pub(crate) const CASES: &[Case] = &[
     case!(commit_applies_on_both_nodes_and_persists_across_restarts).mark_as_slow(),
     case!(commit_of_stale_invalid_or_another_routers_config_is_refused),
     case!(show_ha_reports_maintenance_mode_on_both_nodes),
-    case!(commit_fails_without_leader_and_has_unknown_outcome_without_quorum).mark_as_slow(),
+    case!(commit_fails_without_leader_and_has_unknown_outcome_without_quorum)
+        .mark_as_slow()
+        .run_alone(),
 ];
 
 /// The number of commits made before the nodes restart.
@@ -164,9 +166,12 @@ fn commit_fails_without_leader_and_has_unknown_outcome_without_quorum(
 
     // A leader that has just lost its quorum accepts the commit, but cannot report its outcome.
     let leader = self::control_leader(&pair, other)?.context("there is a leader again")?;
+    // The leader of a quiet group holds no lease, and would refuse the commit.
+    pair.commit(leader, &config_with_tenant(&pair, "first")?)?
+        .expect_success("is committed")?;
     pair.kill(Member::Witness)?;
     pair.kill(Member::Node(leader.other()))?;
-    let output = run_commit(&pair, leader, &text, &["--base", "1", "--json"])?;
+    let output = run_commit(&pair, leader, &text, &["--base", "2", "--json"])?;
     ensure!(
         output.status.code() == Some(EXIT_OUTCOME_UNKNOWN),
         "{output:?}"
@@ -181,10 +186,10 @@ fn commit_fails_without_leader_and_has_unknown_outcome_without_quorum(
     pair.wait_until_ready()?;
     // The entry is in the log, so it commits later. A retry is then refused as stale.
     wait::until_true("the commit to come after all", || {
-        Ok(required_u64_field(&pair.show(leader, "config")?, "revision")? == 2)
+        Ok(required_u64_field(&pair.show(leader, "config")?, "revision")? == 3)
     })?;
-    wait_for_revision_on_both_nodes(&pair, 2, &text)?;
-    let output = commit_until_outcome_known(&pair, leader, &text, &["--base", "1"])?;
+    wait_for_revision_on_both_nodes(&pair, 3, &text)?;
+    let output = commit_until_outcome_known(&pair, leader, &text, &["--base", "2"])?;
     ensure!(
         output.status.code() == Some(EXIT_STALE_BASE_REVISION),
         "{output:?}"

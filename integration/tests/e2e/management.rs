@@ -16,7 +16,9 @@ use crate::TANDEM_BINARY;
 
 pub(crate) const CASES: &[Case] = &[
     case!(monitoring::example_monitoring_commands_print_the_expected_format).mark_as_slow(),
-    case!(load::cpu_load_raises_an_alarm_on_both_nodes_that_clears_when_idle).mark_as_slow(),
+    case!(load::cpu_load_raises_an_alarm_on_both_nodes_that_clears_when_idle)
+        .mark_as_slow()
+        .run_alone(),
     case!(load::session_bandwidth_is_reported_per_session_and_in_every_aggregate),
     case!(load::nat_port_exhaustion_raises_an_alarm_with_usage_by_service_and_tenant)
         .mark_as_slow(),

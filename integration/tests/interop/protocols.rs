@@ -81,6 +81,7 @@ pub(crate) const CASES: &[Case] = &[
         let takeovers = [Takeover::NodeFailure, Takeover::Switchover];
         bfd::check_takeovers_removal_and_failure(sandbox, RoutingSoftware::Frr, &takeovers)
     })
+    .mark_as_slow()
     .with_timeout(Duration::from_mins(5)),
     Case::new(
         "ten_takeovers_with_fast_bfd_to_bird_withdraw_nothing",
@@ -194,6 +195,26 @@ fn last_stale_route_removal(reply: &Value) -> Result<&Value> {
         .context("nothing was swept")
 }
 
+/// Powers off `side` and changes the provider's routes before the other node can learn them. Leaves the provider
+/// paused, which delays its End-of-RIB for longer than the routes take to settle.
+fn power_off_and_change_routes(
+    pair: &mut Pair,
+    side: Side,
+    provider: &ProviderRouter,
+) -> Result<()> {
+    let change_block = |pair: &Pair, verb: &str| {
+        ["sport", "dport"].into_iter().try_for_each(|port| {
+            let line = format!("ip rule {verb} ipproto tcp {port} 179 blackhole");
+            crate::gateway::run_on_host(&pair.network.server, &line).map(drop)
+        })
+    };
+    change_block(pair, "add")?;
+    pair.power_off(side)?;
+    provider.withdraw_and_change_routes()?;
+    provider.signal(Signal::SIGSTOP)?;
+    change_block(pair, "del")
+}
+
 fn check_bgp_takeover(sandbox: &Sandbox, software: RoutingSoftware) -> Result<()> {
     let parts = [BGP_CONFIG, BGP_V6_CONFIG, STATIC_ROUTE_CONFIG];
     let (mut pair, first, provider) =
@@ -213,10 +234,7 @@ fn check_bgp_takeover(sandbox: &Sandbox, software: RoutingSoftware) -> Result<()
         .max(far[1].wait_for_reply()?);
     pair.wait_for_replication(3)?;
 
-    pair.power_off(first)?;
-    provider.withdraw_and_change_routes()?;
-    // Pause the provider, which delays its End-of-RIB for longer than the routes take to settle.
-    provider.signal(Signal::SIGSTOP)?;
+    power_off_and_change_routes(&mut pair, first, &provider)?;
     pair.wait_for_route(second, "198.19.1.1", "bgp 203.0.113.10 stale")?;
     wait::check_repeatedly_for(Duration::from_secs(7), || {
         ensure!(pair.fib_route(second, "198.19.1.1")? == "bgp 203.0.113.10 stale");

@@ -99,8 +99,10 @@ fn only_first_packets_carry_svr_metadata(sandbox: &Sandbox) -> Result<()> {
         "{signed}"
     );
     ensure!(count("tcp")? > 20, "the connection has taken another way");
+    // The routers also report their membership of the VRRP and OSPF groups.
+    let report = "igmp && ip.src == 0.0.0.0 && ip.dst == 224.0.0.0/24";
     let inside = capture.matching_frame_summaries(&format!(
-        "icmp || !(ip.addr == {FIRST_PATH_ISP_ADDRESS} && ip.addr == 198.51.100.2) || frame contains \"files\""
+        "icmp || !(({report}) || (ip.addr == {FIRST_PATH_ISP_ADDRESS} && ip.addr == 198.51.100.2)) || frame contains \"files\""
     ))?;
     ensure!(
         inside.is_empty(),

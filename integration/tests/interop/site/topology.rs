@@ -289,6 +289,10 @@ impl Provider {
             &format!("ip address add 198.18.200.{number}/24 dev eth1"),
         )?;
         run_on_host(&host, &format!("ip route add default via {INTERNET_HOST}"))?;
+        // A redirect for the subnet that the provider has left would stay in the senders' caches after it returns.
+        for device in ["all", "eth1"] {
+            host.set_sysctl(&format!("ipv4.conf.{device}.send_redirects"), "0")?;
+        }
         for subnet in [uplink, uplink.with_renumbered_subnet()].map(|it| it.address(0)) {
             run_on_host(
                 internet,
