@@ -48,7 +48,7 @@ pub struct Bootstrap {
     pub snmpd_program: PathBuf,
     /// The Linux devices on which the node sends no link hellos or host probes.
     pub devices_without_link_probes: Vec<String>,
-    /// The HA links on which heartbeats travel to the peer; empty on the witness and on a single node.
+    /// The HA links on which heartbeats travel to the peer; empty on the witness, and optional on a single node.
     pub ha_links: Vec<HaLink>,
     /// The programs that run after role and address changes, in the order of the file.
     pub hooks: Vec<Hook>,

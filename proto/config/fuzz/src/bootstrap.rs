@@ -37,10 +37,10 @@ pub fn run(data: &[u8]) {
                     .iter()
                     .all(|member| !member.addresses.is_empty())
             );
-            assert_eq!(
-                bootstrap.ha_links.is_empty(),
-                bootstrap.is_witness() || bootstrap.peer().is_none()
-            );
+            // `tandem cluster init` writes the HA links before the peer has joined.
+            if bootstrap.is_witness() || bootstrap.peer().is_some() {
+                assert_eq!(bootstrap.ha_links.is_empty(), bootstrap.is_witness());
+            }
             if let Ok(site) = check(EXAMPLE_SITE_CONF) {
                 let _problems = bootstrap.mismatches_with_config(&site);
             }
