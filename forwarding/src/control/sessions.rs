@@ -1,9 +1,7 @@
 //! Lists sessions and their traffic, in pieces small enough not to delay packets.
 
-use std::sync::Arc;
-
 use session::PerServiceSessionStats;
-use session::table::{ClientSample, ClientScope};
+use session::table::ClientSample;
 use types::SessionId;
 
 use crate::control::context::DataPlaneContext;
@@ -41,16 +39,14 @@ impl SessionsHandle<'_> {
     }
 
     /// Collects each worker's session and traffic counts by service, tenant and interface, and its new sample of the
-    /// hosts in `scope`. The call resets counts, so there must be only one caller.
+    /// traffic per client. The call resets counts, so there must be only one caller.
     pub async fn take_traffic_samples(
         self,
-        scope: &Arc<ClientScope>,
     ) -> Result<(Vec<PerServiceSessionStats>, Vec<Option<ClientSample>>), Stopped> {
         let _reshard_guard = self.0.reshard_lock.read().await;
         let (mut shares, mut clients) = (Vec::new(), Vec::new());
         for worker in &self.0.worker_pool.load_full().workers {
-            let command = |reply| Command::SessionBreakdown(Arc::clone(scope), reply);
-            let (by_service, by_client) = worker.request(command).await?;
+            let (by_service, by_client) = worker.request(Command::SessionBreakdown).await?;
             shares.extend(by_service);
             clients.push(by_client);
         }

@@ -31,6 +31,8 @@ pub struct Plan {
     pub svr_peers: Arc<svr::Plan>,
     /// The extent of this site and of the peers' sites, if a service is encrypted or a tunnel exists.
     pub site_networks: Arc<super::site_networks::SiteNetworks>,
+    /// The hosts whose traffic is counted for `show clients`.
+    pub client_scope: Arc<session::table::ClientScope>,
     /// Limits of the session table, over all processors.
     pub limits: types::SessionLimits,
 }

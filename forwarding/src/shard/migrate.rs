@@ -35,7 +35,7 @@ impl Shard {
         let now = self.env.now;
         let table = self.state.table.replace_with_empty(limit, epochs, now);
         self.state.resharding_migration.start(table);
-        self.apply_per_shard_limits();
+        self.apply_table_settings();
         // Incoming sessions may not have been revalidated by their previous shard.
         self.revalidate_all();
         // Queued first packets may now belong to other shards, so they must be steered again.

@@ -73,14 +73,17 @@ impl Shard {
             unix_ms: 0,
         };
         let mut new = Self { env, state };
-        new.apply_per_shard_limits();
+        new.apply_table_settings();
         new
     }
 
-    /// Sets the limits of the session table and of neighbour resolution to this shard's share of the node-wide limits.
-    pub(crate) fn apply_per_shard_limits(&mut self) {
+    /// Sets the limits of the session table and of neighbour resolution to this shard's share of the node-wide limits,
+    /// and the hosts whose traffic the table counts.
+    pub(crate) fn apply_table_settings(&mut self) {
         let (limits, shards) = (self.env.topology.plan.limits, self.state.shard_count);
         self.state.frames_awaiting_neighbor.set_shard_count(shards);
+        let clients = Arc::clone(&self.env.topology.plan.client_scope);
+        self.state.table.set_client_scope(clients);
         self.state.table.set_limits(types::SessionLimits {
             max_sessions: per_shard_limit(limits.max_sessions, shards),
             max_sessions_per_host: limits
@@ -201,7 +204,7 @@ impl Shard {
                 *port = now.port_index_after_reconfig(&old, *port);
             }
         }
-        self.apply_per_shard_limits();
+        self.apply_table_settings();
         self.state.periodic_wakeups_until = self.env.now + expiry::POLL_AFTER_ROLE_OR_CONFIG_CHANGE;
         self.state.names.clear();
         self.state.revalidation.mark_config_changed();

@@ -2,9 +2,7 @@
 
 use std::sync::Arc;
 
-use session::table::{
-    AuditEntry, ClientSample, ClientScope, PerServiceSessionStats, SessionMismatch,
-};
+use session::table::{AuditEntry, ClientSample, PerServiceSessionStats, SessionMismatch};
 use tokio::sync::oneshot;
 use types::{Instant, SessionChange, SessionId, ShardSet};
 
@@ -38,10 +36,7 @@ pub(crate) enum Command {
         Vec<SessionId>,
         oneshot::Sender<Vec<(SessionId, SessionTraffic)>>,
     ),
-    SessionBreakdown(
-        std::sync::Arc<ClientScope>,
-        oneshot::Sender<(Vec<PerServiceSessionStats>, Option<ClientSample>)>,
-    ),
+    SessionBreakdown(oneshot::Sender<(Vec<PerServiceSessionStats>, Option<ClientSample>)>),
     /// Requests the session table's digest and replication counters.
     Digest(oneshot::Sender<SessionTableReport>),
     /// Requests one chunk of the sessions in these digest shards, starting at this table slot, for a consistency audit.

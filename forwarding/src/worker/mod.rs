@@ -204,9 +204,9 @@ impl Worker {
                         .session_traffic(&sessions, &self.io),
                 );
             }
-            Command::SessionBreakdown(scope, reply) => {
+            Command::SessionBreakdown(reply) => {
                 let table = &mut self.shard.state.table;
-                let clients = table.take_client_sample(scope);
+                let clients = table.take_client_sample();
                 let _unwanted = reply.send((table.take_per_service_stats(), clients));
             }
             Command::Digest(reply) => {

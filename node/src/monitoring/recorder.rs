@@ -53,7 +53,6 @@ pub(super) fn start(
         samples: std::collections::VecDeque::new(),
         sampled_at: view.clock.now(),
         clients: crate::records::clients::ClientMeter::default(),
-        client_scope_inputs: Default::default(),
     };
     subsystem.spawn_actor("traffic meter", view.clock, meter);
     let recorder = MetricRecorder {

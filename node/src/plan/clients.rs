@@ -7,7 +7,7 @@ use session::policy::RangeSet;
 use session::table::ClientScope;
 
 /// A client is behind an interface that is not an uplink, and has a private address or one with a `configured` route.
-pub(crate) fn client_scope(router: &Router, configured: &Fib) -> ClientScope {
+pub(super) fn client_scope(router: &Router, configured: &Fib) -> ClientScope {
     let inner = router.all_interfaces().filter(|it| !leads_to_provider(it));
     let prefixes = configured
         .iter()

@@ -77,6 +77,7 @@ pub(crate) fn compile(
         interfaces: interfaces_with_link_local(router, node, grouping),
         disabled_devices: node.disabled_linux_devices.clone(),
         policy: Arc::new(policy::compile((authority, fetched), router, node)),
+        client_scope: Arc::new(super::clients::client_scope(router, &computed.fib)),
         fib: Arc::new(computed.fib),
         svr_peers: Arc::new(peers::compile(authority, router, node)),
         site_networks: Arc::new(super::site_networks::compile(valid, router)),

@@ -1,11 +1,10 @@
 //! Aggregates session counts, rates and bandwidth by service, tenant, service-route and interface.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use config::valid::{Authority, Node, Router};
-use forwarding::model::plan::Topology;
 use forwarding::stats::sessions::Transport;
 use runtime::actor::{Actor, Event};
 use runtime::{Clock, watch};
@@ -15,7 +14,6 @@ use types::{Giid, Instant, Name, Protocol};
 
 use super::clients::{ClientMeter, ClientTrafficTable};
 use crate::configuration::running::RunningConfig;
-use crate::plan::clients::client_scope;
 use crate::process::format::count_to_f64;
 use crate::process::site::NodeIdentity;
 
@@ -261,24 +259,6 @@ pub(crate) struct TrafficMeter {
     pub(crate) samples: VecDeque<(Duration, Vec<PerServiceSessionStats>)>,
     pub(crate) sampled_at: Instant,
     pub(crate) clients: ClientMeter,
-    /// The configuration and topology from which the scope of `clients` was computed.
-    pub(crate) client_scope_inputs: (Weak<config::Valid>, Weak<Topology>),
-}
-
-impl TrafficMeter {
-    fn update_client_scope(&mut self) {
-        let (valid, topology) = (&self.running.get().valid, self.data_plane.punt().topology());
-        let (known, current) = (
-            &self.client_scope_inputs,
-            (Arc::downgrade(valid), Arc::downgrade(&topology)),
-        );
-        if !(known.0.ptr_eq(&current.0) && known.1.ptr_eq(&current.1))
-            && let Some(router) = valid.router(&self.site.router)
-        {
-            self.clients.scope = Arc::new(client_scope(router, &topology.plan.fib));
-            self.client_scope_inputs = current;
-        }
-    }
 }
 
 impl Actor for TrafficMeter {
@@ -293,11 +273,9 @@ impl Actor for TrafficMeter {
     }
 
     async fn handle(&mut self, event: Event<()>, _: Instant) {
-        self.update_client_scope();
         let sessions = self.data_plane.sessions();
         if event == Event::Deadline
-            && let Ok((sample, by_client)) =
-                sessions.take_traffic_samples(&self.clients.scope).await
+            && let Ok((sample, by_client)) = sessions.take_traffic_samples().await
         {
             let (now, samples) = (self.clock.now(), &mut self.samples);
             samples.push_back((now - std::mem::replace(&mut self.sampled_at, now), sample));
@@ -308,6 +286,7 @@ impl Actor for TrafficMeter {
                 .map(|(router, node)| RouteAndInterfaceNames::of(valid.authority(), router, node));
             let names = names.unwrap_or_default();
             let next = self.summary.get().updated_from_samples(samples, &names);
+            self.clients.scope = Arc::clone(&self.data_plane.punt().topology().plan.client_scope);
             let clients = Arc::new(self.clients.update(by_client));
             self.summary.send(TrafficSummary { clients, ..next });
         }

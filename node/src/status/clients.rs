@@ -12,7 +12,6 @@ use types::{Giid, MacAddr, Name};
 
 use super::{NodeView, Query};
 use crate::peer::rpc::{PeerClient, Request};
-use crate::plan::clients::client_scope;
 use crate::process::format::refused;
 use crate::records::clients::{ClientTraffic, ClientTrafficTable};
 
@@ -37,7 +36,7 @@ impl Query for ShowClientsRequest {
                 )));
             }
         }
-        let mut addresses = known_addresses(ctx, router).await;
+        let mut addresses = known_addresses(ctx).await;
         let notes = add_traffic(ctx, &mut addresses).await;
         add_vpn_user_names(router, &mut addresses);
         add_dns_names(router, &mut addresses);
@@ -72,9 +71,9 @@ struct ClientFacts {
 type FactsByAddress = BTreeMap<ClientKey, ClientFacts>;
 
 /// The addresses that have a neighbour entry, a reservation or a lease.
-async fn known_addresses(ctx: &NodeView, router: &Router) -> FactsByAddress {
+async fn known_addresses(ctx: &NodeView) -> FactsByAddress {
     let mut all = FactsByAddress::new();
-    let scope = client_scope(router, &ctx.data_plane.punt().topology().plan.fib);
+    let scope = &ctx.data_plane.punt().topology().plan.client_scope;
     for neighbor in ctx.data_plane.status().neighbors() {
         let key = (neighbor.interface, neighbor.ip);
         if scope.contains(key) && !crate::plan::is_link_local(neighbor.ip) {

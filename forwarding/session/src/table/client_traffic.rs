@@ -142,10 +142,13 @@ impl ClientAccounting {
 }
 
 impl SessionTable {
-    /// Takes the traffic per host of the scans that have ended since the last call, if any. From now on, the table
-    /// counts the hosts in `scope`.
-    pub fn take_client_sample(&mut self, scope: Arc<ClientScope>) -> Option<ClientSample> {
+    /// Sets the hosts whose traffic the table counts.
+    pub fn set_client_scope(&mut self, scope: Arc<ClientScope>) {
         self.clients.scope = scope;
+    }
+
+    /// Takes the traffic per host of the scans that have ended since the last call, if any.
+    pub const fn take_client_sample(&mut self) -> Option<ClientSample> {
         self.clients.finished.take()
     }
 }

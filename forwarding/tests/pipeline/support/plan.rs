@@ -37,6 +37,7 @@ pub(crate) fn plan_with_enforcement(
         fib: Arc::new(fib_with_routes(&[])),
         svr_peers: Arc::default(),
         site_networks: Arc::default(),
+        client_scope: Arc::default(),
         limits: types::SessionLimits::with_capacity(1000),
     }
 }

@@ -81,6 +81,7 @@ pub(super) fn data_plane_plan(node: NodeId, seed: u64, workers: usize) -> Plan {
         fib: Arc::new(connected_routes()),
         svr_peers: Arc::default(),
         site_networks: Arc::default(),
+        client_scope: Arc::default(),
         limits: types::SessionLimits::with_capacity(
             usize::try_from(MAX_SESSIONS).unwrap_or(usize::MAX),
         ),

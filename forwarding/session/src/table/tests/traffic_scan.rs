@@ -162,8 +162,9 @@ fn client_sample_has_offloaded_uncollected_and_final_traffic_exactly_once() {
         interfaces: [new.ingress].into(),
         addresses: crate::policy::RangeSet::all(),
     });
+    table.set_client_scope(scope);
     let take = |table: &mut SessionTable| {
-        let sample = table.take_client_sample(scope.clone())?;
+        let sample = table.take_client_sample()?;
         assert_eq!(sample.clients.len(), 1, "the server is not a client");
         let counts = sample.clients[&(new.ingress, new.forward.src.ip)];
         Some((
