@@ -17,6 +17,7 @@ fn state_generation(fixture: &DiskFixture, node: NodeId) -> Option<u64> {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "full tier"]
 async fn state_generation_is_unchanged_by_the_isolation_of_one_node() {
     for number in 0..10 {
         let mut fixture = DiskFixture::start_all(Topology::PairWithWitness, number).await;

@@ -23,7 +23,9 @@ pub(crate) const CASES: &[Case] = &[
     case!(silent_switch_port_failure_causes_a_failover).mark_as_slow(),
     case!(on_a_split_lan_the_node_that_reaches_the_tracked_host_becomes_active).mark_as_slow(),
     case!(standby_that_misses_advertisements_does_not_take_over).mark_as_slow(),
-    case!(bfd_between_the_nodes_distinguishes_node_failure_from_a_split_lan).run_alone(),
+    case!(bfd_between_the_nodes_distinguishes_node_failure_from_a_split_lan)
+        .mark_as_slow()
+        .run_alone(),
     case!(arp_and_nd_probes_resolve_dual_active_without_vrrp_advertisements),
 ];
 

@@ -89,6 +89,10 @@ const SUITES: &[Suite] = &[
     ("tunnels", tunnels::wireguard::CASES),
     ("office", gateway::office::CASES),
     ("everyday", everyday::CASES),
+    ("local_services", gateway::local_services::CASES),
+    ("wrong_date", wrong_date::CASES),
+    ("observe", observe::CASES),
+    ("frr", frr::CASES),
     ("management", management::CASES),
     ("dhcp", dhcp::CASES),
     ("ipv6_uplink", ipv6_uplink::CASES),
@@ -120,11 +124,7 @@ const SUITES: &[Suite] = &[
     ("link_layer", gateway::link_layer::CASES),
     ("flows_api", flows_api::CASES),
     ("golden", golden::CASES),
-    ("wrong_date", wrong_date::CASES),
     ("doctor", doctor::CASES),
-    ("local_services", gateway::local_services::CASES),
-    ("frr", frr::CASES),
-    ("observe", observe::CASES),
 ];
 
 fn main() -> ExitCode {

@@ -62,7 +62,8 @@ pub(crate) const CASES: &[Case] = &[
     .mark_as_slow(),
     Case::new("websocket_protocol_conformance_passes_across_nodes", |it| {
         run_api_client_script(it, "cluster")
-    }),
+    })
+    .mark_as_slow(),
     Case::new(
         "websocket_loses_nothing_when_nodes_are_killed_under_load",
         |it| run_api_client_script(it, "rounds"),

@@ -48,6 +48,7 @@ pub(crate) const CASES: &[Case] = &[
         "ospf_routes_from_bird_are_kept_through_a_takeover",
         |sandbox| check_ospf_takeover(sandbox, RoutingSoftware::Bird),
     )
+    .mark_as_slow()
     .run_alone(),
     case!(options::bgp_between_loopbacks_follows_policy_and_can_be_cleared),
     case!(options::ospf_keys_and_filters_apply_at_commit).mark_as_slow(),

@@ -142,7 +142,7 @@ pub(crate) const CASES: &[Case] = &[
         .mark_as_slow()
         .run_alone(),
     case!(broadband_site_survives_a_failover_and_a_new_prefix),
-    case!(firewall_rules_hold_without_a_quorum),
+    case!(firewall_rules_hold_without_a_quorum).mark_as_slow(),
     case!(dead_wan_port_causes_a_failover),
     case!(a_dead_wan_port_on_the_standby_prevents_a_switchover),
     case!(link_that_cannot_receive_causes_a_failover).mark_as_slow(),

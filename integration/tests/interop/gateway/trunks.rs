@@ -23,7 +23,9 @@ use crate::TANDEM_BINARY;
 pub(crate) const CASES: &[Case] = &[
     case!(vlans_are_isolated_and_survive_failover_in_user_space).run_alone(),
     case!(vlans_are_isolated_and_survive_failover_with_tc).run_alone(),
-    case!(vlans_are_isolated_and_survive_failover_with_xdp).run_alone(),
+    case!(vlans_are_isolated_and_survive_failover_with_xdp)
+        .mark_as_slow()
+        .run_alone(),
     case!(vlans_are_isolated_and_survive_failover_with_xdp_and_inline_tags).run_alone(),
 ];
 
