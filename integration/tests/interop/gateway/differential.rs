@@ -103,7 +103,10 @@ fn compare_with_linux(sandbox: &Sandbox, fast_path: &str, seed: u64, has_gro: bo
     }
     if has_gro {
         trains::check_gro_merged_forwarding(&linux, Side::A).context("through Linux")?;
-        trains::check_gro_merged_forwarding(&pair.network, active).context("through Tandem")?;
+        trains::check_gro_merged_forwarding(&pair.network, active).with_context(|| {
+            let drops = pair.run_cli(active, &["show", "drops"]).map(|it| it.text);
+            format!("{}\nthrough Tandem", drops.unwrap_or_default())
+        })?;
     }
     Ok(())
 }

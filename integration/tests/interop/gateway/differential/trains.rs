@@ -39,6 +39,10 @@ pub(super) fn enable_gro(network: &PairNetwork) -> Result<()> {
             let line = format!("ethtool -K {device} gro on rx-udp-gro-forwarding on");
             run_on_host(host, &line)?;
         }
+        // The switch port has GRO for XDP. If it merged the forwarded packets, the server would receive them as one.
+        let port = network.node(side).wan.name();
+        let line = format!("ip link set {port} gro_max_size 0");
+        run_on_host(network.switch.host(), &line)?;
         // sysfs shows the devices of the network namespace that mounted it.
         let script = "mount -t sysfs sysfs /sys && for it in lan0 wan0; do \
                       echo 2000000 >/sys/class/net/$it/gro_flush_timeout || exit; done";
@@ -116,7 +120,12 @@ fn receive(socket: &UdpSocket, count: usize, header_len: usize) -> Result<Vec<Ve
         while let Ok(length) = socket.recv(&mut buffer) {
             arrived.push(buffer.get(header_len..length).context("a header")?.to_vec());
         }
-        Ok(arrived.len() >= count)
+        ensure!(
+            arrived.len() >= count,
+            "{} of {count} arrived",
+            arrived.len()
+        );
+        Ok(true)
     })?;
     Ok(arrived)
 }
