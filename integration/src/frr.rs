@@ -78,10 +78,16 @@ fn start_daemon(host: &Host, home: &Path, name: &str, configuration: &str) -> Re
     command.arg("-z").arg(home.join("zserv"));
     command.arg("-i").arg(file("pid"));
     command.arg("-f").arg(file("conf"));
-    if name == "bfdd" {
+    if name == "bfdd" && bfdd_has_control_socket()? {
         command.arg("--bfdctl").arg(home.join("bfdctl"));
     }
     Ok(Process::start(host, name, command, &file("log"))?)
+}
+
+/// Whether bfdd has the option `--bfdctl`, which FRR 10.3 refuses.
+fn bfdd_has_control_socket() -> Result<bool> {
+    let help = Command::new(find_program("bfdd")?).arg("--help").output()?;
+    Ok(String::from_utf8_lossy(&help.stdout).contains("--bfdctl"))
 }
 
 /// Adds root, the sandbox's only user, to the group `frrvty`, which Debian's FRR daemons require.
