@@ -50,10 +50,11 @@ __noinline int hides_cookie(struct __sk_buff *skb, __u32 offset)
 	return 1;
 }
 
-/* `pppoe` is the frame's PPPoE header, or NULL. */
-static __always_inline int try_claim(struct __sk_buff *skb, struct claim *claim, const struct pppoe *pppoe, int is_v6)
+/* `skipped` is PPPOE_HLEN if the frame has the header `pppoe`, and otherwise 0. */
+static __always_inline int try_claim(struct __sk_buff *skb, struct claim *claim, const struct pppoe *pppoe,
+				     __u32 skipped, int is_v6)
 {
-	__u32 skipped = pppoe ? PPPOE_HLEN : 0, l2 = ETH_HLEN + skipped;
+	__u32 l2 = ETH_HLEN + skipped;
 	struct control *now = element(&control, 0);
 	struct packet *packet = &claim->packet;
 	__u64 time, copied = skb->len - skipped;
@@ -67,7 +68,7 @@ static __always_inline int try_claim(struct __sk_buff *skb, struct claim *claim,
 	barrier_var(copied);
 	if (!now || copied < ETH_HLEN || bpf_skb_load_bytes(skb, skipped, claim->frame, copied))
 		return 0;
-	if (pppoe) {
+	if (skipped) {
 		if (bpf_skb_load_bytes(skb, 0, claim->frame, ETHER_TYPE_AT))
 			return 0;
 		*(half *)(claim->frame + ETHER_TYPE_AT) = ip_ether_type(is_v6);
@@ -87,7 +88,7 @@ static __always_inline int try_claim(struct __sk_buff *skb, struct claim *claim,
 		return 0;
 	if (claim->route.to.to_peer && skb->gso_size && hides_cookie(skb, l2 + packet->headers))
 		return 0;
-	if (pppoe && !is_in_session(pppoe, claim->frame + ETH_ALEN, claim->route.decision.interface, packet->length, available))
+	if (skipped && !is_in_session(pppoe, claim->frame + ETH_ALEN, claim->route.decision.interface, packet->length, available))
 		return 0;
 	if (claim->route.to.is_pppoe && !segmenter_ifindex())
 		return 0;
@@ -98,26 +99,18 @@ static __always_inline int try_claim(struct __sk_buff *skb, struct claim *claim,
 	return 1;
 }
 
-__noinline int try_claim_pppoe(struct __sk_buff *skb)
-{
-	struct claim *claim = element(&claims, 0);
-	struct pppoe header;
-	__be16 type;
-
-	if (!claim || bpf_skb_load_bytes(skb, ETHER_TYPE_AT, &header, sizeof(header)))
-		return 0;
-	claim->packet.key.vlan |= KEY_PPPOE;
-	type = pppoe_inner_type(&header);
-	if (type == bpf_htons(ETH_P_IP))
-		return try_claim(skb, claim, &header, 0);
-	return type && try_claim(skb, claim, &header, 1);
-}
-
+/*
+ * The kernel charges a filter and its functions to the socket, up to net.core.optmem_max: 20 KiB by default on Linux 6.1.
+ * PPPoE therefore shares the two copies of try_claim() with plain Ethernet.
+ */
 SEC("socket")
 int tandem_filter(struct __sk_buff *skb)
 {
 	struct claim *claim = element(&claims, 0);
+	struct pppoe header = {};
+	__u32 skipped = 0;
 	__u16 vlan = 0;
+	__be16 type;
 
 	/* A fanout group ignores PACKET_IGNORE_OUTGOING. */
 	if (!claim || skb->pkt_type == PACKET_OUTGOING)
@@ -138,12 +131,19 @@ int tandem_filter(struct __sk_buff *skb)
 	}
 	claim->packet.key.ifindex = skb->ifindex;
 	claim->packet.key.vlan = vlan;
-	if (skb->protocol == bpf_htons(ETH_P_IP))
-		return try_claim(skb, claim, NULL, 0) ? REJECT : ACCEPT;
-	if (skb->protocol == bpf_htons(ETH_P_IPV6))
-		return try_claim(skb, claim, NULL, 1) ? REJECT : ACCEPT;
-	if (skb->protocol == bpf_htons(ETH_P_PPP_SES))
-		return try_claim_pppoe(skb) ? REJECT : ACCEPT;
+	type = skb->protocol;
+	if (type == bpf_htons(ETH_P_PPP_SES)) {
+		if (bpf_skb_load_bytes(skb, ETHER_TYPE_AT, &header, sizeof(header)))
+			return ACCEPT;
+		claim->packet.key.vlan |= KEY_PPPOE;
+		type = pppoe_inner_type(&header);
+		skipped = PPPOE_HLEN;
+	}
+	barrier_var(skipped);
+	if (type == bpf_htons(ETH_P_IP))
+		return try_claim(skb, claim, &header, skipped, 0) ? REJECT : ACCEPT;
+	if (type == bpf_htons(ETH_P_IPV6))
+		return try_claim(skb, claim, &header, skipped, 1) ? REJECT : ACCEPT;
 	return ACCEPT;
 }
 

@@ -66,6 +66,8 @@ impl Tap {
             .unwrap()
             .find(|it| it.interface_name == "tap0");
         bind(socket.as_raw_fd(), &device.unwrap().address.unwrap()).unwrap();
+        // The filter must fit well within the 20 KiB that Linux 6.1 allows by default.
+        let _absent_on_old_kernels = std::fs::write("/proc/sys/net/core/optmem_max", "16384");
         program.attach_socket_filter(socket.as_fd()).unwrap();
         (
             Self {
