@@ -150,6 +150,7 @@ pub struct MetadataHandshake {
     last_keepalive_at: Instant,
     /// Whether a path failure has interrupted a resync, which then continues when the path is up again.
     is_resync_interrupted: bool,
+    has_peer_replied: bool,
     /// When the session began to reopen its waypoints after a change of this router's address, until the peer confirms.
     reopening_since: Option<Instant>,
 }
@@ -171,6 +172,7 @@ impl MetadataHandshake {
             next_control_packet_at: now,
             last_keepalive_at: now,
             is_resync_interrupted: false,
+            has_peer_replied: false,
             reopening_since: None,
         }
     }
@@ -183,6 +185,11 @@ impl MetadataHandshake {
     /// Whether the state is `Active`, in which the session's packets need no metadata.
     pub const fn is_handshake_complete(&self) -> bool {
         matches!(self.state, State::Active)
+    }
+
+    /// Whether the peer has sent a packet without a context since the session was opened or [`Event::Moved`].
+    pub const fn has_peer_replied(&self) -> bool {
+        self.has_peer_replied
     }
 
     /// When a packet of the session last arrived from the peer, as far as reported to this state machine.
@@ -250,7 +257,7 @@ impl MetadataHandshake {
                 self.reopening_since = Some(now);
                 self.enter_state(State::Opening, None)
             }
-            Event::Moved => self.enter_state(State::Opening, None),
+            Event::Moved => self.reopen(),
             Event::DatagramSessionMoved => {
                 let retry = RetryState::first_attempt(now, INITIAL_RETRY_INTERVAL);
                 self.enter_state(State::Moving(retry), None)
@@ -318,6 +325,7 @@ impl MetadataHandshake {
     /// sent before the peer lost the session.
     fn on_peer_alive(&mut self, now: Instant, message: Option<MetadataMessage>) -> HandshakeOutput {
         self.last_received_at = now;
+        self.has_peer_replied = true;
         self.consecutive_contexts = None;
         self.state = match self.state {
             State::Answering | State::Active | State::Suspect | State::Probing(_) => State::Active,
@@ -356,6 +364,11 @@ impl MetadataHandshake {
         }
         let recovery = lost_at.map(|at| HealthEvent::Recovered(now.saturating_since(at)));
         self.enter_state(next, recovery)
+    }
+
+    const fn reopen(&mut self) -> HandshakeOutput {
+        self.has_peer_replied = false;
+        self.enter_state(State::Opening, None)
     }
 
     fn start_resync(&mut self, now: Instant) -> HandshakeOutput {

@@ -6,7 +6,7 @@
 use svr::session_handshake::{Event, HandshakeOutput, State};
 use svr::{Cipher, DuplicationSequenceState, MetadataHandshake};
 use types::peering::WaypointPair;
-use types::{Direction, FlowKey, Instant, SvrRole, SvrSessionInfo};
+use types::{Direction, FlowKey, Instant, SvrRole, SvrSessionInfo, TcpState};
 
 use super::{Hops, Session, SessionTable, Slot, offload, pack_entry};
 
@@ -59,12 +59,20 @@ impl Session {
         WaypointPair::from_inbound_key(&self.key(end.direction_from_peer()))
     }
 
+    /// Whether the SVR peer has accepted the session. A reply from its side shows that even if its acknowledgement was
+    /// lost.
+    pub fn is_accepted_by_peer(&self) -> bool {
+        let is_open = self.is_established() && self.tcp_state() != Some(TcpState::SynSent);
+        self.svr_state().is_some_and(|it| {
+            it.peering.remote.is_some() || is_open && it.handshake.has_peer_replied()
+        })
+    }
+
     /// Whether both SVR routers have established the session, so that a session context sent now is not part of the
     /// initial handshake.
     pub fn is_confirmed_by_peer(&self) -> bool {
         let is_beyond = |it: &SvrSession| it.handshake.state() != State::Answering;
-        self.svr_state()
-            .is_some_and(|it| it.peering.remote.is_some() && is_beyond(it))
+        self.is_accepted_by_peer() && self.svr_state().is_some_and(is_beyond)
     }
 
     /// Whether the session's packets are encrypted between the routers.

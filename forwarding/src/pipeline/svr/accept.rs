@@ -465,7 +465,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         if local.peer != remote.peer {
             let mut paths = self.peers().usable_paths(local.peer.as_str());
             return paths.next().is_none()
-                || local.remote.is_none() && metadata.claims_session_established();
+                || !holder.is_accepted_by_peer() && metadata.claims_session_established();
         }
         let is_newer = peered.handshake.is_newest(metadata.message_timestamp());
         match (local.end, remote.end) {
@@ -473,7 +473,7 @@ impl<O: Outbox> Pipeline<'_, O> {
             // The initiator's own state wins; the responder will receive it.
             (SvrRole::Initiator, SvrRole::Initiator) => false,
             (SvrRole::Initiator, SvrRole::Responder) => {
-                local.remote.is_none()
+                !holder.is_accepted_by_peer()
                     && (metadata.claims_session_established()
                         || remote.peer < self.peers().plan.peering_name)
             }

@@ -27,10 +27,10 @@ impl<O: Outbox> Pipeline<'_, O> {
             self.step_handshake(slot, Event::InactivityTimeout);
         }
         self.follow_nat_changes(slot, path);
-        // A session that the peer has never acknowledged still sends its context with its packets.
+        // A session that the peer has never accepted still sends its context with its packets.
         let was_known = self
-            .svr_session_info(slot)
-            .is_some_and(|it| it.remote.is_some());
+            .peer_session(slot)
+            .is_some_and(|(it, _)| it.is_accepted_by_peer());
         let takeover_at = self.peer_takeover_time_if_session_lost(slot, path);
         let lost_at = path.state.peer_lost_sessions_at.max(takeover_at);
         let lost_at = lost_at.filter(|_| was_known && peers.is_lost_session_recovery_enabled());
@@ -87,7 +87,7 @@ impl<O: Outbox> Pipeline<'_, O> {
         let (session, peering) = self.peer_session(slot)?;
         let is_needed = peering.end == SvrRole::Initiator
             && peering.tunnel_protocol() == Protocol::UDP
-            && peering.remote.is_some()
+            && session.is_accepted_by_peer()
             && !is_multiplexed_session(session)
             && !session.is_closed();
         let interval = path.keepalive_interval(peering.encrypted);

@@ -300,6 +300,36 @@ fn connection_survives_a_takeover_with_any_of_its_legs() {
 }
 
 #[test]
+fn connection_whose_acknowledgement_was_lost_survives_a_hub_restart() {
+    for (setup, sender) in recovery_setups().flat_map(|it| [(it, WEST), (it, EAST)]) {
+        let mut world = ThreeRouters::new(setup);
+        world.pass(EAST, WEST, client_segment(PORT, SYN, b""));
+        world.run_for_ms(1_000);
+        // The hub acknowledges a retransmitted context in a packet of its own.
+        world.send_and_lose_replies(EAST, client_segment(PORT, SYN, b""));
+        world.pass(WEST, EAST, server_segment(PORT, SYN | ACK, b""));
+        world.pass(EAST, WEST, client_segment(PORT, ACK, b""));
+        world.restart(HUB);
+        assert_connection_resumes(&mut world, sender);
+    }
+}
+
+#[test]
+fn stream_whose_acknowledgement_was_lost_survives_a_hub_restart() {
+    let datagram = |from, to| between(from, to, false).udp(5_004, 5_004, b"voice");
+    for setup in recovery_setups() {
+        let mut world = ThreeRouters::new(setup);
+        world.pass(EAST, WEST, datagram(EAST, WEST));
+        world.run_for_ms(1_000);
+        world.send_and_lose_replies(EAST, datagram(EAST, WEST));
+        world.pass(WEST, EAST, datagram(WEST, EAST));
+        world.restart(HUB);
+        world.run_for_ms(5_000);
+        world.pass(WEST, EAST, datagram(WEST, EAST));
+    }
+}
+
+#[test]
 fn connection_survives_the_restart_of_either_branch() {
     for setup in Setup::ALL {
         for (restarted, sender) in [(EAST, WEST), (WEST, EAST)] {

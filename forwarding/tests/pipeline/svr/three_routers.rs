@@ -281,6 +281,18 @@ impl ThreeRouters {
         std::mem::take(&mut self.delivered)
     }
 
+    /// Sends `frame` from the LAN of `site`, and drops what the other routers send to that site in return.
+    pub(super) fn send_and_lose_replies(&mut self, site: usize, frame: Vec<u8>) {
+        self.routers[site].receive(LAN, frame).unwrap();
+        for (_, frame) in self.routers[site].take_sent_frames() {
+            self.cross_wan(site, frame);
+        }
+        self.is_cut_off[site] = true;
+        self.deliver_all();
+        self.is_cut_off[site] = false;
+        self.delivered = Default::default();
+    }
+
     /// Sends `frame` from the LAN of `from`, and returns the only frame that arrives anywhere, which must be at `to`.
     #[track_caller]
     pub(super) fn pass(&mut self, from: usize, to: usize, frame: Vec<u8>) -> Vec<u8> {
