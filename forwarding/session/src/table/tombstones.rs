@@ -24,17 +24,16 @@ impl Tombstones {
     }
 
     pub(super) fn insert(&mut self, record: &SessionRecord) {
-        if record.epoch == Epoch::NONE {
+        if record.epoch == Epoch::NONE || self.epochs.insert(record.id, record.epoch).is_some() {
             return;
         }
-        if self.epochs.insert(record.id, record.epoch).is_none() {
-            self.insertion_order.push_back(record.id);
-        }
-        if self.insertion_order.len() > MAX_TOMBSTONES
+        // Evicting first keeps the queue from doubling its capacity for one element.
+        if self.insertion_order.len() >= MAX_TOMBSTONES
             && let Some(oldest) = self.insertion_order.pop_front()
         {
             self.epochs.remove(&oldest);
         }
+        self.insertion_order.push_back(record.id);
     }
 
     /// Whether `record` was written before its session ended on this node. A record with a later epoch was not: the

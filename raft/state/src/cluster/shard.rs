@@ -89,8 +89,8 @@ impl Shard {
 
     /// Registers the new tombstone of `id`, and evicts the oldest one if there are too many.
     pub(super) fn add_tombstone(&mut self, id: SessionId) {
-        self.tombstones.push_back(id);
-        if self.tombstones.len() > MAX_TOMBSTONES
+        // Evicting first keeps the queue from doubling its capacity for one element.
+        if self.tombstones.len() >= MAX_TOMBSTONES
             && let Some(oldest) = self.tombstones.pop_front()
             && self
                 .get(oldest)
@@ -98,6 +98,7 @@ impl Shard {
         {
             self.remove(oldest);
         }
+        self.tombstones.push_back(id);
     }
 
     /// Whether the tombstone of `id` is among the newest, which other nodes may not have received.
