@@ -1,0 +1,44 @@
+//! Opens short sessions at a constant rate throughout the soak test.
+//!
+//! A node remembers its last 65,536 ended sessions. The site's other clients would need more than an hour to reach that
+//! number, and until then the records cannot be told from a leak.
+
+use std::net::{Ipv4Addr, UdpSocket};
+use std::ops::Range;
+use std::sync::mpsc::{self, RecvTimeoutError, Sender};
+use std::thread;
+use std::time::Duration;
+
+use anyhow::Result;
+use lab::host::Host;
+
+use crate::site::layout::INTERNET_HOST;
+
+/// Nothing listens on these ports, so each session expires long before its port is used again.
+const CLOSED_PORTS: Range<u16> = 10_000..30_000;
+const SESSIONS_PER_BURST: usize = 20;
+const BURST_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Opens sessions until it is dropped.
+pub(super) struct ShortSessions {
+    _stop_on_drop: Sender<()>,
+}
+
+impl ShortSessions {
+    pub(super) fn start(host: &Host) -> Result<Self> {
+        let socket = host.run(|| UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)))??;
+        let (sender, stop) = mpsc::channel();
+        thread::spawn(move || {
+            let mut ports = CLOSED_PORTS.cycle();
+            while stop.recv_timeout(BURST_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+                for port in ports.by_ref().take(SESSIONS_PER_BURST) {
+                    // The gateway may be unreachable during a failover.
+                    let _sent = socket.send_to(b"soak", (INTERNET_HOST, port));
+                }
+            }
+        });
+        Ok(Self {
+            _stop_on_drop: sender,
+        })
+    }
+}
