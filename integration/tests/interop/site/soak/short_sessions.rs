@@ -5,8 +5,7 @@
 
 use std::net::{Ipv4Addr, UdpSocket};
 use std::ops::Range;
-use std::sync::mpsc::{self, RecvTimeoutError, Sender};
-use std::thread;
+use std::sync::mpsc::{self, RecvTimeoutError, SyncSender};
 use std::time::Duration;
 
 use anyhow::Result;
@@ -21,14 +20,14 @@ const BURST_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Opens sessions until it is dropped.
 pub(super) struct ShortSessions {
-    _stop_on_drop: Sender<()>,
+    _stop_on_drop: SyncSender<()>,
 }
 
 impl ShortSessions {
     pub(super) fn start(host: &Host) -> Result<Self> {
         let socket = host.run(|| UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)))??;
-        let (sender, stop) = mpsc::channel();
-        thread::spawn(move || {
+        let (sender, stop) = mpsc::sync_channel(0);
+        host.spawn_thread("short-sessions", move || {
             let mut ports = CLOSED_PORTS.cycle();
             while stop.recv_timeout(BURST_INTERVAL) == Err(RecvTimeoutError::Timeout) {
                 for port in ports.by_ref().take(SESSIONS_PER_BURST) {
@@ -36,7 +35,7 @@ impl ShortSessions {
                     let _sent = socket.send_to(b"soak", (INTERNET_HOST, port));
                 }
             }
-        });
+        })?;
         Ok(Self {
             _stop_on_drop: sender,
         })
