@@ -374,6 +374,11 @@ async fn committed_entries_are_not_overwritten_by_their_own_leader_after_its_res
     lab.start(B).await;
     eventually("A and B agree", || leader(&lab, A).is_some()).await;
     lab.commit(A, 0, "acknowledged by A and B").await;
+    // A follower protects only the entries that it knows to be committed.
+    eventually("B has applied the commit", || {
+        lab.cluster(B).control.state().config().is_some()
+    })
+    .await;
     let led = leader(&lab, A).unwrap();
     lab.stop_all().await;
     let (old, other) = if led == A {

@@ -268,9 +268,9 @@ impl<G: Group> RaftInstance<G> {
         }
     }
 
-    /// Whether the log of the leader with `vote` persistently conflicts with locally committed entries.
-    pub(crate) fn has_log_conflict(&self, vote: &Vote<G>, now: Instant) -> bool {
-        self.log_conflict.lock().is_persistent(vote, now)
+    /// Whether the log of the current leader persistently conflicts with locally committed entries.
+    pub(crate) fn has_log_conflict(&self, local_vote: &Vote<G>, now: Instant) -> bool {
+        self.log_conflict.lock().is_persistent(local_vote, now)
     }
 
     /// Waits until the instance stops, and returns the reason. Cancel safe.

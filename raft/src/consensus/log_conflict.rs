@@ -32,7 +32,7 @@ impl<V> Default for LogConflictTracker<V> {
     }
 }
 
-impl<V: PartialEq> LogConflictTracker<V> {
+impl<V: PartialOrd> LogConflictTracker<V> {
     /// Records a conflict with the leader identified by `vote`. Returns `true` unless the previous conflict was with
     /// the same leader.
     pub(crate) fn record(&mut self, vote: V, now: Instant) -> bool {
@@ -48,11 +48,13 @@ impl<V: PartialEq> LogConflictTracker<V> {
         is_new_leader
     }
 
-    /// Whether the conflict with the leader identified by `vote` is persistent and has not expired.
-    pub(crate) fn is_persistent(&self, vote: &V, now: Instant) -> bool {
+    /// Whether the conflict is persistent, has not expired, and is with a leader that `local_vote` does not supersede.
+    ///
+    /// A rejected message does not update the local vote, so the leader's vote may be higher.
+    pub(crate) fn is_persistent(&self, local_vote: &V, now: Instant) -> bool {
         self.latest.as_ref().is_some_and(|conflict| {
             let (first, last) = (conflict.first_seen_at, conflict.last_seen_at);
-            conflict.vote == *vote
+            conflict.vote >= *local_vote
                 && last.saturating_since(first) >= CONFLICT_PERSISTENT_AFTER
                 && now.saturating_since(last) < FORGET_CONFLICT_AFTER
         })
@@ -78,7 +80,11 @@ mod tests {
         assert!(conflict.is_persistent(&1, instant_at_ms(2_000)));
         assert!(
             !conflict.is_persistent(&2, instant_at_ms(2_000)),
-            "a different leader"
+            "a later leader"
+        );
+        assert!(
+            conflict.is_persistent(&0, instant_at_ms(2_000)),
+            "no message of this leader was accepted"
         );
         assert!(conflict.is_persistent(&1, instant_at_ms(6_999)));
         assert!(!conflict.is_persistent(&1, instant_at_ms(7_000)));
