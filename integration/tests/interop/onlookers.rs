@@ -68,7 +68,8 @@ pub(crate) const CASES: &[Case] = &[
         "websocket_loses_nothing_when_nodes_are_killed_under_load",
         |it| run_api_client_script(it, "rounds"),
     )
-    .run_alone(),
+    .run_alone()
+    .mark_as_slow(),
     Case::new("websocket_streams_survive_failure_of_their_node", |it| {
         run_api_client_script(it, "streams")
     })
@@ -84,7 +85,8 @@ pub(crate) const CASES: &[Case] = &[
     Case::new("web_page_shows_each_view_and_survives_node_failure", |it| {
         run_api_client_script(it, "page")
     })
-    .run_alone(),
+    .run_alone()
+    .mark_as_slow(),
     Case::new("changes_in_web_page_forms_affect_traffic", |it| {
         run_api_client_script(it, "forms")
     })

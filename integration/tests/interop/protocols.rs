@@ -32,7 +32,8 @@ pub(crate) const CASES: &[Case] = &[
     Case::new("frr_never_withdraws_our_prefix_in_a_takeover", |sandbox| {
         check_bgp_takeover(sandbox, RoutingSoftware::Frr)
     })
-    .run_alone(),
+    .run_alone()
+    .mark_as_slow(),
     Case::new("bird_never_withdraws_our_prefix_in_a_takeover", |sandbox| {
         check_bgp_takeover(sandbox, RoutingSoftware::Bird)
     })
