@@ -1,6 +1,7 @@
 //! The soak test: a site runs for an hour without a restart, and its use of memory, descriptors and disk stays level.
 
 mod features;
+mod short_sessions;
 mod usage;
 
 use std::time::Duration;
@@ -15,6 +16,7 @@ use super::layout::{LAN_DEVICE, SiteLayout, SiteSpec};
 use super::run::SiteRun;
 use super::timeline::elapsed_since;
 use features::FurtherFeatures;
+use short_sessions::ShortSessions;
 use usage::UsageHistory;
 
 /// How long the clients run undisturbed after the switchover.
@@ -35,6 +37,7 @@ fn soak(sandbox: &Sandbox, site: SiteSpec) -> Result<()> {
     let span = Duration::from_mins(env_u64_or("TANDEM_SITE_SOAK_MINUTES", 60)?);
     SiteRun::build_and_run(sandbox, site, |run| {
         let features = FurtherFeatures::start(run)?;
+        let _load = ShortSessions::start(&run.cluster.topology.first_lan()?.static_host)?;
         let mut usage = UsageHistory::default();
         let start = wait::monotonic_now();
         while elapsed_since(start) < span {
