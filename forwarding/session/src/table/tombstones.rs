@@ -6,7 +6,10 @@ use types::{Epoch, SessionId, SessionRecord};
 
 /// The number of ended sessions that are remembered. At 10,000 removals per second this covers over a second, about 30
 /// times the Raft log's lag. A session that is recreated anyway expires again.
-const MAX_TOMBSTONES: usize = 16_384;
+///
+/// A hash table that is more than half full eventually doubles as entries are replaced. This number is just under half
+/// the capacity of one with 32,768 buckets.
+const MAX_TOMBSTONES: usize = 14_000;
 
 /// The most recently ended sessions, each with the epoch of its last record.
 #[derive(Debug)]
@@ -27,7 +30,6 @@ impl Tombstones {
         if record.epoch == Epoch::NONE || self.epochs.insert(record.id, record.epoch).is_some() {
             return;
         }
-        // Evicting first keeps the queue from doubling its capacity for one element.
         if self.insertion_order.len() >= MAX_TOMBSTONES
             && let Some(oldest) = self.insertion_order.pop_front()
         {
