@@ -104,7 +104,7 @@ impl Bookmark {
 
 /// An entry of the event log.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Entry {
+pub struct Entry<D = Value> {
     /// The entry's position in the log.
     pub position: Position,
     /// The channels that carry the entry, each with the message type used there.
@@ -112,8 +112,11 @@ pub struct Entry {
     /// The lowest role that may read the entry.
     pub min_role: Role,
     /// The entry's payload.
-    pub data: Value,
+    pub data: D,
 }
+
+/// A retained entry, with its payload as JSON text. A [`Value`] takes several times the memory, in many allocations.
+type StoredEntry = Entry<Box<str>>;
 
 /// One object, such as an alarm, in the state that a WebSocket client subscribes to as a channel.
 #[derive(Clone, Debug, PartialEq)]
@@ -184,7 +187,7 @@ pub(crate) struct ChannelTable {
 #[derive(Debug, Default)]
 pub(crate) struct ChannelStore {
     /// The retained log entries, in order of arrival at this node.
-    log: VecDeque<Entry>,
+    log: VecDeque<StoredEntry>,
     /// The number of entries evicted from the front of `log`.
     evicted_count: usize,
     /// The cursor of a reader that has read exactly the evicted entries.
@@ -204,7 +207,12 @@ impl ChannelStore {
                 let offsets = self.stream_offsets.entry(epoch).or_default();
                 offsets.push_back((offset, self.evicted_count + self.log.len()));
             }
-            self.log.push_back(entry);
+            self.log.push_back(Entry {
+                position: entry.position,
+                event_types: entry.event_types,
+                min_role: entry.min_role,
+                data: entry.data.to_string().into(),
+            });
         }
         let too_many = self.log.len().saturating_sub(MAX_LOG_ENTRIES);
         for entry in self.log.drain(..too_many) {
@@ -245,7 +253,7 @@ impl ChannelStore {
     }
 
     /// The entry with arrival index `number`, if it is retained.
-    pub(crate) fn entry_at(&self, number: usize) -> Option<&Entry> {
+    pub(crate) fn entry_at(&self, number: usize) -> Option<&StoredEntry> {
         self.log.get(number.checked_sub(self.evicted_count)?)
     }
 

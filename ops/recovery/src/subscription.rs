@@ -230,10 +230,14 @@ impl Subscription {
             if self.cursor.advance(&entry.position)
                 && let Some((_, kind)) = kind
                 && entry.min_role <= out.role
-                && self.topic.matches(&entry.data)
+                && let Ok(data) = serde_json::from_str::<Value>(&entry.data)
             {
+                budget.charge_for_parsing_entry();
+                if !self.topic.matches(&data) {
+                    continue;
+                }
                 let position = self.cursor.bookmark_at(&entry.position);
-                let fields = json!({ "position": position, "data": entry.data });
+                let fields = json!({ "position": position, "data": data });
                 self.emit_event(kind, fields, entry.min_role, out);
                 budget.charge_message(self.weight);
             }
