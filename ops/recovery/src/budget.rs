@@ -7,7 +7,8 @@
 /// entry or a snapshot row costs one step.
 const WORK_STEPS_PER_MESSAGE: usize = 16;
 const WORK_STEPS_PER_ROW: usize = 8;
-const WORK_STEPS_PER_PARSED_ENTRY: usize = 4;
+/// The cost of parsing a log entry that a query then filters out. The cost of a message includes parsing.
+const WORK_STEPS_PER_FILTERED_ENTRY: usize = 4;
 /// The cost of work for a subscription is multiplied by 1 + (query length in bytes) / this value. A long query is more
 /// expensive, because entries are matched against it and messages repeat it.
 const QUERY_BYTES_PER_EXTRA_STEP: usize = 256;
@@ -45,8 +46,8 @@ impl WorkBudget {
         !self.has_deferred_work
     }
 
-    pub(crate) const fn charge_for_parsing_entry(&mut self) {
-        self.spend(WORK_STEPS_PER_PARSED_ENTRY, 0);
+    pub(crate) const fn charge_for_filtered_entry(&mut self) {
+        self.spend(WORK_STEPS_PER_FILTERED_ENTRY, 0);
     }
 
     pub(crate) const fn charge_message(&mut self, query_len: usize) {

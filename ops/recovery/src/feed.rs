@@ -353,7 +353,7 @@ mod tests {
             for (stream, offset) in read {
                 cursor.advance(&position(stream, offset));
             }
-            let has_read = |it: &&Entry| !cursor.is_unread(&it.position.epoch, it.position.offset);
+            let has_read = |it: &&StoredEntry| !cursor.is_unread(&it.position.epoch, it.position.offset);
             let walked = evicted + feeds.log.iter().take_while(has_read).count();
             prop_assert_eq!(feeds.first_unread_index(&cursor), walked);
             prop_assert_eq!(feeds.first_unread_index(&feeds.end_cursor), MAX_LOG_ENTRIES + evicted);

@@ -232,12 +232,12 @@ impl Subscription {
                 && entry.min_role <= out.role
                 && let Ok(data) = serde_json::from_str::<Value>(&entry.data)
             {
-                budget.charge_for_parsing_entry();
                 if !self.topic.matches(&data) {
+                    budget.charge_for_filtered_entry();
                     continue;
                 }
                 let position = self.cursor.bookmark_at(&entry.position);
-                let fields = json!({ "position": position, "data": data });
+                let fields = Value::from_iter([("position", json!(position)), ("data", data)]);
                 self.emit_event(kind, fields, entry.min_role, out);
                 budget.charge_message(self.weight);
             }
