@@ -56,9 +56,9 @@ impl GraceLsaSender {
         })
     }
 
-    /// Transmits the Grace-LSA repeatedly. Returns whether a neighbour acknowledged it, which shows that the neighbour
-    /// still has an adjacency with this router.
-    pub(crate) async fn send_and_check_acknowledged(&self, clock: Clock) -> bool {
+    /// Transmits the Grace-LSA repeatedly. Returns the last MD5 sequence number if a neighbour acknowledged the LSA,
+    /// which shows that the neighbour still has an adjacency with this router.
+    pub(crate) async fn send_and_check_acknowledged(&self, clock: Clock) -> Option<u32> {
         let link = &self.link;
         let unix_s = u32::try_from(clock.unix_millis() / 1000).unwrap_or(u32::MAX);
         let lsa = GraceLsa {
@@ -88,7 +88,7 @@ impl GraceLsaSender {
                 break;
             }
         }
-        is_acknowledged
+        is_acknowledged.then_some(unix_s.saturating_add(lead_s))
     }
 
     fn build_update_packet(&self, lsa: &GraceLsa, sequence: u32) -> Vec<u8> {

@@ -14,6 +14,7 @@ use runtime::Clock;
 use runtime::daemon::Namespace;
 use tokio::task::JoinSet;
 use types::{Giid, Instant};
+use wire::ospf::AnnouncedRestart;
 
 use crate::daemon::Daemon;
 use crate::grace_lsa::GraceLsaSender;
@@ -27,9 +28,9 @@ type InterfaceAndAddress = (Giid, IpAddr);
 /// means a normal start.
 #[derive(Default)]
 pub(crate) struct GracefulRestart {
-    announcements: JoinSet<(InterfaceAndAddress, bool)>,
-    /// The links on which a neighbour has acknowledged the Grace-LSA or still may, with the end of each grace period.
-    links: BTreeMap<InterfaceAndAddress, Instant>,
+    announcements: JoinSet<(InterfaceAndAddress, Option<u32>)>,
+    /// The links on which a neighbour has acknowledged the Grace-LSA or still may.
+    links: BTreeMap<InterfaceAndAddress, AnnouncedRestart>,
     period_s: u16,
     started_unix_s: u64,
     was_daemon_started: bool,
@@ -51,8 +52,11 @@ impl GracefulRestart {
             restart.period_s = link.grace_period_s;
             match namespace.run(move || GraceLsaSender::open(link)).await {
                 Ok(announcer) => {
-                    let end = clock.now() + Duration::from_secs(restart.period_s.into());
-                    restart.links.insert(source, end);
+                    let announced = AnnouncedRestart {
+                        ends_at: clock.now() + Duration::from_secs(restart.period_s.into()),
+                        md5_sequence: 0,
+                    };
+                    restart.links.insert(source, announced);
                     let announce =
                         async move { (source, announcer.send_and_check_acknowledged(clock).await) };
                     restart.announcements.spawn(announce);
@@ -69,19 +73,24 @@ impl GracefulRestart {
         self.was_daemon_started
     }
 
-    /// The links in their grace period, where OSPF must receive a neighbour's Hello before it sends its own.
+    /// The links in their grace period.
     pub(crate) fn links_in_grace_period(
         &self,
         now: Instant,
-    ) -> impl Iterator<Item = InterfaceAndAddress> {
-        let current = self.links.iter().filter(move |(_, until)| now < **until);
-        current.map(|(source, _)| *source)
+    ) -> impl Iterator<Item = (InterfaceAndAddress, AnnouncedRestart)> {
+        let current = self.links.iter().filter(move |(_, it)| now < it.ends_at);
+        current.map(|(source, it)| (*source, *it))
     }
 
     /// Writes the OSPF daemon's restart file once all Grace-LSA tasks have ended. Returns whether it may start.
     pub(crate) async fn finish(&mut self, namespace: &Namespace, daemon: Daemon) -> bool {
         while let Some(result) = self.announcements.try_join_next() {
-            if let Ok((source, false)) = result {
+            let Ok((source, acknowledged_sequence)) = result else {
+                continue;
+            };
+            if let Some((link, sequence)) = self.links.get_mut(&source).zip(acknowledged_sequence) {
+                link.md5_sequence = sequence;
+            } else {
                 self.links.remove(&source);
             }
         }

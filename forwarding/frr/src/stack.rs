@@ -14,6 +14,7 @@ use runtime::daemon::{DaemonState, Namespace, NamespaceError, Supervisor};
 use runtime::{Clock, MailboxSender, watch};
 use tokio::task::JoinSet;
 use types::{Giid, Instant};
+use wire::ospf::AnnouncedRestart;
 
 use crate::daemon::{self, Daemon, SUPERVISION_POLICY};
 use crate::fpm::{FpmEvent, FpmServer};
@@ -60,7 +61,7 @@ pub struct Status {
     /// The BGP sessions and OSPF adjacencies found by the last poll of the daemons.
     pub protocol_snapshot: ProtocolSnapshot,
     /// The interfaces and addresses on which OSPF is restarting gracefully.
-    pub restarting_ospf_links: BTreeSet<(Giid, IpAddr)>,
+    pub restarting_ospf_links: BTreeMap<(Giid, IpAddr), AnnouncedRestart>,
 }
 
 /// FRR's namespaces with their daemons, and the veths to the data plane. All are destroyed on drop.

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use fib::Fib;
 use session::policy::{ServiceRoute, ServiceRoutePathId};
 use types::{FlowKey, Giid, Hop, Protocol};
+use wire::ospf::AnnouncedRestart;
 use wire::{IpPacket, Payload};
 
 /// The TCP port of BGP (RFC 4271 §8.2.1).
@@ -144,9 +145,9 @@ pub struct FrrPacketFilter {
     pub outgoing_only_bgp_neighbors: BTreeSet<IpAddr>,
     /// FRR's loopback addresses, which belong to no interface.
     pub loopbacks: BTreeSet<IpAddr>,
-    /// The interfaces and source addresses on which OSPF is restarting gracefully. Outgoing Hellos that list no
-    /// neighbour are dropped there.
-    pub restarting_ospf_links: BTreeSet<(Giid, IpAddr)>,
+    /// The interfaces and source addresses on which OSPF is restarting gracefully. Some outgoing packets are
+    /// dropped there.
+    pub restarting_ospf_links: BTreeMap<(Giid, IpAddr), AnnouncedRestart>,
     /// The interfaces on which OSPF packets are punted.
     pub ospf_interfaces: BTreeSet<Giid>,
     /// The interfaces on which PIM packets are punted.

@@ -200,21 +200,12 @@ impl<O: Outbox> Pipeline<'_, O> {
         if wire::bfd::is_control_packet(&packet.ip) {
             return Ok(Outcome::Consumed);
         }
-        // Such a Hello names no designated router, so a helper would elect another one when the restart ends.
-        let message = || packet.frame.get(packet.ip.layout.l4_offset..);
-        if packet.ip.protocol == Protocol::OSPF
-            && filter.is_some_and(|it| {
-                it.restarting_ospf_links
-                    .contains(&(interface.plan.giid, src))
-            })
-            && message().is_some_and(wire::ospf::is_hello_without_neighbors)
-        {
-            return Ok(Outcome::Consumed);
-        }
         if kind == AddressKind::Virtual && !self.env.role_on(interface).is_active() {
             return Err(DropReason::Standby);
         }
-        if !self.is_frr_packet_allowed(interface, packet)? {
+        if self.would_disturb_ospf_restart(interface, packet)
+            || !self.is_frr_packet_allowed(interface, packet)?
+        {
             return Ok(Outcome::Consumed);
         }
         let dst = match packet.ip.dst {
@@ -233,6 +224,33 @@ impl<O: Outbox> Pipeline<'_, O> {
         let (frame, offload) = complete_checksum_and_unpad(packet)?;
         self.out.transmit(interface.port, frame, offload);
         Ok(Outcome::Sent)
+    }
+
+    /// Whether FRR's `packet` would make a helper withdraw routes at the end of an OSPF graceful restart.
+    fn would_disturb_ospf_restart(&mut self, interface: &Interface, packet: &Packet<'_>) -> bool {
+        let link = (interface.plan.giid, packet.ip.src);
+        let (Protocol::OSPF, Some(filter), Some(message)) = (
+            packet.ip.protocol,
+            &self.env.routing.frr_packet_filter,
+            packet.frame.get(packet.ip.layout.l4_offset..),
+        ) else {
+            return false;
+        };
+        let Some(restart) = filter.restarting_ospf_links.get(&link) else {
+            return false;
+        };
+        // Such a Hello names no designated router, so a helper would elect another one.
+        if wire::ospf::is_hello_without_neighbors(message) {
+            return true;
+        }
+        let with_hello = &mut self.state.ospf_restarts_with_hello;
+        if restart.is_acceptable_hello(message) {
+            with_hello.retain(|it, _| filter.restarting_ospf_links.contains_key(it));
+            with_hello.insert(link, *restart);
+        }
+        // The database exchange ends the restart. A helper's inactivity timer could then expire at once, unless a
+        // Hello has restarted it.
+        wire::ospf::is_database_description(message) && with_hello.get(&link) != Some(restart)
     }
 
     /// The neighbour towards `dst`, if the route leaves by `interface`.

@@ -1,13 +1,14 @@
 //! The mutable state that one shard owns.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
 use std::time::Duration;
 
 use ahash::RandomState;
 use session::table::{MigratingSession, SessionTable};
 use session::{FragmentLimits, FragmentTracker, SessionIdGenerator};
-use types::{Epoch, Instant, PerGroup, SenderLimiter, SessionRecord};
+use types::{Epoch, Giid, Instant, PerGroup, SenderLimiter, SessionRecord};
+use wire::ospf::AnnouncedRestart;
 
 use crate::model::plan::Plan;
 use crate::model::site_networks::SeenClientNetworks;
@@ -53,6 +54,8 @@ pub(crate) struct ShardState {
     /// When all offloaded flows were last invalidated, which erased their last-packet times.
     pub(crate) offload_counters_reset_at: Instant,
     pub(crate) resharding_migration: Migration,
+    /// For each OSPF link, the graceful restart in which FRR has sent a Hello that the neighbours accept.
+    pub(crate) ospf_restarts_with_hello: BTreeMap<(Giid, IpAddr), AnnouncedRestart>,
     pub(crate) fragment_tracker: FragmentTracker,
     pub(crate) held_fragments: HeldFragments,
     pub(crate) frames_awaiting_neighbor: ResolutionQueue,
@@ -105,6 +108,7 @@ impl ShardState {
             takeover_flow_log_scans: PerGroup::default(),
             offload_counters_reset_at: Instant::START,
             resharding_migration: Migration::default(),
+            ospf_restarts_with_hello: BTreeMap::new(),
             fragment_tracker: FragmentTracker::new(FRAGMENT_LIMITS, hasher(2)),
             held_fragments: HeldFragments::default(),
             frames_awaiting_neighbor: ResolutionQueue::default(),

@@ -1,12 +1,14 @@
 //! Tests of dynamic routes and routing protocol packets.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use fib::{Fib, Origin, Path, Target};
 use forwarding::io::port::Offload;
 use forwarding::state::outbox::{InputFrame, PipelineStage};
 use forwarding::{FrrPacketFilter, Outcome, Routing};
-use types::{DropReason, Giid, MacAddr};
+use types::{DropReason, Giid, Instant, MacAddr};
+use wire::ospf::AnnouncedRestart;
 
 use crate::support::frames::FrameBuilder;
 use crate::support::{
@@ -140,6 +142,49 @@ fn frr_packets_use_the_virtual_mac_and_are_dropped_after_a_switchover() {
     );
     bench.start_draining();
     assert_eq!(send_from_frr(&mut bench, unknown), Err(DropReason::Standby));
+}
+
+#[test]
+fn restarting_ospf_exchanges_databases_only_after_a_hello_that_neighbours_accept() {
+    // Each packet's type and length.
+    const EMPTY_HELLO: (u8, u8) = (1, 44);
+    const HELLO: (u8, u8) = (1, 48);
+    const DESCRIPTION: (u8, u8) = (2, 32);
+    let is_sent = |bench: &mut TestBench, (kind, len): (u8, u8), md5_sequence: Option<u8>| {
+        let mut message = vec![2, kind, 0, len];
+        message.resize(len.into(), 0);
+        if let Some(sequence) = md5_sequence {
+            (message[15], message[23]) = (2, sequence);
+            message.extend([0; 16]);
+        }
+        let mac = MacAddr::PUNT_INTERFACE;
+        let builder = FrameBuilder::new(mac, mac, SOURCE_NAT_IP, "224.0.0.5");
+        send_from_frr(bench, builder.ip_frame(OSPF_PROTOCOL, &message)).unwrap() == Outcome::Sent
+    };
+    let mut bench = bench_with_bgp_and_ospf();
+    assert!(is_sent(&mut bench, EMPTY_HELLO, None));
+    assert!(is_sent(&mut bench, DESCRIPTION, None));
+
+    for (end_s, accepted) in [(120, Some(100)), (130, None)] {
+        let restart = AnnouncedRestart {
+            ends_at: Instant::START + Duration::from_secs(end_s),
+            md5_sequence: 100,
+        };
+        let filter = FrrPacketFilter {
+            restarting_ospf_links: [((Giid(2), SOURCE_NAT_IP.parse().unwrap()), restart)].into(),
+            ..FrrPacketFilter::default()
+        };
+        bench.shared.routing.store(Arc::new(Routing {
+            frr_packet_filter: Some(Arc::new(filter)),
+            ..Routing::default()
+        }));
+        bench.start_batch();
+        assert!(!is_sent(&mut bench, EMPTY_HELLO, accepted));
+        assert!(is_sent(&mut bench, HELLO, Some(99)));
+        assert!(!is_sent(&mut bench, DESCRIPTION, accepted));
+        assert!(is_sent(&mut bench, HELLO, accepted));
+        assert!(is_sent(&mut bench, DESCRIPTION, accepted));
+    }
 }
 
 pub(crate) fn bench_with_bgp_and_ospf() -> TestBench {

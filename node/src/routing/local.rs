@@ -339,7 +339,7 @@ impl RunningFrrStack {
             bgp_neighbors: neighbors.map(|it| it.address).collect(),
             outgoing_only_bgp_neighbors: BTreeSet::new(),
             loopbacks: protocols.loopbacks.iter().copied().collect(),
-            restarting_ospf_links: BTreeSet::new(),
+            restarting_ospf_links: BTreeMap::new(),
             ospf_interfaces: setting.active_ospf_interfaces().map(|it| it.1).collect(),
         });
         let plan = Arc::new(Plan::new(setting));

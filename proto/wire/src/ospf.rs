@@ -2,9 +2,12 @@
 
 use std::net::Ipv4Addr;
 
+use types::Instant;
+
 use crate::checksum::Sum;
 
 const TYPE_HELLO: u8 = 1;
+const TYPE_DATABASE_DESCRIPTION: u8 = 2;
 const TYPE_LS_UPDATE: u8 = 4;
 const TYPE_LS_ACK: u8 = 5;
 const LSA_HEADER_LEN: usize = 20;
@@ -109,6 +112,35 @@ impl GraceLsa {
     }
 }
 
+/// A graceful restart that Grace-LSAs have announced on one link.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub struct AnnouncedRestart {
+    /// The end of the grace period.
+    pub ends_at: Instant,
+    /// The MD5 sequence number of the last announcement. Neighbours reject lower numbers.
+    pub md5_sequence: u32,
+}
+
+impl AnnouncedRestart {
+    /// Whether `packet` is a Hello that the neighbours will not reject for its MD5 sequence number.
+    pub fn is_acceptable_hello(&self, packet: &[u8]) -> bool {
+        packet_body(packet, TYPE_HELLO).is_some()
+            && md5_sequence(packet).is_none_or(|it| it >= self.md5_sequence)
+    }
+}
+
+/// The sequence number of an OSPFv2 packet with MD5 authentication.
+fn md5_sequence(packet: &[u8]) -> Option<u32> {
+    let header = packet.first_chunk::<24>()?;
+    let is_md5 = header[0] == 2 && header[14..16] == [0, 2];
+    is_md5.then_some(u32::from_be_bytes(*header.last_chunk()?))
+}
+
+/// Whether `packet` is a Database Description packet.
+pub fn is_database_description(packet: &[u8]) -> bool {
+    packet_body(packet, TYPE_DATABASE_DESCRIPTION).is_some()
+}
+
 /// Splits an OSPF packet from its trailer, such as an MD5 digest.
 pub fn split_trailer(packet: &[u8]) -> Option<(&[u8], &[u8])> {
     let &[_, _, high, low] = packet.first_chunk::<4>()?;
@@ -179,6 +211,18 @@ mod tests {
                 (a + u32::from(it), b + a + u32::from(it))
             });
             assert_eq!((sums.0 % 255, sums.1 % 255), (0, 0));
+        }
+    }
+
+    #[test]
+    fn only_a_whole_ospfv2_header_with_md5_has_a_sequence_number() {
+        for (lsa, header_len) in sample_lsas() {
+            let packet = lsa.encode_update(Authentication::Md5(7, lsa.sequence));
+            let expected = (header_len == 24).then_some(lsa.sequence);
+            assert_eq!(md5_sequence(&packet), expected);
+            assert!((0..24).all(|len| md5_sequence(&packet[..len]).is_none()));
+            let packet = lsa.encode_update(Authentication::Simple([2; 8]));
+            assert_eq!(md5_sequence(&packet), None);
         }
     }
 

@@ -189,6 +189,12 @@ fn check_ospf_liveness_and_link_hellos(frame: &[u8]) {
     if let Some((packet, trailer)) = wire::ospf::split_trailer(frame) {
         assert_eq!(packet.len() + trailer.len(), frame.len());
         assert!(!wire::ospf::is_hello_without_neighbors(frame) || matches!(packet.len(), 36 | 44));
+        let restart = wire::ospf::AnnouncedRestart {
+            ends_at: types::Instant::START,
+            md5_sequence: 1 << 31,
+        };
+        assert!(!restart.is_acceptable_hello(frame) || packet[1] == 1);
+        assert!(!wire::ospf::is_database_description(frame) || packet[1] == 2);
     }
     if let Some((src, message)) = wire::liveness::parse(frame) {
         let mut again = Vec::new();
