@@ -65,8 +65,6 @@ pub(crate) struct Forwarder<N: DnsNetwork> {
     monitor: DnsServerMonitors,
     /// When the upstream resolvers are next checked; `None` if no DNS forwarder is configured.
     resolver_check_at: Option<Instant>,
-    /// Whether this node was active and dnsmasq healthy at the last check of the upstream resolvers.
-    can_reach_resolvers: bool,
     /// When a postponed restart or reload is tried again.
     reconcile_at: Option<Instant>,
 }
@@ -147,11 +145,12 @@ impl<N: DnsNetwork> Actor for Forwarder<N> {
             daemon_failures: self.daemon.state().failure_count.into(),
             ..self.traffic.counters()
         });
+        let is_usable = self.resolver_check_at.is_some() && self.health.fault.is_none();
         let has_answer = || self.monitor.upstream_and_all_domains_answered();
         self.status.send_if_changed(DnsStatus {
             dnsmasq_error: self.health.fault.clone(),
             resolver_error: self.monitor.fault(),
-            has_resolver_answered: self.can_reach_resolvers.then(has_answer),
+            has_resolver_answered: is_usable.then(has_answer),
         });
     }
 }
@@ -172,7 +171,6 @@ impl<N: DnsNetwork> Forwarder<N> {
             health: DnsmasqHealth::default(),
             monitor: DnsServerMonitors::default(),
             resolver_check_at: None,
-            can_reach_resolvers: false,
             reconcile_at: None,
         }
     }
@@ -190,7 +188,7 @@ impl<N: DnsNetwork> Forwarder<N> {
                 self.traffic.reset();
             }
             (self.health, self.monitor) = Default::default();
-            (self.resolver_check_at, self.can_reach_resolvers) = (None, false);
+            self.resolver_check_at = None;
             return;
         };
         self.resolver_check_at.get_or_insert(self.clock.now());
@@ -339,14 +337,12 @@ impl<N: DnsNetwork> Forwarder<N> {
     /// Passes the upstream resolvers' answers since the last check to their monitor, and sends the probes that are due.
     async fn check_resolvers(&mut self, plan: &Plan) {
         self.resolver_check_at = Some(self.clock.next_tick(HEALTH_CHECK_INTERVAL));
-        let shared = &plan.dns_interfaces_that_fail_over;
-        let is_active = shared.is_empty() || shared.iter().any(|it| self.network.is_active(*it));
-        self.can_reach_resolvers = is_active && self.health.fault.is_none();
+        let is_active = plan.is_active_for_dns(|it| self.network.is_active(it));
+        let can_reach = is_active && self.health.fault.is_none();
         let link = self.instance.as_mut().map(|it| &mut it.link);
         // A restart pauses the measurement. A lasting failure is a fault of its own.
-        if link.is_some() || !self.can_reach_resolvers {
+        if link.is_some() || !can_reach {
             let answers = std::mem::take(&mut self.traffic.resolver_answers);
-            let can_reach = self.can_reach_resolvers;
             let due = self.monitor.finish_check(plan, can_reach, &answers);
             if let Some(link) = link {
                 link.probe_resolvers(due).await;

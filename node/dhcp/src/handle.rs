@@ -175,8 +175,10 @@ impl Handle {
     }
 
     /// Whether a resolver has answered since this node's DNS forwarder began to serve; `None` while it does not.
-    pub fn has_resolver_answered(&self) -> Option<bool> {
-        self.dns_status.get().has_resolver_answered
+    /// `is_active` gives the current role on an interface, which the forwarder reads only once a second.
+    pub fn has_resolver_answered(&self, is_active: impl Fn(Giid) -> bool) -> Option<bool> {
+        let answered = self.dns_status.get().has_resolver_answered;
+        answered.filter(|_| self.plan().is_active_for_dns(is_active))
     }
 
     /// The counters of the DNS forwarder, which are up to a second old.
@@ -197,5 +199,39 @@ impl Handle {
     /// The current DHCP and DNS faults, each of which raises an alarm.
     pub fn faults(&self) -> Vec<Fault> {
         status::faults(&self.plan(), &self.status(), &self.dns_status.get())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn resolver_state_follows_the_role_before_the_forwarders_next_check() {
+        let dns_status = watch::Sender::new(DnsStatus {
+            has_resolver_answered: Some(false),
+            ..DnsStatus::default()
+        });
+        let handle = Handle {
+            calls: mailbox(1).0,
+            outputs: PublishedState::default(),
+            is_replicating: watch::channel(false).1,
+            dns_status: dns_status.subscribe(),
+            dns_counters: watch::channel(DnsCounters::default()).1,
+            dns_host_limit_violations: types::LimitHits::default(),
+        };
+        assert_eq!(handle.has_resolver_answered(|_| false), Some(false));
+
+        let mut plan = Plan::default();
+        plan.dns_interfaces_that_fail_over.push(Giid(1));
+        handle.outputs.plan.send(plan);
+        assert_eq!(handle.has_resolver_answered(|it| it == Giid(2)), None);
+        assert_eq!(
+            handle.has_resolver_answered(|it| it == Giid(1)),
+            Some(false)
+        );
+
+        dns_status.send(DnsStatus::default());
+        assert_eq!(handle.has_resolver_answered(|_| true), None);
     }
 }

@@ -145,4 +145,10 @@ impl Plan {
             .copied()
             .collect()
     }
+
+    /// Whether this node has the role to forward DNS queries. `is_active` gives its role on an interface.
+    pub(crate) fn is_active_for_dns(&self, is_active: impl Fn(Giid) -> bool) -> bool {
+        let shared = &self.dns_interfaces_that_fail_over;
+        shared.is_empty() || shared.iter().copied().any(is_active)
+    }
 }

@@ -35,6 +35,7 @@ pub(crate) struct DnsStatus {
     /// Why dnsmasq cannot forward DNS queries; `None` while it can.
     pub(crate) dnsmasq_error: Option<String>,
     pub(crate) resolver_error: Option<String>,
+    /// `None` without a working forwarder. No resolver answers a standby.
     pub(crate) has_resolver_answered: Option<bool>,
 }
 

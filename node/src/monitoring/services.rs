@@ -60,6 +60,7 @@ pub(super) struct ServiceMonitor {
     /// The faults copied from the active peer, and until when they are reported.
     peer_faults: (Vec<ServiceFault>, Instant),
     was_standby: bool,
+    was_serving_dns: bool,
     dns_served_at: Option<Instant>,
 }
 
@@ -160,6 +161,7 @@ impl ServiceMonitor {
             expected_listeners: BTreeSet::new(),
             peer_faults: (Vec::new(), Instant::START),
             was_standby: false,
+            was_serving_dns: false,
             dns_served_at: None,
             view,
         }
@@ -206,8 +208,12 @@ impl ServiceMonitor {
 
     /// Adds a fault if no DNS resolver has answered since this node became active after a long outage.
     fn add_resolver_fault(&mut self, peer: Option<&NodeFacts>, now: Instant) {
-        let answered = self.view.dhcp.has_resolver_answered();
-        if answered.unwrap_or(peer.is_some_and(|it| it.active.is_some())) {
+        let punt = self.view.data_plane.punt();
+        let is_active = |interface| punt.is_active(interface);
+        let answered = self.view.dhcp.has_resolver_answered(is_active);
+        // The peer counts as serving until this node takes over.
+        let was_serving = std::mem::replace(&mut self.was_serving_dns, answered.is_some());
+        if answered == Some(true) || !was_serving && peer.is_some_and(|it| it.active.is_some()) {
             self.dns_served_at = Some(now);
         }
         let outage = self.dns_served_at.map(|it| now.saturating_since(it));
