@@ -117,7 +117,10 @@ pub(crate) const CASES: &[Case] = &[
     Case::new("seeded_7", run_random_fault_schedule::<7>)
         .mark_as_slow()
         .with_timeout(LONG_CASE_TIMEOUT),
-    case!(broadband_site_keeps_its_session_and_prefix_in_a_cold_start).mark_as_slow(),
+    // The outage includes a node's start. Its shaping queues take the kernel's RTNL lock about 2,000 times, and all labs share that lock.
+    case!(broadband_site_keeps_its_session_and_prefix_in_a_cold_start)
+        .mark_as_slow()
+        .run_alone(),
     case!(broadband_site_follows_each_change_at_its_providers).mark_as_slow(),
     case!(broadband_site_works_over_its_second_uplink).mark_as_slow(),
     case!(broadband_site_fails_over_from_a_dead_pppoe_port).mark_as_slow(),
