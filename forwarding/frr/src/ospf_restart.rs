@@ -52,11 +52,11 @@ impl GracefulRestart {
             restart.period_s = link.grace_period_s;
             match namespace.run(move || GraceLsaSender::open(link)).await {
                 Ok(announcer) => {
-                    let announced = AnnouncedRestart {
+                    let grace_period = AnnouncedRestart {
                         ends_at: clock.now() + Duration::from_secs(restart.period_s.into()),
                         md5_sequence: 0,
                     };
-                    restart.links.insert(source, announced);
+                    restart.links.insert(source, grace_period);
                     let announce =
                         async move { (source, announcer.send_and_check_acknowledged(clock).await) };
                     restart.announcements.spawn(announce);
