@@ -108,13 +108,17 @@ struct NodeConfigReviewer<'a> {
 impl NodeConfigReviewer<'_> {
     fn run(&self, old: Option<&Valid>) -> ConfigReview {
         let placeholders = self.placeholders;
-        let site = placeholders.analysis_input(self.valid, self.router, self.node);
-        let old_site = old.and_then(|old| {
+        let mut site = placeholders.analysis_input(self.valid, self.router, self.node);
+        let mut old_site = old.and_then(|old| {
             let router = old.router(self.router.name.as_str())?;
             let same = router.nodes.iter().find(|it| it.name == self.node.name);
             let node = same.or(router.nodes.first())?;
             Some(placeholders.analysis_input(old, router, node))
         });
+        if let Some(old) = &mut old_site {
+            let is_needed = old.has_egress_conditions() || site.has_egress_conditions();
+            (old.distinguishes_egresses, site.distinguishes_egresses) = (is_needed, is_needed);
+        }
         let sites: Vec<_> = old_site.iter().chain([&site]).collect();
         let formatter = FlowFormatter::new(&sites, placeholders.placeholder_descriptions());
         let (mut analysis, mut review) = (PolicyAnalyzer::default(), ConfigReview::default());

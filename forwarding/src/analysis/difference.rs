@@ -19,9 +19,9 @@ pub enum ChangeKind {
     Gains,
     /// The flows were delivered on at least one path, and are now delivered on none.
     Loses,
-    /// The flows were delivered on only some paths, and are now delivered on all.
+    /// The flows are still delivered, and now also on a path that refused them.
     GainsOtherPaths,
-    /// The flows were delivered on all paths, and are now delivered on only some.
+    /// The flows are still delivered, but a path that delivered them now refuses them.
     LosesSomePaths,
     /// The flows are still delivered, but NAT rules now give them this source address.
     SourceNat(SourceTranslation),
@@ -49,19 +49,28 @@ pub struct AccessChange {
     pub flows: FlowRanges,
 }
 
-#[derive(Clone, Copy)]
-struct AllowedAndDeniedFlows {
+/// The outcome of the flows from one ingress interface to one target.
+struct AllowedAndDeniedFlows<'a> {
     /// The flows that at least one path delivers.
     allowed: Node,
-    /// The flows that at least one path does not deliver.
+    /// The key is `None` for paths whose egress interface is unknown or does not matter.
+    by_egress: BTreeMap<Option<&'a Name>, EgressFlows>,
+}
+
+#[derive(Clone, Copy)]
+struct EgressFlows {
+    /// The flows that every path through this egress interface delivers.
+    open: Node,
+    /// The flows that at least one path through it does not deliver.
     denied: Node,
 }
 
-impl AllowedAndDeniedFlows {
-    const NONE: Self = Self {
-        allowed: Node::NO_FLOWS,
-        denied: Node::NO_FLOWS,
-    };
+/// The flows of one kind of change.
+struct ChangedFlows<'a> {
+    kind: ChangeKind,
+    flows: Node,
+    /// The flows for which each egress interface opens or closes; empty if all paths do.
+    by_egress: Vec<(Option<&'a Name>, Node)>,
 }
 
 /// The source addresses of each tenant, by ingress interface.
@@ -69,7 +78,8 @@ pub(super) type TenantSources<'a> = BTreeMap<&'a Name, BTreeMap<Option<&'a Name>
 
 impl PolicyAnalyzer {
     /// Lists the access changes from `old` to `new`: at most `limit` for each kind, interface, tenant and target, and
-    /// for each kind only those of the first `limit` translated targets.
+    /// for each kind only those of the first `limit` translated targets. Changes of single paths are found only if both
+    /// inputs agree in [`super::AnalysisInput::has_egress_conditions`].
     pub fn access_changes(
         &mut self,
         old: &Reachability<'_>,
@@ -90,13 +100,17 @@ impl PolicyAnalyzer {
         let mut uplinks: BTreeSet<_> = new_tenants.keys().copied().collect();
         uplinks.retain(|it| is_uplink(old, it) && is_uplink(new, it));
         let (mut changes, mut listed_targets) = (Vec::new(), BTreeMap::<_, BTreeSet<_>>::new());
+        let none = AllowedAndDeniedFlows {
+            allowed: Node::NO_FLOWS,
+            by_egress: BTreeMap::new(),
+        };
         for key @ (ingress, target) in before.keys().chain(after.keys()).collect::<BTreeSet<_>>() {
-            let [was, is] = [&before, &after]
-                .map(|it| it.get(key).copied().unwrap_or(AllowedAndDeniedFlows::NONE));
+            let [was, is] = [&before, &after].map(|it| it.get(key).unwrap_or(&none));
             let is_uplink = uplinks.contains(ingress);
             let is_translated =
                 ![DeliveryTarget::Router, DeliveryTarget::UNTRANSLATED].contains(target);
-            for (kind, flows) in flows_by_change_kind(diagrams, was, is) {
+            for changed in flows_by_change_kind(diagrams, was, is) {
+                let ChangedFlows { kind, flows, .. } = changed;
                 // Each port forward is a target on every interface, so a large site has too many to list.
                 let listed = listed_targets.entry(kind).or_default();
                 if is_translated && listed.len() >= limit && !listed.contains(target) {
@@ -107,17 +121,14 @@ impl PolicyAnalyzer {
                 if flows == Node::NO_FLOWS {
                     continue;
                 }
-                let (all, denying) = match kind {
-                    ChangeKind::Gains | ChangeKind::SourceNat(_) => (&new_tenants, None),
-                    ChangeKind::Loses => (&old_tenants, None),
-                    ChangeKind::GainsOtherPaths => (&new_tenants, Some(old)),
-                    ChangeKind::LosesSomePaths => (&new_tenants, Some(new)),
+                let all = if kind == ChangeKind::Loses {
+                    &old_tenants
+                } else {
+                    &new_tenants
                 };
                 let group = (kind, *ingress, *target);
                 for mut change in changes_by_tenant(diagrams, all, group, flows, limit) {
-                    let egress =
-                        denying.map(|it| egresses_that_deny(diagrams, it, *key, &change.flows));
-                    change.changed_egress_interfaces = egress.unwrap_or_default();
+                    change.changed_egress_interfaces = changed.egresses_of(diagrams, &change.flows);
                     listed.extend(is_translated.then_some(*target));
                     changes.push(change);
                 }
@@ -157,43 +168,62 @@ pub(super) fn changes_by_tenant(
     changes
 }
 
-/// The egress interfaces on which `reach` refuses the first of `flows`.
-fn egresses_that_deny(
-    diagrams: &DecisionDiagrams,
-    reach: &Reachability<'_>,
-    (ingress, target): (&Name, DeliveryTarget),
-    flows: &FlowRanges,
-) -> BTreeSet<Name> {
-    let sets = [
-        &flows.destinations,
-        &flows.transports,
-        &flows.sources,
-        &flows.source_ports,
-    ];
-    let flow = sets.map(|it| lowest_value(it).unwrap_or_default());
-    let closed = reach.regions().filter(|(sender, region)| {
-        (&sender.interface.plan.name, region.outcome.target) == (ingress, target)
-            && diagrams.evaluate(region.flows, flow) != Node::NO_FLOWS
-            && diagrams.evaluate(region.allowed_flows, flow) == Node::NO_FLOWS
-    });
-    let interfaces = closed.filter_map(|(_, it)| reach.input.topology.by_giid(it.outcome.egress?));
-    interfaces.map(|it| it.plan.name.clone()).collect()
+impl<'a> ChangedFlows<'a> {
+    /// The flows among `kept` that an egress interface delivers in `open` and refuses in `closed`. An egress interface
+    /// that only one of them uses for a flow is a change of routing, not of access.
+    fn of_single_paths(
+        diagrams: &mut DecisionDiagrams,
+        kind: ChangeKind,
+        kept: Node,
+        [open, closed]: [&AllowedAndDeniedFlows<'a>; 2],
+    ) -> Self {
+        let changed = open.by_egress.iter().filter_map(|(egress, it)| {
+            let flows = diagrams.restrict(it.open, closed.by_egress.get(egress)?.denied);
+            Some((*egress, diagrams.restrict(flows, kept)))
+        });
+        let by_egress: Vec<_> = changed.collect();
+        let parts: Vec<_> = by_egress.iter().map(|(_, flows)| *flows).collect();
+        Self {
+            kind,
+            flows: diagrams.combine_by_first_match(&parts),
+            by_egress,
+        }
+    }
+
+    /// The egress interfaces that open or close for the first of `flows`.
+    fn egresses_of(&self, diagrams: &DecisionDiagrams, flows: &FlowRanges) -> BTreeSet<Name> {
+        let sets = [
+            &flows.destinations,
+            &flows.transports,
+            &flows.sources,
+            &flows.source_ports,
+        ];
+        let flow = sets.map(|it| lowest_value(it).unwrap_or_default());
+        let all = self.by_egress.iter();
+        let changed = all.filter(|(_, it)| diagrams.evaluate(*it, flow) != Node::NO_FLOWS);
+        changed.filter_map(|(egress, _)| egress.cloned()).collect()
+    }
 }
 
-fn flows_by_change_kind(
+fn flows_by_change_kind<'a>(
     diagrams: &mut DecisionDiagrams,
-    was: AllowedAndDeniedFlows,
-    is: AllowedAndDeniedFlows,
-) -> [(ChangeKind, Node); 4] {
+    was: &AllowedAndDeniedFlows<'a>,
+    is: &AllowedAndDeniedFlows<'a>,
+) -> [ChangedFlows<'a>; 4] {
+    let on_all_paths = [(ChangeKind::Gains, is, was), (ChangeKind::Loses, was, is)];
+    let [gains, loses] = on_all_paths.map(|(kind, open, closed)| ChangedFlows {
+        kind,
+        flows: diagrams.restrict_to_complement(open.allowed, closed.allowed),
+        by_egress: Vec::new(),
+    });
     let kept = diagrams.restrict(was.allowed, is.allowed);
-    let [was_partial, is_partial] = [was, is].map(|it| diagrams.restrict(kept, it.denied));
-    [
-        (ChangeKind::Gains, is.allowed, was.allowed),
-        (ChangeKind::Loses, was.allowed, is.allowed),
-        (ChangeKind::GainsOtherPaths, was_partial, is_partial),
-        (ChangeKind::LosesSomePaths, is_partial, was_partial),
-    ]
-    .map(|(kind, flows, except)| (kind, diagrams.restrict_to_complement(flows, except)))
+    let on_some_paths = [
+        (ChangeKind::GainsOtherPaths, [is, was]),
+        (ChangeKind::LosesSomePaths, [was, is]),
+    ];
+    let [gains_paths, loses_paths] = on_some_paths
+        .map(|(kind, sides)| ChangedFlows::of_single_paths(diagrams, kind, kept, sides));
+    [gains, loses, gains_paths, loses_paths]
 }
 
 /// The allowed and denied flows of `reach` by ingress interface and target, for a comparison with `other`.
@@ -204,32 +234,42 @@ fn flows_to_comparable_destinations<'a>(
     diagrams: &mut DecisionDiagrams,
     reach: &Reachability<'a>,
     other: &Reachability<'_>,
-) -> BTreeMap<(&'a Name, DeliveryTarget), AllowedAndDeniedFlows> {
+) -> BTreeMap<(&'a Name, DeliveryTarget), AllowedAndDeniedFlows<'a>> {
     let hostless = other.input.non_host_addresses();
     let internal = other
         .internal_addresses
         .difference(&reach.internal_addresses);
     let left_out = diagrams.flows_to(&internal.union(&hostless));
-    let mut parts = BTreeMap::<_, (Vec<_>, Vec<_>)>::new();
+    let mut parts = BTreeMap::<_, BTreeMap<_, (Vec<_>, Vec<_>)>>::new();
     for (sender, region) in reach.regions().filter(|(_, it)| it.outcome.is_deliverable) {
         let key = (&sender.interface.plan.name, region.outcome.target);
-        let (allowed, denied) = parts.entry(key).or_default();
+        let egress = region.outcome.egress;
+        let egress = egress.and_then(|it| Some(&reach.input.topology.by_giid(it)?.plan.name));
+        let (allowed, denied) = parts.entry(key).or_default().entry(egress).or_default();
         allowed.push(region.allowed_flows);
         denied.push(diagrams.restrict_to_complement(region.flows, region.allowed_flows));
     }
-    let union = |(key, (allowed, denied)): ((_, DeliveryTarget), (Vec<_>, Vec<_>))| {
-        let left_out = if key.1 == DeliveryTarget::UNTRANSLATED {
+    let mut all = BTreeMap::new();
+    for (key @ (_, target), paths) in parts {
+        let left_out = if target == DeliveryTarget::UNTRANSLATED {
             left_out
         } else {
             Node::NO_FLOWS
         };
-        let [allowed, denied] = [allowed, denied].map(|parts| {
-            let flows = diagrams.combine_by_first_match(&parts);
-            diagrams.restrict_to_complement(flows, left_out)
-        });
-        (key, AllowedAndDeniedFlows { allowed, denied })
-    };
-    parts.into_iter().map(union).collect()
+        let (mut allowed_parts, mut by_egress) = (Vec::new(), BTreeMap::new());
+        for (egress, (allowed, denied)) in paths {
+            let [allowed, denied] = [allowed, denied].map(|parts| {
+                let flows = diagrams.combine_by_first_match(&parts);
+                diagrams.restrict_to_complement(flows, left_out)
+            });
+            allowed_parts.push(allowed);
+            let open = diagrams.restrict_to_complement(allowed, denied);
+            by_egress.insert(egress, EgressFlows { open, denied });
+        }
+        let allowed = diagrams.combine_by_first_match(&allowed_parts);
+        all.insert(key, AllowedAndDeniedFlows { allowed, by_egress });
+    }
+    all
 }
 
 pub(super) fn tenant_sources_of<'a>(reach: &Reachability<'a>) -> TenantSources<'a> {

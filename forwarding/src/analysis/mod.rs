@@ -54,9 +54,9 @@ pub struct AnalysisInput {
     pub local_services: Vec<RouterHostedService>,
     /// The interfaces on which a routing protocol may learn any prefix that has no configured route.
     pub dynamic_route_interfaces: Vec<Giid>,
-    /// Whether an assertion names an egress interface. If neither an assertion nor a rule does, the analysis need not
-    /// distinguish paths.
-    pub has_egress_interface_assertion: bool,
+    /// Whether the analysis keeps the paths of a flow apart even if no firewall rule names an egress interface. An
+    /// assertion that names one needs this, as does a comparison with a configuration that has such a rule.
+    pub distinguishes_egresses: bool,
 }
 
 /// A service on one of the router's addresses.
@@ -82,6 +82,12 @@ pub struct PolicyAnalyzer {
 }
 
 impl AnalysisInput {
+    /// Whether the analysis keeps the paths of a flow apart by their egress interface.
+    pub fn has_egress_conditions(&self) -> bool {
+        let mut rules = self.decider().policy().firewall().rules().iter();
+        self.distinguishes_egresses || rules.any(|it| !it.conditions.egress.is_unrestricted())
+    }
+
     const fn decider(&self) -> ForwardingDecider<'_> {
         ForwardingDecider {
             peers: crate::pipeline::PeerContext::UNKNOWN,

@@ -124,15 +124,13 @@ impl PolicyAnalyzer {
         input: &'a AnalysisInput,
         rule_egresses: Option<&BTreeSet<Name>>,
     ) -> Reachability<'a> {
-        let mut rules = input.decider().policy().firewall().rules().iter();
         let mut builder = ReachabilityBuilder {
             input,
             encrypted_replies: input.possible_encrypted_replies(&mut self.diagrams),
             diagrams: &mut self.diagrams,
             rule_egresses,
             unserved_redirects: UnservedRedirects::new(),
-            has_egress_conditions: input.has_egress_interface_assertion
-                || rules.any(|it| !it.conditions.egress.is_unrestricted()),
+            has_egress_conditions: input.has_egress_conditions(),
             local_services: BTreeMap::new(),
             access_cache: HashMap::default(),
             rule_cache: HashMap::default(),

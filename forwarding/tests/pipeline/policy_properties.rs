@@ -544,7 +544,7 @@ fn analysis_input(plan: &Plan) -> AnalysisInput {
         peer_node_addresses: RangeSet::default(),
         local_services: Vec::new(),
         dynamic_route_interfaces: Vec::new(),
-        has_egress_interface_assertion: true,
+        distinguishes_egresses: true,
     }
 }
 

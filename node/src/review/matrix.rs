@@ -30,7 +30,7 @@ pub(crate) fn reachability_matrix(
     }
     let placeholders = AddressPlaceholders::new([valid].into_iter(), router.name.as_str());
     let input = AnalysisInput {
-        has_egress_interface_assertion: true,
+        distinguishes_egresses: true,
         ..placeholders.analysis_input(valid, router, node)
     };
     let formatter = FlowFormatter::new(&[&input], placeholders.placeholder_descriptions());

@@ -141,7 +141,7 @@ impl AddressPlaceholders {
             peer_node_addresses: plan::firewall::own_addresses(router),
             local_services: local_services(router, node, &topology),
             dynamic_route_interfaces: route_learning_interfaces(router, &topology),
-            has_egress_interface_assertion: assertions
+            distinguishes_egresses: assertions
                 .any(|it| !it.conditions.egress_interfaces.is_empty()),
             topology,
             routing,

@@ -129,6 +129,26 @@ fn access_changes_name_senders_ports_and_destinations() {
 }
 
 #[test]
+fn new_route_that_a_rule_closes_is_no_change_of_access() {
+    let rule = firewall_rule_lines(
+        10,
+        &["tenant guest", "egress-interface cable", "action drop"],
+    );
+    let rule: Vec<_> = rule.iter().map(String::as_str).collect();
+    let no_backup = ["delete router pair service-route cable"];
+    let with_closed_backup = office_config_with(&rule);
+    // The rule exists before the route, or comes with it.
+    for lines in [&[&rule[..], &no_backup].concat()[..], &no_backup] {
+        let without_backup = office_config_with(lines);
+        let configs = [&without_backup, &with_closed_backup];
+        for [old, new] in [configs, [configs[1], configs[0]]] {
+            let changes = review_config(Some(old), new, None).access_changes;
+            assert_eq!(changes, [""; 0]);
+        }
+    }
+}
+
+#[test]
 fn review_says_that_a_network_without_its_tunnel_can_leave_unencrypted() {
     let lines = [
         "router pair tunnel vpn ipsec remote-address 198.18.7.7",

@@ -557,7 +557,7 @@ fn policy_analysis_and_pipeline_refuse_the_same_flows() {
         peer_node_addresses: RangeSet::default(),
         local_services: Vec::new(),
         dynamic_route_interfaces: Vec::new(),
-        has_egress_interface_assertion: false,
+        distinguishes_egresses: false,
     };
     let mut analysis = PolicyAnalyzer::default();
     let reach = analysis.analyze(&input);
