@@ -277,6 +277,11 @@ impl LinkTracker {
         i64::try_from((theirs - ours) / 1_000).ok()
     }
 
+    /// When the peer's last heartbeat arrived.
+    pub(crate) fn last_heartbeat_at(&self) -> Option<Instant> {
+        self.last.map(|last| last.at)
+    }
+
     /// The number of heartbeats rejected as replays.
     pub const fn replayed_count(&self) -> u64 {
         self.replayed_count

@@ -396,6 +396,8 @@ pub struct LinkStatus {
     pub up_transitions: u64,
     /// Whether the peer's echoes show that it receives this node's heartbeats on the link.
     pub is_bidirectional: bool,
+    /// When the peer's last heartbeat arrived on the link.
+    pub last_heartbeat_at: Option<Instant>,
     /// The smoothed round-trip time.
     pub rtt: Option<Duration>,
     /// The distribution of all measured round-trip times.

@@ -134,9 +134,12 @@ fn peer_status(
     let received = active.or_else(|| received.next());
     let control = ctx.cluster.control.status();
     let state = ctx.cluster.state.status();
+    let links = statuses.iter().flat_map(|status| &status.links);
+    let heartbeats = links.filter_map(|link| link.last_heartbeat_at);
     let last_seen_ago = [&control, &state]
         .into_iter()
         .filter_map(|status| status.member(peer.id)?.last_seen_ago)
+        .chain(heartbeats.map(|at| ctx.clock.now().saturating_since(at)))
         .min();
     // Heartbeats are more recent than status reports: ignore a report from before the last role change.
     let facts = verdict.pair.as_ref().and_then(|pair| pair.peer.as_ref());

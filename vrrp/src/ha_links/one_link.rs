@@ -213,6 +213,7 @@ impl HaLink {
             up: self.tracker.is_up(),
             up_transitions: self.up_transitions,
             is_bidirectional: self.tracker.is_bidirectional(),
+            last_heartbeat_at: self.tracker.last_heartbeat_at(),
             rtt: self.tracker.rtt(),
             rtt_histogram: self.tracker.rtt_histogram(),
             clock_ahead_us: self.tracker.clock_ahead_us(),
