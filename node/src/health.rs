@@ -9,6 +9,7 @@ pub(crate) mod conditions;
 mod drill;
 mod groups;
 pub(crate) mod measured;
+mod outage;
 mod pair;
 mod storage;
 pub(crate) mod traffic;
@@ -123,6 +124,7 @@ pub(crate) struct HealthMonitorState {
     /// When the peer was last up on at least one HA link.
     peer_seen_at: Option<Instant>,
     was_peer_up: Option<bool>,
+    outage: outage::OutageTracker,
     /// The role and interface lists in the last status message to the peer. A change triggers a new message at once.
     last_sent_status: Option<(NodeRole, [Vec<Name>; 3])>,
     /// The traffic faults in the last status message to the peer.

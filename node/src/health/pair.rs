@@ -119,6 +119,12 @@ impl HealthMonitor {
         let session_tables_match = peer_status.and_then(|peer| peer.committed_table_matches);
         let statuses = || redundancy.iter().map(Arc::as_ref);
         let active_there = statuses().filter_map(peer_active_epoch).max();
+        let sees_other_vrrp_router = statuses().any(|it| receives_advertisements(it, now));
+        let is_pair_active = local.active.or(active_there).is_some();
+        let outage = &mut history.outage;
+        outage.update(is_pair_active || sees_other_vrrp_router, now);
+        let oldest_status_at = report.map_or(now, |peer| peer.received_at);
+        let are_services_unchecked = outage.may_lack_service_faults(oldest_status_at);
         let fabric_worked_at = self.data_plane.fabric().last_bidirectional_contact_at();
         let committed = self.cluster.control.state();
         let candidates = committed.candidates().iter();
@@ -129,7 +135,8 @@ impl HealthMonitor {
             failed_drills: self.failed_drills(),
             groups: self.redundancy_group_facts(redundancy),
             is_ha_link_forwarding_down: self.roles.is_fabric_down(fabric_worked_at, now),
-            sees_other_vrrp_router: statuses().any(|it| receives_advertisements(it, now)),
+            sees_other_vrrp_router,
+            are_services_unchecked,
             local,
             peer: peer.map(|peer| PeerFacts {
                 name: peer.name.to_string(),
@@ -142,6 +149,9 @@ impl HealthMonitor {
                 clock_offset: clock_offset(&peer, groups[0]),
                 mismatched_config_revision,
                 active_epoch: active_there,
+                has_link_down: statuses()
+                    .filter_map(|it| it.peer)
+                    .any(|it| it.state == PeerState::Fault),
                 report: report.map(|peer| peer.report.facts.clone()),
             }),
             witness: witness_facts(groups),

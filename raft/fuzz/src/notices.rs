@@ -40,9 +40,11 @@ pub fn run(data: &[u8]) {
         failed_drills: Vec::new(),
         is_ha_link_forwarding_down: false,
         sees_other_vrrp_router: false,
+        are_services_unchecked: false,
         maintenance: Vec::new(),
         local: healthy_node_facts("a", NodeRole::Active),
         peer: Some(PeerFacts {
+            has_link_down: false,
             name: "b".to_owned(),
             has_heartbeats: true,
             sends_invalid_heartbeats: flags & 4 != 0,

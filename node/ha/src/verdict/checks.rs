@@ -30,6 +30,7 @@ pub(super) fn run_all_checks(facts: &PairFacts) -> Vec<CheckFailure> {
         node::check_traffic_drops(facts, &mut failed);
     }
     measured::check_services(&nodes, &mut failed);
+    measured::check_services_after_outage(facts, &mut failed);
     measured::check_shared_links(facts, &nodes, &mut failed);
     failed.extend(facts.maintenance.iter().map(maintenance_failure));
     check_each_redundancy_group(facts, &mut failed, check_roles);
@@ -76,6 +77,7 @@ pub(super) fn run_all_checks(facts: &PairFacts) -> Vec<CheckFailure> {
             node::check_advertisements(facts, &mut failed);
         }
     }
+    role::check_unreported_link_failure(facts, &mut failed);
     failed
 }
 

@@ -153,6 +153,7 @@ pub struct HaLinkFacts {
 
 /// This node's view of its peer.
 #[derive(Clone, Debug, Eq, PartialEq)]
+#[expect(clippy::struct_excessive_bools, reason = "independent observations")]
 pub struct PeerFacts {
     /// The peer's name.
     pub name: String,
@@ -166,6 +167,8 @@ pub struct PeerFacts {
     pub sends_invalid_heartbeats: bool,
     /// The peer's epoch, if its heartbeats report it as active.
     pub active_epoch: Option<Epoch>,
+    /// Whether the peer's heartbeats report it as a standby with a link down.
+    pub has_link_down: bool,
     /// The peer's latest status report, unless it is too old.
     pub report: Option<NodeFacts>,
     /// The peer's running revision, if it has differed from this node's for longer than a commit takes.
@@ -244,4 +247,6 @@ pub struct PairFacts {
     pub is_ha_link_forwarding_down: bool,
     /// Whether advertisements for the virtual addresses arrive from another VRRP router.
     pub sees_other_vrrp_router: bool,
+    /// Whether an outage has just ended, so that the status of a node may still lack the faults of its services.
+    pub are_services_unchecked: bool,
 }

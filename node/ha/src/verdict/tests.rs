@@ -62,6 +62,7 @@ pub(crate) fn healthy_pair() -> PairFacts {
         failed_drills: Vec::new(),
         is_ha_link_forwarding_down: false,
         sees_other_vrrp_router: false,
+        are_services_unchecked: false,
         maintenance: Vec::new(),
         local: healthy_node("a", NodeRole::Active),
         peer: Some(PeerFacts {
@@ -72,6 +73,7 @@ pub(crate) fn healthy_pair() -> PairFacts {
             responds_to_raft: true,
             clock_offset: Duration::ZERO,
             active_epoch: None,
+            has_link_down: false,
             report: Some(healthy_node("b", NodeRole::StandbyReady)),
         }),
         witness: Some(WitnessFacts {
@@ -401,6 +403,15 @@ fn superseded_configurations_are_reported_with_the_drop_command() {
     );
     assert!(failed.found.contains("a-r2, a-r3"), "{}", failed.found);
     assert!(failed.next_step.contains("drop-candidate a-r2"));
+}
+
+#[test]
+fn link_failure_in_the_peers_heartbeats_counts_before_its_status_report_shows_it() {
+    let mut facts = healthy_pair();
+    peer_mut(&mut facts).has_link_down = true;
+    let report = evaluate_ha_health(&facts);
+    assert_eq!(report.verdict, Verdict::Unprotected);
+    assert_eq!(report.failed[0].found, "node b has a link down");
 }
 
 #[test]

@@ -31,6 +31,18 @@ pub(super) fn check_services(nodes: &[&NodeFacts], failed: &mut Vec<CheckFailure
     }
 }
 
+pub(super) fn check_services_after_outage(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
+    if facts.are_services_unchecked {
+        let found = "an outage has just ended, and the state of the services is not yet known";
+        failed.push(CheckFailure {
+            allows_switchover: true,
+            // The alarm `roles` has reported the outage.
+            alarm: Some(Check::Roles.as_str().to_owned()),
+            ..CheckFailure::degraded(Check::Services, found, "wait a few seconds")
+        });
+    }
+}
+
 pub(super) fn check_shared_links(
     facts: &PairFacts,
     nodes: &[&NodeFacts],
@@ -141,6 +153,20 @@ mod tests {
             }],
             ..HealthMeasurements::default()
         }
+    }
+
+    #[test]
+    fn pair_is_degraded_but_may_switch_over_until_its_services_are_checked() {
+        let report = evaluate_ha_health(&PairFacts {
+            are_services_unchecked: true,
+            ..healthy_pair()
+        });
+        assert_eq!(report.verdict, Verdict::Degraded);
+        let [failure] = &report.failed[..] else {
+            panic!("{report:?}");
+        };
+        assert_eq!(failure.check, Check::Services);
+        assert!(failure.allows_switchover);
     }
 
     #[test]

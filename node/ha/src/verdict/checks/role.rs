@@ -2,7 +2,7 @@
 
 use super::node;
 use crate::readiness::NodeRole;
-use crate::verdict::{Check, CheckFailure, GroupFacts, PairFacts, Verdict};
+use crate::verdict::{Check, CheckFailure, GroupFacts, PairFacts, PeerFacts, Verdict};
 
 /// Runs `check` for each redundancy group. With several groups, each finding is prefixed with the group's name.
 pub(super) fn check_each_redundancy_group(
@@ -70,6 +70,22 @@ pub(super) fn check_standby(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
     };
     let failure = CheckFailure::new(Check::Standby, verdict, &found, next_step);
     failed.push(failure);
+}
+
+/// Adds a failure if only the peer's heartbeats show a link failure. Its status report names the link up to a second
+/// later.
+pub(super) fn check_unreported_link_failure(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
+    let is_unreported = |peer: &&PeerFacts| peer.has_link_down && failed.is_empty();
+    let Some(PeerFacts { name, .. }) = facts.peer.as_ref().filter(is_unreported) else {
+        return;
+    };
+    let found = format!("node {name} has a link down");
+    let next_step = format!("run 'tandem show ha' on node {name} for the reasons");
+    failed.push(CheckFailure {
+        // The election compares the links of both nodes itself.
+        allows_switchover: true,
+        ..CheckFailure::unprotected(Check::Standby, &found, &next_step)
+    });
 }
 
 pub(super) fn check_reliance_on_peer_links(facts: &PairFacts, failed: &mut Vec<CheckFailure>) {
