@@ -29,14 +29,20 @@ const MAX_PAGE_SIZE_BYTES: u64 = 64 << 10;
 ///
 /// By default glibc raises its mmap threshold whenever a large block is freed. Later blocks then come from its arenas,
 /// which cannot shrink while memory is locked, so each arena would keep the memory of every large buffer.
+///
+/// Also gives each thread its own arena. Beyond its default limit of eight per core, glibc assigns the existing arenas
+/// to new threads in turn. Short-lived threads would then enlarge every arena, and a heartbeat thread could wait for
+/// the lock of a session processor's arena. Call this before starting any thread.
 pub fn configure_allocator() {
     #[cfg(target_env = "gnu")]
-    // SAFETY: both settings only affect where later allocations are placed.
+    // SAFETY: the settings only affect where later allocations are placed.
     unsafe {
         // The threshold is larger than a typical batch of session changes, and smaller than the buffers that commits
         // allocate and free: transmit queues and the control group's snapshots.
         libc::mallopt(libc::M_MMAP_THRESHOLD, 128 << 10);
         libc::mallopt(libc::M_TRIM_THRESHOLD, 4 << 20);
+        // A new thread reuses the arena of one that has ended, so only concurrent threads count.
+        libc::mallopt(libc::M_ARENA_MAX, 256);
     }
 }
 
@@ -125,6 +131,36 @@ mod tests {
         // A block with its own mapping follows a 16-byte header at the start of a page.
         let is_mapped = |it: &Vec<u8>| it.as_ptr().addr() % 4_096 == 16;
         assert!(buffers.iter().skip(128).all(is_mapped));
+    }
+
+    #[test]
+    #[cfg(all(target_env = "gnu", target_pointer_width = "64"))]
+    fn threads_do_not_share_a_malloc_arena() {
+        const THREADS: usize = 100;
+        /// glibc aligns the heap of each arena to this size.
+        const HEAP_BYTES: usize = 64 << 20;
+        // glibc reads the limit only once, so other tests must not start threads first.
+        if std::env::var_os("TANDEM_ARENA_TEST").is_none() {
+            let output = std::process::Command::new(std::env::current_exe().unwrap())
+                .args(["threads_do_not_share_a_malloc_arena", "--test-threads=1"])
+                .env("TANDEM_ARENA_TEST", "1")
+                .output();
+            let report = String::from_utf8(output.unwrap().stdout).unwrap();
+            assert!(report.contains(" 1 passed"), "{report}");
+            return;
+        }
+        configure_allocator();
+        let all_allocated = std::sync::Barrier::new(THREADS);
+        let find_heap = || {
+            let block = vec![1_u8; 4_096];
+            all_allocated.wait();
+            block.as_ptr().addr() / HEAP_BYTES
+        };
+        let heaps = std::thread::scope(|scope| {
+            let threads = [(); THREADS].map(|()| scope.spawn(find_heap));
+            threads.map(|it| it.join().unwrap())
+        });
+        assert_eq!(std::collections::BTreeSet::from(heaps).len(), THREADS);
     }
 
     #[test]
