@@ -178,7 +178,7 @@ impl SessionRecordExporter {
             self.otlp_skipped += records.len().saturating_sub(room) as u64;
             let exported = records.iter().take(room);
             let logs = exported.map(|it| text::otlp_record(it, &self.origin));
-            self.view.exporter.export_session_records(logs.collect());
+            self.view.exporter.export_session_records(logs);
         }
     }
 

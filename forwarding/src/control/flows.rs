@@ -10,7 +10,9 @@ use crate::control::context::DataPlaneContext;
 use crate::model::error::Stopped;
 use crate::model::trace::{NextHopState, Trace, TraceQuery};
 use crate::shard::flows::SessionDeletion;
-use crate::stats::flow_records::{EnabledFlowRecords, FlowRecord, RecordLosses};
+use crate::stats::flow_records::{
+    EnabledFlowRecords, FlowRecord, RecordLosses, clear_record_buffer,
+};
 use crate::stats::hits::PolicyHits;
 use crate::stats::recent_drops::RecentDrop;
 use crate::stats::rule_log::RuleLog;
@@ -157,8 +159,8 @@ impl FlowDiagnosticsHandle<'_> {
             std::mem::swap(&mut counters.flow_log.lock().record_queue.records, spare);
             if !spare.is_empty() {
                 export(spare);
-                spare.clear();
             }
+            clear_record_buffer(spare);
         }
     }
 

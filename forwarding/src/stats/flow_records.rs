@@ -8,6 +8,8 @@ use super::sessions::Ending;
 
 /// The maximum number of flow records queued for export, per worker. Further ones are counted as lost.
 const MAX_QUEUED_RECORDS: usize = 32_768;
+/// The capacity, in records, to which a queue's buffer shrinks after a burst.
+const RETAINED_BUFFER_RECORDS: usize = 256;
 /// The rate limit for denial records, per worker. Any sender can cause denials, which must not displace session
 /// records.
 const MAX_DENIAL_RECORDS_PER_SECOND: u32 = 1_000;
@@ -167,11 +169,32 @@ impl RecordQueue {
     }
 }
 
+/// Empties a buffer of exported records for reuse. It keeps a large capacity only while the batches are large.
+pub(crate) fn clear_record_buffer<T>(records: &mut Vec<T>) {
+    if records.len() <= RETAINED_BUFFER_RECORDS {
+        records.shrink_to(RETAINED_BUFFER_RECORDS);
+    }
+    records.clear();
+}
+
 #[cfg(test)]
 mod tests {
     use types::{Endpoint, Epoch, Hop, NodeId};
 
     use super::*;
+
+    #[test]
+    fn record_buffer_shrinks_once_a_burst_has_ended() {
+        let mut buffer = vec![0_u8; MAX_QUEUED_RECORDS];
+        clear_record_buffer(&mut buffer);
+        assert_eq!((buffer.len(), buffer.capacity()), (0, MAX_QUEUED_RECORDS));
+        buffer.push(0);
+        clear_record_buffer(&mut buffer);
+        assert_eq!(
+            (buffer.len(), buffer.capacity()),
+            (0, RETAINED_BUFFER_RECORDS)
+        );
+    }
 
     #[test]
     fn record_of_a_redirected_session_has_no_translated_source() {

@@ -101,9 +101,9 @@ impl Exporter {
         });
     }
 
-    /// Queues session records, which are sent last and dropped first.
-    pub fn export_session_records(&self, records: Vec<EventRecord>) {
-        let mut records = records.into_iter();
+    /// Queues session records, which are sent last and dropped first. Only a few of them exist in unencoded form at
+    /// once, because a takeover produces thousands.
+    pub fn export_session_records(&self, mut records: impl ExactSizeIterator<Item = EventRecord>) {
         for _ in 0..records.len().div_ceil(SESSION_RECORDS_PER_QUEUE_ITEM) {
             let piece = records.by_ref().take(SESSION_RECORDS_PER_QUEUE_ITEM);
             self.encode_and_enqueue(Signal::Logs, ExportPriority::Bulk, |resource| {
