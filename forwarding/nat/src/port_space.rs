@@ -51,7 +51,7 @@ pub(crate) struct PortSpace {
 }
 
 const NOT_IN_LINGER_QUEUE: bool = false;
-/// The number of free ports that an allocation offers to the caller's filter before it gives up.
+/// The number of random free ports that an allocation offers to the caller's filter before it tries each block.
 const MAX_PORT_ALLOCATION_ATTEMPTS: usize = 32;
 
 impl PortSpace {
@@ -169,9 +169,11 @@ impl PortSpace {
         random: &mut Random,
         is_allowed: impl Fn(u16) -> bool,
     ) -> Option<u16> {
-        let port = core::iter::from_fn(|| self.choose_free_port(Parity::of(inside.port), random))
+        let parity = Parity::of(inside.port);
+        let port = core::iter::from_fn(|| self.choose_free_port(parity, random))
             .take(MAX_PORT_ALLOCATION_ATTEMPTS)
-            .find(|port| is_allowed(*port))?;
+            .find(|port| is_allowed(*port))
+            .or_else(|| self.find_port_in_any_block(parity, random, &is_allowed))?;
         self.occupy_port(port, inside, NOT_IN_LINGER_QUEUE);
         self.set_primary_port(inside, port);
         Some(port)
@@ -319,6 +321,23 @@ impl PortSpace {
             let block = self.grants.choose_free_block(parity, random)?;
             let free = self.holders.free_port_bitmap(block);
             Some(block.first_port() + free.pick_free_offset(parity, random)?)
+        })
+    }
+
+    /// Offers `is_allowed` one free port of each block and parity. A block with a reserved port never fills, so random
+    /// choices alone can return to it every time.
+    fn find_port_in_any_block(
+        &self,
+        parity: Parity,
+        random: &mut Random,
+        is_allowed: impl Fn(u16) -> bool,
+    ) -> Option<u16> {
+        [parity, parity.opposite()].into_iter().find_map(|parity| {
+            self.grants.blocks_with_free_port(parity).find_map(|block| {
+                let free = self.holders.free_port_bitmap(block);
+                let port = block.first_port() + free.pick_free_offset(parity, random)?;
+                is_allowed(port).then_some(port)
+            })
         })
     }
 

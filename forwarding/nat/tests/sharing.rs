@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use nat::{Nat, PortBlock, ReserveOutcome, Settings};
+use nat::{Nat, PortBlock, ReserveOutcome, Settings, SourcePort};
 use types::digest::splitmix64;
 use types::{Endpoint, FlowKey, Instant, Protocol};
 
@@ -66,5 +66,70 @@ fn replies_on_shared_ports_reach_their_inside_endpoint_and_no_port_leaks() {
                 lingers
             );
         }
+    }
+}
+
+fn flow_to_one_server(source_port: u16) -> FlowKey {
+    FlowKey {
+        src: Endpoint::new([192, 0, 2, 1].into(), source_port),
+        dst: Endpoint::new([203, 0, 113, 10].into(), 53),
+        protocol: Protocol::UDP,
+    }
+}
+
+#[test]
+fn reserved_ports_do_not_hide_the_free_ports_of_other_blocks() {
+    let external = IpAddr::from([203, 0, 113, 1]);
+    // BFD's ports are in blocks 5 and 7, which therefore never fill.
+    let is_allowed = |port| ![3_784, 4_784].contains(&port);
+    for seed in 0..10 {
+        let mut nat = Nat::new(Settings::with_seed(seed), &[external]);
+        for index in 5..9 {
+            nat.grant_block(external, PortBlock::new(index).unwrap());
+        }
+        for count in 1..=4 * PortBlock::PORTS - 2 {
+            let key = flow_to_one_server(count);
+            nat.map_flow_where(
+                &key,
+                external,
+                Instant::START,
+                SourcePort::Replace,
+                is_allowed,
+            )
+            .unwrap();
+            // A session that shared a port instead would hide a shortage.
+            assert_eq!(
+                nat.free_port_count(external),
+                u32::from(4 * PortBlock::PORTS - count)
+            );
+        }
+    }
+}
+
+#[test]
+fn free_port_that_is_shared_for_the_destination_is_passed_over() {
+    let external = IpAddr::from([203, 0, 113, 1]);
+    let mut nat = Nat::new(Settings::with_seed(1), &[external]);
+    for index in 0..2 {
+        nat.grant_block(external, PortBlock::new(index).unwrap());
+    }
+    for port in 1_024..1_024 + PortBlock::PORTS {
+        assert!(
+            nat.try_map_flow_to_shared_port(
+                &flow_to_one_server(port),
+                Endpoint::new(external, port)
+            )
+        );
+    }
+    for count in 1..=PortBlock::PORTS {
+        let key = flow_to_one_server(count);
+        let outside =
+            nat.map_flow_where(&key, external, Instant::START, SourcePort::Replace, |_| {
+                true
+            });
+        assert_eq!(
+            nat.inside_endpoint(Protocol::UDP, outside.unwrap()),
+            Some(key.src)
+        );
     }
 }

@@ -4,6 +4,7 @@
 //! passed over although it could be shared, but two sessions never get the same five-tuple.
 
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use types::{DropReason, Endpoint, FlowKey, Instant};
 
@@ -49,8 +50,19 @@ impl Nat {
             return Ok(outside);
         }
         let (protocol, inside) = (key.protocol, key.src);
+        // A port without an exclusive mapping counts as free, even while sessions share it.
+        let directory = Arc::clone(&address.directory);
+        let is_usable = |port| {
+            let reply = FlowKey {
+                src: key.dst,
+                dst: Endpoint::new(external, port),
+                protocol,
+            };
+            let user = directory.shared_port_flows.inside_endpoint(&reply);
+            user.is_none_or(|it| it == inside) && is_allowed(port)
+        };
         if let Ok(mapping) =
-            self.map_endpoint_where(protocol, inside, external, now, source_port, &is_allowed)
+            self.map_endpoint_where(protocol, inside, external, now, source_port, is_usable)
         {
             if is_allowed(mapping.outside.port) && self.add_destination(key, mapping.outside) {
                 return Ok(mapping.outside);

@@ -46,16 +46,30 @@ impl GrantedBlocks {
         PortBlock::new(u16::try_from(rest.trailing_zeros()).ok()?)
     }
 
+    const fn free_block_mask(&self, parity: Parity) -> u128 {
+        match parity {
+            Parity::Even => self.has_free_even,
+            Parity::Odd => self.has_free_odd,
+        }
+    }
+
+    /// All granted blocks with a free port of `parity`.
+    pub(super) fn blocks_with_free_port(&self, parity: Parity) -> impl Iterator<Item = PortBlock> {
+        let mut rest = self.free_block_mask(parity);
+        core::iter::from_fn(move || {
+            let block = PortBlock::new(u16::try_from(rest.trailing_zeros()).ok()?)?;
+            rest &= !block.bit_in_block_mask();
+            Some(block)
+        })
+    }
+
     /// A granted block with a free port of `parity`. The search starts at a random block.
     pub(super) fn choose_free_block(
         &self,
         parity: Parity,
         random: &mut Random,
     ) -> Option<PortBlock> {
-        let open = match parity {
-            Parity::Even => self.has_free_even,
-            Parity::Odd => self.has_free_odd,
-        };
+        let open = self.free_block_mask(parity);
         let start = random.next_below(u128::BITS);
         let index = (open != 0)
             .then(|| (open.rotate_right(start).trailing_zeros() + start) % u128::BITS)?;
