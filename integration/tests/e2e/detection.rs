@@ -62,7 +62,9 @@ pub(crate) fn wait_for_liveness_probes(pair: &Pair, standby: Side) -> Result<()>
 
 pub(crate) fn expect_no_takeover(pair: &Pair, standby: Side) -> Result<()> {
     let view = pair.ha_status(standby)?;
-    ensure!(!view.is_active() && view.failovers.is_empty(), "{view:?}");
+    // Nodes that start together can both claim the first epoch. A takeover from an active peer has a later one.
+    let has_taken_over = view.failovers.iter().any(|it| !it.epoch.starts_with("1."));
+    ensure!(!view.is_active() && !has_taken_over, "{view:?}");
     Ok(())
 }
 
