@@ -301,6 +301,11 @@ impl Nat {
         })
     }
 
+    /// Whether [`Nat::pop_address_low_on_ports`] would return an address.
+    pub fn has_queued_shortage(&self) -> bool {
+        !self.shortage_queue.is_empty()
+    }
+
     /// Dequeues an external address that needs more port blocks. Each shortage is reported once, and again after an
     /// insufficient grant.
     pub fn pop_address_low_on_ports(&mut self) -> Option<IpAddr> {

@@ -43,6 +43,20 @@ impl NatPortsHandle<'_> {
         self.0.shared.nat.lock().try_revoke_blocks(address, &blocks)
     }
 
+    /// Waits until new sessions need more port blocks, and returns their address. Cancel safe.
+    ///
+    /// This is not an [`Event`](crate::Event), because those wait while the replication queue is full.
+    pub async fn next_address_low_on_ports(self) -> IpAddr {
+        let shared = &self.0.shared;
+        loop {
+            shared.nat_port_shortage.notified().await;
+            let address = shared.nat.lock().pop_address_low_on_ports();
+            if let Some(address) = address {
+                return address;
+            }
+        }
+    }
+
     /// Whether `address` has so few free ports that more blocks should be claimed.
     pub fn is_low_on_ports(self, address: IpAddr) -> bool {
         self.0.shared.nat.lock().is_low_on_ports(address)

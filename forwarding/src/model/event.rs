@@ -1,7 +1,5 @@
 //! Events that the data plane sends to the node.
 
-use std::net::IpAddr;
-
 use types::{Epoch, GroupId, Instant, NeighborRecord, SessionChange};
 
 /// An event for session replication or the failover timeline. Changes are batched, so a burst takes few messages.
@@ -11,11 +9,6 @@ pub enum Event {
     Sessions(Vec<SessionChange>),
     /// Neighbours that this node learned while active. Retried until the receiver accepts the event.
     Neighbors(Vec<NeighborRecord>),
-    /// A NAT address is running out of free ports, and needs more port blocks.
-    NatBlocksLow {
-        /// The external NAT address.
-        address: IpAddr,
-    },
     /// The first packet of a new epoch was transmitted.
     FirstPacket {
         /// The redundancy group for which the packet was transmitted.

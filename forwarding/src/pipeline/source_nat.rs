@@ -175,9 +175,11 @@ impl<O: Outbox> Pipeline<'_, O> {
         if mapping.is_err() && has_skipped.get() {
             mapping = nat.map_flow_where(key, external, env.now, SourcePort::Replace, is_unused);
         }
-        let wants_blocks = nat.pop_address_low_on_ports();
+        let wants_blocks = nat.has_queued_shortage();
         drop(nat);
-        self.state.addresses_low_on_ports.extend(wants_blocks);
+        if wants_blocks {
+            env.shared.nat_port_shortage.notify_one();
+        }
         if mapping != Err(DropReason::NatExhausted) {
             return mapping;
         }

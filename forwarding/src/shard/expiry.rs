@@ -87,12 +87,6 @@ impl Shard {
         });
     }
 
-    /// Passes each NAT address that is low on ports to `offer`. Addresses for which it returns `false` are kept for the
-    /// next call.
-    pub fn report_low_nat_ports(&mut self, mut offer: impl FnMut(std::net::IpAddr) -> bool) {
-        self.state.addresses_low_on_ports.retain(|it| !offer(*it));
-    }
-
     /// The next time at which [`Shard::expire_sessions_and_frames`] must run, apart from the regular tick.
     pub fn next_deadline(&self) -> Option<Instant> {
         let pending = self.state.frames_awaiting_neighbor.next_deadline();
@@ -107,7 +101,6 @@ impl Shard {
         env.now < state.periodic_wakeups_until
             || !state.frames_awaiting_neighbor.is_empty()
             || !state.reporting_connections.is_empty()
-            || !state.addresses_low_on_ports.is_empty()
             || state.takeover_flow_log_scans.0.iter().any(Option::is_some)
             || env.shared.steering.is_migrating()
             || (env.roles.is_any_forwarding() && !env.svr_peers.paths.is_empty())

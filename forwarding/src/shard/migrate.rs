@@ -89,11 +89,11 @@ impl Shard {
         self.process_requeued_frames(out);
     }
 
-    /// Whether the shard has no queued frames, unreported NAT port shortages or unreplicated changes.
+    /// Whether the shard has no queued frames or unreplicated changes.
     pub(crate) fn is_idle(&self) -> bool {
         let state = &self.state;
         let waits =
             !state.frames_awaiting_neighbor.is_empty() || !state.first_packet_queue.is_empty();
-        !waits && state.addresses_low_on_ports.is_empty() && !self.has_unpublished_changes()
+        !waits && !self.has_unpublished_changes()
     }
 }

@@ -76,8 +76,6 @@ pub(crate) struct ShardState {
     pub(crate) requeued_frames: VecDeque<QueuedFrame>,
     pub(crate) epoch_of_last_sent_packet: PerGroup<Option<Epoch>>,
     pub(crate) replication: Replication,
-    /// NAT addresses that need more port blocks and have not been reported yet.
-    pub(crate) addresses_low_on_ports: Vec<IpAddr>,
     /// When neighbour resolution may next be requested again for queued frames.
     pub(crate) neighbor_request_retry_at: Instant,
     /// When the shard stops the periodic polling that follows a change of role or configuration.
@@ -130,7 +128,6 @@ impl ShardState {
             requeued_frames: VecDeque::new(),
             epoch_of_last_sent_packet: PerGroup::default(),
             replication: Replication::default(),
-            addresses_low_on_ports: Vec::new(),
             neighbor_request_retry_at: Instant::START,
             periodic_wakeups_until: Instant::START,
             reporting_connections: Vec::new(),

@@ -35,6 +35,8 @@ use crate::stats::orphans::RecentConnections;
 pub struct SharedState {
     /// The source NAT mappings.
     pub nat: Mutex<Nat>,
+    /// Notified when a new session finds that a NAT address needs more port blocks.
+    pub nat_port_shortage: tokio::sync::Notify,
     /// Maps each flow to its shard.
     pub steering: Steering,
     /// TCP connections that ended because they could not keep their translation. Without its session, a forwarded
@@ -108,6 +110,7 @@ impl SharedState {
         let steering = Steering::new(seed, shards, nat.outside_to_inside_map());
         Self {
             nat: Mutex::new(nat),
+            nat_port_shortage: tokio::sync::Notify::new(),
             steering,
             aborted_connections: RecentConnections::new(ahash::RandomState::with_seeds(
                 seed, 4, !seed, 0x5eed,

@@ -419,12 +419,9 @@ impl Worker {
         more
     }
 
-    /// Sends pending port block requests and first-packet events to the node, after the frames have been transmitted.
+    /// Sends pending first-packet events to the node, after the frames have been transmitted.
     fn report_events(&mut self) {
         let events = &self.events;
-        self.shard.report_low_nat_ports(|address| {
-            events.try_send(Event::NatBlocksLow { address }).is_ok()
-        });
         let offer = |event| events.try_send(event).is_ok();
         self.io
             .epoch_first_packet_tracker

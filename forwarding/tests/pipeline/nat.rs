@@ -215,12 +215,9 @@ fn nat_port_exhaustion_drops_the_packet_and_requests_more_blocks() {
         }
     }
     assert_eq!(exhausted, 600 - 512);
-    let mut wanted = Vec::new();
-    bench.shards[0].report_low_nat_ports(|address| {
-        wanted.push(address.to_string());
-        true
-    });
-    assert_eq!(wanted, [SOURCE_NAT_IP]);
+    assert!(std::pin::pin!(bench.shared.nat_port_shortage.notified()).enable());
+    let wanted = bench.shared.nat.lock().pop_address_low_on_ports();
+    assert_eq!(wanted.unwrap().to_string(), SOURCE_NAT_IP);
 }
 
 #[test]

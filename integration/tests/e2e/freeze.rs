@@ -19,6 +19,7 @@ use crate::support::TrafficLoad;
 pub(crate) const CASES: &[Case] = &[
     case!(quorum_forced_by_an_operator_is_recorded),
     case!(node_without_quorum_has_nat_ports_for_new_sessions).mark_as_slow(),
+    case!(full_replication_queue_does_not_delay_nat_port_blocks),
     case!(after_both_force_quorum_the_loser_recovers_its_config_if_the_winner_dies).mark_as_slow(),
     case!(both_nodes_report_recovery_steps_after_power_loss_destroys_one_store).mark_as_slow(),
 ];
@@ -118,6 +119,27 @@ fn node_without_quorum_has_nat_ports_for_new_sessions(sandbox: &Sandbox) -> Resu
     ensure!(pair.wait_until_ready()? == left, "the role stays");
     open_sessions(&pair, 65_000..65_500)?;
     ensure!(pair.drop_count(left, "nat-exhausted")? == 0);
+    pair.check_running()
+}
+
+/// Checks that a node takes more port blocks while its session changes wait for a quorum.
+fn full_replication_queue_does_not_delay_nat_port_blocks(sandbox: &Sandbox) -> Result<()> {
+    let with_short_queue = |name: &str, text: &str| {
+        integration::flows::with_random_nat_ports(name, text).replace(
+            "insecure-lab = true\n",
+            "insecure-lab = true\nreplication-queue = 400\n",
+        )
+    };
+    let options = PairOptions {
+        rewrite_generated_file: &with_short_queue,
+        ..freeze_on_quorum_loss_options()
+    };
+    let (mut pair, active) = Pair::start_all(sandbox, TANDEM_BINARY, options)?;
+    pair.kill(Member::Node(active.other()))?;
+    expect_no_quorum_and_refused_commits(&pair, active)?;
+    // The node's preassigned blocks have 4,096 ports.
+    open_sessions(&pair, 5_000..10_000)?;
+    ensure!(pair.drop_count(active, "nat-exhausted")? == 0);
     pair.check_running()
 }
 

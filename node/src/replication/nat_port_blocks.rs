@@ -14,8 +14,8 @@ use std::time::Duration;
 
 use raft::Cluster;
 use raft_state::{ControlCommand, ControlOutcome, ControlState, port_block};
+use runtime::Actor;
 use runtime::actor::Event;
-use runtime::{Actor, Mailbox};
 use types::{Instant, NodeId};
 
 use crate::process::site::NodeIdentity;
@@ -33,7 +33,6 @@ pub(crate) struct PortBlockClaimer {
     pub(crate) site: NodeIdentity,
     pub(crate) cluster: Cluster,
     pub(crate) data_plane: forwarding::Handle,
-    pub(crate) addresses_low_on_ports: Mailbox<IpAddr>,
     /// The port blocks of each NAT address that this node has taken without a grant from the control group.
     pub(crate) provisional_blocks: BTreeMap<IpAddr, Vec<u16>>,
     /// When to claim NAT port blocks again; `None` while this node uses none without a grant.
@@ -44,7 +43,12 @@ impl Actor for PortBlockClaimer {
     type Message = IpAddr;
 
     async fn receive(&mut self) -> Option<IpAddr> {
-        self.addresses_low_on_ports.next().await
+        Some(
+            self.data_plane
+                .nat_ports()
+                .next_address_low_on_ports()
+                .await,
+        )
     }
 
     fn deadline(&self) -> Option<Instant> {

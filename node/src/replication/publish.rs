@@ -3,7 +3,6 @@
 //! This never delays a packet: the data plane offers events to a bounded mailbox and merges those that do not
 //! fit, and publishing does not wait for a quorum.
 
-use std::net::IpAddr;
 use std::time::Duration;
 
 use forwarding::Event;
@@ -29,9 +28,6 @@ pub(crate) struct SessionPublisher {
     /// The channel of each redundancy group, in group order, for the epoch and time of the first packet forwarded after
     /// a takeover.
     pub(crate) first_forward_time_senders: Vec<MailboxSender<(Epoch, Instant)>>,
-    /// The channel for NAT addresses that need more port blocks. A separate actor claims them, because claims wait for
-    /// a quorum.
-    pub(crate) port_block_requests: MailboxSender<IpAddr>,
     pub(crate) latency_trace_events: MailboxSender<TraceEvent>,
     pub(crate) next_latency_sample_at: Instant,
     /// Whether the last publish was refused, so that only the first refusal is logged.
@@ -75,12 +71,6 @@ impl SessionPublisher {
         match event {
             Event::Sessions(changes) => self.publish(changes, Vec::new()),
             Event::Neighbors(records) => self.publish(Vec::new(), records),
-            // The data plane reports each shortage once, so the queue can hold all addresses.
-            Event::NatBlocksLow { address } => {
-                if self.port_block_requests.try_send(address).is_err() {
-                    tracing::warn!(%address, "too many addresses wait for port blocks");
-                }
-            }
             Event::FirstPacket { group, epoch, at } => {
                 if let Some(timeline) = self
                     .first_forward_time_senders

@@ -16,8 +16,6 @@ use crate::roles::history::recorder::RoleChangeRecorder;
 use crate::roles::history::session_loss::{SessionLossMonitor, SessionLossMonitorState};
 use crate::roles::switchover::GroupRole;
 
-/// Capacity of the queue of NAT port block claims. Each address that is short of ports has one or two entries.
-const PORT_BLOCK_CLAIM_QUEUE_CAPACITY: usize = 1_024;
 /// Capacity of the queue that reports the first forwarded packet after each takeover. The sender waits when it is full.
 const FIRST_PACKET_TIME_QUEUE_CAPACITY: usize = 64;
 
@@ -33,13 +31,11 @@ pub(super) fn start(
     let started =
         groups.map(|(role, events)| start_redundancy_group_tasks(parts, role, events, subsystem));
     let (first_forward_time_senders, timelines) = started.unzip();
-    let (port_block_requests, claimed) = mailbox(PORT_BLOCK_CLAIM_QUEUE_CAPACITY);
     let publisher = SessionPublisher {
         data_plane_events: packets,
         cluster: parts.cluster.clone(),
         clock: parts.clock,
         first_forward_time_senders,
-        port_block_requests,
         latency_trace_events,
         next_latency_sample_at: Instant::START,
         was_last_publish_refused: false,
@@ -50,7 +46,6 @@ pub(super) fn start(
         site: parts.identity.clone(),
         cluster: parts.cluster.clone(),
         data_plane: parts.data_plane.clone(),
-        addresses_low_on_ports: claimed,
         provisional_blocks: std::collections::BTreeMap::new(),
         retry_at: None,
     };

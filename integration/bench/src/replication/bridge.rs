@@ -41,7 +41,7 @@ pub(super) async fn publish_data_plane_changes(
         let (sessions, neighbors) = match event {
             Event::Sessions(changes) => (changes, Vec::new()),
             Event::Neighbors(records) => (Vec::new(), records),
-            Event::NatBlocksLow { .. } | Event::FirstPacket { .. } => continue,
+            Event::FirstPacket { .. } => continue,
         };
         if let Err(refused) = state.queue_for_replication(sessions, neighbors) {
             eprintln!("{refused}");
