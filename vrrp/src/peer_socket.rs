@@ -13,6 +13,8 @@ use crate::socket::{SO_PRIORITY_CONTROL, close_first_on_exit, receive_nonblockin
 
 /// The IP TOS byte of heartbeats: DSCP CS6, which routing protocols use.
 const TOS_CONTROL: u32 = 0xc0;
+/// The highest `SO_PRIORITY` that needs no capability. `pfifo_fast` puts it in the same band as control traffic.
+const SO_PRIORITY_INTERACTIVE: u32 = 6;
 
 /// A socket towards the other end of an HA link. It is connected as soon as there is a route, because only a connected
 /// socket reports port unreachable errors and drops packets from other senders.
@@ -39,6 +41,8 @@ impl PeerSocket {
             peer.socket.set_freebind_v6(true)?;
             peer.socket.set_tclass_v6(TOS_CONTROL)?;
         }
+        // Linux resets the priority when the IPv4 TOS changes, so this comes last.
+        set_highest_priority(&peer.socket)?;
         peer.socket.bind(&link.local.into())?;
         Ok(peer)
     }
@@ -49,17 +53,18 @@ impl PeerSocket {
             SocketAddr::V4(_) => Protocol::ICMPV4,
             SocketAddr::V6(_) => Protocol::ICMPV6,
         };
+        let peer = Self::open(link, Type::RAW, protocol)?;
+        set_highest_priority(&peer.socket)?;
         Ok(Self {
             remote: without_port(link.remote),
             deferred_bind_address: Some(without_port(link.local)),
-            ..Self::open(link, Type::RAW, protocol)?
+            ..peer
         })
     }
 
     fn open(link: &HaLinkPlan, kind: Type, protocol: Protocol) -> io::Result<Self> {
         let socket = Socket::new(Domain::for_address(link.local), kind, Some(protocol))?;
         socket.set_nonblocking(true)?;
-        socket.set_priority(SO_PRIORITY_CONTROL)?;
         // A missing device is bound before the socket connects.
         if let Some(device) = &link.device
             && let Err(error) = socket.bind_device(Some(device.as_bytes()))
@@ -117,8 +122,37 @@ impl PeerSocket {
     }
 }
 
+/// Gives the socket's packets the highest queueing priority that this process may use.
+fn set_highest_priority(socket: &Socket) -> io::Result<()> {
+    match socket.set_priority(SO_PRIORITY_CONTROL) {
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+            socket.set_priority(SO_PRIORITY_INTERACTIVE)
+        }
+        result => result,
+    }
+}
+
 /// Returns `address` with port 0, because raw IPv6 sockets reject addresses that have a port.
 fn without_port(mut address: SocketAddr) -> SockAddr {
     address.set_port(0);
     SockAddr::from(address)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ipv4_heartbeats_have_the_control_dscp_and_use_the_first_band() {
+        let link = HaLinkPlan {
+            name: "ha0".into(),
+            local: SocketAddr::from(([127, 0, 0, 1], 0)),
+            remote: SocketAddr::from(([127, 0, 0, 1], 9)),
+            device: None,
+        };
+        let socket = PeerSocket::open_heartbeat(&link).unwrap().socket;
+        assert_eq!(socket.tos_v4().unwrap(), TOS_CONTROL);
+        let priority = socket.priority().unwrap();
+        assert!(matches!(priority, 6 | 7), "the priority is {priority}");
+    }
 }
